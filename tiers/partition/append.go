@@ -6,6 +6,8 @@ package partition
 
 import (
 	"context"
+	"sync/atomic"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -44,7 +46,15 @@ type appendCall struct {
 	result AppendResult
 	err    error
 	done   chan struct{}
+
+	// claimed is set by the loop when it dequeues the call, or by the caller when it
+	// withdraws the call. The first to set it releases the call's memory budget.
+	claimed atomic.Bool
 }
+
+// appendQueueLength is how many appends can be queued while the loop writes or syncs.
+// The queue lets the pipelined batches of one connection share a sync.
+const appendQueueLength = 32
 
 // Append validates the batch, gives it offsets, writes it and returns when the
 // topic's ack mode is met. A duplicate of an idempotent producer's recent batch
@@ -52,31 +62,60 @@ type appendCall struct {
 // outcome is unknown to the caller: TimedOut, or ReplicasTimedOut if it is written
 // and some replica in sync lacks it.
 func (o *Owner) Append(ctx context.Context, r AppendRequest) (AppendResult, error) {
-	began := o.deps.Now()
-	if err := o.refusal("append"); err != nil {
+	p, err := o.StartAppend(ctx, r)
+	if err != nil {
 		return AppendResult{}, err
 	}
+	return p.Wait(ctx)
+}
+
+// PendingAppend is a batch that was queued by StartAppend and is not acknowledged yet.
+type PendingAppend struct {
+	owner *Owner
+	call  appendCall
+	began time.Time
+}
+
+// StartAppend is the first half of Append: it validates and queues the batch. Calls made
+// in order are applied in order. It blocks only while the queue is full, and ctx has no
+// effect after it returns. If it returns an error, nothing was written. Otherwise the
+// caller must call Wait exactly once.
+func (o *Owner) StartAppend(ctx context.Context, r AppendRequest) (*PendingAppend, error) {
+	began := o.deps.Now()
+	if err := o.refusal("append"); err != nil {
+		return nil, err
+	}
 	if !o.id.Leads() {
-		return AppendResult{}, tiers.E(tiers.NotLeader, "append", o.place, "node %d leads it in epoch %d", o.id.Leader, o.id.Epoch)
+		return nil, tiers.E(tiers.NotLeader, "append", o.place, "node %d leads it in epoch %d", o.id.Leader, o.id.Epoch)
 	}
 	h, err := o.check(ctx, r, began)
 	if err != nil {
+		return nil, err
+	}
+	p := &PendingAppend{owner: o, began: began, call: appendCall{data: r.Batch, header: h, all: r.All, done: make(chan struct{})}}
+	if err := o.enqueue(ctx, &p.call); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// Wait is the second half of Append and returns what Append returns. If ctx ends while
+// the batch is still queued, the batch is withdrawn.
+func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
+	o, c := p.owner, &p.call
+	if err := o.awaitWrite(ctx, c); err != nil {
 		return AppendResult{}, err
 	}
-	res, err := o.hand(ctx, &appendCall{data: r.Batch, header: h, all: r.All, done: make(chan struct{})})
-	if err != nil {
-		return AppendResult{}, err
-	}
-	if r.All {
-		if err := o.awaitReplicas(ctx, res.Base+tiers.Offset(h.LastOffsetDelta)+1); err != nil {
+	if c.all {
+		if err := o.awaitReplicas(ctx, c.result.Base+tiers.Offset(c.header.LastOffsetDelta)+1); err != nil {
 			return AppendResult{}, err
 		}
 	}
 	if err := o.fencedErr("append"); err != nil {
 		return AppendResult{}, err // it is written, but this node must not say so
 	}
-	o.deps.Metrics.appended(o.deps.Now().Sub(began), len(r.Batch))
-	return res, nil
+	o.deps.Metrics.appended(o.deps.Now().Sub(p.began), len(c.data))
+	return c.result, nil
 }
 
 // awaitReplicas returns nil once all replicas in sync have what is below end, and are
@@ -109,44 +148,89 @@ func (o *Owner) awaitReplicas(ctx context.Context, end tiers.Offset) error {
 	}
 }
 
-// hand gives c to the loop and waits for the answer.
-func (o *Owner) hand(ctx context.Context, c *appendCall) (AppendResult, error) {
-	bytes := min(int64(len(c.data)), o.roomSize)
-	if err := o.room.Acquire(ctx, bytes); err != nil {
-		return AppendResult{}, tiers.E(tiers.TimedOut, "append", o.place, "waiting behind %d bytes of other appends, nothing was written: %w", o.roomSize, context.Cause(ctx))
+// enqueue reserves memory budget for c and adds it to the append queue.
+func (o *Owner) enqueue(ctx context.Context, c *appendCall) error {
+	if err := o.room.Acquire(ctx, o.budgetOf(c)); err != nil {
+		return tiers.E(tiers.TimedOut, "append", o.place, "waiting behind %d bytes of other appends, nothing was written: %w", o.roomSize, context.Cause(ctx))
 	}
 	select {
 	case o.appends <- c:
+		return nil
 	case <-ctx.Done():
-		o.room.Release(bytes)
-		return AppendResult{}, tiers.E(tiers.TimedOut, "append", o.place, "nothing was written: %w", context.Cause(ctx))
 	case <-o.closing:
-		o.room.Release(bytes)
-		return AppendResult{}, o.closed("append")
 	case <-o.fence:
-		o.room.Release(bytes)
-		return AppendResult{}, o.fencedErr("append")
+	}
+	return o.withdraw(ctx, c)
+}
+
+// budgetOf returns the part of the append memory budget that c occupies.
+func (o *Owner) budgetOf(c *appendCall) int64 { return min(int64(len(c.data)), o.roomSize) }
+
+// withdraw releases a call that the loop will not process, and returns the reason.
+func (o *Owner) withdraw(ctx context.Context, c *appendCall) error {
+	o.room.Release(o.budgetOf(c))
+	c.data = nil
+	switch {
+	case isClosed(o.fence):
+		return o.fencedErr("append")
+	case isClosed(o.closing):
+		return o.closed("append")
+	}
+	return tiers.E(tiers.TimedOut, "append", o.place, "nothing was written: %w", context.Cause(ctx))
+}
+
+// awaitWrite waits until the loop has processed c, and returns the call's error.
+func (o *Owner) awaitWrite(ctx context.Context, c *appendCall) error {
+	select {
+	case <-c.done:
+		return c.err
+	case <-ctx.Done():
+	case <-o.closing:
+	case <-o.fence:
+	}
+	if c.claimed.CompareAndSwap(false, true) {
+		return o.withdraw(ctx, c)
 	}
 	select {
 	case <-c.done:
-		return c.result, c.err
 	case <-ctx.Done():
-		return AppendResult{}, tiers.E(tiers.TimedOut, "append", o.place, "the batch may have been written: %w", context.Cause(ctx))
+		if !isClosed(c.done) {
+			return tiers.E(tiers.TimedOut, "append", o.place, "the batch may have been written: %w", context.Cause(ctx))
+		}
+	}
+	return c.err
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
 }
 
-// drain adds to c what waits at the door by now, up to drainBytes.
-func (o *Owner) drain(c *appendCall) []*appendCall {
-	calls, size := []*appendCall{c}, len(c.data)
-	for size < drainBytes {
-		select {
-		case c := <-o.appends:
+// drain claims c and the calls queued after it, up to drainBytes. A closing or fenced owner
+// fails them instead, because their callers may have withdrawn an earlier batch.
+func (o *Owner) drain(c *appendCall) (calls []*appendCall) {
+	for size := 0; ; {
+		switch {
+		case !c.claimed.CompareAndSwap(false, true):
+		case isClosed(o.closing) || isClosed(o.fence):
+			c.err = o.withdraw(context.Background(), c)
+			close(c.done)
+		default:
 			calls, size = append(calls, c), size+len(c.data)
+		}
+		if size >= drainBytes {
+			return calls
+		}
+		select {
+		case c = <-o.appends:
 		default:
 			return calls
 		}
 	}
-	return calls
 }
 
 // onAppend writes the batches of calls and settles what each is to be told. The

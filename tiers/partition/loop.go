@@ -76,7 +76,7 @@ type looping struct {
 func (l *looping) settle(s *state) {
 	l.owner.publish(s)
 	for _, c := range l.appended {
-		l.owner.room.Release(min(int64(len(c.data)), l.owner.roomSize))
+		l.owner.room.Release(l.owner.budgetOf(c))
 		close(c.done)
 	}
 	if l.ran != nil {

@@ -34,7 +34,7 @@ func newOwner(id Identity, c Config, d Deps) *Owner {
 	}
 	o := &Owner{
 		id: id, deps: d, place: id.Name.String(), room: semaphore.NewWeighted(size), roomSize: size,
-		appends: make(chan *appendCall), mail: make(chan letter), heirs: make(chan heir), outcomes: make(chan finished, maxJobs+maxReads),
+		appends: make(chan *appendCall, appendQueueLength), mail: make(chan letter), heirs: make(chan heir), outcomes: make(chan finished, maxJobs+maxReads),
 		fence: make(chan struct{}), closing: make(chan struct{}), done: make(chan struct{}),
 	}
 	o.config.Store(&c)

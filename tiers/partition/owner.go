@@ -184,8 +184,8 @@ type Owner struct {
 	room     *semaphore.Weighted // bytes of appends under way
 	roomSize int64
 
-	// To the loop. All of them hand over without a queue, so whatever the loop
-	// has not taken is still its sender's.
+	// Channels to the loop. mail and heirs are unbuffered. A queued append can be withdrawn
+	// until the loop claims it.
 	appends  chan *appendCall
 	mail     chan letter
 	heirs    chan heir
