@@ -47,10 +47,13 @@ var arrows = map[string]string{
 	"tiers/partition":         "tiers tiers/batch tiers/plan tiers/fsys tiers/local tiers/remote remoteindex plugins",
 	"wasm":                    "tiers plugins plugins/abi wasm/meter",
 
+	// Control-plane operations, shared by the SQL engines.
+	"gateway/control/internal/sqlstore": "tiers tiers/partition gateway/control",
+
 	// Gateway: partition is the only door to a log.
 	"gateway/control":             "tiers tiers/remote tiers/partition",
 	"gateway/control/model":       "tiers tiers/partition gateway/control",
-	"gateway/control/sqlite":      "tiers tiers/fsys tiers/partition gateway/control",
+	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore",
 	"gateway/control/controltest": "tiers tiers/partition gateway/control",
 	"gateway/rebuild":             "tiers tiers/plan tiers/remote remoteindex gateway/control",
 	"gateway/broker":              "tiers tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control",

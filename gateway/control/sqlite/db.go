@@ -2,6 +2,7 @@ package sqlite
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/ncruces/go-sqlite3"
 )
@@ -33,7 +34,8 @@ func (d *db) bound(sql string, args []any) (*sqlite3.Stmt, error) {
 	st := d.stmts[sql]
 	if st == nil {
 		var err error
-		if st, _, err = d.conn.PrepareFlags(sql, sqlite3.PREPARE_PERSISTENT); err != nil {
+		// SQLite treats $2 as a name and numbers it by first use; ?2 is the second parameter.
+		if st, _, err = d.conn.PrepareFlags(strings.ReplaceAll(sql, "$", "?"), sqlite3.PREPARE_PERSISTENT); err != nil {
 			return nil, err
 		}
 		d.stmts[sql] = st
@@ -54,8 +56,6 @@ func bind(st *sqlite3.Stmt, i int, a any) error {
 		return st.BindText(i, a)
 	case []byte:
 		return st.BindBlob(i, a)
-	case bool:
-		return st.BindBool(i, a)
 	}
 	return fmt.Errorf("parameter %d of %q has type %T", i, st.SQL(), a)
 }

@@ -1,5 +1,6 @@
 // Package sqlite is the control plane in one SQLite file: the shipped engine of a
-// node that is alone.
+// single node. The operations are in gateway/control/internal/sqlstore; this package
+// provides their transactions, the schema and the file handling.
 //
 // One goroutine owns the connection. It takes up to 256 waiting mutations, runs
 // each in a savepoint of one BEGIN IMMEDIATE transaction, commits, and only then

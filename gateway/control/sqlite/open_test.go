@@ -122,7 +122,7 @@ func TestNewerWithOldReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := connect(t, fs)
-	if v, err := meta(d, keyVersion); err != nil || v != 99 {
+	if v, err := d.number("SELECT value FROM meta WHERE key = ?", keyVersion); err != nil || v != 99 {
 		t.Fatalf("version %d, %v", v, err)
 	}
 }
@@ -176,10 +176,10 @@ func TestMigrations(t *testing.T) {
 	if err := migrate(d, broken, Options{}); err == nil || !strings.Contains(err.Error(), "migration 9") {
 		t.Fatalf("a broken migration: %v", err)
 	}
-	if v, err := meta(d, keyVersion); err != nil || v != 6 {
+	if v, err := d.number("SELECT value FROM meta WHERE key = ?", keyVersion); err != nil || v != 6 {
 		t.Fatalf("version %d, %v after a broken migration", v, err)
 	}
-	cluster, err := d.text("SELECT value FROM meta WHERE key = ?", keyCluster)
+	cluster, err := d.text("SELECT value FROM meta WHERE key = ?", "cluster")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,7 +196,7 @@ func TestMigrations(t *testing.T) {
 			t.Errorf("%s: %d, %v", sql, got, err)
 		}
 	}
-	if again, err := d.text("SELECT value FROM meta WHERE key = ?", keyCluster); err != nil || again != cluster {
+	if again, err := d.text("SELECT value FROM meta WHERE key = ?", "cluster"); err != nil || again != cluster {
 		t.Fatalf("cluster id %q, %v", again, err)
 	}
 	// This binary knows version 6 only, the file needs 7.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
-	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -158,18 +158,10 @@ CREATE TABLE slots (
 ) STRICT;
 `
 
-// The keys of meta.
+// Keys of the meta table that describe the schema. Package sqlstore owns the other keys.
 const (
-	keyVersion  = "version"       // of the tables
-	keyReader   = "min_reader"    // oldest version whose binaries can use them
-	keyCluster  = "cluster"       // cluster id
-	keyRev      = "rev"           // of the last change
-	keyFloor    = "floor"         // changes up to it were trimmed
-	keyProducer = "next_producer" // next producer id
-	keyEpoch    = "next_epoch"    // leader epoch that new partitions begin in; missing: 0
-	keySecret   = "secret"        // what the cluster shows nobody
-	keyBegun    = "snapshots"     // that were begun; missing: 0
-	keyEnded    = "last_snapshot" // that the bucket has for certain; missing: 0
+	keyVersion = "version"    // of the tables
+	keyReader  = "min_reader" // oldest version whose binaries can use them
 )
 
 // migrate brings the tables to the newest version, in one transaction. An empty
@@ -199,11 +191,11 @@ func migrate(d *db, ms []migration, o Options) (err error) {
 		}
 	}
 	if version == 0 {
-		if err := firstRows(d, o); err != nil {
+		if err := sqlstore.Initialize(tx{d}, o.Rand); err != nil {
 			return err
 		}
 	}
-	if err := firstSecret(d, o); err != nil {
+	if err := sqlstore.EnsureSecret(tx{d}, o.Rand); err != nil {
 		return err
 	}
 	return d.conn.Exec("COMMIT")
@@ -243,35 +235,6 @@ func storedVersion(d *db, newest int64) (int64, error) {
 func setVersion(d *db, m migration) error {
 	for key, v := range map[string]int64{keyVersion: m.version, keyReader: m.minReader} {
 		if err := d.exec("INSERT OR REPLACE INTO meta (key, value) VALUES (?, ?)", key, v); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// firstSecret draws the cluster's secret, which files before version 5 lack.
-func firstSecret(d *db, o Options) error {
-	old, err := readSecret(d)
-	if err != nil || old != nil {
-		return err
-	}
-	secret, err := control.RandomSecret(o.Rand)
-	if err != nil {
-		return err
-	}
-	return setSecret(d, secret)
-}
-
-func firstRows(d *db, o Options) error {
-	id, err := control.RandomID(o.Rand)
-	if err != nil {
-		return err
-	}
-	if err := d.exec("INSERT INTO meta (key, value) VALUES (?, ?)", keyCluster, id.String()); err != nil {
-		return err
-	}
-	for _, key := range []string{keyRev, keyFloor, keyProducer} {
-		if err := d.exec("INSERT INTO meta (key, value) VALUES (?, ?)", key, int64(0)); err != nil {
 			return err
 		}
 	}

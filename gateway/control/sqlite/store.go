@@ -1,7 +1,6 @@
 package sqlite
 
 import (
-	"context"
 	"encoding/hex"
 	"errors"
 	"io"
@@ -13,6 +12,7 @@ import (
 	"github.com/ncruces/go-sqlite3/vfs"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
@@ -33,8 +33,13 @@ type Options struct {
 	walPages int64 // a checkpoint follows after so many pages; 0: 1000, that is 4 MB
 }
 
-// Store is a control.Store in one file.
+// operations lets Store embed sqlstore.Store without exporting a field.
+type operations = sqlstore.Store
+
+// Store is a [control.Store] in one file. That interface documents its operations.
 type Store struct {
+	operations
+
 	o      Options
 	disk   *disk
 	vfs    string // name under which disk is registered
@@ -80,6 +85,7 @@ func Open(fs fsys.FS, path string, o Options) (*Store, error) {
 		disk:  &disk{fs: fs, path: path, images: map[string]*image{}},
 		queue: make(chan *request, batchLimit), quit: make(chan struct{}), dead: make(chan struct{}),
 	}
+	s.operations = sqlstore.New(engine{s}, sqlstore.Options{Now: o.Now, Rand: o.Rand, Place: path})
 	vfs.Register(s.vfs, s.disk)
 	if err := s.open(); err != nil {
 		return nil, errors.Join(s.explain(op, err), s.leave(), s.release())
@@ -114,7 +120,7 @@ func (s *Store) open() (err error) {
 		return err
 	}
 	if s.o.AcceptLoss {
-		if err := leap(s.db); err != nil {
+		if err := sqlstore.AdvanceAfterLoss(tx{s.db}); err != nil {
 			return err
 		}
 	}
@@ -157,115 +163,4 @@ func (s *Store) Close() error {
 		}
 	})
 	return s.ended
-}
-
-// Cluster returns the cluster id.
-func (s *Store) Cluster(ctx context.Context) (id string, err error) {
-	err = s.do(ctx, "cluster", false, func(d *db) (err error) {
-		id, err = d.text("SELECT value FROM meta WHERE key = ?", keyCluster)
-		return err
-	})
-	return id, err
-}
-
-// OpenSession registers a node.
-func (s *Store) OpenSession(ctx context.Context, node tiers.NodeID) (out control.Session, err error) {
-	const op = "open session"
-	err = s.do(ctx, op, true, func(d *db) (err error) {
-		if node < 0 {
-			return tiers.E(tiers.InvalidRequest, op, "", "node id %d is negative", node)
-		}
-		epoch, err := d.number("INSERT INTO nodes (node, epoch) VALUES (?, 1) ON CONFLICT DO UPDATE SET epoch = epoch + 1 RETURNING epoch", int64(node))
-		if err != nil {
-			return err
-		}
-		out = control.Session{Node: node, Epoch: epoch}
-		if err := d.exec("UPDATE partitions SET epoch = epoch + 1 WHERE leader = ?", int64(node)); err != nil {
-			return err
-		}
-		return tellOthers(d, node)
-	})
-	if err != nil {
-		return control.Session{}, err
-	}
-	return out, nil
-}
-
-// ProducerIDs reserves a block of producer ids.
-func (s *Store) ProducerIDs(ctx context.Context, ses control.Session, n int64) (first int64, err error) {
-	const op = "reserve producer ids"
-	err = s.do(ctx, op, true, func(d *db) (err error) {
-		if err = checkSession(d, op, ses); err != nil {
-			return err
-		}
-		if first, err = meta(d, keyProducer); err != nil {
-			return err
-		}
-		if err := control.CheckProducerBlock(first, n); err != nil {
-			return err
-		}
-		return setMeta(d, keyProducer, first+n)
-	})
-	if err != nil {
-		return 0, err
-	}
-	return first, nil
-}
-
-// Surpass raises leader epochs and producer ids.
-func (s *Store) Surpass(ctx context.Context, e tiers.LeaderEpoch, producer int64) error {
-	return s.do(ctx, "surpass", true, func(d *db) error {
-		if err := d.exec("UPDATE partitions SET epoch = max(epoch, ?)", int64(e)); err != nil {
-			return err
-		}
-		if err := raiseEpoch(d, e); err != nil {
-			return err
-		}
-		return raiseMeta(d, keyProducer, producer)
-	})
-}
-
-// leap goes beyond what a file that has lost transactions may have given out.
-func leap(d *db) error {
-	if err := d.exec("UPDATE partitions SET epoch = epoch + ?", int64(control.EpochGap)); err != nil {
-		return err
-	}
-	e, err := metaOrZero(d, keyEpoch)
-	if err != nil {
-		return err
-	}
-	if err := raiseMeta(d, keyEpoch, e+control.EpochGap); err != nil {
-		return err
-	}
-	return d.exec("UPDATE meta SET value = value + ? WHERE key = ?", int64(control.ProducerGap), keyProducer)
-}
-
-func meta(d *db, key string) (int64, error) {
-	return d.number("SELECT value FROM meta WHERE key = ?", key)
-}
-
-func setMeta(d *db, key string, v int64) error {
-	return d.exec("UPDATE meta SET value = ? WHERE key = ?", v, key)
-}
-
-// metaOrZero reads a number that older files lack.
-func metaOrZero(d *db, key string) (int64, error) {
-	return d.number("SELECT coalesce(max(value), 0) FROM meta WHERE key = ?", key)
-}
-
-// raiseMeta raises such a number to v.
-func raiseMeta(d *db, key string, v int64) error {
-	return d.exec("INSERT INTO meta (key, value) VALUES (?, ?) ON CONFLICT (key) DO UPDATE SET value = max(value, excluded.value)", key, v)
-}
-
-func checkSession(d *db, op string, ses control.Session) error {
-	var epoch int64
-	_, err := d.one("SELECT epoch FROM nodes WHERE node = ?", []any{int64(ses.Node)}, func(st *sqlite3.Stmt) error {
-		epoch = st.ColumnInt64(0)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return control.CheckSession(op, ses, epoch)
 }

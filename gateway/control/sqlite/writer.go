@@ -9,6 +9,7 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
+	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -115,16 +116,6 @@ func (s *Store) turn(d *db, batch []*request) {
 	}
 }
 
-// frees reports whether local files go once an operation is durable: after deletions, and
-// with settings of retention. Copies, and what undoes them, would take all that there is.
-func frees(op string) bool {
-	switch op {
-	case "delete topic", "purge", "raise log start", "set configs":
-		return true
-	}
-	return false
-}
-
 // commit runs writes in one transaction and answers them. If the disk has no room for
 // it, those that make some are tried by themselves.
 func (s *Store) commit(d *db, writes []*request) {
@@ -136,7 +127,7 @@ func (s *Store) commit(d *db, writes []*request) {
 	if errors.Is(err, sqlite3.FULL) {
 		full := err
 		writes = slices.DeleteFunc(writes, func(r *request) bool {
-			if frees(r.op) {
+			if sqlstore.FreesSpace(r.op) {
 				return false
 			}
 			r.done <- s.explain(r.op, full)
@@ -236,7 +227,7 @@ func (s *Store) usable() error {
 	return nil
 }
 
-const wayOut = "run `strandline rebuild --in-place`, which makes a new one from the bucket and keeps the records that are in the data directory"
+const wayOut = sqlstore.RebuildAdvice
 
 // bringBack says what to do about a file that cannot be read. Without a bucket there is but
 // the first way.

@@ -1,4 +1,4 @@
-package sqlite
+package sqlstore
 
 import (
 	"encoding/binary"
@@ -13,13 +13,12 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Two columns hold more than a value: segments.epochs and changes.topic. Their
-// bytes are described in docs/format/control-plane.md. Every length is compared
-// with a limit before anything is allocated for it.
+// This file encodes the structured columns, as described in docs/format/control-plane.md. The
+// decoders check every length against a limit before they allocate.
 
 var errShort = errors.New("it ends too early")
 
-// reader takes a blob apart. After an error every value is zero.
+// reader decodes a blob. After the first error, its methods return zero values.
 type reader struct {
 	b   []byte
 	err error
@@ -66,7 +65,7 @@ func (r *reader) bytes(limit int) []byte {
 	return out
 }
 
-// count reads a count of things that take at least size bytes each.
+// count reads the length of a list whose elements occupy at least size bytes each.
 func (r *reader) count(limit, size int) int {
 	n := int(r.uvarint(uint64(limit)))
 	if r.err == nil && n > len(r.b)/size {
@@ -85,8 +84,8 @@ func (r *reader) end() error {
 	return r.err
 }
 
-// encodeLineage is a count, then epoch and start of each entry, as differences
-// from the entry before.
+// encodeLineage encodes the entry count, then each entry's epoch and start offset as deltas from
+// the previous entry.
 func encodeLineage(l tiers.Lineage) []byte {
 	b := binary.AppendUvarint(make([]byte, 0, 2+6*len(l)), uint64(len(l)))
 	var last tiers.EpochStart
@@ -123,8 +122,8 @@ func decodeLineage(b []byte) (tiers.Lineage, error) {
 	return out, nil
 }
 
-// encodeChange is what changed: the topic, or a log start. Revision and deletion
-// are columns of their own.
+// encodeChange encodes the changed topic or log start offset. The revision and the deletion flag
+// are stored in separate columns.
 func encodeChange(c control.Change) []byte {
 	if c.Raised == nil {
 		return encodeTopic(c.Topic)
@@ -164,8 +163,7 @@ const (
 	kindTopic  = 3 // since version 3 of the tables
 )
 
-// encodeTopic is a version, id, name, revision, instant, the settings by key and
-// the partitions.
+// encodeTopic encodes the kind, ID, name, revision, creation time, sorted configs and partitions.
 func encodeTopic(t control.Topic) []byte {
 	b := append([]byte{kindTopic}, t.ID[:]...)
 	b = appendString(b, t.Name)
@@ -187,7 +185,7 @@ func encodeTopic(t control.Topic) []byte {
 	return b
 }
 
-// appendNodes writes a count and as many node ids.
+// appendNodes appends a count followed by the node IDs.
 func appendNodes(b []byte, nodes []tiers.NodeID) []byte {
 	b = binary.AppendUvarint(b, uint64(len(nodes)))
 	for _, n := range nodes {
@@ -196,7 +194,7 @@ func appendNodes(b []byte, nodes []tiers.NodeID) []byte {
 	return b
 }
 
-// maxReplicas is the most nodes that one partition is on.
+// maxReplicas is the maximum number of replicas of a partition.
 const maxReplicas = 1000
 
 func (r *reader) nodes() []tiers.NodeID {
@@ -211,7 +209,7 @@ func (r *reader) nodes() []tiers.NodeID {
 	return out
 }
 
-// encodeNodes is what the columns replicas and in_sync hold: nothing if there is none.
+// encodeNodes encodes the replicas or in_sync column. An empty list is an empty blob.
 func encodeNodes(nodes []tiers.NodeID) []byte {
 	if len(nodes) == 0 {
 		return []byte{}

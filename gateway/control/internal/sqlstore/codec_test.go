@@ -1,4 +1,4 @@
-package sqlite
+package sqlstore
 
 import (
 	"bytes"
@@ -104,8 +104,7 @@ func TestGoldenColumns(t *testing.T) {
 	}
 }
 
-// TestDecodersRefuse shows that lengths are checked before anything is made for
-// them, and that what no encoder writes is refused.
+// TestDecodersRefuse checks that the decoders reject oversized lengths and malformed input.
 func TestDecodersRefuse(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"count above the limit": {0xff, 0xff, 0xff, 0x7f}, "count above what follows": {0x80, 0x80, 0x04},
