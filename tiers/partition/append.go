@@ -290,13 +290,13 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 		c.err = g.err
 		return
 	}
-	if in := s.replicas.inSync(); c.all && in < s.config.MinInSync {
+	if in := s.isr.inSync(); c.all && in < s.config.MinInSync {
 		c.err = tiers.E(tiers.NotEnoughReplicas, "append", s.place, "%d replicas are in sync, min.insync.replicas is %d", in, s.config.MinInSync)
 		return
 	}
 	base, duplicate, err := s.local.Producers().Check(c.header, g.headers)
 	switch {
-	case c.all && tiers.KindOf(err) == tiers.DuplicateSequence && !s.replicas.known():
+	case c.all && tiers.KindOf(err) == tiers.DuplicateSequence && !s.isr.known():
 		c.err = tiers.E(tiers.ReplicasTimedOut, "append", s.place, "not all replicas in sync can tell yet: %w", err)
 		return
 	case err != nil:
@@ -304,7 +304,7 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 		return
 	case duplicate:
 		// When the first one was stamped is not kept.
-		c.result = AppendResult{Base: base, AppendTime: -1, LogStart: s.local.LogStart()}
+		c.result = AppendResult{Base: base, AppendTime: -1, LogStart: s.authority().start}
 		if base >= g.start {
 			g.repeats = append(g.repeats, c)
 		}
@@ -352,7 +352,7 @@ func (s *state) stamp(g *gathered, c *appendCall) {
 }
 
 func (s *state) result(h batch.Header, base tiers.Offset) AppendResult {
-	r := AppendResult{Base: base, AppendTime: -1, LogStart: s.local.LogStart()}
+	r := AppendResult{Base: base, AppendTime: -1, LogStart: s.authority().start}
 	if s.config.LogAppendTime {
 		r.AppendTime = h.MaxTimestamp
 	}
@@ -385,8 +385,8 @@ func (s *state) onWritten() error {
 	case AckFsync:
 		return s.sync()
 	case AckInterval:
-		if s.flushAt.IsZero() {
-			s.flushAt = s.now().Add(s.config.FlushEvery)
+		if s.flusher.at.IsZero() {
+			s.flusher.at = s.now().Add(s.config.FlushEvery)
 		}
 	case AckOS:
 	}

@@ -245,7 +245,7 @@ func TestRefusalsAreToldNowAndThen(t *testing.T) {
 		if said := strings.Count(w.noise.String(), "the disk refused"); said != minute+1 {
 			t.Errorf("minute %d: told %d times:\n%s", minute, said, w.noise)
 		}
-		now = now.Add(tellAgain)
+		now = now.Add(diskErrorLogInterval)
 	}
 	f.Clear()
 	d.fill(1)

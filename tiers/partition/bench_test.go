@@ -218,7 +218,7 @@ func inBucket(b *testing.B, segments int) (*driven, time.Time) {
 func BenchmarkIdlePass(b *testing.B) {
 	d, _ := inBucket(b, 1000)
 	for b.Loop() {
-		d.s.onRetain()
+		d.s.retention.startPass(d.s)
 	}
 }
 
@@ -226,7 +226,7 @@ func BenchmarkIdlePass(b *testing.B) {
 func BenchmarkDuePass(b *testing.B) {
 	d, now := inBucket(b, 10_000)
 	for b.Loop() {
-		if p := plan.Retention(d.s.passFacts(d.s.rowList()), now); p.LogStart != 0 {
+		if p := plan.Retention(d.s.retention.facts(d.s, d.s.rowList()), now); p.LogStart != 0 {
 			b.Fatalf("the log is to start at %d", p.LogStart)
 		}
 	}
@@ -237,7 +237,7 @@ func BenchmarkDuePass(b *testing.B) {
 func BenchmarkPolicyFacts(b *testing.B) {
 	d, now := inBucket(b, 10_000)
 	for b.Loop() {
-		if p := d.s.pass(now, plugins.Unprotected, 0); len(p.Segments) <= 10_000 {
+		if p := d.s.policy.input(d.s, now, plugins.Unprotected, 0); len(p.Segments) <= 10_000 {
 			b.Fatalf("%d segments", len(p.Segments))
 		}
 	}

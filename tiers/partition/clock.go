@@ -39,11 +39,11 @@ func drift(since, now time.Time) time.Duration {
 	return (now.Round(0).Sub(since.Round(0)) - now.Sub(since)).Abs()
 }
 
-// onClock looks at the clock before ages are counted by it.
-func (s *state) onClock(now time.Time) {
-	was := s.clock
-	s.clock = was.look(now)
-	if was.set.IsZero() && !s.clock.set.IsZero() {
+// checkClock looks at the clock before ages are counted by it.
+func (re *retentionEnforcer) checkClock(s *state, now time.Time) {
+	was := re.clock
+	re.clock = was.look(now)
+	if was.set.IsZero() && !re.clock.set.IsZero() {
 		s.log.Warn("the clock was set by more than an hour, or the machine slept: nothing is deleted by its age until the clock has gone on steadily for some minutes",
 			"was", was.trusted.Add(now.Sub(was.trusted)).UTC(), "is", now.UTC())
 	}

@@ -46,7 +46,7 @@ func TestClockSet(t *testing.T) {
 				t.Helper()
 				*clock = setClock(clock.Add(after), set)
 				d.mustRetain()
-				d.step((*state).onLook)
+				d.step(func(s *state) { s.evictor.refresh(s) })
 				d.runAll()
 				if v := d.View(); v.LogStart != log || v.LocalLogStart != disk {
 					t.Errorf("%s: %+v, want the log from %d and the disk from %d on", when, v.Watermarks, log, disk)
@@ -62,7 +62,7 @@ func TestClockSet(t *testing.T) {
 				t.Error(why)
 			}
 			pass("right again", time.Second, -month, 0, 0)
-			if !d.s.clock.set.IsZero() {
+			if !d.s.retention.clock.set.IsZero() {
 				t.Error("it is not trusted")
 			}
 			pass("set for good", retainEvery, month, 0, 0)
@@ -77,7 +77,7 @@ func TestClockSetSize(t *testing.T) {
 	_, d, clock := settable(t, true, keep(func(r *Retention) { r.Total = plan.Limits{Bytes: 0, Age: week} }))
 	*clock = setClock(clock.Add(time.Minute), month)
 	d.mustRetain()
-	if v := d.View(); v.LogStart != 6 || d.s.clock.set.IsZero() {
+	if v := d.View(); v.LogStart != 6 || d.s.retention.clock.set.IsZero() {
 		t.Errorf("%+v", v.Watermarks)
 	}
 	d.end()

@@ -94,7 +94,7 @@ func (cs *consumers) forget(name string) {
 func (o *Owner) LastPolled(ctx context.Context, group string) (last tiers.Offset, err error) {
 	err = o.do(ctx, "look up a consumer", func(s *state) {
 		last = tiers.NoOffset
-		if c, known := s.poll.known.byName[group]; known {
+		if c, known := s.poller.known.byName[group]; known {
 			last = c.last
 		}
 	})
@@ -107,6 +107,6 @@ func (o *Owner) LastPolled(ctx context.Context, group string) (last tiers.Offset
 // ForgetPolled forgets what a group was given.
 func (o *Owner) ForgetPolled(ctx context.Context, group string) error {
 	return o.do(ctx, "forget a consumer", func(s *state) {
-		s.poll.known.forget(group)
+		s.poller.known.forget(group)
 	})
 }

@@ -6,8 +6,8 @@ package partition
 //	plan -> startJob (row CopyStarted) -> uploadJob (objects, read back)
 //	     -> finishJob (row CopyFinished) -> applyJob -> RemoteEnd moves
 //
-// A step that fails leads to undo.go, one whose outcome nobody knows to
-// settleJob, which asks the registry first (R3).
+// A step that fails leads to remotedelete.go, one whose outcome nobody knows to
+// resolveJob, which asks the registry first (R3).
 
 import (
 	"context"
@@ -17,6 +17,41 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
+
+// uploader copies closed segments to the object store, one at a time and in offset order.
+type uploader struct {
+	noActivity
+	current   *attempt // the upload in flight, or nil
+	retry     backoff
+	trouble   *CopyTrouble // why uploads are failing, or nil
+	idle      uploadIdle
+	waiters   []copyWaiter // callers of CopyAll
+	gapLogged bool         // a gap in the remote log has been reported
+}
+
+func (*uploader) jobBudget() int { return 1 }
+
+func (up *uploader) nextDeadline(s *state) time.Time { return s.retryDeadline(up.retry.at) }
+
+func (up *uploader) configure(*state, Config) {
+	up.retry = backoff{} // tiering may have been switched on
+}
+
+func (up *uploader) stop(s *state, err error) {
+	up.failWaiters(err)
+	if s.ended != nil {
+		up.endAttempt()
+		up.clearStall(s)
+	}
+}
+
+// currentBase is where the segment that is being copied begins.
+func (up *uploader) currentBase() tiers.Offset {
+	if up.current == nil {
+		return tiers.NoOffset
+	}
+	return up.current.seg.Base
+}
 
 // attempt is one try to copy one segment. A retry is another attempt with
 // another id (R3).
@@ -33,9 +68,9 @@ type attempt struct {
 
 func (a attempt) at(point string) Point { return Point{point, a.name, a.seg.Base} }
 
-// rested is what planning has seen when it found nothing to do, so that it need
+// uploadIdle is what planning has seen when it found nothing to do, so that it need
 // not look again at every append.
-type rested struct {
+type uploadIdle struct {
 	files *files
 	index *remoteindex.Index
 	until tiers.Offset // the last stable offset that lets the next segment go
@@ -46,58 +81,25 @@ func (s *state) tiered() bool {
 	return s.bucket && s.config.Remote && !s.config.Retention.CopyPaused
 }
 
-// onPlan decides what workers should do next. The last View is up to date.
-func (s *state) onPlan() {
-	s.onWaiters()
-	if s.closing || s.offline() != nil {
+// plan begins the next copy, if there is one.
+func (up *uploader) plan(s *state) {
+	if !s.bucket || up.current != nil || s.reloader.busy || s.reloader.stale || !up.retry.due(s.plannedAt) {
 		return
 	}
-	s.plannedAt = s.now()
-	s.onPlanFree()
-	if !s.id.Leads() {
-		s.onPlanReload()
-		return
-	}
-	s.onPlanInSync()
-	s.onPlanRaise()
-	s.onPlanForget()
-	s.onPlanRemove()
-	s.onPlanRetain()
-	if !s.bucket || s.copying != nil || s.reloading || !s.copyRetry.due(s.plannedAt) {
-		return
-	}
-	if s.indexOld {
-		s.onPlanReload()
-		return
-	}
-	s.onPlanCopy()
-}
-
-// onPlanReload reads the rows again if they may say more than the index.
-func (s *state) onPlanReload() {
-	if !s.bucket || !s.indexOld || s.reloading || !s.copyRetry.due(s.plannedAt) || s.remove.marks { // its outcome comes first
-		return
-	}
-	s.reloading = true
-	s.todo = append(s.todo, reloadJob{s.tokens(), s.fence(), s.id.Name})
-}
-
-// onPlanCopy begins the next copy, if there is one.
-func (s *state) onPlanCopy() {
 	if !s.tiered() {
-		if len(s.waiters) > 0 { // copies were switched off since they came
-			s.onWaitersFailed(s.untieredErr())
+		if len(up.waiters) > 0 { // copies were switched off since they came
+			up.failWaiters(s.untieredErr())
 		}
 		return
 	}
-	v, r := s.view, s.rested
+	v, r := s.view, up.idle
 	if r.files == v.files && r.index == v.index && v.LastStable < r.until {
 		return
 	}
-	seg, until, ok := s.nextCopy(v)
+	seg, until, ok := up.nextSegment(s, v)
 	if !ok {
-		s.rested = rested{v.files, v.index, until}
-		s.onNothingToCopy(until)
+		up.idle = uploadIdle{v.files, v.index, until}
+		up.failBlockedWaiters(s, until)
 		return
 	}
 	if !v.files.share() {
@@ -107,7 +109,7 @@ func (s *state) onPlanCopy() {
 		tokens: s.tokens(), fence: s.fence(), seg: seg, lineage: v.Lineage.TruncateEnd(seg.End), files: v.files,
 		cluster: s.cluster, name: s.id.Name, began: s.now(),
 	}
-	s.copying = &a
+	up.current = &a
 	s.todo = append(s.todo, startJob{a})
 }
 
@@ -115,17 +117,17 @@ func (s *state) fence() Fence {
 	return Fence{Partition: s.id.ID, Gen: s.id.Gen, Epoch: s.id.Epoch}
 }
 
-// nextCopy chooses the segment to copy next (R1, R4). If there is none, until is
+// nextSegment chooses the segment to copy next (R1, R4). If there is none, until is
 // the last stable offset that will let the next one go.
-func (s *state) nextCopy(v *View) (seg tiers.RemoteSegment, until tiers.Offset, ok bool) {
+func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, until tiers.Offset, ok bool) {
 	copied, hole := v.index.Copied(remoteindex.CopyState{
-		Truth: remoteindex.Truth{Lineage: v.Lineage, Start: v.LogStart, Bound: v.LogEnd},
-		Log:   v.Lineage, LocalFrom: v.LocalLogStart, LogEnd: v.LogEnd,
+		Truth: v.authority.whole(),
+		Log:   v.localLineage, LocalFrom: v.LocalLogStart, LogEnd: v.LogEnd,
 	})
 	segs := localFacts(s.local.Segments())
 	next, ok := plan.Copy(plan.CopyFacts{Segments: segs, Copied: copied, LogStart: v.LogStart, LastStable: v.LastStable, Lineage: v.Lineage})
 	if hole || next.Hole > 0 {
-		s.onHole(copied, next)
+		up.reportGap(s, copied, next)
 	}
 	if !ok {
 		return tiers.RemoteSegment{}, undecided(segs, max(copied, v.LogStart)), false
@@ -136,16 +138,16 @@ func (s *state) nextCopy(v *View) (seg tiers.RemoteSegment, until tiers.Offset, 
 	}, 0, true
 }
 
-// onHole raises the alarm of R4, once.
-func (s *state) onHole(copied tiers.Offset, next plan.CopyNext) {
-	if s.holeTold {
+// reportGap raises the alarm of R4, once.
+func (up *uploader) reportGap(s *state, copied tiers.Offset, next plan.CopyNext) {
+	if up.gapLogged {
 		return
 	}
-	s.holeTold = true
+	up.gapLogged = true
 	s.metrics.hole()
 	v := s.view
 	ends := v.LocalLogStart
-	if p, ok := v.index.Next(v.RemoteEnd, v.truth()); ok {
+	if p, ok := v.index.Next(v.RemoteEnd, v.authority.readable()); ok {
 		ends = min(ends, p.From)
 	}
 	s.log.Error("the remote tier has a hole that no local segment can fill, nothing behind it is copied: restore the objects, or give up what is below hole_ends with `strandline topic trim`",
@@ -180,13 +182,13 @@ type startDone struct {
 func (r startDone) on(s *state) {
 	switch {
 	case s.offline() != nil:
-		s.onCopyEnded()
+		s.uploader.endAttempt()
 	case tiers.KindOf(r.err) == tiers.StaleFence:
-		s.onCopyFailed(r.seg, r.err)
+		s.uploader.fail(s, r.seg, r.err)
 	case r.err != nil:
-		s.todo = append(s.todo, settleJob{r.attempt, r.err})
+		s.todo = append(s.todo, resolveJob{r.attempt, r.err})
 	case r.tokens != s.tokens():
-		s.onCopyStale(r.attempt)
+		s.uploader.discard(s, r.attempt)
 	default:
 		s.todo = append(s.todo, uploadJob{r.attempt})
 	}
@@ -205,12 +207,12 @@ type uploadDone struct {
 func (r uploadDone) on(s *state) {
 	switch {
 	case s.offline() != nil:
-		s.onCopyEnded()
+		s.uploader.endAttempt()
 	case r.err != nil:
-		s.onUndo(r.seg)
-		s.onCopyFailed(r.seg, r.err)
+		s.deleter.addLeftover(r.seg)
+		s.uploader.fail(s, r.seg, r.err)
 	case r.tokens != s.tokens():
-		s.onCopyStale(r.attempt)
+		s.uploader.discard(s, r.attempt)
 	default:
 		s.todo = append(s.todo, finishJob{r.attempt})
 	}
@@ -233,12 +235,12 @@ type finishDone struct {
 func (r finishDone) on(s *state) {
 	switch {
 	case s.offline() != nil:
-		s.onCopyEnded()
+		s.uploader.endAttempt()
 	case tiers.KindOf(r.err) == tiers.StaleFence:
 		// The row stays in CopyStarted: whoever leads now removes it.
-		s.onCopyFailed(r.seg, r.err)
+		s.uploader.fail(s, r.seg, r.err)
 	case r.err != nil:
-		s.todo = append(s.todo, settleJob{r.attempt, r.err})
+		s.todo = append(s.todo, resolveJob{r.attempt, r.err})
 	default:
 		s.todo = append(s.todo, applyJob{r.attempt})
 	}
@@ -259,63 +261,63 @@ type copyDone struct{ attempt }
 // the rows (F3, F4).
 func (r copyDone) on(s *state) {
 	if s.offline() != nil {
-		s.onCopyEnded()
+		s.uploader.endAttempt()
 		return
 	}
 	if r.tokens == s.tokens() {
 		r.seg.State = tiers.CopyFinished
 		s.onCopied(r.seg)
 	} else {
-		s.indexOld = true
+		s.reloader.stale = true
 	}
-	if s.trouble != nil {
-		s.log.Info("copying to the bucket works again", "failures", s.copyRetry.failures)
+	if s.uploader.trouble != nil {
+		s.log.Info("copying to the bucket works again", "failures", s.uploader.retry.failures)
 	}
-	s.copyRetry = backoff{}
-	s.onNotStalled()
+	s.uploader.retry = backoff{}
+	s.uploader.clearStall(s)
 	s.metrics.copied(r.seg.Size, s.now().Sub(r.began))
 	s.log.Debug("copied a segment", "base", r.seg.Base, "end", r.seg.End, "bytes", r.seg.Size, "id", r.seg.ID)
-	s.onCopyEnded()
-	s.onLook() // the disk may be freed of what is in the bucket now
+	s.uploader.endAttempt()
+	s.evictor.refresh(s) // the disk may be freed of what is in the bucket now
 }
 
-// onCopyStale gives up an attempt that was planned on what is no longer so.
-func (s *state) onCopyStale(a attempt) {
+// discard gives up an attempt that was planned on what is no longer so.
+func (up *uploader) discard(s *state, a attempt) {
 	s.log.Info("the log changed under a copy: it is undone", "base", a.seg.Base, "end", a.seg.End, "id", a.seg.ID)
-	s.onUndo(a.seg)
-	s.indexOld = true
-	s.onCopyEnded()
+	s.deleter.addLeftover(a.seg)
+	s.reloader.stale = true
+	up.endAttempt()
 }
 
-// onCopyFailed counts a failure. It is told once, not at every try.
-func (s *state) onCopyFailed(seg tiers.RemoteSegment, err error) {
-	s.onCopyEnded()
-	s.copyRetry = s.copyRetry.next(s.now(), s.jitter)
+// fail counts a failure. It is told once, not at every try.
+func (up *uploader) fail(s *state, seg tiers.RemoteSegment, err error) {
+	up.endAttempt()
+	up.retry = up.retry.next(s.now(), s.jitter)
 	s.metrics.copyFailed()
-	told := s.log.Debug
-	if s.trouble == nil {
+	logAt := s.log.Debug
+	if up.trouble == nil {
 		s.metrics.stalled(1)
-		s.trouble = &CopyTrouble{Since: s.now(), Err: err}
-		told = s.log.Warn
+		up.trouble = &CopyTrouble{Since: s.now(), Err: err}
+		logAt = s.log.Warn
 	}
-	told("a copy to the bucket failed: appends and local reads go on, it is tried again until it works",
-		"base", seg.Base, "end", seg.End, "id", seg.ID, "failures", s.copyRetry.failures, "error", err)
-	s.onWaitersFailed(tiers.E(copyKind(err), "copy", s.place, "segment [%d,%d): %w", seg.Base, seg.End, err))
+	logAt("a copy to the bucket failed: appends and local reads go on, it is tried again until it works",
+		"base", seg.Base, "end", seg.End, "id", seg.ID, "failures", up.retry.failures, "error", err)
+	up.failWaiters(tiers.E(copyKind(err), "copy", s.place, "segment [%d,%d): %w", seg.Base, seg.End, err))
 }
 
-// onNotStalled ends that copies fail: one went well, or there is nothing to copy.
-func (s *state) onNotStalled() {
-	if s.trouble != nil {
-		s.trouble = nil
+// clearStall ends that copies fail: one went well, or there is nothing to copy.
+func (up *uploader) clearStall(s *state) {
+	if up.trouble != nil {
+		up.trouble = nil
 		s.metrics.stalled(-1)
 	}
 }
 
-// onCopyEnded frees the place for the next attempt.
-func (s *state) onCopyEnded() {
-	if s.copying != nil {
-		s.copying.files.drop()
-		s.copying = nil
+// endAttempt frees the place for the next attempt.
+func (up *uploader) endAttempt() {
+	if up.current != nil {
+		up.current.files.drop()
+		up.current = nil
 	}
-	s.rested = rested{}
+	up.idle = uploadIdle{}
 }

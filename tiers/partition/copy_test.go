@@ -199,7 +199,7 @@ func TestI12(t *testing.T) {
 		d.replaceTail(5, 1)
 		w.rows.epoch = d.s.id.Epoch
 		d.take("copy.started") // it was planned on the old log: its outcome is stale
-		d.step(uploadDone{attempt: *d.s.copying}.on)
+		d.step(uploadDone{attempt: *d.s.uploader.current}.on)
 		d.run("remove.mark")
 		d.run("remove.drop")
 		d.run("remove.row")
@@ -357,11 +357,11 @@ func TestR3RetryHasNewID(t *testing.T) {
 	d.fill(2)
 	d.roll()
 	d.run("copy.planned")
-	first := d.s.copying.seg.ID
+	first := d.s.uploader.current.seg.ID
 	d.runAll()
 	clock = clock.Add(time.Minute)
 	d.step((*state).onTick)
-	if d.s.copying == nil || d.s.copying.seg.ID == first {
+	if d.s.uploader.current == nil || d.s.uploader.current.seg.ID == first {
 		t.Fatal("the retry has the same id, or there is none")
 	}
 	d.runAll()
@@ -384,8 +384,8 @@ func TestUndoWithoutRow(t *testing.T) {
 	}
 	d.run("remove.mark")
 	d.run("remove.drop")
-	if len(w.bucket.Keys("")) != 0 || len(d.s.remove.list) != 0 {
-		t.Fatalf("left: %v, %v", w.bucket.Keys(""), d.s.remove.list)
+	if len(w.bucket.Keys("")) != 0 || len(d.s.deleter.list) != 0 {
+		t.Fatalf("left: %v, %v", w.bucket.Keys(""), d.s.deleter.list)
 	}
 	d.end()
 }
@@ -396,7 +396,7 @@ func TestStaleReload(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(4)
-	d.step(func(s *state) { s.indexOld = true })
+	d.step(func(s *state) { s.reloader.stale = true })
 	stale := d.take("index.reload").run(t.Context(), d.tools())
 	d.replaceTail(2, 1)
 	d.step(stale.on)
@@ -458,11 +458,11 @@ func TestP6BucketDown(t *testing.T) {
 	var waits []time.Duration
 	for range 9 {
 		d.runAll()
-		at := d.s.copyRetry.at
+		at := d.s.uploader.retry.at
 		waits = append(waits, at.Sub(clock))
 		clock = at.Add(-1)
 		d.step((*state).onTick)
-		if d.s.copying != nil {
+		if d.s.uploader.current != nil {
 			t.Fatal("it is tried again before its time")
 		}
 		clock = at
@@ -523,7 +523,7 @@ func TestTVR9HoleIsAlarmed(t *testing.T) {
 	d.s.onIndex(rows)
 	d.publish(d.s)
 	d.s.onPlan()
-	d.s.rested = rested{}
+	d.s.uploader.idle = uploadIdle{}
 	d.s.onPlan()
 	if n := strings.Count(w.noise.String(), "has a hole"); n != 1 {
 		t.Fatalf("%d alarms:\n%s", n, w.noise)

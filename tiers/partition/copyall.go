@@ -21,7 +21,7 @@ type copyWaiter struct {
 // the end of the last one that was closed at the call, or with the first error.
 func (o *Owner) CopyAll(ctx context.Context) error {
 	answer := make(chan error, 1)
-	if err := o.do(ctx, "copy", func(s *state) { s.onCopyAll(answer) }); err != nil {
+	if err := o.do(ctx, "copy", func(s *state) { s.uploader.addWaiter(s, answer) }); err != nil {
 		return err
 	}
 	select {
@@ -32,7 +32,7 @@ func (o *Owner) CopyAll(ctx context.Context) error {
 	}
 }
 
-func (s *state) onCopyAll(answer chan<- error) {
+func (up *uploader) addWaiter(s *state, answer chan<- error) {
 	if err := s.led("copy"); err != nil {
 		answer <- err
 		return
@@ -43,10 +43,10 @@ func (s *state) onCopyAll(answer chan<- error) {
 	}
 	segs := s.local.Segments()
 	target := segs[len(segs)-1].Base // the last closed one ends where the active one begins
-	s.waiters = append(s.waiters, copyWaiter{target, answer})
-	s.copyRetry.at = time.Time{}
-	s.remove.hurry()
-	s.rested = rested{}
+	up.waiters = append(up.waiters, copyWaiter{target, answer})
+	up.retry.at = time.Time{}
+	s.deleter.retryNow()
+	up.idle = uploadIdle{}
 }
 
 // untieredErr is why there are no copies to wait for.
@@ -54,13 +54,13 @@ func (s *state) untieredErr() error {
 	return tiers.E(tiers.InvalidConfig, "copy", s.place, "segments are not copied: it takes a bucket, remote.storage.enable=true and remote.log.copy.disable=false")
 }
 
-// onWaiters answers those whose target is reached.
-func (s *state) onWaiters() {
-	if len(s.waiters) == 0 {
+// notifyWaiters answers those whose target is reached.
+func (up *uploader) notifyWaiters(s *state) {
+	if len(up.waiters) == 0 {
 		return
 	}
 	end := s.view.RemoteEnd
-	s.waiters = slices.DeleteFunc(s.waiters, func(w copyWaiter) bool {
+	up.waiters = slices.DeleteFunc(up.waiters, func(w copyWaiter) bool {
 		if end < w.target {
 			return false
 		}
@@ -69,24 +69,24 @@ func (s *state) onWaiters() {
 	})
 }
 
-// onWaitersFailed answers everybody.
-func (s *state) onWaitersFailed(err error) {
-	for _, w := range s.waiters {
+// failWaiters answers everybody.
+func (up *uploader) failWaiters(err error) {
+	for _, w := range up.waiters {
 		w.answer <- err
 	}
-	s.waiters = nil
+	up.waiters = nil
 }
 
-// onNothingToCopy tells those who wait that copying does not bring them on: only a
+// failBlockedWaiters tells those who wait that copying does not bring them on: only a
 // client can decide a transaction, and only an operator can fill a hole.
-func (s *state) onNothingToCopy(until tiers.Offset) {
-	if len(s.waiters) == 0 {
+func (up *uploader) failBlockedWaiters(s *state, until tiers.Offset) {
+	if len(up.waiters) == 0 {
 		return
 	}
 	reason := "nothing is left to copy"
 	if until != noLimit {
 		reason = fmt.Sprintf("the segment that ends at %d is not decided yet (R1)", until)
 	}
-	s.onWaitersFailed(tiers.E(tiers.OffsetNotAvailable, "copy", s.place,
+	up.failWaiters(tiers.E(tiers.OffsetNotAvailable, "copy", s.place,
 		"the remote tier ends at %d, the last stable offset is %d: %s", s.view.RemoteEnd, s.view.LastStable, reason))
 }

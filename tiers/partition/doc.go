@@ -8,6 +8,9 @@
 // compares its tokens in the same step that applies it). docs/CONCURRENCY.md has
 // the picture.
 //
+// Background work is divided into activities (activity.go). Decisions about the remote tier
+// take their lineage and bounds from state.authority (authority.go).
+//
 // Who may touch what is in the signatures, and a test reads them:
 //
 //	func (o *Owner) Append(ctx, ...)      any caller: channels and the View
@@ -32,6 +35,6 @@
 //	(P7) The log start is remembered, then on disk, then in the View, and only then
 //	     does anything below it go (R8). Above it nothing leaves a tier that the
 //	     other one does not hold; the bucket is asked for that, not only the rows.
-//	(P8) There is one way out of the bucket (remove.go), for whatever reason, and
+//	(P8) There is one way out of the bucket (remotedelete.go), for whatever reason, and
 //	     what is on it is derived, never only remembered.
 package partition

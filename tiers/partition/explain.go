@@ -21,20 +21,20 @@ type explaining struct {
 // onExplain gathers the facts. Protected groups have still to read what ends above protected.
 func (s *state) onExplain(protected tiers.Offset) explaining {
 	v := s.view
-	total, onDisk := s.limits()
+	total, onDisk := s.retention.limits(s)
 	e := explaining{
 		facts: plan.ExplainFacts{
 			LogStart: v.LogStart, Copied: s.tiered(), Paused: s.bucket && s.config.Remote && s.config.Retention.CopyPaused,
-			Limits: total, Local: onDisk, Roll: s.rollLimits(), Held: tiers.NoOffset, Unavailable: s.unknown(), ClockSet: !s.clock.set.IsZero(), Now: s.now(),
+			Limits: total, Local: onDisk, Roll: s.rollLimits(), Held: tiers.NoOffset, Unavailable: s.indexIncomplete(), ClockSet: !s.retention.clock.set.IsZero(), Now: s.now(),
 			Policy: s.config.Retention.Policy != (Policy{}), LegalHold: s.config.Retention.LegalHold, Protected: protected,
 		},
-		truth: remoteindex.Truth{Lineage: v.Lineage, Start: v.LogStart, Bound: v.LogEnd},
+		truth: v.authority.whole(),
 		from:  max(v.RemoteEnd, v.LogStart),
 	}
 	if v.Held != nil {
 		e.facts.Held = v.Held.Base
 	}
-	totals := s.index.Totals(v.Lineage, v.LogStart, v.LogEnd)
+	totals := s.index.Totals(v.authority.lineage, v.authority.start, v.authority.end)
 	e.facts.TotalBytes = totals.Bytes
 	for _, seg := range s.local.Segments() {
 		e.facts.LocalBytes += seg.Size
@@ -53,7 +53,7 @@ func (s *state) why(e *explaining, row *tiers.RemoteSegment, seg *local.Segment)
 		from, end := remoteindex.SafeRange(*row, e.truth)
 		p = plan.Placement{
 			Base: row.Base, Next: row.End, Size: row.Size, MaxTimestamp: row.MaxTimestamp, Created: row.CreatedAt,
-			InBucket: row.State == tiers.CopyFinished, Discarded: end <= from && row.End > e.facts.LogStart, Removal: s.removalOf(row.ID),
+			InBucket: row.State == tiers.CopyFinished, Discarded: end <= from && row.End > e.facts.LogStart, Removal: s.deleter.explain(s, row.ID),
 		}
 	}
 	if seg != nil {
@@ -61,23 +61,23 @@ func (s *state) why(e *explaining, row *tiers.RemoteSegment, seg *local.Segment)
 		p.OnDisk, p.Active, p.FirstAppend = true, seg.Active, seg.FirstAppend
 	}
 	if !p.Active && !p.InBucket && seg != nil && s.config.Remote && s.bucket && seg.Next > e.from {
-		p.Copy = s.copyOf(*seg, e.ahead)
+		p.Copy = s.uploader.explain(s, *seg, e.ahead)
 		e.ahead++
 	}
 	return plan.Explain(p, e.facts)
 }
 
-func (s *state) removalOf(id tiers.SegmentID) *plan.Removal {
-	d := s.remove.byID[id]
+func (rd *remoteDeleter) explain(s *state, id tiers.SegmentID) *plan.Removal {
+	d := rd.byID[id]
 	if d == nil {
 		return nil
 	}
 	at := d.at
-	if shared := s.remove.pause(d); at.Before(shared) {
+	if shared := rd.pause(d); at.Before(shared) {
 		at = shared
 	}
-	if s.inTrash(id) {
-		return &plan.Removal{Trash: true, At: s.graceOf(d)}
+	if rd.inGrace(s, id) {
+		return &plan.Removal{Trash: true, At: rd.graceEnd(s, d)}
 	}
 	r := &plan.Removal{Marked: d.phase >= marked, Emptied: d.phase == emptied, Since: d.since, At: at, Failures: d.failures}
 	if d.err != nil {
@@ -86,13 +86,13 @@ func (s *state) removalOf(id tiers.SegmentID) *plan.Removal {
 	return r
 }
 
-func (s *state) copyOf(seg local.Segment, ahead int) *plan.Copying {
+func (up *uploader) explain(s *state, seg local.Segment, ahead int) *plan.Copying {
 	c := &plan.Copying{
-		Ahead: ahead, Running: s.copying != nil && s.copying.seg.Base == seg.Base, Undecided: seg.Next > s.view.LastStable,
-		Failures: s.copyRetry.failures, Next: s.copyRetry.at,
+		Ahead: ahead, Running: up.current != nil && up.current.seg.Base == seg.Base, Undecided: seg.Next > s.view.LastStable,
+		Failures: up.retry.failures, Next: up.retry.at,
 	}
-	if s.trouble != nil {
-		c.Why = s.trouble.Err.Error()
+	if up.trouble != nil {
+		c.Why = up.trouble.Err.Error()
 	}
 	return c
 }

@@ -37,7 +37,7 @@ func TestTVF1I11StaleCoverageIsNotInstalled(t *testing.T) {
 	c := diverged(t)
 	defer c.end()
 	m := c.nodes[1]
-	m.step(func(s *state) { s.indexOld = true })
+	m.step(func(s *state) { s.reloader.stale = true })
 	read := m.take("index.reload").run(t.Context(), m.tools()) // rlm.computed
 	c.round(1)
 	c.want(1, "{2:0} [0,12) HW 12")
@@ -59,7 +59,7 @@ func TestTVF3NothingCutNothingLost(t *testing.T) {
 	c := diverged(t)
 	defer c.end()
 	m := c.nodes[2]
-	m.step(func(s *state) { s.indexOld = true })
+	m.step(func(s *state) { s.reloader.stale = true })
 	read := m.take("index.reload").run(t.Context(), m.tools())
 	m.step(func(s *state) {
 		if err := s.local.TruncateTo(99); err != nil {
@@ -67,7 +67,7 @@ func TestTVF3NothingCutNothingLost(t *testing.T) {
 		}
 	})
 	m.step(read.on)
-	if m.s.indexOld || m.View().RemoteEnd != 12 {
+	if m.s.reloader.stale || m.View().RemoteEnd != 12 {
 		t.Errorf("the answer was dropped: remote end %d", m.View().RemoteEnd)
 	}
 }
@@ -83,7 +83,7 @@ func TestTVF2I12CopyOfACutTail(t *testing.T) {
 	c.sync(2)
 	l.fill(2)
 	c.first.rows.inSync = []tiers.NodeID{1}
-	l.step(func(s *state) { s.replicas.others[0].InSync = false })
+	l.step(func(s *state) { s.isr.others[0].InSync = false })
 	l.roll()
 	l.run("copy.planned")
 	l.run("copy.started")
@@ -99,7 +99,7 @@ func TestTVF2I12CopyOfACutTail(t *testing.T) {
 	n := c.nodes[2]
 	n.fill(3)
 	c.sync(1)
-	n.step(func(s *state) { s.indexOld = true })
+	n.step(func(s *state) { s.reloader.stale = true })
 	n.roll()
 	n.runAll()
 	if rows := c.first.rows.list(); len(rows) != 1 || rows[0] != "[0,7) copy-finished" {

@@ -151,7 +151,7 @@ func (o *Owner) admit(op string, v *View, current tiers.LeaderEpoch) error {
 // served from the other tier; nothing is skipped. ok is false if there is no copy
 // or it cannot be read either: then the local error counts.
 func (o *Owner) readInstead(ctx context.Context, v *View, r ReadRequest, end tiers.Offset) (res ReadResult, ok bool) {
-	piece, where := v.index.Find(r.From, v.truth())
+	piece, where := v.index.Find(r.From, v.authority.readable())
 	if where != remoteindex.Covered {
 		return res, false
 	}

@@ -465,7 +465,7 @@ func TestR17ValidatedAfterTheRead(t *testing.T) {
 func TestDeletedUnderTheRead(t *testing.T) {
 	w, d := tiered(t)
 	// A second segment for [0,2) takes over: same bytes, another id.
-	first, _ := d.View().index.Find(0, d.View().truth())
+	first, _ := d.View().index.Find(0, d.View().authority.readable())
 	again := first.Segment
 	again.ID, again.CopierEpoch = tiers.SegmentID{99}, 1
 	for _, of := range []func(tiers.RemoteSegment) string{remote.SegmentKey, remote.MetaKey} {

@@ -39,7 +39,7 @@ func (o *Owner) Position() (Position, error) {
 		return Position{}, tiers.E(tiers.Conflict, "follow", o.place, "this node leads the partition in epoch %d", v.Epoch)
 	}
 	p := Position{
-		Leader: o.id.Leader, Epoch: v.Epoch, Next: v.LogEnd, FetchedEpoch: v.Lineage.TruncateEnd(v.LogEnd).EpochFor(v.LogEnd - 1),
+		Leader: o.id.Leader, Epoch: v.Epoch, Next: v.LogEnd, FetchedEpoch: v.localLineage.TruncateEnd(v.LogEnd).EpochFor(v.LogEnd - 1),
 		HighWatermark: v.HighWatermark, LogStart: v.LogStart, tokens: v.tokens,
 	}
 	if v.blank {
@@ -127,7 +127,7 @@ func (s *state) onFollow(asked Position, f Followed, hs []batch.Header) error {
 			return err
 		}
 	}
-	s.told = max(s.told, f.HighWatermark)
+	s.leaderHighWatermark = max(s.leaderHighWatermark, f.HighWatermark)
 	return s.onLeaderStart(f.LogStart)
 }
 
@@ -149,7 +149,7 @@ func (s *state) onCut(to tiers.Offset) error {
 		return s.diskFailed("truncate", err)
 	}
 	end := s.local.LogEnd()
-	s.committed, s.told, s.blank = min(was, end), min(s.told, end), s.isBlank()
+	s.committed, s.leaderHighWatermark, s.blank = min(was, end), min(s.leaderHighWatermark, end), s.isBlank()
 	if end < was {
 		s.history = newHistory(s.newID())
 		s.log.Error("RECORDS THAT WERE COMMITTED ARE CUT: the leader was elected without them", "from", end, "to", was)
@@ -168,7 +168,7 @@ func (s *state) onLeaderStart(start tiers.Offset) error {
 	if err := s.local.RaiseLogStart(to); err != nil {
 		return s.diskFailed("raise log start", err)
 	}
-	s.onLook()
+	s.evictor.refresh(s)
 	return nil
 }
 
@@ -221,14 +221,14 @@ func (o *Owner) Restart(ctx context.Context, asked Position, b Beyond) (Position
 // startFor is where the log begins if it is to start again.
 func (o *Owner) startFor(ctx context.Context, asked Position, b Beyond) (local.Start, error) {
 	if b.Epoch != tiers.NoEpoch && asked.Next < b.LocalLogStart {
-		return o.behindBucket(ctx, b)
+		return o.startAfterRemote(ctx, b)
 	}
 	return local.Start{LogStart: b.LogStart, At: b.LogStart, Producers: b.Producers}, nil
 }
 
-// behindBucket is the state of a log that begins behind a remote segment: at the end
+// startAfterRemote is the state of a log that begins behind a remote segment: at the end
 // of what that has in common with the leader's log (B4).
-func (o *Owner) behindBucket(ctx context.Context, b Beyond) (local.Start, error) {
+func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, error) {
 	later := func(format string, args ...any) (local.Start, error) {
 		return local.Start{}, tiers.E(tiers.RemoteUnavailable, "start again", o.place, "nothing was changed: "+format, args...)
 	}
@@ -251,18 +251,12 @@ func (o *Owner) behindBucket(ctx context.Context, b Beyond) (local.Start, error)
 	if err != nil {
 		return later("the companion of segment [%d,%d): %w", seg.Base, seg.End, err)
 	}
-	_, end, _ := seg.Epochs.EndFor(b.Epoch, seg.End)
 	v := o.View() // what this node has may be the last of what the bucket has lost
-	truth := remoteindex.Truth{Lineage: v.Lineage, Start: v.LogStart, Bound: v.LogEnd}
-	if err := mayGive(ctx, o.deps.Cache, x, max(v.LocalLogStart, b.LogStart), v.LogEnd, truth); err != nil {
+	truth := v.authority.whole()
+	if err := verifyCopies(ctx, o.deps.Cache, x, max(v.LocalLogStart, b.LogStart), v.LogEnd, truth); err != nil {
 		return later("what is on this disk is not given up before its copies were seen: %w", err)
 	}
-	start := local.Start{LogStart: b.LogStart, At: min(end, b.EpochEnd)}
-	start.Lineage = meta.Lineage.TruncateEnd(start.At).TruncateStart(b.LogStart)
-	if start.At == seg.End {
-		start.Producers = meta.Producers
-	}
-	return start, nil
+	return localStart(plan.ResumeInEpoch(seg, meta.Lineage, b.LogStart, b.Epoch, b.EpochEnd), seg, meta), nil
 }
 
 func (s *state) onRestart(asked Position, b Beyond, start local.Start) error {
@@ -290,7 +284,7 @@ func (s *state) onRestart(asked Position, b Beyond, start local.Start) error {
 	s.incarnation++
 	s.blank = false
 	s.history = newHistory(s.newID())
-	s.committed, s.told = start.At, start.At // the bucket has only what is committed
-	s.indexOld = true
+	s.committed, s.leaderHighWatermark = start.At, start.At // the bucket has only what is committed
+	s.reloader.stale = true
 	return nil
 }

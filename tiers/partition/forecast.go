@@ -36,7 +36,7 @@ func (o *Owner) Forecast(ctx context.Context, c Config) (Forecast, error) {
 	}
 	err = o.do(ctx, "forecast retention", func(s *state) {
 		if failed = s.offline(); failed == nil {
-			out = forecast(s.forecastFacts(c), protected, s.onSegments(protected), s.view.LogStart, c.forgets(), s.now().Add(s.retain.every))
+			out = forecast(s.forecastFacts(c), protected, s.onSegments(protected), s.view.LogStart, c.forgets(), s.now().Add(s.retention.every))
 		}
 	})
 	if err != nil {
@@ -58,7 +58,7 @@ func (s *state) forecastFacts(c Config) plan.PassFacts {
 	return plan.PassFacts{
 		Total: plan.TotalFacts{
 			Rows: rows, Local: localFacts(s.local.Segments()), Lineage: v.Lineage.TruncateStart(floor),
-			Floor: floor, LogEnd: v.LogEnd, Copying: tiers.NoOffset, Limits: limits,
+			Floor: floor, LogEnd: v.authority.end, Copying: tiers.NoOffset, Limits: limits,
 		},
 		HighWatermark: v.HighWatermark, RemoteEnd: max(v.RemoteEnd, floor), Copied: c.Remote && !c.Retention.CopyPaused, Local: onDisk,
 	}

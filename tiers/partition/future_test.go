@@ -31,7 +31,7 @@ func TestReport110Future(t *testing.T) {
 	}
 	d.step(func(s *state) { s.config.Retention.Total.Bytes = 1 })
 	d.mustRetain()
-	if v := d.View(); v.LogStart == 0 || v.Held != nil || d.s.retain.held != nil {
+	if v := d.View(); v.LogStart == 0 || v.Held != nil || d.s.retention.held != nil {
 		t.Fatalf("%+v", v.Watermarks)
 	}
 	d.end()

@@ -126,7 +126,7 @@ func (v *View) named(o tiers.Offset) OffsetAt {
 // bucket holds below the log start is not searched (report 078).
 func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offset) (OffsetAt, error) {
 	searched := v.LogStart
-	for p := range v.index.Pieces(v.LogStart, min(v.LocalLogStart, end), v.truth()) {
+	for p := range v.index.Pieces(v.LogStart, min(v.LocalLogStart, end), v.authority.readable()) {
 		searched = p.End
 		if p.Segment.MaxTimestamp < ts {
 			continue
@@ -188,7 +188,7 @@ func (o *Owner) findNewest(ctx context.Context, v *View, end tiers.Offset) (Offs
 		return nowhere(), err
 	}
 	searched := v.LogStart
-	for p := range v.index.Pieces(v.LogStart, min(v.LocalLogStart, end), v.truth()) {
+	for p := range v.index.Pieces(v.LogStart, min(v.LocalLogStart, end), v.authority.readable()) {
 		searched = p.End
 		if p.Segment.MaxTimestamp < max(best.Timestamp, 0) {
 			continue

@@ -19,11 +19,6 @@ type job interface {
 // its tokens stale must change nothing that they guard.
 type outcome interface{ on(s *state) }
 
-// maxJobs bounds the jobs of one owner that are under way, but for reads of polls
-// (maxReads): one copy, one move of the log start, one removal, one reload, one
-// check, one look for copies, one commit of progress, with room to spare.
-const maxJobs = 8
-
 // started is a job that was handed to the scheduler. Whoever claims it first has
 // it: the worker runs it, a Close that gave up waiting sees to it that it never
 // runs.
@@ -38,15 +33,15 @@ func (o *Owner) loop(s *state) {
 	defer cancel()
 	l := &looping{owner: o, ctx: ctx, cancel: cancel, timer: time.NewTimer(time.Hour), fence: o.fence, closing: o.closing}
 	defer l.timer.Stop()
-	s.onTick() // leftovers and the first copy
-	s.onLook() // what lay below the log start already
+	s.onTick()           // leftovers and the first copy
+	s.evictor.refresh(s) // what lay below the log start already
 	for !l.ended {
-		l.settle(s)
+		l.finishStep(s)
 		l.wait(s)
 	}
 	s.onEnd(l.abandoned)
 	o.publish(s)
-	if !s.left {
+	if !s.handedOff {
 		o.closeErr = s.onClose()
 	}
 	close(o.done)
@@ -71,9 +66,9 @@ type looping struct {
 	abandoned bool // some worker may still run
 }
 
-// settle makes the world see what the last step did: the View first, then the
+// finishStep publishes what the last step did: the View first, then the
 // acks (P1), then the jobs.
-func (l *looping) settle(s *state) {
+func (l *looping) finishStep(s *state) {
 	l.owner.publish(s)
 	for _, c := range l.appended {
 		l.owner.room.Release(l.owner.budgetOf(c))
@@ -107,12 +102,12 @@ func (l *looping) wait(s *state) {
 	case done := <-o.outcomes:
 		delete(l.under, done.job)
 		done.outcome.on(s)
-	case <-s.word.news:
-		s.onWord()
+	case <-s.isr.progress.news:
+		s.isr.collectProgress(s)
 	case <-l.timer.C:
 		s.onTick()
-	case h := <-o.heirs:
-		s.onSucceed(h)
+	case h := <-o.successors:
+		s.onHandoff(h)
 		l.abandon() // nobody wants what its workers bring
 	case <-l.fence:
 		l.fence = nil
@@ -138,9 +133,9 @@ type finished struct {
 // start hands the jobs of the last step to the scheduler.
 func (l *looping) start(s *state) {
 	if l.under == nil {
-		l.under = make(map[*started]struct{}, maxJobs)
+		l.under = make(map[*started]struct{})
 	}
-	for len(s.todo) > 0 && len(l.under) < maxJobs {
+	for len(s.todo) > 0 && len(l.under) < cap(l.owner.outcomes) {
 		j := &started{job: s.todo[0]}
 		s.todo = s.todo[1:]
 		if _, reads := j.job.(pollJob); !reads { // whose callers know by themselves that the owner ends
@@ -194,28 +189,18 @@ func (o *Owner) Close(ctx context.Context) error {
 // onFence ends everything but Close.
 func (s *state) onFence(err error) {
 	s.fenced = err
-	s.onWaitersFailed(err)
-	s.onTrimsFailed(err)
+	s.stopActivities(err)
 }
 
 // onEnd is the last step but one: nobody works any more, and the next View says
 // so.
 func (s *state) onEnd(abandoned bool) {
-	if abandoned && !s.left {
+	if abandoned && !s.handedOff {
 		s.log.Warn("closed before its copies ended: what they left is removed at the next start")
 	}
 	s.ended = tiers.E(tiers.Closed, "own", s.place, "the partition is closed on this node")
-	s.onWaitersFailed(s.ended)
-	s.onTrimsFailed(s.ended)
-	s.onCopyEnded()
-	s.metrics.lag(&s.lagging, 0)
-	s.onHeld(nil)
-	if s.judge.hold != nil {
-		s.metrics.holds(-1)
-	}
-	s.metrics.condemned(&s.remove.gauge, 0)
-	s.metrics.trash(&s.remove.trash, 0)
-	s.onNotStalled()
+	s.stopActivities(s.ended)
+	s.metrics.lag(&s.lagGauge, 0)
 	if s.failed != nil {
 		s.metrics.disk(-1)
 	}

@@ -368,7 +368,7 @@ func TestCopyAllFails(t *testing.T) {
 	d.fill(1)
 	d.roll()
 	answer := make(chan error, 1)
-	d.step(func(s *state) { s.onCopyAll(answer) })
+	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
 	reason := errors.New("no space left")
 	w.rows.failNext("copy-finished", 1, false, reason)
 	d.runAll()
@@ -378,7 +378,7 @@ func TestCopyAllFails(t *testing.T) {
 	if len(d.jobs) != 0 {
 		t.Fatalf("tried again at once: %v", d.points())
 	}
-	d.step(func(s *state) { s.onCopyAll(answer) })
+	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
 	if len(d.jobs) != 1 {
 		t.Fatal("the next call waits for the back-off")
 	}
@@ -397,7 +397,7 @@ func TestCopyAllUndecided(t *testing.T) {
 	d.must(build(batch.Builder{ProducerID: 4, Transactional: true}, 1000, "open"))
 	d.roll()
 	answer := make(chan error, 1)
-	d.step(func(s *state) { s.onCopyAll(answer) })
+	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
 	wantKind(t, <-answer, tiers.OffsetNotAvailable)
 	if len(d.jobs) != 0 {
 		t.Fatal(d.points())
@@ -418,7 +418,7 @@ func TestCopyAllPaused(t *testing.T) {
 		d.roll()
 	}
 	answer := make(chan error, 1)
-	d.step(func(s *state) { s.onCopyAll(answer) })
+	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
 	d.step(func(s *state) {
 		c := s.config
 		c.Retention.CopyPaused = true

@@ -27,7 +27,7 @@ func TestProducersExpireByTheClock(t *testing.T) {
 		t.Fatalf("without producers: wakes after %s", got)
 	}
 	d.must(idempotent(5, 0, 0, "0"))
-	d.s.retain.every, d.s.retain.at = 24*time.Hour, clock.Add(48*time.Hour)
+	d.s.retention.every, d.s.retention.at = 24*time.Hour, clock.Add(48*time.Hour)
 	if got := d.s.untilWake(); got != expiryInterval {
 		t.Fatalf("with a producer: wakes after %s", got)
 	}

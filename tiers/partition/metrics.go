@@ -9,29 +9,29 @@ import (
 // Metrics is where owners count. It is shared by all owners of a node. A nil
 // Metrics counts nothing.
 type Metrics struct {
-	appendSeconds prometheus.Histogram
-	syncSeconds   prometheus.Histogram
-	appendBytes   prometheus.Counter
-	copyLag       prometheus.Gauge
-	copySeconds   prometheus.Histogram
-	copyBytes     prometheus.Counter
-	copies        *prometheus.CounterVec
-	copiesStalled prometheus.Gauge
-	reads         *prometheus.CounterVec
-	readBytes     *prometheus.CounterVec
-	holes         prometheus.Counter
-	copiesGone    prometheus.Counter
-	freedBytes    *prometheus.CounterVec
-	freedSegments *prometheus.CounterVec
-	retainFails   prometheus.Counter
-	heldByFuture  prometheus.Gauge
-	datedGone     prometheus.Counter
-	doomed        prometheus.Gauge
-	trashed       prometheus.Gauge
-	policyHolds   prometheus.Gauge
-	policyCuts    *prometheus.CounterVec
-	shadows       prometheus.Counter
-	offline       prometheus.Gauge
+	appendSeconds   prometheus.Histogram
+	syncSeconds     prometheus.Histogram
+	appendBytes     prometheus.Counter
+	copyLag         prometheus.Gauge
+	copySeconds     prometheus.Histogram
+	copyBytes       prometheus.Counter
+	copies          *prometheus.CounterVec
+	copiesStalled   prometheus.Gauge
+	reads           *prometheus.CounterVec
+	readBytes       *prometheus.CounterVec
+	holes           prometheus.Counter
+	copiesGone      prometheus.Counter
+	freedBytes      *prometheus.CounterVec
+	freedSegments   *prometheus.CounterVec
+	retainFails     prometheus.Counter
+	heldByFuture    prometheus.Gauge
+	datedGone       prometheus.Counter
+	obsoleteSegment prometheus.Gauge
+	trashed         prometheus.Gauge
+	policyHolds     prometheus.Gauge
+	policyCuts      *prometheus.CounterVec
+	shadows         prometheus.Counter
+	offline         prometheus.Gauge
 }
 
 // NewMetrics makes the collectors and registers them. A nil registerer keeps
@@ -39,29 +39,29 @@ type Metrics struct {
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	seconds := prometheus.ExponentialBuckets(0.0001, 2.5, 14) // 0.1 ms to 15 s
 	m := &Metrics{
-		appendSeconds: histogram("strandline_append_seconds", "Time from the call of an append to its acknowledgement.", seconds),
-		syncSeconds:   histogram("strandline_fsync_seconds", "Time of an fsync of a partition's log.", seconds),
-		appendBytes:   counter("strandline_append_bytes_total", "Bytes of acknowledged batches."),
-		copyLag:       gauge("strandline_copy_lag_bytes", "Bytes of closed local segments that are not yet in the bucket."),
-		copySeconds:   histogram("strandline_copy_seconds", "Time of a copy of a segment that succeeded.", prometheus.ExponentialBuckets(0.005, 2.5, 14)),
-		copyBytes:     counter("strandline_copy_bytes_total", "Bytes of records that were copied to the bucket."),
-		copies:        counters("strandline_copies_total", "Copies of segments to the bucket.", "result"),
-		copiesStalled: gauge("strandline_copies_stalled", "Partitions whose last copy to the bucket failed."),
-		reads:         counters("strandline_reads_total", "Reads that were answered.", "source"),
-		readBytes:     counters("strandline_read_bytes_total", "Bytes of batches that were read.", "source"),
-		holes:         counter("strandline_holes_total", "Times that an offset of a log was found in no tier. Above 0 is an alarm."),
-		copiesGone:    counter("strandline_copies_gone_total", "Times that a copy was missed in the bucket before the disk's was freed, which was kept. Above 0 is an alarm."),
-		freedBytes:    counters("strandline_retention_bytes_total", "Bytes of segments that were removed from disk (tier local) or from the bucket (remote), by why.", "tier", "reason"),
-		freedSegments: counters("strandline_retention_segments_total", "Segments that were removed from disk (tier local) or from the bucket (remote), by why.", "tier", "reason"),
-		retainFails:   counter("strandline_retention_failures_total", "Steps of retention that failed and are tried again."),
-		heldByFuture:  gauge("strandline_retention_held_partitions", "Partitions where a record dated in the future keeps what is older than retention.ms."),
-		datedGone:     counter("strandline_retention_future_segments_total", "Segments on disk only that went by the time of their file, as a record in them is dated in the future."),
-		doomed:        gauge("strandline_segments_condemned", "Segments that are on their way out of the bucket and whose rows are not gone yet."),
-		trashed:       gauge("strandline_trash_bytes", "Bytes in the bucket that expired by a retention policy and are kept for strandline.retention.policy.grace.ms."),
-		policyHolds:   gauge("strandline_policy_hold_partitions", "Partitions where nothing expires because their retention policy fails."),
-		policyCuts:    counters("strandline_policy_cuts_total", "Segments that a retention policy wanted to expire, free or copy and may not, by the rule that keeps them.", "rule"),
-		shadows:       counter("strandline_policy_shadow_differences_total", "Passes in which a policy that only looks on would have had something else done."),
-		offline:       gauge("strandline_partitions_offline", "Partitions whose disk failed."),
+		appendSeconds:   histogram("strandline_append_seconds", "Time from the call of an append to its acknowledgement.", seconds),
+		syncSeconds:     histogram("strandline_fsync_seconds", "Time of an fsync of a partition's log.", seconds),
+		appendBytes:     counter("strandline_append_bytes_total", "Bytes of acknowledged batches."),
+		copyLag:         gauge("strandline_copy_lag_bytes", "Bytes of closed local segments that are not yet in the bucket."),
+		copySeconds:     histogram("strandline_copy_seconds", "Time of a copy of a segment that succeeded.", prometheus.ExponentialBuckets(0.005, 2.5, 14)),
+		copyBytes:       counter("strandline_copy_bytes_total", "Bytes of records that were copied to the bucket."),
+		copies:          counters("strandline_copies_total", "Copies of segments to the bucket.", "result"),
+		copiesStalled:   gauge("strandline_copies_stalled", "Partitions whose last copy to the bucket failed."),
+		reads:           counters("strandline_reads_total", "Reads that were answered.", "source"),
+		readBytes:       counters("strandline_read_bytes_total", "Bytes of batches that were read.", "source"),
+		holes:           counter("strandline_holes_total", "Times that an offset of a log was found in no tier. Above 0 is an alarm."),
+		copiesGone:      counter("strandline_copies_gone_total", "Times that a copy was missed in the bucket before the disk's was freed, which was kept. Above 0 is an alarm."),
+		freedBytes:      counters("strandline_retention_bytes_total", "Bytes of segments that were removed from disk (tier local) or from the bucket (remote), by why.", "tier", "reason"),
+		freedSegments:   counters("strandline_retention_segments_total", "Segments that were removed from disk (tier local) or from the bucket (remote), by why.", "tier", "reason"),
+		retainFails:     counter("strandline_retention_failures_total", "Steps of retention that failed and are tried again."),
+		heldByFuture:    gauge("strandline_retention_held_partitions", "Partitions where a record dated in the future keeps what is older than retention.ms."),
+		datedGone:       counter("strandline_retention_future_segments_total", "Segments on disk only that went by the time of their file, as a record in them is dated in the future."),
+		obsoleteSegment: gauge("strandline_segments_condemned", "Segments that are on their way out of the bucket and whose rows are not gone yet."),
+		trashed:         gauge("strandline_trash_bytes", "Bytes in the bucket that expired by a retention policy and are kept for strandline.retention.policy.grace.ms."),
+		policyHolds:     gauge("strandline_policy_hold_partitions", "Partitions where nothing expires because their retention policy fails."),
+		policyCuts:      counters("strandline_policy_cuts_total", "Segments that a retention policy wanted to expire, free or copy and may not, by the rule that keeps them.", "rule"),
+		shadows:         counter("strandline_policy_shadow_differences_total", "Passes in which a policy that only looks on would have had something else done."),
+		offline:         gauge("strandline_partitions_offline", "Partitions whose disk failed."),
 	}
 	for _, result := range []string{"ok", "failed"} {
 		m.copies.WithLabelValues(result)
@@ -79,7 +79,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	if reg != nil {
 		reg.MustRegister(m.appendSeconds, m.syncSeconds, m.appendBytes, m.copyLag, m.copySeconds, m.copyBytes, m.copies,
 			m.copiesStalled, m.reads, m.readBytes, m.holes, m.copiesGone, m.offline,
-			m.freedBytes, m.freedSegments, m.retainFails, m.heldByFuture, m.datedGone, m.doomed, m.trashed, m.policyHolds, m.policyCuts, m.shadows)
+			m.freedBytes, m.freedSegments, m.retainFails, m.heldByFuture, m.datedGone, m.obsoleteSegment, m.trashed, m.policyHolds, m.policyCuts, m.shadows)
 	}
 	return m
 }
@@ -186,7 +186,7 @@ func (m *Metrics) deleted(tier, reason string, segments int, bytes int64) {
 // instead of *held.
 func (m *Metrics) condemned(held *int, now int) {
 	if m != nil {
-		m.doomed.Add(float64(now - *held))
+		m.obsoleteSegment.Add(float64(now - *held))
 	}
 	*held = now
 }

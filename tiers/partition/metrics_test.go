@@ -97,7 +97,7 @@ func TestStalledNoMore(t *testing.T) {
 			d.step(func(s *state) { _ = s.onConfigure(c) })
 		},
 		"trimmed": func(_ *world, d *driven) {
-			d.step(func(s *state) { s.onDeleteRecords(2, make(chan trimAnswer, 1)) })
+			d.step(func(s *state) { s.logStart.deleteRecords(s, 2, make(chan logStartResult, 1)) })
 		},
 		"paused": func(_ *world, d *driven) {
 			c := d.s.config
@@ -135,7 +135,7 @@ func TestStalledAfterUnreadRows(t *testing.T) {
 	d.step(reloadDone{err: remote.ErrUnavailable}.on)
 	d.fill(2)
 	w.bucket.Add(memory.Fault{Ops: memory.OpPut, Err: remote.ErrUnavailable})
-	d.s.copyRetry.at = time.Time{}
+	d.s.uploader.retry.at = time.Time{}
 	d.roll()
 	d.runAll()
 	if d.View().Copying == nil {

@@ -25,7 +25,7 @@ type model struct {
 	acked  []string // by offset
 	times  []int64
 	start  tiers.Offset // the highest log start that was answered
-	trims  []<-chan trimAnswer
+	trims  []<-chan logStartResult
 	done   []outcome    // of jobs that have run and are not home yet
 	asked  tiers.Offset // the highest that was asked for
 	forgot bool         // the bucket was given up at some time
@@ -133,7 +133,7 @@ func (m *model) trim(r *rapid.T) {
 
 // answers takes what was answered: a start that was told holds for ever.
 func (m *model) answers() {
-	m.trims = slices.DeleteFunc(m.trims, func(c <-chan trimAnswer) bool {
+	m.trims = slices.DeleteFunc(m.trims, func(c <-chan logStartResult) bool {
 		select {
 		case a := <-c:
 			m.start = max(m.start, a.start)
@@ -162,7 +162,7 @@ func (m *model) retain(r *rapid.T) {
 		if err := s.onConfigure(c); err != nil {
 			r.Fatal(err)
 		}
-		s.onRetain()
+		s.retention.startPass(s)
 	})
 }
 

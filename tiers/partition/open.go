@@ -21,6 +21,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -34,7 +35,7 @@ func newOwner(id Identity, c Config, d Deps) *Owner {
 	}
 	o := &Owner{
 		id: id, deps: d, place: id.Name.String(), room: semaphore.NewWeighted(size), roomSize: size,
-		appends: make(chan *appendCall, appendQueueLength), mail: make(chan letter), heirs: make(chan heir), outcomes: make(chan finished, maxJobs+maxReads),
+		appends: make(chan *appendCall, appendQueueLength), mail: make(chan letter), successors: make(chan successor), outcomes: make(chan finished, maxJobs()),
 		fence: make(chan struct{}), closing: make(chan struct{}), done: make(chan struct{}),
 	}
 	o.config.Store(&c)
@@ -86,7 +87,7 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 	if err := s.local.SkipTo(acked); err != nil {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "go on at %d: %w", acked, err)
 	}
-	if _, missing := s.hole(s.local.LogStart()); missing { // of a log that had no record, nothing is left below
+	if _, missing := s.hole(s.authority().start); missing { // of a log that had no record, nothing is left below
 		return s.raiseTo(s.local.LocalLogStart())
 	}
 	return nil
@@ -105,7 +106,7 @@ func (s *state) short(o *opening, end, durable tiers.Offset) error {
 		return nil // the other replicas say what is missing
 	}
 	o.deps.Acknowledged = max(o.deps.Acknowledged, durable)
-	if tail, ok := tailOf(s.index, noLimit); ok {
+	if tail, ok := plan.NewestSegment(s.index, noLimit); ok {
 		end = max(end, tail.End)
 	}
 	if end = max(end, s.id.LogStart); end >= o.deps.Acknowledged || o.deps.AcceptLoss {
@@ -131,26 +132,28 @@ func (o opening) outside(call func()) {
 }
 
 func newState(id Identity, c Config, d Deps) *state {
-	s := &state{
+	s := &state{config: c, history: newHistory(d.NewID()), incarnation: 1}
+	s.environment = environment{
 		id: id, place: id.Name.String(), cluster: d.Cluster, bucket: d.Cache != nil,
 		now: d.Now, newID: d.NewID, jitter: d.Jitter, log: d.Log.With("partition", id.Name.String()), metrics: d.Metrics,
-		full: d.Disk.Full, policies: d.Policies,
-		config: c, history: newHistory(d.NewID()), incarnation: 1, buffers: &d.Disk.Buffers, word: newWord(),
+		full: d.Disk.Full, policies: d.Policies, buffers: &d.Disk.Buffers,
 	}
-	s.poll.known.most = maxConsumers
-	s.retain.every = d.RetainEvery
-	if s.retain.every <= 0 {
-		s.retain.every = retainEvery
+	s.registered = s.list()
+	s.isr.progress = newProgressTracker()
+	s.poller.known.most = maxConsumers
+	s.retention.every = d.RetainEvery
+	if s.retention.every <= 0 {
+		s.retention.every = retainEvery
 	}
-	s.replicas.lag = d.ReplicaLag
-	if s.replicas.lag <= 0 {
-		s.replicas.lag = replicaLag
+	s.isr.lag = d.ReplicaLag
+	if s.isr.lag <= 0 {
+		s.isr.lag = replicaLag
 	}
 	if s.jitter == nil {
 		s.jitter = someOf
 	}
-	s.judge.since, s.clock.trusted = s.now(), s.now()
-	s.retain.at = s.now().Add(s.jitter(s.retain.every)) // not all partitions of a node at once
+	s.policy.since, s.retention.clock.trusted = s.now(), s.now()
+	s.retention.at = s.now().Add(s.jitter(s.retention.every)) // not all partitions of a node at once
 	return s
 }
 
@@ -200,11 +203,11 @@ func (s *state) openLocal(o *opening) error {
 		return tiers.E(kind, "open", s.place, "%w", err)
 	}
 	s.local, o.epoch = log, found.Epoch
-	s.tellRecovery(found)
+	s.logRecovery(found)
 	return nil
 }
 
-func (s *state) tellRecovery(r local.Recovery) {
+func (s *state) logRecovery(r local.Recovery) {
 	switch {
 	case r.TruncatedAt != tiers.NoOffset:
 		s.log.Warn("the local log had a torn or damaged tail, which was cut", "at", r.TruncatedAt, "bytes", r.TruncatedBytes, "lost_segments", r.LostSegments)
@@ -230,7 +233,7 @@ func hasNoSegments(f fsys.FS, dir string, gen tiers.HistoryGen) (bool, error) {
 // startFromRemote is where a log begins whose disk is empty: at the end of the
 // remote cover, never at 0 while rows say that there are records.
 func (s *state) startFromRemote(o opening, start local.Start) (local.Start, error) {
-	tail, ok := tailOf(s.index, noLimit)
+	tail, ok := plan.NewestSegment(s.index, noLimit)
 	if !ok || tail.End <= start.LogStart {
 		return start, nil
 	}
@@ -238,20 +241,21 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 	if err != nil {
 		return start, err
 	}
-	if err := s.holds(meta.Lineage, start.LogStart, tail.End); err != nil {
+	resume := plan.ResumeAt(meta.Lineage, start.LogStart, tail.End)
+	if err := s.checkCovered(resume.Truth()); err != nil {
 		return start, err
 	}
 	s.log.Info("the local log is empty: it starts at the end of what the bucket holds", "log_start", start.LogStart, "log_end", tail.End)
-	return local.Start{LogStart: start.LogStart, At: tail.End, Lineage: meta.Lineage.TruncateStart(start.LogStart), Producers: meta.Producers}, nil
+	return localStart(resume, tail, meta), nil
 }
 
 // earlier is the lineage of the log below first, where the disk begins, of which
 // the disk knows no more. The companion of the last segment that begins there
 // tells; empty if there is none, so nothing below is in the bucket either.
 func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
-	tail, ok := tailOf(s.index, first)
-	if !ok || s.refused != nil {
-		return nil, s.refused
+	tail, ok := plan.NewestSegment(s.index, first)
+	if !ok || s.indexErr != nil {
+		return nil, s.indexErr
 	}
 	meta, err := s.tailMeta(o, tail, "the leader epochs of what is in the bucket only are lost on disk, and without them it cannot be read")
 	if err != nil {
@@ -272,19 +276,13 @@ func (s *state) known() (start, kept tiers.Offset) {
 	return s.id.LogStart, kept
 }
 
-// tailOf is the finished segment that knows the newest of the log, of those that
-// begin below limit: of the newest leader epoch the one that ends last (R4).
-func tailOf(x *remoteindex.Index, limit tiers.Offset) (tail tiers.RemoteSegment, ok bool) {
-	for row := range x.All() {
-		if row.State != tiers.CopyFinished || row.Base >= limit {
-			continue
-		}
-		newer := row.Epochs.Last() > tail.Epochs.Last() || row.Epochs.Last() == tail.Epochs.Last() && row.End > tail.End
-		if !ok || newer {
-			tail, ok = row, true
-		}
+// localStart returns the initial state of a local log that resumes after seg.
+func localStart(r plan.Resume, seg tiers.RemoteSegment, meta *remote.SegmentMeta) local.Start {
+	start := local.Start{LogStart: r.LogStart, At: r.At, Lineage: r.Lineage()}
+	if r.UsesProducersOf(seg) {
+		start.Producers = meta.Producers
 	}
-	return tail, ok
+	return start
 }
 
 // tailMeta reads the companion of tail; why says what is at stake.
@@ -302,14 +300,13 @@ func (s *state) tailMeta(o opening, tail tiers.RemoteSegment, why string) (*remo
 	return meta, nil
 }
 
-// holds returns nil if the bucket has all of [from, end). A hole is an error:
+// checkCovered returns nil if the bucket has the whole range. A hole is an error:
 // records are missing, and only an operator may decide to go on without them. What
-// expired is below from: the partition's row says so (R8, report 057).
-func (s *state) holds(l tiers.Lineage, from, end tiers.Offset) error {
-	truth := remoteindex.Truth{Lineage: l, Start: from, Bound: end}
-	if c := s.index.Coverage(truth); c < end {
-		if s.refused != nil {
-			return s.refused
+// expired is below the range: the partition's row says so (R8, report 057).
+func (s *state) checkCovered(truth remoteindex.Truth) error {
+	if c := s.index.Coverage(truth); c < truth.Bound {
+		if s.indexErr != nil {
+			return s.indexErr
 		}
 		next, _ := s.index.Next(c, truth)
 		return tiers.E(tiers.StorageFailed, "open", s.place,
@@ -325,7 +322,7 @@ func (s *state) lead(o opening) error {
 	if err := s.catchUp(o); err != nil {
 		return err
 	}
-	if err := s.distrust(o); err != nil {
+	if err := s.verifyLocalSegments(o); err != nil {
 		return err
 	}
 	if err := s.checkRows(); err != nil {
@@ -347,7 +344,7 @@ func (s *state) lead(o opening) error {
 	s.committed = s.local.LogEnd() // what is served after a recovery was synced first (report 027)
 	if !s.id.alone() {
 		s.committed = s.agreedBefore() // the others may not have all of it
-		s.replicas.begin(s.id, s.local.LogEnd(), s.now())
+		s.isr.begin(s.id, s.local.LogEnd(), s.now())
 	}
 	return nil
 }
@@ -356,43 +353,44 @@ func (s *state) lead(o opening) error {
 // its tail: what the bucket holds was acknowledged, so nothing may be appended in
 // its middle.
 func (s *state) catchUp(o opening) error {
-	tail, ok := tailOf(s.index, noLimit)
+	tail, ok := plan.NewestSegment(s.index, noLimit)
 	end := s.local.LogEnd()
-	if !ok || tail.End <= s.id.LogStart || !s.wentOn(o, tail) && (tail.End <= end || s.discarded(o, tail, end)) { // what lies below the log start is nobody's
+	if !ok || tail.End <= s.id.LogStart || !s.superseded(o, tail) && (tail.End <= end || s.discarded(o, tail, end)) { // what lies below the log start is nobody's
 		return nil
 	}
-	if err := s.mayLean("the local log is behind the bucket", tail.End); err != nil {
+	if err := s.checkRemoteKept("the local log is behind the bucket", tail.End); err != nil {
 		return err
 	}
 	meta, err := s.tailMeta(o, tail, "the local log is behind the bucket, so it is not known where to go on")
 	if err != nil {
 		return err
 	}
-	logStart := max(s.local.LogStart(), s.id.LogStart)
-	if err := s.holds(meta.Lineage, logStart, tail.End); err != nil {
+	logStart := max(s.authority().start, s.id.LogStart)
+	resume := plan.ResumeAt(meta.Lineage, logStart, tail.End)
+	if err := s.checkCovered(resume.Truth()); err != nil {
 		return err
 	}
-	truth := remoteindex.Truth{Lineage: meta.Lineage, Start: logStart, Bound: tail.End}
-	if err := s.mayGive(o, max(logStart, s.local.LocalLogStart()), end, truth); err != nil {
+	truth := resume.Truth()
+	if err := s.verifyCopies(o, max(logStart, s.local.LocalLogStart()), end, truth); err != nil {
 		return tiers.E(tiers.KindOf(err), "open", s.place,
 			"the local log ends at %d, the bucket goes on to %d: what is on disk is not given up before its copies were seen: %w", end, tail.End, err)
 	}
-	told := "THE LOCAL LOG HAS LOST ITS TAIL, which the bucket has: the local log starts anew at the end of what the bucket holds"
-	if s.wentOn(o, tail) {
-		told = "ANOTHER COPY OF THIS DISK HAS GONE ON, and the bucket has what it wrote: the local log starts anew at the end of that"
+	message := "THE LOCAL LOG HAS LOST ITS TAIL, which the bucket has: the local log starts anew at the end of what the bucket holds"
+	if s.superseded(o, tail) {
+		message = "ANOTHER COPY OF THIS DISK HAS GONE ON, and the bucket has what it wrote: the local log starts anew at the end of that"
 	}
-	s.log.Warn(told, "local_log_end", end, "remote_end", tail.End, "log_start", logStart)
+	s.log.Warn(message, "local_log_end", end, "remote_end", tail.End, "log_start", logStart)
 	s.incarnation++
-	err = s.local.Restart(local.Start{LogStart: logStart, At: tail.End, Lineage: meta.Lineage.TruncateStart(logStart), Producers: meta.Producers})
+	err = s.local.Restart(localStart(resume, tail, meta))
 	if err != nil {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "%w", err)
 	}
 	return nil
 }
 
-// wentOn reports whether tail was copied in a leader epoch that this disk has never seen:
+// superseded reports whether tail was copied in a leader epoch that this disk has never seen:
 // another copy of it has gone on, and what is here behind that was given up.
-func (s *state) wentOn(o opening, tail tiers.RemoteSegment) bool {
+func (s *state) superseded(o opening, tail tiers.RemoteSegment) bool {
 	return s.id.alone() && tail.Epochs.Last() > max(o.epoch, s.local.Lineage().Last())
 }
 
@@ -406,7 +404,7 @@ func (s *state) discarded(o opening, tail tiers.RemoteSegment, end tiers.Offset)
 // It never concludes from a segment's absence that it expired (R15): the row moved
 // before any of it was deleted (R8).
 func (s *state) raiseStart() error {
-	start := max(s.local.LogStart(), s.id.LogStart)
+	start := max(s.authority().start, s.id.LogStart)
 	if start > s.local.LogEnd() && s.id.LogStart <= s.local.LogEnd() {
 		return tiers.E(tiers.StorageFailed, "open", s.place,
 			"log-start-offset-checkpoint says that the log starts at %d, above its end at %d: the file is damaged; remove the partition's line", start, s.local.LogEnd())
@@ -420,8 +418,8 @@ func (s *state) raiseStart() error {
 		return nil
 	}
 	switch end, missing := s.hole(start); {
-	case missing && s.refused != nil:
-		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d is in no tier that is understood: %w", start, s.refused)
+	case missing && s.indexErr != nil:
+		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d is in no tier that is understood: %w", start, s.indexErr)
 	case missing:
 		s.log.Error("RECORDS ARE MISSING at the start of the log: they are in no tier, and nothing has deleted them; "+
 			"`strandline rebuild --in-place` finds those that the bucket has and the control plane has forgotten; `strandline topic trim` to the end of the hole goes on without them", "from", start, "to", end)
@@ -443,7 +441,7 @@ func (s *state) raiseTo(start tiers.Offset) error {
 // goes on.
 func (s *state) hole(start tiers.Offset) (end tiers.Offset, missing bool) {
 	end = s.local.LocalLogStart()
-	truth := remoteindex.Truth{Lineage: s.local.Lineage(), Start: start, Bound: noLimit}
+	truth := s.authority().between(start, noLimit)
 	if start >= end {
 		return end, false
 	}

@@ -154,8 +154,8 @@ func TestRetainAndTrim(t *testing.T) {
 				d.stamped(clock, 1)
 				d.runAll()
 				retain := make(chan error, 1)
-				var trim <-chan trimAnswer
-				ask := func(s *state) { s.onRetainAsked(retain) }
+				var trim <-chan logStartResult
+				ask := func(s *state) { s.retention.addWaiter(s, retain) }
 				if first == "trim" {
 					trim = d.ask(to)
 					d.step(ask)

@@ -80,6 +80,11 @@ func (c Config) check(place string) error {
 	return nil
 }
 
+// retentionDiffers reports whether retention decisions made under old are invalid under c.
+func (c Config) retentionDiffers(old Config) bool {
+	return c.Retention != old.Retention || c.Remote != old.Remote
+}
+
 // Identity is which partition an owner owns.
 type Identity struct {
 	ID    tiers.PartitionID
@@ -180,16 +185,16 @@ type Owner struct {
 	config   atomic.Pointer[Config] // what Append validates with
 	view     atomic.Pointer[View]
 	subs     subscribers
-	word     *word               // of the other replicas
+	progress *progressTracker    // of the other replicas
 	room     *semaphore.Weighted // bytes of appends under way
 	roomSize int64
 
 	// Channels to the loop. mail and heirs are unbuffered. A queued append can be withdrawn
 	// until the loop claims it.
-	appends  chan *appendCall
-	mail     chan letter
-	heirs    chan heir
-	outcomes chan finished // holds all that are under way: a worker never waits for the loop
+	appends    chan *appendCall
+	mail       chan letter
+	successors chan successor
+	outcomes   chan finished // holds all that are under way: a worker never waits for the loop
 
 	fenced    atomic.Pointer[error]
 	fenceOnce sync.Once
@@ -215,7 +220,7 @@ func Open(ctx context.Context, id Identity, c Config, d Deps) (*Owner, error) {
 // begin starts the owner of s.
 func begin(s *state, id Identity, c Config, d Deps) *Owner {
 	o := newOwner(id, c, d)
-	o.word = s.word
+	o.progress = s.isr.progress
 	o.publish(s)
 	go o.loop(s)
 	return o
@@ -320,7 +325,7 @@ func (o *Owner) Configure(ctx context.Context, c Config) (err error) {
 	}
 	var failed error
 	var moving <-chan struct{}
-	if err := o.do(ctx, "configure", func(s *state) { failed, moving = s.onConfigure(c), s.raise.ended }); err != nil {
+	if err := o.do(ctx, "configure", func(s *state) { failed, moving = s.onConfigure(c), s.logStart.ended }); err != nil {
 		return err
 	}
 	if failed != nil {
@@ -332,7 +337,7 @@ func (o *Owner) Configure(ctx context.Context, c Config) (err error) {
 	}
 	select {
 	case <-moving:
-		return o.settleOwed(ctx)
+		return o.confirmLogStart(ctx)
 	case <-o.done:
 		return nil
 	case <-ctx.Done():
@@ -345,22 +350,11 @@ func (s *state) onConfigure(c Config) error {
 		return err
 	}
 	stricter := c.Ack == AckFsync && s.config.Ack != AckFsync
-	retains := c.Retention != s.config.Retention || c.Remote != s.config.Remote
-	another, shadowed := c.Retention.Policy != s.config.Retention.Policy, c.Retention.Shadow != s.config.Retention.Shadow
+	old := s.config
 	s.config = c
 	s.local.Configure(c.Local)
-	s.copyRetry = backoff{} // tiering may have been switched on
-	if another {
-		s.onPolicyChanged()
-	}
-	if shadowed {
-		s.judge.shadow = Shadow{}
-	}
-	if retains {
-		s.onUnwish()
-		s.free.to = tiers.NoOffset
-		s.retain.at = time.Time{}
-		s.remove.dirty = true // the grace of what a policy let expire may be another one
+	for _, a := range s.registered {
+		a.configure(s, old)
 	}
 	if stricter {
 		// What was acknowledged under the old mode is visible already: it must be

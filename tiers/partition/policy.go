@@ -4,7 +4,7 @@ package partition
 // retention.*. It is somebody else's code, so it runs away from the loop and only
 // proposes:
 //
-//	a pass (retain.go) -> facts -> askJob: the policy -> askDone: the envelope -> trim.go, onFree
+//	a pass (retention.go) -> facts -> evaluateJob: the policy -> evaluateDone: the envelope -> logstart.go, evictTo
 //
 // The envelope judges the proposal by what holds when it is home, in the step that
 // acts. What is let through goes the way of built-in retention. A policy that fails
@@ -55,8 +55,8 @@ type Judgement struct {
 }
 
 const (
-	askTime   = 30 * time.Second // that an answer may take, what others run before included
-	probation = 3                // passes after a change, and after a start, in which nothing expires
+	evaluateTimeout = 30 * time.Second // that an answer may take, what others run before included
+	probation       = 3                // passes after a change, and after a start, in which nothing expires
 
 	// The pauses between two questions to a policy that fails.
 	firstHold = time.Minute
@@ -64,17 +64,36 @@ const (
 	busyHold  = 5 * time.Second // nothing is wrong with it
 )
 
-// judging is what is kept between two questions.
-type judging struct {
+// policyEvaluator invokes the topic's retention policy during a retention pass and applies
+// the decisions that the envelope allows. Nothing expires while the policy is failing.
+type policyEvaluator struct {
+	noActivity
 	busy   bool
-	passes int    // that were answered since the policy was attached, or the partition opened
-	hold   *Hold  // nil: it answers
-	last   Judged // what became of the last answer
+	passes int    // completed since the policy was attached or the partition was opened
+	hold   *Hold  // nil unless the policy is failing
+	last   Judged // the result of the last evaluation
 	shadow Shadow
 
-	// These two outlive a change of the policy.
-	since time.Time // what had expired before is not known
-	spent []spent   // what has expired since, in the last hour
+	// These fields survive a change of policy.
+	since   time.Time      // expirations before this time are unknown
+	expired []expiredRange // expirations of the last hour
+}
+
+func (*policyEvaluator) jobBudget() int { return 1 }
+
+func (pe *policyEvaluator) configure(s *state, old Config) {
+	if s.config.Retention.Policy != old.Retention.Policy {
+		pe.reset(s)
+	}
+	if s.config.Retention.Shadow != old.Retention.Shadow {
+		pe.shadow = Shadow{}
+	}
+}
+
+func (pe *policyEvaluator) stop(s *state, _ error) {
+	if s.ended != nil && pe.hold != nil {
+		s.metrics.holds(-1)
+	}
 }
 
 // Hold is why nothing expires although a policy is to decide.
@@ -93,9 +112,9 @@ type Judged struct {
 	Cuts    []plugins.Cut
 }
 
-// pass is the partition as policies are told of it.
-func (s *state) pass(now time.Time, protected tiers.Offset, flags plugins.PassFlags) *plugins.Pass {
-	f := s.passFacts(nil)
+// input is the partition as policies are told of it.
+func (pe *policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, flags plugins.PassFlags) *plugins.Pass {
+	f := s.retention.facts(s, nil)
 	m, r := s.marks(), s.config.Retention
 	if r.LegalHold {
 		protected = m.LogStart
@@ -130,22 +149,22 @@ func milliseconds(age time.Duration) int64 {
 	return age.Milliseconds()
 }
 
-// onAsk asks the policy, unless it is being asked or has failed just now.
-func (s *state) onAsk(now time.Time, protected tiers.Offset) {
-	j, r := &s.judge, s.config.Retention
-	if r.Policy == (Policy{}) || j.busy || s.unknown() {
+// evaluate asks the policy, unless it is being asked or has failed just now.
+func (pe *policyEvaluator) evaluate(s *state, now time.Time, protected tiers.Offset) {
+	r := s.config.Retention
+	if r.Policy == (Policy{}) || pe.busy || s.indexIncomplete() {
 		return
 	}
-	if h := j.hold; h != nil && now.Before(h.Next) {
-		s.onRetainBy(h.Next)
+	if h := pe.hold; h != nil && now.Before(h.Next) {
+		s.retention.scheduleBy(h.Next)
 		return
 	}
-	j.busy = true
-	s.todo = append(s.todo, askJob{s.tokens(), s.id, r, protected, s.pass(now, protected, 0)})
+	pe.busy = true
+	s.todo = append(s.todo, evaluateJob{s.tokens(), s.id, r, protected, pe.input(s, now, protected, 0)})
 }
 
-// askJob asks a policy.
-type askJob struct {
+// evaluateJob asks a policy.
+type evaluateJob struct {
 	tokens    tokens
 	id        Identity
 	config    Retention // that it was asked under
@@ -153,10 +172,10 @@ type askJob struct {
 	pass      *plugins.Pass
 }
 
-func (j askJob) point() Point { return Point{"policy.ask", j.id.Name, tiers.NoOffset} }
+func (j evaluateJob) point() Point { return Point{"policy.ask", j.id.Name, tiers.NoOffset} }
 
-func (j askJob) run(ctx context.Context, t tools) outcome {
-	r := askDone{askJob: j}
+func (j evaluateJob) run(ctx context.Context, t tools) outcome {
+	r := evaluateDone{evaluateJob: j}
 	if r.answer, r.err = t.ask(ctx, j.config.Policy, j.pass, false); r.err == nil && j.config.Shadow != (Policy{}) {
 		r.shadow, r.shadowErr = t.ask(ctx, j.config.Shadow, j.pass, true)
 	}
@@ -172,7 +191,7 @@ func (t tools) ask(ctx context.Context, policy Policy, p *plugins.Pass, shadow b
 	if t.policies == nil {
 		return Answer{}, errors.New("this node runs no policies")
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+	ctx, cancel := context.WithTimeout(ctx, evaluateTimeout)
 	defer cancel()
 	if shadow {
 		return t.policies.Shadow(ctx, policy, p)
@@ -180,8 +199,8 @@ func (t tools) ask(ctx context.Context, policy Policy, p *plugins.Pass, shadow b
 	return t.policies.Retain(ctx, policy, p)
 }
 
-type askDone struct {
-	askJob
+type evaluateDone struct {
+	evaluateJob
 	answer Answer
 	err    error
 
@@ -191,104 +210,103 @@ type askDone struct {
 
 // on does what the envelope lets through. An answer to what is not so any more is
 // forgotten, and the next pass asks anew.
-func (r askDone) on(s *state) {
-	j := &s.judge
+func (r evaluateDone) on(s *state) {
+	j := &s.policy
 	j.busy = false
 	now := s.now()
 	switch {
 	case s.offline() != nil || s.closing:
-	case r.config != s.config.Retention || r.tokens != s.tokens() || s.unknown():
-		s.retain.at = now
+	case r.config != s.config.Retention || r.tokens != s.tokens() || s.indexIncomplete():
+		s.retention.at = now
 	case r.err != nil:
-		s.onHold(now, r.err)
+		s.policy.beginHold(s, now, r.err)
 	default:
-		s.onJudge(r, now)
+		s.policy.apply(s, r, now)
 	}
 }
 
-func (s *state) onJudge(r askDone, now time.Time) {
-	j := &s.judge
-	s.onHoldEnded()
-	s.onClock(now)
-	p := s.pass(now, r.protected, 0)
-	ds, cuts := s.envelope().Clamp(r.pass, p, r.answer.Decisions, drift(s.clock.trusted, now))
-	j.passes++
-	before := j.last.Cuts
-	j.last = Judged{At: now, Cuts: cuts}
-	start, free, gone := tiers.Offset(0), tiers.Offset(0), spent{at: now}
+func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
+	pe.endHold(s)
+	s.retention.checkClock(s, now)
+	p := pe.input(s, now, r.protected, 0)
+	ds, cuts := pe.envelope(s).Clamp(r.pass, p, r.answer.Decisions, drift(s.retention.clock.trusted, now))
+	pe.passes++
+	before := pe.last.Cuts
+	pe.last = Judged{At: now, Cuts: cuts}
+	start, free, gone := tiers.Offset(0), tiers.Offset(0), expiredRange{at: now}
 	for i, d := range ds {
 		switch d.Action {
 		case plugins.Expire:
 			start = p.Segments[i].End
-			j.last.Expired++
+			pe.last.Expired++
 			gone.segments, gone.bytes = gone.segments+1, gone.bytes+p.Segments[i].Size
 		case plugins.DropLocal:
 			free = p.Segments[i].End
-			j.last.Freed++
+			pe.last.Freed++
 		default:
 		}
 	}
 	if gone.to = start; gone.segments > 0 {
-		j.spent = slices.DeleteFunc(j.spent, func(x spent) bool { return x.to > p.LogStart && x.to <= start }) // the same segments
-		j.spent = append(j.spent, gone)
+		pe.expired = slices.DeleteFunc(pe.expired, func(x expiredRange) bool { return x.to > p.LogStart && x.to <= start }) // the same segments
+		pe.expired = append(pe.expired, gone)
 	}
 	for _, c := range cuts {
 		s.metrics.cut(string(c.Rule))
 	}
-	if j.last.Expired+j.last.Freed > 0 || len(cuts) > 0 && !slices.Equal(cuts, before) {
-		s.policies.Note(Judgement{r.config.Policy, r.pass, r.answer.Decisions, j.last})
+	if pe.last.Expired+pe.last.Freed > 0 || len(cuts) > 0 && !slices.Equal(cuts, before) {
+		s.policies.Note(Judgement{r.config.Policy, r.pass, r.answer.Decisions, pe.last})
 	}
-	s.onShadow(r, p)
-	if free > 0 && !s.forgetting() { // then the bucket's are about to go
-		s.onFree(free)
+	pe.compareShadow(s, r, p)
+	if free > 0 && !s.disabler.active(s) { // then the bucket's are about to go
+		s.evictor.evictTo(s, free)
 	}
-	s.onWantStart(start, reasonPolicy)
+	s.logStart.request(start, reasonPolicy)
 }
 
 // envelope is what the topic keeps from its policy now.
-func (s *state) envelope() plugins.Envelope {
+func (pe *policyEvaluator) envelope(s *state) plugins.Envelope {
 	e := s.config.Retention.Envelope
-	e.DryRun, e.Lately = s.judge.passes < probation, s.lately(s.now())
+	e.DryRun, e.Lately = pe.passes < probation, pe.recentlyExpired(s, s.now())
 	if !s.bucket || !s.config.Remote {
 		e.Grace = 0 // there is no place to keep it
 	}
 	return e
 }
 
-// spent is what a pass has let expire. It has gone once the log start is there.
-type spent struct {
+// expiredRange is what a pass has let expire. It has gone once the log start is there.
+type expiredRange struct {
 	at       time.Time
 	to       tiers.Offset
 	segments int
 	bytes    int64
 }
 
-// lately is what has expired in the last hour. In its first hour an owner does not know
+// recentlyExpired is what has expired in the last hour. In its first hour an owner does not know
 // what the one before it has let expire: it takes all that it found in the trash for
 // that, and everything if there is none that lasts an hour.
-func (s *state) lately(now time.Time) (out plugins.Spent) {
-	j, r := &s.judge, s.config.Retention
-	j.spent = slices.DeleteFunc(j.spent, func(x spent) bool { return now.Sub(x.at) >= time.Hour })
-	for _, x := range j.spent {
-		if x.to <= s.local.LogStart() { // else those that the policy is asked about have it
+func (pe *policyEvaluator) recentlyExpired(s *state, now time.Time) (out plugins.Spent) {
+	r := s.config.Retention
+	pe.expired = slices.DeleteFunc(pe.expired, func(x expiredRange) bool { return now.Sub(x.at) >= time.Hour })
+	for _, x := range pe.expired {
+		if x.to <= s.authority().start { // else those that the policy is asked about have it
 			out.Segments, out.Bytes = out.Segments+x.segments, out.Bytes+x.bytes
 		}
 	}
-	if now.Sub(j.since) >= time.Hour {
+	if now.Sub(pe.since) >= time.Hour {
 		return out
 	}
 	out.Unknown = !s.bucket || !s.config.Remote || r.Envelope.Grace < time.Hour
-	for _, d := range s.remove.list {
-		if d.reason == reasonBelow && d.phase == condemned {
+	for _, d := range s.deleter.list {
+		if d.reason == reasonBelow && d.phase == unmarked {
 			out.Segments, out.Bytes = out.Segments+1, out.Bytes+d.seg.Size
 		}
 	}
 	return out
 }
 
-// onHold keeps everything until the policy answers again.
-func (s *state) onHold(now time.Time, err error) {
-	was, h := s.judge.hold, Hold{Since: now, Err: err}
+// beginHold keeps everything until the policy answers again.
+func (pe *policyEvaluator) beginHold(s *state, now time.Time, err error) {
+	was, h := pe.hold, Hold{Since: now, Err: err}
 	if was != nil {
 		h.Since, h.Failures = was.Since, was.Failures
 	} else {
@@ -303,28 +321,21 @@ func (s *state) onHold(now time.Time, err error) {
 	if was == nil || plugins.ClassOf(was.Err) != plugins.ClassOf(err) {
 		s.log.Error("the retention policy fails: nothing expires until it answers again", "class", plugins.ClassOf(err), "next", h.Next.UTC(), "error", err)
 	}
-	s.judge.hold = &h
-	s.onRetainBy(h.Next)
-	s.onRetainAnswer(tiers.E(tiers.Other, "apply retention", s.place, "the topic is on hold, nothing expires: %w", err))
+	pe.hold = &h
+	s.retention.scheduleBy(h.Next)
+	s.retention.notifyWaiters(tiers.E(tiers.Other, "apply retention", s.place, "the topic is on hold, nothing expires: %w", err))
 }
 
-// onRetainBy has the next pass begin at that time, if not before.
-func (s *state) onRetainBy(at time.Time) {
-	if at.Before(s.retain.at) {
-		s.retain.at = at
-	}
-}
-
-func (s *state) onHoldEnded() {
-	if h := s.judge.hold; h != nil {
-		s.judge.hold = nil
+func (pe *policyEvaluator) endHold(s *state) {
+	if h := pe.hold; h != nil {
+		pe.hold = nil
 		s.metrics.holds(-1)
 		s.log.Info("the retention policy answers again", "failures", h.Failures, "since", h.Since.UTC())
 	}
 }
 
-// onPolicyChanged forgets what was known of the policy before.
-func (s *state) onPolicyChanged() {
-	s.onHoldEnded()
-	s.judge = judging{busy: s.judge.busy, since: s.judge.since, spent: s.judge.spent}
+// reset forgets what was known of the policy before.
+func (pe *policyEvaluator) reset(s *state) {
+	pe.endHold(s)
+	*pe = policyEvaluator{busy: pe.busy, since: pe.since, expired: pe.expired}
 }

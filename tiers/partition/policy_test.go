@@ -55,7 +55,7 @@ func judged(t *testing.T, n int, p *judge, change func(*Retention)) (*world, *dr
 		d.stamped(hour.Add(-time.Duration(n-i)*time.Hour), 1)
 	}
 	d.runAll()
-	d.s.judge.passes = probation
+	d.s.policy.passes = probation
 	return w, d, clock
 }
 
@@ -78,7 +78,7 @@ func TestPolicyDecides(t *testing.T) {
 	if got := readAll(t, d.Owner, ReadUncommitted); len(got) != 6 {
 		t.Errorf("%d records", len(got))
 	}
-	if last := d.s.judge.last; last.Expired != 1 || last.Freed != 2 || len(last.Cuts) != 0 {
+	if last := d.s.policy.last; last.Expired != 1 || last.Freed != 2 || len(last.Cuts) != 0 {
 		t.Errorf("%+v", last)
 	}
 	d.end()
@@ -109,7 +109,7 @@ func TestPolicyIsToldOfTopicAndDisk(t *testing.T) {
 func TestPolicyProbation(t *testing.T) {
 	p := judge(greedy)
 	_, d, _ := judged(t, 3, &p, nothing)
-	d.s.judge.passes = 0
+	d.s.policy.passes = 0
 	for again := range 2 {
 		for range probation {
 			d.mustRetain()
@@ -134,19 +134,19 @@ func TestPolicyProbation(t *testing.T) {
 func TestShadowPolicy(t *testing.T) {
 	p := judge(greedy)
 	_, d, _ := judged(t, 3, &p, func(r *Retention) { r.Shadow = Policy{"sha256:shadow", "{}"} })
-	d.s.judge.passes = probation - 1
+	d.s.policy.passes = probation - 1
 	d.mustRetain()
-	if x := d.s.judge.shadow; x.Passes != 1 || x.Differs != 1 || len(x.Last) != 3 || x.Last[1] != (Difference{2, plugins.Expire, plugins.Keep}) {
+	if x := d.s.policy.shadow; x.Passes != 1 || x.Differs != 1 || len(x.Last) != 3 || x.Last[1] != (Difference{2, plugins.Expire, plugins.Keep}) {
 		t.Errorf("%+v", x)
 	}
 	d.mustRetain()
 	d.mustRetain()
-	if x, v := d.s.judge.shadow, d.View(); x.Passes != 3 || x.Differs != 2 || v.LogStart != 6 {
+	if x, v := d.s.policy.shadow, d.View(); x.Passes != 3 || x.Differs != 2 || v.LogStart != 6 {
 		t.Errorf("%+v, %+v", x, v.Watermarks)
 	}
 	d.reconfigure(func(r *Retention) { r.Shadow.Settings = "fail" })
 	d.mustRetain()
-	if x, v := d.s.judge.shadow, d.View(); x.Passes != 0 || plugins.ClassOf(x.Err) != plugins.Trap || v.Hold != nil || d.s.judge.passes < probation {
+	if x, v := d.s.policy.shadow, d.View(); x.Passes != 0 || plugins.ClassOf(x.Err) != plugins.Trap || v.Hold != nil || d.s.policy.passes < probation {
 		t.Errorf("%+v, hold %v", x, v.Hold)
 	}
 	d.end()
@@ -172,7 +172,7 @@ func TestPolicyFails(t *testing.T) {
 			t.Fatalf("hold %+v after %d questions, want a pause of %s", since, asked, pause)
 		}
 		*clock = clock.Add(pause - time.Second)
-		d.step((*state).onRetain) // for another reason
+		d.step(func(s *state) { s.retention.startPass(s) }) // for another reason
 		d.runAll()
 		if asked != since.Failures {
 			t.Fatalf("asked again before %s", pause)
@@ -232,7 +232,7 @@ func TestPolicyWhenTheClockWasSet(t *testing.T) {
 	*clock = setClock(clock.Add(time.Minute), 2*time.Hour)
 	for range 2 {
 		d.mustRetain()
-		if cuts := d.s.judge.last.Cuts; d.View().LogStart != 0 || len(cuts) == 0 || cuts[0].Rule != plugins.Floor {
+		if cuts := d.s.policy.last.Cuts; d.View().LogStart != 0 || len(cuts) == 0 || cuts[0].Rule != plugins.Floor {
 			t.Errorf("%+v, cut by %v", d.View().Watermarks, cuts)
 		}
 		*clock = clock.Add(time.Second)
@@ -283,13 +283,13 @@ func TestPolicyAnswersLate(t *testing.T) {
 		{"no policy", func(_ *world, d *driven) { d.reconfigure(func(r *Retention) { r.Policy = Policy{} }) }, 0},
 		{"another history", func(_ *world, d *driven) { d.s.history++ }, 0},
 		{"another leader epoch", func(_ *world, d *driven) { d.s.id.Epoch++ }, 0},
-		{"rows that are not known", func(_ *world, d *driven) { d.s.indexOld = true }, 0},
+		{"rows that are not known", func(_ *world, d *driven) { d.s.reloader.stale = true }, 0},
 		{"the end", func(_ *world, d *driven) { d.step(func(s *state) { s.onFence(errors.New("replaced")) }) }, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := judge(greedy)
 			w, d, _ := judged(t, 3, &p, nothing)
-			d.step((*state).onRetain)
+			d.step(func(s *state) { s.retention.startPass(s) })
 			home := d.take("policy.ask").run(t.Context(), d.tools())
 			c.does(w, d)
 			d.jobs = slices.DeleteFunc(d.jobs, func(j job) bool { return j.point().Name == "policy.ask" })
@@ -297,7 +297,7 @@ func TestPolicyAnswersLate(t *testing.T) {
 			for len(d.jobs) > 0 && d.jobs[0].point().Name == "start.raise" {
 				d.run("start.raise")
 			}
-			if got := max(d.s.raise.want, d.View().LogStart); got != c.start {
+			if got := max(d.s.logStart.target, d.View().LogStart); got != c.start {
 				t.Errorf("the log starts at %d, want %d", got, c.start)
 			}
 		})
@@ -583,9 +583,9 @@ func TestAskPolicy(t *testing.T) {
 func TestAskPolicyOnProbation(t *testing.T) {
 	p := judge(greedy)
 	w, d, _ := judged(t, 3, &p, nothing)
-	d.s.judge.passes = 0
+	d.s.policy.passes = 0
 	d.mustRetain()
-	if cuts := d.s.judge.last.Cuts; len(cuts) == 0 || cuts[0].Rule != plugins.Probation {
+	if cuts := d.s.policy.last.Cuts; len(cuts) == 0 || cuts[0].Rule != plugins.Probation {
 		t.Errorf("the pass was cut by %v", cuts)
 	}
 	d.end()

@@ -28,8 +28,8 @@ type PolicyState struct {
 // PolicyState looks at the policy of the topic, as this partition has it.
 func (o *Owner) PolicyState(ctx context.Context) (out PolicyState, err error) {
 	err = o.do(ctx, "look at the policy", func(s *state) {
-		j := &s.judge
-		out = PolicyState{s.config.Retention.Policy, max(0, probation-j.passes), j.hold, j.last, j.shadow, s.trash(s.now())}
+		j := &s.policy
+		out = PolicyState{s.config.Retention.Policy, max(0, probation-j.passes), j.hold, j.last, j.shadow, s.deleter.graceTotals(s, s.now())}
 	})
 	if err != nil {
 		return PolicyState{}, err
@@ -60,7 +60,7 @@ func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error
 		return nil, err
 	}
 	if err := o.do(ctx, op, func(s *state) {
-		asked, envelope = s.pass(s.now(), unread, plugins.PassExplain|plugins.PassDryRun), s.envelope()
+		asked, envelope = s.policy.input(s, s.now(), unread, plugins.PassExplain|plugins.PassDryRun), s.policy.envelope(s)
 	}); err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ func TestPolicyHour(t *testing.T) {
 	passes := func(when string, n int, want tiers.Offset) {
 		t.Helper()
 		for range n {
-			d.s.judge.passes = probation
+			d.s.policy.passes = probation
 			d.retainAfter(clock, 4*time.Minute)
 		}
 		if v := d.View(); v.LogStart != want {
@@ -25,7 +25,7 @@ func TestPolicyHour(t *testing.T) {
 	}
 	passes("one pass", 1, 4)
 	passes("an hour", 13, 12) // 6 of 21 segments
-	if cuts := d.s.judge.last.Cuts; len(cuts) == 0 || cuts[0].Rule != plugins.Hourly {
+	if cuts := d.s.policy.last.Cuts; len(cuts) == 0 || cuts[0].Rule != plugins.Hourly {
 		t.Errorf("cuts %+v", cuts)
 	}
 	d.reconfigure(func(r *Retention) { r.Policy.Settings = `{"days":3}` })

@@ -23,10 +23,10 @@ type Difference struct {
 // mostDifferences are kept of a pass.
 const mostDifferences = 100
 
-// onShadow compares the answers that r has. Probation does not count, or there would be
+// compareShadow compares the answers that r has. Probation does not count, or there would be
 // nothing to see while it lasts.
-func (s *state) onShadow(r askDone, p *plugins.Pass) {
-	x := &s.judge.shadow
+func (pe *policyEvaluator) compareShadow(s *state, r evaluateDone, p *plugins.Pass) {
+	x := &pe.shadow
 	if r.config.Shadow == (Policy{}) {
 		return
 	}

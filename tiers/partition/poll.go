@@ -3,9 +3,9 @@ package partition
 // Poll: records for clients without a position of their own. The node keeps how far
 // each has come. A poll takes three steps, and only the last one has effects:
 //
-//	onPoll: a place, before any I/O -> pollJob: reads, and can do nothing else -> onAccept
+//	begin: a place, before any I/O -> pollJob: reads, and can do nothing else -> accept
 //
-// onAccept is one step of the loop: tokens, progress and the right to answer. So a
+// accept is one step of the loop: tokens, progress and the right to answer. So a
 // read that ends after the partition was purged or cut moves nothing (H1-H5).
 // Progress that is to be stored goes on in pollcommit.go, which compares again (H6).
 
@@ -86,7 +86,7 @@ func (o *Owner) Poll(ctx context.Context, r PollRequest) (PollResult, error) {
 		return PollResult{}, err
 	}
 	answer := make(chan pollAnswer, 1)
-	if err := o.do(ctx, op, func(s *state) { s.onPoll(pollCall{ctx, r, answer}) }); err != nil {
+	if err := o.do(ctx, op, func(s *state) { s.poller.begin(s, pollCall{ctx, r, answer}) }); err != nil {
 		return PollResult{}, err
 	}
 	var ended error
@@ -129,8 +129,10 @@ type pollAnswer struct {
 	err    error
 }
 
-// polling is what the loop keeps of polls.
-type polling struct {
+// poller serves HTTP polls. It bounds concurrent reads, validates their results against the
+// current log, and batches the offset commits. Requests drive it, so it needs no timer.
+type poller struct {
+	noActivity
 	ticket  uint64 // the last one
 	calls   map[uint64]pollCall
 	known   consumers
@@ -140,47 +142,49 @@ type polling struct {
 	storing []pollCommit // by a job; nil: there is none
 }
 
-// onPoll reserves what the answer will need, or refuses: nothing that was read is
+// jobBudget covers the reads and one offset commit.
+func (*poller) jobBudget() int { return maxReads + 1 }
+
+// begin reserves what the answer will need, or refuses: nothing that was read is
 // ever dropped for want of room.
-func (s *state) onPoll(c pollCall) {
-	p := &s.poll
+func (pl *poller) begin(s *state, c pollCall) {
 	refuse := func(err error) { c.answer <- pollAnswer{err: err} }
 	switch {
 	case s.led("poll") != nil:
 		refuse(s.led("poll"))
-	case len(p.calls) >= maxPolls:
+	case len(pl.calls) >= maxPolls:
 		refuse(tiers.E(tiers.Busy, "poll", s.place, "%d polls are under way: ask again in a moment", maxPolls))
-	case c.ask.Group != "" && !p.known.reserve(c.ask.Group):
-		refuse(tiers.E(tiers.Busy, "poll", s.place, "%d consumers poll at the same time: ask again in a moment", p.known.most))
+	case c.ask.Group != "" && !pl.known.reserve(c.ask.Group):
+		refuse(tiers.E(tiers.Busy, "poll", s.place, "%d consumers poll at the same time: ask again in a moment", pl.known.most))
 	default:
-		if p.calls == nil {
-			p.calls = map[uint64]pollCall{}
+		if pl.calls == nil {
+			pl.calls = map[uint64]pollCall{}
 		}
-		p.ticket++
-		p.calls[p.ticket] = c
-		s.onRead(pollJob{tokens: s.tokens(), id: s.id, ticket: p.ticket, ask: c.ask, caller: c.ctx})
+		pl.ticket++
+		pl.calls[pl.ticket] = c
+		pl.startRead(s, pollJob{tokens: s.tokens(), id: s.id, ticket: pl.ticket, ask: c.ask, caller: c.ctx})
 	}
 }
 
-// onRead has a worker read, now or once another one has ended.
-func (s *state) onRead(j pollJob) {
-	if s.poll.reading == maxReads {
-		s.poll.waiting = append(s.poll.waiting, j)
+// startRead has a worker read, now or once another one has ended.
+func (pl *poller) startRead(s *state, j pollJob) {
+	if pl.reading == maxReads {
+		pl.waiting = append(pl.waiting, j)
 		return
 	}
-	s.poll.reading++
+	pl.reading++
 	s.todo = append(s.todo, j)
 }
 
 // on brings home what was read.
 func (r pollDone) on(s *state) {
-	p := &s.poll
+	p := &s.poller
 	p.reading--
-	s.onAccept(r)
+	s.poller.accept(s, r)
 	if len(p.waiting) > 0 {
 		next := p.waiting[0]
 		p.waiting = p.waiting[1:]
-		s.onRead(next)
+		s.poller.startRead(s, next)
 	}
 }
 
@@ -196,49 +200,49 @@ func (s *state) outdated(t tokens) error {
 	return nil
 }
 
-// onAccept decides whether a read takes effect, all of it in this step or nothing.
+// accept decides whether a read takes effect, all of it in this step or nothing.
 // That its offsets exist says nothing: they may name other records by now (H4).
-func (s *state) onAccept(r pollDone) {
-	start := s.local.LogStart()
+func (pl *poller) accept(s *state, r pollDone) {
+	start := s.authority().start
 	stale := s.outdated(r.tokens)
 	switch {
 	case stale != nil:
-		s.onPollEnded(r.ticket, PollResult{}, stale)
-	case s.poll.calls[r.ticket].ctx.Err() != nil:
-		s.onPollEnded(r.ticket, PollResult{}, tiers.E(tiers.TimedOut, "poll", s.place, "nobody waits for it"))
+		pl.finish(r.ticket, PollResult{}, stale)
+	case pl.calls[r.ticket].ctx.Err() != nil:
+		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.TimedOut, "poll", s.place, "nobody waits for it"))
 	case r.from < start && r.ask.From != PollOffset:
-		s.onRead(r.pollJob) // the log start has passed it, and the caller did not choose it
+		pl.startRead(s, r.pollJob) // the log start has passed it, and the caller did not choose it
 	case r.err != nil:
-		s.onPollEnded(r.ticket, PollResult{}, r.err)
+		pl.finish(r.ticket, PollResult{}, r.err)
 	case r.from < start:
-		s.onPollEnded(r.ticket, PollResult{}, tiers.E(tiers.OffsetOutOfRange, "poll", s.place, "offset %d was removed while it was read: the log starts at %d", r.from, start))
+		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.OffsetOutOfRange, "poll", s.place, "offset %d was removed while it was read: the log starts at %d", r.from, start))
 	default:
-		s.onGive(r)
+		pl.deliver(s, r)
 	}
 }
 
-// onGive moves progress and has the records given, now or once that is stored.
-func (s *state) onGive(r pollDone) {
+// deliver moves progress and has the records given, now or once that is stored.
+func (pl *poller) deliver(s *state, r pollDone) {
 	m := s.marks()
 	res := PollResult{
 		Records: r.records, Gen: s.id.Gen, From: r.from, Next: r.next, Skipped: r.skipped, LogStart: m.LogStart, End: m.LastStable,
 	}
 	if len(r.records) == 0 {
-		s.onPollEnded(r.ticket, res, nil)
+		pl.finish(r.ticket, res, nil)
 		return
 	}
-	s.poll.known.gave(r.ask.Group, r.records[len(r.records)-1].Offset)
+	pl.known.gave(r.ask.Group, r.records[len(r.records)-1].Offset)
 	if !r.ask.Commit {
-		s.onPollEnded(r.ticket, res, nil)
+		pl.finish(r.ticket, res, nil)
 		return
 	}
-	s.onCommitPoll(r, res)
+	pl.queueCommit(s, r, res)
 }
 
-// onPollEnded answers a poll and gives back what was reserved for it.
-func (s *state) onPollEnded(ticket uint64, res PollResult, err error) {
-	c := s.poll.calls[ticket]
-	delete(s.poll.calls, ticket)
-	s.poll.known.release(c.ask.Group)
+// finish answers a poll and gives back what was reserved for it.
+func (pl *poller) finish(ticket uint64, res PollResult, err error) {
+	c := pl.calls[ticket]
+	delete(pl.calls, ticket)
+	pl.known.release(c.ask.Group)
 	c.answer <- pollAnswer{res, err}
 }

@@ -203,7 +203,7 @@ func TestPollWithoutItsCommit(t *testing.T) {
 		d.runAll()
 		a := d.answered(answer)
 		wantKind(t, a.err, tiers.StorageFailed)
-		if len(a.result.Records) != 0 || len(d.s.poll.calls) != 0 {
+		if len(a.result.Records) != 0 || len(d.s.poller.calls) != 0 {
 			t.Fatalf("%+v", a.result)
 		}
 	}
@@ -249,8 +249,8 @@ func TestPollRoom(t *testing.T) {
 		d.run("poll.read")
 		wantOffsets(t, d.answered(answer).result, 0, 1)
 	}
-	if len(d.jobs) != 0 || d.s.poll.reading != 0 || len(d.s.poll.calls) != 0 {
-		t.Fatalf("jobs %v, left %+v", d.points(), d.s.poll)
+	if len(d.jobs) != 0 || d.s.poller.reading != 0 || len(d.s.poller.calls) != 0 {
+		t.Fatalf("jobs %v, left %+v", d.points(), d.s.poller)
 	}
 	d.end()
 }

@@ -45,52 +45,50 @@ type pollGiven struct {
 	result PollResult
 }
 
-// onCommitPoll has the progress of an accepted poll stored.
-func (s *state) onCommitPoll(r pollDone, res PollResult) {
-	p := &s.poll
-	i := slices.IndexFunc(p.commits, func(c pollCommit) bool { return c.Group == r.ask.Group && c.tokens == r.tokens })
+// queueCommit has the progress of an accepted poll stored.
+func (pl *poller) queueCommit(s *state, r pollDone, res PollResult) {
+	i := slices.IndexFunc(pl.commits, func(c pollCommit) bool { return c.Group == r.ask.Group && c.tokens == r.tokens })
 	if i < 0 {
-		i = len(p.commits)
-		p.commits = append(p.commits, pollCommit{Progress: Progress{Group: r.ask.Group, Since: r.stored}, tokens: r.tokens})
+		i = len(pl.commits)
+		pl.commits = append(pl.commits, pollCommit{Progress: Progress{Group: r.ask.Group, Since: r.stored}, tokens: r.tokens})
 	}
-	c := &p.commits[i]
+	c := &pl.commits[i]
 	c.answers = append(c.answers, pollGiven{r.ticket, res})
 	c.Since = max(c.Since, r.stored)
 	if r.next > c.Next {
 		c.Next, c.Epoch = r.next, r.epoch
 	}
-	s.onAssign()
+	pl.startCommit(s)
 }
 
-// onAssign hands what has gathered to a job, unless there is one. What belongs to a
+// startCommit hands what has gathered to a job, unless there is one. What belongs to a
 // history that has ended since it was accepted goes no further.
-func (s *state) onAssign() {
-	p := &s.poll
-	if p.storing != nil {
+func (pl *poller) startCommit(s *state) {
+	if pl.storing != nil {
 		return
 	}
-	gathered := p.commits
-	p.commits = nil
+	gathered := pl.commits
+	pl.commits = nil
 	job := commitJob{fence: s.fence(), name: s.id.Name}
 	for _, c := range gathered {
 		if stale := s.outdated(c.tokens); stale != nil {
-			s.onStored(c, stale)
+			pl.finishCommit(s, c, stale)
 			continue
 		}
-		p.storing, job.progress = append(p.storing, c), append(job.progress, c.Progress)
+		pl.storing, job.progress = append(pl.storing, c), append(job.progress, c.Progress)
 	}
-	if p.storing != nil {
+	if pl.storing != nil {
 		s.todo = append(s.todo, job)
 	}
 }
 
-// onStored answers the polls whose progress is stored, or is not.
-func (s *state) onStored(c pollCommit, err error) {
+// finishCommit answers the polls whose progress is stored, or is not.
+func (pl *poller) finishCommit(s *state, c pollCommit, err error) {
 	for _, a := range c.answers {
-		if a.result = a.result.from(s.local.LogStart()); err != nil {
+		if a.result = a.result.from(s.authority().start); err != nil {
 			a.result = PollResult{}
 		}
-		s.onPollEnded(a.ticket, a.result, err)
+		pl.finish(a.ticket, a.result, err)
 	}
 }
 
@@ -125,8 +123,8 @@ type commitDone struct{ err error }
 // on has the records given whose progress is stored. That holds for a disk that failed
 // meanwhile, too: the next poll would go on behind them.
 func (r commitDone) on(s *state) {
-	stored := s.poll.storing
-	s.poll.storing = nil
+	stored := s.poller.storing
+	s.poller.storing = nil
 	for _, c := range stored {
 		err := s.outdated(c.tokens)
 		switch {
@@ -135,7 +133,7 @@ func (r commitDone) on(s *state) {
 		case r.err != nil && err == nil:
 			err = tiers.E(tiers.Other, "poll", s.place, "the progress of %q could not be stored: %w", c.Group, r.err)
 		}
-		s.onStored(c, err)
+		s.poller.finishCommit(s, c, err)
 	}
-	s.onAssign()
+	s.poller.startCommit(s)
 }

@@ -22,7 +22,7 @@ func onward(group string, commit bool) PollRequest {
 func (d *driven) poll(r PollRequest) <-chan pollAnswer {
 	d.t.Helper()
 	answer := make(chan pollAnswer, 1)
-	d.step(func(s *state) { s.onPoll(pollCall{d.t.Context(), r, answer}) })
+	d.step(func(s *state) { s.poller.begin(s, pollCall{d.t.Context(), r, answer}) })
 	return answer
 }
 
@@ -63,7 +63,7 @@ func (d *driven) wantRefused(w *world, answer <-chan pollAnswer, kind tiers.Kind
 	if len(a.result.Records) != 0 || a.result.Next != 0 {
 		d.t.Errorf("it was given %+v all the same", a.result)
 	}
-	p := &d.s.poll
+	p := &d.s.poller
 	if len(w.rows.next) != 0 || len(p.commits)+len(p.storing)+len(p.calls) != 0 || len(p.known.byName) != 0 {
 		d.t.Errorf("stored %v, left %+v", w.rows.next, p)
 	}
@@ -228,7 +228,7 @@ func TestH6_TheControlPlaneComparesToo(t *testing.T) {
 	d.run("commit.assign")
 	a := d.answered(answer)
 	wantKind(t, a.err, tiers.StaleFence)
-	if len(a.result.Records) != 0 || len(w.rows.next) != 0 || len(d.s.poll.calls) != 0 {
+	if len(a.result.Records) != 0 || len(w.rows.next) != 0 || len(d.s.poller.calls) != 0 {
 		t.Fatalf("%+v, stored %v", a.result, w.rows.next)
 	}
 	d.end()
@@ -239,7 +239,7 @@ func TestH6_TheControlPlaneComparesToo(t *testing.T) {
 func TestTVH6_APlaceComesBack(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
-	d.s.poll.known.most = 1
+	d.s.poller.known.most = 1
 	d.fill(3)
 	stale := d.poll(onward("c1", true))
 	wantKind(t, d.answered(d.poll(onward("c2", true))).err, tiers.Busy)
@@ -248,8 +248,8 @@ func TestTVH6_APlaceComesBack(t *testing.T) {
 	d.wantRefused(w, stale, tiers.HistoryChanged)
 	wantOffsets(t, d.polled(onward("c2", true)), 0, 3)
 	wantOffsets(t, d.polled(onward("c3", true)), 0, 3) // c2 rests
-	if len(d.s.poll.known.byName) != 1 || w.rows.next["c2"] != 3 {
-		t.Fatalf("%+v, stored %v", d.s.poll.known, w.rows.next)
+	if len(d.s.poller.known.byName) != 1 || w.rows.next["c2"] != 3 {
+		t.Fatalf("%+v, stored %v", d.s.poller.known, w.rows.next)
 	}
 	d.end()
 }

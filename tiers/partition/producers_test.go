@@ -40,7 +40,7 @@ func TestH10_ReplicaLearnsOfProducers(t *testing.T) {
 			c.produce(3, 0)
 			c.nodes[1].fill(1)
 			c.sync(2)
-			c.nodes[1].step(func(s *state) { s.onDeleteRecords(2, make(chan trimAnswer, 1)) })
+			c.nodes[1].step(func(s *state) { s.logStart.deleteRecords(s, 2, make(chan logStartResult, 1)) })
 			c.nodes[1].runAll()
 			c.sync(2)
 		}

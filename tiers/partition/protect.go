@@ -12,10 +12,10 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// onAskGroups begins a pass of a topic with protected groups.
-func (s *state) onAskGroups() {
-	if !s.retain.asking {
-		s.retain.asking = true
+// queryGroups begins a pass of a topic with protected groups.
+func (re *retentionEnforcer) queryGroups(s *state) {
+	if !re.queryingGroups {
+		re.queryingGroups = true
 		s.todo = append(s.todo, groupsJob{s.tokens(), s.id, s.config.Retention.Groups})
 	}
 }
@@ -58,14 +58,14 @@ type groupsDone struct {
 }
 
 func (r groupsDone) on(s *state) {
-	s.retain.asking = false
+	s.retention.queryingGroups = false
 	switch {
 	case s.offline() != nil || s.closing:
 	case r.tokens != s.tokens() || r.groups != s.config.Retention.Groups:
-		s.retain.at = s.now()
+		s.retention.at = s.now()
 	case r.err != nil:
-		s.onRetainFailed(r.err)
+		s.retention.fail(s, r.err)
 	default:
-		s.onDecide(s.now(), r.unread)
+		s.retention.decide(s, s.now(), r.unread)
 	}
 }

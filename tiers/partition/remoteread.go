@@ -20,17 +20,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// truth is what the remote tier is compared with, under v.
-func (v *View) truth() remoteindex.Truth {
-	return remoteindex.Truth{Lineage: v.Lineage, Start: v.LogStart, Bound: v.HighWatermark}
-}
-
 // readTiers reads from the bucket and, behind its last record, from disk. If the
 // segment went away under the read, the newest View is tried once more.
 func (o *Owner) readTiers(ctx context.Context, v *View, r ReadRequest, end tiers.Offset) (ReadResult, error) {
 	from := r.From
 	for from < end && from < v.LocalLogStart {
-		piece, where := v.index.Find(from, v.truth())
+		piece, where := v.index.Find(from, v.authority.readable())
 		if where != remoteindex.Covered {
 			return o.notCovered(v, r, from)
 		}
@@ -83,7 +78,7 @@ func (v *View) following(seg tiers.RemoteSegment) (next tiers.RemoteSegment, ok 
 	if seg.End >= v.LocalLogStart {
 		return next, false
 	}
-	p, where := v.index.Find(seg.End, v.truth())
+	p, where := v.index.Find(seg.End, v.authority.readable())
 	if where != remoteindex.Covered || p.From != p.Segment.Base || p.Segment.ID == seg.ID {
 		return next, false
 	}
@@ -273,7 +268,7 @@ func wholeBatches(b []byte, base, limit tiers.Offset) (n int, err error) {
 // for nothing (report 134).
 func (o *Owner) abortedTiers(ctx context.Context, v *View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	var found []local.AbortedTxn
-	for p := range v.index.Pieces(from, min(v.LocalLogStart, v.LastStable), v.truth()) {
+	for p := range v.index.Pieces(from, min(v.LocalLogStart, v.LastStable), v.authority.readable()) {
 		if !p.Segment.HasAborted {
 			continue
 		}

@@ -100,7 +100,7 @@ func (c *cluster) assume(n tiers.NodeID) {
 	log := make(chan inherited, 1)
 	m.Fence(tiers.E(tiers.FencedLeaderEpoch, "take over", "", "epoch %d has begun", c.epoch))
 	m.s.onFence(m.fencedErr("own"))
-	m.s.onSucceed(log)
+	m.s.onHandoff(log)
 	m.s.onEnd(true)
 	m.publish(m.s)
 	deps := m.w.deps(nil)
@@ -158,7 +158,9 @@ func (d *driven) askedBy(n tiers.NodeID, at Position, size int) (ReadResult, err
 	req := ReplicaRequest{Member: Member{n, d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, MaxBytes: size, MinOne: true}
 	res, proven, err := d.answerReplica(req)
 	if proven {
-		d.step(func(s *state) { s.onShown(shown{req.Member, req.From, res.View.LogEnd, s.now()}) })
+		d.step(func(s *state) {
+			s.isr.applyProgress(s, followerProgress{req.Member, req.From, res.View.LogEnd, s.now()})
+		})
 	}
 	return res, err
 }
@@ -418,7 +420,7 @@ func TestTVT1DivergingReplicaIsCutOnce(t *testing.T) {
 	if r.f.Diverging == nil || *r.f.Diverging != (EpochEnd{1, 8}) || len(r.f.Records) > 0 {
 		t.Fatalf("answer %+v", r)
 	}
-	if c.nodes[2].s.replicas.others[1].Known {
+	if c.nodes[2].s.isr.others[1].Known {
 		t.Error("T9: a fetch that diverges was credited")
 	}
 	if err := c.take(3, r); err != nil {
@@ -458,8 +460,8 @@ func TestTVT6T9OutsideOfTheLog(t *testing.T) {
 	l := c.nodes[1]
 	l.fill(12)
 	r := c.ask(2, 1<<20)
-	if r.err != nil || len(values(t, r.f.Records)) != 12 || l.s.replicas.others[0].Known {
-		t.Errorf("an empty follower: %+v, credited %v", r.err, l.s.replicas.others[0].Known)
+	if r.err != nil || len(values(t, r.f.Records)) != 12 || l.s.isr.others[0].Known {
+		t.Errorf("an empty follower: %+v, credited %v", r.err, l.s.isr.others[0].Known)
 	}
 	res, err := l.askedBy(2, Position{Epoch: 1, Next: 13, FetchedEpoch: tiers.NoEpoch}, 1)
 	wantKind(t, err, tiers.OffsetOutOfRange)
@@ -493,7 +495,7 @@ func TestLogStartsInsideABatch(t *testing.T) {
 	defer c.end()
 	c.nodes[1].append(many("a", "b", "c"), one("d"))
 	c.sync(2)
-	c.nodes[1].step(func(s *state) { s.onDeleteRecords(1, make(chan trimAnswer, 1)) })
+	c.nodes[1].step(func(s *state) { s.logStart.deleteRecords(s, 1, make(chan logStartResult, 1)) })
 	c.nodes[1].runAll()
 	c.crash(2, func(*mem.FS) *mem.FS { return mem.New() })
 	c.sync(2)
@@ -520,7 +522,7 @@ func TestFollowerStartsBehindTheBucket(t *testing.T) {
 		}
 		s.committed = 0
 	})
-	l.step(func(s *state) { s.onFree(6) })
+	l.step(func(s *state) { s.evictor.evictTo(s, 6) })
 	l.runAll()
 	r := c.ask(2, 1<<20)
 	wantKind(t, r.err, tiers.OffsetMoved)

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -21,7 +20,7 @@ import (
 type SegmentInfo struct {
 	Base, Next   tiers.Offset
 	Tier         string // "local", "remote", "both"
-	State        string // "active", "closed", "copying", "trash" (trash.go), or a tiers.SegmentState
+	State        string // "active", "closed", "copying", "trash" (deletegrace.go), or a tiers.SegmentState
 	Bytes        int64
 	MaxTimestamp int64
 	Epochs       tiers.Lineage
@@ -77,7 +76,7 @@ func (s *state) onSegments(protected tiers.Offset) []SegmentInfo {
 		}
 		if seg != nil {
 			info.Tier, both[seg.Base] = "both", true
-		} else if s.inTrash(row.ID) {
+		} else if s.deleter.inGrace(s, row.ID) {
 			info.State = "trash"
 		}
 		info.Why = s.why(&e, &row, seg)
@@ -109,8 +108,8 @@ func (s *state) localInfo(v *View, seg local.Segment) SegmentInfo {
 	switch {
 	case seg.Active:
 		info.State = "active"
-	case s.copying != nil && s.copying.seg.Base == seg.Base:
-		info.State, info.Key = "copying", remote.SegmentKey(s.copying.seg)
+	case s.uploader.current != nil && s.uploader.current.seg.Base == seg.Base:
+		info.State, info.Key = "copying", remote.SegmentKey(s.uploader.current.seg)
 	}
 	return info
 }
@@ -153,37 +152,6 @@ func (s *state) rollBefore(g *gathered, h batch.Header) bool {
 	return plan.Roll(a, in, s.rollLimits(), s.now()) != plan.Stay
 }
 
-// rollAt is when the active segment is old enough to be closed although nothing
-// comes, so that the end of a quiet topic gets into the bucket too, or before its
-// policy, which decides about closed segments only. Zero: never.
-func (s *state) rollAt() time.Time {
-	a := s.local.Active()
-	if s.config.Local.SegmentAge <= 0 || a.Size == 0 || !s.tiered() && s.config.Retention.Policy == (Policy{}) {
-		return time.Time{}
-	}
-	first := a.FirstAppend
-	if now := s.now(); first.IsZero() || first.After(now) {
-		first = a.Modified
-	}
-	due := first.Add(s.rollLimits().Age)
-	if due.Before(s.rollRetry.at) {
-		return s.rollRetry.at
-	}
-	return due
-}
-
-// onRollDue closes the active segment if rollAt has come.
-func (s *state) onRollDue(now time.Time) {
-	if at := s.rollAt(); at.IsZero() || now.Before(at) {
-		return
-	}
-	if plan.Roll(localFact(s.local.Active()), plan.Incoming{}, s.rollLimits(), now) != plan.Stay && s.onRoll() == nil {
-		s.rollRetry = backoff{}
-		return
-	}
-	s.rollRetry = s.rollRetry.next(now, s.jitter)
-}
-
 // cover is the coverage as it was computed last, and what from.
 type cover struct {
 	index   *remoteindex.Index
@@ -195,9 +163,10 @@ type cover struct {
 // covered is the end of the remote cover (R5), below the high watermark. It is
 // derived, never stored, and may fall.
 func (s *state) covered(w tiers.Watermarks) tiers.Offset {
-	l, c := s.local.Lineage(), &s.cover
+	a := s.authority()
+	l, c := a.lineage, &s.cover
 	if c.index != s.index || c.start != w.LogStart || !slices.Equal(c.lineage, l) {
-		end := s.index.Coverage(remoteindex.Truth{Lineage: l, Start: w.LogStart, Bound: noLimit})
+		end := s.index.Coverage(a.between(w.LogStart, noLimit))
 		*c = cover{s.index, l, w.LogStart, end}
 	}
 	return max(w.LogStart, min(c.end, w.HighWatermark))
@@ -213,19 +182,8 @@ func (s *state) onCopied(seg tiers.RemoteSegment) {
 	}
 	if err != nil {
 		s.log.Error("the index refuses a segment that the registry took: the rows are read again", "id", seg.ID, "error", err)
-		s.indexOld = true
+		s.reloader.stale = true
 		return
 	}
 	s.index = x
-}
-
-// onIndex makes the index of the registry's rows.
-func (s *state) onIndex(rows []tiers.RemoteSegment) {
-	x, err := remoteindex.New(s.id.ID, s.id.Gen, rows)
-	s.refused = nil
-	if err != nil {
-		s.log.Error("rows of remote segments are not used", "error", err)
-		s.refused = tiers.E(tiers.StorageFailed, "read rows", s.place, "rows of remote segments cannot be used, so it is not known what the bucket holds: %w", err)
-	}
-	s.index, s.rested, s.holeTold = x, rested{}, false
 }

@@ -154,7 +154,7 @@ func (s *sim) event() {
 	case 15, 31, 32, 33, 34, 35:
 		s.note("node %d ticks", n)
 		m.step(func(st *state) {
-			st.judge.passes = probation // or hardly anything would expire before everybody is well
+			st.policy.passes = probation // or hardly anything would expire before everybody is well
 			st.onTick()
 		})
 	case 16:
@@ -262,7 +262,7 @@ func (s *sim) trim(n tiers.NodeID) {
 		to := v.LogStart + 1 + tiers.Offset(s.rnd.IntN(int(min(v.HighWatermark-v.LogStart, 4))))
 		s.note("node %d trims to %d", n, to)
 		s.trims = max(s.trims, to)
-		m.step(func(st *state) { st.onDeleteRecords(to, make(chan trimAnswer, 1)) })
+		m.step(func(st *state) { st.logStart.deleteRecords(st, to, make(chan logStartResult, 1)) })
 	}
 }
 

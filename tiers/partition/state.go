@@ -13,72 +13,61 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// state belongs to the loop goroutine. Nobody else may hold a *state.
-type state struct {
-	// Never changes.
+// environment holds the identity and dependencies of an owner. It never changes.
+type environment struct {
 	id       Identity
-	place    string
+	place    string // names the partition in errors
 	cluster  string
-	bucket   bool // there is one
+	bucket   bool // the node has an object store
 	now      func() time.Time
 	newID    func() tiers.SegmentID
 	jitter   func(time.Duration) time.Duration
 	log      hclog.Logger
 	metrics  *Metrics
-	full     func() error // why the disk takes no records now
-	policies Policies     // nil: none
+	full     func() error // returns an error while the disk is full
+	policies Policies     // nil if the node runs no policies
+	buffers  *local.Buffers
+}
+
+// state is the mutable state of a partition in one leader epoch. Only the loop goroutine
+// accesses it, and no struct may store a *state. Its own fields describe the log; the state
+// of background work belongs to the activities.
+type state struct {
+	environment
+	config Config
 
 	// The local tier.
-	config      Config
-	local       *local.Log
-	history     tiers.HistoryID
-	incarnation uint64       // of local: another one replaced it (F6)
-	committed   tiers.Offset // the high watermark; see marks
-	flushAt     time.Time    // of AckInterval: when to sync next; zero: nothing to sync
-	rollRetry   backoff      // of a roll by age
-	expireAt    time.Time    // when to look for producers to forget; zero: at once
-	buffers     *local.Buffers
-	toldOf      map[string]time.Time // when the log said last that the disk refused an operation
+	local           *local.Log
+	history         tiers.HistoryID
+	incarnation     uint64               // incremented when the local log is replaced (F6)
+	committed       tiers.Offset         // the high watermark; see marks
+	diskErrorLogged map[string]time.Time // when a failure was last logged, by operation
 
 	// The remote tier.
-	index     *remoteindex.Index
-	refused   error // rows that index leaves out: nil if none
-	indexOld  bool  // the rows may say more than index: read them again
-	reloading bool
-	copying   *attempt // the copy under way, nil if there is none
-	copyRetry backoff
-	trouble   *CopyTrouble // why copies fail, nil while they do not
-	rested    rested
-	remove    removing
-	raise     raising
-	retain    retaining
-	clock     wallClock
-	free      freeing
-	judge     judging
-	forget    forgetting
-	waiters   []copyWaiter
-	poll      polling
-	cover     cover
-	plannedAt time.Time // when onPlan looked last
-	lagging   int64     // bytes that the gauge holds of this partition
-	holeTold  bool
+	index    *remoteindex.Index
+	indexErr error // why index omits some registry rows; nil if it has them all
+	cover    cover
+	lagGauge int64 // this partition's share of the upload lag gauge, in bytes
 
-	// The other replicas.
-	replicas replicating  // of a leader
-	word     *word        // of the other replicas
-	told     tiers.Offset // high watermark of the leader that is followed
-	blank    bool         // nothing says what comes before the log's first record: the leader is asked
+	// Followers only.
+	leaderHighWatermark tiers.Offset
+	blank               bool // the log is empty and must get its starting state from the leader
 
-	// Why the doors are shut.
-	left    bool  // a successor has the log
-	failed  error // the disk
-	fenced  error // replaced
-	ended   error // closed
-	closing bool
+	// Background work.
+	activities
+	registered []registration // the result of activities.list
+	plannedAt  time.Time      // when onPlan last ran
 
-	// What the last step wants of the loop, and what the world has seen.
-	todo []job
-	view *View // the last one published
+	// Reasons to reject requests.
+	handedOff bool  // a successor owns the log
+	failed    error // the disk failed
+	fenced    error // the owner was replaced
+	ended     error // the owner is closed
+	closing   bool
+
+	// The output of the last step.
+	todo []job // jobs for the loop to start
+	view *View // the last View published
 }
 
 // tokens tell whether the state that a job was planned on is still the state
@@ -134,7 +123,7 @@ func (s *state) offline() error {
 // on disk where acknowledged means that, and the log end elsewhere, on all replicas
 // that are in sync; it never goes back except with a truncation.
 func (s *state) marks() tiers.Watermarks {
-	w := tiers.Watermarks{LogStart: s.local.LogStart(), LocalLogStart: s.local.LocalLogStart(), LogEnd: s.local.LogEnd()}
+	w := tiers.Watermarks{LogStart: s.authority().start, LocalLogStart: s.local.LocalLogStart(), LogEnd: s.local.LogEnd()}
 	safe := w.LogEnd
 	if s.config.Ack == AckFsync {
 		safe = s.local.Flushed()
@@ -153,7 +142,7 @@ func (s *state) sync() error {
 		return s.diskFailed("sync", err)
 	}
 	s.metrics.synced(s.now().Sub(began))
-	s.flushAt = time.Time{}
+	s.flusher.at = time.Time{}
 	return nil
 }
 
@@ -166,80 +155,33 @@ func (s *state) diskFailed(op string, err error) error {
 	case errors.Is(err, local.ErrFull):
 		return failed // the disk has told, once for all that would
 	case s.local.Broken() == nil:
-		s.tellRefused(op, err)
+		s.logDiskError(op, err)
 		return failed
 	}
 	if s.failed == nil {
 		s.failed = failed
 		s.metrics.disk(1)
-		s.onWaitersFailed(failed)
-		s.onTrimsFailed(failed)
+		s.stopActivities(failed)
 		s.log.Error("the partition is offline until it is opened again, because nobody knows what its disk holds", "op", op, "error", err)
 	}
 	return failed
 }
 
-// tellAgain is how often the log says that the disk refuses an operation. Producers try
+// diskErrorLogInterval is how often the log says that the disk refuses an operation. Producers try
 // again many times a second, and are told each time.
-const tellAgain = time.Minute
+const diskErrorLogInterval = time.Minute
 
-func (s *state) tellRefused(op string, err error) {
+func (s *state) logDiskError(op string, err error) {
 	now := s.now()
-	if at, ok := s.toldOf[op]; ok && now.Sub(at) < tellAgain {
+	if at, ok := s.diskErrorLogged[op]; ok && now.Sub(at) < diskErrorLogInterval {
 		return
 	}
-	if s.toldOf == nil {
-		s.toldOf = map[string]time.Time{}
+	if s.diskErrorLogged == nil {
+		s.diskErrorLogged = map[string]time.Time{}
 	}
-	s.toldOf[op] = now
+	s.diskErrorLogged[op] = now
 	s.log.Error("the disk refused: nothing was changed", "op", op, "error", err)
 }
-
-// untilWake is how long the loop may sleep if nobody calls. A retry that was due
-// when the last plan was made was looked at then: something else is in its way,
-// and will wake the loop.
-func (s *state) untilWake() time.Duration {
-	now, wake := s.now(), time.Hour
-	if s.offline() != nil || s.closing {
-		return wake
-	}
-	for _, at := range []time.Time{s.flushAt, s.rollAt(), s.removeAt(), s.inSyncAt()} {
-		if !at.IsZero() {
-			wake = min(wake, at.Sub(now))
-		}
-	}
-	wake = min(wake, s.retain.at.Sub(now))
-	if s.local.Producers().Len() > 0 {
-		wake = min(wake, s.expireAt.Sub(now))
-	}
-	for _, at := range []time.Time{s.copyRetry.at, s.forget.again} {
-		if at.After(s.plannedAt) {
-			wake = min(wake, at.Sub(now))
-		}
-	}
-	return max(wake, 0)
-}
-
-// onTick does what is due.
-func (s *state) onTick() {
-	if s.offline() != nil || s.closing {
-		return
-	}
-	now := s.now()
-	if !s.flushAt.IsZero() && !now.Before(s.flushAt) {
-		_ = s.sync() // the error is in s.failed, and so in the View
-	}
-	if !now.Before(s.expireAt) {
-		s.local.ExpireProducers()
-		s.expireAt = now.Add(expiryInterval)
-	}
-	s.onRollDue(now)
-	s.onRetainDue(now)
-}
-
-// expiryInterval is how often producers are looked through, as in Kafka
-// (producer.id.expiration.check.interval.ms).
-const expiryInterval = 10 * time.Minute
 
 // backoff is when to try again, and how often it failed in a row.
 type backoff struct {

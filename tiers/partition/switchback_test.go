@@ -60,7 +60,7 @@ func TestLooksOfAnEarlierSwitchOff(t *testing.T) {
 	d.step((*state).onTick)
 	d.switchOff()
 	d.step(look.on)
-	if slices.Contains(d.points(), "remove.mark@0") || len(d.s.forget.sound) > 0 {
+	if slices.Contains(d.points(), "remove.mark@0") || len(d.s.disabler.verified) > 0 {
 		t.Fatalf("an old look counts: %v", d.points())
 	}
 	d.end()
@@ -74,7 +74,7 @@ func TestRowsAreNotReadWhileTheyAreMarked(t *testing.T) {
 	d.switchOff()
 	d.step((*state).onTick)
 	d.run("forget.check")
-	d.step(func(s *state) { s.indexOld = true })
+	d.step(func(s *state) { s.reloader.stale = true })
 	if !slices.Contains(d.points(), "remove.mark@0") || slices.Contains(d.points(), "index.reload@-1") {
 		t.Fatalf("jobs %v", d.points())
 	}

@@ -26,6 +26,9 @@ type View struct {
 	Held    *plan.Future // what only a record dated in the future keeps (report 110); nil: nothing
 	Gone    *Gone        // the last copy that was missed in the bucket; nil: none
 
+	authority    authority     // state.authority when the View was made
+	localLineage tiers.Lineage // of the local log
+
 	tokens tokens             // of the state that it shows
 	files  *files             // of the local tier; nil once Err is set
 	index  *remoteindex.Index // of the remote tier; never changed
@@ -123,21 +126,24 @@ func (o *Owner) RemoteBytes() int64 {
 // shows has changed since the last one. The caller stores it, then calls
 // onPublished.
 func (s *state) onView() *View {
-	v := &View{History: s.history, Epoch: s.id.Epoch, Err: s.offline(), Copying: s.trouble, Gone: s.free.gone, Hold: s.judge.hold}
+	v := &View{History: s.history, Epoch: s.id.Epoch, Err: s.offline(), Copying: s.uploader.trouble, Gone: s.evictor.gone, Hold: s.policy.hold}
 	if v.Err == nil {
-		v.Watermarks, v.Lineage, v.index = s.marks(), s.local.Lineage(), s.index
+		v.Watermarks, v.index = s.marks(), s.index
+		v.authority = s.authority()
+		v.Lineage, v.localLineage = v.authority.lineage, s.local.Lineage()
 		v.files, v.tiered, v.tokens, v.blank = s.onFiles(), s.tiered(), s.tokens(), s.blank
-		v.lag, v.InSync = s.onLag(v), s.replicas.inSync()
+		v.lag, v.InSync = s.onLag(v), s.isr.inSync()
 		if v.lag.Segments == 0 || !v.tiered {
-			s.onNotStalled()
+			s.uploader.clearStall(s)
 			v.Copying = nil
 		}
-		if h := s.retain.held; h != nil && h.Next > v.LogStart {
+		if h := s.retention.held; h != nil && h.Next > v.LogStart {
 			v.Held = h
 		}
 		s.local.SetHighWatermark(v.HighWatermark)
 	} else if s.view != nil {
 		v.Watermarks, v.Lineage, v.index = s.view.Watermarks, s.view.Lineage, s.view.index
+		v.authority, v.localLineage = s.view.authority, s.view.localLineage
 		if s.ended == nil {
 			v.lag = s.view.lag // nobody copies now, and nothing of it is gone
 		}
@@ -164,7 +170,7 @@ func (s *state) onFiles() *files {
 func (s *state) onPublished(v *View) {
 	old := s.view
 	s.view = v
-	s.metrics.lag(&s.lagging, v.lag.Bytes)
+	s.metrics.lag(&s.lagGauge, v.lag.Bytes)
 	if old != nil && old.files != nil && old.files != v.files {
 		old.files.drop()
 	}
@@ -173,7 +179,8 @@ func (s *state) onPublished(v *View) {
 // same reports whether a reader could not tell v from w.
 func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.tokens == w.tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
-		v.files == w.files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.tiered == w.tiered && v.blank == w.blank && v.lag == w.lag && v.index == w.index && slices.Equal(v.Lineage, w.Lineage)
+		v.files == w.files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.tiered == w.tiered && v.blank == w.blank && v.lag == w.lag && v.index == w.index &&
+		v.authority.equal(w.authority) && slices.Equal(v.localLineage, w.localLineage)
 }
 
 // wakes reports whether a fetch that waits under v would want w.

@@ -113,9 +113,9 @@ func Rebuild(f RebuildFacts) Rebuilt {
 		r.LogEnd = r.LogStart
 	} else {
 		run := choose(runs, f.Prefer)
-		r.LogStart, r.LogEnd = run.From, run.End
-		r.Lineage = lineage.Slice(run.From, run.End)
-		r.keep(f, pieces, run)
+		resume := ResumeAt(lineage, run.From, run.End)
+		r.LogStart, r.LogEnd, r.Lineage = resume.LogStart, resume.At, resume.Lineage()
+		r.keep(f, pieces, resume)
 	}
 	slices.SortStableFunc(r.Judged, func(a, b Judged) int {
 		return cmp.Or(cmp.Compare(a.Segment.Base, b.Segment.Base), cmp.Compare(a.Segment.End, b.Segment.End), slices.Compare(a.Segment.ID[:], b.Segment.ID[:]))
@@ -317,10 +317,10 @@ func choose(runs []Range, p Prefer) Range {
 }
 
 // keep judges the segments of the pieces and makes the rows.
-func (r *Rebuilt) keep(f RebuildFacts, pieces []remoteindex.Piece, run Range) {
+func (r *Rebuilt) keep(f RebuildFacts, pieces []remoteindex.Piece, resume Resume) {
 	var rows []tiers.RemoteSegment
 	for _, p := range pieces {
-		if p.From >= run.From && p.End <= run.End {
+		if p.From >= resume.LogStart && p.End <= resume.At {
 			rows = append(rows, p.Segment)
 		} else {
 			r.judge(p.Segment, Stranded)
@@ -339,7 +339,7 @@ func (r *Rebuilt) keep(f RebuildFacts, pieces []remoteindex.Piece, run Range) {
 		}
 		r.judge(s, Keep)
 		r.Rows = append(r.Rows, s)
-		if s.End == run.End {
+		if resume.UsesProducersOf(s) {
 			r.Producers = s.ID
 		}
 	}

@@ -21,7 +21,7 @@ func TestRetainWhileCopying(t *testing.T) {
 			d.run(d.jobs[0].point().Name)
 		}
 		held := d.take(point)
-		d.step((*state).onRetain)
+		d.step(func(s *state) { s.retention.startPass(s) })
 		d.runAll()
 		if v := d.View(); v.LogStart != 0 || v.LocalLogStart != 0 {
 			t.Fatalf("%s: %+v", point, v.Watermarks)

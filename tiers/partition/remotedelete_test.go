@@ -47,7 +47,7 @@ func TestR11Batches(t *testing.T) {
 	for len(d.jobs) > 0 {
 		point := d.jobs[0].point().Name
 		steps[point]++
-		if j, ok := d.jobs[0].(removeJob); ok && len(j.segs) > removeBatch {
+		if j, ok := d.jobs[0].(deleteJob); ok && len(j.segs) > deleteBatch {
 			t.Fatalf("%d segments at once", len(j.segs))
 		}
 		d.run(point)
@@ -97,7 +97,7 @@ func TestReport127StubbornKey(t *testing.T) {
 	w.bucket.Clear()
 	d.later(&clock, time.Hour)
 	w.wantBucket(t, 0)
-	if len(w.rows.byID) != 0 || len(d.s.remove.list) != 0 {
+	if len(w.rows.byID) != 0 || len(d.s.deleter.list) != 0 {
 		t.Fatalf("rows %v", w.rows.list())
 	}
 	d.end()
@@ -158,7 +158,7 @@ func TestR11Fenced(t *testing.T) {
 	<-answer
 	w.rows.epoch++
 	retain := make(chan error, 1)
-	d.step(func(s *state) { s.onRetainAsked(retain) })
+	d.step(func(s *state) { s.retention.addWaiter(s, retain) })
 	d.run("remove.mark")
 	wantKind(t, <-retain, tiers.NotLeader)
 	d.later(&clock, time.Hour)
@@ -206,7 +206,7 @@ func TestReport047AfterAReload(t *testing.T) {
 	<-answer
 	w.rows.failNext("delete-started", 1, true, errors.New("answer lost"))
 	d.run("remove.mark")
-	d.step(func(s *state) { s.indexOld = true })
+	d.step(func(s *state) { s.reloader.stale = true })
 	d.run("index.reload")
 	d.later(&clock, 10*time.Second) // the pause after the failure is over
 	if len(w.bucket.Keys("")) != 4 {
@@ -402,7 +402,7 @@ func TestReport047DeleteWaitsForReaders(t *testing.T) {
 	d := w.drive()
 	d.stamped(hour.Add(-2*time.Hour), 1)
 	d.runAll()
-	d.step((*state).onRetain)
+	d.step(func(s *state) { s.retention.startPass(s) })
 	d.run("start.raise")
 	d.run("remove.mark")
 	if len(d.jobs) != 0 || len(w.bucket.Keys("")) != 2 {
@@ -431,7 +431,7 @@ func TestR11LeftoversAfterARestart(t *testing.T) {
 			d.stamped(hour.Add(2*time.Hour), 1)
 			d.runAll()
 			clock = hour.Add(2 * time.Hour)
-			d.step((*state).onRetain)
+			d.step(func(s *state) { s.retention.startPass(s) })
 			for _, s := range steps {
 				d.run(s)
 			}
@@ -490,7 +490,7 @@ func TestReport127DeletesAreRetried(t *testing.T) {
 		d.runAll()
 	}
 	w.wantBucket(t, 0)
-	if len(w.rows.byID) != 0 || len(d.s.remove.list) != 0 {
+	if len(w.rows.byID) != 0 || len(d.s.deleter.list) != 0 {
 		t.Fatalf("rows %v", w.rows.list())
 	}
 	d.end()

@@ -81,7 +81,7 @@ func TestFreeAsksForTheCopy(t *testing.T) {
 			want := readAll(t, d.Owner, ReadUncommitted)
 			lost := w.rowAt(t, 2)
 			harm(w, lost)
-			d.step((*state).onRetain)
+			d.step(func(s *state) { s.retention.startPass(s) })
 			d.run("free.look")
 			if v := d.View(); v.LocalLogStart != 2 || v.RemoteEnd != 2 || v.Gone == nil || v.Gone.Base != 2 {
 				t.Fatalf("%+v, gone %+v", v.Watermarks, v.Gone)
@@ -120,7 +120,7 @@ func TestFreeCosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := len(w.bucket.Calls(memory.OpAny, ""))
-	d.step((*state).onRetain)
+	d.step(func(s *state) { s.retention.startPass(s) })
 	d.run("free.look")
 	if n := len(w.bucket.Calls(memory.OpAny, "")) - before; n != 2*3+1 { // what does not decode is read again
 		t.Errorf("%d requests", n)
@@ -177,7 +177,7 @@ func TestFreeLooksAgain(t *testing.T) {
 		}, 0},
 	} {
 		w, d, _ := freeable(t)
-		d.step((*state).onRetain)
+		d.step(func(s *state) { s.retention.startPass(s) })
 		out := d.take("free.look").run(t.Context(), d.tools())
 		d.step(func(s *state) { c.meanwhile(w, s) })
 		if d.step(out.on); d.on() != c.from {
@@ -186,7 +186,7 @@ func TestFreeLooksAgain(t *testing.T) {
 		d.end()
 	}
 	_, d, _ := freeable(t)
-	d.step(func(s *state) { s.onFree(3) }) // in the middle of a segment
+	d.step(func(s *state) { s.evictor.evictTo(s, 3) }) // in the middle of a segment
 	if d.runAll(); d.on() != 2 {
 		t.Errorf("the disk begins at %d, want 2", d.on())
 	}
@@ -228,9 +228,9 @@ func TestFreeOfAFollower(t *testing.T) {
 	f.roll()
 	row := l.w.rowAt(t, 0)
 	l.w.discard(t, remote.SegmentKey(row))
-	f.step(func(s *state) { s.indexOld = true })
+	f.step(func(s *state) { s.reloader.stale = true })
 	f.runAll()
-	f.step(func(s *state) { s.onFree(4) })
+	f.step(func(s *state) { s.evictor.evictTo(s, 4) })
 	f.runAll()
 	if v := f.View(); f.on() != 0 || v.Gone == nil || v.RemoteEnd != 4 || l.w.rowAt(t, 0).ID != row.ID {
 		t.Errorf("disk from %d on, gone %+v, rows %v", f.on(), v.Gone, l.w.rows.list())
@@ -251,7 +251,7 @@ func TestRestartAsksForTheCopy(t *testing.T) {
 	c.sync(2)
 	l.roll()
 	l.runAll()
-	l.step(func(s *state) { s.onFree(4) })
+	l.step(func(s *state) { s.evictor.evictTo(s, 4) })
 	l.runAll()
 	c.crash(2, func(*mem.FS) *mem.FS { return old }) // as one that was away since then
 	l.w.discard(t, remote.SegmentKey(l.w.rowAt(t, 0)))

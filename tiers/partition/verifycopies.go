@@ -1,6 +1,6 @@
 package partition
 
-// LookForCopies: rows say what is in the bucket, and free.go asks for it only when the disk
+// LookForCopies: rows say what is in the bucket, and evict.go asks for it only when the disk
 // is to let go of it. A bucket that came back from a backup has less than the rows say, and
 // until then the disk has the only copy.
 
@@ -21,15 +21,15 @@ func (o *Owner) LookForCopies(ctx context.Context) error {
 	const op = "look for copies"
 	asked := map[tiers.SegmentID]bool{}
 	for {
-		var j lookJob
+		var j verifyCopiesJob
 		var failed error
-		if err := o.do(ctx, op, func(s *state) { j, failed = s.onLookAll(op, asked) }); err != nil || failed != nil {
+		if err := o.do(ctx, op, func(s *state) { j, failed = s.evictor.nextAudit(s, op, asked) }); err != nil || failed != nil {
 			return errors.Join(err, failed)
 		}
 		if len(j.pieces) == 0 {
 			return nil
 		}
-		r := j.look(ctx, o.tools())
+		r := j.verify(ctx, o.tools())
 		if r.late {
 			continue
 		}
@@ -49,7 +49,7 @@ func (o *Owner) LookForCopies(ctx context.Context) error {
 				return // it is looked at again, if it is there
 			}
 			asked[gone.ID] = true
-			s.onGone(gone, r.err, r.unsound)
+			s.evictor.handleMissingCopy(s, gone, r.err, r.localErr)
 		})
 		if err != nil {
 			return err
@@ -57,27 +57,27 @@ func (o *Owner) LookForCopies(ctx context.Context) error {
 	}
 }
 
-// onLookAll has the next copies looked for of which the disk has a part.
-func (s *state) onLookAll(op string, asked map[tiers.SegmentID]bool) (lookJob, error) {
+// nextAudit has the next copies looked for of which the disk has a part.
+func (ev *localEvictor) nextAudit(s *state, op string, asked map[tiers.SegmentID]bool) (verifyCopiesJob, error) {
 	if err := s.led(op); err != nil {
-		return lookJob{}, err
+		return verifyCopiesJob{}, err
 	}
-	if !s.bucket || s.unknown() {
-		return lookJob{}, tiers.E(tiers.RemoteUnavailable, op, s.place, "it is not known what the bucket should have")
+	if !s.bucket || s.indexIncomplete() {
+		return verifyCopiesJob{}, tiers.E(tiers.RemoteUnavailable, op, s.place, "it is not known what the bucket should have")
 	}
 	v := s.view
-	j := lookJob{tokens: s.tokens(), name: s.id.Name, view: v, onDisk: s.local.Segments()}
+	j := verifyCopiesJob{tokens: s.tokens(), name: s.id.Name, view: v, onDisk: s.local.Segments()}
 	for row := range s.index.All() {
-		from, end := remoteindex.SafeRange(row, v.truth())
+		from, end := remoteindex.SafeRange(row, v.authority.readable())
 		if row.State != tiers.CopyFinished || asked[row.ID] || end <= max(from, v.LocalLogStart) {
 			continue
 		}
 		j.pieces = append(j.pieces, remoteindex.Piece{Segment: row, From: from, End: end})
-		if len(j.pieces) == lookBatch {
+		if len(j.pieces) == verifyBatch {
 			break
 		}
 	}
-	if len(j.pieces) == 0 && slices.ContainsFunc(s.remove.list, func(d *doomed) bool { return d.reason == reasonGone && d.phase == condemned }) {
+	if len(j.pieces) == 0 && slices.ContainsFunc(s.deleter.list, func(d *obsoleteSegment) bool { return d.reason == reasonGone && d.phase == unmarked }) {
 		return j, tiers.E(tiers.RemoteUnavailable, op, s.place, "rows still say that a copy is there which is not")
 	}
 	return j, nil

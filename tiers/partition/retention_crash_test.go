@@ -54,12 +54,12 @@ func recordRetention(t *testing.T) *recorder {
 		settle()
 	}
 	for range 2 {
-		d.step((*state).onRetain)
+		d.step(func(s *state) { s.retention.startPass(s) })
 		settle()
 	}
 	trim(d.View().LogStart + 3) // the middle of a batch
 	produce(3)
-	d.step((*state).onRetain)
+	d.step(func(s *state) { s.retention.startPass(s) })
 	d.run(d.jobs[0].point().Name)
 	trim(d.View().HighWatermark - 1)
 	produce(4)
@@ -72,7 +72,7 @@ func recordRetention(t *testing.T) *recorder {
 		if err := s.onConfigure(c); err != nil {
 			t.Fatal(err)
 		}
-		s.onRetain()
+		s.retention.startPass(s)
 	})
 	settle()
 	d.end()

@@ -53,15 +53,15 @@ func TestTrash(t *testing.T) {
 			t.Errorf("%+v, want %q", x, want)
 		}
 	}
-	if got := d.s.trash(*clock); got.Segments != 2 || got.Bytes != listed[0].Bytes+listed[1].Bytes || !got.Next.Equal(clock.Add(grace)) || d.s.remove.trash != got.Bytes || d.s.remove.gauge != 0 {
-		t.Errorf("%+v, the gauges hold %d bytes and %d segments", got, d.s.remove.trash, d.s.remove.gauge)
+	if got := d.s.deleter.graceTotals(d.s, *clock); got.Segments != 2 || got.Bytes != listed[0].Bytes+listed[1].Bytes || !got.Next.Equal(clock.Add(grace)) || d.s.deleter.graceGauge != got.Bytes || d.s.deleter.gauge != 0 {
+		t.Errorf("%+v, the gauges hold %d bytes and %d segments", got, d.s.deleter.graceGauge, d.s.deleter.gauge)
 	}
 	d.retainAfter(clock, grace-time.Second)
 	w.wantBucket(t, 4)
 	d.later(clock, time.Second) // by itself
 	w.wantBucket(t, 2)
-	if got := d.s.trash(*clock); got != (Trash{}) || d.s.remove.trash != 0 {
-		t.Errorf("%+v, the gauge holds %d bytes", got, d.s.remove.trash)
+	if got := d.s.deleter.graceTotals(d.s, *clock); got != (Trash{}) || d.s.deleter.graceGauge != 0 {
+		t.Errorf("%+v, the gauge holds %d bytes", got, d.s.deleter.graceGauge)
 	}
 	d.end()
 }
@@ -95,7 +95,7 @@ func TestTrashOnLegalHold(t *testing.T) {
 	d.reconfigure(func(r *Retention) { r.Envelope.Grace = 0 })
 	d.runAll()
 	w.wantBucket(t, 4)
-	if got := d.s.trash(*clock); got.Segments == 0 || !got.Next.IsZero() {
+	if got := d.s.deleter.graceTotals(d.s, *clock); got.Segments == 0 || !got.Next.IsZero() {
 		t.Errorf("on hold: %+v, want no time", got)
 	}
 	d.reconfigure(func(r *Retention) { r.LegalHold = false })
@@ -134,8 +134,8 @@ func TestOnlyWhatIsInTheBucketExpires(t *testing.T) {
 		if v := d.View(); v.LogStart != c.start {
 			t.Errorf("bucket %v: the log starts at %d, want %d", c.remote, v.LogStart, c.start)
 		}
-		if c.remote && (len(d.s.judge.last.Cuts) == 0 || d.s.judge.last.Cuts[0].Rule != plugins.Trash) {
-			t.Errorf("cuts %+v", d.s.judge.last.Cuts)
+		if c.remote && (len(d.s.policy.last.Cuts) == 0 || d.s.policy.last.Cuts[0].Rule != plugins.Trash) {
+			t.Errorf("cuts %+v", d.s.policy.last.Cuts)
 		}
 		d.end()
 	}

@@ -148,10 +148,10 @@ func TestReport001SizeIsCountedOnce(t *testing.T) {
 	w.id.Epoch++
 	w.start()
 	d = w.drive()
-	d.step(func(s *state) { s.indexOld = true })
+	d.step(func(s *state) { s.reloader.stale = true })
 	hold := d.take("index.reload")
 	d.s.config.Retention.Total.Bytes = size
-	d.step((*state).onRetain)
+	d.step(func(s *state) { s.retention.startPass(s) })
 	if len(d.jobs) != 0 || d.View().LogStart != 0 {
 		t.Fatalf("a size pass ran without knowing the rows: %v", d.points())
 	}
@@ -187,9 +187,9 @@ func TestReport001HoleInTheCover(t *testing.T) {
 	}
 	d.s.onIndex(rows)
 	d.s.config.Retention.Total.Bytes, d.s.config.Remote = 6*size, false
-	d.step((*state).onRetain)
-	if v := d.View(); v.LogStart != 0 || d.s.raise.want > 0 {
-		t.Fatalf("%+v, wants %d", v.Watermarks, d.s.raise.want)
+	d.step(func(s *state) { s.retention.startPass(s) })
+	if v := d.View(); v.LogStart != 0 || d.s.logStart.target > 0 {
+		t.Fatalf("%+v, wants %d", v.Watermarks, d.s.logStart.target)
 	}
 	d.end()
 }
@@ -207,7 +207,7 @@ func TestReport049StartBeforeDelete(t *testing.T) {
 	d.stamped(hour.Add(2*time.Hour), 1)
 	d.runAll()
 	clock = hour.Add(2 * time.Hour)
-	d.step((*state).onRetain)
+	d.step(func(s *state) { s.retention.startPass(s) })
 	if got := d.points(); !slices.Equal(got, []string{"start.raise@10"}) {
 		t.Fatalf("jobs %v", got)
 	}
@@ -344,7 +344,7 @@ func TestReport001RefusedRows(t *testing.T) {
 	bad := tiers.RemoteSegment{ID: w.newID(), Partition: w.id.ID, Gen: 1, Base: 9, End: 3}
 	w.rows.byID[bad.ID] = bad
 	clock = hour.Add(2 * time.Hour)
-	d.step(func(s *state) { s.indexOld = true })
+	d.step(func(s *state) { s.reloader.stale = true })
 	if err := d.retain(); err == nil || !strings.Contains(err.Error(), "cannot be used") {
 		t.Fatal(err)
 	}
@@ -353,7 +353,7 @@ func TestReport001RefusedRows(t *testing.T) {
 	}
 	delete(w.rows.byID, bad.ID)
 	w.rows.failNext("segments", 1, false, errors.New("the database is locked"))
-	d.step(func(s *state) { s.indexOld = true })
+	d.step(func(s *state) { s.reloader.stale = true })
 	if err := d.retain(); err == nil || !strings.Contains(err.Error(), "is locked") {
 		t.Fatal(err)
 	}
@@ -371,7 +371,7 @@ func TestRetentionIsTakenBack(t *testing.T) {
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.Total.Age = time.Hour })
 	clock = hour.Add(2 * time.Hour)
 	first, second := d.ask(1), d.ask(2)
-	d.step((*state).onRetain)
+	d.step(func(s *state) { s.retention.startPass(s) })
 	d.step(func(s *state) {
 		c := s.config
 		c.Retention.Total.Age = plan.Forever

@@ -1,6 +1,6 @@
 package partition
 
-// Succeed: a partition gets a new leader epoch. An owner serves one epoch in one
+// Handoff: a partition gets a new leader epoch. An owner serves one epoch in one
 // role; its successor takes over the open log and nothing else. So whatever the old
 // one still had under way, a copy, a read, a raise of the log start, has nobody to
 // bring its outcome to.
@@ -41,8 +41,8 @@ type inherited struct {
 	committed tiers.Offset
 }
 
-// heir is a successor that waits for the log.
-type heir chan<- inherited // has room for one
+// successor is a successor that waits for the log.
+type successor chan<- inherited // has room for one
 
 // Succeed ends o and returns the owner of a later leader epoch, in whatever role,
 // over the same open log. Everybody who still uses o is told that the epoch is over:
@@ -56,7 +56,7 @@ func (o *Owner) Succeed(ctx context.Context, id Identity, c Config, d Deps) (*Ow
 	o.Fence(tiers.E(tiers.FencedLeaderEpoch, op, "", "leader epoch %d has begun", id.Epoch))
 	log := make(chan inherited, 1)
 	select {
-	case o.heirs <- log:
+	case o.successors <- log:
 	case <-o.done:
 		return nil, o.closed(op)
 	case <-ctx.Done():
@@ -90,14 +90,14 @@ func inherit(ctx context.Context, id Identity, c Config, d Deps, got inherited) 
 	return s, nil
 }
 
-// onSucceed leaves the log to h. A log whose disk failed is nobody's.
-func (s *state) onSucceed(h heir) {
+// onHandoff leaves the log to h. A log whose disk failed is nobody's.
+func (s *state) onHandoff(h successor) {
 	if s.failed != nil {
 		h <- inherited{}
 		return
 	}
 	h <- inherited{s.local, s.history, s.committed}
-	s.left = true
+	s.handedOff = true
 }
 
 // reconcile brings the log of a replica in line with what its node is to be. Only

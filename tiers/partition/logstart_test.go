@@ -15,10 +15,10 @@ import (
 )
 
 // ask begins a trim.
-func (d *driven) ask(to tiers.Offset) <-chan trimAnswer {
+func (d *driven) ask(to tiers.Offset) <-chan logStartResult {
 	d.t.Helper()
-	answer := make(chan trimAnswer, 1)
-	d.step(func(s *state) { s.onDeleteRecords(to, answer) })
+	answer := make(chan logStartResult, 1)
+	d.step(func(s *state) { s.logStart.deleteRecords(s, to, answer) })
 	return answer
 }
 
@@ -154,11 +154,11 @@ func TestTrimBeforeCopy(t *testing.T) {
 		d.roll()
 	}
 	d.jobs = nil // nobody copies
-	d.s.onCopyEnded()
-	d.s.copyRetry.at = w.now().Add(time.Hour)
+	d.s.uploader.endAttempt()
+	d.s.uploader.retry.at = w.now().Add(time.Hour)
 	d.trim(9)
-	d.s.copyRetry.at = time.Time{}
-	d.s.rested = rested{}
+	d.s.uploader.retry.at = time.Time{}
+	d.s.uploader.idle = uploadIdle{}
 	d.step(func(*state) {})
 	d.runAll()
 	if got := w.rows.list(); !slices.Equal(got, []string{"[8,12) CopyFinished"}) && len(got) != 1 {
@@ -230,10 +230,10 @@ func TestTrimPastAHole(t *testing.T) {
 			rows = append(rows, row)
 		}
 	}
-	answer := make(chan trimAnswer, 1)
+	answer := make(chan logStartResult, 1)
 	d.s.onIndex(rows)
 	d.publish(d.s) // the View is not sound: offsets are in no tier
-	d.s.onDeleteRecords(4, answer)
+	d.s.logStart.deleteRecords(d.s, 4, answer)
 	d.s.onPlan()
 	d.jobs, d.s.todo = d.s.todo, nil
 	d.runAll()
@@ -389,7 +389,7 @@ func TestTrimAnsweredAtTheEnd(t *testing.T) {
 		d := w.drive()
 		d.fill(4)
 		trim, retain := d.ask(2), make(chan error, 1)
-		d.step(func(s *state) { s.onRetainAsked(retain) })
+		d.step(func(s *state) { s.retention.addWaiter(s, retain) })
 		held := d.take("start.raise")
 		end(d)
 		if a := <-trim; a.err == nil {

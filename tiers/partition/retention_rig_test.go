@@ -48,7 +48,7 @@ func (d *driven) stamped(at time.Time, n int) {
 func (d *driven) retain() error {
 	d.t.Helper()
 	answer := make(chan error, 1)
-	d.step(func(s *state) { s.onRetainAsked(answer) })
+	d.step(func(s *state) { s.retention.addWaiter(s, answer) })
 	d.runAll()
 	for range 10 {
 		if d.s.untilWake() > 0 {

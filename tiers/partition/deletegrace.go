@@ -1,8 +1,8 @@
 package partition
 
-// Trash (ER9): what a policy lets expire is out of the log at once, and its file off
+// Grace period (ER9): what a policy lets expire is out of the log at once, and its file off
 // the disk. Its row and its objects in the bucket stay for Envelope.Grace, and go then
-// like everything else below the log start (remove.go). A log start never falls, so
+// like everything else below the log start (remotedelete.go). A log start never falls, so
 // nothing comes back into the log; the objects are Kafka's .log byte for byte.
 //
 // When the grace began is not stored. A new owner finds rows below the log start that
@@ -26,21 +26,21 @@ type Trash struct {
 	Next     time.Time // when the first of them goes, zero if none does: a legal hold keeps them
 }
 
-// expiredBy is the time from which the grace of a segment counts that goes for reason,
+// graceStart is the time from which the grace of a segment counts that goes for reason,
 // zero if it has none.
-func (s *state) expiredBy(reason string) time.Time {
+func (rd *remoteDeleter) graceStart(s *state, reason string) time.Time {
 	if reason == reasonPolicy || reason == reasonBelow {
 		return s.now()
 	}
 	return time.Time{}
 }
 
-// graceOf is until when a segment is trash, zero if it is none. A legal hold keeps it.
+// graceEnd is until when a segment is trash, zero if it is none. A legal hold keeps it.
 // Whoever has a topic leave the bucket means the trash, too.
-func (s *state) graceOf(d *doomed) time.Time {
+func (rd *remoteDeleter) graceEnd(s *state, d *obsoleteSegment) time.Time {
 	r := s.config.Retention
 	switch {
-	case d.expired.IsZero() || d.phase != condemned || s.forgetting():
+	case d.expired.IsZero() || d.phase != unmarked || s.disabler.active(s):
 		return time.Time{}
 	case r.LegalHold:
 		return s.now().Add(holdCheck)
@@ -50,10 +50,10 @@ func (s *state) graceOf(d *doomed) time.Time {
 	return d.expired.Add(r.Envelope.Grace)
 }
 
-// trash sums up what is in the trash.
-func (s *state) trash(now time.Time) (t Trash) {
-	for _, d := range s.remove.list {
-		until := s.graceOf(d)
+// graceTotals sums up what is in the trash.
+func (rd *remoteDeleter) graceTotals(s *state, now time.Time) (t Trash) {
+	for _, d := range rd.list {
+		until := rd.graceEnd(s, d)
 		if !until.After(now) {
 			continue
 		}
@@ -66,8 +66,8 @@ func (s *state) trash(now time.Time) (t Trash) {
 	return t
 }
 
-// inTrash reports whether a segment is in the trash.
-func (s *state) inTrash(id tiers.SegmentID) bool {
-	d := s.remove.byID[id]
-	return d != nil && s.graceOf(d).After(s.now())
+// inGrace reports whether a segment is in the trash.
+func (rd *remoteDeleter) inGrace(s *state, id tiers.SegmentID) bool {
+	d := rd.byID[id]
+	return d != nil && rd.graceEnd(s, d).After(s.now())
 }

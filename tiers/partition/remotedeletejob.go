@@ -9,9 +9,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// removeJob takes one step for some segments. It may run again after it stopped
+// deleteJob takes one step for some segments. It may run again after it stopped
 // anywhere.
-type removeJob struct {
+type deleteJob struct {
 	fence Fence
 	name  tiers.TopicPartition
 	phase phase
@@ -19,14 +19,14 @@ type removeJob struct {
 	segs  []tiers.RemoteSegment
 }
 
-func (j removeJob) limit() int {
+func (j deleteJob) limit() int {
 	if j.alone {
-		return removeAlone
+		return deleteSingly
 	}
-	return removeBatch
+	return deleteBatch
 }
 
-func (j removeJob) point() Point {
+func (j deleteJob) point() Point {
 	return Point{[...]string{"remove.mark", "remove.drop", "remove.row"}[j.phase], j.name, j.segs[0].Base}
 }
 
@@ -36,18 +36,18 @@ type removed struct {
 	noRow bool
 }
 
-// removeDone has a result for each segment that was tried, in order. stop is why
+// deleteDone has a result for each segment that was tried, in order. stop is why
 // the others were not.
-type removeDone struct {
-	removeJob
+type deleteDone struct {
+	deleteJob
 	results []removed
 	stop    error
 }
 
-func (j removeJob) run(ctx context.Context, t tools) outcome {
-	r := removeDone{removeJob: j}
+func (j deleteJob) run(ctx context.Context, t tools) outcome {
+	r := deleteDone{deleteJob: j}
 	switch j.phase {
-	case condemned:
+	case unmarked:
 		r.stop = r.mark(ctx, t.registry)
 	case emptied:
 		r.stop = r.forget(ctx, t.registry)
@@ -60,7 +60,7 @@ func (j removeJob) run(ctx context.Context, t tools) outcome {
 }
 
 // mark moves the rows to DeleteStarted: from then on nobody can finish a copy.
-func (r *removeDone) mark(ctx context.Context, registry Registry) error {
+func (r *deleteDone) mark(ctx context.Context, registry Registry) error {
 	var rows []tiers.RemoteSegment
 	var read bool
 	for _, seg := range r.segs {
@@ -86,7 +86,7 @@ func (r *removeDone) mark(ctx context.Context, registry Registry) error {
 }
 
 // empty deletes the objects.
-func (r *removeDone) empty(ctx context.Context, bucket remote.Bucket) {
+func (r *deleteDone) empty(ctx context.Context, bucket remote.Bucket) {
 	if !r.alone {
 		err := deleteObjects(ctx, bucket, r.segs...)
 		for range r.segs {
@@ -119,7 +119,7 @@ func deleteObjects(ctx context.Context, bucket remote.Bucket, segs ...tiers.Remo
 }
 
 // forget removes the rows.
-func (r *removeDone) forget(ctx context.Context, registry Registry) error {
+func (r *deleteDone) forget(ctx context.Context, registry Registry) error {
 	for _, seg := range r.segs {
 		err := registry.DeleteFinished(ctx, r.fence, seg.ID)
 		if err != nil && tiers.KindOf(err) != tiers.Conflict {
@@ -131,17 +131,17 @@ func (r *removeDone) forget(ctx context.Context, registry Registry) error {
 }
 
 // on brings the step home.
-func (r removeDone) on(s *state) {
-	q := &s.remove
-	q.busy, q.marks, q.dirty = false, false, true
+func (r deleteDone) on(s *state) {
+	q := &s.deleter
+	q.busy, q.marking, q.dirty = false, false, true
 	switch {
 	case s.offline() != nil:
 		return
 	case tiers.KindOf(r.stop) == tiers.StaleFence:
 		s.log.Debug("segments are not removed: this node does not lead the partition any more", "segments", len(q.list))
 		q.fenced = true
-		q.drop(func(*doomed) bool { return true })
-		s.onRetainAnswer(tiers.E(tiers.NotLeader, "remove segments", s.place, "%w", r.stop))
+		q.drop(func(*obsoleteSegment) bool { return true })
+		s.retention.notifyWaiters(tiers.E(tiers.NotLeader, "remove segments", s.place, "%w", r.stop))
 		return
 	}
 	var done []tiers.SegmentID
@@ -157,16 +157,16 @@ func (r removeDone) on(s *state) {
 		}
 		if res.err == nil {
 			done = append(done, d.seg.ID)
-			s.onStep(d, res.noRow)
+			s.deleter.advance(s, d, res.noRow)
 			continue
 		}
 		err, first = res.err, first || d.failures == 0
 		d.at = backoff{failures: d.failures}.next(s.now(), s.jitter).at
 		d.failures, d.err, d.alone = d.failures+1, res.err, r.phase == marked
 	}
-	s.onMoved(r.phase, done)
-	if r.phase == condemned && len(done) < len(r.segs) {
-		s.indexOld = true // what was not marked may count still
+	s.deleter.updateIndex(s, r.phase, done)
+	if r.phase == unmarked && len(done) < len(r.segs) {
+		s.reloader.stale = true // what was not marked may count still
 	}
 	switch {
 	case len(done) > 0 && retry.failures > 0:
@@ -176,28 +176,28 @@ func (r removeDone) on(s *state) {
 		*retry = retry.next(s.now(), s.jitter)
 	}
 	if err != nil {
-		s.onRemoveFailed(r.removeJob, first, err)
+		s.deleter.fail(s, r.deleteJob, first, err)
 	}
 }
 
-// onRemoveFailed tells, the first time aloud.
-func (s *state) onRemoveFailed(j removeJob, first bool, err error) {
-	told := s.log.Debug
+// fail tells, the first time aloud.
+func (rd *remoteDeleter) fail(s *state, j deleteJob, first bool, err error) {
+	logAt := s.log.Debug
 	if first {
-		told = s.log.Warn
+		logAt = s.log.Warn
 	}
-	told("cannot remove segments from the bucket: it is tried again until it works",
-		"base", j.segs[0].Base, "segments", len(j.segs), "waiting", len(s.remove.list), "step", j.point().Name, "error", err)
+	logAt("cannot remove segments from the bucket: it is tried again until it works",
+		"base", j.segs[0].Base, "segments", len(j.segs), "waiting", len(rd.list), "step", j.point().Name, "error", err)
 	s.metrics.retainFailed()
-	s.onRetainAnswer(tiers.E(copyKind(err), "remove segments", s.place, "[%d,%d): %w", j.segs[0].Base, j.segs[0].End, err))
+	s.retention.notifyWaiters(tiers.E(copyKind(err), "remove segments", s.place, "[%d,%d): %w", j.segs[0].Base, j.segs[0].End, err))
 }
 
-// onStep notes that a segment has come one step on.
-func (s *state) onStep(d *doomed, noRow bool) {
+// advance notes that a segment has come one step on.
+func (rd *remoteDeleter) advance(s *state, d *obsoleteSegment, noRow bool) {
 	now := s.now()
 	d.failures, d.err, d.alone, d.at = 0, nil, false, time.Time{}
 	switch d.phase {
-	case condemned:
+	case unmarked:
 		d.phase, d.since, d.noRow = marked, now, noRow
 		if d.readable {
 			d.at = now.Add(s.config.Retention.Delay)
@@ -210,23 +210,23 @@ func (s *state) onStep(d *doomed, noRow bool) {
 	}
 }
 
-// onMoved shows in the index what was done, for all of them at once.
-func (s *state) onMoved(p phase, done []tiers.SegmentID) {
+// updateIndex shows in the index what was done, for all of them at once.
+func (rd *remoteDeleter) updateIndex(s *state, p phase, done []tiers.SegmentID) {
 	all := true
 	switch p {
-	case condemned:
+	case unmarked:
 		s.index, all = s.index.MoveAll(done, tiers.DeleteStarted)
 	case marked:
-		s.remove.drop(func(d *doomed) bool { return d.phase == emptied && d.noRow })
+		rd.drop(func(d *obsoleteSegment) bool { return d.phase == emptied && d.noRow })
 	case emptied:
 		s.index, all = s.index.MoveAll(done, tiers.DeleteFinished)
 		gone := make(map[tiers.SegmentID]bool, len(done))
 		for _, id := range done {
 			gone[id] = true
 		}
-		s.remove.drop(func(d *doomed) bool { return gone[d.seg.ID] })
+		rd.drop(func(d *obsoleteSegment) bool { return gone[d.seg.ID] })
 	}
 	if !all { // the rows are the truth: an index that does not take them is made anew
-		s.indexOld = true
+		s.reloader.stale = true
 	}
 }

@@ -1,25 +1,24 @@
 package partition
 
-// Distrust: at open, local segments are held against their copies. What somebody
+// At open, local segments are verified against their copies. What somebody
 // removed, emptied or replaced on disk is served from the bucket; if that cannot
 // be, the partition does not open: offsets are never skipped in silence.
 
 import (
 	"slices"
 
-	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// distrust gives up the local segments that are not what was copied, with all
+// verifyLocalSegments gives up the local segments that are not what was copied, with all
 // before them. Replicas cut their segments each in its own way, so what another one
 // has copied tells nothing of this disk.
-func (s *state) distrust(o opening) error {
+func (s *state) verifyLocalSegments(o opening) error {
 	if !s.id.alone() {
 		return nil
 	}
-	truth := remoteindex.Truth{Lineage: s.local.Lineage(), Start: s.local.LogStart(), Bound: s.local.LogEnd()}
+	truth := s.authority().whole()
 	below, why := plan.Mistrust(localFacts(s.local.Segments()), slices.Collect(s.index.All()), truth)
 	if below == 0 {
 		return nil
@@ -28,10 +27,10 @@ func (s *state) distrust(o opening) error {
 		return tiers.E(tiers.StorageFailed, "open", s.place,
 			"%s: files of the partition were removed or replaced, and the bucket has the log only up to %d: put the files back", why, cover)
 	}
-	if err := s.mayLean(why, below); err != nil {
+	if err := s.checkRemoteKept(why, below); err != nil {
 		return err
 	}
-	if err := s.mayGive(o, s.local.LocalLogStart(), below, truth); err != nil {
+	if err := s.verifyCopies(o, s.local.LocalLogStart(), below, truth); err != nil {
 		return tiers.E(tiers.KindOf(err), "open", s.place, "%s: they are not given up before their copies were seen: put the files or the objects back: %w", why, err)
 	}
 	s.log.Warn("local segments are not what was copied to the bucket: they are given up and served from there", "below", below, "why", why)
@@ -42,9 +41,9 @@ func (s *state) distrust(o opening) error {
 	return nil
 }
 
-// mayLean refuses to leave what the disk has lost below end to a bucket that is to be emptied
-// (forget.go): the log would start where the disk does then, and the last copy would go.
-func (s *state) mayLean(why string, end tiers.Offset) error {
+// checkRemoteKept refuses to leave what the disk has lost below end to a bucket that is to be emptied
+// (remotedisable.go): the log would start where the disk does then, and the last copy would go.
+func (s *state) checkRemoteKept(why string, end tiers.Offset) error {
 	if s.config.Remote || !s.config.Retention.ForgetRemote || end <= s.id.LogStart {
 		return nil
 	}
@@ -60,13 +59,13 @@ func (s *state) checkRows() error {
 	if !s.id.alone() {
 		return nil
 	}
-	start, begins := max(s.local.LogStart(), s.id.LogStart), s.local.LocalLogStart()
+	start, begins := max(s.authority().start, s.id.LogStart), s.local.LocalLogStart()
 	for row := range s.index.All() {
 		from, end := max(row.Base, start), min(row.End, begins)
 		if row.State != tiers.CopyStarted || from >= end {
 			continue
 		}
-		if s.index.Coverage(remoteindex.Truth{Lineage: s.local.Lineage(), Start: from, Bound: end}) < end {
+		if s.index.Coverage(s.authority().between(from, end)) < end {
 			return tiers.E(tiers.StorageFailed, "open", s.place,
 				"the disk has let go of offsets [%d,%d), and the control plane does not know that they were copied: it is older than the records beside it. "+
 					"Stop the node and run `strandline rebuild --in-place`", from, end)

@@ -1,0 +1,276 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// verifyBatch is for how many local segments one job looks.
+const verifyBatch = 20
+
+// errGone says that the bucket does not have a copy as its row says.
+var errGone = errors.New("the bucket does not have the copy as it was made")
+
+// Gone is a segment whose objects were deleted, replaced or damaged by somebody else.
+type Gone struct {
+	At        time.Time // when that was noticed
+	Base, End tiers.Offset
+	Err       error
+}
+
+// localEvictor deletes local segments. Segments below the log start are deleted immediately.
+// Any other segment is deleted only after its remote copy has been verified, because an
+// operator or a lifecycle rule may have removed the objects since the upload:
+//
+//	evictTo -> verifyCopiesJob (both objects, their sizes, the metadata checksum)
+//	        -> verifyCopiesDone: delete the files, or upload the segment again
+type localEvictor struct {
+	noActivity
+	to   tiers.Offset // segments that end at or below this offset are to be evicted
+	busy bool
+	gone *Gone // the last remote copy that was found missing
+}
+
+func (*localEvictor) jobBudget() int { return 1 }
+
+func (ev *localEvictor) configure(s *state, old Config) {
+	if s.config.retentionDiffers(old) {
+		ev.to = tiers.NoOffset
+	}
+}
+
+// refresh frees what a copy, or a log start that moved, has made free: the part of
+// a pass that costs little. It closes no segment, or a client that trims all that
+// it has read would make a segment of each trim.
+func (ev *localEvictor) refresh(s *state) {
+	now := s.now()
+	s.retention.checkClock(s, now)
+	ev.evictTo(s, max(ev.to, s.retention.localPass(s, now).DropBefore))
+}
+
+// evictTo removes the local segments that end at or below o: at once below the log
+// start, and above it once their copies were seen.
+func (ev *localEvictor) evictTo(s *state, o tiers.Offset) {
+	ev.to = o
+	ev.deleteBelow(s, min(o, s.authority().start))
+}
+
+// pending reports whether local segments wait for their copies to be looked for.
+func (ev *localEvictor) pending(s *state) bool {
+	return ev.busy || ev.to > s.local.LocalLogStart()
+}
+
+// plan looks for the copies of what is to go next.
+func (ev *localEvictor) plan(s *state) {
+	if !s.bucket || ev.busy || !ev.pending(s) {
+		return
+	}
+	v, segs := s.view, s.local.Segments()
+	to := min(ev.to, segs[min(len(segs), verifyBatch)-1].Next)
+	pieces := slices.Collect(s.index.Pieces(v.LocalLogStart, to, v.authority.readable()))
+	if len(pieces) == 0 { // the rows have changed: the next pass decides anew
+		ev.to = tiers.NoOffset
+		return
+	}
+	ev.busy = true
+	s.todo = append(s.todo, verifyCopiesJob{s.tokens(), s.id.Name, pieces, v, segs})
+}
+
+// verifyCopiesJob looks for the copies of local segments.
+type verifyCopiesJob struct {
+	tokens tokens
+	name   tiers.TopicPartition
+	pieces []remoteindex.Piece // of the log, in order
+	view   *View
+	onDisk []local.Segment // those of view
+}
+
+func (j verifyCopiesJob) point() Point { return Point{"free.look", j.name, j.pieces[0].From} }
+
+func (j verifyCopiesJob) run(ctx context.Context, t tools) outcome { return j.verify(ctx, t) }
+
+func (j verifyCopiesJob) verify(ctx context.Context, t tools) verifyCopiesDone {
+	r := verifyCopiesDone{verifyCopiesJob: j, late: !j.view.files.share()}
+	if r.late {
+		return r
+	}
+	defer j.view.files.drop()
+	for _, p := range j.pieces {
+		if r.err = verifyCopy(ctx, t.cache.Bucket(), p.Segment); r.err != nil {
+			break
+		}
+		r.seen++
+	}
+	if !errors.Is(r.err, errGone) {
+		return r
+	}
+	// A bucket that was emptied, or replaced by another one, is no reason to change rows.
+	if err := t.mayDelete(ctx); err != nil {
+		r.err = err
+		return r
+	}
+	row := j.pieces[r.seen].Segment
+	if max(row.Base, j.view.LogStart) < j.view.LocalLogStart {
+		r.localErr = tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "the disk begins at %d and does not have all of it", j.view.LocalLogStart)
+	} else {
+		r.localErr = verifyLocalJob{name: j.name, row: row, view: j.view, onDisk: j.onDisk}.check()
+	}
+	return r
+}
+
+// verifyCopy asks for the records of a segment, and reads its companion: without a sound one
+// nobody finds anything in them. The error is errGone if one is missing, has another size
+// or, the companion, is damaged, and says otherwise why that is not known.
+func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegment) error {
+	const op = "look for a copy"
+	key := remote.SegmentKey(seg)
+	switch o, err := bucket.Stat(ctx, key); {
+	case errors.Is(err, remote.ErrNotFound):
+		return tiers.E(tiers.StorageFailed, op, key, "%w: %w", errGone, err)
+	case err != nil:
+		return tiers.E(remoteKind(err), op, key, "%w", err)
+	case o.Size != seg.Size:
+		return tiers.E(tiers.StorageFailed, op, key, "%w: the object has %d bytes, %d were copied", errGone, o.Size, seg.Size)
+	}
+	key = remote.MetaKey(seg)
+	_, damage, err := remote.ReadSound(ctx, bucket, key, seg.MetaSize, func(raw []byte) error {
+		if n := int64(len(raw)); n != seg.MetaSize {
+			return fmt.Errorf("the object has %d bytes, %d were copied", n, seg.MetaSize)
+		}
+		_, err := remote.DecodeMetaOf(raw, seg)
+		return err
+	})
+	switch {
+	case err != nil:
+		return tiers.E(remoteKind(err), op, key, "%w", err)
+	case tiers.KindOf(damage) == tiers.UnsupportedVersion: // a newer program's, who can read it
+		return tiers.E(tiers.UnsupportedVersion, op, key, "%w", damage)
+	case damage != nil:
+		return tiers.E(tiers.StorageFailed, op, key, "%w: %w", errGone, damage)
+	}
+	return nil
+}
+
+// verifyCopiesDone says how many of the pieces are there, and what is wrong with the next one.
+type verifyCopiesDone struct {
+	verifyCopiesJob
+	late     bool // the segments had changed before it began
+	seen     int
+	err      error // nil: nothing
+	localErr error // with errGone: why the disk cannot replace the copy
+}
+
+func (r verifyCopiesDone) on(s *state) {
+	f := &s.evictor
+	f.busy = false
+	switch {
+	case s.offline() != nil:
+		return
+	case r.late || r.tokens != s.tokens():
+		s.evictor.refresh(s)
+		return
+	}
+	began := s.local.LocalLogStart()
+	s.evictor.deleteBelow(s, min(f.to, r.end(s.index)))
+	if r.err != nil || s.local.LocalLogStart() == began {
+		f.to = tiers.NoOffset // a later pass tries again
+	}
+	switch {
+	case errors.Is(r.err, errGone):
+		s.evictor.handleMissingCopy(s, r.pieces[r.seen].Segment, r.err, r.localErr)
+	case r.err != nil:
+		s.retention.fail(s, tiers.E(copyKind(r.err), "free segments", s.place, "they stay on disk until the bucket was asked for their copies: %w", r.err))
+	case !s.evictor.pending(s):
+		s.retention.clearFailures(s)
+	}
+}
+
+// end is up to where the log is in the bucket for certain: a segment may be on its way
+// out since it was seen.
+func (r verifyCopiesDone) end(x *remoteindex.Index) tiers.Offset {
+	end := tiers.NoOffset
+	for _, p := range r.pieces[:r.seen] {
+		if row, ok := x.Get(p.Segment.ID); !ok || row.State != tiers.CopyFinished {
+			return end
+		}
+		end = p.End
+	}
+	return end
+}
+
+// handleMissingCopy keeps the disk's copy of a segment whose other one is gone, and has it copied
+// again: from here on the row covers nothing, and takes the way that all take (remotedelete.go).
+// Only a leader changes rows, and only if the disk has the same records.
+func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why, localErr error) {
+	if localErr == nil && !s.id.Leads() {
+		localErr = tiers.E(tiers.NotLeader, "copy", s.place, "node %d leads the partition, and copies it again if it has it on disk", s.id.Leader)
+	}
+	was := ev.gone
+	ev.gone = &Gone{s.now(), row.Base, row.End, why}
+	logAt := s.log.Error
+	if was != nil && was.Base == row.Base && localErr != nil {
+		logAt = s.log.Debug // it was told, and nothing has changed
+	} else {
+		s.metrics.gone()
+	}
+	logAt("THE COPY OF A SEGMENT IS GONE FROM THE BUCKET, or damaged there, and not by this node: look for a lifecycle rule, or for whoever deletes or writes there. The segment stays on disk",
+		"base", row.Base, "end", row.End, "id", row.ID, "copied_again", localErr == nil, "error", errors.Join(why, localErr))
+	if localErr != nil {
+		s.retention.fail(s, tiers.E(tiers.StorageFailed, "free segments", s.place, "they stay on disk: %w", errors.Join(why, localErr)))
+		return
+	}
+	s.deleter.put(obsoleteSegment{seg: row, reason: reasonGone})
+	s.deleter.hideFromIndex(s, []tiers.RemoteSegment{row})
+}
+
+// deleteBelow removes the local segments that end at or below o. Readers that are on them go
+// on (report 091).
+func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
+	before := s.local.Segments()
+	err := s.local.DropBefore(o)
+	after := s.local.Segments()
+	if gone := before[:len(before)-len(after)]; len(gone) > 0 {
+		var bytes int64
+		for _, seg := range gone {
+			bytes += seg.Size
+			reason := reasonCopied
+			if seg.Next <= s.authority().start {
+				reason = s.deleter.reasonOf(seg.Next)
+			}
+			s.metrics.deleted("local", reason, 1, seg.Size)
+		}
+		s.log.Debug("freed local segments", "segments", len(gone), "bytes", bytes, "local_log_start", s.local.LocalLogStart())
+	}
+	if err != nil {
+		ev.to = tiers.NoOffset
+		s.retention.fail(s, s.diskFailed("free segments", err))
+	}
+}
+
+// verifyCopies returns why local segments in [from, to) must not be given up for their
+// copies: errGone if one of those is not there.
+func verifyCopies(ctx context.Context, cache *remote.Cache, x *remoteindex.Index, from, to tiers.Offset, t remoteindex.Truth) error {
+	for p := range x.Pieces(from, to, t) {
+		if cache == nil {
+			return tiers.E(tiers.RemoteUnavailable, "look for a copy", remote.SegmentKey(p.Segment), "this node was started without a bucket: set bucket")
+		}
+		if err := verifyCopy(ctx, cache.Bucket(), p.Segment); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// verifyCopies is that of a partition that is being opened.
+func (s *state) verifyCopies(o opening, from, to tiers.Offset, t remoteindex.Truth) (err error) {
+	o.outside(func() { err = verifyCopies(o.ctx, o.deps.Cache, s.index, from, to, t) })
+	return err
+}

@@ -1,0 +1,44 @@
+package partition
+
+import (
+	"sync"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// followerProgress is what a replica has proven to have.
+type followerProgress struct {
+	Member
+	next tiers.Offset // end of its log
+	end  tiers.Offset // of the leader's log then
+	at   time.Time
+}
+
+// progressTracker passes the latest progress of each follower to the loop. An update never
+// blocks, because the loop may be syncing and a replica fetch covers other partitions too.
+// Unchanged progress does not wake the loop.
+type progressTracker struct {
+	news chan struct{} // has room for one
+
+	mu   sync.Mutex
+	last map[tiers.NodeID]followerProgress
+}
+
+func newProgressTracker() *progressTracker {
+	return &progressTracker{news: make(chan struct{}, 1), last: map[tiers.NodeID]followerProgress{}}
+}
+
+func (w *progressTracker) update(s followerProgress) {
+	w.mu.Lock()
+	was, known := w.last[s.Node]
+	w.last[s.Node] = s
+	w.mu.Unlock()
+	if known && was.Member == s.Member && was.next == s.next {
+		return
+	}
+	select {
+	case w.news <- struct{}{}:
+	default: // the loop will look anyway
+	}
+}

@@ -1,0 +1,171 @@
+package partition
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
+)
+
+// replicaLag is Kafka's replica.lag.time.max.ms.
+const replicaLag = 30 * time.Second
+
+// isrMaintainer tracks the progress of a leader's followers, and shrinks or expands the set of
+// in-sync replicas in the control plane.
+type isrMaintainer struct {
+	noActivity
+	progress  *progressTracker
+	others    []plan.Replica  // the followers, in replica order
+	lastFetch []followerFetch // indexed like others
+	began     tiers.Offset    // the log end when the epoch began
+	lag       time.Duration   // Deps.ReplicaLag
+	busy      bool            // an ISR change is being stored
+	retry     backoff
+}
+
+func (*isrMaintainer) jobBudget() int { return 1 }
+
+// followerFetch is the last fetch of a replica.
+type followerFetch struct {
+	at  time.Time
+	end tiers.Offset // of the leader's log then
+}
+
+// begin begins a leader epoch: nothing is known of the others.
+func (im *isrMaintainer) begin(id Identity, end tiers.Offset, now time.Time) {
+	im.began = end
+	for _, n := range id.Replicas {
+		if n != id.Node {
+			im.others = append(im.others, plan.Replica{Node: n, InSync: slices.Contains(id.InSync, n), CaughtUp: now})
+		}
+	}
+	im.lastFetch = make([]followerFetch, len(im.others))
+}
+
+// applyProgress takes over what a replica has. It was right when it was read; the log of a
+// leader is never cut, so it still is.
+func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
+	i := slices.IndexFunc(im.others, func(o plan.Replica) bool { return o.Node == r.Node })
+	if i < 0 || s.offline() != nil {
+		return
+	}
+	p, last := &im.others[i], &im.lastFetch[i]
+	switch { // as Kafka has it: who gets what there was when it last asked is not behind
+	case r.next >= r.end:
+		p.CaughtUp = r.at
+	case r.next >= last.end && !last.at.IsZero():
+		p.CaughtUp = last.at
+	}
+	p.Known, p.Next, p.Life = true, r.next, r.Epoch
+	*last = followerFetch{r.at, r.end}
+}
+
+// known reports whether all in sync have shown in this epoch what they have, and so know
+// what the log began with.
+func (im *isrMaintainer) known() bool {
+	return !slices.ContainsFunc(im.others, func(o plan.Replica) bool { return o.InSync && !o.Known })
+}
+
+// inSync counts the replicas that are, this node included.
+func (im *isrMaintainer) inSync() int {
+	n := 1
+	for i := range im.others {
+		if im.others[i].InSync {
+			n++
+		}
+	}
+	return n
+}
+
+// agreed is how far the log may be promised, of which this node has safe.
+func (s *state) agreed(safe tiers.Offset) tiers.Offset {
+	if !s.id.Leads() {
+		return min(safe, s.leaderHighWatermark)
+	}
+	return plan.Agreed(safe, s.committed, s.isr.others)
+}
+
+// plan has another in-sync set stored if replicas have come up with the
+// leader or fallen behind.
+func (im *isrMaintainer) plan(s *state) {
+	if len(im.others) == 0 || im.busy || !im.retry.due(s.plannedAt) {
+		return
+	}
+	im.collectProgress(s) // who has everything says so again and again, and wakes nobody
+	f := plan.InSyncFacts{Others: im.others, Committed: s.view.HighWatermark, Began: im.began, LogEnd: s.view.LogEnd, Lag: im.lag}
+	want, change := []Member{{Node: s.id.Node}}, false
+	for i := range im.others {
+		o := &im.others[i]
+		synced := f.Synced(*o, s.plannedAt)
+		change = change || synced != o.InSync || o.Joining
+		o.Joining = o.Joining || synced && !o.InSync
+		if synced {
+			want = append(want, Member{o.Node, o.Life})
+		}
+	}
+	if change {
+		im.busy = true
+		s.todo = append(s.todo, inSyncJob{s.fence(), s.id.Name, want})
+	}
+}
+
+// nextDeadline is when to look again who has fallen behind; zero: something else wakes
+// the loop.
+func (im *isrMaintainer) nextDeadline(s *state) time.Time {
+	if len(im.others) == 0 || im.busy {
+		return time.Time{}
+	}
+	next := im.retry.at
+	for _, o := range im.others {
+		if at := o.CaughtUp.Add(im.lag + time.Millisecond); o.InSync && (!o.Known || o.Next < s.view.LogEnd) && (next.IsZero() || at.Before(next)) {
+			next = at
+		}
+	}
+	return next
+}
+
+// inSyncJob has another in-sync set stored.
+type inSyncJob struct {
+	fence Fence
+	name  tiers.TopicPartition
+	want  []Member
+}
+
+func (j inSyncJob) point() Point { return Point{"insync.change", j.name, tiers.NoOffset} }
+
+func (j inSyncJob) run(ctx context.Context, t tools) outcome {
+	return inSyncDone{j, t.registry.SetInSync(ctx, j.fence, j.want)}
+}
+
+type inSyncDone struct {
+	inSyncJob
+	err error
+}
+
+// on brings the set home. As long as nobody knows whether it counts, both sets do.
+func (r inSyncDone) on(s *state) {
+	p := &s.isr
+	p.busy = false
+	if r.err != nil {
+		p.retry = p.retry.next(s.now(), s.jitter)
+		s.log.Warn("the replicas in sync could not be stored, trying again", "in_sync", r.want, "error", r.err)
+		return
+	}
+	p.retry = backoff{}
+	for i := range p.others {
+		o := &p.others[i]
+		o.InSync, o.Joining = slices.ContainsFunc(r.want, func(m Member) bool { return m.Node == o.Node }), false
+	}
+	s.log.Info("the replicas in sync have changed", "in_sync", r.want)
+}
+
+// collectProgress takes over what the replicas have shown.
+func (im *isrMaintainer) collectProgress(s *state) {
+	im.progress.mu.Lock()
+	defer im.progress.mu.Unlock()
+	for _, r := range im.progress.last {
+		im.applyProgress(s, r)
+	}
+}

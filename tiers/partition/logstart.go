@@ -1,0 +1,279 @@
+package partition
+
+import (
+	"context"
+	"slices"
+
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// logStartAdvancer raises the log start offset for DeleteRecords (KIP-107) and retention:
+//
+//	request -> advanceJob (control plane and bucket) -> advanceDone (disk, View)
+//
+// The new offset is durable before it is visible, and visible before any data is deleted (R8).
+type logStartAdvancer struct {
+	noActivity
+	target      tiers.Offset // has no effect at or below the log start
+	reason      string       // why target was requested
+	busy        bool
+	ended       chan struct{} // closed when the latest job ends; nil before the first job
+	waiters     []logStartWaiter
+	unconfirmed unconfirmedAdvance
+}
+
+func (*logStartAdvancer) jobBudget() int { return 1 }
+
+func (la *logStartAdvancer) configure(s *state, old Config) {
+	if s.config.retentionDiffers(old) {
+		la.resetTarget(s)
+	}
+}
+
+func (la *logStartAdvancer) stop(_ *state, err error) { la.failWaiters(err) }
+
+// unconfirmedAdvance is a start that the control plane has and the bucket does not have for
+// certain: a restart would begin there, so this life goes there too. Every pass
+// asks for it again, and passes come with growing pauses while that fails.
+type unconfirmedAdvance struct {
+	to     tiers.Offset // at or below LogStart: none
+	reason string
+}
+
+// logStartWaiter waits for the log start to reach a target.
+type logStartWaiter struct {
+	target tiers.Offset
+	answer chan<- logStartResult // has room for one
+}
+
+type logStartResult struct {
+	start tiers.Offset
+	err   error
+}
+
+// DeleteRecords removes what is below upTo, in every tier: LogStart moves there,
+// in the middle of a segment too. tiers.NoOffset stands for the high watermark.
+// It returns the log start that holds afterwards, which is above upTo if it was so
+// before. The new start is remembered in the control plane, in the bucket and on
+// disk before it returns, and every reader sees it; files and objects go in the
+// background. Above the high watermark it is OffsetOutOfRange and changes nothing
+// (B2).
+func (o *Owner) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error) {
+	const op = "delete records"
+	answer := make(chan logStartResult, 1)
+	if err := o.do(ctx, op, func(s *state) { s.logStart.deleteRecords(s, upTo, answer) }); err != nil {
+		return tiers.NoOffset, err
+	}
+	select {
+	case a := <-answer:
+		return a.start, a.err
+	case <-ctx.Done():
+		return tiers.NoOffset, tiers.E(tiers.TimedOut, op, o.place, "the records may still be deleted: %w", context.Cause(ctx))
+	}
+}
+
+func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, answer chan<- logStartResult) {
+	const op = "delete records"
+	refuse := func(err error) { answer <- logStartResult{tiers.NoOffset, err} }
+	if err := s.led(op); err != nil {
+		refuse(err)
+		return
+	}
+	if s.config.Retention.LegalHold {
+		refuse(s.heldErr(op))
+		return
+	}
+	m := s.marks()
+	if upTo == tiers.NoOffset {
+		upTo = m.HighWatermark
+	}
+	switch {
+	case upTo < 0:
+		refuse(tiers.E(tiers.InvalidRequest, op, s.place, "offset %d: it is negative", upTo))
+	case upTo > m.HighWatermark:
+		refuse(tiers.E(tiers.OffsetOutOfRange, op, s.place, "offset %d is above the high watermark %d", upTo, m.HighWatermark))
+	case upTo <= m.LogStart:
+		answer <- logStartResult{m.LogStart, nil}
+	default:
+		la.waiters = append(la.waiters, logStartWaiter{upTo, answer})
+		la.request(upTo, reasonTrim)
+	}
+}
+
+// heldErr is why nothing is deleted of a topic on legal hold.
+func (s *state) heldErr(op string) error {
+	return tiers.E(tiers.PolicyViolation, op, s.place, "the topic is on legal hold (strandline.legal.hold): nothing was deleted")
+}
+
+// request has the log start go to o, if it is below.
+func (la *logStartAdvancer) request(o tiers.Offset, reason string) {
+	if o > la.target {
+		la.target, la.reason = o, reason
+	}
+}
+
+// unconfirmedStart is the start that is remembered in part; at or below LogStart: there is none.
+func (la *logStartAdvancer) unconfirmedStart(s *state) tiers.Offset {
+	return min(la.unconfirmed.to, s.marks().HighWatermark)
+}
+
+// retryUnconfirmed asks again for a start that is remembered in part.
+func (la *logStartAdvancer) retryUnconfirmed(s *state) {
+	if to := la.unconfirmedStart(s); to > s.authority().start {
+		la.request(to, la.unconfirmed.reason)
+	}
+}
+
+// confirmLogStart tries at once to bring the log start to where the next life would begin,
+// also on legal hold: these records were given up before.
+func (o *Owner) confirmLogStart(ctx context.Context) error {
+	const op = "configure"
+	answer := make(chan logStartResult, 1)
+	var to tiers.Offset
+	if err := o.do(ctx, op, func(s *state) { to = s.logStart.awaitUnconfirmed(s, answer) }); err != nil {
+		return err
+	}
+	var err error
+	select {
+	case a := <-answer:
+		err = a.err
+	case <-ctx.Done():
+		err = tiers.E(tiers.TimedOut, op, o.place, "%w", context.Cause(ctx))
+	}
+	if err != nil {
+		return tiers.E(tiers.KindOf(err), op, o.place,
+			"the topic is on legal hold, but not its records below offset %d: they were given up before, and go once the bucket can be written: %w", to, err)
+	}
+	return nil
+}
+
+func (la *logStartAdvancer) awaitUnconfirmed(s *state, answer chan<- logStartResult) tiers.Offset {
+	to := la.unconfirmedStart(s)
+	switch err := s.offline(); {
+	case to <= s.authority().start:
+		answer <- logStartResult{s.authority().start, nil}
+	case err != nil:
+		answer <- logStartResult{tiers.NoOffset, err}
+	default:
+		la.waiters = append(la.waiters, logStartWaiter{to, answer})
+		la.retryUnconfirmed(s)
+	}
+	return to
+}
+
+// resetTarget forgets where retention wants the log start: it decides anew.
+func (la *logStartAdvancer) resetTarget(s *state) {
+	la.target = s.authority().start
+	for _, c := range la.waiters {
+		la.request(c.target, reasonTrim)
+	}
+}
+
+// plan answers those whose target every reader sees, and starts the next
+// step up.
+func (la *logStartAdvancer) plan(s *state) {
+	la.waiters = slices.DeleteFunc(la.waiters, func(c logStartWaiter) bool {
+		if c.target > s.view.LogStart {
+			return false
+		}
+		c.answer <- logStartResult{s.view.LogStart, nil}
+		return true
+	})
+	if la.busy || la.target <= s.view.LogStart {
+		return
+	}
+	if s.config.Retention.LegalHold { // it was set after they had asked
+		la.applyLegalHold(s)
+		if la.target <= s.view.LogStart {
+			return
+		}
+	}
+	la.busy, la.ended = true, make(chan struct{})
+	s.todo = append(s.todo, advanceJob{s.tokens(), s.fence(), s.id.Name, la.target, la.reason})
+}
+
+// applyLegalHold refuses every wish but for what is owed.
+func (la *logStartAdvancer) applyLegalHold(s *state) {
+	to := la.unconfirmedStart(s)
+	la.waiters = slices.DeleteFunc(la.waiters, func(c logStartWaiter) bool {
+		if c.target <= to {
+			return false
+		}
+		c.answer <- logStartResult{tiers.NoOffset, s.heldErr("delete records")}
+		return true
+	})
+	if la.target > to {
+		la.target = s.authority().start
+		la.retryUnconfirmed(s)
+	}
+}
+
+// advanceJob has the new start remembered.
+type advanceJob struct {
+	tokens tokens
+	fence  Fence
+	name   tiers.TopicPartition
+	to     tiers.Offset
+	reason string
+}
+
+func (j advanceJob) point() Point { return Point{"start.raise", j.name, j.to} }
+
+func (j advanceJob) run(ctx context.Context, t tools) outcome {
+	return advanceDone{j, t.registry.RaiseLogStart(ctx, j.fence, j.to)}
+}
+
+type advanceDone struct {
+	advanceJob
+	err error
+}
+
+// risen reports whether the control plane has the new start although the raise
+// failed: Registry.RaiseLogStart answers RemoteUnavailable then.
+func (r advanceDone) risen() bool {
+	return r.err == nil || tiers.KindOf(r.err) == tiers.RemoteUnavailable
+}
+
+// on brings the new start home. From here on it is remembered, so the local log
+// must have it too.
+func (r advanceDone) on(s *state) {
+	s.logStart.busy = false
+	close(s.logStart.ended)
+	if r.risen() && r.to > s.logStart.unconfirmed.to {
+		s.logStart.unconfirmed = unconfirmedAdvance{r.to, r.reason}
+	}
+	switch {
+	case s.offline() != nil:
+		s.logStart.fail(s, s.offline())
+	case r.err != nil:
+		s.logStart.fail(s, tiers.E(copyKind(r.err), "raise log start", s.place, "to %d: %w", r.to, r.err))
+	case r.tokens != s.tokens():
+		s.logStart.fail(s, tiers.E(tiers.NotLeader, "raise log start", s.place, "the log changed while its start moved to %d: try again", r.to))
+	default:
+		if err := s.local.RaiseLogStart(r.to); err != nil {
+			s.logStart.fail(s, s.diskFailed("raise log start", err))
+			return
+		}
+		s.log.Debug("the log start moved", "to", r.to, "reason", r.reason)
+		s.uploader.gapLogged = false // the hole may lie below
+		s.deleter.recordAdvance(r.to, r.reason)
+		s.retention.clearFailures(s)
+		s.evictor.refresh(s)
+	}
+}
+
+// failWaiters returns err to the callers that wait for the log start.
+func (la *logStartAdvancer) failWaiters(err error) {
+	for _, c := range la.waiters {
+		c.answer <- logStartResult{tiers.NoOffset, err}
+	}
+	la.waiters = nil
+}
+
+// fail answers everybody. Nothing was removed; retention decides anew
+// later, with growing pauses, and asks for what is owed.
+func (la *logStartAdvancer) fail(s *state, err error) {
+	la.failWaiters(err)
+	la.target = s.authority().start
+	s.retention.fail(s, err)
+}

@@ -1,0 +1,108 @@
+package partition
+
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// indexReloader rebuilds the remote index from the registry when the index may be stale.
+// A reload never overlaps an upload, and the two share the uploader's backoff.
+type indexReloader struct {
+	noActivity
+	stale bool // the registry may have changes that the index lacks
+	busy  bool
+}
+
+func (*indexReloader) jobBudget() int { return 1 }
+
+// plan reads the rows again if they may say more than the index.
+func (ir *indexReloader) plan(s *state) {
+	if s.uploader.current != nil {
+		return
+	}
+	if !s.bucket || !ir.stale || ir.busy || !s.uploader.retry.due(s.plannedAt) || s.deleter.marking { // its outcome comes first
+		return
+	}
+	ir.busy = true
+	s.todo = append(s.todo, reloadJob{s.tokens(), s.fence(), s.id.Name})
+}
+
+// reloadJob reads the rows again.
+type reloadJob struct {
+	tokens tokens
+	fence  Fence
+	name   tiers.TopicPartition
+}
+
+func (j reloadJob) point() Point { return Point{"index.reload", j.name, tiers.NoOffset} }
+
+func (j reloadJob) run(ctx context.Context, t tools) outcome {
+	rows, err := t.registry.Segments(ctx, j.fence.Partition, j.fence.Gen)
+	return reloadDone{j.tokens, rows, err}
+}
+
+type reloadDone struct {
+	tokens tokens
+	rows   []tiers.RemoteSegment
+	err    error
+}
+
+// on replaces the index. The rows are the truth whatever happened to the log, but
+// the coverage that is derived from them must not mix two moments: a stale answer
+// is asked for again (F4).
+func (r reloadDone) on(s *state) {
+	s.reloader.busy = false
+	switch {
+	case s.offline() != nil:
+	case r.err != nil:
+		s.uploader.retry = s.uploader.retry.next(s.now(), s.jitter)
+		s.log.Debug("cannot read the rows of the remote segments", "error", r.err)
+		s.uploader.failWaiters(r.err)
+		s.retention.notifyWaiters(tiers.E(copyKind(r.err), "apply retention", s.place, "it is not known what the bucket holds: %w", r.err))
+	case r.tokens != s.tokens():
+	default:
+		s.reloader.stale, s.deleter.dirty = false, true
+		s.onRows(r.rows)
+		if len(s.retention.waiters) > 0 {
+			s.retention.startPass(s)
+		}
+	}
+}
+
+// onRows takes over what the registry holds. Segments whose copy has not ended are
+// left over, unless the copy under way owns them. Readers may still be on those
+// that were readable until now.
+func (s *state) onRows(rows []tiers.RemoteSegment) {
+	before := s.index
+	s.onIndex(rows)
+	if !s.id.Leads() {
+		return // what is left over is the leader's business
+	}
+	for _, row := range rows {
+		switch ours := s.uploader.current != nil && s.uploader.current.seg.ID == row.ID; {
+		case row.State == tiers.CopyStarted && !ours:
+			s.deleter.addLeftover(row)
+		case row.State == tiers.DeleteStarted:
+			s.deleter.adoptMarked(s, row, before)
+		}
+	}
+}
+
+// onIndex makes the index of the registry's rows.
+func (s *state) onIndex(rows []tiers.RemoteSegment) {
+	x, err := remoteindex.New(s.id.ID, s.id.Gen, rows)
+	s.indexErr = nil
+	if err != nil {
+		s.log.Error("rows of remote segments are not used", "error", err)
+		s.indexErr = tiers.E(tiers.StorageFailed, "read rows", s.place, "rows of remote segments cannot be used, so it is not known what the bucket holds: %w", err)
+	}
+	s.index, s.uploader.idle, s.uploader.gapLogged = x, uploadIdle{}, false
+}
+
+// indexIncomplete reports whether the rows may not be all that the bucket holds: then
+// nothing is due by size or age (report 001).
+func (s *state) indexIncomplete() bool {
+	return s.reloader.stale || s.reloader.busy || s.indexErr != nil
+}

@@ -1,0 +1,319 @@
+package partition
+
+import (
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
+)
+
+const (
+	deleteBatch  = 200 // segments of one job; each has two keys, a store takes 1,000
+	deleteSingly = 20  // of one job that deletes them one by one
+	giveUpAfter  = 3   // failures, one by one, after which such a job ends
+)
+
+// phase is how far the removal of a segment has come.
+type phase uint8
+
+const (
+	unmarked phase = iota // its row is to go to DeleteStarted
+	marked                // its objects are to go
+	emptied               // its row is to go
+)
+
+// obsoleteSegment is a segment on its way out.
+type obsoleteSegment struct {
+	seg      tiers.RemoteSegment
+	reason   string
+	phase    phase
+	since    time.Time // when its row went to DeleteStarted; zero: in an earlier life
+	at       time.Time // when the next step may be taken
+	failures int       // of this step, in a row
+	err      error     // of the last of them
+	alone    bool      // it failed in a batch: it is tried by itself
+	noRow    bool      // only objects are left
+	readable bool      // readers may be on it: it was in the index when its turn came
+	derived  bool      // from the rows: it is pardoned if they say otherwise
+	expired  time.Time // when this node found it expired by a policy; zero: it was not
+}
+
+// remoteDeleter deletes obsolete segments from the object store (R8, R11). Retention,
+// DeleteRecords, disabling remote storage and failed uploads all use the same sequence:
+//
+//	obsolete -> Envelope.Grace, if a policy expired the segment (deletegrace.go)
+//	         -> row DeleteStarted, hidden from the index and the View
+//	         -> Retention.Delay, for reads in progress
+//	         -> check the bucket claim, delete the objects -> row DeleteFinished
+//
+// The list is derived from the rows and the log start, so it survives a crash. Failures are
+// retried indefinitely, and a key that cannot be deleted does not block the others.
+type remoteDeleter struct {
+	noActivity
+	list       []*obsoleteSegment
+	byID       map[tiers.SegmentID]*obsoleteSegment
+	busy       bool
+	marking    bool    // the job in flight moves rows to DeleteStarted
+	fenced     bool    // another leader is responsible for the segments
+	retry      backoff // of batched deletions
+	alone      backoff // of deletions that are retried individually
+	seen       obsoleteKey
+	dirty      bool      // list has changed since wakeAt was set
+	wakeAt     time.Time // when the next step is due; zero if there is none
+	advances   []startAdvance
+	gauge      int   // this partition's share of the pending deletions gauge
+	graceGauge int64 // its share of the gauge of bytes in their grace period
+}
+
+func (*remoteDeleter) jobBudget() int { return 1 }
+
+func (rd *remoteDeleter) configure(s *state, old Config) {
+	if s.config.retentionDiffers(old) {
+		rd.dirty = true // the grace period may have changed
+	}
+}
+
+func (rd *remoteDeleter) stop(s *state, _ error) {
+	if s.ended != nil {
+		s.metrics.condemned(&rd.gauge, 0)
+		s.metrics.trash(&rd.graceGauge, 0)
+	}
+}
+
+// obsoleteKey is what the list was derived from.
+type obsoleteKey struct {
+	index       *remoteindex.Index
+	start       tiers.Offset
+	copying     tiers.Offset
+	truncations uint64
+	verified    int // segments that may be forgotten
+	known       bool
+}
+
+// startAdvance is why the log start has moved to an offset.
+type startAdvance struct {
+	to     tiers.Offset
+	reason string
+}
+
+// recordAdvance remembers the last few reasons.
+func (rd *remoteDeleter) recordAdvance(to tiers.Offset, reason string) {
+	rd.advances = append(rd.advances, startAdvance{to, reason})
+	if len(rd.advances) > 8 {
+		rd.advances = slices.Delete(rd.advances, 0, 1)
+	}
+}
+
+// reasonOf is why what ends at end lies below the log start.
+func (rd *remoteDeleter) reasonOf(end tiers.Offset) string {
+	for _, x := range rd.advances {
+		if end <= x.to {
+			return x.reason
+		}
+	}
+	return reasonBelow
+}
+
+// retryNow has what failed tried again at once.
+func (rd *remoteDeleter) retryNow() {
+	rd.retry, rd.alone, rd.dirty = backoff{}, backoff{}, true
+	for _, d := range rd.list {
+		if d.failures > 0 {
+			d.at = time.Time{}
+		}
+	}
+}
+
+// pause is the one that d shares with others.
+func (rd *remoteDeleter) pause(d *obsoleteSegment) time.Time {
+	if d.alone {
+		return rd.alone.at
+	}
+	return rd.retry.at
+}
+
+// idle reports whether there is nothing to do now.
+func (rd *remoteDeleter) idle(now time.Time) bool {
+	return !rd.busy && (rd.fenced || rd.wakeAt.IsZero() || now.Before(rd.wakeAt))
+}
+
+// put puts a segment on the list, unless it is there.
+func (rd *remoteDeleter) put(d obsoleteSegment) {
+	if rd.byID[d.seg.ID] != nil {
+		return
+	}
+	if rd.byID == nil {
+		rd.byID = map[tiers.SegmentID]*obsoleteSegment{}
+	}
+	rd.byID[d.seg.ID] = &d
+	rd.list, rd.dirty = append(rd.list, &d), true
+}
+
+func (rd *remoteDeleter) drop(gone func(*obsoleteSegment) bool) {
+	rd.list = slices.DeleteFunc(rd.list, func(d *obsoleteSegment) bool {
+		if gone(d) {
+			delete(rd.byID, d.seg.ID)
+			rd.dirty = true
+		}
+		return rd.byID[d.seg.ID] == nil
+	})
+}
+
+// addLeftover has what a copy left behind removed.
+func (rd *remoteDeleter) addLeftover(seg tiers.RemoteSegment) {
+	rd.put(obsoleteSegment{seg: seg, reason: reasonLeftover})
+}
+
+// adoptMarked takes over a row in DeleteStarted: what an earlier life has left, or the
+// answer to our own wish got lost. Readers may still be on a segment that was
+// readable in the index of before.
+func (rd *remoteDeleter) adoptMarked(s *state, row tiers.RemoteSegment, before *remoteindex.Index) {
+	rd.put(obsoleteSegment{seg: row, reason: rd.reasonOf(row.End)})
+	d := rd.byID[row.ID]
+	if d.phase != unmarked {
+		return
+	}
+	d.phase, d.failures, d.err, d.at, rd.dirty = marked, 0, nil, time.Time{}, true
+	readable := d.readable
+	if before != nil {
+		old, ok := before.Get(row.ID)
+		readable = readable || ok && old.State == tiers.CopyFinished
+	}
+	if readable {
+		d.since, d.at = s.now(), s.now().Add(s.config.Retention.Delay)
+	}
+}
+
+// findObsolete derives what must go from what the View shows: readers find none of it
+// any more.
+func (rd *remoteDeleter) findObsolete(s *state) {
+	v := s.view
+	key := obsoleteKey{v.index, v.LogStart, s.uploader.currentBase(), s.local.Truncations(), 0, !s.indexIncomplete()}
+	if s.disabler.active(s) {
+		key.verified = len(s.disabler.verified)
+	}
+	if key == rd.seen {
+		return
+	}
+	rd.seen = key
+	facts := plan.TotalFacts{Lineage: v.authority.lineage, Floor: v.authority.start, Copying: key.copying}
+	why := map[tiers.SegmentID]string{}
+	for row := range v.index.All() {
+		switch {
+		case facts.Gone(row):
+			why[row.ID] = rd.reasonOf(row.End)
+		case key.verified > 0 && s.disabler.verified[row.ID] && row.State == tiers.CopyFinished && (key.copying == tiers.NoOffset || row.Base < key.copying):
+			why[row.ID] = reasonDisable
+		default:
+			continue
+		}
+		rd.put(obsoleteSegment{seg: row, reason: why[row.ID], derived: true, expired: rd.graceStart(s, why[row.ID])})
+	}
+	if key.known {
+		for _, row := range v.index.Unreferenced() {
+			if key.copying == tiers.NoOffset || row.Base < key.copying {
+				why[row.ID] = reasonDuplicate
+				rd.put(obsoleteSegment{seg: row, reason: reasonDuplicate, derived: true})
+			}
+		}
+	}
+	rd.drop(func(d *obsoleteSegment) bool { // pardoned, unless the rows are to say first what became of it
+		return d.derived && d.phase == unmarked && why[d.seg.ID] == "" && (key.known || !d.readable)
+	})
+}
+
+// nextDeadline is when to go on removing by the clock; zero: something else wakes the
+// loop, or there is nothing to do.
+func (rd *remoteDeleter) nextDeadline(*state) time.Time {
+	if rd.busy || rd.fenced {
+		return time.Time{}
+	}
+	return rd.wakeAt
+}
+
+// plan begins the next step for as many segments as can take it. What was
+// derived from rows that are to be read again waits for them: rows that are read and
+// rows that are marked would overtake each other.
+func (rd *remoteDeleter) plan(s *state) {
+	if !s.bucket || rd.busy || rd.fenced {
+		return
+	}
+	rd.findObsolete(s)
+	if !rd.dirty && (rd.wakeAt.IsZero() || s.plannedAt.Before(rd.wakeAt)) {
+		return
+	}
+	trash := rd.graceTotals(s, s.plannedAt)
+	s.metrics.condemned(&rd.gauge, len(rd.list)-trash.Segments)
+	s.metrics.trash(&rd.graceGauge, trash.Bytes)
+	rd.dirty = false
+	j, wakeAt := rd.next(s.plannedAt, s.reloader.stale || s.reloader.busy, func(d *obsoleteSegment) time.Time { return rd.graceEnd(s, d) })
+	rd.wakeAt = wakeAt
+	if len(j.segs) == 0 {
+		return
+	}
+	j.fence, j.name = s.fence(), s.id.Name
+	rd.busy, rd.marking = true, j.phase == unmarked
+	if rd.marking {
+		rd.hideFromIndex(s, j.segs)
+	}
+	s.todo = append(s.todo, j)
+}
+
+// hideFromIndex takes segments out of the index before their rows are marked: from
+// here on they cover nothing, so the disk keeps what it has of them whatever the
+// settings become while the job is under way.
+func (rd *remoteDeleter) hideFromIndex(s *state, segs []tiers.RemoteSegment) {
+	ids := make([]tiers.SegmentID, len(segs))
+	for i, seg := range segs {
+		ids[i] = seg.ID
+		if row, ok := s.index.Get(seg.ID); ok && row.State == tiers.CopyFinished {
+			rd.byID[seg.ID].readable = true
+		}
+	}
+	s.index, _ = s.index.MoveAll(ids, tiers.DeleteStarted)
+}
+
+// next chooses: what is nearly done first, what failed in company last, and of that
+// what failed least: keys that cannot be deleted at all would always be first.
+// wakeAt is when to choose again if there is nothing now.
+func (rd *remoteDeleter) next(now time.Time, stale bool, grace func(*obsoleteSegment) time.Time) (j deleteJob, wakeAt time.Time) {
+	best := -1
+	rank := func(d *obsoleteSegment) int {
+		n := int(emptied - d.phase)
+		if d.alone {
+			n = int(emptied-unmarked) + d.failures
+		}
+		return n
+	}
+	for _, d := range rd.list {
+		if stale && d.derived && d.phase == unmarked {
+			continue // reading the rows wakes the loop
+		}
+		at := d.at
+		for _, other := range []time.Time{rd.pause(d), grace(d)} {
+			if at.Before(other) {
+				at = other
+			}
+		}
+		switch n := rank(d); {
+		case at.After(now):
+			if wakeAt.IsZero() || at.Before(wakeAt) {
+				wakeAt = at
+			}
+			continue
+		case best < 0 || n < best:
+			best, j = n, deleteJob{phase: d.phase, alone: d.alone}
+		case n > best:
+			continue
+		}
+		if len(j.segs) < j.limit() {
+			j.segs = append(j.segs, d.seg)
+		}
+	}
+	if best >= 0 {
+		wakeAt = now
+	}
+	return j, wakeAt
+}

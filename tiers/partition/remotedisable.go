@@ -1,0 +1,150 @@
+package partition
+
+import (
+	"context"
+	"time"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
+)
+
+// recheckAfter is when a segment that is not as it was copied is looked at again.
+const recheckAfter = 10 * time.Minute
+
+// remoteDisabler implements remote.log.delete.on.disable (KIP-950). After retention has moved
+// the log start to the local log start, it verifies each remaining remote segment against the
+// disk. remoteDeleter deletes only verified segments; a mismatch is logged and the copy is kept.
+type remoteDisabler struct {
+	noActivity
+	busy       bool
+	generation uint64                        // incremented whenever the results below are reset
+	verified   map[tiers.SegmentID]bool      // the disk has the same records as the copy
+	mismatched map[tiers.SegmentID]time.Time // when to verify the segment again
+	seen       *remoteindex.Index            // the last index that was checked completely
+	recheckAt  time.Time                     // the earliest time in mismatched
+}
+
+func (*remoteDisabler) jobBudget() int { return 1 }
+
+func (di *remoteDisabler) nextDeadline(s *state) time.Time { return s.retryDeadline(di.recheckAt) }
+
+// active reports whether what is in the bucket is to go.
+func (di *remoteDisabler) active(s *state) bool {
+	return s.bucket && !s.config.Remote && s.config.Retention.ForgetRemote && !s.config.Retention.LegalHold && !s.indexIncomplete()
+}
+
+// plan looks at the next segment that nobody has looked at yet.
+func (di *remoteDisabler) plan(s *state) {
+	v := s.view
+	switch {
+	case !di.active(s):
+		// What is on disk now may leave it before the next wish.
+		*di = remoteDisabler{busy: di.busy, generation: di.generation + 1}
+		return
+	case di.busy || s.uploader.current != nil || v.LogStart < v.LocalLogStart:
+		return
+	case di.seen == v.index && (di.recheckAt.IsZero() || s.plannedAt.Before(di.recheckAt)):
+		return
+	}
+	di.recheckAt = time.Time{}
+	for row := range v.index.All() {
+		if row.State != tiers.CopyFinished || row.End <= v.LogStart || di.verified[row.ID] {
+			continue
+		}
+		if at, bad := di.mismatched[row.ID]; bad && s.plannedAt.Before(at) {
+			if di.recheckAt.IsZero() || at.Before(di.recheckAt) {
+				di.recheckAt = at
+			}
+			continue
+		}
+		di.busy = true
+		s.todo = append(s.todo, verifyLocalJob{s.tokens(), di.generation, s.id.Name, row, v, s.local.Segments()})
+		return
+	}
+	di.seen = v.index
+}
+
+// verifyLocalJob holds a segment in the bucket against the disk.
+type verifyLocalJob struct {
+	tokens     tokens
+	generation uint64
+	name       tiers.TopicPartition
+	row        tiers.RemoteSegment
+	view       *View
+	onDisk     []local.Segment // those of view
+}
+
+func (j verifyLocalJob) point() Point { return Point{"forget.check", j.name, j.row.Base} }
+
+func (j verifyLocalJob) run(context.Context, tools) outcome { return verifyLocalDone{j, j.check()} }
+
+// check returns why the disk cannot do without the copy.
+func (j verifyLocalJob) check() error {
+	from, end := remoteindex.SafeRange(j.row, j.view.authority.readable())
+	if end <= from {
+		return nil // it was copied and then discarded: nobody can read it
+	}
+	if !j.view.files.share() {
+		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the segments have changed meanwhile")
+	}
+	defer j.view.files.drop()
+	for _, seg := range j.onDisk {
+		if seg.Next <= from || seg.Base >= end {
+			continue
+		}
+		if seg.Active {
+			return tiers.E(tiers.Conflict, "check segment", j.name.String(), "base %d: records of the copy are in the active segment", seg.Base)
+		}
+		if err := j.compare(seg.Base); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compare reads a local segment through. One that was cut otherwise than the copy
+// cannot be compared with it: its own checksums must hold.
+func (j verifyLocalJob) compare(base tiers.Offset) error {
+	f, err := j.view.files.Files(base)
+	if err != nil {
+		return tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "base %d: %w", base, err)
+	}
+	seg := f.Segment
+	sums, err := sumRecords(f.Log, seg.Size, batchWalk{next: seg.Base, end: seg.Next, lineage: j.view.localLineage})
+	switch {
+	case err != nil:
+		return tiers.E(tiers.CorruptMessage, "check segment", j.name.String(), "base %d: %w", seg.Base, err)
+	case seg.Base == j.row.Base && seg.Next == j.row.End && (seg.Size != j.row.Size || sums.whole != j.row.CRC32C):
+		return tiers.E(tiers.CorruptMessage, "check segment", j.name.String(),
+			"base %d: the disk has %d bytes with CRC-32C %08x, the copy %d with %08x", seg.Base, seg.Size, sums.whole, j.row.Size, j.row.CRC32C)
+	}
+	return nil
+}
+
+type verifyLocalDone struct {
+	verifyLocalJob
+	err error
+}
+
+func (r verifyLocalDone) on(s *state) {
+	f := &s.disabler
+	f.busy = false
+	switch {
+	case s.offline() != nil || r.tokens != s.tokens() || r.generation != f.generation || !s.disabler.active(s):
+	case r.err == nil:
+		if f.verified == nil {
+			f.verified = map[tiers.SegmentID]bool{}
+		}
+		f.verified[r.row.ID] = true
+	default:
+		if f.mismatched == nil {
+			f.mismatched = map[tiers.SegmentID]time.Time{}
+		}
+		f.mismatched[r.row.ID] = s.now().Add(recheckAfter)
+		s.metrics.retainFailed()
+		s.log.Error("a segment is not on disk as it is in the bucket: its copy stays although remote storage was switched off",
+			"base", r.row.Base, "end", r.row.End, "id", r.row.ID, "error", r.err)
+		s.retention.notifyWaiters(r.err)
+	}
+}

@@ -1,0 +1,355 @@
+package partition
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
+)
+
+// The reasons for which segments go, as metrics have them.
+const (
+	reasonAge       = "age"
+	reasonSize      = "size"
+	reasonCopied    = "copied"    // from disk only, the bucket has it (local.retention.*)
+	reasonTrim      = "trim"      // DeleteRecords
+	reasonDisable   = "disable"   // remote storage was switched off
+	reasonLeftover  = "leftover"  // of a copy that failed
+	reasonDuplicate = "duplicate" // another copy covers it
+	reasonGone      = "gone"      // its objects were not there
+	reasonBelow     = "below"     // the log start passed it in an earlier life
+	reasonPolicy    = "policy"
+)
+
+// Future is a segment with a record that is dated in the future.
+type Future = plan.Future
+
+// retainEvery is Kafka's log.retention.check.interval.ms.
+const retainEvery = 5 * time.Minute
+
+// retentionEnforcer runs periodic retention passes (R6-R10, R13). A pass deletes nothing
+// itself: it gives targets to localEvictor and logStartAdvancer. remoteDeleter deletes remote
+// segments once the published log start has passed them.
+type retentionEnforcer struct {
+	noActivity
+	every          time.Duration
+	at             time.Time // of the next pass; zero means immediately
+	clock          wallClock
+	rolled         bool           // the last pass rolled the active segment, so the next one does not
+	failures       int            // consecutive
+	queryingGroups bool           // the offsets of protected groups are being read
+	waiters        []chan<- error // callers of Retain; each channel has capacity 1
+	held           *plan.Future   // the segment kept by a future timestamp, as last logged, or nil
+	dated          tiers.Offset   // expiry by file time has been logged up to this offset
+}
+
+func (*retentionEnforcer) jobBudget() int { return 1 }
+
+func (re *retentionEnforcer) nextDeadline(*state) time.Time { return overdueIfZero(re.at) }
+
+func (re *retentionEnforcer) configure(s *state, old Config) {
+	if s.config.retentionDiffers(old) {
+		re.at = time.Time{}
+	}
+}
+
+func (re *retentionEnforcer) stop(s *state, err error) {
+	re.notifyWaiters(err)
+	if s.ended != nil {
+		re.reportHeld(s, nil)
+	}
+}
+
+// scheduleBy has the next pass begin at that time, if not before.
+func (re *retentionEnforcer) scheduleBy(at time.Time) {
+	if at.Before(re.at) {
+		re.at = at
+	}
+}
+
+// Retain runs retention passes now, and returns when what was due at the call is
+// gone from both tiers (but for objects that wait out Retention.Delay), or with
+// the first error. It has the active segment closed if that is due, and waits for
+// the copies that must come first.
+func (o *Owner) Retain(ctx context.Context) error {
+	// Worst: copy what is older, close the active segment, copy that, delete it. On a
+	// busy log with hardly any retention there is always more.
+	for range 4 {
+		if err := o.retainOnce(ctx); err != nil {
+			return err
+		}
+		var due bool
+		if err := o.do(ctx, "apply retention", func(s *state) { due = s.retention.dueOnceCopied(s) }); err != nil || !due {
+			return err
+		}
+		if err := o.CopyAll(ctx); err != nil {
+			return tiers.E(copyKind(err), "apply retention", o.place, "what is due is to be copied first: %w", err)
+		}
+	}
+	return nil
+}
+
+// retainOnce runs a pass, and those that follow from it.
+func (o *Owner) retainOnce(ctx context.Context) error {
+	answer := make(chan error, 1)
+	if err := o.do(ctx, "apply retention", func(s *state) { s.retention.addWaiter(s, answer) }); err != nil {
+		return err
+	}
+	select {
+	case err := <-answer:
+		if err != nil { // the View that tells of it is there once another step begins
+			_ = o.do(ctx, "apply retention", func(*state) {})
+		}
+		return err
+	case <-ctx.Done():
+		return tiers.E(tiers.TimedOut, "apply retention", o.place, "it goes on: %w", context.Cause(ctx))
+	}
+}
+
+// dueOnceCopied reports whether something is due now, or once closed segments are
+// copied. If an open transaction keeps them from that they are not waited for.
+func (re *retentionEnforcer) dueOnceCopied(s *state) bool {
+	if s.offline() != nil || s.indexIncomplete() || !s.tiered() {
+		return false
+	}
+	f := re.facts(s, s.rowList())
+	active := f.Total.Local[len(f.Total.Local)-1]
+	return active.Base <= s.view.LastStable && plan.DueOnceCopied(f, s.now())
+}
+
+func (re *retentionEnforcer) addWaiter(s *state, answer chan<- error) {
+	if err := s.led("apply retention"); err != nil {
+		answer <- err
+		return
+	}
+	re.waiters = append(re.waiters, answer)
+	s.deleter.retryNow()
+	s.uploader.retry.at = time.Time{} // of reading the rows
+	if h := s.policy.hold; h != nil { // ask it once more, now
+		again := *h
+		again.Next = s.now()
+		s.policy.hold = &again
+	}
+	re.startPass(s)
+}
+
+// tick runs a pass if its time has come.
+func (re *retentionEnforcer) tick(s *state, now time.Time) {
+	if !now.Before(re.at) {
+		re.startPass(s)
+	}
+}
+
+// limits are the total and the local limits that hold now. A policy decides instead, but
+// not on the disk of a follower, which asks none; and while it fails and the disk is
+// full, that is freed of all that is in the bucket. No age counts after the clock was set.
+func (re *retentionEnforcer) limits(s *state) (total, onDisk plan.Limits) {
+	r := s.config.Retention
+	total, onDisk = r.limits()
+	switch {
+	case !r.On || r.Policy == (Policy{}):
+	case !s.id.Leads():
+		onDisk = r.Local
+	case s.policy.hold != nil && s.full() != nil:
+		onDisk.Bytes = 0
+	}
+	if !re.clock.set.IsZero() {
+		total.Age, onDisk.Age = plan.Forever, plan.Forever
+	}
+	return total, onDisk
+}
+
+// limits are those that decide without a policy.
+func (r Retention) limits() (total, onDisk plan.Limits) {
+	none := plan.Limits{Bytes: plan.Forever, Age: plan.Forever}
+	switch {
+	case !r.On || r.Policy != (Policy{}):
+		return none, none
+	case r.LegalHold:
+		return none, r.Local
+	}
+	return r.Total, r.Local
+}
+
+// startPass is one pass.
+func (re *retentionEnforcer) startPass(s *state) {
+	if s.closing || s.offline() != nil {
+		return
+	}
+	now := s.now()
+	re.at = now.Add(s.jitter(re.every))
+	if !s.id.Leads() { // the log start is the leader's; the disk is freed of what is in the bucket
+		s.reloader.stale = s.bucket
+		s.evictor.refresh(s)
+		return
+	}
+	if s.config.Retention.Groups != "" {
+		re.queryGroups(s)
+		return
+	}
+	re.decide(s, now, plugins.Unprotected)
+}
+
+// decide does what is due. Nothing leaves the log that ends above protected.
+func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Offset) {
+	re.checkClock(s, now)
+	var p plan.Pass
+	failed := re.failures
+	if re.withinLimits(s, now) {
+		p = re.localPass(s, now)
+	} else {
+		f := re.facts(s, s.rowList())
+		p = plan.Retention(f, now)
+		p.Protect(f, protected)
+	}
+	re.reportHeld(s, p.Held)
+	re.reportFutureDated(s, p.Dated)
+	s.evictor.evictTo(s, p.DropBefore)
+	re.rolled = p.Roll && !re.rolled && s.onRoll() == nil // an error was told; a later pass tries again
+	if re.rolled {
+		re.at = now // what was closed may be due itself
+	}
+	reason := reasonSize
+	if p.ByAge {
+		reason = reasonAge
+	}
+	if onDisk := s.local.LocalLogStart(); s.disabler.active(s) && onDisk > p.LogStart {
+		p.LogStart, reason = onDisk, reasonDisable
+	}
+	s.logStart.retryUnconfirmed(s)
+	s.logStart.request(p.LogStart, reason)
+	s.policy.evaluate(s, now, protected)
+	if s.logStart.target <= s.authority().start && !s.evictor.pending(s) && re.failures == failed {
+		re.clearFailures(s)
+	}
+}
+
+// clearFailures ends a row of failures.
+func (re *retentionEnforcer) clearFailures(s *state) {
+	if re.failures > 0 {
+		s.log.Info("retention works again", "failures", re.failures)
+	}
+	re.failures = 0
+}
+
+// localPass decides without the rows: the total limits move nothing.
+func (re *retentionEnforcer) localPass(s *state, now time.Time) plan.Pass {
+	f := re.facts(s, nil)
+	f.Total.Suspended = true
+	return plan.Retention(f, now)
+}
+
+// withinLimits reports whether the total limits certainly move nothing. That is so nearly
+// always, and spares the walk over all rows.
+func (re *retentionEnforcer) withinLimits(s *state, now time.Time) bool {
+	total, _ := re.limits(s)
+	if total.Bytes >= 0 {
+		_, bytes := s.index.Readable()
+		for _, seg := range s.local.Segments() {
+			bytes += seg.Size
+		}
+		if bytes > total.Bytes {
+			return false
+		}
+	}
+	if total.Age < 0 {
+		return true
+	}
+	a := s.authority()
+	for row := range s.index.All() {
+		if row.State == tiers.CopyFinished && remoteindex.Within(row, a.lineage, a.start, a.end) {
+			return total.Young(row, now) // the oldest
+		}
+	}
+	return false
+}
+
+func (s *state) rowList() []tiers.RemoteSegment {
+	return slices.AppendSeq(make([]tiers.RemoteSegment, 0, s.index.Rows()), s.index.All())
+}
+
+// facts are the facts of now, which the last View need not show yet.
+func (re *retentionEnforcer) facts(s *state, rows []tiers.RemoteSegment) plan.PassFacts {
+	m, a := s.marks(), s.authority()
+	total, onDisk := re.limits(s)
+	return plan.PassFacts{
+		Total: plan.TotalFacts{
+			Rows: rows, Local: localFacts(s.local.Segments()), Lineage: a.lineage,
+			Floor: a.start, LogEnd: a.end, Copying: s.uploader.currentBase(), Limits: total, Suspended: s.indexIncomplete(),
+		},
+		HighWatermark: m.HighWatermark, RemoteEnd: m.RemoteEnd, Copied: s.tiered(), Local: onDisk,
+	}
+}
+
+// reportHeld tells of a segment that would be due but for a record from the future
+// (report 110).
+func (re *retentionEnforcer) reportHeld(s *state, seg *plan.Future) {
+	was := re.held
+	if seg == was || seg != nil && was != nil && *seg == *was {
+		return
+	}
+	if seg != nil {
+		s.log.Warn("a record dated in the future keeps segments that are older than retention.ms: retention.bytes still counts, and strandline topic trim removes them",
+			"base", seg.Base, "end", seg.Next, "newest", time.UnixMilli(seg.MaxTimestamp).UTC())
+	}
+	s.metrics.held(count(seg != nil) - count(was != nil))
+	re.held = seg
+}
+
+// reportFutureDated tells, once for each, of segments that leave the log by the time of their
+// file because that of their records is no age (report 110).
+func (re *retentionEnforcer) reportFutureDated(s *state, segs []plan.Future) {
+	for _, seg := range segs {
+		if seg.Next <= re.dated {
+			continue
+		}
+		re.dated = seg.Next
+		s.metrics.outdated()
+		s.log.Warn("a segment with a record dated in the future is deleted by the time of its last append: retention.ms has ended since",
+			"base", seg.Base, "end", seg.Next, "newest", time.UnixMilli(seg.MaxTimestamp).UTC())
+	}
+}
+
+func count(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// fail has the next pass come earlier than usual, but later each time.
+func (re *retentionEnforcer) fail(s *state, err error) {
+	logAt := s.log.Debug
+	if re.failures == 0 {
+		logAt = s.log.Warn
+	}
+	logAt("retention could not be applied: nothing is lost, it is tried again", "failures", re.failures+1, "error", err)
+	next := backoff{failures: re.failures}.next(s.now(), s.jitter)
+	re.failures, re.at = next.failures, next.at
+	s.metrics.retainFailed()
+	re.notifyWaiters(err)
+}
+
+// plan answers Retain once nothing is left to do. Rows that are not
+// understood hold all up until an operator has seen to them.
+func (re *retentionEnforcer) plan(s *state) {
+	if s.indexErr != nil && !s.reloader.stale && !s.reloader.busy {
+		re.notifyWaiters(s.indexErr)
+	}
+	if len(re.waiters) == 0 || re.queryingGroups || s.policy.busy || s.logStart.busy || s.logStart.target > s.view.LogStart || s.indexIncomplete() || !s.deleter.idle(s.plannedAt) || s.disabler.busy || s.evictor.busy || !s.plannedAt.Before(re.at) {
+		return
+	}
+	re.notifyWaiters(nil)
+}
+
+// notifyWaiters answers everybody who waits for retention.
+func (re *retentionEnforcer) notifyWaiters(err error) {
+	for _, w := range re.waiters {
+		w <- err
+	}
+	re.waiters = nil
+}

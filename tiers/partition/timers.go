@@ -1,0 +1,82 @@
+package partition
+
+import (
+	"time"
+
+	"github.com/strandline-io/strandline/tiers/plan"
+)
+
+// flusher syncs the log periodically when the ack mode is AckInterval.
+type flusher struct {
+	noActivity
+	at time.Time // of the next sync; zero if no records are unflushed
+}
+
+func (fl *flusher) nextDeadline(*state) time.Time { return fl.at }
+
+func (fl *flusher) tick(s *state, now time.Time) {
+	if !fl.at.IsZero() && !now.Before(fl.at) {
+		_ = s.sync() // the error is in s.failed, and so in the View
+	}
+}
+
+// expiryInterval is how often producers are looked through, as in Kafka
+// (producer.id.expiration.check.interval.ms).
+const expiryInterval = 10 * time.Minute
+
+// producerExpirer periodically deletes the state of inactive idempotent producers.
+type producerExpirer struct {
+	noActivity
+	at time.Time // of the next check; zero means immediately
+}
+
+func (ex *producerExpirer) nextDeadline(s *state) time.Time {
+	if s.local.Producers().Len() == 0 {
+		return time.Time{}
+	}
+	return overdueIfZero(ex.at)
+}
+
+func (ex *producerExpirer) tick(s *state, now time.Time) {
+	if !now.Before(ex.at) {
+		s.local.ExpireProducers()
+		ex.at = now.Add(expiryInterval)
+	}
+}
+
+// segmentRoller closes the active segment of an idle partition when it reaches segment.ms.
+type segmentRoller struct {
+	noActivity
+	retry backoff
+}
+
+// nextDeadline is when the active segment is old enough to be closed although nothing
+// comes, so that the end of a quiet topic gets into the bucket too, or before its
+// policy, which decides about closed segments only. Zero: never.
+func (ro *segmentRoller) nextDeadline(s *state) time.Time {
+	a := s.local.Active()
+	if s.config.Local.SegmentAge <= 0 || a.Size == 0 || !s.tiered() && s.config.Retention.Policy == (Policy{}) {
+		return time.Time{}
+	}
+	first := a.FirstAppend
+	if now := s.now(); first.IsZero() || first.After(now) {
+		first = a.Modified
+	}
+	due := first.Add(s.rollLimits().Age)
+	if due.Before(ro.retry.at) {
+		return ro.retry.at
+	}
+	return due
+}
+
+// tick closes the active segment if nextDeadline has come.
+func (ro *segmentRoller) tick(s *state, now time.Time) {
+	if at := ro.nextDeadline(s); at.IsZero() || now.Before(at) {
+		return
+	}
+	if plan.Roll(localFact(s.local.Active()), plan.Incoming{}, s.rollLimits(), now) != plan.Stay && s.onRoll() == nil {
+		ro.retry = backoff{}
+		return
+	}
+	ro.retry = ro.retry.next(now, s.jitter)
+}

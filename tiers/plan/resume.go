@@ -1,0 +1,55 @@
+package plan
+
+import (
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// Resume describes where an empty local log continues a log that is in the remote tier.
+// Opening a partition, restarting a follower and rebuilding a node all use it.
+type Resume struct {
+	LogStart tiers.Offset
+	At       tiers.Offset // the offset of the next record
+
+	source tiers.Lineage // may extend beyond [LogStart, At)
+}
+
+// ResumeAt resumes after the records [logStart, end) of lineage.
+func ResumeAt(lineage tiers.Lineage, logStart, end tiers.Offset) Resume {
+	return Resume{LogStart: logStart, At: end, source: lineage}
+}
+
+// ResumeInEpoch resumes after the last record of epoch in seg, but no later than epochEnd,
+// where that epoch ends in the authoritative log. The rest of seg may be a discarded tail (B4).
+// The segment must contain the epoch, and lineage is the one in its metadata object.
+func ResumeInEpoch(seg tiers.RemoteSegment, lineage tiers.Lineage, logStart tiers.Offset, epoch tiers.LeaderEpoch, epochEnd tiers.Offset) Resume {
+	_, end, _ := seg.Epochs.EndFor(epoch, seg.End)
+	return ResumeAt(lineage, logStart, min(end, epochEnd))
+}
+
+// Lineage returns the lineage that the local log starts with.
+func (r Resume) Lineage() tiers.Lineage { return r.source.TruncateEnd(r.At).TruncateStart(r.LogStart) }
+
+// Truth selects the records that the remote tier must hold for the log to have no gap.
+func (r Resume) Truth() remoteindex.Truth {
+	return remoteindex.Truth{Lineage: r.source, Start: r.LogStart, Bound: r.At}
+}
+
+// UsesProducersOf reports whether the producer snapshot of seg is valid for the resumed log.
+// A snapshot describes the end of its segment only.
+func (r Resume) UsesProducersOf(seg tiers.RemoteSegment) bool { return seg.End == r.At }
+
+// NewestSegment returns the segment to resume after when no lineage is known. Among the
+// finished segments that begin below limit, it ends last in the newest leader epoch (R4).
+func NewestSegment(x *remoteindex.Index, limit tiers.Offset) (tail tiers.RemoteSegment, ok bool) {
+	for row := range x.All() {
+		if row.State != tiers.CopyFinished || row.Base >= limit {
+			continue
+		}
+		newer := row.Epochs.Last() > tail.Epochs.Last() || row.Epochs.Last() == tail.Epochs.Last() && row.End > tail.End
+		if !ok || newer {
+			tail, ok = row, true
+		}
+	}
+	return tail, ok
+}
