@@ -46,6 +46,7 @@ tools:
 	@for rustc in rustc /usr/bin/rustc; do [ -d "$$($$rustc --print target-libdir --target wasm32-unknown-unknown 2>/dev/null)" ] && exit; done; \
 	  echo "left out: policies in Rust; to have them: apt-get install rustc libstd-rust-dev-wasm32 lld"
 	@command -v asc >/dev/null 2>&1 || echo "left out: policies in AssemblyScript; to have them: npm install --global assemblyscript@0.28"
+	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "left out: tests that run the released binary; to have them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR/strandline"
 	@echo "left out: suites of other people's clients, which take minutes; to run them: make clients"
 
 lint:
@@ -79,7 +80,7 @@ soak: s3srv
 
 # Each mutant is a build and a run of some tests: all of them take minutes.
 mutants:
-	STRANDLINE_MUTANTS='$(MUTANTS)' $(GO) test -count=1 -timeout 60m ./testenv/mutants
+	STRANDLINE_MUTANTS='$(MUTANTS)' $(GO) test -count=1 -timeout 60m -run '^TestMutants' ./testenv/mutants
 
 demo:
 	$(GO) run ./cmd/strandline demo

@@ -1,0 +1,203 @@
+package released
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/testenv"
+	"github.com/strandline-io/strandline/testenv/binary"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+func TestMain(m *testing.M) { os.Exit(binary.Main(m.Run)) }
+
+// surfaces maps each golden file to the function that lists the current names.
+var surfaces = map[string]func(*testing.T) []string{
+	"commands.txt":       func(t *testing.T) []string { t.Helper(); return commands(t) },
+	"settings.txt":       settings,
+	"topic-settings.txt": topicSettings,
+	"metrics.txt":        metrics,
+	"json-fields.txt":    jsonFields,
+}
+
+func TestReleasedNamesStillExist(t *testing.T) {
+	for file, list := range surfaces {
+		t.Run(file, func(t *testing.T) {
+			current := list(t)
+			for _, name := range golden(t, file) {
+				if !slices.Contains(current, name) {
+					t.Errorf("%q was released and no longer exists", name)
+				}
+			}
+		})
+	}
+}
+
+// The help does not list these flags, but parsing fails if one is unknown.
+func TestReleasedHiddenFlagsStillExist(t *testing.T) {
+	var flags []string
+	for _, name := range golden(t, "settings.txt") {
+		if strings.HasPrefix(name, "--") {
+			flags = append(flags, name+"=1")
+		}
+	}
+	for _, command := range []string{"serve", "doctor", "config print", "rebuild --data=1"} {
+		run(t, slices.Concat(strings.Fields(command), flags, []string{"--help"})...)
+	}
+}
+
+// The response to an unsupported method lists the methods of a path, without running a handler.
+func TestReleasedRoutesStillExist(t *testing.T) {
+	n, parameter := testenv.Start(t), regexp.MustCompile(`\{\w+\}`)
+	for _, route := range golden(t, "routes.txt") {
+		method, path, _ := strings.Cut(route, " ")
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodTrace, "http://"+n.AdminAddr()+parameter.ReplaceAllString(path, "0"), nil)
+		must(t, err)
+		resp, err := http.DefaultClient.Do(req)
+		must(t, err)
+		must(t, resp.Body.Close())
+		if allow := resp.Header.Get("Allow"); !strings.Contains(allow, method) {
+			t.Errorf("%s was released; the path now returns %s and allows %q", route, resp.Status, allow)
+		}
+	}
+}
+
+func TestGenerateNames(t *testing.T) {
+	out := generateInto(t)
+	for file, list := range surfaces {
+		names := slices.Compact(slices.Sorted(slices.Values(list(t))))
+		must(t, os.WriteFile(filepath.Join(out, file), []byte(strings.Join(names, "\n")+"\n"), 0o600))
+	}
+}
+
+func generateInto(t *testing.T) string {
+	t.Helper()
+	out := os.Getenv("STRANDLINE_TEST_GENERATE")
+	if out == "" {
+		t.Skip("runs only from testdata/generate")
+	}
+	return out
+}
+
+func golden(t *testing.T, file string) []string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("testdata", file))
+	must(t, err)
+	return strings.Split(strings.TrimSpace(string(text)), "\n")
+}
+
+// commands lists a command, its flags and, recursively, its subcommands.
+func commands(t *testing.T, path ...string) []string {
+	t.Helper()
+	name := strings.Join(append([]string{"strandline"}, path...), " ")
+	help := run(t, append(slices.Clone(path), "--help")...)
+	names := []string{name}
+	_, flags, _ := strings.Cut(help, "\nFlags:\n")
+	for _, m := range regexp.MustCompile(`(?m)^  (?:(-\w),|   ) (--[\w-]+)`).FindAllStringSubmatch(flags, -1) {
+		if m[2] != "--help" {
+			names = append(names, strings.TrimSpace(name+" "+m[1]), name+" "+m[2])
+		}
+	}
+	_, subcommands, _ := strings.Cut(help, "\nAvailable Commands:\n")
+	subcommands, _, _ = strings.Cut(subcommands, "\n\n")
+	for line := range strings.Lines(subcommands) {
+		names = append(names, commands(t, append(slices.Clone(path), strings.Fields(line)[0])...)...)
+	}
+	return names
+}
+
+func settings(t *testing.T) (names []string) {
+	t.Helper()
+	loaded, err := gateway.Load(gateway.Sources{Environ: []string{"STRANDLINE_KAFKA_LISTENERS_EXTRA_LISTEN=127.0.0.1:0"}})
+	must(t, err)
+	for _, e := range loaded.Entries() {
+		names = append(names, e.Key)
+	}
+	for _, f := range gateway.Flags() {
+		names = append(names, "--"+f.Name)
+	}
+	return names
+}
+
+func topicSettings(*testing.T) (names []string) {
+	for _, s := range broker.TopicSettings(true) {
+		names = append(names, s.Name)
+	}
+	return names
+}
+
+// metrics lists every registered metric and its labels, including metrics without samples.
+func metrics(t *testing.T) (names []string) {
+	t.Helper()
+	c, registry := testenv.Config(), prometheus.NewRegistry()
+	c.CacheDiskBytes = 1 << 30
+	n, err := gateway.Start(t.Context(), c, gateway.Deps{FS: mem.New(), Bucket: memory.New(), Registry: registry})
+	must(t, err)
+	descs := make(chan *prometheus.Desc)
+	go func() { registry.Describe(descs); close(descs) }()
+	parts := regexp.MustCompile(`fqName: "(\w+)".*constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}`)
+	for d := range descs {
+		m := parts.FindStringSubmatch(d.String())
+		names = append(names, m[1])
+		for label := range strings.FieldsFuncSeq(m[2]+","+m[3], func(r rune) bool { return r == ',' }) {
+			names = append(names, m[1]+"{"+label+"}")
+		}
+	}
+	must(t, n.Stop(t.Context()))
+	return names
+}
+
+// jsonFields lists the JSON names in the types of the admin API. apidiff ignores struct tags.
+func jsonFields(t *testing.T) (names []string) {
+	t.Helper()
+	files, err := filepath.Glob("../../gateway/admin/client/*.go")
+	must(t, err)
+	tag := regexp.MustCompile(`json:"(\w+)`)
+	for _, file := range files {
+		parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, 0)
+		must(t, err)
+		for node := range ast.Preorder(parsed) {
+			spec, ok := node.(*ast.TypeSpec)
+			if !ok || !spec.Name.IsExported() {
+				continue
+			}
+			for inner := range ast.Preorder(spec) {
+				if literal, ok := inner.(*ast.BasicLit); ok && tag.MatchString(literal.Value) {
+					names = append(names, fmt.Sprint(spec.Name, ".", tag.FindStringSubmatch(literal.Value)[1]))
+				}
+			}
+		}
+	}
+	return names
+}
+
+// run runs the binary of this source tree and returns its output.
+func run(t *testing.T, args ...string) string {
+	t.Helper()
+	out, errs, err := binary.Run(t.Context(), binary.Build(t), nil, args...)
+	if err != nil {
+		t.Fatalf("strandline %s: %v\n%s%s", strings.Join(args, " "), err, out, errs)
+	}
+	return out
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
