@@ -57,12 +57,25 @@ func (s *Server) produce(c *call) answer {
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	s.writeAll(c, req, writes)
-	code = worst(code, s.pointToLeaders(c, resp))
-	if req.Acks == 0 {
-		return answer{hangUp: code != codeNone, code: code}
+	ctx, cancel := context.WithTimeout(c.ctx, appendTimeout(req.TimeoutMillis))
+	rejectDuplicates(writes)
+	s.eachWrite(writes, func(w *write) error { return s.startWrite(ctx, req, w) })
+	return answer{complete: func() answer {
+		defer cancel()
+		s.eachWrite(writes, func(w *write) error { return w.wait(ctx) })
+		code = worst(code, s.pointToLeaders(c, resp))
+		if req.Acks == 0 {
+			return answer{hangUp: code != codeNone, code: code}
+		}
+		return answer{resp: resp, code: code}
+	}}
+}
+
+func countPartitions(req *kmsg.ProduceRequest) (n int) {
+	for i := range req.Topics {
+		n += len(req.Topics[i].Partitions)
 	}
-	return answer{resp: resp, code: code}
+	return n
 }
 
 // pointToLeaders says who leads the partitions that the client brought to the wrong
@@ -93,10 +106,6 @@ func (s *Server) pointToLeaders(c *call, resp *kmsg.ProduceResponse) (code int16
 
 // refuseProduce decides what is refused as a whole.
 func refuseProduce(req *kmsg.ProduceRequest, most int) (code int16, msg string) {
-	n := 0
-	for i := range req.Topics {
-		n += len(req.Topics[i].Partitions)
-	}
 	switch {
 	case req.Version < 3:
 		return codeUnsupportedFormat, "Only record batches (message format v2) are kept: use Produce version 3 or later."
@@ -104,7 +113,7 @@ func refuseProduce(req *kmsg.ProduceRequest, most int) (code int16, msg string) 
 		return codeInvalidRequiredAcks, "acks must be 0, 1 or -1 (all)."
 	case req.TransactionID != nil:
 		return codeTransactionalID, "Transactions are not supported: remove transactional.id."
-	case n > most:
+	case countPartitions(req) > most:
 		return codeInvalidRequest, "Too many partitions in one request."
 	}
 	return codeNone, ""
@@ -112,64 +121,71 @@ func refuseProduce(req *kmsg.ProduceRequest, most int) (code int16, msg string) 
 
 // write is one batch on its way to its log.
 type write struct {
-	key    wantedKey
-	batch  []byte
-	answer *kmsg.ProduceResponseTopicPartition
+	key     wantedKey
+	batch   []byte
+	answer  *kmsg.ProduceResponseTopicPartition
+	pending pendingAppend
 }
 
-// writeAll appends all batches, each partition's beside the others', since each
-// waits for its disk.
-func (s *Server) writeAll(c *call, req *kmsg.ProduceRequest, writes []write) {
-	ctx, cancel := context.WithTimeout(c.ctx, appendTimeout(req.TimeoutMillis))
-	defer cancel()
-	seen := make(map[wantedKey]struct{}, len(writes))
-	var beside sync.WaitGroup
-	for i, w := range writes {
-		if _, twice := seen[w.key]; twice {
+func rejectDuplicates(writes []write) {
+	seen := make(map[wantedKey]bool, len(writes))
+	for _, w := range writes {
+		if seen[w.key] {
 			w.refuse(codeInvalidRequest, "The request names this partition twice.")
-			continue
 		}
-		seen[w.key] = struct{}{}
-		if i == len(writes)-1 {
-			s.writeOne(ctx, req, w)
-			continue
-		}
-		beside.Go(func() {
-			defer w.recovered(s)
-			s.writeOne(ctx, req, w)
+		seen[w.key] = true
+	}
+}
+
+// eachWrite runs a step for every write that has not failed, and waits for all of them. The
+// steps run concurrently, so that a stalled partition does not use up the others' timeout.
+func (s *Server) eachWrite(writes []write, step func(*write) error) {
+	run := func(w *write) {
+		defer s.caught(s.nameOf(w.key.name, w.key.id), w.key.index, func() {
+			w.refuse(codeUnknown, "The append failed, see the log of the server.")
 		})
+		if err := step(w); err != nil {
+			w.answer.ErrorCode, w.answer.ErrorMessage, w.answer.ErrorRecords = codeOf(err), detail(err), errorRecords(err)
+		}
 	}
-	beside.Wait()
+	var others sync.WaitGroup
+	for i := range writes {
+		switch w := &writes[i]; {
+		case w.answer.ErrorCode != codeNone:
+		case i == len(writes)-1:
+			run(w)
+		default:
+			others.Go(func() { run(w) })
+		}
+	}
+	others.Wait()
 }
 
-// recovered makes a panic the partition's error. What became of the batch is not
-// known.
-func (w write) recovered(s *Server) {
-	if r := recover(); r != nil {
-		s.log.Error("append failed, please report this", "topic", s.nameOf(w.key.name, w.key.id), "partition", w.key.index, "panic", r)
-		w.refuse(codeUnknown, "The append failed, see the log of the server.")
-	}
-}
-
-func (w write) refuse(code int16, msg string) {
+func (w *write) refuse(code int16, msg string) {
 	w.answer.ErrorCode, w.answer.ErrorMessage = code, new(msg)
 }
 
-func (s *Server) writeOne(ctx context.Context, req *kmsg.ProduceRequest, w write) {
+// startWrite validates a batch and queues it in its partition.
+func (s *Server) startWrite(ctx context.Context, req *kmsg.ProduceRequest, w *write) error {
 	if len(w.batch) == 0 {
 		w.refuse(codeInvalidRecord, "A produce request must have exactly one record batch per partition.")
-		return
+		return nil
 	}
 	log, err := s.logOf(req.Version, w.key)
-	if err == nil {
-		var r partition.AppendResult
-		r, err = log.Append(ctx, partition.AppendRequest{Batch: w.batch, AllowZstd: req.Version >= 7, All: req.Acks == -1})
-		w.answer.BaseOffset, w.answer.LogAppendTime, w.answer.LogStartOffset = int64(r.Base), r.AppendTime, int64(r.LogStart)
-	}
 	if err != nil {
-		w.answer.BaseOffset, w.answer.LogAppendTime, w.answer.LogStartOffset = -1, -1, -1
-		w.answer.ErrorCode, w.answer.ErrorMessage, w.answer.ErrorRecords = codeOf(err), detail(err), errorRecords(err)
+		return err
 	}
+	w.pending, err = log.StartAppend(ctx, partition.AppendRequest{Batch: w.batch, AllowZstd: req.Version >= 7, All: req.Acks == -1})
+	return err
+}
+
+func (w *write) wait(ctx context.Context) error {
+	r, err := w.pending.Wait(ctx)
+	if err != nil {
+		return err
+	}
+	w.answer.BaseOffset, w.answer.LogAppendTime, w.answer.LogStartOffset = int64(r.Base), r.AppendTime, int64(r.LogStart)
+	return nil
 }
 
 // errorRecords are the records for which a batch was refused, if it is about them.

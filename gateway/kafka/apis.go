@@ -27,6 +27,16 @@ type call struct {
 	req     kmsg.Request
 	arrived time.Time
 	frame   frame // what req was decoded from and points into
+
+	pipelineCharge int64 // bytes of Server.pipelined that the request holds
+}
+
+// release frees everything that the request still holds.
+func (c *call) release() {
+	c.letGo()
+	if c.pipelineCharge > 0 {
+		c.conn.srv.pipelined.Release(c.pipelineCharge)
+	}
 }
 
 // letGo gives the frame's memory back, before the answer if somebody may have to wait
@@ -53,6 +63,9 @@ type answer struct {
 	hangUp bool
 	last   bool  // the connection is closed after it
 	code   int16 // the first error in it, for the metrics
+
+	// complete, if set, replaces the other fields: it waits for a started request's result.
+	complete func() answer
 }
 
 // apis is the table of everything that is advertised.

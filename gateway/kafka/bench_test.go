@@ -20,8 +20,8 @@ type sinkLog struct {
 	records []byte
 }
 
-func (sinkLog) Append(context.Context, partition.AppendRequest) (partition.AppendResult, error) {
-	return partition.AppendResult{Base: 5, AppendTime: -1}, nil
+func (sinkLog) StartAppend(context.Context, partition.AppendRequest) (pendingAppend, error) {
+	return fakePending{result: partition.AppendResult{Base: 5, AppendTime: -1}}, nil
 }
 
 func (l sinkLog) Read(_ context.Context, r partition.ReadRequest) (partition.ReadResult, error) {
@@ -79,7 +79,7 @@ func fetchFrame() frame {
 func TestAllocationsAreConstantPerRequest(t *testing.T) {
 	produced := func(n int) float64 {
 		c, f := bare(t, nil), produceFrame(t, n)
-		return testing.AllocsPerRun(50, func() { c.handle(f) })
+		return testing.AllocsPerRun(50, func() { c.handle(f); c.pipeline.drain() })
 	}
 	fetched := func(n int) float64 {
 		c, f := bare(t, makeBatch(t, n, 100)), fetchFrame()
@@ -104,6 +104,7 @@ func BenchmarkProduceRequest(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				c.handle(f)
+				c.pipeline.drain()
 			}
 		})
 	}

@@ -14,11 +14,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/strandline-io/strandline/tiers"
 )
 
 // conn is one connection. Its reader goroutine owns frames; everything else is
-// the handler's, which is the goroutine that runs serve.
+// the handler's, which is the goroutine that runs serve. While Produce requests are
+// in flight, the oldest of them owns the sending side (pipeline.go).
 type conn struct {
 	srv      *Server
 	nc       net.Conn
@@ -31,6 +34,7 @@ type conn struct {
 	rest     rest          // since when the handler has nothing to do
 	peer     tiers.NodeID  // that is there, on a listener for nodes
 	visitor  visitor       // of who is there, on a listener that wants to know
+	pipeline pipeline
 
 	pace pace        // at which answers are taken in
 	rein rein        // of what fails
@@ -41,19 +45,19 @@ type conn struct {
 // rest is when a handler was last through with a request. The reader asks it whether
 // the peer is idle, or waits for an answer.
 type rest struct {
-	since atomic.Int64 // nanoseconds since 1970; 0: the handler has a request
+	since atomic.Int64 // nanoseconds since 1970
+	busy  atomic.Int32 // requests in flight
 }
 
-func (r *rest) end()   { r.since.Store(0) }
-func (r *rest) begin() { r.since.Store(time.Now().UnixNano()) }
+func (r *rest) end()   { r.busy.Add(1) }
+func (r *rest) begin() { r.since.Store(time.Now().UnixNano()); r.busy.Add(-1) }
 
 // left is how much of a time is still to come.
 func (r *rest) left(wait time.Duration) time.Duration {
-	since := r.since.Load()
-	if since == 0 {
+	if r.busy.Load() > 0 {
 		return wait
 	}
-	return wait - time.Duration(time.Now().UnixNano()-since)
+	return wait - time.Duration(time.Now().UnixNano()-r.since.Load())
 }
 
 // keepOut is the largest response buffer that a connection keeps.
@@ -64,7 +68,7 @@ func (s *Server) newConn(nc net.Conn, l *listener) *conn {
 		nc = tls.Server(nc, l.tls)
 	}
 	c := &conn{srv: s, nc: nc, listener: l, half: s.halfOf(l), done: make(chan struct{})}
-	c.rest.begin()
+	c.rest.since.Store(time.Now().UnixNano())
 	c.reader = frameReader{srv: s, half: c.half, nc: nc, r: bufio.NewReaderSize(nc, 4<<10), apis: s.apis, most: s.lim.MaxControlBytes, rest: &c.rest}
 	c.gone, c.hangUp = context.WithCancel(c.half.ctx)
 	return c
@@ -93,6 +97,7 @@ func (c *conn) serve() {
 			break
 		}
 	}
+	c.pipeline.drain()
 	close(c.done)
 	_ = c.nc.Close() // Nothing can be done about it, and nothing is lost.
 	for f := range frames {
@@ -154,23 +159,41 @@ func (c *conn) complain(p *protocolError) {
 	c.srv.warn(p.reason, "closed a connection", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "reason", p.text)
 }
 
-// handle answers one request. It returns false if the connection is to be closed.
+// handle responds to one request or, for a Produce, starts it. It returns false if the
+// connection is to be closed.
 func (c *conn) handle(f frame) (goOn bool) {
 	c.rest.end()
 	defer c.rest.begin()
 	c.pace.asks(f.arrived)
 	q := &call{ctx: c.half.ctx, gone: c.gone, conn: c, version: f.version, arrived: f.arrived, frame: f}
-	defer q.letGo()
+	defer q.release()
+	c.guarded(f, func() { goOn = c.dispatch(f, q) })
+	return goOn
+}
+
+// guarded runs a step of a request and logs a panic instead of propagating it.
+func (c *conn) guarded(f frame, step func()) {
 	defer func() {
 		if r := recover(); r != nil {
 			c.srv.log.Error("request failed: closing its connection, please report this", "api", apiName(f.key), "version", f.version,
 				"peer", c.nc.RemoteAddr().String(), "panic", r, "stack", string(debug.Stack()))
-			goOn = false
 		}
 	}()
+	step()
+}
+
+func (c *conn) dispatch(f frame, q *call) (goOn bool) {
 	var err error
 	if q.req, err = c.reader.apis.decode(f); err != nil {
 		c.end(err)
+		return false
+	}
+	if req, ok := q.req.(*kmsg.ProduceRequest); ok {
+		q.pipelineCharge = c.pipeline.reserve(c.srv, int64(len(f.body))+appendOverhead*int64(1+max(len(req.Topics), countPartitions(req))))
+	} else {
+		c.pipeline.drain() // any other request observes the effects of all earlier ones
+	}
+	if c.pipeline.failed.Load() {
 		return false
 	}
 	if err := c.mayAsk(f.key); err != nil {
@@ -178,6 +201,16 @@ func (c *conn) handle(f frame) (goOn bool) {
 		return false
 	}
 	ans := c.reader.apis[f.key].serve(c.srv, q)
+	if ans.complete != nil {
+		c.completeAsync(q, ans.complete)
+		return true
+	}
+	c.pipeline.drain()
+	return c.respond(f, ans)
+}
+
+// respond sends the response to a request. It returns false if the connection is to be closed.
+func (c *conn) respond(f frame, ans answer) (goOn bool) {
 	c.srv.metrics.requests.WithLabelValues(apiName(f.key), codeName(ans.code)).Inc()
 	c.srv.metrics.duration.WithLabelValues(apiName(f.key)).Observe(time.Since(f.arrived).Seconds())
 	if ans.fetch != nil {

@@ -13,6 +13,9 @@
 // up is noticed while a fetch waits. A request's buffer belongs to its request
 // until it is answered, except that of a Produce, which goes to the logs.
 //
+// Produce is pipelined: the handler queues the batches and moves on, and the response
+// follows asynchronously (pipeline.go). Any other request waits for all earlier ones.
+//
 // # Invariants
 //
 //   - Responses leave a connection in the order of its requests (T6).

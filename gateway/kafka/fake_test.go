@@ -39,7 +39,8 @@ type fakeLog struct {
 	appended []partition.AppendRequest
 	reads    int
 	onAppend func()
-	onWait   func() // before a subscription
+	flushed  chan struct{} // if set, appends are acknowledged once it is closed
+	onWait   func()        // before a subscription
 	onDelete func(context.Context)
 }
 

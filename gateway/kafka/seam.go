@@ -39,12 +39,28 @@ type partitionLog interface {
 	LocalBytes() int64
 	RemoteBytes() int64
 	Subscribe(c chan<- struct{}) (cancel func())
-	Append(ctx context.Context, r partition.AppendRequest) (partition.AppendResult, error)
+	StartAppend(ctx context.Context, r partition.AppendRequest) (pendingAppend, error)
 	Read(ctx context.Context, r partition.ReadRequest) (partition.ReadResult, error)
 	Stands(v *partition.View, from tiers.Offset, current tiers.LeaderEpoch) error
 	ListOffset(ctx context.Context, ts int64, iso partition.Isolation, current tiers.LeaderEpoch) (partition.OffsetAt, error)
 	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
 	EpochEnd(current, q tiers.LeaderEpoch) (partition.EpochEnd, error)
+}
+
+// pendingAppend is a queued batch: *partition.PendingAppend.
+type pendingAppend interface {
+	Wait(ctx context.Context) (partition.AppendResult, error)
+}
+
+// ownerLog adapts a partition owner to partitionLog.
+type ownerLog struct{ *partition.Owner }
+
+func (l ownerLog) StartAppend(ctx context.Context, r partition.AppendRequest) (pendingAppend, error) {
+	p, err := l.Owner.StartAppend(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return p, nil
 }
 
 // nodeDirectory is the directory that a broker is.
@@ -63,7 +79,7 @@ func (d nodeDirectory) Log(topic string, index int32) (partitionLog, error) {
 	if err != nil {
 		return nil, err
 	}
-	return o, nil
+	return ownerLog{o}, nil
 }
 
 func (d nodeDirectory) Follow(ctx context.Context, r replica.Request) []replica.Answer {
@@ -75,5 +91,5 @@ func (d nodeDirectory) LogByID(id tiers.TopicID, index int32) (partitionLog, err
 	if err != nil {
 		return nil, err
 	}
-	return o, nil
+	return ownerLog{o}, nil
 }

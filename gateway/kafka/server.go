@@ -47,6 +47,7 @@ type Server struct {
 
 	buffers   buffers
 	requests  *intake             // for requests in flight
+	pipelined *semaphore.Weighted // for Produce requests that overlap earlier ones
 	responses *room               // for records on their way out
 	waiting   *semaphore.Weighted // of these, what may wait for a bucket
 	sessions  *sessions
@@ -76,6 +77,7 @@ func newServer(o Options, d directory, g *groups.Coordinator) (*Server, error) {
 		apis:      newTable(apis()),
 		open:      o.Bind,
 		requests:  newIntake(lim.InFlightRequestBytes, lim.MaxRequestBytes),
+		pipelined: semaphore.NewWeighted(lim.pipelineBytes()),
 		responses: newRoom(lim.InFlightResponseBytes),
 		waiting:   semaphore.NewWeighted(int64(max(1, lim.InFlightResponseBytes/2))),
 		conns:     map[*conn]struct{}{},

@@ -384,6 +384,9 @@ func TestT3NoListIsNull(t *testing.T) {
 			c := r.srv.newConn(there, r.at)
 			for _, req := range samples(t, a.key, v, topic.ID) {
 				ans := a.serve(r.srv, &call{ctx: t.Context(), gone: t.Context(), conn: c, version: v, req: req})
+				if ans.complete != nil {
+					ans = ans.complete()
+				}
 				if null := nilIn(reflect.ValueOf(ans.resp).Elem(), ans.resp, ""); null != "" {
 					t.Errorf("%s v%d: %s is null", apiName(a.key), v, null)
 				}
