@@ -28,7 +28,7 @@ type Trash struct {
 
 // graceStart is the time from which the grace of a segment counts that goes for reason,
 // zero if it has none.
-func (rd *remoteDeleter) graceStart(s *state, reason string) time.Time {
+func (*remoteDeleter) graceStart(s *state, reason string) time.Time {
 	if reason == reasonPolicy || reason == reasonBelow {
 		return s.now()
 	}
@@ -37,7 +37,7 @@ func (rd *remoteDeleter) graceStart(s *state, reason string) time.Time {
 
 // graceEnd is until when a segment is trash, zero if it is none. A legal hold keeps it.
 // Whoever has a topic leave the bucket means the trash, too.
-func (rd *remoteDeleter) graceEnd(s *state, d *obsoleteSegment) time.Time {
+func (*remoteDeleter) graceEnd(s *state, d *obsoleteSegment) time.Time {
 	r := s.config.Retention
 	switch {
 	case d.expired.IsZero() || d.phase != unmarked || s.disabler.active(s):

@@ -113,7 +113,7 @@ type Judged struct {
 }
 
 // input is the partition as policies are told of it.
-func (pe *policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, flags plugins.PassFlags) *plugins.Pass {
+func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, flags plugins.PassFlags) *plugins.Pass {
 	f := s.retention.facts(s, nil)
 	m, r := s.marks(), s.config.Retention
 	if r.LegalHold {

@@ -193,7 +193,7 @@ func (rd *remoteDeleter) fail(s *state, j deleteJob, first bool, err error) {
 }
 
 // advance notes that a segment has come one step on.
-func (rd *remoteDeleter) advance(s *state, d *obsoleteSegment, noRow bool) {
+func (*remoteDeleter) advance(s *state, d *obsoleteSegment, noRow bool) {
 	now := s.now()
 	d.failures, d.err, d.alone, d.at = 0, nil, false, time.Time{}
 	switch d.phase {

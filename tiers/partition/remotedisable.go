@@ -30,7 +30,7 @@ func (*remoteDisabler) jobBudget() int { return 1 }
 func (di *remoteDisabler) nextDeadline(s *state) time.Time { return s.retryDeadline(di.recheckAt) }
 
 // active reports whether what is in the bucket is to go.
-func (di *remoteDisabler) active(s *state) bool {
+func (*remoteDisabler) active(s *state) bool {
 	return s.bucket && !s.config.Remote && s.config.Retention.ForgetRemote && !s.config.Retention.LegalHold && !s.indexIncomplete()
 }
 

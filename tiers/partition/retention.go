@@ -35,7 +35,6 @@ const retainEvery = 5 * time.Minute
 // itself: it gives targets to localEvictor and logStartAdvancer. remoteDeleter deletes remote
 // segments once the published log start has passed them.
 type retentionEnforcer struct {
-	noActivity
 	every          time.Duration
 	at             time.Time // of the next pass; zero means immediately
 	clock          wallClock

@@ -58,7 +58,7 @@ func (o *Owner) LookForCopies(ctx context.Context) error {
 }
 
 // nextAudit has the next copies looked for of which the disk has a part.
-func (ev *localEvictor) nextAudit(s *state, op string, asked map[tiers.SegmentID]bool) (verifyCopiesJob, error) {
+func (*localEvictor) nextAudit(s *state, op string, asked map[tiers.SegmentID]bool) (verifyCopiesJob, error) {
 	if err := s.led(op); err != nil {
 		return verifyCopiesJob{}, err
 	}
