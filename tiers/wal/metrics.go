@@ -1,0 +1,36 @@
+package wal
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
+
+type metrics struct {
+	buffered                  prometheus.Gauge
+	written, failures, misses prometheus.Counter
+	flushes                   prometheus.Histogram
+}
+
+func newMetrics(w *WAL) metrics {
+	f := promauto.With(w.o.Registerer)
+	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "strandline_wal_stored_bytes", Help: "Size of the WAL objects in the bucket."}, func() float64 {
+		_, _, bytes := w.Usage()
+		return float64(bytes)
+	})
+	return metrics{
+		buffered: f.NewGauge(prometheus.GaugeOpts{Name: "strandline_wal_buffered_bytes", Help: "Bytes of object-first batches that wait for their acknowledgement."}),
+		written:  f.NewCounter(prometheus.CounterOpts{Name: "strandline_wal_written_bytes_total", Help: "Bytes uploaded in WAL objects."}),
+		failures: f.NewCounter(prometheus.CounterOpts{Name: "strandline_wal_write_failures_total", Help: "Failed attempts to upload or commit a WAL object."}),
+		misses:   f.NewCounter(prometheus.CounterOpts{Name: "strandline_wal_cache_misses_total", Help: "WAL blocks that were read from the bucket."}),
+		flushes: f.NewHistogram(prometheus.HistogramOpts{
+			Name: "strandline_wal_flush_seconds", Help: "Time from closing a WAL object to acknowledging its batches.", Buckets: prometheus.DefBuckets,
+		}),
+	}
+}
+
+func (m metrics) flushed(bytes int, took time.Duration) {
+	m.written.Add(float64(bytes))
+	m.flushes.Observe(took.Seconds())
+}

@@ -1,0 +1,145 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// publishDelay is how long an entry that no caller waits for stays unpublished.
+	publishDelay = maxUnpublished / 2
+	// maintenanceInterval is also the least time for which a released object stays readable.
+	maintenanceInterval = 30 * time.Second
+	// A checkpoint is written after this many entries, or after this time if there was any entry.
+	checkpointEntries  = 2000
+	checkpointInterval = 5 * time.Minute
+	// producerExpiry is the default of Kafka's producer.id.expiration.ms.
+	producerExpiry = 24 * time.Hour
+)
+
+// publisher copies entries to the commit log in the bucket.
+//
+// An entry is published once it is uploaded and the claim, read afterwards, is still this node's. A
+// rebuild takes the claim before it reads the commit log, so it finds every published entry.
+type publisher struct {
+	*WAL
+	uploaded     atomic.Int64 // last entry in the bucket
+	checkpointed atomic.Int64 // last entry in a checkpoint of this process
+	unconfirmed  chan struct{}
+}
+
+func newPublisher(w *WAL) *publisher {
+	p := &publisher{WAL: w, unconfirmed: make(chan struct{}, 1)}
+	p.checkpointed.Store(w.published)
+	return p
+}
+
+func (p *publisher) uploadLoop() {
+	for p.wait(p.life, p.appended) == nil && p.sleep(publishDelay, p.urgent) {
+		_ = p.retry(opPublish, p.upload) // fails only when the WAL stops
+	}
+}
+
+func (p *publisher) upload(ctx context.Context) error {
+	if p.checkpointed.Load() == 0 { // the first entries ever: replay starts from a checkpoint
+		seq, err := p.checkpoint(ctx, p.snapshot())
+		p.checkpointed.Store(seq)
+		return err
+	}
+	var entries [][]byte
+	last := p.uploaded.Load()
+	p.mu.RLock()
+	for _, e := range p.unpublished {
+		if e.seq > last {
+			entries, last = append(entries, e.raw), e.seq
+		}
+	}
+	p.mu.RUnlock()
+	if len(entries) == 0 {
+		return nil
+	}
+	name := commitName{position{p.o.Generation, last}, last - int64(len(entries)) + 1}
+	if err := put(ctx, p.o.Bucket, name.key(), encodeCommitLog(entries)); err != nil {
+		return err
+	}
+	p.uploaded.Store(last)
+	signal(p.unconfirmed)
+	return nil
+}
+
+// confirmLoop reads the claim while uploadLoop writes the next object.
+func (p *publisher) confirmLoop() {
+	for p.wait(p.life, p.unconfirmed) == nil {
+		seq := p.uploaded.Load()
+		if p.retry(opConfirm, p.o.CheckClaim) != nil {
+			return
+		}
+		p.markPublished(seq)
+	}
+}
+
+func (w *WAL) snapshot() *checkpoint {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return w.index.checkpoint()
+}
+
+// checkpoint writes k to the bucket and then to the Store, and returns its last entry.
+func (w *WAL) checkpoint(ctx context.Context, k *checkpoint) (int64, error) {
+	raw := encode(magicCheckpoint, k.layout)
+	if err := put(ctx, w.o.Bucket, checkpointKey(k.position), raw); err != nil {
+		return 0, err
+	}
+	if err := w.o.CheckClaim(ctx); err != nil {
+		return 0, err
+	}
+	if err := w.o.Store.Checkpoint(ctx, k.seq, raw); err != nil {
+		return 0, err
+	}
+	w.markPublished(k.seq)
+	return k.seq, nil
+}
+
+// maintainLoop deletes released objects and writes checkpoints.
+func (p *publisher) maintainLoop() {
+	lastCheckpoint, deletable := time.Now(), int64(0)
+	for p.sleep(maintenanceInterval, nil) {
+		err := p.deleteReleased(p.life, deletable)
+		p.mu.RLock()
+		deletable = p.published
+		p.mu.RUnlock()
+		if n := deletable - p.checkpointed.Load(); n >= checkpointEntries || n > 0 && time.Since(lastCheckpoint) >= checkpointInterval {
+			lastCheckpoint = time.Now()
+			err = errors.Join(err, p.compact(p.life))
+		}
+		if err != nil && p.life.Err() == nil {
+			p.o.Log.Warn("WAL cleanup failed and will be retried", "error", err)
+		}
+	}
+}
+
+// compact writes a checkpoint and deletes the part of the commit log that is no longer needed.
+func (p *publisher) compact(ctx context.Context) error {
+	p.mu.Lock()
+	for _, l := range p.index.logs {
+		l.producers.Expire(time.Now().Add(-producerExpiry))
+	}
+	p.mu.Unlock()
+	// The commit log gets every entry first, so it can stand in for a corrupt checkpoint.
+	k := p.snapshot()
+	if err := p.await(ctx, &p.published, k.seq); err != nil {
+		return err
+	}
+	seq, err := p.checkpoint(ctx, k)
+	if err != nil {
+		return err
+	}
+	p.checkpointed.Store(seq)
+	names, err := listCommitLog(ctx, p.o.Bucket)
+	if err != nil {
+		return err
+	}
+	return p.deleteKeys(ctx, names.obsolete())
+}

@@ -1,0 +1,167 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// A read fetches at most maxMisses extents from the bucket, parallelReads at a time.
+const (
+	maxMisses     = 32
+	parallelReads = 16
+)
+
+// ErrPruned reports that an offset is below the start of the WAL. Another tier has the record,
+// unless it was deleted.
+var ErrPruned = errors.New("the offset was pruned from the WAL")
+
+// ReadRequest selects batches.
+type ReadRequest struct {
+	From, End  tiers.Offset // End is a value of Status.End or Status.Published
+	MaxBytes   int
+	MinOne     bool // the first batch may exceed MaxBytes
+	CachedOnly bool // stop at the first batch that is not in memory
+}
+
+// Read returns whole batches, beginning with the one that holds r.From. They carry their offsets
+// and the object-first epoch, and their checksums are verified.
+func (l *Log) Read(ctx context.Context, r ReadRequest) ([]byte, error) {
+	extents, size, err := l.selectExtents(r)
+	if err != nil || len(extents) == 0 {
+		return nil, err
+	}
+	data, errs := make([]byte, size), make([]error, len(extents))
+	var g errgroup.Group
+	g.SetLimit(parallelReads)
+	rest := data
+	for i, e := range extents {
+		dst := rest[:e.size]
+		rest = rest[e.size:]
+		if errs[i] = l.readExtent(ctx, e, dst, nil); errs[i] != nil && !r.CachedOnly {
+			g.Go(func() error { errs[i] = l.readExtent(ctx, e, dst, l.w.fetchBlock); return nil })
+		}
+	}
+	_ = g.Wait() // the errors are in errs
+	if errs[0] != nil && !r.CachedOnly {
+		return nil, l.readError(ctx, extents[0], errs[0])
+	}
+	size = 0
+	for i := 0; i < len(extents) && errs[i] == nil; i++ { // the next read reports a later failure
+		size += extents[i].size
+	}
+	return trim(data[:size], r), nil
+}
+
+func (l *Log) selectExtents(r ReadRequest) (extents []extent, size int64, err error) {
+	l.w.mu.RLock()
+	defer l.w.mu.RUnlock()
+	st, err := l.from(r.From)
+	if err != nil {
+		return nil, 0, err
+	}
+	misses := 0
+	for _, e := range st.extents[st.find(r.From):] {
+		if e.base >= r.End || size >= int64(r.MaxBytes) && (size > 0 || !r.MinOne) {
+			break
+		}
+		if e.object == nil { // one batch spans at most 2^31 offsets
+			e.base = max(e.base, r.From)
+			e.next, e.size = min(e.next, e.base+math.MaxInt32), batch.HeaderSize
+			return append(extents, e), size + e.size, nil
+		}
+		if !l.w.cache.has(e) {
+			if misses++; r.CachedOnly || misses > maxMisses {
+				break
+			}
+		}
+		extents, size = append(extents, e), size+e.size
+	}
+	return extents, size, nil
+}
+
+// from returns the partition's state if the WAL still has offset o. The caller holds mu.
+func (l *Log) from(o tiers.Offset) (*logState, error) {
+	st, err := l.open(l.w.index)
+	if err == nil && o < st.start {
+		err = tiers.E(tiers.NotLeader, "read", l.p.place(), "%w", ErrPruned)
+	}
+	return st, err
+}
+
+// readExtent fills dst with the stamped batches of e. Without fetch it reads only from the cache.
+func (l *Log) readExtent(ctx context.Context, e extent, dst []byte, fetch fetchFunc) error {
+	if e.object == nil {
+		copy(dst, batch.Gap(e.base, e.next, l.p.Seal.Epoch))
+		return nil
+	}
+	if err := l.w.cache.read(ctx, e, dst, fetch); err != nil {
+		return err
+	}
+	next := e.base
+	for len(dst) >= batch.HeaderSize {
+		batch.Stamp(dst, next, l.p.Seal.Epoch)
+		h, err := batch.Parse(dst)
+		if err != nil || h.Size() > int64(len(dst)) || !batch.VerifyCRC(dst[:h.Size()]) {
+			break
+		}
+		next, dst = h.Next(), dst[h.Size():]
+	}
+	if len(dst) > 0 || next != e.next {
+		l.w.cache.evict(e) // the transfer may have been at fault
+		return fmt.Errorf("batch at offset %d: %w", next, remote.ErrChecksum)
+	}
+	return nil
+}
+
+func (l *Log) readError(ctx context.Context, e extent, err error) error {
+	kind := tiers.RemoteUnavailable
+	switch {
+	case ctx.Err() != nil:
+		kind = tiers.TimedOut
+	case l.Status().Start > e.base:
+		kind, err = tiers.NotLeader, ErrPruned
+	case errors.Is(err, remote.ErrChecksum):
+		kind = tiers.CorruptMessage
+	}
+	return tiers.E(kind, "read", l.p.place(), "offsets [%d,%d) in %s: %w", e.base, e.next, e.object.id.key(), err)
+}
+
+// trim returns the batches of data that r selects.
+func trim(data []byte, r ReadRequest) []byte {
+	begin, end := 0, 0
+	for b := range batch.Split(data) {
+		if b.Next() <= r.From {
+			begin += len(b.Bytes)
+		} else if b.BaseOffset >= r.End || end+len(b.Bytes)-begin > r.MaxBytes && (end > begin || !r.MinOne) {
+			break
+		}
+		end += len(b.Bytes)
+	}
+	return data[begin:end]
+}
+
+// SeekTime returns the first offset in [from, end) at which a record with timestamp ts or later may
+// be, or end if there is none. newest is the largest timestamp of the extents in the range, or -1.
+func (l *Log) SeekTime(ts int64, from, end tiers.Offset) (offset tiers.Offset, newest int64, err error) {
+	l.w.mu.RLock()
+	defer l.w.mu.RUnlock()
+	st, err := l.from(from)
+	if err != nil {
+		return 0, 0, err
+	}
+	offset, newest = end, -1
+	for _, e := range st.extents[st.find(from):max(st.find(from), st.find(end))] {
+		if newest = max(newest, e.maxTimestamp); e.maxTimestamp >= ts {
+			offset = min(offset, max(from, e.base))
+		}
+	}
+	return offset, newest, nil
+}

@@ -1,0 +1,205 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// lostOffsets is how far a log skips ahead if lost entries may have assigned offsets to it.
+const lostOffsets = 1 << 30
+
+// Recovery is a WAL index that was read from the bucket alone.
+type Recovery struct {
+	Checkpoint string   // key of the checkpoint that was used, if any
+	Entries    int      // applied after the checkpoint
+	Corrupt    []string // keys that could not be decoded, with the cause
+
+	index      *index
+	missing    [][2]int64 // first and last numbers of the entries that the commit log lacks
+	unreadable map[*object]bool
+}
+
+// Recover replays the commit log and checks that the WAL objects exist. Unless it is a dry run, the
+// caller must hold the claim.
+func Recover(ctx context.Context, b remote.Bucket) (*Recovery, error) {
+	names, err := listCommitLog(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	r, err := replay(ctx, b, names)
+	if err != nil || len(r.index.objects) == 0 {
+		return r, err
+	}
+	listed, err := listData(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	for id, o := range r.index.objects {
+		if o.refs == 0 || listed[id].Size == o.size {
+			continue
+		}
+		found, err := b.Stat(ctx, id.key()) // a listing carries no checksum
+		if err != nil && !errors.Is(err, remote.ErrNotFound) {
+			return nil, unavailable(err)
+		}
+		r.unreadable[o] = found.Size != o.size
+	}
+	return r, nil
+}
+
+func replay(ctx context.Context, b remote.Bucket, names commitLogNames) (*Recovery, error) {
+	r := &Recovery{index: newIndex(), unreadable: map[*object]bool{}}
+	for _, p := range slices.Backward(names.checkpoints) {
+		if names.superseded(p) {
+			continue
+		}
+		x, corrupt, err := readObject(ctx, b, checkpointKey(p), decodeCheckpoint)
+		if err != nil {
+			return nil, err
+		}
+		if corrupt == "" {
+			r.index, r.Checkpoint = x, checkpointKey(p)
+			break
+		}
+		r.Corrupt = append(r.Corrupt, corrupt)
+	}
+	commits := slices.DeleteFunc(slices.Clone(names.commits), func(c commitName) bool { return c.compare(r.index.position) <= 0 })
+	for chunk := range slices.Chunk(commits, 4*parallelReads) {
+		if err := r.replayCommits(ctx, b, chunk, names); err != nil {
+			return nil, err
+		}
+	}
+	r.skipTo(names.head().seq)
+	return r, nil
+}
+
+func (r *Recovery) replayCommits(ctx context.Context, b remote.Bucket, commits []commitName, names commitLogNames) error {
+	entries, corrupt := make([][]*entry, len(commits)), make([]string, len(commits))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelReads)
+	for i, c := range commits {
+		g.Go(func() (err error) {
+			entries[i], corrupt[i], err = readObject(ctx, b, c.key(), decodeCommitLog)
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	for i := range commits {
+		if corrupt[i] != "" {
+			r.Corrupt = append(r.Corrupt, corrupt[i])
+			continue
+		}
+		for _, e := range entries[i] {
+			if e.seq > r.index.seq && !names.superseded(e.position) {
+				r.skipTo(e.seq - 1)
+				r.index.apply(e, time.Now())
+				r.Entries++
+			}
+		}
+	}
+	return nil
+}
+
+// skipTo records the entries up to seq that were not applied as missing.
+func (r *Recovery) skipTo(seq int64) {
+	if seq > r.index.seq {
+		r.missing, r.index.seq = append(r.missing, [2]int64{r.index.seq + 1, seq}), seq
+	}
+}
+
+// readObject reads and decodes an object. A format newer than this binary is an error, not corruption.
+func readObject[T any](ctx context.Context, b remote.Bucket, key string, parse func([]byte) (T, error)) (v T, corrupt string, err error) {
+	_, damage, err := remote.ReadSound(ctx, b, key, maxStored, func(raw []byte) (err error) {
+		v, err = parse(raw)
+		return err
+	})
+	switch {
+	case err != nil:
+		err = unavailable(err)
+	case tiers.KindOf(damage) == tiers.UnsupportedVersion:
+		err = tiers.E(tiers.Other, "read", key, "%w", damage)
+	case damage != nil:
+		corrupt = fmt.Sprintf("%s: %v", key, damage)
+	}
+	return v, corrupt, err
+}
+
+// Err returns an error if the commit log is incomplete.
+func (r *Recovery) Err() error {
+	if len(r.missing) == 0 {
+		return nil
+	}
+	return fmt.Errorf("commit-log entries between %d and %d under %s are missing or corrupt", r.missing[0][0], r.missing[len(r.missing)-1][1], indexPrefix)
+}
+
+// Partitions returns the partitions that have an open WAL.
+func (r *Recovery) Partitions() []Partition {
+	var open []Partition
+	for _, l := range r.index.sortedLogs() {
+		if !l.closed {
+			open = append(open, l.Partition)
+		}
+	}
+	return open
+}
+
+// Bounds returns the offsets in the WAL of a partition. ok is false if it has no open WAL.
+func (r *Recovery) Bounds(id tiers.PartitionID, gen tiers.HistoryGen) (bounds seal.Range, ok bool) {
+	l := r.index.logs[id]
+	if l == nil || l.Gen != gen || l.closed {
+		return bounds, false
+	}
+	return seal.Range{From: l.start, End: l.end}, true
+}
+
+// Repair replaces what cannot be read of a partition with empty offset ranges, and returns the
+// ranges that are lost. The offsets below covered are in remote segments or deleted, so they are
+// not lost. The partition must have an open WAL.
+func (r *Recovery) Repair(id tiers.PartitionID, covered tiers.Offset) (lost []seal.Range) {
+	l, seq := r.index.logs[id], r.index.seq
+	incomplete := len(r.missing) > 0 || covered > l.end // otherwise empty ranges were accepted earlier
+	if n := len(r.missing); n > 0 && l.lastCommit() <= r.missing[n-1][1] || covered > l.end {
+		l.lose(covered, seq)
+		l.lose(l.end+lostOffsets, seq)
+	}
+	isLost := func(e extent) bool { return r.unreadable[e.object] || e.object == nil && incomplete }
+	if !slices.ContainsFunc(l.extents, isLost) {
+		return nil
+	}
+	l.prune(covered, seq)
+	for i, e := range l.extents {
+		if !isLost(e) {
+			continue
+		}
+		l.release(&l.extents[i], seq)
+		if e.base < covered {
+			l.start, l.extents[i].base, e.base = covered, covered, covered
+		}
+		if n := len(lost); n > 0 && lost[n-1].End == e.base {
+			lost[n-1].End = e.next
+		} else {
+			lost = append(lost, seal.Range{From: e.base, End: e.next})
+		}
+	}
+	return lost
+}
+
+// Save writes the index as the first checkpoint of a generation of the claim. The next Open loads it.
+func (r *Recovery) Save(ctx context.Context, b remote.Bucket, generation int64) error {
+	if r.index.seq == 0 {
+		return nil
+	}
+	r.index.generation = generation
+	return put(ctx, b, checkpointKey(r.index.position), encode(magicCheckpoint, r.index.checkpoint().layout))
+}

@@ -1,0 +1,275 @@
+// Package wal is the write-ahead log (WAL) of object-first partitions.
+//
+// A node buffers record batches of many partitions, uploads them as one immutable WAL object and
+// then commits the object, which assigns the offsets. Every commit, and every other change of the
+// WAL's index, is one numbered entry in the control plane's Store. Each node applies the entries in
+// order to an index in memory. The entries are also published to the bucket as the commit log, so
+// the bucket alone can restore the index. docs/format/wal.md has the layouts.
+//
+// Invariants:
+//
+//   - SEAL-W1: a partition's extents cover its WAL without gaps, and its end offset only grows.
+//   - SEAL-W2: an acknowledged batch is in the bucket and committed. With AckCommitLog its entry is
+//     published, and no reader sees the batch earlier.
+//   - SEAL-W3: an object is deleted only after the entry that released it is published.
+package wal
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// Store keeps the numbered entries and the latest checkpoint. Both are opaque to it.
+type Store interface {
+	// Append stores entry number seq. It fails with Conflict unless seq follows the last entry or
+	// repeats a stored entry byte for byte, and with StaleFence if this node was replaced.
+	Append(ctx context.Context, seq int64, entry []byte) error
+	// Read returns the entries after number seq, preceded by the checkpoint if that is newer.
+	Read(ctx context.Context, seq int64) (checkpoint []byte, entries [][]byte, err error)
+	// Checkpoint replaces the entries up to seq. It ignores a checkpoint older than the stored one.
+	Checkpoint(ctx context.Context, seq int64, checkpoint []byte) error
+}
+
+// Ack selects when a batch is acknowledged and becomes visible.
+type Ack string
+
+// The values of diskless.ack.
+const (
+	AckCommitLog Ack = "commit-log" // once the bucket has the commit
+	AckCommit    Ack = "commit"     // once the control plane has the commit
+)
+
+// Config holds a node's WAL settings. A zero field selects the value in DefaultConfig.
+type Config struct {
+	Ack              Ack
+	FlushInterval    time.Duration // the longest time that a batch stays buffered
+	ObjectBytes      int64         // the buffer is flushed when it reaches this size
+	ObjectsPerSecond int64         // budget for flushing before FlushInterval
+	BufferBytes      int64         // limit on unacknowledged bytes; producers wait beyond it
+	CacheBytes       int64         // memory for recently written and read objects
+}
+
+// DefaultConfig returns the default settings.
+func DefaultConfig() Config {
+	return Config{AckCommitLog, 250 * time.Millisecond, 8 << 20, 20, 64 << 20, 64 << 20}
+}
+
+func (c Config) withDefaults() Config {
+	d := DefaultConfig()
+	return Config{
+		cmp.Or(c.Ack, d.Ack), cmp.Or(c.FlushInterval, d.FlushInterval), cmp.Or(c.ObjectBytes, d.ObjectBytes),
+		cmp.Or(c.ObjectsPerSecond, d.ObjectsPerSecond), cmp.Or(c.BufferBytes, d.BufferBytes), cmp.Or(c.CacheBytes, d.CacheBytes),
+	}
+}
+
+// Options are the dependencies of a WAL.
+type Options struct {
+	Config
+	Bucket     remote.Bucket
+	Store      Store
+	Generation int64 // of the node's claim on the bucket
+	// CheckClaim reads the claim and fails with StaleFence if another node has taken it.
+	CheckClaim func(context.Context) error
+	// PollEvery is how often to read the entries of other nodes. It is zero on a single node.
+	PollEvery  time.Duration
+	Log        hclog.Logger
+	Registerer prometheus.Registerer // may be nil
+}
+
+// WAL is a node's access to the write-ahead log. All methods are safe for concurrent use.
+type WAL struct {
+	o       Options
+	metrics metrics
+	cache   *blockCache
+	buffer  buffer
+
+	life     context.Context //nolint:containedctx // ends with Close or when the node is fenced
+	stop     context.CancelCauseFunc
+	tasks    sync.WaitGroup
+	requests chan *request
+	urgent   chan struct{} // a caller waits for publication
+	appended chan struct{} // an entry is unpublished
+
+	// mu guards the fields below and is never held across I/O.
+	mu          sync.RWMutex
+	index       *index
+	unpublished []appliedEntry
+	visible     int64         // last entry that producers and consumers may see
+	published   int64         // last entry known to be in the bucket under a valid claim
+	progress    chan struct{} // closed and replaced when visible or published advances
+	watchers    map[tiers.PartitionID]chan struct{}
+	failures    map[string]error // by operation, while it is being retried
+}
+
+// Open loads the index and starts the background tasks. If the bucket's commit log is ahead of the
+// Store, as after a rebuild or a restored backup, the commit log wins. Open writes nothing on a
+// node that never had an object-first partition.
+func Open(ctx context.Context, o Options) (*WAL, error) {
+	o.Config = o.withDefaults()
+	w := &WAL{
+		o: o, cache: newBlockCache(o.CacheBytes), index: newIndex(),
+		requests: make(chan *request), urgent: make(chan struct{}, 1), appended: make(chan struct{}, 1),
+		progress: make(chan struct{}), watchers: map[tiers.PartitionID]chan struct{}{}, failures: map[string]error{},
+	}
+	w.buffer.budget, w.buffer.wake = semaphore.NewWeighted(o.BufferBytes), make(chan struct{}, 1)
+	if err := w.load(ctx); err != nil {
+		return nil, tiers.E(tiers.Other, "open the WAL", "", "%w", err)
+	}
+	w.metrics = newMetrics(w)
+	w.life, w.stop = context.WithCancelCause(context.WithoutCancel(ctx))
+	p := newPublisher(w)
+	for _, task := range []func(){w.commitLoop, w.flushLoop, p.uploadLoop, p.confirmLoop, p.maintainLoop} {
+		w.tasks.Go(task)
+	}
+	return w, nil
+}
+
+func (w *WAL) load(ctx context.Context) error {
+	names, err := listCommitLog(ctx, w.o.Bucket) // first, so that other nodes cannot make it look newer
+	if err != nil {
+		return err
+	}
+	if err := w.catchUp(ctx); err != nil {
+		return err
+	}
+	if names.head().compare(w.index.position) > 0 {
+		r, err := replay(ctx, w.o.Bucket, names)
+		if err != nil {
+			return err
+		}
+		if err := r.Err(); err != nil {
+			return tiers.E(tiers.CorruptMessage, "", "", "%w: restore the objects or run `strandline rebuild --in-place --accept-loss`", err)
+		}
+		w.o.Log.Info("restored the WAL index from the commit log", "entries", r.index.seq, "partitions", len(r.index.logs))
+		r.index.seq = max(r.index.seq, w.index.seq) // the checkpoint must replace every stored entry
+		w.index = r.index
+	}
+	if w.index.seq == 0 {
+		return nil
+	}
+	// A generation begins with a checkpoint, so replay ignores what a replaced node writes later.
+	w.index.generation = w.o.Generation
+	_, err = w.checkpoint(ctx, w.snapshot())
+	return err
+}
+
+// Close publishes the commits and stops the background tasks. Appends that are not acknowledged by
+// then fail with an unknown outcome.
+func (w *WAL) Close(ctx context.Context) error {
+	var err error
+	if w.life.Err() == nil {
+		w.mu.RLock()
+		last := w.index.seq
+		w.mu.RUnlock()
+		err = w.await(ctx, &w.published, last)
+	}
+	w.stop(tiers.E(tiers.Closed, "", "", "the node is stopping"))
+	done := make(chan struct{})
+	go func() { w.tasks.Wait(); close(done) }()
+	select {
+	case <-done:
+	case <-ctx.Done(): // a directory bucket can block in a system call
+	}
+	return err
+}
+
+// Err returns the cause if appends are currently failing, and otherwise nil.
+func (w *WAL) Err() error {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return cmp.Or(context.Cause(w.life), w.failures[opUpload], w.failures[opCommit], w.failures[opPublish], w.failures[opConfirm])
+}
+
+// The operations that are retried until they succeed.
+const (
+	opUpload  = "upload WAL object"
+	opCommit  = "commit WAL entry"
+	opPublish = "upload commit log"
+	opConfirm = "verify bucket claim"
+)
+
+// retry calls try until it succeeds or the WAL stops. Skipping a failed step instead would let a
+// producer's later batches overtake its earlier ones.
+func (w *WAL) retry(op string, try func(context.Context) error) error {
+	for delay := 50 * time.Millisecond; w.life.Err() == nil; delay = min(2*delay, 2*time.Second) {
+		err := try(w.life)
+		if tiers.KindOf(err) == tiers.StaleFence {
+			w.stop(tiers.E(tiers.NotLeader, op, "", "this node was replaced: %w", err))
+		}
+		if w.life.Err() != nil {
+			break
+		}
+		if w.noteFailure(op, err); err == nil {
+			return nil
+		}
+		w.sleep(delay, nil)
+	}
+	return context.Cause(w.life)
+}
+
+func (w *WAL) noteFailure(op string, err error) {
+	w.mu.Lock()
+	failing := w.failures[op] != nil
+	if delete(w.failures, op); err != nil {
+		w.failures[op] = tiers.E(tiers.Other, op, "", "%w", err)
+		w.metrics.failures.Inc()
+	}
+	w.mu.Unlock()
+	switch {
+	case err != nil && !failing:
+		w.o.Log.Error("WAL write failed; producers wait while it is retried", "operation", op, "error", err)
+	case err == nil && failing:
+		w.o.Log.Info("WAL write recovered", "operation", op)
+	}
+}
+
+// sleep waits for d or for wake. It reports whether the WAL is still running.
+func (w *WAL) sleep(d time.Duration, wake <-chan struct{}) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-wake:
+	case <-w.life.Done():
+	}
+	return w.life.Err() == nil
+}
+
+// wait receives from c, or returns why the caller must stop waiting.
+func (w *WAL) wait(ctx context.Context, c <-chan struct{}) error {
+	select {
+	case <-c:
+		return nil
+	case <-ctx.Done():
+	case <-w.life.Done():
+	}
+	select {
+	case <-c:
+		return nil
+	default:
+		return w.interrupted(ctx)
+	}
+}
+
+func (w *WAL) interrupted(ctx context.Context) error {
+	if w.life.Err() != nil {
+		return context.Cause(w.life)
+	}
+	return tiers.E(tiers.TimedOut, "", "", "%w", cmp.Or(w.Err(), context.Cause(ctx)))
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
