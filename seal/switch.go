@@ -79,7 +79,7 @@ func (p *Partition) matches(r Proposal) bool {
 // commit records the seal, the lineage below it (SEAL-S2) and the cross-tier start (SEAL-L12).
 func (p *Partition) commit(r Proposal) error {
 	next := Partition{LeaderEpoch: p.LeaderEpoch, Start: max(p.Start, r.Start)}
-	lineage := slices.Clone(r.Lineage.TruncateEnd(r.Offset))
+	lineage := slices.Concat(r.Lineage.TruncateEnd(r.Offset))
 	if lineage.Last() == next.LeaderEpoch {
 		next.LeaderEpoch++ // abort markers were written in this epoch (SEAL-S1)
 	}
@@ -105,7 +105,7 @@ func (p *Partition) Reseal(to tiers.Offset) error {
 	case to < p.Start || to >= p.Offset:
 		return invalid("the new seal %d must be at or above the log start offset %d and below the current seal %d", to, p.Start, p.Offset)
 	}
-	p.Offset, p.Lineage, p.Lost = to, p.Lineage.TruncateEnd(to), nil
+	p.Offset, p.Lineage, p.Lost = to, slices.Concat(p.Lineage.TruncateEnd(to)), nil
 	p.LeaderEpoch++
 	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"hash/crc32"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // The envelope of every object that the control plane writes to the bucket;
@@ -57,10 +59,10 @@ func (k envelopeKind) open(b []byte) ([]byte, error) {
 		return nil, fmt.Errorf("%d bytes are too few for a header of %d", len(b), envelopeHeader)
 	case envelopeKind(b[:4]) != k:
 		return nil, fmt.Errorf("magic %q, want %q", b[:4], k[:])
-	case b[4] != envelopeMajor:
-		return nil, fmt.Errorf("format version %d.%d: this program reads version %d", b[4], b[5], envelopeMajor)
 	case sum(b[:24]) != binary.BigEndian.Uint32(b[24:]):
 		return nil, fmt.Errorf("header checksum mismatch")
+	case b[4] != envelopeMajor:
+		return nil, tiers.E(tiers.UnsupportedVersion, "", "", "format version %d.%d was written by a newer release, and this one reads version %d: upgrade Strandline", b[4], b[5], envelopeMajor)
 	}
 	head := binary.BigEndian.Uint16(b[6:])
 	flags := binary.BigEndian.Uint32(b[8:])
@@ -68,7 +70,7 @@ func (k envelopeKind) open(b []byte) ([]byte, error) {
 		return nil, fmt.Errorf("header length %d of %d bytes", head, len(b))
 	}
 	if flags&0xffff&^flagZstd != 0 {
-		return nil, fmt.Errorf("flags %#x: this program does not understand all that it must", flags)
+		return nil, tiers.E(tiers.UnsupportedVersion, "", "", "flags %#x were written by a newer release: upgrade Strandline", flags)
 	}
 	body := b[head:]
 	switch n := binary.BigEndian.Uint64(b[12:]); {

@@ -42,6 +42,7 @@ type Journal struct {
 
 	turn      chan struct{} // holds one token: who has it writes changes
 	published atomic.Int64  // Rev up to which the bucket has every change
+	guarded   atomic.Bool   // this start has written the downgrade guard
 	snapshots sync.Mutex    // one snapshot at a time
 	seq       int64         // of the next snapshot of this start
 }
@@ -103,6 +104,9 @@ func objects(changes []Change) [][]Change {
 
 // putChanges writes one object, under the revision of the last change in it.
 func (j *Journal) putChanges(ctx context.Context, cs []Change) error {
+	if err := j.guardTopics(ctx, cs[0].Topic); err != nil {
+		return err
+	}
 	raw, err := encodeChanges(cs)
 	if err != nil {
 		return err

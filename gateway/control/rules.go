@@ -237,6 +237,10 @@ func (t *Topic) Purge(to map[int32]tiers.HistoryGen) ([]int32, error) {
 		case to[i] > p.Gen+1:
 			return nil, tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d has history %d: the next one is %d, not %d", i, p.Gen, p.Gen+1, to[i])
 		}
+		var err error
+		if p.Seal, err = p.Seal.AfterPurge(p.Epoch + 1); err != nil {
+			return nil, tiers.E(tiers.Other, op, t.Name, "partition %d: %w", i, err)
+		}
 		p.Gen, p.Epoch, p.LogStart = p.Gen+1, p.Epoch+1, 0
 		p.FirstEpoch = p.Epoch
 		changed = append(changed, i)
@@ -320,6 +324,10 @@ func (t *Topic) Elect(e Election) error {
 	switch alone := len(p.Replicas) == 0; {
 	case alone && e.Leader != p.Leader, !alone && !slices.Contains(p.Replicas, e.Leader):
 		return tiers.E(tiers.InvalidReplicaAssignment, op, t.Name, "partition %d: node %d does not have it", p.Index, e.Leader)
+	case !alone && !slices.Contains(p.InSync, e.Leader) && p.Seal.Switching():
+		return tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d: node %d is not in sync, and unclean elections are not allowed until the switch reaches phase 2", p.Index, e.Leader)
+	case !alone && !slices.Contains(p.InSync, e.Leader) && p.Seal.Sealed(): // every record is in the bucket
+		p.InSync = append(slices.Clip(p.InSync), e.Leader)
 	case !alone && !e.Unclean && !slices.Contains(p.InSync, e.Leader):
 		return tiers.E(tiers.Conflict, op, t.Name, "partition %d: node %d is not in sync, %v are: what only they have would be lost", p.Index, e.Leader, p.InSync)
 	case !alone && !slices.Contains(p.InSync, e.Leader):

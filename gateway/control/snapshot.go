@@ -24,6 +24,9 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := j.guardTopics(ctx, st.Topics...); err != nil {
+		return err
+	}
 	raw, err := encodeSnapshot(st)
 	if err != nil {
 		return err
@@ -109,7 +112,7 @@ func listChanges(ctx context.Context, b remote.Bucket) ([]changeName, error) {
 		if err != nil {
 			return nil, err
 		}
-		if rev, generation, ok := parseChangeKey(o.Key); ok {
+		if rev, generation, ok := parseChangeKey(o.Key); ok && generation != guardGeneration {
 			out = append(out, changeName{rev, generation})
 		}
 	}
@@ -226,6 +229,7 @@ type partitionDoc struct {
 	LogStart tiers.Offset      `json:"log_start"`
 	Replicas []tiers.NodeID    `json:"replicas,omitempty"`
 	InSync   []tiers.NodeID    `json:"in_sync,omitempty"`
+	Seal     *sealDoc          `json:"seal,omitempty"`
 }
 
 type segmentDoc struct {
@@ -305,7 +309,7 @@ type keysDoc struct {
 func topicDocOf(t Topic) topicDoc {
 	d := topicDoc{ID: t.ID, Name: t.Name, Configs: t.Configs, Rev: t.Rev, CreatedAt: t.CreatedAt.UnixMilli(), Partitions: []partitionDoc{}}
 	for _, p := range t.Partitions {
-		d.Partitions = append(d.Partitions, partitionDoc{p.Gen, p.Leader, p.Epoch, p.FirstEpoch, p.LogStart, p.Replicas, p.InSync})
+		d.Partitions = append(d.Partitions, partitionDoc{p.Gen, p.Leader, p.Epoch, p.FirstEpoch, p.LogStart, p.Replicas, p.InSync, sealDocOf(p.Seal)})
 	}
 	return d
 }
@@ -316,6 +320,7 @@ func (d topicDoc) topic() Topic {
 	for i, p := range d.Partitions {
 		t.Partitions = append(t.Partitions, Partition{
 			Index: int32(i), Gen: p.Gen, Leader: p.Leader, Epoch: p.Epoch, FirstEpoch: p.First, LogStart: p.LogStart, Replicas: p.Replicas, InSync: p.InSync,
+			Seal: p.Seal.state(),
 		})
 	}
 	return t

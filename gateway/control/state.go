@@ -120,7 +120,7 @@ func (t Topic) valid(rev Rev) error {
 		return fmt.Errorf("topic %q: id %s, revision %d of %d", t.Name, t.ID, t.Rev, rev)
 	}
 	for i, p := range t.Partitions {
-		if err := p.validReplicas(); err != nil {
+		if err := cmp.Or(p.validReplicas(), p.Seal.Valid(p.Epoch)); err != nil {
 			return fmt.Errorf("topic %q: partition %d: %w", t.Name, i, err)
 		}
 		if int(p.Index) != i || p.Gen < 1 || p.Epoch < 0 || p.Epoch == math.MaxInt32 || p.FirstEpoch < 0 || p.FirstEpoch > p.Epoch || p.LogStart < 0 || p.Leader < 0 {

@@ -11,6 +11,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -43,6 +44,9 @@ type Partition struct {
 	// is ever changed in place.
 	Replicas []tiers.NodeID
 	InSync   []tiers.NodeID
+	// Seal is the state of the switch to object-first. Once the partition is sealed, LogStart is
+	// its cross-tier start.
+	Seal seal.State
 }
 
 // Session is a node's registration. Its epoch fences everything that an earlier

@@ -21,6 +21,7 @@ var arrows = map[string]string{
 	"tiers":           "",
 	"tiers/batch":     "tiers",
 	"remoteindex":     "tiers",
+	"seal":            "tiers remoteindex",
 	"tiers/plan":      "tiers remoteindex plugins",
 	"plugins":         "tiers",
 	"plugins/abi":     "tiers plugins",
@@ -44,19 +45,20 @@ var arrows = map[string]string{
 	"tiers/remote/memory":     "tiers tiers/remote",
 	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys",
 	"tiers/remote/buckettest": "tiers tiers/remote",
-	"tiers/partition":         "tiers tiers/batch tiers/plan tiers/fsys tiers/local tiers/remote remoteindex plugins",
+	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal",
+	"tiers/partition":         "seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys tiers/local tiers/remote remoteindex plugins",
 	"wasm":                    "tiers plugins plugins/abi wasm/meter",
 
 	// Control-plane operations, shared by the SQL engines.
-	"gateway/control/internal/sqlstore": "tiers tiers/partition gateway/control",
+	"gateway/control/internal/sqlstore": "seal tiers tiers/partition gateway/control",
 
 	// Gateway: partition is the only door to a log.
-	"gateway/control":             "tiers tiers/remote tiers/partition",
+	"gateway/control":             "seal tiers tiers/remote tiers/partition",
 	"gateway/control/model":       "tiers tiers/partition gateway/control",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore",
-	"gateway/control/controltest": "tiers tiers/partition gateway/control",
-	"gateway/rebuild":             "tiers tiers/plan tiers/remote remoteindex gateway/control",
-	"gateway/broker":              "tiers tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control",
+	"gateway/control/controltest": "seal tiers tiers/partition gateway/control",
+	"gateway/rebuild":             "seal tiers/wal tiers tiers/plan tiers/remote remoteindex gateway/control",
+	"gateway/broker":              "remoteindex seal tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control",
 	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm",
 	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control",
 	"gateway/groups/classic":      "tiers",
@@ -64,9 +66,9 @@ var arrows = map[string]string{
 	"gateway/groups":              "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic gateway/groups/modern",
 	"gateway/users":               "tiers gateway/control",
 	"gateway/kafka":               "tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users",
-	"gateway/admin":               "plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client",
+	"gateway/admin":               "seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client",
 	"gateway/admin/client":        "",
-	"gateway":                     "tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
+	"gateway":                     "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
 
 	// Roof.
 	"cmd/...":     "*",
@@ -77,7 +79,7 @@ var arrows = map[string]string{
 // pure packages import none of the impure ones, and no clock is read in them
 // (golangci-lint's forbidigo sees to that).
 var (
-	pure   = strings.Fields("tiers tiers/batch tiers/plan remoteindex plugins plugins/abi plugins/builtin wasm/meter gateway/groups/classic gateway/groups/modern")
+	pure   = strings.Fields("tiers tiers/batch tiers/plan seal remoteindex plugins plugins/abi plugins/builtin wasm/meter gateway/groups/classic gateway/groups/modern")
 	impure = strings.Fields("os net net/http io/fs path path/filepath math/rand math/rand/v2 log log/slog sync sync/atomic context")
 )
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // soundTries is how often ReadSound asks for an object.
@@ -28,6 +30,9 @@ func ReadSound(ctx context.Context, b Bucket, key string, limit int64, decode fu
 		if fault == nil {
 			if fault = decode(raw); fault == nil {
 				return o, nil, nil
+			}
+			if tiers.KindOf(fault) == tiers.UnsupportedVersion { // skipping it would restore an older state
+				return o, nil, tiers.E(tiers.Other, "read", key, "%w", fault)
 			}
 		}
 		whole := !errors.Is(fault, errCutOff)

@@ -110,7 +110,7 @@ func blob[T ~string | ~[]byte](c *codec, v *T) {
 }
 
 // repeated handles a count followed by that many elements.
-func repeated[T any](c *codec, s *[]T, element func(*codec, *T)) {
+func repeated[S ~[]T, T any](c *codec, s *S, element func(*codec, *T)) {
 	n := len(*s)
 	varint(c, &n)
 	for i := 0; i < n && (c.err == nil || !c.decoding); i++ {

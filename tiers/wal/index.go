@@ -31,6 +31,16 @@ func newIndex() *index {
 	return &index{logs: map[tiers.PartitionID]*logState{}, objects: map[objectID]*object{}}
 }
 
+// beginGeneration moves the index to the claim's generation and returns it. A claim that was deleted
+// can start again at a lower one, which a replay would ignore.
+func (x *index) beginGeneration(claim int64) int64 {
+	if claim < x.generation {
+		claim = x.generation + 1
+	}
+	x.generation = claim
+	return claim
+}
+
 type objectID [16]byte
 
 // object is a committed WAL object. id and size never change.

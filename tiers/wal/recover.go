@@ -79,6 +79,7 @@ func replay(ctx context.Context, b remote.Bucket, names commitLogNames) (*Recove
 		}
 	}
 	r.skipTo(names.head().seq)
+	r.index.generation = names.head().generation
 	return r, nil
 }
 
@@ -125,10 +126,8 @@ func readObject[T any](ctx context.Context, b remote.Bucket, key string, parse f
 		return err
 	})
 	switch {
-	case err != nil:
+	case err != nil && tiers.KindOf(err) != tiers.UnsupportedVersion:
 		err = unavailable(err)
-	case tiers.KindOf(damage) == tiers.UnsupportedVersion:
-		err = tiers.E(tiers.Other, "read", key, "%w", damage)
 	case damage != nil:
 		corrupt = fmt.Sprintf("%s: %v", key, damage)
 	}
@@ -200,6 +199,6 @@ func (r *Recovery) Save(ctx context.Context, b remote.Bucket, generation int64) 
 	if r.index.seq == 0 {
 		return nil
 	}
-	r.index.generation = generation
+	r.index.beginGeneration(generation)
 	return put(ctx, b, checkpointKey(r.index.position), encode(magicCheckpoint, r.index.checkpoint().layout))
 }

@@ -157,7 +157,7 @@ func (w *WAL) load(ctx context.Context) error {
 		return nil
 	}
 	// A generation begins with a checkpoint, so replay ignores what a replaced node writes later.
-	w.index.generation = w.o.Generation
+	w.o.Generation = w.index.beginGeneration(w.o.Generation)
 	_, err = w.checkpoint(ctx, w.snapshot())
 	return err
 }

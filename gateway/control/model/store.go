@@ -45,6 +45,7 @@ type Store struct {
 	slots    control.Slots
 	users    map[string]control.User
 	secret   []byte
+	wal      walIndex
 	changes  []control.Change // after floor, in order
 }
 

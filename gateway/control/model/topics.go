@@ -34,7 +34,7 @@ func (s *Store) CreateTopic(ctx context.Context, ses control.Session, n control.
 		if err := control.CheckReplicas(n.Name, int(n.Partitions), n.Replicas, s.known); err != nil {
 			return err
 		}
-		t.Partitions = control.NewPartitions(ses.Node, s.epoch, 0, n.Partitions, n.Replicas)
+		t.Grow(control.NewPartitions(ses.Node, s.epoch, 0, n.Partitions, n.Replicas))
 		out = s.changed(t.Clone())
 		return nil
 	})
@@ -116,7 +116,7 @@ func (s *Store) AddPartitions(ctx context.Context, ses control.Session, id tiers
 		if err := control.CheckReplicas(t.Name, int(n)-len(t.Partitions), replicas, s.known); err != nil {
 			return false, err
 		}
-		t.Partitions = append(t.Partitions, control.NewPartitions(ses.Node, s.epoch, int32(len(t.Partitions)), n, replicas)...)
+		t.Grow(control.NewPartitions(ses.Node, s.epoch, int32(len(t.Partitions)), n, replicas))
 		return true, nil
 	})
 }

@@ -3,6 +3,7 @@ package sqlite
 import (
 	"errors"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -81,7 +82,7 @@ func TestOpenRefuses(t *testing.T) {
 	}{
 		"a newer format": {
 			"UPDATE meta SET value = 99 WHERE key = 'version'; UPDATE meta SET value = 98 WHERE key = 'min_reader'", nil,
-			tiers.UnsupportedVersion, "format 99, which needs a binary that knows format 98; this one knows 6",
+			tiers.UnsupportedVersion, "format 99, which needs a binary that knows format 98; this one knows 7",
 		},
 		"another program's database": {"PRAGMA application_id = 7", nil, tiers.InvalidConfig, "not a control plane"},
 		"a file that is no database": {"", garbage, tiers.StorageFailed, "strandline rebuild"},
@@ -168,15 +169,16 @@ func connect(t *testing.T, fs fsys.FS) *db {
 // TestMigrations brings an old file up to date, in one transaction.
 func TestMigrations(t *testing.T) {
 	d := connect(t, mem.New())
+	n := int64(len(migrations()))
 	next := append(migrations(),
-		migration{7, 6, "CREATE TABLE two (a INTEGER) STRICT"},
-		migration{8, 7, "CREATE TABLE three (a INTEGER) STRICT; INSERT INTO two VALUES (7)"},
+		migration{n + 1, n, "CREATE TABLE two (a INTEGER) STRICT"},
+		migration{n + 2, n + 1, "CREATE TABLE three (a INTEGER) STRICT; INSERT INTO two VALUES (7)"},
 	)
-	broken := append(next[:8:8], migration{9, 9, "CREATE TABLE four (a INTEGER) STRICT; INSERT INTO nowhere VALUES (1)"})
-	if err := migrate(d, broken, Options{}); err == nil || !strings.Contains(err.Error(), "migration 9") {
+	broken := append(slices.Clip(next), migration{99, 99, "CREATE TABLE four (a INTEGER) STRICT; INSERT INTO nowhere VALUES (1)"})
+	if err := migrate(d, broken, Options{}); err == nil || !strings.Contains(err.Error(), "migration 99") {
 		t.Fatalf("a broken migration: %v", err)
 	}
-	if v, err := d.number("SELECT value FROM meta WHERE key = ?", keyVersion); err != nil || v != 6 {
+	if v, err := d.number("SELECT value FROM meta WHERE key = ?", keyVersion); err != nil || v != n {
 		t.Fatalf("version %d, %v after a broken migration", v, err)
 	}
 	cluster, err := d.text("SELECT value FROM meta WHERE key = ?", "cluster")
@@ -189,7 +191,7 @@ func TestMigrations(t *testing.T) {
 		}
 	}
 	for sql, want := range map[string]int64{
-		"SELECT value FROM meta WHERE key = 'version'": 8, "SELECT value FROM meta WHERE key = 'min_reader'": 7,
+		"SELECT value FROM meta WHERE key = 'version'": n + 2, "SELECT value FROM meta WHERE key = 'min_reader'": n + 1,
 		"SELECT sum(a) FROM two": 7, "SELECT count(*) FROM three": 0,
 	} {
 		if got, err := d.number(sql); err != nil || got != want {
@@ -199,7 +201,7 @@ func TestMigrations(t *testing.T) {
 	if again, err := d.text("SELECT value FROM meta WHERE key = ?", "cluster"); err != nil || again != cluster {
 		t.Fatalf("cluster id %q, %v", again, err)
 	}
-	// This binary knows version 6 only, the file needs 7.
+	// The file now needs a newer binary.
 	if err := migrate(d, migrations(), Options{}); tiers.KindOf(err) != tiers.UnsupportedVersion {
 		t.Fatalf("an older binary: %v", err)
 	}
@@ -233,7 +235,7 @@ func TestVersion1IsBroughtUpToDate(t *testing.T) {
 		t.Fatal(err)
 	}
 	// What version 1 raised is in the row alone.
-	alter(t, fs, "ALTER TABLE partitions DROP COLUMN first_epoch; ALTER TABLE partitions DROP COLUMN replicas; ALTER TABLE partitions DROP COLUMN in_sync; ALTER TABLE nodes DROP COLUMN info; DROP TABLE groups; DROP TABLE users; DROP TABLE slots; DELETE FROM meta WHERE key = 'secret'; UPDATE partitions SET log_start = 5 WHERE idx = 1; UPDATE meta SET value = 1 WHERE key IN ('version', 'min_reader')")
+	alter(t, fs, "ALTER TABLE partitions DROP COLUMN first_epoch; ALTER TABLE partitions DROP COLUMN replicas; ALTER TABLE partitions DROP COLUMN in_sync; ALTER TABLE nodes DROP COLUMN info; DROP TABLE groups; DROP TABLE users; DROP TABLE slots; DROP TABLE wal; ALTER TABLE partitions DROP COLUMN seal; DELETE FROM meta WHERE key = 'secret'; UPDATE partitions SET log_start = 5 WHERE idx = 1; UPDATE meta SET value = 1 WHERE key IN ('version', 'min_reader')")
 	if s, err = Open(fs, testPath, Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -291,7 +293,7 @@ func TestGoldenSchema(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(tables) != 14 {
+	if len(tables) != 15 {
 		t.Errorf("%d tables and indexes", len(tables))
 	}
 	for _, sql := range tables {

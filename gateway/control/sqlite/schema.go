@@ -41,6 +41,8 @@ func migrations() []migration {
 		// Groups are divided into slots. A binary that does not know them would change
 		// groups that another node coordinates.
 		{version: 6, minReader: 6, sql: schema6},
+		// Partitions can be object-first. An older binary would append to a sealed log.
+		{version: 7, minReader: 7, sql: schema7},
 	}
 }
 
@@ -155,6 +157,16 @@ CREATE TABLE slots (
 	slot   INTEGER PRIMARY KEY,
 	holder INTEGER NOT NULL,
 	epoch  INTEGER NOT NULL
+) STRICT;
+`
+
+const schema7 = `
+ALTER TABLE partitions ADD COLUMN seal BLOB NOT NULL DEFAULT x'00';
+
+CREATE TABLE wal (
+	seq        INTEGER PRIMARY KEY,
+	checkpoint INTEGER NOT NULL,
+	body       BLOB NOT NULL
 ) STRICT;
 `
 

@@ -161,11 +161,15 @@ const (
 	kindTopic1 = 1 // until version 3 of the tables: partitions without first epochs
 	kindRaised = 2 // since version 2 of the tables
 	kindTopic  = 3 // since version 3 of the tables
+	kindSealed = 4 // since version 7 of the tables: kindTopic, with a seal state for each partition
 )
 
 // encodeTopic encodes the kind, ID, name, revision, creation time, sorted configs and partitions.
 func encodeTopic(t control.Topic) []byte {
 	b := append([]byte{kindTopic}, t.ID[:]...)
+	if t.UsesSeal() {
+		b[0] = kindSealed
+	}
 	b = appendString(b, t.Name)
 	b = binary.AppendUvarint(b, uint64(t.Rev))
 	b = binary.AppendVarint(b, t.CreatedAt.UnixMilli())
@@ -181,6 +185,9 @@ func encodeTopic(t control.Topic) []byte {
 		b = binary.AppendUvarint(b, uint64(p.LogStart))
 		b = binary.AppendUvarint(b, uint64(p.FirstEpoch))
 		b = appendNodes(appendNodes(b, p.Replicas), p.InSync)
+		if b[0] == kindSealed {
+			b = append(b, encodeSeal(p.Seal)...)
+		}
 	}
 	return b
 }
@@ -235,7 +242,7 @@ func decodeTopic(b []byte) (control.Topic, error) {
 	if len(b) < 1+len(t.ID) {
 		return t, fmt.Errorf("topic: %w", errShort)
 	}
-	if b[0] != kindTopic && b[0] != kindTopic1 {
+	if b[0] != kindTopic && b[0] != kindTopic1 && b[0] != kindSealed {
 		return t, fmt.Errorf("topic: version %d is not known", b[0])
 	}
 	copy(t.ID[:], b[1:])
@@ -258,9 +265,12 @@ func decodeTopic(b []byte) (control.Topic, error) {
 			Epoch:    tiers.LeaderEpoch(r.uvarint(math.MaxInt32)),
 			LogStart: tiers.Offset(r.uvarint(math.MaxInt64)),
 		}
-		if b[0] == kindTopic {
+		if b[0] != kindTopic1 {
 			t.Partitions[i].FirstEpoch = tiers.LeaderEpoch(r.uvarint(math.MaxInt32))
 			t.Partitions[i].Replicas, t.Partitions[i].InSync = r.nodes(), r.nodes()
+		}
+		if b[0] == kindSealed {
+			t.Partitions[i].Seal = r.seal()
 		}
 	}
 	if err := r.end(); err != nil {

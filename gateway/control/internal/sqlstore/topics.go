@@ -39,7 +39,7 @@ func readTopics(tx txn, id *tiers.TopicID) ([]control.Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = tx.Query("SELECT topic, idx, gen, leader, epoch, log_start, first_epoch, replicas, in_sync FROM partitions"+filter("topic")+" ORDER BY topic, idx", args, func(row Row) error {
+	err = tx.Query("SELECT topic, idx, gen, leader, epoch, log_start, first_epoch, replicas, in_sync, seal FROM partitions"+filter("topic")+" ORDER BY topic, idx", args, func(row Row) error {
 		i, ok := at[topicID(row, 0)]
 		if !ok {
 			return errors.New("partitions: a row without its topic")
@@ -51,7 +51,9 @@ func readTopics(tx txn, id *tiers.TopicID) ([]control.Topic, error) {
 		var rerr, serr error
 		p.Replicas, rerr = decodeNodes(row.Bytes(7))
 		p.InSync, serr = decodeNodes(row.Bytes(8))
-		if err := errors.Join(rerr, serr); err != nil {
+		r := reader{b: row.Bytes(9)}
+		p.Seal = r.seal()
+		if err := errors.Join(rerr, serr, r.end()); err != nil {
 			return corruptRow("partitions", err)
 		}
 		out[i].Partitions = append(out[i].Partitions, p)
@@ -95,8 +97,8 @@ func insertConfigs(tx txn, t control.Topic) error {
 
 func insertPartitions(tx txn, id tiers.TopicID, ps []control.Partition) error {
 	for _, p := range ps {
-		err := tx.Exec("INSERT INTO partitions (topic, idx, gen, leader, epoch, log_start, first_epoch, replicas, in_sync) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)",
-			id[:], int64(p.Index), int64(p.Gen), int64(p.Leader), int64(p.Epoch), int64(p.LogStart), int64(p.FirstEpoch), encodeNodes(p.Replicas), encodeNodes(p.InSync))
+		err := tx.Exec("INSERT INTO partitions (topic, idx, gen, leader, epoch, log_start, first_epoch, replicas, in_sync, seal) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)",
+			id[:], int64(p.Index), int64(p.Gen), int64(p.Leader), int64(p.Epoch), int64(p.LogStart), int64(p.FirstEpoch), encodeNodes(p.Replicas), encodeNodes(p.InSync), encodeSeal(p.Seal))
 		if err != nil {
 			return err
 		}
@@ -147,7 +149,7 @@ func (s *Store) CreateTopic(ctx context.Context, ses control.Session, n control.
 		if err != nil {
 			return err
 		}
-		out.Partitions = control.NewPartitions(ses.Node, epoch, 0, n.Partitions, n.Replicas)
+		out.Grow(control.NewPartitions(ses.Node, epoch, 0, n.Partitions, n.Replicas))
 		if out.Rev, err = nextRev(tx); err != nil {
 			return err
 		}
@@ -228,8 +230,7 @@ func (s *Store) AddPartitions(ctx context.Context, ses control.Session, id tiers
 			return false, err
 		}
 		more := control.NewPartitions(ses.Node, epoch, int32(len(t.Partitions)), n, replicas)
-		t.Partitions = append(t.Partitions, more...)
-		return true, insertPartitions(tx, id, more)
+		return true, insertPartitions(tx, id, t.Grow(more))
 	})
 }
 
@@ -305,7 +306,7 @@ func (s *Store) Purge(ctx context.Context, ses control.Session, id tiers.TopicID
 			p := t.Partitions[i]
 			at := []any{id[:], int64(i), int64(p.Gen)}
 			for _, err := range []error{
-				tx.Exec("UPDATE partitions SET gen = $3, epoch = $4, first_epoch = $5, log_start = 0 WHERE topic = $1 AND idx = $2", append(at, int64(p.Epoch), int64(p.FirstEpoch))...),
+				tx.Exec("UPDATE partitions SET gen = $3, epoch = $4, first_epoch = $5, seal = $6, log_start = 0 WHERE topic = $1 AND idx = $2", append(at, int64(p.Epoch), int64(p.FirstEpoch), encodeSeal(p.Seal))...),
 				tx.Exec("UPDATE segments SET doomed = 1, state = $4 WHERE topic = $1 AND idx = $2 AND gen < $3", append(at, int64(tiers.DeleteStarted))...),
 				tx.Exec("DELETE FROM offsets WHERE topic = $1 AND idx = $2 AND gen < $3", at...),
 			} {
