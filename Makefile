@@ -4,6 +4,7 @@
 # make fuzz    every fuzz target for FUZZTIME each
 # make bench   the benchmarks whose figures stand in docs/BENCHMARKS.md
 # make clients other people's clients and their suites against the program: minutes
+# make stores  both S3 drivers and the demo against MinIO and SeaweedFS from PATH
 # make compat  the same questions to Apache Kafka and to us, into docs/COMPATIBILITY.md
 # make soak    the long runs: more crash points, more kills, longer fuzzing, whole suites
 # make mutants the tests against broken rules: MUTANTS=all, names (R14-*) or a part (2/3)
@@ -18,7 +19,7 @@ MUTANTS   ?= all
 TESTED     = $(patsubst ./...,./testenv/e2e ./...,$(PKGS))
 LINT       = $(GO) tool -modfile=.ci/tools.mod golangci-lint
 
-.PHONY: all build test race lint fmt fuzz bench clients compat soak mutants demo docs s3srv tools clean
+.PHONY: all build test race lint fmt fuzz bench clients stores compat soak mutants demo docs s3srv tools clean
 
 all: build test
 
@@ -67,6 +68,10 @@ bench: s3srv
 clients:
 	testenv/clients/install
 	STRANDLINE_TEST_CLIENTS=1 $(GO) test -count=1 -timeout 20m -v -run '^TestClients' ./testenv/clients
+
+# Needs minio and weed on PATH (conda-forge: minio-server, seaweedfs).
+stores:
+	STRANDLINE_TEST_STORES=1 $(GO) test -count=1 -parallel 8 -timeout 10m ./testenv/stores
 
 # Needs Java 17 and Maven, and for its figures a machine that is otherwise quiet.
 compat:

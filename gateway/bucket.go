@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"strings"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -79,7 +81,10 @@ func (n *Node) openBucket(ctx context.Context) error {
 		n.d.Log.Warn("the bucket is in memory: what is copied there is gone when this process ends")
 	}
 	n.gate = remote.NewGate(remote.GateOptions{Limits: n.c.Limits, Registerer: n.d.Registry})
-	b = remote.WithGate(b, n.gate)
+	b, err := negotiate(ctx, "start", remote.WithGate(b, n.gate), n.d.Log)
+	if err != nil {
+		return err
+	}
 	b = remote.WithRetry(remote.WithMetrics(b, n.d.Registry), remote.RetryOptions{Logger: n.d.Log.Named("bucket"), Registerer: n.d.Registry})
 	if n.c.BucketHedge {
 		b = remote.WithHedge(b, remote.HedgeOptions{Registerer: n.d.Registry})
@@ -126,7 +131,26 @@ func (n *Node) openSpool() *spool.Spool {
 // testBucket asks a bucket to keep its promises before anybody relies on them,
 // and says what to do about one that does not.
 func testBucket(ctx context.Context, op string, b remote.Bucket) error {
-	err := remote.SelfTest(ctx, b)
+	return bucketError(op, b, remote.SelfTest(ctx, b))
+}
+
+// negotiate returns b in the strongest mode that its store supports, and logs the mode.
+func negotiate(ctx context.Context, op string, b remote.Bucket, log hclog.Logger) (remote.Bucket, error) {
+	negotiated, err := s3wire.Negotiate(ctx, b)
+	if err != nil {
+		return nil, bucketError(op, b, err)
+	}
+	if wire, ok := negotiated.(*s3wire.Bucket); ok {
+		log.Info("negotiated object store mode", "mode", wire.Mode())
+	}
+	if negotiated.Caps().SingleWriter {
+		log.Warn("single-writer mode: the object store cannot stop two nodes from claiming this prefix at the same time")
+	}
+	return negotiated, nil
+}
+
+// bucketError adds the remedy to an error of the startup checks.
+func bucketError(op string, b remote.Bucket, err error) error {
 	switch {
 	case err == nil:
 		return nil

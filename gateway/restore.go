@@ -55,6 +55,13 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		}
 		defer func() { err = errors.Join(err, b.Close()) }()
 	}
+	if !d.DryRun {
+		negotiated, err := negotiate(ctx, "rebuild", b, base.Log)
+		if err != nil {
+			return rep, err
+		}
+		b = negotiated
+	}
 	b = remote.WithRetry(b, remote.RetryOptions{})
 	if !d.InPlace {
 		if err := checkEmpty(base.FS, c.DataDir); err != nil {

@@ -29,7 +29,7 @@ const (
 )
 
 const (
-	readyTime = 10 * time.Second
+	readyTime = 60 * time.Second
 	stopTime  = 5 * time.Second
 	pollEvery = 10 * time.Millisecond
 )
@@ -42,11 +42,12 @@ type Server struct {
 	SecretKey string
 
 	// Of a child; zero for a server from the environment.
-	binary string
-	dir    string
-	port   int
-	mu     sync.Mutex
-	child  *child
+	binary  string
+	product Product // empty for versitygw
+	dir     string
+	port    int
+	mu      sync.Mutex
+	child   *child
 }
 
 // shared is the server of the whole test binary. It exists only between the
@@ -136,11 +137,15 @@ func launchChild(ctx context.Context) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	return launchProduct(ctx, "", binary)
+}
+
+func launchProduct(ctx context.Context, product Product, binary string) (*Server, error) {
 	dir, err := makeDir()
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{Region: "us-east-1", AccessKey: "strandline-test", SecretKey: "strandline-test-secret", binary: binary, dir: dir}
+	s := &Server{Region: "us-east-1", AccessKey: "strandline-test", SecretKey: "strandline-test-secret", binary: binary, product: product, dir: dir}
 	// A free port may be taken before the child binds it.
 	for range 3 {
 		if s.port, err = freePort(ctx); err != nil {
@@ -200,11 +205,15 @@ type child struct {
 // run starts a process on the server's folder and port and waits until it
 // answers.
 func (s *Server) run(ctx context.Context) error {
-	c, err := spawn(s.binary, s.port, s.dir, s.AccessKey, s.SecretKey)
+	cmd, health, err := s.command(ctx)
+	if err != nil {
+		return err
+	}
+	c, err := spawn(cmd)
 	if err != nil {
 		return fmt.Errorf("start the S3 server %s: %w", s.binary, err)
 	}
-	if err := c.waitReady(ctx, s.Endpoint+"/healthz"); err != nil {
+	if err := c.waitReady(ctx, s.Endpoint+health); err != nil {
 		return errors.Join(fmt.Errorf("start the S3 server %s: %w\n%s", s.binary, err, c.output.String()), c.end(os.Kill))
 	}
 	s.mu.Lock()
@@ -213,10 +222,7 @@ func (s *Server) run(ctx context.Context) error {
 	return nil
 }
 
-func spawn(binary string, port int, dir, access, secret string) (*child, error) {
-	//nolint:noctx // it outlives the context of whoever asked for it first
-	cmd := exec.Command(binary, "--port", fmt.Sprintf("127.0.0.1:%d", port), "--keep-alive", "--quiet", "--health", "/healthz", "posix", dir)
-	cmd.Env = append(os.Environ(), "ROOT_ACCESS_KEY="+access, "ROOT_SECRET_KEY="+secret)
+func spawn(cmd *exec.Cmd) (*child, error) {
 	c := &child{cmd: cmd, exited: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = &c.output, &c.output
 	dieWithParent(cmd)

@@ -111,4 +111,10 @@ type ListOptions struct {
 type Caps struct {
 	ConditionalPut bool // If-None-Match: * and If-Match on PUT are obeyed
 	StoresCRC32C   bool // Stat tells CRC32C
+	// SingleWriter means that the driver evaluates conditions itself: they are atomic only among
+	// the users of this Bucket value.
+	SingleWriter bool
+	// MatchCreates means that a Put with an ETag condition can succeed if the object is deleted
+	// while the Put is in flight.
+	MatchCreates bool
 }

@@ -76,7 +76,7 @@ func (s *selfTest) key(name string) string {
 }
 
 func (s *selfTest) run(ctx context.Context) error {
-	for _, check := range []func(context.Context) error{s.reads, s.listing, s.checksums, s.conditions} {
+	for _, check := range []func(context.Context) error{s.reads, s.listing, s.orderedListing, s.checksums, s.conditions} {
 		if err := check(ctx); err != nil {
 			return err
 		}
@@ -140,6 +140,9 @@ func (s *selfTest) reads(ctx context.Context) error {
 		return err
 	}
 	_, err = s.b.Stat(ctx, s.prefix+"none")
+	if errors.Is(err, ErrDenied) {
+		return fmt.Errorf("a missing key is reported as forbidden; grant s3:ListBucket on the bucket without a prefix condition: %w", err)
+	}
 	return s.tells(err, ErrNotFound, "a missing object is told to be missing")
 }
 
@@ -167,6 +170,32 @@ func (s *selfTest) listing(ctx context.Context) error {
 	}
 	if len(got) != 1 || got[0] != want {
 		s.lacks("an object is not listed right after it was written: %q instead of %q", got, want)
+	}
+	return nil
+}
+
+// orderedListing checks the kind of listing that crash recovery and the orphan sweep use.
+func (s *selfTest) orderedListing(ctx context.Context) error {
+	first, second := s.key("order-1"), s.key("order-2")
+	for _, key := range []string{second, first} {
+		if _, err := s.put(ctx, key, selfTestBody, Cond{}); err != nil {
+			return err
+		}
+	}
+	const guarantee = "crash recovery needs ordered listings that start after a key, which S3 directory buckets and this store lack"
+	var got []string
+	for o, err := range s.b.List(ctx, ListOptions{Prefix: s.prefix + "order-", StartAfter: first}) {
+		if err != nil && (passing(err) || errors.Is(err, ErrDenied) || ctx.Err() != nil) {
+			return fmt.Errorf("list in order, starting after a key: %w", err)
+		}
+		if err != nil {
+			s.lacks("%s: %w", guarantee, err)
+			return nil
+		}
+		got = append(got, o.Key)
+	}
+	if len(got) != 1 || got[0] != second {
+		s.lacks("%s: got %q, want %q", guarantee, got, second)
 	}
 	return nil
 }
@@ -228,6 +257,10 @@ func (s *selfTest) conditions(ctx context.Context) error {
 
 func (s *selfTest) refused(ctx context.Context, key string, cond Cond, what string) error {
 	_, err := s.put(ctx, key, "intruder", cond)
+	// Some stores reset the connection when they reject a write. A lost response is not a verdict.
+	for try := 0; try < 5 && errors.Is(err, ErrUnknownOutcome); try++ {
+		_, err = s.put(ctx, key, "intruder", cond)
+	}
 	switch {
 	case err == nil:
 		s.lacks("conditional writes are not obeyed: %s went well", what)

@@ -21,6 +21,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/smithy-go/middleware"
 
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
@@ -50,6 +51,7 @@ func Open(ctx context.Context, c Config) (remote.Bucket, error) {
 		UsePathStyle: c.Addressing == s3wire.AddressPath,
 		HTTPClient:   &http.Client{Transport: t, CheckRedirect: noRedirect},
 		Retryer:      aws.NopRetryer{},
+		APIOptions:   []func(*middleware.Stack) error{omitAcceptEncoding},
 
 		RequestChecksumCalculation:   aws.RequestChecksumCalculationWhenRequired,
 		ResponseChecksumValidation:   aws.ResponseChecksumValidationWhenRequired,
@@ -92,3 +94,10 @@ func (r role) Retrieve(ctx context.Context) (aws.Credentials, error) {
 // noRedirect hands a redirect to the caller: its signature would not fit where
 // it leads, and what it says is that the region is wrong.
 func noRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+
+// omitAcceptEncoding keeps the SDK from signing an Accept-Encoding header, which Google Cloud
+// Storage and some proxies rewrite. The transport never requests compression.
+func omitAcceptEncoding(stack *middleware.Stack) error {
+	_, _ = stack.Finalize.Remove("DisableAcceptEncodingGzip") // absent from some operations
+	return nil
+}

@@ -18,6 +18,8 @@ type Bucket struct {
 	client    Client
 	transport *Transport
 	gate      *remote.Gate // nil: everything passes
+	mode      mode
+	swapLock  chan struct{} // serializes conditional writes in single-writer mode
 
 	// oneByOne is set once the store has refused DeleteObjects: some want a
 	// Content-MD5 that the SDKs no longer send.
@@ -29,19 +31,24 @@ var _ remote.Bucket = (*Bucket)(nil)
 // NewBucket joins what a driver made. The configuration has its defaults and is
 // valid; the client sends over the transport.
 func NewBucket(driver string, c Config, client Client, t *Transport) *Bucket {
-	return &Bucket{cfg: c, driver: driver, client: client, transport: t}
+	return &Bucket{cfg: c, driver: driver, client: client, transport: t, swapLock: make(chan struct{}, 1)}
 }
 
 // UseGate returns the same bucket, with every request passing g. It is what
 // remote.WithGate asks for.
 func (b *Bucket) UseGate(g *remote.Gate) remote.Bucket {
-	return &Bucket{cfg: b.cfg, driver: b.driver, client: b.client, transport: b.transport, gate: g}
+	gated := b.with(b.mode)
+	gated.gate = g
+	return gated
 }
 
 // Caps says what the store can do. Whether it truly obeys conditions is for the
 // self-test at start-up to find out.
 func (b *Bucket) Caps() remote.Caps {
-	return remote.Caps{ConditionalPut: true, StoresCRC32C: b.cfg.Checksum == ChecksumCRC32C}
+	return remote.Caps{
+		ConditionalPut: true, StoresCRC32C: b.checksum() == ChecksumCRC32C,
+		SingleWriter: b.cfg.SingleWriter, MatchCreates: b.mode.matchCreates,
+	}
 }
 
 // String is the bucket's URL without secrets.

@@ -52,6 +52,9 @@ type Config struct {
 	// Checksum is ChecksumCRC32C (the default) or ChecksumMD5, for stores that
 	// refuse x-amz-checksum-* headers. With MD5 the store tells no CRC.
 	Checksum string
+	// SingleWriter replaces conditional writes with a read followed by a write, for stores that
+	// lack them. The operator must ensure that only one process writes below Prefix.
+	SingleWriter bool
 
 	// Credentials, if empty, come from the driver's default chain: environment,
 	// shared files, the machine's role.
@@ -187,6 +190,9 @@ func (c Config) URL(driver string) string {
 	if c.Checksum != ChecksumCRC32C {
 		q.Set("checksum", c.Checksum)
 	}
+	if c.SingleWriter {
+		q.Set("single_writer", "true")
+	}
 	if (c.Addressing == AddressPath) != (c.Endpoint != "") {
 		q.Set("addressing", c.Addressing)
 	}
@@ -235,13 +241,18 @@ func (c *Config) setOption(name, value string, driver *string) error {
 		c.Checksum = value
 	case "addressing":
 		c.Addressing = value
+	case "single_writer":
+		if value != "true" && value != "false" {
+			return fmt.Errorf("bucket URL: single_writer %q: choose true or false", value)
+		}
+		c.SingleWriter = value == "true"
 	case "driver":
 		if value != DriverS3 && value != DriverMinio {
 			return fmt.Errorf("bucket URL: driver %q: choose %s or %s", value, DriverS3, DriverMinio)
 		}
 		*driver = value
 	default:
-		return fmt.Errorf("bucket URL: unknown option %q: endpoint, region, driver, checksum and addressing are known", name)
+		return fmt.Errorf("bucket URL: unknown option %q: endpoint, region, driver, checksum, addressing and single_writer are known", name)
 	}
 	return nil
 }

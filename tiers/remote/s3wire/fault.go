@@ -108,6 +108,9 @@ func (b *Bucket) fail(ctx context.Context, op, key string, e effect, f *flight, 
 	}
 	class := classify(fault)
 	detail := describe(fault, b.cfg)
+	if e == swaps && fault.Status == http.StatusNotImplemented {
+		detail = "501 " + fault.Code + ": conditional writes are not implemented"
+	}
 	open := errors.Is(class, remote.ErrUnavailable) || errors.Is(class, remote.ErrThrottled)
 	if e == swaps && open && fault.Status >= http.StatusInternalServerError {
 		// The answer may come from something in front of the store that

@@ -31,7 +31,7 @@ func (b *Bucket) putParts(ctx context.Context, key string, body remote.Body) (re
 		return remote.Object{}, remote.Fail("put", b.place(key), err)
 	}
 	rctx, f, done := b.attempt(ctx, remote.OpCreateUpload, key, 0, 0)
-	id, err := b.client.CreateUpload(rctx, b.full(key), b.cfg.Checksum)
+	id, err := b.client.CreateUpload(rctx, b.full(key), b.partChecksum())
 	done()
 	if err != nil {
 		return remote.Object{}, b.fail(ctx, "begin upload", key, reads, f, err)
@@ -97,7 +97,7 @@ func (b *Bucket) sendParts(ctx context.Context, key, id string, body remote.Body
 // has failed.
 func (b *Bucket) sendPart(ctx, gctx context.Context, key, id string, number int, body remote.Body, c cut) (Part, uint32, error) {
 	op := fmt.Sprintf("upload part %d", number)
-	src, err := openSummed(body, c.off, c.n, b.cfg.Checksum)
+	src, err := openSummed(body, c.off, c.n, b.partChecksum())
 	if err != nil {
 		return Part{}, 0, remote.Fail(op, b.place(key), err)
 	}
@@ -150,7 +150,7 @@ func linger(ctx, gctx context.Context) (context.Context, context.CancelFunc) {
 
 func (b *Bucket) complete(ctx context.Context, key, id string, size int64, parts []Part, crc uint32) (etag string, err error) {
 	var whole Sum
-	if b.cfg.Checksum == ChecksumCRC32C {
+	if b.partChecksum() == ChecksumCRC32C {
 		whole.CRC32C = encodeCRC(crc)
 	}
 	// Some stores copy the parts together before they answer: a second for

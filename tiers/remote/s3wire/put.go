@@ -24,6 +24,9 @@ func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote
 	if body.Size() > b.cfg.SinglePut {
 		return b.putParts(ctx, key, body)
 	}
+	if o.If != (remote.Cond{}) {
+		return b.putIf(ctx, key, body, o.If)
+	}
 	return b.putOne(ctx, key, body, o.If)
 }
 
@@ -40,8 +43,7 @@ func (b *Bucket) putOne(ctx context.Context, key string, body remote.Body, cond 
 	defer func() { _ = src.Close() }()
 	rctx, f, done := b.attempt(ctx, remote.OpPut, key, size, 0)
 	defer done()
-	cond.ETag = TrimETag(cond.ETag)
-	got, err := b.client.Put(rctx, b.full(key), Upload{Body: src, Size: size, Sum: src.sum, If: cond})
+	got, err := b.client.Put(rctx, b.full(key), Upload{Body: src, Size: size, Sum: src.sum, If: b.sendCond(f, cond)})
 	if err != nil {
 		return remote.Object{}, refused(b.fail(ctx, "put", key, effectOf(cond), f, err), cond)
 	}
@@ -54,7 +56,7 @@ func (b *Bucket) putOne(ctx context.Context, key string, body remote.Body, cond 
 // openPut opens all of body, of which the CRC is known, to be sent. Where the
 // store takes MD5 only, the CRC is checked here in its stead.
 func (b *Bucket) openPut(body remote.Body, crc uint32) (*summed, error) {
-	if b.cfg.Checksum == ChecksumMD5 {
+	if b.checksum() == ChecksumMD5 {
 		src, err := openSummed(body, 0, body.Size(), ChecksumMD5)
 		if err == nil && src.crc != crc {
 			_ = src.Close()
@@ -91,7 +93,7 @@ func effectOf(c remote.Cond) effect {
 
 func (b *Bucket) stored(key string, size int64, etag string, crc uint32) remote.Object {
 	o := remote.Object{Key: key, Size: size, ETag: TrimETag(etag)}
-	if b.cfg.Checksum == ChecksumCRC32C {
+	if b.checksum() == ChecksumCRC32C {
 		o.CRC32C, o.HasCRC = crc, true
 	}
 	return o

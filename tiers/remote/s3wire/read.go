@@ -148,7 +148,7 @@ func (b *Bucket) Stat(ctx context.Context, key string) (remote.Object, error) {
 	}
 	rctx, f, done := b.attempt(ctx, remote.OpHead, key, 0, 0)
 	defer done()
-	h, err := b.client.Head(rctx, b.full(key), b.cfg.Checksum)
+	h, err := b.client.Head(rctx, b.full(key), b.checksum())
 	if err != nil {
 		failed := b.fail(ctx, "stat", key, reads, f, err)
 		done() // whoever holds a place in a lane must not wait for another one

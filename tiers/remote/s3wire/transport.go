@@ -68,13 +68,18 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(req.Context())
 	w := newWatch(cancel)
 	header := t.knobs.Header + f.headerGrace()
+	var conn net.Conn
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { f.reached() },
+		GotConn: func(got httptrace.GotConnInfo) { conn = got.Conn; f.reached() },
 		WroteRequest: func(httptrace.WroteRequestInfo) {
 			w.armUnlessAnswered(header, fmt.Errorf("no answer within %s", header))
 		},
 	})
 	out := req.WithContext(ctx)
+	if f.ifMatch != "" {
+		out.Header = req.Header.Clone()
+		out.Header.Set("If-Match", f.ifMatch)
+	}
 	var body *outgoing
 	if req.Body != nil && req.Body != http.NoBody {
 		body = newOutgoing(ctx, req.Body, f.pass, w, t)
@@ -101,6 +106,14 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		}
 		f.failed(err)
 		return nil, err
+	}
+	if body != nil && resp.StatusCode == http.StatusPreconditionFailed && resp.ContentLength != 0 {
+		// MinIO closes the connection after rejecting a write, without announcing it. The next
+		// write on that connection would have an unknown outcome. The connection is not back in
+		// the pool while the response body is unread, and the status is all that callers need.
+		_ = conn.Close()
+		_ = resp.Body.Close()
+		resp.Body, resp.ContentLength = http.NoBody, 0
 	}
 	resp.Body = &incoming{ctx: ctx, body: resp.Body, watch: w, stall: t.knobs.Stall, errStall: t.errNotReceived, cancel: cancel, flight: f}
 	return resp, nil
