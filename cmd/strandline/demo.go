@@ -30,6 +30,7 @@ const (
 type demoOptions struct {
 	file    string
 	dir     string
+	bucket  string
 	records int
 	keep    bool
 	verbose bool
@@ -49,6 +50,7 @@ record. It listens on loopback only, on free ports.`,
 	}
 	cmd.Flags().StringVar(&o.file, "file", "", "produce the lines of this file instead of made records")
 	cmd.Flags().StringVar(&o.dir, "dir", "", "work in this folder, which must not exist, and leave it (default: a temporary one)")
+	cmd.Flags().StringVar(&o.bucket, "bucket", "", "use a fresh random prefix below this s3://BUCKET/PREFIX URL, and remove it afterwards")
 	cmd.Flags().IntVar(&o.records, "records", 40_000, "how many records to make")
 	cmd.Flags().BoolVar(&o.keep, "keep", false, "go on serving afterwards, until interrupted")
 	cmd.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "show the node's log")
@@ -88,7 +90,12 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, s.stop(), remove()) }()
+	removeObjects, err := useDemoBucket(ctx, &s.config, o.bucket)
+	if err != nil {
+		return errors.Join(err, remove())
+	}
+	defer func() { err = errors.Join(err, s.stop(), removeObjects(), remove()) }()
+	s.say("data %s, bucket %s", s.config.DataDir, s.config.Bucket)
 	for _, step := range []func(context.Context) error{s.start, s.create, s.produce, s.tier, s.loseDisk, s.rebuild, s.start, s.compare, s.serve} {
 		if err := step(ctx); err != nil {
 			return err
@@ -118,7 +125,6 @@ func (s *show) folder() (remove func() error, err error) {
 	s.config.DataDir = filepath.Join(s.dir, "data")
 	s.config.Bucket = "dir:" + filepath.Join(s.dir, "bucket")
 	s.config.Kafka.Listen, s.config.Admin.Listen = "127.0.0.1:0", "127.0.0.1:0"
-	s.say("data %s, bucket %s", s.config.DataDir, s.config.Bucket)
 	return remove, nil
 }
 
