@@ -283,17 +283,18 @@ func TestReport008ConditionsThatAreIgnored(t *testing.T) {
 	})
 }
 
-// TestStoreThatTellsNoChecksums is refused at the start, by name.
+// TestStoreThatTellsNoChecksums falls back to MD5.
 func TestStoreThatTellsNoChecksums(t *testing.T) {
 	each(t, map[string]rules{"checksums stripped": {{Action: faultproxy.StripAnswer, Headers: []string{"X-Amz-Checksum"}, Times: -1}}}, func(s *site, f rules) {
 		s.hurt(f)
 		n, err := s.start()
-		if n != nil {
-			s.down(n)
+		if err != nil {
+			s.t.Fatal(err)
 		}
-		if tiers.KindOf(err) != tiers.InvalidConfig || !strings.Contains(err.Error(), "CRC-32C that came with an object is not kept") {
-			s.t.Errorf("%v", err)
+		if n.Bucket().Caps().StoresCRC32C {
+			s.t.Error("the node relies on checksums that the store does not return")
 		}
+		s.down(n)
 		s.struck()
 	})
 }

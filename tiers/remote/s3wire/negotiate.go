@@ -175,7 +175,7 @@ func (p *probe) conditions(ctx context.Context) error {
 		err = p.try(ctx, p.swap)
 	}
 	if unsupported(err) || errors.Is(err, remote.ErrPrecondition) {
-		return p.reject("keeping a second node off the prefix needs conditional writes, which this store does not enforce (%w); "+
+		return p.reject("only one node may hold the claim, but conditional writes are not obeyed (%w); "+
 			"if you can ensure that only one node ever runs, add single_writer=true to the bucket URL (see docs/OBJECT_STORES.md)", err)
 	}
 	if err != nil {
