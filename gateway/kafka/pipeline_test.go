@@ -126,13 +126,16 @@ func TestPipelineMemoryIsBounded(t *testing.T) {
 func TestPipelineRespondsInOrder(t *testing.T) {
 	testPipeline(t, Limits{}, func(r pipelineRig) {
 		c := r.pipe()
-		for _, topic := range []string{"slow", "fast", "unknown"} {
+		for _, topic := range []string{"slow", "fast"} {
 			c.send(r.request(topic, 100<<10))
 		}
 		r.wantStarted(r.fast, 1)
 		r.wantResponse(c, 1, codeTimedOut, -1)
 		r.wantResponse(c, 2, 0, 0)
-		r.wantResponse(c, 3, codeUnknownPartition, -1)
+		c.send(r.request("slow", 1))
+		c.send(r.request("unknown", 1))
+		r.wantResponse(c, 3, codeTimedOut, -1)
+		r.wantResponse(c, 4, codeUnknownPartition, -1)
 	})
 }
 
