@@ -3,6 +3,7 @@ package gateway
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"net/url"
@@ -44,7 +45,7 @@ func (c *Config) Validate() error {
 		c.checkAdminListener(),
 		c.checkPorts(),
 		c.checkPolicies(),
-		broker.CheckTopicDefaults(c.Bucket != "", c.Topics.Defaults),
+		c.checkTopicDefaults(),
 	)
 }
 
@@ -246,4 +247,12 @@ func isLoopback(host string) bool {
 	}
 	ip, err := netip.ParseAddr(host)
 	return err == nil && ip.Unmap().IsLoopback()
+}
+
+func (c *Config) checkTopicDefaults() error {
+	defaults := maps.Clone(c.Topics.Defaults)
+	if c.Topics.AcceptAnyReplication {
+		delete(defaults, "min.insync.replicas") // the broker checks its range at startup
+	}
+	return broker.CheckTopicDefaults(c.Bucket != "", defaults)
 }

@@ -171,8 +171,8 @@ type Broker struct {
 func Open(ctx context.Context, o Options) (*Broker, error) {
 	o = o.withDefaults()
 	settings, err := newTopicSettings(o.Cache != nil, o.Defaults)
-	if o.Peers {
-		settings, err = newSharedSettings(o.Cache != nil, o.Defaults)
+	if o.Peers || o.AnyReplication {
+		settings, err = newReplicatedSettings(o.Cache != nil, o.Peers, o.Defaults)
 	}
 	if err != nil {
 		return nil, err

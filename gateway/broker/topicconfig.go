@@ -3,6 +3,7 @@ package broker
 import (
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -134,6 +135,25 @@ func ownSettings() []TopicSetting {
 		integer("strandline.flush.interval.ms", "", TypeLong, "1000", 1, math.MaxInt64,
 			"Milliseconds between two syncs where strandline.ack is interval.",
 			func(c *partition.Config, n int64) { c.FlushEvery = millis(n) }),
+		integer("flush.messages", "log.flush.interval.messages", TypeLong, forever, 1, math.MaxInt64,
+			"1 syncs every batch before it is acknowledged, overriding strandline.ack. Larger values have no effect.", nil),
+		integer("flush.ms", "log.flush.interval.ms", TypeLong, forever, 0, math.MaxInt64,
+			"Longest time in milliseconds until a record is synced, if strandline.ack would allow more. 0 syncs every batch before it is acknowledged.", nil),
+	}
+}
+
+// applyFlush lets Kafka's flush settings strengthen strandline.ack. They never weaken it.
+func (s *topicSettings) applyFlush(c *partition.Config, set map[string]string) {
+	messages, _ := s.value(s.byName["flush.messages"], set)
+	interval, _ := s.value(s.byName["flush.ms"], set)
+	ms, _ := strconv.ParseInt(interval, 10, 64) // validated when it was set
+	switch {
+	case messages == "1" || ms == 0:
+		c.Ack = partition.AckFsync
+	case c.Ack == partition.AckInterval:
+		c.FlushEvery = min(c.FlushEvery, millis(ms))
+	case c.Ack == partition.AckOS && interval != forever:
+		c.Ack, c.FlushEvery = partition.AckInterval, millis(ms)
 	}
 }
 
@@ -167,14 +187,14 @@ func newTopicSettings(bucket bool, defaults map[string]string) (*topicSettings, 
 	return newSettings(TopicSettings(bucket), bucket, defaults)
 }
 
-// newSharedSettings are those of nodes that share partitions.
-func newSharedSettings(bucket bool, defaults map[string]string) (*topicSettings, error) {
-	list := TopicSettings(bucket)
-	for i := range list {
-		if list[i].Name == minInSync {
-			list[i] = replicasInSync()
-		}
+// newReplicatedSettings accept any min.insync.replicas. It is enforced only with peers: on a
+// single node the effective value is the number of replicas, one.
+func newReplicatedSettings(bucket, peers bool, defaults map[string]string) (*topicSettings, error) {
+	list, setting := TopicSettings(bucket), replicasInSync()
+	if !peers {
+		setting.apply, setting.Stored = nil, true
 	}
+	list[slices.IndexFunc(list, func(t TopicSetting) bool { return t.Name == minInSync })] = setting
 	return newSettings(list, bucket, defaults)
 }
 
@@ -255,6 +275,7 @@ func (s *topicSettings) config(set map[string]string) partition.Config {
 			t.apply(&c, v)
 		}
 	}
+	s.applyFlush(&c, set)
 	s.settleRetention(&c, set)
 	return c
 }

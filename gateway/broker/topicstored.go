@@ -24,10 +24,8 @@ func storedSettings() []TopicSetting {
 	list := []TopicSetting{
 		fixed("compression.type", "compression.type", TypeString, "producer", "batches are stored as the producer sent them, never compressed again; set compression.type of your producers",
 			"Compression of stored batches. Only producer is offered: the bytes stay as they came."),
-		fixed(minInSync, minInSync, TypeInt, "1", "a single node holds one copy: a write would never be acknowledged",
-			"Copies that acks=all waits for. A single node holds one."),
-		integer("flush.messages", "log.flush.interval.messages", TypeLong, forever, 1, math.MaxInt64, "Records between two syncs. strandline.ack decides here.", nil),
-		integer("flush.ms", "log.flush.interval.ms", TypeLong, forever, 0, math.MaxInt64, "Milliseconds between two syncs. strandline.ack decides here.", nil),
+		fixed(minInSync, minInSync, TypeInt, "1", "a single node holds one copy: set topics.accept_any_replication to accept more anyway",
+			"Copies that acks=all waits for. A single node holds one. With topics.accept_any_replication, larger values are accepted and act as 1."),
 		integer("delete.retention.ms", "log.cleaner.delete.retention.ms", TypeLong, "86400000", 0, math.MaxInt64, "How long compaction keeps tombstones.", nil),
 		integer("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", TypeLong, "0", 0, math.MaxInt64, "Age below which records are not compacted.", nil),
 		integer("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", TypeLong, forever, 1, math.MaxInt64, "Age at which records must be compacted.", nil),

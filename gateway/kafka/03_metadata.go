@@ -104,7 +104,7 @@ func (s *Server) missingTopic(ctx context.Context, req *kmsg.MetadataRequest, na
 	if err := broker.CheckTopicName(name); err != nil {
 		return control.Topic{}, codeOf(err) // and not unknown, though it is that, too (T10)
 	}
-	if req.Version >= 4 && !req.AllowAutoTopicCreation {
+	if isInternal(name) || req.Version >= 4 && !req.AllowAutoTopicCreation {
 		return control.Topic{}, codeUnknownPartition
 	}
 	t, err := s.dir.AutoCreate(ctx, name)
