@@ -73,9 +73,9 @@ clients:
 stores:
 	STRANDLINE_TEST_STORES=1 $(GO) test -count=1 -parallel 8 -timeout 10m ./testenv/stores
 
-# Needs Java 17 and Maven, and for its figures a machine that is otherwise quiet.
+# Needs a JDK 17 and Maven, and for its figures a machine that is otherwise quiet.
 compat:
-	testenv/clients/install java
+	testenv/clients/install java ecosystem
 	STRANDLINE_TEST_COMPAT=docs/COMPATIBILITY.md $(GO) test -count=1 -timeout 20m -v ./testenv/clients/compat
 
 soak: s3srv

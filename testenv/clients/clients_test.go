@@ -34,6 +34,8 @@ func suites() []suite {
 		{name: "kafkajs", limit: time.Minute, run: func(n *node) { n.script("node", "kafkajs.js") }},
 		{name: "platformatic", limit: time.Minute, run: func(n *node) { n.script("node", "platformatic.js") }},
 		{name: "kafka-python", limit: time.Minute, run: func(n *node) { n.script(".venv/bin/python", "kafka_python.py") }},
+		{name: "legacy-python", limit: 2 * time.Minute, run: func(n *node) { n.script(".venv/bin/python", "kafka_python_legacy.py") }},
+		{name: "legacy-go", limit: 6 * time.Minute, run: legacyGo},
 		{name: "confluent-kafka", limit: time.Minute, run: func(n *node) { n.script(".venv/bin/python", "confluent.py") }},
 		{name: "kcat", limit: time.Minute, run: kcat},
 		{name: "java", limit: 5 * time.Minute, run: javaTools},
@@ -56,7 +58,7 @@ func TestClients(t *testing.T) {
 			defer cancel()
 			data := filepath.Join(t.TempDir(), "data")
 			config := fmt.Sprintf("data_dir: %q\nbucket: %q\n%s", data, "dir:"+t.TempDir(), s.config)
-			s.run(&node{TB: t, Process: binary.Serve(t, binary.Options{Path: path, Config: config}), ctx: ctx, data: data})
+			s.run(&node{TB: t, Process: binary.Serve(t, binary.Options{Path: path, Config: config}), ctx: ctx, data: data, program: path})
 		})
 	}
 }
@@ -65,8 +67,9 @@ func TestClients(t *testing.T) {
 type node struct {
 	testing.TB
 	*binary.Process
-	ctx  context.Context // ends with the suite's time
-	data string          // its data directory
+	ctx     context.Context // ends with the suite's time
+	data    string          // its data directory
+	program string          // path of the binary
 }
 
 // command is a program to run, in a folder of this package.

@@ -33,6 +33,23 @@ func confluentGo(n *node) {
 	n.passed(1, command{path: path, args: []string{"-test.v"}})
 }
 
+// legacyGo runs clients that send a wrong max timestamp. Neither retention nor a trim by
+// time may delete their new records.
+func legacyGo(n *node) {
+	path := filepath.Join(n.TempDir(), "suite")
+	n.must(command{dir: "legacy", path: "go", args: []string{"test", "-c", "-o", path}})
+	n.passed(2, command{path: path, args: []string{"-test.v"}})
+	for topic, want := range map[string]int{"sarama-none": 5, "kafka-go": 2} {
+		for _, verb := range []string{"retain", "trim --before 30d --yes"} {
+			n.must(command{path: n.program, args: append(strings.Fields("topic "+verb), topic, "--admin", n.Admin)})
+		}
+		out := n.must(command{path: "kcat", args: []string{"-b", n.Kafka, "-C", "-t", topic, "-e", "-q"}})
+		if got := strings.Count(out, "\n"); got != want {
+			n.Errorf("%s has %d records, want %d", topic, got, want)
+		}
+	}
+}
+
 // passed runs a compiled test binary and wants at least so many tests to pass, and
 // none to fail.
 func (n *node) passed(atLeast int, c command) {
