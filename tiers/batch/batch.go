@@ -9,7 +9,7 @@
 // base offset on, has nothing behind its last byte and, if it is not compressed,
 // room for that many records; only a Decoder looks at the records. What the
 // package allocates is bounded by the bytes it was given and by the cap of the
-// Decoder, never by a length that was read.
+// Decoder, never by a length that was read, except for a zstd window of up to 128 MiB.
 package batch
 
 import (

@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"bufio"
 	"math"
 
 	"github.com/klauspost/compress/gzip"
@@ -42,6 +43,12 @@ type Decoder struct {
 	gzip *gzip.Reader
 	lz4  *lz4.Reader
 	zstd *zstd.Decoder
+
+	// State of streaming and rewriting, also created on first use.
+	window      []byte
+	zstdStream  *zstd.Decoder
+	writer      *bufio.Writer
+	compressors [Zstd + 1]cachedCompressor
 }
 
 // NewDecoder returns a decoder. A maxBytes that is not positive means

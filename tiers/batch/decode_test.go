@@ -287,6 +287,13 @@ func TestRecordsRefuseMalformedRecords(t *testing.T) {
 		if err := NewDecoder(0).Records(packed(None, c.n, c.payload), func(Record) bool { return true }); tiers.KindOf(err) != tiers.CorruptMessage {
 			t.Errorf("%s: %v", c.name, err)
 		}
+		renumbered := strings.Contains(c.name, "offset delta") && !strings.Contains(c.name, "bytes")
+		for _, codec := range codecs() {
+			_, err := NewDecoder(0).Validate(compressed(t, codec, c.n, c.payload), Validation{MaxDecompressed: noLimit})
+			if renumbered != (err == nil) || err != nil && tiers.KindOf(err) != tiers.InvalidRecord {
+				t.Errorf("validate %s, %s: %v", c.name, codec, err)
+			}
+		}
 	}
 	if err := NewDecoder(0).Records(packed(None, 1, good), func(Record) bool { return true }); err != nil {
 		t.Error(err)

@@ -143,45 +143,50 @@ const (
 func (d *Decoder) unsnappy(src []byte) ([]byte, error) {
 	if !bytes.HasPrefix(src, []byte(xerialMagic)) {
 		d.buf = d.buf[:0]
-		return d.snappyBlock(src)
+		return d.snappyBlock(src, d.max)
 	}
 	if len(src) < xerialHeader {
 		return nil, io.ErrUnexpectedEOF
 	}
 	src, d.buf = src[xerialHeader:], d.buf[:0]
 	for len(src) > 0 {
-		if len(src) < 4 {
-			return nil, io.ErrUnexpectedEOF
-		}
-		n := binary.BigEndian.Uint32(src)
-		if src = src[4:]; uint64(n) > uint64(len(src)) {
-			return nil, io.ErrUnexpectedEOF
-		}
-		if _, err := d.snappyBlock(src[:n]); err != nil {
+		block, rest, err := cutXerialBlock(src)
+		if err != nil {
 			return nil, err
 		}
-		src = src[n:]
+		if _, err := d.snappyBlock(block, d.max); err != nil {
+			return nil, err
+		}
+		src = rest
 	}
 	return d.buf, nil
+}
+
+func cutXerialBlock(src []byte) (block, rest []byte, err error) {
+	if len(src) < 4 || int64(binary.BigEndian.Uint32(src)) > int64(len(src)-4) {
+		return nil, nil, io.ErrUnexpectedEOF
+	}
+	end := 4 + int(binary.BigEndian.Uint32(src))
+	return src[4:end], src[end:], nil
 }
 
 // snappyBlock appends the raw snappy block src to d.buf. The length that the
 // block claims is looked at before a byte is allocated for it, and believed only
 // as far as snappy can reach: a copy makes at most 64 bytes of 2.
-func (d *Decoder) snappyBlock(src []byte) ([]byte, error) {
+func (d *Decoder) snappyBlock(src []byte, limit int64) ([]byte, error) {
 	n, err := snappy.DecodedLen(src)
 	if err != nil {
 		return nil, err
 	}
 	have := len(d.buf)
-	if int64(have)+int64(n) > d.max {
+	if int64(have)+int64(n) > limit {
 		return nil, errTooLarge
 	}
 	if int64(n) > int64(len(src))*32 {
 		return nil, snappy.ErrCorrupt
 	}
 	if cap(d.buf)-have < n {
-		size := max(have+n, int(min(int64(have)*2, d.max)))
+		size := max(have+n, int(min(int64(have)*2, limit)))
 		d.buf = append(make([]byte, 0, size), d.buf...)
 	}
 	out, err := snappy.DecodeStrict(d.buf[have:have:have+n], src)

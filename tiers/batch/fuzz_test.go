@@ -120,7 +120,7 @@ func FuzzCheckRecords(f *testing.F) {
 		}
 		bad := 0
 		unread := NewDecoder(1<<16).Records(b, func(r Record) bool {
-			if kind, _ := rules.broken(r); kind != tiers.Other {
+			if r.Key == nil || r.Timestamp != -1 && (r.Timestamp < rules.Oldest || r.Timestamp > rules.Newest) {
 				bad++
 			}
 			return true

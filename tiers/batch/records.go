@@ -32,48 +32,65 @@ func (e *RecordErrors) Error() string {
 	return fmt.Sprintf("%d of its records cannot be taken, the first is number %d: %s", e.All, e.First[0].Index, e.First[0].Reason)
 }
 
-func (e *RecordErrors) add(i int32, reason string) {
-	if e.All++; len(e.First) < mostErrors {
-		e.First = append(e.First, RecordError{i, reason})
+// violations collects the records of a batch that break the rules.
+type violations struct {
+	RecordErrors
+	timestamp bool // a timestamp is among the reasons
+}
+
+// check applies the rules to record i. A timestamp of -1 means none and is always accepted.
+func (v *violations) check(r Rules, i int32, timestamp int64, hasKey bool) {
+	switch {
+	case r.Keys && !hasKey:
+		v.add(i, func() string { return "it has no key, which a compacted topic needs" })
+	case timestamp == -1:
+	case r.Oldest > 0 && timestamp < r.Oldest:
+		v.addTimestamp(i, timestamp, "before", r.Oldest)
+	case r.Newest > 0 && timestamp > r.Newest:
+		v.addTimestamp(i, timestamp, "after", r.Newest)
 	}
 }
 
-// broken returns the first rule that r breaks, and what to say about it, Other if it
-// breaks none. A timestamp of -1 is none, and never wrong.
-func (r Rules) broken(rec Record) (kind tiers.Kind, reason string) {
-	switch {
-	case r.Keys && rec.Key == nil:
-		return tiers.InvalidRecord, "it has no key, which a compacted topic needs"
-	case rec.Timestamp == -1:
-	case r.Oldest > 0 && rec.Timestamp < r.Oldest:
-		return tiers.InvalidTimestamp, fmt.Sprintf("timestamp %d is before %d (message.timestamp.before.max.ms)", rec.Timestamp, r.Oldest)
-	case r.Newest > 0 && rec.Timestamp > r.Newest:
-		return tiers.InvalidTimestamp, fmt.Sprintf("timestamp %d is after %d (message.timestamp.after.max.ms)", rec.Timestamp, r.Newest)
+func (v *violations) addTimestamp(i int32, timestamp int64, side string, bound int64) {
+	v.timestamp = true
+	v.add(i, func() string {
+		return fmt.Sprintf("timestamp %d is %s %d (message.timestamp.%[2]s.max.ms)", timestamp, side, bound)
+	})
+}
+
+func (v *violations) add(i int32, reason func() string) {
+	if v.All++; len(v.First) < mostErrors {
+		v.First = append(v.First, RecordError{i, reason()})
 	}
-	return tiers.Other, ""
+}
+
+func (v *violations) err() error {
+	if v.All == 0 {
+		return nil
+	}
+	kind := tiers.InvalidRecord
+	if v.timestamp {
+		kind = tiers.InvalidTimestamp
+	}
+	return tiers.E(kind, "check records", "", "%w", new(v.RecordErrors))
 }
 
 // CheckRecords decompresses the batch b, which has passed Check, and validates what
 // only the records tell: that there are Count of them with offset deltas 0, 1, 2...
 // (InvalidRecord), and that each keeps to the rules: *RecordErrors, of kind
 // InvalidTimestamp if a timestamp is among the reasons, else InvalidRecord. One that
-// cannot be decompressed is CorruptMessage.
+// cannot be decompressed is CorruptMessage. Produced batches go through Validate instead.
 func (d *Decoder) CheckRecords(b []byte, rules Rules) error {
 	h, err := Parse(b)
 	if err != nil {
 		return err
 	}
-	next, gap, kind, bad := h.BaseOffset, false, tiers.InvalidRecord, RecordErrors{}
+	next, gap, invalid := h.BaseOffset, false, violations{}
 	err = d.Records(b, func(r Record) bool {
 		if gap = r.Offset != next; gap {
 			return false
 		}
-		if k, reason := rules.broken(r); k != tiers.Other {
-			bad.add(int32(r.Offset-h.BaseOffset), reason)
-			if k == tiers.InvalidTimestamp {
-				kind = k
-			}
-		}
+		invalid.check(rules, int32(r.Offset-h.BaseOffset), r.Timestamp, r.Key != nil)
 		next++
 		return true
 	})
@@ -82,8 +99,6 @@ func (d *Decoder) CheckRecords(b []byte, rules Rules) error {
 		return err
 	case gap:
 		return tiers.E(tiers.InvalidRecord, "check records", "", "record %d of the batch has another offset delta", next-h.BaseOffset)
-	case bad.All > 0:
-		return tiers.E(kind, "check records", "", "%w", &bad)
 	}
-	return nil
+	return invalid.err()
 }
