@@ -135,9 +135,9 @@ func TestRow9Bombs(t *testing.T) {
 	if took := after.TotalAlloc - before.TotalAlloc; took > 300<<20 {
 		t.Errorf("looking at it took %d MiB", took>>20)
 	}
-	n.CreateTopic("young", 1, map[string]string{"message.timestamp.before.max.ms": "60000"})
-	if code, _ := produceRaw(t, cl, "young", bomb); code != 10 {
-		t.Errorf("a topic that has its records looked into: code %d, want MESSAGE_TOO_LARGE", code)
+	n.CreateTopic("limited", 1, map[string]string{"strandline.max.decompressed.batch.bytes": "134217728"})
+	if code, _ := produceRaw(t, cl, "limited", bomb); code != 10 {
+		t.Errorf("above the decompressed size limit: code %d, want MESSAGE_TOO_LARGE", code)
 	}
 	n.CreateTopic("small", 1, map[string]string{"max.message.bytes": "10000"})
 	if code, _ := produceRaw(t, cl, "small", bomb); code != 10 {
@@ -160,6 +160,7 @@ func TestRows10to13Batches(t *testing.T) {
 		"row 10: cut off":                {good[:len(good)-1], 2},
 		"row 10: a length that lies":     {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[8:], 7) }), 2},
 		"row 10: records that cannot be": {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[23:], 999); binary.BigEndian.PutUint32(b[57:], 1000) }), 87},
+		"row 10: invalid gzip data":      {spoil(good, func(b []byte) { b[22] = byte(batch.Gzip) }), 87},
 		"row 11: magic 0":                {old(0), 43},
 		"row 11: magic 1":                {old(1), 43},
 		"row 11: an unknown codec":       {spoil(good, func(b []byte) { b[22] = 7 }), 76},
@@ -168,8 +169,8 @@ func TestRows10to13Batches(t *testing.T) {
 		"row 12: a negative last offset": {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[23:], math.MaxUint32) }), 87},
 		"row 12: one offset too many":    {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[23:], 3) }), 87},
 		"row 12: no record":              {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[57:], 0) }), 87},
-		"row 13: the year 292,278,994":   {spoil(good, func(b []byte) { binary.BigEndian.PutUint64(b[35:], math.MaxInt64) }), 32},
-		"row 13: two hours from now":     {spoil(good, func(b []byte) { binary.BigEndian.PutUint64(b[35:], uint64(time.Now().Add(2*time.Hour).UnixMilli())) }), 32},
+		"row 13: the year 292,278,994":   {spoil(good, func(b []byte) { binary.BigEndian.PutUint64(b[27:], math.MaxInt64-1e6) }), 32},
+		"row 13: two hours from now":     {spoil(good, func(b []byte) { binary.BigEndian.PutUint64(b[27:], uint64(time.Now().Add(2*time.Hour).UnixMilli())) }), 32},
 	} {
 		if code, _ := produceRaw(t, cl, "t", c.b); code != c.code {
 			t.Errorf("%s: code %d, want %d", name, code, c.code)

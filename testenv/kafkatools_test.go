@@ -1,6 +1,8 @@
 package testenv_test
 
 import (
+	"bytes"
+	"errors"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -46,5 +48,30 @@ func TestInternalTopicsAreNotAutoCreated(t *testing.T) {
 		if resp, err := req.RequestWith(t.Context(), cl); err != nil || resp.Topics[0].ErrorCode != want {
 			t.Errorf("%s: %+v, %v, want code %d", topic, resp, err, want)
 		}
+	}
+}
+
+func TestCompressionTypeIsApplied(t *testing.T) {
+	n := testenv.Start(t)
+	ctx, cancel := n.Context()
+	defer cancel()
+	value := bytes.Repeat([]byte("compressible "), 10_000)
+	for want, topic := range []string{"uncompressed", "gzip", "snappy", "lz4", "zstd"} {
+		n.CreateTopic(topic, 1, map[string]string{"compression.type": topic})
+		consumer := kafkaClientOf(t, n, kgo.ConsumeTopics(topic))
+		for _, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
+			producer := kafkaClientOf(t, n, kgo.ProducerBatchCompression(codec))
+			if err := producer.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: value}).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+			got := consumer.PollFetches(ctx).Records()
+			if len(got) != 1 || !bytes.Equal(got[0].Value, value) || int(got[0].Attrs.CompressionType()) != want {
+				t.Fatalf("%s: the record produced with %v did not come back in the topic's codec", topic, codec)
+			}
+		}
+	}
+	n.CreateTopic("limited", 1, map[string]string{"strandline.max.decompressed.batch.bytes": "100000"})
+	if err := kafkaClientOf(t, n).ProduceSync(ctx, &kgo.Record{Topic: "limited", Value: value}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
+		t.Errorf("above the decompressed size limit: %v", err)
 	}
 }

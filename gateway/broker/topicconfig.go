@@ -53,7 +53,7 @@ const (
 // TopicSettings lists all settings of topics, by name. bucket says whether the
 // node has one.
 func TopicSettings(bucket bool) []TopicSetting {
-	all := slices.Concat(segmentSettings(), messageSettings(), tierSettings(bucket), retentionSettings(), decidingSettings(), ownSettings(), storedSettings())
+	all := slices.Concat(segmentSettings(), messageSettings(), compressionSettings(), tierSettings(bucket), retentionSettings(), decidingSettings(), ownSettings(), storedSettings())
 	slices.SortFunc(all, func(a, b TopicSetting) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
@@ -81,13 +81,13 @@ func segmentSettings() []TopicSetting {
 func messageSettings() []TopicSetting {
 	return []TopicSetting{
 		integer("max.message.bytes", "message.max.bytes", TypeInt, "1048588", 1, math.MaxInt32,
-			"Largest record batch that is accepted, compressed as it comes.",
+			"Largest record batch that is accepted, both as it is produced and after compression.type is applied.",
 			func(c *partition.Config, n int64) { c.MaxMessageBytes = n }),
 		oneOf("message.timestamp.type", "log.message.timestamp.type", "CreateTime", []string{"CreateTime", "LogAppendTime"},
 			"Whether a record keeps the time that its producer gave it or gets the time of its append.",
 			func(c *partition.Config, v string) { c.LogAppendTime = v == "LogAppendTime" }),
 		integer("message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms", TypeLong, forever, 0, math.MaxInt64,
-			"How far before the node's clock a record's timestamp may be. With a limit every batch is decompressed to look, two at a time. Not looked at with LogAppendTime.",
+			"How far before the node's clock a record's timestamp may be. Not looked at with LogAppendTime.",
 			func(c *partition.Config, n int64) { c.TimestampBefore = window(n) }),
 		integer("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", TypeLong, hour, 0, math.MaxInt64,
 			"How far after the node's clock a record's timestamp may be. Not looked at with LogAppendTime.",
@@ -125,6 +125,7 @@ func tierSettings(bucket bool) []TopicSetting {
 }
 
 func ownSettings() []TopicSetting {
+	inApplyFlush := func(*partition.Config, int64) {} // their effect depends on strandline.ack
 	acks := []string{"fsync", "interval", "os"}
 	return []TopicSetting{
 		oneOf("strandline.ack", "", "fsync", acks,
@@ -136,9 +137,9 @@ func ownSettings() []TopicSetting {
 			"Milliseconds between two syncs where strandline.ack is interval.",
 			func(c *partition.Config, n int64) { c.FlushEvery = millis(n) }),
 		integer("flush.messages", "log.flush.interval.messages", TypeLong, forever, 1, math.MaxInt64,
-			"1 syncs every batch before it is acknowledged, overriding strandline.ack. Larger values have no effect.", nil),
+			"1 syncs every batch before it is acknowledged, overriding strandline.ack. Larger values have no effect.", inApplyFlush),
 		integer("flush.ms", "log.flush.interval.ms", TypeLong, forever, 0, math.MaxInt64,
-			"Longest time in milliseconds until a record is synced, if strandline.ack would allow more. 0 syncs every batch before it is acknowledged.", nil),
+			"Longest time in milliseconds until a record is synced, if strandline.ack would allow more. 0 syncs every batch before it is acknowledged.", inApplyFlush),
 	}
 }
 

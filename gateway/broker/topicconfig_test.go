@@ -76,6 +76,7 @@ func TestKafkaDefaults(t *testing.T) {
 		"strandline.ack":               {TypeString, "fsync"},
 		"strandline.flush.interval.ms": {TypeLong, "1000"},
 
+		"strandline.max.decompressed.batch.bytes":   {TypeInt, "536870912"},
 		"strandline.legal.hold":                     {TypeBoolean, "false"},
 		"strandline.retention.policy":               {TypeString, ""},
 		"strandline.retention.policy.config":        {TypeString, ""},
@@ -122,6 +123,8 @@ func TestSettingsReachThePartition(t *testing.T) {
 	want.Local.SegmentJitter = 300 * time.Millisecond
 	want.Local.IndexBytes, want.Local.IndexInterval = 1200, 1
 	want.MaxMessageBytes, want.LogAppendTime = 1000, true
+	want.Compression.GzipLevel, want.Compression.LZ4Level, want.Compression.ZstdLevel = -1, 9, 3
+	want.MaxDecompressedBytes = 512 << 20
 	want.TimestampBefore, want.TimestampAfter = time.Millisecond, 0
 	want.Ack, want.FlushEvery, want.Remote = partition.AckInterval, 20*time.Millisecond, false
 	seven := plan.Limits{Bytes: -1, Age: 7 * 24 * time.Hour}
@@ -235,7 +238,7 @@ func TestBadSettingsAreRefusedWithAReason(t *testing.T) {
 		"clean up how":    {with, map[string]string{"cleanup.policy": "delete,compress"}, "neither delete nor compact: compress"},
 		"no clean-up":     {with, map[string]string{"cleanup.policy": ""}, "to keep everything set retention.ms=-1"},
 		"policy, compact": {with, map[string]string{"cleanup.policy": "compact", policyModule: "sha256:" + strings.Repeat("0", 64)}, "set it to compact,delete"},
-		"gzip":            {with, map[string]string{"compression.type": "gzip"}, "never compressed again"},
+		"unknown codec":   {with, map[string]string{"compression.type": "brotli"}, "choose one of"},
 		"two replicas":    {with, map[string]string{"min.insync.replicas": "2"}, "a single node holds one copy"},
 		"no bucket":       {without, map[string]string{"remote.storage.enable": "true"}, "no bucket"},
 		"not a number":    {with, map[string]string{"segment.bytes": "1MiB"}, "not a whole number of bytes"},

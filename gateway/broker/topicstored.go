@@ -22,17 +22,12 @@ func replicasInSync() TopicSetting {
 // promise what this server does not do are refused with the reason.
 func storedSettings() []TopicSetting {
 	list := []TopicSetting{
-		fixed("compression.type", "compression.type", TypeString, "producer", "batches are stored as the producer sent them, never compressed again; set compression.type of your producers",
-			"Compression of stored batches. Only producer is offered: the bytes stay as they came."),
 		fixed(minInSync, minInSync, TypeInt, "1", "a single node holds one copy: set topics.accept_any_replication to accept more anyway",
 			"Copies that acks=all waits for. A single node holds one. With topics.accept_any_replication, larger values are accepted and act as 1."),
 		integer("delete.retention.ms", "log.cleaner.delete.retention.ms", TypeLong, "86400000", 0, math.MaxInt64, "How long compaction keeps tombstones.", nil),
 		integer("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", TypeLong, "0", 0, math.MaxInt64, "Age below which records are not compacted.", nil),
 		integer("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", TypeLong, forever, 1, math.MaxInt64, "Age at which records must be compacted.", nil),
 		ratio("min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", "0.5", "Share of a log that must be dirty before it is compacted."),
-		integer("compression.gzip.level", "compression.gzip.level", TypeInt, "-1", -1, 9, "Level of gzip, where the server compresses.", nil),
-		integer("compression.lz4.level", "compression.lz4.level", TypeInt, "9", 1, 17, "Level of lz4, where the server compresses.", nil),
-		integer("compression.zstd.level", "compression.zstd.level", TypeInt, "3", -131072, 22, "Level of zstd, where the server compresses.", nil),
 		boolean("preallocate", "log.preallocate", "false", "Whether a new segment file is preallocated. Room is reserved as the log grows.", nil),
 		boolean("unclean.leader.election.enable", "unclean.leader.election.enable", "false", "Whether a replica that lags may lead. A single node has none.", nil),
 		list("leader.replication.throttled.replicas", "Replicas whose reads by followers are throttled."),
@@ -40,8 +35,8 @@ func storedSettings() []TopicSetting {
 		fixed("remote.copy.lag.ms", "log.remote.copy.lag.ms", TypeLong, "0", "closed segments are copied at once, so that a lost disk takes little with it; larger ones (segment.bytes, segment.ms) are copied later",
 			"How long closed segments wait for their copy. They do not."),
 		integer("remote.copy.lag.bytes", "log.remote.copy.lag.bytes", TypeLong, "-1", -1, math.MaxInt64, "Bytes behind a closed segment that end its wait for its copy. It does not wait.", nil),
-		fixed("max.decompressed.message.bytes", "max.decompressed.message.bytes", TypeInt, "2147483639", "records are stored as they come, and not decompressed for their size; max.message.bytes limits a batch",
-			"Largest record, decompressed. There is no limit but that of clients."),
+		fixed("max.decompressed.message.bytes", "max.decompressed.message.bytes", TypeInt, "2147483639", "single records are not limited; max.message.bytes limits a batch, and strandline.max.decompressed.batch.bytes its decompressed size",
+			"Largest record, decompressed. Only whole batches are limited: see strandline.max.decompressed.batch.bytes."),
 		fixed("errors.deadletterqueue.group.enable", "errors.deadletterqueue.group.enable", TypeBoolean, "false", "share groups are not offered by this version",
 			"Whether share groups may write to the topic what nobody could process. There are no share groups."),
 	}

@@ -2,18 +2,19 @@ package local
 
 import (
 	"context"
+	"runtime"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// maxInspected is how many batches may be decompressed at the same time before they are
-// written.
-const maxInspected = 2
+// maxInspected is how many produced batches may be decompressed or compressed concurrently.
+// The work is CPU-bound, and each decoder holds its codecs' buffers.
+func maxInspected() int { return max(2, runtime.GOMAXPROCS(0)) }
 
 func newDecoders() chan *batch.Decoder {
-	c := make(chan *batch.Decoder, maxInspected)
-	for range maxInspected {
+	c := make(chan *batch.Decoder, maxInspected())
+	for range cap(c) {
 		c <- batch.NewDecoder(0)
 	}
 	return c

@@ -12,7 +12,7 @@ import (
 func TestReport069InspectionsShareMemory(t *testing.T) {
 	d := &Disk{decoders: newDecoders(), scans: make(chan struct{}), dir: "/d"}
 	var done []func()
-	for range maxInspected {
+	for range maxInspected() {
 		_, f, err := d.Inspector(t.Context())
 		must(t, err)
 		done = append(done, f)

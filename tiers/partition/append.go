@@ -88,7 +88,7 @@ func (o *Owner) StartAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 	if !o.id.Leads() {
 		return nil, tiers.E(tiers.NotLeader, "append", o.place, "node %d leads it in epoch %d", o.id.Leader, o.id.Epoch)
 	}
-	h, err := o.check(ctx, r, began)
+	h, err := o.check(ctx, &r, began)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,6 @@
 package partition
 
-// What an append is refused for at the door: all that needs no state.
+// Validation of produced batches: every check that needs no partition state.
 
 import (
 	"context"
@@ -10,24 +10,51 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// check validates a batch against the topic's settings. Records are decompressed only
-// where a setting is about them, few at a time, for a producer chooses what they
-// decompress to.
-func (o *Owner) check(ctx context.Context, r AppendRequest, now time.Time) (batch.Header, error) {
+// check validates a batch against the topic's settings, on the caller's goroutine. It replaces
+// r.Batch with the batch to store, and returns that batch's header.
+func (o *Owner) check(ctx context.Context, r *AppendRequest, now time.Time) (batch.Header, error) {
 	c := *o.config.Load()
-	h, err := checkAppend(r, c, o.place)
-	switch {
-	case err != nil || !looksInside(h, c, now):
-		return h, err
-	case h.Codec() == batch.None:
-		return h, checkRecords(batch.NewDecoder(0), r.Batch, h, c, now, o.place)
-	}
-	d, done, err := o.deps.Disk.Inspector(ctx)
+	h, err := checkAppend(*r, c, o.place)
 	if err != nil {
-		return h, tiers.E(tiers.TimedOut, "append", o.place, "nothing was written: %w", err)
+		return h, err
 	}
-	defer done()
-	return h, checkRecords(d, r.Batch, h, c, now, o.place)
+	var d *batch.Decoder
+	if h.Codec() == batch.None && c.Compression.Target(batch.None) == batch.None {
+		d = batch.NewDecoder(0) // no codec state is needed, so there is no reason to wait
+	} else {
+		var done func()
+		if d, done, err = o.deps.Disk.Inspector(ctx); err != nil {
+			return h, tiers.E(tiers.TimedOut, "append", o.place, "nothing was written: %w", err)
+		}
+		defer done()
+	}
+	r.Batch, err = d.Validate(r.Batch, batch.Validation{
+		Rules: c.recordRules(now), Compression: c.Compression, MaxBytes: c.MaxMessageBytes, MaxDecompressed: c.MaxDecompressedBytes,
+	})
+	if err != nil {
+		return h, tiers.E(tiers.Other, "append", o.place, "%w", err)
+	}
+	return batch.Parse(r.Batch)
+}
+
+// checkDraft validates an uncompressed batch that this node built. Append compresses it.
+func checkDraft(b []byte, c Config, now time.Time, place string) error {
+	if _, err := checkAppend(AppendRequest{Batch: b}, c, place); err != nil {
+		return err
+	}
+	if _, err := batch.NewDecoder(0).Validate(b, batch.Validation{Rules: c.recordRules(now)}); err != nil {
+		return tiers.E(tiers.Other, "append", place, "%w", err)
+	}
+	return nil
+}
+
+// draftBytes is the size up to which a draft fills a batch. It leaves space for the framing
+// that the topic's codec adds to incompressible records.
+func (c Config) draftBytes() int64 {
+	if c.Compression.Target(batch.None) == batch.None {
+		return c.MaxMessageBytes
+	}
+	return c.MaxMessageBytes - c.MaxMessageBytes/64 - 64
 }
 
 // checkAppend is what the header tells, in the order of Kafka: the batch itself, then
@@ -50,18 +77,8 @@ func checkAppend(r AppendRequest, c Config, place string) (batch.Header, error) 
 	return h, nil
 }
 
-// looksInside reports whether the header does not tell that all records are as the topic
-// wants them: it has the newest timestamp, not the oldest, and no keys.
-func looksInside(h batch.Header, c Config, now time.Time) bool {
-	return c.Keyed || !c.LogAppendTime && (c.TimestampBefore > 0 || tooNew(h, c, now))
-}
-
-func tooNew(h batch.Header, c Config, now time.Time) bool {
-	return c.TimestampAfter > 0 && h.MaxTimestamp > now.Add(c.TimestampAfter).UnixMilli()
-}
-
-// checkRecords holds every record against the topic's rules.
-func checkRecords(d *batch.Decoder, b []byte, h batch.Header, c Config, now time.Time, place string) error {
+// recordRules returns what the topic requires of each record.
+func (c Config) recordRules(now time.Time) batch.Rules {
 	rules := batch.Rules{Keys: c.Keyed}
 	if c.TimestampBefore > 0 && !c.LogAppendTime {
 		rules.Oldest = now.Add(-c.TimestampBefore).UnixMilli()
@@ -69,11 +86,5 @@ func checkRecords(d *batch.Decoder, b []byte, h batch.Header, c Config, now time
 	if c.TimestampAfter > 0 && !c.LogAppendTime {
 		rules.Newest = now.Add(c.TimestampAfter).UnixMilli()
 	}
-	if err := d.CheckRecords(b, rules); err != nil {
-		return tiers.E(tiers.Other, "append", place, "%w", err)
-	}
-	if !c.LogAppendTime && tooNew(h, c, now) {
-		return tiers.E(tiers.InvalidTimestamp, "append", place, "the batch says that its newest timestamp is %d, and no record has that", h.MaxTimestamp)
-	}
-	return nil
+	return rules
 }

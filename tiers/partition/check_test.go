@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -106,15 +107,25 @@ func TestTheHeaderDoesNotLie(t *testing.T) {
 	w.config.TimestampAfter = time.Second
 	o := w.open()
 	defer w.close(o)
-	b := dates(t, batch.None, now)
-	binary.BigEndian.PutUint64(b[35:], now+5000)
-	binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)))
-	_, err := o.Append(t.Context(), AppendRequest{Batch: b})
-	wantKind(t, err, tiers.InvalidTimestamp)
+	for i, claimed := range []int64{now + 5000, -1, 5} {
+		newest := now + int64(i)
+		b := dates(t, batch.None, newest, 5)
+		binary.BigEndian.PutUint64(b[35:], uint64(claimed))
+		binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)))
+		res, err := o.Append(t.Context(), AppendRequest{Batch: b})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, query := range []int64{newest, MaxTimestamp} {
+			if at, err := o.ListOffset(t.Context(), query, ReadUncommitted, tiers.NoEpoch); err != nil || at.Offset != res.Base || at.Timestamp != newest {
+				t.Errorf("header %d, lookup of %d: %+v, %v", claimed, query, at, err)
+			}
+		}
+	}
 }
 
 // TestFewProducersAreDecompressedAtOnce: one that cannot be in time is told that
-// nothing was written. What need not be looked into never waits.
+// nothing was written. An uncompressed batch never waits.
 func TestFewProducersAreDecompressedAtOnce(t *testing.T) {
 	w := newWorld(t)
 	w.now = func() time.Time { return time.UnixMilli(1000) }
@@ -122,7 +133,7 @@ func TestFewProducersAreDecompressedAtOnce(t *testing.T) {
 	o := w.open()
 	defer w.close(o)
 	gone, cancel := context.WithCancel(t.Context())
-	for range 2 { // all decoders that there are
+	for range max(2, runtime.GOMAXPROCS(0)) { // all decoders that there are
 		_, done, err := w.disk.Inspector(t.Context())
 		if err != nil {
 			t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -41,6 +42,9 @@ type Config struct {
 	Remote          bool          // remote.storage.enable
 	MinInSync       int           // min.insync.replicas, of appends that ask for all
 	Retention       Retention
+
+	Compression          batch.Compression // compression.type and its levels
+	MaxDecompressedBytes int64             // of one produced batch; 0: batch.DefaultMaxValidated
 }
 
 // Retention says what of a log goes by itself. Its zero value keeps everything.

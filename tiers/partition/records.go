@@ -44,7 +44,7 @@ func (o *Owner) Draft(rs []Record) (Draft, error) {
 	}
 	d, c := Draft{owner: o}, *o.config.Load()
 	for len(rs) > 0 {
-		n := fitting(rs, c.MaxMessageBytes)
+		n := fitting(rs, c.draftBytes())
 		some := slices.Clone(rs[:n])
 		for i := range some {
 			some[i].Offset = tiers.Offset(i)
@@ -54,11 +54,7 @@ func (o *Owner) Draft(rs []Record) (Draft, error) {
 		if err != nil {
 			return Draft{}, tiers.E(tiers.Other, "append", o.place, "%w", err)
 		}
-		h, err := checkAppend(AppendRequest{Batch: b, AllowZstd: true}, c, o.place)
-		if now := o.deps.Now(); err == nil && looksInside(h, c, now) {
-			err = checkRecords(batch.NewDecoder(0), b, h, c, now, o.place)
-		}
-		if err != nil {
+		if err := checkDraft(b, c, o.deps.Now(), o.place); err != nil {
 			return Draft{}, err
 		}
 		d.batches = append(d.batches, draftBatch{b, n})

@@ -164,6 +164,7 @@ func (r *report) clients(t *testing.T, say func(string, ...any)) {
 	}
 	say("| kafka-python | %s | a topic's life |", find(t, python, `kafka-python\S*==(\S+)`))
 	say("| confluent-kafka (librdkafka) | %s | a topic's life |", find(t, python, `confluent-kafka==(\S+)`))
+	say("| sarama, kafka-python | 1.45.0, 2.0.2 | older versions: produce and consume with every codec |")
 	say("| kcat (librdkafka) | Debian's | codecs, look-ups, a group |")
 	say("| Kafka's command-line tools | %s | 17 tools, among them DumpLogSegments, which reads the files of a partition |\n", r.version)
 }
