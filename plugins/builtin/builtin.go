@@ -38,10 +38,10 @@ func reasons() []string {
 	}
 }
 
-// Names returns the names of all policies.
+// Names returns the names of the retention policies. See also CompactionNames.
 func Names() []string { return []string{"time-size", "local-first", "keep-while-unread", "tiered-age"} }
 
-// New returns the policy of that name. Settings are a JSON object of whole numbers; one
+// New returns the retention policy of that name. Settings are a JSON object of whole numbers; one
 // that is not known is an error.
 func New(name string, settings []byte) (Policy, error) {
 	p := Policy{Manifest: plugins.Manifest{
@@ -63,7 +63,7 @@ func New(name string, settings []byte) (Policy, error) {
 		p.Manifest.Config = schema(`{"offload_ms":{"type":"integer","default":0},"drop_local_ms":{"type":"integer","default":86400000},"expire_ms":{"type":"integer","default":2592000000}}`)
 		p.decide, err = read(settings, a, map[string]*int64{"offload_ms": &a.offload, "drop_local_ms": &a.drop, "expire_ms": &a.expire})
 	default:
-		err = unknown(name)
+		err = unknown(name, Names())
 	}
 	if err != nil {
 		return Policy{}, plugins.Fail(plugins.Config, "%w", err)
@@ -71,8 +71,8 @@ func New(name string, settings []byte) (Policy, error) {
 	return p, nil
 }
 
-func unknown(name string) error {
-	return fmt.Errorf("there is no built-in policy %q: want one of %q", name, Names())
+func unknown(name string, known []string) error {
+	return fmt.Errorf("there is no built-in policy %q: want one of %q", name, known)
 }
 
 func schema(properties string) json.RawMessage {
@@ -90,22 +90,37 @@ const longest = 18
 
 // read puts settings where they belong, by their names.
 func read(settings []byte, r rule, known map[string]*int64) (func(*plugins.Pass) []plugins.Decision, error) {
+	if err := readIntegers(settings, known); err != nil {
+		return nil, err
+	}
+	return r.decide, r.valid()
+}
+
+func readIntegers(settings []byte, known map[string]*int64) error {
+	return readSettings(settings, known, func(value []byte, to *int64) (err error) {
+		if *to, err = strconv.ParseInt(string(value), 10, 64); err != nil || len(value) > longest {
+			return fmt.Errorf("want a whole number of at most %d characters", longest)
+		}
+		return nil
+	})
+}
+
+// readSettings parses each setting into its destination and rejects unknown names.
+func readSettings[T any](settings []byte, known map[string]*T, parse func([]byte, *T) error) error {
 	given := map[string]json.RawMessage{}
 	if len(settings) > 0 {
 		if err := json.Unmarshal(settings, &given); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	for name, value := range given {
 		to, ok := known[name]
 		if !ok {
-			return nil, fmt.Errorf("there is no setting %q", name)
+			return fmt.Errorf("there is no setting %q", name)
 		}
-		n, err := strconv.ParseInt(string(value), 10, 64)
-		if err != nil || len(value) > longest {
-			return nil, fmt.Errorf("%s is %s: want a whole number of at most %d characters", name, value, longest)
+		if err := parse(value, to); err != nil {
+			return fmt.Errorf("%s is %s: %w", name, value, err)
 		}
-		*to = n
 	}
-	return r.decide, r.valid()
+	return nil
 }

@@ -9,4 +9,10 @@
 //
 // All of them copy closed segments to the bucket, and leave it to the envelope to
 // know what must never go.
+//
+// The compaction policies (NewCompaction) all drop superseded records:
+//
+//	keep-latest    drops nothing else
+//	tombstone-age  also drops tombstones that are at least age_ms old
+//	key-prefix     also drops every record whose key starts with one of prefixes
 package builtin

@@ -17,7 +17,7 @@ var modules embed.FS
 func Module(name string) ([]byte, error) {
 	module, err := modules.ReadFile("c/" + name + ".wasm")
 	if err != nil {
-		return nil, plugins.Fail(plugins.Missing, "%w", unknown(name))
+		return nil, plugins.Fail(plugins.Missing, "%w", unknown(name, append(Names(), CompactionNames()...)))
 	}
 	return module, nil
 }

@@ -34,8 +34,8 @@ func load(t testing.TB, h *wasm.Host, name, settings string) (*wasm.Policy, erro
 		t.Fatal(err)
 	}
 	limits := plugins.DefaultLimits()
-	limits.RetentionTime = 20 * time.Second
-	return h.Load(t.Context(), wasm.Source{Module: module, Config: []byte(settings), Grant: plugins.Granted{Capabilities: []plugins.Capability{plugins.MayExpire}, Limits: limits}})
+	limits.RetentionTime, limits.CompactionTime = 20*time.Second, 20*time.Second
+	return h.Load(t.Context(), wasm.Source{Module: module, Config: []byte(settings), Grant: plugins.Granted{Capabilities: []plugins.Capability{plugins.MayExpire, plugins.MayDropLatest}, Limits: limits}})
 }
 
 // ask begins a run of a module that a test has to have.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/plugins/builtin"
 	"github.com/strandline-io/strandline/wasm"
 	"github.com/strandline-io/strandline/wasm/meter"
@@ -22,13 +23,13 @@ var update = flag.Bool("update", false, "write the built-in policies anew")
 func TestBuiltInModules(t *testing.T) {
 	h := openHost(t)
 	sources := filepath.Join("..", "..", "..", "..", "plugins", "builtin", "c")
-	for _, name := range builtin.Names() {
-		twin, err := builtin.New(name, nil)
+	for _, name := range append(builtin.Names(), builtin.CompactionNames()...) {
+		manifest, check, err := nativePolicy(t, name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		p := create(t, "c", name, "")
-		p.Manifest = twin.Manifest
+		p.Manifest = manifest
 		for from, to := range map[string]string{name + ".c": p.Language.Source, "rules.h": "rules.h"} {
 			text, err := os.ReadFile(filepath.Join(sources, from))
 			if err = errors.Join(err, os.WriteFile(filepath.Join(p.Dir, to), text, 0o600)); err != nil {
@@ -52,17 +53,37 @@ func TestBuiltInModules(t *testing.T) {
 			}
 			continue
 		}
-		run(t, h, built, "", func(r *wasm.Run) {
-			random := rand.New(rand.NewPCG(1, 2))
-			for i := range 200 {
-				pass := randomPass(random, i%20)
-				got, err := r.Retain(pass)
-				if want, _ := twin.Retain(pass); err != nil || !slices.Equal(got, want) {
-					t.Fatalf("%s about %+v: %+v, %v, want %+v", name, pass, got, err, want)
-				}
-			}
-		})
+		run(t, h, built, "", check)
 	}
+}
+
+// nativePolicy returns the manifest of a built-in policy, and a function that compares a module
+// with the policy's Go implementation.
+func nativePolicy(t *testing.T, name string) (plugins.Manifest, func(*wasm.Run), error) {
+	t.Helper()
+	if slices.Contains(builtin.CompactionNames(), name) {
+		native, err := builtin.NewCompaction(name, nil)
+		return native.Manifest, func(r *wasm.Run) {
+			b := &plugins.Batch{Now: now, Flags: plugins.BatchExplain, CleanBefore: 3, Records: []plugins.Record{
+				{Key: []byte("a"), Superseded: true}, {Offset: 1, Key: []byte("a")}, {Offset: 2, Key: []byte("b"), Timestamp: now},
+			}}
+			got, err := r.Compact(b)
+			if want, _ := native.Compact(b); err != nil || !slices.Equal(got, want) {
+				t.Fatalf("%s: %+v, %v, want %+v", name, got, err, want)
+			}
+		}, err
+	}
+	native, err := builtin.New(name, nil)
+	return native.Manifest, func(r *wasm.Run) {
+		random := rand.New(rand.NewPCG(1, 2))
+		for i := range 200 {
+			pass := randomPass(random, i%20)
+			got, err := r.Retain(pass)
+			if want, _ := native.Retain(pass); err != nil || !slices.Equal(got, want) {
+				t.Fatalf("%s about %+v: %+v, %v, want %+v", name, pass, got, err, want)
+			}
+		}
+	}, err
 }
 
 // compiler is what a module says of those that made it.
