@@ -79,6 +79,7 @@ type trimmable interface {
 	Identity() partition.Identity
 	View() *partition.View
 	ListOffset(ctx context.Context, ts int64, iso partition.Isolation, current tiers.LeaderEpoch) (partition.OffsetAt, error)
+	FindUnindexed(ctx context.Context, ts int64, end tiers.Offset) (partition.OffsetAt, error)
 	Segments(ctx context.Context) ([]partition.SegmentInfo, error)
 }
 
@@ -96,6 +97,17 @@ func planTrim(ctx context.Context, o trimmable, t Trim) (Trimmed, error) {
 	if err != nil {
 		return Trimmed{}, err
 	}
+	unindexed := int64(-1) // timestamp of a record that would be deleted and is not older than Before
+	if t.Before != nil {
+		switch at, err := o.FindUnindexed(ctx, *t.Before, to); {
+		case err != nil:
+			return Trimmed{}, tiers.E(tiers.Other, "trim", id.Name.String(), "cannot verify the age of the records; retry, or trim by offset only: %w", err)
+		case at.Offset != tiers.NoOffset && t.To == nil:
+			to = at.Offset
+		default:
+			unindexed = at.Timestamp
+		}
+	}
 	out := Trimmed{Gen: id.Gen, LogStart: v.LogStart, Offset: max(to, v.LogStart), Newest: -1}
 	for _, s := range segments {
 		if s.Ends(v.LogStart, out.Offset) {
@@ -107,6 +119,7 @@ func planTrim(ctx context.Context, o trimmable, t Trim) (Trimmed, error) {
 	if out.Newest, err = newest(ctx, o, segments, out.LogStart, out.Offset); err != nil {
 		return Trimmed{}, err
 	}
+	out.Newest = max(out.Newest, unindexed)
 	out.Newer = t.Before != nil && out.Newest >= *t.Before
 	return out, nil
 }

@@ -41,6 +41,10 @@ func (s *stamped) ListOffset(_ context.Context, ts int64, _ partition.Isolation,
 	return partition.OffsetAt{Offset: tiers.NoOffset, Timestamp: -1}, nil
 }
 
+func (*stamped) FindUnindexed(context.Context, int64, tiers.Offset) (partition.OffsetAt, error) {
+	return partition.OffsetAt{Offset: tiers.NoOffset, Timestamp: -1}, nil
+}
+
 func (s *stamped) Segments(context.Context) ([]partition.SegmentInfo, error) {
 	var out []partition.SegmentInfo
 	for base := 0; base < len(s.times); base += s.size {

@@ -38,6 +38,8 @@ type activities struct {
 	reloader  indexReloader
 	uploader  uploader
 	poller    poller
+
+	timestamps timestampVerifier
 }
 
 // registration is an entry of the activity list.
@@ -58,6 +60,7 @@ func (a *activities) list() []registration {
 		{activity: &a.logStart, leaderPlans: true},
 		{activity: &a.disabler, leaderPlans: true},
 		{activity: &a.deleter, leaderPlans: true},
+		{activity: &a.timestamps},
 		{activity: &a.policy},
 		{activity: &a.retention, leaderPlans: true},
 		{activity: &a.reloader},

@@ -104,7 +104,9 @@ func (s *state) onHandoff(h successor) {
 // a leader knows better than its disk: a follower is told.
 func (s *state) reconcile(o opening) error {
 	if s.id.Leads() {
-		return s.lead(o)
+		err := s.lead(o)
+		s.timestamps.validatedFrom = s.authority().end
+		return err
 	}
 	s.committed = s.agreedBefore()
 	s.blank = s.isBlank()

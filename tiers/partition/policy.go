@@ -129,7 +129,7 @@ func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, f
 	p := &plugins.Pass{
 		Topic: s.id.Name.Topic, Partition: s.id.Name.Partition, LeaderEpoch: s.id.Epoch, Flags: flags, Now: now.UnixMilli(),
 		LogStart: m.LogStart, LocalLogStart: m.LocalLogStart, HighWatermark: m.HighWatermark, LastStable: m.LastStable, RemoteEnd: m.RemoteEnd,
-		Protected: protected, RetentionMs: milliseconds(r.Total.Age), RetentionBytes: r.Total.Bytes, Segments: plan.AppendLayout(segments, f, s.index.All()),
+		Protected: protected, RetentionMs: milliseconds(r.Total.Age), RetentionBytes: r.Total.Bytes, Segments: plan.AppendLayout(segments, f, s.timestamps.correctRows(s.index.All())),
 	}
 	for i := range p.Segments {
 		seg := &p.Segments[i]
@@ -152,7 +152,7 @@ func milliseconds(age time.Duration) int64 {
 // evaluate asks the policy, unless it is being asked or has failed just now.
 func (pe *policyEvaluator) evaluate(s *state, now time.Time, protected tiers.Offset) {
 	r := s.config.Retention
-	if r.Policy == (Policy{}) || pe.busy || s.indexIncomplete() {
+	if r.Policy == (Policy{}) || pe.busy || s.timestamps.busy || s.indexIncomplete() {
 		return
 	}
 	if h := pe.hold; h != nil && now.Before(h.Next) {
@@ -230,6 +230,9 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 	s.retention.checkClock(s, now)
 	p := pe.input(s, now, r.protected, 0)
 	ds, cuts := pe.envelope(s).Clamp(r.pass, p, r.answer.Decisions, drift(s.retention.clock.trusted, now))
+	if end := expiredEnd(p, ds); s.timestamps.expirable(s, now, end, plan.Forever) < end {
+		return // the policy is invoked again with verified timestamps
+	}
 	pe.passes++
 	before := pe.last.Cuts
 	pe.last = Judged{At: now, Cuts: cuts}
@@ -261,6 +264,16 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 		s.evictor.evictTo(s, free)
 	}
 	s.logStart.request(start, reasonPolicy)
+}
+
+// expiredEnd returns the end of the last segment that the decisions expire, or 0.
+func expiredEnd(p *plugins.Pass, ds []plugins.Decision) tiers.Offset {
+	for i, d := range slices.Backward(ds) {
+		if d.Action == plugins.Expire {
+			return p.Segments[i].End
+		}
+	}
+	return 0
 }
 
 // envelope is what the topic keeps from its policy now.

@@ -205,6 +205,9 @@ func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Off
 		p = plan.Retention(f, now)
 		p.Protect(f, protected)
 	}
+	if p.ByAge {
+		p.LogStart = max(s.authority().start, s.timestamps.expirable(s, now, p.LogStart, s.config.Retention.Total.Age))
+	}
 	re.reportHeld(s, p.Held)
 	re.reportFutureDated(s, p.Dated)
 	s.evictor.evictTo(s, p.DropBefore)
@@ -275,13 +278,13 @@ func (s *state) rowList() []tiers.RemoteSegment {
 func (re *retentionEnforcer) facts(s *state, rows []tiers.RemoteSegment) plan.PassFacts {
 	m, a := s.marks(), s.authority()
 	total, onDisk := re.limits(s)
-	return plan.PassFacts{
+	return s.timestamps.correct(plan.PassFacts{
 		Total: plan.TotalFacts{
 			Rows: rows, Local: localFacts(s.local.Segments()), Lineage: a.lineage,
 			Floor: a.start, LogEnd: a.end, Copying: s.uploader.currentBase(), Limits: total, Suspended: s.indexIncomplete(),
 		},
 		HighWatermark: m.HighWatermark, RemoteEnd: m.RemoteEnd, Copied: s.tiered(), Local: onDisk,
-	}
+	})
 }
 
 // reportHeld tells of a segment that would be due but for a record from the future
@@ -342,7 +345,9 @@ func (re *retentionEnforcer) plan(s *state) {
 	if len(re.waiters) == 0 || re.queryingGroups || s.policy.busy || s.logStart.busy || s.logStart.target > s.view.LogStart || s.indexIncomplete() || !s.deleter.idle(s.plannedAt) || s.disabler.busy || s.evictor.busy || !s.plannedAt.Before(re.at) {
 		return
 	}
-	re.notifyWaiters(nil)
+	if !s.timestamps.busy {
+		re.notifyWaiters(nil)
+	}
 }
 
 // notifyWaiters answers everybody who waits for retention.

@@ -71,7 +71,7 @@ const (
 // kindOf sorts jobs by what they wait for.
 func kindOf(p Point) jobKind {
 	switch p.Name {
-	case "copy.planned", "copy.started", "forget.check":
+	case "copy.planned", "copy.started", "forget.check", "times.verify":
 		return copyJobs
 	case "remove.mark", "remove.drop", "remove.row", "free.look":
 		return removeJobs

@@ -1,0 +1,55 @@
+package released
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/testenv/binary"
+)
+
+// ageOf returns the retention time, in milliseconds, that now reaches back to some days after
+// the fixture's records.
+func ageOf(days int) int64 {
+	return time.Since(time.UnixMilli(firstTime).AddDate(0, 0, days)).Milliseconds()
+}
+
+func TestWrongHeadersDoNotExpireRecords(t *testing.T) {
+	n := start(t, 0)
+	for topic, startOnceOld := range map[string]int64{
+		"understated-local": 10, "understated-remote": 10,
+		"missing-local": 0, "missing-remote": 0, // these age by their write time
+	} {
+		for _, step := range [][2]int64{{ageOf(-1), 0}, {ageOf(1), startOnceOld}} {
+			n.run(fmt.Sprintf("topic config %s --yes --set retention.ms=%d", topic, step[0]))
+			n.run("topic retain " + topic)
+			n.checkRecords(topic, step[1], 10)
+		}
+	}
+}
+
+func TestWrongHeadersDoNotMisleadPolicies(t *testing.T) {
+	const topic = "understated-remote"
+	n := start(t, 0)
+	for _, step := range [][2]int64{{ageOf(-1), 0}, {ageOf(1), 10}} {
+		n.run(fmt.Sprintf(`topic config %s --yes --set %s=keep --set %[2]s.max.percent=100 --set %[2]s.config={"expire_ms":%d}`, topic, "strandline.retention.policy", step[0]))
+		for range 5 { // outlasts the probation
+			n.run("topic retain " + topic)
+		}
+		n.checkRecords(topic, step[1], 10)
+	}
+}
+
+func TestWrongHeadersDoNotMisleadTrims(t *testing.T) {
+	n := start(t, 0)
+	for _, topic := range []string{"understated-local", "understated-remote", "missing-local", "missing-remote"} {
+		trim := fmt.Sprintf("topic trim %s --yes --before %d", topic, fixtureRecord(topic, 7).Timestamp)
+		_, errs, err := binary.Run(t.Context(), binary.Build(t), nil, strings.Fields(trim+" --to latest --admin "+n.admin)...)
+		if err == nil || !strings.Contains(errs, "--allow-newer") {
+			t.Errorf("%s --to latest: %v: %s", trim, err, errs)
+		}
+		n.run(trim)
+		n.checkRecords(topic, 7, 10)
+	}
+}
