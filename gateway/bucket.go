@@ -155,7 +155,7 @@ func bucketError(op string, b remote.Bucket, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, remote.ErrNoBucket):
-		return tiers.E(tiers.InvalidConfig, op, b.String(), "the bucket does not exist: create it first: %w", err)
+		return tiers.E(tiers.InvalidConfig, op, b.String(), "the bucket does not exist: create it first, or pass --create-bucket to the first start: %w", err)
 	case errors.Is(err, remote.ErrDenied) && strings.Contains(err.Error(), s3wire.NoCredentials):
 		return tiers.E(tiers.InvalidConfig, op, b.String(), "there are no keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment, or s3.access_key and s3.secret_key, or give the machine a role: %w", err)
 	case errors.Is(err, remote.ErrDenied):

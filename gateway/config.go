@@ -30,6 +30,9 @@ type Config struct {
 	DiskMinFree      int64
 	CopyWorkers      int64
 	BucketHedge      bool
+	CreateBucket     bool
+	AutoRebuild      bool
+	ClaimLease       time.Duration
 	Limits           remote.Limits // of what is asked of the bucket, at the start
 	Prices           remote.Prices
 	CacheBytes       int64
@@ -105,6 +108,7 @@ func DefaultConfig() Config {
 		DiskMinFree:      256 << 20,
 		CopyWorkers:      4,
 		BucketHedge:      true,
+		ClaimLease:       30 * time.Second,
 		CacheBytes:       192 << 20,
 		CacheMetaBytes:   64 << 20,
 		SnapshotInterval: 5 * time.Minute,
@@ -152,11 +156,15 @@ func (c *Config) nodeSettings() []setting {
 	return []setting{
 		number("node.id", &c.NodeID, 0, math.MaxInt32, "Id of this node, Kafka's broker id. Partitions remember it: keep it for the life of a data directory."),
 		text("node.rack", &c.NodeRack, "Rack of this node, as clients see it."),
-		text("data_dir", &c.DataDir, "Absolute path of the folder for segments and the control plane. One process at a time may use it."),
+		text("data_dir", &c.DataDir, "Directory for segments and the control plane, used by one process at a time. A relative path in a configuration file is relative to that file. "+
+			"If neither data_dir nor bucket is set, serve keeps both under ./strandline-data."),
 		size("disk.min_free_bytes", &c.DiskMinFree, 0, "Free bytes of the data directory's disk below which no records are taken, so that there is room for what must go on: "+
 			"checkpoints, the control plane, deletions. At most a twentieth of the disk; 0: only writes that fail count."),
-		address("bucket", &c.Bucket, "Where closed segments go: s3://BUCKET/PREFIX?endpoint=URL&region=NAME&driver=s3|minio or dir:/absolute/path. "+
+		address("bucket", &c.Bucket, "Where closed segments go: s3://BUCKET/PREFIX?endpoint=URL&region=NAME&driver=s3|minio or dir:PATH; OBJECT_STORES.md lists all options. "+
 			"Empty: everything stays on local disk. memory: is for trying things out and forgets everything at the end."),
+		boolean("create_bucket", &c.CreateBucket, "Create the S3 bucket at the first start if it does not exist."),
+		boolean("auto_rebuild", &c.AutoRebuild, "Rebuild an empty data directory from the bucket once the previous node has stopped. The node then writes a heartbeat, and exits if none reaches the bucket for claim_lease."),
+		duration("claim_lease", &c.ClaimLease, 0, 24*time.Hour, "With auto_rebuild: how long the node serves without a successful heartbeat, at least 1s. A replacement waits 25% longer."),
 		secret("s3.access_key", &c.S3.AccessKey, "Static access key. Empty: the environment (AWS_ACCESS_KEY_ID, ...), shared files or the machine's role."),
 		secret("s3.secret_key", &c.S3.SecretKey, "Static secret key. Better given by STRANDLINE_S3_SECRET_KEY or the default chain than in a file."),
 		secret("s3.session_token", &c.S3.SessionToken, "Session token that belongs to temporary keys."),
@@ -170,7 +178,7 @@ func (c *Config) nodeSettings() []setting {
 		size("cache.bytes", &c.CacheBytes, 1<<20, "Memory for what was read from the bucket, its indexes and what is on its way included."),
 		size("cache.meta_bytes", &c.CacheMetaBytes, 256<<10, "How much of cache.bytes is for the indexes of segments, about 700 KiB for one of 1 GiB. At most half."),
 		size("cache.disk_bytes", &c.CacheDiskBytes, 0, "Disk for what was read from the bucket and does not fit into cache.bytes. It outlives the process, and gives way when the disk runs short. 0: none; the disk of the data directory is best left to what is not in the bucket yet."),
-		text("cache.dir", &c.CacheDir, "Absolute path of the folder for cache.disk_bytes, of this node alone, best on a disk of its own. Empty: the folder cache in the data directory."),
+		text("cache.dir", &c.CacheDir, "Directory for cache.disk_bytes, of this node alone, best on a disk of its own. Empty: the folder cache in the data directory."),
 		duration("snapshot_interval", &c.SnapshotInterval, time.Second, 24*time.Hour, "How often the whole control plane is written to the bucket. Changes of topics go there at once."),
 		duration("retention_check_interval", &c.RetentionCheck, 100*time.Millisecond, 24*time.Hour, "How often each partition looks for records that retention deletes, Kafka's log.retention.check.interval.ms."),
 		duration("drain_timeout", &c.DrainTimeout, time.Second, time.Hour, "How long a stop may take before what is under way is cut off. Nothing acknowledged is lost."),

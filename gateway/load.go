@@ -74,7 +74,7 @@ func Load(src Sources) (*Loaded, error) {
 	if _, asked := l.origins["kafka.listen"]; !asked && len(l.Kafka.Listeners) > 0 {
 		l.Kafka.Listen = "" // nobody who asks for others wants one that lets everybody in
 	}
-	return l, errors.Join(errs...)
+	return l, errors.Join(append(errs, l.resolvePaths())...)
 }
 
 func (l *Loaded) assign(s setting, value, origin string) error {

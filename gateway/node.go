@@ -84,6 +84,9 @@ type Node struct {
 	kafka    *kafka.Server
 	admin    *admin.Server
 
+	replaces  string // PutID of the claim that auto_rebuild found vacant
+	leaseLost chan error
+
 	serving  atomic.Bool
 	draining atomic.Bool
 	undo     []undo // what Stop does, last first
@@ -102,7 +105,7 @@ type undo struct {
 func Start(ctx context.Context, c Config, d Deps) (*Node, error) {
 	n := &Node{c: c, d: d.withDefaults()}
 	for _, step := range []func(context.Context) error{
-		n.openDisk, n.openBucket, n.checkNewcomer, n.openStore, n.checkRemoteRows, n.takeClaim,
+		n.prepareBucket, n.openDisk, n.openBucket, n.checkNewcomer, n.openStore, n.checkRemoteRows, n.takeClaim,
 		n.openSession, n.openPolicies, n.openBroker, n.openGroups, n.openUsers, n.openAdmin, n.settle, n.openKafka,
 	} {
 		if err := step(ctx); err != nil {

@@ -36,6 +36,8 @@ type RebuildDeps struct {
 	Bucket remote.Bucket    // nil: what Config.Bucket names
 	Log    hclog.Logger     // nil: nothing is logged
 	Now    func() time.Time // nil: time.Now
+
+	replaces string // see control.ClaimOptions.Replaces
 }
 
 // Rebuild brings the cluster of the configured bucket back into the configured
@@ -68,7 +70,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 			return rep, err
 		}
 	}
-	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log}
+	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces}
 	if d.DryRun {
 		return rebuild.Run(ctx, b, nil, o)
 	}

@@ -173,12 +173,13 @@ func (n *Node) takeClaim(ctx context.Context) error {
 		}
 	}
 	n.claimAt = n.d.Now()
-	claim, err := control.AcquireClaim(ctx, n.bucket, o)
+	claim, err := control.AcquireClaim(ctx, n.bucket, n.withLease(o))
 	if err != nil {
 		return err
 	}
 	n.claim = claim
 	n.onStop("give the claim back", n.releaseClaim)
+	n.startHeartbeat(ctx)
 	if n.d.TakeOver {
 		return n.surpass(ctx)
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
@@ -86,7 +87,7 @@ func (c *Config) checkValues() error {
 func (c *Config) checkDataDir() error {
 	switch {
 	case c.DataDir == "":
-		return errors.New("data_dir is not set: give the absolute path of a folder that this node alone uses, as data_dir, --data-dir or STRANDLINE_DATA_DIR")
+		return errors.New("data_dir is not set: give the path of a directory that this node alone uses, as data_dir, --data-dir or STRANDLINE_DATA_DIR")
 	case !filepath.IsAbs(c.DataDir):
 		return fmt.Errorf("data_dir %q is relative: it would move with the working directory; give an absolute path", c.DataDir)
 	case filepath.Clean(c.DataDir) == "/":
@@ -96,6 +97,9 @@ func (c *Config) checkDataDir() error {
 }
 
 func (c *Config) checkBucket() error {
+	if c.AutoRebuild && (c.Bucket == "" || c.ClaimLease < time.Second) {
+		return errors.New("auto_rebuild needs a bucket and a claim_lease of at least 1s")
+	}
 	keys := c.S3.AccessKey != "" || c.S3.SecretKey != "" || c.S3.SessionToken != ""
 	scheme, rest, _ := strings.Cut(c.Bucket, ":")
 	if keys && scheme != "s3" {

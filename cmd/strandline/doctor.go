@@ -27,7 +27,7 @@ Exits with 0 if nothing failed (warnings do not count), else with 1.`,
 		Example: "  strandline doctor --config /etc/strandline.yaml\n  strandline doctor --data-dir /var/lib/strandline --bucket 's3://logs/main?region=eu-central-1' --json",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
-			l, err := loadConfig(c)
+			l, err := loadNodeConfig(c)
 			if err != nil {
 				return usageError{err}
 			}

@@ -171,7 +171,7 @@ func TestDoctorCommand(t *testing.T) {
 		t.Errorf("%v: %s", err, out)
 	}
 	// A failure ends with 1, whatever the form, and what cannot be understood with 2.
-	bad := append(args, "--bucket", "dir:relative")
+	bad := append(args, "--bucket", "ftp:unsupported")
 	if out, err = run(t, append(bad, "--json")...); err == nil || isUsage(err) || !strings.Contains(err.Error(), "checks failed") {
 		t.Errorf("%v: %s", err, out)
 	}
@@ -200,10 +200,10 @@ func TestServeRefusesAConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	for says, args := range map[string][]string{
-		"is relative":    {"--data-dir", "data"},
+		"not expanded":   {"--data-dir", "~/data"},
 		"mount it":       {"--data-dir", data, "--bucket", gone},
 		"two slashes":    {"--data-dir", data, "--bucket", "s3:/logs"},
-		"data_dir is no": {},
+		"data_dir is no": {"--bucket", "memory:"},
 	} {
 		args = append([]string{"serve", "--kafka-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}, args...)
 		if _, err := run(t, args...); !isUsage(err) || !strings.Contains(err.Error(), says) {

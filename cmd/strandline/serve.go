@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -26,13 +27,17 @@ under way, syncs, writes a snapshot to the bucket and exits with 0; a second
 signal ends it at once, which loses nothing that was acknowledged in fsync mode. With
 TLS, SIGHUP has certificates read that have changed.
 
+Without data_dir and bucket, both are directories under ./strandline-data.
+
 Values come from flags, then the environment (STRANDLINE_...), then the file given
 with --config, then the defaults. "strandline config print" shows the outcome.`,
-		Example: `  strandline serve --data-dir /var/lib/strandline --bucket dir:/srv/bucket
+		Example: `  strandline serve
+  strandline serve --data-dir data --bucket 's3://logs?endpoint=http://127.0.0.1:9000' --create-bucket --auto-rebuild
+  strandline serve --data-dir /var/lib/strandline --bucket dir:/srv/bucket
   strandline serve --config /etc/strandline.yaml`,
 		Args: exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
-			l, err := loadConfig(c)
+			l, err := loadNodeConfig(c)
 			if err != nil {
 				return usageError{err}
 			}
@@ -43,8 +48,23 @@ with --config, then the defaults. "strandline config print" shows the outcome.`,
 		},
 	}
 	addConfigFlags(cmd.Flags())
+	cmd.Flags().Lookup("create-bucket").Hidden = false
+	cmd.Flags().Lookup("auto-rebuild").Hidden = false
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "use this data directory although another one, or a later state of it, used the bucket since, and give up what was written then")
 	return cmd
+}
+
+// loadNodeConfig is loadConfig with the default directories of a local node, which it prints.
+func loadNodeConfig(c *cobra.Command) (*gateway.Loaded, error) {
+	l, err := loadConfig(c)
+	if err != nil {
+		return nil, err
+	}
+	used, err := l.UseLocalDefaults()
+	if used && err == nil {
+		fmt.Fprintf(c.ErrOrStderr(), "no data_dir or bucket is configured; using --data-dir %s --bucket %s\n", l.DataDir, l.Bucket)
+	}
+	return l, err
 }
 
 // serve runs the node. Standard output gets one line, once it serves: "ready
@@ -68,12 +88,12 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 		return err
 	}
 	fmt.Fprintf(c.OutOrStdout(), "ready kafka=%s admin=%s\n", node.KafkaAddr(), node.AdminAddr())
-	reloadOnHangUp(c.Context(), l, node)
+	lost := reloadOnHangUp(c.Context(), l, node)
 	ctx, cancel := context.WithTimeout(context.Background(), l.DrainTimeout)
 	defer cancel()
 	ctx, stop := untilNextSignal(ctx)
 	defer stop()
-	return node.Stop(ctx)
+	return errors.Join(lost, node.Stop(ctx))
 }
 
 // sameSignal is how soon after the first signal another one is taken for its echo:
@@ -101,9 +121,10 @@ func untilNextSignal(ctx context.Context) (context.Context, func()) {
 	return ctx, func() { signal.Stop(again); cancel() }
 }
 
-// reloadOnHangUp returns when ctx ends. Until then SIGHUP has certificates read again; a
+// reloadOnHangUp returns when ctx ends, or with an error when the node loses its lease.
+// Until then SIGHUP has certificates read again; a
 // node without any ends with its terminal, as other programs do.
-func reloadOnHangUp(ctx context.Context, l *gateway.Loaded, node *gateway.Node) {
+func reloadOnHangUp(ctx context.Context, l *gateway.Loaded, node *gateway.Node) error {
 	hangUps := make(chan os.Signal, 1)
 	if slices.ContainsFunc(l.Kafka.Opened(), func(k gateway.OpenListener) bool { return k.Certificate() != nil }) {
 		signal.Notify(hangUps, syscall.SIGHUP)
@@ -113,8 +134,10 @@ func reloadOnHangUp(ctx context.Context, l *gateway.Loaded, node *gateway.Node) 
 		select {
 		case <-hangUps:
 			_ = node.Reload() // The node logs it, and goes on with what it had.
+		case err := <-node.LeaseLost():
+			return err
 		case <-ctx.Done():
-			return
+			return nil
 		}
 	}
 }

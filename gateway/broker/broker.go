@@ -283,6 +283,7 @@ func (b *Broker) Now() time.Time { return b.o.Now() }
 
 // Fenced returns why this node must not answer any more, nil while it may.
 func (b *Broker) Fenced() error {
+	b.checkLease()
 	if e := b.fenced.Load(); e != nil {
 		return e
 	}
@@ -295,6 +296,7 @@ func (b *Broker) Catalog() *Catalog { return b.catalog.Load() }
 // Owner returns the owner of a partition: UnknownTopicOrPartition, NotLeader
 // while it opens or closes, StorageFailed with the reason while it is offline.
 func (b *Broker) Owner(topic string, index int32) (*partition.Owner, error) {
+	b.checkLease()
 	e, ok := b.Catalog().byName[topic]
 	if !ok {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", topic, "there is no such topic")
@@ -304,6 +306,7 @@ func (b *Broker) Owner(topic string, index int32) (*partition.Owner, error) {
 
 // OwnerByID is Owner for clients that use topic ids: UnknownTopicID.
 func (b *Broker) OwnerByID(id tiers.TopicID, index int32) (*partition.Owner, error) {
+	b.checkLease()
 	e, ok := b.Catalog().byID[id]
 	if !ok {
 		return nil, tiers.E(tiers.UnknownTopicID, "find partition", id.String(), "there is no topic with this id")

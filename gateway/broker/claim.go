@@ -80,6 +80,16 @@ func (b *Broker) checkClaim(ctx context.Context) error {
 	}
 }
 
+// checkLease fences the node if its claim has a lease that has ended. It runs on the request
+// path, because a process that resumes after a pause can see a request before any timer fires.
+func (b *Broker) checkLease() {
+	if leased, ok := b.o.Claim.(interface{ LeaseError() error }); ok {
+		if err := leased.LeaseError(); err != nil {
+			b.Fence(err)
+		}
+	}
+}
+
 // readClaims reads for r, and then for whoever has asked meanwhile.
 func (b *Broker) readClaims(r *claimRead) {
 	for ; r != nil; r = b.reads.next() {

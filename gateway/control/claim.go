@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -40,6 +41,13 @@ type ClaimOptions struct {
 	NewLine bool
 	Now     func() time.Time
 	Log     hclog.Logger
+	// Lease, if positive, promises that the holder stops serving this long after its last
+	// heartbeat. The caller must run Claim.Heartbeat and obey Claim.LeaseError.
+	Lease time.Duration
+	// Location names the holder's host and data directory.
+	Location string
+	// Replaces, if set, is the PutID of the only claim that may be taken over.
+	Replaces string
 }
 
 // ClaimRecord is the content of the claim object.
@@ -52,6 +60,8 @@ type ClaimRecord struct {
 	PutID      string       `json:"put_id"` // of the write, so that its writer knows it again
 	Released   bool         `json:"released"`
 	At         time.Time    `json:"at"`
+	LeaseMs    int64        `json:"lease_ms,omitempty"` // 0: the holder has no heartbeat
+	Location   string       `json:"location,omitempty"`
 }
 
 // Claim is this node's hold on a bucket prefix: the object cluster/claim, changed
@@ -61,9 +71,13 @@ type Claim struct {
 	bucket remote.Bucket
 	now    func() time.Time
 
-	mu   sync.Mutex // held over a write, so that the two fields agree
-	rec  ClaimRecord
-	etag string
+	rec ClaimRecord // immutable; each write adds PutID, At and Released to a copy
+
+	mu   sync.Mutex // held over a write
+	etag string     // of the latest version known to be this holder's
+
+	deadline atomic.Pointer[time.Time] // of the lease; nil without one
+	leaseErr atomic.Pointer[error]
 }
 
 // ReadClaim returns the claim of a bucket; ok is false if it has none.
@@ -90,6 +104,8 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 			}
 		case err != nil:
 			return nil, claimError("acquire claim", b, err)
+		case o.Replaces != "" && old.PutID != o.Replaces:
+			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(), "node %d renewed or took the claim in the meantime", old.Node)
 		case old.Cluster != o.Cluster:
 			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
 				"the bucket belongs to cluster %s (node %d, since %s) and this node to cluster %s: choose another bucket or prefix, "+
@@ -107,11 +123,15 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		}
 		c := &Claim{bucket: b, now: o.Now, rec: ClaimRecord{
 			Cluster: o.Cluster, Generation: old.Generation + 1, Node: o.Node, Instance: o.Instance, Line: old.Line,
+			LeaseMs: o.Lease.Milliseconds(), Location: o.Location,
 		}}
 		if o.NewLine || old.Line == "" {
 			c.rec.Line = o.Instance
 		}
-		won, err := c.write(ctx, cond)
+		won, err := c.write(ctx, cond, false)
+		if won && !cond.Absent && b.Caps().MatchCreates {
+			err = c.checkGenerationUnused(ctx)
+		}
 		if err != nil {
 			return nil, claimError("acquire claim", b, err)
 		}
@@ -120,6 +140,16 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		}
 	}
 	return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(), "lost %d races: other processes keep starting on this bucket", claimTries)
+}
+
+// checkGenerationUnused covers stores where If-Match creates a missing object. There a write
+// also succeeds if another node took the claim and the object was then deleted.
+func (c *Claim) checkGenerationUnused(ctx context.Context) error {
+	newest, err := unclaimed(ctx, c.bucket, c.rec.Cluster)
+	if err == nil && newest >= c.rec.Generation {
+		return tiers.E(tiers.Conflict, "acquire claim", c.bucket.String(), "another node has already used generation %d; make sure that only one node uses this prefix", newest)
+	}
+	return err
 }
 
 // unclaimed returns the generation of the newest snapshot or change in a bucket whose claim
@@ -139,9 +169,15 @@ func unclaimed(ctx context.Context, b remote.Bucket, cluster string) (last int64
 // somebody else was first. After an error that leaves the outcome open, and
 // after a refusal, which may be the answer to a write of ours whose first answer
 // was lost, the object says who won.
-func (c *Claim) write(ctx context.Context, cond remote.Cond) (won bool, err error) {
-	c.rec.PutID, c.rec.At = uuid.NewString(), c.now().UTC()
-	body, err := json.Marshal(c.rec)
+func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool) (won bool, err error) {
+	rec, began := c.rec, time.Now()
+	rec.PutID, rec.At, rec.Released = uuid.NewString(), c.now().UTC(), released
+	defer func() {
+		if won {
+			c.extendLease(began)
+		}
+	}()
+	body, err := json.Marshal(rec)
 	if err != nil {
 		return false, fmt.Errorf("encode claim: %w", err)
 	}
@@ -166,22 +202,21 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond) (won bool, err erro
 	case err != nil:
 		return false, err
 	}
-	c.etag = etag
-	return now.PutID == c.rec.PutID, nil
+	if now.Instance == rec.Instance && now.Generation == rec.Generation {
+		c.etag = etag
+	}
+	return now.PutID == rec.PutID, nil
 }
 
 // Generation rises with every start on this bucket.
-func (c *Claim) Generation() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.rec.Generation
-}
+func (c *Claim) Generation() int64 { return c.rec.Generation }
 
 // Check reads the claim again: StaleFence if it is somebody else's now.
 func (c *Claim) Check(ctx context.Context) error {
+	if err := c.LeaseError(); err != nil {
+		return err
+	}
 	rec, _, err := readClaim(ctx, c.bucket)
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	switch {
 	case errors.Is(err, remote.ErrNotFound):
 		return tiers.E(tiers.StaleFence, "check claim", c.bucket.String(), "the object %s is gone", claimKey)
@@ -196,18 +231,29 @@ func (c *Claim) Check(ctx context.Context) error {
 
 // Release marks the claim as given up by a clean shutdown; it is never deleted and
 // its generation never falls.
-func (c *Claim) Release(ctx context.Context) error {
+func (c *Claim) Release(ctx context.Context) error { return c.rewrite(ctx, "release claim", true) }
+
+// rewrite replaces this holder's claim. A write can lose to an earlier one of the same holder
+// whose outcome was unknown, so only Check decides that the claim is lost.
+func (c *Claim) rewrite(ctx context.Context, op string, released bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.rec.Released = true
-	won, err := c.write(ctx, remote.Cond{ETag: c.etag})
-	switch {
-	case err != nil:
-		return claimError("release claim", c.bucket, err)
-	case !won:
-		return tiers.E(tiers.StaleFence, "release claim", c.bucket.String(), "another start has taken it over")
+	if err := c.LeaseError(); err != nil {
+		return err
 	}
-	return nil
+	for range 3 {
+		won, err := c.write(ctx, remote.Cond{ETag: c.etag}, released)
+		if err != nil {
+			return claimError(op, c.bucket, err)
+		}
+		if won {
+			return nil
+		}
+		if err := c.Check(ctx); err != nil {
+			return err
+		}
+	}
+	return tiers.E(tiers.RemoteUnavailable, op, c.bucket.String(), "the store did not apply the write")
 }
 
 // readClaim also returns the ETag. What does not decode is read again, so that

@@ -41,8 +41,10 @@ type Options struct {
 	Instance string
 	// Known tells the starts whose claim may be taken; nil takes it from anybody.
 	Known func(instance string) bool
-	Now   func() time.Time
-	Log   hclog.Logger
+	// Replaces, if set, is the PutID of the only claim that may be taken over.
+	Replaces string
+	Now      func() time.Time
+	Log      hclog.Logger
 }
 
 // Run rebuilds into s, which must be empty and is not needed in a dry run, and
@@ -144,6 +146,7 @@ func (r *run) fence(ctx context.Context) (*control.Claim, error) {
 func (r *run) acquire(ctx context.Context, cluster string) (*control.Claim, error) {
 	return control.AcquireClaim(ctx, r.bucket, control.ClaimOptions{
 		Cluster: cluster, Node: r.opts.Node, Instance: cmp.Or(r.opts.Instance, "rebuild-"+uuid.NewString()), Known: r.opts.Known, NewLine: true, Now: r.opts.Now, Log: r.opts.Log,
+		Replaces: r.opts.Replaces,
 	})
 }
 

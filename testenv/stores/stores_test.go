@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -43,6 +44,7 @@ func TestStores(t *testing.T) {
 					t.Run("multipart", s.testMultipart)
 					t.Run("claim", s.testClaim)
 					t.Run("demo", s.testDemo)
+					t.Run("serve", s.testServe)
 				})
 			}
 		})
@@ -183,4 +185,25 @@ func (s store) testDemo(t *testing.T) {
 	if !slices.Equal(keys, []string{"cluster/claim"}) {
 		t.Fatalf("objects after the demo: %q", keys)
 	}
+}
+
+// testServe uses one configuration for the first start, a restart after a crash and a lost disk.
+func (s store) testServe(t *testing.T) {
+	t.Parallel()
+	s.Name += "-" + s.driver
+	data := t.TempDir() + "/data"
+	o := binary.Options{Path: binary.Build(t), Env: s.env(), Config: fmt.Sprintf(
+		"data_dir: %q\nbucket: %q\ncreate_bucket: true\nauto_rebuild: true\nclaim_lease: 12s\n", data, s.URL(s.driver, "p"))}
+	p := binary.Serve(t, o)
+	_, _, err := binary.Run(t.Context(), o.Path, nil, "topic", "create", "orders", "--admin", p.Admin)
+	must(t, err)
+	p.Kill()
+	binary.Serve(t, o).Kill()
+	must(t, os.RemoveAll(data))
+	p = binary.Serve(t, o)
+	topics, _, err := binary.Run(t.Context(), o.Path, nil, "topic", "list", "--admin", p.Admin)
+	if err != nil || !strings.Contains(topics, "orders") {
+		t.Fatalf("topics after the disk was lost: %q, %v", topics, err)
+	}
+	must(t, p.Stop(t.Context()))
 }

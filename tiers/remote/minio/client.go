@@ -193,3 +193,7 @@ func (c *client) ListUploads(ctx context.Context, r s3wire.UploadsRequest) (s3wi
 	}
 	return p, nil
 }
+
+func (c *client) CreateBucket(ctx context.Context, region string) error {
+	return c.core.MakeBucket(ctx, c.cfg.Bucket, miniogo.MakeBucketOptions{Region: region})
+}

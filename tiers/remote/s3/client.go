@@ -149,3 +149,12 @@ func (*client) Fault(err error) s3wire.Fault {
 	}
 	return f
 }
+
+func (c *client) CreateBucket(ctx context.Context, region string) error {
+	in := &awss3.CreateBucketInput{Bucket: &c.bucket}
+	if region != "us-east-1" { // S3 rejects its default region as a location constraint
+		in.CreateBucketConfiguration = &types.CreateBucketConfiguration{LocationConstraint: types.BucketLocationConstraint(region)}
+	}
+	_, err := c.sdk.CreateBucket(ctx, in)
+	return err
+}

@@ -1,0 +1,47 @@
+package gateway
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+)
+
+// localRoot holds the data directory and the bucket of a node that has neither configured.
+const localRoot = "strandline-data"
+
+// UseLocalDefaults places the data directory and a directory bucket under the working directory
+// if neither is configured, and reports whether it did.
+func (l *Loaded) UseLocalDefaults() (bool, error) {
+	// An explicitly empty value is more likely an unset shell variable than a request for defaults.
+	if l.origins["data_dir"] != "" || l.origins["bucket"] != "" || l.DataDir != "" || l.Bucket != "" {
+		return false, nil
+	}
+	l.DataDir, l.Bucket = localRoot+"/data", "dir:"+localRoot+"/bucket"
+	return true, l.resolvePaths()
+}
+
+// resolvePaths makes relative directories absolute. A path from the configuration file is
+// relative to that file, so it does not move with the working directory.
+func (l *Loaded) resolvePaths() error {
+	for _, p := range []struct {
+		key, scheme string
+		value       *string
+	}{{"data_dir", "", &l.DataDir}, {"cache.dir", "", &l.CacheDir}, {"bucket", "dir:", &l.Bucket}} {
+		path, ok := strings.CutPrefix(*p.value, p.scheme)
+		if !ok || path == "" || filepath.IsAbs(path) {
+			continue
+		}
+		if strings.HasPrefix(path, "~") {
+			return fmt.Errorf("%s %q: ~ is not expanded; give the full path", p.key, *p.value)
+		}
+		if strings.HasPrefix(l.origins[p.key], "file ") {
+			path = filepath.Join(filepath.Dir(l.file), path)
+		}
+		path, err := filepath.Abs(path)
+		if err != nil {
+			return fmt.Errorf("%s: %w", p.key, err)
+		}
+		*p.value = p.scheme + path
+	}
+	return nil
+}
