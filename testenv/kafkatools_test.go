@@ -15,16 +15,6 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-func kafkaClientOf(t *testing.T, n *testenv.Node, opts ...kgo.Opt) *kgo.Client {
-	t.Helper()
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(n.KafkaAddr()))...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(cl.Close)
-	return cl
-}
-
 func TestAnyReplicationAcceptsMinInSyncReplicas(t *testing.T) {
 	c := testenv.Config()
 	c.Topics.AcceptAnyReplication = true
@@ -32,7 +22,7 @@ func TestAnyReplicationAcceptsMinInSyncReplicas(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cl := kafkaClientOf(t, n, kgo.RecordRetries(1))
+	cl := kafka(t, n, kgo.RecordRetries(1))
 	if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 3, map[string]*string{"min.insync.replicas": new("2")}, "t"); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +32,7 @@ func TestAnyReplicationAcceptsMinInSyncReplicas(t *testing.T) {
 }
 
 func TestInternalTopicsAreNotAutoCreated(t *testing.T) {
-	cl, unknown := kafkaClientOf(t, testenv.Start(t)), kerr.UnknownTopicOrPartition.Code
+	cl, unknown := kafka(t, testenv.Start(t)), kerr.UnknownTopicOrPartition.Code
 	for topic, want := range map[string]int16{"__consumer_offsets": unknown, "__transaction_state": unknown, "__share_group_state": unknown, "__mine": 0} {
 		req := kmsg.MetadataRequest{AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}
 		if resp, err := req.RequestWith(t.Context(), cl); err != nil || resp.Topics[0].ErrorCode != want {
@@ -58,9 +48,9 @@ func TestCompressionTypeIsApplied(t *testing.T) {
 	value := bytes.Repeat([]byte("compressible "), 10_000)
 	for want, topic := range []string{"uncompressed", "gzip", "snappy", "lz4", "zstd"} {
 		n.CreateTopic(topic, 1, map[string]string{"compression.type": topic})
-		consumer := kafkaClientOf(t, n, kgo.ConsumeTopics(topic))
+		consumer := kafka(t, n, kgo.ConsumeTopics(topic))
 		for _, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
-			producer := kafkaClientOf(t, n, kgo.ProducerBatchCompression(codec))
+			producer := kafka(t, n, kgo.ProducerBatchCompression(codec))
 			if err := producer.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: value}).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
@@ -71,7 +61,7 @@ func TestCompressionTypeIsApplied(t *testing.T) {
 		}
 	}
 	n.CreateTopic("limited", 1, map[string]string{"strandline.max.decompressed.batch.bytes": "100000"})
-	if err := kafkaClientOf(t, n).ProduceSync(ctx, &kgo.Record{Topic: "limited", Value: value}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
+	if err := kafka(t, n).ProduceSync(ctx, &kgo.Record{Topic: "limited", Value: value}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
 		t.Errorf("above the decompressed size limit: %v", err)
 	}
 }

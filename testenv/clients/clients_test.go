@@ -174,6 +174,14 @@ func kcat(n *node) {
 			n.Errorf("kcat %s: %q, want %q", strings.Join(c.args, " "), got, c.want)
 		}
 	}
+	lines := strings.Repeat("recompressed by the node\n", 10_000)
+	for _, codec := range []string{"uncompressed", "gzip", "snappy", "lz4", "zstd"} {
+		n.createTopic(codec, map[string]*string{"compression.type": &codec})
+		run(lines, "-P", "-t", codec)
+		if got := run("", "-C", "-t", codec, "-e", "-q", "-X", "check.crcs=true"); got != lines {
+			n.Errorf("compression.type=%s: read %d bytes, want %d", codec, len(got), len(lines))
+		}
+	}
 	if out := run("", "-L"); !strings.Contains(out, `topic "kcat" with 1 partitions`) {
 		n.Errorf("kcat -L: %s", out)
 	}

@@ -1,7 +1,11 @@
 package released
 
 import (
+	"bytes"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -52,4 +56,29 @@ func TestWrongHeadersDoNotMisleadTrims(t *testing.T) {
 		n.run(trim)
 		n.checkRecords(topic, 7, 10)
 	}
+}
+
+// An unreadable segment ages by its write time, and size retention still applies to it.
+func TestUnverifiableSegmentsAreKept(t *testing.T) {
+	const topic = "understated-remote"
+	dir := extract(t) + "/stopped"
+	must(t, filepath.WalkDir(dir+"/bucket", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		b, err := os.ReadFile(path)
+		must(t, err)
+		return os.WriteFile(path, bytes.ReplaceAll(b, []byte(topic+"-3"), []byte(topic+"-X")), 0o600)
+	}))
+	n := startIn(t, dir, 0)
+	_, errs, err := binary.Run(t.Context(), binary.Build(t), nil, "topic", "trim", topic, "--yes", "--before", "2024-01-01", "--admin", n.admin)
+	if err == nil || !strings.Contains(errs, "cannot verify the age") {
+		t.Errorf("trim: %v: %s", err, errs)
+	}
+	n.run(fmt.Sprintf("topic config %s --yes --set retention.ms=%d", topic, ageOf(1)))
+	n.run("topic retain " + topic)
+	n.expect("topic describe --json "+topic, `"log_start": 0`)
+	n.run("topic config --yes --set retention.bytes=0 " + topic)
+	n.run("topic retain " + topic)
+	n.checkRecords(topic, 10, 10)
 }

@@ -70,7 +70,11 @@ func TestReleasedDataOpens(t *testing.T) {
 // start opens the fixture in this process, with a shifted clock.
 func start(t *testing.T, shift time.Duration, environ ...string) node {
 	t.Helper()
-	dir := extract(t) + "/stopped"
+	return startIn(t, extract(t)+"/stopped", shift, environ...)
+}
+
+func startIn(t *testing.T, dir string, shift time.Duration, environ ...string) node {
+	t.Helper()
 	loaded, err := gateway.Load(gateway.Sources{Environ: environ, Flags: map[string]string{
 		"data-dir": dir + "/data", "bucket": "dir:" + dir + "/bucket", "groups-offsets-retention": "876000h",
 		"kafka-listen": "127.0.0.1:0", "admin-listen": "127.0.0.1:0",
