@@ -73,8 +73,8 @@ func (n node) run(command string) string {
 	return run(n.t, append(strings.Fields(command), "--admin", n.admin)...)
 }
 
-// produce appends a batch to partition 0 and returns its base offset.
-func (n node) produce(topic string, b []byte) int64 {
+// produce appends a batch to partition 0.
+func (n node) produce(topic string, b []byte) {
 	n.t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(n.kafka))
 	must(n.t, err)
@@ -89,7 +89,6 @@ func (n node) produce(topic string, b []byte) int64 {
 	if p.ErrorCode != 0 {
 		n.t.Fatalf("produce to %s: error %d: %s", topic, p.ErrorCode, *p.ErrorMessage)
 	}
-	return p.BaseOffset
 }
 
 func (n node) fill(topic string, from, end int64) {

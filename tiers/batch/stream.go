@@ -45,7 +45,7 @@ func (s *stream) refill(n int) {
 		kept := copy(s.window, s.b)
 		k, err := s.source.Read(s.window[kept:])
 		s.b, s.read = s.window[:kept+k], s.read+int64(k)
-		if err == io.EOF { //nolint:errorlint // A wrapped EOF means truncated input.
+		if err == io.EOF { // a wrapped EOF means truncated input
 			s.source = nil
 		} else if err != nil {
 			s.abort(err)
