@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strandline-io/strandline/cmd/strandline/internal/doctor"
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/wasm"
@@ -74,6 +75,7 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 	for _, w := range l.Warnings {
 		log.Warn(w)
 	}
+	doctor.LimitHeap()
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find this program, which compiles policies: %w", err)

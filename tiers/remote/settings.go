@@ -29,6 +29,7 @@ type LifecycleRule struct {
 	Enabled     bool
 	Prefix      string // of the whole keys that it applies to
 	Filtered    bool   // tags or sizes narrow it further
+	Tagged      bool   // it applies only to tagged objects, and a node tags none
 	Expires     bool   // it deletes objects, by age or date
 	ExpireDays  int    // 0 with Expires: on a date
 	OldVersions bool   // it deletes versions that are not the latest

@@ -1,7 +1,11 @@
 package minio
 
 import (
+	"bytes"
 	"context"
+	"encoding/xml"
+	"io"
+	"net/http"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/lifecycle"
@@ -18,13 +22,28 @@ func (c *client) Versioning(ctx context.Context) (string, error) {
 }
 
 func (c *client) Lifecycle(ctx context.Context) ([]remote.LifecycleRule, error) {
-	l, err := c.core.GetBucketLifecycle(ctx, c.cfg.Bucket)
+	response := &recordingTransport{next: c.transport}
+	core, err := c.connect(response)
 	if err != nil {
+		return nil, err
+	}
+	l, err := core.GetBucketLifecycle(ctx, c.cfg.Bucket)
+	if err != nil {
+		return nil, err
+	}
+	// minio-go keeps only the last transition of a rule.
+	var all struct {
+		Rules []struct {
+			Classes []string `xml:"Transition>StorageClass"`
+		} `xml:"Rule"`
+	}
+	if err := xml.Unmarshal(response.body.Bytes(), &all); err != nil {
 		return nil, err
 	}
 	rules := make([]remote.LifecycleRule, len(l.Rules))
 	for i := range l.Rules {
 		rules[i] = lifecycleRule(&l.Rules[i])
+		rules[i].Moves = all.Rules[i].Classes
 	}
 	return rules, nil
 }
@@ -36,6 +55,7 @@ func lifecycleRule(r *lifecycle.Rule) remote.LifecycleRule {
 		out.Prefix = f.Prefix
 	}
 	out.Filtered = !f.Tag.IsEmpty() || f.ObjectSizeGreaterThan > 0 || f.ObjectSizeLessThan > 0
+	out.Tagged = !f.Tag.IsEmpty() || len(f.And.Tags) > 0
 	if !f.And.IsEmpty() {
 		out.Prefix = f.And.Prefix
 		out.Filtered = len(f.And.Tags) > 0 || f.And.ObjectSizeGreaterThan > 0 || f.And.ObjectSizeLessThan > 0
@@ -44,9 +64,25 @@ func lifecycleRule(r *lifecycle.Rule) remote.LifecycleRule {
 	out.Expires = out.ExpireDays > 0 || !r.Expiration.Date.IsZero()
 	n := r.NoncurrentVersionExpiration
 	out.OldVersions = n.NoncurrentDays > 0 || n.NewerNoncurrentVersions > 0
-	if class := r.Transition.StorageClass; class != "" {
-		out.Moves = []string{class}
-	}
 	out.AbortAfter = time.Duration(r.AbortIncompleteMultipartUpload.DaysAfterInitiation) * 24 * time.Hour
 	return out
+}
+
+// recordingTransport keeps a copy of the latest response body.
+type recordingTransport struct {
+	next http.RoundTripper
+	body bytes.Buffer
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t *recordingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := t.next.RoundTrip(r)
+	if err == nil {
+		t.body.Reset()
+		resp.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.TeeReader(resp.Body, &t.body), resp.Body}
+	}
+	return resp, err
 }

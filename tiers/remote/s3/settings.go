@@ -42,6 +42,7 @@ func lifecycleRule(r types.LifecycleRule) remote.LifecycleRule {
 			out.Prefix = *f.Prefix
 		}
 		out.Filtered = f.Tag != nil || f.ObjectSizeGreaterThan != nil || f.ObjectSizeLessThan != nil
+		out.Tagged = f.Tag != nil || f.And != nil && len(f.And.Tags) > 0
 		if a := f.And; a != nil {
 			out.Prefix = aws.ToString(a.Prefix)
 			out.Filtered = len(a.Tags) > 0 || a.ObjectSizeGreaterThan != nil || a.ObjectSizeLessThan != nil

@@ -19,7 +19,8 @@ const lifecycleXML = `<?xml version="1.0" encoding="UTF-8"?>
   <Rule><ID>whole</ID><Status>Enabled</Status><Filter><Prefix></Prefix></Filter><Expiration><Days>30</Days></Expiration></Rule>
   <Rule><ID>old form</ID><Status>Disabled</Status><Prefix>p/</Prefix><Expiration><Date>2026-01-01T00:00:00Z</Date></Expiration></Rule>
   <Rule><ID>both</ID><Status>Enabled</Status><Filter><And><Prefix>p/topics/</Prefix><Tag><Key>k</Key><Value>v</Value></Tag></And></Filter>
-    <Transition><Days>1</Days><StorageClass>GLACIER</StorageClass></Transition></Rule>
+    <Transition><Days>1</Days><StorageClass>GLACIER</StorageClass></Transition>
+    <Transition><Days>0</Days><StorageClass>GLACIER_IR</StorageClass></Transition></Rule>
   <Rule><ID>clean</ID><Status>Enabled</Status><Filter><Prefix>p/</Prefix></Filter>
     <NoncurrentVersionExpiration><NoncurrentDays>3</NoncurrentDays></NoncurrentVersionExpiration>
     <AbortIncompleteMultipartUpload><DaysAfterInitiation>2</DaysAfterInitiation></AbortIncompleteMultipartUpload></Rule>
@@ -31,7 +32,7 @@ func TestSettings(t *testing.T) {
 	want := []remote.LifecycleRule{
 		{ID: "whole", Enabled: true, Expires: true, ExpireDays: 30},
 		{ID: "old form", Prefix: "p/", Expires: true},
-		{ID: "both", Enabled: true, Prefix: "p/topics/", Filtered: true, Moves: []string{"GLACIER"}},
+		{ID: "both", Enabled: true, Prefix: "p/topics/", Filtered: true, Tagged: true, Moves: []string{"GLACIER", "GLACIER_IR"}},
 		{ID: "clean", Enabled: true, Prefix: "p/", OldVersions: true, AbortAfter: 48 * time.Hour},
 	}
 	for driver := range drivers {

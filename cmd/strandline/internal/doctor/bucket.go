@@ -13,6 +13,7 @@ import (
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
 const (
@@ -42,13 +43,16 @@ func (e *exam) bucketChecks(ctx context.Context) []Check {
 	defer cancel()
 	began := time.Now()
 	if err := e.reach(ctx); err != nil {
+		if errors.Is(err, remote.ErrNoBucket) && e.c.CreateBucket && !e.usedBucket() {
+			return unlooked([]Check{ok("bucket", "%s does not exist yet: the first start creates it", e.bucket)})
+		}
 		return unlooked([]Check{unreachable("bucket", e.bucket.String(), err)})
 	}
 	first := ok("bucket", "%s answers after %s", e.bucket, round(time.Since(began)))
 	if !e.bucket.Caps().StoresCRC32C {
 		first.Found += ", without checksums of whole objects (checksum=md5 in its URL)"
 	}
-	checks := []Check{first, e.selfTest(ctx)}
+	checks := []Check{first, e.selfTest(ctx, r)}
 	if checks[1].Status == OK {
 		checks = append(checks, e.probes(ctx)...)
 	} else {
@@ -139,11 +143,17 @@ func (e *exam) openBucket(ctx context.Context) []Check {
 // missingFolder is what there is to say of a folder that is not there.
 func (e *exam) missingFolder(folder string, err error) Check {
 	c := ok("bucket", "%v", err)
-	if _, err := e.fs.Stat(e.c.DataDir + "/" + gateway.StartsFile); err == nil {
+	if e.usedBucket() {
 		return c.fail("mount it, or correct bucket: this data directory was in use with a bucket, and the folder is gone; a node does not start")
 	}
 	c.Found = folder + " does not exist yet: the first start makes it"
 	return c
+}
+
+// usedBucket reports whether the data directory has been started with a bucket.
+func (e *exam) usedBucket() bool {
+	_, err := e.fs.Stat(e.c.DataDir + "/" + gateway.StartsFile)
+	return err == nil
 }
 
 // reach asks for one object that is not there.
@@ -170,7 +180,8 @@ func unreachable(name, where string, err error) Check {
 	case errors.Is(err, remote.ErrNoBucket):
 		return c.fail("create the bucket %s, or correct its name", where)
 	case errors.Is(err, remote.ErrDenied):
-		return c.fail("check the keys, and that they may get, put, delete and list below the prefix (s3:GetObject, PutObject, DeleteObject, ListBucket, AbortMultipartUpload, ListBucketMultipartUploads)")
+		return c.fail("check the keys, and that they may get, put, delete and list below the prefix (s3:GetObject, PutObject, DeleteObject, ListBucket, AbortMultipartUpload, ListBucketMultipartUploads; " +
+			"with SSE-KMS also kms:GenerateDataKey and kms:Decrypt); a bucket policy may require sse= in the URL")
 	case errors.Is(err, context.Canceled):
 		return skip(name, "interrupted")
 	case errors.Is(err, context.DeadlineExceeded):
@@ -183,16 +194,25 @@ func unreachable(name, where string, err error) Check {
 	return c.fail("the message says what the store has against it; check the URL, the region and the keys")
 }
 
-// selfTest is the one that a start makes.
-func (e *exam) selfTest(ctx context.Context) Check {
-	err := remote.SelfTest(ctx, e.bucket)
+// selfTest runs the checks of a start, with the same retries, and switches r to the negotiated mode.
+func (e *exam) selfTest(ctx context.Context, r *recorder) Check {
+	negotiated, err := s3wire.Negotiate(ctx, r.Bucket)
+	if err == nil {
+		r.Bucket = negotiated
+		err = remote.SelfTest(ctx, remote.WithRetry(r, remote.RetryOptions{}))
+	}
 	c := ok("bucket.promises", "what was written is read and listed at once, ranges, checksums and conditions hold")
+	if wire, isS3 := negotiated.(*s3wire.Bucket); isS3 {
+		c.Found += " (" + wire.Mode() + ")"
+	}
 	switch {
+	case err == nil && r.Caps().SingleWriter:
+		return c.warn("single_writer is set: never run two nodes, or a node and a rebuild, on this prefix")
 	case err == nil:
 		return c
 	case tiers.KindOf(err) == tiers.InvalidConfig:
 		c.Found = err.Error()
-		return c.fail("use another store or another version of it: a node refuses to start on this one")
+		return c.fail("follow the message, or use another store or another version of it: a node refuses to start on this one")
 	}
 	return unreachable(c.Name, e.bucket.String(), err)
 }

@@ -195,3 +195,15 @@ func TestQuantile(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestTaggedAndIntelligentTieringRules(t *testing.T) {
+	for want, rule := range map[Status]remote.LifecycleRule{
+		OK:     {Enabled: true, Expires: true, Filtered: true, Tagged: true},
+		Failed: {Enabled: true, Expires: true, Filtered: true},
+		Warn:   {Enabled: true, Moves: []string{"INTELLIGENT_TIERING"}},
+	} {
+		if c := judgeSettings(remote.Settings{Rules: []remote.LifecycleRule{rule}}); c.Status != want {
+			t.Errorf("%+v: %+v, want %s", rule, c, want)
+		}
+	}
+}

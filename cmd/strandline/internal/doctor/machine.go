@@ -3,6 +3,8 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"os"
+	"runtime/debug"
 
 	"github.com/strandline-io/strandline/gateway"
 )
@@ -42,6 +44,15 @@ func judgeFiles(limit uint64, connections int64) Check {
 		return c.warn("%s, or lower kafka.max_connections", advice)
 	}
 	return c
+}
+
+// LimitHeap sets the Go runtime's soft memory limit to 90% of what the process may use, unless
+// GOMEMLIMIT is set. The memory check relies on it: without a limit, the heap grows to twice the
+// live data between collections.
+func LimitHeap() {
+	if limit, _ := memoryLimit(); limit > 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(limit / 10 * 9)
+	}
 }
 
 // memoryWanted is what a node may take by its configuration, in bytes.

@@ -2,8 +2,10 @@ package doctor
 
 import (
 	"io"
+	"math"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"testing"
 
@@ -95,5 +97,17 @@ func closed(t *testing.T, c io.Closer) {
 	t.Helper()
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestLimitHeap(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
+	available, _ := memoryLimit()
+	for _, env := range []string{"off", ""} {
+		t.Setenv("GOMEMLIMIT", env)
+		LimitHeap()
+		if got := debug.SetMemoryLimit(-1); (got < available) != (env == "") {
+			t.Errorf("GOMEMLIMIT=%s: limit %d with %d bytes available", env, got, available)
+		}
 	}
 }

@@ -29,6 +29,10 @@ func (e *exam) standing(ctx context.Context) Check {
 	case err != nil:
 		return unreachable("bucket.claim", e.bucket.String(), err)
 	}
+	if held := s.Claim; e.c.AutoRebuild && s.New && held != nil && (held.Released || held.LeaseMs > 0) && !e.bucket.Caps().SingleWriter {
+		return ok("bucket.claim", "the data directory is empty and the bucket holds cluster %s", held.Cluster).
+			warn("serve rebuilds it unless the previous node is still running; records that were never uploaded are not recovered")
+	}
 	return judgeStanding(s, e.c.DataDir, e.running.held)
 }
 
@@ -95,7 +99,7 @@ func judgeSettings(s remote.Settings) Check {
 	}
 	cleaned := false
 	for _, r := range s.Rules {
-		if !r.Concerns(s.Prefix) {
+		if r.Tagged || !r.Concerns(s.Prefix) {
 			continue
 		}
 		cleaned = cleaned || r.OldVersions && !r.Filtered
@@ -106,6 +110,10 @@ func judgeSettings(s remote.Settings) Check {
 		if i := slices.IndexFunc(r.Moves, archives); i >= 0 {
 			say(Failed, fmt.Sprintf("lifecycle rule %q moves objects of this prefix to %s", r.ID, r.Moves[i]),
 				"limit the rule to other prefixes: objects of that class cannot be read before they are restored")
+		}
+		if slices.Contains(r.Moves, "INTELLIGENT_TIERING") {
+			say(Warn, fmt.Sprintf("lifecycle rule %q moves objects of this prefix to INTELLIGENT_TIERING", r.ID),
+				"make sure that the optional Archive Access and Deep Archive Access tiers are off: objects there cannot be read")
 		}
 		if r.AbortAfter > 0 && r.AbortAfter < minAbort {
 			say(Warn, fmt.Sprintf("lifecycle rule %q drops unfinished uploads after %s", r.ID, r.AbortAfter),
