@@ -159,7 +159,7 @@ func bucketError(op string, b remote.Bucket, err error) error {
 	case errors.Is(err, remote.ErrDenied) && strings.Contains(err.Error(), s3wire.NoCredentials):
 		return tiers.E(tiers.InvalidConfig, op, b.String(), "there are no keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment, or s3.access_key and s3.secret_key, or give the machine a role: %w", err)
 	case errors.Is(err, remote.ErrDenied):
-		return tiers.E(tiers.InvalidConfig, op, b.String(), "the keys are refused: check them and that they may get, put, delete and list: %w", err)
+		return tiers.E(tiers.InvalidConfig, op, b.String(), "the keys are refused: check them and that they may get, put, delete and list; a bucket policy may also require sse= in the URL: %w", err)
 	case errors.Is(err, remote.ErrUnavailable), errors.Is(err, remote.ErrThrottled):
 		return tiers.E(tiers.RemoteUnavailable, op, b.String(), "the bucket cannot be reached: check the endpoint (its scheme and port too) and the network, then try again: %w", err)
 	}

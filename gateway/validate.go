@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/tiers/remote/s3"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
@@ -163,28 +165,29 @@ func within(path, folder string) bool {
 }
 
 func (c *Config) checkS3Bucket() error {
-	s3, _, err := c.s3Bucket()
+	conf, _, err := c.s3Bucket()
 	if err != nil {
 		return fmt.Errorf("bucket: %w", err)
 	}
-	u, err := url.Parse(s3.Endpoint)
+	u, err := url.Parse(conf.Endpoint)
 	if err != nil {
 		return fmt.Errorf("bucket: the endpoint: %w", err)
 	}
 	if u.Scheme != "http" || isLoopback(u.Hostname()) || c.S3.AllowHTTP {
 		return nil
 	}
-	return fmt.Errorf("bucket: the endpoint %s is plain http on another machine: records would cross the network in the clear; use https, or set s3.allow_http", s3.Endpoint)
+	return fmt.Errorf("bucket: the endpoint %s is plain http on another machine: records would cross the network in the clear; use https, or set s3.allow_http", conf.Endpoint)
 }
 
-// s3Bucket reads the bucket's URL and adds the keys.
+// s3Bucket reads the bucket's URL and adds the keys and the AWS environment.
 func (c *Config) s3Bucket() (s3wire.Config, string, error) {
-	s3, driver, err := s3wire.ParseURL(c.Bucket)
+	conf, driver, err := s3wire.ParseURLOptions(c.Bucket)
 	if err != nil {
 		return s3wire.Config{}, "", err
 	}
-	s3.Credentials = s3wire.Credentials{AccessKey: c.S3.AccessKey, SecretKey: c.S3.SecretKey, SessionToken: c.S3.SessionToken}
-	return s3, driver, s3.Valid()
+	conf.Credentials = s3wire.Credentials{AccessKey: c.S3.AccessKey, SecretKey: c.S3.SecretKey, SessionToken: c.S3.SessionToken}
+	conf, err = s3.Resolve(context.Background(), conf)
+	return conf, driver, err
 }
 
 func (c *Config) checkKafkaListeners() error {

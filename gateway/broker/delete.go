@@ -27,8 +27,9 @@ import (
 // removalSuffix ends the name of the note of a deletion that is under way.
 const removalSuffix = ".removing"
 
-// retireTimeout bounds how long the copies of a deleted topic may take to end.
-const retireTimeout = 30 * time.Second
+// retireTimeout bounds how long a deletion waits for the topic's uploads before it cancels them.
+// The orphan sweep removes an object that the store commits after that.
+const retireTimeout = 2 * time.Second
 
 // withdrawTimeout bounds how long a deletion that failed looks for what became of it.
 const withdrawTimeout = 10 * time.Second

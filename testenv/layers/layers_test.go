@@ -39,8 +39,8 @@ var arrows = map[string]string{
 	"tiers/local":             "tiers tiers/batch tiers/fsys",
 	"tiers/remote":            "tiers tiers/batch",
 	"tiers/remote/s3wire":     "tiers tiers/remote",
-	"tiers/remote/s3":         "tiers tiers/remote tiers/remote/s3wire",
-	"tiers/remote/minio":      "tiers tiers/remote tiers/remote/s3wire",
+	"tiers/remote/s3":         "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
+	"tiers/remote/minio":      "tiers tiers/remote tiers/remote/s3wire tiers/remote/internal/awsenv",
 	"tiers/remote/dir":        "tiers tiers/remote tiers/fsys",
 	"tiers/remote/memory":     "tiers tiers/remote",
 	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys",
@@ -51,6 +51,9 @@ var arrows = map[string]string{
 
 	// Control-plane operations, shared by the SQL engines.
 	"gateway/control/internal/sqlstore": "seal tiers tiers/partition gateway/control",
+
+	// Shared by both S3 drivers.
+	"tiers/remote/internal/awsenv": "tiers/remote/s3wire",
 
 	// Gateway: partition is the only door to a log.
 	"gateway/control":             "seal tiers tiers/remote tiers/partition",

@@ -42,6 +42,7 @@ func TestStores(t *testing.T) {
 					t.Run("verdict", s.testVerdict)
 					t.Run("suite", s.testSuite)
 					t.Run("multipart", s.testMultipart)
+					t.Run("listing", s.testListing)
 					t.Run("claim", s.testClaim)
 					t.Run("demo", s.testDemo)
 					t.Run("serve", s.testServe)
@@ -206,4 +207,24 @@ func (s store) testServe(t *testing.T) {
 		t.Fatalf("topics after the disk was lost: %q, %v", topics, err)
 	}
 	must(t, p.Stop(t.Context()))
+}
+
+// testListing lists keys shaped like a node's, from the positions that crash recovery starts at.
+func (s store) testListing(t *testing.T) {
+	b := s.fresh(t)
+	keys := []string{"topics/a/1/h0/1.log", "topics/a/1/h0/1.meta", "topics/a/1/h1/0.log", "topics/a/10/h0/0.log", "topics/a/2/h0/0.log", "topics/b/0/h0/0.log"}
+	for _, key := range keys {
+		_, err := b.Put(t.Context(), key, remote.BytesBody([]byte("x")), remote.PutOptions{})
+		must(t, err)
+	}
+	for _, after := range append([]string{"", "topics/a/0/", "topics/a/1/", "topics/a/10/", "topics/a/3/", "topics/a/1/h0/1"}, keys...) {
+		var got []string
+		for o, err := range b.List(t.Context(), remote.ListOptions{Prefix: remote.TopicsPrefix, StartAfter: after}) {
+			must(t, err)
+			got = append(got, o.Key)
+		}
+		if want := slices.DeleteFunc(slices.Clone(keys), func(k string) bool { return k <= after }); !slices.Equal(got, want) {
+			t.Errorf("after %q: %q, want %q", after, got, want)
+		}
+	}
 }

@@ -111,6 +111,7 @@ const (
 	noVerdict verdict = iota // there was no answer, or it says nothing
 	wellTaken
 	slowDown
+	congested // an upload got too small a share of the link
 )
 
 // leave gives a place back.
@@ -124,6 +125,9 @@ func (l *lane) leave(began time.Time, v verdict, retryAfter time.Duration) {
 	case v == wellTaken && !old:
 		l.storm = 0
 		l.window = min(float64(l.most), l.window+1/l.window)
+	case v == congested && !old:
+		l.cut = now
+		l.window = min(l.window, max(2, l.window/2)) // two keep the link busy between requests
 	case v == slowDown && !old:
 		l.storm++
 		l.cuts++

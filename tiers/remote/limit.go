@@ -343,7 +343,7 @@ func (p *Passage) Done() {
 		p.giveRequestBack()
 	}
 	if !p.free {
-		p.gate.lanes[k.lane].leave(p.began, verdictOf(p.status), p.retryAfter)
+		p.gate.lanes[k.lane].leave(p.began, p.verdict(), p.retryAfter)
 	}
 }
 
@@ -351,6 +351,22 @@ func (p *Passage) giveRequestBack() {
 	if f := p.gate.requests[p.request.Op.kind().class]; f != nil && !p.free {
 		f.giveBack(1)
 	}
+}
+
+// An upload of at least congestedSize bytes that averages less than congestedRate bytes per second
+// shows that too many uploads share the link.
+const (
+	congestedSize = 1 << 20
+	congestedRate = 256 << 10
+)
+
+// verdict classifies the finished request. Under an upload limit, slowness is intended.
+func (p *Passage) verdict() verdict {
+	v, sent := verdictOf(p.status), p.up.Load()
+	if v != slowDown && sent >= congestedSize && p.gate.up.rate.Load() == 0 && time.Since(p.began) > span(sent, congestedRate) {
+		return congested
+	}
+	return v
 }
 
 // verdictOf reads an HTTP status. 503 is SlowDown, whatever the code beside it

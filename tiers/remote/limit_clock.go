@@ -19,6 +19,7 @@ type patience struct {
 	outer *patience // nil: none
 	over  func()    // called once, when the time is up
 	cause error
+	limit time.Duration // what ReportProgress resets the timer to; 0 ignores progress
 
 	mu    sync.Mutex
 	timer *time.Timer   // runs only while armed and not held
@@ -137,10 +138,25 @@ func (p patient) Err() error {
 // while a Gate holds a request of the context back. cause must not be nil.
 func WithPatience(ctx context.Context, d time.Duration, cause error) (context.Context, context.CancelFunc) {
 	inner, cancel := context.WithCancelCause(ctx)
-	p := &patience{outer: patienceOf(ctx), cause: cause, over: func() { cancel(cause) }}
+	p := &patience{outer: patienceOf(ctx), cause: cause, limit: d, over: func() { cancel(cause) }}
 	p.arm(d)
 	return patient{inner, p}, func() {
 		p.disarm()
 		cancel(nil)
+	}
+}
+
+// ReportProgress restarts every WithPatience timeout of ctx. A driver calls it as an upload
+// advances, so that the upload times out for lack of progress and not for being slow.
+func ReportProgress(ctx context.Context) {
+	for p := patienceOf(ctx); p != nil; p = p.outer {
+		p.mu.Lock()
+		if p.armed && p.limit > 0 {
+			p.left, p.since = p.limit, time.Now()
+			if p.timer != nil {
+				p.timer.Reset(p.limit)
+			}
+		}
+		p.mu.Unlock()
 	}
 }

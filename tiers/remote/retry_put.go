@@ -8,11 +8,12 @@ import (
 	"io"
 )
 
-// Put sends the whole body again after a failure.
+// Put sends the whole body again after a failure, unless the driver retries parts with RetryStep.
 func (r *retrier) Put(ctx context.Context, key string, body Body, o PutOptions) (out Object, err error) {
 	if o.If != (Cond{}) {
 		return r.putIf(ctx, key, body, o)
 	}
+	ctx = context.WithValue(ctx, stepRetrierKey{}, r)
 	err = r.do(ctx, "put", key, body.Size(), func(ctx context.Context) error {
 		out, err = r.Bucket.Put(ctx, key, body, o)
 		return err

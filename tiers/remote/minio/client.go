@@ -8,8 +8,10 @@ import (
 
 	miniogo "github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/internal/awsenv"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
@@ -22,6 +24,8 @@ const (
 
 // client is s3wire.Client on minio-go.
 type client struct {
+	*awsenv.Credentials
+	sse       encrypt.ServerSide
 	cfg       Config
 	keys      *credentials.Credentials
 	transport *s3wire.Transport
@@ -29,7 +33,7 @@ type client struct {
 }
 
 func (c *client) Put(ctx context.Context, key string, u s3wire.Upload) (s3wire.Stored, error) {
-	o := miniogo.PutObjectOptions{DisableContentSha256: true}
+	o := miniogo.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: c.sse, StorageClass: c.cfg.StorageClassOf(key)}
 	if u.Sum.CRC32C != "" {
 		// minio-go sends a "metadata" of an X-Amz- name as that header.
 		o.UserMetadata = map[string]string{headerCRC32C: u.Sum.CRC32C}
@@ -132,8 +136,8 @@ func (c *client) DeleteOne(ctx context.Context, key string) error {
 // Fault reads minio-go's error. One without a status was not an answer, but for
 // the errors of single keys within DeleteMany.
 func (*client) Fault(err error) s3wire.Fault {
-	if errors.Is(err, errNoKeys) {
-		return s3wire.Fault{Code: s3wire.NoCredentials, Message: errNoKeys.Error()}
+	if errors.Is(err, awsenv.ErrNoCredentials) {
+		return s3wire.Fault{Code: s3wire.NoCredentials, Message: err.Error()}
 	}
 	e, ok := errors.AsType[miniogo.ErrorResponse](err)
 	if !ok {
@@ -143,7 +147,7 @@ func (*client) Fault(err error) s3wire.Fault {
 }
 
 func (c *client) CreateUpload(ctx context.Context, key, checksum string) (string, error) {
-	var o miniogo.PutObjectOptions
+	o := miniogo.PutObjectOptions{ServerSideEncryption: c.sse, StorageClass: c.cfg.StorageClassOf(key)}
 	if checksum == s3wire.ChecksumCRC32C {
 		o.UserMetadata = map[string]string{headerAlgorithm: "CRC32C", headerCRCType: "FULL_OBJECT"}
 	}

@@ -1,50 +1,47 @@
 package minio
 
 import (
-	"errors"
-	"net/http"
-	"time"
+	"context"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/strandline-io/strandline/tiers/remote/internal/awsenv"
 )
 
-// roleTime bounds the question for the machine's role: where there is none, often
-// nobody answers at all.
-const roleTime = 2 * time.Second
-
-// errNoKeys takes the place of minio-go's habit to go on anonymously.
-var errNoKeys = errors.New("no keys: neither the environment (AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY), nor the shared credentials file, nor the machine's role has any")
-
-// keys are the static keys, or a chain that renews what expires.
-func keys(c Config) *credentials.Credentials {
-	if k := c.Credentials; !k.IsZero() {
-		return credentials.NewStaticV4(k.AccessKey, k.SecretKey, k.SessionToken)
+// envKeys returns the keys in the environment. Unlike the AWS chain, it also accepts MinIO's variables.
+func envKeys() Credentials {
+	for _, p := range []credentials.Provider{&credentials.EnvAWS{}, &credentials.EnvMinio{}} {
+		if v, err := p.RetrieveWithCredContext(nil); err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
+			return Credentials{AccessKey: v.AccessKeyID, SecretKey: v.SecretAccessKey, SessionToken: v.SessionToken}
+		}
 	}
-	return credentials.New(&chain{credentials.Chain{Providers: []credentials.Provider{
-		&credentials.EnvAWS{},
-		&credentials.EnvMinio{},
-		&credentials.FileAWSCredentials{},
-		// The role's address is of this machine: no proxy leads there.
-		&credentials.IAM{Client: &http.Client{Timeout: roleTime, Transport: &http.Transport{DisableKeepAlives: true}}},
-	}}})
+	return Credentials{}
 }
 
-// chain is a chain of providers that fails when none of them has keys.
-type chain struct {
-	credentials.Chain
+// provider adapts the shared credential cache to minio-go, which serializes calls to it.
+type provider struct {
+	source *awsenv.Credentials
+	last   aws.Credentials
 }
 
-// Retrieve is of credentials.Provider.
-func (c *chain) Retrieve() (credentials.Value, error) { return found(c.Chain.Retrieve()) }
-
-// RetrieveWithCredContext is of credentials.Provider.
-func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	return found(c.Chain.RetrieveWithCredContext(cc))
+// IsExpired implements credentials.Provider.
+func (p *provider) IsExpired() bool {
+	keys, valid := p.source.Cached()
+	return !valid || keys != p.last
 }
 
-func found(v credentials.Value, err error) (credentials.Value, error) {
-	if err == nil && v.SignerType == credentials.SignatureAnonymous {
-		err = errNoKeys
+// Retrieve implements credentials.Provider.
+func (p *provider) Retrieve() (credentials.Value, error) { return p.RetrieveWithCredContext(nil) }
+
+// RetrieveWithCredContext implements credentials.Provider.
+func (p *provider) RetrieveWithCredContext(cc *credentials.CredContext) (v credentials.Value, err error) {
+	ctx := context.Background()
+	if cc != nil && cc.Context != nil {
+		ctx = cc.Context
 	}
-	return v, err
+	p.last, err = p.source.Retrieve(ctx)
+	return credentials.Value{
+		AccessKeyID: p.last.AccessKeyID, SecretAccessKey: p.last.SecretAccessKey, SessionToken: p.last.SessionToken, SignerType: credentials.SignatureV4,
+	}, err
 }

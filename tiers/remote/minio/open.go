@@ -11,13 +11,17 @@
 package minio
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/url"
 
 	miniogo "github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/internal/awsenv"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
@@ -33,12 +37,22 @@ type Credentials = s3wire.Credentials
 // Open makes a bucket. Nothing is sent: a bucket that is missing or denied shows
 // at the first call.
 func Open(c Config) (remote.Bucket, error) {
-	c = c.WithDefaults()
-	if err := c.Valid(); err != nil {
+	if c.Credentials.IsZero() && c.Profile == "" {
+		c.Credentials = envKeys()
+	}
+	c, err := awsenv.Resolve(context.Background(), c)
+	if err != nil {
 		return nil, fmt.Errorf("open bucket: %w", err)
 	}
 	t := s3wire.NewTransport(c.HTTP)
-	m := &client{cfg: c, keys: keys(c), transport: t}
+	chain := awsenv.NewCredentials(c)
+	m := &client{Credentials: chain, cfg: c, keys: credentials.New(&provider{source: chain}), transport: t}
+	switch c.SSE {
+	case s3wire.SSES3:
+		m.sse = encrypt.NewSSE()
+	case s3wire.SSEKMS:
+		m.sse, _ = encrypt.NewSSEKMS(c.KMSKeyID, nil) // only an encryption context can fail
+	}
 	core, err := m.connect(t)
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", c.URL(s3wire.DriverMinio), err)

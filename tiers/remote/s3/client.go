@@ -13,11 +13,14 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/internal/awsenv"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
 // client is s3wire.Client on the SDK.
 type client struct {
+	*awsenv.Credentials
+	cfg    Config
 	sdk    *awss3.Client
 	bucket string
 }
@@ -40,7 +43,9 @@ func (c *client) Put(ctx context.Context, key string, u s3wire.Upload) (s3wire.S
 	in := &awss3.PutObjectInput{
 		Bucket: &c.bucket, Key: &key, Body: u.Body, ContentLength: &u.Size,
 		ChecksumCRC32C: optional(u.Sum.CRC32C), ContentMD5: optional(u.Sum.MD5),
-		ContentType: aws.String("application/octet-stream"),
+		ContentType:          aws.String("application/octet-stream"),
+		ServerSideEncryption: types.ServerSideEncryption(c.cfg.SSE), SSEKMSKeyId: optional(c.cfg.KMSKeyID),
+		StorageClass: types.StorageClass(c.cfg.StorageClassOf(key)),
 	}
 	if u.If.Absent {
 		in.IfNoneMatch = aws.String("*")
@@ -144,7 +149,7 @@ func (*client) Fault(err error) s3wire.Fault {
 		f.Status = answer.HTTPStatusCode()
 		f.Region = answer.Response.Header.Get("X-Amz-Bucket-Region")
 	}
-	if errors.Is(err, errNoKeys) {
+	if errors.Is(err, awsenv.ErrNoCredentials) {
 		f = s3wire.Fault{Code: s3wire.NoCredentials, Message: err.Error()}
 	}
 	return f

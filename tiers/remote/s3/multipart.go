@@ -12,7 +12,11 @@ import (
 )
 
 func (c *client) CreateUpload(ctx context.Context, key, checksum string) (string, error) {
-	in := &awss3.CreateMultipartUploadInput{Bucket: &c.bucket, Key: &key, ContentType: aws.String("application/octet-stream")}
+	in := &awss3.CreateMultipartUploadInput{
+		Bucket: &c.bucket, Key: &key, ContentType: aws.String("application/octet-stream"),
+		ServerSideEncryption: types.ServerSideEncryption(c.cfg.SSE), SSEKMSKeyId: optional(c.cfg.KMSKeyID),
+		StorageClass: types.StorageClass(c.cfg.StorageClassOf(key)),
+	}
 	if checksum == s3wire.ChecksumCRC32C {
 		in.ChecksumAlgorithm, in.ChecksumType = types.ChecksumAlgorithmCrc32c, types.ChecksumTypeFullObject
 	}

@@ -105,7 +105,7 @@ func (b *Bucket) begin(ctx context.Context, op remote.Op, key string, grace time
 	if err != nil {
 		pass = nil // ctx has ended: the request will not be sent
 	}
-	return &flight{grace: grace, pass: pass}
+	return &flight{began: time.Now(), grace: grace, pass: pass}
 }
 
 // checkCond refuses conditions that no store could decide, and conditional

@@ -42,10 +42,9 @@ type Config struct {
 	Prefix string // keys are below PREFIX/; empty: the whole bucket
 
 	// Endpoint is the URL of the store, http or https, without a path. Empty
-	// stands for AWS in Region. AWS_ENDPOINT_URL is not read: the two drivers
-	// would differ.
+	// stands for the endpoint of the AWS environment or profile, or else AWS in Region.
 	Endpoint string
-	Region   string // default us-east-1
+	Region   string // default: from the AWS environment or profile, or else us-east-1
 	// Addressing is where the bucket's name stands: AddressPath,
 	// AddressVirtual, or empty for path with an Endpoint and virtual without.
 	Addressing string
@@ -59,6 +58,12 @@ type Config struct {
 	// Credentials, if empty, come from the driver's default chain: environment,
 	// shared files, the machine's role.
 	Credentials Credentials
+	Profile     string // of the shared AWS files; overrides AWS_PROFILE
+	CABundle    string // PEM file with additional trust roots; overrides AWS_CA_BUNDLE
+
+	SSE          string // SSES3, SSEKMS, or empty for the bucket's default encryption
+	KMSKeyID     string // with SSEKMS; empty selects the store's default key
+	StorageClass string // of segments; empty selects the store's default
 
 	PartSize    int64 // of a multipart upload, default 16 MiB
 	SinglePut   int64 // bodies up to this size go in one request, default 32 MiB
@@ -74,7 +79,7 @@ type HTTP struct {
 	TLS       time.Duration // handshake, default 5 s
 	Header    time.Duration // from the last byte sent to the answer's header, default 15 s
 	Stall     time.Duration // longest pause within a body, either way, default 10 s
-	Attempt   time.Duration // one request in all, plus one second per MiB, default 10 s
+	Attempt   time.Duration // one request, plus one second per MiB; restarts while an upload progresses; default 10 s
 	IdleConns int           // kept per host, default 256
 	TLSConfig *tls.Config   // extra roots or client certificates
 	// Proxy, if nil, is http.ProxyFromEnvironment.
@@ -160,7 +165,7 @@ func (c Config) Valid() error {
 	case c.Credentials.AccessKey == "" && !c.Credentials.IsZero(), c.Credentials.SecretKey == "" && !c.Credentials.IsZero():
 		return fmt.Errorf("credentials: give both an access key and a secret key, or neither")
 	}
-	return c.validEndpoint()
+	return errors.Join(c.validEndpoint(), c.validStorage())
 }
 
 func (c Config) validEndpoint() error {
@@ -184,8 +189,10 @@ func (c Config) validEndpoint() error {
 // URL is the bucket's URL, which ParseURL reads, without secrets.
 func (c Config) URL(driver string) string {
 	q := url.Values{"driver": {driver}, "region": {c.Region}}
-	if c.Endpoint != "" {
-		q.Set("endpoint", c.Endpoint)
+	for name, value := range c.optionalStrings() {
+		if *value != "" {
+			q.Set(name, *value)
+		}
 	}
 	if c.Checksum != ChecksumCRC32C {
 		q.Set("checksum", c.Checksum)
@@ -201,9 +208,19 @@ func (c Config) URL(driver string) string {
 }
 
 // ParseURL reads s3://BUCKET/PREFIX?endpoint=...&region=...&driver=s3|minio, with
-// checksum=md5 and addressing=path|virtual where a store wants them. Keys are
+// the options of docs/OBJECT_STORES.md, and fills in the defaults. Keys are
 // not part of a URL: it is printed and logged.
 func ParseURL(raw string) (c Config, driver string, err error) {
+	if c, driver, err = ParseURLOptions(raw); err != nil {
+		return Config{}, "", err
+	}
+	c = c.WithDefaults()
+	return c, driver, c.Valid()
+}
+
+// ParseURLOptions is ParseURL without defaults or validation: omitted options stay empty, so
+// that a driver can take them from the AWS environment.
+func ParseURLOptions(raw string) (c Config, driver string, err error) {
 	u, err := url.Parse(raw)
 	if err != nil {
 		return Config{}, "", fmt.Errorf("bucket URL: %w", err)
@@ -219,7 +236,11 @@ func ParseURL(raw string) (c Config, driver string, err error) {
 	}
 	c = Config{Bucket: u.Host, Prefix: u.Path}
 	driver = DriverS3
-	for name, values := range u.Query() {
+	query, err := url.ParseQuery(u.RawQuery)
+	if err != nil {
+		return Config{}, "", fmt.Errorf("bucket URL: %w", err)
+	}
+	for name, values := range query {
 		if len(values) != 1 {
 			return Config{}, "", fmt.Errorf("bucket URL: %s is given %d times", name, len(values))
 		}
@@ -227,14 +248,23 @@ func ParseURL(raw string) (c Config, driver string, err error) {
 			return Config{}, "", err
 		}
 	}
-	c = c.WithDefaults()
-	return c, driver, c.Valid()
+	return c, driver, nil
+}
+
+// optionalStrings maps the URL options without a default value to their fields.
+func (c *Config) optionalStrings() map[string]*string {
+	return map[string]*string{
+		"endpoint": &c.Endpoint, "profile": &c.Profile, "ca_bundle": &c.CABundle,
+		"sse": &c.SSE, "sse_kms_key_id": &c.KMSKeyID, "storage_class": &c.StorageClass,
+	}
 }
 
 func (c *Config) setOption(name, value string, driver *string) error {
+	if field, ok := c.optionalStrings()[name]; ok {
+		*field = value
+		return nil
+	}
 	switch name {
-	case "endpoint":
-		c.Endpoint = value
 	case "region":
 		c.Region = value
 	case "checksum":
@@ -252,7 +282,7 @@ func (c *Config) setOption(name, value string, driver *string) error {
 		}
 		*driver = value
 	default:
-		return fmt.Errorf("bucket URL: unknown option %q: endpoint, region, driver, checksum, addressing and single_writer are known", name)
+		return fmt.Errorf("bucket URL: unknown option %q: endpoint, region, driver, checksum, addressing, single_writer, profile, ca_bundle, sse, sse_kms_key_id and storage_class are known", name)
 	}
 	return nil
 }

@@ -68,6 +68,11 @@ func TestParseURLRefuses(t *testing.T) {
 		"s3://logs?driver=s3&driver=minio":        "2 times",
 		"s3://logs?checksum=none":                 "choose crc32c or md5",
 		"s3://logs?addressing=dns":                "choose path or virtual",
+		"s3://logs?sse=yes":                       "choose AES256",
+		"s3://logs?sse_kms_key_id=k":              "needs sse=aws:kms",
+		"s3://logs?storage_class=GLACIER":         "cannot be read",
+		"s3://logs?single_writer=1":               "choose true or false",
+		"s3://logs?region=x;sse=AES256":           "semicolon",
 		"s3://logs?secret=x":                      "unknown option",
 		"s3://logs/a//b":                          "empty segment",
 		"s3://lo%zzgs":                            "bucket URL",
@@ -121,7 +126,7 @@ func TestSecretsDoNotPrint(t *testing.T) {
 }
 
 func FuzzParseURL(f *testing.F) {
-	for _, s := range []string{"s3://logs/a/b?driver=minio", "s3://logs?endpoint=http://h:1&checksum=md5", "s3://logs?addressing=path&region=x", "://", "s3://a%20b"} {
+	for _, s := range []string{"s3://logs/a/b?driver=minio", "s3://logs?endpoint=http://h:1&checksum=md5", "s3://logs?addressing=path&region=x", "s3://logs?sse=aws:kms&sse_kms_key_id=k&storage_class=X&single_writer=true&profile=p", "://", "s3://a%20b"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, raw string) {

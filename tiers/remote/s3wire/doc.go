@@ -14,7 +14,8 @@
 //     as a header and never as a trailer: a store may publish a body that was cut
 //     short if no checksum came with it, and many refuse trailers (report 063).
 //   - One call sends each request once. Retries belong to remote.WithRetry: they
-//     need to know that a conditional write must not be repeated blindly.
+//     need to know that a conditional write must not be repeated blindly. Under
+//     WithRetry, a multipart upload repeats only the failed part (remote.RetryStep).
 //   - A write that was sent and not answered is ErrUnknownOutcome.
 //   - After Put, ReadAt or a failed Get returned, nobody reads or writes the
 //     caller's bytes, and no goroutine or connection of the call is left but idle

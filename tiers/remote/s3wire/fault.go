@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -117,7 +118,16 @@ func (b *Bucket) fail(ctx context.Context, op, key string, e effect, f *flight, 
 		// gave up after the store had written.
 		class = fmt.Errorf("%w: %w", remote.ErrUnknownOutcome, class)
 	}
+	if r, ok := b.client.(credentialReloader); ok && errors.Is(class, remote.ErrDenied) && fault.Code != NoCredentials && r.ReloadCredentials(ctx, f.began) {
+		class = fmt.Errorf("%w: %w with credentials that have since been replaced", remote.ErrUnavailable, class)
+	}
 	return remote.RetryAfter(failf(op, place, "%w: %s", class, detail), f.retryAfter())
+}
+
+// credentialReloader is a Client whose credentials can rotate.
+type credentialReloader interface {
+	// ReloadCredentials reports whether the credentials have changed since began.
+	ReloadCredentials(ctx context.Context, began time.Time) bool
 }
 
 // failf is remote.Fail of a formatted error.
@@ -184,6 +194,8 @@ func advice(f Fault, c Config) string {
 		return fmt.Sprintf("check region %s and the endpoint", c.Region)
 	case errors.Is(class, remote.ErrNoBucket):
 		return fmt.Sprintf("create bucket %s or check its name and the endpoint", c.Bucket)
+	case f.Code == "InvalidObjectState":
+		return "the object is archived; restore it and exclude the prefix from archiving"
 	case errors.Is(class, remote.ErrDenied):
 		return "check the keys, the clock and what they may do"
 	case errors.Is(class, errRefused) && c.Checksum == ChecksumCRC32C && mentionsChecksum(f):

@@ -14,6 +14,7 @@ import (
 // context, because the SDKs between Bucket and Transport replace errors by texts
 // of their own.
 type flight struct {
+	began   time.Time
 	grace   time.Duration   // added to the header limit: the store has work to do first
 	pass    *remote.Passage // through the gate; nil for requests that pass freely
 	ifMatch string          // sent unquoted as If-Match, if set

@@ -230,7 +230,7 @@ func TestRetryAfterOfTheStore(t *testing.T) {
 }
 
 // TestSlowDownOnParts: each part is a request of its own to the gate. A storm
-// halves the window, the upload as a whole is tried again, and neither an upload
+// halves the window, only the throttled part is sent again, and neither an upload
 // nor a place is left.
 func TestSlowDownOnParts(t *testing.T) {
 	each(t, func(t on) {
@@ -246,8 +246,8 @@ func TestSlowDownOnParts(t *testing.T) {
 		if l := g.Lanes()[0]; l.SlowDowns < 1 || l.InFlight != 0 || p.Hits() != 3 {
 			t.Errorf("%+v, %d struck", l, p.Hits())
 		}
-		if c.Refused != 3 || c.Deletes < 3 || c.Deletes > 9 {
-			t.Errorf("three uploads were refused a part and aborted: %+v", c)
+		if c.Refused != 3 || c.Deletes != 0 {
+			t.Errorf("want three throttled parts and no aborted upload: %+v", c)
 		}
 	})
 }

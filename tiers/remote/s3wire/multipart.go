@@ -43,7 +43,11 @@ func (b *Bucket) putParts(ctx context.Context, key string, body remote.Body) (re
 	if err != nil {
 		return remote.Object{}, b.abandon(ctx, key, id, err)
 	}
-	etag, err := b.complete(ctx, key, id, body.Size(), parts, crc)
+	var etag string
+	err = uploadGone(remote.RetryStep(ctx, "put", key, func() (err error) {
+		etag, err = b.complete(ctx, key, id, body.Size(), parts, crc)
+		return err
+	}))
 	if err != nil {
 		return remote.Object{}, b.abandon(ctx, key, id, err)
 	}
@@ -78,9 +82,10 @@ func (b *Bucket) sendParts(ctx context.Context, key, id string, body remote.Body
 			if gctx.Err() != nil {
 				return remote.Fail("upload parts", b.place(key), context.Cause(gctx))
 			}
-			var err error
-			parts[i], crcs[i], err = b.sendPart(ctx, gctx, key, id, i+1, body, c)
-			return err
+			return uploadGone(remote.RetryStep(gctx, "put", key, func() (err error) {
+				parts[i], crcs[i], err = b.sendPart(ctx, gctx, key, id, i+1, body, c)
+				return err
+			}))
 		})
 	}
 	if err := g.Wait(); err != nil {
@@ -108,7 +113,7 @@ func (b *Bucket) sendPart(ctx, gctx context.Context, key, id string, number int,
 	defer done()
 	got, err := b.client.UploadPart(rctx, b.full(key), id, number, Upload{Body: cuttable{src, gctx, c.n}, Size: c.n, Sum: src.sum})
 	if err != nil {
-		return Part{}, 0, uploadGone(b.fail(ctx, op, key, reads, f, err))
+		return Part{}, 0, b.fail(ctx, op, key, reads, f, err)
 	}
 	if err := b.compare(key, src.sum, got.CRC32C); err != nil {
 		return Part{}, 0, err
@@ -159,7 +164,7 @@ func (b *Bucket) complete(ctx context.Context, key, id string, size int64, parts
 	defer done()
 	got, err := b.client.CompleteUpload(rctx, b.full(key), id, parts, whole)
 	if err != nil {
-		return "", uploadGone(b.fail(ctx, "complete upload", key, writes, f, err))
+		return "", b.fail(ctx, "complete upload", key, writes, f, err)
 	}
 	if err := b.compare(key, whole, got.CRC32C); err != nil {
 		return "", err

@@ -46,7 +46,7 @@ func NewTransport(h HTTP) *Transport {
 		errNotReceived: fmt.Errorf("no byte came for %s", h.Stall),
 		base: &http.Transport{
 			Proxy:               proxy,
-			DialContext:         (&net.Dialer{Timeout: h.Dial, KeepAlive: 30 * time.Second}).DialContext,
+			DialContext:         (&net.Dialer{Timeout: h.Dial, KeepAlive: 30 * time.Second, Control: limitUnsent}).DialContext,
 			TLSHandshakeTimeout: h.TLS,
 			TLSClientConfig:     h.TLSConfig,
 			MaxIdleConnsPerHost: h.IdleConns,
@@ -209,10 +209,15 @@ type outgoing struct {
 	stall    time.Duration
 	errStall error
 
-	mu   sync.Mutex
-	body io.ReadCloser // nil once detached
-	err  error         // of the body itself
+	mu         sync.Mutex
+	body       io.ReadCloser // nil once detached
+	err        error         // of the body itself
+	unreported int           // bytes sent since progress was last reported
 }
+
+// progressStep is the number of bytes that count as progress. Smaller bodies, such as the claim,
+// keep their fixed timeouts.
+const progressStep = 128 << 10
 
 func newOutgoing(ctx context.Context, body io.ReadCloser, pass *remote.Passage, w *watch, t *Transport) *outgoing {
 	ctx, over := context.WithCancel(ctx)
@@ -244,6 +249,10 @@ func (o *outgoing) read(p []byte) (n int, err error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		o.err = fmt.Errorf("%w: %w", errLocal, err)
 		return n, o.err
+	}
+	if o.unreported += n; o.unreported >= progressStep {
+		o.unreported = 0
+		remote.ReportProgress(o.ctx)
 	}
 	o.watch.armUnlessAnswered(o.stall, o.errStall)
 	return n, err
