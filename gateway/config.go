@@ -11,6 +11,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // Config is what a node is told. Its zero value is not usable: begin with
@@ -26,6 +27,7 @@ type Config struct {
 	Topics   TopicsConfig
 	Groups   groups.Limits
 	Policies PoliciesConfig
+	Diskless wal.Config
 
 	DiskMinFree      int64
 	CopyWorkers      int64
@@ -118,6 +120,7 @@ func DefaultConfig() Config {
 		LogFormat:        "json",
 		Prices:           defaultPrices(),
 		Policies:         defaultPolicies(),
+		Diskless:         wal.DefaultConfig(),
 	}
 }
 
@@ -149,7 +152,7 @@ const redacted = "(secret)"
 
 // settings binds every key to c, in the order of the reference.
 func (c *Config) settings() []setting {
-	return slices.Concat(c.nodeSettings(), c.costSettings(), c.listenerSettings(), c.groupSettings(), c.policySettings(), c.topicSettings())
+	return slices.Concat(c.nodeSettings(), c.disklessSettings(), c.costSettings(), c.listenerSettings(), c.groupSettings(), c.policySettings(), c.topicSettings())
 }
 
 func (c *Config) nodeSettings() []setting {

@@ -31,6 +31,8 @@ type RebuildDeps struct {
 	InPlace bool
 	// TakeOver does so although the directory cannot tell that it was the last.
 	TakeOver bool
+	// AcceptLoss gives up the offsets of object-first partitions that the bucket lacks.
+	AcceptLoss bool
 
 	FS     fsys.FS          // nil: the machine's
 	Bucket remote.Bucket    // nil: what Config.Bucket names
@@ -70,7 +72,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 			return rep, err
 		}
 	}
-	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces}
+	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, AcceptLoss: d.AcceptLoss, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces}
 	if d.DryRun {
 		return rebuild.Run(ctx, b, nil, o)
 	}

@@ -124,7 +124,7 @@ func (n *Node) checkRemoteRows(ctx context.Context) error {
 		return err
 	}
 	held := slices.ContainsFunc(st.Segments, func(s tiers.RemoteSegment) bool { return s.State == tiers.CopyFinished })
-	if !held {
+	if !held && !slices.ContainsFunc(st.Topics, control.Topic.UsesSeal) {
 		return nil
 	}
 	if n.bucket == nil {
@@ -355,6 +355,8 @@ func (n *Node) openBroker(ctx context.Context) error {
 		o.SnapshotAt = n.d.Now() // openSession has written one
 		o.ClaimAt = n.claimAt
 		o.RowsSince = n.rows
+		o.Seals, _ = n.store.(control.SealStore)
+		o.WAL, o.Generation, o.Registerer = n.c.Diskless, n.claim.Generation(), n.d.Registry
 	}
 	b, err := broker.Open(ctx, o)
 	if err != nil {

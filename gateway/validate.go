@@ -56,6 +56,7 @@ func (c *Config) Validate() error {
 func (c *Config) checkValues() error {
 	var errs []error
 	scratch := *c
+	scratch.Diskless = c.Diskless.WithDefaults()
 	scratch.Topics.Defaults = map[string]string{} // set is called below
 	for _, s := range scratch.settings() {
 		if strings.HasPrefix(s.key, "topics.defaults.") {

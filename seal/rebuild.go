@@ -60,7 +60,9 @@ type Plan struct {
 
 // RestoresProducers reports whether the anchor's producer snapshot describes the log at p.At. It
 // does not if the anchor ends in a discarded tail (SEAL-L11).
-func (p Plan) RestoresProducers() bool { return p.Action == Rebuild && p.Anchor.End == p.At }
+func (p Plan) RestoresProducers() bool {
+	return p.Action == Rebuild && p.Anchor.End == p.At && p.Anchor.Epochs.Last() == p.Lineage.Last()
+}
 
 // MissingError reports offsets that a rebuild needs and the bucket does not have.
 type MissingError struct{ Ranges []Range }
@@ -91,5 +93,8 @@ func (t Tiers) Plan(logEnd tiers.Offset, hasRecords bool) (Plan, error) {
 		return Plan{}, &MissingError{missing}
 	}
 	// The piece ends where the segment leaves the lineage, so a discarded tail is ignored (SEAL-G8).
-	return Plan{Action: Rebuild, At: anchor.End, Lineage: truth.Lineage.TruncateEnd(anchor.End), Anchor: anchor.Segment}, nil
+	// Segments that follow it and are not pruned from the WAL yet need no second consolidation.
+	truth.Start = anchor.End
+	at := t.Remote.Coverage(truth)
+	return Plan{Action: Rebuild, At: at, Lineage: truth.Lineage.TruncateEnd(at), Anchor: anchor.Segment}, nil
 }

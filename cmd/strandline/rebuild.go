@@ -12,7 +12,7 @@ import (
 
 func rebuildCommand() *cobra.Command {
 	var data string
-	var dryRun, inPlace, takeOver, asJSON bool
+	var dryRun, inPlace, takeOver, acceptLoss, asJSON bool
 	cmd := &cobra.Command{
 		Use:   "rebuild",
 		Short: "Bring a cluster back on an empty machine from its bucket alone",
@@ -52,7 +52,7 @@ the same.`,
 			if err := l.Validate(); err != nil {
 				return usageError{err}
 			}
-			rep, err := gateway.Rebuild(c.Context(), l.Config, gateway.RebuildDeps{DryRun: dryRun, InPlace: inPlace, TakeOver: takeOver, Log: gateway.NewLogger(l.Config, c.ErrOrStderr())})
+			rep, err := gateway.Rebuild(c.Context(), l.Config, gateway.RebuildDeps{DryRun: dryRun, InPlace: inPlace, TakeOver: takeOver, AcceptLoss: acceptLoss, Log: gateway.NewLogger(l.Config, c.ErrOrStderr())})
 			if err != nil {
 				return err
 			}
@@ -61,7 +61,7 @@ the same.`,
 			} else {
 				_, err = rep.WriteTo(c.OutOrStdout())
 			}
-			if err == nil && !rep.Whole() {
+			if err == nil && !rep.Whole() && !acceptLoss {
 				err = fmt.Errorf("not everything was found; the report has the details")
 			}
 			return err
@@ -73,6 +73,7 @@ the same.`,
 	cmd.Flags().Lookup("data").Hidden = true
 	cmd.Flags().BoolVar(&inPlace, "in-place", false, "keep the records of the data directory and make its control plane anew")
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "with --in-place: although the data directory cannot tell that it was the last to use the bucket")
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "give up the offsets that are missing from the bucket, so that consumers skip them, and exit with 0")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing, only report")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the report as JSON")
 	return cmd

@@ -24,6 +24,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
@@ -31,6 +32,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // Journal puts changes into the bucket before they are answered.
@@ -71,6 +73,13 @@ type Options struct {
 	Journal Journal
 	Claim   Claim
 	Cache   *remote.Cache
+
+	// Seals is the capability of Store that object-first topics need. Without it, or without a
+	// bucket, the node has classic topics only.
+	Seals      control.SealStore
+	WAL        wal.Config
+	Generation int64                 // of Claim
+	Registerer prometheus.Registerer // for the WAL's metrics; may be nil
 
 	Defaults          map[string]string // of topic settings, under Kafka's names
 	Settings          []ConfigEntry     // of the node, for NodeConfigs
@@ -145,6 +154,8 @@ type Broker struct {
 	producers producerIDs
 	retiring  retirements
 	registry  partition.Registry
+	wal       *wal.WAL      // nil if the node has classic topics only
+	switches  chan struct{} // wakes switchLoop
 
 	life       context.Context // ends with Close
 	endLife    context.CancelFunc
@@ -184,6 +195,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		openings: make(chan struct{}, o.OpenAtOnce),
 		flushes:  make(chan struct{}, 1),
 		burials:  make(chan struct{}, 1),
+		switches: make(chan struct{}, 1),
 		reopens:  make(chan struct{}, 1),
 		trashes:  make(chan string, 100),
 	}
@@ -216,6 +228,9 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.look(ctx); err != nil {
 		return err
 	}
+	if err := b.openWAL(ctx); err != nil {
+		return err
+	}
 	b.seen = st.Rev
 	b.install(st.Topics)
 	b.startTasks()
@@ -245,6 +260,9 @@ func (b *Broker) startTasks() {
 	b.task(b.checkpointForEver)
 	b.task(b.guardForEver)
 	b.task(b.noteTrashes)
+	if b.wal != nil {
+		b.task(b.switchLoop)
+	}
 	if b.o.Peers {
 		b.task(b.watchForEver)
 	}
@@ -343,7 +361,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	}
 	b.endLife()
 	hung := b.awaitTasks(ctx)
-	err := errors.Join(hung, b.closeSlots(ctx, b.Catalog().slots()))
+	err := errors.Join(hung, b.closeSlots(ctx, b.Catalog().slots()), b.closeWAL(ctx))
 	if hung == nil && b.o.Journal != nil && b.fenced.Load() == nil {
 		if serr := b.snapshot(ctx); serr != nil {
 			err = errors.Join(err, tiers.E(tiers.Other, "close broker", "last snapshot", "%w", serr))

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -87,8 +88,8 @@ func (e *entry) owner(index int32) (*partition.Owner, error) {
 			"partition %d: the topic has %d", index, len(e.slots))
 	}
 	s := e.slots[index].state.Load()
-	if s.owner != nil {
-		return s.owner, nil
+	if o := cmp.Or(s.owner, s.previous); o != nil {
+		return o, nil
 	}
 	return nil, s.err
 }

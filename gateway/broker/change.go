@@ -209,12 +209,13 @@ func (b *Broker) install(topics []control.Topic) {
 			if before != nil && int(p.Index) < len(before.slots) {
 				was = before.slots[p.Index]
 			}
-			if was != nil && was.identity.Gen == p.Gen && (was.identity.Epoch == p.Epoch || !b.o.Peers) && was.purged.Load() == nil {
+			if was != nil && was.identity.Gen == p.Gen && was.identity.Epoch == p.Epoch && was.identity.Seal.Phase == p.Seal.Phase && was.purged.Load() == nil {
 				e.slots = append(e.slots, was)
 				continue
 			}
 			s := b.newSlot(t, p, config) // only if it is used: its context ends with it
 			s.before = was
+			s.bridge(was)
 			e.slots = append(e.slots, s)
 			fresh = append(fresh, s)
 		}
@@ -229,6 +230,7 @@ func (b *Broker) install(topics []control.Topic) {
 		}
 	}
 	b.reconfigure(old, next)
+	b.wake(b.switches)
 	for _, e := range gone {
 		b.retire(e)
 	}

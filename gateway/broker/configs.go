@@ -52,6 +52,9 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 		if err == nil {
 			err = may(t)
 		}
+		if err == nil && diskless(set) && !diskless(t.Configs) {
+			err = b.checkSwitch(c.byName[topic], set, SwitchOptions{})
+		}
 		if err != nil {
 			return err
 		}
@@ -70,6 +73,9 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 	err = b.change(ctx, op, topic, decide, func(ctx context.Context) error {
 		if err := b.stillThere(ctx, before.Configs, next); err != nil {
 			return err
+		}
+		if diskless(next) && !diskless(before.Configs) {
+			return b.beginSwitch(ctx, before, next)
 		}
 		_, err := b.o.Store.SetConfigs(ctx, b.o.Session, before.ID, before.Rev, next)
 		return err
@@ -141,6 +147,9 @@ func (s *topicSettings) alter(t control.Topic, ops []ConfigOp, replace bool) (ma
 		if err := s.alterOne(t.Name, setting, o, next); err != nil {
 			return nil, err
 		}
+	}
+	if err := s.alterDiskless(t, ops, next); err != nil {
+		return nil, err
 	}
 	delete(next, previousPolicy)
 	next, err := s.check(op, t.Name, next)

@@ -114,6 +114,10 @@ func (b *Broker) checkCreate(r CreateTopic) (control.NewTopic, error) {
 	if err != nil {
 		return control.NewTopic{}, err
 	}
+	b.settings.applyDisklessDefault(configs)
+	if err := b.checkObjectFirst("create topic", r.Name); err != nil && diskless(configs) {
+		return control.NewTopic{}, err
+	}
 	want := control.NewTopic{Name: r.Name, Partitions: n, Configs: configs}
 	if b.o.Peers && r.Assignment != nil {
 		for i := range n {
@@ -209,6 +213,9 @@ func (b *Broker) AddPartitions(ctx context.Context, topic string, n int32, check
 			return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
 		}
 		id = t.ID
+		if slices.ContainsFunc(t.Partitions, isPending) {
+			return tiers.E(tiers.InvalidRequest, op, topic, "a switch to object-first is pending: wait for it or abort it")
+		}
 		if err := control.CheckCount(topic, len(t.Partitions), n); err != nil {
 			return err
 		}

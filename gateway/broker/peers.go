@@ -38,14 +38,13 @@ func (b *Broker) Refresh(ctx context.Context) error {
 // look reads which nodes there are. If this one was started again, by whomever, it is
 // over with this process: the leader epochs belong to the other one (B4).
 func (b *Broker) look(ctx context.Context) error {
-	if !b.o.Peers {
-		return nil
-	}
 	nodes, err := b.o.Store.Nodes(ctx)
 	if err != nil {
 		return tiers.E(tiers.Other, "read nodes", "control plane", "%w", err)
 	}
-	b.nodes.Store(&nodes)
+	if b.o.Peers {
+		b.nodes.Store(&nodes)
+	}
 	for _, n := range nodes {
 		if n.ID == b.o.Node.ID && n.Epoch != b.o.Session.Epoch {
 			b.Fence(tiers.E(tiers.StaleFence, "read nodes", "control plane", "node %d was started again as %d, this is %d", n.ID, n.Epoch, b.o.Session.Epoch))
@@ -163,4 +162,13 @@ func (s *slot) retire() *partition.Owner {
 		return o
 	}
 	return nil
+}
+
+// bridge keeps the owner of was visible until s has taken over its log during a switch. That owner
+// holds appends and passes them on, so producers need not retry.
+func (s *slot) bridge(was *slot) {
+	if was == nil || was.identity.Gen != s.identity.Gen || !s.identity.Leads() || !was.identity.Seal.Switching() && !s.identity.Seal.Switching() {
+		return
+	}
+	s.state.Store(&slotState{err: s.state.Load().err, previous: was.state.Load().owner})
 }

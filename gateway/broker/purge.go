@@ -110,6 +110,9 @@ func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []His
 		if leader := t.Partitions[h.Partition].Leader; leader != b.o.Node.ID {
 			return tiers.E(tiers.NotLeader, op, topic, "partition %d: ask node %d, which leads it and acknowledges its records", h.Partition, leader)
 		}
+		if _, err := t.Partitions[h.Partition].Seal.AfterPurge(0); err != nil {
+			return tiers.E(tiers.Other, op, topic, "partition %d: %w", h.Partition, err)
+		}
 		if now := t.Partitions[h.Partition].Gen; now != h.Gen {
 			return tiers.E(tiers.Conflict, op, topic, "nothing was purged: partition %d has history %d, not %d; look at what it holds now, then ask again", h.Partition, now, h.Gen)
 		}

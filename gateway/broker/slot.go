@@ -65,16 +65,17 @@ type slot struct {
 
 // slotState is either an owner or the reason why there is none.
 type slotState struct {
-	owner   *partition.Owner
-	leaving *partition.Owner // closes still; look-ups see err
-	err     error
-	offline bool // could not be opened, as opposed to not yet or no longer
+	owner    *partition.Owner
+	leaving  *partition.Owner // closes still; look-ups see err
+	previous *partition.Owner // hands its log over during a switch; look-ups see it until then
+	err      error
+	offline  bool // could not be opened, as opposed to not yet or no longer
 }
 
 // fence stops whatever owner there is. It waits for nobody: whoever holds a
 // slot's lock may be waiting for a disk that hangs.
 func (st *slotState) fence(reason error) {
-	for _, o := range []*partition.Owner{st.owner, st.leaving} {
+	for _, o := range []*partition.Owner{st.owner, st.leaving, st.previous} {
 		if o != nil {
 			o.Fence(reason)
 		}
@@ -90,6 +91,7 @@ func (b *Broker) newSlot(t control.Topic, p control.Partition, c partition.Confi
 			Epoch:    p.Epoch,
 			Node:     b.o.Node.ID,
 			LogStart: p.LogStart,
+			Seal:     p.Seal,
 
 			Replication: partition.Replication{Leader: p.Leader, Replicas: p.Replicas, InSync: p.InSync},
 		},
@@ -146,6 +148,7 @@ func (b *Broker) keepOpening(s *slot, broken *partition.Owner, why error) {
 		}
 		wait := reopenPause(err, failures)
 		b.goOffline(s, err, wait)
+		b.wake(b.switches)
 		s.once.Do(func() { close(s.tried) })
 		if !s.rest(wait) {
 			return
@@ -355,6 +358,7 @@ func (b *Broker) deps(id partition.Identity) partition.Deps {
 		Dir:         PartitionDir(b.o.DataDir, id.ID),
 		Disk:        b.o.Disk,
 		Cache:       b.o.Cache,
+		WAL:         b.wal,
 		Registry:    b.registry,
 		Scheduler:   b.o.Scheduler,
 		Policies:    policies,

@@ -53,7 +53,7 @@ const (
 // TopicSettings lists all settings of topics, by name. bucket says whether the
 // node has one.
 func TopicSettings(bucket bool) []TopicSetting {
-	all := slices.Concat(segmentSettings(), messageSettings(), compressionSettings(), tierSettings(bucket), retentionSettings(), decidingSettings(), ownSettings(), storedSettings())
+	all := slices.Concat(segmentSettings(), messageSettings(), compressionSettings(), tierSettings(bucket), retentionSettings(), decidingSettings(), ownSettings(), disklessSettings(), storedSettings())
 	slices.SortFunc(all, func(a, b TopicSetting) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
@@ -259,7 +259,7 @@ func (s *topicSettings) value(t *TopicSetting, set map[string]string) (value str
 	if v, ok := set[t.Name]; ok {
 		return v, SourceTopic
 	}
-	if v, ok := s.static[t.Name]; ok {
+	if v, ok := s.static[t.Name]; ok && !ignoresNodeDefault(t.Name, set) {
 		return v, SourceStatic
 	}
 	return t.Default, SourceDefault

@@ -128,6 +128,9 @@ func narrower(local, total int64) int64 {
 // checkTogether checks settings that must agree with each other, whatever their
 // source.
 func (s *topicSettings) checkTogether(set map[string]string) error {
+	if err := s.checkDiskless(set); err != nil && diskless(set) {
+		return err
+	}
 	number := func(name string) int64 {
 		v, _ := s.value(s.byName[name], set)
 		n, _ := strconv.ParseInt(v, 10, 64) // was checked

@@ -195,7 +195,7 @@ func (f *fetching) sweep() {
 		first := p.view == nil
 		f.otherHistory(p, v)
 		p.view = v
-		if p.at < v.LocalLogStart && p.at >= v.LogStart {
+		if v.InBucketOnly(p.at) {
 			f.goCold(p)
 			continue
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 const (
@@ -32,6 +33,8 @@ const (
 // Options say how to rebuild.
 type Options struct {
 	DryRun bool
+	// AcceptLoss gives up the offsets of object-first partitions that the bucket lacks.
+	AcceptLoss bool
 	// InPlace says that the records on the node's disk stay: the log starts and the
 	// committed offsets that are known hold, whatever the bucket has.
 	InPlace bool
@@ -73,6 +76,8 @@ type run struct {
 
 	state   control.State
 	journal control.JournalReport
+	wal     *wal.Recovery
+	walLoss []error
 	// generation that the bucket was written in before this run took the claim.
 	generation int64
 }
@@ -97,6 +102,9 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	}
 	if r.opts.DryRun {
 		return nil
+	}
+	if err := r.saveWAL(ctx, claim); err != nil {
+		return err
 	}
 	if err := s.Load(ctx, r.state); err != nil {
 		return err
@@ -152,7 +160,10 @@ func (r *run) acquire(ctx context.Context, cluster string) (*control.Claim, erro
 
 // read brings r.state to what the bucket proves.
 func (r *run) read(ctx context.Context) error {
-	var err error
+	err := r.readWAL(ctx)
+	if err != nil {
+		return err
+	}
 	if r.state, r.journal, err = control.ReadJournal(ctx, r.bucket); err != nil {
 		return err
 	}
@@ -162,7 +173,7 @@ func (r *run) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.state.Cluster == "" && len(listed) == 0 {
+	if r.state.Cluster == "" && len(listed)+len(r.wal.Partitions()) == 0 {
 		return tiers.E(tiers.UnknownTopicOrPartition, "rebuild", r.bucket.String(),
 			"the bucket holds no cluster: check the bucket and the prefix of the URL")
 	}
@@ -170,6 +181,7 @@ func (r *run) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.adoptSeals()
 	r.settle(found)
 	if r.state.Cluster == "" {
 		r.state.Cluster = tiers.TopicID(uuid.New()).String()

@@ -25,6 +25,8 @@ type Report struct {
 	Holder  *control.ClaimRecord  `json:"holder"`             // who held the bucket; null if nobody did
 	Journal control.JournalReport `json:"journal"`
 
+	CommitLogIncomplete bool `json:"commit_log_incomplete,omitempty"`
+
 	Partitions []PartitionReport `json:"partitions"`
 	Orphans    []Object          `json:"orphans"` // objects that belong to nothing; they stay
 	Offsets    []OffsetReport    `json:"clamped_offsets"`
@@ -51,6 +53,8 @@ type PartitionReport struct {
 	Doomed   int               `json:"deleting"` // segments of which whatever is left is deleted once the node serves
 	Gaps     []Gap             `json:"gaps"`
 	Problems []Problem         `json:"problems"` // segments that are missing, damaged, or overlap
+
+	Seal *SealReport `json:"seal,omitempty"` // nil for a classic partition
 }
 
 // Gap is a range of offsets that no object covers.
@@ -102,7 +106,7 @@ func (r *Report) Whole() bool {
 			return false
 		}
 	}
-	return len(r.Journal.Damaged) == 0 && len(r.Journal.Missing) == 0
+	return !r.CommitLogIncomplete && len(r.Journal.Damaged) == 0 && len(r.Journal.Missing) == 0
 }
 
 // Records counts the offsets that came back: records, plus what compaction or
@@ -154,7 +158,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 func (r *Report) empty() (out []string) {
 	const most = 10
 	for _, p := range r.Partitions {
-		if r.InPlace || p.LogEnd > p.LogStart {
+		if r.InPlace || p.Seal != nil || p.LogEnd > p.LogStart {
 			continue
 		}
 		if len(out) == most {
@@ -199,6 +203,9 @@ func (r *Report) head(b *strings.Builder) {
 
 func (r *Report) details(b *strings.Builder) {
 	for _, p := range r.Partitions {
+		if p.Seal != nil {
+			p.Seal.write(b, p)
+		}
 		for _, g := range p.Gaps {
 			fmt.Fprintf(b, "gap: %s-%d has no object for offsets [%d,%d)\n", p.Topic, p.Index, g.Start, g.End)
 		}

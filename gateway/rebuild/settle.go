@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -93,13 +94,19 @@ func (r *run) revive(f *topicFinds) bool {
 	if newest == nil {
 		return false
 	}
-	name := r.freeName(newest.name, f.id)
+	r.reviveAs(f.id, newest.name)
+	return true
+}
+
+// reviveAs adds a topic with default settings and no partitions.
+func (r *run) reviveAs(id tiers.TopicID, name string) *control.Topic {
+	name = r.freeName(name, id)
 	r.state.Rev++
 	r.state.Topics = append(r.state.Topics, control.Topic{
-		ID: f.id, Name: name, Configs: map[string]string{}, Rev: r.state.Rev, CreatedAt: control.Instant(r.opts.Now()),
+		ID: id, Name: name, Configs: map[string]string{}, Rev: r.state.Rev, CreatedAt: control.Instant(r.opts.Now()),
 	})
-	r.report.Note("topic %s (%s) is in no snapshot or change: it is back with default settings", name, f.id)
-	return true
+	r.report.Note("topic %s (%s) is in no snapshot or change: it is back with default settings", name, id)
+	return r.topic(id)
 }
 
 // freeName makes name one that no other topic has.
@@ -165,11 +172,15 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 	if gen := newest(found, p.Epoch); p.Gen > 0 && gen > p.Gen && !r.intact() { // a purge that no change tells of
 		r.report.Note("%s/%d has history %d, and the journal tells of %d only: it was purged", t.Name, p.Index, gen, p.Gen)
 		p.Gen, p.LogStart = gen, 0
+		p.Seal = seal.State{} // the commit log would name an object-first history
 	}
 	facts := plan.RebuildFacts{Partition: id, Gen: p.Gen, LogStart: p.LogStart}
 	for _, s := range found {
 		byID[s.segment.ID] = s
 		facts.Found = append(facts.Found, s.facts())
+	}
+	if p.Seal.Sealed() {
+		facts.Recorded = p.Seal.FullLineage()
 	}
 	res := plan.Rebuild(facts)
 	run := res.LogStart // where the records begin that go without a gap to the end
@@ -181,9 +192,13 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 	// by one, whose change may be lost: so this is above every epoch that any node ever had here.
 	lost := len(r.journal.Damaged) + len(r.journal.Missing)
 	p.Epoch = max(p.Epoch+tiers.LeaderEpoch(max(0, r.generation-r.journal.SnapshotGeneration)+int64(lost))+1, res.MinEpoch)
+	var sealed *SealReport
+	if p.Seal.Sealed() {
+		sealed = r.settleSealed(t, p, &res)
+	}
 	rep := PartitionReport{
 		Topic: t.Name, ID: t.ID, Index: p.Index, LogStart: res.LogStart, LogEnd: res.LogEnd, Epoch: p.Epoch,
-		Gaps: []Gap{}, Problems: []Problem{},
+		Gaps: []Gap{}, Problems: []Problem{}, Seal: sealed,
 	}
 	for _, g := range res.Gaps {
 		rep.Gaps = append(rep.Gaps, Gap{g.From, g.End})
@@ -282,6 +297,9 @@ func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged, run tiers.
 	}
 	if row.State != 0 {
 		r.state.Segments = append(r.state.Segments, row)
+	}
+	if rep.Seal != nil && row.Base >= rep.Seal.WALStart {
+		loss = false // the WAL still has the records
 	}
 	if problem != "" {
 		rep.Problems = append(rep.Problems, Problem{row.ID, row.Base, row.End, problem, loss})

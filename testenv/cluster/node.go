@@ -20,6 +20,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // The listeners of a node.
@@ -75,9 +76,11 @@ func (c *Cluster) run(id tiers.NodeID, m *machine) (*Node, error) {
 		return nil, err
 	}
 	m.last = n.Session
+	seals, _ := c.store.(control.SealStore)
 	n.Broker, err = broker.Open(ctx, broker.Options{
 		Node: broker.Node{ID: id, Cluster: c.id}, Session: n.Session, Store: store, FS: m.fs, DataDir: m.dir, Disk: n.disk,
 		Scheduler: partition.NewPool(2), Journal: c.journal, Claim: c.claim, Cache: n.cache, Log: log,
+		Seals: seals, Generation: c.claim.Generation(), WAL: wal.Config{FlushInterval: 5 * time.Millisecond},
 		Peers: true, Guest: id != 1, WatchEvery: 10 * time.Millisecond, ReplicaLag: c.o.Lag, Defaults: c.o.Settings,
 	})
 	if err != nil {

@@ -39,13 +39,15 @@ type activities struct {
 	uploader  uploader
 	poller    poller
 
-	timestamps timestampVerifier
+	timestamps   timestampVerifier
+	consolidator consolidator
+	pruner       pruner
 }
 
 // registration is an entry of the activity list.
 type registration struct {
 	activity
-	leaderPlans bool // plan is skipped on followers
+	leaderPlans bool // plan is skipped on followers and while a switch is pending
 }
 
 // list returns the activities in the order in which the loop calls them. Retention follows
@@ -56,7 +58,7 @@ func (a *activities) list() []registration {
 		{activity: &a.expirer},
 		{activity: &a.roller},
 		{activity: &a.evictor},
-		{activity: &a.isr, leaderPlans: true},
+		{activity: &a.isr},
 		{activity: &a.logStart, leaderPlans: true},
 		{activity: &a.disabler, leaderPlans: true},
 		{activity: &a.deleter, leaderPlans: true},
@@ -66,6 +68,8 @@ func (a *activities) list() []registration {
 		{activity: &a.reloader},
 		{activity: &a.uploader, leaderPlans: true},
 		{activity: &a.poller},
+		{activity: &a.consolidator},
+		{activity: &a.pruner, leaderPlans: true},
 	}
 }
 
@@ -105,7 +109,7 @@ func (s *state) onPlan() {
 		return
 	}
 	s.plannedAt = s.now()
-	leads := s.id.Leads()
+	leads := s.manages()
 	for _, a := range s.registered {
 		if leads || !a.leaderPlans {
 			a.plan(s)

@@ -9,8 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // AppendRequest is one batch of a Produce request.
@@ -71,16 +73,31 @@ func (o *Owner) Append(ctx context.Context, r AppendRequest) (AppendResult, erro
 
 // PendingAppend is a batch that was queued by StartAppend and is not acknowledged yet.
 type PendingAppend struct {
-	owner *Owner
-	call  appendCall
-	began time.Time
+	owner  *Owner
+	call   appendCall
+	began  time.Time
+	commit *wal.Pending // nil unless the partition is sealed
 }
 
 // StartAppend is the first half of Append: it validates and queues the batch. Calls made
-// in order are applied in order. It blocks only while the queue is full, and ctx has no
+// in order are applied in order. It blocks only while the queue is full or a switch is pending. ctx has no
 // effect after it returns. If it returns an error, nothing was written. Otherwise the
 // caller must call Wait exactly once.
 func (o *Owner) StartAppend(ctx context.Context, r AppendRequest) (*PendingAppend, error) {
+	p, err := o.startAppend(ctx, r)
+	if err == nil {
+		return p, nil
+	}
+	for deadline := time.Now().Add(maxAppendHold); tiers.KindOf(err) == tiers.NotLeader && o.holdsAppends(); {
+		if o = o.awaitSuccessor(ctx, deadline); o == nil {
+			break
+		}
+		p, err = o.startAppend(ctx, r)
+	}
+	return p, err
+}
+
+func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppend, error) {
 	began := o.deps.Now()
 	if err := o.refusal("append"); err != nil {
 		return nil, err
@@ -93,7 +110,12 @@ func (o *Owner) StartAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 		return nil, err
 	}
 	p := &PendingAppend{owner: o, began: began, call: appendCall{data: r.Batch, header: h, all: r.All, done: make(chan struct{})}}
-	if err := o.enqueue(ctx, &p.call); err != nil {
+	if o.wal != nil {
+		err = p.startWAL(ctx)
+	} else {
+		err = o.enqueue(ctx, &p.call)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return p, nil
@@ -103,15 +125,21 @@ func (o *Owner) StartAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 // the batch is still queued, the batch is withdrawn.
 func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 	o, c := p.owner, &p.call
-	if err := o.awaitWrite(ctx, c); err != nil {
+	var err error
+	if p.commit != nil {
+		err = p.waitWAL(ctx)
+	} else {
+		err = o.awaitWrite(ctx, c)
+	}
+	if err != nil {
 		return AppendResult{}, err
 	}
-	if c.all {
+	if c.all && p.commit == nil {
 		if err := o.awaitReplicas(ctx, c.result.Base+tiers.Offset(c.header.LastOffsetDelta)+1); err != nil {
 			return AppendResult{}, err
 		}
 	}
-	if err := o.fencedErr("append"); err != nil {
+	if err := o.fencedErr("append"); err != nil && !p.survivesFence() {
 		return AppendResult{}, err // it is written, but this node must not say so
 	}
 	o.deps.Metrics.appended(o.deps.Now().Sub(p.began), len(c.data))
@@ -152,6 +180,10 @@ func (o *Owner) awaitReplicas(ctx context.Context, end tiers.Offset) error {
 func (o *Owner) enqueue(ctx context.Context, c *appendCall) error {
 	if err := o.room.Acquire(ctx, o.budgetOf(c)); err != nil {
 		return tiers.E(tiers.TimedOut, "append", o.place, "waiting behind %d bytes of other appends, nothing was written: %w", o.roomSize, context.Cause(ctx))
+	}
+	if o.holdsAppends() {
+		o.room.Release(o.budgetOf(c))
+		return errPending("append", o.place)
 	}
 	select {
 	case o.appends <- c:
@@ -264,6 +296,9 @@ func (s *state) shut() error {
 
 // led is why only a leader does this, nil if this node is one.
 func (s *state) led(op string) error {
+	if s.id.Seal.Phase == seal.Pending {
+		return errPending(op, s.place)
+	}
 	if err := s.offline(); err != nil || s.id.Leads() {
 		return err
 	}

@@ -14,12 +14,17 @@ type authority struct {
 	start     tiers.Offset // records below it may be deleted from every tier
 	committed tiers.Offset // the end of the records that consumers may read
 	end       tiers.Offset // the end of the log, including uncommitted records
+	sealed    bool         // only start, never an old epoch, makes a segment deletable (SEAL-N1)
 }
 
 // authority is the only source of the authoritative lineage and bounds. View.authority,
 // View.Lineage and View.LogStart are copied from it. Use the lineage and log start of s.local
 // only to maintain the local log itself. The committed bound is as of the last call to marks.
 func (s *state) authority() authority {
+	if s.sealed() {
+		end := max(s.wal.status.End, s.wal.start)
+		return authority{lineage: s.wal.lineage, start: s.wal.start, committed: end, end: end, sealed: true}
+	}
 	return authority{lineage: s.local.Lineage(), start: s.local.LogStart(), committed: s.committed, end: s.local.LogEnd()}
 }
 

@@ -64,6 +64,7 @@ type attempt struct {
 	cluster string
 	name    tiers.TopicPartition
 	began   time.Time
+	dense   bool // the segment was consolidated, so it must have every offset
 }
 
 func (a attempt) at(point string) Point { return Point{point, a.name, a.seg.Base} }
@@ -107,7 +108,7 @@ func (up *uploader) plan(s *state) {
 	}
 	a := attempt{
 		tokens: s.tokens(), fence: s.fence(), seg: seg, lineage: v.Lineage.TruncateEnd(seg.End), files: v.files,
-		cluster: s.cluster, name: s.id.Name, began: s.now(),
+		cluster: s.cluster, name: s.id.Name, began: s.now(), dense: s.sealed() && seg.Base >= s.id.Seal.Offset,
 	}
 	up.current = &a
 	s.todo = append(s.todo, startJob{a})

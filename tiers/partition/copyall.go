@@ -20,6 +20,7 @@ type copyWaiter struct {
 // CopyAll has every closed segment copied, and returns when RemoteEnd has reached
 // the end of the last one that was closed at the call, or with the first error.
 func (o *Owner) CopyAll(ctx context.Context) error {
+	_ = o.awaitConsolidated(ctx, "copy") // the closed segments can be uploaded even if this fails
 	answer := make(chan error, 1)
 	if err := o.do(ctx, "copy", func(s *state) { s.uploader.addWaiter(s, answer) }); err != nil {
 		return err

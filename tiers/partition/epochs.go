@@ -15,9 +15,18 @@ func (o *Owner) EpochEnd(current, q tiers.LeaderEpoch) (EpochEnd, error) {
 	if err := o.admit("find epoch end", v, current); err != nil {
 		return EpochEnd{}, err
 	}
-	e, end, ok := v.Lineage.EndFor(q, v.LogEnd)
+	e, end, ok := v.Lineage.EndFor(o.id.recordEpoch(q), v.LogEnd)
 	if !ok {
 		return EpochEnd{tiers.NoEpoch, tiers.NoOffset}, nil
 	}
 	return EpochEnd{e, end}, nil
+}
+
+// recordEpoch maps a leader epoch to the epoch that its records carry. All leaders of a sealed
+// partition write in the object-first epoch.
+func (id Identity) recordEpoch(e tiers.LeaderEpoch) tiers.LeaderEpoch {
+	if id.Seal.Sealed() && e <= id.Epoch {
+		return min(e, id.Seal.Epoch)
+	}
+	return e
 }

@@ -59,7 +59,7 @@ func (ev *localEvictor) refresh(s *state) {
 // evictTo removes the local segments that end at or below o: at once below the log
 // start, and above it once their copies were seen.
 func (ev *localEvictor) evictTo(s *state, o tiers.Offset) {
-	ev.to = o
+	ev.to = min(o, s.heldForFollowers())
 	ev.deleteBelow(s, min(o, s.authority().start))
 }
 

@@ -6,7 +6,6 @@ package partition
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/strandline-io/strandline/remoteindex"
@@ -14,7 +13,6 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
-	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // Isolation is a consumer's isolation level.
@@ -56,7 +54,7 @@ type ReadResult struct {
 // the bucket answered, RemoteUnavailable, StorageFailed, CorruptMessage.
 func (o *Owner) Read(ctx context.Context, r ReadRequest) (ReadResult, error) {
 	res, err := o.readOnce(ctx, r)
-	for errors.Is(err, remote.ErrNotFound) && o.View().index != res.View.index {
+	for o.movedSince(res.View, err) {
 		// The segment was deleted after the View was taken: the newest one knows
 		// what serves the offset now.
 		res, err = o.readOnce(ctx, r)
@@ -86,7 +84,7 @@ func (o *Owner) readUnder(ctx context.Context, v *View, r ReadRequest) (ReadResu
 		return res, err
 	}
 	p, err := plan.Fetch(v.facts(), plan.FetchAsk{
-		Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: r.FetchedEpoch, Committed: r.Isolation == ReadCommitted,
+		Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: o.id.recordEpoch(r.FetchedEpoch), Committed: r.Isolation == ReadCommitted,
 	})
 	if err != nil {
 		return res, tiers.E(tiers.Other, "read", o.place, "%w", err)
@@ -95,7 +93,7 @@ func (o *Owner) readUnder(ctx context.Context, v *View, r ReadRequest) (ReadResu
 	case plan.Diverging:
 		res.Diverging = &EpochEnd{p.Epoch, p.End}
 	case plan.Local:
-		res, err := o.readLocal(v, r, p.From, p.End)
+		res, err := o.readTail(ctx, v, r, p.From, p.End)
 		if err != nil && !r.LocalOnly {
 			if copied, ok := o.readInstead(ctx, v, r, p.End); ok {
 				return copied, nil

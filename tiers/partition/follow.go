@@ -42,6 +42,10 @@ func (o *Owner) Position() (Position, error) {
 		Leader: o.id.Leader, Epoch: v.Epoch, Next: v.LogEnd, FetchedEpoch: v.localLineage.TruncateEnd(v.LogEnd).EpochFor(v.LogEnd - 1),
 		HighWatermark: v.HighWatermark, LogStart: v.LogStart, tokens: v.tokens,
 	}
+	if o.id.Seal.Sealed() {
+		p.Next = o.id.replicated(v.LocalLogEnd)
+		p.FetchedEpoch = v.localLineage.EpochFor(p.Next - 1)
+	}
 	if v.blank {
 		p.Next = tiers.NoOffset
 	}
@@ -134,7 +138,7 @@ func (s *state) onFollow(asked Position, f Followed, hs []batch.Header) error {
 // moved is why an answer to a fetch from asked must not be taken any more (T5). That
 // the log ends there again proves nothing: it may have been cut in between.
 func (s *state) moved(op string, asked Position) error {
-	if asked.tokens == s.tokens() && (asked.Next == s.local.LogEnd() || s.blank && asked.Next == tiers.NoOffset) {
+	if asked.tokens == s.tokens() && (asked.Next == s.id.replicated(s.local.LogEnd()) || s.blank && asked.Next == tiers.NoOffset) {
 		return nil
 	}
 	return tiers.E(tiers.StaleFence, op, s.place, "the log is at %d in epoch %d, the answer is for %d in epoch %d", s.local.LogEnd(), s.id.Epoch, asked.Next, asked.Epoch)
@@ -161,6 +165,7 @@ func (s *state) onCut(to tiers.Offset) error {
 
 // onLeaderStart moves the log start to the leader's, as far as this log reaches.
 func (s *state) onLeaderStart(start tiers.Offset) error {
+	s.raiseCrossTierStart(start)
 	to := min(start, s.local.LogEnd())
 	if to <= s.local.LogStart() {
 		return nil
@@ -220,7 +225,7 @@ func (o *Owner) Restart(ctx context.Context, asked Position, b Beyond) (Position
 
 // startFor is where the log begins if it is to start again.
 func (o *Owner) startFor(ctx context.Context, asked Position, b Beyond) (local.Start, error) {
-	if b.Epoch != tiers.NoEpoch && asked.Next < b.LocalLogStart {
+	if !o.id.Seal.Sealed() && b.Epoch != tiers.NoEpoch && asked.Next < b.LocalLogStart {
 		return o.startAfterRemote(ctx, b)
 	}
 	return local.Start{LogStart: b.LogStart, At: b.LogStart, Producers: b.Producers}, nil
@@ -269,6 +274,8 @@ func (s *state) onRestart(asked Position, b Beyond, start local.Start) error {
 	}
 	end := s.local.LogEnd()
 	switch {
+	case s.sealed():
+		return s.restartSealed(b)
 	case s.blank:
 	case end > b.LogEnd:
 		return s.onCut(b.LogEnd)

@@ -59,6 +59,7 @@ func (s *state) forecastFacts(c Config) plan.PassFacts {
 		Total: plan.TotalFacts{
 			Rows: rows, Local: localFacts(s.local.Segments()), Lineage: v.Lineage.TruncateStart(floor),
 			Floor: floor, LogEnd: v.authority.end, Copying: tiers.NoOffset, Limits: limits,
+			Switched: v.authority.sealed,
 		},
 		HighWatermark: v.HighWatermark, RemoteEnd: max(v.RemoteEnd, floor), Copied: c.Remote && !c.Retention.CopyPaused, Local: onDisk,
 	}

@@ -6,10 +6,12 @@ package partition
 // bring its outcome to.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 )
@@ -48,10 +50,15 @@ type successor chan<- inherited // has room for one
 // over the same open log. Everybody who still uses o is told that the epoch is over:
 // FencedLeaderEpoch if they carried one, else NotLeader. If the log cannot be taken
 // over it is closed, and the error says why: open it anew.
-func (o *Owner) Succeed(ctx context.Context, id Identity, c Config, d Deps) (*Owner, error) {
+func (o *Owner) Succeed(ctx context.Context, id Identity, c Config, d Deps) (next *Owner, err error) {
 	const op = "take over"
-	if id.Epoch <= o.id.Epoch || id.Gen != o.id.Gen || id.ID != o.id.ID {
+	seals := id.Epoch == o.id.Epoch && o.id.Seal.Phase == seal.Pending && id.Seal.Sealed() // the seal commit keeps the epoch
+	if id.Epoch <= o.id.Epoch && !seals || id.Gen != o.id.Gen || id.ID != o.id.ID {
 		return nil, tiers.E(tiers.StaleFence, op, o.place, "leader epoch %d of history %d does not follow epoch %d of history %d", id.Epoch, id.Gen, o.id.Epoch, o.id.Gen)
+	}
+	if id.Seal.Switching() || o.id.Seal.Switching() {
+		finish := o.beginSwitchHandoff(ctx)
+		defer func() { finish(next) }()
 	}
 	o.Fence(tiers.E(tiers.FencedLeaderEpoch, op, "", "leader epoch %d has begun", id.Epoch))
 	log := make(chan inherited, 1)
@@ -79,7 +86,7 @@ func inherit(ctx context.Context, id Identity, c Config, d Deps, got inherited) 
 	s := newState(id, c, d)
 	s.local, s.history = got.local, got.history
 	s.local.Configure(c.Local)
-	err := s.readRows(ctx, d)
+	err := cmp.Or(s.checkWAL(d.WAL), s.readRows(ctx, d))
 	if err == nil {
 		err = s.reconcile(opening{ctx: ctx, deps: d, epoch: tiers.NoEpoch})
 	}
@@ -103,6 +110,9 @@ func (s *state) onHandoff(h successor) {
 // reconcile brings the log of a replica in line with what its node is to be. Only
 // a leader knows better than its disk: a follower is told.
 func (s *state) reconcile(o opening) error {
+	if s.sealed() {
+		return s.openSealed(o)
+	}
 	if s.id.Leads() {
 		err := s.lead(o)
 		s.timestamps.validatedFrom = s.authority().end

@@ -94,7 +94,7 @@ func (im *isrMaintainer) plan(s *state) {
 		return
 	}
 	im.collectProgress(s) // who has everything says so again and again, and wakes nobody
-	f := plan.InSyncFacts{Others: im.others, Committed: s.view.HighWatermark, Began: im.began, LogEnd: s.view.LogEnd, Lag: im.lag}
+	f := plan.InSyncFacts{Others: im.others, Committed: s.id.replicated(s.view.HighWatermark), Began: im.began, LogEnd: s.id.replicated(s.view.LogEnd), Lag: im.lag}
 	want, change := []Member{{Node: s.id.Node}}, false
 	for i := range im.others {
 		o := &im.others[i]
@@ -119,7 +119,7 @@ func (im *isrMaintainer) nextDeadline(s *state) time.Time {
 	}
 	next := im.retry.at
 	for _, o := range im.others {
-		if at := o.CaughtUp.Add(im.lag + time.Millisecond); o.InSync && (!o.Known || o.Next < s.view.LogEnd) && (next.IsZero() || at.Before(next)) {
+		if at := o.CaughtUp.Add(im.lag + time.Millisecond); o.InSync && (!o.Known || o.Next < s.id.replicated(s.view.LogEnd)) && (next.IsZero() || at.Before(next)) {
 			next = at
 		}
 	}

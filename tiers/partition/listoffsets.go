@@ -7,7 +7,6 @@ package partition
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"sort"
 
 	"github.com/strandline-io/strandline/remoteindex"
@@ -43,7 +42,7 @@ func (o *Owner) ListOffset(ctx context.Context, ts int64, iso Isolation, current
 		v, drop := o.pinned()
 		at, err := o.listUnder(ctx, v, ts, iso, current)
 		drop()
-		if errors.Is(err, remote.ErrNotFound) && o.View().index != v.index {
+		if o.movedSince(v, err) {
 			continue // a segment was deleted after the View was taken: the newest one knows better
 		}
 		return at, err
@@ -56,6 +55,9 @@ func (o *Owner) listUnder(ctx context.Context, v *View, ts int64, iso Isolation,
 		return nowhere(), err
 	}
 	at, err := o.lookUp(ctx, v, ts, iso)
+	if err == nil && v.wal != nil && (ts >= 0 || ts == MaxTimestamp) {
+		at, err = o.findInWAL(ctx, v, ts, at)
+	}
 	if err != nil {
 		return nowhere(), err
 	}
@@ -75,9 +77,9 @@ func (o *Owner) listUnder(ctx context.Context, v *View, ts int64, iso Isolation,
 func (o *Owner) lookUp(ctx context.Context, v *View, ts int64, iso Isolation) (OffsetAt, error) {
 	switch {
 	case ts >= 0:
-		return o.findTime(ctx, v, ts, v.readable(iso))
+		return o.findTime(ctx, v, ts, min(v.readable(iso), v.LocalLogEnd))
 	case ts == MaxTimestamp:
-		return o.findNewest(ctx, v, v.readable(iso))
+		return o.findNewest(ctx, v, min(v.readable(iso), v.LocalLogEnd))
 	}
 	at, err := v.special(ts, iso)
 	if err != nil {

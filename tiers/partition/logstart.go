@@ -247,10 +247,11 @@ func (r advanceDone) on(s *state) {
 		s.logStart.fail(s, s.offline())
 	case r.err != nil:
 		s.logStart.fail(s, tiers.E(copyKind(r.err), "raise log start", s.place, "to %d: %w", r.to, r.err))
-	case r.tokens != s.tokens():
+	case !s.sealed() && r.tokens != s.tokens(): // a rebuild of a sealed log keeps all offsets
 		s.logStart.fail(s, tiers.E(tiers.NotLeader, "raise log start", s.place, "the log changed while its start moved to %d: try again", r.to))
 	default:
-		if err := s.local.RaiseLogStart(r.to); err != nil {
+		s.raiseCrossTierStart(r.to)
+		if err := s.local.RaiseLogStart(min(r.to, s.local.LogEnd())); err != nil {
 			s.logStart.fail(s, s.diskFailed("raise log start", err))
 			return
 		}

@@ -104,6 +104,7 @@ func (l *looping) wait(s *state) {
 		done.outcome.on(s)
 	case <-s.isr.progress.news:
 		s.isr.collectProgress(s)
+	case <-s.walChanged(): // the next View reads the WAL
 	case <-l.timer.C:
 		s.onTick()
 	case h := <-o.successors:
@@ -200,6 +201,10 @@ func (s *state) onEnd(abandoned bool) {
 	}
 	s.ended = tiers.E(tiers.Closed, "own", s.place, "the partition is closed on this node")
 	s.stopActivities(s.ended)
+	if s.sealed() {
+		s.wal.log.Detach()
+		s.metrics.diverged(&s.wal.diverged, 0)
+	}
 	s.metrics.lag(&s.lagGauge, 0)
 	if s.failed != nil {
 		s.metrics.disk(-1)

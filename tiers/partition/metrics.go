@@ -9,29 +9,31 @@ import (
 // Metrics is where owners count. It is shared by all owners of a node. A nil
 // Metrics counts nothing.
 type Metrics struct {
-	appendSeconds   prometheus.Histogram
-	syncSeconds     prometheus.Histogram
-	appendBytes     prometheus.Counter
-	copyLag         prometheus.Gauge
-	copySeconds     prometheus.Histogram
-	copyBytes       prometheus.Counter
-	copies          *prometheus.CounterVec
-	copiesStalled   prometheus.Gauge
-	reads           *prometheus.CounterVec
-	readBytes       *prometheus.CounterVec
-	holes           prometheus.Counter
-	copiesGone      prometheus.Counter
-	freedBytes      *prometheus.CounterVec
-	freedSegments   *prometheus.CounterVec
-	retainFails     prometheus.Counter
-	heldByFuture    prometheus.Gauge
-	datedGone       prometheus.Counter
-	obsoleteSegment prometheus.Gauge
-	trashed         prometheus.Gauge
-	policyHolds     prometheus.Gauge
-	policyCuts      *prometheus.CounterVec
-	shadows         prometheus.Counter
-	offline         prometheus.Gauge
+	appendSeconds    prometheus.Histogram
+	syncSeconds      prometheus.Histogram
+	appendBytes      prometheus.Counter
+	copyLag          prometheus.Gauge
+	copySeconds      prometheus.Histogram
+	copyBytes        prometheus.Counter
+	copies           *prometheus.CounterVec
+	copiesStalled    prometheus.Gauge
+	reads            *prometheus.CounterVec
+	readBytes        *prometheus.CounterVec
+	holes            prometheus.Counter
+	copiesGone       prometheus.Counter
+	freedBytes       *prometheus.CounterVec
+	freedSegments    *prometheus.CounterVec
+	retainFails      prometheus.Counter
+	heldByFuture     prometheus.Gauge
+	datedGone        prometheus.Counter
+	obsoleteSegment  prometheus.Gauge
+	trashed          prometheus.Gauge
+	policyHolds      prometheus.Gauge
+	policyCuts       *prometheus.CounterVec
+	shadows          prometheus.Counter
+	offline          prometheus.Gauge
+	sealEvents       *prometheus.CounterVec
+	divergedSegments prometheus.Gauge
 }
 
 // NewMetrics makes the collectors and registers them. A nil registerer keeps
@@ -62,6 +64,9 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		policyCuts:      counters("strandline_policy_cuts_total", "Segments that a retention policy wanted to expire, free or copy and may not, by the rule that keeps them.", "rule"),
 		shadows:         counter("strandline_policy_shadow_differences_total", "Passes in which a policy that only looks on would have had something else done."),
 		offline:         gauge("strandline_partitions_offline", "Partitions whose disk failed."),
+
+		sealEvents:       counters("strandline_sealed_log_repairs_total", "Local logs of object-first partitions that were truncated, recreated or rebuilt.", "action"),
+		divergedSegments: gauge("strandline_diverged_segments", "Remote segments of switched partitions that hold records which an unclean election or a lower seal discarded."),
 	}
 	for _, result := range []string{"ok", "failed"} {
 		m.copies.WithLabelValues(result)
@@ -78,7 +83,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	}
 	if reg != nil {
 		reg.MustRegister(m.appendSeconds, m.syncSeconds, m.appendBytes, m.copyLag, m.copySeconds, m.copyBytes, m.copies,
-			m.copiesStalled, m.reads, m.readBytes, m.holes, m.copiesGone, m.offline,
+			m.copiesStalled, m.reads, m.readBytes, m.holes, m.copiesGone, m.offline, m.sealEvents, m.divergedSegments,
 			m.freedBytes, m.freedSegments, m.retainFails, m.heldByFuture, m.datedGone, m.obsoleteSegment, m.trashed, m.policyHolds, m.policyCuts, m.shadows)
 	}
 	return m
@@ -240,4 +245,18 @@ func (m *Metrics) outdated() {
 	if m != nil {
 		m.datedGone.Inc()
 	}
+}
+
+func (m *Metrics) sealEvent(action string) {
+	if m != nil {
+		m.sealEvents.WithLabelValues(action).Inc()
+	}
+}
+
+// diverged sets a partition's share of the gauge to n.
+func (m *Metrics) diverged(share *int, n int) {
+	if m != nil {
+		m.divergedSegments.Add(float64(n - *share))
+	}
+	*share = n
 }

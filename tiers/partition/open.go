@@ -5,6 +5,7 @@ package partition
 // disk's where the remote tier holds what was discarded.
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -36,7 +38,7 @@ func newOwner(id Identity, c Config, d Deps) *Owner {
 	o := &Owner{
 		id: id, deps: d, place: id.Name.String(), room: semaphore.NewWeighted(size), roomSize: size,
 		appends: make(chan *appendCall, appendQueueLength), mail: make(chan letter), successors: make(chan successor), outcomes: make(chan finished, maxJobs()),
-		fence: make(chan struct{}), closing: make(chan struct{}), done: make(chan struct{}),
+		fence: make(chan struct{}), closing: make(chan struct{}), done: make(chan struct{}), replaced: make(chan struct{}),
 	}
 	o.config.Store(&c)
 	return o
@@ -45,7 +47,7 @@ func newOwner(id Identity, c Config, d Deps) *Owner {
 // openState does all of Open but starting the loop.
 func openState(ctx context.Context, id Identity, c Config, d Deps) (*state, error) {
 	s := newState(id, c, d)
-	if err := c.check(s.place); err != nil {
+	if err := cmp.Or(c.check(s.place), s.checkWAL(d.WAL)); err != nil {
 		return nil, err
 	}
 	if err := s.readRows(ctx, d); err != nil {
@@ -176,7 +178,7 @@ func (s *state) openLocal(o *opening) error {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "%w", err)
 	}
 	start := local.Start{LogStart: s.id.LogStart, At: s.id.LogStart}
-	if empty {
+	if empty && !s.sealed() {
 		if start, err = s.startFromRemote(*o, start); err != nil {
 			return err
 		}
@@ -188,6 +190,9 @@ func (s *state) openLocal(o *opening) error {
 		Earlier: func(first tiers.Offset) (tiers.Lineage, error) { return s.earlier(*o, first) },
 		Known:   s.known,
 		Short: func(end, durable tiers.Offset) (owed bool, err error) {
+			if s.sealed() {
+				return false, nil // openSealed restores the tail from the bucket
+			}
 			refused = s.short(o, end, durable)
 			return s.id.alone(), refused // checkAcknowledged sees that the log comes there
 		},
@@ -253,6 +258,9 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 // the disk knows no more. The companion of the last segment that begins there
 // tells; empty if there is none, so nothing below is in the bucket either.
 func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
+	if s.sealed() {
+		return s.id.Seal.FullLineage().Slice(s.id.LogStart, first), nil
+	}
 	tail, ok := plan.NewestSegment(s.index, first)
 	if !ok || s.indexErr != nil {
 		return nil, s.indexErr
@@ -340,6 +348,11 @@ func (s *state) lead(o opening) error {
 	}
 	if err := s.local.Assign(s.id.Epoch, s.local.LogEnd()); err != nil { // T6
 		return tiers.E(tiers.StorageFailed, "open", s.place, "record leader epoch %d: %w", s.id.Epoch, err)
+	}
+	if s.id.Seal.Phase == seal.Pending {
+		if err := s.freeze(); err != nil {
+			return tiers.E(tiers.StorageFailed, "seal", s.place, "%w", err)
+		}
 	}
 	s.committed = s.local.LogEnd() // what is served after a recovery was synced first (report 027)
 	if !s.id.alone() {

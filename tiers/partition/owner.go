@@ -10,12 +10,14 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // Ack says when an append is acknowledged.
@@ -42,6 +44,7 @@ type Config struct {
 	Remote          bool          // remote.storage.enable
 	MinInSync       int           // min.insync.replicas, of appends that ask for all
 	Retention       Retention
+	SwitchHoldBytes int64 // local bytes that a phase-1 leader keeps for lagging followers
 
 	Compression          batch.Compression // compression.type and its levels
 	MaxDecompressedBytes int64             // of one produced batch; 0: batch.DefaultMaxValidated
@@ -100,6 +103,8 @@ type Identity struct {
 	// LogStart is the log start in the control plane's row. The larger of it and
 	// the disk's wins (report 057).
 	LogStart tiers.Offset
+	// Seal is the state of the switch to object-first. An owner serves one phase.
+	Seal seal.State
 }
 
 // Fence goes with every change that an owner asks of the control plane, which
@@ -146,6 +151,7 @@ type Deps struct {
 	Dir       string // of this partition
 	Disk      *local.Disk
 	Cache     *remote.Cache // nil: no bucket
+	WAL       *wal.WAL      // nil if the node cannot host object-first partitions
 	Registry  Registry
 	Policies  Policies // nil: this node runs none
 	Scheduler Scheduler
@@ -200,6 +206,11 @@ type Owner struct {
 	successors chan successor
 	outcomes   chan finished // holds all that are under way: a worker never waits for the loop
 
+	wal       *wal.Log      // nil unless the partition is sealed
+	switching atomic.Bool   // a handoff that is part of a switch has begun
+	replaced  chan struct{} // closed when that handoff ends
+	next      *Owner        // its result, which may be nil; set before replaced is closed
+
 	fenced    atomic.Pointer[error]
 	fenceOnce sync.Once
 	fence     chan struct{} // closed after fenced was set
@@ -225,6 +236,7 @@ func Open(ctx context.Context, id Identity, c Config, d Deps) (*Owner, error) {
 func begin(s *state, id Identity, c Config, d Deps) *Owner {
 	o := newOwner(id, c, d)
 	o.progress = s.isr.progress
+	o.wal = s.wal.log
 	o.publish(s)
 	go o.loop(s)
 	return o
@@ -370,6 +382,9 @@ func (s *state) onConfigure(c Config) error {
 
 // Roll closes the active segment now, if it holds records.
 func (o *Owner) Roll(ctx context.Context) error {
+	if err := o.awaitConsolidated(ctx, "roll"); err != nil {
+		return err
+	}
 	var failed error
 	if err := o.do(ctx, "roll", func(s *state) { failed = s.onRoll() }); err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
@@ -198,7 +199,10 @@ func (rd *remoteDeleter) findObsolete(s *state) {
 		return
 	}
 	rd.seen = key
-	facts := plan.TotalFacts{Lineage: v.authority.lineage, Floor: v.authority.start, Copying: key.copying}
+	if s.sealed() {
+		s.metrics.diverged(&s.wal.diverged, len(s.bucketTiers().Diverged()))
+	}
+	facts := plan.TotalFacts{Lineage: v.authority.lineage, Floor: v.authority.start, Copying: key.copying, Switched: v.authority.sealed}
 	why := map[tiers.SegmentID]string{}
 	for row := range v.index.All() {
 		switch {
@@ -210,6 +214,12 @@ func (rd *remoteDeleter) findObsolete(s *state) {
 			continue
 		}
 		rd.put(obsoleteSegment{seg: row, reason: why[row.ID], derived: true, expired: rd.graceStart(s, why[row.ID])})
+	}
+	if key.known && s.id.Seal.Phase == seal.Phase2 && !s.config.Retention.LegalHold {
+		for _, row := range s.bucketTiers().Discarded() {
+			why[row.ID] = reasonDiscarded
+			rd.put(obsoleteSegment{seg: row, reason: reasonDiscarded, derived: true})
+		}
 	}
 	if key.known {
 		for _, row := range v.index.Unreferenced() {

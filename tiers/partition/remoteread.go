@@ -38,7 +38,7 @@ func (o *Owner) readTiers(ctx context.Context, v *View, r ReadRequest, end tiers
 	if from >= end {
 		return ReadResult{View: v}, nil
 	}
-	return o.readLocal(v, r, from, end)
+	return o.readTail(ctx, v, r, from, end)
 }
 
 // notCovered is R15: out of range is never inferred from absence. Either the log

@@ -30,7 +30,7 @@ type ReplicaRequest struct {
 func (o *Owner) ReadReplica(r ReplicaRequest) (ReadResult, error) {
 	res, proven, err := o.answerReplica(r)
 	if proven {
-		o.progress.update(followerProgress{r.Member, r.From, res.View.LogEnd, o.deps.Now()})
+		o.progress.update(followerProgress{r.Member, r.From, o.id.replicated(res.View.LogEnd), o.deps.Now()})
 	}
 	return res, err
 }
@@ -45,6 +45,9 @@ func (o *Owner) answerReplica(r ReplicaRequest) (res ReadResult, proven bool, er
 	}
 	// Of a log without records there is no epoch, and nothing that a replica could lack.
 	known := r.FetchedEpoch != tiers.NoEpoch || r.From == v.LogStart && r.From == v.LogEnd
+	if o.id.Seal.Sealed() && r.From >= o.id.Seal.Offset {
+		known = o.id.Seal.Validates(v.LogStart, r.From, r.FetchedEpoch)
+	}
 	return res, err == nil && res.Diverging == nil && known, err
 }
 
@@ -57,12 +60,15 @@ func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 	if err := o.admit("read for a replica", v, r.CurrentEpoch); err != nil {
 		return res, err
 	}
+	if o.id.Seal.Sealed() && o.id.Seal.Validates(v.LogStart, r.From, r.FetchedEpoch) {
+		return res, nil // the follower reads the rest from the WAL (SEAL-P4)
+	}
 	ask := plan.FetchAsk{Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: r.FetchedEpoch, Replica: true}
 	p, err := plan.Fetch(v.facts(), ask)
 	switch {
 	case err != nil:
 		res.Beyond = v.beyond()
-		if r.From < v.LogStart && v.LogStart == v.LocalLogStart {
+		if r.From < v.LogStart && v.LogStart == v.LocalLogStart && v.LogStart <= v.LocalLogEnd {
 			var failed error
 			if res.Beyond.Producers, failed = v.files.Producers(v.LogStart); failed != nil {
 				return ReadResult{View: v}, tiers.E(tiers.StorageFailed, "read for a replica", o.place, "producers at the log start: %w", failed)
@@ -74,7 +80,8 @@ func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 	case p.Source == plan.Moved:
 		res.Beyond = v.beyond()
 		return res, tiers.E(tiers.OffsetMoved, "read for a replica", o.place, "offset %d is in the bucket only: the disk begins at %d", r.From, v.LocalLogStart)
-	case p.Source == plan.Local:
+	case p.Source == plan.Local && p.From < o.id.replicated(p.End):
+		p.End = o.id.replicated(p.End)
 		return o.readLocal(v, ReadRequest{From: r.From, MaxBytes: r.MaxBytes, MinOne: r.MinOne, Alloc: r.Alloc}, p.From, p.End)
 	}
 	return res, nil

@@ -22,6 +22,7 @@ const (
 	reasonDuplicate = "duplicate" // another copy covers it
 	reasonGone      = "gone"      // its objects were not there
 	reasonBelow     = "below"     // the log start passed it in an earlier life
+	reasonDiscarded = "discarded" // its records are not in the lineage that the seal recorded
 	reasonPolicy    = "policy"
 )
 
@@ -75,6 +76,7 @@ func (re *retentionEnforcer) scheduleBy(at time.Time) {
 // the first error. It has the active segment closed if that is due, and waits for
 // the copies that must come first.
 func (o *Owner) Retain(ctx context.Context) error {
+	_ = o.awaitConsolidated(ctx, "apply retention") // retention must also run while a full disk blocks consolidation
 	// Worst: copy what is older, close the active segment, copy that, delete it. On a
 	// busy log with hardly any retention there is always more.
 	for range 4 {
@@ -181,7 +183,7 @@ func (re *retentionEnforcer) startPass(s *state) {
 	}
 	now := s.now()
 	re.at = now.Add(s.jitter(re.every))
-	if !s.id.Leads() { // the log start is the leader's; the disk is freed of what is in the bucket
+	if !s.manages() { // the log start is the leader's; the disk is freed of what is in the bucket
 		s.reloader.stale = s.bucket
 		s.evictor.refresh(s)
 		return
@@ -282,6 +284,7 @@ func (re *retentionEnforcer) facts(s *state, rows []tiers.RemoteSegment) plan.Pa
 		Total: plan.TotalFacts{
 			Rows: rows, Local: localFacts(s.local.Segments()), Lineage: a.lineage,
 			Floor: a.start, LogEnd: a.end, Copying: s.uploader.currentBase(), Limits: total, Suspended: s.indexIncomplete(),
+			Switched: a.sealed,
 		},
 		HighWatermark: m.HighWatermark, RemoteEnd: m.RemoteEnd, Copied: s.tiered(), Local: onDisk,
 	})

@@ -33,6 +33,9 @@ type Scheduler interface {
 //	commit.assign   the progress of polls was accepted and is to be stored
 //	groups.read     a pass is to know how far protected groups are
 //	policy.ask      a policy is to be asked about the partition as it was
+//	consolidate.read  records are to be read from the WAL
+//	rebuild.start   a sealed log is to be rebuilt; nothing has changed yet
+//	prune.computed  a prune bound was chosen and is not committed yet
 type Point struct {
 	Name      string
 	Partition tiers.TopicPartition
@@ -51,6 +54,7 @@ const (
 	pollJobs                  // read for polls: as long as the bucket takes
 	commitJobs                // store the progress of polls: those that wait at the same time share a transaction
 	policyJobs                // ask policies: as long as those are loaded, and think
+	walJobs                   // read the WAL or rebuild a sealed log
 	jobKinds
 )
 
@@ -61,6 +65,7 @@ const (
 	rowWorkers    = 8
 	pollWorkers   = 128
 	commitWorkers = 64
+	walWorkers    = 16
 	policyWorkers = 16
 
 	// policyOfTopic of these are for one topic at most. Few policies run at once, in the order in
@@ -75,12 +80,14 @@ func kindOf(p Point) jobKind {
 		return copyJobs
 	case "remove.mark", "remove.drop", "remove.row", "free.look":
 		return removeJobs
-	case "start.raise":
+	case "start.raise", "prune.computed":
 		return raiseJobs
 	case "poll.read":
 		return pollJobs
 	case "commit.assign":
 		return commitJobs
+	case "consolidate.read", "rebuild.start":
+		return walJobs
 	case "policy.ask":
 		return policyJobs
 	}
@@ -128,6 +135,7 @@ func NewPool(size int) *Pool {
 	p.kinds[rowJobs].size = rowWorkers
 	p.kinds[pollJobs].size = pollWorkers
 	p.kinds[commitJobs].size = commitWorkers
+	p.kinds[walJobs].size = walWorkers
 	p.kinds[policyJobs] = workers{size: policyWorkers, ofTopic: policyOfTopic, of: map[string]int{}}
 	return p
 }
@@ -186,7 +194,7 @@ func (p *Pool) Jobs() []Jobs {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	out := make([]Jobs, jobKinds)
-	for i, name := range [jobKinds]string{copyJobs: "copy", removeJobs: "remove", raiseJobs: "raise", rowJobs: "rows", pollJobs: "poll", commitJobs: "progress", policyJobs: "policy"} {
+	for i, name := range [jobKinds]string{copyJobs: "copy", removeJobs: "remove", raiseJobs: "raise", rowJobs: "rows", pollJobs: "poll", commitJobs: "progress", policyJobs: "policy", walJobs: "wal"} {
 		w := &p.kinds[i]
 		out[i] = Jobs{name, w.running, w.first.n + w.then.n}
 	}

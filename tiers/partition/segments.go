@@ -19,7 +19,7 @@ import (
 // SegmentInfo is a segment in one or both tiers.
 type SegmentInfo struct {
 	Base, Next   tiers.Offset
-	Tier         string // "local", "remote", "both"
+	Tier         string // "local", "remote", "both", or "wal" for records that are not in a segment yet
 	State        string // "active", "closed", "copying", "trash" (deletegrace.go), or a tiers.SegmentState
 	Bytes        int64
 	MaxTimestamp int64
@@ -89,6 +89,7 @@ func (s *state) onSegments(protected tiers.Offset) []SegmentInfo {
 			out = append(out, info)
 		}
 	}
+	out = s.explainWAL(out)
 	slices.SortStableFunc(out, func(a, b SegmentInfo) int { return cmp.Compare(a.Base, b.Base) })
 	return out
 }
@@ -136,6 +137,9 @@ func (s *state) rollLimits() plan.RollLimits {
 	l := plan.RollLimits{Bytes: c.SegmentBytes, Age: c.SegmentAge, IndexBytes: c.IndexBytes}
 	if c.SegmentJitter > 0 {
 		l.Age -= plan.Jitter(c.SegmentJitter, c.SegmentAge, s.id.ID, s.local.Active().Base)
+	}
+	if s.sealed() && (l.Age <= 0 || l.Age > maxWALAge) {
+		l.Age = maxWALAge - plan.Jitter(maxWALAge/10, maxWALAge, s.id.ID, s.local.Active().Base)
 	}
 	return l
 }

@@ -49,6 +49,8 @@ type state struct {
 	cover    cover
 	lagGauge int64 // this partition's share of the upload lag gauge, in bytes
 
+	wal objectFirst
+
 	// Followers only.
 	leaderHighWatermark tiers.Offset
 	blank               bool // the log is empty and must get its starting state from the leader
@@ -123,6 +125,9 @@ func (s *state) offline() error {
 // on disk where acknowledged means that, and the log end elsewhere, on all replicas
 // that are in sync; it never goes back except with a truncation.
 func (s *state) marks() tiers.Watermarks {
+	if s.sealed() {
+		return s.sealedMarks()
+	}
 	w := tiers.Watermarks{LogStart: s.authority().start, LocalLogStart: s.local.LocalLogStart(), LogEnd: s.local.LogEnd()}
 	safe := w.LogEnd
 	if s.config.Ack == AckFsync {

@@ -31,9 +31,16 @@ func (a *attempt) upload(ctx context.Context, bucket remote.Bucket) error {
 	if err != nil {
 		return tiers.E(tiers.StorageFailed, "open segment", a.name.String(), "base %d: %w", a.seg.Base, err)
 	}
+	return a.uploadFiles(ctx, bucket, f)
+}
+
+func (a *attempt) uploadFiles(ctx context.Context, bucket remote.Bucket, f *local.SegmentFiles) error {
 	sums, err := sumRecords(f.Log, f.Segment.Size, batchWalk{next: a.seg.Base, end: a.seg.End, lineage: a.lineage})
 	if err != nil {
 		return tiers.E(tiers.CorruptMessage, "read segment", a.name.String(), "base %d: %w", a.seg.Base, err)
+	}
+	if a.dense && sums.offsets != a.seg.End-a.seg.Base { // the upload would allow pruning the missing records from the WAL
+		return tiers.E(tiers.CorruptMessage, "read segment", a.name.String(), "segment [%d,%d) has only %d records: stop the node and delete the partition's directory to rebuild it from the bucket", a.seg.Base, a.seg.End, sums.offsets)
 	}
 	a.complete(f, sums)
 	body := remote.WithCRC(remote.ReaderAtBody(f.Log, 0, f.Segment.Size), sums.whole)
@@ -145,9 +152,10 @@ func copyKind(err error) tiers.Kind {
 
 // recordSums are the checksums of a records object.
 type recordSums struct {
-	whole  uint32
-	chunks []uint32
-	times  []remote.ChunkTime
+	whole   uint32
+	offsets tiers.Offset // that the batches span
+	chunks  []uint32
+	times   []remote.ChunkTime
 }
 
 // sumRecords reads a segment once: it makes the checksums that the bucket and the
@@ -169,6 +177,7 @@ func sumRecords(r io.ReaderAt, size int64, walk batchWalk) (recordSums, error) {
 			return recordSums{}, err
 		}
 	}
+	sums.offsets = walk.offsets
 	return sums, walk.finish()
 }
 
@@ -184,8 +193,9 @@ type batchWalk struct {
 	header  batch.Header
 	left    int64 // bytes of it that are to come, once the header is complete
 	crc     uint32
-	walked  int64 // bytes of complete batches
-	pending bool  // a header was read and its batch is not complete
+	walked  int64        // bytes of complete batches
+	offsets tiers.Offset // spanned by complete batches
+	pending bool         // a header was read and its batch is not complete
 	times   []remote.ChunkTime
 }
 
@@ -235,6 +245,7 @@ func (w *batchWalk) complete() error {
 		return tiers.E(tiers.CorruptMessage, "check batch", "", "at byte %d, offset %d: CRC-32C is %08x, the header says %08x", w.walked, w.header.BaseOffset, w.crc, w.header.CRC)
 	}
 	w.next, w.walked = w.header.Next(), w.walked+w.header.Size()
+	w.offsets += w.header.Next() - w.header.BaseOffset
 	w.head, w.pending = w.head[:0], false
 	return nil
 }

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // View is an immutable picture of a partition.
@@ -25,6 +27,13 @@ type View struct {
 	Hold    *Hold        // nothing expires, because the policy fails; nil: it does not
 	Held    *plan.Future // what only a record dated in the future keeps (report 110); nil: nothing
 	Gone    *Gone        // the last copy that was missed in the bucket; nil: none
+
+	// LocalLogEnd is the end of the local log. In a sealed partition it can be below LogEnd.
+	LocalLogEnd tiers.Offset
+	WAL         WALView // zero unless the partition is sealed
+
+	wal           *wal.Log // nil unless the partition is sealed
+	indexComplete bool
 
 	authority    authority     // state.authority when the View was made
 	localLineage tiers.Lineage // of the local log
@@ -132,6 +141,8 @@ func (s *state) onView() *View {
 		v.authority = s.authority()
 		v.Lineage, v.localLineage = v.authority.lineage, s.local.Lineage()
 		v.files, v.tiered, v.tokens, v.blank = s.onFiles(), s.tiered(), s.tokens(), s.blank
+		v.LocalLogEnd, v.wal, v.indexComplete = s.local.LogEnd(), s.wal.log, s.indexErr == nil
+		v.WAL = WALView{s.wal.status.Start, s.wal.status.Bytes, cmp.Or(s.consolidator.err, s.pruner.err)}
 		v.lag, v.InSync = s.onLag(v), s.isr.inSync()
 		if v.lag.Segments == 0 || !v.tiered {
 			s.uploader.clearStall(s)
@@ -140,7 +151,7 @@ func (s *state) onView() *View {
 		if h := s.retention.held; h != nil && h.Next > v.LogStart {
 			v.Held = h
 		}
-		s.local.SetHighWatermark(v.HighWatermark)
+		s.local.SetHighWatermark(min(v.HighWatermark, v.LocalLogEnd))
 	} else if s.view != nil {
 		v.Watermarks, v.Lineage, v.index = s.view.Watermarks, s.view.Lineage, s.view.index
 		v.authority, v.localLineage = s.view.authority, s.view.localLineage
@@ -179,6 +190,7 @@ func (s *state) onPublished(v *View) {
 // same reports whether a reader could not tell v from w.
 func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.tokens == w.tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
+		v.LocalLogEnd == w.LocalLogEnd && v.WAL == w.WAL &&
 		v.files == w.files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.tiered == w.tiered && v.blank == w.blank && v.lag == w.lag && v.index == w.index &&
 		v.authority.equal(w.authority) && slices.Equal(v.localLineage, w.localLineage)
 }

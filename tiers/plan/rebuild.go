@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/strandline-io/strandline/remoteindex"
@@ -36,6 +37,9 @@ type RebuildFacts struct {
 	LogStart  tiers.Offset     // likewise; 0 if nothing is known
 	Found     []Found
 	Prefer    Prefer
+	// Recorded is the authoritative lineage of a sealed partition, and nil for a classic one. With
+	// it, every segment of that lineage is kept, also on either side of a gap.
+	Recorded tiers.Lineage
 }
 
 // Range is the offsets [From, End).
@@ -102,12 +106,18 @@ func Rebuild(f RebuildFacts) Rebuilt {
 	r := Rebuilt{Gen: f.Gen, LogStart: f.LogStart}
 	good, known := r.sift(f)
 	lineage, start, end := authority(good)
+	if f.Recorded != nil {
+		lineage, end = f.Recorded, math.MaxInt64
+	}
 	truth := remoteindex.Truth{Lineage: lineage, Start: max(f.LogStart, start), Bound: end}
 	pieces := r.pieces(good, truth)
 	runs := r.runs(pieces)
 	r.Gaps = gaps(runs, truth.Start, known)
 	r.expire(truth.Start)
-	if len(runs) == 0 {
+	if f.Recorded != nil {
+		r.LogStart = truth.Start
+		r.keep(f, pieces, ResumeAt(lineage, truth.Start, end))
+	} else if len(runs) == 0 {
 		// Nothing is left to serve. Offsets that were given out are not given again.
 		r.LogStart = max(truth.Start, known)
 		r.LogEnd = r.LogStart

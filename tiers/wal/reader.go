@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -91,7 +92,7 @@ func (l *Log) selectExtents(r ReadRequest) (extents []extent, size int64, err er
 func (l *Log) from(o tiers.Offset) (*logState, error) {
 	st, err := l.open(l.w.index)
 	if err == nil && o < st.start {
-		err = tiers.E(tiers.NotLeader, "read", l.p.place(), "%w", ErrPruned)
+		err = tiers.E(tiers.NotLeader, "", "", "%w", ErrPruned)
 	}
 	return st, err
 }
@@ -128,10 +129,10 @@ func (l *Log) readError(ctx context.Context, e extent, err error) error {
 		kind = tiers.TimedOut
 	case l.Status().Start > e.base:
 		kind, err = tiers.NotLeader, ErrPruned
-	case errors.Is(err, remote.ErrChecksum):
-		kind = tiers.CorruptMessage
+	case errors.Is(err, remote.ErrChecksum), errors.Is(err, remote.ErrNotFound):
+		kind = tiers.StorageFailed
 	}
-	return tiers.E(kind, "read", l.p.place(), "offsets [%d,%d) in %s: %w", e.base, e.next, e.object.id.key(), err)
+	return tiers.E(kind, "", "", "offsets [%d,%d) in %s: %w", e.base, e.next, e.object.id.key(), err)
 }
 
 // trim returns the batches of data that r selects.
@@ -148,20 +149,44 @@ func trim(data []byte, r ReadRequest) []byte {
 	return data[begin:end]
 }
 
-// SeekTime returns the first offset in [from, end) at which a record with timestamp ts or later may
-// be, or end if there is none. newest is the largest timestamp of the extents in the range, or -1.
-func (l *Log) SeekTime(ts int64, from, end tiers.Offset) (offset tiers.Offset, newest int64, err error) {
-	l.w.mu.RLock()
-	defer l.w.mu.RUnlock()
+// Cached reports whether the batch at offset o is in memory.
+func (l *Log) Cached(o tiers.Offset) bool {
+	extents, _, _ := l.selectExtents(ReadRequest{From: o, End: o + 1, MinOne: true, CachedOnly: true})
+	return len(extents) > 0
+}
+
+// between returns the extents with offsets in [from, end). The caller holds mu.
+func (l *Log) between(from, end tiers.Offset) ([]extent, error) {
 	st, err := l.from(from)
 	if err != nil {
-		return 0, 0, err
+		return nil, err
 	}
-	offset, newest = end, -1
-	for _, e := range st.extents[st.find(from):max(st.find(from), st.find(end))] {
-		if newest = max(newest, e.maxTimestamp); e.maxTimestamp >= ts {
-			offset = min(offset, max(from, e.base))
+	return st.extents[st.find(from):st.find(max(from, end))], nil
+}
+
+// SeekTime returns the offsets, within [from, end), of the first extent that may have a record with
+// timestamp ts or later. The range is empty if there is none.
+func (l *Log) SeekTime(ts int64, from, end tiers.Offset) (seal.Range, error) {
+	l.w.mu.RLock()
+	defer l.w.mu.RUnlock()
+	extents, err := l.between(from, end)
+	for _, e := range extents {
+		if e.maxTimestamp >= ts {
+			return seal.Range{From: max(from, e.base), End: e.next}, nil
 		}
 	}
-	return offset, newest, nil
+	return seal.Range{}, err
+}
+
+// Measure returns the size and the largest timestamp of the extents with offsets in [from, end).
+// It returns 0 and -1 if from was pruned.
+func (l *Log) Measure(from, end tiers.Offset) (bytes, maxTimestamp int64) {
+	l.w.mu.RLock()
+	defer l.w.mu.RUnlock()
+	extents, _ := l.between(from, end)
+	maxTimestamp = -1
+	for _, e := range extents {
+		bytes, maxTimestamp = bytes+e.size, max(maxTimestamp, e.maxTimestamp)
+	}
+	return bytes, maxTimestamp
 }

@@ -36,12 +36,15 @@ func Recover(ctx context.Context, b remote.Bucket) (*Recovery, error) {
 		return nil, err
 	}
 	r, err := replay(ctx, b, names)
-	if err != nil || len(r.index.objects) == 0 {
-		return r, err
+	if err != nil {
+		return nil, err
 	}
 	listed, err := listData(ctx, b)
 	if err != nil {
 		return nil, err
+	}
+	if len(listed) > 0 {
+		r.skipTo(1)
 	}
 	for id, o := range r.index.objects {
 		if o.refs == 0 || listed[id].Size == o.size {

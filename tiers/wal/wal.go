@@ -63,10 +63,11 @@ func DefaultConfig() Config {
 	return Config{AckCommitLog, 250 * time.Millisecond, 8 << 20, 20, 64 << 20, 64 << 20}
 }
 
-func (c Config) withDefaults() Config {
+// WithDefaults replaces the zero fields with their defaults.
+func (c Config) WithDefaults() Config {
 	d := DefaultConfig()
 	return Config{
-		cmp.Or(c.Ack, d.Ack), cmp.Or(c.FlushInterval, d.FlushInterval), cmp.Or(c.ObjectBytes, d.ObjectBytes),
+		cmp.Or(c.Ack, d.Ack), cmp.Or(c.FlushInterval, d.FlushInterval), min(cmp.Or(c.ObjectBytes, d.ObjectBytes), 256<<20),
 		cmp.Or(c.ObjectsPerSecond, d.ObjectsPerSecond), cmp.Or(c.BufferBytes, d.BufferBytes), cmp.Or(c.CacheBytes, d.CacheBytes),
 	}
 }
@@ -114,7 +115,7 @@ type WAL struct {
 // Store, as after a rebuild or a restored backup, the commit log wins. Open writes nothing on a
 // node that never had an object-first partition.
 func Open(ctx context.Context, o Options) (*WAL, error) {
-	o.Config = o.withDefaults()
+	o.Config = o.WithDefaults()
 	w := &WAL{
 		o: o, cache: newBlockCache(o.CacheBytes), index: newIndex(),
 		requests: make(chan *request), urgent: make(chan struct{}, 1), appended: make(chan struct{}, 1),

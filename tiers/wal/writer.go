@@ -185,6 +185,10 @@ func (f *flush) assemble(batches []*Pending) {
 // store uploads and commits the object, and waits until the commit is visible. Duplicates wait too,
 // because the original may be in an entry that is not published yet.
 func (w *WAL) store(f *flush) error {
+	// The first checkpoint precedes the first object, so a rebuild can detect a deleted commit log.
+	if err := w.await(w.life, &w.published, 1); err != nil {
+		return err
+	}
 	err := w.retry(opUpload, func(ctx context.Context) error {
 		f.uploaded = time.Now()
 		return put(ctx, w.o.Bucket, f.id.key(), f.data)

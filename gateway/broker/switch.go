@@ -1,0 +1,224 @@
+package broker
+
+// The operator's side of the switch from a classic to an object-first log.
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+const opSwitch = "switch topic"
+
+// SwitchOptions qualify Switch.
+type SwitchOptions struct {
+	DryRun               bool // only check the preconditions
+	AllowOfflineReplicas bool // do not require every replica to be in sync
+}
+
+// Switch begins to switch the classic partitions of a topic to object-first, and restarts those that
+// are pending. It returns once that is recorded; SwitchStatus reports the progress.
+func (b *Broker) Switch(ctx context.Context, topic string, o SwitchOptions) error {
+	return b.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
+		if !slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return !p.Seal.Sealed() }) {
+			return nil
+		}
+		configs, err := b.settings.alter(e.topic, []ConfigOp{{Name: control.DisklessEnable, Value: new("true")}}, false)
+		if err == nil {
+			err = b.checkSwitch(e, configs, o)
+		}
+		if err != nil || o.DryRun {
+			return err
+		}
+		return b.beginSwitch(ctx, e.topic, configs)
+	})
+}
+
+// changeSeal runs act as one change of a topic.
+func (b *Broker) changeSeal(ctx context.Context, topic string, act func(context.Context, *entry) error) error {
+	var e *entry
+	return b.change(ctx, opSwitch, topic, func(c *Catalog) error {
+		if e = c.byName[topic]; e == nil {
+			return tiers.E(tiers.UnknownTopicOrPartition, opSwitch, topic, "there is no such topic")
+		}
+		return b.checkObjectFirst(opSwitch, topic)
+	}, func(ctx context.Context) error { return act(ctx, e) })
+}
+
+func (b *Broker) checkObjectFirst(op, topic string) error {
+	switch {
+	case b.o.Cache == nil:
+		return tiers.E(tiers.InvalidConfig, op, topic, "object-first topics need an object store: set bucket")
+	case b.wal == nil:
+		return tiers.E(tiers.InvalidConfig, op, topic, "this node's control plane does not support object-first topics")
+	}
+	return nil
+}
+
+// checkSwitch returns why the switch could not complete with the given settings.
+func (b *Broker) checkSwitch(e *entry, configs map[string]string, o SwitchOptions) error {
+	reject := func(format string, args ...any) error {
+		return tiers.E(tiers.InvalidConfig, opSwitch, e.topic.Name, format, args...)
+	}
+	if b.settings.config(configs).Retention.CopyPaused {
+		return reject("the existing records must be uploaded: set remote.log.copy.disable=false")
+	}
+	for i, p := range e.topic.Partitions {
+		switch st := e.slots[i].state.Load(); {
+		case p.Seal.Phase != seal.Classic:
+		case b.away(p.Leader):
+			return reject("the leader of partition %d, node %d, is offline", i, p.Leader)
+		case len(p.InSync) < len(p.Replicas) && !o.AllowOfflineReplicas:
+			return reject("partition %d has replicas %v, of which only %v are in sync: wait for them, or use `strandline topic switch --allow-offline-replicas`", i, p.Replicas, p.InSync)
+		case p.Leader != b.o.Node.ID:
+		case st.offline:
+			return reject("partition %d is offline: %s", i, st.err)
+		case st.owner != nil:
+			if v := st.owner.View(); v.RemoteEnd < v.LocalLogStart {
+				return reject("offset %d of partition %d is in no tier: restore the missing objects, or delete the range with `strandline topic trim`", v.RemoteEnd, i)
+			}
+		}
+	}
+	return b.checkObjectFirst(opSwitch, e.topic.Name)
+}
+
+// away reports whether another node is known to be offline.
+func (b *Broker) away(node tiers.NodeID) bool {
+	return node != b.o.Node.ID && slices.ContainsFunc(b.Nodes(), func(n control.NodeInfo) bool { return n.ID == node && n.Away() })
+}
+
+// beginSwitch stores the settings and marks the partitions as pending, in one transaction.
+func (b *Broker) beginSwitch(ctx context.Context, before control.Topic, configs map[string]string) error {
+	return b.editSeals(ctx, before, func(t *control.Topic) (err error) {
+		if !maps.Equal(t.Configs, before.Configs) {
+			return tiers.E(tiers.Conflict, opSwitch, t.Name, "the topic's settings were changed concurrently: try again")
+		}
+		t.Configs = configs
+		for i := range t.Partitions {
+			if p := &t.Partitions[i]; !p.Seal.Sealed() {
+				err = errors.Join(err, p.Switch((*seal.Partition).Begin))
+			}
+		}
+		return err
+	})
+}
+
+// editSeals stores an edit of the topic and logs the phases that changed.
+func (b *Broker) editSeals(ctx context.Context, before control.Topic, edit func(*control.Topic) error) error {
+	after, err := b.o.Seals.SwitchTopic(ctx, b.o.Session, before.ID, edit)
+	if err != nil {
+		return err
+	}
+	moved := map[seal.Phase][]int32{}
+	for i, was := range before.Partitions {
+		if now := after.Partitions[i].Seal.Phase; now != was.Seal.Phase {
+			moved[now] = append(moved[now], was.Index)
+		}
+	}
+	for phase, partitions := range moved {
+		b.o.Log.Info("switch phase changed", "topic", after.Name, "phase", phase.String(), "partitions", partitions)
+	}
+	return nil
+}
+
+func isPending(p control.Partition) bool { return p.Seal.Phase == seal.Pending }
+
+// AbortSwitch returns the pending partitions of a topic to the classic log. Partitions that are
+// already sealed stay object-first, and Switch can be called again for the others.
+func (b *Broker) AbortSwitch(ctx context.Context, topic string) error {
+	return b.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
+		return b.editSeals(ctx, e.topic, func(t *control.Topic) (err error) {
+			if !slices.ContainsFunc(t.Partitions, isPending) {
+				return tiers.E(tiers.InvalidRequest, "abort switch", topic, "no partition is pending; a switch can be aborted only until the seal is committed")
+			}
+			for i, p := range t.Partitions {
+				if isPending(p) {
+					err = errors.Join(err, t.Partitions[i].Switch((*seal.Partition).Abort))
+				}
+			}
+			if !t.UsesSeal() {
+				delete(t.Configs, control.DisklessEnable)
+				t.Configs[enableRemote] = "true"
+			}
+			return err
+		})
+	})
+}
+
+// Reseal moves the seal of a partition in phase 1 down to an offset that this node's replica has,
+// and makes this node its leader and only in-sync replica. It returns the discarded offsets, and
+// changes nothing without acceptLoss. It is possible only until the first object-first write.
+func (b *Broker) Reseal(ctx context.Context, topic string, index int32, to tiers.Offset, acceptLoss bool) (lost seal.Range, err error) {
+	err = b.override(ctx, topic, index, func(ctx context.Context, s *slot, p *control.Partition, t seal.Tiers) error {
+		lost = seal.Range{From: to, End: p.Seal.Offset}
+		if err := p.Switch(func(p *seal.Partition) error { return p.Reseal(to) }); err != nil {
+			return err
+		}
+		o := s.state.Load().owner
+		switch covered := t.PruneBound(); {
+		case to != covered && (o == nil || !o.EndsBatchAt(to)):
+			return tiers.E(tiers.InvalidRequest, "", "", "offset %d is neither a batch boundary in this node's log nor the end of the uploaded records, which is %d", to, covered)
+		case !acceptLoss:
+			return tiers.E(tiers.InvalidRequest, "", "", "this discards offsets %s: add --accept-loss to confirm", lost)
+		}
+		return b.wal.CloseForReseal(ctx, wal.Partition{ID: s.identity.ID, Gen: p.Gen, Topic: topic, Seal: p.Seal, LeaderEpoch: p.Epoch, LogStart: p.LogStart})
+	})
+	return lost, err
+}
+
+// ForcePhase2 completes the switch of a partition whose in-sync replicas are lost, and makes this
+// node its leader. It returns the offsets that the bucket lacks, which needs acceptLoss. Those that
+// this node's replica still has are kept.
+func (b *Broker) ForcePhase2(ctx context.Context, topic string, index int32, acceptLoss bool) (lost []seal.Range, err error) {
+	err = b.override(ctx, topic, index, func(_ context.Context, _ *slot, p *control.Partition, t seal.Tiers) error {
+		lost = t.Missing(t.Offset)
+		return p.Switch(func(p *seal.Partition) error { return p.ForcePhase2(lost, acceptLoss) })
+	})
+	return lost, err
+}
+
+// override lets decide change a copy of a partition's row, and stores it with this node as leader.
+func (b *Broker) override(ctx context.Context, topic string, index int32, decide func(context.Context, *slot, *control.Partition, seal.Tiers) error) error {
+	place := tiers.TopicPartition{Topic: topic, Partition: index}.String()
+	return b.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
+		if index < 0 || int(index) >= len(e.slots) {
+			return tiers.E(tiers.UnknownTopicOrPartition, opSwitch, topic, "partition %d: the topic has %d", index, len(e.slots))
+		}
+		s, was := e.slots[index], e.topic.Partitions[index]
+		if !b.has(s.identity) {
+			return tiers.E(tiers.NotLeader, opSwitch, place, "send the request to one of the replicas %v", was.Replicas)
+		}
+		if err := b.checkHold(opSwitch, e.topic.Configs, topic); err != nil {
+			return err
+		}
+		rows, err := b.o.Store.Segments(ctx, s.identity.ID, was.Gen)
+		t, next := seal.Tiers{State: was.Seal, Start: was.LogStart}, was
+		if err == nil {
+			t.Remote, err = remoteindex.New(s.identity.ID, was.Gen, rows)
+		}
+		if err == nil {
+			err = decide(ctx, s, &next, t)
+		}
+		if err != nil {
+			return tiers.E(tiers.Other, opSwitch, place, "%w", err)
+		}
+		if next.Leader = b.o.Node.ID; len(next.Replicas) > 0 {
+			next.InSync = []tiers.NodeID{next.Leader}
+		}
+		b.o.Log.Warn("applying an operator override to a switch", "partition", place, "phase", next.Seal.Phase.String(), "old_seal", was.Seal.Offset, "seal", next.Seal.Offset, "lost", next.Seal.Lost)
+		return b.editSeals(ctx, e.topic, func(t *control.Topic) error {
+			if p := t.Partitions[index]; p.Epoch != was.Epoch || p.LogStart != was.LogStart {
+				return tiers.E(tiers.Conflict, opSwitch, place, "the partition changed concurrently: repeat the request")
+			}
+			t.Partitions[index] = next
+			return nil
+		})
+	})
+}

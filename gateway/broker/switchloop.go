@@ -1,0 +1,98 @@
+package broker
+
+// The controller's side of the switch: it stores the next phase of the partitions that this node
+// leads. The partitions of a topic that are ready together share one change.
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// While a switch is in progress, the delay between checks grows from the first value to the second.
+const (
+	firstSwitchCheck = 10 * time.Millisecond
+	lastSwitchCheck  = 250 * time.Millisecond
+)
+
+// switchLoop runs whenever the catalog changes or a partition goes offline.
+func (b *Broker) switchLoop(ctx context.Context) {
+	var again <-chan time.Time
+	for delay, failing := firstSwitchCheck, false; b.fenced.Load() == nil; {
+		select {
+		case <-b.switches:
+			delay = firstSwitchCheck
+		case <-again:
+			delay = min(2*delay, lastSwitchCheck)
+		case <-ctx.Done():
+			return
+		}
+		waiting, err := false, b.dropDeletedTopics(ctx)
+		for _, e := range b.Catalog().entries {
+			waiting = waiting || slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return p.Seal.Switching() })
+			err = errors.Join(err, b.advanceSwitch(ctx, e))
+		}
+		if err != nil && !failing && ctx.Err() == nil {
+			b.o.Log.Warn("updating object-first partitions failed and will be retried", "error", err)
+		}
+		if again, failing = nil, err != nil; waiting || failing {
+			again = time.After(delay)
+		}
+	}
+}
+
+// advanceSwitch stores what the leaders on this node propose for one topic.
+func (b *Broker) advanceSwitch(ctx context.Context, e *entry) error {
+	if len(b.switchSteps(e)) == 0 {
+		return nil
+	}
+	return b.changeSeal(ctx, e.topic.Name, func(ctx context.Context, e *entry) error {
+		steps := b.switchSteps(e)
+		if len(steps) == 0 {
+			return nil
+		}
+		return b.editSeals(ctx, e.topic, func(t *control.Topic) error {
+			var errs []error // one partition's failure does not hold up the others
+			for _, step := range steps {
+				errs = append(errs, step(t))
+			}
+			if slices.Contains(errs, nil) {
+				return nil
+			}
+			return errs[0]
+		})
+	})
+}
+
+// switchSteps returns the edits that are due for the partitions that this node leads.
+func (b *Broker) switchSteps(e *entry) (steps []func(*control.Topic) error) {
+	for i, p := range e.topic.Partitions {
+		if p.Seal.Phase == seal.Classic || p.Leader != b.o.Node.ID {
+			continue
+		}
+		st := e.slots[i].state.Load()
+		if st.owner != nil && p.Seal.Switching() {
+			if proposal, ready := st.owner.Proposal(); ready {
+				steps = append(steps, func(t *control.Topic) error {
+					return t.Partitions[i].Switch(func(p *seal.Partition) error { return p.Advance(proposal) })
+				})
+			}
+		}
+		// A leader whose log is short or cannot be recreated yields to an in-sync replica (SEAL-G5).
+		other := slices.IndexFunc(p.InSync, func(n tiers.NodeID) bool { return n != p.Leader && !b.away(n) })
+		if st.offline && other >= 0 {
+			steps = append(steps, func(t *control.Topic) error {
+				if t.Partitions[i].Epoch != p.Epoch {
+					return tiers.E(tiers.Conflict, "elect leader", t.Name, "partition %d already has a new leader", i)
+				}
+				return t.Elect(control.Election{Partition: e.slots[i].identity.ID, Leader: p.InSync[other], Without: []tiers.NodeID{p.Leader}})
+			})
+		}
+	}
+	return steps
+}

@@ -1,0 +1,78 @@
+package broker
+
+import (
+	"fmt"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// SwitchProgress is the state of one partition's switch.
+type SwitchProgress struct {
+	control.Partition
+	View *partition.View // nil unless the partition is open on this node
+
+	// Cause says what the partition is waiting for, and Remedy what the operator can do. Remedy is
+	// empty while the partition makes progress by itself.
+	Cause, Remedy string
+}
+
+// SwitchStatus returns the state of the switch for each partition of a topic.
+func (b *Broker) SwitchStatus(topic string) ([]SwitchProgress, error) {
+	e, ok := b.Catalog().byName[topic]
+	if !ok {
+		return nil, tiers.E(tiers.UnknownTopicOrPartition, "describe switch", topic, "there is no such topic")
+	}
+	out := make([]SwitchProgress, len(e.slots))
+	paused := b.settings.config(e.topic.Configs).Retention.CopyPaused
+	for i, s := range e.slots {
+		p, st := &out[i], s.state.Load()
+		if p.Partition = e.topic.Partitions[i]; st.owner != nil {
+			p.View = st.owner.View()
+		}
+		if p.Seal.Phase != seal.Classic {
+			p.Cause, p.Remedy = b.diagnose(*p, st, paused)
+		}
+	}
+	return out, nil
+}
+
+func (b *Broker) diagnose(p SwitchProgress, st *slotState, uploadsPaused bool) (cause, remedy string) {
+	const checkBucket = "restore access to the object store; the operation is retried automatically"
+	override := map[seal.Phase]string{
+		seal.Pending: ", or run `strandline topic switch --abort`",
+		seal.Phase1:  fmt.Sprintf(", or run `strandline topic switch --force-phase2 --partition %d`", p.Index),
+	}[p.Seal.Phase]
+	switch v, unpublished := p.View, b.publishing.Load(); {
+	case b.away(p.Leader):
+		return fmt.Sprintf("the leader, node %d, is offline", p.Leader), "restart that node" + override
+	case st.offline:
+		return st.err.Error(), "remove the cause and run `strandline topic reopen`" + override
+	case p.Leader != b.o.Node.ID:
+		return "", ""
+	case v == nil:
+		return "the partition is being opened", ""
+	case v.Err != nil:
+		return v.Err.Error(), ""
+	case !p.Seal.Switching() && v.WAL.Err != nil:
+		return v.WAL.Err.Error(), "check the disk and the object store; the operation is retried automatically"
+	case !p.Seal.Switching():
+		return "", ""
+	case unpublished != nil:
+		return unpublished.Error(), checkBucket
+	case p.Seal.Phase == seal.Pending && v.HighWatermark < v.LogEnd:
+		return fmt.Sprintf("offsets [%d,%d) are not on all of the in-sync replicas %v", v.HighWatermark, v.LogEnd, p.InSync), "wait until they catch up or leave the in-sync set" + override
+	case p.Seal.Phase == seal.Pending || v.RemoteEnd >= p.Seal.Offset:
+		return "the next phase is being committed", ""
+	case uploadsPaused:
+		return "uploads are paused", "set remote.log.copy.disable=false"
+	case v.Copying != nil:
+		return "uploads are failing: " + v.Copying.Err.Error(), checkBucket
+	case v.RemoteEnd < v.LocalLogStart:
+		return fmt.Sprintf("offset %d is in no tier", v.RemoteEnd), "restore the missing objects" + override
+	default:
+		return fmt.Sprintf("uploading offsets [%d,%d)", v.RemoteEnd, p.Seal.Offset), ""
+	}
+}

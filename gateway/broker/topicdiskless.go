@@ -1,0 +1,74 @@
+package broker
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+func disklessSettings() []TopicSetting {
+	return []TopicSetting{
+		boolean(control.DisklessEnable, "", "false",
+			"Whether the topic is object-first: a batch is acknowledged once it is in the bucket. Setting it on an existing topic starts the switch, "+
+				"which cannot be reversed. It needs a bucket and cleanup.policy=delete. As a node default it applies only to new topics that meet these conditions.",
+			func(*partition.Config, bool) {}), // partitions follow their seal state
+		integer("strandline.switch.local.hold.bytes", "", TypeLong, "10737418240", 0, math.MaxInt64,
+			"Local bytes per partition that a leader keeps in phase 1 of a switch for followers that are still catching up.",
+			func(c *partition.Config, n int64) { c.SwitchHoldBytes = n }),
+	}
+}
+
+func diskless(set map[string]string) bool { return set[control.DisklessEnable] == "true" }
+
+// ignoresNodeDefault reports whether a topic is exempt from the node's default for a setting, so
+// that changing a default neither switches a topic nor invalidates an object-first one.
+func ignoresNodeDefault(name string, set map[string]string) bool {
+	return name == control.DisklessEnable || diskless(set) && (name == enableRemote || name == cleanupPolicy)
+}
+
+// checkDiskless returns why a topic with these settings cannot be object-first.
+func (s *topicSettings) checkDiskless(set map[string]string) error {
+	switch policy, _ := s.value(s.byName[cleanupPolicy], set); {
+	case !s.bucket:
+		return refusal("object-first topics need an object store: set bucket")
+	case policy != byRetention:
+		return refusal("object-first topics cannot be compacted: they need cleanup.policy=delete, not " + policy)
+	case !s.remote(set):
+		return refusal("object-first topics need remote.storage.enable=true")
+	}
+	return nil
+}
+
+// applyDisklessDefault makes a new topic object-first if that is the node's default and the topic
+// qualifies.
+func (s *topicSettings) applyDisklessDefault(set map[string]string) {
+	if _, explicit := set[control.DisklessEnable]; !explicit && diskless(s.static) && s.checkDiskless(set) == nil {
+		set[control.DisklessEnable] = "true"
+	}
+}
+
+// alterDiskless completes next, the result of ops, for a topic that is or becomes object-first.
+func (s *topicSettings) alterDiskless(t control.Topic, ops []ConfigOp, next map[string]string) error {
+	names := func(name string) bool {
+		return slices.ContainsFunc(ops, func(o ConfigOp) bool { return o.Name == name })
+	}
+	value, _ := s.byName[control.DisklessEnable].check(cmp.Or(next[control.DisklessEnable], "false"))
+	switch {
+	case diskless(t.Configs) && !names(control.DisklessEnable): // AlterConfigs replaces all settings
+		next[control.DisklessEnable] = "true"
+	case diskless(t.Configs) && value == "false":
+		return tiers.E(tiers.InvalidConfig, "alter configs", t.Name, "an object-first topic cannot be switched back to classic: copy its records to a new topic instead")
+	case !diskless(t.Configs) && value == "true":
+		if !names(enableRemote) {
+			delete(next, enableRemote) // the switch turns remote storage on
+		}
+		if policy := s.static[cleanupPolicy]; next[cleanupPolicy] == "" && policy != "" {
+			next[cleanupPolicy] = policy // a topic that is compacted by default must not start to expire
+		}
+	}
+	return nil
+}

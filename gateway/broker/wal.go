@@ -1,0 +1,83 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"maps"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// walStore is the control plane as the WAL of one session uses it.
+type walStore struct {
+	store   control.SealStore
+	session control.Session
+}
+
+func (s walStore) Append(ctx context.Context, seq int64, entry []byte) error {
+	return s.store.AppendWAL(ctx, s.session, seq, entry)
+}
+
+func (s walStore) Read(ctx context.Context, seq int64) ([]byte, [][]byte, error) {
+	return s.store.ReadWAL(ctx, seq)
+}
+
+func (s walStore) Checkpoint(ctx context.Context, seq int64, checkpoint []byte) error {
+	return s.store.CheckpointWAL(ctx, s.session, seq, checkpoint)
+}
+
+// openWAL opens the WAL if the node can host object-first partitions.
+func (b *Broker) openWAL(ctx context.Context) (err error) {
+	if b.o.Seals == nil || b.o.Cache == nil || b.o.Claim == nil {
+		return nil
+	}
+	o := wal.Options{
+		Config: b.o.WAL, Bucket: b.o.Cache.Bucket(), Store: walStore{b.o.Seals, b.o.Session}, Generation: b.o.Generation,
+		Log: b.o.Log.Named("wal"), Registerer: b.o.Registerer,
+	}
+	// Unlike checkClaim, this never waits behind another read, and it works while the broker closes.
+	o.CheckClaim = func(ctx context.Context) error {
+		err := b.o.Claim.Check(ctx)
+		if tiers.KindOf(err) == tiers.StaleFence {
+			b.Fence(err)
+		}
+		return cmp.Or(b.lost("check claim", ""), err)
+	}
+	if b.o.Peers {
+		o.PollEvery = b.o.WatchEvery
+	}
+	b.wal, err = wal.Open(ctx, o)
+	return err
+}
+
+func (b *Broker) closeWAL(ctx context.Context) error {
+	if b.wal == nil {
+		return nil
+	}
+	if err := b.wal.Close(ctx); err != nil && b.fenced.Load() == nil {
+		return tiers.E(tiers.Other, "publish the last WAL commits", "", "%w", err)
+	}
+	return nil
+}
+
+// dropDeletedTopics releases the WAL records of deleted topics.
+func (b *Broker) dropDeletedTopics(ctx context.Context) error {
+	topics, _, _ := b.wal.Usage()
+	exists := func(id tiers.TopicID, _ int64) bool { return b.Catalog().byID[id] != nil }
+	if maps.DeleteFunc(topics, exists); len(topics) == 0 {
+		return nil
+	}
+	// Another node may have just created the topic. A catalog read after the WAL would have it.
+	if err := b.Refresh(ctx); err != nil {
+		return err
+	}
+	maps.DeleteFunc(topics, exists)
+	for id := range topics {
+		if err := b.wal.DropTopic(ctx, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}

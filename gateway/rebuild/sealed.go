@@ -1,0 +1,143 @@
+package rebuild
+
+// The rebuild of object-first partitions. Their lineage and end come from the recorded seal and the
+// commit log, never from the newest segment.
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// SealReport describes how an object-first partition was rebuilt.
+type SealReport struct {
+	Phase         string            `json:"phase"`
+	Offset        tiers.Offset      `json:"offset"`
+	RecordedEpoch tiers.LeaderEpoch `json:"recorded_epoch"` // of the record before the seal, or -1
+	Epoch         tiers.LeaderEpoch `json:"object_first_epoch"`
+	WALStart      tiers.Offset      `json:"wal_start"`
+	WALEnd        tiers.Offset      `json:"wal_end"`
+	// Anchor is the key of the segment that holds offset WALStart-1 in AnchorEpoch. It is empty if
+	// that offset was deleted or is missing.
+	Anchor      string            `json:"anchor_segment"`
+	AnchorEpoch tiers.LeaderEpoch `json:"anchor_epoch"`
+}
+
+func (s *SealReport) write(w io.Writer, p PartitionReport) {
+	fmt.Fprintf(w, "%s-%d: %s", p.Topic, p.Index, s.Phase)
+	if s.Phase != seal.Native.String() {
+		fmt.Fprintf(w, ", seal %d, recorded epoch %d", s.Offset, s.RecordedEpoch)
+	}
+	fmt.Fprintf(w, ", WAL [%d,%d)", s.WALStart, s.WALEnd)
+	if s.Anchor != "" {
+		fmt.Fprintf(w, ", rebuilt from offset %d of epoch %d in %s", s.WALStart-1, s.AnchorEpoch, s.Anchor)
+	}
+	fmt.Fprintln(w)
+}
+
+// readWAL replays the commit log. It runs before the journal and the segments are read, so that
+// they include everything that allowed the WAL to be pruned.
+func (r *run) readWAL(ctx context.Context) (err error) {
+	if r.wal, err = wal.Recover(ctx, r.bucket); err != nil {
+		return err
+	}
+	if r.wal.Checkpoint != "" {
+		r.report.Note("replayed the commit log: %s, then %d entries", r.wal.Checkpoint, r.wal.Entries)
+	}
+	for _, c := range r.wal.Corrupt {
+		r.report.Note("corrupt commit-log object %s", c)
+	}
+	if err := r.wal.Err(); err != nil {
+		r.walLoss, r.report.CommitLogIncomplete = append(r.walLoss, err), true
+		r.report.Note("%v", err)
+	}
+	return nil
+}
+
+// adoptSeals restores from the WAL what an incomplete journal lacks about object-first partitions.
+func (r *run) adoptSeals() {
+	for _, w := range r.wal.Partitions() {
+		t := r.topic(w.ID.Topic)
+		if t == nil {
+			if r.intact() || r.deleted(w.ID.Topic, r.state.Segments) {
+				continue
+			}
+			t = r.reviveAs(w.ID.Topic, w.Topic)
+		}
+		if !t.UsesSeal() {
+			t.Configs = maps.Clone(t.Configs)
+			t.Configs[control.DisklessEnable], t.Configs["remote.storage.enable"], t.Configs["cleanup.policy"] = "true", "true", "delete"
+		}
+		for len(t.Partitions) <= int(w.ID.Index) {
+			t.Partitions = append(t.Partitions, control.Partition{Index: int32(len(t.Partitions))})
+		}
+		p := &t.Partitions[w.ID.Index]
+		if p.Gen > w.Gen {
+			continue
+		}
+		if p.Gen < w.Gen {
+			p.Gen, p.LogStart, p.Seal = w.Gen, 0, seal.State{}
+		}
+		if !p.Seal.Sealed() || p.Seal.Offset != w.Seal.Offset {
+			p.Seal = w.Seal
+			r.report.Note("the journal lacks the seal of %s-%d: it was restored from the commit log", t.Name, p.Index)
+		}
+		p.Epoch, p.LogStart = max(p.Epoch, w.LeaderEpoch), max(p.LogStart, w.LogStart)
+	}
+}
+
+// settleSealed extends res, which describes the remote segments, with the WAL.
+func (r *run) settleSealed(t *control.Topic, p *control.Partition, res *plan.Rebuilt) *SealReport {
+	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+	index, _ := remoteindex.New(id, p.Gen, res.Rows) // the rows were validated
+	b := seal.Tiers{State: p.Seal, Start: p.LogStart, WAL: seal.Range{From: p.Seal.Offset, End: p.Seal.Offset}, Remote: index}
+	uploaded, _ := index.Highest(p.Seal.Epoch)
+	var lost []seal.Range
+	if bounds, ok := r.wal.Bounds(id, p.Gen); ok {
+		lost = r.wal.Repair(id, index.Coverage(b.Truth(max(bounds.From, b.Start), uploaded)))
+		b.WAL, _ = r.wal.Bounds(id, p.Gen)
+	} else if uploaded > p.Seal.Offset {
+		b.WAL, r.report.CommitLogIncomplete = seal.Range{From: uploaded, End: uploaded}, true
+		r.report.Note("the commit log lacks %s-%d, which stays offline until `strandline topic reopen --accept-loss`", t.Name, p.Index)
+	}
+	if len(lost) > 0 {
+		r.walLoss = append(r.walLoss, fmt.Errorf("offsets %v of %s-%d cannot be read from the WAL", lost, t.Name, p.Index))
+	}
+	missing := b.Missing(b.WALStart())
+	resume, err := b.Plan(tiers.NoOffset, false)
+	switch {
+	case r.opts.InPlace && p.Seal.Phase == seal.Phase1:
+		missing = nil // the disk has what is not uploaded yet
+	case r.opts.AcceptLoss:
+		p.Seal.Lost = slices.Concat(p.Seal.Lost, missing)
+	case err != nil && !r.opts.InPlace:
+		r.report.Note("%s-%d stays offline because %v: restore the lost disk, or give up only these offsets with `strandline topic reopen --accept-loss`", t.Name, p.Index, err)
+	}
+	res.LogEnd, res.Lineage, res.Gaps = max(b.WAL.End, b.Start), p.Seal.FullLineage(), nil
+	for _, gap := range slices.Concat(missing, lost) {
+		res.Gaps = append(res.Gaps, plan.Range(gap))
+	}
+	rep := &SealReport{p.Seal.Phase.String(), p.Seal.Offset, p.Seal.RecordedEpoch(), p.Seal.Epoch, b.WALStart(), b.WAL.End, "", tiers.NoEpoch}
+	if resume.Action == seal.Rebuild {
+		rep.Anchor, rep.AnchorEpoch = remote.SegmentKey(resume.Anchor), res.Lineage.EpochFor(b.WALStart()-1)
+	}
+	return rep
+}
+
+// saveWAL writes the recovered index to the bucket, from where the next start loads it.
+func (r *run) saveWAL(ctx context.Context, claim *control.Claim) error {
+	if len(r.walLoss) > 0 && !r.opts.AcceptLoss {
+		return tiers.E(tiers.StorageFailed, "rebuild", "", "%w: restore the objects, or repeat the rebuild with --accept-loss (--dry-run lists every gap)", r.walLoss[0])
+	}
+	return r.wal.Save(ctx, r.bucket, claim.Generation())
+}

@@ -1,0 +1,196 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// maxWALAge limits how long a sealed partition keeps its active segment open. A WAL object is
+// deleted only after every partition in it has uploaded its records as a segment.
+const maxWALAge = 15 * time.Minute
+
+// retrying is the state of an activity that runs one job at a time and backs off after a failure.
+type retrying struct {
+	noActivity
+	busy  bool
+	retry backoff
+	err   error // of the last job
+}
+
+func (*retrying) jobBudget() int { return 1 }
+
+func (r *retrying) nextDeadline(s *state) time.Time { return s.retryDeadline(r.retry.at) }
+
+func (r *retrying) ready(s *state) bool { return !r.busy && r.retry.due(s.plannedAt) }
+
+// finish records the result of a job and logs the first failure of a series.
+func (r *retrying) finish(s *state, what string, err error) {
+	r.busy = false
+	if err == nil || s.offline() != nil {
+		r.retry, r.err = backoff{}, nil
+		return
+	}
+	if r.err == nil {
+		s.log.Warn(what+" failed and will be retried", "error", err)
+	}
+	r.retry, r.err = r.retry.next(s.now(), s.jitter), err
+}
+
+// consolidator copies published records from the WAL to the local log, from where they are uploaded
+// like classic segments. If the WAL no longer has the next offset, it rebuilds the local log.
+type consolidator struct {
+	retrying
+	waiters []copyWaiter // for the local log end
+	moved   bool         // the leader no longer has this follower's next classic record on disk
+}
+
+func (c *consolidator) stop(_ *state, err error) { c.notify(noLimit, err) }
+
+// notify returns err to the waiters whose target is at or below end.
+func (c *consolidator) notify(end tiers.Offset, err error) {
+	c.waiters = slices.DeleteFunc(c.waiters, func(w copyWaiter) bool {
+		if w.target <= end {
+			w.answer <- err
+		}
+		return w.target <= end
+	})
+}
+
+func (c *consolidator) plan(s *state) {
+	if !s.sealed() || !c.ready(s) {
+		return
+	}
+	t, end := s.bucketTiers(), s.local.LogEnd()
+	c.notify(end, nil)
+	switch {
+	case s.fetchesPrefix() && !c.moved:
+	case end < max(t.WALStart(), t.Start):
+		c.busy, s.todo = true, append(s.todo, s.newRebuildJob(end))
+	case end < t.WAL.End:
+		c.busy, s.todo = true, append(s.todo, consolidateJob{s.tokens(), s.id.Name, s.wal.log, end, t.WAL.End})
+	}
+}
+
+// fetchesPrefix reports whether this replica still gets classic records from its leader.
+func (s *state) fetchesPrefix() bool {
+	return s.id.Seal.Phase == seal.Phase1 && !s.id.Leads() && max(s.local.LogEnd(), s.wal.start) < s.id.Seal.Offset
+}
+
+func (c *consolidator) done(s *state, err error) {
+	if c.finish(s, "consolidation", err); err != nil {
+		c.notify(noLimit, err)
+	}
+}
+
+// consolidateJob reads the next records from the WAL.
+type consolidateJob struct {
+	tokens    tokens
+	name      tiers.TopicPartition
+	log       *wal.Log
+	from, end tiers.Offset
+}
+
+func (j consolidateJob) point() Point { return Point{"consolidate.read", j.name, j.from} }
+
+func (j consolidateJob) run(ctx context.Context, _ tools) outcome {
+	records, err := j.log.Read(ctx, wal.ReadRequest{From: j.from, End: j.end, MaxBytes: drainBytes, MinOne: true})
+	return consolidateDone{j, records, err}
+}
+
+type consolidateDone struct {
+	consolidateJob
+	records []byte
+	err     error
+}
+
+func (r consolidateDone) on(s *state) {
+	switch {
+	case s.offline() != nil, r.tokens != s.tokens(), r.from != s.local.LogEnd(), errors.Is(r.err, wal.ErrPruned):
+		s.consolidator.done(s, nil) // the next plan starts from the current state (SEAL-P1)
+	case r.err != nil:
+		s.consolidator.done(s, r.err)
+	default:
+		err := s.consolidate(r.records)
+		if err != nil {
+			err = s.diskFailed("consolidate", err)
+		}
+		s.consolidator.done(s, err)
+	}
+}
+
+// consolidate appends records from the WAL. It does not sync, because the WAL keeps the records
+// until they are in a remote segment.
+func (s *state) consolidate(records []byte) error {
+	first, err := batch.Parse(records)
+	if err != nil {
+		return err
+	}
+	if first.BaseOffset < s.local.LogEnd() && s.local.LogEnd() <= s.wal.start { // the log starts inside this batch
+		if err := s.local.BeginAt(first.BaseOffset); err != nil {
+			return err
+		}
+	}
+	crowded := s.wal.status.Crowded && s.wal.status.Prunable > s.local.Active().Base
+	if s.local.LogEnd() == s.id.Seal.Offset || crowded { // SEAL-P6
+		if err := s.local.Roll(); err != nil {
+			return err
+		}
+	}
+	if err := s.appendStamped(records); err != nil {
+		return err
+	}
+	return s.raiseTo(min(s.wal.start, s.local.LogEnd()))
+}
+
+// appendStamped appends batches that already have their offsets, and rolls segments as needed.
+func (s *state) appendStamped(records []byte) error {
+	var g gathered
+	for b, err := range batch.Split(records) {
+		if err != nil {
+			return err
+		}
+		if g.next = b.BaseOffset; s.rollBefore(&g, b.Header) {
+			if err := s.local.Append(g.data, g.headers); err != nil {
+				return err
+			}
+			if err := s.local.Roll(); err != nil {
+				return err
+			}
+			records, g = records[len(g.data):], gathered{}
+		}
+		g.data, g.headers = records[:len(g.data)+len(b.Bytes)], append(g.headers, b.Header)
+	}
+	return s.local.Append(g.data, g.headers)
+}
+
+// awaitConsolidated waits until the local log has every record that was acknowledged before the call.
+func (o *Owner) awaitConsolidated(ctx context.Context, op string) error {
+	if o.wal == nil {
+		return nil
+	}
+	result := make(chan error, 1)
+	err := o.do(ctx, op, func(s *state) {
+		if err := s.shut(); err != nil {
+			result <- err
+			return
+		}
+		c := &s.consolidator
+		c.waiters, c.retry.at = append(c.waiters, copyWaiter{s.marks().LogEnd, result}), time.Time{}
+	})
+	if err != nil {
+		return err
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return tiers.E(tiers.TimedOut, op, o.place, "the WAL is still being consolidated: %w", context.Cause(ctx))
+	}
+}

@@ -1,0 +1,99 @@
+package partition
+
+import (
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// objectFirst is the state that only a sealed partition has. Its bounds come from the control plane
+// and the WAL. The local log is a copy that may lag, and nothing is derived from it.
+type objectFirst struct {
+	log     *wal.Log // nil unless the partition is sealed
+	status  wal.Status
+	start   tiers.Offset  // the cross-tier start
+	lineage tiers.Lineage // authoritative, from start on
+
+	diverged int // this partition's share of the gauge of diverged segments
+}
+
+func (s *state) sealed() bool { return s.id.Seal.Sealed() }
+
+// refreshWAL reads the current bounds of the WAL.
+func (s *state) refreshWAL() {
+	s.wal.status = s.wal.log.Status()
+	s.raiseCrossTierStart(s.wal.status.LogStart)
+}
+
+// raiseCrossTierStart applies a cross-tier start that the control plane has published.
+func (s *state) raiseCrossTierStart(to tiers.Offset) {
+	if s.sealed() && (to > s.wal.start || s.wal.lineage == nil) {
+		s.wal.start, s.wal.lineage = to, s.id.Seal.FullLineage().TruncateStart(to)
+	}
+}
+
+// walChanged returns the channel that announces commits. It is nil for a classic partition.
+func (s *state) walChanged() <-chan struct{} {
+	if s.wal.log == nil {
+		return nil
+	}
+	return s.wal.log.Changed()
+}
+
+// sealedMarks is marks for a sealed partition, in which every record is committed and decided.
+func (s *state) sealedMarks() tiers.Watermarks {
+	s.refreshWAL()
+	a := s.authority()
+	w := tiers.Watermarks{LogStart: a.start, LocalLogStart: max(s.local.LocalLogStart(), a.start), LastStable: a.end, HighWatermark: a.end, LogEnd: a.end}
+	w.RemoteEnd = s.covered(w)
+	return w
+}
+
+// bucketTiers describes what the bucket holds of a sealed partition.
+func (s *state) bucketTiers() seal.Tiers {
+	return seal.Tiers{State: s.id.Seal, Start: s.wal.start, WAL: seal.Range{From: s.wal.status.Start, End: s.wal.status.Published}, Remote: s.index}
+}
+
+// replicated caps an offset at the seal. Followers fetch only the classic prefix from the leader,
+// so their position and lag are measured against the seal.
+func (id Identity) replicated(o tiers.Offset) tiers.Offset {
+	if id.Seal.Sealed() {
+		return min(o, id.Seal.Offset)
+	}
+	return o
+}
+
+// WALView describes the object-first part of a sealed partition.
+type WALView struct {
+	Start tiers.Offset // first offset that the WAL still holds
+	Bytes int64
+	Err   error // why the WAL is not being consolidated or pruned, or nil
+}
+
+// InBucketOnly reports whether reading offset o needs a request to the object store.
+func (v *View) InBucketOnly(o tiers.Offset) bool {
+	return o >= v.LogStart && (o < v.LocalLogStart || v.wal != nil && v.LocalLogEnd <= o && o < v.LogEnd && !v.wal.Cached(o))
+}
+
+// explainWAL adds the WAL to a list of segments.
+func (s *state) explainWAL(segments []SegmentInfo) []SegmentInfo {
+	if !s.sealed() {
+		return segments
+	}
+	v := s.view
+	for i, seg := range segments {
+		if seg.Tier == "local" && seg.Base >= s.id.Seal.Offset && seg.Next > max(seg.Base, v.WAL.Start) {
+			segments[i].Why += "; the WAL in the bucket keeps its records until it is uploaded"
+		}
+	}
+	from := max(v.LocalLogEnd, v.LogStart, v.WAL.Start)
+	if from >= v.LogEnd {
+		return segments
+	}
+	why := "in the WAL, waiting to be consolidated into a segment"
+	if v.WAL.Err != nil {
+		why += ": " + v.WAL.Err.Error()
+	}
+	bytes, newest := v.wal.Measure(from, v.LogEnd)
+	return append(segments, SegmentInfo{Base: from, Next: v.LogEnd, Tier: "wal", State: "committed", Bytes: bytes, MaxTimestamp: newest, Epochs: v.Lineage.Slice(from, v.LogEnd), Why: why})
+}

@@ -1,0 +1,65 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// pruner releases the part of the WAL that remote segments serve or that was deleted. It runs on
+// the leader only, and verifies the segments first, because they become the only durable copy.
+type pruner struct{ retrying }
+
+func (p *pruner) plan(s *state) {
+	// The WAL keeps what the leader has not consolidated, so that its reads always find a tier.
+	limit := max(s.local.LogEnd(), s.wal.start)
+	if first := s.wal.status.Prunable; !s.sealed() || first == tiers.NoOffset || first > min(s.view.RemoteEnd, limit) || !p.ready(s) || s.indexIncomplete() {
+		return
+	}
+	t := s.bucketTiers()
+	j := pruneJob{log: s.wal.log, tiers: t, bound: min(t.PruneBound(), limit, t.WAL.End)}
+	if j.bound < s.wal.status.Prunable {
+		return
+	}
+	j.copies = verifyCopiesJob{tokens: s.tokens(), name: s.id.Name, view: s.view, onDisk: s.local.Segments()}
+	j.copies.pieces = slices.Collect(s.index.Pieces(max(t.WALStart(), t.Start), j.bound, s.authority().whole()))
+	p.busy, s.todo = true, append(s.todo, j)
+}
+
+type pruneJob struct {
+	log    *wal.Log
+	tiers  seal.Tiers
+	bound  tiers.Offset
+	copies verifyCopiesJob
+}
+
+func (j pruneJob) point() Point { return Point{"prune.computed", j.copies.name, j.bound} }
+
+func (j pruneJob) run(ctx context.Context, t tools) outcome {
+	for i, p := range j.copies.pieces {
+		switch err := verifyCopy(ctx, t.cache.Bucket(), p.Segment); {
+		case errors.Is(err, errGone): // find out whether the local segment can replace it
+			j.copies.pieces = j.copies.pieces[i : i+1]
+			return pruneDone{err, j.copies.verify(ctx, t)}
+		case err != nil:
+			return pruneDone{err: err}
+		}
+	}
+	return pruneDone{err: j.log.Prune(ctx, j.bound, j.tiers.Start)}
+}
+
+type pruneDone struct {
+	err     error
+	missing verifyCopiesDone
+}
+
+func (r pruneDone) on(s *state) {
+	if m := r.missing; errors.Is(m.err, errGone) && s.offline() == nil && m.tokens == s.tokens() && m.view.index == s.index {
+		s.evictor.handleMissingCopy(s, m.pieces[0].Segment, m.err, m.localErr)
+	}
+	s.pruner.finish(s, "WAL pruning", r.err)
+}

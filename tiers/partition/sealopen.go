@@ -1,0 +1,146 @@
+package partition
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// checkWAL rejects a partition whose phase does not match the node's WAL.
+func (s *state) checkWAL(w *wal.WAL) error {
+	switch {
+	case s.sealed() && w == nil:
+		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition is object-first, and this node has no bucket or its control plane does not support the WAL")
+	case !s.sealed() && w != nil && w.Has(s.id.ID, s.id.Gen):
+		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition was switched to object-first, and the control database predates the switch: stop the node and run `strandline rebuild --in-place`")
+	}
+	return nil
+}
+
+// openSealed checks the local log of a sealed partition, rebuilds it if necessary and registers the
+// leader. It runs for every new leader epoch, before the owner serves a request or starts a job.
+func (s *state) openSealed(o opening) error {
+	s.wal.log = o.deps.WAL.Attach(wal.Partition{ID: s.id.ID, Gen: s.id.Gen, Topic: s.id.Name.Topic, Seal: s.id.Seal, LeaderEpoch: s.id.Epoch, LogStart: s.id.LogStart})
+	err := s.resumeSealed(o)
+	if err == nil {
+		return nil
+	}
+	s.wal.log.Detach()
+	if _, missing := errors.AsType[*seal.MissingError](err); missing {
+		err = fmt.Errorf("%w or on this disk: restore the disk or the objects, or give up only these offsets with `strandline topic reopen --accept-loss`", err)
+	}
+	return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "%w", err)
+}
+
+func (s *state) resumeSealed(o opening) (err error) {
+	if o.outside(func() { err = s.wal.log.Sync(o.ctx) }); err != nil || s.indexErr != nil {
+		return cmp.Or(err, s.indexErr)
+	}
+	s.refreshWAL()
+	keep, err := s.checkReplica(o)
+	switch {
+	case err != nil:
+		return err
+	case s.id.Leads():
+		return s.leadSealed(o, keep)
+	case keep: // the consolidator rebuilds a follower that only lags
+		return s.raiseTo(min(s.wal.start, s.local.LogEnd()))
+	}
+	return s.rebuildNow(o, keep)
+}
+
+// checkReplica runs the replica check and reports whether the local log is kept. In phase 1 the log
+// may hold the only copy of classic records, so only its diverging tail is removed.
+func (s *state) checkReplica(o opening) (keep bool, err error) {
+	// Upload progress is derived from the authoritative lineage, so there is none to check.
+	r := seal.Replica{Lineage: s.local.Lineage(), LogStart: max(s.local.LogStart(), s.wal.start), LogEnd: s.local.LogEnd()}
+	problem, at := s.id.Seal.Check(r), s.id.Seal.Divergence(r)
+	if problem != nil && s.id.Seal.Phase == seal.Phase1 {
+		if at < s.id.Seal.Offset && (s.id.Leads() || slices.Contains(s.id.InSync, s.id.Node)) {
+			return false, fmt.Errorf("the local log contradicts the recorded lineage (%w): restore the disk, or run `strandline topic switch --force-phase2`", problem)
+		}
+		s.metrics.sealEvent("truncated")
+		s.log.Warn("truncating records that the seal discarded", "offset", at, "reason", problem)
+		s.history = newHistory(s.newID())
+		if at < s.local.LocalLogStart() {
+			return true, s.local.Restart(local.Start{LogStart: s.wal.start, At: s.wal.start})
+		}
+		return true, s.local.TruncateTo(at)
+	}
+	if from, to := max(s.wal.status.Start, s.wal.start), s.local.LocalLogStart(); problem == nil && s.id.Leads() && s.index.Coverage(s.authority().between(from, noLimit)) < min(to, s.wal.status.End) {
+		problem = fmt.Errorf("offsets below %d are in the WAL but in no segment", to)
+	}
+	if problem == nil {
+		if problem = s.verifyLocalSegments(o); problem == nil || s.id.Seal.Phase == seal.Phase1 {
+			return true, cmp.Or(problem, s.local.TruncateTo(r.LogEnd)) // drops epochs without records
+		}
+	}
+	s.metrics.sealEvent("recreated")
+	s.log.Warn("the local log failed the replica check and will be recreated", "reason", problem)
+	s.history = newHistory(s.newID())
+	return false, nil
+}
+
+func (s *state) leadSealed(o opening, keep bool) error {
+	if err := s.checkRows(); err != nil {
+		return err
+	}
+	// Offsets beyond the WAL's end show that commits were lost. They must not be assigned again.
+	known, _ := s.index.Highest(s.id.Seal.Epoch)
+	if keep {
+		known = max(known, s.local.LogEnd())
+	}
+	if end := max(s.wal.status.End, s.wal.start); known > end && !o.deps.AcceptLoss {
+		return fmt.Errorf("segments reach offset %d but the WAL ends at %d, so commits were lost: restore wal/index/ in the bucket, or continue at %d with `strandline topic reopen --accept-loss`", known, end, known)
+	}
+	known = max(known, s.wal.start)
+	skip := known > s.wal.status.End
+	if skip {
+		s.wal.status = wal.Status{Start: known, End: known, Published: known}
+	}
+	if err := s.fillAcceptedLoss(o, keep); err != nil {
+		return err
+	}
+	if err := s.rebuildNow(o, keep); err != nil {
+		return err
+	}
+	var err error
+	o.outside(func() {
+		if err = s.wal.log.Register(o.ctx, s.local.Producers().Snapshot()); err == nil && skip {
+			err = s.wal.log.SkipTo(o.ctx, known)
+		}
+	})
+	s.isr.begin(s.id, s.id.Seal.Offset, s.now())
+	return err
+}
+
+// rebuildNow brings the local log to an offset at which the WAL continues it.
+func (s *state) rebuildNow(o opening, keep bool) error {
+	r := rebuildDone{rebuildJob: s.newRebuildJob(tiers.NoOffset)}
+	if keep {
+		r.logEnd = s.local.LogEnd()
+	}
+	if o.outside(func() { r.err = r.prepare(o.ctx, o.deps.Cache) }); r.err != nil {
+		if missing, ok := errors.AsType[*seal.MissingError](r.err); ok {
+			if ranges := s.missingRanges(keep); len(ranges) > 0 {
+				missing.Ranges = ranges
+			}
+		}
+		return r.err
+	}
+	if err := r.apply(s); err != nil {
+		return err
+	}
+	if s.local.LogEnd() == s.id.Seal.Offset { // an idle partition must upload its classic tail too (SEAL-P6)
+		if err := s.local.Roll(); err != nil {
+			return err
+		}
+	}
+	return s.raiseTo(s.wal.start)
+}

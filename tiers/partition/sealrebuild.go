@@ -1,0 +1,114 @@
+package partition
+
+// The seal-aware rebuild of a local log. A wiped, a recreated and a lagging replica all take this
+// path. It needs no marker file: local.Log.Restart creates the segment last, so a crash leaves a
+// shorter or an empty log, which the next open checks and rebuilds again (SEAL-G7).
+
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// rebuildJob finds out where the local log continues. It changes nothing.
+type rebuildJob struct {
+	tokens tokens
+	id     Identity
+	tiers  seal.Tiers
+	logEnd tiers.Offset // NoOffset if the local log is to be recreated
+	onDisk seal.Range
+}
+
+func (s *state) newRebuildJob(logEnd tiers.Offset) rebuildJob {
+	return rebuildJob{s.tokens(), s.id, s.bucketTiers(), logEnd, s.onDisk()}
+}
+
+// onDisk returns the offsets of a sealed partition that the local log holds.
+func (s *state) onDisk() seal.Range {
+	return seal.Range{From: max(s.local.LocalLogStart(), s.wal.start), End: s.local.LogEnd()}
+}
+
+func (j rebuildJob) point() Point { return Point{"rebuild.start", j.id.Name, j.logEnd} }
+
+func (j rebuildJob) run(ctx context.Context, t tools) outcome {
+	r := rebuildDone{rebuildJob: j}
+	// The segments are read after the WAL's bounds, so they include those that replaced the WAL.
+	rows, err := t.registry.Segments(ctx, j.id.ID, j.id.Gen)
+	if err == nil {
+		r.tiers.Remote, err = remoteindex.New(j.id.ID, j.id.Gen, rows)
+	}
+	if r.err = err; err == nil {
+		r.err = r.prepare(ctx, t.cache)
+	}
+	return r
+}
+
+type rebuildDone struct {
+	rebuildJob
+	plan   seal.Plan
+	anchor *remote.SegmentMeta
+	err    error
+}
+
+// prepare makes the plan, reads the anchor's metadata, and verifies the remote copies of the local
+// records that the rebuild will delete.
+func (r *rebuildDone) prepare(ctx context.Context, cache *remote.Cache) (err error) {
+	if r.plan, err = r.tiers.Plan(r.logEnd, r.onDisk.From < r.onDisk.End); err != nil || r.plan.Action != seal.Rebuild {
+		return err
+	}
+	if r.anchor, err = cache.Meta(ctx, r.plan.Anchor); err != nil {
+		return tiers.E(remoteKind(err), "read", remote.MetaKey(r.plan.Anchor), "%w", err)
+	}
+	return verifyCopies(ctx, cache, r.tiers.Remote, r.onDisk.From, r.onDisk.End, r.tiers.Truth(r.tiers.Start, r.plan.At))
+}
+
+func (r rebuildDone) on(s *state) {
+	if r.err == nil && s.offline() == nil && r.tokens == s.tokens() && r.logEnd == s.local.LogEnd() {
+		if err := r.apply(s); err != nil {
+			r.err = s.diskFailed("rebuild", err)
+		}
+		s.reloader.stale = true
+	}
+	s.consolidator.done(s, r.err)
+}
+
+// apply replaces the local log. The new incarnation invalidates every job of the old one (SEAL-G6).
+func (r rebuildDone) apply(s *state) error {
+	if r.plan.Action == seal.Resume {
+		return nil
+	}
+	start := local.Start{LogStart: r.tiers.Start, At: r.plan.At, Lineage: r.plan.Lineage}
+	if r.plan.RestoresProducers() {
+		start.Producers = r.anchor.Producers
+	}
+	s.incarnation++
+	if err := s.local.Restart(start); err != nil || r.anchor == nil {
+		return err
+	}
+	s.metrics.sealEvent("rebuilt")
+	s.log.Info("rebuilt the local log from the bucket", "seal", r.tiers.Offset, "recorded_epoch", r.tiers.RecordedEpoch(),
+		"segment", remote.SegmentKey(r.plan.Anchor), "log_start", start.LogStart, "log_end", start.At)
+	if err := r.tiers.Check(seal.Replica{Lineage: r.anchor.Lineage, LogStart: start.LogStart, LogEnd: r.tiers.WALStart()}); err != nil {
+		s.log.Error("segment metadata contradicts the recorded lineage, which is used instead", "segment", remote.MetaKey(r.plan.Anchor), "error", err)
+	}
+	return nil
+}
+
+// restartSealed handles a leader's response that a sealed follower's position is not on its disk.
+// The leader's local log start and epochs play no part in where the follower continues.
+func (s *state) restartSealed(b Beyond) error {
+	s.raiseCrossTierStart(b.LogStart)
+	if !s.fetchesPrefix() || s.local.LogEnd() >= s.wal.start {
+		s.consolidator.moved = true
+		return tiers.E(tiers.OffsetMoved, "follow", s.place, "the local log will be rebuilt once the classic prefix is in the bucket")
+	}
+	s.incarnation++
+	if err := s.local.Restart(local.Start{LogStart: s.wal.start, At: s.wal.start, Producers: b.Producers}); err != nil {
+		return s.diskFailed("restart", err)
+	}
+	return nil
+}

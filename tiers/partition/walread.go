@@ -1,0 +1,105 @@
+package partition
+
+// Reads of the records that a sealed partition has not consolidated yet.
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// movedSince reports whether a read under v failed because its records moved to another tier.
+func (o *Owner) movedSince(v *View, err error) bool {
+	return errors.Is(err, remote.ErrNotFound) && o.View().index != v.index || errors.Is(err, wal.ErrPruned) && o.View() != v
+}
+
+// readTail reads at or above the local log start: from disk and, where that ends, from the WAL.
+func (o *Owner) readTail(ctx context.Context, v *View, r ReadRequest, from, end tiers.Offset) (ReadResult, error) {
+	if v.wal == nil {
+		return o.readLocal(v, r, from, end)
+	}
+	if from >= v.LocalLogEnd {
+		return o.readWAL(ctx, v, r, from, end)
+	}
+	res, err := o.readLocal(v, r, from, v.LocalLogEnd)
+	switch {
+	case err != nil && from >= v.WAL.Start:
+		return o.readWAL(ctx, v, r, from, end)
+	case err == nil && v.LocalLogEnd < end && nextAfter(res.Records, tiers.NoOffset) == v.LocalLogEnd:
+		// If this fails, the next read starts in the WAL and reports the error.
+		if more, _ := v.wal.Read(ctx, wal.ReadRequest{From: v.LocalLogEnd, End: end, MaxBytes: r.MaxBytes - len(res.Records), CachedOnly: true}); len(more) > 0 {
+			res.Records = slices.Concat(res.Records, more)
+		}
+	}
+	return res, err
+}
+
+func (o *Owner) readWAL(ctx context.Context, v *View, r ReadRequest, from, end tiers.Offset) (ReadResult, error) {
+	res := ReadResult{View: v, Remote: !v.wal.Cached(from)}
+	records, err := v.wal.Read(ctx, wal.ReadRequest{From: from, End: end, MaxBytes: r.MaxBytes, MinOne: r.MinOne, CachedOnly: r.LocalOnly})
+	if err != nil {
+		return res, tiers.E(tiers.Other, "read", o.place, "%w", err)
+	}
+	if len(records) > 0 {
+		res.Records = append(allocate(r.Alloc, len(records))[:0], records...)
+	}
+	return res, nil
+}
+
+// findInWAL extends a lookup by timestamp to the unconsolidated records. found is the result for the
+// other tiers, and ts is a timestamp or MaxTimestamp.
+func (o *Owner) findInWAL(ctx context.Context, v *View, ts int64, found OffsetAt) (OffsetAt, error) {
+	from, newest := max(v.LocalLogEnd, v.LogStart), ts == MaxTimestamp
+	for first := true; from < v.LogEnd && (newest || found.Offset == tiers.NoOffset); first = false {
+		if newest {
+			// The first extent may begin below the log start, so its timestamp is only an upper
+			// bound. After it, the search jumps to the extent with the largest timestamp.
+			if ts = found.Timestamp + 1; !first {
+				_, largest := v.wal.Measure(from, v.LogEnd)
+				ts = max(ts, largest)
+			}
+		}
+		extent, err := v.wal.SeekTime(ts, from, v.LogEnd)
+		if err != nil || extent.From == extent.End {
+			return found, err
+		}
+		err = o.scanWAL(ctx, v, extent.From, extent.End, func(r batch.Record) {
+			if r.Timestamp >= ts && (found.Offset == tiers.NoOffset || newest && r.Timestamp > found.Timestamp) {
+				found = OffsetAt{r.Offset, r.Timestamp, o.id.Seal.Epoch}
+			}
+		})
+		if err != nil {
+			return nowhere(), tiers.E(tiers.Other, "list offsets", o.place, "%w", err)
+		}
+		from = extent.End
+	}
+	return found, nil
+}
+
+// scanWAL calls f for the records [from, end) of one extent.
+func (o *Owner) scanWAL(ctx context.Context, v *View, from, end tiers.Offset, f func(batch.Record)) error {
+	records, err := v.wal.Read(ctx, wal.ReadRequest{From: from, End: end, MaxBytes: drainBytes, MinOne: true})
+	if err != nil {
+		return err
+	}
+	done, err := o.deps.Disk.Scan(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	decoder := batch.NewDecoder(maxDecompressed)
+	for b := range batch.Split(records) {
+		err = errors.Join(err, decoder.Records(b.Bytes, func(r batch.Record) bool {
+			if r.Offset >= from {
+				f(r)
+			}
+			return true
+		}))
+	}
+	return err
+}
