@@ -47,6 +47,9 @@ func printCost(out io.Writer, cost client.Cost) error {
 		printCostLine(tw, l.Topic, l)
 	}
 	printCostLine(tw, "(cluster)", cost.Cluster)
+	if cost.WAL.BytesUp > 0 {
+		printCostLine(tw, "(of which WAL)", cost.WAL)
+	}
 	printCostLine(tw, "(deleted topics)", cost.Deleted)
 	printCostLine(tw, "TOTAL", cost.Total)
 	if err := tw.Flush(); err != nil {

@@ -40,7 +40,7 @@ func costOf(t remote.Tally, stored broker.Stored, topics []control.Topic, p remo
 			EgressGiB: p.EgressGiB, Currency: p.Currency,
 		},
 	}
-	bytes := stored.Deleted
+	bytes := stored.Deleted + stored.WAL
 	for _, topic := range topics {
 		line := costLine(t.Topics[topic.ID], stored.Topics[topic.ID], p, up)
 		line.Topic, line.ID = topic.Name, topic.ID.String()
@@ -50,7 +50,8 @@ func costOf(t remote.Tally, stored broker.Stored, topics []control.Topic, p remo
 	slices.SortStableFunc(out.Topics, func(a, b client.CostLine) int {
 		return cmp.Or(cmp.Compare(b.Requests+b.Egress+b.Storage, a.Requests+a.Egress+a.Storage), cmp.Compare(a.Topic, b.Topic))
 	})
-	out.Cluster = costLine(t.Cluster, 0, p, up)
+	out.Cluster = costLine(t.Cluster, stored.WAL, p, up)
+	out.WAL = costLine(t.WAL, stored.WAL, p, up)
 	out.Deleted = costLine(t.Deleted, stored.Deleted, p, up)
 	out.Total = costLine(t.Total(), bytes, p, up)
 	return out

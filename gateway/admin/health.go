@@ -94,7 +94,7 @@ func warnings(h broker.Health) []string {
 	if !h.Silent.IsZero() {
 		out = append(out, "the disk of the data directory has not answered since "+h.Silent.UTC().Format(time.RFC3339)+": look at it (dmesg, SMART); nothing is acknowledged meanwhile")
 	}
-	for _, err := range []error{h.Control, h.DiskDown, h.Full} {
+	for _, err := range []error{h.Control, h.DiskDown, h.Full, h.WAL, h.Consolidation} {
 		if err != nil {
 			out = append(out, err.Error())
 		}

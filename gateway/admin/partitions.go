@@ -34,10 +34,10 @@ func (s *Server) partition(ctx context.Context, t control.Topic, p control.Parti
 		return out
 	}
 	for _, seg := range segments {
-		if seg.Tier != "remote" {
+		if seg.Tier == "local" || seg.Tier == "both" {
 			out.LocalSegments++
 		}
-		if seg.Tier != "local" {
+		if seg.Tier == "remote" || seg.Tier == "both" {
 			out.RemoteSegments++
 		}
 	}

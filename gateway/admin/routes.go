@@ -48,6 +48,8 @@ func (s *Server) routes() http.Handler {
 		"GET /v1/topics/{topic}/configs":   s.getConfigs,
 		"PATCH /v1/topics/{topic}/configs": s.patchConfigs,
 		"POST /v1/topics/{topic}/purge":    s.purgeTopic,
+		"GET /v1/topics/{topic}/switch":    s.getSwitch,
+		"POST /v1/topics/{topic}/switch":   s.switchTopic,
 
 		"GET /v1/topics/{topic}/partitions/{partition}/segments": s.listSegments,
 		"POST /v1/topics/{topic}/partitions/{partition}/roll":    s.rollPartition,

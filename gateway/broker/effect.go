@@ -82,7 +82,7 @@ func (b *Broker) holdings(ctx context.Context, topic string, index int32) (holdi
 }
 
 func localBytes(s partition.SegmentInfo) int64 {
-	if s.Tier == "remote" {
+	if s.Tier == "remote" || s.Tier == "wal" {
 		return 0
 	}
 	return s.Bytes

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -43,6 +44,9 @@ type Health struct {
 	OnHoldBy  []OnHold     // the first of them
 	Sweeping  error        // why the last sweep was not complete
 	Swept     *SweepReport // the last sweep, nil: none yet
+
+	WAL           error // why appends to object-first topics are waiting
+	Consolidation error // of one partition that cannot consolidate or prune its WAL
 }
 
 // CopiesFail is a partition whose copies fail.
@@ -93,6 +97,9 @@ func (b *Broker) Health() Health {
 	if e := b.publishing.Load(); e != nil {
 		h.Publishing = e
 	}
+	if b.wal != nil && h.Fenced == nil {
+		h.WAL = b.wal.Err()
+	}
 	now := b.o.Now()
 	h.Silent = b.silentSince(now)
 	for _, s := range b.Catalog().slots() {
@@ -116,6 +123,9 @@ func (h *Health) see(s *slot, now time.Time) {
 	v, name := st.owner.View(), s.identity.Name.String()
 	if v.Err != nil && h.Fenced == nil {
 		h.Offline = append(h.Offline, name+": "+v.Err.Error())
+	}
+	if v.WAL.Err != nil {
+		h.Consolidation = tiers.E(tiers.Other, "move WAL records into segments of", name, "%w", v.WAL.Err)
 	}
 	if f := v.Held; f != nil {
 		h.Held++

@@ -179,6 +179,7 @@ func (w *sweeper) run(ctx context.Context) error {
 		w.since = s.Add(clockTrust)
 	}
 	w.fail(w.selfTests(ctx))
+	w.fail(w.walObjects(ctx))
 	topics, err := w.below(ctx, remote.TopicsPrefix, func(prefix string) bool {
 		_, err := remote.ParseTopicPrefix(prefix)
 		return err == nil

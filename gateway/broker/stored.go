@@ -45,6 +45,7 @@ func (t *TopicLag) add(l partition.Lag) {
 type Stored struct {
 	Topics  map[tiers.TopicID]int64 // those of the catalog
 	Deleted int64                   // of topics that are gone: it is about to go
+	WAL     int64                   // objects that the object-first topics share
 }
 
 // Stored sums up the rows of remote segments, both objects of each, whether they
@@ -55,6 +56,9 @@ func (b *Broker) Stored(ctx context.Context) (Stored, error) {
 		return Stored{}, err
 	}
 	out := Stored{Topics: map[tiers.TopicID]int64{}}
+	if b.wal != nil {
+		_, out.WAL = b.wal.Usage()
+	}
 	catalog := b.Catalog()
 	for _, s := range st.Segments {
 		bytes := s.Size + s.MetaSize

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -64,7 +65,7 @@ func (b *Broker) closeWAL(ctx context.Context) error {
 
 // dropDeletedTopics releases the WAL records of deleted topics.
 func (b *Broker) dropDeletedTopics(ctx context.Context) error {
-	topics, _, _ := b.wal.Usage()
+	topics, _ := b.wal.Usage()
 	exists := func(id tiers.TopicID, _ int64) bool { return b.Catalog().byID[id] != nil }
 	if maps.DeleteFunc(topics, exists); len(topics) == 0 {
 		return nil
@@ -80,4 +81,29 @@ func (b *Broker) dropDeletedTopics(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// walObjects sweeps the WAL objects that were never committed, under the same conditions as segments.
+func (w *sweeper) walObjects(ctx context.Context) error {
+	if w.b.wal == nil {
+		return nil
+	}
+	uncommitted, listed, err := w.b.wal.Uncommitted(ctx)
+	if err != nil {
+		return w.unlisted(remote.WALPrefix, err)
+	}
+	w.rep.Objects += int64(listed)
+	var orphans []string
+	for _, o := range uncommitted {
+		switch {
+		case o.Modified.IsZero() || !o.Modified.Before(w.oldest):
+			w.rep.Young++
+		case o.Modified.Before(w.since) && !w.rep.All:
+			w.rep.Unknown.add(o)
+		default:
+			w.rep.Orphans.add(o)
+			orphans = append(orphans, o.Key)
+		}
+	}
+	return w.delete(ctx, orphans)
 }

@@ -39,7 +39,7 @@ const (
 // Draft puts records into batches, in order, as few as max.message.bytes allows, and
 // checks them as Append does. Their offsets do not count.
 func (o *Owner) Draft(rs []Record) (Draft, error) {
-	if err := o.refusal("append"); err != nil {
+	if err := o.refusal("append"); err != nil && !o.holdsAppends() {
 		return Draft{}, err
 	}
 	d, c := Draft{owner: o}, *o.config.Load()

@@ -38,6 +38,7 @@ type Tally struct {
 	Topics  map[tiers.TopicID]Counts
 	Deleted Counts // of topics that are gone
 	Cluster Counts // of what belongs to no topic: claim, control plane, self-test
+	WAL     Counts // the part of Cluster that is for the write-ahead log
 }
 
 // Total sums everything up.
@@ -58,6 +59,7 @@ type Meter struct {
 	topics  map[tiers.TopicID]*Counts
 	deleted Counts
 	cluster Counts
+	wal     Counts
 	exists  func(tiers.TopicID) bool
 	foldAt  int // topics that make it look for those that are gone
 }
@@ -93,6 +95,9 @@ func (m *Meter) add(key string, class Class, refused bool, up, down int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.of(key).add(c)
+	if strings.HasPrefix(key, WALPrefix) {
+		m.wal.add(c)
+	}
 }
 
 // of finds the counts that a key belongs to.
@@ -133,7 +138,7 @@ func (m *Meter) Tally() Tally {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.fold()
-	t := Tally{Since: m.since, Topics: make(map[tiers.TopicID]Counts, len(m.topics)), Deleted: m.deleted, Cluster: m.cluster}
+	t := Tally{Since: m.since, Topics: make(map[tiers.TopicID]Counts, len(m.topics)), Deleted: m.deleted, Cluster: m.cluster, WAL: m.wal}
 	for id, c := range m.topics {
 		t.Topics[id] = *c
 	}

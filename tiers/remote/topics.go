@@ -10,6 +10,9 @@ import (
 // TopicsPrefix begins the keys of all segments.
 const TopicsPrefix = topicsPrefix
 
+// WALPrefix begins the keys of the write-ahead log of object-first topics.
+const WALPrefix = "wal/"
+
 // ParseTopicPrefix reads what TopicPrefix wrote, as a listing by "/" yields it.
 func ParseTopicPrefix(key string) (tiers.TopicID, error) {
 	name, _ := strings.CutPrefix(key, topicsPrefix)

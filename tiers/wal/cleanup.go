@@ -3,15 +3,13 @@ package wal
 import (
 	"context"
 	"encoding/hex"
+	"maps"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
-
-// orphanAge is the age at which an uncommitted object can no longer be committed by any node.
-const orphanAge = 24 * time.Hour
 
 // deleteReleased deletes the objects that had no extent left as of the published entry seq.
 func (w *WAL) deleteReleased(ctx context.Context, seq int64) error {
@@ -45,26 +43,22 @@ func (w *WAL) deleteKeys(ctx context.Context, keys []string) error {
 	return w.o.Bucket.Delete(ctx, keys...)
 }
 
-// Orphans lists the WAL objects that were uploaded more than a day ago and never committed, as
-// happens when a node crashes between the two steps.
-func (w *WAL) Orphans(ctx context.Context) ([]remote.Object, error) {
-	listed, err := listData(ctx, w.o.Bucket)
-	if err != nil {
-		return nil, err
+// Uncommitted returns the WAL objects in the bucket that no commit names, and how many objects it
+// listed. A crash between upload and commit leaves such objects. They may be deleted once they are
+// a day old, because no node commits an object that late.
+func (w *WAL) Uncommitted(ctx context.Context) (objects []remote.Object, listed int, err error) {
+	found, err := listData(ctx, w.o.Bucket)
+	if listed = len(found); listed == 0 {
+		return nil, 0, err
 	}
-	var orphans []remote.Object
 	_, err = w.submit(ctx, tiers.PartitionID{}, func(x *index, _ *entry) error {
-		for id, o := range listed {
-			if x.objects[id] == nil && !o.Modified.IsZero() && time.Since(o.Modified) > orphanAge {
-				orphans = append(orphans, o)
-			}
-		}
+		maps.DeleteFunc(found, func(id objectID, _ remote.Object) bool { return x.objects[id] != nil })
 		return nil
 	})
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	return orphans, nil
+	return slices.Collect(maps.Values(found)), listed, nil
 }
 
 // listData lists the WAL objects. It ignores keys that this package did not write.

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	dataPrefix       = "wal/data/"
-	indexPrefix      = "wal/index/"
+	dataPrefix       = remote.WALPrefix + "data/"
+	indexPrefix      = remote.WALPrefix + "index/"
 	checkpointFormat = indexPrefix + "checkpoint-%010d-%020d"
 	commitFormat     = indexPrefix + "commit-%010d-%020d-%020d"
 

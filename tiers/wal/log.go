@@ -182,9 +182,9 @@ func (w *WAL) Has(id tiers.PartitionID, gen tiers.HistoryGen) bool {
 	return st != nil && st.Gen >= gen
 }
 
-// Usage returns the bytes of records in the WAL for each topic that it knows, and the number and
-// total size of the WAL objects.
-func (w *WAL) Usage() (topics map[tiers.TopicID]int64, objects int, bytes int64) {
+// Usage returns the bytes of records in the WAL for each topic that it knows, and the total size of
+// the WAL objects.
+func (w *WAL) Usage() (topics map[tiers.TopicID]int64, bytes int64) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	topics = map[tiers.TopicID]int64{}
@@ -194,7 +194,7 @@ func (w *WAL) Usage() (topics map[tiers.TopicID]int64, objects int, bytes int64)
 	for _, o := range w.index.objects {
 		bytes += o.size
 	}
-	return topics, len(w.index.objects), bytes
+	return topics, bytes
 }
 
 // DropTopic releases everything of a topic. The topic's deletion must be in the bucket.

@@ -16,7 +16,7 @@ type metrics struct {
 func newMetrics(w *WAL) metrics {
 	f := promauto.With(w.o.Registerer)
 	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "strandline_wal_stored_bytes", Help: "Size of the WAL objects in the bucket."}, func() float64 {
-		_, _, bytes := w.Usage()
+		_, bytes := w.Usage()
 		return float64(bytes)
 	})
 	return metrics{

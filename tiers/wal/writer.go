@@ -22,7 +22,7 @@ const (
 	// maxFlushes limits the objects that are being uploaded or committed.
 	maxFlushes = 32
 	// maxCommitDelay keeps a node from committing an object that a sweep may take for an orphan.
-	maxCommitDelay = orphanAge / 4
+	maxCommitDelay = 6 * time.Hour
 )
 
 func (id objectID) key() string { return dataPrefix + hex.EncodeToString(id[:]) }

@@ -14,7 +14,8 @@ type Cost struct {
 	Prices  Prices    `json:"prices"`
 	// Topics are those that there are, the dearest month first.
 	Topics  []CostLine `json:"topics"`
-	Cluster CostLine   `json:"cluster"`        // what belongs to no topic: claim, control plane, self-test
+	Cluster CostLine   `json:"cluster"`        // what belongs to no topic: claim, control plane, self-test, WAL
+	WAL     CostLine   `json:"wal"`            // the part of Cluster that the object-first topics share
 	Deleted CostLine   `json:"deleted_topics"` // topics that are gone, together
 	Total   CostLine   `json:"total"`
 }

@@ -68,7 +68,7 @@ type Partition struct {
 type Segment struct {
 	Base         int64        `json:"base"`
 	Next         int64        `json:"next"`
-	Tier         string       `json:"tier"` // "local", "remote" or "both"
+	Tier         string       `json:"tier"` // "local", "remote", "both" or "wal"
 	State        string       `json:"state"`
 	Bytes        int64        `json:"bytes"`
 	MaxTimestamp int64        `json:"max_timestamp"` // milliseconds since 1970, -1: none

@@ -1,0 +1,185 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/seal"
+)
+
+type switchFlags struct {
+	adminFlags
+	client.Switch
+	wait, status, abort, force bool
+	partition                  int32
+	reseal                     int64
+}
+
+func topicSwitchCommand() *cobra.Command {
+	var f switchFlags
+	cmd := &cobra.Command{
+		Use:   "switch TOPIC",
+		Short: "Switch a live topic to object-first",
+		Long: `Seals the classic log of each partition and continues it in the write-ahead log in the
+bucket. Offsets continue without a gap, and clients keep running. A topic cannot be
+switched back.
+
+A partition passes through three phases:
+  pending   produce requests are held while the seal is determined
+  phase-1   new records go to the bucket; the classic records are being uploaded
+  phase-2   every acknowledged record is in the bucket, and the disk is only a cache
+
+--status shows the cause and the remedy if a partition is stuck. --reseal and
+--force-phase2 are for a partition whose classic records were lost in phase 1.`,
+		Example: "  strandline topic switch orders --dry-run\n  strandline topic switch orders --wait\n  strandline topic switch orders --force-phase2 --partition 3",
+		Args:    exactly("TOPIC"),
+		RunE:    func(c *cobra.Command, args []string) error { return f.run(c, args[0]) },
+	}
+	f.add(cmd)
+	flags := cmd.Flags()
+	flags.BoolVar(&f.DryRun, "dry-run", false, "only check that the topic can be switched")
+	flags.BoolVar(&f.wait, "wait", false, "show progress and return when every partition is in phase 2")
+	flags.BoolVar(&f.status, "status", false, "only show the state of each partition")
+	flags.BoolVar(&f.abort, "abort", false, "return the partitions that are still pending to the classic log")
+	flags.BoolVar(&f.AllowOfflineReplicas, "allow-offline-replicas", false, "switch although some replicas are not in sync")
+	flags.Int64Var(&f.reseal, "reseal", 0, "move the seal of --partition down to this `offset`; possible until the first object-first write")
+	flags.BoolVar(&f.force, "force-phase2", false, "complete the switch of --partition with the records that are in the bucket")
+	flags.Int32Var(&f.partition, "partition", 0, "the partition for --reseal or --force-phase2")
+	flags.BoolVar(&f.AcceptLoss, "accept-loss", false, "confirm that --reseal or --force-phase2 may give up records")
+	return cmd
+}
+
+// resolve checks the combination of flags and completes the request.
+func (f *switchFlags) resolve(given func(flag string) bool) error {
+	modes, override := 0, f.force || given("reseal")
+	for _, on := range []bool{f.DryRun || f.AllowOfflineReplicas, f.status, f.abort, f.force, given("reseal")} {
+		if on {
+			modes++
+		}
+	}
+	switch {
+	case modes > 1:
+		return errors.New("--status, --abort, --reseal and --force-phase2 cannot be combined with each other, --dry-run or --allow-offline-replicas")
+	case f.wait && (f.DryRun || f.abort):
+		return errors.New("--wait cannot be combined with --dry-run or --abort")
+	case override && !given("partition"):
+		return errors.New("--reseal and --force-phase2 need --partition")
+	case !override && (given("partition") || f.AcceptLoss):
+		return errors.New("--partition and --accept-loss apply only to --reseal and --force-phase2")
+	case f.abort:
+		f.Action = client.SwitchAbort
+	case f.force:
+		f.Action, f.Partition = client.SwitchForcePhase2, &f.partition
+	case override:
+		f.Action, f.Partition, f.Offset = client.SwitchReseal, &f.partition, &f.reseal
+	default:
+		f.Action = client.SwitchStart
+	}
+	return nil
+}
+
+func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
+	if err := f.resolve(c.Flags().Changed); err != nil {
+		return usageError{err}
+	}
+	var st client.SwitchStatus
+	if f.status {
+		st, err = f.client().SwitchStatus(c.Context(), topic)
+	} else {
+		st, err = f.client().Switch(c.Context(), topic, f.Switch)
+	}
+	if err == nil && f.wait {
+		st, err = awaitSwitch(c.Context(), f.client(), st, c.ErrOrStderr())
+	}
+	if err != nil {
+		return err
+	}
+	if f.json {
+		return printJSON(c, st)
+	}
+	out := c.OutOrStdout()
+	err = printSwitch(out, st)
+	switch {
+	case st.Done:
+		fmt.Fprintf(out, "%s is object-first\n", topic)
+	case f.DryRun:
+		fmt.Fprintf(out, "dry run: %s can be switched; nothing was changed\n", topic)
+	case f.abort:
+		fmt.Fprintln(out, "the pending partitions are classic again")
+	case !f.status:
+		fmt.Fprintf(out, "the switch continues in the background; follow it with: strandline topic switch %s --status --wait\n", topic)
+	}
+	return err
+}
+
+// awaitSwitch polls until the switch is done, and reports progress at most once a second.
+func awaitSwitch(ctx context.Context, a *client.Client, st client.SwitchStatus, progress io.Writer) (_ client.SwitchStatus, err error) {
+	var shown string
+	var shownAt time.Time
+	discarded := st.Discarded
+	for ; !st.Done && err == nil; st, err = a.SwitchStatus(ctx, st.Topic) {
+		phases, left, stuck := map[string]int{}, int64(0), ""
+		for _, p := range st.Partitions {
+			if phases[p.Phase]++; p.RemoteEnd >= 0 {
+				left += max(0, p.Seal-p.RemoteEnd)
+			}
+			if p.Remedy != "" && stuck == "" {
+				stuck = stuckText(p)
+			}
+		}
+		if n := phases[seal.Classic.String()]; n > 0 {
+			return st, fmt.Errorf("%d partitions of %s are classic: the switch was aborted or never started", n, st.Topic)
+		}
+		pending, phase1 := phases[seal.Pending.String()], phases[seal.Phase1.String()]
+		line := fmt.Sprintf("partitions: %d pending, %d in phase 1 (%d offsets to upload), %d done\n%s", pending, phase1, left, len(st.Partitions)-pending-phase1, stuck)
+		if line != shown && time.Since(shownAt) >= time.Second {
+			shown, shownAt = line, time.Now()
+			fmt.Fprint(progress, line)
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return st, fmt.Errorf("stopped waiting; the switch continues in the background: %w", context.Cause(ctx))
+		}
+	}
+	st.Discarded = discarded
+	return st, err
+}
+
+func stuckText(p client.SwitchPartition) string {
+	return fmt.Sprintf("partition %d is stuck: %s\n  remedy: %s\n", p.Partition, p.Cause, p.Remedy)
+}
+
+func printSwitch(w io.Writer, st client.SwitchStatus) error {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "PARTITION\tPHASE\tSEAL\tRECORDED EPOCH\tLOG START\tREMOTE END\tWAL START\tLOG END")
+	for _, p := range st.Partitions {
+		fmt.Fprintf(tw, "%d\t%s", p.Partition, p.Phase)
+		for _, n := range []int64{p.Seal, int64(p.RecordedEpoch), p.LogStart, p.RemoteEnd, p.WALStart, p.LogEnd} {
+			cell := "-"
+			if n >= 0 {
+				cell = strconv.FormatInt(n, 10)
+			}
+			fmt.Fprint(tw, "\t", cell)
+		}
+		fmt.Fprintln(tw)
+	}
+	err := tw.Flush()
+	for _, p := range st.Partitions {
+		if p.Remedy != "" {
+			fmt.Fprint(w, stuckText(p))
+		}
+	}
+	for _, r := range st.Discarded {
+		fmt.Fprintf(w, "gave up offsets [%d,%d)\n", r.Start, r.End)
+	}
+	return err
+}

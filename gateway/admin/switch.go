@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"net/http"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+func (s *Server) getSwitch(w http.ResponseWriter, r *http.Request) error {
+	t, err := s.topic(r)
+	if err != nil {
+		return err
+	}
+	return s.writeSwitchStatus(w, t.Name, nil)
+}
+
+func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
+	t, err := s.topic(r)
+	if err != nil {
+		return err
+	}
+	var in client.Switch
+	if err := readJSON(r, &in, false); err != nil {
+		return err
+	}
+	// A field that the action ignores is rejected: dry_run must never be taken for a real request.
+	forStart, forOverride := in.DryRun || in.AllowOfflineReplicas, in.Partition != nil || in.Offset != nil || in.AcceptLoss
+	var discarded []seal.Range
+	switch b, ctx := s.o.Broker, r.Context(); {
+	case in.Action == client.SwitchStart && !forOverride:
+		err = b.Switch(ctx, t.Name, broker.SwitchOptions{DryRun: in.DryRun, AllowOfflineReplicas: in.AllowOfflineReplicas})
+	case in.Action == client.SwitchAbort && !forStart && !forOverride:
+		err = b.AbortSwitch(ctx, t.Name)
+	case in.Action == client.SwitchReseal && !forStart && in.Partition != nil && in.Offset != nil:
+		discarded = make([]seal.Range, 1)
+		discarded[0], err = b.Reseal(ctx, t.Name, *in.Partition, tiers.Offset(*in.Offset), in.AcceptLoss)
+	case in.Action == client.SwitchForcePhase2 && !forStart && in.Partition != nil && in.Offset == nil:
+		discarded, err = b.ForcePhase2(ctx, t.Name, *in.Partition, in.AcceptLoss)
+	default:
+		err = tiers.E(tiers.InvalidRequest, "switch topic", t.Name,
+			"action must be start (optional: dry_run, allow_offline_replicas), abort, reseal (with partition, offset and accept_loss) or force-phase2 (with partition; optional: accept_loss)")
+	}
+	if err != nil {
+		return err
+	}
+	return s.writeSwitchStatus(w, t.Name, discarded)
+}
+
+func (s *Server) writeSwitchStatus(w http.ResponseWriter, topic string, discarded []seal.Range) error {
+	progress, err := s.o.Broker.SwitchStatus(topic)
+	if err != nil {
+		return err
+	}
+	out := client.SwitchStatus{Topic: topic, Done: true, Discarded: offsetRanges(discarded)}
+	for _, p := range progress {
+		c := client.SwitchPartition{
+			Partition: p.Index, Phase: p.Seal.Phase.String(), Seal: -1, RecordedEpoch: int32(p.Seal.RecordedEpoch()), ObjectFirstEpoch: -1,
+			LogStart: int64(p.LogStart), RemoteEnd: -1, WALStart: -1, LogEnd: -1, Lost: offsetRanges(p.Seal.Lost), Cause: p.Cause, Remedy: p.Remedy,
+		}
+		if p.Seal.Sealed() {
+			c.Seal, c.ObjectFirstEpoch = int64(p.Seal.Offset), int32(p.Seal.Epoch)
+		}
+		if v := p.View; v != nil {
+			c.LogStart, c.RemoteEnd, c.LogEnd = int64(v.LogStart), int64(v.RemoteEnd), int64(v.LogEnd)
+			if p.Seal.Sealed() {
+				c.WALStart = int64(max(v.WAL.Start, v.LogStart))
+			}
+		}
+		serving := p.View != nil || p.Leader != s.o.Broker.Node().ID
+		out.Partitions, out.Done = append(out.Partitions, c), out.Done && p.Seal.Phase >= seal.Phase2 && serving
+	}
+	return writeJSON(w, http.StatusOK, out)
+}
+
+func offsetRanges(ranges []seal.Range) []client.OffsetRange {
+	out := make([]client.OffsetRange, len(ranges))
+	for i, r := range ranges {
+		out[i] = client.OffsetRange{Start: int64(r.From), End: int64(r.End)}
+	}
+	return out
+}
