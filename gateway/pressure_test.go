@@ -41,7 +41,7 @@ func TestPressureMetrics(t *testing.T) {
 		}
 	}
 	want := `
-# HELP strandline_jobs Jobs of partitions by kind (copy, remove, raise, rows, poll, progress, policy) and state (running, waiting).
+# HELP strandline_jobs Jobs of partitions by kind (copy, remove, raise, rows, poll, progress, policy, wal) and state (running, waiting).
 # TYPE strandline_jobs gauge
 strandline_jobs{kind="copy",state="running"} 0
 strandline_jobs{kind="copy",state="waiting"} 0
@@ -51,6 +51,8 @@ strandline_jobs{kind="raise",state="running"} 0
 strandline_jobs{kind="raise",state="waiting"} 0
 strandline_jobs{kind="rows",state="running"} 0
 strandline_jobs{kind="rows",state="waiting"} 0
+strandline_jobs{kind="wal",state="running"} 0
+strandline_jobs{kind="wal",state="waiting"} 0
 strandline_jobs{kind="poll",state="running"} 0
 strandline_jobs{kind="poll",state="waiting"} 0
 strandline_jobs{kind="progress",state="running"} 0

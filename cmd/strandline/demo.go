@@ -40,11 +40,11 @@ func demoCommand() *cobra.Command {
 	var o demoOptions
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Produce, tier, lose the disk, rebuild from the bucket, and compare every record",
-		Long: `The demo starts a node with nothing but a folder as its bucket, produces real
-input through a Kafka client, lets segments roll and be copied, deletes the data
-directory, rebuilds it from the bucket, consumes everything and compares every
-record. It listens on loopback only, on free ports.`,
+		Short: "Switch a live topic to object-first, lose the machine, rebuild, and compare every record",
+		Long: `Starts a node, produces records over two leader epochs, uploads them, switches the
+topic to object-first under load, and applies a WebAssembly retention policy. It then
+ends the node without a flush, deletes its disk, rebuilds it from the bucket, and
+compares every acknowledged record. The node listens on free loopback ports.`,
 		Args: exactly(),
 		RunE: func(c *cobra.Command, _ []string) error { return demo(c.Context(), c.OutOrStdout(), o) },
 	}
@@ -60,18 +60,17 @@ record. It listens on loopback only, on free ports.`,
 // show is one run of the demo.
 type show struct {
 	demoOptions
-	out    io.Writer
-	config gateway.Config
-	node   *gateway.Node
-	began  time.Time
-	// produced is when the first record was sent. Segments are copied from then on.
-	produced time.Time
+	out     io.Writer
+	config  gateway.Config
+	node    *gateway.Node
+	began   time.Time
+	link    *bucketLink
+	nodeLog hclog.Logger
 
 	mu    sync.Mutex
 	sent  map[digest]int // what was acknowledged, by content and place
 	count int64
 	bytes int64
-	rates map[string]string // by tier: what was written there and how fast
 }
 
 func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
@@ -85,7 +84,13 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 			return fmt.Errorf("%s is empty: there is nothing to produce", o.file)
 		}
 	}
-	s := &show{demoOptions: o, out: out, sent: make(map[digest]int), rates: make(map[string]string), began: time.Now()}
+	s := &show{demoOptions: o, out: out, sent: make(map[digest]int), began: time.Now()}
+	if o.file != "" {
+		s.records = 0
+		if err := input(o.file, 0, func(*kgo.Record) { s.records++ }); err != nil {
+			return err
+		}
+	}
 	remove, err := s.folder()
 	if err != nil {
 		return err
@@ -96,7 +101,10 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 	}
 	defer func() { err = errors.Join(err, s.stop(), removeObjects(), remove()) }()
 	s.say("data %s, bucket %s", s.config.DataDir, s.config.Bucket)
-	for _, step := range []func(context.Context) error{s.start, s.create, s.produce, s.tier, s.loseDisk, s.rebuild, s.start, s.compare, s.serve} {
+	for _, step := range []func(context.Context) error{
+		s.start, s.create, s.produce(20, "in the first leader epoch"), s.restart, s.produce(40, "in the second leader epoch"), s.tier,
+		s.switchUnderLoad, s.applyPolicy, s.produce(100, "to the WAL in the bucket"), s.loseMachine, s.rebuild, s.start, s.compare, s.serve,
+	} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -141,8 +149,12 @@ func (s *show) log() hclog.Logger {
 }
 
 func (s *show) start(ctx context.Context) (err error) {
-	if s.node, err = gateway.Start(ctx, s.config, gateway.Deps{Log: s.log(), Version: version()}); err != nil {
+	s.link, s.nodeLog = new(bucketLink), s.log()
+	if s.link.Bucket, err = gateway.OpenBucket(ctx, s.config); err != nil {
 		return err
+	}
+	if s.node, err = gateway.Start(ctx, s.config, gateway.Deps{Bucket: s.link, Log: s.nodeLog, Version: version()}); err != nil {
+		return errors.Join(err, s.link.Close())
 	}
 	s.say("serving Kafka on %s, admin on %s", s.node.KafkaAddr(), s.node.AdminAddr())
 	return nil
@@ -157,7 +169,7 @@ func (s *show) stop() error {
 	s.node = nil
 	ctx, cancel := context.WithTimeout(context.Background(), s.config.DrainTimeout)
 	defer cancel()
-	return n.Stop(ctx)
+	return errors.Join(n.Stop(ctx), s.link.Close())
 }
 
 func (s *show) admin() *client.Client { return client.New(s.node.AdminAddr(), nil) }
@@ -165,7 +177,7 @@ func (s *show) admin() *client.Client { return client.New(s.node.AdminAddr(), ni
 func (s *show) create(ctx context.Context) error {
 	partitions := int32(demoPartitions)
 	_, err := s.admin().CreateTopic(ctx, client.NewTopic{Name: demoTopic, Partitions: &partitions, Configs: map[string]string{
-		"segment.bytes": fmt.Sprint(demoSegment), "strandline.ack": "fsync",
+		"segment.bytes": fmt.Sprint(demoSegment), "strandline.ack": "fsync", "retention.ms": "-1",
 	}})
 	return err
 }
@@ -174,17 +186,25 @@ func (s *show) kafka(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(s.node.KafkaAddr())}, opts...)...)
 }
 
-// produce sends the input and remembers what was acknowledged.
-func (s *show) produce(ctx context.Context) error {
-	cl, err := s.kafka(kgo.DefaultProduceTopic(demoTopic), kgo.ProducerBatchMaxBytes(64<<10), kgo.ProducerBatchCompression(kgo.NoCompression()))
+// produce returns the step that sends the input up to a percentage of its records.
+func (s *show) produce(percent int64, when string) func(context.Context) error {
+	return func(ctx context.Context) error { return s.send(ctx, percent, when, func() {}) }
+}
+
+// send produces the next part of the input and remembers each record that is acknowledged.
+func (s *show) send(ctx context.Context, percent int64, when string, acknowledged func()) error {
+	cl, err := s.kafka(kgo.DefaultProduceTopic(demoTopic), kgo.MaxBufferedBytes(2*maxLine), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	began := time.Now()
-	s.produced = began
+	first, end, bytes, seen := s.count, int64(s.records)*percent/100, s.bytes, int64(0)
 	var failed error
 	err = input(s.file, s.records, func(r *kgo.Record) {
+		if seen++; seen <= first || seen > end {
+			return
+		}
 		cl.Produce(ctx, r, func(r *kgo.Record, err error) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -194,6 +214,7 @@ func (s *show) produce(ctx context.Context) error {
 			}
 			s.sent[digestOf(r)]++
 			s.count++
+			acknowledged()
 			s.bytes += int64(len(r.Key) + len(r.Value))
 		})
 	})
@@ -205,8 +226,7 @@ func (s *show) produce(ctx context.Context) error {
 	if failed != nil {
 		return fmt.Errorf("produce: %w", failed)
 	}
-	s.rates["local"] = rate(s.count, s.bytes, time.Since(began))
-	s.say("produced %d records, %s, each acknowledged after fsync: %s", s.count, humanBytes(s.bytes), s.rates["local"])
+	s.say("produced %d records %s: %s", s.count-first, when, rate(s.count-first, s.bytes-bytes, time.Since(began)))
 	return nil
 }
 
@@ -224,19 +244,7 @@ func (s *show) tier(ctx context.Context) error {
 			return err
 		}
 	}
-	s.rates["remote"] = rate(s.count, s.bytes, time.Since(s.produced))
-	s.say("every segment is closed, in the bucket, and was read back")
-	return s.table(ctx, "before the disk is lost; written at")
-}
-
-func (s *show) loseDisk(context.Context) error {
-	if err := s.stop(); err != nil {
-		return err
-	}
-	if err := os.RemoveAll(s.config.DataDir); err != nil {
-		return err
-	}
-	s.say("stopped, and deleted %s: the disk is lost", s.config.DataDir)
+	s.say("uploaded every segment and verified it in the bucket")
 	return nil
 }
 
@@ -290,11 +298,7 @@ func (s *show) compare(ctx context.Context) error {
 	if len(s.sent) > 0 {
 		return fmt.Errorf("%d records did not come back", len(s.sent))
 	}
-	s.rates = map[string]string{"local": "-", "remote": rate(count, bytes, time.Since(began))}
-	s.say("consumed %d records from the bucket: %s", count, s.rates["remote"])
-	if err := s.table(ctx, "after the rebuild; read at"); err != nil {
-		return err
-	}
+	s.say("consumed %d records: %s", count, rate(count, bytes, time.Since(began)))
 	s.say("all %d records are the same: partition, offset, timestamp, key, value and headers", count)
 	return nil
 }
@@ -318,10 +322,10 @@ func (s *show) table(ctx context.Context, when string) error {
 	}
 	tw := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintf(tw, "%s:\n", when)
-	fmt.Fprintln(tw, "tier\tsegments\trecords\tbytes\trate\t")
+	fmt.Fprintln(tw, "tier\tsegments\trecords\tbytes\t")
 	for _, name := range []string{"local", "remote"} {
 		t := tiers[name]
-		fmt.Fprintf(tw, "%s\t%d\t%d\t%d\t%s\t\n", name, t.segments, t.records, t.bytes, s.rates[name])
+		fmt.Fprintf(tw, "%s\t%d\t%d\t%d\t\n", name, t.segments, t.records, t.bytes)
 	}
 	return tw.Flush()
 }

@@ -57,8 +57,11 @@ func printExplained(c *cobra.Command, x client.Segments) error {
 	m := x.Summary
 	fmt.Fprintf(w, "offsets: log start %d, local start %d, remote end %d, high watermark %d, log end %d\n",
 		m.LogStart, m.LocalLogStart, m.RemoteEnd, m.HighWatermark, m.LogEnd)
-	fmt.Fprintf(w, "bytes: %s on disk, %s in the bucket, %s of them in both; %s on this disk only, which go if it is lost (%s of them are closed and being copied)\n",
-		humanBytes(m.LocalBytes), humanBytes(m.RemoteBytes), humanBytes(m.BothBytes), humanBytes(m.LocalBytes-m.BothBytes), humanBytes(m.CopyLagBytes))
+	fmt.Fprintf(w, "bytes: %s on disk, %s in the bucket, %s of them in both; %s on this disk only, which are lost with it; %s in closed segments that wait for upload\n",
+		humanBytes(m.LocalBytes), humanBytes(m.RemoteBytes), humanBytes(m.BothBytes), humanBytes(m.LocalBytes-m.BothBytes-m.WALBytes), humanBytes(m.CopyLagBytes))
+	if m.WALBytes > 0 {
+		fmt.Fprintf(w, "WAL: %s of the bytes on disk are also in the WAL in the bucket\n", humanBytes(m.WALBytes))
+	}
 	for _, next := range m.Next {
 		fmt.Fprintf(w, "retention: %s\n", next)
 	}

@@ -80,7 +80,7 @@ func (s *Server) listSegments(w http.ResponseWriter, r *http.Request) error {
 	out := client.Segments{Topic: topic, Partition: index, Segments: []client.Segment{}, Summary: client.Summary{
 		LogStart: int64(m.LogStart), LocalLogStart: int64(m.LocalLogStart), RemoteEnd: int64(m.RemoteEnd),
 		HighWatermark: int64(m.HighWatermark), LogEnd: int64(m.LogEnd),
-		LocalBytes: x.Sums.Local, RemoteBytes: x.Sums.Remote, BothBytes: x.Sums.Both, TotalBytes: x.Sums.Total(), CopyLagBytes: x.Sums.CopyLag,
+		LocalBytes: x.Sums.Local, RemoteBytes: x.Sums.Remote, BothBytes: x.Sums.Both, WALBytes: x.Sums.InWAL, TotalBytes: x.Sums.Total(), CopyLagBytes: x.Sums.CopyLag,
 		Next: append([]string{}, x.Next...),
 	}}
 	for _, seg := range x.Segments {

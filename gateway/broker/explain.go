@@ -14,6 +14,7 @@ import (
 type Sums struct {
 	Local, Remote int64 // what is in both counts in both
 	Both          int64
+	InWAL         int64 // of Local: not uploaded as segments, but in the WAL
 	CopyLag       int64 // closed segments that are not in the bucket and should be
 }
 
@@ -53,6 +54,9 @@ func (b *Broker) SumOf(t control.Topic, segments []partition.SegmentInfo) Sums {
 	for _, s := range segments {
 		out.Local += localBytes(s)
 		out.Remote += remoteBytes(s)
+		if s.InWAL {
+			out.InWAL += s.Bytes
+		}
 		switch {
 		case s.Tier == "both":
 			out.Both += s.Bytes

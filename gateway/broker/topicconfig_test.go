@@ -77,6 +77,8 @@ func TestKafkaDefaults(t *testing.T) {
 		"strandline.flush.interval.ms": {TypeLong, "1000"},
 
 		"strandline.max.decompressed.batch.bytes":   {TypeInt, "536870912"},
+		"diskless.enable":                           {TypeBoolean, "false"},
+		"strandline.switch.local.hold.bytes":        {TypeLong, "10737418240"},
 		"strandline.legal.hold":                     {TypeBoolean, "false"},
 		"strandline.retention.policy":               {TypeString, ""},
 		"strandline.retention.policy.config":        {TypeString, ""},
@@ -124,6 +126,7 @@ func TestSettingsReachThePartition(t *testing.T) {
 	want.Local.IndexBytes, want.Local.IndexInterval = 1200, 1
 	want.MaxMessageBytes, want.LogAppendTime = 1000, true
 	want.Compression.GzipLevel, want.Compression.LZ4Level, want.Compression.ZstdLevel = -1, 9, 3
+	want.SwitchHoldBytes = 10 << 30
 	want.MaxDecompressedBytes = 512 << 20
 	want.TimestampBefore, want.TimestampAfter = time.Millisecond, 0
 	want.Ack, want.FlushEvery, want.Remote = partition.AckInterval, 20*time.Millisecond, false

@@ -299,7 +299,9 @@ func (up *uploader) fail(s *state, seg tiers.RemoteSegment, err error) {
 	if up.trouble == nil {
 		s.metrics.stalled(1)
 		up.trouble = &CopyTrouble{Since: s.now(), Err: err}
-		logAt = s.log.Warn
+		if tiers.KindOf(err) != tiers.StaleFence { // expected when a leader epoch ends
+			logAt = s.log.Warn
+		}
 	}
 	logAt("a copy to the bucket failed: appends and local reads go on, it is tried again until it works",
 		"base", seg.Base, "end", seg.End, "id", seg.ID, "failures", up.retry.failures, "error", err)

@@ -151,8 +151,6 @@ func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegme
 	switch {
 	case err != nil:
 		return tiers.E(remoteKind(err), op, key, "%w", err)
-	case tiers.KindOf(damage) == tiers.UnsupportedVersion: // a newer program's, who can read it
-		return tiers.E(tiers.UnsupportedVersion, op, key, "%w", damage)
 	case damage != nil:
 		return tiers.E(tiers.StorageFailed, op, key, "%w: %w", errGone, damage)
 	}

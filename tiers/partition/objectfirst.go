@@ -83,6 +83,7 @@ func (s *state) explainWAL(segments []SegmentInfo) []SegmentInfo {
 	v := s.view
 	for i, seg := range segments {
 		if seg.Tier == "local" && seg.Base >= s.id.Seal.Offset && seg.Next > max(seg.Base, v.WAL.Start) {
+			segments[i].InWAL = true
 			segments[i].Why += "; the WAL in the bucket keeps its records until it is uploaded"
 		}
 	}

@@ -26,6 +26,7 @@ type SegmentInfo struct {
 	Epochs       tiers.Lineage
 	Key          string // of the records object
 	Why          string // why it is still where it is, or what is about to happen to it
+	InWAL        bool   // it is not uploaded yet, and the WAL in the bucket has its records
 }
 
 // Readable reports whether the segment serves records: on disk, or in the bucket

@@ -18,6 +18,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -95,6 +96,7 @@ type WAL struct {
 
 	life     context.Context //nolint:containedctx // ends with Close or when the node is fenced
 	stop     context.CancelCauseFunc
+	closing  atomic.Bool // failures are no longer retried
 	tasks    sync.WaitGroup
 	requests chan *request
 	urgent   chan struct{} // a caller waits for publication
@@ -168,6 +170,7 @@ func (w *WAL) load(ctx context.Context) error {
 func (w *WAL) Close(ctx context.Context) error {
 	var err error
 	if w.life.Err() == nil {
+		w.closing.Store(true)
 		w.mu.RLock()
 		last := w.index.seq
 		w.mu.RUnlock()
@@ -205,6 +208,8 @@ func (w *WAL) retry(op string, try func(context.Context) error) error {
 		err := try(w.life)
 		if tiers.KindOf(err) == tiers.StaleFence {
 			w.stop(tiers.E(tiers.NotLeader, op, "", "this node was replaced: %w", err))
+		} else if err != nil && w.closing.Load() {
+			w.stop(tiers.E(tiers.Closed, op, "", "%w", err))
 		}
 		if w.life.Err() != nil {
 			break

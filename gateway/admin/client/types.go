@@ -88,6 +88,7 @@ type Summary struct {
 	LocalBytes    int64    `json:"local_bytes"`
 	RemoteBytes   int64    `json:"remote_bytes"`
 	BothBytes     int64    `json:"both_bytes"`
+	WALBytes      int64    `json:"wal_bytes"` // of LocalBytes: not uploaded as segments, but in the WAL
 	TotalBytes    int64    `json:"total_bytes"`
 	CopyLagBytes  int64    `json:"copy_lag_bytes"` // closed segments that are not in the bucket and should be
 	Next          []string `json:"next"`           // what retention will do next, in words

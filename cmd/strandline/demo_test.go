@@ -1,0 +1,35 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestDemo(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "input")
+	if err := os.WriteFile(file, []byte("a\n"+strings.Repeat("x", 70_000)+"\nb"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		demoOptions
+		want []string
+	}{
+		"generated":   {demoOptions{records: 4000}, []string{`evicted [1-9]\d* records`, `seal \d+, recorded epoch 1, WAL .* of epoch 1 in topics/`, "had not released", "all 4000 records are the same"}},
+		"three lines": {demoOptions{records: 1, file: file}, []string{"all 3 records are the same"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var out strings.Builder
+			if err := demo(t.Context(), &out, c.demoOptions); err != nil {
+				t.Fatalf("%v\n%s", err, &out)
+			}
+			for _, want := range c.want {
+				if !regexp.MustCompile(want).MatchString(out.String()) {
+					t.Errorf("no %q in\n%s", want, &out)
+				}
+			}
+		})
+	}
+}
