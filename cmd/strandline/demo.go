@@ -18,6 +18,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
 const (
@@ -150,8 +151,12 @@ func (s *show) log() hclog.Logger {
 
 func (s *show) start(ctx context.Context) (err error) {
 	s.link, s.nodeLog = new(bucketLink), s.log()
-	if s.link.Bucket, err = gateway.OpenBucket(ctx, s.config); err != nil {
+	b, err := gateway.OpenBucket(ctx, s.config)
+	if err != nil {
 		return err
+	}
+	if s.link.Bucket, err = s3wire.Negotiate(ctx, b); err != nil { // the link hides the driver from the node
+		return errors.Join(err, b.Close())
 	}
 	if s.node, err = gateway.Start(ctx, s.config, gateway.Deps{Bucket: s.link, Log: s.nodeLog, Version: version()}); err != nil {
 		return errors.Join(err, s.link.Close())

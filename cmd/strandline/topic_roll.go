@@ -31,6 +31,9 @@ func topicCopyCommand() *cobra.Command {
 		if err != nil {
 			return 0, fmt.Errorf("closed segments are in the bucket; what is not: %w", err)
 		}
+		if x.Summary.WALBytes > 0 { // the rest is in the WAL
+			return 0, nil
+		}
 		return x.Summary.LogEnd - max(x.Summary.RemoteEnd, x.Summary.LogStart), nil
 	})
 	cmd.Use = "copy TOPIC/PARTITION | TOPIC"
