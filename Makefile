@@ -45,7 +45,7 @@ tools:
 	@command -v kcat >/dev/null 2>&1 || echo "left out: tests with kcat (librdkafka); to have them: apt-get install kcat"
 	@command -v clang >/dev/null 2>&1 && command -v wasm-ld >/dev/null 2>&1 || echo "left out: policies in C; to have them: apt-get install clang lld"
 	@for rustc in rustc /usr/bin/rustc; do [ -d "$$($$rustc --print target-libdir --target wasm32-unknown-unknown 2>/dev/null)" ] && exit; done; \
-	  echo "left out: policies in Rust; to have them: apt-get install rustc libstd-rust-dev-wasm32 lld"
+	  echo "left out: policies in Rust; to have them: apt-get install cargo rustc libstd-rust-dev-wasm32 lld"
 	@command -v asc >/dev/null 2>&1 || echo "left out: policies in AssemblyScript; to have them: npm install --global assemblyscript@0.28"
 	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "left out: tests that run the released binary; to have them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR/strandline"
 	@echo "left out: suites of other people's clients, which take minutes; to run them: make clients"

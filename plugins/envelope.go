@@ -24,27 +24,27 @@ const (
 	Probation Rule = "ER11" // nothing expires in the first passes after a change of the policy, or a start
 )
 
-// Words says what the rule is, empty for none.
+// Words describes the rule and names the topic settings that control it.
 func (r Rule) Words() string {
 	switch r {
 	case Prefix:
-		return "segments expire from the log start on, and only closed ones that nobody holds or copies"
+		return "an older segment is kept, or this one is active, held or being uploaded"
 	case Protected:
-		return "a hold, a protected group, the high watermark or an open transaction protects it"
+		return "protected by strandline.legal.hold, strandline.retention.protected.groups, the high watermark or an open transaction"
 	case Floor:
-		return "the topic keeps that much whatever its policy says, or its time is in the future"
+		return "kept by strandline.retention.policy.min.ms or strandline.retention.policy.min.bytes, a future timestamp or a clock jump"
 	case Covered:
-		return "it is not in the bucket, or something older has to stay on disk"
+		return "the segment is not uploaded yet, or an older segment stays on disk"
 	case Closed:
 		return "it is still written to"
 	case Radius:
-		return "enough goes in one pass"
+		return "the limit per pass is reached; raise strandline.retention.policy.max.percent"
 	case Unchanged:
 		return "it has changed since the policy was asked"
 	case Trash:
-		return "it is not in the bucket yet, where it could be got back from"
+		return "the segment is not uploaded yet, which strandline.retention.policy.grace.ms requires"
 	case Hourly:
-		return "enough goes in one hour"
+		return "the limit per hour is reached; raise strandline.retention.policy.max.percent"
 	case Probation:
 		return "the policy is on probation, nothing expires in its first passes"
 	}

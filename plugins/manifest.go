@@ -52,6 +52,9 @@ type Needs struct {
 	ArenaBytes  uint32 `json:"arena_bytes,omitempty"` // room for input and output; it grows if a pass needs more
 	MemoryPages uint32 `json:"memory_pages,omitempty"`
 	FuelPerItem int64  `json:"fuel_per_item,omitempty"`
+
+	// FirstTimestamp requests Segment.FirstTimestamp, which costs the node one read per segment.
+	FirstTimestamp bool `json:"first_timestamp,omitempty"`
 }
 
 // Bounds of a manifest. None that was written for people comes near them.
@@ -96,8 +99,8 @@ func (m Manifest) Valid() error {
 		return fmt.Errorf("manifest: version %q: want something like 1.2.3", m.Version)
 	case len(m.Kinds) == 0 || repeats(m.Kinds):
 		return fmt.Errorf("manifest: kinds %q: want %q, %q or both", m.Kinds, Retention, Compaction)
-	case m.ABIMinor < 0 || m.ABIMinor > 0:
-		return fmt.Errorf("manifest: abi_minor %d: this version has 0", m.ABIMinor)
+	case m.ABIMinor < 0 || m.ABIMinor > 1:
+		return fmt.Errorf("manifest: abi_minor %d: this version supports 0 and 1", m.ABIMinor)
 	case len(m.Reasons) > MaxReasons:
 		return fmt.Errorf("manifest: %d reasons: at most %d", len(m.Reasons), MaxReasons)
 	case len(m.Metrics) > MaxMetrics || repeats(m.Metrics):

@@ -43,7 +43,7 @@ func TestManifestsThatAreRefused(t *testing.T) {
 		{`"too old"`, `""`, "reason"},
 		{`["expired"]`, `["Expired"]`, "metric"},
 		{`["expired"]`, `["a","a"]`, "metrics"},
-		{`"kinds"`, `"abi_minor":1,"kinds"`, "abi_minor"},
+		{`"kinds"`, `"abi_minor":2,"kinds"`, "abi_minor"},
 		{`1048576`, `33554433`, "arena_bytes"},
 		{`:5000`, `:-1`, "fuel_per_item"},
 		{`"expire"`, `"write_files"`, "write_files"},

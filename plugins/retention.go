@@ -34,7 +34,26 @@ type Pass struct {
 	RetentionMs    int64 // the topic's retention.ms, -1 if there is no limit
 	RetentionBytes int64 // the topic's retention.bytes, -1 if there is no limit
 
+	// Storage is nil if it was not measured. Only modules with abi_minor 1 or later receive it.
+	Storage *Storage `json:",omitempty"`
+
 	Segments []Segment // by offset, without holes
+}
+
+// Storage describes space usage beyond the partition. A value is -1 if it is unknown.
+type Storage struct {
+	TopicBytes    int64 // of all partitions of the topic in all tiers, counting each offset once
+	FreeDiskBytes int64 // on the file system of the data directory
+}
+
+// ForABI returns the pass as a module with the given abi_minor receives it.
+func (p *Pass) ForABI(minor int) *Pass {
+	if minor >= 1 || p.Storage == nil {
+		return p
+	}
+	older := *p
+	older.Storage = nil
+	return &older
 }
 
 // Unprotected is the Protected of a partition of which nothing is held back.
@@ -58,7 +77,7 @@ type Segment struct {
 	End            tiers.Offset // exclusive: the base of the next one
 	Size           int64
 	MaxTimestamp   int64 // of its records, -1 if none carries one
-	FirstTimestamp int64 // of its first record, -1 if it carries none
+	FirstTimestamp int64 // of its first record, -1 if it has none; see Needs.FirstTimestamp
 	FirstEpoch     tiers.LeaderEpoch
 	LastEpoch      tiers.LeaderEpoch
 	Flags          SegmentFlags

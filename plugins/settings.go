@@ -26,7 +26,7 @@ func Canonical(settings []byte, most int) ([]byte, error) {
 	}
 	var text bytes.Buffer
 	enc := json.NewEncoder(&text)
-	enc.SetEscapeHTML(false) // SDKs read no backslashes, and "a&b" has none
+	enc.SetEscapeHTML(false) // older SDKs reject backslashes, and "a&b" has none
 	if err := enc.Encode(object); err != nil {
 		return nil, Fail(Config, "%w", err)
 	}

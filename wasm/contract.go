@@ -1,6 +1,7 @@
 package wasm
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -20,7 +21,7 @@ func checkImports(m *meter.Module) error {
 		at := slices.IndexFunc(have, func(f hostFunction) bool { return f.module == e.Module && f.name == e.Name })
 		switch {
 		case at < 0 || e.Kind != meter.Func:
-			return plugins.Fail(plugins.Import, "it imports the %s %s.%s: policies get functions of %q and some of WASI, see docs/format/policy-abi.md",
+			return plugins.Fail(plugins.Import, "it imports the %s %s.%s: policies get functions of %q and of WASI preview 1, see docs/format/policy-abi.md",
 				e.Kind, plain([]byte(e.Module), 60), plain([]byte(e.Name), 60), abi.Host)
 		case !sameTypes(e.Type.Params, have[at].params) || !sameTypes(e.Type.Results, have[at].results):
 			return plugins.Fail(plugins.Import, "it imports %s.%s as another type of function than it is", e.Module, e.Name)
@@ -94,7 +95,7 @@ func manifestOf(m *meter.Module) (plugins.Manifest, error) {
 		}
 	}
 	if len(found) != 1 {
-		return plugins.Manifest{}, plugins.Fail(plugins.ABI, "it has %d sections %q: want one, with the manifest", len(found), abi.ManifestSection)
+		return plugins.Manifest{}, plugins.Fail(plugins.ABI, "it has %d sections %q: want one, with the manifest; run `strandline policy attach`", len(found), abi.ManifestSection)
 	}
 	man, err := plugins.ParseManifest(found[0])
 	if err != nil {
@@ -103,7 +104,7 @@ func manifestOf(m *meter.Module) (plugins.Manifest, error) {
 	return man, nil
 }
 
-// Attach adds a manifest to a module. Not every language has a way to do it.
+// Attach returns a copy of the module with the manifest, which replaces any existing one.
 func Attach(module []byte, manifest plugins.Manifest) ([]byte, error) {
 	if err := manifest.Valid(); err != nil {
 		return nil, err
@@ -112,5 +113,32 @@ func Attach(module []byte, manifest plugins.Manifest) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return meter.AppendCustom(module, abi.ManifestSection, raw), nil
+	return meter.AppendCustom(withoutManifest(module), abi.ManifestSection, raw), nil
+}
+
+// withoutManifest removes manifest sections. It returns a malformed module unchanged, because
+// Inspect reports the error.
+func withoutManifest(module []byte) []byte {
+	const preamble, customSection = 8, 0
+	out := slices.Clone(module[:min(preamble, len(module))])
+	for rest := module[len(out):]; len(rest) > 0; {
+		body, next, ok := cutVector(rest[1:])
+		if !ok {
+			return module
+		}
+		if name, _, _ := cutVector(body); rest[0] != customSection || string(name) != abi.ManifestSection {
+			out = append(out, rest[:len(rest)-len(next)]...)
+		}
+		rest = next
+	}
+	return out
+}
+
+// cutVector splits off a length-prefixed byte string.
+func cutVector(b []byte) (vector, rest []byte, ok bool) {
+	size, n := binary.Uvarint(b)
+	if n <= 0 || size > uint64(len(b)-n) {
+		return nil, nil, false
+	}
+	return b[n:][:size], b[n:][size:], true
 }

@@ -29,7 +29,7 @@ func TestHostFunctionsTakeAnything(t *testing.T) {
 		for n := 1; len(f.params) > 0; n++ {
 			stack := make([]uint64, len(f.params))
 			rest := n
-			for i := range stack {
+			for i := range min(len(stack), 4) { // only functions that ignore their arguments have more
 				stack[i], rest = edges[rest%len(edges)], rest/len(edges)
 			}
 			if rest > 0 {

@@ -65,6 +65,7 @@ func (r *Run) Manifest() plugins.Manifest { return r.policy.Manifest }
 
 // Retain implements plugins.Retainer.
 func (r *Run) Retain(pass *plugins.Pass) ([]plugins.Decision, error) {
+	pass = pass.ForABI(r.policy.Manifest.ABIMinor)
 	var ds []plugins.Decision
 	q := question{
 		kind: plugins.Retention, about: tiers.TopicPartition{Topic: pass.Topic, Partition: pass.Partition}, now: pass.Now, seed: uint64(pass.Now), items: len(pass.Segments),

@@ -20,6 +20,7 @@ const (
 	success = 0
 	badf    = 8  // no such file
 	inval   = 28 // that makes no sense
+	nosys   = 52 // not implemented
 )
 
 func wasi() []hostFunction {
@@ -30,6 +31,7 @@ func wasi() []hostFunction {
 	}
 	nothing := func(*session, api.Memory, []uint64) uint64 { return success }
 	noFile := func(*session, api.Memory, []uint64) uint64 { return badf }
+	unsupported := func(*session, api.Memory, []uint64) uint64 { return nosys }
 	return []hostFunction{
 		f("args_get", types(i32, i32), nothing),
 		f("args_sizes_get", types(i32, i32), noStrings),
@@ -50,6 +52,38 @@ func wasi() []hostFunction {
 		{wasiName, "proc_exit", types(i32), nil, 0, func(_ *session, _ api.Memory, stack []uint64) {
 			panic(plugins.Fail(plugins.Exit, "it ended itself with code %d", uint32(stack[0])))
 		}},
+
+		// Standard libraries import the rest of WASI even if the policy never calls it.
+		// These functions link and always fail.
+		f("fd_advise", types(i32, i64, i64, i32), noFile),
+		f("fd_allocate", types(i32, i64, i64), noFile),
+		f("fd_datasync", types(i32), noFile),
+		f("fd_fdstat_set_rights", types(i32, i64, i64), noFile),
+		f("fd_filestat_get", types(i32, i32), noFile),
+		f("fd_filestat_set_size", types(i32, i64), noFile),
+		f("fd_filestat_set_times", types(i32, i64, i64, i32), noFile),
+		f("fd_pread", types(i32, i32, i32, i64, i32), noFile),
+		f("fd_pwrite", types(i32, i32, i32, i64, i32), noFile),
+		f("fd_readdir", types(i32, i32, i32, i64, i32), noFile),
+		f("fd_renumber", types(i32, i32), noFile),
+		f("fd_sync", types(i32), noFile),
+		f("fd_tell", types(i32, i32), noFile),
+		f("path_create_directory", types(i32, i32, i32), noFile),
+		f("path_filestat_get", types(i32, i32, i32, i32, i32), noFile),
+		f("path_filestat_set_times", types(i32, i32, i32, i32, i64, i64, i32), noFile),
+		f("path_link", types(i32, i32, i32, i32, i32, i32, i32), noFile),
+		f("path_open", types(i32, i32, i32, i32, i32, i64, i64, i32, i32), noFile),
+		f("path_readlink", types(i32, i32, i32, i32, i32, i32), noFile),
+		f("path_remove_directory", types(i32, i32, i32), noFile),
+		f("path_rename", types(i32, i32, i32, i32, i32, i32), noFile),
+		f("path_symlink", types(i32, i32, i32, i32, i32), noFile),
+		f("path_unlink_file", types(i32, i32, i32), noFile),
+		f("sock_accept", types(i32, i32, i32), noFile),
+		f("sock_recv", types(i32, i32, i32, i32, i32, i32), noFile),
+		f("sock_send", types(i32, i32, i32, i32, i32), noFile),
+		f("sock_shutdown", types(i32, i32), noFile),
+		f("clock_res_get", types(i32, i32), unsupported),
+		f("proc_raise", types(i32), unsupported),
 	}
 }
 

@@ -16,7 +16,7 @@ consumers, floors and the order of the log are kept whatever it says.
   strandline policy status orders`,
 	}
 	group(cmd)
-	cmd.AddCommand(policyNewCommand(), policyBuildCommand(), policyTestCommand(), policyBenchCommand())
+	cmd.AddCommand(policyNewCommand(), policyBuildCommand(), policyAttachCommand(), policyTestCommand(), policyBenchCommand())
 	cmd.AddCommand(policyInspectCommand(), policySignCommand(), policyVerifyCommand(), policyPushCommand(), policyActivateCommand(), policyListCommand(), policyStatusCommand(), policyExplainCommand(), policyJournalCommand(), policyRollbackCommand(), policyDeleteCommand())
 	return cmd
 }

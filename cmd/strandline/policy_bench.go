@@ -11,6 +11,7 @@ import (
 
 func policyBenchCommand() *cobra.Command {
 	var asJSON bool
+	var file string
 	cmd := &cobra.Command{
 		Use:   "bench [DIR]",
 		Short: "Build a policy and measure what a decision costs; needs no node",
@@ -21,7 +22,7 @@ after the last one: what grows is not freed.`,
 		Example: "  strandline policy bench keep",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			_, module, err := buildPolicy(c, args)
+			module, err := moduleUnderTest(c, args, file)
 			if err != nil {
 				return err
 			}
@@ -45,5 +46,6 @@ after the last one: what grows is not freed.`,
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().StringVar(&file, "module", "", moduleFlagUsage)
 	return cmd
 }

@@ -16,33 +16,53 @@ func policyBuildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "build [DIR]",
 		Short: "Compile a policy and put its manifest into the module; needs no node",
-		Long: `Runs the compiler of the project's language and writes DIR/NAME.wasm, unless no node
-would take it. Where a compiler is missing it says how to get it.`,
+		Long: `Compiles the project, embeds policy.json, validates the module and writes DIR/NAME.wasm.
+A project with a Cargo.toml is built with cargo. For other build systems, see policy attach.`,
 		Example: "  strandline policy build keep\n  strandline policy inspect keep/keep.wasm",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			_, _, err := buildPolicy(c, args)
+			_, err := buildPolicy(c, args)
 			return err
 		},
 	}
 }
 
 // buildPolicy builds the project of a command and says what came out.
-func buildPolicy(c *cobra.Command, args []string) (author.Project, []byte, error) {
-	dir := "."
-	if len(args) > 0 {
-		dir = args[0]
-	}
-	p, err := author.Open(dir)
+func buildPolicy(c *cobra.Command, args []string) ([]byte, error) {
+	p, err := author.Open(projectDir(args))
 	if err != nil {
-		return p, nil, usageError{err}
+		return nil, usageError{err}
 	}
 	module, err := p.Build(c.Context())
 	if err != nil {
-		return p, nil, err
+		return nil, err
 	}
 	_, err = fmt.Fprintf(c.ErrOrStderr(), "built %s: %s@%s, %s\n", p.Module(), p.Manifest.Name, p.Manifest.Version, humanBytes(int64(len(module))))
-	return p, module, err
+	return module, err
+}
+
+func projectDir(args []string) string {
+	if len(args) > 0 {
+		return args[0]
+	}
+	return "."
+}
+
+const moduleFlagUsage = "use this module instead of building DIR (see policy attach)"
+
+// moduleUnderTest reads the module file if one is given, and otherwise builds the project.
+func moduleUnderTest(c *cobra.Command, args []string, file string) ([]byte, error) {
+	if file == "" {
+		return buildPolicy(c, args)
+	}
+	module, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := wasm.Inspect(module); err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return module, nil
 }
 
 // policyHost runs modules as a node does. Their machine code is kept for the next time.

@@ -13,21 +13,24 @@ import (
 
 func policyTestCommand() *cobra.Command {
 	var verbose bool
+	var file string
 	cmd := &cobra.Command{
 		Use:   "test [DIR]",
 		Short: "Build a policy and try it with its cases; needs no node",
-		Long: `Each case in DIR/cases/*.yaml is a partition and what the policy is to say about it.
-With each of them it is also seen that the policy gives the same answer again, refuses
-where there is no room for one, can be asked about nothing, does not read behind its
-facts, and needs no more than a third of its fuel. Exits with 1 if a case fails.`,
+		Long: `Runs every .yaml, .yml and .json file under DIR/cases and lists other files as skipped.
+A case describes segments or records and the expected decisions. Each case also checks that
+the policy is deterministic, handles empty input, stays within its buffers and uses at most
+a third of its fuel. Exits with 1 if a case fails.`,
 		Example: "  strandline policy test keep\n  strandline policy test --verbose",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			p, module, err := buildPolicy(c, args)
+			module, err := moduleUnderTest(c, args, file)
 			if err != nil {
 				return err
 			}
-			cases, err := author.ReadCases(filepath.Join(p.Dir, sdk.Cases))
+			cases, err := author.ReadCases(filepath.Join(projectDir(args), sdk.Cases), func(file, reason string) {
+				fmt.Fprintf(c.OutOrStdout(), "SKIP  %s: %s\n", file, reason)
+			})
 			if err != nil {
 				return err
 			}
@@ -51,5 +54,6 @@ facts, and needs no more than a third of its fuel. Exits with 1 if a case fails.
 		},
 	}
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show what the policy logs")
+	cmd.Flags().StringVar(&file, "module", "", moduleFlagUsage)
 	return cmd
 }

@@ -7,23 +7,24 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
+	"github.com/strandline-io/strandline/plugins"
 )
 
 func policyNewCommand() *cobra.Command {
-	var language string
+	var language, kind string
 	cmd := &cobra.Command{
-		Use:   "new --lang go|rust|c|as DIR",
+		Use:   "new --lang go|rust|c|as [--kind retention|compaction] DIR",
 		Short: "Make a project for a policy of your own, which builds at once; needs no node",
-		Long: `Writes a policy, its manifest, cases to try it with and all else that it is built from
-into a new folder. The policy has the folder's name. It keeps segments by their age:
-change it into what you want.`,
-		Example: "  strandline policy new --lang go keep\n  strandline policy test keep",
+		Long: `Creates DIR with a working policy, its manifest, the SDK and test cases. The policy is
+named after the directory. The retention example expires segments by age; the compaction
+example keeps the latest record of each key and erases keys by prefix.`,
+		Example: "  strandline policy new --lang go keep\n  strandline policy test keep\n  strandline policy new --lang rust --kind compaction erase",
 		Args:    exactly("the folder to make"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if language == "" {
 				return usageError{errors.New("say which language: --lang go, rust, c or as (AssemblyScript)")}
 			}
-			p, err := author.Create(language, args[0])
+			p, err := author.Create(language, plugins.Kind(kind), args[0])
 			if err != nil {
 				return usageError{err}
 			}
@@ -32,5 +33,6 @@ change it into what you want.`,
 		},
 	}
 	cmd.Flags().StringVar(&language, "lang", "", "language: go, rust, c or as (AssemblyScript)")
+	cmd.Flags().StringVar(&kind, "kind", string(plugins.Retention), "kind of policy: retention or compaction")
 	return cmd
 }

@@ -29,6 +29,7 @@ const (
 // Sizes of what is fixed, in bytes.
 const (
 	passHeader    = 128
+	storageSize   = 16 // appended to the pass header in minor version 1
 	segmentStride = 64
 	batchHeader   = 96
 	recordStride  = 48

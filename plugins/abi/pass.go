@@ -12,7 +12,7 @@ import (
 
 // PassSize is how long the input for p is.
 func PassSize(p *plugins.Pass) int {
-	return passHeader + segmentStride*len(p.Segments) + len(p.Topic)
+	return passHeaderSize(p) + segmentStride*len(p.Segments) + len(p.Topic)
 }
 
 // AppendPass appends the input of tlp_retention.
@@ -25,7 +25,7 @@ func AppendPass(dst []byte, p *plugins.Pass) ([]byte, error) {
 	dst = slices.Grow(dst, size)[:at+size] // each byte is written below
 	in := dst[at:]
 	putPassHeader(in, p)
-	if !putSegments(in[passHeader:size-len(p.Topic)], p.Segments, 0) {
+	if !putSegments(in[passHeaderSize(p):size-len(p.Topic)], p.Segments, 0) {
 		return dst[:at], p.Valid()
 	}
 	copy(in[size-len(p.Topic):], p.Topic)
@@ -63,10 +63,10 @@ func putPassHeader(b []byte, p *plugins.Pass) {
 	le := binary.LittleEndian
 	_ = b[passHeader-1]
 	le.PutUint32(b, magicPass)
-	le.PutUint16(b[4:], passHeader)
+	le.PutUint16(b[4:], uint16(passHeaderSize(p)))
 	le.PutUint16(b[6:], segmentStride)
 	le.PutUint32(b[8:], uint32(len(p.Segments)))
-	le.PutUint32(b[12:], passHeader)
+	le.PutUint32(b[12:], uint32(passHeaderSize(p)))
 	le.PutUint32(b[16:], uint32(len(b)-len(p.Topic)))
 	le.PutUint32(b[20:], uint32(len(p.Topic)))
 	le.PutUint32(b[24:], uint32(len(b)))
@@ -84,6 +84,17 @@ func putPassHeader(b []byte, p *plugins.Pass) {
 	le.PutUint64(b[104:], uint64(p.LocalBytes))
 	le.PutUint64(b[112:], uint64(p.RetentionMs))
 	le.PutUint64(b[120:], uint64(p.RetentionBytes))
+	if p.Storage != nil {
+		le.PutUint64(b[128:], uint64(p.Storage.TopicBytes))
+		le.PutUint64(b[136:], uint64(p.Storage.FreeDiskBytes))
+	}
+}
+
+func passHeaderSize(p *plugins.Pass) int {
+	if p.Storage == nil {
+		return passHeader
+	}
+	return passHeader + storageSize
 }
 
 // DecisionsSize is how long the answer about so many segments is.

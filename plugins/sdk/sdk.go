@@ -12,13 +12,13 @@ import (
 	"strings"
 )
 
-//go:embed c rust assemblyscript go/tlp go/example policy.json cases
+//go:embed c rust assemblyscript go/tlp go/example policy.json cases internal/compaction
 var files embed.FS
 
 // The files of every project.
 const (
 	Manifest = "policy.json"
-	Cases    = "cases" // a folder with *.yaml
+	Cases    = "cases" // a directory of YAML files
 )
 
 // Language is one that policies can be written in.
@@ -32,30 +32,61 @@ func Languages() []Language {
 	return []Language{{"go", "main.go"}, {"rust", "policy.rs"}, {"c", "policy.c"}, {"as", "policy.ts"}}
 }
 
-// Project returns the files of a new project by their names, with slashes.
+// Project returns the files of a new retention policy, keyed by slash-separated path.
 func (l Language) Project(name string) map[string]string {
-	out := map[string]string{}
-	add := func(folder, to string) {
-		entries, _ := files.ReadDir(folder)
-		for _, e := range entries {
-			text, _ := files.ReadFile(path.Join(folder, e.Name()))
-			out[path.Join(to, e.Name())] = string(text)
-		}
-	}
-	add(Cases, Cases)
+	out := l.sources()
+	out.copyDir(Cases, Cases)
+	return out.finish(l, Manifest, name)
+}
+
+// CompactionProject returns the files of a new compaction policy, keyed by slash-separated path.
+func (l Language) CompactionProject(name string) map[string]string {
+	const template = "internal/compaction/"
+	out := l.sources()
+	out.copyDir(template+l.Name, "")
+	out.copyDir(template+Cases, Cases)
+	return out.finish(l, template+Manifest, name)
+}
+
+const cargoConfig = `# Every instance of the policy has its own stack, which is 1 MiB by default.
+[target.wasm32-unknown-unknown]
+rustflags = ["-C", "link-arg=-zstack-size=65536"]
+`
+
+type fileSet map[string]string
+
+// sources returns the SDK, the build files and the retention example.
+func (l Language) sources() fileSet {
+	out := fileSet{".gitignore": "*.wasm\n"}
 	switch l.Name {
 	case "go":
-		add("go/example", "")
-		add("go/tlp", "tlp")
-		const here, there = "github.com/strandline-io/strandline/plugins/sdk/go/tlp", "policy/tlp"
-		out[l.Source] = strings.Replace(out[l.Source], here, there, 1)
+		out.copyDir("go/example", "")
+		out.copyDir("go/tlp", "tlp")
 		out["go.mod"] = "module policy\n\ngo 1.24\n"
+	case "rust":
+		out.copyDir("rust", "")
+		out[".cargo/config.toml"] = cargoConfig
+		out[".gitignore"] += "/target\n"
 	case "as":
-		add("assemblyscript", "")
+		out.copyDir("assemblyscript", "")
 	default:
-		add(l.Name, "")
+		out.copyDir(l.Name, "")
 	}
-	manifest, _ := files.ReadFile(Manifest)
-	out[Manifest] = strings.Replace(string(manifest), `"tiered-age"`, `"`+name+`"`, 1)
 	return out
+}
+
+func (s fileSet) copyDir(from, to string) {
+	entries, _ := files.ReadDir(from)
+	for _, e := range entries {
+		text, _ := files.ReadFile(path.Join(from, e.Name()))
+		s[path.Join(to, e.Name())] = string(text)
+	}
+}
+
+// finish adds the manifest and points the Go import at the project's copy of the SDK.
+func (s fileSet) finish(l Language, manifest, name string) fileSet {
+	text, _ := files.ReadFile(manifest)
+	s[Manifest] = strings.Replace(string(text), "policy-name", name, 1)
+	s[l.Source] = strings.Replace(s[l.Source], "github.com/strandline-io/strandline/plugins/sdk/go/tlp", "policy/tlp", 1)
+	return s
 }

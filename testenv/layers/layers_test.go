@@ -33,6 +33,8 @@ var arrows = map[string]string{
 	"plugins/sdk/go/tlp":     "",
 	"plugins/sdk/go/example": "plugins/sdk/go/tlp",
 
+	"plugins/sdk/internal/compaction/go": "plugins/sdk/go/tlp",
+
 	// First floor: effects, each behind one seam.
 	"tiers/fsys":              "",
 	"tiers/fsys/mem":          "tiers/fsys",

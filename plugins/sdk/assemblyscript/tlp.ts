@@ -37,6 +37,11 @@ export class Pass {
 
   get length(): u32 { return this.count; }
   get topic(): string { return text(part(changetype<usize>(this), this.total, this.topicAt, this.topicLen), this.topicLen); }
+  /** The size of the whole topic, or -1 if unknown. Requires abi_minor 1. */
+  get topicBytes(): i64 { return this.appended(128); }
+  /** The free space on the data disk, or -1 if unknown. Requires abi_minor 1. */
+  get freeDiskBytes(): i64 { return this.appended(136); }
+  private appended(at: u32): i64 { return at + 8 > this.header ? -1 : load<i64>(part(changetype<usize>(this), this.total, at, 8)); }
   segment(i: u32): Segment {
     assert(i < this.count);
     return changetype<Segment>(changetype<usize>(this) + this.segments + i * this.stride);
@@ -51,7 +56,7 @@ export class Segment {
   end: i64;
   size: i64;
   maxTimestamp: i64; // -1: none
-  firstTimestamp: i64;
+  firstTimestamp: i64; // -1: none; requires needs.first_timestamp in policy.json
   firstEpoch: i32;
   lastEpoch: i32;
   flags: u32; // SegmentFlag
@@ -177,28 +182,18 @@ export class Verdicts {
   }
 }
 
-/** Settings: one JSON object of whole numbers and texts. */
+/** Settings: one JSON object. Each getter returns its fallback if the setting is absent. */
 export class Settings {
   bad: string | null = null;
   private names: string[] = [];
-  private values: string[] = []; // a text begins with a quote
+  private values: string[] = []; // JSON
   private known: string[] = [];
 
   constructor(json: string) {
-    let i = 1;
-    while (json.charAt(i) == '"') {
-      const name = json.indexOf('"', i + 1);
-      let from = name + 2, end = from; // ":
-      if (json.charAt(from) == '"') end = json.indexOf('"', from + 1);
-      else while (end < json.length && json.charAt(end) != "," && json.charAt(end) != "}") end++;
-      const value = json.substring(from, end);
-      if (end < from || value.includes("\\") || value.startsWith("{") || value.startsWith("[")) {
-        this.bad = "settings are whole numbers, and texts without backslashes";
-        break;
-      }
-      this.names.push(json.substring(i + 1, name));
-      this.values.push(value);
-      i = json.charAt(end) == '"' ? end + 2 : end + 1;
+    const items = split(json);
+    for (let i = 0; i + 1 < items.length; i += 2) {
+      this.names.push(unquote(items[i]));
+      this.values.push(items[i + 1]);
     }
   }
 
@@ -208,20 +203,47 @@ export class Settings {
     this.known.push(name);
     return this.values[i];
   }
-  /** The setting of that name, or what it is without one. */
-  number(name: string, without: i64): i64 {
+  number(name: string, fallback: i64): i64 {
     const v = this.find(name);
-    if (v === null) return without;
+    return v === null ? fallback : this.parseNumber(name, v);
+  }
+  text(name: string, fallback: string): string {
+    const v = this.find(name);
+    return v === null ? fallback : this.parseText(name, v);
+  }
+  boolean(name: string, fallback: bool): bool {
+    const v = this.find(name);
+    if (v === null) return fallback;
+    if (v != "true" && v != "false") this.bad = name + ": want true or false, not " + v;
+    return v == "true";
+  }
+  numbers(name: string, fallback: i64[]): i64[] {
+    const v = this.find(name);
+    if (v === null) return fallback;
+    const items = this.parseList(name, v), out: i64[] = [];
+    for (let i = 0; i < items.length; i++) out.push(this.parseNumber(name, items[i]));
+    return out;
+  }
+  texts(name: string, fallback: string[]): string[] {
+    const v = this.find(name);
+    if (v === null) return fallback;
+    const items = this.parseList(name, v);
+    for (let i = 0; i < items.length; i++) items[i] = this.parseText(name, items[i]);
+    return items;
+  }
+  private parseNumber(name: string, v: string): i64 {
     const n = I64.parseInt(v);
-    if (n.toString() != v) this.bad = name + ": want a whole number, not " + v;
+    if (n.toString() != v) this.bad = name + ": want an integer, not " + v;
     return n;
   }
-  /** The same for a text. */
-  text(name: string, without: string): string {
-    const v = this.find(name);
-    if (v === null) return without;
-    if (!v.startsWith('"')) this.bad = name + ": want a text, not " + v;
-    return v.substring(1);
+  private parseText(name: string, v: string): string {
+    if (!v.startsWith('"')) this.bad = name + ": want a string, not " + v;
+    return unquote(v);
+  }
+  private parseList(name: string, v: string): string[] {
+    if (v.startsWith("[")) return split(v);
+    this.bad = name + ": want a list, not " + v;
+    return [];
   }
   /** What is wrong with them. A single one comes first: the policy has judged what it was taken for. */
   settle(refused: string | null): string | null {
@@ -232,6 +254,42 @@ export class Settings {
     }
     return null;
   }
+}
+
+/** Splits an object or array into names and values. The host sends valid JSON without whitespace. */
+function split(json: string): string[] {
+  const QUOTE = 0x22, BACKSLASH = 0x5c, COMMA = 0x2c, COLON = 0x3a;
+  const items: string[] = [];
+  let from = 1, depth = 0, quoted = false;
+  for (let i = 1; i < json.length - 1; i++) {
+    const c = json.charCodeAt(i);
+    if (c == QUOTE) quoted = !quoted;
+    else if (quoted) i += c == BACKSLASH ? 1 : 0;
+    else if (c == 0x5b || c == 0x7b) depth++; // [ {
+    else if (c == 0x5d || c == 0x7d) depth--; // ] }
+    else if (depth == 0 && (c == COMMA || c == COLON)) {
+      items.push(json.substring(from, i));
+      from = i + 1;
+    }
+  }
+  if (from < json.length - 1) items.push(json.substring(from, json.length - 1));
+  return items;
+}
+
+/** Decodes a JSON string. */
+function unquote(json: string): string {
+  const codes: i32[] = [];
+  for (let i = 1; i < json.length - 1; i++) {
+    if (json.charCodeAt(i) != 0x5c) codes.push(json.charCodeAt(i));
+    else if (json.charAt(++i) == "u") {
+      codes.push(I32.parseInt(json.substr(i + 1, 4), 16));
+      i += 4;
+    } else {
+      const control = "nrtbf".indexOf(json.charAt(i));
+      codes.push(control < 0 ? json.charCodeAt(i) : "\n\r\t\b\f".charCodeAt(control));
+    }
+  }
+  return String.fromCharCodes(codes);
 }
 
 // Who decides.

@@ -94,6 +94,7 @@ pub struct Segment {
     pub size: i64,
     /// -1: none.
     pub max_timestamp: i64,
+    /// -1: none; requires needs.first_timestamp in policy.json.
     pub first_timestamp: i64,
     pub first_epoch: i32,
     pub last_epoch: i32,
@@ -162,6 +163,20 @@ impl Decision {
 }
 
 impl Pass<'_> {
+    /// The size of the whole topic, or -1 if unknown. Requires `abi_minor` 1.
+    pub fn topic_bytes(&self) -> i64 {
+        self.appended(128)
+    }
+    /// The free space on the data disk, or -1 if unknown. Requires `abi_minor` 1.
+    pub fn free_disk_bytes(&self) -> i64 {
+        self.appended(136)
+    }
+    fn appended(&self, at: u32) -> i64 {
+        if at + 8 > self.header as u32 {
+            return -1;
+        }
+        i64::from_le_bytes(self.part(at, 8).try_into().unwrap())
+    }
     pub fn len(&self) -> usize {
         self.count as usize
     }
@@ -289,65 +304,110 @@ impl Verdicts<'_> {
     }
 }
 
-/// Settings: one JSON object of whole numbers and texts.
+/// Settings: one JSON object. Each getter returns its default if the setting is absent.
 pub struct Settings {
     all: Vec<Setting>,
 }
 
 struct Setting {
     name: String,
-    value: String, // a text begins with a quote
+    value: String, // JSON
     known: Cell<bool>,
 }
 
 impl Settings {
-    fn parse(json: &str) -> Result<Settings, String> {
-        let not_ours = || String::from("settings are whole numbers, and texts without backslashes");
-        let mut all = Vec::new();
-        let mut rest = json.strip_prefix('{').ok_or_else(not_ours)?;
-        while let Some(more) = rest.strip_prefix('"') {
-            let (name, more) = more.split_once("\":").ok_or_else(not_ours)?;
-            let end = match more.strip_prefix('"') {
-                Some(text) => text.find('"').map(|i| i + 1),
-                None => more.find(&[',', '}'][..]),
-            };
-            let (value, more) = more.split_at(end.ok_or_else(not_ours)?);
-            if name.contains('\\') || value.contains('\\') || value.starts_with(&['{', '['][..]) {
-                return Err(not_ours());
-            }
-            all.push(Setting {
-                name: name.into(),
-                value: value.into(),
-                known: Cell::new(false),
-            });
-            rest = more.trim_start_matches('"').trim_start_matches(',');
-        }
-        Ok(Settings { all })
+    fn parse(json: &str) -> Settings {
+        let setting = |pair: &[&str]| Setting {
+            name: unquote(pair[0]).unwrap_or_default(),
+            value: pair[1].into(),
+            known: Cell::new(false),
+        };
+        let all = split(json).chunks_exact(2).map(setting).collect();
+        Settings { all }
     }
-    fn find(&self, name: &str) -> Option<&str> {
+    /// The JSON text of a setting, for a parser such as serde_json.
+    pub fn json(&self, name: &str) -> Option<&str> {
         let setting = self.all.iter().find(|s| s.name == name)?;
         setting.known.set(true);
         Some(&setting.value)
     }
-    /// The setting of that name, or what it is without one.
     pub fn number(&self, name: &str, default: i64) -> Result<i64, String> {
-        match self.find(name) {
-            None => Ok(default),
-            Some(v) => v
-                .parse()
-                .map_err(|_| format!("{}: want a whole number, not {}", name, v)),
-        }
+        self.get(name, default, "an integer", |v| v.parse().ok())
     }
-    /// The same for a text.
     pub fn text(&self, name: &str, default: &str) -> Result<String, String> {
-        match self.find(name) {
-            None => Ok(default.into()),
-            Some(v) => v
-                .strip_prefix('"')
-                .map(String::from)
-                .ok_or_else(|| format!("{}: want a text, not {}", name, v)),
+        self.get(name, default.into(), "a string", unquote)
+    }
+    pub fn boolean(&self, name: &str, default: bool) -> Result<bool, String> {
+        self.get(name, default, "true or false", |v| v.parse().ok())
+    }
+    pub fn numbers(&self, name: &str, default: &[i64]) -> Result<Vec<i64>, String> {
+        self.get(name, default.into(), "a list of integers", |v| {
+            list(v, |item| item.parse().ok())
+        })
+    }
+    pub fn texts(&self, name: &str, default: &[&str]) -> Result<Vec<String>, String> {
+        let default = default.iter().map(|s| s.to_string()).collect();
+        self.get(name, default, "a list of strings", |v| list(v, unquote))
+    }
+    fn get<T>(&self, name: &str, default: T, want: &str, parse: Parser<T>) -> Result<T, String> {
+        match self.json(name) {
+            None => Ok(default),
+            Some(v) => parse(v).ok_or_else(|| format!("{}: want {}, not {}", name, want, v)),
         }
     }
+}
+
+type Parser<T> = fn(&str) -> Option<T>;
+
+/// Splits an object or array into names and values. The host sends valid JSON without whitespace.
+fn split(json: &str) -> Vec<&str> {
+    let mut items = Vec::new();
+    let (mut from, mut depth, mut quoted, mut escaped) = (1, 0, false, false);
+    for (i, c) in json.bytes().enumerate().skip(1) {
+        match c {
+            _ if escaped => escaped = false,
+            b'"' => quoted = !quoted,
+            _ if quoted => escaped = c == b'\\',
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' if depth > 0 => depth -= 1,
+            b',' | b':' | b']' | b'}' if depth == 0 && i > from => {
+                items.push(&json[from..i]);
+                from = i + 1;
+            }
+            _ => {}
+        }
+    }
+    items
+}
+
+fn list<T>(json: &str, parse: Parser<T>) -> Option<Vec<T>> {
+    json.strip_prefix('[')?;
+    split(json).into_iter().map(parse).collect()
+}
+
+/// Decodes a JSON string. The host never writes surrogate pairs.
+fn unquote(json: &str) -> Option<String> {
+    let mut chars = json.strip_prefix('"')?.strip_suffix('"')?.chars();
+    let mut out = String::new();
+    while let Some(c) = chars.next() {
+        if c != '\\' {
+            out.push(c);
+            continue;
+        }
+        out.push(match chars.next()? {
+            'n' => '\n',
+            'r' => '\r',
+            't' => '\t',
+            'b' => '\x08',
+            'f' => '\x0c',
+            'u' => {
+                let hex: String = chars.by_ref().take(4).collect();
+                char::from_u32(u32::from_str_radix(&hex, 16).ok()?)?
+            }
+            literal => literal,
+        });
+    }
+    Some(out)
 }
 
 /// Levels of lines in the log of the node.
@@ -367,6 +427,14 @@ pub fn count(metric: u32, n: u64) {
     unsafe { host::metric(metric, n as u32, (n >> 32) as u32) }
 }
 
+// Lets `cargo test` link on the author's machine.
+#[cfg(not(target_arch = "wasm32"))]
+mod host {
+    pub unsafe fn log(_level: u32, _text: *const u8, _len: usize) {}
+    pub unsafe fn metric(_id: u32, _low: u32, _high: u32) {}
+}
+
+#[cfg(target_arch = "wasm32")]
 mod host {
     #[link(wasm_import_module = "tlp")]
     extern "C" {
@@ -433,8 +501,8 @@ pub mod exports {
     pub unsafe fn configure<P: Policy>(json: *const u8, len: usize, to: &mut Option<P>) -> i32 {
         std::panic::set_hook(Box::new(|info| log(ERROR, &info.to_string())));
         let json = str::from_utf8(slice::from_raw_parts(json, len)).unwrap_or("");
-        let policy = Settings::parse(json).and_then(|s| {
-            let policy = P::configure(&s)?;
+        let s = Settings::parse(json);
+        let policy = P::configure(&s).and_then(|policy| {
             match s.all.iter().find(|s| !s.known.get()) {
                 Some(unknown) => Err(format!("there is no setting {}", unknown.name)),
                 None => Ok(policy),

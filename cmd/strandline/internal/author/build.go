@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/wasm"
 )
 
@@ -34,16 +35,23 @@ func (p Project) Build(ctx context.Context) (module []byte, err error) {
 	if err := p.compile(ctx, out); err != nil {
 		return nil, err
 	}
-	if module, err = os.ReadFile(out); err != nil {
+	return Attach(out, p.Manifest, p.Module())
+}
+
+// Attach embeds a manifest in the module file from, validates the result and writes it to the
+// file to. It writes nothing if the module is invalid.
+func Attach(from string, manifest plugins.Manifest, to string) ([]byte, error) {
+	module, err := os.ReadFile(from)
+	if err != nil {
 		return nil, err
 	}
-	if module, err = wasm.Attach(module, p.Manifest); err != nil {
+	if module, err = wasm.Attach(module, manifest); err != nil {
 		return nil, err
 	}
 	if _, err := wasm.Inspect(module); err != nil {
 		return nil, fmt.Errorf("no node would take this module: %w", err)
 	}
-	return module, os.WriteFile(p.Module(), module, 0o644)
+	return module, os.WriteFile(to, module, 0o644)
 }
 
 func (p Project) compile(ctx context.Context, out string) error {
@@ -62,13 +70,7 @@ func (p Project) compile(ctx context.Context, out string) error {
 		return p.run(ctx, tool{names: []string{local, "asc"}, install: "npm install --global assemblyscript@0.28"}, nil,
 			p.Language.Source, "-O3", "--runtime", "minimal", "--use", "abort=tlp/abort", "--outFile", out)
 	default:
-		// A rustc of rustup may be first in PATH and lack the target that Debian's has.
-		return p.run(ctx, tool{
-			names: []string{"rustc", "/usr/bin/rustc"}, try: []string{"--print", "target-libdir", "--target", "wasm32-unknown-unknown"}, also: []string{"wasm-ld"},
-			install: "apt-get install rustc libstd-rust-dev-wasm32 lld, or with rustup: rustup target add wasm32-unknown-unknown and apt-get install lld",
-		}, nil,
-			"--target", "wasm32-unknown-unknown", "--edition", "2021", "--crate-type", "cdylib", "-O", "-C", "panic=abort", "-C", "strip=debuginfo",
-			"-C", "linker=wasm-ld", "-C", "link-arg=-zstack-size=65536", "-o", out, p.Language.Source)
+		return p.compileRust(ctx, out)
 	}
 }
 
@@ -80,7 +82,7 @@ type tool struct {
 	install string
 }
 
-func (t tool) find(ctx context.Context) (string, error) {
+func (t tool) find(ctx context.Context, dir string) (string, error) {
 	missing := MissingTool{filepath.Base(t.names[0]), t.install}
 	for _, name := range t.also {
 		if _, err := exec.LookPath(name); err != nil {
@@ -95,7 +97,9 @@ func (t tool) find(ctx context.Context) (string, error) {
 		if t.try == nil {
 			return path, nil
 		}
-		folder, err := exec.CommandContext(ctx, path, t.try...).Output()
+		probe := exec.CommandContext(ctx, path, t.try...)
+		probe.Dir = dir // rustup selects the toolchain by directory
+		folder, err := probe.Output()
 		if _, there := os.Stat(strings.TrimSpace(string(folder))); err == nil && there == nil {
 			return path, nil
 		}
@@ -106,7 +110,7 @@ func (t tool) find(ctx context.Context) (string, error) {
 
 // run compiles in the project's folder. What the compiler says is the error.
 func (p Project) run(ctx context.Context, t tool, env []string, args ...string) error {
-	path, err := t.find(ctx)
+	path, err := t.find(ctx, p.Dir)
 	if err != nil {
 		return err
 	}

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -21,7 +23,8 @@ import (
 // docs/POLICY_AUTHORS.md describes its fields.
 type Case struct {
 	Name      string            `yaml:"name"` // empty: that of the file
-	Settings  map[string]any    `yaml:"settings"`
+	Now       instant           `yaml:"now"`
+	Settings  settings          `yaml:"settings"`
 	Partition Partition         `yaml:"partition"`
 	Segments  []Segment         `yaml:"segments"`
 	Records   []Record          `yaml:"records"`
@@ -32,33 +35,44 @@ type Case struct {
 
 // Partition is what a policy is told of a partition beside its segments.
 type Partition struct {
-	Topic          string `yaml:"topic"`
-	RetentionMs    *int64 `yaml:"retention_ms"`
-	RetentionBytes *int64 `yaml:"retention_bytes"`
-	Protected      *int64 `yaml:"protected"` // offset; a segment has 1000 records if it does not say
-	DiskPressure   bool   `yaml:"disk_pressure"`
-	Compacted      bool   `yaml:"compacted"`
+	Topic             string    `yaml:"topic"`
+	Index             int32     `yaml:"index"`
+	LeaderEpoch       int32     `yaml:"leader_epoch"`
+	LogStart          int64     `yaml:"log_start"`
+	TopicBytes        *bytesize `yaml:"topic_bytes"`     // default: the size of the partition
+	FreeDiskBytes     *bytesize `yaml:"free_disk_bytes"` // default: unknown
+	DeleteRetentionMs *int64    `yaml:"delete_retention_ms"`
+	RetentionMs       *int64    `yaml:"retention_ms"`
+	RetentionBytes    *int64    `yaml:"retention_bytes"`
+	Protected         *int64    `yaml:"protected"` // offset; a segment has 1000 records if it does not say
+	DiskPressure      bool      `yaml:"disk_pressure"`
+	Compacted         bool      `yaml:"compacted"`
 }
 
 // Segment is one or several segments that are alike.
 type Segment struct {
-	Age     span     `yaml:"age"` // of its newest record
-	Where   string   `yaml:"where"`
-	Size    bytesize `yaml:"size"`
-	Records int64    `yaml:"records"`
-	With    []string `yaml:"with"` // held, uploading, compacted
-	Times   int      `yaml:"times"`
+	Age            span     `yaml:"age"`             // of its newest record
+	Timestamp      instant  `yaml:"timestamp"`       // alternative to Age
+	FirstAge       *span    `yaml:"first_age"`       // of its first record; default: that of the newest
+	FirstTimestamp instant  `yaml:"first_timestamp"` // alternative to FirstAge
+	Where          string   `yaml:"where"`
+	Size           bytesize `yaml:"size"`
+	Records        int64    `yaml:"records"`
+	With           []string `yaml:"with"` // held, uploading, compacted
+	Times          int      `yaml:"times"`
 }
 
 // Record is one or several records that are alike.
 type Record struct {
-	Key       *string           `yaml:"key"`
-	Value     string            `yaml:"value"`
-	Tombstone bool              `yaml:"tombstone"`
-	Age       span              `yaml:"age"`
-	InTxn     bool              `yaml:"in_transaction"`
-	Headers   map[string]string `yaml:"headers"`
-	Times     int               `yaml:"times"`
+	Key        *string           `yaml:"key"`
+	Value      yaml.Node         `yaml:"value"` // a scalar; null makes the record a tombstone
+	Tombstone  bool              `yaml:"tombstone"`
+	Age        span              `yaml:"age"`
+	Timestamp  instant           `yaml:"timestamp"`  // alternative to Age
+	Superseded *bool             `yaml:"superseded"` // default: whether a later record has the key
+	InTxn      bool              `yaml:"in_transaction"`
+	Headers    map[string]string `yaml:"headers"`
+	Times      int               `yaml:"times"`
 }
 
 // Envelope is what the topic keeps whatever its policy says, and what is cut by it.
@@ -70,28 +84,40 @@ type Envelope struct {
 	Cut        map[string]places `yaml:"cut"`     // by rule
 }
 
-// ReadCases reads all cases of a project, in the order of their files.
-func ReadCases(dir string) ([]Case, error) {
-	files, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
-	if err != nil {
-		return nil, err
-	}
+// ReadCases reads the case files in dir and its subdirectories, in lexical order. It calls skip
+// for every file that contributes no case.
+func ReadCases(dir string, skip func(file, reason string)) ([]Case, error) {
 	var all []Case
-	for _, file := range files {
+	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if name == "." && errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		file, ext := filepath.Join(dir, name), filepath.Ext(name)
+		if !slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(ext)) {
+			skip(file, "not a .yaml, .yml or .json file")
+			return nil
+		}
 		raw, err := os.ReadFile(file)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		cases, err := parseCases(raw, strings.TrimSuffix(filepath.Base(file), ".yaml"))
+		cases, err := parseCases(raw, strings.TrimSuffix(name, ext))
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
+			return fmt.Errorf("%s: %w", file, err)
+		}
+		if len(cases) == 0 {
+			skip(file, "contains no cases")
 		}
 		all = append(all, cases...)
+		return nil
+	})
+	if err == nil && len(all) == 0 {
+		err = fmt.Errorf("there is no case: write one into %s", filepath.Join(dir, "first.yaml"))
 	}
-	if len(all) == 0 {
-		return nil, fmt.Errorf("there is no case: write one into %s", filepath.Join(dir, "first.yaml"))
-	}
-	return all, nil
+	return all, err
 }
 
 // parseCases reads documents with --- between them.
@@ -100,13 +126,16 @@ func parseCases(raw []byte, name string) ([]Case, error) {
 	dec := yaml.NewDecoder(bytes.NewReader(raw))
 	dec.KnownFields(true)
 	for {
-		var c Case
+		var c *Case
 		err := dec.Decode(&c)
 		if errors.Is(err, io.EOF) {
 			return out, nil
 		}
 		if err != nil {
 			return nil, err
+		}
+		if c == nil { // an empty document
+			continue
 		}
 		if c.Name != "" {
 			c.Name = name + ": " + c.Name
@@ -116,7 +145,7 @@ func parseCases(raw []byte, name string) ([]Case, error) {
 		if err := c.valid(); err != nil {
 			return nil, fmt.Errorf("case %q: %w", c.Name, err)
 		}
-		out = append(out, c)
+		out = append(out, *c)
 	}
 }
 
@@ -130,11 +159,57 @@ func (c *Case) valid() error {
 		return errors.New("it wants an error, and also an answer")
 	case c.Envelope != nil && len(c.Segments) == 0:
 		return errors.New("an envelope is for segments")
+	case c.Partition.Index < 0 || c.Partition.LeaderEpoch < 0 || c.Partition.LogStart < 0:
+		return errors.New("partition: index, leader_epoch and log_start must not be negative")
 	}
-	for _, s := range c.Segments {
-		if _, err := s.flags(); err != nil {
-			return err
+	for i, s := range c.Segments {
+		if err := s.valid(); err != nil {
+			return fmt.Errorf("segments[%d]: %w", i, err)
 		}
+	}
+	for i := range c.Records {
+		if err := c.Records[i].valid(); err != nil {
+			return fmt.Errorf("records[%d]: %w", i, err)
+		}
+	}
+	return nil
+}
+
+func (s Segment) valid() error {
+	if s.FirstAge != nil && s.FirstTimestamp != 0 {
+		return errors.New("set either first_age or first_timestamp")
+	}
+	_, err := s.flags()
+	return errors.Join(err, validItem(s.Age, s.Timestamp, s.Times))
+}
+
+func (r *Record) valid() error {
+	if _, err := r.value(); err != nil {
+		return fmt.Errorf("line %d: value must be a string; put JSON in quotes", r.Value.Line)
+	}
+	return validItem(r.Age, r.Timestamp, r.Times)
+}
+
+// value returns nil for a tombstone.
+func (r *Record) value() (value []byte, err error) {
+	text := new("")
+	if !r.Value.IsZero() {
+		err = r.Value.Decode(&text)
+	}
+	if text != nil && !r.Tombstone {
+		value = []byte(*text)
+	}
+	return value, err
+}
+
+const maxItems = 1 << 20
+
+func validItem(age span, timestamp instant, times int) error {
+	switch {
+	case age != span{} && timestamp != 0:
+		return errors.New("set either age or timestamp")
+	case times < 0 || times > maxItems:
+		return fmt.Errorf("times is %d: want 1 to %d", times, maxItems)
 	}
 	return nil
 }
@@ -166,6 +241,57 @@ func (s Segment) flags() (plugins.SegmentFlags, error) {
 		}
 	}
 	return f, nil
+}
+
+// UnmarshalYAML accepts a bare partition index as well as a mapping. It uses the callback form,
+// which preserves the decoder's check for unknown fields.
+func (p *Partition) UnmarshalYAML(decode func(any) error) error {
+	if decode(&p.Index) == nil {
+		return nil
+	}
+	type partition Partition
+	return decode((*partition)(p))
+}
+
+// settings are passed to the policy as JSON.
+type settings map[string]any
+
+// UnmarshalYAML keeps dates as written. YAML would turn 2027-01-01 into 2027-01-01T00:00:00Z.
+func (s *settings) UnmarshalYAML(n *yaml.Node) error {
+	quoteDates(n)
+	return n.Decode((*map[string]any)(s))
+}
+
+func quoteDates(n *yaml.Node) {
+	if n.Tag == "!!timestamp" {
+		n.Tag = "!!str"
+	}
+	for _, child := range n.Content {
+		quoteDates(child)
+	}
+}
+
+// instant is a time in milliseconds since 1970, or 0 if unset.
+type instant int64
+
+// UnmarshalYAML accepts an ISO 8601 date or time, in UTC by default, or milliseconds since 1970.
+func (i *instant) UnmarshalYAML(n *yaml.Node) error {
+	// A smaller number is probably seconds or YYYYMMDD. A later time overflows the WASI clock.
+	const minNumber, maxTime = 1e11, 9e12
+	if ms, err := strconv.ParseInt(n.Value, 10, 64); err == nil && ms >= minNumber && ms <= maxTime {
+		*i = instant(ms)
+		return nil
+	}
+	text := strings.ReplaceAll(strings.Replace(strings.ToUpper(strings.TrimSpace(n.Value)), " ", "T", 1), " ", "")
+	for _, clock := range []string{"T15:04:05", "T15:04", ""} {
+		for _, zone := range []string{"Z07:00", "Z0700", "Z07", "UTC", ""} {
+			if t, err := time.Parse(time.DateOnly+clock+zone, text); err == nil && t.UnixMilli() > 0 && t.UnixMilli() <= maxTime {
+				*i = instant(t.UnixMilli())
+				return nil
+			}
+		}
+	}
+	return fmt.Errorf("line %d: invalid time %q: want 2027-01-31, 2027-01-31T09:30:00+01:00 or Unix milliseconds, after 1970-01-01 and before 2255", n.Line, n.Value)
 }
 
 // span is a time: 8d, 12h, 90m, or none.
@@ -228,7 +354,7 @@ func (p *places) UnmarshalYAML(n *yaml.Node) error {
 		if ranged && err == nil {
 			last, err = strconv.Atoi(to)
 		}
-		if err != nil || first < 0 || last < first || last > 1<<20 {
+		if err != nil || first < 0 || last < first || last > maxItems {
 			return fmt.Errorf("line %d: %q is no place: write it like 3 or 0..2", part.Line, part.Value)
 		}
 		for i := first; i <= last; i++ {

@@ -43,7 +43,7 @@ func Check(ctx context.Context, h *wasm.Host, module []byte, c Case) error {
 	if err == nil {
 		defer p.Close()
 		t := trial{Policy: p, ctx: ctx}
-		if len(c.Records) > 0 {
+		if len(c.Records) > 0 || len(c.Segments) == 0 && !found.Manifest.Decides(plugins.Retention) {
 			err = t.compaction(&c)
 		} else {
 			err = t.retention(&c)
@@ -67,9 +67,12 @@ type trial struct {
 }
 
 func (t trial) retention(c *Case) error {
-	pass := c.pass()
+	pass, err := c.passFor(t.Manifest)
+	if err != nil {
+		return err
+	}
 	var ds []plugins.Decision
-	err := t.with(func(r *wasm.Run) (err error) {
+	err = t.with(func(r *wasm.Run) (err error) {
 		ds, err = r.Retain(pass)
 		return err
 	})
@@ -249,7 +252,11 @@ func (e *Envelope) check(pass *plugins.Pass, ds []plugins.Decision) error {
 	var wrong []error
 	for i := range got {
 		if got[i] != want[i] {
-			wrong = append(wrong, fmt.Errorf("segment %d: %s is cut by %s, want %s", i, ds[i].Action, got[i], want[i]))
+			cause := got[i]
+			if words := plugins.Rule(cause).Words(); words != cause {
+				cause += " (" + words + ")"
+			}
+			wrong = append(wrong, fmt.Errorf("segment %d: %s is cut by %s, want %s", i, ds[i].Action, cause, want[i]))
 		}
 	}
 	return errors.Join(wrong...)

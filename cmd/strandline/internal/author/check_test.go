@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/strandline-io/strandline/plugins"
 )
 
 // TestWhatCheckSees: each thing that can be wrong is found, and said in words that help.
@@ -25,6 +27,7 @@ func TestWhatCheckSees(t *testing.T) {
 		two + "envelope: {cut: {ER4: 0}}":          "segment 0: keep is cut by nothing, want ER4",
 		two + "error: E_STATUS":                    "it gives an answer, want E_STATUS",
 		two + "settings: {do: {1: end}}":           "nodes have them as JSON",
+		"segments: [{first_age: 1d}]":              `require "needs"`,
 		"records: [{key: a}]":                      "not say that it is for compaction",
 		"records: [{key: a}]\nerror: E_CONFIG":     "want E_CONFIG, but",
 	} {
@@ -44,21 +47,27 @@ func TestCasesThatMakeNoSense(t *testing.T) {
 	for text, want := range map[string]string{
 		"{}":                            "neither segments nor records",
 		"segments: [{}]\nrecords: [{}]": "make two of it",
-		"segments: [{}]\nerror: E_TRAP\nexpect: {}": "also an answer",
-		"records: [{}]\nenvelope: {}":               "for segments",
-		"segments: [{where: cloud}]":                `"cloud": want disk, bucket, both or active`,
-		"segments: [{with: [lost]}]":                `"lost": want held`,
-		"segments: [{age: old}]":                    "write it like 8d",
-		"segments: [{age: 106752d}]":                "write it like 8d",
-		"segments: [{size: big}]":                   "not a number of bytes",
-		"segments: [{}]\nexpect: {expire: 3..1}":    "write it like 3 or 0..2",
-		"segments: [{colour: red}]":                 "colour",
+		"segments: [{}]\nerror: E_TRAP\nexpect: {}":   "also an answer",
+		"records: [{}]\nenvelope: {}":                 "for segments",
+		"segments: [{where: cloud}]":                  `"cloud": want disk, bucket, both or active`,
+		"segments: [{with: [lost]}]":                  `"lost": want held`,
+		"segments: [{age: old}]":                      "write it like 8d",
+		"segments: [{age: 106752d}]":                  "write it like 8d",
+		"segments: [{size: big}]":                     "not a number of bytes",
+		"segments: [{}]\nexpect: {expire: 3..1}":      "write it like 3 or 0..2",
+		"now: 01/02/2027":                             "invalid time",
+		"now: 1800000000":                             "invalid time",
+		"partition: {colour: red}":                    "colour",
+		"records: [{value: {a: 1}}]":                  "put JSON in quotes",
+		"records: [{times: -1}]":                      "times is -1",
+		"records: [{age: 1d, timestamp: 2027-01-01}]": "either age or timestamp",
+		"segments: [{colour: red}]":                   "colour",
 	} {
 		if _, err := parseCases([]byte(text), "test"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", text, err, want)
 		}
 	}
-	if _, err := ReadCases(t.TempDir()); err == nil || !strings.Contains(err.Error(), "write one into") {
+	if _, err := ReadCases(t.TempDir(), nil); err == nil || !strings.Contains(err.Error(), "write one into") {
 		t.Error(err)
 	}
 }
@@ -94,7 +103,7 @@ func TestProjectsThatCannotBeMade(t *testing.T) {
 		{"go", full, "take another folder"},
 		{"go", filepath.Join(full, "main.go"), "not a directory"},
 	} {
-		if _, err := Create(c[0], c[1]); err == nil || !strings.Contains(err.Error(), c[2]) {
+		if _, err := Create(c[0], plugins.Retention, c[1]); err == nil || !strings.Contains(err.Error(), c[2]) {
 			t.Errorf("%v: %v", c, err)
 		}
 	}

@@ -4,7 +4,7 @@
 // A project is a folder with the source in one language, a manifest and cases:
 //
 //	policy.json       the manifest, which a build puts into the module
-//	main.go           or policy.rs, policy.c, policy.ts
+//	main.go           or Cargo.toml, policy.rs, policy.c, policy.ts
 //	cases/*.yaml      partitions, and what the policy is to say about them
 //	NAME.wasm         what was built
 package author

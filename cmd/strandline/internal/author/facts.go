@@ -2,6 +2,7 @@ package author
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 
@@ -9,20 +10,25 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// now is when all cases are: ages count back from it.
+// now is the time of a case that does not set one: 2027-01-15T08:00:00Z.
 const now = 1_800_000_000_000
 
-func (s span) before() int64 {
+func (c *Case) now() int64 { return cmp.Or(int64(c.Now), now) }
+
+// before returns the timestamp that has age s at the given time.
+func (s span) before(at int64) int64 {
 	if s.none {
 		return -1
 	}
-	return now - s.Milliseconds()
+	return at - s.Milliseconds()
 }
 
 // pass is what a policy is told of the segments of a case.
 func (c *Case) pass() *plugins.Pass {
+	start := tiers.Offset(c.Partition.LogStart)
 	p := &plugins.Pass{
-		Topic: cmp.Or(c.Partition.Topic, "orders"), Now: now, RetentionMs: or(c.Partition.RetentionMs, -1), RetentionBytes: or(c.Partition.RetentionBytes, -1),
+		Partition: c.Partition.Index, LeaderEpoch: tiers.LeaderEpoch(c.Partition.LeaderEpoch), LogStart: start, HighWatermark: start, RemoteEnd: start,
+		Topic: cmp.Or(c.Partition.Topic, "orders"), Now: c.now(), RetentionMs: or(c.Partition.RetentionMs, -1), RetentionBytes: or(c.Partition.RetentionBytes, -1),
 		Protected: tiers.Offset(or(c.Partition.Protected, int64(plugins.Unprotected))),
 	}
 	if c.Partition.DiskPressure {
@@ -36,6 +42,7 @@ func (c *Case) pass() *plugins.Pass {
 			add(p, s)
 		}
 	}
+	p.Storage = &plugins.Storage{TopicBytes: int64(or(c.Partition.TopicBytes, bytesize(p.TotalBytes))), FreeDiskBytes: int64(or(c.Partition.FreeDiskBytes, -1))}
 	p.LastStable, p.LocalLogStart = p.HighWatermark, p.HighWatermark
 	if i := slices.IndexFunc(p.Segments, func(s plugins.Segment) bool { return s.Has(plugins.OnDisk) }); i >= 0 {
 		p.LocalLogStart = p.Segments[i].Base
@@ -43,12 +50,37 @@ func (c *Case) pass() *plugins.Pass {
 	return p
 }
 
+// passFor returns the pass without the inputs that a node would not give to this policy.
+func (c *Case) passFor(m plugins.Manifest) (*plugins.Pass, error) {
+	if m.ABIMinor < 1 && (c.Partition.TopicBytes != nil || c.Partition.FreeDiskBytes != nil) {
+		return nil, errors.New(`topic_bytes and free_disk_bytes require "abi_minor": 1 in policy.json`)
+	}
+	p := c.pass().ForABI(m.ABIMinor)
+	if m.Needs.FirstTimestamp {
+		return p, nil
+	}
+	if slices.ContainsFunc(c.Segments, func(s Segment) bool { return s.FirstAge != nil || s.FirstTimestamp != 0 }) {
+		return nil, errors.New(`first_age and first_timestamp require "needs": {"first_timestamp": true} in policy.json`)
+	}
+	if m.ABIMinor >= 1 { // cases of older projects may rely on the default
+		for i := range p.Segments {
+			p.Segments[i].FirstTimestamp = -1
+		}
+	}
+	return p, nil
+}
+
 // add appends a segment. The partition ends with it.
 func add(p *plugins.Pass, s Segment) {
 	flags, _ := s.flags() // valid has seen them
+	newest := cmp.Or(int64(s.Timestamp), s.Age.before(p.Now))
+	first := cmp.Or(int64(s.FirstTimestamp), newest)
+	if s.FirstAge != nil {
+		first = s.FirstAge.before(p.Now)
+	}
 	out := plugins.Segment{
 		Base: p.HighWatermark, End: p.HighWatermark + tiers.Offset(cmp.Or(s.Records, 1000)), Size: int64(cmp.Or(s.Size, 1<<20)),
-		MaxTimestamp: s.Age.before(), FirstTimestamp: s.Age.before(), Flags: flags, Records: uint32(cmp.Or(s.Records, 1000)),
+		MaxTimestamp: newest, FirstTimestamp: first, FirstEpoch: p.LeaderEpoch, LastEpoch: p.LeaderEpoch, Flags: flags, Records: uint32(cmp.Or(s.Records, 1000)),
 	}
 	if !out.Has(plugins.OnDisk) {
 		out.Tier = plugins.Remote
@@ -66,29 +98,32 @@ func add(p *plugins.Pass, s Segment) {
 // batch is what a policy is told of the records of a case. A record that a newer one of
 // the case has the key of is superseded, as on a node.
 func (c *Case) batch() *plugins.Batch {
+	start := tiers.Offset(c.Partition.LogStart)
 	b := &plugins.Batch{
-		Topic: cmp.Or(c.Partition.Topic, "orders"), Now: now, Flags: plugins.BatchExplain | plugins.BatchLast, TombstoneHorizon: now - (24 * 3600 * 1000), Seed: 1,
+		Partition: c.Partition.Index, LogStart: start, BaseOffset: start,
+		Topic: cmp.Or(c.Partition.Topic, "orders"), Now: c.now(), Flags: plugins.BatchExplain | plugins.BatchLast,
+		TombstoneHorizon: c.now() - or(c.Partition.DeleteRetentionMs, 24*3600*1000), Seed: 1,
 	}
+	var superseded []*bool
 	for _, r := range c.Records {
+		value, _ := r.value() // checked by valid
 		for range max(r.Times, 1) {
-			out := plugins.Record{Offset: tiers.Offset(len(b.Records)), Timestamp: r.Age.before(), InTxn: r.InTxn, Value: []byte(r.Value)}
+			out := plugins.Record{Offset: start + tiers.Offset(len(b.Records)), Timestamp: cmp.Or(int64(r.Timestamp), r.Age.before(b.Now)), InTxn: r.InTxn, Value: value}
 			if r.Key != nil {
 				out.Key = []byte(*r.Key)
-			}
-			if r.Tombstone {
-				out.Value = nil
 			}
 			for _, name := range slices.Sorted(maps.Keys(r.Headers)) {
 				out.Headers = append(out.Headers, plugins.Header{Key: name, Value: []byte(r.Headers[name])})
 			}
 			b.Records = append(b.Records, out)
+			superseded = append(superseded, r.Superseded)
 		}
 	}
-	b.CleanBefore = tiers.Offset(len(b.Records))
+	b.CleanBefore = start + tiers.Offset(len(b.Records))
 	newer := map[string]bool{}
 	for i := range slices.Backward(b.Records) {
 		if r := &b.Records[i]; r.Key != nil {
-			r.Superseded = newer[string(r.Key)]
+			r.Superseded = or(superseded[i], newer[string(r.Key)])
 			newer[string(r.Key)] = true
 		}
 	}

@@ -44,7 +44,7 @@ func loggingHost(t testing.TB, log io.Writer) *wasm.Host {
 // create makes a new project, and puts another source into it if there is one.
 func create(t testing.TB, language, name, source string) Project {
 	t.Helper()
-	p, err := Create(language, filepath.Join(t.TempDir(), name))
+	p, err := Create(language, plugins.Retention, filepath.Join(t.TempDir(), name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func TestNewProjects(t *testing.T) {
 			if again := build(t, create(t, l.Name, "keep", "")); !bytes.Equal(again, module) {
 				t.Error("the same source in another folder is another module, and needs another signature")
 			}
-			cases, err := ReadCases(filepath.Join(p.Dir, sdk.Cases))
+			cases, err := ReadCases(filepath.Join(p.Dir, sdk.Cases), nil)
 			if err != nil || len(cases) < 6 {
 				t.Fatalf("%d cases, %v", len(cases), err)
 			}
@@ -242,7 +242,7 @@ func TestVectors(t *testing.T) {
 			p.Manifest.Reasons = reasons()
 			p.Manifest.Capabilities = []plugins.Capability{plugins.MayDropLatest}
 			module := build(t, p)
-			for _, salt := range []reader{{}, {-9, "a,b}<&>"}} {
+			for _, salt := range []reader{{}, {-9, "a,b}<&>", true, []int64{3, -4}, []string{"", "\"\\,]:\n\x00\u2028é😀", "z"}}} {
 				settings, _ := json.Marshal(salt)
 				run(t, h, module, string(settings), func(r *wasm.Run) {
 					for _, v := range vectors(t) {
@@ -251,6 +251,8 @@ func TestVectors(t *testing.T) {
 				})
 			}
 			run(t, h, module, "", func(r *wasm.Run) { refusesLies(t, r) })
+			rejectsWrongTypes(t, h, module)
+			readsStorage(t, h, module, p.Manifest)
 			log.Reset()
 			_, err := h.Load(t.Context(), wasm.Source{Module: module, Config: []byte(`{"salt":13}`), Grant: Granted(p.Manifest)})
 			if class := plugins.ClassOf(err); class != plugins.Trap && class != plugins.Status || !strings.Contains(err.Error()+log.String(), "broken on purpose") {
@@ -352,8 +354,11 @@ func reasons() []string {
 
 // reader is testdata/reader in Go: what is in its settings, and what it answers.
 type reader struct {
-	Salt int64  `json:"salt"`
-	Word string `json:"word"`
+	Salt    int64    `json:"salt"`
+	Word    string   `json:"word"`
+	Flag    bool     `json:"flag"`
+	Numbers []int64  `json:"numbers,omitempty"`
+	Words   []string `json:"words,omitempty"`
 }
 
 type checksum uint64
@@ -377,10 +382,27 @@ func (s *checksum) mix(vs ...any) {
 
 func (s *checksum) fold() uint32 { return uint32(*s ^ *s>>32) }
 
-func (r reader) retain(p *plugins.Pass) []byte {
+func (r reader) begin() checksum {
 	s := checksum(14695981039346656037)
-	s.mix(r.Salt, r.Word, p.Flags, p.Now, p.LogStart, p.LocalLogStart, p.HighWatermark, p.LastStable, p.RemoteEnd, p.Protected)
+	s.mix(r.Salt, r.Word)
+	if r.Flag {
+		s.mix(1)
+	}
+	for _, n := range r.Numbers {
+		s.mix(n)
+	}
+	for _, w := range r.Words {
+		s.mix(w, 0)
+	}
+	return s
+}
+
+func (r reader) retain(p *plugins.Pass) []byte {
+	s := r.begin()
+	s.mix(p.Flags, p.Now, p.LogStart, p.LocalLogStart, p.HighWatermark, p.LastStable, p.RemoteEnd, p.Protected)
 	s.mix(p.Partition, p.LeaderEpoch, p.TotalBytes, p.LocalBytes, p.RetentionMs, p.RetentionBytes, p.Topic)
+	storage := or(p.Storage, plugins.Storage{TopicBytes: -1, FreeDiskBytes: -1})
+	s.mix(storage.TopicBytes, storage.FreeDiskBytes)
 	out := le.AppendUint64(le.AppendUint32([]byte("TLD1"), uint32(len(p.Segments))), 0)
 	for _, x := range p.Segments {
 		s.mix(x.Base, x.End, x.Size, x.MaxTimestamp, x.FirstTimestamp, x.FirstEpoch, x.LastEpoch, x.Flags, x.Tier, x.Records)
@@ -390,8 +412,8 @@ func (r reader) retain(p *plugins.Pass) []byte {
 }
 
 func (r reader) compact(b *plugins.Batch, show abi.Show) []byte {
-	s := checksum(14695981039346656037)
-	s.mix(r.Salt, r.Word, b.Flags, show.ValuePrefix, b.Now, b.BaseOffset, b.CleanBefore, b.TombstoneHorizon, b.LogStart, b.Seed, b.Partition, b.Seq, b.Topic)
+	s := r.begin()
+	s.mix(b.Flags, show.ValuePrefix, b.Now, b.BaseOffset, b.CleanBefore, b.TombstoneHorizon, b.LogStart, b.Seed, b.Partition, b.Seq, b.Topic)
 	out := le.AppendUint64(le.AppendUint32([]byte("TLV1"), uint32(len(b.Records))), 0)
 	var why []byte
 	head := s

@@ -1,6 +1,7 @@
 package author
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,18 +26,24 @@ func (p Project) Module() string { return filepath.Join(p.Dir, p.Manifest.Name+"
 
 // Create makes a project in a folder that is not there or empty. The policy has the name
 // of the folder.
-func Create(language, dir string) (Project, error) {
+func Create(language string, kind plugins.Kind, dir string) (Project, error) {
 	all := sdk.Languages()
 	at := slices.IndexFunc(all, func(l sdk.Language) bool { return l.Name == language })
 	if at < 0 {
 		return Project{}, fmt.Errorf("language %q: want %s", language, names(all))
+	}
+	template := all[at].Project
+	if kind == plugins.Compaction {
+		template = all[at].CompactionProject
+	} else if kind != plugins.Retention {
+		return Project{}, fmt.Errorf("kind %q: want %s or %s", kind, plugins.Retention, plugins.Compaction)
 	}
 	full, err := filepath.Abs(dir)
 	if err != nil {
 		return Project{}, err
 	}
 	name := filepath.Base(full)
-	if err := (plugins.Manifest{Name: name, Version: "0", Kinds: []plugins.Kind{plugins.Retention}}).Valid(); err != nil {
+	if err := (plugins.Manifest{Name: name, Version: "0", Kinds: []plugins.Kind{kind}}).Valid(); err != nil {
 		return Project{}, fmt.Errorf("the folder gives the policy its name: %w", err)
 	}
 	if there, err := os.ReadDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -44,7 +51,7 @@ func Create(language, dir string) (Project, error) {
 	} else if len(there) > 0 {
 		return Project{}, fmt.Errorf("%s is not empty: take another folder", dir)
 	}
-	for file, text := range all[at].Project(name) {
+	for file, text := range template(name) {
 		file = filepath.Join(dir, filepath.FromSlash(file))
 		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 			return Project{}, err
@@ -59,25 +66,42 @@ func Create(language, dir string) (Project, error) {
 // Open reads what a project is.
 func Open(dir string) (Project, error) {
 	p := Project{Dir: dir}
-	raw, err := os.ReadFile(filepath.Join(dir, sdk.Manifest))
+	var err error
+	p.Manifest, err = ReadManifest(filepath.Join(dir, sdk.Manifest))
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, fmt.Errorf("%s has no %s: make a project with `strandline policy new --lang go DIR`", dir, sdk.Manifest)
 	}
-	if err == nil {
-		p.Manifest, err = plugins.ParseManifest(raw)
-	}
 	if err != nil {
-		return p, fmt.Errorf("%s: %w", filepath.Join(dir, sdk.Manifest), err)
+		return p, err
 	}
 	var sources []string
 	for _, l := range sdk.Languages() {
-		if _, err := os.Stat(filepath.Join(dir, l.Source)); err == nil {
+		if p.has(l.Source) || l.Name == "rust" && p.has(cargoManifest) {
 			p.Language = l
 			return p, nil
 		}
 		sources = append(sources, l.Source)
 	}
-	return p, fmt.Errorf("%s has no policy: want one of %s", dir, strings.Join(sources, ", "))
+	return p, fmt.Errorf("%s has no policy: want one of %s or %s; for a module built elsewhere, use `strandline policy attach`",
+		dir, strings.Join(sources, ", "), cargoManifest)
+}
+
+func (p Project) has(file string) bool {
+	_, err := os.Stat(filepath.Join(p.Dir, file))
+	return err == nil
+}
+
+// ReadManifest reads a policy.json file, which may start with a byte order mark.
+func ReadManifest(file string) (plugins.Manifest, error) {
+	raw, err := os.ReadFile(file)
+	if err != nil {
+		return plugins.Manifest{}, err
+	}
+	m, err := plugins.ParseManifest(bytes.TrimPrefix(raw, []byte("\ufeff")))
+	if err != nil {
+		return m, fmt.Errorf("%s: %w", file, err)
+	}
+	return m, nil
 }
 
 func names(all []sdk.Language) string {

@@ -78,7 +78,7 @@ type Segment struct {
 	Base, End             int64
 	Size                  int64
 	MaxTimestamp          int64 // -1: none
-	FirstTimestamp        int64
+	FirstTimestamp        int64 // -1: none; requires needs.first_timestamp in policy.json
 	FirstEpoch, LastEpoch int32
 	Flags                 uint32
 	Tier, _               uint16
@@ -141,6 +141,19 @@ func (p *Pass) Segments() iter.Seq2[int, *Segment] {
 
 // Topic is the name of the topic.
 func (p *Pass) Topic() string { return string(part(unsafe.Pointer(p), p.total, p.topic, p.length)) }
+
+// TopicBytes is the size of the whole topic, or -1 if unknown. It requires abi_minor 1.
+func (p *Pass) TopicBytes() int64 { return p.appended(128) }
+
+// FreeDiskBytes is the free space on the data disk, or -1 if unknown. It requires abi_minor 1.
+func (p *Pass) FreeDiskBytes() int64 { return p.appended(136) }
+
+func (p *Pass) appended(at uint32) int64 {
+	if at+8 > uint32(p.header) {
+		return -1
+	}
+	return int64(le.Uint64(part(unsafe.Pointer(p), p.total, at, 8)))
+}
 
 // Batch is some records of a partition.
 type Batch struct {

@@ -4,8 +4,11 @@ package main
 import "policy/tlp"
 
 type reader struct {
-	Salt int64  `json:"salt"`
-	Word string `json:"word"`
+	Salt    int64    `json:"salt"`
+	Word    string   `json:"word"`
+	Flag    bool     `json:"flag"`
+	Numbers []int64  `json:"numbers"`
+	Words   []string `json:"words"`
 }
 
 type sum uint64
@@ -28,6 +31,14 @@ func (r *reader) begin() *sum {
 	s := sum(14695981039346656037)
 	s.mix(r.Salt)
 	s.bytes([]byte(r.Word))
+	if r.Flag {
+		s.mix(1)
+	}
+	s.mix(r.Numbers...)
+	for _, w := range r.Words {
+		s.bytes([]byte(w))
+		s.mix(0)
+	}
 	return &s
 }
 
@@ -49,6 +60,7 @@ func (r *reader) Retain(p *tlp.Pass, out []tlp.Decision) error {
 	sum.mix(int64(p.Flags), p.Now, p.LogStart, p.LocalLogStart, p.HighWatermark, p.LastStable, p.RemoteEnd, p.ProtectedEnd)
 	sum.mix(int64(p.Partition), int64(p.LeaderEpoch), p.TotalBytes, p.LocalBytes, p.RetentionMs, p.RetentionBytes)
 	sum.bytes([]byte(p.Topic()))
+	sum.mix(p.TopicBytes(), p.FreeDiskBytes())
 	for i, s := range p.Segments() {
 		sum.mix(s.Base, s.End, s.Size, s.MaxTimestamp, s.FirstTimestamp, int64(s.FirstEpoch), int64(s.LastEpoch))
 		sum.mix(int64(s.Flags), int64(s.Tier), int64(s.Records))

@@ -3,17 +3,28 @@
 
 static int64_t salt = 0;
 static tlp_bytes word;
+static int flag;
+static tlp_number_list numbers;
+static tlp_text_list words;
 static uint64_t sum;
 
 static void mix(uint64_t v) { sum = (sum ^ v) * 1099511628211u; }
 static void bytes(tlp_bytes b) { for (uint32_t i = 0; i < b.len; i++) mix(b.at[i]); }
 static uint32_t fold(void) { return (uint32_t)(sum ^ sum >> 32); }
-static void begin(void) { sum = 14695981039346656037u; mix(salt); bytes(word); }
+static void begin(void) {
+	sum = 14695981039346656037u; mix(salt); bytes(word);
+	if (flag) mix(1);
+	for (uint32_t i = 0; i < numbers.len; i++) mix(numbers.at[i]);
+	for (uint32_t i = 0; i < words.len; i++) bytes(words.at[i]), mix(0);
+}
 
 static int32_t configure(tlp_settings *s) {
 	tlp_number(s, "salt", &salt);
 	tlp_number(s, "salt", &salt); // who asks twice still knows one
 	tlp_text(s, "word", &word);
+	tlp_boolean(s, "flag", &flag);
+	tlp_numbers(s, "numbers", &numbers);
+	tlp_texts(s, "words", &words);
 	return 0;
 }
 
@@ -22,7 +33,7 @@ static int32_t retain(const tlp_pass *p, tlp_decision *out) {
 	begin();
 	mix(p->flags); mix(p->now); mix(p->log_start); mix(p->local_log_start); mix(p->high_watermark); mix(p->last_stable); mix(p->remote_end);
 	mix(p->protected_end); mix(p->partition); mix(p->leader_epoch); mix(p->total_bytes); mix(p->local_bytes); mix(p->retention_ms); mix(p->retention_bytes);
-	bytes(tlp_topic(p));
+	bytes(tlp_topic(p)); mix(tlp_topic_bytes(p)); mix(tlp_free_disk_bytes(p));
 	for (uint32_t i = 0; i < p->count; i++) {
 		const tlp_segment *s = tlp_segment_at(p, i);
 		mix(s->base); mix(s->end); mix(s->size); mix(s->max_timestamp); mix(s->first_timestamp); mix(s->first_epoch); mix(s->last_epoch);

@@ -6,6 +6,9 @@ use tlp::{Action, Batch, Decision, Pass, Policy, Settings, Tier, Verdicts};
 struct Reader {
     salt: i64,
     word: String,
+    flag: bool,
+    numbers: Vec<i64>,
+    words: Vec<String>,
 }
 
 struct Sum(u64);
@@ -30,6 +33,14 @@ impl Reader {
         let mut s = Sum(14695981039346656037);
         s.mix(self.salt as u64);
         s.bytes(self.word.as_bytes());
+        if self.flag {
+            s.mix(1);
+        }
+        s.all(&self.numbers);
+        for w in &self.words {
+            s.bytes(w.as_bytes());
+            s.mix(0);
+        }
         s
     }
 }
@@ -37,7 +48,7 @@ impl Reader {
 impl Policy for Reader {
     fn configure(s: &Settings) -> Result<Self, String> {
         s.number("salt", 0)?; // who asks twice still knows one
-        Ok(Reader { salt: s.number("salt", 0)?, word: s.text("word", "")? })
+        Ok(Reader { salt: s.number("salt", 0)?, word: s.text("word", "")?, flag: s.boolean("flag", false)?, numbers: s.numbers("numbers", &[])?, words: s.texts("words", &[])? })
     }
 
     fn retain(&self, p: &Pass, out: &mut [Decision]) -> Result<(), String> {
@@ -46,6 +57,7 @@ impl Policy for Reader {
         sum.all(&[p.flags as i64, p.now, p.log_start, p.local_log_start, p.high_watermark, p.last_stable, p.remote_end, p.protected_end]);
         sum.all(&[p.partition as i64, p.leader_epoch as i64, p.total_bytes, p.local_bytes, p.retention_ms, p.retention_bytes]);
         sum.bytes(p.topic().as_bytes());
+        sum.all(&[p.topic_bytes(), p.free_disk_bytes()]);
         for (s, d) in p.segments().zip(out) {
             sum.all(&[s.base, s.end, s.size, s.max_timestamp, s.first_timestamp, s.first_epoch as i64, s.last_epoch as i64]);
             sum.all(&[s.flags as i64, s.tier as i64, s.records as i64]);

@@ -1,0 +1,92 @@
+package author
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
+const (
+	cargoManifest = "Cargo.toml"
+	rustTarget    = "wasm32-unknown-unknown"
+	installRust   = "apt-get install cargo rustc libstd-rust-dev-wasm32 lld, or with rustup: rustup target add " + rustTarget
+)
+
+// compileRust builds with cargo. It falls back to rustc if the project has no Cargo.toml, or if
+// cargo is not installed and Cargo.toml is still the generated one.
+func (p Project) compileRust(ctx context.Context, out string) error {
+	// A rustup toolchain may be first in PATH and lack the target that the system's has.
+	rustc := tool{names: []string{"rustc", "/usr/bin/rustc"}, try: []string{"--print", "target-libdir", "--target", rustTarget}, install: installRust}
+	if p.has(cargoManifest) {
+		compiler, err := rustc.find(ctx, p.Dir)
+		if err != nil {
+			return err
+		}
+		// The cargo of another toolchain may pass flags that this compiler does not know.
+		if cargo, err := exec.LookPath(filepath.Join(filepath.Dir(compiler), "cargo")); err == nil {
+			return p.cargoBuild(ctx, cargo, compiler, out)
+		}
+		text, err := os.ReadFile(filepath.Join(p.Dir, cargoManifest))
+		if err != nil {
+			return err
+		}
+		if string(text) != p.Language.Project(p.Manifest.Name)[cargoManifest] {
+			return MissingTool{"cargo", installRust}
+		}
+	}
+	rustc.also, rustc.install = []string{"wasm-ld"}, installRust+" and apt-get install lld"
+	return p.run(ctx, rustc, nil,
+		"--target", rustTarget, "--edition", "2021", "--crate-type", "cdylib", "-O", "-C", "panic=abort", "-C", "strip=debuginfo",
+		"-C", "linker=wasm-ld", "-C", "link-arg=-zstack-size=65536", "-o", out, p.Language.Source)
+}
+
+func (p Project) cargoBuild(ctx context.Context, cargo, rustc, out string) error {
+	cmd := exec.CommandContext(ctx, cargo, "build", "--lib", "--release", "--target", rustTarget, "--message-format=json-render-diagnostics")
+	var diagnostics bytes.Buffer
+	cmd.Dir, cmd.Stderr = p.Dir, &diagnostics
+	cmd.Env = append(os.Environ(), "RUSTC="+cmp.Or(os.Getenv("RUSTC"), rustc))
+	messages, err := cmd.Output()
+	if err != nil {
+		return fmt.Errorf("cargo: %w\n%s", err, bytes.TrimSpace(diagnostics.Bytes()))
+	}
+	artifact := p.cargoArtifact(messages)
+	if artifact == "" {
+		return fmt.Errorf(`cargo built no WebAssembly module: set crate-type = ["cdylib"] under [lib] in %s`, filepath.Join(p.Dir, cargoManifest))
+	}
+	module, err := os.ReadFile(artifact)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(out, module, 0o600)
+}
+
+// cargoArtifact finds the project's module in cargo's messages. Its path depends on the crate
+// name, the workspace and cargo's configuration, and dependencies may build modules too.
+func (p Project) cargoArtifact(messages []byte) string {
+	for line := range bytes.Lines(messages) {
+		var m struct {
+			Manifest  string   `json:"manifest_path"`
+			Filenames []string `json:"filenames"`
+		}
+		if json.Unmarshal(line, &m) != nil || !sameFile(m.Manifest, filepath.Join(p.Dir, cargoManifest)) {
+			continue
+		}
+		for _, name := range m.Filenames {
+			if filepath.Ext(name) == ".wasm" {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+func sameFile(a, b string) bool {
+	statA, errA := os.Stat(a)
+	statB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(statA, statB)
+}

@@ -1,0 +1,117 @@
+package author
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/plugins/sdk"
+	"github.com/strandline-io/strandline/wasm"
+)
+
+func writeFiles(t *testing.T, dir string, files map[string]string) {
+	t.Helper()
+	for name, text := range files {
+		file := filepath.Join(dir, name)
+		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// passesCases builds the project in dir and runs its cases.
+func passesCases(t *testing.T, dir string) {
+	t.Helper()
+	p, err := Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h, module := openHost(t), build(t, p)
+	cases, err := ReadCases(filepath.Join(dir, sdk.Cases), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range cases {
+		if err := Check(t.Context(), h, module, c); err != nil {
+			t.Errorf("%s: %v", c.Name, err)
+		}
+	}
+}
+
+func TestNewCompactionProjects(t *testing.T) {
+	for _, l := range sdk.Languages() {
+		t.Run(l.Name, func(t *testing.T) {
+			p, err := Create(l.Name, plugins.Compaction, filepath.Join(t.TempDir(), "erase"))
+			if err != nil || !p.Manifest.Decides(plugins.Compaction) {
+				t.Fatalf("%+v, %v", p, err)
+			}
+			passesCases(t, p.Dir)
+		})
+	}
+}
+
+func TestGoTimeZonesAndTemplates(t *testing.T) {
+	module := build(t, create(t, "go", "calendar", filepath.Join("testdata", "calendar")))
+	c := parseCase(t, "now: 2028-02-29T15:00:00Z\nsegments: [{age: 1s}, {timestamp: '2028-03-01T00:00:00+09:00'}]\nexpect: {expire: 0}")
+	if err := Check(t.Context(), openHost(t), module, *c); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestCargoProjectWithDependency(t *testing.T) {
+	dir, files := t.TempDir(), sdk.Language{Name: "rust", Source: "policy.rs"}.Project("keep")
+	files["src/lib.rs"], files["src/tlp.rs"] = strings.Replace(files["policy.rs"], "86_400_000", "units::DAY", 1), files["tlp.rs"]
+	delete(files, "policy.rs")
+	files[cargoManifest] = strings.Replace(files[cargoManifest], `path = "policy.rs"`, `name = "renamed"`, 1) + `units = { path = "units" }`
+	files["units/Cargo.toml"] = "[package]\nname = 'units'\nversion = '0.1.0'\n[lib]\ncrate-type = ['rlib', 'cdylib']\n"
+	files["units/src/lib.rs"] = "pub const DAY: i64 = 86_400_000;"
+	writeFiles(t, dir, files)
+	passesCases(t, dir)
+}
+
+func TestRustProjectWithoutCargo(t *testing.T) {
+	p := create(t, "rust", "keep", "")
+	if err := os.Remove(filepath.Join(p.Dir, cargoManifest)); err != nil {
+		t.Fatal(err)
+	}
+	passesCases(t, p.Dir)
+}
+
+// rejectsWrongTypes checks that the reader policy names a setting that has the wrong type.
+func rejectsWrongTypes(t *testing.T, h *wasm.Host, module []byte) {
+	t.Helper()
+	for _, s := range []settings{{"flag": "true"}, {"numbers": 1}, {"numbers": []any{1, "2"}}, {"words": []any{[]string{"a"}}}} {
+		err := Check(t.Context(), h, module, Case{Settings: s})
+		for name := range s {
+			if plugins.ClassOf(err) != plugins.Config || !strings.Contains(err.Error(), name) {
+				t.Errorf("%v: %v", s, err)
+			}
+		}
+	}
+}
+
+// readsStorage checks that the reader policy receives Pass.Storage with abi_minor 1 only.
+func readsStorage(t *testing.T, h *wasm.Host, module []byte, m plugins.Manifest) {
+	t.Helper()
+	pass := parseCase(t, "partition: {topic_bytes: 5GiB, free_disk_bytes: 7}\nsegments: [{}]").pass()
+	for minor, storage := range []*plugins.Storage{nil, {TopicBytes: 5 << 30, FreeDiskBytes: 7}} {
+		m.ABIMinor = minor
+		module, err := wasm.Attach(module, m)
+		if err != nil {
+			t.Fatal(err)
+		}
+		seen := *pass
+		seen.Storage = storage
+		want := reader{}.retain(&seen)
+		run(t, h, module, "", func(r *wasm.Run) {
+			if got, err := r.Retain(pass); err != nil || got[0].Arg != le.Uint32(want[len(want)-4:]) {
+				t.Errorf("abi_minor %d: got %+v, %v, want % x", minor, got, err, want)
+			}
+		})
+	}
+}

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
+	"github.com/strandline-io/strandline/plugins/sdk"
+)
+
+func policyAttachCommand() *cobra.Command {
+	var manifestFile, output string
+	cmd := &cobra.Command{
+		Use:   "attach FILE.wasm",
+		Short: "Embed a manifest in a module built with your own tools; needs no node",
+		Long: `Embeds the manifest, replacing any existing one, and validates the module. The result is
+written to NAME.wasm next to the manifest unless --output is set. Sign it afterwards.`,
+		Example: "  strandline policy attach target/wasm32-unknown-unknown/release/policy.wasm\n  strandline policy attach out.wasm --manifest keep/policy.json --output keep.wasm",
+		Args:    exactly("the module file"),
+		RunE: func(c *cobra.Command, args []string) error {
+			m, err := author.ReadManifest(manifestFile)
+			if err != nil {
+				return usageError{fmt.Errorf("--manifest: %w", err)}
+			}
+			to := cmp.Or(output, author.Project{Dir: filepath.Dir(manifestFile), Manifest: m}.Module())
+			module, err := author.Attach(args[0], m, to)
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(c.OutOrStdout(), "wrote %s: %s@%s, %s\n", to, m.Name, m.Version, humanBytes(int64(len(module))))
+			return err
+		},
+	}
+	cmd.Flags().StringVar(&manifestFile, "manifest", sdk.Manifest, "manifest to embed")
+	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write")
+	return cmd
+}

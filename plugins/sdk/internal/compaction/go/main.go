@@ -1,0 +1,53 @@
+// This policy keeps the latest record of each key, and erases keys that start with one of the
+// configured prefixes.
+package main
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+
+	"github.com/strandline-io/strandline/plugins/sdk/go/tlp"
+)
+
+// Indexes into "reasons" in policy.json.
+const (
+	superseded = 1
+	erased     = 2
+)
+
+type policy struct {
+	Prefixes []string `json:"prefixes"`
+}
+
+func init() { tlp.Compaction(&policy{}) }
+
+func main() {} // required by Go, never called
+
+func (p *policy) Valid() error {
+	if slices.Contains(p.Prefixes, "") {
+		return errors.New("prefixes: an empty prefix would erase every key")
+	}
+	return nil
+}
+
+func (p *policy) Compact(b *tlp.Batch, out *tlp.Verdicts) error {
+	for i, r := range b.Records() {
+		switch {
+		case r.Has(tlp.Superseded):
+			out.Drop(i, superseded)
+		case p.erases(b.Key(r)):
+			out.Drop(i, erased)
+		}
+	}
+	return nil
+}
+
+func (p *policy) erases(key []byte) bool {
+	for _, prefix := range p.Prefixes {
+		if bytes.HasPrefix(key, []byte(prefix)) {
+			return true
+		}
+	}
+	return false
+}
