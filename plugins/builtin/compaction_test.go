@@ -1,6 +1,8 @@
 package builtin
 
 import (
+	"encoding/json"
+	"fmt"
 	"reflect"
 	"slices"
 	"testing"
@@ -53,13 +55,36 @@ func TestCompactionPolicies(t *testing.T) {
 	}
 }
 
+func TestKeyPrefixWithThousandsOfPrefixes(t *testing.T) {
+	const customers = 4096
+	var prefixes []string
+	b := &plugins.Batch{Now: 1, CleanBefore: customers}
+	for i := range customers {
+		key := fmt.Sprintf("customer/%d/", i*1237%customers)
+		b.Records = append(b.Records, plugins.Record{Offset: tiers.Offset(i), Key: []byte(key + "email")})
+		if i%8 != 0 {
+			prefixes = append(prefixes, key)
+		}
+	}
+	settings, _ := json.Marshal(map[string][]string{"prefixes": prefixes})
+	verdicts, err := ask(t, openHost(t), "key-prefix", string(settings)).Compact(b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, v := range verdicts {
+		if v.Drop != (i%8 != 0) {
+			t.Fatalf("%s: drop=%t", b.Records[i].Key, v.Drop)
+		}
+	}
+}
+
 // FuzzCompactionModules checks that each module accepts the same settings and returns the same
 // verdicts as its Go implementation. It also exercises the settings parser of the C SDK.
 func FuzzCompactionModules(f *testing.F) {
 	for _, settings := range []string{
 		``, `{"age_ms":0}`, `{"age_ms":-1}`, `{"age_ms":"1d"}`, `{"age_ms":[1]}`, `{"prefixes":[]}`, `{"prefixes":[""]}`,
 		`{"prefixes":null}`, `{"prefixes":"c"}`, `{"prefixes":["c",1]}`, `{"prefixes":[["c"]]}`, `{"prefixes":["c/1/"]}`,
-		`{"prefixes":["c"],"z":{}}`, `{"prefixes":["\"\\,]\n\u0000\u2028é","future"]}`,
+		`{"prefixes":["c/1/a","f","c","c"]}`, `{"prefixes":["c"],"z":{}}`, `{"prefixes":["\"\\,]\n\u0000\u2028é","future"]}`,
 	} {
 		f.Add([]byte(settings))
 	}
