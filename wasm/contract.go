@@ -104,7 +104,7 @@ func manifestOf(m *meter.Module) (plugins.Manifest, error) {
 	return man, nil
 }
 
-// Attach returns a copy of the module with the manifest, which replaces any existing one.
+// Attach adds a manifest to a module that has none. See also SetManifest.
 func Attach(module []byte, manifest plugins.Manifest) ([]byte, error) {
 	if err := manifest.Valid(); err != nil {
 		return nil, err
@@ -113,7 +113,12 @@ func Attach(module []byte, manifest plugins.Manifest) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return meter.AppendCustom(withoutManifest(module), abi.ManifestSection, raw), nil
+	return meter.AppendCustom(module, abi.ManifestSection, raw), nil
+}
+
+// SetManifest returns a copy of the module with the manifest, which replaces any existing one.
+func SetManifest(module []byte, manifest plugins.Manifest) ([]byte, error) {
+	return Attach(withoutManifest(module), manifest)
 }
 
 // withoutManifest removes manifest sections. It returns a malformed module unchanged, because

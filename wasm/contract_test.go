@@ -37,8 +37,8 @@ func TestEveryWASIFunctionLinks(t *testing.T) {
 	}
 }
 
-// FuzzAttach checks that attaching a manifest twice has the same result as attaching it once.
-func FuzzAttach(f *testing.F) {
+// FuzzSetManifest checks that attaching a manifest twice has the same result as attaching it once.
+func FuzzSetManifest(f *testing.F) {
 	guest, err := os.ReadFile("testdata/guest.wasm")
 	if err != nil {
 		f.Fatal(err)
@@ -46,15 +46,15 @@ func FuzzAttach(f *testing.F) {
 	f.Add(guest)
 	f.Add(guest[:100])
 	f.Fuzz(func(t *testing.T, module []byte) {
-		once, err := Attach(module, manifest())
+		once, err := SetManifest(module, manifest())
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := Inspect(once); err != nil {
 			return
 		}
-		if twice, err := Attach(once, manifest()); err != nil || !bytes.Equal(once, twice) {
-			t.Errorf("the second Attach changed the module: %v", err)
+		if twice, err := SetManifest(once, manifest()); err != nil || !bytes.Equal(once, twice) {
+			t.Errorf("the second SetManifest changed the module: %v", err)
 		}
 	})
 }

@@ -39,7 +39,8 @@ func TestPolicyOfAnAuthor(t *testing.T) {
 	}
 	run("policy test", "policy", "new", "--lang", "go", project)
 	run("ok    ages", "policy", "test", project)
-	run("retention", "policy", "bench", project)
+	run("wrote "+module, "policy", "attach", module, "--manifest", filepath.Join(project, "policy.json"))
+	run("retention", "policy", "bench", "--module", module)
 	stranger, trusted := sign(), sign() // the second signature replaces the first
 	run("E_SIG", "policy", "verify", module, "--keys", stranger)
 	run("signed by one of your keys", "policy", "verify", module, "--keys", stranger+","+trusted)

@@ -45,7 +45,7 @@ func Attach(from string, manifest plugins.Manifest, to string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if module, err = wasm.Attach(module, manifest); err != nil {
+	if module, err = wasm.SetManifest(module, manifest); err != nil {
 		return nil, err
 	}
 	if _, err := wasm.Inspect(module); err != nil {

@@ -132,7 +132,7 @@ func parseCases(raw []byte, name string) ([]Case, error) {
 			return out, nil
 		}
 		if err != nil {
-			return nil, err
+			return nil, withSyntaxHint(err, raw)
 		}
 		if c == nil { // an empty document
 			continue
@@ -147,6 +147,21 @@ func parseCases(raw []byte, name string) ([]Case, error) {
 		}
 		out = append(out, *c)
 	}
+}
+
+// withSyntaxHint points to copy-and-paste mistakes that the YAML parser's errors do not name.
+func withSyntaxHint(err error, raw []byte) error {
+	for i, line := range strings.Split(string(raw), "\n") {
+		switch line = strings.TrimLeft(line, " "); {
+		case strings.HasPrefix(line, "\t"):
+			return fmt.Errorf("%w (line %d is indented with a tab; use spaces)", err, i+1)
+		case strings.HasPrefix(line, "```"):
+			return fmt.Errorf("%w (line %d is a Markdown fence; remove it)", err, i+1)
+		case strings.HasPrefix(line, "\u00a0") || strings.Contains(line, ":\u00a0"):
+			return fmt.Errorf("%w (line %d has a no-break space; use a plain space)", err, i+1)
+		}
+	}
+	return err
 }
 
 func (c *Case) valid() error {

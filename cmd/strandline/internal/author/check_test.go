@@ -61,6 +61,9 @@ func TestCasesThatMakeNoSense(t *testing.T) {
 		"records: [{value: {a: 1}}]":                  "put JSON in quotes",
 		"records: [{times: -1}]":                      "times is -1",
 		"records: [{age: 1d, timestamp: 2027-01-01}]": "either age or timestamp",
+		"records:\n\t- {}":                            "line 2 is indented with a tab",
+		"```yaml":                                     "Markdown fence",
+		"records:\u00a0[{}]":                          "no-break space",
 		"segments: [{colour: red}]":                   "colour",
 	} {
 		if _, err := parseCases([]byte(text), "test"); err == nil || !strings.Contains(err.Error(), want) {

@@ -101,7 +101,7 @@ func readsStorage(t *testing.T, h *wasm.Host, module []byte, m plugins.Manifest)
 	pass := parseCase(t, "partition: {topic_bytes: 5GiB, free_disk_bytes: 7}\nsegments: [{}]").pass()
 	for minor, storage := range []*plugins.Storage{nil, {TopicBytes: 5 << 30, FreeDiskBytes: 7}} {
 		m.ABIMinor = minor
-		module, err := wasm.Attach(module, m)
+		module, err := wasm.SetManifest(module, m)
 		if err != nil {
 			t.Fatal(err)
 		}
