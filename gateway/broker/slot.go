@@ -351,7 +351,7 @@ func (b *Broker) serve(ctx context.Context, s *slot, owner *partition.Owner, ope
 func (b *Broker) deps(id partition.Identity) partition.Deps {
 	var policies partition.Policies
 	if b.o.Policies != nil {
-		policies = noting{b.o.Policies, b}
+		policies = b.withPolicyInputs(noting{b.o.Policies, b})
 	}
 	return partition.Deps{
 		FS:          b.o.FS,

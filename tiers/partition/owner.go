@@ -215,6 +215,8 @@ type Owner struct {
 	fenceOnce sync.Once
 	fence     chan struct{} // closed after fenced was set
 
+	remoteOnly atomic.Pointer[remoteOnlySize] // cache of TotalBytes
+
 	closeOnce sync.Once
 	closing   chan struct{}
 	closeCtx  context.Context // of the first Close; set before closing is closed

@@ -1,0 +1,171 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// manifestSource is an optional capability of Policies.
+type manifestSource interface {
+	ManifestOf(ctx context.Context, p partition.Policy, dryRun bool) (plugins.Manifest, error)
+}
+
+// policyInputs adds the inputs that the partition loop cannot supply to the passes of one
+// partition, if the policy's manifest requests them. It modifies the pass in place, so that the
+// journal records them.
+type policyInputs struct {
+	partition.Policies
+	b         *Broker
+	manifests manifestSource
+	first     atomic.Pointer[map[segmentVersion]int64] // cached first timestamps; copy on write
+}
+
+// segmentVersion changes when a segment is appended to, trimmed, compacted or purged.
+type segmentVersion struct {
+	history   tiers.HistoryID
+	from, end tiers.Offset
+	size      int64
+}
+
+func (b *Broker) withPolicyInputs(next partition.Policies) partition.Policies {
+	manifests, ok := b.o.Policies.(manifestSource)
+	if !ok {
+		return next
+	}
+	in := &policyInputs{Policies: next, b: b, manifests: manifests}
+	in.first.Store(&map[segmentVersion]int64{})
+	return in
+}
+
+// Retain implements partition.Policies.
+func (in *policyInputs) Retain(ctx context.Context, p partition.Policy, pass *plugins.Pass) (partition.Answer, error) {
+	return in.invoke(ctx, p, pass, in.Policies.Retain)
+}
+
+// Shadow implements partition.Policies.
+func (in *policyInputs) Shadow(ctx context.Context, p partition.Policy, pass *plugins.Pass) (partition.Answer, error) {
+	own := *pass // the original remains the input of the active policy
+	own.Segments = slices.Clone(pass.Segments)
+	return in.invoke(ctx, p, &own, in.Policies.Shadow)
+}
+
+type policyCall func(context.Context, partition.Policy, *plugins.Pass) (partition.Answer, error)
+
+func (in *policyInputs) invoke(ctx context.Context, p partition.Policy, pass *plugins.Pass, call policyCall) (partition.Answer, error) {
+	m, loadErr := in.manifests.ManifestOf(ctx, p, pass.Flags&plugins.PassDryRun != 0)
+	if loadErr != nil {
+		// The catalog counts and journals a load failure when the policy is called. If the policy
+		// has loaded in the meantime, its decisions rest on incomplete input and are discarded.
+		_, err := call(ctx, p, pass)
+		if err == nil {
+			err = plugins.Fail(plugins.Busy, "the policy was loaded during the pass")
+		}
+		return partition.Answer{}, err
+	}
+	if err := in.complete(ctx, m, pass); err != nil {
+		return partition.Answer{}, err
+	}
+	return call(ctx, p, pass)
+}
+
+func (in *policyInputs) complete(ctx context.Context, m plugins.Manifest, pass *plugins.Pass) error {
+	if m.ABIMinor >= 1 {
+		pass.Storage = &plugins.Storage{TopicBytes: in.b.topicBytes(pass.Topic), FreeDiskBytes: -1}
+		if room := in.b.o.Disk.Room(); room.Total > 0 {
+			pass.Storage.FreeDiskBytes = room.Free
+		}
+	}
+	if m.Needs.FirstTimestamp {
+		return in.addFirstTimestamps(ctx, pass)
+	}
+	return nil
+}
+
+// topicBytes returns the size of a topic, or -1 unless all its partitions are open on this node.
+func (b *Broker) topicBytes(topic string) int64 {
+	e, ok := b.Catalog().byName[topic]
+	if !ok {
+		return -1
+	}
+	var total int64
+	for _, s := range e.slots {
+		size := int64(-1)
+		if owner := s.state.Load().owner; owner != nil {
+			size = owner.TotalBytes()
+		}
+		if size < 0 {
+			return -1
+		}
+		total += size
+	}
+	return total
+}
+
+// addFirstTimestamps fails the pass if a segment cannot be read, because a policy could mistake
+// -1 for a very old timestamp. The next pass continues from the cache.
+func (in *policyInputs) addFirstTimestamps(ctx context.Context, pass *plugins.Pass) error {
+	owner, err := in.b.Owner(pass.Topic, pass.Partition)
+	if err != nil {
+		return plugins.Fail(plugins.Busy, "read first timestamps: %w", err)
+	}
+	history, cached, current := owner.View().History, *in.first.Load(), map[segmentVersion]int64{}
+	defer in.first.Store(&current)
+	for i := range pass.Segments {
+		s := &pass.Segments[i]
+		key := segmentVersion{history, max(s.Base, pass.LogStart), min(s.End, pass.HighWatermark), s.Size}
+		ts, ok := cached[key]
+		if !ok {
+			ts, err = in.firstTimestamp(ctx, owner, key.from, key.end)
+		}
+		if err != nil {
+			maps.Copy(current, cached)
+			err = fmt.Errorf("read the first timestamp of segment %d: %w", s.Base, err)
+			if ctx.Err() != nil || tiers.KindOf(err) == tiers.OffsetOutOfRange {
+				return plugins.Fail(plugins.Busy, "%w", err)
+			}
+			return err
+		}
+		s.FirstTimestamp, current[key] = ts, ts
+	}
+	return nil
+}
+
+// firstTimestamp returns the timestamp of the first record in [from,end), or -1 if there is none.
+// It decodes the record because the batch header may hold a delete horizon instead (KIP-534).
+func (in *policyInputs) firstTimestamp(ctx context.Context, owner *partition.Owner, from, end tiers.Offset) (int64, error) {
+	ts, found := int64(-1), false
+	for from < end && !found {
+		res, err := owner.Read(ctx, partition.ReadRequest{From: from, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: 1, MinOne: true})
+		if err != nil || len(res.Records) == 0 {
+			return -1, err
+		}
+		h, err := batch.Parse(res.Records)
+		if err != nil {
+			return -1, err
+		}
+		dec, release, err := in.b.o.Disk.Inspector(ctx)
+		if err != nil {
+			return -1, err
+		}
+		err = dec.Records(res.Records, func(r batch.Record) bool {
+			if found = r.Offset >= from && r.Offset < end; found {
+				ts = r.Timestamp
+			}
+			return !found
+		})
+		release()
+		if err != nil {
+			return -1, err
+		}
+		from = h.Next()
+	}
+	return ts, nil
+}
