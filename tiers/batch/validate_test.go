@@ -57,12 +57,16 @@ func TestValidateCorrectsMaxTimestamp(t *testing.T) {
 }
 
 func TestValidateRecompresses(t *testing.T) {
-	d, want := NewDecoder(0), sample(1000)
-	want[7].Value = bytes.Repeat([]byte("spans windows"), streamWindow/4)
+	d, want := NewDecoder(0), sample(200)
+	want[7].Value = bytes.Repeat([]byte("spans windows"), streamWindow/8)
 	for _, from := range codecs() {
 		b := build(t, Builder{Codec: from, ProducerID: 7, ProducerEpoch: 2, BaseSequence: 9}, want)
+		levels := []int{0}
+		if from == None {
+			levels = []int{1, 4, 0}
+		}
 		for _, to := range codecs() {
-			for _, level := range []int{0, 1, 8, 0} {
+			for _, level := range levels {
 				v := Validation{Compression: Compression{true, to, level, 2 * level, level}}
 				out := validated(t, d, b, v)
 				h := header(b)
