@@ -17,3 +17,9 @@ func TestConformance(t *testing.T) {
 		return model.New(model.Options{Now: o.Now, Rand: o.Rand})
 	}})
 }
+
+func TestSealConformance(t *testing.T) {
+	controltest.RunSeal(t, controltest.Engine{Open: func(_ testing.TB, o controltest.Options) control.Store {
+		return model.New(model.Options{Now: o.Now, Rand: o.Rand})
+	}})
+}

@@ -62,3 +62,5 @@ func TestSQLiteAgainstModel(t *testing.T) {
 	}}
 	controltest.Differential(t, engine(onMem), oracle)
 }
+
+func TestSealConformance(t *testing.T) { controltest.RunSeal(t, engine(onMem)) }

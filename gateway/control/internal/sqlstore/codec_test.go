@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -150,6 +151,9 @@ func FuzzLineage(f *testing.F) {
 
 func FuzzTopic(f *testing.F) {
 	f.Add(encodeTopic(topic()))
+	sealed := topic()
+	sealed.Partitions[0].Seal = seal.State{Phase: seal.Phase2, Offset: 100, Epoch: 3, Lineage: lineage(), Lost: []seal.Range{{From: 5, End: 9}}}
+	f.Add(encodeTopic(sealed))
 	f.Add(encodeTopic(control.Topic{Name: strings.Repeat("n", 249)}.Clone()))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := decodeTopic(b)

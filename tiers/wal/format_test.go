@@ -1,0 +1,88 @@
+package wal
+
+import (
+	"bytes"
+	"os"
+	"testing"
+	"time"
+)
+
+// sample returns a WAL object, a commit log with every kind of event, and the resulting checkpoint.
+func sample() (object, commitLog, checkpoint []byte) {
+	data, h := build(producer(0), "a")
+	h.BaseOffset = 100
+	f := flush{}
+	f.assemble([]*Pending{{log: &Log{}, data: data}})
+	x := newIndex()
+	var encoded [][]byte
+	for i, events := range [][]event{
+		{{kind: eventCreate, Partition: switched(0)}, {kind: eventCreate, Partition: switched(1)}, {kind: eventClose, Partition: switched(2)}, {kind: eventCreate, Partition: switched(3)}},
+		{{kind: eventAppend, Partition: switched(0), batches: []placedBatch{{h, headerSize}}}},
+		{{kind: eventRegister, Partition: switched(0)}, {kind: eventSkip, Partition: switched(1), offset: 500}, {kind: eventDrop, Partition: switched(3)}},
+		{{kind: eventPrune, Partition: switched(0), offset: 105}},
+	} {
+		e := &entry{position: position{2, int64(i + 1)}, published: int64(i), events: events}
+		if events[0].kind == eventAppend {
+			e.object, e.size = objectID{1}, int64(len(f.data))
+		}
+		encoded = append(encoded, encode(magicEntry, e.layout))
+		x.apply(e, time.Time{})
+	}
+	return f.data, encodeCommitLog(encoded), encode(magicCheckpoint, x.checkpoint().layout)
+}
+
+func TestGoldenFormats(t *testing.T) {
+	object, commitLog, checkpoint := sample()
+	for name, got := range map[string][]byte{"object": object, "commit-log": commitLog, "checkpoint": checkpoint} {
+		path := "testdata/" + name + "-1.0.golden"
+		if os.Getenv("STRANDLINE_TEST_UPDATE") != "" {
+			os.WriteFile(path, got, 0o644)
+		}
+		if want, err := os.ReadFile(path); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("the stored format differs from %s (%v)", path, err)
+		}
+	}
+	replayed := newIndex()
+	entries, err := decodeCommitLog(commitLog)
+	loaded, lerr := decodeCheckpoint(checkpoint)
+	if err != nil || lerr != nil {
+		t.Fatal(err, lerr)
+	}
+	for _, e := range entries {
+		replayed.apply(e, time.Time{})
+	}
+	for _, x := range []*index{replayed, loaded} {
+		if !bytes.Equal(encode(magicCheckpoint, x.checkpoint().layout), checkpoint) {
+			t.Error("decoding changed the index")
+		}
+	}
+}
+
+// FuzzDecode gives arbitrary bodies a valid header. What decodes must apply and encode stably.
+func FuzzDecode(f *testing.F) {
+	_, commitLog, checkpoint := sample()
+	entries, _ := decodeCommitLog(commitLog)
+	for _, e := range entries {
+		f.Add(encode(magicEntry, e.layout)[headerSize:])
+	}
+	f.Add(commitLog[headerSize:])
+	f.Add(checkpoint[headerSize:])
+	f.Fuzz(func(t *testing.T, b []byte) {
+		wrap := func(magic string) []byte { return putHeader(magic, append(make([]byte, headerSize), b...)) }
+		decodeCommitLog(b)
+		decodeCommitLog(wrap(magicCommitLog))
+		if x, err := decodeCheckpoint(wrap(magicCheckpoint)); err == nil {
+			x.checkpoint()
+		}
+		e, err := decodeEntry(wrap(magicEntry))
+		if err != nil {
+			return
+		}
+		raw := encode(magicEntry, e.layout)
+		if again, err := decodeEntry(raw); err != nil || !bytes.Equal(encode(magicEntry, again.layout), raw) {
+			t.Fatal("the entry changed in a round trip:", err)
+		}
+		x, _ := decodeCheckpoint(checkpoint)
+		x.apply(e, time.Time{})
+	})
+}
