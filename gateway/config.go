@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
@@ -28,6 +29,7 @@ type Config struct {
 	Groups   groups.Limits
 	Policies PoliciesConfig
 	Diskless wal.Config
+	Cleaner  partition.CleanerLimits
 
 	DiskMinFree      int64
 	CopyWorkers      int64
@@ -108,6 +110,7 @@ func DefaultConfig() Config {
 			Session: 45 * time.Second, Interval: 5 * time.Second, KeepOffsets: 7 * 24 * time.Hour, CheckEvery: 10 * time.Minute,
 		},
 		DiskMinFree:      256 << 20,
+		Cleaner:          partition.CleanerLimits{MapBytes: partition.DefaultCleanerMapBytes, CheckInterval: partition.DefaultCleanerInterval},
 		CopyWorkers:      4,
 		BucketHedge:      true,
 		ClaimLease:       30 * time.Second,
@@ -184,6 +187,9 @@ func (c *Config) nodeSettings() []setting {
 		text("cache.dir", &c.CacheDir, "Directory for cache.disk_bytes, of this node alone, best on a disk of its own. Empty: the folder cache in the data directory."),
 		duration("snapshot_interval", &c.SnapshotInterval, time.Second, 24*time.Hour, "How often the whole control plane is written to the bucket. Changes of topics go there at once."),
 		duration("retention_check_interval", &c.RetentionCheck, 100*time.Millisecond, 24*time.Hour, "How often each partition looks for records that retention deletes, Kafka's log.retention.check.interval.ms."),
+		number("cleaner.map_bytes", &c.Cleaner.MapBytes, 1<<10, 64<<30, "Size of the log cleaner's key map, Kafka's log.cleaner.dedupe.buffer.size. A key takes 30 bytes; a pass with more keys takes several rounds."),
+		rate("cleaner.bytes_per_second", &c.Cleaner.BytesPerSecond, "Limit on the bytes that the log cleaner reads and writes, Kafka's log.cleaner.io.max.bytes.per.second. 0: no limit. The remote.* limits also apply."),
+		duration("cleaner.check_interval", &c.Cleaner.CheckInterval, 100*time.Millisecond, 24*time.Hour, "How often each compacted partition checks whether it needs a pass, Kafka's log.cleaner.backoff.ms."),
 		duration("drain_timeout", &c.DrainTimeout, time.Second, time.Hour, "How long a stop may take before what is under way is cut off. Nothing acknowledged is lost."),
 		choice("log.level", &c.LogLevel, []string{"trace", "debug", "info", "warn", "error"}, "Least level of messages that are logged."),
 		choice("log.format", &c.LogFormat, []string{"json", "text"}, "Form of log lines on standard error."),

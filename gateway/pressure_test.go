@@ -41,8 +41,10 @@ func TestPressureMetrics(t *testing.T) {
 		}
 	}
 	want := `
-# HELP strandline_jobs Jobs of partitions by kind (copy, remove, raise, rows, poll, progress, policy, wal) and state (running, waiting).
+# HELP strandline_jobs Jobs of partitions by kind (copy, remove, raise, rows, poll, progress, policy, wal, compact) and state (running, waiting).
 # TYPE strandline_jobs gauge
+strandline_jobs{kind="compact",state="running"} 0
+strandline_jobs{kind="compact",state="waiting"} 0
 strandline_jobs{kind="copy",state="running"} 0
 strandline_jobs{kind="copy",state="waiting"} 0
 strandline_jobs{kind="remove",state="running"} 0

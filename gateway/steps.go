@@ -334,6 +334,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 		Disk:              n.disk,
 		Scheduler:         n.d.Scheduler,
 		Policies:          n.policies,
+		Cleaner:           n.cleanerDeps(),
 		Metrics:           partition.NewMetrics(n.d.Registry),
 		Log:               n.d.Log.Named("broker"),
 		Defaults:          n.c.Topics.Defaults,

@@ -261,8 +261,8 @@ func order(a, b *tiers.RemoteSegment) int {
 	return cmp.Or(cmp.Compare(a.Base, b.Base), slices.Compare(a.ID[:], b.ID[:]))
 }
 
-// newer compares by copier's epoch and time: of equal spans the one that was
+// newer compares by copier's epoch, generation and time: of equal spans the one that was
 // written last is read.
 func newer(a, b *tiers.RemoteSegment) int {
-	return cmp.Or(cmp.Compare(a.CopierEpoch, b.CopierEpoch), a.CreatedAt.Compare(b.CreatedAt), slices.Compare(a.ID[:], b.ID[:]))
+	return cmp.Or(cmp.Compare(a.CopierEpoch, b.CopierEpoch), cmp.Compare(a.Generation, b.Generation), a.CreatedAt.Compare(b.CreatedAt), slices.Compare(a.ID[:], b.ID[:]))
 }

@@ -69,6 +69,10 @@ type RemoteSegment struct {
 	CRC32C       uint32
 	HasAborted   bool // its transaction index is not empty
 
+	// Generation is 0 for an uploaded segment. A segment written by the log cleaner has a higher
+	// generation than the segments that it replaces, and its range contains theirs.
+	Generation int64
+
 	CopierEpoch LeaderEpoch // leader epoch of the node that copied it
 	Copier      NodeID
 	CreatedAt   time.Time // when CopyStarted was written, UTC
@@ -79,6 +83,8 @@ func (s RemoteSegment) Valid() error {
 	switch {
 	case s.Base < 0 || s.End <= s.Base:
 		return fmt.Errorf("segment %s: range [%d,%d) is empty or negative", s.ID, s.Base, s.End)
+	case s.Generation < 0:
+		return fmt.Errorf("segment %s: generation %d is negative", s.ID, s.Generation)
 	case s.Size <= 0 && s.State == CopyFinished:
 		return fmt.Errorf("segment %s: size %d", s.ID, s.Size)
 	case len(s.Epochs) == 0 || s.Epochs[0].Start != s.Base || s.Epochs[len(s.Epochs)-1].Start >= s.End:

@@ -41,7 +41,7 @@ func topicCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "topic", Short: "Create, list, describe, configure, copy, trim and delete topics of a running node"}
 	group(cmd)
 	cmd.AddCommand(topicCreateCommand(), topicListCommand(), topicDescribeCommand(), topicConfigCommand(), topicRollCommand(), topicCopyCommand(), topicTrimCommand(), topicRetainCommand(), topicPurgeCommand(), topicDeleteCommand(), topicReopenCommand())
-	cmd.AddCommand(topicSwitchCommand())
+	cmd.AddCommand(topicSwitchCommand(), topicCompactCommand())
 	return cmd
 }
 
@@ -75,9 +75,7 @@ func topicCreateCommand() *cobra.Command {
 				_, err = fmt.Fprintf(c.OutOrStdout(), "topic %s could be created\n", args[0])
 				return err
 			}
-			if _, err = fmt.Fprintf(c.OutOrStdout(), "created topic %s, partitions: %d, id %s\n", t.Name, t.Partitions, t.ID); err == nil && strings.Contains(configs["cleanup.policy"], "compact") {
-				_, err = fmt.Fprintln(c.OutOrStdout(), "this version does not compact yet: all records of a key stay, not only the newest")
-			}
+			_, err = fmt.Fprintf(c.OutOrStdout(), "created topic %s, partitions: %d, id %s\n", t.Name, t.Partitions, t.ID)
 			return err
 		},
 	}

@@ -56,6 +56,9 @@ func (s *Server) routes() http.Handler {
 		"POST /v1/topics/{topic}/partitions/{partition}/copy":    s.copyPartition,
 		"POST /v1/topics/{topic}/partitions/{partition}/reopen":  s.reopenPartition,
 
+		"POST /v1/topics/{topic}/partitions/{partition}/compact":   s.compactPartition,
+		"GET /v1/topics/{topic}/partitions/{partition}/compaction": s.getCompaction,
+
 		"GET /v1/groups":                    s.listGroups,
 		"GET /v1/groups/{group}":            s.getGroup,
 		"DELETE /v1/groups/{group}":         s.deleteGroup,

@@ -68,6 +68,9 @@ type Options struct {
 	Metrics   *partition.Metrics // may be nil
 	Log       hclog.Logger
 
+	// Cleaner configures log compaction. Its Rewrites must be bound to Session (control.RewritesOf).
+	Cleaner partition.CleanerDeps
+
 	// What a bucket brings; all are zero without one.
 	Bucket  string // where it is, as clients may know
 	Journal Journal

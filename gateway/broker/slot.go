@@ -362,6 +362,7 @@ func (b *Broker) deps(id partition.Identity) partition.Deps {
 		Registry:    b.registry,
 		Scheduler:   b.o.Scheduler,
 		Policies:    policies,
+		Cleaner:     b.o.Cleaner,
 		MayDelete:   b.mayDelete,
 		RetainEvery: b.o.RetainEvery,
 		ReplicaLag:  b.o.ReplicaLag,

@@ -79,6 +79,7 @@ func TestKafkaDefaults(t *testing.T) {
 		"strandline.max.decompressed.batch.bytes":   {TypeInt, "536870912"},
 		"diskless.enable":                           {TypeBoolean, "false"},
 		"strandline.switch.local.hold.bytes":        {TypeLong, "10737418240"},
+		"strandline.compaction.survivor":            {TypeString, "offset"},
 		"strandline.legal.hold":                     {TypeBoolean, "false"},
 		"strandline.retention.policy":               {TypeString, ""},
 		"strandline.retention.policy.config":        {TypeString, ""},

@@ -47,13 +47,12 @@ const (
 	byKey         = "compact"
 )
 
-// cleanup is cleanup.policy. A compacted topic promises the newest record of each key:
-// this version keeps the older ones too.
+// cleanup is cleanup.policy.
 func cleanup() TopicSetting {
 	t := TopicSetting{
 		Name: cleanupPolicy, Broker: "log.cleanup.policy", Type: TypeList, Default: byRetention, Valid: "delete, compact, or both with a comma between them",
 		Doc: "What happens to old records. With delete they go by retention.*. With compact alone none goes by age or size, and each must have a key. " +
-			"**This version does not compact yet**: it keeps all records of a key, not only the newest.",
+			"Compaction keeps the latest record of each key, on local disk and in the bucket.",
 		apply: func(c *partition.Config, value string) { c.Keyed = slices.Contains(words(value), byKey) },
 	}
 	t.check = func(value string) (string, error) {

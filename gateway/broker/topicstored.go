@@ -24,10 +24,6 @@ func storedSettings() []TopicSetting {
 	list := []TopicSetting{
 		fixed(minInSync, minInSync, TypeInt, "1", "a single node holds one copy: set topics.accept_any_replication to accept more anyway",
 			"Copies that acks=all waits for. A single node holds one. With topics.accept_any_replication, larger values are accepted and act as 1."),
-		integer("delete.retention.ms", "log.cleaner.delete.retention.ms", TypeLong, "86400000", 0, math.MaxInt64, "How long compaction keeps tombstones.", nil),
-		integer("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", TypeLong, "0", 0, math.MaxInt64, "Age below which records are not compacted.", nil),
-		integer("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", TypeLong, forever, 1, math.MaxInt64, "Age at which records must be compacted.", nil),
-		ratio("min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", "0.5", "Share of a log that must be dirty before it is compacted."),
 		boolean("preallocate", "log.preallocate", "false", "Whether a new segment file is preallocated. Room is reserved as the log grows.", nil),
 		boolean("unclean.leader.election.enable", "unclean.leader.election.enable", "false", "Whether a replica that lags may lead. A single node has none.", nil),
 		list("leader.replication.throttled.replicas", "Replicas whose reads by followers are throttled."),

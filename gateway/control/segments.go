@@ -68,6 +68,7 @@ func FinishCopy(f partition.Fence, row *tiers.RemoteSegment, s tiers.RemoteSegme
 	}
 	s = CloneSegment(s)
 	s.State, s.CopierEpoch, s.Copier, s.CreatedAt = tiers.CopyFinished, row.CopierEpoch, row.Copier, row.CreatedAt
+	s.Generation = row.Generation
 	if err := checkFacts(op, place, f, s); err != nil {
 		return s, false, err
 	}
@@ -143,7 +144,7 @@ func sameFacts(a, b tiers.RemoteSegment) bool {
 	same := slices.Equal(a.Epochs, b.Epochs) && a.CreatedAt.Equal(b.CreatedAt)
 	return same && a.ID == b.ID && a.Partition == b.Partition && a.Gen == b.Gen && a.Base == b.Base && a.End == b.End &&
 		a.MaxTimestamp == b.MaxTimestamp && a.Size == b.Size && a.MetaSize == b.MetaSize && a.CRC32C == b.CRC32C &&
-		a.HasAborted == b.HasAborted && a.CopierEpoch == b.CopierEpoch && a.Copier == b.Copier
+		a.HasAborted == b.HasAborted && a.CopierEpoch == b.CopierEpoch && a.Copier == b.Copier && a.Generation == b.Generation
 }
 
 func segmentPlace(f partition.Fence, id tiers.SegmentID) string {

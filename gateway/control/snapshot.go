@@ -246,6 +246,7 @@ type segmentDoc struct {
 	MetaSize     int64              `json:"meta_size"`
 	CRC32C       uint32             `json:"crc32c"`
 	HasAborted   bool               `json:"has_aborted,omitempty"`
+	Generation   int64              `json:"generation,omitempty"`
 	CopierEpoch  tiers.LeaderEpoch  `json:"copier_epoch"`
 	Copier       tiers.NodeID       `json:"copier"`
 	CreatedAt    int64              `json:"created_at_ms"`
@@ -330,7 +331,7 @@ func segmentDocOf(s tiers.RemoteSegment) segmentDoc {
 	d := segmentDoc{
 		ID: s.ID, Topic: s.Partition.Topic, Index: s.Partition.Index, Gen: s.Gen, Base: s.Base, End: s.End, State: s.State,
 		MaxTimestamp: s.MaxTimestamp, Size: s.Size, MetaSize: s.MetaSize, CRC32C: s.CRC32C, HasAborted: s.HasAborted,
-		CopierEpoch: s.CopierEpoch, Copier: s.Copier, CreatedAt: s.CreatedAt.UnixMilli(),
+		Generation: s.Generation, CopierEpoch: s.CopierEpoch, Copier: s.Copier, CreatedAt: s.CreatedAt.UnixMilli(),
 	}
 	for _, e := range s.Epochs {
 		d.Epochs = append(d.Epochs, [2]int64{int64(e.Epoch), int64(e.Start)})
@@ -342,7 +343,7 @@ func (d segmentDoc) segment() tiers.RemoteSegment {
 	s := tiers.RemoteSegment{
 		ID: d.ID, Partition: tiers.PartitionID{Topic: d.Topic, Index: d.Index}, Gen: d.Gen, Base: d.Base, End: d.End, State: d.State,
 		MaxTimestamp: d.MaxTimestamp, Size: d.Size, MetaSize: d.MetaSize, CRC32C: d.CRC32C, HasAborted: d.HasAborted,
-		CopierEpoch: d.CopierEpoch, Copier: d.Copier, CreatedAt: time.UnixMilli(d.CreatedAt).UTC(),
+		Generation: d.Generation, CopierEpoch: d.CopierEpoch, Copier: d.Copier, CreatedAt: time.UnixMilli(d.CreatedAt).UTC(),
 	}
 	for _, e := range d.Epochs {
 		s.Epochs = append(s.Epochs, tiers.EpochStart{Epoch: tiers.LeaderEpoch(e[0]), Start: tiers.Offset(e[1])})

@@ -48,8 +48,11 @@ var arrows = map[string]string{
 	"tiers/remote/spool":      "tiers tiers/remote tiers/fsys",
 	"tiers/remote/buckettest": "tiers tiers/remote",
 	"tiers/wal":               "tiers tiers/batch tiers/local tiers/remote seal",
-	"tiers/partition":         "seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys tiers/local tiers/remote remoteindex plugins",
+	"tiers/partition":         "seal tiers/wal tiers tiers/batch tiers/plan tiers/fsys tiers/local tiers/remote remoteindex plugins tiers/internal/cleaner",
 	"wasm":                    "tiers plugins plugins/abi wasm/meter",
+
+	// Log compaction, independent of the tier.
+	"tiers/internal/cleaner": "tiers tiers/batch tiers/local plugins",
 
 	// Control-plane operations, shared by the SQL engines.
 	"gateway/control/internal/sqlstore": "seal tiers tiers/partition gateway/control",

@@ -74,19 +74,28 @@ func (b Builder) header(out []byte, recs []Record, newest int64) {
 	if b.ProducerID < 0 {
 		b.ProducerID, b.ProducerEpoch, b.BaseSequence = -1, -1, -1
 	}
+	Header{
+		BaseOffset: recs[0].Offset, LastOffsetDelta: int32(recs[len(recs)-1].Offset - recs[0].Offset), Count: int32(len(recs)),
+		LeaderEpoch: b.LeaderEpoch, Attributes: int16(b.attributes()), FirstTimestamp: recs[0].Timestamp, MaxTimestamp: newest,
+		ProducerID: b.ProducerID, ProducerEpoch: b.ProducerEpoch, BaseSequence: b.BaseSequence,
+	}.put(out)
+}
+
+// put writes h at the start of the batch out. It computes the length and the CRC from out.
+func (h Header) put(out []byte) {
 	be := binary.BigEndian
-	be.PutUint64(out, uint64(recs[0].Offset))
+	be.PutUint64(out, uint64(h.BaseOffset))
 	be.PutUint32(out[atLength:], uint32(len(out)-lengthEnd))
-	be.PutUint32(out[atLeaderEpoch:], uint32(b.LeaderEpoch))
+	be.PutUint32(out[atLeaderEpoch:], uint32(h.LeaderEpoch))
 	out[atMagic] = 2
-	be.PutUint16(out[atAttributes:], b.attributes())
-	be.PutUint32(out[atLastOffsetDelta:], uint32(recs[len(recs)-1].Offset-recs[0].Offset))
-	be.PutUint64(out[atFirstTimestamp:], uint64(recs[0].Timestamp))
-	be.PutUint64(out[atMaxTimestamp:], uint64(newest))
-	be.PutUint64(out[atProducerID:], uint64(b.ProducerID))
-	be.PutUint16(out[atProducerEpoch:], uint16(b.ProducerEpoch))
-	be.PutUint32(out[atBaseSequence:], uint32(b.BaseSequence))
-	be.PutUint32(out[atCount:], uint32(len(recs)))
+	be.PutUint16(out[atAttributes:], uint16(h.Attributes))
+	be.PutUint32(out[atLastOffsetDelta:], uint32(h.LastOffsetDelta))
+	be.PutUint64(out[atFirstTimestamp:], uint64(h.FirstTimestamp))
+	be.PutUint64(out[atMaxTimestamp:], uint64(h.MaxTimestamp))
+	be.PutUint64(out[atProducerID:], uint64(h.ProducerID))
+	be.PutUint16(out[atProducerEpoch:], uint16(h.ProducerEpoch))
+	be.PutUint32(out[atBaseSequence:], uint32(h.BaseSequence))
+	be.PutUint32(out[atCount:], uint32(h.Count))
 	be.PutUint32(out[atCRC:], checksum(out[atAttributes:]))
 }
 
@@ -107,13 +116,18 @@ func (b Builder) attributes() uint16 {
 // encode returns the records as they are before compression, and the newest
 // timestamp.
 func encode(recs []Record) (dst []byte, newest int64) {
+	return appendRecords(nil, recs, recs[0].Offset, recs[0].Timestamp)
+}
+
+// appendRecords encodes recs relative to a batch's base offset and base timestamp.
+func appendRecords(dst []byte, recs []Record, base tiers.Offset, baseTime int64) (_ []byte, newest int64) {
 	newest = recs[0].Timestamp
 	var body []byte
 	for _, r := range recs {
 		newest = max(newest, r.Timestamp)
 		body = append(body[:0], 0)
-		body = binary.AppendVarint(body, r.Timestamp-recs[0].Timestamp)
-		body = binary.AppendVarint(body, int64(r.Offset-recs[0].Offset))
+		body = binary.AppendVarint(body, r.Timestamp-baseTime)
+		body = binary.AppendVarint(body, int64(r.Offset-base))
 		body = appendNullable(body, r.Key)
 		body = appendNullable(body, r.Value)
 		body = binary.AppendVarint(body, int64(len(r.Headers)))

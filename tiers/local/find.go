@@ -188,7 +188,7 @@ func (s *segment) newestBatch(best *candidate, from, end tiers.Offset, toEnd boo
 	if _, at := s.newestTime(); toEnd && at >= from {
 		found := false
 		err := s.eachBatch(at, at+1, func(_ *walker, h batch.Header, _ int64) (bool, error) {
-			if found = h.BaseOffset >= from; found && h.MaxTimestamp > best.ts {
+			if found = h.BaseOffset >= from && h.Count > 0; found && h.MaxTimestamp > best.ts {
 				*best = candidate{s, h.BaseOffset, h.MaxTimestamp}
 			}
 			return false, nil
@@ -199,7 +199,7 @@ func (s *segment) newestBatch(best *candidate, from, end tiers.Offset, toEnd boo
 	}
 	return s.eachBatch(from, end, func(w *walker, h batch.Header, pos int64) (bool, error) {
 		ts := h.MaxTimestamp
-		if ts > best.ts && (h.BaseOffset < from || h.Next() > end) { // only some of its records count
+		if ts > best.ts && (h.BaseOffset < from || h.Next() > end || h.Count == 0) { // only some of its records count
 			b, err := w.view(pos, h.Size())
 			if err == nil {
 				_, ts, err = newestRecord(b, h, from, end)

@@ -88,6 +88,9 @@ func (p *opening) run() error {
 	if err := p.claimDir(); err != nil {
 		return err
 	}
+	if err := p.recoverSwap(); err != nil {
+		return err
+	}
 	bases, err := p.list()
 	if err != nil {
 		return err

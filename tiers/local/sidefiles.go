@@ -45,13 +45,13 @@ func (l *Log) writeSnapshot(at tiers.Offset, b []byte) error {
 
 // writeFile writes and syncs a file in place: whoever reads it after a crash
 // checks it.
-func (l *Log) writeFile(name string, b []byte) error {
-	f, err := l.o.FS.OpenFile(name, openCreate, filePerm)
+func (f folder) writeFile(name string, b []byte) error {
+	file, err := f.fs.OpenFile(name, openCreate, filePerm)
 	if err == nil {
-		if _, err = f.Write(b); err == nil {
-			err = f.Sync()
+		if _, err = file.Write(b); err == nil {
+			err = file.Sync()
 		}
-		if cerr := f.Close(); err == nil {
+		if cerr := file.Close(); err == nil {
 			err = cerr
 		}
 	}

@@ -56,6 +56,9 @@ func (l *Log) lower(point, start tiers.Offset, cut func() error) error {
 		l.flushed.Store(min(l.flushed.Load(), int64(point)))
 		l.high.Store(min(l.high.Load(), int64(point)))
 		l.truncs++
+		if err := l.resetCleanerCheckpoint(); err != nil {
+			return err
+		}
 		return cut()
 	})
 	switch {

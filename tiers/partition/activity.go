@@ -25,6 +25,7 @@ type activity interface {
 
 // activities holds the background activities of a partition.
 type activities struct {
+	cleaner   logCleaner
 	flusher   flusher
 	expirer   producerExpirer
 	roller    segmentRoller
@@ -57,6 +58,7 @@ func (a *activities) list() []registration {
 		{activity: &a.flusher},
 		{activity: &a.expirer},
 		{activity: &a.roller},
+		{activity: &a.cleaner},
 		{activity: &a.evictor},
 		{activity: &a.isr},
 		{activity: &a.logStart, leaderPlans: true},

@@ -172,7 +172,7 @@ func (r verifyCopiesDone) on(s *state) {
 	switch {
 	case s.offline() != nil:
 		return
-	case r.late || r.tokens != s.tokens():
+	case r.late || r.tokens != s.tokens() || r.replaced(s):
 		s.evictor.refresh(s)
 		return
 	}
@@ -189,6 +189,14 @@ func (r verifyCopiesDone) on(s *state) {
 	case !s.evictor.pending(s):
 		s.retention.clearFailures(s)
 	}
+}
+
+// replaced reports whether compaction has replaced one of the copies since the job was planned.
+func (r verifyCopiesDone) replaced(s *state) bool {
+	return slices.ContainsFunc(r.pieces, func(p remoteindex.Piece) bool {
+		now, _ := s.index.Find(p.From, s.authority().readable())
+		return now.Segment.Generation > p.Segment.Generation
+	})
 }
 
 // end is up to where the log is in the bucket for certain: a segment may be on its way

@@ -124,6 +124,9 @@ func (s *state) onFollow(asked Position, f Followed, hs []batch.Header) error {
 				return s.diskFailed("begin", err)
 			}
 		}
+		if err := s.fillCompacted(hs[0]); err != nil {
+			return s.diskFailed("append", err)
+		}
 		if err := s.local.Append(f.Records, hs); err != nil {
 			return s.diskFailed("append", err)
 		}
@@ -133,6 +136,25 @@ func (s *state) onFollow(asked Position, f Followed, hs []batch.Header) error {
 	}
 	s.leaderHighWatermark = max(s.leaderHighWatermark, f.HighWatermark)
 	return s.onLeaderStart(f.LogStart)
+}
+
+// fillCompacted appends an empty batch for the offsets before next that the leader has compacted
+// away. The cleaner keeps the first batch of every leader epoch, so no epoch starts among them.
+func (s *state) fillCompacted(next batch.Header) error {
+	end := s.local.LogEnd()
+	if next.BaseOffset <= end {
+		return nil
+	}
+	epoch := s.local.Lineage().EpochFor(end - 1)
+	if epoch == tiers.NoEpoch {
+		epoch = next.LeaderEpoch
+	}
+	gap := batch.Gap(end, next.BaseOffset, epoch)
+	h, err := batch.Parse(gap)
+	if err != nil {
+		return err
+	}
+	return s.local.Append(gap, []batch.Header{h})
 }
 
 // moved is why an answer to a fetch from asked must not be taken any more (T5). That

@@ -139,7 +139,9 @@ func (l *looping) start(s *state) {
 	for len(s.todo) > 0 && len(l.under) < cap(l.owner.outcomes) {
 		j := &started{job: s.todo[0]}
 		s.todo = s.todo[1:]
-		if _, reads := j.job.(pollJob); !reads { // whose callers know by themselves that the owner ends
+		switch j.job.(type) {
+		case pollJob, cleanJob: // Close cancels these instead of waiting for them
+		default:
 			l.under[j] = struct{}{}
 		}
 		outcomes, ctx, t := l.owner.outcomes, l.ctx, l.owner.tools()

@@ -9,6 +9,7 @@ import (
 // Metrics is where owners count. It is shared by all owners of a node. A nil
 // Metrics counts nothing.
 type Metrics struct {
+	cleaner          cleanerMetrics
 	appendSeconds    prometheus.Histogram
 	syncSeconds      prometheus.Histogram
 	appendBytes      prometheus.Counter
@@ -41,6 +42,7 @@ type Metrics struct {
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	seconds := prometheus.ExponentialBuckets(0.0001, 2.5, 14) // 0.1 ms to 15 s
 	m := &Metrics{
+		cleaner:         newCleanerMetrics(reg),
 		appendSeconds:   histogram("strandline_append_seconds", "Time from the call of an append to its acknowledgement.", seconds),
 		syncSeconds:     histogram("strandline_fsync_seconds", "Time of an fsync of a partition's log.", seconds),
 		appendBytes:     counter("strandline_append_bytes_total", "Bytes of acknowledged batches."),

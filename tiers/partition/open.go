@@ -154,6 +154,10 @@ func newState(id Identity, c Config, d Deps) *state {
 	if s.jitter == nil {
 		s.jitter = someOf
 	}
+	s.cleaner.deps = d.Cleaner
+	if c.Compaction.On {
+		s.cleaner.scheduleCheck(s)
+	}
 	s.policy.since, s.retention.clock.trusted = s.now(), s.now()
 	s.retention.at = s.now().Add(s.jitter(s.retention.every)) // not all partitions of a node at once
 	return s

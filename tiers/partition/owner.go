@@ -45,6 +45,7 @@ type Config struct {
 	MinInSync       int           // min.insync.replicas, of appends that ask for all
 	Retention       Retention
 	SwitchHoldBytes int64 // local bytes that a phase-1 leader keeps for lagging followers
+	Compaction      Compaction
 
 	Compression          batch.Compression // compression.type and its levels
 	MaxDecompressedBytes int64             // of one produced batch; 0: batch.DefaultMaxValidated
@@ -155,6 +156,7 @@ type Deps struct {
 	Registry  Registry
 	Policies  Policies // nil: this node runs none
 	Scheduler Scheduler
+	Cleaner   CleanerDeps
 	Cluster   string
 	// MayDelete is asked right before objects that rows name are deleted: whether
 	// this node's claim on the bucket still holds. An error means that nothing may
@@ -342,14 +344,24 @@ func (o *Owner) Configure(ctx context.Context, c Config) (err error) {
 		return err
 	}
 	var failed error
-	var moving <-chan struct{}
-	if err := o.do(ctx, "configure", func(s *state) { failed, moving = s.onConfigure(c), s.logStart.ended }); err != nil {
+	var moving, committing <-chan struct{}
+	if err := o.do(ctx, "configure", func(s *state) {
+		failed, moving = s.onConfigure(c), s.logStart.ended
+		committing = s.cleaner.committing
+	}); err != nil {
 		return err
 	}
 	if failed != nil {
 		return failed
 	}
 	o.config.Store(&c)
+	if c.Retention.LegalHold && committing != nil {
+		select {
+		case <-committing:
+		case <-ctx.Done():
+			return tiers.E(tiers.TimedOut, "configure", o.place, "compaction may still replace one segment: %w", context.Cause(ctx))
+		}
+	}
 	if !c.Retention.LegalHold || moving == nil {
 		return nil
 	}

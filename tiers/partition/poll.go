@@ -227,11 +227,15 @@ func (pl *poller) deliver(s *state, r pollDone) {
 	res := PollResult{
 		Records: r.records, Gen: s.id.Gen, From: r.from, Next: r.next, Skipped: r.skipped, LogStart: m.LogStart, End: m.LastStable,
 	}
-	if len(r.records) == 0 {
+	switch {
+	case len(r.records) > 0:
+		pl.known.gave(r.ask.Group, r.records[len(r.records)-1].Offset)
+	case r.next > r.from: // commit past a compacted tail, or the lag never reaches zero (CMP-K12)
+		r.epoch = s.authority().lineage.EpochFor(r.next - 1)
+	default:
 		pl.finish(r.ticket, res, nil)
 		return
 	}
-	pl.known.gave(r.ask.Group, r.records[len(r.records)-1].Offset)
 	if !r.ask.Commit {
 		pl.finish(r.ticket, res, nil)
 		return

@@ -11,8 +11,9 @@ import (
 // A reload never overlaps an upload, and the two share the uploader's backoff.
 type indexReloader struct {
 	noActivity
-	stale bool // the registry may have changes that the index lacks
-	busy  bool
+	stale     bool // the registry may have changes that the index lacks
+	busy      bool
+	overtaken bool // the cleaner changed rows after the reload in flight began
 }
 
 func (*indexReloader) jobBudget() int { return 1 }
@@ -53,14 +54,17 @@ type reloadDone struct {
 // the coverage that is derived from them must not mix two moments: a stale answer
 // is asked for again (F4).
 func (r reloadDone) on(s *state) {
-	s.reloader.busy = false
+	overtaken := s.reloader.overtaken
+	s.reloader.busy, s.reloader.overtaken = false, false
 	switch {
 	case s.offline() != nil:
 	case r.err != nil:
 		s.uploader.retry = s.uploader.retry.next(s.now(), s.jitter)
 		s.log.Debug("cannot read the rows of the remote segments", "error", r.err)
 		s.uploader.failWaiters(r.err)
+		notifyCompaction(&s.cleaner.waiting, CompactionResult{Err: r.err})
 		s.retention.notifyWaiters(tiers.E(copyKind(r.err), "apply retention", s.place, "it is not known what the bucket holds: %w", r.err))
+	case overtaken:
 	case r.tokens != s.tokens():
 	default:
 		s.reloader.stale, s.deleter.dirty = false, true
@@ -82,6 +86,8 @@ func (s *state) onRows(rows []tiers.RemoteSegment) {
 	}
 	for _, row := range rows {
 		switch ours := s.uploader.current != nil && s.uploader.current.seg.ID == row.ID; {
+		case row.State == tiers.CopyStarted && row.Generation > 0: // its commit may still be in flight
+			s.cleaner.unresolved = s.cleaner.deps.Rewrites != nil
 		case row.State == tiers.CopyStarted && !ours:
 			s.deleter.addLeftover(row)
 		case row.State == tiers.DeleteStarted:

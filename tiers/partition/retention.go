@@ -20,6 +20,7 @@ const (
 	reasonDisable   = "disable"   // remote storage was switched off
 	reasonLeftover  = "leftover"  // of a copy that failed
 	reasonDuplicate = "duplicate" // another copy covers it
+	reasonCompacted = "compacted" // replaced by a rewritten segment
 	reasonGone      = "gone"      // its objects were not there
 	reasonBelow     = "below"     // the log start passed it in an earlier life
 	reasonDiscarded = "discarded" // its records are not in the lineage that the seal recorded

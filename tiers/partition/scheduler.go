@@ -36,6 +36,8 @@ type Scheduler interface {
 //	consolidate.read  records are to be read from the WAL
 //	rebuild.start   a sealed log is to be rebuilt; nothing has changed yet
 //	prune.computed  a prune bound was chosen and is not committed yet
+//	clean.pass      a compaction pass is to run; clean.explain is a dry run
+//	clean.abort     unfinished rewrites of remote segments are to be aborted
 type Point struct {
 	Name      string
 	Partition tiers.TopicPartition
@@ -55,6 +57,7 @@ const (
 	commitJobs                // store the progress of polls: those that wait at the same time share a transaction
 	policyJobs                // ask policies: as long as those are loaded, and think
 	walJobs                   // read the WAL or rebuild a sealed log
+	cleanJobs                 // compact logs: one at a time, because each holds a key map
 	jobKinds
 )
 
@@ -88,6 +91,8 @@ func kindOf(p Point) jobKind {
 		return commitJobs
 	case "consolidate.read", "rebuild.start":
 		return walJobs
+	case "clean.pass", "clean.explain":
+		return cleanJobs
 	case "policy.ask":
 		return policyJobs
 	}
@@ -132,6 +137,7 @@ func NewPool(size int) *Pool {
 	p.kinds[copyJobs].size = max(size, 1)
 	p.kinds[removeJobs].size = removeWorkers
 	p.kinds[raiseJobs].size = raiseWorkers
+	p.kinds[cleanJobs].size = 1
 	p.kinds[rowJobs].size = rowWorkers
 	p.kinds[pollJobs].size = pollWorkers
 	p.kinds[commitJobs].size = commitWorkers
@@ -185,7 +191,7 @@ func (p *Pool) next(w *workers, done string) (topic string, f func()) {
 
 // Jobs is how many jobs of a kind run and wait.
 type Jobs struct {
-	Kind             string // copy, remove, raise, rows, poll, progress or policy
+	Kind             string // copy, remove, raise, rows, poll, progress, policy, wal or compact
 	Running, Waiting int
 }
 
@@ -194,7 +200,7 @@ func (p *Pool) Jobs() []Jobs {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	out := make([]Jobs, jobKinds)
-	for i, name := range [jobKinds]string{copyJobs: "copy", removeJobs: "remove", raiseJobs: "raise", rowJobs: "rows", pollJobs: "poll", commitJobs: "progress", policyJobs: "policy", walJobs: "wal"} {
+	for i, name := range [jobKinds]string{copyJobs: "copy", removeJobs: "remove", raiseJobs: "raise", rowJobs: "rows", pollJobs: "poll", commitJobs: "progress", policyJobs: "policy", cleanJobs: "compact", walJobs: "wal"} {
 		w := &p.kinds[i]
 		out[i] = Jobs{name, w.running, w.first.n + w.then.n}
 	}

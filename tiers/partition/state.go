@@ -87,6 +87,7 @@ func (s *state) tokens() tokens {
 
 // tools is what a worker may use. It never changes.
 type tools struct {
+	owner    *Owner // only for cleanJob
 	cache    *remote.Cache
 	registry Registry
 	policies Policies
@@ -98,6 +99,7 @@ type tools struct {
 
 func (o *Owner) tools() tools {
 	return tools{
+		owner: o,
 		cache: o.deps.Cache, registry: o.deps.Registry, policies: o.deps.Policies, now: o.deps.Now, may: o.deps.MayDelete, log: o, scan: o.deps.Disk.Scan,
 	}
 }

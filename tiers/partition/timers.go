@@ -55,7 +55,7 @@ type segmentRoller struct {
 // policy, which decides about closed segments only. Zero: never.
 func (ro *segmentRoller) nextDeadline(s *state) time.Time {
 	a := s.local.Active()
-	if s.config.Local.SegmentAge <= 0 || a.Size == 0 || !s.tiered() && s.config.Retention.Policy == (Policy{}) {
+	if s.config.Local.SegmentAge <= 0 || a.Size == 0 || !s.tiered() && s.config.Retention.Policy == (Policy{}) && s.config.Compaction.MaxLag == 0 {
 		return time.Time{}
 	}
 	first := a.FirstAppend

@@ -103,6 +103,7 @@ type Rebuilt struct {
 // behind it would be in no tier (B8).
 func Rebuild(f RebuildFacts) Rebuilt {
 	f.Gen = f.gen()
+	f.Found = retireReplaced(f)
 	r := Rebuilt{Gen: f.Gen, LogStart: f.LogStart}
 	good, known := r.sift(f)
 	lineage, start, end := authority(good)

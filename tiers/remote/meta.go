@@ -23,6 +23,9 @@ const (
 	metaMaxName    = 255    // cluster id and topic name
 )
 
+// metaMinorRewritten is the minor version whose header ends with the segment's generation.
+const metaMinorRewritten = 2
+
 // MaxMetaSize bounds a companion: readers refuse a bigger one before they
 // allocate for it. The largest part is the producer snapshot, 54 bytes for each
 // idempotent producer.
@@ -95,9 +98,13 @@ func EncodeMeta(m *SegmentMeta) ([]byte, error) {
 func appendMetaHeader(b []byte, m *SegmentMeta) []byte {
 	be, s := binary.BigEndian, &m.Segment
 	b = append(b, metaMagic...)
-	b = append(b, metaMajor, metaMinor)
+	minor, extension := byte(metaMinor), []byte(nil)
+	if s.Generation > 0 {
+		minor, extension = metaMinorRewritten, be.AppendUint64(nil, uint64(s.Generation))
+	}
+	b = append(b, metaMajor, minor)
 	b = be.AppendUint32(b, 0) // flags
-	b = be.AppendUint32(b, uint32(metaMinHeader+len(m.Cluster)+len(m.TopicName)))
+	b = be.AppendUint32(b, uint32(metaMinHeader+len(m.Cluster)+len(m.TopicName)+len(extension)))
 	b = appendName(b, m.Cluster)
 	b = append(b, s.Partition.Topic[:]...)
 	b = be.AppendUint32(b, uint32(s.Partition.Index))
@@ -114,6 +121,7 @@ func appendMetaHeader(b []byte, m *SegmentMeta) []byte {
 	b = be.AppendUint32(b, ChunkSize)
 	b = appendName(b, m.TopicName)
 	b = be.AppendUint16(b, sectionLast)
+	b = append(b, extension...)
 	return be.AppendUint32(b, CRC32C(b))
 }
 
@@ -196,7 +204,7 @@ func decodeMeta(b []byte) (*SegmentMeta, error) {
 	}
 	end := metaFixed + int(binary.BigEndian.Uint32(b[metaFixed-4:]))
 	m := &SegmentMeta{}
-	sections, err := m.readHeader(b[metaFixed:end])
+	sections, err := m.readHeader(b[metaFixed:end], b[5])
 	if err != nil {
 		return nil, err
 	}
@@ -278,7 +286,7 @@ func (f *fields) name() string {
 	return string(f.take(int(n)))
 }
 
-func (m *SegmentMeta) readHeader(b []byte) (sections int, err error) {
+func (m *SegmentMeta) readHeader(b []byte, minor byte) (sections int, err error) {
 	f, s := &fields{b: b}, &m.Segment
 	m.Cluster = f.name()
 	copy(s.Partition.Topic[:], f.take(16))
@@ -297,6 +305,9 @@ func (m *SegmentMeta) readHeader(b []byte) (sections int, err error) {
 	chunk := f.u32()
 	m.TopicName = f.name()
 	sections = int(f.u16())
+	if minor >= metaMinorRewritten && len(f.b) >= 8 {
+		s.Generation = f.i64()
+	}
 	switch {
 	case f.short:
 		return 0, fmt.Errorf("%w: the header is too short", ErrChecksum)

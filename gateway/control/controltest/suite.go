@@ -58,7 +58,8 @@ func Run(t *testing.T, e Engine) {
 		"Concurrent": testConcurrent, "RegistryOf": testRegistryOf, "H7Purge": testPurge, "H11PurgeForgets": testPurgeForgets, "TVH13LateCallsOfAPurgedHistory": testPurgeFences,
 		"Nodes": testNodes, "Replicas": testReplicas, "Elect": testElect, "KIP903InSyncOfThisLife": testInSync,
 		"Groups": testGroups, "GroupRefusals": testGroupRefusals, "Report050DeleteGroup": testDeleteGroup, "ExpireOffsets": testExpireOffsets,
-		"Slots": testSlots, "SlotFence": testSlotFence,
+		"K7Rewrites": testRewrites,
+		"Slots":      testSlots, "SlotFence": testSlotFence,
 		"Users": testUsers, "UserRefusals": testUserRefusals, "Secret": testSecret,
 	} {
 		t.Run(name, func(t *testing.T) { test(open(t, e)) })

@@ -162,6 +162,7 @@ CREATE TABLE slots (
 
 const schema7 = `
 ALTER TABLE partitions ADD COLUMN seal BLOB NOT NULL DEFAULT x'00';
+ALTER TABLE segments ADD COLUMN generation INTEGER NOT NULL DEFAULT 0;
 
 CREATE TABLE wal (
 	seq        INTEGER PRIMARY KEY,

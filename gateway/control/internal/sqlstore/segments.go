@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-const segmentColumns = `id, topic, idx, gen, base, "end", epochs, state, max_timestamp, size, meta_size, crc32c, has_aborted, copier_epoch, copier, created_at`
+const segmentColumns = `id, topic, idx, gen, base, "end", epochs, state, max_timestamp, size, meta_size, crc32c, has_aborted, copier_epoch, copier, created_at, generation`
 
 func scanSegment(row Row) (tiers.RemoteSegment, error) {
 	s := tiers.RemoteSegment{
@@ -25,6 +25,7 @@ func scanSegment(row Row) (tiers.RemoteSegment, error) {
 		CopierEpoch:  tiers.LeaderEpoch(row.Int(13)),
 		Copier:       tiers.NodeID(row.Int(14)),
 		CreatedAt:    instant(row, 15),
+		Generation:   row.Int(16),
 	}
 	copy(s.ID[:], row.Bytes(0))
 	var err error
@@ -56,9 +57,9 @@ func readSegment(tx txn, id tiers.SegmentID) (*tiers.RemoteSegment, error) {
 }
 
 func insertSegment(tx txn, s tiers.RemoteSegment, doomed bool) error {
-	return tx.Exec("INSERT INTO segments ("+segmentColumns+", doomed) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17)",
+	return tx.Exec("INSERT INTO segments ("+segmentColumns+", doomed) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18)",
 		s.ID[:], s.Partition.Topic[:], int64(s.Partition.Index), int64(s.Gen), int64(s.Base), int64(s.End), encodeLineage(s.Epochs), int64(s.State),
-		s.MaxTimestamp, s.Size, s.MetaSize, int64(s.CRC32C), flag(s.HasAborted), int64(s.CopierEpoch), int64(s.Copier), s.CreatedAt.UnixMilli(), flag(doomed))
+		s.MaxTimestamp, s.Size, s.MetaSize, int64(s.CRC32C), flag(s.HasAborted), int64(s.CopierEpoch), int64(s.Copier), s.CreatedAt.UnixMilli(), s.Generation, flag(doomed))
 }
 
 // Segments returns the remote segments of one history generation of a partition.
@@ -112,9 +113,13 @@ func (s *Store) CopyFinished(ctx context.Context, f partition.Fence, seg tiers.R
 		if err != nil || !write {
 			return err
 		}
-		return tx.Exec("UPDATE segments SET state = $1, max_timestamp = $2, size = $3, meta_size = $4, crc32c = $5, has_aborted = $6 WHERE id = $7",
-			int64(r.State), r.MaxTimestamp, r.Size, r.MetaSize, int64(r.CRC32C), flag(r.HasAborted), r.ID[:])
+		return storeFinished(tx, r)
 	})
+}
+
+func storeFinished(tx txn, r tiers.RemoteSegment) error {
+	return tx.Exec("UPDATE segments SET state = $1, max_timestamp = $2, size = $3, meta_size = $4, crc32c = $5, has_aborted = $6 WHERE id = $7",
+		int64(r.State), r.MaxTimestamp, r.Size, r.MetaSize, int64(r.CRC32C), flag(r.HasAborted), r.ID[:])
 }
 
 // DeleteStarted marks a segment as pending deletion.

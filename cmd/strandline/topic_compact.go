@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+)
+
+func topicCompactCommand() *cobra.Command {
+	var a adminFlags
+	cmd := &cobra.Command{
+		Use:   "compact TOPIC/PARTITION | TOPIC",
+		Short: "Compact all closed segments now, and wait for the result",
+		Long: `Runs a compaction pass on local disk and in the bucket, regardless of
+min.cleanable.dirty.ratio. The active segment and segments within min.compaction.lag.ms
+are left alone; "strandline topic roll" closes the active segment. Progress goes to
+standard error. If a partition fails, the others are still compacted.`,
+		Example: "  strandline topic roll customers && strandline topic compact customers",
+		Args:    exactly("TOPIC/PARTITION or TOPIC"),
+		RunE: func(c *cobra.Command, args []string) error {
+			topic, partitions, err := partitionsOf(c, &a, args[0])
+			if err != nil {
+				return err
+			}
+			var failed error
+			passes := []client.CompactionPass{}
+			for _, p := range partitions {
+				pass, err := compactWithProgress(c.Context(), c.ErrOrStderr(), a.client(), topic, p)
+				if err != nil {
+					failed, pass = errors.Join(failed, err), client.CompactionPass{Partition: p, Error: err.Error()}
+				} else if !a.json {
+					fmt.Fprintf(c.OutOrStdout(), "%s/%d: %s; rewrote %d segments (%s) as %d (%s)\n%s", topic, p, countsText(pass.CompactionCounts),
+						pass.SegmentsReplaced, humanBytes(pass.BytesBefore), pass.SegmentsWritten, humanBytes(pass.BytesAfter), unexaminedText(pass))
+				}
+				passes = append(passes, pass)
+			}
+			if a.json {
+				return errors.Join(failed, printJSON(c, map[string]any{"topic": topic, "partitions": passes}))
+			}
+			return failed
+		},
+	}
+	a.add(cmd)
+	return cmd
+}
+
+func compactWithProgress(ctx context.Context, progress io.Writer, node *client.Client, topic string, p int32) (pass client.CompactionPass, err error) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		pass, err = node.Compact(ctx, topic, p)
+	}()
+	for {
+		select {
+		case <-done:
+			return pass, err
+		case <-time.After(2 * time.Second):
+			if s, err := node.Compaction(ctx, topic, p); err == nil {
+				fmt.Fprintf(progress, "%s/%d: %s, %s read\n", topic, p, s.State, humanBytes(s.BytesRead))
+			}
+		}
+	}
+}
+
+func countsText(n client.CompactionCounts) string {
+	parts := []string{fmt.Sprintf("%d kept, %d superseded", n.Kept, n.Superseded)}
+	add := func(count int64, label string) {
+		if count > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", count, label))
+		}
+	}
+	add(n.Tombstones, "tombstones expired")
+	add(n.PolicyDropped, "dropped by the policy")
+	add(n.Keyless, "dropped without a key")
+	add(n.Unreadable, "aborted or trimmed")
+	add(n.Deferred, "deferred while their keys have other records")
+	add(n.ShadowDifferences, "decided differently by the shadow policy")
+	return strings.Join(parts, ", ")
+}
+
+func unexaminedText(pass client.CompactionPass) string {
+	if pass.End >= pass.LogEnd {
+		return ""
+	}
+	return fmt.Sprintf("  offsets %d to %d were not examined; the active segment and segments within min.compaction.lag.ms are never compacted\n", pass.End, pass.LogEnd-1)
+}

@@ -1,0 +1,66 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// CompactionCounts counts the records that a pass removed or left in place, by cause.
+type CompactionCounts struct {
+	Kept          int64 `json:"kept"`
+	Superseded    int64 `json:"superseded"`
+	Tombstones    int64 `json:"tombstones"`     // past their delete horizon
+	PolicyDropped int64 `json:"policy_dropped"` // compaction without the policy would keep them
+	Keyless       int64 `json:"keyless"`
+	Unreadable    int64 `json:"unreadable"` // aborted or below the log start
+	Deferred      int64 `json:"deferred"`   // kept only because another record of the key remains
+
+	ShadowDifferences int64 `json:"shadow_differences"`
+}
+
+// CompactionPass is the result of a compaction pass or a dry run.
+type CompactionPass struct {
+	CompactionCounts
+	Partition        int32            `json:"partition"`
+	At               time.Time        `json:"at"`
+	End              int64            `json:"end"`     // records below it were examined
+	LogEnd           int64            `json:"log_end"` // at the time of the response
+	SegmentsReplaced int              `json:"segments_replaced"`
+	SegmentsWritten  int              `json:"segments_written"`
+	BytesBefore      int64            `json:"bytes_before"`
+	BytesAfter       int64            `json:"bytes_after"`
+	Records          []RecordDecision `json:"records"` // of a dry run for a key or an offset
+	Error            string           `json:"error"`
+	ShadowError      string           `json:"shadow_error"`
+}
+
+// RecordDecision explains what a compaction pass would do with one record.
+type RecordDecision struct {
+	Offset    int64  `json:"offset"`
+	Timestamp int64  `json:"timestamp"`
+	Tombstone bool   `json:"tombstone"`
+	Drop      bool   `json:"drop"`
+	Cause     string `json:"cause"`
+	Reason    string `json:"reason"` // given by the policy
+}
+
+// PartitionCompaction is the state of a partition's log cleaner.
+type PartitionCompaction struct {
+	Partition  int32           `json:"partition"`
+	State      string          `json:"state"` // idle, queued, mapping, deciding, rewriting, failed, blocked or offline
+	Error      string          `json:"error"` // in the last three states
+	BytesRead  int64           `json:"bytes_read"`
+	FirstDirty int64           `json:"first_dirty"`
+	LastPass   *CompactionPass `json:"last_pass"`
+}
+
+// Compact runs a compaction pass over a partition and waits for it.
+func (c *Client) Compact(ctx context.Context, topic string, partition int32) (out CompactionPass, err error) {
+	return out, c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/compact", nil, &out)
+}
+
+// Compaction returns the state of a partition's log cleaner.
+func (c *Client) Compaction(ctx context.Context, topic string, partition int32) (out PartitionCompaction, err error) {
+	return out, c.do(ctx, http.MethodGet, partitionPath(topic, partition)+"/compaction", nil, &out)
+}

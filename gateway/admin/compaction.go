@@ -1,0 +1,80 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+func (s *Server) compactPartition(w http.ResponseWriter, r *http.Request) error {
+	o, _, err := s.owner(r)
+	if err != nil {
+		return err
+	}
+	if err := readJSON(r, &struct{}{}, true); err != nil {
+		return err
+	}
+	ctx, done := s.patient(r)
+	defer done()
+	result, err := o.Compact(ctx)
+	return writePass(w, o, result, err)
+}
+
+func writePass(w http.ResponseWriter, o *partition.Owner, result partition.CompactionResult, err error) error {
+	if plugins.ClassOf(err) != "" || errors.Is(err, plugins.ErrDropLimit) {
+		return tiers.E(tiers.InvalidConfig, "run compaction policy", o.Identity().Name.String(), "%w", err)
+	}
+	if err != nil {
+		return err
+	}
+	return writeJSON(w, http.StatusOK, passOf(o, result))
+}
+
+func passOf(o *partition.Owner, r partition.CompactionResult) *client.CompactionPass {
+	v := o.View()
+	out := &client.CompactionPass{
+		CompactionCounts: client.CompactionCounts(r.CompactionCounts), Partition: o.Identity().Name.Partition, At: r.At.UTC(),
+		End: int64(max(r.End, v.LogStart)), LogEnd: int64(v.LogEnd), SegmentsReplaced: r.Replaced, SegmentsWritten: r.Written,
+		BytesBefore: r.BytesBefore, BytesAfter: r.BytesAfter, Records: []client.RecordDecision{}, Error: message(r.Err), ShadowError: message(r.ShadowErr),
+	}
+	for _, d := range r.Records {
+		out.Records = append(out.Records, client.RecordDecision{
+			Offset: int64(d.Offset), Timestamp: d.Timestamp, Tombstone: d.Tombstone, Drop: d.Drop, Cause: d.Cause, Reason: d.Reason,
+		})
+	}
+	return out
+}
+
+func (s *Server) getCompaction(w http.ResponseWriter, r *http.Request) error {
+	o, index, err := s.owner(r)
+	if err != nil {
+		return err
+	}
+	return writeJSON(w, http.StatusOK, s.compactionIn(r.Context(), o.Identity().Name.Topic, index))
+}
+
+func (s *Server) compactionIn(ctx context.Context, topic string, index int32) client.PartitionCompaction {
+	var status partition.CompactionStatus
+	o, err := s.o.Broker.Owner(topic, index)
+	if err == nil {
+		status, err = o.CompactionStatus(ctx)
+	}
+	out := client.PartitionCompaction{Partition: index, State: status.Phase, BytesRead: status.BytesRead, FirstDirty: int64(status.FirstDirty)}
+	switch {
+	case err != nil:
+		out.State, out.Error = "offline", err.Error()
+	case status.Blocked != nil:
+		out.State, out.Error = "blocked", status.Blocked.Error()
+	case status.Last.Err != nil && status.Phase == "idle":
+		out.State, out.Error = "failed", status.Last.Err.Error()
+	}
+	if !status.Last.At.IsZero() {
+		out.LastPass = passOf(o, status.Last)
+	}
+	return out
+}

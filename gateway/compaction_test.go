@@ -1,0 +1,132 @@
+package gateway_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/testenv"
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+// compactionModel compares a compacted topic on a whole node with a map.
+type compactionModel struct {
+	t     *testing.T
+	node  *testenv.Node
+	rng   *rand.Rand
+	table map[string]string
+	clock atomic.Int64 // added to the real time
+}
+
+func (m *compactionModel) must(err error) {
+	m.t.Helper()
+	if err != nil {
+		m.t.Fatal(err)
+	}
+}
+
+func (m *compactionModel) owner() *partition.Owner {
+	o, err := m.node.Broker().Owner("table", 0)
+	m.must(err)
+	return o
+}
+
+// write appends and uploads one segment.
+func (m *compactionModel) write() {
+	o, ctx := m.owner(), m.t.Context()
+	for range 1 + m.rng.IntN(4) {
+		var recs []partition.Record
+		for range 1 + m.rng.IntN(12) {
+			key, value := strconv.Itoa(m.rng.IntN(80)), strconv.Itoa(m.rng.Int())
+			rec := partition.Record{Key: []byte(key), Value: []byte(value), Timestamp: 1}
+			if m.table[key] = value; m.rng.IntN(3) == 0 {
+				rec.Value = nil
+				delete(m.table, key)
+			}
+			recs = append(recs, rec)
+		}
+		draft, err := o.Draft(recs)
+		m.must(err)
+		_, err = draft.Append(ctx)
+		m.must(err)
+	}
+	m.must(o.Roll(ctx))
+	m.must(o.CopyAll(ctx))
+}
+
+func (m *compactionModel) check() (records int) {
+	res, err := m.owner().Poll(m.t.Context(), partition.PollRequest{From: partition.PollFirst, Count: 1 << 20, MaxBytes: 1 << 24})
+	m.must(err)
+	got := map[string]string{}
+	for _, r := range res.Records {
+		if got[string(r.Key)] = string(r.Value); r.Value == nil {
+			delete(got, string(r.Key))
+		}
+	}
+	if !maps.Equal(got, m.table) || res.Next != res.End || res.LogStart != 0 {
+		m.t.Fatalf("read [%d,%d) of %d:\n got %v\nwant %v", res.LogStart, res.Next, res.End, got, m.table)
+	}
+	return len(res.Records)
+}
+
+func (m *compactionModel) compact() {
+	m.clock.Add(int64(time.Second))
+	_, err := m.node.Admin().Compact(m.t.Context(), "table", 0)
+	m.must(err)
+}
+
+// failPass ends a pass at a random upload, which leaves a complete or partial abandoned rewrite.
+func (m *compactionModel) failPass() {
+	m.node.Bucket.Add(memory.Fault{Ops: memory.OpStat, Key: "topics/", Skip: m.rng.IntN(8), Err: remote.ErrDenied})
+	_, _ = m.owner().Compact(m.t.Context()) // fails unless the pass is shorter than that
+	m.node.Bucket.Clear()
+}
+
+func TestCompactionModel(t *testing.T) {
+	seeds := uint64(4)
+	if os.Getenv("STRANDLINE_SOAK") != "" {
+		seeds = 60
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			m := &compactionModel{t: t, rng: rand.New(rand.NewPCG(seed, 0)), table: map[string]string{}}
+			c := testenv.Config()
+			c.Cleaner = partition.CleanerLimits{MapBytes: 1 << 10, CheckInterval: time.Hour}
+			var err error
+			m.node, err = testenv.OpenAt(t, c, mem.New(), memory.New(), func() time.Time { return time.Now().Add(time.Duration(m.clock.Load())) })
+			m.must(err)
+			m.node.CreateTopic("table", 1, map[string]string{
+				"cleanup.policy": "compact", "delete.retention.ms": "0", "retention.ms": "1", "segment.bytes": "1024",
+				"local.retention.bytes": []string{"-1", "1500"}[seed%2], "file.delete.delay.ms": []string{"0", "3600000"}[seed/2%2],
+			})
+			for range 20 {
+				m.write()
+				[]func(){m.write, m.compact, m.compact, m.failPass}[m.rng.IntN(4)]()
+				before := m.check()
+				switch m.rng.IntN(5) {
+				case 0:
+					m.node = m.node.Reopen(m.rng.Uint64())
+				case 1:
+					m.node = m.node.Rebuild()
+				}
+				if after := m.check(); after > before {
+					t.Fatalf("%d removed records came back", after-before)
+				}
+			}
+			m.compact()
+			m.compact()
+			m.node = m.node.Rebuild()
+			if records := m.check(); records != len(m.table) {
+				t.Fatalf("%d records remain for %d keys", records, len(m.table))
+			}
+		})
+	}
+}

@@ -1,0 +1,47 @@
+package control
+
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// RewriteStore is the optional capability of a Store that compaction of remote segments needs. Such
+// a Store keeps RemoteSegment.Generation. controltest.Run tests it if the Store has it.
+type RewriteStore = partition.RewriteRegistry
+
+// RewritesOf binds a RewriteStore to a session, as RegistryOf does for a Store.
+func RewritesOf(s RewriteStore, session Session) partition.RewriteRegistry {
+	return rewrites{s, session}
+}
+
+type rewrites struct {
+	store   RewriteStore
+	session Session
+}
+
+func (r rewrites) ReplaceSegments(ctx context.Context, f partition.Fence, s tiers.RemoteSegment, old []tiers.SegmentID) error {
+	f.NodeEpoch = r.session.Epoch
+	return r.store.ReplaceSegments(ctx, f, s, old)
+}
+
+func (r rewrites) AbortRewrites(ctx context.Context, f partition.Fence) error {
+	f.NodeEpoch = r.session.Epoch
+	return r.store.AbortRewrites(ctx, f)
+}
+
+// CheckReplace returns a Conflict error unless s may replace the stored segment old, which is nil
+// if its row does not exist.
+func CheckReplace(f partition.Fence, s tiers.RemoteSegment, old *tiers.RemoteSegment) error {
+	const op = "replace segments"
+	place := segmentPlace(f, s.ID)
+	switch {
+	case old == nil || old.State != tiers.CopyFinished || old.Partition != s.Partition || old.Gen != s.Gen:
+		return tiers.E(tiers.Conflict, op, place, "a source segment is no longer part of the log")
+	case old.Base < s.Base || old.End > s.End || old.Generation >= s.Generation:
+		return tiers.E(tiers.Conflict, op, place, "[%d,%d) of generation %d cannot replace [%d,%d) of generation %d",
+			s.Base, s.End, s.Generation, old.Base, old.End, old.Generation)
+	}
+	return nil
+}

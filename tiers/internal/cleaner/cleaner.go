@@ -1,0 +1,159 @@
+// Package cleaner implements log compaction independently of where segments are stored.
+//
+// A pass consists of rounds, each covering as many dirty records as fit the key map:
+//
+//  1. Map finds the surviving record of each dirty key.
+//  2. Decide marks the records to remove, from the log start on. It invokes the policy and writes
+//     nothing, so a failed policy removes nothing and a dry run can stop here.
+//  3. Rewrite applies the marks to each group of segments that Groups returns.
+//
+// The caller must install the groups in offset order. A key's survivor is then removed only after
+// all other records of the key, so an interrupted round never exposes an older value.
+package cleaner
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/local"
+)
+
+// Never is the time of an event that is not scheduled. Times are milliseconds since 1970.
+const Never = math.MaxInt64
+
+// Segment is a closed range of the log that can only be replaced as a whole.
+type Segment struct {
+	Base, End    tiers.Offset
+	Size         int64
+	MaxTimestamp int64
+	Local        bool // it is on local disk
+	// Read calls visit for each batch in order. The bytes are valid only during the call.
+	Read func(visit func(batch.Batch) error) error
+}
+
+// Log is the cleanable prefix of a partition and the rules for one pass over it.
+type Log struct {
+	Name      tiers.TopicPartition
+	Start     tiers.Offset
+	Segments  []Segment // contiguous, below the last stable offset, at least one
+	Lineage   tiers.Lineage
+	Aborted   map[int64][]local.AbortedTxn // by producer ID, in offset order
+	Producers map[int64]tiers.Offset       // the last offset of each active producer
+
+	Now             int64
+	DeleteRetention int64
+	Survivor        Survivor
+
+	Policy, Shadow plugins.Compactor // either may be nil
+	MaxDropPercent int               // limits Policy (EC4)
+	DryRun         bool
+
+	// Key restricts a dry run to one key, unless it is nil. Explain receives that key's decisions.
+	Key     []byte
+	Explain func(Decision)
+}
+
+// End returns the end of the cleanable range.
+func (l *Log) End() tiers.Offset { return l.Segments[len(l.Segments)-1].End }
+
+// abortedTxn returns the aborted transaction that a batch or marker belongs to.
+func (l *Log) abortedTxn(h batch.Header) (local.AbortedTxn, bool) {
+	if !h.Transactional() {
+		return local.AbortedTxn{}, false
+	}
+	txns := l.Aborted[h.ProducerID]
+	i, _ := slices.BinarySearchFunc(txns, h.BaseOffset, func(t local.AbortedTxn, o tiers.Offset) int { return cmp.Compare(t.Last, o) })
+	if i == len(txns) || txns[i].First > h.BaseOffset {
+		return local.AbortedTxn{}, false
+	}
+	return txns[i], true
+}
+
+func (l *Log) ignores(key []byte) bool {
+	return l.Key != nil && (key == nil || !bytes.Equal(key, l.Key))
+}
+
+// Round is one round of a pass.
+type Round struct {
+	From, End tiers.Offset // the mapped range
+	Counts                 // set by Decide
+	Due       int64        // when another pass can remove more without new records, or Never
+
+	log      *Log
+	keys     *KeyMap
+	decoder  *batch.Decoder
+	rewriter batch.Rewriter
+	marks    []marks // for each segment that starts below End
+}
+
+var errMapEnd = errors.New("end of the mapped range")
+
+// Map starts a round with the dirty records at and after from. It overwrites keys.
+func (l *Log) Map(keys *KeyMap, from tiers.Offset) (*Round, error) {
+	keys.reset()
+	r := &Round{From: from, End: l.End(), Due: Never, log: l, keys: keys, decoder: batch.NewDecoder(0)}
+	err := r.mapRange(from, r.End, true)
+	if err == nil && l.Survivor.ranked() && keys.used > 0 {
+		err = r.mapRange(l.Start, from, false) // a clean record can outrank a dirty one
+	}
+	return r, err
+}
+
+// mapRange offers the committed records of [from, end) to the key map. It lowers r.End to the first
+// record whose key does not fit.
+func (r *Round) mapRange(from, end tiers.Offset, insert bool) error {
+	l := r.log
+	offer := func(rec batch.Record) bool {
+		if rec.Offset < from || rec.Offset >= end || rec.Key == nil || l.ignores(rec.Key) {
+			return true
+		}
+		if !r.keys.offer(rec.Key, rec.Offset, l.Survivor.rank(&rec), insert) && insert {
+			r.End, end = rec.Offset, rec.Offset
+		}
+		return true
+	}
+	for _, seg := range l.Segments {
+		if max(seg.Base, from) >= min(seg.End, end) {
+			continue
+		}
+		err := seg.Read(func(b batch.Batch) error {
+			if b.BaseOffset >= end {
+				return errMapEnd
+			}
+			if _, aborted := l.abortedTxn(b.Header); aborted || b.Control() || b.Next() <= from {
+				return nil
+			}
+			return r.decoder.Records(b.Bytes, offer)
+		})
+		if err != nil && !errors.Is(err, errMapEnd) {
+			return err
+		}
+	}
+	return nil
+}
+
+// Find returns the offset, timestamp and key of the record at o, if the log has one.
+func (l *Log) Find(o tiers.Offset) (rec batch.Record, found bool, err error) {
+	i := slices.IndexFunc(l.Segments, func(s Segment) bool { return o < s.End })
+	if i < 0 || o < l.Start {
+		return rec, false, nil
+	}
+	err = l.Segments[i].Read(func(b batch.Batch) error {
+		if b.Control() || o < b.BaseOffset || o > b.Last() {
+			return nil
+		}
+		return batch.NewDecoder(0).Records(b.Bytes, func(r batch.Record) bool {
+			if found = r.Offset == o; found {
+				rec = batch.Record{Offset: o, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key)}
+			}
+			return !found
+		})
+	})
+	return rec, found, err
+}

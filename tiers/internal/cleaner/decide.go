@@ -1,0 +1,254 @@
+package cleaner
+
+import (
+	"cmp"
+
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+)
+
+// Cause is why a record is kept or removed.
+type Cause uint8
+
+// The causes. Those from Superseded on remove the record.
+const (
+	Latest Cause = iota
+	Retained
+	PolicyKept
+	Pinned
+	Superseded
+	Expired
+	PolicyDropped
+	Keyless
+	Unreadable
+	causes
+)
+
+// Drops reports whether the record is removed.
+func (c Cause) Drops() bool { return c >= Superseded }
+
+func (c Cause) String() string {
+	return [causes]string{
+		"survivor of its key", "tombstone within delete.retention.ms", "superseded, but kept by the policy",
+		"removing it would expose another record of its key (EC2)", "superseded", "tombstone past its delete horizon",
+		"dropped by the policy", "record without a key", "aborted or below the log start",
+	}[c]
+}
+
+// Decision is the result for one record.
+type Decision struct {
+	Offset    tiers.Offset
+	Timestamp int64
+	Tombstone bool
+	Cause     Cause
+	Verdict   *plugins.Verdict // nil if the policy was not invoked
+}
+
+// Counts summarizes the decisions of a round.
+type Counts struct {
+	Records           [causes]int64
+	ShadowDifferences int64
+	ShadowErr         error
+}
+
+// marks holds the decisions for one segment. Records are numbered by position in the segment.
+type marks struct {
+	drop, stamp      bitset
+	records, dropped int
+	keptBytes        int64        // the original size of the batches that keep a record
+	lastKept         tiers.Offset // the end of the last batch counted in keptBytes
+	digest           uint64       // of the batches; Rewrite must read the same ones
+}
+
+func (m *marks) changed() bool { return len(m.drop) > 0 || len(m.stamp) > 0 }
+
+func (m *marks) keepBatch(c *candidate) {
+	if m.lastKept != c.batchEnd {
+		m.lastKept, m.keptBytes = c.batchEnd, m.keptBytes+c.batchSize
+	}
+}
+
+func addToDigest(digest uint64, h batch.Header) uint64 {
+	const fnvPrime = 1099511628211
+	return (digest ^ uint64(h.CRC) ^ uint64(h.BaseOffset)<<32) * fnvPrime
+}
+
+type bitset []uint64
+
+func (b *bitset) set(i int) {
+	for len(*b) <= i/64 {
+		*b = append(*b, 0)
+	}
+	(*b)[i/64] |= 1 << (i % 64)
+}
+
+func (b *bitset) has(i int) bool { return i/64 < len(*b) && (*b)[i/64]&(1<<(i%64)) != 0 }
+
+func (b *bitset) count(from, n int) (set int) {
+	for i := range n {
+		if b.has(from + i) {
+			set++
+		}
+	}
+	return set
+}
+
+// candidate is a record with the decision of plain compaction.
+type candidate struct {
+	Decision
+	position  int
+	slot      *slot // nil if the key is not mapped
+	horizon   int64 // of the batch, or Never
+	batchEnd  tiers.Offset
+	batchSize int64
+}
+
+// decider holds the state of Decide.
+type decider struct {
+	*Round
+	current *marks
+	txnData map[int64]bool // producers with a batch since their last marker
+	queue   policyQueue
+
+	// Values that plain compaction keeps, and those of them that the policy drops (EC4).
+	live, liveDropped int64
+}
+
+// Decide marks the records that the round removes. After an error, the round must not be applied.
+func (r *Round) Decide() error {
+	d := &decider{Round: r, txnData: map[int64]bool{}}
+	dropped := 0
+	for _, seg := range r.log.Segments {
+		if seg.Base >= r.End {
+			break
+		}
+		d.current = &marks{}
+		if err := seg.Read(d.visitBatch); err != nil {
+			return err
+		}
+		if err := d.flush(seg.End >= r.End); err != nil {
+			return err
+		}
+		r.marks = append(r.marks, *d.current)
+		dropped += d.current.dropped
+	}
+	if r.Records[Pinned] > 0 && dropped > 0 {
+		r.Due = r.log.Now // the records that pinned a survivor may be gone after this round
+	}
+	return plugins.CheckDropLimit(d.liveDropped, d.live, r.log.MaxDropPercent)
+}
+
+func (d *decider) visitBatch(b batch.Batch) error {
+	m, l := d.current, d.log
+	c := candidate{position: m.records - 1, horizon: Never, batchEnd: b.Next(), batchSize: b.Size()}
+	if b.DeleteHorizon() {
+		c.horizon = b.FirstTimestamp
+	}
+	m.records += int(b.Count)
+	m.digest = addToDigest(m.digest, b.Header)
+	if b.Next() > d.End || b.Control() {
+		m.keepBatch(&c)
+	}
+	switch {
+	case b.BaseOffset >= d.End:
+		return nil
+	case b.Control():
+		d.visitMarker(b.Header, c)
+		return nil
+	case b.Transactional():
+		d.txnData[b.ProducerID] = true
+	}
+	_, aborted := l.abortedTxn(b.Header)
+	var failed error
+	err := d.decoder.Records(b.Bytes, func(rec batch.Record) bool {
+		c.position++
+		if rec.Offset >= d.End || l.ignores(rec.Key) {
+			return true
+		}
+		d.classify(&c, &rec, aborted)
+		if c.slot != nil && (l.Policy != nil || l.Shadow != nil) {
+			failed = d.enqueue(&c, &rec, b.Transactional())
+		} else {
+			d.mark(&c)
+		}
+		return failed == nil
+	})
+	return cmp.Or(failed, err)
+}
+
+// visitMarker treats a transaction marker as a tombstone once its batches are gone (CMP-K5).
+func (d *decider) visitMarker(h batch.Header, c candidate) {
+	needed := d.txnData[h.ProducerID]
+	delete(d.txnData, h.ProducerID)
+	if needed || h.Count != 1 || !h.Transactional() || d.log.Key != nil {
+		return
+	}
+	c.position++
+	c.Tombstone, c.Cause = true, Retained
+	if c.horizon <= d.log.Now {
+		c.Cause = Expired
+	}
+	d.mark(&c)
+}
+
+// classify applies plain compaction (CMP-K1).
+func (d *decider) classify(c *candidate, rec *batch.Record, aborted bool) {
+	c.Decision, c.slot = Decision{Offset: rec.Offset, Timestamp: rec.Timestamp, Tombstone: rec.Value == nil}, nil
+	switch {
+	case aborted || rec.Offset < d.log.Start:
+		c.Cause = Unreadable
+		return
+	case rec.Key == nil:
+		c.Cause = Keyless
+		return
+	}
+	switch c.slot = d.keys.find(rec.Key); {
+	case c.slot != nil && c.slot.offset() != rec.Offset:
+		c.Cause = Superseded
+	case !c.Tombstone:
+		c.Cause = Latest
+	case c.horizon > d.log.Now, c.slot == nil && d.log.Policy != nil:
+		// A policy may have kept older values, which only the round that maps the key can see.
+		c.Cause = Retained
+	default:
+		c.Cause = Expired
+	}
+}
+
+// mark records the final decision. Records of one key must be marked in offset order.
+func (d *decider) mark(c *candidate) {
+	switch {
+	case c.Cause == PolicyKept:
+		c.slot.pin()
+	case (c.Cause == Expired || c.Cause == PolicyDropped) && c.slot.pinned():
+		c.Cause = Pinned
+	}
+	switch {
+	case c.Cause.Drops():
+		d.current.drop.set(c.position)
+		d.current.dropped++
+	case !c.Tombstone:
+	case c.horizon == Never && c.batchEnd <= d.End:
+		d.current.stamp.set(c.position)
+		d.Due = min(d.Due, d.deleteHorizon())
+	case c.horizon > d.log.Now:
+		d.Due = min(d.Due, c.horizon)
+	}
+	if !c.Tombstone && (c.Cause == Latest || c.Cause == Pinned || c.Cause == PolicyDropped) {
+		d.live++
+		if c.Cause == PolicyDropped {
+			d.liveDropped++
+		}
+	}
+	if !c.Cause.Drops() {
+		d.current.keepBatch(c)
+	}
+	d.Records[c.Cause]++
+	if d.log.Explain != nil {
+		d.log.Explain(c.Decision)
+	}
+}
+
+// deleteHorizon is after Now, so no later round of the same pass removes the tombstone (CMP-K2).
+func (r *Round) deleteHorizon() int64 { return r.log.Now + max(r.log.DeleteRetention, 1) }

@@ -1,0 +1,124 @@
+package cleaner
+
+import (
+	"cmp"
+	"encoding/binary"
+	"hash/maphash"
+	"math"
+	"math/bits"
+	"slices"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+)
+
+// Survivor chooses among the records of a key. The zero value chooses the highest offset, which
+// also breaks ties.
+type Survivor struct {
+	Timestamp bool   // the highest timestamp survives
+	Header    string // the highest value of this header, a big-endian int64, survives
+}
+
+func (s Survivor) ranked() bool { return s.Timestamp || s.Header != "" }
+
+func (s Survivor) rank(r *batch.Record) int64 {
+	if s.Header == "" {
+		return r.Timestamp
+	}
+	for _, h := range slices.Backward(r.Headers) {
+		if h.Key == s.Header && len(h.Value) == 8 {
+			return int64(binary.BigEndian.Uint64(h.Value))
+		}
+	}
+	return math.MinInt64
+}
+
+// KeyMap is a fixed-size, open-addressed table from keys to their surviving records. A key is
+// identified by a 128-bit hash with random seeds, so producers cannot precompute collisions.
+type KeyMap struct {
+	seeds       [2]maphash.Seed
+	slots       []slot
+	ranks       []int64 // parallel to slots; nil if the offset alone decides
+	used, limit int
+}
+
+type slot struct {
+	hash  [2]uint64
+	state uint64 // the survivor's offset plus one, and pinnedBit; 0 if the slot is free
+}
+
+// pinnedBit is set if another record of the key may outlast the survivor's segment rewrite.
+// Removing the survivor would then make that record the key's value.
+const pinnedBit = 1 << 63
+
+func (s *slot) offset() tiers.Offset { return tiers.Offset(s.state&^pinnedBit) - 1 }
+func (s *slot) pinned() bool         { return s != nil && s.state&pinnedBit != 0 }
+func (s *slot) pin()                 { s.state |= pinnedBit }
+
+// NewKeyMap returns a map of at most size bytes, or less if that is enough for maxKeys keys.
+func NewKeyMap(size, maxKeys int64, s Survivor) *KeyMap {
+	slotSize := int64(24)
+	if s.ranked() {
+		slotSize += 8
+	}
+	n := max(2, min(size/slotSize, 2*min(maxKeys, size)))
+	m := &KeyMap{seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}, slots: make([]slot, n), limit: int(n * 4 / 5)}
+	if s.ranked() {
+		m.ranks = make([]int64, n)
+	}
+	return m
+}
+
+func (m *KeyMap) reset() {
+	if m.used > 0 {
+		clear(m.slots)
+		m.used = 0
+	}
+}
+
+// probe returns the index of the key's slot, or of the free slot where the key belongs.
+func (m *KeyMap) probe(key []byte) (i uint64, hash [2]uint64) {
+	hash = [2]uint64{maphash.Bytes(m.seeds[0], key), maphash.Bytes(m.seeds[1], key)}
+	n := uint64(len(m.slots))
+	i, _ = bits.Mul64(hash[0], n)
+	for m.slots[i].state != 0 && m.slots[i].hash != hash {
+		if i++; i == n {
+			i = 0
+		}
+	}
+	return i, hash
+}
+
+// find returns nil if the key is not mapped.
+func (m *KeyMap) find(key []byte) *slot {
+	if i, _ := m.probe(key); m.slots[i].state != 0 {
+		return &m.slots[i]
+	}
+	return nil
+}
+
+// offer records a candidate survivor and reports whether the key is mapped afterwards.
+func (m *KeyMap) offer(key []byte, o tiers.Offset, rank int64, insert bool) bool {
+	i, hash := m.probe(key)
+	s := &m.slots[i]
+	next := slot{hash, uint64(o) + 1}
+	switch {
+	case s.state == 0 && (!insert || m.used == m.limit):
+		return false
+	case s.state == 0:
+		m.used++
+	case m.ranks == nil:
+	case cmp.Or(cmp.Compare(rank, m.ranks[i]), cmp.Compare(o, s.offset())) < 0:
+		if o > s.offset() {
+			s.pin()
+		}
+		return true
+	case !insert: // a clean record outranks the dirty ones that follow it
+		next.pin()
+	}
+	*s = next
+	if m.ranks != nil {
+		m.ranks[i] = rank
+	}
+	return true
+}

@@ -1,0 +1,119 @@
+package cleaner
+
+import (
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers/batch"
+)
+
+// Limits of one policy call. A single larger record is passed alone.
+const (
+	callRecords = 4096
+	callBytes   = 1 << 20
+)
+
+// policyQueue collects records across record batches, so that small batches share a policy call.
+type policyQueue struct {
+	candidates []candidate
+	records    []plugins.Record
+	headers    []plugins.Header
+	arena      []byte // holds the keys and values of records
+	size       int
+	calls      uint32
+}
+
+func (q *policyQueue) clone(b []byte) []byte {
+	if len(b) == 0 {
+		return b // preserves the difference between null and empty
+	}
+	q.arena = append(q.arena, b...)
+	return q.arena[len(q.arena)-len(b):]
+}
+
+func (d *decider) enqueue(c *candidate, rec *batch.Record, inTxn bool) error {
+	const headerOverhead = 6
+	q, size := &d.queue, len(rec.Key)+len(rec.Value)
+	for _, h := range rec.Headers {
+		size += headerOverhead + len(h.Key) + len(h.Value)
+	}
+	if len(q.records) == callRecords || q.size+size > callBytes {
+		if err := d.flush(false); err != nil {
+			return err
+		}
+	}
+	first := len(q.headers)
+	for _, h := range rec.Headers {
+		q.headers = append(q.headers, plugins.Header{Key: h.Key, Value: q.clone(h.Value)})
+	}
+	q.size += size
+	q.candidates = append(q.candidates, *c)
+	q.records = append(q.records, plugins.Record{
+		Offset: rec.Offset, Timestamp: rec.Timestamp, Superseded: c.Cause == Superseded, InTxn: inTxn,
+		Key: q.clone(rec.Key), Value: q.clone(rec.Value), Headers: q.headers[first:],
+	})
+	return nil
+}
+
+// flush invokes the policies for the queued records and marks them.
+func (d *decider) flush(last bool) error {
+	q, l := &d.queue, d.log
+	if len(q.records) == 0 {
+		return nil
+	}
+	b := &plugins.Batch{
+		Topic: l.Name.Topic, Partition: l.Name.Partition, Now: l.Now, Seed: uint64(l.Now), Seq: q.calls, Records: q.records,
+		BaseOffset: q.records[0].Offset, CleanBefore: d.End, LogStart: l.Start, TombstoneHorizon: l.Now - l.DeleteRetention,
+	}
+	if last {
+		b.Flags |= plugins.BatchLast
+	}
+	if l.DryRun {
+		b.Flags |= plugins.BatchDryRun | plugins.BatchExplain
+	}
+	verdicts, err := invoke(l.Policy, b)
+	if err != nil {
+		return err
+	}
+	var shadow []plugins.Verdict
+	if d.ShadowErr == nil {
+		shadow, d.ShadowErr = invoke(l.Shadow, b)
+	}
+	for i := range q.candidates {
+		c := &q.candidates[i]
+		plain := c.Cause
+		if verdicts != nil {
+			c.Cause, c.Verdict = plain.with(verdicts[i]), &verdicts[i]
+		}
+		if shadow != nil && plain.with(shadow[i]) != c.Cause {
+			d.ShadowDifferences++
+		}
+		d.mark(c)
+	}
+	*q = policyQueue{candidates: q.candidates[:0], records: q.records[:0], headers: q.headers[:0], arena: q.arena[:0], calls: q.calls + 1}
+	return nil
+}
+
+func invoke(policy plugins.Compactor, b *plugins.Batch) ([]plugins.Verdict, error) {
+	if policy == nil {
+		return nil, nil
+	}
+	verdicts, err := policy.Compact(b)
+	if err != nil {
+		return nil, err
+	}
+	if len(verdicts) != len(b.Records) {
+		return nil, plugins.Fail(plugins.Output, "%d verdicts for %d records", len(verdicts), len(b.Records))
+	}
+	return verdicts, nil
+}
+
+// with combines plain compaction with a verdict. Tombstones expire regardless of the verdict,
+// because a policy without the drop_latest capability has to return "keep" for them.
+func (c Cause) with(v plugins.Verdict) Cause {
+	switch {
+	case c == Superseded && !v.Drop:
+		return PolicyKept
+	case v.Drop && !c.Drops():
+		return PolicyDropped
+	}
+	return c
+}

@@ -1,0 +1,126 @@
+package local
+
+// A swap replaces consecutive closed segments by one cleaned segment:
+//
+//  1. The new indexes are renamed to BASE.index.swap, BASE.timeindex.swap and BASE.txnindex.swap.
+//  2. The new records are renamed to BASE.END.swap. This commits the swap.
+//  3. The old files are removed and the new files get their final names, the records last.
+//
+// Open repeats step 3 of a committed swap and removes the files of an uncommitted one.
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/tiers"
+)
+
+const swapSuffix = ".swap"
+
+func indexSuffixes() []string { return []string{indexSuffix, timeSuffix, txnSuffix} }
+
+func (f folder) swapPath(base, end tiers.Offset) string {
+	return path.Join(f.dir, fileName(base, "."+fileName(end, swapSuffix)))
+}
+
+// Swap replaces the segments in the range of c, which must be finished. Existing snapshots keep
+// reading the old segments. If the range does not match segment boundaries, the error is of kind
+// Conflict and nothing changes. Any I/O error takes the log offline.
+func (l *Log) Swap(c *Cleaned) error {
+	const op = "swap segments"
+	if err := l.usable(op); err != nil {
+		return err
+	}
+	base := c.seg.base
+	first, next := l.current.floor(base), l.current.floor(c.end)
+	if l.segs[first].base != base || l.segs[next].base != c.end {
+		return tiers.E(tiers.Conflict, op, l.place, "[%d,%d) is no longer a sequence of closed segments", base, c.end)
+	}
+	if err := l.commitSwap(c); err != nil {
+		return l.fail(op, err)
+	}
+	l.removals++
+	for _, old := range l.segs[first:next] {
+		for _, f := range []*file{old.log, old.index, old.time} {
+			f.doom()
+			if err := f.rename(fmt.Sprintf("%s.%d%s", f.path(), l.removals, deletedSuffix)); err != nil && !isNotExist(err) {
+				return l.fail(op, err)
+			}
+		}
+	}
+	if err := l.finishSwap(base, c.end); err != nil {
+		return l.fail(op, err)
+	}
+	s := newSegment(&l.o, l.dir, base)
+	s.closed, s.size, s.next, s.indexBytes = true, c.seg.size, c.end, c.seg.indexBytes
+	s.newest, s.newestAt, s.aborted, s.modified = c.seg.newest, c.seg.newestAt, c.seg.aborted, l.segs[next-1].modified
+	l.setSegments(slices.Concat(l.segs[:first], []*segment{s}, l.segs[next:]))
+	return nil
+}
+
+func (f folder) commitSwap(c *Cleaned) error {
+	for _, suffix := range indexSuffixes() {
+		if err := f.fs.Rename(c.temp(suffix), path.Join(f.dir, fileName(c.seg.base, suffix+swapSuffix))); err != nil {
+			return err
+		}
+	}
+	return f.renameInOrder(c.temp(logSuffix), f.swapPath(c.seg.base, c.end))
+}
+
+// renameInOrder makes a rename durable after all earlier directory changes and before later ones.
+func (f folder) renameInOrder(from, to string) error {
+	if err := f.fs.SyncDir(f.dir); err != nil {
+		return err
+	}
+	if err := f.fs.Rename(from, to); err != nil {
+		return err
+	}
+	return f.fs.SyncDir(f.dir)
+}
+
+func (f folder) finishSwap(base, end tiers.Offset) error {
+	entries, err := f.fs.ReadDir(f.dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if o, suffix, ok := parseName(e.Name()); ok && base < o && o < end && !strings.HasSuffix(suffix, deletedSuffix) {
+			if err := removeIfThere(f.fs, path.Join(f.dir, e.Name())); err != nil {
+				return err
+			}
+		}
+	}
+	for _, suffix := range indexSuffixes() {
+		name := path.Join(f.dir, fileName(base, suffix))
+		if err := f.fs.Rename(name+swapSuffix, name); err != nil && !isNotExist(err) {
+			return err
+		}
+	}
+	return f.renameInOrder(f.swapPath(base, end), path.Join(f.dir, fileName(base, logSuffix)))
+}
+
+// recoverSwap completes or discards an interrupted swap. Digits sort before letters, so it finds a
+// committed swap before that swap's indexes.
+func (f folder) recoverSwap() error {
+	entries, err := f.fs.ReadDir(f.dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		base, suffix, ok := parseName(e.Name())
+		if !ok || !strings.HasSuffix(suffix, swapSuffix) {
+			continue
+		}
+		if end, _, committed := parseName(suffix[1:]); !committed {
+			err = removeIfThere(f.fs, path.Join(f.dir, e.Name()))
+		} else if err = f.fs.SyncDir(f.dir); err == nil { // a killed process may not have synced the commit
+			err = f.finishSwap(base, end)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,178 @@
+package partition
+
+// This file is the API of log compaction. clean.go schedules passes, cleanpass.go runs one, and
+// cleaninstall.go replaces the segments. The algorithm is in tiers/internal/cleaner.
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// Compaction holds a topic's compaction settings. The zero value compacts nothing.
+type Compaction struct {
+	On              bool          // cleanup.policy includes compact
+	DeleteRetention time.Duration // delete.retention.ms
+	MinLag          time.Duration // min.compaction.lag.ms
+	MaxLag          time.Duration // max.compaction.lag.ms; 0: no limit
+	MinDirtyRatio   float64       // min.cleanable.dirty.ratio
+
+	// The survivor of a key has the highest timestamp, or else header value, or else offset.
+	ByTimestamp bool
+	ByHeader    string
+
+	Policy, Shadow Policy
+	MaxDropPercent int           // of live values, by Policy in one round (EC4)
+	PolicyInterval time.Duration // the longest time between passes with a policy; 0: no limit
+}
+
+// CleanerLimits are the node's settings for the log cleaner. Zero fields take Kafka's defaults.
+type CleanerLimits struct {
+	MapBytes       int64         // log.cleaner.dedupe.buffer.size
+	BytesPerSecond int64         // log.cleaner.io.max.bytes.per.second
+	CheckInterval  time.Duration // log.cleaner.backoff.ms
+}
+
+// Defaults of CleanerLimits.
+const (
+	DefaultCleanerMapBytes = 128 << 20
+	DefaultCleanerInterval = 15 * time.Second
+)
+
+// CleanerDeps holds the dependencies of the log cleaner.
+type CleanerDeps struct {
+	CleanerLimits
+	Rewrites RewriteRegistry    // nil: tiered partitions are not compacted
+	Policies CompactionPolicies // nil: partitions with a compaction policy are not compacted
+	// BeforeUpload, if set, must succeed before a rewritten segment is written to the bucket.
+	BeforeUpload func(context.Context) error
+}
+
+// RewriteRegistry replaces remote segments. A rewrite starts with Registry.CopyStarted for a segment
+// whose Generation is positive.
+type RewriteRegistry interface {
+	// ReplaceSegments moves s to CopyFinished and the old segments to DeleteStarted in one
+	// transaction. It fails with Conflict unless each old segment is CopyFinished, lies within s and
+	// has a lower generation. Repeating a successful call changes nothing.
+	ReplaceSegments(ctx context.Context, f Fence, s tiers.RemoteSegment, old []tiers.SegmentID) error
+	// AbortRewrites moves the partition's unfinished rewrites to DeleteStarted. Unlike
+	// Registry.DeleteStarted, it is safe while the outcome of a ReplaceSegments call is unknown.
+	AbortRewrites(ctx context.Context, f Fence) error
+}
+
+// CompactionPolicies runs compaction policies. gateway/policies implements it.
+type CompactionPolicies interface {
+	// OpenCompactor loads a policy for one round over a partition.
+	OpenCompactor(ctx context.Context, p Policy, name tiers.TopicPartition, dryRun bool) (Compactor, error)
+	// NoteCompaction records a pass that had a policy or a shadow policy. It must not block.
+	NoteCompaction(name tiers.TopicPartition, c Compaction, r CompactionResult)
+}
+
+// Compactor is a loaded compaction policy. The caller must Close it.
+type Compactor interface {
+	plugins.Compactor
+	Manifest() plugins.Manifest
+	Close()
+}
+
+// CompactionCounts counts the records that a pass removed or left in place, by cause.
+type CompactionCounts struct {
+	Kept          int64 `json:"kept"`
+	Superseded    int64 `json:"superseded"`
+	Tombstones    int64 `json:"tombstones"`     // past their delete horizon, including transaction markers
+	PolicyDropped int64 `json:"policy_dropped"` // compaction without the policy would keep them
+	Keyless       int64 `json:"keyless"`
+	Unreadable    int64 `json:"unreadable"` // aborted or below the log start
+	Deferred      int64 `json:"deferred"`   // kept only because another record of the key remains (EC2)
+
+	ShadowDifferences int64 `json:"shadow_differences"`
+}
+
+// CompactionResult describes a pass or a dry run.
+type CompactionResult struct {
+	CompactionCounts
+	At                      time.Time
+	End                     tiers.Offset // records below it were examined
+	Replaced, Written       int          // segments
+	BytesBefore, BytesAfter int64        // of those segments
+	Records                 []RecordDecision
+	Err, ShadowErr          error
+}
+
+// RecordDecision explains what a pass would do with one record.
+type RecordDecision struct {
+	Offset          tiers.Offset
+	Timestamp       int64
+	Tombstone, Drop bool
+	Cause           string
+	Reason          string // given by the policy
+}
+
+// CompactionStatus is the state of a partition's log cleaner.
+type CompactionStatus struct {
+	Blocked    error  // why the partition cannot be compacted now, or nil
+	Phase      string // idle, queued, mapping, deciding or rewriting
+	BytesRead  int64  // by the running pass
+	FirstDirty tiers.Offset
+	Last       CompactionResult // At is zero if no pass has ended since the partition was opened
+}
+
+// Compact runs a pass over all closed segments older than min.compaction.lag.ms and waits for it. A
+// tiered partition uploads its closed segments first. The pass continues if ctx ends.
+func (o *Owner) Compact(ctx context.Context) (CompactionResult, error) {
+	if o.View().tiered && o.config.Load().Compaction.On {
+		if err := o.CopyAll(ctx); err != nil {
+			return CompactionResult{}, err
+		}
+	}
+	result := make(chan CompactionResult, 1)
+	if err := o.do(ctx, "compact", func(s *state) { s.cleaner.request(s, result) }); err != nil {
+		return CompactionResult{}, err
+	}
+	return o.awaitPass(ctx, result)
+}
+
+func (o *Owner) awaitPass(ctx context.Context, result <-chan CompactionResult) (CompactionResult, error) {
+	select {
+	case r := <-result:
+		return r, r.Err
+	case <-ctx.Done():
+		return CompactionResult{}, tiers.E(tiers.TimedOut, "compact", o.place, "stopped waiting for the pass: %w", context.Cause(ctx))
+	}
+}
+
+// CompactionStatus returns the state of the log cleaner.
+func (o *Owner) CompactionStatus(ctx context.Context) (CompactionStatus, error) {
+	var status CompactionStatus
+	if err := o.do(ctx, "describe compaction", func(s *state) { status = s.cleaner.status(s) }); err != nil {
+		return CompactionStatus{}, err
+	}
+	return status, nil
+}
+
+// CompactionQuery selects what ExplainCompaction examines.
+type CompactionQuery struct {
+	Policy Policy        // zero: the topic's policy, if it has one
+	Key    []byte        // if not nil, explain the newest records of this key
+	Offset *tiers.Offset // if not nil, explain the record at this offset
+}
+
+// ExplainCompaction returns what the first round of a pass would do now, and changes nothing. If the
+// policy exceeds its drop limit, only the result's Err reports that.
+func (o *Owner) ExplainCompaction(ctx context.Context, q CompactionQuery) (CompactionResult, error) {
+	result := make(chan CompactionResult, 1)
+	// The cleaner's worker runs it, so the node never holds two key maps.
+	o.deps.Scheduler.Go(Point{"clean.explain", o.id.Name, tiers.NoOffset}, func() {
+		p := &cleanPass{owner: o, progress: &cleanProgress{}}
+		p.result.Err = p.explain(ctx, q)
+		result <- p.result
+	})
+	r, err := o.awaitPass(ctx, result)
+	if errors.Is(err, plugins.ErrDropLimit) {
+		return r, nil
+	}
+	return r, err
+}
