@@ -134,6 +134,16 @@ func testBucket(ctx context.Context, op string, b remote.Bucket) error {
 	return bucketError(op, b, remote.SelfTest(ctx, b))
 }
 
+// verifiedBucket returns b in its negotiated mode, with retries, after the self-test.
+func verifiedBucket(ctx context.Context, op string, b remote.Bucket, log hclog.Logger) (remote.Bucket, error) {
+	b, err := negotiate(ctx, op, b, log)
+	if err != nil {
+		return nil, err
+	}
+	b = remote.WithRetry(b, remote.RetryOptions{})
+	return b, testBucket(ctx, op, b)
+}
+
 // negotiate returns b in the strongest mode that its store supports, and logs the mode.
 func negotiate(ctx context.Context, op string, b remote.Bucket, log hclog.Logger) (remote.Bucket, error) {
 	negotiated, err := s3wire.Negotiate(ctx, b)

@@ -57,16 +57,8 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		if b == nil {
 			return rep, tiers.E(tiers.InvalidConfig, "rebuild", "", "no bucket is configured")
 		}
-		defer func() { err = errors.Join(err, b.Close()) }()
+		defer func(b remote.Bucket) { err = errors.Join(err, b.Close()) }(b)
 	}
-	if !d.DryRun {
-		negotiated, err := negotiate(ctx, "rebuild", b, base.Log)
-		if err != nil {
-			return rep, err
-		}
-		b = negotiated
-	}
-	b = remote.WithRetry(b, remote.RetryOptions{})
 	if !d.InPlace {
 		if err := checkEmpty(base.FS, c.DataDir); err != nil {
 			return rep, err
@@ -74,10 +66,10 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	}
 	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, AcceptLoss: d.AcceptLoss, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces}
 	if d.DryRun {
-		return rebuild.Run(ctx, b, nil, o)
+		return rebuild.Run(ctx, remote.WithRetry(b, remote.RetryOptions{}), nil, o)
 	}
 	// The claim fences the node that has the bucket only where conditions hold.
-	if err := testBucket(ctx, "rebuild", b); err != nil {
+	if b, err = verifiedBucket(ctx, "rebuild", b, base.Log); err != nil {
 		return rep, err
 	}
 	disk, err := local.OpenDisk(base.FS, c.DataDir, base.Log)

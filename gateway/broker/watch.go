@@ -28,8 +28,8 @@ func (b *Broker) Fence(reason error) {
 	if !b.fenced.CompareAndSwap(nil, e) {
 		return
 	}
-	b.o.Log.Error("FENCED: another start has taken over the bucket. This node stops serving. "+
-		"If that was not meant to be, two nodes share one bucket prefix: stop both, then start the one that should stay", "err", reason)
+	b.o.Log.Error("FENCED: this node lost its claim on the bucket and stops serving. "+
+		"If another node took the claim unexpectedly, two nodes share one bucket prefix: stop both, then start the one that should stay", "err", reason)
 	for _, s := range b.Catalog().slots() {
 		s.state.Load().fence(e)
 	}

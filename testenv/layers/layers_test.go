@@ -58,7 +58,7 @@ var arrows = map[string]string{
 	"gateway/control/internal/sqlstore": "seal tiers tiers/partition gateway/control",
 
 	// Shared by both S3 drivers.
-	"tiers/remote/internal/awsenv": "tiers/remote/s3wire",
+	"tiers/remote/internal/awsenv": "tiers/fsys tiers/remote/s3wire",
 
 	// Gateway: partition is the only door to a log.
 	"gateway/control":             "seal tiers tiers/remote tiers/partition",

@@ -5,11 +5,13 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
+	"net/http"
 	"net/url"
 	"testing"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/signer"
 )
 
 // Bucket is an empty bucket of one test.
@@ -27,6 +29,11 @@ func (b Bucket) URL(driver, prefix string) string {
 	q := url.Values{"endpoint": {b.Endpoint}, "region": {b.Region}, "driver": {driver}}
 	u := url.URL{Scheme: "s3", Host: b.Name, Path: "/" + prefix, RawQuery: q.Encode()}
 	return u.String()
+}
+
+// Sign replaces the signature of a request that a test has modified.
+func (b Bucket) Sign(r *http.Request) {
+	r.Header = signer.SignV4(*r, b.AccessKey, b.SecretKey, "", b.Region).Header
 }
 
 // Bucket makes an empty bucket for the test. On a server from the environment it

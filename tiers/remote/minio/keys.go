@@ -3,7 +3,6 @@ package minio
 import (
 	"context"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/strandline-io/strandline/tiers/remote/internal/awsenv"
@@ -22,7 +21,7 @@ func envKeys() Credentials {
 // provider adapts the shared credential cache to minio-go, which serializes calls to it.
 type provider struct {
 	source *awsenv.Credentials
-	last   aws.Credentials
+	last   awsenv.Keys
 }
 
 // IsExpired implements credentials.Provider.

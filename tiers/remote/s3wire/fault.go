@@ -108,7 +108,9 @@ func (b *Bucket) fail(ctx context.Context, op, key string, e effect, f *flight, 
 		return noAnswer(ctx, op, place, e, f, err)
 	}
 	class := classify(fault)
-	detail := describe(fault, b.cfg)
+	cfg := b.cfg
+	cfg.Checksum = b.checksum()
+	detail := describe(fault, cfg)
 	if e == swaps && fault.Status == http.StatusNotImplemented {
 		detail = "501 " + fault.Code + ": conditional writes are not implemented"
 	}

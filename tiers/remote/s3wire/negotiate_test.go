@@ -10,9 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
-
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
@@ -26,10 +23,7 @@ func imitate(t on, q quirk) change {
 	sb := t.bucket
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.Out.URL.Scheme, r.Out.URL.Host, _ = strings.Cut(sb.Endpoint, "://")
-		keys := aws.Credentials{AccessKeyID: sb.AccessKey, SecretAccessKey: sb.SecretKey}
-		if err := v4.NewSigner().SignHTTP(r.In.Context(), keys, r.Out, r.In.Header.Get("X-Amz-Content-Sha256"), "s3", sb.Region, time.Now()); err != nil {
-			t.Error(err)
-		}
+		sb.Sign(r.Out)
 	}}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if status, code := q(r); status != 0 {

@@ -28,6 +28,9 @@ const (
 // ErrNoCredentials wraps every failure to obtain credentials.
 var ErrNoCredentials = errors.New("no keys")
 
+// Keys is one set of credentials.
+type Keys = aws.Credentials
+
 // Credentials caches the result of the AWS credential chain. Unlike the SDK's cache, it rereads
 // the shared files, refreshes in the background, and keeps valid credentials if a refresh fails.
 type Credentials struct {

@@ -9,11 +9,11 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"os"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
 
+	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
@@ -50,7 +50,7 @@ func Resolve(ctx context.Context, c s3wire.Config) (s3wire.Config, error) {
 
 // trust returns a TLS configuration that trusts the system roots and those in a PEM file.
 func trust(bundle string) (*tls.Config, error) {
-	pem, err := os.ReadFile(bundle)
+	pem, err := fsys.ReadFile(fsys.OS{}, bundle)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA bundle (ca_bundle or AWS_CA_BUNDLE): %w", err)
 	}
