@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -127,6 +129,36 @@ func TestCompactionModel(t *testing.T) {
 			if records := m.check(); records != len(m.table) {
 				t.Fatalf("%d records remain for %d keys", records, len(m.table))
 			}
+			m.must(m.node.Admin().AlterConfigs(t.Context(), "table", map[string]*string{"cleanup.policy": new("compact,delete")}))
+			m.clock.Add(int64(time.Second))
+			m.must(m.owner().Retain(t.Context()))
+			if v := m.owner().View(); v.LogStart != v.LogEnd {
+				t.Fatalf("retention.ms did not expire the compacted log: %+v", v.Watermarks)
+			}
 		})
+	}
+}
+
+// The bucket still has the replaced segments when the topic is switched and rebuilt.
+func TestCompactionThenSwitch(t *testing.T) {
+	m := &compactionModel{t: t, node: testenv.Start(t), rng: rand.New(rand.NewPCG(1, 0)), table: map[string]string{}}
+	m.node.CreateTopic("table", 1, map[string]string{"cleanup.policy": "compact", "retention.ms": "-1"})
+	for range 8 {
+		m.write()
+	}
+	m.compact()
+	want := m.check()
+	m.must(m.node.Admin().AlterConfigs(t.Context(), "table", map[string]*string{"cleanup.policy": new("delete")}))
+	m.must(m.node.Admin().AlterConfigs(t.Context(), "table", map[string]*string{"diskless.enable": new("true")}))
+	ctx, cancel := m.node.Context()
+	defer cancel()
+	cl, err := kgo.NewClient(kgo.SeedBrokers(m.node.KafkaAddr()), kgo.MetadataMinAge(50*time.Millisecond))
+	m.must(err)
+	m.must(cl.ProduceSync(ctx, &kgo.Record{Topic: "table", Key: []byte("after"), Value: []byte("the seal")}).FirstErr())
+	cl.Close()
+	m.table["after"] = "the seal"
+	m.node = m.node.Rebuild()
+	if got := m.check(); got != want+1 {
+		t.Fatalf("%d records, want %d", got, want+1)
 	}
 }

@@ -53,7 +53,7 @@ func (c *Config) policySettings() []setting {
 	return []setting{
 		text("policies.keys", &p.Keys, "Ed25519 public keys of those who may sign retention policies, with commas between them: the lines that `strandline policy sign` prints."),
 		boolean("policies.require_signature", &p.RequireSignature, "Load no retention policy that is not signed by one of policies.keys. Those that are part of the program need no signature."),
-		text("policies.capabilities", &p.Capabilities, "What retention policies may ask for in their manifests, with commas between: expire, drop_latest, read_values, read_headers. A module that asks for more is refused. Those that are part of the program need no grant."),
+		text("policies.capabilities", &p.Capabilities, "What policies may ask for in their manifests, with commas between: expire, drop_latest, read_values, read_headers. A module that asks for more is refused. Those that are part of the program need no grant."),
 		size("policies.memory_bytes", &p.MemoryBytes, plugins.PageSize, "Memory that one running policy can have, at most 64MiB."),
 		number("policies.fuel", &p.Fuel, 1, 1<<50, "Work that a policy may do for an answer, about one unit for each instruction; policies.fuel_per_segment comes on top."),
 		number("policies.fuel_per_segment", &p.FuelPerSegment, 0, 1<<30, "Work that a policy may do for each segment."),

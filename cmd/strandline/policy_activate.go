@@ -8,6 +8,7 @@ import (
 
 func policyActivateCommand() *cobra.Command {
 	var a adminFlags
+	var kind kindFlag
 	var config string
 	var yes bool
 	cmd := &cobra.Command{
@@ -19,10 +20,16 @@ in quarantine it means to ask it again.
 
 It sets strandline.retention.policy and, with --config, strandline.retention.policy.config.
 Without --config another version of the same policy has the settings of the one before, and
-a policy of another name has none; nor has any with --config '{}'.`,
+a policy of another name has none; nor has any with --config '{}'.
+
+A compaction policy sets strandline.compaction.policy instead. It applies from its first
+pass, so one that can drop the latest record of a key needs --yes.`,
 		Example: "  strandline policy activate orders keep --config '{\"expire_ms\": 2592000000}'\n  strandline policy activate orders keep@1.1.0",
 		Args:    exactly("the name of the topic", "the policy"),
 		RunE: func(c *cobra.Command, args []string) error {
+			if kind.compaction(c.Context(), a.client(), args[0], args[1]) {
+				return activateCompaction(c, &a, args[0], args[1], config, yes)
+			}
 			changes := map[string]*string{"strandline.retention.policy": &args[1]}
 			if c.Flags().Changed("config") {
 				changes["strandline.retention.policy.config"] = &config
@@ -34,6 +41,7 @@ a policy of another name has none; nor has any with --config '{}'.`,
 		},
 	}
 	a.add(cmd)
+	kind.add(cmd)
 	cmd.Flags().StringVar(&config, "config", "", "settings of the policy, as a JSON object")
 	cmd.Flags().BoolVar(&yes, "yes", false, "yes, also if that deletes records")
 	return cmd

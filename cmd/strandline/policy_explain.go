@@ -13,11 +13,15 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
-// explainFlags say what is asked about. All but config are older ways to say what the
+// explainFlags say what is asked about. The topic, policy and partition flags are older ways to say what the
 // arguments say.
 type explainFlags struct {
 	topic, policy, config string
 	partition             int32
+
+	kind   kindFlag
+	key    string
+	offset int64
 }
 
 func policyExplainCommand() *cobra.Command {
@@ -33,7 +37,10 @@ POLICY asks another one that was pushed: a dry run before a topic has it, which 
 it would do after its probation, the first three passes. FILE, a name that
 ends in .wasm or has a slash, asks a module that nobody has pushed. The node runs it as it
 runs all others, with the same limits, and keeps nothing of it in the bucket. Where modules
-must be signed this one must be, too: its signature is taken from FILE.sig.`,
+must be signed this one must be, too: its signature is taken from FILE.sig.
+
+For compaction it counts the records that a pass would remove. --key and --offset show
+the decisions for individual records, also on a topic without a policy.`,
 		Example: "  strandline policy explain orders\n" +
 			"  strandline policy explain orders/3 keep/keep.wasm --config '{\"expire_ms\": 2592000000}'\n" +
 			"  strandline policy explain orders keep@0.1.0",
@@ -41,6 +48,9 @@ must be signed this one must be, too: its signature is taken from FILE.sig.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := f.read(args); err != nil {
 				return err
+			}
+			if c.Flags().Changed("key") || c.Flags().Changed("offset") || f.kind.compaction(c.Context(), a.client(), f.topic, f.policy) {
+				return f.explainCompaction(c, &a)
 			}
 			out, err := f.ask(c.Context(), a.client())
 			if err != nil {
@@ -53,6 +63,9 @@ must be signed this one must be, too: its signature is taken from FILE.sig.`,
 		},
 	}
 	a.add(cmd)
+	f.kind.add(cmd)
+	cmd.Flags().StringVar(&f.key, "key", "", "explain what compaction would do with the records of this key")
+	cmd.Flags().Int64Var(&f.offset, "offset", 0, "explain what compaction would do with the record at this offset")
 	cmd.Flags().StringVar(&f.config, "config", "", "settings of POLICY or FILE, as a JSON object")
 	cmd.Flags().StringVar(&f.topic, "topic", "", "the same as TOPIC")
 	cmd.Flags().Int32Var(&f.partition, "partition", 0, "the same as /PARTITION")
@@ -86,7 +99,7 @@ func (f *explainFlags) read(args []string) (err error) {
 }
 
 func (f *explainFlags) ask(ctx context.Context, node *client.Client) ([]client.Proposal, error) {
-	if !strings.HasSuffix(f.policy, ".wasm") && !strings.Contains(f.policy, "/") {
+	if !isModuleFile(f.policy) {
 		return node.ExplainPolicy(ctx, f.topic, f.partition, f.policy, f.config)
 	}
 	module, signature, err := readSigned(f.policy)

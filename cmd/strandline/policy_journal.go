@@ -35,7 +35,11 @@ module still decides as it did.`,
 			if a.json {
 				return printJSON(c, out)
 			}
-			return printJournal(c.OutOrStdout(), out)
+			retention, err := printCompactionJournal(c.OutOrStdout(), out)
+			if err != nil || len(retention) == 0 && len(out) > 0 {
+				return err
+			}
+			return printJournal(c.OutOrStdout(), retention)
 		},
 	}
 	a.add(cmd)

@@ -8,6 +8,7 @@ import (
 
 func policyRollbackCommand() *cobra.Command {
 	var a adminFlags
+	var kind kindFlag
 	cmd := &cobra.Command{
 		Use:   "rollback TOPIC",
 		Short: "Give a topic the policy back that it had before, with its settings",
@@ -17,6 +18,9 @@ activate"; "policy list" has them all.`,
 		Example: "  strandline policy rollback orders",
 		Args:    exactly("the name of the topic"),
 		RunE: func(c *cobra.Command, args []string) error {
+			if kind.compaction(c.Context(), a.client(), args[0], "") {
+				return showCompactionPolicy(c, &a, args[0], a.client().RollbackCompactionPolicy)
+			}
 			return changePolicy(c, &a, args[0], func(node *client.Client) error {
 				_, err := node.RollbackPolicy(c.Context(), args[0])
 				return err
@@ -24,5 +28,6 @@ activate"; "policy list" has them all.`,
 		},
 	}
 	a.add(cmd)
+	kind.add(cmd)
 	return cmd
 }

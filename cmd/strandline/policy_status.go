@@ -44,7 +44,7 @@ What has expired stays in the bucket for strandline.retention.policy.grace.ms: t
 				if err != nil {
 					return err
 				}
-				if p.Digest != "" || !all {
+				if p.Digest != "" || p.Compaction != nil || !all {
 					out = append(out, p)
 				}
 			}
@@ -88,6 +88,7 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 		return err
 	}
 	for _, t := range all {
+		printCompactionPolicy(w, t)
 		if t.Reverted != "" {
 			fmt.Fprintf(w, "%s has this policy again: %s\n", t.Topic, t.Reverted)
 		}

@@ -37,7 +37,7 @@ standard error. If a partition fails, the others are still compacted.`,
 					failed, pass = errors.Join(failed, err), client.CompactionPass{Partition: p, Error: err.Error()}
 				} else if !a.json {
 					fmt.Fprintf(c.OutOrStdout(), "%s/%d: %s; rewrote %d segments (%s) as %d (%s)\n%s", topic, p, countsText(pass.CompactionCounts),
-						pass.SegmentsReplaced, humanBytes(pass.BytesBefore), pass.SegmentsWritten, humanBytes(pass.BytesAfter), unexaminedText(pass))
+						pass.SegmentsReplaced, humanBytes(pass.BytesBefore), pass.SegmentsWritten, humanBytes(pass.BytesAfter), unexaminedText(pass, "active segment or min.compaction.lag.ms"))
 				}
 				passes = append(passes, pass)
 			}
@@ -85,9 +85,9 @@ func countsText(n client.CompactionCounts) string {
 	return strings.Join(parts, ", ")
 }
 
-func unexaminedText(pass client.CompactionPass) string {
+func unexaminedText(pass client.CompactionPass, causes string) string {
 	if pass.End >= pass.LogEnd {
 		return ""
 	}
-	return fmt.Sprintf("  offsets %d to %d were not examined; the active segment and segments within min.compaction.lag.ms are never compacted\n", pass.End, pass.LogEnd-1)
+	return fmt.Sprintf("  offsets %d to %d were not examined (%s)\n", pass.End, pass.LogEnd-1, causes)
 }

@@ -82,12 +82,13 @@ func (s *Server) moduleOf(m policies.Module) client.PolicyModule {
 		out.Capabilities = append(out.Capabilities, string(c))
 	}
 	for _, t := range s.o.Broker.Catalog().Topics() {
+		compaction, shadow, previous := s.o.Broker.CompactionPolicyOf(t)
 		switch p, before := s.o.Broker.PolicyOf(t); m.Digest {
-		case p.Module:
+		case p.Module, compaction.Module:
 			out.Topics = append(out.Topics, t.Name)
-		case s.o.Broker.ShadowOf(t).Module:
+		case s.o.Broker.ShadowOf(t).Module, shadow.Module:
 			out.ShadowTopics = append(out.ShadowTopics, t.Name)
-		case before.Module:
+		case before.Module, previous.Module:
 			out.RollbackTopics = append(out.RollbackTopics, t.Name)
 		}
 	}
@@ -114,6 +115,7 @@ func (s *Server) policyJournal(w http.ResponseWriter, r *http.Request) error {
 		d := client.PolicyDecision{
 			At: e.At, Topic: e.Topic, Partition: e.Partition, Policy: e.Module, Digest: e.Module, Settings: string(e.Settings),
 			Expired: e.Expired, Freed: e.Freed, Cuts: []client.PolicyCut{}, Shadow: e.Shadow, Class: string(e.Class), Error: e.Error,
+			Compaction: (*client.CompactionCounts)(e.Compaction),
 		}
 		if m := s.o.Policies.Inspect(r.Context(), e.Module); m.Err == nil {
 			d.Policy = m.String()
@@ -163,6 +165,7 @@ func (s *Server) policyOf(ctx context.Context, t control.Topic) client.TopicPoli
 	p, before := s.o.Broker.PolicyOf(t)
 	out := client.TopicPolicy{
 		Topic: t.Name, Digest: p.Module, Settings: p.Settings, Shadow: s.o.Broker.ShadowOf(t).Module, Previous: before.Module, Partitions: []client.PartitionPolicy{},
+		Compaction: s.compactionPolicyOf(ctx, t),
 	}
 	if p.Module == "" {
 		return out

@@ -58,6 +58,7 @@ func (s *Server) routes() http.Handler {
 
 		"POST /v1/topics/{topic}/partitions/{partition}/compact":   s.compactPartition,
 		"GET /v1/topics/{topic}/partitions/{partition}/compaction": s.getCompaction,
+		"POST /v1/topics/{topic}/compaction/rollback":              s.rollbackCompaction,
 
 		"GET /v1/groups":                    s.listGroups,
 		"GET /v1/groups/{group}":            s.getGroup,
@@ -92,7 +93,8 @@ func (s *Server) routes() http.Handler {
 	}
 	for pattern, h := range map[string]handler{
 		"POST /v1/policies": s.pushPolicy,
-		"POST /v1/topics/{topic}/partitions/{partition}/policy": s.explainModule,
+		"POST /v1/topics/{topic}/partitions/{partition}/policy":             s.explainModule,
+		"POST /v1/topics/{topic}/partitions/{partition}/compaction/explain": s.explainCompaction,
 	} {
 		mux.Handle(pattern, s.answering(h, policies.MaxModule))
 	}

@@ -137,7 +137,7 @@ func (s *topicSettings) alter(t control.Topic, ops []ConfigOp, replace bool) (ma
 			return nil, tiers.E(tiers.InvalidRequest, op, t.Name, "setting %q is named twice", o.Name)
 		}
 		seen[o.Name] = true
-		if o.Name == previousPolicy && o.Op == OpDelete {
+		if (o.Name == previousPolicy || o.Name == previousCompaction) && o.Op == OpDelete {
 			continue
 		}
 		setting, err := s.find(op, t.Name, o.Name)
@@ -152,11 +152,15 @@ func (s *topicSettings) alter(t control.Topic, ops []ConfigOp, replace bool) (ma
 		return nil, err
 	}
 	delete(next, previousPolicy)
+	delete(next, previousCompaction)
 	next, err := s.check(op, t.Name, next)
 	if err != nil {
 		return nil, err
 	}
 	s.remember(t.Configs, next)
+	if seen[previousCompaction] {
+		delete(next, previousCompaction)
+	}
 	if seen[previousPolicy] {
 		s.forget(next, seen[policySettings])
 	}

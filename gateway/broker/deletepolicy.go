@@ -12,7 +12,7 @@ import (
 // stillThere sees that nobody has deleted the policies of a change since they were tried.
 // The caller holds the token, without which none is deleted.
 func (b *Broker) stillThere(ctx context.Context, before, next map[string]string) error {
-	for _, p := range b.settings.brought(before, next) {
+	for _, p := range append(b.settings.brought(before, next), b.settings.broughtCompaction(before, next)...) {
 		if err := b.o.Policies.Has(ctx, p.Module); err != nil {
 			return err
 		}
@@ -50,12 +50,17 @@ func (b *Broker) needing(c *Catalog, digest string) (who []string) {
 		v, _ := b.settings.value(b.settings.byName[setting], set)
 		return v == digest
 	}
-	if names(policyModule, nil) || names(shadowModule, nil) {
+	if names(policyModule, nil) || names(shadowModule, nil) || names(compactionModule, nil) || names(compactionShadow, nil) {
 		who = append(who, "new topics get it (topics.defaults)")
 	}
 	for _, t := range c.Topics() {
 		_, before := b.PolicyOf(t)
+		_, _, beforeCompaction := b.CompactionPolicyOf(t)
 		switch {
+		case names(compactionModule, t.Configs) || names(compactionShadow, t.Configs):
+			who = append(who, t.Name+" uses it for compaction")
+		case beforeCompaction.Module == digest:
+			who = append(who, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s --unset %s`", t.Name, previousCompaction))
 		case names(policyModule, t.Configs):
 			who = append(who, t.Name+" has it")
 		case names(shadowModule, t.Configs):

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"math"
 	"strconv"
 	"strings"
@@ -54,5 +55,11 @@ func resolveCompaction(config *partition.Config) {
 	config.Local.SegmentAge = min(config.Local.SegmentAge, c.MaxLag)
 	if c.MaxLag == math.MaxInt64 {
 		c.MaxLag = 0
+	}
+	c.Shadow.Settings = cmp.Or(c.Shadow.Settings, c.Policy.Settings)
+	for _, p := range []*partition.Policy{&c.Policy, &c.Shadow} {
+		if p.Module == "" {
+			p.Settings = ""
+		}
 	}
 }

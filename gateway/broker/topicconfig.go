@@ -53,7 +53,7 @@ const (
 // TopicSettings lists all settings of topics, by name. bucket says whether the
 // node has one.
 func TopicSettings(bucket bool) []TopicSetting {
-	all := slices.Concat(segmentSettings(), messageSettings(), compressionSettings(), tierSettings(bucket), retentionSettings(), decidingSettings(), compactionSettings(), ownSettings(), disklessSettings(), storedSettings())
+	all := slices.Concat(segmentSettings(), messageSettings(), compressionSettings(), tierSettings(bucket), retentionSettings(), decidingSettings(), compactionSettings(), compactionPolicySettings(), ownSettings(), disklessSettings(), storedSettings())
 	slices.SortFunc(all, func(a, b TopicSetting) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }

@@ -130,27 +130,33 @@ func (b *Broker) ShadowOf(t control.Topic) partition.Policy {
 func SetOf(t control.Topic) map[string]string {
 	set := maps.Clone(t.Configs)
 	delete(set, previousPolicy)
+	delete(set, previousCompaction)
 	return set
 }
 
-// pair is what a topic has of policies: the one that decides, and the one that looks on.
-type pair struct{ policy, shadow partition.Policy }
+// pair is what a topic has of policies: the one that decides, and its shadow, for each kind.
+type pair struct{ policy, shadow, compaction, compactionShadow partition.Policy }
 
 func (s *topicSettings) pairOf(set map[string]string) pair {
-	r := s.config(set).Retention
-	return pair{r.Policy, r.Shadow}
+	c := s.config(set)
+	return pair{c.Retention.Policy, c.Retention.Shadow, c.Compaction.Policy, c.Compaction.Shadow}
 }
 
 // remember notes in next which policy a topic had, if it gets another one.
 func (s *topicSettings) remember(before, next map[string]string) {
-	was := s.policyOf(before)
+	was, now := s.pairOf(before), s.pairOf(next)
+	rememberUnder(previousPolicy, was.policy, now.policy, before, next)
+	rememberUnder(previousCompaction, was.compaction, now.compaction, before, next)
+}
+
+func rememberUnder(key string, was, now partition.Policy, before, next map[string]string) {
 	switch {
-	case was == s.policyOf(next):
-		if p, ok := before[previousPolicy]; ok {
-			next[previousPolicy] = p
+	case was == now:
+		if p, ok := before[key]; ok {
+			next[key] = p
 		}
 	case was != (partition.Policy{}):
-		next[previousPolicy] = was.Module + " " + was.Settings
+		next[key] = was.Module + " " + was.Settings
 	}
 }
 
@@ -169,17 +175,24 @@ func (s *topicSettings) forget(next map[string]string, keepSettings bool) {
 // nothing of settings, that those of the one before go. Another version keeps them, and so
 // does what cannot be read: it is better refused than asked with settings that nobody wants.
 func (b *Broker) ownSettings(ctx context.Context, t control.Topic, ops []ConfigOp) []ConfigOp {
-	to := ""
+	from, before := b.PolicyOf(t)
+	ops = b.dropSettings(ctx, t, ops, policyModule, from, before)
+	from, _, before = b.CompactionPolicyOf(t)
+	return b.dropSettings(ctx, t, ops, compactionModule, from, before)
+}
+
+// dropSettings is ownSettings for one kind of policy, named by its setting.
+func (b *Broker) dropSettings(ctx context.Context, t control.Topic, ops []ConfigOp, module string, from, before partition.Policy) []ConfigOp {
+	to, settings := "", module+".config"
 	for _, o := range ops {
 		switch {
-		case o.Name == policySettings:
+		case o.Name == settings:
 			return ops
-		case o.Name == policyModule && o.Op == OpSet && o.Value != nil:
+		case o.Name == module && o.Op == OpSet && o.Value != nil:
 			to = *o.Value
 		}
 	}
-	from, before := b.PolicyOf(t)
-	if from.Module == "" && t.Configs[policySettings] == before.Settings { // else they were set since
+	if from.Module == "" && t.Configs[settings] == before.Settings { // else they were set since
 		from = before
 	}
 	if to == "" || from.Module == "" || to == from.Module || b.o.Policies == nil {
@@ -190,14 +203,14 @@ func (b *Broker) ownSettings(ctx context.Context, t control.Topic, ops []ConfigO
 	if was == "" || is == "" || was == is {
 		return ops
 	}
-	return append(ops, ConfigOp{Name: policySettings, Op: OpDelete})
+	return append(ops, ConfigOp{Name: settings, Op: OpDelete})
 }
 
 // resolve replaces names of policies by their digests. It may ask the bucket.
 func (b *Broker) resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp, error) {
 	out := slices.Clone(ops)
 	for i, o := range ops {
-		if o.Name != policyModule && o.Name != shadowModule || o.Op != OpSet || o.Value == nil || *o.Value == "" || digestForm.MatchString(*o.Value) {
+		if !slices.Contains(policySettingNames(), o.Name) || o.Op != OpSet || o.Value == nil || *o.Value == "" || digestForm.MatchString(*o.Value) {
 			continue
 		}
 		if b.o.Policies == nil {
@@ -216,8 +229,8 @@ func (b *Broker) resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp, error
 // it beside its own: who takes it over was not tried anew.
 func (b *Broker) forgive(t control.Topic, ops []ConfigOp) {
 	for _, o := range ops {
-		if o.Name == policyModule && o.Op == OpSet && o.Value != nil && *o.Value != "" && b.o.Policies != nil &&
-			(*o.Value == t.Configs[policyModule] || *o.Value == t.Configs[shadowModule]) {
+		if (o.Name == policyModule || o.Name == compactionModule) && o.Op == OpSet && o.Value != nil && *o.Value != "" && b.o.Policies != nil &&
+			(*o.Value == t.Configs[o.Name] || *o.Value == t.Configs[o.Name+".shadow"]) {
 			b.o.Policies.Forgive(*o.Value)
 		}
 	}
@@ -225,7 +238,11 @@ func (b *Broker) forgive(t control.Topic, ops []ConfigOp) {
 
 // resolveConfigs is resolve for the settings of a new topic.
 func (b *Broker) resolveConfigs(ctx context.Context, configs map[string]*string) (map[string]*string, error) {
-	ops, err := b.resolve(ctx, []ConfigOp{{Name: policyModule, Value: configs[policyModule]}, {Name: shadowModule, Value: configs[shadowModule]}})
+	var ops []ConfigOp
+	for _, name := range policySettingNames() {
+		ops = append(ops, ConfigOp{Name: name, Value: configs[name]})
+	}
+	ops, err := b.resolve(ctx, ops)
 	if err != nil {
 		return nil, err
 	}
@@ -253,7 +270,7 @@ func (b *Broker) try(ctx context.Context, before, next map[string]string) (pair,
 			return now, err
 		}
 	}
-	return now, nil
+	return now, b.tryCompaction(ctx, before, next)
 }
 
 // brought returns the policies that a change of settings brings to a topic.

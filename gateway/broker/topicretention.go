@@ -148,6 +148,11 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 	if module, source := s.value(s.byName[policyModule], set); module != "" && source == SourceTopic && !s.deletes(set) {
 		return refusal(policyModule + " decides what is deleted, and " + cleanupPolicy + " has no delete: set it to compact,delete")
 	}
+	for _, name := range []string{compactionModule, compactionShadow} {
+		if set[name] != "" && !s.config(set).Keyed {
+			return refusal(name + " requires " + cleanupPolicy + " to include compact")
+		}
+	}
 	if low, high := number("min.compaction.lag.ms"), number("max.compaction.lag.ms"); low > high {
 		return refusal(fmt.Sprintf("min.compaction.lag.ms=%d is more than max.compaction.lag.ms=%d", low, high))
 	}

@@ -17,7 +17,7 @@ const ours = "builtin:"
 // builtIns lists the policies of the program.
 func (c *Catalog) builtIns(ctx context.Context) []Module {
 	var out []Module
-	for _, name := range builtin.Names() {
+	for _, name := range append(builtin.Names(), builtin.CompactionNames()...) {
 		out = append(out, c.Inspect(ctx, ours+name))
 	}
 	return out
@@ -27,7 +27,7 @@ func (c *Catalog) builtIns(ctx context.Context) []Module {
 // of the program always have what they need.
 func (c *Catalog) source(digest string, module []byte) wasm.Source {
 	if strings.HasPrefix(digest, ours) {
-		return wasm.Source{Module: module, Grant: plugins.Granted{Capabilities: []plugins.Capability{plugins.MayExpire}, Limits: plugins.DefaultLimits()}}
+		return wasm.Source{Module: module, Grant: plugins.Granted{Capabilities: []plugins.Capability{plugins.MayExpire, plugins.MayDropLatest}, Limits: plugins.DefaultLimits()}}
 	}
 	name, once := strings.CutPrefix(digest, lent)
 	return wasm.Source{Module: module, Digest: name, Grant: c.o.Grant, Once: once}

@@ -50,6 +50,9 @@ type Entry struct {
 	Shadow    bool               `json:"shadow,omitempty"` // it was asked and decides nothing
 	Class     plugins.Class      `json:"class,omitempty"`  // of a failure: there is no answer then
 	Error     string             `json:"error,omitempty"`
+
+	// Compaction is set for a compaction pass. Pass and Decisions are then empty.
+	Compaction *partition.CompactionCounts `json:"compaction,omitempty"`
 }
 
 func entryOf(j partition.Judgement) Entry {
@@ -259,6 +262,9 @@ func readJournal(r io.Reader, topic string, most int) []Entry {
 // Replay asks the policy of an entry again, with the same facts, and reports whether it
 // decides as it did, or fails in the same way.
 func (c *Catalog) Replay(ctx context.Context, e Entry) (same bool, err error) {
+	if e.Compaction != nil {
+		return false, errors.New("not replayable: the journal stores no records")
+	}
 	a, err := c.ask(ctx, partition.Policy{Module: e.Module, Settings: string(e.Settings)}, &e.Pass, false)
 	if err != nil && e.Class != "" && plugins.ClassOf(err) == e.Class {
 		return true, nil

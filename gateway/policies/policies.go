@@ -1,4 +1,4 @@
-// Package policies has the retention policies of a node: the catalog of modules that
+// Package policies has the retention and compaction policies of a node: the catalog of modules that
 // were pushed, and those that are loaded because a topic wants them.
 //
 // A module is an object policies/<sha256>.wasm in the bucket, or in a folder of the

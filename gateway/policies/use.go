@@ -72,9 +72,13 @@ func (m *module) free() {
 // Try sees that a topic can have a policy: it is loaded, tried and given its settings.
 // What cannot be is InvalidConfig, with the class of the failure.
 func (c *Catalog) Try(ctx context.Context, p partition.Policy) error {
+	return c.try(ctx, p, plugins.Retention)
+}
+
+func (c *Catalog) try(ctx context.Context, p partition.Policy, kind plugins.Kind) error {
 	const op = "attach policy"
 	c.Forgive(p.Module) // whoever attaches it has perhaps seen to that
-	err := c.with(ctx, p, true, func(*wasm.Policy) error { return nil })
+	err := c.with(ctx, p, true, func(policy *wasm.Policy) error { return checkKind(policy, kind) })
 	switch {
 	case err == nil:
 		return nil
@@ -244,14 +248,14 @@ func (c *Catalog) compile(ctx context.Context, digest string) (*wasm.Module, err
 		m, err = h.Compile(ctx, c.source(digest, raw))
 		return err
 	})
-	if err != nil {
-		return nil, err
+	return m, err
+}
+
+func checkKind(p *wasm.Policy, kind plugins.Kind) error {
+	if !p.Manifest.Decides(kind) {
+		return plugins.Fail(plugins.ABI, "%s does not decide about %s", p, kind)
 	}
-	if !m.Manifest.Decides(plugins.Retention) {
-		m.Close()
-		return nil, plugins.Fail(plugins.ABI, "%s does not decide about retention", m)
-	}
-	return m, nil
+	return nil
 }
 
 // Retain implements partition.Policies.
@@ -288,6 +292,9 @@ func (c *Catalog) retain(ctx context.Context, p partition.Policy, pass *plugins.
 
 func (c *Catalog) ask(ctx context.Context, p partition.Policy, pass *plugins.Pass, decides bool) (a partition.Answer, err error) {
 	err = c.with(ctx, p, decides, func(policy *wasm.Policy) error {
+		if err := checkKind(policy, plugins.Retention); err != nil {
+			return err
+		}
 		r, err := policy.Begin(ctx)
 		if err != nil {
 			return err

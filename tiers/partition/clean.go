@@ -59,6 +59,7 @@ func (cl *logCleaner) configure(s *state, old Config) {
 	if s.config.compactionDiffers(old) {
 		cl.retry = backoff{}
 		cl.interrupt()
+		cl.setLast(s, CompactionResult{})
 	}
 }
 

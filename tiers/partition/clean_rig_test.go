@@ -54,6 +54,7 @@ func (f verdictFunc) OpenCompactor(context.Context, Policy, tiers.TopicPartition
 	return f, nil
 }
 func (verdictFunc) NoteCompaction(tiers.TopicPartition, Compaction, CompactionResult) {}
+func (verdictFunc) TryCompaction(context.Context, Policy) error                       { return nil }
 func (verdictFunc) Manifest() plugins.Manifest                                        { return plugins.Manifest{} }
 func (verdictFunc) Close()                                                            {}
 

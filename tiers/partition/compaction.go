@@ -65,6 +65,8 @@ type RewriteRegistry interface {
 
 // CompactionPolicies runs compaction policies. gateway/policies implements it.
 type CompactionPolicies interface {
+	// TryCompaction returns an error unless p loads as a compaction policy.
+	TryCompaction(ctx context.Context, p Policy) error
 	// OpenCompactor loads a policy for one round over a partition.
 	OpenCompactor(ctx context.Context, p Policy, name tiers.TopicPartition, dryRun bool) (Compactor, error)
 	// NoteCompaction records a pass that had a policy or a shadow policy. It must not block.
@@ -117,7 +119,7 @@ type CompactionStatus struct {
 	Phase      string // idle, queued, mapping, deciding or rewriting
 	BytesRead  int64  // by the running pass
 	FirstDirty tiers.Offset
-	Last       CompactionResult // At is zero if no pass has ended since the partition was opened
+	Last       CompactionResult // At is zero if no pass has ended under the current settings
 }
 
 // Compact runs a pass over all closed segments older than min.compaction.lag.ms and waits for it. A

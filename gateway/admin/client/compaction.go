@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"net/http"
+	"net/url"
+	"strconv"
 	"time"
 )
 
@@ -63,4 +65,41 @@ func (c *Client) Compact(ctx context.Context, topic string, partition int32) (ou
 // Compaction returns the state of a partition's log cleaner.
 func (c *Client) Compaction(ctx context.Context, topic string, partition int32) (out PartitionCompaction, err error) {
 	return out, c.do(ctx, http.MethodGet, partitionPath(topic, partition)+"/compaction", nil, &out)
+}
+
+// CompactionPolicy describes a topic's compaction policy.
+type CompactionPolicy struct {
+	Digest     string                `json:"digest"` // empty: none
+	Name       string                `json:"name"`   // NAME@VERSION, empty if the module cannot be read
+	Settings   string                `json:"settings"`
+	Shadow     string                `json:"shadow"`   // digest
+	Previous   string                `json:"previous"` // digest of the policy that a rollback restores
+	Partitions []PartitionCompaction `json:"partitions"`
+}
+
+// RollbackCompactionPolicy restores a topic's previous compaction policy.
+func (c *Client) RollbackCompactionPolicy(ctx context.Context, topic string) (out TopicPolicy, err error) {
+	return out, c.do(ctx, http.MethodPost, topicPath(topic)+"/compaction/rollback", nil, &out)
+}
+
+// CompactionQuery selects what ExplainCompaction examines.
+type CompactionQuery struct {
+	Policy    string // a pushed or built-in policy; empty: the topic's
+	Module    []byte // a module that was not pushed, instead of Policy
+	Signature string // of Module
+	Settings  string // of Policy or Module
+	Key       []byte // if not nil, explain the records of this key
+	Offset    *int64 // if not nil, explain the record at this offset
+}
+
+// ExplainCompaction returns what a compaction pass would do now, and changes nothing.
+func (c *Client) ExplainCompaction(ctx context.Context, topic string, partition int32, q CompactionQuery) (out CompactionPass, err error) {
+	v := url.Values{"policy": {q.Policy}, "settings": {q.Settings}, "signature": {q.Signature}}
+	if q.Key != nil {
+		v.Set("key", string(q.Key))
+	}
+	if q.Offset != nil {
+		v.Set("offset", strconv.FormatInt(*q.Offset, 10))
+	}
+	return out, c.sendModule(ctx, partitionPath(topic, partition)+"/compaction/explain?"+v.Encode(), q.Module, &out)
 }

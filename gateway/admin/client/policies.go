@@ -37,6 +37,8 @@ type TopicPolicy struct {
 	Previous   string            `json:"previous"`    // digest of the policy that a rollback goes back to, empty: none
 	Reverted   string            `json:"reverted"`    // why the node has given it this policy back; empty: it has not
 	Partitions []PartitionPolicy `json:"partitions"`
+
+	Compaction *CompactionPolicy `json:"compaction,omitempty"` // nil if the topic never had a compaction policy
 }
 
 // PartitionPolicy is how a partition is with its retention policy.
@@ -108,6 +110,8 @@ type PolicyDecision struct {
 	Class     string      `json:"class"`    // of a failure, as in PartitionPolicy; empty: it has answered
 	Error     string      `json:"error"`
 	Replay    string      `json:"replay"` // "same", "differs" or why the policy could not be asked; empty: it was not
+
+	Compaction *CompactionCounts `json:"compaction,omitempty"` // set for a compaction pass
 }
 
 // PolicyCut is something that a policy wanted and may not.

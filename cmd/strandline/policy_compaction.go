@@ -1,0 +1,189 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/wasm"
+)
+
+// kindFlag is --kind of the commands that serve retention and compaction policies.
+type kindFlag string
+
+func (k *kindFlag) String() string { return string(*k) }
+func (*kindFlag) Type() string     { return "string" }
+
+func (k *kindFlag) Set(v string) error {
+	if v != string(plugins.Retention) && v != string(plugins.Compaction) {
+		return errors.New("use retention or compaction")
+	}
+	*k = kindFlag(v)
+	return nil
+}
+
+func (k *kindFlag) add(cmd *cobra.Command) {
+	cmd.Flags().Var(k, "kind", "retention or compaction (default: retention, unless only compaction applies)")
+}
+
+// compaction reports whether a command concerns compaction. Without the flag it looks at the policy
+// or, if that is empty, at the topic. Lookup errors are left for the command's own request to report.
+func (k *kindFlag) compaction(ctx context.Context, node *client.Client, topic, policy string) bool {
+	switch {
+	case *k != "":
+		return plugins.Kind(*k) == plugins.Compaction
+	case policy == "":
+		p, err := node.TopicPolicy(ctx, topic)
+		return err == nil && p.Compaction != nil && p.Digest == "" && p.Previous == ""
+	case isModuleFile(policy):
+		module, _ := readModule(policy)
+		found, err := wasm.Inspect(module)
+		return err == nil && !found.Manifest.Decides(plugins.Retention)
+	}
+	modules, _ := modulesNamed(ctx, node, policy)
+	return len(modules) > 0 && !slices.ContainsFunc(modules, func(m client.PolicyModule) bool {
+		return !slices.Equal(m.Kinds, []string{string(plugins.Compaction)})
+	})
+}
+
+func isModuleFile(policy string) bool {
+	return strings.HasSuffix(policy, ".wasm") || strings.Contains(policy, "/")
+}
+
+func modulesNamed(ctx context.Context, node *client.Client, policy string) ([]client.PolicyModule, error) {
+	all, err := node.Policies(ctx)
+	return slices.DeleteFunc(all, func(m client.PolicyModule) bool {
+		return policy != m.Name && policy != m.Name+"@"+m.Version && policy != m.Digest
+	}), err
+}
+
+func activateCompaction(c *cobra.Command, a *adminFlags, topic, policy, config string, yes bool) error {
+	ctx, node := c.Context(), a.client()
+	changes := map[string]*string{"strandline.compaction.policy": &policy}
+	if c.Flags().Changed("config") {
+		changes["strandline.compaction.policy.config"] = &config
+	}
+	modules, err := modulesNamed(ctx, node, policy)
+	if err != nil {
+		return err
+	}
+	if !yes && slices.ContainsFunc(modules, func(m client.PolicyModule) bool {
+		return slices.Contains(m.Capabilities, string(plugins.MayDropLatest))
+	}) {
+		return usageError{fmt.Errorf("nothing was changed: %s can permanently drop the latest record of a key; preview it with `strandline policy explain`, then add --yes", policy)}
+	}
+	if err := node.AlterConfigs(ctx, topic, changes); err != nil {
+		return err
+	}
+	return showCompactionPolicy(c, a, topic, node.TopicPolicy)
+}
+
+// showCompactionPolicy prints the compaction policy that call returns for the topic.
+func showCompactionPolicy(c *cobra.Command, a *adminFlags, topic string, call func(context.Context, string) (client.TopicPolicy, error)) error {
+	p, err := call(c.Context(), topic)
+	switch {
+	case err != nil:
+		return err
+	case a.json:
+		return printJSON(c, p)
+	}
+	printCompactionPolicy(c.OutOrStdout(), p)
+	return nil
+}
+
+func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
+	policy := t.Compaction
+	if policy == nil {
+		return
+	}
+	fmt.Fprintf(w, "%s compaction policy: %s\n", t.Topic, strings.TrimSpace(cmp.Or(policy.Name, policy.Digest, "none")+" "+policy.Settings))
+	if policy.Shadow != "" {
+		fmt.Fprintf(w, "  shadow policy: %s\n", policy.Shadow)
+	}
+	for _, p := range policy.Partitions {
+		text := p.State
+		if last := p.LastPass; p.Error != "" {
+			text += ": " + p.Error
+		} else if last != nil && last.Error == "" {
+			text += fmt.Sprintf("; last pass at %s: %s", timeText(last.At.UnixMilli()), countsText(last.CompactionCounts))
+			if last.ShadowError != "" {
+				text += "; the shadow policy failed: " + last.ShadowError
+			}
+		}
+		fmt.Fprintf(w, "  %s/%d: %s\n", t.Topic, p.Partition, text)
+	}
+}
+
+func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error {
+	if plugins.Kind(f.kind) == plugins.Retention {
+		return usageError{errors.New("--key and --offset apply to compaction only")}
+	}
+	q := client.CompactionQuery{Policy: f.policy, Settings: f.config}
+	if c.Flags().Changed("key") {
+		q.Key = []byte(f.key)
+	}
+	if c.Flags().Changed("offset") {
+		q.Offset = &f.offset
+	}
+	if isModuleFile(f.policy) {
+		module, signature, err := readSigned(f.policy)
+		if err != nil {
+			return err
+		}
+		q.Module, q.Signature = module, strings.TrimSpace(signature)
+	}
+	pass, err := a.client().ExplainCompaction(c.Context(), f.topic, f.partition, q)
+	switch {
+	case err != nil:
+		return err
+	case a.json:
+		return printJSON(c, pass)
+	}
+	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
+	switch {
+	case q.Key == nil && q.Offset == nil:
+		fmt.Fprintf(w, "%s/%d dry run: %s\n", f.topic, f.partition, countsText(pass.CompactionCounts))
+	case len(pass.Records) == 0:
+		fmt.Fprintf(w, "%s/%d has no such record below offset %d\n", f.topic, f.partition, pass.End)
+	default:
+		fmt.Fprintln(w, "OFFSET\tTIME\tRESULT\tCAUSE\tPOLICY'S REASON")
+	}
+	for _, r := range pass.Records {
+		result := "keep"
+		if r.Drop {
+			result = "drop"
+		}
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", r.Offset, timeText(r.Timestamp), result, r.Cause, cmp.Or(r.Reason, "-"))
+	}
+	if pass.Error != "" {
+		fmt.Fprintf(w, "  the pass would fail: %s\n", pass.Error)
+	}
+	fmt.Fprint(w, unexaminedText(pass, "active segment, pending upload, min.compaction.lag.ms or a full key map"))
+	return w.Flush()
+}
+
+// printCompactionJournal prints the compaction passes among all and returns the other entries.
+func printCompactionJournal(w io.Writer, all []client.PolicyDecision) (rest []client.PolicyDecision, _ error) {
+	tw, header := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), "TIME\tPARTITION\tPOLICY\tSETTINGS\tCOMPACTION\n"
+	for _, d := range all {
+		if d.Compaction == nil {
+			rest = append(rest, d)
+			continue
+		}
+		if d.Shadow {
+			d.Policy += " (shadow)"
+		}
+		fmt.Fprintf(tw, "%s%s\t%s/%d\t%s\t%s\t%s\n", header, timeText(d.At.UnixMilli()), d.Topic, d.Partition, d.Policy, d.Settings, cmp.Or(d.Error, countsText(*d.Compaction)))
+		header = ""
+	}
+	return rest, tw.Flush()
+}

@@ -1,0 +1,91 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+func (s *Server) compactionPolicyOf(ctx context.Context, t control.Topic) *client.CompactionPolicy {
+	p, shadow, previous := s.o.Broker.CompactionPolicyOf(t)
+	if cmp.Or(p.Module, shadow.Module, previous.Module) == "" {
+		return nil
+	}
+	out := &client.CompactionPolicy{Digest: p.Module, Settings: p.Settings, Shadow: shadow.Module, Previous: previous.Module}
+	if p.Module != "" {
+		out.Name = s.o.Policies.Name(ctx, p.Module)
+	}
+	for _, part := range t.Partitions {
+		out.Partitions = append(out.Partitions, s.compactionIn(ctx, t.Name, part.Index))
+	}
+	return out
+}
+
+func (s *Server) rollbackCompaction(w http.ResponseWriter, r *http.Request) error {
+	t, err := s.topic(r)
+	if err != nil {
+		return err
+	}
+	if err := s.o.Broker.RollbackCompactionPolicy(r.Context(), t.Name); err != nil {
+		return err
+	}
+	return s.getPolicy(w, r)
+}
+
+// explainCompaction runs a dry run with the module in the body, the named policy or the topic's.
+func (s *Server) explainCompaction(w http.ResponseWriter, r *http.Request) error {
+	o, _, err := s.owner(r)
+	if err != nil {
+		return err
+	}
+	module, err := readModule(r)
+	if err != nil {
+		return err
+	}
+	params := r.URL.Query()
+	q, err := compactionQuery(params)
+	if err != nil {
+		return err
+	}
+	ctx, done := s.patient(r)
+	defer done()
+	explain := func(p partition.Policy) error {
+		q.Policy = p
+		result, err := o.ExplainCompaction(ctx, q)
+		return writePass(w, o, result, err)
+	}
+	if len(module) > 0 {
+		return s.o.Policies.Lend(module, params.Get("signature"), params.Get("settings"), explain)
+	}
+	var p partition.Policy
+	if name := params.Get("policy"); name != "" {
+		if p, err = s.o.Policies.Named(ctx, name, params.Get("settings")); err != nil {
+			return err
+		}
+	}
+	return explain(p)
+}
+
+func compactionQuery(params url.Values) (q partition.CompactionQuery, _ error) {
+	const op = "explain compaction"
+	switch {
+	case params.Has("key") && params.Has("offset"):
+		return q, tiers.E(tiers.InvalidRequest, op, "", "give either a key or an offset")
+	case params.Has("key"):
+		q.Key = []byte(params.Get("key"))
+	case params.Has("offset"):
+		n, err := strconv.ParseUint(params.Get("offset"), 10, 63)
+		if err != nil {
+			return q, tiers.E(tiers.InvalidRequest, op, "", "offset %q is not a non-negative integer", params.Get("offset"))
+		}
+		q.Offset = new(tiers.Offset(n))
+	}
+	return q, nil
+}

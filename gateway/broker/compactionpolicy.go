@@ -1,0 +1,94 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+const (
+	compactionModule   = "strandline.compaction.policy"
+	compactionConfig   = compactionModule + ".config"
+	compactionShadow   = compactionModule + ".shadow"
+	previousCompaction = compactionModule + ".previous" // not a setting; see previousPolicy
+)
+
+func compactionPolicySettings() []TopicSetting {
+	return []TopicSetting{
+		policyName(compactionModule, "Policy that decides which records survive compaction, by name, NAME@VERSION or digest. The digest is stored. Empty: the survivor of each key is kept.",
+			func(c *partition.Config, v string) { c.Compaction.Policy.Module = v }),
+		policyConfig(compactionConfig, "Settings of strandline.compaction.policy. They carry over to another version of the same policy only.",
+			func(c *partition.Config, v string) { c.Compaction.Policy.Settings = cmp.Or(v, "{}") }),
+		policyName(compactionShadow, "Compaction policy that runs in every pass without effect. strandline policy status counts the records that it decides differently.",
+			func(c *partition.Config, v string) { c.Compaction.Shadow.Module = v }),
+		policyConfig(compactionShadow+".config", "Settings of strandline.compaction.policy.shadow. Empty: those of strandline.compaction.policy.",
+			func(c *partition.Config, v string) { c.Compaction.Shadow.Settings = v }),
+		integer(compactionModule+".max.percent", "", TypeInt, "90", 0, 100,
+			"Largest share of a partition's live values that a compaction policy may drop at once. Above it, the pass fails. Superseded records and tombstones do not count.",
+			func(c *partition.Config, n int64) { c.Compaction.MaxDropPercent = int(n) }),
+		integer(compactionModule+".interval.ms", "", TypeLong, "86400000", 0, math.MaxInt64,
+			"Longest time between two passes with a compaction policy, so that time-based rules also apply to idle partitions. 0: no limit.",
+			func(c *partition.Config, n int64) { c.Compaction.PolicyInterval = millis(n) }),
+	}
+}
+
+// policySettingNames returns the settings whose value is a policy.
+func policySettingNames() []string {
+	return []string{policyModule, shadowModule, compactionModule, compactionShadow}
+}
+
+// CompactionPolicyOf returns a topic's compaction policy, its shadow policy and the policy that a
+// rollback restores.
+func (b *Broker) CompactionPolicyOf(t control.Topic) (active, shadow, previous partition.Policy) {
+	c := b.settings.config(t.Configs).Compaction
+	previous.Module, previous.Settings, _ = strings.Cut(t.Configs[previousCompaction], " ")
+	return c.Policy, c.Shadow, previous
+}
+
+// broughtCompaction returns the compaction policies that a change adds to a topic.
+func (s *topicSettings) broughtCompaction(before, next map[string]string) []partition.Policy {
+	now, was := s.config(next).Compaction, s.config(before).Compaction
+	return slices.DeleteFunc([]partition.Policy{now.Policy, now.Shadow}, func(p partition.Policy) bool {
+		return p.Module == "" || p == was.Policy || p == was.Shadow
+	})
+}
+
+// tryCompaction loads the compaction policies that a change adds, to validate them.
+func (b *Broker) tryCompaction(ctx context.Context, before, next map[string]string) error {
+	for _, p := range b.settings.broughtCompaction(before, next) {
+		if b.o.Policies == nil || b.o.Cleaner.Policies == nil {
+			return errNoPolicies(p.Module)
+		}
+		if err := b.o.Cleaner.Policies.TryCompaction(ctx, p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RollbackCompactionPolicy exchanges a topic's compaction policy with the previous one. It does not
+// restore removed records.
+func (b *Broker) RollbackCompactionPolicy(ctx context.Context, topic string) error {
+	const op = "roll back compaction policy"
+	t, ok := b.Catalog().Topic(topic)
+	if !ok {
+		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
+	}
+	from, _, to := b.CompactionPolicyOf(t)
+	if to.Module == "" {
+		return tiers.E(tiers.Conflict, op, topic, "the topic has no previous compaction policy; unset %s to compact without one", compactionModule)
+	}
+	ops := []ConfigOp{{Name: compactionModule, Value: &to.Module}, {Name: compactionConfig, Value: &to.Settings}}
+	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic) error {
+		if now, _, _ := b.CompactionPolicyOf(t); now != from {
+			return tiers.E(tiers.Conflict, op, topic, "the policy was changed concurrently")
+		}
+		return nil
+	})
+}

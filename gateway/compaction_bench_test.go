@@ -1,0 +1,98 @@
+package gateway_test
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/testenv"
+	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/wasm"
+)
+
+// BenchmarkCompaction runs one pass over 10 million records (1 GiB) on the real disk. The policy
+// keep-latest is a C module. peak-MiB is the growth of the heap during the pass, including the
+// 128 MiB key map. Run it with -benchtime 1x.
+func BenchmarkCompaction(b *testing.B) {
+	for _, c := range []struct {
+		keys   int
+		policy string
+	}{{1e6, ""}, {1e6, "keep-latest"}, {1e7, ""}} {
+		b.Run(fmt.Sprintf("keys=%d/policy=%s", c.keys, cmp.Or(c.policy, "none")), func(b *testing.B) {
+			for range b.N {
+				benchmarkPass(b, c.keys, c.policy)
+			}
+		})
+	}
+}
+
+func benchmarkPass(b *testing.B, keys int, policy string) {
+	b.Helper()
+	const records, perBatch = 10_000_000, 160
+	must := func(err error) {
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	b.StopTimer()
+	ctx, c := b.Context(), testenv.Config()
+	c.DataDir, c.Bucket, c.Cleaner.CheckInterval = b.TempDir(), "", time.Hour
+	node, err := gateway.Start(ctx, c, gateway.Deps{Compiler: wasm.InProcess{}})
+	must(err)
+	defer func() { must(node.Stop(ctx)) }()
+	_, err = client.New(node.AdminAddr(), nil).CreateTopic(ctx, client.NewTopic{Name: "table", Configs: map[string]string{
+		"cleanup.policy": "compact", "segment.bytes": "134217728", "strandline.ack": "os", "strandline.compaction.policy": policy,
+	}})
+	must(err)
+	o, err := node.Broker().Owner("table", 0)
+	must(err)
+	rng, recs, value := rand.New(rand.NewPCG(1, 0)), make([]partition.Record, perBatch), make([]byte, 86)
+	for n := range records {
+		key := n // every key once, then random updates
+		if n >= keys {
+			key = rng.IntN(keys)
+		}
+		if recs[n%perBatch] = (partition.Record{Key: fmt.Appendf(nil, "key-%08d", key), Value: value}); (n+1)%perBatch == 0 {
+			draft, err := o.Draft(recs)
+			must(err)
+			_, err = draft.Append(ctx)
+			must(err)
+		}
+	}
+	must(o.Roll(ctx))
+	b.SetBytes(o.LocalBytes())
+	peak := watchHeap()
+	b.StartTimer()
+	res, err := o.Compact(ctx)
+	b.StopTimer()
+	b.ReportMetric(float64(peak())/(1<<20), "peak-MiB")
+	if err != nil || res.Kept != int64(keys) {
+		b.Fatalf("kept %d records: %v", res.Kept, err)
+	}
+}
+
+// watchHeap returns a function that stops sampling and returns the largest growth of the heap.
+func watchHeap() (peak func() uint64) {
+	inUse := func() uint64 {
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return m.HeapInuse
+	}
+	runtime.GC()
+	base, result := inUse(), make(chan uint64)
+	go func() {
+		for most := base; ; most = max(most, inUse()) {
+			select {
+			case result <- most - base:
+				return
+			case <-time.After(20 * time.Millisecond):
+			}
+		}
+	}()
+	return func() uint64 { return <-result }
+}

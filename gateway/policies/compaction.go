@@ -1,0 +1,89 @@
+package policies
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/strandline-io/strandline/plugins"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/wasm"
+)
+
+var _ partition.CompactionPolicies = (*Catalog)(nil)
+
+// TryCompaction is Try for a compaction policy.
+func (c *Catalog) TryCompaction(ctx context.Context, p partition.Policy) error {
+	return c.try(ctx, p, plugins.Compaction)
+}
+
+// OpenCompactor implements partition.CompactionPolicies.
+func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name tiers.TopicPartition, dryRun bool) (partition.Compactor, error) {
+	out := &compactor{catalog: c, caller: asking{p, name}, dryRun: dryRun}
+	if err := c.quarantined(out.caller); err != nil && !dryRun {
+		return nil, err
+	}
+	// A run that has begun keeps its module alive, even if the catalog unloads it.
+	err := c.with(ctx, p, !dryRun, func(policy *wasm.Policy) (err error) {
+		if err = checkKind(policy, plugins.Compaction); err == nil {
+			out.Run, err = policy.Begin(ctx)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// compactor adds metrics and quarantine to a run.
+type compactor struct {
+	*wasm.Run
+	catalog *Catalog
+	caller  asking
+	dryRun  bool
+	took    time.Duration
+	err     error // of the last call
+}
+
+func (r *compactor) Compact(b *plugins.Batch) (verdicts []plugins.Verdict, _ error) {
+	began := time.Now()
+	verdicts, r.err = r.Run.Compact(b)
+	r.took += time.Since(began)
+	return verdicts, r.err
+}
+
+func (r *compactor) Close() {
+	if used := r.Run.Close(); !r.dryRun {
+		r.catalog.metrics.asked(r.Manifest(), r.took, used, r.err)
+		_ = r.catalog.count(r.caller, r.err) // the next OpenCompactor reports a quarantine
+	}
+}
+
+// NoteCompaction implements partition.CompactionPolicies. The journal gets counts but no keys, so it
+// retains nothing of an erased record.
+func (c *Catalog) NoteCompaction(name tiers.TopicPartition, config partition.Compaction, r partition.CompactionResult) {
+	note := func(p partition.Policy, shadow bool, err error) {
+		if p.Module == "" || plugins.ClassOf(err) == plugins.Quarantine {
+			return
+		}
+		c.note(Entry{
+			Version: journalVersion, At: r.At.UTC(), Topic: name.Topic, Partition: name.Partition, Module: p.Module, Settings: json.RawMessage(p.Settings),
+			Compaction: &r.CompactionCounts, Shadow: shadow, Class: plugins.ClassOf(err), Error: errorText(err),
+		})
+	}
+	if r.Written > 0 || r.Err != nil {
+		note(config.Policy, false, r.Err)
+	}
+	if r.ShadowDifferences > 0 || r.ShadowErr != nil {
+		note(config.Shadow, true, r.ShadowErr)
+	}
+}
+
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}

@@ -1,0 +1,78 @@
+package partition
+
+import (
+	"testing"
+
+	"github.com/strandline-io/strandline/tiers/fsys/mem"
+)
+
+// compact runs a pass on a driven owner, serving the pass's calls to the loop.
+func (d *driven) compact() CompactionResult {
+	d.t.Helper()
+	result, done := make(chan CompactionResult, 1), make(chan outcome)
+	d.step(func(s *state) { s.cleaner.request(s, result) })
+	j := d.take("clean.pass")
+	go func() { done <- j.run(d.t.Context(), d.tools()) }()
+	for {
+		select {
+		case m := <-d.mail:
+			d.step(m.step)
+			close(m.ran)
+		case out := <-done:
+			d.step(out.on)
+			return <-result
+		}
+	}
+}
+
+func compactedCluster(t *testing.T, tiered bool) *cluster {
+	t.Helper()
+	return newClusterWith(t, 2, func(w *world) {
+		w.config.Remote, w.config.Compaction = tiered, Compaction{On: true, MinDirtyRatio: 1}
+		w.tweak = func(d *Deps) { d.Cleaner.Rewrites = w.rows }
+	})
+}
+
+func TestFollowerCopiesACompactedLog(t *testing.T) {
+	c := compactedCluster(t, false)
+	defer c.end()
+	for range 2 {
+		c.nodes[1].fill(4) // all with the same key
+		c.sync(2)
+		c.elect(1)
+	}
+	c.nodes[1].roll()
+	if res := c.nodes[1].compact(); res.Err != nil || res.Superseded != 7 {
+		t.Fatalf("%+v", res)
+	}
+	c.crash(2, func(*mem.FS) *mem.FS { return mem.New() })
+	for range 6 {
+		if err := c.take(2, c.ask(2, 1)); err != nil { // one batch at a time, so fetches start in holes
+			t.Fatal(err)
+		}
+	}
+	c.want(2, "{1:0, 2:4} [0,8) HW 8")
+}
+
+func TestCleanerMergesOverlappingUploads(t *testing.T) {
+	c := compactedCluster(t, true)
+	defer c.end()
+	first, second := c.nodes[1], c.nodes[2]
+	for _, closes := range []*member{second, first, second} { // the replicas roll at different offsets
+		first.fill(2)
+		c.sync(2)
+		closes.roll()
+	}
+	first.runAll()
+	if res := first.compact(); res.Err != nil || res.End != 4 {
+		t.Fatalf("%+v", res)
+	}
+	c.elect(2)
+	c.sync(1)
+	second.runAll() // uploads [2,6) beside the compacted [0,4)
+	res := second.compact()
+	second.runAll()
+	if got, rows := readAll(t, second.Owner, ReadCommitted), c.first.rows.list(); res.Err != nil || len(got) != 1 || got[5] != "record 5" || len(rows) != 1 {
+		t.Fatalf("after %+v the log is %v in %v", res, got, rows)
+	}
+}
