@@ -27,7 +27,7 @@ func TestCompatibility(t *testing.T) {
 		t.Skip("a comparison with Apache Kafka needs Java and minutes; to run it: make compat")
 	}
 	path := binary.Build(t)
-	node := binary.Serve(t, binary.Options{Path: path, Config: fmt.Sprintf("data_dir: %q\nbucket: %q\ntopics: {auto_create: false}\ngroups: {initial_rebalance_delay: 0s}\n",
+	node := binary.Serve(t, binary.Options{Path: path, Config: fmt.Sprintf("data_dir: %q\nbucket: %q\ntopics: {auto_create: false}\ngroups: {initial_rebalance_delay: 0s}\ncleaner: {check_interval: 500ms}\n",
 		filepath.Join(t.TempDir(), "data"), "dir:"+t.TempDir())})
 	addr, pid, version := apache(t)
 	theirs, ours := dial(t, addr), dial(t, node.Kafka)
@@ -38,6 +38,7 @@ func TestCompatibility(t *testing.T) {
 		{title: "Topics and settings", questions: topicQuestions()},
 		{title: "Produce", questions: produceQuestions()},
 		{title: "Read, look up, delete", questions: readQuestions()},
+		{title: "Compaction", questions: compactionQuestions()},
 		{title: "Groups", questions: groupQuestions()},
 		{title: "Groups of KIP-848", questions: consumerQuestions()},
 		{title: "Delete a topic", questions: deleteQuestions()},

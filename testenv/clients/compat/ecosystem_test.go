@@ -26,19 +26,27 @@ type ecosystem struct {
 	ctx    context.Context
 	addr   string
 	client *kgo.Client
+	node   *binary.Process
+	bucket string
 }
 
 func newEcosystem(t *testing.T) ecosystem {
 	t.Helper()
+	return ecosystemOn(t, filepath.Join(t.TempDir(), "data"), "dir:"+t.TempDir())
+}
+
+func ecosystemOn(t *testing.T, dataDir, bucket string) ecosystem {
+	t.Helper()
 	if os.Getenv("STRANDLINE_TEST_COMPAT") == "" {
 		t.Skip("needs a JDK and minutes; to run it: make compat")
 	}
-	config := fmt.Sprintf("data_dir: %q\nbucket: %q\ntopics: {accept_any_replication: true}\n", filepath.Join(t.TempDir(), "data"), "dir:"+t.TempDir())
-	addr := binary.Serve(t, binary.Options{Path: binary.Build(t), Config: config}).Kafka
+	config := fmt.Sprintf("data_dir: %q\nbucket: %q\ntopics: {accept_any_replication: true}\n", dataDir, bucket)
+	node := binary.Serve(t, binary.Options{Path: binary.Build(t), Config: config})
+	addr := node.Kafka
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr))
-	e := ecosystem{t, ctx, addr, client}
+	e := ecosystem{t, ctx, addr, client, node, bucket}
 	e.must(err)
 	t.Cleanup(client.Close)
 	return e
@@ -167,14 +175,18 @@ plugin.discovery=service_load
 }
 
 // A stateful application restores its counts from the changelog after losing its state directory.
+// In between, the changelog is compacted and uploaded, and the node is rebuilt from the bucket.
 func TestEcosystemStreams(t *testing.T) {
 	e := newEcosystem(t)
 	e.create("lines", nil)
 	e.produce("lines", "a b", "a c")
 	stop := e.java("../ecosystem/WordCount.java", e.addr, t.TempDir())
 	e.consume("counts", "a=2", "b=1", "c=1")
+	e.produce("lines", "c")
+	e.consume("counts", "c=2")
 	stop()
-	e.produce("lines", "a b")
+	e = e.compactAndRebuild()
+	e.produce("lines", "a b c")
 	e.java("../ecosystem/WordCount.java", e.addr, t.TempDir())
-	e.consume("counts", "a=3", "b=2")
+	e.consume("counts", "a=3", "b=2", "c=3")
 }
