@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -10,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/testenv"
@@ -160,5 +163,20 @@ func TestCompactionThenSwitch(t *testing.T) {
 	m.node = m.node.Rebuild()
 	if got := m.check(); got != want+1 {
 		t.Fatalf("%d records, want %d", got, want+1)
+	}
+}
+
+func TestCompactionAndDeleteRecords(t *testing.T) {
+	n := testenv.Start(t)
+	cl, err := kadm.NewOptClient(kgo.SeedBrokers(n.KafkaAddr()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	n.CreateTopic("only", 1, map[string]string{"cleanup.policy": "compact"})
+	n.CreateTopic("both", 1, map[string]string{"cleanup.policy": "compact,delete"})
+	res, err := cl.DeleteRecords(t.Context(), kadm.Offsets{"only": {0: {}}, "both": {0: {}}})
+	if err != nil || !errors.Is(res["only"][0].Err, kerr.PolicyViolation) || res["both"][0].Err != nil {
+		t.Fatalf("%+v, %v", res, err)
 	}
 }

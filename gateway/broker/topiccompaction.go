@@ -46,12 +46,13 @@ func survivorSetting() TopicSetting {
 }
 
 // resolveCompaction applies the rules that involve several settings.
-func resolveCompaction(config *partition.Config) {
+func resolveCompaction(config *partition.Config, deletes bool) {
 	c := &config.Compaction
 	if c.On = config.Keyed; !c.On {
 		*c = partition.Compaction{}
 		return
 	}
+	c.Only = !deletes
 	config.Local.SegmentAge = min(config.Local.SegmentAge, c.MaxLag)
 	if c.MaxLag == math.MaxInt64 {
 		c.MaxLag = 0

@@ -278,6 +278,6 @@ func (s *topicSettings) config(set map[string]string) partition.Config {
 	}
 	s.applyFlush(&c, set)
 	s.settleRetention(&c, set)
-	resolveCompaction(&c)
+	resolveCompaction(&c, s.deletes(set))
 	return c
 }

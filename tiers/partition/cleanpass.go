@@ -136,6 +136,7 @@ func (p *cleanPass) open(ctx context.Context, limit tiers.Offset) (*cleaner.Log,
 	log := &cleaner.Log{
 		Name: p.owner.id.Name, Now: p.result.At.UnixMilli(), DeleteRetention: c.DeleteRetention.Milliseconds(), MaxDropPercent: c.MaxDropPercent,
 		Survivor: cleaner.Survivor{Timestamp: c.ByTimestamp, Header: c.ByHeader}, Aborted: map[int64][]local.AbortedTxn{},
+		MaxBatchBytes: cmp.Or(p.config.MaxDecompressedBytes, batch.DefaultMaxValidated),
 	}
 	err := p.ifValid(ctx, func(s *state) error {
 		p.units = s.cleanable(p.result.At, limit)

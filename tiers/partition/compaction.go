@@ -15,6 +15,7 @@ import (
 // Compaction holds a topic's compaction settings. The zero value compacts nothing.
 type Compaction struct {
 	On              bool          // cleanup.policy includes compact
+	Only            bool          // cleanup.policy does not include delete
 	DeleteRetention time.Duration // delete.retention.ms
 	MinLag          time.Duration // min.compaction.lag.ms
 	MaxLag          time.Duration // max.compaction.lag.ms; 0: no limit
@@ -122,10 +123,13 @@ type CompactionStatus struct {
 	Last       CompactionResult // At is zero if no pass has ended under the current settings
 }
 
+// Compaction returns the partition's compaction settings.
+func (o *Owner) Compaction() Compaction { return o.config.Load().Compaction }
+
 // Compact runs a pass over all closed segments older than min.compaction.lag.ms and waits for it. A
 // tiered partition uploads its closed segments first. The pass continues if ctx ends.
 func (o *Owner) Compact(ctx context.Context) (CompactionResult, error) {
-	if o.View().tiered && o.config.Load().Compaction.On {
+	if o.View().tiered && o.Compaction().On {
 		if err := o.CopyAll(ctx); err != nil {
 			return CompactionResult{}, err
 		}

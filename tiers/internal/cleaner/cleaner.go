@@ -46,6 +46,7 @@ type Log struct {
 	Aborted   map[int64][]local.AbortedTxn // by producer ID, in offset order
 	Producers map[int64]tiers.Offset       // the last offset of each active producer
 
+	MaxBatchBytes   int64 // after decompression; 0: batch.DefaultMaxDecompressed
 	Now             int64
 	DeleteRetention int64
 	Survivor        Survivor
@@ -97,7 +98,7 @@ var errMapEnd = errors.New("end of the mapped range")
 // Map starts a round with the dirty records at and after from. It overwrites keys.
 func (l *Log) Map(keys *KeyMap, from tiers.Offset) (*Round, error) {
 	keys.reset()
-	r := &Round{From: from, End: l.End(), Due: Never, log: l, keys: keys, decoder: batch.NewDecoder(0)}
+	r := &Round{From: from, End: l.End(), Due: Never, log: l, keys: keys, decoder: batch.NewDecoder(l.MaxBatchBytes)}
 	err := r.mapRange(from, r.End, true)
 	if err == nil && l.Survivor.ranked() && keys.used > 0 {
 		err = r.mapRange(l.Start, from, false) // a clean record can outrank a dirty one
@@ -148,7 +149,7 @@ func (l *Log) Find(o tiers.Offset) (rec batch.Record, found bool, err error) {
 		if b.Control() || o < b.BaseOffset || o > b.Last() {
 			return nil
 		}
-		return batch.NewDecoder(0).Records(b.Bytes, func(r batch.Record) bool {
+		return batch.NewDecoder(l.MaxBatchBytes).Records(b.Bytes, func(r batch.Record) bool {
 			if found = r.Offset == o; found {
 				rec = batch.Record{Offset: o, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key)}
 			}
