@@ -93,13 +93,19 @@ func (o *Owner) scanWAL(ctx context.Context, v *View, from, end tiers.Offset, f 
 	}
 	defer done()
 	decoder := batch.NewDecoder(maxDecompressed)
-	for b := range batch.Split(records) {
-		err = errors.Join(err, decoder.Records(b.Bytes, func(r batch.Record) bool {
+	for b, err := range batch.Split(records) {
+		if err != nil {
+			return err
+		}
+		err := decoder.Records(b.Bytes, func(r batch.Record) bool {
 			if r.Offset >= from {
 				f(r)
 			}
 			return true
-		}))
+		})
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }

@@ -138,7 +138,7 @@ func (l *Log) readError(ctx context.Context, e extent, err error) error {
 // trim returns the batches of data that r selects.
 func trim(data []byte, r ReadRequest) []byte {
 	begin, end := 0, 0
-	for b := range batch.Split(data) {
+	for b := range batch.Split(data) { //nolint:errcheck // readExtent has verified every batch
 		if b.Next() <= r.From {
 			begin += len(b.Bytes)
 		} else if b.BaseOffset >= r.End || end+len(b.Bytes)-begin > r.MaxBytes && (end > begin || !r.MinOne) {

@@ -123,7 +123,7 @@ func Open(ctx context.Context, o Options) (*WAL, error) {
 		requests: make(chan *request), urgent: make(chan struct{}, 1), appended: make(chan struct{}, 1),
 		progress: make(chan struct{}), watchers: map[tiers.PartitionID]chan struct{}{}, failures: map[string]error{},
 	}
-	w.buffer.budget, w.buffer.wake = semaphore.NewWeighted(o.BufferBytes), make(chan struct{}, 1)
+	w.buffer = buffer{budget: semaphore.NewWeighted(o.BufferBytes), wake: make(chan struct{}, 1), inFlight: map[int64]int{}}
 	if err := w.load(ctx); err != nil {
 		return nil, tiers.E(tiers.Other, "open the WAL", "", "%w", err)
 	}

@@ -17,8 +17,11 @@ import (
 const (
 	// linger lets requests that a producer sent together share an object.
 	linger = 5 * time.Millisecond
-	// earlyFlushBytes is the least that is flushed early, so a trickle does not use up the budget.
+	// The budget for early flushes is used only if producers are probably blocked: the buffer has
+	// earlyFlushBytes, or an idempotent producer has as many batches in flight as Kafka allows it
+	// requests. A trickle of records meets neither condition.
 	earlyFlushBytes = 64 << 10
+	maxInFlight     = 5
 	// maxFlushes limits the objects that are being uploaded or committed.
 	maxFlushes = 32
 	// maxCommitDelay keeps a node from committing an object that a sweep may take for an orphan.
@@ -32,6 +35,7 @@ type Pending struct {
 	log *Log
 	placedBatch
 	data      []byte
+	size      int64 // of data; unlike the header, it is never written by the commit loop
 	buffered  time.Time
 	duplicate bool
 	err       error
@@ -43,9 +47,11 @@ type buffer struct {
 	budget *semaphore.Weighted // bytes that are not acknowledged yet
 	wake   chan struct{}
 
-	mu      sync.Mutex
-	batches []*Pending
-	bytes   int64
+	mu       sync.Mutex
+	batches  []*Pending
+	bytes    int64
+	inFlight map[int64]int // unacknowledged batches by producer ID
+	blocked  bool          // a buffered batch brought its producer to maxInFlight
 }
 
 // Append buffers one validated batch, and waits while the node's buffer is full. Batches are
@@ -60,11 +66,15 @@ func (l *Log) Append(ctx context.Context, data []byte, h batch.Header) (*Pending
 		return nil, tiers.E(tiers.Other, "append", l.p.place(), "the batch was not admitted to the WAL buffer: %w", w.interrupted(ctx))
 	}
 	w.metrics.buffered.Add(float64(h.Size()))
-	p := &Pending{log: l, placedBatch: placedBatch{Header: h}, data: data, buffered: time.Now(), done: make(chan struct{})}
+	p := &Pending{log: l, placedBatch: placedBatch{Header: h}, data: data, size: h.Size(), buffered: time.Now(), done: make(chan struct{})}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	before := b.bytes
 	b.batches, b.bytes = append(b.batches, p), b.bytes+h.Size()
+	if b.inFlight[h.ProducerID]++; !b.blocked && h.ProducerID >= 0 && b.inFlight[h.ProducerID] >= maxInFlight {
+		b.blocked = true
+		signal(b.wake)
+	}
 	for _, threshold := range [...]int64{1, earlyFlushBytes, w.o.ObjectBytes} {
 		if before < threshold && threshold <= b.bytes {
 			signal(b.wake)
@@ -93,8 +103,8 @@ func (b *buffer) take(c Config, lastFlush time.Time) ([]*Pending, time.Duration)
 	if len(b.batches) == 0 {
 		return nil, time.Hour
 	}
-	spacing := c.FlushInterval
-	if b.bytes >= earlyFlushBytes {
+	spacing := c.FlushInterval * 4 / 5 // leaves the rest of the interval for the upload
+	if b.blocked || b.bytes >= earlyFlushBytes {
 		spacing = min(spacing, time.Second/time.Duration(c.ObjectsPerSecond))
 	}
 	age := time.Since(b.batches[0].buffered)
@@ -107,7 +117,22 @@ func (b *buffer) take(c Config, lastFlush time.Time) ([]*Pending, time.Duration)
 	}
 	taken := b.batches[:n]
 	b.batches, b.bytes = append([]*Pending(nil), b.batches[n:]...), b.bytes-size
+	b.blocked = b.blocked && len(b.batches) > 0
 	return taken, 0
+}
+
+// release returns the buffer space of batches that are finished.
+func (w *WAL) release(batches []*Pending) {
+	b := &w.buffer
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, p := range batches {
+		if b.inFlight[p.ProducerID]--; b.inFlight[p.ProducerID] == 0 {
+			delete(b.inFlight, p.ProducerID)
+		}
+		b.budget.Release(min(p.size, w.o.BufferBytes))
+		w.metrics.buffered.Sub(float64(p.size))
+	}
 }
 
 // flushLoop closes objects. They are uploaded concurrently and committed in order.
@@ -146,10 +171,7 @@ func (w *WAL) flush(f *flush, batches []*Pending) {
 	began := time.Now()
 	f.assemble(batches)
 	err := w.store(f)
-	for _, p := range batches {
-		w.buffer.budget.Release(min(p.Size(), w.o.BufferBytes))
-		w.metrics.buffered.Sub(float64(p.Size()))
-	}
+	w.release(batches)
 	if err != nil && w.life.Err() != nil {
 		return // the commit loop may still use the batches; Wait reports the stop
 	}

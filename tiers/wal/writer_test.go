@@ -55,7 +55,7 @@ func TestIdleNodeMakesNoRequests(t *testing.T) {
 }
 
 func TestFlushBudget(t *testing.T) {
-	for _, c := range []struct{ valueBytes, objects int }{{1, 4}, {2000, 20}} {
+	for _, c := range []struct{ valueBytes, objects int }{{1, 5}, {2000, 20}} {
 		withRig(t, func(r *rig) {
 			l := r.lead(r.start(), switched(0))
 			for range 100 {
@@ -67,6 +67,22 @@ func TestFlushBudget(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestBlockedProducerIsFlushedEarly(t *testing.T) {
+	withRig(t, func(r *rig) {
+		l, sequence := r.lead(r.start(), switched(0)), int32(0)
+		r.write(l, "a")
+		for _, batches := range []int{maxInFlight, maxInFlight - 1} {
+			var last *Pending
+			for range batches {
+				last, sequence = r.send(l, producer(sequence), "b"), sequence+10
+			}
+			if time.Sleep(60 * time.Millisecond); finished(last) != (batches == maxInFlight) {
+				r.Fatalf("%d batches in flight: acknowledged=%t", batches, finished(last))
+			}
+		}
+	})
 }
 
 func TestIdempotentProducer(t *testing.T) {
