@@ -46,6 +46,7 @@ type Config struct {
 	SnapshotInterval time.Duration
 	RetentionCheck   time.Duration // between two passes of a partition
 	DrainTimeout     time.Duration
+	UploadOnStop     bool // Stop uploads the active segments
 	LogLevel         string
 	LogFormat        string
 }
@@ -119,6 +120,7 @@ func DefaultConfig() Config {
 		SnapshotInterval: 5 * time.Minute,
 		RetentionCheck:   5 * time.Minute,
 		DrainTimeout:     time.Minute,
+		UploadOnStop:     true,
 		LogLevel:         "info",
 		LogFormat:        "json",
 		Prices:           defaultPrices(),
@@ -191,6 +193,7 @@ func (c *Config) nodeSettings() []setting {
 		rate("cleaner.bytes_per_second", &c.Cleaner.BytesPerSecond, "Limit on the bytes that the log cleaner reads and writes, Kafka's log.cleaner.io.max.bytes.per.second. 0: no limit. The remote.* limits also apply."),
 		duration("cleaner.check_interval", &c.Cleaner.CheckInterval, 100*time.Millisecond, 24*time.Hour, "How often each compacted partition checks whether it needs a pass, Kafka's log.cleaner.backoff.ms."),
 		duration("drain_timeout", &c.DrainTimeout, time.Second, time.Hour, "How long a stop may take before what is under way is cut off. Nothing acknowledged is lost."),
+		boolean("upload_on_stop", &c.UploadOnStop, "Roll and upload the active segments during a clean stop, within drain_timeout, so that the bucket has every record."),
 		choice("log.level", &c.LogLevel, []string{"trace", "debug", "info", "warn", "error"}, "Least level of messages that are logged."),
 		choice("log.format", &c.LogFormat, []string{"json", "text"}, "Form of log lines on standard error."),
 	}

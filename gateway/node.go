@@ -155,7 +155,7 @@ func (n *Node) unwind(ctx context.Context) error {
 }
 
 // Stop drains the node: it is no longer ready, takes no connections, answers what
-// is under way, closes the partitions with everything on disk, writes a last
+// is under way, uploads the active segments, closes the partitions with everything on disk, writes a last
 // snapshot, gives the claim back and unlocks the data directory. It takes at most
 // Config.DrainTimeout, and less if ctx ends: requests and copies are cut off
 // then, nothing acknowledged is lost. A second call waits for the first.

@@ -365,7 +365,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 	}
 	n.broker = b
 	n.policies.RevertBy(b.RevertPolicy)
-	n.d.Registry.MustRegister(healthMetrics(b, n.d.Version), pressureMetrics(b.Lags, n.pool, n.d.Now))
+	n.d.Registry.MustRegister(healthMetrics(b, n.d.Version), durabilityMetrics(b), pressureMetrics(b.Lags, n.pool, n.d.Now))
 	if n.gate != nil {
 		n.gate.Meter().KnowTopics(func(id tiers.TopicID) bool {
 			_, known := b.Catalog().TopicByID(id)
@@ -373,6 +373,9 @@ func (n *Node) openBroker(ctx context.Context) error {
 		})
 	}
 	n.onStop("close the partitions", func(ctx context.Context) error {
+		if n.c.UploadOnStop && n.serving.Load() {
+			b.UploadDiskOnly(ctx)
+		}
 		err := b.Close(ctx)
 		n.told = err == nil
 		return err

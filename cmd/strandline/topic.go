@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -156,10 +157,10 @@ func topicDescribeCommand() *cobra.Command {
 				fmt.Fprintf(w, "settings %s\n", settingsText(t.Configs))
 			}
 			tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-			fmt.Fprintln(tw, "PARTITION\tSTATE\tEPOCH\tLOG START\tLOCAL START\tREMOTE END\tHIGH WATERMARK\tLOG END\tLOCAL\tREMOTE")
+			fmt.Fprintln(tw, "PARTITION\tSTATE\tEPOCH\tLOG START\tLOCAL START\tREMOTE END\tHIGH WATERMARK\tLOG END\tLOCAL\tREMOTE\tDISK ONLY")
 			for _, p := range t.Detail {
-				fmt.Fprintf(tw, "%d\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s in %d\t%s in %d\n", p.Index, p.State, p.LeaderEpoch, p.LogStart, p.LocalLogStart,
-					p.RemoteEnd, p.HighWatermark, p.LogEnd, humanBytes(p.LocalBytes), p.LocalSegments, humanBytes(p.RemoteBytes), p.RemoteSegments)
+				fmt.Fprintf(tw, "%d\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s in %d\t%s in %d\t%s\n", p.Index, p.State, p.LeaderEpoch, p.LogStart, p.LocalLogStart,
+					p.RemoteEnd, p.HighWatermark, p.LogEnd, humanBytes(p.LocalBytes), p.LocalSegments, humanBytes(p.RemoteBytes), p.RemoteSegments, diskOnlyText(p))
 			}
 			if err := tw.Flush(); err != nil {
 				return err
@@ -174,6 +175,13 @@ func topicDescribeCommand() *cobra.Command {
 	}
 	a.add(cmd)
 	return cmd
+}
+
+func diskOnlyText(p client.Partition) string {
+	if p.DiskOnlyBytes == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%s for %s", humanBytes(p.DiskOnlyBytes), time.Duration(p.DiskOnlySeconds)*time.Second)
 }
 
 func topicDeleteCommand() *cobra.Command {

@@ -46,6 +46,8 @@ func (s *Server) partition(ctx context.Context, t control.Topic, p control.Parti
 	}
 	sums := s.o.Broker.SumOf(t, segments)
 	out.LocalBytes, out.RemoteBytes, out.CopyLagBytes = sums.Local, sums.Remote, sums.CopyLag
+	diskOnly := owner.DiskOnly()
+	out.DiskOnlyBytes, out.DiskOnlySeconds = diskOnly.Bytes, diskOnly.Age(s.o.Broker.Now()).Seconds()
 	if lag := owner.Lag(); lag.Segments > 0 {
 		out.CopyLagSeconds = max(0, time.Since(lag.Oldest).Seconds())
 	}

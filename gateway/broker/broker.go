@@ -364,7 +364,10 @@ func (b *Broker) Close(ctx context.Context) error {
 	}
 	b.endLife()
 	hung := b.awaitTasks(ctx)
-	err := errors.Join(hung, b.closeSlots(ctx, b.Catalog().slots()), b.closeWAL(ctx))
+	b.logDiskOnly()
+	uploads, cancel := shareOfDeadline(ctx, 0.5) // the rest is reserved for the snapshot
+	defer cancel()
+	err := errors.Join(hung, b.closeSlots(uploads, b.Catalog().slots()), b.closeWAL(ctx))
 	if hung == nil && b.o.Journal != nil && b.fenced.Load() == nil {
 		if serr := b.snapshot(ctx); serr != nil {
 			err = errors.Join(err, tiers.E(tiers.Other, "close broker", "last snapshot", "%w", serr))

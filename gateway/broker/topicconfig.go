@@ -114,6 +114,14 @@ func tierSettings(bucket bool) []TopicSetting {
 	}
 	return []TopicSetting{
 		enable,
+		integer("strandline.upload.max.age.ms", "", TypeLong, "900000", -1, math.MaxInt64,
+			"Milliseconds after its first append at which the active segment is rolled and uploaded, less up to 10% of jitter. It bounds what is lost with the disk. "+
+				"Values below 1000 count as 1000. -1 leaves only segment.ms and segment.bytes. Object-first topics roll after at most 15 minutes.",
+			func(c *partition.Config, n int64) {
+				if n >= 0 {
+					c.UploadAge = max(millis(n), time.Second)
+				}
+			}),
 		boolean("remote.log.copy.disable", "", "false",
 			"Whether copying to the bucket is paused (KIP-950). What is there stays readable until retention.* ends; "+
 				"local disk keeps everything else that retention.* keeps, and local.retention.* does not count.",

@@ -73,3 +73,12 @@ func (s *Snapshot) next(i int) tiers.Offset {
 	_, next := s.segs[i].extent()
 	return next
 }
+
+// Segments describes the segments in offset order. The last one is the active segment.
+func (s *Snapshot) Segments() []Segment {
+	out := make([]Segment, len(s.segs))
+	for i, seg := range s.segs {
+		out[i] = seg.facts(s.next(i))
+	}
+	return out
+}

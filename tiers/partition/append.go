@@ -143,6 +143,7 @@ func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 		return AppendResult{}, err // it is written, but this node must not say so
 	}
 	o.deps.Metrics.appended(o.deps.Now().Sub(p.began), len(c.data))
+	o.reportExpired(c.header, p.began)
 	return c.result, nil
 }
 

@@ -10,6 +10,7 @@ import (
 // Metrics counts nothing.
 type Metrics struct {
 	cleaner          cleanerMetrics
+	expiredOnArrival prometheus.Counter
 	appendSeconds    prometheus.Histogram
 	syncSeconds      prometheus.Histogram
 	appendBytes      prometheus.Counter
@@ -67,6 +68,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		shadows:         counter("strandline_policy_shadow_differences_total", "Passes in which a policy that only looks on would have had something else done."),
 		offline:         gauge("strandline_partitions_offline", "Partitions whose disk failed."),
 
+		expiredOnArrival: counter("strandline_records_expired_on_arrival_total", "Records in produced batches whose newest timestamp was already older than retention.ms."),
 		sealEvents:       counters("strandline_sealed_log_repairs_total", "Local logs of object-first partitions that were truncated, recreated or rebuilt.", "action"),
 		divergedSegments: gauge("strandline_diverged_segments", "Remote segments of switched partitions that hold records which an unclean election or a lower seal discarded."),
 	}
@@ -85,7 +87,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	}
 	if reg != nil {
 		reg.MustRegister(m.appendSeconds, m.syncSeconds, m.appendBytes, m.copyLag, m.copySeconds, m.copyBytes, m.copies,
-			m.copiesStalled, m.reads, m.readBytes, m.holes, m.copiesGone, m.offline, m.sealEvents, m.divergedSegments,
+			m.copiesStalled, m.reads, m.readBytes, m.holes, m.copiesGone, m.offline, m.expiredOnArrival, m.sealEvents, m.divergedSegments,
 			m.freedBytes, m.freedSegments, m.retainFails, m.heldByFuture, m.datedGone, m.obsoleteSegment, m.trashed, m.policyHolds, m.policyCuts, m.shadows)
 	}
 	return m

@@ -46,6 +46,7 @@ type Config struct {
 	Retention       Retention
 	SwitchHoldBytes int64 // local bytes that a phase-1 leader keeps for lagging followers
 	Compaction      Compaction
+	UploadAge       time.Duration // age at which the active segment is rolled for upload; 0: no limit
 
 	Compression          batch.Compression // compression.type and its levels
 	MaxDecompressedBytes int64             // of one produced batch; 0: batch.DefaultMaxValidated
@@ -217,7 +218,8 @@ type Owner struct {
 	fenceOnce sync.Once
 	fence     chan struct{} // closed after fenced was set
 
-	remoteOnly atomic.Pointer[remoteOnlySize] // cache of TotalBytes
+	remoteOnly    atomic.Pointer[remoteOnlySize] // cache of TotalBytes
+	expiredLogged atomic.Int64                   // when reportExpired last logged, in Unix milliseconds
 
 	closeOnce sync.Once
 	closing   chan struct{}

@@ -139,8 +139,8 @@ func (s *state) rollLimits() plan.RollLimits {
 	if c.SegmentJitter > 0 {
 		l.Age -= plan.Jitter(c.SegmentJitter, c.SegmentAge, s.id.ID, s.local.Active().Base)
 	}
-	if s.sealed() && (l.Age <= 0 || l.Age > maxWALAge) {
-		l.Age = maxWALAge - plan.Jitter(maxWALAge/10, maxWALAge, s.id.ID, s.local.Active().Base)
+	if age := s.uploadAge(); age > 0 && (l.Age <= 0 || l.Age > age) {
+		l.Age = age - s.roller.uploadJitter(s, age)
 	}
 	return l
 }

@@ -3,6 +3,7 @@ package partition
 import (
 	"time"
 
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -48,6 +49,18 @@ func (ex *producerExpirer) tick(s *state, now time.Time) {
 type segmentRoller struct {
 	noActivity
 	retry backoff
+
+	// The last result of uploadJitter, which is called for every append, and its inputs.
+	jitter, jitterAge time.Duration
+	jitterBase        tiers.Offset
+}
+
+// uploadJitter returns how much earlier than age the active segment is rolled for upload.
+func (ro *segmentRoller) uploadJitter(s *state, age time.Duration) time.Duration {
+	if base := s.local.Active().Base; base != ro.jitterBase || age != ro.jitterAge {
+		ro.jitter, ro.jitterAge, ro.jitterBase = plan.Jitter(age/10, age, s.id.ID, base), age, base
+	}
+	return ro.jitter
 }
 
 // nextDeadline is when the active segment is old enough to be closed although nothing
@@ -55,7 +68,7 @@ type segmentRoller struct {
 // policy, which decides about closed segments only. Zero: never.
 func (ro *segmentRoller) nextDeadline(s *state) time.Time {
 	a := s.local.Active()
-	if s.config.Local.SegmentAge <= 0 || a.Size == 0 || !s.tiered() && s.config.Retention.Policy == (Policy{}) && s.config.Compaction.MaxLag == 0 {
+	if max(s.config.Local.SegmentAge, s.uploadAge()) <= 0 || a.Size == 0 || !s.tiered() && s.config.Retention.Policy == (Policy{}) && s.config.Compaction.MaxLag == 0 {
 		return time.Time{}
 	}
 	first := a.FirstAppend

@@ -62,6 +62,9 @@ type Partition struct {
 	RemoteBytes    int64   `json:"remote_bytes"`
 	CopyLagBytes   int64   `json:"copy_lag_bytes"`   // closed segments that are not in the bucket and should be
 	CopyLagSeconds float64 `json:"copy_lag_seconds"` // age of the oldest of them
+
+	DiskOnlyBytes   int64   `json:"disk_only_bytes"`   // records that the bucket lacks, including the active segment
+	DiskOnlySeconds float64 `json:"disk_only_seconds"` // time since the oldest of them was appended
 }
 
 // Segment is a segment in one or both tiers.

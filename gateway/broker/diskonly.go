@@ -1,0 +1,103 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+const (
+	finalUploads        = 32 // partitions that UploadDiskOnly works on at a time
+	finalUploadFailures = 8  // consecutive bucket errors after which it starts no more uploads
+	finalUploadsLogged  = 20 // partitions that it names in the log
+)
+
+// owners returns the owners of the open partitions.
+func (b *Broker) owners() (out []*partition.Owner) {
+	for _, s := range b.Catalog().slots() {
+		if o := s.state.Load().owner; o != nil {
+			out = append(out, o)
+		}
+	}
+	return out
+}
+
+// DiskOnly sums the records that are not in the bucket, for topics with and without remote storage.
+func (b *Broker) DiskOnly() (tiered, untiered partition.DiskOnly) {
+	for _, o := range b.owners() {
+		if o.RemoteStorage() {
+			tiered.Add(o.DiskOnly())
+		} else {
+			untiered.Add(o.DiskOnly())
+		}
+	}
+	return tiered, untiered
+}
+
+// UploadDiskOnly uploads the active segments before Close. It uses at most three quarters of the
+// time that ctx has left. Failed uploads are logged and resume at the next startup.
+func (b *Broker) UploadDiskOnly(ctx context.Context) {
+	if b.Fenced() != nil {
+		return
+	}
+	ctx, cancel := shareOfDeadline(ctx, 0.75)
+	defer cancel()
+	owners, sizes := b.owners(), map[*partition.Owner]int64{}
+	for _, o := range owners {
+		sizes[o] = o.DiskOnly().Bytes
+	}
+	// Small partitions go first: they often hold configuration, and large ones may not finish.
+	slices.SortStableFunc(owners, func(x, y *partition.Owner) int { return cmp.Compare(sizes[x], sizes[y]) })
+	var g errgroup.Group
+	var failures atomic.Int32
+	g.SetLimit(finalUploads)
+	for _, o := range owners {
+		g.Go(func() error {
+			if ctx.Err() != nil || failures.Load() >= finalUploadFailures {
+				return ctx.Err()
+			}
+			err := o.UploadDiskOnly(ctx)
+			if err == nil {
+				failures.Store(0)
+			} else if tiers.KindOf(err) == tiers.RemoteUnavailable {
+				failures.Add(1)
+			}
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		b.o.Log.Warn("failed to upload all segments before shutdown", "err", err)
+	}
+}
+
+// logDiskOnly reports the records of topics with remote storage that the bucket lacks at shutdown.
+func (b *Broker) logDiskOnly() {
+	var sum partition.DiskOnly
+	var names []string
+	for _, o := range b.owners() {
+		if d := o.DiskOnly(); d.Bytes > 0 && o.RemoteStorage() && o.Identity().Leads() {
+			sum.Add(d)
+			names = append(names, o.Identity().Name.String())
+		}
+	}
+	if len(names) > 0 {
+		b.o.Log.Warn("records remain only on local disk; keep the data directory", "bytes", sum.Bytes, "oldest", sum.Oldest.UTC(),
+			"partitions", len(names), "first", names[:min(len(names), finalUploadsLogged)])
+	}
+}
+
+// shareOfDeadline returns a context that ends after a share of the time that ctx has left.
+func shareOfDeadline(ctx context.Context, share float64) (context.Context, context.CancelFunc) {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, time.Duration(share*float64(time.Until(deadline))))
+}
