@@ -51,6 +51,9 @@ type Options struct {
 	// does not reach down to the log start, before anything is changed; an error
 	// of it is that of Open. Nil, or an empty answer: nobody else knows.
 	Earlier func(first tiers.Offset) (tiers.Lineage, error)
+	// Hides reports whether a lineage contradicts the records below first, where the disk begins.
+	// Earlier replaces it then. It may be nil.
+	Hides func(l tiers.Lineage, first tiers.Offset) bool
 	// Known tells what is known elsewhere of the log start, which is raised there
 	// before it is raised on disk (R8), and the first offset that is kept elsewhere
 	// from there on, NoOffset if there is none. log-start-offset-checkpoint has no

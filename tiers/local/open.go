@@ -160,6 +160,9 @@ func (p *opening) list() ([]tiers.Offset, error) {
 		}
 	}
 	slices.Sort(bases)
+	if bases, err = p.setAsideStrays(bases); err != nil {
+		return nil, err
+	}
 	return bases, p.removeLeftovers()
 }
 
@@ -199,10 +202,13 @@ func (p *opening) startEmpty(st Start) error {
 
 // checkStart holds the log start of the checkpoint against what is known elsewhere.
 func (p *opening) checkStart(first tiers.Offset) {
-	if p.o.Known == nil || p.saved.start == tiers.NoOffset {
+	if p.o.Known == nil {
 		return
 	}
 	known, kept := p.o.Known()
+	if p.saved.start == tiers.NoOffset && lowest(first, kept) <= known {
+		p.saved.start = known // otherwise the epoch checkpoint alone would decide what is deleted
+	}
 	if p.saved.start <= known || lowest(first, kept) >= p.saved.start {
 		return
 	}
@@ -259,11 +265,14 @@ func (p *opening) readLineage(first tiers.Offset) error {
 	}
 	lineage, derr := decodeEpochs(b)
 	p.ends, p.onDisk, p.decided, p.began = lineage, b, derr == nil, tiers.NoOffset
-	if derr != nil || !p.reaches(lineage, first) {
+	if derr != nil || !p.reaches(lineage, first) || p.o.Hides != nil && p.o.Hides(lineage, first) {
 		if p.earlier, err = p.o.earlier(first); err != nil {
 			return err
 		}
 		p.decided = p.decided && len(p.earlier) == 0
+	}
+	if p.saved.start != tiers.NoOffset && len(lineage) > 0 && lineage[0].Start > max(first, p.saved.start) {
+		p.decided = false // it lacks the epochs of the first batches
 	}
 	switch {
 	case !p.decided && len(p.earlier) > 0:
@@ -305,8 +314,8 @@ func (o Options) earlier(first tiers.Offset) (tiers.Lineage, error) {
 // tell: from the batches, and before them from what the caller knows of the whole
 // log or what could be read of the file.
 func (p *opening) mendLineage(from int) error {
-	if p.decided {
-		return nil
+	if err := p.checkLineage(p.found[:from]); err != nil || p.decided {
+		return err
 	}
 	known := p.earlier
 	if len(known) == 0 {

@@ -116,7 +116,7 @@ func (f folder) recoverSwap() error {
 		if end, _, committed := parseName(suffix[1:]); !committed {
 			err = removeIfThere(f.fs, path.Join(f.dir, e.Name()))
 		} else if err = f.fs.SyncDir(f.dir); err == nil { // a killed process may not have synced the commit
-			err = f.finishSwap(base, end)
+			err = f.resumeSwap(base, end, entries)
 		}
 		if err != nil {
 			return err

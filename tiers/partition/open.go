@@ -193,6 +193,7 @@ func (s *state) openLocal(o *opening) error {
 		Disk: o.deps.Disk, Empty: start, Now: s.now, Log: s.log,
 		Earlier: func(first tiers.Offset) (tiers.Lineage, error) { return s.earlier(*o, first) },
 		Known:   s.known,
+		Hides:   s.hidesRemote,
 		Short: func(end, durable tiers.Offset) (owed bool, err error) {
 			if s.sealed() {
 				return false, nil // openSealed restores the tail from the bucket

@@ -7,6 +7,7 @@ package partition
 import (
 	"slices"
 
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
@@ -72,4 +73,21 @@ func (s *state) checkRows() error {
 		}
 	}
 	return nil
+}
+
+// hidesRemote reports whether l disowns an uploaded record below first for which it has no other
+// segment. Such a segment would be unreadable, and retention could delete it as discarded.
+func (s *state) hidesRemote(l tiers.Lineage, first tiers.Offset) bool {
+	if !s.id.alone() || s.sealed() {
+		return false
+	}
+	truth := remoteindex.Truth{Lineage: l, Start: s.id.LogStart, Bound: first}
+	for row := range s.index.All() {
+		if _, end := remoteindex.SafeRange(row, truth); row.State == tiers.CopyFinished && end < min(row.End, first) {
+			if _, where := s.index.Find(end, truth); where == remoteindex.NoCover {
+				return true
+			}
+		}
+	}
+	return false
 }
