@@ -245,6 +245,7 @@ func TestRebuildInPlaceOnAFullDisk(t *testing.T) {
 // What the recovery point says was durable is missing, and its offsets go to no others.
 func TestOlderPartitionFolder(t *testing.T) {
 	c := testConfig(t)
+	c.UploadOnStop = false // the bucket would have the missing records
 	c.DataDir = "/data"
 	disk, b := mem.New(), memory.New()
 	n := startNode(t, c, Deps{FS: disk, Bucket: b})

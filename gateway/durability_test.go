@@ -170,3 +170,17 @@ func TestRecordsExpiredOnArrivalAreReported(t *testing.T) {
 	}
 	s.wantLogged("already past retention", 1)
 }
+
+func TestConfigWithOnlyReleasedFieldsValidates(t *testing.T) {
+	d := testConfig(t)
+	c := Config{
+		NodeID: d.NodeID, NodeRack: d.NodeRack, DataDir: d.DataDir, Bucket: d.Bucket, S3: d.S3,
+		Kafka: d.Kafka, Admin: d.Admin, Topics: d.Topics, Groups: d.Groups, Policies: d.Policies,
+		DiskMinFree: d.DiskMinFree, CopyWorkers: d.CopyWorkers, BucketHedge: d.BucketHedge, Limits: d.Limits, Prices: d.Prices,
+		CacheBytes: d.CacheBytes, CacheMetaBytes: d.CacheMetaBytes, CacheDiskBytes: d.CacheDiskBytes, CacheDir: d.CacheDir, SnapshotInterval: d.SnapshotInterval,
+		RetentionCheck: d.RetentionCheck, DrainTimeout: d.DrainTimeout, LogLevel: d.LogLevel, LogFormat: d.LogFormat,
+	}
+	if err := c.Validate(); err != nil {
+		t.Error(err)
+	}
+}

@@ -516,8 +516,8 @@ func TestStopEndsWithASnapshotAndTheReleaseOfTheClaim(t *testing.T) {
 	for _, c := range b.Calls(memory.OpPut, "cluster/") {
 		order = append(order, c.Key)
 	}
-	if puts := len(b.Calls(memory.OpPut, "")) - before; puts != 2 {
-		t.Errorf("%d objects were written by the stop, want 2", puts)
+	if puts := len(b.Calls(memory.OpPut, "")) - before; puts != 4 {
+		t.Errorf("%d objects were written by the stop, want the segment, its metadata, the snapshot and the claim", puts)
 	}
 	if n := len(order); !strings.HasPrefix(order[n-2], "cluster/snapshot") || order[n-1] != "cluster/claim" {
 		t.Errorf("the last writes are %v", order[n-2:])

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,6 +58,8 @@ func (c *Config) checkValues() error {
 	var errs []error
 	scratch := *c
 	scratch.Diskless = c.Diskless.WithDefaults()
+	cleaner := DefaultConfig().Cleaner
+	scratch.Cleaner.MapBytes, scratch.Cleaner.CheckInterval = cmp.Or(c.Cleaner.MapBytes, cleaner.MapBytes), cmp.Or(c.Cleaner.CheckInterval, cleaner.CheckInterval)
 	scratch.Topics.Defaults = map[string]string{} // set is called below
 	for _, s := range scratch.settings() {
 		if strings.HasPrefix(s.key, "topics.defaults.") {

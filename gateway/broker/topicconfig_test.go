@@ -86,6 +86,7 @@ func TestKafkaDefaults(t *testing.T) {
 		"strandline.compaction.policy.shadow.config": {TypeString, ""},
 		"strandline.compaction.policy.max.percent":   {TypeInt, "90"},
 		"strandline.compaction.policy.interval.ms":   {TypeLong, "86400000"},
+		"strandline.upload.max.age.ms":               {TypeLong, "900000"},
 		"strandline.legal.hold":                      {TypeBoolean, "false"},
 		"strandline.retention.policy":                {TypeString, ""},
 		"strandline.retention.policy.config":         {TypeString, ""},
@@ -133,6 +134,7 @@ func TestSettingsReachThePartition(t *testing.T) {
 	want.Local.IndexBytes, want.Local.IndexInterval = 1200, 1
 	want.MaxMessageBytes, want.LogAppendTime = 1000, true
 	want.Compression.GzipLevel, want.Compression.LZ4Level, want.Compression.ZstdLevel = -1, 9, 3
+	want.UploadAge = 15 * time.Minute
 	want.SwitchHoldBytes = 10 << 30
 	want.MaxDecompressedBytes = 512 << 20
 	want.TimestampBefore, want.TimestampAfter = time.Millisecond, 0

@@ -357,6 +357,11 @@ func (p *opening) finish(start tiers.Offset) error {
 	if err := p.removeSnapshots(func(o tiers.Offset) bool { return !keep[o] }); err != nil {
 		return err
 	}
+	for _, s := range p.found[:len(p.found)-1] { // an idle partition keeps only its active segment open
+		s.log.close()
+		s.index.close()
+		s.time.close()
+	}
 	p.setSegments(p.found)
 	return nil
 }
