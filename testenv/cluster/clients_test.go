@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -239,6 +240,9 @@ func (c *Cluster) trouble(rnd *rand.Rand, topic string, index int32) {
 		c.Resume(old.ID)
 	case "killed, and its disk lost":
 		for p := range int32(2) {
+			if _, row := c.Row(topic, p); row.Seal.Phase != seal.Classic {
+				c.Elect(topic, p, row.Leader) // a replica that has reached the seal never lags
+			}
 			c.AwaitInSync(topic, p, slices.DeleteFunc([]tiers.NodeID{1, 2, 3}, func(n tiers.NodeID) bool { return n == old.ID })...)
 		}
 		c.Wipe(old.ID)

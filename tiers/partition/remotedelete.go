@@ -91,6 +91,7 @@ type obsoleteKey struct {
 	truncations uint64
 	verified    int // segments that may be forgotten
 	known       bool
+	held        bool // the topic is on legal hold
 }
 
 // startAdvance is why the log start has moved to an offset.
@@ -191,7 +192,7 @@ func (rd *remoteDeleter) adoptMarked(s *state, row tiers.RemoteSegment, before *
 // any more.
 func (rd *remoteDeleter) findObsolete(s *state) {
 	v := s.view
-	key := obsoleteKey{v.index, v.LogStart, s.uploader.currentBase(), s.local.Truncations(), 0, !s.indexIncomplete()}
+	key := obsoleteKey{v.index, v.LogStart, s.uploader.currentBase(), s.local.Truncations(), 0, !s.indexIncomplete(), s.config.Retention.LegalHold}
 	if s.disabler.active(s) {
 		key.verified = len(s.disabler.verified)
 	}
@@ -215,7 +216,7 @@ func (rd *remoteDeleter) findObsolete(s *state) {
 		}
 		rd.put(obsoleteSegment{seg: row, reason: why[row.ID], derived: true, expired: rd.graceStart(s, why[row.ID])})
 	}
-	if key.known && s.id.Seal.Phase == seal.Phase2 && !s.config.Retention.LegalHold {
+	if key.known && s.id.Seal.Phase == seal.Phase2 && !key.held {
 		for _, row := range s.bucketTiers().Discarded() {
 			why[row.ID] = reasonDiscarded
 			rd.put(obsoleteSegment{seg: row, reason: reasonDiscarded, derived: true})

@@ -36,6 +36,13 @@ func newCluster(t testing.TB, n int) *cluster {
 
 func newClusterWith(t testing.TB, n int, tweak func(*world)) *cluster {
 	t.Helper()
+	c := newLeaderless(t, n, tweak)
+	c.elect(1)
+	return c
+}
+
+func newLeaderless(t testing.TB, n int, tweak func(*world)) *cluster {
+	t.Helper()
 	c := &cluster{t: t, first: newWorld(t), nodes: map[tiers.NodeID]*member{}}
 	for i := range tiers.NodeID(n) {
 		w := c.first
@@ -50,7 +57,6 @@ func newClusterWith(t testing.TB, n int, tweak func(*world)) *cluster {
 		c.nodes[i+1] = &member{w: w}
 		w.rows.lives[i+1] = 1
 	}
-	c.elect(1)
 	return c
 }
 
@@ -108,8 +114,7 @@ func (c *cluster) assume(n tiers.NodeID) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	m.driven = &driven{Owner: newOwner(m.w.id, m.w.config, deps), t: c.t, s: s}
-	m.settle()
+	m.driven = m.w.driveState(s, deps)
 }
 
 // crash leaves what a node's disk has after f, and starts it again.
@@ -159,7 +164,7 @@ func (d *driven) askedBy(n tiers.NodeID, at Position, size int) (ReadResult, err
 	res, proven, err := d.answerReplica(req)
 	if proven {
 		d.step(func(s *state) {
-			s.isr.applyProgress(s, followerProgress{req.Member, req.From, res.View.LogEnd, s.now()})
+			s.isr.applyProgress(s, followerProgress{req.Member, req.From, d.id.replicated(res.View.LogEnd), s.now()})
 		})
 	}
 	return res, err

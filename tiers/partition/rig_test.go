@@ -24,6 +24,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 var topicID = tiers.TopicID{1, 2, 3}
@@ -44,6 +45,7 @@ type world struct {
 	now    func() time.Time
 	noise  *strings.Builder
 	tweak  func(*Deps)
+	wal    *wal.WAL
 }
 
 func newWorld(tb testing.TB) *world {
@@ -100,7 +102,7 @@ func (w *world) crash(f *mem.FS) {
 
 func (w *world) deps(s Scheduler) Deps {
 	d := Deps{
-		FS: w.files, Dir: "/data/orders-0", Disk: w.disk, Cache: w.cache, Registry: w.rows, Scheduler: s, Cluster: "test-cluster",
+		FS: w.files, Dir: "/data/orders-0", Disk: w.disk, Cache: w.cache, Registry: w.rows, Scheduler: s, Cluster: "test-cluster", WAL: w.wal,
 		Now: w.now, NewID: w.newID, Jitter: func(d time.Duration) time.Duration { return d },
 		Log: hclog.New(&hclog.LoggerOptions{Output: &lockedWriter{to: w.noise}, Level: hclog.Warn, DisableTime: true}),
 	}
@@ -166,7 +168,13 @@ func (w *world) drive() *driven {
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	return w.driveState(s, deps)
+}
+
+func (w *world) driveState(s *state, deps Deps) *driven {
+	w.t.Helper()
 	d := &driven{Owner: newOwner(w.id, w.config, deps), t: w.t, s: s}
+	d.wal = s.wal.log
 	d.settle()
 	return d
 }
@@ -247,6 +255,10 @@ func (d *driven) appendFor(all bool, batches ...[]byte) []*appendCall {
 			d.t.Fatal(err)
 		}
 		calls[i] = &appendCall{data: b, header: h, all: all, done: make(chan struct{})}
+	}
+	if d.s.sealed() && d.id.Leads() {
+		d.appendToWAL(calls)
+		return calls
 	}
 	d.step(func(s *state) { s.onAppend(calls) })
 	return calls

@@ -39,10 +39,16 @@ func (s *state) openSealed(o opening) error {
 }
 
 func (s *state) resumeSealed(o opening) (err error) {
-	if o.outside(func() { err = s.wal.log.Sync(o.ctx) }); err != nil || s.indexErr != nil {
-		return cmp.Or(err, s.indexErr)
+	if o.outside(func() { err = s.wal.log.Sync(o.ctx) }); err != nil {
+		return err
 	}
 	s.refreshWAL()
+	if !s.id.Leads() { // the leader may have uploaded and pruned since the segments were read
+		err = s.readRows(o.ctx, o.deps)
+	}
+	if err = cmp.Or(err, s.indexErr); err != nil {
+		return err
+	}
 	keep, err := s.checkReplica(o)
 	switch {
 	case err != nil:

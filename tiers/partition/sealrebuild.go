@@ -36,12 +36,15 @@ func (j rebuildJob) point() Point { return Point{"rebuild.start", j.id.Name, j.l
 
 func (j rebuildJob) run(ctx context.Context, t tools) outcome {
 	r := rebuildDone{rebuildJob: j}
-	// The segments are read after the WAL's bounds, so they include those that replaced the WAL.
-	rows, err := t.registry.Segments(ctx, j.id.ID, j.id.Gen)
-	if err == nil {
-		r.tiers.Remote, err = remoteindex.New(j.id.ID, j.id.Gen, rows)
+	// A follower reads the segments after the WAL's bounds, so they include those that replaced the
+	// WAL. A leader uses its own index, from which it must serve the records that it deletes.
+	if !j.id.Leads() {
+		var rows []tiers.RemoteSegment
+		if rows, r.err = t.registry.Segments(ctx, j.id.ID, j.id.Gen); r.err == nil {
+			r.tiers.Remote, r.err = remoteindex.New(j.id.ID, j.id.Gen, rows)
+		}
 	}
-	if r.err = err; err == nil {
+	if r.err == nil {
 		r.err = r.prepare(ctx, t.cache)
 	}
 	return r

@@ -61,7 +61,7 @@ type written struct {
 	value string
 }
 
-func newSim(t testing.TB, seed uint64) *sim {
+func newSim(t testing.TB, seed uint64, tweaks ...func(*world)) *sim {
 	t.Helper()
 	s := &sim{
 		rnd: rand.New(rand.NewPCG(seed, 7)), now: time.UnixMilli(1_700_000_000_000), asleep: map[tiers.NodeID]bool{},
@@ -84,6 +84,9 @@ func newSim(t testing.TB, seed uint64) *sim {
 		}
 		if seed%3 == 0 {
 			s.judged(w, seed)
+		}
+		for _, tweak := range tweaks {
+			tweak(w)
 		}
 	})
 	return s
@@ -160,7 +163,7 @@ func (s *sim) event() {
 	case 16:
 		s.electSome()
 	case 17:
-		if s.asleep[n] = !s.asleep[n]; !s.asleep[n] && m.s.id.Epoch < s.epoch {
+		if s.asleep[n] = !s.asleep[n]; !s.asleep[n] && (m.s.id.Epoch < s.epoch || m.s.id.Seal.Phase != s.phase()) {
 			s.assume(n)
 		}
 		s.note("node %d sleeps: %v", n, s.asleep[n])
@@ -277,6 +280,11 @@ func (s *sim) fail(n tiers.NodeID) {
 		how, f = "loses power", (*mem.FS).SyncedCopy
 	}
 	s.note("node %d %s", n, how)
+	s.restart(n, f)
+}
+
+// restart starts a node on the disk that f leaves.
+func (s *sim) restart(n tiers.NodeID, f func(*mem.FS) *mem.FS) {
 	delete(s.seen, n)
 	s.reads = slices.DeleteFunc(s.reads, func(r reading) bool { return r.node == n })
 	s.asleep[n] = false
@@ -403,11 +411,12 @@ func (m *member) onDisk() map[tiers.Offset]string {
 	return part(out, v.LocalLogStart)
 }
 
-// TestSimulation runs the seeds.
-func TestSimulation(t *testing.T) {
-	from, to := uint64(0), uint64(simSeeds)
+// seedRange returns the seeds to run, which are the first n by default.
+func seedRange(t *testing.T, n uint64) (from, to uint64) {
+	t.Helper()
+	to = n
 	if os.Getenv("STRANDLINE_SOAK") != "" {
-		to = 50 * simSeeds
+		to = 50 * n
 	}
 	if text := os.Getenv("STRANDLINE_SIM_SEED"); text != "" {
 		seed, err := strconv.ParseUint(text, 10, 64)
@@ -416,6 +425,12 @@ func TestSimulation(t *testing.T) {
 		}
 		from, to = seed, seed+1
 	}
+	return from, to
+}
+
+// TestSimulation runs the seeds.
+func TestSimulation(t *testing.T) {
+	from, to := seedRange(t, simSeeds)
 	acked, elections, expired := 0, 0, 0
 	purges, rebuilds, kept := 0, 0, 0
 	for seed := from; seed < to && !t.Failed(); seed++ {

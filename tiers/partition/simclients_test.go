@@ -9,9 +9,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
-	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/wal"
 )
 
 // The simulation's clients: consumers, whose reads take so long that anything can happen
@@ -100,8 +101,10 @@ func (s *sim) answer() {
 	v := r.view
 	outside := r.From < v.LogStart || r.From > v.LogEnd
 	switch {
-	case errors.Is(err, remote.ErrNotFound) && r.by.View().index != v.index:
+	case r.by.movedSince(v, err):
 		return // Read tries again
+	case v.Epoch < s.epoch && (errors.Is(err, wal.ErrPruned) || tiers.KindOf(err) == tiers.HistoryChanged):
+		return // a later leader has pruned or purged the WAL
 	case outside != (tiers.KindOf(err) == tiers.OffsetOutOfRange), !outside && err != nil:
 		s.t.Fatalf("CH4: node %d reads from %d of [%d,%d): %v", r.node, r.From, v.LogStart, v.LogEnd, err)
 	}
@@ -179,6 +182,9 @@ func (s *sim) learn(id int) {
 func (s *sim) settleClients(whole bool) {
 	for len(s.reads) > 0 {
 		s.answer()
+	}
+	if s.phase() == seal.Pending {
+		return // the producers wait for the seal
 	}
 	for id := range s.sends {
 		s.learn(id)

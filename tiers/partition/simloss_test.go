@@ -33,9 +33,11 @@ type binned struct {
 // purge begins a new history. Who sleeps goes on with the old one.
 func (s *sim) purge() {
 	rows := s.first.rows
-	if s.asleep[s.leads] {
+	after, err := s.first.id.Seal.AfterPurge(s.epoch + 1)
+	if s.asleep[s.leads] || err != nil {
 		return
 	}
+	s.first.id.Seal = after
 	s.purges++
 	s.first.id.Gen++
 	rows.gen, rows.start, rows.next = s.first.id.Gen, 0, map[string]tiers.Offset{"slow": 0}
@@ -61,7 +63,7 @@ func (s *sim) snapshot() { s.old = maps.Clone(s.first.rows.byID) }
 // Log starts are in the bucket before they are answered.
 func (s *sim) rebuild() {
 	rows := s.first.rows
-	if s.asleep[s.leads] {
+	if s.asleep[s.leads] || s.first.id.Seal.Sealed() { // plan.Rebuild is for classic partitions
 		return
 	}
 	s.rebuilds++
