@@ -15,6 +15,7 @@ import (
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // spot is where a record is.
@@ -169,7 +170,9 @@ func (c *Cluster) readAll(topic string, partitions int32) map[spot]string {
 	for p := range partitions {
 		_, o := c.Leader(topic, p)
 		c.await("everything to be agreed on", func() bool { return o.View().HighWatermark == o.View().LogEnd })
-		ends[p] = int64(o.View().LogEnd)
+		latest, err := o.ListOffset(c.t.Context(), partition.Latest, partition.ReadUncommitted, tiers.NoEpoch)
+		c.must(err)
+		ends[p] = int64(latest.Offset)
 	}
 	left := int64(0)
 	for _, end := range ends {

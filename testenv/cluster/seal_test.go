@@ -64,16 +64,20 @@ func (c nodePair) append(author string, from, end tiers.Offset, all bool) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
 	for ; from < end; from += 10 {
-		recs := make([]batch.Record, 10)
-		for i := range recs {
-			recs[i] = batch.Record{Offset: tiers.Offset(i), Timestamp: time.Now().UnixMilli(), Value: []byte(author)}
-		}
-		b, err := batch.Builder{ProducerID: -1}.Build(recs)
-		c.must(err)
-		res, err := o.Append(ctx, partition.AppendRequest{Batch: b, All: all})
+		res, err := o.Append(ctx, partition.AppendRequest{Batch: c.batch(author), All: all})
 		c.must(err)
 		c.equal(res.Base, from)
 	}
+}
+
+func (c nodePair) batch(author string) []byte {
+	recs := make([]batch.Record, 10)
+	for i := range recs {
+		recs[i] = batch.Record{Offset: tiers.Offset(i), Timestamp: time.Now().UnixMilli(), Value: []byte(author)}
+	}
+	b, err := batch.Builder{ProducerID: -1}.Build(recs)
+	c.must(err)
+	return b
 }
 
 // wantConsumed checks what a Kafka consumer reads from the start of the log.
@@ -439,10 +443,46 @@ func TestClientsAcrossTheSwitch(t *testing.T) {
 	for range 8 {
 		c.trouble(rnd, "r", int32(rnd.IntN(2)))
 	}
-	c.await("a pruned WAL in phase 2", func() bool {
-		_, o := c.Leader("r", 0)
-		s := o.Identity().Seal
-		return s.Phase == seal.Phase2 && o.View().WAL.Start > s.Offset
-	})
+	for p := range int32(2) {
+		c.await("a pruned WAL in phase 2", func() bool {
+			_, o := c.Leader("r", p)
+			s := o.Identity().Seal
+			return s.Phase == seal.Phase2 && o.View().WAL.Start > s.Offset
+		})
+	}
 	w.stop()
+}
+
+// A batch that the previous leader had buffered is acknowledged after the new leader has opened.
+// The new leader must not report an older log end, which consumers take for data loss.
+func TestSealedLeaderSeesLateCommits(t *testing.T) {
+	for _, request := range []string{"Fetch", "ListOffsets", "OffsetForLeaderEpoch"} {
+		t.Run(request, func(t *testing.T) {
+			c, ctx := startPair(t), t.Context()
+			c.switchTo(seal.Phase2)
+			hold := make(chan struct{})
+			c.objects.Add(memory.Fault{Ops: memory.OpPut, Key: "wal/data/", Hold: hold})
+			pending, err := c.replica(nodeA).StartAppend(ctx, partition.AppendRequest{Batch: c.batch("WAL")})
+			c.must(err)
+			c.Elect("r", 0, nodeB)
+			_, o := c.Leader("r", 0)
+			close(hold)
+			_, err = pending.Wait(ctx)
+			c.must(err)
+			switch epoch := o.Identity().Seal.Epoch; request {
+			case "Fetch":
+				res, err := o.Read(ctx, partition.ReadRequest{From: 90, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: epoch})
+				c.must(err)
+				c.equal(res.Diverging, nil)
+			case "ListOffsets":
+				at, err := o.ListOffset(ctx, partition.Latest, partition.ReadUncommitted, tiers.NoEpoch)
+				c.must(err)
+				c.equal(at.Offset, 90)
+			default:
+				at, err := o.EpochEnd(tiers.NoEpoch, epoch)
+				c.must(err)
+				c.equal(at.End, 90)
+			}
+		})
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -91,13 +92,14 @@ func TestEveryRuleHasAMutant(t *testing.T) {
 
 // labels are the rules that the tables of a page have in their first column.
 func labels(page string) (out []string) {
+	rule := regexp.MustCompile(`^([A-Z]+-)?[A-Z][0-9]`)
 	for line := range strings.Lines(page) {
 		first, _, _ := strings.Cut(strings.TrimPrefix(line, "| "), " |")
 		if !strings.HasPrefix(line, "| ") {
 			continue
 		}
 		for label := range strings.SplitSeq(first, ", ") {
-			if ok, err := path.Match("[A-Z][0-9]*", label); err == nil && ok {
+			if rule.MatchString(label) {
 				out = append(out, label)
 			}
 		}
@@ -106,8 +108,8 @@ func labels(page string) (out []string) {
 }
 
 func TestLabels(t *testing.T) {
-	got := labels("# R1\n| label | rule |\n|---|---|\n| B1 | one | `a.go` |\n| R9, R13 | two |\n| x | R2 |\ntext | R3 |\n")
-	if !slices.Equal(got, []string{"B1", "R9", "R13"}) {
+	got := labels("# R1\n| label | rule |\n|---|---|\n| B1 | one | `a.go` |\n| R9, R13, SEAL-P10 | two |\n| x | R2 |\ntext | R3 |\n")
+	if !slices.Equal(got, []string{"B1", "R9", "R13", "SEAL-P10"}) {
 		t.Error(got)
 	}
 }

@@ -1,6 +1,10 @@
 package partition
 
-import "github.com/strandline-io/strandline/tiers"
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/tiers"
+)
 
 // EpochEnd is a leader epoch and the offset at which it ends.
 type EpochEnd struct {
@@ -11,6 +15,9 @@ type EpochEnd struct {
 // EpochEnd answers OffsetForLeaderEpoch: the largest epoch that is not above q
 // and its end. Undefined is {NoEpoch, NoOffset}.
 func (o *Owner) EpochEnd(current, q tiers.LeaderEpoch) (EpochEnd, error) {
+	if err := o.syncLogEnd(context.Background(), "find epoch end"); err != nil {
+		return EpochEnd{}, err
+	}
 	v := o.View()
 	if err := o.admit("find epoch end", v, current); err != nil {
 		return EpochEnd{}, err

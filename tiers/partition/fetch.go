@@ -53,6 +53,11 @@ type ReadResult struct {
 // FencedLeaderEpoch, UnknownLeaderEpoch, NotLeader, TimedOut if ctx ended before
 // the bucket answered, RemoteUnavailable, StorageFailed, CorruptMessage.
 func (o *Owner) Read(ctx context.Context, r ReadRequest) (ReadResult, error) {
+	if v := o.View(); r.From > v.LogEnd {
+		if err := o.syncLogEnd(ctx, "read"); err != nil {
+			return ReadResult{View: v}, err
+		}
+	}
 	res, err := o.readOnce(ctx, r)
 	for o.movedSince(res.View, err) {
 		// The segment was deleted after the View was taken: the newest one knows

@@ -38,6 +38,11 @@ func nowhere() OffsetAt { return OffsetAt{tiers.NoOffset, -1, tiers.NoEpoch} }
 // ListOffset answers a special timestamp or finds the first record with a
 // timestamp >= ts over all tiers (spec s6.5).
 func (o *Owner) ListOffset(ctx context.Context, ts int64, iso Isolation, current tiers.LeaderEpoch) (OffsetAt, error) {
+	if ts >= Latest || ts == MaxTimestamp {
+		if err := o.syncLogEnd(ctx, "list offsets"); err != nil {
+			return nowhere(), err
+		}
+	}
 	for {
 		v, drop := o.pinned()
 		at, err := o.listUnder(ctx, v, ts, iso, current)

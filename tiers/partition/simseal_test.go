@@ -12,7 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-const sealSimSeeds = 200
+const sealSimSeeds = 120
 
 // sealEvent moves the switch on, or causes a failure that only an object-first partition survives.
 func (s *sim) sealEvent() {

@@ -6,12 +6,35 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
+
+// maxWALSync limits how long a request waits for the commits of other nodes.
+const maxWALSync = 5 * time.Second
+
+// syncLogEnd waits until the View includes every batch that any node has acknowledged. A previous
+// leader can still commit, and a client that is given an older log end would detect data loss or
+// reset its position (SEAL-W8).
+func (o *Owner) syncLogEnd(ctx context.Context, op string) error {
+	if o.wal == nil || o.id.alone() || !o.id.Leads() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxWALSync)
+	defer cancel()
+	err := o.wal.Sync(ctx)
+	if err == nil && o.wal.Status().End > o.View().LogEnd {
+		err = o.do(ctx, op, func(*state) {}) // any step publishes the WAL's end
+	}
+	if err != nil {
+		return tiers.E(tiers.NotLeader, op, o.place, "the end of the WAL is not known, retry: %w", err)
+	}
+	return nil
+}
 
 // movedSince reports whether a read under v failed because its records moved to another tier.
 func (o *Owner) movedSince(v *View, err error) bool {

@@ -169,3 +169,12 @@ func TestCorruptBatchIsNeverServed(t *testing.T) {
 		r.wantLog(l, "100=a", "110=b", "120=c")
 	})
 }
+
+func TestRegisterRejectsAnotherSeal(t *testing.T) {
+	withRig(t, func(r *rig) {
+		w, p := r.start(), switched(0)
+		r.lead(w, p)
+		p.LeaderEpoch, p.Seal.Offset = 4, 90
+		r.wantKind(w.Attach(p).Register(r.Context(), nil), tiers.Conflict)
+	})
+}
