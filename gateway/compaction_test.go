@@ -180,3 +180,17 @@ func TestCompactionAndDeleteRecords(t *testing.T) {
 		t.Fatalf("%+v, %v", res, err)
 	}
 }
+
+func TestCompactionSourcesAreDeletedAfterARebuild(t *testing.T) {
+	m := &compactionModel{t: t, node: testenv.Start(t), rng: rand.New(rand.NewPCG(2, 0)), table: map[string]string{}}
+	m.node.CreateTopic("table", 1, map[string]string{"cleanup.policy": "compact", "file.delete.delay.ms": "3600000"})
+	m.write()
+	m.write()
+	m.compact()
+	m.node = m.node.Rebuild() // from a snapshot that lists none of the segments
+	m.must(m.owner().Retain(t.Context()))
+	m.check()
+	if keys := m.node.Bucket.Keys("topics/"); len(keys) != 2 {
+		t.Fatalf("the bucket has more than the rewritten segment: %v", keys)
+	}
+}

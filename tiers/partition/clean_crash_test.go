@@ -37,17 +37,17 @@ func (r *cleanRig) restartFaulty() *fsys.Faulty {
 }
 
 func TestI9TruncationAbandonsTheSwap(t *testing.T) {
-	onTier(t, "local", func(t *testing.T, r *cleanRig) {
+	onTier(t, "local", func(r *cleanRig) {
 		r.write("a=1 b=1 |")
 		r.compact()
 		r.write("a=2 |")
 		resume := r.holdPass()
 		var err error
-		r.must(r.o.do(t.Context(), "cut", func(s *state) { err = s.onCut(1) }))
+		r.must(r.o.do(r.t.Context(), "cut", func(s *state) { err = s.onCut(1) }))
 		r.must(err)
 		r.write("c=1 d=1 |") // the same boundaries as before
-		if status, _ := r.o.CompactionStatus(t.Context()); status.FirstDirty != 0 {
-			t.Errorf("the checkpoint is still at %d", status.FirstDirty)
+		if status, _ := r.o.CompactionStatus(r.t.Context()); status.FirstDirty != 0 {
+			r.t.Errorf("the checkpoint is still at %d", status.FirstDirty)
 		}
 		r.must(resume())
 		r.wantTable("after the truncation", map[string]string{"a": "1", "c": "1", "d": "1"})
@@ -55,13 +55,13 @@ func TestI9TruncationAbandonsTheSwap(t *testing.T) {
 }
 
 func TestI9ReaderKeepsReplacedSegments(t *testing.T) {
-	onEveryTier(t, func(t *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		r.write(vectorK)
 		v, drop := r.o.pinned()
 		r.compact()
 		time.Sleep(time.Second)
-		if res, err := r.o.readUnder(t.Context(), v, read(0)); err != nil || len(values(t, res.Records)) != 4 {
-			t.Fatalf("the old view reads %v, %v", values(t, res.Records), err)
+		if res, err := r.o.readUnder(r.t.Context(), v, read(0)); err != nil || len(values(r.t, res.Records)) != 4 {
+			r.t.Fatalf("the old view reads %v, %v", values(r.t, res.Records), err)
 		}
 		drop()
 		r.wantNoGarbage()
@@ -69,12 +69,12 @@ func TestI9ReaderKeepsReplacedSegments(t *testing.T) {
 }
 
 func TestLegalHoldStopsTheCleaner(t *testing.T) {
-	onEveryTier(t, func(t *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		r.write(vectorK)
 		resume := r.holdPass()
 		r.config.Retention.LegalHold = true
-		r.must(r.o.Configure(t.Context(), r.config))
-		wantKind(t, resume(), tiers.PolicyViolation)
+		r.must(r.o.Configure(r.t.Context(), r.config))
+		wantKind(r.t, resume(), tiers.PolicyViolation)
 		r.want(0, 1, 2, 3, 4, 5, 6)
 		r.wantNoGarbage()
 	})
@@ -104,13 +104,13 @@ func (r *cleanRig) wantRecovery(when string, table map[string]string) {
 }
 
 func TestCleanerCrashAtEveryStep(t *testing.T) {
-	onEveryTier(t, func(t *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		table, rec := r.writeDeletedKey(), &recorder{w: r.world}
 		time.Sleep(time.Second)
 		r.fs.OnOp(func(op fsys.Op) { rec.take(fmt.Sprintf("%s %s", op.Kind, op.Name)) })
 		r.rows.fault = func(op string) (bool, error) { rec.take("before " + op); return false, nil }
 		if res := r.compact(); res.Written != 2 || res.Replaced != 3 {
-			t.Fatalf("the recorded pass: %+v", res)
+			r.t.Fatalf("the recorded pass: %+v", res)
 		}
 		r.fs.OnOp(nil)
 		r.rows.fault = nil
@@ -129,11 +129,11 @@ func TestCleanerCrashAtEveryStep(t *testing.T) {
 func TestCleanerRegistryFailures(t *testing.T) {
 	for _, op := range []string{"copy-started", "replace"} {
 		for _, applied := range []bool{false, true} {
-			onTier(t, "both", func(t *testing.T, r *cleanRig) {
+			onTier(t, "both", func(r *cleanRig) {
 				table := r.writeDeletedKey()
 				r.rows.failNext(op, 1, applied, io.ErrUnexpectedEOF)
-				if _, err := r.o.Compact(t.Context()); !errors.Is(err, io.ErrUnexpectedEOF) {
-					t.Fatalf("%s: %v", op, err)
+				if _, err := r.o.Compact(r.t.Context()); !errors.Is(err, io.ErrUnexpectedEOF) {
+					r.t.Fatalf("%s: %v", op, err)
 				}
 				r.wantRecovery(op, table)
 			})
@@ -144,12 +144,12 @@ func TestCleanerRegistryFailures(t *testing.T) {
 func TestCleanerDiskFailures(t *testing.T) {
 	for n, hit := 0, true; hit && !t.Failed(); n++ {
 		hit = false
-		onTier(t, "local", func(t *testing.T, r *cleanRig) {
+		onTier(t, "local", func(r *cleanRig) {
 			table := r.writeDeletedKey()
 			hits := r.restartFaulty().Add(fsys.Fault{Kinds: fsys.OpRename | fsys.OpSyncDir | fsys.OpSync | fsys.OpWrite, Skip: n / 2, Applied: n%2 == 1})
-			_, err := r.o.Compact(t.Context())
+			_, err := r.o.Compact(r.t.Context())
 			if hit = hits() > 0; hit != (err != nil) {
-				t.Fatalf("fault injected: %t, error: %v", hit, err)
+				r.t.Fatalf("fault injected: %t, error: %v", hit, err)
 			}
 			r.restart()
 			r.wantRecovery(fmt.Sprint(err), table)
@@ -159,15 +159,15 @@ func TestCleanerDiskFailures(t *testing.T) {
 
 // A local segment missed its swap and cannot be evicted. Its tombstone must stay on disk.
 func TestOutdatedLocalSegmentKeepsItsTombstone(t *testing.T) {
-	onTier(t, "both", func(t *testing.T, r *cleanRig) {
+	onTier(t, "both", func(r *cleanRig) {
 		table := r.writeDeletedKey()
-		r.must(r.o.do(t.Context(), "block eviction", func(s *state) { s.evictor.busy = true }))
+		r.must(r.o.do(r.t.Context(), "block eviction", func(s *state) { s.evictor.busy = true }))
 		r.rows.failNext("replace", 1, true, io.ErrUnexpectedEOF)
-		_, _ = r.o.Compact(t.Context()) // fails as injected
+		_, _ = r.o.Compact(r.t.Context()) // fails as injected
 		r.compact()
 		time.Sleep(time.Hour)
 		if res := r.compact(); res.Tombstones != 1 {
-			t.Fatalf("the tombstone did not leave the bucket: %+v", res)
+			r.t.Fatalf("the tombstone did not leave the bucket: %+v", res)
 		}
 		r.wantTable("on disk", table)
 	})

@@ -77,7 +77,7 @@ type cleanRig struct {
 	policy verdictFunc
 }
 
-func onTier(t *testing.T, tier string, test func(*testing.T, *cleanRig)) {
+func onTier(t *testing.T, tier string, test func(*cleanRig)) {
 	t.Helper()
 	t.Run(tier, func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
@@ -90,12 +90,12 @@ func onTier(t *testing.T, tier string, test func(*testing.T, *cleanRig)) {
 				_ = r.o.Close(t.Context()) // some tests break the disk
 				r.cache.Close()
 			}()
-			test(t, r)
+			test(r)
 		})
 	})
 }
 
-func onEveryTier(t *testing.T, test func(*testing.T, *cleanRig)) {
+func onEveryTier(t *testing.T, test func(*cleanRig)) {
 	t.Helper()
 	for _, tier := range []string{"local", "both", "remote"} {
 		onTier(t, tier, test)

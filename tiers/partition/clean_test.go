@@ -18,29 +18,29 @@ import (
 const vectorK = "k1=a k2=b k1=c k3=d | k2 k1=e k4=f |"
 
 func TestTVK1(t *testing.T) {
-	onEveryTier(t, func(t *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		r.write(vectorK)
 		if res := r.compact(); res.Replaced != 2 || res.Written != 1 || res.Superseded != 3 || res.Kept != 4 {
-			t.Fatalf("first pass: %+v", res)
+			r.t.Fatalf("first pass: %+v", res)
 		}
 		r.want(3, 4, 5, 6)
 		time.Sleep(59 * time.Minute)
 		r.restart()
 		if res := r.compact(); res.Written != 0 {
-			t.Fatalf("a pass before the delete horizon rewrote a segment: %+v", res)
+			r.t.Fatalf("a pass before the delete horizon rewrote a segment: %+v", res)
 		}
 		time.Sleep(time.Minute)
 		r.compact()
 		r.want(3, 5, 6)
 		r.wantNoGarbage()
 		if v := r.o.View(); v.LogStart != 0 || v.LogEnd != 7 || (v.LocalLogStart == 7) != (r.tier == "remote") {
-			t.Fatalf("watermarks: %+v", v.Watermarks)
+			r.t.Fatalf("watermarks: %+v", v.Watermarks)
 		}
 	})
 }
 
 func TestTVK2(t *testing.T) {
-	onEveryTier(t, func(_ *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		r.config.Compaction.MinLag = time.Minute
 		r.restart()
 		r.write("k1=a k2=b k1=c k3=d |")
@@ -52,12 +52,12 @@ func TestTVK2(t *testing.T) {
 }
 
 func TestTVK3(t *testing.T) {
-	onEveryTier(t, func(t *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		r.limits.MapBytes = 72 // two keys
 		r.restart()
 		r.write(vectorK)
-		if round, err := r.o.ExplainCompaction(t.Context(), CompactionQuery{}); err != nil || round.End != 3 || round.Kept != 2 || round.Superseded != 1 {
-			t.Fatalf("first round: %+v, %v", round, err)
+		if round, err := r.o.ExplainCompaction(r.t.Context(), CompactionQuery{}); err != nil || round.End != 3 || round.Kept != 2 || round.Superseded != 1 {
+			r.t.Fatalf("first round: %+v, %v", round, err)
 		}
 		r.want(0, 1, 2, 3, 4, 5, 6)
 		r.compact()
@@ -66,7 +66,7 @@ func TestTVK3(t *testing.T) {
 }
 
 func TestCleanerSchedule(t *testing.T) {
-	onEveryTier(t, func(_ *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		r.limits.CheckInterval = 7 * time.Second
 		r.restart()
 		r.write(vectorK)
@@ -87,20 +87,20 @@ func TestCleanerSchedule(t *testing.T) {
 }
 
 func TestCleanerThrottle(t *testing.T) {
-	onTier(t, "remote", func(t *testing.T, r *cleanRig) {
+	onTier(t, "remote", func(r *cleanRig) {
 		r.limits.BytesPerSecond = 100
 		r.restart()
 		r.write(vectorK)
 		began := time.Now()
 		res := r.compact()
 		if got, want := time.Since(began), time.Duration(3*res.BytesBefore+res.BytesAfter)*time.Second/100; (got - want).Abs() > time.Second {
-			t.Fatalf("the pass took %s, want %s", got, want)
+			r.t.Fatalf("the pass took %s, want %s", got, want)
 		}
 	})
 }
 
 func TestCleanerKeepsRecordsAndSequences(t *testing.T) {
-	onEveryTier(t, func(t *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		for codec := batch.None; codec <= batch.Zstd; codec++ {
 			r.writeAs(batch.Builder{Codec: codec, ProducerID: -1}, fmt.Sprintf("x=1@9,a%d=v@5,b%[1]d@3,x=2@99", codec))
 		}
@@ -108,18 +108,18 @@ func TestCleanerKeepsRecordsAndSequences(t *testing.T) {
 		r.write("_=keyless@1 =1@1 =2@1 x=@7 |")
 		want := slices.DeleteFunc(r.records(), func(rec Record) bool { return len(rec.Key) < 2 && rec.Offset < 24 })
 		if res := r.compact(); res.Keyless != 1 || fmt.Sprintf("%#v", r.records()) != fmt.Sprintf("%#v", want) {
-			t.Fatalf("after %+v the records are %v, want %v", res, r.records(), want)
+			r.t.Fatalf("after %+v the records are %v, want %v", res, r.records(), want)
 		}
-		res, err := r.o.Read(t.Context(), read(20))
+		res, err := r.o.Read(r.t.Context(), read(20))
 		r.must(err)
 		if h, _ := batch.Parse(res.Records); h.ProducerID != 5 || h.Count != 0 || h.LastSequence() != 1 {
-			t.Fatalf("the producer's last batch is %+v", h)
+			r.t.Fatalf("the producer's last batch is %+v", h)
 		}
 	})
 }
 
 func TestCleanerTransactions(t *testing.T) {
-	onEveryTier(t, func(t *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		txn := func(sequence int32, script string, commit byte) {
 			r.writeAs(batch.Builder{ProducerID: 1, Transactional: true, BaseSequence: sequence}, script)
 			r.inject(batch.Builder{ProducerID: 1, Transactional: true, Control: true, BaseSequence: sequence + 1}, []Record{{Key: []byte{0, 0, 0, commit}, Value: make([]byte, 6)}})
@@ -131,25 +131,25 @@ func TestCleanerTransactions(t *testing.T) {
 		txn(3, "b=2", 1)
 		for pass, markers := range []int64{0, 0, 2, 0} { // remove the records, stamp the markers, remove them
 			if res := r.compact(); res.Tombstones != markers {
-				t.Fatalf("pass %d: %+v", pass, res)
+				r.t.Fatalf("pass %d: %+v", pass, res)
 			}
 			r.restart()
 			r.want(0, 6)
 			time.Sleep(time.Hour)
 		}
 		r.writeAs(batch.Builder{ProducerID: 2, Transactional: true}, "a=undecided")
-		r.must(r.o.Roll(t.Context()))
-		if res, err := r.o.ExplainCompaction(t.Context(), CompactionQuery{}); err != nil || res.End != 8 {
-			t.Fatalf("with an open transaction: %+v, %v", res, err)
+		r.must(r.o.Roll(r.t.Context()))
+		if res, err := r.o.ExplainCompaction(r.t.Context(), CompactionQuery{}); err != nil || res.End != 8 {
+			r.t.Fatalf("with an open transaction: %+v, %v", res, err)
 		}
 	})
 }
 
 func TestCleanerDistantOffsets(t *testing.T) {
-	onEveryTier(t, func(t *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		r.write("a=1 a=2")
 		var err error
-		r.must(r.o.do(t.Context(), "skip", func(s *state) { err = s.local.SkipTo(3e9) }))
+		r.must(r.o.do(r.t.Context(), "skip", func(s *state) { err = s.local.SkipTo(3e9) }))
 		r.must(err)
 		r.write("b=1 b=2 |")
 		r.compact()
@@ -158,7 +158,7 @@ func TestCleanerDistantOffsets(t *testing.T) {
 }
 
 func TestCleanerSurvivor(t *testing.T) {
-	onEveryTier(t, func(_ *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		r.config.Compaction.ByTimestamp, r.config.Compaction.MinDirtyRatio, r.limits.CheckInterval = true, 0, 7*time.Second
 		r.restart()
 		r.write("a=1@50 a=2@40 b=1@5 b=2@5 |")
@@ -176,7 +176,7 @@ func TestCleanerSurvivor(t *testing.T) {
 }
 
 func TestEC2SurvivorIsRemovedLast(t *testing.T) {
-	onTier(t, "both", func(_ *testing.T, r *cleanRig) {
+	onTier(t, "both", func(r *cleanRig) {
 		r.limits.MapBytes = 48 // one key for each round
 		r.usePolicy(func(rec plugins.Record) (bool, error) { return string(rec.Value) == "drop", nil })
 		r.write("a=keep a b=keep b=drop c=drop c d=keep |")
@@ -185,7 +185,7 @@ func TestEC2SurvivorIsRemovedLast(t *testing.T) {
 		r.compact()
 		r.want(0, 1, 2, 3, 6)
 	})
-	onTier(t, "local", func(_ *testing.T, r *cleanRig) {
+	onTier(t, "local", func(r *cleanRig) {
 		r.config.Compaction.ByTimestamp = true
 		r.restart()
 		r.write("a@9 |")
@@ -200,7 +200,7 @@ func TestEC2SurvivorIsRemovedLast(t *testing.T) {
 }
 
 func TestEC4AndFailingPolicy(t *testing.T) {
-	onTier(t, "both", func(t *testing.T, r *cleanRig) {
+	onTier(t, "both", func(r *cleanRig) {
 		r.write(strings.Repeat("a=1,", 99) + "a=2 | b=1 |")
 		for want, policy := range map[error]verdictFunc{
 			plugins.ErrDropLimit: func(plugins.Record) (bool, error) { return true, nil },
@@ -212,8 +212,8 @@ func TestEC4AndFailingPolicy(t *testing.T) {
 			},
 		} {
 			r.usePolicy(policy)
-			if _, err := r.o.Compact(t.Context()); !errors.Is(err, want) || len(r.records()) != 101 {
-				t.Fatalf("got %v and %d records, want %v and all", err, len(r.records()), want)
+			if _, err := r.o.Compact(r.t.Context()); !errors.Is(err, want) || len(r.records()) != 101 {
+				r.t.Fatalf("got %v and %d records, want %v and all", err, len(r.records()), want)
 			}
 		}
 		r.usePolicy(func(rec plugins.Record) (bool, error) { return rec.Offset < 100, nil })
@@ -224,7 +224,7 @@ func TestEC4AndFailingPolicy(t *testing.T) {
 
 // TV-K10 to TV-K15 and I10, with flat offsets: a late commit into a hole skips no survivor.
 func TestTVK10CompactedReaders(t *testing.T) {
-	onEveryTier(t, func(t *testing.T, r *cleanRig) {
+	onEveryTier(t, func(r *cleanRig) {
 		r.write("a=0@90 b=0@1 a=1@10 | c=0@20 b=1@30 c=1@40 | d=0@50 | d@99 |")
 		r.compact()
 		time.Sleep(time.Hour)
@@ -232,19 +232,19 @@ func TestTVK10CompactedReaders(t *testing.T) {
 		r.want(2, 4, 5)
 		for committed, want := range []int{3, 3, 3, 2, 2, 1, 0, 0, 0} {
 			group, got := strconv.Itoa(committed), 0
-			r.must(r.rows.Advance(t.Context(), Fence{Gen: 1}, []Progress{{Group: group, Next: tiers.Offset(committed)}}))
+			r.must(r.rows.Advance(r.t.Context(), Fence{Gen: 1}, []Progress{{Group: group, Next: tiers.Offset(committed)}}))
 			for more := true; more; {
-				res, err := r.o.Poll(t.Context(), PollRequest{Group: group, Count: 1, MaxBytes: 1, Commit: true})
+				res, err := r.o.Poll(r.t.Context(), PollRequest{Group: group, Count: 1, MaxBytes: 1, Commit: true})
 				r.must(err)
 				got, more = got+len(res.Records), len(res.Records) > 0
 			}
-			if next, _ := r.rows.Progress(t.Context(), r.id.ID, 1, group); got != want || next != 8 {
-				t.Errorf("from %d: %d records and progress %d, want %d and 8", committed, got, next, want)
+			if next, _ := r.rows.Progress(r.t.Context(), r.id.ID, 1, group); got != want || next != 8 {
+				r.t.Errorf("from %d: %d records and progress %d, want %d and 8", committed, got, next, want)
 			}
 		}
 		for ts, want := range map[int64]tiers.Offset{0: 2, 15: 4, 41: tiers.NoOffset, MaxTimestamp: 5, Earliest: 0, Latest: 8} {
-			if at, err := r.o.ListOffset(t.Context(), ts, ReadCommitted, tiers.NoEpoch); err != nil || at.Offset != want {
-				t.Errorf("timestamp %d: %+v, %v, want offset %d", ts, at, err, want)
+			if at, err := r.o.ListOffset(r.t.Context(), ts, ReadCommitted, tiers.NoEpoch); err != nil || at.Offset != want {
+				r.t.Errorf("timestamp %d: %+v, %v, want offset %d", ts, at, err, want)
 			}
 		}
 		r.write("e=1")
@@ -253,13 +253,13 @@ func TestTVK10CompactedReaders(t *testing.T) {
 }
 
 func TestTVK14UnreadableIsNotEmpty(t *testing.T) {
-	onTier(t, "remote", func(t *testing.T, r *cleanRig) {
+	onTier(t, "remote", func(r *cleanRig) {
 		r.write(vectorK)
 		r.compact()
-		r.must(r.bucket.Delete(t.Context(), r.rows.keysOf()[1]))
-		_, err := r.o.Poll(t.Context(), PollRequest{Group: "g", Count: 9, MaxBytes: 99, Commit: true})
-		if next, _ := r.rows.Progress(t.Context(), r.id.ID, 1, "g"); err == nil || next != tiers.NoOffset {
-			t.Fatalf("without the segment's indexes: error %v, progress %d", err, next)
+		r.must(r.bucket.Delete(r.t.Context(), r.rows.keysOf()[1]))
+		_, err := r.o.Poll(r.t.Context(), PollRequest{Group: "g", Count: 9, MaxBytes: 99, Commit: true})
+		if next, _ := r.rows.Progress(r.t.Context(), r.id.ID, 1, "g"); err == nil || next != tiers.NoOffset {
+			r.t.Fatalf("without the segment's indexes: error %v, progress %d", err, next)
 		}
 	})
 }

@@ -91,6 +91,36 @@ type Round struct {
 	decoder  *batch.Decoder
 	rewriter batch.Rewriter
 	marks    []marks // for each segment that starts below End
+
+	// Buffers of eachRecord.
+	records [prefetchRecords]batch.Record
+	hashes  [prefetchRecords]keyHash
+}
+
+const prefetchRecords = 64
+
+// eachRecord visits the records of a batch with their key hashes, after prefetching their slots.
+func (r *Round) eachRecord(b batch.Batch, visit func(*batch.Record, keyHash) error) (failed error) {
+	n := 0
+	flush := func() {
+		r.keys.prefetch(r.hashes[:n])
+		for i := 0; i < n && failed == nil; i++ {
+			failed = visit(&r.records[i], r.hashes[i])
+		}
+		n = 0
+	}
+	err := r.decoder.Records(b.Bytes, func(rec batch.Record) bool {
+		r.records[n], r.hashes[n] = rec, r.keys.hash(rec.Key)
+		if n++; n == prefetchRecords {
+			flush()
+		}
+		return failed == nil
+	})
+	if err != nil {
+		return err
+	}
+	flush()
+	return failed
 }
 
 var errMapEnd = errors.New("end of the mapped range")
@@ -110,14 +140,15 @@ func (l *Log) Map(keys *KeyMap, from tiers.Offset) (*Round, error) {
 // record whose key does not fit.
 func (r *Round) mapRange(from, end tiers.Offset, insert bool) error {
 	l := r.log
-	offer := func(rec batch.Record) bool {
+	offer := func(rec *batch.Record, hash keyHash) error {
 		if rec.Offset < from || rec.Offset >= end || rec.Key == nil || l.ignores(rec.Key) {
-			return true
+			return nil
 		}
-		if !r.keys.offer(rec.Key, rec.Offset, l.Survivor.rank(&rec), insert) && insert {
+		if !r.keys.offer(hash, rec.Offset, l.Survivor.rank(rec), insert) && insert {
 			r.End, end = rec.Offset, rec.Offset
+			return errMapEnd
 		}
-		return true
+		return nil
 	}
 	for _, seg := range l.Segments {
 		if max(seg.Base, from) >= min(seg.End, end) {
@@ -130,7 +161,7 @@ func (r *Round) mapRange(from, end tiers.Offset, insert bool) error {
 			if _, aborted := l.abortedTxn(b.Header); aborted || b.Control() || b.Next() <= from {
 				return nil
 			}
-			return r.decoder.Records(b.Bytes, offer)
+			return r.eachRecord(b, offer)
 		})
 		if err != nil && !errors.Is(err, errMapEnd) {
 			return err

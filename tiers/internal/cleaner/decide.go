@@ -1,8 +1,6 @@
 package cleaner
 
 import (
-	"cmp"
-
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -160,21 +158,18 @@ func (d *decider) visitBatch(b batch.Batch) error {
 		d.txnData[b.ProducerID] = true
 	}
 	_, aborted := l.abortedTxn(b.Header)
-	var failed error
-	err := d.decoder.Records(b.Bytes, func(rec batch.Record) bool {
+	return d.eachRecord(b, func(rec *batch.Record, hash keyHash) error {
 		c.position++
 		if rec.Offset >= d.End || l.ignores(rec.Key) {
-			return true
+			return nil
 		}
-		d.classify(&c, &rec, aborted)
+		d.classify(&c, rec, hash, aborted)
 		if c.slot != nil && (l.Policy != nil || l.Shadow != nil) {
-			failed = d.enqueue(&c, &rec, b.Transactional())
-		} else {
-			d.mark(&c)
+			return d.enqueue(&c, rec, b.Transactional())
 		}
-		return failed == nil
+		d.mark(&c)
+		return nil
 	})
-	return cmp.Or(failed, err)
 }
 
 // visitMarker treats a transaction marker as a tombstone once its batches are gone (CMP-K5).
@@ -193,7 +188,7 @@ func (d *decider) visitMarker(h batch.Header, c candidate) {
 }
 
 // classify applies plain compaction (CMP-K1).
-func (d *decider) classify(c *candidate, rec *batch.Record, aborted bool) {
+func (d *decider) classify(c *candidate, rec *batch.Record, hash keyHash, aborted bool) {
 	c.Decision, c.slot = Decision{Offset: rec.Offset, Timestamp: rec.Timestamp, Tombstone: rec.Value == nil}, nil
 	switch {
 	case aborted || rec.Offset < d.log.Start:
@@ -203,7 +198,7 @@ func (d *decider) classify(c *candidate, rec *batch.Record, aborted bool) {
 		c.Cause = Keyless
 		return
 	}
-	switch c.slot = d.keys.find(rec.Key); {
+	switch c.slot = d.keys.find(hash); {
 	case c.slot != nil && c.slot.offset() != rec.Offset:
 		c.Cause = Superseded
 	case !c.Tombstone:

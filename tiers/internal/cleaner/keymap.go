@@ -40,10 +40,13 @@ type KeyMap struct {
 	slots       []slot
 	ranks       []int64 // parallel to slots; nil if the offset alone decides
 	used, limit int
+	prefetched  uint64 // keeps the compiler from removing the loads in prefetch
 }
 
+type keyHash struct{ hi, lo uint64 }
+
 type slot struct {
-	hash  [2]uint64
+	hash  keyHash
 	state uint64 // the survivor's offset plus one, and pinnedBit; 0 if the slot is free
 }
 
@@ -70,36 +73,52 @@ func NewKeyMap(size, maxKeys int64, s Survivor) *KeyMap {
 }
 
 func (m *KeyMap) reset() {
-	if m.used > 0 {
-		clear(m.slots)
-		m.used = 0
+	clear(m.slots)
+	m.used = 0
+}
+
+func (m *KeyMap) hash(key []byte) keyHash {
+	return keyHash{maphash.Bytes(m.seeds[0], key), maphash.Bytes(m.seeds[1], key)}
+}
+
+func (m *KeyMap) home(hash keyHash) uint64 {
+	i, _ := bits.Mul64(hash.hi, uint64(len(m.slots)))
+	return i
+}
+
+// prefetch loads the first slots of several keys. The loads are independent, so their cache misses
+// overlap. Taken one at a time, they would be most of the cost of a pass.
+func (m *KeyMap) prefetch(hashes []keyHash) {
+	var sum uint64
+	for _, hash := range hashes {
+		i := m.home(hash)
+		sum += m.slots[i].hash.hi + m.slots[min(i+2, uint64(len(m.slots)-1))].state
 	}
+	m.prefetched = sum
 }
 
 // probe returns the index of the key's slot, or of the free slot where the key belongs.
-func (m *KeyMap) probe(key []byte) (i uint64, hash [2]uint64) {
-	hash = [2]uint64{maphash.Bytes(m.seeds[0], key), maphash.Bytes(m.seeds[1], key)}
-	n := uint64(len(m.slots))
-	i, _ = bits.Mul64(hash[0], n)
+func (m *KeyMap) probe(hash keyHash) uint64 {
+	i, n := m.home(hash), uint64(len(m.slots))
 	for m.slots[i].state != 0 && m.slots[i].hash != hash {
 		if i++; i == n {
 			i = 0
 		}
 	}
-	return i, hash
+	return i
 }
 
 // find returns nil if the key is not mapped.
-func (m *KeyMap) find(key []byte) *slot {
-	if i, _ := m.probe(key); m.slots[i].state != 0 {
+func (m *KeyMap) find(hash keyHash) *slot {
+	if i := m.probe(hash); m.slots[i].state != 0 {
 		return &m.slots[i]
 	}
 	return nil
 }
 
 // offer records a candidate survivor and reports whether the key is mapped afterwards.
-func (m *KeyMap) offer(key []byte, o tiers.Offset, rank int64, insert bool) bool {
-	i, hash := m.probe(key)
+func (m *KeyMap) offer(hash keyHash, o tiers.Offset, rank int64, insert bool) bool {
+	i := m.probe(hash)
 	s := &m.slots[i]
 	next := slot{hash, uint64(o) + 1}
 	switch {

@@ -17,9 +17,9 @@ type Group struct{ First, Next int }
 func (r *Round) Groups(segmentBytes, window int64) (groups []Group) {
 	segs := r.log.Segments
 	mergeable := func(i int) bool { return r.marks[i].changed() || segs[i].Size <= segmentBytes/4 }
-	for first, next := 0, 0; first < len(r.marks); first = next {
-		head, size := segs[first], r.sizeAfter(first)
-		for next = first + 1; next < len(r.marks) && mergeable(first) && mergeable(next); next++ {
+	for first := 0; first < len(r.marks); {
+		head, size, next := segs[first], r.sizeAfter(first), first+1
+		for ; next < len(r.marks) && mergeable(first) && mergeable(next); next++ {
 			seg := segs[next]
 			size += r.sizeAfter(next)
 			if size > segmentBytes || seg.End-1-head.Base > math.MaxInt32 || seg.Local != head.Local ||
@@ -30,6 +30,7 @@ func (r *Round) Groups(segmentBytes, window int64) (groups []Group) {
 		if next-first > 1 || r.marks[first].changed() {
 			groups = append(groups, Group{first, next})
 		}
+		first = next
 	}
 	return groups
 }
