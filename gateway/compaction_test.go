@@ -96,9 +96,9 @@ func (m *compactionModel) failPass() {
 }
 
 func TestCompactionModel(t *testing.T) {
-	seeds := uint64(4)
+	seeds, steps := uint64(4), 8
 	if os.Getenv("STRANDLINE_SOAK") != "" {
-		seeds = 60
+		seeds, steps = 60, 20
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -112,7 +112,7 @@ func TestCompactionModel(t *testing.T) {
 				"cleanup.policy": "compact", "delete.retention.ms": "0", "retention.ms": "1", "segment.bytes": "1024",
 				"local.retention.bytes": []string{"-1", "1500"}[seed%2], "file.delete.delay.ms": []string{"0", "3600000"}[seed/2%2],
 			})
-			for range 20 {
+			for range steps {
 				m.write()
 				[]func(){m.write, m.compact, m.compact, m.failPass}[m.rng.IntN(4)]()
 				before := m.check()

@@ -249,6 +249,13 @@ func TestTVK10CompactedReaders(t *testing.T) {
 		}
 		r.write("e=1")
 		r.want(2, 4, 5, 8)
+		for from := range tiers.Offset(9) {
+			req := read(from)
+			req.MaxBytes = 1
+			if res, err := r.o.Read(r.t.Context(), req); err != nil || len(values(r.t, res.Records)) != 1 {
+				r.t.Errorf("a fetch at %d returns no record although one is available: %v", from, err)
+			}
+		}
 	})
 }
 

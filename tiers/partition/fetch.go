@@ -58,6 +58,29 @@ func (o *Owner) Read(ctx context.Context, r ReadRequest) (ReadResult, error) {
 			return ReadResult{View: v}, err
 		}
 	}
+	res, err := o.readNewest(ctx, r)
+	// Some clients fail on a response of only empty batches, or take it for the end of the log.
+	for err == nil && o.Compaction().On && onlyEmptyBatches(res.Records) {
+		r.From, r.FetchedEpoch = nextAfter(res.Records, noLimit), tiers.NoEpoch
+		var next ReadResult
+		if next, err = o.readNewest(ctx, r); err == nil && len(next.Records) == 0 {
+			break
+		}
+		res = next
+	}
+	return res, err
+}
+
+func onlyEmptyBatches(records []byte) bool {
+	for b, err := range batch.Split(records) {
+		if err != nil || b.Count > 0 {
+			return false
+		}
+	}
+	return len(records) > 0
+}
+
+func (o *Owner) readNewest(ctx context.Context, r ReadRequest) (ReadResult, error) {
 	res, err := o.readOnce(ctx, r)
 	for o.movedSince(res.View, err) {
 		// The segment was deleted after the View was taken: the newest one knows
