@@ -5,8 +5,8 @@
 // Ownership: a client belongs to the Bucket that Open returns and is immutable.
 //
 // Invariants: the SDK never retries, never computes or checks a checksum unless
-// S3 demands one (it would add headers and trailers that many stores refuse,
-// report 063), and never waits for a 100-continue. transfermanager is not used: it
+// S3 demands one (it would add headers and trailers that many stores reject),
+// and never waits for a 100-continue. transfermanager is not used: it
 // buffers whole parts and leaves uploads behind when it is cancelled.
 package s3
 

@@ -67,13 +67,16 @@ func NewCredentials(c s3wire.Config) *Credentials {
 	}}
 }
 
-// exceptMetadata bypasses the proxy for link-local addresses, which only this machine can reach.
+// metadataIPv6 contains the IPv6 credential endpoints of EC2 and EKS, which are not link-local.
+var metadataIPv6 = netip.MustParsePrefix("fd00:ec2::/64")
+
+// exceptMetadata bypasses the proxy for metadata services, which only this machine can reach.
 func exceptMetadata(proxy func(*http.Request) (*url.URL, error)) func(*http.Request) (*url.URL, error) {
 	if proxy == nil {
 		proxy = http.ProxyFromEnvironment
 	}
 	return func(r *http.Request) (*url.URL, error) {
-		if ip, err := netip.ParseAddr(r.URL.Hostname()); err == nil && ip.IsLinkLocalUnicast() {
+		if ip, err := netip.ParseAddr(r.URL.Hostname()); err == nil && (ip.IsLinkLocalUnicast() || metadataIPv6.Contains(ip)) {
 			return nil, nil
 		}
 		return proxy(r)
