@@ -65,13 +65,10 @@ func (n *Node) autoRebuild(ctx context.Context, b remote.Bucket) error {
 	}
 	held := *s.Claim
 	if !s.New && !n.rebuildInterrupted(ctx) {
-		// In the holder's location, the directory lock proves that the holder has exited.
-		// Elsewhere, this directory may be a copy of a running node's.
-		if s.Known && held.LeaseMs > 0 && held.Location != n.location() {
-			held, err = n.awaitVacant(ctx, b, held)
-			n.replaces = held.PutID
+		if !s.Known {
+			return nil // takeClaim rejects the directory
 		}
-		return err
+		return n.awaitRestart(ctx, b, held)
 	}
 	if b.Caps().SingleWriter {
 		return tiers.E(tiers.Conflict, "start", n.c.DataDir,
@@ -83,6 +80,22 @@ func (n *Node) autoRebuild(ctx context.Context, b remote.Bucket) error {
 		}
 	}
 	return n.rebuildFrom(ctx, held)
+}
+
+// awaitRestart waits until the previous start of this data directory is known not to serve. No
+// local evidence proves that: a cloned machine has the same files, host name and path.
+func (n *Node) awaitRestart(ctx context.Context, b remote.Bucket, held control.ClaimRecord) error {
+	if !held.Released && held.LeaseMs == 0 {
+		// On a single-writer store the operator excludes other nodes. A rebuild never serves.
+		if b.Caps().SingleWriter || strings.HasPrefix(held.Instance, "rebuild-") {
+			return nil
+		}
+		return tiers.E(tiers.Conflict, "start", n.c.DataDir,
+			"node %d holds the claim without a heartbeat and may still be running; make sure that it has stopped, then start and stop this node once without auto_rebuild", held.Node)
+	}
+	held, err := n.awaitVacant(ctx, b, held)
+	n.replaces = held.PutID
+	return err
 }
 
 func (n *Node) awaitVacant(ctx context.Context, b remote.Bucket, held control.ClaimRecord) (control.ClaimRecord, error) {
@@ -135,7 +148,7 @@ func (n *Node) rebuildInterrupted(ctx context.Context) bool {
 }
 
 func (n *Node) location() string {
-	host, _ := os.Hostname() // without it, the path alone identifies the location
+	host, _ := os.Hostname() // the location appears only in messages
 	return host + ":" + n.c.DataDir
 }
 

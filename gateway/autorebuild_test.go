@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -56,15 +57,35 @@ func TestAutoRebuildHandlesRestartAndLostDisk(t *testing.T) {
 	consume(t, startNode(t, c, Deps{Bucket: b}), 100)
 }
 
+func TestAutoRebuildRejectsACloneOfALiveNode(t *testing.T) {
+	t.Parallel()
+	for lease, want := range map[time.Duration]string{12 * time.Second: "is running", 0: "without a heartbeat"} {
+		b, c := memory.New(), autoConfig(t)
+		stopNode(t, startNode(t, c, Deps{Bucket: b}))
+		// The same start continues on another machine, so c is a clone with its host name and path.
+		held, _, err := control.ReadClaim(t.Context(), b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		live, err := control.AcquireClaim(t.Context(), b, control.ClaimOptions{
+			Cluster: held.Cluster, Instance: held.Instance, Location: held.Location, Lease: lease, Now: time.Now,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		go func() { _ = live.Heartbeat(t.Context()) }() // Check reports a lost lease
+		wantStartError(t, c, b, want)
+		if err := live.Check(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestAutoRebuildLeavesALiveNodeAlone(t *testing.T) {
 	t.Parallel()
-	b, c, clone := memory.New(), autoConfig(t), autoConfig(t)
-	n := startNode(t, c, Deps{Bucket: b})
-	if err := os.CopyFS(clone.DataDir, os.DirFS(c.DataDir)); err != nil {
-		t.Fatal(err)
-	}
+	b := memory.New()
+	n := startNode(t, autoConfig(t), Deps{Bucket: b})
 	wantStartError(t, autoConfig(t), b, "is running")
-	wantStartError(t, clone, b, "is running")
 	if err := n.claim.Check(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -83,11 +83,22 @@ func (b *Broker) checkClaim(ctx context.Context) error {
 // checkLease fences the node if its claim has a lease that has ended. It runs on the request
 // path, because a process that resumes after a pause can see a request before any timer fires.
 func (b *Broker) checkLease() {
-	if leased, ok := b.o.Claim.(interface{ LeaseError() error }); ok {
+	if leased, ok := b.o.Claim.(leasedClaim); ok {
 		if err := leased.LeaseError(); err != nil {
 			b.Fence(err)
 		}
 	}
+}
+
+// leasedClaim is a claim that can expire.
+type leasedClaim interface{ LeaseError() error }
+
+// leaseCheck returns the value for partition.Deps.LeaseError.
+func (b *Broker) leaseCheck() func() error {
+	if leased, ok := b.o.Claim.(leasedClaim); ok {
+		return leased.LeaseError
+	}
+	return nil
 }
 
 // readClaims reads for r, and then for whoever has asked meanwhile.

@@ -364,6 +364,7 @@ func (b *Broker) deps(id partition.Identity) partition.Deps {
 		Policies:    policies,
 		Cleaner:     b.o.Cleaner,
 		MayDelete:   b.mayDelete,
+		LeaseError:  b.leaseCheck(),
 		RetainEvery: b.o.RetainEvery,
 		ReplicaLag:  b.o.ReplicaLag,
 		Cluster:     b.o.Node.Cluster,

@@ -120,8 +120,12 @@ func (c *Coordinator) quit(t *term) {
 }
 
 // heed returns err, the control plane's answer to a change. If that says that another
-// node has the slot, the term is over.
+// node has the slot, the term is over. A successful change is not acknowledged if the node was
+// fenced meanwhile.
 func (c *Coordinator) heed(t *term, err error) error {
+	if err == nil {
+		return c.o.Node.Fenced()
+	}
 	if tiers.KindOf(err) != tiers.NotCoordinator {
 		return err
 	}

@@ -163,6 +163,9 @@ type Deps struct {
 	// this node's claim on the bucket still holds. An error means that nothing may
 	// be deleted now. Nil: always.
 	MayDelete func(ctx context.Context) error
+	// LeaseError returns an error once the node's lease on the bucket has ended, which fences the
+	// owner. It is called before every response and must not block. Nil: there is no lease.
+	LeaseError func() error
 	// Outside runs calls of Open that wait for the bucket, which may take minutes: whoever
 	// opens many partitions has another one go on meanwhile. Nil: they are just run.
 	Outside func(call func())
@@ -305,7 +308,18 @@ func (o *Owner) closed(op string) error {
 	return tiers.E(tiers.Closed, op, o.place, "the partition is being closed on this node")
 }
 
+func (o *Owner) leaseError() error {
+	if o.deps.LeaseError == nil {
+		return nil
+	}
+	return o.deps.LeaseError()
+}
+
 func (o *Owner) fencedErr(op string) error {
+	// After a pause, a request in flight can finish before any timer fences the node.
+	if err := o.leaseError(); err != nil {
+		o.Fence(err)
+	}
 	reason := o.fenced.Load()
 	switch {
 	case reason == nil:

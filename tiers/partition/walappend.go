@@ -54,5 +54,8 @@ func (p *PendingAppend) waitWAL(ctx context.Context) error {
 // That is the case if only the leader epoch ended, and the next leader certainly has the batch.
 func (p *PendingAppend) survivesFence() bool {
 	o := p.owner
+	if o.leaseError() != nil {
+		return false
+	}
 	return tiers.KindOf(*o.fenced.Load()) == tiers.FencedLeaderEpoch && (p.commit != nil || o.id.alone() && o.switching.Load())
 }
