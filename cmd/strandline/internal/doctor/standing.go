@@ -29,11 +29,24 @@ func (e *exam) standing(ctx context.Context) Check {
 	case err != nil:
 		return unreachable("bucket.claim", e.bucket.String(), err)
 	}
-	if held := s.Claim; e.c.AutoRebuild && s.New && held != nil && (held.Released || held.LeaseMs > 0) && !e.bucket.Caps().SingleWriter {
-		return ok("bucket.claim", "the data directory is empty and the bucket holds cluster %s", held.Cluster).
-			warn("serve rebuilds it unless the previous node is still running; records that were never uploaded are not recovered")
+	c := judgeStanding(s, e.c.DataDir, e.running.held)
+	if e.c.AutoRebuild && s.Claim != nil && !e.running.held && !e.bucket.Caps().SingleWriter {
+		return withAutoRebuild(c, s)
 	}
-	return judgeStanding(s, e.c.DataDir, e.running.held)
+	return c
+}
+
+// withAutoRebuild adjusts the claim check c of a stopped node for auto_rebuild.
+func withAutoRebuild(c Check, s gateway.Standing) Check {
+	canBeVacant := s.Claim.Released || s.Claim.LeaseMs > 0
+	switch {
+	case s.New && canBeVacant:
+		return ok("bucket.claim", "the data directory is empty and the bucket holds cluster %s", s.Claim.Cluster).
+			warn("serve rebuilds it unless the previous node is still running; records that were never uploaded are not recovered")
+	case !s.New && s.Known && !canBeVacant && !strings.HasPrefix(s.Claim.Instance, "rebuild-"):
+		return c.fail("the holder has no heartbeat: make sure that it has stopped, then start and stop this node once without auto_rebuild")
+	}
+	return c
 }
 
 func judgeStanding(s gateway.Standing, dataDir string, running bool) Check {
