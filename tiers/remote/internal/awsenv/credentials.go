@@ -68,7 +68,7 @@ func NewCredentials(c s3wire.Config) *Credentials {
 }
 
 // metadataIPv6 contains the IPv6 credential endpoints of EC2 and EKS, which are not link-local.
-var metadataIPv6 = netip.MustParsePrefix("fd00:ec2::/64")
+const metadataIPv6 = "fd00:ec2::/64"
 
 // exceptMetadata bypasses the proxy for metadata services, which only this machine can reach.
 func exceptMetadata(proxy func(*http.Request) (*url.URL, error)) func(*http.Request) (*url.URL, error) {
@@ -76,7 +76,7 @@ func exceptMetadata(proxy func(*http.Request) (*url.URL, error)) func(*http.Requ
 		proxy = http.ProxyFromEnvironment
 	}
 	return func(r *http.Request) (*url.URL, error) {
-		if ip, err := netip.ParseAddr(r.URL.Hostname()); err == nil && (ip.IsLinkLocalUnicast() || metadataIPv6.Contains(ip)) {
+		if ip, err := netip.ParseAddr(r.URL.Hostname()); err == nil && (ip.IsLinkLocalUnicast() || netip.MustParsePrefix(metadataIPv6).Contains(ip)) {
 			return nil, nil
 		}
 		return proxy(r)
