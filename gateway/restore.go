@@ -31,7 +31,7 @@ type RebuildDeps struct {
 	InPlace bool
 	// TakeOver does so although the directory cannot tell that it was the last.
 	TakeOver bool
-	// AcceptLoss gives up the offsets of object-first partitions that the bucket lacks.
+	// AcceptLoss gives up the offsets that the bucket lacks.
 	AcceptLoss bool
 
 	FS     fsys.FS          // nil: the machine's

@@ -91,13 +91,17 @@ func topicReopenCommand() *cobra.Command {
 	var acceptLoss bool
 	cmd := &cobra.Command{
 		Use:   "reopen TOPIC/PARTITION",
-		Short: "Open a partition that is offline again, now",
+		Short: "Reopen an offline partition, or accept the loss of unreadable offsets",
 		Long: `A partition whose disk failed, or that could not be opened, is tried again by the
 node, with growing pauses. This does it at once and says what comes of it. A
-partition that serves is left alone.
+partition that serves keeps serving.
 
 If the log ends below what this run of the node has acknowledged, records are
-gone, and the partition stays offline. --accept-loss goes on behind them; their offsets are given to no other records.`,
+gone, and the partition stays offline. --accept-loss goes on behind them; their offsets are given to no other records.
+
+--accept-loss also gives up the unreadable ranges that "strandline segments" lists,
+on a serving partition too. Intact batches are kept, and consumers skip the rest.
+This cannot be undone.`,
 		Example: "  strandline topic reopen orders/0",
 		Args:    exactly("TOPIC/PARTITION"),
 		RunE: func(c *cobra.Command, args []string) error {

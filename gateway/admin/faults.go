@@ -23,7 +23,9 @@ func (s *Server) reopenPartition(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(r, &in, true); err != nil {
 		return err
 	}
-	if err := s.o.Broker.Reopen(r.Context(), t.Name, int32(index), in.AcceptLoss); err != nil {
+	ctx, done := s.patient(r)
+	defer done()
+	if err := s.o.Broker.Reopen(ctx, t.Name, int32(index), in.AcceptLoss); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)

@@ -59,7 +59,7 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
 	if !s.started.over(h) {
 		reasons = append(reasons, opening(h))
 	}
-	return writeHealth(w, reasons, warnings(h))
+	return writeHealth(w, reasons, append(warnings(h), damageWarnings(s.o.Broker.Damage())...))
 }
 
 // warnings are what is wrong without a reason to take all clients away.

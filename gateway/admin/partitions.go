@@ -88,6 +88,7 @@ func (s *Server) listSegments(w http.ResponseWriter, r *http.Request) error {
 	for _, seg := range x.Segments {
 		out.Segments = append(out.Segments, segmentOf(seg))
 	}
+	out.Segments = withDamage(out.Segments, o.Damage())
 	return writeJSON(w, http.StatusOK, out)
 }
 

@@ -55,6 +55,7 @@ func (s *Server) routes() http.Handler {
 		"POST /v1/topics/{topic}/partitions/{partition}/roll":    s.rollPartition,
 		"POST /v1/topics/{topic}/partitions/{partition}/copy":    s.copyPartition,
 		"POST /v1/topics/{topic}/partitions/{partition}/reopen":  s.reopenPartition,
+		"POST /v1/topics/{topic}/partitions/{partition}/verify":  s.verifyPartition,
 
 		"POST /v1/topics/{topic}/partitions/{partition}/compact":   s.compactPartition,
 		"GET /v1/topics/{topic}/partitions/{partition}/compaction": s.getCompaction,

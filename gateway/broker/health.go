@@ -176,3 +176,19 @@ func (h Health) BucketReason() string {
 	}
 	return "other"
 }
+
+// Damage is an unreadable range of a partition.
+type Damage struct {
+	Partition tiers.TopicPartition
+	partition.Damage
+}
+
+// Damage lists the known unreadable ranges of all open partitions.
+func (b *Broker) Damage() (out []Damage) {
+	for _, o := range b.owners() {
+		for _, d := range o.Damage() {
+			out = append(out, Damage{o.Identity().Name, d})
+		}
+	}
+	return out
+}

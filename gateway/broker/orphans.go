@@ -178,7 +178,8 @@ func (w *sweeper) run(ctx context.Context) error {
 	if s := w.b.o.RowsSince; !s.IsZero() {
 		w.since = s.Add(clockTrust)
 	}
-	w.fail(w.selfTests(ctx))
+	w.fail(w.expired(ctx, remote.SelfTestPrefix, selfTestKey))
+	w.fail(w.expired(ctx, remote.ProducersPrefix, producersKey))
 	w.fail(w.walObjects(ctx))
 	topics, err := w.below(ctx, remote.TopicsPrefix, func(prefix string) bool {
 		_, err := remote.ParseTopicPrefix(prefix)
@@ -327,14 +328,17 @@ func (f *finding) see(ctx context.Context, o remote.Object) error {
 // objects itself unless it is cut off.
 var selfTestKey = regexp.MustCompile(`^` + regexp.QuoteMeta(remote.SelfTestPrefix) + `(doctor-)?[A-Z2-7]{26,}/[a-z0-9-]+$`)
 
-// selfTests removes what self-tests have left.
-func (w *sweeper) selfTests(ctx context.Context) error {
+// producersKey matches remote.ProducersKey.
+var producersKey = regexp.MustCompile(`^` + remote.ProducersPrefix + `[0-9a-f]{32}/[0-9]{10}$`)
+
+// expired deletes the matching objects under prefix that are more than a day old.
+func (w *sweeper) expired(ctx context.Context, prefix string, key *regexp.Regexp) error {
 	var left []string
-	for o, err := range w.bucket.List(ctx, remote.ListOptions{Prefix: remote.SelfTestPrefix}) {
+	for o, err := range w.bucket.List(ctx, remote.ListOptions{Prefix: prefix}) {
 		if err != nil {
-			return w.unlisted(remote.SelfTestPrefix, err)
+			return w.unlisted(prefix, err)
 		}
-		if selfTestKey.MatchString(o.Key) && o.Modified.Before(w.oldest) && len(left) < maxCandidates {
+		if key.MatchString(o.Key) && o.Modified.Before(w.oldest) && len(left) < maxCandidates {
 			left = append(left, o.Key)
 			w.rep.Orphans.add(o)
 		}

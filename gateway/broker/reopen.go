@@ -69,9 +69,20 @@ func failed(o *partition.Owner) bool {
 }
 
 // Reopen has a partition that is offline opened at once instead of later, and
-// returns the outcome. One that serves is left alone. With acceptLoss it is
-// opened although records are gone that this process had acknowledged.
+// returns the outcome. One that serves keeps serving. With acceptLoss it is opened although
+// acknowledged records are gone, and its unreadable ranges are given up (partition.Owner.AcceptLoss).
 func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
+	if err := b.reopen(ctx, topic, index, acceptLoss); err != nil || !acceptLoss {
+		return err
+	}
+	o, err := b.Owner(topic, index)
+	if err != nil {
+		return err
+	}
+	return o.AcceptLoss(ctx)
+}
+
+func (b *Broker) reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
 	const op = "reopen partition"
 	if err := b.lost(op, topic); err != nil {
 		return err

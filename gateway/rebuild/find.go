@@ -24,6 +24,7 @@ type finding struct {
 	damaged  bool               // both are there, and one is not as it should be
 	problem  string             // why not
 	lineage  tiers.Lineage      // of the log below its end, from the companion
+	bare     int64              // size of the records object if the metadata object is missing or corrupt, else 0
 }
 
 // topicFinds is what the bucket has of one topic.
@@ -153,6 +154,9 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 			return f.unreadable(err, "look at the objects")
 		}
 		if f.compare(asked); !f.whole {
+			if asked.log != nil && (asked.meta == nil || asked.log.Size == f.segment.Size) {
+				f.bare = asked.log.Size
+			}
 			return nil
 		}
 		p = asked
@@ -168,6 +172,7 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 	}
 	if damage != nil {
 		f.problem = fmt.Sprintf("the companion does not decode: %v", damage)
+		f.bare = p.log.Size
 		return nil
 	}
 	obj := *p.log

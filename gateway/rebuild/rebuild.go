@@ -33,7 +33,7 @@ const (
 // Options say how to rebuild.
 type Options struct {
 	DryRun bool
-	// AcceptLoss gives up the offsets of object-first partitions that the bucket lacks.
+	// AcceptLoss gives up the offsets that the bucket lacks.
 	AcceptLoss bool
 	// InPlace says that the records on the node's disk stay: the log starts and the
 	// committed offsets that are known hold, whatever the bucket has.
@@ -78,6 +78,7 @@ type run struct {
 	journal control.JournalReport
 	wal     *wal.Recovery
 	walLoss []error
+	lost    []remote.SegmentMeta // the ranges of classic partitions whose loss is accepted
 	// generation that the bucket was written in before this run took the claim.
 	generation int64
 }
@@ -104,6 +105,9 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 		return nil
 	}
 	if err := r.saveWAL(ctx, claim); err != nil {
+		return err
+	}
+	if err := r.storeLost(ctx); err != nil {
 		return err
 	}
 	if err := s.Load(ctx, r.state); err != nil {
@@ -182,6 +186,9 @@ func (r *run) read(ctx context.Context) error {
 		return err
 	}
 	r.adoptSeals()
+	if err := r.regenerateMetadata(ctx, found); err != nil {
+		return unavailable(r.bucket, err)
+	}
 	r.settle(found)
 	if r.state.Cluster == "" {
 		r.state.Cluster = tiers.TopicID(uuid.New()).String()

@@ -174,7 +174,7 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 		p.Gen, p.LogStart = gen, 0
 		p.Seal = seal.State{} // the commit log would name an object-first history
 	}
-	facts := plan.RebuildFacts{Partition: id, Gen: p.Gen, LogStart: p.LogStart}
+	facts := plan.RebuildFacts{Partition: id, Gen: p.Gen, LogStart: p.LogStart, Prefer: plan.AllRuns}
 	for _, s := range found {
 		byID[s.segment.ID] = s
 		facts.Found = append(facts.Found, s.facts())
@@ -183,7 +183,10 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 		facts.Recorded = p.Seal.FullLineage()
 	}
 	res := plan.Rebuild(facts)
-	run := res.LogStart // where the records begin that go without a gap to the end
+	var tail []tiers.RemoteSegment
+	if !p.Seal.Sealed() && !r.opts.InPlace {
+		tail = extendOverLostTail(&res, p.LogStart)
+	}
 	if r.opts.InPlace {
 		res.LogStart = p.LogStart
 	}
@@ -195,6 +198,8 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 	var sealed *SealReport
 	if p.Seal.Sealed() {
 		sealed = r.settleSealed(t, p, &res)
+	} else if !r.opts.InPlace { // the disk may have what the bucket lacks
+		r.settleGaps(t, p, res, tail)
 	}
 	rep := PartitionReport{
 		Topic: t.Name, ID: t.ID, Index: p.Index, LogStart: res.LogStart, LogEnd: res.LogEnd, Epoch: p.Epoch,
@@ -207,7 +212,7 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 		if f := byID[j.Segment.ID]; f.segment.Gen < p.Gen {
 			r.purged(f)
 		} else {
-			r.judged(&rep, f, j, run)
+			r.judged(&rep, f, j)
 		}
 	}
 	if !r.opts.InPlace {
@@ -249,7 +254,7 @@ func (f *finding) facts() plan.Found {
 }
 
 // judged writes the row of a segment, if it gets one, and the report of it.
-func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged, run tiers.Offset) {
+func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged) {
 	row := f.segment
 	problem, loss := "", false
 	switch j.Verdict {
@@ -260,16 +265,6 @@ func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged, run tiers.
 		if !f.row || f.rowState == tiers.CopyStarted {
 			rep.Adopted++
 		}
-	case plan.Stranded:
-		if r.opts.InPlace && row.End <= run { // what is missing may be on disk, and is copied again then
-			row.State = tiers.CopyFinished
-			rep.Segments++
-			rep.Bytes += row.Size
-			break
-		}
-		// A row would say that the log reaches there: it ends, or begins, at the gap.
-		row.State, loss = 0, true
-		problem = "it lies behind a gap from the longer part of the log; its objects stay in the bucket"
 	case plan.Redundant, plan.Discarded:
 		if !f.row {
 			row.State = 0
@@ -291,7 +286,7 @@ func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged, run tiers.
 			row.State, loss = 0, f.damaged
 		}
 		problem = cmp.Or(f.problem, j.Verdict.String())
-	case plan.Missing, plan.Elsewhere, plan.Invalid:
+	case plan.Missing, plan.Elsewhere, plan.Invalid, plan.Stranded:
 		row.State, loss = 0, true
 		problem = cmp.Or(f.problem, j.Verdict.String())
 	}

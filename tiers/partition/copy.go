@@ -25,8 +25,9 @@ type uploader struct {
 	retry     backoff
 	trouble   *CopyTrouble // why uploads are failing, or nil
 	idle      uploadIdle
-	waiters   []copyWaiter // callers of CopyAll
-	gapLogged bool         // a gap in the remote log has been reported
+	waiters   []copyWaiter    // callers of CopyAll
+	repairs   []*repairUpload // precede other uploads
+	gapLogged bool            // a gap in the remote log has been reported
 }
 
 func (*uploader) jobBudget() int { return 1 }
@@ -39,6 +40,10 @@ func (up *uploader) configure(*state, Config) {
 
 func (up *uploader) stop(s *state, err error) {
 	up.failWaiters(err)
+	for _, r := range up.repairs {
+		r.done <- err
+	}
+	up.repairs = nil
 	if s.ended != nil {
 		up.endAttempt()
 		up.clearStall(s)
@@ -64,7 +69,8 @@ type attempt struct {
 	cluster string
 	name    tiers.TopicPartition
 	began   time.Time
-	dense   bool // the segment was consolidated, so it must have every offset
+	dense   bool          // the segment was consolidated, so it must have every offset
+	repair  *repairUpload // nil for a segment of the local log
 }
 
 func (a attempt) at(point string) Point { return Point{point, a.name, a.seg.Base} }
@@ -85,6 +91,9 @@ func (s *state) tiered() bool {
 // plan begins the next copy, if there is one.
 func (up *uploader) plan(s *state) {
 	if !s.bucket || up.current != nil || s.reloader.busy || s.reloader.stale || !up.retry.due(s.plannedAt) {
+		return
+	}
+	if up.startRepair(s) {
 		return
 	}
 	if !s.tiered() {
@@ -126,13 +135,15 @@ func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, unt
 		Log:   v.localLineage, LocalFrom: v.LocalLogStart, LogEnd: v.LogEnd,
 	})
 	segs := localFacts(s.local.Segments())
-	next, ok := plan.Copy(plan.CopyFacts{Segments: segs, Copied: copied, LogStart: v.LogStart, LastStable: v.LastStable, Lineage: v.Lineage})
+	facts := plan.CopyFacts{Segments: segs, Copied: copied, LogStart: v.LogStart, LastStable: v.LastStable, Lineage: v.Lineage}
+	next, ok := plan.Copy(facts)
 	if hole || next.Hole > 0 {
 		up.reportGap(s, copied, next)
 	}
 	if !ok {
 		return tiers.RemoteSegment{}, undecided(segs, max(copied, v.LogStart)), false
 	}
+	next = s.skipDamaged(facts, next)
 	return tiers.RemoteSegment{
 		ID: s.newID(), Partition: s.id.ID, Gen: s.id.Gen, Base: next.Segment.Base, End: next.Segment.Next, Epochs: next.Epochs,
 		State: tiers.CopyStarted, MaxTimestamp: next.Segment.MaxTimestamp, CopierEpoch: s.id.Epoch, Copier: s.id.Node, CreatedAt: s.now().UTC(),
@@ -151,7 +162,7 @@ func (up *uploader) reportGap(s *state, copied tiers.Offset, next plan.CopyNext)
 	if p, ok := v.index.Next(v.RemoteEnd, v.authority.readable()); ok {
 		ends = min(ends, p.From)
 	}
-	s.log.Error("the remote tier has a hole that no local segment can fill, nothing behind it is copied: restore the objects, or give up what is below hole_ends with `strandline topic trim`",
+	s.log.Error("the remote tier has a hole that no local segment can fill, so later segments stay on disk: restore the objects, give up the hole with `strandline topic reopen --accept-loss`, or delete everything below hole_ends with `strandline topic trim`",
 		"remote_end", v.RemoteEnd, "hole_ends", ends, "copied", copied, "missing", next.Hole, "local_log_start", v.LocalLogStart)
 }
 
@@ -203,12 +214,18 @@ func (j uploadJob) point() Point { return j.at("copy.started") }
 type uploadDone struct {
 	attempt // with sizes and checksums
 	err     error
+	damage  []Damage // of the local segment, if that is why the upload failed
 }
 
 func (r uploadDone) on(s *state) {
+	if r.repair == nil && r.tokens == s.tokens() && (r.err == nil || len(r.damage) > 0) {
+		s.damage.setLocal(r.seg.Base, r.seg.End, r.damage)
+	}
 	switch {
 	case s.offline() != nil:
 		s.uploader.endAttempt()
+	case len(r.damage) > 0 && r.tokens != s.tokens(): // the segment was repaired meanwhile
+		s.uploader.discard(s, r.attempt)
 	case r.err != nil:
 		s.deleter.addLeftover(r.seg)
 		s.uploader.fail(s, r.seg, r.err)
@@ -268,6 +285,7 @@ func (r copyDone) on(s *state) {
 	if r.tokens == s.tokens() {
 		r.seg.State = tiers.CopyFinished
 		s.onCopied(r.seg)
+		s.uploader.setRepairResult(nil)
 	} else {
 		s.reloader.stale = true
 	}
@@ -292,6 +310,7 @@ func (up *uploader) discard(s *state, a attempt) {
 
 // fail counts a failure. It is told once, not at every try.
 func (up *uploader) fail(s *state, seg tiers.RemoteSegment, err error) {
+	up.setRepairResult(err)
 	up.endAttempt()
 	up.retry = up.retry.next(s.now(), s.jitter)
 	s.metrics.copyFailed()
@@ -319,6 +338,9 @@ func (up *uploader) clearStall(s *state) {
 // endAttempt frees the place for the next attempt.
 func (up *uploader) endAttempt() {
 	if up.current != nil {
+		if r := up.current.repair; r != nil {
+			r.done <- r.err
+		}
 		up.current.files.drop()
 		up.current = nil
 	}

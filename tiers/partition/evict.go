@@ -140,6 +140,10 @@ func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegme
 	case o.Size != seg.Size:
 		return tiers.E(tiers.StorageFailed, op, key, "%w: the object has %d bytes, %d were copied", errGone, o.Size, seg.Size)
 	}
+	// HEAD also succeeds for an archived object, or one whose encryption key is disabled.
+	if n, err := bucket.ReadAt(ctx, key, make([]byte, 1), 0); n == 0 {
+		return tiers.E(remoteKind(err), op, key, "%w", err)
+	}
 	key = remote.MetaKey(seg)
 	_, damage, err := remote.ReadSound(ctx, bucket, key, seg.MetaSize, func(raw []byte) error {
 		if n := int64(len(raw)); n != seg.MetaSize {
@@ -176,6 +180,7 @@ func (r verifyCopiesDone) on(s *state) {
 		s.evictor.refresh(s)
 		return
 	}
+	r.recordDamage(s)
 	began := s.local.LocalLogStart()
 	s.evictor.deleteBelow(s, min(f.to, r.end(s.index)))
 	if r.err != nil || s.local.LocalLogStart() == began {

@@ -190,6 +190,7 @@ func (o *Owner) readLocal(v *View, r ReadRequest, from, end tiers.Offset) (ReadR
 	res := ReadResult{View: v}
 	records, err := v.files.Read(from, end, r.MaxBytes, r.MinOne, r.Alloc)
 	if err != nil {
+		o.noteLocalFailure(v, from)
 		kind := tiers.KindOf(err)
 		if kind == tiers.Other {
 			kind = tiers.StorageFailed

@@ -189,7 +189,7 @@ func (la *logStartAdvancer) plan(s *state) {
 		}
 	}
 	la.busy, la.ended = true, make(chan struct{})
-	s.todo = append(s.todo, advanceJob{s.tokens(), s.fence(), s.id.Name, la.target, la.reason})
+	s.todo = append(s.todo, advanceJob{s.tokens(), s.fence(), s.id.Name, la.target, la.reason, s.producersToKeep(la.target)})
 }
 
 // applyLegalHold refuses every wish but for what is owed.
@@ -210,17 +210,24 @@ func (la *logStartAdvancer) applyLegalHold(s *state) {
 
 // advanceJob has the new start remembered.
 type advanceJob struct {
-	tokens tokens
-	fence  Fence
-	name   tiers.TopicPartition
-	to     tiers.Offset
-	reason string
+	tokens    tokens
+	fence     Fence
+	name      tiers.TopicPartition
+	to        tiers.Offset
+	reason    string
+	producers keptProducers
 }
 
 func (j advanceJob) point() Point { return Point{"start.raise", j.name, j.to} }
 
 func (j advanceJob) run(ctx context.Context, t tools) outcome {
-	return advanceDone{j, t.registry.RaiseLogStart(ctx, j.fence, j.to)}
+	r := advanceDone{j, t.registry.RaiseLogStart(ctx, j.fence, j.to)}
+	if r.err == nil {
+		if err := j.producers.store(ctx, t.cache); err != nil { // it must not keep retention from freeing space
+			t.owner.deps.Log.Warn("failed to store the producer state; a retry after a rebuild may be appended twice", "error", err)
+		}
+	}
+	return r
 }
 
 type advanceDone struct {

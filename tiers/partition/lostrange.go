@@ -8,11 +8,13 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"slices"
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // missingRanges returns the offsets of a sealed partition that are in no tier. The local log counts
@@ -43,36 +45,31 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 		// A range that follows the local records extends the local log, which keeps those records.
 		disk := s.onDisk()
 		extend := keep && disk.From < disk.End && r.From == disk.End
-		for from := r.From; from < r.End; {
-			epoch := s.wal.lineage.EpochFor(from)
-			_, end, _ := s.wal.lineage.EndFor(epoch, r.End)
-			end = min(end, r.End, from+math.MaxInt32)
+		if s.wal.lineage.EpochFor(r.From) == tiers.NoEpoch {
+			return tiers.E(tiers.StorageFailed, "", "", "offset %d has no recorded leader epoch", r.From)
+		}
+		for _, l := range splitLost(s.wal.lineage, r.From, r.End) {
 			var err error
-			switch {
-			case end <= from:
-				err = tiers.E(tiers.StorageFailed, "", "", "offset %d has no recorded leader epoch", from)
-			case extend:
-				err = cmp.Or(s.appendStamped(batch.Gap(from, end, epoch)), s.local.Roll())
-			default:
-				err = s.uploadGap(o, from, end, epoch)
+			if extend {
+				err = cmp.Or(s.appendStamped(l.batch()), s.local.Roll())
+			} else {
+				err = s.uploadGap(o, l)
 			}
 			if err != nil {
 				return err
 			}
-			from = end
 		}
 	}
 	return nil
 }
 
-// uploadGap adds a remote segment without records for the offsets [from, end) of one leader epoch.
-func (s *state) uploadGap(o opening, from, end tiers.Offset, epoch tiers.LeaderEpoch) (err error) {
-	a := attempt{fence: s.fence(), lineage: s.authority().lineage.TruncateEnd(end), cluster: s.cluster, name: s.id.Name}
-	a.seg = tiers.RemoteSegment{
-		ID: s.newID(), Partition: s.id.ID, Gen: s.id.Gen, Base: from, End: end, Epochs: tiers.Lineage{{Epoch: epoch, Start: from}},
-		State: tiers.CopyStarted, CopierEpoch: s.id.Epoch, Copier: s.id.Node, CreatedAt: s.now().UTC(), MaxTimestamp: -1,
-	}
-	if o.outside(func() { err = a.uploadBatch(o.ctx, o.deps, batch.Gap(from, end, epoch)) }); err != nil {
+// uploadGap adds a remote segment for l while the partition opens.
+func (s *state) uploadGap(o opening, l lostRange) (err error) {
+	a := attempt{fence: s.fence(), lineage: s.authority().lineage.TruncateEnd(l.end), cluster: s.cluster, name: s.id.Name}
+	a.seg = l.segment(tiers.RemoteSegment{
+		ID: s.newID(), Partition: s.id.ID, Gen: s.id.Gen, State: tiers.CopyStarted, CopierEpoch: s.id.Epoch, Copier: s.id.Node, CreatedAt: s.now().UTC(),
+	})
+	if o.outside(func() { err = a.uploadNow(o.ctx, o.deps, l.files()) }); err != nil {
 		return err
 	}
 	a.seg.State = tiers.CopyFinished
@@ -80,13 +77,57 @@ func (s *state) uploadGap(o opening, from, end tiers.Offset, epoch tiers.LeaderE
 	return nil
 }
 
-func (a *attempt) uploadBatch(ctx context.Context, d Deps, b []byte) error {
+func (a *attempt) uploadNow(ctx context.Context, d Deps, f *local.SegmentFiles) error {
 	if err := d.Registry.CopyStarted(ctx, a.fence, a.seg); err != nil {
 		return err
 	}
-	f := &local.SegmentFiles{Log: bytes.NewReader(b), Segment: local.Segment{Size: int64(len(b)), MaxTimestamp: -1}}
 	if err := a.uploadFiles(ctx, d.Cache.Bucket(), f); err != nil {
 		return err
 	}
 	return d.Registry.CopyFinished(ctx, a.fence, a.seg)
+}
+
+// lostRange is a run of lost offsets that one batch can span.
+type lostRange struct {
+	from, end tiers.Offset
+	epoch     tiers.LeaderEpoch
+}
+
+// splitLost splits [from, end) at epoch boundaries and at the limit of a batch.
+func splitLost(l tiers.Lineage, from, end tiers.Offset) (out []lostRange) {
+	for from < end {
+		to := min(end, from+math.MaxInt32)
+		if i := slices.IndexFunc(l, func(e tiers.EpochStart) bool { return e.Start > from }); i >= 0 {
+			to = min(to, l[i].Start)
+		}
+		out, from = append(out, lostRange{from, to, l.EpochFor(from)}), to
+	}
+	return out
+}
+
+func (l lostRange) batch() []byte { return batch.Gap(l.from, l.end, l.epoch) }
+
+func (l lostRange) files() *local.SegmentFiles {
+	b := l.batch()
+	return &local.SegmentFiles{Log: bytes.NewReader(b), Segment: local.Segment{Size: int64(len(b)), MaxTimestamp: -1}}
+}
+
+// segment returns seg with the offsets and the epoch of l.
+func (l lostRange) segment(seg tiers.RemoteSegment) tiers.RemoteSegment {
+	seg.Base, seg.End, seg.Epochs, seg.MaxTimestamp = l.from, l.end, tiers.Lineage{{Epoch: l.epoch, Start: l.from}}, -1
+	return seg
+}
+
+// StoreLostRange records in the bucket that the offsets of m.Segment are given up, for a partition
+// that has no owner. m provides the identity and the lineage. It returns the rows to register.
+func StoreLostRange(ctx context.Context, b remote.Bucket, m remote.SegmentMeta, newID func() tiers.SegmentID) (rows []tiers.RemoteSegment, err error) {
+	for _, l := range splitLost(m.Lineage, m.Segment.Base, m.Segment.End) {
+		a := attempt{seg: l.segment(m.Segment), lineage: m.Lineage.TruncateEnd(l.end), cluster: m.Cluster, name: tiers.TopicPartition{Topic: m.TopicName, Partition: m.Segment.Partition.Index}}
+		a.seg.ID, a.seg.State = newID(), tiers.CopyFinished
+		if err := a.uploadFiles(ctx, b, l.files()); err != nil {
+			return nil, err
+		}
+		rows = append(rows, a.seg)
+	}
+	return rows, nil
 }

@@ -9,6 +9,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"path"
@@ -140,6 +141,7 @@ func newState(id Identity, c Config, d Deps) *state {
 		now: d.Now, newID: d.NewID, jitter: d.Jitter, log: d.Log.With("partition", id.Name.String()), metrics: d.Metrics,
 		full: d.Disk.Full, policies: d.Policies, buffers: &d.Disk.Buffers,
 	}
+	s.damage = &damageLog{log: s.log}
 	s.registered = s.list()
 	s.isr.progress = newProgressTracker()
 	s.poller.known.most = maxConsumers
@@ -218,6 +220,9 @@ func (s *state) openLocal(o *opening) error {
 }
 
 func (s *state) logRecovery(r local.Recovery) {
+	for _, d := range r.Damage {
+		s.damage.add(localDamage(d.Offsets, fmt.Sprintf("the local segment at offset %d is corrupt: %s", d.Segment, d.Why)))
+	}
 	switch {
 	case r.TruncatedAt != tiers.NoOffset:
 		s.log.Warn("the local log had a torn or damaged tail, which was cut", "at", r.TruncatedAt, "bytes", r.TruncatedBytes, "lost_segments", r.LostSegments)
@@ -245,15 +250,18 @@ func hasNoSegments(f fsys.FS, dir string, gen tiers.HistoryGen) (bool, error) {
 func (s *state) startFromRemote(o opening, start local.Start) (local.Start, error) {
 	tail, ok := plan.NewestSegment(s.index, noLimit)
 	if !ok || tail.End <= start.LogStart {
-		return start, nil
+		return s.startWithKeptProducers(o, start)
 	}
-	meta, err := s.tailMeta(o, tail, "the local log is empty, so it is not known where to go on")
+	meta, err := s.resumeMeta(o, tail)
 	if err != nil {
 		return start, err
 	}
 	resume := plan.ResumeAt(meta.Lineage, start.LogStart, tail.End)
-	if err := s.checkCovered(resume.Truth()); err != nil {
-		return start, err
+	if c := s.index.Coverage(resume.Truth()); c < tail.End {
+		if s.indexErr != nil {
+			return start, s.indexErr
+		}
+		s.log.Error("the bucket lacks a range of offsets; consumers stop there until it is restored or given up with `strandline topic reopen --accept-loss`", "from", c)
 	}
 	s.log.Info("the local log is empty: it starts at the end of what the bucket holds", "log_start", start.LogStart, "log_end", tail.End)
 	return localStart(resume, tail, meta), nil
@@ -385,10 +393,10 @@ func (s *state) catchUp(o opening) error {
 	}
 	logStart := max(s.authority().start, s.id.LogStart)
 	resume := plan.ResumeAt(meta.Lineage, logStart, tail.End)
-	if err := s.checkCovered(resume.Truth()); err != nil {
+	truth := resume.Truth()
+	if err := s.checkCovered(remoteindex.Truth{Lineage: truth.Lineage, Start: max(logStart, s.local.LocalLogStart()), Bound: truth.Bound}); err != nil {
 		return err
 	}
-	truth := resume.Truth()
 	if err := s.verifyCopies(o, max(logStart, s.local.LocalLogStart()), end, truth); err != nil {
 		return tiers.E(tiers.KindOf(err), "open", s.place,
 			"the local log ends at %d, the bucket goes on to %d: what is on disk is not given up before its copies were seen: %w", end, tail.End, err)

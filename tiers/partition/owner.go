@@ -224,6 +224,9 @@ type Owner struct {
 	remoteOnly    atomic.Pointer[remoteOnlySize] // cache of TotalBytes
 	expiredLogged atomic.Int64                   // when reportExpired last logged, in Unix milliseconds
 
+	damage    *damageLog
+	verifying atomic.Bool // Verify or AcceptLoss is running
+
 	closeOnce sync.Once
 	closing   chan struct{}
 	closeCtx  context.Context // of the first Close; set before closing is closed
@@ -246,6 +249,7 @@ func begin(s *state, id Identity, c Config, d Deps) *Owner {
 	o := newOwner(id, c, d)
 	o.progress = s.isr.progress
 	o.wal = s.wal.log
+	o.damage = s.damage
 	o.publish(s)
 	go o.loop(s)
 	return o

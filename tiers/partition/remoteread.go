@@ -58,6 +58,7 @@ func (o *Owner) notCovered(v *View, r ReadRequest, from tiers.Offset) (ReadResul
 // and may not be answered is found, without records: nothing behind it may be
 // answered instead.
 func (o *Owner) readPiece(ctx context.Context, v *View, r ReadRequest, p remoteindex.Piece, end tiers.Offset) (res ReadResult, found bool, err error) {
+	defer func() { o.noteRemoteRead(p, err) }()
 	res = ReadResult{View: v, Remote: true}
 	s, err := o.openSegment(ctx, p.Segment)
 	if err != nil {

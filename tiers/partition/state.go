@@ -27,6 +27,7 @@ type environment struct {
 	full     func() error // returns an error while the disk is full
 	policies Policies     // nil if the node runs no policies
 	buffers  *local.Buffers
+	damage   *damageLog
 }
 
 // state is the mutable state of a partition in one leader epoch. Only the loop goroutine
@@ -87,7 +88,7 @@ func (s *state) tokens() tokens {
 
 // tools is what a worker may use. It never changes.
 type tools struct {
-	owner    *Owner // only for cleanJob
+	owner    *Owner
 	cache    *remote.Cache
 	registry Registry
 	policies Policies

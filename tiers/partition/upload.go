@@ -17,8 +17,17 @@ import (
 
 func (j uploadJob) run(ctx context.Context, t tools) outcome {
 	a := j.attempt
+	if a.repair != nil {
+		err := a.uploadFiles(ctx, t.cache.Bucket(), a.repair.files)
+		return uploadDone{attempt: a, err: err}
+	}
 	err := a.upload(ctx, t.cache.Bucket())
-	return uploadDone{a, err}
+	r := uploadDone{attempt: a, err: err}
+	if kind := tiers.KindOf(err); (kind == tiers.CorruptMessage || kind == tiers.StorageFailed) && a.files.share() {
+		defer a.files.drop()
+		r.damage, _, _ = localRecords(a.files, a.seg.Base, a.lineage).inspect(ctx) // an error is part of the damage
+	}
+	return r
 }
 
 // upload puts both objects and completes the facts of a.seg.

@@ -24,7 +24,7 @@ func (s *state) verifyLocalSegments(o opening) error {
 	if below == 0 {
 		return nil
 	}
-	if cover := s.index.Coverage(truth); cover < below {
+	if cover := s.index.Coverage(s.authority().between(max(truth.Start, s.local.LocalLogStart()), truth.Bound)); cover < below {
 		return tiers.E(tiers.StorageFailed, "open", s.place,
 			"%s: files of the partition were removed or replaced, and the bucket has the log only up to %d: put the files back", why, cover)
 	}

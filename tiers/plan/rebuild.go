@@ -28,6 +28,7 @@ const (
 	LongestRun Prefer = iota // the run with the most offsets, the newest of equals
 	NewestRun                // the run with the newest records
 	OldestRun                // the run at the start
+	AllRuns                  // every run, with the holes between them
 )
 
 // RebuildFacts is all that is known of one partition.
@@ -99,8 +100,7 @@ type Rebuilt struct {
 
 // Rebuild decides how a partition rises from what was found. The newest leader's
 // companions say which epoch each offset has; what contradicts them was
-// discarded. The log is one contiguous run: a hole cannot be served, and offsets
-// behind it would be in no tier (B8).
+// discarded. Without AllRuns or a recorded lineage, the log is one contiguous run.
 func Rebuild(f RebuildFacts) Rebuilt {
 	f.Gen = f.gen()
 	f.Found = retireReplaced(f)
@@ -124,6 +124,9 @@ func Rebuild(f RebuildFacts) Rebuilt {
 		r.LogEnd = r.LogStart
 	} else {
 		run := choose(runs, f.Prefer)
+		if f.Prefer == AllRuns {
+			run.From = truth.Start
+		}
 		resume := ResumeAt(lineage, run.From, run.End)
 		r.LogStart, r.LogEnd, r.Lineage = resume.LogStart, resume.At, resume.Lineage()
 		r.keep(f, pieces, resume)
@@ -316,7 +319,7 @@ func gaps(runs []Range, start, known tiers.Offset) []Range {
 
 func choose(runs []Range, p Prefer) Range {
 	switch p {
-	case NewestRun:
+	case NewestRun, AllRuns:
 		return runs[len(runs)-1]
 	case OldestRun:
 		return runs[0]

@@ -1,6 +1,9 @@
 package plan
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -52,4 +55,27 @@ func NewestSegment(x *remoteindex.Index, limit tiers.Offset) (tail tiers.RemoteS
 		}
 	}
 	return tail, ok
+}
+
+// LineageOf derives the lineage from start on from the rows of finished segments, for a log whose
+// newest metadata object is lost. Where segments overlap, the later epoch wins.
+func LineageOf(rows []tiers.RemoteSegment, start tiers.Offset) (l tiers.Lineage) {
+	var entries tiers.Lineage
+	for _, row := range rows {
+		if row.State == tiers.CopyFinished {
+			entries = append(entries, row.Epochs...)
+		}
+	}
+	slices.SortFunc(entries, func(a, b tiers.EpochStart) int {
+		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(b.Epoch, a.Epoch))
+	})
+	for _, e := range entries {
+		if e.Epoch > l.Last() {
+			l = append(l, e)
+		}
+	}
+	if len(l) > 0 {
+		l[0].Start = min(l[0].Start, start)
+	}
+	return l
 }

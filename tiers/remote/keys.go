@@ -121,3 +121,12 @@ func CheckKey(key string) error {
 func keyByte(b byte) bool {
 	return b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || b >= '0' && b <= '9' || strings.IndexByte("._=-", b) >= 0
 }
+
+// ProducersPrefix begins the keys that ProducersKey returns.
+const ProducersPrefix = "producers/"
+
+// ProducersKey is the key of the object that keeps the producer state of a partition after its
+// last remote segment was deleted.
+func ProducersKey(id tiers.PartitionID) string {
+	return fmt.Sprintf("%s%s/%010d", ProducersPrefix, id.Topic.Hex(), max(0, id.Index))
+}

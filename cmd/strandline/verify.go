@@ -1,0 +1,132 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+)
+
+// verifyResult is the outcome for one partition.
+type verifyResult struct {
+	Topic      string              `json:"topic"`
+	Partition  int32               `json:"partition"`
+	Segments   int                 `json:"segments"`
+	Bytes      int64               `json:"bytes_read"`
+	Repairs    []string            `json:"repairs"`
+	Unreadable []client.Unreadable `json:"unreadable"`
+	Error      string              `json:"error,omitempty"`
+}
+
+func verifyCommand() *cobra.Command {
+	var a adminFlags
+	var deep bool
+	cmd := &cobra.Command{
+		Use:   "verify [TOPIC | TOPIC/PARTITION]",
+		Short: "Check the bucket against the segment index and repair it from intact copies",
+		Long: `Checks that every uploaded segment exists, has the recorded size, can be read and
+has valid metadata. A damaged segment is repaired if an intact copy exists. No
+record is given up. Progress goes to standard error. The exit status is 1 if
+damage remains or a partition could not be checked.`,
+		Example: "  strandline verify\n  strandline verify orders --deep",
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 1 {
+				return usageError{errors.New("verify takes at most one topic or partition")}
+			}
+			return nil
+		},
+		RunE: func(c *cobra.Command, args []string) error {
+			results, err := partitionsToVerify(c, &a, args)
+			if err != nil {
+				return err
+			}
+			api := a.client()
+			for i := range results {
+				r := &results[i]
+				r.verify(c.Context(), api, deep, func(progress string) {
+					fmt.Fprintf(c.ErrOrStderr(), "[%d/%d] %s/%d: %s\n", i+1, len(results), r.Topic, r.Partition, progress)
+				})
+				if err := c.Context().Err(); err != nil {
+					return err
+				}
+			}
+			if a.json {
+				return cmp.Or(printJSON(c, results), printVerified(io.Discard, results))
+			}
+			return printVerified(c.OutOrStdout(), results)
+		},
+	}
+	a.add(cmd)
+	cmd.Flags().BoolVar(&deep, "deep", false, "also read every record on disk and in the bucket, and compare checksums")
+	return cmd
+}
+
+func partitionsToVerify(c *cobra.Command, a *adminFlags, names []string) ([]verifyResult, error) {
+	if len(names) == 0 {
+		topics, err := a.client().Topics(c.Context())
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range topics {
+			names = append(names, t.Name)
+		}
+	}
+	out := []verifyResult{}
+	for _, name := range names {
+		topic, partitions, err := partitionsOf(c, a, name)
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range partitions {
+			out = append(out, verifyResult{Topic: topic, Partition: p, Repairs: []string{}, Unreadable: []client.Unreadable{}})
+		}
+	}
+	return out, nil
+}
+
+func (r *verifyResult) verify(ctx context.Context, api *client.Client, deep bool, progress func(string)) {
+	for from := int64(0); from >= 0; {
+		page, err := api.Verify(ctx, r.Topic, r.Partition, client.Verify{From: from, Deep: deep})
+		if err != nil {
+			r.Error = err.Error()
+			return
+		}
+		r.Segments, r.Bytes = r.Segments+page.Segments, r.Bytes+page.Bytes
+		r.Repairs, r.Unreadable = append(r.Repairs, page.Repairs...), page.Unreadable
+		if from = page.Next; from >= 0 {
+			progress(fmt.Sprintf("at offset %d of %d", from, page.LogEnd))
+		}
+	}
+	progress(fmt.Sprintf("checked %d segments, read %s", r.Segments, humanBytes(r.Bytes)))
+}
+
+// printVerified prints the findings, and returns an error unless every partition is intact.
+func printVerified(w io.Writer, results []verifyResult) error {
+	var segments, repairs, unreadable, failed int
+	for _, r := range results {
+		segments, repairs, unreadable = segments+r.Segments, repairs+len(r.Repairs), unreadable+len(r.Unreadable)
+		for _, repair := range r.Repairs {
+			fmt.Fprintf(w, "%s/%d: repaired %s\n", r.Topic, r.Partition, repair)
+		}
+		for _, u := range r.Unreadable {
+			fmt.Fprintf(w, "%s/%d: unreadable [%d,%d), tier %s: %s\n", r.Topic, r.Partition, u.From, u.End, u.Tier, u.Reason)
+		}
+		if r.Error != "" {
+			failed++
+			fmt.Fprintf(w, "%s/%d: not verified: %s\n", r.Topic, r.Partition, r.Error)
+		}
+	}
+	fmt.Fprintf(w, "partitions: %d, segments: %d, repaired: %d, unreadable: %d\n", len(results), segments, repairs, unreadable)
+	switch {
+	case unreadable > 0:
+		return errors.New("some offsets are unreadable: restore them and verify again, or give them up with `strandline topic reopen TOPIC/PARTITION --accept-loss`")
+	case failed > 0:
+		return fmt.Errorf("%d of %d partitions could not be verified", failed, len(results))
+	}
+	return nil
+}

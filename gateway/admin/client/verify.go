@@ -1,0 +1,35 @@
+package client
+
+import (
+	"context"
+	"net/http"
+)
+
+// Verify is the body of a request to verify a partition.
+type Verify struct {
+	From int64 `json:"from"` // 0, or Next of the previous response
+	Deep bool  `json:"deep"` // read every record in both tiers
+}
+
+// Verified is the result for one page of segments.
+type Verified struct {
+	Segments   int          `json:"segments"`
+	Bytes      int64        `json:"bytes_read"`
+	Next       int64        `json:"next"` // -1 after the last page
+	LogEnd     int64        `json:"log_end"`
+	Repairs    []string     `json:"repairs"`
+	Unreadable []Unreadable `json:"unreadable"` // of the whole partition
+}
+
+// Unreadable is a range of offsets that cannot be read from a tier.
+type Unreadable struct {
+	From   int64  `json:"from"`
+	End    int64  `json:"end"`
+	Tier   string `json:"tier"` // "local", "remote", or "none" if no segment holds the range
+	Reason string `json:"reason"`
+}
+
+// Verify checks one page of a partition's segments, and repairs those that have an intact copy.
+func (c *Client) Verify(ctx context.Context, topic string, partition int32, in Verify) (out Verified, err error) {
+	return out, c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/verify", in, &out)
+}

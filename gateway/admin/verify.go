@@ -1,0 +1,61 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// verifyPartition verifies one page of a partition's segments.
+func (s *Server) verifyPartition(w http.ResponseWriter, r *http.Request) error {
+	o, _, err := s.owner(r)
+	if err != nil {
+		return err
+	}
+	var in client.Verify
+	if err := readJSON(r, &in, true); err != nil {
+		return err
+	}
+	if in.From < 0 {
+		return tiers.E(tiers.InvalidRequest, "verify", o.Identity().Name.String(), "from is %d; it must not be negative", in.From)
+	}
+	ctx, done := s.patient(r)
+	defer done()
+	v, err := o.Verify(ctx, tiers.Offset(in.From), in.Deep)
+	if err != nil {
+		return err
+	}
+	out := client.Verified{
+		Segments: v.Segments, Bytes: v.Bytes, Next: int64(v.Next), LogEnd: int64(o.View().LogEnd), Repairs: append([]string{}, v.Repairs...), Unreadable: []client.Unreadable{},
+	}
+	for _, d := range o.Damage() {
+		out.Unreadable = append(out.Unreadable, client.Unreadable{From: int64(d.From), End: int64(d.End), Tier: d.Tier, Reason: d.Reason})
+	}
+	return writeJSON(w, http.StatusOK, out)
+}
+
+// withDamage adds a row for each unreadable range.
+func withDamage(segments []client.Segment, damage []partition.Damage) []client.Segment {
+	for _, d := range damage {
+		segments = append(segments, segmentOf(partition.SegmentInfo{Base: d.From, Next: d.End, Tier: d.Tier, State: "unreadable", MaxTimestamp: -1, Why: d.Reason}))
+	}
+	slices.SortStableFunc(segments, func(a, b client.Segment) int { return cmp.Compare(a.Base, b.Base) })
+	return segments
+}
+
+func damageWarnings(damage []broker.Damage) (out []string) {
+	const named = 10
+	for _, d := range damage[:min(len(damage), named)] {
+		out = append(out, fmt.Sprintf("offsets [%d,%d) of %s are unreadable (tier %s): %s; run `strandline verify %s`", d.From, d.End, d.Partition, d.Tier, d.Reason, d.Partition.Topic))
+	}
+	if len(damage) > named {
+		out = append(out, fmt.Sprintf("%d more ranges are unreadable", len(damage)-named))
+	}
+	return out
+}

@@ -1,0 +1,189 @@
+package rebuild
+
+// Lost segment metadata is regenerated from the records object. A row, if there is one, supplies
+// the range, the checksum and the compaction generation. Without a row the generation is unknown,
+// so the object may only fill offsets that no other segment has, or replace segments with a subset
+// of their records. Neither can bring back a record that compaction removed from them.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/local"
+	"github.com/strandline-io/strandline/tiers/partition"
+	"github.com/strandline-io/strandline/tiers/plan"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+func (r *run) regenerateMetadata(ctx context.Context, finds []*topicFinds) error {
+	for _, found := range finds {
+		t := r.topic(found.id)
+		if t == nil {
+			continue
+		}
+		bare := slices.DeleteFunc(slices.Clone(found.segments), func(f *finding) bool {
+			i := int(f.segment.Partition.Index)
+			return f.bare == 0 || i >= len(t.Partitions) || f.segment.Gen != t.Partitions[i].Gen
+		})
+		// A segment needs its predecessor's producers, and a rewrite is smaller than its source.
+		slices.SortFunc(bare, func(a, b *finding) int {
+			return cmp.Or(cmp.Compare(a.segment.Base, b.segment.Base), cmp.Compare(b.bare, a.bare))
+		})
+		for _, f := range bare {
+			g := regeneration{run: r, topic: t, target: f}
+			for _, o := range found.segments {
+				if o != f && o.segment.Partition == f.segment.Partition && o.segment.Gen == f.segment.Gen && (o.whole || o.rowState == tiers.CopyFinished) {
+					g.others = append(g.others, o)
+				}
+			}
+			if err := g.regenerate(ctx); tiers.KindOf(err) != tiers.CorruptMessage && !errors.Is(err, remote.ErrNotFound) && !errors.Is(err, remote.ErrChecksum) && err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// regeneration restores the metadata of one segment.
+type regeneration struct {
+	*run
+	topic  *control.Topic
+	target *finding
+	others []*finding             // the finished segments of the same log
+	counts map[tiers.Offset]int32 // records in each batch of target, by last offset
+}
+
+// regenerate leaves the finding unchanged if its records cannot be placed in the log.
+func (g *regeneration) regenerate(ctx context.Context) error {
+	f, seg := g.target, g.target.segment
+	producers, err := g.producersBefore(ctx)
+	if err != nil {
+		return err
+	}
+	seg.Size, g.counts = f.bare, map[tiers.Offset]int32{}
+	m, err := partition.ScanRecords(ctx, g.bucket, seg, func(h batch.Header) {
+		producers.Add(h, g.opts.Now())
+		g.counts[h.Last()] = h.Count
+	})
+	if err != nil || m.Segment.End <= g.topic.Partitions[seg.Partition.Index].LogStart {
+		return err
+	}
+	if f.rowState == tiers.CopyFinished {
+		if m.Segment.CRC32C != seg.CRC32C || f.bare != f.segment.Size {
+			return nil
+		}
+		m.Segment = seg
+	} else if ok, err := g.place(ctx, &m.Segment); !ok {
+		return err
+	}
+	m.Cluster, m.TopicName, m.Producers, m.Lineage = g.state.Cluster, g.topic.Name, producers.Snapshot(), g.lineage(m.Segment)
+	encoded, err := remote.EncodeMeta(m)
+	if err != nil {
+		return tiers.E(tiers.CorruptMessage, "regenerate metadata", remote.MetaKey(seg), "%w", err)
+	}
+	if !g.opts.DryRun {
+		if _, err := g.bucket.Put(ctx, remote.MetaKey(seg), remote.WithCRC(remote.BytesBody(encoded), remote.CRC32C(encoded)), remote.PutOptions{}); err != nil {
+			return err
+		}
+	}
+	g.report.Note("the metadata of segment [%d,%d) of %s-%d is regenerated from its records: %s", seg.Base, m.Segment.End, g.topic.Name, seg.Partition.Index, f.problem)
+	m.Segment.State, m.Segment.MetaSize = tiers.CopyFinished, int64(len(encoded))
+	f.segment, f.whole, f.damaged, f.problem, f.lineage, f.name = m.Segment, true, false, "", m.Lineage, m.TopicName
+	return nil
+}
+
+// producersBefore returns the producer state at the end of the preceding segment, if there is one.
+func (g *regeneration) producersBefore(ctx context.Context) (*local.Producers, error) {
+	var snapshot []byte
+	if i := slices.IndexFunc(g.others, func(o *finding) bool { return o.whole && o.segment.End == g.target.segment.Base }); i >= 0 {
+		_, _, err := remote.ReadSound(ctx, g.bucket, remote.MetaKey(g.others[i].segment), remote.MaxMetaSize, func(raw []byte) error {
+			m, err := remote.DecodeMeta(raw)
+			if err == nil {
+				snapshot = m.Producers
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	if p, err := local.LoadProducers(g.topic.Name, snapshot, g.opts.Now()); err == nil {
+		return p, nil
+	}
+	return local.LoadProducers(g.topic.Name, nil, g.opts.Now())
+}
+
+// place completes a segment that has no finished row, and reports whether it belongs to the log.
+func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok bool, err error) {
+	seg.CreatedAt = control.Instant(g.opts.Now())
+	var sources []*finding
+	var later int64 // the highest generation at higher offsets
+	for _, o := range g.others {
+		if s := o.segment; s.Base >= seg.End {
+			later = max(later, s.Generation)
+		} else if s.End > seg.Base {
+			sources = append(sources, o)
+		}
+		// Compaction may have removed the batch with which an epoch began.
+		if o.whole && o.segment.End >= seg.End && g.agrees(*seg, o.lineage) {
+			seg.Epochs = plan.SegmentLineage(o.lineage, seg.Base, seg.End)
+		}
+	}
+	// The sources are as good as their rewrite until a later rewrite has removed tombstones.
+	for _, o := range sources {
+		s := o.segment
+		if s.Generation >= later || s.Base < seg.Base || s.End > seg.End || s.CopierEpoch > seg.CopierEpoch || !o.whole && s.Generation > 0 {
+			return false, nil
+		}
+		if o.whole {
+			if ok, err := g.subsetOf(ctx, s); !ok {
+				return false, err
+			}
+		}
+		seg.Generation = max(seg.Generation, s.Generation+1)
+	}
+	return true, nil
+}
+
+// agrees reports whether l covers seg and has the epoch of each of its batches.
+func (g *regeneration) agrees(seg tiers.RemoteSegment, l tiers.Lineage) bool {
+	for last := range g.counts {
+		if e := l.EpochFor(last); e != tiers.NoEpoch && e != seg.Epochs.EpochFor(last) {
+			return false
+		}
+	}
+	return l.EpochFor(seg.End-1) != tiers.NoEpoch
+}
+
+// subsetOf reports whether no batch of the target has more records than the same batch in s.
+func (g *regeneration) subsetOf(ctx context.Context, s tiers.RemoteSegment) (bool, error) {
+	counts := map[tiers.Offset]int32{}
+	if _, err := partition.ScanRecords(ctx, g.bucket, s, func(h batch.Header) { counts[h.Last()] = h.Count }); err != nil {
+		return false, err
+	}
+	for last, n := range g.counts {
+		if s.Base <= last && last < s.End && n > counts[last] {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// lineage returns the epochs of the log below the end of seg. It always begins at the log start,
+// because a rebuild treats the offsets below a lineage as deleted.
+func (g *regeneration) lineage(seg tiers.RemoteSegment) tiers.Lineage {
+	rows := []tiers.RemoteSegment{{State: tiers.CopyFinished, Epochs: seg.Epochs}}
+	for _, o := range g.others {
+		earlier := slices.DeleteFunc(slices.Concat(o.lineage, o.segment.Epochs), func(e tiers.EpochStart) bool {
+			return e.Start >= seg.Base || e.Epoch > seg.Epochs[0].Epoch
+		})
+		rows = append(rows, tiers.RemoteSegment{State: tiers.CopyFinished, Epochs: earlier})
+	}
+	start := g.topic.Partitions[seg.Partition.Index].LogStart
+	return plan.LineageOf(rows, start).TruncateStart(start)
+}

@@ -1,0 +1,64 @@
+package local
+
+import (
+	"errors"
+	"io"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
+)
+
+// Salvage reads the size bytes of a segment that holds the given offsets and may be corrupt. In
+// offset order, it calls valid for each intact batch, whose bytes last until the call returns, and
+// lost for each run of corrupt bytes. The range is empty if those bytes cost no offsets.
+func Salvage(r io.ReaderAt, size int64, offsets Range, valid func(batch.Header, []byte) error, lost func(Range) error) error {
+	w := newWalker(r, size, offsets.To, int(min(scanWindow, size)))
+	next := offsets.From
+	for pos := int64(0); pos < size; {
+		h, b, err := w.batch(pos, next)
+		if errors.As(err, new(damage)) {
+			var found bool
+			if h, pos, found, err = w.resync(pos, size, next, offsets.To); err != nil {
+				return err
+			}
+			if !found {
+				return lost(Range{next, offsets.To})
+			}
+			err = lost(Range{next, h.BaseOffset})
+		} else if err == nil {
+			pos, next, err = pos+h.Size(), h.Next(), valid(h, b)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Holding returns the segment, closed or active, that holds o. The reader is valid while s is held.
+func (s *Snapshot) Holding(o tiers.Offset) (Segment, io.ReaderAt) {
+	i := s.floor(o)
+	seg := s.segs[i].facts(0)
+	seg.Next = s.next(i) // read after the size, so that it covers a concurrent append
+	return seg, s.segs[i].log
+}
+
+// IndexRecords builds the indexes of a segment from its records, and calls each for every batch.
+// The result ends after the last batch and has no transaction index or producer snapshot. Invalid
+// bytes are an error of kind CorruptMessage.
+func IndexRecords(r io.ReaderAt, size int64, base tiers.Offset, each func(batch.Header)) (*SegmentFiles, error) {
+	const interval = 4096 // the default of index.interval.bytes
+	s := &segment{base: base, next: base, newest: -1, newestAt: base}
+	err := Salvage(r, size, Range{base, base + maxRelative + 1}, func(h batch.Header, _ []byte) error {
+		s.add(h, s.size, interval)
+		each(h)
+		return nil
+	}, func(lost Range) error {
+		return tiers.E(tiers.CorruptMessage, "index records", "", "the batch at offset %d is corrupt", lost.From)
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.addTime()
+	return &SegmentFiles{Segment: s.facts(s.next), Log: r, OffsetIndex: encodeOffsetIndex(s.offsets), TimeIndex: encodeTimeIndex(s.times)}, nil
+}
