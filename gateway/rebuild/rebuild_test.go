@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -287,7 +288,11 @@ func TestRebuildDamage(t *testing.T) {
 			cl.copied(orders, 1, 0, 30, lin)
 			c.damage(cl, bad)
 			st, rep := cl.mustRebuild()
-			if rep.Partitions[0].LogEnd != 40 || rep.Partitions[1].LogEnd != 30 || rep.Whole() {
+			end := tiers.Offset(40)
+			if c.row { // the row proves that these offsets were assigned
+				end = 60
+			}
+			if rep.Partitions[0].LogEnd != end || rep.Partitions[0].Records() != 40 || rep.Partitions[1].LogEnd != 30 || rep.Whole() {
 				t.Fatalf("%+v", rep.Partitions)
 			}
 			if p := rep.Partitions[0].Problems; len(p) != 1 || !strings.Contains(p[0].What, c.want) {
@@ -296,17 +301,14 @@ func TestRebuildDamage(t *testing.T) {
 			if c.row && len(rep.Partitions[0].Gaps) != 1 {
 				t.Errorf("gaps %+v", rep.Partitions[0].Gaps)
 			}
-			for _, s := range st.Segments {
-				if s.ID == bad.ID && s.State == tiers.CopyFinished {
-					t.Error("the bad segment is served")
-				}
+			if kept := slices.ContainsFunc(st.Segments, func(s tiers.RemoteSegment) bool { return s.ID == bad.ID && s.State == tiers.CopyFinished }); kept != c.row {
+				t.Errorf("the bad segment has a row: %v, want %v", kept, c.row)
 			}
 		})
 	}
 }
 
-// TestRebuildHole: the longer part comes back. What lies behind the hole is
-// reported and stays in the bucket, but no row says that the log reaches there.
+// TestRebuildHole: the segments on both sides come back, and the hole is reported.
 func TestRebuildHole(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(1)
@@ -318,7 +320,7 @@ func TestRebuildHole(t *testing.T) {
 	c.must(c.bucket.Delete(t.Context(), remote.SegmentKey(gone), remote.MetaKey(gone)))
 	st, rep := c.mustRebuild()
 	p := rep.Partitions[0]
-	if p.LogStart != 0 || p.LogEnd != 60 || len(p.Gaps) == 0 || len(p.Problems) != 2 || len(st.Segments) != 1 || rep.Whole() {
+	if p.LogStart != 0 || p.LogEnd != 90 || !slices.Equal(p.Gaps, []rebuild.Gap{{Start: 60, End: 80}}) || len(p.Problems) != 1 || len(st.Segments) != 2 || rep.Whole() {
 		t.Fatalf("%+v %+v", p, st.Segments)
 	}
 	if _, there := c.bucket.Bytes(remote.SegmentKey(behind)); !there {

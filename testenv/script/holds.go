@@ -33,9 +33,9 @@ func places() map[string]place {
 		"purge.wiped": {files: fsys.Fault{Kinds: fsys.OpCreate, Name: "partition.metadata"}},
 		// Records are on their way to the bucket, and nobody can call them back.
 		"remote.put": {bucket: memory.Fault{Ops: memory.OpPut, Key: ".log", Adrift: true}},
-		// Records are to be read from the bucket, or were read.
-		"remote.read":      {bucket: memory.Fault{Ops: memory.OpRead, Key: ".log"}},
-		"remote.read.done": {bucket: memory.Fault{Ops: memory.OpRead, Key: ".log", Late: true}},
+		// Records are to be read from the bucket, or were read. Eviction probes them with ReadAt.
+		"remote.read":      {bucket: memory.Fault{Ops: memory.OpGet, Key: ".log"}},
+		"remote.read.done": {bucket: memory.Fault{Ops: memory.OpGet, Key: ".log", Late: true}},
 		// A change of topics is to go to the bucket.
 		"change.put": {bucket: memory.Fault{Ops: memory.OpPut, Key: "cluster/"}},
 	}

@@ -122,7 +122,7 @@ func TestFreeCosts(t *testing.T) {
 	before := len(w.bucket.Calls(memory.OpAny, ""))
 	d.step(func(s *state) { s.retention.startPass(s) })
 	d.run("free.look")
-	if n := len(w.bucket.Calls(memory.OpAny, "")) - before; n != 2*3 {
+	if n := len(w.bucket.Calls(memory.OpAny, "")) - before; n != 3*3 {
 		t.Errorf("%d requests", n)
 	}
 	if v := d.View(); v.LocalLogStart != 4 || v.RemoteEnd != 6 || v.Gone != nil {

@@ -281,7 +281,7 @@ func (m *model) finish(r *rapid.T) {
 	if v := m.d.View(); v.RemoteEnd != v.LogEnd {
 		r.Fatalf("remote end %d of %d: rows %v\n%s", v.RemoteEnd, v.LogEnd, m.w.rows.list(), m.w.noise)
 	}
-	if keys := m.w.bucket.Keys(""); !slices.Equal(keys, m.w.rows.keysOf()) {
+	if keys := slices.DeleteFunc(m.w.bucket.Keys(""), func(k string) bool { return k == remote.ProducersKey(m.w.id.ID) }); !slices.Equal(keys, m.w.rows.keysOf()) {
 		r.Fatalf("keys %s\nrows %v", strings.Join(keys, "\n"), m.w.rows.list())
 	}
 	m.check(r)

@@ -37,7 +37,7 @@ func newOwner(id Identity, c Config, d Deps) *Owner {
 		size = defaultQueue
 	}
 	o := &Owner{
-		id: id, deps: d, place: id.Name.String(), room: semaphore.NewWeighted(size), roomSize: size,
+		id: id, deps: d, place: id.Name.String(), damage: &damageLog{log: d.Log}, room: semaphore.NewWeighted(size), roomSize: size,
 		appends: make(chan *appendCall, appendQueueLength), mail: make(chan letter), successors: make(chan successor), outcomes: make(chan finished, maxJobs()),
 		fence: make(chan struct{}), closing: make(chan struct{}), done: make(chan struct{}), replaced: make(chan struct{}),
 	}
@@ -394,7 +394,11 @@ func (s *state) catchUp(o opening) error {
 	logStart := max(s.authority().start, s.id.LogStart)
 	resume := plan.ResumeAt(meta.Lineage, logStart, tail.End)
 	truth := resume.Truth()
-	if err := s.checkCovered(remoteindex.Truth{Lineage: truth.Lineage, Start: max(logStart, s.local.LocalLogStart()), Bound: truth.Bound}); err != nil {
+	needed := remoteindex.Truth{Lineage: truth.Lineage, Start: max(logStart, s.local.LocalLogStart()), Bound: truth.Bound}
+	if o.deps.AcceptLoss { // a gap after the local records is given up once the partition is open
+		needed.Bound = min(needed.Bound, end)
+	}
+	if err := s.checkCovered(needed); err != nil {
 		return err
 	}
 	if err := s.verifyCopies(o, max(logStart, s.local.LocalLogStart()), end, truth); err != nil {

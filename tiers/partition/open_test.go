@@ -102,14 +102,6 @@ func TestReport021Offline(t *testing.T) {
 		{"registry down", func(w *world) {
 			w.rows.failNext("segments", 1, false, tiers.E(tiers.StorageFailed, "query", "", "locked"))
 		}, tiers.StorageFailed},
-		{"a segment is missing", func(w *world) {
-			for id, row := range w.rows.byID {
-				if row.Base == 0 {
-					row.End = 1
-					w.rows.byID[id] = row
-				}
-			}
-		}, tiers.StorageFailed},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := copied(t)
@@ -117,9 +109,6 @@ func TestReport021Offline(t *testing.T) {
 			c.set(w)
 			_, err := Open(t.Context(), w.id, w.config, w.deps(NewPool(1)))
 			wantKind(t, err, c.kind)
-			if c.name == "a segment is missing" && !strings.Contains(err.Error(), "[1,2)") {
-				t.Fatal("the error does not name the hole:", err)
-			}
 			w.cache.Close()
 		})
 	}
@@ -226,9 +215,29 @@ func TestR15MissingIsNotExpired(t *testing.T) {
 	t.Run("without", func(t *testing.T) {
 		w := copied(t)
 		w.restart(func() { w.lose(); forget(w) })
-		_, err := Open(t.Context(), w.id, w.config, w.deps(NewPool(1)))
-		wantKind(t, err, tiers.StorageFailed)
+		wantHole(t, w, 0, 2)
 	})
+}
+
+// wantHole opens the partition and checks that [from, end) is reported and is not skipped.
+func wantHole(t *testing.T, w *world, from, end tiers.Offset) {
+	t.Helper()
+	d := w.drive()
+	defer d.end()
+	if got, v := d.Damage(), d.View(); len(got) != 1 || got[0].From != from || got[0].End != end || v.LogStart != 0 || v.LogEnd <= end {
+		t.Errorf("damage %+v in %+v", got, v.Watermarks)
+	}
+	_, err := d.Read(t.Context(), ReadRequest{From: from, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: 1 << 10})
+	wantKind(t, err, tiers.NotLeader)
+}
+
+func TestEmptyDiskResumesAfterAHole(t *testing.T) {
+	w := copied(t)
+	w.restart(w.lose)
+	row := w.rowAt(t, 0)
+	row.End = 1
+	w.rows.byID[row.ID] = row
+	wantHole(t, w, 1, 2)
 }
 
 // TestLostTail: a disk that was restored from an old copy ends below the bucket's
