@@ -126,8 +126,8 @@ func TestBucketDown(t *testing.T) {
 	expect(t, n, int(rebuiltEnd(t, n)))
 }
 
-// TestRebuildWithAGap: objects of a segment in the middle are gone. The longer part
-// of the log comes back, serves, and goes on.
+// TestRebuildWithAGap: objects of a segment in the middle are gone. Both sides of the
+// gap come back, and the log continues at its old end.
 func TestRebuildWithAGap(t *testing.T) {
 	for _, missing := range []int{1, 4} { // of six segments: the tail is longer, the head is longer
 		n := testenv.Start(t)
@@ -151,11 +151,20 @@ func TestRebuildWithAGap(t *testing.T) {
 			t.Fatalf("%+v, %v", d, err)
 		}
 		from, end := d.Detail[0].LogStart, d.Detail[0].LogEnd
-		if (from == 0) == (missing == 1) || end-from < 80 {
-			t.Fatalf("[%d,%d) came back", from, end)
+		gaps := n.Broker().Damage()
+		if from != 0 || end != 140 || len(gaps) != 1 || gaps[0].End-gaps[0].From > 30 {
+			t.Fatalf("[%d,%d) came back without %+v", from, end, gaps)
 		}
 		write(t, n, int(end), 10)
-		between(t, n, int(from), int(end)+10)
+		between(t, n, 0, int(gaps[0].From))
+		o, err := n.Broker().Owner("log", 0)
+		if err == nil {
+			_, err = o.DeleteRecords(ctx, gaps[0].End)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		between(t, n, int(gaps[0].End), int(end)+10)
 	}
 }
 

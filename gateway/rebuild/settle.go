@@ -184,7 +184,8 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 	}
 	res := plan.Rebuild(facts)
 	var tail []tiers.RemoteSegment
-	if !p.Seal.Sealed() && !r.opts.InPlace {
+	emptied := len(res.Rows) == 0 && t.Configs["remote.storage.enable"] == "false" // the copies were deleted on request
+	if !p.Seal.Sealed() && !r.opts.InPlace && !emptied {
 		tail = extendOverLostTail(&res, p.LogStart)
 	}
 	if r.opts.InPlace {

@@ -65,7 +65,7 @@ var arrows = map[string]string{
 	"gateway/control/model":       "tiers tiers/partition gateway/control",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore",
 	"gateway/control/controltest": "seal tiers tiers/partition gateway/control",
-	"gateway/rebuild":             "seal tiers/wal tiers tiers/plan tiers/remote remoteindex gateway/control",
+	"gateway/rebuild":             "seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control",
 	"gateway/broker":              "remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control",
 	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm",
 	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control",

@@ -214,6 +214,9 @@ func (l *Life) loseDisk() error {
 			return fmt.Errorf("partition %d ends at %d after the rebuild, the bucket had it up to %d", i, end, want)
 		}
 		l.say("%d:%d of %d", i, end, p.end())
+		if err := l.trimDeletedCopies(rctx, int32(i), p); err != nil {
+			return err
+		}
 		if end > p.end() && end > p.trimmed { // what nobody had seen yet came back
 			if err := l.readRange(rctx, int32(i), p, p.end(), end); err != nil {
 				return err
@@ -227,6 +230,25 @@ func (l *Life) loseDisk() error {
 	}
 	if l.set["remote.storage.enable"] == "false" { // the rebuild has it on again, if the bucket had anything left
 		return l.alter(rctx, map[string]string{"remote.storage.enable": "true"})
+	}
+	return nil
+}
+
+// trimDeletedCopies does what an operator does after a rebuild when disabling remote storage has
+// deleted some of the copies. Any other unreadable range is an error.
+func (l *Life) trimDeletedCopies(ctx context.Context, i int32, p *partition) error {
+	o, err := l.node.Broker().Owner(topic, i)
+	if err != nil {
+		return err
+	}
+	for _, d := range o.Damage() {
+		if _, switched := l.set["remote.storage.enable"]; !switched {
+			return fmt.Errorf("partition %d is damaged after the rebuild: %+v", i, d)
+		}
+		if _, err := o.DeleteRecords(ctx, d.End); err != nil {
+			return err
+		}
+		p.may = max(p.may, int64(d.End))
 	}
 	return nil
 }

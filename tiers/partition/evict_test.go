@@ -105,7 +105,7 @@ func TestFreeAsksForTheCopy(t *testing.T) {
 	}
 }
 
-// TestFreeCosts: two requests for each segment. The copy that a newer program made is none
+// TestFreeCosts: three requests for each segment. The copy that a newer program made is none
 // that is damaged: it is left alone, and the disk's too.
 func TestFreeCosts(t *testing.T) {
 	w, d, _ := freeable(t)

@@ -222,12 +222,17 @@ func TestR15MissingIsNotExpired(t *testing.T) {
 // wantHole opens the partition and checks that [from, end) is reported and is not skipped.
 func wantHole(t *testing.T, w *world, from, end tiers.Offset) {
 	t.Helper()
-	d := w.drive()
-	defer d.end()
+	d, err := Open(t.Context(), w.id, w.config, w.deps(NewPool(1)))
+	if err != nil {
+		t.Fatal(err)
+	}
 	if got, v := d.Damage(), d.View(); len(got) != 1 || got[0].From != from || got[0].End != end || v.LogStart != 0 || v.LogEnd <= end {
 		t.Errorf("damage %+v in %+v", got, v.Watermarks)
 	}
-	_, err := d.Read(t.Context(), ReadRequest{From: from, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: 1 << 10})
+	_, err = d.Read(t.Context(), ReadRequest{From: from, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: 1 << 10})
+	if err := d.Close(t.Context()); err != nil {
+		t.Error(err)
+	}
 	wantKind(t, err, tiers.NotLeader)
 }
 
