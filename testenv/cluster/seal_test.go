@@ -271,9 +271,9 @@ func TestTVG9FailedRecreateYieldsLeadership(t *testing.T) {
 	c.wantConsumed(records("both", 0, 80), records("A", 80, 100), records("WAL", 100, 110))
 }
 
-func (c nodePair) reseal(id tiers.NodeID, to tiers.Offset, acceptLoss bool) func() error {
+func (c nodePair) resealOnB(to tiers.Offset, acceptLoss bool) func() error {
 	return func() error {
-		_, err := c.current(id).Reseal(c.t.Context(), "r", 0, to, acceptLoss)
+		_, err := c.current(nodeB).Reseal(c.t.Context(), "r", 0, to, acceptLoss)
 		return err
 	}
 }
@@ -285,15 +285,15 @@ func TestTVS1Reseal(t *testing.T) {
 	c.must(err)
 	release := c.holdUploads()
 	c.switchTo(seal.Phase1)
-	c.rejected("below the current seal 100", c.reseal(nodeB, 100, true))
-	c.rejected("log start offset 20", c.reseal(nodeB, 10, true))
-	c.rejected("batch boundary", c.reseal(nodeB, 95, true))
-	c.rejected("discards offsets [90,100)", c.reseal(nodeB, 90, false))
-	c.must(c.reseal(nodeB, 90, true)())
+	c.rejected("below the current seal 100", c.resealOnB(100, true))
+	c.rejected("log start offset 20", c.resealOnB(10, true))
+	c.rejected("batch boundary", c.resealOnB(95, true))
+	c.rejected("discards offsets [90,100)", c.resealOnB(90, false))
+	c.must(c.resealOnB(90, true)())
 	c.equal(c.row().Seal.Offset, 90)
 	c.write("WAL", 90, 110)
 	c.AwaitInSync("r", 0, nodeA, nodeB)
-	c.rejected("already written", c.reseal(nodeB, 80, true))
+	c.rejected("already written", c.resealOnB(80, true))
 	release()
 	c.awaitPhase(seal.Phase2)
 	for _, id := range []tiers.NodeID{nodeB, nodeA} {
@@ -334,7 +334,7 @@ func TestTVS3OnlyInSyncReplicaIsLost(t *testing.T) {
 	release()
 	c.Start(nodeB)
 	c.rejected("unclean elections are not allowed", func() error { return c.elect("r", 0, nodeB, true) })
-	c.rejected("already written", c.reseal(nodeB, 80, true))
+	c.rejected("already written", c.resealOnB(80, true))
 	c.equal(c.status(nodeB).Cause, "the leader, node 1, is offline")
 	c.forceWithLoss(nodeB, "[[0,100)]")
 	c.write("WAL", 110, 120)
@@ -407,7 +407,7 @@ func TestTVS5ShortLeaderWaitsAlone(t *testing.T) {
 	if s := c.status(nodeA); s.View != nil || s.Leader != nodeA || !strings.Contains(s.Cause, "[60,100)") || !strings.Contains(s.Remedy, "--force-phase2") {
 		t.Fatalf("the status is %+v", s)
 	}
-	c.must(c.reseal(nodeB, 80, true)())
+	c.must(c.resealOnB(80, true)())
 	c.awaitPhase(seal.Phase2)
 	c.write("WAL", 80, 90)
 	c.wantConsumed(records("both", 0, 80), records("WAL", 80, 90))
