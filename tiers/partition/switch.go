@@ -97,13 +97,19 @@ func (o *Owner) holdsAppends() bool {
 func (o *Owner) awaitSuccessor(ctx context.Context, deadline time.Time) *Owner {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	select {
-	case <-o.replaced:
-		return o.next
-	case <-o.closing:
-	case <-ctx.Done():
+	for fence := o.fence; ; fence = nil {
+		select {
+		case <-o.replaced:
+			return o.next
+		case <-fence:
+			if o.switching.Load() {
+				continue // fenced by the handoff; otherwise no successor will come
+			}
+		case <-o.closing:
+		case <-ctx.Done():
+		}
+		return nil
 	}
-	return nil
 }
 
 // heldForFollowers returns the offset from which a phase-1 leader keeps its local segments, so that

@@ -148,7 +148,7 @@ func TestI19LeaderFailsWhileSealing(t *testing.T) {
 
 // An append to a pending partition waits, and is written by the owner that ends the wait.
 func TestPendingSwitchHoldsAppends(t *testing.T) {
-	for _, outcome := range []string{"seal", "abort", "timeout"} {
+	for _, outcome := range []string{"seal", "abort", "fence", "timeout"} {
 		withSealRig(t, func(r *sealRig) {
 			r.forked(100)
 			r.switchTo(seal.Pending)
@@ -166,6 +166,11 @@ func TestPendingSwitchHoldsAppends(t *testing.T) {
 			p, _ := o.Proposal()
 			transition, lineage := accepting(p), switchedLineage
 			switch outcome {
+			case "fence":
+				o.Fence(tiers.E(tiers.StaleFence, "", "", "the node was replaced"))
+				synctest.Wait()
+				r.equal(len(result), 1)
+				fallthrough
 			case "timeout":
 				wantKind(r.t, <-result, tiers.NotLeader)
 				r.equal(o.View().LogEnd, 100)
