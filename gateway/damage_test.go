@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -200,6 +201,24 @@ func TestRebuildRegeneratesSegmentMetadata(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A directory bucket detects a truncated file itself, and fails even a Stat of it.
+func TestRebuildRegeneratesTruncatedMetadataFile(t *testing.T) {
+	c, dir := testConfig(t), t.TempDir()
+	c.Bucket = "dir:" + dir
+	n := startNode(t, c, Deps{})
+	produce(t, n, 0, 10)
+	stopNode(t, n)
+	files, err := filepath.Glob(dir + "/*/topics/*/*/*/*.meta")
+	if err != nil || len(files) != 1 || os.Truncate(files[0], 100) != nil {
+		t.Fatal(files, err)
+	}
+	c.DataDir = t.TempDir()
+	if rep, err := Rebuild(t.Context(), c, RebuildDeps{}); err != nil || !rep.Whole() {
+		t.Fatalf("%+v, %v", rep.Partitions, err)
+	}
+	consume(t, startNode(t, c, Deps{}), 10)
 }
 
 func TestRebuildLosesOnlyTheMissingSegment(t *testing.T) {

@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"errors"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/testenv"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
@@ -24,7 +26,17 @@ func TestLostMetadataRestoresNoDeletedKey(t *testing.T) {
 		m.must(err)
 		m.node = first
 		first.CreateTopic("table", 1, map[string]string{"cleanup.policy": "compact", "delete.retention.ms": "0", "segment.bytes": "1024", "file.delete.delay.ms": "3600000"})
-		for range 6 {
+		// The second pass removes the tombstone, so only the first segment's rewrite hides the value.
+		padding := strings.Repeat("x", 700)
+		for i, value := range [][]byte{[]byte("value"), nil} {
+			key := strings.Repeat("k", i+1)
+			m.table[key] = padding
+			draft, err := m.owner().Draft([]partition.Record{{Key: []byte("deleted"), Value: value, Timestamp: 1}, {Key: []byte(key), Value: []byte(padding), Timestamp: 1}})
+			m.must(err)
+			_, err = draft.Append(t.Context())
+			m.must(errors.Join(err, m.owner().Roll(t.Context()), m.owner().CopyAll(t.Context())))
+		}
+		for range 4 {
 			m.write()
 		}
 		for pass := range uint64(2) {

@@ -151,6 +151,9 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 	if f.compare(p); !f.whole {
 		asked, err := f.ask(ctx, b)
 		if err != nil {
+			if asked.log != nil { // the error concerns the metadata object
+				f.bare = asked.log.Size
+			}
 			return f.unreadable(err, "look at the objects")
 		}
 		if f.compare(asked); !f.whole {

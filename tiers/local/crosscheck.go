@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io/fs"
 	"math"
-	"os"
 	"path"
 	"slices"
 
@@ -105,7 +104,7 @@ func (f folder) setAside(name string) error {
 // batchesEnd returns where the valid batches at the start of a file end, and whether they fill the
 // file. With dense, a batch is valid only if it directly follows the previous one.
 func (f folder) batchesEnd(name string, base tiers.Offset, dense bool) (next tiers.Offset, whole bool, err error) {
-	file, err := f.fs.OpenFile(path.Join(f.dir, name), os.O_RDONLY, 0)
+	file, err := f.fs.OpenFile(path.Join(f.dir, name), openRead, 0)
 	if err != nil {
 		return 0, false, err
 	}

@@ -2,6 +2,7 @@ package local
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -21,7 +22,7 @@ func FuzzSalvage(f *testing.F) {
 		next, valid := tiers.Offset(0), 0
 		see := func(r Range) error {
 			if r.From < next || r.To < r.From || r.To > 15 {
-				t.Fatalf("%v follows offset %d", r, next)
+				return fmt.Errorf("%v follows offset %d", r, next)
 			}
 			next = r.To
 			return nil
