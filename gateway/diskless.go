@@ -1,8 +1,13 @@
 package gateway
 
 import (
+	"context"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
@@ -18,4 +23,21 @@ func (c *Config) disklessSettings() []setting {
 		size("diskless.buffer_bytes", &d.BufferBytes, 1<<20, "Limit on the bytes that wait for an acknowledgement. Producers are slowed down beyond it."),
 		size("diskless.cache_bytes", &d.CacheBytes, 1<<20, "Memory for recently written and read WAL objects."),
 	}
+}
+
+// checkWALTakeOver rejects a take-over by a data directory that is older than the commit log. Its
+// topics and segments would not match the WAL, whose offsets must not be assigned again.
+func (n *Node) checkWALTakeOver(ctx context.Context, held control.ClaimRecord, known []string) error {
+	store, ok := n.store.(control.SealStore)
+	if justRebuilt := strings.HasPrefix(held.Instance, "rebuild-") && slices.Contains(known, held.Instance); !ok || justRebuilt {
+		return nil
+	}
+	checkpoint, entries, err := store.ReadWAL(ctx, 0)
+	if err != nil {
+		return err
+	}
+	if behind, err := wal.Behind(ctx, n.bucket, checkpoint, entries); err != nil || !behind {
+		return err
+	}
+	return tiers.E(tiers.Conflict, "start", n.c.DataDir, "the bucket has object-first records that are newer than this data directory: run `strandline rebuild --in-place --take-over`, which keeps them")
 }

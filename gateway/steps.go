@@ -212,6 +212,9 @@ func (n *Node) rememberStart(ctx context.Context, o *control.ClaimOptions) error
 		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the claim: %w", err)
 	}
 	if n.d.TakeOver {
+		if err := n.checkWALTakeOver(ctx, held, known); err != nil {
+			return err
+		}
 		n.d.Log.Warn("taking the bucket over, whoever used it last", "node", held.Node, "generation", held.Generation, "since", held.At)
 		o.NewLine = true
 	} else {

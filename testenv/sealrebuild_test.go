@@ -200,6 +200,12 @@ func TestRebuildWithMissingObjects(t *testing.T) {
 		write(t, n, 5, 1)
 		expect(t, n.Rebuild(), 6)
 	})
+	t.Run("newest changes", func(t *testing.T) {
+		b := n.Bucket.Clone()
+		succeeds(t, b.Delete(t.Context(), b.Keys("cluster/change/")...))
+		n, _ := rebuildFrom(t, n.Config, b, false)
+		expect(t, n, 5)
+	})
 	t.Run("WAL object", func(t *testing.T) {
 		b := n.Bucket.Clone()
 		succeeds(t, b.Delete(t.Context(), n.Bucket.Calls(memory.OpPut, "wal/data/")[1].Key))
@@ -224,7 +230,9 @@ func TestRestoredBackupReusesNoOffset(t *testing.T) {
 	for _, disk := range []*mem.FS{classic, sealed} {
 		b := n.Bucket.Clone()
 		if disk == classic {
-			_, err := gateway.Rebuild(t.Context(), n.Config, gateway.RebuildDeps{FS: disk, Bucket: b, InPlace: true})
+			_, err := gateway.Start(t.Context(), n.Config, gateway.Deps{FS: disk, Bucket: b, TakeOver: true})
+			failsWith(t, err, "rebuild --in-place")
+			_, err = gateway.Rebuild(t.Context(), n.Config, gateway.RebuildDeps{FS: disk, Bucket: b, InPlace: true})
 			succeeds(t, err)
 		}
 		restored, err := testenv.Open(t, n.Config, disk, b)
@@ -247,5 +255,16 @@ func TestWipedReplicaReadsOneObject(t *testing.T) {
 		if reads := n.Bucket.Calls(memory.OpGet|memory.OpReadAt, "topics/"); len(reads) != 1 {
 			t.Errorf("%d segments: %v", segments, reads)
 		}
+	}
+}
+
+func TestDeletedTopicIsNotRevivedFromTheWAL(t *testing.T) {
+	n := walNode(t, "diskless.enable", "true")
+	write(t, n, 0, 1)
+	n.Bucket.Add(memory.Fault{Key: "wal/index/", Sticky: true, Err: remote.ErrDenied})
+	succeeds(t, n.Admin().DeleteTopic(t.Context(), "log"))
+	succeeds(t, n.Broker().Snapshot(t.Context()))
+	if topics := n.Rebuild().Broker().Catalog().Topics(); len(topics) > 0 {
+		t.Fatal(topics)
 	}
 }

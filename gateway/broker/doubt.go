@@ -49,6 +49,9 @@ func (b *Broker) seeCopies(ctx context.Context, seen map[tiers.PartitionID]bool)
 				continue
 			}
 			o, err := b.OwnerByID(t.ID, p.Index)
+			if err == nil && p.Seal.Sealed() {
+				err = o.Roll(ctx) // the bucket may also lack WAL objects, which the upload replaces
+			}
 			if err == nil {
 				err = o.LookForCopies(ctx)
 			}

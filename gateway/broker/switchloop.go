@@ -4,6 +4,7 @@ package broker
 // leads. The partitions of a topic that are ready together share one change.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -17,12 +18,20 @@ import (
 // While a switch is in progress, the delay between checks grows from the first value to the second.
 const (
 	firstSwitchCheck = 10 * time.Millisecond
-	lastSwitchCheck  = 250 * time.Millisecond
+	lastSwitchCheck  = 100 * time.Millisecond
+)
+
+// Every change stores the whole topic. Partitions that are ready therefore wait for the others:
+// briefly for the seal, because their producers are held, and longer for phase 2.
+const (
+	sealGrouping   = 200 * time.Millisecond
+	phase2Grouping = 2 * time.Second
 )
 
 // switchLoop runs whenever the catalog changes or a partition goes offline.
 func (b *Broker) switchLoop(ctx context.Context) {
 	var again <-chan time.Time
+	readySince := map[tiers.TopicID]time.Time{}
 	for delay, failing := firstSwitchCheck, false; b.fenced.Load() == nil; {
 		select {
 		case <-b.switches:
@@ -35,7 +44,9 @@ func (b *Broker) switchLoop(ctx context.Context) {
 		waiting, err := false, b.dropDeletedTopics(ctx)
 		for _, e := range b.Catalog().entries {
 			waiting = waiting || slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return p.Seal.Switching() })
-			err = errors.Join(err, b.advanceSwitch(ctx, e))
+			if b.switchDue(e, readySince) {
+				err = errors.Join(err, b.advanceSwitch(ctx, e))
+			}
 		}
 		if err != nil && !failing && ctx.Err() == nil {
 			b.o.Log.Warn("updating object-first partitions failed and will be retried", "error", err)
@@ -46,11 +57,27 @@ func (b *Broker) switchLoop(ctx context.Context) {
 	}
 }
 
+// switchDue reports whether the topic has steps to store that should not wait for further partitions.
+func (b *Broker) switchDue(e *entry, readySince map[tiers.TopicID]time.Time) bool {
+	ready, switching, grouping := len(b.switchSteps(e)), 0, phase2Grouping
+	for _, p := range e.topic.Partitions {
+		if p.Leader == b.o.Node.ID && p.Seal.Switching() {
+			if switching++; isPending(p) {
+				grouping = sealGrouping
+			}
+		}
+	}
+	since := cmp.Or(readySince[e.topic.ID], time.Now())
+	if 0 < ready && ready < switching && time.Since(since) < grouping {
+		readySince[e.topic.ID] = since
+		return false
+	}
+	delete(readySince, e.topic.ID)
+	return ready > 0
+}
+
 // advanceSwitch stores what the leaders on this node propose for one topic.
 func (b *Broker) advanceSwitch(ctx context.Context, e *entry) error {
-	if len(b.switchSteps(e)) == 0 {
-		return nil
-	}
 	return b.changeSeal(ctx, e.topic.Name, func(ctx context.Context, e *entry) error {
 		steps := b.switchSteps(e)
 		if len(steps) == 0 {

@@ -51,6 +51,14 @@ func (r *run) readWAL(ctx context.Context) (err error) {
 	if r.wal, err = wal.Recover(ctx, r.bucket); err != nil {
 		return err
 	}
+	if r.opts.AcceptLoss {
+		if err := r.wal.Verify(ctx, r.bucket); err != nil {
+			return err
+		}
+	}
+	if n := r.wal.Uncommitted; n > 0 {
+		r.report.Note("%d WAL objects are in no commit and are ignored; a crash leaves those that were not acknowledged yet", n)
+	}
 	if r.wal.Checkpoint != "" {
 		r.report.Note("replayed the commit log: %s, then %d entries", r.wal.Checkpoint, r.wal.Entries)
 	}
@@ -69,7 +77,9 @@ func (r *run) adoptSeals() {
 	for _, w := range r.wal.Partitions() {
 		t := r.topic(w.ID.Topic)
 		if t == nil {
-			if r.intact() || r.deleted(w.ID.Topic, r.state.Segments) {
+			// A deletion raises NextEpoch above the topic's epochs. Without that, the journal lacks its
+			// newest changes, which leaves no gap in the revisions.
+			if r.intact() && w.LeaderEpoch < r.state.NextEpoch || r.deleted(w.ID.Topic, r.state.Segments) {
 				continue
 			}
 			t = r.reviveAs(w.ID.Topic, w.Topic)

@@ -51,7 +51,11 @@ type consolidator struct {
 	moved   bool         // the leader no longer has this follower's next classic record on disk
 }
 
-func (c *consolidator) stop(_ *state, err error) { c.notify(noLimit, err) }
+func (c *consolidator) stop(s *state, err error) {
+	if c.notify(noLimit, err); s.sealed() {
+		s.wal.log.EndTurn()
+	}
+}
 
 // notify returns err to the waiters whose target is at or below end.
 func (c *consolidator) notify(end tiers.Offset, err error) {
@@ -74,8 +78,12 @@ func (c *consolidator) plan(s *state) {
 	case end < max(t.WALStart(), t.Start):
 		c.busy, s.todo = true, append(s.todo, s.newRebuildJob(end))
 	case end < t.WAL.End:
-		c.busy, s.todo = true, append(s.todo, consolidateJob{s.tokens(), s.id.Name, s.wal.log, end, t.WAL.End})
+		if to := s.wal.log.Turn(end, t.WAL.End); to > end {
+			c.busy, s.todo = true, append(s.todo, consolidateJob{s.tokens(), s.id.Name, s.wal.log, end, to})
+		}
+		return
 	}
+	s.wal.log.EndTurn()
 }
 
 // fetchesPrefix reports whether this replica still gets classic records from its leader.
@@ -85,7 +93,7 @@ func (s *state) fetchesPrefix() bool {
 
 func (c *consolidator) done(s *state, err error) {
 	if c.finish(s, "consolidation", err); err != nil {
-		c.notify(noLimit, err)
+		c.stop(s, err)
 	}
 }
 

@@ -137,7 +137,7 @@ func (k *checkpoint) layout(c *codec) {
 func (x *index) checkpoint() *checkpoint {
 	k := &checkpoint{position: x.position}
 	numbers := make(map[*object]int64, len(x.objects))
-	for _, o := range slices.SortedFunc(maps.Values(x.objects), func(a, b *object) int { return bytes.Compare(a.id[:], b.id[:]) }) {
+	for _, o := range slices.SortedFunc(maps.Values(x.objects), func(a, b *object) int { return cmp.Compare(a.at, b.at) }) {
 		k.objects = append(k.objects, *o)
 		numbers[o] = int64(len(k.objects))
 	}
@@ -168,8 +168,7 @@ func decodeCheckpoint(raw []byte) (*index, error) {
 	x, objects := newIndex(), []*object{nil}
 	x.position = k.position
 	for _, o := range k.objects {
-		o.released = k.seq
-		x.objects[o.id], objects = &o, append(objects, &o)
+		objects = append(objects, x.addObject(o.id, o.size))
 	}
 	for _, s := range k.logs {
 		producers, err := local.LoadProducers(s.place(), s.producers, time.Now())
@@ -180,7 +179,7 @@ func decodeCheckpoint(raw []byte) (*index, error) {
 		for _, e := range s.extents {
 			l.add(extent{l.end, l.end + tiers.Offset(e.offsets), objects[e.object], e.pos, e.size, e.maxTimestamp, k.seq})
 		}
-		x.logs[s.ID] = l
+		x.logs[s.ID], x.extents = l, x.extents+len(l.extents)
 	}
 	return x, nil
 }

@@ -25,6 +25,8 @@ type index struct {
 	position
 	logs    map[tiers.PartitionID]*logState
 	objects map[objectID]*object // includes released objects until they are deleted
+	extents int                  // of all logs
+	written int64                // the at of the next object
 }
 
 func newIndex() *index {
@@ -41,12 +43,24 @@ func (x *index) beginGeneration(claim int64) int64 {
 	return claim
 }
 
+// overShare reports whether the index has more than limit extents, and l at least the average.
+func (x *index) overShare(l *logState, limit int) bool {
+	return x.extents > limit && l.extentCount() >= x.extents/len(x.logs)
+}
+
+func (x *index) addObject(id objectID, size int64) *object {
+	x.objects[id] = &object{id: id, size: size, at: x.written, released: x.seq}
+	x.written += size
+	return x.objects[id]
+}
+
 type objectID [16]byte
 
 // object is a committed WAL object. id and size never change.
 type object struct {
 	id       objectID
 	size     int64
+	at       int64 // bytes of the objects that were committed before it, from an arbitrary origin
 	refs     int   // extents in it
 	released int64 // the last entry that changed refs
 }
@@ -69,6 +83,13 @@ type logState struct {
 	extents      []extent
 	bytes        int64
 	producers    *local.Producers
+}
+
+func (l *logState) extentCount() int {
+	if l == nil {
+		return 0
+	}
+	return len(l.extents)
 }
 
 // endAt returns the end offset as of entry seq.
@@ -177,15 +198,17 @@ type placedBatch struct {
 func (x *index) apply(e *entry, now time.Time) {
 	x.position = e.position
 	if e.size > 0 {
-		x.objects[e.object] = &object{id: e.object, size: e.size, released: e.seq}
+		x.addObject(e.object, e.size)
 	}
 	for _, ev := range e.events {
+		x.extents -= x.logs[ev.ID].extentCount()
 		switch l := x.logs[ev.ID]; {
 		case ev.kind == eventCreate || ev.kind == eventClose:
 			x.create(ev, now)
 		case l != nil && l.Gen == ev.Gen: // false only if the commit log lacks the eventCreate
 			x.update(l, ev, x.objects[e.object], now)
 		}
+		x.extents += x.logs[ev.ID].extentCount()
 	}
 }
 

@@ -6,7 +6,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// maxExtents is the number of extents, over all partitions, that the index aims to stay below.
+// maxExtents is the number of extents, over all partitions, above which the largest partitions roll
+// early. At four times as many, their appends are rejected.
 const maxExtents = 1 << 20
 
 // Log is the WAL of one partition, as used by one owner of that partition.
@@ -28,6 +29,7 @@ func (w *WAL) Attach(p Partition) *Log {
 
 // Detach ends change notifications. Appends that have started still complete.
 func (l *Log) Detach() {
+	l.EndTurn()
 	l.w.mu.Lock()
 	defer l.w.mu.Unlock()
 	if l.w.watchers[l.p.ID] == l.changed {
@@ -59,7 +61,7 @@ func (l *Log) Status() Status {
 	s := Status{Start: at, End: at, Published: at, LogStart: l.p.LogStart, Prunable: tiers.NoOffset}
 	if st, err := l.open(w.index); err == nil {
 		s.Start, s.End, s.Published, s.LogStart = st.start, st.endAt(w.visible), st.endAt(w.published), max(s.LogStart, st.LogStart)
-		s.Bytes, s.Crowded = st.bytes, len(st.extents) > max(256, maxExtents/len(w.index.logs))
+		s.Bytes, s.Crowded = st.bytes, w.index.overShare(st, w.maxExtents)
 		if len(st.extents) > 0 {
 			s.Prunable = st.extents[0].next
 		}

@@ -178,3 +178,62 @@ func TestRegisterRejectsAnotherSeal(t *testing.T) {
 		r.wantKind(w.Attach(p).Register(r.Context(), nil), tiers.Conflict)
 	})
 }
+
+func TestIndexIsBounded(t *testing.T) {
+	withRig(t, func(r *rig) {
+		w := r.start()
+		w.maxExtents = 2
+		busy, quiet := r.lead(w, switched(0)), r.lead(w, switched(1))
+		for i := 1; i <= 9; i++ {
+			if r.write(busy, "a"); busy.Status().Crowded != (i > 2) || quiet.Status().Crowded {
+				r.Fatalf("%d extents: %+v, %+v", i, busy.Status(), quiet.Status())
+			}
+		}
+		data, h := build(plain, "a")
+		_, err := busy.Append(r.Context(), data, h)
+		r.wantKind(err, tiers.StorageFailed)
+		r.write(quiet, "b")
+		r.must(busy.Prune(r.Context(), 190, 0))
+		r.write(busy, "c")
+	})
+}
+
+// Each partition reads as far as it may before the next one runs, which is the worst order.
+func TestBacklogIsDownloadedOnce(t *testing.T) {
+	withRig(t, func(r *rig) {
+		const objects = 40
+		r.CacheBytes = 16 << 10
+		w, logs := r.start(), make([]*Log, 8)
+		for i := range logs {
+			logs[i] = r.lead(w, switched(int32(i)))
+		}
+		for range objects {
+			for _, l := range logs[1:] {
+				r.send(l, plain, "a")
+			}
+			r.write(logs[0], "a")
+		}
+		w = r.loseMachine(r.loseMachine(w))
+		next, end := map[*Log]tiers.Offset{}, tiers.Offset(100+10*objects)
+		for i := range logs {
+			l := w.Attach(switched(int32(i)))
+			next[l] = 100
+			l.Turn(100, end)
+		}
+		for round := 0; len(next) > 0 && round < objects; round++ {
+			for l := range next {
+				for to := l.Turn(next[l], end); to > next[l]; to = l.Turn(next[l], end) {
+					_, err := l.Read(r.Context(), ReadRequest{From: next[l], End: to, MaxBytes: 1 << 20})
+					r.must(err)
+					next[l] = to
+				}
+				if next[l] == end {
+					delete(next, l)
+				}
+			}
+		}
+		if reads := len(r.bucket.Calls(memory.OpReadAt, dataPrefix)); len(next) > 0 || reads != objects {
+			r.Fatalf("%d reads of %d objects; %d partitions did not finish", reads, objects, len(next))
+		}
+	})
+}

@@ -106,9 +106,18 @@ func (l *Log) readExtent(ctx context.Context, e extent, dst []byte, fetch fetchF
 	if err := l.w.cache.read(ctx, e, dst, fetch); err != nil {
 		return err
 	}
+	err := e.stamp(dst, l.p.Seal.Epoch)
+	if err != nil {
+		l.w.cache.evict(e) // the transfer may have been at fault
+	}
+	return err
+}
+
+// stamp verifies the batches of e in dst, and sets their offsets and leader epoch.
+func (e extent) stamp(dst []byte, epoch tiers.LeaderEpoch) error {
 	next := e.base
 	for len(dst) >= batch.HeaderSize {
-		batch.Stamp(dst, next, l.p.Seal.Epoch)
+		batch.Stamp(dst, next, epoch)
 		h, err := batch.Parse(dst)
 		if err != nil || h.Size() > int64(len(dst)) || !batch.VerifyCRC(dst[:h.Size()]) {
 			break
@@ -116,7 +125,6 @@ func (l *Log) readExtent(ctx context.Context, e extent, dst []byte, fetch fetchF
 		next, dst = h.Next(), dst[h.Size():]
 	}
 	if len(dst) > 0 || next != e.next {
-		l.w.cache.evict(e) // the transfer may have been at fault
 		return fmt.Errorf("batch at offset %d: %w", next, remote.ErrChecksum)
 	}
 	return nil
@@ -130,7 +138,7 @@ func (l *Log) readError(ctx context.Context, e extent, err error) error {
 	case l.Status().Start > e.base:
 		kind, err = tiers.NotLeader, ErrPruned
 	case errors.Is(err, remote.ErrChecksum), errors.Is(err, remote.ErrNotFound):
-		kind = tiers.StorageFailed
+		kind, err = tiers.StorageFailed, fmt.Errorf("%w: restore the object, or stop the node and run `strandline rebuild --in-place --accept-loss`", err)
 	}
 	return tiers.E(kind, "", "", "offsets [%d,%d) in %s: %w", e.base, e.next, e.object.id.key(), err)
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -19,13 +21,15 @@ const lostOffsets = 1 << 30
 
 // Recovery is a WAL index that was read from the bucket alone.
 type Recovery struct {
-	Checkpoint string   // key of the checkpoint that was used, if any
-	Entries    int      // applied after the checkpoint
-	Corrupt    []string // keys that could not be decoded, with the cause
+	Checkpoint  string   // key of the checkpoint that was used, if any
+	Entries     int      // applied after the checkpoint
+	Corrupt     []string // keys that could not be decoded, with the cause
+	Uncommitted int      // WAL objects that no entry names
 
 	index      *index
 	missing    [][2]int64 // first and last numbers of the entries that the commit log lacks
 	unreadable map[*object]bool
+	suspect    sync.Map // the content, by *object, of objects whose checksum is wrong
 }
 
 // Recover replays the commit log and checks that the WAL objects exist. Unless it is a dry run, the
@@ -46,6 +50,11 @@ func Recover(ctx context.Context, b remote.Bucket) (*Recovery, error) {
 	if len(listed) > 0 {
 		r.skipTo(1)
 	}
+	for id := range listed {
+		if r.index.objects[id] == nil {
+			r.Uncommitted++
+		}
+	}
 	for id, o := range r.index.objects {
 		if o.refs == 0 || listed[id].Size == o.size {
 			continue
@@ -57,6 +66,39 @@ func Recover(ctx context.Context, b remote.Bucket) (*Recovery, error) {
 		r.unreadable[o] = found.Size != o.size
 	}
 	return r, nil
+}
+
+// Verify reads every WAL object that is in use, so that Repair finds corrupt batches too.
+func (r *Recovery) Verify(ctx context.Context, b remote.Bucket) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelReads)
+	for id, o := range r.index.objects {
+		if o.refs == 0 || r.unreadable[o] {
+			continue
+		}
+		g.Go(func() error {
+			raw, corrupt, err := readObject(ctx, b, id.key(), func(raw []byte) ([]byte, error) {
+				_, err := body(magicData, raw)
+				return raw, err
+			})
+			if corrupt != "" && int64(len(raw)) != o.size { // a store that detects the corruption serves only ranges
+				raw = make([]byte, o.size)
+				if _, err = b.ReadAt(ctx, id.key(), raw, 0); errors.Is(err, io.EOF) || errors.Is(err, remote.ErrChecksum) {
+					err = nil
+				}
+			}
+			if corrupt != "" {
+				r.suspect.Store(o, raw)
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}
+
+func (r *Recovery) readable(e extent) bool {
+	raw, suspect := r.suspect.Load(e.object)
+	return !r.unreadable[e.object] && (!suspect || e.stamp(raw.([]byte)[e.pos:][:e.size], 0) == nil)
 }
 
 func replay(ctx context.Context, b remote.Bucket, names commitLogNames) (*Recovery, error) {
@@ -175,7 +217,7 @@ func (r *Recovery) Repair(id tiers.PartitionID, covered tiers.Offset) (lost []se
 		l.lose(covered, seq)
 		l.lose(l.end+lostOffsets, seq)
 	}
-	isLost := func(e extent) bool { return r.unreadable[e.object] || e.object == nil && incomplete }
+	isLost := func(e extent) bool { return !r.readable(e) || e.object == nil && incomplete }
 	if !slices.ContainsFunc(l.extents, isLost) {
 		return nil
 	}

@@ -130,3 +130,29 @@ func TestNewerFormatIsFatal(t *testing.T) {
 		})
 	}
 }
+
+func TestCorruptBatchCostsOnlyItsExtent(t *testing.T) {
+	withRig(t, func(r *rig) {
+		w := r.start()
+		a, b := r.lead(w, switched(0)), r.lead(w, switched(1))
+		r.send(a, plain, "a")
+		r.write(b, "b")
+		r.must(r.bucket.FlipBit(r.puts(dataPrefix)[0].Key, 100))
+		rec, err := Recover(r.Context(), r.bucket)
+		r.must(err)
+		r.must(rec.Verify(r.Context(), r.bucket))
+		if lost := fmt.Sprint(rec.Repair(a.p.ID, 100), rec.Repair(b.p.ID, 100)); lost != "[[100,110)] []" {
+			r.Fatal(lost)
+		}
+	})
+}
+
+func TestCleanStopWritesACheckpoint(t *testing.T) {
+	withRig(t, func(r *rig) {
+		w := r.start()
+		r.write(r.lead(w, switched(0)), "a")
+		r.must(w.Close(r.Context()))
+		r.must(r.bucket.Delete(r.Context(), r.newest("commit")))
+		r.wantLog(r.loseMachine(w).Attach(switched(0)), "100=a")
+	})
+}

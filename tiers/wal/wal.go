@@ -89,10 +89,13 @@ type Options struct {
 
 // WAL is a node's access to the write-ahead log. All methods are safe for concurrent use.
 type WAL struct {
-	o       Options
-	metrics metrics
-	cache   *blockCache
-	buffer  buffer
+	o          Options
+	metrics    metrics
+	cache      *blockCache
+	buffer     buffer
+	backlog    backlog
+	loaded     int64 // the last entry when the WAL was opened
+	maxExtents int
 
 	life     context.Context //nolint:containedctx // ends with Close or when the node is fenced
 	stop     context.CancelCauseFunc
@@ -119,7 +122,7 @@ type WAL struct {
 func Open(ctx context.Context, o Options) (*WAL, error) {
 	o.Config = o.WithDefaults()
 	w := &WAL{
-		o: o, cache: newBlockCache(o.CacheBytes), index: newIndex(),
+		o: o, cache: newBlockCache(o.CacheBytes), index: newIndex(), backlog: backlog{waiting: map[*Log]int64{}}, maxExtents: maxExtents,
 		requests: make(chan *request), urgent: make(chan struct{}, 1), appended: make(chan struct{}, 1),
 		progress: make(chan struct{}), watchers: map[tiers.PartitionID]chan struct{}{}, failures: map[string]error{},
 	}
@@ -127,7 +130,7 @@ func Open(ctx context.Context, o Options) (*WAL, error) {
 	if err := w.load(ctx); err != nil {
 		return nil, tiers.E(tiers.Other, "open the WAL", "", "%w", err)
 	}
-	w.metrics = newMetrics(w)
+	w.metrics, w.loaded = newMetrics(w), w.index.seq
 	w.life, w.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	p := newPublisher(w)
 	for _, task := range []func(){w.commitLoop, w.flushLoop, p.uploadLoop, p.confirmLoop, p.maintainLoop} {
@@ -165,16 +168,34 @@ func (w *WAL) load(ctx context.Context) error {
 	return err
 }
 
-// Close publishes the commits and stops the background tasks. Appends that are not acknowledged by
+// Behind reports whether the bucket's commit log has entries that a Store lacks. The arguments are
+// the result of reading the whole Store.
+func Behind(ctx context.Context, b remote.Bucket, checkpoint []byte, entries [][]byte) (bool, error) {
+	var stored position
+	var err error
+	readPosition := func(c *codec) { varint(c, &stored.generation, &stored.seq) }
+	if n := len(entries); n > 0 {
+		err = decode(magicEntry, entries[n-1], readPosition)
+	} else if len(checkpoint) > 0 {
+		err = decode(magicCheckpoint, checkpoint, readPosition)
+	}
+	if err != nil {
+		return false, unreadable(err)
+	}
+	names, err := listCommitLog(ctx, b)
+	return names.head().compare(stored) > 0, err
+}
+
+// Close writes a final checkpoint and stops the background tasks. Appends that are not acknowledged by
 // then fail with an unknown outcome.
 func (w *WAL) Close(ctx context.Context) error {
 	var err error
 	if w.life.Err() == nil {
 		w.closing.Store(true)
-		w.mu.RLock()
-		last := w.index.seq
-		w.mu.RUnlock()
-		err = w.await(ctx, &w.published, last)
+		k := w.snapshot()
+		if err = w.await(ctx, &w.published, k.seq); err == nil && k.seq > w.loaded {
+			_, err = w.checkpoint(ctx, k)
+		}
 	}
 	w.stop(tiers.E(tiers.Closed, "", "", "the node is stopping"))
 	done := make(chan struct{})

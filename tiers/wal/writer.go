@@ -62,6 +62,12 @@ func (l *Log) Append(ctx context.Context, data []byte, h batch.Header) (*Pending
 	if h.Transactional() || h.Control() { // SEAL-W6
 		return nil, tiers.E(tiers.InvalidRequest, "append", l.p.place(), "object-first topics do not support transactions")
 	}
+	w.mu.RLock()
+	full := w.index.overShare(w.index.logs[l.p.ID], 4*w.maxExtents)
+	w.mu.RUnlock()
+	if full {
+		return nil, tiers.E(tiers.StorageFailed, "append", l.p.place(), "the WAL index is full because the partition's segments are not being uploaded: check /readyz and remote.log.copy.disable")
+	}
 	if w.life.Err() != nil || b.budget.Acquire(ctx, min(h.Size(), w.o.BufferBytes)) != nil {
 		return nil, tiers.E(tiers.Other, "append", l.p.place(), "the batch was not admitted to the WAL buffer: %w", w.interrupted(ctx))
 	}
