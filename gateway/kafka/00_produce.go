@@ -59,10 +59,17 @@ func (s *Server) produce(c *call) answer {
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, appendTimeout(req.TimeoutMillis))
 	rejectDuplicates(writes)
-	s.eachWrite(writes, func(w *write) error { return s.startWrite(ctx, req, w) })
+	first := &c.conn.first
+	s.eachWrite(writes, func(w *write) error {
+		w.header = producerHeader(w.batch)
+		if err := first.admit(w); err != nil {
+			return err
+		}
+		return first.observe(w, s.startWrite(ctx, req, w))
+	})
 	return answer{complete: func() answer {
 		defer cancel()
-		s.eachWrite(writes, func(w *write) error { return w.wait(ctx) })
+		s.eachWrite(writes, func(w *write) error { return first.observe(w, w.wait(ctx)) })
 		code = worst(code, s.pointToLeaders(c, resp))
 		if req.Acks == 0 {
 			return answer{hangUp: code != codeNone, code: code}
@@ -123,6 +130,7 @@ func refuseProduce(req *kmsg.ProduceRequest, most int) (code int16, msg string) 
 type write struct {
 	key     wantedKey
 	batch   []byte
+	header  batch.Header
 	answer  *kmsg.ProduceResponseTopicPartition
 	pending pendingAppend
 }

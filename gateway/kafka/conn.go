@@ -35,6 +35,7 @@ type conn struct {
 	peer     tiers.NodeID  // that is there, on a listener for nodes
 	visitor  visitor       // of who is there, on a listener that wants to know
 	pipeline pipeline
+	first    firstBatches
 
 	pace pace        // at which answers are taken in
 	rein rein        // of what fails
