@@ -134,10 +134,11 @@ func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok 
 			seg.Epochs = plan.SegmentLineage(o.lineage, seg.Base, seg.End)
 		}
 	}
-	// The sources are as good as their rewrite until a later rewrite has removed tombstones.
+	// Intact sources are as good as their rewrite until a later rewrite has removed tombstones.
+	intact := !slices.ContainsFunc(sources, func(o *finding) bool { return !o.whole })
 	for _, o := range sources {
 		s := o.segment
-		if s.Generation >= later || s.Base < seg.Base || s.End > seg.End || s.CopierEpoch > seg.CopierEpoch || !o.whole && s.Generation > 0 {
+		if intact && s.Generation >= later || s.Base < seg.Base || s.End > seg.End || s.CopierEpoch > seg.CopierEpoch || !o.whole && s.Generation > 0 {
 			return false, nil
 		}
 		if o.whole {

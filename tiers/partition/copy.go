@@ -28,6 +28,10 @@ type uploader struct {
 	waiters   []copyWaiter    // callers of CopyAll
 	repairs   []*repairUpload // precede other uploads
 	gapLogged bool            // a gap in the remote log has been reported
+
+	// missing holds compacted segments whose objects were lost, by base offset. A new upload keeps
+	// their generation, or a rebuild would prefer an older rewrite.
+	missing map[tiers.Offset]tiers.RemoteSegment
 }
 
 func (*uploader) jobBudget() int { return 1 }
@@ -111,6 +115,9 @@ func (up *uploader) plan(s *state) {
 		up.idle = uploadIdle{v.files, v.index, until}
 		up.failBlockedWaiters(s, until)
 		return
+	}
+	if old, ok := up.missing[seg.Base]; ok && old.Gen == seg.Gen && old.End == seg.End {
+		seg = replacing(seg, old)
 	}
 	if !v.files.share() {
 		panic("partition: the loop has no share of the files that its View shows")

@@ -238,6 +238,7 @@ func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why
 		s.retention.fail(s, tiers.E(tiers.StorageFailed, "free segments", s.place, "they stay on disk: %w", errors.Join(why, localErr)))
 		return
 	}
+	s.uploader.noteMissing(row)
 	s.deleter.put(obsoleteSegment{seg: row, reason: reasonGone})
 	s.deleter.hideFromIndex(s, []tiers.RemoteSegment{row})
 }

@@ -169,12 +169,10 @@ func (up *uploader) startRepair(s *state) bool {
 	r := up.repairs[0]
 	up.repairs = up.repairs[1:]
 	seg := tiers.RemoteSegment{
-		ID: s.newID(), Partition: s.id.ID, Gen: s.id.Gen, Base: r.like.Base, End: r.like.End, Epochs: r.like.Epochs, Generation: r.like.Generation,
+		ID: s.newID(), Partition: s.id.ID, Gen: s.id.Gen, Base: r.like.Base, End: r.like.End, Epochs: r.like.Epochs,
 		State: tiers.CopyStarted, MaxTimestamp: r.files.Segment.MaxTimestamp, CopierEpoch: s.id.Epoch, Copier: s.id.Node, CreatedAt: s.now().UTC(),
 	}
-	if after := r.like.CreatedAt.Add(time.Millisecond); seg.CreatedAt.Before(after) {
-		seg.CreatedAt = after // the index prefers the later of two equal segments
-	}
+	seg = replacing(seg, r.like)
 	up.current = &attempt{tokens: r.tokens, fence: s.fence(), seg: seg, lineage: r.lineage, files: s.view.files, cluster: s.cluster, name: s.id.Name, began: s.now(), repair: r}
 	s.todo = append(s.todo, startJob{*up.current})
 	return true
@@ -185,4 +183,24 @@ func (up *uploader) setRepairResult(err error) {
 	if up.current != nil && up.current.repair != nil {
 		up.current.repair.err = err
 	}
+}
+
+// replacing ranks seg directly above old, a damaged copy of the same records.
+func replacing(seg, old tiers.RemoteSegment) tiers.RemoteSegment {
+	seg.Generation = old.Generation
+	if after := old.CreatedAt.Add(time.Millisecond); seg.CreatedAt.Before(after) {
+		seg.CreatedAt = after
+	}
+	return seg
+}
+
+// noteMissing prepares the new upload of a segment whose object was lost.
+func (up *uploader) noteMissing(row tiers.RemoteSegment) {
+	if row.Generation == 0 {
+		return
+	}
+	if up.missing == nil {
+		up.missing = map[tiers.Offset]tiers.RemoteSegment{}
+	}
+	up.missing[row.Base] = row
 }

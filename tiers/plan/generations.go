@@ -22,7 +22,8 @@ func retireReplaced(f RebuildFacts) []Found {
 		}
 	}
 	slices.SortStableFunc(newestFirst, func(a, b *Found) int {
-		return cmp.Or(cmp.Compare(b.Segment.CopierEpoch, a.Segment.CopierEpoch), cmp.Compare(b.Segment.Generation, a.Segment.Generation))
+		return cmp.Or(cmp.Compare(b.Segment.CopierEpoch, a.Segment.CopierEpoch), cmp.Compare(b.Segment.Generation, a.Segment.Generation),
+			b.Segment.CreatedAt.Compare(a.Segment.CreatedAt)) // a repair keeps the generation
 	})
 	var rewritten []Range // disjoint, in offset order
 	for _, s := range newestFirst {

@@ -36,3 +36,15 @@ func TestRebuildChoosesTheNewestGeneration(t *testing.T) {
 		t.Errorf("rebuilt [%d,%d) with gaps %v", r.LogStart, r.LogEnd, r.Gaps)
 	}
 }
+
+func TestRebuildPrefersTheRepairOfARewrite(t *testing.T) {
+	l := lin(1, 0)
+	corrupt, repair := found(remote(1, 0, 9, l), 1, l), found(remote(2, 0, 9, l), 1, l)
+	corrupt.Segment.Generation, corrupt.Segment.CreatedAt = 1, time.Unix(1, 0)
+	repair.Segment.Generation, repair.Segment.CreatedAt = 1, time.Unix(2, 0)
+	for _, j := range Rebuild(RebuildFacts{Partition: repair.Segment.Partition, Found: []Found{corrupt, repair}}).Judged {
+		if (j.Verdict == Keep) != (j.Segment.ID == repair.Segment.ID) {
+			t.Errorf("the segment created at %d: %s", j.Segment.CreatedAt.Unix(), j.Verdict)
+		}
+	}
+}
