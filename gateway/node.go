@@ -162,7 +162,7 @@ func (n *Node) unwind(ctx context.Context) error {
 func (n *Node) Stop(ctx context.Context) error {
 	n.stop.Do(func() {
 		n.draining.Store(true)
-		n.d.Log.Info("stopping", "at most", n.c.DrainTimeout)
+		n.d.Log.Info("stopping", "drain_timeout", n.c.DrainTimeout.String())
 		bounded, cancel := context.WithTimeout(ctx, n.c.DrainTimeout)
 		defer cancel()
 		n.stopped = n.unwind(bounded)

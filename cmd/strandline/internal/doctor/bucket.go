@@ -178,7 +178,7 @@ func unreachable(name, where string, err error) Check {
 	case strings.Contains(err.Error(), "NoCredentials"):
 		return c.fail("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment, or s3.access_key and s3.secret_key, or give the machine a role: there are no keys")
 	case errors.Is(err, remote.ErrNoBucket):
-		return c.fail("create the bucket %s, or correct its name", where)
+		return c.fail("create the bucket %s (serve --create-bucket does), or correct its name", where)
 	case errors.Is(err, remote.ErrDenied):
 		return c.fail("check the keys, and that they may get, put, delete and list below the prefix (s3:GetObject, PutObject, DeleteObject, ListBucket, AbortMultipartUpload, ListBucketMultipartUploads; " +
 			"with SSE-KMS also kms:GenerateDataKey and kms:Decrypt); a bucket policy may require sse= in the URL")
