@@ -132,7 +132,7 @@ func TestProposalsThatAreDone(t *testing.T) {
 // decides as tiered-age does.
 func TestSettingsInExamples(t *testing.T) {
 	text := policyExplainCommand().Example + policyActivateCommand().Example
-	for _, page := range []string{"OPERATIONS.md", "POLICY_AUTHORS.md"} {
+	for _, page := range []string{"RETENTION_POLICIES.md", "POLICY_AUTHORS.md"} {
 		raw, err := os.ReadFile(filepath.Join("..", "..", "docs", page))
 		if err != nil {
 			t.Fatal(err)

@@ -105,11 +105,11 @@ func FuzzTrailer(f *testing.F) {
 
 // TestOperationsCutTheTrailerOff: the command for people who read an object's file.
 func TestOperationsCutTheTrailerOff(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "OPERATIONS.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "RETENTION_POLICIES.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := fmt.Sprintf("head -c -%d FOLDER/objects/OBJECT", trailerSize); !strings.Contains(string(page), want) {
-		t.Errorf("docs/OPERATIONS.md does not say %q", want)
+	if want := fmt.Sprintf("head -c -%d DIR/objects/OBJECT", trailerSize); !strings.Contains(string(page), want) {
+		t.Errorf("docs/RETENTION_POLICIES.md does not say %q", want)
 	}
 }
