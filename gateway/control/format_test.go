@@ -159,6 +159,20 @@ func TestSnapshotKeepsUsers(t *testing.T) {
 	}
 }
 
+func TestSnapshotKeepsDocuments(t *testing.T) {
+	st := sampleState()
+	st.Documents, st.DocumentVersion = []Document{{Kind: "k", Key: "a", Version: 2, Body: []byte{0, 0xff}}}, 3
+	raw, err := encodeSnapshot(st)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, raw := range [][]byte{raw, golden(t, "snapshot-documents-v1", raw)} {
+		if got, err := decodeSnapshot(raw); err != nil || !reflect.DeepEqual(got, st) {
+			t.Errorf("got %+v, %v", got, err)
+		}
+	}
+}
+
 func TestEnvelopeRefusesEveryDamage(t *testing.T) {
 	raw, err := kindSnapshot.seal([]byte(`{"a":"body that compresses body that compresses"}`), true)
 	if err != nil {

@@ -139,6 +139,10 @@ func encodeSnapshot(st State) ([]byte, error) {
 	for _, u := range st.Users {
 		d.Users = append(d.Users, userDoc{u.Name, keysDoc(u.SHA256), keysDoc(u.SHA512), u.CreatedAt.UnixMilli(), u.ChangedAt.UnixMilli()})
 	}
+	d.DocumentVersion = st.DocumentVersion
+	for _, doc := range st.Documents {
+		d.Documents = append(d.Documents, documentDoc(doc))
+	}
 	body, err := json.Marshal(d)
 	if err != nil {
 		return nil, fmt.Errorf("encode snapshot: %w", err)
@@ -178,6 +182,10 @@ func decodeSnapshot(raw []byte) (State, error) {
 			Name: u.Name, SHA256: Keys(u.SHA256), SHA512: Keys(u.SHA512), CreatedAt: time.UnixMilli(u.CreatedAt).UTC(), ChangedAt: time.UnixMilli(u.ChangedAt).UTC(),
 		})
 	}
+	st.DocumentVersion = d.DocumentVersion
+	for _, doc := range d.Documents {
+		st.Documents = append(st.Documents, Document(doc))
+	}
 	return st, st.Valid()
 }
 
@@ -210,6 +218,9 @@ type snapshotDoc struct {
 	Groups       []groupDoc        `json:"groups,omitempty"`
 	Users        []userDoc         `json:"users,omitempty"`
 	Secret       []byte            `json:"secret,omitempty"`
+
+	Documents       []documentDoc `json:"documents,omitempty"`
+	DocumentVersion int64         `json:"document_version,omitempty"`
 }
 
 type topicDoc struct {

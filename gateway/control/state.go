@@ -18,6 +18,7 @@ func (st *State) Sort() {
 	slices.SortFunc(st.Offsets, CompareOffsets)
 	slices.SortFunc(st.Groups, func(a, b Group) int { return strings.Compare(a.ID, b.ID) })
 	slices.SortFunc(st.Users, func(a, b User) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(st.Documents, compareDocuments)
 }
 
 // CompareOffsets orders by group, partition and gen.
@@ -41,6 +42,10 @@ func (st State) Clone() State {
 	}
 	for _, u := range st.Users {
 		out.Users = append(out.Users, u.Clone())
+	}
+	out.Documents = nil
+	for _, d := range st.Documents {
+		out.Documents = append(out.Documents, d.Clone())
 	}
 	return out
 }
@@ -88,7 +93,7 @@ func (st State) valid() error {
 	if err := st.validGroups(); err != nil {
 		return err
 	}
-	if err := st.validUsers(); err != nil {
+	if err := cmp.Or(st.validUsers(), st.validDocuments()); err != nil {
 		return err
 	}
 	return st.validOffsets(topics)

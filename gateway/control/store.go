@@ -155,6 +155,9 @@ type State struct {
 	Groups       []Group               // by id
 	Users        []User                // by name
 	Secret       []byte                // of the cluster; nil: the store that loads this keeps its own
+
+	Documents       []Document // by kind and key
+	DocumentVersion int64      // see DocumentStore.DocumentVersion
 }
 
 // Store is one engine of the control plane. gateway/control/controltest is what

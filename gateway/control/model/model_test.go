@@ -23,3 +23,9 @@ func TestSealConformance(t *testing.T) {
 		return model.New(model.Options{Now: o.Now, Rand: o.Rand})
 	}})
 }
+
+func TestDocumentConformance(t *testing.T) {
+	controltest.RunDocuments(t, controltest.Engine{Open: func(_ testing.TB, o controltest.Options) control.Store {
+		return model.New(model.Options{Now: o.Now, Rand: o.Rand})
+	}})
+}

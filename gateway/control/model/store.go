@@ -47,6 +47,9 @@ type Store struct {
 	secret   []byte
 	wal      walIndex
 	changes  []control.Change // after floor, in order
+
+	documents       map[documentKey]control.Document
+	documentVersion int64
 }
 
 type offsetKey struct {
@@ -81,6 +84,8 @@ func New(o Options) *Store {
 		offsets:  map[offsetKey]control.OffsetCommit{},
 		groups:   map[string]control.Group{},
 		users:    map[string]control.User{},
+
+		documents: map[documentKey]control.Document{},
 	}
 }
 
@@ -186,6 +191,8 @@ func (s *Store) Dump(ctx context.Context) (out control.State, err error) {
 			Groups:   slices.Collect(maps.Values(s.groups)),
 			Users:    slices.Collect(maps.Values(s.users)),
 			Secret:   s.secret,
+
+			Documents: slices.Collect(maps.Values(s.documents)), DocumentVersion: s.documentVersion,
 		}
 		out = st.Normal()
 		return nil
@@ -221,6 +228,10 @@ func (s *Store) Load(ctx context.Context, st control.State) error {
 		for _, u := range st.Users {
 			s.users[u.Name] = u
 		}
+		for _, d := range st.Documents {
+			s.documents[documentKey{d.Kind, d.Key}] = d
+		}
+		s.documentVersion = max(s.documentVersion, st.DocumentVersion)
 		if st.Secret != nil {
 			s.secret = st.Secret
 		}

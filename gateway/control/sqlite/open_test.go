@@ -82,7 +82,7 @@ func TestOpenRefuses(t *testing.T) {
 	}{
 		"a newer format": {
 			"UPDATE meta SET value = 99 WHERE key = 'version'; UPDATE meta SET value = 98 WHERE key = 'min_reader'", nil,
-			tiers.UnsupportedVersion, "format 99, which needs a binary that knows format 98; this one knows 7",
+			tiers.UnsupportedVersion, "format 99, which needs a binary that knows format 98; this one knows 8",
 		},
 		"another program's database": {"PRAGMA application_id = 7", nil, tiers.InvalidConfig, "not a control plane"},
 		"a file that is no database": {"", garbage, tiers.StorageFailed, "strandline rebuild"},
@@ -235,7 +235,7 @@ func TestVersion1IsBroughtUpToDate(t *testing.T) {
 		t.Fatal(err)
 	}
 	// What version 1 raised is in the row alone.
-	alter(t, fs, "ALTER TABLE partitions DROP COLUMN first_epoch; ALTER TABLE partitions DROP COLUMN replicas; ALTER TABLE partitions DROP COLUMN in_sync; ALTER TABLE nodes DROP COLUMN info; DROP TABLE groups; DROP TABLE users; DROP TABLE slots; DROP TABLE wal; ALTER TABLE partitions DROP COLUMN seal; ALTER TABLE segments DROP COLUMN generation; DELETE FROM meta WHERE key = 'secret'; UPDATE partitions SET log_start = 5 WHERE idx = 1; UPDATE meta SET value = 1 WHERE key IN ('version', 'min_reader')")
+	alter(t, fs, "ALTER TABLE partitions DROP COLUMN first_epoch; ALTER TABLE partitions DROP COLUMN replicas; ALTER TABLE partitions DROP COLUMN in_sync; ALTER TABLE nodes DROP COLUMN info; DROP TABLE groups; DROP TABLE users; DROP TABLE slots; DROP TABLE wal; DROP TABLE documents; ALTER TABLE partitions DROP COLUMN seal; ALTER TABLE segments DROP COLUMN generation; DELETE FROM meta WHERE key = 'secret'; UPDATE partitions SET log_start = 5 WHERE idx = 1; UPDATE meta SET value = 1 WHERE key IN ('version', 'min_reader')")
 	if s, err = Open(fs, testPath, Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -293,7 +293,7 @@ func TestGoldenSchema(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(tables) != 15 {
+	if len(tables) != 16 {
 		t.Errorf("%d tables and indexes", len(tables))
 	}
 	for _, sql := range tables {

@@ -43,6 +43,8 @@ func migrations() []migration {
 		{version: 6, minReader: 6, sql: schema6},
 		// Partitions can be object-first. An older binary would append to a sealed log.
 		{version: 7, minReader: 7, sql: schema7},
+		// An older binary would omit documents from its snapshots.
+		{version: 8, minReader: 8, sql: schema8},
 	}
 }
 
@@ -168,6 +170,16 @@ CREATE TABLE wal (
 	seq        INTEGER PRIMARY KEY,
 	checkpoint INTEGER NOT NULL,
 	body       BLOB NOT NULL
+) STRICT;
+`
+
+const schema8 = `
+CREATE TABLE documents (
+	kind    TEXT NOT NULL,
+	key     TEXT NOT NULL,
+	version INTEGER NOT NULL,
+	body    BLOB NOT NULL,
+	PRIMARY KEY (kind, key)
 ) STRICT;
 `
 

@@ -64,3 +64,5 @@ func TestSQLiteAgainstModel(t *testing.T) {
 }
 
 func TestSealConformance(t *testing.T) { controltest.RunSeal(t, engine(onMem)) }
+
+func TestDocumentConformance(t *testing.T) { controltest.RunDocuments(t, engine(onMem)) }

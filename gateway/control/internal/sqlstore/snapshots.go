@@ -75,6 +75,9 @@ func ReadState(t Tx) (st control.State, err error) {
 	if st.Users, err = readUsers(tx); err != nil {
 		return st, err
 	}
+	if err = dumpDocuments(tx, &st); err != nil {
+		return st, err
+	}
 	st.Secret, err = readSecret(tx)
 	return st, err
 }
@@ -140,6 +143,9 @@ func load(tx txn, st control.State) error {
 		if err := insertUser(tx, u); err != nil {
 			return err
 		}
+	}
+	if err := loadDocuments(tx, st); err != nil {
+		return err
 	}
 	if st.Secret != nil {
 		return setSecret(tx, st.Secret)
