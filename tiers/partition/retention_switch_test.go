@@ -189,6 +189,10 @@ func TestReport012EnableOnALiveTopic(t *testing.T) {
 	for range 3 {
 		d.runAll()
 		_ = d.retain() // leftovers of the copies cannot be removed
+		// The evictor checks the bucket again, which would hide a wrong decision.
+		if to := d.s.retention.localPass(d.s, clock).DropBefore; to != 0 {
+			t.Fatalf("retention would evict up to %d before any upload", to)
+		}
 		clock = clock.Add(10 * time.Minute)
 		d.step((*state).onTick)
 	}
