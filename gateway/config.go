@@ -25,6 +25,7 @@ type Config struct {
 	S3       S3Config
 	Kafka    KafkaConfig
 	Admin    AdminConfig
+	ACLs     ACLConfig
 	Topics   TopicsConfig
 	Groups   groups.Limits
 	Policies PoliciesConfig
@@ -78,6 +79,10 @@ type KafkaConfig struct {
 type AdminConfig struct {
 	Listen      string
 	AllowRemote bool
+
+	TokenFile         string // if empty, requests need no token
+	CertFile, KeyFile string // if empty, the listener serves plain HTTP
+	ProbesListen      string // if empty, there is no probes listener
 }
 
 // TopicsConfig says how topics are made.
@@ -157,7 +162,7 @@ const redacted = "(secret)"
 
 // settings binds every key to c, in the order of the reference.
 func (c *Config) settings() []setting {
-	return slices.Concat(c.nodeSettings(), c.disklessSettings(), c.costSettings(), c.listenerSettings(), c.groupSettings(), c.policySettings(), c.topicSettings())
+	return slices.Concat(c.nodeSettings(), c.disklessSettings(), c.costSettings(), c.listenerSettings(), c.accessSettings(), c.groupSettings(), c.policySettings(), c.topicSettings())
 }
 
 func (c *Config) nodeSettings() []setting {
@@ -213,7 +218,7 @@ func (c *Config) listenerSettings() []setting {
 		duration("kafka.idle_timeout", &k.IdleTimeout, time.Second, 24*time.Hour, "A connection without a request for this long is closed, Kafka's connections.max.idle.ms."),
 		duration("kafka.session_lifetime", &k.SessionLifetime, 0, 30*24*time.Hour, "How long clients go on after they have authenticated. Then those that can do so again, without a new connection, and others are disconnected. Kafka's connections.max.reauth.ms. 0: as long as they are connected."),
 		text("admin.listen", &c.Admin.Listen, "Address of the admin interface: health, metrics, /v1. Port 0 takes a free one."),
-		boolean("admin.allow_remote", &c.Admin.AllowRemote, "Allow admin.listen to be reachable from other machines. It has no authentication: anybody there may delete topics."),
+		boolean("admin.allow_remote", &c.Admin.AllowRemote, "Allow admin.listen to be reachable from other machines without admin.token_file. Every caller then has full access."),
 	}...)
 }
 

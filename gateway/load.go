@@ -95,7 +95,7 @@ func (l *Loaded) loadEnviron(environ []string, keys map[string]setting) (errs []
 	}
 	for _, e := range environ {
 		name, value, _ := strings.Cut(e, "=")
-		if !strings.HasPrefix(name, envPrefix) || strings.HasPrefix(name, envPrefix+"TEST_") || name == envPrefix+"CONFIG" || name == envPrefix+"ADMIN" {
+		if !strings.HasPrefix(name, envPrefix) || strings.HasPrefix(name, envPrefix+"TEST_") || name == envPrefix+"CONFIG" || isClientVariable(name) {
 			continue
 		}
 		s, ok := names[name]

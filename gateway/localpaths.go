@@ -26,7 +26,12 @@ func (l *Loaded) resolvePaths() error {
 	for _, p := range []struct {
 		key, scheme string
 		value       *string
-	}{{"data_dir", "", &l.DataDir}, {"cache.dir", "", &l.CacheDir}, {"bucket", "dir:", &l.Bucket}} {
+	}{
+		{"data_dir", "", &l.DataDir}, {"cache.dir", "", &l.CacheDir}, {"bucket", "dir:", &l.Bucket},
+		{"admin.token_file", "", &l.Admin.TokenFile},
+		{"admin.tls.cert_file", "", &l.Admin.CertFile},
+		{"admin.tls.key_file", "", &l.Admin.KeyFile},
+	} {
 		path, ok := strings.CutPrefix(*p.value, p.scheme)
 		if !ok || path == "" || filepath.IsAbs(path) {
 			continue

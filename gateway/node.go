@@ -83,6 +83,7 @@ type Node struct {
 	users    *users.Directory
 	kafka    *kafka.Server
 	admin    *admin.Server
+	access   accessState
 
 	replaces  string // PutID of the claim that auto_rebuild found vacant
 	leaseLost chan error
@@ -106,7 +107,7 @@ func Start(ctx context.Context, c Config, d Deps) (*Node, error) {
 	n := &Node{c: c, d: d.withDefaults()}
 	for _, step := range []func(context.Context) error{
 		n.prepareBucket, n.openDisk, n.openBucket, n.checkNewcomer, n.openStore, n.checkRemoteRows, n.takeClaim,
-		n.openSession, n.openPolicies, n.openBroker, n.openGroups, n.openUsers, n.openAdmin, n.settle, n.openKafka,
+		n.openSession, n.openPolicies, n.openBroker, n.openGroups, n.openUsers, n.openAccess, n.openAdmin, n.settle, n.openKafka,
 	} {
 		if err := step(ctx); err != nil {
 			n.draining.Store(true)
@@ -204,7 +205,7 @@ func (n *Node) KafkaAddrs() map[string]string {
 
 // Reload reads certificates that have changed. What is wrong with new ones is logged,
 // and the old ones stay.
-func (n *Node) Reload() error { return n.kafka.Reload() }
+func (n *Node) Reload() error { return errors.Join(n.kafka.Reload(), n.reloadAdminCertificate()) }
 
 // AdminAddr is the address of the admin interface.
 func (n *Node) AdminAddr() string { return n.admin.Addr() }
@@ -221,5 +222,7 @@ func NewLogger(c Config, w io.Writer) hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{
 		Name: "strandline", Level: hclog.LevelFromString(c.LogLevel), JSONFormat: c.LogFormat == "json", Output: w,
 		TimeFn: func() time.Time { return time.Now().UTC() },
+
+		IndependentLevels: true, SubloggerHook: keepAuditEvents,
 	})
 }

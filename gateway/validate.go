@@ -47,6 +47,7 @@ func (c *Config) Validate() error {
 		c.checkBucket(),
 		c.checkKafkaListeners(),
 		c.checkAdminListener(),
+		c.checkAccess(),
 		c.checkPorts(),
 		c.checkPolicies(),
 		c.checkTopicDefaults(),
@@ -208,15 +209,15 @@ func (c *Config) checkKafkaListeners() error {
 
 func (c *Config) checkAdminListener() error {
 	host, _, err := splitAddress("admin.listen", c.Admin.Listen)
-	if err == nil && !isLoopback(host) && !c.Admin.AllowRemote {
+	if err == nil && !isLoopback(host) && !c.Admin.AllowRemote && c.Admin.TokenFile == "" {
 		err = fmt.Errorf("admin.listen %s can be reached from other machines and has no authentication: anybody there could delete topics; "+
-			"listen on 127.0.0.1, or set admin.allow_remote if the network is trusted", c.Admin.Listen)
+			"listen on 127.0.0.1, set admin.token_file, or set admin.allow_remote if the network is trusted", c.Admin.Listen)
 	}
 	return err
 }
 
 func (c *Config) checkPorts() error {
-	taken := [][2]string{{"admin.listen", c.Admin.Listen}} // keys and addresses
+	taken := [][2]string{{"admin.listen", c.Admin.Listen}, {"admin.probes_listen", c.Admin.ProbesListen}} // keys and addresses
 	for _, l := range c.Kafka.Opened() {
 		host, port, _ := splitAddress("", l.Listen) // that they parse is checked elsewhere
 		for _, t := range taken {

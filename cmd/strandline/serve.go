@@ -128,7 +128,7 @@ func untilNextSignal(ctx context.Context) (context.Context, func()) {
 // node without any ends with its terminal, as other programs do.
 func reloadOnHangUp(ctx context.Context, l *gateway.Loaded, node *gateway.Node) error {
 	hangUps := make(chan os.Signal, 1)
-	if slices.ContainsFunc(l.Kafka.Opened(), func(k gateway.OpenListener) bool { return k.Certificate() != nil }) {
+	if l.Admin.CertFile != "" || l.Admin.TokenFile != "" || slices.ContainsFunc(l.Kafka.Opened(), func(k gateway.OpenListener) bool { return k.Certificate() != nil }) {
 		signal.Notify(hangUps, syscall.SIGHUP)
 		defer signal.Stop(hangUps)
 	}

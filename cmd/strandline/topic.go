@@ -28,7 +28,7 @@ type adminFlags struct {
 }
 
 func (a *adminFlags) addAddress(c *cobra.Command) {
-	c.Flags().StringVar(&a.address, "admin", cmp.Or(os.Getenv(adminVariable), defaultAdmin), "admin address of the node; "+adminVariable+" does the same")
+	c.Flags().StringVar(&a.address, "admin", cmp.Or(os.Getenv(adminVariable), defaultAdmin), "admin address of the node; "+adminVariable+" does the same, and "+client.TokenVariable+" supplies the token")
 }
 
 func (a *adminFlags) add(c *cobra.Command) {
@@ -36,7 +36,7 @@ func (a *adminFlags) add(c *cobra.Command) {
 	c.Flags().BoolVar(&a.json, "json", false, "print JSON")
 }
 
-func (a *adminFlags) client() *client.Client { return client.New(a.address, nil) }
+func (a *adminFlags) client() *client.Client { return client.FromEnvironment(a.address) }
 
 func topicCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "topic", Short: "Create, list, describe, configure, copy, trim and delete topics of a running node"}

@@ -12,10 +12,12 @@ package admin
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +28,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/tiers"
@@ -60,6 +63,11 @@ type Options struct {
 	Pool     *partition.Pool    // of the broker's jobs; nil: somebody else's
 	Unready  func() string      // why the node does not serve, empty: it does; nil: it always does
 	Log      hclog.Logger
+
+	Authorizer   *access.Authorizer // nil allows everything
+	TLS          *tls.Config        // nil serves plain HTTP
+	ProbesListen string             // optional host:port for probes and metrics, without TLS or tokens
+
 	// Bind opens the listener on an address, host:port. Nil: a port of this machine.
 	Bind func(ctx context.Context, address string) (net.Listener, error)
 }
@@ -69,7 +77,8 @@ type Server struct {
 	o        Options
 	handler  http.Handler
 	listener net.Listener
-	http     *http.Server
+	probes   net.Listener
+	servers  []*http.Server
 	started  startup
 	room     *semaphore.Weighted // of records on their way in and out, in bytes
 	bodies   *semaphore.Weighted // of requests with records that are here in part, in bytes
@@ -84,6 +93,9 @@ func New(o Options) *Server {
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
+	if o.Authorizer == nil {
+		o.Authorizer = access.AllowAll(o.Log)
+	}
 	if o.Unready == nil {
 		o.Unready = func() string { return "" }
 	}
@@ -97,31 +109,55 @@ func New(o Options) *Server {
 	}
 	s := &Server{o: o, room: semaphore.NewWeighted(roomForRecords), bodies: semaphore.NewWeighted(roomForBodies)}
 	s.life, s.endLife = context.WithCancel(context.Background())
-	s.handler = s.routes()
+	s.handler = s.apiHandler()
 	return s
 }
 
-// Start listens and serves until Shutdown.
+// Start opens the listeners and serves until Shutdown.
 func (s *Server) Start(ctx context.Context) error {
+	const remedy = "%w (change %s, or stop the process that uses the port)"
 	ln, err := s.o.Bind(ctx, s.o.Listen)
 	if err != nil {
-		return tiers.E(tiers.Other, "listen for operators", s.o.Listen, "%w (change admin.listen, or stop what uses the port)", err)
+		return tiers.E(tiers.Other, "open admin listener", s.o.Listen, remedy, err, "admin.listen")
+	}
+	if s.o.ProbesListen != "" {
+		if s.probes, err = s.o.Bind(ctx, s.o.ProbesListen); err != nil {
+			return errors.Join(tiers.E(tiers.Other, "open probes listener", s.o.ProbesListen, remedy, err, "admin.probes_listen"), ln.Close())
+		}
+		s.serveOn(s.probes, s.probesHandler())
+		s.o.Log.Info("serving probes and metrics", "address", s.ProbesAddr())
+	}
+	if s.o.TLS != nil {
+		ln = tls.NewListener(ln, s.o.TLS)
 	}
 	s.listener = ln
-	s.http = &http.Server{
-		Handler:           s.handler,
+	s.serveOn(ln, s.handler)
+	return nil
+}
+
+func (s *Server) serveOn(ln net.Listener, h http.Handler) {
+	server := &http.Server{
+		Handler:           h,
 		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       readTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeader,
 		ErrorLog:          s.o.Log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 	}
+	s.servers = append(s.servers, server)
 	s.tasks.Go(func() {
-		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-			s.o.Log.Error("the admin interface has ended", "err", err)
+		if err := server.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
+			s.o.Log.Error("HTTP listener failed", "address", ln.Addr().String(), "err", err)
 		}
 	})
-	return nil
+}
+
+// ProbesAddr returns the address of the probes listener, or "" if there is none.
+func (s *Server) ProbesAddr() string {
+	if s.probes == nil {
+		return ""
+	}
+	return s.probes.Addr().String()
 }
 
 // Addr is the address that is listened on, once Start has returned.
@@ -134,12 +170,12 @@ func (s *Server) Handler() http.Handler { return s.handler }
 // others. Copies in the background end.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.endLife()
-	var err error
-	if s.http != nil {
-		if err = s.http.Shutdown(ctx); err != nil {
-			err = errors.Join(fmt.Errorf("requests to the admin interface were cut off: %w", err), s.http.Close())
+	var errs []error
+	for _, server := range slices.Backward(s.servers) {
+		if err := server.Shutdown(ctx); err != nil {
+			errs = append(errs, fmt.Errorf("admin API requests were interrupted: %w", err), server.Close())
 		}
 	}
 	s.tasks.Wait()
-	return err
+	return errors.Join(errs...)
 }

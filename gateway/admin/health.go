@@ -9,6 +9,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/internal/access"
 )
 
 // startup remembers that every partition was tried once: later topics do not
@@ -29,13 +30,13 @@ func (*Server) livez(w http.ResponseWriter, _ *http.Request) error {
 }
 
 // startupz answers once the partitions that were there at the start were opened.
-func (s *Server) startupz(w http.ResponseWriter, _ *http.Request) error {
+func (s *Server) startupz(w http.ResponseWriter, r *http.Request) error {
 	h := s.o.Broker.Health()
 	var reasons []string
 	if !s.started.over(h) {
 		reasons = append(reasons, opening(h))
 	}
-	return writeHealth(w, reasons, nil)
+	return writeHealth(w, r, reasons, nil)
 }
 
 func opening(h broker.Health) string {
@@ -43,7 +44,7 @@ func opening(h broker.Health) string {
 }
 
 // readyz says whether clients should be sent here.
-func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
+func (s *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 	h := s.o.Broker.Health()
 	var reasons []string
 	if why := s.o.Unready(); why != "" {
@@ -59,7 +60,7 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
 	if !s.started.over(h) {
 		reasons = append(reasons, opening(h))
 	}
-	return writeHealth(w, reasons, append(warnings(h), damageWarnings(s.o.Broker.Damage())...))
+	return writeHealth(w, r, reasons, append(warnings(h), damageWarnings(s.o.Broker.Damage())...))
 }
 
 // warnings are what is wrong without a reason to take all clients away.
@@ -122,7 +123,14 @@ func held(h broker.Health) string {
 	return b.String()
 }
 
-func writeHealth(w http.ResponseWriter, reasons, warnings []string) error {
+// writeHealth omits the details for callers without a token: they name topics, paths and buckets.
+func writeHealth(w http.ResponseWriter, r *http.Request, reasons, warnings []string) error {
+	if !stateOf(r).grant.Scope.Includes(access.ScopeRead) {
+		warnings = nil
+		if len(reasons) > 0 {
+			reasons = []string{"details require a token"}
+		}
+	}
 	h := client.Health{Status: "ok", Reasons: []string{}, Warnings: []string{}}
 	h.Warnings = append(h.Warnings, warnings...)
 	if len(reasons) == 0 {

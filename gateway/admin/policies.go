@@ -17,6 +17,19 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
+// Response bodies that package client unwraps.
+type (
+	policyList struct {
+		Policies []client.PolicyModule `json:"policies"`
+	}
+	decisionList struct {
+		Decisions []client.PolicyDecision `json:"decisions"`
+	}
+	proposalList struct {
+		Segments []client.Proposal `json:"segments"`
+	}
+)
+
 // pushPolicy takes a module as it is, with its signature in the query.
 func (s *Server) pushPolicy(w http.ResponseWriter, r *http.Request) error {
 	module, err := readModule(r)
@@ -28,6 +41,7 @@ func (s *Server) pushPolicy(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	auditRequest(r, map[string]string{"name": m.Manifest.Name, "digest": m.Digest})
 	return writeJSON(w, http.StatusCreated, s.moduleOf(m))
 }
 
@@ -64,7 +78,7 @@ func (s *Server) listPolicies(w http.ResponseWriter, r *http.Request) error {
 	for _, m := range all {
 		out = append(out, s.moduleOf(m))
 	}
-	return writeJSON(w, http.StatusOK, map[string]any{"policies": out})
+	return writeJSON(w, http.StatusOK, policyList{out})
 }
 
 func (s *Server) moduleOf(m policies.Module) client.PolicyModule {
@@ -128,7 +142,7 @@ func (s *Server) policyJournal(w http.ResponseWriter, r *http.Request) error {
 		}
 		out = append(out, d)
 	}
-	return writeJSON(w, http.StatusOK, map[string]any{"decisions": out})
+	return writeJSON(w, http.StatusOK, decisionList{out})
 }
 
 func (s *Server) replay(ctx context.Context, e policies.Entry) string {
@@ -274,5 +288,5 @@ func writeProposals(w http.ResponseWriter, r *http.Request, o *partition.Owner, 
 			Action: x.Action.String(), Reason: x.Why, Arg: x.Arg, Rule: string(x.Rule), Because: x.Rule.Words(),
 		})
 	}
-	return writeJSON(w, http.StatusOK, map[string]any{"segments": out})
+	return writeJSON(w, http.StatusOK, proposalList{out})
 }

@@ -1,249 +1,184 @@
 package admin
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
-	"mime"
-	"net"
 	"net/http"
-	"net/netip"
-	"path"
+	"slices"
 	"strings"
-	"time"
-	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/policies"
-	"github.com/strandline-io/strandline/tiers"
 )
 
-// handler answers a request or says what went wrong.
+// handler writes a response or returns an error, which becomes a problem response.
 type handler func(w http.ResponseWriter, r *http.Request) error
 
-func (s *Server) routes() http.Handler {
-	mux := http.NewServeMux()
-	for pattern, h := range map[string]handler{
-		"GET /livez":    s.livez,
-		"GET /readyz":   s.readyz,
-		"GET /startupz": s.startupz,
-
-		"POST /v1/topics/{topic}/partitions/{partition}/poll":       s.pollPartition,
-		"GET /v1/topics/{topic}/partitions/{partition}/progress":    s.getProgress,
-		"POST /v1/topics/{topic}/partitions/{partition}/progress":   s.setProgress,
-		"DELETE /v1/topics/{topic}/partitions/{partition}/progress": s.forgetProgress,
-
-		"GET /v1/cluster":                  s.getCluster,
-		"GET /v1/cost":                     s.getCost,
-		"GET /v1/limits":                   s.getLimits,
-		"PATCH /v1/limits":                 s.patchLimits,
-		"GET /v1/config":                   s.getConfig,
-		"GET /v1/topics":                   s.listTopics,
-		"POST /v1/topics":                  s.createTopic,
-		"GET /v1/topics/{topic}":           s.getTopic,
-		"DELETE /v1/topics/{topic}":        s.deleteTopic,
-		"GET /v1/topics/{topic}/configs":   s.getConfigs,
-		"PATCH /v1/topics/{topic}/configs": s.patchConfigs,
-		"POST /v1/topics/{topic}/purge":    s.purgeTopic,
-		"GET /v1/topics/{topic}/switch":    s.getSwitch,
-		"POST /v1/topics/{topic}/switch":   s.switchTopic,
-
-		"GET /v1/topics/{topic}/partitions/{partition}/segments": s.listSegments,
-		"POST /v1/topics/{topic}/partitions/{partition}/roll":    s.rollPartition,
-		"POST /v1/topics/{topic}/partitions/{partition}/copy":    s.copyPartition,
-		"POST /v1/topics/{topic}/partitions/{partition}/reopen":  s.reopenPartition,
-		"POST /v1/topics/{topic}/partitions/{partition}/verify":  s.verifyPartition,
-
-		"POST /v1/topics/{topic}/partitions/{partition}/compact":   s.compactPartition,
-		"GET /v1/topics/{topic}/partitions/{partition}/compaction": s.getCompaction,
-		"POST /v1/topics/{topic}/compaction/rollback":              s.rollbackCompaction,
-
-		"GET /v1/groups":                    s.listGroups,
-		"GET /v1/groups/{group}":            s.getGroup,
-		"DELETE /v1/groups/{group}":         s.deleteGroup,
-		"POST /v1/groups/{group}/reset":     s.resetGroup,
-		"DELETE /v1/groups/{group}/offsets": s.deleteOffsets,
-
-		"GET /v1/users":                 s.listUsers,
-		"POST /v1/users":                s.createUser,
-		"PUT /v1/users/{user}/password": s.setPassword,
-		"DELETE /v1/users/{user}":       s.deleteUser,
-
-		"GET /v1/policies":                                     s.listPolicies,
-		"GET /v1/policies/journal":                             s.policyJournal,
-		"DELETE /v1/policies/{policy}":                         s.deletePolicy,
-		"GET /v1/topics/{topic}/policy":                        s.getPolicy,
-		"POST /v1/topics/{topic}/policy/rollback":              s.rollbackPolicy,
-		"GET /v1/topics/{topic}/partitions/{partition}/policy": s.explainPolicy,
-
-		"GET /v1/sweep":  s.lastSweep,
-		"POST /v1/sweep": s.sweepBucket,
-		"POST /v1/topics/{topic}/partitions/{partition}/trim":   s.trimPartition,
-		"POST /v1/topics/{topic}/partitions/{partition}/retain": s.retainPartition,
-	} {
-		mux.Handle(pattern, s.answering(h, maxBody))
-	}
-	for pattern, h := range map[string]handler{
-		"POST /v1/topics/{topic}/produce":                        s.produceToTopic,
-		"POST /v1/topics/{topic}/partitions/{partition}/produce": s.produceToPartition,
-	} {
-		mux.Handle(pattern, s.answering(h, maxRecords))
-	}
-	for pattern, h := range map[string]handler{
-		"POST /v1/policies": s.pushPolicy,
-		"POST /v1/topics/{topic}/partitions/{partition}/policy":             s.explainModule,
-		"POST /v1/topics/{topic}/partitions/{partition}/compaction/explain": s.explainCompaction,
-	} {
-		mux.Handle(pattern, s.answering(h, policies.MaxModule))
-	}
-	metrics := promhttp.HandlerFor(s.o.Gatherer, promhttp.HandlerOpts{})
-	mux.Handle("GET /metrics", metrics)
-	return s.guard(mux)
+// route is the single source for an operation's routing, authorization, auditing and OpenAPI entry.
+type route struct {
+	pattern   string // ServeMux pattern, optionally followed by ?NAME&NAME=TYPE for query parameters
+	scope     access.Scope
+	handle    handler
+	summary   string // unique; the OpenAPI operation ID is derived from it
+	request   any    // nil, a mediaType or a value of the JSON body's type, possibly in an optional
+	responses responses
 }
 
-// answering turns the error of a handler into a problem. Bodies have most bytes.
-func (s *Server) answering(h handler, most int64) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.Body = http.MaxBytesReader(w, r.Body, most)
-		if err := h(w, r); err != nil {
-			s.fail(w, r, err)
-		}
-	})
+type (
+	responses map[int]any        // bodies by status, in the form of route.request
+	mediaType string             // a body that is not JSON
+	optional  struct{ body any } // a request body that may be omitted
+)
+
+const (
+	wasmModule mediaType = "application/wasm"
+
+	topicPath     = "/v1/topics/{topic}"
+	partitionPath = topicPath + "/partitions/{partition}"
+
+	scopePublic, scopeRead, scopeData, scopeAdmin = access.ScopePublic, access.ScopeRead, access.ScopeData, access.ScopeAdmin
+)
+
+func returns(body any) responses { return responses{http.StatusOK: body} }
+func noContent() responses       { return responses{http.StatusNoContent: nil} }
+
+func (s *Server) routes() []route {
+	return slices.Concat(s.probeRoutes(), s.nodeRoutes(), s.topicRoutes(), s.recordRoutes(), s.groupRoutes(), s.userRoutes(), s.policyRoutes())
 }
 
-// guard refuses what must not reach a handler, and words the refusals of the mux.
-func (s *Server) guard(mux *http.ServeMux) http.Handler {
-	cross := http.NewCrossOriginProtection()
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("X-Content-Type-Options", "nosniff")
-		w.Header().Set("Cache-Control", "no-store")
-		switch err := cross.Check(r); {
-		case err != nil:
-			writeProblem(w, http.StatusForbidden, "forbidden", "a page of another site made this request: "+err.Error())
-		case s.onLoopback() && !isLocalName(r.Host):
-			writeProblem(w, http.StatusForbidden, "forbidden",
-				fmt.Sprintf("the host name %q is not one of this machine: use localhost or an address", r.Host))
-		case path.Clean(r.URL.Path) != r.URL.Path:
-			writeProblem(w, http.StatusBadRequest, "bad path", fmt.Sprintf("the path %q has empty or dotted parts", r.URL.Path))
-		default:
-			serve(mux, w, r)
-		}
-	})
+// probeRoutes are also served on the probes listener.
+func (s *Server) probeRoutes() []route {
+	health := responses{200: client.Health{}, 503: client.Health{}}
+	return []route{
+		{"GET /livez", scopePublic, s.livez, "Check liveness", nil, returns(client.Health{})},
+		{"GET /readyz", scopePublic, s.readyz, "Check readiness", nil, health},
+		{"GET /startupz", scopePublic, s.startupz, "Check startup", nil, health},
+		{"GET /metrics", scopeRead, s.getMetrics, "Get metrics", nil, returns(mediaType("text/plain"))},
+	}
 }
 
-// onLoopback reports whether only this machine reaches the listener. A handler
-// without one counts as such.
-func (s *Server) onLoopback() bool {
-	if s.listener == nil {
-		return true
+func (s *Server) nodeRoutes() []route {
+	return []route{
+		{"GET /v1/openapi.json", scopePublic, s.getOpenAPI, "Get OpenAPI document", nil, returns(object{})},
+		{"GET /v1/identity", scopePublic, s.getIdentity, "Get caller identity", nil, returns(client.Identity{})},
+		{"GET /v1/cluster", scopeRead, s.getCluster, "Describe cluster", nil, returns(client.Cluster{})},
+		{"GET /v1/config", scopeRead, s.getConfig, "Get node settings", nil, returns(client.NodeConfig{})},
+		{"GET /v1/cost", scopeRead, s.getCost, "Get bucket cost", nil, returns(client.Cost{})},
+		{"GET /v1/limits", scopeRead, s.getLimits, "Get bucket limits", nil, returns(client.Limits{})},
+		{"PATCH /v1/limits", scopeAdmin, s.patchLimits, "Change bucket limits", client.LimitChanges{}, returns(client.Limits{})},
+		{"GET /v1/sweep", scopeRead, s.lastSweep, "Get last sweep", nil, returns(client.Sweep{})},
+		{"POST /v1/sweep?dry_run=boolean&all=boolean", scopeAdmin, s.sweepBucket, "Sweep bucket", nil, returns(client.Sweep{})},
 	}
-	addr, err := netip.ParseAddrPort(s.listener.Addr().String())
-	return err == nil && addr.Addr().Unmap().IsLoopback()
 }
 
-// isLocalName keeps a site from reaching a node on loopback by pointing its own
-// name at 127.0.0.1 (DNS rebinding): only localhost and addresses will do.
-func isLocalName(hostport string) bool {
-	host, _, err := net.SplitHostPort(hostport)
-	if err != nil {
-		host = strings.Trim(hostport, "[]")
+func (s *Server) topicRoutes() []route {
+	wait, background := optional{client.Wait{}}, responses{202: nil, 204: nil}
+	return []route{
+		{"GET /v1/topics", scopeRead, s.listTopics, "List topics", nil, returns(client.Topics{})},
+		{"POST /v1/topics", scopeAdmin, s.createTopic, "Create topic", client.NewTopic{}, responses{200: client.Topic{}, 201: client.Topic{}}},
+		{"GET " + topicPath, scopeRead, s.getTopic, "Describe topic", nil, returns(client.TopicDetail{})},
+		{"DELETE " + topicPath, scopeAdmin, s.deleteTopic, "Delete topic", nil, noContent()},
+		{"GET " + topicPath + "/configs", scopeRead, s.getConfigs, "Get topic settings", nil, returns(client.Configs{})},
+		{"PATCH " + topicPath + "/configs?check_only=boolean", scopeAdmin, s.patchConfigs, "Change topic settings", map[string]*string{}, responses{200: client.ConfigCheck{}, 204: nil}},
+		{"POST " + topicPath + "/purge", scopeAdmin, s.purgeTopic, "Purge topic", client.Purge{}, returns(client.Purged{})},
+		{"GET " + topicPath + "/switch", scopeRead, s.getSwitch, "Get switch status", nil, returns(client.SwitchStatus{})},
+		{"POST " + topicPath + "/switch", scopeAdmin, s.switchTopic, "Switch topic", client.Switch{}, returns(client.SwitchStatus{})},
+
+		{"GET " + partitionPath + "/segments", scopeRead, s.listSegments, "List segments", nil, returns(client.Segments{})},
+		{"POST " + partitionPath + "/roll", scopeAdmin, s.rollPartition, "Roll active segment", wait, noContent()},
+		{"POST " + partitionPath + "/copy", scopeAdmin, s.copyPartition, "Upload closed segments", wait, background},
+		{"POST " + partitionPath + "/retain", scopeAdmin, s.retainPartition, "Apply retention", wait, background},
+		{"POST " + partitionPath + "/trim", scopeAdmin, s.trimPartition, "Trim partition", client.Trim{}, returns(client.Trimmed{})},
+		{"POST " + partitionPath + "/reopen", scopeAdmin, s.reopenPartition, "Reopen partition", optional{client.Reopen{}}, noContent()},
+		{"POST " + partitionPath + "/verify", scopeAdmin, s.verifyPartition, "Verify partition", optional{client.Verify{}}, returns(client.Verified{})},
+		{"POST " + partitionPath + "/compact", scopeAdmin, s.compactPartition, "Compact partition", nil, returns(client.CompactionPass{})},
+		{"GET " + partitionPath + "/compaction", scopeRead, s.getCompaction, "Get compaction status", nil, returns(client.PartitionCompaction{})},
 	}
-	if strings.EqualFold(host, "localhost") {
-		return true
-	}
-	_, err = netip.ParseAddr(host)
-	return err == nil
 }
 
-// serve lets the mux answer; where it has no handler, the status is its own and
-// the body a problem.
-func serve(mux *http.ServeMux, w http.ResponseWriter, r *http.Request) {
-	if _, pattern := mux.Handler(r); pattern != "" {
-		mux.ServeHTTP(w, r)
-		return
+func (s *Server) recordRoutes() []route {
+	const progress = partitionPath + "/progress?consumer&group"
+	return []route{
+		{"POST " + topicPath + "/produce", scopeData, s.produceToTopic, "Produce to topic", client.Polled{}, returns(client.Produced{})},
+		{"POST " + partitionPath + "/produce", scopeData, s.produceToPartition, "Produce to partition", client.Polled{}, returns(client.Produced{})},
+		{"POST " + partitionPath + "/poll", scopeData, s.pollPartition, "Poll records", client.Poll{}, returns(client.Polled{})},
+		{"GET " + progress, scopeRead, s.getProgress, "Get consumer progress", nil, returns(client.Progress{})},
+		{"POST " + progress, scopeData, s.setProgress, "Set consumer progress", client.NewProgress{}, noContent()},
+		{"DELETE " + progress, scopeData, s.forgetProgress, "Delete consumer progress", nil, noContent()},
 	}
-	var probe statusOnly
-	mux.ServeHTTP(&probe, r)
-	detail := fmt.Sprintf("there is nothing at %s", r.URL.Path)
-	title := "not found"
-	if allow := probe.Header().Get("Allow"); allow != "" {
-		w.Header().Set("Allow", allow)
-		title, detail = "method not allowed", fmt.Sprintf("%s takes %s, not %s", r.URL.Path, allow, r.Method)
-	}
-	writeProblem(w, probe.status, title, detail)
 }
 
-// statusOnly is a ResponseWriter that keeps status and header.
-type statusOnly struct {
-	header http.Header
-	status int
+func (s *Server) groupRoutes() []route {
+	return []route{
+		{"GET /v1/groups", scopeRead, s.listGroups, "List groups", nil, returns(client.Groups{})},
+		{"GET /v1/groups/{group}", scopeRead, s.getGroup, "Describe group", nil, returns(client.GroupDetail{})},
+		{"DELETE /v1/groups/{group}", scopeAdmin, s.deleteGroup, "Delete group", nil, noContent()},
+		{"POST /v1/groups/{group}/reset", scopeAdmin, s.resetGroup, "Reset group offsets", client.Reset{}, returns(client.ResetDone{})},
+		{"DELETE /v1/groups/{group}/offsets?topic=array", scopeAdmin, s.deleteOffsets, "Delete group offsets", nil, noContent()},
+	}
 }
 
-func (p *statusOnly) Header() http.Header {
-	if p.header == nil {
-		p.header = http.Header{}
+func (s *Server) userRoutes() []route {
+	return []route{
+		{"GET /v1/users", scopeRead, s.listUsers, "List users", nil, returns(client.Users{})},
+		{"POST /v1/users", scopeAdmin, s.createUser, "Create user", client.NewUser{}, noContent()},
+		{"PUT /v1/users/{user}/password", scopeAdmin, s.setPassword, "Set password", client.Password{}, noContent()},
+		{"DELETE /v1/users/{user}", scopeAdmin, s.deleteUser, "Delete user", nil, noContent()},
 	}
-	return p.header
 }
 
-func (p *statusOnly) WriteHeader(status int) { p.status = status }
-
-func (*statusOnly) Write(b []byte) (int, error) { return len(b), nil }
-
-// writeJSON answers with v.
-func writeJSON(w http.ResponseWriter, status int, v any) error {
-	raw, err := json.Marshal(v)
-	if err != nil {
-		return fmt.Errorf("encode the answer: %w", err)
+// policyRoutes require the admin scope wherever the caller can supply code, even for a dry run.
+func (s *Server) policyRoutes() []route {
+	const explainCompaction = partitionPath + "/compaction/explain?policy&settings&signature&key&offset=integer"
+	return []route{
+		{"GET /v1/policies", scopeRead, s.listPolicies, "List policies", nil, returns(policyList{})},
+		{"POST /v1/policies?signature&replace=boolean", scopeAdmin, s.pushPolicy, "Push policy", wasmModule, responses{201: client.PolicyModule{}}},
+		{"DELETE /v1/policies/{policy}", scopeAdmin, s.deletePolicy, "Delete policy", nil, noContent()},
+		{"GET /v1/policies/journal?topic&limit=integer&replay=boolean", scopeRead, s.policyJournal, "Get policy journal", nil, returns(decisionList{})},
+		{"GET " + topicPath + "/policy", scopeRead, s.getPolicy, "Get policy status", nil, returns(client.TopicPolicy{})},
+		{"POST " + topicPath + "/policy/rollback", scopeAdmin, s.rollbackPolicy, "Roll back retention policy", nil, returns(client.TopicPolicy{})},
+		{"POST " + topicPath + "/compaction/rollback", scopeAdmin, s.rollbackCompaction, "Roll back compaction policy", nil, returns(client.TopicPolicy{})},
+		{"GET " + partitionPath + "/policy?policy&settings", scopeRead, s.explainPolicy, "Explain retention policy", nil, returns(proposalList{})},
+		{"POST " + partitionPath + "/policy?settings&signature", scopeAdmin, s.explainModule, "Explain retention module", wasmModule, returns(proposalList{})},
+		{"POST " + explainCompaction, scopeAdmin, s.explainCompaction, "Explain compaction", optional{wasmModule}, returns(client.CompactionPass{})},
 	}
-	w.Header().Set("Content-Type", "application/json")
-	write(w, status, raw)
+}
+
+func (s *Server) getMetrics(w http.ResponseWriter, r *http.Request) error {
+	promhttp.HandlerFor(s.o.Gatherer, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	return nil
 }
 
-// write sends an answer. A peer that does not take it is cut off after a while;
-// there is nobody to tell.
-func write(w http.ResponseWriter, status int, raw []byte) {
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // A recorder of a test has none.
-	w.WriteHeader(status)
-	_, _ = w.Write(append(raw, '\n')) // The peer left.
+func (rt route) split() (method, path, query string) {
+	method, path, _ = strings.Cut(rt.pattern, " ")
+	path, query, _ = strings.Cut(path, "?")
+	return method, path, query
 }
 
-// readJSON decodes the body of a request, which must be one JSON value without
-// unknown members. An empty body leaves v as it is if optional is set.
-func readJSON(r *http.Request, v any, optional bool) error {
-	if e := r.Header.Get("Content-Encoding"); e != "" && e != "identity" {
-		return problem{http.StatusUnsupportedMediaType, "unsupported media type", "send the body without Content-Encoding"}
+// operation is the route's name in the OpenAPI document and the audit log, such as DeleteTopic.
+func (rt route) operation() string {
+	var b strings.Builder
+	for word := range strings.FieldsSeq(rt.summary) {
+		b.WriteString(strings.ToUpper(word[:1]) + word[1:])
 	}
-	raw, err := io.ReadAll(r.Body)
-	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
-		return problem{http.StatusRequestEntityTooLarge, "body too large", fmt.Sprintf("a body has at most %d bytes", tooLarge.Limit)}
+	return b.String()
+}
+
+func (rt route) requestBody() (body any, required bool) {
+	if o, ok := rt.request.(optional); ok {
+		return o.body, false
 	}
-	if known := (*tiers.Error)(nil); errors.As(err, &known) {
-		return err
+	return rt.request, true
+}
+
+func (rt route) bodyLimit() int64 {
+	body, _ := rt.requestBody()
+	if _, ok := body.(client.Polled); ok {
+		return maxRecords
 	}
-	if err != nil {
-		return tiers.E(tiers.InvalidRequest, "read body", "", "%w", err)
+	if body == wasmModule {
+		return policies.MaxModule
 	}
-	if len(raw) == 0 && optional {
-		return nil
-	}
-	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || (kind != "application/json" && kind != "application/merge-patch+json") {
-		return problem{http.StatusUnsupportedMediaType, "unsupported media type", "send Content-Type: application/json"}
-	}
-	if !utf8.Valid(raw) { // the decoder would put other characters there
-		return tiers.E(tiers.InvalidRequest, "read body", "", "it is no UTF-8: send bytes that are no text in base64")
-	}
-	dec := json.NewDecoder(bytes.NewReader(raw))
-	dec.DisallowUnknownFields()
-	if err := dec.Decode(v); err != nil {
-		return tiers.E(tiers.InvalidRequest, "read body", "", "%w", err)
-	}
-	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return tiers.E(tiers.InvalidRequest, "read body", "", "there is more than one JSON value")
-	}
-	return nil
+	return maxBody
 }

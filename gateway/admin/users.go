@@ -24,6 +24,7 @@ func (s *Server) createUser(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(r, &in, false); err != nil {
 		return err
 	}
+	auditRequest(r, map[string]string{"name": in.Name}) // without the keys
 	if err := s.o.Users.Create(r.Context(), userOf(in.Name, in.Password)); err != nil {
 		return err
 	}
@@ -36,6 +37,7 @@ func (s *Server) setPassword(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(r, &in, false); err != nil {
 		return err
 	}
+	auditRequest(r, nil) // without the keys
 	if err := s.o.Users.SetKeys(r.Context(), userOf(r.PathValue("user"), in)); err != nil {
 		return err
 	}

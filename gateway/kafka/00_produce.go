@@ -43,6 +43,7 @@ func (s *Server) produce(c *call) answer {
 		t := &req.Topics[i]
 		rt := kmsg.NewProduceResponseTopic()
 		rt.Topic, rt.TopicID = t.Topic, t.TopicID
+		denied := c.authorizeTopic(t.Topic, t.TopicID)
 		rt.Partitions = make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
 		for j := range t.Partitions {
 			p := &rt.Partitions[j]
@@ -51,6 +52,9 @@ func (s *Server) produce(c *call) answer {
 			p.ErrorRecords = []kmsg.ProduceResponseTopicPartitionErrorRecord{}
 			if code != codeNone {
 				p.ErrorCode, p.ErrorMessage = code, new(msg)
+				continue
+			}
+			if p.ErrorCode = denied; denied != codeNone {
 				continue
 			}
 			writes = append(writes, write{key: wantedKey{t.Topic, t.TopicID, p.Partition}, batch: t.Partitions[j].Records, answer: p})

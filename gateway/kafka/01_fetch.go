@@ -45,6 +45,7 @@ func (s *Server) fetch(c *call) answer {
 		}
 	}()
 	f.run(c)
+	f.reauthorize(c)
 	f.recheck()
 	told := sc.finish(f.pulls)
 	a := &fetchAnswer{

@@ -42,12 +42,15 @@ func (s *Server) listOffsets(c *call) answer {
 	for _, t := range req.Topics {
 		rt := kmsg.NewListOffsetsResponseTopic()
 		rt.Topic = t.Topic
+		denied := c.authorize(t.Topic)
 		rt.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
 		for i, p := range t.Partitions {
 			rp := &rt.Partitions[i]
 			rp.Default()
 			rp.Partition, rp.OldStyleOffsets = p.Partition, []int64{}
 			switch {
+			case denied != codeNone:
+				rp.ErrorCode = denied
 			case req.ReplicaID >= 0:
 				rp.ErrorCode = codeClusterAuthorization
 			case twice[tiers.TopicPartition{Topic: t.Topic, Partition: p.Partition}]:

@@ -2,12 +2,14 @@ package kafka
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -21,7 +23,7 @@ import (
 //   - v2: cluster id
 //   - v5: offline replicas
 //   - v7: leader epochs
-//   - v8: authorized operations: all, there are no ACLs
+//   - v8: authorized operations
 //   - v9: flexible
 //   - v10: topic ids
 //   - v12: topics asked for by id (KIP-516)
@@ -38,12 +40,14 @@ func (s *Server) metadata(c *call) answer {
 		resp.Brokers = append(resp.Brokers, b)
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = allClusterOperations
+		resp.AuthorizedOperations = c.operations(access.Cluster, access.ClusterName)
 	}
 	resp.Topics = []kmsg.MetadataResponseTopic{}
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
 		for _, t := range s.dir.Topics() {
-			resp.Topics = append(resp.Topics, s.describeTopic(t, nodes, req.IncludeTopicAuthorizedOperations))
+			if c.allowed(c.needs, t.Name) {
+				resp.Topics = append(resp.Topics, s.describeTopic(c, t, nodes, req.IncludeTopicAuthorizedOperations))
+			}
 		}
 		return answer{resp: resp}
 	}
@@ -52,7 +56,7 @@ func (s *Server) metadata(c *call) answer {
 	code := codeNone
 	req.Topics = eachOnce(req.Topics, func(t kmsg.MetadataRequestTopic) wantedKey { return wantedKey{name: orEmpty(t.Topic), id: t.TopicID} })
 	for i := range req.Topics {
-		t := s.oneTopic(ctx, nodes, req, &req.Topics[i])
+		t := s.oneTopic(ctx, c, nodes, req, &req.Topics[i])
 		code = worst(code, t.ErrorCode)
 		resp.Topics = append(resp.Topics, t)
 	}
@@ -67,23 +71,29 @@ const (
 )
 
 // oneTopic finds or creates a topic that a client named.
-func (s *Server) oneTopic(ctx context.Context, nodes places, req *kmsg.MetadataRequest, asked *kmsg.MetadataRequestTopic) kmsg.MetadataResponseTopic {
+func (s *Server) oneTopic(ctx context.Context, c *call, nodes places, req *kmsg.MetadataRequest, asked *kmsg.MetadataRequestTopic) kmsg.MetadataResponseTopic {
 	id := tiers.TopicID(asked.TopicID)
 	if asked.Topic == nil || *asked.Topic == "" && !id.IsZero() {
 		t, ok := s.dir.TopicByID(id)
 		if !ok || id.IsZero() {
 			return unknownTopic(nameFor(req.Version, nil), id, codeUnknownTopicID)
 		}
-		return s.describeTopic(t, nodes, req.IncludeTopicAuthorizedOperations)
+		if denied := c.authorize(t.Name); denied != codeNone {
+			return unknownTopic(nameFor(req.Version, nil), id, denied)
+		}
+		return s.describeTopic(c, t, nodes, req.IncludeTopicAuthorizedOperations)
+	}
+	if denied := c.authorize(*asked.Topic); denied != codeNone {
+		return unknownTopic(asked.Topic, tiers.TopicID{}, denied)
 	}
 	t, ok := s.dir.Topic(*asked.Topic)
 	if !ok {
 		var code int16
-		if t, code = s.missingTopic(ctx, req, *asked.Topic); code != codeNone {
+		if t, code = s.missingTopic(ctx, c, req, *asked.Topic); code != codeNone {
 			return unknownTopic(asked.Topic, id, code)
 		}
 	}
-	return s.describeTopic(t, nodes, req.IncludeTopicAuthorizedOperations)
+	return s.describeTopic(c, t, nodes, req.IncludeTopicAuthorizedOperations)
 }
 
 // nameFor is a name that is not known: null since v12, before that it must be
@@ -100,18 +110,28 @@ func nameFor(version int16, name *string) *string {
 const mostMaking = 5 * time.Second
 
 // missingTopic is a topic's first use.
-func (s *Server) missingTopic(ctx context.Context, req *kmsg.MetadataRequest, name string) (control.Topic, int16) {
+func (s *Server) missingTopic(ctx context.Context, c *call, req *kmsg.MetadataRequest, name string) (control.Topic, int16) {
 	if err := broker.CheckTopicName(name); err != nil {
 		return control.Topic{}, codeOf(err) // and not unknown, though it is that, too (T10)
 	}
-	if isInternal(name) || req.Version >= 4 && !req.AllowAutoTopicCreation {
+	if isInternal(name) || req.Version >= 4 && !req.AllowAutoTopicCreation || !s.autoCreates() {
 		return control.Topic{}, codeUnknownPartition
 	}
+	if denied := c.authorizeCreation(name); denied != codeNone {
+		return control.Topic{}, denied
+	}
 	t, err := s.dir.AutoCreate(ctx, name)
+	if code := codeOf(err); code != codeUnknownPartition {
+		c.audit(access.Topic, name, code, "auto_create", true)
+	}
 	if err != nil && ctx.Err() != nil { // clients come back for it
 		return t, codeLeaderNotAvailable
 	}
 	return t, codeOf(err)
+}
+
+func (s *Server) autoCreates() bool {
+	return !slices.ContainsFunc(s.dir.NodeConfigs(), func(e broker.ConfigEntry) bool { return e.Name == "auto.create.topics.enable" && e.Value == "false" })
 }
 
 // isInternal reports whether a topic has a name that Kafka keeps for itself. Nothing
@@ -131,11 +151,11 @@ func unknownTopic(name *string, id tiers.TopicID, code int16) kmsg.MetadataRespo
 // describeTopic describes a topic's partitions. One whose leader is away, or whose
 // disk failed here, has no leader and LEADER_NOT_AVAILABLE (5): clients come back for
 // it. One that is just opening has: clients would only ask more often.
-func (s *Server) describeTopic(t control.Topic, nodes places, operations bool) kmsg.MetadataResponseTopic {
+func (s *Server) describeTopic(c *call, t control.Topic, nodes places, operations bool) kmsg.MetadataResponseTopic {
 	rt := kmsg.NewMetadataResponseTopic()
 	rt.Topic, rt.TopicID, rt.IsInternal = new(t.Name), t.ID, isInternal(t.Name)
 	if operations {
-		rt.AuthorizedOperations = allTopicOperations
+		rt.AuthorizedOperations = c.operations(access.Topic, t.Name)
 	}
 	rt.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, len(t.Partitions))
 	for _, p := range t.Partitions {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/groups/classic"
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -28,18 +29,22 @@ func (s *Server) offsetCommit(c *call) answer {
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	resp.Version = req.Version
 	resp.Topics = make([]kmsg.OffsetCommitResponseTopic, 0, len(req.Topics))
+	denied := c.authorize(req.Group)
 	var commits []groups.Commit
 	var answers []*kmsg.OffsetCommitResponseTopicPartition
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		rt := kmsg.NewOffsetCommitResponseTopic()
 		rt.Topic, rt.TopicID = t.Topic, t.TopicID
-		topicCode := codeNone
-		if req.Version >= 10 {
+		topicCode := denied
+		if denied == codeNone && req.Version >= 10 {
 			known, ok := s.dir.TopicByID(t.TopicID)
 			if t.Topic = known.Name; !ok {
 				topicCode = codeUnknownTopicID
 			}
+		}
+		if topicCode == codeNone {
+			topicCode = c.require(onTopic(access.Read), t.Topic)
 		}
 		rt.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
 		for j := range t.Partitions {

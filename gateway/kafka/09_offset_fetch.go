@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -58,6 +59,9 @@ func (s *Server) offsetFetch(c *call) answer {
 func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID bool) kmsg.OffsetFetchResponseGroup {
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group, out.Topics = g.Group, []kmsg.OffsetFetchResponseGroupTopic{}
+	if out.ErrorCode = c.authorize(g.Group); out.ErrorCode != codeNone {
+		return out
+	}
 	var err error
 	if g.MemberID != nil || g.MemberEpoch >= 0 {
 		err = s.groups.MayFetch(c.gone, g.Group, orEmpty(g.MemberID), g.MemberEpoch)
@@ -72,7 +76,7 @@ func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID boo
 	}
 	asked := g.Topics
 	if asked == nil {
-		asked = everything(have)
+		asked = slices.DeleteFunc(everything(have), func(t kmsg.OffsetFetchRequestGroupTopic) bool { return !c.allowed(onTopic(access.Describe), t.Topic) })
 	}
 	told := map[wantedKey]bool{} // each once, as in eachOnce
 	for _, t := range asked {
@@ -83,6 +87,13 @@ func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID boo
 				code = codeUnknownTopicID
 			}
 		}
+		if code == codeNone {
+			code = c.require(onTopic(access.Describe), t.Topic)
+		}
+		visible := have
+		if code != codeNone {
+			visible = nil
+		}
 		rt := kmsg.NewOffsetFetchResponseGroupTopic()
 		rt.Topic, rt.TopicID = t.Topic, t.TopicID
 		rt.Partitions = make([]kmsg.OffsetFetchResponseGroupTopicPartition, 0, len(t.Partitions))
@@ -92,7 +103,7 @@ func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID boo
 				continue
 			}
 			told[key] = true
-			p := committed(have, t.Topic, index)
+			p := committed(visible, t.Topic, index)
 			p.ErrorCode = code
 			rt.Partitions = append(rt.Partitions, p)
 		}

@@ -51,6 +51,8 @@ func (s *Server) coordinator(c *call, req *kmsg.FindCoordinatorRequest, key stri
 		out.ErrorCode, out.ErrorMessage = codeTransactionalID, new("Transactions are not supported: remove transactional.id.")
 	case kind != groupCoordinator:
 		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new("There are coordinators of groups only.")
+	case c.authorize(key) != codeNone:
+		out.ErrorCode, out.ErrorMessage = codeGroupAuthorization, nil
 	default:
 		holder, ok := s.groups.Holder(key)
 		at := s.places(c.conn.listener).find(holder)

@@ -31,15 +31,18 @@ func (s *Server) joinGroup(c *call) answer {
 	c.letGo()
 	ctx, cancel := c.patient()
 	defer cancel()
-	got, err := s.groups.Join(ctx, group, j)
 
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.Version = req.Version
-	resp.Members = make([]kmsg.JoinGroupResponseMember, 0, len(got.Members))
+	resp.Members = []kmsg.JoinGroupResponseMember{}
 	resp.Protocol, resp.MemberID = new(""), j.Member
 	if req.Version >= 7 {
 		resp.Protocol = nil
 	}
+	if resp.ErrorCode = c.authorize(group); resp.ErrorCode != codeNone {
+		return answer{resp: resp, code: resp.ErrorCode}
+	}
+	got, err := s.groups.Join(ctx, group, j)
 	if got.Member != "" {
 		resp.MemberID = got.Member
 	}

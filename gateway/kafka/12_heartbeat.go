@@ -10,6 +10,9 @@ func (s *Server) heartbeat(c *call) answer {
 	req, _ := c.req.(*kmsg.HeartbeatRequest)
 	resp := kmsg.NewPtrHeartbeatResponse()
 	resp.Version = req.Version
+	if resp.ErrorCode = c.authorize(req.Group); resp.ErrorCode != codeNone {
+		return answer{resp: resp, code: resp.ErrorCode}
+	}
 	resp.ErrorCode = groupCode(s.groups.Heartbeat(c.gone, req.Group, identityOf(req.MemberID, req.InstanceID), req.Generation))
 	return answer{resp: resp, code: resp.ErrorCode}
 }

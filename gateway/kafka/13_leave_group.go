@@ -16,6 +16,9 @@ func (s *Server) leaveGroup(c *call) answer {
 	resp := kmsg.NewPtrLeaveGroupResponse()
 	resp.Version = req.Version
 	resp.Members = make([]kmsg.LeaveGroupResponseMember, 0, len(req.Members))
+	if resp.ErrorCode = c.authorize(req.Group); resp.ErrorCode != codeNone {
+		return answer{resp: resp, code: resp.ErrorCode}
+	}
 	who := []classic.Identity{{Member: req.MemberID}}
 	if req.Version >= 3 {
 		who = who[:0]

@@ -28,10 +28,13 @@ func (s *Server) syncGroup(c *call) answer {
 	c.letGo()
 	ctx, cancel := c.patient()
 	defer cancel()
-	got, err := s.groups.Sync(ctx, group, q)
 
 	resp := kmsg.NewPtrSyncGroupResponse()
-	resp.Version = req.Version
+	resp.Version, resp.MemberAssignment = req.Version, []byte{}
+	if resp.ErrorCode = c.authorize(group); resp.ErrorCode != codeNone {
+		return answer{resp: resp, code: resp.ErrorCode}
+	}
+	got, err := s.groups.Sync(ctx, group, q)
 	resp.MemberAssignment = orNone(got.Assignment)
 	if err != nil {
 		resp.ErrorCode = groupCode(err)

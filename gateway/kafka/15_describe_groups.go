@@ -3,12 +3,13 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
 // DescribeGroups: v0-6.
 //
-//   - v3: authorized operations: all, there are no ACLs
+//   - v3: authorized operations
 //   - v4: static members
 //   - v5: flexible
 //   - v6: GROUP_ID_NOT_FOUND (69) for a group that is not there; before, it is Dead
@@ -21,8 +22,8 @@ func (s *Server) describeGroups(c *call) answer {
 	code := codeNone
 	for _, id := range eachOnce(req.Groups, itself) {
 		g := s.describeGroup(c, id, req.Version)
-		if req.IncludeAuthorizedOperations {
-			g.AuthorizedOperations = allGroupOperations
+		if req.IncludeAuthorizedOperations && g.ErrorCode != codeGroupAuthorization {
+			g.AuthorizedOperations = c.operations(access.Group, id)
 		}
 		code = worst(code, g.ErrorCode)
 		resp.Groups = append(resp.Groups, g)
@@ -37,6 +38,9 @@ const allGroupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 func (s *Server) describeGroup(c *call, id string, version int16) kmsg.DescribeGroupsResponseGroup {
 	g := kmsg.NewDescribeGroupsResponseGroup()
 	g.Group, g.Members = id, []kmsg.DescribeGroupsResponseGroupMember{}
+	if g.ErrorCode = c.authorize(id); g.ErrorCode != codeNone {
+		return g
+	}
 	d, err := s.groups.Describe(c.gone, id)
 	if err != nil {
 		g.ErrorCode, g.ErrorMessage = groupCode(err), detail(err)

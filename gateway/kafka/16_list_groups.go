@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/gateway/internal/access"
 )
 
 // ListGroups: v0-5. Groups that only have offsets are listed without a protocol type.
@@ -20,7 +22,11 @@ func (s *Server) listGroups(c *call) answer {
 	resp.Groups = []kmsg.ListGroupsResponseGroup{}
 	gs, err := s.groups.List(c.gone)
 	resp.ErrorCode = groupCode(err)
+	all := c.allowedByCluster(access.Describe)
 	for _, g := range gs {
+		if !all && !c.allowed(c.needs, g.ID) {
+			continue
+		}
 		rg := kmsg.NewListGroupsResponseGroup()
 		rg.Group, rg.ProtocolType, rg.GroupState, rg.GroupType = g.ID, g.ProtocolType, g.State, g.Type
 		if wants(req.StatesFilter, rg.GroupState) && wants(req.TypesFilter, rg.GroupType) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -38,10 +39,21 @@ func (s *Server) createTopics(c *call) answer {
 		rt.Topic, rt.Configs, rt.NumPartitions, rt.ReplicationFactor = t.Topic, []kmsg.CreateTopicsResponseTopicConfig{}, -1, -1
 		if times[t.Topic] > 1 {
 			rt.ErrorCode, rt.ErrorMessage = codeInvalidRequest, new("The request names this topic twice.")
+		} else if denied := c.authorizeCreation(t.Topic); denied != codeNone {
+			rt.ErrorCode = denied
 		} else if made, err := s.createTopic(ctx, t, req.ValidateOnly); err != nil {
 			rt.ErrorCode, rt.ErrorMessage = codeOf(err), detail(err)
+		} else if !c.allowed(onTopic(access.DescribeConfigs), t.Topic) {
+			rt.TopicID, rt.ConfigErrorCode = made.ID, codeTopicAuthorization
 		} else {
 			s.describeCreated(&rt, made, req.ValidateOnly)
+		}
+		if !req.ValidateOnly {
+			configs := map[string]string{}
+			for _, cfg := range t.Configs {
+				configs[cfg.Name] = orEmpty(cfg.Value)
+			}
+			c.audit(access.Topic, t.Topic, rt.ErrorCode, "partitions", t.NumPartitions, "configs", configs)
 		}
 		code = worst(code, rt.ErrorCode)
 		resp.Topics = append(resp.Topics, rt)

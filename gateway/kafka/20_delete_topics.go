@@ -1,10 +1,12 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -33,33 +35,40 @@ func (s *Server) deleteTopics(c *call) answer {
 	for _, t := range asked {
 		rt := kmsg.NewDeleteTopicsResponseTopic()
 		rt.Topic, rt.TopicID = t.Topic, t.TopicID
-		if err := s.deleteTopic(ctx, &rt); err != nil {
-			rt.ErrorCode, rt.ErrorMessage = codeOf(err), detail(err)
-		}
+		rt.ErrorCode, rt.ErrorMessage = s.deleteTopic(ctx, c, &rt)
+		c.audit(access.Topic, cmp.Or(orEmpty(rt.Topic), tiers.TopicID(rt.TopicID).String()), rt.ErrorCode)
 		code = worst(code, rt.ErrorCode)
 		resp.Topics = append(resp.Topics, rt)
 	}
 	return answer{resp: resp, code: code}
 }
 
-// deleteTopic deletes the topic that rt names, and completes the naming.
-func (s *Server) deleteTopic(ctx context.Context, rt *kmsg.DeleteTopicsResponseTopic) error {
-	id := tiers.TopicID(rt.TopicID)
-	switch {
-	case rt.Topic != nil && !id.IsZero():
-		return tiers.E(tiers.InvalidRequest, "delete topic", *rt.Topic, "give a name or an id, not both")
-	case rt.Topic != nil:
-		t, ok := s.dir.Topic(*rt.Topic)
-		if !ok {
-			return tiers.E(tiers.UnknownTopicOrPartition, "delete topic", *rt.Topic, "")
-		}
-		rt.TopicID = t.ID
-		return s.dir.DeleteTopic(ctx, t.ID)
+// deleteTopic deletes the topic that rt names and fills in its name and ID. A client without
+// Describe learns neither whether a name exists nor the name that belongs to an ID.
+func (s *Server) deleteTopic(ctx context.Context, c *call, rt *kmsg.DeleteTopicsResponseTopic) (code int16, msg *string) {
+	id, byName := tiers.TopicID(rt.TopicID), rt.Topic != nil
+	if byName && !id.IsZero() {
+		return codeInvalidRequest, new("Specify a topic name or a topic ID, not both.")
 	}
-	t, ok := s.dir.TopicByID(id)
-	if !ok || id.IsZero() {
-		return tiers.E(tiers.UnknownTopicID, "delete topic", id.String(), "")
+	t, exists := s.dir.TopicByID(id)
+	if byName {
+		t, exists = s.dir.Topic(*rt.Topic)
+		t.Name = *rt.Topic
+	} else if !exists || id.IsZero() {
+		return codeUnknownTopicID, new("No topic has the ID " + id.String() + ".")
+	}
+	all := c.allowedByCluster(access.Delete)
+	if !all && c.require(onTopic(access.Describe), t.Name) != codeNone {
+		return codeTopicAuthorization, nil
 	}
 	rt.Topic = new(t.Name)
-	return s.dir.DeleteTopic(ctx, id)
+	switch {
+	case !exists:
+		return codeUnknownPartition, new("Topic " + t.Name + " does not exist.")
+	case !all && c.authorize(t.Name) != codeNone:
+		return codeTopicAuthorization, nil
+	}
+	rt.TopicID = t.ID
+	err := s.dir.DeleteTopic(ctx, t.ID)
+	return codeOf(err), detail(err)
 }

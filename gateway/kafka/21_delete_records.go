@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -43,6 +44,9 @@ func (s *Server) deleteRecords(c *call) answer {
 		for k, p := range t.Partitions {
 			rp := &rt.Partitions[k]
 			rp.Partition, rp.LowWatermark = p.Partition, int64(tiers.NoOffset)
+			if rp.ErrorCode = c.authorize(t.Topic); rp.ErrorCode != codeNone {
+				continue
+			}
 			s.aside(&g, t.Topic, p.Partition, &rp.ErrorCode, func() {
 				err := error(tiers.E(tiers.InvalidRequest, "delete records", t.Topic, "partition %d is named twice", p.Partition))
 				start := tiers.NoOffset
@@ -55,8 +59,9 @@ func (s *Server) deleteRecords(c *call) answer {
 	}
 	_ = g.Wait() // Each partition carries its own error.
 	code := codeNone
-	for _, rt := range resp.Topics {
-		for _, rp := range rt.Partitions {
+	for i, rt := range resp.Topics {
+		for k, rp := range rt.Partitions {
+			c.audit(access.Topic, rt.Topic, rp.ErrorCode, "partition", rp.Partition, "offset", req.Topics[i].Partitions[k].Offset)
 			code = worst(code, rp.ErrorCode)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/gateway/internal/access"
 )
 
 // InitProducerId: v0-5, for idempotent producers.
@@ -28,6 +30,8 @@ func (s *Server) initProducerID(c *call) answer {
 	case req.TransactionalID != nil:
 		resp.ErrorCode = codeTransactionalID
 		s.warn("transactions", "refused a transactional producer: transactions are not supported", "peer", c.conn.nc.RemoteAddr().String())
+	case !s.authorizer.AllowedForAny(c.conn.caller, access.Write, access.Topic) && c.authorizeCluster() != codeNone:
+		resp.ErrorCode = codeClusterAuthorization
 	default:
 		ctx, cancel := context.WithTimeout(c.ctx, producerIDTimeout)
 		defer cancel()

@@ -3,6 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -27,7 +28,9 @@ func (s *Server) offsetForLeaderEpoch(c *call) answer {
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 			rp.Partition, rp.LeaderEpoch, rp.EndOffset = p.Partition, -1, -1
-			if req.Version >= 3 && req.ReplicaID >= 0 {
+			if !c.allowedByCluster(access.ClusterAction) && c.authorize(t.Topic) != codeNone {
+				rp.ErrorCode = codeTopicAuthorization
+			} else if req.Version >= 3 && req.ReplicaID >= 0 {
 				rp.ErrorCode = codeClusterAuthorization
 			} else if end, err := s.epochEnd(t.Topic, p); err != nil {
 				rp.ErrorCode = codeOf(err)

@@ -30,8 +30,10 @@ func (s *Server) describeConfigs(c *call) answer {
 		r := &req.Resources[i]
 		rr := kmsg.NewDescribeConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName, rr.Configs = r.ResourceType, r.ResourceName, []kmsg.DescribeConfigsResponseResourceConfig{}
-		entries, err := s.configsOf(r.ResourceType, r.ResourceName)
-		if err != nil {
+		var entries []broker.ConfigEntry
+		if rr.ErrorCode = c.authorizeConfigs(resource{r.ResourceType, r.ResourceName}); rr.ErrorCode == codeNone {
+			var err error
+			entries, err = s.configsOf(r.ResourceType, r.ResourceName)
 			rr.ErrorCode, rr.ErrorMessage = codeOf(err), detail(err)
 		}
 		for _, e := range entries {

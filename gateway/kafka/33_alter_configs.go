@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -31,9 +32,7 @@ func (s *Server) alterConfigs(c *call) answer {
 		}
 		rr := kmsg.NewAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
-		if err := s.alter(c.ctx, seen, resource{r.ResourceType, r.ResourceName}, ops, true, req.ValidateOnly); err != nil {
-			rr.ErrorCode, rr.ErrorMessage = codeOf(err), detail(err)
-		}
+		rr.ErrorCode, rr.ErrorMessage = s.alterResource(c, seen, resource{r.ResourceType, r.ResourceName}, ops, true, req.ValidateOnly)
 		code = worst(code, rr.ErrorCode)
 		resp.Resources = append(resp.Resources, rr)
 	}
@@ -44,6 +43,27 @@ func (s *Server) alterConfigs(c *call) answer {
 type resource struct {
 	kind kmsg.ConfigResourceType
 	name string
+}
+
+// alterResource authorizes, applies and audits the changes to one resource.
+func (s *Server) alterResource(c *call, seen map[resource]bool, r resource, ops []broker.ConfigOp, replace, checkOnly bool) (code int16, msg *string) {
+	if code = c.authorizeConfigs(r); code == codeNone {
+		err := s.alter(c.ctx, seen, r, ops, replace, checkOnly)
+		code, msg = codeOf(err), detail(err)
+	}
+	if checkOnly {
+		return code, msg
+	}
+	kind, name := r.aclResource()
+	changes := make([]string, len(ops))
+	for i, op := range ops {
+		changes[i] = kmsg.IncrementalAlterConfigOp(op.Op).String() + " " + op.Name
+		if kind == access.Topic && op.Value != nil { // values meant for a broker may be passwords
+			changes[i] += "=" + *op.Value
+		}
+	}
+	c.audit(kind, name, code, "changes", changes)
+	return code, msg
 }
 
 // alter changes settings of one resource; seen are those of the request so far.

@@ -1,6 +1,10 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/gateway/internal/access"
+)
 
 // AlterReplicaLogDirs: v1-2 (KIP-113).
 //
@@ -13,17 +17,19 @@ func (s *Server) alterReplicaLogDirs(c *call) answer {
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
 	resp.Version, resp.Topics = req.Version, []kmsg.AlterReplicaLogDirsResponseTopic{}
 	only, code := s.dir.LogDir().Path, codeNone
+	denied := c.authorizeCluster()
 	for _, d := range req.Dirs {
 		for _, t := range d.Topics {
 			rt := kmsg.NewAlterReplicaLogDirsResponseTopic()
 			rt.Topic, rt.Partitions = t.Topic, []kmsg.AlterReplicaLogDirsResponseTopicPartition{}
 			for _, index := range t.Partitions {
 				rp := kmsg.NewAlterReplicaLogDirsResponseTopicPartition()
-				rp.Partition, rp.ErrorCode = index, codeNoLogDir
-				if d.Dir == only {
+				rp.Partition, rp.ErrorCode = index, worst(denied, codeNoLogDir)
+				if denied == codeNone && d.Dir == only {
 					_, err := s.dir.Log(t.Topic, index)
 					rp.ErrorCode = codeOf(err)
 				}
+				c.audit(access.Topic, t.Topic, rp.ErrorCode, "partition", index)
 				code = worst(code, rp.ErrorCode)
 				rt.Partitions = append(rt.Partitions, rp)
 			}

@@ -20,7 +20,10 @@ import (
 func (s *Server) describeLogDirs(c *call) answer {
 	req, _ := c.req.(*kmsg.DescribeLogDirsRequest)
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
-	resp.Version = req.Version
+	resp.Version, resp.Dirs = req.Version, []kmsg.DescribeLogDirsResponseDir{}
+	if resp.ErrorCode = c.authorizeCluster(); resp.ErrorCode != codeNone {
+		return answer{resp: resp, code: resp.ErrorCode}
+	}
 	at := s.dir.LogDir()
 	d := kmsg.NewDescribeLogDirsResponseDir()
 	d.Dir, d.ErrorCode, d.TotalBytes, d.UsableBytes = at.Path, codeOf(at.Err), at.Total, at.Free

@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -32,8 +33,13 @@ func (s *Server) createPartitions(c *call) answer {
 		rt.Topic = t.Topic
 		if times[t.Topic] > 1 {
 			rt.ErrorCode, rt.ErrorMessage = codeInvalidRequest, new("The request names this topic twice.")
+		} else if denied := c.authorize(t.Topic); denied != codeNone {
+			rt.ErrorCode = denied
 		} else if err := s.addPartitions(ctx, t, req.ValidateOnly); err != nil {
 			rt.ErrorCode, rt.ErrorMessage = codeOf(err), detail(err)
+		}
+		if !req.ValidateOnly {
+			c.audit(access.Topic, t.Topic, rt.ErrorCode, "partitions", t.Count)
 		}
 		code = worst(code, rt.ErrorCode)
 		resp.Topics = append(resp.Topics, rt)

@@ -1,6 +1,10 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/gateway/internal/access"
+)
 
 // DeleteGroups: v0-3. A group goes with all of its offsets; one with members is
 // NON_EMPTY_GROUP (68).
@@ -16,9 +20,11 @@ func (s *Server) deleteGroups(c *call) answer {
 	for _, id := range req.Groups {
 		rg := kmsg.NewDeleteGroupsResponseGroup()
 		rg.Group = id
-		if err := s.groups.Delete(c.ctx, id); err != nil {
+		if rg.ErrorCode = c.authorize(id); rg.ErrorCode == codeNone {
+			err := s.groups.Delete(c.ctx, id)
 			rg.ErrorCode, rg.ErrorMessage = groupCode(err), detail(err)
 		}
+		c.audit(access.Group, id, rg.ErrorCode)
 		code = worst(code, rg.ErrorCode)
 		resp.Groups = append(resp.Groups, rg)
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -25,11 +26,13 @@ func (s *Server) electLeaders(c *call) answer {
 	resp := kmsg.NewPtrElectLeadersResponse()
 	resp.Version = req.Version
 	asked := req.Topics
-	if asked == nil {
+	if resp.ErrorCode = c.authorizeCluster(); resp.ErrorCode != codeNone {
+		c.audit(access.Cluster, access.ClusterName, resp.ErrorCode)
+	} else if asked == nil {
 		asked = s.allPartitions()
 	}
 	if req.ElectionType < preferredElection || req.ElectionType > uncleanElection {
-		resp.ErrorCode, asked = codeInvalidRequest, nil
+		resp.ErrorCode, asked = worst(resp.ErrorCode, codeInvalidRequest), nil
 	}
 	code, nodes := resp.ErrorCode, s.places(c.conn.listener)
 	resp.Topics = make([]kmsg.ElectLeadersResponseTopic, 0, len(asked))
@@ -39,9 +42,12 @@ func (s *Server) electLeaders(c *call) answer {
 		for _, index := range t.Partitions {
 			rp := kmsg.NewElectLeadersResponseTopicPartition()
 			rp.Partition = index
-			rp.ErrorCode, rp.ErrorMessage = s.elect(ctx, nodes, t.Topic, index, req.ElectionType)
+			if rp.ErrorCode = resp.ErrorCode; rp.ErrorCode == codeNone {
+				rp.ErrorCode, rp.ErrorMessage = s.elect(ctx, nodes, t.Topic, index, req.ElectionType)
+			}
 			if req.Topics != nil || rp.ErrorCode != codeElectionNotNeeded {
 				rt.Partitions = append(rt.Partitions, rp)
+				c.audit(access.Topic, t.Topic, rp.ErrorCode, "partition", index)
 				code = worst(code, rp.ErrorCode)
 			}
 		}

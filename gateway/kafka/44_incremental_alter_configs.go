@@ -24,9 +24,7 @@ func (s *Server) incrementalAlterConfigs(c *call) answer {
 		}
 		rr := kmsg.NewIncrementalAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
-		if err := s.alter(c.ctx, seen, resource{r.ResourceType, r.ResourceName}, ops, false, req.ValidateOnly); err != nil {
-			rr.ErrorCode, rr.ErrorMessage = codeOf(err), detail(err)
-		}
+		rr.ErrorCode, rr.ErrorMessage = s.alterResource(c, seen, resource{r.ResourceType, r.ResourceName}, ops, false, req.ValidateOnly)
 		code = worst(code, rr.ErrorCode)
 		resp.Resources = append(resp.Resources, rr)
 	}

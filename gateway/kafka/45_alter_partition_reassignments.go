@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -20,14 +21,18 @@ func (s *Server) alterPartitionReassignments(c *call) answer {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.Version, resp.Topics = req.Version, []kmsg.AlterPartitionAssignmentsResponseTopic{}
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
-	code := codeNone
+	resp.ErrorCode = c.authorizeCluster()
+	code := resp.ErrorCode
 	for _, t := range req.Topics {
 		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		rt.Topic, rt.Partitions = t.Topic, []kmsg.AlterPartitionAssignmentsResponseTopicPartition{}
 		for _, p := range t.Partitions {
 			rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			rp.Partition = p.Partition
-			rp.ErrorCode, rp.ErrorMessage = s.reassign(t.Topic, p.Partition, p.Replicas)
+			if rp.ErrorCode = resp.ErrorCode; rp.ErrorCode == codeNone {
+				rp.ErrorCode, rp.ErrorMessage = s.reassign(t.Topic, p.Partition, p.Replicas)
+			}
+			c.audit(access.Topic, t.Topic, rp.ErrorCode, "partition", p.Partition, "replicas", p.Replicas)
 			code = worst(code, rp.ErrorCode)
 			rt.Partitions = append(rt.Partitions, rp)
 		}

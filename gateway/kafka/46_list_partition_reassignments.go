@@ -7,5 +7,6 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 func (*Server) listPartitionReassignments(c *call) answer {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
 	resp.Version, resp.Topics = c.version, []kmsg.ListPartitionReassignmentsResponseTopic{}
-	return answer{resp: resp}
+	resp.ErrorCode = c.authorizeCluster()
+	return answer{resp: resp, code: resp.ErrorCode}
 }

@@ -3,6 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -13,8 +14,16 @@ func (s *Server) offsetDelete(c *call) answer {
 	resp := kmsg.NewPtrOffsetDeleteResponse()
 	resp.Version = req.Version
 	resp.Topics = make([]kmsg.OffsetDeleteResponseTopic, 0, len(req.Topics))
+	if resp.ErrorCode = c.authorize(req.Group); resp.ErrorCode != codeNone {
+		c.audit(access.Group, req.Group, resp.ErrorCode)
+		return answer{resp: resp, code: resp.ErrorCode}
+	}
 	var ps []tiers.TopicPartition
-	for _, t := range req.Topics {
+	denied := make([]int16, len(req.Topics))
+	for k, t := range req.Topics {
+		if denied[k] = c.require(onTopic(access.Read), t.Topic); denied[k] != codeNone {
+			continue
+		}
 		for _, p := range t.Partitions {
 			ps = append(ps, tiers.TopicPartition{Topic: t.Topic, Partition: p.Partition})
 		}
@@ -22,19 +31,23 @@ func (s *Server) offsetDelete(c *call) answer {
 	errs, err := s.groups.DeleteOffsets(c.ctx, req.Group, ps)
 	if err != nil {
 		resp.ErrorCode = groupCode(err)
+		c.audit(access.Group, req.Group, resp.ErrorCode)
 		return answer{resp: resp, code: resp.ErrorCode}
 	}
 	code, i := codeNone, 0
-	for _, t := range req.Topics {
+	for k, t := range req.Topics {
 		rt := kmsg.NewOffsetDeleteResponseTopic()
 		rt.Topic = t.Topic
 		rt.Partitions = make([]kmsg.OffsetDeleteResponseTopicPartition, 0, len(t.Partitions))
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetDeleteResponseTopicPartition()
-			rp.Partition, rp.ErrorCode = p.Partition, groupCode(errs[i])
+			if rp.Partition, rp.ErrorCode = p.Partition, denied[k]; rp.ErrorCode == codeNone {
+				rp.ErrorCode = groupCode(errs[i])
+				i++
+			}
+			c.audit(access.Group, req.Group, rp.ErrorCode, "topic", t.Topic, "partition", p.Partition)
 			code = worst(code, rp.ErrorCode)
 			rt.Partitions = append(rt.Partitions, rp)
-			i++
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}

@@ -9,5 +9,6 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 func (*Server) describeClientQuotas(c *call) answer {
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
 	resp.Version, resp.Entries = c.version, []kmsg.DescribeClientQuotasResponseEntry{}
-	return answer{resp: resp}
+	resp.ErrorCode = c.authorizeCluster()
+	return answer{resp: resp, code: resp.ErrorCode}
 }

@@ -13,10 +13,14 @@ const (
 	scramSHA512 int8 = 2
 )
 
-// strangers is said to clients of a listener that does not ask who they are. Whoever has
-// authenticated may do anything; on the other listeners users belong to the admin
-// interface alone.
-const strangers = "this listener does not know who its clients are: use one with SASL, or `strandline user`"
+// authorizeCredentials authorizes the SCRAM credential APIs. Without ACLs they require SASL, so that
+// an anonymous client cannot create a user for another listener.
+func (c *call) authorizeCredentials() (code int16, msg *string) {
+	if !c.conn.srv.authorizer.ACLsEnabled() && c.conn.visitor.who == nil {
+		return codeClusterAuthorization, new("managing users requires authentication: use a SASL listener or `strandline user`")
+	}
+	return c.authorizeCluster(), nil
+}
 
 // DescribeUserScramCredentials: v0 (KIP-554), where clients authenticate. No users: all.
 // The keys themselves are shown to nobody.
@@ -24,8 +28,7 @@ func (s *Server) describeUserScramCredentials(c *call) answer {
 	req, _ := c.req.(*kmsg.DescribeUserSCRAMCredentialsRequest)
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	resp.Version, resp.Results = c.version, []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
-	if c.conn.visitor.who == nil {
-		resp.ErrorCode, resp.ErrorMessage = codeClusterAuthorization, new(strangers)
+	if resp.ErrorCode, resp.ErrorMessage = c.authorizeCredentials(); resp.ErrorCode != codeNone {
 		return answer{resp: resp, code: resp.ErrorCode}
 	}
 	all, err := s.users.List(c.ctx)

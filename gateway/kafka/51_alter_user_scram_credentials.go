@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -38,17 +39,17 @@ func (s *Server) alterUserScramCredentials(c *call) answer {
 	for _, name := range names {
 		r := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		r.User = name
-		r.ErrorCode, r.ErrorMessage = s.alterUser(ctx, c.conn.visitor.who, name, changes[name])
+		if r.ErrorCode, r.ErrorMessage = c.authorizeCredentials(); r.ErrorCode == codeNone {
+			r.ErrorCode, r.ErrorMessage = s.alterUser(ctx, name, changes[name])
+		}
+		c.audit(access.User, name, r.ErrorCode)
 		code = worst(code, r.ErrorCode)
 		resp.Results = append(resp.Results, r)
 	}
 	return answer{resp: resp, code: code}
 }
 
-func (s *Server) alterUser(ctx context.Context, who *users.Who, name string, changes []users.Change) (code int16, msg *string) {
-	if who == nil {
-		return codeClusterAuthorization, new(strangers)
-	}
+func (s *Server) alterUser(ctx context.Context, name string, changes []users.Change) (code int16, msg *string) {
 	seen := map[users.Mechanism]bool{}
 	for _, change := range changes {
 		switch {
@@ -62,9 +63,6 @@ func (s *Server) alterUser(ctx context.Context, who *users.Who, name string, cha
 	err := s.users.Alter(ctx, name, changes)
 	if tiers.KindOf(err) == tiers.InvalidRequest {
 		return codeBadCredential, detail(err)
-	}
-	if err == nil {
-		s.log.Info("the keys of a user were changed", "user", name, "by", who.Name)
 	}
 	return codeOf(err), detail(err)
 }

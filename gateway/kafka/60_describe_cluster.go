@@ -1,6 +1,10 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/gateway/internal/access"
+)
 
 // DescribeCluster: v0-2 (KIP-700).
 //
@@ -29,7 +33,7 @@ func (s *Server) describeCluster(c *call) answer {
 		resp.Brokers = append(resp.Brokers, s.awayNodes()...)
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = allClusterOperations
+		resp.ClusterAuthorizedOperations = c.operations(access.Cluster, access.ClusterName)
 	}
 	return answer{resp: resp}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/groups/modern"
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -22,6 +23,14 @@ func (s *Server) consumerGroupHeartbeat(c *call) answer {
 	req, _ := c.req.(*kmsg.ConsumerGroupHeartbeatRequest)
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	resp.Version = req.Version
+	if resp.ErrorCode = c.authorize(req.Group); resp.ErrorCode != codeNone {
+		return answer{resp: resp, code: resp.ErrorCode}
+	}
+	for _, topic := range req.SubscribedTopicNames {
+		if resp.ErrorCode = c.require(onTopic(access.Describe), topic); resp.ErrorCode != codeNone {
+			return answer{resp: resp, code: resp.ErrorCode}
+		}
+	}
 	ctx := c.gone
 	if req.MemberEpoch < 0 { // it leaves, also if it has hung up since
 		ctx = c.ctx
@@ -49,6 +58,9 @@ func heartbeatOf(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) modern.Heartb
 		ClientID: clientID(c.frame.body), Host: "/" + hostOf(c.conn.nc.RemoteAddr()), Rack: req.RackID,
 		Rebalance: time.Duration(max(-1, req.RebalanceTimeoutMillis)) * time.Millisecond,
 		Assignor:  req.ServerAssignor, Names: req.SubscribedTopicNames, Regex: req.SubscribedTopicRegex,
+	}
+	if a, caller := c.conn.srv.authorizer, c.conn.caller; a.ACLsEnabled() {
+		h.Visible = func(topic string) bool { return a.Allowed(caller, access.Describe, access.Topic, topic) }
 	}
 	if req.Version == 0 && h.Member == "" && h.Epoch == modern.Join {
 		h.Member = uuid.NewString()

@@ -1,8 +1,11 @@
 package kafka
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -18,8 +21,8 @@ func (s *Server) consumerGroupDescribe(c *call) answer {
 	code := codeNone
 	for _, id := range eachOnce(req.Groups, itself) {
 		g := s.describeConsumers(c, id)
-		if req.IncludeAuthorizedOperations {
-			g.AuthorizedOperations = allGroupOperations
+		if req.IncludeAuthorizedOperations && g.ErrorCode != codeGroupAuthorization {
+			g.AuthorizedOperations = c.operations(access.Group, id)
 		}
 		code = worst(code, g.ErrorCode)
 		resp.Groups = append(resp.Groups, g)
@@ -30,10 +33,21 @@ func (s *Server) consumerGroupDescribe(c *call) answer {
 func (s *Server) describeConsumers(c *call, id string) kmsg.ConsumerGroupDescribeResponseGroup {
 	g := kmsg.NewConsumerGroupDescribeResponseGroup()
 	g.Group, g.Members = id, []kmsg.ConsumerGroupDescribeResponseGroupMember{}
+	if g.ErrorCode = c.authorize(id); g.ErrorCode != codeNone {
+		return g
+	}
 	d, err := s.groups.DescribeConsumer(c.gone, id)
 	if err != nil {
 		g.ErrorCode, g.ErrorMessage = groupCode(err), detail(err)
 		return g
+	}
+	for _, m := range d.Members {
+		for _, t := range slices.Concat(s.named(m.Assigned), s.named(m.Target)) {
+			if g.ErrorCode = c.require(onTopic(access.Describe), t.Topic); g.ErrorCode != codeNone {
+				g.ErrorMessage = new("Describing this group requires Describe on all of its assigned topics.")
+				return g
+			}
+		}
 	}
 	g.State, g.Epoch, g.AssignmentEpoch, g.AssignorName = string(d.State), d.Epoch, d.Epoch, d.Assignor
 	for _, m := range d.Members {

@@ -32,7 +32,7 @@ func (s *Server) describeTopicPartitions(c *call) answer {
 	if req.Cursor != nil {
 		from = *req.Cursor
 	}
-	topics, ok := s.described(req, from)
+	topics, ok := s.described(c, req, from)
 	if !ok {
 		for _, t := range req.Topics {
 			resp.Topics = append(resp.Topics, describedTopic(unknownTopic(new(t.Topic), tiers.TopicID{}, codeInvalidRequest)))
@@ -49,7 +49,7 @@ func (s *Server) describeTopicPartitions(c *call) answer {
 		if t.Name == from.Topic {
 			first = int(from.Partition)
 		}
-		rt, next := s.describePage(t, nodes, first, room)
+		rt, next := s.describePage(c, t, nodes, first, room)
 		code = worst(code, rt.ErrorCode)
 		resp.Topics = append(resp.Topics, describedTopic(rt))
 		if next > 0 {
@@ -63,12 +63,12 @@ func (s *Server) describeTopicPartitions(c *call) answer {
 
 // described are the topics to describe from the cursor on, by name; one that does not
 // exist has no partitions. ok is false if the cursor is none of this request.
-func (s *Server) described(req *kmsg.DescribeTopicPartitionsRequest, from kmsg.DescribeTopicPartitionsRequestCursor) (topics []control.Topic, ok bool) {
+func (s *Server) described(c *call, req *kmsg.DescribeTopicPartitionsRequest, from kmsg.DescribeTopicPartitionsRequestCursor) (topics []control.Topic, ok bool) {
 	if from.Partition < 0 {
 		return nil, false
 	}
 	if len(req.Topics) == 0 {
-		topics = slices.Clone(s.dir.Topics()) // which everybody reads
+		topics = slices.DeleteFunc(slices.Clone(s.dir.Topics()), func(t control.Topic) bool { return !c.allowed(c.needs, t.Name) })
 	}
 	found := from.Topic == "" || len(req.Topics) == 0
 	for _, asked := range req.Topics {
@@ -86,7 +86,10 @@ func (s *Server) described(req *kmsg.DescribeTopicPartitionsRequest, from kmsg.D
 
 // describePage describes at most room partitions of a topic. next is the first one
 // that is left, 0 if none is.
-func (s *Server) describePage(t control.Topic, nodes places, first, room int) (rt kmsg.MetadataResponseTopic, next int) {
+func (s *Server) describePage(c *call, t control.Topic, nodes places, first, room int) (rt kmsg.MetadataResponseTopic, next int) {
+	if denied := c.authorize(t.Name); denied != codeNone {
+		return unknownTopic(new(t.Name), tiers.TopicID{}, denied), 0
+	}
 	if t.ID.IsZero() {
 		err := broker.CheckTopicName(t.Name)
 		if err == nil {
@@ -100,7 +103,7 @@ func (s *Server) describePage(t control.Topic, nodes places, first, room int) (r
 		next = end
 	}
 	t.Partitions = t.Partitions[first:end]
-	return s.describeTopic(t, nodes, true), next
+	return s.describeTopic(c, t, nodes, true), next
 }
 
 func cursorAt(topic string, partition int) *kmsg.DescribeTopicPartitionsResponseNextCursor {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/gateway/internal/access"
 )
 
 // api is one API key that the server answers, at the versions that it really
@@ -16,6 +18,7 @@ type api struct {
 	key      int16
 	min, max int16
 	serve    func(*Server, *call) answer
+	needs    permission
 }
 
 // call is a request on its way.
@@ -25,6 +28,7 @@ type call struct {
 	conn    *conn
 	version int16
 	req     kmsg.Request
+	needs   permission // from the API table
 	arrived time.Time
 	frame   frame // what req was decoded from and points into
 
@@ -71,45 +75,48 @@ type answer struct {
 // apis is the table of everything that is advertised.
 func apis() []api {
 	return []api{
-		{keyProduce, 0, 13, (*Server).produce}, // min 0 is a lie with a purpose: T1 in 00_produce.go
-		{keyFetch, 4, 18, (*Server).fetch},
-		{2, 0, 11, (*Server).listOffsets},
-		{3, 0, 13, (*Server).metadata},
-		{8, 0, 10, (*Server).offsetCommit},
-		{9, 0, 10, (*Server).offsetFetch},
-		{10, 0, 6, (*Server).findCoordinator},
-		{11, 0, 9, (*Server).joinGroup},
-		{12, 0, 4, (*Server).heartbeat},
-		{13, 0, 5, (*Server).leaveGroup},
-		{14, 0, 5, (*Server).syncGroup},
-		{15, 0, 6, (*Server).describeGroups},
-		{16, 0, 5, (*Server).listGroups},
-		{keySASLHandshake, 0, 1, (*Server).saslHandshake}, // T2
-		{keyAPIVersions, 0, 5, (*Server).apiVersions},
-		{19, 0, 7, (*Server).createTopics},
-		{20, 0, 6, (*Server).deleteTopics},
-		{21, 0, 2, (*Server).deleteRecords},
-		{22, 0, 5, (*Server).initProducerID},
-		{23, 2, 4, (*Server).offsetForLeaderEpoch},
-		{32, 0, 4, (*Server).describeConfigs},
-		{33, 0, 2, (*Server).alterConfigs},
-		{34, 1, 2, (*Server).alterReplicaLogDirs},
-		{35, 1, 5, (*Server).describeLogDirs},
-		{keySASLAuthenticate, 0, 2, (*Server).saslAuthenticate},
-		{37, 0, 3, (*Server).createPartitions},
-		{42, 0, 3, (*Server).deleteGroups},
-		{43, 0, 2, (*Server).electLeaders},
-		{44, 0, 1, (*Server).incrementalAlterConfigs},
-		{45, 0, 1, (*Server).alterPartitionReassignments},
-		{46, 0, 0, (*Server).listPartitionReassignments},
-		{47, 0, 0, (*Server).offsetDelete},
-		{48, 0, 1, (*Server).describeClientQuotas},
-		{50, 0, 0, (*Server).describeUserScramCredentials},
-		{51, 0, 0, (*Server).alterUserScramCredentials},
-		{60, 0, 2, (*Server).describeCluster},
-		{68, 0, 1, (*Server).consumerGroupHeartbeat},
-		{69, 0, 1, (*Server).consumerGroupDescribe},
-		{75, 0, 0, (*Server).describeTopicPartitions},
+		{keyProduce, 0, 13, (*Server).produce, onTopic(access.Write)}, // min 0 is a lie with a purpose: T1 in 00_produce.go
+		{keyFetch, 4, 18, (*Server).fetch, onTopic(access.Read)},
+		{2, 0, 11, (*Server).listOffsets, onTopic(access.Describe)},
+		{3, 0, 13, (*Server).metadata, onTopic(access.Describe)},
+		{8, 0, 10, (*Server).offsetCommit, onGroup(access.Read)},
+		{9, 0, 10, (*Server).offsetFetch, onGroup(access.Describe)},
+		{10, 0, 6, (*Server).findCoordinator, onGroup(access.Describe)},
+		{11, 0, 9, (*Server).joinGroup, onGroup(access.Read)},
+		{12, 0, 4, (*Server).heartbeat, onGroup(access.Read)},
+		{13, 0, 5, (*Server).leaveGroup, onGroup(access.Read)},
+		{14, 0, 5, (*Server).syncGroup, onGroup(access.Read)},
+		{15, 0, 6, (*Server).describeGroups, onGroup(access.Describe)},
+		{16, 0, 5, (*Server).listGroups, onGroup(access.Describe)},
+		{keySASLHandshake, 0, 1, (*Server).saslHandshake, exempt()}, // T2
+		{keyAPIVersions, 0, 5, (*Server).apiVersions, exempt()},
+		{19, 0, 7, (*Server).createTopics, onTopic(access.Create)},
+		{20, 0, 6, (*Server).deleteTopics, onTopic(access.Delete)},
+		{21, 0, 2, (*Server).deleteRecords, onTopic(access.Delete)},
+		{22, 0, 5, (*Server).initProducerID, onCluster(access.IdempotentWrite)},
+		{23, 2, 4, (*Server).offsetForLeaderEpoch, onTopic(access.Describe)},
+		{29, 1, 3, (*Server).describeACLs, onCluster(access.Describe)},
+		{30, 1, 3, (*Server).createACLs, onCluster(access.Alter)},
+		{31, 1, 3, (*Server).deleteACLs, onCluster(access.Alter)},
+		{32, 0, 4, (*Server).describeConfigs, onTopic(access.DescribeConfigs)},
+		{33, 0, 2, (*Server).alterConfigs, onTopic(access.AlterConfigs)},
+		{34, 1, 2, (*Server).alterReplicaLogDirs, onCluster(access.Alter)},
+		{35, 1, 5, (*Server).describeLogDirs, onCluster(access.Describe)},
+		{keySASLAuthenticate, 0, 2, (*Server).saslAuthenticate, exempt()},
+		{37, 0, 3, (*Server).createPartitions, onTopic(access.Alter)},
+		{42, 0, 3, (*Server).deleteGroups, onGroup(access.Delete)},
+		{43, 0, 2, (*Server).electLeaders, onCluster(access.Alter)},
+		{44, 0, 1, (*Server).incrementalAlterConfigs, onTopic(access.AlterConfigs)},
+		{45, 0, 1, (*Server).alterPartitionReassignments, onCluster(access.Alter)},
+		{46, 0, 0, (*Server).listPartitionReassignments, onCluster(access.Describe)},
+		{47, 0, 0, (*Server).offsetDelete, onGroup(access.Delete)},
+		{48, 0, 1, (*Server).describeClientQuotas, onCluster(access.DescribeConfigs)},
+		{50, 0, 0, (*Server).describeUserScramCredentials, onCluster(access.Describe)},
+		{51, 0, 0, (*Server).alterUserScramCredentials, onCluster(access.Alter)},
+		{60, 0, 2, (*Server).describeCluster, exempt()},
+		{68, 0, 1, (*Server).consumerGroupHeartbeat, onGroup(access.Read)},
+		{69, 0, 1, (*Server).consumerGroupDescribe, onGroup(access.Describe)},
+		{75, 0, 0, (*Server).describeTopicPartitions, onTopic(access.Describe)},
 	}
 }
 

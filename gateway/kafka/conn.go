@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -34,6 +35,7 @@ type conn struct {
 	rest     rest          // since when the handler has nothing to do
 	peer     tiers.NodeID  // that is there, on a listener for nodes
 	visitor  visitor       // of who is there, on a listener that wants to know
+	caller   access.Caller
 	pipeline pipeline
 	first    firstBatches
 
@@ -69,6 +71,7 @@ func (s *Server) newConn(nc net.Conn, l *listener) *conn {
 		nc = tls.Server(nc, l.tls)
 	}
 	c := &conn{srv: s, nc: nc, listener: l, half: s.halfOf(l), done: make(chan struct{})}
+	c.caller = access.Caller{Principal: access.Anonymous, Peer: fmt.Sprint(nc.RemoteAddr()), Host: hostOf(nc.RemoteAddr())}
 	c.rest.since.Store(time.Now().UnixNano())
 	c.reader = frameReader{srv: s, half: c.half, nc: nc, r: bufio.NewReaderSize(nc, 4<<10), apis: s.apis, most: s.lim.MaxControlBytes, rest: &c.rest}
 	c.gone, c.hangUp = context.WithCancel(c.half.ctx)
@@ -201,7 +204,9 @@ func (c *conn) dispatch(f frame, q *call) (goOn bool) {
 		c.end(err)
 		return false
 	}
-	ans := c.reader.apis[f.key].serve(c.srv, q)
+	a := c.reader.apis[f.key]
+	q.needs = a.needs
+	ans := a.serve(c.srv, q)
 	if ans.complete != nil {
 		c.completeAsync(q, ans.complete)
 		return true

@@ -24,6 +24,8 @@ const (
 	codeCoordinatorAway      int16 = 15
 	codeNotCoordinator       int16 = 16
 	codeInvalidGroupID       int16 = 24
+	codeTopicAuthorization   int16 = 29
+	codeGroupAuthorization   int16 = 30
 	codeClusterAuthorization int16 = 31
 	codeUnsupportedMechanism int16 = 33
 	codeIllegalSASLState     int16 = 34
@@ -32,6 +34,7 @@ const (
 	codeInvalidRequest       int16 = 42
 	codeUnsupportedFormat    int16 = 43
 	codeTransactionalID      int16 = 53
+	codeSecurityDisabled     int16 = 54
 	codeStorage              int16 = 56
 	codeNoLogDir             int16 = 57
 	codeAuthenticationFailed int16 = 58

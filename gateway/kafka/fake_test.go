@@ -486,7 +486,10 @@ func (n *fakeNode) TopicConfigs(topic string) ([]broker.ConfigEntry, error) {
 	}, nil
 }
 
-func (*fakeNode) NodeConfigs() []broker.ConfigEntry {
+func (n *fakeNode) NodeConfigs() []broker.ConfigEntry {
+	if n.autoOff {
+		return []broker.ConfigEntry{{Name: "auto.create.topics.enable", Value: "false"}}
+	}
 	return []broker.ConfigEntry{{Name: "secret", Value: "hidden", Source: sourceStaticBroker, ReadOnly: true, Sensitive: true, Type: 2}}
 }
 

@@ -118,7 +118,9 @@ func (s *Server) newFetching(c *call, req *kmsg.FetchRequest, parts []wanted) *f
 	for i, w := range parts {
 		p := &block[i]
 		p.want, p.at = w, w.offset
-		p.log, p.code = s.locate(w)
+		if p.code = c.authorizeTopic(w.name, w.id); p.code == codeNone {
+			p.log, p.code = s.locate(w)
+		}
 		f.ready = f.ready || p.code != codeNone
 		f.pulls = append(f.pulls, p)
 	}
@@ -374,6 +376,18 @@ func (f *fetching) recheck() {
 		}
 		if err := p.log.Stands(p.view, p.want.offset, p.want.current); err != nil {
 			p.records, p.size, p.aborted, p.code = nil, 0, nil, codeOf(err)
+		}
+	}
+}
+
+// reauthorize drops the records of topics to which the client lost access while it waited.
+func (f *fetching) reauthorize(c *call) {
+	for _, p := range f.pulls {
+		if p.size == 0 {
+			continue
+		}
+		if denied := c.authorizeTopic(p.want.name, p.want.id); denied != codeNone {
+			*p = pull{want: p.want, code: denied}
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"strconv"
 
+	"github.com/strandline-io/strandline/gateway/internal/certs"
 	"github.com/strandline-io/strandline/gateway/users"
 )
 
@@ -30,8 +31,8 @@ type listener struct {
 	ln   net.Listener
 	host string // advertised
 	port int32
-	tls  *tls.Config // nil: none
-	keys *keyring    // of tls, for clients
+	tls  *tls.Config    // nil: none
+	keys *certs.Keyring // of tls, for clients
 }
 
 // newListener checks what l says of those who may connect.
@@ -41,11 +42,11 @@ func newListener(l Listener) (*listener, error) {
 		return out, nil
 	}
 	if l.Trust == nil {
-		keys, err := newKeyring(*l.TLS)
+		keys, err := certs.Load(certs.Files(*l.TLS))
 		if err != nil {
 			return nil, fmt.Errorf("kafka listener %s: %w", l.Name, err)
 		}
-		out.keys, out.tls = keys, keys.config()
+		out.keys, out.tls = keys, keys.Config()
 		return out, nil
 	}
 	if err := l.Trust.valid(); err != nil {

@@ -25,7 +25,9 @@ func proofAPIs() table {
 	return newTable([]api{{key: keySASLHandshake, min: 1, max: 1}, {key: keySASLAuthenticate, min: 2, max: 2}})
 }
 
-func peerAPIs() table { return newTable([]api{{keyFetch, peerFetch, peerFetch, (*Server).follow}}) }
+func peerAPIs() table {
+	return newTable([]api{{keyFetch, peerFetch, peerFetch, (*Server).follow, exempt()}})
+}
 
 // admitPeer reports whether a node of the cluster is at the other end. It runs before
 // the reader does.

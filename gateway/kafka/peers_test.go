@@ -43,6 +43,7 @@ type peerRig struct {
 func newPeerRig(t *testing.T, trust *Trust) *peerRig {
 	t.Helper()
 	r := &peerRig{rig: newRig(t, Limits{FirstRequestTimeout: 10 * time.Second})}
+	r.enforce() // ACLs deny every client but do not apply to peers
 	var err error
 	if r.peers, err = newListener(Listener{Name: "peers", Trust: trust}); err != nil {
 		t.Fatal(err)

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/internal/access"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -23,7 +25,8 @@ import (
 type Options struct {
 	Broker     *broker.Broker
 	Groups     *groups.Coordinator
-	Users      *users.Directory // for listeners with mechanisms
+	Users      *users.Directory   // for listeners with mechanisms
+	Authorizer *access.Authorizer // nil allows everything
 	Listeners  []Listener
 	Limits     Limits
 	Log        hclog.Logger
@@ -44,6 +47,8 @@ type Server struct {
 	metrics *metrics
 	apis    table // for clients
 	open    Bind
+
+	authorizer *access.Authorizer
 
 	buffers   buffers
 	requests  *intake             // for requests in flight
@@ -84,6 +89,9 @@ func newServer(o Options, d directory, g *groups.Coordinator) (*Server, error) {
 		peers:     map[tiers.NodeID]*conn{},
 		clients:   newHalf(),
 		nodes:     newHalf(),
+	}
+	if s.authorizer = o.Authorizer; s.authorizer == nil {
+		s.authorizer = access.AllowAll(cmp.Or(o.Log, hclog.NewNullLogger()))
 	}
 	if s.open == nil {
 		s.open = bindPort

@@ -106,6 +106,7 @@ func (c *conn) step(ctx context.Context, said []byte, arrived time.Time) ([]byte
 		c.srv.warn("login failed", "nobody can log in", "listener", c.listener.Name, "err", err)
 	default:
 		s.who, s.until = who, time.Time{}
+		c.caller.Principal = "User:" + who.Name
 		if life := c.srv.lim.SessionLifetime; life > 0 {
 			s.until = time.Now().Add(life)
 		}

@@ -127,10 +127,10 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 			other := ours.server()
 			other.Certificate = next.Certificate
 			store(t, files, other)
-		}, "no certificate with its key"},
-		{"nonsense", func() { _ = os.WriteFile(files.CertFile, []byte("x"), 0o600) }, "no certificate with its key"},
+		}, "not a valid certificate and key pair"},
+		{"nonsense", func() { _ = os.WriteFile(files.CertFile, []byte("x"), 0o600) }, "not a valid certificate and key pair"},
 		{"it is gone", func() { _ = os.Remove(files.KeyFile) }, "no such file"},
-		{"it is empty", func() { store(t, files, next); _ = os.WriteFile(files.CertFile, nil, 0o600) }, "no certificate with its key"},
+		{"it is empty", func() { store(t, files, next); _ = os.WriteFile(files.CertFile, nil, 0o600) }, "not a valid certificate and key pair"},
 	} {
 		c.change()
 		if err := r.srv.Reload(); err == nil || !strings.Contains(err.Error(), c.says) {
@@ -170,7 +170,7 @@ func TestChangedFilesAreNoticed(t *testing.T) {
 		store(t, files, next)
 		time.Sleep(certificatesEvery + time.Millisecond)
 		synctest.Wait()
-		if !r.at.keys.now.Load().Certificates[0].Leaf.Equal(next.Leaf) {
+		if c, _ := r.at.tls.GetConfigForClient(nil); !c.Certificates[0].Leaf.Equal(next.Leaf) {
 			t.Error("the old certificate is in use")
 		}
 	})

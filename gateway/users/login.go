@@ -8,6 +8,7 @@ import (
 	"errors"
 	"hash"
 	"strings"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
 )
@@ -82,7 +83,7 @@ func (l *Login) begin(ctx context.Context, said string) ([]byte, error) {
 // find looks the user up. A name without one gets keys that no password has, the same
 // ones each time and on every node.
 func (l *Login) find(ctx context.Context, name string) error {
-	l.who = Who{Name: name, deleted: l.dir.deleted.Load()}
+	l.who = Who{Name: name, deleted: l.dir.deleted.Load(), checked: time.Now()}
 	u, ok, err := l.dir.o.Store.User(ctx, name)
 	if err != nil {
 		return err

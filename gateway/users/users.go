@@ -51,6 +51,8 @@ type Directory struct {
 	mu    sync.Mutex
 	own   [32]byte // of this process: what right passwords are remembered under
 	right map[string][32]byte
+
+	confirmed map[string]Who // last successful lookup by Gone; guarded by mu
 }
 
 // Open returns the directory of a store.
@@ -62,7 +64,7 @@ func Open(ctx context.Context, o Options) (*Directory, error) {
 	if err != nil {
 		return nil, tiers.E(tiers.Other, "open users", "control plane", "%w", err)
 	}
-	d := &Directory{o: o, secret: secret, work: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)-1))), right: map[string][32]byte{}}
+	d := &Directory{o: o, secret: secret, work: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)-1))), right: map[string][32]byte{}, confirmed: map[string]Who{}}
 	_, _ = rand.Read(d.own[:]) // it never fails: the program would end
 	return d, nil
 }
@@ -108,6 +110,7 @@ func (d *Directory) forget(ctx context.Context, name string) error {
 	d.deleted.Add(1)
 	d.mu.Lock()
 	delete(d.right, name)
+	delete(d.confirmed, name)
 	d.mu.Unlock()
 	return nil
 }
@@ -139,24 +142,51 @@ func (d *Directory) publish(ctx context.Context, op, name string) error {
 	return nil
 }
 
-// Who is a user as a connection knows it.
+// Who identifies an authenticated user.
 type Who struct {
 	Name    string
 	created time.Time
-	deleted int64 // Directory.deleted before it was looked up
+	deleted int64     // Directory.deleted before the last lookup
+	checked time.Time // when the last lookup began
 }
 
-// Gone reports whether a user was deleted since w was found, also if there is another
-// one of its name. It costs nothing unless somebody was deleted.
+// recheckInterval bounds how long a deletion through another node goes unnoticed.
+const recheckInterval = time.Second
+
+func (w Who) fresh(deleted int64) bool {
+	return w.deleted == deleted && time.Since(w.checked) < recheckInterval
+}
+
+// Gone reports whether the user was deleted after authenticating, even if the name has been reused.
+// It detects a deletion through this Directory immediately, and one through another node within a
+// second. The connections of one user share their lookups.
 func (d *Directory) Gone(ctx context.Context, w *Who) (bool, error) {
 	n := d.deleted.Load()
-	if n == w.deleted {
+	if w.fresh(n) {
 		return false, nil
 	}
-	u, ok, err := d.o.Store.User(ctx, w.Name)
-	if err != nil || !ok || !u.CreatedAt.Equal(w.created) {
-		return err == nil, err
+	d.mu.Lock()
+	shared := d.confirmed[w.Name]
+	d.mu.Unlock()
+	if shared.fresh(n) && shared.created.Equal(w.created) {
+		*w = shared
+		return false, nil
 	}
-	w.deleted = n
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, recheckInterval)
+	defer cancel()
+	u, ok, err := d.o.Store.User(ctx, w.Name)
+	if err != nil {
+		w.checked = time.Now() // an unavailable store must not delay every request
+		return false, err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !ok || !u.CreatedAt.Equal(w.created) {
+		delete(d.confirmed, w.Name)
+		return true, nil
+	}
+	w.deleted, w.checked = n, began
+	d.confirmed[w.Name] = *w
 	return false, nil
 }

@@ -73,8 +73,10 @@ var arrows = map[string]string{
 	"gateway/groups/modern":       "tiers",
 	"gateway/groups":              "tiers tiers/partition gateway/broker gateway/control gateway/groups/classic gateway/groups/modern",
 	"gateway/users":               "tiers gateway/control",
-	"gateway/kafka":               "tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users",
-	"gateway/admin":               "seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client",
+	"gateway/internal/access":     "tiers gateway/control",
+	"gateway/internal/certs":      "",
+	"gateway/kafka":               "tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs",
+	"gateway/admin":               "seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access",
 	"gateway/admin/client":        "",
 	"gateway":                     "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
 

@@ -9,6 +9,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,8 +25,10 @@ const maxAnswer = 256 << 20
 
 // Client talks to one node.
 type Client struct {
-	base string
-	http *http.Client
+	base  string
+	http  *http.Client
+	token string
+	err   error // invalid configuration, returned by every call
 }
 
 // New returns a client of the node whose admin interface is at address:
@@ -139,6 +142,9 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any) error
 
 // send is do for a body of any kind.
 func (c *Client) send(ctx context.Context, method, path, kind string, body io.Reader, out any) (err error) {
+	if c.err != nil {
+		return c.err
+	}
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
 	if err != nil {
 		return fmt.Errorf("admin interface of the node: %w", err)
@@ -146,7 +152,13 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
 	}
+	if c.token != "" {
+		req.Header.Set("Authorization", "Bearer "+c.token)
+	}
 	resp, err := c.http.Do(req)
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return fmt.Errorf("admin API: %w (set %s to the CA certificate)", err, CAFileVariable)
+	}
 	if err != nil {
 		return fmt.Errorf("admin interface of the node: %w (is it running, and is its admin address right? --admin and STRANDLINE_ADMIN name another one)", err)
 	}
@@ -170,6 +182,9 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 	p := &Problem{Status: resp.StatusCode, Title: resp.Status}
 	if err := json.Unmarshal(raw, p); err != nil {
 		p.Detail = fmt.Sprintf("%s %s: %s", method, path, resp.Status)
+		if bytes.Contains(raw, []byte("HTTPS server")) {
+			p.Detail += " (the node uses TLS: prefix its address with https://)"
+		}
 	}
 	p.Status = resp.StatusCode
 	return p

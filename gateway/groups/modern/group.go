@@ -79,6 +79,8 @@ type member struct {
 	target   map[tiers.PartitionID]bool
 	saidIn   int32 // epoch in which it last said what it has
 
+	hidden map[string]bool // topics that the pattern must not match
+
 	deadline time.Time // when its session ends
 	revokeBy time.Time // when it must have let go; zero: it has
 }

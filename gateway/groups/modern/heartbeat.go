@@ -28,6 +28,9 @@ type Heartbeat struct {
 	Regex          *string             // of more topics, in RE2's syntax, for the whole name; empty: none
 	Owned          []tiers.PartitionID // that it has
 	Full           bool                // the node has no memory for a larger group
+
+	// Visible restricts the topics that Regex matches. Nil allows all topics.
+	Visible func(topic string) bool
 }
 
 // Beat is what a member is told.
@@ -110,6 +113,7 @@ func (g *Group) Hear(now time.Time, topics []Topic, h Heartbeat) (Heard, error) 
 		g.again(m, h.Member)
 	}
 	g.update(m, next)
+	g.hide(m, h.Visible)
 	m.deadline = now.Add(g.limits.Session)
 	g.due(m.deadline)
 	g.due(now.Add(pulse))

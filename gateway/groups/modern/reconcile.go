@@ -182,7 +182,7 @@ func (g *Group) known() (n int) {
 
 // subscribed returns the topics that a member reads, as indexes in order.
 func (g *Group) subscribed(m *member) []int {
-	matched := m.pattern.among(g.topics)
+	matched := g.matched(m)
 	if len(m.names) == 0 {
 		return matched
 	}

@@ -166,7 +166,7 @@ func (o *ColdOptions) cleanUp(ctx context.Context) (err error) {
 // prepare makes sure that the topic is in the bucket only, and returns its
 // objects.
 func (o *ColdOptions) prepare(ctx context.Context, c *ColdReport) ([]client.Segment, error) {
-	a := client.New(o.Admin, nil)
+	a := client.FromEnvironment(o.Admin)
 	if o.Evict {
 		if !ownTopic(o.Topic) && !o.Yes {
 			return nil, refuse("--evict drops topic %s from the node's disk, so that its consumers read from the object store; its name does not begin with %s: say --yes if that is wanted", o.Topic, TopicPrefix)

@@ -282,7 +282,7 @@ func TestCertificates(t *testing.T) {
 		}
 	}
 	l.Config.Kafka.TLS.KeyFile = l.Config.Kafka.TLS.CertFile
-	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "kafka.tls", Failed, "no certificate with its key")
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "kafka.tls", Failed, "not a valid certificate and key pair")
 }
 
 // A disk that is full, read-only or broken: what to do, and no file is left.

@@ -28,6 +28,12 @@ func (e *exam) listeners(ctx context.Context) []Check {
 			checks = append(checks, certificate(l.Key+".tls", *files, time.Now()))
 		}
 	}
+	if a := e.c.Admin; a.CertFile != "" {
+		checks = append(checks, certificate("admin.tls", kafka.Certificate{CertFile: a.CertFile, KeyFile: a.KeyFile}, time.Now()))
+	}
+	if address := e.c.Admin.ProbesListen; address != "" {
+		checks = append(checks, e.port(ctx, "admin.probes_listen", address, node))
+	}
 	return append(checks, e.port(ctx, "admin.listen", e.c.Admin.Listen, node))
 }
 

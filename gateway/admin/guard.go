@@ -1,0 +1,89 @@
+package admin
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"path"
+	"strings"
+)
+
+// guard refuses what must not reach a handler, and words the refusals of the mux.
+func guard(mux *http.ServeMux, localOnly func() bool) http.Handler {
+	cross := http.NewCrossOriginProtection()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("Cache-Control", "no-store")
+		switch err := cross.Check(r); {
+		case err != nil:
+			writeProblem(w, http.StatusForbidden, "forbidden", "a page of another site made this request: "+err.Error())
+		case localOnly() && !isLocalName(r.Host):
+			writeProblem(w, http.StatusForbidden, "forbidden",
+				fmt.Sprintf("the host name %q is not one of this machine: use localhost or an address", r.Host))
+		case path.Clean(r.URL.Path) != r.URL.Path:
+			writeProblem(w, http.StatusBadRequest, "bad path", fmt.Sprintf("the path %q has empty or dotted parts", r.URL.Path))
+		default:
+			serve(mux, w, r)
+		}
+	})
+}
+
+// onLoopback reports whether only this machine reaches the listener. A handler
+// without one counts as such.
+func onLoopback(ln net.Listener) bool {
+	if ln == nil {
+		return true
+	}
+	addr, err := netip.ParseAddrPort(ln.Addr().String())
+	return err == nil && addr.Addr().Unmap().IsLoopback()
+}
+
+// isLocalName keeps a site from reaching a node on loopback by pointing its own
+// name at 127.0.0.1 (DNS rebinding): only localhost and addresses will do.
+func isLocalName(hostport string) bool {
+	host, _, err := net.SplitHostPort(hostport)
+	if err != nil {
+		host = strings.Trim(hostport, "[]")
+	}
+	if strings.EqualFold(host, "localhost") {
+		return true
+	}
+	_, err = netip.ParseAddr(host)
+	return err == nil
+}
+
+// serve lets the mux answer; where it has no handler, the status is its own and
+// the body a problem.
+func serve(mux *http.ServeMux, w http.ResponseWriter, r *http.Request) {
+	if _, pattern := mux.Handler(r); pattern != "" {
+		mux.ServeHTTP(w, r)
+		return
+	}
+	var probe statusOnly
+	mux.ServeHTTP(&probe, r)
+	detail := fmt.Sprintf("there is nothing at %s", r.URL.Path)
+	title := "not found"
+	if allow := probe.Header().Get("Allow"); allow != "" {
+		w.Header().Set("Allow", allow)
+		title, detail = "method not allowed", fmt.Sprintf("%s takes %s, not %s", r.URL.Path, allow, r.Method)
+	}
+	writeProblem(w, probe.status, title, detail)
+}
+
+// statusOnly is a ResponseWriter that keeps status and header.
+type statusOnly struct {
+	header http.Header
+	status int
+}
+
+func (p *statusOnly) Header() http.Header {
+	if p.header == nil {
+		p.header = http.Header{}
+	}
+	return p.header
+}
+
+func (p *statusOnly) WriteHeader(status int) { p.status = status }
+
+func (*statusOnly) Write(b []byte) (int, error) { return len(b), nil }

@@ -1,0 +1,71 @@
+package admin
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"time"
+	"unicode/utf8"
+
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// writeJSON answers with v.
+func writeJSON(w http.ResponseWriter, status int, v any) error {
+	raw, err := json.Marshal(v)
+	if err != nil {
+		return fmt.Errorf("encode the answer: %w", err)
+	}
+	w.Header().Set("Content-Type", "application/json")
+	write(w, status, raw)
+	return nil
+}
+
+// write sends an answer. A peer that does not take it is cut off after a while;
+// there is nobody to tell.
+func write(w http.ResponseWriter, status int, raw []byte) {
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // A recorder of a test has none.
+	w.WriteHeader(status)
+	_, _ = w.Write(append(raw, '\n')) // The peer left.
+}
+
+// readJSON decodes the body of a request, which must be one JSON value without
+// unknown members. An empty body leaves v as it is if optional is set.
+func readJSON(r *http.Request, v any, optional bool) error {
+	if e := r.Header.Get("Content-Encoding"); e != "" && e != "identity" {
+		return problem{http.StatusUnsupportedMediaType, "unsupported media type", "send the body without Content-Encoding"}
+	}
+	raw, err := io.ReadAll(r.Body)
+	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
+		return problem{http.StatusRequestEntityTooLarge, "body too large", fmt.Sprintf("a body has at most %d bytes", tooLarge.Limit)}
+	}
+	if known := (*tiers.Error)(nil); errors.As(err, &known) {
+		return err
+	}
+	if err != nil {
+		return tiers.E(tiers.InvalidRequest, "read body", "", "%w", err)
+	}
+	if len(raw) == 0 && optional {
+		return nil
+	}
+	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || (kind != "application/json" && kind != "application/merge-patch+json") {
+		return problem{http.StatusUnsupportedMediaType, "unsupported media type", "send Content-Type: application/json"}
+	}
+	if !utf8.Valid(raw) { // the decoder would put other characters there
+		return tiers.E(tiers.InvalidRequest, "read body", "", "it is no UTF-8: send bytes that are no text in base64")
+	}
+	dec := json.NewDecoder(bytes.NewReader(raw))
+	dec.DisallowUnknownFields()
+	if err := dec.Decode(v); err != nil {
+		return tiers.E(tiers.InvalidRequest, "read body", "", "%w", err)
+	}
+	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
+		return tiers.E(tiers.InvalidRequest, "read body", "", "there is more than one JSON value")
+	}
+	auditRequest(r, v)
+	return nil
+}

@@ -1,0 +1,130 @@
+package access
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// Scope is a level of access to the admin API. Each scope includes the lower ones.
+type Scope int
+
+// The zero Scope is undeclared, and no caller has it.
+const (
+	ScopePublic Scope = iota + 1 // no token
+	ScopeRead                    // metadata, settings and metrics
+	ScopeData                    // records and consumer progress
+	ScopeAdmin                   // all changes
+)
+
+func scopeNames() []string { return []string{"undeclared", "public", "read", "data", "admin"} }
+
+func (s Scope) String() string { return scopeNames()[s] }
+
+// Includes reports whether a caller with scope s may use a route that requires another scope.
+func (s Scope) Includes(required Scope) bool { return required >= ScopePublic && s >= required }
+
+// Grant is the identity and the scope that a token confers.
+type Grant struct {
+	Principal string
+	Scope     Scope
+}
+
+// tokens is keyed by digest, so the duration of a lookup reveals nothing about a token.
+type tokens map[[sha256.Size]byte]Grant
+
+// tokenSyntax is the b64token of RFC 6750, with a minimum length.
+var tokenSyntax = regexp.MustCompile(`^[A-Za-z0-9._~+/-]{16,}=*$`)
+
+// TokensEnabled reports whether HTTP callers need a token.
+func (a *Authorizer) TokensEnabled() bool { return a.o.TokenFile != "" }
+
+// Authenticate evaluates an HTTP Authorization header. A missing or unknown token has ScopePublic.
+func (a *Authorizer) Authenticate(header string) Grant {
+	if !a.TokensEnabled() {
+		return Grant{Anonymous, ScopeAdmin}
+	}
+	scheme, token, _ := strings.Cut(header, " ")
+	if g, ok := (*a.tokens.Load())[sha256.Sum256([]byte(strings.TrimSpace(token)))]; ok && strings.EqualFold(scheme, "Bearer") {
+		return g
+	}
+	return Grant{Anonymous, ScopePublic}
+}
+
+// loadTokens reads the token file. An empty file is an error at startup. Later it revokes all tokens.
+func (a *Authorizer) loadTokens(context.Context) error {
+	old := a.tokens.Load()
+	next, err := readTokens(a.o.TokenFile)
+	if err == nil && old == nil && len(next) == 0 {
+		err = errors.New("the file contains no token; generate one with `openssl rand -hex 32`")
+	}
+	if err != nil {
+		return tiers.E(tiers.InvalidConfig, "read admin.token_file", a.o.TokenFile, "%w", err)
+	}
+	a.tokens.Store(&next)
+	if old != nil && !maps.Equal(*old, next) {
+		a.audit.Info("admin tokens reloaded", "file", a.o.TokenFile, "tokens", len(next))
+	}
+	return nil
+}
+
+func readTokens(path string) (tokens, error) {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return nil, errors.New("not a regular file") // a pipe cannot be read again
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return parseTokens(string(text))
+}
+
+// parseTokens parses lines of the form TOKEN [SCOPE [NAME]]. Errors never quote the file.
+func parseTokens(text string) (tokens, error) {
+	out := tokens{}
+	text = strings.NewReplacer("\ufeff", "", "\r\n", "\n", "\r", "\n").Replace(text)
+	for i, line := range strings.Split(text, "\n") {
+		fields := strings.Fields(line)
+		if comment := slices.IndexFunc(fields, func(f string) bool { return f[0] == '#' }); comment >= 0 {
+			fields = fields[:comment]
+		}
+		if len(fields) == 0 {
+			continue
+		}
+		if err := out.add(fields); err != nil {
+			return nil, fmt.Errorf("line %d: %w; the format is TOKEN [read|data|admin [NAME]], in UTF-8", i+1, err)
+		}
+	}
+	return out, nil
+}
+
+func (t tokens) add(fields []string) error {
+	scope, digest := ScopeAdmin, sha256.Sum256([]byte(fields[0]))
+	if len(fields) > 1 {
+		scope = Scope(slices.Index(scopeNames(), strings.ToLower(fields[1])))
+	}
+	switch _, duplicate := t[digest]; {
+	case !tokenSyntax.MatchString(fields[0]):
+		return errors.New("a token consists of at least 16 letters, digits or characters from -._~+/")
+	case scope < ScopeRead:
+		return errors.New("unknown scope")
+	case len(fields) > 3:
+		return errors.New("too many fields")
+	case duplicate:
+		return errors.New("duplicate token")
+	}
+	name := scope.String()
+	if len(fields) == 3 {
+		name = fields[2]
+	}
+	t[digest] = Grant{"Token:" + name, scope}
+	return nil
+}

@@ -1,0 +1,60 @@
+package kafka
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/strandline-io/strandline/gateway/internal/access"
+)
+
+// CreateAcls: v1-3. The valid ACLs of a request are stored together, and are in the bucket before
+// the response. Creating an existing ACL succeeds.
+//
+//   - v2: flexible
+//   - v3: user resources
+func (s *Server) createACLs(c *call) answer {
+	req, _ := c.req.(*kmsg.CreateACLsRequest)
+	resp := kmsg.NewPtrCreateACLsResponse()
+	resp.Version, resp.Results = req.Version, make([]kmsg.CreateACLsResponseResult, len(req.Creations))
+	code, msg := c.authorizeACLs()
+	var valid []access.ACL
+	for i, creation := range req.Creations {
+		r := &resp.Results[i]
+		switch err := aclOf(creation).Check(); {
+		case code != codeNone:
+			r.ErrorCode, r.ErrorMessage = code, msg
+		case err != nil:
+			r.ErrorCode, r.ErrorMessage = codeOf(err), detail(err)
+		default:
+			valid = append(valid, aclOf(creation))
+		}
+	}
+	var err error
+	if len(valid) > 0 {
+		ctx, cancel := context.WithTimeout(c.ctx, mostAdmin)
+		defer cancel()
+		err = s.authorizer.CreateACLs(ctx, valid...)
+	}
+	for i, creation := range req.Creations {
+		r := &resp.Results[i]
+		if r.ErrorCode == codeNone {
+			r.ErrorCode, r.ErrorMessage = codeOf(err), detail(err)
+		}
+		code = worst(code, r.ErrorCode)
+		c.auditACL(aclOf(creation), r.ErrorCode)
+	}
+	return answer{resp: resp, code: code}
+}
+
+func aclOf(c kmsg.CreateACLsRequestCreation) access.ACL {
+	return access.ACL{
+		Pattern:   access.Pattern{Resource: access.ResourceType(c.ResourceType), Type: access.PatternType(c.ResourcePatternType), Name: c.ResourceName},
+		Principal: c.Principal, Host: c.Host, Operation: access.Operation(c.Operation), Permission: access.Permission(c.PermissionType),
+	}
+}
+
+func (c *call) auditACL(a access.ACL, code int16) {
+	c.audit(a.Resource, a.Name, code, "acl_pattern", kmsg.ACLResourcePatternType(a.Type).String(), "acl_principal", a.Principal, "acl_host", a.Host,
+		"acl_operation", kmsg.ACLOperation(a.Operation).String(), "acl_permission", kmsg.ACLPermissionType(a.Permission).String())
+}
