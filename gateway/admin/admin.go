@@ -1,13 +1,12 @@
-// Package admin is the HTTP interface for operators: health, metrics and /v1.
-// Handlers return errors; one table maps their kinds to statuses (problem.go),
-// and every answer that is not a success is a problem of RFC 9457. The JSON is
-// defined in gateway/admin/client. Arrays in it are never null (report 141).
+// Package admin serves the HTTP admin API: health probes, metrics and /v1.
 //
-// The interface has no authentication: it listens on loopback unless the
-// operator allows more. It refuses requests that a browser makes for another
-// site, and host names that a site could point at this machine.
+// The table in routes.go declares each operation's scope and body types, and is the source of the
+// OpenAPI document. Handlers return errors, which become RFC 9457 problem responses. Package client
+// defines the JSON types; their arrays are never null.
 //
-// The Server owns its listener and the copies that it started in the background.
+// Cross-site browser requests are rejected. On loopback without tokens, so are host names that
+// could be used for DNS rebinding. The Server owns its listeners and the background tasks that
+// requests start.
 package admin
 
 import (
@@ -36,7 +35,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Limits of what a peer can make the server do.
+// Limits on each request and connection.
 const (
 	maxBody       = 1 << 20
 	maxHeader     = 64 << 10
@@ -46,7 +45,7 @@ const (
 	idleTimeout   = 2 * time.Minute
 )
 
-// Options is what a server is handed.
+// Options configures a Server.
 type Options struct {
 	Listen   string // host:port; port 0 takes a free one
 	Broker   *broker.Broker
@@ -55,40 +54,40 @@ type Options struct {
 	Policies *policies.Catalog
 	Gatherer prometheus.Gatherer
 	Version  string
-	Kafka    func() []string    // addresses that Kafka clients are told; nil: none
+	Kafka    func() []string    // returns the advertised Kafka addresses; may be nil
 	Bucket   string             // without secrets; empty: none
 	Config   []client.ConfigKey // without secrets
-	Gate     *remote.Gate       // of the bucket; nil: there is none
+	Gate     *remote.Gate       // nil without a bucket
 	Prices   remote.Prices      // of the bucket
-	Pool     *partition.Pool    // of the broker's jobs; nil: somebody else's
-	Unready  func() string      // why the node does not serve, empty: it does; nil: it always does
+	Pool     *partition.Pool    // runs the broker's jobs; nil with a custom scheduler
+	Unready  func() string      // returns why the node is not ready, or ""; may be nil
 	Log      hclog.Logger
 
 	Authorizer   *access.Authorizer // nil allows everything
 	TLS          *tls.Config        // nil serves plain HTTP
 	ProbesListen string             // optional host:port for probes and metrics, without TLS or tokens
 
-	// Bind opens the listener on an address, host:port. Nil: a port of this machine.
+	// Bind opens a listener on host:port. Nil listens on TCP.
 	Bind func(ctx context.Context, address string) (net.Listener, error)
 }
 
-// Server serves the interface.
+// Server serves the admin API.
 type Server struct {
-	o        Options
-	handler  http.Handler
-	listener net.Listener
-	probes   net.Listener
-	servers  []*http.Server
-	started  startup
-	room     *semaphore.Weighted // of records on their way in and out, in bytes
-	bodies   *semaphore.Weighted // of requests with records that are here in part, in bytes
+	o            Options
+	handler      http.Handler
+	listener     net.Listener
+	probes       net.Listener
+	servers      []*http.Server
+	started      startup
+	recordMemory *semaphore.Weighted // of records on their way in and out, in bytes
+	bodies       *semaphore.Weighted // of requests with records that are here in part, in bytes
 
 	life    context.Context // of copies in the background
 	endLife context.CancelFunc
 	tasks   sync.WaitGroup
 }
 
-// New returns a server; Start has it listen.
+// New returns a Server. Call Start to open its listeners.
 func New(o Options) *Server {
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
@@ -107,7 +106,7 @@ func New(o Options) *Server {
 			return new(net.ListenConfig).Listen(ctx, "tcp", address)
 		}
 	}
-	s := &Server{o: o, room: semaphore.NewWeighted(roomForRecords), bodies: semaphore.NewWeighted(roomForBodies)}
+	s := &Server{o: o, recordMemory: semaphore.NewWeighted(recordBudget), bodies: semaphore.NewWeighted(bodyBudget)}
 	s.life, s.endLife = context.WithCancel(context.Background())
 	s.handler = s.apiHandler()
 	return s
@@ -160,14 +159,14 @@ func (s *Server) ProbesAddr() string {
 	return s.probes.Addr().String()
 }
 
-// Addr is the address that is listened on, once Start has returned.
+// Addr returns the listener's address. It is valid after Start.
 func (s *Server) Addr() string { return s.listener.Addr().String() }
 
-// Handler is the interface without a listener.
+// Handler returns the API's HTTP handler.
 func (s *Server) Handler() http.Handler { return s.handler }
 
-// Shutdown stops accepting, lets requests finish until ctx ends and cuts off the
-// others. Copies in the background end.
+// Shutdown cancels background tasks, closes the listeners and waits for requests. It interrupts
+// those that remain when ctx ends.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.endLife()
 	var errs []error

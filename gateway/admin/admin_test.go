@@ -128,13 +128,13 @@ func (p inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// answer is the head of an answer.
+// answer is the head of a response.
 type answer struct {
 	StatusCode int
 	Header     http.Header
 }
 
-// call sends a request as it is and returns the answer.
+// call sends a request as it is and returns the response.
 func (r *rig) call(method, path, body string, header ...string) (answer, string) {
 	r.t.Helper()
 	req, err := http.NewRequestWithContext(r.t.Context(), method, r.http.URL, strings.NewReader(body))
@@ -284,7 +284,7 @@ func TestCopyInTheBackground(t *testing.T) {
 	if err := r.client.Copy(t.Context(), "orders", 0, false); err != nil {
 		t.Fatal(err)
 	}
-	<-reached // the answer did not wait for the bucket
+	<-reached // the response did not wait for the bucket
 	close(hold)
 	if err := r.client.Copy(t.Context(), "orders", 0, true); err != nil {
 		t.Fatal(err)
@@ -424,8 +424,8 @@ func TestHealth(t *testing.T) {
 	wantProblem(t, "create on a fenced node", err, http.StatusServiceUnavailable, "node 2 took it over")
 }
 
-// TestOfflinePartitionIsAWarning: one broken folder must not take a node's
-// clients away, and the admin interface tells the reason (report 021).
+// TestOfflinePartitionIsAWarning: one broken directory must not take a node's
+// clients away, and the admin interface tells the reason.
 func TestOfflinePartitionIsAWarning(t *testing.T) {
 	r := newRig(t)
 	r.create("good")

@@ -10,21 +10,19 @@ import (
 )
 
 const (
-	// roomForBodies bounds the memory of bodies with records that are here in part.
-	roomForBodies = 128 << 20
+	// bodyBudget bounds the memory of bodies with records that are here in part.
+	bodyBudget = 128 << 20
 	// perBodyByte is what a byte of one takes while its buffer grows.
 	perBodyByte = 2
 	// bodyStep is how much of one may come before it takes any of that, and how much it
 	// takes at a time.
 	bodyStep = 64 << 10
-	// bodyWait is how long it waits for that. Those that are here in part wait for each
-	// other, so somebody must give way.
+	// bodyWait bounds the wait for memory, which breaks deadlocks between partial bodies.
 	bodyWait = 5 * time.Second
 )
 
-// body is that of a request with records. It takes memory as it comes, and the room for
-// its records once it is whole: who sends slowly, or only says that much will come,
-// keeps nobody waiting.
+// body is a produce request's body. It reserves memory as bytes arrive, and memory for the records
+// once complete, so a slow sender does not block others.
 type body struct {
 	io.ReadCloser
 	s          *Server
@@ -41,7 +39,7 @@ func (b *body) Read(p []byte) (int, error) {
 		ctx, cancel := context.WithTimeout(b.ctx, bodyWait)
 		defer cancel()
 		if b.s.bodies.Acquire(ctx, more) != nil {
-			return n, tiers.E(tiers.Busy, "read body", "", "other requests with records take all the memory for them: try again")
+			return n, tiers.E(tiers.Busy, "read body", "", "the memory budget for produce requests is exhausted; retry")
 		}
 		b.held += more
 	}

@@ -19,7 +19,7 @@ func (s *Server) compactPartition(w http.ResponseWriter, r *http.Request) error 
 	if err := readJSON(r, &struct{}{}, true); err != nil {
 		return err
 	}
-	ctx, done := s.patient(r)
+	ctx, done := s.longRequestContext(r)
 	defer done()
 	result, err := o.Compact(ctx)
 	return writePass(w, o, result, err)

@@ -54,7 +54,7 @@ func (s *Server) explainCompaction(w http.ResponseWriter, r *http.Request) error
 	if err != nil {
 		return err
 	}
-	ctx, done := s.patient(r)
+	ctx, done := s.longRequestContext(r)
 	defer done()
 	explain := func(p partition.Policy) error {
 		q.Policy = p

@@ -1,6 +1,6 @@
 package admin
 
-// GET /v1/cost: what the bucket was asked for and what that costs.
+// GET /v1/cost: what the bucket was requested and what that costs.
 
 import (
 	"cmp"
@@ -14,9 +14,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// noBucket answers what only a node with a bucket can.
+// noBucket is the error of operations that require a bucket.
 func noBucket() error {
-	return problem{http.StatusConflict, "no bucket", "this node has no bucket: everything is on its disk, and there are no requests to count or to limit"}
+	return problem{http.StatusConflict, "no bucket", "this node has no bucket, so it has no bucket costs or limits"}
 }
 
 func (s *Server) getCost(w http.ResponseWriter, r *http.Request) error {
@@ -57,16 +57,16 @@ func costOf(t remote.Tally, stored broker.Stored, topics []control.Topic, p remo
 	return out
 }
 
-// leastToProject is how long a node must be up for a guess about the future: before
+// minProjectionUptime is how long a node must be up for a guess about the future: before
 // that the requests of its start would be most of it.
-const leastToProject = time.Hour
+const minProjectionUptime = time.Hour
 
 func costLine(c remote.Counts, stored int64, p remote.Prices, up time.Duration) client.CostLine {
 	line := client.CostLine{
 		Writes: c.Writes, Reads: c.Reads, Deletes: c.Deletes, Refused: c.Refused, BytesUp: c.BytesUp, BytesDown: c.BytesDown,
 		StoredBytes: stored, Requests: p.OfRequests(c), Egress: p.OfEgress(c), Storage: p.OfStorage(stored),
 	}
-	if up < leastToProject {
+	if up < minProjectionUptime {
 		return line
 	}
 	const day = 24 * time.Hour

@@ -69,7 +69,7 @@ func (r *rig) withGate(o Options) *client.Client {
 	return client.New(h.URL, h.Client())
 }
 
-// TestLimits: what is not given stays, what makes no sense is refused and changes
+// TestLimits: what is not given stays, what makes no sense is rejected and changes
 // nothing.
 func TestLimits(t *testing.T) {
 	r := newRig(t)
@@ -108,7 +108,7 @@ func TestWithoutABucket(t *testing.T) {
 	}
 }
 
-// TestCostRoute: arrays are never null (report 141).
+// TestCostRoute: arrays are never null.
 func TestCostRoute(t *testing.T) {
 	r := newRig(t)
 	c := r.withGate(Options{Gate: remote.NewGate(remote.GateOptions{}), Prices: remote.Prices{Currency: "USD"}})

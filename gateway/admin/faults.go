@@ -17,13 +17,13 @@ func (s *Server) reopenPartition(w http.ResponseWriter, r *http.Request) error {
 	}
 	index, err := strconv.ParseUint(r.PathValue("partition"), 10, 31)
 	if err != nil {
-		return tiers.E(tiers.InvalidRequest, "reopen partition", t.Name, "%q is not the number of a partition", r.PathValue("partition"))
+		return tiers.E(tiers.InvalidRequest, "reopen partition", t.Name, "%q is not a partition number", r.PathValue("partition"))
 	}
 	var in client.Reopen
 	if err := readJSON(r, &in, true); err != nil {
 		return err
 	}
-	ctx, done := s.patient(r)
+	ctx, done := s.longRequestContext(r)
 	defer done()
 	if err := s.o.Broker.Reopen(ctx, t.Name, int32(index), in.AcceptLoss); err != nil {
 		return err
@@ -36,11 +36,11 @@ func (s *Server) reopenPartition(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) sweepBucket(w http.ResponseWriter, r *http.Request) error {
 	var in broker.SweepRequest
 	if r.ContentLength != 0 {
-		return tiers.E(tiers.InvalidRequest, "sweep", "", "a sweep takes no body: nothing was done; write POST /v1/sweep?dry_run=true")
+		return tiers.E(tiers.InvalidRequest, "sweep", "", "a sweep takes no body; use query parameters, as in POST /v1/sweep?dry_run=true")
 	}
 	for name := range r.URL.Query() {
 		if name != "dry_run" && name != "all" {
-			return tiers.E(tiers.InvalidRequest, "sweep", "", "%q is not a parameter of a sweep, nothing was done: use dry_run and all", name)
+			return tiers.E(tiers.InvalidRequest, "sweep", "", "unknown parameter %q; use dry_run or all", name)
 		}
 	}
 	for name, set := range map[string]*bool{"dry_run": &in.DryRun, "all": &in.All} {
@@ -54,7 +54,7 @@ func (s *Server) sweepBucket(w http.ResponseWriter, r *http.Request) error {
 		}
 		*set = on || v == ""
 	}
-	ctx, done := s.patient(r)
+	ctx, done := s.longRequestContext(r)
 	defer done()
 	rep, err := s.o.Broker.Sweep(ctx, in)
 	if err != nil {
@@ -63,11 +63,11 @@ func (s *Server) sweepBucket(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, http.StatusOK, sweepOf(rep))
 }
 
-// lastSweep tells of the last sweep of this run.
+// lastSweep returns the last sweep since startup.
 func (s *Server) lastSweep(w http.ResponseWriter, _ *http.Request) error {
 	rep := s.o.Broker.Swept()
 	if rep == nil {
-		return problem{http.StatusNotFound, "no sweep yet", "the bucket was not swept since the node started; it is, daily and by POST /v1/sweep"}
+		return problem{http.StatusNotFound, "no sweep yet", "no sweep has run since the node started; sweeps run daily and on POST /v1/sweep"}
 	}
 	return writeJSON(w, http.StatusOK, sweepOf(*rep))
 }

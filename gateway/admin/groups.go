@@ -52,7 +52,7 @@ func (s *Server) getGroup(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, http.StatusOK, out)
 }
 
-// describeGroup pictures a group without its offsets, and says who reads what.
+// describeGroup returns a group without its offsets, and the member assigned to each partition.
 func (s *Server) describeGroup(ctx context.Context, id string) (client.GroupDetail, map[tiers.TopicPartition]string, error) {
 	out := client.GroupDetail{Detail: []client.GroupMember{}, Offsets: []client.GroupOffset{}}
 	readers := map[tiers.TopicPartition]string{}
@@ -88,7 +88,7 @@ func (s *Server) consumerOf(m modern.DescribedMember, readers map[tiers.TopicPar
 	return out
 }
 
-// memberOf pictures a member, and notes what it reads.
+// memberOf describes a member and adds its partitions to readers.
 func memberOf(d classic.Description, m classic.DescribedMember, readers map[tiers.TopicPartition]string) client.GroupMember {
 	out := client.GroupMember{
 		ID: m.Member, Instance: m.Instance, ClientID: m.ClientID, Host: strings.TrimPrefix(m.Host, "/"), Leader: m.Member == d.Leader, Partitions: []string{},
@@ -120,7 +120,7 @@ func (s *Server) deleteOffsets(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if len(ps) == 0 {
-		return tiers.E(tiers.InvalidRequest, "delete offsets", "group "+id, "say which: ?topic=TOPIC or ?topic=TOPIC/PARTITION; DELETE /v1/groups/GROUP forgets all")
+		return tiers.E(tiers.InvalidRequest, "delete offsets", "group "+id, "specify ?topic=TOPIC or ?topic=TOPIC/PARTITION; DELETE /v1/groups/GROUP deletes all offsets")
 	}
 	errs, err := s.o.Groups.DeleteOffsets(r.Context(), id, ps)
 	for _, e := range errs {
@@ -135,7 +135,7 @@ func (s *Server) deleteOffsets(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// resetGroup has a group go on somewhere else. A dry run, or a refusal, moves nothing.
+// resetGroup moves a group's committed offsets, unless it is a dry run.
 func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	const op = "reset offsets"
 	id := r.PathValue("group")
@@ -166,9 +166,9 @@ func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	do := s.o.Groups.PlanReset
 	switch {
 	case given != 1:
-		return tiers.E(tiers.InvalidRequest, op, "group "+id, "say where to: one of to, since and shift_by")
+		return tiers.E(tiers.InvalidRequest, op, "group "+id, "specify exactly one of to, since and shift_by")
 	case in.DryRun == in.Confirm:
-		return tiers.E(tiers.InvalidRequest, op, "group "+id, "nothing was changed: ask with dry_run first, then with confirm")
+		return tiers.E(tiers.InvalidRequest, op, "group "+id, "nothing was changed: set either dry_run or confirm")
 	case in.Confirm:
 		do = s.o.Groups.Reset
 	}

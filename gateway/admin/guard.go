@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// guard refuses what must not reach a handler, and words the refusals of the mux.
+// guard rejects cross-site requests, unclean paths and, if localOnly, foreign host names.
 func guard(mux *http.ServeMux, localOnly func() bool) http.Handler {
 	cross := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -17,12 +17,12 @@ func guard(mux *http.ServeMux, localOnly func() bool) http.Handler {
 		w.Header().Set("Cache-Control", "no-store")
 		switch err := cross.Check(r); {
 		case err != nil:
-			writeProblem(w, http.StatusForbidden, "forbidden", "a page of another site made this request: "+err.Error())
+			writeProblem(w, http.StatusForbidden, "forbidden", "cross-site request rejected: "+err.Error())
 		case localOnly() && !isLocalName(r.Host):
 			writeProblem(w, http.StatusForbidden, "forbidden",
-				fmt.Sprintf("the host name %q is not one of this machine: use localhost or an address", r.Host))
+				fmt.Sprintf("host name %q is not allowed on a loopback listener: use localhost or an IP address", r.Host))
 		case path.Clean(r.URL.Path) != r.URL.Path:
-			writeProblem(w, http.StatusBadRequest, "bad path", fmt.Sprintf("the path %q has empty or dotted parts", r.URL.Path))
+			writeProblem(w, http.StatusBadRequest, "bad path", fmt.Sprintf("path %q contains empty or dot segments", r.URL.Path))
 		default:
 			serve(mux, w, r)
 		}
@@ -53,8 +53,7 @@ func isLocalName(hostport string) bool {
 	return err == nil
 }
 
-// serve lets the mux answer; where it has no handler, the status is its own and
-// the body a problem.
+// serve dispatches a request, and converts the mux's 404 and 405 responses into problems.
 func serve(mux *http.ServeMux, w http.ResponseWriter, r *http.Request) {
 	if _, pattern := mux.Handler(r); pattern != "" {
 		mux.ServeHTTP(w, r)
@@ -62,11 +61,11 @@ func serve(mux *http.ServeMux, w http.ResponseWriter, r *http.Request) {
 	}
 	var probe statusOnly
 	mux.ServeHTTP(&probe, r)
-	detail := fmt.Sprintf("there is nothing at %s", r.URL.Path)
+	detail := fmt.Sprintf("no route matches %s", r.URL.Path)
 	title := "not found"
 	if allow := probe.Header().Get("Allow"); allow != "" {
 		w.Header().Set("Allow", allow)
-		title, detail = "method not allowed", fmt.Sprintf("%s takes %s, not %s", r.URL.Path, allow, r.Method)
+		title, detail = "method not allowed", fmt.Sprintf("%s allows %s, not %s", r.URL.Path, allow, r.Method)
 	}
 	writeProblem(w, probe.status, title, detail)
 }

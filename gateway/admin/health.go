@@ -23,8 +23,7 @@ func (u *startup) over(h broker.Health) bool {
 	return u.done.Load()
 }
 
-// livez answers as long as the process can. It looks at nothing outside of it: a
-// restart heals no bucket.
+// livez ignores dependencies, because a restart cannot repair them.
 func (*Server) livez(w http.ResponseWriter, _ *http.Request) error {
 	return writeJSON(w, http.StatusOK, client.Health{Status: "ok", Reasons: []string{}, Warnings: []string{}})
 }
@@ -63,7 +62,7 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 	return writeHealth(w, r, reasons, append(warnings(h), damageWarnings(s.o.Broker.Damage())...))
 }
 
-// warnings are what is wrong without a reason to take all clients away.
+// warnings lists problems that do not affect readiness.
 func warnings(h broker.Health) []string {
 	out := make([]string, 0, len(h.Offline)+2)
 	if h.Publishing != nil {
@@ -73,15 +72,15 @@ func warnings(h broker.Health) []string {
 	case h.Unclaimed != nil:
 		out = append(out, h.Unclaimed.Error())
 	case h.Bucket != nil:
-		out = append(out, "the bucket does not answer: "+h.Bucket.Error())
+		out = append(out, "the bucket is unavailable: "+h.Bucket.Error())
 	}
 	if h.StalledBy != nil {
-		out = append(out, fmt.Sprintf("copies of %d partitions to the bucket fail, those of %s since %s: %s: what they hold exists once",
+		out = append(out, fmt.Sprintf("uploads are failing for %d partitions, including %s since %s: %s; their segments exist only on local disk",
 			h.Stalled, h.StalledBy.Partition, h.StalledBy.Since.UTC().Format(time.RFC3339), h.StalledBy.Err))
 	}
 	if g := h.GoneBy; g != nil {
-		out = append(out, fmt.Sprintf("copies of %d partitions were missed in the bucket, the last one, of %s [%d,%d), at %s: %s: "+
-			"what was on disk still is copied again, what was not is lost; look for a lifecycle rule, or for whoever deletes there",
+		out = append(out, fmt.Sprintf("segments of %d partitions were missing from the bucket, most recently %s [%d,%d) at %s: %s; "+
+			"segments still on disk are uploaded again and the others are lost; check for a lifecycle rule or another process that deletes objects",
 			h.Gone, g.Partition, g.Base, g.End, g.At.UTC().Format(time.RFC3339), g.Err))
 	}
 	if h.Held > 0 {
@@ -89,11 +88,11 @@ func warnings(h broker.Health) []string {
 	}
 	if h.OnHold > 0 {
 		p := h.OnHoldBy[0]
-		out = append(out, fmt.Sprintf("retention policies fail in %d partitions, where nothing expires meanwhile: %s since %s: %s (see `strandline policy status`)",
+		out = append(out, fmt.Sprintf("retention is suspended in %d partitions because their policies fail, including %s since %s: %s (see `strandline policy status`)",
 			h.OnHold, p.Partition, p.Since.UTC().Format(time.RFC3339), p.Err))
 	}
 	if !h.Silent.IsZero() {
-		out = append(out, "the disk of the data directory has not answered since "+h.Silent.UTC().Format(time.RFC3339)+": look at it (dmesg, SMART); nothing is acknowledged meanwhile")
+		out = append(out, "the data directory's disk has been unresponsive since "+h.Silent.UTC().Format(time.RFC3339)+", so no writes are acknowledged; check dmesg and SMART")
 	}
 	for _, err := range []error{h.Control, h.DiskDown, h.Full, h.WAL, h.Consolidation} {
 		if err != nil {
@@ -101,15 +100,15 @@ func warnings(h broker.Health) []string {
 		}
 	}
 	if h.Sweeping != nil {
-		out = append(out, "the last sweep of the bucket was not complete: "+h.Sweeping.Error())
+		out = append(out, "the last sweep of the bucket was incomplete: "+h.Sweeping.Error())
 	}
 	return append(out, h.Offline...)
 }
 
-// held names what only records from the future keep (report 110).
+// held describes partitions whose retention is blocked by future timestamps.
 func held(h broker.Health) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "a record dated in the future keeps what is older than retention.ms in %d partitions:", h.Held)
+	fmt.Fprintf(&b, "records dated in the future block retention.ms in %d partitions:", h.Held)
 	for i, p := range h.HeldBy {
 		if i > 0 {
 			b.WriteByte(',')
@@ -119,7 +118,7 @@ func held(h broker.Health) string {
 	if more := h.Held - len(h.HeldBy); more > 0 {
 		fmt.Fprintf(&b, " and %d more", more)
 	}
-	b.WriteString("; retention.bytes still counts, and `strandline topic trim` removes them")
+	b.WriteString("; retention.bytes still applies, and `strandline topic trim` removes them")
 	return b.String()
 }
 

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,15 +19,14 @@ import (
 func writeJSON(w http.ResponseWriter, status int, v any) error {
 	raw, err := json.Marshal(v)
 	if err != nil {
-		return fmt.Errorf("encode the answer: %w", err)
+		return fmt.Errorf("encode response: %w", err)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	write(w, status, raw)
 	return nil
 }
 
-// write sends an answer. A peer that does not take it is cut off after a while;
-// there is nobody to tell.
+// write sends a response within writeTimeout.
 func write(w http.ResponseWriter, status int, raw []byte) {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // A recorder of a test has none.
 	w.WriteHeader(status)
@@ -41,7 +41,7 @@ func readJSON(r *http.Request, v any, optional bool) error {
 	}
 	raw, err := io.ReadAll(r.Body)
 	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
-		return problem{http.StatusRequestEntityTooLarge, "body too large", fmt.Sprintf("a body has at most %d bytes", tooLarge.Limit)}
+		return problem{http.StatusRequestEntityTooLarge, "body too large", fmt.Sprintf("request body exceeds %d bytes", tooLarge.Limit)}
 	}
 	if known := (*tiers.Error)(nil); errors.As(err, &known) {
 		return err
@@ -56,11 +56,14 @@ func readJSON(r *http.Request, v any, optional bool) error {
 		return problem{http.StatusUnsupportedMediaType, "unsupported media type", "send Content-Type: application/json"}
 	}
 	if !utf8.Valid(raw) { // the decoder would put other characters there
-		return tiers.E(tiers.InvalidRequest, "read body", "", "it is no UTF-8: send bytes that are no text in base64")
+		return tiers.E(tiers.InvalidRequest, "read body", "", "request body is not valid UTF-8; base64-encode binary data")
 	}
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(v); err != nil {
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its own message names Go types
+			err = fmt.Errorf("%s cannot be a JSON %s; see /v1/openapi.json", cmp.Or(wrong.Field, "the body"), wrong.Value)
+		}
 		return tiers.E(tiers.InvalidRequest, "read body", "", "%w", err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {

@@ -1,6 +1,6 @@
 package admin
 
-// GET and PATCH /v1/limits: what the bucket is asked for at most. A change holds
+// GET and PATCH /v1/limits: what the bucket is requested at most. A change holds
 // until the node stops; the configuration holds from the next start on.
 
 import (
@@ -37,8 +37,8 @@ func (s *Server) limits() client.Limits {
 	return out
 }
 
-// leastByteRate is the smallest limit of bytes: below it a segment takes days.
-const leastByteRate = 1 << 10
+// minByteRate is the smallest limit of bytes: below it a segment takes days.
+const minByteRate = 1 << 10
 
 func (s *Server) patchLimits(w http.ResponseWriter, r *http.Request) error {
 	if s.o.Gate == nil {
@@ -55,8 +55,8 @@ func (s *Server) patchLimits(w http.ResponseWriter, r *http.Request) error {
 		field *int64
 		least int64
 	}{
-		{"upload_bytes_per_second", in.Upload, &l.UploadBytes, leastByteRate},
-		{"download_bytes_per_second", in.Download, &l.DownloadBytes, leastByteRate},
+		{"upload_bytes_per_second", in.Upload, &l.UploadBytes, minByteRate},
+		{"download_bytes_per_second", in.Download, &l.DownloadBytes, minByteRate},
 		{"write_requests_per_second", in.WriteRequests, &l.WriteRequests, 1},
 		{"read_requests_per_second", in.ReadRequests, &l.ReadRequests, 1},
 	} {
@@ -69,7 +69,7 @@ func (s *Server) patchLimits(w http.ResponseWriter, r *http.Request) error {
 		*change.field = *change.want
 	}
 	s.o.Gate.SetLimits(l)
-	s.o.Log.Info("the limits of traffic with the bucket were changed until the next start", "upload_bytes_per_second", l.UploadBytes,
+	s.o.Log.Info("bucket limits changed until the next restart", "upload_bytes_per_second", l.UploadBytes,
 		"download_bytes_per_second", l.DownloadBytes, "write_requests_per_second", l.WriteRequests, "read_requests_per_second", l.ReadRequests)
 	return writeJSON(w, http.StatusOK, s.limits())
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// partition pictures one partition, whatever state it is in.
+// partition describes a partition in any state.
 func (s *Server) partition(ctx context.Context, t control.Topic, p control.Partition) client.Partition {
 	out := client.Partition{Index: p.Index, State: "online", LeaderEpoch: int32(p.Epoch), HistoryGen: int32(p.Gen)}
 	owner, err := s.o.Broker.Owner(t.Name, p.Index)
@@ -62,7 +62,7 @@ func (s *Server) owner(r *http.Request) (*partition.Owner, int32, error) {
 	}
 	index, err := strconv.ParseUint(r.PathValue("partition"), 10, 31)
 	if err != nil {
-		return nil, 0, tiers.E(tiers.InvalidRequest, "find partition", t.Name, "%q is not the number of a partition", r.PathValue("partition"))
+		return nil, 0, tiers.E(tiers.InvalidRequest, "find partition", t.Name, "%q is not a partition number", r.PathValue("partition"))
 	}
 	o, err := s.o.Broker.Owner(t.Name, int32(index))
 	return o, int32(index), err
@@ -127,12 +127,11 @@ func (s *Server) copyPartition(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return s.inBackground(w, r, o, "copying", o.CopyAll)
+	return s.inBackground(w, r, o, "upload", o.CopyAll)
 }
 
-// patient is the context of a request that takes as long as there is much to do: it ends with
-// the server, too, so that no stop waits for it.
-func (s *Server) patient(r *http.Request) (context.Context, func()) {
+// longRequestContext returns a context for a long request. It also ends on shutdown.
+func (s *Server) longRequestContext(r *http.Request) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(r.Context())
 	stop := context.AfterFunc(s.life, cancel)
 	return ctx, func() { stop(); cancel() }
@@ -146,7 +145,7 @@ func (s *Server) inBackground(w http.ResponseWriter, r *http.Request, o *partiti
 		return err
 	}
 	if in.Wait {
-		ctx, done := s.patient(r)
+		ctx, done := s.longRequestContext(r)
 		defer done()
 		if err := do(ctx); err != nil {
 			return err
@@ -156,7 +155,7 @@ func (s *Server) inBackground(w http.ResponseWriter, r *http.Request, o *partiti
 	}
 	s.tasks.Go(func() {
 		if err := do(s.life); err != nil && s.life.Err() == nil {
-			s.o.Log.Warn(what+" on request failed, the node tries again by itself", "partition", o.Identity().Name.String(), "err", err)
+			s.o.Log.Warn("requested task failed and will be retried", "task", what, "topic", o.Identity().Name.Topic, "partition", o.Identity().Name.Partition, "err", err)
 		}
 	})
 	w.WriteHeader(http.StatusAccepted)

@@ -48,7 +48,7 @@ func (s *Server) pushPolicy(w http.ResponseWriter, r *http.Request) error {
 func readModule(r *http.Request) ([]byte, error) {
 	module, err := io.ReadAll(r.Body)
 	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
-		return nil, problem{http.StatusRequestEntityTooLarge, "body too large", fmt.Sprintf("a policy has at most %d bytes", tooLarge.Limit)}
+		return nil, problem{http.StatusRequestEntityTooLarge, "body too large", fmt.Sprintf("policy module exceeds %d bytes", tooLarge.Limit)}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the module: %w", err)
@@ -116,7 +116,7 @@ func (s *Server) policyJournal(w http.ResponseWriter, r *http.Request) error {
 	if text := q.Get("limit"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n > 100 {
-			return tiers.E(tiers.InvalidRequest, "read journal", "policies", "limit=%s: want 1 to 100", text)
+			return tiers.E(tiers.InvalidRequest, "read journal", "policies", "limit must be 1 to 100, not %s", text)
 		}
 		most = n
 	}
@@ -243,7 +243,7 @@ func shadowOf(x partition.Shadow) *client.Shadow {
 	return out
 }
 
-// explainPolicy asks a policy about a partition and does nothing of what it says.
+// explainPolicy evaluates a policy for a partition without applying the result.
 func (s *Server) explainPolicy(w http.ResponseWriter, r *http.Request) error {
 	o, _, err := s.owner(r)
 	if err != nil {
@@ -258,7 +258,7 @@ func (s *Server) explainPolicy(w http.ResponseWriter, r *http.Request) error {
 	return writeProposals(w, r, o, p)
 }
 
-// explainModule is explainPolicy for a module that nobody has pushed: it is the body.
+// explainModule is explainPolicy for a module in the request body.
 func (s *Server) explainModule(w http.ResponseWriter, r *http.Request) error {
 	o, _, err := s.owner(r)
 	if err != nil {

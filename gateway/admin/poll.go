@@ -19,17 +19,17 @@ import (
 // Bounds of a poll.
 const (
 	defaultCount = 100
-	mostCount    = 10_000
+	maxPollCount = 10_000
 	defaultBytes = 1 << 20
-	mostBytes    = 16 << 20
-	mostWait     = time.Minute
+	maxPollBytes = 16 << 20
+	maxPollWait  = time.Minute
 )
 
-// roomForRecords bounds the memory of all records that are on their way in or out;
+// recordBudget bounds the memory of all records that are on their way in or out;
 // perRecordByte is what each of their bytes takes at most, with its JSON.
 const (
-	roomForRecords = 256 << 20
-	perRecordByte  = 4
+	recordBudget  = 256 << 20
+	perRecordByte = 4
 )
 
 func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
@@ -95,15 +95,15 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 	case !known:
 		return out, tiers.E(tiers.InvalidRequest, op, "", "strategy %q: use next, offset, timestamp, first or last", in.Strategy)
 	case (in.Offset != nil) != (from == partition.PollOffset):
-		return out, tiers.E(tiers.InvalidRequest, op, "", `an offset and the strategy "offset" go together`)
+		return out, tiers.E(tiers.InvalidRequest, op, "", `offset and strategy "offset" must be used together`)
 	case (in.Timestamp != nil) != (from == partition.PollTime):
-		return out, tiers.E(tiers.InvalidRequest, op, "", `a timestamp and the strategy "timestamp" go together`)
+		return out, tiers.E(tiers.InvalidRequest, op, "", `timestamp and strategy "timestamp" must be used together`)
 	case out.Count < 1 || out.MaxBytes < 1:
-		return out, tiers.E(tiers.InvalidRequest, op, "", "%d records, %d bytes: ask for at least one of each", out.Count, out.MaxBytes)
-	case out.Count > mostCount || out.MaxBytes > mostBytes:
-		return out, tiers.E(tiers.InvalidRequest, op, "", "%d records, %d bytes: ask for at most %d and %d", out.Count, out.MaxBytes, mostCount, mostBytes)
-	case in.WaitMS < 0 || in.WaitMS > int(mostWait.Milliseconds()):
-		return out, tiers.E(tiers.InvalidRequest, op, "", "wait_ms is %d: choose 0 to %d", in.WaitMS, mostWait.Milliseconds())
+		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d and max_bytes is %d; each must be at least one", out.Count, out.MaxBytes)
+	case out.Count > maxPollCount || out.MaxBytes > maxPollBytes:
+		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d and max_bytes is %d; they can be at most %d and %d", out.Count, out.MaxBytes, maxPollCount, maxPollBytes)
+	case in.WaitMS < 0 || in.WaitMS > int(maxPollWait.Milliseconds()):
+		return out, tiers.E(tiers.InvalidRequest, op, "", "wait_ms is %d: choose 0 to %d", in.WaitMS, maxPollWait.Milliseconds())
 	}
 	out.From = from
 	if in.Offset != nil {
@@ -143,8 +143,8 @@ func (s *Server) await(ctx context.Context, o *partition.Owner, ask partition.Po
 	}
 }
 
-// moreThan waits until there is something to read at an offset, or to say; false if
-// nobody should wait any longer.
+// moreThan waits for records at next or for a partition error. It returns false on timeout,
+// shutdown or disconnect.
 func (s *Server) moreThan(ctx context.Context, o *partition.Owner, next tiers.Offset, news <-chan struct{}, over <-chan time.Time) bool {
 	for {
 		if v := o.View(); v.Err != nil || v.LastStable > next {
@@ -162,11 +162,11 @@ func (s *Server) moreThan(ctx context.Context, o *partition.Owner, next tiers.Of
 	}
 }
 
-// reserve waits for the room that records of so many bytes take.
+// reserve waits for the memory that records of the given size need.
 func (s *Server) reserve(ctx context.Context, bytes int64) (done func(), err error) {
-	room := min(bytes*perRecordByte, roomForRecords)
-	if err := s.room.Acquire(ctx, room); err != nil {
-		return nil, tiers.E(tiers.TimedOut, "wait for room", "", "behind records of other requests: %w", err)
+	recordMemory := min(bytes*perRecordByte, recordBudget)
+	if err := s.recordMemory.Acquire(ctx, recordMemory); err != nil {
+		return nil, tiers.E(tiers.TimedOut, "reserve memory", "", "other requests hold the memory budget: %w", err)
 	}
-	return func() { s.room.Release(room) }, nil
+	return func() { s.recordMemory.Release(recordMemory) }, nil
 }

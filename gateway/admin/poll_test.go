@@ -85,8 +85,8 @@ func TestPollRefusals(t *testing.T) {
 		{"POST", pollPath, `{"consumer": "c", "group": "g"}`, "give one of them"},
 		{"POST", pollPath, `{"group": "consumer:c"}`, "ask for consumer"},
 		{"POST", pollPath, `{"group": "g", "strategy": "newest"}`, "use next, offset, timestamp, first or last"},
-		{"POST", pollPath, `{"group": "g", "offset": 4}`, "go together"},
-		{"POST", pollPath, `{"strategy": "timestamp"}`, "go together"},
+		{"POST", pollPath, `{"group": "g", "offset": 4}`, "must be used together"},
+		{"POST", pollPath, `{"strategy": "timestamp"}`, "must be used together"},
 		{"POST", pollPath, `{"group": "g", "count": 10001}`, "at most 10000"},
 		{"POST", pollPath, `{"group": "g", "max_bytes": 16777217}`, "at most"},
 		{"POST", pollPath, `{"group": "g", "count": -1}`, "at least one"},
@@ -95,9 +95,9 @@ func TestPollRefusals(t *testing.T) {
 		{"POST", pollPath, `{"strategy": "offset", "offset": 1}`, "not in [0,0]"},
 		{"GET", progress, ``, "?consumer=NAME or ?group=NAME"},
 		{"GET", progress + "?name=c", ``, "use consumer or group"},
-		{"POST", progress + "?group=g", `{"offset": 0}`, "give offset and history_gen"},
-		{"POST", progress, `{"offset": 0, "history_gen": 1}`, "say whose"},
-		{"DELETE", progress, ``, "say whose"},
+		{"POST", progress + "?group=g", `{"offset": 0}`, "offset and history_gen are required"},
+		{"POST", progress, `{"offset": 0, "history_gen": 1}`, "specify ?consumer="},
+		{"DELETE", progress, ``, "specify ?consumer="},
 	} {
 		got, body := r.call(c.method, c.path, c.body)
 		var p client.Problem
@@ -114,7 +114,7 @@ func TestPollRefusals(t *testing.T) {
 }
 
 // TestLongPoll: it waits for records, no longer than it was asked to, and ends when the
-// partition is purged (with a problem that says to begin anew) or the server stops.
+// partition is purged (with a problem that says to begin again) or the server stops.
 func TestLongPoll(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := bareRig(t)

@@ -77,7 +77,7 @@ func statuses() map[tiers.Kind]int {
 	}
 }
 
-// problem is an error that only this interface knows.
+// problem is an HTTP error that has no tiers.Kind.
 type problem struct {
 	status        int
 	title, detail string
@@ -85,7 +85,7 @@ type problem struct {
 
 func (p problem) Error() string { return p.detail }
 
-// fail answers with the error of a handler.
+// fail writes err as a problem response.
 func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if p := (problem{}); errors.As(err, &p) {
 		writeProblem(w, p.status, p.title, p.detail)
@@ -97,13 +97,13 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 		status = http.StatusInternalServerError
 	}
 	if status >= http.StatusInternalServerError {
-		s.o.Log.Warn("a request failed", "method", r.Method, "path", r.URL.Path, "err", err)
+		s.o.Log.Warn("admin request failed", "method", r.Method, "path", r.URL.Path, "err", err)
 	}
 	p := client.Problem{Type: "about:blank", Status: status, Detail: err.Error(), Kind: kind.String(), Retryable: retryable(kind, status)}
 	if kind == tiers.HistoryChanged {
 		p.Type = client.HistoryChanged
 	}
-	if part, ok := errors.AsType[*partly](err); ok {
+	if part, ok := errors.AsType[*partialWrite](err); ok {
 		p.Records, p.Retryable = part.records, false // the same request would write some twice
 	}
 	sendProblem(w, p)

@@ -1,6 +1,6 @@
 package admin
 
-// Produce: records over HTTP. Whatever would be refused is refused before the first
+// Produce: records over HTTP. Whatever would be rejected is rejected before the first
 // record is written.
 
 import (
@@ -76,7 +76,7 @@ func (s *Server) produce(w http.ResponseWriter, r *http.Request, choose func([]p
 	return writeJSON(w, http.StatusOK, client.Produced{Records: written})
 }
 
-// recordsOf reads the records of a request. The answer of a poll will do: what else is
+// recordsOf reads the records of a request. The response of a poll will do: what else is
 // in it does not count.
 func (s *Server) recordsOf(r *http.Request) ([]partition.Record, error) {
 	var in client.Polled
@@ -84,7 +84,7 @@ func (s *Server) recordsOf(r *http.Request) ([]partition.Record, error) {
 		return nil, err
 	}
 	if in.Records == nil { // an empty list is what a poll gives at the end
-		return nil, tiers.E(tiers.InvalidRequest, "produce", "", `there is no record: send {"records": [{"key": "k", "value": "v"}]}`)
+		return nil, tiers.E(tiers.InvalidRequest, "produce", "", `records is required: send {"records": [{"key": "k", "value": "v"}]}`)
 	}
 	now := s.o.Broker.Now().UnixMilli()
 	out := make([]partition.Record, len(in.Records))
@@ -156,20 +156,20 @@ func appendAll(ctx context.Context, shares []*share, records int) ([]client.Writ
 		}
 	}
 	if failed != nil && n > 0 {
-		return nil, &partly{failed, out, n}
+		return nil, &partialWrite{failed, out, n}
 	}
 	return out, failed
 }
 
-// partly is the error of a request that was written in part.
-type partly struct {
+// partialWrite is the error of a request that was written in part.
+type partialWrite struct {
 	err     error
 	records []client.Written
 	written int
 }
 
-func (p *partly) Error() string {
-	return fmt.Sprintf("%d of %d records are written, `records` says which: send the others again: %v", p.written, len(p.records), p.err)
+func (p *partialWrite) Error() string {
+	return fmt.Sprintf("%d of %d records were written, as listed in `records`; resend the others: %v", p.written, len(p.records), p.err)
 }
 
-func (p *partly) Unwrap() error { return p.err }
+func (p *partialWrite) Unwrap() error { return p.err }

@@ -33,7 +33,7 @@ func (r *rig) wide(partitions int32, configs map[string]string) {
 	}
 }
 
-// all is what a partition holds, as the answer has it.
+// all is what a partition holds, as the response has it.
 func (r *rig) all(partition, body string) string {
 	r.t.Helper()
 	got, out := r.call("POST", "/v1/topics/orders/partitions/"+partition+"/poll", body)
@@ -67,7 +67,7 @@ func TestRecordsAsJSON(t *testing.T) {
 }
 
 // TestProduceWhatWasPolled: nothing is lost on the way, whatever is in a record, and
-// the answer of a poll can be posted as it is.
+// the response of a poll can be posted as it is.
 func TestProduceWhatWasPolled(t *testing.T) {
 	r := newRig(t)
 	r.create("orders")
@@ -116,7 +116,7 @@ func TestProduceWhatWasPolled(t *testing.T) {
 }
 
 // TestProduceToATopic: records with a key go where Kafka's clients put them, the others
-// together anywhere; the answer says where, in the order of the request.
+// together anywhere; the response says where, in the order of the request.
 func TestProduceToATopic(t *testing.T) {
 	r := newRig(t)
 	r.wide(4, nil)
@@ -140,7 +140,7 @@ func TestProduceToATopic(t *testing.T) {
 }
 
 // TestProduceRefusals: the limits are those of Kafka clients, and one record that is
-// refused keeps all others from being written.
+// rejected keeps all others from being written.
 func TestProduceRefusals(t *testing.T) {
 	r := newRig(t)
 	r.wide(2, map[string]string{"max.message.bytes": "2000", "message.timestamp.after.max.ms": "1000"})
@@ -149,16 +149,16 @@ func TestProduceRefusals(t *testing.T) {
 		body, words string
 		status      int
 	}{
-		{`{}`, "there is no record: send", 400},
+		{`{}`, "records is required: send", 400},
 		{`{"records": [{"value": "a"}, {"key": "k", "value": "` + long + long + `"}]}`, "message too large", 413},
 		{`{"records": [{"value": "a"}, {"key": "k", "timestamp": 99999999999999}]}`, "message.timestamp.after.max.ms", 400},
 		{`{"records": [{"vaule": "a"}]}`, `unknown field "vaule"`, 400},
-		{`{"records": [{"key": 7}]}`, "keys and values are text, or null", 400},
+		{`{"records": [{"key": 7}]}`, "key and value must be text or null", 400},
 		{`{"records": [{"value_base64": "?"}]}`, "illegal base64", 400},
 		{`{"records": [{"value": "a", "value_base64": "YQ=="}]}`, "not both", 400},
-		{`{"records": [{"headers": [{"value": "a"}]}]}`, "header 0: it needs a key", 400},
-		{"{\"records\": [{\"value\": \"\xff\"}]}", "in base64", 400},
-		{`{"records": [{"value": "` + strings.Repeat("x", maxRecords) + `"}]}`, "at most 33554432 bytes", 413},
+		{`{"records": [{"headers": [{"value": "a"}]}]}`, "header 0: key is required", 400},
+		{"{\"records\": [{\"value\": \"\xff\"}]}", "base64-encode binary data", 400},
+		{`{"records": [{"value": "` + strings.Repeat("x", maxRecords) + `"}]}`, "exceeds 33554432 bytes", 413},
 	} {
 		got, out := r.call("POST", "/v1/topics/orders/produce", c.body)
 		var p client.Problem
@@ -192,7 +192,7 @@ func TestProducedInPart(t *testing.T) {
 	rs := []client.Record{{Key: []byte("a")}, {Key: []byte("b")}, {Key: []byte("c")}, {Key: []byte("d")}}
 	_, err := r.client.Produce(t.Context(), "orders", rs...)
 	var p *client.Problem
-	if !errors.As(err, &p) || p.Status != http.StatusServiceUnavailable || p.Retryable || len(p.Records) != len(rs) || !strings.Contains(p.Detail, "send the others again") {
+	if !errors.As(err, &p) || p.Status != http.StatusServiceUnavailable || p.Retryable || len(p.Records) != len(rs) || !strings.Contains(p.Detail, "resend the others") {
 		t.Fatalf("%+v", err)
 	}
 	for i, w := range p.Records {

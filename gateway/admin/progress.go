@@ -22,7 +22,7 @@ func reader(r *http.Request) (string, error) {
 	}
 	group, err := broker.GroupOf(q.Get("consumer"), q.Get("group"))
 	if err == nil && group == "" {
-		err = tiers.E(tiers.InvalidRequest, op, "", "say whose: ?consumer=NAME or ?group=NAME")
+		err = tiers.E(tiers.InvalidRequest, op, "", "specify ?consumer=NAME or ?group=NAME")
 	}
 	return group, err
 }
@@ -69,7 +69,7 @@ func (s *Server) setProgress(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if in.Offset == nil || in.HistoryGen == nil {
-		return tiers.E(tiers.InvalidRequest, "store progress", "", "give offset and history_gen: next and history_gen of a poll, or what GET shows")
+		return tiers.E(tiers.InvalidRequest, "store progress", "", "offset and history_gen are required; use next and history_gen from a poll response")
 	}
 	session, done, err := s.o.Groups.ByHand(r.Context(), group)
 	if err != nil {
@@ -83,7 +83,7 @@ func (s *Server) setProgress(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s *Server) forgetProgress(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) deleteProgress(w http.ResponseWriter, r *http.Request) error {
 	topic, index, group, err := s.progressOf(r)
 	if err != nil {
 		return err

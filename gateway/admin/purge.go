@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// purgeTopic empties partitions. A dry run, or a refusal, deletes nothing.
+// purgeTopic empties partitions. A dry run, or a rejection, deletes nothing.
 func (s *Server) purgeTopic(w http.ResponseWriter, r *http.Request) error {
 	t, err := s.topic(r)
 	if err != nil {
@@ -20,9 +20,9 @@ func (s *Server) purgeTopic(w http.ResponseWriter, r *http.Request) error {
 	}
 	switch {
 	case in.DryRun && in.Confirm:
-		return tiers.E(tiers.InvalidRequest, "purge", t.Name, "dry_run and confirm contradict each other: give one of them")
+		return tiers.E(tiers.InvalidRequest, "purge", t.Name, "dry_run and confirm are mutually exclusive")
 	case !in.DryRun && (!in.Confirm || len(in.Partitions) == 0):
-		return tiers.E(tiers.InvalidRequest, "purge", t.Name, "nothing was deleted: ask with dry_run first, then with confirm and the partitions that it has shown")
+		return tiers.E(tiers.InvalidRequest, "purge", t.Name, "nothing was deleted: send dry_run first, then confirm with the partitions that it returned")
 	}
 	var indexes []int32
 	var ended []broker.History

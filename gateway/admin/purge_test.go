@@ -16,9 +16,9 @@ func TestPurgeSaysWhatGoesFirst(t *testing.T) {
 	r.unordered()
 	const path = "/v1/topics/orders/purge"
 	for body, says := range map[string]string{
-		`{}`:                              "ask with dry_run first",
-		`{"confirm":true}`:                "the partitions that it has shown",
-		`{"confirm":true,"dry_run":true}`: "contradict",
+		`{}`:                              "send dry_run first",
+		`{"confirm":true}`:                "the partitions that it returned",
+		`{"confirm":true,"dry_run":true}`: "mutually exclusive",
 		`{"dry_run":true,"partitions":[{"partition":7}]}`: "the topic has",
 	} {
 		if resp, raw := r.call("POST", path, body); resp.StatusCode/100 != 4 || !strings.Contains(raw, says) {

@@ -105,7 +105,7 @@ func (s *Server) recordRoutes() []route {
 		{"POST " + partitionPath + "/poll", scopeData, s.pollPartition, "Poll records", client.Poll{}, returns(client.Polled{})},
 		{"GET " + progress, scopeRead, s.getProgress, "Get consumer progress", nil, returns(client.Progress{})},
 		{"POST " + progress, scopeData, s.setProgress, "Set consumer progress", client.NewProgress{}, noContent()},
-		{"DELETE " + progress, scopeData, s.forgetProgress, "Delete consumer progress", nil, noContent()},
+		{"DELETE " + progress, scopeData, s.deleteProgress, "Delete consumer progress", nil, noContent()},
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // trimPartition deletes records from the start of a partition on. A dry run, or a
-// refusal, deletes nothing.
+// rejection, deletes nothing.
 func (s *Server) trimPartition(w http.ResponseWriter, r *http.Request) error {
 	o, index, err := s.owner(r)
 	if err != nil {
@@ -23,11 +23,11 @@ func (s *Server) trimPartition(w http.ResponseWriter, r *http.Request) error {
 	trim := s.o.Broker.PlanTrim
 	switch {
 	case in.DryRun && in.Confirm:
-		return tiers.E(tiers.InvalidRequest, "trim", topic, "dry_run and confirm contradict each other: give one of them")
+		return tiers.E(tiers.InvalidRequest, "trim", topic, "dry_run and confirm are mutually exclusive")
 	case in.Confirm:
 		trim = s.o.Broker.Trim
 	case !in.DryRun:
-		return tiers.E(tiers.InvalidRequest, "trim", topic, "nothing was deleted: ask with dry_run first, then with confirm")
+		return tiers.E(tiers.InvalidRequest, "trim", topic, "nothing was deleted: set either dry_run or confirm")
 	}
 	done, err := trim(r.Context(), topic, index, trimOf(in))
 	if err != nil {

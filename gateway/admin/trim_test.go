@@ -32,7 +32,7 @@ func (r *rig) stamped(times ...int64) {
 }
 
 // unordered makes a topic with four records whose times are not in order, two of
-// them in the bucket. It keeps them for ever, so that only a trim deletes.
+// them in the bucket. It keeps them indefinitely, so that only a trim deletes.
 func (r *rig) unordered() {
 	r.t.Helper()
 	if _, err := r.client.CreateTopic(r.t.Context(), client.NewTopic{Name: "orders", Configs: map[string]string{"retention.ms": "-1"}}); err != nil {
@@ -92,8 +92,8 @@ func TestReport036TrimNeedsToBeMeant(t *testing.T) {
 		status int
 		says   string
 	}{
-		`{"to":2}`:                                   {400, "ask with dry_run first, then with confirm"},
-		`{"to":2,"dry_run":true,"confirm":true}`:     {400, "contradict each other"},
+		`{"to":2}`:                                   {400, "set either dry_run or confirm"},
+		`{"to":2,"dry_run":true,"confirm":true}`:     {400, "mutually exclusive"},
 		`{"to":4,"before":500000,"confirm":true}`:    {400, "not before 1970-01-01T00:08:20.000Z"},
 		`{"confirm":true}`:                           {400, "say up to where"},
 		`{"to":5,"confirm":true}`:                    {400, "high watermark is 4"},

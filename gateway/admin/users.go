@@ -45,7 +45,7 @@ func (s *Server) setPassword(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// PasswordOf is what a client sends of a user that users.NewUser has made.
+// PasswordOf converts the keys from users.NewUser to their API form.
 func PasswordOf(u control.User) client.Password {
 	keys := func(k control.Keys) client.Keys {
 		return client.Keys{Salt: k.Salt, Iterations: k.Iterations, StoredKey: k.Stored, ServerKey: k.Server}

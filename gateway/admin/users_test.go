@@ -87,7 +87,7 @@ func TestUserProblems(t *testing.T) {
 	}
 }
 
-// TestUsersAreInTheBucket before a change is answered; else the answer says so, and that
+// TestUsersAreInTheBucket before a change is answered; else the response says so, and that
 // it holds here all the same.
 func TestUsersAreInTheBucket(t *testing.T) {
 	r := newRig(t)
@@ -107,7 +107,7 @@ func TestUsersAreInTheBucket(t *testing.T) {
 	}
 	r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/snapshot/"})
 	err := r.client.DeleteUser(t.Context(), "ana")
-	if p, ok := errors.AsType[*client.Problem](err); !ok || p.Status != http.StatusServiceUnavailable || !strings.Contains(p.Detail, "not in the bucket") {
+	if p, ok := errors.AsType[*client.Problem](err); !ok || p.Status != http.StatusServiceUnavailable || !strings.Contains(p.Detail, "not yet in the bucket") {
 		t.Errorf("while the bucket is away: %v", err)
 	}
 	if us, err := r.client.Users(t.Context()); err != nil || len(us) != 0 || len(kept()) != 1 {

@@ -25,7 +25,7 @@ func (s *Server) verifyPartition(w http.ResponseWriter, r *http.Request) error {
 	if in.From < 0 {
 		return tiers.E(tiers.InvalidRequest, "verify", o.Identity().Name.String(), "from is %d; it must not be negative", in.From)
 	}
-	ctx, done := s.patient(r)
+	ctx, done := s.longRequestContext(r)
 	defer done()
 	v, err := o.Verify(ctx, tiers.Offset(in.From), in.Deep)
 	if err != nil {

@@ -24,18 +24,18 @@ import (
 // there are fewer before it is written, 20 after. acks 0 gets no response; an error
 // closes its connection, which is all that such a producer can notice.
 //
-//   - v3: record batches, exactly one per partition; transactional id, refused
+//   - v3: record batches, exactly one per partition; transactional id, rejected
 //   - v5: log start offset in the response
 //   - v7: zstd
 //   - v8: error message per partition, and the records that are to blame (KIP-467)
 //   - v9: flexible
 //   - v10: who leads instead, and its address (KIP-951)
-//   - v12: adds partitions to a transaction (KIP-890); those are refused
+//   - v12: adds partitions to a transaction (KIP-890); those are rejected
 //   - v13: topic ids (KIP-516). A topic that was made again under its name is another
 //     one: nothing is written to it.
-func (s *Server) produce(c *call) answer {
+func (s *Server) produce(c *call) response {
 	req, _ := c.req.(*kmsg.ProduceRequest)
-	code, msg := refuseProduce(req, s.lim.MaxPartitions)
+	code, msg := checkProduce(req, s.lim.MaxPartitions)
 	resp := req.ResponseKind().(*kmsg.ProduceResponse) //nolint:forcetypeassert // It is what kmsg documents.
 	resp.Topics = make([]kmsg.ProduceResponseTopic, 0, len(req.Topics))
 	var writes []write
@@ -57,7 +57,7 @@ func (s *Server) produce(c *call) answer {
 			if p.ErrorCode = denied; denied != codeNone {
 				continue
 			}
-			writes = append(writes, write{key: wantedKey{t.Topic, t.TopicID, p.Partition}, batch: t.Partitions[j].Records, answer: p})
+			writes = append(writes, write{key: wantedKey{t.Topic, t.TopicID, p.Partition}, batch: t.Partitions[j].Records, response: p})
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
@@ -71,14 +71,14 @@ func (s *Server) produce(c *call) answer {
 		}
 		return first.observe(w, s.startWrite(ctx, req, w))
 	})
-	return answer{complete: func() answer {
+	return response{complete: func() response {
 		defer cancel()
 		s.eachWrite(writes, func(w *write) error { return first.observe(w, w.wait(ctx)) })
-		code = worst(code, s.pointToLeaders(c, resp))
+		code = firstError(code, s.pointToLeaders(c, resp))
 		if req.Acks == 0 {
-			return answer{hangUp: code != codeNone, code: code}
+			return response{hangUp: code != codeNone, code: code}
 		}
-		return answer{resp: resp, code: code}
+		return response{resp: resp, code: code}
 	}}
 }
 
@@ -89,17 +89,16 @@ func countPartitions(req *kmsg.ProduceRequest) (n int) {
 	return n
 }
 
-// pointToLeaders says who leads the partitions that the client brought to the wrong
-// node (v10), and returns the first error.
+// pointToLeaders adds leader hints (v10) and returns the first error.
 func (s *Server) pointToLeaders(c *call, resp *kmsg.ProduceResponse) (code int16) {
-	way := pointers{srv: s, from: c.conn.listener}
+	hints := leaderHints{srv: s, from: c.conn.listener}
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		name := s.nameOf(t.Topic, t.TopicID)
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			code = worst(code, p.ErrorCode)
-			if row, ok := way.leader(name, p.Partition, p.ErrorCode); ok && resp.Version >= 10 {
+			code = firstError(code, p.ErrorCode)
+			if row, ok := hints.leader(name, p.Partition, p.ErrorCode); ok && resp.Version >= 10 {
 				p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = int32(row.Leader), int32(row.Epoch)
 			}
 		}
@@ -107,7 +106,7 @@ func (s *Server) pointToLeaders(c *call, resp *kmsg.ProduceResponse) (code int16
 	if resp.Version < 10 {
 		return code
 	}
-	for _, n := range way.named {
+	for _, n := range hints.named {
 		b := kmsg.NewProduceResponseBroker()
 		b.NodeID, b.Host, b.Port, b.Rack = int32(n.id), n.host, n.port, n.rack
 		resp.Brokers = append(resp.Brokers, b)
@@ -115,11 +114,11 @@ func (s *Server) pointToLeaders(c *call, resp *kmsg.ProduceResponse) (code int16
 	return code
 }
 
-// refuseProduce decides what is refused as a whole.
-func refuseProduce(req *kmsg.ProduceRequest, most int) (code int16, msg string) {
+// checkProduce returns the error that applies to the whole request, if any.
+func checkProduce(req *kmsg.ProduceRequest, most int) (code int16, msg string) {
 	switch {
 	case req.Version < 3:
-		return codeUnsupportedFormat, "Only record batches (message format v2) are kept: use Produce version 3 or later."
+		return codeUnsupportedFormat, "Only record batches (message format v2) are supported: use Produce version 3 or later."
 	case req.Acks < -1 || req.Acks > 1:
 		return codeInvalidRequiredAcks, "acks must be 0, 1 or -1 (all)."
 	case req.TransactionID != nil:
@@ -132,18 +131,18 @@ func refuseProduce(req *kmsg.ProduceRequest, most int) (code int16, msg string) 
 
 // write is one batch on its way to its log.
 type write struct {
-	key     wantedKey
-	batch   []byte
-	header  batch.Header
-	answer  *kmsg.ProduceResponseTopicPartition
-	pending pendingAppend
+	key      wantedKey
+	batch    []byte
+	header   batch.Header
+	response *kmsg.ProduceResponseTopicPartition
+	pending  pendingAppend
 }
 
 func rejectDuplicates(writes []write) {
 	seen := make(map[wantedKey]bool, len(writes))
 	for _, w := range writes {
 		if seen[w.key] {
-			w.refuse(codeInvalidRequest, "The request names this partition twice.")
+			w.reject(codeInvalidRequest, "The request names this partition twice.")
 		}
 		seen[w.key] = true
 	}
@@ -153,17 +152,17 @@ func rejectDuplicates(writes []write) {
 // steps run concurrently, so that a stalled partition does not use up the others' timeout.
 func (s *Server) eachWrite(writes []write, step func(*write) error) {
 	run := func(w *write) {
-		defer s.caught(s.nameOf(w.key.name, w.key.id), w.key.index, func() {
-			w.refuse(codeUnknown, "The append failed, see the log of the server.")
+		defer s.recoverPartition(s.nameOf(w.key.name, w.key.id), w.key.index, func() {
+			w.reject(codeUnknown, "The append failed; see the server log.")
 		})
 		if err := step(w); err != nil {
-			w.answer.ErrorCode, w.answer.ErrorMessage, w.answer.ErrorRecords = codeOf(err), detail(err), errorRecords(err)
+			w.response.ErrorCode, w.response.ErrorMessage, w.response.ErrorRecords = codeOf(err), detail(err), errorRecords(err)
 		}
 	}
 	var others sync.WaitGroup
 	for i := range writes {
 		switch w := &writes[i]; {
-		case w.answer.ErrorCode != codeNone:
+		case w.response.ErrorCode != codeNone:
 		case i == len(writes)-1:
 			run(w)
 		default:
@@ -173,14 +172,14 @@ func (s *Server) eachWrite(writes []write, step func(*write) error) {
 	others.Wait()
 }
 
-func (w *write) refuse(code int16, msg string) {
-	w.answer.ErrorCode, w.answer.ErrorMessage = code, new(msg)
+func (w *write) reject(code int16, msg string) {
+	w.response.ErrorCode, w.response.ErrorMessage = code, new(msg)
 }
 
 // startWrite validates a batch and queues it in its partition.
 func (s *Server) startWrite(ctx context.Context, req *kmsg.ProduceRequest, w *write) error {
 	if len(w.batch) == 0 {
-		w.refuse(codeInvalidRecord, "A produce request must have exactly one record batch per partition.")
+		w.reject(codeInvalidRecord, "A produce request must have exactly one record batch per partition.")
 		return nil
 	}
 	log, err := s.logOf(req.Version, w.key)
@@ -196,11 +195,11 @@ func (w *write) wait(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	w.answer.BaseOffset, w.answer.LogAppendTime, w.answer.LogStartOffset = int64(r.Base), r.AppendTime, int64(r.LogStart)
+	w.response.BaseOffset, w.response.LogAppendTime, w.response.LogStartOffset = int64(r.Base), r.AppendTime, int64(r.LogStart)
 	return nil
 }
 
-// errorRecords are the records for which a batch was refused, if it is about them.
+// errorRecords are the records for which a batch was rejected, if it is about them.
 func errorRecords(err error) []kmsg.ProduceResponseTopicPartitionErrorRecord {
 	out := []kmsg.ProduceResponseTopicPartitionErrorRecord{}
 	if bad, ok := errors.AsType[*batch.RecordErrors](err); ok {
@@ -224,10 +223,10 @@ func (s *Server) logOf(version int16, k wantedKey) (partitionLog, error) {
 // The bounds of how long an append may take. A producer's timeout is about
 // replicas, and some send 0, but the disk needs its time.
 const (
-	leastAppend = time.Second
-	mostAppend  = 5 * time.Minute
+	minAppendTimeout = time.Second
+	maxAppendTimeout = 5 * time.Minute
 )
 
 func appendTimeout(millis int32) time.Duration {
-	return min(max(time.Duration(millis)*time.Millisecond, leastAppend), mostAppend)
+	return min(max(time.Duration(millis)*time.Millisecond, minAppendTimeout), maxAppendTimeout)
 }

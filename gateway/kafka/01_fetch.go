@@ -11,7 +11,7 @@ import (
 
 // Fetch: v4-18.
 //
-// Only for consumers: a replica id is refused with CLUSTER_AUTHORIZATION_FAILED
+// Only for consumers: a replica id is rejected with CLUSTER_AUTHORIZATION_FAILED
 // (31). Nodes have listeners of their own, where peers_fetch.go answers.
 //
 //   - v4: isolation level, last stable offset, aborted transactions. Older
@@ -26,16 +26,16 @@ import (
 //   - v16: addresses of nodes (KIP-951)
 //   - v17: directory ids of replicas (KIP-853)
 //   - v18: high watermarks of replicas (KIP-1166)
-func (s *Server) fetch(c *call) answer {
+func (s *Server) fetch(c *call) response {
 	req, _ := c.req.(*kmsg.FetchRequest)
 	parts, forgotten := s.wanted(req)
 	if fromReplica(req) {
-		s.warn("replica", "refused a fetch that names a replica", "peer", c.conn.nc.RemoteAddr().String(), "listener", c.conn.listener.Name)
-		return refuseFetch(req.Version, parts, codeClusterAuthorization)
+		s.warn("replica", "replica fetch rejected on a client listener", "peer", c.conn.nc.RemoteAddr().String(), "listener", c.conn.listener.Name)
+		return rejectFetch(req.Version, parts, codeClusterAuthorization)
 	}
 	sc, code := s.sessions.begin(req, parts, forgotten, c.arrived)
 	if code != codeNone {
-		return answer{fetch: &fetchAnswer{version: req.Version, code: code}, code: code}
+		return response{fetch: &fetchResponse{version: req.Version, code: code}, code: code}
 	}
 	f := s.newFetching(c, req, sc.parts)
 	answered := false
@@ -47,30 +47,30 @@ func (s *Server) fetch(c *call) answer {
 	f.run(c)
 	f.reauthorize(c)
 	f.recheck()
-	told := sc.finish(f.pulls)
-	a := &fetchAnswer{
-		version: req.Version, session: sc.id(), topics: byTopic(told), committed: f.iso == partition.ReadCommitted,
+	reported := sc.finish(f.pulls)
+	a := &fetchResponse{
+		version: req.Version, session: sc.id(), topics: byTopic(reported), committed: f.iso == partition.ReadCommitted,
 		freed: f.release,
 	}
-	way := pointers{srv: s, from: c.conn.listener}
-	for _, p := range told {
-		code = worst(code, p.code)
-		if row, ok := way.leader(p.want.name, p.want.index, p.code); ok {
+	hints := leaderHints{srv: s, from: c.conn.listener}
+	for _, p := range reported {
+		code = firstError(code, p.code)
+		if row, ok := hints.leader(p.want.name, p.want.index, p.code); ok {
 			p.leader, p.leaderEpoch, p.pointed = int32(row.Leader), int32(row.Epoch), true
 		}
 	}
-	a.nodes = way.named
+	a.nodes = hints.named
 	answered = true
-	return answer{fetch: a, code: code}
+	return response{fetch: a, code: code}
 }
 
 func fromReplica(req *kmsg.FetchRequest) bool {
 	return req.ReplicaID >= 0 || req.Version >= 15 && req.ReplicaState.ID >= 0
 }
 
-// refuseFetch answers all with a code: at the top where there is such a place.
-func refuseFetch(version int16, parts []wanted, code int16) answer {
-	a := &fetchAnswer{version: version, code: code}
+// rejectFetch answers all with a code: at the top where there is such a place.
+func rejectFetch(version int16, parts []wanted, code int16) response {
+	a := &fetchResponse{version: version, code: code}
 	if version < 7 {
 		pulls := make([]*pull, 0, len(parts))
 		for _, w := range parts {
@@ -78,7 +78,7 @@ func refuseFetch(version int16, parts []wanted, code int16) answer {
 		}
 		a.code, a.topics = codeNone, byTopic(pulls)
 	}
-	return answer{fetch: a, code: code}
+	return response{fetch: a, code: code}
 }
 
 // wanted reads the request's two lists.
@@ -116,7 +116,7 @@ func (s *Server) wanted(req *kmsg.FetchRequest) (parts []wanted, forgotten []wan
 	return parts, forgotten
 }
 
-// nameOf is the name of a topic, "" if it is asked for by an id that no topic has.
+// nameOf is the name of a topic, "" if it is requested by an id that no topic has.
 func (s *Server) nameOf(name string, id tiers.TopicID) string {
 	if id.IsZero() {
 		return name
@@ -127,7 +127,7 @@ func (s *Server) nameOf(name string, id tiers.TopicID) string {
 
 // locate finds the log of a partition, or says why there is none. An id that no
 // topic has is INCONSISTENT_TOPIC_ID if the session knew it by a name that now
-// belongs to another topic, else UNKNOWN_TOPIC_ID (report 067).
+// belongs to another topic, else UNKNOWN_TOPIC_ID.
 func (s *Server) locate(w wanted) (partitionLog, int16) {
 	if w.id.IsZero() && w.name != "" {
 		log, err := s.dir.Log(w.name, w.index)

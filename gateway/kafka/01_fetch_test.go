@@ -22,12 +22,12 @@ func part(resp *kmsg.FetchResponse, i int) kmsg.FetchResponseTopicPartition {
 // balanced fails the test unless all memory was given back.
 func (r *rig) balanced() {
 	r.t.Helper()
-	for what, room := range map[string]*room{"responses": r.srv.responses, "requests": r.srv.requests.open, "the rest of requests": r.srv.requests.rest} {
-		if !room.TryAcquire(room.all) {
+	for what, budget := range map[string]*budget{"responses": r.srv.responses, "requests": r.srv.requests.open, "the rest of requests": r.srv.requests.rest} {
+		if !budget.TryAcquire(budget.all) {
 			r.t.Errorf("memory for %s is still taken", what)
 			continue
 		}
-		room.Release(room.all)
+		budget.Release(budget.all)
 	}
 	half := int64(r.srv.lim.InFlightResponseBytes / 2)
 	if !r.srv.waiting.TryAcquire(half) {
@@ -546,7 +546,7 @@ func TestFetchMemoryIsBounded(t *testing.T) {
 }
 
 // TestFetchOfNothingWaitsForNothing: Java's consumers end their session like that when they
-// are closed, and wait for the answer.
+// are closed, and wait for the response.
 func TestFetchOfNothingWaitsForNothing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})

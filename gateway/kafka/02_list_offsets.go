@@ -13,7 +13,7 @@ import (
 
 // ListOffsets: v0-11.
 //
-//   - v0: a list of offsets, newest first; here at most two of them: the answer
+//   - v0: a list of offsets, newest first; here at most two of them: the response
 //     and, if there is room, the start
 //   - v1: one offset and its timestamp
 //   - v2: isolation level: Latest is the last stable offset
@@ -29,7 +29,7 @@ import (
 //
 // Another negative timestamp, or one before its version, is UNSUPPORTED_VERSION
 // for its partition; a partition that is named twice is INVALID_REQUEST.
-func (s *Server) listOffsets(c *call) answer {
+func (s *Server) listOffsets(c *call) response {
 	req, _ := c.req.(*kmsg.ListOffsetsRequest)
 	ctx, cancel := context.WithTimeout(c.gone, listTimeout(req))
 	defer cancel()
@@ -56,7 +56,7 @@ func (s *Server) listOffsets(c *call) answer {
 			case twice[tiers.TopicPartition{Topic: t.Topic, Partition: p.Partition}]:
 				rp.ErrorCode = codeInvalidRequest
 			case p.Timestamp >= 0 || p.Timestamp == partition.MaxTimestamp:
-				s.aside(&g, t.Topic, p.Partition, &rp.ErrorCode, func() { s.listOffset(ctx, req, t.Topic, p, rp) })
+				s.goPartition(&g, t.Topic, p.Partition, &rp.ErrorCode, func() { s.listOffset(ctx, req, t.Topic, p, rp) })
 			default:
 				s.listOffset(ctx, req, t.Topic, p, rp)
 			}
@@ -67,10 +67,10 @@ func (s *Server) listOffsets(c *call) answer {
 	code := codeNone
 	for _, rt := range resp.Topics {
 		for _, rp := range rt.Partitions {
-			code = worst(code, rp.ErrorCode)
+			code = firstError(code, rp.ErrorCode)
 		}
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 // lookUps is how many partitions of one request are searched at the same time. Each may
@@ -153,14 +153,14 @@ func oldStyle(at, start tiers.Offset, most int32) []int64 {
 
 // The bounds of how long a look-up may take; before v10 the client does not say.
 const (
-	usualList = 30 * time.Second
-	leastList = time.Second
-	mostList  = 5 * time.Minute
+	defaultListTimeout = 30 * time.Second
+	minListTimeout     = time.Second
+	maxListTimeout     = 5 * time.Minute
 )
 
 func listTimeout(req *kmsg.ListOffsetsRequest) time.Duration {
 	if req.Version < 10 || req.TimeoutMillis <= 0 {
-		return usualList
+		return defaultListTimeout
 	}
-	return min(max(time.Duration(req.TimeoutMillis)*time.Millisecond, leastList), mostList)
+	return min(max(time.Duration(req.TimeoutMillis)*time.Millisecond, minListTimeout), maxListTimeout)
 }

@@ -28,7 +28,7 @@ import (
 //   - v10: topic ids
 //   - v12: topics asked for by id (KIP-516)
 //   - v13: an error of the whole (KIP-1102); there is none
-func (s *Server) metadata(c *call) answer {
+func (s *Server) metadata(c *call) response {
 	req, _ := c.req.(*kmsg.MetadataRequest)
 	node, nodes := s.dir.Node(), s.places(c.conn.listener)
 	resp := kmsg.NewPtrMetadataResponse()
@@ -49,31 +49,30 @@ func (s *Server) metadata(c *call) answer {
 				resp.Topics = append(resp.Topics, s.describeTopic(c, t, nodes, req.IncludeTopicAuthorizedOperations))
 			}
 		}
-		return answer{resp: resp}
+		return response{resp: resp}
 	}
-	ctx, cancel := context.WithTimeout(c.gone, mostMaking)
+	ctx, cancel := context.WithTimeout(c.gone, autoCreateTimeout)
 	defer cancel()
 	code := codeNone
-	req.Topics = eachOnce(req.Topics, func(t kmsg.MetadataRequestTopic) wantedKey { return wantedKey{name: orEmpty(t.Topic), id: t.TopicID} })
+	req.Topics = distinct(req.Topics, func(t kmsg.MetadataRequestTopic) wantedKey { return wantedKey{name: orEmpty(t.Topic), id: t.TopicID} })
 	for i := range req.Topics {
 		t := s.oneTopic(ctx, c, nodes, req, &req.Topics[i])
-		code = worst(code, t.ErrorCode)
+		code = firstError(code, t.ErrorCode)
 		resp.Topics = append(resp.Topics, t)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
-// What a client is allowed to do where there are no ACLs, as bits of the
-// operations of KIP-430.
+// The operations that each resource type supports, as bit fields (KIP-430).
 const (
 	allTopicOperations   = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
 	allClusterOperations = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
 )
 
 // oneTopic finds or creates a topic that a client named.
-func (s *Server) oneTopic(ctx context.Context, c *call, nodes places, req *kmsg.MetadataRequest, asked *kmsg.MetadataRequestTopic) kmsg.MetadataResponseTopic {
-	id := tiers.TopicID(asked.TopicID)
-	if asked.Topic == nil || *asked.Topic == "" && !id.IsZero() {
+func (s *Server) oneTopic(ctx context.Context, c *call, nodes places, req *kmsg.MetadataRequest, requested *kmsg.MetadataRequestTopic) kmsg.MetadataResponseTopic {
+	id := tiers.TopicID(requested.TopicID)
+	if requested.Topic == nil || *requested.Topic == "" && !id.IsZero() {
 		t, ok := s.dir.TopicByID(id)
 		if !ok || id.IsZero() {
 			return unknownTopic(nameFor(req.Version, nil), id, codeUnknownTopicID)
@@ -83,14 +82,14 @@ func (s *Server) oneTopic(ctx context.Context, c *call, nodes places, req *kmsg.
 		}
 		return s.describeTopic(c, t, nodes, req.IncludeTopicAuthorizedOperations)
 	}
-	if denied := c.authorize(*asked.Topic); denied != codeNone {
-		return unknownTopic(asked.Topic, tiers.TopicID{}, denied)
+	if denied := c.authorize(*requested.Topic); denied != codeNone {
+		return unknownTopic(requested.Topic, tiers.TopicID{}, denied)
 	}
-	t, ok := s.dir.Topic(*asked.Topic)
+	t, ok := s.dir.Topic(*requested.Topic)
 	if !ok {
 		var code int16
-		if t, code = s.missingTopic(ctx, c, req, *asked.Topic); code != codeNone {
-			return unknownTopic(asked.Topic, id, code)
+		if t, code = s.missingTopic(ctx, c, req, *requested.Topic); code != codeNone {
+			return unknownTopic(requested.Topic, id, code)
 		}
 	}
 	return s.describeTopic(c, t, nodes, req.IncludeTopicAuthorizedOperations)
@@ -105,11 +104,11 @@ func nameFor(version int16, name *string) *string {
 	return name
 }
 
-// mostMaking is how long a request may wait for topics that are made. Clients that ask for
-// others, too, need an answer also while the bucket is away.
-const mostMaking = 5 * time.Second
+// autoCreateTimeout bounds the wait for auto-creation, so that a bucket outage does not block metadata for
+// other topics.
+const autoCreateTimeout = 5 * time.Second
 
-// missingTopic is a topic's first use.
+// missingTopic auto-creates a topic if that is allowed.
 func (s *Server) missingTopic(ctx context.Context, c *call, req *kmsg.MetadataRequest, name string) (control.Topic, int16) {
 	if err := broker.CheckTopicName(name); err != nil {
 		return control.Topic{}, codeOf(err) // and not unknown, though it is that, too (T10)
@@ -148,9 +147,9 @@ func unknownTopic(name *string, id tiers.TopicID, code int16) kmsg.MetadataRespo
 	return t
 }
 
-// describeTopic describes a topic's partitions. One whose leader is away, or whose
-// disk failed here, has no leader and LEADER_NOT_AVAILABLE (5): clients come back for
-// it. One that is just opening has: clients would only ask more often.
+// describeTopic describes a topic's partitions. An offline leader or failed disk yields
+// LEADER_NOT_AVAILABLE (5). A partition that is still opening keeps its leader, to avoid needless
+// retries.
 func (s *Server) describeTopic(c *call, t control.Topic, nodes places, operations bool) kmsg.MetadataResponseTopic {
 	rt := kmsg.NewMetadataResponseTopic()
 	rt.Topic, rt.TopicID, rt.IsInternal = new(t.Name), t.ID, isInternal(t.Name)

@@ -24,7 +24,7 @@ import (
 //   - v7: static members
 //   - v8: flexible
 //   - v10: topic ids instead of names: UNKNOWN_TOPIC_ID (100) if a topic is gone
-func (s *Server) offsetCommit(c *call) answer {
+func (s *Server) offsetCommit(c *call) response {
 	req, _ := c.req.(*kmsg.OffsetCommitRequest)
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	resp.Version = req.Version
@@ -52,7 +52,7 @@ func (s *Server) offsetCommit(c *call) answer {
 			rp.Default()
 			rp.Partition, rp.ErrorCode = p.Partition, topicCode
 			if p.Metadata != nil && len(*p.Metadata) > s.lim.OffsetMetadataBytes {
-				rp.ErrorCode = worst(topicCode, codeMetadataTooLarge)
+				rp.ErrorCode = firstError(topicCode, codeMetadataTooLarge)
 			}
 			if rp.ErrorCode == codeNone {
 				commits = append(commits, commitOf(req.Version, t.Topic, p))
@@ -70,10 +70,10 @@ func (s *Server) offsetCommit(c *call) answer {
 	code := codeNone
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			code = worst(code, p.ErrorCode)
+			code = firstError(code, p.ErrorCode)
 		}
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 // committer is who commits.

@@ -25,7 +25,7 @@ import (
 //     else it is STALE_MEMBER_EPOCH (113) or UNKNOWN_MEMBER_ID (25); members of others
 //     send them too
 //   - v10: topic ids instead of names: UNKNOWN_TOPIC_ID (100) if a topic is gone
-func (s *Server) offsetFetch(c *call) answer {
+func (s *Server) offsetFetch(c *call) response {
 	req, _ := c.req.(*kmsg.OffsetFetchRequest)
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	resp.Version = req.Version
@@ -42,20 +42,20 @@ func (s *Server) offsetFetch(c *call) answer {
 		}
 		found := s.groupOffsets(c, &g, false)
 		resp.ErrorCode, resp.Topics = found.ErrorCode, oldTopics(found, &g, req.Version)
-		return answer{resp: resp, code: found.ErrorCode}
+		return response{resp: resp, code: found.ErrorCode}
 	}
 	code := codeNone
-	req.Groups = eachOnce(req.Groups, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group })
+	req.Groups = distinct(req.Groups, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group })
 	resp.Groups = make([]kmsg.OffsetFetchResponseGroup, 0, len(req.Groups))
 	for i := range req.Groups {
 		g := s.groupOffsets(c, &req.Groups[i], req.Version >= 10)
-		code = worst(code, g.ErrorCode)
+		code = firstError(code, g.ErrorCode)
 		resp.Groups = append(resp.Groups, g)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
-// groupOffsets answers for one group, whose topics are asked for by id or by name.
+// groupOffsets answers for one group, whose topics are requested by id or by name.
 func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID bool) kmsg.OffsetFetchResponseGroup {
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group, out.Topics = g.Group, []kmsg.OffsetFetchResponseGroupTopic{}
@@ -74,12 +74,12 @@ func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID boo
 		out.ErrorCode = groupCode(err)
 		return out
 	}
-	asked := g.Topics
-	if asked == nil {
-		asked = slices.DeleteFunc(everything(have), func(t kmsg.OffsetFetchRequestGroupTopic) bool { return !c.allowed(onTopic(access.Describe), t.Topic) })
+	requested := g.Topics
+	if requested == nil {
+		requested = slices.DeleteFunc(everything(have), func(t kmsg.OffsetFetchRequestGroupTopic) bool { return !c.allowed(onTopic(access.Describe), t.Topic) })
 	}
-	told := map[wantedKey]bool{} // each once, as in eachOnce
-	for _, t := range asked {
+	reported := map[wantedKey]bool{} // each once, as in distinct
+	for _, t := range requested {
 		code := codeNone
 		if byID {
 			known, ok := s.dir.TopicByID(t.TopicID)
@@ -99,10 +99,10 @@ func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID boo
 		rt.Partitions = make([]kmsg.OffsetFetchResponseGroupTopicPartition, 0, len(t.Partitions))
 		for _, index := range t.Partitions {
 			key := wantedKey{t.Topic, t.TopicID, index}
-			if told[key] {
+			if reported[key] {
 				continue
 			}
-			told[key] = true
+			reported[key] = true
 			p := committed(visible, t.Topic, index)
 			p.ErrorCode = code
 			rt.Partitions = append(rt.Partitions, p)
@@ -137,11 +137,11 @@ func everything(have map[tiers.TopicPartition]control.OffsetCommit) []kmsg.Offse
 	return out
 }
 
-// oldTopics is the answer in the form of v0-v7. Before v2 there is no place for
+// oldTopics is the response in the form of v0-v7. Before v2 there is no place for
 // an error of the whole, so every partition carries it.
-func oldTopics(g kmsg.OffsetFetchResponseGroup, asked *kmsg.OffsetFetchRequestGroup, version int16) []kmsg.OffsetFetchResponseTopic {
+func oldTopics(g kmsg.OffsetFetchResponseGroup, requested *kmsg.OffsetFetchRequestGroup, version int16) []kmsg.OffsetFetchResponseTopic {
 	if g.ErrorCode != codeNone && version < 2 {
-		for _, t := range asked.Topics {
+		for _, t := range requested.Topics {
 			rt := kmsg.NewOffsetFetchResponseGroupTopic()
 			rt.Topic = t.Topic
 			for _, index := range t.Partitions {

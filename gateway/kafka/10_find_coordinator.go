@@ -4,16 +4,16 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // FindCoordinator: v0-6.
 //
-// A group is coordinated by the node that holds its slot; while that is away, it is
+// A group is coordinated by the node that holds its slot; while that is offline, it is
 // COORDINATOR_NOT_AVAILABLE (15). Transactions have no coordinator, see the package's
 // comment for why that is TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53) and not 15, at which
-// clients try for ever. Share groups are INVALID_REQUEST.
+// clients retry indefinitely. Share groups are INVALID_REQUEST.
 //
 //   - v1: key type, error message
 //   - v3: flexible
 //   - v4: several keys (KIP-699)
 //   - v6: share groups
-func (s *Server) findCoordinator(c *call) answer {
+func (s *Server) findCoordinator(c *call) response {
 	req, _ := c.req.(*kmsg.FindCoordinatorRequest)
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	resp.Version = req.Version
@@ -21,16 +21,16 @@ func (s *Server) findCoordinator(c *call) answer {
 		f := s.coordinator(c, req, req.CoordinatorKey)
 		resp.ErrorCode, resp.ErrorMessage = f.ErrorCode, f.ErrorMessage
 		resp.NodeID, resp.Host, resp.Port = f.NodeID, f.Host, f.Port
-		return answer{resp: resp, code: f.ErrorCode}
+		return response{resp: resp, code: f.ErrorCode}
 	}
 	code := codeNone
 	resp.Coordinators = make([]kmsg.FindCoordinatorResponseCoordinator, 0, len(req.CoordinatorKeys))
 	for _, key := range req.CoordinatorKeys {
 		f := s.coordinator(c, req, key)
-		code = worst(code, f.ErrorCode)
+		code = firstError(code, f.ErrorCode)
 		resp.Coordinators = append(resp.Coordinators, f)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 // The kinds of coordinators.
@@ -50,14 +50,14 @@ func (s *Server) coordinator(c *call, req *kmsg.FindCoordinatorRequest, key stri
 	case kind == transactionCoordinator:
 		out.ErrorCode, out.ErrorMessage = codeTransactionalID, new("Transactions are not supported: remove transactional.id.")
 	case kind != groupCoordinator:
-		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new("There are coordinators of groups only.")
+		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new("Only group coordinators are supported.")
 	case c.authorize(key) != codeNone:
 		out.ErrorCode, out.ErrorMessage = codeGroupAuthorization, nil
 	default:
 		holder, ok := s.groups.Holder(key)
 		at := s.places(c.conn.listener).find(holder)
 		if !ok || at == nil {
-			out.ErrorCode, out.ErrorMessage = codeCoordinatorAway, new("The node that coordinated the group is away: ask again.")
+			out.ErrorCode, out.ErrorMessage = codeCoordinatorNotAvailable, new("The group's coordinator is offline; retry.")
 			break
 		}
 		out.NodeID, out.Host, out.Port = int32(at.id), at.host, at.port

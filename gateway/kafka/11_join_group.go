@@ -13,7 +13,7 @@ import (
 
 // JoinGroup: v0-9.
 //
-// The answer comes when all members have joined, within their rebalance timeout.
+// The response comes when all members have joined, within their rebalance timeout.
 // Responses leave a connection in order (T6), so whatever a client sends after this
 // waits too; clients use a connection of its own for their group.
 //
@@ -23,13 +23,13 @@ import (
 //   - v5: static members (KIP-345)
 //   - v6: flexible
 //   - v7: protocol type
-//   - v8: reason, logged by nobody
-//   - v9: a leader that was started again need not assign anew (KIP-814)
-func (s *Server) joinGroup(c *call) answer {
+//   - v8: reason, ignored
+//   - v9: a restarted leader may skip the assignment (KIP-814)
+func (s *Server) joinGroup(c *call) response {
 	req, _ := c.req.(*kmsg.JoinGroupRequest)
 	group, j := req.Group, joinOf(c, req)
-	c.letGo()
-	ctx, cancel := c.patient()
+	c.releaseFrame()
+	ctx, cancel := c.waitContext()
 	defer cancel()
 
 	resp := kmsg.NewPtrJoinGroupResponse()
@@ -40,7 +40,7 @@ func (s *Server) joinGroup(c *call) answer {
 		resp.Protocol = nil
 	}
 	if resp.ErrorCode = c.authorize(group); resp.ErrorCode != codeNone {
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	got, err := s.groups.Join(ctx, group, j)
 	if got.Member != "" {
@@ -48,7 +48,7 @@ func (s *Server) joinGroup(c *call) answer {
 	}
 	if err != nil {
 		resp.ErrorCode = groupCode(err)
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	resp.Generation, resp.ProtocolType, resp.Protocol = got.Generation, new(got.ProtocolType), new(got.Protocol)
 	resp.LeaderID, resp.SkipAssignment = got.Leader, got.Skip
@@ -57,7 +57,7 @@ func (s *Server) joinGroup(c *call) answer {
 		rm.MemberID, rm.InstanceID, rm.ProtocolMetadata = m.Member, orNil(m.Instance), orNone(m.Metadata)
 		resp.Members = append(resp.Members, rm)
 	}
-	return answer{resp: resp}
+	return response{resp: resp}
 }
 
 // maxName is how much of a client's name is in its member id, which the node keeps also for

@@ -6,13 +6,13 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 //
 //   - v3: static members
 //   - v4: flexible
-func (s *Server) heartbeat(c *call) answer {
+func (s *Server) heartbeat(c *call) response {
 	req, _ := c.req.(*kmsg.HeartbeatRequest)
 	resp := kmsg.NewPtrHeartbeatResponse()
 	resp.Version = req.Version
 	if resp.ErrorCode = c.authorize(req.Group); resp.ErrorCode != codeNone {
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	resp.ErrorCode = groupCode(s.groups.Heartbeat(c.gone, req.Group, identityOf(req.MemberID, req.InstanceID), req.Generation))
-	return answer{resp: resp, code: resp.ErrorCode}
+	return response{resp: resp, code: resp.ErrorCode}
 }

@@ -10,14 +10,14 @@ import (
 //
 //   - v3: several members, also static ones by their instance id alone
 //   - v4: flexible
-//   - v5: reasons, logged by nobody
-func (s *Server) leaveGroup(c *call) answer {
+//   - v5: reasons, ignored
+func (s *Server) leaveGroup(c *call) response {
 	req, _ := c.req.(*kmsg.LeaveGroupRequest)
 	resp := kmsg.NewPtrLeaveGroupResponse()
 	resp.Version = req.Version
 	resp.Members = make([]kmsg.LeaveGroupResponseMember, 0, len(req.Members))
 	if resp.ErrorCode = c.authorize(req.Group); resp.ErrorCode != codeNone {
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	who := []classic.Identity{{Member: req.MemberID}}
 	if req.Version >= 3 {
@@ -30,7 +30,7 @@ func (s *Server) leaveGroup(c *call) answer {
 	code := groupCode(err)
 	resp.ErrorCode = code
 	for i, err := range errs {
-		code = worst(code, groupCode(err))
+		code = firstError(code, groupCode(err))
 		if req.Version < 3 {
 			resp.ErrorCode = code
 			break
@@ -39,5 +39,5 @@ func (s *Server) leaveGroup(c *call) answer {
 		rm.MemberID, rm.InstanceID, rm.ErrorCode = who[i].Member, orNil(who[i].Instance), groupCode(err)
 		resp.Members = append(resp.Members, rm)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }

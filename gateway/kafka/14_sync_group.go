@@ -8,13 +8,13 @@ import (
 	"github.com/strandline-io/strandline/gateway/groups/classic"
 )
 
-// SyncGroup: v0-5. The answer comes when the leader has sent the assignments.
+// SyncGroup: v0-5. The response comes when the leader has sent the assignments.
 //
 //   - v3: static members
 //   - v4: flexible
 //   - v5: protocol type and name, which must be those of the generation:
 //     INCONSISTENT_GROUP_PROTOCOL (23)
-func (s *Server) syncGroup(c *call) answer {
+func (s *Server) syncGroup(c *call) response {
 	req, _ := c.req.(*kmsg.SyncGroupRequest)
 	group := req.Group
 	q := classic.Sync{
@@ -25,21 +25,21 @@ func (s *Server) syncGroup(c *call) answer {
 	for _, a := range req.GroupAssignment {
 		q.Assignments[a.MemberID] = bytes.Clone(a.MemberAssignment)
 	}
-	c.letGo()
-	ctx, cancel := c.patient()
+	c.releaseFrame()
+	ctx, cancel := c.waitContext()
 	defer cancel()
 
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.Version, resp.MemberAssignment = req.Version, []byte{}
 	if resp.ErrorCode = c.authorize(group); resp.ErrorCode != codeNone {
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	got, err := s.groups.Sync(ctx, group, q)
 	resp.MemberAssignment = orNone(got.Assignment)
 	if err != nil {
 		resp.ErrorCode = groupCode(err)
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	resp.ProtocolType, resp.Protocol = new(got.ProtocolType), new(got.Protocol)
-	return answer{resp: resp}
+	return response{resp: resp}
 }

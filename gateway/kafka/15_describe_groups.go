@@ -14,21 +14,21 @@ import (
 //   - v5: flexible
 //   - v6: GROUP_ID_NOT_FOUND (69) for a group that is not there; before, it is Dead
 //     without an error (KIP-1043)
-func (s *Server) describeGroups(c *call) answer {
+func (s *Server) describeGroups(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeGroupsRequest)
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	resp.Version = req.Version
 	resp.Groups = make([]kmsg.DescribeGroupsResponseGroup, 0, len(req.Groups))
 	code := codeNone
-	for _, id := range eachOnce(req.Groups, itself) {
+	for _, id := range distinct(req.Groups, itself) {
 		g := s.describeGroup(c, id, req.Version)
 		if req.IncludeAuthorizedOperations && g.ErrorCode != codeGroupAuthorization {
 			g.AuthorizedOperations = c.operations(access.Group, id)
 		}
-		code = worst(code, g.ErrorCode)
+		code = firstError(code, g.ErrorCode)
 		resp.Groups = append(resp.Groups, g)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 // allGroupOperations are the bits of Read, Delete, Describe, DescribeConfigs and

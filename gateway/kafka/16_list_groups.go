@@ -15,7 +15,7 @@ import (
 //   - v4: states, and a filter by them (KIP-518)
 //   - v5: types, and a filter by them (KIP-848): "consumer" are those with members that
 //     use that protocol, all others are "classic"
-func (s *Server) listGroups(c *call) answer {
+func (s *Server) listGroups(c *call) response {
 	req, _ := c.req.(*kmsg.ListGroupsRequest)
 	resp := kmsg.NewPtrListGroupsResponse()
 	resp.Version = req.Version
@@ -33,7 +33,7 @@ func (s *Server) listGroups(c *call) answer {
 			resp.Groups = append(resp.Groups, rg)
 		}
 	}
-	return answer{resp: resp, code: resp.ErrorCode}
+	return response{resp: resp, code: resp.ErrorCode}
 }
 
 // wants reports whether a filter lets a word pass.

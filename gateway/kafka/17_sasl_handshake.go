@@ -16,7 +16,7 @@ import (
 // the middle of a login, and for a client that is known, unless its session ends at some
 // time (KIP-368). UNSUPPORTED_SASL_MECHANISM (33) comes with what there is. After either
 // the connection is closed.
-func (s *Server) saslHandshake(c *call) answer {
+func (s *Server) saslHandshake(c *call) response {
 	req, _ := c.req.(*kmsg.SASLHandshakeRequest)
 	resp := kmsg.NewPtrSASLHandshakeResponse()
 	resp.Version = req.Version
@@ -24,15 +24,15 @@ func (s *Server) saslHandshake(c *call) answer {
 	for _, m := range c.conn.listener.Mechanisms {
 		resp.SupportedMechanisms = append(resp.SupportedMechanisms, string(m))
 	}
-	at, asked := &c.conn.visitor, users.Mechanism(req.Mechanism)
+	at, requested := &c.conn.authState, users.Mechanism(req.Mechanism)
 	again := at.who != nil
 	switch {
 	case len(resp.SupportedMechanisms) == 0, at.login != nil, again && (s.lim.SessionLifetime == 0 || req.Version == 0):
 		resp.ErrorCode = codeIllegalSASLState
-	case !c.conn.listener.takes(asked), again && asked != at.mechanism:
+	case !c.conn.listener.takes(requested), again && requested != at.mechanism:
 		resp.ErrorCode = codeUnsupportedMechanism
 	default:
-		at.mechanism, at.login, at.raw = asked, s.users.Begin(asked), req.Version == 0
+		at.mechanism, at.login, at.raw = requested, s.users.Begin(requested), req.Version == 0
 	}
-	return answer{resp: resp, code: resp.ErrorCode, last: resp.ErrorCode != codeNone}
+	return response{resp: resp, code: resp.ErrorCode, last: resp.ErrorCode != codeNone}
 }

@@ -18,32 +18,32 @@ import (
 //     of both is told
 //
 // Only what is served is listed (T5).
-func (s *Server) apiVersions(c *call) answer {
+func (s *Server) apiVersions(c *call) response {
 	req, _ := c.req.(*kmsg.ApiVersionsRequest)
 	resp := kmsg.NewPtrApiVersionsResponse()
 	self := s.apis[keyAPIVersions]
 	if !s.apis.serves(keyAPIVersions, c.version) {
 		resp.Version, resp.ErrorCode = 0, codeUnsupportedVersion
 		resp.ApiKeys = []kmsg.ApiVersionsResponseApiKey{versionsOf(self)}
-		return answer{resp: resp, code: codeUnsupportedVersion}
+		return response{resp: resp, code: codeUnsupportedVersion}
 	}
 	resp.Version = req.Version
-	if code := s.refuseGreeting(req); code != codeNone {
+	if code := s.checkGreeting(req); code != codeNone {
 		resp.ErrorCode = code
 		resp.ApiKeys = []kmsg.ApiVersionsResponseApiKey{}
-		return answer{resp: resp, code: code}
+		return response{resp: resp, code: code}
 	}
 	resp.ApiKeys = make([]kmsg.ApiVersionsResponseApiKey, 0, len(s.apis))
 	for _, a := range s.apis {
 		resp.ApiKeys = append(resp.ApiKeys, versionsOf(a))
 	}
 	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return cmp.Compare(a.ApiKey, b.ApiKey) })
-	return answer{resp: resp}
+	return response{resp: resp}
 }
 
-// refuseGreeting decides whether a client says who it is, and has come to the right
+// checkGreeting decides whether a client says who it is, and has come to the right
 // node.
-func (s *Server) refuseGreeting(req *kmsg.ApiVersionsRequest) int16 {
+func (s *Server) checkGreeting(req *kmsg.ApiVersionsRequest) int16 {
 	if req.Version >= 3 && (!softwareName(req.ClientSoftwareName) || !softwareName(req.ClientSoftwareVersion)) {
 		return codeInvalidRequest
 	}

@@ -21,7 +21,7 @@ import (
 //
 // An assignment of replicas goes with -1 partitions and replicas. A name that
 // occurs twice is INVALID_REQUEST, both times.
-func (s *Server) createTopics(c *call) answer {
+func (s *Server) createTopics(c *call) response {
 	req, _ := c.req.(*kmsg.CreateTopicsRequest)
 	ctx, cancel := context.WithTimeout(c.ctx, adminTimeout(req.TimeoutMillis))
 	defer cancel()
@@ -55,10 +55,10 @@ func (s *Server) createTopics(c *call) answer {
 			}
 			c.audit(access.Topic, t.Topic, rt.ErrorCode, "partitions", t.NumPartitions, "configs", configs)
 		}
-		code = worst(code, rt.ErrorCode)
+		code = firstError(code, rt.ErrorCode)
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 func (s *Server) createTopic(ctx context.Context, t *kmsg.CreateTopicsRequestTopic, checkOnly bool) (control.Topic, error) {
@@ -68,7 +68,7 @@ func (s *Server) createTopic(ctx context.Context, t *kmsg.CreateTopicsRequestTop
 	if len(t.ReplicaAssignment) > 0 {
 		if t.NumPartitions != -1 || t.ReplicationFactor != -1 {
 			return control.Topic{}, tiers.E(tiers.InvalidRequest, "create topic", t.Topic,
-				"a replica assignment goes with -1 partitions and -1 replicas, not with %d and %d", t.NumPartitions, t.ReplicationFactor)
+				"with a replica assignment, partitions and replication factor must be -1, not %d and %d", t.NumPartitions, t.ReplicationFactor)
 		}
 		r.Assignment = map[int32][]tiers.NodeID{}
 	}
@@ -115,7 +115,7 @@ func (s *Server) describeCreated(rt *kmsg.CreateTopicsResponseTopic, t control.T
 	}
 }
 
-// shown is a setting's value, or null if nobody may see it.
+// shown returns a setting's value, or nil if it is sensitive.
 func shown(value string, sensitive bool) *string {
 	if sensitive {
 		return nil
@@ -125,10 +125,10 @@ func shown(value string, sensitive bool) *string {
 
 // The bounds of how long a change of topics may take.
 const (
-	leastAdmin = 5 * time.Second
-	mostAdmin  = 5 * time.Minute
+	minAdminTimeout = 5 * time.Second
+	maxAdminTimeout = 5 * time.Minute
 )
 
 func adminTimeout(millis int32) time.Duration {
-	return min(max(time.Duration(millis)*time.Millisecond, leastAdmin), mostAdmin)
+	return min(max(time.Duration(millis)*time.Millisecond, minAdminTimeout), maxAdminTimeout)
 }

@@ -15,32 +15,32 @@ import (
 //   - v4: flexible
 //   - v5: error messages
 //   - v6: by name or by id (KIP-516); both at once is INVALID_REQUEST
-func (s *Server) deleteTopics(c *call) answer {
+func (s *Server) deleteTopics(c *call) response {
 	req, _ := c.req.(*kmsg.DeleteTopicsRequest)
 	ctx, cancel := context.WithTimeout(c.ctx, adminTimeout(req.TimeoutMillis))
 	defer cancel()
-	asked := req.Topics
+	requested := req.Topics
 	if req.Version < 6 {
-		asked = nil
+		requested = nil
 		for _, name := range req.TopicNames {
 			t := kmsg.NewDeleteTopicsRequestTopic()
 			t.Topic = new(name)
-			asked = append(asked, t)
+			requested = append(requested, t)
 		}
 	}
 	resp := kmsg.NewPtrDeleteTopicsResponse()
 	resp.Version = req.Version
-	resp.Topics = make([]kmsg.DeleteTopicsResponseTopic, 0, len(asked))
+	resp.Topics = make([]kmsg.DeleteTopicsResponseTopic, 0, len(requested))
 	code := codeNone
-	for _, t := range asked {
+	for _, t := range requested {
 		rt := kmsg.NewDeleteTopicsResponseTopic()
 		rt.Topic, rt.TopicID = t.Topic, t.TopicID
 		rt.ErrorCode, rt.ErrorMessage = s.deleteTopic(ctx, c, &rt)
 		c.audit(access.Topic, cmp.Or(orEmpty(rt.Topic), tiers.TopicID(rt.TopicID).String()), rt.ErrorCode)
-		code = worst(code, rt.ErrorCode)
+		code = firstError(code, rt.ErrorCode)
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 // deleteTopic deletes the topic that rt names and fills in its name and ID. A client without

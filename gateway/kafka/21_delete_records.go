@@ -22,12 +22,12 @@ const deletions = 64
 //
 // Offset -1 is the high watermark. A negative one or one above the high watermark
 // is OFFSET_OUT_OF_RANGE, one below the log start is answered with the log start.
-// An answer without an error says that the log start is in the control plane, in
+// A response without an error says that the log start is in the control plane, in
 // the bucket and on disk, so that neither a restart nor a rebuild takes it back. A
 // bucket that cannot be reached is KAFKA_STORAGE_ERROR: clients retry on it as they
 // do on REQUEST_TIMED_OUT, and it says where to look. A partition that is named
 // twice is INVALID_REQUEST.
-func (s *Server) deleteRecords(c *call) answer {
+func (s *Server) deleteRecords(c *call) response {
 	req, _ := c.req.(*kmsg.DeleteRecordsRequest)
 	ctx, cancel := context.WithTimeout(c.ctx, adminTimeout(req.TimeoutMillis))
 	defer cancel()
@@ -47,7 +47,7 @@ func (s *Server) deleteRecords(c *call) answer {
 			if rp.ErrorCode = c.authorize(t.Topic); rp.ErrorCode != codeNone {
 				continue
 			}
-			s.aside(&g, t.Topic, p.Partition, &rp.ErrorCode, func() {
+			s.goPartition(&g, t.Topic, p.Partition, &rp.ErrorCode, func() {
 				err := error(tiers.E(tiers.InvalidRequest, "delete records", t.Topic, "partition %d is named twice", p.Partition))
 				start := tiers.NoOffset
 				if named[tiers.TopicPartition{Topic: t.Topic, Partition: p.Partition}] == 1 {
@@ -62,10 +62,10 @@ func (s *Server) deleteRecords(c *call) answer {
 	for i, rt := range resp.Topics {
 		for k, rp := range rt.Partitions {
 			c.audit(access.Topic, rt.Topic, rp.ErrorCode, "partition", rp.Partition, "offset", req.Topics[i].Partitions[k].Offset)
-			code = worst(code, rp.ErrorCode)
+			code = firstError(code, rp.ErrorCode)
 		}
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 // deletionsOf counts how often each partition is named.

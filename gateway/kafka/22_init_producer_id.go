@@ -11,15 +11,15 @@ import (
 
 // InitProducerId: v0-5, for idempotent producers.
 //
-// Without a transactional id the answer is a new producer id with epoch 0, also
+// Without a transactional id the response is a new producer id with epoch 0, also
 // where a producer tells its old ones (v3): a new id is always right (KIP-360).
-// A transactional id is refused with TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53),
+// A transactional id is rejected with TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53),
 // an empty one is INVALID_REQUEST (42).
 //
 //   - v2: flexible
 //   - v3: the producer's old id and epoch
 //   - v4: PRODUCER_FENCED may be answered, v5: TRANSACTION_ABORTABLE; they never are
-func (s *Server) initProducerID(c *call) answer {
+func (s *Server) initProducerID(c *call) response {
 	req, _ := c.req.(*kmsg.InitProducerIDRequest)
 	resp := kmsg.NewPtrInitProducerIDResponse()
 	resp.Version = req.Version
@@ -29,7 +29,7 @@ func (s *Server) initProducerID(c *call) answer {
 		resp.ErrorCode = codeInvalidRequest
 	case req.TransactionalID != nil:
 		resp.ErrorCode = codeTransactionalID
-		s.warn("transactions", "refused a transactional producer: transactions are not supported", "peer", c.conn.nc.RemoteAddr().String())
+		s.warn("transactions", "transactional producer rejected: transactions are not supported", "peer", c.conn.nc.RemoteAddr().String())
 	case !s.authorizer.AllowedForAny(c.conn.caller, access.Write, access.Topic) && c.authorizeCluster() != codeNone:
 		resp.ErrorCode = codeClusterAuthorization
 	default:
@@ -42,7 +42,7 @@ func (s *Server) initProducerID(c *call) answer {
 		}
 		resp.ProducerID, resp.ProducerEpoch = id, 0
 	}
-	return answer{resp: resp, code: resp.ErrorCode}
+	return response{resp: resp, code: resp.ErrorCode}
 }
 
 // producerIDTimeout bounds how long the control plane may take.

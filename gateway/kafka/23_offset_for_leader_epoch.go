@@ -10,12 +10,12 @@ import (
 
 // OffsetForLeaderEpoch: v2-4. Versions 0 and 1 are of brokers only.
 //
-// The answer is the largest epoch that is not above the one asked for, and where
+// The response is the largest epoch that is not above the one asked for, and where
 // it ends; both are -1 if there is none.
 //
-//   - v3: replica id, refused with CLUSTER_AUTHORIZATION_FAILED if it is one
+//   - v3: replica id, rejected with CLUSTER_AUTHORIZATION_FAILED if it is one
 //   - v4: flexible
-func (s *Server) offsetForLeaderEpoch(c *call) answer {
+func (s *Server) offsetForLeaderEpoch(c *call) response {
 	req, _ := c.req.(*kmsg.OffsetForLeaderEpochRequest)
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	resp.Version = req.Version
@@ -37,12 +37,12 @@ func (s *Server) offsetForLeaderEpoch(c *call) answer {
 			} else {
 				rp.LeaderEpoch, rp.EndOffset = int32(end.Epoch), int64(end.End)
 			}
-			code = worst(code, rp.ErrorCode)
+			code = firstError(code, rp.ErrorCode)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 func (s *Server) epochEnd(topic string, p kmsg.OffsetForLeaderEpochRequestTopicPartition) (partition.EpochEnd, error) {

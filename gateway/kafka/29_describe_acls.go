@@ -10,12 +10,12 @@ import (
 //
 //   - v2: flexible
 //   - v3: user resources
-func (s *Server) describeACLs(c *call) answer {
+func (s *Server) describeACLs(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeACLsRequest)
 	resp := kmsg.NewPtrDescribeACLsResponse()
 	resp.Version, resp.Resources = req.Version, []kmsg.DescribeACLsResponseResource{}
 	if resp.ErrorCode, resp.ErrorMessage = c.authorizeACLs(); resp.ErrorCode != codeNone {
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	acls, err := s.authorizer.ListACLs(c.gone, access.Filter{
 		Resource: access.ResourceType(req.ResourceType), Type: access.PatternType(req.ResourcePatternType), Name: req.ResourceName,
@@ -35,7 +35,7 @@ func (s *Server) describeACLs(c *call) answer {
 			Principal: a.Principal, Host: a.Host, Operation: kmsg.ACLOperation(a.Operation), PermissionType: kmsg.ACLPermissionType(a.Permission),
 		})
 	}
-	return answer{resp: resp, code: resp.ErrorCode}
+	return response{resp: resp, code: resp.ErrorCode}
 }
 
 // authorizeACLs authorizes a request to one of the three ACL APIs.

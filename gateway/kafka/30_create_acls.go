@@ -13,7 +13,7 @@ import (
 //
 //   - v2: flexible
 //   - v3: user resources
-func (s *Server) createACLs(c *call) answer {
+func (s *Server) createACLs(c *call) response {
 	req, _ := c.req.(*kmsg.CreateACLsRequest)
 	resp := kmsg.NewPtrCreateACLsResponse()
 	resp.Version, resp.Results = req.Version, make([]kmsg.CreateACLsResponseResult, len(req.Creations))
@@ -32,7 +32,7 @@ func (s *Server) createACLs(c *call) answer {
 	}
 	var err error
 	if len(valid) > 0 {
-		ctx, cancel := context.WithTimeout(c.ctx, mostAdmin)
+		ctx, cancel := context.WithTimeout(c.ctx, maxAdminTimeout)
 		defer cancel()
 		err = s.authorizer.CreateACLs(ctx, valid...)
 	}
@@ -41,10 +41,10 @@ func (s *Server) createACLs(c *call) answer {
 		if r.ErrorCode == codeNone {
 			r.ErrorCode, r.ErrorMessage = codeOf(err), detail(err)
 		}
-		code = worst(code, r.ErrorCode)
+		code = firstError(code, r.ErrorCode)
 		c.auditACL(aclOf(creation), r.ErrorCode)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 func aclOf(c kmsg.CreateACLsRequestCreation) access.ACL {

@@ -12,7 +12,7 @@ import (
 //
 //   - v2: flexible
 //   - v3: user resources
-func (s *Server) deleteACLs(c *call) answer {
+func (s *Server) deleteACLs(c *call) response {
 	req, _ := c.req.(*kmsg.DeleteACLsRequest)
 	resp := kmsg.NewPtrDeleteACLsResponse()
 	resp.Version, resp.Results = req.Version, make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
@@ -26,7 +26,7 @@ func (s *Server) deleteACLs(c *call) answer {
 	var deleted []access.ACL
 	code, msg := c.authorizeACLs()
 	if code == codeNone {
-		ctx, cancel := context.WithTimeout(c.ctx, mostAdmin)
+		ctx, cancel := context.WithTimeout(c.ctx, maxAdminTimeout)
 		defer cancel()
 		var err error
 		deleted, err = s.authorizer.DeleteACLs(ctx, filters...) // an invalid filter selects nothing
@@ -47,7 +47,7 @@ func (s *Server) deleteACLs(c *call) answer {
 		}
 		err := f.Check()
 		r.ErrorCode, r.ErrorMessage = codeOf(err), detail(err)
-		first = worst(first, r.ErrorCode)
+		first = firstError(first, r.ErrorCode)
 		for _, a := range deleted {
 			if f.Matches(a) {
 				r.MatchingACLs = append(r.MatchingACLs, kmsg.DeleteACLsResponseResultMatchingACL{
@@ -57,5 +57,5 @@ func (s *Server) deleteACLs(c *call) answer {
 			}
 		}
 	}
-	return answer{resp: resp, code: first}
+	return response{resp: resp, code: first}
 }

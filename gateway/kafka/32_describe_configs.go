@@ -19,13 +19,13 @@ import (
 //
 // No names, null or empty: all. A broker's empty name means the dynamic defaults
 // of the whole cluster, of which there are none.
-func (s *Server) describeConfigs(c *call) answer {
+func (s *Server) describeConfigs(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeConfigsRequest)
 	resp := kmsg.NewPtrDescribeConfigsResponse()
 	resp.Version = req.Version
 	resp.Resources = make([]kmsg.DescribeConfigsResponseResource, 0, len(req.Resources))
 	code := codeNone
-	req.Resources = eachOnce(req.Resources, func(r kmsg.DescribeConfigsRequestResource) resource { return resource{r.ResourceType, r.ResourceName} })
+	req.Resources = distinct(req.Resources, func(r kmsg.DescribeConfigsRequestResource) resource { return resource{r.ResourceType, r.ResourceName} })
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		rr := kmsg.NewDescribeConfigsResponseResource()
@@ -41,10 +41,10 @@ func (s *Server) describeConfigs(c *call) answer {
 				rr.Configs = append(rr.Configs, describeConfig(req, r.ResourceType, e))
 			}
 		}
-		code = worst(code, rr.ErrorCode)
+		code = firstError(code, rr.ErrorCode)
 		resp.Resources = append(resp.Resources, rr)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 // configsOf returns the settings of a topic or of the node.
@@ -61,7 +61,7 @@ func (s *Server) configsOf(kind kmsg.ConfigResourceType, name string) ([]broker.
 		}
 		return s.dir.NodeConfigs(), nil
 	default:
-		return nil, tiers.E(tiers.InvalidRequest, "describe configs", name, "resources of type %d have no settings here", kind)
+		return nil, tiers.E(tiers.InvalidRequest, "describe configs", name, "resource type %d is not supported", kind)
 	}
 }
 

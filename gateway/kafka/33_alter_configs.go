@@ -15,7 +15,7 @@ import (
 //   - v2: flexible
 //
 // A node's settings come from its configuration file and cannot be altered.
-func (s *Server) alterConfigs(c *call) answer {
+func (s *Server) alterConfigs(c *call) response {
 	req, _ := c.req.(*kmsg.AlterConfigsRequest)
 	resp := kmsg.NewPtrAlterConfigsResponse()
 	resp.Version = req.Version
@@ -33,10 +33,10 @@ func (s *Server) alterConfigs(c *call) answer {
 		rr := kmsg.NewAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
 		rr.ErrorCode, rr.ErrorMessage = s.alterResource(c, seen, resource{r.ResourceType, r.ResourceName}, ops, true, req.ValidateOnly)
-		code = worst(code, rr.ErrorCode)
+		code = firstError(code, rr.ErrorCode)
 		resp.Resources = append(resp.Resources, rr)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 // resource is what settings belong to.
@@ -77,7 +77,7 @@ func (s *Server) alter(ctx context.Context, seen map[resource]bool, r resource, 
 		}
 		names[op.Name] = true
 		if op.Op < 0 || op.Op > 3 {
-			return tiers.E(tiers.InvalidRequest, "alter configs", r.name, "operation %d of %s is not known", op.Op, op.Name)
+			return tiers.E(tiers.InvalidRequest, "alter configs", r.name, "unknown operation %d for %s", op.Op, op.Name)
 		}
 	}
 	switch {
@@ -85,11 +85,11 @@ func (s *Server) alter(ctx context.Context, seen map[resource]bool, r resource, 
 		return tiers.E(tiers.InvalidRequest, "alter configs", r.name, "the request names this resource twice")
 	case r.kind == kmsg.ConfigResourceTypeBroker:
 		return tiers.E(tiers.InvalidRequest, "alter configs", "broker "+r.name,
-			"settings of a node come from its configuration file: change them there and restart it")
+			"node settings are static: change the configuration file and restart the node")
 	case r.kind != kmsg.ConfigResourceTypeTopic:
-		return tiers.E(tiers.InvalidRequest, "alter configs", r.name, "resources of type %d have no settings here", r.kind)
+		return tiers.E(tiers.InvalidRequest, "alter configs", r.name, "resource type %d is not supported", r.kind)
 	}
-	ctx, cancel := context.WithTimeout(ctx, mostAdmin)
+	ctx, cancel := context.WithTimeout(ctx, maxAdminTimeout)
 	defer cancel()
 	return s.dir.AlterConfigs(ctx, r.name, ops, replace, checkOnly)
 }

@@ -10,9 +10,9 @@ import (
 //
 //   - v2: flexible
 //
-// A node has one folder for partitions, so what is here is where it should be. Any other
+// A node has one directory for partitions, so what is here is where it should be. Any other
 // is LOG_DIR_NOT_FOUND (57), the bucket too: what is copied there says the policy.
-func (s *Server) alterReplicaLogDirs(c *call) answer {
+func (s *Server) alterReplicaLogDirs(c *call) response {
 	req, _ := c.req.(*kmsg.AlterReplicaLogDirsRequest)
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
 	resp.Version, resp.Topics = req.Version, []kmsg.AlterReplicaLogDirsResponseTopic{}
@@ -24,17 +24,17 @@ func (s *Server) alterReplicaLogDirs(c *call) answer {
 			rt.Topic, rt.Partitions = t.Topic, []kmsg.AlterReplicaLogDirsResponseTopicPartition{}
 			for _, index := range t.Partitions {
 				rp := kmsg.NewAlterReplicaLogDirsResponseTopicPartition()
-				rp.Partition, rp.ErrorCode = index, worst(denied, codeNoLogDir)
+				rp.Partition, rp.ErrorCode = index, firstError(denied, codeNoLogDir)
 				if denied == codeNone && d.Dir == only {
 					_, err := s.dir.Log(t.Topic, index)
 					rp.ErrorCode = codeOf(err)
 				}
 				c.audit(access.Topic, t.Topic, rp.ErrorCode, "partition", index)
-				code = worst(code, rp.ErrorCode)
+				code = firstError(code, rp.ErrorCode)
 				rt.Partitions = append(rt.Partitions, rp)
 			}
 			resp.Topics = append(resp.Topics, rt)
 		}
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }

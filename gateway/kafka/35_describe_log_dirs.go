@@ -11,18 +11,18 @@ import (
 //   - v2: flexible
 //   - v3: an error of the whole
 //   - v4: bytes of the disk (KIP-827)
-//   - v5: folders that take no new partitions; there are none
+//   - v5: directories that take no new partitions; there are none
 //
-// A node has one folder, and beside it, as if it were another one, the bucket: there a
+// A node has one directory, and beside it, as if it were another one, the bucket: there a
 // partition has what was copied, and its lag is what was not yet. What is in both
 // counts in both. No topics: all, if the list is null. What does not exist, is not open
 // here, or has nothing in the bucket is left out, as Kafka does.
-func (s *Server) describeLogDirs(c *call) answer {
+func (s *Server) describeLogDirs(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeLogDirsRequest)
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	resp.Version, resp.Dirs = req.Version, []kmsg.DescribeLogDirsResponseDir{}
 	if resp.ErrorCode = c.authorizeCluster(); resp.ErrorCode != codeNone {
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	at := s.dir.LogDir()
 	d := kmsg.NewDescribeLogDirsResponseDir()
@@ -34,7 +34,7 @@ func (s *Server) describeLogDirs(c *call) answer {
 		b.Dir, b.Topics = at.Bucket, s.sizes(req, inBucket)
 		resp.Dirs = append(resp.Dirs, b)
 	}
-	return answer{resp: resp, code: d.ErrorCode}
+	return response{resp: resp, code: d.ErrorCode}
 }
 
 // sized is what a partition has in one of both places; ok is false if it is not there.
@@ -47,7 +47,7 @@ func inBucket(l partitionLog) (bytes, lag int64, ok bool) {
 	return n, int64(max(v.HighWatermark-v.RemoteEnd, 0)), n > 0
 }
 
-// sizes are those of the partitions that are asked for, by topic.
+// sizes are those of the partitions that are requested, by topic.
 func (s *Server) sizes(req *kmsg.DescribeLogDirsRequest, of sized) []kmsg.DescribeLogDirsResponseDirTopic {
 	out := []kmsg.DescribeLogDirsResponseDirTopic{}
 	if req.Topics == nil {
@@ -59,9 +59,9 @@ func (s *Server) sizes(req *kmsg.DescribeLogDirsRequest, of sized) []kmsg.Descri
 			out = s.appendSizes(out, t, all, of)
 		}
 	}
-	for _, asked := range req.Topics {
-		if t, ok := s.dir.Topic(asked.Topic); ok {
-			out = s.appendSizes(out, t, asked.Partitions, of)
+	for _, requested := range req.Topics {
+		if t, ok := s.dir.Topic(requested.Topic); ok {
+			out = s.appendSizes(out, t, requested.Partitions, of)
 		}
 	}
 	return out

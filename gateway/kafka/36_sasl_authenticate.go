@@ -18,28 +18,28 @@ import (
 // late. Clients take it as final, so a login that nobody could check is no such answer:
 // the connection ends, and they come back. ILLEGAL_SASL_STATE (34) is for one without a
 // SaslHandshake.
-func (s *Server) saslAuthenticate(c *call) answer {
+func (s *Server) saslAuthenticate(c *call) response {
 	req, _ := c.req.(*kmsg.SASLAuthenticateRequest)
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	resp.Version = req.Version
 	resp.SASLAuthBytes = []byte{}
-	refuse := func(code int16, why string) answer {
+	reject := func(code int16, why string) response {
 		resp.ErrorCode, resp.ErrorMessage = code, &why
-		return answer{resp: resp, code: code, last: true}
+		return response{resp: resp, code: code, last: true}
 	}
-	if c.conn.visitor.login == nil {
-		return refuse(codeIllegalSASLState, "SaslHandshake comes first")
+	if c.conn.authState.login == nil {
+		return reject(codeIllegalSASLState, "SaslHandshake must precede SaslAuthenticate")
 	}
 	said, err := c.conn.step(c.gone, req.SASLAuthBytes, c.arrived)
 	switch {
 	case errors.Is(err, users.ErrRefused):
-		return refuse(codeAuthenticationFailed, err.Error())
+		return reject(codeAuthenticationFailed, err.Error())
 	case err != nil:
-		return answer{hangUp: true, code: codeOf(err)}
+		return response{hangUp: true, code: codeOf(err)}
 	}
 	resp.SASLAuthBytes = said
-	if c.conn.visitor.login == nil {
+	if c.conn.authState.login == nil {
 		resp.SessionLifetimeMillis = s.lim.SessionLifetime.Milliseconds()
 	}
-	return answer{resp: resp}
+	return response{resp: resp}
 }

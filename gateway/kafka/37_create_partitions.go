@@ -12,10 +12,10 @@ import (
 // CreatePartitions: v0-3. The count is the new total.
 //
 //   - v2: flexible
-//   - v3: throttling may be refused (KIP-599); nothing is throttled
+//   - v3: throttling may be rejected (KIP-599); nothing is throttled
 //
 // An assignment must name this node once for each new partition.
-func (s *Server) createPartitions(c *call) answer {
+func (s *Server) createPartitions(c *call) response {
 	req, _ := c.req.(*kmsg.CreatePartitionsRequest)
 	ctx, cancel := context.WithTimeout(c.ctx, adminTimeout(req.TimeoutMillis))
 	defer cancel()
@@ -41,10 +41,10 @@ func (s *Server) createPartitions(c *call) answer {
 		if !req.ValidateOnly {
 			c.audit(access.Topic, t.Topic, rt.ErrorCode, "partitions", t.Count)
 		}
-		code = worst(code, rt.ErrorCode)
+		code = firstError(code, rt.ErrorCode)
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 func (s *Server) addPartitions(ctx context.Context, t *kmsg.CreatePartitionsRequestTopic, checkOnly bool) error {

@@ -11,7 +11,7 @@ import (
 //
 //   - v2: flexible
 //   - v3: error messages
-func (s *Server) deleteGroups(c *call) answer {
+func (s *Server) deleteGroups(c *call) response {
 	req, _ := c.req.(*kmsg.DeleteGroupsRequest)
 	resp := kmsg.NewPtrDeleteGroupsResponse()
 	resp.Version = req.Version
@@ -25,8 +25,8 @@ func (s *Server) deleteGroups(c *call) answer {
 			rg.ErrorCode, rg.ErrorMessage = groupCode(err), detail(err)
 		}
 		c.audit(access.Group, id, rg.ErrorCode)
-		code = worst(code, rg.ErrorCode)
+		code = firstError(code, rg.ErrorCode)
 		resp.Groups = append(resp.Groups, rg)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }

@@ -13,30 +13,30 @@ import (
 // ElectLeaders: v0-2.
 //
 // The first replica of a partition leads it again: ELECTION_NOT_NEEDED (84) if it does,
-// PREFERRED_LEADER_NOT_AVAILABLE (80) if it is away or not in sync. Null topics are all,
+// PREFERRED_LEADER_NOT_AVAILABLE (80) if it is offline or not in sync. Null topics are all,
 // and only those are told of that needed it.
 //
 //   - v1: the kind of election (KIP-460). An unclean one, which loses records, is for
 //     partitions without a leader, and never made: ELIGIBLE_LEADERS_NOT_AVAILABLE (83)
 //   - v2: flexible
-func (s *Server) electLeaders(c *call) answer {
+func (s *Server) electLeaders(c *call) response {
 	req, _ := c.req.(*kmsg.ElectLeadersRequest)
 	ctx, cancel := context.WithTimeout(c.ctx, adminTimeout(req.TimeoutMillis))
 	defer cancel()
 	resp := kmsg.NewPtrElectLeadersResponse()
 	resp.Version = req.Version
-	asked := req.Topics
+	requested := req.Topics
 	if resp.ErrorCode = c.authorizeCluster(); resp.ErrorCode != codeNone {
 		c.audit(access.Cluster, access.ClusterName, resp.ErrorCode)
-	} else if asked == nil {
-		asked = s.allPartitions()
+	} else if requested == nil {
+		requested = s.allPartitions()
 	}
 	if req.ElectionType < preferredElection || req.ElectionType > uncleanElection {
-		resp.ErrorCode, asked = worst(resp.ErrorCode, codeInvalidRequest), nil
+		resp.ErrorCode, requested = firstError(resp.ErrorCode, codeInvalidRequest), nil
 	}
 	code, nodes := resp.ErrorCode, s.places(c.conn.listener)
-	resp.Topics = make([]kmsg.ElectLeadersResponseTopic, 0, len(asked))
-	for _, t := range asked {
+	resp.Topics = make([]kmsg.ElectLeadersResponseTopic, 0, len(requested))
+	for _, t := range requested {
 		rt := kmsg.NewElectLeadersResponseTopic()
 		rt.Topic, rt.Partitions = t.Topic, []kmsg.ElectLeadersResponseTopicPartition{}
 		for _, index := range t.Partitions {
@@ -48,12 +48,12 @@ func (s *Server) electLeaders(c *call) answer {
 			if req.Topics != nil || rp.ErrorCode != codeElectionNotNeeded {
 				rt.Partitions = append(rt.Partitions, rp)
 				c.audit(access.Topic, t.Topic, rp.ErrorCode, "partition", index)
-				code = worst(code, rp.ErrorCode)
+				code = firstError(code, rp.ErrorCode)
 			}
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 // The kinds of elections.
@@ -84,11 +84,11 @@ func (s *Server) elect(ctx context.Context, nodes places, topic string, index in
 	first := firstReplica(p)
 	switch {
 	case kind == preferredElection && p.Leader == first, kind == uncleanElection && nodes.find(p.Leader) != nil:
-		return codeElectionNotNeeded, new("It has the leader that it should have.")
+		return codeElectionNotNeeded, new("The partition does not need an election.")
 	case kind == uncleanElection:
-		return codeNoEligibleLeader, new("No replica becomes the leader that may lack records: start the node that has them.")
+		return codeNoEligibleLeader, new("Unclean elections are not supported: start an in-sync replica.")
 	case nodes.find(first) == nil:
-		return codeNoPreferredLeader, new("Its first replica is on a node that is away.")
+		return codeNoPreferredLeader, new("The preferred replica is offline.")
 	}
 	err := s.dir.Lead(ctx, topic, index, first)
 	if tiers.KindOf(err) == tiers.Conflict {

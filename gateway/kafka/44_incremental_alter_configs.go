@@ -9,7 +9,7 @@ import (
 // IncrementalAlterConfigs: v0-1 (KIP-339), of topics.
 //
 //   - v1: flexible
-func (s *Server) incrementalAlterConfigs(c *call) answer {
+func (s *Server) incrementalAlterConfigs(c *call) response {
 	req, _ := c.req.(*kmsg.IncrementalAlterConfigsRequest)
 	resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
 	resp.Version = req.Version
@@ -25,8 +25,8 @@ func (s *Server) incrementalAlterConfigs(c *call) answer {
 		rr := kmsg.NewIncrementalAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
 		rr.ErrorCode, rr.ErrorMessage = s.alterResource(c, seen, resource{r.ResourceType, r.ResourceName}, ops, false, req.ValidateOnly)
-		code = worst(code, rr.ErrorCode)
+		code = firstError(code, rr.ErrorCode)
 		resp.Resources = append(resp.Resources, rr)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }

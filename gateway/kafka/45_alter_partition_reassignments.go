@@ -16,7 +16,7 @@ import (
 // Replicas stay on the nodes that a partition began with. To ask for just those is
 // fine, for others INVALID_REPLICA_ASSIGNMENT (39); nothing is ever on its way, so there
 // is nothing to cancel: NO_REASSIGNMENT_IN_PROGRESS (85).
-func (s *Server) alterPartitionReassignments(c *call) answer {
+func (s *Server) alterPartitionReassignments(c *call) response {
 	req, _ := c.req.(*kmsg.AlterPartitionAssignmentsRequest)
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.Version, resp.Topics = req.Version, []kmsg.AlterPartitionAssignmentsResponseTopic{}
@@ -33,12 +33,12 @@ func (s *Server) alterPartitionReassignments(c *call) answer {
 				rp.ErrorCode, rp.ErrorMessage = s.reassign(t.Topic, p.Partition, p.Replicas)
 			}
 			c.audit(access.Topic, t.Topic, rp.ErrorCode, "partition", p.Partition, "replicas", p.Replicas)
-			code = worst(code, rp.ErrorCode)
+			code = firstError(code, rp.ErrorCode)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 func (s *Server) reassign(topic string, index int32, wanted []int32) (code int16, msg *string) {
@@ -53,9 +53,9 @@ func (s *Server) reassign(topic string, index int32, wanted []int32) (code int16
 	}
 	switch {
 	case wanted == nil:
-		return codeNoReassignment, new("Nothing of it is on its way to another node.")
+		return codeNoReassignment, new("No reassignment is in progress.")
 	case !slices.EqualFunc(wanted, has, func(a int32, b tiers.NodeID) bool { return a == int32(b) }):
-		return codeInvalidAssignment, new("Replicas stay on the nodes that a partition began with: make a topic with the assignment that you want.")
+		return codeInvalidAssignment, new("Reassignment is not supported: create a topic with the required assignment.")
 	}
 	return codeNone, nil
 }

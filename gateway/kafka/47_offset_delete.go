@@ -9,14 +9,14 @@ import (
 
 // OffsetDelete: v0 (KIP-496). Offsets of topics that members of the group read stay:
 // GROUP_SUBSCRIBED_TO_TOPIC (86).
-func (s *Server) offsetDelete(c *call) answer {
+func (s *Server) offsetDelete(c *call) response {
 	req, _ := c.req.(*kmsg.OffsetDeleteRequest)
 	resp := kmsg.NewPtrOffsetDeleteResponse()
 	resp.Version = req.Version
 	resp.Topics = make([]kmsg.OffsetDeleteResponseTopic, 0, len(req.Topics))
 	if resp.ErrorCode = c.authorize(req.Group); resp.ErrorCode != codeNone {
 		c.audit(access.Group, req.Group, resp.ErrorCode)
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	var ps []tiers.TopicPartition
 	denied := make([]int16, len(req.Topics))
@@ -32,7 +32,7 @@ func (s *Server) offsetDelete(c *call) answer {
 	if err != nil {
 		resp.ErrorCode = groupCode(err)
 		c.audit(access.Group, req.Group, resp.ErrorCode)
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	code, i := codeNone, 0
 	for k, t := range req.Topics {
@@ -46,10 +46,10 @@ func (s *Server) offsetDelete(c *call) answer {
 				i++
 			}
 			c.audit(access.Group, req.Group, rp.ErrorCode, "topic", t.Topic, "partition", p.Partition)
-			code = worst(code, rp.ErrorCode)
+			code = firstError(code, rp.ErrorCode)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }

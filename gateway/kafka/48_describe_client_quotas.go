@@ -6,9 +6,9 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // Kafka's tools ask before they show a user's credentials.
 //
 //   - v1: flexible
-func (*Server) describeClientQuotas(c *call) answer {
+func (*Server) describeClientQuotas(c *call) response {
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
 	resp.Version, resp.Entries = c.version, []kmsg.DescribeClientQuotasResponseEntry{}
 	resp.ErrorCode = c.authorizeCluster()
-	return answer{resp: resp, code: resp.ErrorCode}
+	return response{resp: resp, code: resp.ErrorCode}
 }

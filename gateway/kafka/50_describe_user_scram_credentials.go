@@ -16,27 +16,27 @@ const (
 // authorizeCredentials authorizes the SCRAM credential APIs. Without ACLs they require SASL, so that
 // an anonymous client cannot create a user for another listener.
 func (c *call) authorizeCredentials() (code int16, msg *string) {
-	if !c.conn.srv.authorizer.ACLsEnabled() && c.conn.visitor.who == nil {
+	if !c.conn.srv.authorizer.ACLsEnabled() && c.conn.authState.who == nil {
 		return codeClusterAuthorization, new("managing users requires authentication: use a SASL listener or `strandline user`")
 	}
 	return c.authorizeCluster(), nil
 }
 
-// DescribeUserScramCredentials: v0 (KIP-554), where clients authenticate. No users: all.
-// The keys themselves are shown to nobody.
-func (s *Server) describeUserScramCredentials(c *call) answer {
+// DescribeUserScramCredentials: v0 (KIP-554). An empty list selects all users. Keys are never
+// returned.
+func (s *Server) describeUserScramCredentials(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeUserSCRAMCredentialsRequest)
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	resp.Version, resp.Results = c.version, []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
 	if resp.ErrorCode, resp.ErrorMessage = c.authorizeCredentials(); resp.ErrorCode != codeNone {
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	all, err := s.users.List(c.ctx)
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = codeOf(err), detail(err)
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
-	known, asked := make(map[string]control.User, len(all)), map[string]int{}
+	known, requested := make(map[string]control.User, len(all)), map[string]int{}
 	for _, u := range all {
 		known[u.Name] = u
 		if len(req.Users) == 0 {
@@ -44,7 +44,7 @@ func (s *Server) describeUserScramCredentials(c *call) answer {
 		}
 	}
 	for _, u := range req.Users {
-		asked[u.Name]++
+		requested[u.Name]++
 	}
 	code := codeNone
 	for _, u := range req.Users {
@@ -52,20 +52,20 @@ func (s *Server) describeUserScramCredentials(c *call) answer {
 		r.User, r.CredentialInfos = u.Name, []kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{}
 		has, ok := known[u.Name]
 		switch {
-		case asked[u.Name] == 0: // told already
+		case requested[u.Name] == 0: // told already
 			continue
-		case asked[u.Name] > 1:
+		case requested[u.Name] > 1:
 			r.ErrorCode, r.ErrorMessage = codeDuplicateResource, new("the request names this user twice")
 		case !ok:
 			r.ErrorCode, r.ErrorMessage = codeResourceNotFound, new("there is no such user")
 		default:
 			r = s.credentials(has)
 		}
-		asked[u.Name] = 0
-		code = worst(code, r.ErrorCode)
+		requested[u.Name] = 0
+		code = firstError(code, r.ErrorCode)
 		resp.Results = append(resp.Results, r)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 func (s *Server) credentials(u control.User) kmsg.DescribeUserSCRAMCredentialsResponseResult {

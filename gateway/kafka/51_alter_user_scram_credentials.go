@@ -10,12 +10,12 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// AlterUserScramCredentials: v0 (KIP-554), where clients authenticate. The client makes
-// the keys, so it alone has seen the password and can judge it.
+// AlterUserScramCredentials: v0 (KIP-554). The client derives the keys, so the server cannot check
+// the password.
 //
-// All changes of a user are made, or none. Kafka takes one for each user; here both
-// SCRAMs may get their keys at once, but none of them twice.
-func (s *Server) alterUserScramCredentials(c *call) answer {
+// The changes to one user are atomic. Unlike in Kafka, a request may change both mechanisms of a
+// user.
+func (s *Server) alterUserScramCredentials(c *call) response {
 	req, _ := c.req.(*kmsg.AlterUserSCRAMCredentialsRequest)
 	resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
 	resp.Version, resp.Results = c.version, []kmsg.AlterUserSCRAMCredentialsResponseResult{}
@@ -33,7 +33,7 @@ func (s *Server) alterUserScramCredentials(c *call) answer {
 	for _, u := range req.Upsertions {
 		add(u.Name, users.Change{Mechanism: scramOf(u.Mechanism), Salted: u.SaltedPassword, Salt: u.Salt, Iterations: int(u.Iterations)})
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, mostAdmin)
+	ctx, cancel := context.WithTimeout(c.ctx, maxAdminTimeout)
 	defer cancel()
 	code := codeNone
 	for _, name := range names {
@@ -43,10 +43,10 @@ func (s *Server) alterUserScramCredentials(c *call) answer {
 			r.ErrorCode, r.ErrorMessage = s.alterUser(ctx, name, changes[name])
 		}
 		c.audit(access.User, name, r.ErrorCode)
-		code = worst(code, r.ErrorCode)
+		code = firstError(code, r.ErrorCode)
 		resp.Results = append(resp.Results, r)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 func (s *Server) alterUser(ctx context.Context, name string, changes []users.Change) (code int16, msg *string) {

@@ -10,8 +10,8 @@ import (
 //
 //   - v1: endpoint type (KIP-919): brokers, which this is; controllers are
 //     MISMATCHED_ENDPOINT_TYPE (114), anything else UNSUPPORTED_ENDPOINT_TYPE (115)
-//   - v2: nodes that are away, for who asks for them (KIP-1073)
-func (s *Server) describeCluster(c *call) answer {
+//   - v2: nodes that are offline, for who asks for them (KIP-1073)
+func (s *Server) describeCluster(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeClusterRequest)
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	resp.Version = req.Version
@@ -20,9 +20,9 @@ func (s *Server) describeCluster(c *call) answer {
 	if req.Version >= 1 && req.EndpointType != brokerEndpoint {
 		resp.ErrorCode, resp.ErrorMessage = codeMismatchedEndpoint, new("This is a broker's endpoint.")
 		if req.EndpointType != controllerEndpoint {
-			resp.ErrorCode, resp.ErrorMessage = codeUnsupportedEndpoint, new("Endpoints are of brokers (1) or controllers (2).")
+			resp.ErrorCode, resp.ErrorMessage = codeUnsupportedEndpoint, new("The endpoint type must be broker (1) or controller (2).")
 		}
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	for _, n := range s.places(c.conn.listener) {
 		b := kmsg.NewDescribeClusterResponseBroker()
@@ -30,16 +30,16 @@ func (s *Server) describeCluster(c *call) answer {
 		resp.Brokers = append(resp.Brokers, b)
 	}
 	if req.Version >= 2 && req.IncludeFencedBrokers {
-		resp.Brokers = append(resp.Brokers, s.awayNodes()...)
+		resp.Brokers = append(resp.Brokers, s.offlineNodes()...)
 	}
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = c.operations(access.Cluster, access.ClusterName)
 	}
-	return answer{resp: resp}
+	return response{resp: resp}
 }
 
-// awayNodes are those that clients cannot go to now, and so without an address.
-func (s *Server) awayNodes() []kmsg.DescribeClusterResponseBroker {
+// offlineNodes returns the offline nodes, which have no address.
+func (s *Server) offlineNodes() []kmsg.DescribeClusterResponseBroker {
 	var out []kmsg.DescribeClusterResponseBroker
 	for _, n := range s.dir.Nodes() {
 		if n.ID == s.dir.Node().ID || !n.Away() {

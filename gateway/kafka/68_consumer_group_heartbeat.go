@@ -19,16 +19,16 @@ import (
 // groups whose members use the classic protocol.
 //
 //   - v1: patterns of topics; members bring their own ids
-func (s *Server) consumerGroupHeartbeat(c *call) answer {
+func (s *Server) consumerGroupHeartbeat(c *call) response {
 	req, _ := c.req.(*kmsg.ConsumerGroupHeartbeatRequest)
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	resp.Version = req.Version
 	if resp.ErrorCode = c.authorize(req.Group); resp.ErrorCode != codeNone {
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	for _, topic := range req.SubscribedTopicNames {
 		if resp.ErrorCode = c.require(onTopic(access.Describe), topic); resp.ErrorCode != codeNone {
-			return answer{resp: resp, code: resp.ErrorCode}
+			return response{resp: resp, code: resp.ErrorCode}
 		}
 	}
 	ctx := c.gone
@@ -38,17 +38,17 @@ func (s *Server) consumerGroupHeartbeat(c *call) answer {
 	b, err := s.groups.ConsumerHeartbeat(ctx, req.Group, heartbeatOf(c, req))
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = groupCode(err), detail(err)
-		return answer{resp: resp, code: resp.ErrorCode}
+		return response{resp: resp, code: resp.ErrorCode}
 	}
 	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = &b.Member, b.Epoch, int32(s.groups.Interval().Milliseconds())
 	if b.Assigned == nil {
-		return answer{resp: resp}
+		return response{resp: resp}
 	}
 	resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{}}
 	eachTopic(b.Assigned, func(id tiers.TopicID, ps []int32) {
 		resp.Assignment.Topics = append(resp.Assignment.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: id, Partitions: ps})
 	})
-	return answer{resp: resp}
+	return response{resp: resp}
 }
 
 func heartbeatOf(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) modern.Heartbeat {

@@ -13,21 +13,21 @@ import (
 // GROUP_ID_NOT_FOUND (69): tools ask with DescribeGroups then.
 //
 //   - v1: the protocol of each member: all use the same
-func (s *Server) consumerGroupDescribe(c *call) answer {
+func (s *Server) consumerGroupDescribe(c *call) response {
 	req, _ := c.req.(*kmsg.ConsumerGroupDescribeRequest)
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	resp.Version = req.Version
 	resp.Groups = make([]kmsg.ConsumerGroupDescribeResponseGroup, 0, len(req.Groups))
 	code := codeNone
-	for _, id := range eachOnce(req.Groups, itself) {
+	for _, id := range distinct(req.Groups, itself) {
 		g := s.describeConsumers(c, id)
 		if req.IncludeAuthorizedOperations && g.ErrorCode != codeGroupAuthorization {
 			g.AuthorizedOperations = c.operations(access.Group, id)
 		}
-		code = worst(code, g.ErrorCode)
+		code = firstError(code, g.ErrorCode)
 		resp.Groups = append(resp.Groups, g)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 func (s *Server) describeConsumers(c *call, id string) kmsg.ConsumerGroupDescribeResponseGroup {

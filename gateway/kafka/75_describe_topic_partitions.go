@@ -11,19 +11,19 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// maxDescribed is how many partitions one answer has at most, whatever the client
+// maxDescribed is how many partitions one response has at most, whatever the client
 // allows: Kafka's default of max.request.partition.size.limit.
 const maxDescribed = 2000
 
 // DescribeTopicPartitions: v0 (KIP-966), Metadata in pages.
 //
-// Topics come by name, those that were named or, without names, all. An answer that
+// Topics come by name, those that were named or, without names, all. A response that
 // is full says where to go on. A cursor into a topic that was not named, or before
 // the first partition, is INVALID_REQUEST for every topic. Topics are never made.
 //
 // No replica is eligible to lead without being in sync: the lists of those are empty,
 // and never null, at which Java clients die (T3).
-func (s *Server) describeTopicPartitions(c *call) answer {
+func (s *Server) describeTopicPartitions(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeTopicPartitionsRequest)
 	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
 	resp.Version = req.Version
@@ -37,11 +37,11 @@ func (s *Server) describeTopicPartitions(c *call) answer {
 		for _, t := range req.Topics {
 			resp.Topics = append(resp.Topics, describedTopic(unknownTopic(new(t.Topic), tiers.TopicID{}, codeInvalidRequest)))
 		}
-		return answer{resp: resp, code: codeInvalidRequest}
+		return response{resp: resp, code: codeInvalidRequest}
 	}
-	code, nodes, room := codeNone, s.places(c.conn.listener), min(max(int(req.ResponsePartitionLimit), 1), maxDescribed)
+	code, nodes, budget := codeNone, s.places(c.conn.listener), min(max(int(req.ResponsePartitionLimit), 1), maxDescribed)
 	for _, t := range topics {
-		if room == 0 {
+		if budget == 0 {
 			resp.NextCursor = cursorAt(t.Name, 0)
 			break
 		}
@@ -49,16 +49,16 @@ func (s *Server) describeTopicPartitions(c *call) answer {
 		if t.Name == from.Topic {
 			first = int(from.Partition)
 		}
-		rt, next := s.describePage(c, t, nodes, first, room)
-		code = worst(code, rt.ErrorCode)
+		rt, next := s.describePage(c, t, nodes, first, budget)
+		code = firstError(code, rt.ErrorCode)
 		resp.Topics = append(resp.Topics, describedTopic(rt))
 		if next > 0 {
 			resp.NextCursor = cursorAt(t.Name, next)
 			break
 		}
-		room -= len(rt.Partitions)
+		budget -= len(rt.Partitions)
 	}
-	return answer{resp: resp, code: code}
+	return response{resp: resp, code: code}
 }
 
 // described are the topics to describe from the cursor on, by name; one that does not
@@ -71,13 +71,13 @@ func (s *Server) described(c *call, req *kmsg.DescribeTopicPartitionsRequest, fr
 		topics = slices.DeleteFunc(slices.Clone(s.dir.Topics()), func(t control.Topic) bool { return !c.allowed(c.needs, t.Name) })
 	}
 	found := from.Topic == "" || len(req.Topics) == 0
-	for _, asked := range req.Topics {
-		t, there := s.dir.Topic(asked.Topic)
+	for _, requested := range req.Topics {
+		t, there := s.dir.Topic(requested.Topic)
 		if !there {
-			t = control.Topic{Name: asked.Topic}
+			t = control.Topic{Name: requested.Topic}
 		}
 		topics = append(topics, t)
-		found = found || asked.Topic == from.Topic
+		found = found || requested.Topic == from.Topic
 	}
 	slices.SortFunc(topics, func(a, b control.Topic) int { return strings.Compare(a.Name, b.Name) })
 	topics = slices.CompactFunc(topics, func(a, b control.Topic) bool { return a.Name == b.Name })
@@ -86,7 +86,7 @@ func (s *Server) described(c *call, req *kmsg.DescribeTopicPartitionsRequest, fr
 
 // describePage describes at most room partitions of a topic. next is the first one
 // that is left, 0 if none is.
-func (s *Server) describePage(c *call, t control.Topic, nodes places, first, room int) (rt kmsg.MetadataResponseTopic, next int) {
+func (s *Server) describePage(c *call, t control.Topic, nodes places, first, budget int) (rt kmsg.MetadataResponseTopic, next int) {
 	if denied := c.authorize(t.Name); denied != codeNone {
 		return unknownTopic(new(t.Name), tiers.TopicID{}, denied), 0
 	}
@@ -98,7 +98,7 @@ func (s *Server) describePage(c *call, t control.Topic, nodes places, first, roo
 		return unknownTopic(new(t.Name), t.ID, codeOf(err)), 0
 	}
 	first = min(first, len(t.Partitions))
-	end := min(first+room, len(t.Partitions))
+	end := min(first+budget, len(t.Partitions))
 	if end < len(t.Partitions) {
 		next = end
 	}

@@ -202,9 +202,9 @@ func TestOffsetForLeaderEpoch(t *testing.T) {
 	defer c.nc.Close()
 	for v := int16(2); v <= 4; v++ {
 		for _, e := range []struct {
-			current, asked, replica, epoch int32
-			end                            int64
-			code                           int16
+			current, requested, replica, epoch int32
+			end                                int64
+			code                               int16
 		}{
 			{-1, 2, -1, 2, 6, 0}, {5, 4, -1, 2, 6, 0}, {5, 5, -1, 5, 9, 0}, {5, 7, -2, -1, -1, 0}, {4, 2, -1, -1, -1, 74}, {-1, 2, 3, -1, -1, 31},
 		} {
@@ -216,7 +216,7 @@ func TestOffsetForLeaderEpoch(t *testing.T) {
 			rt := kmsg.NewOffsetForLeaderEpochRequestTopic()
 			rt.Topic = "known"
 			rp := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
-			rp.CurrentLeaderEpoch, rp.LeaderEpoch = e.current, e.asked
+			rp.CurrentLeaderEpoch, rp.LeaderEpoch = e.current, e.requested
 			rt.Partitions = append(rt.Partitions, rp)
 			req.Topics = append(req.Topics, rt)
 			p := ask[*kmsg.OffsetForLeaderEpochResponse](c, req).Topics[0].Partitions[0]
@@ -462,7 +462,7 @@ func TestDescribeCluster(t *testing.T) {
 	}
 }
 
-// TestDescribeClusterTellsWhoIsAway (v2) if it is asked for them.
+// TestDescribeClusterTellsWhoIsAway (v2) if it is requested them.
 func TestDescribeClusterTellsWhoIsAway(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
@@ -486,7 +486,7 @@ func TestDescribeClusterTellsWhoIsAway(t *testing.T) {
 	}
 }
 
-// TestMissingTopicHoldsNobodyUp: one that cannot be made, since the bucket is away, keeps no
+// TestMissingTopicHoldsNobodyUp: one that cannot be made, since the bucket is offline, keeps no
 // client from those that are there, and no connection that its client has given up.
 func TestMissingTopicHoldsNobodyUp(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -511,7 +511,7 @@ func TestMissingTopicHoldsNobodyUp(t *testing.T) {
 }
 
 // TestNamedTwiceIsToldOnce: a request of some megabytes that names the same again and again
-// would have an answer of many gigabytes.
+// would have a response of many gigabytes.
 func TestNamedTwiceIsToldOnce(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

@@ -23,7 +23,7 @@ func TestApiVersionsChecksTheSoftwareName(t *testing.T) {
 }
 
 // TestApiVersionsChecksWhereTheClientIs (KIP-1242): one that has come to another node,
-// or another cluster, than it meant to looks for the cluster anew.
+// or another cluster, than it meant to looks for the cluster again.
 func TestApiVersionsChecksWhereTheClientIs(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

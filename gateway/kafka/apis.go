@@ -12,16 +12,15 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 )
 
-// api is one API key that the server answers, at the versions that it really
-// serves (T5).
+// api describes a served API key and its versions (T5).
 type api struct {
 	key      int16
 	min, max int16
-	serve    func(*Server, *call) answer
+	serve    func(*Server, *call) response
 	needs    permission
 }
 
-// call is a request on its way.
+// call is a request in flight.
 type call struct {
 	ctx     context.Context // ends when the server gives up on requests in flight
 	gone    context.Context // ends when the peer hung up, too
@@ -37,45 +36,44 @@ type call struct {
 
 // release frees everything that the request still holds.
 func (c *call) release() {
-	c.letGo()
+	c.releaseFrame()
 	if c.pipelineCharge > 0 {
 		c.conn.srv.pipelined.Release(c.pipelineCharge)
 	}
 }
 
-// letGo gives the frame's memory back, before the answer if somebody may have to wait
-// long for that. Nothing of the request may be used afterwards that was not copied.
-func (c *call) letGo() {
+// releaseFrame releases the frame's memory early, before a long wait. Only copied parts of the request
+// remain valid.
+func (c *call) releaseFrame() {
 	c.conn.srv.release(c.frame)
 	c.frame = frame{}
 }
 
-// patient is a context for those who wait for other clients: it ends when the peer has
-// hung up, and when the server begins to stop.
-func (c *call) patient() (context.Context, context.CancelFunc) {
+// waitContext returns a context for waiting on other clients. It ends on disconnect or when shutdown
+// begins.
+func (c *call) waitContext() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.gone)
 	stop := context.AfterFunc(c.conn.half.draining, cancel)
 	return ctx, func() { stop(); cancel() }
 }
 
-// answer is what a call leads to: a response of kmsg, a fetch's own form of one,
-// or none of both, for a Produce that wants no answer. hangUp closes the
-// connection instead, the only way to tell such a producer that it failed.
-type answer struct {
+// response is the result of a call: a kmsg response, a Fetch response, or neither for a Produce with
+// acks=0. hangUp closes the connection, the only way to report an error to such a producer.
+type response struct {
 	resp   kmsg.Response
-	fetch  *fetchAnswer
+	fetch  *fetchResponse
 	hangUp bool
 	last   bool  // the connection is closed after it
 	code   int16 // the first error in it, for the metrics
 
 	// complete, if set, replaces the other fields: it waits for a started request's result.
-	complete func() answer
+	complete func() response
 }
 
 // apis is the table of everything that is advertised.
 func apis() []api {
 	return []api{
-		{keyProduce, 0, 13, (*Server).produce, onTopic(access.Write)}, // min 0 is a lie with a purpose: T1 in 00_produce.go
+		{keyProduce, 0, 13, (*Server).produce, onTopic(access.Write)}, // 00_produce.go explains why v0-2 are advertised
 		{keyFetch, 4, 18, (*Server).fetch, onTopic(access.Read)},
 		{2, 0, 11, (*Server).listOffsets, onTopic(access.Describe)},
 		{3, 0, 13, (*Server).metadata, onTopic(access.Describe)},
@@ -120,7 +118,7 @@ func apis() []api {
 	}
 }
 
-// table is what a connection may ask for, by API key.
+// table holds the APIs available to a connection, by key.
 type table map[int16]api
 
 func newTable(all []api) table {
@@ -137,16 +135,14 @@ func (t table) serves(key, version int16) bool {
 	return ok && version >= a.min && version <= a.max
 }
 
-// takes reports whether such a request is read: an ApiVersions of any version is,
-// where there is one (KIP-511).
+// takes reports whether a request is accepted. ApiVersions is accepted in any version (KIP-511).
 func (t table) takes(key, version int16) bool {
 	_, there := t[key]
 	return t.serves(key, version) || key == keyAPIVersions && there
 }
 
-// eachOnce drops what a request has named before: the answer to a few kilobytes could have
-// gigabytes.
-func eachOnce[T any, K comparable](named []T, key func(T) K) []T {
+// distinct removes duplicates, which could otherwise inflate a small request into a huge response.
+func distinct[T any, K comparable](named []T, key func(T) K) []T {
 	seen := make(map[K]bool, len(named))
 	return slices.DeleteFunc(named, func(t T) bool {
 		k := key(t)
@@ -158,26 +154,25 @@ func eachOnce[T any, K comparable](named []T, key func(T) K) []T {
 
 func itself(s string) string { return s }
 
-// aside does something for a partition on a goroutine of g. A panic is the error of that
-// partition alone.
-func (s *Server) aside(g *errgroup.Group, topic string, index int32, code *int16, do func()) {
+// goPartition runs work for one partition on a goroutine of g. A panic fails only that partition.
+func (s *Server) goPartition(g *errgroup.Group, topic string, index int32, code *int16, do func()) {
 	g.Go(func() error {
-		defer s.caught(topic, index, func() { *code = codeUnknown })
+		defer s.recoverPartition(topic, index, func() { *code = codeUnknown })
 		do()
 		return nil
 	})
 }
 
-// caught ends a panic beside the handler, who takes care of his own. It is to be deferred.
-func (s *Server) caught(topic string, index int32, then func()) {
+// recoverPartition recovers and logs a panic outside the handler goroutine. It must be deferred.
+func (s *Server) recoverPartition(topic string, index int32, then func()) {
 	if r := recover(); r != nil {
-		s.log.Error("request failed for a partition, please report this", "topic", topic, "partition", index, "panic", r, "stack", string(debug.Stack()))
+		s.log.Error("panic while serving a partition; please report this", "topic", topic, "partition", index, "panic", r, "stack", string(debug.Stack()))
 		then()
 	}
 }
 
-// worst is the first error of two.
-func worst(a, b int16) int16 {
+// firstError is the first error of two.
+func firstError(a, b int16) int16 {
 	if a != codeNone {
 		return a
 	}

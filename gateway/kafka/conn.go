@@ -24,29 +24,29 @@ import (
 // the handler's, which is the goroutine that runs serve. While Produce requests are
 // in flight, the oldest of them owns the sending side (pipeline.go).
 type conn struct {
-	srv      *Server
-	nc       net.Conn
-	listener *listener
-	half     *half
-	reader   frameReader
-	gone     context.Context // ends when the peer hung up
-	hangUp   context.CancelFunc
-	done     chan struct{} // closed when the handler is through
-	rest     rest          // since when the handler has nothing to do
-	peer     tiers.NodeID  // that is there, on a listener for nodes
-	visitor  visitor       // of who is there, on a listener that wants to know
-	caller   access.Caller
-	pipeline pipeline
-	first    firstBatches
+	srv       *Server
+	nc        net.Conn
+	listener  *listener
+	half      *half
+	reader    frameReader
+	gone      context.Context // ends when the peer hung up
+	hangUp    context.CancelFunc
+	done      chan struct{} // closed when the handler is through
+	rest      rest          // since when the handler has nothing to do
+	peer      tiers.NodeID  // authenticated node, on an inter-node listener
+	authState authState     // SASL state
+	caller    access.Caller
+	pipeline  pipeline
+	first     firstBatches
 
-	pace pace        // at which answers are taken in
-	rein rein        // of what fails
-	out  []byte      // the response being made, reused
-	vec  net.Buffers // the pieces of it, reused
+	pace          pace          // at which answers are taken in
+	errorThrottle errorThrottle // throttles repeated errors
+	out           []byte        // the response being made, reused
+	vec           net.Buffers   // the pieces of it, reused
 }
 
-// rest is when a handler was last through with a request. The reader asks it whether
-// the peer is idle, or waits for an answer.
+// rest records when the handler last finished a request, so that the reader can distinguish an idle
+// client from a waiting one.
 type rest struct {
 	since atomic.Int64 // nanoseconds since 1970
 	busy  atomic.Int32 // requests in flight
@@ -78,8 +78,7 @@ func (s *Server) newConn(nc net.Conn, l *listener) *conn {
 	return c
 }
 
-// drop ends a connection at once, whatever goes on. That it may be closed already is
-// no error.
+// drop closes a connection immediately. It may already be closed.
 func drop(nc net.Conn) {
 	if t, ok := nc.(*tls.Conn); ok {
 		nc = t.NetConn() // whose own Close says good-bye, and waits for that
@@ -110,7 +109,7 @@ func (c *conn) serve() {
 	c.hangUp()
 }
 
-// open reports whether the peer may ask for anything.
+// open performs the TLS handshake and authentication, and reports whether they succeeded.
 func (c *conn) open() bool {
 	if c.listener.Trust != nil {
 		return c.admitPeer()
@@ -140,8 +139,7 @@ func (c *conn) read(frames chan<- frame) {
 	}
 }
 
-// end notes why nothing more is read. When the server is stopping, what is being
-// handled goes on.
+// end records why reading stopped. During shutdown, requests in flight continue.
 func (c *conn) end(err error) {
 	if c.half.stopping.Load() {
 		return
@@ -152,15 +150,15 @@ func (c *conn) end(err error) {
 	case errors.As(err, &p):
 		c.complain(p)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		c.srv.log.Debug("closed an idle or slow connection", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name)
+		c.srv.log.Debug("idle or slow connection closed", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name)
 	case !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed):
-		c.srv.log.Debug("connection ended", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "error", err)
+		c.srv.log.Debug("connection ended", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "err", err)
 	}
 }
 
 func (c *conn) complain(p *protocolError) {
 	c.srv.metrics.protocol.WithLabelValues(p.reason).Inc()
-	c.srv.warn(p.reason, "closed a connection", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "reason", p.text)
+	c.srv.warn(p.reason, "connection closed after a protocol error", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "reason", p.text)
 }
 
 // handle responds to one request or, for a Produce, starts it. It returns false if the
@@ -179,7 +177,7 @@ func (c *conn) handle(f frame) (goOn bool) {
 func (c *conn) guarded(f frame, step func()) {
 	defer func() {
 		if r := recover(); r != nil {
-			c.srv.log.Error("request failed: closing its connection, please report this", "api", apiName(f.key), "version", f.version,
+			c.srv.log.Error("panic while serving a request, connection closed; please report this", "api", apiName(f.key), "version", f.version,
 				"peer", c.nc.RemoteAddr().String(), "panic", r, "stack", string(debug.Stack()))
 		}
 	}()
@@ -200,7 +198,7 @@ func (c *conn) dispatch(f frame, q *call) (goOn bool) {
 	if c.pipeline.failed.Load() {
 		return false
 	}
-	if err := c.mayAsk(f.key); err != nil {
+	if err := c.checkSession(f.key); err != nil {
 		c.end(err)
 		return false
 	}
@@ -216,7 +214,7 @@ func (c *conn) dispatch(f frame, q *call) (goOn bool) {
 }
 
 // respond sends the response to a request. It returns false if the connection is to be closed.
-func (c *conn) respond(f frame, ans answer) (goOn bool) {
+func (c *conn) respond(f frame, ans response) (goOn bool) {
 	c.srv.metrics.requests.WithLabelValues(apiName(f.key), codeName(ans.code)).Inc()
 	c.srv.metrics.duration.WithLabelValues(apiName(f.key)).Observe(time.Since(f.arrived).Seconds())
 	if ans.fetch != nil {
@@ -227,11 +225,11 @@ func (c *conn) respond(f frame, ans answer) (goOn bool) {
 	}
 	var pause time.Duration
 	if c.half == c.srv.clients { // a node rests by partition: the others must not wait for one that fails
-		pause = c.rein.after(f.key, ans.code, time.Now())
+		pause = c.errorThrottle.after(f.key, ans.code, time.Now())
 	}
-	ans.tell(pause)
+	ans.report(pause)
 	if err := c.write(f, ans); err != nil {
-		c.srv.log.Debug("cannot send a response", "peer", c.nc.RemoteAddr().String(), "api", apiName(f.key), "error", err)
+		c.srv.log.Debug("response write failed", "peer", c.nc.RemoteAddr().String(), "api", apiName(f.key), "err", err)
 		return false
 	}
 	if pause > 0 {
@@ -242,7 +240,7 @@ func (c *conn) respond(f frame, ans answer) (goOn bool) {
 }
 
 // write sends a response.
-func (c *conn) write(f frame, a answer) error {
+func (c *conn) write(f frame, a response) error {
 	c.out, c.vec = c.out[:0], c.vec[:0]
 	var size int
 	switch {
@@ -274,8 +272,7 @@ func (c *conn) write(f frame, a answer) error {
 // sendStep is how much must get through to a slow peer within WriteTimeout.
 const sendStep = 1 << 20
 
-// send writes vec, a step at a time, so that a peer is dropped for standing still
-// and not for asking for a lot.
+// send writes vec in steps, so that the timeout applies to stalls and not to the response size.
 func (c *conn) send(vec net.Buffers) error {
 	for len(vec) > 0 {
 		var step net.Buffers

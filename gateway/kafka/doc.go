@@ -1,39 +1,34 @@
-// Package kafka is the wire: it speaks the Kafka protocol to clients and knows
-// nothing of how a log is kept. One file per API key (00_produce.go,
-// 01_fetch.go, ...) says which versions it serves and what they mean; kmsg does
-// all encoding, except that of Fetch responses (fetch_encode.go), which sends the
-// records from the buffers they were read into.
+// Package kafka serves the Kafka protocol. Each API key has one file (00_produce.go, 01_fetch.go,
+// ...) that documents its versions. kmsg encodes everything except Fetch responses, which send
+// records directly from their read buffers.
 //
-// # Who owns what
+// # Ownership
 //
-// A Server owns its listeners, connections, fetch sessions and memory budgets.
-// Every connection has two goroutines: the reader owns the receiving side and
-// cuts it into frames, the handler answers one frame after the other and owns the
-// sending side. The reader is at most one frame ahead, so that a peer that hangs
-// up is noticed while a fetch waits. A request's buffer belongs to its request
-// until it is answered, except that of a Produce, which goes to the logs.
+// A Server owns its listeners, connections, fetch sessions and memory budgets. Each connection has
+// two goroutines: the reader splits the input into frames, and the handler processes them in order
+// and writes the responses. The reader stays at most one frame ahead, so it detects a disconnect
+// while a fetch waits. A request owns its buffer until the response, except that Produce passes its
+// buffer to the logs.
 //
-// Produce is pipelined: the handler queues the batches and moves on, and the response
-// follows asynchronously (pipeline.go). Any other request waits for all earlier ones.
+// Produce is pipelined: the handler queues the batches and responds asynchronously. Any other
+// request waits for all earlier ones.
 //
 // # Invariants
 //
-//   - Responses leave a connection in the order of its requests (T6).
-//   - A version that is advertised is answered, always, with a body that decodes;
-//     anything else closes the connection, but for ApiVersions (T5, T7).
-//   - Memory follows bytes that have arrived, never a number that a peer claims; slow
-//     peers have half of it together (room.go).
-//   - A listener that wants to know who its clients are answers nothing else first
-//     (signin.go).
-//   - No answer waits by polling: a waiting fetch sleeps until a partition tells it.
-//   - A panic ends the connection on which it happened and nothing else.
-//   - Nobody is a replica but a node that has proven which one it is, on a listener that
-//     is for nodes only (peers.go).
+//   - Responses are sent in request order (T6).
+//   - Every advertised version gets a valid response. Any other request closes the connection,
+//     except for ApiVersions (T5, T7).
+//   - Memory is allocated for bytes received, never for a declared size. Slow clients share half of
+//     each budget.
+//   - A SASL listener serves only ApiVersions and SASL requests before authentication.
+//   - Every API declares its permission in the API table, and its handler checks it before acting.
+//   - A waiting fetch does not poll; partitions notify it.
+//   - A panic closes only the connection on which it occurred.
+//   - Only authenticated nodes on an inter-node listener can fetch as replicas.
 //
-// # Not served
+// # Transactions
 //
-// Transactions. They are not advertised, and a client that asks for a transaction
-// coordinator or a transactional producer id anyway gets
-// TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53): of all codes the one that every client takes
-// as final at once, instead of trying again until it times out.
+// Transactions are not supported or advertised. A request for a transaction coordinator or a
+// transactional producer ID fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53), the one error
+// that no client retries.
 package kafka

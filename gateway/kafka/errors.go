@@ -10,59 +10,57 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Codes that have no kind, because only the wire knows of them.
+// Codes of the Kafka protocol that handlers use directly.
 const (
-	codeNone                 int16 = 0
-	codeUnknown              int16 = -1
-	codeUnknownPartition     int16 = 3
-	codeLeaderNotAvailable   int16 = 5
-	codeNotLeader            int16 = 6
-	codeTimedOut             int16 = 7
-	codeMetadataTooLarge     int16 = 12
-	codeInvalidTopic         int16 = 17
-	codeInvalidRequiredAcks  int16 = 21
-	codeCoordinatorAway      int16 = 15
-	codeNotCoordinator       int16 = 16
-	codeInvalidGroupID       int16 = 24
-	codeTopicAuthorization   int16 = 29
-	codeGroupAuthorization   int16 = 30
-	codeClusterAuthorization int16 = 31
-	codeUnsupportedMechanism int16 = 33
-	codeIllegalSASLState     int16 = 34
-	codeUnsupportedVersion   int16 = 35
-	codeInvalidAssignment    int16 = 39
-	codeInvalidRequest       int16 = 42
-	codeUnsupportedFormat    int16 = 43
-	codeTransactionalID      int16 = 53
-	codeSecurityDisabled     int16 = 54
-	codeStorage              int16 = 56
-	codeNoLogDir             int16 = 57
-	codeAuthenticationFailed int16 = 58
-	codeGroupNotFound        int16 = 69
-	codeSessionNotFound      int16 = 70
-	codeSessionEpoch         int16 = 71
-	codeFencedEpoch          int16 = 74
-	codeOffsetNotAvailable   int16 = 78
-	codeNoPreferredLeader    int16 = 80
-	codeNoEligibleLeader     int16 = 83
-	codeElectionNotNeeded    int16 = 84
-	codeNoReassignment       int16 = 85
-	codeInvalidRecord        int16 = 87
-	codeResourceNotFound     int16 = 91
-	codeDuplicateResource    int16 = 92
-	codeBadCredential        int16 = 93
-	codeUnknownTopicID       int16 = 100
-	codeInconsistentTopicID  int16 = 103
-	codeSessionTopicID       int16 = 106
-	codeMismatchedEndpoint   int16 = 114
-	codeUnsupportedEndpoint  int16 = 115
-	codeRebootstrap          int16 = 129
+	codeNone                    int16 = 0
+	codeUnknown                 int16 = -1
+	codeUnknownPartition        int16 = 3
+	codeLeaderNotAvailable      int16 = 5
+	codeNotLeader               int16 = 6
+	codeTimedOut                int16 = 7
+	codeMetadataTooLarge        int16 = 12
+	codeInvalidTopic            int16 = 17
+	codeInvalidRequiredAcks     int16 = 21
+	codeCoordinatorNotAvailable int16 = 15
+	codeNotCoordinator          int16 = 16
+	codeInvalidGroupID          int16 = 24
+	codeTopicAuthorization      int16 = 29
+	codeGroupAuthorization      int16 = 30
+	codeClusterAuthorization    int16 = 31
+	codeUnsupportedMechanism    int16 = 33
+	codeIllegalSASLState        int16 = 34
+	codeUnsupportedVersion      int16 = 35
+	codeInvalidAssignment       int16 = 39
+	codeInvalidRequest          int16 = 42
+	codeUnsupportedFormat       int16 = 43
+	codeTransactionalID         int16 = 53
+	codeSecurityDisabled        int16 = 54
+	codeStorage                 int16 = 56
+	codeNoLogDir                int16 = 57
+	codeAuthenticationFailed    int16 = 58
+	codeGroupNotFound           int16 = 69
+	codeSessionNotFound         int16 = 70
+	codeSessionEpoch            int16 = 71
+	codeFencedEpoch             int16 = 74
+	codeOffsetNotAvailable      int16 = 78
+	codeNoPreferredLeader       int16 = 80
+	codeNoEligibleLeader        int16 = 83
+	codeElectionNotNeeded       int16 = 84
+	codeNoReassignment          int16 = 85
+	codeInvalidRecord           int16 = 87
+	codeResourceNotFound        int16 = 91
+	codeDuplicateResource       int16 = 92
+	codeBadCredential           int16 = 93
+	codeUnknownTopicID          int16 = 100
+	codeInconsistentTopicID     int16 = 103
+	codeSessionTopicID          int16 = 106
+	codeMismatchedEndpoint      int16 = 114
+	codeUnsupportedEndpoint     int16 = 115
+	codeRebootstrap             int16 = 129
 )
 
-// codeOfKind is the one table from kinds to codes of the protocol. A store that
-// cannot be reached is KAFKA_STORAGE_ERROR (56): of the codes that clients retry
-// a fetch on, the one that says where to look. A log that was replaced or is
-// stopping sends clients to the metadata, as a change of leaders does.
+// codeOfKind maps an error kind to a protocol code. An unreachable store is KAFKA_STORAGE_ERROR
+// (56), which clients retry. A replaced or closing log makes clients refresh their metadata.
 func codeOfKind(k tiers.Kind) (code int16, ok bool) {
 	if int(k) >= len(kindCodes()) {
 		return codeUnknown, false
@@ -71,8 +69,7 @@ func codeOfKind(k tiers.Kind) (code int16, ok bool) {
 	return code, code != 0
 }
 
-// kindOfCode is the way back, for what another node answers. Of several kinds with
-// one code it is the first.
+// kindOfCode maps another node's error code to the first kind that has it.
 func kindOfCode(code int16) tiers.Kind {
 	return tiers.Kind(max(0, slices.Index(kindCodes(), code)))
 }
@@ -156,16 +153,15 @@ func codeOf(err error) int16 {
 	return code
 }
 
-// groupCode is codeOf for what a group's coordinator answers. Of the codes that say
-// that a node cannot help now, members only understand two: the coordinator is another
-// node (16), or does not answer (15). At any other they give up.
+// groupCode is codeOf for group APIs. Members retry only NOT_COORDINATOR (16) and
+// COORDINATOR_NOT_AVAILABLE (15), so transient errors map to those.
 func groupCode(err error) int16 {
 	code := codeOf(err)
 	switch code {
 	case codeNotLeader:
 		return codeNotCoordinator
 	case codeTimedOut, codeStorage:
-		return codeCoordinatorAway
+		return codeCoordinatorNotAvailable
 	}
 	return code
 }

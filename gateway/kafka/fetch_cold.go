@@ -15,7 +15,7 @@ type coldRead struct {
 // goCold reads a partition from the bucket on a goroutine of its own. There is
 // one try per partition and fetch.
 func (f *fetching) goCold(p *pull) {
-	n, minOne := f.room(p)
+	n, minOne := f.budget(p)
 	minOne = minOne && !f.first
 	if p.cold == coldOver {
 		return
@@ -52,11 +52,10 @@ func (f *fetching) goCold(p *pull) {
 	}()
 }
 
-// readAside is read away from the handler, who takes care of panics there. Here one is the
-// partition's error.
+// readAside is read for use outside the handler goroutine. A panic becomes the partition's error.
 func (f *fetching) readAside(ctx context.Context, p *pull, n int, minOne bool) (out readOutcome) {
-	defer f.srv.caught(p.want.name, p.want.index, func() {
-		out = readOutcome{reserved: int64(n), err: errors.New("the read failed, see the log of the server")}
+	defer f.srv.recoverPartition(p.want.name, p.want.index, func() {
+		out = readOutcome{reserved: int64(n), err: errors.New("the read failed; see the server log")}
 	})
 	return f.read(ctx, p, n, minOne)
 }
@@ -80,7 +79,7 @@ func (f *fetching) reserveCold(n int) int {
 	return got
 }
 
-// warmed brings home what came from the bucket.
+// warmed adds a completed remote read to the response.
 func (f *fetching) warmed(c coldRead) {
 	f.colds--
 	f.promised -= c.p.promised
@@ -90,8 +89,7 @@ func (f *fetching) warmed(c coldRead) {
 	f.nextCold()
 }
 
-// nextCold gives the place that became free to the partition that waits for one
-// the longest. Those behind in a slow bucket would starve otherwise.
+// nextCold starts the remote read that has been queued longest, so that no partition starves.
 func (f *fetching) nextCold() {
 	for _, p := range f.pulls {
 		if p.cold == coldQueued && f.colds < maxColds {

@@ -7,9 +7,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// fetchAnswer is a Fetch response. It is not kmsg's, because that one copies all
+// fetchResponse is a Fetch response. It is not kmsg's, because that one copies all
 // records into the message; this one sends them from where they were read to.
-type fetchAnswer struct {
+type fetchResponse struct {
 	version   int16
 	code      int16
 	session   int32
@@ -28,7 +28,7 @@ type topicPulls struct {
 }
 
 // release gives the records' buffers back, after they were sent.
-func (a *fetchAnswer) release() {
+func (a *fetchResponse) release() {
 	if a.freed != nil {
 		a.freed()
 	}
@@ -50,7 +50,7 @@ type recordsAt struct {
 
 // encode appends the body to out, and to vec the pieces of the whole message, of
 // which out is the beginning. It returns the size of the message.
-func (a *fetchAnswer) encode(out []byte, vec net.Buffers) ([]byte, net.Buffers, int) {
+func (a *fetchResponse) encode(out []byte, vec net.Buffers) ([]byte, net.Buffers, int) {
 	e := fetchEncoder{out: out, flex: a.version >= 12}
 	a.body(&e)
 	from := 0
@@ -63,7 +63,7 @@ func (a *fetchAnswer) encode(out []byte, vec net.Buffers) ([]byte, net.Buffers, 
 	return e.out, vec, len(e.out) + e.size
 }
 
-func (a *fetchAnswer) body(e *fetchEncoder) {
+func (a *fetchResponse) body(e *fetchEncoder) {
 	e.int32(a.throttle)
 	if a.version >= 7 {
 		e.int16(a.code)
@@ -86,7 +86,7 @@ func (a *fetchAnswer) body(e *fetchEncoder) {
 	a.nodeTag(e)
 }
 
-func (a *fetchAnswer) partition(e *fetchEncoder, p *pull) {
+func (a *fetchResponse) partition(e *fetchEncoder, p *pull) {
 	high, start := p.watermarks()
 	stable := tiers.NoOffset
 	if p.view != nil {
@@ -108,7 +108,7 @@ func (a *fetchAnswer) partition(e *fetchEncoder, p *pull) {
 }
 
 // abortedList is null for read_uncommitted, for which it means nothing.
-func (a *fetchAnswer) abortedList(e *fetchEncoder, p *pull) {
+func (a *fetchResponse) abortedList(e *fetchEncoder, p *pull) {
 	if !a.committed {
 		e.null()
 		return
@@ -157,7 +157,7 @@ func (e *fetchEncoder) partitionTags(p *pull) {
 }
 
 // nodeTag is the list of nodes (tag 0).
-func (a *fetchAnswer) nodeTag(e *fetchEncoder) {
+func (a *fetchResponse) nodeTag(e *fetchEncoder) {
 	if !e.flex {
 		return
 	}

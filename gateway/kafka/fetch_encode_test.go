@@ -13,8 +13,8 @@ import (
 )
 
 // randomAnswer makes a response of any shape.
-func randomAnswer(r *rand.Rand, version int16) *fetchAnswer {
-	a := &fetchAnswer{version: version, committed: r.IntN(2) == 0}
+func randomAnswer(r *rand.Rand, version int16) *fetchResponse {
+	a := &fetchResponse{version: version, committed: r.IntN(2) == 0}
 	if version >= 7 {
 		a.code, a.session = int16(r.IntN(3)*70), r.Int32()
 	}
@@ -33,7 +33,7 @@ func randomAnswer(r *rand.Rand, version int16) *fetchAnswer {
 	return a
 }
 
-func randomPull(r *rand.Rand, a *fetchAnswer, version int16) *pull {
+func randomPull(r *rand.Rand, a *fetchResponse, version int16) *pull {
 	p := &pull{want: wanted{index: r.Int32()}, code: int16(r.IntN(2) * 56)}
 	if r.IntN(3) > 0 {
 		p.view = &partition.View{Watermarks: tiers.Watermarks{
@@ -66,7 +66,7 @@ func randomPull(r *rand.Rand, a *fetchAnswer, version int16) *pull {
 }
 
 // asKmsg is the same response in kmsg's form.
-func asKmsg(a *fetchAnswer) *kmsg.FetchResponse {
+func asKmsg(a *fetchResponse) *kmsg.FetchResponse {
 	resp := kmsg.NewPtrFetchResponse()
 	resp.Version, resp.ErrorCode, resp.SessionID = a.version, a.code, a.session
 	for _, n := range a.nodes {
@@ -110,7 +110,7 @@ func asKmsg(a *fetchAnswer) *kmsg.FetchResponse {
 
 // checkEncoding compares both encodings of a, and that records are sent from
 // where they are.
-func checkEncoding(t *testing.T, a *fetchAnswer) {
+func checkEncoding(t *testing.T, a *fetchResponse) {
 	t.Helper()
 	out := appendHeader(nil, 5, keyFetch, a.version >= 12)
 	out, vec, size := a.encode(out, nil)

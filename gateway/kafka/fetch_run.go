@@ -28,7 +28,7 @@ type pull struct {
 	diverging *partition.EpochEnd
 	beyond    *partition.Beyond // to another node
 	cold      coldState
-	promised  int  // bytes of the answer that its read from the bucket may use
+	promised  int  // bytes of the response that its read from the bucket may use
 	first     bool // which may be one batch larger than that
 
 	pointed             bool // leader and leaderEpoch are set
@@ -56,16 +56,14 @@ func (p *pull) watermarks() (high, start tiers.Offset) {
 	return p.view.HighWatermark, p.view.LogStart
 }
 
-// settled reports whether there is nothing more to find out.
-func (p *pull) settled() bool { return p.code != codeNone || p.diverging != nil || p.log == nil }
+// finished reports whether there is nothing more to find out.
+func (p *pull) finished() bool { return p.code != codeNone || p.diverging != nil || p.log == nil }
 
-// fetching is a Fetch while it is served. The handler's goroutine owns it.
+// fetching is a Fetch in progress. The handler goroutine owns it.
 //
-// Partitions that are on local disk are read in order. Those whose next record is
-// in the bucket only are read aside, so that a slow bucket holds up nobody else:
-// when the time is over or others have enough, the answer goes out without them.
-// What they asked the bucket for still arrives and is there for the next fetch
-// (report 060).
+// Local partitions are read in order. Remote reads run concurrently, so a slow bucket does not
+// delay other partitions. If the response is sent without them, their data still reaches the cache
+// for the next fetch.
 type fetching struct {
 	srv      *Server
 	pulls    []*pull
@@ -81,7 +79,7 @@ type fetching struct {
 	reserved int64
 
 	colds    int  // running
-	promised int  // bytes of the answer, to those
+	promised int  // bytes of the response, to those
 	first    bool // to one of those: that it may bring a batch larger than the limits
 	coldDone chan coldRead
 	left     chan struct{} // closed when nobody waits for the cold ones any more
@@ -179,7 +177,7 @@ func (f *fetching) wait(gone context.Context) {
 	f.lastColds(gone)
 }
 
-// enough reports whether the answer should go out now.
+// enough reports whether the response should go out now.
 func (f *fetching) enough() bool {
 	return f.ready || f.size > 0 && f.size >= f.minBytes || f.minBytes <= 0 && f.colds == 0
 }
@@ -187,7 +185,7 @@ func (f *fetching) enough() bool {
 // sweep reads every partition that may have something new.
 func (f *fetching) sweep() {
 	for _, p := range f.pulls {
-		if p.settled() || p.cold == coldRunning || p.cold == coldQueued {
+		if p.finished() || p.cold == coldRunning || p.cold == coldQueued {
 			continue
 		}
 		v := p.log.View()
@@ -205,15 +203,15 @@ func (f *fetching) sweep() {
 	}
 }
 
-// room is how much of a partition may still be read, and whether one batch may be
-// larger than that: the first of the whole answer, or a consumer could get stuck
+// budget is how much of a partition may still be read, and whether one batch may be
+// larger than that: the first of the whole response, or a consumer could get stuck
 // before it (KIP-74). What is promised to reads from the bucket is taken, so that
 // all of them together stay within the limit.
-func (f *fetching) room(p *pull) (n int, minOne bool) {
+func (f *fetching) budget(p *pull) (n int, minOne bool) {
 	return max(min(p.want.maxBytes-p.size, f.maxBytes-f.size-f.promised), 0), f.size == 0
 }
 
-// fitting is as many whole batches of records as the answer has room for: another
+// fitting is as many whole batches of records as the response has room for: another
 // tier may have brought a batch larger than all of it meanwhile. What is left out
 // is in the cache for the next fetch.
 func (f *fetching) fitting(records []byte) []byte {
@@ -240,10 +238,10 @@ func batchSize(records []byte) int {
 	return 0
 }
 
-// readHot reads a partition from the local disk. When the answer is full it does
+// readHot reads a partition from the local disk. When the response is full it does
 // so once, for the errors that there may be.
 func (f *fetching) readHot(p *pull, first bool) {
-	n, minOne := f.room(p)
+	n, minOne := f.budget(p)
 	if n == 0 && !minOne && !first {
 		return
 	}
@@ -280,13 +278,13 @@ func (f *fetching) read(ctx context.Context, p *pull, n int, minOne bool) readOu
 		req.FetchedEpoch = tiers.NoEpoch // it was of the record before the first
 	}
 	out.res, out.err = p.log.Read(ctx, req)
-	out.reserved = f.settle(out.reserved, out.buffers)
+	out.reserved = f.reconcile(out.reserved, out.buffers)
 	return out
 }
 
-// settle makes what is reserved match what was allocated. A batch larger than all
-// that was asked for may exceed the budget: it is one, and it must get through.
-func (f *fetching) settle(reserved int64, bs []buffer) int64 {
+// reconcile makes what is reserved match what was allocated. A batch larger than all
+// that was requested may exceed the budget: it is one, and it must get through.
+func (f *fetching) reconcile(reserved int64, bs []buffer) int64 {
 	used := int64(0)
 	for _, b := range bs {
 		used += int64(cap(b.bytes()))
@@ -301,7 +299,7 @@ func (f *fetching) settle(reserved int64, bs []buffer) int64 {
 	return reserved
 }
 
-// bring adds what was read to the answer.
+// bring adds what was read to the response.
 func (f *fetching) bring(p *pull, r readOutcome) {
 	f.buffers = append(f.buffers, r.buffers...)
 	f.reserved += r.reserved
@@ -330,9 +328,8 @@ func (f *fetching) bring(p *pull, r readOutcome) {
 	}
 }
 
-// readable is the end of what the consumer may read. Waiting makes sense only for
-// who has come there: what a bucket gives at once may be less than min_bytes, and
-// every fetch would wait for nothing.
+// readable returns the end of the consumer's readable range. A fetch waits only there, because one
+// remote read may return less than min_bytes.
 func (f *fetching) readable(p *pull) tiers.Offset {
 	switch {
 	case p.view == nil:
@@ -410,9 +407,8 @@ func nextAfter(records []byte, at tiers.Offset) tiers.Offset {
 	return at
 }
 
-// reserve takes up to n bytes of the budget for responses. A fetch that holds
-// nothing waits for it until its time is over, one that holds something goes out
-// with that: nobody waits for bytes while holding others.
+// reserve takes up to n bytes of the response budget. To avoid deadlock, only a fetch that holds
+// nothing waits.
 func (f *fetching) reserve(n int) int {
 	n = min(n, f.srv.lim.InFlightResponseBytes)
 	if f.slow {
@@ -431,7 +427,7 @@ func (f *fetching) reserve(n int) int {
 	return n
 }
 
-// release gives back what the answer held.
+// release gives back what the response held.
 func (f *fetching) release() {
 	for _, b := range f.buffers {
 		f.srv.buffers.put(b)

@@ -20,7 +20,7 @@ const frameStep = 64 << 10
 // bounds the copies, too: all of them together move a third of the frame.
 const growth = 4
 
-// protocolError is a reason to close a connection that lies with the peer.
+// protocolError is a client error that closes the connection.
 type protocolError struct {
 	reason string // for the metric: few and fixed
 	text   string
@@ -54,7 +54,7 @@ type frameReader struct {
 	apis  table // what may be asked for
 	most  int   // bytes of a request, but for Produce
 	known bool  // the peer has sent a whole request already
-	brisk bool  // it gets on well with this large one, or did with the last
+	fast  bool  // the current or last large request arrived fast enough
 	rest  *rest
 	until time.Time // nothing is read after it; zero: no such time
 }
@@ -88,7 +88,7 @@ func (f *frameReader) next(ctx context.Context) (frame, error) {
 	return fr, nil
 }
 
-// size reads the size of a frame. A peer that waits for an answer is not idle.
+// size reads the size of a frame. A peer that waits for a response is not idle.
 func (f *frameReader) size(wait time.Duration) (size [4]byte, err error) {
 	for left := wait; ; {
 		if err := f.within(left); err != nil {
@@ -102,8 +102,7 @@ func (f *frameReader) size(wait time.Duration) (size [4]byte, err error) {
 	}
 }
 
-// start reads what tells what kind of request this is, and refuses those that
-// would be refused anyway before their bytes are taken in.
+// start reads the request header, and rejects an unsupported request before reading its body.
 func (f *frameReader) start(n int) (frame, error) {
 	if err := f.within(f.srv.lim.FrameTimeout); err != nil {
 		return frame{}, err
@@ -118,19 +117,19 @@ func (f *frameReader) start(n int) (frame, error) {
 		corr:    int32(binary.BigEndian.Uint32(head[4:])),
 	}
 	if !f.apis.takes(fr.key, fr.version) {
-		return frame{}, f.refuse(fr)
+		return frame{}, f.reject(fr)
 	}
 	if fr.key != keyProduce && n > f.most {
-		return frame{}, badFrame("frame", "%s request of %d bytes is larger than the %d that any request but Produce may have",
+		return frame{}, badFrame("frame", "%s request of %d bytes exceeds the limit of %d for requests other than Produce",
 			apiName(fr.key), n, f.most)
 	}
 	_, err = f.r.Discard(8)
 	return fr, err
 }
 
-func (f *frameReader) refuse(fr frame) error {
+func (f *frameReader) reject(fr frame) error {
 	if f.srv.apis.takes(fr.key, fr.version) && f.half == f.srv.clients {
-		return badFrame("sasl", "%s before the client has authenticated: set security.protocol=SASL_SSL or SASL_PLAINTEXT in it, and sasl.mechanism", apiName(fr.key))
+		return badFrame("sasl", "%s before authentication: set security.protocol=SASL_SSL or SASL_PLAINTEXT and sasl.mechanism in the client", apiName(fr.key))
 	}
 	return badFrame("version", "API key %d (%s) version %d is not served", fr.key, apiName(fr.key), fr.version)
 }
@@ -143,7 +142,7 @@ func (f *frameReader) token() ([]byte, error) {
 	}
 	n := int(int32(binary.BigEndian.Uint32(size[:])))
 	if n < 0 || n > f.most {
-		return nil, badFrame("frame", "token of %d bytes: at most %d", n, f.most)
+		return nil, badFrame("frame", "SASL token of %d bytes exceeds the limit of %d", n, f.most)
 	}
 	if err := f.within(f.srv.lim.FrameTimeout); err != nil {
 		return nil, err
@@ -153,20 +152,19 @@ func (f *frameReader) token() ([]byte, error) {
 	return said, err
 }
 
-// body reads the n-8 bytes that are left of a frame. Small frames are bounded by the
-// number of connections. A large one pays for memory as it grows, and it grows with what
-// has arrived: a claim costs nobody anything.
+// body reads the remaining n-8 bytes of a frame. The connection limit bounds small frames. A large
+// frame reserves memory as its bytes arrive, so its declared size costs nothing.
 func (f *frameReader) body(ctx context.Context, fr *frame, n int) error {
 	n -= 8
 	buf := f.alloc(fr, min(n, frameStep))
 	began := time.Now() // of what is paid for
 	for have := 0; have < n; {
 		if have == len(buf) {
-			size, asked := min(n, growth*have), time.Now()
-			if err := f.srv.requests.grow(ctx, &fr.charge, size, f.whole(fr, n), !f.brisk); err != nil {
+			size, requested := min(n, growth*have), time.Now()
+			if err := f.srv.requests.grow(ctx, &fr.charge, size, f.whole(fr, n), !f.fast); err != nil {
 				return errStopping
 			}
-			began = began.Add(time.Since(asked)) // the peer did not make us wait
+			began = began.Add(time.Since(requested)) // the peer did not make us wait
 			buf = f.grow(fr, buf, size)
 		}
 		to := min(len(buf), have+frameStep)
@@ -178,12 +176,12 @@ func (f *frameReader) body(ctx context.Context, fr *frame, n int) error {
 		}
 		if have = to; have == frameStep {
 			began = time.Now()
-		} else if have >= brisk || have == n && n >= 2*frameStep { // a start says nothing of who dies in the middle
-			f.brisk = float64(have-frameStep) >= brisk*time.Since(began).Seconds()
+		} else if have >= fastRate || have == n && n >= 2*frameStep { // a start says nothing of who dies in the middle
+			f.fast = float64(have-frameStep) >= fastRate*time.Since(began).Seconds()
 		}
 	}
 	if n > frameStep && fr.key != keyProduce {
-		if err := f.srv.requests.grow(ctx, &fr.charge, f.whole(fr, n), f.whole(fr, n), !f.brisk); err != nil {
+		if err := f.srv.requests.grow(ctx, &fr.charge, f.whole(fr, n), f.whole(fr, n), !f.fast); err != nil {
 			return errStopping
 		}
 	}
@@ -244,13 +242,13 @@ func (s *Server) release(f frame) {
 	f.charge.free()
 }
 
-// notAFrame says what a size that cannot be one most likely is.
+// notAFrame returns the most likely explanation for an invalid frame size.
 func notAFrame(size [4]byte, n, most int) error {
 	switch {
 	case size[0] == 0x16 && size[1] == 0x03:
-		return badFrame("tls", "the peer speaks TLS, this listener does not: set security.protocol=PLAINTEXT in the client")
+		return badFrame("tls", "TLS handshake on a plaintext listener: set security.protocol=PLAINTEXT in the client")
 	case looksLikeHTTP(size):
-		return badFrame("http", "the peer speaks HTTP, this is the Kafka port: the admin interface has a port of its own")
+		return badFrame("http", "HTTP request on the Kafka port: use admin.listen for the admin API")
 	case n < 8:
 		return badFrame("frame", "frame of %d bytes is shorter than a request header", n)
 	}

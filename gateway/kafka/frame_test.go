@@ -378,7 +378,7 @@ func TestSkipTags(t *testing.T) {
 }
 
 func TestQuietSaysHowManyItHeldBack(t *testing.T) {
-	var q quieter
+	var q logLimiter
 	at := time.Unix(1000, 0)
 	var got []string
 	for _, s := range []int{0, 1, 9, 10, 11, 30} {

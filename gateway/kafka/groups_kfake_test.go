@@ -89,7 +89,7 @@ func (s *side) sync() string {
 	return out
 }
 
-// ask sends a request about a member who may not be who it says, and tells the answer.
+// ask sends a request about a member who may not be who it says, and tells the response.
 func (s *side) probe(c *client, what, who int, generation int32) string {
 	id, is := "somebody", int32(1)
 	if who < len(s.members) {

@@ -13,8 +13,8 @@ const (
 	keyAPIVersions int16 = 18
 )
 
-// decode turns a frame into a request. ApiVersions of a version that nobody
-// knows stays undecoded, for its answer does not depend on it (KIP-511).
+// decode parses a frame. An unknown version of ApiVersions is not decoded, because the response
+// does not depend on it (KIP-511).
 func (t table) decode(f frame) (kmsg.Request, error) {
 	req := kmsg.RequestForKey(f.key)
 	if !t.serves(f.key, f.version) {
@@ -26,10 +26,10 @@ func (t table) decode(f frame) (kmsg.Request, error) {
 		body, ok = skipTags(body)
 	}
 	if !ok {
-		return nil, badFrame("header", "%s request with a broken header", apiName(f.key))
+		return nil, badFrame("header", "%s request has a malformed header", apiName(f.key))
 	}
 	if err := req.ReadFrom(body); err != nil {
-		return nil, badFrame("request", "%s version %d request that does not decode: %v", apiName(f.key), f.version, err)
+		return nil, badFrame("request", "malformed %s version %d request: %v", apiName(f.key), f.version, err)
 	}
 	return req, nil
 }

@@ -5,20 +5,17 @@ import (
 	"time"
 )
 
-// Intake: memory for large requests on their way in. A request pays as its buffer grows,
-// which is with what has arrived of it. Requests that are here in part must not wait for
-// each other's memory for ever, so there are two rooms. The open one is taken step by
-// step, and never waited for. Whoever finds it full takes the rest of what it will ever
-// need from the other one, at once, and then waits for nobody; but others may wait for
-// it, so it has to get on.
+// Intake: a large request reserves memory as its bytes arrive. Two budgets keep partial requests
+// from deadlocking. The open budget is taken incrementally and never waited for. When it is full, a
+// request reserves its whole remainder from the second budget, and must then arrive by a deadline.
 
-// intake is that memory.
-type intake struct{ open, rest *room }
+// intake is the memory for incoming requests.
+type intake struct{ open, rest *budget }
 
 // newIntake shares out n bytes, of which the largest request takes most.
 func newIntake(n, most int) *intake {
 	rest := max(most, n/4*3)
-	return &intake{newRoom(n - rest), newRoomFor(rest, max(rest-most, rest/4))} // beside the slow ones the largest has room
+	return &intake{newBudget(n - rest), newBudgetFor(rest, max(rest-most, rest/4))} // beside the slow ones the largest has room
 }
 
 // charge is what one request has taken.
@@ -28,11 +25,11 @@ type charge struct {
 	end  time.Time // when what was taken of the rest must be here; zero: nothing was
 }
 
-// hold is a part of a room.
+// hold is a reservation in a budget.
 type hold struct {
-	room *room
-	n    int64
-	slow bool // of the half for slow peers
+	budget *budget
+	n      int64
+	slow   bool // of the half for slow peers
 }
 
 // grow has a request that will take whole bytes in the end hold size of them. It waits
@@ -55,7 +52,7 @@ func (i *intake) grow(ctx context.Context, c *charge, size, whole int, slow bool
 		return err
 	}
 	c.add(hold{i.rest, more, slow})
-	c.end = time.Now().Add(time.Duration(float64(more) / brisk * float64(time.Second)))
+	c.end = time.Now().Add(time.Duration(float64(more) / fastRate * float64(time.Second)))
 	return nil
 }
 
@@ -72,7 +69,7 @@ func (c *charge) left(most time.Duration) time.Duration {
 // free gives everything back.
 func (c *charge) free() {
 	for _, h := range c.held {
-		h.room.free(h.n, h.slow)
+		h.budget.free(h.n, h.slow)
 	}
 	c.held = nil
 }

@@ -7,8 +7,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/groups"
 )
 
-// Limits bound what peers can make the server do. Zero values stand for the
-// defaults.
+// Limits bounds the resources that clients can use. Zero values select the defaults.
 type Limits struct {
 	MaxRequestBytes       int // of a Produce; Kafka's socket.request.max.bytes; default 100 MiB
 	MaxControlBytes       int // of any other request; default 8 MiB
@@ -16,7 +15,7 @@ type Limits struct {
 	InFlightRequestBytes  int // of requests larger than 64 KiB that are read or handled; default 256 MiB
 	InFlightResponseBytes int // of records read for responses; default 256 MiB
 	FetchMaxBytes         int // of a Fetch response; Kafka's fetch.max.bytes; default 55 MiB
-	ReplicaMaxBytes       int // of records in an answer to another node; Kafka's replica.fetch.response.max.bytes; default 10 MiB
+	ReplicaMaxBytes       int // of records in a response to another node; Kafka's replica.fetch.response.max.bytes; default 10 MiB
 	MaxFetchWait          time.Duration
 	FetchSessions         int // Kafka's max.incremental.fetch.session.cache.slots; default 1,000
 	FetchSessionIdle      time.Duration
@@ -76,14 +75,14 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// valid returns nil if the limits, filled in, can be kept together.
+// valid checks that the limits are consistent.
 func (l Limits) valid() error {
 	switch {
 	case l.MaxRequestBytes < 0 || l.MaxControlBytes < 0 || l.MaxPartitions < 0 || l.FetchMaxBytes < 0 || l.ReplicaMaxBytes < 0 || l.FetchSessions < 0 ||
 		l.OffsetMetadataBytes < 0 || l.MaxConnections < 0 || l.MaxConnectionsPerIP < 0 || l.InFlightResponseBytes < 0:
 		return fmt.Errorf("limits must not be negative: %+v", l)
 	case l.MaxRequestBytes > l.InFlightRequestBytes:
-		return fmt.Errorf("socket.request.max.bytes = %d does not fit into the %d bytes for requests in flight: raise that or lower this",
+		return fmt.Errorf("socket.request.max.bytes = %d exceeds the %d bytes for requests in flight; lower kafka.max_request_bytes or raise kafka.in_flight_request_bytes",
 			l.MaxRequestBytes, l.InFlightRequestBytes)
 	case l.MaxFetchWait < 0 || l.FirstRequestTimeout < 0 || l.SignInTimeout < 0 || l.SessionLifetime < 0 || l.IdleTimeout < 0 || l.FrameTimeout < 0 || l.WriteTimeout < 0:
 		return fmt.Errorf("time limits must not be negative: %+v", l)

@@ -11,18 +11,17 @@ import (
 	"github.com/strandline-io/strandline/gateway/users"
 )
 
-// Listener is an address to listen on and the one that clients are told to come
-// back to (T9).
+// Listener configures a listening address and the address advertised for it.
 type Listener struct {
 	Name           string
 	Address        string // host:port; port 0 takes a free one
 	AdvertisedHost string // "": the host of Address
 	AdvertisedPort int    // 0: the port that is bound
-	Trust          *Trust // not nil: for the other nodes only (peers.go)
+	Trust          *Trust // non-nil for an inter-node listener
 
-	// How clients are secured and known.
-	TLS        *Certificate      // nil: in the clear
-	Mechanisms []users.Mechanism // ways to authenticate; none: anybody may do anything
+	// Encryption and authentication of clients.
+	TLS        *Certificate      // nil for plaintext
+	Mechanisms []users.Mechanism // accepted SASL mechanisms; none disables SASL
 }
 
 // listener is a Listener that is bound.
@@ -35,7 +34,7 @@ type listener struct {
 	keys *certs.Keyring // of tls, for clients
 }
 
-// newListener checks what l says of those who may connect.
+// newListener validates and loads the listener's security settings.
 func newListener(l Listener) (*listener, error) {
 	out := &listener{Listener: l}
 	if l.Trust == nil && l.TLS == nil {
@@ -58,7 +57,7 @@ func newListener(l Listener) (*listener, error) {
 	return out, nil
 }
 
-// bindPort is the Bind of the product.
+// bindPort is the default Bind.
 func bindPort(ctx context.Context, address string) (net.Listener, error) {
 	return new(net.ListenConfig).Listen(ctx, "tcp", address)
 }
@@ -81,8 +80,8 @@ func (l *listener) bind(ctx context.Context, open Bind) error {
 	if err != nil {
 		return fmt.Errorf("kafka listener %s: %w", l.Name, err)
 	}
-	if asked, _, err := net.SplitHostPort(l.Address); err == nil && asked != "" {
-		host = asked
+	if requested, _, err := net.SplitHostPort(l.Address); err == nil && requested != "" {
+		host = requested
 	}
 	bound, err := strconv.Atoi(port)
 	if err != nil {
@@ -91,7 +90,7 @@ func (l *listener) bind(ctx context.Context, open Bind) error {
 	return l.advertise(host, bound)
 }
 
-// advertise settles what clients are told.
+// advertise determines the advertised address.
 func (l *listener) advertise(boundHost string, boundPort int) error {
 	l.host, l.port = l.AdvertisedHost, int32(l.AdvertisedPort)
 	if l.port == 0 {

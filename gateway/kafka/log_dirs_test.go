@@ -39,7 +39,7 @@ func TestDescribeLogDirs(t *testing.T) {
 	}
 }
 
-// TestDescribeLogDirsShowsTheBucket as if it were a folder.
+// TestDescribeLogDirsShowsTheBucket as if it were a directory.
 func TestDescribeLogDirsShowsTheBucket(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

@@ -24,32 +24,32 @@ type metrics struct {
 func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "strandline_requests_total", Help: "Kafka requests answered, by API and by the first error in the answer.",
+			Name: "strandline_requests_total", Help: "Completed Kafka requests, by API and first error in the response.",
 		}, []string{"api", "error"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "strandline_request_duration_seconds", Help: "From the last byte of a Kafka request to the first of its response.",
+			Name: "strandline_request_duration_seconds", Help: "Time from the last byte of a Kafka request to the first byte of its response.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2.5, 14),
 		}, []string{"api"}),
 		connections: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "strandline_connections", Help: "Open Kafka connections.",
 		}, []string{"listener"}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "strandline_connections_refused_total", Help: "Kafka connections closed at once, by the limit that they met.",
+			Name: "strandline_connections_refused_total", Help: "Rejected Kafka connections, by the limit reached.",
 		}, []string{"reason"}),
 		protocol: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "strandline_protocol_errors_total", Help: "Kafka connections closed because of what the peer sent.",
+			Name: "strandline_protocol_errors_total", Help: "Kafka connections closed after a protocol error.",
 		}, []string{"reason"}),
 		logins: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "strandline_logins_total", Help: "Logins of Kafka clients by SASL mechanism: ok, refused, or failed because the control plane did not answer.",
+			Name: "strandline_logins_total", Help: "SASL logins by mechanism and result: ok, refused (invalid credentials) or failed (control plane unavailable).",
 		}, []string{"mechanism", "result"}),
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "strandline_certificate_reloads_total", Help: "Certificates that changed while the node ran: ok, or failed, which left the old one in use.",
+			Name: "strandline_certificate_reloads_total", Help: "Certificate reloads by result: ok, or failed (the previous certificate stays in use).",
 		}, []string{"listener", "result"}),
 		expiry: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "strandline_certificate_expiry_timestamp_seconds", Help: "When the certificate of a listener expires, in seconds since 1970.",
+			Name: "strandline_certificate_expiry_timestamp_seconds", Help: "Expiry of the listener's certificate, in Unix seconds.",
 		}, []string{"listener"}),
 		throttled: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "strandline_throttle_seconds_total", Help: "For how long connections were not read because their requests failed again and again.",
+			Name: "strandline_throttle_seconds_total", Help: "Time for which connections were throttled after repeated errors.",
 		}),
 		sent: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "strandline_network_sent_bytes_total", Help: "Bytes of Kafka responses sent.",

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// place is a node where clients reach it.
+// place is a node's client address.
 type place struct {
 	id   tiers.NodeID
 	host string
@@ -17,9 +17,8 @@ type place struct {
 	rack *string
 }
 
-// places are the nodes that clients can go to, as seen from a listener: of this node
-// its own address, of the others the one that they have announced. A node without one
-// is away.
+// places lists the online nodes as seen from a listener: this node with the listener's address, the
+// others with their announced addresses.
 type places []place
 
 func (s *Server) places(l *listener) places {
@@ -48,7 +47,7 @@ func placeOf(n control.NodeInfo) (place, bool) {
 	return place{n.ID, host, int32(port), rackOf(n.Rack)}, err == nil && host != ""
 }
 
-// find returns where a node is, nil if it is away.
+// find returns where a node is, nil if it is offline.
 func (ps places) find(id tiers.NodeID) *place {
 	for i := range ps {
 		if ps[i].id == id {
@@ -63,7 +62,7 @@ func (ps places) without(id tiers.NodeID) places {
 	return slices.DeleteFunc(slices.Clone(ps), func(p place) bool { return p.id == id })
 }
 
-// have are those of nodes that are there, lack those that are away.
+// have are those of nodes that are there, lack those that are offline.
 func (ps places) have(nodes []tiers.NodeID) []tiers.NodeID {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n tiers.NodeID) bool { return ps.find(n) == nil })
 }
@@ -81,18 +80,16 @@ func numbers(nodes []tiers.NodeID) []int32 {
 	return out
 }
 
-// pointers tell clients that came to the wrong node, or with an old epoch, who leads
-// (KIP-951), and gather the nodes that they name, each once.
-type pointers struct {
+// leaderHints collects leader hints for clients that used the wrong node or an old epoch (KIP-951).
+type leaderHints struct {
 	srv   *Server
 	from  *listener
 	all   places // looked up for the first of them
 	named places
 }
 
-// leader is who leads a partition, as this node knows it; ok is false if an answer
-// with this code does not say.
-func (p *pointers) leader(topic string, index int32, code int16) (row control.Partition, ok bool) {
+// leader returns a partition's current leader. ok is false if the error code carries no hint.
+func (p *leaderHints) leader(topic string, index int32, code int16) (row control.Partition, ok bool) {
 	if code != codeNotLeader && code != codeFencedEpoch {
 		return row, false
 	}

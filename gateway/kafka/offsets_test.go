@@ -144,7 +144,7 @@ func TestListOffsets(t *testing.T) {
 	if got := listTimeout(&kmsg.ListOffsetsRequest{Version: 10, TimeoutMillis: 2000}); got != 2*time.Second {
 		t.Errorf("v10 timeout of 2 s: %v", got)
 	}
-	if got := listTimeout(&kmsg.ListOffsetsRequest{Version: 9, TimeoutMillis: 2000}); got != usualList {
+	if got := listTimeout(&kmsg.ListOffsetsRequest{Version: 9, TimeoutMillis: 2000}); got != defaultListTimeout {
 		t.Errorf("v9: %v", got)
 	}
 }
@@ -174,9 +174,9 @@ func TestOffsetsOfASimpleGroup(t *testing.T) {
 	for v := int16(0); v <= 10; v++ {
 		commit := commitRequest(v, commitPart(0, int64(100+v), 4, "m"), commitPart(7, 1, 0, ""))
 		commit.Topics[0].TopicID = topic.ID
-		answer := ask[*kmsg.OffsetCommitResponse](c, commit).Topics[0]
-		if codes := answer.Partitions; codes[0].ErrorCode != 0 || codes[1].ErrorCode != 3 || v >= 10 && answer.TopicID != topic.ID {
-			t.Errorf("commit v%d: %+v", v, answer)
+		response := ask[*kmsg.OffsetCommitResponse](c, commit).Topics[0]
+		if codes := response.Partitions; codes[0].ErrorCode != 0 || codes[1].ErrorCode != 3 || v >= 10 && response.TopicID != topic.ID {
+			t.Errorf("commit v%d: %+v", v, response)
 		}
 		epoch := int32(-1)
 		if v >= 6 {
@@ -308,7 +308,7 @@ func TestOffsetFetchOfEverything(t *testing.T) {
 	}
 }
 
-// TestRow19Commits that are refused store nothing.
+// TestRow19Commits that are rejected store nothing.
 func TestRow19Commits(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

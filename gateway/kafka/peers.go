@@ -10,37 +10,34 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Trust is how the nodes of a cluster know each other: by a secret that all of them
-// have, or by certificates. A listener with a Trust is for nodes only: a connection
-// proves itself first, and nothing else is answered before. Then it may follow the
-// partitions that this node leads, and nothing more.
+// Trust configures how nodes authenticate each other: with a shared secret or with certificates. A
+// listener with a Trust accepts only authenticated nodes and serves only replication.
 //
-// The secret shows who is there when a connection begins. It neither hides what
-// follows nor keeps somebody in between from changing it: where others reach the
-// network between the nodes, use certificates.
+// The secret authenticates the start of a connection, but provides neither encryption nor
+// integrity. Use certificates on an untrusted network.
 type Trust struct {
-	Cluster string       // its id
-	Node    tiers.NodeID // this one
+	Cluster string       // cluster ID
+	Node    tiers.NodeID // this node's ID
 
-	Secret []byte // of 32 bytes at least, and random
+	Secret []byte // at least 32 random bytes
 
-	// Certificate is this node's, under the name of NodeName. Authority signs the
-	// nodes of this cluster and nobody else.
+	// Certificate must be issued for this node's NodeName. Authority must sign only this cluster's
+	// nodes.
 	Certificate *tls.Certificate
 	Authority   *x509.CertPool
 }
 
-// leastSecret is how long a secret must be, so that nobody guesses it from a proof.
-const leastSecret = 32
+// minSecretBytes keeps the secret from being guessed from a proof.
+const minSecretBytes = 32
 
 func (t *Trust) valid() error {
 	switch {
-	case t.Certificate == nil && len(t.Secret) < leastSecret:
-		return fmt.Errorf("a listener for nodes needs a certificate, or a secret of at least %d random bytes: this one has %d", leastSecret, len(t.Secret))
+	case t.Certificate == nil && len(t.Secret) < minSecretBytes:
+		return fmt.Errorf("an inter-node listener needs a certificate or a secret of at least %d random bytes; the secret has %d", minSecretBytes, len(t.Secret))
 	case t.Certificate != nil && len(t.Secret) > 0:
-		return fmt.Errorf("nodes know each other by certificates or by a secret: leave one of them out")
+		return fmt.Errorf("configure either a node certificate or a secret, not both")
 	case t.Certificate != nil && t.Authority == nil:
-		return fmt.Errorf("a certificate without an authority: nobody could be checked")
+		return fmt.Errorf("a node certificate requires a certificate authority to verify peers")
 	}
 	return nil
 }
@@ -53,7 +50,7 @@ const (
 // NodeName is the DNS name in a node's certificate.
 func NodeName(n tiers.NodeID) string { return namePrefix + strconv.Itoa(int(n)) + nameSuffix }
 
-// certified is the node that a certificate is of. It must name one.
+// certified returns the one node that a certificate names.
 func certified(c *x509.Certificate) (tiers.NodeID, error) {
 	found := tiers.NodeID(-1)
 	for _, name := range c.DNSNames {
@@ -64,12 +61,12 @@ func certified(c *x509.Certificate) (tiers.NodeID, error) {
 		digits, ok = strings.CutPrefix(digits, namePrefix)
 		n, err := strconv.ParseUint(digits, 10, 31)
 		if !ok || err != nil || found >= 0 || NodeName(tiers.NodeID(n)) != name {
-			return -1, fmt.Errorf("certificate for %v: it must have one name like %s", c.DNSNames, NodeName(1))
+			return -1, fmt.Errorf("certificate for %v must have exactly one name of the form %s", c.DNSNames, NodeName(1))
 		}
 		found = tiers.NodeID(n)
 	}
 	if found < 0 {
-		return -1, fmt.Errorf("certificate for %v: it is no node's, whose name is like %s", c.DNSNames, NodeName(1))
+		return -1, fmt.Errorf("certificate for %v has no node name of the form %s", c.DNSNames, NodeName(1))
 	}
 	return found, nil
 }

@@ -16,8 +16,8 @@ const (
 	keySASLHandshake    int16 = 17
 	keySASLAuthenticate int16 = 36
 
-	// mostProof is the largest request that somebody unknown may send.
-	mostProof = 1 << 10
+	// maxProofBytes is the largest request accepted before authentication.
+	maxProofBytes = 1 << 10
 )
 
 // proofAPIs are those of the handshake, peerAPIs what a node may ask for after it.
@@ -39,7 +39,7 @@ func (c *conn) admitPeer() bool {
 		return false
 	default:
 		c.srv.metrics.protocol.WithLabelValues("peer").Inc()
-		c.srv.warn("peer", "closed a connection that has not shown to be a node's", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "error", err)
+		c.srv.warn("peer", "peer authentication failed", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "err", err)
 		return false
 	}
 	c.reader.apis, c.reader.most = peerAPIs(), c.srv.lim.MaxControlBytes
@@ -47,8 +47,7 @@ func (c *conn) admitPeer() bool {
 	return true
 }
 
-// meet makes c the connection of a node. An earlier one is of a process that is gone,
-// or that has given up on it: what it waits for is nobody's any more.
+// meet registers c as a node's connection and closes the previous one, which is stale.
 func (s *Server) meet(c *conn, node tiers.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,7 +68,7 @@ func (c *conn) identify() (tiers.NodeID, error) {
 		}
 		return certified(secured.ConnectionState().PeerCertificates[0])
 	}
-	c.reader.apis, c.reader.most = proofAPIs(), mostProof
+	c.reader.apis, c.reader.most = proofAPIs(), maxProofBytes
 	return c.challenge()
 }
 
@@ -79,9 +78,9 @@ func (c *conn) challenge() (tiers.NodeID, error) {
 	offer := kmsg.NewPtrSASLHandshakeResponse()
 	offer.SupportedMechanisms = []string{proofMechanism}
 	err := c.hear(keySASLHandshake, func(r kmsg.Request) (kmsg.Response, error) {
-		if asked, _ := r.(*kmsg.SASLHandshakeRequest); asked.Mechanism != proofMechanism {
+		if requested, _ := r.(*kmsg.SASLHandshakeRequest); requested.Mechanism != proofMechanism {
 			offer.ErrorCode = codeUnsupportedMechanism
-			return offer, errors.New("it wants another mechanism: " + asked.Mechanism)
+			return offer, errors.New("unsupported mechanism: " + requested.Mechanism)
 		}
 		return offer, nil
 	})
@@ -89,24 +88,24 @@ func (c *conn) challenge() (tiers.NodeID, error) {
 		return 0, err
 	}
 	var g greeting
-	answer := newNonce()
+	response := newNonce()
 	if err := c.hear(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
 		var ok bool
 		if g, ok = decodeGreeting(said(r)); !ok {
-			return refuseProof("the greeting is none of this version")
+			return rejectProof("unsupported greeting format")
 		}
-		if why := trust.refuses(g); why != "" {
-			return refuseProof(why)
+		if why := trust.rejects(g); why != "" {
+			return rejectProof(why)
 		}
-		return saying(answer[:]), nil
+		return saying(response[:]), nil
 	}); err != nil {
 		return 0, err
 	}
 	err = c.hear(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
-		if !trust.holds(said(r), caller, g, answer) {
-			return refuseProof("the secrets of the two nodes differ")
+		if !trust.holds(said(r), caller, g, response) {
+			return rejectProof("the secrets of the two nodes differ")
 		}
-		return saying(trust.proof(callee, g, answer)), nil
+		return saying(trust.proof(callee, g, response)), nil
 	})
 	return g.from, err
 }
@@ -120,7 +119,7 @@ func (c *conn) hear(key int16, say func(kmsg.Request) (kmsg.Response, error)) er
 	}
 	defer c.srv.release(f)
 	if f.key != key {
-		return badFrame("peer", "%s where %s must come", apiName(f.key), apiName(key))
+		return badFrame("peer", "received %s, expected %s", apiName(f.key), apiName(key))
 	}
 	req, err := c.reader.apis.decode(f)
 	if err != nil {
@@ -128,12 +127,12 @@ func (c *conn) hear(key int16, say func(kmsg.Request) (kmsg.Response, error)) er
 	}
 	resp, refused := say(req)
 	resp.SetVersion(f.version)
-	return errors.Join(refused, c.write(f, answer{resp: resp}))
+	return errors.Join(refused, c.write(f, response{resp: resp}))
 }
 
 func said(r kmsg.Request) []byte {
-	asked, _ := r.(*kmsg.SASLAuthenticateRequest)
-	return asked.SASLAuthBytes
+	requested, _ := r.(*kmsg.SASLAuthenticateRequest)
+	return requested.SASLAuthBytes
 }
 
 func saying(b []byte) *kmsg.SASLAuthenticateResponse {
@@ -142,7 +141,7 @@ func saying(b []byte) *kmsg.SASLAuthenticateResponse {
 	return resp
 }
 
-func refuseProof(why string) (kmsg.Response, error) {
+func rejectProof(why string) (kmsg.Response, error) {
 	resp := saying([]byte{})
 	resp.ErrorCode, resp.ErrorMessage = codeAuthenticationFailed, &why
 	return resp, errors.New(why)

@@ -18,11 +18,11 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Dialer connects this node to the listeners that others have for nodes.
+// Dialer connects to the inter-node listeners of other nodes.
 type Dialer struct {
 	Trust    *Trust
-	Epoch    int64 // of this node's session: replicas are in sync in one life only (KIP-903)
-	MaxBytes int   // of the records in one answer; 0: 10 MiB, as replica.fetch.response.max.bytes
+	Epoch    int64 // epoch of this node's session, to which ISR membership is tied (KIP-903)
+	MaxBytes int   // of the records in one response; 0: 10 MiB, as replica.fetch.response.max.bytes
 	// Dial connects; nil: TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
@@ -33,8 +33,8 @@ const (
 	keepIn = 16 << 20
 )
 
-// Connect returns a connection to a node on which each side has shown who it is. It
-// ends with ctx.
+// Connect returns a mutually authenticated connection to a node. The connection closes when ctx
+// ends.
 func (d Dialer) Connect(ctx context.Context, n control.NodeInfo) (replica.Leader, error) {
 	const op = "connect to node"
 	p := &peer{d: d, to: n.ID, place: fmt.Sprintf("%d at %s", n.ID, n.Peer)}
@@ -45,7 +45,7 @@ func (d Dialer) Connect(ctx context.Context, n control.NodeInfo) (replica.Leader
 		return nil, tiers.E(tiers.InvalidConfig, op, p.place, "%w", err)
 	}
 	if n.Peer == "" {
-		return nil, tiers.E(tiers.NotLeader, op, p.place, "it has not said where other nodes reach it")
+		return nil, tiers.E(tiers.NotLeader, op, p.place, "the node has not announced an inter-node address")
 	}
 	dial := d.Dial
 	if dial == nil {
@@ -80,7 +80,7 @@ type peer struct {
 	stop  func() bool // keeps the context from closing it
 	corr  int32
 	out   []byte // the last request
-	in    []byte // the last answer; what was decoded of it is part of it
+	in    []byte // the last response; what was decoded of it is part of it
 }
 
 func (p *peer) Close() error {
@@ -99,59 +99,59 @@ func (p *peer) prove(ctx context.Context) error {
 	}
 	ask := kmsg.NewPtrSASLHandshakeRequest()
 	ask.Version, ask.Mechanism = 1, proofMechanism
-	offer, err := askPeer[*kmsg.SASLHandshakeResponse](ctx, p, ask)
+	offer, err := callPeer[*kmsg.SASLHandshakeResponse](ctx, p, ask)
 	if err != nil {
 		return err
 	}
 	if offer.ErrorCode != codeNone {
-		return fmt.Errorf("it proves itself by %v, this node by %s", offer.SupportedMechanisms, proofMechanism)
+		return fmt.Errorf("the peer offers %v, but this node uses %s", offer.SupportedMechanisms, proofMechanism)
 	}
 	g := greeting{from: trust.Node, to: p.to, nonce: newNonce(), cluster: trust.Cluster}
 	said, err := p.say(ctx, g.encode())
 	if err != nil {
 		return err
 	}
-	var answer nonce
-	if copy(answer[:], said) != len(answer) || len(said) != len(answer) {
-		return errors.New("its nonce is none")
+	var response nonce
+	if copy(response[:], said) != len(response) || len(said) != len(response) {
+		return errors.New("the peer sent an invalid nonce")
 	}
-	said, err = p.say(ctx, trust.proof(caller, g, answer))
+	said, err = p.say(ctx, trust.proof(caller, g, response))
 	if err != nil {
 		return err
 	}
-	if !trust.holds(said, callee, g, answer) {
-		return errors.New("it has not shown that it knows the secret: it is no node of this cluster")
+	if !trust.holds(said, callee, g, response) {
+		return errors.New("the peer failed to prove that it knows the cluster secret")
 	}
 	return nil
 }
 
-// say sends one message of the proof and returns the answer.
+// say sends one message of the proof and returns the response.
 func (p *peer) say(ctx context.Context, b []byte) ([]byte, error) {
 	req := kmsg.NewPtrSASLAuthenticateRequest()
 	req.Version, req.SASLAuthBytes = 2, b
-	resp, err := askPeer[*kmsg.SASLAuthenticateResponse](ctx, p, req)
+	resp, err := callPeer[*kmsg.SASLAuthenticateResponse](ctx, p, req)
 	switch {
 	case err != nil:
 		return nil, err
 	case resp.ErrorCode != codeNone && resp.ErrorMessage != nil:
-		return nil, fmt.Errorf("it refuses this node: %s", *resp.ErrorMessage)
+		return nil, fmt.Errorf("the peer rejected this node: %s", *resp.ErrorMessage)
 	case resp.ErrorCode != codeNone:
-		return nil, fmt.Errorf("it refuses this node: %w", kerr.ErrorForCode(resp.ErrorCode))
+		return nil, fmt.Errorf("the peer rejected this node: %w", kerr.ErrorForCode(resp.ErrorCode))
 	}
 	return resp.SASLAuthBytes, nil
 }
 
-// askPeer sends a request of the proof and decodes the answer.
-func askPeer[R kmsg.Response](ctx context.Context, p *peer, req kmsg.Request) (resp R, err error) {
+// callPeer sends a request of the proof and decodes the response.
+func callPeer[R kmsg.Response](ctx context.Context, p *peer, req kmsg.Request) (resp R, err error) {
 	resp, _ = req.ResponseKind().(R)
-	body, err := p.call(ctx, req, mostProof)
+	body, err := p.call(ctx, req, maxProofBytes)
 	if err == nil {
 		err = resp.ReadFrom(body)
 	}
 	return resp, err
 }
 
-// call sends a request and returns the body of the answer, of at most most bytes. It
+// call sends a request and returns the body of the response, of at most most bytes. It
 // is the caller's until the next call.
 func (p *peer) call(ctx context.Context, req kmsg.Request, most int) ([]byte, error) {
 	deadline, _ := ctx.Deadline() // zero: none
@@ -169,13 +169,13 @@ func (p *peer) call(ctx context.Context, req kmsg.Request, most int) ([]byte, er
 		return nil, err
 	}
 	if len(body) < 4 || int32(binary.BigEndian.Uint32(body)) != p.corr {
-		return nil, errors.New("the answer is to another request")
+		return nil, errors.New("response has the wrong correlation ID")
 	}
 	body = body[4:]
 	if req.IsFlexible() {
 		var ok bool
 		if body, ok = skipTags(body); !ok {
-			return nil, errors.New("the answer has a broken header")
+			return nil, errors.New("response has a malformed header")
 		}
 	}
 	return body, nil
@@ -204,7 +204,7 @@ func (p *peer) read(most int) ([]byte, error) {
 	}
 	n := int(binary.BigEndian.Uint32(size[:]))
 	if n > most {
-		return nil, fmt.Errorf("an answer of %d bytes, at most %d were asked for", n, most)
+		return nil, fmt.Errorf("response of %d bytes exceeds the limit of %d", n, most)
 	}
 	if first := min(n, frameStep); cap(p.in) < first || cap(p.in) > keepIn {
 		p.in = make([]byte, first)

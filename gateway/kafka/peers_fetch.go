@@ -11,7 +11,7 @@ import (
 )
 
 // Fetch between nodes: v17 of the same API, with three differences
-// (docs/format/peers.md). Partitions that have nothing new are left out of an answer,
+// (docs/format/peers.md). Partitions that have nothing new are left out of a response,
 // as from a session, which there is none of: a request says all that the replica
 // knows. Error 1 and 109 come with where the leader's log is instead, in a tagged
 // field of ours. And it is answered on a listener for nodes only, to the node that
@@ -20,14 +20,14 @@ import (
 // peerFetch is the version that nodes speak.
 const peerFetch int16 = 17
 
-func (s *Server) follow(c *call) answer {
+func (s *Server) follow(c *call) response {
 	req, _ := c.req.(*kmsg.FetchRequest)
 	from := partition.Member{Node: tiers.NodeID(req.ReplicaState.ID), Epoch: req.ReplicaState.Epoch}
 	if from.Node != c.conn.peer {
-		s.warn("replica", "refused a fetch of a node that claims to be another one", "peer", c.conn.nc.RemoteAddr().String(), "is", c.conn.peer, "claims", from.Node)
-		return refuseFetch(req.Version, nil, codeClusterAuthorization)
+		s.warn("replica", "replica fetch rejected: its replica ID is not the authenticated node", "peer", c.conn.nc.RemoteAddr().String(), "node", c.conn.peer, "replica_id", from.Node)
+		return rejectFetch(req.Version, nil, codeClusterAuthorization)
 	}
-	ctx, cancel := c.patient()
+	ctx, cancel := c.waitContext()
 	defer cancel()
 	var held []buffer
 	r := replica.Request{
@@ -37,12 +37,12 @@ func (s *Server) follow(c *call) answer {
 			return held[len(held)-1].bytes()
 		},
 	}
-	var told []*pull
+	var reported []*pull
 	code := codeNone
 	for i, a := range s.dir.Follow(ctx, r) {
 		if a.News(r.Fetches[i]) {
-			told = append(told, pullOf(r.Fetches[i], a))
-			code = worst(code, codeOf(a.Err))
+			reported = append(reported, pullOf(r.Fetches[i], a))
+			code = firstError(code, codeOf(a.Err))
 		}
 	}
 	free := func() {
@@ -50,7 +50,7 @@ func (s *Server) follow(c *call) answer {
 			s.buffers.put(b)
 		}
 	}
-	return answer{fetch: &fetchAnswer{version: req.Version, topics: byTopic(told), freed: free}, code: code}
+	return response{fetch: &fetchResponse{version: req.Version, topics: byTopic(reported), freed: free}, code: code}
 }
 
 // fetches is what a request asks for.
@@ -73,7 +73,7 @@ func fetches(req *kmsg.FetchRequest) []replica.Fetch {
 	return out
 }
 
-// pullOf is an answer in the words of the encoder.
+// pullOf is a response in the words of the encoder.
 func pullOf(f replica.Fetch, a replica.Answer) *pull {
 	p := &pull{want: wanted{id: f.Partition.Topic, index: f.Partition.Index}, code: codeOf(a.Err), beyond: a.Beyond, diverging: a.Diverging}
 	if a.Err == nil {

@@ -18,14 +18,13 @@ import (
 
 var _ replica.Leader = (*peer)(nil)
 
-// Fetch asks for all partitions at once. The answer may be larger than what was asked
-// for by one batch, which is as large as the leader has let in.
+// Fetch requests all partitions at once. The response may exceed the size limit by one batch.
 func (p *peer) Fetch(ctx context.Context, fs []replica.Fetch, wait time.Duration) ([]replica.Answer, error) {
 	body, err := p.call(ctx, p.request(fs, wait), math.MaxInt32)
 	if err != nil {
 		return nil, tiers.E(tiers.TimedOut, "fetch from node", p.place, "%w", err)
 	}
-	out, err := decodeAnswers(body, fs)
+	out, err := decodeResponses(body, fs)
 	if err != nil {
 		return nil, tiers.E(tiers.Other, "fetch from node", p.place, "%w", err)
 	}
@@ -56,16 +55,16 @@ func (p *peer) request(fs []replica.Fetch, wait time.Duration) *kmsg.FetchReques
 	return req
 }
 
-// decodeAnswers brings the answers into the order of the questions. A partition that
+// decodeResponses brings the responses into the order of the questions. A partition that
 // is left out has nothing new. Records stay where they are in body.
-func decodeAnswers(body []byte, fs []replica.Fetch) ([]replica.Answer, error) {
+func decodeResponses(body []byte, fs []replica.Fetch) ([]replica.Answer, error) {
 	resp := kmsg.NewPtrFetchResponse()
 	resp.Version = peerFetch
 	if err := resp.ReadFrom(body); err != nil {
-		return nil, fmt.Errorf("the answer does not decode: %w", err)
+		return nil, fmt.Errorf("malformed response: %w", err)
 	}
 	if resp.ErrorCode != codeNone {
-		return nil, fmt.Errorf("it refuses to answer: %w", kerr.ErrorForCode(resp.ErrorCode))
+		return nil, fmt.Errorf("the leader rejected the fetch: %w", kerr.ErrorForCode(resp.ErrorCode))
 	}
 	out := make([]replica.Answer, len(fs))
 	next := 0
@@ -77,7 +76,7 @@ func decodeAnswers(body []byte, fs []replica.Fetch) ([]replica.Answer, error) {
 				out[next] = fs[next].NothingNew()
 			}
 			if next == len(fs) {
-				return nil, fmt.Errorf("an answer for %s that was not asked for, or in another order", id)
+				return nil, fmt.Errorf("response for %s is unrequested or out of order", id)
 			}
 			out[next] = answerOf(&t.Partitions[j], id)
 			next++

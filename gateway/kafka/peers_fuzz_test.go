@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// asked are the questions of the answers that are fuzzed.
-func asked() []replica.Fetch {
+// requested are the questions of the responses that are fuzzed.
+func requested() []replica.Fetch {
 	var fs []replica.Fetch
 	for i := range int32(4) {
 		fs = append(fs, replica.Fetch{Partition: tiers.PartitionID{Topic: tiers.TopicID{byte(1 + i/2)}, Index: i % 2}, At: partition.Position{HighWatermark: 3, LogStart: 1}})
@@ -23,18 +23,18 @@ func asked() []replica.Fetch {
 // FuzzAnswers takes any bytes for a leader's answer: there is one for each question or
 // none, and a replica is told nothing that a log cannot be.
 func FuzzAnswers(f *testing.F) {
-	fs := asked()
+	fs := requested()
 	for _, a := range []replica.Answer{
 		{Followed: partition.Followed{Records: []byte("records"), HighWatermark: 4}},
 		{Followed: partition.Followed{Diverging: &partition.EpochEnd{Epoch: 1, End: 2}}},
 		{Err: tiers.E(tiers.OffsetMoved, "", "", ""), Beyond: &partition.Beyond{LocalLogStart: 5, LogEnd: 9, Epoch: 2, EpochEnd: 7}},
 	} {
-		told := &fetchAnswer{version: peerFetch, topics: byTopic([]*pull{pullOf(fs[1], a), pullOf(fs[2], a)})}
-		_, vec, _ := told.encode(nil, nil)
+		reported := &fetchResponse{version: peerFetch, topics: byTopic([]*pull{pullOf(fs[1], a), pullOf(fs[2], a)})}
+		_, vec, _ := reported.encode(nil, nil)
 		f.Add(bytes.Join(vec, nil))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		out, err := decodeAnswers(body, fs)
+		out, err := decodeResponses(body, fs)
 		if err != nil {
 			return
 		}
@@ -52,7 +52,7 @@ func FuzzAnswers(f *testing.F) {
 // FuzzFollow takes any bytes for a replica's fetch.
 func FuzzFollow(f *testing.F) {
 	p := &peer{d: Dialer{Trust: secretOf(2, "s"), Epoch: 7, MaxBytes: 1 << 20}}
-	f.Add(p.request(asked(), 0).AppendTo(nil))
+	f.Add(p.request(requested(), 0).AppendTo(nil))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		req := kmsg.NewPtrFetchRequest()
 		req.Version = peerFetch

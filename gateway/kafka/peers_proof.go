@@ -9,10 +9,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// How two nodes show each other that they have the secret of their cluster, without
-// telling it (docs/format/peers.md). The one that connects goes first: whoever only
-// knocks learns nothing that a secret could be guessed with. Everything here is pure
-// but for the nonces.
+// How nodes prove that they know the cluster secret without revealing it is specified in
+// docs/format/peers.md. The dialing node goes first, so an unauthenticated caller gets nothing to
+// test guesses against.
 
 // proofMechanism is what SaslHandshake calls it.
 const proofMechanism = "STRANDLINE-PEER-1"
@@ -60,30 +59,30 @@ func decodeGreeting(b []byte) (g greeting, ok bool) {
 	return g, g.from >= 0 && g.to >= 0
 }
 
-// refuses returns why t does not talk to who greets so, "" if it does.
-func (t *Trust) refuses(g greeting) string {
+// rejects returns the reason to reject a greeting, or "".
+func (t *Trust) rejects(g greeting) string {
 	switch {
 	case g.cluster != t.Cluster:
 		return "this node belongs to another cluster"
 	case g.to != t.Node:
-		return "this is another node than the one that was called"
+		return "this node is not the one that was dialed"
 	case g.from == t.Node:
-		return "this node has the same id as the one that calls"
+		return "both nodes have the same id"
 	}
 	return ""
 }
 
 // proof shows that a side has the secret. It covers who talks to whom and what both
 // have drawn, and so is worth nothing on another connection.
-func (t *Trust) proof(side string, g greeting, answer nonce) []byte {
+func (t *Trust) proof(side string, g greeting, response nonce) []byte {
 	mac := hmac.New(sha256.New, t.Secret)
 	mac.Write([]byte(side))
-	mac.Write(answer[:])
+	mac.Write(response[:])
 	mac.Write(g.encode())
 	return mac.Sum(nil)
 }
 
 // holds compares in constant time.
-func (t *Trust) holds(proof []byte, side string, g greeting, answer nonce) bool {
-	return hmac.Equal(proof, t.proof(side, g, answer))
+func (t *Trust) holds(proof []byte, side string, g greeting, response nonce) bool {
+	return hmac.Equal(proof, t.proof(side, g, response))
 }

@@ -31,7 +31,7 @@ const testCluster = "strandline-test-clustr"
 
 // secretOf is a node's trust; nodes of the same word trust each other.
 func secretOf(node tiers.NodeID, word string) *Trust {
-	return &Trust{Cluster: testCluster, Node: node, Secret: bytes.Repeat([]byte(word), leastSecret)}
+	return &Trust{Cluster: testCluster, Node: node, Secret: bytes.Repeat([]byte(word), minSecretBytes)}
 }
 
 // peerRig is node 1 with a listener for nodes.
@@ -139,7 +139,7 @@ func TestStrangersAreRefused(t *testing.T) {
 	}{
 		"another secret":    {secretOf(2, "x"), 1, "the secrets of the two nodes differ"},
 		"another cluster":   {elsewhere, 1, "another cluster"},
-		"another node":      {secretOf(2, "s"), 3, "another node than the one that was called"},
+		"another node":      {secretOf(2, "s"), 3, "not the one that was dialed"},
 		"the same node":     {secretOf(1, "s"), 1, "the same id"},
 		"too short to keep": {&Trust{Secret: []byte("short")}, 1, "at least 32 random bytes"},
 	} {
@@ -223,7 +223,7 @@ func TestCalleeProvesItselfToo(t *testing.T) {
 			}
 			return c
 		})
-		if err == nil || !strings.Contains(err.Error(), "it is no node of this cluster") {
+		if err == nil || !strings.Contains(err.Error(), "failed to prove that it knows the cluster secret") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -232,16 +232,16 @@ func TestCalleeProvesItselfToo(t *testing.T) {
 // TestNothingIsAnsweredBeforeTheProof, and only fetches of the node itself after it.
 func TestNothingIsAnsweredBeforeTheProof(t *testing.T) {
 	r := newPeerRig(t, secretOf(1, "s"))
-	asked := []kmsg.Request{kmsg.NewPtrSASLAuthenticateRequest()}
+	requested := []kmsg.Request{kmsg.NewPtrSASLAuthenticateRequest()}
 	for _, a := range apis() {
 		if a.key == keySASLHandshake {
 			continue // it is how the proof begins
 		}
 		req := kmsg.RequestForKey(a.key)
 		req.SetVersion(a.max)
-		asked = append(asked, req)
+		requested = append(requested, req)
 	}
-	for _, req := range asked {
+	for _, req := range requested {
 		nc, _ := r.dial(nil)(t.Context(), "")
 		c := &client{t: t, nc: nc}
 		c.send(req)
@@ -449,15 +449,15 @@ func TestAnswersOfAnySize(t *testing.T) {
 		"certificates": func(n tiers.NodeID) *Trust { return a.trust(n, NodeName(n)) },
 	} {
 		r := newPeerRig(t, trust(1))
-		var answer atomic.Pointer[[]byte]
+		var response atomic.Pointer[[]byte]
 		r.node.follow = func(context.Context, replica.Request) []replica.Answer {
-			return []replica.Answer{{Followed: partition.Followed{Records: *answer.Load()}}}
+			return []replica.Answer{{Followed: partition.Followed{Records: *response.Load()}}}
 		}
 		l := r.mustConnect(trust(2))
 		for _, size := range []int{1, frameStep + 1, 5 << 20, keepIn + 1, 100, 3 << 20} {
 			records := make([]byte, size)
 			_, _ = rand.Read(records)
-			answer.Store(&records)
+			response.Store(&records)
 			got, err := l.Fetch(t.Context(), make([]replica.Fetch, 1), 0)
 			if err != nil || !bytes.Equal(got[0].Records, records) {
 				t.Fatalf("%s: %d bytes became %d, %v", what, size, len(got[0].Records), err)

@@ -69,7 +69,7 @@ func (p *pipeline) drain() {
 }
 
 // completeAsync takes over a started request and its resources, and responds in its turn.
-func (c *conn) completeAsync(q *call, complete func() answer) {
+func (c *conn) completeAsync(q *call, complete func() response) {
 	owned, header := *q, frame{key: q.frame.key, version: q.version, corr: q.frame.corr, arrived: q.arrived}
 	q.frame, q.pipelineCharge = frame{}, 0
 	previous, done := c.pipeline.push(owned.pipelineCharge)
@@ -78,9 +78,9 @@ func (c *conn) completeAsync(q *call, complete func() answer) {
 		defer close(done)
 		defer c.rest.begin()
 		defer owned.release()
-		ans, keepOpen := answer{hangUp: true}, false
+		ans, keepOpen := response{hangUp: true}, false
 		c.guarded(header, func() { ans = complete() })
-		owned.letGo() // a client that reads slowly must not block other clients' requests
+		owned.releaseFrame() // a client that reads slowly must not block other clients' requests
 		if previous != nil {
 			<-previous
 		}

@@ -19,7 +19,7 @@ func moveDir(dir, topic string, partition int32) *kmsg.AlterReplicaLogDirsReques
 	return r
 }
 
-// TestAlterReplicaLogDirs: there is one folder, and what is here is in it.
+// TestAlterReplicaLogDirs: there is one directory, and what is here is in it.
 func TestAlterReplicaLogDirs(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

@@ -21,7 +21,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Options is what a server is handed.
+// Options configures a Server.
 type Options struct {
 	Broker     *broker.Broker
 	Groups     *groups.Coordinator
@@ -31,7 +31,7 @@ type Options struct {
 	Limits     Limits
 	Log        hclog.Logger
 	Registerer prometheus.Registerer // nil: metrics are kept, but not exposed
-	Bind       Bind                  // nil: ports of this machine
+	Bind       Bind                  // nil listens on TCP
 }
 
 // Bind opens a listener on an address, host:port.
@@ -53,10 +53,10 @@ type Server struct {
 	buffers   buffers
 	requests  *intake             // for requests in flight
 	pipelined *semaphore.Weighted // for Produce requests that overlap earlier ones
-	responses *room               // for records on their way out
+	responses *budget             // for records on their way out
 	waiting   *semaphore.Weighted // of these, what may wait for a bucket
 	sessions  *sessions
-	quiet     quieter
+	quiet     logLimiter
 
 	clients *half
 	nodes   *half
@@ -67,7 +67,7 @@ type Server struct {
 	peers     map[tiers.NodeID]*conn // those that have proven themselves
 }
 
-// New returns a server; Start has it listen.
+// New returns a Server. Call Start to open its listeners.
 func New(o Options) (*Server, error) {
 	return newServer(o, nodeDirectory{o.Broker}, o.Groups)
 }
@@ -83,7 +83,7 @@ func newServer(o Options, d directory, g *groups.Coordinator) (*Server, error) {
 		open:      o.Bind,
 		requests:  newIntake(lim.InFlightRequestBytes, lim.MaxRequestBytes),
 		pipelined: semaphore.NewWeighted(lim.pipelineBytes()),
-		responses: newRoom(lim.InFlightResponseBytes),
+		responses: newBudget(lim.InFlightResponseBytes),
 		waiting:   semaphore.NewWeighted(int64(max(1, lim.InFlightResponseBytes/2))),
 		conns:     map[*conn]struct{}{},
 		peers:     map[tiers.NodeID]*conn{},
@@ -130,8 +130,7 @@ func (s *Server) Start(ctx context.Context) error {
 	return nil
 }
 
-// Addr is the address that a listener is bound to, nil if there is none of that
-// name or it is not bound.
+// Addr returns the bound address of the named listener, or nil if it is unknown or not bound.
 func (s *Server) Addr(name string) net.Addr {
 	for _, l := range s.listeners {
 		if l.Name == name && l.ln != nil {
@@ -141,8 +140,8 @@ func (s *Server) Addr(name string) net.Addr {
 	return nil
 }
 
-// Advertised is the address that a listener tells others, "" if there is none of
-// that name or it is not bound.
+// Advertised returns the advertised address of the named listener, or "" if it is unknown or not
+// bound.
 func (s *Server) Advertised(name string) string {
 	for _, l := range s.listeners {
 		if l.Name == name && l.ln != nil {
@@ -165,7 +164,7 @@ func (s *Server) accept(l *listener) {
 			return
 		default: // most likely out of file descriptors
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-			s.warn("accept", "cannot accept a connection", "listener", l.Name, "error", err, "retry", pause)
+			s.warn("accept", "accept failed", "listener", l.Name, "err", err, "retry", pause)
 			select {
 			case <-time.After(pause):
 			case <-half.draining.Done():
@@ -182,7 +181,7 @@ func (s *Server) admit(nc net.Conn, l *listener) {
 	c := s.newConn(nc, l)
 	if reason := s.enter(c, ip); reason != "" {
 		s.metrics.refused.WithLabelValues(reason).Inc()
-		s.warn(reason, "refused a connection", "peer", nc.RemoteAddr().String(), "listener", l.Name, "reason", reason)
+		s.warn(reason, "connection rejected", "peer", nc.RemoteAddr().String(), "listener", l.Name, "reason", reason)
 		c.hangUp()
 		_ = nc.Close() // It was never used.
 		return
@@ -196,7 +195,7 @@ func (s *Server) admit(nc net.Conn, l *listener) {
 	})
 }
 
-// enter counts a connection in, or says which limit it would break.
+// enter registers a connection, or returns the limit that it would exceed.
 func (s *Server) enter(c *conn, ip string) (reason string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -229,16 +228,15 @@ func (s *Server) leave(c *conn, ip string) {
 	}
 }
 
-// warn logs at most one line per reason and ten seconds, since peers decide how
-// often there is a reason.
+// warn logs at most one line per reason every ten seconds, because clients control the rate.
 func (s *Server) warn(reason, msg string, args ...any) {
 	if skipped, ok := s.quiet.speak(reason, time.Now()); ok {
 		s.log.Warn(msg, append(args, "not_logged", skipped)...)
 	}
 }
 
-// quieter limits log lines. It is safe for concurrent use.
-type quieter struct {
+// logLimiter limits log lines. It is safe for concurrent use.
+type logLimiter struct {
 	mu   sync.Mutex
 	last map[string]time.Time
 	held map[string]int
@@ -246,7 +244,7 @@ type quieter struct {
 
 const quietFor = 10 * time.Second
 
-func (q *quieter) speak(reason string, now time.Time) (skipped int, ok bool) {
+func (q *logLimiter) speak(reason string, now time.Time) (skipped int, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.last == nil {

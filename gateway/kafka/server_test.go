@@ -33,7 +33,7 @@ func counted(tb testing.TB, m prometheus.Metric) float64 {
 	return out.GetCounter().GetValue() + out.GetGauge().GetValue()
 }
 
-// TestT6AnswersComeInOrder: a fetch that waits holds back the answers to what was
+// TestT6AnswersComeInOrder: a fetch that waits holds back the responses to what was
 // sent after it.
 func TestT6AnswersComeInOrder(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -240,7 +240,7 @@ func TestShutdownCutsOffWhatDoesNotEnd(t *testing.T) {
 		r := newRig(t, Limits{})
 		r.node.create(t, "known", 1)
 		r.node.log(t, "known", 0).fill(t, 1, 4<<20)
-		c := r.pipe() // never reads its answer
+		c := r.pipe() // never reads its response
 		req := fetchOf(12, wanted{name: "known", maxBytes: 8 << 20})
 		req.MaxBytes = 8 << 20
 		c.send(req)

@@ -242,11 +242,11 @@ func (ss *sessions) resume(req *kmsg.FetchRequest, parts []wanted, forgotten []w
 			delete(s.parts, k)
 		}
 	}
-	if s.order.Len() == 0 { // nothing is left: the client will have to begin anew
+	if s.order.Len() == 0 { // nothing is left: the client will have to begin again
 		ss.drop(s.id)
 		return scope{}, codeNone
 	}
-	if !ss.grown(s) { // the client begins anew, and gets no session
+	if !ss.grown(s) { // the client begins again, and gets no session
 		return scope{}, codeSessionNotFound
 	}
 	all := make([]wanted, 0, s.order.Len())
@@ -261,7 +261,7 @@ func (ss *sessions) grown(s *session) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	if ss.byID[s.id] != s {
-		return true // dropped meanwhile, and gone after this answer
+		return true // dropped meanwhile, and gone after this response
 	}
 	if ss.count(s, len(s.parts)) {
 		return true
@@ -277,9 +277,8 @@ func nextEpoch(e int32) int32 {
 	return e + 1
 }
 
-// update adds a partition or changes what is asked of it. The name that an id had
-// when the partition was added stays: it is how a topic that was made again is
-// told from one that never was (report 067).
+// update adds or changes a partition. It keeps the name that an ID first resolved to, which
+// distinguishes a recreated topic from an unknown one.
 func (s *session) update(w wanted) {
 	k := w.key()
 	if e := s.parts[k]; e != nil {
@@ -313,7 +312,7 @@ func (sc *scope) finish(all []*pull) []*pull {
 		if e == nil {
 			continue // forgotten by a later request
 		}
-		if entryOf(e).tell(p) || !sc.incremental {
+		if entryOf(e).report(p) || !sc.incremental {
 			out = append(out, p)
 		}
 		if sc.incremental && p.size > 0 {
@@ -323,8 +322,8 @@ func (sc *scope) finish(all []*pull) []*pull {
 	return out
 }
 
-// tell reports whether p is news, and remembers it. An error is news every time.
-func (e *entry) tell(p *pull) bool {
+// report reports whether p changed since the last response, and records it. An error always counts.
+func (e *entry) report(p *pull) bool {
 	if p.code != codeNone {
 		e.highWatermark, e.logStart = tiers.NoOffset, tiers.NoOffset
 		return true

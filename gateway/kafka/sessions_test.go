@@ -20,7 +20,7 @@ func inSession(req *kmsg.FetchRequest, id, epoch int32) *kmsg.FetchRequest {
 	return req
 }
 
-func told(resp *kmsg.FetchResponse) string {
+func reported(resp *kmsg.FetchResponse) string {
 	var out []string
 	for _, rt := range resp.Topics {
 		for _, p := range rt.Partitions {
@@ -41,8 +41,8 @@ func TestFetchSessionIsIncremental(t *testing.T) {
 
 	resp := ask[*kmsg.FetchResponse](c, inSession(fetchOf(12, p(0, 0), p(1, 0), p(2, 0)), 0, 0))
 	id := resp.SessionID
-	if id <= 0 || told(resp) != "[known-0:0:-1 known-1:0:-1 known-2:0:-1]" {
-		t.Fatalf("first: session %d, %s", id, told(resp))
+	if id <= 0 || reported(resp) != "[known-0:0:-1 known-1:0:-1 known-2:0:-1]" {
+		t.Fatalf("first: session %d, %s", id, reported(resp))
 	}
 	check := func(step, want string, epoch int32, change func(*kmsg.FetchRequest), ws ...wanted) {
 		t.Helper()
@@ -51,8 +51,8 @@ func TestFetchSessionIsIncremental(t *testing.T) {
 			change(req)
 		}
 		resp := ask[*kmsg.FetchResponse](c, req)
-		if resp.ErrorCode != 0 || resp.SessionID != id || told(resp) != want {
-			t.Errorf("%s: code %d, session %d, %s, want %s", step, resp.ErrorCode, resp.SessionID, told(resp), want)
+		if resp.ErrorCode != 0 || resp.SessionID != id || reported(resp) != want {
+			t.Errorf("%s: code %d, session %d, %s, want %s", step, resp.ErrorCode, resp.SessionID, reported(resp), want)
 		}
 	}
 	check("nothing new", "[]", 1, nil)
@@ -82,8 +82,8 @@ func TestFetchSessionIsIncremental(t *testing.T) {
 		t.Errorf("from names to ids: code %d, want FETCH_SESSION_TOPIC_ID_ERROR", code)
 	}
 	resp = ask[*kmsg.FetchResponse](c, inSession(fetchOf(12, p(0, 1)), id, -1))
-	if resp.SessionID != 0 || told(resp) != "[known-0:0:-1]" {
-		t.Errorf("final: session %d, %s", resp.SessionID, told(resp))
+	if resp.SessionID != 0 || reported(resp) != "[known-0:0:-1]" {
+		t.Errorf("final: session %d, %s", resp.SessionID, reported(resp))
 	}
 	if code := ask[*kmsg.FetchResponse](c, inSession(fetchOf(12), id, 10)).ErrorCode; code != 70 {
 		t.Errorf("after the end: code %d", code)
@@ -116,7 +116,7 @@ func TestT10_DivergingIsNews(t *testing.T) {
 				t.Errorf("%s: told after %v", how, waited)
 			}
 			if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != partitions {
-				t.Fatalf("%s: told of %s", how, told(resp))
+				t.Fatalf("%s: told of %s", how, reported(resp))
 			}
 			if d := part(resp, 0).DivergingEpoch; d.Epoch != 2 || d.EndOffset != 6 {
 				t.Errorf("%s: told %+v", how, d)

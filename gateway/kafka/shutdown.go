@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// half is what ends together: all that clients have here, or the other nodes.
+// half is a set of connections that shut down together: all clients, or all peers.
 type half struct {
 	stopping atomic.Bool
 	draining context.Context // ends when it is to stop: who waits stops waiting
@@ -37,16 +37,15 @@ func (s *Server) halfOf(l *listener) *half {
 	return s.clients
 }
 
-// Shutdown stops taking connections and requests, has those in flight answered,
-// waiting fetches at once, and closes. If ctx ends first, what is left is cut off and
-// ctx's error is returned. It is safe to call it again.
+// Shutdown stops accepting connections and requests, completes those in flight and closes the
+// connections. Waiting fetches return immediately. If ctx ends first, Shutdown interrupts the rest
+// and returns ctx's error. It may be called again.
 func (s *Server) Shutdown(ctx context.Context) error {
 	return errors.Join(s.end(ctx, s.clients), s.end(ctx, s.nodes))
 }
 
-// Dismiss is Shutdown for clients only. A node that others follow closes its
-// partitions between the two: who waits for all replicas would wait in vain without
-// them, and a leader that nobody reaches takes them for out of sync.
+// Dismiss is Shutdown for client connections only. A leader closes its partitions between the two
+// calls, because acks=all requests need the followers to keep fetching.
 func (s *Server) Dismiss(ctx context.Context) error { return s.end(ctx, s.clients) }
 
 func (s *Server) end(ctx context.Context, half *half) error {
@@ -62,7 +61,7 @@ func (s *Server) end(ctx context.Context, half *half) error {
 	half.cancel()
 	s.cutOff(half)
 	<-done
-	return fmt.Errorf("kafka server: requests were cut off: %w", ctx.Err())
+	return fmt.Errorf("kafka server: requests were interrupted: %w", ctx.Err())
 }
 
 // stop has one end as soon as what is in flight is answered.

@@ -11,37 +11,35 @@ import (
 	"github.com/strandline-io/strandline/gateway/users"
 )
 
-// Sign in: what happens on a listener that wants to know who its clients are, before
-// anything else is served. The reader does not run yet. The exchange is that of
-// 17_sasl_handshake.go and 36_sasl_authenticate.go, which also serve clients that
-// authenticate again later (KIP-368).
+// SASL authentication runs before the reader goroutine starts. It uses the SaslHandshake and
+// SaslAuthenticate handlers, which also serve reauthentication (KIP-368).
 
 const (
-	// mostSignIn is the largest request of a client that nobody knows yet.
-	mostSignIn = 64 << 10
-	// refusalAfter is when a refusal is answered, counted from the request: whoever
-	// tries passwords has to wait, and learns nothing from how long it takes.
-	refusalAfter = time.Second
+	// maxSignInBytes is the largest request accepted before authentication.
+	maxSignInBytes = 64 << 10
+	// rejectionDelay is the fixed time from a request to its rejection. It slows down guessing and hides
+	// timing differences.
+	rejectionDelay = time.Second
 )
 
-// visitor is who a connection belongs to. It is the handler's.
-type visitor struct {
+// authState is the authentication state of a connection. The handler owns it.
+type authState struct {
 	mechanism users.Mechanism
-	login     *users.Login // under way; nil: none
-	who       *users.Who   // nil: nobody has shown who they are
+	login     *users.Login // nil unless a login is in progress
+	who       *users.Who   // nil until authenticated
 	until     time.Time    // zero: as long as the connection
 	raw       bool         // the login began with SaslHandshake v0
 }
 
-// signIn reports whether the client has shown who it is.
+// signIn authenticates the client and reports whether it succeeded.
 func (c *conn) signIn() bool {
 	open := table{}
 	for _, key := range []int16{keyAPIVersions, keySASLHandshake, keySASLAuthenticate} {
 		open[key] = c.srv.apis[key]
 	}
-	c.reader.apis, c.reader.most, c.reader.until = open, mostSignIn, time.Now().Add(c.srv.lim.SignInTimeout)
-	for c.visitor.who == nil {
-		if c.visitor.raw {
+	c.reader.apis, c.reader.most, c.reader.until = open, maxSignInBytes, time.Now().Add(c.srv.lim.SignInTimeout)
+	for c.authState.who == nil {
+		if c.authState.raw {
 			return c.rawTokens() && c.greet()
 		}
 		c.reader.known = false
@@ -57,40 +55,39 @@ func (c *conn) signIn() bool {
 	return c.greet()
 }
 
-// greet opens everything to the client.
+// greet enables all APIs for the connection.
 func (c *conn) greet() bool {
 	c.reader.apis, c.reader.most, c.reader.until = c.srv.apis, c.srv.lim.MaxControlBytes, time.Time{}
 	return true
 }
 
-// rawTokens goes on with a login that began with SaslHandshake v0: a frame is a token and
-// nothing else, and a refusal is a connection that ends.
+// rawTokens continues a login after SaslHandshake v0: frames are bare tokens, and a failure closes
+// the connection.
 func (c *conn) rawTokens() bool {
-	for c.visitor.who == nil {
+	for c.authState.who == nil {
 		said, err := c.reader.token()
 		if err != nil {
 			c.end(err)
 			return false
 		}
-		answer, err := c.step(c.gone, said, time.Now())
+		response, err := c.step(c.gone, said, time.Now())
 		if err != nil {
 			return false
 		}
-		if err := c.send(net.Buffers{append(binary.BigEndian.AppendUint32(nil, uint32(len(answer))), answer...)}); err != nil {
+		if err := c.send(net.Buffers{append(binary.BigEndian.AppendUint32(nil, uint32(len(response))), response...)}); err != nil {
 			return false
 		}
 	}
 	return true
 }
 
-// step goes on with the login. An error ends the connection: users.ErrRefused, once it
-// has waited, or what keeps anybody from telling.
+// step advances the login. Any error closes the connection; users.ErrRefused is delayed first.
 func (c *conn) step(ctx context.Context, said []byte, arrived time.Time) ([]byte, error) {
-	s := &c.visitor
-	answer, who, err := s.login.Step(ctx, said)
+	s := &c.authState
+	response, who, err := s.login.Step(ctx, said)
 	switch {
 	case err == nil && who == nil:
-		return answer, nil
+		return response, nil
 	case err == nil && s.who != nil && s.who.Name != who.Name:
 		err = users.ErrRefused // one connection, one user
 	}
@@ -99,11 +96,11 @@ func (c *conn) step(ctx context.Context, said []byte, arrived time.Time) ([]byte
 	switch {
 	case errors.Is(err, users.ErrRefused):
 		result = "refused"
-		c.srv.warn("login", "refused a login", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "mechanism", s.mechanism)
-		c.wait(time.Until(arrived.Add(refusalAfter)))
+		c.srv.warn("login", "authentication failed", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "mechanism", s.mechanism)
+		c.wait(time.Until(arrived.Add(rejectionDelay)))
 	case err != nil:
 		result = "failed"
-		c.srv.warn("login failed", "nobody can log in", "listener", c.listener.Name, "err", err)
+		c.srv.warn("login failed", "credential lookup failed", "listener", c.listener.Name, "err", err)
 	default:
 		s.who, s.until = who, time.Time{}
 		c.caller.Principal = "User:" + who.Name
@@ -112,7 +109,7 @@ func (c *conn) step(ctx context.Context, said []byte, arrived time.Time) ([]byte
 		}
 	}
 	c.srv.metrics.logins.WithLabelValues(string(s.mechanism), result).Inc()
-	return answer, err
+	return response, err
 }
 
 // wait returns after some time, or when the peer hung up or is to be dismissed.
@@ -126,14 +123,14 @@ func (c *conn) wait(d time.Duration) {
 	}
 }
 
-// mayAsk returns nil if the client may still ask for something, else why not.
-func (c *conn) mayAsk(key int16) error {
-	s := &c.visitor
+// checkSession returns an error if the session has expired or its user was deleted.
+func (c *conn) checkSession(key int16) error {
+	s := &c.authState
 	if s.who == nil || key == keySASLHandshake || key == keySASLAuthenticate || key == keyAPIVersions {
 		return nil
 	}
 	if !s.until.IsZero() && time.Now().After(s.until) {
-		return badFrame("session", "the client has not authenticated again within %v (kafka.session_lifetime)", c.srv.lim.SessionLifetime)
+		return badFrame("session", "the client did not reauthenticate within %v (kafka.session_lifetime)", c.srv.lim.SessionLifetime)
 	}
 	if gone, err := c.srv.users.Gone(c.gone, s.who); err == nil && gone {
 		return badFrame("session", "user %s was deleted", s.who.Name)

@@ -190,7 +190,7 @@ func TestRow8RefusalsAreAllTheSame(t *testing.T) {
 				began = time.Now()
 				resp = ask[*kmsg.SASLAuthenticateResponse](c, authenticate(said))
 			}
-			if took := time.Since(began); took != refusalAfter || resp.ErrorCode != 58 {
+			if took := time.Since(began); took != rejectionDelay || resp.ErrorCode != 58 {
 				t.Errorf("%s: code %d after %v", name, resp.ErrorCode, took)
 			}
 			if first == nil {
@@ -226,8 +226,8 @@ func handshakeV0(t *testing.T) {
 			c.closed()
 			continue
 		}
-		if answer := make([]byte, 4); errors.Join(second(io.ReadFull(c.nc, answer))) != nil || string(answer) != "\x00\x00\x00\x00" {
-			t.Errorf("answer %q", answer)
+		if response := make([]byte, 4); errors.Join(second(io.ReadFull(c.nc, response))) != nil || string(response) != "\x00\x00\x00\x00" {
+			t.Errorf("answer %q", response)
 		}
 		ask[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest())
 		c.nc.Close()
@@ -308,7 +308,7 @@ func TestDeletedUsersAreOut(t *testing.T) {
 	ask[*kmsg.MetadataResponse](bob, kmsg.NewPtrMetadataRequest())
 }
 
-// TestLoginWithoutAControlPlane: clients take a refusal for final, so there is none.
+// TestLoginWithoutAControlPlane: clients take a rejection for final, so there is none.
 func TestLoginWithoutAControlPlane(t *testing.T) {
 	r := newLocked(t, Limits{})
 	in := r.tcp()

@@ -117,7 +117,7 @@ func TestClaimsKeepNobodyWaiting(t *testing.T) {
 	})
 }
 
-// TestIntake: requests that are here in part do not wait for each other for ever, and
+// TestIntake: requests that are here in part do not wait for each other indefinitely, and
 // who has taken what others may wait for must get on.
 func TestIntake(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

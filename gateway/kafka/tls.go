@@ -12,15 +12,14 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/certs"
 )
 
-// Certificate is the files that a listener speaks TLS with. They are read again when
-// they change.
+// Certificate names the TLS files of a listener. They are reloaded when they change.
 type Certificate struct {
 	CertFile, KeyFile string
-	ClientCAFile      string // authorities that sign the certificates of clients; "": nobody is asked for one
-	ClientsMust       bool   // a client without a certificate is refused
+	ClientCAFile      string // CAs for client certificates; if empty, none is requested
+	ClientsMust       bool   // reject clients without a certificate
 }
 
-// CheckCertificate returns when a certificate expires, or what is wrong with its files.
+// CheckCertificate validates the files and returns the certificate's expiry time.
 func CheckCertificate(files Certificate) (expires time.Time, err error) {
 	k, err := certs.Load(certs.Files(files))
 	if err != nil {
@@ -50,8 +49,8 @@ func (s *Server) watchCertificates() {
 	}
 }
 
-// Reload reads the certificates of all listeners, if they have changed. Of those that
-// are not good the old ones stay in use; the error says what is wrong with them.
+// Reload reloads changed certificates. If a new one is invalid, the previous one stays in use and
+// Reload returns the error.
 func (s *Server) Reload() error {
 	var errs []error
 	for _, l := range s.listeners {
@@ -64,11 +63,11 @@ func (s *Server) Reload() error {
 			continue
 		case err != nil:
 			s.metrics.reloads.WithLabelValues(l.Name, "failed").Inc()
-			s.log.Error("a new certificate cannot be used, the old one stays", "listener", l.Name, "expires", l.keys.Expires(), "err", err)
+			s.log.Error("certificate reload failed; the previous certificate stays in use", "listener", l.Name, "expires", l.keys.Expires(), "err", err)
 			errs = append(errs, fmt.Errorf("kafka listener %s: %w", l.Name, err))
 		default:
 			s.metrics.reloads.WithLabelValues(l.Name, "ok").Inc()
-			s.log.Info("new connections get a new certificate", "listener", l.Name, "expires", l.keys.Expires())
+			s.log.Info("certificate reloaded", "listener", l.Name, "expires", l.keys.Expires())
 		}
 		s.noteExpiry(l)
 	}
@@ -79,11 +78,11 @@ func (s *Server) noteExpiry(l *listener) {
 	at := l.keys.Expires()
 	s.metrics.expiry.WithLabelValues(l.Name).Set(float64(at.Unix()))
 	if left := time.Until(at); left < expiresSoon {
-		s.log.Warn("a certificate expires soon, or has: renew it", "listener", l.Name, "file", l.TLS.CertFile, "expires", at)
+		s.log.Warn("certificate expires soon or has expired; renew it", "listener", l.Name, "file", l.TLS.CertFile, "expires", at)
 	}
 }
 
-// secure does the handshake of a connection with TLS.
+// secure performs the TLS handshake and takes the principal from the client certificate, if any.
 func (c *conn) secure() error {
 	secured, ok := c.nc.(*tls.Conn)
 	if !ok {
@@ -98,7 +97,7 @@ func (c *conn) secure() error {
 		c.caller.Principal = "User:" + subject
 	}
 	if e := (tls.RecordHeaderError{}); errors.As(err, &e) {
-		return badFrame("tls", "the peer does not speak TLS, this listener does: set security.protocol=SSL or SASL_SSL in the client")
+		return badFrame("tls", "plaintext request on a TLS listener: set security.protocol=SSL or SASL_SSL in the client")
 	}
 	if e := (*net.OpError)(nil); err == nil || errors.Is(err, io.EOF) || errors.As(err, &e) && e.Op != "remote error" || ctx.Err() != nil {
 		return err // it left, or was too slow

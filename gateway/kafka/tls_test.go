@@ -74,7 +74,7 @@ func (r *rig) secured(c *tls.Config) (*x509.Certificate, error) {
 	if _, err := nc.Write(frameOf(kmsg.NewPtrApiVersionsRequest(), 1)); err != nil {
 		return nil, err
 	}
-	_, err := nc.Read(make([]byte, 4)) // with TLS 1.3 a refusal comes now
+	_, err := nc.Read(make([]byte, 4)) // with TLS 1.3 a rejection comes now
 	return nc.ConnectionState().PeerCertificates[0], err
 }
 
@@ -243,7 +243,7 @@ func TestRow2WhoDoesNotSpeakTLS(t *testing.T) {
 		t.Error("TLS 1.1 was spoken")
 	}
 	r.stop()
-	if !strings.Contains(r.logs.String(), "security.protocol=SSL") || strings.Count(r.logs.String(), "closed a connection") != 1 {
+	if !strings.Contains(r.logs.String(), "security.protocol=SSL") || strings.Count(r.logs.String(), "connection closed") != 1 {
 		t.Errorf("the log: %s", r.logs)
 	}
 }

@@ -11,30 +11,28 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Change is what becomes of a user's keys for one SCRAM.
+// Change sets or deletes a user's keys for one SCRAM mechanism.
 type Change struct {
 	Mechanism  Mechanism
-	Forget     bool   // the user loses them; what follows does not count
+	Forget     bool   // delete the keys; the remaining fields are ignored
 	Salted     []byte // the SaltedPassword of RFC 5802
 	Salt       []byte
 	Iterations int
 }
 
-// Alter changes the keys of a user for some mechanisms and leaves the others as they
-// are: all of it happens, or nothing. A user that is not there is created, one that
-// loses its last keys is deleted.
+// Alter atomically changes a user's keys for the given mechanisms. It creates a missing user and
+// deletes one that loses its last keys.
 //
-// A mechanism without keys lets nobody in. The user then has the keys there that its
-// name would have without a user, so it is refused like one, and the row stays what
-// every version can read.
+// A mechanism without keys holds the decoy keys of an unknown user. Logins then fail in the same
+// way, and older releases can still read the row.
 //
-// Error kinds: InvalidRequest, UserNotFound if there are no keys to lose, and
-// RemoteUnavailable if the bucket does not know of it yet.
+// Error kinds: InvalidRequest, UserNotFound if there are no keys to delete, and RemoteUnavailable
+// if the change has not reached the bucket.
 func (d *Directory) Alter(ctx context.Context, name string, changes []Change) error {
 	d.changes.Lock()
 	err := d.alter(ctx, name, changes)
 	d.changes.Unlock()
-	return d.settle(ctx, "alter user", name, err)
+	return d.publishResult(ctx, "alter user", name, err)
 }
 
 func (d *Directory) alter(ctx context.Context, name string, changes []Change) error {
@@ -44,32 +42,32 @@ func (d *Directory) alter(ctx context.Context, name string, changes []Change) er
 		return err
 	}
 	if !exists {
-		u = d.nobody(name)
+		u = d.decoy(name)
 	}
 	for _, c := range changes {
 		h, keys := keysFor(&u, c.Mechanism)
 		switch {
 		case keys == nil:
-			return tiers.E(tiers.InvalidRequest, op, name, "%s has no keys: choose %s or %s", c.Mechanism, ScramSHA256, ScramSHA512)
+			return tiers.E(tiers.InvalidRequest, op, name, "cannot set keys for %s; use %s or %s", c.Mechanism, ScramSHA256, ScramSHA512)
 		case c.Forget && !d.has(u, c.Mechanism):
 			return tiers.E(tiers.UserNotFound, op, name, "there are no keys for %s", c.Mechanism)
 		case c.Forget:
-			none := d.nobody(name)
+			none := d.decoy(name)
 			_, without := keysFor(&none, c.Mechanism)
 			*keys = *without
 		case len(c.Salted) != h().Size():
-			return tiers.E(tiers.InvalidRequest, op, name, "a salted password for %s has %d bytes, this one %d", c.Mechanism, h().Size(), len(c.Salted))
+			return tiers.E(tiers.InvalidRequest, op, name, "a salted password for %s must have %d bytes, not %d", c.Mechanism, h().Size(), len(c.Salted))
 		default:
 			*keys = control.Keys{Salt: c.Salt, Iterations: c.Iterations, Stored: storedKey(h, c.Salted), Server: mac(h, c.Salted, "Server Key")}
 		}
 	}
 	if exists && len(d.Scrams(u)) == 0 {
-		return d.forget(ctx, name)
+		return d.remove(ctx, name)
 	}
 	return d.store(ctx, u, exists)
 }
 
-// Scrams are the mechanisms that a user has keys for, with the iterations of each.
+// Scrams returns the iteration count of each mechanism for which u has keys.
 func (d *Directory) Scrams(u control.User) map[Mechanism]int {
 	out := map[Mechanism]int{}
 	for _, m := range []Mechanism{ScramSHA256, ScramSHA512} {
@@ -81,16 +79,15 @@ func (d *Directory) Scrams(u control.User) map[Mechanism]int {
 	return out
 }
 
-// has reports whether a user has keys for a SCRAM that are of a password.
+// has reports whether u has real keys, as opposed to decoys, for m.
 func (d *Directory) has(u control.User, m Mechanism) bool {
-	none := d.nobody(u.Name)
+	none := d.decoy(u.Name)
 	_, keys := keysFor(&u, m)
 	_, without := keysFor(&none, m)
 	return !bytes.Equal(keys.Stored, without.Stored)
 }
 
-// keysFor is where a user has the keys for a SCRAM, and their hash; nil for any other
-// mechanism.
+// keysFor returns the hash and u's keys for a SCRAM mechanism, and nil for any other.
 func keysFor(u *control.User, m Mechanism) (func() hash.Hash, *control.Keys) {
 	switch m {
 	case ScramSHA256:

@@ -14,25 +14,25 @@ import (
 )
 
 const (
-	// iterations is how much work a guess costs, and a login of PLAIN: 5 ms. It is the
-	// same for all users, so that it tells nothing of them.
+	// iterations makes a guess or a PLAIN login cost about 5 ms. It is the same for all users, so it
+	// reveals nothing about them.
 	iterations = 15_000
 	saltSize   = 16
-	// leastPassword keeps out what is guessed at once.
-	leastPassword = 8
-	mostPassword  = 1024
+	// minPassword rejects passwords that are trivial to guess.
+	minPassword = 8
+	maxPassword = 1024
 )
 
-// CheckPassword returns nil if every client sends the password in the same form: beyond
-// ASCII some normalize it (RFC 4013), and some do not.
+// CheckPassword checks a password's length and characters. Only ASCII is allowed, because clients
+// differ in whether they normalize other characters (RFC 4013).
 func CheckPassword(password string) error {
 	const op = "check password"
-	if n := len(password); n < leastPassword || n > mostPassword {
-		return tiers.E(tiers.InvalidRequest, op, "", "a password has %d to %d characters, this one %d", leastPassword, mostPassword, n)
+	if n := len(password); n < minPassword || n > maxPassword {
+		return tiers.E(tiers.InvalidRequest, op, "", "a password must have %d to %d characters, not %d", minPassword, maxPassword, n)
 	}
 	for i := range len(password) {
 		if password[i] < ' ' || password[i] > '~' {
-			return tiers.E(tiers.InvalidRequest, op, "", "it has characters that some clients write in another way than others: use the letters, digits and signs of ASCII")
+			return tiers.E(tiers.InvalidRequest, op, "", "use only printable ASCII characters; clients encode other characters inconsistently")
 		}
 	}
 	return nil
@@ -70,7 +70,7 @@ func newKeys(h func() hash.Hash, password string) (control.Keys, error) {
 func salt(h func() hash.Hash, password string, k control.Keys) ([]byte, error) {
 	out, err := pbkdf2.Key(h, password, k.Salt, k.Iterations, h().Size())
 	if err != nil {
-		return nil, fmt.Errorf("make keys of a password: %w", err)
+		return nil, fmt.Errorf("derive keys from password: %w", err)
 	}
 	return out, nil
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 )
 
-// exchange is the server's side of a login with SCRAM (RFC 5802), without channel
-// binding. It decides nothing about names: whose keys count is settled in between.
+// exchange is the server side of SCRAM (RFC 5802) without channel binding. The caller supplies the
+// keys.
 type exchange struct {
 	header string // of the client's first message, which the last one repeats
 	bare   string // the rest of it
@@ -21,14 +21,14 @@ type exchange struct {
 	keys   control.Keys
 }
 
-// firstMessage is what a client says first: "n,,n=NAME,r=NONCE".
+// firstMessage is the client-first message: "n,,n=NAME,r=NONCE".
 type firstMessage struct {
 	name, nonce string
 	x           exchange
 }
 
-func parseFirst(said string) (m firstMessage, ok bool) {
-	flag, rest, ok1 := strings.Cut(said, ",")
+func parseFirst(message string) (m firstMessage, ok bool) {
+	flag, rest, ok1 := strings.Cut(message, ",")
 	acts, bare, ok2 := strings.Cut(rest, ",")
 	fields := strings.Split(bare, ",")
 	if !ok1 || !ok2 || flag != "n" && flag != "y" || len(fields) < 2 {
@@ -37,14 +37,14 @@ func parseFirst(said string) (m firstMessage, ok bool) {
 	name, ok1 := strings.CutPrefix(fields[0], "n=")
 	nonce, ok2 := strings.CutPrefix(fields[1], "r=")
 	if !ok1 || !ok2 || nonce == "" || acts != "" && acts != "a="+name {
-		return m, false // whoever logs in acts for itself
+		return m, false // impersonation is not supported
 	}
 	m.name, ok = plainName(name)
 	m.nonce, m.x.header, m.x.bare = nonce, flag+","+acts+",", bare
 	return m, ok
 }
 
-// plainName undoes what keeps commas and equals signs out of a message.
+// plainName unescapes commas and equals signs.
 func plainName(s string) (string, bool) {
 	out := strings.NewReplacer("=2C", ",", "=3D", "=").Replace(s)
 	return out, strings.Count(s, "=") == strings.Count(s, "=2C")+strings.Count(s, "=3D")
@@ -57,24 +57,23 @@ func (x *exchange) ask(m firstMessage, k control.Keys) string {
 	return x.asked
 }
 
-// check returns our last message if the client's shows that it knows the password. The
-// nonce only has to end with ours, as Kafka has it: librdkafka before 2.6.1 says its own
-// part twice.
-func (x *exchange) check(said string, h func() hash.Hash) (answer string, ok bool) {
-	at := strings.LastIndex(said, ",p=")
+// check verifies the client's proof and returns the server-final message. As in Kafka, the nonce
+// need only end with ours, because librdkafka before 2.6.1 repeats its own part.
+func (x *exchange) check(message string, h func() hash.Hash) (reply string, ok bool) {
+	at := strings.LastIndex(message, ",p=")
 	if at < 0 {
 		return "", false
 	}
-	fields := strings.Split(said[:at], ",")
+	fields := strings.Split(message[:at], ",")
 	if len(fields) < 2 || fields[0] != "c="+base64.StdEncoding.EncodeToString([]byte(x.header)) ||
 		!strings.HasPrefix(fields[1], "r=") || !strings.HasSuffix(fields[1], x.nonce) {
 		return "", false
 	}
-	proof, err := base64.StdEncoding.DecodeString(said[at+3:])
+	proof, err := base64.StdEncoding.DecodeString(message[at+3:])
 	if err != nil || len(proof) != h().Size() {
 		return "", false
 	}
-	talk := x.bare + "," + x.asked + "," + said[:at]
+	talk := x.bare + "," + x.asked + "," + message[:at]
 	for i, b := range mac(h, x.keys.Stored, talk) {
 		proof[i] ^= b // which makes it the client's key
 	}

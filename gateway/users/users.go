@@ -1,17 +1,15 @@
-// Package users knows who may connect, and finds out who does.
+// Package users stores SASL credentials and authenticates clients.
 //
-// A user is a row of the control plane: a name, and keys that were made of a password
-// (keys.go). PLAIN and both SCRAMs check the same ones. A Login is one try to show
-// who somebody is; it belongs to the connection that it came on.
+// A user is a control plane row with a name and keys derived from a password. PLAIN and both SCRAM
+// mechanisms verify the same keys. A [Login] is one authentication attempt on one connection.
 //
 // # Invariants
 //
-//   - No password is kept, logged or sent to anybody.
-//   - A name without a user is treated like one with another password: the same
-//     answers, in the same number of steps, after the same work. Keys that a client
-//     has made (alter.go) have the salt and the work that it chose.
-//   - A change is in the bucket before it is answered, so that a rebuild neither locks
-//     anybody out nor lets anybody back in.
+//   - Passwords are never stored, logged or sent.
+//   - An unknown user is indistinguishable from a wrong password: responses, steps and work are the
+//     same. Keys supplied through [Directory.Alter] keep the client's salt and iteration count.
+//   - A change is in the bucket before it is acknowledged, so a rebuild neither loses nor restores
+//     a user.
 package users
 
 import (
@@ -28,29 +26,29 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Options is what a directory is handed.
+// Options configures a Directory.
 type Options struct {
 	Store   control.Store
 	Session control.Session
-	Publish func(context.Context) error // puts the control plane into the bucket; nil: there is none
+	Publish func(context.Context) error // writes a snapshot to the bucket; nil without a bucket
 	Now     func() time.Time            // nil: time.Now
 }
 
-// Directory is the users of the cluster. It is safe for concurrent use.
+// Directory manages the users of the cluster. It is safe for concurrent use.
 type Directory struct {
 	o       Options
-	secret  []byte              // of the cluster: of it come the keys of names without a user
-	deleted atomic.Int64        // counts deletions, so that a connection knows when to ask again
-	work    *semaphore.Weighted // of those who try passwords: they leave others a processor
+	secret  []byte              // cluster secret, from which decoy keys are derived
+	deleted atomic.Int64        // number of deletions through this Directory
+	work    *semaphore.Weighted // limits concurrent password hashing, leaving one CPU free
 
-	failures atomic.Int64 // how often the bucket has not taken a change
-	mended   atomic.Int64 // of these, how many it had when it last took one
+	failures              atomic.Int64 // number of failed publishes
+	failuresAtLastPublish atomic.Int64 // value of failures when the last successful publish began
 
-	changes sync.Mutex // held from reading a user to storing what became of it
+	changes sync.Mutex // serializes read-modify-write cycles
 
-	mu    sync.Mutex
-	own   [32]byte // of this process: what right passwords are remembered under
-	right map[string][32]byte
+	mu       sync.Mutex
+	cacheKey [32]byte // per-process HMAC key for the password cache
+	verified map[string][32]byte
 
 	confirmed map[string]Who // last successful lookup by Gone; guarded by mu
 }
@@ -64,27 +62,26 @@ func Open(ctx context.Context, o Options) (*Directory, error) {
 	if err != nil {
 		return nil, tiers.E(tiers.Other, "open users", "control plane", "%w", err)
 	}
-	d := &Directory{o: o, secret: secret, work: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)-1))), right: map[string][32]byte{}, confirmed: map[string]Who{}}
-	_, _ = rand.Read(d.own[:]) // it never fails: the program would end
+	d := &Directory{o: o, secret: secret, work: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)-1))), verified: map[string][32]byte{}, confirmed: map[string]Who{}}
+	_, _ = rand.Read(d.cacheKey[:]) // it never fails: the program would end
 	return d, nil
 }
 
-// List returns all users by name.
+// List returns all users, sorted by name.
 func (d *Directory) List(ctx context.Context) ([]control.User, error) { return d.o.Store.Users(ctx) }
 
-// Create adds a user. Error kinds: UserExists, InvalidRequest, and RemoteUnavailable
-// if the bucket does not know of it yet.
+// Create adds a user. Error kinds: UserExists, InvalidRequest, and RemoteUnavailable if the change
+// has not reached the bucket.
 func (d *Directory) Create(ctx context.Context, u control.User) error { return d.put(ctx, u, false) }
 
-// SetKeys gives a user another password: UserNotFound if there is none of the name.
-// Connections that are open go on.
+// SetKeys replaces a user's password, or fails with UserNotFound. Open connections are unaffected.
 func (d *Directory) SetKeys(ctx context.Context, u control.User) error { return d.put(ctx, u, true) }
 
 func (d *Directory) put(ctx context.Context, u control.User, replace bool) error {
 	d.changes.Lock()
 	err := d.store(ctx, u, replace)
 	d.changes.Unlock()
-	return d.settle(ctx, "store user", u.Name, err)
+	return d.publishResult(ctx, "store user", u.Name, err)
 }
 
 // store needs changes to be held.
@@ -97,30 +94,29 @@ func (d *Directory) store(ctx context.Context, u control.User, replace bool) err
 // Delete removes a user. Its connections end with their next request.
 func (d *Directory) Delete(ctx context.Context, name string) error {
 	d.changes.Lock()
-	err := d.forget(ctx, name)
+	err := d.remove(ctx, name)
 	d.changes.Unlock()
-	return d.settle(ctx, "delete user", name, err)
+	return d.publishResult(ctx, "delete user", name, err)
 }
 
-// forget needs changes to be held.
-func (d *Directory) forget(ctx context.Context, name string) error {
+// remove needs changes to be held.
+func (d *Directory) remove(ctx context.Context, name string) error {
 	if err := d.o.Store.DeleteUser(ctx, d.o.Session, name); err != nil {
 		return err
 	}
 	d.deleted.Add(1)
 	d.mu.Lock()
-	delete(d.right, name)
+	delete(d.verified, name)
 	delete(d.confirmed, name)
 	d.mu.Unlock()
 	return nil
 }
 
-// settle has the bucket know of a change before it is answered; err is what became of that
-// here. If it says that there is nothing to change, an earlier try may have done it that did
-// not reach the bucket.
-func (d *Directory) settle(ctx context.Context, op, name string, err error) error {
+// publishResult publishes a change whose local result is err. UserExists and UserNotFound also publish
+// after an earlier failure, because the call may be a retry.
+func (d *Directory) publishResult(ctx context.Context, op, name string, err error) error {
 	kind := tiers.KindOf(err)
-	if err == nil || d.failures.Load() > d.mended.Load() && (kind == tiers.UserExists || kind == tiers.UserNotFound) {
+	if err == nil || d.failures.Load() > d.failuresAtLastPublish.Load() && (kind == tiers.UserExists || kind == tiers.UserNotFound) {
 		if err := d.publish(ctx, op, name); err != nil {
 			return err
 		}
@@ -136,9 +132,9 @@ func (d *Directory) publish(ctx context.Context, op, name string) error {
 	if err := d.o.Publish(ctx); err != nil {
 		d.failures.Add(1)
 		return tiers.E(tiers.RemoteUnavailable, op, name,
-			"it is done here, but not in the bucket: until the next snapshot a rebuild would not know of it: %w", err)
+			"the change is in effect but not yet in the bucket, so a rebuild would lose it; retry: %w", err)
 	}
-	d.mended.Store(failures)
+	d.failuresAtLastPublish.Store(failures)
 	return nil
 }
 

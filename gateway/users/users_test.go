@@ -56,16 +56,16 @@ func (r *rig) user(name, password string) control.User {
 	return u
 }
 
-// said is the answers of a login.
-type said [][]byte
+// message is the responses of a login.
+type message [][]byte
 
 // login is what a client with a name and a password comes to.
-func (r *rig) login(m Mechanism, name, password string) (said, *Who, error) {
+func (r *rig) login(m Mechanism, name, password string) (message, *Who, error) {
 	r.t.Helper()
 	l := r.Begin(m)
 	if m == Plain {
-		answer, who, err := l.Step(r.t.Context(), []byte("\x00"+name+"\x00"+password))
-		return said{answer}, who, err
+		reply, who, err := l.Step(r.t.Context(), []byte("\x00"+name+"\x00"+password))
+		return message{reply}, who, err
 	}
 	auth := scram.Auth{User: name, Pass: password}
 	client := auth.AsSha256Mechanism()
@@ -76,13 +76,13 @@ func (r *rig) login(m Mechanism, name, password string) (said, *Who, error) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	for all := said(nil); ; {
-		answer, who, err := l.Step(r.t.Context(), next)
-		all = append(all, answer)
+	for all := message(nil); ; {
+		reply, who, err := l.Step(r.t.Context(), next)
+		all = append(all, reply)
 		if err != nil {
 			return all, who, err
 		}
-		done, more, err := talk.Challenge(answer)
+		done, more, err := talk.Challenge(reply)
 		if err != nil || done != (who != nil) {
 			r.t.Fatalf("the client does not believe the server: %v", err)
 		}
@@ -127,7 +127,7 @@ func TestRow8UnknownUserLooksLikeAWrongPassword(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	salt := func(s said) string { return strings.Split(string(s[0]), ",")[1] }
+	salt := func(s message) string { return strings.Split(string(s[0]), ",")[1] }
 	for _, m := range []Mechanism{ScramSHA256, ScramSHA512} {
 		known, _, err1 := r.login(m, "ana", "wrong password")
 		unknown, _, err2 := r.login(m, "eve", "wrong password")
@@ -141,7 +141,7 @@ func TestRow8UnknownUserLooksLikeAWrongPassword(t *testing.T) {
 		}
 	}
 	// The work is that of the iterations, and both have to queue up for it.
-	if a, b := r.nobody("eve"), r.user("ana", password); a.SHA256.Iterations != b.SHA256.Iterations || a.SHA512.Iterations != b.SHA512.Iterations {
+	if a, b := r.decoy("eve"), r.user("ana", password); a.SHA256.Iterations != b.SHA256.Iterations || a.SHA512.Iterations != b.SHA512.Iterations {
 		t.Errorf("an unknown user costs %d and %d iterations, a known one %d and %d", a.SHA256.Iterations, a.SHA512.Iterations, b.SHA256.Iterations, b.SHA512.Iterations)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -164,24 +164,24 @@ func (r *rig) busy() (done func()) {
 	return func() { r.work.Release(n) }
 }
 
-// TestWhatIsNoLogin is refused like any other, and never panics.
+// TestWhatIsNoLogin is rejected like any other, and never panics.
 func TestWhatIsNoLogin(t *testing.T) {
 	r := newRig(t)
 	for _, m := range Mechanisms() {
-		for _, said := range []string{
+		for _, message := range []string{
 			"", "\x00", "ana\x00" + password, "bob\x00ana\x00" + password, "\x00ana\x00" + password + "\x00", "\x00ana\x00" + strings.Repeat("p", 2000),
 			"n,,n=ana", "n,,n=ana,r=", "p=tls-unique,,n=ana,r=x", "n,a=bob,n=ana,r=x", "n,,m=x,n=ana,r=x", "n,,n=a=na,r=x", strings.Repeat(",", 60_000),
 		} {
 			l := r.Begin(m)
-			_, who, err := l.Step(t.Context(), []byte(said))
+			_, who, err := l.Step(t.Context(), []byte(message))
 			if who == nil && err == nil { // a first message that will do
-				_, who, err = l.Step(t.Context(), []byte(said))
+				_, who, err = l.Step(t.Context(), []byte(message))
 			}
 			if who != nil || !errors.Is(err, ErrRefused) {
-				t.Errorf("%s with %.40q: %v, %v", m, said, who, err)
+				t.Errorf("%s with %.40q: %v, %v", m, message, who, err)
 			}
 			if _, who, err = l.Step(t.Context(), []byte("\x00ana\x00")); who != nil || !errors.Is(err, ErrRefused) {
-				t.Errorf("%s, gone on after %.40q: %v, %v", m, said, who, err)
+				t.Errorf("%s, gone on after %.40q: %v, %v", m, message, who, err)
 			}
 		}
 	}
@@ -190,7 +190,7 @@ func TestWhatIsNoLogin(t *testing.T) {
 	}
 }
 
-// TestNobodyIsRefusedForAStoreThatDoesNotAnswer: clients take a refusal for final.
+// TestNobodyIsRefusedForAStoreThatDoesNotAnswer: clients take a rejection for final.
 func TestNobodyIsRefusedForAStoreThatDoesNotAnswer(t *testing.T) {
 	r := newRig(t)
 	if err := r.store.Close(); err != nil {
@@ -256,7 +256,7 @@ func TestGone(t *testing.T) {
 	}
 }
 
-// TestChangesAreInTheBucket before they are answered, or the answer says that they
+// TestChangesAreInTheBucket before they are answered, or the response says that they
 // are not.
 func TestChangesAreInTheBucket(t *testing.T) {
 	r := newRig(t)
@@ -306,9 +306,9 @@ func TestWhoAsksAgainHearsOfTheBucket(t *testing.T) {
 			t.Errorf("create: %v, want %v", err, want)
 		}
 	}
-	forget := []Change{{Mechanism: ScramSHA256, Forget: true}}
+	remove := []Change{{Mechanism: ScramSHA256, Forget: true}}
 	for _, want := range []tiers.Kind{tiers.RemoteUnavailable, tiers.RemoteUnavailable} {
-		if err := r.Alter(t.Context(), "bob", forget); tiers.KindOf(err) != want {
+		if err := r.Alter(t.Context(), "bob", remove); tiers.KindOf(err) != want {
 			t.Errorf("alter: %v, want %v", err, want)
 		}
 	}
@@ -372,12 +372,12 @@ func TestNonceThatIsSaidTwice(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		said := "c=biws,r=" + strings.Replace(nonce, "$", l.talk.nonce, 1)
-		proof := mac(sha256.New, storedKey(sha256.New, salted), "n=ana,r=mine,"+string(asked)+","+said)
+		message := "c=biws,r=" + strings.Replace(nonce, "$", l.talk.nonce, 1)
+		proof := mac(sha256.New, storedKey(sha256.New, salted), "n=ana,r=mine,"+string(asked)+","+message)
 		for i, b := range mac(sha256.New, salted, "Client Key") {
 			proof[i] ^= b
 		}
-		_, who, _ := l.Step(t.Context(), []byte(said+",p="+base64.StdEncoding.EncodeToString(proof)))
+		_, who, _ := l.Step(t.Context(), []byte(message+",p="+base64.StdEncoding.EncodeToString(proof)))
 		if (who != nil) != ok {
 			t.Errorf("%q: %v", nonce, who)
 		}
@@ -400,9 +400,9 @@ func FuzzStep(f *testing.F) {
 	f.Add(uint8(2), []byte("\x00ana\x00pw"), []byte{})
 	f.Fuzz(func(t *testing.T, m uint8, first, second []byte) {
 		l := d.Begin(Mechanisms()[m%3])
-		for _, said := range [][]byte{first, second, second} {
-			if _, who, _ := l.Step(context.Background(), said); who != nil {
-				t.Fatalf("%s let %q in", l.mechanism, said)
+		for _, message := range [][]byte{first, second, second} {
+			if _, who, _ := l.Step(context.Background(), message); who != nil {
+				t.Fatalf("%s let %q in", l.mechanism, message)
 			}
 		}
 	})

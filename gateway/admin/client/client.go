@@ -1,9 +1,5 @@
-// Package client talks to a node's admin interface: the command line uses it,
-// and so can any Go program. The types are the interface's JSON, shared with the
-// server.
-//
-// A Client holds no state but its http.Client; it may be used by many goroutines
-// at once.
+// Package client is the Go client of the admin API. Its types define the API's JSON and are shared
+// with the server.
 package client
 
 import (
@@ -20,10 +16,10 @@ import (
 	"strings"
 )
 
-// maxAnswer bounds what is read of an answer, in bytes.
-const maxAnswer = 256 << 20
+// maxResponse bounds what is read of a response, in bytes.
+const maxResponse = 256 << 20
 
-// Client talks to one node.
+// Client calls the admin API of one node. It is safe for concurrent use.
 type Client struct {
 	base  string
 	http  *http.Client
@@ -31,9 +27,8 @@ type Client struct {
 	err   error // invalid configuration, returned by every call
 }
 
-// New returns a client of the node whose admin interface is at address:
-// HOST:PORT or a URL. A nil h is http.DefaultClient; its timeout bounds the
-// calls that wait for copies too, so leave that to the contexts.
+// New returns a client for address, which is HOST:PORT or a URL. A nil h selects
+// http.DefaultClient. Some calls wait for uploads, so prefer context deadlines to a timeout in h.
 func New(address string, h *http.Client) *Client {
 	if !strings.Contains(address, "://") {
 		address = "http://" + address
@@ -44,7 +39,7 @@ func New(address string, h *http.Client) *Client {
 	return &Client{base: strings.TrimSuffix(address, "/"), http: h}
 }
 
-// Ready asks whether the node serves. A node that does not is no error.
+// Ready returns the node's readiness. A node that is not ready is not an error.
 func (c *Client) Ready(ctx context.Context) (Health, error) {
 	var h Health
 	err := c.do(ctx, http.MethodGet, "/readyz", nil, &h)
@@ -55,12 +50,12 @@ func (c *Client) Ready(ctx context.Context) (Health, error) {
 	return h, err
 }
 
-// Cluster asks who the node is.
+// Cluster returns the node's identity and status.
 func (c *Client) Cluster(ctx context.Context) (out Cluster, err error) {
 	return out, c.do(ctx, http.MethodGet, "/v1/cluster", nil, &out)
 }
 
-// Config asks for the node's configuration.
+// Config returns the node's configuration.
 func (c *Client) Config(ctx context.Context) ([]ConfigKey, error) {
 	var out NodeConfig
 	err := c.do(ctx, http.MethodGet, "/v1/config", nil, &out)
@@ -79,7 +74,7 @@ func (c *Client) Topic(ctx context.Context, name string) (out TopicDetail, err e
 	return out, c.do(ctx, http.MethodGet, topicPath(name), nil, &out)
 }
 
-// CreateTopic makes a topic.
+// CreateTopic creates a topic.
 func (c *Client) CreateTopic(ctx context.Context, t NewTopic) (out Topic, err error) {
 	return out, c.do(ctx, http.MethodPost, "/v1/topics", t, &out)
 }
@@ -96,8 +91,7 @@ func (c *Client) Configs(ctx context.Context, topic string) ([]ConfigEntry, erro
 	return out.Configs, err
 }
 
-// AlterConfigs sets settings of a topic; a nil value drops one, so that its
-// default holds again.
+// AlterConfigs changes topic settings. A nil value restores the default.
 func (c *Client) AlterConfigs(ctx context.Context, topic string, changes map[string]*string) error {
 	return c.do(ctx, http.MethodPatch, topicPath(topic)+"/configs", changes, nil)
 }
@@ -114,8 +108,7 @@ func (c *Client) Roll(ctx context.Context, topic string, partition int32) error 
 	return c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/roll", Wait{Wait: true}, nil)
 }
 
-// Copy has the closed segments of a partition copied to the bucket; with wait it
-// returns once they are there.
+// Copy uploads a partition's closed segments. With wait, it returns when they are in the bucket.
 func (c *Client) Copy(ctx context.Context, topic string, partition int32, wait bool) error {
 	return c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/copy", Wait{Wait: wait}, nil)
 }
@@ -126,9 +119,8 @@ func partitionPath(topic string, p int32) string {
 	return topicPath(topic) + "/partitions/" + strconv.Itoa(int(p))
 }
 
-// do sends a request and decodes the answer into out, if that is not nil. An
-// answer that is not a success is a *Problem; out is filled in all the same if
-// it fits.
+// do sends a JSON request and decodes the response into out, if non-nil. An error status returns a
+// *Problem, and still fills out if the body fits.
 func (c *Client) do(ctx context.Context, method, path string, in, out any) error {
 	if in == nil {
 		return c.send(ctx, method, path, "", nil, out)
@@ -147,7 +139,7 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 	}
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
 	if err != nil {
-		return fmt.Errorf("admin interface of the node: %w", err)
+		return fmt.Errorf("admin API: %w", err)
 	}
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
@@ -160,10 +152,10 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 		return fmt.Errorf("admin API: %w (set %s to the CA certificate)", err, CAFileVariable)
 	}
 	if err != nil {
-		return fmt.Errorf("admin interface of the node: %w (is it running, and is its admin address right? --admin and STRANDLINE_ADMIN name another one)", err)
+		return fmt.Errorf("admin API: %w (is it running? set the node's address with --admin or STRANDLINE_ADMIN)", err)
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse))
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", method, path, err)
 	}

@@ -6,36 +6,36 @@ import (
 	"net/url"
 )
 
-// Poll asks for records of a partition.
+// Poll is a request for records of a partition.
 type Poll struct {
-	Consumer string `json:"consumer,omitempty"` // whose progress it is, or
-	Group    string `json:"group,omitempty"`    // that of which group; neither: nothing is kept
-	// Strategy says where to begin: "next" behind the stored progress (if empty),
-	// "offset" or "timestamp" with that, "first", or "last" with the newest Count.
+	Consumer string `json:"consumer,omitempty"` // consumer whose progress is used
+	Group    string `json:"group,omitempty"`    // alternative to Consumer; with neither, no progress is stored
+	// Strategy selects the start: "next" (the default) after the stored progress, "offset",
+	// "timestamp", "first", or "last" for the newest Count records.
 	Strategy   string   `json:"strategy,omitempty"`
 	Offset     *int64   `json:"offset,omitempty"`
 	Timestamp  *Instant `json:"timestamp,omitempty"`
 	Count      int      `json:"count,omitempty"`       // records at most; 0: 100
-	MaxBytes   int      `json:"max_bytes,omitempty"`   // of keys, values and headers, but for the first record; 0: 1 MiB
-	AutoCommit bool     `json:"auto_commit,omitempty"` // store the progress before the answer
+	MaxBytes   int      `json:"max_bytes,omitempty"`   // size limit, which the first record may exceed; default 1 MiB
+	AutoCommit bool     `json:"auto_commit,omitempty"` // store the progress before responding
 	WaitMS     int      `json:"wait_ms,omitempty"`     // for records to arrive if there are none
 	Base64     bool     `json:"base64,omitempty"`      // give everything in base64
 }
 
-// Polled is what a poll gives. It can be produced as it is.
+// Polled is the result of a poll. It is also a valid produce request.
 type Polled struct {
 	Topic      string   `json:"topic"`
 	Partition  int32    `json:"partition"`
 	HistoryGen int32    `json:"history_gen"` // that the offsets belong to: a purge begins another one
 	Records    []Record `json:"records"`
-	From       int64    `json:"from"`    // where it began
-	Next       int64    `json:"next"`    // where to go on
+	From       int64    `json:"from"`    // offset at which the poll started
+	Next       int64    `json:"next"`    // offset for the next poll
 	Skipped    int64    `json:"skipped"` // offsets that were removed before this consumer had read them
 	LogStart   int64    `json:"log_start"`
 	End        int64    `json:"end"` // of what can be read now
 }
 
-// Reader names whose progress is meant: one of the two.
+// Reader identifies a consumer or a group. Set exactly one field.
 type Reader struct {
 	Consumer string
 	Group    string
@@ -52,7 +52,7 @@ func (r Reader) path(topic string, partition int32) string {
 	return partitionPath(topic, partition) + "/progress?" + q.Encode()
 }
 
-// Progress is how far a consumer or a group has come on a partition.
+// Progress is the position of a consumer or group in a partition.
 type Progress struct {
 	HistoryGen int32  `json:"history_gen"`
 	Stored     *int64 `json:"stored"`      // the next offset to read; null: none is stored
@@ -61,25 +61,25 @@ type Progress struct {
 	End        int64  `json:"end"`
 }
 
-// NewProgress moves progress. The history is that of the poll which gave the offset:
-// after a purge it names other records, and is refused.
+// NewProgress sets a position. HistoryGen must come from the poll that returned the offset, so that
+// the request fails after a purge.
 type NewProgress struct {
 	Offset     *int64 `json:"offset"` // the next offset to read
 	HistoryGen *int32 `json:"history_gen"`
 }
 
-// Poll returns records of a partition. A *Problem with Retryable is worth another try;
-// of the type HistoryChanged it means that the partition was purged meanwhile.
+// Poll returns records of a partition. Retry after a *Problem with Retryable set. The problem type
+// HistoryChanged means that the partition was purged during the poll.
 func (c *Client) Poll(ctx context.Context, topic string, partition int32, p Poll) (out Polled, err error) {
 	return out, c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/poll", p, &out)
 }
 
-// Progress asks how far a consumer or a group has come.
+// Progress returns the position of a consumer or group.
 func (c *Client) Progress(ctx context.Context, topic string, partition int32, r Reader) (out Progress, err error) {
 	return out, c.do(ctx, http.MethodGet, r.path(topic, partition), nil, &out)
 }
 
-// Commit stores that everything below Polled.Next was dealt with.
+// Commit stores p.Next as the next offset to read.
 func (c *Client) Commit(ctx context.Context, r Reader, p Polled) error {
 	return c.SetProgress(ctx, p.Topic, p.Partition, r, p.HistoryGen, p.Next)
 }
@@ -89,7 +89,7 @@ func (c *Client) SetProgress(ctx context.Context, topic string, partition int32,
 	return c.do(ctx, http.MethodPost, r.path(topic, partition), NewProgress{&next, &history}, nil)
 }
 
-// ForgetProgress has a consumer or a group begin anew at the log start.
+// ForgetProgress deletes the stored position, so that reading restarts at the log start offset.
 func (c *Client) ForgetProgress(ctx context.Context, topic string, partition int32, r Reader) error {
 	return c.do(ctx, http.MethodDelete, r.path(topic, partition), nil, nil)
 }

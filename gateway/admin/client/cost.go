@@ -6,13 +6,12 @@ import (
 	"time"
 )
 
-// Cost is what a node has asked of its bucket since it started, and what that
-// costs by its price table.
+// Cost reports a node's bucket usage since startup, priced with its price table.
 type Cost struct {
 	Since   time.Time `json:"since"` // when the node began to count
 	Seconds float64   `json:"seconds"`
 	Prices  Prices    `json:"prices"`
-	// Topics are those that there are, the dearest month first.
+	// Topics lists the existing topics, most expensive first.
 	Topics  []CostLine `json:"topics"`
 	Cluster CostLine   `json:"cluster"`        // what belongs to no topic: claim, control plane, self-test, WAL
 	WAL     CostLine   `json:"wal"`            // the part of Cluster that the object-first topics share
@@ -29,8 +28,7 @@ type Prices struct {
 	Currency        string  `json:"currency"`
 }
 
-// CostLine is the requests, bytes and money of a topic. Amounts are in the
-// currency of the price table.
+// CostLine is the usage and cost of one topic or category, in the price table's currency.
 type CostLine struct {
 	Topic     string `json:"topic"` // empty but for topics
 	ID        string `json:"id"`
@@ -41,25 +39,23 @@ type CostLine struct {
 	BytesUp   int64  `json:"bytes_up"`
 	BytesDown int64  `json:"bytes_down"`
 
-	StoredBytes int64 `json:"stored_bytes"` // that the rows know of, now
+	StoredBytes int64 `json:"stored_bytes"` // current size according to the control plane
 
 	Requests float64 `json:"requests_cost"` // since the start
 	Egress   float64 `json:"egress_cost"`   // since the start
 	Storage  float64 `json:"storage_cost_30d"`
-	// What a day and 30 days cost if requests and reads go on as they did since the
-	// start and storage stays as it is. Null while the node is up for less than a
-	// minute: a guess, not a bill.
+	// Projections at the average request rate since startup and the current storage size. They
+	// are null during the first hour.
 	Projected24h *float64 `json:"projected_24h"`
 	Projected30d *float64 `json:"projected_30d"`
 }
 
-// Cost asks what the bucket costs.
+// Cost returns the bucket usage and its cost.
 func (c *Client) Cost(ctx context.Context) (out Cost, err error) {
 	return out, c.do(ctx, http.MethodGet, "/v1/cost", nil, &out)
 }
 
-// Limits are the limits of traffic with the bucket, what they hold back, and the
-// jobs of partitions.
+// Limits reports the bucket rate limits, request queues and partition jobs.
 type Limits struct {
 	Upload        int64  `json:"upload_bytes_per_second"` // 0: no limit, as for those below
 	Download      int64  `json:"download_bytes_per_second"`
@@ -69,8 +65,8 @@ type Limits struct {
 	Jobs          []Jobs `json:"jobs"`
 }
 
-// Lane is the requests of one kind that are under way. The window halves when the
-// store asks to slow down and grows again with its answers.
+// Lane describes the requests of one class in flight. Its window halves when the store throttles
+// and grows with successful responses.
 type Lane struct {
 	Name         string  `json:"name"` // writes, reads or deletes
 	Places       int     `json:"places"`
@@ -88,7 +84,7 @@ type Jobs struct {
 	Waiting int    `json:"waiting"`
 }
 
-// LimitChanges asks for other limits until the node stops. What is nil stays.
+// LimitChanges changes limits until the node restarts. Nil fields are unchanged.
 type LimitChanges struct {
 	Upload        *int64 `json:"upload_bytes_per_second,omitempty"`
 	Download      *int64 `json:"download_bytes_per_second,omitempty"`
@@ -96,12 +92,12 @@ type LimitChanges struct {
 	ReadRequests  *int64 `json:"read_requests_per_second,omitempty"`
 }
 
-// Limits asks for the limits that hold now.
+// Limits returns the current limits.
 func (c *Client) Limits(ctx context.Context) (out Limits, err error) {
 	return out, c.do(ctx, http.MethodGet, "/v1/limits", nil, &out)
 }
 
-// ChangeLimits changes limits at once, for what is under way too.
+// ChangeLimits applies new limits immediately, including to transfers in progress.
 func (c *Client) ChangeLimits(ctx context.Context, changes LimitChanges) (out Limits, err error) {
 	return out, c.do(ctx, http.MethodPatch, "/v1/limits", changes, &out)
 }

@@ -9,21 +9,22 @@ import (
 	"time"
 )
 
-// Disk is how the disk of the data directory does.
+// Disk is the status of the data directory's disk.
 type Disk struct {
 	FreeBytes  int64  `json:"free_bytes"`
 	TotalBytes int64  `json:"total_bytes"`
-	FloorBytes int64  `json:"floor_bytes"` // appends are refused below it
-	ReadOnly   string `json:"read_only"`   // why it takes no records now; empty: it does
-	Offline    string `json:"offline"`     // why all of its partitions are offline; empty: they are not
+	FloorBytes int64  `json:"floor_bytes"` // appends are rejected below it
+	ReadOnly   string `json:"read_only"`   // reason for rejecting appends, if any
+	Offline    string `json:"offline"`     // reason that all partitions are offline, if any
 }
 
-// Reopen is the body of a request to reopen a partition.
+// Reopen reopens an offline partition. With acceptLoss, it proceeds even if acknowledged records
+// are missing.
 type Reopen struct {
 	AcceptLoss bool `json:"accept_loss"`
 }
 
-// Sweep is what a sweep of the bucket has found.
+// Sweep is the result of a scan for orphaned objects.
 type Sweep struct {
 	DryRun      bool      `json:"dry_run"`
 	All         bool      `json:"all"`
@@ -31,13 +32,13 @@ type Sweep struct {
 	TookSeconds float64   `json:"took_seconds"`
 	Partitions  int       `json:"partitions"`
 	Objects     int64     `json:"objects"`
-	Orphans     SweepKeys `json:"orphans"` // no row names them: deleted, unless it is a dry run
+	Orphans     SweepKeys `json:"orphans"` // unreferenced objects, deleted unless this is a dry run
 	Deleted     int64     `json:"deleted"`
-	Young       int64     `json:"young"`   // not a day old
+	Young       int64     `json:"young"`   // less than a day old
 	Unknown     SweepKeys `json:"unknown"` // uploaded before this control plane kept its rows
 	Foreign     SweepKeys `json:"foreign"` // not ours, never touched
 	More        bool      `json:"more"`    // there are more orphans than one sweep takes
-	Error       string    `json:"error"`   // why it is not complete; empty: it is
+	Error       string    `json:"error"`   // reason that the sweep is incomplete, if any
 }
 
 // SweepKeys counts objects and names the first of them.
@@ -53,15 +54,14 @@ func (c *Client) Reopen(ctx context.Context, topic string, partition int32, acce
 	return c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/reopen", Reopen{AcceptLoss: acceptLoss}, nil)
 }
 
-// Sweep looks for objects that no row names and deletes them, unless it is a dry
-// run. all includes those from before this control plane kept the rows.
+// Sweep deletes unreferenced objects, unless dryRun is set. all includes objects older than this
+// control plane.
 func (c *Client) Sweep(ctx context.Context, dryRun, all bool) (out Sweep, err error) {
 	q := url.Values{"dry_run": {strconv.FormatBool(dryRun)}, "all": {strconv.FormatBool(all)}}
 	return out, c.do(ctx, http.MethodPost, "/v1/sweep?"+q.Encode(), nil, &out)
 }
 
-// LastSweep returns the last sweep of this run of the node; ok is false if there
-// was none.
+// LastSweep returns the last sweep since the node started. ok is false if there was none.
 func (c *Client) LastSweep(ctx context.Context) (out Sweep, ok bool, err error) {
 	err = c.do(ctx, http.MethodGet, "/v1/sweep", nil, &out)
 	if p, is := errors.AsType[*Problem](err); is && p.Status == http.StatusNotFound {

@@ -17,7 +17,7 @@ type Group struct {
 	Members      int    `json:"members"`
 }
 
-// GroupDetail is a group with its members and how far it has come.
+// GroupDetail is a group with its members and offsets.
 type GroupDetail struct {
 	Group
 	Assignor string        `json:"assignor"` // that the members chose; empty while they change
@@ -31,36 +31,35 @@ type GroupMember struct {
 	Instance   string   `json:"instance"` // group.instance.id; empty: it is not static
 	ClientID   string   `json:"client_id"`
 	Host       string   `json:"host"`
-	Leader     bool     `json:"leader"`     // it assigns the partitions; nobody does in a group of type consumer
+	Leader     bool     `json:"leader"`     // computes the assignment; always false in a group of type consumer
 	Partitions []string `json:"partitions"` // TOPIC/PARTITION that it reads, if it is a consumer
 }
 
-// GroupOffset is how far a group has come in a partition.
+// GroupOffset is a group's position in a partition.
 type GroupOffset struct {
 	Topic     string    `json:"topic"`
 	Partition int32     `json:"partition"`
-	Committed int64     `json:"committed"` // the next record that it wants; -1: it has committed nothing, and there is no committed_at
+	Committed int64     `json:"committed"` // next offset to read; -1 if none is committed
 	LogStart  int64     `json:"log_start"` // -1: the partition does not serve
 	End       int64     `json:"end"`       // of what consumers may read; -1: the partition does not serve
-	Lag       int64     `json:"lag"`       // -1: nobody knows
+	Lag       int64     `json:"lag"`       // -1 if unknown
 	Metadata  string    `json:"metadata"`
 	At        time.Time `json:"committed_at,omitzero"`
-	Member    string    `json:"member"` // who reads it; empty: nobody does
+	Member    string    `json:"member"` // assigned member, if any
 }
 
-// Reset has a group without members go on somewhere else. One of To, Since and
-// ShiftBy says where.
+// Reset moves the offsets of an empty group. Set exactly one of To, Since and ShiftBy.
 type Reset struct {
 	Topics  []string  `json:"topics,omitempty"`   // TOPIC or TOPIC/PARTITION; none: those that the group has offsets of
 	To      *Position `json:"to,omitempty"`       // an offset, or "latest"; 0 is the earliest that there is
 	Since   *Instant  `json:"since,omitempty"`    // the first record that is not older
-	ShiftBy *int64    `json:"shift_by,omitempty"` // so many from where it is, back if negative
+	ShiftBy *int64    `json:"shift_by,omitempty"` // relative to the committed offset; may be negative
 	DryRun  bool      `json:"dry_run,omitempty"`
 	// Confirm has to be true unless dry_run is.
 	Confirm bool `json:"confirm,omitempty"`
 }
 
-// ResetDone is what a reset does.
+// ResetDone is the result of a reset.
 type ResetDone struct {
 	Done    bool          `json:"done"` // false: a dry run
 	Offsets []MovedOffset `json:"offsets"`
@@ -74,7 +73,7 @@ type MovedOffset struct {
 	Is        int64  `json:"is"`
 }
 
-// Groups is the answer of GET /v1/groups.
+// Groups is the response of GET /v1/groups.
 type Groups struct {
 	Groups []Group `json:"groups"`
 }
@@ -91,17 +90,17 @@ func (c *Client) Group(ctx context.Context, id string) (out GroupDetail, err err
 	return out, c.do(ctx, http.MethodGet, groupPath(id), nil, &out)
 }
 
-// DeleteGroup forgets a group without members, with its offsets.
+// DeleteGroup deletes an empty group and its offsets.
 func (c *Client) DeleteGroup(ctx context.Context, id string) error {
 	return c.do(ctx, http.MethodDelete, groupPath(id), nil, nil)
 }
 
-// DeleteOffsets forgets offsets of a group: of TOPIC or of TOPIC/PARTITION.
+// DeleteOffsets deletes a group's offsets for each TOPIC or TOPIC/PARTITION.
 func (c *Client) DeleteOffsets(ctx context.Context, id string, topics ...string) error {
 	return c.do(ctx, http.MethodDelete, groupPath(id)+"/offsets?"+url.Values{"topic": topics}.Encode(), nil, nil)
 }
 
-// Reset has a group go on somewhere else, or says what that would change.
+// Reset moves a group's offsets, or previews the change.
 func (c *Client) Reset(ctx context.Context, id string, r Reset) (out ResetDone, err error) {
 	return out, c.do(ctx, http.MethodPost, groupPath(id)+"/reset", r, &out)
 }

@@ -9,77 +9,76 @@ import (
 	"time"
 )
 
-// PolicyModule is a retention policy that was pushed.
+// PolicyModule describes a pushed or built-in policy module.
 type PolicyModule struct {
 	Name           string     `json:"name"`
 	Version        string     `json:"version"`
 	Digest         string     `json:"digest"` // "sha256:" and 64 digits, or "builtin:" and the name
 	Bytes          int        `json:"bytes"`
-	PushedAt       *time.Time `json:"pushed_at"` // null: it is part of the program
+	PushedAt       *time.Time `json:"pushed_at"` // null for a built-in policy
 	Kinds          []string   `json:"kinds"`
 	Capabilities   []string   `json:"capabilities"`
-	Topics         []string   `json:"topics"`          // that have it
-	ShadowTopics   []string   `json:"shadow_topics"`   // that have it beside their own
-	RollbackTopics []string   `json:"rollback_topics"` // that would go back to it
-	Signed         *bool      `json:"signed"`          // by a key that the node knows; null: it knows none, or the policy is part of the program
-	Replaced       bool       `json:"replaced"`        // name and version mean another module now, only the digest names this one
+	Topics         []string   `json:"topics"`          // topics that use the module
+	ShadowTopics   []string   `json:"shadow_topics"`   // topics that use it as a shadow policy
+	RollbackTopics []string   `json:"rollback_topics"` // topics that would roll back to it
+	Signed         *bool      `json:"signed"`          // by a trusted key; null for a built-in policy or without configured keys
+	Replaced       bool       `json:"replaced"`        // another module took its name and version; only the digest selects it
 	Error          string     `json:"error"`           // why it cannot be used, empty if it can
 }
 
-// TopicPolicy is how a topic is with its retention policy.
+// TopicPolicy is the policy status of a topic.
 type TopicPolicy struct {
 	Topic      string            `json:"topic"`
 	Digest     string            `json:"digest"`      // empty: retention.* decides
 	Name       string            `json:"name"`        // NAME@VERSION, empty if the module cannot be read
 	Settings   string            `json:"settings"`    // JSON
-	Shadow     string            `json:"shadow"`      // digest of the policy that only looks on, empty: none
+	Shadow     string            `json:"shadow"`      // digest of the shadow policy, if any
 	ShadowName string            `json:"shadow_name"` // its NAME@VERSION, empty if it cannot be read
 	Previous   string            `json:"previous"`    // digest of the policy that a rollback goes back to, empty: none
-	Reverted   string            `json:"reverted"`    // why the node has given it this policy back; empty: it has not
+	Reverted   string            `json:"reverted"`    // reason for an automatic rollback, if any
 	Partitions []PartitionPolicy `json:"partitions"`
 
 	Compaction *CompactionPolicy `json:"compaction,omitempty"` // nil if the topic never had a compaction policy
 }
 
-// PartitionPolicy is how a partition is with its retention policy.
+// PartitionPolicy is the retention policy status of a partition.
 type PartitionPolicy struct {
 	Partition int32      `json:"partition"`
 	State     string     `json:"state"`     // "deciding", "probation", "hold", "quarantine" or "offline"
 	Probation int        `json:"probation"` // passes until something may expire
 	Class     string     `json:"class"`     // of the failure that has it on hold, such as E_TRAP
 	Error     string     `json:"error"`     // why it is on hold or offline
-	Since     *time.Time `json:"since"`     // it is on hold
-	Next      *time.Time `json:"next"`      // when the policy is asked again
+	Since     *time.Time `json:"since"`     // start of the hold
+	Next      *time.Time `json:"next"`      // time of the next attempt
 	Failures  int        `json:"failures"`  // in a row
-	LastPass  *time.Time `json:"last_pass"` // that was answered
+	LastPass  *time.Time `json:"last_pass"` // last successful pass
 	Expired   int        `json:"expired"`   // segments, in the last pass
 	Freed     int        `json:"freed"`     // segments that left the disk in the last pass, and are in the bucket
-	Cut       int        `json:"cut"`       // segments that the last pass left alone against the policy's will
-	Shadow    *Shadow    `json:"shadow"`    // the policy that only looks on, null: there is none
+	Cut       int        `json:"cut"`       // segments whose action a safety rule blocked in the last pass
+	Shadow    *Shadow    `json:"shadow"`    // null without a shadow policy
 
-	// What expired and is in the bucket still, for strandline.retention.policy.grace.ms.
+	// Expired segments that stay in the bucket for strandline.retention.policy.grace.ms.
 	TrashSegments int        `json:"trash_segments"`
 	TrashBytes    int64      `json:"trash_bytes"`
-	TrashNext     *time.Time `json:"trash_next"` // when the first of them is deleted, null: none is, which a legal hold keeps
+	TrashNext     *time.Time `json:"trash_next"` // next deletion; null if none is scheduled, as under a legal hold
 }
 
-// Shadow is how a policy that decides nothing compares with the one that does.
+// Shadow compares a shadow policy with the active policy.
 type Shadow struct {
-	Passes      int          `json:"passes"`  // in which it answered
-	Differs     int          `json:"differs"` // of them, those where it would have had something else done
-	Error       string       `json:"error"`   // why it did not answer in the last pass, empty if it did
+	Passes      int          `json:"passes"`  // successful passes
+	Differs     int          `json:"differs"` // passes whose result differed
+	Error       string       `json:"error"`   // failure in the last pass, if any
 	Differences []Difference `json:"differences"`
 }
 
-// Difference is a segment of which two policies think differently, in the last pass where
-// they did.
+// Difference is a segment on which the two policies most recently disagreed.
 type Difference struct {
 	Base   int64  `json:"base"`
 	Policy string `json:"policy"` // what the policy that decides would have done
 	Shadow string `json:"shadow"` // and the other one
 }
 
-// Proposal is what a policy wants for one segment, and what would become of that.
+// Proposal is a policy's proposed action for one segment.
 type Proposal struct {
 	Base         int64  `json:"base"`
 	Next         int64  `json:"next"`
@@ -91,11 +90,11 @@ type Proposal struct {
 	Action       string `json:"action"`  // "keep", "offload", "drop-local", "expire", "pin-local" or "compact"
 	Reason       string `json:"reason"`  // of the policy
 	Arg          uint32 `json:"arg"`     // that it gave with the reason
-	Rule         string `json:"rule"`    // that does not let it through, such as ER3; empty: it would be done
+	Rule         string `json:"rule"`    // safety rule that blocks the action, such as ER3, if any
 	Because      string `json:"because"` // the rule in words
 }
 
-// PolicyDecision is what a policy has done, and what it wanted to do and may not.
+// PolicyDecision is a journal entry with a policy's applied and blocked actions.
 type PolicyDecision struct {
 	At        time.Time   `json:"at"`
 	Topic     string      `json:"topic"`
@@ -106,24 +105,23 @@ type PolicyDecision struct {
 	Expired   int         `json:"expired"`  // segments
 	Freed     int         `json:"freed"`    // segments that left the disk, and are in the bucket
 	Cuts      []PolicyCut `json:"cuts"`     // what was not done
-	Shadow    bool        `json:"shadow"`   // it only looks on: the failure held nothing up
+	Shadow    bool        `json:"shadow"`   // the entry is from a shadow policy
 	Class     string      `json:"class"`    // of a failure, as in PartitionPolicy; empty: it has answered
 	Error     string      `json:"error"`
-	Replay    string      `json:"replay"` // "same", "differs" or why the policy could not be asked; empty: it was not
+	Replay    string      `json:"replay"` // "same", "differs" or an error; empty unless requested
 
 	Compaction *CompactionCounts `json:"compaction,omitempty"` // set for a compaction pass
 }
 
-// PolicyCut is something that a policy wanted and may not.
+// PolicyCut is an action that a safety rule blocked.
 type PolicyCut struct {
 	Base   int64  `json:"base"` // of the segment
 	Action string `json:"action"`
 	Rule   string `json:"rule"` // that keeps it, such as ER3
 }
 
-// PushPolicy keeps a module for topics to have as their policy, and its signature, which may
-// be empty. If its name and version mean another module it is refused (409), unless replace
-// has them mean this one from now on.
+// PushPolicy stores a module with an optional signature. If another module has the same name and
+// version, it fails with status 409 unless replace is set.
 func (c *Client) PushPolicy(ctx context.Context, module []byte, signature string, replace bool) (out PolicyModule, err error) {
 	q := url.Values{"signature": {signature}, "replace": {strconv.FormatBool(replace)}}
 	return out, c.sendModule(ctx, "/v1/policies?"+q.Encode(), module, &out)
@@ -133,8 +131,8 @@ func (c *Client) sendModule(ctx context.Context, path string, module []byte, out
 	return c.send(ctx, http.MethodPost, path, "application/wasm", bytes.NewReader(module), out)
 }
 
-// DeletePolicy removes a module, by NAME@VERSION or digest. One that a topic needs is
-// refused (409).
+// DeletePolicy deletes a module by NAME@VERSION or digest. It fails with status 409 if a topic
+// needs the module.
 func (c *Client) DeletePolicy(ctx context.Context, policy string) error {
 	return c.do(ctx, http.MethodDelete, "/v1/policies/"+url.PathEscape(policy), nil, nil)
 }
@@ -148,8 +146,8 @@ func (c *Client) Policies(ctx context.Context) ([]PolicyModule, error) {
 	return out.Policies, err
 }
 
-// PolicyJournal returns the newest decisions of the policies of a topic, or of all if it
-// is empty, the newest first. With replay each policy is asked again.
+// PolicyJournal returns recent decisions, newest first, for one topic or, if topic is empty, for
+// all. With replay, each decision is evaluated again.
 func (c *Client) PolicyJournal(ctx context.Context, topic string, most int, replay bool) ([]PolicyDecision, error) {
 	var out struct {
 		Decisions []PolicyDecision `json:"decisions"`
@@ -159,17 +157,17 @@ func (c *Client) PolicyJournal(ctx context.Context, topic string, most int, repl
 	return out.Decisions, err
 }
 
-// TopicPolicy says how a topic is with its policy.
+// TopicPolicy returns a topic's policy status.
 func (c *Client) TopicPolicy(ctx context.Context, topic string) (out TopicPolicy, err error) {
 	return out, c.do(ctx, http.MethodGet, topicPath(topic)+"/policy", nil, &out)
 }
 
-// RollbackPolicy gives a topic the policy back that it had before.
+// RollbackPolicy restores a topic's previous retention policy.
 func (c *Client) RollbackPolicy(ctx context.Context, topic string) (out TopicPolicy, err error) {
 	return out, c.do(ctx, http.MethodPost, topicPath(topic)+"/policy/rollback", nil, &out)
 }
 
-// ExplainModule is ExplainPolicy for a module that nobody has pushed, and that is not kept.
+// ExplainModule is ExplainPolicy for a module that is not stored.
 func (c *Client) ExplainModule(ctx context.Context, topic string, partition int32, module []byte, signature, settings string) ([]Proposal, error) {
 	var out struct {
 		Segments []Proposal `json:"segments"`
@@ -179,8 +177,8 @@ func (c *Client) ExplainModule(ctx context.Context, topic string, partition int3
 	return out.Segments, err
 }
 
-// ExplainPolicy asks the policy of a topic, or another one by name, about a partition as
-// it is now. Nothing is done.
+// ExplainPolicy evaluates the topic's policy, or a named one, for a partition without applying the
+// result.
 func (c *Client) ExplainPolicy(ctx context.Context, topic string, partition int32, policy, settings string) ([]Proposal, error) {
 	var out struct {
 		Segments []Proposal `json:"segments"`

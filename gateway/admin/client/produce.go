@@ -5,20 +5,20 @@ import (
 	"net/http"
 )
 
-// Produced is what became of the records of a request, in their order.
+// Produced lists the result for each record, in request order.
 type Produced struct {
 	Records []Written `json:"records"`
 }
 
-// Written is where a record is. Offset -1 stands for one that was not written.
+// Written is the position of a record. Offset is -1 if the record was not written.
 type Written struct {
 	Partition int32 `json:"partition"`
 	Offset    int64 `json:"offset"`
 }
 
-// Produce writes records to a topic: those with a key to the partition that Kafka's
-// clients choose for it, the others together to any one. With an error of which
-// Problem.Records is not empty some were written.
+// Produce writes records to a topic. Keyed records are partitioned as by Kafka's clients, and the
+// others all go to one partition. After a partial failure, Problem.Records shows which were
+// written.
 func (c *Client) Produce(ctx context.Context, topic string, rs ...Record) ([]Written, error) {
 	return c.produce(ctx, topicPath(topic), rs)
 }

@@ -9,22 +9,20 @@ import (
 	"unicode/utf8"
 )
 
-// Record is a record as polls give it and Produce takes it. A nil key or value is
-// null.
+// Record is a polled or produced record. A nil key or value is null.
 //
-// Its JSON has text in "key" and "value", and what is no UTF-8 in "key_base64" and
-// "value_base64"; likewise in headers. So nothing is lost on the way, and what a poll
-// gave can be produced as it is.
+// In JSON, UTF-8 data is in "key" and "value", and other data in "key_base64" and "value_base64".
+// Headers use the same fields. The encoding is lossless.
 type Record struct {
-	Offset    int64     // of polls; Produce does not look at it
-	Timestamp time.Time // zero: none; Produce takes the time of the node then
+	Offset    int64     // ignored by Produce
+	Timestamp time.Time // if zero, Produce uses the node's time
 	Key       []byte
 	Value     []byte
 	Headers   []Header
-	Base64    bool // its JSON has all of it in base64
+	Base64    bool // encode all data as base64
 }
 
-// Header is a header of a record. Its key is text for Kafka, but not for everybody.
+// Header is a record header. Its key may contain any bytes.
 type Header struct {
 	Key   string
 	Value []byte
@@ -107,7 +105,10 @@ func (r *Record) UnmarshalJSON(b []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields() // a misspelt value would be null
 	if err := dec.Decode(&in); err != nil {
-		return fmt.Errorf("record: %w (keys and values are text, or null; what is no text goes into key_base64 and value_base64)", err)
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its own message names Go types
+			err = fmt.Errorf("unexpected JSON %s", wrong.Value)
+		}
+		return fmt.Errorf("record: %w (key and value must be text or null; use key_base64 and value_base64 for binary data)", err)
 	}
 	out := Record{Offset: in.Offset}
 	if in.Timestamp != nil {
@@ -120,7 +121,7 @@ func (r *Record) UnmarshalJSON(b []byte) error {
 	for _, h := range in.Headers {
 		key, value, err := h.bytes()
 		if key == nil && err == nil {
-			err = errors.New("it needs a key")
+			err = errors.New("key is required")
 		}
 		if err != nil {
 			return fmt.Errorf("header %d: %w", len(out.Headers), err)

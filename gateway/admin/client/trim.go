@@ -36,8 +36,7 @@ func (p *Position) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// Instant is a time in milliseconds since 1970. Its JSON is that number or a text
-// of RFC 3339.
+// Instant is a time in Unix milliseconds. In JSON it is that number or an RFC 3339 string.
 type Instant int64
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -49,31 +48,28 @@ func (i *Instant) UnmarshalJSON(b []byte) error {
 	}
 	var at time.Time
 	if err := json.Unmarshal(b, &at); err != nil || at.UnixMilli() < 0 {
-		return fmt.Errorf("%s is neither a time of RFC 3339 nor milliseconds since 1970", b)
+		return fmt.Errorf("%s is neither an RFC 3339 time nor Unix milliseconds", b)
 	}
 	*i = Instant(at.UnixMilli())
 	return nil
 }
 
-// Trim deletes records from the start of a partition on, or says what that would
-// delete.
+// Trim deletes records from the start of a partition, or previews the deletion.
 func (c *Client) Trim(ctx context.Context, topic string, partition int32, t Trim) (out Trimmed, err error) {
 	return out, c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/trim", t, &out)
 }
 
-// Retain runs a retention pass of a partition now; with wait it returns once what
-// was due is gone.
+// Retain starts a retention pass. With wait, it returns when the pass has finished.
 func (c *Client) Retain(ctx context.Context, topic string, partition int32, wait bool) error {
 	return c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/retain", Wait{Wait: wait}, nil)
 }
 
-// Explain is Segments with the sums of a partition.
+// Explain is like Segments, but includes the partition's summary.
 func (c *Client) Explain(ctx context.Context, topic string, partition int32) (out Segments, err error) {
 	return out, c.do(ctx, http.MethodGet, partitionPath(topic, partition)+"/segments", nil, &out)
 }
 
-// CheckConfigs says whether AlterConfigs would take the changes, and what they
-// would delete.
+// CheckConfigs validates changes without applying them, and returns what they would delete.
 func (c *Client) CheckConfigs(ctx context.Context, topic string, changes map[string]*string) ([]Effect, error) {
 	var out ConfigCheck
 	err := c.do(ctx, http.MethodPatch, topicPath(topic)+"/configs?check_only=true", changes, &out)

@@ -2,26 +2,26 @@ package client
 
 import "time"
 
-// Health is what the health endpoints answer. Arrays are never null.
+// Health is the response of the health probes. Arrays are never null.
 type Health struct {
 	Status   string   `json:"status"`   // "ok" or "unavailable"
 	Reasons  []string `json:"reasons"`  // why it is unavailable
 	Warnings []string `json:"warnings"` // what is wrong without stopping the node
 }
 
-// Cluster is who a node is and how it does.
+// Cluster describes a node's identity and status.
 type Cluster struct {
 	ClusterID  string   `json:"cluster_id"`
 	NodeID     int32    `json:"node_id"`
 	Rack       string   `json:"rack"`
 	Version    string   `json:"version"`
-	Kafka      []string `json:"kafka"`  // addresses that clients are told
+	Kafka      []string `json:"kafka"`  // advertised addresses
 	Bucket     string   `json:"bucket"` // without secrets; empty: none
 	Topics     int      `json:"topics"`
 	Partitions int      `json:"partitions"`
 	Offline    []string `json:"offline"` // partitions that do not serve, with the reason
 	Disk       Disk     `json:"disk"`
-	BucketDown string   `json:"bucket_down"` // why the bucket did not answer when it was asked last; empty: it did
+	BucketDown string   `json:"bucket_down"` // error of the last bucket check, if any
 	Stalled    int      `json:"stalled"`     // partitions whose copies to the bucket have failed for a while
 }
 
@@ -40,8 +40,7 @@ type TopicDetail struct {
 	Detail []Partition `json:"partition_detail"`
 }
 
-// Partition is the picture of one partition. Offsets follow Kafka: ends are
-// exclusive.
+// Partition describes a partition. As in Kafka, end offsets are exclusive.
 type Partition struct {
 	Index  int32  `json:"index"`
 	State  string `json:"state"`  // "online", or "offline" or "read-only" with a reason
@@ -77,7 +76,7 @@ type Segment struct {
 	MaxTimestamp int64        `json:"max_timestamp"` // milliseconds since 1970, -1: none
 	Epochs       []EpochStart `json:"epochs"`
 	Key          string       `json:"key"` // of the object, empty if there is none
-	Why          string       `json:"why"` // it is where it is, or what is about to happen to it
+	Why          string       `json:"why"` // explains the segment's placement or its next transition
 }
 
 // Summary adds the segments of a partition up. Bytes that are in both tiers count
@@ -97,20 +96,20 @@ type Summary struct {
 	Next          []string `json:"next"`           // what retention will do next, in words
 }
 
-// Trim asks for records to be deleted from the start of a partition on.
+// Trim is a request to delete records from the start of a partition.
 type Trim struct {
 	To     *Position `json:"to,omitempty"`     // the first offset that stays
 	Before *Instant  `json:"before,omitempty"` // without to: trim to the first record that is not older
 	DryRun bool      `json:"dry_run,omitempty"`
 	// Confirm has to be true unless dry_run is.
 	Confirm bool `json:"confirm,omitempty"`
-	// AllowNewer has records go that are not older than before.
+	// AllowNewer permits deleting records that are not older than Before.
 	AllowNewer bool `json:"allow_newer,omitempty"`
-	// HistoryGen is the history whose offsets are meant. 0: whichever the partition has.
+	// HistoryGen is the history that the offsets refer to. Zero selects the current one.
 	HistoryGen int32 `json:"history_gen,omitempty"`
 }
 
-// Trimmed is what a trim deletes.
+// Trimmed is the result of a trim or its dry run.
 type Trimmed struct {
 	Topic       string `json:"topic"`
 	Partition   int32  `json:"partition"`
@@ -122,12 +121,11 @@ type Trimmed struct {
 	Segments    int    `json:"segments"`  // that go as a whole
 	LocalBytes  int64  `json:"local_bytes"`
 	RemoteBytes int64  `json:"remote_bytes"`
-	Newest      int64  `json:"newest_timestamp"` // that goes, milliseconds since 1970, -1: none
+	Newest      int64  `json:"newest_timestamp"` // newest deleted timestamp in Unix milliseconds, or -1
 	Newer       bool   `json:"newer"`            // newest_timestamp is not before the time that was given
 }
 
-// Effect is what a change of settings deletes of a partition, at the next passes
-// of retention.
+// Effect describes what retention would delete from a partition after a settings change.
 type Effect struct {
 	Partition   int32  `json:"partition"`
 	LogStart    int64  `json:"log_start"`     // now
@@ -135,7 +133,7 @@ type Effect struct {
 	Segments    int    `json:"segments"`
 	LocalBytes  int64  `json:"local_bytes"`
 	RemoteBytes int64  `json:"remote_bytes"`
-	Unknown     string `json:"unknown"` // why the partition could not be asked, empty if it was
+	Unknown     string `json:"unknown"` // reason that the effect is unknown, if any
 }
 
 // EpochStart is a leader epoch and where it starts.
@@ -144,7 +142,7 @@ type EpochStart struct {
 	Start int64 `json:"start"`
 }
 
-// NewTopic asks for a topic.
+// NewTopic is a request to create a topic.
 type NewTopic struct {
 	Name        string            `json:"name"`
 	Partitions  *int32            `json:"partitions,omitempty"`         // nil: the node's default
@@ -169,28 +167,28 @@ type ConfigKey struct {
 	Source string `json:"source"`
 }
 
-// Wait is the body of the requests that can go on in the background.
+// Wait is the body of requests that can run in the background.
 type Wait struct {
 	Wait bool `json:"wait"`
 }
 
-// Problem is an error as RFC 9457 has it.
+// Problem is an RFC 9457 error response.
 type Problem struct {
 	Type   string `json:"type"`
 	Title  string `json:"title"`
 	Status int    `json:"status"`
 	Detail string `json:"detail"`
-	Kind   string `json:"kind"` // what went wrong, in one of the words that the node knows
+	Kind   string `json:"kind"` // machine-readable error category
 
 	Retryable bool      `json:"retryable"`         // the same request may succeed once the reason has passed
 	Records   []Written `json:"records,omitempty"` // of a request to produce that was written in part
 }
 
-// HistoryChanged is the type of the problem that a partition was purged while
-// something of it was read: nothing was moved, and the next poll begins anew.
+// HistoryChanged is the problem type for a partition that was purged during a read. No progress was
+// stored, and the next poll starts in the new history.
 const HistoryChanged = "https://github.com/strandline-io/strandline/blob/main/docs/ADMIN_API.md#history-changed"
 
-// Error is the detail, which says what to do.
+// Error returns the problem's detail.
 func (p *Problem) Error() string {
 	if p.Detail == "" {
 		return p.Title
@@ -198,28 +196,28 @@ func (p *Problem) Error() string {
 	return p.Detail
 }
 
-// The lists of the interface, each in an object so that more can be added.
+// The list responses are objects, so that fields can be added.
 type (
-	// Topics is the answer of GET /v1/topics.
+	// Topics is the response of GET /v1/topics.
 	Topics struct {
 		Topics []Topic `json:"topics"`
 	}
-	// Segments is the answer of GET .../segments.
+	// Segments is the response of GET .../segments.
 	Segments struct {
 		Topic     string    `json:"topic"`
 		Partition int32     `json:"partition"`
 		Segments  []Segment `json:"segments"`
 		Summary   Summary   `json:"summary"`
 	}
-	// ConfigCheck is the answer of PATCH .../configs?check_only=true.
+	// ConfigCheck is the response of PATCH .../configs?check_only=true.
 	ConfigCheck struct {
 		Effects []Effect `json:"effects"` // of the partitions that would lose something
 	}
-	// Configs is the answer of GET .../configs.
+	// Configs is the response of GET .../configs.
 	Configs struct {
 		Configs []ConfigEntry `json:"configs"`
 	}
-	// NodeConfig is the answer of GET /v1/config.
+	// NodeConfig is the response of GET /v1/config.
 	NodeConfig struct {
 		Config []ConfigKey `json:"config"`
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// User is somebody who may connect with SASL.
+// User is a SASL user.
 type User struct {
 	Name      string    `json:"name"`
 	CreatedAt time.Time `json:"created_at"`
@@ -19,20 +19,19 @@ type Users struct {
 	Users []User `json:"users"`
 }
 
-// NewUser asks for a user. Its password stays with who asks: what is sent are keys that
-// were made of it (RFC 5802).
+// NewUser is a request to create a user. It contains derived keys (RFC 5802), never the password.
 type NewUser struct {
 	Name string `json:"name"`
 	Password
 }
 
-// Password is the keys that were made of a password, for each of the two hashes.
+// Password holds the keys derived from a password for both hash functions.
 type Password struct {
 	SHA256 Keys `json:"sha256"`
 	SHA512 Keys `json:"sha512"`
 }
 
-// Keys are made of a password with Salt and Iterations. Bytes are in base64.
+// Keys are derived from a password with Salt and Iterations. Bytes are base64 in JSON.
 type Keys struct {
 	Salt       []byte `json:"salt"`
 	Iterations int    `json:"iterations"`
@@ -47,12 +46,12 @@ func (c *Client) Users(ctx context.Context) ([]User, error) {
 	return out.Users, err
 }
 
-// CreateUser makes a user.
+// CreateUser creates a user.
 func (c *Client) CreateUser(ctx context.Context, u NewUser) error {
 	return c.do(ctx, http.MethodPost, "/v1/users", u, nil)
 }
 
-// SetPassword gives a user another password. Connections that are open go on.
+// SetPassword changes a user's password. Open connections are unaffected.
 func (c *Client) SetPassword(ctx context.Context, name string, p Password) error {
 	return c.do(ctx, http.MethodPut, userPath(name)+"/password", p, nil)
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// directory is what the wire asks of the node. *broker.Broker is behind it; the
-// tests put a log in memory there.
+// directory is the server's view of the node. *broker.Broker implements it, and tests use a fake.
 type directory interface {
 	Node() broker.Node
 	Topic(name string) (control.Topic, bool)
@@ -33,7 +32,7 @@ type directory interface {
 	Follow(ctx context.Context, r replica.Request) []replica.Answer
 }
 
-// partitionLog is what the wire asks of a partition: *partition.Owner.
+// partitionLog is the server's view of a *partition.Owner.
 type partitionLog interface {
 	View() *partition.View
 	LocalBytes() int64
@@ -71,7 +70,7 @@ func (l ownerLog) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.O
 	return l.Owner.DeleteRecords(ctx, upTo)
 }
 
-// nodeDirectory is the directory that a broker is.
+// nodeDirectory adapts a broker to directory.
 type nodeDirectory struct{ *broker.Broker }
 
 func (d nodeDirectory) Topic(name string) (control.Topic, bool) { return d.Catalog().Topic(name) }

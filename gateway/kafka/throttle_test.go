@@ -27,12 +27,12 @@ func TestT8RunawayClients(t *testing.T) {
 		topic := kmsg.NewMetadataRequestTopic()
 		topic.Topic = new("missing")
 		missing.Topics = append(missing.Topics, topic)
-		began, asked, told := time.Now(), 0, int32(0)
-		for ; time.Since(began) < 10*time.Second && asked < 10_000; asked++ {
-			told = max(told, ask[*kmsg.MetadataResponse](runaway, missing).ThrottleMillis)
+		began, requested, reported := time.Now(), 0, int32(0)
+		for ; time.Since(began) < 10*time.Second && requested < 10_000; requested++ {
+			reported = max(reported, ask[*kmsg.MetadataResponse](runaway, missing).ThrottleMillis)
 		}
-		if asked > 10*failuresPerSecond+failuresAtOnce+1 || told == 0 || told > 100 {
-			t.Errorf("%d requests in 10 s, told to wait %d ms", asked, told)
+		if requested > 10*failuresPerSecond+failuresAtOnce+1 || reported == 0 || reported > 100 {
+			t.Errorf("%d requests in 10 s, told to wait %d ms", requested, reported)
 		}
 		fetch := fetchOf(12, wanted{name: "missing"})
 		if ms := ask[*kmsg.FetchResponse](runaway, fetch).ThrottleMillis; ms == 0 {

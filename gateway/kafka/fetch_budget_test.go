@@ -30,7 +30,7 @@ func mixed(t *testing.T, r *rig, partitions, n, size int, cold func(i int) bool)
 }
 
 // TestColdMaxBytesIsOverAllPartitions: several partitions are read from the bucket
-// at the same time, and together they give what was asked for (peers A6: one that
+// at the same time, and together they give what was requested (peers A6: one that
 // counted by partition returned 150 MB for 30).
 func TestColdMaxBytesIsOverAllPartitions(t *testing.T) {
 	for name, cold := range map[string]func(int) bool{
@@ -64,7 +64,7 @@ func TestColdMaxBytesIsOverAllPartitions(t *testing.T) {
 }
 
 // TestReport089OneLargeBatchPerFetch: a batch larger than the limit comes whole, as
-// the only one of the answer, whichever tier it is in. The others come later.
+// the only one of the response, whichever tier it is in. The others come later.
 func TestReport089OneLargeBatchPerFetch(t *testing.T) {
 	for name, cold := range map[string]func(int) bool{
 		"all in the bucket": func(int) bool { return true },
@@ -120,7 +120,7 @@ func TestReport089OneLargeBatchPerFetch(t *testing.T) {
 }
 
 // TestColdReadsReserveWhatTheyMayGive: reads from the bucket that run together take
-// no more memory than the answer may have.
+// no more memory than the response may have.
 func TestColdReadsReserveWhatTheyMayGive(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})

@@ -1,0 +1,99 @@
+package kafka
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+)
+
+// Slow transfers hold memory for a long time. Slow and new clients therefore share half of
+// each budget, and delay only each other.
+
+const (
+	// fastRate is the rate, in bytes per second, below which a client is slow.
+	fastRate = 1 << 20
+	// large is what a pace is measured with.
+	large = 64 << 10
+)
+
+// budget is a memory limit in bytes.
+type budget struct {
+	*semaphore.Weighted // all of it
+	all                 int64
+	half                *semaphore.Weighted // what slow peers may have of it
+	most                int64               // of half
+}
+
+func newBudget(n int) *budget { return newBudgetFor(n, n/2) }
+
+// newBudgetFor returns a budget with the given share for slow clients.
+func newBudgetFor(n, slow int) *budget {
+	half := max(1, int64(slow))
+	return &budget{semaphore.NewWeighted(int64(n)), int64(n), semaphore.NewWeighted(half), half}
+}
+
+// try takes n bytes if they are there. A slow peer never gets more than most.
+func (r *budget) try(n int64, slow bool) bool {
+	if slow && !r.half.TryAcquire(n) {
+		return false
+	}
+	if r.TryAcquire(n) {
+		return true
+	}
+	if slow {
+		r.half.Release(n)
+	}
+	return false
+}
+
+// take waits for n bytes.
+func (r *budget) take(ctx context.Context, n int64, slow bool) error {
+	if slow {
+		if err := r.half.Acquire(ctx, n); err != nil {
+			return err
+		}
+	}
+	err := r.Acquire(ctx, n)
+	if err != nil && slow {
+		r.half.Release(n)
+	}
+	return err
+}
+
+// free gives bytes back.
+func (r *budget) free(n int64, slow bool) {
+	r.Release(n)
+	if slow {
+		r.half.Release(n)
+	}
+}
+
+// pace measures how fast a consumer receives responses. The kernel buffers writes, so a response
+// counts as received when the next request arrives. The handler owns it.
+type pace struct {
+	sent  int       // bytes of the last large response; 0: it was measured
+	since time.Time // when that began
+	speed int       // bytes per second; 0 if unknown
+}
+
+// answers notes that a response begins to be sent.
+func (p *pace) answers(size int, now time.Time) {
+	if size >= large {
+		p.sent, p.since = size, now
+	}
+}
+
+// asks notes that the next request has come.
+func (p *pace) asks(at time.Time) {
+	took := at.Sub(p.since)
+	if p.sent > 0 && took >= 0 { // else it was sent before the consumer had the response
+		p.speed = int(float64(p.sent) / max(took, time.Millisecond).Seconds())
+	}
+	p.sent = 0
+}
+
+func (p *pace) slow() bool { return p.speed < fastRate }
+
+// most is how large the next response may be: what the consumer takes in a second.
+func (p *pace) most() int { return max(p.speed, fastRate) }
