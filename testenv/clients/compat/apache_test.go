@@ -16,7 +16,7 @@ import (
 
 // apache starts a real broker that is its own controller, and returns its address,
 // process id and version. The test's end kills it.
-func apache(t *testing.T) (addr string, pid int, version string) {
+func apache(t testing.TB) (addr string, pid int, version string) {
 	t.Helper()
 	b, err := os.ReadFile("../java/classpath")
 	if err != nil {
@@ -61,7 +61,7 @@ func apache(t *testing.T) (addr string, pid int, version string) {
 }
 
 // free is an address on loopback that nobody listens on at the moment.
-func free(t *testing.T) string {
+func free(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -78,7 +78,7 @@ listeners=PLAINTEXT://%s,CONTROLLER://%s
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
 log.dirs=%s
-log.cleaner.backoff.ms=500
+log.cleaner.backoff.ms=100
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1
 transaction.state.log.replication.factor=1

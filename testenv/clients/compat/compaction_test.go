@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -38,7 +39,9 @@ func (e ecosystem) compactAndRebuild() ecosystem {
 }
 
 // keyedBatch has a record for each key, a second apart. A key that ends in "-" is deleted.
-func keyedBatch(at int64, keys ...string) func(*peer) []byte {
+func keyedBatch(at int64, keys ...string) func(*peer) []byte { return keyedBatchOf(-1, at, keys...) }
+
+func keyedBatchOf(producer, at int64, keys ...string) func(*peer) []byte {
 	return func(p *peer) []byte {
 		recs := make([]batch.Record, len(keys))
 		for i, key := range keys {
@@ -47,7 +50,7 @@ func keyedBatch(at int64, keys ...string) func(*peer) []byte {
 				recs[i].Value = []byte("v")
 			}
 		}
-		b, err := batch.Builder{ProducerID: -1, Codec: batch.Gzip}.Build(recs)
+		b, err := batch.Builder{ProducerID: producer, Codec: batch.Gzip}.Build(recs)
 		if err != nil {
 			p.Fatal(err)
 		}
@@ -55,16 +58,34 @@ func keyedBatch(at int64, keys ...string) func(*peer) []byte {
 	}
 }
 
+func (p *peer) fetchRequest(topic string, offset int64) *kmsg.FetchRequest {
+	req, t, tp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
+	tp.FetchOffset, tp.PartitionMaxBytes = offset, 1 // one batch
+	t.Topic, t.TopicID, t.Partitions = topic, p.topicID(topic), append(t.Partitions, tp)
+	req.Topics = append(req.Topics, t)
+	return req
+}
+
+// awaitRemoval waits until the records of the batch at offset are gone, and returns the
+// batch that a fetch there then starts with.
+func (p *peer) awaitRemoval(topic string, offset int64) batch.Header {
+	req := p.fetchRequest(topic, offset)
+	for deadline := time.Now().Add(3 * time.Minute); time.Now().Before(deadline); <-time.After(50 * time.Millisecond) {
+		h, err := batch.Parse(ask[*kmsg.FetchResponse](p, req).Topics[0].Partitions[0].RecordBatches)
+		if err == nil && (int64(h.BaseOffset) > offset || h.Count == 0) {
+			return h
+		}
+	}
+	p.Fatalf("%s did not remove offset %d of %s", p.addr, offset, topic)
+	return batch.Header{}
+}
+
 // compactedBatch describes the batch at offset once it has at most the given number of records
 // and its tombstones have a delete horizon.
 func compactedBatch(offset int64, records int32) func(*peer) string {
 	return func(p *peer) string {
-		req, t, tp := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-		tp.FetchOffset, tp.PartitionMaxBytes = offset, 1<<20
-		t.Topic, t.TopicID, t.Partitions = "table", p.topicID("table"), append(t.Partitions, tp)
-		req.Topics = append(req.Topics, t)
 		var h batch.Header
-		r := settled(p, req, func(r *kmsg.FetchResponse) bool {
+		r := settled(p, p.fetchRequest("table", offset), func(r *kmsg.FetchResponse) bool {
 			var err error
 			h, err = batch.Parse(r.Topics[0].Partitions[0].RecordBatches)
 			stamped := true
@@ -121,5 +142,13 @@ func compactionQuestions() []question {
 		{"the timestamp of a removed record", compactedOffset(at + 2000)},
 		{"the max timestamp after compaction", compactedOffset(-3)},
 		{"DeleteRecords on a compacted topic", deleteCompacted},
+		{"a topic for an idempotent producer", create("idempotent", 1, 1, "cleanup.policy=compact", "max.compaction.lag.ms=1000")},
+		{"its last batch", produce("idempotent", 0, -1, 0, keyedBatchOf(1<<40, at, "a"))},
+		{"an update by another producer", produce("idempotent", 0, -1, 0, keyedBatch(at, "a"))},
+		{"a record in the next segment", produce("idempotent", 0, -1, 0, keyedBatch(at+60_000, "b"))},
+		{"a small fetch at an empty batch", func(p *peer) string {
+			h := p.awaitRemoval("idempotent", 0)
+			return fmt.Sprintf("batch [%d,%d), record count %d", h.BaseOffset, h.Next(), h.Count)
+		}},
 	}
 }

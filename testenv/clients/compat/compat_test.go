@@ -21,6 +21,8 @@ type section struct {
 	answers   []answer
 }
 
+func TestMain(m *testing.M) { os.Exit(binary.Main(m.Run)) }
+
 func TestCompatibility(t *testing.T) {
 	page := os.Getenv("STRANDLINE_TEST_COMPAT")
 	if page == "" {
@@ -29,7 +31,7 @@ func TestCompatibility(t *testing.T) {
 	path := binary.Build(t)
 	node := binary.Serve(t, binary.Options{Path: path, Config: fmt.Sprintf("data_dir: %q\nbucket: %q\ntopics: {auto_create: false}\ngroups: {initial_rebalance_delay: 0s}\ncleaner: {check_interval: 500ms}\n",
 		filepath.Join(t.TempDir(), "data"), "dir:"+t.TempDir())})
-	addr, pid, version := apache(t)
+	addr, _, version := apache(t)
 	theirs, ours := dial(t, addr), dial(t, node.Kafka)
 	ranges := [2]map[int16][2]int16{theirs.ranges(), ours.ranges()}
 	theirs.versions = common(ranges)
@@ -37,11 +39,11 @@ func TestCompatibility(t *testing.T) {
 	sections := []section{
 		{title: "Topics and settings", questions: topicQuestions()},
 		{title: "Produce", questions: produceQuestions()},
-		{title: "Read, look up, delete", questions: readQuestions()},
+		{title: "Fetch, ListOffsets and DeleteRecords", questions: readQuestions()},
 		{title: "Compaction", questions: compactionQuestions()},
-		{title: "Groups", questions: groupQuestions()},
-		{title: "Groups of KIP-848", questions: consumerQuestions()},
-		{title: "Delete a topic", questions: deleteQuestions()},
+		{title: "Classic groups", questions: groupQuestions()},
+		{title: "Consumer groups (KIP-848)", questions: consumerQuestions()},
+		{title: "Topic deletion", questions: deleteQuestions()},
 	}
 	for i := range sections {
 		s := &sections[i]
@@ -54,13 +56,6 @@ func TestCompatibility(t *testing.T) {
 		return
 	}
 	r.differ, r.theirs, r.ours = settingsThatDiffer(theirs, ours)
-	r.rates = measure(t, path, []contender{
-		{"Apache Kafka, left to the page cache (its default)", addr, pid, ""},
-		{"Strandline, `strandline.ack=os`", node.Kafka, node.Pid(), "strandline.ack=os"},
-		{"Strandline, `strandline.ack=interval`", node.Kafka, node.Pid(), "strandline.ack=interval"},
-		{"Apache Kafka, `flush.messages=1`: on disk before the answer", addr, pid, "flush.messages=1"},
-		{"Strandline, `strandline.ack=fsync` (its default): on disk before the answer", node.Kafka, node.Pid(), "strandline.ack=fsync"},
-	})
 	if err := os.WriteFile(filepath.Join("../../..", page), []byte(r.page(t)), 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,5 @@
-// Package compat puts the same questions to a real Apache Kafka broker and to the real
-// program, one after the other over plain connections, and writes what differs to
-// docs/COMPATIBILITY.md, next to the rates of both in the same run. `make compat` runs
-// it; it needs the Java archives of testenv/clients.
-//
-// A difference is either a bug or has its reason in reasons_test.go: one without fails.
+// Package compat sends the same requests to Apache Kafka and to Strandline, and writes the
+// differences to docs/COMPATIBILITY.md. A difference fails the test unless reasons_test.go explains
+// it. The package also runs MirrorMaker 2, Connect and Streams, and has benchmarks that compare
+// the two brokers. `make compat` installs the Java archives and runs the tests.
 package compat

@@ -14,6 +14,7 @@ import (
 // contender is a broker in one way of writing.
 type contender struct {
 	name, addr string
+	admin      string // empty for Apache Kafka
 	pid        int
 	setting    string // of its topic, NAME=VALUE, empty for none
 }
@@ -33,7 +34,7 @@ const (
 )
 
 // measure has `strandline bench` put the same load on all of them, in turns.
-func measure(t *testing.T, path string, all []contender) []rate {
+func measure(t testing.TB, path string, all []contender) []rate {
 	t.Helper()
 	seen := make([][]rate, len(all))
 	for round := range rounds + 1 {
@@ -64,20 +65,20 @@ func median(rs []rate, of func(rate) float64) float64 {
 	return all[len(all)/2]
 }
 
-func (c contender) once(t *testing.T, path string) (r rate) {
+func (c contender) once(t testing.TB, path string) (r rate) {
 	t.Helper()
 	create := []string{"--create"}
 	if c.setting != "" {
 		create = append(create, "--set", c.setting)
 	}
-	r.Produce, r.ProduceCPU, _, _ = c.bench(t, path, append([]string{"produce", "--records", fmt.Sprint(bulk)}, create...)...)
+	r.Produce, r.ProduceCPU, _, _ = c.bench(t, path, append([]string{"produce", "--records", fmt.Sprint(scaled(bulk))}, create...)...)
 	r.Consume, r.ConsumeCPU, _, _ = c.bench(t, path, "consume", "--cleanup")
-	_, _, r.P50, r.P99 = c.bench(t, path, append([]string{"produce", "--rate", fmt.Sprint(steadyRate), "--duration", "5s", "--cleanup"}, create...)...)
+	_, _, r.P50, r.P99 = c.bench(t, path, append([]string{"produce", "--rate", fmt.Sprint(steadyRate), "--duration", fmt.Sprint(scaled(3000), "ms"), "--cleanup"}, create...)...)
 	return r
 }
 
 // bench runs the tool and counts the broker's processor time meanwhile.
-func (c contender) bench(t *testing.T, path string, args ...string) (mib, cpuPerGiB, p50, p99 float64) {
+func (c contender) bench(t testing.TB, path string, args ...string) (mib, cpuPerGiB, p50, p99 float64) {
 	t.Helper()
 	before := cpu(t, c.pid)
 	out, errs, err := binary.Run(t.Context(), path, nil, append([]string{"bench"}, append(args, "-b", c.addr, "--json")...)...)
@@ -102,7 +103,7 @@ func (c contender) bench(t *testing.T, path string, args ...string) (mib, cpuPer
 }
 
 // cpu is the processor time of a process in seconds, of user and kernel.
-func cpu(t *testing.T, pid int) float64 {
+func cpu(t testing.TB, pid int) float64 {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

@@ -1,28 +1,29 @@
 package compat
 
-// reasons says why answers differ, by question. What is not in here must be the same.
+// reasons explains the expected differences, by check. All other results must match.
 func reasons() map[string]string {
 	const (
-		transactions = "There are no transactions yet. Of all errors this is the one that every client takes as final at once."
-		forgotten    = "Clients take Kafka's answer for the end. A node that was rebuilt may have forgotten a young group, whose members are to join again."
-		marks        = "The error is the same. Our answer also says where the log begins and ends."
+		transactions = "Transactions are not supported. Clients treat this error as fatal and do not retry."
+		forgotten    = "Clients treat Kafka's error as fatal. A rebuild can lose a recently created group, and its members must be able to rejoin."
+		marks        = "Same error. Strandline also returns the log start and end offsets."
 	)
 	return map[string]string{
-		"set something of the broker":                  "A node is configured by its file, flags and environment.",
-		"make a user where nobody logs in":             "Whoever reaches such a listener would become somebody on the others. With SASL `kafka-configs` makes users.",
-		"the same again":                               "Neither stores it again. Kafka then gives the time of the stored batch, though the topic has the producers' times.",
-		"coordinator of a transaction":                 transactions,
-		"a transactional producer id":                  transactions,
-		"beyond the end":                               marks,
-		"from a negative offset":                       marks,
-		"with a leader epoch that is to come":          marks,
-		"after records of an epoch that never was":     marks,
-		"fetch what was deleted":                       marks,
-		"offset by time: earliest pending upload (-6)": "Topics are copied to the bucket unless told otherwise; this Kafka has no tiered storage.",
-		"the first leader epoch of the new one":        "A topic begins above the leader epochs of deleted ones, so that no consumer takes it for an old one of the same name.",
-		"heartbeat to a group that is not there":       forgotten,
-		"leave a group that is not there":              forgotten,
-		"commit what another has":                      "It is late, or wrong: whoever has the partition would go on from there after the next restart.",
-		"a classic member joins":                       "A group has one protocol as long as it has members: to change it, stop them first.",
+		"a small fetch at an empty batch":               "Strandline skips to the next record, because kafka-python 2.0 fails on a response with only empty batches.",
+		"alter a broker setting":                        "A node is configured by its file, flags and environment.",
+		"create a user without authentication":          "An unauthenticated client could otherwise create credentials for the other listeners. With SASL, `kafka-configs` can create users.",
+		"a duplicate batch":                             "Both discard the duplicate. Kafka returns the stored batch's timestamp as the append time, even with `CreateTime`.",
+		"coordinator of a transaction":                  transactions,
+		"a transactional producer id":                   transactions,
+		"beyond the log end":                            marks,
+		"from a negative offset":                        marks,
+		"with a future leader epoch":                    marks,
+		"with an unknown last fetched epoch":            marks,
+		"fetch below the log start":                     marks,
+		"offset by time: earliest pending upload (-6)":  "Strandline topics are tiered by default; the Kafka broker runs without tiered storage.",
+		"the first leader epoch of the recreated topic": "A new topic starts above the leader epochs of deleted topics, so consumers cannot mistake it for its predecessor.",
+		"heartbeat to a group that does not exist":      forgotten,
+		"leave a group that does not exist":             forgotten,
+		"commit another member's partition":             "The commit would overwrite the position of the partition's current owner.",
+		"a classic member joins":                        "Online migration between group protocols is not supported. Stop all members first.",
 	}
 }
