@@ -11,6 +11,7 @@ func (n *Node) cleanerDeps() partition.CleanerDeps {
 	if store, ok := n.store.(control.RewriteStore); ok && n.bucket != nil {
 		// The first release ignores generations, so its rebuild could restore deleted keys.
 		d.Rewrites, d.BeforeUpload = control.RewritesOf(store, n.session), n.journal.GuardDowngrade
+		d.Publish = n.journal.Snapshot
 	}
 	return d
 }

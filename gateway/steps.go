@@ -368,6 +368,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 	}
 	n.broker = b
 	n.policies.RevertBy(b.RevertPolicy)
+	n.policies.RevertCompactionBy(b.RevertCompactionPolicy)
 	n.d.Registry.MustRegister(healthMetrics(b, n.d.Version), durabilityMetrics(b), pressureMetrics(b.Lags, n.pool, n.d.Now))
 	if n.gate != nil {
 		n.gate.Meter().KnowTopics(func(id tiers.TopicID) bool {

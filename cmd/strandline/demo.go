@@ -43,17 +43,17 @@ func demoCommand() *cobra.Command {
 		Use:   "demo",
 		Short: "Switch a live topic to object-first, lose the machine, rebuild, and compare every record",
 		Long: `Starts a node, produces records over two leader epochs, uploads them, switches the
-topic to object-first under load, and applies a WebAssembly retention policy. It then
-ends the node without a flush, deletes its disk, rebuilds it from the bucket, and
-compares every acknowledged record. The node listens on free loopback ports.`,
+topic to object-first under load, and applies WebAssembly retention and compaction
+policies. It then ends the node without a flush, deletes its disk, rebuilds it from the
+bucket, and compares every acknowledged record. The node listens on free loopback ports.`,
 		Args: exactly(),
 		RunE: func(c *cobra.Command, _ []string) error { return demo(c.Context(), c.OutOrStdout(), o) },
 	}
-	cmd.Flags().StringVar(&o.file, "file", "", "produce the lines of this file instead of made records")
-	cmd.Flags().StringVar(&o.dir, "dir", "", "work in this folder, which must not exist, and leave it (default: a temporary one)")
+	cmd.Flags().StringVar(&o.file, "file", "", "produce the lines of this file instead of generated records")
+	cmd.Flags().StringVar(&o.dir, "dir", "", "create this directory for the demo and keep it (default: a temporary directory)")
 	cmd.Flags().StringVar(&o.bucket, "bucket", "", "use a fresh random prefix below this s3://BUCKET/PREFIX URL, and remove it afterwards")
-	cmd.Flags().IntVar(&o.records, "records", 40_000, "how many records to make")
-	cmd.Flags().BoolVar(&o.keep, "keep", false, "go on serving afterwards, until interrupted")
+	cmd.Flags().IntVar(&o.records, "records", 40_000, "number of records to generate")
+	cmd.Flags().BoolVar(&o.keep, "keep", false, "keep serving after the demo, until interrupted")
 	cmd.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "show the node's log")
 	return cmd
 }
@@ -69,7 +69,7 @@ type show struct {
 	nodeLog hclog.Logger
 
 	mu    sync.Mutex
-	sent  map[digest]int // what was acknowledged, by content and place
+	sent  map[digest]int // acknowledged records
 	count int64
 	bytes int64
 }
@@ -92,7 +92,7 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 			return err
 		}
 	}
-	remove, err := s.folder()
+	remove, err := s.createDir()
 	if err != nil {
 		return err
 	}
@@ -103,8 +103,8 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 	defer func() { err = errors.Join(err, s.stop(), removeObjects(), remove()) }()
 	s.say("data %s, bucket %s", s.config.DataDir, s.config.Bucket)
 	for _, step := range []func(context.Context) error{
-		s.start, s.create, s.produce(20, "in the first leader epoch"), s.restart, s.produce(40, "in the second leader epoch"), s.tier,
-		s.switchUnderLoad, s.applyPolicy, s.produce(100, "to the WAL in the bucket"), s.loseMachine, s.rebuild, s.start, s.compare, s.serve,
+		s.start, s.create, s.produce(20, "in the first leader epoch"), s.restart, s.produce(40, "in the second leader epoch"), s.tier, s.eraseCustomer,
+		s.switchUnderLoad, s.applyPolicy, s.produce(100, "to the WAL in the bucket"), s.loseMachine, s.rebuild, s.start, s.checkErased, s.compare, s.serve,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -113,8 +113,8 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 	return nil
 }
 
-// folder makes the folder of the demo and returns what removes it.
-func (s *show) folder() (remove func() error, err error) {
+// createDir creates the demo's directory and returns a function that removes it.
+func (s *show) createDir() (remove func() error, err error) {
 	remove = func() error { return nil }
 	if s.dir == "" {
 		if s.dir, err = os.MkdirTemp("", "strandline-demo-"); err != nil {
@@ -127,7 +127,7 @@ func (s *show) folder() (remove func() error, err error) {
 			return nil, err
 		}
 		if err := os.Mkdir(s.dir, 0o750); err != nil {
-			return nil, fmt.Errorf("%w: choose a folder that does not exist", err)
+			return nil, fmt.Errorf("%w; choose a directory that does not exist", err)
 		}
 	}
 	s.config = gateway.DefaultConfig()
@@ -235,8 +235,7 @@ func (s *show) send(ctx context.Context, percent int64, when string, acknowledge
 	return nil
 }
 
-// tier waits until every segment is in the bucket. The active ones are closed
-// first, so that nothing is left behind.
+// tier rolls the active segments and waits until every segment is uploaded.
 func (s *show) tier(ctx context.Context) error {
 	a := s.admin()
 	for p := range int32(demoPartitions) {
@@ -263,13 +262,12 @@ func (s *show) rebuild(ctx context.Context) error {
 		return err
 	}
 	if !rep.Whole() {
-		return errors.New("the rebuild did not find everything")
+		return errors.New("the rebuild is incomplete")
 	}
 	return nil
 }
 
-// compare consumes the topic from its start and holds every record against what
-// was acknowledged.
+// compare consumes the topic from its start and checks it against the acknowledged records.
 func (s *show) compare(ctx context.Context) error {
 	cl, err := s.kafka(kgo.ConsumeTopics(demoTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
@@ -283,14 +281,14 @@ func (s *show) compare(ctx context.Context) error {
 	for count < s.count {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err0(); err != nil {
-			return fmt.Errorf("%d of %d records came back: %w", count, s.count, err)
+			return fmt.Errorf("consumed only %d of %d records: %w", count, s.count, err)
 		}
 		var bad error
 		fetches.EachError(func(topic string, p int32, err error) { bad = errors.Join(bad, fmt.Errorf("%s-%d: %w", topic, p, err)) })
 		fetches.EachRecord(func(r *kgo.Record) {
 			d := digestOf(r)
 			if s.sent[d] == 0 {
-				bad = errors.Join(bad, fmt.Errorf("partition %d, offset %d: not a record that was acknowledged there", r.Partition, r.Offset))
+				bad = errors.Join(bad, fmt.Errorf("partition %d, offset %d: the record differs from the acknowledged one", r.Partition, r.Offset))
 			}
 			delete(s.sent, d)
 			count++
@@ -301,7 +299,7 @@ func (s *show) compare(ctx context.Context) error {
 		}
 	}
 	if len(s.sent) > 0 {
-		return fmt.Errorf("%d records did not come back", len(s.sent))
+		return fmt.Errorf("%d acknowledged records are missing", len(s.sent))
 	}
 	s.say("consumed %d records: %s", count, rate(count, bytes, time.Since(began)))
 	s.say("all %d records are the same: partition, offset, timestamp, key, value and headers", count)
@@ -335,7 +333,7 @@ func (s *show) table(ctx context.Context, when string) error {
 	return tw.Flush()
 }
 
-// serve goes on serving with --keep.
+// serve blocks until an interrupt if --keep is set.
 func (s *show) serve(ctx context.Context) error {
 	if !s.keep {
 		return nil
@@ -355,7 +353,7 @@ interrupt to end
 	return nil
 }
 
-// program is how this one was called.
+// program returns the command that started this process.
 func program() string {
 	if strings.Contains(os.Args[0], "go-build") {
 		return "go run ./cmd/strandline"

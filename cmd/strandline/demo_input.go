@@ -17,7 +17,7 @@ import (
 // maxLine is the longest line of a user's file that becomes one record.
 const maxLine = 512 << 10
 
-// digest stands for a record: its place, key, value, headers and timestamp.
+// digest identifies a record by partition, offset, key, value, headers and timestamp.
 type digest [sha256.Size]byte
 
 func digestOf(r *kgo.Record) digest {
@@ -46,11 +46,10 @@ func digestOf(r *kgo.Record) digest {
 	return digest(h.Sum(nil))
 }
 
-// input calls f with each record of the demo: the lines of a file, or count made
-// records, the same every time.
+// input calls f for each line of file or, without a file, for count generated records.
 func input(file string, count int, f func(*kgo.Record)) error {
 	if file == "" {
-		made(count, f)
+		generateRecords(count, f)
 		return nil
 	}
 	in, err := os.Open(file)
@@ -60,9 +59,8 @@ func input(file string, count int, f func(*kgo.Record)) error {
 	return errors.Join(lines(file, in, f), in.Close())
 }
 
-// made are measurements of a few hundred machines: text that compresses as such
-// text does.
-func made(count int, f func(*kgo.Record)) {
+// generateRecords produces deterministic machine metrics that compress like real JSON.
+func generateRecords(count int, f func(*kgo.Record)) {
 	random := rand.New(rand.NewPCG(2026, 1)) //nolint:gosec // made the same every time
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	states := []string{"ok", "ok", "ok", "ok", "degraded", "failed"}

@@ -109,8 +109,14 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 	if policy.Shadow != "" {
 		fmt.Fprintf(w, "  shadow policy: %s\n", policy.Shadow)
 	}
+	if policy.Reverted != "" {
+		fmt.Fprintf(w, "  restored automatically: %s\n", policy.Reverted)
+	}
 	for _, p := range policy.Partitions {
 		text := p.State
+		if !p.ProbationEnd.IsZero() && p.Error == "" {
+			text += ", on probation until " + timeText(p.ProbationEnd.UnixMilli())
+		}
 		if last := p.LastPass; p.Error != "" {
 			text += ": " + p.Error
 		} else if last != nil && last.Error == "" {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/plugins"
@@ -46,8 +47,8 @@ func TestCompactionPolicyCommands(t *testing.T) {
 	s.refused(1, "either a key or an offset", "policy", "explain", "c", "--offset", "0", "--key", "k")
 	s.refused(1, "does not include compact", "topic", "compact", "orders")
 	s.refused(1, "to include compact", "policy", "activate", "orders", "keep-latest")
-	s.refused(1, "does not decide about compaction", "policy", "activate", "c", "time-size", "--kind", "compaction")
-	s.refused(1, "does not decide about retention", "policy", "activate", "orders", "keep-latest", "--kind", "retention")
+	s.refused(1, "is not a compaction policy", "policy", "activate", "c", "time-size", "--kind", "compaction")
+	s.refused(1, "is not a retention policy", "policy", "activate", "orders", "keep-latest", "--kind", "retention")
 	s.refused(1, "E_CONFIG", "policy", "activate", "c", "key-prefix", "--config", `{"prefixes":[""]}`, "--yes")
 	s.refused(2, "add --yes", "policy", "activate", "c", "key-prefix", "--config", erase)
 	s.refused(1, "header:NAME", "topic", "config", "c", "--set", "strandline.compaction.survivor=header:")
@@ -65,7 +66,8 @@ func TestCompactionPolicyCommands(t *testing.T) {
 	s.shows("key-prefix@1.0.0 "+erase, "policy", "rollback", "c")
 }
 
-func TestFaultyCompactionPolicyDropsNothing(t *testing.T) {
+func faultyPolicyFile(t *testing.T) string {
+	t.Helper()
 	module, err := os.ReadFile("testdata/faulty.wasm")
 	if err == nil {
 		module, err = wasm.Attach(module, plugins.Manifest{Name: "faulty", Version: "1", Kinds: []plugins.Kind{plugins.Compaction}})
@@ -74,7 +76,33 @@ func TestFaultyCompactionPolicyDropsNothing(t *testing.T) {
 	if err := errors.Join(err, os.WriteFile(file, module, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	s := manualCompaction(t, "5")
+	return file
+}
+
+func TestCompactionPolicyRollsBackAutomatically(t *testing.T) {
+	s := manualCompaction(t, "1")
+	s.writeKeys(0, "!")
+	s.shows("on probation until", "policy", "activate", "c", "keep-latest")
+	s.must("topic", "compact", "c")
+	s.must("policy", "push", faultyPolicyFile(t))
+	s.must("policy", "activate", "c", "faulty")
+	for range 3 {
+		s.refused(1, "E_TRAP", "topic", "compact", "c")
+	}
+	s.shows("compaction policy: faulty@1", "policy", "status", "c")
+	s.run("topic", "compact", "c") // fails, or is repeated with the restored policy
+	for deadline := time.Now().Add(time.Minute); !strings.Contains(s.must("policy", "status", "c"), "restored automatically"); <-time.After(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the policy was not rolled back")
+		}
+	}
+	s.shows("compaction policy: keep-latest", "policy", "status", "c")
+	s.shows("rolled back to builtin:keep-latest", "policy", "journal", "c")
+	s.shows("1 kept", "topic", "compact", "c")
+}
+
+func TestFaultyCompactionPolicyDropsNothing(t *testing.T) {
+	file, s := faultyPolicyFile(t), manualCompaction(t, "5")
 	for p, key := range []string{"!", "@", "#", "$", "healthy"} {
 		s.writeKeys(int32(p), "$a", "$a") // the policy drops the first record before it fails
 		s.writeKeys(int32(p), key)

@@ -82,6 +82,9 @@ func countsText(n client.CompactionCounts) string {
 	add(n.Unreadable, "aborted or trimmed")
 	add(n.Deferred, "deferred while their keys have other records")
 	add(n.ShadowDifferences, "decided differently by the shadow policy")
+	if n.Probation {
+		parts = append(parts, "not applied during probation")
+	}
 	return strings.Join(parts, ", ")
 }
 

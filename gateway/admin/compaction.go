@@ -64,7 +64,7 @@ func (s *Server) compactionIn(ctx context.Context, topic string, index int32) cl
 	if err == nil {
 		status, err = o.CompactionStatus(ctx)
 	}
-	out := client.PartitionCompaction{Partition: index, State: status.Phase, BytesRead: status.BytesRead, FirstDirty: int64(status.FirstDirty)}
+	out := client.PartitionCompaction{Partition: index, State: status.Phase, BytesRead: status.BytesRead, FirstDirty: int64(status.FirstDirty), ProbationEnd: status.ProbationEnd.UTC()}
 	switch {
 	case err != nil:
 		out.State, out.Error = "offline", err.Error()

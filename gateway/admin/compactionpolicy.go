@@ -22,6 +22,9 @@ func (s *Server) compactionPolicyOf(ctx context.Context, t control.Topic) *clien
 	if p.Module != "" {
 		out.Name = s.o.Policies.Name(ctx, p.Module)
 	}
+	if r, ok := s.o.Policies.RevertedCompaction(t.Name); ok && r.To == p {
+		out.Reverted = r.String()
+	}
 	for _, part := range t.Partitions {
 		out.Partitions = append(out.Partitions, s.compactionIn(ctx, t.Name, part.Index))
 	}

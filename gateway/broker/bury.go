@@ -167,6 +167,7 @@ func (g *burial) bury(ctx context.Context, doomed ...tiers.RemoteSegment) (refus
 	if err := g.mayDelete(ctx); err != nil {
 		return nil, err
 	}
+	g.o.Cache.EvictFromDisk(ctx, doomed...)
 	if err := g.o.Cache.Bucket().Delete(ctx, keys...); err != nil {
 		return tiers.E(tiers.RemoteUnavailable, "delete objects", keys[0], "%w", err), nil
 	}

@@ -35,6 +35,9 @@ func compactionPolicySettings() []TopicSetting {
 		integer(compactionModule+".interval.ms", "", TypeLong, "86400000", 0, math.MaxInt64,
 			"Longest time between two passes with a compaction policy, so that time-based rules also apply to idle partitions. 0: no limit.",
 			func(c *partition.Config, n int64) { c.Compaction.PolicyInterval = millis(n) }),
+		integer(compactionModule+".probation.ms", "", TypeLong, "900000", 0, math.MaxInt64,
+			"Time after a change of the compaction policy, a restart or a leader change during which a background pass that would drop a live value is only journaled. strandline topic compact is not delayed.",
+			func(c *partition.Config, n int64) { c.Compaction.Probation = millis(n) }),
 	}
 }
 
@@ -84,6 +87,21 @@ func (b *Broker) RollbackCompactionPolicy(ctx context.Context, topic string) err
 	if to.Module == "" {
 		return tiers.E(tiers.Conflict, op, topic, "the topic has no previous compaction policy; unset %s to compact without one", compactionModule)
 	}
+	return b.restoreCompaction(ctx, op, topic, from, to)
+}
+
+// RevertCompactionPolicy is RevertPolicy for the compaction policy.
+func (b *Broker) RevertCompactionPolicy(ctx context.Context, topic string, from partition.Policy, worked func(partition.Policy) bool) (to partition.Policy, err error) {
+	t, _ := b.Catalog().Topic(topic)
+	active, _, previous := b.CompactionPolicyOf(t)
+	if active != from || previous.Module == "" || !worked(previous) {
+		return to, nil
+	}
+	return previous, b.restoreCompaction(ctx, "revert compaction policy", topic, from, previous)
+}
+
+// restoreCompaction replaces the topic's compaction policy if it is still from.
+func (b *Broker) restoreCompaction(ctx context.Context, op, topic string, from, to partition.Policy) error {
 	ops := []ConfigOp{{Name: compactionModule, Value: &to.Module}, {Name: compactionConfig, Value: &to.Settings}}
 	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic) error {
 		if now, _, _ := b.CompactionPolicyOf(t); now != from {

@@ -9,43 +9,40 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// ours begins what stands for the digest of a policy that is part of the program. It
-// means the module that the running program has under that name, so an upgrade may
-// bring another one: never with another rule, which would get another name.
-const ours = "builtin:"
+// builtinPrefix marks the pseudo-digest of a built-in policy. An upgrade may replace the module,
+// but a change of behaviour requires a new name.
+const builtinPrefix = "builtin:"
 
-// builtIns lists the policies of the program.
+// builtIns lists the built-in policies.
 func (c *Catalog) builtIns(ctx context.Context) []Module {
 	var out []Module
 	for _, name := range append(builtin.Names(), builtin.CompactionNames()...) {
-		out = append(out, c.Inspect(ctx, ours+name))
+		out = append(out, c.Inspect(ctx, builtinPrefix+name))
 	}
 	return out
 }
 
-// source is a module as a host takes it. What the operator grants is for strangers: those
-// of the program always have what they need.
+// source pairs a module with its grant. The operator's grant does not restrict built-in policies.
 func (c *Catalog) source(digest string, module []byte) wasm.Source {
-	if strings.HasPrefix(digest, ours) {
+	if strings.HasPrefix(digest, builtinPrefix) {
 		return wasm.Source{Module: module, Grant: plugins.Granted{Capabilities: []plugins.Capability{plugins.MayExpire, plugins.MayDropLatest}, Limits: plugins.DefaultLimits()}}
 	}
 	name, once := strings.CutPrefix(digest, lent)
 	return wasm.Source{Module: module, Digest: name, Grant: c.o.Grant, Once: once}
 }
 
-// onHost calls load with what runs policies. Those of the program need neither a disk
-// that has room for machine code nor a child that makes it: they are interpreted then,
-// until they are loaded again.
+// onHost calls load with the host. A built-in policy falls back to the interpreter if it cannot be
+// compiled, for example on a full disk.
 func (c *Catalog) onHost(ctx context.Context, digest string, load func(*wasm.Host) error) error {
 	host, err := c.host.get(func() (*wasm.Host, error) { return c.o.Host(ctx) })
 	if err == nil {
 		err = load(host)
 	}
 	class := plugins.ClassOf(err)
-	if err == nil || !strings.HasPrefix(digest, ours) || class != "" && class != plugins.Compile || ctx.Err() != nil {
+	if err == nil || !strings.HasPrefix(digest, builtinPrefix) || class != "" && class != plugins.Compile || ctx.Err() != nil {
 		return err
 	}
-	c.o.Log.Warn("a policy of the program cannot be compiled: it is interpreted, which is slower", "policy", digest, "err", err)
+	c.o.Log.Warn("failed to compile a built-in policy; using the slower interpreter", "policy", digest, "err", err)
 	host, err = c.interpreter.get(func() (*wasm.Host, error) {
 		return wasm.Open(ctx, wasm.Config{Interpret: true, Memory: 64 << 20, Running: 1, Log: c.o.Log})
 	})

@@ -19,10 +19,12 @@ func (c *Catalog) TryCompaction(ctx context.Context, p partition.Policy) error {
 }
 
 // OpenCompactor implements partition.CompactionPolicies.
-func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name tiers.TopicPartition, dryRun bool) (partition.Compactor, error) {
-	out := &compactor{catalog: c, caller: asking{p, name}, dryRun: dryRun}
-	if err := c.quarantined(out.caller); err != nil && !dryRun {
-		return nil, err
+func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name tiers.TopicPartition, role partition.PolicyRole) (partition.Compactor, error) {
+	out, dryRun := &compactor{catalog: c, caller: invocation{p, name, plugins.Compaction, role}}, role == partition.RoleDryRun
+	if !dryRun {
+		if err := c.checkQuarantine(out.caller, nil); err != nil {
+			return nil, err
+		}
 	}
 	// A run that has begun keeps its module alive, even if the catalog unloads it.
 	err := c.with(ctx, p, !dryRun, func(policy *wasm.Policy) (err error) {
@@ -31,18 +33,21 @@ func (c *Catalog) OpenCompactor(ctx context.Context, p partition.Policy, name ti
 		}
 		return err
 	})
-	if err != nil {
+	switch {
+	case err == nil:
+		return out, nil
+	case dryRun:
 		return nil, err
 	}
-	return out, nil
+	return nil, c.recordResult(out.caller, nil, err)
 }
 
 // compactor adds metrics and quarantine to a run.
 type compactor struct {
 	*wasm.Run
 	catalog *Catalog
-	caller  asking
-	dryRun  bool
+	caller  invocation
+	invoked bool
 	took    time.Duration
 	err     error // of the last call
 }
@@ -50,14 +55,14 @@ type compactor struct {
 func (r *compactor) Compact(b *plugins.Batch) (verdicts []plugins.Verdict, _ error) {
 	began := time.Now()
 	verdicts, r.err = r.Run.Compact(b)
-	r.took += time.Since(began)
+	r.invoked, r.took = true, r.took+time.Since(began)
 	return verdicts, r.err
 }
 
 func (r *compactor) Close() {
-	if used := r.Run.Close(); !r.dryRun {
-		r.catalog.metrics.asked(r.Manifest(), r.took, used, r.err)
-		_ = r.catalog.count(r.caller, r.err) // the next OpenCompactor reports a quarantine
+	if used := r.Run.Close(); r.invoked && r.caller.role != partition.RoleDryRun {
+		r.catalog.metrics.observe(r.Manifest(), r.took, used, r.err)
+		_ = r.catalog.recordResult(r.caller, nil, r.err) // the next OpenCompactor reports a quarantine
 	}
 }
 
@@ -73,7 +78,7 @@ func (c *Catalog) NoteCompaction(name tiers.TopicPartition, config partition.Com
 			Compaction: &r.CompactionCounts, Shadow: shadow, Class: plugins.ClassOf(err), Error: errorText(err),
 		})
 	}
-	if r.Written > 0 || r.Err != nil {
+	if r.Written > 0 || r.Probation || r.Err != nil {
 		note(config.Policy, false, r.Err)
 	}
 	if r.ShadowDifferences > 0 || r.ShadowErr != nil {

@@ -10,11 +10,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Has returns why the bucket has no such module, nil if it is there. One that is loaded
-// may have been deleted since.
+// Has returns an error unless the module is in the bucket. A loaded module may have been deleted.
 func (c *Catalog) Has(ctx context.Context, digest string) error {
 	const op = "find policy"
-	if strings.HasPrefix(digest, ours) {
+	if strings.HasPrefix(digest, builtinPrefix) {
 		return nil // Try has loaded it
 	}
 	b, err := c.modules.get(c.o.Modules)
@@ -31,11 +30,12 @@ func (c *Catalog) Has(ctx context.Context, digest string) error {
 	return nil
 }
 
-// Delete removes a module and what belongs to it. The caller knows that nobody needs it.
+// Delete removes a module with its signature and version objects. The caller must ensure that no
+// topic needs it.
 func (c *Catalog) Delete(ctx context.Context, digest string) error {
 	const op = "delete policy"
 	if !digestForm.MatchString(digest) {
-		return tiers.E(tiers.InvalidRequest, op, digest, "it is part of the program")
+		return tiers.E(tiers.InvalidRequest, op, digest, "built-in policies cannot be deleted")
 	}
 	if err := c.Has(ctx, digest); err != nil {
 		return err
@@ -49,12 +49,12 @@ func (c *Catalog) Delete(ctx context.Context, digest string) error {
 		if err != nil {
 			return tiers.E(tiers.RemoteUnavailable, op, digest, "%w", err)
 		}
-		meant, err := c.versionAt(ctx, b, o.Key, o.ETag)
+		target, err := c.versionAt(ctx, b, o.Key, o.ETag)
 		if err != nil {
 			return err
 		}
-		if meant == digest {
-			keys = slices.Insert(keys, 0, o.Key) // first: a name never means what is gone
+		if target == digest {
+			keys = slices.Insert(keys, 0, o.Key) // first, so that a name never refers to a deleted module
 		}
 	}
 	for _, key := range keys {
@@ -70,6 +70,6 @@ func (c *Catalog) Delete(ctx context.Context, digest string) error {
 			delete(c.uses, p)
 		}
 	}
-	c.makeRoom()
+	c.evictIdle()
 	return nil
 }

@@ -39,9 +39,9 @@ func TestPoliciesOfANewerVersion(t *testing.T) {
 	}
 }
 
-// TestReport072OneTrapIsOneFailure: the question that a policy breaks off at has no
+// TestOneTrapIsOneFailure: the question that a policy breaks off at has no
 // answer, and those behind it have theirs.
-func TestReport072OneTrapIsOneFailure(t *testing.T) {
+func TestOneTrapIsOneFailure(t *testing.T) {
 	r := newRig(t)
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
 	for i := range 1000 {
@@ -66,7 +66,7 @@ func TestReport072OneTrapIsOneFailure(t *testing.T) {
 func TestQuarantineIsForTheirOwnFaults(t *testing.T) {
 	r := newRig(t)
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
-	ask := func(want plugins.Class, change func(*plugins.Pass)) {
+	invoke := func(want plugins.Class, change func(*plugins.Pass)) {
 		t.Helper()
 		asked := pass()
 		change(asked)
@@ -78,27 +78,27 @@ func TestQuarantineIsForTheirOwnFaults(t *testing.T) {
 	fail := func(times int) {
 		t.Helper()
 		for range times {
-			ask(plugins.Trap, same)
-			ask(plugins.Trap, func(p *plugins.Pass) { p.Flags = plugins.PassDryRun })
+			invoke(plugins.Trap, same)
+			invoke(plugins.Trap, func(p *plugins.Pass) { p.Flags = plugins.PassDryRun })
 		}
 	}
-	fail(mostFailures - 1)
-	ask("", func(p *plugins.Pass) { p.Now = 1_700_000_000_000 })
-	fail(mostFailures - 1)
+	fail(maxFailures - 1)
+	invoke("", func(p *plugins.Pass) { p.Now = 1_700_000_000_000 })
+	fail(maxFailures - 1)
 	busy := plugins.Fail(plugins.Busy, "no turn")
-	if err := r.count(asking{p, tiers.TopicPartition{Topic: "orders"}}, busy); plugins.ClassOf(err) != plugins.Busy {
+	if err := r.recordResult(invocation{p, tiers.TopicPartition{Topic: "orders"}, plugins.Retention, partition.RoleActive}, pass(), busy); plugins.ClassOf(err) != plugins.Busy {
 		t.Error(err)
 	}
-	ask(plugins.Quarantine, same)
-	ask(plugins.Quarantine, func(p *plugins.Pass) { p.Now = 1_700_000_000_000 })
-	ask(plugins.Trap, func(p *plugins.Pass) { p.Partition = 1 })
+	invoke(plugins.Quarantine, same)
+	invoke(plugins.Quarantine, func(p *plugins.Pass) { p.Now = 1_700_000_000_000 })
+	invoke(plugins.Trap, func(p *plugins.Pass) { p.Partition = 1 })
 	r.push(t, "moody", "1")
-	fail(mostFailures - 1)
-	ask(plugins.Quarantine, same)
+	fail(maxFailures - 1)
+	invoke(plugins.Quarantine, same)
 	if err := r.Try(t.Context(), p); err != nil {
 		t.Error(err)
 	}
-	ask(plugins.Trap, same)
+	invoke(plugins.Trap, same)
 }
 
 // TestWhoGivesWay: a policy that fails more than three of its first questions, once, and only
@@ -115,7 +115,7 @@ func TestWhoGivesWay(t *testing.T) {
 		reverts <- worked(good)
 		return partition.Policy{}, nil
 	})
-	ask := func(topic string, p partition.Policy, times int, now int64) {
+	invoke := func(topic string, p partition.Policy, times int, now int64) {
 		t.Helper()
 		for i := range times {
 			asked := pass()
@@ -126,22 +126,22 @@ func TestWhoGivesWay(t *testing.T) {
 		}
 	}
 	const works = 1_700_000_000_000
-	for range mostOfFirst + 1 { // while it only looks on, there is nothing to take from it
+	for range maxTrialFailures + 1 { // while it only looks on, there is nothing to take from it
 		asked := pass()
 		asked.Partition = 99
 		if _, err := r.Shadow(t.Context(), bad, asked); err == nil {
 			t.Fatal("it answers")
 		}
 	}
-	ask("orders", good, 1, 5000)
-	ask("orders", bad, mostOfFirst, 5000)
-	ask("late", bad, firstQuestions, works)
-	ask("late", bad, firstQuestions, 5000)
+	invoke("orders", good, 1, 5000)
+	invoke("orders", bad, maxTrialFailures, 5000)
+	invoke("late", bad, trialRuns, works)
+	invoke("late", bad, trialRuns, 5000)
 	if len(reverts) > 0 {
 		t.Error("too early, or too late")
 	}
-	ask("orders", bad, 10, 5000)
-	ask("other", bad, 10, 5000)
+	invoke("orders", bad, 10, 5000)
+	invoke("other", bad, 10, 5000)
 	if err := r.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -187,17 +187,17 @@ type compilations struct {
 	of map[string]int
 }
 
-func (c *compilations) Compile(ctx context.Context, folder string, module []byte) error {
+func (c *compilations) Compile(ctx context.Context, dir string, module []byte) error {
 	c.mu.Lock()
 	c.of[wasm.DigestOf(module)]++
 	c.mu.Unlock()
-	return c.InProcess.Compile(ctx, folder, module)
+	return c.InProcess.Compile(ctx, dir, module)
 }
 
-// TestReport074PoliciesAreReplacedWhileAsked: partitions ask ten policies while others
+// TestPoliciesAreReplacedWhileAsked: partitions ask ten policies while others
 // are pushed and there is room for few. Each is compiled once, every question has its
 // answer, and what was loaded is freed.
-func TestReport074PoliciesAreReplacedWhileAsked(t *testing.T) {
+func TestPoliciesAreReplacedWhileAsked(t *testing.T) {
 	r := newRig(t)
 	count := &compilations{of: map[string]int{}}
 	r.o.Host = func(ctx context.Context) (*wasm.Host, error) {

@@ -20,21 +20,20 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// The journal says what policies have done: a line for each answer of which something
-// was done, or held back that was not before, and for each failure
-// (docs/format/policy-journal.md). Whoever writes it is not waited for: it tells what
-// happened, and nothing depends on it. What is left out is counted.
+// The journal records applied decisions, newly blocked decisions and failures
+// (docs/format/policy-journal.md). It is informational, so callers never wait for the writer.
+// Dropped entries are counted.
 
 const (
 	journalVersion = 1
-	journalFile    = 4 << 20 // bytes, after which another file begins
-	journalFiles   = 8       // that are kept
-	journalWaits   = 256     // entries that wait to be written; more are left out
+	journalFile    = 4 << 20 // bytes per file
+	journalFiles   = 8       // files to keep
+	journalWaits   = 256     // queue length; further entries are dropped
 	journalSuffix  = ".json.gz"
 	longestEntry   = 64 << 20 // bytes of JSON
 )
 
-// Entry is a line of the journal.
+// Entry is one record of the journal.
 type Entry struct {
 	Version   int                `json:"version"`
 	At        time.Time          `json:"at"`
@@ -44,11 +43,11 @@ type Entry struct {
 	Settings  json.RawMessage    `json:"settings"`
 	Expired   int                `json:"expired"` // segments
 	Freed     int                `json:"freed"`   // segments that left the disk and are in the bucket
-	Cuts      []plugins.Cut      `json:"cuts"`    // what was proposed and not done
-	Pass      plugins.Pass       `json:"pass"`    // what the policy was asked
+	Cuts      []plugins.Cut      `json:"cuts"`    // blocked decisions
+	Pass      plugins.Pass       `json:"pass"`    // the policy's input
 	Decisions []plugins.Decision `json:"decisions"`
-	Shadow    bool               `json:"shadow,omitempty"` // it was asked and decides nothing
-	Class     plugins.Class      `json:"class,omitempty"`  // of a failure: there is no answer then
+	Shadow    bool               `json:"shadow,omitempty"` // the policy ran as a shadow policy
+	Class     plugins.Class      `json:"class,omitempty"`  // set for a failure, which has no decisions
 	Error     string             `json:"error,omitempty"`
 
 	// Compaction is set for a compaction pass. Pass and Decisions are then empty.
@@ -62,13 +61,13 @@ func entryOf(j partition.Judgement) Entry {
 	}
 }
 
-// journal belongs to one goroutine, but for its channels.
+// journal is owned by the writer goroutine, except for its channels.
 type journal struct {
 	fs      fsys.FS
 	dir     string
 	now     func() time.Time
 	waiting chan Entry
-	flushes chan chan struct{} // each is closed once what waited for it is written
+	flushes chan chan struct{} // each is closed after the queued entries are written
 	file    fsys.File          // nil: the next entry begins one
 	size    int64
 }
@@ -78,34 +77,41 @@ func (c *Catalog) Note(j partition.Judgement) { c.note(entryOf(j)) }
 
 func (c *Catalog) note(e Entry) {
 	if c.life.Err() != nil {
-		c.leftOut(e, errClosed)
+		c.dropped(e, errClosed)
 		return
 	}
 	select {
 	case c.journal.waiting <- e:
 	default:
-		c.leftOut(e, errors.New("it does not keep up"))
+		c.dropped(e, errors.New("the write queue is full"))
 	}
 }
 
-// noteFailure notes that a policy gave no answer, and what its partition was told.
-func (c *Catalog) noteFailure(p partition.Policy, pass *plugins.Pass, shadow bool, class plugins.Class, told error) {
-	e := entryOf(partition.Judgement{Policy: p, Pass: pass, Decisions: []plugins.Decision{}, Judged: partition.Judged{At: c.o.Now()}})
-	e.Shadow, e.Class, e.Error = shadow, class, told.Error()
+// noteFailure journals a failed invocation. pass is nil for compaction.
+func (c *Catalog) noteFailure(in invocation, pass *plugins.Pass, class plugins.Class, reported error) {
+	e := Entry{
+		Version: journalVersion, At: c.o.Now().UTC(), Topic: in.Topic, Partition: in.Partition, Module: in.Module, Settings: json.RawMessage(in.Settings),
+		Cuts: []plugins.Cut{}, Decisions: []plugins.Decision{}, Shadow: in.role == partition.RoleShadow, Class: class, Error: reported.Error(),
+	}
+	if pass != nil {
+		e.Pass = *pass
+	} else {
+		e.Compaction = &partition.CompactionCounts{}
+	}
 	c.note(e)
 }
 
-func (c *Catalog) leftOut(e Entry, err error) {
-	c.metrics.leftOut.Inc()
-	c.o.Log.Warn("a decision of a policy is not in the journal", "folder", c.journal.dir, "partition", fmt.Sprintf("%s-%d", e.Topic, e.Partition), "err", err)
+func (c *Catalog) dropped(e Entry, err error) {
+	c.metrics.dropped.Inc()
+	c.o.Log.Warn("dropped a policy journal entry", "dir", c.journal.dir, "topic", e.Topic, "partition", e.Partition, "err", err)
 }
 
-// keepJournal writes until the catalog is closed, and then what still waits.
-func (c *Catalog) keepJournal() {
+// journalLoop writes entries until the catalog is closed, and then drains the queue.
+func (c *Catalog) journalLoop() {
 	j := &c.journal
 	write := func(e Entry) {
 		if err := j.write(e); err != nil {
-			c.leftOut(e, err)
+			c.dropped(e, err)
 			j.end()
 		}
 	}
@@ -129,8 +135,7 @@ func (c *Catalog) keepJournal() {
 	}
 }
 
-// write appends an entry, as a gzip member of its own: what a crash leaves of the last
-// one hides no other.
+// write appends an entry as a separate gzip member, so a torn write loses only that entry.
 func (j *journal) write(e Entry) error {
 	raw, err := e.encode()
 	if err != nil {
@@ -201,9 +206,9 @@ func (j *journal) names() ([]string, error) {
 	return out, err
 }
 
-// Journal returns the newest entries of a topic, or of all, the newest first: at most
-// so many.
-func (c *Catalog) Journal(topic string, most int) ([]Entry, error) {
+// Journal returns the newest entries of a topic, newest first, up to the given limit. An empty
+// topic selects all topics. In a cluster it includes the entries that other nodes have uploaded.
+func (c *Catalog) Journal(topic string, limit int) ([]Entry, error) {
 	written := make(chan struct{})
 	select {
 	case c.journal.flushes <- written:
@@ -216,27 +221,29 @@ func (c *Catalog) Journal(topic string, most int) ([]Entry, error) {
 	}
 	var out []Entry
 	for _, name := range slices.Backward(names) {
-		if len(out) >= most {
+		if len(out) >= limit {
 			break
 		}
 		f, err := c.journal.fs.OpenFile(c.journal.dir+"/"+name, fsys.ReadOnly, 0)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // its turn to go has come
+			continue // rotated away
 		}
 		if err != nil {
 			return nil, tiers.E(tiers.StorageFailed, "read journal", name, "%w", err)
 		}
-		found := readJournal(f, topic, most-len(out))
+		found := readJournal(f, topic, limit-len(out))
 		_ = f.Close() // it was only read
 		slices.Reverse(found)
 		out = append(out, found...)
 	}
+	if c.o.Cluster != nil {
+		return c.addPublished(out, names, topic, limit)
+	}
 	return out, nil
 }
 
-// readJournal returns the last entries of a file, up to the first that is not whole or
-// of another version.
-func readJournal(r io.Reader, topic string, most int) []Entry {
+// readJournal returns the last entries of a file. It stops at a torn entry or an unknown version.
+func readJournal(r io.Reader, topic string, limit int) []Entry {
 	var out []Entry
 	in := bufio.NewReader(r)
 	zip, err := gzip.NewReader(in)
@@ -246,11 +253,11 @@ func readJournal(r io.Reader, topic string, most int) []Entry {
 		if err = json.NewDecoder(io.LimitReader(zip, longestEntry)).Decode(&e); err != nil || e.Version != journalVersion {
 			break
 		}
-		if _, err = io.Copy(io.Discard, io.LimitReader(zip, longestEntry)); err != nil { // to its checksum
+		if _, err = io.Copy(io.Discard, io.LimitReader(zip, longestEntry)); err != nil { // verifies the checksum
 			break
 		}
 		if topic == "" || e.Topic == topic {
-			if out = append(out, e); len(out) > most {
+			if out = append(out, e); len(out) > limit {
 				out = out[1:]
 			}
 		}
@@ -259,13 +266,13 @@ func readJournal(r io.Reader, topic string, most int) []Entry {
 	return out
 }
 
-// Replay asks the policy of an entry again, with the same facts, and reports whether it
-// decides as it did, or fails in the same way.
+// Replay runs the policy of an entry with the recorded input, and reports whether it returns the
+// same decisions or the same failure class.
 func (c *Catalog) Replay(ctx context.Context, e Entry) (same bool, err error) {
 	if e.Compaction != nil {
 		return false, errors.New("not replayable: the journal stores no records")
 	}
-	a, err := c.ask(ctx, partition.Policy{Module: e.Module, Settings: string(e.Settings)}, &e.Pass, false)
+	a, err := c.invoke(ctx, partition.Policy{Module: e.Module, Settings: string(e.Settings)}, &e.Pass, false)
 	if err != nil && e.Class != "" && plugins.ClassOf(err) == e.Class {
 		return true, nil
 	}

@@ -94,16 +94,16 @@ func TestJournalOutlivesCrashes(t *testing.T) {
 	}
 	for _, c := range []struct {
 		topic string
-		most  int
+		limit int
 		want  string
 	}{{"", 10, "c b a"}, {"", 2, "c b"}, {"a", 10, "a"}, {"x", 10, ""}} {
-		got, err := again.Journal(c.topic, c.most)
+		got, err := again.Journal(c.topic, c.limit)
 		var topics []string
 		for _, e := range got {
 			topics = append(topics, e.Topic)
 		}
 		if err != nil || strings.Join(topics, " ") != c.want {
-			t.Errorf("%d of %q: %v, %v, want %s", c.most, c.topic, topics, err, c.want)
+			t.Errorf("%d of %q: %v, %v, want %s", c.limit, c.topic, topics, err, c.want)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func TestNobodyWaitsForTheJournal(t *testing.T) {
 	for range journalWaits + more {
 		c.Note(judgement("orders", 1))
 	}
-	if left := testutil.ToFloat64(c.metrics.leftOut); left < more-1 {
+	if left := testutil.ToFloat64(c.metrics.dropped); left < more-1 {
 		t.Errorf("%v entries are left out, want %d, or one that is being written less", left, more)
 	}
 	release()
@@ -178,13 +178,13 @@ func TestReplay(t *testing.T) {
 func TestFailuresAreInTheJournal(t *testing.T) {
 	r := newRig(t)
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
-	for range mostFailures + 2 {
+	for range maxFailures + 2 {
 		if _, err := r.Retain(t.Context(), p, pass()); err == nil {
 			t.Fatal("it answers")
 		}
 	}
 	got, err := r.Journal("", 100)
-	if err != nil || len(got) != mostFailures {
+	if err != nil || len(got) != maxFailures {
 		t.Fatalf("%d entries, %v", len(got), err)
 	}
 	for i, e := range got {
@@ -228,7 +228,7 @@ func TestWhatIsLeftOutIsCounted(t *testing.T) {
 	c.life, c.journal.waiting = t.Context(), make(chan Entry, 1)
 	c.Note(judgement("c", 1))
 	c.Note(judgement("d", 1))
-	if got := testutil.ToFloat64(c.metrics.leftOut); got != 3 {
+	if got := testutil.ToFloat64(c.metrics.dropped); got != 3 {
 		t.Errorf("%v were counted, want 3", got)
 	}
 }

@@ -6,20 +6,19 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// lent begins what stands for a module that nobody has pushed: whoever asks it lends its
-// bytes for as long. No topic can have it, since no setting takes such a digest.
+// lent marks the pseudo-digest of a module that a caller supplies for one request. Topic settings
+// reject such digests.
 const lent = "lent:"
 
-// loan is a module that is lent, and how many do so.
+// loan is a lent module with its reference count.
 type loan struct {
 	module []byte
 	users  int
 }
 
-// Lend calls ask with the policy that a module would be with settings, a JSON object.
-// Nothing is kept of it in the bucket. It is loaded as those that were pushed are, with
-// the same limits, and where a signature is needed, it needs one.
-func (c *Catalog) Lend(module []byte, signature, settings string, ask func(partition.Policy) error) error {
+// Lend makes a module available as a policy for the duration of the callback, without storing it.
+// settings is a JSON object. Limits and signature requirements are those of pushed modules.
+func (c *Catalog) Lend(module []byte, signature, settings string, invoke func(partition.Policy) error) error {
 	const op = "try policy"
 	digest := wasm.DigestOf(module)
 	if err := c.admit(op, digest, signature); err != nil {
@@ -31,8 +30,8 @@ func (c *Catalog) Lend(module []byte, signature, settings string, ask func(parti
 	}
 	c.mu.Lock()
 	c.loans[digest] = loan{module, c.loans[digest].users + 1}
-	c.forgive(p.Module) // it may have failed for want of what is there now
 	c.mu.Unlock()
+	c.clearLoadFailures(p.Module)
 	defer func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -42,7 +41,7 @@ func (c *Catalog) Lend(module []byte, signature, settings string, ask func(parti
 		}
 		delete(c.loans, digest)
 	}()
-	return ask(p)
+	return invoke(p)
 }
 
 // borrow returns a module that is lent.
@@ -51,7 +50,7 @@ func (c *Catalog) borrow(digest string) ([]byte, error) {
 	defer c.mu.Unlock()
 	l, ok := c.loans[digest]
 	if !ok {
-		return nil, plugins.Fail(plugins.Busy, "whoever has asked module %s did not wait for it: try again", digest)
+		return nil, plugins.Fail(plugins.Busy, "the request that supplied module %s has ended; try again", digest)
 	}
 	return l.module, nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // ask lends a module and returns the answer of a dry run.
-func (r *rig) ask(t *testing.T, module []byte, signature, settings string) (a partition.Answer, err error) {
+func (r *rig) invoke(t *testing.T, module []byte, signature, settings string) (a partition.Answer, err error) {
 	t.Helper()
 	dry := pass()
 	dry.Flags = plugins.PassDryRun
@@ -29,20 +29,20 @@ func TestLentModules(t *testing.T) {
 	r := newRig(t)
 	module := moody(t, "moody", "1")
 	for range 2 {
-		if a, err := r.ask(t, module, "", `{"do":"e"}`); err != nil || a.Decisions[0].Action != plugins.Expire || a.Reasons[a.Decisions[0].Reason] != "as its settings say" {
+		if a, err := r.invoke(t, module, "", `{"do":"e"}`); err != nil || a.Decisions[0].Action != plugins.Expire || a.Reasons[a.Decisions[0].Reason] != "as its settings say" {
 			t.Errorf("%+v, %v", a, err)
 		}
 	}
 	for settings, class := range map[string]plugins.Class{`{"days":1}`: plugins.Config, `days`: plugins.Config, `{"do":"l"}`: plugins.Fuel, `{"do":"t"}`: plugins.Trap} {
-		if _, err := r.ask(t, module, "", settings); plugins.ClassOf(err) != class {
+		if _, err := r.invoke(t, module, "", settings); plugins.ClassOf(err) != class {
 			t.Errorf("%s: %v, want %s", settings, err, class)
 		}
 	}
-	if _, err := r.ask(t, []byte("hello"), "", ""); plugins.ClassOf(err) != plugins.Scan {
+	if _, err := r.invoke(t, []byte("hello"), "", ""); plugins.ClassOf(err) != plugins.Scan {
 		t.Errorf("what is no module: %v", err)
 	}
 	r.o.Grant.Capabilities = nil
-	if _, err := r.ask(t, moody(t, "greedy", "1"), "", ""); plugins.ClassOf(err) != plugins.Grant {
+	if _, err := r.invoke(t, moody(t, "greedy", "1"), "", ""); plugins.ClassOf(err) != plugins.Grant {
 		t.Errorf("what asks for more than is granted: %v", err)
 	}
 	if keys, calls := r.bucket.Keys(""), testutil.CollectAndCount(r.metrics.calls); len(keys) > 0 || calls > 0 || len(r.loans) > 0 {
@@ -56,10 +56,10 @@ func TestLentModules(t *testing.T) {
 // TestLentModulesAreSigned where all have to be, each time that one is asked.
 func TestLentModulesAreSigned(t *testing.T) {
 	r := newRig(t)
-	ours, public := key(t, "a")
+	builtinPrefix, public := key(t, "a")
 	theirs, _ := key(t, "x")
 	module := moody(t, "moody", "1")
-	if _, err := r.ask(t, module, "", ""); err != nil {
+	if _, err := r.invoke(t, module, "", ""); err != nil {
 		t.Fatal(err)
 	}
 	var err error
@@ -68,11 +68,11 @@ func TestLentModulesAreSigned(t *testing.T) {
 	}
 	r.o.RequireSignature = true
 	for name, signature := range map[string]string{"none": "", "of a stranger": Sign(theirs, module)} {
-		if _, err := r.ask(t, module, signature, ""); plugins.ClassOf(err) != plugins.Signature || tiers.KindOf(err) != tiers.InvalidRequest {
+		if _, err := r.invoke(t, module, signature, ""); plugins.ClassOf(err) != plugins.Signature || tiers.KindOf(err) != tiers.InvalidRequest {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := r.ask(t, module, Sign(ours, module), ""); err != nil {
+	if _, err := r.invoke(t, module, Sign(builtinPrefix, module), ""); err != nil {
 		t.Error(err)
 	}
 }

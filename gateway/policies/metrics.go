@@ -9,14 +9,14 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// metrics is what policies cost, and what they count themselves.
+// metrics holds the resource usage of policies and their own counters.
 type metrics struct {
-	calls   *prometheus.CounterVec
-	seconds *prometheus.CounterVec
-	fuel    *prometheus.CounterVec
-	own     *prometheus.CounterVec
-	unsaid  *prometheus.CounterVec
-	leftOut prometheus.Counter
+	calls        *prometheus.CounterVec
+	seconds      *prometheus.CounterVec
+	fuel         *prometheus.CounterVec
+	own          *prometheus.CounterVec
+	droppedLines *prometheus.CounterVec
+	dropped      prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer) metrics {
@@ -24,23 +24,23 @@ func newMetrics(reg prometheus.Registerer) metrics {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "strandline_policy_" + name, Help: help}, labels)
 	}
 	m := metrics{
-		calls:   counter("calls_total", "Questions to retention policies, by what came of them: ok or the class of the failure.", "policy", "result"),
-		seconds: counter("seconds_total", "Time that policies took to answer, with the time that they waited for a turn.", "policy"),
-		fuel:    counter("fuel_total", "Fuel that policies have used, about one unit for each instruction.", "policy"),
-		own:     counter("counter_total", "What policies count themselves, by the names in their manifests.", "policy", "name"),
-		unsaid:  counter("log_lines_left_out_total", "Lines that policies wanted to log beyond what a call may.", "policy"),
-		leftOut: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "strandline_policy_journal_left_out_total", Help: "Decisions and failures of policies that are not in their journal: it did not keep up, or could not be written.",
+		calls:        counter("calls_total", "Policy invocations, by result: ok or the failure class.", "policy", "result"),
+		seconds:      counter("seconds_total", "Time spent in policy invocations, including the wait for an execution slot.", "policy"),
+		fuel:         counter("fuel_total", "Fuel used by policies, about one unit per instruction.", "policy"),
+		own:          counter("counter_total", "Counters that policies declare in their manifests.", "policy", "name"),
+		droppedLines: counter("log_lines_left_out_total", "Policy log lines dropped because a call exceeded its limit.", "policy"),
+		dropped: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "strandline_policy_journal_left_out_total", Help: "Policy journal entries dropped because the queue was full or a write failed.",
 		}),
 	}
 	if reg != nil {
-		reg.MustRegister(m.calls, m.seconds, m.fuel, m.own, m.unsaid, m.leftOut)
+		reg.MustRegister(m.calls, m.seconds, m.fuel, m.own, m.droppedLines, m.dropped)
 	}
 	return m
 }
 
-// asked counts a question and what it has used.
-func (m metrics) asked(man plugins.Manifest, took time.Duration, used wasm.Usage, err error) {
+// observe records an invocation and its resource usage.
+func (m metrics) observe(man plugins.Manifest, took time.Duration, used wasm.Usage, err error) {
 	result := "ok"
 	if err != nil {
 		result = string(plugins.ClassOf(err))
@@ -49,7 +49,7 @@ func (m metrics) asked(man plugins.Manifest, took time.Duration, used wasm.Usage
 	m.seconds.WithLabelValues(man.Name).Add(took.Seconds())
 	m.fuel.WithLabelValues(man.Name).Add(float64(used.Fuel))
 	if used.Suppressed > 0 {
-		m.unsaid.WithLabelValues(man.Name).Add(float64(used.Suppressed))
+		m.droppedLines.WithLabelValues(man.Name).Add(float64(used.Suppressed))
 	}
 	for i, n := range used.Metrics {
 		if n > 0 { // counters only rise

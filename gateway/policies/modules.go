@@ -17,11 +17,10 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// MaxModule is the most bytes that a module may have.
+// MaxModule is the maximum size of a module in bytes.
 const MaxModule = wasm.MaxModule
 
-// prefix begins the keys of all modules: policies/<64 hexadecimal digits>.wasm, and of
-// what belongs to them (docs/format/policy-modules.md).
+// prefix is the key prefix of modules and their related objects (docs/format/policy-modules.md).
 const prefix = "policies/"
 
 var (
@@ -31,28 +30,28 @@ var (
 
 func keyOf(digest string) string { return prefix + strings.TrimPrefix(digest, "sha256:") + ".wasm" }
 
-// Module is a policy that was pushed.
+// Module describes a pushed or built-in policy.
 type Module struct {
 	wasm.Inspection
 	PushedAt time.Time
-	Signed   *bool // by one of Options.Keys; nil: there are none, or it is part of the program
-	Replaced bool  // NAME@VERSION means another one: only its digest names it
-	Err      error // why it cannot be used: nothing but Digest is known then
+	Signed   *bool // by one of Options.Keys; nil without keys and for built-in policies
+	Replaced bool  // NAME@VERSION now identifies another module
+	Err      error // set if the module is unusable; only Digest is valid then
 }
 
-// String is NAME@VERSION.
+// String returns NAME@VERSION.
 func (m Module) String() string { return m.Manifest.Name + "@" + m.Manifest.Version }
 
-// List returns all policies, those of the program too, by name, version and digest.
+// List returns the pushed and built-in policies, sorted by name, version and digest.
 func (c *Catalog) List(ctx context.Context) ([]Module, error) {
 	b, err := c.modules.get(c.o.Modules)
 	if err != nil {
 		return nil, err
 	}
 	out := c.builtIns(ctx)
-	means := map[string]string{} // NAME@VERSION to a digest
+	digests := map[string]string{} // NAME@VERSION to a digest
 	for _, m := range out {
-		means[m.String()] = m.Digest
+		digests[m.String()] = m.Digest
 	}
 	for o, err := range b.List(ctx, remote.ListOptions{Prefix: prefix}) {
 		if err != nil {
@@ -70,12 +69,12 @@ func (c *Catalog) List(ctx context.Context) ([]Module, error) {
 				return nil, err
 			}
 			if digest != "" {
-				means[name] = digest
+				digests[name] = digest
 			}
-		} // else it is somebody else's
+		} // other objects are ignored
 	}
 	for i := range out {
-		digest, ok := means[out[i].String()] // from before there were such objects: none
+		digest, ok := digests[out[i].String()] // modules of early versions have no version object
 		out[i].Replaced = ok && digest != out[i].Digest
 	}
 	slices.SortFunc(out, func(a, b Module) int {
@@ -84,7 +83,7 @@ func (c *Catalog) List(ctx context.Context) ([]Module, error) {
 	return out, nil
 }
 
-// listed is the module in an object. Only a bucket that does not answer is an error.
+// listed describes the module in an object. It fails only if the bucket is unavailable.
 func (c *Catalog) listed(ctx context.Context, b remote.Bucket, digest string, o remote.Object) (Module, error) {
 	found, err := c.inspect(ctx, digest)
 	if tiers.KindOf(err) == tiers.RemoteUnavailable {
@@ -100,7 +99,7 @@ func (c *Catalog) listed(ctx context.Context, b remote.Bucket, digest string, o 
 	return out, nil
 }
 
-// ifKeys is Module.Signed of one that was looked at.
+// ifKeys returns the value of Module.Signed.
 func (c *Catalog) ifKeys(yes bool) *bool {
 	if len(c.o.Keys) == 0 {
 		return nil
@@ -108,7 +107,7 @@ func (c *Catalog) ifKeys(yes bool) *bool {
 	return &yes
 }
 
-// inspect says what a module is, and reads it only once.
+// inspect describes a module and caches the result.
 func (c *Catalog) inspect(ctx context.Context, digest string) (wasm.Inspection, error) {
 	c.mu.Lock()
 	found, ok := c.known[digest]
@@ -130,10 +129,9 @@ func (c *Catalog) inspect(ctx context.Context, digest string) (wasm.Inspection, 
 	return found, nil
 }
 
-// read returns the bytes of a module: the very ones that were pushed, or are part of the
-// program.
+// read returns the verified bytes of a module.
 func (c *Catalog) read(ctx context.Context, digest string) (module []byte, err error) {
-	if name, ok := strings.CutPrefix(digest, ours); ok {
+	if name, ok := strings.CutPrefix(digest, builtinPrefix); ok {
 		return builtin.Module(name)
 	}
 	if name, ok := strings.CutPrefix(digest, lent); ok {
@@ -148,9 +146,9 @@ func (c *Catalog) read(ctx context.Context, digest string) (module []byte, err e
 			return nil, err
 		}
 	}
-	_, damage, err := remote.ReadSound(ctx, b, keyOf(digest), wasm.MaxModule, func(raw []byte) error {
+	_, corrupt, err := remote.ReadSound(ctx, b, keyOf(digest), wasm.MaxModule, func(raw []byte) error {
 		if got := wasm.DigestOf(raw); got != digest {
-			return fmt.Errorf("its bytes are those of %s", got)
+			return fmt.Errorf("the content has digest %s", got)
 		}
 		module = raw
 		return nil
@@ -158,15 +156,15 @@ func (c *Catalog) read(ctx context.Context, digest string) (module []byte, err e
 	switch {
 	case err != nil:
 		return nil, tiers.E(tiers.RemoteUnavailable, "read policy", digest, "%w", err)
-	case errors.Is(damage, remote.ErrNotFound):
+	case errors.Is(corrupt, remote.ErrNotFound):
 		return nil, missing(digest)
-	case damage != nil:
-		return nil, plugins.Fail(plugins.Digest, "the object of module %s is damaged, push it again with `strandline policy push FILE`: %w", digest, damage)
+	case corrupt != nil:
+		return nil, plugins.Fail(plugins.Digest, "module %s is corrupt; push it again with `strandline policy push FILE`: %w", digest, corrupt)
 	}
 	return module, nil
 }
 
-// Named returns the policy that a name or digest and settings mean.
+// Named returns the policy for a name or digest and its settings.
 func (c *Catalog) Named(ctx context.Context, name, settings string) (partition.Policy, error) {
 	digest, err := c.Resolve(ctx, name)
 	if err != nil {
@@ -184,10 +182,10 @@ func (c *Catalog) policyOf(op, digest, settings string) (partition.Policy, error
 }
 
 func missing(digest string) error {
-	return plugins.Fail(plugins.Missing, "there is no module %s: push it with `strandline policy push FILE`", digest)
+	return plugins.Fail(plugins.Missing, "module %s not found; push it with `strandline policy push FILE`", digest)
 }
 
-// Inspect says what a module is.
+// Inspect describes a module without running it.
 func (c *Catalog) Inspect(ctx context.Context, digest string) Module {
 	found, err := c.inspect(ctx, digest)
 	if err != nil {
@@ -204,10 +202,10 @@ func (c *Catalog) Name(ctx context.Context, digest string) string {
 	return ""
 }
 
-// Resolve returns the digest that is meant by one, by NAME or by NAME@VERSION of a
-// module that was pushed. What could be several is InvalidConfig, as is what is none.
+// Resolve returns the digest for a digest, NAME or NAME@VERSION. An unknown or ambiguous name is an
+// error of kind InvalidConfig.
 func (c *Catalog) Resolve(ctx context.Context, policy string) (digest string, err error) {
-	if digestForm.MatchString(policy) || strings.HasPrefix(policy, ours) {
+	if digestForm.MatchString(policy) || strings.HasPrefix(policy, builtinPrefix) {
 		return policy, nil
 	}
 	all, err := c.List(ctx)
@@ -229,7 +227,7 @@ func (c *Catalog) Resolve(ctx context.Context, policy string) (digest string, er
 	case len(fit) == 1:
 		return digest, nil
 	case len(fit) > 1:
-		return "", tiers.E(tiers.InvalidConfig, "find policy", policy, "several were pushed: name one by its version or digest (%s)", strings.Join(fit, ", "))
+		return "", tiers.E(tiers.InvalidConfig, "find policy", policy, "the name is ambiguous; give a version or digest (%s)", strings.Join(fit, ", "))
 	}
-	return "", tiers.E(tiers.InvalidConfig, "find policy", policy, "there is no such policy, but %s: push it with `strandline policy push FILE`", strings.Join(named, ", "))
+	return "", tiers.E(tiers.InvalidConfig, "find policy", policy, "no such policy (available: %s); push it with `strandline policy push FILE`", strings.Join(named, ", "))
 }

@@ -1,15 +1,11 @@
-// Package policies has the retention and compaction policies of a node: the catalog of modules that
-// were pushed, and those that are loaded because a topic wants them.
+// Package policies stores, loads and supervises the retention and compaction policies of a node.
 //
-// A module is an object policies/<sha256>.wasm in the bucket, or in a folder of the
-// data directory where there is no bucket. Its name is the digest of its bytes, which
-// is compared each time that they are read; so it never changes, and a topic that names
-// it means the same on every node and after a rebuild. Nothing removes modules by
-// itself, and nobody one that a topic needs.
+// A module is stored as policies/<sha256>.wasm in the bucket, or in the data directory of a node
+// without a bucket. Its digest is verified on every read, so a topic runs the same code on every
+// node and after a rebuild. Modules are deleted only on request.
 //
-// Owners: a Catalog may be used by anybody. It loads in goroutines of its own, which
-// end with Close; whoever waits for one gives up when its context ends. Another one
-// writes the journal (journal.go).
+// The catalog journals decisions, quarantines policies that keep failing, and rolls back those that
+// fail right after activation. With [Cluster], several nodes share this state.
 package policies
 
 import (
@@ -29,52 +25,53 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// Options say what a catalog works with.
+// Options configures a Catalog.
 type Options struct {
-	// Modules opens the place where modules are, when it is needed first. It stays the
-	// caller's.
+	// Modules opens the module store on first use. The catalog does not close it.
 	Modules func() (remote.Bucket, error)
-	// Host opens what runs them, likewise.
+	// Host opens the WebAssembly host on first use.
 	Host  func(context.Context) (*wasm.Host, error)
 	Grant plugins.Granted
-	// Loaded bounds the bytes that policies keep in memory while nobody runs them, machine
-	// code included. 0 is DefaultLoaded.
+	// Loaded limits the memory of idle policies in bytes, including machine code. 0 means
+	// DefaultLoaded.
 	Loaded int64
-	// Keys are of those who may sign modules. With RequireSignature no others are loaded.
+	// Keys are the trusted signing keys. With RequireSignature, only modules that they signed load.
 	Keys             Keys
 	RequireSignature bool
-	// FS has the folder Journal, in which the journal is, once there is something in it.
+	// FS holds the directory Journal, which is created with the first entry.
 	FS      fsys.FS
 	Journal string
 	Now     func() time.Time // nil: time.Now
 	Log     hclog.Logger
 
+	Cluster    *Cluster              // nil on a single node
 	Registerer prometheus.Registerer // nil: metrics are kept, but not exposed
 }
 
-// Catalog has the policies of a node.
+// Catalog manages the policies of a node. It is safe for concurrent use. Loads and journal writes
+// run in background goroutines, which Close stops.
 type Catalog struct {
 	o           Options
 	modules     once[remote.Bucket]
 	host        once[*wasm.Host]
-	interpreter once[*wasm.Host] // of policies of the program, where host cannot
+	interpreter once[*wasm.Host] // fallback for built-in policies
 	journal     journal
+	published   map[string]int64 // uploaded sizes of the journal files; owned by publishLoop, then Close
 	metrics     metrics
 
-	life    context.Context // of loads
+	life    context.Context // cancelled by Close
 	endLife context.CancelFunc
 	tasks   sync.WaitGroup
 
-	mu       sync.Mutex
-	known    map[string]wasm.Inspection // by digest: modules that were read
-	versions map[string]string          // digests that objects of versions have, by ETag
-	loans    map[string]loan            // by digest
-	loaded   map[string]*module         // by digest
-	failing  map[asking]failing
-	tenures  map[tenant]tenure
-	reverted map[string]Reverted // by topic
-	revert   Revert
-	uses     map[partition.Policy]*use
+	mu          sync.Mutex
+	known       map[string]wasm.Inspection // by digest: modules that were read
+	versions    map[string]string          // the digests in version objects, by ETag
+	loans       map[string]loan            // by digest
+	loaded      map[string]*module         // by digest
+	health      map[string]topicHealth     // by topic; unused in a cluster
+	revert      map[plugins.Kind]Revert
+	rollingBack map[invocation]bool // with partition 0
+	uses        map[partition.Policy]*use
 }
 
 // New returns a catalog. Nothing is opened before it is needed.
@@ -83,17 +80,29 @@ func New(o Options) *Catalog {
 		o.Now = time.Now
 	}
 	o.Loaded = cmp.Or(o.Loaded, DefaultLoaded)
-	c := &Catalog{o: o, loaded: map[string]*module{}, failing: map[asking]failing{}, tenures: map[tenant]tenure{}, reverted: map[string]Reverted{}, metrics: newMetrics(o.Registerer), known: map[string]wasm.Inspection{}, versions: map[string]string{}, loans: map[string]loan{}, uses: map[partition.Policy]*use{}}
+	c := &Catalog{
+		o: o, metrics: newMetrics(o.Registerer), known: map[string]wasm.Inspection{}, versions: map[string]string{},
+		published: map[string]int64{}, loans: map[string]loan{}, loaded: map[string]*module{}, uses: map[partition.Policy]*use{},
+		health: map[string]topicHealth{}, revert: map[plugins.Kind]Revert{}, rollingBack: map[invocation]bool{},
+	}
 	c.life, c.endLife = context.WithCancel(context.Background())
 	c.journal = journal{fs: o.FS, dir: o.Journal, now: o.Now, waiting: make(chan Entry, journalWaits), flushes: make(chan chan struct{})}
-	c.tasks.Go(c.keepJournal)
+	c.tasks.Go(c.journalLoop)
+	if o.Cluster != nil {
+		c.tasks.Go(c.publishLoop)
+	}
 	return c
 }
 
-// Close ends loads and frees what is loaded. Runs that have begun end by themselves.
-func (c *Catalog) Close(context.Context) error {
+// Close cancels loads, flushes the journal and unloads all modules. Runs in progress continue.
+func (c *Catalog) Close(ctx context.Context) error {
 	c.endLife()
 	c.tasks.Wait()
+	if c.o.Cluster != nil {
+		if err := c.publishJournal(ctx); err != nil {
+			c.o.Log.Warn("policy journal upload failed; it resumes at the next start", "err", err)
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range c.loaded {
@@ -104,7 +113,7 @@ func (c *Catalog) Close(context.Context) error {
 	return nil
 }
 
-// once opens something when it is needed first, and again after a failure.
+// once opens a resource on first use, and retries after a failure.
 type once[T any] struct {
 	mu   sync.Mutex
 	open bool

@@ -108,7 +108,7 @@ func TestModulesAreTheirDigest(t *testing.T) {
 		}
 	}
 	all, err := r.List(t.Context())
-	all = slices.DeleteFunc(all, func(m Module) bool { return strings.HasPrefix(m.Digest, ours) })
+	all = slices.DeleteFunc(all, func(m Module) bool { return strings.HasPrefix(m.Digest, builtinPrefix) })
 	if err != nil || len(all) != 3 || all[0].String() != "keep@1" || all[2].Digest != other.Digest || all[2].PushedAt.IsZero() {
 		t.Errorf("%+v, %v", all, err)
 	}
@@ -254,7 +254,7 @@ func TestABucketThatIsAway(t *testing.T) {
 	if _, err := r.Retain(t.Context(), p, pass()); !errors.Is(err, remote.ErrUnavailable) {
 		t.Errorf("it was asked for again at once: %v", err)
 	}
-	r.clock.Add(int64(tryAgain / time.Second))
+	r.clock.Add(int64(loadRetryDelay / time.Second))
 	if _, err := r.Retain(t.Context(), p, pass()); err != nil {
 		t.Error(err)
 	}
@@ -270,9 +270,9 @@ func (r *rig) bytesLoaded() (size int64) {
 	return size
 }
 
-// TestReport140OneModuleForAllSettings: however many settings a module is tried with,
+// TestOneModuleForAllSettings: however many settings a module is tried with,
 // it is in memory once.
-func TestReport140OneModuleForAllSettings(t *testing.T) {
+func TestOneModuleForAllSettings(t *testing.T) {
 	r := newRig(t)
 	m := r.push(t, "moody", "1")
 	dry := pass()
@@ -294,13 +294,13 @@ func TestReport140OneModuleForAllSettings(t *testing.T) {
 	}
 }
 
-// TestReport140IdlePoliciesMakeRoom: what policies keep in memory has a limit, which
+// TestIdlePoliciesMakeRoom: what policies keep in memory has a limit, which
 // counts their machine code. Those with dry runs only go first, then whoever was not used
 // for the longest time; and each is there again when it is wanted.
-func TestReport140IdlePoliciesMakeRoom(t *testing.T) {
+func TestIdlePoliciesMakeRoom(t *testing.T) {
 	r := newRig(t)
 	digests, policies := map[string]string{}, map[string]*wasm.Policy{}
-	ask := func(name string, flags plugins.PassFlags) {
+	invoke := func(name string, flags plugins.PassFlags) {
 		t.Helper()
 		if digests[name] == "" {
 			digests[name] = r.push(t, name, "1").Digest
@@ -333,16 +333,16 @@ func TestReport140IdlePoliciesMakeRoom(t *testing.T) {
 			t.Errorf("%v are loaded, want %v", got, want)
 		}
 	}
-	ask("a", 0)
+	invoke("a", 0)
 	r.o.Loaded = 2*r.bytesLoaded() + 3*useSize // room for two
-	ask("b", 0)
+	invoke("b", 0)
 	have("a", "b")
-	ask("dry", plugins.PassDryRun)
+	invoke("dry", plugins.PassDryRun)
 	have("a", "b")
-	ask("c", 0)
+	invoke("c", 0)
 	have("b", "c")
-	ask("b", 0)
-	ask("a", 0)
+	invoke("b", 0)
+	invoke("a", 0)
 	have("a", "b")
 	for _, u := range r.uses {
 		if u.users != 0 {

@@ -10,10 +10,9 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// Push keeps a module for topics to name, and its signature if there is one. What no node
-// would load is refused (InvalidRequest, with the class of its failure), and so is, without
-// replace, one whose NAME@VERSION means another module (Conflict). To push one again
-// changes nothing, and heals an object that was damaged.
+// Push stores a module and its optional signature. It fails with InvalidRequest, and a failure
+// class, for an invalid module. Without replace, it fails with Conflict if NAME@VERSION identifies
+// another module. Pushing a module again repairs a corrupt object and lifts its quarantines.
 func (c *Catalog) Push(ctx context.Context, module []byte, signature string, replace bool) (Module, error) {
 	const op = "push policy"
 	digest := wasm.DigestOf(module)
@@ -33,7 +32,7 @@ func (c *Catalog) Push(ctx context.Context, module []byte, signature string, rep
 			return Module{}, err
 		}
 	}
-	if signature != "" { // first: where one is needed, no module is there without
+	if signature != "" { // first, so that the module is never visible without it
 		_, err = b.Put(ctx, signatureOf(digest), remote.BytesBody([]byte(signature)), remote.PutOptions{})
 	}
 	var o remote.Object
@@ -46,14 +45,14 @@ func (c *Catalog) Push(ctx context.Context, module []byte, signature string, rep
 	if err := c.setVersion(ctx, b, found, replace); err != nil {
 		return Module{}, err
 	}
+	c.Forgive(digest)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.known[digest] = found
-	c.forgive(digest) // it may have failed for want of what is there now
 	return Module{Inspection: found, PushedAt: o.Modified, Signed: c.ifKeys(signature != "")}, nil
 }
 
-// checkVersion refuses a module if its NAME@VERSION means another one.
+// checkVersion fails if the module's NAME@VERSION identifies another module.
 func (c *Catalog) checkVersion(ctx context.Context, found wasm.Inspection) error {
 	all, err := c.List(ctx)
 	if err != nil {
@@ -68,8 +67,8 @@ func (c *Catalog) checkVersion(ctx context.Context, found wasm.Inspection) error
 	return nil
 }
 
-// setVersion has NAME@VERSION mean a module that is there already. Without replace it is
-// refused if somebody else was faster; the module is then one that only its digest names.
+// setVersion points NAME@VERSION at a stored module. Without replace it fails if a concurrent push
+// won. The module is then available only by digest.
 func (c *Catalog) setVersion(ctx context.Context, b remote.Bucket, found wasm.Inspection, replace bool) error {
 	key := versionKey(found.Manifest)
 	_, err := b.Put(ctx, key, remote.BytesBody(encodeVersion(found.Digest)), remote.PutOptions{If: remote.Cond{Absent: !replace}})
@@ -87,6 +86,6 @@ func (c *Catalog) setVersion(ctx context.Context, b remote.Bucket, found wasm.In
 }
 
 func errTaken(name, digest string) error {
-	return tiers.E(tiers.Conflict, "push policy", name, "that is another module already, %s: give this one another version (in its policy.json), "+
-		"or push it with --replace to have %s mean it from now on; topics keep what they have", cmp.Or(digest, "one that cannot be read"), name)
+	return tiers.E(tiers.Conflict, "push policy", name, "this version already identifies module %s; change the version in policy.json, "+
+		"or use --replace to reassign %s (topics keep their current module)", cmp.Or(digest, "(unreadable)"), name)
 }

@@ -1,77 +1,95 @@
 package policies
 
 import (
+	"cmp"
+
 	"github.com/strandline-io/strandline/plugins"
-	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// mostFailures in a row, each the policy's own fault, and a partition does not ask it any
-// more: who fails five times at what was asked fails at it again, and takes time each time.
-const mostFailures = 5
+// maxFailures is the number of consecutive failures, each the policy's own fault, after which a
+// partition stops invoking the policy.
+const maxFailures = 5
 
-// asking is a partition with the policy that it asks.
-type asking struct {
-	partition.Policy
-	tiers.TopicPartition
+// streak is a policy's consecutive failures in one partition.
+type streak struct {
+	Count int         `json:"count"`
+	Last  storedError `json:"last"`
 }
 
-// failing is what a policy has done to a partition since it answered last.
-type failing struct {
-	times int
-	last  error
-}
-
-// quarantined is why a partition does not ask its policy, nil if it does.
-func (c *Catalog) quarantined(a asking) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	f := c.failing[a]
-	if f.times < mostFailures {
+// quarantine returns nil unless the streak has reached the limit.
+func (s streak) quarantine(topic string) error {
+	if s.Count < maxFailures {
 		return nil
 	}
-	return plugins.Fail(plugins.Quarantine, "it has failed %d times in a row and is not asked any more: attach another version or go back to the one before (`strandline policy rollback %s`), "+
-		"or attach it again to have it asked again; the last time: %w", f.times, a.Topic, f.last)
+	return plugins.Fail(plugins.Quarantine, "the policy failed %d times in a row and is quarantined; activate another version, run `strandline policy rollback %s`, "+
+		"or activate it again to retry; last failure: %w", s.Count, topic, s.Last)
 }
 
-// count notes how a question ended, and returns what the partition is told of it.
-func (c *Catalog) count(a asking, err error) error {
-	if err != nil && !plugins.ClassOf(err).OwnFault() {
-		return err
+// checkQuarantine returns an error if the partition must not invoke the policy. pass is nil for
+// compaction.
+func (c *Catalog) checkQuarantine(in invocation, pass *plugins.Pass) (quarantine error) {
+	due := false
+	err := c.updateHealth(in.Topic, func(h *topicHealth) {
+		p := h.of(in.kind, in.Policy)
+		quarantine = p.Failing[in.Partition].quarantine(in.Topic)
+		due = quarantine != nil && in.role == partition.RoleActive && p.Trial.add(quarantine)
+	})
+	if err != nil {
+		return plugins.Fail(plugins.Busy, "cannot read the policy state from the control plane: %w", err)
 	}
-	c.mu.Lock()
-	if err == nil {
-		delete(c.failing, a)
-	} else {
-		c.failing[a] = failing{c.failing[a].times + 1, err}
+	if due {
+		c.startRollback(in, pass, quarantine)
 	}
-	c.mu.Unlock()
-	if q := c.quarantined(a); q != nil {
-		return q
-	}
-	return err
+	return quarantine
 }
 
-// Forgive has a module asked again that is in quarantine, and loaded again if it could not
-// be: its operator has seen to it.
+// recordResult counts the result of an invocation and returns the error to report to the partition.
+func (c *Catalog) recordResult(in invocation, pass *plugins.Pass, result error) error {
+	if result != nil && !plugins.ClassOf(result).OwnFault() {
+		return result
+	}
+	var failures streak
+	due := false
+	if !c.tryUpdateHealth(in.Topic, func(h *topicHealth) {
+		p := h.of(in.kind, in.Policy)
+		due = in.role == partition.RoleActive && p.Trial.add(result)
+		if result == nil {
+			delete(p.Failing, in.Partition)
+			return
+		}
+		if p.Failing == nil {
+			p.Failing = map[int32]streak{}
+		}
+		failures = streak{p.Failing[in.Partition].Count + 1, storeError(result)}
+		p.Failing[in.Partition] = failures
+	}) {
+		return result
+	}
+	if due {
+		c.startRollback(in, pass, result)
+	}
+	return cmp.Or(failures.quarantine(in.Topic), result)
+}
+
+// Forgive lifts the quarantines of a module and restarts its trial. A failed load is retried.
 func (c *Catalog) Forgive(digest string) {
+	c.clearLoadFailures(digest)
+	err := c.updateAllHealth(func(h *topicHealth) {
+		for i := range h.Policies {
+			if p := &h.Policies[i]; p.Module == digest {
+				p.Failing, p.Trial = nil, trial{Working: p.Trial.Working}
+			}
+		}
+	})
+	if err != nil {
+		c.o.Log.Warn("failed to lift the policy's quarantine; activate it again", "policy", digest, "err", err)
+	}
+}
+
+func (c *Catalog) clearLoadFailures(digest string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.forgive(digest)
-}
-
-// forgive is Forgive with the lock.
-func (c *Catalog) forgive(digest string) {
-	for a := range c.failing {
-		if a.Module == digest {
-			delete(c.failing, a)
-		}
-	}
-	for t, was := range c.tenures {
-		if t.Module == digest {
-			c.tenures[t] = tenure{answers: was.answers}
-		}
-	}
 	if m := c.loaded[digest]; m != nil && m.failed() {
 		delete(c.loaded, digest)
 	}

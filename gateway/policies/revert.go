@@ -2,6 +2,7 @@ package policies
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,96 +10,134 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// A policy that a topic was just given, and that fails, gives way to the one before, if that
-// one worked: nobody has to be awake for it. More than mostOfFirst failures among so many
-// first questions, of all partitions together, are enough.
+// A newly activated policy is rolled back automatically if more than maxTrialFailures of its first
+// trialRuns invocations fail, counted over all partitions, and the previous policy was working.
 const (
-	firstQuestions = 20
-	mostOfFirst    = 3
+	trialRuns        = 20
+	maxTrialFailures = 3
 )
 
-// Revert gives a topic its previous policy back, if it still has from, and worked says that
-// the previous one did its work. The zero Policy means that nothing was done.
+// Revert restores a topic's previous policy if the current one is still from and worked returns
+// true for the previous one. It returns the zero Policy if it changed nothing.
 type Revert func(ctx context.Context, topic string, from partition.Policy, worked func(partition.Policy) bool) (to partition.Policy, err error)
 
-// tenure is how a policy has served a topic since this node has asked it first.
-type tenure struct {
-	asked, failed int
-	answers       bool // the last time
-	owed          bool // it was to give way, which could not be done
+// trial counts the first invocations of a topic's active policy.
+type trial struct {
+	Runs     int  `json:"runs"`
+	Failures int  `json:"failures"`
+	Working  bool `json:"working"` // the latest invocation succeeded
+	Settled  bool `json:"settled"` // the rollback was done or found impossible
 }
 
-// Reverted is what a topic had, and why it has the policy before again.
+// add counts a result and reports whether a rollback is due. It stays due until it is settled, so
+// any node can complete a rollback that failed or was interrupted.
+func (t *trial) add(err error) bool {
+	if t.Working = err == nil; t.Runs < trialRuns {
+		if t.Runs++; err != nil {
+			t.Failures++
+		}
+	}
+	return err != nil && t.Failures > maxTrialFailures && !t.Settled
+}
+
+// Reverted describes an automatic rollback.
 type Reverted struct {
 	At       time.Time
 	From, To partition.Policy
 	Err      error
 }
 
-// RevertBy sets who gives topics their previous policies back. Until then nobody does.
-func (c *Catalog) RevertBy(f Revert) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.revert = f
+// String names the policy that failed, the time of the rollback and the failure.
+func (r Reverted) String() string {
+	return fmt.Sprintf("%s failed after activation and was rolled back at %s: %v", r.From.Module, r.At.UTC().Format(time.RFC3339), r.Err)
 }
 
-// Reverted returns what was done to a topic last since the node has started.
-func (c *Catalog) Reverted(topic string) (r Reverted, ok bool) {
+// rollback is the stored form of Reverted.
+type rollback struct {
+	At    time.Time        `json:"at"`
+	From  partition.Policy `json:"from"`
+	To    partition.Policy `json:"to"`
+	Cause storedError      `json:"cause"`
+}
+
+// RevertBy enables the automatic rollback of retention policies.
+func (c *Catalog) RevertBy(f Revert) { c.setRevert(plugins.Retention, f) }
+
+// RevertCompactionBy enables the automatic rollback of compaction policies.
+func (c *Catalog) RevertCompactionBy(f Revert) { c.setRevert(plugins.Compaction, f) }
+
+func (c *Catalog) setRevert(kind plugins.Kind, f Revert) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r, ok = c.reverted[topic]
+	c.revert[kind] = f
+}
+
+// Reverted returns the last automatic rollback of a topic's retention policy.
+func (c *Catalog) Reverted(topic string) (r Reverted, ok bool) {
+	return c.reverted(topic, plugins.Retention)
+}
+
+// RevertedCompaction returns the last automatic rollback of a topic's compaction policy.
+func (c *Catalog) RevertedCompaction(topic string) (r Reverted, ok bool) {
+	return c.reverted(topic, plugins.Compaction)
+}
+
+func (c *Catalog) reverted(topic string, kind plugins.Kind) (r Reverted, ok bool) {
+	c.tryUpdateHealth(topic, func(h *topicHealth) {
+		if stored, found := h.Rollbacks[kind]; found {
+			r, ok = Reverted{stored.At, stored.From, stored.To, stored.Cause}, true
+		}
+	})
 	return r, ok
 }
 
-// serve counts a question for the topic, and has the topic go back if that is due.
-func (c *Catalog) serve(a asking, pass *plugins.Pass, err error) {
+// startRollback runs rollBack in the background, unless it is already running for the topic.
+func (c *Catalog) startRollback(in invocation, pass *plugins.Pass, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key := tenant{a.Topic, a.Policy}
-	t := c.tenures[key]
-	t.asked++
-	t.answers = err == nil
-	if err != nil {
-		t.failed++
-	}
-	c.tenures[key] = t
-	due := t.owed || t.failed == mostOfFirst+1 && t.asked <= firstQuestions
-	if err == nil || !due || c.revert == nil || c.life.Err() != nil {
+	key, revert := in, c.revert[in.kind]
+	key.Partition = 0
+	if revert == nil || c.rollingBack[key] || c.life.Err() != nil {
 		return
 	}
-	t.owed = false
-	c.tenures[key] = t
-	revert := c.revert
-	c.tasks.Go(func() { c.goBack(revert, a, pass, err) })
-}
-
-// tenant is a topic with a policy that it has or had.
-type tenant struct {
-	topic string
-	partition.Policy
-}
-
-func (c *Catalog) goBack(revert Revert, a asking, pass *plugins.Pass, why error) {
-	to, err := revert(c.life, a.Topic, a.Policy, func(p partition.Policy) bool {
+	c.rollingBack[key] = true
+	c.tasks.Go(func() {
+		if err := c.rollBack(revert, in, pass, cause); err != nil {
+			c.o.Log.Error("automatic policy rollback failed; retrying after the next policy failure", "topic", in.Topic, "policy", in.Module, "cause", cause, "err", err)
+		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return c.tenures[tenant{a.Topic, p}].answers
+		delete(c.rollingBack, key)
 	})
-	switch {
-	case err != nil:
-		c.mu.Lock()
-		if key := (tenant{a.Topic, a.Policy}); c.tenures[key].failed > mostOfFirst { // else it was forgiven
-			t := c.tenures[key]
-			t.owed = true
-			c.tenures[key] = t
-		}
-		c.mu.Unlock()
-		c.o.Log.Error("a policy that was just attached fails, and the one before could not be given back", "topic", a.Topic, "policy", a.Module, "why", why, "err", err)
-	case to != (partition.Policy{}):
-		c.o.Log.Error("a policy that was just attached fails: the topic has the one before again", "topic", a.Topic, "policy", a.Module, "again", to.Module, "why", why)
-		c.noteFailure(a.Policy, pass, false, plugins.ClassOf(why), fmt.Errorf("it failed %d of its first questions, the topic has %s again: %w", mostOfFirst+1, to.Module, why))
-		c.mu.Lock()
-		c.reverted[a.Topic] = Reverted{c.o.Now(), a.Policy, to, why}
-		c.mu.Unlock()
+}
+
+func (c *Catalog) rollBack(revert Revert, in invocation, pass *plugins.Pass, cause error) error {
+	var readErr error
+	trialOf := func(p partition.Policy) (t trial) {
+		readErr = c.updateHealth(in.Topic, func(h *topicHealth) { t = h.of(in.kind, p).Trial })
+		return t
 	}
+	if t := trialOf(in.Policy); t.Settled || t.Failures <= maxTrialFailures {
+		return readErr
+	}
+	to, err := revert(c.life, in.Topic, in.Policy, func(p partition.Policy) bool { return trialOf(p).Working })
+	if err := errors.Join(err, readErr); err != nil {
+		return err
+	}
+	restored := to != partition.Policy{}
+	if restored {
+		c.o.Log.Error("rolled back a policy that failed after activation", "topic", in.Topic, "kind", in.kind, "policy", in.Module, "restored", to.Module, "err", cause)
+		c.noteFailure(in, pass, plugins.ClassOf(cause), fmt.Errorf("rolled back to %s after %d failures: %w", to.Module, maxTrialFailures+1, cause))
+	}
+	c.tryUpdateHealth(in.Topic, func(h *topicHealth) {
+		t := &h.of(in.kind, in.Policy).Trial
+		t.Settled = t.Failures > maxTrialFailures // unless it was activated again meanwhile
+		if h.Rollbacks == nil {
+			h.Rollbacks = map[plugins.Kind]rollback{}
+		}
+		if restored {
+			h.Rollbacks[in.kind] = rollback{c.o.Now(), in.Policy, to, storeError(cause)}
+		}
+	})
+	return nil
 }

@@ -15,16 +15,15 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// A module can be signed: who runs a node then says whose modules it loads, whoever can
-// write to the bucket or reach the admin interface. Nothing that a module or its
-// signature brings decides whether one is needed; Options.RequireSignature alone does.
-// It is looked at before anything of the module is read.
+// Signatures let the operator restrict which modules load, regardless of who can write to the
+// bucket or reach the admin API. Only Options.RequireSignature determines whether one is required.
+// It is verified before the module is parsed.
 
-// Keys are the public keys of those who may sign modules.
+// Keys are the trusted public keys for module signatures.
 type Keys []ed25519.PublicKey
 
-// ParseKeys reads public keys with commas between them, each as openssl writes it between
-// BEGIN and END: base64 of its SubjectPublicKeyInfo (RFC 8410).
+// ParseKeys parses comma-separated public keys. Each is a base64 SubjectPublicKeyInfo (RFC 8410),
+// as in the body of a PEM file.
 func ParseKeys(text string) (Keys, error) {
 	var out Keys
 	for word := range strings.SplitSeq(text, ",") {
@@ -33,35 +32,34 @@ func ParseKeys(text string) (Keys, error) {
 		}
 		raw, err := base64.StdEncoding.DecodeString(word)
 		if err != nil {
-			return nil, fmt.Errorf("key %q is no base64: %w", word, err)
+			return nil, fmt.Errorf("key %q is not valid base64: %w", word, err)
 		}
 		parsed, err := x509.ParsePKIXPublicKey(raw)
 		key, ok := parsed.(ed25519.PublicKey)
 		if err != nil || !ok {
-			return nil, fmt.Errorf("key %q is no Ed25519 public key: take the line that `openssl pkey -in KEY -pubout` prints between BEGIN and END", word)
+			return nil, fmt.Errorf("key %q is not an Ed25519 public key; use the line between BEGIN and END in the output of `openssl pkey -in KEY -pubout`", word)
 		}
 		out = append(out, key)
 	}
 	return out, nil
 }
 
-// signed is what a signature is of. The digest covers name and version, which are in the
-// module.
+// signed returns the message to sign. The digest covers the manifest's name and version.
 func signed(digest string) []byte { return []byte("strandline policy 1\x00" + digest) }
 
-// Sign returns the signature of a module, as it is kept and pushed: base64.
+// Sign returns the base64 signature of a module.
 func Sign(key ed25519.PrivateKey, module []byte) string {
 	return base64.StdEncoding.EncodeToString(ed25519.Sign(key, signed(wasm.DigestOf(module))))
 }
 
-// Check returns why no key has signed the module with this digest, nil if one has.
+// Check returns an error unless one of the keys has signed the module with this digest.
 func (k Keys) Check(digest, signature string) error {
 	if signature = strings.TrimSpace(signature); signature == "" {
-		return plugins.Fail(plugins.Signature, "module %s has no signature: make one with `strandline policy sign`, and try again", digest)
+		return plugins.Fail(plugins.Signature, "module %s has no signature; create one with `strandline policy sign`", digest)
 	}
 	raw, err := base64.StdEncoding.DecodeString(signature)
 	if err != nil || len(raw) != ed25519.SignatureSize {
-		return plugins.Fail(plugins.Signature, "the signature of module %s is none: want %d bytes in base64", digest, ed25519.SignatureSize)
+		return plugins.Fail(plugins.Signature, "the signature of module %s is malformed: want %d bytes in base64", digest, ed25519.SignatureSize)
 	}
 	for _, key := range k {
 		if ed25519.Verify(key, signed(digest), raw) {
@@ -71,8 +69,7 @@ func (k Keys) Check(digest, signature string) error {
 	return plugins.Fail(plugins.Signature, "module %s is not signed by a key of policies.keys: sign it with `strandline policy sign`, and try again", digest)
 }
 
-// admit refuses a module that comes with a signature which is not one of Options.Keys, or
-// has to be. Nothing of the module was read yet.
+// admit rejects an untrusted signature, and a missing one if signatures are required.
 func (c *Catalog) admit(op, digest, signature string) error {
 	if !c.o.RequireSignature && (signature == "" || len(c.o.Keys) == 0) {
 		return nil
@@ -85,18 +82,18 @@ func (c *Catalog) admit(op, digest, signature string) error {
 
 func signatureOf(digest string) string { return strings.TrimSuffix(keyOf(digest), ".wasm") + ".sig" }
 
-// checkSignature looks at the signature that the bucket has of a module.
+// checkSignature verifies the signature stored in the bucket.
 func (c *Catalog) checkSignature(ctx context.Context, b remote.Bucket, digest string) error {
 	var signature string
-	_, damage, err := remote.ReadSound(ctx, b, signatureOf(digest), 1<<10, func(raw []byte) error {
+	_, corrupt, err := remote.ReadSound(ctx, b, signatureOf(digest), 1<<10, func(raw []byte) error {
 		signature = string(raw)
 		return c.o.Keys.Check(digest, signature)
 	})
 	switch {
 	case err != nil:
 		return tiers.E(tiers.RemoteUnavailable, "read signature", digest, "%w", err)
-	case errors.Is(damage, remote.ErrNotFound):
+	case errors.Is(corrupt, remote.ErrNotFound):
 		return plugins.Fail(plugins.Signature, "module %s is not signed: sign it with `strandline policy sign`, and push it again", digest)
 	}
-	return damage
+	return corrupt
 }

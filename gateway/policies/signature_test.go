@@ -31,7 +31,7 @@ func yes(b *bool) bool { return b != nil && *b }
 // run, however it got into the bucket; and what is signed is.
 func TestSignatures(t *testing.T) {
 	r := newRig(t)
-	ours, public := key(t, "a")
+	builtinPrefix, public := key(t, "a")
 	other, another := key(t, "b")
 	theirs, _ := key(t, "x")
 	keys, err := ParseKeys(public + ", " + another)
@@ -46,13 +46,13 @@ func TestSignatures(t *testing.T) {
 	clear(r.known)
 	one, two := moody(t, "keep", "1"), moody(t, "keep", "2")
 	for name, signature := range map[string]string{
-		"none": "", "nonsense": "!", "of a stranger": Sign(theirs, one), "of another module": Sign(ours, two), "of another length": base64.StdEncoding.EncodeToString([]byte("short")),
+		"none": "", "nonsense": "!", "of a stranger": Sign(theirs, one), "of another module": Sign(builtinPrefix, two), "of another length": base64.StdEncoding.EncodeToString([]byte("short")),
 	} {
 		if _, err := r.Push(t.Context(), one, signature, false); plugins.ClassOf(err) != plugins.Signature || tiers.KindOf(err) != tiers.InvalidRequest {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	for module, k := range map[string]ed25519.PrivateKey{string(one): ours, string(two): other} {
+	for module, k := range map[string]ed25519.PrivateKey{string(one): builtinPrefix, string(two): other} {
 		m, err := r.Push(t.Context(), []byte(module), Sign(k, []byte(module)), false)
 		if err != nil || !yes(m.Signed) {
 			t.Fatalf("%+v, %v", m, err)
@@ -65,7 +65,7 @@ func TestSignatures(t *testing.T) {
 	if err := r.Try(t.Context(), unsigned); plugins.ClassOf(err) != plugins.Signature {
 		t.Errorf("a module from before: %v", err)
 	}
-	if _, err := r.bucket.Put(t.Context(), signatureOf(old.Digest), remote.BytesBody([]byte(Sign(ours, one))), remote.PutOptions{}); err != nil {
+	if _, err := r.bucket.Put(t.Context(), signatureOf(old.Digest), remote.BytesBody([]byte(Sign(builtinPrefix, one))), remote.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.Try(t.Context(), unsigned); plugins.ClassOf(err) != plugins.Signature {

@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	loadTime = time.Minute      // that a load may take, its compiler and the bucket included
-	tryAgain = 30 * time.Second // after a load that failed: many partitions may ask
+	loadTime       = time.Minute      // timeout of a load, including download and compilation
+	loadRetryDelay = 30 * time.Second // how long a failed load is cached
 
-	// DefaultLoaded is what policies that nobody runs may keep in memory: a dozen that are
-	// written in Go, or thousands in C or Rust.
+	// DefaultLoaded is the default memory limit for idle policies. It fits a dozen Go modules, or
+	// thousands in C or Rust.
 	DefaultLoaded = 256 << 20
-	useSize       = 4 << 10 // bytes, about, of a use without its settings and its module
+	useSize       = 4 << 10 // approximate bytes of a use, without settings and module
 )
 
-// module is a module that was compiled, or is about to be: one for all settings.
+// module is a compiled or compiling module, shared by all its settings.
 type module struct {
-	ready  chan struct{} // closed once the rest is there
+	ready  chan struct{} // closed when the other fields are set
 	module *wasm.Module
 	err    error
 	at     time.Time // when it failed
@@ -32,14 +32,14 @@ type module struct {
 
 // use is a policy with its settings, loaded or about to be.
 type use struct {
-	ready  chan struct{} // closed once policy or err is there
+	ready  chan struct{} // closed when policy or err is set
 	policy *wasm.Policy
 	err    error
 
 	// Guarded by the catalog.
 	at      time.Time // when it was used last, or failed
-	users   int       // who wait for it, or run it: it stays for them
-	decides bool      // for a topic; else there were only dry runs
+	users   int       // callers that wait for it or run it, which prevents eviction
+	decides bool      // used by a topic, not only by dry runs
 }
 
 func done(ready chan struct{}) bool {
@@ -55,7 +55,7 @@ func (m *module) failed() bool { return done(m.ready) && m.err != nil }
 
 func (u *use) failed() bool { return done(u.ready) && u.err != nil }
 
-// size is what the module takes in memory, once it is there.
+// size returns the memory of the compiled module, or 0.
 func (m *module) size() int64 {
 	if !done(m.ready) || m.err != nil {
 		return 0
@@ -69,28 +69,28 @@ func (m *module) free() {
 	}
 }
 
-// Try sees that a topic can have a policy: it is loaded, tried and given its settings.
-// What cannot be is InvalidConfig, with the class of the failure.
+// Try loads, configures and self-tests a retention policy. An unusable policy is an error of kind
+// InvalidConfig with a failure class.
 func (c *Catalog) Try(ctx context.Context, p partition.Policy) error {
 	return c.try(ctx, p, plugins.Retention)
 }
 
 func (c *Catalog) try(ctx context.Context, p partition.Policy, kind plugins.Kind) error {
 	const op = "attach policy"
-	c.Forgive(p.Module) // whoever attaches it has perhaps seen to that
+	c.Forgive(p.Module) // the operator may have fixed the cause
 	err := c.with(ctx, p, true, func(policy *wasm.Policy) error { return checkKind(policy, kind) })
 	switch {
 	case err == nil:
 		return nil
 	case plugins.ClassOf(err) == plugins.Busy:
-		return tiers.E(tiers.TimedOut, op, p.Module, "it is being loaded, try again: %w", err)
+		return tiers.E(tiers.TimedOut, op, p.Module, "retry later: %w", err)
 	case plugins.ClassOf(err) == "" && tiers.KindOf(err) != tiers.Other:
 		return err
 	}
 	return tiers.E(tiers.InvalidConfig, op, p.Module, "%w", err)
 }
 
-// with does something with a policy, which is loaded if need be and stays until f is done.
+// with loads a policy if necessary and keeps it loaded while f runs.
 func (c *Catalog) with(ctx context.Context, p partition.Policy, decides bool, f func(*wasm.Policy) error) error {
 	u, err := c.use(p, decides)
 	if err != nil {
@@ -108,7 +108,7 @@ func (c *Catalog) with(ctx context.Context, p partition.Policy, decides bool, f 
 	return f(u.policy)
 }
 
-// use returns the use of a policy, and has it loaded if there is none. It ends with leave.
+// use acquires a reference to a policy and starts to load it if necessary. Call leave afterwards.
 func (c *Catalog) use(p partition.Policy, decides bool) (*use, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -116,7 +116,7 @@ func (c *Catalog) use(p partition.Policy, decides bool) (*use, error) {
 		return nil, tiers.E(tiers.Closed, "load policy", p.Module, "%w", errClosed)
 	}
 	u := c.uses[p]
-	if u == nil || u.failed() && c.o.Now().Sub(u.at) >= tryAgain {
+	if u == nil || u.failed() && c.o.Now().Sub(u.at) >= loadRetryDelay {
 		u = &use{ready: make(chan struct{}), users: 1}
 		c.uses[p] = u
 		c.tasks.Go(func() {
@@ -128,7 +128,7 @@ func (c *Catalog) use(p partition.Policy, decides bool) (*use, error) {
 			u.policy, u.err, u.at = policy, err, c.o.Now()
 			u.users--
 			close(u.ready)
-			c.makeRoom()
+			c.evictIdle()
 		})
 	}
 	u.users++
@@ -136,7 +136,7 @@ func (c *Catalog) use(p partition.Policy, decides bool) (*use, error) {
 	return u, nil
 }
 
-// leave ends a use, and makes room.
+// leave releases a reference.
 func (c *Catalog) leave(u *use) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -144,13 +144,12 @@ func (c *Catalog) leave(u *use) {
 	if !u.failed() {
 		u.at = c.o.Now()
 	}
-	c.makeRoom()
+	c.evictIdle()
 }
 
-// makeRoom frees policies that nobody runs until the others that nobody runs keep to the
-// limit: those that had only dry runs first, and what was not used for the longest time.
-// It is called with the lock.
-func (c *Catalog) makeRoom() {
+// evictIdle unloads idle policies until they fit the memory limit: first those used only for dry
+// runs, then the least recently used. c.mu must be held.
+func (c *Catalog) evictIdle() {
 	size, uses, busy := int64(0), map[string]int{}, map[string]bool{}
 	var idle []partition.Policy
 	for p, u := range c.uses {
@@ -186,7 +185,7 @@ func (c *Catalog) makeRoom() {
 	}
 }
 
-// compare is negative if u is to go before other.
+// compare is negative if u should be evicted before other.
 func (u *use) compare(other *use) int {
 	if u.decides != other.decides {
 		if other.decides {
@@ -197,7 +196,7 @@ func (u *use) compare(other *use) int {
 	return u.at.Compare(other.at)
 }
 
-// free frees a module and returns its size. It is called with the lock.
+// free unloads a module and returns its size. c.mu must be held.
 func (c *Catalog) free(digest string) (size int64) {
 	if m := c.loaded[digest]; m != nil {
 		size = m.size()
@@ -215,11 +214,11 @@ func (c *Catalog) load(ctx context.Context, p partition.Policy) (*wasm.Policy, e
 	return m.With(ctx, []byte(p.Settings))
 }
 
-// module returns a compiled module. The first who wants it compiles it for all.
+// module returns a compiled module. Concurrent callers share one compilation.
 func (c *Catalog) module(ctx context.Context, digest string) (*wasm.Module, error) {
 	c.mu.Lock()
 	m := c.loaded[digest]
-	first := m == nil || m.failed() && c.o.Now().Sub(m.at) >= tryAgain
+	first := m == nil || m.failed() && c.o.Now().Sub(m.at) >= loadRetryDelay
 	if first {
 		m = &module{ready: make(chan struct{})}
 		c.loaded[digest] = m
@@ -253,44 +252,38 @@ func (c *Catalog) compile(ctx context.Context, digest string) (*wasm.Module, err
 
 func checkKind(p *wasm.Policy, kind plugins.Kind) error {
 	if !p.Manifest.Decides(kind) {
-		return plugins.Fail(plugins.ABI, "%s does not decide about %s", p, kind)
+		return plugins.Fail(plugins.ABI, "%s is not a %s policy", p, kind)
 	}
 	return nil
 }
 
 // Retain implements partition.Policies.
 func (c *Catalog) Retain(ctx context.Context, p partition.Policy, pass *plugins.Pass) (partition.Answer, error) {
-	return c.retain(ctx, p, pass, false)
+	return c.retain(ctx, p, pass, partition.RoleActive)
 }
 
 // Shadow implements partition.Policies.
 func (c *Catalog) Shadow(ctx context.Context, p partition.Policy, pass *plugins.Pass) (partition.Answer, error) {
-	return c.retain(ctx, p, pass, true)
+	return c.retain(ctx, p, pass, partition.RoleShadow)
 }
 
-func (c *Catalog) retain(ctx context.Context, p partition.Policy, pass *plugins.Pass, shadow bool) (partition.Answer, error) {
+func (c *Catalog) retain(ctx context.Context, p partition.Policy, pass *plugins.Pass, role partition.PolicyRole) (partition.Answer, error) {
 	if pass.Flags&plugins.PassDryRun != 0 {
-		return c.ask(ctx, p, pass, false)
+		return c.invoke(ctx, p, pass, false)
 	}
-	who := asking{p, tiers.TopicPartition{Topic: pass.Topic, Partition: pass.Partition}}
-	if err := c.quarantined(who); err != nil {
-		if !shadow {
-			c.serve(who, pass, err)
-		}
+	in := invocation{p, tiers.TopicPartition{Topic: pass.Topic, Partition: pass.Partition}, plugins.Retention, role}
+	if err := c.checkQuarantine(in, pass); err != nil {
 		return partition.Answer{}, err
 	}
-	a, err := c.ask(ctx, p, pass, true)
-	told := c.count(who, err)
-	if !shadow && (err == nil || plugins.ClassOf(err).OwnFault()) {
-		c.serve(who, pass, err)
-	}
+	a, err := c.invoke(ctx, p, pass, true)
+	reported := c.recordResult(in, pass, err)
 	if class := plugins.ClassOf(err); err != nil && class != plugins.Busy && c.life.Err() == nil {
-		c.noteFailure(p, pass, shadow, class, told)
+		c.noteFailure(in, pass, class, reported)
 	}
-	return a, told
+	return a, reported
 }
 
-func (c *Catalog) ask(ctx context.Context, p partition.Policy, pass *plugins.Pass, decides bool) (a partition.Answer, err error) {
+func (c *Catalog) invoke(ctx context.Context, p partition.Policy, pass *plugins.Pass, decides bool) (a partition.Answer, err error) {
 	err = c.with(ctx, p, decides, func(policy *wasm.Policy) error {
 		if err := checkKind(policy, plugins.Retention); err != nil {
 			return err
@@ -303,8 +296,8 @@ func (c *Catalog) ask(ctx context.Context, p partition.Policy, pass *plugins.Pas
 		a.Decisions, err = r.Retain(pass)
 		took := time.Since(began)
 		a.Reasons = policy.Manifest.Reasons
-		if used := r.Close(); !strings.HasPrefix(p.Module, lent) { // whoever tries a module makes no series of metrics
-			c.metrics.asked(policy.Manifest, took, used, err)
+		if used := r.Close(); !strings.HasPrefix(p.Module, lent) { // lent modules create no metric series
+			c.metrics.observe(policy.Manifest, took, used, err)
 		}
 		return err
 	})

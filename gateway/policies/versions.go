@@ -12,20 +12,19 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// NAME@VERSION means one module. Which one is an object of its own
-// (docs/format/policy-modules.md), made on the condition that there is none: of several
-// nodes that push different modules under one name at the same time, one succeeds.
+// A version object maps NAME@VERSION to a digest (docs/format/policy-modules.md). It is created
+// with a conditional write, so only one of several concurrent pushes succeeds.
 
 const versions = prefix + "versions/"
 
 var versionBody = regexp.MustCompile(`^1 (sha256:[0-9a-f]{64})\n$`)
 
-// versionKey is where the digest of NAME@VERSION is. Keys have no '+', and versions no '='.
+// versionKey returns the key of a version object. Keys cannot contain '+', nor versions '='.
 func versionKey(m plugins.Manifest) string {
 	return versions + m.Name + "/" + strings.ReplaceAll(m.Version, "+", "=")
 }
 
-// versionIn is versionKey backwards, empty if the key is that of something else.
+// versionIn is the inverse of versionKey. It returns "" for other keys.
 func versionIn(key string) string {
 	name, version, ok := strings.Cut(strings.TrimPrefix(key, versions), "/")
 	if !ok || !strings.HasPrefix(key, versions) {
@@ -44,8 +43,8 @@ func decodeVersion(raw []byte) (digest string, err error) {
 	return string(m[1]), nil
 }
 
-// versionAt returns the digest that a version's object has, empty if it is missing or
-// damaged. An ETag stands for one content, which is read only once.
+// versionAt returns the digest in a version object, or "" if the object is missing or corrupt.
+// Results are cached by ETag.
 func (c *Catalog) versionAt(ctx context.Context, b remote.Bucket, key, etag string) (digest string, err error) {
 	c.mu.Lock()
 	digest = c.versions[etag]
@@ -53,16 +52,16 @@ func (c *Catalog) versionAt(ctx context.Context, b remote.Bucket, key, etag stri
 	if digest != "" {
 		return digest, nil
 	}
-	o, damage, err := remote.ReadSound(ctx, b, key, 1<<10, func(raw []byte) (err error) {
+	o, corrupt, err := remote.ReadSound(ctx, b, key, 1<<10, func(raw []byte) (err error) {
 		digest, err = decodeVersion(raw)
 		return err
 	})
 	switch {
 	case err != nil:
 		return "", tiers.E(tiers.RemoteUnavailable, "read version", key, "%w", err)
-	case damage != nil:
-		if !errors.Is(damage, remote.ErrNotFound) {
-			c.o.Log.Warn("which module a version means cannot be read: push it again with --replace", "object", key, "err", damage)
+	case corrupt != nil:
+		if !errors.Is(corrupt, remote.ErrNotFound) {
+			c.o.Log.Warn("policy version object is corrupt; push the module again with --replace", "object", key, "err", corrupt)
 		}
 		return "", nil
 	}

@@ -52,11 +52,13 @@ func (r *run) regenerateMetadata(ctx context.Context, finds []*topicFinds) error
 // regeneration restores the metadata of one segment.
 type regeneration struct {
 	*run
-	topic  *control.Topic
-	target *finding
-	others []*finding             // the finished segments of the same log
-	counts map[tiers.Offset]int32 // records in each batch of target, by last offset
+	topic   *control.Topic
+	target  *finding
+	others  []*finding                 // the finished segments of the same log
+	batches map[tiers.Offset]batchSize // of target, by last offset
 }
+
+type batchSize struct{ records, bytes int64 }
 
 // regenerate leaves the finding unchanged if its records cannot be placed in the log.
 func (g *regeneration) regenerate(ctx context.Context) error {
@@ -65,10 +67,10 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	seg.Size, g.counts = f.bare, map[tiers.Offset]int32{}
+	seg.Size, g.batches = f.bare, map[tiers.Offset]batchSize{}
 	m, err := partition.ScanRecords(ctx, g.bucket, seg, func(h batch.Header) {
 		producers.Add(h, g.opts.Now())
-		g.counts[h.Last()] = h.Count
+		g.batches[h.Last()] = batchSize{int64(h.Count), h.Size()}
 	})
 	if err != nil || m.Segment.End <= g.topic.Partitions[seg.Partition.Index].LogStart {
 		return err
@@ -134,26 +136,26 @@ func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok 
 			seg.Epochs = plan.SegmentLineage(o.lineage, seg.Base, seg.End)
 		}
 	}
-	// Intact sources are as good as their rewrite until a later rewrite has removed tombstones.
-	intact := !slices.ContainsFunc(sources, func(o *finding) bool { return !o.whole })
+	// A copy of intact sources is a repeated upload, unless a later rewrite shows that it is a merge.
+	needed := len(sources) == 0
 	for _, o := range sources {
 		s := o.segment
-		if intact && s.Generation >= later || s.Base < seg.Base || s.End > seg.End || s.CopierEpoch > seg.CopierEpoch || !o.whole && s.Generation > 0 {
+		if s.Base < seg.Base || s.End > seg.End || s.CopierEpoch > seg.CopierEpoch {
 			return false, nil
 		}
-		if o.whole {
-			if ok, err := g.subsetOf(ctx, s); !ok {
-				return false, err
-			}
+		subset, smaller, err := g.compare(ctx, o)
+		if !subset {
+			return false, err
 		}
+		needed = needed || smaller || !o.whole || s.Generation < later
 		seg.Generation = max(seg.Generation, s.Generation+1)
 	}
-	return true, nil
+	return needed, nil
 }
 
 // agrees reports whether l covers seg and has the epoch of each of its batches.
 func (g *regeneration) agrees(seg tiers.RemoteSegment, l tiers.Lineage) bool {
-	for last := range g.counts {
+	for last := range g.batches {
 		if e := l.EpochFor(last); e != tiers.NoEpoch && e != seg.Epochs.EpochFor(last) {
 			return false
 		}
@@ -161,18 +163,28 @@ func (g *regeneration) agrees(seg tiers.RemoteSegment, l tiers.Lineage) bool {
 	return l.EpochFor(seg.End-1) != tiers.NoEpoch
 }
 
-// subsetOf reports whether no batch of the target has more records than the same batch in s.
-func (g *regeneration) subsetOf(ctx context.Context, s tiers.RemoteSegment) (bool, error) {
-	counts := map[tiers.Offset]int32{}
-	if _, err := partition.ScanRecords(ctx, g.bucket, s, func(h batch.Header) { counts[h.Last()] = h.Count }); err != nil {
-		return false, err
-	}
-	for last, n := range g.counts {
-		if s.Base <= last && last < s.End && n > counts[last] {
-			return false, nil
+// compare reports whether the target has a subset of the records of source, and whether it has fewer.
+func (g *regeneration) compare(ctx context.Context, source *finding) (subset, smaller bool, err error) {
+	s, counts, total := source.segment, map[tiers.Offset]int64{}, int64(0)
+	if source.whole {
+		_, err := partition.ScanRecords(ctx, g.bucket, s, func(h batch.Header) { counts[h.Last()], total = int64(h.Count), total+int64(h.Count) })
+		if err != nil {
+			return false, false, err
 		}
 	}
-	return true, nil
+	var own batchSize
+	for last, b := range g.batches {
+		if last < s.Base || last >= s.End {
+			continue
+		}
+		if source.whole && b.records > counts[last] {
+			return false, false, nil
+		}
+		own.records, own.bytes = own.records+b.records, own.bytes+b.bytes
+	}
+	// Only the row of a deleted source remains. The snapshot with that row marks the source's own
+	// sources as deleted, so the target is newer. The size rules out a stray older upload.
+	return source.whole || s.Generation == 0 || own.bytes <= s.Size, own.records < total, nil
 }
 
 // lineage returns the epochs of the log below the end of seg. It always begins at the log start,

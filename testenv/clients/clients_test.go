@@ -38,6 +38,7 @@ func suites() []suite {
 		{name: "legacy-go", limit: 6 * time.Minute, run: legacyGo},
 		{name: "confluent-kafka", limit: time.Minute, run: func(n *node) { n.script(".venv/bin/python", "confluent.py") }},
 		{name: "kcat", limit: time.Minute, run: kcat},
+		{name: "compacted", limit: 2 * time.Minute, run: compactedLog},
 		{name: "java", limit: 5 * time.Minute, run: javaTools},
 		{name: "switch", limit: 4 * time.Minute, run: liveSwitch},
 		{name: "java-purge", limit: 2 * time.Minute, run: javaPurge},

@@ -27,6 +27,10 @@ type logCleaner struct {
 	generation int64 // of this owner's last rewrite
 	last       CompactionResult
 
+	policySince time.Time    // when the policy last changed; zero if it has not since the partition opened
+	publishedAt time.Time    // the start of the last pass that called CleanerDeps.Publish
+	proposedEnd tiers.Offset // of the segments that the retention policy wants compacted
+
 	waiting, served []chan<- CompactionResult // callers of Compact, for the next and the current pass
 	running         *cleanProgress            // nil between passes
 	cancel          context.CancelFunc        // of the pass, once it has a worker
@@ -56,11 +60,21 @@ func (cl *logCleaner) nextDeadline(s *state) time.Time {
 }
 
 func (cl *logCleaner) configure(s *state, old Config) {
+	if s.config.Compaction.Policy != old.Compaction.Policy {
+		cl.policySince = s.now()
+	}
 	if s.config.compactionDiffers(old) {
 		cl.retry = backoff{}
 		cl.interrupt()
 		cl.setLast(s, CompactionResult{})
 	}
+}
+
+func (cl *logCleaner) probationEnd(s *state) time.Time {
+	if s.config.Compaction.Policy == (Policy{}) {
+		return time.Time{}
+	}
+	return cmp.Or(cl.policySince, s.policy.since).Add(s.config.Compaction.Probation)
 }
 
 // compactionDiffers reports whether a pass planned under old is invalid under c.
@@ -163,7 +177,11 @@ func (cl *logCleaner) needsPass(s *state, now time.Time) bool {
 	for _, u := range s.cleanable(now, noLimit) {
 		segs = append(segs, u.Segment)
 	}
-	return cl.progress(s).NeedsPass(segs, now.UnixMilli(), overdue, c.MinDirtyRatio)
+	progress := cl.progress(s)
+	if progress.FirstDirty < cl.proposedEnd {
+		c.MinDirtyRatio = 0
+	}
+	return progress.NeedsPass(segs, now.UnixMilli(), overdue, c.MinDirtyRatio)
 }
 
 // progress returns the checkpoint, reset to the log start if it does not apply to the current log.
@@ -186,6 +204,9 @@ func (cl *logCleaner) progress(s *state) cleaner.Checkpoint {
 
 func (cl *logCleaner) status(s *state) CompactionStatus {
 	out := CompactionStatus{Blocked: cl.blocked(s), Phase: "idle", FirstDirty: cl.progress(s).FirstDirty, Last: cl.last}
+	if end := cl.probationEnd(s); s.now().Before(end) {
+		out.ProbationEnd = end
+	}
 	if cl.running != nil {
 		out.Phase, _ = cl.running.phase.Load().(string)
 		out.BytesRead = cl.running.bytesRead.Load()
@@ -217,7 +238,9 @@ func (r cleanDone) on(s *state) {
 	if s.offline() != nil {
 		return
 	}
-	s.metrics.cleaned(r.result)
+	if !r.result.Probation {
+		s.metrics.cleaned(r.result)
+	}
 	interrupted := r.result.Err != nil && (r.invalid(s) != nil || s.authority().start != r.start || r.cancelled)
 	if interrupted { // not a failure: the next pass sees the new log and settings
 		cl.waiting, cl.served = append(cl.waiting, cl.served...), nil
@@ -233,7 +256,13 @@ func (r cleanDone) on(s *state) {
 		// A retry reads the log again, so the delay grows to about an hour by default.
 		cl.retry.at = s.now().Add(cmp.Or(cl.deps.CheckInterval, DefaultCleanerInterval) << min(cl.retry.failures, 8))
 		cl.retry.failures++
-		s.log.Warn("compaction failed", "failures", cl.retry.failures, "retry_at", cl.retry.at, "error", r.result.Err)
+		s.log.Warn("compaction failed", "failures", cl.retry.failures, "retry_at", cl.retry.at, "err", r.result.Err)
+	case r.result.Probation:
+		if r.invalid(s) != nil {
+			return
+		}
+		cl.retry = backoff{at: cl.probationEnd(s)}
+		s.log.Info("compaction postponed until the policy's probation ends", "policy_dropped", r.result.PolicyDropped, "until", cl.retry.at)
 	default:
 		cl.retry = backoff{}
 		s.log.Debug("compaction finished", "end", r.result.End, "segments", r.result.Replaced, "bytes_before", r.result.BytesBefore, "bytes_after", r.result.BytesAfter)

@@ -50,7 +50,7 @@ func (r *rows) AbortRewrites(context.Context, Fence) error {
 // verdictFunc is a compaction policy, and a catalog that has only this policy.
 type verdictFunc func(plugins.Record) (drop bool, err error)
 
-func (f verdictFunc) OpenCompactor(context.Context, Policy, tiers.TopicPartition, bool) (Compactor, error) {
+func (f verdictFunc) OpenCompactor(context.Context, Policy, tiers.TopicPartition, PolicyRole) (Compactor, error) {
 	return f, nil
 }
 func (verdictFunc) NoteCompaction(tiers.TopicPartition, Compaction, CompactionResult) {}
@@ -75,6 +75,9 @@ type cleanRig struct {
 	tier   string // local, both or remote
 	limits CleanerLimits
 	policy verdictFunc
+
+	retention Policies
+	publish   func(context.Context) error
 }
 
 func onTier(t *testing.T, tier string, test func(*cleanRig)) {
@@ -84,7 +87,9 @@ func onTier(t *testing.T, tier string, test func(*cleanRig)) {
 			r := &cleanRig{world: newWorld(t), tier: tier, limits: CleanerLimits{CheckInterval: 1000 * time.Hour}}
 			r.config.Remote, r.config.Retention.Delay = tier != "local", time.Minute
 			r.config.Compaction = Compaction{On: true, DeleteRetention: time.Hour, MinDirtyRatio: 0.5, MaxDropPercent: 90}
-			r.tweak = func(d *Deps) { d.Cleaner = CleanerDeps{CleanerLimits: r.limits, Rewrites: r.rows, Policies: r.policy} }
+			r.tweak = func(d *Deps) {
+				d.Policies, d.Cleaner = r.retention, CleanerDeps{CleanerLimits: r.limits, Rewrites: r.rows, Policies: r.policy, Publish: r.publish}
+			}
 			r.o = r.open()
 			defer func() {
 				_ = r.o.Close(t.Context()) // some tests break the disk

@@ -201,6 +201,7 @@ func TestEC2SurvivorIsRemovedLast(t *testing.T) {
 
 func TestEC4AndFailingPolicy(t *testing.T) {
 	onTier(t, "both", func(r *cleanRig) {
+		r.limits.MapBytes = 48 // one key at a time
 		r.write(strings.Repeat("a=1,", 99) + "a=2 | b=1 |")
 		for want, policy := range map[error]verdictFunc{
 			plugins.ErrDropLimit: func(plugins.Record) (bool, error) { return true, nil },
@@ -247,11 +248,18 @@ func TestTVK10CompactedReaders(t *testing.T) {
 				r.t.Errorf("timestamp %d: %+v, %v, want offset %d", ts, at, err, want)
 			}
 		}
+		for _, hide := range []bool{false, true} {
+			req := read(6)
+			req.HideEmptyTail = hide
+			if res, err := r.o.Read(r.t.Context(), req); err != nil || (len(res.Records) == 0) != hide {
+				r.t.Errorf("the empty tail, hidden %t: %d bytes, %v", hide, len(res.Records), err)
+			}
+		}
 		r.write("e=1")
 		r.want(2, 4, 5, 8)
 		for from := range tiers.Offset(9) {
 			req := read(from)
-			req.MaxBytes = 1
+			req.MaxBytes, req.HideEmptyTail = 1, from == 7
 			if res, err := r.o.Read(r.t.Context(), req); err != nil || len(values(r.t, res.Records)) != 1 {
 				r.t.Errorf("a fetch at %d returns no record although one is available: %v", from, err)
 			}

@@ -19,6 +19,54 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
+// apply installs a round. retry reports whether the previous pass failed.
+//
+// If a rewrite is lost before its replacement is published, a rebuild falls back to its sources.
+// That is harmless while every record that it removed is still superseded. Replacements are
+// therefore published before a tombstone expires, and before and after a policy drops survivors.
+func (p *cleanPass) apply(ctx context.Context, round *cleaner.Round, retry bool) error {
+	c, erases := p.config.Compaction, round.Records[cleaner.PolicyDropped] > 0
+	if erases || round.Records[cleaner.Expired] > 0 {
+		// The values that a tombstone supersedes were removed by the pass that stamped it.
+		since := p.result.At.Add(-c.DeleteRetention)
+		if c.hasPolicy() {
+			since = p.result.At
+		}
+		if err := p.publish(ctx, since); err != nil {
+			return err
+		}
+	}
+	if err := p.rewrite(ctx, round); err != nil {
+		return err
+	}
+	if erases || retry && c.hasPolicy() {
+		return p.publish(ctx, p.result.At)
+	}
+	return nil
+}
+
+// publish calls CleanerDeps.Publish, unless no replaced segment is left in the bucket or a pass
+// that began after since has called it.
+func (p *cleanPass) publish(ctx context.Context, since time.Time) error {
+	publish, needed := p.owner.deps.Cleaner.Publish, false
+	err := p.callLoop(ctx, func(s *state) error {
+		for row := range s.index.All() {
+			needed = needed || row.State == tiers.DeleteStarted && !s.cleaner.publishedAt.After(since)
+		}
+		return nil
+	})
+	if err != nil || !needed || publish == nil {
+		return err
+	}
+	if err := p.owner.tools().mayDelete(ctx); err != nil {
+		return err
+	}
+	if err := publish(ctx); err != nil {
+		return err
+	}
+	return p.callLoop(ctx, func(s *state) error { s.cleaner.publishedAt = p.result.At; return nil })
+}
+
 // rewrite installs the groups of a round in offset order.
 func (p *cleanPass) rewrite(ctx context.Context, round *cleaner.Round) error {
 	p.progress.phase.Store("rewriting")

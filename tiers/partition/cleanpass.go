@@ -21,9 +21,10 @@ type cleanPass struct {
 	progress *cleanProgress
 
 	// The state when the pass began.
-	tokens tokens
-	config Config
-	start  tiers.Offset
+	tokens    tokens
+	config    Config
+	start     tiers.Offset
+	probation bool // the policy must not drop a survivor
 
 	units       []cleanUnit // of the current round
 	reasons     []string    // of the policy
@@ -73,6 +74,7 @@ func (p *cleanPass) compact(ctx context.Context) error {
 		cancel()
 	}()
 	var checkpoint cleaner.Checkpoint
+	var retry bool
 	err := p.callLoop(ctx, func(s *state) error {
 		cl := &s.cleaner
 		cl.cancel, cl.served, cl.waiting = cancel, cl.waiting, nil
@@ -80,6 +82,7 @@ func (p *cleanPass) compact(ctx context.Context) error {
 		if checkpoint = cl.progress(s); len(cl.served) > 0 || s.config.Compaction.hasPolicy() {
 			checkpoint.FirstDirty = s.authority().start
 		}
+		p.probation, retry = len(cl.served) == 0 && s.now().Before(cl.probationEnd(s)), cl.retry.failures > 0
 		return p.begin(s)
 	})
 	if err != nil {
@@ -105,7 +108,10 @@ func (p *cleanPass) compact(ctx context.Context) error {
 			return err
 		}
 		p.result.add(round)
-		if err := p.rewrite(ctx, round); err != nil {
+		if p.result.Probation = p.probation && p.result.PolicyDropped > 0; p.result.Probation {
+			return nil
+		}
+		if err := p.apply(ctx, round, retry); err != nil {
 			return err
 		}
 		due = min(due, round.Due)
@@ -165,7 +171,11 @@ func (p *cleanPass) open(ctx context.Context, limit tiers.Offset) (*cleaner.Log,
 // decide runs the read-only steps of a round with the policies of c.
 func (p *cleanPass) decide(ctx context.Context, log *cleaner.Log, keys *cleaner.KeyMap, from tiers.Offset, c Compaction) (*cleaner.Round, error) {
 	if c.Policy != (Policy{}) {
-		policy, err := p.openPolicy(ctx, c.Policy, log.DryRun)
+		role := RoleActive
+		if log.DryRun {
+			role = RoleDryRun
+		}
+		policy, err := p.openPolicy(ctx, c.Policy, role)
 		if err != nil {
 			return nil, err
 		}
@@ -173,12 +183,16 @@ func (p *cleanPass) decide(ctx context.Context, log *cleaner.Log, keys *cleaner.
 		log.Policy, p.reasons = policy, policy.Manifest().Reasons
 	}
 	if c.Shadow != (Policy{}) {
-		if shadow, err := p.openPolicy(ctx, c.Shadow, log.DryRun); err != nil {
+		if shadow, err := p.openPolicy(ctx, c.Shadow, RoleShadow); err != nil {
 			p.result.ShadowErr = err
 		} else {
 			defer shadow.Close()
 			log.Shadow = shadow
 		}
+	}
+	if c.hasPolicy() {
+		p.progress.phase.Store("deciding")
+		return log.DecideAll(keys)
 	}
 	p.progress.phase.Store("mapping")
 	round, err := log.Map(keys, from)
@@ -189,11 +203,11 @@ func (p *cleanPass) decide(ctx context.Context, log *cleaner.Log, keys *cleaner.
 	return round, round.Decide()
 }
 
-func (p *cleanPass) openPolicy(ctx context.Context, policy Policy, dryRun bool) (Compactor, error) {
+func (p *cleanPass) openPolicy(ctx context.Context, policy Policy, role PolicyRole) (Compactor, error) {
 	if p.owner.deps.Cleaner.Policies == nil {
 		return nil, plugins.Fail(plugins.Missing, "this node runs no compaction policies")
 	}
-	return p.owner.deps.Cleaner.Policies.OpenCompactor(ctx, policy, p.owner.id.Name, dryRun)
+	return p.owner.deps.Cleaner.Policies.OpenCompactor(ctx, policy, p.owner.id.Name, role)
 }
 
 func (r *CompactionResult) add(round *cleaner.Round) {

@@ -26,8 +26,11 @@ type Compaction struct {
 	ByHeader    string
 
 	Policy, Shadow Policy
-	MaxDropPercent int           // of live values, by Policy in one round (EC4)
+	MaxDropPercent int           // of live values, by Policy in one pass (EC4)
 	PolicyInterval time.Duration // the longest time between passes with a policy; 0: no limit
+	// Probation is the time after a change of Policy, or after the partition is opened, during which a
+	// background pass is a dry run if the policy would drop a survivor (EC5).
+	Probation time.Duration
 }
 
 // CleanerLimits are the node's settings for the log cleaner. Zero fields take Kafka's defaults.
@@ -50,6 +53,9 @@ type CleanerDeps struct {
 	Policies CompactionPolicies // nil: partitions with a compaction policy are not compacted
 	// BeforeUpload, if set, must succeed before a rewritten segment is written to the bucket.
 	BeforeUpload func(context.Context) error
+	// Publish, if set, records the committed replacements in the bucket. A rebuild then never falls
+	// back to their sources, even if a rewritten object is lost.
+	Publish func(context.Context) error
 }
 
 // RewriteRegistry replaces remote segments. A rewrite starts with Registry.CopyStarted for a segment
@@ -68,11 +74,21 @@ type RewriteRegistry interface {
 type CompactionPolicies interface {
 	// TryCompaction returns an error unless p loads as a compaction policy.
 	TryCompaction(ctx context.Context, p Policy) error
-	// OpenCompactor loads a policy for one round over a partition.
-	OpenCompactor(ctx context.Context, p Policy, name tiers.TopicPartition, dryRun bool) (Compactor, error)
+	// OpenCompactor loads a policy for one pass over a partition.
+	OpenCompactor(ctx context.Context, p Policy, name tiers.TopicPartition, role PolicyRole) (Compactor, error)
 	// NoteCompaction records a pass that had a policy or a shadow policy. It must not block.
 	NoteCompaction(name tiers.TopicPartition, c Compaction, r CompactionResult)
 }
+
+// PolicyRole is the purpose for which a policy runs.
+type PolicyRole uint8
+
+// The roles of a policy.
+const (
+	RoleActive PolicyRole = iota // its decisions are applied
+	RoleShadow                   // its decisions are only compared
+	RoleDryRun                   // it runs on request, and its failures are not recorded
+)
 
 // Compactor is a loaded compaction policy. The caller must Close it.
 type Compactor interface {
@@ -92,6 +108,7 @@ type CompactionCounts struct {
 	Deferred      int64 `json:"deferred"`   // kept only because another record of the key remains (EC2)
 
 	ShadowDifferences int64 `json:"shadow_differences"`
+	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing (EC5)
 }
 
 // CompactionResult describes a pass or a dry run.
@@ -116,18 +133,20 @@ type RecordDecision struct {
 
 // CompactionStatus is the state of a partition's log cleaner.
 type CompactionStatus struct {
-	Blocked    error  // why the partition cannot be compacted now, or nil
-	Phase      string // idle, queued, mapping, deciding or rewriting
-	BytesRead  int64  // by the running pass
-	FirstDirty tiers.Offset
-	Last       CompactionResult // At is zero if no pass has ended under the current settings
+	Blocked      error  // why the partition cannot be compacted now, or nil
+	Phase        string // idle, queued, mapping, deciding or rewriting
+	BytesRead    int64  // by the running pass
+	FirstDirty   tiers.Offset
+	ProbationEnd time.Time        // zero unless the policy is on probation
+	Last         CompactionResult // At is zero if no pass has ended under the current settings
 }
 
 // Compaction returns the partition's compaction settings.
 func (o *Owner) Compaction() Compaction { return o.config.Load().Compaction }
 
 // Compact runs a pass over all closed segments older than min.compaction.lag.ms and waits for it. A
-// tiered partition uploads its closed segments first. The pass continues if ctx ends.
+// tiered partition uploads its closed segments first. Probation does not apply. The pass continues
+// if ctx ends.
 func (o *Owner) Compact(ctx context.Context) (CompactionResult, error) {
 	if o.View().tiered && o.Compaction().On {
 		if err := o.CopyAll(ctx); err != nil {
@@ -166,8 +185,8 @@ type CompactionQuery struct {
 	Offset *tiers.Offset // if not nil, explain the record at this offset
 }
 
-// ExplainCompaction returns what the first round of a pass would do now, and changes nothing. If the
-// policy exceeds its drop limit, only the result's Err reports that.
+// ExplainCompaction returns what a pass would do now, and changes nothing. Without a policy it
+// covers only the first round. If the policy exceeds its drop limit, only the result's Err says so.
 func (o *Owner) ExplainCompaction(ctx context.Context, q CompactionQuery) (CompactionResult, error) {
 	result := make(chan CompactionResult, 1)
 	// The cleaner's worker runs it, so the node never holds two key maps.

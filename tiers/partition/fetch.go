@@ -34,6 +34,9 @@ type ReadRequest struct {
 	Isolation    Isolation
 	LocalOnly    bool
 	Alloc        func(n int) []byte // nil: allocate
+	// HideEmptyTail returns no batches if compaction left only empty ones up to the log end. The
+	// reader then stays at From until the next record arrives.
+	HideEmptyTail bool
 }
 
 // ReadResult is what a read found.
@@ -63,7 +66,7 @@ func (o *Owner) Read(ctx context.Context, r ReadRequest) (ReadResult, error) {
 	for err == nil && o.Compaction().On && onlyEmptyBatches(res.Records) {
 		r.From, r.FetchedEpoch = nextAfter(res.Records, noLimit), tiers.NoEpoch
 		var next ReadResult
-		if next, err = o.readNewest(ctx, r); err == nil && len(next.Records) == 0 {
+		if next, err = o.readNewest(ctx, r); err == nil && len(next.Records) == 0 && !r.HideEmptyTail {
 			break
 		}
 		res = next

@@ -234,6 +234,7 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 		return // the policy is invoked again with verified timestamps
 	}
 	pe.passes++
+	s.cleaner.proposedEnd = 0
 	before := pe.last.Cuts
 	pe.last = Judged{At: now, Cuts: cuts}
 	start, free, gone := tiers.Offset(0), tiers.Offset(0), expiredRange{at: now}
@@ -246,6 +247,8 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 		case plugins.DropLocal:
 			free = p.Segments[i].End
 			pe.last.Freed++
+		case plugins.Compact:
+			s.cleaner.proposedEnd = p.Segments[i].End
 		default:
 		}
 	}

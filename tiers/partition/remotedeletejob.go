@@ -54,6 +54,7 @@ func (j deleteJob) run(ctx context.Context, t tools) outcome {
 	case marked:
 		if r.stop = t.mayDelete(ctx); r.stop == nil {
 			r.empty(ctx, t.cache.Bucket())
+			t.cache.EvictFromDisk(ctx, j.segs...)
 		}
 	}
 	return r

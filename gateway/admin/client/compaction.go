@@ -19,6 +19,7 @@ type CompactionCounts struct {
 	Deferred      int64 `json:"deferred"`   // kept only because another record of the key remains
 
 	ShadowDifferences int64 `json:"shadow_differences"`
+	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing
 }
 
 // CompactionPass is the result of a compaction pass or a dry run.
@@ -55,6 +56,8 @@ type PartitionCompaction struct {
 	BytesRead  int64           `json:"bytes_read"`
 	FirstDirty int64           `json:"first_dirty"`
 	LastPass   *CompactionPass `json:"last_pass"`
+
+	ProbationEnd time.Time `json:"probation_end,omitzero"` // set while the policy is on probation
 }
 
 // Compact runs a compaction pass over a partition and waits for it.
@@ -72,8 +75,9 @@ type CompactionPolicy struct {
 	Digest     string                `json:"digest"` // empty: none
 	Name       string                `json:"name"`   // NAME@VERSION, empty if the module cannot be read
 	Settings   string                `json:"settings"`
-	Shadow     string                `json:"shadow"`   // digest
-	Previous   string                `json:"previous"` // digest of the policy that a rollback restores
+	Shadow     string                `json:"shadow"`             // digest
+	Previous   string                `json:"previous"`           // digest of the policy that a rollback restores
+	Reverted   string                `json:"reverted,omitempty"` // why an automatic rollback restored this policy
 	Partitions []PartitionCompaction `json:"partitions"`
 }
 

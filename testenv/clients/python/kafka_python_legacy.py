@@ -13,6 +13,8 @@ import kafka
 import kafka_python
 
 assert kafka.__version__ == "2.0.2", kafka.__version__
-want = kafka_python.produce()
-kafka_python.consume(want)
-print(f"ok: {len(want)} records")
+
+if __name__ == "__main__":
+    want = kafka_python.produce()
+    kafka_python.consume(want)
+    print(f"ok: {len(want)} records")

@@ -3,9 +3,11 @@
 // A pass consists of rounds, each covering as many dirty records as fit the key map:
 //
 //  1. Map finds the surviving record of each dirty key.
-//  2. Decide marks the records to remove, from the log start on. It invokes the policy and writes
-//     nothing, so a failed policy removes nothing and a dry run can stop here.
+//  2. Decide marks the records to remove, from the log start on. It writes nothing.
 //  3. Rewrite applies the marks to each group of segments that Groups returns.
+//
+// A pass with a policy uses DecideAll for steps 1 and 2. It covers the whole log in
+// one round regardless of the number of keys.
 //
 // The caller must install the groups in offset order. A key's survivor is then removed only after
 // all other records of the key, so an interrupted round never exposes an older value.
@@ -51,7 +53,7 @@ type Log struct {
 	DeleteRetention int64
 	Survivor        Survivor
 
-	Policy, Shadow plugins.Compactor // either may be nil
+	Policy, Shadow plugins.Compactor // either may be nil; both need DecideAll
 	MaxDropPercent int               // limits Policy (EC4)
 	DryRun         bool
 
@@ -88,6 +90,7 @@ type Round struct {
 
 	log      *Log
 	keys     *KeyMap
+	shard    shard // the keys that are being mapped and decided
 	decoder  *batch.Decoder
 	rewriter batch.Rewriter
 	marks    []marks // for each segment that starts below End
@@ -125,10 +128,14 @@ func (r *Round) eachRecord(b batch.Batch, visit func(*batch.Record, keyHash) err
 
 var errMapEnd = errors.New("end of the mapped range")
 
+func (l *Log) newRound(keys *KeyMap, from tiers.Offset) *Round {
+	return &Round{From: from, End: l.End(), Due: Never, log: l, keys: keys, shard: shard{0, hashSpace}, decoder: batch.NewDecoder(l.MaxBatchBytes)}
+}
+
 // Map starts a round with the dirty records at and after from. It overwrites keys.
 func (l *Log) Map(keys *KeyMap, from tiers.Offset) (*Round, error) {
 	keys.reset()
-	r := &Round{From: from, End: l.End(), Due: Never, log: l, keys: keys, decoder: batch.NewDecoder(l.MaxBatchBytes)}
+	r := l.newRound(keys, from)
 	err := r.mapRange(from, r.End, true)
 	if err == nil && l.Survivor.ranked() && keys.used > 0 {
 		err = r.mapRange(l.Start, from, false) // a clean record can outrank a dirty one
@@ -141,7 +148,7 @@ func (l *Log) Map(keys *KeyMap, from tiers.Offset) (*Round, error) {
 func (r *Round) mapRange(from, end tiers.Offset, insert bool) error {
 	l := r.log
 	offer := func(rec *batch.Record, hash keyHash) error {
-		if rec.Offset < from || rec.Offset >= end || rec.Key == nil || l.ignores(rec.Key) {
+		if rec.Offset < from || rec.Offset >= end || rec.Key == nil || l.ignores(rec.Key) || !r.shard.has(hash) {
 			return nil
 		}
 		if !r.keys.offer(hash, rec.Offset, l.Survivor.rank(rec), insert) && insert {

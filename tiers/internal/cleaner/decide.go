@@ -1,6 +1,8 @@
 package cleaner
 
 import (
+	"slices"
+
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -54,7 +56,7 @@ type Counts struct {
 type marks struct {
 	drop, stamp      bitset
 	records, dropped int
-	keptBytes        int64        // the original size of the batches that keep a record
+	keptBytes        int64        // at least the original size of the batches that keep a record
 	lastKept         tiers.Offset // the end of the last batch counted in keptBytes
 	digest           uint64       // of the batches; Rewrite must read the same ones
 }
@@ -115,23 +117,47 @@ type decider struct {
 
 // Decide marks the records that the round removes. After an error, the round must not be applied.
 func (r *Round) Decide() error {
-	d := &decider{Round: r, txnData: map[int64]bool{}}
-	dropped := 0
-	for _, seg := range r.log.Segments {
-		if seg.Base >= r.End {
+	d := &decider{Round: r}
+	if err := d.scan(); err != nil {
+		return err
+	}
+	return d.finish()
+}
+
+// scan adds the decisions for the current shard to the marks.
+func (d *decider) scan() error {
+	d.txnData = map[int64]bool{}
+	for i, seg := range d.log.Segments {
+		if seg.Base >= d.End {
 			break
 		}
-		d.current = &marks{}
+		first := i == len(d.marks)
+		if first {
+			d.marks = append(d.marks, marks{})
+		}
+		d.current = &d.marks[i]
+		digest := d.current.digest
+		d.current.records, d.current.digest = 0, 0
 		if err := seg.Read(d.visitBatch); err != nil {
 			return err
 		}
-		if err := d.flush(seg.End >= r.End); err != nil {
+		if !first && d.current.digest != digest {
+			return d.log.errChanged(seg)
+		}
+		if err := d.flush(seg.End >= d.End && d.shard.end == hashSpace); err != nil {
 			return err
 		}
-		r.marks = append(r.marks, *d.current)
-		dropped += d.current.dropped
 	}
-	if r.Records[Pinned] > 0 && dropped > 0 {
+	return nil
+}
+
+func (l *Log) errChanged(seg Segment) error {
+	return tiers.E(tiers.Conflict, "compact", l.Name.String(), "segment [%d,%d) changed during the pass", seg.Base, seg.End)
+}
+
+func (d *decider) finish() error {
+	r := d.Round
+	if r.Records[Pinned] > 0 && slices.ContainsFunc(r.marks, func(m marks) bool { return m.dropped > 0 }) {
 		r.Due = r.log.Now // the records that pinned a survivor may be gone after this round
 	}
 	return plugins.CheckDropLimit(d.liveDropped, d.live, r.log.MaxDropPercent)
@@ -160,7 +186,7 @@ func (d *decider) visitBatch(b batch.Batch) error {
 	_, aborted := l.abortedTxn(b.Header)
 	return d.eachRecord(b, func(rec *batch.Record, hash keyHash) error {
 		c.position++
-		if rec.Offset >= d.End || l.ignores(rec.Key) {
+		if rec.Offset >= d.End || l.ignores(rec.Key) || !d.shard.has(hash) {
 			return nil
 		}
 		d.classify(&c, rec, hash, aborted)
@@ -176,7 +202,7 @@ func (d *decider) visitBatch(b batch.Batch) error {
 func (d *decider) visitMarker(h batch.Header, c candidate) {
 	needed := d.txnData[h.ProducerID]
 	delete(d.txnData, h.ProducerID)
-	if needed || h.Count != 1 || !h.Transactional() || d.log.Key != nil {
+	if needed || h.Count != 1 || !h.Transactional() || d.log.Key != nil || d.shard.from > 0 {
 		return
 	}
 	c.position++
@@ -203,8 +229,7 @@ func (d *decider) classify(c *candidate, rec *batch.Record, hash keyHash, aborte
 		c.Cause = Superseded
 	case !c.Tombstone:
 		c.Cause = Latest
-	case c.horizon > d.log.Now, c.slot == nil && d.log.Policy != nil:
-		// A policy may have kept older values, which only the round that maps the key can see.
+	case c.horizon > d.log.Now:
 		c.Cause = Retained
 	default:
 		c.Cause = Expired

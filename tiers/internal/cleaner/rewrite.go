@@ -3,7 +3,6 @@ package cleaner
 import (
 	"math"
 
-	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/local"
 )
@@ -57,7 +56,7 @@ func (r *Round) Rewrite(g Group, write func([]byte) error) ([]local.AbortedTxn, 
 			return nil, err
 		}
 		if digest != m.digest {
-			return nil, tiers.E(tiers.Conflict, "rewrite segment", r.log.Name.String(), "[%d,%d) changed during the pass", seg.Base, seg.End)
+			return nil, r.log.errChanged(seg)
 		}
 	}
 	if w.omitted { // an empty batch moves consumers to the end of the segment (CMP-K4)

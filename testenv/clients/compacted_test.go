@@ -1,0 +1,32 @@
+package clients
+
+import (
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+)
+
+// compactedLog has clients read a log with a batch that lost its last record, a removed batch, and
+// an empty batch at the log end.
+func compactedLog(n *node) {
+	const topic = "compacted"
+	kcat := func(stdin string, args ...string) string {
+		return n.must(command{path: "kcat", args: append([]string{"-b", n.Kafka, "-t", topic}, args...), stdin: stdin})
+	}
+	n.createTopic(topic, map[string]*string{"cleanup.policy": new("compact"), "delete.retention.ms": new("0")})
+	for _, records := range []string{"a:1\nb:1\n", "b:2\n", "b:3\nc:1\n", "c:\n"} {
+		kcat(records, "-P", "-K:", "-Z")
+	}
+	admin := client.New(n.Admin, nil)
+	err := admin.Roll(n.ctx, topic, 0)
+	for pass := (client.CompactionPass{}); err == nil && pass.Kept != 2; <-time.After(10 * time.Millisecond) {
+		pass, err = admin.Compact(n.ctx, topic, 0) // a later pass removes the tombstone
+	}
+	if err != nil {
+		n.Fatal(err)
+	}
+	if got := kcat("", "-C", "-e", "-q", "-f", "%o "); got != "0 3 " {
+		n.Errorf("kcat read the offsets %q", got)
+	}
+	n.script(".venv/bin/python", "compacted_legacy.py")
+}
