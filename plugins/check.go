@@ -1,19 +1,18 @@
 package plugins
 
-// CheckDecisions sees that what a policy answered is an answer at all, with actions that
-// exist and that the manifest asked for. It does not judge them. There may be fewer than
-// segments: the others stay as they are.
+// CheckDecisions verifies that decisions are well formed and covered by the manifest. It does not
+// apply safety limits. Segments after the last decision are kept.
 func (m Manifest) CheckDecisions(p *Pass, ds []Decision) error {
 	if len(ds) > len(p.Segments) {
 		return Fail(Output, "%d decisions for %d segments", len(ds), len(p.Segments))
 	}
-	mayExpire, reasons := m.Asks(MayExpire), max(1, len(m.Reasons)) // 0 can always be given
+	mayExpire, reasons := m.Asks(MayExpire), max(1, len(m.Reasons)) // reason 0 is always valid
 	for i, d := range ds {
 		switch {
 		case d.Action == Move || d.Action > Compact:
 			return Fail(Output, "segment %d: action %d does not exist in this version", p.Segments[i].Base, d.Action)
 		case d.Action == Expire && !mayExpire:
-			return Fail(Output, "segment %d: it wants to expire it, but its manifest does not ask for %q", p.Segments[i].Base, MayExpire)
+			return Fail(Output, "segment %d: expiring it requires the capability %q in the manifest", p.Segments[i].Base, MayExpire)
 		case d.Tier > Remote:
 			return Fail(Output, "segment %d: tier %d does not exist in this version", p.Segments[i].Base, d.Tier)
 		case int(d.Reason) >= reasons:
@@ -32,7 +31,7 @@ func (m Manifest) CheckVerdicts(b *Batch, vs []Verdict) error {
 		r := &b.Records[i]
 		switch {
 		case v.Drop && !r.Superseded && !m.Asks(MayDropLatest):
-			return Fail(Output, "offset %d: it wants to drop the newest record of a key, but its manifest does not ask for %q", r.Offset, MayDropLatest)
+			return Fail(Output, "offset %d: dropping the latest record of a key requires the capability %q in the manifest", r.Offset, MayDropLatest)
 		case !m.hasReason(v.Reason):
 			return Fail(Output, "offset %d: reason %d, but the manifest has %d", r.Offset, v.Reason, len(m.Reasons))
 		}
@@ -40,6 +39,5 @@ func (m Manifest) CheckVerdicts(b *Batch, vs []Verdict) error {
 	return nil
 }
 
-// hasReason reports whether i can be looked up. 0 can always be given: it is what a
-// policy without reasons says.
+// hasReason reports whether i is a valid index. 0 is valid even without reasons.
 func (m Manifest) hasReason(i uint16) bool { return i == 0 || int(i) < len(m.Reasons) }

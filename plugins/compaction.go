@@ -4,21 +4,20 @@ import "github.com/strandline-io/strandline/tiers"
 
 // Compactor decides which records of a segment survive compaction.
 type Compactor interface {
-	// Compact returns one verdict for each record of the batch, in their order. An
-	// error keeps the segment as it is.
+	// Compact returns one verdict for each record, in order. After an error, no record is removed.
 	Compact(b *Batch) ([]Verdict, error)
 }
 
-// Batch is some records of a partition, in order. It has nothing to do with the
-// batches that producers make. Times are milliseconds since 1970.
+// Batch is the input of a compaction policy: records of one partition in offset order. It is
+// unrelated to Kafka's record batches. Times are Unix milliseconds.
 type Batch struct {
 	Topic            string
 	Partition        int32
 	Flags            BatchFlags
 	Now              int64
 	BaseOffset       tiers.Offset // no record lies below it
-	CleanBefore      tiers.Offset // nothing at or above it is asked about
-	TombstoneHorizon int64        // tombstones from before it have been seen by everybody
+	CleanBefore      tiers.Offset // exclusive end of the range being compacted
+	TombstoneHorizon int64        // Now minus delete.retention.ms
 	LogStart         tiers.Offset
 	Seed             uint64 // the same for all batches of a task, and in a replay of it
 	Seq              uint32 // number of the batch in its task, from 0
@@ -26,26 +25,25 @@ type Batch struct {
 	Records []Record
 }
 
-// BatchFlags are facts about a whole batch. A policy ignores those that it does
-// not know.
+// BatchFlags describe a batch. A policy must ignore unknown flags.
 type BatchFlags uint32
 
 // The flags of a batch.
 const (
-	BatchExplain BatchFlags = 1 << iota // somebody will read the reasons
-	BatchDryRun                         // nothing will be done
+	BatchExplain BatchFlags = 1 << iota // the caller wants reasons
+	BatchDryRun                         // the verdicts will not be applied
 	BatchLast                           // the last one of its task
 )
 
-// Record is one record. A policy sees its key, and of value and headers what its
-// manifest asks for and the operator grants.
+// Record is one record. A policy sees the key, and sees the value and headers only as far as its
+// manifest requests and the operator grants.
 type Record struct {
 	Offset     tiers.Offset
 	Timestamp  int64
-	Superseded bool     // a newer record has its key
+	Superseded bool     // another record of the key is the survivor
 	InTxn      bool     // written in a transaction, which was committed
-	Key        []byte   // nil: it has none
-	Value      []byte   // nil: it is a tombstone
+	Key        []byte   // nil for a null key
+	Value      []byte   // nil for a tombstone
 	Headers    []Header // in their order
 }
 
@@ -55,8 +53,8 @@ type Header struct {
 	Value []byte
 }
 
-// Verdict is what becomes of a record.
+// Verdict is the decision for one record.
 type Verdict struct {
 	Drop   bool
-	Reason uint16 // index into the manifest's reasons; 0 unless the batch asked to explain
+	Reason uint16 // index into the manifest's reasons; 0 without BatchExplain
 }

@@ -6,21 +6,20 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Rule is a rule of the envelope that took something out of a proposal.
+// Rule identifies the safety limit that blocked a decision.
 type Rule string
 
-// The rules. A policy proposes, the envelope disposes: what it lets through is safe
-// whoever proposed it.
+// The safety limits. They apply to every retention policy.
 const (
 	Prefix    Rule = "ER2"  // segments expire from the log start on, and only if they are closed, not held and not being copied
 	Protected Rule = "ER3"  // nothing expires that a hold, a consumer, the high watermark or an open transaction protects
-	Floor     Rule = "ER4"  // nor what the operator keeps whatever a policy says, nor anything while the clock is in doubt
-	Covered   Rule = "ER5"  // a segment leaves the disk only if the bucket has it, and leaves no hole there
+	Floor     Rule = "ER4"  // the minimum age and size are kept, and nothing expires after a clock jump
+	Covered   Rule = "ER5"  // only uploaded segments are evicted, oldest first
 	Closed    Rule = "ER6"  // only closed segments are copied or compacted
-	Radius    Rule = "ER7"  // a pass takes a part of a log, never all at once
-	Unchanged Rule = "ER8"  // what has changed since the policy was asked is left alone
-	Trash     Rule = "ER9"  // what expires can be got out of the bucket for a while, so it has to be there
-	Hourly    Rule = "ER10" // an hour takes no more than a few passes may, however often they come
+	Radius    Rule = "ER7"  // one pass expires a limited share of the log
+	Unchanged Rule = "ER8"  // decisions about segments that changed during the call are ignored
+	Trash     Rule = "ER9"  // with a grace period, only uploaded segments expire
+	Hourly    Rule = "ER10" // one hour expires at most PassesAnHour times the limit of a pass
 	Probation Rule = "ER11" // nothing expires in the first passes after a change of the policy, or a start
 )
 
@@ -36,11 +35,11 @@ func (r Rule) Words() string {
 	case Covered:
 		return "the segment is not uploaded yet, or an older segment stays on disk"
 	case Closed:
-		return "it is still written to"
+		return "the segment is still active"
 	case Radius:
 		return "the limit per pass is reached; raise strandline.retention.policy.max.percent"
 	case Unchanged:
-		return "it has changed since the policy was asked"
+		return "the segment changed while the policy ran"
 	case Trash:
 		return "the segment is not uploaded yet, which strandline.retention.policy.grace.ms requires"
 	case Hourly:
@@ -51,46 +50,44 @@ func (r Rule) Words() string {
 	return string(r)
 }
 
-// Envelope is what an operator keeps from every policy.
+// Envelope holds the safety limits that the node enforces on a retention policy.
 type Envelope struct {
-	MinAge     time.Duration // records younger than that never expire
-	MinBytes   int64         // and that much always stays
-	LocalBytes int64         // of it on local disk
+	MinAge     time.Duration // younger records never expire
+	MinBytes   int64         // minimum size of the partition
+	LocalBytes int64         // minimum size on local disk
 	Percent    int           // of segments and bytes that may expire in one pass, at least one segment
-	Grace      time.Duration // that what has expired stays in the bucket; 0: it is deleted at once
+	Grace      time.Duration // how long expired segments stay in the bucket
 	DryRun     bool          // nothing expires: the policy is on probation
 	Lately     Spent
 }
 
-// Spent is what has expired in the last hour.
+// Spent is the amount that expired in the last hour.
 type Spent struct {
 	Segments int
 	Bytes    int64
-	Unknown  bool // it may have been anything
+	Unknown  bool // the amount is unknown, so the limit counts as reached
 }
 
-// PassesAnHour is how many times Envelope.Percent may expire in an hour, at least one
-// segment. From 34 percent on an hour has no bound.
+// PassesAnHour is the hourly limit as a multiple of Envelope.Percent. One segment may always
+// expire, and a Percent of 34 or more disables the hourly limit.
 const PassesAnHour = 3
 
-// DefaultEnvelope has no floors, and lets a tenth go at a time.
+// DefaultEnvelope has no minimum age or size, and lets a pass expire 10% of a partition.
 func DefaultEnvelope() Envelope { return Envelope{Percent: 10} }
 
-// MaxDrift is how far the wall clock may have moved beside the monotonic one since
-// it was last in order.
+// MaxDrift is the largest tolerated jump of the wall clock relative to the monotonic clock.
 const MaxDrift = time.Hour
 
-// Cut says that something of a proposal will not be done.
+// Cut is a decision that a safety limit blocked.
 type Cut struct {
 	Base   tiers.Offset // of the segment
 	Action Action       // that was proposed
 	Rule   Rule
 }
 
-// Clamp takes out of a proposal what must not be done. The policy was asked about
-// asked, a moment ago; p is the partition now, and drift how far the clock moved
-// since it was last in order against a clock that nobody sets. It returns a decision for
-// each segment of p up to the last that one was proposed for.
+// Clamp applies the safety limits to the decisions ds, which the policy made for the input asked. p
+// is the current state of the partition, and drift is the jump of the wall clock. It returns the
+// allowed decisions, indexed like p.Segments up to the last proposal, and the blocked ones.
 func (e Envelope) Clamp(asked, p *Pass, ds []Decision, drift time.Duration) ([]Decision, []Cut) {
 	ds = withoutKept(ds)
 	c := clamp{Envelope: e, pass: p, out: make([]Decision, 0, len(ds)), drift: drift.Abs()}
@@ -105,7 +102,7 @@ func (e Envelope) Clamp(asked, p *Pass, ds []Decision, drift time.Duration) ([]D
 		}
 		c.out = append(c.out, Decision{})
 		if ds[old].Action == Keep || s.End <= p.LogStart || ds[old].Action == DropLocal && !s.Has(OnDisk) {
-			continue // what lies below the log start goes without being asked about, what has left the disk is done
+			continue // nothing to do: kept, below the log start or already evicted
 		}
 		c.out[i] = ds[old]
 		c.wants++
@@ -125,7 +122,7 @@ func (e Envelope) Clamp(asked, p *Pass, ds []Decision, drift time.Duration) ([]D
 	return c.out, c.cuts
 }
 
-// withoutKept leaves out what is kept at the end: mostly all but a few at the start.
+// withoutKept trims trailing Keep decisions, which are usually the majority.
 func withoutKept(ds []Decision) []Decision {
 	n := len(ds)
 	for n >= 4 && ds[n-1].Action|ds[n-2].Action|ds[n-3].Action|ds[n-4].Action == Keep {
@@ -143,7 +140,7 @@ type clamp struct {
 	drift time.Duration
 	out   []Decision
 
-	wants, others int // proposals, and those that are not to expire
+	wants, others int // all proposals, and those other than Expire
 	cuts          []Cut
 }
 
@@ -155,10 +152,10 @@ func (c *clamp) cut(i int, r Rule) {
 	c.out[i] = Decision{Reason: c.out[i].Reason}
 }
 
-// expire lets segments expire from the log start on, until one must not.
+// expire allows expirations from the log start up to the first blocked one.
 func (c *clamp) expire() {
 	going, bytes, over := 0, int64(0), Rule("")
-	left := c.wants - c.others // those that are cut already count, and have the loop go on
+	left := c.wants - c.others // an upper bound: it includes proposals that are already blocked
 	for i := range c.out {
 		if left == 0 {
 			return
@@ -186,7 +183,7 @@ func (c *clamp) expire() {
 	}
 }
 
-// keeps returns the rule that keeps a segment from expiring after so many others.
+// keeps returns the rule that blocks the expiration of s, given what already expires in this pass.
 func (c *clamp) keeps(s *Segment, going int, bytes int64) Rule {
 	p := c.pass
 	switch {
@@ -210,7 +207,7 @@ func (c *clamp) keeps(s *Segment, going int, bytes int64) Rule {
 	return ""
 }
 
-// spent reports whether so much is more than may expire in an hour.
+// spent reports whether the amount exceeds the hourly limit.
 func (c *clamp) spent(going int, bytes int64) bool {
 	most, was := PassesAnHour*c.Percent, c.Lately
 	switch {
@@ -223,8 +220,7 @@ func (c *clamp) spent(going int, bytes int64) bool {
 	return segments > 1 && (100*segments > most*(was.Segments+len(c.pass.Segments)) || 100*float64(size) > float64(most)*float64(was.Bytes+c.pass.TotalBytes))
 }
 
-// local judges what is proposed for segments that stay in the log. They leave the
-// disk from the oldest on, so that what is there has no hole.
+// local checks the decisions other than Expire. Eviction must keep the local log contiguous.
 func (c *clamp) local() {
 	left, hole := c.pass.LocalBytes, false
 	for i := range c.out {

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrDropLimit is wrapped by the errors of CheckDropLimit.
-var ErrDropLimit = errors.New("the compaction policy exceeds its drop limit (EC4)")
+var ErrDropLimit = errors.New("the compaction policy exceeds its drop limit")
 
 // CheckDropLimit fails if a policy drops more than percent of the live values, which are the values
 // that compaction without a policy would keep (EC4).
@@ -19,11 +19,8 @@ func CheckDropLimit(dropped, live int64, percent int) error {
 	return fmt.Errorf("%w: it drops %d of %d live values, more than %d%%; if that is intended, raise strandline.compaction.policy.max.percent", ErrDropLimit, dropped, live, percent)
 }
 
-// ClampVerdicts keeps records that compaction never drops, whatever a policy says
-// (EC2): those at or above the bound up to which the log may be cleaned, and the last
-// one of the segment, which says where the next begins. Control records are not among
-// those that a policy is asked about. It returns how many were kept against the
-// policy's will.
+// ClampVerdicts keeps the records at or above b.CleanBefore and the last record of the segment. It
+// returns the number of verdicts that it changed.
 //
 // Deprecated: Keeping a segment's last record lets a value outlive its tombstone. The log cleaner
 // writes an empty batch instead.
@@ -37,10 +34,8 @@ func ClampVerdicts(b *Batch, last tiers.Offset, vs []Verdict) (kept int) {
 	return kept
 }
 
-// DropsTooMuch reports whether a compaction should stop and leave the segment as it
-// is, because its policy drops nearly everything, or far more than it used to (EC4).
-// Usual is the share of records that it dropped so far, below 0 if that is not
-// known. Few records say nothing.
+// DropsTooMuch reports whether a policy drops more than 90% of at least 1000 records, or more than
+// three times its usual share. usual is negative if unknown.
 //
 // Deprecated: Use CheckDropLimit, which does not count superseded records.
 func DropsTooMuch(dropped, records int, usual float64) bool {

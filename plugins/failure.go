@@ -5,37 +5,36 @@ import (
 	"fmt"
 )
 
-// Class says at which door a policy failed. Logs, status and metrics carry it, so
-// that a time-out never reads like an error of the gateway.
+// Class is the category of a policy failure, as shown in logs, status and metrics.
 type Class string
 
-// The classes of failures. Those down to SelfTest happen when a policy is loaded.
+// The failure classes. Those up to SelfTest occur while a policy is loaded.
 const (
-	Missing   Class = "E_MISSING"  // no such module was pushed, or it is gone
-	Digest    Class = "E_DIGEST"   // not the module that was pinned
-	Signature Class = "E_SIG"      // nobody whom the operator trusts has signed it
-	Scan      Class = "E_SCAN"     // the module has something in it that is not allowed, or too much of it
-	Import    Class = "E_IMPORT"   // it wants a function that policies do not get
-	ABI       Class = "E_ABI"      // exports or manifest are not those of a policy
-	Grant     Class = "E_GRANT"    // it asks for more than the operator grants
-	Compile   Class = "E_COMPILE"  // it could not be compiled, or not within the limits
-	Init      Class = "E_INIT"     // it could not be started or has no room for its input
-	Config    Class = "E_CONFIG"   // it refuses its settings
-	SelfTest  Class = "E_SELFTEST" // it answers the same question in two ways
+	Missing   Class = "E_MISSING"  // the module does not exist
+	Digest    Class = "E_DIGEST"   // the module does not match its digest
+	Signature Class = "E_SIG"      // no trusted key has signed the module
+	Scan      Class = "E_SCAN"     // the module is malformed, uses a forbidden feature or exceeds a structural limit
+	Import    Class = "E_IMPORT"   // the module has an unsupported import
+	ABI       Class = "E_ABI"      // the exports or the manifest are invalid
+	Grant     Class = "E_GRANT"    // the manifest requests more than the operator grants
+	Compile   Class = "E_COMPILE"  // compilation failed or exceeded its limits
+	Init      Class = "E_INIT"     // the instance failed to start or to allocate its input
+	Config    Class = "E_CONFIG"   // the policy rejected its settings
+	SelfTest  Class = "E_SELFTEST" // the policy is not deterministic
 
-	Trap     Class = "E_TRAP"     // it broke off: unreachable code, memory out of bounds, division by zero
-	Fuel     Class = "E_FUEL"     // it did more work than it may
-	Deadline Class = "E_DEADLINE" // it took longer than it may
-	Exit     Class = "E_EXIT"     // it ended itself
-	Status   Class = "E_STATUS"   // it said that it failed
-	Output   Class = "E_OUTPUT"   // its answer is not an answer
-	Busy     Class = "E_BUSY"     // there was no room to run it in time: not its fault
+	Trap     Class = "E_TRAP"     // unreachable code, an out-of-bounds access or a division by zero
+	Fuel     Class = "E_FUEL"     // the policy ran out of fuel
+	Deadline Class = "E_DEADLINE" // the policy timed out
+	Exit     Class = "E_EXIT"     // the policy exited
+	Status   Class = "E_STATUS"   // the policy returned an error status
+	Output   Class = "E_OUTPUT"   // the output is invalid
+	Busy     Class = "E_BUSY"     // the node could not run the policy in time
 
-	Quarantine Class = "E_QUARANTINE" // it has failed too often, and is not asked
+	Quarantine Class = "E_QUARANTINE" // the policy is suspended after repeated failures
 )
 
-// OwnFault reports whether a failure is the policy's alone: what it does when it is asked,
-// and not what the node, its operator or the bucket could change.
+// OwnFault reports whether the failure is caused by the policy's code rather than by the node, the
+// operator or the bucket.
 func (c Class) OwnFault() bool {
 	switch c {
 	case Init, Config, SelfTest, Trap, Fuel, Deadline, Exit, Status, Output:
@@ -45,7 +44,7 @@ func (c Class) OwnFault() bool {
 	}
 }
 
-// Failure is why a policy did not give an answer.
+// Failure is a classified policy error.
 type Failure struct {
 	Class Class
 	Err   error
@@ -56,7 +55,7 @@ func Fail(class Class, format string, args ...any) error {
 	return &Failure{class, fmt.Errorf(format, args...)}
 }
 
-// Error is "class: text".
+// Error returns "class: text".
 func (f *Failure) Error() string { return string(f.Class) + ": " + f.Err.Error() }
 
 // Unwrap returns the cause.

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// Granted is what an operator allows a policy.
+// Granted holds the capabilities and limits that an operator grants to policies.
 type Granted struct {
 	Capabilities []Capability
 	Limits       Limits
 }
 
-// ParseCapabilities reads capabilities with commas between them.
+// ParseCapabilities parses a comma-separated list of capabilities.
 func ParseCapabilities(text string) ([]Capability, error) {
 	var out []Capability
 	for word := range strings.SplitSeq(text, ",") {
@@ -20,7 +20,7 @@ func ParseCapabilities(text string) ([]Capability, error) {
 		switch {
 		case c == "":
 		case !slices.Contains(capabilities(), c):
-			return nil, fmt.Errorf("%q is no capability: choose from %s", c, AllCapabilities())
+			return nil, fmt.Errorf("unknown capability %q: choose from %s", c, AllCapabilities())
 		default:
 			out = append(out, c)
 		}
@@ -32,7 +32,7 @@ func capabilities() []Capability {
 	return []Capability{MayExpire, MayDropLatest, MayReadValues, MayReadHeaders}
 }
 
-// AllCapabilities is all that can be granted, as ParseCapabilities reads it.
+// AllCapabilities returns every capability in the format of ParseCapabilities.
 func AllCapabilities() string {
 	var out []string
 	for _, c := range capabilities() {
@@ -41,9 +41,8 @@ func AllCapabilities() string {
 	return strings.Join(out, ",")
 }
 
-// Settle compares what a policy asks for with what is granted and returns the
-// limits that it runs under. Whatever it asks for and does not get refuses the
-// policy: one that silently does less is worse than none.
+// Settle checks a manifest against the grant and returns the policy's effective limits. Any request
+// that is not granted is an error, so a policy never runs with less than it needs.
 func (g Granted) Settle(m Manifest) (Limits, error) {
 	l := g.Limits
 	if err := l.Valid(); err != nil {
@@ -56,13 +55,13 @@ func (g Granted) Settle(m Manifest) (Limits, error) {
 		}
 	}
 	if len(missing) > 0 {
-		return l, Fail(Grant, "the policy asks for %s, which this node does not grant: add that to policies.capabilities, or take another policy", strings.Join(missing, ", "))
+		return l, Fail(Grant, "the policy requests %s, which this node does not grant; add it to policies.capabilities", strings.Join(missing, ", "))
 	}
 	if n := m.Needs.MemoryPages; n > l.MemoryPages {
-		return l, Fail(Grant, "the policy asks for %d KiB of memory, %d are granted: raise policies.memory_bytes, or take another policy", n*PageSize>>10, l.MemoryPages*PageSize>>10)
+		return l, Fail(Grant, "the policy requests %d KiB of memory, but the limit is %d; raise policies.memory_bytes", n*PageSize>>10, l.MemoryPages*PageSize>>10)
 	}
 	if n := m.Needs.FuelPerItem; n > l.FuelPerItem {
-		return l, Fail(Grant, "the policy asks for %d units of fuel per segment, %d are granted: raise policies.fuel_per_segment, or take another policy", n, l.FuelPerItem)
+		return l, Fail(Grant, "the policy requests %d units of fuel per segment, but the limit is %d; raise policies.fuel_per_segment", n, l.FuelPerItem)
 	}
 	if m.Needs.MemoryPages > 0 {
 		l.MemoryPages = m.Needs.MemoryPages

@@ -5,26 +5,24 @@ import (
 	"time"
 )
 
-// PageSize is how many bytes a page of a module's memory has.
+// PageSize is the size of a WebAssembly memory page in bytes.
 const PageSize = 65536
 
-// MaxMemoryPages is the most memory that any grant gives one instance: 64 MiB.
+// MaxMemoryPages is the upper bound of an instance's memory: 64 MiB.
 const MaxMemoryPages = 1024
 
-// Limits bound what one policy may use. One unit of fuel is about one instruction,
-// so the same work costs the same on any machine; times are there for what fuel
-// does not see.
+// Limits bound the resources of one policy. A unit of fuel is about one instruction, independent of
+// the machine. The timeouts cover work that fuel does not measure.
 type Limits struct {
-	Fuel           int64         // for a call, whatever it has to decide
-	FuelPerItem    int64         // and this for each segment or record
+	Fuel           int64         // base amount per call
+	FuelPerItem    int64         // added for each segment or record
 	MemoryPages    uint32        // of one instance
 	RetentionTime  time.Duration // for one pass
 	CompactionTime time.Duration // for one batch
 	ConfigBytes    int           // of its settings
 }
 
-// DefaultLimits are enough for policies in any language whose tools were tried, Go
-// with its garbage collector included.
+// DefaultLimits returns limits that suffice for every SDK, including Go with its garbage collector.
 func DefaultLimits() Limits {
 	return Limits{
 		Fuel: 10_000_000, FuelPerItem: 100_000, MemoryPages: 256,
@@ -42,12 +40,12 @@ func (l Limits) Valid() error {
 	case l.MemoryPages == 0 || l.MemoryPages > MaxMemoryPages:
 		return fmt.Errorf("memory pages %d: want 1 to %d", l.MemoryPages, MaxMemoryPages)
 	case l.RetentionTime <= 0 || l.CompactionTime <= 0:
-		return fmt.Errorf("times %v and %v: want them above 0", l.RetentionTime, l.CompactionTime)
+		return fmt.Errorf("timeouts %v and %v must be positive", l.RetentionTime, l.CompactionTime)
 	case l.ConfigBytes <= 0 || l.ConfigBytes > 64<<10:
 		return fmt.Errorf("bytes of settings %d: want 1 to %d", l.ConfigBytes, 64<<10)
 	}
 	return nil
 }
 
-// FuelFor is what a call with so many segments or records may use.
+// FuelFor returns the fuel for a call with the given number of segments or records.
 func (l Limits) FuelFor(items int) int64 { return l.Fuel + int64(items)*l.FuelPerItem }

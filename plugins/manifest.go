@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// Kind is what a policy decides about.
+// Kind is the type of decisions that a policy makes.
 type Kind string
 
 // The kinds of policies. One module may be both.
@@ -20,8 +20,8 @@ const (
 	Compaction Kind = "compaction"
 )
 
-// Capability is something that a policy may only do if the operator grants it.
-// None of them gives it files, a network or a clock.
+// Capability is a permission that the operator must grant. None gives access to files, the network
+// or a clock.
 type Capability string
 
 // The capabilities.
@@ -32,24 +32,24 @@ const (
 	MayReadHeaders Capability = "read_headers" // see headers
 )
 
-// Manifest is what a policy says of itself.
+// Manifest declares a policy's identity and requirements.
 type Manifest struct {
 	Name         string          `json:"name"`
 	Version      string          `json:"version"`
 	Kinds        []Kind          `json:"kinds"`
 	ABIMinor     int             `json:"abi_minor,omitempty"`
-	Reasons      []string        `json:"reasons,omitempty"` // what Decision.Reason counts in
-	Metrics      []string        `json:"metrics,omitempty"` // counters that it adds to
+	Reasons      []string        `json:"reasons,omitempty"` // indexed by Decision.Reason
+	Metrics      []string        `json:"metrics,omitempty"` // names of the policy's counters
 	Config       json.RawMessage `json:"config_schema,omitempty"`
 	Needs        Needs           `json:"needs,omitzero"`
 	Capabilities []Capability    `json:"capabilities,omitempty"`
 }
 
-// Needs is what a policy wants to see and use. What is 0 is the default.
+// Needs lists the input and resources that a policy requests. Zero fields take defaults.
 type Needs struct {
 	ValuePrefix uint32 `json:"value_prefix,omitempty"` // bytes of each value
 	Headers     bool   `json:"headers,omitempty"`
-	ArenaBytes  uint32 `json:"arena_bytes,omitempty"` // room for input and output; it grows if a pass needs more
+	ArenaBytes  uint32 `json:"arena_bytes,omitempty"` // initial buffer size for input and output
 	MemoryPages uint32 `json:"memory_pages,omitempty"`
 	FuelPerItem int64  `json:"fuel_per_item,omitempty"`
 
@@ -57,7 +57,7 @@ type Needs struct {
 	FirstTimestamp bool `json:"first_timestamp,omitempty"`
 }
 
-// Bounds of a manifest. None that was written for people comes near them.
+// Size limits of a manifest.
 const (
 	MaxManifest = 64 << 10 // bytes
 	MaxReasons  = 256
@@ -72,12 +72,11 @@ var (
 	metricForm  = regexp.MustCompile(`^[a-z][a-z0-9_]{0,62}$`)
 )
 
-// ParseManifest reads a manifest and checks it. A field that is not known is an
-// error: it may be one that matters.
+// ParseManifest decodes and validates a manifest. Unknown fields are an error.
 func ParseManifest(raw []byte) (Manifest, error) {
 	var m Manifest
 	if len(raw) > MaxManifest {
-		return m, fmt.Errorf("manifest of %d bytes: at most %d are read", len(raw), MaxManifest)
+		return m, fmt.Errorf("the manifest has %d bytes; the limit is %d", len(raw), MaxManifest)
 	}
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	dec.DisallowUnknownFields()
@@ -85,7 +84,7 @@ func ParseManifest(raw []byte) (Manifest, error) {
 		return m, fmt.Errorf("manifest: %w", err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return m, errors.New("manifest: there is something behind its JSON object")
+		return m, errors.New("manifest: unexpected data after the JSON object")
 	}
 	return m, m.Valid()
 }
@@ -110,7 +109,7 @@ func (m Manifest) Valid() error {
 	case m.Needs.FuelPerItem < 0:
 		return fmt.Errorf("manifest: needs.fuel_per_item %d is negative", m.Needs.FuelPerItem)
 	case repeats(m.Capabilities):
-		return fmt.Errorf("manifest: capabilities %q: each once", m.Capabilities)
+		return fmt.Errorf("manifest: capabilities %q contain a duplicate", m.Capabilities)
 	}
 	return errors.Join(m.validWords(), m.validNeeds())
 }
@@ -139,22 +138,21 @@ func (m Manifest) validWords() error {
 	return nil
 }
 
-// validNeeds sees that what a policy wants to look at is among the capabilities
-// that an operator reads.
+// validNeeds checks that access to record contents is declared as a capability.
 func (m Manifest) validNeeds() error {
 	if m.Needs.ValuePrefix > 0 && !m.Asks(MayReadValues) {
-		return fmt.Errorf("manifest: needs.value_prefix wants the capability %q", MayReadValues)
+		return fmt.Errorf("manifest: needs.value_prefix requires the capability %q", MayReadValues)
 	}
 	if m.Needs.Headers && !m.Asks(MayReadHeaders) {
-		return fmt.Errorf("manifest: needs.headers wants the capability %q", MayReadHeaders)
+		return fmt.Errorf("manifest: needs.headers requires the capability %q", MayReadHeaders)
 	}
 	return nil
 }
 
-// Asks reports whether the policy asks for a capability.
+// Asks reports whether the policy requests a capability.
 func (m Manifest) Asks(c Capability) bool { return slices.Contains(m.Capabilities, c) }
 
-// Decides reports whether the policy decides about k.
+// Decides reports whether the policy implements kind k.
 func (m Manifest) Decides(k Kind) bool { return slices.Contains(m.Kinds, k) }
 
 func repeats[T comparable](list []T) bool {

@@ -50,7 +50,7 @@ func TestManifestsThatAreRefused(t *testing.T) {
 		{`"drop_latest"`, `"expire"`, "capabilities"},
 		{`,"read_values"`, ``, "value_prefix"},
 		{`,"read_headers"`, ``, "needs.headers"},
-		{`"read_headers"]}`, `"read_headers"]} {}`, "behind"},
+		{`"read_headers"]}`, `"read_headers"]} {}`, "unexpected data"},
 	} {
 		bad := strings.Replace(whole, c.old, c.new, 1)
 		if bad == whole {
@@ -100,7 +100,7 @@ func TestGrants(t *testing.T) {
 		"read_headers":     func(g *Granted) { g.Capabilities = g.Capabilities[:3] },
 		"memory_bytes":     func(g *Granted) { g.Limits.MemoryPages = 63 },
 		"fuel_per_segment": func(g *Granted) { g.Limits.FuelPerItem = 4999 },
-		"times":            func(g *Granted) { g.Limits.CompactionTime = 0 },
+		"timeouts":            func(g *Granted) { g.Limits.CompactionTime = 0 },
 	} {
 		g := all
 		change(&g)

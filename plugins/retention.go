@@ -6,15 +6,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Retainer decides what becomes of a partition's segments.
+// Retainer is a retention policy.
 type Retainer interface {
-	// Retain returns one decision for each segment of the pass, in their order. An
-	// error discards the whole pass: nothing of it is done.
+	// Retain returns one decision for each segment, in order. After an error, no decision is applied.
 	Retain(p *Pass) ([]Decision, error)
 }
 
-// Pass is what a retention policy is told: a partition at one moment, with all its
-// segments. Times are milliseconds since 1970.
+// Pass is the input of a retention policy: a snapshot of a partition and all its segments. Times
+// are Unix milliseconds.
 type Pass struct {
 	Topic       string
 	Partition   int32
@@ -26,7 +25,7 @@ type Pass struct {
 	LocalLogStart tiers.Offset
 	HighWatermark tiers.Offset
 	LastStable    tiers.Offset
-	RemoteEnd     tiers.Offset // exclusive: what was verified in the bucket
+	RemoteEnd     tiers.Offset // exclusive end of the verified uploads
 	Protected     tiers.Offset // nothing that ends above it is expired; Unprotected if nothing is protected
 
 	TotalBytes     int64 // in any tier, each offset once
@@ -56,22 +55,21 @@ func (p *Pass) ForABI(minor int) *Pass {
 	return &older
 }
 
-// Unprotected is the Protected of a partition of which nothing is held back.
+// Unprotected is the value of Pass.Protected if no offset is protected.
 const Unprotected tiers.Offset = 1<<63 - 1
 
-// PassFlags are facts about a whole pass. A policy ignores those that it does not
-// know.
+// PassFlags describe a pass. A policy must ignore unknown flags.
 type PassFlags uint32
 
 // The flags of a pass.
 const (
-	PassExplain   PassFlags = 1 << iota // somebody will read the reasons
-	PassDryRun                          // nothing will be done
+	PassExplain   PassFlags = 1 << iota // the caller wants reasons
+	PassDryRun                          // the decisions will not be applied
 	PassCompacted                       // the topic is compacted
 	PassPressure                        // the disk is filling up
 )
 
-// Segment is what a retention policy is told of one segment, wherever it is.
+// Segment describes a segment in any tier.
 type Segment struct {
 	Base           tiers.Offset
 	End            tiers.Offset // exclusive: the base of the next one
@@ -88,7 +86,7 @@ type Segment struct {
 // Has reports whether all of flags are set.
 func (s Segment) Has(flags SegmentFlags) bool { return s.Flags&flags == flags }
 
-// SegmentFlags say where a segment is and what goes on with it.
+// SegmentFlags describe the location and state of a segment.
 type SegmentFlags uint32
 
 // The flags of a segment.
@@ -96,13 +94,13 @@ const (
 	OnDisk          SegmentFlags = 1 << iota // on local disk
 	InBucket                                 // in the bucket, read back and verified
 	Active                                   // still appended to
-	Sealed                                   // will never change
-	CompactedBefore                          // compaction went over it
-	Held                                     // somebody holds it: it is not expired
+	Sealed                                   // closed; unrelated to the seal of an object-first topic
+	CompactedBefore                          // has been compacted
+	Held                                     // on hold, so it cannot expire
 	Uploading                                // being copied
 )
 
-// Tier names a place for segments.
+// Tier is a storage tier.
 type Tier uint8
 
 // The tiers of version 1. Other numbers are reserved.
@@ -114,18 +112,18 @@ const (
 // Action is what a policy proposes for a segment.
 type Action uint8
 
-// The actions of version 1. Move is reserved: a decision that has it is refused.
+// The actions of version 1. Move is reserved and is rejected.
 const (
 	Keep      Action = iota // leave it as it is
 	Offload                 // copy it to the bucket
-	DropLocal               // remove it from local disk, the bucket has it
-	Expire                  // remove it from everywhere
+	DropLocal               // evict the local copy of an uploaded segment
+	Expire                  // delete it from every tier
 	PinLocal                // keep it on local disk
 	Move                    // reserved
-	Compact                 // compact it
+	Compact                 // compact it regardless of the dirty ratio, if the topic is compacted
 )
 
-// String is the action in words.
+// String returns the name of the action.
 func (a Action) String() string {
 	switch a {
 	case Keep:
@@ -159,7 +157,7 @@ type Decision struct {
 func (p *Pass) Valid() error {
 	for i := range p.Segments {
 		if s := &p.Segments[i]; s.Base < 0 || s.End < s.Base || i > 0 && s.Base != p.Segments[i-1].End {
-			return fmt.Errorf("segment [%d,%d) does not begin where the one before ends", s.Base, s.End)
+			return fmt.Errorf("segment [%d,%d) does not start at the end of the previous segment", s.Base, s.End)
 		}
 	}
 	return nil

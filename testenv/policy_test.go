@@ -258,7 +258,7 @@ func TestQuarantine(t *testing.T) {
 // refusal names what is missing and where to grant it.
 func TestWhatIsNotGranted(t *testing.T) {
 	for missing, change := range map[string]func(*gateway.PoliciesConfig){
-		"asks for expire, which this node does not grant: add that to policies.capabilities": func(c *gateway.PoliciesConfig) { c.Capabilities = "read_headers" },
+		"requests expire, which this node does not grant; add it to policies.capabilities": func(c *gateway.PoliciesConfig) { c.Capabilities = "read_headers" },
 		"E_INIT": func(c *gateway.PoliciesConfig) { c.MemoryBytes = 64 << 10 },
 		"E_FUEL": func(c *gateway.PoliciesConfig) { c.Fuel, c.FuelPerSegment = 1, 0 },
 	} {
@@ -324,7 +324,7 @@ func TestAPolicyOfANewerVersionOnALiveTopic(t *testing.T) {
 	if _, err := n.Bucket.Put(t.Context(), "policies/"+strings.TrimPrefix(digest, "sha256:")+".wasm", remote.BytesBody(newer), remote.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := alterBy(t, n, "strandline.retention.policy", digest); err == nil || !strings.Contains(err.Error(), string(plugins.ABI)) || !strings.Contains(err.Error(), "update the program") {
+	if err := alterBy(t, n, "strandline.retention.policy", digest); err == nil || !strings.Contains(err.Error(), string(plugins.ABI)) || !strings.Contains(err.Error(), "upgrade Strandline") {
 		t.Errorf("%v", err)
 	}
 	pastProbation(t, n)
@@ -339,7 +339,7 @@ func TestPoliciesThatCannotBeAttached(t *testing.T) {
 	n := testenv.Start(t)
 	push(t, n, "1")
 	n.CreateTopic("log", 1, kept())
-	for value, says := range map[string]string{"unheard-of": "there is no such policy, but", "sha256:" + strings.Repeat("0", 64): string(plugins.Missing)} {
+	for value, says := range map[string]string{"unheard-of": "no such policy (available:", "sha256:" + strings.Repeat("0", 64): string(plugins.Missing)} {
 		if err := alterBy(t, n, "strandline.retention.policy", value); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v, want %q", value, err, says)
 		}

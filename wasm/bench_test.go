@@ -25,17 +25,17 @@ func guests(b *testing.B) map[string][]byte {
 func against(b *testing.B, items int, f, native func()) {
 	b.Helper()
 	f() // makes the instance
-	var ours, theirs time.Duration
+	var abiFunctions, theirs time.Duration
 	for b.Loop() {
 		began := time.Now()
 		f()
 		middle := time.Now()
 		native()
-		ours, theirs = ours+middle.Sub(began), theirs+time.Since(middle)
+		abiFunctions, theirs = abiFunctions+middle.Sub(began), theirs+time.Since(middle)
 	}
-	b.ReportMetric(float64(ours)/float64(b.N*items), "ns/item")
+	b.ReportMetric(float64(abiFunctions)/float64(b.N*items), "ns/item")
 	b.ReportMetric(float64(theirs)/float64(b.N*items), "native-ns/item")
-	b.ReportMetric(float64(ours)/float64(theirs), "x-native")
+	b.ReportMetric(float64(abiFunctions)/float64(theirs), "x-native")
 	b.ReportMetric(0, "ns/op")
 }
 
@@ -89,9 +89,9 @@ func BenchmarkCompaction(b *testing.B) {
 	}
 }
 
-func must[Q, A any](b testing.TB, ask func(Q) (A, error), q Q) {
+func must[Q, A any](b testing.TB, invoke func(Q) (A, error), q Q) {
 	b.Helper()
-	if _, err := ask(q); err != nil {
+	if _, err := invoke(q); err != nil {
 		b.Fatal(err)
 	}
 }

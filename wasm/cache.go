@@ -18,29 +18,27 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// cache keeps machine code on disk: a folder for each module, with the engine's
-// files and a list of their checksums. The engine's own checksum covers the code
-// but not the table that says where its functions begin, so a folder whose files
-// are not those that were put there is removed.
+// cache stores machine code on disk. Each module has a directory with the engine's files and their
+// checksums. The engine's own checksum omits the function table, so the cache verifies whole files.
 //
-// What is in here is run: the folder belongs to the process' user alone.
+// The contents are executed, so only the process's user may access the directory.
 type cache struct {
 	dir      string
 	compiler Compiler
-	machine  string        // what the engine calls the code of a known module here
+	machine  string        // see fingerprint
 	turn     chan struct{} // one module is compiled at a time
 }
 
 const (
 	sums    = "SHA256SUMS"
 	partial = "new-"
-	unused  = 90 * 24 * time.Hour // after that, machine code goes
+	unused  = 90 * 24 * time.Hour // age at which unused machine code is removed
 
-	halfDone = time.Hour // after that, nobody still works on it
+	halfDone = time.Hour // age at which an unfinished directory is abandoned
 )
 
-// openCache makes the folder, and removes what was left half done long ago or is no longer
-// used. Other processes may be at work in it: `strandline policy test` shares its folder.
+// openCache creates the directory and removes abandoned and unused entries. Several `strandline
+// policy test` processes may share it.
 func openCache(ctx context.Context, dir string, compiler Compiler) (*cache, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -55,7 +53,7 @@ func openCache(ctx context.Context, dir string, compiler Compiler) (*cache, erro
 	for _, e := range entries {
 		at, err := e.Info()
 		if err != nil {
-			continue // somebody else has removed it
+			continue // removed by another process
 		}
 		age := time.Since(at.ModTime())
 		if age > unused || age > halfDone && strings.HasPrefix(e.Name(), partial) {
@@ -69,10 +67,9 @@ func openCache(ctx context.Context, dir string, compiler Compiler) (*cache, erro
 	return c, err
 }
 
-// fingerprint compiles a function that does nothing and returns how the engine
-// calls its file. The name depends on the engine's version and on what this
-// processor can do, so code of another machine is never looked at. It is empty if the
-// engine cannot compile here.
+// fingerprint compiles an empty function and returns the engine's file name for it. The name
+// depends on the engine version and CPU features, so code for another machine is never loaded. It
+// is empty if the engine cannot compile on this platform.
 func (c *cache) fingerprint(ctx context.Context) (name string, err error) {
 	const nothing = "\x00asm\x01\x00\x00\x00\x01\x04\x01\x60\x00\x00\x03\x02\x01\x00\x0a\x04\x01\x02\x00\x0b"
 	dir, err := os.MkdirTemp(c.dir, partial)
@@ -85,19 +82,19 @@ func (c *cache) fingerprint(ctx context.Context) (name string, err error) {
 	}
 	names, err := files(dir)
 	if err == nil && len(names) > 1 {
-		err = fmt.Errorf("the engine left %d files of one module", len(names))
+		err = fmt.Errorf("the engine wrote %d files for one module", len(names))
 	}
 	return strings.Join(names, ""), err
 }
 
-// folder returns where the machine code of a module is, and compiles it if it is
-// nowhere. What is not to be kept is there until leave.
-func (c *cache) folder(ctx context.Context, module []byte, keep bool) (dir string, err error) {
+// codeDir returns the directory with a module's machine code, and compiles the module if necessary.
+// A temporary directory exists until leave.
+func (c *cache) codeDir(ctx context.Context, module []byte, keep bool) (dir string, err error) {
 	select {
 	case c.turn <- struct{}{}:
 		defer func() { <-c.turn }()
 	case <-ctx.Done():
-		return "", plugins.Fail(plugins.Busy, "others were compiled all the time: %w", context.Cause(ctx))
+		return "", plugins.Fail(plugins.Busy, "timed out waiting for other compilations: %w", context.Cause(ctx))
 	}
 	dir = c.where(module)
 	if err := verify(dir); err == nil {
@@ -110,7 +107,7 @@ func (c *cache) folder(ctx context.Context, module []byte, keep bool) (dir strin
 	}
 	defer func() {
 		if dir != fresh {
-			err = errors.Join(err, os.RemoveAll(fresh)) // not there any more if all went well
+			err = errors.Join(err, os.RemoveAll(fresh)) // already renamed on success
 		}
 	}()
 	if err := c.compiler.Compile(ctx, fresh, module); err != nil {
@@ -129,10 +126,10 @@ func (c *cache) folder(ctx context.Context, module []byte, keep bool) (dir strin
 	if os.Rename(fresh, dir) == nil || verify(dir) == nil { // or another process was faster
 		return dir, nil
 	}
-	return dir, errors.Join(os.RemoveAll(dir), os.Rename(fresh, dir)) // it was damaged
+	return dir, errors.Join(os.RemoveAll(dir), os.Rename(fresh, dir)) // replace the corrupt entry
 }
 
-// leave removes a folder that is not to be kept. The engine has read it.
+// leave removes a temporary directory after the engine has read it.
 func (*cache) leave(dir string) error {
 	if !strings.HasPrefix(filepath.Base(dir), partial) {
 		return nil
@@ -140,7 +137,7 @@ func (*cache) leave(dir string) error {
 	return os.RemoveAll(dir)
 }
 
-// verify sees that a folder has the files that it was made with, and no others.
+// verify checks that a directory contains exactly the files in its checksum list.
 func verify(dir string) error {
 	want, err := os.ReadFile(filepath.Join(dir, sums))
 	if err != nil {
@@ -151,7 +148,7 @@ func verify(dir string) error {
 		return err
 	}
 	if len(got) == 0 || !bytes.Equal(got, want) {
-		return errors.New("its files are not those that were written")
+		return errors.New("the cached files do not match their checksums")
 	}
 	return nil
 }
@@ -195,8 +192,8 @@ func list(dir string) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// forget removes the machine code of a module.
-func (c *cache) forget(module []byte) error {
+// evict removes the machine code of a module.
+func (c *cache) evict(module []byte) error {
 	if c == nil {
 		return nil
 	}

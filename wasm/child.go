@@ -14,30 +14,28 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// Child compiles in a process of its own, which ends when it takes too much. A
-// module of some kilobytes can keep a compiler busy for ever, and no context stops
-// it.
+// Child compiles in a subprocess with resource limits. A module of a few kilobytes can keep the
+// compiler busy indefinitely, and a context cannot interrupt it.
 type Child struct {
-	// Command is the program with its arguments; the folder is added as the last
-	// one. It has to call CompileChild with its standard input.
+	// Command is the program and its arguments, to which the output directory is appended. The program
+	// must call CompileChild with its standard input.
 	Command []string
-	// What it may take. 0 is what honest modules never need: 30 s, 20 s of CPU time
-	// and 2 GiB beyond what a process has when it begins.
+	// Resource limits. The defaults are 30 s, 20 s of CPU time and 2 GiB of additional memory.
 	Time   time.Duration
 	CPU    time.Duration
 	Memory int64
 }
 
 // Compile implements Compiler.
-func (c Child) Compile(parent context.Context, folder string, module []byte) error {
+func (c Child) Compile(parent context.Context, codeDir string, module []byte) error {
 	c.Time, c.CPU, c.Memory = cmp.Or(c.Time, 30*time.Second), cmp.Or(c.CPU, 20*time.Second), cmp.Or(c.Memory, 2<<30)
 	ctx, cancel := context.WithTimeout(parent, c.Time)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, c.Command[0], append(c.Command[1:len(c.Command):len(c.Command)], folder)...)
-	cmd.Env = []string{"GOMAXPROCS=1", "GOTRACEBACK=none"} // nothing of ours: no keys, no settings
+	cmd := exec.CommandContext(ctx, c.Command[0], append(c.Command[1:len(c.Command):len(c.Command)], codeDir)...)
+	cmd.Env = []string{"GOMAXPROCS=1", "GOTRACEBACK=none"} // inherit no credentials or settings
 	cmd.WaitDelay = time.Second
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var lastLine bytes.Buffer
+	cmd.Stderr = &lastLine
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return err
@@ -45,28 +43,28 @@ func (c Child) Compile(parent context.Context, folder string, module []byte) err
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", c.Command[0], err)
 	}
-	// It stays open: its end tells the child that we are gone. Wait closes it.
+	// The pipe stays open until Wait, because EOF signals the child that its parent has died.
 	_, writeErr := in.Write(append(order{uint32(len(module)), uint32(c.CPU / time.Second), uint32(c.Memory >> 20)}.header(), module...))
 	err = cmd.Wait()
 	if err == nil {
 		return writeErr
 	}
 	state := cmd.ProcessState
-	switch text := said.String(); {
+	switch text := lastLine.String(); {
 	case parent.Err() != nil:
-		return plugins.Fail(plugins.Busy, "it was given up while it was compiled: %w", context.Cause(parent))
+		return plugins.Fail(plugins.Busy, "compilation was cancelled: %w", context.Cause(parent))
 	case ctx.Err() != nil:
-		return plugins.Fail(plugins.Compile, "it takes more than %v to compile", c.Time)
+		return plugins.Fail(plugins.Compile, "compilation took more than %v", c.Time)
 	case !state.Exited() && state.UserTime()+state.SystemTime() > c.CPU/2: // the kernel's clocks do not agree to the millisecond
-		return plugins.Fail(plugins.Compile, "it takes more than %v of CPU time to compile", c.CPU)
+		return plugins.Fail(plugins.Compile, "compilation took more than %v of CPU time", c.CPU)
 	case strings.Contains(text, "out of memory") || strings.Contains(text, "cannot allocate memory") || strings.Contains(text, "address space"):
-		return plugins.Fail(plugins.Compile, "it takes more than %d MiB of memory to compile", c.Memory>>20)
+		return plugins.Fail(plugins.Compile, "compilation took more than %d MiB of memory", c.Memory>>20)
 	default:
 		return plugins.Fail(plugins.Compile, "%s (%w)", plain([]byte(strings.TrimSpace(text)), 512), err)
 	}
 }
 
-// order is what goes to a child before the module.
+// order is the header that precedes the module on the child's standard input.
 type order struct{ size, cpuSeconds, memoryMiB uint32 }
 
 const orderSize = 12
@@ -76,19 +74,18 @@ func (o order) header() []byte {
 	return le.AppendUint32(le.AppendUint32(le.AppendUint32(nil, o.size), o.cpuSeconds), o.memoryMiB)
 }
 
-// CompileChild is the other end of Child: what the command does that it starts. It
-// bounds this process, reads a module from in and compiles it into the folder. When
-// in ends before it is done, its parent is gone: gone is called then, and should end
-// the process.
-func CompileChild(ctx context.Context, folder string, in io.Reader, gone func()) error {
+// CompileChild implements the subprocess of Child. It applies the resource limits, reads a module
+// from in and compiles it into the directory. If in ends early, the parent has died: CompileChild
+// then calls gone, which should exit the process.
+func CompileChild(ctx context.Context, codeDir string, in io.Reader, gone func()) error {
 	var h [orderSize]byte
 	if _, err := io.ReadFull(in, h[:]); err != nil {
-		return fmt.Errorf("read what to do: %w", err)
+		return fmt.Errorf("read the compilation request: %w", err)
 	}
 	le := binary.LittleEndian
 	o := order{le.Uint32(h[:]), le.Uint32(h[4:]), le.Uint32(h[8:])}
 	if err := o.limit(); err != nil {
-		return fmt.Errorf("limits of the process: %w", err)
+		return fmt.Errorf("set resource limits: %w", err)
 	}
 	module := make([]byte, o.size)
 	if _, err := io.ReadFull(in, module); err != nil {
@@ -98,5 +95,5 @@ func CompileChild(ctx context.Context, folder string, in io.Reader, gone func())
 		_, _ = io.Copy(io.Discard, in)
 		gone()
 	}()
-	return InProcess{}.Compile(ctx, folder, module)
+	return InProcess{}.Compile(ctx, codeDir, module)
 }

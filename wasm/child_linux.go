@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// limit bounds what this process may take from now on.
+// limit sets the resource limits of this process.
 func (o order) limit() error {
 	// What is mapped already does not count: the race detector maps terabytes.
 	var pages uint64

@@ -10,19 +10,18 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// Compiler makes machine code of a module and leaves it in a folder, in the form in
-// which the engine finds it there.
+// Compiler compiles a module into a directory, in the format of the engine's cache.
 type Compiler interface {
-	Compile(ctx context.Context, folder string, module []byte) error
+	Compile(ctx context.Context, codeDir string, module []byte) error
 }
 
-// InProcess compiles where it is called. Nobody can stop it, and it takes what it
-// takes: only for modules that we made ourselves, and inside of a Child.
+// InProcess compiles in the calling process, without limits or cancellation. Use it only for
+// trusted modules and inside a Child.
 type InProcess struct{}
 
 // Compile implements Compiler.
-func (InProcess) Compile(ctx context.Context, folder string, module []byte) error {
-	e, err := newEngine(ctx, folder, plugins.MaxMemoryPages)
+func (InProcess) Compile(ctx context.Context, codeDir string, module []byte) error {
+	e, err := newEngine(ctx, codeDir, plugins.MaxMemoryPages)
 	if err != nil {
 		return err
 	}
@@ -36,24 +35,24 @@ type engine struct {
 	cache wazero.CompilationCache
 }
 
-// newEngine makes a runtime that keeps machine code in a folder, and finds it there.
-// No folder is the interpreter, which has none.
-func newEngine(ctx context.Context, folder string, pages uint32) (*engine, error) {
+// newEngine returns a runtime that caches machine code in a directory, or an interpreter if the
+// directory is empty.
+func newEngine(ctx context.Context, codeDir string, pages uint32) (*engine, error) {
 	conf, cache := wazero.NewRuntimeConfigInterpreter(), wazero.NewCompilationCache()
-	if folder != "" {
+	if codeDir != "" {
 		var err error
-		if cache, err = wazero.NewCompilationCacheWithDir(folder); err != nil {
+		if cache, err = wazero.NewCompilationCacheWithDir(codeDir); err != nil {
 			return nil, err
 		}
 		conf = wazero.NewRuntimeConfig() // compiles if it can, see cache.fingerprint
 	}
 	conf = conf.WithCompilationCache(cache).WithCoreFeatures(api.CoreFeaturesV2).WithMemoryLimitPages(pages).
-		WithCloseOnContextDone(false). // it does not stop everything, and costs more than the gauge, which does
+		WithCloseOnContextDone(false). // fuel metering is cheaper and interrupts more cases
 		WithDebugInfoEnabled(false)
 	return &engine{wazero.NewRuntimeWithConfig(ctx, conf), cache}, nil
 }
 
-// Close frees the runtime with all that was made in it, and its machine code.
+// Close frees the runtime, its instances and its machine code.
 func (e *engine) Close(ctx context.Context) error {
 	return errors.Join(e.Runtime.Close(ctx), e.cache.Close(ctx))
 }

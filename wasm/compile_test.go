@@ -95,7 +95,7 @@ func TestChildIsEnded(t *testing.T) {
 		module []byte
 		why    string
 	}{
-		{func(c *Child) { c.Time = time.Second }, bomb, "more than 1s to compile"},
+		{func(c *Child) { c.Time = time.Second }, bomb, "compilation took more than 1s"},
 		{func(c *Child) { c.CPU = time.Second }, bomb, "more than 1s of CPU"},
 		{func(c *Child) { c.Memory = 64 << 20 }, function(20_000_000, nil), "more than 64 MiB of memory"},
 		{func(*Child) {}, []byte("nonsense"), "invalid magic"},
@@ -163,9 +163,9 @@ type counter struct {
 	n int
 }
 
-func (c *counter) Compile(ctx context.Context, folder string, module []byte) error {
+func (c *counter) Compile(ctx context.Context, codeDir string, module []byte) error {
 	c.n++
-	return c.Compiler.Compile(ctx, folder, module)
+	return c.Compiler.Compile(ctx, codeDir, module)
 }
 
 // TestCache: machine code is used again as long as nobody has touched it.
@@ -188,18 +188,18 @@ func TestCache(t *testing.T) {
 		t.Errorf("the folder is open to others: %v, %v", st.Mode(), err)
 	}
 	n := 1
-	for what, damage := range map[string]func(folder, code string, b []byte) error{
+	for what, damage := range map[string]func(codeDir, code string, b []byte) error{
 		"a bit of the code":        func(_, code string, b []byte) error { b[len(b)/2] ^= 1; return os.WriteFile(code, b, 0o600) },
 		"the table of functions":   func(_, code string, b []byte) error { b[20] ^= 1; return os.WriteFile(code, b, 0o600) },
 		"one byte short":           func(_, code string, b []byte) error { return os.WriteFile(code, b[:len(b)-1], 0o600) },
 		"no code":                  func(_, code string, _ []byte) error { return os.Remove(code) },
-		"no sums":                  func(folder, _ string, _ []byte) error { return os.Remove(filepath.Join(folder, sums)) },
-		"a file that is not of it": func(folder, _ string, b []byte) error { return os.WriteFile(filepath.Join(folder, "x"), b, 0o600) },
-		"not used for a long time": func(folder, _ string, _ []byte) error {
-			return os.Chtimes(folder, time.Time{}, time.Now().Add(-2*unused))
+		"no sums":                  func(codeDir, _ string, _ []byte) error { return os.Remove(filepath.Join(codeDir, sums)) },
+		"a file that is not of it": func(codeDir, _ string, b []byte) error { return os.WriteFile(filepath.Join(codeDir, "x"), b, 0o600) },
+		"not used for a long time": func(codeDir, _ string, _ []byte) error {
+			return os.Chtimes(codeDir, time.Time{}, time.Now().Add(-2*unused))
 		},
-		"nothing but an empty list": func(folder, code string, _ []byte) error {
-			return errors.Join(os.Remove(code), os.Truncate(filepath.Join(folder, sums), 0))
+		"nothing but an empty list": func(codeDir, code string, _ []byte) error {
+			return errors.Join(os.Remove(code), os.Truncate(filepath.Join(codeDir, sums), 0))
 		},
 	} {
 		folders, err := filepath.Glob(filepath.Join(dir, "*"))
@@ -256,9 +256,9 @@ type during struct {
 	do func()
 }
 
-func (d during) Compile(ctx context.Context, folder string, module []byte) error {
+func (d during) Compile(ctx context.Context, codeDir string, module []byte) error {
 	defer d.do()
-	return d.Compiler.Compile(ctx, folder, module)
+	return d.Compiler.Compile(ctx, codeDir, module)
 }
 
 // TestProcessesShareACache: one that opens it, or compiles the same module, while another

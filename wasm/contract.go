@@ -14,24 +14,23 @@ import (
 	"github.com/strandline-io/strandline/wasm/meter"
 )
 
-// checkImports sees that a module wants nothing but what the host has.
+// checkImports verifies that the host provides every import.
 func checkImports(m *meter.Module) error {
 	have := hostFunctions()
 	for _, e := range m.Imports {
 		at := slices.IndexFunc(have, func(f hostFunction) bool { return f.module == e.Module && f.name == e.Name })
 		switch {
 		case at < 0 || e.Kind != meter.Func:
-			return plugins.Fail(plugins.Import, "it imports the %s %s.%s: policies get functions of %q and of WASI preview 1, see docs/format/policy-abi.md",
+			return plugins.Fail(plugins.Import, "the module imports the %s %s.%s, but only functions of %q and WASI preview 1 are available; see docs/format/policy-abi.md",
 				e.Kind, plain([]byte(e.Module), 60), plain([]byte(e.Name), 60), abi.Host)
 		case !sameTypes(e.Type.Params, have[at].params) || !sameTypes(e.Type.Results, have[at].results):
-			return plugins.Fail(plugins.Import, "it imports %s.%s as another type of function than it is", e.Module, e.Name)
+			return plugins.Fail(plugins.Import, "the module imports %s.%s with the wrong signature", e.Module, e.Name)
 		}
 	}
 	return nil
 }
 
-// checkExports sees that a module has what the host calls, as what it calls it, and
-// that it is what its manifest says.
+// checkExports verifies that a module has the exports and signatures that its manifest requires.
 func checkExports(m *meter.Module, man plugins.Manifest) error {
 	want := []struct {
 		name   string
@@ -56,19 +55,19 @@ func checkExports(m *meter.Module, man plugins.Manifest) error {
 			results = types(i32)
 		}
 		if other := otherVersion(m); !ok && w.name == abi.Marker && other != "" {
-			return plugins.Fail(plugins.ABI, "it was written for %s, this program has %s: build it with an SDK of this version, or update the program", other, abi.Marker)
+			return plugins.Fail(plugins.ABI, "the module targets %s, but this release supports %s; rebuild it with this release's SDK or upgrade Strandline", other, abi.Marker)
 		}
 		if !ok || !sameTypes(f.Params, slices.Repeat(types(i32), w.params)) || !sameTypes(f.Results, results) {
-			return plugins.Fail(plugins.ABI, "it does not export %s", signature(w.name, w.params, results))
+			return plugins.Fail(plugins.ABI, "the module does not export %s", signature(w.name, w.params, results))
 		}
 	}
 	if !slices.ContainsFunc(m.Exports, func(e meter.Extern) bool { return e.Name == abi.Memory && e.Kind == meter.Memory }) {
-		return plugins.Fail(plugins.ABI, "it does not export its memory as %q", abi.Memory)
+		return plugins.Fail(plugins.ABI, "the module does not export its memory as %q", abi.Memory)
 	}
 	return nil
 }
 
-// otherVersion returns the marker of a version that is not ours, if there is one.
+// otherVersion returns the marker of an unsupported ABI version, if the module has one.
 func otherVersion(m *meter.Module) string {
 	for _, e := range m.Exports {
 		if n, ok := strings.CutPrefix(e.Name, abi.AnyMarker); ok && e.Name != abi.Marker {
@@ -95,7 +94,7 @@ func manifestOf(m *meter.Module) (plugins.Manifest, error) {
 		}
 	}
 	if len(found) != 1 {
-		return plugins.Manifest{}, plugins.Fail(plugins.ABI, "it has %d sections %q: want one, with the manifest; run `strandline policy attach`", len(found), abi.ManifestSection)
+		return plugins.Manifest{}, plugins.Fail(plugins.ABI, "the module has %d sections %q, want one with the manifest; run `strandline policy attach`", len(found), abi.ManifestSection)
 	}
 	man, err := plugins.ParseManifest(found[0])
 	if err != nil {

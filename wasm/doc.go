@@ -1,28 +1,22 @@
-// Package wasm runs policies that are WebAssembly modules. It is the only package
-// that knows the engine, wazero.
+// Package wasm runs WebAssembly policies in a sandbox. It is the only package that uses the engine,
+// wazero.
 //
-//	h, _ := wasm.Open(wasm.Config{...})      one for the process
-//	p, err := h.Load(ctx, wasm.Source{...})  read, refuse, compile, try
-//	r := p.Begin(ctx)                        one for each task: it is not shared
-//	decisions, err := r.Retain(&pass)        plugins.Retainer, plugins.Compactor
-//	used := r.Close()
-//	p.Close()                                when another version took over
+//	h, err := wasm.Open(ctx, wasm.Config{...}) // one per process
+//	p, err := h.Load(ctx, wasm.Source{...})    // validate, compile, self-test
+//	r, err := p.Begin(ctx)                     // one per task
+//	decisions, err := r.Retain(&pass)
+//	usage := r.Close()
+//	p.Close()
 //
-// A module is a stranger. It has no file, no network and no clock; and what it does
-// have is bounded, each by something that works without its help:
+// Modules are untrusted. They have no access to files, the network or a clock, and the host
+// enforces these limits:
+//   - Structure: package meter validates a module before the engine reads it.
+//   - Compilation runs in a subprocess ([Child]). Cached machine code is verified before use.
+//   - Execution is limited by fuel, which is the same on every machine, and by a timeout.
+//   - Each instance has a fixed maximum of memory, taken from a shared budget.
+//   - Log output is limited per call and stripped of control characters.
 //
-//   - What it is made of: package meter reads it before the engine does.
-//   - Compiling: another process does it, which can be killed (Child). Its result is
-//     on disk, and is used only if it is, byte for byte, what was put there.
-//   - Work: fuel, the same on every machine. Time, for what fuel does not see.
-//   - Memory: each instance has its own, of a size that is known before it begins,
-//     and all of them share a budget.
-//   - Words: so many lines of log for each call, in plain characters.
+// An instance is discarded after any failure. Errors wrap a [plugins.Failure].
 //
-// Whoever broke a rule is not asked again: the instance is thrown away, and the
-// next call gets a new one. Errors are a plugins.Failure, whose class says what
-// happened.
-//
-// Owners: a Host and a Policy may be used by anybody. A Run and the instance in it
-// belong to one goroutine.
+// Host and Policy are safe for concurrent use. A Run belongs to one goroutine.
 package wasm

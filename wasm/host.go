@@ -11,33 +11,32 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Config says how a Host runs policies.
+// Config configures a Host.
 type Config struct {
-	// Dir is for machine code. It is made if it is not there, and closed to others.
+	// Dir caches machine code. It is created if necessary, with access for its owner only.
 	Dir string
-	// Compiler makes it: a Child, but for modules of our own.
+	// Compiler should be a Child unless all modules are trusted.
 	Compiler Compiler
-	// Interpret runs modules without compiling them, 25 to 75 times slower. Dir and
-	// Compiler are not used. Where the engine has no compiler for the processor, or may
-	// not make code, it is always so.
+	// Interpret runs modules without compiling them, 25 to 75 times slower, and ignores Dir and
+	// Compiler. It is implied where the engine cannot generate machine code.
 	Interpret bool
-	// Memory bounds what all instances together may have, in bytes. 0 is 512 MiB.
+	// Memory limits the total memory of all instances in bytes. The default is 512 MiB.
 	Memory int64
-	// Running is how many modules run at once. 0 is half of the processors.
+	// Running limits concurrent calls. The default is half the number of CPUs.
 	Running int
 	Log     hclog.Logger
 }
 
-// Host runs policies. A process has one, since its limits are those of the process.
+// Host runs policies. Use one per process, so that its limits apply to the whole process.
 type Host struct {
 	conf    Config
 	cache   *cache // nil if modules are interpreted
 	memory  *semaphore.Weighted
 	running *semaphore.Weighted
-	lands   lands
+	regions regions
 }
 
-// Open makes a host.
+// Open returns a host.
 func Open(ctx context.Context, conf Config) (*Host, error) {
 	if conf.Memory == 0 {
 		conf.Memory = 512 << 20
@@ -46,16 +45,16 @@ func Open(ctx context.Context, conf Config) (*Host, error) {
 		conf.Running = max(1, runtime.GOMAXPROCS(0)/2)
 	}
 	if conf.Log == nil || !conf.Interpret && (conf.Dir == "" || conf.Compiler == nil) {
-		return nil, errors.New("a host of policies needs a log, a folder and a compiler")
+		return nil, errors.New("the policy host requires a logger, a directory and a compiler")
 	}
 	h := &Host{conf: conf, memory: semaphore.NewWeighted(conf.Memory), running: semaphore.NewWeighted(int64(conf.Running))}
 	if !conf.Interpret {
 		var err error
 		if h.cache, err = openCache(ctx, conf.Dir, conf.Compiler); err != nil {
-			return nil, tiers.E(tiers.StorageFailed, "open the cache of policies", conf.Dir, "%w", err)
+			return nil, tiers.E(tiers.StorageFailed, "open policy code cache", conf.Dir, "%w", err)
 		}
 		if h.cache.machine == "" {
-			conf.Log.Warn("policies cannot be compiled on this machine: they are interpreted, which is slower")
+			conf.Log.Warn("policy compilation is unavailable on this machine; using the slower interpreter")
 			h.cache = nil
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/wasm/meter"
 )
 
-// hostFunction is something that a module can call. These are all there are.
+// hostFunction is a function that modules can import.
 type hostFunction struct {
 	module, name string
 	params       []api.ValueType
@@ -29,15 +29,15 @@ const (
 
 func types(ts ...api.ValueType) []api.ValueType { return ts }
 
-// ours are the functions of the ABI.
-func ours() []hostFunction {
+// abiFunctions returns the host functions of the tlp ABI.
+func abiFunctions() []hostFunction {
 	return []hostFunction{
 		{abi.Host, abi.Log, types(i32, i32, i32), nil, 1000, logLine},
 		{abi.Host, abi.Metric, types(i32, i32, i32), nil, 100, addMetric},
 	}
 }
 
-func hostFunctions() []hostFunction { return append(ours(), wasi()...) }
+func hostFunctions() []hostFunction { return append(abiFunctions(), wasi()...) }
 
 func logLine(s *session, mem api.Memory, stack []uint64) {
 	level := hclog.Level(min(max(int32(stack[0]), int32(hclog.Trace)), int32(hclog.Error)))
@@ -51,18 +51,18 @@ func addMetric(s *session, _ api.Memory, stack []uint64) {
 	}
 }
 
-// read returns a view of the module's memory, which is good until the module runs
-// on. A module that points outside of it is ended.
+// read returns a view of the module's memory, valid until the module resumes. An out-of-bounds
+// range aborts the call.
 func (s *session) read(mem api.Memory, at, size uint32) []byte {
 	s.pay(int64(size) / 16)
 	b, ok := mem.Read(at, size)
 	if !ok {
-		panic(plugins.Fail(plugins.Trap, "it gave the host %d bytes at %d, which is outside of its memory", size, at))
+		panic(plugins.Fail(plugins.Trap, "the policy passed %d bytes at address %d, outside of its memory", size, at))
 	}
 	return b
 }
 
-// provide makes the functions that modules of rt can import.
+// provide registers the host functions with rt.
 func provide(ctx context.Context, rt wazero.Runtime) error {
 	tick := func(ctx context.Context, stack []uint64) {
 		stack[0] = uint64(sessionOf(ctx).refill(int64(stack[0])))
@@ -72,7 +72,7 @@ func provide(ctx context.Context, rt wazero.Runtime) error {
 	if err != nil {
 		return err
 	}
-	for _, fs := range [][]hostFunction{ours(), wasi()} {
+	for _, fs := range [][]hostFunction{abiFunctions(), wasi()} {
 		b := rt.NewHostModuleBuilder(fs[0].module)
 		for _, f := range fs {
 			call := func(ctx context.Context, m api.Module, stack []uint64) {
@@ -89,7 +89,7 @@ func provide(ctx context.Context, rt wazero.Runtime) error {
 	return nil
 }
 
-// sameTypes compares what the meter found with what the engine wants.
+// sameTypes compares the meter's value types with the engine's.
 func sameTypes(found []meter.ValueType, want []api.ValueType) bool {
 	return slices.EqualFunc(found, want, func(a meter.ValueType, b api.ValueType) bool { return byte(a) == b })
 }

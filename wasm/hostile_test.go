@@ -59,7 +59,7 @@ func asked() []attack {
 		{file: "chase", class: plugins.Fuel},
 		{file: "chase", class: plugins.Deadline, slow: true},
 		{file: "logflood", class: plugins.Fuel, says: `again\n\x1b[31m`},
-		{file: "logflood", class: plugins.Deadline, slow: true, says: "said more than it may"},
+		{file: "logflood", class: plugins.Deadline, slow: true, says: "log output truncated"},
 		{file: "logpointer", class: plugins.Trap, says: "outside of its memory"},
 		{file: "grow", class: plugins.Output, says: "256 bytes"},
 		{file: "growhuge", class: plugins.Fuel},
@@ -72,7 +72,7 @@ func asked() []attack {
 		{file: "hugeanswer", class: plugins.Output, says: "2147483647 bytes"},
 		{file: "shortanswer", class: plugins.Output},
 		{file: "badanswer", class: plugins.Output, says: "action 5"},
-		{file: "expire", class: plugins.Output, says: `does not ask for "expire"`},
+		{file: "expire", class: plugins.Output, says: `requires the capability "expire"`},
 		{file: "status", class: plugins.Status, says: `status -101: broken\n\x1b[31m!`},
 		{file: "exit", class: plugins.Exit, says: "code 0"},
 		{file: "sleep"},
@@ -142,13 +142,13 @@ func TestHostileAtTheDoor(t *testing.T) {
 		{file: "sharedmemory", class: plugins.Scan, says: "shared"},
 		{file: "tailcall", class: plugins.Scan, says: "0x12"},
 		{file: "unknownimport", class: plugins.Import, says: "evil.syscall"},
-		{file: "badimport", class: plugins.Import, says: "another type"},
+		{file: "badimport", class: plugins.Import, says: "wrong signature"},
 		{file: "importedmemory", class: plugins.Import, says: "memory tlp.log"},
 		{file: "noretention", class: plugins.ABI, says: "tlp_retention(i32, i32, i32, i32) -> i32"},
-		{file: "newerabi", class: plugins.ABI, says: "written for tlp_abi_2, this program has tlp_abi_1"},
+		{file: "newerabi", class: plugins.ABI, says: "targets tlp_abi_2, but this release supports tlp_abi_1"},
 		{file: "nomemory", class: plugins.ABI, says: `"memory"`},
 		{file: "wrongtype", class: plugins.ABI, says: "tlp_retention"},
-		{file: "badalloc", class: plugins.Init, says: "tlp_alloc gave address 65528"},
+		{file: "badalloc", class: plugins.Init, says: "tlp_alloc returned address 65528"},
 		{file: "badconfig", class: plugins.Config, says: "settings refused"},
 		{file: "forgetful", class: plugins.SelfTest},
 	} {
@@ -174,7 +174,7 @@ func TestDeterminism(t *testing.T) {
 	h, _ := openHost(t, nil)
 	pass := samplePass()
 	pass.Partition = 666
-	ask := func(file string) []plugins.Decision {
+	invoke := func(file string) []plugins.Decision {
 		r := begin(t, load(t, h, attack{file: file}.source(t)))
 		defer r.Close()
 		ds, err := r.Retain(pass)
@@ -183,15 +183,15 @@ func TestDeterminism(t *testing.T) {
 		}
 		return ds
 	}
-	if ds := ask("sleep"); ds[0].Arg != 3600 {
+	if ds := invoke("sleep"); ds[0].Arg != 3600 {
 		t.Errorf("an hour of sleep took %d seconds", ds[0].Arg)
 	}
-	first, second := ask("random"), ask("random")
+	first, second := invoke("random"), invoke("random")
 	if !slices.Equal(first, second) || first[0].Arg == 0 || int64(first[1].Arg) != pass.Now/1000 {
 		t.Errorf("%v, then %v", first[:2], second[:2])
 	}
 	pass.Now++
-	if other := ask("random"); other[0].Arg == first[0].Arg {
+	if other := invoke("random"); other[0].Arg == first[0].Arg {
 		t.Error("another task has the same random numbers")
 	}
 }

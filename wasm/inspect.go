@@ -10,20 +10,19 @@ import (
 	"github.com/strandline-io/strandline/wasm/meter"
 )
 
-// MaxModule is the most bytes that a module may have.
+// MaxModule is the maximum size of a module in bytes.
 const MaxModule = meter.MaxBytes
 
-// Inspection is what is known of a module without running any of it.
+// Inspection is the result of static analysis of a module.
 type Inspection struct {
 	Digest   string // as in Source
 	Size     int    // bytes
 	Manifest plugins.Manifest
-	Pages    uint32   // of memory that it begins with
+	Pages    uint32   // initial memory
 	Imports  []string // MODULE.NAME, sorted
 }
 
-// Inspect reads a module and refuses what no host would load: the error is a
-// plugins.Failure.
+// Inspect validates a module without running it. An error is a plugins.Failure.
 func Inspect(module []byte) (Inspection, error) {
 	m, man, err := read(module)
 	if err != nil {
@@ -37,7 +36,7 @@ func Inspect(module []byte) (Inspection, error) {
 	return out, nil
 }
 
-// read refuses a module for what it is made of.
+// read validates the structure, imports, exports and manifest of a module.
 func read(module []byte) (*meter.Module, plugins.Manifest, error) {
 	m, err := meter.Build(module, meter.DefaultLimits(), 0)
 	if err != nil {
@@ -50,7 +49,7 @@ func read(module []byte) (*meter.Module, plugins.Manifest, error) {
 	return m, man, err
 }
 
-// DigestOf is how a module is pinned: "sha256:" and 64 hexadecimal digits.
+// DigestOf returns a module's digest: "sha256:" and 64 hexadecimal digits.
 func DigestOf(module []byte) string {
 	sum := sha256.Sum256(module)
 	return "sha256:" + hex.EncodeToString(sum[:])

@@ -16,38 +16,38 @@ import (
 	"github.com/strandline-io/strandline/wasm/meter"
 )
 
-// What a module may use to get ready. Go's runtime takes a fifth of the fuel.
+// Limits for initialization. The Go runtime uses a fifth of the fuel.
 const (
 	initFuel = 500_000_000
 	initTime = 2 * time.Second
 )
 
-// instance is a module that runs, with memory of its own. Whatever goes wrong in it
-// is the end of it: what it has on its stack, or left undone, is not known.
+// instance is a running module with its own memory. It is discarded after a failure, because its
+// state is then unknown.
 type instance struct {
 	ctx     context.Context // carries the session
 	session *session
-	lands   *lands
-	land    *land
+	regions *regions
+	region  *region
 	module  api.Module
 	gauge   api.MutableGlobal
-	retain  api.Function // looked up when first asked, and once: each has a stack of its own
+	retain  api.Function // looked up once, because each lookup allocates a stack
 	compact api.Function
-	arena   uint32 // where its input and output are
-	size    uint32 // of that
+	arena   uint32 // address of the input and output buffer
+	size    uint32 // of the arena
 	calls   int
 	stack   [4]uint64
 }
 
-// start makes an instance with room for so many bytes of input and output.
+// start creates an instance with an input and output buffer of the given size.
 func (p *Policy) start(ctx context.Context, s *session, room uint32) (*instance, error) {
-	l, err := p.host.lands.take(int(p.limits.MemoryPages) * plugins.PageSize)
+	l, err := p.host.regions.take(int(p.limits.MemoryPages) * plugins.PageSize)
 	if err != nil {
 		return nil, plugins.Fail(plugins.Busy, "no memory for an instance: %w", err)
 	}
-	s.land = l
+	s.region = l
 	ctx = experimental.WithMemoryAllocator(context.WithValue(ctx, sessionKey{}, s), l)
-	i := &instance{ctx: ctx, session: s, lands: &p.host.lands, land: l, size: room}
+	i := &instance{ctx: ctx, session: s, regions: &p.host.regions, region: l, size: room}
 	if err := i.begin(p); err != nil {
 		return nil, errors.Join(err, i.close())
 	}
@@ -57,7 +57,7 @@ func (p *Policy) start(ctx context.Context, s *session, room uint32) (*instance,
 func (i *instance) begin(p *Policy) (err error) {
 	i.session.begin(initFuel, initTime)
 	defer i.session.lines.end()
-	// Nobody reads that source: the engine would make one, which takes as long as a small policy.
+	// The random source is unused. Creating the engine's default takes as long as a small policy.
 	conf := wazero.NewModuleConfig().WithName("").WithStartFunctions().WithRandSource(i.session.random)
 	i.module, err = p.engine.InstantiateModule(i.ctx, p.compiled, conf)
 	if err != nil {
@@ -77,24 +77,24 @@ func (i *instance) begin(p *Policy) (err error) {
 	}
 	i.arena = uint32(i.stack[0])
 	if end := uint64(i.arena) + uint64(i.size); i.arena == 0 || i.arena%8 != 0 || end > uint64(i.module.Memory().Size()) {
-		return plugins.Fail(plugins.Init, "%s gave address %d for %d bytes: want one that 8 divides, with room behind it; it may need more memory",
+		return plugins.Fail(plugins.Init, "%s returned address %d for %d bytes, which is null, not 8-byte aligned or out of bounds; the policy may need more memory",
 			abi.Alloc, i.arena, i.size)
 	}
 	if !i.module.Memory().Write(i.arena, p.config) {
-		return plugins.Fail(plugins.Init, "%s gave less room than it said", abi.Alloc)
+		return plugins.Fail(plugins.Init, "%s returned a buffer that is too small", abi.Alloc)
 	}
 	i.stack[0], i.stack[1] = uint64(i.arena), uint64(len(p.config))
 	if err := i.session.call(i.ctx, i.module.ExportedFunction(abi.Configure), i.stack[:]); err != nil {
 		return broken(err)
 	}
-	i.settle()
+	i.refundFuel()
 	if status := abi.Status(int32(i.stack[0])); status != abi.OK {
-		return plugins.Fail(plugins.Config, "%w%s", status, i.session.lines.said())
+		return plugins.Fail(plugins.Config, "%w%s", status, i.session.lines.lastLine())
 	}
 	return nil
 }
 
-// decides is the function for questions of a kind.
+// decides returns the exported function for a kind of policy.
 func (i *instance) decides(kind plugins.Kind) api.Function {
 	f, name := &i.retain, abi.Retention
 	if kind == plugins.Compaction {
@@ -106,15 +106,14 @@ func (i *instance) decides(kind plugins.Kind) api.Function {
 	return *f
 }
 
-// settle puts back what is left in the gauge.
-func (i *instance) settle() {
+// refundFuel returns the fuel left in the gauge to the budget.
+func (i *instance) refundFuel() {
 	i.session.left += int64(i.gauge.Get())
 	i.gauge.Set(0)
 }
 
-// input returns where the facts go, and where so many bytes of answer are expected.
-// Both are views of the module's memory.
-func (i *instance) input(in, out int) (facts, answer []byte, ok bool) {
+// input returns views of the input and output buffers in the module's memory.
+func (i *instance) input(in, out int) (facts, output []byte, ok bool) {
 	from := (in + 15) &^ 15
 	if from+out > int(i.size) {
 		return nil, nil, false
@@ -123,55 +122,55 @@ func (i *instance) input(in, out int) (facts, answer []byte, ok bool) {
 	if !ok {
 		return nil, nil, false
 	}
-	answer = all[from : from+out]
-	clear(answer) // an old answer is none
-	return all[:0:in], answer, true
+	output = all[from : from+out]
+	clear(output) // discard the previous output
+	return all[:0:in], output, true
 }
 
-// call asks the module and sees that it says that it has answered.
-func (i *instance) call(f api.Function, in int, answer []byte, fuel int64, limit time.Duration) error {
+// call invokes the module and checks its status and output size.
+func (i *instance) call(f api.Function, in int, output []byte, fuel int64, limit time.Duration) error {
 	from := (in + 15) &^ 15
-	i.stack = [4]uint64{uint64(i.arena), uint64(in), uint64(i.arena) + uint64(from), uint64(len(answer))}
+	i.stack = [4]uint64{uint64(i.arena), uint64(in), uint64(i.arena) + uint64(from), uint64(len(output))}
 	i.calls++
 	i.session.begin(fuel, limit)
 	defer i.session.lines.end()
 	err := i.session.call(i.ctx, f, i.stack[:])
-	i.settle()
+	i.refundFuel()
 	if err != nil {
 		return broken(err)
 	}
 	switch n := int32(i.stack[0]); {
 	case n < 0:
-		return plugins.Fail(plugins.Status, "%w%s", abi.Status(n), message(answer))
-	case int(n) != len(answer):
-		return plugins.Fail(plugins.Output, "it says that its answer has %d bytes, want %d", n, len(answer))
+		return plugins.Fail(plugins.Status, "%w%s", abi.Status(n), message(output))
+	case int(n) != len(output):
+		return plugins.Fail(plugins.Output, "the policy returned an output size of %d bytes, want %d", n, len(output))
 	}
 	return nil
 }
 
-// message is what a module left with its status.
-func message(answer []byte) string {
-	if len(answer) < 2 {
+// message returns the error text that accompanies a status.
+func message(output []byte) string {
+	if len(output) < 2 {
 		return ""
 	}
-	n := int(binary.LittleEndian.Uint16(answer))
-	if n == 0 || n > len(answer)-2 {
+	n := int(binary.LittleEndian.Uint16(output))
+	if n == 0 || n > len(output)-2 {
 		return ""
 	}
-	return ": " + plain(answer[2:2+n], 512)
+	return ": " + plain(output[2:2+n], 512)
 }
 
 // close frees the instance. Views of its memory must not be used any more.
 func (i *instance) close() error {
 	if i.module == nil { // how much it wrote is not known
-		return i.land.free()
+		return i.region.free()
 	}
 	used := int(i.module.Memory().Size())
-	return errors.Join(i.module.Close(i.ctx), i.lands.give(i.land, used))
+	return errors.Join(i.module.Close(i.ctx), i.regions.give(i.region, used))
 }
 
-// broken says why a call did not return. What the host found wrong comes back as it
-// is; the rest is a trap, with the functions that it happened in.
+// broken classifies an aborted call. Host errors pass through; anything else becomes a trap with a
+// stack trace.
 func broken(err error) error {
 	if f, ok := errors.AsType[*plugins.Failure](err); ok {
 		return f

@@ -23,22 +23,22 @@ func memoryOf(t *testing.T) (mapped, heap int64) {
 	return mapped * int64(os.Getpagesize()), int64(m.HeapAlloc)
 }
 
-// TestReport140TasksLeaveNothing: the memory of an instance, and what the engine knows of
+// TestTasksLeaveNothing: the memory of an instance, and what the engine knows of
 // it, go with its task.
-func TestReport140TasksLeaveNothing(t *testing.T) {
+func TestTasksLeaveNothing(t *testing.T) {
 	h, _ := openHost(t, nil)
 	p := load(t, h, Source{Module: module(t, "guest.wasm", manifest()), Grant: grant()})
-	ask := func(times int) {
+	invoke := func(times int) {
 		for range times {
 			r := begin(t, p)
 			must(t, r.Retain, samplePass())
 			r.Close()
 		}
 	}
-	ask(10)
+	invoke(10)
 	mapped, heap := memoryOf(t)
 	const tasks = 500 // of 16 MiB each
-	ask(tasks)
+	invoke(tasks)
 	nowMapped, nowHeap := memoryOf(t)
 	if more := nowMapped - mapped; more > 1<<30 {
 		t.Errorf("%d tasks have left %d MiB mapped", tasks, more>>20)

@@ -8,18 +8,18 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// What a module may say.
+// Limits of a module's log output.
 const (
 	maxLines = 20   // for each call
 	maxLine  = 1024 // bytes
 )
 
-// lines writes what a module says to the log.
+// lines forwards a module's output to the log.
 type lines struct {
 	log        hclog.Logger
 	count      int    // in this call
 	suppressed int    // in all calls
-	partial    []byte // of what it wrote to its standard output
+	partial    []byte // an incomplete line of standard output
 	last       string // line of this call, as it was logged
 }
 
@@ -32,9 +32,9 @@ func (l *lines) add(level hclog.Level, text []byte) {
 	l.log.Log(level, l.last)
 }
 
-// said is the last line behind a colon: why a module refuses its settings, for which it
-// has no other way.
-func (l *lines) said() string {
+// lastLine returns a colon and the last logged line, which is how a module explains rejected
+// settings.
+func (l *lines) lastLine() string {
 	l.flush()
 	if l.last == "" {
 		return ""
@@ -42,7 +42,7 @@ func (l *lines) said() string {
 	return ": " + l.last
 }
 
-// write takes what goes to standard output or error, line by line.
+// write splits standard output and standard error into lines.
 func (l *lines) write(b []byte) {
 	for _, c := range b {
 		switch {
@@ -61,17 +61,16 @@ func (l *lines) flush() {
 	}
 }
 
-// end closes a call: what was held back is told in one line.
+// end finishes a call and logs the number of suppressed lines.
 func (l *lines) end() {
 	l.flush()
 	if more := l.count - maxLines; more > 0 {
-		l.log.Warn("the policy said more than it may", "lines", more)
+		l.log.Warn("policy log output truncated", "lines", more)
 	}
 	l.count, l.last = 0, ""
 }
 
-// plain returns at most so many bytes of text, without characters that could do
-// something to a terminal or begin a line of their own.
+// plain truncates text and neutralizes control characters, including line breaks.
 func plain(text []byte, most int) string {
 	cut := len(text) > most
 	var out strings.Builder

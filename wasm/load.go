@@ -19,11 +19,10 @@ type Source struct {
 	Digest string // of the module, "sha256:" and 64 digits; empty if it is not pinned
 	Config []byte // settings as a JSON object; empty is {}
 	Grant  plugins.Granted
-	Once   bool // it is not expected to be loaded again: its machine code stays in memory only
+	Once   bool // do not cache the machine code on disk
 }
 
-// Module is a policy without its settings: compiled once, and in memory once, for all of
-// them.
+// Module is a compiled module. Policies with different settings share it.
 type Module struct {
 	Manifest plugins.Manifest
 	Digest   string // as in Source
@@ -39,14 +38,13 @@ type Module struct {
 	closed bool
 }
 
-// Policy is a module with settings, which was tried and can be run. It is closed with its
-// module.
+// Policy is a module with settings that has passed its self-test. It is closed with its module.
 type Policy struct {
 	*Module
 	config []byte
 }
 
-// Load reads a module, refuses it or compiles it, and tries it.
+// Load validates, compiles, configures and self-tests a module.
 func (h *Host) Load(ctx context.Context, src Source) (*Policy, error) {
 	m, err := h.Compile(ctx, src)
 	if err != nil {
@@ -59,11 +57,10 @@ func (h *Host) Load(ctx context.Context, src Source) (*Policy, error) {
 	return p, err
 }
 
-// Compile reads a module and refuses it or compiles it. The settings of the source are
-// left for With.
+// Compile validates and compiles a module. It ignores src.Config; see Module.With.
 func (h *Host) Compile(ctx context.Context, src Source) (*Module, error) {
-	if len(src.Module) > MaxModule { // before it takes long to say which one it is
-		return nil, tiers.E(tiers.InvalidConfig, "load policy", "", "%w", plugins.Fail(plugins.Scan, "a module of %d bytes: at most %d are allowed", len(src.Module), MaxModule))
+	if len(src.Module) > MaxModule { // before hashing it
+		return nil, tiers.E(tiers.InvalidConfig, "load policy", "", "%w", plugins.Fail(plugins.Scan, "the module has %d bytes; the limit is %d", len(src.Module), MaxModule))
 	}
 	m := &Module{host: h, Digest: DigestOf(src.Module), users: 1}
 	if err := m.load(ctx, src); err != nil {
@@ -75,7 +72,7 @@ func (h *Host) Compile(ctx context.Context, src Source) (*Module, error) {
 	return m, nil
 }
 
-// With tries the module with settings, a JSON object; empty is {}.
+// With configures and self-tests the module. The settings are a JSON object; empty means {}.
 func (m *Module) With(ctx context.Context, config []byte) (*Policy, error) {
 	config, err := plugins.Canonical(config, m.limits.ConfigBytes)
 	out := &Policy{m, config}
@@ -90,7 +87,7 @@ func (m *Module) With(ctx context.Context, config []byte) (*Policy, error) {
 
 func (m *Module) load(ctx context.Context, src Source) error {
 	if src.Digest != "" && src.Digest != m.Digest {
-		return plugins.Fail(plugins.Digest, "the module is not the one that was pinned, %s: get that one, or change the pin", src.Digest)
+		return plugins.Fail(plugins.Digest, "the module does not match the pinned digest %s; use that module or change the pin", src.Digest)
 	}
 	scan, man, err := read(src.Module)
 	if err != nil {
@@ -101,20 +98,19 @@ func (m *Module) load(ctx context.Context, src Source) error {
 		return err
 	}
 	if scan.Pages > m.limits.MemoryPages {
-		return plugins.Fail(plugins.Grant, "it begins with %d pages of memory (64 KiB each), %d are granted: raise policies.memory_bytes, or take another policy", scan.Pages, m.limits.MemoryPages)
+		return plugins.Fail(plugins.Grant, "the module starts with %d pages of memory (64 KiB each), but the limit is %d; raise policies.memory_bytes", scan.Pages, m.limits.MemoryPages)
 	}
 	if int64(m.limits.MemoryPages)*plugins.PageSize > m.host.conf.Memory {
-		return plugins.Fail(plugins.Grant, "%d pages of memory are more than all policies together have", m.limits.MemoryPages)
+		return plugins.Fail(plugins.Grant, "%d pages of memory exceed the total budget for policies", m.limits.MemoryPages)
 	}
 	return m.compile(ctx, scan.Code, !src.Once)
 }
 
-// compile gets machine code, and compiles once more if the engine does not like
-// what is on disk.
+// compile loads the machine code, and recompiles once if the engine rejects the cached files.
 func (m *Module) compile(ctx context.Context, code []byte, keep bool) error {
 	err := m.open(ctx, code, keep)
 	if err != nil && m.engine != nil && m.host.cache != nil {
-		err = errors.Join(m.engine.Close(ctx), m.host.cache.forget(code), m.open(ctx, code, keep))
+		err = errors.Join(m.engine.Close(ctx), m.host.cache.evict(code), m.open(ctx, code, keep))
 	}
 	if err != nil && plugins.ClassOf(err) == "" {
 		err = plugins.Fail(plugins.Compile, "%w", err)
@@ -124,14 +120,14 @@ func (m *Module) compile(ctx context.Context, code []byte, keep bool) error {
 
 func (m *Module) open(ctx context.Context, code []byte, keep bool) (err error) {
 	m.engine = nil
-	folder := ""
+	codeDir := ""
 	if m.host.cache != nil {
-		if folder, err = m.host.cache.folder(ctx, code, keep); err != nil {
+		if codeDir, err = m.host.cache.codeDir(ctx, code, keep); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, m.host.cache.leave(folder)) }()
+		defer func() { err = errors.Join(err, m.host.cache.leave(codeDir)) }()
 	}
-	e, err := newEngine(ctx, folder, m.limits.MemoryPages)
+	e, err := newEngine(ctx, codeDir, m.limits.MemoryPages)
 	if err != nil {
 		return err
 	}
@@ -142,22 +138,21 @@ func (m *Module) open(ctx context.Context, code []byte, keep bool) (err error) {
 	if m.compiled, err = e.CompileModule(ctx, code); err != nil {
 		return err
 	}
-	m.compiled.ExportedFunctions() // the engine's list of functions: else the first call that fails waits for it
-	m.size, err = inMemory(folder, len(code))
+	m.compiled.ExportedFunctions() // builds the engine's function list now, not during the first trap
+	m.size, err = inMemory(codeDir, len(code))
 	return err
 }
 
-// inMemory is about how many bytes a compiled module takes: its machine code, which is
-// what the folder has, and what the engine keeps of the module itself. Without a folder
-// it is interpreted, in a form that is much larger. Both were measured with modules in Go.
-func inMemory(folder string, code int) (int64, error) {
-	if folder == "" {
+// inMemory estimates the memory of a compiled module: its machine code plus the engine's copy of
+// the module. An interpreted module is much larger. The factors were measured with Go modules.
+func inMemory(codeDir string, code int) (int64, error) {
+	if codeDir == "" {
 		return 24 * int64(code), nil
 	}
-	names, err := files(folder)
+	names, err := files(codeDir)
 	size := 2 * int64(code)
 	for _, name := range names {
-		st, err := os.Stat(filepath.Join(folder, name))
+		st, err := os.Stat(filepath.Join(codeDir, name))
 		if err != nil {
 			return 0, err
 		}
@@ -166,11 +161,10 @@ func inMemory(folder string, code int) (int64, error) {
 	return size, err
 }
 
-// Size is about how many bytes of memory the compiled module takes, its instances not
-// included.
+// Size estimates the memory of the compiled module in bytes, excluding instances.
 func (m *Module) Size() int64 { return m.size }
 
-// String is name, version and the beginning of the digest.
+// String returns the name, the version and a prefix of the digest.
 func (m *Module) String() string {
 	const short = len("sha256:") + 8
 	if m.Manifest.Name == "" {
@@ -179,7 +173,7 @@ func (m *Module) String() string {
 	return m.Manifest.Name + "@" + m.Manifest.Version + " " + m.Digest[:short]
 }
 
-// Close ends the module, for all settings. Runs that have begun go on; the last one frees it.
+// Close closes the module and all its policies. It is freed when the last run in progress ends.
 func (m *Module) Close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -199,11 +193,11 @@ func (m *Module) enter() bool {
 	return !m.closed
 }
 
-// leave is called with the lock.
+// leave releases a reference. The lock must be held.
 func (m *Module) leave() {
 	if m.users--; m.users == 0 {
 		if err := m.engine.Close(context.Background()); err != nil {
-			m.host.conf.Log.Error("close a policy", "policy", m.String(), "error", err)
+			m.host.conf.Log.Error("failed to close a policy module", "policy", m.String(), "err", err)
 		}
 	}
 }

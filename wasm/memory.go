@@ -10,21 +10,20 @@ import (
 	"github.com/tetratelabs/wazero/experimental"
 )
 
-// land is all the memory that an instance can ever have, made before the instance is: a
-// module that grows page by page is not copied each time, and the engine is never told
-// that there is no more.
-type land struct {
-	all   []byte // zeros when an instance gets it
-	size  int    // of what the instance has of it
-	made  int    // of the beginning that touch has seen to
+// region is the maximum memory of an instance, reserved in advance so that growth never copies or
+// fails.
+type region struct {
+	all   []byte // zeroed before each use
+	size  int    // bytes in use by the instance
+	made  int    // bytes that touch has faulted in
 	freed runtime.Cleanup
 }
 
-// Allocate returns the memory itself. The engine asks once, for one memory.
-func (l *land) Allocate(_, _ uint64) experimental.LinearMemory { return l }
+// Allocate returns the region itself. The engine calls it once.
+func (l *region) Allocate(_, _ uint64) experimental.LinearMemory { return l }
 
 // Reallocate returns the first size bytes.
-func (l *land) Reallocate(size uint64) []byte {
+func (l *region) Reallocate(size uint64) []byte {
 	if size > uint64(len(l.all)) {
 		return nil
 	}
@@ -32,10 +31,10 @@ func (l *land) Reallocate(size uint64) []byte {
 	return l.all[:size]
 }
 
-// touch has the kernel make all pages that the instance has, and calls look now and then.
-func (l *land) touch(look func()) {
+// touch faults in the instance's pages, and calls check periodically.
+func (l *region) touch(check func()) {
 	for part := range slices.Chunk(l.all[min(l.made, l.size):l.size], 1<<20) {
-		look()
+		check()
 		for range 2 { // the second time undoes the first
 			for at := 0; at < len(part); at += os.Getpagesize() {
 				part[at] ^= 1
@@ -45,17 +44,16 @@ func (l *land) touch(look func()) {
 	}
 }
 
-// Free does nothing: the instance gives the memory back when the engine has let go of
-// it, which it also does where it does not call Free.
-func (*land) Free() {}
+// Free does nothing. The instance releases the region, because the engine does not always call
+// Free.
+func (*region) Free() {}
 
-// lands keeps memory for the next instance: most of what a pass costs that has a new one is
-// the kernel making pages for its facts. What nobody has wanted between two garbage
-// collections goes back to the kernel.
-type lands struct{ spare sync.Pool }
+// regions pools memory between instances, because page faults dominate the cost of a short pass. A
+// region that stays unused between two garbage collections is unmapped.
+type regions struct{ spare sync.Pool }
 
-func (ls *lands) take(n int) (*land, error) {
-	if l, _ := ls.spare.Get().(*land); l != nil {
+func (ls *regions) take(n int) (*region, error) {
+	if l, _ := ls.spare.Get().(*region); l != nil {
 		if len(l.all) == n {
 			return l, nil
 		}
@@ -67,16 +65,16 @@ func (ls *lands) take(n int) (*land, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &land{all: all}
+	l := &region{all: all}
 	l.freed = runtime.AddCleanup(l, func(all []byte) { _ = release(all) }, all)
 	return l, nil
 }
 
-// cleared is how many bytes are sooner cleared than made anew by the kernel.
+// cleared is the size up to which zeroing a region is cheaper than mapping a new one.
 const cleared = 4 << 20
 
-// give takes memory back of which the first used bytes could be written.
-func (ls *lands) give(l *land, used int) error {
+// give releases a region whose first used bytes may be dirty.
+func (ls *regions) give(l *region, used int) error {
 	if used > cleared {
 		return l.free()
 	}
@@ -85,7 +83,7 @@ func (ls *lands) give(l *land, used int) error {
 	return nil
 }
 
-func (l *land) free() error {
+func (l *region) free() error {
 	if l.all == nil {
 		return errors.New("memory was freed twice")
 	}

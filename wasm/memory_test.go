@@ -18,9 +18,9 @@ func TestNothingIsLeftInMemory(t *testing.T) {
 	for range 50 { // the race detector has pools forget some of what they are given
 		r := begin(t, p)
 		must(t, r.Retain, samplePass())
-		last = &r.inst.land.all[0]
+		last = &r.inst.region.all[0]
 		r.Close()
-		l, err := h.lands.take(len(zeros))
+		l, err := h.regions.take(len(zeros))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -30,7 +30,7 @@ func TestNothingIsLeftInMemory(t *testing.T) {
 		if !bytes.Equal(l.all, zeros) {
 			t.Fatal("what a policy wrote is there for the next one")
 		}
-		if err := h.lands.give(l, 0); err != nil {
+		if err := h.regions.give(l, 0); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -4,8 +4,7 @@ package wasm
 
 import "syscall"
 
-// reserve returns n bytes of zeros outside of Go's heap. They take room when they
-// are first written, and the garbage collector has nothing to do with them.
+// reserve maps n zero bytes outside the Go heap. Pages are allocated when they are first written.
 func reserve(n int) ([]byte, error) {
 	return syscall.Mmap(-1, 0, n, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 }

@@ -110,7 +110,7 @@ func TestInstancesAreReplaced(t *testing.T) {
 	}
 	r = begin(t, p)
 	defer r.Close()
-	if _, err := r.Retain(manySegments(300_000)); plugins.ClassOf(err) != plugins.Init || !strings.Contains(err.Error(), "more pages") {
+	if _, err := r.Retain(manySegments(300_000)); plugins.ClassOf(err) != plugins.Init || !strings.Contains(err.Error(), "raise needs.memory_pages") {
 		t.Errorf("a pass that is larger than the memory: %v", err)
 	}
 }

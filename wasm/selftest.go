@@ -10,32 +10,30 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// selfTest asks a policy about a partition that does not exist. It must answer, and
-// the same question in the same way whoever is asked and however often: on another
-// node, in a replay, and in batches of another size. One instance has to find room for a
-// partition of thousands of segments, since a topic may have that many one day.
+// selfTest runs a policy on sample input. The results must not depend on the instance, on earlier
+// calls or on the batch size. One instance must also allocate a buffer for thousands of segments.
 func (p *Policy) selfTest(ctx context.Context) error {
-	var before answers
-	for again, room := range []int{batchArena, passArena} { // one after the other: nobody may hold two instances while others wait for one
+	var before outputs
+	for again, room := range []int{batchArena, passArena} { // sequentially: holding two instances could deadlock
 		now, err := p.exam(ctx, room)
 		if err != nil {
 			return fmt.Errorf("self-test: %w", err)
 		}
 		if again > 0 && (!slices.Equal(now.decisions, before.decisions) || !slices.Equal(now.verdicts, before.verdicts)) {
-			return plugins.Fail(plugins.SelfTest, "two instances that are asked the same do not answer alike")
+			return plugins.Fail(plugins.SelfTest, "the policy is not deterministic: two instances returned different results")
 		}
 		before = now
 	}
 	return nil
 }
 
-// answers are what a policy said in the self-test.
-type answers struct {
+// outputs holds the results of a self-test.
+type outputs struct {
 	decisions []plugins.Decision
 	verdicts  []plugins.Verdict
 }
 
-func (p *Policy) exam(ctx context.Context, room int) (a answers, err error) {
+func (p *Policy) exam(ctx context.Context, room int) (a outputs, err error) {
 	r, err := p.Begin(ctx)
 	if err != nil {
 		return a, err
@@ -66,7 +64,7 @@ func testRetention(r *Run) ([]plugins.Decision, error) {
 	}
 	got, err := r.Retain(pass)
 	if err == nil && !slices.Equal(got, want) {
-		err = plugins.Fail(plugins.SelfTest, "asked twice about the same segments, it does not decide alike")
+		err = plugins.Fail(plugins.SelfTest, "the policy is not deterministic: two calls with the same segments returned different decisions")
 	}
 	return want, err
 }
@@ -89,13 +87,13 @@ func testCompaction(r *Run) ([]plugins.Verdict, error) {
 			want = got
 		}
 		if !slices.Equal(got, want) {
-			return nil, plugins.Fail(plugins.SelfTest, "asked about %d records at once and %d at a time, it does not decide alike", len(all), size)
+			return nil, plugins.Fail(plugins.SelfTest, "the verdicts depend on the batch size: batches of %d and %d records gave different results", len(all), size)
 		}
 	}
 	return want, nil
 }
 
-// samplePass is a partition with segments of all ages and in all places.
+// samplePass returns a partition with segments of various ages in all tiers.
 func samplePass() *plugins.Pass {
 	const (
 		now = 1_700_000_000_000
@@ -128,7 +126,7 @@ func samplePass() *plugins.Pass {
 	return p
 }
 
-// sampleBatch has keys that come again, tombstones, and records without a key.
+// sampleBatch returns a batch with repeated keys, tombstones and null keys.
 func sampleBatch() *plugins.Batch {
 	const now = 1_700_000_000_000
 	b := &plugins.Batch{

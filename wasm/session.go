@@ -13,30 +13,28 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// slice is how much fuel a module gets at a time. Nobody can interrupt it meanwhile: that is
-// some 30 microseconds, and two milliseconds if each instruction waits for memory that is in no
-// cache. Much smaller ones would cost more than they are worth.
+// slice is the fuel that a module gets at a time, during which it cannot be interrupted. It lasts
+// about 30 microseconds, or 2 milliseconds if every instruction misses the cache.
 const slice = 1 << 14
 
-// session is what the host knows of an instance while it runs. It belongs to the
-// goroutine that the instance belongs to.
+// session is the host's state for an instance. It belongs to the instance's goroutine.
 type session struct {
-	// Of the call that runs.
+	// State of the current call.
 	left     int64 // fuel that is not in the module's gauge
 	deadline time.Time
-	stack    reflect.Value // of the function that runs, as the engine has it
+	stack    reflect.Value // the engine's stack for the running function
 	lines    lines
 
-	// Of the instance.
-	land    *land
-	now     int64  // milliseconds since 1970, as the facts have it
+	// State of the instance.
+	region  *region
+	now     int64  // Unix milliseconds, from the input
 	slept   uint64 // nanoseconds
 	random  *rand.ChaCha8
 	metrics []int64
 }
 
-// bulk is the fuel of one instruction that goes over so much memory, 4 MB, that the kernel has
-// to make its pages first: nobody could interrupt it for a fifth of a second.
+// bulk is the fuel of an instruction that touches 4 MB. From this size on, the host faults the
+// pages in first, because the instruction could otherwise run uninterrupted for 200 ms.
 const bulk = 1 << 18
 
 type sessionKey struct{}
@@ -49,18 +47,18 @@ func newSession(now int64, seed uint64, metrics int, log lines) *session {
 	return &session{now: now, random: rand.NewChaCha8(s), metrics: make([]int64, metrics), lines: log}
 }
 
-// begin gives the next calls their budget. The gauge is empty, so the module asks for
-// its first slice at once.
+// begin sets the budget of the next calls. The gauge starts empty, so the module refills it at
+// once.
 func (s *session) begin(fuel int64, limit time.Duration) {
 	s.left, s.deadline = fuel, time.Now().Add(limit)
 }
 
-// mostStack is how many bytes of stack a module may have. Between two looks it grows by a
-// few megabytes at most: each call takes fuel for what it keeps there.
-const mostStack = 8 << 20
+// maxStack limits a module's stack in bytes. Calls are charged for their frames, so the stack grows
+// by at most a few megabytes between checks.
+const maxStack = 8 << 20
 
-// call has a function run. The engine lets a stack grow to 100 MB, of memory that no limit
-// of ours counts, and does not tell: so its own field is read.
+// call runs a function. The engine lets a stack grow to 100 MB outside the memory limit and has no
+// API for its size, so the session reads it by reflection.
 func (s *session) call(ctx context.Context, f api.Function, stack []uint64) error {
 	if engine := reflect.Indirect(reflect.ValueOf(f)); engine.Kind() == reflect.Struct {
 		s.stack = engine.FieldByName("stack")
@@ -68,28 +66,27 @@ func (s *session) call(ctx context.Context, f api.Function, stack []uint64) erro
 	return f.CallWithStack(ctx, stack)
 }
 
-// refill takes what the gauge shows and returns what it shall show. It ends the
-// call if there is nothing left, or no time.
+// refill takes the gauge's value and returns its new value. It aborts the call if fuel or time has
+// run out.
 func (s *session) refill(shows int64) int64 {
 	s.left += shows
-	s.look(0)
+	s.check(0)
 	if shows < -bulk {
-		s.land.touch(func() { s.look(0) })
+		s.region.touch(func() { s.check(0) })
 	}
 	give := min(s.left, slice)
 	s.left -= give
 	return give
 }
 
-// pay takes fuel for something that the host does. What is in the gauge may still
-// cover it; there is never more than a slice in there.
+// pay charges fuel for work in the host. The gauge, which holds at most one slice, may still cover
+// it.
 func (s *session) pay(fuel int64) {
 	s.left -= fuel
-	s.look(slice)
+	s.check(slice)
 }
 
-// inParts has work do something with each byte of b, and pays for it. The host's work ends
-// with the module's time as well, however much it is.
+// inParts calls work for successive chunks of b, charging fuel and checking the deadline for each.
 func (s *session) inParts(b []byte, work func([]byte)) {
 	for part := range slices.Chunk(b, 64<<10) {
 		s.pay(int64(len(part)))
@@ -97,14 +94,14 @@ func (s *session) inParts(b []byte, work func([]byte)) {
 	}
 }
 
-func (s *session) look(covered int64) {
+func (s *session) check(covered int64) {
 	if s.left+covered < 0 {
-		panic(plugins.Fail(plugins.Fuel, "it did more work than it may: give it more fuel, or less to decide at a time"))
+		panic(plugins.Fail(plugins.Fuel, "the policy ran out of fuel; optimize it, or raise policies.fuel or policies.fuel_per_segment"))
 	}
 	if time.Now().After(s.deadline) {
-		panic(plugins.Fail(plugins.Deadline, "it took longer than it may"))
+		panic(plugins.Fail(plugins.Deadline, "the policy exceeded its time limit"))
 	}
-	if s.stack.Kind() == reflect.Slice && s.stack.Len()*int(s.stack.Type().Elem().Size()) > mostStack {
-		panic(plugins.Fail(plugins.Trap, "stack overflow: its calls take more than %d MiB", mostStack>>20))
+	if s.stack.Kind() == reflect.Slice && s.stack.Len()*int(s.stack.Type().Elem().Size()) > maxStack {
+		panic(plugins.Fail(plugins.Trap, "stack overflow: the policy used more than %d MiB of stack", maxStack>>20))
 	}
 }

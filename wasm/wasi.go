@@ -8,18 +8,17 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// The part of WASI that the runtimes of languages want before they run anything.
-// There is nothing behind it: no file, no argument, no environment. Time is what
-// the facts say and goes on only while the module sleeps, which takes no time;
-// random numbers depend on the task alone.
+// This file implements the subset of WASI that language runtimes need to start. There are no files,
+// arguments or environment variables. The clock starts at the input's time and advances only
+// through sleeps, which return at once. Random numbers depend only on the task.
 
 const wasiName = "wasi_snapshot_preview1"
 
 // Error numbers of WASI.
 const (
 	success = 0
-	badf    = 8  // no such file
-	inval   = 28 // that makes no sense
+	badf    = 8  // bad file descriptor
+	inval   = 28 // invalid argument
 	nosys   = 52 // not implemented
 )
 
@@ -50,7 +49,7 @@ func wasi() []hostFunction {
 		f("random_get", types(i32, i32), random),
 		f("sched_yield", nil, nothing),
 		{wasiName, "proc_exit", types(i32), nil, 0, func(_ *session, _ api.Memory, stack []uint64) {
-			panic(plugins.Fail(plugins.Exit, "it ended itself with code %d", uint32(stack[0])))
+			panic(plugins.Fail(plugins.Exit, "the policy exited with code %d", uint32(stack[0])))
 		}},
 
 		// Standard libraries import the rest of WASI even if the policy never calls it.
@@ -87,7 +86,7 @@ func wasi() []hostFunction {
 	}
 }
 
-// noStrings says that there are 0 strings of 0 bytes.
+// noStrings reports an empty argument list or environment.
 func noStrings(s *session, mem api.Memory, stack []uint64) uint64 {
 	clear(s.read(mem, uint32(stack[0]), 4))
 	clear(s.read(mem, uint32(stack[1]), 4))
@@ -106,7 +105,7 @@ func random(s *session, mem api.Memory, stack []uint64) uint64 {
 	return success
 }
 
-// write logs what goes to standard output and error.
+// write logs standard output and standard error.
 func write(s *session, mem api.Memory, stack []uint64) uint64 {
 	fd, at, n, result := uint32(stack[0]), uint32(stack[1]), uint32(stack[2]), uint32(stack[3])
 	if fd != 1 && fd != 2 {
@@ -126,7 +125,7 @@ func write(s *session, mem api.Memory, stack []uint64) uint64 {
 	return success
 }
 
-// poll ends every sleep at once, and says of every file that it is none.
+// poll completes every sleep at once and reports every file descriptor as invalid.
 func poll(s *session, mem api.Memory, stack []uint64) uint64 {
 	const subscription, event, byClock = 48, 32, 0
 	in, out, n, result := uint32(stack[0]), uint32(stack[1]), uint32(stack[2]), uint32(stack[3])

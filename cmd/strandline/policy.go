@@ -5,10 +5,10 @@ import "github.com/spf13/cobra"
 func policyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "policy",
-		Short: "Retention policies that are WebAssembly modules",
-		Long: `A topic can leave to a policy what expires and what leaves local disk: a WebAssembly
-module that is asked about the segments of each partition. It only proposes; holds,
-consumers, floors and the order of the log are kept whatever it says.
+		Short: "Write, deploy and inspect WebAssembly retention and compaction policies",
+		Long: `A retention policy decides which segments expire or leave local disk. A compaction policy
+decides which records survive compaction. Both are WebAssembly modules that only propose:
+the node enforces legal holds and the topic's safety limits.
 
   strandline policy explain orders keep.wasm
   strandline policy push keep.wasm

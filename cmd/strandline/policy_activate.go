@@ -13,17 +13,17 @@ func policyActivateCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "activate TOPIC POLICY",
-		Short: "Have a policy decide about a topic",
-		Long: `Gives a topic a policy, by name, NAME@VERSION or digest: it is loaded and tried first,
-and refused if it fails. In its first three passes nothing expires. For a policy that is
-in quarantine it means to ask it again.
+		Short: "Activate a policy for a topic",
+		Long: `POLICY is a name, NAME@VERSION or digest. The node loads and tests it first. Activating a
+quarantined policy again lifts the quarantine.
 
-It sets strandline.retention.policy and, with --config, strandline.retention.policy.config.
-Without --config another version of the same policy has the settings of the one before, and
-a policy of another name has none; nor has any with --config '{}'.
+The command sets strandline.retention.policy or strandline.compaction.policy and, with
+--config, the matching .config setting. Without --config, settings carry over only to
+another version of the same policy. --config '{}' clears them.
 
-A compaction policy sets strandline.compaction.policy instead. It applies from its first
-pass, so one that can drop the latest record of a key needs --yes.`,
+A retention policy expires nothing in its first three passes. A compaction policy that can
+drop the latest record of a key needs --yes. It does so after
+strandline.compaction.policy.probation.ms, or when you run "strandline topic compact".`,
 		Example: "  strandline policy activate orders keep --config '{\"expire_ms\": 2592000000}'\n  strandline policy activate orders keep@1.1.0",
 		Args:    exactly("the name of the topic", "the policy"),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -43,6 +43,6 @@ pass, so one that can drop the latest record of a key needs --yes.`,
 	a.add(cmd)
 	kind.add(cmd)
 	cmd.Flags().StringVar(&config, "config", "", "settings of the policy, as a JSON object")
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, also if that deletes records")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm a change that can delete records")
 	return cmd
 }

@@ -15,10 +15,10 @@ func policyBenchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench [DIR]",
 		Short: "Build a policy and measure what a decision costs; needs no node",
-		Long: `Asks 1,000 times about 10,000 segments, or 4096 records, in turns with a policy in Go
-that is no module: the built-in time-size for segments, a loop that hashes keys for records.
-FUEL is the same on every machine. PAGES are 64 KiB of memory, after the first call and
-after the last one: what grows is not freed.`,
+		Long: `Invokes the policy 1,000 times with 10,000 segments or 4,096 records, alternating with a
+native Go baseline: time-size for retention, a key-hashing loop for compaction.
+FUEL is the same on every machine. PAGES shows the 64 KiB memory pages after the first and
+the last call; growth indicates a leak.`,
 		Example: "  strandline policy bench keep",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -15,7 +15,7 @@ import (
 func policyBuildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "build [DIR]",
-		Short: "Compile a policy and put its manifest into the module; needs no node",
+		Short: "Compile a policy and embed its manifest; needs no node",
 		Long: `Compiles the project, embeds policy.json, validates the module and writes DIR/NAME.wasm.
 A project with a Cargo.toml is built with cargo. For other build systems, see policy attach.`,
 		Example: "  strandline policy build keep\n  strandline policy inspect keep/keep.wasm",
@@ -27,7 +27,7 @@ A project with a Cargo.toml is built with cargo. For other build systems, see po
 	}
 }
 
-// buildPolicy builds the project of a command and says what came out.
+// buildPolicy builds the project and prints the result.
 func buildPolicy(c *cobra.Command, args []string) ([]byte, error) {
 	p, err := author.Open(projectDir(args))
 	if err != nil {
@@ -65,7 +65,7 @@ func moduleUnderTest(c *cobra.Command, args []string, file string) ([]byte, erro
 	return module, nil
 }
 
-// policyHost runs modules as a node does. Their machine code is kept for the next time.
+// policyHost runs modules as a node does, and caches their machine code between commands.
 func policyHost(c *cobra.Command, verbose bool) (*wasm.Host, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {

@@ -16,7 +16,7 @@ func policyTestCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use:   "test [DIR]",
-		Short: "Build a policy and try it with its cases; needs no node",
+		Short: "Build a policy and run its test cases; needs no node",
 		Long: `Runs every .yaml, .yml and .json file under DIR/cases and lists other files as skipped.
 A case describes segments or records and the expected decisions. Each case also checks that
 the policy is deterministic, handles empty input, stays within its buffers and uses at most
@@ -48,12 +48,12 @@ a third of its fuel. Exits with 1 if a case fails.`,
 				fmt.Fprintln(c.OutOrStdout(), text)
 			}
 			if failed > 0 {
-				return fmt.Errorf("%d of %d cases fail", failed, len(cases))
+				return fmt.Errorf("%d of %d cases failed", failed, len(cases))
 			}
 			return nil
 		},
 	}
-	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show what the policy logs")
+	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the policy's log output")
 	cmd.Flags().StringVar(&file, "module", "", moduleFlagUsage)
 	return cmd
 }

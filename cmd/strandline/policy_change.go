@@ -9,14 +9,14 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
-// policyChange is what a command prints as JSON that has given a topic another policy.
+// policyChange is the JSON output of a command that changes a topic's policy.
 type policyChange struct {
 	client.TopicPolicy
 	From attached `json:"from"`
 	To   attached `json:"to"`
 }
 
-// attached is a policy as a topic has it.
+// attached is a topic's policy with its settings.
 type attached struct {
 	Name     string `json:"name"`   // NAME@VERSION, empty if the module cannot be read
 	Digest   string `json:"digest"` // empty: none, retention.* decides
@@ -35,7 +35,7 @@ func (p attached) String() string {
 	return p.Name + " with " + p.Settings + ", " + p.Digest
 }
 
-// changePolicy has a topic get another policy, and says from what to what.
+// changePolicy changes a topic's policy and prints the old and the new one.
 func changePolicy(c *cobra.Command, a *adminFlags, topic string, change func(*client.Client) error) error {
 	node := a.client()
 	before, err := node.TopicPolicy(c.Context(), topic)
@@ -60,9 +60,9 @@ func (p policyChange) print(w io.Writer) error {
 	text := fmt.Sprintf("%s had %v\n%[1]s has %[3]v\n", p.Topic, p.From, p.To)
 	switch {
 	case p.From == p.To:
-		text = fmt.Sprintf("%s has %v already, and asks it again\n", p.Topic, p.To)
+		text = fmt.Sprintf("%s already uses %v; any quarantine is lifted\n", p.Topic, p.To)
 	case p.From.Digest != "":
-		text += fmt.Sprintf("the way back: strandline policy rollback %s\n", p.Topic)
+		text += fmt.Sprintf("to undo: strandline policy rollback %s\n", p.Topic)
 	}
 	if _, err := io.WriteString(w, text); err != nil {
 		return err

@@ -8,9 +8,8 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// policyCompileCommand is the process in which modules of policies are compiled.
-// The program starts it itself (wasm.Child): a compiler can be kept busy for ever,
-// and a process can be ended.
+// policyCompileCommand is the subprocess that wasm.Child starts. A module can keep the compiler
+// busy indefinitely, and only a process can be killed.
 func policyCompileCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "policy-compile FOLDER",

@@ -11,13 +11,13 @@ func policyDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete NAME@VERSION|DIGEST",
 		Short: "Delete a module that no topic needs",
-		Long: `Removes a module that was pushed, with its signature. It is refused, with the names of the
-topics, while one has it, has it beside its own, or would go back to it with a rollback. To
-have topic T forget what it would go back to:
+		Long: `Deletes a pushed module and its signature. The command fails, and lists the topics, if the
+module is an active policy, a shadow policy or a rollback target. To clear the rollback
+target of topic T:
 
   strandline topic config T --unset strandline.retention.policy.previous
 
-Whoever has the file can push it again.`,
+A deleted module can be pushed again.`,
 		Example: "  strandline policy delete keep@0.1.0",
 		Args:    exactly("the policy, as NAME@VERSION or digest"),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
-// explainFlags say what is asked about. The topic, policy and partition flags are older ways to say what the
-// arguments say.
+// explainFlags select the subject. The topic, policy and partition flags are older alternatives to
+// the positional arguments.
 type explainFlags struct {
 	topic, policy, config string
 	partition             int32
@@ -29,15 +29,13 @@ func policyExplainCommand() *cobra.Command {
 	var f explainFlags
 	cmd := &cobra.Command{
 		Use:   "explain TOPIC[/PARTITION] [POLICY|FILE]",
-		Short: "Ask a policy about a partition as it is now, and do nothing",
-		Long: `Shows for each segment what the topic's policy proposes, why, and which rule would keep
-it from being done now; of partition 0, unless another one is named.
+		Short: "Show what a policy would do with a partition now (dry run)",
+		Long: `Shows each segment with the proposed action, the reason, and the safety limit that would
+block it. The partition defaults to 0 and the policy to the topic's own.
 
-POLICY asks another one that was pushed: a dry run before a topic has it, which shows what
-it would do after its probation, the first three passes. FILE, a name that
-ends in .wasm or has a slash, asks a module that nobody has pushed. The node runs it as it
-runs all others, with the same limits, and keeps nothing of it in the bucket. Where modules
-must be signed this one must be, too: its signature is taken from FILE.sig.
+POLICY selects a pushed or built-in policy, and shows its effect after probation. FILE, a
+name that ends in .wasm or contains a slash, sends a local module. The node runs it with
+the usual limits and does not store it. A required signature is read from FILE.sig.
 
 For compaction it counts the records that a pass would remove. --key and --offset show
 the decisions for individual records, also on a topic without a policy.`,
@@ -74,11 +72,11 @@ the decisions for individual records, also on a topic without a policy.`,
 	return cmd
 }
 
-// read takes the arguments in: they are what no flag has said.
+// read assigns the positional arguments to the fields that no flag has set.
 func (f *explainFlags) read(args []string) (err error) {
 	if f.topic == "" {
 		if len(args) == 0 || strings.HasSuffix(args[0], ".wasm") {
-			return usageError{errors.New("say about which topic first: strandline policy explain TOPIC[/PARTITION] [POLICY|FILE]")}
+			return usageError{errors.New("missing topic; usage: strandline policy explain TOPIC[/PARTITION] [POLICY|FILE]")}
 		}
 		f.topic, args = args[0], args[1:]
 	}
@@ -87,11 +85,11 @@ func (f *explainFlags) read(args []string) (err error) {
 	}
 	switch {
 	case len(args) > 0:
-		return usageError{fmt.Errorf("%q is too much: the topic and the policy are given", args[0])}
+		return usageError{fmt.Errorf("unexpected argument %q: the topic and the policy are already given", args[0])}
 	case f.config != "" && f.policy == "":
-		return usageError{errors.New("--config goes with a POLICY or FILE: say which")}
+		return usageError{errors.New("--config requires a POLICY or FILE")}
 	case strings.Contains(f.topic, "/") && f.partition != 0:
-		return usageError{fmt.Errorf("%s names a partition, and so does --partition %d: say one of them", f.topic, f.partition)}
+		return usageError{fmt.Errorf("both %s and --partition %d select a partition; use only one", f.topic, f.partition)}
 	case strings.Contains(f.topic, "/"):
 		f.topic, f.partition, err = parsePartition(f.topic)
 	}

@@ -19,12 +19,11 @@ func policyInspectCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "inspect FILE",
-		Short: "Say what a module is, wants and may not do; needs no node",
-		Long: `Reads a module as a node would before it runs any of it: size, digest, manifest, what
-it imports and asks for. Exits with 1 and the class of the failure if no node would
-load it.`,
+		Short: "Show a module's manifest, imports and digest; needs no node",
+		Long: `Validates a module without running it, and prints its size, digest, manifest, imports and
+requested capabilities. Exits with 1 and the failure class if the module is invalid.`,
 		Example: "  strandline policy inspect keep.wasm",
-		Args:    exactly("the file of a module"),
+		Args:    exactly("the module file"),
 		RunE: func(c *cobra.Command, args []string) error {
 			module, err := readModule(args[0])
 			if err != nil {
@@ -44,7 +43,7 @@ load it.`,
 	return cmd
 }
 
-// readModule reads a file that may be a module, and no more of it than one can have.
+// readModule reads a file up to the maximum module size.
 func readModule(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -53,12 +52,12 @@ func readModule(name string) ([]byte, error) {
 	module, err := io.ReadAll(io.LimitReader(f, wasm.MaxModule+1))
 	err = errors.Join(err, f.Close())
 	if err == nil && len(module) > wasm.MaxModule {
-		err = fmt.Errorf("%s: a policy has at most %s", name, humanBytes(wasm.MaxModule))
+		err = fmt.Errorf("%s exceeds the module size limit of %s", name, humanBytes(wasm.MaxModule))
 	}
 	return module, err
 }
 
-// inspection is what the command prints as JSON.
+// inspection is the command's JSON output.
 type inspection struct {
 	Digest   string           `json:"digest"`
 	Bytes    int              `json:"bytes"`
@@ -94,7 +93,7 @@ func printInspection(w io.Writer, m wasm.Inspection) error {
 	return tw.Flush()
 }
 
-// words joins a list for people.
+// words formats a list for display.
 func words[T ~string](list []T) string {
 	if len(list) == 0 {
 		return "-"

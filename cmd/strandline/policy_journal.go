@@ -17,10 +17,9 @@ func policyJournalCommand() *cobra.Command {
 	var replay bool
 	cmd := &cobra.Command{
 		Use:   "journal [TOPIC]",
-		Short: "Say what policies have done, and what they wanted to do and may not",
-		Long: `Lists the newest decisions of which something was done, or held back that was not
-before, and failures. --replay asks each policy again, with the same facts: "same" says that the
-module still decides as it did.`,
+		Short: "List recent policy decisions and failures",
+		Long: `Lists the newest applied decisions, newly blocked decisions and failures. --replay runs each
+retention policy again with the recorded input; "same" means that the result is unchanged.`,
 		Example: "  strandline policy journal orders\n  strandline policy journal -n 5 --replay",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -43,8 +42,8 @@ module still decides as it did.`,
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().IntVarP(&most, "number", "n", 20, "how many to list, at most 100")
-	cmd.Flags().BoolVar(&replay, "replay", false, "ask the policies again")
+	cmd.Flags().IntVarP(&most, "number", "n", 20, "number of entries to list, at most 100")
+	cmd.Flags().BoolVar(&replay, "replay", false, "run retention policies again with the recorded input")
 	return cmd
 }
 
@@ -58,17 +57,17 @@ func printJournal(w io.Writer, all []client.PolicyDecision) error {
 		}
 		notDone := cutsText(d.Cuts)
 		if d.Error != "" {
-			notDone = "no answer: " + d.Error
+			notDone = "failed: " + d.Error
 		}
 		if d.Shadow {
-			notDone = "as a shadow, " + notDone
+			notDone = "shadow policy " + notDone
 		}
 		fmt.Fprintf(tw, "%s\t%s/%d\t%s\t%s\t%d\t%d\t%s\t%s\n", timeText(d.At.UnixMilli()), d.Topic, d.Partition, d.Policy, d.Settings, d.Expired, d.Freed, notDone, replay)
 	}
 	return tw.Flush()
 }
 
-// cutsText is how many segments each rule kept, and what the rule is.
+// cutsText lists each rule with the number of decisions that it blocked.
 func cutsText(cuts []client.PolicyCut) string {
 	n := map[string]int{}
 	var rules []string

@@ -14,11 +14,10 @@ func policyListCommand() *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List the policies that topics can have, and who has them",
-		Long: `A policy that is "replaced" is named by its digest alone: its name and version mean
-another one, which was pushed with --replace. TOPICS also names those that have a policy
-beside their own ("shadow"), and those that would go back to it ("rollback"). SIGNED is "not checked" on a node without
-policies.keys.`,
+		Short: "List the available policies and the topics that use them",
+		Long: `A "replaced" module can be selected only by digest, because --replace reassigned its name
+and version. TOPICS includes uses as a shadow policy ("shadow") and as a rollback target
+("rollback"). SIGNED is "not checked" on a node without policies.keys.`,
 		Args: exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			all, err := a.client().Policies(c.Context())
@@ -50,7 +49,7 @@ policies.keys.`,
 	return cmd
 }
 
-// neededBy names the topics for which a policy cannot be deleted.
+// neededBy lists the topics that prevent a module's deletion.
 func neededBy(m client.PolicyModule) []string {
 	out := slices.Clone(m.Topics)
 	for _, t := range m.ShadowTopics {
@@ -62,7 +61,7 @@ func neededBy(m client.PolicyModule) []string {
 	return out
 }
 
-// signedText is whether somebody whom the node trusts has signed a policy.
+// signedText shows whether a trusted key has signed a module.
 func signedText(m client.PolicyModule) string {
 	switch {
 	case m.PushedAt == nil:

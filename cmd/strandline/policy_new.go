@@ -14,21 +14,21 @@ func policyNewCommand() *cobra.Command {
 	var language, kind string
 	cmd := &cobra.Command{
 		Use:   "new --lang go|rust|c|as [--kind retention|compaction] DIR",
-		Short: "Make a project for a policy of your own, which builds at once; needs no node",
+		Short: "Create a policy project from a working example; needs no node",
 		Long: `Creates DIR with a working policy, its manifest, the SDK and test cases. The policy is
 named after the directory. The retention example expires segments by age; the compaction
 example keeps the latest record of each key and erases keys by prefix.`,
 		Example: "  strandline policy new --lang go keep\n  strandline policy test keep\n  strandline policy new --lang rust --kind compaction erase",
-		Args:    exactly("the folder to make"),
+		Args:    exactly("the directory to create"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if language == "" {
-				return usageError{errors.New("say which language: --lang go, rust, c or as (AssemblyScript)")}
+				return usageError{errors.New("missing --lang: use go, rust, c or as (AssemblyScript)")}
 			}
 			p, err := author.Create(language, plugins.Kind(kind), args[0])
 			if err != nil {
 				return usageError{err}
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "%s has a policy in %s and cases to try it with.\nNext: strandline policy test %s\n", p.Dir, p.Language.Source, p.Dir)
+			_, err = fmt.Fprintf(c.OutOrStdout(), "Created %s with a policy in %s and test cases.\nNext: strandline policy test %s\n", p.Dir, p.Language.Source, p.Dir)
 			return err
 		},
 	}

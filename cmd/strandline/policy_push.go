@@ -13,17 +13,16 @@ func policyPushCommand() *cobra.Command {
 	var replace bool
 	cmd := &cobra.Command{
 		Use:   "push FILE|URL",
-		Short: "Keep a module in the bucket, for topics to have as their policy",
-		Long: `Has a node keep a module where all nodes find it: in the bucket, or in the data
-directory if there is none. Its key is its digest, so what a topic was given never
-changes. To push a module again changes nothing. The signature in FILE.sig, if there is
-one, goes with it. A module from an https address must have the digest that --sha256 says.
+		Short: "Upload a policy module",
+		Long: `Stores a module under its digest in the bucket, or in the data directory of a node without
+a bucket. The signature in FILE.sig is uploaded too, if it exists. Pushing is idempotent.
+A module from an HTTPS URL must match --sha256.
 
-NAME@VERSION means one module: another one is refused until it has another version.
---replace has the name mean this one from now on. The one before stays, under its digest,
-for the topics that have it. To try a module before it is pushed: "policy explain".`,
+NAME@VERSION identifies one module, so a changed module needs a new version. --replace
+reassigns the name instead; topics keep the module that they use. To test a module before
+you push it, use "policy explain".`,
 		Example: "  strandline policy push keep.wasm\n  strandline policy push https://example.org/keep.wasm --sha256 DIGEST\n  strandline policy activate orders keep",
-		Args:    exactly("the file or the https address of a module"),
+		Args:    exactly("the module file or HTTPS URL"),
 		RunE: func(c *cobra.Command, args []string) error {
 			module, signature, err := pushed(c.Context(), http.DefaultClient, args[0], pin)
 			if err != nil {
@@ -41,7 +40,7 @@ for the topics that have it. To try a module before it is pushed: "policy explai
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().StringVar(&pin, "sha256", "", "digest that the module must have; needed for one from an https address")
-	cmd.Flags().BoolVar(&replace, "replace", false, "have its name and version mean this module, if they mean another one")
+	cmd.Flags().StringVar(&pin, "sha256", "", "expected digest of the module; required for a URL")
+	cmd.Flags().BoolVar(&replace, "replace", false, "reassign NAME@VERSION if it identifies another module")
 	return cmd
 }

@@ -11,10 +11,9 @@ func policyRollbackCommand() *cobra.Command {
 	var kind kindFlag
 	cmd := &cobra.Command{
 		Use:   "rollback TOPIC",
-		Short: "Give a topic the policy back that it had before, with its settings",
-		Long: `A topic remembers one policy, the one before the present one. A rollback makes them change
-places: a second one undoes the first. To go further back name the policy, with "policy
-activate"; "policy list" has them all.`,
+		Short: "Restore a topic's previous policy and its settings",
+		Long: `Swaps the current and the previous policy, so a second rollback undoes the first. To restore
+an older policy, find it with "policy list" and use "policy activate".`,
 		Example: "  strandline policy rollback orders",
 		Args:    exactly("the name of the topic"),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -18,13 +18,13 @@ func policySignCommand() *cobra.Command {
 	var keyFile string
 	cmd := &cobra.Command{
 		Use:   "sign FILE --key KEY",
-		Short: "Sign a module, for nodes that load no others; needs no node",
-		Long: `Writes the signature to FILE.sig, from where "policy push FILE" takes it, and prints the
-public key as policies.keys wants it. KEY is an Ed25519 key as openssl makes it:
+		Short: "Sign a module; needs no node",
+		Long: `Writes the signature to FILE.sig, where "policy push FILE" finds it, and prints the public
+key for policies.keys. KEY is an Ed25519 private key in PEM format:
 
   openssl genpkey -algorithm ed25519 -out policies.pem`,
 		Example: "  strandline policy sign keep.wasm --key policies.pem",
-		Args:    exactly("the file of a module"),
+		Args:    exactly("the module file"),
 		RunE: func(c *cobra.Command, args []string) error {
 			module, err := readModule(args[0])
 			if err != nil {
@@ -45,13 +45,13 @@ public key as policies.keys wants it. KEY is an Ed25519 key as openssl makes it:
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&keyFile, "key", "", "file of the private key (PEM)")
+	cmd.Flags().StringVar(&keyFile, "key", "", "private key file (PEM)")
 	return cmd
 }
 
 func readKey(name string) (ed25519.PrivateKey, error) {
 	if name == "" {
-		return nil, errors.New("say with which key: --key FILE")
+		return nil, errors.New("missing --key FILE")
 	}
 	raw, err := os.ReadFile(name)
 	if err != nil {
@@ -59,12 +59,12 @@ func readKey(name string) (ed25519.PrivateKey, error) {
 	}
 	block, _ := pem.Decode(raw)
 	if block == nil {
-		return nil, fmt.Errorf("%s is no PEM: make a key with `openssl genpkey -algorithm ed25519`", name)
+		return nil, fmt.Errorf("%s is not a PEM file; create a key with `openssl genpkey -algorithm ed25519`", name)
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	key, ok := parsed.(ed25519.PrivateKey)
 	if err != nil || !ok {
-		return nil, fmt.Errorf("%s is no Ed25519 private key: make one with `openssl genpkey -algorithm ed25519`", name)
+		return nil, fmt.Errorf("%s is not an Ed25519 private key; create one with `openssl genpkey -algorithm ed25519`", name)
 	}
 	return key, nil
 }

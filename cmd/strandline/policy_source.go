@@ -14,22 +14,21 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// fetchTime is how long a module may take that comes from somewhere else.
+// fetchTime is the timeout for downloading a module.
 const fetchTime = time.Minute
 
-// maxSignature is far above what a signature in base64 has.
+// maxSignature is a generous limit for a base64 signature.
 const maxSignature = 1 << 10
 
-// pushed reads what is to be pushed: a module from a file or an https address, and its
-// signature beside it, empty if there is none. What comes from elsewhere must have the
-// digest that the user knows: who keeps the address must not decide what is deleted here.
+// pushed reads a module and its optional signature from a file or an HTTPS URL. A download must
+// match the pinned digest, or the server's owner could decide which records are deleted.
 func pushed(ctx context.Context, h *http.Client, source, pin string) (module []byte, signature string, err error) {
 	if pin != "" && !strings.HasPrefix(pin, "sha256:") {
 		pin = "sha256:" + pin
 	}
 	switch {
 	case strings.HasPrefix(source, "http://"):
-		return nil, "", usageError{fmt.Errorf("%s: use https, so that nobody on the way can change it", source)}
+		return nil, "", usageError{fmt.Errorf("%s: use https, which protects the module in transit", source)}
 	case !strings.HasPrefix(source, "https://"):
 		module, signature, err = readSigned(source)
 	case pin == "":
@@ -51,7 +50,7 @@ func pushed(ctx context.Context, h *http.Client, source, pin string) (module []b
 	return module, strings.TrimSpace(signature), err
 }
 
-// readSigned reads a module from a file, and the signature beside it, empty if there is none.
+// readSigned reads a module file and its signature, which is empty if there is none.
 func readSigned(name string) (module []byte, signature string, err error) {
 	if module, err = readModule(name); err != nil {
 		return nil, "", err
@@ -63,7 +62,7 @@ func readSigned(name string) (module []byte, signature string, err error) {
 	return module, string(raw), err
 }
 
-// fetch gets at most most bytes. One that is not there is fs.ErrNotExist.
+// fetch downloads a resource of limited size. It returns fs.ErrNotExist for a missing one.
 func fetch(ctx context.Context, h *http.Client, url string, most int64) (body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTime)
 	defer cancel()
@@ -74,7 +73,7 @@ func fetch(ctx context.Context, h *http.Client, url string, most int64) (body []
 	only := *h
 	only.CheckRedirect = func(r *http.Request, via []*http.Request) error {
 		if r.URL.Scheme != "https" || len(via) > 5 {
-			return fmt.Errorf("%s leads to %s: nothing is taken from there", url, r.URL)
+			return fmt.Errorf("%s redirects to %s, which is not allowed", url, r.URL)
 		}
 		return nil
 	}
@@ -91,7 +90,7 @@ func fetch(ctx context.Context, h *http.Client, url string, most int64) (body []
 	}
 	body, err = io.ReadAll(io.LimitReader(resp.Body, most+1))
 	if err == nil && int64(len(body)) > most {
-		err = fmt.Errorf("%s has more than %s", url, humanBytes(most))
+		err = fmt.Errorf("%s is larger than %s", url, humanBytes(most))
 	}
 	return body, err
 }

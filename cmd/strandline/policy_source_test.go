@@ -46,8 +46,8 @@ func TestPolicyFromElsewhere(t *testing.T) {
 		{s.URL + "/keep.wasm", "", "", "--sha256"},
 		{s.URL + "/keep.wasm", strings.Repeat("0", 64), "", "nothing was pushed"},
 		{s.URL + "/none.wasm", hex, "", "not exist"},
-		{s.URL + "/away.wasm", hex, "", "nothing is taken from there"},
-		{s.URL + "/large.wasm", hex, "", "more than"},
+		{s.URL + "/away.wasm", hex, "", "which is not allowed"},
+		{s.URL + "/large.wasm", hex, "", "larger than"},
 		{plain.URL, hex, "", "use https"},
 	} {
 		got, signature, err := pushed(t.Context(), s.Client(), c.source, c.pin)

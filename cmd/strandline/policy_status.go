@@ -16,16 +16,16 @@ func policyStatusCommand() *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
 		Use:   "status [TOPIC...]",
-		Short: "Say how topics are with their policies: deciding, on probation, on hold",
-		Long: `Without a name: all topics that have a policy.
+		Short: "Show the state of each partition's policy",
+		Long: `Without arguments, shows all topics that have a policy. A retention policy has these states:
 
-deciding    the policy is asked with every retention pass
-probation   it is asked, and nothing expires in the first passes after a change or a start
-hold        it fails: nothing expires until it answers again
-quarantine  it has failed five times in a row and is not asked any more: attach another version,
-            roll back, or attach it again
+deciding    the policy runs in every retention pass
+probation   the policy runs, but nothing expires in the first passes after a change or restart
+hold        the policy is failing; nothing expires until it succeeds
+quarantine  the policy failed five times in a row and no longer runs; activate another version,
+            roll back, or activate it again
 
-What has expired stays in the bucket for strandline.retention.policy.grace.ms: the trash.`,
+Expired segments stay in the bucket, as trash, for strandline.retention.policy.grace.ms.`,
 		Example: "  strandline policy status\n  strandline policy status orders --json",
 		RunE: func(c *cobra.Command, args []string) error {
 			all := len(args) == 0
@@ -77,9 +77,9 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 			why := p.Error
 			switch {
 			case p.Next != nil:
-				why += "; asked again at " + timeText(p.Next.UnixMilli())
+				why += "; next attempt at " + timeText(p.Next.UnixMilli())
 			case p.Probation > 0:
-				why = fmt.Sprintf("nothing expires in the next passes: %d", p.Probation)
+				why = fmt.Sprintf("probation passes left: %d", p.Probation)
 			}
 			fmt.Fprintf(tw, "%s/%d\t%s\t%s\t%s\t%d\t%d\t%d\t%s\n", t.Topic, p.Partition, name, p.State, last, p.Expired, p.Freed, p.Cut, why)
 		}
@@ -90,7 +90,7 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 	for _, t := range all {
 		printCompactionPolicy(w, t)
 		if t.Reverted != "" {
-			fmt.Fprintf(w, "%s has this policy again: %s\n", t.Topic, t.Reverted)
+			fmt.Fprintf(w, "%s policy restored automatically: %s\n", t.Topic, t.Reverted)
 		}
 		for _, p := range t.Partitions {
 			if p.TrashSegments > 0 {
@@ -101,14 +101,14 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 				fmt.Fprintf(w, "%s/%d trash: %d segments, %s, %s\n", t.Topic, p.Partition, p.TrashSegments, humanBytes(p.TrashBytes), until)
 			}
 			if p.Shadow != nil {
-				fmt.Fprintf(w, "%s/%d beside %s: %s\n", t.Topic, p.Partition, cmp.Or(t.ShadowName, t.Shadow), shadowText(*p.Shadow))
+				fmt.Fprintf(w, "%s/%d shadow policy %s: %s\n", t.Topic, p.Partition, cmp.Or(t.ShadowName, t.Shadow), shadowText(*p.Shadow))
 			}
 		}
 	}
 	return nil
 }
 
-// shadowText says how a policy that only looks on compares.
+// shadowText summarizes how a shadow policy differs from the active one.
 func shadowText(x client.Shadow) string {
 	const shown = 5
 	parts := []string{fmt.Sprintf("%d of %d passes differ", x.Differs, x.Passes)}
@@ -119,7 +119,7 @@ func shadowText(x client.Shadow) string {
 		parts = append(parts, fmt.Sprintf("and %d more", more))
 	}
 	if x.Error != "" {
-		parts = append(parts, "it fails: "+x.Error)
+		parts = append(parts, "failed: "+x.Error)
 	}
 	return strings.Join(parts, "; ")
 }

@@ -66,8 +66,8 @@ func TestPolicyFromAFile(t *testing.T) {
 		t.Errorf("it was kept:\n%s", out)
 	}
 	for says, args := range map[string][]string{
-		"about which topic": {file}, "is too much": {"orders", "moody", "--policy", "other"}, "say which": {"orders", "--config", "{}"},
-		"say one of them": {"orders/0", "--partition", "1"}, "no such file": {"orders", "missing.wasm"},
+		"missing topic": {file}, "unexpected argument": {"orders", "moody", "--policy", "other"}, "requires a POLICY or FILE": {"orders", "--config", "{}"},
+		"use only one": {"orders/0", "--partition", "1"}, "no such file": {"orders", "missing.wasm"},
 	} {
 		s.refused(2, says, append([]string{"policy", "explain"}, args...)...)
 	}
@@ -101,7 +101,7 @@ func TestPolicyCommandsSayWhatChanges(t *testing.T) {
 	s.must("policy", "delete", "moody@1")
 	s.must("policy", "push", one)
 	s.must("topic", "config", "orders", "--set", "strandline.retention.policy.shadow=moody@1")
-	s.shows("orders/0 beside moody@1: ", "policy", "status", "orders")
+	s.shows("orders/0 shadow policy moody@1: ", "policy", "status", "orders")
 }
 
 // TestPolicyOfAnotherName is not given settings that it does not know.

@@ -16,15 +16,15 @@ func policyVerifyCommand() *cobra.Command {
 	var trusted string
 	cmd := &cobra.Command{
 		Use:   "verify FILE --keys PUBLIC[,PUBLIC...]",
-		Short: "See that a module is signed by somebody you trust; needs no node",
-		Long: `Looks at FILE.sig as a node with policies.require_signature does. The keys are those of its
-policies.keys.`,
+		Short: "Verify a module's signature; needs no node",
+		Long: `Verifies FILE.sig as a node with policies.require_signature does. --keys has the same format
+as policies.keys.`,
 		Example: "  strandline policy verify keep.wasm --keys MCowBQYDK2VwAyEA...",
-		Args:    exactly("the file of a module"),
+		Args:    exactly("the module file"),
 		RunE: func(c *cobra.Command, args []string) error {
 			keys, err := policies.ParseKeys(trusted)
 			if err == nil && len(keys) == 0 {
-				err = errors.New("say whom you trust: --keys, as in policies.keys of a node")
+				err = errors.New("missing --keys: give the trusted public keys, as in policies.keys")
 			}
 			if err != nil {
 				return usageError{err}
@@ -35,7 +35,7 @@ policies.keys.`,
 			}
 			signature, err := os.ReadFile(args[0] + ".sig")
 			if errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("%s has no signature beside it: `strandline policy sign` makes %[1]s.sig", args[0])
+				return fmt.Errorf("%s has no signature; `strandline policy sign` creates %[1]s.sig", args[0])
 			}
 			if err != nil {
 				return err
@@ -48,6 +48,6 @@ policies.keys.`,
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&trusted, "keys", "", "public keys that you trust, with commas between them")
+	cmd.Flags().StringVar(&trusted, "keys", "", "comma-separated trusted public keys")
 	return cmd
 }

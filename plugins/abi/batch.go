@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// Show says what of records is in the input, beside their keys.
+// Show selects the parts of records that the input includes in addition to their keys.
 type Show struct {
 	ValuePrefix uint32 // bytes of each value
 	Headers     bool
@@ -30,7 +30,7 @@ func (s Show) headersSize(hs []plugins.Header) int {
 	return n
 }
 
-// BatchSize is how long the input for b is.
+// BatchSize returns the size of the encoded input for b.
 func BatchSize(b *plugins.Batch, show Show) int {
 	n := batchHeader + recordStride*len(b.Records) + len(b.Topic)
 	for i := range b.Records {
@@ -44,7 +44,7 @@ func BatchSize(b *plugins.Batch, show Show) int {
 func AppendBatch(dst []byte, b *plugins.Batch, show Show) ([]byte, error) {
 	size := BatchSize(b, show)
 	if size > math.MaxInt32 {
-		return dst, errors.New("a batch of more than 2 GiB")
+		return dst, errors.New("the batch exceeds 2 GiB")
 	}
 	start := len(dst)
 	dst = append(dst, make([]byte, size)...)
@@ -86,7 +86,7 @@ func putBatchHeader(in []byte, b *plugins.Batch, show Show, blobOff int) {
 	le.PutUint32(in[92:], uint32(len(b.Topic)))
 }
 
-// blob writes what has no fixed size, behind the records.
+// blob writes variable-length data after the records.
 type blob struct {
 	in []byte
 	at int
@@ -94,7 +94,7 @@ type blob struct {
 
 func (w *blob) put(s string) { w.at += copy(w.in[w.at:], s) }
 
-// bytes writes b and returns where it is.
+// bytes writes b and returns its position.
 func (w *blob) bytes(b []byte) uint32 {
 	at := w.at
 	w.at += copy(w.in[at:], b)
@@ -136,7 +136,7 @@ func (w *blob) headers(hs []plugins.Header) {
 	}
 }
 
-// headerKey is as much of a header's key as its length can say. Kafka allows more.
+// headerKey truncates a header key to fit its length field. Kafka allows longer keys.
 func headerKey(h plugins.Header) string { return h.Key[:min(len(h.Key), math.MaxUint16)] }
 
 func attrs(r *plugins.Record, show Show) uint32 {
@@ -159,8 +159,7 @@ func attrs(r *plugins.Record, show Show) uint32 {
 	return a
 }
 
-// VerdictsSize is how long the answer about so many records is. Reasons are in it
-// if the batch asked to explain.
+// VerdictsSize returns the output size for a number of records. With explain, it includes reasons.
 func VerdictsSize(records int, explain bool) int {
 	if !explain {
 		return outHeader + records
@@ -168,10 +167,10 @@ func VerdictsSize(records int, explain bool) int {
 	return reasonsAt(records) + 2*records
 }
 
-// reasonsAt is where reasons begin: behind the verdicts, at an even place.
+// reasonsAt returns the position of the reasons: after the verdicts, aligned to 2 bytes.
 func reasonsAt(records int) int { return outHeader + (records+1)&^1 }
 
-// ReadVerdicts reads the answer about so many records.
+// ReadVerdicts decodes the output of tlp_compaction.
 func ReadVerdicts(out []byte, records int, explain bool) ([]plugins.Verdict, error) {
 	if err := readOutHeader(out, magicVerdicts, records, VerdictsSize(records, explain)); err != nil {
 		return nil, err

@@ -1,7 +1,6 @@
-// Package abi is the binary form in which policies that are not Go get their facts
-// and give their answers: "tlp" (tiered log policy), version 1. docs/format/policy-abi.md
-// describes it, vectors/ has examples for those who write a policy or an SDK.
+// Package abi encodes the input and decodes the output of WebAssembly policies. The format is "tlp"
+// (tiered log policy) version 1, described in docs/format/policy-abi.md. The vectors directory has
+// examples for SDK authors.
 //
-// It is pure and knows no engine. Input is written here and trusted; output comes
-// from strangers, so everything about it is looked at.
+// The package does no I/O and is independent of the engine. It treats output as untrusted.
 package abi

@@ -2,17 +2,17 @@ package abi
 
 import "fmt"
 
-// What a module exports and imports, and the section that its manifest is in.
+// The names of a module's exports, imports and manifest section.
 const (
 	AnyMarker       = "tlp_abi_"
-	Marker          = AnyMarker + "1" // says which version it was written for; never called
+	Marker          = AnyMarker + "1" // declares the ABI version; never called
 	Alloc           = "tlp_alloc"
 	Configure       = "tlp_configure"
 	Retention       = "tlp_retention"
 	Compaction      = "tlp_compaction"
 	Initialize      = "_initialize"
 	Memory          = "memory"
-	Host            = "tlp" // the module that it imports from
+	Host            = "tlp" // the import module
 	Log             = "log"
 	Metric          = "metric"
 	ManifestSection = "tlp.manifest"
@@ -26,7 +26,7 @@ const (
 	magicVerdicts  = 'T' | 'L'<<8 | 'V'<<16 | '1'<<24
 )
 
-// Sizes of what is fixed, in bytes.
+// Sizes of the fixed structures, in bytes.
 const (
 	passHeader    = 128
 	storageSize   = 16 // appended to the pass header in minor version 1
@@ -46,20 +46,20 @@ const (
 	attrValueCut   = 32
 )
 
-// Status is what a call returns instead of a size when it is below 0.
+// Status is the negative result of a failed call.
 type Status int32
 
-// What policies say when they fail. Numbers from -100 down are their own.
+// The predefined statuses. Values of -100 and below are defined by the policy.
 const (
 	OK          Status = 0
 	Internal    Status = -1
 	BadConfig   Status = -2
 	BadInput    Status = -3
-	TooSmall    Status = -4 // the output needs more room
+	TooSmall    Status = -4 // the output buffer is too small
 	Unsupported Status = -5
 )
 
-// Error is the status in words.
+// Error describes the status.
 func (s Status) Error() string {
 	switch s {
 	case OK:

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// PassSize is how long the input for p is.
+// PassSize returns the size of the encoded input for p.
 func PassSize(p *plugins.Pass) int {
 	return passHeaderSize(p) + segmentStride*len(p.Segments) + len(p.Topic)
 }
@@ -19,7 +19,7 @@ func PassSize(p *plugins.Pass) int {
 func AppendPass(dst []byte, p *plugins.Pass) ([]byte, error) {
 	size := PassSize(p)
 	if size > math.MaxInt32 {
-		return dst, errors.New("a pass of more than 2 GiB")
+		return dst, errors.New("the pass exceeds 2 GiB")
 	}
 	at := len(dst)
 	dst = slices.Grow(dst, size)[:at+size] // each byte is written below
@@ -32,9 +32,9 @@ func AppendPass(dst []byte, p *plugins.Pass) ([]byte, error) {
 	return dst, nil
 }
 
-// putSegments reports whether the segments are in order and without holes, which it sees on
-// its way: with many of them, this is most of what a pass costs beside the module. Reserved is
-// 0. The compiler must not know that, or it writes the zeros one by one.
+// putSegments encodes the segments and reports whether they are contiguous. One loop does both,
+// because it dominates the host's cost of a pass. reserved is always 0; as a constant, it would
+// make the compiler write the zeros byte by byte.
 func putSegments(dst []byte, segments []plugins.Segment, reserved uint64) bool {
 	le, sound, end := binary.LittleEndian, true, tiers.Offset(0)
 	if len(segments) > 0 {
@@ -97,11 +97,11 @@ func passHeaderSize(p *plugins.Pass) int {
 	return passHeader + storageSize
 }
 
-// DecisionsSize is how long the answer about so many segments is.
+// DecisionsSize returns the output size for a number of segments.
 func DecisionsSize(segments int) int { return outHeader + decisionSize*segments }
 
-// ReadDecisions reads the answer about so many segments, and how many decisions there are up
-// to the last that is not zero. It does not look at what they say.
+// ReadDecisions decodes the output of tlp_retention. It also returns the number of decisions up to
+// the last non-zero one. It does not validate the decisions.
 func ReadDecisions(out []byte, segments int) (ds []plugins.Decision, said int, err error) {
 	if err := readOutHeader(out, magicDecisions, segments, DecisionsSize(segments)); err != nil {
 		return nil, 0, err
@@ -115,8 +115,7 @@ func ReadDecisions(out []byte, segments int) (ds []plugins.Decision, said int, e
 	return ds, said, nil
 }
 
-// withoutZeros is how many decisions are left without the zeros at the end. Mostly all segments
-// but a few at the start are to stay as they are.
+// withoutZeros returns the number of decisions without trailing zeros, which are usually most.
 func withoutZeros(out []byte) int {
 	le := binary.LittleEndian
 	for len(out) >= 4*decisionSize {
@@ -136,13 +135,13 @@ func readOutHeader(out []byte, magic uint32, count, size int) error {
 	le := binary.LittleEndian
 	switch {
 	case len(out) != size:
-		return plugins.Fail(plugins.Output, "an answer of %d bytes, want %d", len(out), size)
+		return plugins.Fail(plugins.Output, "the output has %d bytes, want %d", len(out), size)
 	case le.Uint32(out) != magic:
-		return plugins.Fail(plugins.Output, "the answer begins with %q", out[:4])
+		return plugins.Fail(plugins.Output, "the output has the invalid magic %q", out[:4])
 	case le.Uint32(out[4:]) != uint32(count):
-		return plugins.Fail(plugins.Output, "an answer about %d items, want %d", le.Uint32(out[4:]), count)
+		return plugins.Fail(plugins.Output, "the output has %d items, want %d", le.Uint32(out[4:]), count)
 	case le.Uint64(out[8:]) != 0:
-		return plugins.Fail(plugins.Output, "reserved bytes of the answer are not 0")
+		return plugins.Fail(plugins.Output, "reserved bytes of the output are not 0")
 	}
 	return nil
 }

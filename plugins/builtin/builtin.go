@@ -20,7 +20,7 @@ var _ plugins.Retainer = Policy{}
 // Retain implements plugins.Retainer. It never fails.
 func (b Policy) Retain(p *plugins.Pass) ([]plugins.Decision, error) { return b.decide(p), nil }
 
-// The reasons that all of them share.
+// The reasons of all built-in retention policies.
 const (
 	_ uint16 = iota // nothing to do
 	tooOld
@@ -41,8 +41,8 @@ func reasons() []string {
 // Names returns the names of the retention policies. See also CompactionNames.
 func Names() []string { return []string{"time-size", "local-first", "keep-while-unread", "tiered-age"} }
 
-// New returns the retention policy of that name. Settings are a JSON object of whole numbers; one
-// that is not known is an error.
+// New returns the named retention policy. Settings are a JSON object of integers; unknown settings
+// are an error.
 func New(name string, settings []byte) (Policy, error) {
 	p := Policy{Manifest: plugins.Manifest{
 		Name: name, Version: "1.0.0", Kinds: []plugins.Kind{plugins.Retention}, Reasons: reasons(), Capabilities: []plugins.Capability{plugins.MayExpire},
@@ -79,16 +79,16 @@ func schema(properties string) json.RawMessage {
 	return json.RawMessage(`{"type":"object","properties":` + properties + `}`)
 }
 
-// rule is the settings of a policy, which know how to decide.
+// rule is the configured logic of a policy.
 type rule interface {
 	valid() error
 	decide(p *plugins.Pass) []plugins.Decision
 }
 
-// longest is how many characters a number has at most that the SDKs read.
+// longest is the maximum length of a number that the SDKs parse.
 const longest = 18
 
-// read puts settings where they belong, by their names.
+// read parses integer settings into their destinations.
 func read(settings []byte, r rule, known map[string]*int64) (func(*plugins.Pass) []plugins.Decision, error) {
 	if err := readIntegers(settings, known); err != nil {
 		return nil, err

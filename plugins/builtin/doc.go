@@ -1,16 +1,12 @@
-// Package builtin has the policies that come with Strandline. Each is there twice: as a
-// WebAssembly module, which nodes run (Module, from the sources in c/), and as a pure
-// function in Go, which says what the module must decide (New).
+// Package builtin provides the policies that ship with Strandline. Each exists as a WebAssembly
+// module, which nodes run ([Module]), and as a reference implementation in Go ([New]).
 //
-//	time-size          Kafka's retention: what is too old or too much expires
-//	local-first        the disk keeps what fits, the bucket has everything
-//	keep-while-unread  what a consumer has still to read stays on disk
-//	tiered-age         copied after a while, off the disk after another, gone after a third
+//	time-size          expires by retention.ms and retention.bytes, as Kafka does
+//	local-first        keeps a configured number of bytes on disk
+//	keep-while-unread  keeps segments on disk until protected groups have read them
+//	tiered-age         uploads, evicts and expires segments at three ages
 //
-// All of them copy closed segments to the bucket, and leave it to the envelope to
-// know what must never go.
-//
-// The compaction policies (NewCompaction) all drop superseded records:
+// The compaction policies ([NewCompaction]) all drop superseded records:
 //
 //	keep-latest    drops nothing else
 //	tombstone-age  also drops tombstones that are at least age_ms old

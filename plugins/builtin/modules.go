@@ -12,8 +12,7 @@ import (
 //go:embed c/*.wasm
 var modules embed.FS
 
-// Module returns the policy of that name as what nodes run: a WebAssembly module with the
-// manifest of its twin.
+// Module returns the WebAssembly module of the named policy, with its manifest.
 func Module(name string) ([]byte, error) {
 	module, err := modules.ReadFile("c/" + name + ".wasm")
 	if err != nil {

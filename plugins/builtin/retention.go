@@ -6,8 +6,7 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// age is how old the newest record of a segment is in milliseconds, -1 if that is
-// not known.
+// age returns the age of a segment's newest record in milliseconds, or -1 if it is unknown.
 func age(p *plugins.Pass, s plugins.Segment) int64 {
 	if s.MaxTimestamp < 0 || s.MaxTimestamp > p.Now {
 		return -1
@@ -15,9 +14,8 @@ func age(p *plugins.Pass, s plugins.Segment) int64 {
 	return p.Now - s.MaxTimestamp
 }
 
-// expired decides what Kafka's retention would: from the oldest on, segments go
-// whose newest record is so old, or without which there is still as much as the
-// limit. It returns how many of ds it has set.
+// expired applies Kafka's time and size retention from the oldest segment on. It returns the number
+// of decisions that it set.
 func expired(p *plugins.Pass, ds []plugins.Decision, ms, limit int64) int {
 	over := p.TotalBytes - limit
 	for i, s := range p.Segments {
@@ -34,8 +32,8 @@ func expired(p *plugins.Pass, ds []plugins.Decision, ms, limit int64) int {
 	return len(ds)
 }
 
-// copied proposes a copy for a closed segment that the bucket does not have, and
-// reports whether it does have it.
+// copied reports whether a segment is uploaded, and proposes the upload of a closed one that is
+// not.
 func copied(s plugins.Segment, d *plugins.Decision) bool {
 	if s.Has(plugins.InBucket) {
 		return true
@@ -59,7 +57,7 @@ func (timeSize) decide(p *plugins.Pass) []plugins.Decision {
 	return ds
 }
 
-// localFirst keeps so many bytes on disk, and half of it while the disk fills up.
+// localFirst keeps a configured number of bytes on disk, or half as many under disk pressure.
 type localFirst struct {
 	bytes int64
 }
@@ -87,7 +85,7 @@ func (l localFirst) decide(p *plugins.Pass) []plugins.Decision {
 	for i := first; i < len(ds); i++ {
 		s := p.Segments[i]
 		if !copied(s, &ds[i]) {
-			over = 0 // it stays, and so does what is behind it
+			over = 0 // this segment and all later ones stay
 		} else if s.Has(plugins.OnDisk) && over > 0 {
 			ds[i] = plugins.Decision{Action: plugins.DropLocal, Reason: noRoom}
 			over -= s.Size
@@ -96,8 +94,7 @@ func (l localFirst) decide(p *plugins.Pass) []plugins.Decision {
 	return ds
 }
 
-// keepWhileUnread keeps on disk what a protected consumer has still to read, and no
-// more.
+// keepWhileUnread keeps a segment on disk only until the protected groups have read it.
 type keepWhileUnread struct{}
 
 func (keepWhileUnread) valid() error { return nil }
@@ -117,10 +114,10 @@ func (keepWhileUnread) decide(p *plugins.Pass) []plugins.Decision {
 	return ds
 }
 
-// tieredAge goes by the age of a segment's newest record alone.
+// tieredAge decides by the age of a segment's newest record.
 type tieredAge struct {
 	offload, drop int64 // milliseconds
-	expire        int64 // the same; below 0: never
+	expire        int64 // milliseconds; negative: never
 }
 
 func (a tieredAge) valid() error {

@@ -1,9 +1,7 @@
-// Package sdk is what authors of policies get: for each language a file that makes the
-// ABI readable (docs/format/policy-abi.md), and a policy to begin with. The four policies
-// are one: they decide alike, byte for byte.
+// Package sdk embeds the project templates for policy authors. Each language has an SDK for the ABI
+// (docs/format/policy-abi.md) and examples, which make identical decisions in all languages.
 //
-// The files are copied into a project and belong to it then. So a policy needs no package
-// of ours when it is built, today or in ten years.
+// The files are copied into a new project, so building a policy needs no Strandline package.
 package sdk
 
 import (
@@ -21,13 +19,13 @@ const (
 	Cases    = "cases" // a directory of YAML files
 )
 
-// Language is one that policies can be written in.
+// Language is a language with an SDK.
 type Language struct {
-	Name   string // as commands have it
-	Source string // the file with the policy, by which a project is known
+	Name   string // the value of --lang
+	Source string // the main source file, which identifies a project's language
 }
 
-// Languages returns all of them.
+// Languages returns the supported languages.
 func Languages() []Language {
 	return []Language{{"go", "main.go"}, {"rust", "policy.rs"}, {"c", "policy.c"}, {"as", "policy.ts"}}
 }

@@ -1,16 +1,16 @@
 package meter
 
-// walker reads the body of one function and notes where it has to be changed.
+// walker parses a function body and collects the edits to make.
 type walker struct {
 	*meter
 	r      *reader
 	locals int
 	blocks int
-	bulk   bool // it has bulk instructions, so it needs a local of ours
+	bulk   bool // bulk instructions need a scratch local
 
-	costs []int64 // of the function's code outside of loops, then of each loop without those in it
-	here  int     // whose cost it is now
-	outer []int   // and after the end of each block that is open
+	costs []int64 // of the code outside loops, then of each loop without its nested loops
+	here  int     // the current index into costs
+	outer []int   // the index to restore at the end of each open block
 	edits []edit  // by position
 }
 
@@ -18,14 +18,14 @@ type walker struct {
 type edit struct {
 	at, next int
 	kind     editKind
-	value    uint32 // a function's index, or whose cost it is
+	value    uint32 // a function index or an index into costs
 }
 
 type editKind uint8
 
 const (
 	moveIndex   editKind = iota // the index of a function
-	chargeLoop                  // each turn of a loop
+	chargeLoop                  // each loop iteration
 	chargeBytes                 // an instruction that goes over n bytes
 	chargePages                 // memory.grow by n pages
 	chargeItems                 // an instruction that goes over n entries of a table
@@ -55,7 +55,7 @@ func (w *walker) rewrite(t FuncType) []byte {
 			w.immediates(op, at)
 		}
 	}
-	w.r.fail("it has no end")
+	w.r.fail("the function body has no end")
 	return nil
 }
 
@@ -85,7 +85,7 @@ func (w *walker) open(op byte) {
 	}
 	w.outer = append(w.outer, w.here)
 	if len(w.outer) > w.lim.Depth {
-		w.r.fail("blocks in blocks, %d deep: at most %d are allowed", len(w.outer), w.lim.Depth)
+		w.r.fail("blocks are nested %d deep: at most %d are allowed", len(w.outer), w.lim.Depth)
 	}
 	w.block()
 	if op == opLoop {
@@ -102,14 +102,14 @@ func shortType(c int64) bool {
 	return c >= -0x40 && (t == emptyBlock || t >= V128 && t <= I32 || t == FuncRef || t == ExternRef)
 }
 
-// block counts a block, one of ours included.
+// block counts an original or inserted block.
 func (w *walker) block() {
 	if w.blocks++; w.blocks > w.lim.Blocks {
 		w.r.fail("more than %d blocks", w.lim.Blocks)
 	}
 }
 
-// bound limits what the compiler has to keep for each local in each block.
+// bound limits the compiler's state, which grows with locals times blocks.
 func (w *walker) bound() {
 	p := w.locals * w.blocks
 	if p > w.lim.Product {
@@ -127,7 +127,7 @@ func (w *walker) edit(at int, kind editKind, value uint32) {
 	}
 }
 
-// call notes the index of a function, which moves.
+// call records a function index to relocate.
 func (w *walker) call() uint32 {
 	at := w.r.at
 	i := w.function(w.r)
@@ -141,7 +141,7 @@ func (w *walker) charge(at int, kind editKind) {
 	w.edit(at, kind, 0)
 }
 
-// immediates reads what belongs to an instruction.
+// immediates reads the immediate operands of an instruction.
 func (w *walker) immediates(op byte, at int) {
 	r := w.r
 	switch {
@@ -150,7 +150,7 @@ func (w *walker) immediates(op byte, at int) {
 		w.call()
 	case op == opRefFunc:
 		if i := w.call(); int64(i) == w.starts && !w.referred {
-			r.fail("function %d must not be referred to", i)
+			r.fail("reference to undeclared function %d", i)
 		}
 	case op == opBr, op == opBrIf, op == opTableGet, op == opTableSet:
 		r.u32()
@@ -244,7 +244,7 @@ func (w *walker) misc(at int) {
 		r.u32()
 		w.charge(at, chargeItems)
 	case miscTableGrow:
-		r.fail("table.grow is not allowed: no limit of memory holds for tables")
+		r.fail("table.grow is not allowed, because the memory limit does not cover tables")
 	default:
 		if op > miscLastTrunc {
 			r.fail("instruction 0xfc %d is not allowed", op)
@@ -265,6 +265,6 @@ func (w *walker) vector() {
 		w.address()
 		r.u8()
 	case op > vecLast:
-		r.fail("vector instruction %d is not allowed: it may answer differently on another machine", op)
+		r.fail("vector instruction %d is not allowed, because its result depends on the machine", op)
 	}
 }

@@ -69,8 +69,8 @@ func TestRefused(t *testing.T) {
 		"a long function":          {one(none, repeat(128<<10, opNop)), "131072"},
 		"many exports":             {one(none, nil, append([]byte{secExport}, appendBytes(nil, append(appendU32(nil, 20_001), repeat(20_001, 0, 0, 0)...))...)), "20001 exports"},
 		"many custom sections":     {append(one(none, nil), repeat(1001, secCustom, 1, 0)...), "custom sections"},
-		"code behind the end":      {one(none, []byte{opEnd}), "behind its end"},
-		"a section twice":          {one(none, nil, []byte{secMemory, 3, 1, 0, 1}, []byte{secMemory, 3, 1, 0, 1}), "twice"},
+		"code behind the end":      {one(none, []byte{opEnd}), "trailing bytes"},
+		"a section twice":          {one(none, nil, []byte{secMemory, 3, 1, 0, 1}, []byte{secMemory, 3, 1, 0, 1}), "duplicated"},
 		"not a module":             {[]byte("#!/bin/sh"), "not a WebAssembly module"},
 		"a component":              {[]byte("\x00asm\x0d\x00\x01\x00"), "not a WebAssembly module"},
 	} {
@@ -86,7 +86,7 @@ func TestGaugesAreBounded(t *testing.T) {
 	module := one([]byte{0}, repeat(4000, opLoop, emptyBlock, opEnd))
 	lim := DefaultLimits()
 	lim.Bytes = len(module)
-	if m, err := Build(module, lim, 0); err == nil || !strings.Contains(err.Error(), "gauge") {
+	if m, err := Build(module, lim, 0); err == nil || !strings.Contains(err.Error(), "too many loops") {
 		t.Errorf("%d bytes became %d: %v", len(module), len(m.Code), err)
 	}
 	if _, err := Build(module, DefaultLimits(), 0); err != nil {
@@ -105,7 +105,7 @@ func TestNobodyReachesTick(t *testing.T) {
 		why    string
 	}{
 		"called":             {one(none, append([]byte{opI64Const, 0, opCall}, append(last, opDrop)...)), "no function 4294967295"},
-		"referred to":        {one(none, append([]byte{opRefFunc}, append(last, opDrop)...)), "no function 4294967295"},
+		"undeclared function":        {one(none, append([]byte{opRefFunc}, append(last, opDrop)...)), "no function 4294967295"},
 		"started":            {one(none, nil, section(secStart, last...)), "no function 4294967295"},
 		"in a global":        {one(none, nil, section(secGlobal, slices.Concat([]byte{1, byte(FuncRef), 0, opRefFunc}, last, []byte{opEnd})...)), "no function 4294967295"},
 		"in a table":         {one(none, nil, table, section(secElement, append([]byte{1, 0, opI32Const, 0, opEnd, 1}, last...)...)), "no function 4294967295"},
@@ -126,7 +126,7 @@ func TestNothingHidesInAVector(t *testing.T) {
 	hidden := []byte{opEnd, opLoop, emptyBlock, opBr, 0, opEnd, opNop, opNop, opNop, opNop, opNop, opNop, opNop, opNop, opBlock, emptyBlock}
 	for _, number := range [][]byte{{0x8c, 0}, {0x8c, 0x80, 0}, {0x8d, 0}} {
 		code := slices.Concat([]byte{opBlock, emptyBlock, opBr, 0, opVector}, number, hidden, []byte{opEnd})
-		if _, err := Build(one([]byte{0}, code), DefaultLimits(), 0); err == nil || !strings.Contains(err.Error(), "longer than") {
+		if _, err := Build(one([]byte{0}, code), DefaultLimits(), 0); err == nil || !strings.Contains(err.Error(), "non-minimal") {
 			t.Errorf("% x: %v", number, err)
 		}
 	}

@@ -1,10 +1,9 @@
 package meter
 
-// Limits bound what a module may have. Each is there because more of it costs
-// seconds or gigabytes to compile, and about ten times what the largest honest
-// module had.
+// Limits bound the structure of a module, and thereby the time and memory to compile it. The
+// defaults are about ten times the values of the largest real policy.
 type Limits struct {
-	Bytes         int // of the module; twice that with its gauge
+	Bytes         int // of the module; twice as many after instrumentation
 	Types         int
 	Params        int // of a function
 	Results       int // of a function or block
@@ -17,16 +16,16 @@ type Limits struct {
 	BodyBytes     int // of a function
 	Locals        int // of a function, parameters included
 	Blocks        int // in a function
-	Depth         int // of blocks in blocks
+	Depth         int // of nested blocks
 	BranchTargets int // of a br_table
 	Product       int // locals times blocks of a function
 	ProductSum    int // of all functions
 }
 
-// MaxBytes is the most bytes that a policy's module has.
+// MaxBytes is the maximum size of a policy module.
 const MaxBytes = 16 << 20
 
-// DefaultLimits are those that policies are held to.
+// DefaultLimits returns the limits for policies.
 func DefaultLimits() Limits {
 	return Limits{
 		Bytes: MaxBytes, Types: 10_000, Params: 64, Results: 16, Functions: 20_000, Globals: 10_000,

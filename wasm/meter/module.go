@@ -8,16 +8,15 @@ import (
 	"strings"
 )
 
-// Names that the host uses. A module that has names of its own with Reserved in
-// front is refused.
+// Names that the host uses. A module whose own names start with Reserved is rejected.
 const (
 	Reserved = "__tl"
-	Tick     = "tick"       // imported from Reserved: gets what the gauge shows, returns what it shall show
+	Tick     = "tick"       // imported from Reserved; takes the gauge's value and returns its new value
 	Gauge    = "__tl_fuel"  // exported global, an i64
-	Start    = "__tl_start" // exported function, if the module has one that starts it: the host calls that itself
+	Start    = "__tl_start" // the module's start function, exported for the host to call
 )
 
-// ValueType is a WebAssembly value type as its binary format has it.
+// ValueType is the binary encoding of a WebAssembly value type.
 type ValueType byte
 
 // The value types.
@@ -31,13 +30,13 @@ const (
 	ExternRef ValueType = 0x6f
 )
 
-// FuncType is what a function takes and returns.
+// FuncType is a function signature.
 type FuncType struct{ Params, Results []ValueType }
 
-// ExternKind says what is imported or exported.
+// ExternKind is the kind of an import or export.
 type ExternKind byte
 
-// What can be imported and exported.
+// The kinds of imports and exports.
 const (
 	Func ExternKind = iota
 	Table
@@ -45,7 +44,7 @@ const (
 	Global
 )
 
-// String is the kind in words.
+// String returns the name of the kind.
 func (k ExternKind) String() string {
 	switch k {
 	case Func:
@@ -60,7 +59,7 @@ func (k ExternKind) String() string {
 	return fmt.Sprintf("kind %d", byte(k))
 }
 
-// Extern is something that a module imports or exports.
+// Extern is an import or export.
 type Extern struct {
 	Module string // of an import
 	Name   string
@@ -68,16 +67,16 @@ type Extern struct {
 	Type   FuncType // of a function
 }
 
-// Module is what was found in a module, and the module with a gauge.
+// Module describes a module and holds its instrumented code.
 type Module struct {
 	Imports []Extern
 	Exports []Extern
 	Pages   uint32   // of memory at the start
 	Custom  []Custom // sections, in their order
-	Code    []byte   // the module with its gauge, without custom sections but for names
+	Code    []byte   // the instrumented module; of the custom sections, only names remain
 }
 
-// Custom is a section that means nothing to WebAssembly.
+// Custom is a custom section.
 type Custom struct {
 	Name string
 	Data []byte
@@ -110,7 +109,7 @@ const (
 	secDataCount
 )
 
-// order is in which sections follow each other.
+// order is the required order of sections.
 func order() [12]byte {
 	return [...]byte{
 		secType, secImport, secFunction, secTable, secMemory, secGlobal, secExport, secStart, secElement, secDataCount, secCode, secData,
@@ -125,7 +124,7 @@ func sectionName(id byte) string {
 
 const magic = "\x00asm\x01\x00\x00\x00"
 
-// meter is what is known of a module while it is read and written.
+// meter holds the state of one instrumentation.
 type meter struct {
 	lim     Limits
 	out     *Module
@@ -137,17 +136,17 @@ type meter struct {
 	entries int // of tables and element segments
 	product int // of locals and blocks so far
 
-	// The function that starts the module is exported, which would let code refer to it that
-	// must not: only functions that are exported, in a table or in a global may be referred to.
+	// Code may refer only to functions that are exported, in a table or in a global. Exporting the
+	// start function must not make an invalid reference to it valid.
 	starts   int64 // its index; -1: there is none
-	referred bool  // it is one of those
+	referred bool  // the original module may refer to it
 }
 
-// Build reads a module, sees that it keeps to the limits and builds the gauge in.
-// Fuel is what the gauge shows when an instance begins.
+// Build validates a module against the limits and instruments it. fuel is the gauge's initial
+// value.
 func Build(module []byte, lim Limits, fuel int64) (*Module, error) {
 	if len(module) > lim.Bytes {
-		return nil, fmt.Errorf("a module of %d bytes: at most %d are allowed", len(module), lim.Bytes)
+		return nil, fmt.Errorf("the module has %d bytes; the limit is %d", len(module), lim.Bytes)
 	}
 	if !bytes.HasPrefix(module, []byte(magic)) {
 		return nil, errors.New("not a WebAssembly module: it does not begin with \\0asm and version 1")
@@ -165,7 +164,7 @@ func Build(module []byte, lim Limits, fuel int64) (*Module, error) {
 	for _, id := range order() {
 		body := bodies[id]
 		if body == nil && (id == secType || id == secImport || id == secGlobal || id == secExport) {
-			body = []byte{0} // something is added to these, so they are there
+			body = []byte{0} // instrumentation adds to these sections, so they must exist
 		}
 		if body == nil {
 			continue
@@ -184,7 +183,7 @@ func Build(module []byte, lim Limits, fuel int64) (*Module, error) {
 	return m.out, nil
 }
 
-// readStart learns which function starts the module.
+// readStart reads the index of the start function.
 func (m *meter) readStart(section []byte) error {
 	m.starts = -1
 	if section == nil {
@@ -217,7 +216,7 @@ func (m *meter) split(b []byte) (bodies [secDataCount + 1][]byte, err error) {
 		}
 		at := bytes.IndexByte(sequence[next:], id)
 		if at < 0 {
-			return bodies, fmt.Errorf("section %d is not known, there twice or out of order", id)
+			return bodies, fmt.Errorf("section %d is unknown, duplicated or out of order", id)
 		}
 		next += at + 1
 		bodies[id] = slices.Clip(body)
@@ -228,7 +227,7 @@ func (m *meter) split(b []byte) (bodies [secDataCount + 1][]byte, err error) {
 	return bodies, r.err
 }
 
-// custom keeps what others look for.
+// custom records a custom section.
 func (m *meter) custom(body []byte) error {
 	r := &reader{b: body}
 	name := r.name()
@@ -242,8 +241,7 @@ func (m *meter) custom(body []byte) error {
 	return nil
 }
 
-// function reads the index of a function. One that points at nothing would come to
-// point at something when it is moved.
+// function reads and checks a function index. Relocation could make an out-of-range index valid.
 func (m *meter) function(r *reader) uint32 {
 	i := r.u32()
 	if int64(i) >= int64(len(m.funcs)) {
@@ -260,8 +258,7 @@ func (m *meter) refer(r *reader) uint32 {
 	return i
 }
 
-// moved is where the function with that index is in what is written: the import that
-// was added sits between the imported functions and the others.
+// moved returns the relocated index of a function. The added import follows the original imports.
 func (m *meter) moved(i uint32) uint32 {
 	if int64(i) >= int64(m.foreign) {
 		return i + 1

@@ -1,6 +1,6 @@
 package meter
 
-// The instructions that mean something here.
+// The opcodes that the meter distinguishes.
 const (
 	opUnreachable  = 0x00
 	opNop          = 0x01
@@ -50,7 +50,7 @@ const (
 	emptyBlock = 0x40
 )
 
-// What follows opMisc.
+// The opcodes after opMisc.
 const (
 	miscLastTrunc  = 7
 	miscMemoryInit = 8
@@ -65,7 +65,7 @@ const (
 	miscTableFill  = 17
 )
 
-// What follows opVector.
+// The opcodes after opVector.
 const (
 	vecLastLoad      = 11 // loads and a store
 	vecConst         = 12
@@ -76,10 +76,10 @@ const (
 	vecLastLoadLane  = 91
 	vecLoad32Zero    = 92
 	vecLoad64Zero    = 93
-	vecLast          = 255 // above are relaxed ones, which do not answer alike on all machines
+	vecLast          = 255 // higher opcodes are relaxed SIMD, which is not deterministic
 )
 
-// constant copies an expression that an instance is made with, up to its end.
+// constant copies a constant expression.
 func (m *meter) constant(r *reader, out []byte) []byte {
 	for r.more() {
 		at := r.at

@@ -5,8 +5,8 @@ import (
 	"unicode/utf8"
 )
 
-// reader reads bytes front to back. The first thing that is wrong stays in err;
-// reads after it return zeros, and more returns false.
+// reader parses bytes sequentially. After the first error, which stays in err, reads return zeros
+// and more returns false.
 type reader struct {
 	b   []byte
 	at  int
@@ -24,7 +24,7 @@ func (r *reader) more() bool { return r.err == nil && r.at < len(r.b) }
 
 func (r *reader) u8() byte {
 	if r.at >= len(r.b) {
-		r.fail("it ends too early")
+		r.fail("unexpected end of input")
 		return 0
 	}
 	r.at++
@@ -33,7 +33,7 @@ func (r *reader) u8() byte {
 
 func (r *reader) take(n int) []byte {
 	if n < 0 || n > len(r.b)-r.at {
-		r.fail("it ends too early")
+		r.fail("unexpected end of input")
 		return nil
 	}
 	r.at += n
@@ -57,19 +57,18 @@ func (r *reader) u32() uint32 {
 	return 0
 }
 
-// vector reads the number of a vector instruction. The engine looks at its first byte
-// alone, and takes the second one of those from 128 on, which is 1, for a nop. Written
-// in any other way, it would be another instruction there, with other code behind it.
+// vector reads a vector opcode. The engine examines only the first byte, and treats the second byte
+// of opcodes from 128 on, which is 1, as a nop. It would parse a non-minimal encoding differently.
 func (r *reader) vector() uint32 {
 	at := r.at
 	op := r.u32()
 	if n := r.at - at; r.err == nil && n > 1 && (n > 2 || op < 0x80) {
-		r.fail("the number of vector instruction %d is longer than it has to be", op)
+		r.fail("vector instruction %d has a non-minimal encoding", op)
 	}
 	return op
 }
 
-// signed reads a signed LEB128 of at most so many bits.
+// signed reads a signed LEB128 of the given maximum width.
 func (r *reader) signed(bits int) int64 {
 	var v int64
 	for shift := 0; shift < bits; shift += 7 {
@@ -89,13 +88,13 @@ func (r *reader) signed(bits int) int64 {
 	return 0
 }
 
-// count reads how many items follow. Each has at least one byte, so a number that
-// is too large for the rest is found before anything is made for it.
-func (r *reader) count(what string, most int) int {
+// count reads the length of a vector. It rejects a length above the remaining bytes before the
+// caller allocates.
+func (r *reader) count(what string, limit int) int {
 	n := int(r.u32())
 	switch {
-	case n > most:
-		r.fail("%d %s: at most %d are allowed", n, what, most)
+	case n > limit:
+		r.fail("%d %s: at most %d are allowed", n, what, limit)
 		return 0
 	case n > len(r.b)-r.at:
 		r.fail("%d %s in %d bytes", n, what, len(r.b)-r.at)
@@ -112,10 +111,10 @@ func (r *reader) name() string {
 	return string(b)
 }
 
-// end fails if something is left.
+// end fails if bytes remain.
 func (r *reader) end() {
 	if r.err == nil && r.at != len(r.b) {
-		r.fail("%d bytes behind its end", len(r.b)-r.at)
+		r.fail("%d trailing bytes", len(r.b)-r.at)
 	}
 }
 
@@ -135,7 +134,7 @@ func appendS64(out []byte, v int64) []byte {
 	return append(out, byte(v)&0x7f)
 }
 
-// appendBytes appends b behind its length.
+// appendBytes appends b with a length prefix.
 func appendBytes[T string | []byte](out []byte, b T) []byte {
 	return append(appendU32(out, uint32(len(b))), b...)
 }

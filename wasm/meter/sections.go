@@ -1,6 +1,6 @@
 package meter
 
-// section reads one section and writes it anew.
+// section parses and rewrites one section.
 func (m *meter) section(id byte, r *reader, out []byte, fuel int64) []byte {
 	switch id {
 	case secType:
@@ -26,7 +26,7 @@ func (m *meter) section(id byte, r *reader, out []byte, fuel int64) []byte {
 	case secDataCount:
 		return appendU32(out, r.u32())
 	}
-	r.fail("it is not known")
+	r.fail("unknown section")
 	return out
 }
 
@@ -40,22 +40,22 @@ func (r *reader) valueType() ValueType {
 	return t
 }
 
-func (r *reader) valueTypes(what string, most int) []ValueType {
-	ts := make([]ValueType, r.count(what, most))
+func (r *reader) valueTypes(what string, limit int) []ValueType {
+	ts := make([]ValueType, r.count(what, limit))
 	for i := range ts {
 		ts[i] = r.valueType()
 	}
 	return ts
 }
 
-// typeSection adds the type of Tick behind the others.
+// typeSection appends the type of Tick.
 func (m *meter) typeSection(r *reader, out []byte) []byte {
 	n := r.count("types", m.lim.Types)
 	out = appendU32(out, uint32(n)+1)
 	start := r.at
 	for range n {
 		if form := r.u8(); form != 0x60 {
-			r.fail("type 0x%02x is not that of a function", form)
+			r.fail("type 0x%02x is not a function type", form)
 		}
 		m.types = append(m.types, FuncType{r.valueTypes("parameters", m.lim.Params), r.valueTypes("results", m.lim.Results)})
 	}
@@ -71,7 +71,7 @@ func (m *meter) typeIndex(r *reader) uint32 {
 	return i
 }
 
-// importSection adds Tick behind the others.
+// importSection appends the import of Tick.
 func (m *meter) importSection(r *reader, out []byte) []byte {
 	n := r.count("imports", m.lim.Functions)
 	out = appendU32(out, uint32(n)+1)
@@ -79,7 +79,7 @@ func (m *meter) importSection(r *reader, out []byte) []byte {
 	for range n {
 		e := Extern{Module: r.name(), Name: r.name(), Kind: ExternKind(r.u8())}
 		if reserved(e.Module) {
-			r.fail("module %.60q is not for policies", e.Module)
+			r.fail("import module %.60q is reserved", e.Module)
 		}
 		switch e.Kind {
 		case Func:
@@ -135,7 +135,7 @@ func (m *meter) table(r *reader) {
 	m.entry(r, int64(r.limits()))
 }
 
-// entry counts entries of tables and of what fills them.
+// entry counts the entries of tables and element segments.
 func (m *meter) entry(r *reader, n int64) {
 	if n > int64(m.lim.TableEntries-m.entries) {
 		r.fail("tables of more than %d entries", m.lim.TableEntries)
@@ -163,12 +163,12 @@ func (m *meter) memorySection(r *reader, out []byte) []byte {
 func (r *reader) mutability() byte {
 	b := r.u8()
 	if b > 1 {
-		r.fail("mutability %d of a global", b)
+		r.fail("invalid mutability %d of a global", b)
 	}
 	return b
 }
 
-// globalSection adds the gauge behind the others.
+// globalSection appends the gauge.
 func (m *meter) globalSection(r *reader, out []byte, fuel int64) []byte {
 	n := r.count("globals", m.lim.Globals)
 	out = appendU32(out, uint32(n)+1)
@@ -181,15 +181,14 @@ func (m *meter) globalSection(r *reader, out []byte, fuel int64) []byte {
 	return append(out, opEnd)
 }
 
-// global reads the index of a global. The gauge is behind the last one: without
-// this check a module could fill it.
+// global reads a global index. Without the range check, a module could write to the gauge.
 func (m *meter) global(r *reader) {
 	if i := r.u32(); int64(i) >= int64(m.globals) {
 		r.fail("there is no global %d", i)
 	}
 }
 
-// exportSection adds the gauge behind the others.
+// exportSection appends the export of the gauge.
 func (m *meter) exportSection(r *reader, out []byte) []byte {
 	n := r.count("exports", m.lim.Exports)
 	more := uint32(1)
@@ -200,7 +199,7 @@ func (m *meter) exportSection(r *reader, out []byte) []byte {
 	for range n {
 		e := Extern{Name: r.name(), Kind: ExternKind(r.u8())}
 		if reserved(e.Name) {
-			r.fail("the name %.60q is not for policies", e.Name)
+			r.fail("export name %.60q is reserved", e.Name)
 		}
 		out = append(appendBytes(out, e.Name), byte(e.Kind))
 		switch e.Kind {
@@ -229,12 +228,12 @@ func (m *meter) exportSection(r *reader, out []byte) []byte {
 // startFunction appends the index of the function that starts the module.
 func (m *meter) startFunction(r *reader, out []byte) []byte {
 	if m.starts >= int64(len(m.funcs)) {
-		r.fail("there is no function %d, which is to start it", m.starts)
+		r.fail("start function %d does not exist", m.starts)
 		return out
 	}
 	i := uint32(m.starts)
 	if t := m.types[m.funcs[i]]; len(t.Params)+len(t.Results) > 0 {
-		r.fail("the function that starts it takes or returns something")
+		r.fail("the start function must not have parameters or results")
 	}
 	return appendU32(out, m.moved(i))
 }
@@ -248,7 +247,7 @@ func (m *meter) elementSection(r *reader, out []byte) []byte {
 	for range n {
 		flags := r.u32()
 		if flags > 7 {
-			r.fail("flags %d of an element segment", flags)
+			r.fail("invalid flags %d of an element segment", flags)
 		}
 		out = appendU32(out, flags)
 		if flags&1 == 0 {
@@ -282,7 +281,7 @@ func (r *reader) elements(expressions bool) {
 	if expressions {
 		r.refType()
 	} else if kind := r.u8(); kind != 0 {
-		r.fail("elements of kind %d", kind)
+		r.fail("invalid element kind %d", kind)
 	}
 }
 
@@ -292,7 +291,7 @@ func (m *meter) dataSection(r *reader, out []byte) []byte {
 	for range n {
 		flags := r.u32()
 		if flags > 2 {
-			r.fail("flags %d of a data segment", flags)
+			r.fail("invalid flags %d of a data segment", flags)
 		}
 		out = appendU32(out, flags)
 		if flags == 2 {
@@ -327,7 +326,7 @@ func (m *meter) codeSection(r *reader, out []byte) []byte {
 			return out
 		}
 		if out = appendBytes(out, code); len(out) > 2*m.lim.Bytes {
-			r.fail("with a gauge in each loop it has more than %d bytes: it has too many of them", 2*m.lim.Bytes)
+			r.fail("the instrumented module exceeds %d bytes; it has too many loops", 2*m.lim.Bytes)
 			return out
 		}
 	}

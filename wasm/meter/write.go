@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// Fuel that an instruction takes for what it goes over.
+// The fuel cost of size-dependent instructions.
 const (
 	bytesShift = 4    // 16 bytes for a unit
-	pageFuel   = 4096 // a page is made, and read the first time
+	pageFuel   = 4096 // covers the allocation and first access of a page
 	localsFuel = 4    // locals for a unit: each call has its own on the stack
 )
 
-// write puts the new body together.
+// write assembles the new body.
 func (w *walker) write(decls []local, start int) []byte {
 	if w.r.err != nil {
 		return nil
@@ -45,15 +45,15 @@ func (w *walker) write(decls []local, start int) []byte {
 	return append(out, w.r.b[at:]...)
 }
 
-// gauge appends an instruction on the gauge, which is behind the module's globals.
+// gauge appends an instruction on the gauge, which is the last global.
 func (m *meter) gauge(out []byte, op byte) []byte {
 	return appendU32(append(out, op), uint32(m.globals))
 }
 
-// take appends code that takes so much fuel.
+// take appends code that charges a fixed amount of fuel.
 func (m *meter) take(out []byte, cost int64) []byte {
 	out = appendS64(append(m.gauge(out, opGlobalGet), opI64Const), cost)
-	return m.look(append(out, opI64Sub))
+	return m.check(append(out, opI64Sub))
 }
 
 // takeTop appends code that takes fuel by the i32 on top of the stack, and leaves
@@ -63,24 +63,22 @@ func (w *walker) takeTop(out []byte, by int64, op byte) []byte {
 	out = w.gauge(appendU32(append(out, opLocalTee), mine), opGlobalGet)
 	out = append(appendU32(append(out, opLocalGet), mine), opI64ExtendU32)
 	out = append(appendS64(append(out, opI64Const), by), op)
-	return w.look(append(out, opI64Sub))
+	return w.check(append(out, opI64Sub))
 }
 
-// look appends code that sets the gauge to what is on the stack, and asks the host
-// if that is below zero.
-func (m *meter) look(out []byte) []byte {
+// check appends code that stores the top of the stack in the gauge, and calls the host if it is
+// negative.
+func (m *meter) check(out []byte) []byte {
 	out = m.gauge(m.gauge(out, opGlobalSet), opGlobalGet)
 	out = append(out, opI64Const, 0, opI64LtS, opIf, emptyBlock)
 	out = appendU32(append(m.gauge(out, opGlobalGet), opCall), uint32(m.foreign))
 	return append(m.gauge(out, opGlobalSet), opEnd)
 }
 
-// longestName is how many bytes of a function's name are kept. When a call fails, the engine
-// writes that of each function it was in several times over.
+// longestName limits function names, which the engine copies several times for a stack trace.
 const longestName = 256
 
-// appendNames writes the names of functions, so that errors can say them. Names
-// that cannot be read are left out: they make no module invalid.
+// appendNames writes the function names for stack traces. It omits a malformed name section.
 func (m *meter) appendNames(out []byte) []byte {
 	const functionNames = 1
 	for _, c := range m.out.Custom {

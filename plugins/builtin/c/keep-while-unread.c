@@ -1,4 +1,4 @@
-// Keeps on disk what a protected consumer has still to read, and no more.
+// Keeps a segment on disk only until the protected consumer groups have read it.
 #include "rules.h"
 
 static int32_t retain(const tlp_pass *p, tlp_decision *out) {

@@ -1,4 +1,4 @@
-// Keeps so many bytes on disk, and half of it while the disk fills up.
+// Keeps a configured number of bytes on disk, or half as many under disk pressure.
 #include "rules.h"
 
 static int64_t bytes = 10ll << 30;
@@ -16,7 +16,7 @@ static int32_t retain(const tlp_pass *p, tlp_decision *out) {
 		if (i < first) {
 			if (tlp_has(s, TLP_ON_DISK)) over -= s->size;
 		} else if (!copied(s, &out[i])) {
-			over = 0; // it stays, and so does what is behind it
+			over = 0; // this segment and all later ones stay
 		} else if (tlp_has(s, TLP_ON_DISK) && over > 0) {
 			decide(&out[i], TLP_DROP_LOCAL, NO_ROOM);
 			over -= s->size;

@@ -1,4 +1,4 @@
-// Goes by the age of a segment's newest record alone.
+// Decides by the age of a segment's newest record.
 #include "rules.h"
 
 static int64_t offload_ms, drop_local_ms = 86400000, expire_ms = 2592000000; // expire_ms -1: never
@@ -13,10 +13,10 @@ static int32_t configure(tlp_settings *s) {
 }
 
 static int32_t retain(const tlp_pass *p, tlp_decision *out) {
-	const int64_t now = p->now, offload = offload_ms, drop_local = drop_local_ms; // a decision that is written might change them
+	const int64_t now = p->now, offload = offload_ms, drop_local = drop_local_ms; // copied, because the output may alias them
 	for (uint32_t i = expired(p, out, expire_ms, -1); i < p->count; i++) {
 		const tlp_segment *s = tlp_segment_at(p, i);
-		int64_t old = now - s->max_timestamp; // negative if its clock is ahead: it stays
+		int64_t old = now - s->max_timestamp; // negative for a future timestamp, which is kept
 		if (s->max_timestamp < 0 || old < offload || !copied(s, &out[i])) continue;
 		if (tlp_has(s, TLP_ON_DISK) && old >= drop_local) decide(&out[i], TLP_DROP_LOCAL, SETTLED);
 	}

@@ -1,5 +1,5 @@
-// Keeps segments by the age of their newest record: off the local disk after a while, if
-// the bucket has them, and gone after another.
+// Evicts uploaded segments from local disk after drop_local_ms, and expires them after expire_ms. A
+// segment's age is that of its newest record.
 import { Action, Decisions, Pass, SegmentFlag, Settings, configure, retention } from "./tlp";
 export { tlp_abi_1, tlp_alloc, tlp_configure, tlp_retention } from "./tlp";
 
@@ -16,11 +16,11 @@ configure((s: Settings): string | null => {
 });
 
 retention((p: Pass, out: Decisions): void => {
-  let oldest = true; // everything before it expires: a log has no holes
+  let oldest = true; // only a prefix of the log can expire
   for (let i: u32 = 0; i < p.length; i++) {
     const s = p.segment(i);
     let age = p.now - s.maxTimestamp;
-    if (s.maxTimestamp < 0 || age < 0) age = -1; // not known, or its clock is ahead: it stays
+    if (s.maxTimestamp < 0 || age < 0) age = -1; // unknown or future timestamp: keep
     oldest = oldest && !s.has(SegmentFlag.Active) && expire >= 0 && age >= expire;
     if (oldest) out.set(i, Action.Expire, TOO_OLD);
     else if (s.has(SegmentFlag.OnDisk | SegmentFlag.InBucket) && age >= dropLocal) out.set(i, Action.DropLocal, SETTLED);

@@ -1,13 +1,13 @@
-// What a policy of Strandline in AssemblyScript is written with: one file, no package. It
-// is the ABI "tlp", version 1 (docs/format/policy-abi.md), as AssemblyScript sees it.
+// The AssemblyScript SDK for Strandline policies. It implements version 1 of the "tlp" ABI
+// (docs/format/policy-abi.md) without dependencies.
 //
-//   configure((s: Settings): string | null => ...);          null, or what is wrong
-//   retention((p: Pass, out: Decisions): void => ...);       out.set(i, ...) is about p.segment(i)
-//   compaction((b: Batch, out: Verdicts): void => ...);      out.drop(i, reason)
-//   export { tlp_abi_1, tlp_alloc, tlp_configure, tlp_retention } from "./tlp";
+//	configure((s: Settings): string | null => ...);      returns null or an error message
+//	retention((p: Pass, out: Decisions): void => ...);   out.set(i, ...) decides p.segment(i)
+//	compaction((b: Batch, out: Verdicts): void => ...);  out.drop(i, reason)
+//	export { tlp_abi_1, tlp_alloc, tlp_configure, tlp_retention } from "./tlp";
 //
-// What is not said is kept. All times are milliseconds since 1970, all ends exclusive. A
-// text or object for each record costs seven times what numbers do.
+// The default decision is to keep. Times are Unix milliseconds, and end offsets are exclusive.
+// Allocating a string or object for each record makes a policy about seven times slower.
 
 /** A partition at one moment. */
 @unmanaged
@@ -26,7 +26,7 @@ export class Pass {
   localLogStart: i64;
   highWatermark: i64;
   lastStable: i64;
-  remoteEnd: i64; // what was verified in the bucket
+  remoteEnd: i64; // end of the verified uploads
   protectedEnd: i64; // nothing that ends above it is expired; i64.MAX_VALUE: nothing is protected
   partition: i32;
   leaderEpoch: i32;
@@ -101,8 +101,8 @@ export class Batch {
   valuePrefix: u32; // bytes of each value that are shown
   now: i64;
   baseOffset: i64;
-  cleanBefore: i64; // nothing at or above it is asked about
-  tombstoneHorizon: i64; // tombstones from before it were seen by everybody
+  cleanBefore: i64; // end of the range being compacted
+  tombstoneHorizon: i64; // now minus delete.retention.ms
   logStart: i64;
   seed: u64; // the same in a replay
   partition: i32;
@@ -178,7 +178,7 @@ export class Verdicts {
   drop(i: u32, reason: u16 = 0): void {
     assert(i < items);
     store<u8>(changetype<usize>(this) + i, 1);
-    if (reasons != 0) store<u16>(reasons + 2 * i, reason); // somebody will read it
+    if (reasons != 0) store<u16>(reasons + 2 * i, reason); // only if the host requested reasons
   }
 }
 
@@ -292,7 +292,7 @@ function unquote(json: string): string {
   return String.fromCharCodes(codes);
 }
 
-// Who decides.
+// The registered callbacks.
 let onConfigure: (s: Settings) => string | null = (_s: Settings): string | null => null;
 let onRetention: ((p: Pass, out: Decisions) => void) | null = null;
 let onCompaction: ((b: Batch, out: Verdicts) => void) | null = null;
@@ -303,7 +303,7 @@ export function configure(f: (s: Settings) => string | null): void { onConfigure
 export function retention(f: (p: Pass, out: Decisions) => void): void { onRetention = f; }
 export function compaction(f: (b: Batch, out: Verdicts) => void): void { onCompaction = f; }
 
-// Lines for the log of the node, and counters that the manifest names.
+// Logging, and the counters declared in the manifest.
 @external("tlp", "log") declare function hostLog(level: u32, text: usize, len: u32): void;
 @external("tlp", "metric") declare function hostMetric(id: u32, low: u32, high: u32): void;
 export enum Level { Trace = 1, Debug, Info, Warn, Error }
@@ -319,7 +319,8 @@ export function abort(message: string | null, file: string | null, line: u32, _c
   unreachable();
 }
 
-// What the host calls. Nobody else is running then, so it is the time to collect garbage.
+// The exports. No policy code is on the stack when the host calls them, so they can collect
+// garbage.
 export function tlp_abi_1(): void {}
 
 export function tlp_alloc(size: u32): usize { return heap.alloc(size); }

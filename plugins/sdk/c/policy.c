@@ -1,5 +1,5 @@
-// Keeps segments by the age of their newest record: off the local disk after a while, if
-// the bucket has them, and gone after another.
+// Evicts uploaded segments from local disk after drop_local_ms, and expires them after expire_ms. A
+// segment's age is that of its newest record.
 #include "tlp.h"
 
 enum { NOTHING, SETTLED, TOO_OLD }; // "reasons" in policy.json
@@ -15,11 +15,11 @@ static int32_t configure(tlp_settings *s) {
 }
 
 static int32_t retain(const tlp_pass *p, tlp_decision *out) {
-	int oldest = 1; // everything before it expires: a log has no holes
+	int oldest = 1; // only a prefix of the log can expire
 	for (uint32_t i = 0; i < p->count; i++) {
 		const tlp_segment *s = tlp_segment_at(p, i);
 		int64_t age = p->now - s->max_timestamp;
-		if (s->max_timestamp < 0 || age < 0) age = -1; // not known, or its clock is ahead: it stays
+		if (s->max_timestamp < 0 || age < 0) age = -1; // unknown or future timestamp: keep
 		oldest = oldest && !tlp_has(s, TLP_ACTIVE) && expire_ms >= 0 && age >= expire_ms;
 		if (oldest) out[i] = (tlp_decision){.action = TLP_EXPIRE, .reason = TOO_OLD};
 		else if (tlp_has(s, TLP_ON_DISK | TLP_IN_BUCKET) && age >= drop_local_ms) out[i] = (tlp_decision){.action = TLP_DROP_LOCAL, .reason = SETTLED};

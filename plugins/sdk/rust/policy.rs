@@ -1,5 +1,5 @@
-//! Keeps segments by the age of their newest record: off the local disk after a while, if
-//! the bucket has them, and gone after another.
+//! Evicts uploaded segments from local disk after drop_local_ms, and expires them after expire_ms.
+//! A segment's age is that of its newest record.
 mod tlp;
 
 use tlp::{Action, Decision, Pass, Policy, Settings, ACTIVE, IN_BUCKET, ON_DISK};
@@ -26,11 +26,11 @@ impl Policy for TieredAge {
     }
 
     fn retain(&self, pass: &Pass, out: &mut [Decision]) -> Result<(), String> {
-        let mut oldest = true; // everything before it expires: a log has no holes
+        let mut oldest = true; // only a prefix of the log can expire
         for (s, d) in pass.segments().zip(out) {
             let age = match pass.now - s.max_timestamp {
                 age if s.max_timestamp >= 0 && age >= 0 => age,
-                _ => -1, // not known, or its clock is ahead: it stays
+                _ => -1, // unknown or future timestamp: keep
             };
             oldest = oldest && !s.has(ACTIVE) && self.expire_ms >= 0 && age >= self.expire_ms;
             if oldest {

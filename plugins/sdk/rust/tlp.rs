@@ -1,31 +1,31 @@
-//! What a policy of Strandline in Rust is written with: one file, no crate. It is the
-//! ABI "tlp", version 1 (docs/format/policy-abi.md), as Rust sees it.
+//! The Rust SDK for Strandline policies. It implements version 1 of the "tlp" ABI
+//! (docs/format/policy-abi.md) without dependencies.
 //!
-//! Implement [`Policy`] and hand it to [`export_policy!`]. What a policy does not say is
-//! kept. All times are milliseconds since 1970, all ends exclusive.
+//! Implement [`Policy`] and pass it to [`export_policy!`]. The default decision is to keep. Times
+//! are Unix milliseconds, and end offsets are exclusive.
 #![allow(dead_code, clippy::all)]
 
 use std::cell::Cell;
 use std::ops::Deref;
 use std::{mem, slice, str};
 
-/// What decides. Both kinds of questions are optional; `policy.json` says which one is for.
+/// A policy. Implement the methods for the kinds that `policy.json` declares.
 pub trait Policy: Sized {
-    /// Reads the settings. Those that nobody asks for are refused.
+    /// Reads the settings. Settings that it does not read are rejected.
     fn configure(settings: &Settings) -> Result<Self, String>;
 
-    /// Decides about segments: `out[i]` is about `pass.segment(i)`.
+    /// Stores the decision for `pass.segment(i)` in `out[i]`.
     fn retain(&self, _pass: &Pass, _out: &mut [Decision]) -> Result<(), String> {
-        Err("this policy does not decide about segments".into())
+        Err("this policy does not implement retention".into())
     }
 
-    /// Decides about records.
+    /// Decides which records to drop.
     fn compact(&self, _batch: &Batch, _out: &mut Verdicts) -> Result<(), String> {
-        Err("this policy does not decide about records".into())
+        Err("this policy does not implement compaction".into())
     }
 }
 
-/// What a policy is told: a head, whose fields it has, and what the head points to.
+/// A policy's input. It dereferences to its header.
 pub struct Facts<'a, H> {
     head: &'a H,
     all: &'a [u8],
@@ -44,7 +44,7 @@ impl<H> Facts<'_, H> {
     }
     fn item<T>(&self, from: u32, stride: u16, i: usize) -> &T {
         let item = &self.all[from as usize + i * stride as usize..][..mem::size_of::<T>()];
-        unsafe { &*(item.as_ptr() as *const T) } // the host puts them where 8 divides the address
+        unsafe { &*(item.as_ptr() as *const T) } // the host aligns items to 8 bytes
     }
 }
 
@@ -67,7 +67,7 @@ pub struct PassHead {
     pub local_log_start: i64,
     pub high_watermark: i64,
     pub last_stable: i64,
-    /// What was verified in the bucket.
+    /// The end of the verified uploads.
     pub remote_end: i64,
     /// Nothing that ends above it is expired; `i64::MAX`: nothing is protected.
     pub protected_end: i64,
@@ -146,7 +146,7 @@ pub enum Tier {
 pub struct Decision {
     pub action: Action,
     pub tier: Tier,
-    /// Which of the manifest's reasons.
+    /// An index into the manifest's reasons.
     pub reason: u16,
     /// Shown with the reason.
     pub arg: u32,
@@ -210,7 +210,7 @@ pub struct BatchHead {
     pub now: i64,
     pub base_offset: i64,
     pub clean_before: i64,
-    /// Tombstones from before it were seen by everybody.
+    /// `now` minus `delete.retention.ms`.
     pub tombstone_horizon: i64,
     pub log_start: i64,
     pub seed: u64,
@@ -267,7 +267,7 @@ impl Batch<'_> {
     pub fn key<'b>(&'b self, r: &Record) -> &'b [u8] {
         self.part(r.key, r.key_len)
     }
-    /// As much of a value as the manifest asks for (`needs.value_prefix`).
+    /// The prefix of the value that the manifest requests (`needs.value_prefix`).
     pub fn value<'b>(&'b self, r: &Record) -> &'b [u8] {
         self.part(r.value, r.value_len.min(self.value_prefix))
     }
@@ -288,7 +288,7 @@ impl Batch<'_> {
     }
 }
 
-/// What becomes of the records of a [`Batch`].
+/// The decisions for the records of a [`Batch`].
 pub struct Verdicts<'a> {
     drop: &'a mut [u8],
     reasons: &'a mut [u16],
@@ -299,7 +299,7 @@ impl Verdicts<'_> {
     pub fn drop(&mut self, i: usize, reason: u16) {
         self.drop[i] = 1;
         if let Some(r) = self.reasons.get_mut(i) {
-            *r = reason; // somebody will read it
+            *r = reason; // only if the host requested reasons
         }
     }
 }
@@ -443,7 +443,7 @@ mod host {
     }
 }
 
-/// Makes the functions that the host calls.
+/// Defines the module's exports.
 #[macro_export]
 macro_rules! export_policy {
     ($policy:ty) => {
@@ -480,7 +480,7 @@ macro_rules! export_policy {
     };
 }
 
-/// What [`export_policy!`] is made of.
+/// The implementation of [`export_policy!`].
 pub mod exports {
     use super::*;
 
@@ -520,7 +520,7 @@ pub mod exports {
         }
     }
 
-    /// Leaves a text where the answer would be.
+    /// Writes an error message to the output buffer.
     unsafe fn fail(why: &str, out: *mut u8, room: usize) -> i32 {
         if room >= 2 {
             let len = why.len().min(room - 2).min(512);
@@ -530,7 +530,7 @@ pub mod exports {
         INTERNAL
     }
 
-    /// Sees that facts are what they say. The first fields of both heads are the same, but for where the length is.
+    /// Validates the input. Both headers start alike, except for the position of the length.
     unsafe fn read<'a, H, T>(
         facts: *const u8,
         len: usize,
@@ -556,7 +556,7 @@ pub mod exports {
         })
     }
 
-    /// Begins an answer of which nothing is said yet: everything is kept.
+    /// Initializes the output to keep everything.
     unsafe fn begin(out: *mut u8, size: usize, magic: &[u8; 4], count: usize) {
         out.write_bytes(0, size);
         out.copy_from(magic.as_ptr(), 4);

@@ -12,17 +12,16 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// Speed is what one kind of decision costs, writing facts and reading the answer
-// included. Times are medians.
+// Speed is the median cost of one kind of decision, including encoding and decoding.
 type Speed struct {
 	Kind        plugins.Kind `json:"kind"`
 	Items       int          `json:"items"` // segments or records of a call
 	Calls       int          `json:"calls"`
 	NsPerItem   float64      `json:"ns_per_item"`
-	NativeNs    float64      `json:"native_ns_per_item"` // of Go without a module, in turns with it
+	NativeNs    float64      `json:"native_ns_per_item"` // of the native Go equivalent, measured in alternation
 	FuelPerItem float64      `json:"fuel_per_item"`
 	FirstPages  uint32       `json:"pages_first"` // of memory, 64 KiB each, after one call
-	Pages       uint32       `json:"pages"`       // after all of them
+	Pages       uint32       `json:"pages"`       // after the last call
 }
 
 // Bench measures a module with its default settings.
@@ -113,7 +112,7 @@ func manySegments(n int) *plugins.Pass {
 	return p
 }
 
-// manyRecords has keys of 22 bytes, of which each comes twice.
+// manyRecords returns a batch in which each 22-byte key occurs twice.
 func manyRecords(n int) *plugins.Batch {
 	b := &plugins.Batch{Topic: "bench", Now: now, CleanBefore: tiers.Offset(n), TombstoneHorizon: now}
 	for i := range n {
@@ -124,8 +123,7 @@ func manyRecords(n int) *plugins.Batch {
 	return b
 }
 
-// hashKeys is the loop that compaction would be without policies: it hashes each key to
-// find what is superseded.
+// hashKeys is the baseline for compaction: it hashes each key to find superseded records.
 func hashKeys(b *plugins.Batch) []plugins.Verdict {
 	vs := make([]plugins.Verdict, len(b.Records))
 	for i := range vs {

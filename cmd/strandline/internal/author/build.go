@@ -14,17 +14,16 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// MissingTool is a compiler that is not on this machine.
+// MissingTool is the error for a compiler that is not installed.
 type MissingTool struct {
 	Name    string
-	Install string // the command that gets it
+	Install string // the command that installs it
 }
 
-// Error says how to get it.
-func (m MissingTool) Error() string { return m.Name + " is missing; to get it: " + m.Install }
+// Error names the tool and its installation command.
+func (m MissingTool) Error() string { return m.Name + " is missing; install it with: " + m.Install }
 
-// Build compiles the policy, gives the module its manifest, sees that a node would take
-// it, and writes it to p.Module().
+// Build compiles the policy, embeds its manifest, validates the module and writes it to p.Module().
 func (p Project) Build(ctx context.Context) (module []byte, err error) {
 	dir, err := os.MkdirTemp("", "policy-")
 	if err != nil {
@@ -49,7 +48,7 @@ func Attach(from string, manifest plugins.Manifest, to string) ([]byte, error) {
 		return nil, err
 	}
 	if _, err := wasm.Inspect(module); err != nil {
-		return nil, fmt.Errorf("no node would take this module: %w", err)
+		return nil, fmt.Errorf("invalid module: %w", err)
 	}
 	return module, os.WriteFile(to, module, 0o644)
 }
@@ -76,9 +75,9 @@ func (p Project) compile(ctx context.Context, out string) error {
 
 // tool is a compiler.
 type tool struct {
-	names   []string // the first one that is there
-	try     []string // arguments with which it prints a folder that it needs
-	also    []string // what it calls
+	names   []string // candidates; the first one found is used
+	try     []string // arguments that make it print a directory that must exist
+	also    []string // other programs that it runs
 	install string
 }
 
@@ -108,7 +107,7 @@ func (t tool) find(ctx context.Context, dir string) (string, error) {
 	return "", missing
 }
 
-// run compiles in the project's folder. What the compiler says is the error.
+// run invokes the compiler in the project directory. An error includes the compiler's output.
 func (p Project) run(ctx context.Context, t tool, env []string, args ...string) error {
 	path, err := t.find(ctx, p.Dir)
 	if err != nil {

@@ -19,10 +19,10 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// Case is a partition, or some of its records, and what a policy is to say about it.
-// docs/POLICY_AUTHORS.md describes its fields.
+// Case is a test case: segments or records, and the expected decisions. docs/POLICY_AUTHORS.md
+// describes its fields.
 type Case struct {
-	Name      string            `yaml:"name"` // empty: that of the file
+	Name      string            `yaml:"name"` // default: the file name
 	Now       instant           `yaml:"now"`
 	Settings  settings          `yaml:"settings"`
 	Partition Partition         `yaml:"partition"`
@@ -30,10 +30,10 @@ type Case struct {
 	Records   []Record          `yaml:"records"`
 	Expect    map[string]places `yaml:"expect"` // by action
 	Envelope  *Envelope         `yaml:"envelope"`
-	Error     string            `yaml:"error"` // that its answer has instead, such as E_CONFIG
+	Error     string            `yaml:"error"` // the expected failure class, such as E_CONFIG
 }
 
-// Partition is what a policy is told of a partition beside its segments.
+// Partition holds the partition-level input of a case.
 type Partition struct {
 	Topic             string    `yaml:"topic"`
 	Index             int32     `yaml:"index"`
@@ -44,12 +44,12 @@ type Partition struct {
 	DeleteRetentionMs *int64    `yaml:"delete_retention_ms"`
 	RetentionMs       *int64    `yaml:"retention_ms"`
 	RetentionBytes    *int64    `yaml:"retention_bytes"`
-	Protected         *int64    `yaml:"protected"` // offset; a segment has 1000 records if it does not say
+	Protected         *int64    `yaml:"protected"` // an offset; a segment has 1000 records by default
 	DiskPressure      bool      `yaml:"disk_pressure"`
 	Compacted         bool      `yaml:"compacted"`
 }
 
-// Segment is one or several segments that are alike.
+// Segment describes one segment, or several identical ones.
 type Segment struct {
 	Age            span     `yaml:"age"`             // of its newest record
 	Timestamp      instant  `yaml:"timestamp"`       // alternative to Age
@@ -62,7 +62,7 @@ type Segment struct {
 	Times          int      `yaml:"times"`
 }
 
-// Record is one or several records that are alike.
+// Record describes one record, or several identical ones.
 type Record struct {
 	Key        *string           `yaml:"key"`
 	Value      yaml.Node         `yaml:"value"` // a scalar; null makes the record a tombstone
@@ -75,12 +75,12 @@ type Record struct {
 	Times      int               `yaml:"times"`
 }
 
-// Envelope is what the topic keeps whatever its policy says, and what is cut by it.
+// Envelope holds the topic's safety limits and the decisions that they are expected to block.
 type Envelope struct {
 	MinAge     span              `yaml:"min_age"`
 	MinBytes   bytesize          `yaml:"min_bytes"`
 	LocalBytes bytesize          `yaml:"local_bytes"`
-	Percent    *int              `yaml:"percent"` // 100 if it does not say: cases are small
+	Percent    *int              `yaml:"percent"` // default 100, because cases are small
 	Cut        map[string]places `yaml:"cut"`     // by rule
 }
 
@@ -115,12 +115,12 @@ func ReadCases(dir string, skip func(file, reason string)) ([]Case, error) {
 		return nil
 	})
 	if err == nil && len(all) == 0 {
-		err = fmt.Errorf("there is no case: write one into %s", filepath.Join(dir, "first.yaml"))
+		err = fmt.Errorf("no test cases found; add one to %s", filepath.Join(dir, "first.yaml"))
 	}
 	return all, err
 }
 
-// parseCases reads documents with --- between them.
+// parseCases reads YAML documents separated by ---.
 func parseCases(raw []byte, name string) ([]Case, error) {
 	var out []Case
 	dec := yaml.NewDecoder(bytes.NewReader(raw))
@@ -167,13 +167,13 @@ func withSyntaxHint(err error, raw []byte) error {
 func (c *Case) valid() error {
 	switch {
 	case len(c.Segments) > 0 && len(c.Records) > 0:
-		return errors.New("it has segments and records: make two of it")
+		return errors.New("a case cannot have both segments and records; split it")
 	case len(c.Segments) == 0 && len(c.Records) == 0 && c.Error == "":
-		return errors.New("it has neither segments nor records")
+		return errors.New("the case has neither segments nor records")
 	case c.Error != "" && (c.Expect != nil || c.Envelope != nil):
-		return errors.New("it wants an error, and also an answer")
+		return errors.New("a case cannot expect both an error and decisions")
 	case c.Envelope != nil && len(c.Segments) == 0:
-		return errors.New("an envelope is for segments")
+		return errors.New("envelope applies only to segments")
 	case c.Partition.Index < 0 || c.Partition.LeaderEpoch < 0 || c.Partition.LogStart < 0:
 		return errors.New("partition: index, leader_epoch and log_start must not be negative")
 	}
@@ -309,7 +309,7 @@ func (i *instant) UnmarshalYAML(n *yaml.Node) error {
 	return fmt.Errorf("line %d: invalid time %q: want 2027-01-31, 2027-01-31T09:30:00+01:00 or Unix milliseconds, after 1970-01-01 and before 2255", n.Line, n.Value)
 }
 
-// span is a time: 8d, 12h, 90m, or none.
+// span is a duration: 8d, 12h, 90m, or none.
 type span struct {
 	time.Duration
 	none bool
@@ -328,7 +328,7 @@ func (s *span) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// ParseSpan reads a time with days: 8d, 12h or 90m.
+// ParseSpan parses a duration that may be given in days: 8d, 12h or 90m.
 func ParseSpan(s string) (time.Duration, error) {
 	if days, ok := strings.CutSuffix(s, "d"); ok {
 		const day = 24 * time.Hour
@@ -338,7 +338,7 @@ func ParseSpan(s string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(s)
 	if err != nil {
-		return 0, fmt.Errorf("%q is not a time: write it like 8d, 12h or 90m", s)
+		return 0, fmt.Errorf("invalid duration %q: use a form like 8d, 12h or 90m", s)
 	}
 	return d, nil
 }
@@ -353,7 +353,7 @@ func (b *bytesize) UnmarshalYAML(n *yaml.Node) error {
 	return err
 }
 
-// places are numbers of segments or records, from 0: 3, 0..2 (both ends count) or a list of those.
+// places are zero-based indexes of segments or records: 3, the inclusive range 0..2, or a list.
 type places []int
 
 // UnmarshalYAML implements yaml.Unmarshaler.
@@ -370,7 +370,7 @@ func (p *places) UnmarshalYAML(n *yaml.Node) error {
 			last, err = strconv.Atoi(to)
 		}
 		if err != nil || first < 0 || last < first || last > maxItems {
-			return fmt.Errorf("line %d: %q is no place: write it like 3 or 0..2", part.Line, part.Value)
+			return fmt.Errorf("line %d: invalid index %q: use a form like 3 or 0..2", part.Line, part.Value)
 		}
 		for i := first; i <= last; i++ {
 			*p = append(*p, i)

@@ -15,18 +15,15 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// Granted is what nodes grant a policy: what it asks for, within the default limits.
+// Granted returns a node's default grant: all capabilities, within the default limits.
 func Granted(m plugins.Manifest) plugins.Granted {
 	return plugins.Granted{Capabilities: m.Capabilities, Limits: plugins.DefaultLimits()}
 }
 
-// Check tries a module with a case. An error is what is wrong with the policy, or with
-// the case.
+// Check runs a test case against a module. An error describes a fault in the policy or the case.
 //
-// Beside what the case expects, it sees what has to hold for every policy: another
-// instance gives the same answer, an answer without enough room is refused, no segments
-// or records are fine, what lies behind the facts does not matter, and a third of the
-// fuel would do.
+// It also checks that the policy is deterministic, rejects an output buffer that is too small,
+// accepts empty input, ignores bytes after its input and uses at most a third of its fuel.
 func Check(ctx context.Context, h *wasm.Host, module []byte, c Case) error {
 	found, err := wasm.Inspect(module)
 	if err != nil {
@@ -34,7 +31,7 @@ func Check(ctx context.Context, h *wasm.Host, module []byte, c Case) error {
 	}
 	settings, err := json.Marshal(c.Settings)
 	if err != nil {
-		return fmt.Errorf("settings: nodes have them as JSON: %w", err)
+		return fmt.Errorf("settings cannot be converted to JSON: %w", err)
 	}
 	if c.Settings == nil {
 		settings = nil
@@ -53,14 +50,14 @@ func Check(ctx context.Context, h *wasm.Host, module []byte, c Case) error {
 	case c.Error == "":
 		return err
 	case err == nil:
-		return fmt.Errorf("it gives an answer, want %s", c.Error)
+		return fmt.Errorf("the policy succeeded, want %s", c.Error)
 	case !strings.Contains(err.Error(), c.Error):
 		return fmt.Errorf("want %s, but: %w", c.Error, err)
 	}
 	return nil
 }
 
-// trial is a policy that is tried.
+// trial is a policy under test.
 type trial struct {
 	*wasm.Policy
 	ctx context.Context
@@ -100,7 +97,7 @@ func (t trial) retention(c *Case) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(append(wrong, t.always(question{plugins.Retention, facts, abi.DecisionsSize(len(ds)), len(ds)}, question{plugins.Retention, nothing, abi.DecisionsSize(0), 0}))...)
+	return errors.Join(append(wrong, t.always(request{plugins.Retention, facts, abi.DecisionsSize(len(ds)), len(ds)}, request{plugins.Retention, nothing, abi.DecisionsSize(0), 0}))...)
 }
 
 func (t trial) compaction(c *Case) error {
@@ -138,31 +135,31 @@ func (t trial) compaction(c *Case) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(append(wrong, t.always(question{plugins.Compaction, facts, abi.VerdictsSize(len(vs), true), len(vs)}, question{plugins.Compaction, nothing, abi.VerdictsSize(0, true), 0}))...)
+	return errors.Join(append(wrong, t.always(request{plugins.Compaction, facts, abi.VerdictsSize(len(vs), true), len(vs)}, request{plugins.Compaction, nothing, abi.VerdictsSize(0, true), 0}))...)
 }
 
-// question is one as a module sees it.
-type question struct {
+// request is the encoded input of one call.
+type request struct {
 	kind  plugins.Kind
 	facts []byte
 	room  int
 	items int
 }
 
-// always sees what every policy has to do.
-func (t trial) always(q, nothing question) error {
+// always checks the requirements that apply to every policy.
+func (t trial) always(q, nothing request) error {
 	want, fuel, err := t.put(q)
 	if err != nil {
 		return err
 	}
 	var wrong []error
 	if got, _, err := t.put(q); err != nil || !bytes.Equal(got, want) {
-		wrong = append(wrong, wrongly("another instance does not give the same answer", err))
+		wrong = append(wrong, wrongly("a second instance returned different output", err))
 	}
 	short := q
 	short.room--
 	if _, _, err := t.put(short); !errors.Is(err, abi.TooSmall) {
-		wrong = append(wrong, wrongly(fmt.Sprintf("where there is no room for its answer, want status %d", abi.TooSmall), err))
+		wrong = append(wrong, wrongly(fmt.Sprintf("with an undersized output buffer, want status %d", abi.TooSmall), err))
 	}
 	if _, _, err := t.put(nothing); err != nil {
 		wrong = append(wrong, fmt.Errorf("about nothing: %w", err))
@@ -170,12 +167,12 @@ func (t trial) always(q, nothing question) error {
 	behind := q
 	behind.facts = append(bytes.Clone(q.facts), "something else"...)
 	if got, _, err := t.put(behind); err != nil || !bytes.Equal(got, want) {
-		wrong = append(wrong, wrongly("what lies behind the facts changes the answer", err))
+		wrong = append(wrong, wrongly("bytes after the input change the output", err))
 	}
 	limits := plugins.DefaultLimits()
 	limits.FuelPerItem = max(t.Manifest.Needs.FuelPerItem, limits.FuelPerItem)
 	if most := limits.FuelFor(q.items); 3*fuel > most {
-		wrong = append(wrong, fmt.Errorf("it needs %d units of fuel of %d: a third would leave room for what is slower", fuel, most))
+		wrong = append(wrong, fmt.Errorf("the policy used %d of %d units of fuel; stay below a third to leave a safety margin", fuel, most))
 	}
 	return errors.Join(wrong...)
 }
@@ -187,8 +184,8 @@ func wrongly(what string, err error) error {
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// put asks an instance of its own, and says how much fuel it took.
-func (t trial) put(q question) (answer []byte, fuel int64, err error) {
+// put invokes a new instance and also returns the fuel used.
+func (t trial) put(q request) (answer []byte, fuel int64, err error) {
 	r, err := t.Begin(t.ctx)
 	if err != nil {
 		return nil, 0, err
@@ -213,7 +210,7 @@ func (t trial) reason(i uint16) string {
 	return " (" + t.Manifest.Reasons[i] + ")"
 }
 
-// words writes down what is expected of each item.
+// words returns the expected result of each item.
 func words(expect map[string]places, n int, otherwise string, known []string) ([]string, error) {
 	out := slices.Repeat([]string{otherwise}, n)
 	for _, word := range slices.Sorted(maps.Keys(expect)) {
@@ -222,10 +219,10 @@ func words(expect map[string]places, n int, otherwise string, known []string) ([
 		}
 		for _, i := range expect[word] {
 			if i >= n {
-				return nil, fmt.Errorf("expect: %s: there is no %d, the last one is %d", word, i, n-1)
+				return nil, fmt.Errorf("expect: %s: index %d is out of range; the last is %d", word, i, n-1)
 			}
 			if out[i] != otherwise {
-				return nil, fmt.Errorf("expect: %d is to be %s and %s", i, out[i], word)
+				return nil, fmt.Errorf("expect: index %d is listed under both %s and %s", i, out[i], word)
 			}
 			out[i] = word
 		}
@@ -233,7 +230,7 @@ func words(expect map[string]places, n int, otherwise string, known []string) ([
 	return out, nil
 }
 
-// check sees that what the envelope cuts is what the case says.
+// check compares the blocked decisions with the case's expectation.
 func (e *Envelope) check(pass *plugins.Pass, ds []plugins.Decision) error {
 	if e == nil {
 		return nil
@@ -256,7 +253,7 @@ func (e *Envelope) check(pass *plugins.Pass, ds []plugins.Decision) error {
 			if words := plugins.Rule(cause).Words(); words != cause {
 				cause += " (" + words + ")"
 			}
-			wrong = append(wrong, fmt.Errorf("segment %d: %s is cut by %s, want %s", i, ds[i].Action, cause, want[i]))
+			wrong = append(wrong, fmt.Errorf("segment %d: %s is blocked by %s, want %s", i, ds[i].Action, cause, want[i]))
 		}
 	}
 	return errors.Join(wrong...)

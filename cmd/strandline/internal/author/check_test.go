@@ -16,19 +16,19 @@ func TestWhatCheckSees(t *testing.T) {
 	const two = "segments: [{age: 9d}, {age: 1d}]\n"
 	for text, want := range map[string]string{
 		two:                                        "",
-		two + "settings: {do: room}":               "no room for its answer, want status -4: ",
-		two + "settings: {do: end}":                "what lies behind the facts changes the answer",
-		two + "settings: {do: fuel}":               "a third would leave room",
+		two + "settings: {do: room}":               "undersized output buffer, want status -4: ",
+		two + "settings: {do: end}":                "bytes after the input change the output",
+		two + "settings: {do: fuel}":               "stay below a third",
 		two + "settings: {do: flag}":               "about nothing",
 		two + "expect: {expire: 1}":                "segment 1: keep (nothing to do), want expire",
-		two + "expect: {expire: 2}":                "there is no 2, the last one is 1",
+		two + "expect: {expire: 2}":                "index 2 is out of range; the last is 1",
 		two + "expect: {drop: 1}":                  `"drop": want offload`,
 		two + "expect: {expire: 1, offload: 0..1}": "1 is to be expire and offload",
 		two + "envelope: {cut: {ER4: 0}}":          "segment 0: keep is cut by nothing, want ER4",
-		two + "error: E_STATUS":                    "it gives an answer, want E_STATUS",
-		two + "settings: {do: {1: end}}":           "nodes have them as JSON",
+		two + "error: E_STATUS":                    "the policy succeeded, want E_STATUS",
+		two + "settings: {do: {1: end}}":           "cannot be converted to JSON",
 		"segments: [{first_age: 1d}]":              `require "needs"`,
-		"records: [{key: a}]":                      "not say that it is for compaction",
+		"records: [{key: a}]":                      "does not declare the kind compaction",
 		"records: [{key: a}]\nerror: E_CONFIG":     "want E_CONFIG, but",
 	} {
 		cases, err := parseCases([]byte(text), "test")
@@ -46,15 +46,15 @@ func TestWhatCheckSees(t *testing.T) {
 func TestCasesThatMakeNoSense(t *testing.T) {
 	for text, want := range map[string]string{
 		"{}":                            "neither segments nor records",
-		"segments: [{}]\nrecords: [{}]": "make two of it",
-		"segments: [{}]\nerror: E_TRAP\nexpect: {}":   "also an answer",
-		"records: [{}]\nenvelope: {}":                 "for segments",
+		"segments: [{}]\nrecords: [{}]": "both segments and records",
+		"segments: [{}]\nerror: E_TRAP\nexpect: {}":   "both an error and decisions",
+		"records: [{}]\nenvelope: {}":                 "only to segments",
 		"segments: [{where: cloud}]":                  `"cloud": want disk, bucket, both or active`,
 		"segments: [{with: [lost]}]":                  `"lost": want held`,
-		"segments: [{age: old}]":                      "write it like 8d",
-		"segments: [{age: 106752d}]":                  "write it like 8d",
+		"segments: [{age: old}]":                      "use a form like 8d",
+		"segments: [{age: 106752d}]":                  "use a form like 8d",
 		"segments: [{size: big}]":                     "not a number of bytes",
-		"segments: [{}]\nexpect: {expire: 3..1}":      "write it like 3 or 0..2",
+		"segments: [{}]\nexpect: {expire: 3..1}":      "use a form like 3 or 0..2",
 		"now: 01/02/2027":                             "invalid time",
 		"now: 1800000000":                             "invalid time",
 		"partition: {colour: red}":                    "colour",
@@ -70,7 +70,7 @@ func TestCasesThatMakeNoSense(t *testing.T) {
 			t.Errorf("%s: %v, want %q", text, err, want)
 		}
 	}
-	if _, err := ReadCases(t.TempDir(), nil); err == nil || !strings.Contains(err.Error(), "write one into") {
+	if _, err := ReadCases(t.TempDir(), nil); err == nil || !strings.Contains(err.Error(), "no test cases found") {
 		t.Error(err)
 	}
 }
@@ -102,8 +102,8 @@ func TestProjectsThatCannotBeMade(t *testing.T) {
 	}
 	for _, c := range [][3]string{
 		{"cobol", filepath.Join(t.TempDir(), "keep"), "want go, rust, c, as"},
-		{"go", filepath.Join(t.TempDir(), "Keep It"), "the folder gives the policy its name"},
-		{"go", full, "take another folder"},
+		{"go", filepath.Join(t.TempDir(), "Keep It"), "not a valid policy name"},
+		{"go", full, "choose another directory"},
 		{"go", filepath.Join(full, "main.go"), "not a directory"},
 	} {
 		if _, err := Create(c[0], plugins.Retention, c[1]); err == nil || !strings.Contains(err.Error(), c[2]) {

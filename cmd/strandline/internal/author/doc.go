@@ -1,10 +1,9 @@
-// Package author is what authors of policies do on their own machine: make a project,
-// build its module, try it with cases and measure it. No node is needed for any of it.
+// Package author creates, builds, tests and benchmarks policy projects. It needs no running node.
 //
-// A project is a folder with the source in one language, a manifest and cases:
+// A project is a directory with source code in one language, a manifest and test cases:
 //
-//	policy.json       the manifest, which a build puts into the module
-//	main.go           or Cargo.toml, policy.rs, policy.c, policy.ts
-//	cases/*.yaml      partitions, and what the policy is to say about them
-//	NAME.wasm         what was built
+//	policy.json   the manifest, which the build embeds in the module
+//	main.go       or Cargo.toml, policy.rs, policy.c, policy.ts
+//	cases/*.yaml  inputs and expected decisions
+//	NAME.wasm     the built module
 package author

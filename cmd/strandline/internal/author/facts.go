@@ -23,7 +23,7 @@ func (s span) before(at int64) int64 {
 	return at - s.Milliseconds()
 }
 
-// pass is what a policy is told of the segments of a case.
+// pass returns the policy input for the segments of a case.
 func (c *Case) pass() *plugins.Pass {
 	start := tiers.Offset(c.Partition.LogStart)
 	p := &plugins.Pass{
@@ -70,9 +70,9 @@ func (c *Case) passFor(m plugins.Manifest) (*plugins.Pass, error) {
 	return p, nil
 }
 
-// add appends a segment. The partition ends with it.
+// add appends a segment and moves the log end.
 func add(p *plugins.Pass, s Segment) {
-	flags, _ := s.flags() // valid has seen them
+	flags, _ := s.flags() // checked by valid
 	newest := cmp.Or(int64(s.Timestamp), s.Age.before(p.Now))
 	first := cmp.Or(int64(s.FirstTimestamp), newest)
 	if s.FirstAge != nil {
@@ -95,8 +95,8 @@ func add(p *plugins.Pass, s Segment) {
 	p.Segments = append(p.Segments, out)
 }
 
-// batch is what a policy is told of the records of a case. A record that a newer one of
-// the case has the key of is superseded, as on a node.
+// batch returns the policy input for the records of a case. As on a node, a later record with the
+// same key supersedes an earlier one.
 func (c *Case) batch() *plugins.Batch {
 	start := tiers.Offset(c.Partition.LogStart)
 	b := &plugins.Batch{

@@ -14,18 +14,17 @@ import (
 	"github.com/strandline-io/strandline/plugins/sdk"
 )
 
-// Project is the folder of a policy.
+// Project is the source directory of a policy.
 type Project struct {
 	Dir      string
 	Language sdk.Language
 	Manifest plugins.Manifest
 }
 
-// Module is the file that a build leaves.
+// Module returns the path of the built module.
 func (p Project) Module() string { return filepath.Join(p.Dir, p.Manifest.Name+".wasm") }
 
-// Create makes a project in a folder that is not there or empty. The policy has the name
-// of the folder.
+// Create creates a project in a new or empty directory, and names the policy after the directory.
 func Create(language string, kind plugins.Kind, dir string) (Project, error) {
 	all := sdk.Languages()
 	at := slices.IndexFunc(all, func(l sdk.Language) bool { return l.Name == language })
@@ -44,12 +43,12 @@ func Create(language string, kind plugins.Kind, dir string) (Project, error) {
 	}
 	name := filepath.Base(full)
 	if err := (plugins.Manifest{Name: name, Version: "0", Kinds: []plugins.Kind{kind}}).Valid(); err != nil {
-		return Project{}, fmt.Errorf("the folder gives the policy its name: %w", err)
+		return Project{}, fmt.Errorf("the directory name is not a valid policy name: %w", err)
 	}
 	if there, err := os.ReadDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Project{}, err
 	} else if len(there) > 0 {
-		return Project{}, fmt.Errorf("%s is not empty: take another folder", dir)
+		return Project{}, fmt.Errorf("%s is not empty; choose another directory", dir)
 	}
 	for file, text := range template(name) {
 		file = filepath.Join(dir, filepath.FromSlash(file))
@@ -63,13 +62,13 @@ func Create(language string, kind plugins.Kind, dir string) (Project, error) {
 	return Open(dir)
 }
 
-// Open reads what a project is.
+// Open reads a project's manifest and detects its language.
 func Open(dir string) (Project, error) {
 	p := Project{Dir: dir}
 	var err error
 	p.Manifest, err = ReadManifest(filepath.Join(dir, sdk.Manifest))
 	if errors.Is(err, fs.ErrNotExist) {
-		return p, fmt.Errorf("%s has no %s: make a project with `strandline policy new --lang go DIR`", dir, sdk.Manifest)
+		return p, fmt.Errorf("%s has no %s; create a project with `strandline policy new --lang go DIR`", dir, sdk.Manifest)
 	}
 	if err != nil {
 		return p, err

@@ -1,5 +1,5 @@
-// A policy that keeps segments by the age of their newest record: off the local disk after
-// a while, if the bucket has them, and gone after another.
+// This policy evicts uploaded segments from local disk after drop_local_ms, and expires them after
+// expire_ms. A segment's age is that of its newest record.
 package main
 
 import (
@@ -24,7 +24,7 @@ type tieredAge struct {
 
 func init() { tlp.Retention(&tieredAge{DropLocal: day, Expire: 30 * day}) }
 
-func main() {} // a module has no main, but Go wants one
+func main() {} // required by Go, never called
 
 func (t *tieredAge) Valid() error {
 	if t.DropLocal < 0 || t.Expire >= 0 && t.Expire < t.DropLocal {
@@ -34,11 +34,11 @@ func (t *tieredAge) Valid() error {
 }
 
 func (t *tieredAge) Retain(p *tlp.Pass, out []tlp.Decision) error {
-	oldest := true // everything before it expires: a log has no holes
+	oldest := true // only a prefix of the log can expire
 	for i, s := range p.Segments() {
 		age := p.Now - s.MaxTimestamp
 		if s.MaxTimestamp < 0 || age < 0 {
-			age = -1 // not known, or its clock is ahead: it stays
+			age = -1 // unknown or future timestamp: keep
 		}
 		oldest = oldest && !s.Has(tlp.Active) && t.Expire >= 0 && age >= t.Expire
 		switch {

@@ -9,7 +9,7 @@ import (
 	"unsafe"
 )
 
-// What the host calls. There is one policy in a module, and one thread.
+// The state of the exports. A module has one policy and one thread.
 var (
 	le        = binary.LittleEndian
 	settings  Settings
@@ -32,13 +32,13 @@ func marker() {}
 
 //go:wasmexport tlp_alloc
 func alloc(size uint32) unsafe.Pointer {
-	arena = make([]uint64, (size+7)/8) // kept, so that it stays where it is
+	arena = make([]uint64, (size+7)/8) // referenced, so that it is not collected
 	return unsafe.Pointer(unsafe.SliceData(arena))
 }
 
 //go:wasmexport tlp_configure
 func configure(at unsafe.Pointer, size uint32) (status int32) {
-	defer runtime.Gosched() // lets the garbage collector go on between two calls
+	defer runtime.Gosched() // lets the garbage collector run between calls
 	if settings == nil {
 		Log(Error, "no policy: call tlp.Retention or tlp.Compaction in an init function")
 		return internal
@@ -61,7 +61,7 @@ func retention(in unsafe.Pointer, size uint32, to unsafe.Pointer, room uint32) (
 	defer runtime.Gosched()
 	p, out := (*Pass)(in), unsafe.Slice((*byte)(to), room)
 	switch {
-	case size < uint32(unsafe.Sizeof(*p)) || p.magic != magic("TLR1") || !sound(size, p.total, p.segments, p.stride, p.count, unsafe.Sizeof(Segment{})):
+	case size < uint32(unsafe.Sizeof(*p)) || p.magic != magic("TLR1") || !inBounds(size, p.total, p.segments, p.stride, p.count, unsafe.Sizeof(Segment{})):
 		return badInput
 	case retainer == nil:
 		return unsupported
@@ -69,7 +69,7 @@ func retention(in unsafe.Pointer, size uint32, to unsafe.Pointer, room uint32) (
 		return tooSmall
 	}
 	out = begin(out[:answerHead+8*p.count], "TLD1", p.count)
-	return answer(out, func() error {
+	return respond(out, func() error {
 		return retainer.Retain(p, unsafe.Slice((*Decision)(unsafe.Add(to, answerHead)), p.count))
 	})
 }
@@ -78,7 +78,7 @@ func retention(in unsafe.Pointer, size uint32, to unsafe.Pointer, room uint32) (
 func compaction(in unsafe.Pointer, size uint32, to unsafe.Pointer, room uint32) (n int32) {
 	defer runtime.Gosched()
 	b, out := (*Batch)(in), unsafe.Slice((*byte)(to), room)
-	if size < uint32(unsafe.Sizeof(*b)) || b.magic != magic("TLC1") || !sound(size, b.total, b.records, b.stride, b.count, unsafe.Sizeof(Record{})) {
+	if size < uint32(unsafe.Sizeof(*b)) || b.magic != magic("TLC1") || !inBounds(size, b.total, b.records, b.stride, b.count, unsafe.Sizeof(Record{})) {
 		return badInput
 	}
 	need, reasons := answerHead+b.count, answerHead+(b.count+1)&^1
@@ -96,17 +96,17 @@ func compaction(in unsafe.Pointer, size uint32, to unsafe.Pointer, room uint32) 
 	if b.Flags&Explain != 0 {
 		v.reasons = unsafe.Slice((*uint16)(unsafe.Add(to, reasons)), b.count)
 	}
-	return answer(out, func() error { return compactor.Compact(b, v) })
+	return respond(out, func() error { return compactor.Compact(b, v) })
 }
 
 func magic(s string) uint32 { return le.Uint32([]byte(s)) }
 
-// sound reports whether so many items are where the head says.
-func sound(size, total, first uint32, stride uint16, count uint32, item uintptr) bool {
+// inBounds reports whether the items that the header describes lie within the input.
+func inBounds(size, total, first uint32, stride uint16, count uint32, item uintptr) bool {
 	return total <= size && uintptr(stride) >= item && (first|uint32(stride))%8 == 0 && uint64(first)+uint64(count)*uint64(stride) <= uint64(total)
 }
 
-// begin makes an answer in which everything is kept.
+// begin initializes the output to keep everything.
 func begin(out []byte, magic string, count uint32) []byte {
 	clear(out)
 	copy(out, magic)
@@ -114,8 +114,8 @@ func begin(out []byte, magic string, count uint32) []byte {
 	return out
 }
 
-// answer has a policy decide. If it fails, what it says stands where the answer would.
-func answer(out []byte, decide func() error) (n int32) {
+// respond runs the policy. After a failure, the output buffer holds the error message.
+func respond(out []byte, decide func() error) (n int32) {
 	defer func() {
 		if e := recover(); e != nil {
 			n = fail(out, fmt.Sprint("panic: ", e))

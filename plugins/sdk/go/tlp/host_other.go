@@ -7,7 +7,7 @@ import (
 	"unsafe"
 )
 
-// Outside of a module there is no host: editors and vet want something to look at.
+// These stubs let editors and go vet load the package on other platforms.
 
 func hostLog(_ uint32, text unsafe.Pointer, size uint32) {
 	_, _ = os.Stderr.Write(unsafe.Slice((*byte)(text), size))

@@ -2,7 +2,7 @@ package tlp
 
 import "unsafe"
 
-// Level says how much a line of log matters.
+// Level is the severity of a log line.
 type Level uint32
 
 // The levels.
@@ -14,7 +14,7 @@ const (
 	Error
 )
 
-// Log writes a line to the log of the node. So does whatever goes to standard output.
+// Log writes a line to the node's log. Standard output is logged too.
 func Log(level Level, text string) {
 	hostLog(uint32(level), unsafe.Pointer(unsafe.StringData(text)), uint32(len(text)))
 }

@@ -1,8 +1,8 @@
-// Package tlp is what a policy of Strandline in Go is written with. It is the ABI "tlp",
-// version 1 (docs/format/policy-abi.md), as Go sees it.
+// Package tlp is the Go SDK for Strandline policies. It implements version 1 of the "tlp" ABI
+// (docs/format/policy-abi.md).
 //
 //	type keep struct {
-//		Days int64 `json:"days"` // a setting; unknown ones are refused
+//		Days int64 `json:"days"` // a setting; unknown settings are rejected
 //	}
 //
 //	func (k *keep) Valid() error { ... }
@@ -11,8 +11,8 @@
 //	func init() { tlp.Retention(&keep{Days: 7}) }
 //	func main() {} // never runs
 //
-// What a policy does not say is kept. All times are milliseconds since 1970, all ends
-// exclusive. A Pass or Batch is a view of what the host wrote and ends with the call.
+// The default decision is to keep. Times are Unix milliseconds, and end offsets are exclusive. A
+// Pass or Batch is valid only during the call.
 package tlp
 
 import (
@@ -20,33 +20,34 @@ import (
 	"unsafe"
 )
 
-// Settings are what a policy is made with: a struct with JSON tags. They are decoded into
-// it, so what it holds before are the defaults.
+// Settings is a struct with JSON tags into which the topic's settings are decoded. Its initial
+// values are the defaults.
 type Settings interface {
-	// Valid says what is wrong with them.
+	// Valid returns an error if the settings are invalid.
 	Valid() error
 }
 
-// Retainer decides about segments.
+// Retainer is a retention policy.
 type Retainer interface {
 	Settings
-	// Retain writes to out[i] what becomes of p.Segment(i).
+	// Retain stores the decision for p.Segment(i) in out[i].
 	Retain(p *Pass, out []Decision) error
 }
 
-// Compactor decides about records.
+// Compactor is a compaction policy.
 type Compactor interface {
 	Settings
 	Compact(b *Batch, out *Verdicts) error
 }
 
-// Retention makes r the policy for segments. Call it in an init function.
+// Retention registers r as the retention policy. Call it in an init function.
 func Retention(r Retainer) { settings, retainer = r, r }
 
-// Compaction makes c the policy for records. One that is both is given to both.
+// Compaction registers c as the compaction policy. For a policy of both kinds, pass the same value
+// to Retention and Compaction.
 func Compaction(c Compactor) { settings, compactor = c, c }
 
-// Pass is a partition at one moment.
+// Pass is a snapshot of a partition.
 type Pass struct {
 	magic                                 uint32
 	header, stride                        uint16
@@ -56,7 +57,7 @@ type Pass struct {
 	Now                       int64
 	LogStart, LocalLogStart   int64
 	HighWatermark, LastStable int64
-	RemoteEnd                 int64 // what was verified in the bucket
+	RemoteEnd                 int64 // end of the verified uploads
 	ProtectedEnd              int64 // nothing that ends above it is expired; 1<<63-1: nothing is protected
 	Partition, LeaderEpoch    int32
 	TotalBytes, LocalBytes    int64
@@ -66,14 +67,14 @@ type Pass struct {
 
 // Flags of a pass or batch. Ignore those that you do not know.
 const (
-	Explain        = 1 // somebody will read the reasons
-	DryRun         = 2 // nothing will be done
+	Explain        = 1 // the host wants reasons
+	DryRun         = 2 // the decisions will not be applied
 	CompactedTopic = 4 // of a pass
 	DiskPressure   = 8 // of a pass: the disk is filling up
 	LastBatch      = 4 // of a batch: the last one of its task
 )
 
-// Segment is a part of a partition.
+// Segment describes a log segment in any tier.
 type Segment struct {
 	Base, End             int64
 	Size                  int64
@@ -90,7 +91,7 @@ const (
 	OnDisk    = 1
 	InBucket  = 2 // verified
 	Active    = 4 // still written to
-	Sealed    = 8 // will never change
+	Sealed    = 8 // closed
 	Compacted = 16
 	Held      = 32
 	Uploading = 64
@@ -99,42 +100,42 @@ const (
 // Has reports whether all of flags are set.
 func (s *Segment) Has(flags uint32) bool { return s.Flags&flags == flags }
 
-// Decision is what becomes of a segment.
+// Decision is the proposal for one segment.
 type Decision struct {
 	Action Action
 	Tier   uint8  // Local or Remote
-	Reason uint16 // which of the manifest's
+	Reason uint16 // index into the manifest's reasons
 	Arg    uint32 // shown with the reason
 }
 
 // Action is what to do with a segment.
 type Action uint8
 
-// The actions. A policy proposes: what is not safe is not done.
+// The actions. The node applies them only within its safety limits.
 const (
 	Keep      Action = 0
 	Offload   Action = 1 // copy it to the bucket
 	DropLocal Action = 2 // remove it from local disk
-	Expire    Action = 3 // remove it from everywhere
+	Expire    Action = 3 // delete it from every tier
 	PinLocal  Action = 4 // keep it on local disk
 	Compact   Action = 6
 )
 
-// Where a segment is.
+// The storage tiers.
 const (
 	Local  = 0
 	Remote = 1
 )
 
-// Len is how many segments there are.
+// Len returns the number of segments.
 func (p *Pass) Len() int { return int(p.count) }
 
-// Segment returns one of them.
+// Segment returns the segment at index i.
 func (p *Pass) Segment(i int) *Segment {
 	return item[Segment](unsafe.Pointer(p), p.segments, p.stride, i, p.count)
 }
 
-// Segments returns all of them, by offset and without holes.
+// Segments iterates over the segments, which are contiguous and in offset order.
 func (p *Pass) Segments() iter.Seq2[int, *Segment] {
 	return all[Segment](unsafe.Pointer(p), p.segments, p.stride, p.count)
 }
@@ -155,7 +156,7 @@ func (p *Pass) appended(at uint32) int64 {
 	return int64(le.Uint64(part(unsafe.Pointer(p), p.total, at, 8)))
 }
 
-// Batch is some records of a partition.
+// Batch holds records of one partition in offset order.
 type Batch struct {
 	magic                       uint32
 	header, stride              uint16
@@ -165,8 +166,8 @@ type Batch struct {
 	ValuePrefix      uint32 // bytes of each value that are shown
 	Now              int64
 	BaseOffset       int64
-	CleanBefore      int64 // nothing at or above it is asked about
-	TombstoneHorizon int64 // tombstones from before it were seen by everybody
+	CleanBefore      int64 // end of the range being compacted
+	TombstoneHorizon int64 // Now minus delete.retention.ms
 	LogStart         int64
 	Seed             uint64 // the same in a replay
 	Partition        int32
@@ -174,13 +175,13 @@ type Batch struct {
 	topic, length    uint32
 }
 
-// Record is one of them.
+// Record is one record of a Batch.
 type Record struct {
 	OffsetDelta         uint32 // from the batch's base
 	Attributes          uint32
 	Timestamp           int64
 	key, keyLen, value  uint32
-	ValueLen            uint32 // its true length
+	ValueLen            uint32 // the full length of the value
 	headers, headersLen uint32
 	KeyHash             uint64 // xxHash64
 }
@@ -197,15 +198,15 @@ const (
 // Has reports whether all of attributes are set.
 func (r *Record) Has(attributes uint32) bool { return r.Attributes&attributes == attributes }
 
-// Len is how many records there are.
+// Len returns the number of records.
 func (b *Batch) Len() int { return int(b.count) }
 
-// Record returns one of them.
+// Record returns the record at index i.
 func (b *Batch) Record(i int) *Record {
 	return item[Record](unsafe.Pointer(b), b.records, b.stride, i, b.count)
 }
 
-// Records returns all of them by offset.
+// Records iterates over the records in offset order.
 func (b *Batch) Records() iter.Seq2[int, *Record] {
 	return all[Record](unsafe.Pointer(b), b.records, b.stride, b.count)
 }
@@ -216,10 +217,10 @@ func (b *Batch) Topic() string { return string(b.part(b.topic, b.length)) }
 // Key is the key of a record.
 func (b *Batch) Key(r *Record) []byte { return b.part(r.key, r.keyLen) }
 
-// Value is as much of a value as the manifest asks for (needs.value_prefix).
+// Value returns the prefix of the value that the manifest requests (needs.value_prefix).
 func (b *Batch) Value(r *Record) []byte { return b.part(r.value, min(r.ValueLen, b.ValuePrefix)) }
 
-// Headers returns keys and values of headers, if the manifest asks for them.
+// Headers iterates over the header keys and values, if the manifest requests them.
 func (b *Batch) Headers(r *Record) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		for rest := b.part(r.headers, r.headersLen); len(rest) > 0; {
@@ -237,16 +238,16 @@ func (b *Batch) part(from, length uint32) []byte {
 	return part(unsafe.Pointer(b), b.total, from, length)
 }
 
-// Verdicts are what becomes of the records of a batch.
+// Verdicts holds the decisions for the records of a batch.
 type Verdicts struct {
 	drop    []byte
 	reasons []uint16
 }
 
-// Drop drops record i. The reason is one of the manifest's.
+// Drop drops record i. reason is an index into the manifest's reasons.
 func (v *Verdicts) Drop(i int, reason uint16) {
 	v.drop[i] = 1
-	if len(v.reasons) > 0 { // somebody will read it
+	if len(v.reasons) > 0 { // the host requested reasons
 		v.reasons[i] = reason
 	}
 }
@@ -254,7 +255,7 @@ func (v *Verdicts) Drop(i int, reason uint16) {
 // item returns item i of count, which begin at first.
 func item[T any](head unsafe.Pointer, first uint32, stride uint16, i int, count uint32) *T {
 	if uint(i) >= uint(count) {
-		panic("there is no such segment or record")
+		panic("segment or record index out of range")
 	}
 	return (*T)(unsafe.Add(head, int(first)+i*int(stride)))
 }
