@@ -302,7 +302,7 @@ func TestAPolicyThatFailsFromTheBeginning(t *testing.T) {
 	}
 	done, err := n.Admin().PolicyJournal(ctx, "log", 100, false)
 	if err != nil || !slices.ContainsFunc(done, func(d client.PolicyDecision) bool { // a pass that had begun before can be told later
-		return d.Class == string(plugins.Trap) && strings.Contains(d.Error, "the topic has sha256:")
+		return d.Class == string(plugins.Trap) && strings.Contains(d.Error, "rolled back to sha256:")
 	}) {
 		t.Errorf("journal: %+v, %v", done, err)
 	}
