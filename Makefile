@@ -43,6 +43,7 @@ race: s3srv tools
 # Tests that need a tool which is missing are left out; this names them.
 tools:
 	@command -v kcat >/dev/null 2>&1 || echo "left out: tests with kcat (librdkafka); to have them: apt-get install kcat"
+	@curl --json {} --version >/dev/null 2>&1 || echo "left out: the quick start test; to have it: install curl 7.82 or later"
 	@command -v clang >/dev/null 2>&1 && command -v wasm-ld >/dev/null 2>&1 || echo "left out: policies in C; to have them: apt-get install clang lld"
 	@for rustc in rustc /usr/bin/rustc; do [ -d "$$($$rustc --print target-libdir --target wasm32-unknown-unknown 2>/dev/null)" ] && exit; done; \
 	  echo "left out: policies in Rust; to have them: apt-get install cargo rustc libstd-rust-dev-wasm32 lld"
