@@ -54,7 +54,7 @@ func openDir(path string, o dir.Options) (remote.Bucket, error) {
 		return b, nil
 	case errors.Is(err, remote.ErrNoBucket):
 		return nil, tiers.E(tiers.InvalidConfig, "open bucket", "dir:"+path,
-			"mount it, or correct bucket; it is not made, since what was copied would be missing from it (a bucket that is to begin anew needs an empty folder): %w", err)
+			"%w; mount it or correct the bucket setting (it is not recreated, because it held uploaded data)", err)
 	}
 	return nil, err // and no b: a nil *dir.Bucket in an interface is not nil
 }
@@ -159,19 +159,44 @@ func negotiate(ctx context.Context, op string, b remote.Bucket, log hclog.Logger
 	return negotiated, nil
 }
 
-// bucketError adds the remedy to an error of the startup checks.
+// bucketError reports a failed startup check with one URL, operation, cause and remedy. The driver
+// supplies the remedies that do not depend on startup.
 func bucketError(op string, b remote.Bucket, err error) error {
+	kind, remedy := tiers.InvalidConfig, ""
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, remote.ErrNoBucket):
-		return tiers.E(tiers.InvalidConfig, op, b.String(), "the bucket does not exist: create it first, or pass --create-bucket to the first start: %w", err)
-	case errors.Is(err, remote.ErrDenied) && strings.Contains(err.Error(), s3wire.NoCredentials):
-		return tiers.E(tiers.InvalidConfig, op, b.String(), "there are no keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment, or s3.access_key and s3.secret_key, or give the machine a role: %w", err)
+		remedy = "; to create it, pass --create-bucket on the first start"
 	case errors.Is(err, remote.ErrDenied):
-		return tiers.E(tiers.InvalidConfig, op, b.String(), "the keys are refused: check them and that they may get, put, delete and list; a bucket policy may also require sse= in the URL: %w", err)
-	case errors.Is(err, remote.ErrUnavailable), errors.Is(err, remote.ErrThrottled):
-		return tiers.E(tiers.RemoteUnavailable, op, b.String(), "the bucket cannot be reached: check the endpoint (its scheme and port too) and the network, then try again: %w", err)
+		if !strings.HasPrefix(b.String(), "s3:") { // the S3 drivers give a more specific remedy
+			remedy = "; check the credentials and their permissions"
+		}
+	case errors.Is(err, remote.ErrThrottled):
+		kind, remedy = tiers.RemoteUnavailable, "; try again later"
+	case errors.Is(err, remote.ErrUnavailable):
+		kind, remedy = tiers.RemoteUnavailable, "; check the network and the endpoint's scheme, host and port"
 	}
-	return tiers.E(tiers.InvalidConfig, op, b.String(), "the bucket failed its self-test: %w", err)
+	return tiers.E(kind, op, b.String(), "%w%s", probeError{err}, remedy)
+}
+
+// probeError prints only the request or check that failed. It omits the probe's random key and the
+// enclosing operations, which repeat the bucket URL.
+type probeError struct{ err error }
+
+func (e probeError) Unwrap() error { return e.err }
+
+func (e probeError) Error() string {
+	op, cause := "self-test", e.err
+	for {
+		inner, ok := errors.AsType[*tiers.Error](cause)
+		if !ok || inner.Err == nil {
+			break
+		}
+		op, cause = inner.Op, inner.Err
+		if inner.Kind == tiers.InvalidConfig { // a failed check explains itself
+			break
+		}
+	}
+	return op + ": " + cause.Error()
 }

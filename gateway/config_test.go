@@ -228,7 +228,7 @@ func TestUnsafeCombinationsAreRefusedWithAReasonAndARemedy(t *testing.T) {
 		"relative bucket":       {func(l *Loaded) { l.Bucket = "dir:bucket" }, []string{"is relative", "dir:/path"}},
 		"unknown bucket":        {func(l *Loaded) { l.Bucket = "gs://b/p" }, []string{"gs://b/p", "use s3://"}},
 		"unknown bucket option": {func(l *Loaded) { l.Bucket = "s3://bucket/p?regoin=x" }, []string{"unknown option", "region"}},
-		"password in the URL":   {func(l *Loaded) { l.Bucket = "s3://k:s@bucket/p" }, []string{"take the keys out"}},
+		"password in the URL":   {func(l *Loaded) { l.Bucket = "s3://k:s@bucket/p" }, []string{"remove the credentials"}},
 		"http endpoint": {
 			func(l *Loaded) { l.Bucket = "s3://bucket/p?endpoint=http://10.0.0.1:7070" },
 			[]string{"plain http on another machine", "use https, or set s3.allow_http"},

@@ -374,9 +374,9 @@ func TestBucketsThatCannotBeUsedAreExplained(t *testing.T) {
 		kind  tiers.Kind
 		words string
 	}{
-		"missing": {remote.ErrNoBucket, tiers.InvalidConfig, "create it first"},
-		"denied":  {remote.ErrDenied, tiers.InvalidConfig, "the keys are refused"},
-		"no keys": {fmt.Errorf("%w: %s: none found", remote.ErrDenied, s3wire.NoCredentials), tiers.InvalidConfig, "set AWS_ACCESS_KEY_ID"},
+		"missing": {remote.ErrNoBucket, tiers.InvalidConfig, "pass --create-bucket"},
+		"denied":  {remote.ErrDenied, tiers.InvalidConfig, "access denied; check the credentials"},
+		"no keys": {fmt.Errorf("%w: %s: none found", remote.ErrDenied, s3wire.NoCredentials), tiers.InvalidConfig, "NoCredentials: none found; check the credentials"},
 	} {
 		b := memory.New()
 		b.Add(memory.Fault{Sticky: true, Err: c.err})

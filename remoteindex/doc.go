@@ -1,22 +1,17 @@
-// Package remoteindex answers which remote segment holds an offset of a leader
-// epoch, and how much of a log the bucket holds.
+// Package remoteindex finds the remote segment for a leader epoch and offset, and computes how much
+// of a log is uploaded.
 //
-// It is pure. An Index is immutable: Apply returns another one, so that the
-// owner of a partition keeps the newest and readers keep what they took.
+// The package is pure. An Index is immutable: Apply returns a new one, so readers need no lock.
 //
-// Words: a segment that is CopyFinished is readable. The authoritative lineage
-// says which epoch each offset of the log has; a segment may hold records of
-// another one, written by a leader whose tail was discarded. What of a segment
-// agrees with the lineage, offset by offset, is its safe range (spec R14).
-// Coverage is the end of the contiguous run of safe ranges from the start of
-// the log on (R5).
+// A segment is readable in state CopyFinished. It may hold records that an election discarded. Its
+// safe range is the part whose epochs match the log's authoritative lineage (R14 in
+// docs/SPECIFICATION.md). Coverage is the end of the contiguous safe ranges from the log start
+// (R5).
 //
 // Invariants:
 //
-//   - An index is a function of the rows that were applied, not of their order,
-//     but for Highest, which remembers deleted rows (s6.1).
-//   - Of the readable segments that hold an offset of an epoch, one is found.
-//     Where one of them covers the others in that epoch it is that one, however
-//     they came and whichever of them goes (report 037).
-//   - Rows of another partition or history are refused.
+//   - An index does not depend on the order of its rows. Only Highest remembers deleted rows.
+//   - A lookup succeeds if any readable segment holds the offset in that epoch. It prefers a
+//     segment that covers the others, and deleting one never hides another.
+//   - Rows of another partition or history are rejected.
 package remoteindex

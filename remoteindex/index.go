@@ -9,8 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Index is the remote segments of one history of one partition. Its zero value
-// is no index; New makes one.
+// Index holds the remote segments of one partition history. Create it with New.
 type Index struct {
 	partition tiers.PartitionID
 	gen       tiers.HistoryGen
@@ -30,9 +29,8 @@ type span struct {
 	seg        *tiers.RemoteSegment
 }
 
-// New returns the index of a partition's rows, as the control plane stores them.
-// Rows that are not valid or not of this history are left out and named in the
-// error; the index stands nevertheless.
+// New builds an index from control-plane rows. It skips invalid rows and rows of other histories
+// and reports them in the error. The index is usable even then.
 func New(p tiers.PartitionID, gen tiers.HistoryGen, rows []tiers.RemoteSegment) (*Index, error) {
 	x := &Index{partition: p, gen: gen, epochs: map[tiers.LeaderEpoch][]span{}, highest: map[tiers.LeaderEpoch]tiers.Offset{}}
 	var errs []error
@@ -51,7 +49,7 @@ func New(p tiers.PartitionID, gen tiers.HistoryGen, rows []tiers.RemoteSegment) 
 		if a.ID != b.ID {
 			return false
 		}
-		errs = append(errs, tiers.E(tiers.Conflict, "load remote segment", a.ID.Hex(), "two rows have this id"))
+		errs = append(errs, tiers.E(tiers.Conflict, "load remote segment", a.ID.Hex(), "duplicate segment ID"))
 		return true
 	})
 	for _, r := range x.rows {
@@ -70,15 +68,14 @@ func New(p tiers.PartitionID, gen tiers.HistoryGen, rows []tiers.RemoteSegment) 
 		}
 	}
 	for e, spans := range all {
-		x.settle(e, spans)
+		x.setSpans(e, spans)
 	}
 	return x, errors.Join(errs...)
 }
 
-// Apply returns the index after a row was written: a new one must be
-// CopyStarted, a known one may move as s6.1 allows. What it was on the same
-// state again changes nothing. Anything else is dropped: the index stays as it
-// is and the error says why.
+// Apply returns the index with row added or updated. A new row must be CopyStarted, and an existing
+// one must make a valid state transition. Repeating a state has no effect. On error, the index is
+// unchanged.
 func (x *Index) Apply(row tiers.RemoteSegment) (*Index, error) {
 	if err := x.admit(row); err != nil {
 		return x, err
@@ -117,14 +114,14 @@ func (x *Index) Move(id tiers.SegmentID, to tiers.SegmentState) (*Index, error) 
 		if to == tiers.DeleteFinished {
 			return x, nil
 		}
-		return x, tiers.E(tiers.Conflict, "move remote segment", id.Hex(), "no such segment, to %s", to)
+		return x, tiers.E(tiers.Conflict, "move remote segment", id.Hex(), "cannot move an unknown segment to state %s", to)
 	}
 	r.State = to
 	return x.Apply(r)
 }
 
-// MoveAll is Move for many rows at once. What is not there stays away, and what
-// cannot move so stays as it is: all is false then.
+// MoveAll is Move for several rows. It skips rows that cannot make the transition and reports
+// whether all succeeded. It ignores unknown IDs.
 func (x *Index) MoveAll(ids []tiers.SegmentID, to tiers.SegmentState) (next *Index, all bool) {
 	want := make(map[tiers.SegmentID]bool, len(ids))
 	for _, id := range ids {
@@ -162,7 +159,7 @@ func (x *Index) MoveAll(ids []tiers.SegmentID, to tiers.SegmentState) (next *Ind
 	return next, all
 }
 
-// transition reports whether the index stays as it is, or why it must.
+// transition validates a row update and reports whether the index stays unchanged.
 func transition(old *tiers.RemoteSegment, row tiers.RemoteSegment) (keep bool, err error) {
 	const op = "apply remote segment"
 	switch {
@@ -184,7 +181,7 @@ func (x *Index) admit(row tiers.RemoteSegment) error {
 	const op = "admit remote segment"
 	switch {
 	case row.Partition != x.partition || row.Gen != x.gen:
-		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "it belongs to history %d of %s, this is history %d of %s", row.Gen, row.Partition, x.gen, x.partition)
+		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "segment belongs to history %d of %s, expected history %d of %s", row.Gen, row.Partition, x.gen, x.partition)
 	case row.State < tiers.CopyStarted || row.State > tiers.DeleteFinished:
 		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "unknown %s", row.State)
 	}
@@ -209,7 +206,7 @@ func (x *Index) account(r *tiers.RemoteSegment, sign int) {
 	}
 }
 
-// refresh makes the spans of epoch e again, from all rows.
+// refresh recomputes the spans of epoch e.
 func (x *Index) refresh(e tiers.LeaderEpoch) {
 	var all []span
 	for _, r := range x.rows {
@@ -220,13 +217,12 @@ func (x *Index) refresh(e tiers.LeaderEpoch) {
 			all = append(all, span{s, end, r})
 		}
 	}
-	x.settle(e, all)
+	x.setSpans(e, all)
 }
 
-// settle makes all, which it may reorder, the spans of epoch e.
-func (x *Index) settle(e tiers.LeaderEpoch, all []span) {
-	// By start, the far-reaching first: then each one that does not reach further
-	// than all before it lies within one of them.
+// setSpans replaces the spans of epoch e. It may reorder all.
+func (x *Index) setSpans(e tiers.LeaderEpoch, all []span) {
+	// Sort by start, longest first. A span that extends no earlier span is then contained in one.
 	slices.SortFunc(all, func(a, b span) int {
 		return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(b.end, a.end), newer(b.seg, a.seg))
 	})

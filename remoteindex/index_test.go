@@ -13,7 +13,7 @@ func in(s tiers.RemoteSegment, st tiers.SegmentState) tiers.RemoteSegment {
 	return s
 }
 
-// s6.1: from each state to each, and what a first row may be.
+// Covers every state transition and every initial state.
 func TestApplyKeepsTheLifecycle(t *testing.T) {
 	states := []tiers.SegmentState{tiers.CopyStarted, tiers.CopyFinished, tiers.DeleteStarted, tiers.DeleteFinished}
 	s := seg(1, 0, 9, lin(1, 0))
@@ -108,7 +108,7 @@ func TestNewLeavesBadRowsOutAndNamesThem(t *testing.T) {
 	if x.Rows() != 1 {
 		t.Fatalf("%d rows", x.Rows())
 	}
-	for _, want := range []string{"history 2", "does not fit", "two rows"} {
+	for _, want := range []string{"history 2", "do not match range", "duplicate segment ID"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not say %q", err, want)
 		}
@@ -216,10 +216,10 @@ func TestSafeRangeBeginsWithTheLog(t *testing.T) {
 	}
 }
 
-// Report 037: two copies overlap in one epoch, 0-100 and 0-200. Reads at 95 and
+// Two copies overlap in one epoch, 0-100 and 0-200. Reads at 95 and
 // 150 use the live one, in whatever order they came; deleting the loser changes
 // nothing for readers, deleting the winner leaves what the loser holds.
-func TestReport037_DeletingTheLoserNeverHidesTheWinner(t *testing.T) {
+func TestDeletingTheLoserNeverHidesTheWinner(t *testing.T) {
 	short, long := seg(1, 0, 99, lin(1, 0)), seg(2, 0, 199, lin(1, 0))
 	inner := seg(3, 50, 120, lin(1, 50)) // A floor by start alone would lead here and end at 120.
 	for _, segs := range [][]tiers.RemoteSegment{{short, long, inner}, {long, short, inner}, {inner, long, short}, {inner, short, long}} {
@@ -281,9 +281,9 @@ func TestTotalsCountWhatIsInTheLineage(t *testing.T) {
 	}
 }
 
-// R12: agreement per offset; report 125: an epoch that the lineage has forgotten
+// R12: agreement per offset; an epoch that the lineage has forgotten
 // does not keep a segment for ever.
-func TestReport125_Within(t *testing.T) {
+func TestWithin(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		s     tiers.RemoteSegment

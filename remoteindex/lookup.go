@@ -18,8 +18,7 @@ func (x *Index) Get(id tiers.SegmentID) (tiers.RemoteSegment, bool) {
 	return tiers.RemoteSegment{}, false
 }
 
-// All walks over every row by base offset, whatever its state is (s6.1's
-// listAll).
+// All yields the rows in any state, ordered by base offset.
 func (x *Index) All() iter.Seq[tiers.RemoteSegment] {
 	return func(yield func(tiers.RemoteSegment) bool) {
 		for _, r := range x.rows {
@@ -30,8 +29,7 @@ func (x *Index) All() iter.Seq[tiers.RemoteSegment] {
 	}
 }
 
-// OfEpoch walks over the rows that hold records of epoch e, by base offset,
-// whatever their state is (s6.1's list).
+// OfEpoch yields the rows in any state that hold records of epoch e, ordered by base offset.
 func (x *Index) OfEpoch(e tiers.LeaderEpoch) iter.Seq[tiers.RemoteSegment] {
 	return func(yield func(tiers.RemoteSegment) bool) {
 		for _, r := range x.rows {
@@ -48,15 +46,15 @@ func (x *Index) Rows() int { return len(x.rows) }
 // Readable is the number of readable segments and the bytes of their records.
 func (x *Index) Readable() (count int, bytes int64) { return x.count, x.bytes }
 
-// Highest returns the end of what was ever readable of epoch e, also if it was
-// deleted since; ok is false if nothing was.
+// Highest returns the highest end offset that was ever readable in epoch e, including deleted
+// segments. ok is false if there was none.
 func (x *Index) Highest(e tiers.LeaderEpoch) (end tiers.Offset, ok bool) {
 	end, ok = x.highest[e]
 	return end, ok
 }
 
 // ByEpochOffset returns the readable segment that holds offset o as a record of
-// epoch e (s6.1).
+// epoch e.
 func (x *Index) ByEpochOffset(e tiers.LeaderEpoch, o tiers.Offset) (tiers.RemoteSegment, bool) {
 	if s := x.floor(e, o); s != nil {
 		return *s, true
@@ -76,8 +74,8 @@ func (x *Index) floor(e tiers.LeaderEpoch, o tiers.Offset) *tiers.RemoteSegment 
 	return spans[i].seg
 }
 
-// Unreferenced returns the readable segments that no look-up can lead to: in
-// each epoch another one covers them. They are listed, not read (s6.1).
+// Unreferenced returns the readable segments that lookups never select, because other segments
+// cover them in every epoch.
 func (x *Index) Unreferenced() []tiers.RemoteSegment {
 	kept, all := 0, 0
 	for _, spans := range x.epochs {
@@ -89,7 +87,7 @@ func (x *Index) Unreferenced() []tiers.RemoteSegment {
 		}
 	}
 	if kept == all {
-		return nil // none covers another, as it is nearly always
+		return nil // the common case: no segment covers another
 	}
 	used := make(map[*tiers.RemoteSegment]bool, x.count)
 	for _, spans := range x.epochs {
@@ -106,33 +104,32 @@ func (x *Index) Unreferenced() []tiers.RemoteSegment {
 	return out
 }
 
-// Truth is what decides which bytes of a segment belong to the log.
+// Truth is the authoritative state that determines which parts of a segment belong to the log.
 type Truth struct {
-	Lineage tiers.Lineage // authoritative: classic the leader's own, switched the recorded one and {E_d: seal}
-	Start   tiers.Offset  // classic LogStart, switched X
-	Bound   tiers.Offset  // no record at or above it is read: classic HighWatermark, switched max(walEnd, seal)
+	Lineage tiers.Lineage // the leader's lineage; after a switch, the recorded one plus the object-first epoch
+	Start   tiers.Offset  // the log start; after a switch, the cross-tier start
+	Bound   tiers.Offset  // the high watermark; after a switch, max(WAL end, seal)
 }
 
-// Where says what a look-up found.
+// Where is the outcome of a lookup.
 type Where uint8
 
-// The answers of a look-up (R15).
+// Lookup outcomes (R15).
 const (
 	NoCover    Where = iota // retry; alarm if the rows are known to be complete. Never "out of range"
 	BelowStart              // the offset is below Truth.Start: out of range, once the start was read again
 	Covered                 // read the segment
 )
 
-// Piece is a part of the log in one segment: the offsets [From, End) may be read
-// from it, none else.
+// Piece is the range [From, End) of the log that one segment may serve.
 type Piece struct {
 	Segment   tiers.RemoteSegment
 	From, End tiers.Offset
 }
 
-// Find looks for the segment that serves offset o (R15). With Covered, From is o
-// and End the cap of R14: the reader goes on there, also if it found no record
-// up to it, because compaction left a hole.
+// Find returns the piece that serves offset o (R15). If the outcome is Covered, the piece runs from
+// o to the end of the segment's safe range. The reader continues at End even if compaction left no
+// record in the piece.
 func (x *Index) Find(o tiers.Offset, t Truth) (Piece, Where) {
 	if o < t.Start {
 		return Piece{}, BelowStart
@@ -146,8 +143,8 @@ func (x *Index) Find(o tiers.Offset, t Truth) (Piece, Where) {
 			return p, Covered
 		}
 	}
-	// Log matching (B4) says that there is no other then. Rows that contradict it
-	// must not hide good ones.
+	// By log matching (B4), no other segment should hold o. Scan anyway, so that inconsistent rows
+	// cannot hide valid ones.
 	for _, r := range x.rows {
 		if r.Base > o {
 			break
@@ -167,8 +164,7 @@ func serves(r *tiers.RemoteSegment, o tiers.Offset, t Truth) (Piece, bool) {
 	return Piece{*r, o, end}, o < end
 }
 
-// Next returns the lowest piece that starts above o: where the log goes on after
-// a hole.
+// Next returns the first piece that starts above o, which is where the log resumes after a gap.
 func (x *Index) Next(o tiers.Offset, t Truth) (Piece, bool) {
 	for _, r := range x.rows {
 		if r.State != tiers.CopyFinished {

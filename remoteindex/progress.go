@@ -6,9 +6,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Coverage returns c of R5: the end of the contiguous run of safe ranges that
-// starts at Truth.Start; Truth.Start itself if nothing is covered. It is
-// progress that one may act on: a maximum would hide the holes.
+// Coverage returns the end of the contiguous safe ranges from t.Start, or t.Start if there are none
+// (R5). Unlike a maximum, it never hides a gap.
 func (x *Index) Coverage(t Truth) tiers.Offset {
 	c := t.Start
 	for _, r := range x.rows {
@@ -19,7 +18,7 @@ func (x *Index) Coverage(t Truth) tiers.Offset {
 		if end <= s {
 			continue
 		}
-		if s > c { // Starts rise with the bases: nobody closes this hole.
+		if s > c { // Rows are sorted, so no later row fills this gap.
 			return c
 		}
 		c = max(c, end)
@@ -27,7 +26,7 @@ func (x *Index) Coverage(t Truth) tiers.Offset {
 	return c
 }
 
-// CopyState is what the copied cursor is derived from.
+// CopyState is the input from which upload progress is derived.
 type CopyState struct {
 	Truth                   // Bound is LogEnd here: the HighWatermark of a new leader may lag
 	Log       tiers.Lineage // of the local log; the same as Lineage in a classic topic
@@ -35,14 +34,11 @@ type CopyState struct {
 	LogEnd    tiers.Offset
 }
 
-// Copied returns the copied cursor as an exclusive end: copying goes on at it
-// (R4). It is 0 if nothing was copied. hole is true if the cover has a hole that
-// no local segment can fill: raise an alarm, DeleteRecords past it is the way
-// out.
+// Copied returns the offset at which uploads resume, or 0 if nothing is uploaded (R4). hole reports
+// a gap that no local segment can fill, which needs an operator.
 //
-// The cursor is derived at start, after a truncation and after a change of
-// folders, never stored. The end of the epoch in the log clamps it: that hides a
-// tail which was copied and then discarded (report 013).
+// The offset is derived, never stored. It is clamped to the end of its epoch in the log, which
+// excludes records that were uploaded and later discarded.
 func (x *Index) Copied(s CopyState) (end tiers.Offset, hole bool) {
 	for _, e := range slices.Backward(s.Log) {
 		h, ok := x.highest[e.Epoch]
@@ -63,15 +59,14 @@ func (x *Index) Copied(s CopyState) (end tiers.Offset, hole bool) {
 	return end, true
 }
 
-// Totals are the sizes of what the bucket holds of a log.
+// Totals summarizes the remote segments of a log.
 type Totals struct {
 	Segments int
 	Bytes    int64 // of records
 	Newest   int64 // the newest timestamp, -1 if none carries one
 }
 
-// Totals sums up the readable segments in the lineage (R9): what retention may
-// count.
+// Totals sums the readable segments in the lineage, which are those that retention counts (R9).
 func (x *Index) Totals(l tiers.Lineage, start, logEnd tiers.Offset) Totals {
 	t := Totals{Newest: -1}
 	for _, r := range x.rows {

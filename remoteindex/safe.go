@@ -4,13 +4,12 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// SafeRange returns [start, end), the part of a segment that may be read (R14):
-// from where the segment, the log and the lineage have all begun, as far as
-// segment and lineage name the same epoch for each offset, and not beyond the
-// bound. If there is none, end is start. The state of the segment does not count.
+// SafeRange returns the readable range [start, end) of s, regardless of its state (R14). The range
+// starts at the latest of the segment's, log's and lineage's starts. It ends at the first offset
+// whose epoch differs from the lineage, or at t.Bound. It may be empty.
 //
-// Epochs are compared per offset, not entry by entry: a segment's first entry
-// starts at the segment, wherever its epoch began.
+// Epochs are compared per offset, because a segment's first entry starts at its base even if the
+// epoch began earlier.
 func SafeRange(s tiers.RemoteSegment, t Truth) (start, end tiers.Offset) {
 	start = max(s.Base, t.Start)
 	if len(t.Lineage) == 0 {
@@ -20,8 +19,8 @@ func SafeRange(s tiers.RemoteSegment, t Truth) (start, end tiers.Offset) {
 	return start, max(start, Agree(s.Epochs, t.Lineage, start, min(s.End, t.Bound)))
 }
 
-// Agree returns the largest b in [o, end] for which a and b name the same epoch for
-// all offsets in [o, b); end itself if end is not above o.
+// Agree returns the first offset in [o, end) at which a and b have different epochs, or end if
+// there is none.
 func Agree(a, b tiers.Lineage, o, end tiers.Offset) tiers.Offset {
 	for o < end {
 		if a.EpochFor(o) != b.EpochFor(o) {
@@ -42,15 +41,15 @@ func after(l tiers.Lineage, o, end tiers.Offset) tiers.Offset {
 	return end
 }
 
-// Class says how a segment relates to the log (L6).
+// Class describes how a segment relates to the log (SEAL-L6).
 type Class uint8
 
 // The classes of a segment.
 const (
-	InLineage Class = iota // all of it that is not below the start is safe
-	Undecided              // the bound cuts it, which may be stale, or the lineage does not reach it
-	Partial                // an epoch that the log does not have there cuts it
-	Foreign                // none of it is safe, because of an epoch
+	InLineage Class = iota // safe from the log start to the segment's end
+	Undecided              // extends beyond a possibly stale bound, or precedes the lineage
+	Partial                // diverges from the lineage partway
+	Foreign                // diverges from its first offset
 	Below                  // it ends at or below the start
 )
 

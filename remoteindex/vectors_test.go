@@ -92,9 +92,9 @@ func TestTVR9_CopiedStopsAtAHoleThatLocalSegmentsFill(t *testing.T) {
 	}
 }
 
-// Report 013: the tail of epoch 1 was copied, then discarded. Copying resumes at
+// The tail of epoch 1 was copied, then discarded. Copying resumes at
 // the end that epoch 1 has now.
-func TestReport013_DiscardedTailIsCopiedAgain(t *testing.T) {
+func TestDiscardedTailIsCopiedAgain(t *testing.T) {
 	x := index(t, seg(1, 0, 99, lin(1, 0)))
 	l := lin(1, 0, 2, 60)
 	if end, hole := x.Copied(CopyState{Truth: Truth{l, 0, 200}, Log: l, LocalFrom: 0, LogEnd: 200}); end != 60 || hole {
@@ -224,7 +224,7 @@ func TestTVL4_ProgressWithTheKeptLineage(t *testing.T) {
 
 // R15: holes inside a segment are the segment's; behind its end the next one is
 // looked up.
-func TestReport041_HolesLeadOn(t *testing.T) {
+func TestHolesLeadOn(t *testing.T) {
 	x := index(t, seg(1, 0, 99, lin(0, 0)), seg(2, 100, 149, lin(0, 100)), seg(3, 180, 199, lin(0, 180)))
 	truth := Truth{lin(0, 0), 0, 200}
 	p, w := x.Find(45, truth)

@@ -1,11 +1,9 @@
-// Package tiers holds the words of the field: offsets, leader epochs, lineage,
-// watermarks, segment facts and errors, with the invariants that bind them.
+// Package tiers defines the types shared by all storage tiers: offsets, leader epochs, lineages,
+// watermarks, segment metadata and errors.
 //
-// It is pure: standard library only, no I/O, no goroutine, no clock. Whoever
-// needs the time or a seed is handed it. Nothing in here has an owner, because
-// every type is a value.
+// The package is pure: it has only value types and uses no I/O, goroutines or clock. Labels such as
+// B5 refer to docs/SPECIFICATION.md.
 //
-// Ranges are half open: an exclusive bound is called End or Next, an inclusive
-// one Last. Kafka's wire format and files use inclusive bounds; they are
-// converted where they are read and written.
+// Ranges are half open. An exclusive bound is called End or Next, and an inclusive one Last.
+// Kafka's inclusive bounds are converted where they are read and written.
 package tiers

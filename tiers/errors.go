@@ -6,14 +6,13 @@ import (
 	"strings"
 )
 
-// Kind says what went wrong, in the words of the Kafka protocol. One table in
-// gateway/kafka maps kinds to error codes, one in gateway/admin maps them to
-// HTTP statuses.
+// Kind classifies an error. Package gateway/kafka maps kinds to Kafka error codes, and
+// gateway/admin maps them to HTTP statuses.
 type Kind uint8
 
-// The kinds of errors. The comment of each is what a client should do.
+// Error kinds, each with the action that a client should take.
 const (
-	Other                    Kind = iota // nothing is known: do not retry blindly
+	Other                    Kind = iota // unclassified: do not retry blindly
 	OffsetOutOfRange                     // reset the position
 	CorruptMessage                       // fix the batch, or read from another place
 	UnknownTopicOrPartition              // create it, or refresh metadata
@@ -35,7 +34,7 @@ const (
 	OutOfOrderSequence                   // the producer lost a batch
 	DuplicateSequence                    // the batch was written long ago
 	InvalidProducerEpoch                 // a newer producer took over
-	UnknownProducer                      // ask for a new producer id
+	UnknownProducer                      // request a new producer ID
 	TopicExists                          // choose another name
 	FencedLeaderEpoch                    // refresh metadata
 	UnknownLeaderEpoch                   // retry
@@ -47,16 +46,16 @@ const (
 	RemoteUnavailable                    // the object store cannot be reached: retry
 	StaleFence                           // this node or log was replaced: nothing was changed
 	Closed                               // the partition or node is stopping: refresh metadata and retry
-	Conflict                             // somebody else changed it meanwhile: read again
+	Conflict                             // concurrent modification: read again
 	OffsetMetadataTooLarge               // commit with less metadata
-	HistoryChanged                       // the partition was purged: what it was asked about is gone; start again
-	OffsetMoved                          // a replica: what it asks for is in the object store only; start there
+	HistoryChanged                       // the partition was purged: restart from the log start
+	OffsetMoved                          // the offset is only in the object store: the follower resumes after it
 	NotEnoughReplicas                    // fewer replicas are in sync than min.insync.replicas: retry
-	ReplicasTimedOut                     // written, but the replicas in sync did not have it in time: retry
-	Busy                                 // too many ask at the same time: retry in a moment
-	NotCoordinator                       // this node does not look after the group now: find out who does, and retry
+	ReplicasTimedOut                     // written, but not replicated in time: retry
+	Busy                                 // too many concurrent requests: retry later
+	NotCoordinator                       // find the coordinator and retry
 	UnknownMember                        // join the group again
-	MemberIDRequired                     // join again with the id that the answer has
+	MemberIDRequired                     // rejoin with the member ID in the response
 	FencedInstance                       // another consumer has this group.instance.id: give each its own
 	IllegalGeneration                    // join the group again
 	RebalanceInProgress                  // join the group again
@@ -70,7 +69,7 @@ const (
 	UserNotFound                         // check the name
 	UserExists                           // choose another name
 	FencedMemberEpoch                    // give up all partitions and join the group again
-	StaleMemberEpoch                     // try again in the epoch that the next heartbeat tells
+	StaleMemberEpoch                     // retry with the epoch from the next heartbeat
 	UnreleasedInstance                   // another consumer has this group.instance.id: stop it first
 	UnsupportedAssignor                  // choose one that the node has
 	InvalidRegex                         // fix the pattern
@@ -93,7 +92,7 @@ var kindNames = [...]string{ //nolint:gochecknoglobals // Read only.
 	"fenced member epoch", "stale member epoch", "instance id is in use", "unsupported assignor", "invalid regular expression",
 }
 
-// String is the kind in words.
+// String returns the kind's name. The admin API exposes these names, so they must not change.
 func (k Kind) String() string {
 	if int(k) < len(kindNames) {
 		return kindNames[k]
@@ -101,17 +100,15 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind(%d)", uint8(k))
 }
 
-// Error is an error with the operation that failed, the place where, and a
-// kind. Err is the cause, if there is one.
+// Error describes a failed operation. Err is the cause and may be nil.
 type Error struct {
-	Op    string // what was tried: "append", "copy segment"
-	Place string // where: a partition, a file, a key
+	Op    string // the operation, such as "append"
+	Place string // the affected partition, file or key
 	Kind  Kind
 	Err   error
 }
 
-// E makes an *Error. The detail, if any, is formatted as by fmt.Errorf, so %w
-// keeps the cause.
+// E returns an *Error whose cause is formatted by fmt.Errorf. An empty format means no cause.
 func E(kind Kind, op, place, format string, args ...any) *Error {
 	e := &Error{Op: op, Place: place, Kind: kind}
 	if format != "" {
@@ -120,21 +117,26 @@ func E(kind Kind, op, place, format string, args ...any) *Error {
 	return e
 }
 
-// Error is "op place: kind: cause", without the parts that are empty, and without the kind
-// if an Error in the cause says the same.
+// Error returns "op place: kind: cause". It omits empty parts, and a kind that the cause already
+// states.
 func (e *Error) Error() string {
 	head := strings.TrimSpace(e.Op + " " + e.Place)
 	parts := make([]string, 0, 3)
 	if head != "" {
 		parts = append(parts, head)
 	}
-	if e.Err == nil || e.Kind != Other && KindOf(e.Err) != e.Kind {
+	if e.Err == nil || e.Kind != Other && !statesKind(e.Err, e.Kind) {
 		parts = append(parts, e.Kind.String())
 	}
 	if e.Err != nil {
 		parts = append(parts, e.Err.Error())
 	}
 	return strings.Join(parts, ": ")
+}
+
+// statesKind reports whether err has kind k, or has its name as one part of the message.
+func statesKind(err error, k Kind) bool {
+	return KindOf(err) == k || strings.Contains(": "+err.Error()+": ", ": "+k.String()+": ")
 }
 
 // Unwrap returns the cause.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 )
 
-// TopicID is the identity of a topic (KIP-516). A name is never an identity: a
-// topic that is deleted and created again under its name has another TopicID.
+// TopicID identifies a topic (KIP-516). A topic that is recreated under the same name gets a new
+// ID.
 type TopicID [16]byte
 
 // IsZero reports whether id is the absent id, which no topic carries.
@@ -22,8 +22,7 @@ func (id TopicID) String() string { return base64.RawURLEncoding.EncodeToString(
 // names and object keys.
 func (id TopicID) Hex() string { return hex.EncodeToString(id[:]) }
 
-// ParseTopicID reads the form that String or Hex writes, and no other spelling of
-// it: two names never mean the same topic.
+// ParseTopicID parses the output of String or Hex. It rejects non-canonical spellings.
 func ParseTopicID(s string) (TopicID, error) {
 	var id TopicID
 	var err error
@@ -39,8 +38,7 @@ func ParseTopicID(s string) (TopicID, error) {
 	return id, nil
 }
 
-// SegmentID is the identity of one remote segment. It is never reused: a copy
-// that is tried again gets a new one (spec R3).
+// SegmentID identifies a remote segment. IDs are never reused, even when an upload is retried (R3).
 type SegmentID [16]byte
 
 // Hex returns id as 32 lower-case hexadecimal digits.
@@ -60,13 +58,12 @@ func ParseSegmentID(s string) (SegmentID, error) {
 	return SegmentID{}, fmt.Errorf("segment id %q: want 32 lower-case hexadecimal digits", s)
 }
 
-// HistoryGen numbers the histories of a partition: bindings of offsets to
-// records. It is durable. Only a purge raises it. The first is 1.
+// HistoryGen is the durable number of a partition's history: one assignment of offsets to records.
+// It starts at 1, and each purge increments it.
 type HistoryGen int32
 
-// HistoryID names a history within this process. It is never used twice, so a
-// result that was planned in one history can be told from any later one even
-// if everything else is equal (spec H1).
+// HistoryID is a fencing token that identifies a history within this process. It is never reused
+// (H1).
 type HistoryID uint64
 
 // PartitionID is the identity of a partition across renames and re-creations.
@@ -75,16 +72,16 @@ type PartitionID struct {
 	Index int32
 }
 
-// String is for logs and errors.
+// String formats p as topic ID and index.
 func (p PartitionID) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Index) }
 
-// TopicPartition is how people and clients name a partition.
+// TopicPartition identifies a partition by topic name.
 type TopicPartition struct {
 	Topic     string
 	Partition int32
 }
 
-// String is Kafka's way to print a partition: name-index.
+// String formats tp as "name-index", like Kafka.
 func (tp TopicPartition) String() string { return fmt.Sprintf("%s-%d", tp.Topic, tp.Partition) }
 
 // Compare orders by topic, then by partition.

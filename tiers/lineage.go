@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// EpochStart says that leader epoch Epoch begins at offset Start.
+// EpochStart is the first offset of a leader epoch.
 type EpochStart struct {
 	Epoch LeaderEpoch
 	Start Offset
@@ -21,20 +21,20 @@ type EpochStart struct {
 // covers remote offsets too.
 type Lineage []EpochStart
 
-// Valid returns nil if B5 holds, else an error that names it.
+// Valid returns an error if an entry is negative or out of order.
 func (l Lineage) Valid() error {
 	for i, e := range l {
 		if e.Epoch < 0 || e.Start < 0 {
-			return fmt.Errorf("B5: entry %d of lineage %s is negative", i, l)
+			return fmt.Errorf("leader epoch entry %d in %s is negative", i, l)
 		}
 		if i > 0 && (e.Epoch <= l[i-1].Epoch || e.Start <= l[i-1].Start) {
-			return fmt.Errorf("B5: lineage %s does not increase at entry %d", l, i)
+			return fmt.Errorf("leader epochs %s do not increase at entry %d", l, i)
 		}
 	}
 	return nil
 }
 
-// String prints l as the specification writes it: {epoch:start, ...}.
+// String formats l as {epoch:start, ...}.
 func (l Lineage) String() string {
 	var b strings.Builder
 	b.WriteByte('{')
@@ -59,7 +59,7 @@ func (l Lineage) Last() LeaderEpoch {
 // EpochFor returns the epoch of the record at o: that of the last entry with
 // start <= o, NoEpoch if o precedes all.
 func (l Lineage) EpochFor(o Offset) LeaderEpoch {
-	above, end := 0, len(l) // a search of our own: each segment of a pass asks four times
+	above, end := 0, len(l) // inlined search: a retention pass calls this four times per segment
 	for above < end {
 		if middle := (above + end) / 2; l[middle].Start <= o {
 			above = middle + 1
@@ -73,11 +73,9 @@ func (l Lineage) EpochFor(o Offset) LeaderEpoch {
 	return l[above-1].Epoch
 }
 
-// EndFor answers "where does epoch q end?" for a log that ends at logEnd
-// (OffsetForLeaderEpoch, KIP-101 and KIP-279): the largest epoch that is not
-// above q and the offset at which it ends. ok is false where the answer is
-// undefined: q absent, or above every epoch of a log that is not at q. If every
-// epoch is above q the answer is q itself, ending where the first one starts.
+// EndFor implements OffsetForLeaderEpoch (KIP-101, KIP-279) for a log that ends at logEnd. It
+// returns the largest epoch at or below q and its end offset. If all epochs are above q, it returns
+// q and the start of the first. ok is false if q is NoEpoch or above all epochs.
 func (l Lineage) EndFor(q LeaderEpoch, logEnd Offset) (e LeaderEpoch, end Offset, ok bool) {
 	if q == NoEpoch || len(l) == 0 {
 		return NoEpoch, NoOffset, false
@@ -96,9 +94,8 @@ func (l Lineage) EndFor(q LeaderEpoch, logEnd Offset) (e LeaderEpoch, end Offset
 	}
 }
 
-// Assign records that e starts at s, as Kafka's cache does it: nothing happens
-// if e is already the last epoch and s is not below its start; otherwise
-// trailing entries with epoch >= e or start >= s give way.
+// Assign records that e starts at s, like Kafka's cache. It changes nothing if e is the last epoch
+// and s is not below its start. Otherwise it drops trailing entries with epoch >= e or start >= s.
 func (l Lineage) Assign(e LeaderEpoch, s Offset) Lineage {
 	if n := len(l); n > 0 && l[n-1].Epoch == e && s >= l[n-1].Start {
 		return l
@@ -110,13 +107,12 @@ func (l Lineage) Assign(e LeaderEpoch, s Offset) Lineage {
 	return append(slices.Clone(l[:keep]), EpochStart{e, s})
 }
 
-// Append returns the lineage after a batch of epoch e was appended at base to a
-// log that ended at logEnd (B7): other entries that own no record go first, then
-// e must be the last epoch or above it. The start of an existing entry never
-// moves forward.
+// Append returns the lineage after a batch of epoch e is appended at base to a log that ended at
+// logEnd (B7). It drops other epochs that have no records, and fails if e is below the last
+// remaining one. An existing epoch's start never moves forward.
 func (l Lineage) Append(e LeaderEpoch, base, logEnd Offset) (Lineage, error) {
 	if e < 0 || base < logEnd {
-		return l, fmt.Errorf("B7: append of epoch %d at %d to a log that ends at %d", e, base, logEnd)
+		return l, fmt.Errorf("cannot append leader epoch %d at offset %d to a log that ends at %d", e, base, logEnd)
 	}
 	owners, _ := slices.BinarySearchFunc(l, logEnd, byStart)
 	if i := slices.IndexFunc(l[owners:], func(s EpochStart) bool { return s.Epoch == e }); i >= 0 {
@@ -127,7 +123,7 @@ func (l Lineage) Append(e LeaderEpoch, base, logEnd Offset) (Lineage, error) {
 	case last == e:
 		return kept, nil
 	case last > e:
-		return l, fmt.Errorf("B7: append of epoch %d at %d after epoch %d", e, base, last)
+		return l, fmt.Errorf("cannot append leader epoch %d at offset %d after epoch %d", e, base, last)
 	}
 	if len(l) == owners+1 && l[owners] == (EpochStart{e, base}) {
 		return l, nil
@@ -153,9 +149,8 @@ func (l Lineage) TruncateStart(o Offset) Lineage {
 	return out
 }
 
-// Slice returns the lineage of the records in [base, end): what a remote
-// segment carries. Its first entry starts at base, or behind it if l does. It is
-// empty if the range is.
+// Slice returns the lineage of the records in [base, end). Its first entry starts at base, or later
+// if l does. An empty range has an empty lineage.
 func (l Lineage) Slice(base, end Offset) Lineage {
 	if end <= base {
 		return nil

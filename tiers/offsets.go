@@ -14,45 +14,43 @@ type LeaderEpoch int32
 // NoEpoch stands for an absent leader epoch, on the wire and in files.
 const NoEpoch LeaderEpoch = -1
 
-// Watermarks is the ladder of offsets that every classic partition keeps. All
-// of them are exclusive ends or inclusive starts, so an empty log has them all
-// equal.
+// Watermarks holds the offsets that bound a partition's tiers. Starts are inclusive and ends are
+// exclusive, so all are equal in an empty log.
 //
 // Invariants:
 //
 //	(B1) LogStart <= LocalLogStart <= LogEnd
 //	(B2) LogStart <= LastStable <= HighWatermark <= LogEnd
-//	(B8) LogStart < LocalLogStart only if LocalLogStart <= RemoteEnd: no record between the tiers is in none
-//	(B9) RemoteEnd <= LastStable: only committed, decided records are copied (R1)
+//	(B8) LogStart < LocalLogStart only if LocalLogStart <= RemoteEnd: every offset is in a tier
+//	(B9) RemoteEnd <= LastStable: only stable records are uploaded
 type Watermarks struct {
 	LogStart      Offset // first readable offset in any tier
 	LocalLogStart Offset // first offset on local disk
-	RemoteEnd     Offset // end of the contiguous remote cover (R5); LogStart if nothing is covered
-	LastStable    Offset // end of what read_committed may see
-	HighWatermark Offset // end of what a consumer may see
+	RemoteEnd     Offset // end of the contiguous uploaded range (R5); LogStart if it is empty
+	LastStable    Offset // end of the range visible to read_committed consumers
+	HighWatermark Offset // end of the range visible to other consumers
 	LogEnd        Offset // offset of the next record
 }
 
-// Valid returns nil if the ladder holds, else an error that names the
-// invariant.
+// Valid returns an error that describes the first violated invariant.
 func (w Watermarks) Valid() error {
 	switch {
 	case w.LogStart < 0:
-		return fmt.Errorf("B1: log start %d is negative", w.LogStart)
+		return fmt.Errorf("log start %d is negative", w.LogStart)
 	case w.LogStart > w.LocalLogStart:
-		return fmt.Errorf("B1: log start %d > local log start %d", w.LogStart, w.LocalLogStart)
+		return fmt.Errorf("log start %d > local log start %d", w.LogStart, w.LocalLogStart)
 	case w.LocalLogStart > w.LogEnd:
-		return fmt.Errorf("B1: local log start %d > log end %d", w.LocalLogStart, w.LogEnd)
+		return fmt.Errorf("local log start %d > log end %d", w.LocalLogStart, w.LogEnd)
 	case w.LogStart > w.LastStable:
-		return fmt.Errorf("B2: log start %d > last stable offset %d", w.LogStart, w.LastStable)
+		return fmt.Errorf("log start %d > last stable offset %d", w.LogStart, w.LastStable)
 	case w.LastStable > w.HighWatermark:
-		return fmt.Errorf("B2: last stable offset %d > high watermark %d", w.LastStable, w.HighWatermark)
+		return fmt.Errorf("last stable offset %d > high watermark %d", w.LastStable, w.HighWatermark)
 	case w.HighWatermark > w.LogEnd:
-		return fmt.Errorf("B2: high watermark %d > log end %d", w.HighWatermark, w.LogEnd)
+		return fmt.Errorf("high watermark %d > log end %d", w.HighWatermark, w.LogEnd)
 	case w.LogStart < w.LocalLogStart && w.RemoteEnd < w.LocalLogStart:
-		return fmt.Errorf("B8: offsets [%d,%d) are in no tier", w.RemoteEnd, w.LocalLogStart)
+		return fmt.Errorf("offsets [%d,%d) are in no tier", w.RemoteEnd, w.LocalLogStart)
 	case w.RemoteEnd > w.LastStable:
-		return fmt.Errorf("B9: remote end %d > last stable offset %d", w.RemoteEnd, w.LastStable)
+		return fmt.Errorf("remote end %d > last stable offset %d", w.RemoteEnd, w.LastStable)
 	}
 	return nil
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// SegmentState is the lifecycle of a remote segment (KIP-405, spec s6.1):
+// SegmentState is the lifecycle of a remote segment (KIP-405):
 //
 //	CopyStarted -> CopyFinished -> DeleteStarted -> DeleteFinished
 //	CopyStarted -> DeleteStarted
@@ -51,9 +51,9 @@ func (s SegmentState) CanMove(next SegmentState) bool {
 	return false
 }
 
-// RemoteSegment is what the control plane knows of one segment in the bucket.
-// It holds the offsets [Base, End): End is the base of the segment that came
-// next, so a hole that compaction left at its end is part of it (R1).
+// RemoteSegment is the control plane's record of a segment in the bucket. It covers the offsets
+// [Base, End). End is the next segment's base, so it includes trailing offsets that compaction
+// removed (R1).
 type RemoteSegment struct {
 	ID        SegmentID
 	Partition PartitionID
@@ -65,7 +65,7 @@ type RemoteSegment struct {
 
 	MaxTimestamp int64 // milliseconds since 1970; -1 if no record carries one
 	Size         int64 // bytes of the records object
-	MetaSize     int64 // bytes of the companion object
+	MetaSize     int64 // bytes of the metadata object
 	CRC32C       uint32
 	HasAborted   bool // its transaction index is not empty
 
@@ -78,7 +78,7 @@ type RemoteSegment struct {
 	CreatedAt   time.Time // when CopyStarted was written, UTC
 }
 
-// Valid returns nil if the facts of s agree with each other.
+// Valid returns an error if the fields of s are inconsistent.
 func (s RemoteSegment) Valid() error {
 	switch {
 	case s.Base < 0 || s.End <= s.Base:
@@ -86,9 +86,9 @@ func (s RemoteSegment) Valid() error {
 	case s.Generation < 0:
 		return fmt.Errorf("segment %s: generation %d is negative", s.ID, s.Generation)
 	case s.Size <= 0 && s.State == CopyFinished:
-		return fmt.Errorf("segment %s: size %d", s.ID, s.Size)
+		return fmt.Errorf("segment %s: invalid size %d", s.ID, s.Size)
 	case len(s.Epochs) == 0 || s.Epochs[0].Start != s.Base || s.Epochs[len(s.Epochs)-1].Start >= s.End:
-		return fmt.Errorf("segment %s: lineage %s does not fit [%d,%d)", s.ID, s.Epochs, s.Base, s.End)
+		return fmt.Errorf("segment %s: leader epochs %s do not match range [%d,%d)", s.ID, s.Epochs, s.Base, s.End)
 	}
 	return s.Epochs.Valid()
 }

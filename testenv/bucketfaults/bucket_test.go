@@ -23,18 +23,18 @@ func TestBucketThatCannotBeUsedIsLoudAtTheStart(t *testing.T) {
 	}{
 		"no such bucket": {func(s *site) {
 			s.config.Bucket = strings.Replace(s.config.Bucket, s.bucket.Name, "strandline-no-such-bucket", 1)
-		}, tiers.InvalidConfig, []string{"does not exist", "create it"}},
-		"wrong secret": {func(s *site) { s.config.S3.SecretKey = "wrong" + s.config.S3.SecretKey }, tiers.InvalidConfig, []string{"keys are refused"}},
-		"unknown key":  {func(s *site) { s.config.S3.AccessKey = "nobody" }, tiers.InvalidConfig, []string{"keys are refused"}},
+		}, tiers.InvalidConfig, []string{"no such bucket", "--create-bucket"}},
+		"wrong secret": {func(s *site) { s.config.S3.SecretKey = "wrong" + s.config.S3.SecretKey }, tiers.InvalidConfig, []string{"access denied", "check the credentials"}},
+		"unknown key":  {func(s *site) { s.config.S3.AccessKey = "nobody" }, tiers.InvalidConfig, []string{"access denied", "check the credentials"}},
 		"wrong region": {func(s *site) {
 			s.config.Bucket = strings.Replace(s.config.Bucket, "region=us-east-1", "region=eu-west-9", 1)
-		}, tiers.InvalidConfig, []string{"made for the wrong region"}},
+		}, tiers.InvalidConfig, []string{"wrong region"}},
 		"https for http":    {func(s *site) { s.setEndpoint("https://" + strings.TrimPrefix(s.proxy.URL, "http://")) }, tiers.RemoteUnavailable, []string{"scheme"}},
-		"nobody listens":    {func(s *site) { s.setEndpoint("http://127.0.0.1:1") }, tiers.RemoteUnavailable, []string{"cannot be reached", "endpoint"}},
-		"may only read":     {func(s *site) { s.deny(http.MethodPut) }, tiers.InvalidConfig, []string{"keys are refused", "put"}},
-		"may not delete":    {func(s *site) { s.deny(http.MethodDelete); s.denyBatch() }, tiers.InvalidConfig, []string{"keys are refused", "delete"}},
-		"may not list":      {func(s *site) { s.proxy.Add(denied("", "list-type=2")) }, tiers.InvalidConfig, []string{"keys are refused", "list"}},
-		"asks to slow down": {func(s *site) { s.proxy.Add(faultproxy.Rule{Action: faultproxy.Status, Times: -1}) }, tiers.RemoteUnavailable, []string{"slow down"}},
+		"nobody listens":    {func(s *site) { s.setEndpoint("http://127.0.0.1:1") }, tiers.RemoteUnavailable, []string{"object store unavailable", "check the network"}},
+		"may only read":     {func(s *site) { s.deny(http.MethodPut) }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "put"}},
+		"may not delete":    {func(s *site) { s.deny(http.MethodDelete); s.denyBatch() }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "delete"}},
+		"may not list":      {func(s *site) { s.proxy.Add(denied("", "list-type=2")) }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "list"}},
+		"asks to slow down": {func(s *site) { s.proxy.Add(faultproxy.Rule{Action: faultproxy.Status, Times: -1}) }, tiers.RemoteUnavailable, []string{"throttled"}},
 	} {
 		for _, driver := range drivers() {
 			t.Run(driver+"/"+name, func(t *testing.T) {
@@ -53,6 +53,12 @@ func TestBucketThatCannotBeUsedIsLoudAtTheStart(t *testing.T) {
 				for _, w := range c.words {
 					if !strings.Contains(err.Error(), w) {
 						t.Errorf("%v\ndoes not say %q", err, w)
+					}
+				}
+				t.Log(err)
+				for part, limit := range map[string]int{"s3://": 1, "; check": 1, "object store unavailable": 1, "%2F": 0, "selftest-": 0} {
+					if n := strings.Count(err.Error(), part); n > limit {
+						t.Errorf("the error contains %q %d times, want at most %d", part, n, limit)
 					}
 				}
 			})

@@ -9,9 +9,8 @@ import (
 	"sync"
 )
 
-// Fault says which operations of a Faulty fail, and how. The zero value fails
-// the first operation of any kind with io.ErrUnexpectedEOF; every field narrows
-// or changes that.
+// Fault selects operations of a Faulty and how they fail. The zero value fails the first operation
+// with io.ErrUnexpectedEOF.
 type Fault struct {
 	Kinds Kind   // OpAny if zero
 	Name  string // part of the name, or of the new name; empty matches all
@@ -25,20 +24,17 @@ type Fault struct {
 	Err error
 	// Short makes a failing write write this many bytes first: a torn write.
 	Short int
-	// Applied makes the operation happen and then report Err: the caller cannot
-	// know.
+	// Applied performs the operation and then returns Err.
 	Applied bool
-	// Hold keeps the operation from going on until it is closed.
+	// Hold blocks the operation until the channel is closed.
 	Hold <-chan struct{}
-	// Late has the operation happen first: what Hold keeps back is its answer.
+	// Late performs the operation first, so that Hold delays only its result.
 	Late bool
-	// Reached is sent the operation before Hold is waited for. The receiver must
-	// not be late: the send blocks.
+	// Reached receives the operation before it waits for Hold. The send blocks.
 	Reached chan<- Op
 }
 
-// Faulty passes every operation on to another FS, except for those that its
-// faults fail, tear or hold. It is safe for concurrent use.
+// Faulty wraps an FS and fails, tears or blocks selected operations. It is safe for concurrent use.
 type Faulty struct {
 	under FS
 
@@ -56,9 +52,8 @@ type faultState struct {
 // NewFaulty returns a Faulty over under without faults.
 func NewFaulty(under FS) *Faulty { return &Faulty{under: under} }
 
-// Add puts a fault at the end of the schedule: the first that matches an
-// operation is the one that strikes. The function that it returns tells how
-// often it did.
+// Add appends a fault to the schedule. The first matching fault applies to an operation. The
+// returned function counts the fault's hits.
 func (f *Faulty) Add(fault Fault) (hits func() int) {
 	if fault.Err == nil && fault.Hold == nil {
 		fault.Err = io.ErrUnexpectedEOF
@@ -101,7 +96,7 @@ func (f *Faulty) Ops(kinds Kind) []Op {
 	return out
 }
 
-// Under is the FS below.
+// Under returns the wrapped FS.
 func (f *Faulty) Under() FS { return f.under }
 
 // strike finds the fault for op and counts it.
@@ -157,7 +152,7 @@ func (fault Fault) wait(op Op) {
 	}
 }
 
-// OpenFile opens through the schedule.
+// OpenFile implements FS.
 func (f *Faulty) OpenFile(name string, flag int, perm fs.FileMode) (file File, err error) {
 	kind := OpOpen
 	if flag&(os.O_CREATE|os.O_TRUNC) != 0 {
@@ -176,32 +171,32 @@ func (f *Faulty) OpenFile(name string, flag int, perm fs.FileMode) (file File, e
 	return &faultyFile{File: file, fs: f}, nil
 }
 
-// Remove removes through the schedule.
+// Remove implements FS.
 func (f *Faulty) Remove(name string) error {
 	return f.do(Op{Kind: OpRemove, Name: name}, func() error { return f.under.Remove(name) })
 }
 
-// RemoveAll removes through the schedule.
+// RemoveAll implements FS.
 func (f *Faulty) RemoveAll(name string) error {
 	return f.do(Op{Kind: OpRemoveAll, Name: name}, func() error { return f.under.RemoveAll(name) })
 }
 
-// Rename renames through the schedule.
+// Rename implements FS.
 func (f *Faulty) Rename(oldName, newName string) error {
 	return f.do(Op{Kind: OpRename, Name: oldName, NewName: newName}, func() error { return f.under.Rename(oldName, newName) })
 }
 
-// Link links through the schedule.
+// Link implements FS.
 func (f *Faulty) Link(oldName, newName string) error {
 	return f.do(Op{Kind: OpLink, Name: oldName, NewName: newName}, func() error { return f.under.Link(oldName, newName) })
 }
 
-// MkdirAll makes folders through the schedule.
+// MkdirAll implements FS.
 func (f *Faulty) MkdirAll(name string, perm fs.FileMode) error {
 	return f.do(Op{Kind: OpMkdir, Name: name}, func() error { return f.under.MkdirAll(name, perm) })
 }
 
-// ReadDir lists through the schedule.
+// ReadDir implements FS.
 func (f *Faulty) ReadDir(name string) (list []fs.DirEntry, err error) {
 	err = f.do(Op{Kind: OpReadDir, Name: name}, func() error {
 		list, err = f.under.ReadDir(name)
@@ -210,7 +205,7 @@ func (f *Faulty) ReadDir(name string) (list []fs.DirEntry, err error) {
 	return list, err
 }
 
-// Stat asks through the schedule.
+// Stat implements FS.
 func (f *Faulty) Stat(name string) (st fs.FileInfo, err error) {
 	err = f.do(Op{Kind: OpStat, Name: name}, func() error {
 		st, err = f.under.Stat(name)
@@ -219,12 +214,12 @@ func (f *Faulty) Stat(name string) (st fs.FileInfo, err error) {
 	return st, err
 }
 
-// SyncDir syncs through the schedule.
+// SyncDir implements FS.
 func (f *Faulty) SyncDir(name string) error {
 	return f.do(Op{Kind: OpSyncDir, Name: path.Clean(name)}, func() error { return f.under.SyncDir(name) })
 }
 
-// Lock locks through the schedule.
+// Lock implements FS.
 func (f *Faulty) Lock(name string) (l Lock, err error) {
 	err = f.do(Op{Kind: OpLock, Name: name}, func() error {
 		l, err = f.under.Lock(name)
@@ -254,7 +249,7 @@ func (l faultyLock) Lost() (lost bool, err error) {
 	return lost && err == nil, err
 }
 
-// Free asks through the schedule.
+// Free implements FS.
 func (f *Faulty) Free(name string) (free, total int64, err error) {
 	err = f.do(Op{Kind: OpFree, Name: name}, func() error {
 		free, total, err = f.under.Free(name)

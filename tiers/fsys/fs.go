@@ -1,10 +1,8 @@
-// Package fsys is the file system seam: the one place of the tiers and of the
-// folder-as-a-bucket driver that touches files. OS is the real thing, mem a twin
-// in memory whose crash copies drop what was not synced, Faulty a wrapper that
-// fails operations on schedule.
+// Package fsys is the file system interface of the storage tiers and the directory bucket. OS is
+// the real implementation, package mem simulates crashes in memory, and Faulty injects errors.
 //
-// All names are slash separated and passed through as they are. A File belongs
-// to whoever opened it; ReadAt may be called from any goroutine at once.
+// Names are slash-separated and passed through unchanged. A File belongs to the caller that opened
+// it, but ReadAt is safe for concurrent use.
 package fsys
 
 import (
@@ -18,8 +16,7 @@ import (
 // one, holds the lock.
 var ErrLocked = errors.New("locked by another process")
 
-// The flags of OpenFile, which are those of package os, for whoever must not
-// import that.
+// Flags for OpenFile, re-exported for packages that must not import os.
 const (
 	ReadOnly  = os.O_RDONLY
 	WriteOnly = os.O_WRONLY
@@ -30,27 +27,25 @@ const (
 	Truncate  = os.O_TRUNC
 )
 
-// FS is what the tiers need of a file system. Errors satisfy errors.Is with
-// fs.ErrNotExist and fs.ErrExist where those apply.
+// FS is a file system. Its errors match fs.ErrNotExist and fs.ErrExist where those apply.
 type FS interface {
 	// OpenFile opens name with the flags of package os (os.O_RDWR, ...).
 	OpenFile(name string, flag int, perm fs.FileMode) (File, error)
 	Remove(name string) error
-	// RemoveAll removes name and what is below it; a missing name is no error.
+	// RemoveAll removes name and its children. A missing name is not an error.
 	RemoveAll(name string) error
-	// Rename replaces newName. Durable only after SyncDir of the folder.
+	// Rename replaces newName. Durable only after SyncDir of the directory.
 	Rename(oldName, newName string) error
-	// Link makes newName another name of oldName, and fails with fs.ErrExist if
-	// it is there already.
+	// Link creates the hard link newName, or fails with fs.ErrExist.
 	Link(oldName, newName string) error
 	MkdirAll(name string, perm fs.FileMode) error
-	// ReadDir lists a folder in name order.
+	// ReadDir lists a directory in name order.
 	ReadDir(name string) ([]fs.DirEntry, error)
 	Stat(name string) (fs.FileInfo, error)
-	// SyncDir makes the names in a folder durable.
+	// SyncDir makes the names in a directory durable.
 	SyncDir(name string) error
-	// Lock creates name if need be and takes an exclusive lock that ends with
-	// the returned Lock or with the process. It does not wait: ErrLocked.
+	// Lock creates name if necessary and locks it exclusively until the Lock is closed or the
+	// process exits. It returns ErrLocked instead of waiting.
 	Lock(name string) (Lock, error)
 	// Free returns the bytes that an ordinary user may still write below name,
 	// and the size of the disk.
@@ -60,8 +55,7 @@ type FS interface {
 // Lock is a lock that is held until it is closed.
 type Lock interface {
 	io.Closer
-	// Lost reports whether its name is gone or stands for another file now. An error
-	// says that this is not known.
+	// Lost reports whether the lock file was removed or replaced.
 	Lost() (bool, error)
 }
 
@@ -79,10 +73,10 @@ type File interface {
 	Sync() error
 	// SyncData makes content durable, and the size where it changed (fdatasync).
 	SyncData() error
-	// LockRange takes the lock of fcntl(2) on n bytes, which programs like sqlite3 heed,
-	// until the file is closed. It does not wait: ErrLocked.
+	// LockRange takes an fcntl(2) lock, which sqlite3 respects, on n bytes until the file is
+	// closed. It returns ErrLocked instead of waiting.
 	LockRange(off, n int64) error
-	// Preallocate reserves room for size bytes without changing the file's size.
-	// Where the file system cannot, nothing happens.
+	// Preallocate reserves size bytes without changing the file's size. It does nothing if the file
+	// system lacks support.
 	Preallocate(size int64) error
 }

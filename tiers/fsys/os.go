@@ -7,10 +7,8 @@ import (
 	"syscall"
 )
 
-// OS is the file system of the machine. It has no state: all values are equal.
-//
-// Linux and macOS are complete. Elsewhere Lock fails with errors.ErrUnsupported,
-// so nothing that must own its folder starts there.
+// OS is the operating system's file system. It supports Linux and macOS; elsewhere, Lock fails with
+// errors.ErrUnsupported.
 type OS struct{}
 
 var _ FS = OS{}
@@ -45,7 +43,7 @@ func (OS) ReadDir(name string) ([]fs.DirEntry, error) { return os.ReadDir(name) 
 // Stat is os.Stat.
 func (OS) Stat(name string) (fs.FileInfo, error) { return os.Stat(name) }
 
-// SyncDir opens the folder and calls fsync on it.
+// SyncDir opens the directory and calls fsync on it.
 func (OS) SyncDir(name string) error {
 	d, err := os.Open(name)
 	if err != nil {
@@ -59,7 +57,7 @@ func (OS) SyncDir(name string) error {
 }
 
 // Lock takes flock(2) on name. A lock belongs to the open file, not to the
-// process, so a second Lock of the same process is refused as well. The file
+// process, so a second Lock of the same process is rejected as well. The file
 // stays after unlocking: removing it would let two holders lock two files of the
 // same name.
 func (OS) Lock(name string) (Lock, error) {
@@ -89,7 +87,7 @@ func (l osLock) Lost() (bool, error) {
 	return err == nil && !os.SameFile(held, there), err
 }
 
-// Free asks statfs(2) for the blocks that are free for an ordinary user.
+// Free returns the space available to unprivileged users and the disk's size, from statfs(2).
 func (OS) Free(name string) (free, total int64, err error) {
 	free, total, err = diskFree(name)
 	if err != nil {
@@ -98,7 +96,7 @@ func (OS) Free(name string) (free, total int64, err error) {
 	return free, total, nil
 }
 
-// osFile adds to *os.File what File wants beyond it.
+// osFile extends *os.File to implement File.
 type osFile struct{ *os.File }
 
 // SyncData is fdatasync where there is one, Sync elsewhere.
@@ -117,8 +115,7 @@ func (f osFile) LockRange(off, n int64) error {
 	return nil
 }
 
-// Preallocate reserves blocks; a file system that cannot is no error, a full
-// disk is.
+// Preallocate reserves blocks. It ignores missing file system support but reports a full disk.
 func (f osFile) Preallocate(size int64) error {
 	if size <= 0 {
 		return nil

@@ -9,8 +9,7 @@ import (
 	"path"
 )
 
-// TempSuffix ends the name of a file that WriteFileAtomic has not finished. Such
-// a file may be left by a crash and is of no use.
+// TempSuffix marks an unfinished file of WriteFileAtomic. Such files can be deleted after a crash.
 const TempSuffix = ".tmp"
 
 // ReadFile returns the content of name.
@@ -40,10 +39,8 @@ func ReadFile(fsys FS, name string) ([]byte, error) {
 	}
 }
 
-// WriteFileAtomic replaces name by a file that holds data: temp, fsync, rename,
-// fsync of the folder (C7). After a crash name is the old file or the new one,
-// whole; after a nil return it is the new one. Two writers of one name at once
-// are the caller's mistake.
+// WriteFileAtomic durably replaces name with data by write, fsync, rename and directory fsync (C7).
+// A crash leaves either the old or the new file. Callers must serialize writes to one name.
 func WriteFileAtomic(fsys FS, name string, data []byte, perm fs.FileMode) error {
 	temp := name + TempSuffix
 	if err := writeSynced(fsys, temp, data, perm); err != nil {
@@ -76,10 +73,8 @@ func removeIfThere(fsys FS, name string) error {
 	return nil
 }
 
-// MkdirAllSync is MkdirAll whose folders are there after a crash. It syncs every
-// folder above name: one that is there already may have been made by a process
-// that was killed before it came to that. Folders that must not be read are
-// passed over, as they are somebody else's.
+// MkdirAllSync is a durable MkdirAll. It syncs all ancestors, because a killed process may have
+// created them without syncing. It skips ancestors that it has no permission to read.
 func MkdirAllSync(fsys FS, name string, perm fs.FileMode) error {
 	if err := fsys.MkdirAll(name, perm); err != nil {
 		return err

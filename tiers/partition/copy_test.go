@@ -476,7 +476,7 @@ func TestP6BucketDown(t *testing.T) {
 	if got := readAll(t, d.Owner, ReadUncommitted); len(got) != 11 {
 		t.Fatalf("%d records", len(got))
 	}
-	if n := strings.Count(w.noise.String(), "a copy to the bucket failed"); n != 1 || !strings.Contains(w.noise.String(), "cannot be reached") {
+	if n := strings.Count(w.noise.String(), "a copy to the bucket failed"); n != 1 || !strings.Contains(w.noise.String(), "object store unavailable") {
 		t.Fatalf("%d warnings for one episode:\n%s", n, w.noise)
 	}
 	w.bucket.Clear()

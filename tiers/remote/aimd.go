@@ -10,32 +10,29 @@ import (
 const (
 	firstPause = 100 * time.Millisecond // twice as long with each one in a row
 	longPause  = 3 * time.Second        // without a Retry-After
-	mostPause  = time.Minute            // with one
+	maxPause   = time.Minute            // with one
 )
 
-// lane bounds the requests of one kind that are under way. The bound is a window
-// that halves when the store asks to slow down and grows by one for every
-// windowful of answers (additive increase, multiplicative decrease). After a
-// SlowDown nothing begins for a while: a storm of them then costs a probe now
-// and then, not a refused request for everyone who waits. Who comes first goes
-// first. All fields belong to mu.
+// lane limits concurrent requests of one kind, in FIFO order. Its window halves when the store
+// throttles and grows by one per window of successes (AIMD). Throttling also pauses the lane, so
+// that queued requests are not all rejected. mu guards all fields.
 type lane struct {
 	most int // the window never grows beyond it
 
 	mu       sync.Mutex
 	window   float64
 	inFlight int
-	waiting  []chan struct{} // closed to let its owner go
-	wake     *time.Timer     // runs while somebody waits for shut to pass
+	waiting  []chan struct{} // closed to admit a waiter
+	wake     *time.Timer     // runs while requests wait for a pause to end
 	shut     time.Time       // nothing begins before
 	cut      time.Time       // when the window was last halved
-	storm    int             // cuts without a good answer between them
+	storm    int             // cuts without a good response between them
 	cuts     int64           // ever
 }
 
 func newLane(most int) *lane { return &lane{most: most, window: float64(most)} }
 
-// enter waits for a place. It returns when the request may begin.
+// enter blocks until the request may start.
 func (l *lane) enter(ctx context.Context) (began time.Time, err error) {
 	if err := ctx.Err(); err != nil {
 		return time.Time{}, err
@@ -51,26 +48,26 @@ func (l *lane) enter(ctx context.Context) (began time.Time, err error) {
 	l.admit()
 	l.mu.Unlock()
 
-	p := patienceOf(ctx)
+	p := timerOf(ctx)
 	p.hold()
 	defer p.release()
 	select {
 	case <-turn:
 		return time.Now(), nil
 	case <-ctx.Done():
-		l.forsake(turn)
+		l.cancelWait(turn)
 		return time.Time{}, ctx.Err()
 	}
 }
 
-// forsake takes back a wish, or the place if it came at the same moment.
-func (l *lane) forsake(turn chan struct{}) {
+// cancelWait removes a waiter, or releases the slot that it was granted concurrently.
+func (l *lane) cancelWait(turn chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, w := range l.waiting {
 		if w == turn {
 			l.waiting = append(l.waiting[:i], l.waiting[i+1:]...)
-			l.admit() // nobody waits any more: no timer either
+			l.admit() // stops the timer if the queue is empty
 			return
 		}
 	}
@@ -82,8 +79,7 @@ func (l *lane) free() bool {
 	return l.inFlight < int(l.window) && !time.Now().Before(l.shut)
 }
 
-// admit lets go who may, and sees to it that somebody comes back when the pause
-// is over.
+// admit starts waiting requests and arms the timer for the end of a pause.
 func (l *lane) admit() {
 	for len(l.waiting) > 0 && l.free() {
 		close(l.waiting[0])
@@ -104,23 +100,23 @@ func (l *lane) admit() {
 	}
 }
 
-// verdict is what an answer says about the store's load.
+// verdict is the load signal derived from a response.
 type verdict uint8
 
 const (
-	noVerdict verdict = iota // there was no answer, or it says nothing
+	noVerdict verdict = iota // there was no response, or it says nothing
 	wellTaken
 	slowDown
 	congested // an upload got too small a share of the link
 )
 
-// leave gives a place back.
+// leave releases a slot.
 func (l *lane) leave(began time.Time, v verdict, retryAfter time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.inFlight--
 	now := time.Now()
-	old := !began.After(l.cut) // it began before the last cut, which answers it already
+	old := !began.After(l.cut) // the last reduction already accounts for this request
 	switch {
 	case v == wellTaken && !old:
 		l.storm = 0
@@ -136,7 +132,7 @@ func (l *lane) leave(began time.Time, v verdict, retryAfter time.Duration) {
 		l.pause(now, min(longPause, firstPause<<min(l.storm-1, 10)))
 	}
 	if v == slowDown {
-		l.pause(now, min(mostPause, retryAfter))
+		l.pause(now, min(maxPause, retryAfter))
 	}
 	l.admit()
 }
@@ -147,7 +143,7 @@ func (l *lane) pause(now time.Time, d time.Duration) {
 	}
 }
 
-// state is a picture for operators.
+// state returns a snapshot of the lane.
 func (l *lane) state() LaneState {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,8 +11,7 @@ import (
 // CRC32C is the CRC-32C (Castagnoli) of b.
 func CRC32C(b []byte) uint32 { return UpdateCRC32C(0, b) }
 
-// UpdateCRC32C is the CRC-32C of what crc covers, followed by b. MakeTable makes
-// this table once for the whole process, and the processor does the work.
+// UpdateCRC32C returns crc extended by the bytes of b.
 func UpdateCRC32C(crc uint32, b []byte) uint32 {
 	return crc32.Update(crc, crc32.MakeTable(crc32.Castagnoli), b)
 }
@@ -20,8 +19,7 @@ func UpdateCRC32C(crc uint32, b []byte) uint32 {
 // BytesBody is a Body of b, which must not change until Put returned.
 func BytesBody(b []byte) Body { return ReaderAtBody(bytes.NewReader(b), 0, int64(len(b))) }
 
-// ReaderAtBody is a Body of the n bytes of r from off on, such as a part of a
-// segment file. Nothing is read before Put asks for it.
+// ReaderAtBody returns a Body that lazily reads n bytes of r, starting at off.
 func ReaderAtBody(r io.ReaderAt, off, n int64) Body { return readerAtBody{r, off, n} }
 
 type readerAtBody struct {
@@ -42,8 +40,7 @@ type section struct{ *io.SectionReader }
 
 func (section) Close() error { return nil }
 
-// WithCRC is body with the CRC-32C that the caller already knows. Put sends it
-// and the store refuses a body that does not match.
+// WithCRC attaches a precomputed CRC-32C to body. Put fails if the content does not match it.
 func WithCRC(body Body, crc uint32) Body { return knownCRC{body, crc} }
 
 type knownCRC struct {
@@ -51,14 +48,13 @@ type knownCRC struct {
 	crc uint32
 }
 
-// KnownCRC32C is the CRC-32C that body was given by WithCRC, if it was.
+// KnownCRC32C returns the checksum attached by WithCRC, if any.
 func KnownCRC32C(body Body) (crc uint32, known bool) {
 	k, known := body.(knownCRC)
 	return k.crc, known
 }
 
-// BodyCRC32C is the CRC-32C of body: the one it was given by WithCRC, else it
-// reads all of it.
+// BodyCRC32C returns the checksum attached by WithCRC, or computes it by reading body.
 func BodyCRC32C(body Body) (uint32, error) {
 	if crc, known := KnownCRC32C(body); known {
 		return crc, nil

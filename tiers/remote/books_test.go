@@ -10,7 +10,7 @@ import (
 func (c *Cache) Books() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := &c.shelf
+	s := &c.lru
 	var chunks, metas, idle, idleMetas, unread int64
 	for id, p := range s.pieces {
 		switch {
@@ -54,8 +54,8 @@ func (c *Cache) Books() error {
 func (c *Cache) Weakly(id PieceID) weak.Pointer[byte] {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return weak.Make(&c.shelf.get(id).chunk[0])
+	return weak.Make(&c.lru.get(id).chunk[0])
 }
 
 // Forget gives up a piece, as when its place is needed.
-func (c *Cache) Forget(id PieceID) { c.distrust(id) }
+func (c *Cache) Forget(id PieceID) { c.invalidate(id) }

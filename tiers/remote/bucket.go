@@ -1,11 +1,8 @@
-// Package remote is the object-store seam: what a bucket must do, how keys are
-// laid out, the companion object of a segment, retries and budgets around a
-// driver, and the chunk cache that serves tiered reads.
+// Package remote defines the object store interface, the key layout and the segment metadata
+// format. It also provides retries, rate limits, hedged reads and the chunk cache.
 //
-// Objects are immutable, with one exception: the cluster claim, which is changed
-// by conditional writes only. A key names one segment's object for ever (R3).
-// The drivers are in s3, minio, dir and memory; buckettest is what each must
-// pass.
+// Segment objects are immutable and their keys are never reused. The drivers are in packages s3,
+// minio, dir and memory; buckettest is their conformance suite.
 package remote
 
 import (
@@ -16,26 +13,26 @@ import (
 	"time"
 )
 
-// Errors of a Bucket, to be asked for with errors.Is.
+// Errors returned by a Bucket. Test for them with errors.Is.
 var (
 	ErrNotFound       = errors.New("no such object")
-	ErrPrecondition   = errors.New("precondition failed")                    // 412: somebody else won, or an earlier try of ours did
-	ErrConflict       = errors.New("conflicting write under way")            // 409: nothing is known, try again
-	ErrUnknownOutcome = errors.New("the write may or may not have happened") // read back before doing anything else
-	ErrThrottled      = errors.New("the object store asks to slow down")     // 503 SlowDown, 429
-	ErrDenied         = errors.New("access denied")                          // 403, unknown key
-	ErrRange          = errors.New("range outside the object")               // 416
-	ErrChecksum       = errors.New("checksum mismatch")                      // BadDigest, or what was read does not match
-	ErrNoBucket       = errors.New("no such bucket")                         // NoSuchBucket
-	ErrUnavailable    = errors.New("the object store cannot be reached")     // connection refused, timeouts, 5xx
-	ErrBadKey         = errors.New("illegal object key")                     // see CheckKey
+	ErrPrecondition   = errors.New("precondition failed")           // 412: another writer or an earlier attempt won
+	ErrConflict       = errors.New("conflicting write in progress") // 409: retry
+	ErrUnknownOutcome = errors.New("write outcome unknown")         // read back before doing anything else
+	ErrThrottled      = errors.New("request throttled")             // 503 SlowDown, 429
+	ErrDenied         = errors.New("access denied")                 // 403, unknown key
+	ErrRange          = errors.New("range outside the object")      // 416
+	ErrChecksum       = errors.New("checksum mismatch")             // BadDigest, or what was read does not match
+	ErrNoBucket       = errors.New("no such bucket")                // NoSuchBucket
+	ErrUnavailable    = errors.New("object store unavailable")      // connection refused, timeouts, 5xx
+	ErrBadKey         = errors.New("illegal object key")            // see CheckKey
 )
 
 // Bucket is one prefix of an object store. Keys are relative to the prefix. All
 // methods are safe for concurrent use.
 type Bucket interface {
 	// Put stores body under key in one step: readers see all of it or nothing.
-	// The CRC-32C of the body goes with it and the store refuses a body that
+	// The CRC-32C of the body goes with it and the store rejects a body that
 	// does not match. If o.If is set and does not hold, nothing changes and the
 	// error is ErrPrecondition.
 	Put(ctx context.Context, key string, body Body, o PutOptions) (Object, error)
@@ -44,30 +41,26 @@ type Bucket interface {
 	// ReadAt fills dst from offset off and returns how many bytes it read: fewer
 	// than len(dst) only at the object's end, with io.EOF.
 	ReadAt(ctx context.Context, key string, dst []byte, off int64) (int, error)
-	// Stat returns what the store knows of the object, CRC32C included where it
-	// keeps one.
+	// Stat returns the object's attributes, including its CRC-32C if the store keeps one.
 	Stat(ctx context.Context, key string) (Object, error)
-	// List yields objects in byte order of their keys. It ends with the first
-	// error. A listing that the store breaks off or repeats is an error, never a
-	// short answer.
+	// List yields objects in byte order of their keys and stops at the first error. A truncated or
+	// repeating listing is an error.
 	List(ctx context.Context, o ListOptions) iter.Seq2[Object, error]
-	// Delete removes keys. A key that does not exist is no error.
+	// Delete removes keys and ignores missing ones.
 	Delete(ctx context.Context, keys ...string) error
-	// AbortStale drops multipart uploads, or temporary files, that were begun
-	// before the given age, and returns how many.
+	// AbortStale removes incomplete uploads older than olderThan and returns their number.
 	AbortStale(ctx context.Context, olderThan time.Duration) (int, error)
-	// Caps says what the store can do.
+	// Caps returns the store's capabilities.
 	Caps() Caps
 	// String is the bucket's URL without secrets.
 	String() string
 	Close() error
 }
 
-// Body is what Put sends. It can be opened again and at any range, so a retry
-// sends the whole of it (report 062).
+// Body is the content of a Put. It can be reopened at any range for retries and multipart uploads.
 type Body interface {
 	Size() int64
-	// Open returns the n bytes from off on.
+	// Open returns a reader for n bytes starting at off.
 	Open(off, n int64) (io.ReadSeekCloser, error)
 }
 
@@ -77,12 +70,12 @@ type Object struct {
 	Size     int64
 	ETag     string // opaque; equal only if the content is
 	CRC32C   uint32 // Castagnoli, of the whole object
-	HasCRC   bool   // whether the store told CRC32C
+	HasCRC   bool   // whether CRC32C is set
 	Modified time.Time
 	IsPrefix bool // a common prefix of a listing with a delimiter
 }
 
-// PutOptions qualify Put.
+// PutOptions configures Put.
 type PutOptions struct {
 	If Cond
 }
@@ -100,17 +93,17 @@ type Range struct {
 	ETag string // of Get: if not empty the object must have it, else ErrPrecondition
 }
 
-// ListOptions select what List yields.
+// ListOptions filters a listing.
 type ListOptions struct {
 	Prefix     string
 	StartAfter string // keys above this one only
 	Delimiter  string // "/" or empty
 }
 
-// Caps says what a store can do.
+// Caps describes a store's capabilities.
 type Caps struct {
 	ConditionalPut bool // If-None-Match: * and If-Match on PUT are obeyed
-	StoresCRC32C   bool // Stat tells CRC32C
+	StoresCRC32C   bool // Stat reports CRC32C
 	// SingleWriter means that the driver evaluates conditions itself: they are atomic only among
 	// the users of this Bucket value.
 	SingleWriter bool

@@ -15,24 +15,23 @@ import (
 
 // CacheOptions bound a Cache.
 type CacheOptions struct {
-	// Bytes is the memory for all that the cache holds: chunks, decoded companions
-	// and what fetches under way will bring; default 192 MiB.
+	// Bytes limits the memory for chunks, decoded metadata and downloads in flight. The default is
+	// 192 MiB.
 	Bytes int64
-	// MetaBytes is how much of Bytes is for companions, default a third; at most half.
+	// MetaBytes is the share of Bytes for metadata: a third by default, and at most half.
 	MetaBytes int64
-	// Disk is where more pieces are kept. Nil: nowhere.
+	// Disk is an optional second cache tier.
 	Disk       PieceStore
 	Registerer prometheus.Registerer
 
-	// FetchTimeout bounds one fetch, its retries included, but not what a limit of
-	// our own holds it back; default 60 s. The readers that wait have their own,
-	// shorter limits.
+	// FetchTimeout limits one download, including retries but excluding rate-limit waits. The
+	// default is 60 s.
 	FetchTimeout time.Duration
-	// Concurrency is the number of fetches at once, default 16. A quarter of them
-	// is kept for what readers wait for, and so is a quarter from any one partition.
+	// Concurrency limits concurrent downloads. Neither read-ahead nor one partition may use more
+	// than three quarters. The default is 16.
 	Concurrency int
-	// ReadAhead is the most bytes that are fetched beyond what a sequential reader
-	// asked for, default 16 MiB; negative is none.
+	// ReadAhead limits the bytes prefetched for a sequential reader. The default is 16 MiB; a
+	// negative value disables read-ahead.
 	ReadAhead int64
 }
 
@@ -58,49 +57,38 @@ func (o CacheOptions) withDefaults() CacheOptions {
 	return o
 }
 
-// PieceID names what the cache keeps: a chunk of a segment's records object, or
-// its companion.
+// PieceID identifies a cache entry: a chunk of a segment's records, or its metadata object.
 type PieceID struct {
 	Segment tiers.SegmentID
-	Chunk   int64 // MetaPiece: the companion
+	Chunk   int64 // MetaPiece: the metadata object
 }
 
-// MetaPiece is the Chunk of a companion.
+// MetaPiece is the Chunk of a metadata object.
 const MetaPiece = -1
 
-// PieceStore keeps pieces outside of memory. It is a convenience: it may forget,
-// refuse or lose any of them at any time. It verifies what it returns against
-// what it was given. All methods are safe for concurrent use.
+// PieceStore is a best-effort cache outside of memory. It may drop any piece at any time, but must
+// verify those that it returns. All methods are safe for concurrent use.
 type PieceStore interface {
-	// Has reports whether the piece is probably there, without waiting for a disk.
+	// Has reports whether the piece is probably cached, without disk I/O.
 	Has(id PieceID) bool
-	// Get returns the piece, nil if it is not there or not as it was given.
+	// Get returns the piece, or nil if it is missing or corrupt.
 	Get(id PieceID) []byte
-	// Put keeps b, later and if it can. It does not wait; b must never change.
+	// Put stores b asynchronously. The caller must not modify b afterwards.
 	Put(id PieceID, b []byte)
-	// Drop forgets the piece, which was found to be wrong.
+	// Drop removes a piece that the caller found to be invalid.
 	Drop(id PieceID)
 }
 
-// Cache serves tiered reads: chunks of records objects and decoded companions,
-// held in memory up to one limit, and on disk up to another. A chunk is fetched
-// once however many readers wait for it, goes on if a reader leaves (report 060),
-// and is kept only if its CRC-32C is that of the companion; a companion only if
-// its own CRC holds.
+// Cache serves remote reads from chunks and metadata held in memory and, optionally, on disk. It is
+// safe for concurrent use.
 //
-// What fails its check is fetched once more, at once, and is an error then
-// (ErrChecksum); it is never kept, so the next reader asks the store again
-// (reports 030, 087).
+// Concurrent readers share one download. The download continues if they cancel, so clients with
+// short timeouts still make progress on a slow store. Data that fails its checksum is downloaded
+// once more, then reported as ErrChecksum. It is never cached.
 //
-// A sequential reader is read ahead for, across the ends of segments, in few
-// large requests. Fetches take turns by partition, and what a reader waits for goes
-// before what was only thought of. A chunk that somebody is in the middle of, or
-// has not come to yet, is held for a while: readers that together want more than
-// there is memory wait for each other instead of taking each other's chunks away.
-//
-// mu owns all fields below it. It is never held while anything is read. Fetches
-// belong to the cache, not to a reader: they end by themselves, by FetchTimeout or
-// by Close.
+// Sequential reads trigger read-ahead across segments. Partitions take turns, and demand reads
+// precede read-ahead. Chunks in use are pinned briefly, so that under memory pressure readers wait
+// instead of evicting each other's chunks.
 type Cache struct {
 	bucket  Bucket
 	o       CacheOptions
@@ -112,7 +100,7 @@ type Cache struct {
 
 	mu      sync.Mutex
 	closed  bool
-	shelf   shelf
+	lru     lru
 	flights map[PieceID]*flight
 	queue   queue
 	streams streams
@@ -143,29 +131,29 @@ func NewCache(b Bucket, o CacheOptions) *Cache {
 	o = o.withDefaults()
 	c := &Cache{
 		bucket: b, o: o,
-		shelf:   newShelf(o.Bytes-o.MetaBytes, o.MetaBytes),
+		lru:     newLRU(o.Bytes-o.MetaBytes, o.MetaBytes),
 		flights: map[PieceID]*flight{},
 		queue:   newQueue(o.Concurrency),
 		streams: newStreams(),
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.metrics = newCacheMetrics(o.Registerer, c.gauge(func(s *shelf) int64 { return s.chunks.used }), c.gauge(func(s *shelf) int64 { return s.metas.used }))
+	c.metrics = newCacheMetrics(o.Registerer, c.gauge(func(s *lru) int64 { return s.chunks.used }), c.gauge(func(s *lru) int64 { return s.metas.used }))
 	return c
 }
 
-func (c *Cache) gauge(of func(*shelf) int64) func() float64 {
+func (c *Cache) gauge(of func(*lru) int64) func() float64 {
 	return func() float64 {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return float64(of(&c.shelf))
+		return float64(of(&c.lru))
 	}
 }
 
-// Bucket is the bucket behind the cache.
+// Bucket returns the underlying bucket.
 func (c *Cache) Bucket() Bucket { return c.bucket }
 
-// Meta returns the companion of seg, with indexes that are thinned out: look-ups
-// in them land a little earlier. It must not be changed.
+// Meta returns the metadata of seg, with sparser indexes than the stored ones. The caller must not
+// modify it.
 func (c *Cache) Meta(ctx context.Context, seg tiers.RemoteSegment) (*SegmentMeta, error) {
 	m, f, err := c.findMeta(seg, false)
 	if err == nil && f != nil {
@@ -174,14 +162,13 @@ func (c *Cache) Meta(ctx context.Context, seg tiers.RemoteSegment) (*SegmentMeta
 		}
 	}
 	if err != nil {
-		return nil, Fail("read companion", MetaKey(seg), err)
+		return nil, Fail("read segment metadata", MetaKey(seg), err)
 	}
 	return m, nil
 }
 
-// ReadAt fills dst from offset off of the records object of seg; it reads fewer
-// bytes only at the end, with io.EOF. It is for reads here and there: nothing is
-// fetched but the chunks that it needs.
+// ReadAt reads the records of seg at off into dst, without read-ahead. A short read occurs only at
+// the end and returns io.EOF.
 func (c *Cache) ReadAt(ctx context.Context, seg tiers.RemoteSegment, dst []byte, off int64) (int, error) {
 	meta, err := c.Meta(ctx, seg)
 	if err != nil {
@@ -190,19 +177,16 @@ func (c *Cache) ReadAt(ctx context.Context, seg tiers.RemoteSegment, dst []byte,
 	return c.ReadAtWith(ctx, meta, dst, off)
 }
 
-// ReadAtWith is ReadAt for who has the companion.
+// ReadAtWith is ReadAt for callers that already have the metadata.
 func (c *Cache) ReadAtWith(ctx context.Context, meta *SegmentMeta, dst []byte, off int64) (int, error) {
 	return c.read(ctx, meta, dst, off, nil)
 }
 
-// Following tells which segment comes after another one of the same partition. ok
-// is false if there is none in the bucket, or it does not begin where the other
-// ends.
+// Following returns the remote segment that starts where seg ends, if there is one.
 type Following func(seg tiers.RemoteSegment) (next tiers.RemoteSegment, ok bool)
 
-// ReadOn is ReadAt for whoever reads a log from one end to the other. If the read
-// goes on where one of the last reads ended, what comes next is fetched ahead,
-// from the segments that follow too. follow may be nil.
+// ReadOn is ReadAt with read-ahead. If the read continues a recent one, it prefetches later chunks,
+// using follow to find the next segments. follow may be nil.
 func (c *Cache) ReadOn(ctx context.Context, seg tiers.RemoteSegment, dst []byte, off int64, follow Following) (int, error) {
 	meta, err := c.Meta(ctx, seg)
 	if err != nil {
@@ -211,7 +195,7 @@ func (c *Cache) ReadOn(ctx context.Context, seg tiers.RemoteSegment, dst []byte,
 	return c.ReadOnWith(ctx, meta, dst, off, follow)
 }
 
-// ReadOnWith is ReadOn for who has the companion.
+// ReadOnWith is ReadOn for callers that already have the metadata.
 func (c *Cache) ReadOnWith(ctx context.Context, meta *SegmentMeta, dst []byte, off int64, follow Following) (int, error) {
 	if follow == nil {
 		follow = func(tiers.RemoteSegment) (none tiers.RemoteSegment, ok bool) { return none, false }
@@ -239,8 +223,7 @@ func (c *Cache) read(ctx context.Context, meta *SegmentMeta, dst []byte, off int
 	return n, nil
 }
 
-// readChunks copies chunk after chunk. The reader will not come back for what is
-// below passed: a chunk that ends there needs to be held for it no longer.
+// readChunks copies chunks into dst and unpins those that end at or before passed.
 func (c *Cache) readChunks(ctx context.Context, meta *SegmentMeta, dst []byte, off, passed int64) (int, error) {
 	n := 0
 	for n < len(dst) {
@@ -273,7 +256,7 @@ func (c *Cache) findChunk(meta *SegmentMeta, i, last int64) ([]byte, *flight, er
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	id := PieceID{meta.Segment.ID, i}
-	if e := c.shelf.get(id); e != nil {
+	if e := c.lru.get(id); e != nil {
 		c.metrics.hits.WithLabelValues("chunk").Inc()
 		return e.chunk, nil, nil
 	}
@@ -296,13 +279,12 @@ func (c *Cache) findChunk(meta *SegmentMeta, i, last int64) ([]byte, *flight, er
 func (c *Cache) took(id PieceID, passed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.shelf.touch(id, passed, time.Now()) {
+	if c.lru.touch(id, passed, time.Now()) {
 		c.pump()
 	}
 }
 
-// Want begins to fetch the chunks of n bytes from off on, for somebody who is about
-// to read them all.
+// Want starts downloading n bytes at off that the caller is about to read.
 func (c *Cache) Want(meta *SegmentMeta, off, n int64) {
 	end := min(off+n, meta.Segment.Size)
 	if off < 0 || off >= end {
@@ -318,7 +300,7 @@ func (c *Cache) Want(meta *SegmentMeta, off, n int64) {
 	c.pump()
 }
 
-// Close stops fetches under way and waits for them.
+// Close stops fetches in flight and waits for them.
 func (c *Cache) Close() {
 	c.mu.Lock()
 	c.closed = true

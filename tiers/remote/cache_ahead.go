@@ -7,18 +7,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// What is read ahead of a sequential reader.
+// This file implements read-ahead.
 //
-// A stream is what is known of one reader of one segment: nobody tells the cache
-// who reads, so it is told by where the last read ended. A new one gets what it asks
-// for and nothing else, so that look-ups cost one chunk. From its second read on it
-// has a window of bytes beyond what it read, which begins small, doubles each time
-// that a quarter of it was used up, and is asked for in quarters: large requests,
-// up to four of them side by side, because one connection alone is slow where the
-// latency is high.
+// A stream tracks one reader of one segment. Readers are anonymous, so a stream is matched by where
+// its last read ended. The first read prefetches nothing, which keeps lookups cheap. Later reads
+// open a window that doubles whenever a quarter of it is consumed. The quarters are requested
+// concurrently to hide latency.
 //
-// All windows together take at most three quarters of the memory: with more
-// readers each is smaller, down to none.
+// All windows share three quarters of the cache's memory.
 
 const (
 	// firstWindow is the window of a reader that has just shown to be sequential.
@@ -29,11 +25,11 @@ const (
 	maxStreams = 4096
 	// maxIdle is how long a reader is remembered that does not come back.
 	maxIdle = time.Minute
-	// lively is how long after its last read a stream counts as a reader.
-	lively = 5 * time.Second
+	// activeFor is how long after its last read a stream counts as a reader.
+	activeFor = 5 * time.Second
 )
 
-// stream belongs to the Cache's mu. It holds no companion: those of many readers
+// stream belongs to the Cache's mu. It holds no metadata object: those of many readers
 // would be more than the cache may hold.
 type stream struct {
 	seg      tiers.RemoteSegment
@@ -134,7 +130,7 @@ func (t *streams) remove(s *stream) {
 func (t *streams) active(now time.Time) (n int64) {
 	for e := t.recent.Back(); e != nil; e = e.Prev() {
 		s, _ := e.Value.(*stream)
-		if now.Sub(s.last) > lively {
+		if now.Sub(s.last) > activeFor {
 			break
 		}
 		if s.to > 0 {
@@ -144,8 +140,8 @@ func (t *streams) active(now time.Time) (n int64) {
 	return max(1, n)
 }
 
-// sequential notes a read of n bytes from off on and asks for what the reader will
-// want after it. The reader will not come back for what is below passed.
+// sequential records a read of n bytes at off and starts read-ahead. The reader no longer needs the
+// bytes before passed.
 func (c *Cache) sequential(meta *SegmentMeta, off, n int64, follow Following) (passed int64) {
 	c.mu.Lock()
 	s, x := c.advance(meta, off, n)
@@ -161,16 +157,15 @@ func (c *Cache) sequential(meta *SegmentMeta, off, n int64, follow Following) (p
 	return passed
 }
 
-// returnsTo is where the next read begins if this one ends at end: within its last
-// batch, and a batch may be longer than a chunk. What lies behind is held for the
-// reader, unless there are so many readers that what they all come back for does
-// not fit: each then has the chunk that it stopped in, if it begins there again.
+// returnsTo estimates where the next read starts if this one ends at end: within its last batch,
+// which can span chunks. Later chunks stay pinned. Under memory pressure, each reader keeps at most
+// the chunk in which it stopped.
 func (c *Cache) returnsTo(s *stream, end int64) int64 {
 	if end >= s.seg.Size {
 		return end // the last batch ends here
 	}
 	next := max(s.from, end-s.overlap)
-	if n := (end-1)/ChunkSize - next/ChunkSize + 1; n > 1 && n*ChunkSize*c.streams.active(s.last) > c.shelf.chunks.limit*3/4 {
+	if n := (end-1)/ChunkSize - next/ChunkSize + 1; n > 1 && n*ChunkSize*c.streams.active(s.last) > c.lru.chunks.limit*3/4 {
 		return (end + ChunkSize - 1) / ChunkSize * ChunkSize
 	}
 	return next
@@ -218,13 +213,13 @@ func (c *Cache) movesOn(s *stream, off int64) {
 		s.overlap = max(s.to-off, s.overlap/2)
 	}
 	for i := s.from / ChunkSize; i < off/ChunkSize; i++ {
-		c.shelf.pass(PieceID{s.seg.ID, i})
+		c.lru.pass(PieceID{s.seg.ID, i})
 	}
 }
 
 // windowOf is what a stream may have now.
 func (c *Cache) windowOf(s *stream, now time.Time) int64 {
-	share := c.shelf.chunks.limit * 3 / 4 / c.streams.active(now)
+	share := c.lru.chunks.limit * 3 / 4 / c.streams.active(now)
 	if share < firstWindow {
 		return 0
 	}
@@ -236,16 +231,16 @@ func pieceOf(window int64) int64 {
 	return max(ChunkSize, min(maxRun*ChunkSize, max(window/4, min(usefulPiece, window/2))))
 }
 
-// extend asks for more once a piece of the window is used up. meta is the companion
+// extend asks for more once a piece of the window is used up. meta is the metadata object
 // of the segment that is read. c.mu is held.
 func (c *Cache) extend(s *stream, meta *SegmentMeta, window int64) *crossing {
-	c.shelf.expire(time.Now())
+	c.lru.expire(time.Now())
 	ahead, tail := s.ahead(), s
 	for tail.next != nil {
 		tail = tail.next
 		ahead += tail.ahead()
 	}
-	if ahead > window-pieceOf(window) || c.shelf.unread+window > c.shelf.chunks.limit*3/4 || len(c.queue.ahead.jobs[s.seg.Partition]) > 0 {
+	if ahead > window-pieceOf(window) || c.lru.unread+window > c.lru.chunks.limit*3/4 || len(c.queue.ahead.jobs[s.seg.Partition]) > 0 {
 		return nil
 	}
 	if !s.shrink {
@@ -253,7 +248,7 @@ func (c *Cache) extend(s *stream, meta *SegmentMeta, window int64) *crossing {
 	}
 	if tail != s {
 		meta = nil
-		if p := c.shelf.get(PieceID{tail.seg.ID, MetaPiece}); p != nil {
+		if p := c.lru.get(PieceID{tail.seg.ID, MetaPiece}); p != nil {
 			meta = p.meta
 		}
 	}
@@ -261,7 +256,7 @@ func (c *Cache) extend(s *stream, meta *SegmentMeta, window int64) *crossing {
 }
 
 // extendTail asks for whole pieces, of left bytes at most, from the frontier of s on.
-// Without the companion, which had to go, it waits until the reader comes and has it.
+// Without the metadata object, which had to go, it waits until the reader comes and has it.
 func (c *Cache) extendTail(s *stream, meta *SegmentMeta, left, piece int64) *crossing {
 	for left >= piece && s.frontier < s.chunks() && meta != nil {
 		end := min(s.frontier+piece/ChunkSize, s.chunks())
@@ -277,22 +272,21 @@ func (c *Cache) extendTail(s *stream, meta *SegmentMeta, left, piece int64) *cro
 	return &crossing{s, s.seg, left, piece}
 }
 
-// crossing is that a stream has come to the end of its segment and wants more of the
-// next one.
+// crossing is a request to extend read-ahead into the next segment.
 type crossing struct {
 	from        *stream
 	seg         tiers.RemoteSegment // of from
 	left, piece int64
 }
 
-// cross goes on in the segment that follows, once its companion is there.
+// cross goes on in the segment that follows, once its metadata object is there.
 func (c *Cache) cross(x crossing, follow Following) {
 	seg, ok := follow(x.seg)
 	if !ok {
 		c.uncross(x.from) // one may be there by the next read
 		return
 	}
-	c.companions(seg, x.left, follow)
+	c.prefetchMeta(seg, x.left, follow)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -314,12 +308,12 @@ func (c *Cache) cross(x crossing, follow Following) {
 	})
 }
 
-// companions asks for those of all segments that left bytes reach into: one after
-// the other they would take longer than the records, where segments are small.
-func (c *Cache) companions(seg tiers.RemoteSegment, left int64, follow Following) {
+// prefetchMeta concurrently loads the metadata of all segments within left bytes. For small
+// segments, sequential loads would take longer than the records.
+func (c *Cache) prefetchMeta(seg tiers.RemoteSegment, left int64, follow Following) {
 	const most = 16
 	for i, ok := 0, true; ok && i < most && left > 0; i++ {
-		_, _, _ = c.findMeta(seg, true) // whoever waits for it hears of an error
+		_, _, _ = c.findMeta(seg, true) // waiting readers receive any error
 		left -= seg.Size
 		seg, ok = follow(seg)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // errFetchTimeout is why a fetch ends that took too long.
-var errFetchTimeout = errors.New("the fetch took too long")
+var errFetchTimeout = errors.New("download timed out")
 
 const (
 	// maxRun bounds the chunks of one request, 4 MiB: a request costs the same
@@ -23,14 +23,13 @@ const (
 	maxDemand = 2 * maxRun
 )
 
-// findMeta is the companion, or the flight that will bring it. ahead says that
-// nobody waits for it.
+// findMeta returns the cached metadata or its download. ahead marks a prefetch.
 func (c *Cache) findMeta(seg tiers.RemoteSegment, ahead bool) (*SegmentMeta, *flight, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	id := PieceID{seg.ID, MetaPiece}
-	if p := c.shelf.get(id); p != nil {
-		c.shelf.touch(id, false, time.Now())
+	if p := c.lru.get(id); p != nil {
+		c.lru.touch(id, false, time.Now())
 		if !ahead {
 			c.metrics.hits.WithLabelValues("meta").Inc()
 		}
@@ -61,7 +60,7 @@ func (c *Cache) onDisk(id PieceID) bool { return c.o.Disk != nil && c.o.Disk.Has
 // fetch queues what is missing of the chunks [i,end), in as few requests as their
 // greatest size and the memory allow. c.mu is held; the caller pumps.
 func (c *Cache) fetch(meta *SegmentMeta, i, end int64, ahead bool) {
-	most := int(max(1, min(maxRun, c.shelf.chunks.limit/4/ChunkSize)))
+	most := int(max(1, min(maxRun, c.lru.chunks.limit/4/ChunkSize)))
 	var j *job
 	flush := func() {
 		if j != nil {
@@ -71,7 +70,7 @@ func (c *Cache) fetch(meta *SegmentMeta, i, end int64, ahead bool) {
 	}
 	for ; i < min(end, int64(len(meta.ChunkCRC))); i++ {
 		id := PieceID{meta.Segment.ID, i}
-		if f := c.flights[id]; f != nil || c.shelf.get(id) != nil {
+		if f := c.flights[id]; f != nil || c.lru.get(id) != nil {
 			flush()
 			if f != nil && !ahead {
 				c.queue.promote(f.job)
@@ -127,7 +126,7 @@ func (c *Cache) loadMeta(ctx context.Context, j *job) (*SegmentMeta, error) {
 	}
 	b, m, err := c.fetchMeta(ctx, j.seg)
 	if errors.Is(err, ErrChecksum) {
-		c.metrics.damaged.WithLabelValues("meta").Inc()
+		c.metrics.corrupt.WithLabelValues("meta").Inc()
 		b, m, err = c.fetchMeta(ctx, j.seg)
 	}
 	if err != nil {
@@ -149,23 +148,22 @@ func (c *Cache) fetchMeta(ctx context.Context, seg tiers.RemoteSegment) ([]byte,
 		size = o.Size
 	}
 	if size > MaxMetaSize {
-		return nil, nil, fmt.Errorf("%w: companion of %d bytes, at most %d", ErrChecksum, size, MaxMetaSize)
+		return nil, nil, fmt.Errorf("%w: segment metadata of %d bytes, at most %d", ErrChecksum, size, MaxMetaSize)
 	}
 	b := make([]byte, size)
 	n, err := c.bucket.ReadAt(ctx, key, b, 0)
 	c.metrics.fetched.WithLabelValues("meta").Add(float64(n))
-	if err = shortIsDamaged(err); err != nil {
+	if err = shortIsCorrupt(err); err != nil {
 		return nil, nil, err
 	}
 	m, err := DecodeMetaOf(b, seg)
 	return b, m, err
 }
 
-// shortIsDamaged makes ErrChecksum of an object that ends too early: what was to
-// be read lies within the size that is known of it.
-func shortIsDamaged(err error) error {
+// shortIsCorrupt maps a premature end of the object to ErrChecksum.
+func shortIsCorrupt(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, ErrRange) {
-		return fmt.Errorf("%w: the object is shorter than it should be: %w", ErrChecksum, err)
+		return fmt.Errorf("%w: object is truncated: %w", ErrChecksum, err)
 	}
 	return err
 }
@@ -188,26 +186,26 @@ func (c *Cache) runChunks(ctx context.Context, j *job) {
 		if k, err = c.runBody(ctx, j, k); err == nil {
 			continue
 		}
-		if tries++; tries > 1 || ctx.Err() != nil || !brokeOff(err) {
+		if tries++; tries > 1 || ctx.Err() != nil || !interrupted(err) {
 			c.fail(j, k, err)
 			return
 		}
 	}
 }
 
-// errBrokeOff marks the end of a body that came too early.
-var errBrokeOff = errors.New("the body broke off")
+// errInterrupted marks the end of a body that came too early.
+var errInterrupted = errors.New("download interrupted")
 
-func brokeOff(err error) bool { return errors.Is(err, errBrokeOff) }
+func interrupted(err error) bool { return errors.Is(err, errInterrupted) }
 
 // runBody is one request for the chunks from the k-th on. It returns the first
-// that did not come, or that comes after one that was damaged.
+// that did not come, or that comes after one that was corrupt.
 func (c *Cache) runBody(ctx context.Context, j *job, k int) (int, error) {
 	from := (j.first + int64(k)) * ChunkSize
 	want := min(j.meta.Segment.Size, (j.first+int64(len(j.run)))*ChunkSize) - from
 	body, _, err := c.bucket.Get(ctx, SegmentKey(j.seg), Range{Off: from, Len: want})
 	if err != nil {
-		return k, shortIsDamaged(err)
+		return k, shortIsCorrupt(err)
 	}
 	closed := sync.OnceFunc(func() { _ = body.Close() }) // it was only read
 	defer closed()
@@ -216,12 +214,12 @@ func (c *Cache) runBody(ctx context.Context, j *job, k int) (int, error) {
 		n, err := io.ReadFull(body, b)
 		c.metrics.fetched.WithLabelValues("chunk").Add(float64(n))
 		if err != nil {
-			return k, fmt.Errorf("%w: %w", errBrokeOff, shortIsDamaged(err))
+			return k, fmt.Errorf("%w: %w", errInterrupted, shortIsCorrupt(err))
 		}
 		if CRC32C(b) != j.meta.ChunkCRC[j.first+int64(k)] {
-			c.metrics.damaged.WithLabelValues("chunk").Inc()
-			closed() // whoever holds a place in a lane must not wait for another one
-			return c.mendChunk(ctx, j, k, b)
+			c.metrics.corrupt.WithLabelValues("chunk").Inc()
+			closed() // release the lane slot before waiting for another
+			return c.repairChunk(ctx, j, k, b)
 		}
 		c.keepChunk(j, k, b)
 	}
@@ -229,9 +227,8 @@ func (c *Cache) runBody(ctx context.Context, j *job, k int) (int, error) {
 	return k, nil
 }
 
-// mendChunk lands a chunk that came damaged, or fails it alone: one that is damaged
-// says nothing of the next.
-func (c *Cache) mendChunk(ctx context.Context, j *job, k int, b []byte) (int, error) {
+// repairChunk downloads a corrupt chunk again. A failure affects only that chunk.
+func (c *Cache) repairChunk(ctx context.Context, j *job, k int, b []byte) (int, error) {
 	err := c.again(ctx, j, k, b)
 	switch {
 	case err == nil:
@@ -244,26 +241,26 @@ func (c *Cache) mendChunk(ctx context.Context, j *job, k int, b []byte) (int, er
 	return k + 1, nil
 }
 
-// again asks for a chunk that came damaged once more, by itself.
+// again asks for a chunk that came corrupt once more, by itself.
 func (c *Cache) again(ctx context.Context, j *job, k int, b []byte) error {
 	i := j.first + int64(k)
 	n, err := c.bucket.ReadAt(ctx, SegmentKey(j.seg), b, i*ChunkSize)
 	c.metrics.fetched.WithLabelValues("chunk").Add(float64(n))
-	if err = shortIsDamaged(err); err != nil {
+	if err = shortIsCorrupt(err); err != nil {
 		return err
 	}
 	if got := CRC32C(b); got != j.meta.ChunkCRC[i] {
-		c.metrics.damaged.WithLabelValues("chunk").Inc()
-		c.distrust(PieceID{j.seg.ID, MetaPiece}) // in case it is the companion that is wrong
-		return fmt.Errorf("%w: chunk %d has CRC-32C %08x, the companion says %08x", ErrChecksum, i, got, j.meta.ChunkCRC[i])
+		c.metrics.corrupt.WithLabelValues("chunk").Inc()
+		c.invalidate(PieceID{j.seg.ID, MetaPiece}) // in case it is the metadata object that is wrong
+		return fmt.Errorf("%w: chunk %d has CRC-32C %08x, expected %08x", ErrChecksum, i, got, j.meta.ChunkCRC[i])
 	}
 	return nil
 }
 
-func (c *Cache) distrust(id PieceID) {
+func (c *Cache) invalidate(id PieceID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.shelf.forget(id)
+	c.lru.evict(id)
 }
 
 // keepChunk lands a chunk that came from the bucket.
@@ -279,17 +276,17 @@ func (c *Cache) landChunk(j *job, k int, b []byte) {
 	c.land(j, k, &piece{chunk: b, size: int64(len(b))})
 }
 
-// land ends a flight that went well: its piece is on the shelf, its readers go on.
+// land caches a downloaded piece and wakes its readers.
 func (c *Cache) land(j *job, k int, p *piece) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p.id, p.unread = j.id(k), j.ahead && p.meta == nil // companions are not counted as such
-	c.shelf.release(p.id, j.bytes(k))
+	p.id, p.unread = j.id(k), j.ahead && p.meta == nil // metadata objects are not counted as such
+	c.lru.release(p.id, j.bytes(k))
 	now := time.Now()
-	c.shelf.put(p, now)
+	c.lru.put(p, now)
 	delete(c.flights, p.id)
 	close(j.run[k].done)
-	j.run[k] = nil // what the shelf gives up is free, however long the rest takes
+	j.run[k] = nil // lets an evicted chunk be collected before the job ends
 }
 
 // fail ends the flights from the k-th on, none of which has landed.
@@ -303,7 +300,7 @@ func (c *Cache) failOne(j *job, k int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if j.begun {
-		c.shelf.release(j.id(k), j.bytes(k))
+		c.lru.release(j.id(k), j.bytes(k))
 	}
 	f := j.run[k]
 	f.err = err

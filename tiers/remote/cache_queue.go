@@ -7,14 +7,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// job is one fetch: a companion, or a run of chunks in one request.
+// job is one fetch: a metadata object, or a run of chunks in one request.
 type job struct {
 	seg   tiers.RemoteSegment
-	meta  *SegmentMeta // nil: it is the companion that is fetched
+	meta  *SegmentMeta // nil: it is the metadata object that is fetched
 	first int64        // chunk
-	run   []*flight    // of the chunks from first on, or of the companion
+	run   []*flight    // of the chunks from first on, or of the metadata object
 	size  int64        // what it will bring
-	ahead bool         // nobody waits for it
+	ahead bool         // a prefetch
 	disk  bool         // the pieces are on disk, as far as is known
 	begun bool
 }
@@ -35,8 +35,7 @@ func (j *job) bytes(k int) int64 {
 	return min(ChunkSize, j.meta.Segment.Size-(j.first+int64(k))*ChunkSize)
 }
 
-// turns is a queue in which partitions take turns: one that wants much waits for
-// its own next turn only.
+// turns is a round-robin queue of jobs by partition.
 type turns struct {
 	order []tiers.PartitionID // whose turn is next; those that have jobs
 	jobs  map[tiers.PartitionID][]*job
@@ -89,17 +88,16 @@ type queue struct {
 	running int
 	of      map[tiers.PartitionID]int // running, by partition
 
-	metas  turns // companions that somebody waits for
-	wanted turns // chunks that somebody waits for
-	ahead  turns // what nobody waits for
+	metas  turns // demand reads of metadata
+	wanted turns // demand reads of chunks
+	ahead  turns // prefetches
 }
 
 func newQueue(places int) queue {
 	return queue{places: places, of: map[tiers.PartitionID]int{}, metas: newTurns(), wanted: newTurns(), ahead: newTurns()}
 }
 
-// most is three quarters of the places: for one partition, and for what nobody
-// waits for.
+// most is the slot limit for one partition, and for all prefetches.
 func (q *queue) most() int { return max(1, q.places-q.places/4) }
 
 // line is the one that a job stands in.
@@ -115,7 +113,7 @@ func (q *queue) line(j *job) *turns {
 
 func (q *queue) push(j *job) { q.line(j).push(j) }
 
-// promote moves a job that somebody waits for now.
+// promote turns a prefetch into a demand read.
 func (q *queue) promote(j *job) {
 	if !j.ahead || j.begun {
 		return
@@ -125,10 +123,9 @@ func (q *queue) promote(j *job) {
 	q.push(j)
 }
 
-// next is the job that should run next, nil if none may. room takes the memory that
-// a job needs. A chunk that somebody waits for and that there is no room for keeps
-// back what nobody waits for.
-func (q *queue) next(room func(*job) bool) *job {
+// next returns the next runnable job, or nil. reserveMemory reserves the job's memory. A demand
+// read that lacks memory blocks prefetches.
+func (q *queue) next(reserveMemory func(*job) bool) *job {
 	may := func(p tiers.PartitionID) bool { return q.of[p] < q.most() }
 	for _, line := range []*turns{&q.metas, &q.wanted, &q.ahead} {
 		if q.running >= q.places || line == &q.ahead && q.running >= q.most() {
@@ -137,7 +134,7 @@ func (q *queue) next(room func(*job) bool) *job {
 		j := line.next(may)
 		switch {
 		case j == nil:
-		case room(j):
+		case reserveMemory(j):
 			return j
 		case line == &q.wanted:
 			return nil
@@ -171,22 +168,22 @@ func (q *queue) empty() (all []*job) {
 	return all
 }
 
-// pump begins the fetches that may run now. c.mu is held. Whoever frees a place or
-// memory calls it; when memory becomes free only by time, an alarm does.
+// pump starts runnable downloads. It runs with c.mu held whenever a slot or memory is freed, or a
+// pin expires.
 func (c *Cache) pump() {
 	if c.closed {
 		return
 	}
-	for j := c.queue.next(c.room); j != nil; j = c.queue.next(c.room) {
+	for j := c.queue.next(c.reserveMemory); j != nil; j = c.queue.next(c.reserveMemory) {
 		c.queue.begin(j)
 		c.wg.Go(func() { c.run(j) })
 	}
 }
 
-// room takes the memory for a job, or sees to it that the queue is looked at again.
-func (c *Cache) room(j *job) bool {
+// reserveMemory reserves a job's memory, or arranges for a later retry.
+func (c *Cache) reserveMemory(j *job) bool {
 	now := time.Now()
-	if c.shelf.reserve(j.id(0), j.size, now) {
+	if c.lru.reserve(j.id(0), j.size, now) {
 		return true
 	}
 	if j.meta == nil {
@@ -194,18 +191,18 @@ func (c *Cache) room(j *job) bool {
 	}
 	hold := held
 	if !j.ahead {
-		if c.shed(c.shelf.lacks(j.size)) {
-			return c.shelf.reserve(j.id(0), j.size, now)
+		if c.shed(c.lru.lacks(j.size)) {
+			return c.lru.reserve(j.id(0), j.size, now)
 		}
 		if c.queue.running == 0 {
 			hold = stalled
-			c.shelf.yield(c.shelf.lacks(j.size), now)
-			if c.shelf.reserve(j.id(0), j.size, now) {
+			c.lru.yield(c.lru.lacks(j.size), now)
+			if c.lru.reserve(j.id(0), j.size, now) {
 				return true
 			}
 		}
 	}
-	if at, ok := c.shelf.nextRest(hold); ok {
+	if at, ok := c.lru.nextRest(hold); ok {
 		c.wakeAt(at.Sub(now))
 	}
 	return false

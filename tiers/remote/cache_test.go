@@ -132,7 +132,7 @@ func TestCacheJoinsReaders(t *testing.T) {
 
 // Readers that wait 500 ms at most, on a store that takes 3 s, get the records:
 // each fetch goes on without them.
-func TestReport060SlowStoreMakesProgress(t *testing.T) {
+func TestSlowStoreMakesProgress(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		f := newFixture(t, remote.CacheOptions{ReadAhead: -1})
@@ -166,7 +166,7 @@ func TestReport060SlowStoreMakesProgress(t *testing.T) {
 
 // A transfer that was cut is never kept: the chunk is asked for again, and what
 // is in memory is right.
-func TestReport030CutTransferIsNotCached(t *testing.T) {
+func TestCutTransferIsNotCached(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, remote.CacheOptions{})
 	f.b.Add(memory.Fault{Ops: memory.OpGet, Key: ".log", Cut: true, CutAfter: remote.ChunkSize + 1000})
@@ -185,7 +185,7 @@ func TestReport030CutTransferIsNotCached(t *testing.T) {
 
 // A companion or chunk with a wrong checksum is fetched once more, is an error
 // then, and is asked for again by the next reader.
-func TestReport087DamageIsFetchedAgain(t *testing.T) {
+func TestDamageIsFetchedAgain(t *testing.T) {
 	t.Parallel()
 	const middle = 2*remote.ChunkSize + 77
 	t.Run("chunk once", func(t *testing.T) {
@@ -377,7 +377,7 @@ func TestCacheOnDisk(t *testing.T) {
 
 // Files of the cache that somebody overwrote are read from the bucket again, and
 // are right from then on; a disk that fails all the time fails no read.
-func TestReport087FilesOfTheCacheAreOverwritten(t *testing.T) {
+func TestFilesOfTheCacheAreOverwritten(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		f := &fixture{b: memory.New()}

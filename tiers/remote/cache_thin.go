@@ -13,16 +13,16 @@ const (
 	timeEntry   = 12
 )
 
-// metaSize is what a companion takes in memory, roughly.
+// metaSize is what a metadata object takes in memory, roughly.
 func metaSize(m *SegmentMeta) int64 {
 	const fixed = 512
 	return fixed + int64(len(m.OffsetIndex)+len(m.TimeIndex)+len(m.TxnIndex)+len(m.Producers)+4*len(m.ChunkCRC)+16*len(m.ChunkTimes)+16*len(m.Lineage)+16*len(m.Segment.Epochs))
 }
 
-// thinned is m with fewer index entries. What is left out only makes a look-up land
+// thinned is m with fewer index entries. What is left out only makes a lookup land
 // on an earlier entry, from where it goes on batch by batch.
 //
-// The slices are copied: those of a decoded companion would keep all of its bytes.
+// The slices are copied: those of a decoded metadata object would keep all of its bytes.
 func thinned(m *SegmentMeta) *SegmentMeta {
 	t := *m
 	t.OffsetIndex = thinOffsets(m.OffsetIndex)

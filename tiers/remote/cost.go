@@ -8,19 +8,19 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Counts is what was asked of a bucket. Every request is in one of the first
-// four.
+// Counts holds request and byte counts. Each request counts in exactly one of the first four
+// fields.
 type Counts struct {
 	Writes  int64 // of class A: PUT, POST, LIST
 	Reads   int64 // of class B: GET, HEAD
 	Deletes int64
 	Refused int64 // of any class, answered with 429 or 5xx
 
-	BytesUp   int64 // of bodies, those of tries that failed included
+	BytesUp   int64 // body bytes, including failed attempts
 	BytesDown int64
 }
 
-// Requests is how many there were.
+// Requests returns the total number of requests.
 func (c Counts) Requests() int64 { return c.Writes + c.Reads + c.Deletes + c.Refused }
 
 func (c *Counts) add(o Counts) {
@@ -32,12 +32,12 @@ func (c *Counts) add(o Counts) {
 	c.BytesDown += o.BytesDown
 }
 
-// Tally is all that a Meter has counted.
+// Tally is a snapshot of a Meter.
 type Tally struct {
 	Since   time.Time
 	Topics  map[tiers.TopicID]Counts
-	Deleted Counts // of topics that are gone
-	Cluster Counts // of what belongs to no topic: claim, control plane, self-test
+	Deleted Counts // deleted topics
+	Cluster Counts // keys outside of topics: claim, control plane, self-test and WAL
 	WAL     Counts // the part of Cluster that is for the write-ahead log
 }
 
@@ -51,7 +51,7 @@ func (t Tally) Total() Counts {
 	return sum
 }
 
-// Meter counts requests and bytes by topic, from keys. Its state belongs to mu.
+// Meter counts requests and bytes by topic. It is safe for concurrent use.
 type Meter struct {
 	since time.Time
 
@@ -70,9 +70,8 @@ func newMeter(now time.Time) *Meter {
 	return &Meter{since: now, topics: map[tiers.TopicID]*Counts{}, foldAt: firstFold}
 }
 
-// KnowTopics has the meter ask exists which topics there are: the counts of
-// others go to those of deleted topics, so that its memory is bounded by the
-// topics of now.
+// KnowTopics sets the function that reports whether a topic exists. Counts of other topics are
+// merged into Tally.Deleted, which bounds memory.
 func (m *Meter) KnowTopics(exists func(tiers.TopicID) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -133,7 +132,7 @@ func (m *Meter) fold() {
 	}
 }
 
-// Tally returns what was counted so far.
+// Tally returns the current counts.
 func (m *Meter) Tally() Tally {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,13 +11,13 @@ type Prices struct {
 
 const gib = 1 << 30
 
-// OfRequests is what requests cost. Deletions and refused requests cost nothing.
+// OfRequests returns the cost of the requests. Deletions and rejected requests are free.
 func (p Prices) OfRequests(c Counts) float64 {
 	return float64(c.Writes)/1e6*p.WritesPerMillion + float64(c.Reads)/1e6*p.ReadsPerMillion
 }
 
-// OfEgress is what the bytes cost that were read.
+// OfEgress returns the cost of the downloaded bytes.
 func (p Prices) OfEgress(c Counts) float64 { return float64(c.BytesDown) / gib * p.EgressGiB }
 
-// OfStorage is what bytes cost that are kept for 30 days.
+// OfStorage returns the cost of storing bytes for 30 days.
 func (p Prices) OfStorage(bytes int64) float64 { return float64(bytes) / gib * p.StorageGiBMonth }

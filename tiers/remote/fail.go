@@ -7,8 +7,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Fail wraps an error of a bucket with the operation and the key: what drivers
-// return. nil stays nil, and so does an error that names the key already.
+// Fail wraps a bucket error with its operation and key. It returns err unchanged if it is nil or
+// already names the key.
 func Fail(op, key string, err error) error {
 	if err == nil {
 		return nil
@@ -19,8 +19,7 @@ func Fail(op, key string, err error) error {
 	return &tiers.Error{Op: op, Place: key, Kind: kindOf(err), Err: err}
 }
 
-// kindOf is the table from the errors of a Bucket to the kinds of the house. The
-// first that matches counts.
+// kindOf maps a bucket error to a tiers.Kind. The first match wins.
 func kindOf(err error) tiers.Kind {
 	for _, k := range []struct {
 		err  error

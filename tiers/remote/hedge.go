@@ -12,14 +12,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// HedgeOptions bound what WithHedge does. Zero fields have the defaults of their
-// comments.
+// HedgeOptions configures WithHedge. Zero fields take their defaults.
 type HedgeOptions struct {
-	Least     time.Duration // a request is never hedged before, default 250 ms
+	Least     time.Duration // minimum delay before a hedge, default 250 ms
 	MaxBytes  int64         // of a range that is hedged, default 4 MiB
 	PerSecond float64       // hedges, default 5
 	Share     float64       // hedges per request, default 0.02
-	// Registerer shows how often a hedge was sent, and whether it won.
+	// Registerer optionally exports hedge metrics.
 	Registerer prometheus.Registerer
 }
 
@@ -39,25 +38,21 @@ func (o HedgeOptions) withDefaults() HedgeOptions {
 	return o
 }
 
-// WithHedge returns b with hedged ranged reads: a read of a small range that takes
-// longer than 95 of 100 others did is asked for once more, and the first good
-// answer counts. The other request is cancelled and what it holds is closed.
+// WithHedge returns b with hedged reads. A small ranged read that exceeds the p95 latency is sent
+// again. The first success wins and the other request is cancelled.
 //
-// Reads only, and ranges only: they can be repeated without anybody noticing. A
-// write never is, and a whole object, such as the claim, is what somebody decides
-// by. Hedges are few (PerSecond, Share): a store that is slow for everybody must
-// not be asked twice as much.
+// Writes and whole-object reads, such as that of the claim, are never hedged. PerSecond and Share
+// limit the extra load on a slow store.
 //
-// It belongs around WithRetry, so that each of the two requests has its own tries.
+// Apply it on top of WithRetry, so that each request retries independently.
 func WithHedge(b Bucket, o HedgeOptions) Bucket {
 	o = o.withDefaults()
 	h := &hedger{Bucket: b, o: o, budget: hedgeBudget{perSecond: o.PerSecond, share: o.Share, bySecond: o.PerSecond}}
-	h.sent = counters(o.Registerer, "bucket", "hedges_total", "Ranged reads that were asked for a second time because they took long, by whether the second answer was the one that counted.", "won")
+	h.sent = counters(o.Registerer, "bucket", "hedges_total", "Slow ranged reads that were sent a second time, by whether the second request won.", "won")
 	return h
 }
 
-// hedger owns nothing but its figures. The methods that it does not have are those
-// of the bucket below.
+// hedger overrides the read methods of the embedded bucket.
 type hedger struct {
 	Bucket
 	o      HedgeOptions
@@ -110,7 +105,7 @@ type latencies struct {
 	limit time.Duration
 }
 
-// add notes a time. Every 16 the limit is computed anew.
+// add notes a time. Every 16 the limit is computed again.
 func (l *latencies) add(d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -137,12 +132,11 @@ type reply[V any] struct {
 	hedge bool
 }
 
-// race sends ask and, if it takes long, sends it once more. It returns the reply
-// that counts and, if the other request is still under way, a channel that will
-// have its outcome, whose context has ended. stop ends that of the one that counts.
+// race calls ask, and calls it again if it is slow. It returns the winning reply, a function that
+// cancels the winner's context, and a channel for the cancelled loser's reply if that is still
+// pending.
 //
-// A refusal (missing, denied, out of range) counts at once: the other would be told
-// the same. After another failure the one that is still under way is waited for.
+// A permanent error wins immediately. After a transient error, race waits for the other request.
 func race[V any](ctx context.Context, h *hedger, l *latencies, ask func(context.Context, bool) (V, error)) (won reply[V], stop context.CancelFunc, other <-chan reply[V]) {
 	h.budget.request()
 	replies := make(chan reply[V], 2)
@@ -156,7 +150,7 @@ func race[V any](ctx context.Context, h *hedger, l *latencies, ask func(context.
 		return cancel
 	}
 	stops := [2]context.CancelFunc{send(false), nil}
-	defer w.patience.disarm()
+	defer w.pausableTimer.disarm()
 	for under := 1; ; {
 		select {
 		case <-w.late:
@@ -176,7 +170,7 @@ func race[V any](ctx context.Context, h *hedger, l *latencies, ask func(context.
 		if good && !won.hedge || won.hedge {
 			l.add(w.took()) // of the first request: it took at least as long
 		}
-		if !good && passing(won.err) && under > 0 && ctx.Err() == nil {
+		if !good && transient(won.err) && under > 0 && ctx.Err() == nil {
 			stops[mine]()
 			continue
 		}
@@ -193,38 +187,37 @@ func race[V any](ctx context.Context, h *hedger, l *latencies, ask func(context.
 	}
 }
 
-// waiting is how long the requests of one call have been waited for. It stands
-// still while one of them is held back by a limit of our own: a hedge would stand in
-// the same line.
+// waiting measures a call's latency. It pauses in the rate limiter, where a hedge would only queue
+// too.
 type waiting struct {
-	patience *patience
-	limit    time.Duration
-	late     chan struct{}             // gets a value once the limit is over
-	since    atomic.Pointer[time.Time] // when that was
+	pausableTimer *pausableTimer
+	limit         time.Duration
+	late          chan struct{}             // gets a value once the limit is over
+	since         atomic.Pointer[time.Time] // when that was
 }
 
 var errNeverCause = errors.New("a hedge is due") // ends no context
 
 func newWaiting(ctx context.Context, limit time.Duration) *waiting {
 	w := &waiting{limit: limit, late: make(chan struct{}, 1)}
-	w.patience = &patience{outer: patienceOf(ctx), cause: errNeverCause, over: func() {
+	w.pausableTimer = &pausableTimer{outer: timerOf(ctx), cause: errNeverCause, over: func() {
 		now := time.Now()
 		w.since.Store(&now)
 		w.late <- struct{}{}
 	}}
-	w.patience.arm(limit)
+	w.pausableTimer.arm(limit)
 	return w
 }
 
 func (w *waiting) context(ctx context.Context) (context.Context, context.CancelFunc) {
 	inner, cancel := context.WithCancel(ctx)
-	return patient{inner, w.patience}, cancel
+	return pausableContext{inner, w.pausableTimer}, cancel
 }
 
 // took is how long it is until now, without what we held back.
 func (w *waiting) took() time.Duration {
-	if w.patience.disarm() {
-		return w.limit - w.patience.rest()
+	if w.pausableTimer.disarm() {
+		return w.limit - w.pausableTimer.rest()
 	}
 	if since := w.since.Load(); since != nil {
 		return w.limit + time.Since(*since)
@@ -257,7 +250,7 @@ func (h *hedger) Get(ctx context.Context, key string, r Range) (io.ReadCloser, O
 	if other != nil {
 		go func() {
 			if late := <-other; late.err == nil {
-				_ = late.val.body.Close() // nobody wants it
+				_ = late.val.body.Close() // the losing response
 			}
 		}()
 	}
@@ -279,8 +272,8 @@ func (b *stoppedBody) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// ReadAt hedges the whole read. The second request has bytes of its own; dst is
-// nobody's but the caller's once ReadAt has returned.
+// ReadAt hedges the whole read. The second request has its own buffer, and neither writes to dst
+// after ReadAt returns.
 func (h *hedger) ReadAt(ctx context.Context, key string, dst []byte, off int64) (int, error) {
 	if len(dst) == 0 || int64(len(dst)) > h.o.MaxBytes {
 		return h.Bucket.ReadAt(ctx, key, dst, off)

@@ -376,9 +376,9 @@ func TestHedgeAndErrors(t *testing.T) {
 	}
 }
 
-// Report 137: callers that leave, before and after the hedge was sent, leave
+// Callers that leave, before and after the hedge was sent, leave
 // nothing behind. TestMain looks for goroutines, too.
-func TestReport137HedgesOfCallersThatLeave(t *testing.T) {
+func TestHedgesOfCallersThatLeave(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		s := newSluggish(t, func(n int64) time.Duration { return time.Duration(n%11) * 100 * time.Millisecond })

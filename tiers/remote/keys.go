@@ -12,7 +12,7 @@ import (
 // The two objects of a segment differ in the ending of their keys:
 //
 //	topics/<topic id>/<partition>/<gen>/<base>-<epoch>-<segment id>.log    the records, Kafka's .log byte for byte
-//	topics/<topic id>/<partition>/<gen>/<base>-<epoch>-<segment id>.meta   the companion
+//	topics/<topic id>/<partition>/<gen>/<base>-<epoch>-<segment id>.meta   the metadata object
 //
 // Ids are 32 lower-case hexadecimal digits, numbers decimal of fixed width (base
 // 20, others 10), so the byte order of keys is the order of the log. Epoch is
@@ -33,7 +33,7 @@ const maxKey = 1024
 // SegmentKey is the key of the records object of seg.
 func SegmentKey(seg tiers.RemoteSegment) string { return segmentStem(seg) + recordsEnding }
 
-// MetaKey is the key of the companion of seg.
+// MetaKey is the key of the metadata object of seg.
 func MetaKey(seg tiers.RemoteSegment) string { return segmentStem(seg) + metaEnding }
 
 func segmentStem(seg tiers.RemoteSegment) string {
@@ -50,14 +50,14 @@ func PartitionPrefix(id tiers.PartitionID) string {
 	return fmt.Sprintf("%s%010d/", TopicPrefix(id.Topic), max(0, id.Index))
 }
 
-// SegmentName is what the key of a segment's object says.
+// SegmentName holds the fields of a segment object's key.
 type SegmentName struct {
 	Partition tiers.PartitionID
 	Gen       tiers.HistoryGen
 	Base      tiers.Offset
 	Epoch     tiers.LeaderEpoch // of the copier
 	ID        tiers.SegmentID
-	Meta      bool // the companion, not the records
+	Meta      bool // the metadata object, not the records
 }
 
 var segmentKey = regexp.MustCompile(`^topics/([0-9a-f]{32})/([0-9]{10})/([0-9]{10})/([0-9]{20})-([0-9]{10})-([0-9a-f]{32})\.(log|meta)$`)
@@ -93,9 +93,8 @@ func ParseKey(key string) (SegmentName, error) {
 	}, nil
 }
 
-// CheckKey says why a key is refused by every driver, nil if it is not. What it
-// lets pass means the same in every object store: the parts between slashes have
-// 1 to 200 bytes of [A-Za-z0-9._=-] and are not "." or "..".
+// CheckKey returns ErrBadKey unless key is portable across object stores. Each slash-separated part
+// must have 1 to 200 bytes of [A-Za-z0-9._=-] and must not be "." or "..".
 func CheckKey(key string) error {
 	if key == "" || len(key) > maxKey {
 		return fmt.Errorf("%w: %q has %d bytes, want 1 to %d", ErrBadKey, key, len(key), maxKey)

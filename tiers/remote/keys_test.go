@@ -219,7 +219,7 @@ func TestFail(t *testing.T) {
 		t.Fatal("no error became one")
 	}
 	err := remote.Fail("read", "k", remote.Fail("get", "k", remote.ErrThrottled))
-	if err.Error() != "get k: object store unavailable: the object store asks to slow down" || tiers.KindOf(err) != tiers.RemoteUnavailable {
+	if err.Error() != "get k: object store unavailable: request throttled" || tiers.KindOf(err) != tiers.RemoteUnavailable {
 		t.Fatal(err)
 	}
 }

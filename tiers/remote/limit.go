@@ -1,8 +1,6 @@
 package remote
 
-// What this process asks of a bucket at most: bytes and requests per second,
-// requests under way. It does not serve retries (retry.go), which come before a
-// Gate: each try passes it anew.
+// This file limits byte rates, request rates and concurrency. Each retry passes the Gate again.
 
 import (
 	"context"
@@ -15,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Limits are rates that hold for the whole process. 0 is no limit.
+// Limits holds process-wide rate limits. 0 is unlimited.
 type Limits struct {
 	UploadBytes   int64 // per second
 	DownloadBytes int64 // per second
@@ -23,8 +21,7 @@ type Limits struct {
 	ReadRequests  int64 // per second, of class B: GET, HEAD
 }
 
-// Places of the lanes: requests under way at most (object-store guidance is to
-// have few large writes and many small reads).
+// Concurrency limits per lane. Object stores favor few large writes and many small reads.
 const (
 	writePlaces  = 16
 	readPlaces   = 64
@@ -121,19 +118,16 @@ type Request struct {
 	Key string
 }
 
-// GateOptions say what a Gate begins with.
+// GateOptions configures NewGate.
 type GateOptions struct {
 	Limits     Limits
-	Registerer prometheus.Registerer // nil: nothing is shown
+	Registerer prometheus.Registerer // optional
 }
 
-// Gate is what every request of a process passes on its way to a bucket. It holds
-// requests back so that the limits hold, and counts them (Meter).
+// Gate rate-limits and meters a process's requests to a bucket. It is safe for concurrent use.
 //
-// What is not below topics/ passes freely: the claim, changes of topics and
-// snapshots of the control plane. They are few, and a claim that is read late
-// ends the node. Deletions have places of their own and no rate, so copies do not
-// keep what is due from going. All methods are safe for concurrent use.
+// Only keys under topics/ are limited, because a delayed claim check would stop the node. Deletions
+// have their own lane and no rate limit, so uploads cannot delay retention.
 type Gate struct {
 	lanes    [laneEnd]*lane
 	up, down *flow
@@ -144,7 +138,7 @@ type Gate struct {
 	bytes   [2]prometheus.Counter // up, down
 }
 
-// NewGate returns a gate that nothing has passed yet.
+// NewGate returns a Gate with the given limits.
 func NewGate(o GateOptions) *Gate {
 	g := &Gate{
 		lanes: [laneEnd]*lane{newLane(writePlaces), newLane(readPlaces), newLane(deletePlaces)},
@@ -159,8 +153,8 @@ func NewGate(o GateOptions) *Gate {
 
 func (g *Gate) register(r prometheus.Registerer) {
 	const sub = "bucket"
-	g.counted = counters(r, sub, "requests_total", "Requests that were sent to the object store, each try for itself, with the HTTP status of the answer or none.", "op", "class", "code")
-	moved := counters(r, sub, "bytes_total", "Bytes of bodies on the wire, those of tries that failed included.", "direction")
+	g.counted = counters(r, sub, "requests_total", "Requests sent to the object store, including retries. The code is the HTTP status, or none.", "op", "class", "code")
+	moved := counters(r, sub, "bytes_total", "Body bytes transferred, including failed attempts.", "direction")
 	g.bytes = [2]prometheus.Counter{moved.WithLabelValues("up"), moved.WithLabelValues("down")}
 	for id, l := range g.lanes {
 		labels := prometheus.Labels{"lane": laneID(id).String()}
@@ -168,21 +162,21 @@ func (g *Gate) register(r prometheus.Registerer) {
 			name, help string
 			value      func(LaneState) int
 		}{
-			{"window", "Requests that may be under way at once. It halves when the store asks to slow down.", func(s LaneState) int { return s.Window }},
-			{"in_flight", "Requests that are under way.", func(s LaneState) int { return s.InFlight }},
-			{"waiting", "Requests that wait for a place.", func(s LaneState) int { return s.Waiting }},
+			{"window", "Current concurrency limit. It halves when the store throttles requests.", func(s LaneState) int { return s.Window }},
+			{"in_flight", "Requests in flight.", func(s LaneState) int { return s.InFlight }},
+			{"waiting", "Requests waiting for the concurrency limit.", func(s LaneState) int { return s.Waiting }},
 		} {
 			register(r, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 				Namespace: "strandline", Subsystem: sub, Name: series.name, Help: series.help, ConstLabels: labels,
 			}, func() float64 { return float64(series.value(l.state())) }))
 		}
 		register(r, prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Namespace: "strandline", Subsystem: sub, Name: "slow_downs_total", Help: "Times that the window was halved.", ConstLabels: labels,
+			Namespace: "strandline", Subsystem: sub, Name: "slow_downs_total", Help: "Times the concurrency limit was halved.", ConstLabels: labels,
 		}, func() float64 { return float64(l.state().SlowDowns) }))
 	}
 }
 
-// Limits are the rates that hold now.
+// Limits returns the current rate limits.
 func (g *Gate) Limits() Limits {
 	return Limits{
 		UploadBytes: g.up.rate.Load(), DownloadBytes: g.down.rate.Load(),
@@ -190,8 +184,7 @@ func (g *Gate) Limits() Limits {
 	}
 }
 
-// SetLimits changes the rates at once, for what is under way too. A negative rate
-// is no limit.
+// SetLimits changes the rates, including for transfers in flight. A negative rate is unlimited.
 func (g *Gate) SetLimits(l Limits) {
 	g.up.set(max(0, l.UploadBytes))
 	g.down.set(max(0, l.DownloadBytes))
@@ -199,21 +192,21 @@ func (g *Gate) SetLimits(l Limits) {
 	g.requests[ClassB].set(max(0, l.ReadRequests))
 }
 
-// Meter is what the gate has counted.
+// Meter returns the gate's usage meter.
 func (g *Gate) Meter() *Meter { return g.meter }
 
-// LaneState pictures the requests of one kind.
+// LaneState is a snapshot of the concurrency limiter for one kind of request.
 type LaneState struct {
 	Name      string // writes, reads or deletes
-	Most      int    // places
-	Window    int    // places that may be taken now
+	Most      int    // maximum concurrency
+	Window    int    // current concurrency limit
 	InFlight  int
 	Waiting   int
 	SlowDowns int64         // times that the window was halved
-	Pause     time.Duration // until the next request may begin, because the store asked for it
+	Pause     time.Duration // remaining pause after throttling
 }
 
-// Lanes pictures all kinds.
+// Lanes returns the state of each lane.
 func (g *Gate) Lanes() []LaneState {
 	out := make([]LaneState, len(g.lanes))
 	for i, l := range g.lanes {
@@ -223,9 +216,8 @@ func (g *Gate) Lanes() []LaneState {
 	return out
 }
 
-// Begin waits until a request may be sent. The error is that of ctx. The caller
-// reports what becomes of it and ends with Done. On a nil Gate everything passes
-// and nothing is counted.
+// Begin blocks until the request may be sent or ctx ends. The caller reports progress to the
+// Passage and must call Done. A nil Gate admits everything and counts nothing.
 func (g *Gate) Begin(ctx context.Context, r Request) (*Passage, error) {
 	if g == nil {
 		return nil, nil
@@ -248,9 +240,8 @@ func (g *Gate) Begin(ctx context.Context, r Request) (*Passage, error) {
 	return p, nil
 }
 
-// Passage is one request that a gate let through. It belongs to whoever sends the
-// request. Sent, Up and Down may be called by others meanwhile, before Done. A nil
-// Passage does nothing.
+// Passage tracks one admitted request and belongs to its sender. Other goroutines may call Sent, Up
+// and Down before Done. A nil Passage does nothing.
 type Passage struct {
 	gate    *Gate
 	request Request
@@ -260,20 +251,19 @@ type Passage struct {
 	sent     atomic.Bool
 	up, down atomic.Int64
 
-	status     int // 0: no answer
+	status     int // 0: no response
 	retryAfter time.Duration
 	done       bool
 }
 
-// Sent says that bytes of the request may have reached the store: it counts.
+// Sent records that the request may have reached the store.
 func (p *Passage) Sent() {
 	if p != nil {
 		p.sent.Store(true)
 	}
 }
 
-// Answered says how the store answered, and for how long it wants to be left
-// alone.
+// Answered records the response's HTTP status and Retry-After delay.
 func (p *Passage) Answered(status int, retryAfter time.Duration) {
 	if p != nil {
 		p.sent.Store(true)
@@ -281,8 +271,8 @@ func (p *Passage) Answered(status int, retryAfter time.Duration) {
 	}
 }
 
-// AskUp waits until some of want bytes may be sent and returns how many. Those
-// that are then not sent are told to Up.
+// AskUp blocks until it can reserve up to want upload bytes and returns their number. The caller
+// reports their use with Up.
 func (p *Passage) AskUp(ctx context.Context, want int) (int, error) {
 	if p == nil || p.free {
 		return want, nil
@@ -291,7 +281,7 @@ func (p *Passage) AskUp(ctx context.Context, want int) (int, error) {
 	return int(n), err
 }
 
-// Up says that n of asked bytes are on their way.
+// Up records that n of the reserved bytes were sent and returns the rest.
 func (p *Passage) Up(asked, n int) {
 	if p == nil {
 		return
@@ -303,7 +293,7 @@ func (p *Passage) Up(asked, n int) {
 	}
 }
 
-// AskDown is AskUp for the answer.
+// AskDown is AskUp for the response.
 func (p *Passage) AskDown(ctx context.Context, want int) (int, error) {
 	if p == nil || p.free {
 		return want, nil
@@ -312,7 +302,7 @@ func (p *Passage) AskDown(ctx context.Context, want int) (int, error) {
 	return int(n), err
 }
 
-// Down says that n of asked bytes came.
+// Down records that n of the reserved bytes were received and returns the rest.
 func (p *Passage) Down(asked, n int) {
 	if p == nil {
 		return
@@ -324,8 +314,8 @@ func (p *Passage) Down(asked, n int) {
 	}
 }
 
-// Done ends the passage. A request that was never sent is not counted, and takes
-// nothing of the rate. Further calls do nothing.
+// Done releases the request's slot. An unsent request is neither counted nor charged to the rate.
+// Done is idempotent.
 func (p *Passage) Done() {
 	if p == nil || p.done {
 		return
@@ -370,7 +360,7 @@ func (p *Passage) verdict() verdict {
 }
 
 // verdictOf reads an HTTP status. 503 is SlowDown, whatever the code beside it
-// says: the answer to a HEAD has none.
+// says: the response to a HEAD has none.
 func verdictOf(status int) verdict {
 	switch {
 	case status == http.StatusTooManyRequests, status == http.StatusServiceUnavailable:
@@ -381,7 +371,7 @@ func verdictOf(status int) verdict {
 	return wellTaken
 }
 
-// refusedStatus reports whether the store did no work for the request.
+// rejectedStatus reports whether the store did no work for the request.
 func refusedStatus(status int) bool {
 	return status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 }

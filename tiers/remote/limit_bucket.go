@@ -9,10 +9,9 @@ import (
 	"time"
 )
 
-// WithGate returns b with every request passing g. A driver whose calls take
-// several requests, or none, sees to it itself (UseGate); of any other a call is
-// taken for a request, and a listing for one per thousand objects. It belongs
-// below WithRetry, so that tries count and wait like any other request.
+// WithGate returns b with all requests limited by g. A driver with a UseGate method gates its own
+// requests. For other drivers, each call or 1,000 listed objects count as one request. Apply
+// WithRetry on top, so that retries are limited too.
 func WithGate(b Bucket, g *Gate) Bucket {
 	if wire, ok := b.(interface{ UseGate(g *Gate) Bucket }); ok {
 		return wire.UseGate(g)
@@ -20,8 +19,7 @@ func WithGate(b Bucket, g *Gate) Bucket {
 	return &gated{Bucket: b, gate: g}
 }
 
-// gated has no state of its own. The methods that it does not have are those of
-// the bucket below.
+// gated passes the embedded bucket's calls through a Gate.
 type gated struct {
 	Bucket
 	gate *Gate
@@ -35,12 +33,12 @@ func (b *gated) pass(ctx context.Context, op Op, key string, call func(*Passage)
 	}
 	defer p.Done()
 	err = call(p)
-	p.answeredAs(err)
+	p.respondedAs(err)
 	return err
 }
 
-// answeredAs stands for the status of a driver that has none.
-func (p *Passage) answeredAs(err error) {
+// respondedAs stands for the status of a driver that has none.
+func (p *Passage) respondedAs(err error) {
 	status := http.StatusOK
 	switch {
 	case err == nil, errors.Is(err, io.EOF):
@@ -111,7 +109,7 @@ func (b *gated) Get(ctx context.Context, key string, r Range) (io.ReadCloser, Ob
 		return nil, Object{}, Fail("get", key, err)
 	}
 	body, o, err := b.Bucket.Get(ctx, key, r)
-	p.answeredAs(err)
+	p.respondedAs(err)
 	if err != nil {
 		p.Done()
 		return nil, o, err
@@ -180,7 +178,7 @@ func (b *gated) List(ctx context.Context, o ListOptions) iter.Seq2[Object, error
 		}
 		var failed error
 		defer func() {
-			p.answeredAs(failed)
+			p.respondedAs(failed)
 			p.Done()
 		}()
 		n := 0
@@ -197,7 +195,7 @@ func (b *gated) List(ctx context.Context, o ListOptions) iter.Seq2[Object, error
 	}
 }
 
-// count counts a request that went well and did not pass.
+// count counts a request that succeeded and did not pass.
 func (g *Gate) count(r Request) {
 	p := &Passage{gate: g, request: r, free: true}
 	p.Answered(http.StatusOK, 0)
@@ -230,8 +228,8 @@ type pausing struct {
 
 func (e pausing) Unwrap() error { return e.error }
 
-// RetryAfter is err with the time after which the store wants to be asked again,
-// for WithRetry. Without one it is err.
+// RetryAfter attaches the store's requested delay to err for WithRetry. Without a delay, it returns
+// err unchanged.
 func RetryAfter(err error, after time.Duration) error {
 	if err == nil || after <= 0 {
 		return err

@@ -7,17 +7,13 @@ import (
 	"time"
 )
 
-// Time limits and limits of traffic meet here. A request that this process holds
-// back itself, because a limit of bytes or of requests is reached or the store
-// asked for a pause, must not be taken for one that the store does not answer. So
-// the time limits of this package and of the drivers are patiences: they stand
-// still for as long as a Gate holds the request.
+// A request delayed by the rate limiter must not be mistaken for an unresponsive store. The
+// timeouts of this package and the drivers therefore pause while a Gate holds the request.
 
-// patience is a timer that can stand still. A patience inside of another holds
-// that one too. It belongs to its lock.
-type patience struct {
-	outer *patience // nil: none
-	over  func()    // called once, when the time is up
+// pausableTimer is a timer that can be paused. Pausing it also pauses the enclosing timers.
+type pausableTimer struct {
+	outer *pausableTimer // nil: none
+	over  func()         // called once, when the time is up
 	cause error
 	limit time.Duration // what ReportProgress resets the timer to; 0 ignores progress
 
@@ -30,15 +26,15 @@ type patience struct {
 	round int // which arming the timer is of
 }
 
-type patienceKey struct{}
+type timerKey struct{}
 
-func patienceOf(ctx context.Context) *patience {
-	p, _ := ctx.Value(patienceKey{}).(*patience)
+func timerOf(ctx context.Context) *pausableTimer {
+	p, _ := ctx.Value(timerKey{}).(*pausableTimer)
 	return p
 }
 
-// arm starts the time anew.
-func (p *patience) arm(d time.Duration) {
+// arm starts the time again.
+func (p *pausableTimer) arm(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.halt()
@@ -49,7 +45,7 @@ func (p *patience) arm(d time.Duration) {
 }
 
 // disarm reports whether the time was not up yet.
-func (p *patience) disarm() bool {
+func (p *pausableTimer) disarm() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.halt()
@@ -59,20 +55,20 @@ func (p *patience) disarm() bool {
 }
 
 // rest is how much of the time was left when it was disarmed.
-func (p *patience) rest() time.Duration {
+func (p *pausableTimer) rest() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.left
 }
 
-func (p *patience) run() {
+func (p *pausableTimer) run() {
 	p.round++
 	p.since = time.Now()
 	round := p.round
 	p.timer = time.AfterFunc(p.left, func() { p.fire(round) })
 }
 
-func (p *patience) halt() {
+func (p *pausableTimer) halt() {
 	if p.timer == nil {
 		return
 	}
@@ -81,7 +77,7 @@ func (p *patience) halt() {
 	p.left = max(0, p.left-time.Since(p.since))
 }
 
-func (p *patience) fire(round int) {
+func (p *pausableTimer) fire(round int) {
 	p.mu.Lock()
 	up := p.armed && p.held == 0 && p.round == round
 	if up {
@@ -93,7 +89,7 @@ func (p *patience) fire(round int) {
 	}
 }
 
-func (p *patience) hold() {
+func (p *pausableTimer) hold() {
 	for ; p != nil; p = p.outer {
 		p.mu.Lock()
 		p.held++
@@ -102,7 +98,7 @@ func (p *patience) hold() {
 	}
 }
 
-func (p *patience) release() {
+func (p *pausableTimer) release() {
 	for ; p != nil; p = p.outer {
 		p.mu.Lock()
 		if p.held--; p.held == 0 && p.armed {
@@ -112,21 +108,20 @@ func (p *patience) release() {
 	}
 }
 
-// patient is the context of a patience. Err is DeadlineExceeded once the time is
-// up, as it is of a context with a deadline, which cannot be moved.
-type patient struct {
+// pausableContext is a context that ends with DeadlineExceeded when its pausableTimer expires.
+type pausableContext struct {
 	context.Context //nolint:containedctx // this is one
-	own             *patience
+	own             *pausableTimer
 }
 
-func (p patient) Value(key any) any {
-	if key == (patienceKey{}) {
+func (p pausableContext) Value(key any) any {
+	if key == (timerKey{}) {
 		return p.own
 	}
 	return p.Context.Value(key)
 }
 
-func (p patient) Err() error {
+func (p pausableContext) Err() error {
 	err := p.Context.Err()
 	if err != nil && errors.Is(context.Cause(p.Context), p.own.cause) {
 		return context.DeadlineExceeded
@@ -134,13 +129,13 @@ func (p patient) Err() error {
 	return err
 }
 
-// WithPatience is context.WithTimeoutCause, except that the time stands still
-// while a Gate holds a request of the context back. cause must not be nil.
+// WithPatience is like context.WithTimeoutCause, but the timeout pauses while a Gate delays one of
+// the context's requests. cause must not be nil.
 func WithPatience(ctx context.Context, d time.Duration, cause error) (context.Context, context.CancelFunc) {
 	inner, cancel := context.WithCancelCause(ctx)
-	p := &patience{outer: patienceOf(ctx), cause: cause, limit: d, over: func() { cancel(cause) }}
+	p := &pausableTimer{outer: timerOf(ctx), cause: cause, limit: d, over: func() { cancel(cause) }}
 	p.arm(d)
-	return patient{inner, p}, func() {
+	return pausableContext{inner, p}, func() {
 		p.disarm()
 		cancel(nil)
 	}
@@ -149,7 +144,7 @@ func WithPatience(ctx context.Context, d time.Duration, cause error) (context.Co
 // ReportProgress restarts every WithPatience timeout of ctx. A driver calls it as an upload
 // advances, so that the upload times out for lack of progress and not for being slow.
 func ReportProgress(ctx context.Context) {
-	for p := patienceOf(ctx); p != nil; p = p.outer {
+	for p := timerOf(ctx); p != nil; p = p.outer {
 		p.mu.Lock()
 		if p.armed && p.limit > 0 {
 			p.left, p.since = p.limit, time.Now()

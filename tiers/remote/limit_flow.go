@@ -9,18 +9,16 @@ import (
 )
 
 const (
-	// flowCredit is how much of a flow that was not used may be caught up with: a
-	// timer fires a little late, and what that costs is not lost.
+	// flowCredit is the unused time that a flow may reclaim, to compensate for late timers.
 	flowCredit = 20 * time.Millisecond
 	// flowPiece bounds what is taken at once, so that transfers take turns.
 	flowPiece = 64 << 10
 )
 
-// flow lets units pass at a rate: bytes or requests. Who comes first goes first.
-// A change of the rate holds for those who wait as well.
+// flow is a FIFO rate limiter for bytes or requests. Rate changes also apply to waiters.
 type flow struct {
 	rate atomic.Int64  // units per second, 0: no limit
-	turn chan struct{} // holds one token: whoever has it is next
+	turn chan struct{} // holds one token; its holder goes next
 
 	mu      sync.Mutex
 	next    time.Time     // when the next unit may pass
@@ -50,7 +48,7 @@ func (f *flow) take(ctx context.Context, want int64) (int64, error) {
 	if f.rate.Load() == 0 || want <= 0 {
 		return want, nil
 	}
-	p := patienceOf(ctx)
+	p := timerOf(ctx)
 	p.hold()
 	defer p.release()
 	select {

@@ -102,9 +102,9 @@ func (p pulseReader) Read(b []byte) (int, error) {
 // a piece.
 func slack(rate int) int { return rate + rate/50 + 64<<10 }
 
-// TestReport132UploadRate: fifty uploads that begin together share the rate, in
+// TestUploadRate: fifty uploads that begin together share the rate, in
 // every second, and one large body does not go in a burst.
-func TestReport132UploadRate(t *testing.T) {
+func TestUploadRate(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		const rate, size, uploads = 20_000_000, 2 << 20, 50
@@ -134,9 +134,9 @@ func TestReport132UploadRate(t *testing.T) {
 	})
 }
 
-// TestReport132LimitChangesLive: a transfer that waits at a low rate goes on at the
+// TestLimitChangesLive: a transfer that waits at a low rate goes on at the
 // new one at once.
-func TestReport132LimitChangesLive(t *testing.T) {
+func TestLimitChangesLive(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		_, g, b := gatedBucket(remote.Limits{UploadBytes: 1000, DownloadBytes: 1000})
@@ -416,17 +416,17 @@ func TestGateMetrics(t *testing.T) {
 	_, _ = b.Stat(t.Context(), "cluster/none")
 	must(t, b.Delete(t.Context(), "cluster/x"))
 	want := `
-# HELP strandline_bucket_bytes_total Bytes of bodies on the wire, those of tries that failed included.
+# HELP strandline_bucket_bytes_total Body bytes transferred, including failed attempts.
 # TYPE strandline_bucket_bytes_total counter
 strandline_bucket_bytes_total{direction="down"} 0
 strandline_bucket_bytes_total{direction="up"} 10
-# HELP strandline_bucket_requests_total Requests that were sent to the object store, each try for itself, with the HTTP status of the answer or none.
+# HELP strandline_bucket_requests_total Requests sent to the object store, including retries. The code is the HTTP status, or none.
 # TYPE strandline_bucket_requests_total counter
 strandline_bucket_requests_total{class="A",code="200",op="put"} 1
 strandline_bucket_requests_total{class="B",code="404",op="head"} 1
 strandline_bucket_requests_total{class="B",code="503",op="head"} 1
 strandline_bucket_requests_total{class="free",code="200",op="delete"} 1
-# HELP strandline_bucket_window Requests that may be under way at once. It halves when the store asks to slow down.
+# HELP strandline_bucket_window Current concurrency limit. It halves when the store throttles requests.
 # TYPE strandline_bucket_window gauge
 strandline_bucket_window{lane="deletes"} 16
 strandline_bucket_window{lane="reads"} 64
@@ -462,8 +462,8 @@ func TestPacedBodyIsWhole(t *testing.T) {
 	})
 }
 
-// TestCancelledWaitersLeaveNothing: report 137 for those that never got to send.
-func TestReport137CancelledWaiters(t *testing.T) {
+// Requests that are cancelled before they are sent leak nothing.
+func TestCancelledWaiters(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		_, g, b := gatedBucket(remote.Limits{UploadBytes: 1, WriteRequests: 1, ReadRequests: 1, DownloadBytes: 1})

@@ -26,12 +26,12 @@ const (
 // metaMinorRewritten is the minor version whose header ends with the segment's generation.
 const metaMinorRewritten = 2
 
-// MaxMetaSize bounds a companion: readers refuse a bigger one before they
+// MaxMetaSize bounds a metadata object: readers reject a bigger one before they
 // allocate for it. The largest part is the producer snapshot, 54 bytes for each
 // idempotent producer.
 const MaxMetaSize = 256 << 20
 
-// The sections. Each is there once; an unknown kind is passed over.
+// The sections. Each is there once; an unknown kind is skipped.
 const (
 	sectionEpochs    = 1
 	sectionChunks    = 2
@@ -50,20 +50,20 @@ const (
 // ChunkCount is the number of chunks of a records object of the given size.
 func ChunkCount(size int64) int64 { return (size + ChunkSize - 1) / ChunkSize }
 
-// Valid returns nil if the parts of m agree with each other.
+// Valid returns an error if the fields of m are inconsistent.
 func (m *SegmentMeta) Valid() error {
 	switch {
 	case len(m.Cluster) > metaMaxName || len(m.TopicName) > metaMaxName:
 		return fmt.Errorf("cluster id of %d bytes, topic name of %d: at most %d", len(m.Cluster), len(m.TopicName), metaMaxName)
 	case m.Segment.Size <= 0:
-		return fmt.Errorf("segment %s: size %d", m.Segment.ID, m.Segment.Size)
+		return fmt.Errorf("segment %s: invalid size %d", m.Segment.ID, m.Segment.Size)
 	case int64(len(m.ChunkCRC)) != ChunkCount(m.Segment.Size):
 		return fmt.Errorf("segment %s: %d chunk checksums for %d bytes, want %d", m.Segment.ID, len(m.ChunkCRC),
 			m.Segment.Size, ChunkCount(m.Segment.Size))
 	case m.ChunkTimes != nil && len(m.ChunkTimes) != len(m.ChunkCRC):
-		return fmt.Errorf("segment %s: times of %d chunks, there are %d", m.Segment.ID, len(m.ChunkTimes), len(m.ChunkCRC))
+		return fmt.Errorf("segment %s: %d chunk timestamps for %d chunks", m.Segment.ID, len(m.ChunkTimes), len(m.ChunkCRC))
 	case m.Segment.Partition.Index < 0 || m.Segment.Gen < 0:
-		return fmt.Errorf("segment %s: partition %d, history %d", m.Segment.ID, m.Segment.Partition.Index, m.Segment.Gen)
+		return fmt.Errorf("segment %s: invalid partition %d or history %d", m.Segment.ID, m.Segment.Partition.Index, m.Segment.Gen)
 	}
 	if err := m.Segment.Valid(); err != nil {
 		return err
@@ -71,17 +71,17 @@ func (m *SegmentMeta) Valid() error {
 	return m.Lineage.Valid()
 }
 
-// EncodeMeta writes a companion object. Segment.State and Segment.MetaSize are
+// EncodeMeta writes a metadata object. Segment.State and Segment.MetaSize are
 // not part of it, HasAborted follows from the transaction index.
 func EncodeMeta(m *SegmentMeta) ([]byte, error) {
 	if err := m.Valid(); err != nil {
-		return nil, tiers.E(tiers.InvalidRequest, "encode companion", m.Segment.ID.Hex(), "%w", err)
+		return nil, tiers.E(tiers.InvalidRequest, "encode segment metadata", m.Segment.ID.Hex(), "%w", err)
 	}
 	size := metaFixed + metaMinHeader + len(m.Cluster) + len(m.TopicName) + 4 + 4 + sectionLast*metaSectionLen +
 		lineageEntry*(len(m.Segment.Epochs)+len(m.Lineage)) + 4*len(m.ChunkCRC) + chunkTimeEntry*len(m.ChunkTimes) +
 		len(m.OffsetIndex) + len(m.TimeIndex) + len(m.TxnIndex) + len(m.Producers)
 	if size > MaxMetaSize {
-		return nil, tiers.E(tiers.InvalidRequest, "encode companion", m.Segment.ID.Hex(), "%d bytes, at most %d", size, MaxMetaSize)
+		return nil, tiers.E(tiers.InvalidRequest, "encode segment metadata", m.Segment.ID.Hex(), "%d bytes, at most %d", size, MaxMetaSize)
 	}
 	b := appendMetaHeader(make([]byte, 0, size), m)
 	b = appendSection(b, sectionEpochs, encodeLineage(m.Segment.Epochs))
@@ -169,10 +169,9 @@ func encodeChunkTimes(times []ChunkTime) []byte {
 	return b
 }
 
-// DecodeMeta reads a companion object. The result refers to the bytes of b. An
-// object that is damaged is ErrChecksum; one that a newer version wrote is
-// tiers.UnsupportedVersion. Segment.MetaSize is len(b), Segment.State is zero:
-// only the control plane knows it.
+// DecodeMeta decodes a metadata object. The result aliases b. It returns ErrChecksum for a corrupt
+// object and tiers.UnsupportedVersion for a newer format. Segment.MetaSize is len(b), and
+// Segment.State is zero because only the control plane stores it.
 func DecodeMeta(b []byte) (*SegmentMeta, error) {
 	m, err := decodeMeta(b)
 	if err != nil {
@@ -180,19 +179,19 @@ func DecodeMeta(b []byte) (*SegmentMeta, error) {
 		if tiers.KindOf(err) != tiers.Other {
 			kind = tiers.KindOf(err)
 		}
-		return nil, tiers.E(kind, "decode companion", "", "%w", err)
+		return nil, tiers.E(kind, "decode segment metadata", "", "%w", err)
 	}
 	return m, nil
 }
 
-// DecodeMetaOf is DecodeMeta of a companion that must be that of seg.
+// DecodeMetaOf is like DecodeMeta, but also verifies that the object describes seg.
 func DecodeMetaOf(b []byte, seg tiers.RemoteSegment) (*SegmentMeta, error) {
 	m, err := DecodeMeta(b)
 	if err != nil {
 		return nil, err
 	}
 	if got := m.Segment; got.ID != seg.ID || got.Partition != seg.Partition || seg.Size > 0 && got.Size != seg.Size {
-		return nil, fmt.Errorf("%w: the companion is of segment %s of %s with %d bytes, not of %s of %s with %d",
+		return nil, fmt.Errorf("%w: metadata describes segment %s of %s with %d bytes, expected %s of %s with %d",
 			ErrChecksum, got.ID, got.Partition, got.Size, seg.ID, seg.Partition, seg.Size)
 	}
 	return m, nil
@@ -213,17 +212,17 @@ func decodeMeta(b []byte) (*SegmentMeta, error) {
 	}
 	m.Segment.MetaSize = int64(len(b))
 	m.Segment.HasAborted = len(m.TxnIndex) > 0
-	return m, damaged(m.Valid())
+	return m, corrupt(m.Valid())
 }
 
-func damaged(err error) error {
+func corrupt(err error) error {
 	if err == nil {
 		return nil
 	}
 	return fmt.Errorf("%w: %w", ErrChecksum, err)
 }
 
-// checkMetaFrame checks what needs no knowledge of the fields, so that a damaged
+// checkMetaFrame checks what needs no knowledge of the fields, so that a corrupt
 // object is told from one of a newer version.
 func checkMetaFrame(b []byte) error {
 	be := binary.BigEndian
@@ -231,18 +230,18 @@ func checkMetaFrame(b []byte) error {
 	case len(b) > MaxMetaSize:
 		return fmt.Errorf("%w: %d bytes, at most %d", ErrChecksum, len(b), MaxMetaSize)
 	case len(b) < metaFixed+metaMinHeader+4+4:
-		return fmt.Errorf("%w: %d bytes are too few", ErrChecksum, len(b))
+		return fmt.Errorf("%w: object is truncated at %d bytes", ErrChecksum, len(b))
 	case !bytes.HasPrefix(b, []byte(metaMagic)):
 		return fmt.Errorf("%w: begins with %q, not %q", ErrChecksum, b[:4], metaMagic)
 	}
 	if got, want := CRC32C(b[:len(b)-4]), be.Uint32(b[len(b)-4:]); got != want {
-		return fmt.Errorf("%w: CRC-32C is %08x, the object says %08x", ErrChecksum, got, want)
+		return fmt.Errorf("%w: object has CRC-32C %08x, expected %08x", ErrChecksum, got, want)
 	}
 	if b[4] != metaMajor {
-		return tiers.E(tiers.UnsupportedVersion, "", "", "format version %d.%d, this program reads %d: use a newer one", b[4], b[5], metaMajor)
+		return tiers.E(tiers.UnsupportedVersion, "", "", "format version %d.%d, expected %d; use a newer version of Strandline", b[4], b[5], metaMajor)
 	}
 	if flags := be.Uint32(b[6:]); flags&metaMustFlags != 0 {
-		return tiers.E(tiers.UnsupportedVersion, "", "", "feature flags %08x are unknown: use a newer program", flags)
+		return tiers.E(tiers.UnsupportedVersion, "", "", "unknown feature flags %08x; use a newer version of Strandline", flags)
 	}
 	size := be.Uint32(b[10:])
 	if size < metaMinHeader || size > metaMaxHeader || int(size) > len(b)-metaFixed-8 {
@@ -250,7 +249,7 @@ func checkMetaFrame(b []byte) error {
 	}
 	end := metaFixed + int(size)
 	if got, want := CRC32C(b[:end]), be.Uint32(b[end:]); got != want {
-		return fmt.Errorf("%w: CRC-32C of the header is %08x, the object says %08x", ErrChecksum, got, want)
+		return fmt.Errorf("%w: header has CRC-32C %08x, expected %08x", ErrChecksum, got, want)
 	}
 	return nil
 }
@@ -312,9 +311,9 @@ func (m *SegmentMeta) readHeader(b []byte, minor byte) (sections int, err error)
 	case f.short:
 		return 0, fmt.Errorf("%w: the header is too short", ErrChecksum)
 	case chunk != ChunkSize:
-		return 0, tiers.E(tiers.UnsupportedVersion, "", "", "chunks of %d bytes, this program reads %d", chunk, ChunkSize)
+		return 0, tiers.E(tiers.UnsupportedVersion, "", "", "chunk size %d, expected %d; use a newer version of Strandline", chunk, ChunkSize)
 	case s.Size > math.MaxInt64-ChunkSize:
-		return 0, fmt.Errorf("%w: size %d", ErrChecksum, s.Size)
+		return 0, fmt.Errorf("%w: invalid segment size %d", ErrChecksum, s.Size)
 	}
 	return sections, nil
 }
@@ -332,7 +331,7 @@ func (m *SegmentMeta) readSections(b []byte, count int) error {
 			continue
 		}
 		if seen[kind] {
-			return fmt.Errorf("%w: section %d is there twice", ErrChecksum, kind)
+			return fmt.Errorf("%w: duplicate section %d", ErrChecksum, kind)
 		}
 		seen[kind] = true
 		if err := m.readSection(kind, content); err != nil {
@@ -369,7 +368,7 @@ func (m *SegmentMeta) readSection(kind uint16, b []byte) (err error) {
 
 func decodeLineage(b []byte) (tiers.Lineage, error) {
 	if len(b)%lineageEntry != 0 {
-		return nil, fmt.Errorf("%w: lineage of %d bytes", ErrChecksum, len(b))
+		return nil, fmt.Errorf("%w: invalid leader epoch section length %d", ErrChecksum, len(b))
 	}
 	l := make(tiers.Lineage, 0, len(b)/lineageEntry)
 	for f := (&fields{b: b}); len(f.b) > 0; {
@@ -380,7 +379,7 @@ func decodeLineage(b []byte) (tiers.Lineage, error) {
 
 func decodeChunks(b []byte) ([]uint32, error) {
 	if len(b)%4 != 0 {
-		return nil, fmt.Errorf("%w: chunk checksums of %d bytes", ErrChecksum, len(b))
+		return nil, fmt.Errorf("%w: invalid chunk checksum section length %d", ErrChecksum, len(b))
 	}
 	crcs := make([]uint32, 0, len(b)/4)
 	for f := (&fields{b: b}); len(f.b) > 0; {
@@ -391,7 +390,7 @@ func decodeChunks(b []byte) ([]uint32, error) {
 
 func decodeChunkTimes(b []byte) (times []ChunkTime, err error) {
 	if len(b)%chunkTimeEntry != 0 {
-		return nil, fmt.Errorf("%w: times of chunks of %d bytes", ErrChecksum, len(b))
+		return nil, fmt.Errorf("%w: invalid chunk timestamp section length %d", ErrChecksum, len(b))
 	}
 	for f := (&fields{b: b}); len(f.b) > 0; {
 		t := ChunkTime{Begin: f.i32(), Newest: f.i64()}

@@ -148,7 +148,7 @@ func TestMetaOfANewerVersion(t *testing.T) {
 		"flag":       func(b []byte) { b[9] |= 1 },
 		"chunk size": func(b []byte) { binary.BigEndian.PutUint32(b[14+2+4+16+4+4+16+8*4+4*3+8:], 1<<20) },
 	} {
-		if _, err := remote.DecodeMeta(resum(b, edit)); tiers.KindOf(err) != tiers.UnsupportedVersion || !strings.Contains(err.Error(), "this program") && !strings.Contains(err.Error(), "newer") {
+		if _, err := remote.DecodeMeta(resum(b, edit)); tiers.KindOf(err) != tiers.UnsupportedVersion || !strings.Contains(err.Error(), "use a newer version") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -42,21 +42,21 @@ func gauge(r prometheus.Registerer, subsystem, name, help string, value func() f
 
 // cacheMetrics count what a Cache does. The label kind is chunk or meta.
 type cacheMetrics struct {
-	hits, misses, joined, fetched, damaged *prometheus.CounterVec
+	hits, misses, joined, fetched, corrupt *prometheus.CounterVec
 	served, ahead                          prometheus.Counter
 }
 
 func newCacheMetrics(r prometheus.Registerer, chunkBytes, metaBytes func() float64) cacheMetrics {
 	const sub = "remote_cache"
 	gauge(r, sub, "chunk_bytes", "Bytes of records in memory.", chunkBytes)
-	gauge(r, sub, "meta_bytes", "Bytes of companions in memory.", metaBytes)
+	gauge(r, sub, "meta_bytes", "Bytes of segment metadata in memory.", metaBytes)
 	return cacheMetrics{
-		hits:    counters(r, sub, "hits_total", "Reads that found what they wanted in memory.", "kind"),
-		misses:  counters(r, sub, "misses_total", "Reads that made the cache ask the object store.", "kind"),
-		joined:  counters(r, sub, "joined_total", "Reads that waited for a fetch that was under way.", "kind"),
+		hits:    counters(r, sub, "hits_total", "Reads served from memory.", "kind"),
+		misses:  counters(r, sub, "misses_total", "Reads that missed the memory cache.", "kind"),
+		joined:  counters(r, sub, "joined_total", "Reads that joined a download in flight.", "kind"),
 		fetched: counters(r, sub, "fetched_bytes_total", "Bytes read from the object store.", "kind"),
-		damaged: counters(r, sub, "checksum_failures_total", "Answers whose checksum was wrong.", "kind"),
-		served:  counter(r, sub, "served_bytes_total", "Bytes of records given to readers."),
-		ahead:   counter(r, sub, "read_ahead_total", "Fetches that were begun before a reader asked."),
+		corrupt: counters(r, sub, "checksum_failures_total", "Downloads that failed checksum verification.", "kind"),
+		served:  counter(r, sub, "served_bytes_total", "Record bytes served to readers."),
+		ahead:   counter(r, sub, "read_ahead_total", "Downloads started by read-ahead."),
 	}
 }

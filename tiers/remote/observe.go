@@ -10,17 +10,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// WithMetrics returns b with counters. Around the driver it counts requests;
-// around WithRetry it would count what callers asked for.
+// WithMetrics returns b with Prometheus metrics. Apply it below WithRetry to count each attempt.
 func WithMetrics(b Bucket, r prometheus.Registerer) Bucket {
 	const sub = "object"
 	return &observed{
 		Bucket:   b,
-		requests: counters(r, sub, "requests_total", "Calls of the object store.", "op", "result"),
-		bytes:    counters(r, sub, "bytes_total", "Bytes of bodies.", "direction"),
+		requests: counters(r, sub, "requests_total", "Object store calls by operation and result.", "op", "result"),
+		bytes:    counters(r, sub, "bytes_total", "Body bytes transferred.", "direction"),
 		seconds: register(r, prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Namespace: "strandline", Subsystem: sub, Name: "duration_seconds",
-			Help:    "Time of a call, for a get until the body begins.",
+			Help:    "Duration of object store calls; time to first byte for get.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2.5, 12), // 1 ms to 24 s
 		}, []string{"op"})),
 	}

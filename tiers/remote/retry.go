@@ -13,20 +13,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// RetryOptions say how often and how fast WithRetry tries. Zero fields have the
-// defaults of their comments.
+// RetryOptions configures WithRetry. Zero fields take their defaults.
 type RetryOptions struct {
-	Attempts     int           // for one call, default 6; of a body that is read, without progress
-	Base         time.Duration // the first wait is up to this long, default 100 ms; each next one twice as long
+	Attempts     int           // per call, or per download without progress; default 6
+	Base         time.Duration // initial backoff limit, doubled per attempt; default 100 ms
 	ThrottleBase time.Duration // the same after ErrThrottled, default 500 ms
-	Cap          time.Duration // of a wait, default 3 s
+	Cap          time.Duration // maximum backoff, default 3 s
 
 	AttemptTimeout     time.Duration // of one attempt, default 10 s, plus its bytes at 1 MiB/s
 	CallTimeout        time.Duration // of all attempts, default 60 s, plus the bytes at 1 MiB/s
 	ConditionalTimeout time.Duration // of all attempts of a conditional Put, default 15 s
 
-	Logger     hclog.Logger          // told of every retry at debug level; nil is nobody
-	Registerer prometheus.Registerer // nil: the retries are not shown
+	Logger     hclog.Logger          // optional; logs retries at debug level
+	Registerer prometheus.Registerer // optional
 	// Jitter picks a wait in [0, limit]; nil is a random one.
 	Jitter func(limit time.Duration) time.Duration
 }
@@ -66,30 +65,26 @@ func transferTime(bytes int64) time.Duration {
 	return time.Duration(bytes) * (time.Second / time.Duration(slowest))
 }
 
-// WithRetry returns b with retries: what failed because the store was busy, away
-// or slow is tried again, the whole of it (report 062). What the store refused
-// (missing, condition, denied, range, key, checksum) is not.
+// WithRetry returns b with retries for transient failures. Permanent errors, such as a missing key,
+// a failed condition or denied access, are returned immediately.
 //
-// A conditional Put is never repeated blindly, since a repetition may fail on
-// the success of the try before it. After an outcome that is not known the
-// object is read back: if it is what was sent, the Put went well; if nothing
-// changed, it is tried again; else the error is ErrUnknownOutcome.
+// A conditional Put could conflict with its own earlier attempt, so after an unknown outcome the
+// object is read back. The Put succeeds if the content matches, is retried if nothing changed, and
+// otherwise returns ErrUnknownOutcome.
 //
-// A Get whose body breaks off goes on where it ended, as long as the ETag is the
-// same. A listing goes on after its last key.
+// An interrupted Get resumes if the ETag is unchanged. A listing resumes after its last key.
 func WithRetry(b Bucket, o RetryOptions) Bucket {
 	o = o.withDefaults()
 	return &retrier{
 		Bucket:  b,
 		o:       o,
 		budget:  retryBudget{tokens: budgetMax},
-		broken:  counter(o.Registerer, "object", "bodies_broken_total", "Bodies that broke off or came no further, and were asked for again from the last good byte on."),
-		retries: counters(o.Registerer, "object", "retries_total", "Calls of the object store that were tried again.", "op"),
+		broken:  counter(o.Registerer, "object", "bodies_broken_total", "Interrupted or stalled downloads that were resumed."),
+		retries: counters(o.Registerer, "object", "retries_total", "Retried object store calls.", "op"),
 	}
 }
 
-// retrier has no state but its budget. The methods that it does not have are
-// those of the bucket below.
+// retrier adds retries to the embedded bucket.
 type retrier struct {
 	Bucket
 	o       RetryOptions
@@ -98,9 +93,8 @@ type retrier struct {
 	broken  prometheus.Counter
 }
 
-// retryBudget keeps retries to a fifth of the calls, after a burst: without
-// tokens a retry waits as long as it can, so that a store that fails for everybody
-// gets fewer calls, not six times as many.
+// retryBudget limits fast retries to a fifth of all calls, after a burst. Without a token, a retry
+// uses the maximum backoff, so that an outage does not multiply the load.
 type retryBudget struct {
 	mu     sync.Mutex
 	tokens float64
@@ -128,8 +122,8 @@ func (b *retryBudget) spend() bool {
 	return true
 }
 
-// passing reports whether err may go away by itself.
-func passing(err error) bool {
+// transient reports whether a retry may succeed.
+func transient(err error) bool {
 	for _, e := range []error{ErrThrottled, ErrUnavailable, ErrConflict, ErrUnknownOutcome, errAttemptTimeout} {
 		if errors.Is(err, e) {
 			return true
@@ -139,11 +133,11 @@ func passing(err error) bool {
 }
 
 var (
-	errAttemptTimeout = fmt.Errorf("%w: no answer in time", ErrUnavailable)
-	errCallTimeout    = fmt.Errorf("%w: no success in the time of all attempts", ErrUnavailable)
+	errAttemptTimeout = fmt.Errorf("%w: request timed out", ErrUnavailable)
+	errCallTimeout    = fmt.Errorf("%w: retries timed out", ErrUnavailable)
 )
 
-// attempt runs call with the time of one attempt for size bytes. A time-out of
+// attempt runs call with the time of one attempt for size bytes. A timeout of
 // its own is told from one of the caller's.
 func (r *retrier) attempt(ctx context.Context, size int64, call func(context.Context) error) error {
 	actx, cancel := WithPatience(ctx, r.o.AttemptTimeout+transferTime(size), errAttemptTimeout)
@@ -151,12 +145,12 @@ func (r *retrier) attempt(ctx context.Context, size int64, call func(context.Con
 	return ownTimeout(ctx, actx, call(actx))
 }
 
-// ownTimeout tells the end of our time for actx from that of the caller's ctx.
+// ownTimeout distinguishes the attempt's timeout from the caller's cancellation.
 func ownTimeout(ctx, actx context.Context, err error) error {
 	switch {
 	case err == nil, ctx.Err() != nil, actx.Err() == nil, !errors.Is(context.Cause(actx), errAttemptTimeout):
 		return err
-	case errors.Is(err, context.Canceled): // by us: whoever asks why must not take it for the caller
+	case errors.Is(err, context.Canceled): // not wrapped, because the caller did not cancel
 		return fmt.Errorf("%w: %s", errAttemptTimeout, err.Error())
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, errAttemptTimeout):
 		return fmt.Errorf("%w: %w", errAttemptTimeout, err)
@@ -184,14 +178,14 @@ func (t *tries) again(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		return gaveUp(ctx, err)
-	case !passing(err):
+	case !transient(err):
 		return err
 	case t.failed >= t.r.o.Attempts:
 		return fmt.Errorf("gave up after %d attempts: %w", t.failed, err)
 	}
 	wait := t.delay(err)
 	t.r.retries.WithLabelValues(t.op).Inc()
-	t.r.o.Logger.Debug("trying the object store again", "op", t.op, "key", t.key, "attempt", t.failed, "wait", wait, "error", err)
+	t.r.o.Logger.Debug("retrying object store request", "op", t.op, "key", t.key, "attempt", t.failed, "wait", wait, "err", err)
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
@@ -202,26 +196,26 @@ func (t *tries) again(ctx context.Context, err error) error {
 	}
 }
 
-// gaveUp keeps the store's answer beside the end of the context. Our own limit is
+// gaveUp keeps the store's response beside the end of the context. Our own limit is
 // the store's fault, not a deadline of the caller's.
 func gaveUp(ctx context.Context, err error) error {
 	switch cause := context.Cause(ctx); {
 	case !errors.Is(cause, errCallTimeout) && errors.Is(err, ctx.Err()):
 		return err
 	case !errors.Is(cause, errCallTimeout):
-		return fmt.Errorf("%w, before that: %w", ctx.Err(), err)
+		return fmt.Errorf("%w; last error: %w", ctx.Err(), err)
 	case errors.Is(err, context.DeadlineExceeded):
 		return errCallTimeout
 	default:
-		return fmt.Errorf("%w, before that: %w", errCallTimeout, err)
+		return fmt.Errorf("%w; last error: %w", errCallTimeout, err)
 	}
 }
 
-// mostRetryAfter bounds what a store can make a call wait.
-const mostRetryAfter = 20 * time.Second
+// maxRetryAfter bounds what a store can make a call wait.
+const maxRetryAfter = 20 * time.Second
 
 func (t *tries) delay(err error) time.Duration {
-	return max(t.backOff(err), min(mostRetryAfter, retryAfterOf(err)))
+	return max(t.backOff(err), min(maxRetryAfter, retryAfterOf(err)))
 }
 
 func (t *tries) backOff(err error) time.Duration {
@@ -235,8 +229,7 @@ func (t *tries) backOff(err error) time.Duration {
 	return t.r.o.Jitter(min(t.r.o.Cap, first<<min(t.failed-1, 16)))
 }
 
-// do repeats call, which is idempotent, until it goes well, fails for good or
-// time is up.
+// do repeats an idempotent call until it succeeds, fails permanently or times out.
 func (r *retrier) do(ctx context.Context, op, key string, size int64, call func(context.Context) error) error {
 	ctx, cancel := WithPatience(ctx, r.o.CallTimeout+transferTime(size), errCallTimeout)
 	defer cancel()

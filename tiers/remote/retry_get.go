@@ -16,7 +16,7 @@ func (r *retrier) Get(ctx context.Context, key string, rg Range) (io.ReadCloser,
 	defer cancel()
 	t := r.tries("get", key)
 	for {
-		body, req, o, err := r.open(ctx, patienceOf(octx), key, rg)
+		body, req, o, err := r.open(ctx, timerOf(octx), key, rg)
 		if err == nil {
 			off, end, spanErr := rg.Span(o.Size)
 			if spanErr != nil { // the store gave a body all the same
@@ -35,15 +35,15 @@ func (r *retrier) Get(ctx context.Context, key string, rg Range) (io.ReadCloser,
 // request is one attempt to get a body, from the asking to the last byte.
 type request struct {
 	stop  context.CancelCauseFunc
-	quiet *patience // how long nothing may come
+	quiet *pausableTimer // how long nothing may come
 }
 
 // open is one attempt to get a body, ended by request.stop. While it is held back,
 // outer stands still too.
-func (r *retrier) open(ctx context.Context, outer *patience, key string, rg Range) (io.ReadCloser, request, Object, error) {
+func (r *retrier) open(ctx context.Context, outer *pausableTimer, key string, rg Range) (io.ReadCloser, request, Object, error) {
 	inner, stop := context.WithCancelCause(ctx)
-	quiet := &patience{outer: outer, cause: errAttemptTimeout, over: func() { stop(errAttemptTimeout) }}
-	actx := patient{inner, quiet}
+	quiet := &pausableTimer{outer: outer, cause: errAttemptTimeout, over: func() { stop(errAttemptTimeout) }}
+	actx := pausableContext{inner, quiet}
 	quiet.arm(r.o.AttemptTimeout)
 	body, o, err := r.Bucket.Get(actx, key, rg)
 	if quiet.disarm() && err == nil {
@@ -119,8 +119,8 @@ func (b *resumed) broken(err error) {
 	if b.tries == nil {
 		b.tries = b.r.tries("get", b.key)
 	}
-	if !passing(err) {
-		err = fmt.Errorf("%w: the body broke off at %d: %w", ErrUnavailable, b.off, err)
+	if !transient(err) {
+		err = fmt.Errorf("%w: download interrupted at byte %d: %w", ErrUnavailable, b.off, err)
 	}
 	if err = b.tries.again(b.ctx, err); err != nil {
 		b.err = Fail("get", b.key, err)
@@ -130,7 +130,7 @@ func (b *resumed) broken(err error) {
 // reopen asks for the rest. An object that was replaced meanwhile is an error:
 // its bytes must not be joined to those of the old one.
 func (b *resumed) reopen() error {
-	body, req, o, err := b.r.open(b.ctx, patienceOf(b.ctx), b.key, Range{Off: b.off, Len: b.end - b.off, ETag: b.etag})
+	body, req, o, err := b.r.open(b.ctx, timerOf(b.ctx), b.key, Range{Off: b.off, Len: b.end - b.off, ETag: b.etag})
 	if err != nil {
 		return Fail("get", b.key, b.tries.again(b.ctx, err))
 	}

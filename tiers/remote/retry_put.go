@@ -28,7 +28,7 @@ func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions
 	ctx, cancel := WithPatience(ctx, r.o.ConditionalTimeout+transferTime(body.Size()), errCallTimeout)
 	defer cancel()
 	t := r.tries("put", key)
-	var doubt error // the failure before this try that tells most
+	var priorErr error // the most informative earlier failure
 	for {
 		var out Object
 		err := r.attempt(ctx, body.Size(), func(ctx context.Context) (err error) {
@@ -39,29 +39,29 @@ func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions
 		switch {
 		case err == nil:
 			return out, nil
-		case lost && doubt == nil:
+		case lost && priorErr == nil:
 			return Object{}, Fail("put", key, err)
-		case !lost && (doubt == nil || mayHaveHappened(err)):
-			doubt = err
+		case !lost && (priorErr == nil || mayHaveHappened(err)):
+			priorErr = err
 		}
 		if lost || mayHaveHappened(err) {
 			out, now, rerr := r.readBack(ctx, key, body, o.If)
 			switch {
 			case rerr != nil:
-				return Object{}, Fail("put", key, unknown(doubt, rerr))
+				return Object{}, Fail("put", key, unknown(priorErr, rerr))
 			case now == isOurs:
 				return out, nil
-			case now == changed && mayHaveHappened(doubt):
-				return Object{}, Fail("put", key, unknown(doubt, errors.New("another object is there now")))
+			case now == changed && mayHaveHappened(priorErr):
+				return Object{}, Fail("put", key, unknown(priorErr, errors.New("the key now holds a different object")))
 			case now == changed:
-				return Object{}, Fail("put", key, fmt.Errorf("%w, after: %w", ErrPrecondition, doubt))
+				return Object{}, Fail("put", key, fmt.Errorf("%w, after: %w", ErrPrecondition, priorErr))
 			}
 		}
 		if lost { // the store contradicts itself: nothing has changed
-			err = doubt
+			err = priorErr
 		}
 		if again := t.again(ctx, err); again != nil {
-			if mayHaveHappened(doubt) || mayHaveHappened(again) {
+			if mayHaveHappened(priorErr) || mayHaveHappened(again) {
 				again = unknown(again, nil)
 			}
 			return Object{}, Fail("put", key, again)
@@ -89,10 +89,10 @@ type found uint8
 const (
 	unchanged found = iota // the condition holds still: nothing has happened yet
 	isOurs
-	changed // by somebody, after or instead of us
+	changed // by another writer
 )
 
-// readBack looks what became of a Put whose outcome is not known.
+// readBack resolves a Put with an unknown outcome.
 func (r *retrier) readBack(ctx context.Context, key string, body Body, cond Cond) (Object, found, error) {
 	stored, out, err := r.Get(ctx, key, Range{})
 	if errors.Is(err, ErrNotFound) {

@@ -172,7 +172,7 @@ func TestRetryTimeouts(t *testing.T) {
 }
 
 // Each attempt sends the whole body, and the log shows what the store said.
-func TestReport062RetrySendsTheWholeBody(t *testing.T) {
+func TestRetrySendsTheWholeBody(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		m := memory.New()

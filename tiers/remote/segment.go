@@ -3,21 +3,19 @@ package remote
 import "github.com/strandline-io/strandline/tiers"
 
 // ChunkSize is the number of bytes of a records object that one CRC-32C of its
-// companion covers. Ranged reads are aligned to it, because no object store
+// metadata object covers. Ranged reads are aligned to it, because no object store
 // checks a ranged read.
 const ChunkSize = 256 << 10
 
-// SegmentMeta is the companion object of a remote segment: all that is needed to
-// read it and to rebuild a partition from the bucket alone. docs/format has the
-// layout.
+// SegmentMeta is the metadata object of a remote segment. It holds everything needed to read the
+// segment and rebuild its partition. See docs/format/segment-meta.md.
 type SegmentMeta struct {
 	Cluster   string // cluster id
 	TopicName string // at the time of the copy, for people; the id is the identity
 	Segment   tiers.RemoteSegment
 
 	ChunkCRC []uint32 // CRC-32C of each ChunkSize bytes of the records object
-	// ChunkTimes is how new the records of each chunk are; nil if that is not known,
-	// because format version 1.0 did not say it.
+	// ChunkTimes holds each chunk's max timestamp. It is nil in format version 1.0.
 	ChunkTimes []ChunkTime
 
 	// Bytes of Kafka's files of the segment, as they were on disk.
@@ -32,13 +30,13 @@ type SegmentMeta struct {
 	Lineage tiers.Lineage
 }
 
-// ChunkTime is what a look-up by time wants to know of a chunk before it is fetched.
+// ChunkTime lets a lookup by time skip a chunk without downloading it.
 type ChunkTime struct {
-	Begin  int32 // where its first batch begins, from its own beginning on; ChunkSize if none does
+	Begin  int32 // position of the first batch within the chunk; ChunkSize if none starts there
 	Newest int64 // the largest timestamp of the batches that begin in it, -1 if there is none
 }
 
-// NewChunkTimes is that of a records object in which no batch was seen yet.
+// NewChunkTimes returns empty entries for a records object of the given size.
 func NewChunkTimes(size int64) []ChunkTime {
 	times := make([]ChunkTime, ChunkCount(size))
 	for i := range times {
@@ -53,8 +51,8 @@ func AddBatch(times []ChunkTime, pos, newest int64) {
 	t.Begin, t.Newest = min(t.Begin, int32(pos%ChunkSize)), max(t.Newest, newest)
 }
 
-// Skip is where to go on for a record with timestamp ts or newer: at pos, or at the
-// first batch of a chunk behind it. It is the end of the segment if there is none.
+// Skip returns the position, at or after pos, from which to scan for a timestamp of at least ts. It
+// returns the segment's size if no chunk can hold one.
 func (m *SegmentMeta) Skip(pos, ts int64) int64 {
 	if m.ChunkTimes == nil {
 		return pos

@@ -12,16 +12,13 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// SelfTestPrefix begins the keys of self-tests. What is below it may be removed
-// once it is older than a day.
+// SelfTestPrefix is the key prefix of self-test objects. They can be deleted after a day.
 const SelfTestPrefix = "cluster/selftest-"
 
-// SelfTest tries whether b keeps the promises that the tiers rest on, with a few
-// small objects that it removes again: what was written is read and listed at
-// once, ranges are exact, checksums are looked at, and above all the conditions
-// of a Put are obeyed (report 008: a store that ignores them lets two clusters
-// own one bucket). The error names each promise that b broke; a store that
-// cannot be asked is an error of its own.
+// SelfTest uses a few temporary objects to verify read-after-write consistency, exact ranges,
+// ordered listings, checksums and conditional writes. A store that ignores conditions would let two
+// clusters claim one bucket. Violations are listed in one tiers.InvalidConfig error. A failed
+// request is returned with its own kind.
 func SelfTest(ctx context.Context, b Bucket) error {
 	s := &selfTest{b: b, prefix: SelfTestPrefix + rand.Text() + "/"}
 	err := s.run(ctx)
@@ -33,13 +30,13 @@ func SelfTest(ctx context.Context, b Bucket) error {
 	}
 	if len(s.broken) > 0 {
 		return tiers.E(tiers.InvalidConfig, "self-test of the object store", b.String(),
-			"this store cannot be used, use another one or another version of it: %w", errors.Join(s.broken...))
+			"%w; upgrade the store or use another one", errors.Join(s.broken...))
 	}
 	return nil
 }
 
-// Clock asks b what time it is: it dates a small object, which is removed again.
-// Ages of objects can be told only by the clock that dated them.
+// Clock returns the store's time by writing a temporary object. Object ages must be measured
+// against this clock.
 func Clock(ctx context.Context, b Bucket) (time.Time, error) {
 	s := &selfTest{b: b, prefix: SelfTestPrefix + rand.Text() + "/"}
 	key := s.key("clock")
@@ -52,9 +49,9 @@ func Clock(ctx context.Context, b Bucket) (time.Time, error) {
 		err = cerr
 	}
 	if err == nil && o.Modified.IsZero() {
-		err = errors.New("it does not tell when an object was written")
+		err = errors.New("the store does not report modification times")
 	}
-	return o.Modified, Fail("ask the object store for its time", b.String(), err)
+	return o.Modified, Fail("read the object store's clock", b.String(), err)
 }
 
 type selfTest struct {
@@ -64,7 +61,7 @@ type selfTest struct {
 	broken []error
 }
 
-// lacks notes a promise that was not kept.
+// lacks records a violated guarantee.
 func (s *selfTest) lacks(format string, args ...any) {
 	s.broken = append(s.broken, fmt.Errorf(format, args...))
 }
@@ -84,12 +81,12 @@ func (s *selfTest) run(ctx context.Context) error {
 	return nil
 }
 
-// cleanUp has its own time, so that a start that is broken off leaves nothing.
+// cleanUp has its own timeout, so that an interrupted startup leaves no objects.
 func (s *selfTest) cleanUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
 	if err := s.b.Delete(ctx, s.keys...); err != nil {
-		return fmt.Errorf("remove the objects of the test below %s: %w", s.prefix, err)
+		return fmt.Errorf("remove test objects under %s: %w", s.prefix, err)
 	}
 	return nil
 }
@@ -124,7 +121,7 @@ func (s *selfTest) reads(ctx context.Context) error {
 	case err != nil:
 		return err
 	case content != selfTestBody || o.Size != int64(len(selfTestBody)):
-		s.lacks("%d bytes were written and %d others read", len(selfTestBody), len(content))
+		s.lacks("content differs: wrote %d bytes, read %d", len(selfTestBody), len(content))
 	case stored.ETag == "" || o.ETag != stored.ETag:
 		s.lacks("the ETag is %q when written and %q when read", stored.ETag, o.ETag)
 	}
@@ -133,29 +130,28 @@ func (s *selfTest) reads(ctx context.Context) error {
 		return err
 	}
 	if !bytes.Equal(part, []byte(selfTestBody[10:16])) {
-		s.lacks("a range of bytes is not the one that was asked for")
+		s.lacks("a ranged read returned the wrong bytes")
 	}
 	_, _, err = s.get(ctx, key, Range{Off: 1000, Len: 10})
-	if err = s.tells(err, ErrRange, "a range beyond the end is refused"); err != nil {
+	if err = s.expectError(err, ErrRange, "reading a range beyond the end"); err != nil {
 		return err
 	}
 	_, err = s.b.Stat(ctx, s.prefix+"none")
 	if errors.Is(err, ErrDenied) {
-		return fmt.Errorf("a missing key is reported as forbidden; grant s3:ListBucket on the bucket without a prefix condition: %w", err)
+		return tiers.E(tiers.InvalidConfig, "get a missing key", "", "%w; grant s3:ListBucket on the bucket without a prefix condition", ErrDenied)
 	}
-	return s.tells(err, ErrNotFound, "a missing object is told to be missing")
+	return s.expectError(err, ErrNotFound, "reading a missing object")
 }
 
-// tells notes that the store does not answer with the error that it should,
-// unless it does not answer at all.
-func (s *selfTest) tells(err, want error, what string) error {
+// expectError records a violation if the store responded with anything but want.
+func (s *selfTest) expectError(err, want error, what string) error {
 	if errors.Is(err, want) {
 		return nil
 	}
-	if passing(err) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+	if transient(err) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	s.lacks("it is not so that %s (%v)", what, err)
+	s.lacks("%s returned an unexpected result (%v)", what, err)
 	return nil
 }
 
@@ -185,7 +181,7 @@ func (s *selfTest) orderedListing(ctx context.Context) error {
 	const guarantee = "crash recovery needs ordered listings that start after a key, which S3 directory buckets and this store lack"
 	var got []string
 	for o, err := range s.b.List(ctx, ListOptions{Prefix: s.prefix + "order-", StartAfter: first}) {
-		if err != nil && (passing(err) || errors.Is(err, ErrDenied) || ctx.Err() != nil) {
+		if err != nil && (transient(err) || errors.Is(err, ErrDenied) || ctx.Err() != nil) {
 			return fmt.Errorf("list in order, starting after a key: %w", err)
 		}
 		if err != nil {
@@ -208,15 +204,15 @@ func (s *selfTest) checksums(ctx context.Context) error {
 	caps, want := s.b.Caps(), CRC32C([]byte(selfTestBody))
 	switch {
 	case caps.StoresCRC32C && !o.HasCRC:
-		s.lacks("the CRC-32C that came with an object is not kept")
+		s.lacks("the store does not keep CRC-32C checksums")
 	case o.HasCRC && o.CRC32C != want:
-		s.lacks("the CRC-32C of an object is told as %08x, it is %08x", o.CRC32C, want)
+		s.lacks("the store reports CRC-32C %08x, expected %08x", o.CRC32C, want)
 	}
 	key := s.key("crc")
 	_, err = s.b.Put(ctx, key, WithCRC(BytesBody([]byte(selfTestBody)), want+1), PutOptions{})
 	switch {
 	case err == nil:
-		s.lacks("an object whose checksum is wrong is not refused")
+		s.lacks("the store accepted an upload with a wrong checksum")
 	case !errors.Is(err, ErrChecksum):
 		return err
 	}
@@ -233,7 +229,7 @@ func (s *selfTest) conditions(ctx context.Context) error {
 	key := s.key("claim")
 	first, err := s.put(ctx, key, "first", Cond{Absent: true})
 	if err != nil {
-		return fmt.Errorf("create an object that must not exist: %w", err)
+		return fmt.Errorf("create an object with If-None-Match: %w", err)
 	}
 	if err = s.refused(ctx, key, Cond{Absent: true}, "If-None-Match: * on an object that exists"); err != nil {
 		return err
@@ -241,15 +237,15 @@ func (s *selfTest) conditions(ctx context.Context) error {
 	second, err := s.put(ctx, key, "second", Cond{ETag: first.ETag})
 	if err != nil {
 		if errors.Is(err, ErrPrecondition) {
-			s.lacks("If-Match with the present ETag is refused: %w", err)
+			s.lacks("If-Match with the current ETag was rejected: %w", err)
 			return nil
 		}
 		return err
 	}
 	if second.ETag == first.ETag {
-		s.lacks("two contents have the ETag %s", first.ETag)
+		s.lacks("different contents have the same ETag %s", first.ETag)
 	}
-	if err := s.refused(ctx, key, Cond{ETag: first.ETag}, "If-Match with an ETag of the past"); err != nil {
+	if err := s.refused(ctx, key, Cond{ETag: first.ETag}, "If-Match with a stale ETag"); err != nil {
 		return err
 	}
 	return s.refused(ctx, s.key("none"), Cond{ETag: first.ETag}, "If-Match on an object that does not exist")
@@ -263,7 +259,7 @@ func (s *selfTest) refused(ctx context.Context, key string, cond Cond, what stri
 	}
 	switch {
 	case err == nil:
-		s.lacks("conditional writes are not obeyed: %s went well", what)
+		s.lacks("conditional writes are not obeyed: the store accepted %s", what)
 	case errors.Is(err, ErrPrecondition), cond.ETag != "" && errors.Is(err, ErrNotFound):
 	default:
 		return fmt.Errorf("%s: %w", what, err)

@@ -29,26 +29,26 @@ func TestSelfTestPasses(t *testing.T) {
 
 // A store that takes conditional writes for plain ones is refused, and the error
 // says what it lacks.
-func TestReport008SelfTestNamesWhatIsMissing(t *testing.T) {
+func TestSelfTestNamesWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		spoil func(*memory.Bucket)
 		want  string
 	}{
-		"conditions ignored": {(*memory.Bucket).IgnoreConditions, "conditional writes are not obeyed: If-None-Match: * on an object that exists"},
+		"conditions ignored": {(*memory.Bucket).IgnoreConditions, "conditional writes are not obeyed: the store accepted If-None-Match: * on an object that exists"},
 		"If-Match ignored":   {(*memory.Bucket).IgnoreConditions, "If-Match on an object that does not exist"},
 		"ranges ignored": {func(m *memory.Bucket) {
 			m.Add(memory.Fault{Ops: memory.OpReadAt, Flip: true})
-		}, "a range of bytes is not the one that was asked for"},
+		}, "a ranged read returned the wrong bytes"},
 		"body changed": {func(m *memory.Bucket) {
 			m.Add(memory.Fault{Ops: memory.OpGet, Flip: true})
-		}, "bytes were written"},
+		}, "content differs"},
 		"not read after write": {func(m *memory.Bucket) {
 			m.Add(memory.Fault{Ops: memory.OpGet, Err: remote.ErrNotFound})
 		}, "cannot be read right after"},
 		"missing object found": {func(m *memory.Bucket) {
 			m.Add(memory.Fault{Ops: memory.OpStat, Key: "none", Err: errors.New("200 OK")})
-		}, "a missing object is told to be missing"},
+		}, "reading a missing object returned an unexpected result"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -83,7 +83,7 @@ func TestSelfTestOfAStoreWithoutConditions(t *testing.T) {
 	m.ForgetCRC()
 	must(t, remote.SelfTest(t.Context(), m))
 	err = remote.SelfTest(t.Context(), without{m, remote.Caps{StoresCRC32C: true, ConditionalPut: true}})
-	if err == nil || !strings.Contains(err.Error(), "is not kept") {
+	if err == nil || !strings.Contains(err.Error(), "does not keep CRC-32C") {
 		t.Fatal(err)
 	}
 }
@@ -102,7 +102,7 @@ func (c careless) Put(ctx context.Context, key string, body remote.Body, o remot
 func TestSelfTestOfACarelessStore(t *testing.T) {
 	t.Parallel()
 	err := remote.SelfTest(t.Context(), careless{memory.New()})
-	for _, want := range []string{"not listed right after", "whose checksum is wrong is not refused"} {
+	for _, want := range []string{"not listed right after", "accepted an upload with a wrong checksum"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Fatalf("error is %v, want one that says %q", err, want)
 		}

@@ -6,24 +6,23 @@ import (
 	"time"
 )
 
-// SettingsReader is a Bucket that can tell how the store's owner has set it up.
-// Only diagnosis asks: nothing else depends on it, and keys that may get, put,
-// list and delete often may not ask.
+// SettingsReader is a Bucket that can read its configuration. Only diagnostics use it, because
+// credentials often lack the permission.
 type SettingsReader interface {
-	// Settings reads what can be read. ErrDenied, or any other error of a part,
-	// is in Settings.Unread; the error is of a store that cannot be asked at all.
+	// Settings reports errors of individual settings in Settings.Unread. It fails only if the store
+	// is unavailable.
 	Settings(ctx context.Context) (Settings, error)
 }
 
-// Settings are what the owner of a bucket has set.
+// Settings is a bucket's versioning and lifecycle configuration.
 type Settings struct {
-	Prefix     string // what the keys of this Bucket begin with, with the slash; empty: nothing
+	Prefix     string // the Bucket's key prefix with a trailing slash, or empty
 	Versioning string // Enabled, Suspended or empty
 	Rules      []LifecycleRule
-	Unread     map[string]error // by what could not be read: "versioning", "lifecycle"
+	Unread     map[string]error // read errors, keyed by "versioning" or "lifecycle"
 }
 
-// LifecycleRule is one rule of a bucket's lifecycle, as far as it matters here.
+// LifecycleRule holds the relevant fields of a bucket lifecycle rule.
 type LifecycleRule struct {
 	ID          string
 	Enabled     bool
@@ -34,7 +33,7 @@ type LifecycleRule struct {
 	ExpireDays  int    // 0 with Expires: on a date
 	OldVersions bool   // it deletes versions that are not the latest
 	Moves       []string
-	AbortAfter  time.Duration // unfinished uploads are dropped at that age; 0: not
+	AbortAfter  time.Duration // age at which incomplete uploads are aborted; 0 is never
 }
 
 // Concerns reports whether the rule applies to some key that begins with prefix.

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// Span returns the bytes [off, end) that r selects of an object of the given
-// size. An r that begins at the end or beyond it is ErrRange, except that all of
-// an empty object is not; one that reaches beyond the end is cut, as S3 does it.
+// Span returns the bytes [off, end) that r selects in an object of the given size. As in S3, the
+// end is clamped, and a start at or beyond the size is ErrRange. Reading all of an empty object is
+// valid.
 func (r Range) Span(size int64) (off, end int64, err error) {
 	if r.Off < 0 || r.Len < 0 || r.Off >= size && (r.Off > 0 || r.Len > 0) {
 		return 0, 0, fmt.Errorf("%w: %d bytes from %d of %d", ErrRange, r.Len, r.Off, size)
@@ -30,25 +30,22 @@ func ReadAtSpan(n int, off, size int64) (from, to int64, short bool, err error) 
 	return from, to, to-from < int64(n), err
 }
 
-// Check returns ErrPrecondition if c does not hold for a key that exists with
-// the given ETag, or does not exist. An ETag that is asked of a missing key is
-// ErrPrecondition too: whoever counted on it has lost (object stores differ:
-// 404 or 412).
+// Check returns ErrPrecondition if c does not hold for an object in the given state. That includes
+// an ETag condition on a missing object, for which stores return either 404 or 412.
 func (c Cond) Check(exists bool, etag string) error {
 	switch {
 	case c.Absent && exists:
-		return fmt.Errorf("%w: it exists already", ErrPrecondition)
+		return fmt.Errorf("%w: object already exists", ErrPrecondition)
 	case c.ETag != "" && !exists:
-		return fmt.Errorf("%w: it does not exist", ErrPrecondition)
+		return fmt.Errorf("%w: object does not exist", ErrPrecondition)
 	case c.ETag != "" && c.ETag != etag:
-		return fmt.Errorf("%w: its ETag is %s, not %s", ErrPrecondition, etag, c.ETag)
+		return fmt.Errorf("%w: object has ETag %s, expected %s", ErrPrecondition, etag, c.ETag)
 	}
 	return nil
 }
 
-// Select picks from all objects of a bucket, in order of their keys, those that
-// o asks for, and puts common prefixes in the place of what they hold. A common
-// prefix is there if a key below it is above StartAfter, as in S3.
+// Select filters a sorted sequence of objects by o and groups them into common prefixes. As in S3,
+// a prefix is included if one of its keys sorts after StartAfter.
 func Select(all iter.Seq[Object], o ListOptions) iter.Seq[Object] {
 	return func(yield func(Object) bool) {
 		last := ""

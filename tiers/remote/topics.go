@@ -13,22 +13,21 @@ const TopicsPrefix = topicsPrefix
 // WALPrefix begins the keys of the write-ahead log of object-first topics.
 const WALPrefix = "wal/"
 
-// ParseTopicPrefix reads what TopicPrefix wrote, as a listing by "/" yields it.
+// ParseTopicPrefix parses the output of TopicPrefix.
 func ParseTopicPrefix(key string) (tiers.TopicID, error) {
 	name, _ := strings.CutPrefix(key, topicsPrefix)
 	name, ok := strings.CutSuffix(name, "/")
 	if !ok {
-		return tiers.TopicID{}, fmt.Errorf("%w: %q is not the folder of a topic", ErrBadKey, key)
+		return tiers.TopicID{}, fmt.Errorf("%w: %q is not a topic prefix", ErrBadKey, key)
 	}
 	id, err := tiers.ParseTopicID(name)
 	if err != nil || id.Hex() != name {
-		return tiers.TopicID{}, fmt.Errorf("%w: %q is not the folder of a topic", ErrBadKey, key)
+		return tiers.TopicID{}, fmt.Errorf("%w: %q is not a topic prefix", ErrBadKey, key)
 	}
 	return id, nil
 }
 
-// Segment returns the identity that a key tells of its segment: no facts about
-// its content.
+// Segment returns a segment with only the fields that the key contains.
 func (n SegmentName) Segment() tiers.RemoteSegment {
 	return tiers.RemoteSegment{ID: n.ID, Partition: n.Partition, Gen: n.Gen, Base: n.Base, CopierEpoch: n.Epoch}
 }

@@ -9,7 +9,7 @@ const (
 
 type page [pageSize]byte
 
-// pageRef is a page and who may write to it: the content whose token own is.
+// pageRef is a page and the token of the content that may modify it.
 type pageRef struct {
 	p   *page // nil is all zeros
 	own *token
@@ -18,9 +18,8 @@ type pageRef struct {
 // token is compared by address; it must not be of size zero.
 type token struct{ _ byte }
 
-// content is the bytes of a file. It is shared by being frozen: then it never
-// changes again, and whoever wants to write thaws a copy that shares its pages
-// until it writes to them. Bytes of the last page beyond size are zero.
+// content holds a file's bytes. Frozen content is immutable and can be shared; a writer thaws a
+// copy-on-write clone. The last page is zero beyond size.
 type content struct {
 	pages  []pageRef
 	size   int64

@@ -8,22 +8,21 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// SyncDir makes the names in a folder durable, and the steps that they rest on.
+// SyncDir makes a directory's entries durable, with the operations that they depend on.
 func (m *FS) SyncDir(name string) error {
 	return m.change(fsys.Op{Kind: fsys.OpSyncDir, Name: name}, func() error {
 		dir, err := m.find(name)
 		if err != nil {
 			return fail("syncdir", name, err)
 		}
-		m.settle(dir)
+		m.persist(dir)
 		return nil
 	})
 }
 
-// settle makes the pending steps that touch dir durable, and before each those
-// that it must not overtake. Going backwards sees every step after all that rest
-// on it.
-func (m *FS) settle(dir *inode) {
+// persist makes the pending steps that affect dir durable, with their dependencies. Iterating
+// backward visits each step after its dependents.
+func (m *FS) persist(dir *inode) {
 	due := make([]bool, len(m.pending))
 	needed := newTouched()
 	for i := len(m.pending) - 1; i >= 0; i-- {
@@ -56,7 +55,7 @@ func (c change) put(names map[string]*inode) {
 
 // touched is the names and files that a set of steps touches.
 type touched struct {
-	names map[string]map[*inode]bool // name, folder
+	names map[string]map[*inode]bool // name, directory
 	files map[*inode]bool
 }
 
@@ -84,8 +83,8 @@ func (t touched) any(s step) bool {
 	})
 }
 
-// KillCopy returns what a killed process leaves: everything that was written,
-// and the same of it durable as before.
+// KillCopy returns the state after a process crash. All writes are visible, and unsynced ones
+// remain unsynced.
 func (m *FS) KillCopy() *FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -102,11 +101,11 @@ func (m *FS) KillCopy() *FS {
 	return out
 }
 
-// SyncedCopy returns the least that a power loss leaves: what was synced.
+// SyncedCopy returns the state after a power failure that loses all unsynced data.
 func (m *FS) SyncedCopy() *FS { return m.powerLoss(nil) }
 
-// CrashCopy returns what a power loss may leave. The same history and the same
-// seed give the same copy.
+// CrashCopy returns one possible state after a power failure. The result is deterministic for a
+// given seed and sequence of operations.
 func (m *FS) CrashCopy(seed uint64) *FS { return m.powerLoss(rand.New(rand.NewPCG(seed, 0))) }
 
 func (m *FS) powerLoss(rng *rand.Rand) *FS {
@@ -130,7 +129,7 @@ func (m *FS) empty() *FS {
 type copier struct {
 	made  map[*inode]*inode
 	rng   *rand.Rand
-	names map[*inode]map[string]*inode // of the folders that a surviving step touched
+	names map[*inode]map[string]*inode // of the directories that a surviving step touched
 }
 
 // chooseSteps lets each pending step survive with probability 1/2, unless one

@@ -309,7 +309,7 @@ func TestCrashCopyIsReproducible(t *testing.T) {
 
 // The write path of whole files leaves the old or the new file at any moment, and
 // the new one after it returned.
-func TestReport117AtomicWriteAtEveryOperation(t *testing.T) {
+func TestAtomicWriteAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	m := mem.New()
 	contents := []string{strings.Repeat("a", 3000), strings.Repeat("b", 5000), "c"}

@@ -1,33 +1,25 @@
-// Package mem is a file system in memory that knows what a power loss would
-// leave.
+// Package mem is an in-memory file system that simulates crashes.
 //
-// What a program sees is the page cache: every write and every name at once.
-// What is durable is less: the content of a file as of its last Sync or
-// SyncData, and the names of a folder as of its last SyncDir (creation, rename,
-// removal and link alike; the name of a new folder is a name in its parent).
-// Three copies show the difference, each a new FS that shares nothing that can
-// be changed:
+// Writes are visible immediately, as in a page cache. File content is durable as of the last Sync
+// or SyncData, and directory entries as of the directory's last SyncDir. Three methods return an
+// independent FS with the state after a crash:
 //
-//	KillCopy      the process was killed: the page cache survives
-//	SyncedCopy    power loss, the least that may be left: everything not synced is gone
-//	CrashCopy     power loss, seeded: each sector not synced and each name not synced is there or not
+//	KillCopy      process crash: the page cache survives
+//	SyncedCopy    power failure: all unsynced data is lost
+//	CrashCopy     power failure: a seeded subset of unsynced sectors and entries survives
 //
-// A copy costs time for each file and folder and nothing for their bytes, which
-// are shared until one side writes, so a test may take copies at every operation:
+// File content is copy-on-write, so a test can take copies at every operation:
 //
 //	fs := mem.New()
 //	fs.OnOp(func(op fsys.Op) { points = append(points, point{acked, fs.SyncedCopy(), fs.CrashCopy(uint64(op.Seq))}) })
 //	workload(fs)
 //
-// The rules of CrashCopy. A file's size is that of the last sync, the present
-// one, the smallest in between, or any value among these. Each 512-byte sector
-// that differs from the synced content is new with probability 1/2, else old,
-// and zero where there is nothing old: writes are torn and reordered. A rename
-// is one step, it happened or not. Steps that touch the same name or the same
-// file happen in order: the later one only if the earlier one did, as on every
-// journaling file system. A copy is what a disk holds, all of it durable.
+// In a CrashCopy, a file's size lies in the range spanned by its synced size, its current size and
+// the smallest size in between. Each unsynced 512-byte sector is new with probability 1/2, and
+// otherwise old or zero. Renames are atomic. Operations on the same name or file survive in order,
+// as on a journaling file system. Everything in the copy is durable.
 //
-// One lock guards an FS; everything is safe for concurrent use.
+// An FS is safe for concurrent use.
 package mem
 
 import (
@@ -42,8 +34,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// FS is a file system in memory. Names are taken from its root, whether they
-// begin with a slash or not.
+// FS is an in-memory file system. Relative names are resolved from its root.
 type FS struct {
 	mu       sync.RWMutex
 	root     *inode
@@ -57,7 +48,7 @@ type FS struct {
 
 var _ fsys.FS = (*FS)(nil)
 
-// inode is a file or a folder.
+// inode is a file or a directory.
 type inode struct {
 	mode  fs.FileMode
 	mtime time.Time
@@ -67,7 +58,7 @@ type inode struct {
 	low            int64
 	held           *file // by LockRange
 
-	// Of a folder: what is seen and what is durable.
+	// Of a directory: what is seen and what is durable.
 	names, durable map[string]*inode
 }
 
@@ -85,7 +76,7 @@ type change struct {
 // New returns an empty FS.
 func New() *FS {
 	m := &FS{locked: map[string]bool{}, now: time.Now}
-	m.root = m.newFolder(0o755)
+	m.root = m.newDir(0o755)
 	return m
 }
 
@@ -96,8 +87,8 @@ func (m *FS) SetClock(now func() time.Time) {
 	m.now = now
 }
 
-// SetCapacity makes writes fail with ENOSPC that would take the files beyond
-// size bytes; 0 is no limit.
+// SetCapacity limits the total size of all files. Writes beyond it fail with ENOSPC. 0 is
+// unlimited.
 func (m *FS) SetCapacity(size int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -113,14 +104,14 @@ func (m *FS) OnOp(f func(op fsys.Op)) {
 	m.onOp = f
 }
 
-// Ops is the number of operations that OnOp reported or would have.
+// Ops returns the number of successful mutations.
 func (m *FS) Ops() int {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.seq
 }
 
-// change runs act under the lock and reports op if it went well.
+// change runs act under the lock and reports op if it succeeded.
 func (m *FS) change(op fsys.Op, act func() error) error {
 	m.mu.Lock()
 	err := act()
@@ -138,7 +129,7 @@ func (m *FS) change(op fsys.Op, act func() error) error {
 	return nil
 }
 
-func (m *FS) newFolder(perm fs.FileMode) *inode {
+func (m *FS) newDir(perm fs.FileMode) *inode {
 	return &inode{mode: fs.ModeDir | perm, mtime: m.now(), names: map[string]*inode{}, durable: map[string]*inode{}}
 }
 
@@ -170,7 +161,7 @@ func (m *FS) find(name string) (*inode, error) {
 	return n, nil
 }
 
-// parent walks to the folder of name and returns it with the last part of name.
+// parent walks to the directory of name and returns it with the last part of name.
 func (m *FS) parent(name string) (*inode, string, error) {
 	name = clean(name)
 	if name == "/" {
@@ -256,7 +247,7 @@ func (m *FS) truncate(n *inode, size int64) {
 	n.mtime = m.now()
 }
 
-// Remove removes a file or an empty folder.
+// Remove removes a file or an empty directory.
 func (m *FS) Remove(name string) error {
 	return m.change(fsys.Op{Kind: fsys.OpRemove, Name: name}, func() error {
 		dir, last, err := m.parent(name)
@@ -275,8 +266,7 @@ func (m *FS) Remove(name string) error {
 	})
 }
 
-// RemoveAll removes name and what is below it, one step for each name, so that
-// CrashCopy may show it half done.
+// RemoveAll removes name and its children one by one, so CrashCopy can show a partial result.
 func (m *FS) RemoveAll(name string) error {
 	return m.change(fsys.Op{Kind: fsys.OpRemoveAll, Name: name}, func() error {
 		dir, last, err := m.parent(name)
@@ -369,7 +359,7 @@ func (m *FS) link(oldName, newName string) error {
 	return nil
 }
 
-// MkdirAll makes a folder and those above it, each as a step of its own.
+// MkdirAll creates a directory and its ancestors, one step each.
 func (m *FS) MkdirAll(name string, perm fs.FileMode) error {
 	return m.change(fsys.Op{Kind: fsys.OpMkdir, Name: name}, func() error {
 		n := m.root
@@ -379,7 +369,7 @@ func (m *FS) MkdirAll(name string, perm fs.FileMode) error {
 			}
 			next := n.names[part]
 			if next == nil {
-				next = m.newFolder(perm)
+				next = m.newDir(perm)
 				m.apply(change{dir: n, name: part, to: next})
 			}
 			if !next.isDir() {
@@ -391,7 +381,7 @@ func (m *FS) MkdirAll(name string, perm fs.FileMode) error {
 	})
 }
 
-// ReadDir lists a folder in name order.
+// ReadDir lists a directory in name order.
 func (m *FS) ReadDir(name string) ([]fs.DirEntry, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -409,7 +399,7 @@ func (m *FS) ReadDir(name string) ([]fs.DirEntry, error) {
 	return list, nil
 }
 
-// Stat describes a file or folder.
+// Stat describes a file or directory.
 func (m *FS) Stat(name string) (fs.FileInfo, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -420,7 +410,7 @@ func (m *FS) Stat(name string) (fs.FileInfo, error) {
 	return n.stat(path.Base(clean(name))), nil
 }
 
-// Lock takes the lock of name, which is created if need be. Locks are not part
+// Lock takes the lock of name, which is created if necessary. Locks are not part
 // of any copy.
 func (m *FS) Lock(name string) (fsys.Lock, error) {
 	f, err := m.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
@@ -451,7 +441,7 @@ type lock struct {
 	once sync.Once
 }
 
-// Lost looks at what has the name now.
+// Lost implements fsys.Lock.
 func (l *lock) Lost() (bool, error) {
 	l.fs.mu.RLock()
 	defer l.fs.mu.RUnlock()
@@ -473,7 +463,7 @@ func (l *lock) Close() error {
 	return err
 }
 
-// Free returns what SetCapacity left, of 1 TiB if there is no limit.
+// Free returns the unused and total capacity, which defaults to 1 TiB.
 func (m *FS) Free(name string) (free, total int64, err error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

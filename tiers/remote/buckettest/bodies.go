@@ -22,7 +22,7 @@ func checkCRC(c on) {
 		t.Fatal(err)
 	}
 	if o.HasCRC != b.Caps().StoresCRC32C {
-		t.Fatalf("stat tells a CRC-32C: %t, Caps says %t", o.HasCRC, b.Caps().StoresCRC32C)
+		t.Fatalf("Stat reports a CRC-32C: %t, Caps reports %t", o.HasCRC, b.Caps().StoresCRC32C)
 	}
 	if o.HasCRC && o.CRC32C != remote.CRC32C(body) {
 		t.Fatalf("CRC-32C is %08x, want %08x", o.CRC32C, remote.CRC32C(body))
@@ -119,7 +119,7 @@ func checkCancelledPut(c on) {
 	hook := func() error { cancel(); return nil }
 	_, err = b.Put(ctx, "k", remote.WithCRC(badBody{body, hook}, crc), remote.PutOptions{})
 	if err == nil {
-		t.Fatal("put went well although its context was cancelled half way")
+		t.Fatal("Put succeeded although its context was cancelled halfway")
 	}
 	wantAbsent(t, b, "k")
 	if got := keys(t, b, remote.ListOptions{}); len(got) != 0 {

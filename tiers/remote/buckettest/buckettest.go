@@ -1,9 +1,6 @@
-// Package buckettest is the acceptance suite of remote.Bucket. Every driver
-// passes it, against every store that it is said to work with.
+// Package buckettest is the conformance suite for remote.Bucket.
 //
-// It holds no state. A bucket under test belongs to one subtest, which leaves
-// its objects behind: whoever opens buckets gives each a prefix or folder of its
-// own and throws that away.
+// Subtests do not delete their objects, so give each bucket a disposable prefix or directory.
 package buckettest
 
 import (
@@ -18,9 +15,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Run holds the driver to the contract of remote.Bucket. open returns an empty
-// bucket, which Run closes. What a driver's Caps deny is not asked of it, but it
-// must then refuse conditions instead of ignoring them.
+// Run tests a driver against the remote.Bucket contract. open returns an empty bucket, which Run
+// closes. Features absent from Caps are skipped, but unsupported conditions must be rejected, not
+// ignored.
 func Run(t *testing.T, open func(t *testing.T) remote.Bucket) {
 	t.Helper()
 	for _, c := range []struct {
@@ -221,8 +218,8 @@ func checkMissing(c on) {
 	_, err = b.ReadAt(t.Context(), "none/at/all", make([]byte, 10), 0)
 	wantErr(t, "read at", err, remote.ErrNotFound)
 	wantAbsent(t, b, "none/at/all")
-	put(t, b, "folder/object", []byte("x"))
-	wantAbsent(t, b, "folder")
+	put(t, b, "directory/object", []byte("x"))
+	wantAbsent(t, b, "dir")
 }
 
 func checkKeys(c on) {

@@ -20,14 +20,14 @@ func match(ctx context.Context, b remote.Bucket, key, etag, body string) (remote
 }
 
 // conditional skips nothing silently: a store without conditions must say so and
-// refuse them.
+// reject them.
 func conditional(t *testing.T, b remote.Bucket) bool {
 	t.Helper()
 	if b.Caps().ConditionalPut {
 		return true
 	}
 	if err := absent(t.Context(), b, "refused", "x"); err == nil {
-		t.Fatal("Caps denies conditional puts, yet one went well")
+		t.Fatal("a conditional Put succeeded although Caps reports no support")
 	}
 	wantAbsent(t, b, "refused")
 	return false
@@ -90,7 +90,7 @@ func checkAbsentRace(c on) {
 			}
 		}
 		if winner < 0 {
-			t.Fatal("nobody won")
+			t.Fatal("no writer succeeded")
 		}
 		got, _ := get(t, b, key, remote.Range{})
 		wantBytes(t, "get", got, []byte(fmt.Sprint("writer ", winner)))
@@ -171,7 +171,7 @@ func checkBothConditions(c on) {
 	o := put(t, b, "k", []byte("one"))
 	_, err := b.Put(t.Context(), "k", remote.BytesBody([]byte("two")), remote.PutOptions{If: remote.Cond{Absent: true, ETag: o.ETag}})
 	if err == nil {
-		t.Fatal("a condition that cannot hold was taken")
+		t.Fatal("contradictory conditions were accepted")
 	}
 	got, _ := get(t, b, "k", remote.Range{})
 	wantBytes(t, "get", got, []byte("one"))

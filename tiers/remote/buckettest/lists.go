@@ -97,7 +97,7 @@ func checkListMany(c on) {
 		t.Fatalf("listed %d keys after key 1200 of %d", len(got), len(want))
 	}
 	if got := keys(t, b, remote.ListOptions{Prefix: "many/", Delimiter: "/"}); !slices.Equal(got, []string{"many/0/", "many/1/"}) {
-		t.Fatalf("listed the folders %v", got)
+		t.Fatalf("listed the prefixes %v", got)
 	}
 	var doomed []string
 	for i, key := range want {

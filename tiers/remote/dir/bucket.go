@@ -1,20 +1,19 @@
-// Package dir is a folder as a bucket. Several processes of one host may share
-// it; it is not made for network file systems.
+// Package dir implements a bucket in a local directory. Processes on one host may share it. Network
+// file systems are not supported.
 //
-//	ROOT/objects/KEY   one file for each object: the body, then a trailer with its size, CRC-32C and ETag
-//	ROOT/tmp/          objects that are being written
-//	ROOT/locks/00..ff  what conditional writes and removals hold, chosen by the key
+//	ROOT/objects/KEY   the body, then a trailer with its size, CRC-32C and ETag
+//	ROOT/tmp/          writes in progress
+//	ROOT/locks/00..ff  lock files, selected by the key's hash
 //
 // Invariants:
 //
-//   - A file below objects/ is whole and never changes: it is written under tmp/,
-//     synced, and then gets its name by link(2) or rename(2).
-//   - Whoever gives a name to an object or takes it away holds the key's lock,
-//     except create-if-absent: link(2) refuses a name that exists.
-//   - A call that succeeded survives a power loss: the folder is synced, and so is
-//     every folder above it.
+//   - Files under objects/ are complete and immutable. Each is written under tmp/, synced, and
+//     published by link(2) or rename(2).
+//   - Replacing or deleting an object holds the key's lock. Create-if-absent relies on link(2)
+//     instead.
+//   - A successful call survives a power failure, because all parent directories are synced.
 //
-// Folders that hold nothing any more stay.
+// Empty directories are not removed.
 package dir
 
 import (
@@ -33,34 +32,30 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// StaleAfter is the age of a temporary file that Open removes. A file that is
-// being written is younger, since each write touches it.
+// StaleAfter is the time since the last write after which Open removes a temporary file.
 const StaleAfter = time.Hour
 
-// Options qualify Open.
+// Options configures Open.
 type Options struct {
 	Now func() time.Time // default time.Now
-	// Existing refuses a root that is missing with ErrNoBucket, and makes nothing
-	// then. Without it Open makes the folder.
+	// Existing makes Open fail with ErrNoBucket instead of creating a missing root.
 	Existing bool
 }
 
-// Bucket is a folder as a bucket. Its state is on disk, but for what it knows of
-// it: the folders that are durable, and who holds which lock in this process.
+// Bucket implements remote.Bucket in a directory.
 type Bucket struct {
 	fs    fsys.FS
 	root  string
 	now   func() time.Time
-	locks [lockCount]chan struct{} // a token in it: somebody here holds or waits for the file
+	locks [lockCount]chan struct{} // in-process semaphores for the lock files
 
 	mu      sync.Mutex
-	durable map[string]bool // folders whose names are synced
+	durable map[string]bool // directories whose names are synced
 }
 
 var _ remote.Bucket = (*Bucket)(nil)
 
-// Open opens the folder root, which it makes if need be, and removes temporary
-// files that a crash has left.
+// Open opens or creates the bucket at root and removes stale temporary files.
 func Open(f fsys.FS, root string, o Options) (*Bucket, error) {
 	b := &Bucket{fs: f, root: path.Clean(root), now: o.Now, durable: map[string]bool{}}
 	if b.now == nil {
@@ -71,7 +66,7 @@ func Open(f fsys.FS, root string, o Options) (*Bucket, error) {
 	}
 	if o.Existing {
 		if _, err := f.Stat(b.root); errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%w: the folder %s is gone", remote.ErrNoBucket, b.root)
+			return nil, fmt.Errorf("%w: directory %s is missing", remote.ErrNoBucket, b.root)
 		}
 	}
 	for _, dir := range []string{b.objects(), b.temps(), b.root + "/locks"} {
@@ -94,14 +89,14 @@ func (b *Bucket) file(key string) string { return b.objects() + "/" + key }
 // String is the bucket's URL.
 func (b *Bucket) String() string { return "dir:" + b.root }
 
-// Close has nothing to do.
+// Close does nothing.
 func (*Bucket) Close() error { return nil }
 
-// Caps says that the bucket can do everything.
+// Caps reports support for conditional writes and CRC-32C.
 func (*Bucket) Caps() remote.Caps { return remote.Caps{ConditionalPut: true, StoresCRC32C: true} }
 
-// diskError makes an error of the file system one of the seam: a name that is
-// not there is a missing object, everything else may pass (a full disk).
+// diskError maps a file system error to a bucket error. Errors other than a missing file, such as a
+// full disk, are treated as transient.
 func diskError(err error) error {
 	switch {
 	case err == nil:
@@ -112,14 +107,13 @@ func diskError(err error) error {
 	return fmt.Errorf("%w: %w", remote.ErrUnavailable, err)
 }
 
-// missing tells an object that is not there from a bucket that is not there: an
-// unmounted disk, a folder that was moved away. Then nothing is known of objects.
+// missing distinguishes a missing object from a missing bucket, such as an unmounted disk.
 func (b *Bucket) missing(err error) error {
 	if !errors.Is(err, remote.ErrNotFound) {
 		return err
 	}
 	if _, stat := b.fs.Stat(b.objects()); errors.Is(stat, fs.ErrNotExist) {
-		return fmt.Errorf("%w: the folder %s is gone", remote.ErrNoBucket, b.objects())
+		return fmt.Errorf("%w: directory %s is missing", remote.ErrNoBucket, b.objects())
 	}
 	return err
 }
@@ -175,8 +169,7 @@ func readTrailer(f fsys.File) (trailer, error) {
 	return decodeTrailer(end, st.Size())
 }
 
-// Get opens an object. A read of all of it ends with ErrChecksum if its bytes
-// are not those that were written.
+// Get opens an object. Reading a whole object verifies it and can end with ErrChecksum.
 func (b *Bucket) Get(ctx context.Context, key string, r remote.Range) (io.ReadCloser, remote.Object, error) {
 	o, err := b.open(ctx, key)
 	if err != nil {
@@ -210,7 +203,7 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	if b.off == b.end {
 		if b.whole && b.crc != b.o.crc {
-			return 0, remote.Fail("get", b.key, fmt.Errorf("%w: CRC-32C of the body is %08x, the trailer says %08x", remote.ErrChecksum, b.crc, b.o.crc))
+			return 0, remote.Fail("get", b.key, fmt.Errorf("%w: body has CRC-32C %08x, expected %08x", remote.ErrChecksum, b.crc, b.o.crc))
 		}
 		return 0, io.EOF
 	}
@@ -254,8 +247,7 @@ func (b *Bucket) Stat(ctx context.Context, key string) (remote.Object, error) {
 	return o.object(key), remote.Fail("stat", key, diskError(o.file.Close()))
 }
 
-// AbortStale removes temporary files that nobody has written to for the given
-// time.
+// AbortStale removes temporary files that have not been written for olderThan.
 func (b *Bucket) AbortStale(ctx context.Context, olderThan time.Duration) (int, error) {
 	const op = "remove temporary files"
 	entries, err := b.fs.ReadDir(b.temps())

@@ -12,9 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// List yields the objects that o selects. It opens each, to tell its size and
-// ETag. One whose trailer is damaged is yielded without an ETag: whoever reads it
-// is told, whoever looks for others goes on.
+// List yields the objects that o selects, opening each for its size and ETag. An object with a
+// corrupt trailer is yielded without an ETag, so that it does not hide the others.
 func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remote.Object, error] {
 	return func(yield func(remote.Object, error) bool) {
 		l := &listing{b: b, ctx: ctx, o: o, yield: yield}
@@ -38,8 +37,8 @@ type listing struct {
 	yield func(remote.Object, error) bool
 }
 
-// walk visits the folder dir, which is empty or ends with a slash, in the order
-// of keys: a folder counts with its slash.
+// walk visits the directory dir, which is empty or ends with a slash, in the order
+// of keys: a directory counts with its slash.
 func (l *listing) walk(dir string) error {
 	if err := l.ctx.Err(); err != nil {
 		return err
@@ -79,16 +78,16 @@ func (l *listing) names(dir string) ([]string, error) {
 }
 
 func (l *listing) visit(key string) error {
-	folder := strings.HasSuffix(key, "/")
+	prefix := strings.HasSuffix(key, "/")
 	switch {
-	case folder && !strings.HasPrefix(key, l.o.Prefix) && !strings.HasPrefix(l.o.Prefix, key),
-		!folder && !strings.HasPrefix(key, l.o.Prefix):
+	case prefix && !strings.HasPrefix(key, l.o.Prefix) && !strings.HasPrefix(l.o.Prefix, key),
+		!prefix && !strings.HasPrefix(key, l.o.Prefix):
 		return nil
-	case key <= l.o.StartAfter && (!folder || !strings.HasPrefix(l.o.StartAfter, key)):
+	case key <= l.o.StartAfter && (!prefix || !strings.HasPrefix(l.o.StartAfter, key)):
 		return nil
-	case l.o.Delimiter == "/" && folder && strings.HasPrefix(key, l.o.Prefix):
+	case l.o.Delimiter == "/" && prefix && strings.HasPrefix(key, l.o.Prefix):
 		return l.common(key)
-	case folder:
+	case prefix:
 		return l.walk(key)
 	}
 	obj, err := l.object(key)
@@ -111,18 +110,18 @@ func (l *listing) emit(obj remote.Object) error {
 	return nil
 }
 
-// common yields a folder as a common prefix if it holds a key that is asked for.
-func (l *listing) common(folder string) error {
+// common yields a directory as a common prefix if it holds a key that is asked for.
+func (l *listing) common(prefix string) error {
 	found := false
-	below := &listing{b: l.b, ctx: l.ctx, o: remote.ListOptions{Prefix: folder, StartAfter: l.o.StartAfter}}
+	below := &listing{b: l.b, ctx: l.ctx, o: remote.ListOptions{Prefix: prefix, StartAfter: l.o.StartAfter}}
 	below.yield = func(remote.Object, error) bool { found = true; return false }
-	if err := below.walk(folder); err != nil && !errors.Is(err, errStop) {
+	if err := below.walk(prefix); err != nil && !errors.Is(err, errStop) {
 		return err
 	}
 	if !found {
 		return nil
 	}
-	return l.emit(remote.Object{Key: folder, IsPrefix: true})
+	return l.emit(remote.Object{Key: prefix, IsPrefix: true})
 }
 
 func (l *listing) object(key string) (remote.Object, error) {

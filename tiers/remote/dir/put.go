@@ -54,7 +54,7 @@ func (b *Bucket) put(ctx context.Context, key string, body remote.Body, cond rem
 	return t.object(key), err
 }
 
-// mkdir makes a folder and syncs those above it, unless this process has done so
+// mkdir makes a directory and syncs those above it, unless this process has done so
 // before: another one may have made them and not got to it.
 func (b *Bucket) mkdir(dir string) error {
 	b.mu.Lock()
@@ -68,7 +68,7 @@ func (b *Bucket) mkdir(dir string) error {
 	}
 	if err := b.fs.MkdirAll(dir, 0o755); err != nil {
 		if isNotDir(err) || errors.Is(err, fs.ErrExist) {
-			return fmt.Errorf("%w: an object has the name of a folder that it needs: %w", remote.ErrBadKey, err)
+			return fmt.Errorf("%w: a prefix of the key is an existing object: %w", remote.ErrBadKey, err)
 		}
 		return b.missing(diskError(err))
 	}
@@ -109,7 +109,7 @@ func (b *Bucket) writeTemp(ctx context.Context, body remote.Body) (name string, 
 // will do it.
 func (b *Bucket) dropTemp(name string, err error) error {
 	if rerr := b.fs.Remove(name); rerr != nil && !errors.Is(rerr, fs.ErrNotExist) {
-		return fmt.Errorf("%w; its temporary file stays: %w", err, rerr)
+		return fmt.Errorf("%w; could not remove the temporary file: %w", err, rerr)
 	}
 	return err
 }
@@ -118,7 +118,7 @@ func (b *Bucket) dropTemp(name string, err error) error {
 // gone if the Put took so long that it was taken for an abandoned one.
 func tempError(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: the temporary file or the folder was removed: %w", remote.ErrUnavailable, err)
+		return fmt.Errorf("%w: the temporary file or the directory was removed: %w", remote.ErrUnavailable, err)
 	}
 	return diskError(err)
 }
@@ -145,7 +145,7 @@ func copyBody(ctx context.Context, f io.Writer, body remote.Body) (crc uint32, e
 		}
 		part := buf[:min(left, int64(len(buf)))]
 		if _, err := io.ReadFull(r, part); err != nil {
-			return 0, fmt.Errorf("read the body: %d bytes before its end: %w", left, err)
+			return 0, fmt.Errorf("read the body: %d bytes missing: %w", left, err)
 		}
 		if _, err := f.Write(part); err != nil {
 			return 0, diskError(err)
@@ -154,24 +154,24 @@ func copyBody(ctx context.Context, f io.Writer, body remote.Body) (crc uint32, e
 		left -= int64(len(part))
 	}
 	if want, known := remote.KnownCRC32C(body); known && want != crc {
-		return 0, fmt.Errorf("%w: CRC-32C of the body is %08x, was announced as %08x", remote.ErrChecksum, crc, want)
+		return 0, fmt.Errorf("%w: body has CRC-32C %08x, expected %08x", remote.ErrChecksum, crc, want)
 	}
 	return crc, nil
 }
 
-// link gives the object its name if there is none of that name.
+// link publishes the object unless the key exists.
 func (b *Bucket) link(ctx context.Context, temp, key string) error {
 	if err := ctx.Err(); err != nil {
 		return b.dropTemp(temp, err)
 	}
 	err := b.fs.Link(temp, b.file(key))
 	if errors.Is(err, fs.ErrExist) {
-		return b.dropTemp(temp, fmt.Errorf("%w: it exists already", remote.ErrPrecondition))
+		return b.dropTemp(temp, fmt.Errorf("%w: object already exists", remote.ErrPrecondition))
 	}
 	if err != nil {
 		return b.dropTemp(temp, tempError(err))
 	}
-	if err := b.syncFolder(key); err != nil {
+	if err := b.syncDir(key); err != nil {
 		return err
 	}
 	if err := b.fs.Remove(temp); err != nil {
@@ -180,7 +180,7 @@ func (b *Bucket) link(ctx context.Context, temp, key string) error {
 	return nil
 }
 
-// replace gives the object its name if cond holds, in the place of another one.
+// replace publishes the object if cond holds, replacing any existing one.
 func (b *Bucket) replace(ctx context.Context, temp, key string, cond remote.Cond) error {
 	unlock, err := b.lock(ctx, key)
 	if err != nil {
@@ -192,18 +192,17 @@ func (b *Bucket) replace(ctx context.Context, temp, key string, cond remote.Cond
 	}
 	if err := b.fs.Rename(temp, b.file(key)); err != nil {
 		if errors.Is(err, syscall.EISDIR) || errors.Is(err, fs.ErrExist) {
-			err = fmt.Errorf("%w: a folder has its name: %w", remote.ErrBadKey, err)
+			err = fmt.Errorf("%w: the key is an existing directory: %w", remote.ErrBadKey, err)
 		} else {
 			err = tempError(err)
 		}
 		return b.dropTemp(temp, err)
 	}
-	return b.syncFolder(key)
+	return b.syncDir(key)
 }
 
-// syncFolder makes a name durable. If that fails nobody knows what a crash would
-// leave.
-func (b *Bucket) syncFolder(key string) error {
+// syncDir makes the key's directory entry durable. After a failure, the outcome is unknown.
+func (b *Bucket) syncDir(key string) error {
 	if err := b.fs.SyncDir(path.Dir(b.file(key))); err != nil {
 		return fmt.Errorf("%w: %w", remote.ErrUnknownOutcome, b.missing(diskError(err)))
 	}
@@ -250,8 +249,7 @@ func (b *Bucket) lock(ctx context.Context, key string) (unlock func(), err error
 	}, nil
 }
 
-// lockFile tries until the lock is free. There is no call that waits for a lock
-// and can be told to stop.
+// lockFile polls for the lock, because a blocking flock cannot be cancelled.
 func (b *Bucket) lockFile(ctx context.Context, name string) (io.Closer, error) {
 	for wait := time.Millisecond; ; wait = min(2*wait, lockWait) {
 		held, err := b.fs.Lock(name)
@@ -273,17 +271,17 @@ func (b *Bucket) lockFile(ctx context.Context, name string) (io.Closer, error) {
 
 // Delete removes objects.
 func (b *Bucket) Delete(ctx context.Context, keys ...string) error {
-	folders := map[string]string{} // the last key of each; one that is gone may be so since a moment ago
+	dirs := map[string]string{} // the last key of each; one that is gone may be so since a moment ago
 	var errs []error
 	for _, key := range keys {
 		err := b.remove(ctx, key)
 		if err == nil {
-			folders[path.Dir(key)] = key
+			dirs[path.Dir(key)] = key
 		}
 		errs = append(errs, remote.Fail("delete", key, err))
 	}
-	for _, key := range folders {
-		if err := b.syncFolder(key); !errors.Is(err, remote.ErrNotFound) {
+	for _, key := range dirs {
+		if err := b.syncDir(key); !errors.Is(err, remote.ErrNotFound) {
 			errs = append(errs, remote.Fail("delete", key, err))
 		}
 	}
@@ -306,7 +304,7 @@ func (b *Bucket) remove(ctx context.Context, key string) error {
 	if err == nil && !st.IsDir() {
 		err = b.fs.Remove(b.file(key))
 	} else if err == nil {
-		return nil // a folder is no object
+		return nil // a directory is no object
 	}
 	if err = b.missing(diskError(err)); errors.Is(err, remote.ErrNotFound) {
 		return nil

@@ -56,7 +56,7 @@ func trailerLen(end []byte) (int, error) {
 	}
 	n := binary.BigEndian.Uint32(end[len(end)-trailerEnd:])
 	if n < trailerSize || n > trailerMax {
-		return 0, fmt.Errorf("%w: trailer of %d bytes", remote.ErrChecksum, n)
+		return 0, fmt.Errorf("%w: invalid trailer length %d", remote.ErrChecksum, n)
 	}
 	return int(n), nil
 }
@@ -69,16 +69,16 @@ func decodeTrailer(b []byte, fileSize int64) (trailer, error) {
 		return trailer{}, err
 	}
 	if n != len(b) {
-		return trailer{}, fmt.Errorf("%w: trailer of %d bytes, it says %d", remote.ErrChecksum, len(b), n)
+		return trailer{}, fmt.Errorf("%w: trailer has %d bytes, expected %d", remote.ErrChecksum, len(b), n)
 	}
 	if got, want := remote.CRC32C(b[:n-4]), be.Uint32(b[n-4:]); got != want {
-		return trailer{}, fmt.Errorf("%w: CRC-32C of the trailer is %08x, it says %08x", remote.ErrChecksum, got, want)
+		return trailer{}, fmt.Errorf("%w: trailer has CRC-32C %08x, expected %08x", remote.ErrChecksum, got, want)
 	}
 	if !bytes.HasPrefix(b, []byte(trailerMagic)) {
 		return trailer{}, fmt.Errorf("%w: the trailer begins with %q, not %q", remote.ErrChecksum, b[:4], trailerMagic)
 	}
 	if b[4] != trailerMajor || be.Uint32(b[6:])&trailerMustFlags != 0 {
-		return trailer{}, fmt.Errorf("object format %d.%d with flags %08x is unknown: use a newer program", b[4], b[5], be.Uint32(b[6:]))
+		return trailer{}, fmt.Errorf("unsupported object format %d.%d with flags %08x; use a newer version of Strandline", b[4], b[5], be.Uint32(b[6:]))
 	}
 	t := trailer{
 		size:    int64(be.Uint64(b[10:])),
@@ -87,7 +87,7 @@ func decodeTrailer(b []byte, fileSize int64) (trailer, error) {
 	}
 	copy(t.etag[:], b[22:])
 	if t.size < 0 || t.size != fileSize-int64(n) {
-		return trailer{}, fmt.Errorf("%w: the body has %d bytes, the trailer says %d", remote.ErrChecksum, fileSize-int64(n), t.size)
+		return trailer{}, fmt.Errorf("%w: body has %d bytes, expected %d", remote.ErrChecksum, fileSize-int64(n), t.size)
 	}
 	return t, nil
 }

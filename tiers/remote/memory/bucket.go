@@ -1,7 +1,5 @@
-// Package memory is a bucket in memory: the twin of an object store for tests,
-// with a schedule of faults, a log of calls, and the manners of S3: an ETag is
-// the MD5 of the content, listings are in byte order, a Put is seen whole or not
-// at all. Every method may be called from any goroutine.
+// Package memory implements an in-memory bucket for tests, with fault injection and a call log. As
+// in S3, ETags are MD5 digests, listings are in byte order and writes are atomic.
 package memory
 
 import (
@@ -22,7 +20,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Bucket is a bucket in memory. Its state belongs to mu.
+// Bucket implements remote.Bucket in memory. It is safe for concurrent use.
 type Bucket struct {
 	mu      sync.Mutex
 	objects map[string]object
@@ -62,15 +60,14 @@ func (b *Bucket) SetClock(now func() time.Time) {
 	b.now = now
 }
 
-// IgnoreConditions makes the bucket accept every Put, as some object stores do
-// (report 008).
+// IgnoreConditions makes the bucket accept every Put, as some object stores do.
 func (b *Bucket) IgnoreConditions() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.lenient = true
 }
 
-// ForgetCRC makes the bucket one that does not tell CRC32C.
+// ForgetCRC makes the bucket stop reporting CRC-32C checksums.
 func (b *Bucket) ForgetCRC() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -80,8 +77,7 @@ func (b *Bucket) ForgetCRC() {
 // Clone returns a bucket with the same objects and neither faults nor log.
 func (b *Bucket) Clone() *Bucket { return b.CloneAnd(func() {}) }
 
-// CloneAnd is Clone, with f run at the same moment: no call of the bucket ends
-// between the two.
+// CloneAnd runs f atomically with Clone.
 func (b *Bucket) CloneAnd(f func()) *Bucket {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -89,7 +85,7 @@ func (b *Bucket) CloneAnd(f func()) *Bucket {
 	return &Bucket{objects: maps.Clone(b.objects), now: b.now, caps: b.caps, lenient: b.lenient}
 }
 
-// Keys returns the keys that begin with prefix, in order, past faults and log.
+// Keys returns the sorted keys with the given prefix, bypassing faults and the call log.
 func (b *Bucket) Keys(prefix string) []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -103,7 +99,7 @@ func (b *Bucket) Keys(prefix string) []string {
 	return keys
 }
 
-// Bytes returns a copy of an object, past faults and log.
+// Bytes returns a copy of an object, bypassing faults and the call log.
 func (b *Bucket) Bytes(key string) ([]byte, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -111,8 +107,7 @@ func (b *Bucket) Bytes(key string) ([]byte, bool) {
 	return bytes.Clone(o.body), ok
 }
 
-// FlipBit damages a stored object at offset off, where its checksums do not
-// notice: a disk that rots.
+// FlipBit corrupts an object at offset off without updating its checksums, to simulate bit rot.
 func (b *Bucket) FlipBit(key string, off int64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -148,7 +143,7 @@ func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote
 }
 
 // putLate is put once hold is closed. A caller whose context ends before that gets
-// no answer.
+// no response.
 func (b *Bucket) putLate(ctx context.Context, hold <-chan struct{}, key string, n object, cond remote.Cond) (remote.Object, error) {
 	type answer struct {
 		out remote.Object
@@ -203,7 +198,7 @@ func read(body remote.Body) ([]byte, uint32, error) {
 		return nil, 0, err
 	}
 	if got := remote.CRC32C(content); got != want {
-		return nil, 0, fmt.Errorf("%w: CRC-32C of the body is %08x, was announced as %08x", remote.ErrChecksum, got, want)
+		return nil, 0, fmt.Errorf("%w: body has CRC-32C %08x, expected %08x", remote.ErrChecksum, got, want)
 	}
 	return content, want, nil
 }
@@ -287,7 +282,7 @@ func (b *Bucket) Stat(ctx context.Context, key string) (out remote.Object, err e
 	return out, remote.Fail("stat", key, err)
 }
 
-// List yields what was there when it began.
+// List yields a snapshot taken at the start of the listing.
 func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remote.Object, error] {
 	return func(yield func(remote.Object, error) bool) {
 		var all []remote.Object
@@ -349,12 +344,12 @@ func (b *Bucket) Delete(ctx context.Context, keys ...string) error {
 	return errors.Join(errs...)
 }
 
-// AbortStale finds nothing: a Put leaves nothing behind.
+// AbortStale returns 0, because Put leaves no partial uploads.
 func (b *Bucket) AbortStale(ctx context.Context, _ time.Duration) (int, error) {
 	return 0, remote.Fail("abort stale uploads", "", b.do(ctx, Call{Op: OpAbort}, func(*Fault) error { return nil }))
 }
 
-// Caps says that the bucket can do everything, unless it was told to forget.
+// Caps reports support for conditional writes and, unless ForgetCRC was called, CRC-32C.
 func (b *Bucket) Caps() remote.Caps {
 	b.mu.Lock()
 	defer b.mu.Unlock()

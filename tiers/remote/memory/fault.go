@@ -40,7 +40,7 @@ func (o Op) String() string {
 	return strings.Join(names, "|")
 }
 
-// Call is one call, as the log has it.
+// Call is an entry of the call log.
 type Call struct {
 	Seq int // counts from 1
 	Op  Op
@@ -51,8 +51,8 @@ type Call struct {
 	Err error // what the caller got
 }
 
-// Fault says which calls fail, and how. The zero value fails the first call of
-// any kind with remote.ErrUnavailable; every field narrows or changes that.
+// Fault selects calls and how they fail. The zero value fails the first call with
+// remote.ErrUnavailable.
 type Fault struct {
 	Ops  Op     // OpAny if zero
 	Key  string // part of the key; empty matches all
@@ -61,20 +61,17 @@ type Fault struct {
 	Times  int  // then this many fail; 1 if zero
 	Sticky bool // all that match from then on fail
 
-	// Err is what the call returns. If it is nil and Hold, Cut or Flip is set,
-	// the call only has those.
+	// Err is the error to return. It may be nil if Hold, Cut or Flip is set.
 	Err error
 	// Applied makes the call happen and then fail with Err: a lost response.
 	Applied bool
-	// Hold keeps the call from going on until it is closed or the call's context
-	// ends: latency.
+	// Hold blocks the call until the channel is closed or the context ends.
 	Hold <-chan struct{}
-	// Late has the call happen first: what Hold keeps back is its answer.
+	// Late performs the call first, so that Hold delays only its response.
 	Late bool
-	// Adrift has a Put happen when Hold is closed, although its caller may have left
-	// by then: a request that nobody can call back.
+	// Adrift applies a Put when Hold is closed, even if its caller has cancelled.
 	Adrift bool
-	// Reached is sent the call before Hold is waited for; the send blocks.
+	// Reached receives the call before it waits for Hold. The send blocks.
 	Reached chan<- Call
 
 	// Cut ends the body of a read after CutAfter bytes with Err, which defaults
@@ -91,8 +88,8 @@ type faultState struct {
 	seen, hit int
 }
 
-// Add puts a fault at the end of the schedule: the first that matches a call is
-// the one that strikes. The function that it returns tells how often it did.
+// Add appends a fault to the schedule. The first matching fault applies to a call. The returned
+// function counts the fault's hits.
 func (b *Bucket) Add(fault Fault) (hits func() int) {
 	switch {
 	case fault.Err == nil && fault.Cut:

@@ -180,7 +180,7 @@ func TestFaultBodies(t *testing.T) {
 }
 
 // A listing that breaks off is an error, after what came before.
-func TestReport104FaultListing(t *testing.T) {
+func TestFaultListing(t *testing.T) {
 	t.Parallel()
 	b := memory.New()
 	for _, key := range []string{"a", "b", "c"} {

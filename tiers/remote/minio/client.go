@@ -133,7 +133,7 @@ func (c *client) DeleteOne(ctx context.Context, key string) error {
 	return c.core.RemoveObject(ctx, c.cfg.Bucket, key, miniogo.RemoveObjectOptions{})
 }
 
-// Fault reads minio-go's error. One without a status was not an answer, but for
+// Fault reads minio-go's error. One without a status was not a response, but for
 // the errors of single keys within DeleteMany.
 func (*client) Fault(err error) s3wire.Fault {
 	if errors.Is(err, awsenv.ErrNoCredentials) {

@@ -1,13 +1,8 @@
-// Package minio is the bucket driver on minio-go: fewer allocations per request
-// than the s3 driver, and a second opinion on every store that both talk to.
-// What they share is in s3wire; this package turns one call into one request of
-// the client and does nothing else. Both put the same bytes under the same keys.
+// Package minio is the bucket driver built on minio-go. It allocates less than the s3 driver and
+// stores the same objects. The shared logic is in package s3wire.
 //
-// Ownership: a client belongs to the Bucket that Open returns and is immutable.
-//
-// Invariants: minio-go never retries, never looks for the bucket's region, never
-// signs the payload in chunks and never sends a trailer: several stores, versitygw
-// among them, refuse its signed trailers or keep the framing as data.
+// The client never retries or looks up the bucket's region. It avoids chunked signing and trailers,
+// which several stores reject or store as data.
 package minio
 
 import (
@@ -28,14 +23,14 @@ import (
 // awsEndpoint stands for AWS: minio-go finds the region's host from it.
 const awsEndpoint = "https://s3.amazonaws.com"
 
-// Config is what Open needs. Bucket alone is enough on AWS.
+// Config configures Open. On AWS, only Bucket is required.
 type Config = s3wire.Config
 
 // Credentials are static keys.
 type Credentials = s3wire.Credentials
 
-// Open makes a bucket. Nothing is sent: a bucket that is missing or denied shows
-// at the first call.
+// Open returns a bucket without sending a request. The first call reports a missing bucket or
+// denied access.
 func Open(c Config) (remote.Bucket, error) {
 	if c.Credentials.IsZero() && c.Profile == "" {
 		c.Credentials = envKeys()

@@ -24,14 +24,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// Config is what Open needs. Bucket alone is enough on AWS.
+// Config configures Open. On AWS, only Bucket is required.
 type Config = s3wire.Config
 
 // Credentials are static keys.
 type Credentials = s3wire.Credentials
 
-// Open makes a bucket. Nothing is sent: a bucket that is missing or denied shows
-// at the first call.
+// Open returns a bucket without sending a request. The first call reports a missing bucket or
+// denied access.
 func Open(ctx context.Context, c Config) (remote.Bucket, error) {
 	c, err := Resolve(ctx, c)
 	if err != nil {
@@ -61,8 +61,8 @@ func Open(ctx context.Context, c Config) (remote.Bucket, error) {
 // AWS environment, the AWS profile and the defaults, in that order. It sends no requests.
 func Resolve(ctx context.Context, c Config) (Config, error) { return awsenv.Resolve(ctx, c) }
 
-// noRedirect hands a redirect to the caller: its signature would not fit where
-// it leads, and what it says is that the region is wrong.
+// noRedirect returns redirects to the caller. They indicate a wrong region, and the signature would
+// be invalid at the target.
 func noRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 
 // omitAcceptEncoding keeps the SDK from signing an Accept-Encoding header, which Google Cloud

@@ -21,29 +21,27 @@ type Bucket struct {
 	mode      mode
 	swapLock  chan struct{} // serializes conditional writes in single-writer mode
 
-	// oneByOne is set once the store has refused DeleteObjects: some want a
+	// oneByOne is set once the store has rejected DeleteObjects: some want a
 	// Content-MD5 that the SDKs no longer send.
 	oneByOne atomic.Bool
 }
 
 var _ remote.Bucket = (*Bucket)(nil)
 
-// NewBucket joins what a driver made. The configuration has its defaults and is
-// valid; the client sends over the transport.
+// NewBucket returns a Bucket for a driver's client, which must send through t. c must be valid and
+// have its defaults applied.
 func NewBucket(driver string, c Config, client Client, t *Transport) *Bucket {
 	return &Bucket{cfg: c, driver: driver, client: client, transport: t, swapLock: make(chan struct{}, 1)}
 }
 
-// UseGate returns the same bucket, with every request passing g. It is what
-// remote.WithGate asks for.
+// UseGate returns the same bucket with every request limited by g. remote.WithGate calls it.
 func (b *Bucket) UseGate(g *remote.Gate) remote.Bucket {
 	gated := b.with(b.mode)
 	gated.gate = g
 	return gated
 }
 
-// Caps says what the store can do. Whether it truly obeys conditions is for the
-// self-test at start-up to find out.
+// Caps returns the configured capabilities. remote.SelfTest verifies them.
 func (b *Bucket) Caps() remote.Caps {
 	return remote.Caps{
 		ConditionalPut: true, StoresCRC32C: b.checksum() == ChecksumCRC32C,
@@ -54,7 +52,7 @@ func (b *Bucket) Caps() remote.Caps {
 // String is the bucket's URL without secrets.
 func (b *Bucket) String() string { return b.cfg.URL(b.driver) }
 
-// Close closes the idle connections. Calls under way go on.
+// Close closes idle connections. Requests in flight continue.
 func (b *Bucket) Close() error {
 	b.transport.CloseIdleConnections()
 	return nil
@@ -97,7 +95,7 @@ func (b *Bucket) attempt(ctx context.Context, op remote.Op, key string, size int
 }
 
 // errAttemptOver ends a request that took too long in all.
-var errAttemptOver = fmt.Errorf("the time of one attempt: %w", context.DeadlineExceeded)
+var errAttemptOver = fmt.Errorf("request timed out: %w", context.DeadlineExceeded)
 
 // begin waits for the gate and returns the flight of a request.
 func (b *Bucket) begin(ctx context.Context, op remote.Op, key string, grace time.Duration) *flight {
@@ -108,7 +106,7 @@ func (b *Bucket) begin(ctx context.Context, op remote.Op, key string, grace time
 	return &flight{began: time.Now(), grace: grace, pass: pass}
 }
 
-// checkCond refuses conditions that no store could decide, and conditional
+// checkCond rejects conditions that no store could decide, and conditional
 // bodies whose refusal could get lost.
 func (b *Bucket) checkCond(key string, size int64, c remote.Cond) error {
 	switch {
@@ -117,12 +115,12 @@ func (b *Bucket) checkCond(key string, size int64, c remote.Cond) error {
 	case c.Absent && c.ETag != "":
 		return tiers.E(tiers.InvalidRequest, "put", b.place(key), "the object cannot both be absent and have ETag %s", c.ETag)
 	case size > MaxConditional:
-		return tiers.E(tiers.MessageTooLarge, "put", b.place(key), "%d bytes under a condition: at most %d are safe", size, MaxConditional)
+		return tiers.E(tiers.MessageTooLarge, "put", b.place(key), "conditional write of %d bytes exceeds the limit of %d", size, MaxConditional)
 	}
 	return nil
 }
 
 // badListing is the error of a store that breaks the rules of a listing.
 func (b *Bucket) badListing(op, format string, args ...any) error {
-	return failf(op, b.place(""), "%w: the store's listing is broken: %s", remote.ErrUnavailable, fmt.Sprintf(format, args...))
+	return failf(op, b.place(""), "%w: invalid listing: %s", remote.ErrUnavailable, fmt.Sprintf(format, args...))
 }

@@ -11,17 +11,17 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Client is what a driver supplies: S3's requests, one per call, never repeated,
-// with whole keys. Its errors are the SDK's; Fault tells what they say.
+// Client is implemented by drivers. Each method sends one S3 request with full keys and no retries.
+// Errors come from the SDK, and Fault decodes them.
 type Client interface {
 	Put(ctx context.Context, key string, u Upload) (Stored, error)
-	// Get asks for byteRange as in the HTTP header, all of the object if empty.
+	// Get requests the HTTP byte range, or the whole object if byteRange is empty.
 	Get(ctx context.Context, key, byteRange, etag string) (io.ReadCloser, Header, error)
-	// Head asks for the checksum too, unless that is MD5: such a store may know no
-	// header for it.
+	// Head also requests the stored checksum, except in MD5 mode, where the store may reject that
+	// header.
 	Head(ctx context.Context, key, checksum string) (Header, error)
 	ListPage(ctx context.Context, r PageRequest) (Page, error)
-	// DeleteMany answers for every key that the store spoke of.
+	// DeleteMany returns a result for each key in the store's response.
 	DeleteMany(ctx context.Context, keys []string) ([]Deleted, error)
 	DeleteOne(ctx context.Context, key string) error
 	CreateUpload(ctx context.Context, key, checksum string) (id string, err error)
@@ -29,8 +29,7 @@ type Client interface {
 	CompleteUpload(ctx context.Context, key, id string, parts []Part, whole Sum) (Stored, error)
 	AbortUpload(ctx context.Context, key, id string) error
 	ListUploads(ctx context.Context, r UploadsRequest) (UploadsPage, error)
-	// Fault is what an error of the others says of the store's answer; the zero
-	// value if there was none.
+	// Fault extracts the store's response from an error. It is zero if there was no response.
 	Fault(err error) Fault
 }
 
@@ -48,7 +47,7 @@ type Sum struct {
 	MD5    string
 }
 
-// Stored is the answer to a write. Fields that the store left out are empty.
+// Stored is the response to a write. Fields that the store left out are empty.
 type Stored struct {
 	ETag   string
 	CRC32C string
@@ -61,7 +60,7 @@ type Part struct {
 	CRC32C string
 }
 
-// Header is what the store tells of an object.
+// Header holds an object's response headers.
 type Header struct {
 	Length       int64  // of the body that comes with it
 	ContentRange string // as in HTTP, empty if the body is the whole object
@@ -71,8 +70,7 @@ type Header struct {
 	Modified     time.Time
 }
 
-// PageRequest asks for one page of a listing. Token, once there is one, takes
-// the place of StartAfter.
+// PageRequest selects one page of a listing. A non-empty Token overrides StartAfter.
 type PageRequest struct {
 	Prefix, StartAfter, Delimiter, Token string
 }
@@ -85,7 +83,7 @@ type Page struct {
 	NextToken string
 }
 
-// Deleted is the answer to one key of DeleteMany. Fault is zero if it is gone.
+// Deleted is DeleteMany's result for one key. Fault is zero on success.
 type Deleted struct {
 	Key   string
 	Fault Fault
@@ -109,13 +107,13 @@ type UnfinishedUpload struct {
 	Begun   time.Time
 }
 
-// Fault is an error answer of the store. Either field may be missing: HEAD has
+// Fault is an error response of the store. Either field may be missing: HEAD has
 // no body, and gateways invent codes.
 type Fault struct {
 	Code    string
 	Status  int
 	Message string
-	Region  string // where the store says that the bucket is
+	Region  string // the bucket's region, if reported
 }
 
 // TrimETag is an entity tag without its quotes.

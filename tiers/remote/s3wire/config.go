@@ -19,12 +19,12 @@ const (
 	DefaultSinglePut = 32 << 20
 
 	// MaxConditional bounds the body of a conditional write: a store that
-	// refuses one closes the connection with the body unread, and above this
+	// rejects one closes the connection with the body unread, and above this
 	// size the refusal gets lost in a reset.
 	MaxConditional = 256 << 10
 )
 
-// Names of what a bucket URL may say.
+// Values of bucket URL options.
 const (
 	ChecksumCRC32C = "crc32c"
 	ChecksumMD5    = "md5"
@@ -36,7 +36,7 @@ const (
 	DriverMinio = "minio"
 )
 
-// Config says which bucket to open and how. Bucket alone is enough on AWS.
+// Config describes a bucket and how to connect to it. On AWS, only Bucket is required.
 type Config struct {
 	Bucket string
 	Prefix string // keys are below PREFIX/; empty: the whole bucket
@@ -45,11 +45,10 @@ type Config struct {
 	// stands for the endpoint of the AWS environment or profile, or else AWS in Region.
 	Endpoint string
 	Region   string // default: from the AWS environment or profile, or else us-east-1
-	// Addressing is where the bucket's name stands: AddressPath,
-	// AddressVirtual, or empty for path with an Endpoint and virtual without.
+	// Addressing is AddressPath or AddressVirtual. It defaults to path style if Endpoint is set.
 	Addressing string
-	// Checksum is ChecksumCRC32C (the default) or ChecksumMD5, for stores that
-	// refuse x-amz-checksum-* headers. With MD5 the store tells no CRC.
+	// Checksum is ChecksumCRC32C (the default), or ChecksumMD5 for stores that reject
+	// x-amz-checksum-* headers. With MD5, objects report no CRC.
 	Checksum string
 	// SingleWriter replaces conditional writes with a read followed by a write, for stores that
 	// lack them. The operator must ensure that only one process writes below Prefix.
@@ -73,11 +72,11 @@ type Config struct {
 	Now  func() time.Time // for AbortStale, default time.Now
 }
 
-// HTTP are the knobs of the transport. The zero value stands for the defaults.
+// HTTP configures the transport. Zero fields take their defaults.
 type HTTP struct {
 	Dial      time.Duration // connect, default 3 s
 	TLS       time.Duration // handshake, default 5 s
-	Header    time.Duration // from the last byte sent to the answer's header, default 15 s
+	Header    time.Duration // from the last byte sent to the response's header, default 15 s
 	Stall     time.Duration // longest pause within a body, either way, default 10 s
 	Attempt   time.Duration // one request, plus one second per MiB; restarts while an upload progresses; default 10 s
 	IdleConns int           // kept per host, default 256
@@ -96,7 +95,7 @@ type Credentials struct {
 // IsZero reports whether there are none.
 func (c Credentials) IsZero() bool { return c == Credentials{} }
 
-// String is the access key, which is no secret, and nothing else.
+// String returns the access key and omits the secrets.
 func (c Credentials) String() string {
 	if c.IsZero() {
 		return "default chain"
@@ -144,8 +143,7 @@ func orDefault[T comparable](v *T, d T) {
 	}
 }
 
-// Valid returns nil if a driver can work with c, whose defaults are filled in,
-// else an error that says what to change.
+// Valid checks a Config that has its defaults applied.
 func (c Config) Valid() error {
 	switch {
 	case len(c.Bucket) < 3 || len(c.Bucket) > 63 || strings.ContainsAny(c.Bucket, "/?#%: "):
@@ -157,7 +155,7 @@ func (c Config) Valid() error {
 	case c.Addressing != AddressPath && c.Addressing != AddressVirtual:
 		return fmt.Errorf("addressing %q: choose %s or %s", c.Addressing, AddressPath, AddressVirtual)
 	case c.PartSize < MinPartSize:
-		return fmt.Errorf("part size %d: S3 wants at least %d", c.PartSize, MinPartSize)
+		return fmt.Errorf("part size %d: S3 requires at least %d", c.PartSize, MinPartSize)
 	case c.SinglePut < MaxConditional:
 		return fmt.Errorf("single put size %d: conditional writes need at least %d", c.SinglePut, MaxConditional)
 	case c.Concurrency < 1:
@@ -177,7 +175,7 @@ func (c Config) validEndpoint() error {
 	case err != nil:
 		return fmt.Errorf("endpoint: want http://HOST:PORT or https://HOST: %w", err)
 	case u.User != nil:
-		return fmt.Errorf("endpoint: take the user and password out of the URL of host %s", u.Host)
+		return fmt.Errorf("endpoint: remove the user and password from the URL of host %s", u.Host)
 	case u.Scheme != "http" && u.Scheme != "https", u.Host == "":
 		return fmt.Errorf("endpoint %q: want http://HOST:PORT or https://HOST", c.Endpoint)
 	case u.Path != "" || u.RawQuery != "" || u.Fragment != "":
@@ -203,7 +201,9 @@ func (c Config) URL(driver string) string {
 	if (c.Addressing == AddressPath) != (c.Endpoint != "") {
 		q.Set("addressing", c.Addressing)
 	}
-	u := url.URL{Scheme: "s3", Host: c.Bucket, Path: "/" + c.Prefix, RawQuery: q.Encode()}
+	// Colons and slashes are valid in a query (RFC 3986), and keep the endpoint readable.
+	query := strings.NewReplacer("%3A", ":", "%2F", "/").Replace(q.Encode())
+	u := url.URL{Scheme: "s3", Host: c.Bucket, Path: "/" + c.Prefix, RawQuery: query}
 	return u.String()
 }
 
@@ -229,10 +229,10 @@ func ParseURLOptions(raw string) (c Config, driver string, err error) {
 		return Config{}, "", fmt.Errorf("bucket URL of scheme %q: want s3://BUCKET/PREFIX", u.Scheme)
 	}
 	if u.User != nil {
-		return Config{}, "", fmt.Errorf("bucket URL of bucket %s: take the keys out of the URL and give them as settings", u.Hostname())
+		return Config{}, "", fmt.Errorf("bucket URL for %s: remove the credentials and set s3.access_key and s3.secret_key instead", u.Hostname())
 	}
 	if u.Host == "" { // s3:/logs, s3:logs
-		return Config{}, "", errors.New("bucket URL without the name of a bucket: write s3://BUCKET/PREFIX, with two slashes")
+		return Config{}, "", errors.New("bucket URL has no bucket name: write s3://BUCKET/PREFIX, with two slashes")
 	}
 	c = Config{Bucket: u.Host, Prefix: u.Path}
 	driver = DriverS3

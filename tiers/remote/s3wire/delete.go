@@ -18,8 +18,8 @@ const (
 	deleteInFlight = 8    // of single DELETEs, where a store takes no batches
 )
 
-// Delete removes keys, 1000 in one request. If some cannot be removed the others
-// are; the error names the first that stayed.
+// Delete removes keys in batches of 1,000. It continues after a failure and reports the first key
+// that failed.
 func (b *Bucket) Delete(ctx context.Context, keys ...string) error {
 	for _, key := range keys {
 		if err := remote.CheckKey(key); err != nil {
@@ -63,7 +63,7 @@ func (b *Bucket) deleteMany(ctx context.Context, keys []string) error {
 		whole[i] = b.full(key)
 	}
 	rctx, f, done := b.attempt(ctx, remote.OpDeleteMany, keys[0], 1<<20, 0)
-	answers, err := b.client.DeleteMany(rctx, whole)
+	results, err := b.client.DeleteMany(rctx, whole)
 	done()
 	switch {
 	case err != nil && takesNoBatches(b.client.Fault(err)):
@@ -72,10 +72,10 @@ func (b *Bucket) deleteMany(ctx context.Context, keys []string) error {
 	case err != nil:
 		return b.fail(ctx, "delete", keys[0], writes, f, err)
 	}
-	return b.checkDeleted(whole, answers)
+	return b.checkDeleted(whole, results)
 }
 
-// takesNoBatches reports whether a store refuses DeleteObjects as such.
+// takesNoBatches reports whether a store rejects DeleteObjects as such.
 func takesNoBatches(f Fault) bool {
 	switch f.Code {
 	case "MissingContentMD5", "InvalidRequest", "NotImplemented", "MethodNotAllowed":
@@ -84,14 +84,13 @@ func takesNoBatches(f Fault) bool {
 	return f.Status == http.StatusNotImplemented || f.Status == http.StatusMethodNotAllowed
 }
 
-// checkDeleted wants an answer for every key: one that the store passed over may
-// still be there.
-func (b *Bucket) checkDeleted(whole []string, answers []Deleted) error {
+// checkDeleted requires a result for every key, because an omitted key may still exist.
+func (b *Bucket) checkDeleted(whole []string, results []Deleted) error {
 	silent := make(map[string]bool, len(whole))
 	for _, key := range whole {
 		silent[key] = true
 	}
-	for _, a := range answers {
+	for _, a := range results {
 		if a.Fault == (Fault{}) {
 			delete(silent, a.Key)
 			continue
@@ -107,7 +106,7 @@ func (b *Bucket) checkDeleted(whole []string, answers []Deleted) error {
 	for _, key := range whole {
 		if silent[key] {
 			key, _ = b.relative(key)
-			return failf("delete", b.place(key), "%w: the store answered for %d of %d keys", remote.ErrUnavailable, len(whole)-len(silent), len(whole))
+			return failf("delete", b.place(key), "%w: the store confirmed only %d of %d keys", remote.ErrUnavailable, len(whole)-len(silent), len(whole))
 		}
 	}
 	return nil
@@ -119,7 +118,7 @@ func (b *Bucket) deleteSingly(ctx context.Context, keys []string) error {
 	for _, key := range keys {
 		g.Go(func() error {
 			if err := b.deleteOne(ctx, key); err != nil {
-				return fmt.Errorf("one by one: %w", err)
+				return fmt.Errorf("delete keys individually: %w", err)
 			}
 			return nil
 		})

@@ -1,26 +1,16 @@
-// Package s3wire is what the two S3 drivers share: configuration, the HTTP
-// transport with its timeouts, the meaning of S3's errors, and a remote.Bucket
-// on top of a Client that sends one S3 request per method. The drivers in
-// tiers/remote/s3 and tiers/remote/minio supply the Client, so both put the same
-// bytes under the same keys and judge answers alike.
-//
-// Ownership: a Bucket is immutable once made, except for one remembered fact
-// (whether the store takes DeleteObjects), so its methods run concurrently
-// without locks.
+// Package s3wire implements remote.Bucket for S3-compatible stores: configuration, HTTP timeouts,
+// error classification and multipart uploads. Packages s3 and minio supply the Client that sends
+// individual requests, so both drivers behave identically. A Bucket is safe for concurrent use.
 //
 // Invariants:
 //
-//   - Every PutObject and UploadPart carries a checksum that the store verifies,
-//     as a header and never as a trailer: a store may publish a body that was cut
-//     short if no checksum came with it, and many refuse trailers (report 063).
-//   - One call sends each request once. Retries belong to remote.WithRetry: they
-//     need to know that a conditional write must not be repeated blindly. Under
-//     WithRetry, a multipart upload repeats only the failed part (remote.RetryStep).
-//   - A write that was sent and not answered is ErrUnknownOutcome.
-//   - After Put, ReadAt or a failed Get returned, nobody reads or writes the
-//     caller's bytes, and no goroutine or connection of the call is left but idle
-//     ones (report 137).
-//   - A listing that is broken off, repeated, out of order or outside its prefix
-//     is an error (report 104).
+//   - Every upload carries a checksum header. Without one, a store may publish a truncated body.
+//     Trailers are not used, because many stores reject them.
+//   - Each request is sent once. Retries belong to remote.WithRetry, which handles conditional
+//     writes safely and repeats only the failed part of a multipart upload.
+//   - A write that was sent but got no response returns ErrUnknownOutcome.
+//   - Once Put, ReadAt or a failed Get returns, it no longer uses the caller's buffers and leaves
+//     only idle connections.
+//   - A listing that is truncated, repeated, unordered or outside its prefix is an error.
 //   - No error, URL or printed configuration contains a secret.
 package s3wire

@@ -11,16 +11,15 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// errWrongRegion marks faults whose cure is another region setting. It is a
-// denial to whoever asks with errors.Is.
-var errWrongRegion = fmt.Errorf("%w: the request was made for the wrong region", remote.ErrDenied)
+// errWrongRegion marks faults that require another region setting. It matches remote.ErrDenied.
+var errWrongRegion = fmt.Errorf("%w: wrong region", remote.ErrDenied)
 
-// NoCredentials is the code that a driver gives to an error of its chain of
-// credentials: the request was never made.
+// NoCredentials is the Fault code for a request that was not sent because no credentials were
+// found.
 const NoCredentials = "NoCredentials"
 
-// errRefused is an answer that fits none of the errors of the seam.
-var errRefused = errors.New("the object store refuses the request")
+// errRefused is a response that matches no remote error.
+var errRefused = errors.New("request rejected")
 
 // byCode maps S3's error codes, those of AWS first, then what MinIO, versitygw
 // and others send instead.
@@ -79,8 +78,7 @@ func byStatus(status int) error {
 	return errRefused
 }
 
-// classify tells which error of the seam f is: by its code, and by the status
-// where the code says nothing.
+// classify maps f to a remote error by its code, or else by its status.
 func classify(f Fault) error {
 	if err := byCode(f.Code); err != nil {
 		return err
@@ -88,12 +86,11 @@ func classify(f Fault) error {
 	return byStatus(f.Status)
 }
 
-// effect is what a request does to the store, which decides what an answer that
-// did not come leaves open.
+// effect describes how a request changes the store, and thus what a lost response implies.
 type effect uint8
 
 const (
-	reads  effect = iota // nothing: a lost answer is no loss
+	reads  effect = iota // no change
 	writes               // repeating it gives the same state
 	swaps                // a condition guards it: repeating it may fail on its own success
 )
@@ -103,9 +100,9 @@ const (
 func (b *Bucket) fail(ctx context.Context, op, key string, e effect, f *flight, err error) error {
 	fault := b.client.Fault(err)
 	place := b.place(key)
-	// A success whose body breaks off tells no more than no answer at all.
+	// A success with a truncated body counts as a lost response.
 	if fault.Code == "" && (fault.Status == 0 || fault.Status/100 == 2) {
-		return noAnswer(ctx, op, place, e, f, err)
+		return noResponse(ctx, op, place, e, f, err)
 	}
 	class := classify(fault)
 	cfg := b.cfg
@@ -116,8 +113,7 @@ func (b *Bucket) fail(ctx context.Context, op, key string, e effect, f *flight, 
 	}
 	open := errors.Is(class, remote.ErrUnavailable) || errors.Is(class, remote.ErrThrottled)
 	if e == swaps && open && fault.Status >= http.StatusInternalServerError {
-		// The answer may come from something in front of the store that
-		// gave up after the store had written.
+		// A proxy may have timed out after the store applied the write.
 		class = fmt.Errorf("%w: %w", remote.ErrUnknownOutcome, class)
 	}
 	if r, ok := b.client.(credentialReloader); ok && errors.Is(class, remote.ErrDenied) && fault.Code != NoCredentials && r.ReloadCredentials(ctx, f.began) {
@@ -137,8 +133,8 @@ func failf(op, place, format string, args ...any) error {
 	return remote.Fail(op, place, fmt.Errorf(format, args...))
 }
 
-// noAnswer is the error of a request that got none.
-func noAnswer(ctx context.Context, op, place string, e effect, f *flight, err error) error {
+// noResponse returns the error for a request that got no response.
+func noResponse(ctx context.Context, op, place string, e effect, f *flight, err error) error {
 	cause := f.cause(err)
 	open := e != reads && f.reachedStore()
 	class := remote.ErrUnavailable
@@ -153,7 +149,7 @@ func noAnswer(ctx context.Context, op, place string, e effect, f *flight, err er
 	case errors.Is(cause, errLocal):
 		return remote.Fail(op, place, cause)
 	case errors.Is(cause, context.DeadlineExceeded):
-		return failf(op, place, "%w: no answer in the time of one attempt", class)
+		return failf(op, place, "%w: request timed out", class)
 	}
 	return failf(op, place, "%w: %v", class, cause)
 }
@@ -167,41 +163,51 @@ func ended(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", err, cause)
 }
 
-// describe is the store's answer in words, with the setting to change where one
-// is known.
+// describe formats the store's response, followed by the remedy if one is known.
 func describe(f Fault, c Config) string {
-	var b strings.Builder
+	text := f.Code
 	if f.Status != 0 {
-		fmt.Fprintf(&b, "%d ", f.Status)
+		text = fmt.Sprintf("%d %s", f.Status, f.Code)
 	}
-	b.WriteString(f.Code)
-	if f.Message != "" {
-		b.WriteString(": ")
-		b.WriteString(f.Message)
+	if message := strings.TrimSuffix(f.Message, "."); message != "" && !restatesCode(f.Code, message) {
+		text += ": " + message
 	}
-	if hint := advice(f, c); hint != "" {
-		b.WriteString(" (")
-		b.WriteString(hint)
-		b.WriteByte(')')
+	if remedy := advice(f, c); remedy != "" {
+		text += "; " + remedy
 	}
-	return b.String()
+	return text
+}
+
+// restatesCode reports whether the store's message adds nothing to its error code.
+func restatesCode(code, message string) bool {
+	switch code {
+	case "NoSuchBucket", "NoSuchKey", "InvalidAccessKeyId", "SignatureDoesNotMatch":
+		return true
+	}
+	return strings.EqualFold(strings.ReplaceAll(message, " ", ""), code)
 }
 
 func advice(f Fault, c Config) string {
 	class := classify(f)
 	switch {
 	case errors.Is(class, errWrongRegion) && f.Region != "" && f.Region != c.Region:
-		return fmt.Sprintf("the bucket is in region %s, the setting says %s", f.Region, c.Region)
+		return fmt.Sprintf("set region=%s instead of %s in the bucket URL", f.Region, c.Region)
 	case errors.Is(class, errWrongRegion):
 		return fmt.Sprintf("check region %s and the endpoint", c.Region)
 	case errors.Is(class, remote.ErrNoBucket):
-		return fmt.Sprintf("create bucket %s or check its name and the endpoint", c.Bucket)
+		return "check the bucket name and endpoint"
 	case f.Code == "InvalidObjectState":
 		return "the object is archived; restore it and exclude the prefix from archiving"
+	case f.Code == NoCredentials:
+		return "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, set s3.access_key and s3.secret_key, or attach an IAM role"
+	case f.Code == "RequestTimeTooSkewed":
+		return "synchronize this machine's clock"
+	case f.Code == "AccessDenied":
+		return "check the credentials' permissions and whether the bucket policy requires sse= in the URL"
 	case errors.Is(class, remote.ErrDenied):
-		return "check the keys, the clock and what they may do"
+		return "check the credentials"
 	case errors.Is(class, errRefused) && c.Checksum == ChecksumCRC32C && mentionsChecksum(f):
-		return "a store that knows no x-amz-checksum-crc32c header needs checksum=md5 in the bucket URL"
+		return "if the store lacks CRC32C support, add checksum=md5 to the bucket URL"
 	}
 	return ""
 }

@@ -21,9 +21,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// TestReport062 shows that a driver sends each request once and that the same
+// TestFullBodyOnSecondAttempt shows that a driver sends each request once and that the same
 // body can be put again whole after the store refused it.
-func TestReport062FullBodyOnSecondAttempt(t *testing.T) {
+func TestFullBodyOnSecondAttempt(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
 		p := faultproxy.New(t, sb.Endpoint)
@@ -146,7 +146,7 @@ func TestTimeLimits(t *testing.T) {
 		p.Add(faultproxy.Rule{Action: faultproxy.Hang, Times: -1})
 		_, err := b.Put(t.Context(), "new", remote.BytesBody(body), remote.PutOptions{})
 		wantErr(t, err, remote.ErrUnknownOutcome, remote.ErrUnavailable)
-		if !strings.Contains(err.Error(), "no answer within 150ms") {
+		if !strings.Contains(err.Error(), "no response within 150ms") {
 			t.Errorf("put: %v", err)
 		}
 		_, err = b.Stat(t.Context(), "k")
@@ -156,7 +156,7 @@ func TestTimeLimits(t *testing.T) {
 		p.Add(faultproxy.Rule{Method: http.MethodGet, Action: faultproxy.Stall, Times: -1})
 		_, err = b.ReadAt(t.Context(), "k", make([]byte, len(body)), 0)
 		wantErr(t, err, remote.ErrUnavailable)
-		if !strings.Contains(err.Error(), "no byte came for 150ms") {
+		if !strings.Contains(err.Error(), "download stalled for 150ms") {
 			t.Errorf("read: %v", err)
 		}
 		got, err := readAll(t.Context(), b, "k")
@@ -180,7 +180,7 @@ func TestUploadStalls(t *testing.T) {
 		b := open(t, driver, s3srv.Bucket{Name: "bucket", Endpoint: server.URL, AccessKey: "a", SecretKey: "s"}, quick)
 		_, err := b.Put(t.Context(), "k", remote.BytesBody(make([]byte, 30<<20)), remote.PutOptions{})
 		wantErr(t, err, remote.ErrUnknownOutcome, remote.ErrUnavailable)
-		if !strings.Contains(err.Error(), "nothing could be sent for 150ms") {
+		if !strings.Contains(err.Error(), "upload stalled for 150ms") {
 			t.Errorf("%s: %v", driver, err)
 		}
 	}

@@ -22,7 +22,7 @@ type flight struct {
 	mu    sync.Mutex
 	conn  bool          // a connection was there: bytes may have reached the store
 	err   error         // of the transport
-	after time.Duration // Retry-After of the answer
+	after time.Duration // Retry-After of the response
 }
 
 type flightKey struct{}
@@ -31,8 +31,7 @@ func withFlight(ctx context.Context, f *flight) context.Context {
 	return context.WithValue(ctx, flightKey{}, f)
 }
 
-// flightOf never returns nil: requests that an SDK makes on its own account, such as
-// for credentials, have a flight that nobody looks at.
+// flightOf never returns nil. An SDK's own requests, such as for credentials, get an unused flight.
 func flightOf(ctx context.Context) *flight {
 	if f, ok := ctx.Value(flightKey{}).(*flight); ok {
 		return f
@@ -49,9 +48,8 @@ func (f *flight) reached() {
 	f.pass.Sent()
 }
 
-// answered notes the status of the store's answer and when it wants to be asked
-// again.
-func (f *flight) answered(resp *http.Response) {
+// responded records the response's status and Retry-After delay.
+func (f *flight) responded(resp *http.Response) {
 	after := retryAfter(resp.Header.Get("Retry-After"), time.Now())
 	f.pass.Answered(resp.StatusCode, after)
 	f.mu.Lock()
@@ -59,7 +57,7 @@ func (f *flight) answered(resp *http.Response) {
 	f.after = after
 }
 
-// retryAfter reads the header: seconds or a date. What cannot be read is no wish.
+// retryAfter parses a header of seconds or a date. An invalid value yields 0.
 func retryAfter(header string, now time.Time) time.Duration {
 	if seconds, err := strconv.ParseInt(header, 10, 32); err == nil {
 		return time.Duration(max(0, seconds)) * time.Second

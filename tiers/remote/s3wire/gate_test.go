@@ -168,10 +168,10 @@ func endpoint(t on, h http.Handler) change {
 	return through(server.URL)
 }
 
-// TestReport132RateOnTheWire: bytes come at the rate within a body, not one burst
+// TestRateOnTheWire: bytes come at the rate within a body, not one burst
 // per request, and the driver's own time limits do not take the waiting for a
 // stall: each body rests for longer than they allow.
-func TestReport132RateOnTheWire(t *testing.T) {
+func TestRateOnTheWire(t *testing.T) {
 	each(t, func(t on) {
 		const rate, size, uploads = 512 << 10, 128 << 10, 8
 		m := &meteredServer{at: map[int]int{}}
@@ -308,9 +308,9 @@ func TestDownloadRateOnTheWire(t *testing.T) {
 	})
 }
 
-// TestReport137CancelledThroughAGate: two thousand transfers that their callers
+// TestCancelledThroughAGate: two thousand transfers that their callers
 // leave, held back at every point, give everything back.
-func TestReport137CancelledThroughAGate(t *testing.T) {
+func TestCancelledThroughAGate(t *testing.T) {
 	rounds := 500
 	if testing.Short() {
 		rounds = 20

@@ -37,7 +37,7 @@ func TestDefaultChain(t *testing.T) {
 		driver, sb := t.driver, t.bucket
 		_, err := open(t, driver, sb, noKeys).Stat(t.Context(), "k")
 		wantErr(t, err, remote.ErrDenied)
-		if !strings.Contains(err.Error(), "check the keys") {
+		if !strings.Contains(err.Error(), "set AWS_ACCESS_KEY_ID") {
 			t.Errorf("without any keys: %v", err)
 		}
 		t.Setenv("AWS_ACCESS_KEY_ID", sb.AccessKey)

@@ -13,8 +13,7 @@ import (
 // maxEmptyPages is how many pages without an entry a listing may have in a row.
 const maxEmptyPages = 100
 
-// List yields objects and prefixes in byte order. It asks for the next page only
-// when the one before was taken.
+// List yields objects and prefixes in byte order, requesting pages on demand.
 func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remote.Object, error] {
 	return func(yield func(remote.Object, error) bool) {
 		l := lister{b: b, o: o, last: o.StartAfter}
@@ -78,7 +77,7 @@ func (l *lister) accept(p Page) ([]remote.Object, error) {
 	for _, e := range entries {
 		key, ok := l.b.relative(e.Key)
 		if !ok || !strings.HasPrefix(key, l.o.Prefix) {
-			return nil, l.b.badListing("list", "it answers %q for prefix %q", e.Key, l.b.full(l.o.Prefix))
+			return nil, l.b.badListing("list", "key %q is outside prefix %q", e.Key, l.b.full(l.o.Prefix))
 		}
 		if e.IsPrefix && key <= l.o.StartAfter {
 			continue // stores differ in whether such a prefix is after it
@@ -105,9 +104,9 @@ func (l *lister) advance(p Page, entries int) error {
 	}
 	switch {
 	case p.NextToken == "":
-		return l.b.badListing("list", "it says that more follows, without a token to ask for it")
+		return l.b.badListing("list", "truncated page without a continuation token")
 	case p.NextToken == l.token:
-		return l.b.badListing("list", "it answers with the token that it was asked with")
+		return l.b.badListing("list", "repeated continuation token")
 	case l.empty > maxEmptyPages:
 		return l.b.badListing("list", "%d pages in a row without an entry", l.empty)
 	}

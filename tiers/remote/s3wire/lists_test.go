@@ -43,9 +43,9 @@ func (p page) String() string {
 	return b.String() + "</ListBucketResult>"
 }
 
-// TestReport104BrokenListings end with an error that names the store's fault, and
+// TestBrokenListings end with an error that names the store's fault, and
 // with few requests.
-func TestReport104BrokenListings(t *testing.T) {
+func TestBrokenListings(t *testing.T) {
 	for name, c := range map[string]struct {
 		pages func(n int, token string) page
 		said  string
@@ -53,13 +53,13 @@ func TestReport104BrokenListings(t *testing.T) {
 		"truncated without a token": {func(int, string) page { return page{keys: []string{"p/a"}, truncated: true} }, "token"},
 		"the same token for ever": {func(n int, _ string) page {
 			return page{keys: []string{fmt.Sprintf("p/%03d", n)}, truncated: true, token: "same"}
-		}, "token that it was asked with"},
+		}, "repeated continuation token"},
 		"the same page for ever": {func(n int, _ string) page {
 			return page{keys: []string{"p/a", "p/b"}, truncated: true, token: fmt.Sprint(n)}
 		}, `"a" comes after "b"`},
 		"empty pages for ever": {func(n int, _ string) page { return page{truncated: true, token: fmt.Sprint(n)} }, "without an entry"},
 		"a key twice":          {func(int, string) page { return page{keys: []string{"p/a", "p/a"}} }, `"a" comes after "a"`},
-		"another prefix":       {func(int, string) page { return page{keys: []string{"q/a"}} }, `"q/a" for prefix "p/"`},
+		"another prefix":       {func(int, string) page { return page{keys: []string{"q/a"}} }, `"q/a" is outside prefix "p/"`},
 	} {
 		for driver := range drivers {
 			t.Run(name+"/"+driver, func(t *testing.T) {
@@ -117,9 +117,9 @@ func TestListingStopsWithItsContext(t *testing.T) {
 	}
 }
 
-// TestReport104BrokenListingOfUploads: what is not ours is not aborted, and a
+// TestBrokenListingOfUploads: what is not ours is not aborted, and a
 // listing that leads nowhere aborts nothing.
-func TestReport104BrokenListingOfUploads(t *testing.T) {
+func TestBrokenListingOfUploads(t *testing.T) {
 	const upload = "<Upload><Key>%s</Key><UploadId>%s</UploadId><Initiated>2026-01-02T03:04:05.000Z</Initiated></Upload>"
 	for name, c := range map[string]struct {
 		rest string
@@ -176,9 +176,9 @@ func TestDeleteAnswers(t *testing.T) {
 	}
 }
 
-// TestReport137CancelledTransfersLeak no goroutine, and so no connection, which
+// TestCancelledTransfersLeak no goroutine, and so no connection, which
 // has two.
-func TestReport137CancelledTransfersLeakNothing(t *testing.T) {
+func TestCancelledTransfersLeakNothing(t *testing.T) {
 	rounds := 150
 	if testing.Short() {
 		rounds = 20
@@ -252,9 +252,9 @@ func TestWrongSettings(t *testing.T) {
 			is     error
 			said   string
 		}{
-			"secret":     {func(c *s3wire.Config) { c.Credentials.SecretKey = secret }, remote.ErrDenied, "check the keys"},
-			"access key": {func(c *s3wire.Config) { c.Credentials.AccessKey = "nobody" }, remote.ErrDenied, "check the keys"},
-			"bucket":     {func(c *s3wire.Config) { c.Bucket = "no-such-bucket-here" }, remote.ErrNoBucket, "create bucket no-such-bucket-here"},
+			"secret":     {func(c *s3wire.Config) { c.Credentials.SecretKey = secret }, remote.ErrDenied, "check the credentials"},
+			"access key": {func(c *s3wire.Config) { c.Credentials.AccessKey = "nobody" }, remote.ErrDenied, "check the credentials"},
+			"bucket":     {func(c *s3wire.Config) { c.Bucket = "no-such-bucket-here" }, remote.ErrNoBucket, "check the bucket name"},
 			"region":     {func(c *s3wire.Config) { c.Region = "eu-nowhere-1" }, remote.ErrDenied, "eu-nowhere-1"},
 		} {
 			b := open(t, driver, sb, c.change)
@@ -296,7 +296,7 @@ func TestWrongRegionIsNamed(t *testing.T) {
 			_, serr := b.Stat(t.Context(), "k")
 			_, perr := b.Put(t.Context(), "k", remote.BytesBody([]byte("x")), remote.PutOptions{})
 			for call, err := range map[string]error{"stat": serr, "put": perr} {
-				if err == nil || !strings.Contains(err.Error(), "the bucket is in region eu-central-1, the setting says us-east-1") {
+				if err == nil || !strings.Contains(err.Error(), "set region=eu-central-1 instead of us-east-1") {
 					t.Errorf("%s %s %d: %v", driver, call, status, err)
 				}
 			}

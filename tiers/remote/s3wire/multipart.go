@@ -23,7 +23,7 @@ const (
 
 // putParts uploads body as sections of it, several at once, without buffers of
 // its own. The object appears when the upload is completed; if anything fails
-// before, the upload is dropped (report 137).
+// before, the upload is dropped.
 func (b *Bucket) putParts(ctx context.Context, key string, body remote.Body) (remote.Object, error) {
 	cuts := cutParts(body.Size(), b.cfg.PartSize)
 	crc, err := remote.BodyCRC32C(body)
@@ -70,7 +70,7 @@ func cutParts(size, partSize int64) []cut {
 	return cuts
 }
 
-// sendParts returns when no part is under way any more, so that an abort leaves
+// sendParts returns when no part is in flight any more, so that an abort leaves
 // nothing behind.
 func (b *Bucket) sendParts(ctx context.Context, key, id string, body remote.Body, cuts []cut) ([]Part, uint32, error) {
 	parts := make([]Part, len(cuts))
@@ -121,9 +121,8 @@ func (b *Bucket) sendPart(ctx, gctx context.Context, key, id string, number int,
 	return Part{Number: number, ETag: TrimETag(got.ETag), CRC32C: src.sum.CRC32C}, src.crc, nil
 }
 
-// cuttable is the body of a part: it breaks off when ctx ends, and the store
-// refuses what it got. Behind its last byte it ends as ever: net/http asks once more
-// there, when the store may have all of it.
+// cuttable is a part's body that fails when ctx ends, so that the store rejects the part. After the
+// last byte it returns EOF regardless, because the store may already have the part.
 type cuttable struct {
 	*summed
 	ctx  context.Context //nolint:containedctx // of the one request that reads it
@@ -172,12 +171,11 @@ func (b *Bucket) complete(ctx context.Context, key, id string, size int64, parts
 	return got.ETag, nil
 }
 
-// uploadGone says in words that can be acted on that the store no longer knows
-// an upload: a lifecycle rule or another node's AbortStale dropped it. Nothing
-// was written; the whole Put may be tried again.
+// uploadGone maps a missing upload, aborted by a lifecycle rule or another node, to a transient
+// error. Nothing was written, so the Put can be retried.
 func uploadGone(err error) error {
 	if errors.Is(err, remote.ErrNotFound) {
-		return failf("upload", "", "%w: it was dropped meanwhile: %s", remote.ErrUnavailable, err.Error())
+		return failf("upload", "", "%w: the multipart upload was aborted externally: %s", remote.ErrUnavailable, err.Error())
 	}
 	return err
 }
@@ -202,8 +200,8 @@ func (b *Bucket) abandon(ctx context.Context, key, id string, err error) error {
 	if aerr == nil {
 		return err
 	}
-	// The second error is told, not wrapped: it says nothing of the object.
-	return fmt.Errorf("%w (the unfinished upload stays for AbortStale: %s)", err, aerr.Error())
+	// The abort error is not wrapped, because it does not describe the object.
+	return fmt.Errorf("%w (could not abort the incomplete upload: %s)", err, aerr.Error())
 }
 
 // pause reports whether ctx left time for it.

@@ -67,9 +67,9 @@ func countParts(p *faultproxy.Proxy) int {
 	return n
 }
 
-// TestReport137CancelledUploadLeavesNothing: neither by the caller, nor by a
+// TestCancelledUploadLeavesNothing: neither by the caller, nor by a
 // part that fails, nor by a completion that fails.
-func TestReport137FailedUploadLeavesNothing(t *testing.T) {
+func TestFailedUploadLeavesNothing(t *testing.T) {
 	body := remote.BytesBody(noise(2, 70<<20))
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
@@ -156,7 +156,7 @@ func TestMultipartBadBodies(t *testing.T) {
 		_, err := b.Put(t.Context(), "k", remote.WithCRC(brokenPart{body, broken}, 12345), remote.PutOptions{})
 		wantErr(t, err, broken)
 		_, err = b.Put(t.Context(), "k", body, remote.PutOptions{If: remote.Cond{Absent: true}})
-		if err == nil || !strings.Contains(err.Error(), "under a condition") {
+		if err == nil || !strings.Contains(err.Error(), "conditional write of") {
 			t.Errorf("a big body under a condition: %v", err)
 		}
 		wantAbsent(t, b, "k")
@@ -202,7 +202,7 @@ func TestAbortStale(t *testing.T) {
 			p.Add(faultproxy.Rule{Method: http.MethodDelete, Times: -1, Action: faultproxy.Status, Status: 500})
 			b := open(t, driver, sb, through(p.URL), func(c *s3wire.Config) { c.Prefix = prefix })
 			_, err := b.Put(t.Context(), "big", remote.BytesBody(make([]byte, 33<<20)), remote.PutOptions{})
-			if err == nil || !strings.Contains(err.Error(), "stays for AbortStale") {
+			if err == nil || !strings.Contains(err.Error(), "could not abort the incomplete upload") {
 				t.Fatalf("an upload that cannot be dropped: %v", err)
 			}
 		}
@@ -222,8 +222,8 @@ func TestAbortStale(t *testing.T) {
 	})
 }
 
-// TestReport063StrictStores refuse what the SDKs send by default.
-func TestReport063StrictStores(t *testing.T) {
+// TestStrictStores refuse what the SDKs send by default.
+func TestStrictStores(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:1")
 	t.Setenv("AWS_REQUEST_CHECKSUM_CALCULATION", "when_supported")
 	each(t, func(t on) {

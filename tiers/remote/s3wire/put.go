@@ -12,8 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Put stores body under key. Bodies above the single-put size go in parts; they
-// appear at once too, when the upload is completed.
+// Put atomically stores body under key. Bodies above Config.SinglePut use a multipart upload.
 func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote.PutOptions) (remote.Object, error) {
 	if err := remote.CheckKey(key); err != nil {
 		return remote.Object{}, remote.Fail("put", key, err)
@@ -75,7 +74,7 @@ func (b *Bucket) openPut(body remote.Body, crc uint32) (*summed, error) {
 	return &summed{ReadSeekCloser: src, sum: Sum{CRC32C: encodeCRC(crc)}, crc: crc}, nil
 }
 
-// refused adds to a 404 under If-Match that the condition did not hold: the
+// rejected adds to a 404 under If-Match that the condition did not hold: the
 // object that was to be replaced is gone.
 func refused(err error, cond remote.Cond) error {
 	if cond.ETag != "" && errors.Is(err, remote.ErrNotFound) {
@@ -104,16 +103,16 @@ func (b *Bucket) compare(key string, sent Sum, got string) error {
 	if sent.CRC32C == "" || got == "" || got == sent.CRC32C {
 		return nil
 	}
-	return failf("put", b.place(key), "%w: sent CRC-32C %s, the store keeps %s", remote.ErrChecksum, sent.CRC32C, got)
+	return failf("put", b.place(key), "%w: sent CRC-32C %s, the store reports %s", remote.ErrChecksum, sent.CRC32C, got)
 }
 
-// checkLength refuses a body that ends early before any of it is sent: its CRC
+// checkLength rejects a body that ends early before any of it is sent: its CRC
 // may fit what there is, and versitygw 1.8 then keeps that, although the request
 // promised more.
 func checkLength(src io.Seeker, size int64) error {
 	end, err := src.Seek(0, io.SeekEnd)
 	if err == nil && end != size {
-		err = fmt.Errorf("the body has %d bytes where %d were promised: %w", end, size, io.ErrUnexpectedEOF)
+		err = fmt.Errorf("body has %d bytes, expected %d: %w", end, size, io.ErrUnexpectedEOF)
 	}
 	if err == nil {
 		_, err = src.Seek(0, io.SeekStart)
@@ -122,7 +121,7 @@ func checkLength(src io.Seeker, size int64) error {
 }
 
 // errBodyChanged is found before anything becomes visible.
-var errBodyChanged = fmt.Errorf("%w: the body is not what its CRC-32C says", remote.ErrChecksum)
+var errBodyChanged = fmt.Errorf("%w: body does not match its CRC-32C", remote.ErrChecksum)
 
 // summed is an open range of a body, at its start, with its checksum.
 type summed struct {
@@ -153,7 +152,7 @@ func (s *summed) compute(n int64, checksum string) error {
 	for left := n; left > 0; {
 		part := (*buf)[:min(left, int64(len(*buf)))]
 		if _, err := io.ReadFull(s, part); err != nil {
-			return fmt.Errorf("%d bytes before the end that was promised: %w", left, err)
+			return fmt.Errorf("%d bytes missing: %w", left, err)
 		}
 		s.crc = remote.UpdateCRC32C(s.crc, part)
 		if checksum == ChecksumMD5 {

@@ -12,9 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Get opens the object, or a range of it. The reader's time is limited by the
-// stall limit only. What it reads is not checked against the store's CRC: ranges
-// have none, so whoever reads compares with the CRCs that it keeps.
+// Get opens an object or a range of it. Only the stall timeout limits reading. The caller must
+// verify the content, because stores have no checksums for ranges.
 func (b *Bucket) Get(ctx context.Context, key string, r remote.Range) (io.ReadCloser, remote.Object, error) {
 	if err := remote.CheckKey(key); err != nil {
 		return nil, remote.Object{}, remote.Fail("get", key, err)
@@ -64,7 +63,7 @@ func (b *Bucket) object(key string, h Header, off int64) (remote.Object, error) 
 	}
 	start, total, err := parseContentRange(h.ContentRange)
 	if err != nil || start != off {
-		return remote.Object{}, failf("get", b.place(key), "%w: asked for bytes from %d on, the store answers %q", remote.ErrUnavailable, off, h.ContentRange)
+		return remote.Object{}, failf("get", b.place(key), "%w: requested offset %d, got Content-Range %q", remote.ErrUnavailable, off, h.ContentRange)
 	}
 	o.Size = total
 	return o, nil
@@ -76,7 +75,7 @@ func parseContentRange(s string) (start, total int64, err error) {
 	span, size, ok2 := strings.Cut(spec, "/")
 	first, _, ok3 := strings.Cut(span, "-")
 	if !ok || !ok2 || !ok3 {
-		return 0, 0, fmt.Errorf("content range %q", s)
+		return 0, 0, fmt.Errorf("invalid Content-Range %q", s)
 	}
 	if start, err = strconv.ParseInt(first, 10, 64); err != nil {
 		return 0, 0, err
@@ -85,12 +84,12 @@ func parseContentRange(s string) (start, total int64, err error) {
 		return 0, 0, err
 	}
 	if start < 0 || total < start {
-		return 0, 0, fmt.Errorf("content range %q", s)
+		return 0, 0, fmt.Errorf("invalid Content-Range %q", s)
 	}
 	return start, total, nil
 }
 
-// ReadAt fills dst from off on, in one request and without a buffer between.
+// ReadAt reads directly into dst from offset off, in one request.
 func (b *Bucket) ReadAt(ctx context.Context, key string, dst []byte, off int64) (int, error) {
 	if err := remote.CheckKey(key); err != nil {
 		return 0, remote.Fail("read", key, err)
@@ -115,10 +114,10 @@ func (b *Bucket) ReadAt(ctx context.Context, key string, dst []byte, off int64) 
 	want := min(int64(len(dst)), o.Size-off)
 	n, err := io.ReadFull(body, dst[:want])
 	if err != nil {
-		return n, noAnswer(ctx, "read", b.place(key), reads, f, err)
+		return n, noResponse(ctx, "read", b.place(key), reads, f, err)
 	}
 	if err := drain(body, h.Length-want); err != nil {
-		return n, noAnswer(ctx, "read", b.place(key), reads, f, err)
+		return n, noResponse(ctx, "read", b.place(key), reads, f, err)
 	}
 	if n < len(dst) {
 		return n, io.EOF
@@ -141,7 +140,7 @@ func drain(body io.Reader, left int64) error {
 	return nil
 }
 
-// Stat asks for the object's header, its CRC included.
+// Stat returns the object's attributes, including its CRC.
 func (b *Bucket) Stat(ctx context.Context, key string) (remote.Object, error) {
 	if err := remote.CheckKey(key); err != nil {
 		return remote.Object{}, remote.Fail("stat", key, err)
@@ -151,15 +150,14 @@ func (b *Bucket) Stat(ctx context.Context, key string) (remote.Object, error) {
 	h, err := b.client.Head(rctx, b.full(key), b.checksum())
 	if err != nil {
 		failed := b.fail(ctx, "stat", key, reads, f, err)
-		done() // whoever holds a place in a lane must not wait for another one
+		done() // release the lane slot before waiting for another
 		return remote.Object{}, b.explain(ctx, key, b.client.Fault(err).Status, failed)
 	}
 	return b.object(key, h, 0)
 }
 
-// explain is the error of a HEAD, whose answer has no body and so no code: it
-// asks once more with GET where it matters which of several it was, such as
-// whether the object or the whole bucket is missing.
+// explain repeats a failed HEAD as a GET when the error code matters, for example to distinguish a
+// missing key from a missing bucket. HEAD responses have no code.
 func (b *Bucket) explain(ctx context.Context, key string, status int, failed error) error {
 	if status < http.StatusBadRequest || status >= http.StatusInternalServerError {
 		return failed
@@ -196,7 +194,7 @@ func (r *objectReader) Read(p []byte) (int, error) {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
-	return n, noAnswer(r.ctx, "get", r.b.place(r.key), reads, r.flight, err)
+	return n, noResponse(r.ctx, "get", r.b.place(r.key), reads, r.flight, err)
 }
 
 // Close ends the reading. If all was read the connection is used again, else it

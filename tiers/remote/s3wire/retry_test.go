@@ -22,9 +22,9 @@ func soon() remote.RetryOptions {
 	return remote.RetryOptions{Jitter: func(time.Duration) time.Duration { return time.Millisecond }}
 }
 
-// TestReport062RetriedPutSendsTheWholeBody: the store refuses the first request of
+// TestRetriedPutSendsTheWholeBody: the store refuses the first request of
 // each object, or of each part.
-func TestReport062RetriedPutSendsTheWholeBody(t *testing.T) {
+func TestRetriedPutSendsTheWholeBody(t *testing.T) {
 	sizes := []int{0, 100_000, 5 << 20, 33 << 20}
 	if testing.Short() {
 		sizes = sizes[:3]

@@ -15,7 +15,7 @@ type SettingsClient interface {
 	Lifecycle(ctx context.Context) ([]remote.LifecycleRule, error)
 }
 
-// codeNoLifecycle is the answer of a bucket without rules.
+// codeNoLifecycle is the response of a bucket without rules.
 const codeNoLifecycle = "NoSuchLifecycleConfiguration"
 
 var _ remote.SettingsReader = (*Bucket)(nil)
@@ -59,7 +59,7 @@ func (b *Bucket) Settings(ctx context.Context) (remote.Settings, error) {
 // lifecycle is has none.
 func (b *Bucket) unread(ctx context.Context, part string, f *flight, err error) error {
 	if fault := b.client.Fault(err); fault.Status == http.StatusNotImplemented || fault.Code == "NotImplemented" {
-		return fmt.Errorf("read %s: the store does not have it: %w", part, errors.ErrUnsupported)
+		return fmt.Errorf("read %s: not implemented by the store: %w", part, errors.ErrUnsupported)
 	}
 	return b.fail(ctx, "read "+part, "", reads, f, err)
 }

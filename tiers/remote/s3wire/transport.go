@@ -19,11 +19,10 @@ import (
 var errLocal = errors.New("reading the body to send")
 
 // errDetached ends the sending of a body whose request is over.
-var errDetached = errors.New("the request is over")
+var errDetached = errors.New("request already finished")
 
-// Transport is the only http.RoundTripper of the drivers. It sets the time
-// limits that neither SDK has, and it notes on the request's flight what happened,
-// since SDKs lose the cause of an error.
+// Transport is the drivers' http.RoundTripper. It enforces timeouts that the SDKs lack and records
+// the causes of errors, which they discard.
 type Transport struct {
 	base  *http.Transport
 	knobs HTTP
@@ -32,9 +31,8 @@ type Transport struct {
 	errNotSent, errNotReceived error
 }
 
-// NewTransport makes a transport of its own, with its own pool of connections.
-// HTTP/2 stays off: one connection for all would put every request behind the
-// slowest.
+// NewTransport returns a Transport with its own connection pool. HTTP/2 is disabled to avoid
+// head-of-line blocking.
 func NewTransport(h HTTP) *Transport {
 	proxy := h.Proxy
 	if proxy == nil {
@@ -42,8 +40,8 @@ func NewTransport(h HTTP) *Transport {
 	}
 	return &Transport{
 		knobs:          h,
-		errNotSent:     fmt.Errorf("nothing could be sent for %s", h.Stall),
-		errNotReceived: fmt.Errorf("no byte came for %s", h.Stall),
+		errNotSent:     fmt.Errorf("upload stalled for %s", h.Stall),
+		errNotReceived: fmt.Errorf("download stalled for %s", h.Stall),
 		base: &http.Transport{
 			Proxy:               proxy,
 			DialContext:         (&net.Dialer{Timeout: h.Dial, KeepAlive: 30 * time.Second, Control: limitUnsent}).DialContext,
@@ -61,8 +59,7 @@ func NewTransport(h HTTP) *Transport {
 // CloseIdleConnections closes the connections that no request uses.
 func (t *Transport) CloseIdleConnections() { t.base.CloseIdleConnections() }
 
-// RoundTrip sends req once, under the time limits. It returns when nobody reads
-// the request's body any more.
+// RoundTrip sends req once. The request body is not read after it returns.
 func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	f := flightOf(req.Context())
 	ctx, cancel := context.WithCancelCause(req.Context())
@@ -72,7 +69,7 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(got httptrace.GotConnInfo) { conn = got.Conn; f.reached() },
 		WroteRequest: func(httptrace.WroteRequestInfo) {
-			w.armUnlessAnswered(header, fmt.Errorf("no answer within %s", header))
+			w.armUnlessResponded(header, fmt.Errorf("no response within %s", header))
 		},
 	})
 	out := req.WithContext(ctx)
@@ -88,7 +85,7 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := t.base.RoundTrip(out)
 	w.answer()
 	if resp != nil {
-		f.answered(resp)
+		f.responded(resp)
 	}
 	if body != nil {
 		if lerr := body.detach(); lerr != nil {
@@ -125,10 +122,10 @@ type watch struct {
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 
-	mu       sync.Mutex
-	why      error // what the running timer stands for, nil if none runs
-	cause    error // why it fired
-	answered bool
+	mu        sync.Mutex
+	why       error // what the running timer stands for, nil if none runs
+	cause     error // why it fired
+	responded bool
 }
 
 func newWatch(cancel context.CancelCauseFunc) *watch {
@@ -154,12 +151,12 @@ func (w *watch) arm(d time.Duration, why error) {
 	w.timer.Reset(d)
 }
 
-// armUnlessAnswered is for the sending side, which may run on after the answer
+// armUnlessResponded is for the sending side, which may run on after the response
 // came.
-func (w *watch) armUnlessAnswered(d time.Duration, why error) {
+func (w *watch) armUnlessResponded(d time.Duration, why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.answered {
+	if !w.responded {
 		w.why = why
 		w.timer.Reset(d)
 	}
@@ -169,7 +166,7 @@ func (w *watch) armUnlessAnswered(d time.Duration, why error) {
 func (w *watch) rest() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.answered {
+	if !w.responded {
 		w.why = nil
 		w.timer.Stop()
 	}
@@ -178,7 +175,7 @@ func (w *watch) rest() {
 func (w *watch) answer() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.answered = true
+	w.responded = true
 	w.why = nil
 	w.timer.Stop()
 }
@@ -254,7 +251,7 @@ func (o *outgoing) read(p []byte) (n int, err error) {
 		o.unreported = 0
 		remote.ReportProgress(o.ctx)
 	}
-	o.watch.armUnlessAnswered(o.stall, o.errStall)
+	o.watch.armUnlessResponded(o.stall, o.errStall)
 	return n, err
 }
 
@@ -279,10 +276,10 @@ func (o *outgoing) detach() error {
 	return o.err
 }
 
-// incoming is an answer's body, read under the stall limit. The clock runs
+// incoming is a response's body, read under the stall limit. The clock runs
 // while a read waits for the store only: a slow caller is no stall.
 type incoming struct {
-	ctx      context.Context //nolint:containedctx // of the request that it is the answer to
+	ctx      context.Context //nolint:containedctx // of the request that it is the response to
 	body     io.ReadCloser
 	watch    *watch
 	stall    time.Duration

@@ -27,20 +27,20 @@ func (s *Spool) adopt() error {
 		return err
 	}
 	var all []found
-	strange := 0
+	unknown := 0
 	for _, d := range shards {
 		if !d.IsDir() || !isShard(d.Name()) {
-			strange++
+			unknown++
 			continue
 		}
 		more, odd, err := s.scan(d.Name())
 		if err != nil {
 			return err
 		}
-		all, strange = append(all, more...), strange+odd
+		all, unknown = append(all, more...), unknown+odd
 	}
-	if strange > 0 {
-		s.o.Log.Warn("there are files in the folder of the disk cache that are not its own: they stay, and do not count", "folder", s.o.Dir, "files", strange)
+	if unknown > 0 {
+		s.o.Log.Warn("ignoring unrecognized files in the disk cache directory", "dir", s.o.Dir, "files", unknown)
 	}
 	slices.SortFunc(all, func(a, b found) int { return a.at.Compare(b.at) })
 	for _, f := range all {
@@ -51,8 +51,8 @@ func (s *Spool) adopt() error {
 	return err
 }
 
-// scan lists one folder of files, and removes what was never finished.
-func (s *Spool) scan(shard string) (all []found, strange int, err error) {
+// scan lists one directory of files, and removes what was never finished.
+func (s *Spool) scan(shard string) (all []found, unknown int, err error) {
 	dir := path.Join(s.o.Dir, shard)
 	entries, err := s.fs.ReadDir(dir)
 	if err != nil {
@@ -61,7 +61,7 @@ func (s *Spool) scan(shard string) (all []found, strange int, err error) {
 	for _, e := range entries {
 		id, temp, ok := parseName(shard, e.Name())
 		if !ok {
-			strange++
+			unknown++
 			continue
 		}
 		if temp {
@@ -76,5 +76,5 @@ func (s *Spool) scan(shard string) (all []found, strange int, err error) {
 		}
 		all = append(all, found{id, e.Name(), blocks(st.Size()), st.ModTime()})
 	}
-	return all, strange, nil
+	return all, unknown, nil
 }

@@ -15,12 +15,12 @@ import (
 
 // The layout is docs/format/cache-files.md. All numbers are big endian.
 const (
-	magic      = "SLCP"
-	major      = 1
-	minor      = 0
-	headerSize = 4 + 1 + 1 + 4 + 2 + 16 + 8 + 8 + 4
-	headerMost = 4096 // a newer minor version may have a longer one
-	mustFlags  = 0xffff
+	magic         = "SLCP"
+	major         = 1
+	minor         = 0
+	headerSize    = 4 + 1 + 1 + 4 + 2 + 16 + 8 + 8 + 4
+	maxHeaderSize = 4096 // a newer minor version may have a longer one
+	mustFlags     = 0xffff
 )
 
 func fileSize(n int64) int64 { return blocks(headerSize + n) }
@@ -44,28 +44,28 @@ func encode(id remote.PieceID, b []byte) []byte {
 func decode(id remote.PieceID, raw []byte) ([]byte, error) {
 	switch {
 	case len(raw) < headerSize || string(raw[:4]) != magic:
-		return nil, fmt.Errorf("%w: %d bytes do not begin with the header of a piece", remote.ErrChecksum, len(raw))
+		return nil, fmt.Errorf("%w: cache file of %d bytes has no valid header", remote.ErrChecksum, len(raw))
 	case raw[4] != major:
-		return nil, fmt.Errorf("%w: major version %d, this program knows %d", remote.ErrChecksum, raw[4], major)
+		return nil, fmt.Errorf("%w: major version %d, expected %d", remote.ErrChecksum, raw[4], major)
 	}
 	flags, size := binary.BigEndian.Uint32(raw[6:]), int(binary.BigEndian.Uint16(raw[10:]))
-	if flags&mustFlags != 0 || size < headerSize || size > min(headerMost, len(raw)) {
-		return nil, fmt.Errorf("%w: flags %08x, a header of %d bytes", remote.ErrChecksum, flags, size)
+	if flags&mustFlags != 0 || size < headerSize || size > min(maxHeaderSize, len(raw)) {
+		return nil, fmt.Errorf("%w: invalid flags %08x or header length %d", remote.ErrChecksum, flags, size)
 	}
 	head, b := raw[:size], raw[size:]
 	crc := remote.UpdateCRC32C(remote.CRC32C(head[:size-4]), b)
 	if want := binary.BigEndian.Uint32(head[size-4:]); crc != want {
-		return nil, fmt.Errorf("%w: CRC-32C is %08x, the header says %08x", remote.ErrChecksum, crc, want)
+		return nil, fmt.Errorf("%w: file has CRC-32C %08x, expected %08x", remote.ErrChecksum, crc, want)
 	}
 	got := remote.PieceID{Segment: tiers.SegmentID(head[12:28]), Chunk: int64(binary.BigEndian.Uint64(head[28:]))}
 	if n := binary.BigEndian.Uint64(head[36:]); got != id || n != uint64(len(b)) {
-		return nil, fmt.Errorf("%w: it is piece %d of %s with %d bytes, not %d of %s with %d", remote.ErrChecksum, got.Chunk, got.Segment, n, id.Chunk, id.Segment, len(b))
+		return nil, fmt.Errorf("%w: file holds chunk %d of %s with %d bytes, expected chunk %d of %s with %d", remote.ErrChecksum, got.Chunk, got.Segment, n, id.Chunk, id.Segment, len(b))
 	}
 	return b, nil
 }
 
 // The names: SHARD/SEGMENT-CHUNK, or SHARD/SEGMENT-meta, where SHARD is the first
-// two digits of a sum of the segment's id: no folder grows large.
+// two digits of a sum of the segment's id: no directory grows large.
 
 const metaName = "meta"
 

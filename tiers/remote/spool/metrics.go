@@ -3,7 +3,7 @@ package spool
 import "github.com/prometheus/client_golang/prometheus"
 
 type metrics struct {
-	read, written, damaged, skipped, failures prometheus.Counter
+	read, written, corrupt, skipped, failures prometheus.Counter
 }
 
 // newMetrics registers the series, unless a spool of this process has done so.
@@ -20,20 +20,20 @@ func newMetrics(r prometheus.Registerer, s *Spool) metrics {
 		})
 	}
 	m := metrics{
-		read:     counter("read_bytes_total", "Bytes that the disk cache gave."),
-		written:  counter("written_bytes_total", "Bytes that were put into the disk cache."),
-		damaged:  counter("damaged_total", "Files of the disk cache that were wrong, and were removed."),
-		skipped:  counter("skipped_total", "Pieces that were not kept because the disk was behind or had no room."),
-		failures: counter("failures_total", "Times that the disk cache was turned off for a while because its disk failed."),
+		read:     counter("read_bytes_total", "Bytes read from the disk cache."),
+		written:  counter("written_bytes_total", "Bytes written to the disk cache."),
+		corrupt:  counter("damaged_total", "Corrupt files removed from the disk cache."),
+		skipped:  counter("skipped_total", "Cache writes skipped because the disk was too slow or full."),
+		failures: counter("failures_total", "Times the disk cache was temporarily disabled after a disk error."),
 	}
 	if r == nil {
 		return m
 	}
 	for _, c := range []prometheus.Collector{
-		m.read, m.written, m.damaged, m.skipped, m.failures,
-		gauge("bytes", "Bytes of all files of the disk cache.", func() float64 { return float64(s.used) }),
-		gauge("files", "Files of the disk cache.", func() float64 { return float64(len(s.files)) }),
-		gauge("up", "Whether the disk cache is in use: 0 while it is off because its disk failed.", func() float64 {
+		m.read, m.written, m.corrupt, m.skipped, m.failures,
+		gauge("bytes", "Size of the disk cache in bytes.", func() float64 { return float64(s.used) }),
+		gauge("files", "Number of files in the disk cache.", func() float64 { return float64(len(s.files)) }),
+		gauge("up", "1 if the disk cache is enabled, 0 while it is disabled after a disk error.", func() float64 {
 			if s.closed || s.isOff() {
 				return 0
 			}

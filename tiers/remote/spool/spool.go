@@ -1,27 +1,18 @@
-// Package spool keeps pieces of segments that were read from the bucket on local
-// disk, one file for each, up to a number of bytes. It is the second place of
-// remote.Cache, for what does not fit into memory, and it outlives the process.
+// Package spool is the size-limited, persistent disk tier of remote.Cache. It stores each chunk or
+// metadata object in its own file.
 //
-// Ownership: a Spool owns all files of its folder whose names it would give. mu
-// owns the table of them and is never held across a call of the disk. One goroutine
-// writes and evicts; readers read files, and remove damaged ones, by themselves.
+// One goroutine writes and evicts. Readers read files and remove corrupt ones themselves. The mutex
+// guards the file table and is never held during disk I/O.
 //
 // Invariants:
 //
-//   - Nothing in here is the only copy of anything, and nothing waits for it: what
-//     cannot be written at once is not written, and what cannot be read is not
-//     there.
-//   - A file is written under another name and renamed once it is whole. It says
-//     what it is and carries a CRC-32C of all of it, which is compared at every
-//     read; a file that is wrong is removed, so the next reader gets the piece from
-//     the bucket again (reports 030, 087). Nothing is synced: what a power loss
-//     leaves of a file fails its check.
-//   - All files count, companions, headers and those being written included, each
-//     as the blocks that it takes. Before one is written, the least recently used
-//     ones go until it fits.
-//   - The disk has others who need it more: files go, down to the last one, as long
-//     as it has fewer free bytes than Options.Leave.
-//   - A disk that fails turns the spool off for a while, never a read.
+//   - The cache never holds the only copy. Writes may be dropped, and failed reads are misses.
+//   - Files are published by rename and are not synced. Every read verifies the file's identity and
+//     CRC-32C, and removes it on a mismatch.
+//   - All files count toward the limit, in disk blocks, including writes in progress. Eviction is
+//     least recently used first.
+//   - Files are evicted while the disk has less than Options.Leave free.
+//   - A disk failure disables the cache temporarily and never fails a fetch.
 package spool
 
 import (
@@ -40,13 +31,13 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Options are what Open needs.
+// Options configures Open.
 type Options struct {
-	Dir        string // of nobody else; made if need be
-	Bytes      int64  // of all files
-	Leave      int64  // that stay free on the disk of Dir, at most a tenth of it
+	Dir        string // a dedicated directory, created if necessary
+	Bytes      int64  // size limit
+	Leave      int64  // bytes to keep free, capped at a tenth of the disk
 	Log        hclog.Logger
-	Registerer prometheus.Registerer // nil: nothing is shown
+	Registerer prometheus.Registerer // optional
 }
 
 const (
@@ -55,8 +46,8 @@ const (
 	waiting = 16 << 20
 	// pause is how long the spool stays off after the disk failed.
 	pause = time.Minute
-	// patience is how long a read waits for the disk, and Close for a write.
-	patience = 2 * time.Second
+	// ioTimeout is how long a read waits for the disk, and Close for a write.
+	ioTimeout = 2 * time.Second
 	// block is what file systems give files, at least.
 	block = 4096
 	// hanging is how many reads may hang at a time: with as many the disk is off,
@@ -70,21 +61,21 @@ type Spool struct {
 	o   Options
 	met metrics
 
-	mu      sync.Mutex
-	closed  bool
-	off     time.Time // no use of the disk before
-	hung    int       // reads that nobody waits for any more
-	files   map[remote.PieceID]*file
-	order   *list.List // of *file, the least recently used first
-	used    int64      // bytes of files, and of the one that is being written
-	queue   []write
-	queued  int64
-	asked   *request      // to give way; nil: nobody asks
-	told    time.Time     // when it was told last that it did
-	room    int64         // what was free or the cache's when the disk was looked at last; 0: never
-	ahead   int64         // bytes that others are about to need
-	wake    chan struct{} // has room for one
-	stopped chan struct{} // closed when the writer has ended
+	mu        sync.Mutex
+	closed    bool
+	off       time.Time // no use of the disk before
+	hung      int       // abandoned reads that are still blocked
+	files     map[remote.PieceID]*file
+	order     *list.List // of *file, the least recently used first
+	used      int64      // bytes of files, and of the one that is being written
+	queue     []write
+	queued    int64
+	asked     *request      // pending GiveWay request, or nil
+	loggedAt  time.Time     // when shrinking was last logged
+	available int64         // free plus cached bytes at the last check; 0 before the first
+	ahead     int64         // bytes that others are about to need
+	wake      chan struct{} // has room for one
+	stopped   chan struct{} // closed when the writer has ended
 }
 
 var _ remote.PieceStore = (*Spool)(nil)
@@ -100,21 +91,21 @@ type write struct {
 	b  []byte
 }
 
-// Open adopts what is in the folder and starts to write. A folder that cannot be
-// made or read is an error.
+// Open loads the existing cache files and starts the writer. It fails if the directory cannot be
+// created or read.
 func Open(fsystem fsys.FS, o Options) (*Spool, error) {
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
 	if o.Bytes <= 0 {
-		return nil, tiers.E(tiers.InvalidConfig, "open disk cache", o.Dir, "it may take %d bytes: give it some or leave it out", o.Bytes)
+		return nil, tiers.E(tiers.InvalidConfig, "open disk cache", o.Dir, "size must be positive, got %d bytes", o.Bytes)
 	}
 	s := &Spool{
 		fs: fsystem, o: o, files: map[remote.PieceID]*file{}, order: list.New(),
 		wake: make(chan struct{}, 1), stopped: make(chan struct{}),
 	}
 	if err := s.adopt(); err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "open disk cache", o.Dir, "the folder must be one that this program may write: %w", err)
+		return nil, tiers.E(tiers.StorageFailed, "open disk cache", o.Dir, "the directory must be writable: %w", err)
 	}
 	s.met = newMetrics(o.Registerer, s)
 	go s.writer()
@@ -130,7 +121,7 @@ func (s *Spool) remove(name string) error {
 
 func blocks(n int64) int64 { return (n + block - 1) / block * block }
 
-// add puts a file into the table. mu is held, or nobody else knows s yet.
+// add inserts a file into the table. The caller holds mu, unless s is not shared yet.
 func (s *Spool) add(id remote.PieceID, size int64) {
 	f := &file{id: id, size: size}
 	f.place = s.order.PushBack(f)
@@ -151,9 +142,9 @@ func (s *Spool) unlink(f *file) error {
 	return err
 }
 
-// forget takes a file out of the table; its bytes stay used until it is removed.
+// untrack takes a file out of the table; its bytes stay used until it is removed.
 // mu is held.
-func (s *Spool) forget(f *file) {
+func (s *Spool) untrack(f *file) {
 	s.order.Remove(f.place)
 	delete(s.files, f.id)
 }
@@ -181,7 +172,7 @@ func (s *Spool) Get(id remote.PieceID) []byte {
 		return nil
 	}
 	raw, err := s.read(s.name(id))
-	if errors.Is(err, fs.ErrNotExist) { // evicted just now, or by somebody else's hand
+	if errors.Is(err, fs.ErrNotExist) { // evicted concurrently, or deleted externally
 		s.lost(id, f)
 		return nil
 	}
@@ -191,8 +182,8 @@ func (s *Spool) Get(id remote.PieceID) []byte {
 	}
 	b, err := decode(id, raw)
 	if err != nil {
-		s.met.damaged.Inc()
-		s.o.Log.Warn("a file of the disk cache is damaged: it is removed and read from the bucket again", "file", s.name(id), "error", err)
+		s.met.corrupt.Inc()
+		s.o.Log.Warn("removing corrupt disk cache file", "file", s.name(id), "err", err)
 		s.Drop(id)
 		return nil
 	}
@@ -200,10 +191,9 @@ func (s *Spool) Get(id remote.PieceID) []byte {
 	return b
 }
 
-var errSlow = errors.New("the disk does not answer")
+var errSlow = errors.New("disk I/O timed out")
 
-// read reads a file, for a while: a disk that hangs must not hold up who could ask
-// the bucket.
+// read reads a file with a timeout, so that the caller can fall back to the bucket.
 func (s *Spool) read(name string) ([]byte, error) {
 	type outcome struct {
 		b   []byte
@@ -214,7 +204,7 @@ func (s *Spool) read(name string) ([]byte, error) {
 		b, err := fsys.ReadFile(s.fs, name)
 		done <- outcome{b, err}
 	}()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(ioTimeout)
 	defer timer.Stop()
 	select {
 	case o := <-done:
@@ -240,7 +230,7 @@ func (s *Spool) lost(id remote.PieceID, f *file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.files[id] == f {
-		s.forget(f)
+		s.untrack(f)
 		s.used -= f.size
 	}
 }
@@ -253,14 +243,14 @@ func (s *Spool) Drop(id remote.PieceID) {
 		s.mu.Unlock()
 		return
 	}
-	s.forget(f)
+	s.untrack(f)
 	s.mu.Unlock()
 	if err := s.unlink(f); err != nil {
 		s.fail("remove", err)
 	}
 }
 
-// Put has the piece written soon, if the writer is not behind.
+// Put queues the piece for writing, or drops it if the queue is full.
 func (s *Spool) Put(id remote.PieceID, b []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -274,11 +264,11 @@ func (s *Spool) Put(id remote.PieceID, b []byte) {
 	}
 	s.queue = append(s.queue, write{id, b})
 	s.queued += n
-	s.rouse()
+	s.wakeWriter()
 }
 
-// rouse wakes the writer. mu is held, and s is not closed.
-func (s *Spool) rouse() {
+// wakeWriter wakes the writer. mu is held, and s is not closed.
+func (s *Spool) wakeWriter() {
 	select {
 	case s.wake <- struct{}{}:
 	default: // it is awake
@@ -379,8 +369,7 @@ func (s *Spool) writeTemp(temp string, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// fail leaves the disk alone for a while. Everything is read from the bucket
-// meanwhile.
+// fail disables the cache temporarily.
 func (s *Spool) fail(op string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -389,11 +378,11 @@ func (s *Spool) fail(op string, err error) {
 	}
 	s.off = time.Now().Add(pause)
 	s.met.failures.Inc()
-	s.o.Log.Warn("the disk cache is off for a while, and everything is read from the bucket: look at the disk of its folder, or set cache.disk_bytes to 0",
-		"op", op, "folder", s.o.Dir, "again_in", pause, "error", err)
+	s.o.Log.Warn("disk cache temporarily disabled; check its disk or set cache.disk_bytes to 0",
+		"op", op, "dir", s.o.Dir, "again_in", pause, "err", err)
 }
 
-// Close waits for the write that runs, for a while. The files stay for the next start.
+// Close waits briefly for the write in progress. The files remain for the next start.
 func (s *Spool) Close() {
 	s.mu.Lock()
 	if s.closed {
@@ -403,7 +392,7 @@ func (s *Spool) Close() {
 	s.closed = true
 	close(s.wake)
 	s.mu.Unlock()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(ioTimeout)
 	defer timer.Stop()
 	select {
 	case <-s.stopped:

@@ -179,8 +179,8 @@ func TestAdoptionKeepsTheNewest(t *testing.T) {
 	})
 }
 
-// What is wrong in a file is seen, and the file goes (reports 030, 087).
-func TestReport087DamagedFilesAreRemoved(t *testing.T) {
+// What is wrong in a file is seen, and the file goes.
+func TestDamagedFilesAreRemoved(t *testing.T) {
 	for name, damage := range map[string]func([]byte) []byte{
 		"flipped in the piece":  func(b []byte) []byte { b[len(b)-5] ^= 1; return b },
 		"flipped in the header": func(b []byte) []byte { b[20] ^= 1; return b },
@@ -290,7 +290,7 @@ func TestDiskHangs(t *testing.T) {
 		wantPiece(t, s, 1, false)
 		wantPiece(t, s, 1, false)
 		s.Close()
-		if took := time.Since(start); took > 2*patience {
+		if took := time.Since(start); took > 2*ioTimeout {
 			t.Errorf("it took %v", took)
 		}
 	})

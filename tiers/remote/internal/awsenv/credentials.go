@@ -26,7 +26,7 @@ const (
 )
 
 // ErrNoCredentials wraps every failure to obtain credentials.
-var ErrNoCredentials = errors.New("no keys")
+var ErrNoCredentials = errors.New("no credentials found")
 
 // Keys is one set of credentials.
 type Keys = aws.Credentials

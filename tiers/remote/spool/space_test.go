@@ -148,7 +148,7 @@ func TestGiveWayOnADiskThatHangs(t *testing.T) {
 				t.Error("it says that it has given way")
 			}
 		}
-		if took := time.Since(start); took != patience {
+		if took := time.Since(start); took != ioTimeout {
 			t.Errorf("it took %v", took)
 		}
 		close(release)

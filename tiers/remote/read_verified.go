@@ -10,19 +10,19 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// soundTries is how often ReadSound asks for an object.
-const soundTries = 3
+// verifiedReadAttempts limits the downloads of ReadSound.
+const verifiedReadAttempts = 3
 
-// ReadSound reads an object of up to limit bytes and has decode take it. What does
-// not decode is read again: a bit that flips on the way is not damage, and whoever
-// rebuilds a cluster from objects must not leave one out for it. damage is why the
-// object itself cannot be used: it came the same way twice, is missing or too large.
-// err is anything else, and ErrUnavailable if no two reads that follow each other agree.
+// ReadSound reads an object of up to limit bytes and passes it to decode. It downloads the object
+// again if decoding fails, so that corruption in transit is not mistaken for corruption at rest.
+//
+// damage is set if the object is missing, too large, or invalid in two identical reads. err reports
+// other failures, and is ErrUnavailable if no two consecutive reads agree.
 func ReadSound(ctx context.Context, b Bucket, key string, limit int64, decode func(raw []byte) error) (o Object, damage, err error) {
 	var last []byte
 	var lastFault error
 	agrees := false // whether another read that brings last shows that the object is so
-	for range soundTries {
+	for range verifiedReadAttempts {
 		o, raw, fault := readWhole(ctx, b, key, limit)
 		if fault != nil && !ofTheObject(fault) {
 			return o, nil, fault
@@ -41,7 +41,7 @@ func ReadSound(ctx context.Context, b Bucket, key string, limit int64, decode fu
 		}
 		last, lastFault, agrees = raw, fault, whole
 	}
-	return Object{}, nil, Fail("read object", key, fmt.Errorf("%w: no two reads agree, the last one: %w", ErrUnavailable, lastFault))
+	return Object{}, nil, Fail("read object", key, fmt.Errorf("%w: repeated reads returned different data; last error: %w", ErrUnavailable, lastFault))
 }
 
 // ofTheObject reports whether an error may be that of the object and not of the
@@ -57,9 +57,9 @@ func ofTheObject(err error) bool {
 
 var (
 	errTooLarge = errors.New("the object is too large")
-	// errCutOff is that a body ended early without an error, as some proxies end it.
-	// The object is sound for all that is known, however often that happens.
-	errCutOff = errors.New("the body was cut off")
+	// errCutOff reports a body that ended early without an error, as happens with some proxies. It
+	// never proves that the stored object is corrupt.
+	errCutOff = errors.New("response body is truncated")
 )
 
 func readWhole(ctx context.Context, b Bucket, key string, limit int64) (o Object, raw []byte, err error) {

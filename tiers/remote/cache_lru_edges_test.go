@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A chunk that was fetched is held for whoever wanted it (report 060), and no
+// A chunk that was fetched is held for whoever wanted it, and no
 // longer than until its reader has passed it, or nobody came.
 func TestShelfHoldsForItsReader(t *testing.T) {
 	t.Parallel()
@@ -22,7 +22,7 @@ func TestShelfHoldsForItsReader(t *testing.T) {
 		{"nobody came", false, held, true},
 		{"its reader has passed it", true, 0, true},
 	} {
-		s := newShelf(100, 100)
+		s := newLRU(100, 100)
 		s.put(&piece{id: one, size: 100, unread: true}, start)
 		if c.passed {
 			s.touch(one, true, start)

@@ -17,7 +17,7 @@ func TestShelfKeepsItsBooks(t *testing.T) {
 	t.Parallel()
 	const limit, metaLimit, size = 20 * 100, 8 * 100, 100
 	rapid.Check(t, func(t *rapid.T) {
-		s := newShelf(limit, metaLimit)
+		s := newLRU(limit, metaLimit)
 		now := time.Unix(1000, 0)
 		var due []PieceID // reserved, not landed
 		for range rapid.IntRange(1, 200).Draw(t, "steps") {
@@ -59,7 +59,7 @@ func TestShelfKeepsItsBooks(t *testing.T) {
 				now = now.Add(time.Duration(rapid.IntRange(0, 1500).Draw(t, "wait")) * time.Millisecond)
 			case 5:
 				if rapid.IntRange(0, 9).Draw(t, "rarely") == 0 {
-					s.forget(id)
+					s.evict(id)
 				}
 			}
 			checkShelf(t, &s)
@@ -68,7 +68,7 @@ func TestShelfKeepsItsBooks(t *testing.T) {
 }
 
 // onShelf is what is held at the time.
-func onShelf(s *shelf, now time.Time) map[PieceID]bool {
+func onShelf(s *lru, now time.Time) map[PieceID]bool {
 	out := map[PieceID]bool{}
 	for id, p := range s.pieces {
 		if p.in == s.held && p.until.After(now) || p.meta != nil && now.Sub(p.since) < held {
@@ -78,7 +78,7 @@ func onShelf(s *shelf, now time.Time) map[PieceID]bool {
 	return out
 }
 
-func checkShelf(t *rapid.T, s *shelf) {
+func checkShelf(t *rapid.T, s *lru) {
 	var chunks, metas, idleChunks, idleMetas, unread int64
 	for _, p := range s.pieces {
 		switch {
@@ -119,7 +119,7 @@ func checkShelf(t *rapid.T, s *shelf) {
 // A chunk that readers come for again and again is not held for ever.
 func TestShelfHoldEnds(t *testing.T) {
 	t.Parallel()
-	s := newShelf(100, 100)
+	s := newLRU(100, 100)
 	now := time.Unix(0, 0)
 	s.put(&piece{id: PieceID{Chunk: 1}, size: 100}, now)
 	for range 100 {

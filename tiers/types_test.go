@@ -26,16 +26,16 @@ func TestWatermarksValid(t *testing.T) {
 		label string
 		bend  func(*Watermarks)
 	}{
-		{"B1", func(w *Watermarks) { w.LogStart = 21 }},
-		{"B1", func(w *Watermarks) { *w = Watermarks{LogStart: -1, RemoteEnd: -1} }},
-		{"B1", func(w *Watermarks) { w.LocalLogStart = 61 }},
-		{"B2", func(w *Watermarks) { w.LogStart, w.LocalLogStart, w.LastStable = 55, 60, 54 }},
-		{"B2", func(w *Watermarks) { w.LogStart, w.LocalLogStart = 45, 45 }}, // Below the high watermark, but not decided.
-		{"B2", func(w *Watermarks) { w.LastStable = 51 }},
-		{"B2", func(w *Watermarks) { w.HighWatermark = 61 }},
-		{"B8", func(w *Watermarks) { w.RemoteEnd = 19 }},
-		{"B9", func(w *Watermarks) { w.RemoteEnd = 41 }},
-		{"B9", func(w *Watermarks) { *w = Watermarks{RemoteEnd: 1} }},
+		{"log start 21 > local", func(w *Watermarks) { w.LogStart = 21 }},
+		{"log start -1 is negative", func(w *Watermarks) { *w = Watermarks{LogStart: -1, RemoteEnd: -1} }},
+		{"local log start 61 > log end", func(w *Watermarks) { w.LocalLogStart = 61 }},
+		{"log start 55 > last stable", func(w *Watermarks) { w.LogStart, w.LocalLogStart, w.LastStable = 55, 60, 54 }},
+		{"log start 45 > last stable", func(w *Watermarks) { w.LogStart, w.LocalLogStart = 45, 45 }}, // Below the high watermark, but not decided.
+		{"last stable offset 51 >", func(w *Watermarks) { w.LastStable = 51 }},
+		{"high watermark 61 >", func(w *Watermarks) { w.HighWatermark = 61 }},
+		{"offsets [19,20) are in no tier", func(w *Watermarks) { w.RemoteEnd = 19 }},
+		{"remote end 41 >", func(w *Watermarks) { w.RemoteEnd = 41 }},
+		{"remote end 1 >", func(w *Watermarks) { *w = Watermarks{RemoteEnd: 1} }},
 	} {
 		w := ladder()
 		c.bend(&w)
@@ -90,7 +90,7 @@ func TestRemoteSegmentValid(t *testing.T) {
 	}
 }
 
-// s6.1, all sixteen transitions and the states that do not exist.
+// Covers all sixteen transitions and invalid states.
 func TestSegmentStateMoves(t *testing.T) {
 	legal := map[[2]SegmentState]bool{
 		{CopyStarted, CopyFinished}: true, {CopyStarted, DeleteStarted}: true, {CopyFinished, DeleteStarted}: true, {DeleteStarted, DeleteFinished}: true,
@@ -134,6 +134,8 @@ func TestErrorText(t *testing.T) {
 		{E(NotLeader, "append", "", ""), "append: not the leader"},
 		{E(NotLeader, "", "", ""), "not the leader"},
 		{E(Other, "", "", ""), "error"},
+		{E(Closed, "get", "k", "closed: EOF"), "get k: closed: EOF"},
+		{E(Closed, "get", "k", "file closed"), "get k: closed: file closed"},
 		{E(Other, "", "t-0", ""), "t-0: error"},
 	} {
 		if got := c.err.Error(); got != c.want {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Room for a file is what the limit of the cache leaves, and what its disk does.
-// Others write there too, and what they write exists once.
+// The cache is bounded by its size limit and by free disk space. Other writers take priority,
+// because their data may be the only copy.
 
 // evict removes the least recently used files until n bytes more fit, and counts
 // those as used. It reports false if they do not fit although no file is left: the
@@ -37,12 +37,12 @@ func (s *Spool) victim(n, spare int64) (f *file, fits bool) {
 		return nil, false
 	}
 	f, _ = s.order.Front().Value.(*file)
-	s.forget(f)
+	s.untrack(f)
 	return f, false
 }
 
-// spare is how many free bytes the disk has beyond what must stay free; below 0 if
-// they are fewer. What is not known is no reason to remove anything.
+// spare returns the free space above the reserve, which may be negative. Unknown free space causes
+// no eviction.
 func (s *Spool) spare() int64 {
 	free, total, err := s.fs.Free(s.o.Dir)
 	if err != nil {
@@ -53,17 +53,15 @@ func (s *Spool) spare() int64 {
 	return free - min(s.o.Leave, total/10) - s.ahead
 }
 
-// request is one for room.
+// request asks the writer to free disk space.
 type request struct {
 	done  chan struct{}
 	freed bool // files were removed; set before done is closed
-	late  bool // somebody has given up waiting; mu is held
+	late  bool // a caller timed out; guarded by mu
 }
 
-// GiveWay removes files if the disk has too few free bytes, for what others have
-// written to it lately, and reports whether it has. It returns when that is done, or
-// after a while: a disk that hangs must not hold up who looks after another one. It is
-// to be called regularly, and by who has no room left.
+// GiveWay evicts files if free space is low for the recent rate of other writes, and reports
+// whether it did. It times out if the disk hangs. Call it periodically and after a disk-full error.
 func (s *Spool) GiveWay() (freed bool) {
 	s.mu.Lock()
 	if s.closed || s.asked != nil && s.asked.late {
@@ -72,11 +70,11 @@ func (s *Spool) GiveWay() (freed bool) {
 	}
 	if s.asked == nil {
 		s.asked = &request{done: make(chan struct{})}
-		s.rouse()
+		s.wakeWriter()
 	}
 	r := s.asked
 	s.mu.Unlock()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(ioTimeout)
 	defer timer.Stop()
 	select {
 	case <-r.done:
@@ -109,25 +107,24 @@ func (s *Spool) giveWay() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.freed = s.used < before
-	if now := time.Now(); r.freed && now.Sub(s.told) > pause {
-		s.told = now
-		s.o.Log.Info("the disk cache gives way: its disk has little room", "folder", s.o.Dir, "bytes", before-s.used, "left", s.used)
+	if now := time.Now(); r.freed && now.Sub(s.loggedAt) > pause {
+		s.loggedAt = now
+		s.o.Log.Info("shrank the disk cache because free space is low", "dir", s.o.Dir, "bytes", before-s.used, "left", s.used)
 	}
 	s.asked = nil
 	close(r.done)
 }
 
-// lookAhead expects others to write as fast as they have since the last look, for some
-// looks more: until then nobody sees to it that they have room. What they need less
-// later is the cache's again, bit by bit.
+// lookAhead reserves space for several more intervals of other writes at their recent rate. The
+// reservation shrinks gradually.
 func (s *Spool) lookAhead() {
 	const looks = 4
 	free, _, err := s.fs.Free(s.o.Dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	room, was := free+s.used, s.room
+	available, was := free+s.used, s.available
 	if err != nil || was == 0 {
-		was = room
+		was = available
 	}
-	s.room, s.ahead = room, max(looks*(was-room), s.ahead/2)
+	s.available, s.ahead = available, max(looks*(was-available), s.ahead/2)
 }

@@ -5,42 +5,31 @@ import (
 	"time"
 )
 
-// held is how long a chunk stays for the reader that was in the middle of it, or
-// for whom it was fetched. A client whose fetch ended with an empty answer comes
-// back within its max.wait, 500 ms unless it says otherwise (report 060).
+// held is how long a chunk stays pinned for its reader. After an empty response, a client returns
+// within fetch.max.wait.ms, 500 ms by default.
 const held = 2 * time.Second
 
-// stalled is how long it stays if a reader waits, there is no room, and no fetch is
-// under way: readers that wait for each other's chunks would wait for as long as they
-// are held.
+// stalled replaces held while readers wait for memory and no download is in flight.
 const stalled = 50 * time.Millisecond
 
 // longest is how long a chunk stays held by readers that come for it again and
 // again without passing it.
 const longest = 15 * held
 
-// shelf is what the cache has in memory, and what more will come. Chunks have one
-// part of the memory and companions another, so that a reader that holds a chunk
-// never waits for its companion behind those who wait for chunks. Neither part is
-// ever exceeded, but by one companion that is larger than all of its own.
+// lru is the in-memory cache. Chunks and metadata have separate budgets, so a reader that holds a
+// chunk never waits for metadata behind chunk downloads. Only a single oversized metadata object
+// may exceed its budget.
 //
-// Chunks are held or idle. An idle one goes when its place is needed, the one that
-// was not used for the longest first; a held one becomes idle in time, or when its
-// reader has passed it. A companion that was used within
-// the time that a chunk is held does not go: one that finds no place then is for
-// those who wait for it, and is not kept. Else readers of more segments than there is
-// room for would take each other's companions away, each larger than what is read
-// with it.
+// Chunks are held (pinned) or idle. Idle chunks are evicted least recently used first. A held chunk
+// becomes idle after a timeout or once its reader passes it. Recently used metadata is never
+// evicted: new metadata that does not fit is returned uncached, which prevents thrashing.
 //
-// What companions take while they are fetched, before their indexes are thinned out,
-// is wire: a quarter of their part, which bounds how many are fetched at once.
-//
-// A policy that counts how often something is used (W-TinyLFU) was tried first: it
-// may refuse a chunk that was just fetched ahead, since nobody used it yet.
-type shelf struct {
+// wire is the budget for metadata downloads before their indexes are thinned: a quarter of the
+// metadata budget.
+type lru struct {
 	chunks, metas part
 	wire          part
-	unread        int64 // of the chunks: fetched ahead, and nobody came yet
+	unread        int64 // bytes of prefetched, unread chunks
 
 	pieces map[PieceID]*piece
 	held   *list.List // of chunks, in order of until
@@ -62,31 +51,31 @@ type piece struct {
 	in     *list.List
 	place  *list.Element
 	until  time.Time // of a held one
-	since  time.Time // when it was held first; of a companion: when it was used last
-	unread bool      // fetched ahead, and nobody came yet
+	since  time.Time // when it was held first; of a metadata object: when it was used last
+	unread bool      // prefetched and not read yet
 }
 
-func newShelf(chunks, metas int64) shelf {
-	return shelf{
+func newLRU(chunks, metas int64) lru {
+	return lru{
 		chunks: part{limit: chunks, idle: list.New()}, metas: part{limit: metas - metas/4, idle: list.New()},
 		wire:   part{limit: metas / 4},
 		pieces: map[PieceID]*piece{}, held: list.New(),
 	}
 }
 
-func (s *shelf) get(id PieceID) *piece { return s.pieces[id] }
+func (s *lru) get(id PieceID) *piece { return s.pieces[id] }
 
 // of is the part that a piece is in.
-func (s *shelf) of(id PieceID) *part {
+func (s *lru) of(id PieceID) *part {
 	if id.Chunk == MetaPiece {
 		return &s.metas
 	}
 	return &s.chunks
 }
 
-// put places a chunk for which room was made, or a companion if there is room.
-func (s *shelf) put(p *piece, now time.Time) {
-	if s.pieces[p.id] != nil || p.meta != nil && !s.roomForMeta(p.size, now) {
+// put places a chunk for which room was made, or a metadata object if there is room.
+func (s *lru) put(p *piece, now time.Time) {
+	if s.pieces[p.id] != nil || p.meta != nil && !s.evictForMeta(p.size, now) {
 		return
 	}
 	s.pieces[p.id] = p
@@ -110,7 +99,7 @@ func (p *piece) unlink() { p.in.Remove(p.place) }
 // touch notes that a reader has the piece. A chunk that it is in the middle of is
 // held for it, one that it passed is not. freed reports whether there is more to
 // evict than before.
-func (s *shelf) touch(id PieceID, passed bool, now time.Time) (freed bool) {
+func (s *lru) touch(id PieceID, passed bool, now time.Time) (freed bool) {
 	p := s.pieces[id]
 	if p == nil {
 		return false
@@ -136,14 +125,14 @@ func (s *shelf) touch(id PieceID, passed bool, now time.Time) (freed bool) {
 	return false
 }
 
-func (s *shelf) hold(p *piece, now time.Time) {
+func (s *lru) hold(p *piece, now time.Time) {
 	p.unlink()
 	p.until = now.Add(held)
 	p.link(s.held)
 }
 
-// wasRead ends that a chunk was fetched ahead.
-func (s *shelf) wasRead(p *piece) {
+// wasRead clears a chunk's unread mark.
+func (s *lru) wasRead(p *piece) {
 	if p.unread {
 		p.unread = false
 		s.unread -= p.size
@@ -151,7 +140,7 @@ func (s *shelf) wasRead(p *piece) {
 }
 
 // rest makes a held chunk idle.
-func (s *shelf) rest(p *piece) {
+func (s *lru) rest(p *piece) {
 	s.wasRead(p) // or never will be
 	p.unlink()
 	s.chunks.rest(p)
@@ -163,7 +152,7 @@ func (a *part) rest(p *piece) {
 }
 
 // expire makes idle what was held for long enough.
-func (s *shelf) expire(now time.Time) {
+func (s *lru) expire(now time.Time) {
 	for e := s.held.Front(); e != nil; e = s.held.Front() {
 		p, _ := e.Value.(*piece)
 		if p.until.After(now) {
@@ -173,22 +162,22 @@ func (s *shelf) expire(now time.Time) {
 	}
 }
 
-// pass makes idle a chunk that its reader is behind of.
-func (s *shelf) pass(id PieceID) {
+// pass unpins a chunk that its reader has consumed.
+func (s *lru) pass(id PieceID) {
 	if p := s.pieces[id]; p != nil && p.in == s.held {
 		s.rest(p)
 	}
 }
 
 // lacks is how many held bytes must go before reserve gives n.
-func (s *shelf) lacks(n int64) int64 {
+func (s *lru) lacks(n int64) int64 {
 	a := &s.chunks
 	return a.used - a.idleBytes + a.reserved + min(n, a.limit) - a.limit
 }
 
 // reserve makes room for n bytes and keeps it for a fetch, or changes nothing. id
 // is any piece of the kind.
-func (s *shelf) reserve(id PieceID, n int64, now time.Time) bool {
+func (s *lru) reserve(id PieceID, n int64, now time.Time) bool {
 	if id.Chunk == MetaPiece {
 		return s.wire.keep(n)
 	}
@@ -199,7 +188,7 @@ func (s *shelf) reserve(id PieceID, n int64, now time.Time) bool {
 	}
 	for a.used+a.reserved+min(n, a.limit) > a.limit {
 		p, _ := a.idle.Front().Value.(*piece)
-		s.forget(p.id)
+		s.evict(p.id)
 	}
 	return a.keep(n)
 }
@@ -216,7 +205,7 @@ func (a *part) keep(n int64) bool {
 
 // release gives back what reserve kept for a piece of n bytes, if it was not more
 // than there is.
-func (s *shelf) release(id PieceID, n int64) {
+func (s *lru) release(id PieceID, n int64) {
 	a := &s.chunks
 	if id.Chunk == MetaPiece {
 		a = &s.wire
@@ -224,8 +213,8 @@ func (s *shelf) release(id PieceID, n int64) {
 	a.reserved -= min(n, a.limit)
 }
 
-// roomForMeta makes room for a companion, unless those that would go are in use.
-func (s *shelf) roomForMeta(n int64, now time.Time) bool {
+// evictForMeta makes room for a metadata object, unless those that would go are in use.
+func (s *lru) evictForMeta(n int64, now time.Time) bool {
 	a := &s.metas
 	n = min(n, a.limit)
 	free := a.limit - a.used
@@ -238,13 +227,13 @@ func (s *shelf) roomForMeta(n int64, now time.Time) bool {
 	}
 	for a.used > 0 && a.used+n > a.limit {
 		p, _ := a.idle.Front().Value.(*piece)
-		s.forget(p.id)
+		s.evict(p.id)
 	}
 	return true
 }
 
-// forget drops a piece.
-func (s *shelf) forget(id PieceID) {
+// evict drops a piece.
+func (s *lru) evict(id PieceID) {
 	p := s.pieces[id]
 	if p == nil {
 		return
@@ -260,7 +249,7 @@ func (s *shelf) forget(id PieceID) {
 }
 
 // yield makes n bytes idle of what was held for stalled at least, if there are any.
-func (s *shelf) yield(n int64, now time.Time) {
+func (s *lru) yield(n int64, now time.Time) {
 	for e := s.held.Front(); e != nil && n > 0; e = s.held.Front() {
 		p, _ := e.Value.(*piece)
 		if p.until.Add(stalled - held).After(now) {
@@ -272,7 +261,7 @@ func (s *shelf) yield(n int64, now time.Time) {
 }
 
 // nextRest is when the next chunk was held for d; ok is false if none is held.
-func (s *shelf) nextRest(d time.Duration) (at time.Time, ok bool) {
+func (s *lru) nextRest(d time.Duration) (at time.Time, ok bool) {
 	e := s.held.Front()
 	if e == nil {
 		return at, false
