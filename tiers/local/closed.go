@@ -167,6 +167,7 @@ func (p *opening) checkIndexes(s *segment) (why string, err error) {
 	if err != nil || why != "" {
 		return why, err
 	}
+	p.batchEnds[s.base] = t.next
 	first, last, n, why, err = ends(s.time, timeEntrySize)
 	if err != nil || why != "" {
 		return why, err
@@ -230,7 +231,9 @@ func (p *opening) remakeIndexes(s *segment) error {
 	w := newWalker(s.log, size, s.next, hopWindow)
 	_, err := fresh.refill(w, s.next, p.o.Config.IndexInterval)
 	p.rec.Bytes += w.bytes
+	p.batchEnds[s.base], p.badIndex[s.base] = fresh.next, true
 	if d, damaged := errors.AsType[damage](err); damaged {
+		delete(p.batchEnds, s.base)
 		p.rec.Damage = append(p.rec.Damage, Damage{s.base, d.pos, Range{fresh.next, s.next}, d.why})
 		p.o.Log.Error("acknowledged records are damaged; reading them fails", "file", s.path(logSuffix), "err", err)
 		err = nil

@@ -14,6 +14,9 @@ func (s *Snapshot) Files(base tiers.Offset) (*SegmentFiles, error) {
 	if seg.base != base || i+1 == len(s.segs) {
 		return nil, tiers.E(tiers.OffsetOutOfRange, "open segment", s.place, "no closed segment begins at offset %d", base)
 	}
+	if err := seg.checkMissing(base, s.next(i)); err != nil {
+		return nil, s.readFailed(seg, err)
+	}
 	f := &SegmentFiles{Segment: seg.facts(s.segs[i+1].base), Log: seg.log}
 	seg.mu.RLock()
 	f.TxnIndex = encodeTxnIndex(seg.aborted)

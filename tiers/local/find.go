@@ -13,10 +13,12 @@ import (
 func (s *Snapshot) FindTime(ts int64, from, end tiers.Offset) (o tiers.Offset, at int64, ok bool, err error) {
 	for i := s.floor(from); i < len(s.segs) && s.segs[i].base < end; i++ {
 		seg := s.segs[i]
-		if newest, _ := seg.newestTime(); newest < ts {
-			continue
+		if newest, _ := seg.newestTime(); newest >= ts {
+			o, at, ok, err = seg.findTime(ts, from, end)
 		}
-		o, at, ok, err = seg.findTime(ts, from, end)
+		if err == nil && !ok {
+			err = seg.checkMissing(from, end)
+		}
 		if err != nil || ok {
 			return o, at, ok && o < end, s.readFailed(seg, err)
 		}

@@ -43,6 +43,8 @@ type node struct {
 	gen   tiers.HistoryGen
 	out   hclog.Logger
 
+	onlyCopy tiers.Offset
+
 	disk *Disk
 	log  *Log
 	rec  Recovery
@@ -60,7 +62,7 @@ func (n *node) options() Options {
 	return Options{
 		FS: n.fs, Dir: path.Join(root, fmt.Sprintf("%s-%d", topicA.Hex(), n.index)), ID: partitionID(n.index),
 		Name: tiers.TopicPartition{Topic: "a", Partition: n.index}, Gen: n.gen, Config: n.conf, Disk: n.disk, Empty: n.empty,
-		Now: n.clock.now, Log: n.out,
+		Now: n.clock.now, Log: n.out, OnlyCopyBelow: n.onlyCopy,
 	}
 }
 

@@ -68,6 +68,9 @@ type Options struct {
 	Short func(end, durable tiers.Offset) (owed bool, err error)
 	Now   func() time.Time
 	Log   hclog.Logger
+	// OnlyCopyBelow is the end of the offsets that no replica or WAL can restore. Below it, recovery
+	// truncates only an interrupted write, and reports other corruption as Damage.
+	OnlyCopyBelow tiers.Offset
 }
 
 // Start is the state that an empty log begins with.
@@ -90,11 +93,11 @@ type Recovery struct {
 	// Epoch is the last leader epoch that had begun at or below the end, also if it has no
 	// record: Lineage does not tell of such. NoEpoch: none, or the log is empty.
 	Epoch tiers.LeaderEpoch
-	// Damage is what is wrong below the recovery point. It is never cut, because
-	// it was acknowledged: reading it is an error of kind CorruptMessage.
+	// Damage is the corrupt and missing records. They are never truncated, because
+	// they were acknowledged: reading it is an error of kind CorruptMessage.
 	Damage []Damage
-	// Holes are offsets without a batch between segments that were scanned. Only
-	// compaction makes such on purpose (report 039).
+	// Holes are offsets without a batch between segments that were scanned. Those
+	// that SkipTo did not leave are also in Damage.
 	Holes []Range
 }
 
@@ -133,6 +136,8 @@ type Log struct {
 	lineage tiers.Lineage
 	prods   *Producers
 	end     tiers.Offset
+
+	integrity integrity
 
 	dirty    *handle // of the active segment, while it has unsynced bytes
 	reserved int64   // bytes of the active segment that the file system holds ready

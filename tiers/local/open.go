@@ -27,6 +27,9 @@ type opening struct {
 	snapshots map[tiers.Offset]bool      // offsets of the producer snapshots
 	names     map[string]bool            // of all files in the folder
 
+	batchEnds map[tiers.Offset]tiers.Offset // by base, of closed segments that end with a whole batch
+	badIndex  map[tiers.Offset]bool         // bases of the indexes that have no segment or do not match it
+
 	found   []*segment   // by base
 	began   tiers.Offset // where the lineage on disk begins, NoOffset if that is not known
 	ends    tiers.Lineage
@@ -40,7 +43,7 @@ type opening struct {
 // (spec s1.5): every segment from the one that holds the recovery point on is
 // read batch by batch, its indexes, the lineage and the producer state are made
 // again, and the first batch that is torn, out of order or has a wrong CRC ends
-// the log. What is served after Open was synced first, and the checkpoint moves
+// the log, unless Options.OnlyCopyBelow prevents that. What is served after Open was synced first, and the checkpoint moves
 // last (report 027).
 //
 // Damage below the recovery point is not cut, since it was acknowledged: it is
@@ -56,7 +59,9 @@ func Open(o Options) (*Log, Recovery, error) {
 		return nil, Recovery{}, err
 	}
 	p := &opening{Log: l, saved: saved, kept: saved.kept, rec: Recovery{TruncatedAt: tiers.NoOffset, Epoch: tiers.NoEpoch}}
-	err = p.run()
+	if err = p.run(); err == nil {
+		err = p.findMissing()
+	}
 	o.Disk.opened(p, err)
 	if err != nil {
 		p.giveUp()
@@ -143,6 +148,7 @@ func (p *opening) list() ([]tiers.Offset, error) {
 	}
 	p.sizes, p.modified = map[tiers.Offset]int64{}, map[tiers.Offset]time.Time{}
 	p.snapshots, p.names = map[tiers.Offset]bool{}, map[string]bool{}
+	p.batchEnds, p.badIndex = map[tiers.Offset]tiers.Offset{}, map[tiers.Offset]bool{}
 	var bases []tiers.Offset
 	for _, e := range entries {
 		base, suffix, ok := parseName(e.Name())
@@ -171,6 +177,9 @@ func (p *opening) removeLeftovers() error {
 		base, suffix, ok := parseName(name)
 		_, has := p.sizes[base]
 		side := suffix == indexSuffix || suffix == timeSuffix || suffix == txnSuffix
+		if ok && side && !has {
+			p.badIndex[base] = true
+		}
 		if strings.HasSuffix(name, deletedSuffix) || strings.HasSuffix(name, fsys.TempSuffix) || ok && side && !has {
 			if err := p.removeFile(path.Join(p.dir, name)); err != nil {
 				return err

@@ -26,6 +26,9 @@ func (s *Snapshot) Read(from, end tiers.Offset, maxBytes int, minOne bool, alloc
 	}
 	for i := s.floor(from); i < len(s.segs) && s.segs[i].base < end; i++ {
 		b, found, err := s.segs[i].read(from, end, maxBytes, minOne, alloc)
+		if err == nil && !found {
+			err = s.segs[i].checkMissing(from, end)
+		}
 		if err != nil || found {
 			return b, s.readFailed(s.segs[i], err)
 		}

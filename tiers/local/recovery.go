@@ -86,7 +86,7 @@ func (r *rescan) border(i int) error {
 	s := r.found[i]
 	if i > r.from && s.base > r.next && !r.lost {
 		r.rec.Holes = append(r.rec.Holes, Range{r.next, s.base})
-		r.o.Log.Warn("there is no batch between two segments", "from", r.next, "to", s.base)
+		r.batchEnds[r.found[i-1].base] = r.next
 	}
 	r.lost = false
 	r.next = max(r.next, s.base)
@@ -110,13 +110,10 @@ func (r *rescan) scan(i int) (cut int64, err error) {
 		if r.next >= r.unsure.cut {
 			return pos, nil
 		}
-		h, b, err := w.batch(pos, r.next)
-		if err == nil && h.LeaderEpoch >= 0 && h.LeaderEpoch < r.ends.Last() && r.next >= r.point {
-			err = damage{pos, "its leader epoch is older than that of the batch before it"}
-		}
+		h, b, err := r.nextBatch(w, pos)
 		if d, damaged := errors.AsType[damage](err); damaged {
-			if r.next >= r.point {
-				return pos, nil
+			if truncate, err := r.mayTruncate(i, w, pos); truncate || err != nil {
+				return pos, err
 			}
 			if pos, err = r.keepDamage(s, w, d); err != nil {
 				return -1, err
@@ -145,7 +142,7 @@ func (p *opening) upto(s *segment) tiers.Offset {
 	return upto
 }
 
-// keepDamage leaves damaged bytes below the recovery point where they are and
+// keepDamage leaves damaged bytes where they are and
 // returns where to go on: at the next sound batch, else at the segment's end.
 func (r *rescan) keepDamage(s *segment, w *walker, d damage) (pos int64, err error) {
 	h, at, ok, err := w.resync(d.pos, w.end, r.next, s.base+maxRelative)
@@ -153,6 +150,9 @@ func (r *rescan) keepDamage(s *segment, w *walker, d damage) (pos int64, err err
 		return 0, err
 	}
 	until := max(r.point, r.next)
+	if s != r.found[len(r.found)-1] {
+		until = w.upto
+	}
 	if ok {
 		until = h.BaseOffset
 		r.next = h.BaseOffset

@@ -3,6 +3,7 @@ package local
 import (
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
@@ -61,4 +62,56 @@ func IndexRecords(r io.ReaderAt, size int64, base tiers.Offset, each func(batch.
 	}
 	s.addTime()
 	return &SegmentFiles{Segment: s.facts(s.next), Log: r, OffsetIndex: encodeOffsetIndex(s.offsets), TimeIndex: encodeTimeIndex(s.times)}, nil
+}
+
+// FilesOf is like Files for the offsets r, which are either a closed segment or a run of intact
+// batches within one.
+func (s *Snapshot) FilesOf(r Range) (*SegmentFiles, error) {
+	i := s.floor(r.From)
+	seg := s.segs[i]
+	if r == (Range{seg.base, s.next(i)}) {
+		return s.Files(r.From)
+	}
+	size, next := seg.extent()
+	w := newWalker(seg.log, size, next, hopWindow)
+	h, from, _, err := seg.seek(w, r.From)
+	end := from + h.Size()
+	for err == nil && h.Next() < r.To {
+		h, err = w.header(end, h.Next())
+		end += h.Size()
+	}
+	if err != nil {
+		return nil, s.readFailed(seg, err)
+	}
+	f, err := IndexRecords(io.NewSectionReader(seg.log, from, end-from), end-from, r.From, func(batch.Header) {})
+	if err != nil {
+		return nil, err
+	}
+	seg.mu.RLock()
+	f.TxnIndex = encodeTxnIndex(slices.DeleteFunc(slices.Clone(seg.aborted), func(a AbortedTxn) bool { return a.Last < r.From || a.Last >= r.To }))
+	seg.mu.RUnlock()
+	f.Producers, err = s.Producers(r.To)
+	return f, err
+}
+
+// SetAside drops the segments up to the one that holds o, if that one is closed and ends at or below
+// end. Its records file is renamed to BASE.log.damaged, which the log never opens or deletes.
+func (l *Log) SetAside(o, end tiers.Offset) error {
+	i := l.current.floor(o)
+	s := l.segs[i]
+	if o < s.base || s == l.active() || l.nextOf(i) > end {
+		return nil
+	}
+	if err := l.DropBefore(s.base); err != nil {
+		return err
+	}
+	name := s.path(logSuffix + ".damaged")
+	if err := s.log.rename(name); err != nil {
+		return l.fail("set aside segment", err)
+	}
+	l.o.Log.Warn("evicted a damaged segment whose intact batches are in the bucket; delete the file once the loss is accepted", "file", name)
+	s.index.doom()
+	s.time.doom()
+	l.setSegments(slices.Clone(l.segs[1:]))
+	return l.fs.SyncDir(l.dir)
 }

@@ -38,6 +38,7 @@ type segment struct {
 	mu         sync.RWMutex
 	size       int64
 	next       tiers.Offset // after the last batch
+	missing    Range        // offsets that were lost after the last batch
 	closed     bool
 	offsets    []offsetEntry // while active
 	times      []timeEntry   // while active
@@ -122,6 +123,7 @@ func (s *segment) release() {
 func (s *segment) cut(size int64, next tiers.Offset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.missing = Range{}
 	if size < s.size {
 		s.size, s.next = size, next
 	}

@@ -49,6 +49,9 @@ func (l *Log) fillTo(o tiers.Offset) error {
 }
 
 func (l *Log) skipTo(o tiers.Offset, active *segment, size int64) error {
+	if err := l.recordSkip(l.end, o); err != nil {
+		return err
+	}
 	kept := l.segs
 	if size == 0 {
 		if err := l.drop(active); err != nil {

@@ -23,7 +23,7 @@ type cleanUnit struct {
 // cleanable returns the prefix of the log that may be compacted, up to limit.
 func (s *state) cleanable(now time.Time, limit tiers.Offset) (units []cleanUnit) {
 	v := s.view
-	limit = min(limit, v.LastStable)
+	limit = min(limit, v.LastStable, s.intactEnd())
 	if s.tiered() {
 		units, limit = s.remoteUnits(), min(limit, v.RemoteEnd)
 	} else {

@@ -75,6 +75,8 @@ type attempt struct {
 	began   time.Time
 	dense   bool          // the segment was consolidated, so it must have every offset
 	repair  *repairUpload // nil for a segment of the local log
+
+	validated bool // see remote.SegmentMeta.Validated
 }
 
 func (a attempt) at(point string) Point { return Point{point, a.name, a.seg.Base} }
@@ -125,6 +127,7 @@ func (up *uploader) plan(s *state) {
 	a := attempt{
 		tokens: s.tokens(), fence: s.fence(), seg: seg, lineage: v.Lineage.TruncateEnd(seg.End), files: v.files,
 		cluster: s.cluster, name: s.id.Name, began: s.now(), dense: s.sealed() && seg.Base >= s.id.Seal.Offset,
+		validated: seg.Base >= s.validatedFrom(),
 	}
 	up.current = &a
 	s.todo = append(s.todo, startJob{a})
@@ -141,6 +144,9 @@ func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, unt
 		Truth: v.authority.whole(),
 		Log:   v.localLineage, LocalFrom: v.LocalLogStart, LogEnd: v.LogEnd,
 	})
+	if hole { // local segments after the gap may still lack a copy
+		copied = min(copied, s.coveredFrom(v.LocalLogStart))
+	}
 	segs := localFacts(s.local.Segments())
 	facts := plan.CopyFacts{Segments: segs, Copied: copied, LogStart: v.LogStart, LastStable: v.LastStable, Lineage: v.Lineage}
 	next, ok := plan.Copy(facts)
@@ -169,7 +175,7 @@ func (up *uploader) reportGap(s *state, copied tiers.Offset, next plan.CopyNext)
 	if p, ok := v.index.Next(v.RemoteEnd, v.authority.readable()); ok {
 		ends = min(ends, p.From)
 	}
-	s.log.Error("the remote tier has a hole that no local segment can fill, so later segments stay on disk: restore the objects, give up the hole with `strandline topic reopen --accept-loss`, or delete everything below hole_ends with `strandline topic trim`",
+	s.log.Error("the remote tier has a hole that no local segment can fill: restore the objects, give up the hole with `strandline topic reopen --accept-loss`, or delete everything below hole_ends with `strandline topic trim`",
 		"remote_end", v.RemoteEnd, "hole_ends", ends, "copied", copied, "missing", next.Hole, "local_log_start", v.LocalLogStart)
 }
 

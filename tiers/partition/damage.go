@@ -14,7 +14,6 @@ import (
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
-	"github.com/strandline-io/strandline/tiers/plan"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -26,6 +25,8 @@ type Damage struct {
 
 	segment tiers.SegmentID // of the remote tier
 	at      tiers.Offset    // a successful remote read of this offset ends the report; NoOffset if only Verify can
+	scanned bool            // found by a scan of the whole local segment
+	lost    bool            // the scan found no valid batch for the range
 }
 
 // The values of Damage.Tier.
@@ -38,29 +39,49 @@ const (
 func (d Damage) overlaps(from, end tiers.Offset) bool { return d.From < end && from < d.End }
 
 // damageLog holds the damage that recovery, reads, uploads, eviction and Verify have found. It is
-// shared by the loop and readers. It is not stored, because the same operations find it again.
+// shared by the loop and readers. The loop stores it in the damage checkpoint.
 type damageLog struct {
 	log hclog.Logger
 	any atomic.Bool // spares successful reads the lock
+
+	unsaved atomic.Bool
+	changed chan struct{} // wakes the loop; has capacity 1
 
 	mu    sync.Mutex
 	found []Damage
 }
 
+func (l *damageLog) markChanged() {
+	l.unsaved.Store(true)
+	select {
+	case l.changed <- struct{}{}:
+	default:
+	}
+}
+
+// list returns the entries in offset order.
+func (l *damageLog) list() []Damage { return l.remove(func(Damage) bool { return false }) }
+
 // add records and logs d, unless it is known.
 func (l *damageLog) add(d Damage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if d.From >= d.End || slices.ContainsFunc(l.found, func(k Damage) bool { return k.segment == d.segment && k.overlaps(d.From, d.End) }) {
+	i := slices.IndexFunc(l.found, func(k Damage) bool { return k.segment == d.segment && k.overlaps(d.From, d.End) })
+	if i >= 0 && d.scanned {
+		l.found[i] = d
+	}
+	if i >= 0 || d.From >= d.End {
 		return
 	}
 	l.found = append(l.found, d)
+	slices.SortStableFunc(l.found, func(a, b Damage) int { return cmp.Compare(a.From, b.From) })
+	defer l.markChanged()
 	l.any.Store(true)
 	l.log.Error("offsets are unreadable; run `strandline verify --deep`", "tier", d.Tier, "from", d.From, "end", d.End, "error", d.Reason)
 }
 
 func (l *damageLog) addRemote(seg tiers.RemoteSegment, at tiers.Offset, err error) {
-	l.add(Damage{seg.Base, seg.End, tierRemote, err.Error(), seg.ID, at})
+	l.add(Damage{From: seg.Base, End: seg.End, Tier: tierRemote, Reason: err.Error(), segment: seg.ID, at: at})
 }
 
 func localDamage(r local.Range, reason string) Damage {
@@ -74,7 +95,10 @@ func (l *damageLog) remove(match func(Damage) bool) []Damage {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.found = slices.DeleteFunc(l.found, match)
+	before := len(l.found)
+	if l.found = slices.DeleteFunc(l.found, match); len(l.found) < before {
+		defer l.markChanged()
+	}
 	l.any.Store(len(l.found) > 0)
 	return slices.Clone(l.found)
 }
@@ -131,15 +155,21 @@ func (v *View) servesRow(row tiers.RemoteSegment) bool {
 }
 
 // holes returns the offsets below the local log that neither a remote segment nor the WAL holds.
-func (o *Owner) holes(v *View) (out []local.Range) {
+func (o *Owner) holes(v *View) []local.Range {
 	if !o.id.Leads() || !v.indexComplete { // the index may lack segments
 		return nil
 	}
-	truth, limit := v.authority.whole(), v.LocalLogStart
+	limit := v.LocalLogStart
 	if v.wal != nil {
 		limit = min(limit, v.WAL.Start)
 	}
-	for at := v.RemoteEnd; at < limit; {
+	return v.notUploaded(v.RemoteEnd, limit)
+}
+
+// notUploaded returns the parts of [from, limit) that no remote segment holds.
+func (v *View) notUploaded(from, limit tiers.Offset) (out []local.Range) {
+	truth := v.authority.whole()
+	for at := max(from, v.LogStart); at < limit; {
 		p, where := v.index.Find(at, truth)
 		if where != remoteindex.Covered {
 			p.End = limit
@@ -192,25 +222,19 @@ func (r segmentRecords) inspect(ctx context.Context) (out []Damage, found salvag
 		out = append(out, localDamage(r.offsets, err.Error()))
 	case len(found.lost) > 0:
 		for _, lost := range found.lost {
-			out = append(out, localDamage(lost, fmt.Sprintf("the local segment at offset %d is corrupt", r.offsets.From)))
+			reason := fmt.Sprintf("the local segment at offset %d is corrupt", r.offsets.From)
+			if r.truncated && lost.To == r.offsets.To {
+				reason = "a local segment file was removed or truncated"
+			}
+			out = append(out, localDamage(lost, reason))
 		}
 	case found.changed:
 		out = append(out, localDamage(r.offsets, "the segment has stray bytes or a wrong leader epoch; no record is lost"))
 	}
-	return out, found, err
-}
-
-// skipDamaged returns a later segment to upload if next is corrupt. If there is none it returns
-// next, which is then retried.
-func (s *state) skipDamaged(f plan.CopyFacts, next plan.CopyNext) plan.CopyNext {
-	for later, ok := next, s.damage.any.Load(); ok; later, ok = plan.Copy(f) {
-		seg := later.Segment
-		if !s.view.uploaded(seg.Base, seg.Next) && !s.damage.hasLocal(seg.Base, seg.Next) {
-			return later
-		}
-		f.Copied = seg.Next
+	for i := range out {
+		out[i].scanned, out[i].lost = true, err == nil && len(found.lost) > 0
 	}
-	return next
+	return out, found, err
 }
 
 // recordDamage updates the damage log with the copies that eviction has checked. Eviction reads the

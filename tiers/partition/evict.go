@@ -75,7 +75,7 @@ func (ev *localEvictor) plan(s *state) {
 	}
 	v, segs := s.view, s.local.Segments()
 	to := min(ev.to, segs[min(len(segs), verifyBatch)-1].Next)
-	pieces := slices.Collect(s.index.Pieces(v.LocalLogStart, to, v.authority.readable()))
+	pieces := s.evictionPieces(v.LocalLogStart, to)
 	if len(pieces) == 0 { // the rows have changed: the next pass decides anew
 		ev.to = tiers.NoOffset
 		return
@@ -182,7 +182,7 @@ func (r verifyCopiesDone) on(s *state) {
 	}
 	r.recordDamage(s)
 	began := s.local.LocalLogStart()
-	s.evictor.deleteBelow(s, min(f.to, r.end(s.index)))
+	s.evictor.deleteBelow(s, min(f.to, r.end(s)))
 	if r.err != nil || s.local.LocalLogStart() == began {
 		f.to = tiers.NoOffset // a later pass tries again
 	}
@@ -206,10 +206,13 @@ func (r verifyCopiesDone) replaced(s *state) bool {
 
 // end is up to where the log is in the bucket for certain: a segment may be on its way
 // out since it was seen.
-func (r verifyCopiesDone) end(x *remoteindex.Index) tiers.Offset {
-	end := tiers.NoOffset
+func (r verifyCopiesDone) end(s *state) tiers.Offset {
+	end, x := s.local.LocalLogStart(), s.index
 	for _, p := range r.pieces[:r.seen] {
 		if row, ok := x.Get(p.Segment.ID); !ok || row.State != tiers.CopyFinished {
+			return end
+		}
+		if len(s.intactRuns(end, p.From)) > 0 { // a lost range has become readable
 			return end
 		}
 		end = p.End
@@ -247,7 +250,7 @@ func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why
 // on (report 091).
 func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
 	before := s.local.Segments()
-	err := s.local.DropBefore(o)
+	err := s.dropLocal(o)
 	after := s.local.Segments()
 	if gone := before[:len(before)-len(after)]; len(gone) > 0 {
 		var bytes int64

@@ -103,6 +103,7 @@ func (s *state) onHandoff(h successor) {
 		h <- inherited{}
 		return
 	}
+	s.saveDamage()
 	h <- inherited{s.local, s.history, s.committed}
 	s.handedOff = true
 }
@@ -110,7 +111,9 @@ func (s *state) onHandoff(h successor) {
 // reconcile brings the log of a replica in line with what its node is to be. Only
 // a leader knows better than its disk: a follower is told.
 func (s *state) reconcile(o opening) error {
+	s.loadDamage(o.ctx)
 	if s.sealed() {
+		s.timestamps.validatedFrom = s.id.Seal.Offset
 		return s.openSealed(o)
 	}
 	if s.id.Leads() {

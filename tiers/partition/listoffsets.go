@@ -60,6 +60,9 @@ func (o *Owner) listUnder(ctx context.Context, v *View, ts int64, iso Isolation,
 		return nowhere(), err
 	}
 	at, err := o.lookUp(ctx, v, ts, iso)
+	if err == nil && (ts >= 0 || ts == MaxTimestamp) {
+		at, err = o.correctLookup(ctx, v, ts, v.readable(iso), at)
+	}
 	if err == nil && v.wal != nil && (ts >= 0 || ts == MaxTimestamp) {
 		at, err = o.findInWAL(ctx, v, ts, at)
 	}

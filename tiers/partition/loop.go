@@ -69,6 +69,7 @@ type looping struct {
 // finishStep publishes what the last step did: the View first, then the
 // acks (P1), then the jobs.
 func (l *looping) finishStep(s *state) {
+	s.saveDamage()
 	l.owner.publish(s)
 	for _, c := range l.appended {
 		l.owner.room.Release(l.owner.budgetOf(c))
@@ -105,6 +106,7 @@ func (l *looping) wait(s *state) {
 	case <-s.isr.progress.news:
 		s.isr.collectProgress(s)
 	case <-s.walChanged(): // the next View reads the WAL
+	case <-s.damage.changed: // finishStep saves the reports
 	case <-l.timer.C:
 		s.onTick()
 	case h := <-o.successors:

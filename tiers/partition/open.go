@@ -141,7 +141,7 @@ func newState(id Identity, c Config, d Deps) *state {
 		now: d.Now, newID: d.NewID, jitter: d.Jitter, log: d.Log.With("partition", id.Name.String()), metrics: d.Metrics,
 		full: d.Disk.Full, policies: d.Policies, buffers: &d.Disk.Buffers,
 	}
-	s.damage = &damageLog{log: s.log}
+	s.damage = &damageLog{log: s.log, changed: make(chan struct{}, 1)}
 	s.registered = s.list()
 	s.isr.progress = newProgressTracker()
 	s.poller.known.most = maxConsumers
@@ -189,10 +189,14 @@ func (s *state) openLocal(o *opening) error {
 			return err
 		}
 	}
+	var onlyCopy tiers.Offset
+	if len(s.id.Replicas) <= 1 {
+		onlyCopy = s.id.replicated(noLimit)
+	}
 	var refused error
 	log, found, err := local.Open(local.Options{
 		FS: o.deps.FS, Dir: o.deps.Dir, ID: s.id.ID, Name: s.id.Name, Gen: s.id.Gen, Config: s.config.Local,
-		Disk: o.deps.Disk, Empty: start, Now: s.now, Log: s.log,
+		Disk: o.deps.Disk, Empty: start, Now: s.now, Log: s.log, OnlyCopyBelow: onlyCopy,
 		Earlier: func(first tiers.Offset) (tiers.Lineage, error) { return s.earlier(*o, first) },
 		Known:   s.known,
 		Hides:   s.hidesRemote,

@@ -225,6 +225,7 @@ type Owner struct {
 	expiredLogged atomic.Int64                   // when reportExpired last logged, in Unix milliseconds
 
 	damage    *damageLog
+	audit     headerAudit
 	verifying atomic.Bool // Verify or AcceptLoss is running
 
 	closeOnce sync.Once
@@ -250,6 +251,7 @@ func begin(s *state, id Identity, c Config, d Deps) *Owner {
 	o.progress = s.isr.progress
 	o.wal = s.wal.log
 	o.damage = s.damage
+	o.audit = newHeaderAudit(s.validatedFrom())
 	o.publish(s)
 	go o.loop(s)
 	return o

@@ -128,7 +128,7 @@ func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, f
 	segments := make([]plugins.Segment, 0, s.index.Rows()+len(f.Total.Local))
 	p := &plugins.Pass{
 		Topic: s.id.Name.Topic, Partition: s.id.Name.Partition, LeaderEpoch: s.id.Epoch, Flags: flags, Now: now.UnixMilli(),
-		LogStart: m.LogStart, LocalLogStart: m.LocalLogStart, HighWatermark: m.HighWatermark, LastStable: m.LastStable, RemoteEnd: m.RemoteEnd,
+		LogStart: m.LogStart, LocalLogStart: m.LocalLogStart, HighWatermark: m.HighWatermark, LastStable: m.LastStable, RemoteEnd: s.evictableEnd(m),
 		Protected: protected, RetentionMs: milliseconds(r.Total.Age), RetentionBytes: r.Total.Bytes, Segments: plan.AppendLayout(segments, f, s.timestamps.correctRows(s.index.All())),
 	}
 	for i := range p.Segments {

@@ -287,7 +287,7 @@ func (re *retentionEnforcer) facts(s *state, rows []tiers.RemoteSegment) plan.Pa
 			Floor: a.start, LogEnd: a.end, Copying: s.uploader.currentBase(), Limits: total, Suspended: s.indexIncomplete(),
 			Switched: a.sealed,
 		},
-		HighWatermark: m.HighWatermark, RemoteEnd: m.RemoteEnd, Copied: s.tiered(), Local: onDisk,
+		HighWatermark: m.HighWatermark, RemoteEnd: s.evictableEnd(m), Copied: s.tiered(), Local: onDisk,
 	})
 }
 

@@ -24,7 +24,7 @@ type segmentRecords struct {
 
 func localRecords(f *files, o tiers.Offset, lineage tiers.Lineage) segmentRecords {
 	seg, r := f.Holding(o)
-	return segmentRecords{ReaderAt: r, size: seg.Size, offsets: local.Range{From: seg.Base, To: seg.Next}, lineage: lineage, truncated: seg.Size == 0 && !seg.Active}
+	return segmentRecords{ReaderAt: r, size: seg.Size, offsets: local.Range{From: seg.Base, To: seg.Next}, lineage: lineage, truncated: f.Incomplete(o)}
 }
 
 // readerAtFunc adapts a function to io.ReaderAt.

@@ -36,7 +36,7 @@ func (a *attempt) upload(ctx context.Context, bucket remote.Bucket) error {
 		return tiers.E(tiers.Closed, "copy", a.name.String(), "the partition was closed")
 	}
 	defer a.files.drop()
-	f, err := a.files.Files(a.seg.Base)
+	f, err := a.files.FilesOf(local.Range{From: a.seg.Base, To: a.seg.End})
 	if err != nil {
 		return tiers.E(tiers.StorageFailed, "open segment", a.name.String(), "base %d: %w", a.seg.Base, err)
 	}
@@ -71,6 +71,7 @@ func (a *attempt) uploadMeta(ctx context.Context, bucket remote.Bucket, f *local
 	encoded, err := remote.EncodeMeta(&remote.SegmentMeta{
 		Cluster: a.cluster, TopicName: a.name.Topic, Segment: a.seg, ChunkCRC: sums.chunks, ChunkTimes: sums.times,
 		OffsetIndex: f.OffsetIndex, TimeIndex: f.TimeIndex, TxnIndex: f.TxnIndex, Producers: f.Producers, Lineage: a.lineage,
+		Validated: a.validated,
 	})
 	if err != nil {
 		return tiers.E(tiers.Other, "encode companion", key, "%w", err)

@@ -201,8 +201,10 @@ func (p *verifyPass) checkLocal(ctx context.Context, v *View, base tiers.Offset)
 			}
 			return nil
 		})
-	case len(found.lost) > 0 && (!p.accept || !p.id.alone() || piece.End > 0): // another copy may have the records
+	case len(found.lost) > 0 && (!p.accept || !p.id.alone()): // another copy may have the records
 		return nil
+	case len(found.lost) > 0 && (piece.Segment.Generation > 0 || slices.ContainsFunc(found.lost, v.partlyUploaded)):
+		return p.giveUpRemotely(ctx, v, found.lost)
 	default:
 		p.reupload, err = true, p.swapLocal(ctx, v, r, found)
 	}
@@ -211,6 +213,25 @@ func (p *verifyPass) checkLocal(ctx context.Context, v *View, base tiers.Offset)
 		p.repaired(r.offsets, how)
 	}
 	return err
+}
+
+// partlyUploaded reports whether a remote segment holds any offset of r.
+func (v *View) partlyUploaded(r local.Range) bool {
+	r.From = max(r.From, v.LogStart)
+	return r.From < r.To && !slices.Equal(v.notUploaded(r.From, r.To), []local.Range{r})
+}
+
+// giveUpRemotely fills the parts of lost that the bucket lacks too. It is used where a rewritten
+// local segment would hide remote records or undo their compaction. Reads fall back to the bucket.
+func (p *verifyPass) giveUpRemotely(ctx context.Context, v *View, lost []local.Range) error {
+	for _, r := range lost {
+		for _, h := range v.notUploaded(r.From, r.To) {
+			if err := p.fillHole(ctx, v, h); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // swapLocal replaces a local segment by what can be salvaged of r.

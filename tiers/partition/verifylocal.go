@@ -5,8 +5,6 @@ package partition
 // be, the partition does not open: offsets are never skipped in silence.
 
 import (
-	"slices"
-
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/plan"
@@ -20,7 +18,7 @@ func (s *state) verifyLocalSegments(o opening) error {
 		return nil
 	}
 	truth := s.authority().whole()
-	below, why := plan.Mistrust(localFacts(s.local.Segments()), slices.Collect(s.index.All()), truth)
+	below, why := plan.Mistrust(localFacts(s.local.Segments()), s.wholeCopies(), truth)
 	if below == 0 {
 		return nil
 	}

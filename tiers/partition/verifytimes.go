@@ -7,8 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -20,7 +22,7 @@ const (
 )
 
 // timestampVerifier keeps a wrong batch header from expiring records. Earlier versions stored
-// the max timestamp that the producer claimed, and nothing marks such segments. So if a segment
+// the max timestamp that the producer claimed. So if a segment
 // predates this owner, and its headers make it clearly older than its write time does, its
 // records are read before it expires. Results live in memory and replace the headers' value.
 type timestampVerifier struct {
@@ -48,18 +50,22 @@ type datedSegment struct {
 func (*timestampVerifier) jobBudget() int { return 1 }
 
 // datedSegments lists the non-empty segments that overlap [log start, end).
-func (s *state) datedSegments(end tiers.Offset) (out []datedSegment) {
-	a, localStart := s.authority(), s.local.LocalLogStart()
-	for row := range s.index.All() {
+func (s *state) datedSegments(end tiers.Offset) []datedSegment {
+	return listDated(s.index, s.local.Segments(), s.authority().start, end)
+}
+
+func listDated(index *remoteindex.Index, onDisk []local.Segment, start, end tiers.Offset) (out []datedSegment) {
+	localStart := max(onDisk[0].Base, start)
+	for row := range index.All() {
 		if row.Base >= min(end, localStart) {
 			break
 		}
-		if row.State == tiers.CopyFinished && row.End > a.start {
+		if row.State == tiers.CopyFinished && row.End > start {
 			out = append(out, datedSegment{offsetRange{row.Base, row.End}, row.Size, row.MaxTimestamp, row.CreatedAt})
 		}
 	}
-	for _, seg := range s.local.Segments() {
-		if seg.Size > 0 && seg.Next > a.start && seg.Base < end {
+	for _, seg := range onDisk {
+		if seg.Size > 0 && seg.Next > start && seg.Base < end {
 			out = append(out, datedSegment{offsetRange{seg.Base, seg.Next}, seg.Size, seg.MaxTimestamp, seg.Modified})
 		}
 	}

@@ -36,7 +36,7 @@ func Copy(f CopyFacts) (CopyNext, bool) {
 		return CopyNext{}, false
 	}
 	s := f.Segments[i]
-	if s.Active || s.Size == 0 || s.Next > f.LastStable {
+	if s.Active || s.Next > f.LastStable {
 		return CopyNext{}, false
 	}
 	epochs := SegmentLineage(f.Lineage, s.Base, s.Next)

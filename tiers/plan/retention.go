@@ -90,7 +90,7 @@ func LocalRetention(f LocalFacts, now time.Time) LocalDrop {
 		if !due && !f.Copied && slices.ContainsFunc(f.Segments[i+1:], func(s LocalSegment) bool { return f.old(s, now) }) {
 			d.Held = future(s, now)
 		}
-		if s.Size == 0 || !due || f.HighWatermark < s.Next {
+		if s.Size == 0 && s.Active || !due || f.HighWatermark < s.Next {
 			return d
 		}
 		if s.Active {
@@ -114,7 +114,7 @@ func LocalRetention(f LocalFacts, now time.Time) LocalDrop {
 
 // old reports whether a segment is due by age.
 func (f LocalFacts) old(s LocalSegment, now time.Time) bool {
-	return f.Limits.Age >= 0 && s.Size > 0 && now.Sub(localTime(s, now)) >= f.Limits.Age
+	return f.Limits.Age >= 0 && (s.Size > 0 || !s.Active) && now.Sub(localTime(s, now)) >= f.Limits.Age
 }
 
 // future returns what there is to tell of a segment that is dated in the future,

@@ -26,6 +26,9 @@ const (
 // metaMinorRewritten is the minor version whose header ends with the segment's generation.
 const metaMinorRewritten = 2
 
+// metaValidated is the optional flag for SegmentMeta.Validated.
+const metaValidated = 1 << 16
+
 // MaxMetaSize bounds a metadata object: readers reject a bigger one before they
 // allocate for it. The largest part is the producer snapshot, 54 bytes for each
 // idempotent producer.
@@ -103,7 +106,11 @@ func appendMetaHeader(b []byte, m *SegmentMeta) []byte {
 		minor, extension = metaMinorRewritten, be.AppendUint64(nil, uint64(s.Generation))
 	}
 	b = append(b, metaMajor, minor)
-	b = be.AppendUint32(b, 0) // flags
+	var flags uint32
+	if m.Validated {
+		flags = metaValidated
+	}
+	b = be.AppendUint32(b, flags)
 	b = be.AppendUint32(b, uint32(metaMinHeader+len(m.Cluster)+len(m.TopicName)+len(extension)))
 	b = appendName(b, m.Cluster)
 	b = append(b, s.Partition.Topic[:]...)
@@ -202,7 +209,7 @@ func decodeMeta(b []byte) (*SegmentMeta, error) {
 		return nil, err
 	}
 	end := metaFixed + int(binary.BigEndian.Uint32(b[metaFixed-4:]))
-	m := &SegmentMeta{}
+	m := &SegmentMeta{Validated: binary.BigEndian.Uint32(b[6:])&metaValidated != 0}
 	sections, err := m.readHeader(b[metaFixed:end], b[5])
 	if err != nil {
 		return nil, err

@@ -28,6 +28,8 @@ type SegmentMeta struct {
 	// Lineage is the leader epochs of the whole log below Segment.End, from the
 	// log start on.
 	Lineage tiers.Lineage
+	// Validated is set if every batch header is known to have the max timestamp of its records.
+	Validated bool
 }
 
 // ChunkTime lets a lookup by time skip a chunk without downloading it.

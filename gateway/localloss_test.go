@@ -1,0 +1,193 @@
+package gateway
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+)
+
+func (s *site) set(name, value string) {
+	s.t.Helper()
+	s.must(s.api.AlterConfigs(s.t.Context(), "orders", map[string]*string{name: &value}))
+}
+
+func (s *site) restart() {
+	stopNode(s.t, s.Node)
+	s.start()
+}
+
+func (s *site) segmentPath(base int) string {
+	_, dir := s.auxiliaryFiles()
+	return fmt.Sprintf("%s/%020d.log", dir, base)
+}
+
+func (s *site) removeSegment(base int) { s.must(s.disk.Remove(s.segmentPath(base))) }
+
+// backlog returns a stopped site with four closed segments, of which the first few are uploaded.
+// Uploads are paused.
+func backlog(t *testing.T, uploaded int) *site {
+	t.Helper()
+	s := newSite(t)
+	s.upload(uploaded)
+	s.set("remote.log.copy.disable", "true")
+	for i := uploaded; i < 4; i++ {
+		s.write(10*i, 10*i+10)
+		s.must(s.api.Roll(t.Context(), "orders", 0))
+	}
+	stopNode(t, s.Node)
+	return s
+}
+
+// evictPastGap waits until only the active segment, which starts at end, is on disk.
+func (s *site) evictPastGap(end int) {
+	s.t.Helper()
+	s.set("local.retention.bytes", "0")
+	eventually(s.t, "eviction", func() bool {
+		o := mustOwner(s.t, s.Node)
+		_, _ = o.CopyAll(s.t.Context()), o.Retain(s.t.Context()) // both report the gap, and end the backoff
+		return o.View().LocalLogStart == tiers.Offset(end)
+	})
+}
+
+var localLosses = map[string]struct {
+	uploaded  int
+	damage    func(*site)
+	from, end int
+}{
+	"removed":                 {0, func(s *site) { s.removeSegment(10) }, 10, 20},
+	"removed after an upload": {1, func(s *site) { s.removeSegment(10) }, 10, 20},
+	"emptied":                 {1, func(s *site) { s.editSegment(10, func(f fsys.File, _ int64) error { return f.Truncate(0) }) }, 10, 20},
+	"truncated":               {1, func(s *site) { s.editSegment(10, func(f fsys.File, n int64) error { return f.Truncate(n / 2) }) }, 15, 20},
+	"corrupt":                 {1, func(s *site) { s.corruptSegment(10) }, 10, 15},
+	"corrupt without checkpoints": {0, func(s *site) {
+		s.corruptSegment(10)
+		s.must(errors.Join(s.disk.Remove("/data/clean-shutdown"), s.disk.Remove("/data/recovery-point-offset-checkpoint")))
+	}, 10, 15},
+}
+
+func TestLocalLossBeforeUpload(t *testing.T) {
+	for name, tc := range localLosses {
+		for then, step := range map[string]func(*site){
+			"uploaded around": func(s *site) {
+				for range 5 { // each call waits for a failed upload, and the damaged segment is retried last
+					_ = mustOwner(s.t, s.Node).CopyAll(s.t.Context())
+				}
+			},
+			"evicted": func(s *site) {
+				s.evictPastGap(40)
+				_, first := s.disk.Stat(s.segmentPath(0) + ".damaged")
+				if _, second := s.disk.Stat(s.segmentPath(10) + ".damaged"); first != nil && second != nil {
+					s.t.Error("the damaged file was deleted")
+				}
+			},
+			"rebuilt":  func(s *site) { s.evictPastGap(40); s.rebuild(false) },
+			"switched": (*site).switchTopic,
+		} {
+			t.Run(name+"/"+then, func(t *testing.T) {
+				s := backlog(t, tc.uploaded)
+				tc.damage(s)
+				s.start()
+				s.wantUnreadable(tc.from, tc.end)
+				s.set("remote.log.copy.disable", "false")
+				step(s)
+				s.restart()
+				s.wantReported(tc.from, tc.end)
+				s.verify(true)
+				s.wantUnreadable(tc.from, tc.end)
+				s.must(errors.Join(s.read(tc.from-1), s.read(tc.end), s.acceptLoss()))
+				s.restart()
+				s.wantNormalService(40, tc.from, tc.end)
+			})
+		}
+	}
+}
+
+func (s *site) switchTopic() {
+	s.set("diskless.enable", "true")
+	eventually(s.t, "the seal", func() bool {
+		o, err := s.Broker().Owner("orders", 0)
+		return err == nil && o.Identity().Seal.Sealed()
+	})
+}
+
+func TestAcceptLossInUploadedClassicPrefix(t *testing.T) {
+	for _, base := range []int{0, 10, 20} {
+		s := newSite(t)
+		s.upload(3)
+		s.switchTopic()
+		eventually(t, "the switch", func() bool {
+			status, err := s.api.SwitchStatus(t.Context(), "orders")
+			return err == nil && status.Done
+		})
+		s.restart()
+		s.evictPastGap(30)
+		s.write(30, 40)
+		s.removeObject(base, ".log")
+		s.wantUnreadable(base, base+10)
+		s.must(s.acceptLoss())
+		s.wantNormalService(40, base, base+10)
+	}
+}
+
+func TestAcceptLossKeepsTheUploadedPartOfALocalGap(t *testing.T) {
+	s := backlog(t, 2)
+	s.removeSegment(10)
+	s.removeSegment(20)
+	s.start()
+	if s.must(s.read(10)); s.read(20) == nil {
+		t.Error("the lost segment was skipped")
+	}
+	s.set("remote.log.copy.disable", "false")
+	s.must(s.acceptLoss())
+	s.must(errors.Join(s.read(10), s.read(20)))
+	s.restart()
+	s.wantNormalService(40, 20, 30)
+}
+
+func TestRestoredSegmentEndsTheReport(t *testing.T) {
+	s := backlog(t, 1)
+	s.must(s.disk.Rename(s.segmentPath(10), "/backup"))
+	s.start()
+	s.wantReported(10, 20)
+	stopNode(t, s.Node)
+	s.must(s.disk.Rename("/backup", s.segmentPath(10)))
+	s.start()
+	s.wantRecords(40, 0, 0)
+}
+
+func TestDamageReportsSurviveACrash(t *testing.T) {
+	for end, damage := range map[int]func(*site){
+		15: func(s *site) { s.corruptSegment(10) },
+		20: func(s *site) { s.must(s.evict()); s.corruptObject(10, ".log") },
+	} {
+		s := newSite(t)
+		s.upload(3)
+		s.restart()
+		damage(s)
+		_ = s.read(10) // finds the damage, and may fall back to the bucket
+		s.wantReported(10, end)
+		s.kill()
+		s.start()
+		s.wantReported(10, end)
+	}
+}
+
+func TestEvictionContinuesAfterARemoteGap(t *testing.T) {
+	s := newSite(t)
+	s.upload(3)
+	s.removeObject(10, ".log")
+	s.rebuild(false)
+	for base := 30; base < 50; base += 10 {
+		s.write(base, base+10)
+		s.must(s.api.Roll(t.Context(), "orders", 0))
+	}
+	eventually(t, "the uploads", func() bool { return s.describe().DiskOnlyBytes == 0 })
+	s.removeObject(30, ".log") // must be uploaded again
+	s.evictPastGap(50)
+	s.wantUnreadable(10, 20)
+	s.must(s.acceptLoss())
+	s.wantNormalService(50, 10, 20)
+}

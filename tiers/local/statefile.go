@@ -1,0 +1,66 @@
+package local
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"hash/crc32"
+	"path"
+
+	"github.com/strandline-io/strandline/tiers/fsys"
+)
+
+// State files hold checksummed JSON next to the segments; see docs/format/checkpoints.md.
+const (
+	integrityFile = "integrity-checkpoint"
+	damageFile    = "damage-checkpoint"
+
+	statePrefix = "SLST\x01\x00" // the magic and version 1.0
+	stateHeader = len(statePrefix) + 4
+)
+
+var errStateFile = errors.New("the file is corrupt or has an unknown version")
+
+func frameState(body []byte) []byte {
+	b := append(binary.BigEndian.AppendUint32([]byte(statePrefix), uint32(len(body))), body...)
+	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
+}
+
+func decodeState(b []byte, v any) error {
+	if len(b) < stateHeader+crc32.Size {
+		return errStateFile
+	}
+	body := b[stateHeader : len(b)-crc32.Size]
+	if !bytes.Equal(b, frameState(body)) || json.Unmarshal(body, v) != nil {
+		return errStateFile
+	}
+	return nil
+}
+
+func (f folder) readState(name string, v any) error {
+	b, err := fsys.ReadFile(f.fs, path.Join(f.dir, name))
+	if err != nil {
+		return err
+	}
+	return decodeState(b, v)
+}
+
+func (f folder) writeState(name string, v any) error {
+	body, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return fsys.WriteFileAtomic(f.fs, path.Join(f.dir, name), frameState(body), filePerm)
+}
+
+// SetDamageCheckpoint stores the owner's damage reports, which must be encodable as JSON.
+func (l *Log) SetDamageCheckpoint(reports any) error { return l.writeState(damageFile, reports) }
+
+// DamageCheckpoint decodes the value last given to SetDamageCheckpoint, if any, into reports.
+func (l *Log) DamageCheckpoint(reports any) error {
+	if err := l.readState(damageFile, reports); !isNotExist(err) {
+		return err
+	}
+	return nil
+}
