@@ -61,6 +61,9 @@ func fileFaults(files map[string]string, older []map[string]string, dir string) 
 				versions[fmt.Sprintf("%s%d\n%s", lines[0], len(entries)-1, strings.Join(slices.Concat(entries[:i], entries[i+1:]), ""))] = true
 			}
 		}
+		if entry := map[string]int{".index": 8, ".timeindex": 12}[path.Ext(name)]; len(files[name]) >= entry {
+			versions[files[name][:len(files[name])-entry]] = true
+		}
 		delete(versions, files[name])
 		out = append(out, fileFault{name, nil})
 		for _, v := range slices.Sorted(maps.Keys(versions)) {

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -135,6 +136,23 @@ func TestStopReportsRecordsThatWereNotUploaded(t *testing.T) {
 			s.start()
 			consume(t, s.Node, 10)
 		})
+	}
+}
+
+func TestHungUploadLeavesTimeForTheFinalSnapshot(t *testing.T) {
+	if os.Getenv("STRANDLINE_SOAK") == "" {
+		t.Skip("waits for drain_timeout; set STRANDLINE_SOAK")
+	}
+	s := newSite(t, func(c *Config) { c.DrainTimeout = 20 * time.Second })
+	produce(t, s.Node, 0, 10)
+	open := make(chan struct{})
+	close(open)
+	s.objects.Add(memory.Fault{Ops: memory.OpPut, Key: "topics/", Sticky: true, Hold: make(chan struct{})})
+	snapshots := s.objects.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/snapshot", Sticky: true, Hold: open})
+	stopNode(t, s.Node)
+	s.wantLogged(diskOnlyWarning, 1)
+	if snapshots() == 0 {
+		t.Error("no final snapshot was written")
 	}
 }
 

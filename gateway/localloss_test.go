@@ -191,3 +191,25 @@ func TestEvictionContinuesAfterARemoteGap(t *testing.T) {
 	s.must(s.acceptLoss())
 	s.wantNormalService(50, 10, 20)
 }
+
+func TestPolicyEvictsPastALocalLoss(t *testing.T) {
+	s := backlog(t, 1)
+	s.removeSegment(10)
+	s.start()
+	s.set("remote.log.copy.disable", "false")
+	s.set("strandline.retention.policy", "builtin:tiered-age")
+	s.set("strandline.retention.policy.config", `{"drop_local_ms": 1}`)
+	s.evictPastGap(40)
+	s.wantUnreadable(10, 20)
+}
+
+func TestRemovedFirstSegmentIsReported(t *testing.T) {
+	s := backlog(t, 0)
+	s.removeSegment(0)
+	s.start()
+	s.set("remote.log.copy.disable", "false")
+	s.evictPastGap(40)
+	s.wantUnreadable(0, 10)
+	s.must(s.acceptLoss())
+	s.wantNormalService(40, 0, 10)
+}

@@ -133,6 +133,9 @@ func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, f
 	}
 	for i := range p.Segments {
 		seg := &p.Segments[i]
+		if m.RemoteEnd < seg.End && seg.End <= p.RemoteEnd { // a lost range must not block eviction
+			seg.Flags |= plugins.InBucket
+		}
 		p.TotalBytes += seg.Size
 		if seg.Has(plugins.OnDisk) {
 			p.LocalBytes += seg.Size
