@@ -118,6 +118,11 @@ func TestRepairDoesNotUndoCompaction(t *testing.T) {
 			r.repair("after compaction")
 			r.tier = "remote"
 			r.write("|")
+			res, err := r.o.Read(r.t.Context(), read(2))
+			r.must(err)
+			if _, back := values(r.t, res.Records)[2]; back {
+				r.t.Error("the deleted value is served again")
+			}
 			r.wantRecovery("in the bucket", table)
 		})
 	}
