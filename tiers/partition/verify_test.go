@@ -3,6 +3,7 @@ package partition
 import (
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -90,7 +91,11 @@ func TestRepairCrashAtEveryStep(t *testing.T) {
 func TestRepairDoesNotUndoCompaction(t *testing.T) {
 	for _, localRepair := range []bool{false, true} {
 		onTier(t, "both", func(r *cleanRig) {
-			table := r.writeDeletedKey()
+			// Large values prevent merges, so the rewrite has the same range as the repair.
+			big := strings.Repeat("x", 600)
+			table := map[string]string{"a": "2", "b": big, "c": big, "d": big}
+			r.config.Local.SegmentBytes = 1000
+			r.write(fmt.Sprintf("a=1 b=%s | gone=1 c=%[1]s | d=%[1]s | a=2 gone |", big))
 			hold, reached, done := make(chan struct{}), make(chan fsys.Op), make(chan error)
 			r.restartFaulty().Add(fsys.Fault{Name: ".txnindex.0", Hold: hold, Reached: reached})
 			if localRepair {
