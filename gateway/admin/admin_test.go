@@ -366,9 +366,9 @@ func TestHostileRequests(t *testing.T) {
 	}
 }
 
-// TestReport141NoArrayIsNull looks at every answer with a list on an empty node
+// TestNoArrayIsNull looks at every answer with a list on an empty node
 // and on one with an empty topic.
-func TestReport141NoArrayIsNull(t *testing.T) {
+func TestNoArrayIsNull(t *testing.T) {
 	r := newRig(t)
 	paths := []string{"/livez", "/readyz", "/startupz", "/v1/cluster", "/v1/config", "/v1/topics", "/v1/groups", "/v1/users"}
 	r.server.o.Config, r.server.o.Kafka = nil, func() []string { return nil }

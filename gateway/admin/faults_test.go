@@ -143,9 +143,9 @@ func TestNotReadyWithoutDataDirectory(t *testing.T) {
 	})
 }
 
-// TestReport110HeldPartitionsAreNamed: those that the broker names, and how many more
+// TestHeldPartitionsAreNamed: those that the broker names, and how many more
 // there are.
-func TestReport110HeldPartitionsAreNamed(t *testing.T) {
+func TestHeldPartitionsAreNamed(t *testing.T) {
 	of := func(name string, base tiers.Offset) broker.Held {
 		return broker.Held{Partition: name, Future: plan.Future{Base: base, Next: base + 10, MaxTimestamp: 4070908800000}}
 	}

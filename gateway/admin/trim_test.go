@@ -48,8 +48,8 @@ func (r *rig) unordered() {
 	r.stamped(900_000, 60_000)
 }
 
-// TestReport036DryRunSaysWhatWouldGo, exactly, and nothing goes.
-func TestReport036DryRunSaysWhatWouldGo(t *testing.T) {
+// TestDryRunSaysWhatWouldGo, exactly, and nothing goes.
+func TestDryRunSaysWhatWouldGo(t *testing.T) {
 	r := newRig(t)
 	r.unordered()
 	for body, want := range map[string]client.Trimmed{
@@ -83,9 +83,9 @@ func TestReport036DryRunSaysWhatWouldGo(t *testing.T) {
 	}
 }
 
-// TestReport036TrimNeedsToBeMeant: without a word, with two contradicting words,
+// TestTrimNeedsToBeMeant: without a word, with two contradicting words,
 // or where newer records would go, nothing is deleted.
-func TestReport036TrimNeedsToBeMeant(t *testing.T) {
+func TestTrimNeedsToBeMeant(t *testing.T) {
 	r := newRig(t)
 	r.unordered()
 	for body, c := range map[string]struct {

@@ -37,9 +37,9 @@ func (r *rig) balanced() {
 	r.srv.waiting.Release(half)
 }
 
-// TestReport096FetchAroundTheEnds: below the start and above the end is
+// TestFetchAroundTheEnds: below the start and above the end is
 // OFFSET_OUT_OF_RANGE at once, with both ends; at the end is no error, and waits.
-func TestReport096FetchAroundTheEnds(t *testing.T) {
+func TestFetchAroundTheEnds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
@@ -227,9 +227,9 @@ func TestFetchHistoryChangesWhileWaiting(t *testing.T) {
 	})
 }
 
-// TestReport089FirstBatchLargerThanTheLimit: whole if it is the first of the
+// TestFirstBatchLargerThanTheLimit: whole if it is the first of the
 // answer, absent and never cut if it is not (KIP-74).
-func TestReport089FirstBatchLargerThanTheLimit(t *testing.T) {
+func TestFirstBatchLargerThanTheLimit(t *testing.T) {
 	for _, cold := range []bool{false, true} {
 		t.Run(fmt.Sprint("cold=", cold), func(t *testing.T) {
 			r := newRig(t, Limits{})
@@ -467,8 +467,8 @@ func TestFetchLeaderEpochs(t *testing.T) {
 	}
 }
 
-// TestReport067TopicIDs: an id that no topic has is code 100 for its partition.
-func TestReport067TopicIDs(t *testing.T) {
+// TestTopicIDs: an id that no topic has is code 100 for its partition.
+func TestTopicIDs(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	topic := r.node.create(t, "known", 1)

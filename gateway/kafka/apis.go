@@ -31,6 +31,7 @@ type call struct {
 	arrived time.Time
 	frame   frame // what req was decoded from and points into
 
+	rejections     int   // resources rejected so far, counted by audit
 	pipelineCharge int64 // bytes of Server.pipelined that the request holds
 }
 

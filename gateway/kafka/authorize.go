@@ -63,7 +63,7 @@ func (c *call) authorizeTopic(name string, id tiers.TopicID) int16 {
 	if !s.authorizer.ACLsEnabled() {
 		return codeNone
 	}
-	if name == "" {
+	if name == "" && !id.IsZero() {
 		if name = s.nameOf("", id); name == "" {
 			return codeUnknownTopicID
 		}
@@ -115,8 +115,17 @@ func (c *call) operations(kind access.ResourceType, name string) (bits int32) {
 	return bits
 }
 
+// maxAuditedRejections keeps one request from an unauthorized client from flooding the audit log.
+const maxAuditedRejections = 20
+
 // audit logs the result of an administrative change.
 func (c *call) audit(kind access.ResourceType, name string, code int16, details ...any) {
+	switch code {
+	case codeTopicAuthorization, codeGroupAuthorization, codeClusterAuthorization, codeSecurityDisabled, codeInvalidRequest, codeUnknownTopicID:
+		if c.rejections++; c.rejections > maxAuditedRejections {
+			return
+		}
+	}
 	result := "ok"
 	if code != codeNone {
 		result = codeName(code)

@@ -339,3 +339,14 @@ func TestPrincipals(t *testing.T) {
 		r.stop()
 	}
 }
+
+func TestAuditLimitsOnlyRejections(t *testing.T) {
+	r := newRig(t, Limits{})
+	r.node.create(t, "known", 1)
+	audit := r.enforce(rule(access.Allow, onTopic(access.Delete), "known"))
+	r.pipe().do(&kmsg.DeleteTopicsRequest{TopicNames: append(slices.Repeat([]string{"other"}, 100), "known")})
+	r.stop()
+	if got := audit.String(); strings.Count(got, "TOPIC_AUTHORIZATION_FAILED") != maxAuditedRejections || !strings.Contains(got, "object=topic:known result=ok") {
+		t.Errorf("audit log: %s", got)
+	}
+}

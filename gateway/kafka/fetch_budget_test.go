@@ -63,9 +63,9 @@ func TestColdMaxBytesIsOverAllPartitions(t *testing.T) {
 	}
 }
 
-// TestReport089OneLargeBatchPerFetch: a batch larger than the limit comes whole, as
+// TestOneLargeBatchPerFetch: a batch larger than the limit comes whole, as
 // the only one of the response, whichever tier it is in. The others come later.
-func TestReport089OneLargeBatchPerFetch(t *testing.T) {
+func TestOneLargeBatchPerFetch(t *testing.T) {
 	for name, cold := range map[string]func(int) bool{
 		"all in the bucket": func(int) bool { return true },
 		"first on disk":     func(i int) bool { return i > 0 },

@@ -11,9 +11,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// TestReport060SlowBucket: a fetch does not wait for the bucket longer than the
+// TestSlowBucket: a fetch does not wait for the bucket longer than the
 // client wants, the read goes on, and the next fetch has it.
-func TestReport060SlowBucket(t *testing.T) {
+func TestSlowBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()

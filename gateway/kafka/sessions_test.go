@@ -161,9 +161,9 @@ func TestFetchSessionBusyPartitionsGoLast(t *testing.T) {
 	}
 }
 
-// TestReport067SessionKeepsNoDeadID: a topic that was deleted is UNKNOWN_TOPIC_ID,
+// TestSessionKeepsNoDeadID: a topic that was deleted is UNKNOWN_TOPIC_ID,
 // one that was made again INCONSISTENT_TOPIC_ID; never silence.
-func TestReport067SessionKeepsNoDeadID(t *testing.T) {
+func TestSessionKeepsNoDeadID(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	old := r.node.create(t, "known", 1)

@@ -348,9 +348,9 @@ func fetchOf(v int16, ws ...wanted) *kmsg.FetchRequest {
 	return r
 }
 
-// TestReport065EveryAdvertisedVersionIsAnswered asks every API in every version
+// TestEveryAdvertisedVersionIsAnswered asks every API in every version
 // that is advertised.
-func TestReport065EveryAdvertisedVersionIsAnswered(t *testing.T) {
+func TestEveryAdvertisedVersionIsAnswered(t *testing.T) {
 	for _, a := range apis() {
 		for v := a.min; v <= a.max; v++ {
 			t.Run(fmt.Sprintf("%s/v%d", apiName(a.key), v), func(t *testing.T) {

@@ -42,6 +42,7 @@ func suites() []suite {
 		{name: "java", limit: 5 * time.Minute, run: javaTools},
 		{name: "switch", limit: 4 * time.Minute, run: liveSwitch},
 		{name: "java-purge", limit: 2 * time.Minute, run: javaPurge},
+		{name: "java-acls", limit: 5 * time.Minute, run: javaACLs, config: aclConfig},
 		{name: "java-users", limit: 2 * time.Minute, run: javaUsers, config: "kafka: {listeners: {secured: {listen: \"" + secured + "\", sasl: \"SCRAM-SHA-256,SCRAM-SHA-512\"}}}"},
 		{name: "dump", limit: 2 * time.Minute, run: dumpSegments},
 	}
