@@ -27,7 +27,9 @@ func (l *Loaded) resolvePaths() error {
 		key, scheme string
 		value       *string
 	}{
-		{"data_dir", "", &l.DataDir}, {"cache.dir", "", &l.CacheDir}, {"bucket", "dir:", &l.Bucket},
+		{"data_dir", "", &l.DataDir},
+		{"cache.dir", "", &l.CacheDir},
+		{"bucket", "dir:", &l.Bucket},
 		{"admin.token_file", "", &l.Admin.TokenFile},
 		{"admin.tls.cert_file", "", &l.Admin.CertFile},
 		{"admin.tls.key_file", "", &l.Admin.KeyFile},

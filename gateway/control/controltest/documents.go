@@ -88,6 +88,7 @@ func testDocumentDumpLoad(b *bench) {
 	listed, err := b.documents().Documents(b.ctx, "k")
 	b.must(err)
 	equal(b.t, "list", listed, []control.Document{empty, upper, lower})
+	equal(b.t, "same key, other kind", b.document("j", "B"), other)
 	st := b.dump()
 	equal(b.t, "dump", st.Documents, []control.Document{other, empty, upper, lower})
 	rebuilt := open(b.t, b.e)
