@@ -17,12 +17,12 @@ import (
 
 // BenchmarkCompaction runs one pass over 10 million records (1 GiB) on the real disk. The policy
 // keep-latest is a C module. peak-MiB is the growth of the heap during the pass, including the
-// 128 MiB key map. Run it with -benchtime 1x.
+// 128 MiB key map. Run it with -benchtime 1x; -short scales it down to 1%.
 func BenchmarkCompaction(b *testing.B) {
 	for _, c := range []struct {
 		keys   int
 		policy string
-	}{{1e6, ""}, {1e6, "keep-latest"}, {1e7, ""}} {
+	}{{1e6, ""}, {1e6, "keep-latest"}, {1e7, ""}, {1e7, "keep-latest"}} {
 		b.Run(fmt.Sprintf("keys=%d/policy=%s", c.keys, cmp.Or(c.policy, "none")), func(b *testing.B) {
 			for range b.N {
 				benchmarkPass(b, c.keys, c.policy)
@@ -33,7 +33,8 @@ func BenchmarkCompaction(b *testing.B) {
 
 func benchmarkPass(b *testing.B, keys int, policy string) {
 	b.Helper()
-	const records, perBatch = 10_000_000, 160
+	const perBatch = 160
+	records := 10_000_000
 	must := func(err error) {
 		if err != nil {
 			b.Fatal(err)
@@ -42,6 +43,9 @@ func benchmarkPass(b *testing.B, keys int, policy string) {
 	b.StopTimer()
 	ctx, c := b.Context(), testenv.Config()
 	c.DataDir, c.Bucket, c.Cleaner.CheckInterval = b.TempDir(), "", time.Hour
+	if testing.Short() {
+		records, keys, c.Cleaner.MapBytes = records/100, keys/100, partition.DefaultCleanerMapBytes/100
+	}
 	node, err := gateway.Start(ctx, c, gateway.Deps{Compiler: wasm.InProcess{}})
 	must(err)
 	defer func() { must(node.Stop(ctx)) }()
