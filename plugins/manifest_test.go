@@ -100,7 +100,7 @@ func TestGrants(t *testing.T) {
 		"read_headers":     func(g *Granted) { g.Capabilities = g.Capabilities[:3] },
 		"memory_bytes":     func(g *Granted) { g.Limits.MemoryPages = 63 },
 		"fuel_per_segment": func(g *Granted) { g.Limits.FuelPerItem = 4999 },
-		"timeouts":            func(g *Granted) { g.Limits.CompactionTime = 0 },
+		"timeouts":         func(g *Granted) { g.Limits.CompactionTime = 0 },
 	} {
 		g := all
 		change(&g)

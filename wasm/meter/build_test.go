@@ -104,13 +104,13 @@ func TestNobodyReachesTick(t *testing.T) {
 		module []byte
 		why    string
 	}{
-		"called":             {one(none, append([]byte{opI64Const, 0, opCall}, append(last, opDrop)...)), "no function 4294967295"},
-		"undeclared function":        {one(none, append([]byte{opRefFunc}, append(last, opDrop)...)), "no function 4294967295"},
-		"started":            {one(none, nil, section(secStart, last...)), "start function 4294967295 does not exist"},
-		"in a global":        {one(none, nil, section(secGlobal, slices.Concat([]byte{1, byte(FuncRef), 0, opRefFunc}, last, []byte{opEnd})...)), "no function 4294967295"},
-		"in a table":         {one(none, nil, table, section(secElement, append([]byte{1, 0, opI32Const, 0, opEnd, 1}, last...)...)), "no function 4294967295"},
-		"by a type of types": {one(none, nil, table, section(secElement, 1, 5, 0x63, 0)), "reference type 0x63"},
-		"by another kind":    {one(none, nil, table, section(secElement, 1, 1, 1, 0)), "kind 1"},
+		"called":              {one(none, append([]byte{opI64Const, 0, opCall}, append(last, opDrop)...)), "no function 4294967295"},
+		"undeclared function": {one(none, append([]byte{opRefFunc}, append(last, opDrop)...)), "no function 4294967295"},
+		"started":             {one(none, nil, section(secStart, last...)), "start function 4294967295 does not exist"},
+		"in a global":         {one(none, nil, section(secGlobal, slices.Concat([]byte{1, byte(FuncRef), 0, opRefFunc}, last, []byte{opEnd})...)), "no function 4294967295"},
+		"in a table":          {one(none, nil, table, section(secElement, append([]byte{1, 0, opI32Const, 0, opEnd, 1}, last...)...)), "no function 4294967295"},
+		"by a type of types":  {one(none, nil, table, section(secElement, 1, 5, 0x63, 0)), "reference type 0x63"},
+		"by another kind":     {one(none, nil, table, section(secElement, 1, 1, 1, 0)), "kind 1"},
 	} {
 		if _, err := Build(c.module, DefaultLimits(), 0); err == nil || !strings.Contains(err.Error(), c.why) {
 			t.Errorf("%s: %v, want %q", name, err, c.why)
