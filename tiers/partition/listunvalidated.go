@@ -131,9 +131,13 @@ func (a *auditedSegment) advance(ctx context.Context, t tools, end tiers.Offset)
 			return err
 		}
 		merge := false
-		for b := range batch.Split(res.Records) {
+		for b, err := range batch.Split(res.Records) {
+			if err != nil {
+				done()
+				return err
+			}
 			newest := int64(-1)
-			err := d.Timestamps(b.Bytes, func(_ tiers.Offset, timestamp int64) bool {
+			err = d.Timestamps(b.Bytes, func(_ tiers.Offset, timestamp int64) bool {
 				newest = max(newest, timestamp)
 				return true
 			})
