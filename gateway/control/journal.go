@@ -23,6 +23,9 @@ const (
 	// maxRaised is how many log starts one object carries: a pass of retention over
 	// thousands of partitions costs a few requests.
 	maxRaised = 1000
+	// maxBacklog is the number of change objects above which a cluster writes one snapshot
+	// instead. The failure of a node changes every topic.
+	maxBacklog = 64
 )
 
 // Journal puts what the control plane knows into the bucket: each change of
@@ -38,6 +41,7 @@ type Journal struct {
 	bucket     remote.Bucket
 	store      Store
 	generation int64
+	shared     bool // other processes write this generation too
 	log        hclog.Logger
 
 	turn      chan struct{} // holds one token: who has it writes changes
@@ -51,7 +55,14 @@ type Journal struct {
 // the leader epochs that OpenSession raised durable in the bucket, so that a
 // rebuild can never hand one of them out again.
 func NewJournal(b remote.Bucket, s Store, c *Claim, log hclog.Logger) *Journal {
-	j := &Journal{bucket: b, store: s, generation: c.Generation(), log: log, turn: make(chan struct{}, 1)}
+	return newJournal(b, s, c.Generation(), log)
+}
+
+// Published returns the revision up to which the bucket has every change.
+func (j *Journal) Published() Rev { return Rev(j.published.Load()) }
+
+func newJournal(b remote.Bucket, s Store, generation int64, log hclog.Logger) *Journal {
+	j := &Journal{bucket: b, store: s, generation: generation, log: log, turn: make(chan struct{}, 1)}
 	j.turn <- struct{}{}
 	return j
 }
@@ -75,7 +86,11 @@ func (j *Journal) Publish(ctx context.Context, rev Rev) error {
 	if err != nil {
 		return err
 	}
-	for _, o := range objects(changes) {
+	pending := objects(changes)
+	if j.shared && len(pending) > maxBacklog {
+		return j.Snapshot(ctx)
+	}
+	for _, o := range pending {
 		if err := j.putChanges(ctx, o); err != nil {
 			return claimError("publish change", j.bucket, err)
 		}

@@ -31,6 +31,9 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if j.shared {
+		j.seq = st.Snapshots
+	}
 	name := snapshotName{generation: j.generation, rev: st.Rev, seq: j.seq}
 	j.seq++ // also if it fails: the store may take it in later, and not in the place of the next one
 	if _, err := j.bucket.Put(ctx, name.key(), remote.BytesBody(raw), remote.PutOptions{}); err != nil {
@@ -233,14 +236,15 @@ type topicDoc struct {
 }
 
 type partitionDoc struct {
-	Gen      tiers.HistoryGen  `json:"gen"`
-	Leader   tiers.NodeID      `json:"leader"`
-	Epoch    tiers.LeaderEpoch `json:"epoch"`
-	First    tiers.LeaderEpoch `json:"first_epoch,omitempty"`
-	LogStart tiers.Offset      `json:"log_start"`
-	Replicas []tiers.NodeID    `json:"replicas,omitempty"`
-	InSync   []tiers.NodeID    `json:"in_sync,omitempty"`
-	Seal     *sealDoc          `json:"seal,omitempty"`
+	Gen       tiers.HistoryGen  `json:"gen"`
+	Leader    tiers.NodeID      `json:"leader"`
+	Epoch     tiers.LeaderEpoch `json:"epoch"`
+	First     tiers.LeaderEpoch `json:"first_epoch,omitempty"`
+	LogStart  tiers.Offset      `json:"log_start"`
+	Replicas  []tiers.NodeID    `json:"replicas,omitempty"`
+	InSync    []tiers.NodeID    `json:"in_sync,omitempty"`
+	Seal      *sealDoc          `json:"seal,omitempty"`
+	Placement Placement         `json:"placement,omitzero"`
 }
 
 type segmentDoc struct {
@@ -321,7 +325,7 @@ type keysDoc struct {
 func topicDocOf(t Topic) topicDoc {
 	d := topicDoc{ID: t.ID, Name: t.Name, Configs: t.Configs, Rev: t.Rev, CreatedAt: t.CreatedAt.UnixMilli(), Partitions: []partitionDoc{}}
 	for _, p := range t.Partitions {
-		d.Partitions = append(d.Partitions, partitionDoc{p.Gen, p.Leader, p.Epoch, p.FirstEpoch, p.LogStart, p.Replicas, p.InSync, sealDocOf(p.Seal)})
+		d.Partitions = append(d.Partitions, partitionDoc{p.Gen, p.Leader, p.Epoch, p.FirstEpoch, p.LogStart, p.Replicas, p.InSync, sealDocOf(p.Seal), p.Placement})
 	}
 	return d
 }
@@ -332,7 +336,7 @@ func (d topicDoc) topic() Topic {
 	for i, p := range d.Partitions {
 		t.Partitions = append(t.Partitions, Partition{
 			Index: int32(i), Gen: p.Gen, Leader: p.Leader, Epoch: p.Epoch, FirstEpoch: p.First, LogStart: p.LogStart, Replicas: p.Replicas, InSync: p.InSync,
-			Seal: p.Seal.state(),
+			Seal: p.Seal.state(), Placement: p.Placement,
 		})
 	}
 	return t

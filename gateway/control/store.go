@@ -47,6 +47,8 @@ type Partition struct {
 	// Seal is the state of the switch to object-first. Once the partition is sealed, LogStart is
 	// its cross-tier start.
 	Seal seal.State
+
+	Placement Placement
 }
 
 // Session is a node's registration. Its epoch fences everything that an earlier
@@ -58,6 +60,9 @@ type Session struct {
 	// SlotEpoch is that of the slot of the group whose rows it is about to change; 0 as
 	// long as nobody has taken the slot. Nothing else asks for it.
 	SlotEpoch int64
+	// AsOf, if not 0, is the revision against which a change of a topic was validated. A
+	// ClusterStore rejects the change if the topic is newer; see CheckAsOf.
+	AsOf Rev
 }
 
 // NewTopic asks for a topic.
@@ -78,6 +83,8 @@ type NodeInfo struct {
 	Kafka string       `json:"kafka"` // host:port for clients; empty: it is away
 	Peer  string       `json:"peer"`  // host:port for the other nodes; empty: it has no listener for them
 	Rack  string       `json:"rack"`
+	// Listeners maps the name of each client listener to its host:port, as a URL query string.
+	Listeners string `json:"listeners,omitempty"`
 }
 
 // Away reports whether the node serves nobody: it has not announced itself since it

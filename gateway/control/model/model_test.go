@@ -29,3 +29,9 @@ func TestDocumentConformance(t *testing.T) {
 		return model.New(model.Options{Now: o.Now, Rand: o.Rand})
 	}})
 }
+
+func TestClusterConformance(t *testing.T) {
+	controltest.RunCluster(t, controltest.Engine{Open: func(_ testing.TB, o controltest.Options) control.Store {
+		return model.New(model.Options{Now: o.Now, Rand: o.Rand})
+	}})
+}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -45,6 +46,8 @@ type Store struct {
 	slots    control.Slots
 	users    map[string]control.User
 	secret   []byte
+	record   control.ClusterRecord
+	watchers notify.Signal
 	wal      walIndex
 	changes  []control.Change // after floor, in order
 

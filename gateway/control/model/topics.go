@@ -76,6 +76,7 @@ func (s *Store) idInUse(id tiers.TopicID) bool {
 
 // changed stores t under the next revision, notes the change and returns a copy.
 func (s *Store) changed(t control.Topic) control.Topic {
+	defer s.watchers.Broadcast()
 	s.rev++
 	t.Rev = s.rev
 	s.topics[t.ID] = t
@@ -92,6 +93,9 @@ func (s *Store) edit(ctx context.Context, op string, ses control.Session, id tie
 		row, ok := s.topics[id]
 		if !ok {
 			return tiers.E(tiers.UnknownTopicID, op, id.String(), "there is no such topic")
+		}
+		if err := control.CheckAsOf(op, ses, row); err != nil {
+			return err
 		}
 		out = row.Clone()
 		change, err := f(&out)
@@ -149,6 +153,9 @@ func (s *Store) DeleteTopic(ctx context.Context, ses control.Session, id tiers.T
 		t, ok := s.topics[id]
 		if !ok {
 			return tiers.E(tiers.UnknownTopicID, op, id.String(), "there is no such topic")
+		}
+		if err := control.CheckAsOf(op, ses, t); err != nil {
+			return err
 		}
 		rev = s.changed(t).Rev
 		s.changes[len(s.changes)-1].Deleted = true

@@ -174,6 +174,7 @@ CREATE TABLE wal (
 `
 
 const schema8 = `
+ALTER TABLE partitions ADD COLUMN placement BLOB NOT NULL DEFAULT x'000000';
 CREATE TABLE documents (
 	kind    TEXT NOT NULL,
 	key     TEXT NOT NULL,

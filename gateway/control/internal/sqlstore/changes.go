@@ -28,6 +28,11 @@ func reviseTopic(tx txn, t control.Topic) error {
 	if t.Rev, err = nextRev(tx); err != nil {
 		return err
 	}
+	return storeRevision(tx, t)
+}
+
+// storeRevision stores t.Rev and appends t to the change log.
+func storeRevision(tx txn, t control.Topic) error {
 	return errors.Join(tx.Exec("UPDATE topics SET rev = $1 WHERE id = $2", int64(t.Rev), t.ID[:]), recordTopic(tx, t, false))
 }
 

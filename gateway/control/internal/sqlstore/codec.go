@@ -162,6 +162,7 @@ const (
 	kindRaised = 2 // since version 2 of the tables
 	kindTopic  = 3 // since version 3 of the tables
 	kindSealed = 4 // since version 7 of the tables: kindTopic, with a seal state for each partition
+	kindPlaced = 5 // only in a cluster: kindSealed, with a placement for each partition
 )
 
 // encodeTopic encodes the kind, ID, name, revision, creation time, sorted configs and partitions.
@@ -169,6 +170,9 @@ func encodeTopic(t control.Topic) []byte {
 	b := append([]byte{kindTopic}, t.ID[:]...)
 	if t.UsesSeal() {
 		b[0] = kindSealed
+	}
+	if slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return !p.Placement.IsZero() }) {
+		b[0] = kindPlaced
 	}
 	b = appendString(b, t.Name)
 	b = binary.AppendUvarint(b, uint64(t.Rev))
@@ -185,8 +189,11 @@ func encodeTopic(t control.Topic) []byte {
 		b = binary.AppendUvarint(b, uint64(p.LogStart))
 		b = binary.AppendUvarint(b, uint64(p.FirstEpoch))
 		b = appendNodes(appendNodes(b, p.Replicas), p.InSync)
-		if b[0] == kindSealed {
+		if b[0] >= kindSealed {
 			b = append(b, encodeSeal(p.Seal)...)
+		}
+		if b[0] == kindPlaced {
+			b = append(b, encodePlacement(p.Placement)...)
 		}
 	}
 	return b
@@ -242,7 +249,7 @@ func decodeTopic(b []byte) (control.Topic, error) {
 	if len(b) < 1+len(t.ID) {
 		return t, fmt.Errorf("topic: %w", errShort)
 	}
-	if b[0] != kindTopic && b[0] != kindTopic1 && b[0] != kindSealed {
+	if b[0] != kindTopic && b[0] != kindTopic1 && b[0] != kindSealed && b[0] != kindPlaced {
 		return t, fmt.Errorf("topic: version %d is not known", b[0])
 	}
 	copy(t.ID[:], b[1:])
@@ -269,8 +276,11 @@ func decodeTopic(b []byte) (control.Topic, error) {
 			t.Partitions[i].FirstEpoch = tiers.LeaderEpoch(r.uvarint(math.MaxInt32))
 			t.Partitions[i].Replicas, t.Partitions[i].InSync = r.nodes(), r.nodes()
 		}
-		if b[0] == kindSealed {
+		if b[0] >= kindSealed {
 			t.Partitions[i].Seal = r.seal()
+		}
+		if b[0] == kindPlaced {
+			t.Partitions[i].Placement = r.placement()
 		}
 	}
 	if err := r.end(); err != nil {

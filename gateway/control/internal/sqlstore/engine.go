@@ -51,6 +51,8 @@ type Dialect struct {
 	// MetaText and MetaBytes name the columns of the meta table that hold text and binary values.
 	// Integers are always in the column "value", which in SQLite holds all three types.
 	MetaText, MetaBytes string
+	// KeyFunction, if set, is applied to group IDs in unique indexes, which cannot hold long keys.
+	KeyFunction string
 }
 
 const (

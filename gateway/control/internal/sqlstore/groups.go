@@ -29,7 +29,7 @@ func insertGroup(tx txn, g control.Group) error {
 	if members == nil {
 		members = []byte{}
 	}
-	return tx.Exec(upsert("groups", "id", groupColumns+", members"),
+	return tx.Exec(upsert("groups", tx.longKey("id"), groupColumns+", members"),
 		g.ID, int64(g.Generation), g.ProtocolType, g.Since.UnixMilli(), int64(g.Size), members)
 }
 

@@ -27,7 +27,7 @@ func scanOffset(row Row) control.OffsetCommit {
 func insertOffset(tx txn, c control.OffsetCommit) error {
 	// Offset commits are too frequent to build the statement with upsert each time.
 	return tx.Exec(`INSERT INTO offsets (group_id, topic, idx, gen, "offset", epoch, metadata, at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)
-		ON CONFLICT (group_id, topic, idx, gen) DO UPDATE
+		ON CONFLICT (`+tx.longKey("group_id")+`, topic, idx, gen) DO UPDATE
 		SET "offset" = excluded.offset, epoch = excluded.epoch, metadata = excluded.metadata, at = excluded.at`,
 		c.Group, c.Partition.Topic[:], int64(c.Partition.Index), int64(c.Gen), int64(c.Offset), int64(c.Epoch), c.Metadata, c.At.UnixMilli())
 }

@@ -62,10 +62,10 @@ func (s *Store) RaiseLogStart(ctx context.Context, f partition.Fence, o tiers.Of
 	return rev, nil
 }
 
-// savePartition stores a partition's leader, leader epoch and in-sync replicas.
+// savePartition stores a partition's leader, leader epoch, replicas and placement.
 func savePartition(tx txn, id tiers.TopicID, p control.Partition) error {
-	return tx.Exec("UPDATE partitions SET leader = $1, epoch = $2, in_sync = $3 WHERE topic = $4 AND idx = $5",
-		int64(p.Leader), int64(p.Epoch), encodeNodes(p.InSync), id[:], int64(p.Index))
+	return tx.Exec("UPDATE partitions SET leader = $1, epoch = $2, in_sync = $3, replicas = $6, placement = $7 WHERE topic = $4 AND idx = $5",
+		int64(p.Leader), int64(p.Epoch), encodeNodes(p.InSync), id[:], int64(p.Index), encodeNodes(p.Replicas), encodePlacement(p.Placement))
 }
 
 // Elect sets a partition's leader and starts a new leader epoch.

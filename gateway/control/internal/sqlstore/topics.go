@@ -1,6 +1,7 @@
 package sqlstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -39,7 +40,7 @@ func readTopics(tx txn, id *tiers.TopicID) ([]control.Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = tx.Query("SELECT topic, idx, gen, leader, epoch, log_start, first_epoch, replicas, in_sync, seal FROM partitions"+filter("topic")+" ORDER BY topic, idx", args, func(row Row) error {
+	err = tx.Query("SELECT topic, idx, gen, leader, epoch, log_start, first_epoch, replicas, in_sync, seal, placement FROM partitions"+filter("topic")+" ORDER BY topic, idx", args, func(row Row) error {
 		i, ok := at[topicID(row, 0)]
 		if !ok {
 			return errors.New("partitions: a row without its topic")
@@ -51,9 +52,9 @@ func readTopics(tx txn, id *tiers.TopicID) ([]control.Topic, error) {
 		var rerr, serr error
 		p.Replicas, rerr = decodeNodes(row.Bytes(7))
 		p.InSync, serr = decodeNodes(row.Bytes(8))
-		r := reader{b: row.Bytes(9)}
-		p.Seal = r.seal()
-		if err := errors.Join(rerr, serr, r.end()); err != nil {
+		r, placement := reader{b: row.Bytes(9)}, reader{b: row.Bytes(10)}
+		p.Seal, p.Placement = r.seal(), placement.placement()
+		if err := errors.Join(rerr, serr, r.end(), placement.end()); err != nil {
 			return corruptRow("partitions", err)
 		}
 		out[i].Partitions = append(out[i].Partitions, p)
@@ -97,8 +98,8 @@ func insertConfigs(tx txn, t control.Topic) error {
 
 func insertPartitions(tx txn, id tiers.TopicID, ps []control.Partition) error {
 	for _, p := range ps {
-		err := tx.Exec("INSERT INTO partitions (topic, idx, gen, leader, epoch, log_start, first_epoch, replicas, in_sync, seal) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)",
-			id[:], int64(p.Index), int64(p.Gen), int64(p.Leader), int64(p.Epoch), int64(p.LogStart), int64(p.FirstEpoch), encodeNodes(p.Replicas), encodeNodes(p.InSync), encodeSeal(p.Seal))
+		err := tx.Exec("INSERT INTO partitions (topic, idx, gen, leader, epoch, log_start, first_epoch, replicas, in_sync, seal, placement) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)",
+			id[:], int64(p.Index), int64(p.Gen), int64(p.Leader), int64(p.Epoch), int64(p.LogStart), int64(p.FirstEpoch), encodeNodes(p.Replicas), encodeNodes(p.InSync), encodeSeal(p.Seal), encodePlacement(p.Placement))
 		if err != nil {
 			return err
 		}
@@ -198,6 +199,9 @@ func (s *Store) updateTopic(ctx context.Context, op string, ses control.Session,
 		if t, err = readTopic(tx, op, id); err != nil {
 			return err
 		}
+		if err := control.CheckAsOf(op, ses, t); err != nil {
+			return err
+		}
 		change, err := f(tx, &t)
 		if err != nil || !change {
 			return err
@@ -205,10 +209,7 @@ func (s *Store) updateTopic(ctx context.Context, op string, ses control.Session,
 		if t.Rev, err = nextRev(tx); err != nil {
 			return err
 		}
-		if err := tx.Exec("UPDATE topics SET rev = $1 WHERE id = $2", int64(t.Rev), id[:]); err != nil {
-			return err
-		}
-		return recordTopic(tx, t, false)
+		return storeRevision(tx, t)
 	})
 	if err != nil {
 		return control.Topic{}, err
@@ -265,7 +266,7 @@ func (s *Store) DeleteTopic(ctx context.Context, ses control.Session, id tiers.T
 			return err
 		}
 		t, err := readTopic(tx, op, id)
-		if err != nil {
+		if err = cmp.Or(err, control.CheckAsOf(op, ses, t)); err != nil {
 			return err
 		}
 		if t.Rev, err = nextRev(tx); err != nil {

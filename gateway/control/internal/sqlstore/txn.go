@@ -41,6 +41,14 @@ func (tx txn) exists(sql string, args ...any) (bool, error) {
 	return tx.one(sql, args, func(Row) error { return nil })
 }
 
+// longKey returns the expression under which a unique index holds a column of unbounded length.
+func (tx txn) longKey(column string) string {
+	if f := tx.Dialect().KeyFunction; f != "" {
+		return f + "(" + column + ")"
+	}
+	return column
+}
+
 // upsert builds a statement that inserts a row or overwrites the row with the same key. key and
 // columns are lists separated by ", ". The statement has one parameter for each of columns.
 func upsert(table, key, columns string) string {

@@ -1,0 +1,119 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// ClusterStore is the optional capability of a Store that several nodes share.
+// controltest.RunCluster is its conformance suite.
+type ClusterStore interface {
+	// ReadCluster returns the cluster record. Neither it nor SwapCluster waits for other operations,
+	// because lease renewals depend on them.
+	ReadCluster(ctx context.Context) (ClusterRecord, error)
+	// SwapCluster replaces the body of old unless the record has changed since it was read. After
+	// an error the outcome is unknown. With notify, it signals Changed on every node.
+	SwapCluster(ctx context.Context, old ClusterRecord, body []byte, notify bool) (swapped bool, err error)
+	// EditReplicas calls edit with the body of the cluster record and the listed topics that exist,
+	// or with all topics if ids is nil. In the same transaction, it stores the changes that edit
+	// makes to the fields that Partition.SameLeadership compares. edit may run more than once.
+	// The result is the last revision.
+	EditReplicas(ctx context.Context, s Session, ids []tiers.TopicID, edit func(cluster []byte, topics []Topic) error) (Rev, error)
+	// Changed returns a channel that is closed after the next change of a topic or of the cluster
+	// record. Notifications can be lost, so callers must also poll.
+	Changed() <-chan struct{}
+}
+
+// ClusterRecord is the shared record of node leases and controller state, as of one moment.
+type ClusterRecord struct {
+	Version int64
+	Body    []byte // opaque to the store; empty in a new database
+
+	Rev Rev       // of the last topic change
+	Now time.Time // by the database's clock, which decides when a lease expires
+	// Incarnation changes whenever the database may have lost commits: at a restart, a failover or
+	// a restore. It is empty for a store that cannot lose any.
+	Incarnation string
+}
+
+// Placement is the controller's state of a partition. It is zero on a single node.
+type Placement struct {
+	// Original and Target are the replicas before and after a reassignment. While it is in
+	// progress, Partition.Replicas holds both.
+	Original []tiers.NodeID `json:"original,omitempty"`
+	Target   []tiers.NodeID `json:"target,omitempty"`
+	// DiskLost means that the last in-sync replica returned without its data. The partition is
+	// offline until an unclean election.
+	DiskLost bool `json:"disk_lost,omitempty"`
+}
+
+// IsZero reports whether p holds no state.
+func (p Placement) IsZero() bool { return len(p.Target) == 0 && !p.DiskLost }
+
+// SameLeadership reports whether p and q have the same leader, leader epoch, replicas, in-sync
+// replicas and placement.
+func (p Partition) SameLeadership(q Partition) bool {
+	return p.Leader == q.Leader && p.Epoch == q.Epoch && slices.Equal(p.Replicas, q.Replicas) && slices.Equal(p.InSync, q.InSync) &&
+		slices.Equal(p.Placement.Target, q.Placement.Target) && p.Placement.DiskLost == q.Placement.DiskLost
+}
+
+// EditReplicas applies the edit of a ClusterStore.EditReplicas call to copies of topics, and
+// validates the result. It then calls save for each topic with the partitions that changed.
+func EditReplicas(topics []Topic, edit func([]Topic) error, save func(Topic, []Partition) error) error {
+	edited := make([]Topic, len(topics))
+	for i, t := range topics {
+		edited[i] = t.Clone()
+	}
+	if err := edit(edited); err != nil {
+		return err
+	}
+	for _, t := range edited {
+		if err := t.valid(t.Rev); err != nil {
+			return tiers.E(tiers.InvalidRequest, "edit replicas", t.Name, "%w", err)
+		}
+	}
+	for i, t := range edited {
+		changed := slices.DeleteFunc(slices.Clone(t.Partitions), func(p Partition) bool { return p.SameLeadership(topics[i].Partitions[p.Index]) })
+		if len(changed) > 0 {
+			if err := save(t, changed); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// ErrTopicChanged is wrapped by the Conflict error for a topic that is newer than Session.AsOf.
+var ErrTopicChanged = errors.New("another node changed the topic at the same time: try again")
+
+// CheckAsOf returns an error if t changed after the revision that s validated its request against.
+func CheckAsOf(op string, s Session, t Topic) error {
+	if s.AsOf != 0 && t.Rev > s.AsOf {
+		return tiers.E(tiers.Conflict, op, t.Name, "%w", ErrTopicChanged)
+	}
+	return nil
+}
+
+// ResumeJournal returns a journal that continues a generation of the claim, in which the changes up
+// to published are already in the bucket. Successive controllers of a cluster share a generation.
+// They publish the same store, so a late write of a former controller is harmless.
+func ResumeJournal(b remote.Bucket, s Store, generation int64, published Rev, log hclog.Logger) *Journal {
+	j := newJournal(b, s, generation, log)
+	j.shared = true
+	j.guarded.Store(published > 0) // a cluster writes the guard when it takes the claim
+	j.published.Store(int64(published))
+	return j
+}
+
+// EncodeSnapshot returns st in the format of a snapshot object, which omits group members.
+func EncodeSnapshot(st State) ([]byte, error) { return encodeSnapshot(st) }
+
+// DecodeSnapshot verifies and decodes the result of EncodeSnapshot.
+func DecodeSnapshot(raw []byte) (State, error) { return decodeSnapshot(raw) }

@@ -1,0 +1,76 @@
+package sqlstore
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// EditReplicas implements control.ClusterStore.EditReplicas for an adapter with a cluster table.
+func EditReplicas(ctx context.Context, s *Store, ses control.Session, ids []tiers.TopicID, edit func([]byte, []control.Topic) error) (rev control.Rev, err error) {
+	const op = "edit replicas"
+	err = s.write(ctx, op, func(tx txn) error {
+		if err := checkSession(tx, op, ses); err != nil {
+			return err
+		}
+		topics, err := readSomeTopics(tx, ids)
+		if err != nil {
+			return err
+		}
+		var cluster []byte
+		if _, err := tx.one("SELECT body FROM cluster", nil, func(row Row) error { cluster = bytes.Clone(row.Bytes(0)); return nil }); err != nil {
+			return err
+		}
+		if rev, err = lastRev(tx); err != nil {
+			return err
+		}
+		return control.EditReplicas(topics, func(topics []control.Topic) error { return edit(cluster, topics) },
+			func(t control.Topic, changed []control.Partition) error {
+				for _, p := range changed {
+					if err := savePartition(tx, t.ID, p); err != nil {
+						return err
+					}
+				}
+				rev++ // counted here, so that the adapter can send all statements at once
+				t.Rev = rev
+				return errors.Join(setMeta(tx, keyRev, int64(rev)), storeRevision(tx, t))
+			})
+	})
+	return rev, err
+}
+
+// maxTopicLookups is the number of topics above which one scan replaces the separate lookups.
+const maxTopicLookups = 32
+
+// readSomeTopics returns the listed topics that exist, or all topics if ids is nil.
+func readSomeTopics(tx txn, ids []tiers.TopicID) (out []control.Topic, err error) {
+	wanted := map[tiers.TopicID]bool{}
+	for _, id := range ids {
+		wanted[id] = true
+	}
+	if ids == nil || len(wanted) > maxTopicLookups {
+		out, err = readTopics(tx, nil)
+		return slices.DeleteFunc(out, func(t control.Topic) bool { return ids != nil && !wanted[t.ID] }), err
+	}
+	for id := range wanted {
+		found, err := readTopics(tx, &id)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, found...)
+	}
+	return out, nil
+}
+
+// encodePlacement encodes the original and the target replicas, and the disk-lost flag.
+func encodePlacement(p control.Placement) []byte {
+	return append(appendNodes(appendNodes(nil, p.Original), p.Target), byte(flag(p.DiskLost)))
+}
+
+func (r *reader) placement() control.Placement {
+	return control.Placement{Original: r.nodes(), Target: r.nodes(), DiskLost: r.uvarint(1) == 1}
+}

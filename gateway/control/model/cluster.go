@@ -1,0 +1,57 @@
+package model
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+var _ control.ClusterStore = (*Store)(nil)
+
+// ReadCluster implements control.ClusterStore.
+func (s *Store) ReadCluster(ctx context.Context) (r control.ClusterRecord, err error) {
+	err = s.do(ctx, "read cluster record", func() error {
+		r = control.ClusterRecord{Version: s.record.Version, Body: bytes.Clone(s.record.Body), Rev: s.rev, Now: s.o.Now()}
+		return nil
+	})
+	return r, err
+}
+
+// SwapCluster implements control.ClusterStore.
+func (s *Store) SwapCluster(ctx context.Context, old control.ClusterRecord, body []byte, notify bool) (swapped bool, err error) {
+	err = s.do(ctx, "write cluster record", func() error {
+		if swapped = old.Version == s.record.Version; swapped {
+			s.record = control.ClusterRecord{Version: old.Version + 1, Body: bytes.Clone(body)}
+		}
+		return nil
+	})
+	if swapped && notify {
+		s.watchers.Broadcast()
+	}
+	return swapped, err
+}
+
+// EditReplicas implements control.ClusterStore.
+func (s *Store) EditReplicas(ctx context.Context, ses control.Session, ids []tiers.TopicID, edit func([]byte, []control.Topic) error) (rev control.Rev, err error) {
+	const op = "edit replicas"
+	err = s.do(ctx, op, func() error {
+		if err := s.session(op, ses); err != nil {
+			return err
+		}
+		topics := slices.SortedFunc(maps.Values(s.topics), func(a, b control.Topic) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+		topics = slices.DeleteFunc(topics, func(t control.Topic) bool { return ids != nil && !slices.Contains(ids, t.ID) })
+		err := control.EditReplicas(topics,
+			func(topics []control.Topic) error { return edit(s.record.Body, topics) },
+			func(t control.Topic, _ []control.Partition) error { s.changed(t); return nil })
+		rev = s.rev
+		return err
+	})
+	return rev, err
+}
+
+// Changed implements control.ClusterStore.
+func (s *Store) Changed() <-chan struct{} { return s.watchers.Next() }

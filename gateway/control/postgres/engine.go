@@ -1,0 +1,167 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// patience is how long an operation is retried. A write whose commit has an unknown outcome is
+// retried until its context ends.
+const patience = 30 * time.Second
+
+// engine implements sqlstore.Engine.
+type engine struct{ *Store }
+
+// writer numbers a sequence of writes. Each write stores its number in the writers table.
+type writer struct {
+	id           string
+	seq          int64        // of the write in progress; owned by the holder of the writer
+	acknowledged atomic.Int64 // the last write that is known to be committed
+}
+
+func (e engine) Read(ctx context.Context, op string, f func(sqlstore.Tx) error) error {
+	called, began := false, time.Now()
+	return e.explain(op, e.retry(ctx, func() bool { return !called && time.Since(began) < patience }, func(t *tx) error {
+		t.add("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+		if _, err := t.admit(""); err != nil {
+			return err
+		}
+		called = true
+		return f(t)
+	}))
+}
+
+func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error) error {
+	var w *writer
+	select {
+	case w = <-e.idle:
+		defer func() { e.idle <- w }()
+	case <-ctx.Done():
+		return e.explain(op, ctx.Err())
+	}
+	w.seq++
+	unknown, began := false, time.Now()
+	err := e.retry(ctx, func() bool { return unknown || time.Since(began) < patience }, func(t *tx) error {
+		t.add("BEGIN")
+		_ = t.Lock(sqlstore.Exclusive, "writers", w.id) // only queues; waits for an earlier attempt to end
+		stored, err := t.admit(w.id)
+		if err != nil {
+			return err
+		}
+		if stored < w.acknowledged.Load() {
+			return errLostWrites()
+		}
+		if unknown = stored == w.seq; !unknown {
+			if err := f(t); err != nil {
+				return err
+			}
+		}
+		// A repeated commit writes again, so that it waits for synchronous standbys.
+		t.add("INSERT INTO writers (id, seq) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET seq = excluded.seq", w.id, w.seq)
+		t.add("COMMIT")
+		err = t.flush()
+		unknown = unknown || t.conn.IsClosed()
+		return err
+	})
+	switch {
+	case err == nil:
+		w.acknowledged.Store(w.seq)
+	case unknown:
+		return tiers.E(tiers.RemoteUnavailable, op, e.place, "the control database did not confirm the commit, which may have succeeded: %w", err)
+	}
+	return e.explain(op, err)
+}
+
+// retry runs attempt until it succeeds, fails permanently, or again returns false.
+func (s *Store) retry(ctx context.Context, again func() bool, attempt func(*tx) error) error {
+	for delay := 5 * time.Millisecond; ; delay = min(2*delay, 250*time.Millisecond) {
+		if err := cmp.Or(s.life.Err(), ctx.Err()); err != nil {
+			return err
+		}
+		bounded, cancel := context.WithCancel(ctx)
+		release := context.AfterFunc(s.trusted.Load().life, cancel)
+		err := s.transact(bounded, attempt)
+		if code(err) == codeLockTimeout {
+			s.terminateStalled(bounded)
+			delay = time.Millisecond
+		}
+		release()
+		cancel()
+		if !transient(err) || !again() {
+			return err
+		}
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// terminateStalled ends the sessions that hold one of this schema's locks while their client is
+// silent. Otherwise one paused or unreachable node would block the whole cluster.
+func (s *Store) terminateStalled(ctx context.Context) {
+	_, _ = s.pool.Exec(ctx, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+		WHERE datname = current_database() AND wait_event_type = 'Client' AND state_change < now() - $2::interval
+		AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND granted AND objsubid = 2 AND classid = $1)`,
+		uint32(lockKey(s.schema)), s.o.Stall) // the next lock timeout tries again
+}
+
+// connectionError is a failure to open or use a connection.
+type connectionError struct{ error }
+
+func (e connectionError) Unwrap() error { return e.error }
+
+// SQLSTATE codes.
+const (
+	codeLockTimeout   = "55P03"
+	codeDeadlock      = "40P01"
+	codeSerialization = "40001"
+	codeCanceled      = "57014"
+	codeNoDatabase    = "3D000"
+	codeNoPrivilege   = "42501"
+	classNoLogin      = "28"
+)
+
+func code(err error) string {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return e.Code
+	}
+	return ""
+}
+
+// transient reports whether another attempt can succeed.
+func transient(err error) bool {
+	_, disconnected := errors.AsType[connectionError](err)
+	return disconnected || errors.Is(err, errUntrusted) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
+		slices.Contains([]string{codeLockTimeout, codeDeadlock, codeSerialization, codeCanceled}, code(err))
+}
+
+// explain turns err into a *tiers.Error.
+func (s *Store) explain(op string, err error) error {
+	switch e, known := errors.AsType[*tiers.Error](err); {
+	case err == nil:
+		return nil
+	case known:
+		e.Op = cmp.Or(e.Op, op)
+		return err
+	case s.life.Err() != nil:
+		return tiers.E(tiers.Closed, op, s.place, "the control database is closed")
+	case code(err) == codeNoDatabase, code(err) == codeNoPrivilege, strings.HasPrefix(code(err), classNoLogin):
+		cause, _ := errors.AsType[*pgconn.PgError](err)
+		return tiers.E(tiers.InvalidConfig, op, s.place, "%s; the database must exist, and the user must own it or the schema %s", cause.Message, s.schema)
+	case transient(err):
+		return tiers.E(tiers.TimedOut, op, s.place, "the control database is unavailable: %w", err)
+	}
+	return tiers.E(tiers.StorageFailed, op, s.place, "control database: %w", err)
+}

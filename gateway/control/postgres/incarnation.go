@@ -1,0 +1,78 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// incarnationSQL selects control.ClusterRecord.Incarnation from the cluster table. A restart or a
+// failover changes the server's start time, and a logical restore changes the table's OID.
+const incarnationSQL = "extract(epoch FROM pg_postmaster_start_time())::text || '/' || cluster.tableoid::text"
+
+// incarnation is the database incarnation on which transactions may run.
+type incarnation struct {
+	id   string          // empty admits any
+	life context.Context //nolint:containedctx // cancels the attempts that still wait for this incarnation
+	end  context.CancelFunc
+}
+
+var errUntrusted = errors.New("it was restarted, and the nodes are verifying that it lost no commits")
+
+func errLostWrites() error {
+	return tiers.E(tiers.CorruptMessage, "", "", "the control database lacks commits that it had acknowledged")
+}
+
+// Trust makes all operations except ReadCluster and SwapCluster wait while the database is in an
+// incarnation other than id. A new Store trusts any incarnation. Calls must not overlap.
+func (s *Store) Trust(id string) {
+	old := s.trusted.Load()
+	if old != nil && old.id == id {
+		return
+	}
+	next := &incarnation{id: id}
+	next.life, next.end = context.WithCancel(s.life)
+	if s.trusted.Store(next); old != nil {
+		old.end()
+	}
+}
+
+type inspectKey struct{}
+
+// Inspect returns a context whose operations run on incarnation id, although it is not trusted.
+func (*Store) Inspect(ctx context.Context, id string) context.Context {
+	return context.WithValue(ctx, inspectKey{}, id)
+}
+
+// LostWrites reports whether incarnation id lacks a write that this Store has acknowledged.
+func (s *Store) LostWrites(ctx context.Context, id string) (lost bool, err error) {
+	for i := range s.writers {
+		w := &s.writers[i]
+		acknowledged, stored := w.acknowledged.Load(), int64(0)
+		err := s.leases.QueryRow(ctx, "SELECT "+writerSeqSQL+" FROM cluster WHERE "+incarnationSQL+" = $2", []byte(w.id), id).Scan(&stored)
+		if err != nil {
+			return false, s.leaseError("verify commits", err)
+		}
+		lost = lost || stored < acknowledged
+	}
+	return lost, nil
+}
+
+const writerSeqSQL = "coalesce((SELECT seq FROM writers WHERE id = $1), 0)"
+
+// admit checks the database's incarnation, and returns the number of a writer's last write.
+func (t *tx) admit(writer string) (seq int64, err error) {
+	inspected, _ := t.ctx.Value(inspectKey{}).(string)
+	want, got := cmp.Or(inspected, t.s.trusted.Load().id), ""
+	err = t.Query("SELECT "+incarnationSQL+", "+writerSeqSQL+" FROM cluster", []any{writer}, func(r sqlstore.Row) error {
+		got, seq = r.Text(0), r.Int(1)
+		return nil
+	})
+	if err == nil && want != "" && got != want {
+		err = errUntrusted
+	}
+	return seq, err
+}

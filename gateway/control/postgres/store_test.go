@@ -1,0 +1,166 @@
+package postgres
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"reflect"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/controltest"
+	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/testenv/faultproxy"
+	"github.com/strandline-io/strandline/testenv/pgsrv"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func open(t testing.TB, url string, o Options) *Store {
+	t.Helper()
+	s := must(Open(t.Context(), url, o))
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
+func TestConformance(t *testing.T) {
+	t.Parallel()
+	pg, schemas := pgsrv.Start(t), 0
+	e := controltest.Engine{
+		Open: func(t testing.TB, o controltest.Options) control.Store {
+			schemas++
+			return open(t, pg.URL(fmt.Sprint("s", schemas)), Options{Now: o.Now, Rand: o.Rand})
+		},
+		Reopen: func(t testing.TB, s control.Store) control.Store {
+			must(0, s.Close())
+			return open(t, pg.URL(s.(*Store).schema), s.(*Store).o)
+		},
+	}
+	controltest.Run(t, e)
+	controltest.RunSeal(t, e)
+	controltest.RunDocuments(t, e)
+	controltest.RunCluster(t, e)
+	if os.Getenv("STRANDLINE_SOAK") != "" { // it creates a schema for each of its runs
+		controltest.Differential(t, controltest.Engine{Open: func(_ testing.TB, o controltest.Options) control.Store {
+			return model.New(model.Options{Now: o.Now, Rand: o.Rand})
+		}}, e)
+	}
+}
+
+func TestFaults(t *testing.T) {
+	t.Parallel()
+	pg := pgsrv.Start(t)
+	for name, test := range map[string]func(*testing.T, *pgsrv.Server){
+		"LostCommitResponse": lostCommitResponse, "ConcurrentNodes": concurrentNodes, "StalledLockHolder": stalledLockHolder,
+		"RestartAndRollback": restartAndRollback, "LongGroupID": longGroupID, "Rejections": rejections,
+	} {
+		t.Run(name, func(t *testing.T) { test(t, pg) })
+	}
+}
+
+func lostCommitResponse(t *testing.T, pg *pgsrv.Server) {
+	link := faultproxy.NewLink(t, pg.Addr)
+	s := open(t, pgsrv.URLAt(link.Addr, "lost"), Options{})
+	ses := must(s.OpenSession(t.Context(), 1))
+	for i, response := range []string{"COMMIT", "UPDATE 1", "BEGIN"} {
+		dropped := link.DropResponse(response)
+		topic, err := s.CreateTopic(t.Context(), ses, control.NewTopic{Name: fmt.Sprint(i), Partitions: 1})
+		if stored := must(s.Topics(t.Context())); err != nil || !dropped() || len(stored) != i+1 || !reflect.DeepEqual(stored[i], topic) {
+			t.Fatalf("after losing %q (%v): created %+v, %v; stored %+v", response, dropped(), topic, err, stored)
+		}
+	}
+}
+
+func concurrentNodes(t *testing.T, pg *pgsrv.Server) {
+	var nodes sync.WaitGroup
+	for node := range tiers.NodeID(4) {
+		nodes.Go(func() {
+			s := open(t, pg.URL("shared"), Options{})
+			ses := must(s.OpenSession(t.Context(), node))
+			for i := range 10 {
+				id := tiers.PartitionID{Topic: must(s.CreateTopic(t.Context(), ses, control.NewTopic{Name: fmt.Sprint(node, "-", i), Partitions: 1})).ID}
+				must(s.ProducerIDs(t.Context(), ses, 1))
+				must(0, s.CommitOffsets(t.Context(), ses, []control.OffsetCommit{
+					{Group: fmt.Sprint(node % 2), Partition: id, Gen: 1}, {Group: fmt.Sprint(1 - node%2), Partition: id, Gen: 1},
+				}))
+			}
+		})
+	}
+	nodes.Wait()
+	s := open(t, pg.URL("shared"), Options{})
+	if st := must(s.Dump(t.Context())); st.Rev != 40 || st.NextProducer != 40 || len(st.Offsets) != 80 || len(must(s.Changes(t.Context(), 0))) != 40 {
+		t.Errorf("revision %d, next producer %d, %d offsets", st.Rev, st.NextProducer, len(st.Offsets))
+	}
+}
+
+func stalledLockHolder(t *testing.T, pg *pgsrv.Server) {
+	paused, other := open(t, pg.URL("stalled"), Options{}), open(t, pg.URL("stalled"), Options{})
+	_, err := paused.EditReplicas(t.Context(), must(paused.OpenSession(t.Context(), 1)), nil, func([]byte, []control.Topic) error {
+		must(other.OpenSession(t.Context(), 1)) // needs the lock that this transaction holds
+		return nil
+	})
+	if tiers.KindOf(err) != tiers.StaleFence {
+		t.Errorf("the paused node's retry returned %v, want a stale fence", err)
+	}
+}
+
+func restartAndRollback(t *testing.T, pg *pgsrv.Server) {
+	ctx, s := t.Context(), open(t, pg.URL("restart"), Options{})
+	incarnation := func() string {
+		s.leases.Reset()
+		return must(s.ReadCluster(ctx)).Incarnation
+	}
+	s.Trust(incarnation())
+	ses := must(s.OpenSession(ctx, 1))
+	must(0, pg.Backup(ctx))
+	brief, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+	defer cancel()
+	if _, err := s.ProducerIDs(brief, ses, 1); tiers.KindOf(err) != tiers.TimedOut || must(s.LostWrites(ctx, incarnation())) {
+		t.Fatalf("a write before verification returned %v, or the restart counts as a loss", err)
+	}
+	s.Trust(incarnation())
+	must(s.ProducerIDs(ctx, ses, 1))
+	must(0, pg.Restore(ctx))
+	if !must(s.LostWrites(ctx, incarnation())) {
+		t.Error("the lost write was not detected")
+	}
+}
+
+func longGroupID(t *testing.T, pg *pgsrv.Server) {
+	ctx, s := t.Context(), open(t, pg.URL("long"), Options{})
+	ses, raw := must(s.OpenSession(ctx, 1)), make([]byte, control.MaxGroupID)
+	must(rand.Read(raw))
+	group, id := string(raw), tiers.PartitionID{Topic: must(s.CreateTopic(ctx, ses, control.NewTopic{Name: "t", Partitions: 1})).ID}
+	for i := range 2 {
+		must(0, s.PutGroup(ctx, ses, control.Group{ID: group, Generation: int32(i)}))
+		must(0, s.CommitOffsets(ctx, ses, []control.OffsetCommit{{Group: group, Partition: id, Gen: 1, Offset: tiers.Offset(i)}}))
+	}
+	if got := must(s.Offsets(ctx, group)); len(got) != 1 || got[0].Offset != 1 || must(s.Group(ctx, group)).Generation != 1 {
+		t.Errorf("the group has %d offsets, or an old value", len(got))
+	}
+}
+
+func rejections(t *testing.T, pg *pgsrv.Server) {
+	must(open(t, pg.URL("newer"), Options{}).pool.Exec(t.Context(), "UPDATE schema_version SET version = 99, min_reader = 99; CREATE TABLE public.users ()"))
+	for url, want := range map[string]string{
+		pg.URL("newer"):  "newer release",
+		pg.URL("public"): "another application",
+		pg.URL("a,b"):    "one schema name",
+		"postgres://postgres:hunter2@" + pg.Addr + "/missing?sslmode=disable": "the database must exist",
+		"postgres://postgres:hunter2@" + must(pgsrv.FreeAddr(t.Context())):    "unavailable",
+	} {
+		if _, err := Open(t.Context(), url, Options{}); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%s: %v, want %q and no password", url, err, want)
+		}
+	}
+}
