@@ -16,7 +16,7 @@ PKGS      ?= ./...
 MUTANTS   ?= all
 
 # The longest first: begun last, it would run alone in the end.
-TESTED     = $(patsubst ./...,./testenv/e2e ./...,$(PKGS))
+TESTED     = $(patsubst ./...,./testenv/multinode ./testenv/e2e ./...,$(PKGS))
 LINT       = $(GO) tool -modfile=.ci/tools.mod golangci-lint
 
 .PHONY: all build test race lint fmt fuzz bench clients stores compat soak mutants demo docs s3srv tools clean
@@ -48,6 +48,7 @@ tools:
 	@for rustc in rustc /usr/bin/rustc; do [ -d "$$($$rustc --print target-libdir --target wasm32-unknown-unknown 2>/dev/null)" ] && exit; done; \
 	  echo "left out: policies in Rust; to have them: apt-get install cargo rustc libstd-rust-dev-wasm32 lld"
 	@command -v asc >/dev/null 2>&1 || echo "left out: policies in AssemblyScript; to have them: npm install --global assemblyscript@0.28"
+	@command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || echo "left out: the PostgreSQL store and clusters of real processes; to have them: apt-get install postgresql"
 	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "left out: tests that run the released binary; to have them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR/strandline"
 	@echo "left out: suites of other people's clients, which take minutes; to run them: make clients"
 

@@ -179,6 +179,11 @@ func (n *Node) startHeartbeat(ctx context.Context) {
 	})
 }
 
-// LeaseLost delivers one error if a node with Config.AutoRebuild loses its lease on the bucket.
-// The node is then fenced; stop it and start a new one.
-func (n *Node) LeaseLost() <-chan error { return n.leaseLost }
+// LeaseLost delivers one error if a node with Config.AutoRebuild loses its lease on the bucket,
+// or if a node can no longer be a member of its cluster. The node is then fenced; stop it and start a new one.
+func (n *Node) LeaseLost() <-chan error {
+	if n.member != nil {
+		return n.member.Failed()
+	}
+	return n.leaseLost
+}

@@ -63,7 +63,8 @@ func openDir(path string, o dir.Options) (remote.Bucket, error) {
 // cannot be looked at counts: a folder that is missing is then not made.
 func (n *Node) usedBucket() bool {
 	_, err := n.d.FS.Stat(n.c.DataDir + "/" + StartsFile)
-	return !errors.Is(err, fs.ErrNotExist)
+	_, member := n.d.FS.Stat(n.c.DataDir + "/" + identityFile)
+	return !errors.Is(err, fs.ErrNotExist) || member == nil
 }
 
 // openBucket opens the bucket and asks it to show that it keeps its promises.

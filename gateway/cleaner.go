@@ -10,8 +10,12 @@ func (n *Node) cleanerDeps() partition.CleanerDeps {
 	d := partition.CleanerDeps{CleanerLimits: n.c.Cleaner, Policies: n.policies}
 	if store, ok := n.store.(control.RewriteStore); ok && n.bucket != nil {
 		// The first release ignores generations, so its rebuild could restore deleted keys.
-		d.Rewrites, d.BeforeUpload = control.RewritesOf(store, n.session), n.journal.GuardDowngrade
-		d.Publish = n.journal.Snapshot
+		// A cluster writes the guard when it claims the bucket.
+		if d.Rewrites = control.RewritesOf(store, n.session); n.journal != nil {
+			d.BeforeUpload, d.Publish = n.journal.GuardDowngrade, n.journal.Snapshot
+		} else {
+			d.Publish = n.member.Snapshot
+		}
 	}
 	return d
 }

@@ -22,6 +22,8 @@ type Config struct {
 	NodeRack string
 	DataDir  string
 	Bucket   string // URL; empty: no bucket
+	Control  string // URL of a cluster's PostgreSQL database; empty: a single node
+	Cluster  ClusterConfig
 	S3       S3Config
 	Kafka    KafkaConfig
 	Admin    AdminConfig
@@ -130,6 +132,7 @@ func DefaultConfig() Config {
 		LogFormat:        "json",
 		Prices:           defaultPrices(),
 		Policies:         defaultPolicies(),
+		Cluster:          defaultCluster(),
 		Diskless:         wal.DefaultConfig(),
 	}
 }
@@ -162,7 +165,7 @@ const redacted = "(secret)"
 
 // settings binds every key to c, in the order of the reference.
 func (c *Config) settings() []setting {
-	return slices.Concat(c.nodeSettings(), c.disklessSettings(), c.costSettings(), c.listenerSettings(), c.accessSettings(), c.groupSettings(), c.policySettings(), c.topicSettings())
+	return slices.Concat(c.nodeSettings(), c.clusterSettings(), c.disklessSettings(), c.costSettings(), c.listenerSettings(), c.accessSettings(), c.groupSettings(), c.policySettings(), c.topicSettings())
 }
 
 func (c *Config) nodeSettings() []setting {

@@ -12,8 +12,12 @@ const localRoot = "strandline-data"
 // UseLocalDefaults places the data directory and a directory bucket under the working directory
 // if neither is configured, and reports whether it did.
 func (l *Loaded) UseLocalDefaults() (bool, error) {
+	if l.Control != "" && l.origins["data_dir"] == "" && l.DataDir == "" {
+		l.DataDir = fmt.Sprintf("%s/node-%d", localRoot, l.NodeID)
+		return true, l.resolvePaths()
+	}
 	// An explicitly empty value is more likely an unset shell variable than a request for defaults.
-	if l.origins["data_dir"] != "" || l.origins["bucket"] != "" || l.DataDir != "" || l.Bucket != "" {
+	if l.origins["data_dir"] != "" || l.origins["bucket"] != "" || l.DataDir != "" || l.Bucket != "" || l.Control != "" {
 		return false, nil
 	}
 	l.DataDir, l.Bucket = localRoot+"/data", "dir:"+localRoot+"/bucket"

@@ -29,8 +29,10 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/policies"
+	"github.com/strandline-io/strandline/gateway/replica"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -57,6 +59,9 @@ type Deps struct {
 	Version   string               // of the program
 	TakeOver  bool                 // take the bucket although another data directory used it since
 	Config    []Entry              // what /v1/config shows; nil: Config without sources
+
+	// DialPeer connects a follower to another node of its cluster. Nil selects d.Connect.
+	DialPeer func(ctx context.Context, d kafka.Dialer, to control.NodeInfo) (replica.Leader, error)
 }
 
 // Node is a running node.
@@ -77,6 +82,8 @@ type Node struct {
 	journal  *control.Journal
 	session  control.Session
 	cluster  string
+	member   *cluster.Member // nil on a single node
+	trust    *kafka.Trust    // nil on a single node
 	policies *policies.Catalog
 	broker   *broker.Broker
 	groups   *groups.Coordinator
@@ -105,10 +112,7 @@ type undo struct {
 // have passed Validate.
 func Start(ctx context.Context, c Config, d Deps) (*Node, error) {
 	n := &Node{c: c, d: d.withDefaults()}
-	for _, step := range []func(context.Context) error{
-		n.prepareBucket, n.openDisk, n.openBucket, n.checkNewcomer, n.openStore, n.checkRemoteRows, n.takeClaim,
-		n.openSession, n.openPolicies, n.openBroker, n.openGroups, n.openUsers, n.openAccess, n.openAdmin, n.settle, n.openKafka,
-	} {
+	for _, step := range n.steps() {
 		if err := step(ctx); err != nil {
 			n.draining.Store(true)
 			cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.DrainTimeout)
@@ -119,6 +123,18 @@ func Start(ctx context.Context, c Config, d Deps) (*Node, error) {
 	n.serving.Store(true)
 	n.d.Log.Info("serving", "cluster", n.cluster, "node", c.NodeID, "kafka", n.KafkaAddr(), "admin", n.AdminAddr(), "bucket", n.bucketName())
 	return n, nil
+}
+
+type step = func(context.Context) error
+
+// steps returns the steps of a start, in order.
+func (n *Node) steps() []step {
+	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
+	services := []step{n.openPolicies, n.openBroker, n.openGroups, n.openUsers, n.openAccess, n.openAdmin, n.settle, n.openKafka}
+	if n.c.Control != "" {
+		return slices.Concat(storage, []step{n.openSharedStore, n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})
+	}
+	return slices.Concat([]step{n.checkNotMember}, storage, []step{n.checkNewcomer, n.openStore, n.checkRemoteRows, n.takeClaim, n.openSession}, services)
 }
 
 func (d Deps) withDefaults() Deps {

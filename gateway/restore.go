@@ -46,7 +46,7 @@ type RebuildDeps struct {
 // data directory, which must be empty or missing. A dry run makes nothing there.
 func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, err error) {
 	base := Deps{FS: d.FS, Log: d.Log, Now: d.Now, TakeOver: d.TakeOver, Registry: prometheus.NewRegistry()}.withDefaults()
-	if err := checkForeign("rebuild", base.FS, c.DataDir); err != nil {
+	if err := checkForeign("rebuild", base.FS, c.DataDir); err != nil && c.Control == "" {
 		return rep, err
 	}
 	b := d.Bucket
@@ -59,7 +59,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		}
 		defer func(b remote.Bucket) { err = errors.Join(err, b.Close()) }(b)
 	}
-	if !d.InPlace {
+	if !d.InPlace && c.Control == "" {
 		if err := checkEmpty(base.FS, c.DataDir); err != nil {
 			return rep, err
 		}
@@ -71,6 +71,9 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	// The claim fences the node that has the bucket only where conditions hold.
 	if b, err = verifiedBucket(ctx, "rebuild", b, base.Log); err != nil {
 		return rep, err
+	}
+	if c.Control != "" {
+		return rebuildCluster(ctx, c, b, o)
 	}
 	disk, err := local.OpenDisk(base.FS, c.DataDir, base.Log)
 	if errors.Is(err, fsys.ErrLocked) {
@@ -134,7 +137,7 @@ func Foreign(entries []fs.DirEntry) string {
 	for _, e := range entries {
 		_, partition := broker.ParsePartitionDir(e.Name())
 		switch {
-		case partition, strings.HasPrefix(e.Name(), ControlFile), e.Name() == StartsFile:
+		case partition, strings.HasPrefix(e.Name(), ControlFile), e.Name() == StartsFile, e.Name() == identityFile:
 			return ""
 		case foreign == "" && OfPartition(e):
 			foreign = e.Name()

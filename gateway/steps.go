@@ -360,7 +360,11 @@ func (n *Node) openBroker(ctx context.Context) error {
 		o.ClaimAt = n.claimAt
 		o.RowsSince = n.rows
 		o.Seals, _ = n.store.(control.SealStore)
-		o.WAL, o.Generation, o.Registerer = n.c.Diskless, n.claim.Generation(), n.d.Registry
+		if o.WAL, o.Registerer = n.c.Diskless, n.d.Registry; n.member != nil {
+			n.shareBroker(&o)
+		} else {
+			o.Generation = n.claim.Generation()
+		}
 	}
 	b, err := broker.Open(ctx, o)
 	if err != nil {
@@ -388,9 +392,13 @@ func (n *Node) openBroker(ctx context.Context) error {
 }
 
 func (n *Node) openGroups(ctx context.Context) error {
-	c, err := groups.Open(ctx, groups.Options{
+	o := groups.Options{
 		Node: groups.NodeOf(n.broker), Store: n.store, Session: n.session, Limits: n.c.Groups, Log: n.d.Log.Named("groups"), Registerer: n.d.Registry,
-	})
+	}
+	if n.member != nil {
+		n.shareGroups(&o)
+	}
+	c, err := groups.Open(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -436,6 +444,10 @@ func (n *Node) unready() string {
 		return "the node is stopping"
 	case !n.serving.Load():
 		return "the node is starting"
+	case n.member != nil:
+		if err := n.member.Err(); err != nil {
+			return err.Error()
+		}
 	}
 	return ""
 }
@@ -476,6 +488,13 @@ func (n *Node) openKafka(ctx context.Context) error {
 			return tiers.E(tiers.InvalidConfig, "start", l.Key, "%w", err)
 		}
 		listeners = append(listeners, listener)
+	}
+	if n.member != nil {
+		peers, err := n.peerListener()
+		if err != nil {
+			return tiers.E(tiers.InvalidConfig, "start", "", "%w", err)
+		}
+		listeners = append(listeners, peers)
 	}
 	limits := n.c.Kafka.limits()
 	if files, err := OpenFileLimit(); err == nil && limits.MaxConnections > connectionsFor(files) {

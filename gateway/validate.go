@@ -49,6 +49,7 @@ func (c *Config) Validate() error {
 		c.checkAdminListener(),
 		c.checkAccess(),
 		c.checkPorts(),
+		c.checkCluster(),
 		c.checkPolicies(),
 		c.checkTopicDefaults(),
 	)
@@ -263,7 +264,7 @@ func isLoopback(host string) bool {
 
 func (c *Config) checkTopicDefaults() error {
 	defaults := maps.Clone(c.Topics.Defaults)
-	if c.Topics.AcceptAnyReplication {
+	if c.Topics.AcceptAnyReplication || c.Control != "" {
 		delete(defaults, "min.insync.replicas") // the broker checks its range at startup
 	}
 	return broker.CheckTopicDefaults(c.Bucket != "", defaults)

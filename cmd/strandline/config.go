@@ -17,7 +17,7 @@ import (
 // --config for the file.
 func addConfigFlags(fs *pflag.FlagSet) {
 	fs.String("config", "", "configuration file (YAML); STRANDLINE_CONFIG does the same. Every key of \"strandline config reference\" is a flag too; this shows the most common")
-	common := []string{"data-dir", "bucket", "node-id", "kafka-listen", "kafka-advertised", "admin-listen", "log-level"}
+	common := []string{"data-dir", "bucket", "control", "node-id", "kafka-listen", "kafka-advertised", "admin-listen", "log-level"}
 	for _, f := range gateway.Flags() {
 		fs.String(f.Name, f.Default, f.Usage)
 		fs.Lookup(f.Name).Hidden = !slices.Contains(common, f.Name)

@@ -25,6 +25,9 @@ With --in-place it makes a new control plane for a data directory that has lost 
 of its own, or was restored from a backup, and keeps the records there. The old one
 stays beside it as control.db.before-TIME.
 
+With --control it restores into an empty PostgreSQL database and touches no data
+directory. Add --in-place if the nodes still have their disks.
+
 Says what was found, what overlaps and what is missing. Exits with 1 if something
 that was acknowledged and copied could not be found; what was found is there all
 the same.`,
@@ -43,13 +46,17 @@ the same.`,
 					return err
 				}
 			}
-			if l.Bucket == "" || l.DataDir == "" {
+			if l.Bucket == "" || l.DataDir == "" && l.Control == "" {
 				return usageError{errors.New("rebuild needs --bucket URL and --data-dir DIR, or a configuration that has both")}
 			}
 			if takeOver && !inPlace {
 				return usageError{errors.New("--take-over is for --in-place: into an empty directory a rebuild takes the bucket from anybody")}
 			}
-			if err := l.Validate(); err != nil {
+			validate := l.Validate
+			if l.Control != "" {
+				validate = l.ValidateShared
+			}
+			if err := validate(); err != nil {
 				return usageError{err}
 			}
 			rep, err := gateway.Rebuild(c.Context(), l.Config, gateway.RebuildDeps{DryRun: dryRun, InPlace: inPlace, TakeOver: takeOver, AcceptLoss: acceptLoss, Log: gateway.NewLogger(l.Config, c.ErrOrStderr())})

@@ -63,7 +63,7 @@ func loadNodeConfig(c *cobra.Command) (*gateway.Loaded, error) {
 	}
 	used, err := l.UseLocalDefaults()
 	if used && err == nil {
-		fmt.Fprintf(c.ErrOrStderr(), "no data_dir or bucket is configured; using --data-dir %s --bucket %s\n", l.DataDir, l.Bucket)
+		fmt.Fprintf(c.ErrOrStderr(), "no data_dir is configured; using --data-dir %s --bucket %s\n", l.DataDir, l.Bucket)
 	}
 	return l, err
 }

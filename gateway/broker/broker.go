@@ -27,6 +27,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -99,7 +101,10 @@ type Options struct {
 	// Peers says that other nodes share the control plane: partitions may be theirs, or
 	// be on several nodes, and changes that they make are looked for every WatchEvery
 	// (0: 250 ms). Burials and sweeps are left to the node without Guest.
-	Peers      bool
+	Peers bool
+	// Cluster is set by package gateway, together with Peers. The broker then follows its view of
+	// the topics, obeys its lease, and cleans up the bucket while the node is the controller.
+	Cluster    *cluster.Member
 	Guest      bool
 	WatchEvery time.Duration
 	ReplicaLag time.Duration // how long a replica in sync may be behind; 0: 30 s
@@ -150,15 +155,18 @@ type Broker struct {
 
 	// ops holds one token. Its holder owns seen and stale and may change topics.
 	ops   chan struct{}
-	seen  control.Rev // changes up to here are in the bucket and in the catalog
-	stale bool        // the catalog has slots that others must replace
+	seen  control.Rev   // changes up to here are in the bucket and in the catalog
+	view  *cluster.View // that the catalog shows; nil on a single node
+	stale bool          // the catalog has slots that others must replace
 
-	openings  chan struct{} // one token per partition that recovers
-	producers producerIDs
-	retiring  retirements
-	registry  partition.Registry
-	wal       *wal.WAL      // nil if the node has classic topics only
-	switches  chan struct{} // wakes switchLoop
+	openings      chan struct{} // one token per partition that recovers
+	producers     producerIDs
+	ownersChanged notify.Signal
+	found         map[tiers.PartitionID]bool // the partition directories at startup
+	retiring      retirements
+	registry      partition.Registry
+	wal           *wal.WAL      // nil if the node has classic topics only
+	switches      chan struct{} // wakes switchLoop
 
 	life       context.Context // ends with Close
 	endLife    context.CancelFunc
@@ -217,10 +225,9 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 }
 
 func (b *Broker) start(ctx context.Context) error {
-	const op = "open broker"
-	st, err := b.o.Store.Dump(ctx)
+	st, err := b.initialTopics(ctx)
 	if err != nil {
-		return tiers.E(tiers.Other, op, "control plane", "read topics: %w", err)
+		return tiers.E(tiers.Other, "open broker", "control plane", "read topics: %w", err)
 	}
 	if err := b.checkLeaders(st.Topics); err != nil {
 		return err
@@ -238,6 +245,14 @@ func (b *Broker) start(ctx context.Context) error {
 	b.install(st.Topics)
 	b.startTasks()
 	return nil
+}
+
+func (b *Broker) initialTopics(ctx context.Context) (control.State, error) {
+	if b.o.Cluster == nil {
+		return b.o.Store.Dump(ctx)
+	}
+	v := b.o.Cluster.View()
+	return control.State{Topics: v.Topics, Rev: v.Progress.Topics}, nil
 }
 
 // checkLeaders refuses to run beside partitions that another node id leads: this
@@ -266,17 +281,23 @@ func (b *Broker) startTasks() {
 	if b.wal != nil {
 		b.task(b.switchLoop)
 	}
+	if b.o.Claim != nil {
+		b.task(b.watchClaim)
+	}
+	if m := b.o.Cluster; m != nil {
+		b.task(b.followCluster)
+		b.task(b.resignLoop)
+		b.task(func(ctx context.Context) { m.WhileController(ctx, b.buryForEver) })
+		b.task(func(ctx context.Context) { m.WhileController(ctx, b.sweepForEver) })
+		return
+	}
 	if b.o.Peers {
 		b.task(b.watchForEver)
 	}
 	if b.o.Cache != nil && !b.o.Guest {
 		b.task(b.buryForEver)
-		b.wake(b.burials) // what an earlier run left
 		b.task(b.sweepForEver)
 		b.task(b.lookForCopies)
-	}
-	if b.o.Claim != nil {
-		b.task(b.watchClaim)
 	}
 	if b.o.Journal != nil {
 		b.task(b.snapshotForEver)
@@ -308,7 +329,7 @@ func (b *Broker) Fenced() error {
 	if e := b.fenced.Load(); e != nil {
 		return e
 	}
-	return nil
+	return b.o.suspended()
 }
 
 // Catalog returns the latest picture.

@@ -26,6 +26,7 @@ const giveUpAfter = 10
 // the bucket fails.
 func (b *Broker) buryForEver(ctx context.Context) {
 	g := newBurial(b)
+	b.wake(b.burials) // what an earlier run or controller left
 	for {
 		select {
 		case <-b.burials:

@@ -22,6 +22,28 @@ const (
 // becomes visible then. decide runs with the token held, when every earlier change is
 // visible: it checks the request against the catalog. act makes the change.
 func (b *Broker) change(ctx context.Context, op, place string, decide func(*Catalog) error, act func(context.Context) error) error {
+	for {
+		err := b.changeOnce(ctx, op, place, decide, act)
+		if m := b.o.Cluster; m != nil && err == nil {
+			m.Propagate(ctx, m.View().Progress)
+		}
+		if !errors.Is(err, control.ErrTopicChanged) || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// validated returns the session for a change that was validated against the catalog. The store
+// rejects the change if another node has changed the topic since. The caller holds the token.
+func (b *Broker) validated() control.Session {
+	s := b.o.Session
+	if b.o.Peers {
+		s.AsOf = b.seen
+	}
+	return s
+}
+
+func (b *Broker) changeOnce(ctx context.Context, op, place string, decide func(*Catalog) error, act func(context.Context) error) error {
 	if err := b.enter(ctx, op, place); err != nil {
 		return err
 	}
@@ -92,6 +114,9 @@ func (b *Broker) lost(op, place string) error {
 // plane. The caller holds the token. If the bucket does not take them the error says
 // so in these words.
 func (b *Broker) flush(ctx context.Context, says string) error {
+	if b.o.Cluster != nil {
+		return b.flushCluster(ctx, says)
+	}
 	last, err := b.o.Store.LastRev(ctx)
 	if err != nil {
 		b.wake(b.flushes)
@@ -209,12 +234,16 @@ func (b *Broker) install(topics []control.Topic) {
 			if before != nil && int(p.Index) < len(before.slots) {
 				was = before.slots[p.Index]
 			}
-			if was != nil && was.identity.Gen == p.Gen && was.identity.Epoch == p.Epoch && was.identity.Seal.Phase == p.Seal.Phase && was.purged.Load() == nil {
+			if was.serves(p, b.stale) {
 				e.slots = append(e.slots, was)
 				continue
 			}
 			s := b.newSlot(t, p, config) // only if it is used: its context ends with it
-			s.before = was
+			if s.onDisk.Store(b.has(s.identity) || was == nil && b.found[s.identity.ID]); was != nil && was.onDisk.Load() {
+				s.before = was
+				s.onDisk.Store(true)
+			}
+			was.supersede(s)
 			s.bridge(was)
 			e.slots = append(e.slots, s)
 			fresh = append(fresh, s)
@@ -225,12 +254,16 @@ func (b *Broker) install(topics []control.Topic) {
 	gone := b.dropped(old, next)
 	b.catalog.Store(next)
 	for _, s := range fresh {
-		if b.has(s.identity) {
+		if s.onDisk.Load() {
 			b.begin(s, nil, nil)
 		}
 	}
 	b.reconfigure(old, next)
 	b.wake(b.switches)
+	b.ownersChanged.Broadcast()
+	if b.o.Cluster != nil && len(fresh) > 0 {
+		b.wake(b.burials) // the controller may have no replica of a purged partition
+	}
 	for _, e := range gone {
 		b.retire(e)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -77,7 +78,7 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 		if diskless(next) && !diskless(before.Configs) {
 			return b.beginSwitch(ctx, before, next)
 		}
-		_, err := b.o.Store.SetConfigs(ctx, b.o.Session, before.ID, before.Rev, next)
+		_, err := b.o.Store.SetConfigs(ctx, b.validated(), before.ID, before.Rev, next)
 		return err
 	})
 	if err != nil && !errors.Is(err, errDone) {
@@ -100,6 +101,9 @@ func (b *Broker) settleHold(ctx context.Context, topic string) error {
 		if err := s.settle(ctx); err != nil && b.has(s.identity) {
 			return err
 		}
+	}
+	if m := b.o.Cluster; m != nil {
+		return m.AwaitApplied(ctx, cluster.Progress{Topics: e.topic.Rev})
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -228,13 +229,13 @@ func (b *Broker) AddPartitions(ctx context.Context, topic string, n int32, check
 		t, _ := b.Catalog().TopicByID(id)
 		has, factor := int32(len(t.Partitions)), int16(-1)
 		if has > 0 {
-			factor = int16(max(len(t.Partitions[0].Replicas), 1))
+			factor = int16(cmp.Or(len(t.Partitions[0].Placement.Target), len(t.Partitions[0].Replicas), 1))
 		}
 		replicas, err := b.place(topic, has, n-has, factor)
 		if err != nil {
 			return err
 		}
-		_, err = b.o.Store.AddPartitions(ctx, b.o.Session, id, n, replicas...)
+		_, err = b.o.Store.AddPartitions(ctx, b.validated(), id, n, replicas...)
 		return err
 	})
 	if errors.Is(err, errDone) {

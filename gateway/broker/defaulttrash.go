@@ -67,7 +67,7 @@ func (b *Broker) noteTrash(ctx context.Context, topic string) error {
 		next := map[string]string{}
 		maps.Copy(next, t.Configs)
 		next[previousPolicy] = " "
-		_, err := b.o.Store.SetConfigs(ctx, b.o.Session, t.ID, t.Rev, next)
+		_, err := b.o.Store.SetConfigs(ctx, b.validated(), t.ID, t.Rev, next)
 		return err
 	})
 	if errors.Is(err, errDone) {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,7 +101,7 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 func (b *Broker) removeRow(ctx context.Context, id tiers.TopicID) error {
 	err := b.noteRemoval(id)
 	if err == nil {
-		_, err = b.o.Store.DeleteTopic(ctx, b.o.Session, id)
+		_, err = b.o.Store.DeleteTopic(ctx, b.validated(), id)
 	}
 	if err != nil {
 		if err := b.withdrawNote(ctx, id); err != nil {
@@ -194,6 +195,7 @@ func (b *Broker) finishRemovals(topics []control.Topic) error {
 	if err != nil {
 		return tiers.E(tiers.StorageFailed, "open broker", b.o.DataDir, "%w", err)
 	}
+	b.found = map[tiers.PartitionID]bool{}
 	known := map[tiers.TopicID]bool{}
 	for _, t := range topics {
 		known[t.ID] = true
@@ -217,6 +219,13 @@ func (b *Broker) finishRemovals(topics []control.Topic) error {
 	for id, ps := range folders {
 		switch {
 		case known[id]:
+			for _, p := range ps {
+				b.found[p] = b.o.Cluster != nil
+			}
+		case b.o.Cluster != nil: // the topic was deleted while this node was offline
+			if err := cmp.Or(b.noteRemoval(id), b.finishRemoval(id, false, ps)); err != nil {
+				return tiers.E(tiers.StorageFailed, "open broker", b.notePath(id), "finish deleting a topic: %w", err)
+			}
 		case b.o.Peers: // another node has deleted it while this one was away
 			b.o.Log.Warn("folders belong to no topic of the control plane: left alone", "topic_id", id, "folders", len(ps), "data_dir", b.o.DataDir)
 		default:

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -103,7 +104,15 @@ func (b *Broker) Health() Health {
 	now := b.o.Now()
 	h.Silent = b.silentSince(now)
 	for _, s := range b.Catalog().slots() {
-		h.see(s, now)
+		if b.has(s.identity) {
+			h.see(s, now)
+		}
+	}
+	if m := b.o.Cluster; m != nil {
+		s := m.State()
+		if h.SnapshotAt = s.SnapshotAt; s.JournalError != "" {
+			h.Publishing = fmt.Errorf("the controller, node %d, cannot write to the bucket: %s", s.Controller, s.JournalError)
+		}
 	}
 	return h
 }

@@ -58,6 +58,9 @@ func (b *Broker) look(ctx context.Context) error {
 // its leader on the next node, so that no node leads more than its share. Nil: this
 // node has them alone.
 func (b *Broker) place(topic string, first, n int32, factor int16) ([][]tiers.NodeID, error) {
+	if m := b.o.Cluster; m != nil {
+		return m.State().Place(b.Catalog().Topics(), n, factor)
+	}
 	if !b.o.Peers {
 		return nil, nil
 	}
@@ -80,6 +83,9 @@ func (b *Broker) place(topic string, first, n int32, factor int16) ([][]tiers.No
 // Nodes returns the nodes that share the control plane, by id, as of the last look;
 // none if this node is alone.
 func (b *Broker) Nodes() []control.NodeInfo {
+	if m := b.o.Cluster; m != nil {
+		return m.State().Infos()
+	}
 	if n := b.nodes.Load(); n != nil {
 		return *n
 	}
@@ -122,7 +128,7 @@ func (b *Broker) inherit(s *slot) bool {
 	ctx, cancel := context.WithTimeout(b.life, closeBroken)
 	defer cancel()
 	old := was.retire()
-	if old != nil && was.identity.Gen == s.identity.Gen {
+	if old != nil && was.identity.Gen == s.identity.Gen && b.has(s.identity) {
 		next, err := old.Succeed(ctx, s.identity, config, b.deps(s.identity))
 		if err == nil {
 			b.serve(ctx, s, next, config)
@@ -133,7 +139,7 @@ func (b *Broker) inherit(s *slot) bool {
 	if err := was.close(ctx); err != nil {
 		b.o.Log.Debug("closing an earlier owner", "partition", s.identity.Name.String(), "err", err)
 	}
-	if was.identity.Gen == s.identity.Gen {
+	if was.identity.Gen == s.identity.Gen && b.has(s.identity) {
 		s.remember(was, b.o.Now())
 	}
 	return false
@@ -171,4 +177,27 @@ func (s *slot) bridge(was *slot) {
 		return
 	}
 	s.state.Store(&slotState{err: s.state.Load().err, previous: was.state.Load().owner})
+}
+
+// serves reports whether s, which may be nil, stays the slot of p. A slot that was fenced for a
+// purge stays closed while the outcome of the purge is undecided.
+func (s *slot) serves(p control.Partition, undecided bool) bool {
+	if s == nil || s.identity.Gen != p.Gen {
+		return false
+	}
+	if s.purged.Load() != nil {
+		return undecided
+	}
+	return s.identity.Epoch == p.Epoch && s.identity.Seal.Phase == p.Seal.Phase
+}
+
+// supersede stops s, which may be nil, from acknowledging anything if next has another leader.
+func (s *slot) supersede(next *slot) {
+	switch {
+	case s == nil:
+	case !s.onDisk.Load():
+		s.stop()
+	case s.identity.Leader != next.identity.Leader:
+		s.state.Load().fence(tiers.E(tiers.FencedLeaderEpoch, "", "", "node %d leads in epoch %d", next.identity.Leader, next.identity.Epoch))
+	}
 }

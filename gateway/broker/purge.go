@@ -130,7 +130,7 @@ func (b *Broker) endHistories(ctx context.Context, id tiers.TopicID, to map[int3
 	for i := range to {
 		e.slots[i].endHistory()
 	}
-	_, err := b.o.Store.Purge(ctx, b.o.Session, id, to)
+	_, err := b.o.Store.Purge(ctx, b.validated(), id, to)
 	return err
 }
 

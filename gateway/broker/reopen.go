@@ -1,11 +1,14 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -72,7 +75,9 @@ func failed(o *partition.Owner) bool {
 // returns the outcome. One that serves keeps serving. With acceptLoss it is opened although
 // acknowledged records are gone, and its unreadable ranges are given up (partition.Owner.AcceptLoss).
 func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
-	if err := b.reopen(ctx, topic, index, acceptLoss); err != nil || !acceptLoss {
+	if err := b.reopen(ctx, topic, index, acceptLoss); errors.Is(err, errDone) {
+		return nil
+	} else if err != nil || !acceptLoss {
 		return err
 	}
 	o, err := b.Owner(topic, index)
@@ -93,6 +98,9 @@ func (b *Broker) reopen(ctx context.Context, topic string, index int32, acceptLo
 	}
 	if index < 0 || int(index) >= len(e.slots) {
 		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d: the topic has %d", index, len(e.slots))
+	}
+	if id := e.slots[index].identity.ID; acceptLoss && e.topic.Partitions[index].Placement.DiskLost {
+		return cmp.Or(b.o.Cluster.Apply(ctx, op, map[tiers.PartitionID]cluster.Rule{id: cluster.ElectUnclean()})[id], errDone)
 	}
 	outcome := e.slots[index].await(acceptLoss)
 	if outcome == nil {
@@ -137,8 +145,14 @@ func (s *slot) await(acceptLoss bool) <-chan error {
 // last owner served one of had. What its row says beyond that counts only once it
 // is in the bucket (R8): the raise may be what failed, and below the log start of
 // an owner objects go.
-func (b *Broker) startAgain(ctx context.Context, id partition.Identity, closedAt time.Time, had tiers.Offset) (tiers.Offset, error) {
-	row, err := b.rows.logStart(ctx, b, id.ID, closedAt)
+func (b *Broker) startAgain(ctx context.Context, id *partition.Identity, closedAt time.Time, had tiers.Offset) (tiers.Offset, error) {
+	p, err := b.rows.partition(ctx, b, id.ID, closedAt)
+	if p.Gen == id.Gen && p.Epoch == id.Epoch {
+		id.InSync = p.InSync
+	} else if err == nil && b.o.Cluster != nil {
+		err = tiers.E(tiers.TimedOut, "open partition", id.Name.String(), "waiting for the leader epoch that follows %d", id.Epoch)
+	}
+	row := p.LogStart
 	if err != nil || row <= had {
 		return had, err
 	}
@@ -161,33 +175,29 @@ func (b *Broker) startAgain(ctx context.Context, id partition.Identity, closedAt
 	return had, nil
 }
 
-// rowsAsOf keeps the log starts of all partitions for those that are opened again
-// in one go: a disk that fails takes thousands with it.
+// rowsAsOf caches the rows of all partitions, because a disk failure reopens thousands at once.
 type rowsAsOf struct {
-	mu     sync.Mutex
-	read   time.Time // when the reading began
-	starts map[tiers.PartitionID]tiers.Offset
+	mu   sync.Mutex
+	read time.Time // when the read began
+	rows map[tiers.PartitionID]control.Partition
 }
 
-// logStart returns the log start in the control plane's row as of some moment
-// after since. A row that is gone has none: opening the partition says so.
-func (r *rowsAsOf) logStart(ctx context.Context, b *Broker, id tiers.PartitionID, since time.Time) (tiers.Offset, error) {
+// partition returns a row as of some moment after since, or the zero value if it was deleted.
+func (r *rowsAsOf) partition(ctx context.Context, b *Broker, id tiers.PartitionID, since time.Time) (control.Partition, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.read.After(since) {
 		began := b.o.Now()
 		topics, err := b.o.Store.Topics(ctx)
 		if err != nil {
-			return 0, tiers.E(tiers.Other, "open partition", id.String(), "read its row: %w", err)
+			return control.Partition{}, tiers.E(tiers.Other, "open partition", id.String(), "read its row: %w", err)
 		}
-		r.read, r.starts = began, map[tiers.PartitionID]tiers.Offset{}
+		r.read, r.rows = began, map[tiers.PartitionID]control.Partition{}
 		for _, t := range topics {
 			for _, p := range t.Partitions {
-				if p.LogStart > 0 {
-					r.starts[tiers.PartitionID{Topic: t.ID, Index: p.Index}] = p.LogStart
-				}
+				r.rows[tiers.PartitionID{Topic: t.ID, Index: p.Index}] = p
 			}
 		}
 	}
-	return r.starts[id], nil
+	return r.rows[id], nil
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,8 @@ const closeBroken = 30 * time.Second
 // slot is the place of one partition in the directory.
 type slot struct {
 	identity partition.Identity
+	diskLost bool                      // see control.Placement
+	onDisk   atomic.Bool               // the node has a replica, or has not deleted a former one yet
 	state    atomic.Pointer[slotState] // what look-ups see
 
 	life  context.Context    //nolint:containedctx // of the attempts to open it: ends with close
@@ -69,6 +72,7 @@ type slotState struct {
 	leaving  *partition.Owner // closes still; look-ups see err
 	previous *partition.Owner // hands its log over during a switch; look-ups see it until then
 	err      error
+	remote   bool // the cause is the bucket or the control plane, so other replicas would fail too
 	offline  bool // could not be opened, as opposed to not yet or no longer
 }
 
@@ -95,9 +99,10 @@ func (b *Broker) newSlot(t control.Topic, p control.Partition, c partition.Confi
 
 			Replication: partition.Replication{Leader: p.Leader, Replicas: p.Replicas, InSync: p.InSync},
 		},
-		tried:  make(chan struct{}),
-		nudge:  make(chan struct{}, 1),
-		config: c,
+		tried:    make(chan struct{}),
+		nudge:    make(chan struct{}, 1),
+		config:   c,
+		diskLost: p.Placement.DiskLost && p.Leader == b.o.Node.ID,
 	}
 	s.life, s.stop = context.WithCancel(b.life)
 	why := tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "it is being opened")
@@ -130,6 +135,10 @@ func (b *Broker) keepOpening(s *slot, broken *partition.Owner, why error) {
 	defer s.end()
 	if b.inherit(s) {
 		s.tell(nil)
+		return
+	}
+	if !b.has(s.identity) {
+		b.removeReplica(s)
 		return
 	}
 	if broken != nil && !b.replace(s, broken, why) {
@@ -248,6 +257,7 @@ func (b *Broker) goOffline(s *slot, err error, wait time.Duration) {
 	name := s.identity.Name.String()
 	s.state.Store(&slotState{
 		offline: true,
+		remote:  tiers.KindOf(err) == tiers.RemoteUnavailable || tiers.KindOf(err) == tiers.TimedOut,
 		err:     tiers.E(tiers.StorageFailed, "find partition", name, "it is offline: %w", err),
 	})
 	s.mu.Lock()
@@ -279,8 +289,11 @@ func (b *Broker) tryOpen(s *slot) (asked []chan error, err error) {
 	deps.Acknowledged, deps.AcceptLoss, s.acceptLoss = s.acked, s.acceptLoss, false
 	deps.Outside = func(call func()) { turn.outside(ctx, call) }
 	s.mu.Unlock()
-	if !closedAt.IsZero() { // its owner may have raised the log start
-		turn.outside(ctx, func() { id.LogStart, err = b.startAgain(ctx, id, closedAt, max(id.LogStart, started)) })
+	if s.diskLost {
+		return asked, errDiskLost(id.Name.String())
+	}
+	if !closedAt.IsZero() { // its owner may have raised the log start or changed the in-sync replicas
+		turn.outside(ctx, func() { id.LogStart, err = b.startAgain(ctx, &id, closedAt, max(id.LogStart, started)) })
 		if err != nil {
 			return asked, err
 		}
@@ -333,6 +346,7 @@ func (b *Broker) serve(ctx context.Context, s *slot, owner *partition.Owner, ope
 	}
 	s.openedAt, s.told, s.acked, s.acceptLoss = b.o.Now(), "", 0, false
 	s.state.Store(&slotState{owner: owner})
+	b.ownersChanged.Broadcast()
 	// Broker.Fence sets fenced first and then looks at the slots; here the owner
 	// is shown first: one of the two sees the other.
 	if reason := b.fenced.Load(); reason != nil {
@@ -365,6 +379,7 @@ func (b *Broker) deps(id partition.Identity) partition.Deps {
 		Cleaner:     b.o.Cleaner,
 		MayDelete:   b.mayDelete,
 		LeaseError:  b.leaseCheck(),
+		Suspended:   b.o.suspended,
 		RetainEvery: b.o.RetainEvery,
 		ReplicaLag:  b.o.ReplicaLag,
 		Cluster:     b.o.Node.Cluster,
@@ -379,6 +394,12 @@ func (b *Broker) deps(id partition.Identity) partition.Deps {
 func (b *Broker) mayDelete(ctx context.Context) error {
 	if err := b.lost("delete objects", "this node"); err != nil {
 		return err
+	}
+	if m := b.o.Cluster; m != nil { // the deletion may follow from a change that is not published yet
+		rev, err := b.o.Store.LastRev(ctx)
+		if err = cmp.Or(err, m.Publish(ctx, rev)); err != nil {
+			return err
+		}
 	}
 	return b.checkClaim(ctx)
 }

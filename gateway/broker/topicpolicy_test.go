@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strandline-io/strandline/plugins"
@@ -244,6 +245,7 @@ func TestLegalHoldTellsWhatMayStillGo(t *testing.T) {
 		n := r.start()
 		topic := n.create("orders", 2)
 		n.fill("orders", 0, 4)
+		synctest.Wait() // the startup tasks read the claim too
 		r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true})
 		_, err := n.Trim(t.Context(), "orders", 0, Trim{To: new(tiers.Offset(2))})
 		wantKind(t, "trim", err, tiers.RemoteUnavailable)

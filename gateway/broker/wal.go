@@ -49,6 +49,9 @@ func (b *Broker) openWAL(ctx context.Context) (err error) {
 	if b.o.Peers {
 		o.PollEvery = b.o.WatchEvery
 	}
+	if m := b.o.Cluster; m != nil {
+		o.CleansUp = m.IsController
+	}
 	b.wal, err = wal.Open(ctx, o)
 	return err
 }

@@ -93,6 +93,9 @@ func (l Limits) modern() modern.Limits {
 
 // Options is what a coordinator is handed.
 type Options struct {
+	// Assigner spreads the slots over a cluster. Without it, a node takes every slot that is free.
+	Assigner Assigner
+
 	Node       Node
 	Store      control.Store
 	Session    control.Session

@@ -10,6 +10,11 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
+// Assigner decides which node should hold each coordinator slot.
+type Assigner interface {
+	Coordinator(slot int) (node tiers.NodeID, ok bool)
+}
+
 // term is the time in which this node coordinates the groups of a slot: from when it took
 // it until it learns that another one has. What its owners change the slot's epoch fences,
 // so whatever they do after that is refused.
@@ -72,6 +77,10 @@ func (c *Coordinator) free(ctx context.Context, now control.Slots) (map[int]int6
 	for i, s := range now {
 		switch t := terms[i]; {
 		case t != nil && t.session.SlotEpoch == s.Epoch:
+		case c.o.Assigner != nil:
+			if id, ok := c.o.Assigner.Coordinator(i); ok && id == self || s.Epoch > 0 && s.Holder == self {
+				free[i] = s.Epoch
+			}
 		case s.Epoch == 0 || s.Holder == self || c.o.WatchEvery == 0:
 			free[i] = s.Epoch
 		default:
@@ -174,14 +183,16 @@ func errGone(group string) error {
 func (c *Coordinator) watch() {
 	tick := time.NewTicker(c.o.WatchEvery)
 	defer tick.Stop()
-	for {
+	for failing := false; ; {
 		select {
 		case <-tick.C:
 		case <-c.life.Done():
 			return
 		}
-		if err := c.look(c.life); err != nil && c.life.Err() == nil {
-			c.o.Log.Warn("cannot tell which groups this node coordinates, trying again", "after", c.o.WatchEvery, "err", err)
+		err := c.look(c.life)
+		if err != nil && !failing && c.life.Err() == nil {
+			c.o.Log.Warn("reading the coordinator slots failed and will be retried", "err", err)
 		}
+		failing = err != nil
 	}
 }

@@ -39,6 +39,8 @@ type Options struct {
 	// committed offsets that are known hold, whatever the bucket has.
 	InPlace bool
 	Node    tiers.NodeID // leads every partition from now on
+	// KeepReplicas leaves replicated partitions on their nodes instead of giving them to Node.
+	KeepReplicas bool
 	// Instance is the start that this rebuild enters into the claim: the rebuilt
 	// data directory must know it to take the claim over. Empty: a random one.
 	Instance string

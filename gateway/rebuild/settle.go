@@ -191,7 +191,8 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 	if r.opts.InPlace {
 		res.LogStart = p.LogStart
 	}
-	p.Gen, p.LogStart, p.Leader = max(res.Gen, 1), res.LogStart, r.opts.Node
+	p.Gen, p.LogStart = max(res.Gen, 1), res.LogStart
+	r.assignReplicas(p)
 	// Each start raised the epoch by one and the generation by at least one, and each purge
 	// by one, whose change may be lost: so this is above every epoch that any node ever had here.
 	lost := len(r.journal.Damaged) + len(r.journal.Missing)

@@ -30,7 +30,7 @@ type Options struct {
 }
 
 const (
-	lookEvery  = 50 * time.Millisecond // at which partitions there are to follow
+	lookEvery  = 20 * time.Millisecond // minimum interval between scans of the partitions
 	firstRest  = 50 * time.Millisecond // of a partition or a leader that failed
 	lastRest   = time.Second
 	applyAtOne = 16 // partitions that take over their answers at the same time: each waits for its disk
@@ -43,7 +43,7 @@ type Replicas struct {
 	end     context.CancelFunc
 	tasks   sync.WaitGroup
 	mu      sync.Mutex
-	running map[tiers.NodeID]bool
+	running map[tiers.NodeID]*assignment
 }
 
 // New starts to follow.
@@ -57,7 +57,7 @@ func New(o Options) *Replicas {
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
-	r := &Replicas{o: o, running: map[tiers.NodeID]bool{}}
+	r := &Replicas{o: o, running: map[tiers.NodeID]*assignment{}}
 	r.life, r.end = context.WithCancel(context.Background())
 	r.tasks.Go(r.look)
 	return r
@@ -69,34 +69,66 @@ func (r *Replicas) Close() {
 	r.tasks.Wait()
 }
 
-// look has a fetcher for every node that leads something here.
+// assignment is the partitions that are fetched from one leader.
+type assignment struct {
+	owners []*partition.Owner
+	life   context.Context //nolint:containedctx // ends when the assignment changes
+	end    context.CancelFunc
+}
+
+// look keeps one fetcher for every node that leads a partition of this node.
 func (r *Replicas) look() {
-	t := time.NewTicker(lookEvery)
-	defer t.Stop()
-	for {
-		for leader := range r.o.Broker.Following() {
-			r.mu.Lock()
-			if !r.running[leader] {
-				r.running[leader] = true
-				r.tasks.Go(func() { r.fetchFrom(leader) })
-			}
-			r.mu.Unlock()
-		}
+	for r.life.Err() == nil {
+		changed := r.o.Broker.OwnersChanged()
+		r.assign(r.o.Broker.Following())
+		sleep(r.life, lookEvery)
 		select {
-		case <-t.C:
+		case <-changed:
 		case <-r.life.Done():
-			return
 		}
 	}
+}
+
+// assign interrupts the fetches that wait without a new partition, whose producers would wait too.
+func (r *Replicas) assign(following map[tiers.NodeID][]*partition.Owner) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for leader := range following {
+		if r.running[leader] == nil {
+			r.running[leader] = &assignment{end: func() {}}
+			r.tasks.Go(func() { r.fetchFrom(leader) })
+		}
+	}
+	for leader, old := range r.running {
+		if next := (&assignment{owners: following[leader]}); !slices.Equal(old.owners, next.owners) {
+			next.life, next.end = context.WithCancel(r.life)
+			r.running[leader] = next
+			old.end()
+		}
+	}
+}
+
+// assigned returns what to fetch from a leader, or nil if its fetcher must end.
+func (r *Replicas) assigned(leader tiers.NodeID) *assignment {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	a := r.running[leader]
+	if len(a.owners) == 0 || r.life.Err() != nil {
+		a.end()
+		delete(r.running, leader)
+		return nil
+	}
+	return a
 }
 
 // fetcher asks one leader.
 type fetcher struct {
 	*Replicas
-	leader tiers.NodeID
-	wire   Leader
-	rests  map[tiers.PartitionID]rest
-	turn   int // of the partition that is asked for first
+	assignment *assignment
+	leader     tiers.NodeID
+	wire       Leader
+	rests      map[tiers.PartitionID]rest
+	turn       int // of the partition that is asked for first
 }
 
 // rest is how long a partition is left alone after failures in a row.
@@ -116,29 +148,25 @@ func (r rest) next(now time.Time) rest {
 // fetchFrom asks a leader until nothing of it is followed any more.
 func (r *Replicas) fetchFrom(leader tiers.NodeID) {
 	f := &fetcher{Replicas: r, leader: leader, rests: map[tiers.PartitionID]rest{}}
-	defer func() {
-		f.hangUp()
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		delete(r.running, leader)
-	}()
+	defer f.hangUp()
 	var pause rest
-	for r.life.Err() == nil {
-		owners := r.o.Broker.Following()[leader]
-		if len(owners) == 0 {
-			return
+	for a := r.assigned(leader); a != nil; a = r.assigned(leader) {
+		if a != f.assignment {
+			f.hangUp()
+			f.assignment = a
+			clear(f.rests)
 		}
-		err := f.round(owners)
-		if err == nil {
+		err := f.round(a.owners)
+		if err == nil || a.life.Err() != nil {
 			pause = rest{}
 			continue
 		}
 		f.hangUp()
-		if pause.failures == 0 && r.life.Err() == nil {
-			r.o.Log.Warn("a leader does not answer, trying again: its partitions fall behind", "leader", leader, "partitions", len(owners), "err", err)
+		if pause.failures == 0 {
+			r.o.Log.Warn("replica fetch failed and will be retried", "leader", leader, "partitions", len(a.owners), "err", err)
 		}
 		pause = pause.next(time.Now())
-		sleep(r.life, time.Until(pause.until))
+		sleep(a.life, time.Until(pause.until))
 	}
 }
 
@@ -160,12 +188,13 @@ func (f *fetcher) hangUp() {
 
 // round is one fetch for all partitions that do not rest.
 func (f *fetcher) round(owners []*partition.Owner) error {
-	now := time.Now()
+	now, wait := time.Now(), f.o.Wait
 	asked, fs := make([]*partition.Owner, 0, len(owners)), make([]Fetch, 0, len(owners))
 	first := f.turn % len(owners) // an answer has room for some of them only
 	for _, o := range slices.Concat(owners[first:], owners[:first]) {
 		id := o.Identity().ID
 		if f.rests[id].until.After(now) {
+			wait = min(wait, f.rests[id].until.Sub(now)+time.Millisecond)
 			continue
 		}
 		if at, err := o.Position(); err == nil {
@@ -179,9 +208,9 @@ func (f *fetcher) round(owners []*partition.Owner) error {
 	if err := f.connect(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(f.life, f.o.Wait+10*time.Second)
+	ctx, cancel := context.WithTimeout(f.assignment.life, f.o.Wait+10*time.Second)
 	defer cancel()
-	answers, err := f.wire.Fetch(ctx, fs, f.o.Wait)
+	answers, err := f.wire.Fetch(ctx, fs, wait)
 	if err != nil {
 		return err
 	}
@@ -196,7 +225,7 @@ func (f *fetcher) connect() error {
 	for _, n := range f.o.Broker.Nodes() {
 		if n.ID == f.leader {
 			var err error
-			f.wire, err = f.o.Dial(f.life, n)
+			f.wire, err = f.o.Dial(f.assignment.life, n)
 			return err
 		}
 	}
@@ -237,7 +266,7 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, answers []Answer)
 		}
 		f.rests[id] = f.rests[id].next(time.Now())
 	}
-	if stale { // somebody else may lead by now
+	if stale && f.o.Broker.Cluster() == nil { // a cluster member is notified of new leaders
 		if err := f.o.Broker.Refresh(f.life); err != nil && !errors.Is(err, context.Canceled) {
 			f.o.Log.Debug("the leaders are not known anew", "err", err)
 		}

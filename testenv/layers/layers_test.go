@@ -57,16 +57,21 @@ var arrows = map[string]string{
 	// Control-plane operations, shared by the SQL engines.
 	"gateway/control/internal/sqlstore": "seal tiers tiers/partition gateway/control",
 
+	// Several nodes.
+	"gateway/internal/notify":  "",
+	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify",
+	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify",
+
 	// Shared by both S3 drivers.
 	"tiers/remote/internal/awsenv": "tiers/fsys tiers/remote/s3wire",
 
 	// Gateway: partition is the only door to a log.
 	"gateway/control":             "seal tiers tiers/remote tiers/partition",
-	"gateway/control/model":       "tiers tiers/partition gateway/control",
+	"gateway/control/model":       "gateway/internal/notify tiers tiers/partition gateway/control",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore",
 	"gateway/control/controltest": "seal tiers tiers/partition gateway/control",
 	"gateway/rebuild":             "seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control",
-	"gateway/broker":              "remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control",
+	"gateway/broker":              "gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control",
 	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control",
 	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control",
 	"gateway/groups/classic":      "tiers",

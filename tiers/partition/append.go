@@ -5,6 +5,7 @@ package partition
 // and then tells everybody.
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -99,7 +100,7 @@ func (o *Owner) StartAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 
 func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppend, error) {
 	began := o.deps.Now()
-	if err := o.refusal("append"); err != nil {
+	if err := cmp.Or(o.refusal("append"), o.suspended()); err != nil {
 		return nil, err
 	}
 	if !o.id.Leads() {
@@ -142,6 +143,9 @@ func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 	if err := o.fencedErr("append"); err != nil && !p.survivesFence() {
 		return AppendResult{}, err // it is written, but this node must not say so
 	}
+	if err := o.suspended(); err != nil {
+		return AppendResult{}, err
+	}
 	o.deps.Metrics.appended(o.deps.Now().Sub(p.began), len(c.data))
 	o.reportExpired(c.header, p.began)
 	return c.result, nil
@@ -160,7 +164,7 @@ func (o *Owner) awaitReplicas(ctx context.Context, end tiers.Offset) error {
 		switch v, fenced := o.View(), o.fencedErr("append"); {
 		case fenced != nil:
 			return fenced
-		case v.HighWatermark >= end && v.InSync < o.config.Load().MinInSync:
+		case v.HighWatermark >= end && v.InSync < o.id.minInSync(*o.config.Load()):
 			return tiers.E(tiers.ReplicasTimedOut, "append", o.place, "it is written on the %d replicas that are still in sync, min.insync.replicas is %d", v.InSync, o.config.Load().MinInSync)
 		case v.HighWatermark >= end:
 			return nil
@@ -326,7 +330,7 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 		c.err = g.err
 		return
 	}
-	if in := s.isr.inSync(); c.all && in < s.config.MinInSync {
+	if in := s.isr.inSync(); c.all && in < s.id.minInSync(s.config) {
 		c.err = tiers.E(tiers.NotEnoughReplicas, "append", s.place, "%d replicas are in sync, min.insync.replicas is %d", in, s.config.MinInSync)
 		return
 	}

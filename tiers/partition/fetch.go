@@ -5,6 +5,7 @@ package partition
 // before it answers (R17).
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -162,8 +163,8 @@ func (o *Owner) admit(op string, v *View, current tiers.LeaderEpoch) error {
 		}
 		return err
 	}
-	if v.Err != nil {
-		return tiers.E(tiers.Other, op, o.place, "%w", v.Err)
+	if err := cmp.Or(v.Err, o.suspended()); err != nil {
+		return tiers.E(tiers.Other, op, o.place, "%w", err)
 	}
 	switch {
 	case (current == tiers.NoEpoch || current == v.Epoch) && !o.id.Leads():

@@ -33,6 +33,9 @@ type Member struct {
 // alone reports whether nobody else has the partition.
 func (r Replication) alone() bool { return len(r.Replicas) == 0 }
 
+// minInSync returns min.insync.replicas, limited to the number of replicas.
+func (r Replication) minInSync(c Config) int { return min(c.MinInSync, max(len(r.Replicas), 1)) }
+
 // Leads reports whether the node is the leader.
 func (id Identity) Leads() bool { return id.alone() || id.Leader == id.Node }
 

@@ -166,6 +166,9 @@ type Deps struct {
 	// LeaseError returns an error once the node's lease on the bucket has ended, which fences the
 	// owner. It is called before every response and must not block. Nil: there is no lease.
 	LeaseError func() error
+	// Suspended returns an error while the node must neither acknowledge nor serve records. Unlike
+	// LeaseError, it can return nil again. It must not block, and may be nil.
+	Suspended func() error
 	// Outside runs calls of Open that wait for the bucket, which may take minutes: whoever
 	// opens many partitions has another one go on meanwhile. Nil: they are just run.
 	Outside func(call func())
@@ -312,6 +315,13 @@ func (o *Owner) closed(op string) error {
 		return err
 	}
 	return tiers.E(tiers.Closed, op, o.place, "the partition is being closed on this node")
+}
+
+func (o *Owner) suspended() error {
+	if o.deps.Suspended == nil {
+		return nil
+	}
+	return o.deps.Suspended()
 }
 
 func (o *Owner) leaseError() error {

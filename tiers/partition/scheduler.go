@@ -87,7 +87,7 @@ func kindOf(p Point) jobKind {
 		return raiseJobs
 	case "poll.read":
 		return pollJobs
-	case "commit.assign":
+	case "commit.assign", "insync.change":
 		return commitJobs
 	case "consolidate.read", "rebuild.start":
 		return walJobs

@@ -33,8 +33,10 @@ func (w *WAL) deleteReleased(ctx context.Context, seq int64) error {
 	return nil
 }
 
+func (w *WAL) cleansUp() bool { return w.o.CleansUp == nil || w.o.CleansUp() }
+
 func (w *WAL) deleteKeys(ctx context.Context, keys []string) error {
-	if len(keys) == 0 {
+	if len(keys) == 0 || !w.cleansUp() { // the orphan sweep finds what a failed node leaves
 		return nil
 	}
 	if err := w.o.CheckClaim(ctx); err != nil {

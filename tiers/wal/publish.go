@@ -127,6 +127,9 @@ func (p *publisher) compact(ctx context.Context) error {
 		l.producers.Expire(time.Now().Add(-producerExpiry))
 	}
 	p.mu.Unlock()
+	if !p.cleansUp() {
+		return nil
+	}
 	// The commit log gets every entry first, so it can stand in for a corrupt checkpoint.
 	k := p.snapshot()
 	if err := p.await(ctx, &p.published, k.seq); err != nil {

@@ -81,6 +81,9 @@ type Options struct {
 	Generation int64 // of the node's claim on the bucket
 	// CheckClaim reads the claim and fails with StaleFence if another node has taken it.
 	CheckClaim func(context.Context) error
+	// CleansUp reports whether this node deletes objects and writes the periodic checkpoints. Nil
+	// means that it does.
+	CleansUp func() bool
 	// PollEvery is how often to read the entries of other nodes. It is zero on a single node.
 	PollEvery  time.Duration
 	Log        hclog.Logger

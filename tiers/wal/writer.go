@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -24,6 +25,9 @@ const (
 	maxInFlight     = 5
 	// maxFlushes limits the objects that are being uploaded or committed.
 	maxFlushes = 32
+	// maxAwaitingCommit is the number of uploaded objects at which a node of a cluster stops closing
+	// objects that are not full. The nodes commit in turn, so more objects would only queue up.
+	maxAwaitingCommit = 2
 	// maxCommitDelay keeps a node from committing an object that a sweep may take for an orphan.
 	maxCommitDelay = 6 * time.Hour
 )
@@ -44,8 +48,9 @@ type Pending struct {
 
 // buffer holds the batches of the next objects in arrival order.
 type buffer struct {
-	budget *semaphore.Weighted // bytes that are not acknowledged yet
-	wake   chan struct{}
+	budget         *semaphore.Weighted // bytes that are not acknowledged yet
+	wake           chan struct{}
+	awaitingCommit atomic.Int32 // counted only in a cluster
 
 	mu       sync.Mutex
 	batches  []*Pending
@@ -106,7 +111,7 @@ func (p *Pending) Wait(ctx context.Context) (base tiers.Offset, duplicate bool, 
 func (b *buffer) take(c Config, lastFlush time.Time) ([]*Pending, time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.batches) == 0 {
+	if len(b.batches) == 0 || b.awaitingCommit.Load() >= maxAwaitingCommit && b.bytes < c.ObjectBytes {
 		return nil, time.Hour
 	}
 	spacing := c.FlushInterval * 4 / 5 // leaves the rest of the interval for the upload
@@ -221,18 +226,27 @@ func (w *WAL) store(f *flush) error {
 		f.uploaded = time.Now()
 		return put(ctx, w.o.Bucket, f.id.key(), f.data)
 	})
-	if err == nil {
-		err = w.wait(w.life, f.turn)
-	}
 	if err != nil {
 		return err
 	}
-	w.cache.addObject(f.id, f.data)
-	seq, err := w.submit(w.life, tiers.PartitionID{}, f.plan)
-	if close(f.committed); err != nil {
+	seq, err := w.commitInTurn(f)
+	if err != nil {
 		return err
 	}
 	return w.await(w.life, &w.visible, seq)
+}
+
+func (w *WAL) commitInTurn(f *flush) (int64, error) {
+	if b := &w.buffer; w.o.PollEvery > 0 {
+		b.awaitingCommit.Add(1)
+		defer func() { b.awaitingCommit.Add(-1); signal(b.wake) }()
+	}
+	if err := w.wait(w.life, f.turn); err != nil {
+		return 0, err
+	}
+	defer close(f.committed)
+	w.cache.addObject(f.id, f.data)
+	return w.submit(w.life, tiers.PartitionID{}, f.plan)
 }
 
 // plan checks producer sequences and assigns offsets. A rejected batch consumes no offset.

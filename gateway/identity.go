@@ -1,0 +1,90 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+)
+
+// identityFile ties a data directory to one node of a cluster. docs/format/checkpoints.md has the format.
+const identityFile = "node-identity"
+
+type identity struct {
+	Cluster string `json:"cluster"`
+	Node    int32  `json:"node"`
+	Disk    string `json:"disk"`
+}
+
+// checkNotMember rejects the data directory of a cluster's node when no control database is set.
+func (n *Node) checkNotMember(context.Context) error {
+	if _, err := n.d.FS.Stat(n.c.DataDir + "/" + identityFile); err == nil {
+		return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "the data directory belongs to a node of a cluster: set control to the cluster's database")
+	}
+	return nil
+}
+
+// describeDisk checks that the data directory is this node's, or new.
+func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
+	path, id := n.c.DataDir+"/"+identityFile, identity{n.cluster, n.c.NodeID, uuid.NewString()}
+	raw, err := fsys.ReadFile(n.d.FS, path)
+	known := err == nil
+	if known {
+		err = json.Unmarshal(raw, &id)
+	}
+	switch {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return cluster.Disk{}, tiers.E(tiers.StorageFailed, "start", path, "%w; without this file, the node rejoins as an out-of-sync replica", err)
+	case id.Cluster != n.cluster:
+		return cluster.Disk{}, tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
+			"the data directory belongs to cluster %s, and the control database to cluster %s: correct the control URL, or restore a lost database with `strandline rebuild --in-place`", id.Cluster, n.cluster)
+	case id.Node != n.c.NodeID:
+		return cluster.Disk{}, tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "the data directory belongs to node %d: set node.id to that, or use another directory", id.Node)
+	}
+	entries, err := n.d.FS.ReadDir(n.c.DataDir)
+	hasData := slices.ContainsFunc(entries, OfPartition)
+	if err == nil && hasData && !known {
+		err = n.checkImported(ctx)
+	}
+	return cluster.Disk{ID: id.Disk, Known: known || hasData, HasData: hasData, Adopt: func(topics []control.Topic) error {
+		// From now on, the directories of unknown topics are deleted. These may predate a rebuild.
+		aside, err := broker.SetAside(n.d.FS, n.c.DataDir, topics, gone+n.d.Now().UTC().Format("20060102T150405"))
+		if len(aside) > 0 {
+			n.d.Log.Warn("renamed the directories of topics that the control database does not have; delete them if the topics were deleted", "directories", aside)
+		}
+		raw, invalid := json.Marshal(id)
+		if err = cmp.Or(err, invalid); err != nil {
+			return err
+		}
+		return fsys.WriteFileAtomic(n.d.FS, path, append(raw, '\n'), 0o600)
+	}}, err
+}
+
+// checkImported accepts a data directory with records and no identity if it has a replica of this node.
+func (n *Node) checkImported(ctx context.Context) error {
+	topics, err := n.store.Topics(ctx)
+	if err != nil {
+		return err
+	}
+	self := tiers.NodeID(n.c.NodeID)
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			_, err := n.d.FS.Stat(broker.PartitionDir(n.c.DataDir, tiers.PartitionID{Topic: t.ID, Index: p.Index}))
+			if err == nil && (p.Leader == self || slices.Contains(p.Replicas, self)) {
+				return nil
+			}
+		}
+	}
+	return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "the data directory has partitions that the control database does not assign to node %d: "+
+		"check node.id, move a single node with `strandline control export` and `import`, or use an empty directory", self)
+}

@@ -1,0 +1,108 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+const uncleanSetting = "unclean.leader.election.enable"
+
+// edit changes partitions in one transaction, given the nodes as of that transaction.
+func (m *Member) edit(ctx context.Context, ids []tiers.TopicID, f func(*State, []control.Topic) error) (control.Rev, error) {
+	return m.o.Store.EditReplicas(ctx, m.session, ids, func(body []byte, topics []control.Topic) error {
+		s, err := decodeState(control.ClusterRecord{Body: body, Now: m.State().record.Now})
+		if err != nil {
+			return err
+		}
+		return f(s, topics)
+	})
+}
+
+func (m *Member) policyOf(s *State, t control.Topic) policy {
+	p := policy{unclean: strings.EqualFold(cmp.Or(t.Configs[uncleanSetting], m.o.Defaults[uncleanSetting]), "true")}
+	if m.o.BalanceDelay > 0 {
+		p.stableSince = s.record.Now.Add(-m.o.BalanceDelay)
+	}
+	return p
+}
+
+// reconcile applies the election rules to the listed topics, or to all if ids is nil.
+func (m *Member) reconcile(ctx context.Context, ids []tiers.TopicID) (control.Rev, error) {
+	var elected int
+	var unclean []string
+	rev, err := m.edit(ctx, ids, func(s *State, topics []control.Topic) error {
+		elected, unclean = 0, nil
+		for _, t := range topics {
+			rules := m.policyOf(s, t)
+			for i, p := range t.Partitions {
+				q := s.reconcile(p, rules)
+				if t.Partitions[i] = q; q.Leader != p.Leader {
+					elected++
+				}
+				if !inBucket(p) && !in(replicated(p).InSync)(q.Leader) || p.Placement.DiskLost != q.Placement.DiskLost {
+					unclean = append(unclean, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())
+				}
+			}
+		}
+		return nil
+	})
+	if err == nil && elected > 0 {
+		m.o.Log.Info("elected partition leaders", "partitions", elected)
+	}
+	if err == nil && len(unclean) > 0 {
+		m.o.Log.Error("unclean leader election; acknowledged records may be lost", "partitions", unclean)
+	}
+	return rev, err
+}
+
+// reconcileNow applies the election rules and waits until all nodes know the result.
+func (m *Member) reconcileNow(ctx context.Context) error {
+	rev, err := m.reconcile(ctx, nil)
+	if err != nil {
+		return err
+	}
+	return m.AwaitApplied(ctx, Progress{Leaders: rev})
+}
+
+// controller holds the state of the election task.
+type controller struct {
+	*Member
+	checked string      // the inputs for which no election was due
+	stored  control.Rev // of the last elections
+}
+
+func (c *controller) step(ctx context.Context) error {
+	s, v := c.State(), c.View()
+	if !c.IsController() || v == nil || v.latest.rev < c.stored {
+		return nil
+	}
+	inputs := fmt.Append(nil, v.latest.rev)
+	for _, n := range s.Nodes {
+		inputs = fmt.Append(inputs, " ", n.ID, n.Status, n.Drained, s.record.Now.Sub(n.Since) > c.o.BalanceDelay)
+	}
+	if string(inputs) == c.checked {
+		return nil
+	}
+	var due []tiers.TopicID
+	for id, t := range v.latest.topics {
+		rules := c.policyOf(s, t)
+		if slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return s.reconcile(p, rules).Epoch != p.Epoch }) {
+			due = append(due, id)
+		}
+	}
+	if len(due) == 0 {
+		c.checked = string(inputs)
+		return nil
+	}
+	rev, err := c.reconcile(ctx, due)
+	if err == nil {
+		c.stored = rev
+	}
+	return err
+}

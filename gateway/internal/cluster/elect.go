@@ -1,0 +1,167 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// The election rules. They are pure, and never modify a partition's slices in place.
+
+type nodeIDs = []tiers.NodeID
+
+func only(ids nodeIDs, keep func(tiers.NodeID) bool) nodeIDs {
+	return slices.DeleteFunc(slices.Clone(ids), func(id tiers.NodeID) bool { return !keep(id) })
+}
+
+func in(ids nodeIDs) func(tiers.NodeID) bool {
+	return func(id tiers.NodeID) bool { return slices.Contains(ids, id) }
+}
+
+func without(ids nodeIDs, drop ...tiers.NodeID) nodeIDs {
+	return slices.DeleteFunc(slices.Clone(ids), in(drop))
+}
+
+func union(a, b nodeIDs) nodeIDs { return slices.Concat(a, without(b, a...)) }
+
+// inBucket reports whether the bucket has every acknowledged record, so that any node can lead.
+func inBucket(p control.Partition) bool { return p.Seal.Sealed() && !p.Seal.Switching() }
+
+// replicated gives a partition that was created on a single node its replica lists.
+func replicated(p control.Partition) control.Partition {
+	if len(p.Replicas) == 0 {
+		p.Replicas, p.InSync = nodeIDs{p.Leader}, nodeIDs{p.Leader}
+	}
+	return p
+}
+
+// best returns the first eligible candidate, or else the first that is online.
+func (s *State) best(candidates nodeIDs) (tiers.NodeID, bool) {
+	for _, suitable := range []func(tiers.NodeID) bool{s.eligible, s.online} {
+		if i := slices.IndexFunc(candidates, suitable); i >= 0 {
+			return candidates[i], true
+		}
+	}
+	return 0, false
+}
+
+// policy holds the settings that decide elections.
+type policy struct {
+	unclean bool // unclean.leader.election.enable
+	// Leadership returns to a preferred replica that has been online since before this time.
+	stableSince time.Time
+}
+
+// reconcile returns p as it should be with the nodes in s.
+func (s *State) reconcile(p control.Partition, rules policy) control.Partition {
+	next := s.finishReassignment(replicated(p))
+	switch first := next.Replicas[0]; {
+	case !s.eligible(next.Leader) || next.Placement.DiskLost:
+		next = s.replaceLeader(next, rules)
+	case s.eligible(first) && s.Node(first).Since.Before(rules.stableSince) && in(next.InSync)(first) && !next.Seal.Switching():
+		next.Leader = first
+	}
+	// Without a leader nothing is written, so offline replicas stay in sync and any can take over.
+	if s.online(next.Leader) && slices.ContainsFunc(next.InSync, func(id tiers.NodeID) bool { return !s.online(id) }) {
+		next.InSync = only(next.InSync, s.online)
+	}
+	if !next.SameLeadership(p) {
+		next.Epoch++
+	}
+	return next
+}
+
+// replaceLeader finds a successor for a leader that is drained, stopping, offline or without data.
+func (s *State) replaceLeader(p control.Partition, rules policy) control.Partition {
+	if id, ok := s.best(union(nodeIDs{p.Leader}, only(p.Replicas, in(p.InSync)))); ok && !p.Placement.DiskLost {
+		p.Leader = id
+		return p
+	}
+	if inBucket(p) {
+		id, ok := s.best(union(p.Replicas, s.rotation(int(p.Index))))
+		if !ok {
+			return p
+		}
+		if !in(p.Replicas)(id) && len(p.Placement.Target) == 0 { // the stand-in leaves when the replicas return
+			p.Placement.Original, p.Placement.Target = p.Replicas, p.Replicas
+		}
+		p.Leader, p.Replicas, p.InSync = id, union(p.Replicas, nodeIDs{id}), nodeIDs{id}
+	} else if next, err := s.electUnclean(p); err == nil && rules.unclean {
+		return next
+	}
+	return p
+}
+
+// electUnclean gives a partition without a leader to a replica that may lack records.
+func (s *State) electUnclean(p control.Partition) (control.Partition, error) {
+	id, ok := s.best(append(without(p.Replicas, p.Leader), p.Leader))
+	switch {
+	case !p.Placement.DiskLost && slices.ContainsFunc(p.InSync, func(id tiers.NodeID) bool { return s.status(id) != Offline }):
+		return p, tiers.E(tiers.Conflict, "", "", "an in-sync replica is online, so no unclean election is needed")
+	case p.Seal.Switching():
+		return p, tiers.E(tiers.InvalidRequest, "", "", "unclean elections are not allowed during a switch: see `strandline topic switch --status`")
+	case !ok:
+		return p, tiers.E(tiers.NotLeader, "", "", "none of the replicas %v is online: start one, or add one with a reassignment", p.Replicas)
+	}
+	p.Leader, p.InSync, p.Placement.DiskLost = id, nodeIDs{id}, false
+	return p, nil
+}
+
+// restart returns p after node id has started again. The node may have lost unflushed records, so
+// it leaves the in-sync replicas if another one is online. Without its disk, it always leaves.
+func (s *State) restart(p control.Partition, id tiers.NodeID, diskLost bool) control.Partition {
+	if !in(replicated(p).InSync)(id) {
+		return p
+	}
+	p = replicated(p)
+	others := without(only(p.Replicas, in(p.InSync)), id)
+	successor, ok := s.best(others)
+	if !ok && diskLost && len(others) > 0 {
+		successor, ok = others[0], true
+	}
+	if ok {
+		if p.InSync = others; p.Leader == id {
+			p.Leader = successor
+		}
+	} else if diskLost && !p.Seal.Sealed() { // a sealed partition detects missing records itself
+		p.Placement.DiskLost = true
+	}
+	p.Epoch++
+	return p
+}
+
+// reassign begins to move p to the target replicas. A nil target cancels the move.
+func (s *State) reassign(p control.Partition, target nodeIDs) (control.Partition, error) {
+	if len(p.Placement.Target) == 0 {
+		p.Placement.Original = p.Replicas
+	}
+	if target == nil {
+		target = p.Placement.Original
+	}
+	if err := control.CheckReplicas("", 1, []nodeIDs{target}, func(id tiers.NodeID) bool { return s.Node(id) != nil || in(p.Replicas)(id) }); err != nil {
+		return p, tiers.E(tiers.InvalidReplicaAssignment, "", "", "replicas %v must be one or more distinct nodes of the cluster", target)
+	}
+	if p.Seal.Switching() {
+		return p, tiers.E(tiers.InvalidRequest, "", "", "a switch to object-first is in progress: wait until it reaches phase 2")
+	}
+	p.Placement.Target, p.Replicas = target, union(target, union(p.Placement.Original, p.InSync))
+	return s.finishReassignment(p), nil
+}
+
+// finishReassignment drops the old replicas once the new ones are in sync, unless that would leave
+// fewer in-sync replicas than the original ones provide.
+func (s *State) finishReassignment(p control.Partition) control.Partition {
+	move := p.Placement
+	if len(move.Target) == 0 || move.DiskLost {
+		return p
+	}
+	inSync := only(only(move.Target, in(p.InSync)), s.online)
+	leader, ok := s.best(union(only(nodeIDs{p.Leader}, in(inSync)), inSync))
+	catchingUp := without(move.Target, union(move.Original, inSync)...)
+	if ok && len(catchingUp) == 0 && len(inSync) >= min(len(move.Target), len(only(move.Original, in(p.InSync)))) {
+		p.Leader, p.Replicas, p.InSync, p.Placement = leader, move.Target, inSync, control.Placement{}
+	}
+	return p
+}

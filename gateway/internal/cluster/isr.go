@@ -1,0 +1,110 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// isrChange is a leader's request to change the in-sync replicas of a partition.
+type isrChange struct {
+	fence   partition.Fence
+	members []partition.Member
+	err     error
+	done    chan struct{}
+}
+
+// Store returns the control plane as the node's components should use it. Its Nodes reflects the
+// leases, and its SetInSync groups concurrent calls.
+func (m *Member) Store() control.Store { return memberStore{m.o.Store, m} }
+
+type memberStore struct {
+	control.Store
+	m *Member
+}
+
+func (s memberStore) Nodes(context.Context) ([]control.NodeInfo, error) {
+	return s.m.State().Infos(), nil
+}
+
+func (s memberStore) SetInSync(ctx context.Context, f partition.Fence, members []partition.Member) error {
+	c := &isrChange{fence: f, members: members, done: make(chan struct{})}
+	for queue := s.m.isr; ; queue = nil {
+		select {
+		case queue <- c:
+		case <-c.done:
+			return c.err
+		case <-ctx.Done():
+			return tiers.E(tiers.TimedOut, opSetInSync, f.Partition.String(), "%w", context.Cause(ctx))
+		case <-s.m.life.Done():
+			return context.Cause(s.m.life)
+		}
+	}
+}
+
+const opSetInSync = "change in-sync replicas"
+
+// isrLinger is how long a change waits for others. Every change stores a whole topic, and a node
+// that returns catches up on many partitions at once.
+const isrLinger = 20 * time.Millisecond
+
+func (m *Member) isrLoop() {
+	var group []*isrChange
+	for due := (<-chan time.Time)(nil); ; {
+		select {
+		case c := <-m.isr:
+			if group = append(group, c); due == nil {
+				due = time.After(isrLinger)
+			}
+		case <-due:
+			m.storeISRs(group)
+			group, due = nil, nil
+		case <-m.life.Done():
+			return
+		}
+	}
+}
+
+func (m *Member) storeISRs(group []*isrChange) {
+	byTopic := map[tiers.TopicID][]*isrChange{}
+	for _, c := range group {
+		byTopic[c.fence.Partition.Topic] = append(byTopic[c.fence.Partition.Topic], c)
+		c.err = control.CheckFence(opSetInSync, c.fence, control.Partition{}, false, 0)
+	}
+	_, err := m.edit(m.life, slices.Collect(maps.Keys(byTopic)), func(s *State, topics []control.Topic) error {
+		for i, t := range topics {
+			for _, c := range byTopic[t.ID] {
+				c.err = s.setInSync(&topics[i], c.fence, c.members)
+			}
+		}
+		return nil
+	})
+	for _, c := range group {
+		c.err = cmp.Or(err, c.err)
+		close(c.done)
+	}
+}
+
+// setInSync applies a leader's request. Only replicas that join must have proved their progress in
+// their current session, because the restart of an in-sync replica ends the leader epoch.
+func (s *State) setInSync(t *control.Topic, f partition.Fence, members []partition.Member) error {
+	session := func(id tiers.NodeID) int64 { return cmp.Or(s.Node(id), &Node{}).Epoch }
+	p := t.Partitions[f.Partition.Index]
+	if err := control.CheckFence(opSetInSync, f, p, true, session(p.Leader)); err != nil {
+		return err
+	}
+	members = slices.Clone(members)
+	for i, member := range members {
+		if in(p.InSync)(member.Node) {
+			members[i].Epoch = session(member.Node)
+		}
+	}
+	_, err := t.SetInSync(f, members, session)
+	return err
+}

@@ -1,0 +1,192 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// Disk describes the data directory with which a node joins.
+type Disk struct {
+	ID      string // random, and stored in the directory
+	Known   bool   // the directory has been used by this node of this cluster
+	HasData bool   // it has partition directories
+	// Adopt is called before the directory is first recorded as this node's. It must store ID.
+	Adopt func(topics []control.Topic) error
+}
+
+// Join registers the process as a node that is still offline, and starts its background tasks. It
+// returns once View is available. The caller must call Leave.
+func Join(ctx context.Context, o Options, disk Disk) (*Member, error) {
+	m := &Member{o: o, process: uuid.NewString(), updates: make(chan struct{}, 1), failed: make(chan error, 1), isr: make(chan *isrChange)}
+	m.life, m.stop = context.WithCancelCause(context.WithoutCancel(ctx))
+	m.state.Store(&State{})
+	m.applied.Store(&Progress{})
+	m.lease.grant.Store(&grant{})
+	m.lease.status.Store(Offline)
+	if err := m.join(ctx, disk); err != nil {
+		_ = m.Leave(context.WithoutCancel(ctx)) // the lease expires by itself
+		return nil, err
+	}
+	return m, nil
+}
+
+func (m *Member) join(ctx context.Context, disk Disk) error {
+	s, err := m.insist(ctx, func(*State) error { return nil })
+	if err == nil && s.Claim.Generation > 0 {
+		err = checkClaim(ctx, m.o.Bucket, s.Claim) // before the bucket serves as evidence
+	}
+	if err != nil {
+		return err
+	}
+	m.loop("renew lease", m.o.Store.Changed, m.renew)
+	if store, ok := m.o.Store.(restartable); ok {
+		store.Trust(s.record.Incarnation) // unused until it is verified
+		m.loop("verify control database", m.Changed, (&verifier{Member: m, store: store}).step)
+	}
+	if err := m.await(ctx, func(s *State) bool { return s.Verified == s.record.Incarnation }); err != nil {
+		return err
+	}
+	if err := takeClaim(ctx, m.o.Store, m.o.Bucket, m.o.Node); err != nil {
+		return err
+	}
+	if err := m.register(ctx, disk); err != nil {
+		return err
+	}
+	m.loop("publish journal", m.Changed, m.publish)
+	if err := m.openSession(ctx, disk); err != nil {
+		return err
+	}
+	m.loop("read topics", m.Changed, (&mirror{Member: m}).step)
+	m.loop("report progress", m.Changed, m.reportProgress)
+	m.loop("elect leaders", m.Changed, (&controller{Member: m}).step)
+	m.tasks.Go(m.isrLoop)
+	return m.await(ctx, func(*State) bool { return m.View() != nil })
+}
+
+// awaitHeartbeats waits until each selected node has renewed or lost its lease, so that a node
+// that has just died is not taken for a live one.
+func (m *Member) awaitHeartbeats(ctx context.Context, selected func(Node) bool) error {
+	began, err := m.insist(ctx, func(*State) error { return nil })
+	if err != nil {
+		return err
+	}
+	return m.await(ctx, func(s *State) bool {
+		return !slices.ContainsFunc(s.Nodes, func(n Node) bool { return selected(n) && s.leased(&n) && !n.Renewed.After(began.record.Now) })
+	})
+}
+
+// register takes over the node's entry. The lock on the data directory proves that a previous
+// process on the same disk has ended. A process on another disk must first lose its lease.
+func (m *Member) register(ctx context.Context, disk Disk) error {
+	const op = "join cluster"
+	if err := m.awaitHeartbeats(ctx, func(n Node) bool { return n.ID == m.o.Node && n.Disk != disk.ID }); err != nil {
+		return err
+	}
+	_, err := m.insist(ctx, func(s *State) error {
+		if s.Node(m.o.Node) == nil {
+			s.Nodes = append(s.Nodes, Node{NodeInfo: control.NodeInfo{ID: m.o.Node}})
+			slices.SortFunc(s.Nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
+		}
+		n := s.Node(m.o.Node)
+		switch {
+		case s.leased(n) && n.Disk != disk.ID && n.Process != m.process:
+			return tiers.E(tiers.InvalidConfig, op, "", "node %d is already running (%s): give each node its own node.id", n.ID, cmp.Or(n.Kafka, "starting"))
+		case s.EmptyDisks && n.Disk == "" && disk.HasData:
+			return tiers.E(tiers.InvalidConfig, op, "", "the database was rebuilt without --in-place, and the data directory has older records: start with an empty data directory")
+		}
+		n.Process, n.Rack, n.Version, n.Applied = m.process, m.o.Rack, m.o.Version, Progress{}
+		n.Renewed, n.Lease, n.Confirmed = s.record.Now, m.o.Lease, s.Verified
+		s.setStatus(n, Offline)
+		return nil
+	})
+	return err
+}
+
+// openSession fences the node's previous process, and withdraws the node from the in-sync replicas.
+func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
+	// Producer IDs follow the clock, so that a rebuilt database does not repeat any.
+	if err := m.o.Store.Surpass(ctx, 0, time.Now().UnixNano()); err != nil {
+		return err
+	}
+	if m.session, err = m.o.Store.OpenSession(ctx, m.o.Node); err != nil {
+		return err
+	}
+	var previous string
+	if err := m.updateSelf(ctx, func(_ *State, n *Node) { n.Epoch, previous = m.session.Epoch, n.Disk }); err != nil {
+		return err
+	}
+	if err := m.awaitHeartbeats(ctx, func(n Node) bool { return n.Status == Online }); err != nil {
+		return err
+	}
+	diskLost := previous != disk.ID && (previous != "" || !disk.Known && !m.State().EmptyDisks)
+	var topics []control.Topic
+	_, err = m.edit(ctx, nil, func(s *State, all []control.Topic) error {
+		for i := range s.Nodes {
+			if n := &s.Nodes[i]; !s.leased(n) {
+				n.Status = Offline
+			}
+		}
+		for _, t := range all {
+			for i, p := range t.Partitions {
+				t.Partitions[i] = s.restart(p, m.o.Node, diskLost)
+			}
+		}
+		topics = all
+		return nil
+	})
+	if err != nil || previous == disk.ID {
+		return err
+	}
+	if previous != "" {
+		m.o.Log.Warn("node has a new data directory; its replicas are out of sync until they catch up")
+	}
+	if err := disk.Adopt(topics); err != nil {
+		return err
+	}
+	return m.updateSelf(ctx, func(_ *State, n *Node) { n.Disk = disk.ID })
+}
+
+// Serve announces the node's addresses and brings it online.
+func (m *Member) Serve(ctx context.Context, at control.NodeInfo) error {
+	return m.updateSelf(ctx, func(s *State, n *Node) {
+		n.Kafka, n.Peer, n.Listeners = at.Kafka, at.Peer, at.Listeners
+		m.lease.status.Store(Online)
+		s.setStatus(n, Online)
+	})
+}
+
+// HandOver moves the node's leaderships to other nodes before it stops.
+func (m *Member) HandOver(ctx context.Context) error {
+	if m.lease.status.Store(Stopping); m.Err() != nil {
+		return nil //nolint:nilerr // the other nodes take over when the lease expires
+	}
+	ctx, cancel := context.WithTimeout(ctx, m.o.Lease)
+	defer cancel()
+	if err := m.updateSelf(ctx, func(s *State, n *Node) { s.setStatus(n, Stopping) }); err != nil {
+		return err
+	}
+	return m.reconcileNow(ctx)
+}
+
+// Leave stops the background tasks and releases the lease.
+func (m *Member) Leave(ctx context.Context) error {
+	m.stop(tiers.E(tiers.Closed, "", "", "the node is stopping"))
+	m.tasks.Wait()
+	ctx, cancel := context.WithTimeout(ctx, m.o.Lease/2)
+	defer cancel()
+	_, err := update(ctx, m.o.Store, func(s *State) error {
+		if n := m.self(s); n != nil {
+			s.setStatus(n, Offline)
+			n.Lease = 0
+		}
+		return nil
+	})
+	return err
+}

@@ -1,0 +1,164 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// Bind calls fill to load an empty database, and then takes the claim on the bucket for it.
+// replaces is the instance that holds the claim. emptyDisks means that the nodes have no data.
+func Bind(ctx context.Context, store Store, b remote.Bucket, replaces string, emptyDisks bool, fill func() error) error {
+	_, err := update(ctx, store, func(s *State) error {
+		if len(s.Nodes) > 0 || s.Claim.Generation > 0 || s.record.Rev > 0 {
+			return tiers.E(tiers.Conflict, "load control database", "", "the database already holds a cluster: use an empty database, or another schema with search_path=NAME in the URL")
+		}
+		s.Claim, s.EmptyDisks = Claim{Replaces: replaces}, emptyDisks
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if err := fill(); err != nil {
+		return err
+	}
+	return takeClaim(ctx, store, b, 0)
+}
+
+// takeClaim claims the bucket for the database, unless that has happened. The claim then stays with
+// the database, whichever node is the controller. Nodes that start together take the same claim.
+func takeClaim(ctx context.Context, store Store, b remote.Bucket, node tiers.NodeID) error {
+	s, err := update(ctx, store, func(s *State) error {
+		s.Claim.Instance = cmp.Or(s.Claim.Instance, "cluster-"+uuid.NewString())
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if s.Claim.Generation > 0 {
+		return checkClaim(ctx, b, s.Claim)
+	}
+	id, err := store.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	_, rejected := control.AcquireClaim(ctx, b, control.ClaimOptions{
+		Cluster: id, Node: node, Instance: s.Claim.Instance, NewLine: true, Now: time.Now,
+		Known: func(holder string) bool { return holder == s.Claim.Replaces },
+	})
+	held, _, err := control.ReadClaim(ctx, b)
+	switch {
+	case err != nil:
+		return err
+	case held.Instance != s.Claim.Instance && rejected != nil && tiers.KindOf(rejected) != tiers.Conflict:
+		return rejected
+	case held.Instance != s.Claim.Instance:
+		return tiers.E(tiers.Conflict, "claim bucket", b.String(), "the bucket holds a cluster that this database does not know: "+
+			"correct the control URL, move a single node with `strandline control import`, restore with `strandline rebuild`, or choose another bucket prefix")
+	}
+	if err := control.ResumeJournal(b, store, held.Generation, 0, nil).GuardDowngrade(ctx); err != nil {
+		return err
+	}
+	s, err = update(ctx, store, func(s *State) error {
+		if s.Claim.Generation == 0 {
+			s.Claim.Generation, s.Claim.Since = held.Generation, s.record.Now
+			s.SnapshotsWanted++ // a generation begins with a snapshot
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return checkClaim(ctx, b, s.Claim)
+}
+
+func checkClaim(ctx context.Context, b remote.Bucket, want Claim) error {
+	const op = "check bucket claim"
+	switch held, ok, err := control.ReadClaim(ctx, b); {
+	case err != nil:
+		return tiers.E(tiers.RemoteUnavailable, op, b.String(), "%w", err)
+	case !ok:
+		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has no claim: all nodes must use the same bucket and prefix")
+	case held.Instance != want.Instance || held.Generation != want.Generation:
+		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has belonged to another control database since %s: check the control and bucket settings", held.At.Format(time.RFC3339))
+	}
+	return nil
+}
+
+// Check reads the bucket's claim. If the cluster has lost it, the membership ends with StaleFence.
+func (m *Member) Check(ctx context.Context) error {
+	if m.life.Err() != nil {
+		return context.Cause(m.life)
+	}
+	err := checkClaim(ctx, m.o.Bucket, m.State().Claim)
+	if tiers.KindOf(err) == tiers.StaleFence {
+		return m.fail(err)
+	}
+	return err
+}
+
+// publish writes the pending changes, or a snapshot, to the bucket if this node is the controller.
+func (m *Member) publish(ctx context.Context) error {
+	s := m.State()
+	snapshot := s.SnapshotsDone < s.SnapshotsWanted || s.record.Now.Sub(s.SnapshotAt) >= m.o.SnapshotEvery
+	if !m.IsController() || !snapshot && s.Published >= s.record.Rev {
+		return nil
+	}
+	journal := control.ResumeJournal(m.o.Bucket, m.o.Store, s.Claim.Generation, s.Published, m.o.Log)
+	var err error
+	if !snapshot {
+		err = journal.Publish(ctx, s.record.Rev)
+		snapshot = tiers.KindOf(err) == tiers.Conflict // another controller's snapshot has trimmed the changes
+	}
+	if snapshot {
+		err = journal.Snapshot(ctx)
+	}
+	if err == nil {
+		err = m.Check(ctx) // a rebuild that takes the claim later finds what was written
+	}
+	_, unrecorded := m.update(ctx, func(now *State) error {
+		if err != nil {
+			now.JournalError = err.Error()
+			return nil
+		}
+		if now.JournalError, now.Published = "", max(now.Published, journal.Published()); snapshot {
+			now.SnapshotsDone, now.SnapshotAt = max(now.SnapshotsDone, s.SnapshotsWanted), s.record.Now
+		}
+		return nil
+	})
+	return cmp.Or(err, unrecorded)
+}
+
+// maxJournalWait limits how long a request waits for the controller.
+const maxJournalWait = 30 * time.Second
+
+// AwaitJournal waits until done returns true, and otherwise explains why the journal lags.
+func (m *Member) AwaitJournal(ctx context.Context, done func(*State) bool) error {
+	ctx, cancel := context.WithTimeout(ctx, maxJournalWait+m.o.Lease)
+	defer cancel()
+	err := m.await(ctx, done)
+	if s := m.State(); err != nil && m.life.Err() == nil {
+		return tiers.E(tiers.RemoteUnavailable, "", "", "the controller, node %d, has not written to the bucket: %s", s.Controller, cmp.Or(s.JournalError, err.Error()))
+	}
+	return err
+}
+
+// Publish waits until the controller has written every change up to rev to the bucket.
+func (m *Member) Publish(ctx context.Context, rev control.Rev) error {
+	return m.AwaitJournal(ctx, func(s *State) bool { return s.Published >= rev })
+}
+
+// Snapshot waits until the bucket has a snapshot that the controller began after the call.
+func (m *Member) Snapshot(ctx context.Context) error {
+	asked, err := m.update(ctx, func(s *State) error { s.SnapshotsWanted++; return nil })
+	if err != nil {
+		return err
+	}
+	return m.AwaitJournal(ctx, func(s *State) bool { return s.SnapshotsDone >= asked.SnapshotsWanted })
+}

@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+const renewalsPerLease = 6
+
+// lease is the node's own view of its lease.
+type lease struct {
+	status atomic.Value // the Status to report
+	grant  atomic.Pointer[grant]
+}
+
+// grant is the result of a renewal.
+type grant struct {
+	at      time.Time   // taken before the request, so the node's deadline precedes the database's
+	since   time.Time   // renewals have succeeded without a gap since then
+	catchUp control.Rev // the elections that the node must apply before it serves
+}
+
+// valid reports whether g still allows serving. A fifth of the lease is kept as a margin. The
+// monotonic clock stops while a machine is suspended, so the wall clock is checked too.
+func (g *grant) valid(lease time.Duration) bool {
+	now, deadline := time.Now(), g.at.Add(lease*4/5)
+	return now.Before(deadline) && now.Round(0).Before(deadline)
+}
+
+// Err returns a NotLeader error while the node must not acknowledge anything. It does no I/O.
+func (m *Member) Err() error {
+	switch g := m.lease.grant.Load(); {
+	case m.life.Err() != nil:
+		return tiers.E(tiers.NotLeader, "serve", "", "%w", context.Cause(m.life))
+	case !g.valid(m.o.Lease):
+		return tiers.E(tiers.NotLeader, "serve", "", "node %d has not renewed its lease in the control database since %s", m.o.Node, g.at.UTC().Format(time.RFC3339))
+	case m.applied.Load().Leaders < g.catchUp:
+		return tiers.E(tiers.NotLeader, "serve", "", "node %d is loading the current partition leaders", m.o.Node)
+	}
+	return nil
+}
+
+// renew reads the cluster record, and writes it if the lease or another part is due. The node takes
+// over from a controller whose lease has expired, and marks every such node as offline.
+func (m *Member) renew(ctx context.Context) error {
+	old := m.lease.grant.Load()
+	next := grant{time.Now(), old.since, old.catchUp}
+	if next.at.Sub(old.at) > m.o.Lease/2 {
+		next.since = next.at
+	}
+	var renewed, fenced bool
+	var expired nodeIDs
+	s, err := m.update(ctx, func(s *State) error {
+		n := m.self(s)
+		if renewed, expired = false, nil; n == nil || s.Verified != s.record.Incarnation || n.Confirmed != s.Verified {
+			return nil
+		}
+		status, _ := m.lease.status.Load().(Status)
+		fenced = n.Status == Offline && status != Offline
+		if renewed = next.at.Sub(old.at) >= m.o.Lease/renewalsPerLease || n.Status != status || !s.leased(n); renewed {
+			n.Renewed = s.record.Now
+		}
+		s.setStatus(n, status)
+		if !s.leased(s.Node(s.Controller)) {
+			s.Controller = n.ID
+		}
+		for i := range s.Nodes {
+			// After a database outage, the other nodes get a whole lease in which to reconnect.
+			if peer := &s.Nodes[i]; peer.Status != Offline && !s.leased(peer) && next.at.Sub(next.since) >= peer.Lease {
+				s.setStatus(peer, Offline)
+				expired = append(expired, peer.ID)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if len(expired) > 0 {
+		m.o.Log.Warn("leases expired; marking the nodes as offline", "nodes", expired)
+	}
+	if renewed {
+		if fenced || !old.valid(m.o.Lease) {
+			next.catchUp = s.record.Rev
+		}
+		m.lease.grant.Store(&next)
+		m.changed.Broadcast()
+	}
+	return nil
+}
+
+// IsController reports whether this node holds the controller lease.
+func (m *Member) IsController() bool {
+	return m.life.Err() == nil && m.State().Controller == m.o.Node && m.lease.grant.Load().valid(m.o.Lease)
+}
+
+// WhileController runs duty whenever this node is the controller, and cancels it when the node no
+// longer is. It returns when ctx or the membership ends.
+func (m *Member) WhileController(ctx context.Context, duty func(context.Context)) {
+	for ctx.Err() == nil && m.await(ctx, func(*State) bool { return m.IsController() }) == nil {
+		term, end := context.WithCancel(ctx)
+		var running sync.WaitGroup
+		running.Go(func() { duty(term) })
+		for m.IsController() && ctx.Err() == nil {
+			sleep(ctx, pollInterval, m.Changed())
+		}
+		end()
+		running.Wait()
+	}
+}

@@ -1,0 +1,135 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// The operator's requests. Any node can carry them out.
+
+func unknownNode(op string, id tiers.NodeID) error {
+	return tiers.E(tiers.InvalidRequest, op, "", "the cluster has no node %d: see `strandline cluster status`", id)
+}
+
+// Drain moves leaderships and coordinator slots away from a node, or allows them again. The node
+// keeps its replicas, and goes on leading the partitions that have no other in-sync replica.
+func (m *Member) Drain(ctx context.Context, id tiers.NodeID, drained bool) error {
+	_, err := m.update(ctx, func(s *State) error {
+		if s.Node(id) == nil {
+			return unknownNode("drain node", id)
+		}
+		s.Node(id).Drained = drained
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return m.reconcileNow(ctx)
+}
+
+// Remove deletes the entry of a stopped node that has no replicas.
+func (m *Member) Remove(ctx context.Context, id tiers.NodeID) error {
+	const op = "remove node"
+	topics, err := m.o.Store.Topics(ctx)
+	if err != nil {
+		return err
+	}
+	for _, t := range topics {
+		if slices.ContainsFunc(t.Partitions, func(p control.Partition) bool { return in(p.Replicas)(id) }) {
+			return tiers.E(tiers.Conflict, op, "", "node %d has replicas of topic %s: reassign them first", id, t.Name)
+		}
+	}
+	_, err = m.update(ctx, func(s *State) error {
+		switch n := s.Node(id); {
+		case n == nil:
+			return unknownNode(op, id)
+		case s.leased(n):
+			return tiers.E(tiers.Conflict, op, "", "node %d is running: stop it first", id)
+		}
+		s.Nodes = slices.DeleteFunc(s.Nodes, func(n Node) bool { return n.ID == id })
+		return nil
+	})
+	return err
+}
+
+// Rule is an operator's change of one partition.
+type Rule func(*State, control.Partition) (control.Partition, error)
+
+// Reassign begins to move a partition to other replicas. A nil target cancels the move.
+func Reassign(target []tiers.NodeID) Rule {
+	return func(s *State, p control.Partition) (control.Partition, error) { return s.reassign(p, target) }
+}
+
+// ElectUnclean gives a partition without a leader to an online replica, which may lack records.
+func ElectUnclean() Rule { return (*State).electUnclean }
+
+// Elect makes an in-sync replica the leader.
+func Elect(id tiers.NodeID) Rule {
+	return func(s *State, p control.Partition) (control.Partition, error) {
+		if !s.eligible(id) || !in(p.InSync)(id) {
+			return p, tiers.E(tiers.Conflict, "", "", "node %d is offline, drained or not in sync", id)
+		}
+		p.Leader = id
+		return p, nil
+	}
+}
+
+// Resign takes a leader that cannot open its log in the given epoch out of the in-sync replicas, if
+// another one can lead.
+func Resign(epoch tiers.LeaderEpoch) Rule {
+	return func(s *State, p control.Partition) (control.Partition, error) {
+		others := without(p.InSync, p.Leader)
+		if id, ok := s.best(others); ok && p.Epoch == epoch {
+			p.Leader, p.InSync = id, others
+		}
+		return p, nil
+	}
+}
+
+// maxPropagation limits how long a successful request waits for the other nodes.
+const maxPropagation = time.Second
+
+// Propagate gives the other nodes a moment to apply a change, so that the client's next request
+// sees it on any node.
+func (m *Member) Propagate(ctx context.Context, p Progress) {
+	ctx, cancel := context.WithTimeout(ctx, maxPropagation)
+	defer cancel()
+	_ = m.AwaitApplied(ctx, p) // a slow node applies the change later
+}
+
+// Apply changes partitions in one transaction, and returns the errors of those that it left as they were.
+func (m *Member) Apply(ctx context.Context, op string, rules map[tiers.PartitionID]Rule) map[tiers.PartitionID]error {
+	ids, errs := []tiers.TopicID{}, map[tiers.PartitionID]error{}
+	for id := range rules {
+		ids, errs[id] = append(ids, id.Topic), tiers.E(tiers.UnknownTopicOrPartition, op, id.String(), "the partition does not exist")
+	}
+	rev, err := m.edit(ctx, ids, func(s *State, topics []control.Topic) error {
+		for _, t := range topics {
+			for i, p := range t.Partitions {
+				id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+				if delete(errs, id); rules[id] == nil {
+					continue
+				}
+				if q, err := rules[id](s, replicated(p)); err != nil {
+					errs[id] = tiers.E(tiers.Other, op, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String(), "%w", err)
+				} else if !q.SameLeadership(p) {
+					q.Epoch++
+					t.Partitions[i] = q
+				}
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		for id := range rules {
+			errs[id] = err
+		}
+		return errs
+	}
+	m.Propagate(ctx, Progress{Leaders: rev})
+	return errs
+}

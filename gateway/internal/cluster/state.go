@@ -1,0 +1,199 @@
+// Package cluster makes a node a member of a cluster that shares a control database and a bucket.
+//
+// The database decides everything; there is no consensus protocol. One record ([State]) holds the
+// nodes' leases and names the controller, and it is changed only by compare-and-swap. Elections are
+// pure functions that any node may apply in a transaction. The controller applies them periodically,
+// and it alone writes the journal and cleans up the bucket.
+//
+// Invariants:
+//
+//   - A node stops acknowledging before its lease expires in the database, and resumes only after
+//     it has applied the elections that happened meanwhile.
+//   - Every change of a partition's leader or replicas, and every change of its in-sync replicas
+//     that the leader did not request, begins a leader epoch.
+//   - Topic changes take effect once they are in the bucket. Elections do not wait for the bucket.
+//   - After a restart of the database, no transaction runs until it is verified to have lost nothing.
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// stateVersion is the format of the cluster record.
+const stateVersion = 1
+
+// State is the decoded cluster record. A State that was shared is never modified.
+type State struct {
+	Format     int          `json:"format"`
+	Nodes      []Node       `json:"nodes"`      // by ID
+	Controller tiers.NodeID `json:"controller"` // while that node's lease lasts
+	Claim      Claim        `json:"claim"`
+
+	Published       control.Rev `json:"published"`        // the bucket has the changes up to here
+	JournalError    string      `json:"journal_error"`    // why the controller cannot publish
+	SnapshotsWanted int64       `json:"snapshots_wanted"` // incremented to request a snapshot
+	SnapshotsDone   int64       `json:"snapshots_done"`   // the last request that is in the bucket
+	SnapshotAt      time.Time   `json:"snapshot_at"`
+
+	Verified string `json:"verified"` // the database incarnation that is known to have lost nothing
+	Halted   string `json:"halted"`   // the evidence that the database lost commits
+	// EmptyDisks means that the database was rebuilt for nodes that have lost their data.
+	EmptyDisks bool `json:"empty_disks"`
+
+	record control.ClusterRecord
+}
+
+// Claim identifies the cluster's claim on the bucket.
+type Claim struct {
+	Instance   string    `json:"instance"`
+	Replaces   string    `json:"replaces"`   // the only instance from which the claim may be taken
+	Generation int64     `json:"generation"` // zero until the claim is taken
+	Since      time.Time `json:"since"`
+}
+
+// Status is the lifecycle state of a node.
+type Status string
+
+// A node is offline until it has started, after it has stopped, and once its lease has expired.
+const (
+	Offline  Status = "offline"
+	Online   Status = "online"
+	Stopping Status = "stopping"
+)
+
+// Node is one node's entry in the cluster record.
+type Node struct {
+	control.NodeInfo
+	Process string `json:"process"` // random ID of the running process
+	Disk    string `json:"disk"`    // random ID of its data directory
+	Version string `json:"version"` // of the program
+
+	Status  Status        `json:"status"`
+	Since   time.Time     `json:"since"` // of Status
+	Drained bool          `json:"drained"`
+	Renewed time.Time     `json:"renewed"`
+	Lease   time.Duration `json:"lease_ns"` // zero once the process has stopped
+
+	Applied   Progress `json:"applied"`
+	Confirmed string   `json:"confirmed"` // the database incarnation that has all of the process's writes
+}
+
+// Progress is how far a node has applied the changes of topics.
+type Progress struct {
+	Leaders control.Rev `json:"leaders"`
+	Topics  control.Rev `json:"topics"`
+}
+
+func decodeState(r control.ClusterRecord) (*State, error) {
+	s := &State{Format: stateVersion, Controller: -1, record: r}
+	if len(r.Body) == 0 {
+		return s, nil
+	}
+	if err := json.Unmarshal(r.Body, s); err != nil {
+		return nil, tiers.E(tiers.StorageFailed, "read cluster record", "", "%w", err)
+	}
+	if s.Format > stateVersion {
+		return nil, tiers.E(tiers.UnsupportedVersion, "read cluster record", "", "format %d was written by a newer release: upgrade Strandline", s.Format)
+	}
+	return s, nil
+}
+
+// Node returns a node's entry, or nil if the node never joined.
+func (s *State) Node(id tiers.NodeID) *Node {
+	for i := range s.Nodes {
+		if s.Nodes[i].ID == id {
+			return &s.Nodes[i]
+		}
+	}
+	return nil
+}
+
+// leased reports whether n holds its lease, by the database's clock.
+func (s *State) leased(n *Node) bool {
+	return n != nil && n.Lease > 0 && s.record.Now.Before(n.Renewed.Add(n.Lease))
+}
+
+func (s *State) setStatus(n *Node, status Status) {
+	if n.Status != status {
+		n.Status, n.Since = status, s.record.Now
+	}
+}
+
+func (s *State) status(id tiers.NodeID) Status {
+	if n := s.Node(id); n != nil {
+		return n.Status
+	}
+	return Offline
+}
+
+func (s *State) online(id tiers.NodeID) bool { return s.status(id) == Online }
+
+// eligible reports whether a node should receive leaderships and coordinator slots.
+func (s *State) eligible(id tiers.NodeID) bool { return s.online(id) && !s.Node(id).Drained }
+
+// Infos returns the nodes' addresses. An offline node has no address for clients.
+func (s *State) Infos() []control.NodeInfo {
+	out := make([]control.NodeInfo, len(s.Nodes))
+	for i, n := range s.Nodes {
+		if out[i] = n.NodeInfo; n.Status == Offline {
+			out[i].Kafka, out[i].Listeners = "", ""
+		}
+	}
+	return out
+}
+
+// update applies edit to the current record, and repeats that if another node wrote first. It
+// returns the result, and writes nothing if edit changes nothing.
+func update(ctx context.Context, store control.ClusterStore, edit func(*State) error) (*State, error) {
+	for attempt := 1; ; attempt++ {
+		record, err := store.ReadCluster(ctx)
+		if err != nil {
+			return nil, err
+		}
+		s, err := decodeState(record)
+		if err != nil {
+			return nil, err
+		}
+		before := s.withoutRenewals()
+		if err := edit(s); err != nil {
+			return nil, err
+		}
+		body, err := json.Marshal(s)
+		if err != nil || bytes.Equal(body, record.Body) {
+			return s, err
+		}
+		if swapped, err := store.SwapCluster(ctx, record, body, !reflect.DeepEqual(before, s.withoutRenewals())); err != nil || swapped {
+			return s, err
+		}
+		sleep(ctx, rand.N(time.Duration(min(attempt, 20))*time.Millisecond), nil) //nolint:gosec // only spreads the retries
+	}
+}
+
+// withoutRenewals returns a copy of the part of s whose changes are worth a notification.
+func (s *State) withoutRenewals() State {
+	out := *s
+	out.Nodes = slices.Clone(s.Nodes)
+	for i := range out.Nodes {
+		out.Nodes[i].Renewed = time.Time{}
+	}
+	return out
+}
+
+// sleep waits for d or for wake, and reports whether ctx is still active.
+func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
+	select {
+	case <-time.After(d):
+	case <-wake:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

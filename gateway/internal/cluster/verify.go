@@ -1,0 +1,119 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/wal"
+)
+
+// A database that went back in time would assign offsets and epochs again, and take uploaded
+// segments for orphans. So every new incarnation of the database is verified before it is used.
+// Each running node confirms that its own writes are present. If some node cannot, the database is
+// compared with the bucket. Any loss halts the cluster until it is rebuilt.
+
+// restartable is implemented by a Store that has incarnations.
+type restartable interface {
+	Trust(incarnation string)
+	Inspect(ctx context.Context, incarnation string) context.Context
+	LostWrites(ctx context.Context, incarnation string) (bool, error)
+}
+
+func haltedError(evidence string) error {
+	return tiers.E(tiers.StaleFence, "verify control database", "", "the database went back in time, as after an asynchronous failover or a restore (%s); "+
+		"stop all nodes, run `strandline rebuild --in-place` with --control set to an empty database, and start them with that database", evidence)
+}
+
+// verifier holds the state of the verification task.
+type verifier struct {
+	*Member
+	store     restartable
+	confirmed string    // the incarnation that has this process's writes
+	since     time.Time // when it was first seen
+}
+
+// step advances the verification of the incarnation in which the record was last read.
+func (v *verifier) step(ctx context.Context) error {
+	s := v.State()
+	id := s.record.Incarnation
+	if v.confirmed != id {
+		if err := v.confirm(ctx, id); err != nil {
+			return err
+		}
+		s = v.State()
+	}
+	if s.Verified == id {
+		v.store.Trust(id)
+		return nil
+	}
+	witnessed := len(s.Nodes) > 0
+	for _, n := range s.Nodes {
+		// The lost commits may include renewals, so only the local clock proves that a lease has ended.
+		if witnessed = witnessed && n.Confirmed == id; n.Confirmed != id && time.Since(v.since) < n.Lease {
+			return nil
+		}
+	}
+	var evidence string
+	var err error
+	if !witnessed {
+		if evidence, err = v.compareWithBucket(v.store.Inspect(ctx, id)); err != nil {
+			return err
+		}
+	}
+	_, err = v.update(ctx, func(s *State) error {
+		if s.record.Incarnation == id && s.Verified != id { // otherwise writes resumed during the comparison
+			if s.Halted = evidence; evidence == "" {
+				s.Verified = id
+			}
+		}
+		return nil
+	})
+	return err
+}
+
+// confirm records whether incarnation id has every write of this process.
+func (v *verifier) confirm(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, v.o.Lease)
+	defer cancel()
+	lost, err := v.store.LostWrites(ctx, id)
+	if err != nil {
+		return err
+	}
+	_, err = v.update(ctx, func(s *State) error {
+		if n := v.self(s); lost && s.record.Incarnation == id {
+			s.Halted = fmt.Sprintf("commits of node %d are missing", v.o.Node)
+		} else if n != nil && !lost {
+			n.Confirmed = id
+		}
+		return nil
+	})
+	if err == nil && lost {
+		return v.fail(haltedError("commits of this node are missing"))
+	}
+	if err == nil {
+		v.confirmed, v.since = id, time.Now()
+	}
+	return err
+}
+
+// compareWithBucket returns what the bucket has and the database lacks, or "".
+func (v *verifier) compareWithBucket(ctx context.Context) (string, error) {
+	st, err := v.o.Store.Dump(ctx)
+	if err != nil {
+		return "", err
+	}
+	if newer, _, err := control.Ages(ctx, v.o.Bucket, st, 0, true); err != nil || newer != "" {
+		return "the bucket has " + newer, err
+	}
+	checkpoint, entries, err := v.o.Store.ReadWAL(ctx, 0)
+	if err != nil || len(checkpoint)+len(entries) == 0 { // the first node loads an empty index from the bucket
+		return "", err
+	}
+	if behind, err := wal.Behind(ctx, v.o.Bucket, checkpoint, entries); err != nil || behind {
+		return "the bucket has newer object-first commits", err
+	}
+	return "", nil
+}

@@ -1,0 +1,158 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net/url"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/postgres"
+	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/kafka"
+	"github.com/strandline-io/strandline/gateway/replica"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+)
+
+// The startup steps of a node in a cluster.
+
+// peerListener is the name of the listener for other nodes. No client listener can have it.
+const peerListener = "inter-node"
+
+func openPostgres(ctx context.Context, c Config, now func() time.Time) (*postgres.Store, error) {
+	return postgres.Open(ctx, c.Control, postgres.Options{Now: now, Stall: c.Cluster.Lease / 3})
+}
+
+func (n *Node) openSharedStore(ctx context.Context) (err error) {
+	if n.d.TakeOver {
+		return tiers.E(tiers.InvalidConfig, "start", "", "--take-over is for a single node: recover a cluster with `strandline rebuild`")
+	}
+	if n.store = n.d.Store; n.store == nil {
+		store, err := openPostgres(ctx, n.c, n.d.Now)
+		if err != nil {
+			return err
+		}
+		n.store = store
+		n.onStop("close the control database", func(context.Context) error { return store.Close() })
+		warnings, err := store.Warnings(ctx)
+		if err != nil {
+			return err
+		}
+		for _, w := range warnings {
+			n.d.Log.Warn(w, "database", store.String())
+		}
+	}
+	n.cluster, err = n.store.Cluster(ctx)
+	return err
+}
+
+// loadTrust decides how this node and its peers authenticate each other.
+func (n *Node) loadTrust(ctx context.Context) error {
+	k := n.c.Cluster
+	n.trust = &kafka.Trust{Cluster: n.cluster, Node: tiers.NodeID(n.c.NodeID)}
+	if k.CertFile == "" {
+		secret, err := n.store.Secret(ctx)
+		if err == nil {
+			n.trust.Secret, err = hkdf.Key(sha256.New, secret, nil, "strandline inter-node", sha256.Size)
+		}
+		return err
+	}
+	cert, err := tls.LoadX509KeyPair(k.CertFile, k.KeyFile)
+	authority, unreadable := fsys.ReadFile(fsys.OS{}, k.CAFile)
+	n.trust.Certificate, n.trust.Authority = &cert, x509.NewCertPool()
+	switch err = cmp.Or(err, unreadable); {
+	case err != nil:
+	case !n.trust.Authority.AppendCertsFromPEM(authority):
+		err = fmt.Errorf("%s has no PEM certificate", k.CAFile)
+	default:
+		err = cert.Leaf.VerifyHostname(kafka.NodeName(n.trust.Node))
+	}
+	if err != nil {
+		return tiers.E(tiers.InvalidConfig, "load", "cluster.tls", "%w", err)
+	}
+	return nil
+}
+
+func (n *Node) joinCluster(ctx context.Context) error {
+	store, ok := n.store.(cluster.Store)
+	if !ok {
+		return tiers.E(tiers.InvalidConfig, "start", "", "the given control store does not support clusters")
+	}
+	disk, err := n.describeDisk(ctx)
+	if err != nil {
+		return err
+	}
+	n.member, err = cluster.Join(ctx, cluster.Options{
+		Node: tiers.NodeID(n.c.NodeID), Rack: n.c.NodeRack, Version: n.d.Version, Store: store, Bucket: n.bucket, Log: n.d.Log.Named("cluster"),
+		Lease: n.c.Cluster.Lease, BalanceDelay: n.c.Cluster.BalanceDelay, SnapshotEvery: n.c.SnapshotInterval, Defaults: n.c.Topics.Defaults,
+	}, disk)
+	if err != nil {
+		return err
+	}
+	n.onStop("leave the cluster", n.member.Leave)
+	n.session, n.claimAt = n.member.Session(), n.d.Now()
+	n.d.Registry.MustRegister(n.member.Metrics())
+	return nil
+}
+
+// shareBroker sets the broker options of a node in a cluster.
+func (n *Node) shareBroker(o *broker.Options) {
+	claim := n.member.State().Claim
+	o.Cluster, o.Peers, o.ReplicaLag = n.member, true, n.c.Cluster.ReplicaLag
+	o.Store, o.Journal, o.Claim = n.member.Store(), n.member, n.member
+	o.Generation, o.RowsSince = claim.Generation, claim.Since
+}
+
+// shareGroups spreads the group coordinator slots over the cluster.
+func (n *Node) shareGroups(o *groups.Options) {
+	o.Store, o.WatchEvery = n.member.Store(), 250*time.Millisecond
+	o.Assigner = slotAssigner{n.member}
+}
+
+type slotAssigner struct{ member *cluster.Member }
+
+func (a slotAssigner) Coordinator(slot int) (tiers.NodeID, bool) {
+	return a.member.State().Coordinator(slot)
+}
+
+func (n *Node) peerListener() (kafka.Listener, error) {
+	l, err := OpenListener{peerListener, "cluster", &ListenerConfig{Listen: n.c.Cluster.Listen, Advertised: n.c.Cluster.Advertised}}.kafka()
+	l.Trust = n.trust
+	return l, err
+}
+
+// serveCluster brings the node online and starts its followers.
+func (n *Node) serveCluster(ctx context.Context) error {
+	at, listeners := control.NodeInfo{Peer: n.kafka.Advertised(peerListener)}, url.Values{}
+	for _, l := range n.c.Kafka.Opened() {
+		at.Kafka = cmp.Or(at.Kafka, n.kafka.Advertised(l.Name))
+		listeners.Set(l.Name, n.kafka.Advertised(l.Name))
+	}
+	at.Listeners = listeners.Encode()
+	if err := n.member.Serve(ctx, at); err != nil {
+		return err
+	}
+	dialer := kafka.Dialer{Trust: n.trust, Epoch: n.session.Epoch}
+	replicas := replica.New(replica.Options{Broker: n.broker, Log: n.d.Log.Named("replica"), Dial: func(ctx context.Context, to control.NodeInfo) (replica.Leader, error) {
+		if n.d.DialPeer != nil {
+			return n.d.DialPeer(ctx, dialer, to)
+		}
+		return dialer.Connect(ctx, to)
+	}})
+	n.onStop("hand over the partitions", func(ctx context.Context) error {
+		replicas.Close() // first, so that no leader adds this node to the in-sync replicas again
+		if err := n.member.HandOver(ctx); err != nil {
+			n.d.Log.Warn("stopping before all nodes have confirmed the new leaders", "err", err)
+		}
+		return nil
+	})
+	return nil
+}

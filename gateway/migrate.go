@@ -1,0 +1,120 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"reflect"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/sqlite"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/rebuild"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/dir"
+)
+
+// Moving a control plane into PostgreSQL, from an export or from the bucket.
+
+// ExportControl returns the control plane of a stopped single node in the format of a snapshot, and
+// decoded. The result contains password hashes and the cluster secret.
+func ExportControl(ctx context.Context, c Config) (raw []byte, st control.State, err error) {
+	path := c.DataDir + "/" + ControlFile
+	if _, err = (fsys.OS{}).Stat(path); err != nil {
+		return nil, st, tiers.E(tiers.InvalidConfig, "export", c.DataDir, "this is not the data directory of a single node: %w", err)
+	}
+	store, err := sqlite.Open(fsys.OS{}, path, sqlite.Options{QuickCheck: true})
+	if errors.Is(err, fsys.ErrLocked) {
+		err = tiers.E(tiers.Conflict, "export", path, "the node is running: stop it first")
+	}
+	if err != nil {
+		return nil, st, err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	if st, err = store.Dump(ctx); err != nil {
+		return nil, st, err
+	}
+	raw, err = control.EncodeSnapshot(st)
+	return raw, st, cmp.Or(err, st.Valid())
+}
+
+// ImportControl loads the export of a stopped single node into the empty database c.Control, and
+// transfers the bucket's claim to it. It checks that the export is current and reads it back.
+func ImportControl(ctx context.Context, c Config, raw []byte, log hclog.Logger) (st control.State, err error) {
+	const op = "import"
+	if st, err = control.DecodeSnapshot(raw); err != nil {
+		return st, tiers.E(tiers.InvalidRequest, op, "", "the file is not an intact export: %w", err)
+	}
+	opened, err := openConfigured(ctx, c, dir.Options{Existing: true})
+	if err != nil {
+		return st, err
+	}
+	defer func() { err = errors.Join(err, opened.Close()) }()
+	b, err := verifiedBucket(ctx, op, opened, log)
+	if err != nil {
+		return st, err
+	}
+	holder, err := checkExport(ctx, b, st)
+	if err != nil {
+		return st, err
+	}
+	store, err := openPostgres(ctx, c, nil)
+	if err != nil {
+		return st, err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	return st, cluster.Bind(ctx, store, b, holder, false, func() error {
+		if err := store.Load(ctx, st); err != nil {
+			return err
+		}
+		loaded, err := store.Dump(ctx)
+		if err == nil && !reflect.DeepEqual(loaded.Normal(), st.Normal()) {
+			err = tiers.E(tiers.StorageFailed, op, store.String(), "the database differs from the export; the single node is unchanged and can be started again")
+		}
+		return err
+	})
+}
+
+// checkExport verifies that st is the last state that used the bucket, and returns the claim's holder.
+func checkExport(ctx context.Context, b remote.Bucket, st control.State) (string, error) {
+	reject := func(format string, args ...any) (string, error) {
+		return "", tiers.E(tiers.Conflict, "import", b.String(), format, args...)
+	}
+	switch held, _, err := control.ReadClaim(ctx, b); {
+	case err != nil:
+		return "", err
+	case held.Cluster != st.Cluster:
+		return reject("the bucket does not hold cluster %s: use the bucket with which the node last ran; a node without one must first run once with it", st.Cluster)
+	case strings.HasPrefix(held.Instance, "cluster-"):
+		return reject("the bucket already belongs to a PostgreSQL database: to move a cluster, stop it and run `strandline rebuild --in-place`")
+	case !held.Released:
+		return reject("node %d is running or was not stopped cleanly: stop it with SIGTERM, then export again", held.Node)
+	default:
+		newer, _, err := control.Ages(ctx, b, st, 0, false)
+		if newer != "" {
+			return reject("the node has run since this export: export again")
+		}
+		return held.Instance, err
+	}
+}
+
+// rebuildCluster restores the control plane into the empty database c.Control.
+func rebuildCluster(ctx context.Context, c Config, b remote.Bucket, o rebuild.Options) (rep rebuild.Report, err error) {
+	store, err := openPostgres(ctx, c, o.Now)
+	if err != nil {
+		return rep, err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	o.Instance, o.KeepReplicas = "rebuild-"+uuid.NewString(), true
+	err = cluster.Bind(ctx, store, b, o.Instance, !o.InPlace, func() (err error) {
+		rep, err = rebuild.Run(ctx, b, store, o)
+		return err
+	})
+	return rep, err
+}
