@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/tiers"
@@ -98,9 +99,27 @@ func (n *Node) openPolicies(context.Context) error {
 			})
 		},
 		Grant: grant, Loaded: n.c.Policies.LoadedBytes,
-		Keys: keys, RequireSignature: n.c.Policies.RequireSignature,
+		Keys: keys, RequireSignature: n.c.Policies.RequireSignature, Cluster: n.policyCluster(),
 		FS: n.d.FS, Journal: folder + "/journal", Now: n.d.Now, Log: n.d.Log.Named("policies"), Registerer: n.d.Registry,
 	})
 	n.onStop("close the policies", n.policies.Close)
 	return nil
+}
+
+// policyCluster returns what the policy catalog shares with other nodes, or nil on a single node.
+func (n *Node) policyCluster() *policies.Cluster {
+	store, ok := n.store.(control.DocumentStore)
+	if !ok || n.member == nil {
+		return nil
+	}
+	return &policies.Cluster{
+		Node: tiers.NodeID(n.c.NodeID), Documents: control.DocumentWriter{Store: store, Session: n.session},
+		TopicExists: func(name string) bool {
+			if n.broker == nil { // the node is still starting
+				return true
+			}
+			_, exists := n.broker.Catalog().Topic(name)
+			return exists
+		},
+	}
 }
