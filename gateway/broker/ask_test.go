@@ -99,9 +99,9 @@ func TestChangesLeaveNothingBehind(t *testing.T) {
 				t.Fatal(err)
 			}
 			b := n.Broker
-			must(t, b.enter(t.Context(), "test", "test"))
-			err := b.flush(t.Context(), notVisible)
-			b.leave()
+			must(t, b.updates.enter(t.Context(), "test", "test"))
+			err := b.updates.flush(t.Context(), notVisible)
+			b.updates.leave()
 			must(t, err)
 		}
 		last, err := n.o.Store.LastRev(t.Context())
@@ -121,7 +121,7 @@ func TestReopenElsewhere(t *testing.T) {
 	r := newRig(t)
 	r.change = quiet
 	n := r.start()
-	s := n.newSlot(control.Topic{Name: "far"}, control.Partition{Leader: 9}, partition.Config{})
+	s := n.host.newSlot(control.Topic{Name: "far"}, control.Partition{Leader: 9}, partition.Config{})
 	defer s.stop()
 	select {
 	case err := <-s.await(false):

@@ -18,8 +18,6 @@ package broker
 import (
 	"context"
 	"errors"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -28,7 +26,6 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
-	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -146,45 +143,19 @@ func orElse[T comparable](v *T, otherwise T) {
 	}
 }
 
-// Broker is the directory. All methods are safe for concurrent use.
+// Broker is the entry point to a node's topics and partitions. It validates requests and delegates
+// them to its components. All methods are safe for concurrent use.
 type Broker struct {
-	o        Options
-	settings *topicSettings
-	catalog  atomic.Pointer[Catalog]
-	fenced   atomic.Pointer[tiers.Error]
+	*env
+	guard    *bucketGuard
+	host     *host
+	updates  *catalogUpdater
+	configs  *configurator
+	switcher *switcher
+	gc       *collector
 
-	// ops holds one token. Its holder owns seen and stale and may change topics.
-	ops   chan struct{}
-	seen  control.Rev   // changes up to here are in the bucket and in the catalog
-	view  *cluster.View // that the catalog shows; nil on a single node
-	stale bool          // the catalog has slots that others must replace
-
-	openings      chan struct{} // one token per partition that recovers
-	producers     producerIDs
-	ownersChanged notify.Signal
-	found         map[tiers.PartitionID]bool // the partition directories at startup
-	retiring      retirements
-	registry      partition.Registry
-	wal           *wal.WAL      // nil if the node has classic topics only
-	switches      chan struct{} // wakes switchLoop
-
-	life       context.Context // ends with Close
-	endLife    context.CancelFunc
-	tasks      sync.WaitGroup
-	closing    atomic.Bool
-	flushes    chan struct{} // asks for a flush in the background
-	burials    chan struct{} // asks for a look at doomed segments
-	reopens    chan struct{} // asks for a look at partitions that failed
-	trashes    chan string   // topics of which a default policy lets records expire
-	rows       rowsAsOf
-	sweeps     sweeps
-	publishing atomic.Pointer[tiers.Error] // why the last change is not in the bucket yet
-	snapshotAt atomic.Pointer[time.Time]
-	nodes      atomic.Pointer[[]control.NodeInfo]
-	claim      claimWatch
-
-	guarding, checkpointing silence
-	reads                   claimReads
+	producers producerIDs
+	trashes   chan string // topics whose records a default policy has expired
 }
 
 // Open reads the topics and starts to open their partitions. It does not wait
@@ -199,24 +170,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Broker{
-		o:        o,
-		settings: settings,
-		ops:      make(chan struct{}, 1),
-		openings: make(chan struct{}, o.OpenAtOnce),
-		flushes:  make(chan struct{}, 1),
-		burials:  make(chan struct{}, 1),
-		switches: make(chan struct{}, 1),
-		reopens:  make(chan struct{}, 1),
-		trashes:  make(chan string, 100),
-	}
-	b.registry = control.RegistryOf(o.Store, o.Session, b.remember)
-	b.producers.turn = make(chan struct{}, 1)
-	b.sweeps.turn = make(chan struct{}, 1)
-	b.life, b.endLife = context.WithCancel(context.WithoutCancel(ctx))
-	b.catalog.Store(newCatalog(nil))
-	b.snapshotAt.Store(&o.SnapshotAt)
-	b.claim.at = o.ClaimAt
+	b := assemble(ctx, o, settings)
 	if err := b.start(ctx); err != nil {
 		b.endLife()
 		return nil, err
@@ -225,47 +179,47 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 }
 
 func (b *Broker) start(ctx context.Context) error {
-	st, err := b.initialTopics(ctx)
+	st, err := b.updates.initialTopics(ctx)
 	if err != nil {
 		return tiers.E(tiers.Other, "open broker", "control plane", "read topics: %w", err)
 	}
-	if err := b.checkLeaders(st.Topics); err != nil {
+	if err := b.updates.checkLeaders(st.Topics); err != nil {
 		return err
 	}
-	if err := b.finishRemovals(st.Topics); err != nil {
+	if err := b.host.finishRemovals(st.Topics); err != nil {
 		return err
 	}
-	if err := b.look(ctx); err != nil {
+	if err := b.updates.look(ctx); err != nil {
 		return err
 	}
-	if err := b.openWAL(ctx); err != nil {
+	if err := b.host.openWAL(ctx); err != nil {
 		return err
 	}
-	b.seen = st.Rev
-	b.install(st.Topics)
+	b.updates.seen = st.Rev
+	b.host.install(st.Topics, false)
 	b.startTasks()
 	return nil
 }
 
-func (b *Broker) initialTopics(ctx context.Context) (control.State, error) {
-	if b.o.Cluster == nil {
-		return b.o.Store.Dump(ctx)
+func (u *catalogUpdater) initialTopics(ctx context.Context) (control.State, error) {
+	if u.o.Cluster == nil {
+		return u.o.Store.Dump(ctx)
 	}
-	v := b.o.Cluster.View()
+	v := u.o.Cluster.View()
 	return control.State{Topics: v.Topics, Rev: v.Progress.Topics}, nil
 }
 
 // checkLeaders refuses to run beside partitions that another node id leads: this
 // node would never serve them, and nobody else is there to.
-func (b *Broker) checkLeaders(topics []control.Topic) error {
-	if b.o.Peers {
+func (u *catalogUpdater) checkLeaders(topics []control.Topic) error {
+	if u.o.Peers {
 		return nil
 	}
 	for _, t := range topics {
 		for _, p := range t.Partitions {
-			if p.Leader != b.o.Node.ID {
+			if p.Leader != u.o.Node.ID {
 				return tiers.E(tiers.InvalidConfig, "open broker", t.Name,
-					"partition %d belongs to node %d and this is node %d: start with node.id %d", p.Index, p.Leader, b.o.Node.ID, p.Leader)
+					"partition %d belongs to node %d and this is node %d: start with node.id %d", p.Index, p.Leader, u.o.Node.ID, p.Leader)
 			}
 		}
 	}
@@ -274,43 +228,43 @@ func (b *Broker) checkLeaders(topics []control.Topic) error {
 
 // startTasks starts what runs until Close.
 func (b *Broker) startTasks() {
-	b.task(b.flushOnDemand)
-	b.task(b.checkpointForEver)
-	b.task(b.guardForEver)
+	b.task(b.updates.flushOnDemand)
+	b.task(b.host.checkpointForEver)
+	b.task(b.host.guardForEver)
 	b.task(b.noteTrashes)
 	if b.wal != nil {
-		b.task(b.switchLoop)
+		b.task(b.switcher.switchLoop)
 	}
 	if b.o.Claim != nil {
-		b.task(b.watchClaim)
+		b.task(b.guard.watchClaim)
 	}
 	if m := b.o.Cluster; m != nil {
-		b.task(b.followCluster)
-		b.task(b.resignLoop)
-		b.task(func(ctx context.Context) { m.WhileController(ctx, b.buryForEver) })
-		b.task(func(ctx context.Context) { m.WhileController(ctx, b.sweepForEver) })
+		b.task(b.updates.followCluster)
+		b.task(b.host.resignLoop)
+		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.buryForEver) })
+		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.sweepForEver) })
 		return
 	}
 	if b.o.Peers {
-		b.task(b.watchForEver)
+		b.task(b.updates.watchForEver)
 	}
 	if b.o.Cache != nil && !b.o.Guest {
-		b.task(b.buryForEver)
-		b.task(b.sweepForEver)
+		b.task(b.gc.buryForEver)
+		b.task(b.gc.sweepForEver)
 		b.task(b.lookForCopies)
 	}
 	if b.o.Journal != nil {
-		b.task(b.snapshotForEver)
+		b.task(b.guard.snapshotForEver)
 	} else {
-		b.task(b.trimForEver)
+		b.task(b.guard.trimForEver)
 	}
 }
 
-func (b *Broker) task(f func(context.Context)) {
-	b.tasks.Go(func() { f(b.life) })
+func (v *env) task(f func(context.Context)) {
+	v.tasks.Go(func() { f(v.life) })
 }
 
-func (*Broker) wake(c chan struct{}) {
+func wake(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default: // somebody asked already
@@ -325,8 +279,8 @@ func (b *Broker) Now() time.Time { return b.o.Now() }
 
 // Fenced returns why this node must not answer any more, nil while it may.
 func (b *Broker) Fenced() error {
-	b.checkLease()
-	if e := b.fenced.Load(); e != nil {
+	b.guard.checkLease()
+	if e := b.guard.fenced.Load(); e != nil {
 		return e
 	}
 	return b.o.suspended()
@@ -338,7 +292,7 @@ func (b *Broker) Catalog() *Catalog { return b.catalog.Load() }
 // Owner returns the owner of a partition: UnknownTopicOrPartition, NotLeader
 // while it opens or closes, StorageFailed with the reason while it is offline.
 func (b *Broker) Owner(topic string, index int32) (*partition.Owner, error) {
-	b.checkLease()
+	b.guard.checkLease()
 	e, ok := b.Catalog().byName[topic]
 	if !ok {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", topic, "there is no such topic")
@@ -348,7 +302,7 @@ func (b *Broker) Owner(topic string, index int32) (*partition.Owner, error) {
 
 // OwnerByID is Owner for clients that use topic ids: UnknownTopicID.
 func (b *Broker) OwnerByID(id tiers.TopicID, index int32) (*partition.Owner, error) {
-	b.checkLease()
+	b.guard.checkLease()
 	e, ok := b.Catalog().byID[id]
 	if !ok {
 		return nil, tiers.E(tiers.UnknownTopicID, "find partition", id.String(), "there is no topic with this id")
@@ -360,11 +314,11 @@ func (b *Broker) OwnerByID(id tiers.TopicID, index int32) (*partition.Owner, err
 func (b *Broker) Settle(ctx context.Context) { awaitTried(ctx, b.Catalog().slots()) }
 
 // awaitTasks waits for what is under way. A folder as bucket can hang where nothing ends it.
-func (b *Broker) awaitTasks(ctx context.Context) error {
+func (u *catalogUpdater) awaitTasks(ctx context.Context) error {
 	ended := make(chan struct{})
 	go func() {
-		b.ops <- struct{}{} // never given back: no topic changes after Close
-		b.tasks.Wait()
+		u.ops <- struct{}{} // never given back: no topic changes after Close
+		u.tasks.Wait()
 		close(ended)
 	}()
 	select {
@@ -384,13 +338,13 @@ func (b *Broker) Close(ctx context.Context) error {
 		return nil
 	}
 	b.endLife()
-	hung := b.awaitTasks(ctx)
-	b.logDiskOnly()
+	hung := b.updates.awaitTasks(ctx)
+	b.host.logDiskOnly()
 	uploads, cancel := shareOfDeadline(ctx, 0.5) // the rest is reserved for the snapshot
 	defer cancel()
-	err := errors.Join(hung, b.closeSlots(uploads, b.Catalog().slots()), b.closeWAL(ctx))
-	if hung == nil && b.o.Journal != nil && b.fenced.Load() == nil {
-		if serr := b.snapshot(ctx); serr != nil {
+	err := errors.Join(hung, b.host.closeSlots(uploads, b.Catalog().slots()), b.host.closeWAL(ctx))
+	if hung == nil && b.o.Journal != nil && b.guard.fenced.Load() == nil {
+		if serr := b.guard.snapshot(ctx); serr != nil {
 			err = errors.Join(err, tiers.E(tiers.Other, "close broker", "last snapshot", "%w", serr))
 		}
 	}

@@ -24,21 +24,21 @@ const giveUpAfter = 10
 
 // buryForEver deletes doomed objects whenever it is woken, again and again while
 // the bucket fails.
-func (b *Broker) buryForEver(ctx context.Context) {
-	g := newBurial(b)
-	b.wake(b.burials) // what an earlier run or controller left
+func (gc *collector) buryForEver(ctx context.Context) {
+	g := newBurial(gc)
+	wake(gc.burials) // what an earlier run or controller left
 	for {
 		select {
-		case <-b.burials:
+		case <-gc.burials:
 		case <-ctx.Done():
 			return
 		}
 		for wait := firstBury; ; wait = min(2*wait, lastBury) {
 			err := g.round(ctx)
-			if err == nil || ctx.Err() != nil || b.fenced.Load() != nil {
+			if err == nil || ctx.Err() != nil || gc.guard.fenced.Load() != nil {
 				break
 			}
-			b.o.Log.Warn("objects of deleted topics or purged histories are left, trying again", "after", wait, "err", err)
+			gc.o.Log.Warn("objects of deleted topics or purged histories are left, trying again", "after", wait, "err", err)
 			if !pause(ctx, wait) {
 				return
 			}
@@ -49,13 +49,13 @@ func (b *Broker) buryForEver(ctx context.Context) {
 // burial is what buryForEver remembers from round to round: an object that cannot
 // be deleted, because it is locked say, must not hold up the others.
 type burial struct {
-	*Broker
+	*collector
 	failures map[tiers.SegmentID]int  // of those that were refused
 	tried    map[tiers.SegmentID]bool // in this round, in vain
 }
 
-func newBurial(b *Broker) *burial {
-	return &burial{Broker: b, failures: map[tiers.SegmentID]int{}}
+func newBurial(gc *collector) *burial {
+	return &burial{collector: gc, failures: map[tiers.SegmentID]int{}}
 }
 
 // round deletes the objects of doomed segments until none is left that may go and
@@ -88,7 +88,7 @@ func (g *burial) round(ctx context.Context) (left error) {
 func (g *burial) pick(doomed []tiers.RemoteSegment) []tiers.RemoteSegment {
 	var next []tiers.RemoteSegment
 	for _, s := range doomed {
-		if g.tried[s.ID] || g.mustWait(s) {
+		if g.tried[s.ID] || g.host.mustWait(s) {
 			continue
 		}
 		if n := g.failures[s.ID]; len(next) > 0 && n != g.failures[next[0].ID] {
@@ -140,13 +140,13 @@ func (g *burial) batch(ctx context.Context, segs []tiers.RemoteSegment) (refused
 // mustWait holds back the segments of a topic or history that clients still see,
 // because its deletion or purge is not in the bucket yet, or whose owners still
 // close.
-func (b *Broker) mustWait(s tiers.RemoteSegment) bool {
+func (h *host) mustWait(s tiers.RemoteSegment) bool {
 	// In this order: a topic retires before it leaves the catalog.
-	if e := b.Catalog().byID[s.Partition.Topic]; e != nil {
+	if e := h.catalog.Load().byID[s.Partition.Topic]; e != nil {
 		i := int(s.Partition.Index)
 		return i >= len(e.slots) || e.slots[i].identity.Gen <= s.Gen || !e.slots[i].alone()
 	}
-	return b.retiring.of(s.Partition.Topic) != nil
+	return h.retiring.of(s.Partition.Topic) != nil
 }
 
 func (g *burial) refuse(s tiers.RemoteSegment) {
@@ -165,7 +165,7 @@ func (g *burial) bury(ctx context.Context, doomed ...tiers.RemoteSegment) (refus
 	}
 	// Whoever has taken the bucket over may have these segments in its rows, and
 	// no delete can be taken back.
-	if err := g.mayDelete(ctx); err != nil {
+	if err := g.guard.mayDelete(ctx); err != nil {
 		return nil, err
 	}
 	g.o.Cache.EvictFromDisk(ctx, doomed...)

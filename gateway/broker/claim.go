@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -64,13 +65,13 @@ func (w *claimWatch) last() error {
 // A read says something only to those who asked before it began. All who ask while
 // one is under way share the next one, so a pass of retention over thousands of
 // partitions reads the claim a few times, not thousands.
-func (b *Broker) checkClaim(ctx context.Context) error {
-	if b.o.Claim == nil {
+func (g *bucketGuard) checkClaim(ctx context.Context) error {
+	if g.o.Claim == nil {
 		return nil
 	}
-	r, mine := b.reads.join()
+	r, mine := g.reads.join()
 	if mine {
-		go b.readClaims(r)
+		go g.readClaims(r)
 	}
 	select {
 	case <-r.done:
@@ -82,10 +83,10 @@ func (b *Broker) checkClaim(ctx context.Context) error {
 
 // checkLease fences the node if its claim has a lease that has ended. It runs on the request
 // path, because a process that resumes after a pause can see a request before any timer fires.
-func (b *Broker) checkLease() {
-	if leased, ok := b.o.Claim.(leasedClaim); ok {
+func (g *bucketGuard) checkLease() {
+	if leased, ok := g.o.Claim.(leasedClaim); ok {
 		if err := leased.LeaseError(); err != nil {
-			b.Fence(err)
+			g.fence(err)
 		}
 	}
 }
@@ -94,34 +95,34 @@ func (b *Broker) checkLease() {
 type leasedClaim interface{ LeaseError() error }
 
 // leaseCheck returns the value for partition.Deps.LeaseError.
-func (b *Broker) leaseCheck() func() error {
-	if leased, ok := b.o.Claim.(leasedClaim); ok {
+func (g *bucketGuard) leaseCheck() func() error {
+	if leased, ok := g.o.Claim.(leasedClaim); ok {
 		return leased.LeaseError
 	}
 	return nil
 }
 
 // readClaims reads for r, and then for whoever has asked meanwhile.
-func (b *Broker) readClaims(r *claimRead) {
-	for ; r != nil; r = b.reads.next() {
-		r.err = b.readClaim()
+func (g *bucketGuard) readClaims(r *claimRead) {
+	for ; r != nil; r = g.reads.next() {
+		r.err = g.readClaim()
 		close(r.done)
 	}
 }
 
-func (b *Broker) readClaim() error {
-	ctx, cancel := context.WithTimeout(b.life, b.o.ClaimEvery)
+func (g *bucketGuard) readClaim() error {
+	ctx, cancel := context.WithTimeout(g.life, g.o.ClaimEvery)
 	defer cancel()
-	began := b.o.Now()
-	err := b.o.Claim.Check(ctx)
+	began := g.o.Now()
+	err := g.o.Claim.Check(ctx)
 	switch {
 	case tiers.KindOf(err) == tiers.StaleFence:
-		b.Fence(err)
-		return b.lost("check claim", "this node")
-	case b.life.Err() != nil: // the node stops: says nothing of the bucket
+		g.fence(err)
+		return g.lost("check claim", "this node")
+	case g.life.Err() != nil: // the node stops: says nothing of the bucket
 		return err
 	}
-	b.claim.note(began, err)
+	g.claim.note(began, err)
 	return err
 }
 
@@ -163,10 +164,24 @@ func (c *claimReads) next() *claimRead {
 
 // watchClaim reads the claim again and again. A bucket that cannot be reached
 // proves nothing: only a claim that is somebody else's fences.
-func (b *Broker) watchClaim(ctx context.Context) {
-	every(ctx, b.o.ClaimEvery, func(ctx context.Context) {
-		if err := b.checkClaim(ctx); err != nil && ctx.Err() == nil && b.fenced.Load() == nil {
-			b.o.Log.Warn("cannot read the claim", "err", err)
+func (g *bucketGuard) watchClaim(ctx context.Context) {
+	every(ctx, g.o.ClaimEvery, func(ctx context.Context) {
+		if err := g.checkClaim(ctx); err != nil && ctx.Err() == nil && g.fenced.Load() == nil {
+			g.o.Log.Warn("cannot read the claim", "err", err)
 		}
 	})
+}
+
+// mayDelete is asked before objects that rows name are deleted.
+func (g *bucketGuard) mayDelete(ctx context.Context) error {
+	if err := g.lost("delete objects", "this node"); err != nil {
+		return err
+	}
+	if m := g.o.Cluster; m != nil { // the deletion may follow from a change that is not published yet
+		rev, err := g.o.Store.LastRev(ctx)
+		if err = cmp.Or(err, m.Publish(ctx, rev)); err != nil {
+			return err
+		}
+	}
+	return g.checkClaim(ctx)
 }

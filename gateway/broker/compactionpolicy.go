@@ -49,7 +49,11 @@ func policySettingNames() []string {
 // CompactionPolicyOf returns a topic's compaction policy, its shadow policy and the policy that a
 // rollback restores.
 func (b *Broker) CompactionPolicyOf(t control.Topic) (active, shadow, previous partition.Policy) {
-	c := b.settings.config(t.Configs).Compaction
+	return b.configs.compactionPolicyOf(t)
+}
+
+func (cf *configurator) compactionPolicyOf(t control.Topic) (active, shadow, previous partition.Policy) {
+	c := cf.settings.config(t.Configs).Compaction
 	previous.Module, previous.Settings, _ = strings.Cut(t.Configs[previousCompaction], " ")
 	return c.Policy, c.Shadow, previous
 }
@@ -63,12 +67,12 @@ func (s *topicSettings) broughtCompaction(before, next map[string]string) []part
 }
 
 // tryCompaction loads the compaction policies that a change adds, to validate them.
-func (b *Broker) tryCompaction(ctx context.Context, before, next map[string]string) error {
-	for _, p := range b.settings.broughtCompaction(before, next) {
-		if b.o.Policies == nil || b.o.Cleaner.Policies == nil {
+func (cf *configurator) tryCompaction(ctx context.Context, before, next map[string]string) error {
+	for _, p := range cf.settings.broughtCompaction(before, next) {
+		if cf.o.Policies == nil || cf.o.Cleaner.Policies == nil {
 			return errNoPolicies(p.Module)
 		}
-		if err := b.o.Cleaner.Policies.TryCompaction(ctx, p); err != nil {
+		if err := cf.o.Cleaner.Policies.TryCompaction(ctx, p); err != nil {
 			return err
 		}
 	}

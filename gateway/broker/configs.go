@@ -36,7 +36,7 @@ func (b *Broker) AlterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 // alterConfigs is AlterConfigs for a topic that still is as may wants it.
 func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp, replace, checkOnly bool, may func(control.Topic) error) error {
 	const op = "alter configs"
-	ops, tried, err := b.checkPolicy(ctx, topic, ops, replace)
+	ops, tried, err := b.configs.checkPolicy(ctx, topic, ops, replace)
 	if err != nil {
 		return err
 	}
@@ -54,13 +54,13 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 			err = may(t)
 		}
 		if err == nil && diskless(set) && !diskless(t.Configs) {
-			err = b.checkSwitch(c.byName[topic], set, SwitchOptions{})
+			err = b.switcher.checkSwitch(c.byName[topic], set, SwitchOptions{})
 		}
 		if err != nil {
 			return err
 		}
 		if !checkOnly {
-			b.forgive(t, ops)
+			b.configs.forgive(t, ops)
 		}
 		if checkOnly || maps.Equal(set, t.Configs) {
 			return errDone
@@ -71,38 +71,38 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 		before, next = t, set
 		return nil
 	}
-	err = b.change(ctx, op, topic, decide, func(ctx context.Context) error {
-		if err := b.stillThere(ctx, before.Configs, next); err != nil {
+	err = b.updates.change(ctx, op, topic, decide, func(ctx context.Context) error {
+		if err := b.configs.stillThere(ctx, before.Configs, next); err != nil {
 			return err
 		}
 		if diskless(next) && !diskless(before.Configs) {
-			return b.beginSwitch(ctx, before, next)
+			return b.switcher.beginSwitch(ctx, before, next)
 		}
-		_, err := b.o.Store.SetConfigs(ctx, b.validated(), before.ID, before.Rev, next)
+		_, err := b.o.Store.SetConfigs(ctx, b.updates.validated(), before.ID, before.Rev, next)
 		return err
 	})
 	if err != nil && !errors.Is(err, errDone) {
 		return b.explainSwitchOff(ctx, topic, err)
 	}
 	if !checkOnly && slices.ContainsFunc(ops, func(o ConfigOp) bool { return o.Name == legalHold && o.Op != OpDelete }) {
-		return b.settleHold(ctx, topic)
+		return b.configs.settleHold(ctx, topic)
 	}
 	return nil
 }
 
 // settleHold tells whoever puts a topic on legal hold, or says so again, if records that
 // were given up before may still go.
-func (b *Broker) settleHold(ctx context.Context, topic string) error {
-	e, ok := b.Catalog().byName[topic]
-	if !ok || b.checkHold("", e.topic.Configs, topic) == nil {
+func (cf *configurator) settleHold(ctx context.Context, topic string) error {
+	e, ok := cf.catalog.Load().byName[topic]
+	if !ok || cf.checkHold("", e.topic.Configs, topic) == nil {
 		return nil // it was deleted, or is not held
 	}
 	for _, s := range e.slots {
-		if err := s.settle(ctx); err != nil && b.has(s.identity) {
+		if err := s.settle(ctx); err != nil && cf.has(s.identity) {
 			return err
 		}
 	}
-	if m := b.o.Cluster; m != nil {
+	if m := cf.o.Cluster; m != nil {
 		return m.AwaitApplied(ctx, cluster.Progress{Topics: e.topic.Rev})
 	}
 	return nil
@@ -110,21 +110,21 @@ func (b *Broker) settleHold(ctx context.Context, topic string) error {
 
 // checkPolicy resolves and tries the policies that a change gives a topic, before anybody
 // else has to wait for the change. What else is wrong with it is told later.
-func (b *Broker) checkPolicy(ctx context.Context, topic string, ops []ConfigOp, replace bool) ([]ConfigOp, pair, error) {
-	ops, err := b.resolve(ctx, ops)
+func (cf *configurator) checkPolicy(ctx context.Context, topic string, ops []ConfigOp, replace bool) ([]ConfigOp, pair, error) {
+	ops, err := cf.resolve(ctx, ops)
 	if err != nil {
 		return nil, pair{}, err
 	}
-	t, ok := b.Catalog().Topic(topic)
+	t, ok := cf.catalog.Load().Topic(topic)
 	if !ok {
 		return ops, pair{}, nil // the change itself finds it
 	}
-	ops = b.ownSettings(ctx, t, ops)
-	next, err := b.settings.alter(t, ops, replace)
+	ops = cf.ownSettings(ctx, t, ops)
+	next, err := cf.settings.alter(t, ops, replace)
 	if err != nil {
 		return ops, pair{}, nil //nolint:nilerr // as above
 	}
-	p, err := b.try(ctx, t.Configs, next)
+	p, err := cf.try(ctx, t.Configs, next)
 	return ops, p, err
 }
 

@@ -25,7 +25,7 @@ type CreateTopic struct {
 // Partitions -1 and replication factor -1 stand for the defaults. It returns once
 // the partitions are open, or when ctx ends: they go on opening then.
 func (b *Broker) CreateTopic(ctx context.Context, r CreateTopic) (control.Topic, error) {
-	configs, err := b.resolveConfigs(ctx, r.Configs)
+	configs, err := b.configs.resolveConfigs(ctx, r.Configs)
 	if err != nil {
 		return control.Topic{}, err
 	}
@@ -34,7 +34,7 @@ func (b *Broker) CreateTopic(ctx context.Context, r CreateTopic) (control.Topic,
 	if err != nil {
 		return control.Topic{}, err
 	}
-	if _, err := b.try(ctx, nil, want.Configs); err != nil {
+	if _, err := b.configs.try(ctx, nil, want.Configs); err != nil {
 		return control.Topic{}, err
 	}
 	if r.CheckOnly {
@@ -56,10 +56,10 @@ func preview(n control.NewTopic) control.Topic {
 }
 
 func (b *Broker) create(ctx context.Context, want control.NewTopic) (control.Topic, error) {
-	err := b.change(ctx, "create topic", want.Name,
+	err := b.updates.change(ctx, "create topic", want.Name,
 		func(c *Catalog) error { return checkFree(c, want.Name) },
 		func(ctx context.Context) error {
-			if err := b.stillThere(ctx, nil, want.Configs); err != nil {
+			if err := b.configs.stillThere(ctx, nil, want.Configs); err != nil {
 				return err
 			}
 			_, err := b.o.Store.CreateTopic(ctx, b.o.Session, want)
@@ -116,7 +116,7 @@ func (b *Broker) checkCreate(r CreateTopic) (control.NewTopic, error) {
 		return control.NewTopic{}, err
 	}
 	b.settings.applyDisklessDefault(configs)
-	if err := b.checkObjectFirst("create topic", r.Name); err != nil && diskless(configs) {
+	if err := b.switcher.checkObjectFirst("create topic", r.Name); err != nil && diskless(configs) {
 		return control.NewTopic{}, err
 	}
 	want := control.NewTopic{Name: r.Name, Partitions: n, Configs: configs}
@@ -225,7 +225,7 @@ func (b *Broker) AddPartitions(ctx context.Context, topic string, n int32, check
 		}
 		return nil
 	}
-	err := b.change(ctx, op, topic, decide, func(ctx context.Context) error {
+	err := b.updates.change(ctx, op, topic, decide, func(ctx context.Context) error {
 		t, _ := b.Catalog().TopicByID(id)
 		has, factor := int32(len(t.Partitions)), int16(-1)
 		if has > 0 {
@@ -235,7 +235,7 @@ func (b *Broker) AddPartitions(ctx context.Context, topic string, n int32, check
 		if err != nil {
 			return err
 		}
-		_, err = b.o.Store.AddPartitions(ctx, b.validated(), id, n, replicas...)
+		_, err = b.o.Store.AddPartitions(ctx, b.updates.validated(), id, n, replicas...)
 		return err
 	})
 	if errors.Is(err, errDone) {

@@ -15,6 +15,14 @@ import (
 // at once, just when somebody has seen that the policy was wrong. So the topic notes it, as
 // one does that has forgotten its own policy (forget).
 
+// partitionPolicies returns the policy catalog as one partition uses it, or nil if there is none.
+func (b *Broker) partitionPolicies() partition.Policies {
+	if b.o.Policies == nil {
+		return nil
+	}
+	return b.withPolicyInputs(noting{b.o.Policies, b})
+}
+
 // noting is what partitions ask policies through.
 type noting struct {
 	Policies
@@ -57,7 +65,7 @@ func (b *Broker) noteTrash(ctx context.Context, topic string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var t control.Topic
-	err := b.change(ctx, "note trash", topic, func(c *Catalog) error {
+	err := b.updates.change(ctx, "note trash", topic, func(c *Catalog) error {
 		var ok bool
 		if t, ok = c.Topic(topic); !ok || !forgetsTrash(t) {
 			return errDone
@@ -67,7 +75,7 @@ func (b *Broker) noteTrash(ctx context.Context, topic string) error {
 		next := map[string]string{}
 		maps.Copy(next, t.Configs)
 		next[previousPolicy] = " "
-		_, err := b.o.Store.SetConfigs(ctx, b.validated(), t.ID, t.Rev, next)
+		_, err := b.o.Store.SetConfigs(ctx, b.updates.validated(), t.ID, t.Rev, next)
 		return err
 	})
 	if errors.Is(err, errDone) {

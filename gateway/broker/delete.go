@@ -77,19 +77,19 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 	if _, ok := b.Catalog().TopicByID(id); !ok {
 		return tiers.E(tiers.UnknownTopicID, op, id.String(), "there is no such topic")
 	}
-	err := b.change(ctx, op, id.String(),
+	err := b.updates.change(ctx, op, id.String(),
 		func(c *Catalog) error {
 			t, ok := c.TopicByID(id)
 			if !ok {
 				return errDone // an earlier request, or its retry, did it
 			}
-			return b.checkHold(op, t.Configs, t.Name)
+			return b.configs.checkHold(op, t.Configs, t.Name)
 		},
-		func(ctx context.Context) error { return b.removeRow(ctx, id) })
+		func(ctx context.Context) error { return b.updates.removeRow(ctx, id) })
 	if err != nil && !errors.Is(err, errDone) {
 		return err
 	}
-	if gone := b.retiring.of(id); gone != nil {
+	if gone := b.host.retiring.of(id); gone != nil {
 		select {
 		case <-gone:
 		case <-ctx.Done(): // it goes on in the background
@@ -98,14 +98,14 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 	return nil
 }
 
-func (b *Broker) removeRow(ctx context.Context, id tiers.TopicID) error {
-	err := b.noteRemoval(id)
+func (u *catalogUpdater) removeRow(ctx context.Context, id tiers.TopicID) error {
+	err := u.host.noteRemoval(id)
 	if err == nil {
-		_, err = b.o.Store.DeleteTopic(ctx, b.validated(), id)
+		_, err = u.o.Store.DeleteTopic(ctx, u.validated(), id)
 	}
 	if err != nil {
-		if err := b.withdrawNote(ctx, id); err != nil {
-			b.o.Log.Warn("the note of a deletion that failed is left until the next start", "topic_id", id, "err", err)
+		if err := u.host.withdrawNote(ctx, id); err != nil {
+			u.o.Log.Warn("the note of a deletion that failed is left until the next start", "topic_id", id, "err", err)
 		}
 	}
 	return err
@@ -113,89 +113,89 @@ func (b *Broker) removeRow(ctx context.Context, id tiers.TopicID) error {
 
 // withdrawNote removes the note if the topic is still there. With an older copy of the
 // control plane, from before the topic, it would have the folders deleted.
-func (b *Broker) withdrawNote(ctx context.Context, id tiers.TopicID) error {
+func (h *host) withdrawNote(ctx context.Context, id tiers.TopicID) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
-	topics, err := b.o.Store.Topics(ctx)
+	topics, err := h.o.Store.Topics(ctx)
 	if err != nil || !slices.ContainsFunc(topics, func(t control.Topic) bool { return t.ID == id }) {
 		return err
 	}
-	if err := b.o.FS.Remove(b.notePath(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := h.o.FS.Remove(h.notePath(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return b.o.FS.SyncDir(b.o.DataDir)
+	return h.o.FS.SyncDir(h.o.DataDir)
 }
 
-func (b *Broker) notePath(id tiers.TopicID) string {
-	return b.o.DataDir + "/" + id.Hex() + removalSuffix
+func (h *host) notePath(id tiers.TopicID) string {
+	return h.o.DataDir + "/" + id.Hex() + removalSuffix
 }
 
-func (b *Broker) noteRemoval(id tiers.TopicID) error {
-	err := b.o.Disk.ForDeletion(func() error {
-		f, err := b.o.FS.OpenFile(b.notePath(id), os.O_CREATE|os.O_WRONLY, 0o644)
+func (h *host) noteRemoval(id tiers.TopicID) error {
+	err := h.o.Disk.ForDeletion(func() error {
+		f, err := h.o.FS.OpenFile(h.notePath(id), os.O_CREATE|os.O_WRONLY, 0o644)
 		if err != nil {
 			return err
 		}
-		return errors.Join(f.Sync(), f.Close(), b.o.FS.SyncDir(b.o.DataDir))
+		return errors.Join(f.Sync(), f.Close(), h.o.FS.SyncDir(h.o.DataDir))
 	})
 	if err != nil {
-		return tiers.E(tiers.StorageFailed, "delete topic", b.notePath(id), "nothing was deleted: %w", err)
+		return tiers.E(tiers.StorageFailed, "delete topic", h.notePath(id), "nothing was deleted: %w", err)
 	}
 	return nil
 }
 
 // retire closes the owners of a topic that is gone, removes its folders and then
 // lets its objects be deleted.
-func (b *Broker) retire(e *entry) {
-	b.tasks.Go(func() {
-		defer b.wake(b.burials)
-		defer b.retiring.end(e.topic.ID)
-		ctx, cancel := context.WithTimeout(b.life, retireTimeout)
+func (h *host) retire(e *entry) {
+	h.tasks.Go(func() {
+		defer wake(h.burials)
+		defer h.retiring.end(e.topic.ID)
+		ctx, cancel := context.WithTimeout(h.life, retireTimeout)
 		defer cancel()
-		if err := b.closeSlots(ctx, e.slots); err != nil {
-			b.o.Log.Warn("deleted topic did not close cleanly", "topic", e.topic.Name, "err", err)
+		if err := h.closeSlots(ctx, e.slots); err != nil {
+			h.o.Log.Warn("deleted topic did not close cleanly", "topic", e.topic.Name, "err", err)
 		}
 		ids := make([]tiers.PartitionID, len(e.slots))
 		for i, s := range e.slots {
 			ids[i] = s.identity.ID
 		}
-		if b.o.Peers { // another node may have deleted it: this one has no note yet
-			if err := b.noteRemoval(e.topic.ID); err != nil {
-				b.o.Log.Error("a crash now would leave files of a deleted topic", "topic", e.topic.Name, "err", err)
+		if h.o.Peers { // another node may have deleted it: this one has no note yet
+			if err := h.noteRemoval(e.topic.ID); err != nil {
+				h.o.Log.Error("a crash now would leave files of a deleted topic", "topic", e.topic.Name, "err", err)
 			}
 		}
-		if err := b.removeFolders(e.topic.ID, ids); err != nil {
-			b.o.Log.Error("files of a deleted topic are left, they go at the next start", "topic", e.topic.Name, "err", err)
+		if err := h.removeFolders(e.topic.ID, ids); err != nil {
+			h.o.Log.Error("files of a deleted topic are left, they go at the next start", "topic", e.topic.Name, "err", err)
 		}
 	})
 }
 
 // removeFolders removes the partitions' folders and checkpoint entries, then the
 // note. It may be repeated.
-func (b *Broker) removeFolders(id tiers.TopicID, ids []tiers.PartitionID) error {
+func (h *host) removeFolders(id tiers.TopicID, ids []tiers.PartitionID) error {
 	var errs []error
 	for _, p := range ids {
-		errs = append(errs, b.o.FS.RemoveAll(PartitionDir(b.o.DataDir, p)))
+		errs = append(errs, h.o.FS.RemoveAll(PartitionDir(h.o.DataDir, p)))
 	}
-	errs = append(errs, b.o.Disk.Forget(ids...))
+	errs = append(errs, h.o.Disk.Forget(ids...))
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	if err := b.o.FS.SyncDir(b.o.DataDir); err != nil {
+	if err := h.o.FS.SyncDir(h.o.DataDir); err != nil {
 		return err
 	}
-	return b.o.FS.Remove(b.notePath(id))
+	return h.o.FS.Remove(h.notePath(id))
 }
 
 // finishRemovals ends the deletions that an earlier run left half done. A folder that
 // no topic claims has lost its row: its topic would be made anew under the same name,
 // and its offsets given a second time.
-func (b *Broker) finishRemovals(topics []control.Topic) error {
-	files, err := b.o.FS.ReadDir(b.o.DataDir)
+func (h *host) finishRemovals(topics []control.Topic) error {
+	files, err := h.o.FS.ReadDir(h.o.DataDir)
 	if err != nil {
-		return tiers.E(tiers.StorageFailed, "open broker", b.o.DataDir, "%w", err)
+		return tiers.E(tiers.StorageFailed, "open broker", h.o.DataDir, "%w", err)
 	}
-	b.found = map[tiers.PartitionID]bool{}
+	h.found = map[tiers.PartitionID]bool{}
 	known := map[tiers.TopicID]bool{}
 	for _, t := range topics {
 		known[t.ID] = true
@@ -211,8 +211,8 @@ func (b *Broker) finishRemovals(topics []control.Topic) error {
 		}
 	}
 	for id := range removing {
-		if err := b.finishRemoval(id, known[id], folders[id]); err != nil {
-			return tiers.E(tiers.StorageFailed, "open broker", b.notePath(id), "finish deleting a topic: %w", err)
+		if err := h.finishRemoval(id, known[id], folders[id]); err != nil {
+			return tiers.E(tiers.StorageFailed, "open broker", h.notePath(id), "finish deleting a topic: %w", err)
 		}
 		delete(folders, id)
 	}
@@ -220,28 +220,28 @@ func (b *Broker) finishRemovals(topics []control.Topic) error {
 		switch {
 		case known[id]:
 			for _, p := range ps {
-				b.found[p] = b.o.Cluster != nil
+				h.found[p] = h.o.Cluster != nil
 			}
-		case b.o.Cluster != nil: // the topic was deleted while this node was offline
-			if err := cmp.Or(b.noteRemoval(id), b.finishRemoval(id, false, ps)); err != nil {
-				return tiers.E(tiers.StorageFailed, "open broker", b.notePath(id), "finish deleting a topic: %w", err)
+		case h.o.Cluster != nil: // the topic was deleted while this node was offline
+			if err := cmp.Or(h.noteRemoval(id), h.finishRemoval(id, false, ps)); err != nil {
+				return tiers.E(tiers.StorageFailed, "open broker", h.notePath(id), "finish deleting a topic: %w", err)
 			}
-		case b.o.Peers: // another node has deleted it while this one was away
-			b.o.Log.Warn("folders belong to no topic of the control plane: left alone", "topic_id", id, "folders", len(ps), "data_dir", b.o.DataDir)
+		case h.o.Peers: // another node has deleted it while this one was away
+			h.o.Log.Warn("folders belong to no topic of the control plane: left alone", "topic_id", id, "folders", len(ps), "data_dir", h.o.DataDir)
 		default:
-			return tiers.E(tiers.StorageFailed, "open broker", PartitionDir(b.o.DataDir, ps[0]),
+			return tiers.E(tiers.StorageFailed, "open broker", PartitionDir(h.o.DataDir, ps[0]),
 				"the folder belongs to no topic: the control plane is older than the records beside it. Bring its newest state back, or move the folder away to go on without its records")
 		}
 	}
 	return nil
 }
 
-func (b *Broker) finishRemoval(id tiers.TopicID, exists bool, folders []tiers.PartitionID) error {
+func (h *host) finishRemoval(id tiers.TopicID, exists bool, folders []tiers.PartitionID) error {
 	if exists {
-		return b.o.FS.Remove(b.notePath(id))
+		return h.o.FS.Remove(h.notePath(id))
 	}
-	b.o.Log.Info("finishing the deletion of a topic", "topic_id", id, "folders", len(folders))
-	return b.removeFolders(id, folders)
+	h.o.Log.Info("finishing the deletion of a topic", "topic_id", id, "folders", len(folders))
+	return h.removeFolders(id, folders)
 }
 
 // SetAside renames the folders in a data directory that belong to none of the topics: end

@@ -11,9 +11,9 @@ import (
 
 // stillThere sees that nobody has deleted the policies of a change since they were tried.
 // The caller holds the token, without which none is deleted.
-func (b *Broker) stillThere(ctx context.Context, before, next map[string]string) error {
-	for _, p := range append(b.settings.brought(before, next), b.settings.broughtCompaction(before, next)...) {
-		if err := b.o.Policies.Has(ctx, p.Module); err != nil {
+func (cf *configurator) stillThere(ctx context.Context, before, next map[string]string) error {
+	for _, p := range append(cf.settings.brought(before, next), cf.settings.broughtCompaction(before, next)...) {
+		if err := cf.o.Policies.Has(ctx, p.Module); err != nil {
 			return err
 		}
 	}
@@ -31,13 +31,13 @@ func (b *Broker) DeletePolicy(ctx context.Context, digest string) error {
 	}
 	name := cmp.Or(b.o.Policies.Name(ctx, digest), digest)
 	needed := func(c *Catalog) error {
-		if who := b.needing(c, digest); len(who) > 0 {
+		if who := b.configs.needing(c, digest); len(who) > 0 {
 			return tiers.E(tiers.Conflict, op, name, "nothing was deleted, it is needed: %s", strings.Join(who, "; "))
 		}
 		return nil
 	}
-	return b.change(ctx, op, digest, needed, func(ctx context.Context) error {
-		if err := b.mayDelete(ctx); err != nil {
+	return b.updates.change(ctx, op, digest, needed, func(ctx context.Context) error {
+		if err := b.guard.mayDelete(ctx); err != nil {
 			return err
 		}
 		return b.o.Policies.Delete(ctx, digest)
@@ -45,17 +45,17 @@ func (b *Broker) DeletePolicy(ctx context.Context, digest string) error {
 }
 
 // needing says which topics need a module, and what for.
-func (b *Broker) needing(c *Catalog, digest string) (who []string) {
+func (cf *configurator) needing(c *Catalog, digest string) (who []string) {
 	names := func(setting string, set map[string]string) bool { // also where it has no effect now
-		v, _ := b.settings.value(b.settings.byName[setting], set)
+		v, _ := cf.settings.value(cf.settings.byName[setting], set)
 		return v == digest
 	}
 	if names(policyModule, nil) || names(shadowModule, nil) || names(compactionModule, nil) || names(compactionShadow, nil) {
 		who = append(who, "new topics get it (topics.defaults)")
 	}
 	for _, t := range c.Topics() {
-		_, before := b.PolicyOf(t)
-		_, _, beforeCompaction := b.CompactionPolicyOf(t)
+		_, before := cf.policyOf(t)
+		_, _, beforeCompaction := cf.compactionPolicyOf(t)
 		switch {
 		case names(compactionModule, t.Configs) || names(compactionShadow, t.Configs):
 			who = append(who, t.Name+" uses it for compaction")

@@ -89,7 +89,7 @@ func TestDefaultPolicyThatIsTakenBack(t *testing.T) {
 		return n.settings.config(topic.Configs).Retention.Envelope.Grace
 	}
 	judged := partition.Judgement{Pass: &plugins.Pass{Topic: "orders"}, Judged: partition.Judged{Expired: 1}}
-	n.deps(partition.Identity{}).Policies.Note(judged)
+	n.host.deps(partition.Identity{}).Policies.Note(judged)
 	eventually(t, "the topic notes it", func() bool {
 		topic, _ = n.Catalog().Topic("orders")
 		return topic.Configs[previousPolicy] != ""

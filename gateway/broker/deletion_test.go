@@ -79,7 +79,7 @@ func TestIntentOfADeletionAloneDeletesNothing(t *testing.T) {
 	if _, err := n.append("orders", 0, "v"); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.noteRemoval(topic.ID); err != nil {
+	if err := n.host.noteRemoval(topic.ID); err != nil {
 		t.Fatal(err)
 	}
 	n.end()

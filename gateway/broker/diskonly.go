@@ -20,8 +20,8 @@ const (
 )
 
 // owners returns the owners of the open partitions.
-func (b *Broker) owners() (out []*partition.Owner) {
-	for _, s := range b.Catalog().slots() {
+func (h *host) owners() (out []*partition.Owner) {
+	for _, s := range h.catalog.Load().slots() {
 		if o := s.state.Load().owner; o != nil {
 			out = append(out, o)
 		}
@@ -31,7 +31,7 @@ func (b *Broker) owners() (out []*partition.Owner) {
 
 // DiskOnly sums the records that are not in the bucket, for topics with and without remote storage.
 func (b *Broker) DiskOnly() (tiered, untiered partition.DiskOnly) {
-	for _, o := range b.owners() {
+	for _, o := range b.host.owners() {
 		if o.RemoteStorage() {
 			tiered.Add(o.DiskOnly())
 		} else {
@@ -49,7 +49,7 @@ func (b *Broker) UploadDiskOnly(ctx context.Context) {
 	}
 	ctx, cancel := shareOfDeadline(ctx, 0.75)
 	defer cancel()
-	owners, sizes := b.owners(), map[*partition.Owner]int64{}
+	owners, sizes := b.host.owners(), map[*partition.Owner]int64{}
 	for _, o := range owners {
 		sizes[o] = o.DiskOnly().Bytes
 	}
@@ -78,17 +78,17 @@ func (b *Broker) UploadDiskOnly(ctx context.Context) {
 }
 
 // logDiskOnly reports the records of topics with remote storage that the bucket lacks at shutdown.
-func (b *Broker) logDiskOnly() {
+func (h *host) logDiskOnly() {
 	var sum partition.DiskOnly
 	var names []string
-	for _, o := range b.owners() {
+	for _, o := range h.owners() {
 		if d := o.DiskOnly(); d.Bytes > 0 && o.RemoteStorage() && o.Identity().Leads() {
 			sum.Add(d)
 			names = append(names, o.Identity().Name.String())
 		}
 	}
 	if len(names) > 0 {
-		b.o.Log.Warn("records remain only on local disk; keep the data directory", "bytes", sum.Bytes, "oldest", sum.Oldest.UTC(),
+		h.o.Log.Warn("records remain only on local disk; keep the data directory", "bytes", sum.Bytes, "oldest", sum.Oldest.UTC(),
 			"partitions", len(names), "first", names[:min(len(names), finalUploadsLogged)])
 	}
 }

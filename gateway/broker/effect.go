@@ -25,7 +25,7 @@ func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp,
 	if !ok {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "alter configs", topic, "there is no such topic")
 	}
-	ops, err := b.resolve(ctx, ops)
+	ops, err := b.configs.resolve(ctx, ops)
 	if err != nil {
 		return nil, err
 	}

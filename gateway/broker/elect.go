@@ -21,7 +21,7 @@ func (b *Broker) Lead(ctx context.Context, topic string, index int32, node tiers
 		e.Partition.Topic = t.ID
 		return nil
 	}
-	return b.change(ctx, op, topic, decide, func(ctx context.Context) error {
+	return b.updates.change(ctx, op, topic, decide, func(ctx context.Context) error {
 		_, err := b.o.Store.Elect(ctx, b.o.Session, e)
 		return err
 	})

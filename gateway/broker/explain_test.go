@@ -76,7 +76,7 @@ func TestSumsCountEachByteOnce(t *testing.T) {
 		{Tier: "local", State: "copying", Bytes: 1000},
 		{Tier: "local", State: "active", Bytes: 10_000},
 	}
-	b := &Broker{settings: settingsOf(t, true, nil)}
+	b := assemble(t.Context(), Options{}, settingsOf(t, true, nil))
 	got := b.SumOf(control.Topic{}, segments)
 	if want := (Sums{Local: 11_110, Remote: 11, Both: 10, CopyLag: 1100}); got != want || got.Total() != 11_111 {
 		t.Errorf("%+v, total %d", got, got.Total())

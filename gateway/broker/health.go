@@ -84,25 +84,25 @@ type OnHold struct {
 
 // Health looks at every partition.
 func (b *Broker) Health() Health {
-	h := Health{Offline: []string{}, SnapshotAt: *b.snapshotAt.Load(), HasBucket: b.o.Cache != nil}
-	h.ClaimAt, h.Unclaimed = b.claim.report()
-	h.Bucket = b.claim.last()
+	h := Health{Offline: []string{}, SnapshotAt: *b.guard.snapshotAt.Load(), HasBucket: b.o.Cache != nil}
+	h.ClaimAt, h.Unclaimed = b.guard.claim.report()
+	h.Bucket = b.guard.claim.last()
 	h.Disk, h.DiskDown = b.o.Disk.Room(), b.o.Disk.Failed()
 	h.DiskGone, h.Full, h.Control = errors.Is(h.DiskDown, local.ErrGone), h.Disk.Full, b.o.Store.Err()
-	b.sweeps.mu.Lock()
-	h.Sweeping, h.Swept = b.sweeps.failing, b.sweeps.last
-	b.sweeps.mu.Unlock()
-	if e := b.fenced.Load(); e != nil {
+	b.gc.sweeps.mu.Lock()
+	h.Sweeping, h.Swept = b.gc.sweeps.failing, b.gc.sweeps.last
+	b.gc.sweeps.mu.Unlock()
+	if e := b.guard.fenced.Load(); e != nil {
 		h.Fenced = e
 	}
-	if e := b.publishing.Load(); e != nil {
+	if e := b.updates.publishing.Load(); e != nil {
 		h.Publishing = e
 	}
 	if b.wal != nil && h.Fenced == nil {
 		h.WAL = b.wal.Err()
 	}
 	now := b.o.Now()
-	h.Silent = b.silentSince(now)
+	h.Silent = b.host.silentSince(now)
 	for _, s := range b.Catalog().slots() {
 		if b.has(s.identity) {
 			h.see(s, now)
@@ -194,7 +194,7 @@ type Damage struct {
 
 // Damage lists the known unreadable ranges of all open partitions.
 func (b *Broker) Damage() (out []Damage) {
-	for _, o := range b.owners() {
+	for _, o := range b.host.owners() {
 		for _, d := range o.Damage() {
 			out = append(out, Damage{o.Identity().Name, d})
 		}

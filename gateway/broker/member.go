@@ -22,13 +22,13 @@ func (o *Options) suspended() error {
 }
 
 // followCluster installs each new view.
-func (b *Broker) followCluster(ctx context.Context) {
+func (u *catalogUpdater) followCluster(ctx context.Context) {
 	for {
-		changed := b.o.Cluster.Changed()
+		changed := u.o.Cluster.Changed()
 		select {
-		case b.ops <- struct{}{}:
-			b.installView(false)
-			b.leave()
+		case u.ops <- struct{}{}:
+			u.installView(false)
+			u.leave()
 		case <-ctx.Done():
 			return
 		}
@@ -41,70 +41,70 @@ func (b *Broker) followCluster(ctx context.Context) {
 }
 
 // installView installs the current view if it is new, or if forced. The caller holds the token.
-func (b *Broker) installView(force bool) {
-	if v := b.o.Cluster.View(); v != b.view || force {
-		b.view, b.seen = v, v.Progress.Topics
-		b.install(v.Topics)
-		b.o.Cluster.Applied(v)
+func (u *catalogUpdater) installView(force bool) {
+	if v := u.o.Cluster.View(); v != u.view || force {
+		u.view, u.seen = v, v.Progress.Topics
+		u.host.install(v.Topics, u.stale)
+		u.o.Cluster.Applied(v)
 	}
 }
 
 // flushCluster waits until the catalog has every change that is stored now. Elections keep taking
 // effect meanwhile. The caller holds the token.
-func (b *Broker) flushCluster(ctx context.Context, consequence string) error {
-	rev, err := b.o.Store.LastRev(ctx)
+func (u *catalogUpdater) flushCluster(ctx context.Context, consequence string) error {
+	rev, err := u.o.Store.LastRev(ctx)
 	if err == nil {
-		err = b.o.Cluster.AwaitJournal(ctx, func(*cluster.State) bool {
-			b.installView(false)
-			return b.seen >= rev
+		err = u.o.Cluster.AwaitJournal(ctx, func(*cluster.State) bool {
+			u.installView(false)
+			return u.seen >= rev
 		})
 	}
 	if err != nil {
-		b.wake(b.flushes)
+		wake(u.flushes)
 		return tiers.E(tiers.Other, "publish topic change", "", "%s: %w", consequence, err)
 	}
-	if b.stale {
-		b.stale = false
-		b.installView(true)
+	if u.stale {
+		u.stale = false
+		u.installView(true)
 	}
 	return nil
 }
 
 // resignLoop hands classic partitions whose log has failed here to another in-sync replica.
-func (b *Broker) resignLoop(ctx context.Context) {
+func (h *host) resignLoop(ctx context.Context) {
 	every(ctx, guardEvery, func(ctx context.Context) {
 		rules := map[tiers.PartitionID]cluster.Rule{}
-		for _, e := range b.Catalog().entries {
+		for _, e := range h.catalog.Load().entries {
 			for i, p := range e.topic.Partitions {
-				if st := e.slots[i].state.Load(); st.offline && !st.remote && p.Leader == b.o.Node.ID && len(p.InSync) > 1 {
+				if st := e.slots[i].state.Load(); st.offline && !st.remote && p.Leader == h.o.Node.ID && len(p.InSync) > 1 {
 					rules[e.slots[i].identity.ID] = cluster.Resign(p.Epoch)
 				}
 			}
 		}
 		if len(rules) > 0 {
-			errs := b.o.Cluster.Apply(ctx, "resign leadership", rules)
-			b.o.Log.Warn("handing offline partitions to other replicas", "partitions", len(rules), "failed", len(errs))
+			errs := h.o.Cluster.Apply(ctx, "resign leadership", rules)
+			h.o.Log.Warn("handing offline partitions to other replicas", "partitions", len(rules), "failed", len(errs))
 		}
 	})
 }
 
 // removeReplica deletes the local log of a partition that was reassigned to other nodes.
-func (b *Broker) removeReplica(s *slot) {
+func (h *host) removeReplica(s *slot) {
 	id := s.identity.ID
 	for {
-		err := b.mayDelete(s.life) // a rebuild must not expect the log here
+		err := h.guard.mayDelete(s.life) // a rebuild must not expect the log here
 		if err == nil {
-			err = errors.Join(b.o.FS.RemoveAll(PartitionDir(b.o.DataDir, id)), b.o.Disk.Forget(id))
+			err = errors.Join(h.o.FS.RemoveAll(PartitionDir(h.o.DataDir, id)), h.o.Disk.Forget(id))
 		}
 		if err == nil {
 			s.onDisk.Store(false)
-			b.o.Log.Info("deleted a replica that was reassigned", "partition", s.identity.Name.String())
+			h.o.Log.Info("deleted a replica that was reassigned", "partition", s.identity.Name.String())
 			return
 		}
 		if !s.rest(lastReopen) {
 			return
 		}
-		b.o.Log.Warn("retrying the deletion of a reassigned replica", "partition", s.identity.Name.String(), "err", err)
+		h.o.Log.Warn("retrying the deletion of a reassigned replica", "partition", s.identity.Name.String(), "err", err)
 	}
 }
 
@@ -114,4 +114,4 @@ func errDiskLost(name string) error {
 }
 
 // OwnersChanged returns a channel that is closed when the result of Following may have changed.
-func (b *Broker) OwnersChanged() <-chan struct{} { return b.ownersChanged.Next() }
+func (b *Broker) OwnersChanged() <-chan struct{} { return b.host.ownersChanged.Next() }

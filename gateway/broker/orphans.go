@@ -92,16 +92,16 @@ type SweepTotals struct{ Found, Deleted, Foreign int64 }
 
 // Swept returns the report of the last sweep, nil if there was none.
 func (b *Broker) Swept() *SweepReport {
-	b.sweeps.mu.Lock()
-	defer b.sweeps.mu.Unlock()
-	return b.sweeps.last
+	b.gc.sweeps.mu.Lock()
+	defer b.gc.sweeps.mu.Unlock()
+	return b.gc.sweeps.last
 }
 
 // SweepTotals returns what all sweeps together have found.
 func (b *Broker) SweepTotals() SweepTotals {
-	b.sweeps.mu.Lock()
-	defer b.sweeps.mu.Unlock()
-	return b.sweeps.totals
+	b.gc.sweeps.mu.Lock()
+	defer b.gc.sweeps.mu.Unlock()
+	return b.gc.sweeps.totals
 }
 
 // Sweep looks through the bucket, one partition at a time, and deletes what is
@@ -109,38 +109,42 @@ func (b *Broker) SweepTotals() SweepTotals {
 // the report's Err; the others are swept all the same. The error is why there is
 // no report: InvalidConfig without a bucket, Conflict while another sweep runs.
 func (b *Broker) Sweep(ctx context.Context, r SweepRequest) (SweepReport, error) {
+	return b.gc.sweep(ctx, r)
+}
+
+func (gc *collector) sweep(ctx context.Context, r SweepRequest) (SweepReport, error) {
 	const op = "sweep"
-	if b.o.Cache == nil {
+	if gc.o.Cache == nil {
 		return SweepReport{}, tiers.E(tiers.InvalidConfig, op, "this node", "it has no bucket")
 	}
-	if err := b.lost(op, "this node"); err != nil {
+	if err := gc.guard.lost(op, "this node"); err != nil {
 		return SweepReport{}, err
 	}
 	select {
-	case b.sweeps.turn <- struct{}{}:
-		defer func() { <-b.sweeps.turn }()
+	case gc.sweeps.turn <- struct{}{}:
+		defer func() { <-gc.sweeps.turn }()
 	default:
 		return SweepReport{}, tiers.E(tiers.Conflict, op, "this node", "a sweep is under way: wait for its end")
 	}
-	w := &sweeper{b: b, bucket: b.o.Cache.Bucket(), rep: SweepReport{SweepRequest: r, Began: b.o.Now()}}
+	w := &sweeper{gc: gc, bucket: gc.o.Cache.Bucket(), rep: SweepReport{SweepRequest: r, Began: gc.o.Now()}}
 	w.fail(w.run(ctx))
-	w.rep.Took = b.o.Now().Sub(w.rep.Began)
+	w.rep.Took = gc.o.Now().Sub(w.rep.Began)
 	w.rep.Err = errors.Join(w.errs...)
-	b.noteSweep(w.rep)
-	if !r.DryRun && ctx.Err() == nil && b.fenced.Load() == nil {
-		b.stampSweep(b.o.Now())
+	gc.noteSweep(w.rep)
+	if !r.DryRun && ctx.Err() == nil && gc.guard.fenced.Load() == nil {
+		gc.stampSweep(gc.o.Now())
 	}
 	return w.rep, nil
 }
 
-func (b *Broker) noteSweep(r SweepReport) {
-	b.sweeps.mu.Lock()
-	defer b.sweeps.mu.Unlock()
-	b.sweeps.last = &r
-	t := &b.sweeps.totals
+func (gc *collector) noteSweep(r SweepReport) {
+	gc.sweeps.mu.Lock()
+	defer gc.sweeps.mu.Unlock()
+	gc.sweeps.last = &r
+	t := &gc.sweeps.totals
 	t.Deleted += r.Deleted
 	if !r.DryRun {
-		b.sweeps.failing = r.Err
+		gc.sweeps.failing = r.Err
 		t.Found += r.Orphans.Count
 		t.Foreign = r.Foreign.Count
 	}
@@ -152,7 +156,7 @@ const maxSweepErrors = 10
 
 // sweeper is one sweep. It belongs to one goroutine.
 type sweeper struct {
-	b      *Broker
+	gc     *collector
 	bucket remote.Bucket
 	rep    SweepReport
 	errs   []error
@@ -175,7 +179,7 @@ func (w *sweeper) run(ctx context.Context) error {
 		return err
 	}
 	w.oldest = now.Add(-orphanAge)
-	if s := w.b.o.RowsSince; !s.IsZero() {
+	if s := w.gc.o.RowsSince; !s.IsZero() {
 		w.since = s.Add(clockTrust)
 	}
 	w.fail(w.expired(ctx, remote.SelfTestPrefix, selfTestKey))
@@ -199,9 +203,9 @@ func (w *sweeper) run(ctx context.Context) error {
 // storeClock asks for the store's time and refuses one that is not ours: ages
 // could not be told.
 func (w *sweeper) storeClock(ctx context.Context) (time.Time, error) {
-	before := w.b.o.Now()
+	before := w.gc.o.Now()
 	at, err := remote.Clock(ctx, w.bucket)
-	after := w.b.o.Now()
+	after := w.gc.o.Now()
 	switch {
 	case err != nil:
 		return at, err
@@ -253,7 +257,7 @@ func (w *sweeper) hopeless(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return tiers.E(tiers.TimedOut, "sweep", w.bucket.String(), "it was broken off: %w", context.Cause(ctx))
-	case w.b.fenced.Load() != nil || len(w.errs) >= maxSweepErrors:
+	case w.gc.guard.fenced.Load() != nil || len(w.errs) >= maxSweepErrors:
 		return tiers.E(tiers.RemoteUnavailable, "sweep", w.bucket.String(), "it was given up after %d errors", len(w.errs))
 	}
 	return nil

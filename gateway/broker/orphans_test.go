@@ -53,8 +53,8 @@ func newAttic(t failing, bucket remote.Bucket) *attic {
 		a.bucket.SetClock(func() time.Time { return a.now })
 	}
 	cache := remote.NewCache(bucket, remote.CacheOptions{})
-	a.b = &Broker{o: Options{FS: mem.New(), Store: a.store, Cache: cache, Log: hclog.NewNullLogger(), Now: func() time.Time { return a.now }, RowsSince: a.now.Add(-long)}}
-	a.b.sweeps.turn = make(chan struct{}, 1)
+	a.b = assemble(context.Background(), Options{FS: mem.New(), Store: a.store, Cache: cache, Log: hclog.NewNullLogger(), Now: func() time.Time { return a.now }, RowsSince: a.now.Add(-long)}, nil)
+	a.b.gc.sweeps.turn = make(chan struct{}, 1)
 	a.b.life = context.Background()
 	a.b.catalog.Store(newCatalog(nil))
 	var err error
@@ -245,14 +245,14 @@ func TestReport104PartialListingDeletesNothing(t *testing.T) {
 		if left := a.left(); len(left) != 3 || !strings.HasPrefix(left[0], broken) {
 			t.Errorf("left %q", left)
 		}
-		if a.b.sweeps.failing == nil {
+		if a.b.gc.sweeps.failing == nil {
 			t.Error("health does not tell")
 		}
 		bucket.Add(memory.Fault{Ops: memory.OpList, Key: "topics/", Err: why})
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 0 || !errors.Is(rep.Err, why) {
 			t.Errorf("no list of topics: %s", rep)
 		}
-		if rep := a.sweep(SweepRequest{}); rep.Deleted != 3 || rep.Err != nil || a.b.sweeps.failing != nil {
+		if rep := a.sweep(SweepRequest{}); rep.Deleted != 3 || rep.Err != nil || a.b.gc.sweeps.failing != nil {
 			t.Errorf("healed: %s", rep)
 		}
 		a.b.o.Cache.Close()
@@ -431,7 +431,7 @@ func TestSweepGivesUpOnABucketThatIsAway(t *testing.T) {
 	if rep, err := a.b.Sweep(gone, SweepRequest{}); err != nil || !errors.Is(rep.Err, context.Canceled) || rep.Deleted != 0 {
 		t.Errorf("broken off: %s, %v", rep, err)
 	}
-	a.b.sweeps.turn <- struct{}{}
+	a.b.gc.sweeps.turn <- struct{}{}
 	_, err := a.b.Sweep(t.Context(), SweepRequest{})
 	wantKind(t, "two sweeps", err, tiers.Conflict, "under way")
 	a.b.o.Cache.Close()

@@ -20,7 +20,7 @@ type producerIDs struct {
 // ProducerID returns a producer id that was never given before.
 func (b *Broker) ProducerID(ctx context.Context) (int64, error) {
 	const op = "make producer id"
-	if err := b.lost(op, ""); err != nil {
+	if err := b.guard.lost(op, ""); err != nil {
 		return 0, err
 	}
 	p := &b.producers

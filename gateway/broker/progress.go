@@ -53,7 +53,7 @@ func (b *Broker) Progress(ctx context.Context, topic string, index int32, group 
 	if out.LastPolled, err = o.LastPolled(ctx, group); err != nil {
 		return Progress{}, err
 	}
-	out.Stored, err = b.registry.Progress(ctx, o.Identity().ID, out.History, group)
+	out.Stored, err = b.host.registry.Progress(ctx, o.Identity().ID, out.History, group)
 	v := o.View()
 	out.LogStart, out.End = v.LogStart, v.LastStable
 	return out, err

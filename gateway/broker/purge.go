@@ -38,7 +38,7 @@ func (b *Broker) PlanPurge(ctx context.Context, topic string, partitions ...int3
 	if !ok {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "purge", topic, "there is no such topic")
 	}
-	if err := b.checkHold("purge", t.Configs, topic); err != nil {
+	if err := b.configs.checkHold("purge", t.Configs, topic); err != nil {
 		return nil, err
 	}
 	if len(partitions) == 0 {
@@ -81,9 +81,9 @@ func (b *Broker) Purge(ctx context.Context, topic string, hs ...History) error {
 	for _, h := range hs {
 		to[h.Partition] = h.Gen + 1
 	}
-	err := b.change(ctx, op, topic,
+	err := b.updates.change(ctx, op, topic,
 		func(c *Catalog) error { return b.checkPurge(c, t.ID, topic, hs) },
-		func(ctx context.Context) error { return b.endHistories(ctx, t.ID, to) })
+		func(ctx context.Context) error { return b.updates.endHistories(ctx, t.ID, to) })
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []His
 	case len(hs) == 0:
 		return tiers.E(tiers.InvalidRequest, op, topic, "say which partitions")
 	}
-	if err := b.checkHold(op, t.Configs, topic); err != nil {
+	if err := b.configs.checkHold(op, t.Configs, topic); err != nil {
 		return err
 	}
 	for _, h := range hs {
@@ -124,13 +124,13 @@ func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []His
 // change, the partitions are opened anew from what they say: the outcome may be
 // unknown, and an owner that was fenced never serves again. The caller holds the
 // token.
-func (b *Broker) endHistories(ctx context.Context, id tiers.TopicID, to map[int32]tiers.HistoryGen) error {
-	e := b.Catalog().byID[id]
-	b.stale = true
+func (u *catalogUpdater) endHistories(ctx context.Context, id tiers.TopicID, to map[int32]tiers.HistoryGen) error {
+	e := u.catalog.Load().byID[id]
+	u.stale = true
 	for i := range to {
 		e.slots[i].endHistory()
 	}
-	_, err := b.o.Store.Purge(ctx, b.validated(), id, to)
+	_, err := u.o.Store.Purge(ctx, u.validated(), id, to)
 	return err
 }
 

@@ -64,14 +64,14 @@ func TestReport049LogStartIsInTheBucketBeforeItIsAnswered(t *testing.T) {
 	topic := n.create("orders", 2)
 	awaitTried(t.Context(), n.Catalog().slots())
 	f := n.fence(topic, 1)
-	if err := n.registry.RaiseLogStart(t.Context(), f, 5); err != nil {
+	if err := n.host.registry.RaiseLogStart(t.Context(), f, 5); err != nil {
 		t.Fatal(err)
 	}
 	if got := r.bucketStart(topic, 1); got != 5 {
 		t.Errorf("the bucket says %d", got)
 	}
 	away := r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrUnavailable})
-	wantKind(t, "raise", n.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable, "not known to be in the bucket", "may still go")
+	wantKind(t, "raise", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable, "not known to be in the bucket", "may still go")
 	if got := r.bucketStart(topic, 1); got != 5 {
 		t.Errorf("the bucket says %d", got)
 	}
@@ -79,12 +79,12 @@ func TestReport049LogStartIsInTheBucketBeforeItIsAnswered(t *testing.T) {
 	if got := n.rowStart(topic, 1); got != 6 {
 		t.Errorf("the control plane says %d", got)
 	}
-	wantKind(t, "the same again", n.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable)
+	wantKind(t, "the same again", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable)
 	if away() < 2 {
 		t.Error("the second try asked nobody")
 	}
 	r.bucket.Clear()
-	if err := n.registry.RaiseLogStart(t.Context(), f, 6); err != nil {
+	if err := n.host.registry.RaiseLogStart(t.Context(), f, 6); err != nil {
 		t.Fatal(err)
 	}
 	if got := r.bucketStart(topic, 1); got != 6 {
@@ -98,11 +98,11 @@ func TestLogStartWaitsForNoChangeOfTopics(t *testing.T) {
 	n := r.start()
 	topic := n.create("orders", 1)
 	f := n.fence(topic, 0)
-	if err := n.enter(t.Context(), "test", ""); err != nil {
+	if err := n.updates.enter(t.Context(), "test", ""); err != nil {
 		t.Fatal(err)
 	}
-	defer n.leave()
-	if err := n.registry.RaiseLogStart(t.Context(), f, 5); err != nil {
+	defer n.updates.leave()
+	if err := n.host.registry.RaiseLogStart(t.Context(), f, 5); err != nil {
 		t.Fatal(err)
 	}
 	if got := r.bucketStart(topic, 0); got != 5 {
@@ -118,7 +118,7 @@ func TestReplacedNodeRemembersNoLogStart(t *testing.T) {
 	topic := n.create("orders", 1)
 	f := n.fence(topic, 0)
 	takeOver(t, n)
-	wantKind(t, "raise", n.registry.RaiseLogStart(t.Context(), f, 5), tiers.StaleFence)
+	wantKind(t, "raise", n.host.registry.RaiseLogStart(t.Context(), f, 5), tiers.StaleFence)
 	if n.Fenced() == nil {
 		t.Error("the node does not know that it was replaced")
 	}
@@ -131,9 +131,9 @@ func TestLogStartIsNotAnsweredWhileTheClaimIsNotRead(t *testing.T) {
 	topic := n.create("orders", 1)
 	f := n.fence(topic, 0)
 	r.bucket.Add(memory.Fault{Ops: memory.OpGet, Key: "cluster/claim", Sticky: true, Err: remote.ErrUnavailable})
-	wantKind(t, "raise", n.registry.RaiseLogStart(t.Context(), f, 5), tiers.RemoteUnavailable)
+	wantKind(t, "raise", n.host.registry.RaiseLogStart(t.Context(), f, 5), tiers.RemoteUnavailable)
 	r.bucket.Clear()
-	if err := n.registry.RaiseLogStart(t.Context(), f, 5); err != nil {
+	if err := n.host.registry.RaiseLogStart(t.Context(), f, 5); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -143,11 +143,11 @@ func TestReport025LogStartSurvivesRestartsAndSnapshots(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	topic := n.create("orders", 1)
-	if err := n.registry.RaiseLogStart(t.Context(), n.fence(topic, 0), 5); err != nil {
+	if err := n.host.registry.RaiseLogStart(t.Context(), n.fence(topic, 0), 5); err != nil {
 		t.Fatal(err)
 	}
 	for range 5 {
-		if err := n.snapshot(t.Context()); err != nil {
+		if err := n.guard.snapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -174,7 +174,7 @@ func TestLogStartsWithoutABucket(t *testing.T) {
 		n := r.start()
 		topic := n.create("orders", 1)
 		for o := range tiers.Offset(10) {
-			if err := n.registry.RaiseLogStart(t.Context(), n.fence(topic, 0), o); err != nil {
+			if err := n.host.registry.RaiseLogStart(t.Context(), n.fence(topic, 0), o); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -215,7 +215,7 @@ func TestReadsOfTheClaimAreShared(t *testing.T) {
 		r.change = func(o *Options) { o.Claim, o.ClaimEvery = claim, time.Hour }
 		n := r.start()
 		synctest.Wait() // what reads at the start is under way
-		for claim.began.Load() > 0 && n.reads.busy() {
+		for claim.began.Load() > 0 && n.guard.reads.busy() {
 			claim.let <- nil
 			synctest.Wait()
 		}
@@ -224,10 +224,10 @@ func TestReadsOfTheClaimAreShared(t *testing.T) {
 		var wg sync.WaitGroup
 		var first error
 		var later [100]error
-		wg.Go(func() { first = n.checkClaim(t.Context()) })
+		wg.Go(func() { first = n.guard.checkClaim(t.Context()) })
 		synctest.Wait()
 		for i := range later {
-			wg.Go(func() { later[i] = n.checkClaim(t.Context()) })
+			wg.Go(func() { later[i] = n.guard.checkClaim(t.Context()) })
 		}
 		synctest.Wait()
 		if got := claim.began.Load(); got != 1 {
@@ -253,7 +253,7 @@ func TestReadsOfTheClaimAreShared(t *testing.T) {
 		// Who leaves waits no longer.
 		ctx, leave := context.WithCancel(t.Context())
 		leave()
-		wantKind(t, "somebody who left", n.checkClaim(ctx), tiers.TimedOut)
+		wantKind(t, "somebody who left", n.guard.checkClaim(ctx), tiers.TimedOut)
 		n.end()
 	})
 }

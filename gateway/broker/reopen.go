@@ -23,43 +23,43 @@ import (
 const guardEvery = time.Second
 
 // guardForEver looks after the disk's room and brings back what failed.
-func (b *Broker) guardForEver(ctx context.Context) {
-	b.guard()
+func (h *host) guardForEver(ctx context.Context) {
+	h.checkDisk()
 	t := time.NewTicker(guardEvery)
 	defer t.Stop()
 	for {
 		select {
 		case <-t.C:
-		case <-b.reopens:
+		case <-h.reopens:
 		case <-ctx.Done():
 			return
 		}
-		b.guard()
+		h.checkDisk()
 	}
 }
 
-func (b *Broker) guard() {
-	b.guarding.while(b.o.Now, func() {
-		b.o.Disk.CheckRoom()
-		if err := b.o.Disk.Mend(); err != nil {
-			b.o.Log.Debug("the disk stays offline", "err", err)
+func (h *host) checkDisk() {
+	h.guarding.while(h.o.Now, func() {
+		h.o.Disk.CheckRoom()
+		if err := h.o.Disk.Mend(); err != nil {
+			h.o.Log.Debug("the disk stays offline", "err", err)
 		}
 	})
-	if b.fenced.Load() != nil {
+	if h.guard.fenced.Load() != nil {
 		return
 	}
-	gone := b.o.Disk.Failed()
+	gone := h.o.Disk.Failed()
 	if !errors.Is(gone, local.ErrGone) {
 		gone = nil
 	}
-	for _, s := range b.Catalog().slots() {
+	for _, s := range h.catalog.Load().slots() {
 		o := s.state.Load().owner
 		switch {
 		case o == nil:
 		case failed(o):
-			b.begin(s, o, o.View().Err)
+			h.begin(s, o, o.View().Err)
 		case gone != nil: // one that rests does not notice, and what it serves is gone
-			b.begin(s, o, gone)
+			h.begin(s, o, gone)
 		}
 	}
 }
@@ -75,7 +75,7 @@ func failed(o *partition.Owner) bool {
 // returns the outcome. One that serves keeps serving. With acceptLoss it is opened although
 // acknowledged records are gone, and its unreadable ranges are given up (partition.Owner.AcceptLoss).
 func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
-	if err := b.reopen(ctx, topic, index, acceptLoss); errors.Is(err, errDone) {
+	if err := b.host.reopen(ctx, topic, index, acceptLoss); errors.Is(err, errDone) {
 		return nil
 	} else if err != nil || !acceptLoss {
 		return err
@@ -87,12 +87,12 @@ func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLo
 	return o.AcceptLoss(ctx)
 }
 
-func (b *Broker) reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
+func (h *host) reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
 	const op = "reopen partition"
-	if err := b.lost(op, topic); err != nil {
+	if err := h.guard.lost(op, topic); err != nil {
 		return err
 	}
-	e, ok := b.Catalog().byName[topic]
+	e, ok := h.catalog.Load().byName[topic]
 	if !ok {
 		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
 	}
@@ -100,13 +100,13 @@ func (b *Broker) reopen(ctx context.Context, topic string, index int32, acceptLo
 		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d: the topic has %d", index, len(e.slots))
 	}
 	if id := e.slots[index].identity.ID; acceptLoss && e.topic.Partitions[index].Placement.DiskLost {
-		return cmp.Or(b.o.Cluster.Apply(ctx, op, map[tiers.PartitionID]cluster.Rule{id: cluster.ElectUnclean()})[id], errDone)
+		return cmp.Or(h.o.Cluster.Apply(ctx, op, map[tiers.PartitionID]cluster.Rule{id: cluster.ElectUnclean()})[id], errDone)
 	}
 	outcome := e.slots[index].await(acceptLoss)
 	if outcome == nil {
 		return nil
 	}
-	b.wake(b.reopens)
+	wake(h.reopens)
 	select {
 	case err := <-outcome:
 		return err
@@ -145,32 +145,32 @@ func (s *slot) await(acceptLoss bool) <-chan error {
 // last owner served one of had. What its row says beyond that counts only once it
 // is in the bucket (R8): the raise may be what failed, and below the log start of
 // an owner objects go.
-func (b *Broker) startAgain(ctx context.Context, id *partition.Identity, closedAt time.Time, had tiers.Offset) (tiers.Offset, error) {
-	p, err := b.rows.partition(ctx, b, id.ID, closedAt)
+func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt time.Time, had tiers.Offset) (tiers.Offset, error) {
+	p, err := h.rows.partition(ctx, h, id.ID, closedAt)
 	if p.Gen == id.Gen && p.Epoch == id.Epoch {
 		id.InSync = p.InSync
-	} else if err == nil && b.o.Cluster != nil {
+	} else if err == nil && h.o.Cluster != nil {
 		err = tiers.E(tiers.TimedOut, "open partition", id.Name.String(), "waiting for the leader epoch that follows %d", id.Epoch)
 	}
 	row := p.LogStart
 	if err != nil || row <= had {
 		return had, err
 	}
-	rev, err := b.o.Store.LastRev(ctx)
+	rev, err := h.o.Store.LastRev(ctx)
 	if err != nil {
 		return had, tiers.E(tiers.Other, "open partition", id.Name.String(), "read the last change: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, b.o.ClaimEvery) // it can do without for now
+	ctx, cancel := context.WithTimeout(ctx, h.o.ClaimEvery) // it can do without for now
 	defer cancel()
-	err = b.putChanges(ctx, rev)
+	err = h.guard.putChanges(ctx, rev)
 	switch {
 	case err == nil:
 		return row, nil
-	case b.fenced.Load() != nil:
+	case h.guard.fenced.Load() != nil:
 		return had, err
 	}
-	b.wake(b.flushes)
-	b.o.Log.Warn("a log start is not known to be in the bucket and is not used yet: the partition starts where it did",
+	wake(h.flushes)
+	h.o.Log.Warn("a log start is not known to be in the bucket and is not used yet: the partition starts where it did",
 		"partition", id.Name.String(), "log_start", had, "row", row, "err", err)
 	return had, nil
 }
@@ -183,12 +183,12 @@ type rowsAsOf struct {
 }
 
 // partition returns a row as of some moment after since, or the zero value if it was deleted.
-func (r *rowsAsOf) partition(ctx context.Context, b *Broker, id tiers.PartitionID, since time.Time) (control.Partition, error) {
+func (r *rowsAsOf) partition(ctx context.Context, h *host, id tiers.PartitionID, since time.Time) (control.Partition, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.read.After(since) {
-		began := b.o.Now()
-		topics, err := b.o.Store.Topics(ctx)
+		began := h.o.Now()
+		topics, err := h.o.Store.Topics(ctx)
 		if err != nil {
 			return control.Partition{}, tiers.E(tiers.Other, "open partition", id.String(), "read its row: %w", err)
 		}

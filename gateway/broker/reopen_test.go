@@ -476,7 +476,7 @@ func TestReopenSeesTheRaisedLogStart(t *testing.T) {
 			g.produce(n, "orders")
 		}
 		f := partition.Fence{Partition: tiers.PartitionID{Topic: topic.ID}, Gen: 1, Epoch: topic.Partitions[0].Epoch}
-		if err := n.registry.RaiseLogStart(t.Context(), f, 2); err != nil {
+		if err := n.host.registry.RaiseLogStart(t.Context(), f, 2); err != nil {
 			t.Fatal(err)
 		}
 		r.faulty.Add(fsys.Fault{Kinds: fsys.OpSyncData, Name: topic.ID.Hex(), Err: syscall.EIO})

@@ -24,8 +24,8 @@ func (s *silence) while(now func() time.Time, ask func()) {
 
 // silentSince is when the disk was asked first of what it has not answered for too
 // long; zero if there is nothing.
-func (b *Broker) silentSince(now time.Time) (since time.Time) {
-	for _, s := range []*silence{&b.guarding, &b.checkpointing} {
+func (h *host) silentSince(now time.Time) (since time.Time) {
+	for _, s := range []*silence{&h.guarding, &h.checkpointing} {
 		began := s.since.Load()
 		if began != nil && now.Sub(*began) >= diskMayTake && (since.IsZero() || began.Before(since)) {
 			since = *began

@@ -1,18 +1,13 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -86,85 +81,6 @@ func (st *slotState) fence(reason error) {
 	}
 }
 
-func (b *Broker) newSlot(t control.Topic, p control.Partition, c partition.Config) *slot {
-	s := &slot{
-		identity: partition.Identity{
-			ID:       tiers.PartitionID{Topic: t.ID, Index: p.Index},
-			Name:     tiers.TopicPartition{Topic: t.Name, Partition: p.Index},
-			Gen:      p.Gen,
-			Epoch:    p.Epoch,
-			Node:     b.o.Node.ID,
-			LogStart: p.LogStart,
-			Seal:     p.Seal,
-
-			Replication: partition.Replication{Leader: p.Leader, Replicas: p.Replicas, InSync: p.InSync},
-		},
-		tried:    make(chan struct{}),
-		nudge:    make(chan struct{}, 1),
-		config:   c,
-		diskLost: p.Placement.DiskLost && p.Leader == b.o.Node.ID,
-	}
-	s.life, s.stop = context.WithCancel(b.life)
-	why := tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "it is being opened")
-	if !b.has(s.identity) {
-		why = tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "it is on node %d", p.Leader)
-		s.once.Do(func() { close(s.tried) })
-	}
-	s.state.Store(&slotState{err: why})
-	return s
-}
-
-// begin starts the attempts to open the slot's partition, after broken, its last
-// owner, is closed for the reason why; nil if there was none. It does nothing while
-// attempts are under way, or once the slot is closed. It is called by tasks of the
-// broker only.
-func (b *Broker) begin(s *slot, broken *partition.Owner, why error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed || s.attempts != nil {
-		return
-	}
-	s.attempts = make(chan struct{})
-	b.tasks.Go(func() { b.keepOpening(s, broken, why) })
-}
-
-// keepOpening opens the slot's partition, again and again until that succeeds:
-// soon while the bucket or the machine refuses, later if somebody must do
-// something first.
-func (b *Broker) keepOpening(s *slot, broken *partition.Owner, why error) {
-	defer s.end()
-	if b.inherit(s) {
-		s.tell(nil)
-		return
-	}
-	if !b.has(s.identity) {
-		b.removeReplica(s)
-		return
-	}
-	if broken != nil && !b.replace(s, broken, why) {
-		return
-	}
-	for failures := 0; ; failures++ {
-		asked, err := b.tryOpen(s)
-		if s.life.Err() != nil {
-			answer(asked, s.closing())
-			return
-		}
-		answer(asked, err)
-		if err == nil {
-			s.tell(nil)
-			return
-		}
-		wait := reopenPause(err, failures)
-		b.goOffline(s, err, wait)
-		b.wake(b.switches)
-		s.once.Do(func() { close(s.tried) })
-		if !s.rest(wait) {
-			return
-		}
-	}
-}
-
 // reopenPause is how long to wait after so many failures in a row.
 func reopenPause(err error, failures int) time.Duration {
 	first, last := firstSlow, lastSlow
@@ -182,33 +98,6 @@ func passes(err error) bool {
 	}
 	_, refused := errors.AsType[syscall.Errno](err)
 	return refused || errors.Is(err, local.ErrGone) || errors.Is(err, remote.ErrChecksum) // it may have been the way here
-}
-
-// replace closes an owner whose disk failed, and waits if that happens again and
-// again. It reports false if the slot was closed meanwhile.
-func (b *Broker) replace(s *slot, broken *partition.Owner, why error) bool {
-	v, name := broken.View(), s.identity.Name.String()
-	s.mu.Lock()
-	s.acked = max(s.acked, v.HighWatermark)
-	if b.o.Now().Sub(s.openedAt) > settledAfter {
-		s.relapse = 0
-	}
-	wait := s.relapse
-	s.relapse = min(max(2*s.relapse, firstReopen), lastSlow)
-	if !s.closed {
-		s.state.Store(&slotState{leaving: broken, offline: true, err: tiers.E(tiers.StorageFailed, "find partition", name, "it is offline and being opened again: %w", why)})
-	}
-	s.mu.Unlock()
-	b.o.Log.Warn("a partition whose disk failed is opened again", "partition", name, "after", wait, "acknowledged", v.HighWatermark, "err", why)
-	ctx, cancel := context.WithTimeout(s.life, closeBroken)
-	defer cancel()
-	if err := broken.Close(ctx); err != nil {
-		b.o.Log.Debug("closing it", "partition", name, "err", err)
-	}
-	s.mu.Lock()
-	s.closedAt, s.started = b.o.Now(), max(s.started, broken.View().LogStart)
-	s.mu.Unlock()
-	return wait == 0 || s.rest(wait)
 }
 
 // rest waits, less if somebody asks to go on, and reports false if the slot was
@@ -253,59 +142,6 @@ func (s *slot) closing() error {
 	return tiers.E(tiers.Closed, "open partition", s.identity.Name.String(), "it is being closed on this node")
 }
 
-func (b *Broker) goOffline(s *slot, err error, wait time.Duration) {
-	name := s.identity.Name.String()
-	s.state.Store(&slotState{
-		offline: true,
-		remote:  tiers.KindOf(err) == tiers.RemoteUnavailable || tiers.KindOf(err) == tiers.TimedOut,
-		err:     tiers.E(tiers.StorageFailed, "find partition", name, "it is offline: %w", err),
-	})
-	s.mu.Lock()
-	again := s.told == err.Error()
-	s.told = err.Error()
-	s.mu.Unlock()
-	switch {
-	case again: // it was told
-	case passes(err):
-		b.o.Log.Warn("partition is offline, trying again", "partition", name, "after", wait, "err", err)
-	default:
-		b.o.Log.Error("partition is offline: remove the cause; it is tried again, and at once by `strandline topic reopen`", "partition", name, "after", wait, "err", err)
-	}
-}
-
-// tryOpen opens the partition once, when its turn comes. asked are those who wait for
-// the outcome. Whoever asks later wants something that this attempt does not know of,
-// and an accepted loss is that of one attempt: what is missing later is another one.
-func (b *Broker) tryOpen(s *slot) (asked []chan error, err error) {
-	ctx := s.life
-	turn := opening{places: b.openings}
-	defer turn.leave()
-	if err := turn.enter(ctx); err != nil {
-		return nil, err
-	}
-	s.mu.Lock()
-	asked, s.waiting = s.waiting, nil
-	id, config, deps, closedAt, started := s.identity, s.config, b.deps(s.identity), s.closedAt, s.started
-	deps.Acknowledged, deps.AcceptLoss, s.acceptLoss = s.acked, s.acceptLoss, false
-	deps.Outside = func(call func()) { turn.outside(ctx, call) }
-	s.mu.Unlock()
-	if s.diskLost {
-		return asked, errDiskLost(id.Name.String())
-	}
-	if !closedAt.IsZero() { // its owner may have raised the log start or changed the in-sync replicas
-		turn.outside(ctx, func() { id.LogStart, err = b.startAgain(ctx, &id, closedAt, max(id.LogStart, started)) })
-		if err != nil {
-			return asked, err
-		}
-	}
-	owner, err := partition.Open(ctx, id, config, deps)
-	if err != nil {
-		return asked, err
-	}
-	b.serve(ctx, s, owner, config)
-	return asked, nil
-}
-
 // opening is a partition's place among those that recover, which is work for processor
 // and disk: who waits for the bucket leaves it to another one.
 type opening struct {
@@ -334,74 +170,6 @@ func (o *opening) outside(ctx context.Context, call func()) {
 	o.leave()
 	call()
 	_ = o.enter(ctx) // whoever goes on looks at ctx
-}
-
-// serve makes the owner visible. What was asked of the slot while it opened is
-// done now.
-func (b *Broker) serve(ctx context.Context, s *slot, owner *partition.Owner, opened partition.Config) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if was := s.state.Load(); was.offline {
-		b.o.Log.Info("partition is back", "partition", s.identity.Name.String(), "log_end", owner.View().LogEnd)
-	}
-	s.openedAt, s.told, s.acked, s.acceptLoss = b.o.Now(), "", 0, false
-	s.state.Store(&slotState{owner: owner})
-	b.ownersChanged.Broadcast()
-	// Broker.Fence sets fenced first and then looks at the slots; here the owner
-	// is shown first: one of the two sees the other.
-	if reason := b.fenced.Load(); reason != nil {
-		owner.Fence(reason)
-	}
-	if reason := s.purged.Load(); reason != nil { // likewise slot.endHistory
-		owner.Fence(reason)
-	}
-	if s.config != opened {
-		if err := owner.Configure(ctx, s.config); err != nil {
-			b.o.Log.Error("a partition has not taken all of its settings", "partition", s.identity.Name.String(), "err", err)
-		}
-	}
-}
-
-func (b *Broker) deps(id partition.Identity) partition.Deps {
-	var policies partition.Policies
-	if b.o.Policies != nil {
-		policies = b.withPolicyInputs(noting{b.o.Policies, b})
-	}
-	return partition.Deps{
-		FS:          b.o.FS,
-		Dir:         PartitionDir(b.o.DataDir, id.ID),
-		Disk:        b.o.Disk,
-		Cache:       b.o.Cache,
-		WAL:         b.wal,
-		Registry:    b.registry,
-		Scheduler:   b.o.Scheduler,
-		Policies:    policies,
-		Cleaner:     b.o.Cleaner,
-		MayDelete:   b.mayDelete,
-		LeaseError:  b.leaseCheck(),
-		Suspended:   b.o.suspended,
-		RetainEvery: b.o.RetainEvery,
-		ReplicaLag:  b.o.ReplicaLag,
-		Cluster:     b.o.Node.Cluster,
-		Now:         b.o.Now,
-		NewID:       b.o.NewID,
-		Log:         b.o.Log.Named("partition").With("partition", id.Name.String()),
-		Metrics:     b.o.Metrics,
-	}
-}
-
-// mayDelete is asked before objects that rows name are deleted.
-func (b *Broker) mayDelete(ctx context.Context) error {
-	if err := b.lost("delete objects", "this node"); err != nil {
-		return err
-	}
-	if m := b.o.Cluster; m != nil { // the deletion may follow from a change that is not published yet
-		rev, err := b.o.Store.LastRev(ctx)
-		if err = cmp.Or(err, m.Publish(ctx, rev)); err != nil {
-			return err
-		}
-	}
-	return b.checkClaim(ctx)
 }
 
 // configure changes the settings of the slot's partition, now or once it opens.
@@ -462,28 +230,6 @@ func (s *slot) close(ctx context.Context) error {
 		return nil
 	}
 	return o.Close(ctx)
-}
-
-// closeSlots closes many partitions at once, a bounded number at a time.
-func (b *Broker) closeSlots(ctx context.Context, slots []*slot) error {
-	var (
-		g    errgroup.Group
-		mu   sync.Mutex
-		errs []error
-	)
-	g.SetLimit(max(32, b.o.OpenAtOnce))
-	for _, s := range slots {
-		g.Go(func() error {
-			if err := s.close(ctx); err != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				errs = append(errs, fmt.Errorf("close %s: %w", s.identity.Name, err))
-			}
-			return nil
-		})
-	}
-	_ = g.Wait() // the errors are in errs, all of them
-	return errors.Join(errs...)
 }
 
 // awaitTried waits until each slot was tried once, or ctx ends.

@@ -21,39 +21,39 @@ const sweptFile = "last-sweep"
 
 // sweepForEver drops uploads that an earlier run left, at once and then daily, and
 // objects that no row names a day after the last sweep, whoever asked for that.
-func (b *Broker) sweepForEver(ctx context.Context) {
-	b.dropUploads(ctx)
-	at, err := ReadStamp(b.o.FS, b.sweptPath())
+func (gc *collector) sweepForEver(ctx context.Context) {
+	gc.dropUploads(ctx)
+	at, err := ReadStamp(gc.o.FS, gc.sweptPath())
 	if err != nil {
-		b.o.Log.Warn("it is not known when the bucket was swept last: that is due in a day", "err", err)
+		gc.o.Log.Warn("it is not known when the bucket was swept last: that is due in a day", "err", err)
 	}
-	b.sweeps.recall(at)
-	for pause(ctx, max(sweepRest, b.untilSweep())) {
-		if b.untilSweep() <= 0 {
-			b.dropUploads(ctx)
-			b.dropOrphans(ctx)
+	gc.sweeps.recall(at)
+	for pause(ctx, max(sweepRest, gc.untilSweep())) {
+		if gc.untilSweep() <= 0 {
+			gc.dropUploads(ctx)
+			gc.dropOrphans(ctx)
 		}
 	}
 }
 
-func (b *Broker) sweptPath() string { return b.o.DataDir + "/" + sweptFile }
+func (gc *collector) sweptPath() string { return gc.o.DataDir + "/" + sweptFile }
 
 // untilSweep is how long the next sweep is away. If there was none yet, or the clock
 // was ahead when it was noted, the day begins now.
-func (b *Broker) untilSweep() time.Duration {
-	now, at := b.o.Now(), b.sweeps.lastAt()
+func (gc *collector) untilSweep() time.Duration {
+	now, at := gc.o.Now(), gc.sweeps.lastAt()
 	if at.IsZero() || at.After(now) {
-		b.stampSweep(now)
+		gc.stampSweep(now)
 		at = now
 	}
 	return at.Add(sweepEvery).Sub(now)
 }
 
 // stampSweep remembers when the bucket was swept.
-func (b *Broker) stampSweep(at time.Time) {
-	b.sweeps.setAt(at)
-	if err := WriteStamp(b.o.FS, b.sweptPath(), at); err != nil {
-		b.o.Log.Warn("the time of the last sweep is not noted: after a restart the bucket is swept earlier", "err", err)
+func (gc *collector) stampSweep(at time.Time) {
+	gc.sweeps.setAt(at)
+	if err := WriteStamp(gc.o.FS, gc.sweptPath(), at); err != nil {
+		gc.o.Log.Warn("the time of the last sweep is not noted: after a restart the bucket is swept earlier", "err", err)
 	}
 }
 
@@ -78,32 +78,32 @@ func (s *sweeps) lastAt() time.Time {
 	return s.at
 }
 
-func (b *Broker) dropUploads(ctx context.Context) {
-	if b.fenced.Load() != nil {
+func (gc *collector) dropUploads(ctx context.Context) {
+	if gc.guard.fenced.Load() != nil {
 		return
 	}
-	err := b.checkClaim(ctx)
+	err := gc.guard.checkClaim(ctx)
 	var dropped int
 	if err == nil {
-		dropped, err = b.o.Cache.Bucket().AbortStale(ctx, sweepAge)
+		dropped, err = gc.o.Cache.Bucket().AbortStale(ctx, sweepAge)
 	}
 	if dropped > 0 {
-		b.o.Log.Info("dropped uploads that were never finished", "uploads", dropped, "older_than", sweepAge)
+		gc.o.Log.Info("dropped uploads that were never finished", "uploads", dropped, "older_than", sweepAge)
 	}
-	if err != nil && ctx.Err() == nil && b.fenced.Load() == nil {
-		b.o.Log.Warn("unfinished uploads in the bucket are left, trying again later", "after", sweepEvery, "err", err)
+	if err != nil && ctx.Err() == nil && gc.guard.fenced.Load() == nil {
+		gc.o.Log.Warn("unfinished uploads in the bucket are left, trying again later", "after", sweepEvery, "err", err)
 	}
 }
 
-func (b *Broker) dropOrphans(ctx context.Context) {
-	rep, err := b.Sweep(ctx, SweepRequest{})
+func (gc *collector) dropOrphans(ctx context.Context) {
+	rep, err := gc.sweep(ctx, SweepRequest{})
 	switch {
-	case ctx.Err() != nil || b.fenced.Load() != nil:
+	case ctx.Err() != nil || gc.guard.fenced.Load() != nil:
 	case err != nil:
-		b.o.Log.Warn("the bucket was not swept, trying again later", "after", sweepEvery, "err", err)
+		gc.o.Log.Warn("the bucket was not swept, trying again later", "after", sweepEvery, "err", err)
 	case rep.Err != nil:
-		b.o.Log.Warn("the bucket was not swept completely, trying again later", "after", sweepEvery, "err", rep.Err)
+		gc.o.Log.Warn("the bucket was not swept completely, trying again later", "after", sweepEvery, "err", rep.Err)
 	case rep.Orphans.Count+rep.Unknown.Count+rep.Foreign.Count > 0:
-		b.o.Log.Info("swept the bucket", "orphans", rep.Orphans.Count, "bytes", rep.Orphans.Bytes, "deleted", rep.Deleted, "of_before", rep.Unknown.Count, "foreign", rep.Foreign.Count)
+		gc.o.Log.Info("swept the bucket", "orphans", rep.Orphans.Count, "bytes", rep.Orphans.Bytes, "deleted", rep.Deleted, "of_before", rep.Unknown.Count, "foreign", rep.Foreign.Count)
 	}
 }

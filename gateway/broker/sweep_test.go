@@ -157,18 +157,18 @@ func TestSweepThatWasBrokenOffDoesNotCount(t *testing.T) {
 		synctest.Wait()
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		before := n.sweeps.lastAt()
+		before := n.gc.sweeps.lastAt()
 		if rep, err := n.Sweep(ctx, SweepRequest{}); err != nil || rep.Err == nil {
 			t.Fatal(rep, err)
 		}
-		if at := n.sweeps.lastAt(); !at.Equal(before) {
+		if at := n.gc.sweeps.lastAt(); !at.Equal(before) {
 			t.Errorf("it counts as that of %v", at)
 		}
 		time.Sleep(time.Hour)
-		if rep, err := n.Sweep(t.Context(), SweepRequest{DryRun: true}); err != nil || rep.Err != nil || !n.sweeps.lastAt().Equal(before) {
+		if rep, err := n.Sweep(t.Context(), SweepRequest{DryRun: true}); err != nil || rep.Err != nil || !n.gc.sweeps.lastAt().Equal(before) {
 			t.Errorf("a dry run counts: %v, %v", rep, err)
 		}
-		if _, err := n.Sweep(t.Context(), SweepRequest{}); err != nil || !n.sweeps.lastAt().Equal(time.Now()) || !r.swept() {
+		if _, err := n.Sweep(t.Context(), SweepRequest{}); err != nil || !n.gc.sweeps.lastAt().Equal(time.Now()) || !r.swept() {
 			t.Error("a sweep that somebody asked for does not count")
 		}
 		n.end()

@@ -34,14 +34,14 @@ func (w *sweeper) delete(ctx context.Context, keys []string) error {
 
 // remove deletes keys in one request. refused is what the store says to that.
 func (w *sweeper) remove(ctx context.Context, keys ...string) (refused, err error) {
-	if err := w.b.mayDelete(ctx); err != nil {
+	if err := w.gc.guard.mayDelete(ctx); err != nil {
 		return nil, err
 	}
 	if err := w.bucket.Delete(ctx, keys...); err != nil {
 		return tiers.E(tiers.RemoteUnavailable, "sweep", keys[0], "%w", err), nil
 	}
 	w.rep.Deleted += int64(len(keys))
-	w.b.o.Log.Info("deleted objects that no row names", "objects", len(keys), "first", keys[0], "last", keys[len(keys)-1])
+	w.gc.o.Log.Info("deleted objects that no row names", "objects", len(keys), "first", keys[0], "last", keys[len(keys)-1])
 	return nil, nil
 }
 

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -46,14 +47,14 @@ func (r rowsOf) name(ctx context.Context, n remote.SegmentName) (bool, error) {
 // read returns what the rows of a history name. Those of a topic that is gone are
 // the doomed ones.
 func (r rowsOf) read(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (idSet, error) {
-	rows, err := r.b.o.Store.Segments(ctx, id, gen)
+	rows, err := r.gc.o.Store.Segments(ctx, id, gen)
 	switch {
 	case err == nil:
 		return idsOf(rows), nil
 	case tiers.KindOf(err) != tiers.UnknownTopicOrPartition:
 		return nil, err
 	}
-	return r.graves.of(ctx, r.b, id.Topic)
+	return r.graves.of(ctx, r.gc.o.Store, id.Topic)
 }
 
 // graves are what the doomed rows name, of all deleted topics together. A topic that
@@ -67,16 +68,16 @@ type graves struct {
 // of returns what doomed rows name, as of a moment after the topic was deleted. Its
 // folder was listed before the first call, so a topic that was not alive then was
 // gone, and not still to come.
-func (g *graves) of(ctx context.Context, b *Broker, topic tiers.TopicID) (idSet, error) {
+func (g *graves) of(ctx context.Context, store control.Store, topic tiers.TopicID) (idSet, error) {
 	if g.ids != nil && !g.alive[topic] {
 		return g.ids, nil
 	}
-	topics, err := b.o.Store.Topics(ctx)
+	topics, err := store.Topics(ctx)
 	if err != nil {
 		return nil, err
 	}
 	const all = 1 << 30
-	doomed, err := b.o.Store.Doomed(ctx, all)
+	doomed, err := store.Doomed(ctx, all)
 	if err != nil {
 		return nil, err
 	}

@@ -26,58 +26,58 @@ type SwitchOptions struct {
 // Switch begins to switch the classic partitions of a topic to object-first, and restarts those that
 // are pending. It returns once that is recorded; SwitchStatus reports the progress.
 func (b *Broker) Switch(ctx context.Context, topic string, o SwitchOptions) error {
-	return b.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
+	return b.switcher.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
 		if !slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return !p.Seal.Sealed() }) {
 			return nil
 		}
 		configs, err := b.settings.alter(e.topic, []ConfigOp{{Name: control.DisklessEnable, Value: new("true")}}, false)
 		if err == nil {
-			err = b.checkSwitch(e, configs, o)
+			err = b.switcher.checkSwitch(e, configs, o)
 		}
 		if err != nil || o.DryRun {
 			return err
 		}
-		return b.beginSwitch(ctx, e.topic, configs)
+		return b.switcher.beginSwitch(ctx, e.topic, configs)
 	})
 }
 
 // changeSeal runs act as one change of a topic.
-func (b *Broker) changeSeal(ctx context.Context, topic string, act func(context.Context, *entry) error) error {
+func (sw *switcher) changeSeal(ctx context.Context, topic string, act func(context.Context, *entry) error) error {
 	var e *entry
-	return b.change(ctx, opSwitch, topic, func(c *Catalog) error {
+	return sw.updates.change(ctx, opSwitch, topic, func(c *Catalog) error {
 		if e = c.byName[topic]; e == nil {
 			return tiers.E(tiers.UnknownTopicOrPartition, opSwitch, topic, "there is no such topic")
 		}
-		return b.checkObjectFirst(opSwitch, topic)
+		return sw.checkObjectFirst(opSwitch, topic)
 	}, func(ctx context.Context) error { return act(ctx, e) })
 }
 
-func (b *Broker) checkObjectFirst(op, topic string) error {
+func (sw *switcher) checkObjectFirst(op, topic string) error {
 	switch {
-	case b.o.Cache == nil:
+	case sw.o.Cache == nil:
 		return tiers.E(tiers.InvalidConfig, op, topic, "object-first topics need an object store: set bucket")
-	case b.wal == nil:
+	case sw.wal == nil:
 		return tiers.E(tiers.InvalidConfig, op, topic, "this node's control plane does not support object-first topics")
 	}
 	return nil
 }
 
 // checkSwitch returns why the switch could not complete with the given settings.
-func (b *Broker) checkSwitch(e *entry, configs map[string]string, o SwitchOptions) error {
+func (sw *switcher) checkSwitch(e *entry, configs map[string]string, o SwitchOptions) error {
 	reject := func(format string, args ...any) error {
 		return tiers.E(tiers.InvalidConfig, opSwitch, e.topic.Name, format, args...)
 	}
-	if b.settings.config(configs).Retention.CopyPaused {
+	if sw.settings.config(configs).Retention.CopyPaused {
 		return reject("the existing records must be uploaded: set remote.log.copy.disable=false")
 	}
 	for i, p := range e.topic.Partitions {
 		switch st := e.slots[i].state.Load(); {
 		case p.Seal.Phase != seal.Classic:
-		case b.away(p.Leader):
+		case sw.away(p.Leader):
 			return reject("the leader of partition %d, node %d, is offline", i, p.Leader)
 		case len(p.InSync) < len(p.Replicas) && !o.AllowOfflineReplicas:
 			return reject("partition %d has replicas %v, of which only %v are in sync: wait for them, or use `strandline topic switch --allow-offline-replicas`", i, p.Replicas, p.InSync)
-		case p.Leader != b.o.Node.ID:
+		case p.Leader != sw.o.Node.ID:
 		case st.offline:
 			return reject("partition %d is offline: %s", i, st.err)
 		case st.owner != nil:
@@ -86,17 +86,17 @@ func (b *Broker) checkSwitch(e *entry, configs map[string]string, o SwitchOption
 			}
 		}
 	}
-	return b.checkObjectFirst(opSwitch, e.topic.Name)
+	return sw.checkObjectFirst(opSwitch, e.topic.Name)
 }
 
 // away reports whether another node is known to be offline.
-func (b *Broker) away(node tiers.NodeID) bool {
-	return node != b.o.Node.ID && slices.ContainsFunc(b.Nodes(), func(n control.NodeInfo) bool { return n.ID == node && n.Away() })
+func (v *env) away(node tiers.NodeID) bool {
+	return node != v.o.Node.ID && slices.ContainsFunc(v.knownNodes(), func(n control.NodeInfo) bool { return n.ID == node && n.Away() })
 }
 
 // beginSwitch stores the settings and marks the partitions as pending, in one transaction.
-func (b *Broker) beginSwitch(ctx context.Context, before control.Topic, configs map[string]string) error {
-	return b.editSeals(ctx, before, func(t *control.Topic) (err error) {
+func (sw *switcher) beginSwitch(ctx context.Context, before control.Topic, configs map[string]string) error {
+	return sw.editSeals(ctx, before, func(t *control.Topic) (err error) {
 		if !maps.Equal(t.Configs, before.Configs) {
 			return tiers.E(tiers.Conflict, opSwitch, t.Name, "the topic's settings were changed concurrently: try again")
 		}
@@ -111,8 +111,8 @@ func (b *Broker) beginSwitch(ctx context.Context, before control.Topic, configs 
 }
 
 // editSeals stores an edit of the topic and logs the phases that changed.
-func (b *Broker) editSeals(ctx context.Context, before control.Topic, edit func(*control.Topic) error) error {
-	after, err := b.o.Seals.SwitchTopic(ctx, b.o.Session, before.ID, edit)
+func (sw *switcher) editSeals(ctx context.Context, before control.Topic, edit func(*control.Topic) error) error {
+	after, err := sw.o.Seals.SwitchTopic(ctx, sw.o.Session, before.ID, edit)
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (b *Broker) editSeals(ctx context.Context, before control.Topic, edit func(
 		}
 	}
 	for phase, partitions := range moved {
-		b.o.Log.Info("switch phase changed", "topic", after.Name, "phase", phase.String(), "partitions", partitions)
+		sw.o.Log.Info("switch phase changed", "topic", after.Name, "phase", phase.String(), "partitions", partitions)
 	}
 	return nil
 }
@@ -133,8 +133,8 @@ func isPending(p control.Partition) bool { return p.Seal.Phase == seal.Pending }
 // AbortSwitch returns the pending partitions of a topic to the classic log. Partitions that are
 // already sealed stay object-first, and Switch can be called again for the others.
 func (b *Broker) AbortSwitch(ctx context.Context, topic string) error {
-	return b.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
-		return b.editSeals(ctx, e.topic, func(t *control.Topic) (err error) {
+	return b.switcher.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
+		return b.switcher.editSeals(ctx, e.topic, func(t *control.Topic) (err error) {
 			if !slices.ContainsFunc(t.Partitions, isPending) {
 				return tiers.E(tiers.InvalidRequest, "abort switch", topic, "no partition is pending; a switch can be aborted only until the seal is committed")
 			}
@@ -156,7 +156,7 @@ func (b *Broker) AbortSwitch(ctx context.Context, topic string) error {
 // and makes this node its leader and only in-sync replica. It returns the discarded offsets, and
 // changes nothing without acceptLoss. It is possible only until the first object-first write.
 func (b *Broker) Reseal(ctx context.Context, topic string, index int32, to tiers.Offset, acceptLoss bool) (lost seal.Range, err error) {
-	err = b.override(ctx, topic, index, func(ctx context.Context, s *slot, p *control.Partition, t seal.Tiers) error {
+	err = b.switcher.override(ctx, topic, index, func(ctx context.Context, s *slot, p *control.Partition, t seal.Tiers) error {
 		lost = seal.Range{From: to, End: p.Seal.Offset}
 		if err := p.Switch(func(p *seal.Partition) error { return p.Reseal(to) }); err != nil {
 			return err
@@ -177,7 +177,7 @@ func (b *Broker) Reseal(ctx context.Context, topic string, index int32, to tiers
 // node its leader. It returns the offsets that the bucket lacks, which needs acceptLoss. Those that
 // this node's replica still has are kept.
 func (b *Broker) ForcePhase2(ctx context.Context, topic string, index int32, acceptLoss bool) (lost []seal.Range, err error) {
-	err = b.override(ctx, topic, index, func(_ context.Context, _ *slot, p *control.Partition, t seal.Tiers) error {
+	err = b.switcher.override(ctx, topic, index, func(_ context.Context, _ *slot, p *control.Partition, t seal.Tiers) error {
 		lost = t.Missing(t.Offset)
 		return p.Switch(func(p *seal.Partition) error { return p.ForcePhase2(lost, acceptLoss) })
 	})
@@ -185,20 +185,20 @@ func (b *Broker) ForcePhase2(ctx context.Context, topic string, index int32, acc
 }
 
 // override lets decide change a copy of a partition's row, and stores it with this node as leader.
-func (b *Broker) override(ctx context.Context, topic string, index int32, decide func(context.Context, *slot, *control.Partition, seal.Tiers) error) error {
+func (sw *switcher) override(ctx context.Context, topic string, index int32, decide func(context.Context, *slot, *control.Partition, seal.Tiers) error) error {
 	place := tiers.TopicPartition{Topic: topic, Partition: index}.String()
-	return b.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
+	return sw.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
 		if index < 0 || int(index) >= len(e.slots) {
 			return tiers.E(tiers.UnknownTopicOrPartition, opSwitch, topic, "partition %d: the topic has %d", index, len(e.slots))
 		}
 		s, was := e.slots[index], e.topic.Partitions[index]
-		if !b.has(s.identity) {
+		if !sw.has(s.identity) {
 			return tiers.E(tiers.NotLeader, opSwitch, place, "send the request to one of the replicas %v", was.Replicas)
 		}
-		if err := b.checkHold(opSwitch, e.topic.Configs, topic); err != nil {
+		if err := sw.configs.checkHold(opSwitch, e.topic.Configs, topic); err != nil {
 			return err
 		}
-		rows, err := b.o.Store.Segments(ctx, s.identity.ID, was.Gen)
+		rows, err := sw.o.Store.Segments(ctx, s.identity.ID, was.Gen)
 		t, next := seal.Tiers{State: was.Seal, Start: was.LogStart}, was
 		if err == nil {
 			t.Remote, err = remoteindex.New(s.identity.ID, was.Gen, rows)
@@ -209,11 +209,11 @@ func (b *Broker) override(ctx context.Context, topic string, index int32, decide
 		if err != nil {
 			return tiers.E(tiers.Other, opSwitch, place, "%w", err)
 		}
-		if next.Leader = b.o.Node.ID; len(next.Replicas) > 0 {
+		if next.Leader = sw.o.Node.ID; len(next.Replicas) > 0 {
 			next.InSync = []tiers.NodeID{next.Leader}
 		}
-		b.o.Log.Warn("applying an operator override to a switch", "partition", place, "phase", next.Seal.Phase.String(), "old_seal", was.Seal.Offset, "seal", next.Seal.Offset, "lost", next.Seal.Lost)
-		return b.editSeals(ctx, e.topic, func(t *control.Topic) error {
+		sw.o.Log.Warn("applying an operator override to a switch", "partition", place, "phase", next.Seal.Phase.String(), "old_seal", was.Seal.Offset, "seal", next.Seal.Offset, "lost", next.Seal.Lost)
+		return sw.editSeals(ctx, e.topic, func(t *control.Topic) error {
 			if p := t.Partitions[index]; p.Epoch != was.Epoch || p.LogStart != was.LogStart {
 				return tiers.E(tiers.Conflict, opSwitch, place, "the partition changed concurrently: repeat the request")
 			}

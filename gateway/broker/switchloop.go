@@ -29,27 +29,27 @@ const (
 )
 
 // switchLoop runs whenever the catalog changes or a partition goes offline.
-func (b *Broker) switchLoop(ctx context.Context) {
+func (sw *switcher) switchLoop(ctx context.Context) {
 	var again <-chan time.Time
 	readySince := map[tiers.TopicID]time.Time{}
-	for delay, failing := firstSwitchCheck, false; b.fenced.Load() == nil; {
+	for delay, failing := firstSwitchCheck, false; sw.guard.fenced.Load() == nil; {
 		select {
-		case <-b.switches:
+		case <-sw.switches:
 			delay = firstSwitchCheck
 		case <-again:
 			delay = min(2*delay, lastSwitchCheck)
 		case <-ctx.Done():
 			return
 		}
-		waiting, err := false, b.dropDeletedTopics(ctx)
-		for _, e := range b.Catalog().entries {
+		waiting, err := false, sw.dropDeletedTopics(ctx)
+		for _, e := range sw.catalog.Load().entries {
 			waiting = waiting || slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return p.Seal.Switching() })
-			if b.switchDue(e, readySince) {
-				err = errors.Join(err, b.advanceSwitch(ctx, e))
+			if sw.switchDue(e, readySince) {
+				err = errors.Join(err, sw.advanceSwitch(ctx, e))
 			}
 		}
 		if err != nil && !failing && ctx.Err() == nil {
-			b.o.Log.Warn("updating object-first partitions failed and will be retried", "error", err)
+			sw.o.Log.Warn("updating object-first partitions failed and will be retried", "error", err)
 		}
 		if again, failing = nil, err != nil; waiting || failing {
 			again = time.After(delay)
@@ -58,10 +58,10 @@ func (b *Broker) switchLoop(ctx context.Context) {
 }
 
 // switchDue reports whether the topic has steps to store that should not wait for further partitions.
-func (b *Broker) switchDue(e *entry, readySince map[tiers.TopicID]time.Time) bool {
-	ready, switching, grouping := len(b.switchSteps(e)), 0, phase2Grouping
+func (sw *switcher) switchDue(e *entry, readySince map[tiers.TopicID]time.Time) bool {
+	ready, switching, grouping := len(sw.switchSteps(e)), 0, phase2Grouping
 	for _, p := range e.topic.Partitions {
-		if p.Leader == b.o.Node.ID && p.Seal.Switching() {
+		if p.Leader == sw.o.Node.ID && p.Seal.Switching() {
 			if switching++; isPending(p) {
 				grouping = sealGrouping
 			}
@@ -77,13 +77,13 @@ func (b *Broker) switchDue(e *entry, readySince map[tiers.TopicID]time.Time) boo
 }
 
 // advanceSwitch stores what the leaders on this node propose for one topic.
-func (b *Broker) advanceSwitch(ctx context.Context, e *entry) error {
-	return b.changeSeal(ctx, e.topic.Name, func(ctx context.Context, e *entry) error {
-		steps := b.switchSteps(e)
+func (sw *switcher) advanceSwitch(ctx context.Context, e *entry) error {
+	return sw.changeSeal(ctx, e.topic.Name, func(ctx context.Context, e *entry) error {
+		steps := sw.switchSteps(e)
 		if len(steps) == 0 {
 			return nil
 		}
-		return b.editSeals(ctx, e.topic, func(t *control.Topic) error {
+		return sw.editSeals(ctx, e.topic, func(t *control.Topic) error {
 			var errs []error // one partition's failure does not hold up the others
 			for _, step := range steps {
 				errs = append(errs, step(t))
@@ -97,9 +97,9 @@ func (b *Broker) advanceSwitch(ctx context.Context, e *entry) error {
 }
 
 // switchSteps returns the edits that are due for the partitions that this node leads.
-func (b *Broker) switchSteps(e *entry) (steps []func(*control.Topic) error) {
+func (sw *switcher) switchSteps(e *entry) (steps []func(*control.Topic) error) {
 	for i, p := range e.topic.Partitions {
-		if p.Seal.Phase == seal.Classic || p.Leader != b.o.Node.ID {
+		if p.Seal.Phase == seal.Classic || p.Leader != sw.o.Node.ID {
 			continue
 		}
 		st := e.slots[i].state.Load()
@@ -111,7 +111,7 @@ func (b *Broker) switchSteps(e *entry) (steps []func(*control.Topic) error) {
 			}
 		}
 		// A leader whose log is short or cannot be recreated yields to an in-sync replica (SEAL-G5).
-		other := slices.IndexFunc(p.InSync, func(n tiers.NodeID) bool { return n != p.Leader && !b.away(n) })
+		other := slices.IndexFunc(p.InSync, func(n tiers.NodeID) bool { return n != p.Leader && !sw.away(n) })
 		if st.offline && other >= 0 {
 			steps = append(steps, func(t *control.Topic) error {
 				if t.Partitions[i].Epoch != p.Epoch {

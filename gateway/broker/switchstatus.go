@@ -33,24 +33,24 @@ func (b *Broker) SwitchStatus(topic string) ([]SwitchProgress, error) {
 			p.View = st.owner.View()
 		}
 		if p.Seal.Phase != seal.Classic {
-			p.Cause, p.Remedy = b.diagnose(*p, st, paused)
+			p.Cause, p.Remedy = b.switcher.diagnose(*p, st, paused)
 		}
 	}
 	return out, nil
 }
 
-func (b *Broker) diagnose(p SwitchProgress, st *slotState, uploadsPaused bool) (cause, remedy string) {
+func (sw *switcher) diagnose(p SwitchProgress, st *slotState, uploadsPaused bool) (cause, remedy string) {
 	const checkBucket = "restore access to the object store; the operation is retried automatically"
 	override := map[seal.Phase]string{
 		seal.Pending: ", or run `strandline topic switch --abort`",
 		seal.Phase1:  fmt.Sprintf(", or run `strandline topic switch --force-phase2 --partition %d`", p.Index),
 	}[p.Seal.Phase]
-	switch v, unpublished := p.View, b.publishing.Load(); {
-	case b.away(p.Leader):
+	switch v, unpublished := p.View, sw.updates.publishing.Load(); {
+	case sw.away(p.Leader):
 		return fmt.Sprintf("the leader, node %d, is offline", p.Leader), "restart that node" + override
 	case st.offline:
 		return st.err.Error(), "remove the cause and run `strandline topic reopen`" + override
-	case p.Leader != b.o.Node.ID:
+	case p.Leader != sw.o.Node.ID:
 		return "", ""
 	case v == nil:
 		return "the partition is being opened", ""

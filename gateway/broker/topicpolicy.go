@@ -117,8 +117,12 @@ func (s *topicSettings) policyOf(set map[string]string) partition.Policy {
 
 // PolicyOf returns the policy that a topic has, and the one that it had before.
 func (b *Broker) PolicyOf(t control.Topic) (now, before partition.Policy) {
+	return b.configs.policyOf(t)
+}
+
+func (cf *configurator) policyOf(t control.Topic) (now, before partition.Policy) {
 	before.Module, before.Settings, _ = strings.Cut(t.Configs[previousPolicy], " ")
-	return b.settings.policyOf(t.Configs), before
+	return cf.settings.policyOf(t.Configs), before
 }
 
 // ShadowOf returns the policy that is asked beside that of a topic.
@@ -174,15 +178,15 @@ func (s *topicSettings) forget(next map[string]string, keepSettings bool) {
 // ownSettings adds to a change that gives a topic a policy of another name, and says
 // nothing of settings, that those of the one before go. Another version keeps them, and so
 // does what cannot be read: it is better refused than asked with settings that nobody wants.
-func (b *Broker) ownSettings(ctx context.Context, t control.Topic, ops []ConfigOp) []ConfigOp {
-	from, before := b.PolicyOf(t)
-	ops = b.dropSettings(ctx, t, ops, policyModule, from, before)
-	from, _, before = b.CompactionPolicyOf(t)
-	return b.dropSettings(ctx, t, ops, compactionModule, from, before)
+func (cf *configurator) ownSettings(ctx context.Context, t control.Topic, ops []ConfigOp) []ConfigOp {
+	from, before := cf.policyOf(t)
+	ops = cf.dropSettings(ctx, t, ops, policyModule, from, before)
+	from, _, before = cf.compactionPolicyOf(t)
+	return cf.dropSettings(ctx, t, ops, compactionModule, from, before)
 }
 
 // dropSettings is ownSettings for one kind of policy, named by its setting.
-func (b *Broker) dropSettings(ctx context.Context, t control.Topic, ops []ConfigOp, module string, from, before partition.Policy) []ConfigOp {
+func (cf *configurator) dropSettings(ctx context.Context, t control.Topic, ops []ConfigOp, module string, from, before partition.Policy) []ConfigOp {
 	to, settings := "", module+".config"
 	for _, o := range ops {
 		switch {
@@ -195,11 +199,11 @@ func (b *Broker) dropSettings(ctx context.Context, t control.Topic, ops []Config
 	if from.Module == "" && t.Configs[settings] == before.Settings { // else they were set since
 		from = before
 	}
-	if to == "" || from.Module == "" || to == from.Module || b.o.Policies == nil {
+	if to == "" || from.Module == "" || to == from.Module || cf.o.Policies == nil {
 		return ops
 	}
-	was, _, _ := strings.Cut(b.o.Policies.Name(ctx, from.Module), "@")
-	is, _, _ := strings.Cut(b.o.Policies.Name(ctx, to), "@")
+	was, _, _ := strings.Cut(cf.o.Policies.Name(ctx, from.Module), "@")
+	is, _, _ := strings.Cut(cf.o.Policies.Name(ctx, to), "@")
 	if was == "" || is == "" || was == is {
 		return ops
 	}
@@ -207,16 +211,16 @@ func (b *Broker) dropSettings(ctx context.Context, t control.Topic, ops []Config
 }
 
 // resolve replaces names of policies by their digests. It may ask the bucket.
-func (b *Broker) resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp, error) {
+func (cf *configurator) resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp, error) {
 	out := slices.Clone(ops)
 	for i, o := range ops {
 		if !slices.Contains(policySettingNames(), o.Name) || o.Op != OpSet || o.Value == nil || *o.Value == "" || digestForm.MatchString(*o.Value) {
 			continue
 		}
-		if b.o.Policies == nil {
+		if cf.o.Policies == nil {
 			return nil, errNoPolicies(*o.Value)
 		}
-		digest, err := b.o.Policies.Resolve(ctx, *o.Value)
+		digest, err := cf.o.Policies.Resolve(ctx, *o.Value)
 		if err != nil {
 			return nil, err
 		}
@@ -227,22 +231,22 @@ func (b *Broker) resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp, error
 
 // forgive has the policy asked again that a change names although the topic has it, or has
 // it beside its own: who takes it over was not tried anew.
-func (b *Broker) forgive(t control.Topic, ops []ConfigOp) {
+func (cf *configurator) forgive(t control.Topic, ops []ConfigOp) {
 	for _, o := range ops {
-		if (o.Name == policyModule || o.Name == compactionModule) && o.Op == OpSet && o.Value != nil && *o.Value != "" && b.o.Policies != nil &&
+		if (o.Name == policyModule || o.Name == compactionModule) && o.Op == OpSet && o.Value != nil && *o.Value != "" && cf.o.Policies != nil &&
 			(*o.Value == t.Configs[o.Name] || *o.Value == t.Configs[o.Name+".shadow"]) {
-			b.o.Policies.Forgive(*o.Value)
+			cf.o.Policies.Forgive(*o.Value)
 		}
 	}
 }
 
 // resolveConfigs is resolve for the settings of a new topic.
-func (b *Broker) resolveConfigs(ctx context.Context, configs map[string]*string) (map[string]*string, error) {
+func (cf *configurator) resolveConfigs(ctx context.Context, configs map[string]*string) (map[string]*string, error) {
 	var ops []ConfigOp
 	for _, name := range policySettingNames() {
 		ops = append(ops, ConfigOp{Name: name, Value: configs[name]})
 	}
-	ops, err := b.resolve(ctx, ops)
+	ops, err := cf.resolve(ctx, ops)
 	if err != nil {
 		return nil, err
 	}
@@ -260,17 +264,17 @@ func errNoPolicies(name string) error {
 }
 
 // try sees that a topic can have the policies that next means, but for those that it has.
-func (b *Broker) try(ctx context.Context, before, next map[string]string) (pair, error) {
-	now := b.settings.pairOf(next)
-	for _, p := range b.settings.brought(before, next) {
-		if b.o.Policies == nil {
+func (cf *configurator) try(ctx context.Context, before, next map[string]string) (pair, error) {
+	now := cf.settings.pairOf(next)
+	for _, p := range cf.settings.brought(before, next) {
+		if cf.o.Policies == nil {
 			return now, errNoPolicies(p.Module)
 		}
-		if err := b.o.Policies.Try(ctx, p); err != nil {
+		if err := cf.o.Policies.Try(ctx, p); err != nil {
 			return now, err
 		}
 	}
-	return now, b.tryCompaction(ctx, before, next)
+	return now, cf.tryCompaction(ctx, before, next)
 }
 
 // brought returns the policies that a change of settings brings to a topic.
@@ -320,8 +324,8 @@ func (b *Broker) RevertPolicy(ctx context.Context, topic string, from partition.
 }
 
 // checkHold refuses to delete records of a topic on legal hold.
-func (b *Broker) checkHold(op string, set map[string]string, topic string) error {
-	if v, _ := b.settings.value(b.settings.byName[legalHold], set); v != "true" {
+func (cf *configurator) checkHold(op string, set map[string]string, topic string) error {
+	if v, _ := cf.settings.value(cf.settings.byName[legalHold], set); v != "true" {
 		return nil
 	}
 	return tiers.E(tiers.PolicyViolation, op, topic, "the topic is on legal hold (%s): nothing was deleted", legalHold)

@@ -354,8 +354,8 @@ func TestUnpublishedDeletionKeepsTheObjects(t *testing.T) {
 	r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change", Sticky: true, Err: remote.ErrUnavailable})
 	err := n.DeleteTopic(t.Context(), topic.ID)
 	wantKind(t, "delete", err, tiers.RemoteUnavailable)
-	n.wake(n.burials)
-	if err := newBurial(n.Broker).round(t.Context()); err != nil {
+	wake(n.burials)
+	if err := newBurial(n.gc).round(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if keys := r.bucket.Keys(remote.TopicPrefix(topic.ID)); len(keys) != 2 {
@@ -468,14 +468,14 @@ func TestProducerIDsAreNeverGivenTwice(t *testing.T) {
 
 func TestEndedContextsChangeNothing(t *testing.T) {
 	n := newRig(t).start()
-	if err := n.enter(t.Context(), "test", ""); err != nil {
+	if err := n.updates.enter(t.Context(), "test", ""); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := n.CreateTopic(ctx, CreateTopic{Name: "orders", Partitions: 1, Replication: 1})
 	wantKind(t, "while another change is under way", err, tiers.TimedOut, "nothing was done")
-	n.leave()
+	n.updates.leave()
 	n.end()
 	_, err = n.CreateTopic(t.Context(), CreateTopic{Name: "orders", Partitions: 1, Replication: 1})
 	wantKind(t, "after Close", err, tiers.Closed)

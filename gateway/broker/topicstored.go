@@ -25,7 +25,8 @@ func storedSettings() []TopicSetting {
 		fixed(minInSync, minInSync, TypeInt, "1", "a single node holds one copy: set topics.accept_any_replication to accept more anyway",
 			"Copies that acks=all waits for. A single node holds one. With topics.accept_any_replication, larger values are accepted and act as 1."),
 		boolean("preallocate", "log.preallocate", "false", "Whether a new segment file is preallocated. Room is reserved as the log grows.", nil),
-		boolean("unclean.leader.election.enable", "unclean.leader.election.enable", "false", "Whether an out-of-sync replica is elected when no in-sync replica is online, which can lose records. It has no effect on a single node.", nil),
+		boolean("unclean.leader.election.enable", "unclean.leader.election.enable", "false", "Whether an out-of-sync replica is elected when no in-sync replica is online, which can lose records. It has no effect on a single node.",
+			func(*partition.Config, bool) {}), // applied by the controller
 		list("leader.replication.throttled.replicas", "Replicas whose reads by followers are throttled."),
 		list("follower.replication.throttled.replicas", "Replicas whose fetches are throttled."),
 		fixed("remote.copy.lag.ms", "log.remote.copy.lag.ms", TypeLong, "0", "closed segments are copied at once, so that a lost disk takes little with it; larger ones (segment.bytes, segment.ms) are copied later",
@@ -38,7 +39,7 @@ func storedSettings() []TopicSetting {
 	}
 	list = append(list, formerSettings()...)
 	for i := range list {
-		if list[i].Valid == list[i].Default {
+		if list[i].Valid == list[i].Default || list[i].apply != nil {
 			continue // it says what is true here
 		}
 		list[i].Stored = true

@@ -30,56 +30,56 @@ func (s walStore) Checkpoint(ctx context.Context, seq int64, checkpoint []byte) 
 }
 
 // openWAL opens the WAL if the node can host object-first partitions.
-func (b *Broker) openWAL(ctx context.Context) (err error) {
-	if b.o.Seals == nil || b.o.Cache == nil || b.o.Claim == nil {
+func (h *host) openWAL(ctx context.Context) (err error) {
+	if h.o.Seals == nil || h.o.Cache == nil || h.o.Claim == nil {
 		return nil
 	}
 	o := wal.Options{
-		Config: b.o.WAL, Bucket: b.o.Cache.Bucket(), Store: walStore{b.o.Seals, b.o.Session}, Generation: b.o.Generation,
-		Log: b.o.Log.Named("wal"), Registerer: b.o.Registerer,
+		Config: h.o.WAL, Bucket: h.o.Cache.Bucket(), Store: walStore{h.o.Seals, h.o.Session}, Generation: h.o.Generation,
+		Log: h.o.Log.Named("wal"), Registerer: h.o.Registerer,
 	}
 	// Unlike checkClaim, this never waits behind another read, and it works while the broker closes.
 	o.CheckClaim = func(ctx context.Context) error {
-		err := b.o.Claim.Check(ctx)
+		err := h.o.Claim.Check(ctx)
 		if tiers.KindOf(err) == tiers.StaleFence {
-			b.Fence(err)
+			h.guard.fence(err)
 		}
-		return cmp.Or(b.lost("check claim", ""), err)
+		return cmp.Or(h.guard.lost("check claim", ""), err)
 	}
-	if b.o.Peers {
-		o.PollEvery = b.o.WatchEvery
+	if h.o.Peers {
+		o.PollEvery = h.o.WatchEvery
 	}
-	if m := b.o.Cluster; m != nil {
+	if m := h.o.Cluster; m != nil {
 		o.CleansUp = m.IsController
 	}
-	b.wal, err = wal.Open(ctx, o)
+	h.wal, err = wal.Open(ctx, o)
 	return err
 }
 
-func (b *Broker) closeWAL(ctx context.Context) error {
-	if b.wal == nil {
+func (h *host) closeWAL(ctx context.Context) error {
+	if h.wal == nil {
 		return nil
 	}
-	if err := b.wal.Close(ctx); err != nil && b.fenced.Load() == nil {
+	if err := h.wal.Close(ctx); err != nil && h.guard.fenced.Load() == nil {
 		return tiers.E(tiers.Other, "publish the last WAL commits", "", "%w", err)
 	}
 	return nil
 }
 
 // dropDeletedTopics releases the WAL records of deleted topics.
-func (b *Broker) dropDeletedTopics(ctx context.Context) error {
-	topics, _ := b.wal.Usage()
-	exists := func(id tiers.TopicID, _ int64) bool { return b.Catalog().byID[id] != nil }
+func (sw *switcher) dropDeletedTopics(ctx context.Context) error {
+	topics, _ := sw.wal.Usage()
+	exists := func(id tiers.TopicID, _ int64) bool { return sw.catalog.Load().byID[id] != nil }
 	if maps.DeleteFunc(topics, exists); len(topics) == 0 {
 		return nil
 	}
 	// Another node may have just created the topic. A catalog read after the WAL would have it.
-	if err := b.Refresh(ctx); err != nil {
+	if err := sw.updates.refresh(ctx); err != nil {
 		return err
 	}
 	maps.DeleteFunc(topics, exists)
 	for id := range topics {
-		if err := b.wal.DropTopic(ctx, id); err != nil {
+		if err := sw.wal.DropTopic(ctx, id); err != nil {
 			return err
 		}
 	}
@@ -88,10 +88,10 @@ func (b *Broker) dropDeletedTopics(ctx context.Context) error {
 
 // walObjects sweeps the WAL objects that were never committed, under the same conditions as segments.
 func (w *sweeper) walObjects(ctx context.Context) error {
-	if w.b.wal == nil {
+	if w.gc.wal == nil {
 		return nil
 	}
-	uncommitted, listed, err := w.b.wal.Uncommitted(ctx)
+	uncommitted, listed, err := w.gc.wal.Uncommitted(ctx)
 	if err != nil {
 		return w.unlisted(remote.WALPrefix, err)
 	}

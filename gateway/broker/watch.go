@@ -24,29 +24,33 @@ func every(ctx context.Context, interval time.Duration, f func(context.Context))
 // Fence stops this node from acknowledging or answering anything from now on,
 // because its hold on the bucket was lost. Only Close remains.
 func (b *Broker) Fence(reason error) {
+	b.guard.fence(reason)
+}
+
+func (g *bucketGuard) fence(reason error) {
 	e := tiers.E(tiers.NotLeader, "serve", "this node", "it was replaced and acknowledges nothing any more: %w", reason)
-	if !b.fenced.CompareAndSwap(nil, e) {
+	if !g.fenced.CompareAndSwap(nil, e) {
 		return
 	}
-	b.o.Log.Error("FENCED: this node lost its claim on the bucket and stops serving. "+
+	g.o.Log.Error("FENCED: this node lost its claim on the bucket and stops serving. "+
 		"If another node took the claim unexpectedly, two nodes share one bucket prefix: stop both, then start the one that should stay", "err", reason)
-	for _, s := range b.Catalog().slots() {
+	for _, s := range g.catalog.Load().slots() {
 		s.state.Load().fence(e)
 	}
 }
 
-func (b *Broker) snapshotForEver(ctx context.Context) {
-	every(ctx, b.o.SnapshotEvery, func(ctx context.Context) {
-		if b.fenced.Load() != nil {
+func (g *bucketGuard) snapshotForEver(ctx context.Context) {
+	every(ctx, g.o.SnapshotEvery, func(ctx context.Context) {
+		if g.fenced.Load() != nil {
 			return
 		}
-		err := b.snapshot(ctx)
+		err := g.snapshot(ctx)
 		switch {
 		case err == nil || ctx.Err() != nil:
 		case tiers.KindOf(err) == tiers.StaleFence:
-			b.Fence(err)
+			g.fence(err)
 		default:
-			b.o.Log.Warn("no snapshot of the control plane in the bucket, trying again later", "after", b.o.SnapshotEvery, "err", err)
+			g.o.Log.Warn("no snapshot of the control plane in the bucket, trying again later", "after", g.o.SnapshotEvery, "err", err)
 		}
 	})
 }
@@ -57,12 +61,12 @@ func (b *Broker) Snapshot(ctx context.Context) error {
 	if b.o.Journal == nil {
 		return nil
 	}
-	if err := b.lost("write snapshot", "the control plane"); err != nil {
+	if err := b.guard.lost("write snapshot", "the control plane"); err != nil {
 		return err
 	}
-	err := b.snapshot(ctx)
+	err := b.guard.snapshot(ctx)
 	if err == nil {
-		err = b.checkClaim(ctx)
+		err = b.guard.checkClaim(ctx)
 	}
 	if tiers.KindOf(err) == tiers.StaleFence {
 		b.Fence(err)
@@ -70,12 +74,12 @@ func (b *Broker) Snapshot(ctx context.Context) error {
 	return err
 }
 
-func (b *Broker) snapshot(ctx context.Context) error {
-	if err := b.o.Journal.Snapshot(ctx); err != nil {
+func (g *bucketGuard) snapshot(ctx context.Context) error {
+	if err := g.o.Journal.Snapshot(ctx); err != nil {
 		return err
 	}
-	now := b.o.Now()
-	b.snapshotAt.Store(&now)
+	now := g.o.Now()
+	g.snapshotAt.Store(&now)
 	return nil
 }
 
@@ -88,23 +92,23 @@ const (
 
 // checkpointForEver writes the recovery points regularly, and when a segment was
 // closed: what is in it is durable, and a crash need not look at it again.
-func (b *Broker) checkpointForEver(ctx context.Context) {
-	t := time.NewTicker(b.o.CheckpointEvery)
+func (h *host) checkpointForEver(ctx context.Context) {
+	t := time.NewTicker(h.o.CheckpointEvery)
 	defer t.Stop()
 	var failed bool
 	for {
 		select {
 		case <-t.C:
-		case <-b.o.Disk.Due():
+		case <-h.o.Disk.Due():
 		case <-ctx.Done():
 			return
 		}
-		began := b.o.Now()
+		began := h.o.Now()
 		var err error
-		b.checkpointing.while(b.o.Now, func() { err = b.o.Disk.Checkpoint() })
-		took := b.o.Now().Sub(began)
+		h.checkpointing.while(h.o.Now, func() { err = h.o.Disk.Checkpoint() })
+		took := h.o.Now().Sub(began)
 		if err != nil && !failed {
-			b.o.Log.Error("checkpoints were not written: recovery after a crash will read more", "err", err)
+			h.o.Log.Error("checkpoints were not written: recovery after a crash will read more", "err", err)
 		}
 		failed = err != nil
 		if !pause(ctx, max(checkpointPause, checkpointShare*took)) {

@@ -177,7 +177,7 @@ func TestSnapshotMayOvertakeAChange(t *testing.T) {
 		r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change", Err: remote.ErrUnavailable})
 		_, err := n.CreateTopic(t.Context(), CreateTopic{Name: "orders", Partitions: 1, Replication: 1})
 		wantKind(t, "create", err, tiers.RemoteUnavailable)
-		if err := n.snapshot(t.Context()); err != nil {
+		if err := n.guard.snapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := r.store.Changes(t.Context(), 0); tiers.KindOf(err) != tiers.Conflict {
@@ -327,11 +327,11 @@ func TestCloseWaitsForNoFolderThatHangs(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	n.create("orders", 1)
-	n.ops <- struct{}{}
+	n.updates.ops <- struct{}{}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	wantKind(t, "stop", n.Close(ctx), tiers.TimedOut)
-	<-n.ops
+	<-n.updates.ops
 	if _, err := n.append("orders", 0, "v"); err == nil {
 		t.Error("the partition is still open")
 	}

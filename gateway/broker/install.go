@@ -1,0 +1,186 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// install swaps the catalog for one of these topics, starts the partitions that
+// are new or have a new history, hands changed settings to the others and retires
+// those that are gone.
+// The caller holds the token.
+func (h *host) install(topics []control.Topic, purging bool) {
+	old := h.catalog.Load()
+	entries := make([]*entry, len(topics))
+	var fresh []*slot
+	for i, t := range topics {
+		e := &entry{topic: t}
+		before := old.byID[t.ID]
+		config := h.settings.config(t.Configs)
+		for _, p := range t.Partitions {
+			var was *slot
+			if before != nil && int(p.Index) < len(before.slots) {
+				was = before.slots[p.Index]
+			}
+			if was.serves(p, purging) {
+				e.slots = append(e.slots, was)
+				continue
+			}
+			s := h.newSlot(t, p, config) // only if it is used: its context ends with it
+			if s.onDisk.Store(h.has(s.identity) || was == nil && h.found[s.identity.ID]); was != nil && was.onDisk.Load() {
+				s.before = was
+				s.onDisk.Store(true)
+			}
+			was.supersede(s)
+			s.bridge(was)
+			e.slots = append(e.slots, s)
+			fresh = append(fresh, s)
+		}
+		entries[i] = e
+	}
+	next := newCatalog(entries)
+	gone := h.dropped(old, next)
+	h.catalog.Store(next)
+	for _, s := range fresh {
+		if s.onDisk.Load() {
+			h.begin(s, nil, nil)
+		}
+	}
+	h.reconfigure(old, next)
+	wake(h.switches)
+	h.ownersChanged.Broadcast()
+	if h.o.Cluster != nil && len(fresh) > 0 {
+		wake(h.burials) // the controller may have no replica of a purged partition
+	}
+	for _, e := range gone {
+		h.retire(e)
+	}
+}
+
+// reconfigure hands the settings of topics that changed to their partitions. It
+// goes on if the client that asked for them leaves.
+func (h *host) reconfigure(old, next *Catalog) {
+	for _, e := range next.entries {
+		before := old.byID[e.topic.ID]
+		if before == nil || before.topic.Rev == e.topic.Rev {
+			continue
+		}
+		config := h.settings.config(e.topic.Configs)
+		for _, s := range e.slots {
+			if err := s.configure(h.life, config); err != nil {
+				h.o.Log.Error("a partition has not taken all of its settings", "partition", s.identity.Name.String(), "err", err)
+			}
+		}
+	}
+}
+
+// dropped returns the entries of topics that are in old and no longer in next.
+// They count as retiring before they leave the catalog, so that no moment is
+// left in which their objects look free to be deleted.
+func (h *host) dropped(old, next *Catalog) []*entry {
+	var gone []*entry
+	for id, e := range old.byID {
+		if _, stays := next.byID[id]; !stays {
+			h.retiring.begin(id)
+			gone = append(gone, e)
+		}
+	}
+	return gone
+}
+
+// inherit sees to the slot that s takes the place of. If only the leader epoch is
+// another one its owner's log goes on, and s serves; it reports true then. Else the
+// old owner is closed: until then it has the folder.
+func (h *host) inherit(s *slot) bool {
+	s.mu.Lock()
+	was, config := s.before, s.config
+	s.mu.Unlock()
+	if was == nil {
+		return false
+	}
+	defer wake(h.burials)
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.before = nil
+	}()
+	ctx, cancel := context.WithTimeout(h.life, closeBroken)
+	defer cancel()
+	old := was.retire()
+	if old != nil && was.identity.Gen == s.identity.Gen && h.has(s.identity) {
+		next, err := old.Succeed(ctx, s.identity, config, h.deps(s.identity))
+		if err == nil {
+			h.serve(ctx, s, next, config)
+			return true
+		}
+		h.o.Log.Warn("the partition is opened anew for its leader epoch", "partition", s.identity.Name.String(), "epoch", s.identity.Epoch, "err", err)
+	}
+	if err := was.close(ctx); err != nil {
+		h.o.Log.Debug("closing an earlier owner", "partition", s.identity.Name.String(), "err", err)
+	}
+	if was.identity.Gen == s.identity.Gen && h.has(s.identity) {
+		s.remember(was, h.o.Now())
+	}
+	return false
+}
+
+// remember takes over what was acknowledged and removed by the owners of was, which is
+// closed: what follows is held against that.
+func (s *slot) remember(was *slot, now time.Time) {
+	was.mu.Lock()
+	acked, started, closedAt := was.acked, was.started, was.closedAt
+	was.mu.Unlock()
+	if o := was.state.Load().leaving; o != nil {
+		v := o.View()
+		acked, started, closedAt = max(acked, v.HighWatermark), max(started, v.LogStart), now
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.acked, s.started, s.closedAt = acked, started, closedAt
+}
+
+// retire ends the attempts to open the slot's partition and returns the owner that
+// there is, nil if there is none that could be taken over.
+func (s *slot) retire() *partition.Owner {
+	s.giveUp()
+	if o := s.state.Load().owner; o != nil && !failed(o) {
+		return o
+	}
+	return nil
+}
+
+// bridge keeps the owner of was visible until s has taken over its log during a switch. That owner
+// holds appends and passes them on, so producers need not retry.
+func (s *slot) bridge(was *slot) {
+	if was == nil || was.identity.Gen != s.identity.Gen || !s.identity.Leads() || !was.identity.Seal.Switching() && !s.identity.Seal.Switching() {
+		return
+	}
+	s.state.Store(&slotState{err: s.state.Load().err, previous: was.state.Load().owner})
+}
+
+// serves reports whether s, which may be nil, stays the slot of p. A slot that was fenced for a
+// purge stays closed while the outcome of the purge is undecided.
+func (s *slot) serves(p control.Partition, undecided bool) bool {
+	if s == nil || s.identity.Gen != p.Gen {
+		return false
+	}
+	if s.purged.Load() != nil {
+		return undecided
+	}
+	return s.identity.Epoch == p.Epoch && s.identity.Seal.Phase == p.Seal.Phase
+}
+
+// supersede stops s, which may be nil, from acknowledging anything if next has another leader.
+func (s *slot) supersede(next *slot) {
+	switch {
+	case s == nil:
+	case !s.onDisk.Load():
+		s.stop()
+	case s.identity.Leader != next.identity.Leader:
+		s.state.Load().fence(tiers.E(tiers.FencedLeaderEpoch, "", "", "node %d leads in epoch %d", next.identity.Leader, next.identity.Epoch))
+	}
+}

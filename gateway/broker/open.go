@@ -1,0 +1,246 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+func (h *host) newSlot(t control.Topic, p control.Partition, c partition.Config) *slot {
+	s := &slot{
+		identity: partition.Identity{
+			ID:       tiers.PartitionID{Topic: t.ID, Index: p.Index},
+			Name:     tiers.TopicPartition{Topic: t.Name, Partition: p.Index},
+			Gen:      p.Gen,
+			Epoch:    p.Epoch,
+			Node:     h.o.Node.ID,
+			LogStart: p.LogStart,
+			Seal:     p.Seal,
+
+			Replication: partition.Replication{Leader: p.Leader, Replicas: p.Replicas, InSync: p.InSync},
+		},
+		tried:    make(chan struct{}),
+		nudge:    make(chan struct{}, 1),
+		config:   c,
+		diskLost: p.Placement.DiskLost && p.Leader == h.o.Node.ID,
+	}
+	s.life, s.stop = context.WithCancel(h.life)
+	why := tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "it is being opened")
+	if !h.has(s.identity) {
+		why = tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "it is on node %d", p.Leader)
+		s.once.Do(func() { close(s.tried) })
+	}
+	s.state.Store(&slotState{err: why})
+	return s
+}
+
+// begin starts the attempts to open the slot's partition, after broken, its last
+// owner, is closed for the reason why; nil if there was none. It does nothing while
+// attempts are under way, or once the slot is closed. It is called by tasks of the
+// broker only.
+func (h *host) begin(s *slot, broken *partition.Owner, why error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed || s.attempts != nil {
+		return
+	}
+	s.attempts = make(chan struct{})
+	h.tasks.Go(func() { h.keepOpening(s, broken, why) })
+}
+
+// keepOpening opens the slot's partition, again and again until that succeeds:
+// soon while the bucket or the machine refuses, later if somebody must do
+// something first.
+func (h *host) keepOpening(s *slot, broken *partition.Owner, why error) {
+	defer s.end()
+	if h.inherit(s) {
+		s.tell(nil)
+		return
+	}
+	if !h.has(s.identity) {
+		h.removeReplica(s)
+		return
+	}
+	if broken != nil && !h.replace(s, broken, why) {
+		return
+	}
+	for failures := 0; ; failures++ {
+		asked, err := h.tryOpen(s)
+		if s.life.Err() != nil {
+			answer(asked, s.closing())
+			return
+		}
+		answer(asked, err)
+		if err == nil {
+			s.tell(nil)
+			return
+		}
+		wait := reopenPause(err, failures)
+		h.goOffline(s, err, wait)
+		wake(h.switches)
+		s.once.Do(func() { close(s.tried) })
+		if !s.rest(wait) {
+			return
+		}
+	}
+}
+
+// replace closes an owner whose disk failed, and waits if that happens again and
+// again. It reports false if the slot was closed meanwhile.
+func (h *host) replace(s *slot, broken *partition.Owner, why error) bool {
+	v, name := broken.View(), s.identity.Name.String()
+	s.mu.Lock()
+	s.acked = max(s.acked, v.HighWatermark)
+	if h.o.Now().Sub(s.openedAt) > settledAfter {
+		s.relapse = 0
+	}
+	wait := s.relapse
+	s.relapse = min(max(2*s.relapse, firstReopen), lastSlow)
+	if !s.closed {
+		s.state.Store(&slotState{leaving: broken, offline: true, err: tiers.E(tiers.StorageFailed, "find partition", name, "it is offline and being opened again: %w", why)})
+	}
+	s.mu.Unlock()
+	h.o.Log.Warn("a partition whose disk failed is opened again", "partition", name, "after", wait, "acknowledged", v.HighWatermark, "err", why)
+	ctx, cancel := context.WithTimeout(s.life, closeBroken)
+	defer cancel()
+	if err := broken.Close(ctx); err != nil {
+		h.o.Log.Debug("closing it", "partition", name, "err", err)
+	}
+	s.mu.Lock()
+	s.closedAt, s.started = h.o.Now(), max(s.started, broken.View().LogStart)
+	s.mu.Unlock()
+	return wait == 0 || s.rest(wait)
+}
+
+func (h *host) goOffline(s *slot, err error, wait time.Duration) {
+	name := s.identity.Name.String()
+	s.state.Store(&slotState{
+		offline: true,
+		remote:  tiers.KindOf(err) == tiers.RemoteUnavailable || tiers.KindOf(err) == tiers.TimedOut,
+		err:     tiers.E(tiers.StorageFailed, "find partition", name, "it is offline: %w", err),
+	})
+	s.mu.Lock()
+	again := s.told == err.Error()
+	s.told = err.Error()
+	s.mu.Unlock()
+	switch {
+	case again: // it was told
+	case passes(err):
+		h.o.Log.Warn("partition is offline, trying again", "partition", name, "after", wait, "err", err)
+	default:
+		h.o.Log.Error("partition is offline: remove the cause; it is tried again, and at once by `strandline topic reopen`", "partition", name, "after", wait, "err", err)
+	}
+}
+
+// tryOpen opens the partition once, when its turn comes. asked are those who wait for
+// the outcome. Whoever asks later wants something that this attempt does not know of,
+// and an accepted loss is that of one attempt: what is missing later is another one.
+func (h *host) tryOpen(s *slot) (asked []chan error, err error) {
+	ctx := s.life
+	turn := opening{places: h.openings}
+	defer turn.leave()
+	if err := turn.enter(ctx); err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	asked, s.waiting = s.waiting, nil
+	id, config, deps, closedAt, started := s.identity, s.config, h.deps(s.identity), s.closedAt, s.started
+	deps.Acknowledged, deps.AcceptLoss, s.acceptLoss = s.acked, s.acceptLoss, false
+	deps.Outside = func(call func()) { turn.outside(ctx, call) }
+	s.mu.Unlock()
+	if s.diskLost {
+		return asked, errDiskLost(id.Name.String())
+	}
+	if !closedAt.IsZero() { // its owner may have raised the log start or changed the in-sync replicas
+		turn.outside(ctx, func() { id.LogStart, err = h.startAgain(ctx, &id, closedAt, max(id.LogStart, started)) })
+		if err != nil {
+			return asked, err
+		}
+	}
+	owner, err := partition.Open(ctx, id, config, deps)
+	if err != nil {
+		return asked, err
+	}
+	h.serve(ctx, s, owner, config)
+	return asked, nil
+}
+
+// serve makes the owner visible. What was asked of the slot while it opened is
+// done now.
+func (h *host) serve(ctx context.Context, s *slot, owner *partition.Owner, opened partition.Config) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if was := s.state.Load(); was.offline {
+		h.o.Log.Info("partition is back", "partition", s.identity.Name.String(), "log_end", owner.View().LogEnd)
+	}
+	s.openedAt, s.told, s.acked, s.acceptLoss = h.o.Now(), "", 0, false
+	s.state.Store(&slotState{owner: owner})
+	h.ownersChanged.Broadcast()
+	// Broker.Fence sets fenced first and then looks at the slots; here the owner
+	// is shown first: one of the two sees the other.
+	if reason := h.guard.fenced.Load(); reason != nil {
+		owner.Fence(reason)
+	}
+	if reason := s.purged.Load(); reason != nil { // likewise slot.endHistory
+		owner.Fence(reason)
+	}
+	if s.config != opened {
+		if err := owner.Configure(ctx, s.config); err != nil {
+			h.o.Log.Error("a partition has not taken all of its settings", "partition", s.identity.Name.String(), "err", err)
+		}
+	}
+}
+
+func (h *host) deps(id partition.Identity) partition.Deps {
+	return partition.Deps{
+		FS:          h.o.FS,
+		Dir:         PartitionDir(h.o.DataDir, id.ID),
+		Disk:        h.o.Disk,
+		Cache:       h.o.Cache,
+		WAL:         h.wal,
+		Registry:    h.registry,
+		Scheduler:   h.o.Scheduler,
+		Policies:    h.policies(),
+		Cleaner:     h.o.Cleaner,
+		MayDelete:   h.guard.mayDelete,
+		LeaseError:  h.guard.leaseCheck(),
+		Suspended:   h.o.suspended,
+		RetainEvery: h.o.RetainEvery,
+		ReplicaLag:  h.o.ReplicaLag,
+		Cluster:     h.o.Node.Cluster,
+		Now:         h.o.Now,
+		NewID:       h.o.NewID,
+		Log:         h.o.Log.Named("partition").With("partition", id.Name.String()),
+		Metrics:     h.o.Metrics,
+	}
+}
+
+// closeSlots closes many partitions at once, a bounded number at a time.
+func (h *host) closeSlots(ctx context.Context, slots []*slot) error {
+	var (
+		g    errgroup.Group
+		mu   sync.Mutex
+		errs []error
+	)
+	g.SetLimit(max(32, h.o.OpenAtOnce))
+	for _, s := range slots {
+		g.Go(func() error {
+			if err := s.close(ctx); err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				errs = append(errs, fmt.Errorf("close %s: %w", s.identity.Name, err))
+			}
+			return nil
+		})
+	}
+	_ = g.Wait() // the errors are in errs, all of them
+	return errors.Join(errs...)
+}
