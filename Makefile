@@ -8,6 +8,7 @@
 # make compat  the same questions to Apache Kafka and to us, into docs/COMPATIBILITY.md
 # make soak    the long runs: more crash points, more kills, longer fuzzing, whole suites
 # make mutants the tests against broken rules: MUTANTS=all, names (R14-*) or a part (2/3)
+# make cluster a temporary PostgreSQL and three nodes on this machine
 # make docs    the pages that are generated from code
 
 GO        ?= go
@@ -19,7 +20,7 @@ MUTANTS   ?= all
 TESTED     = $(patsubst ./...,./testenv/multinode ./testenv/e2e ./...,$(PKGS))
 LINT       = $(GO) tool -modfile=.ci/tools.mod golangci-lint
 
-.PHONY: all build test race lint fmt fuzz bench clients stores compat soak mutants demo docs s3srv tools clean
+.PHONY: all build test race lint fmt fuzz bench clients stores compat soak mutants cluster demo docs s3srv tools clean
 
 all: build test
 
@@ -88,6 +89,9 @@ soak: s3srv
 # Each mutant is a build and a run of some tests: all of them take minutes.
 mutants:
 	STRANDLINE_MUTANTS='$(MUTANTS)' $(GO) test -count=1 -timeout 60m -run '^TestMutants' ./testenv/mutants
+
+cluster: build
+	$(GO) run ./testenv/localcluster
 
 demo:
 	$(GO) run ./cmd/strandline demo

@@ -56,6 +56,9 @@ func (n *Node) openSharedStore(ctx context.Context) (err error) {
 
 // loadTrust decides how this node and its peers authenticate each other.
 func (n *Node) loadTrust(ctx context.Context) error {
+	if n.trust = n.d.PeerTrust; n.trust != nil {
+		return nil
+	}
 	k := n.c.Cluster
 	n.trust = &kafka.Trust{Cluster: n.cluster, Node: tiers.NodeID(n.c.NodeID)}
 	if k.CertFile == "" {

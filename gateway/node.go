@@ -60,6 +60,8 @@ type Deps struct {
 	TakeOver  bool                 // take the bucket although another data directory used it since
 	Config    []Entry              // what /v1/config shows; nil: Config without sources
 
+	// PeerTrust, if set, replaces the cluster secret and the cluster.tls settings.
+	PeerTrust *kafka.Trust
 	// DialPeer connects a follower to another node of its cluster. Nil selects d.Connect.
 	DialPeer func(ctx context.Context, d kafka.Dialer, to control.NodeInfo) (replica.Leader, error)
 }

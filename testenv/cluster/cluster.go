@@ -3,14 +3,12 @@ package cluster
 import (
 	"bytes"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -52,8 +50,7 @@ type Cluster struct {
 	id      string
 	store   control.Store
 	bucket  remote.Bucket
-	claim   *control.Claim
-	journal *control.Journal
+	records *model.Store
 	trust   func(tiers.NodeID) *kafka.Trust
 
 	machines map[tiers.NodeID]*machine
@@ -86,10 +83,10 @@ func Start(t testing.TB, o Options) *Cluster {
 		c.machines[id] = c.newMachine(id)
 		c.Start(id)
 	}
-	for _, n := range c.nodes {
-		c.must(n.Refresh(t.Context())) // each knows all others
-	}
 	t.Cleanup(func() {
+		for _, n := range c.nodes {
+			n.net.resume()
+		}
 		for id := range c.machines {
 			c.end(id, false)
 		}
@@ -104,10 +101,7 @@ func (c *Cluster) share() {
 	var err error
 	c.id, err = c.store.Cluster(ctx)
 	c.must(err)
-	c.claim, err = control.AcquireClaim(ctx, c.bucket, control.ClaimOptions{Cluster: c.id, Node: 1, Instance: uuid.NewString(), Now: time.Now})
-	c.must(err)
-	c.journal = control.NewJournal(c.bucket, c.store, c.claim, c.o.Log)
-	c.must(c.journal.Snapshot(ctx))
+	c.records = model.New(model.Options{})
 	if c.trust == nil {
 		secret := bytes.Repeat([]byte("secret"), 8)
 		c.trust = func(id tiers.NodeID) *kafka.Trust { return &kafka.Trust{Cluster: c.id, Node: id, Secret: secret} }
@@ -127,9 +121,20 @@ func (c *Cluster) Start(id tiers.NodeID) *Node {
 	n, err := c.run(id, c.machines[id])
 	c.must(err)
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.nodes[id] = n
+	c.mu.Unlock()
+	c.spreadMembership(c.t.Context())
 	return n
+}
+
+// spreadMembership makes every running node see which nodes are online.
+func (c *Cluster) spreadMembership(ctx context.Context) {
+	for id := range c.machines {
+		if n := c.running(id); n != nil {
+			_, err := n.Cluster().Read(ctx)
+			c.must(err)
+		}
+	}
 }
 
 // Node returns a node that runs.
@@ -159,17 +164,11 @@ func (c *Cluster) end(id tiers.NodeID, crashed bool) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.t.Context()), patience)
 	defer cancel()
-	leaving := control.NodeInfo{Peer: n.kafka.Advertised(peers)} // its replicas follow to the end
-	if crashed {
-		leaving = control.NodeInfo{}
-	}
-	err := c.store.Announce(ctx, n.Session, leaving)
-	if closed := n.close(ctx, crashed); !crashed {
-		err = errors.Join(err, closed, c.store.Announce(ctx, n.Session, control.NodeInfo{}))
-	}
-	if err != nil {
+	n.net.resume()
+	if err := n.process.Stop(ctx); err != nil && !crashed {
 		c.t.Errorf("node %d: %v", id, err)
 	}
+	c.spreadMembership(ctx)
 }
 
 // Stop ends a node in order.
@@ -218,7 +217,13 @@ func (c *Cluster) CreateTopic(name string, partitions int32, settings map[string
 	for k, v := range settings {
 		configs[k] = &v
 	}
-	t, err := c.anyNode().CreateTopic(c.t.Context(), broker.CreateTopic{Name: name, Partitions: partitions, Replication: -1, Configs: configs})
+	online, assignment := slices.Sorted(maps.Keys(c.nodes)), map[int32][]tiers.NodeID{}
+	for i := range partitions {
+		for k := range min(3, len(online)) {
+			assignment[i] = append(assignment[i], online[(int(i)+k)%len(online)])
+		}
+	}
+	t, err := c.anyNode().CreateTopic(c.t.Context(), broker.CreateTopic{Name: name, Assignment: assignment, Partitions: -1, Replication: -1, Configs: configs})
 	c.must(err)
 	for id := range c.machines {
 		if n := c.running(id); n != nil {

@@ -1,7 +1,5 @@
-// Package cluster runs several whole nodes in this process: each with a disk, a
-// listener for Kafka clients, one for the other nodes, and replicas that follow. They
-// share a control plane and a bucket. The test is the controller: it says who leads,
-// who stops, who crashes and who hangs.
+// Package cluster runs several nodes in this process, assembled by gateway.Start. They share a control
+// plane and a bucket. The test decides which node leads, stops, crashes or hangs.
 //
 //	c := cluster.Start(t, cluster.Options{})
 //	c.CreateTopic("orders", 1, nil)
@@ -12,6 +10,5 @@
 //	c.Start(1)
 //	c.AwaitInSync("orders", 0, 1, 2, 3)
 //
-// No released program is put together like this yet: what users could share as a
-// control plane does not exist.
+// Package multinode tests the real controller, with processes and PostgreSQL.
 package cluster

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -59,7 +60,9 @@ func TestGroupOutlivesItsCoordinator(t *testing.T) {
 		members.Go(func() { r.read(ctx, client) })
 	}
 	holder := func() tiers.NodeID {
-		id, _ := c.anyNode().groups.Holder("g")
+		slots, err := c.store.Slots(t.Context())
+		c.must(err)
+		id := slots[control.SlotOf("g")].Holder
 		return id
 	}
 	var had []tiers.NodeID

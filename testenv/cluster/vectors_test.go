@@ -151,7 +151,7 @@ func (c *Cluster) follower(from tiers.NodeID) (replica.Leader, *partition.Owner)
 	c.t.Helper()
 	leader, o := c.Leader("r", 0)
 	d := kafka.Dialer{Trust: c.trust(from), Epoch: c.machines[from].last.Epoch}
-	l, err := d.Connect(c.t.Context(), control.NodeInfo{ID: leader.ID, Peer: leader.kafka.Advertised(peers)})
+	l, err := d.Connect(c.t.Context(), control.NodeInfo{ID: leader.ID, Peer: leader.peer})
 	c.must(err)
 	return l, o
 }

@@ -73,7 +73,7 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 // awaitHeartbeats waits until each selected node has renewed or lost its lease, so that a node
 // that has just died is not taken for a live one.
 func (m *Member) awaitHeartbeats(ctx context.Context, selected func(Node) bool) error {
-	began, err := m.insist(ctx, func(*State) error { return nil })
+	began, err := m.insist(ctx, func(s *State) error { s.RollCall = s.record.Now; return nil })
 	if err != nil {
 		return err
 	}

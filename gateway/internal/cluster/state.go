@@ -36,6 +36,7 @@ type State struct {
 	Format     int          `json:"format"`
 	Nodes      []Node       `json:"nodes"`      // by ID
 	Controller tiers.NodeID `json:"controller"` // while that node's lease lasts
+	RollCall   time.Time    `json:"roll_call"`  // asks the nodes to renew their leases after this time
 	Claim      Claim        `json:"claim"`
 
 	Published       control.Rev `json:"published"`        // the bucket has the changes up to here
@@ -183,7 +184,9 @@ func (s *State) withoutRenewals() State {
 	out := *s
 	out.Nodes = slices.Clone(s.Nodes)
 	for i := range out.Nodes {
-		out.Nodes[i].Renewed = time.Time{}
+		if out.Nodes[i].Renewed.After(s.RollCall) {
+			out.Nodes[i].Renewed = time.Time{}
+		}
 	}
 	return out
 }

@@ -18,18 +18,27 @@ import (
 // process id and version. The test's end kills it.
 func apache(t testing.TB) (addr string, pid int, version string) {
 	t.Helper()
+	return apacheNode(t, 1, free(t), "")
+}
+
+// apacheNode starts one broker with further properties. Node 1 is also the controller.
+func apacheNode(t testing.TB, id int, controller, extra string) (addr string, pid int, version string) {
+	t.Helper()
 	b, err := os.ReadFile("../java/classpath")
 	if err != nil {
 		t.Fatalf("%v: run `make compat`, which installs Kafka's archives", err)
 	}
 	classpath := strings.TrimSpace(string(b))
 	dir := t.TempDir()
-	addr, controller := free(t), free(t)
+	addr, quorum := free(t), "--standalone"
+	if id > 1 {
+		extra, quorum = fmt.Sprintf("%sprocess.roles=broker\nnode.id=%d\nlisteners=PLAINTEXT://%s\n", extra, id, addr), "--no-initial-controllers"
+	}
 	config := filepath.Join(dir, "server.properties")
-	if err := os.WriteFile(config, fmt.Appendf(nil, properties, controller, addr, controller, filepath.Join(dir, "data")), 0o600); err != nil {
+	if err := os.WriteFile(config, fmt.Appendf(nil, properties+extra, controller, addr, controller, filepath.Join(dir, "data")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	format := exec.CommandContext(t.Context(), "java", "-cp", classpath, "kafka.tools.StorageTool", "format", "--standalone", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", config)
+	format := exec.CommandContext(t.Context(), "java", "-cp", classpath, "kafka.tools.StorageTool", "format", quorum, "-t", "4L6g3nShT-eMCtK--X86sw", "-c", config)
 	if out, err := format.CombinedOutput(); err != nil {
 		t.Fatalf("format: %v\n%s", err, out)
 	}

@@ -27,12 +27,17 @@ func scaled(n int) int {
 	return n
 }
 
-// startBoth starts Apache Kafka and a node. By default neither syncs before it acknowledges.
-func startBoth(b *testing.B, bucket string) (kafka, ours contender) {
+func requireJava(b *testing.B) {
 	b.Helper()
 	if os.Getenv("STRANDLINE_TEST_COMPAT") == "" {
 		b.Skip("needs Java: run testenv/clients/install java and set STRANDLINE_TEST_COMPAT=1")
 	}
+}
+
+// startBoth starts Apache Kafka and a node. By default neither syncs before it acknowledges.
+func startBoth(b *testing.B, bucket string) (kafka, ours contender) {
+	b.Helper()
+	requireJava(b)
 	config := fmt.Sprintf("data_dir: %q\nbucket: %q\ntopics: {defaults: {ack: os}}\ncleaner: {check_interval: 100ms}\n", filepath.Join(b.TempDir(), "data"), bucket)
 	node := binary.Serve(b, binary.Options{Path: binary.Build(b), Config: config})
 	addr, pid, version := apache(b)
