@@ -94,7 +94,7 @@ func (n *Node) openBucket(ctx context.Context) error {
 		return err
 	}
 	n.bucket = b
-	o := remote.CacheOptions{Bytes: n.c.CacheBytes, MetaBytes: n.c.CacheMetaBytes, Registerer: n.d.Registry}
+	o := remote.CacheOptions{Bytes: n.c.CacheBytes, MetaBytes: n.c.CacheMetaBytes, Concurrency: concurrentDownloads, ReadAhead: readAheadBytes, Registerer: n.d.Registry}
 	if s := n.openSpool(); s != nil { // a nil *Spool in an interface would not be nil
 		o.Disk = s
 	}
@@ -201,3 +201,9 @@ func (e probeError) Error() string {
 	}
 	return op + ": " + cause.Error()
 }
+
+// A distant store needs many requests in flight. cache.bytes limits their memory.
+const (
+	concurrentDownloads = 64
+	readAheadBytes      = 48 << 20
+)

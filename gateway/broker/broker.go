@@ -16,6 +16,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -203,7 +204,9 @@ func (b *Broker) start(ctx context.Context) error {
 
 func (u *catalogUpdater) initialTopics(ctx context.Context) (control.State, error) {
 	if u.o.Cluster == nil {
-		return u.o.Store.Dump(ctx)
+		rev, err := u.o.Store.LastRev(ctx)
+		topics, unread := u.o.Store.Topics(ctx)
+		return control.State{Topics: topics, Rev: rev}, cmp.Or(err, unread)
 	}
 	v := u.o.Cluster.View()
 	return control.State{Topics: v.Topics, Rev: v.Progress.Topics}, nil

@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -128,7 +130,7 @@ func (u *catalogUpdater) flush(ctx context.Context, says string) error {
 	if err = u.publish(ctx, last, says); err != nil {
 		return err
 	}
-	topics, err := u.o.Store.Topics(ctx)
+	topics, err := u.topicsAt(ctx, last)
 	if err != nil {
 		wake(u.flushes)
 		return tiers.E(tiers.Other, "read topics", "control plane", "%w", err)
@@ -139,6 +141,22 @@ func (u *catalogUpdater) flush(ctx context.Context, says string) error {
 	u.seen, u.stale = last, false
 	u.host.install(topics, u.stale)
 	return nil
+}
+
+// topicsAt returns the topics as of rev or later. It reads only the changes, unless a snapshot has
+// trimmed them.
+func (u *catalogUpdater) topicsAt(ctx context.Context, rev control.Rev) ([]control.Topic, error) {
+	changes, err := u.o.Store.Changes(ctx, u.seen)
+	if err != nil {
+		return u.o.Store.Topics(ctx)
+	}
+	topics := map[tiers.TopicID]control.Topic{}
+	for _, t := range u.catalog.Load().Topics() {
+		topics[t.ID] = t
+	}
+	// After a full read, the catalog may already have some of these changes.
+	control.ApplyChanges(topics, slices.DeleteFunc(changes, func(c control.Change) bool { return c.Rev > rev }))
+	return slices.Collect(maps.Values(topics)), nil
 }
 
 func (u *catalogUpdater) publish(ctx context.Context, rev control.Rev, says string) error {

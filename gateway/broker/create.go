@@ -25,22 +25,54 @@ type CreateTopic struct {
 // Partitions -1 and replication factor -1 stand for the defaults. It returns once
 // the partitions are open, or when ctx ends: they go on opening then.
 func (b *Broker) CreateTopic(ctx context.Context, r CreateTopic) (control.Topic, error) {
-	configs, err := b.configs.resolveConfigs(ctx, r.Configs)
-	if err != nil {
-		return control.Topic{}, err
+	topics, errs := b.CreateTopics(ctx, []CreateTopic{r})
+	return topics[0], errs[0]
+}
+
+// CreateTopics is CreateTopic for several topics, which share the writes to the bucket. It returns a
+// topic and an error for each request.
+func (b *Broker) CreateTopics(ctx context.Context, requests []CreateTopic) ([]control.Topic, []error) {
+	const op = "create topic"
+	topics, errs, wanted := make([]control.Topic, len(requests)), make([]error, len(requests)), make([]control.NewTopic, len(requests))
+	var valid []int
+	placed := slices.Clip(b.Catalog().Topics())
+	for i, r := range requests {
+		switch wanted[i], errs[i] = b.prepare(ctx, r, placed); {
+		case errs[i] != nil:
+		case r.CheckOnly:
+			topics[i], errs[i] = preview(wanted[i]), checkFree(b.Catalog(), r.Name)
+		default:
+			valid, placed = append(valid, i), append(placed, preview(wanted[i]))
+		}
 	}
-	r.Configs = configs
-	want, err := b.checkCreate(r)
-	if err != nil {
-		return control.Topic{}, err
+	if len(valid) == 0 {
+		return topics, errs
 	}
-	if _, err := b.configs.try(ctx, nil, want.Configs); err != nil {
-		return control.Topic{}, err
+	err := b.updates.change(ctx, op, requests[valid[0]].Name, func(*Catalog) error { return nil }, func(ctx context.Context) error {
+		for _, i := range valid {
+			if errs[i] = b.configs.stillThere(ctx, nil, wanted[i].Configs); errs[i] == nil {
+				_, errs[i] = b.o.Store.CreateTopic(ctx, b.o.Session, wanted[i]) // rejects a name that is taken
+			}
+		}
+		return nil
+	})
+	for _, i := range valid {
+		if errs[i] = cmp.Or(errs[i], err); errs[i] == nil {
+			topics[i], errs[i] = b.awaitTopic(ctx, op, wanted[i].Name)
+		}
 	}
-	if r.CheckOnly {
-		return preview(want), checkFree(b.Catalog(), r.Name)
+	return topics, errs
+}
+
+// prepare validates a request and its policies, and places its partitions beside the given topics.
+func (b *Broker) prepare(ctx context.Context, r CreateTopic, placed []control.Topic) (want control.NewTopic, err error) {
+	if r.Configs, err = b.configs.resolveConfigs(ctx, r.Configs); err != nil {
+		return want, err
 	}
-	return b.create(ctx, want)
+	if want, err = b.checkCreate(r, placed); err == nil {
+		_, err = b.configs.try(ctx, nil, want.Configs)
+	}
+	return want, err
 }
 
 func preview(n control.NewTopic) control.Topic {
@@ -53,22 +85,6 @@ func preview(n control.NewTopic) control.Topic {
 		t.Partitions = append(t.Partitions, p)
 	}
 	return t
-}
-
-func (b *Broker) create(ctx context.Context, want control.NewTopic) (control.Topic, error) {
-	err := b.updates.change(ctx, "create topic", want.Name,
-		func(c *Catalog) error { return checkFree(c, want.Name) },
-		func(ctx context.Context) error {
-			if err := b.configs.stillThere(ctx, nil, want.Configs); err != nil {
-				return err
-			}
-			_, err := b.o.Store.CreateTopic(ctx, b.o.Session, want)
-			return err
-		})
-	if err != nil {
-		return control.Topic{}, err
-	}
-	return b.awaitTopic(ctx, "create topic", want.Name)
 }
 
 // awaitTopic waits until the partitions of a topic were tried, and returns it.
@@ -94,7 +110,7 @@ func checkFree(c *Catalog, name string) error {
 }
 
 // checkCreate turns a request into what the control plane is asked for.
-func (b *Broker) checkCreate(r CreateTopic) (control.NewTopic, error) {
+func (b *Broker) checkCreate(r CreateTopic, placed []control.Topic) (control.NewTopic, error) {
 	if err := CheckTopicName(r.Name); err != nil {
 		return control.NewTopic{}, err
 	}
@@ -126,7 +142,7 @@ func (b *Broker) checkCreate(r CreateTopic) (control.NewTopic, error) {
 		}
 		return want, nil
 	}
-	want.Replicas, err = b.place(r.Name, 0, n, r.Replication)
+	want.Replicas, err = b.place(placed, r.Name, 0, n, r.Replication)
 	return want, err
 }
 
@@ -191,11 +207,7 @@ func (b *Broker) AutoCreate(ctx context.Context, name string) (control.Topic, er
 	if !b.o.AutoCreate {
 		return control.Topic{}, tiers.E(tiers.UnknownTopicOrPartition, op, name, "topics.auto_create is off: create it first")
 	}
-	want, err := b.checkCreate(CreateTopic{Name: name, Partitions: -1, Replication: -1})
-	if err != nil {
-		return control.Topic{}, err
-	}
-	t, err := b.create(ctx, want)
+	t, err := b.CreateTopic(ctx, CreateTopic{Name: name, Partitions: -1, Replication: -1})
 	if tiers.KindOf(err) == tiers.TopicExists {
 		if there, ok := b.Catalog().Topic(name); ok {
 			return there, nil
@@ -231,7 +243,7 @@ func (b *Broker) AddPartitions(ctx context.Context, topic string, n int32, check
 		if has > 0 {
 			factor = int16(cmp.Or(len(t.Partitions[0].Placement.Target), len(t.Partitions[0].Replicas), 1))
 		}
-		replicas, err := b.place(topic, has, n-has, factor)
+		replicas, err := b.place(b.Catalog().Topics(), topic, has, n-has, factor)
 		if err != nil {
 			return err
 		}

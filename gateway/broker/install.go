@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -20,7 +21,7 @@ func (h *host) install(topics []control.Topic, purging bool) {
 	for i, t := range topics {
 		e := &entry{topic: t}
 		before := old.byID[t.ID]
-		config := h.settings.config(t.Configs)
+		config := sync.OnceValue(func() partition.Config { return h.settings.config(t.Configs) })
 		for _, p := range t.Partitions {
 			var was *slot
 			if before != nil && int(p.Index) < len(before.slots) {
@@ -30,7 +31,7 @@ func (h *host) install(topics []control.Topic, purging bool) {
 				e.slots = append(e.slots, was)
 				continue
 			}
-			s := h.newSlot(t, p, config) // only if it is used: its context ends with it
+			s := h.newSlot(t, p, config()) // only if it is used: its context ends with it
 			if s.onDisk.Store(h.has(s.identity) || was == nil && h.found[s.identity.ID]); was != nil && was.onDisk.Load() {
 				s.before = was
 				s.onDisk.Store(true)

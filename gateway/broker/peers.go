@@ -60,9 +60,9 @@ func (u *catalogUpdater) look(ctx context.Context) error {
 // place chooses the nodes of n new partitions, of which first is the number: each has
 // its leader on the next node, so that no node leads more than its share. Nil: this
 // node has them alone.
-func (b *Broker) place(topic string, first, n int32, factor int16) ([][]tiers.NodeID, error) {
+func (b *Broker) place(placed []control.Topic, topic string, first, n int32, factor int16) ([][]tiers.NodeID, error) {
 	if m := b.o.Cluster; m != nil {
-		return m.State().Place(b.Catalog().Topics(), n, factor)
+		return m.State().Place(placed, n, factor)
 	}
 	if !b.o.Peers {
 		return nil, nil

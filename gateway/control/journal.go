@@ -23,8 +23,8 @@ const (
 	// maxRaised is how many log starts one object carries: a pass of retention over
 	// thousands of partitions costs a few requests.
 	maxRaised = 1000
-	// maxBacklog is the number of change objects above which a cluster writes one snapshot
-	// instead. The failure of a node changes every topic.
+	// maxBacklog is the number of change objects above which one snapshot is written instead.
+	// One request can create hundreds of topics, and the failure of a node changes every topic.
 	maxBacklog = 64
 )
 
@@ -87,7 +87,7 @@ func (j *Journal) Publish(ctx context.Context, rev Rev) error {
 		return err
 	}
 	pending := objects(changes)
-	if j.shared && len(pending) > maxBacklog {
+	if len(pending) > maxBacklog {
 		return j.Snapshot(ctx)
 	}
 	for _, o := range pending {

@@ -25,10 +25,7 @@ func (s *Server) createTopics(c *call) response {
 	req, _ := c.req.(*kmsg.CreateTopicsRequest)
 	ctx, cancel := context.WithTimeout(c.ctx, adminTimeout(req.TimeoutMillis))
 	defer cancel()
-	times := map[string]int{}
-	for _, t := range req.Topics {
-		times[t.Topic]++
-	}
+	topics, codes, messages := s.createAll(ctx, c, req)
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	resp.Version = req.Version
 	resp.Topics = make([]kmsg.CreateTopicsResponseTopic, 0, len(req.Topics))
@@ -37,16 +34,12 @@ func (s *Server) createTopics(c *call) response {
 		t := &req.Topics[i]
 		rt := kmsg.NewCreateTopicsResponseTopic()
 		rt.Topic, rt.Configs, rt.NumPartitions, rt.ReplicationFactor = t.Topic, []kmsg.CreateTopicsResponseTopicConfig{}, -1, -1
-		if times[t.Topic] > 1 {
-			rt.ErrorCode, rt.ErrorMessage = codeInvalidRequest, new("The request names this topic twice.")
-		} else if denied := c.authorizeCreation(t.Topic); denied != codeNone {
-			rt.ErrorCode = denied
-		} else if made, err := s.createTopic(ctx, t, req.ValidateOnly); err != nil {
-			rt.ErrorCode, rt.ErrorMessage = codeOf(err), detail(err)
-		} else if !c.allowed(onTopic(access.DescribeConfigs), t.Topic) {
-			rt.TopicID, rt.ConfigErrorCode = made.ID, codeTopicAuthorization
-		} else {
-			s.describeCreated(&rt, made, req.ValidateOnly)
+		switch rt.ErrorCode, rt.ErrorMessage = codes[i], messages[i]; {
+		case rt.ErrorCode != codeNone:
+		case !c.allowed(onTopic(access.DescribeConfigs), t.Topic):
+			rt.TopicID, rt.ConfigErrorCode = topics[i].ID, codeTopicAuthorization
+		default:
+			s.describeCreated(&rt, topics[i], req.ValidateOnly)
 		}
 		if !req.ValidateOnly {
 			configs := map[string]string{}
@@ -61,30 +54,57 @@ func (s *Server) createTopics(c *call) response {
 	return response{resp: resp, code: code}
 }
 
-func (s *Server) createTopic(ctx context.Context, t *kmsg.CreateTopicsRequestTopic, checkOnly bool) (control.Topic, error) {
+// createAll creates the valid topics of a request together, and returns the outcome of each topic.
+func (s *Server) createAll(ctx context.Context, c *call, req *kmsg.CreateTopicsRequest) (topics []control.Topic, codes []int16, messages []*string) {
+	topics, codes, messages = make([]control.Topic, len(req.Topics)), make([]int16, len(req.Topics)), make([]*string, len(req.Topics))
+	times := map[string]int{}
+	for _, t := range req.Topics {
+		times[t.Topic]++
+	}
+	var valid []broker.CreateTopic
+	var positions []int
+	for i, t := range req.Topics {
+		if times[t.Topic] > 1 {
+			codes[i], messages[i] = codeInvalidRequest, new("The request names this topic twice.")
+		} else if codes[i] = c.authorizeCreation(t.Topic); codes[i] != codeNone {
+			continue
+		} else if r, err := topicRequest(&t, req.ValidateOnly); err != nil {
+			codes[i], messages[i] = codeOf(err), detail(err)
+		} else {
+			valid, positions = append(valid, r), append(positions, i)
+		}
+	}
+	created, errs := s.dir.CreateTopics(ctx, valid)
+	for k, i := range positions {
+		topics[i], codes[i], messages[i] = created[k], codeOf(errs[k]), detail(errs[k])
+	}
+	return topics, codes, messages
+}
+
+func topicRequest(t *kmsg.CreateTopicsRequestTopic, checkOnly bool) (broker.CreateTopic, error) {
 	r := broker.CreateTopic{
 		Name: t.Topic, Partitions: t.NumPartitions, Replication: t.ReplicationFactor, Configs: map[string]*string{}, CheckOnly: checkOnly,
 	}
 	if len(t.ReplicaAssignment) > 0 {
 		if t.NumPartitions != -1 || t.ReplicationFactor != -1 {
-			return control.Topic{}, tiers.E(tiers.InvalidRequest, "create topic", t.Topic,
+			return r, tiers.E(tiers.InvalidRequest, "create topic", t.Topic,
 				"with a replica assignment, partitions and replication factor must be -1, not %d and %d", t.NumPartitions, t.ReplicationFactor)
 		}
 		r.Assignment = map[int32][]tiers.NodeID{}
 	}
 	for _, a := range t.ReplicaAssignment {
 		if _, twice := r.Assignment[a.Partition]; twice {
-			return control.Topic{}, tiers.E(tiers.InvalidReplicaAssignment, "create topic", t.Topic, "partition %d is assigned twice", a.Partition)
+			return r, tiers.E(tiers.InvalidReplicaAssignment, "create topic", t.Topic, "partition %d is assigned twice", a.Partition)
 		}
 		r.Assignment[a.Partition] = nodeIDs(a.Replicas)
 	}
 	for _, cfg := range t.Configs {
 		if _, twice := r.Configs[cfg.Name]; twice {
-			return control.Topic{}, tiers.E(tiers.InvalidConfig, "create topic", t.Topic, "%s is set twice", cfg.Name)
+			return r, tiers.E(tiers.InvalidConfig, "create topic", t.Topic, "%s is set twice", cfg.Name)
 		}
 		r.Configs[cfg.Name] = cfg.Value
 	}
-	return s.dir.CreateTopic(ctx, r)
+	return r, nil
 }
 
 func nodeIDs(replicas []int32) []tiers.NodeID {

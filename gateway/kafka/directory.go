@@ -18,7 +18,7 @@ type directory interface {
 	Topics() []control.Topic
 	Log(topic string, index int32) (partitionLog, error)
 	LogByID(id tiers.TopicID, index int32) (partitionLog, error)
-	CreateTopic(ctx context.Context, r broker.CreateTopic) (control.Topic, error)
+	CreateTopics(ctx context.Context, requests []broker.CreateTopic) ([]control.Topic, []error)
 	AutoCreate(ctx context.Context, name string) (control.Topic, error)
 	AddPartitions(ctx context.Context, topic string, n int32, checkOnly bool) (control.Topic, error)
 	DeleteTopic(ctx context.Context, id tiers.TopicID) error

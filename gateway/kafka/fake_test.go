@@ -375,6 +375,14 @@ func (n *fakeNode) LogByID(id tiers.TopicID, index int32) (partitionLog, error) 
 	return n.Log(t.Name, index)
 }
 
+func (n *fakeNode) CreateTopics(ctx context.Context, requests []broker.CreateTopic) (topics []control.Topic, errs []error) {
+	for _, r := range requests {
+		t, err := n.CreateTopic(ctx, r)
+		topics, errs = append(topics, t), append(errs, err)
+	}
+	return topics, errs
+}
+
 func (n *fakeNode) CreateTopic(_ context.Context, r broker.CreateTopic) (control.Topic, error) {
 	if err := broker.CheckTopicName(r.Name); err != nil {
 		return control.Topic{}, err

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // coldRead is a read from the bucket that is over.
@@ -50,6 +52,21 @@ func (f *fetching) goCold(p *pull) {
 			f.srv.responses.free(r.reserved, f.slow)
 		}
 	}()
+}
+
+// maxPrefetched is how many queued partitions one fetch asks the cache to load.
+const maxPrefetched = 128
+
+// prefetch overlaps the first requests of the partitions that wait for their turn. Otherwise each
+// would pay two round trips to the bucket in sequence, however few records it has.
+func (f *fetching) prefetch() {
+	left := maxPrefetched
+	for _, p := range f.pulls {
+		if log, ok := p.log.(interface{ Prefetch(from tiers.Offset) }); ok && p.cold == coldQueued && left > 0 {
+			log.Prefetch(p.at)
+			left--
+		}
+	}
 }
 
 // readAside is read for use outside the handler goroutine. A panic becomes the partition's error.

@@ -136,6 +136,7 @@ func (f *fetching) run(c *call) {
 	defer cancelCold()
 	defer close(f.left)
 	f.sweep()
+	f.prefetch()
 	if !f.enough() && time.Now().Before(f.deadline) || f.colds > 0 {
 		f.wait(c.gone)
 	}

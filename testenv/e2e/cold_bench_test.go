@@ -115,9 +115,9 @@ func BenchmarkColdConsume(b *testing.B) {
 	eachDriver(b, func(b *testing.B, c *cold) {
 		b.Helper()
 		b.Run("plain gets", func(b *testing.B) {
-			b.SetBytes(plainGets(b, c))
+			b.SetBytes(plainGets(b, c, benchPartitions))
 			for b.Loop() {
-				plainGets(b, c)
+				plainGets(b, c, benchPartitions)
 			}
 		})
 		b.Run("consume", func(b *testing.B) {
@@ -150,7 +150,7 @@ func consumeAll(b *testing.B, addr string, n int) {
 }
 
 // plainGets reads all records objects and returns their bytes.
-func plainGets(b *testing.B, c *cold) int64 {
+func plainGets(b *testing.B, c *cold, streams int) int64 {
 	b.Helper()
 	bucket := c.n.Bucket()
 	type part struct {
@@ -173,7 +173,7 @@ func plainGets(b *testing.B, c *cold) int64 {
 	}
 	work := make(chan part)
 	var wg sync.WaitGroup
-	for range benchPartitions {
+	for range streams {
 		wg.Go(func() {
 			for p := range work {
 				body, _, err := bucket.Get(b.Context(), p.key, p.r)

@@ -75,22 +75,28 @@ type slow struct {
 	p    *Proxy
 	r    *http.Request
 	rate int
+	left int // bytes that the current tick still allows
+	tick time.Time
 }
 
 // slowTick is how often a slow body moves.
 const slowTick = 10 * time.Millisecond
 
 func (p *Proxy) slowly(body io.Reader, r *http.Request, rate int) io.Reader {
-	return &slow{body, p, r, rate}
+	return &slow{body, p, r, rate, 0, time.Now()}
 }
 
 func (s *slow) Read(b []byte) (int, error) {
-	s.p.wait(s.r, slowTick)
+	if s.left == 0 {
+		s.p.wait(s.r, max(time.Until(s.tick.Add(slowTick)), 1)) // zero would wait indefinitely
+		s.tick, s.left = time.Now(), max(1, s.rate*int(slowTick/time.Millisecond)/1000)
+	}
 	if err := s.r.Context().Err(); err != nil {
 		return 0, err
 	}
-	step := max(1, s.rate*int(slowTick/time.Millisecond)/1000)
-	return s.Reader.Read(b[:min(len(b), step)])
+	n, err := s.Reader.Read(b[:min(len(b), s.left)])
+	s.left -= n
+	return n, err
 }
 
 // strip removes the headers that begin with one of the prefixes, in any case.

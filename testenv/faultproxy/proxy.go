@@ -42,7 +42,7 @@ const (
 
 	StallRequest Action = "stall request" // pass on half of the body, then nothing
 	FlipRequest  Action = "flip request"  // one bit of the body that is passed on is wrong
-	Bandwidth    Action = "bandwidth"     // both bodies at Rule.Rate bytes a second
+	Bandwidth    Action = "bandwidth"     // wait for Rule.Latency, then move both bodies at Rule.Rate bytes a second
 	Strip        Action = "strip"         // pass it on without the headers that begin with Rule.Headers (see Sign)
 	StripAnswer  Action = "strip answer"  // answer without the headers that begin with Rule.Headers
 
@@ -213,6 +213,8 @@ func (a *armed) matches(r *http.Request) bool {
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rule := p.strike(r)
 	switch rule.Action {
+	case Bandwidth:
+		p.wait(r, max(rule.Latency, 1))
 	case Delay:
 		p.wait(r, rule.Latency)
 	case Status:

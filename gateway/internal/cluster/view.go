@@ -54,22 +54,8 @@ type topicSet struct {
 // apply returns the set after the changes.
 func (s topicSet) apply(changes []control.Change) topicSet {
 	s.topics = maps.Clone(s.topics)
-	owned := map[tiers.TopicID]bool{}
-	for _, c := range changes {
-		switch s.rev = c.Rev; {
-		case c.Deleted:
-			delete(s.topics, c.Topic.ID)
-		case c.Raised == nil:
-			s.topics[c.Topic.ID] = c.Topic
-		default:
-			at := c.Raised.Partition
-			if t := s.topics[at.Topic]; int(at.Index) < len(t.Partitions) && t.Partitions[at.Index].Gen == c.Raised.Gen {
-				if !owned[t.ID] {
-					s.topics[t.ID], owned[t.ID] = t.Clone(), true
-				}
-				s.topics[t.ID].Partitions[at.Index].LogStart = c.Raised.LogStart
-			}
-		}
+	if control.ApplyChanges(s.topics, changes); len(changes) > 0 {
+		s.rev = changes[len(changes)-1].Rev
 	}
 	return s
 }
