@@ -108,17 +108,17 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(), "node %d renewed or took the claim in the meantime", old.Node)
 		case old.Cluster != o.Cluster:
 			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
-				"the bucket belongs to cluster %s (node %d, since %s) and this node to cluster %s: choose another bucket or prefix, "+
-					"or bring that cluster back with `strandline rebuild` into an empty data directory",
+				"the bucket belongs to cluster %s (node %d, since %s) and this node to cluster %s: choose another bucket or "+
+					"prefix, or restore that cluster with `strandline rebuild` into an empty data directory",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), o.Cluster)
 		case o.Known != nil && !o.Known(old.Instance):
 			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
-				"the bucket was used since by another data directory of cluster %s (node %d, since %s, generation %d): it was rebuilt or copied, "+
-					"and this one is out of date. Serve the other one, or `strandline rebuild` into an empty data directory; "+
-					"`strandline serve --take-over` insists on this one and gives up what the other one wrote",
+				"this data directory is out of date: a rebuilt or copied data directory of cluster %s has claimed the bucket "+
+					"(node %d, since %s, generation %d). Use that directory, or run `strandline rebuild` into an empty data "+
+					"directory; `strandline serve --take-over` uses this one and discards the other's writes",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), old.Generation)
 		case !old.Released && o.Log != nil:
-			o.Log.Info("taking over the bucket's claim from a start that did not release it",
+			o.Log.Info("taking over a bucket claim that was not released",
 				"bucket", b.String(), "generation", old.Generation, "node", old.Node, "since", old.At.Format(time.RFC3339))
 		}
 		c := &Claim{bucket: b, now: o.Now, rec: ClaimRecord{
@@ -159,8 +159,8 @@ func unclaimed(ctx context.Context, b remote.Bucket, cluster string) (last int64
 	st, rep, err := ReadJournal(ctx, b)
 	if err == nil && st.Cluster != "" && st.Cluster != cluster {
 		err = tiers.E(tiers.Conflict, "acquire claim", b.String(),
-			"nobody has claimed the bucket, but it holds cluster %s and this node belongs to cluster %s: choose another bucket or prefix, "+
-				"or bring that cluster back with `strandline rebuild` into an empty data directory", st.Cluster, cluster)
+			"the bucket is unclaimed, but it holds cluster %s and this node belongs to cluster %s: choose another bucket or"+
+				" prefix, or restore that cluster with `strandline rebuild` into an empty data directory", st.Cluster, cluster)
 	}
 	return rep.Newest, err
 }

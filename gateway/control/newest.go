@@ -39,13 +39,13 @@ func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean 
 	case err != nil || there.Cluster != here.Cluster:
 		return "", "", err
 	case there.Rev > here.Rev:
-		return fmt.Sprintf("revision %d of the topics, this one has %d", there.Rev, here.Rev), "", nil
+		return fmt.Sprintf("metadata revision %d, while the control plane has %d", there.Rev, here.Rev), "", nil
 	case there.NextProducer > here.NextProducer:
-		return fmt.Sprintf("producer ids up to %d, this one up to %d", there.NextProducer, here.NextProducer), "", nil
+		return fmt.Sprintf("producer ids up to %d, while the control plane has reserved up to %d", there.NextProducer, here.NextProducer), "", nil
 	case there.Snapshots > here.Snapshots:
-		return fmt.Sprintf("%d snapshots, this one %d", there.Snapshots, here.Snapshots), "", nil
+		return fmt.Sprintf("%d snapshots, while the control plane has recorded %d", there.Snapshots, here.Snapshots), "", nil
 	case there.Snapshots < last && rep.Snapshot != "" && len(rep.Damaged) == 0: // one that is damaged makes no older copy
-		return "", fmt.Sprintf("it has %d snapshots of the control plane, and had %d", there.Snapshots, last), nil
+		return "", fmt.Sprintf("its newest control plane snapshot is number %d, expected %d", there.Snapshots, last), nil
 	case !unclean:
 		return "", "", nil
 	}
@@ -55,9 +55,9 @@ func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean 
 	}
 	switch {
 	case err != nil:
-		return "", "", claimError("look for the last segments", b, err)
+		return "", "", claimError("list recent segments", b, err)
 	case n != nil:
-		return fmt.Sprintf("a segment of %s that begins at offset %d, this one does not know it", n.Partition, n.Base), "", nil
+		return fmt.Sprintf("a segment of %s at offset %d that is missing from the control plane", n.Partition, n.Base), "", nil
 	}
 	return "", lost, nil
 }
@@ -81,7 +81,7 @@ func lostCopy(ctx context.Context, b remote.Bucket, here, there State) (string, 
 	}
 	_, err := b.Stat(ctx, remote.MetaKey(*last)) // it is written last
 	if errors.Is(err, remote.ErrNotFound) {
-		return remote.MetaKey(*last) + " is missing, which was the last copy", nil
+		return remote.MetaKey(*last) + " is missing (the most recent upload)", nil
 	}
 	return "", err
 }

@@ -47,7 +47,7 @@ func RandomID(r io.Reader) (tiers.TopicID, error) {
 	for range 100 {
 		var id tiers.TopicID
 		if _, err := io.ReadFull(r, id[:]); err != nil {
-			return tiers.TopicID{}, tiers.E(tiers.Other, "make an id", "", "no randomness: %w", err)
+			return tiers.TopicID{}, tiers.E(tiers.Other, "generate id", "", "read random bytes: %w", err)
 		}
 		id[6] = id[6]&0x0f | 0x40
 		id[8] = id[8]&0x3f | 0x80
@@ -55,7 +55,7 @@ func RandomID(r io.Reader) (tiers.TopicID, error) {
 			return id, nil
 		}
 	}
-	return tiers.TopicID{}, tiers.E(tiers.Other, "make an id", "", "the source of randomness repeats itself")
+	return tiers.TopicID{}, tiers.E(tiers.Other, "generate id", "", "the random source keeps returning unusable ids")
 }
 
 // Instant is t as rows keep it: milliseconds, UTC.
@@ -86,9 +86,9 @@ func (t NewTopic) Check() error {
 	const op = "create topic"
 	switch {
 	case t.Name == "" || len(t.Name) > MaxTopicName:
-		return tiers.E(tiers.InvalidTopic, op, t.Name, "a name has 1 to %d characters, this one %d", MaxTopicName, len(t.Name))
+		return tiers.E(tiers.InvalidTopic, op, t.Name, "the name must have 1 to %d characters, got %d", MaxTopicName, len(t.Name))
 	case !t.ID.IsZero() && ReservedTopicID(t.ID):
-		return tiers.E(tiers.InvalidRequest, op, t.Name, "topic id %s is reserved: leave it out to have one made", t.ID)
+		return tiers.E(tiers.InvalidRequest, op, t.Name, "topic id %s is reserved: omit it to generate one", t.ID)
 	case t.Partitions < 1 || t.Partitions > MaxPartitions:
 		return tiers.E(tiers.InvalidPartitions, op, t.Name, "%d partitions: choose 1 to %d", t.Partitions, MaxPartitions)
 	}
@@ -99,7 +99,7 @@ func (t NewTopic) Check() error {
 // they mean is not the store's business.
 func CheckConfigs(op, place string, configs map[string]string) error {
 	if len(configs) > MaxConfigs {
-		return tiers.E(tiers.InvalidConfig, op, place, "%d settings: at most %d", len(configs), MaxConfigs)
+		return tiers.E(tiers.InvalidConfig, op, place, "%d settings exceed the limit of %d", len(configs), MaxConfigs)
 	}
 	size := 0
 	for k, v := range configs {
@@ -109,7 +109,7 @@ func CheckConfigs(op, place string, configs map[string]string) error {
 		size += len(k) + len(v)
 	}
 	if size > MaxConfigBytes {
-		return tiers.E(tiers.InvalidConfig, op, place, "settings of %d bytes: at most %d", size, MaxConfigBytes)
+		return tiers.E(tiers.InvalidConfig, op, place, "settings of %d bytes exceed the limit of %d", size, MaxConfigBytes)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func CheckConfigs(op, place string, configs map[string]string) error {
 // CheckCount returns nil if a topic that has some partitions may have n.
 func CheckCount(place string, has int, n int32) error {
 	if int(n) <= has || n > MaxPartitions {
-		return tiers.E(tiers.InvalidPartitions, "add partitions", place, "%d partitions: there are %d, choose more, up to %d", n, has, MaxPartitions)
+		return tiers.E(tiers.InvalidPartitions, "add partitions", place, "%d partitions requested: the count must be above the current %d and at most %d", n, has, MaxPartitions)
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func CheckFence(op string, f partition.Fence, row Partition, ok bool, leaderEpoc
 	place := f.Partition.String()
 	switch {
 	case !ok:
-		return tiers.E(tiers.StaleFence, op, place, "the partition is gone")
+		return tiers.E(tiers.StaleFence, op, place, "the partition no longer exists")
 	case f.Gen != row.Gen:
 		return tiers.E(tiers.StaleFence, op, place, "history %d was replaced by %d", f.Gen, row.Gen)
 	case f.Epoch != row.Epoch:
@@ -137,7 +137,7 @@ func CheckFence(op string, f partition.Fence, row Partition, ok bool, leaderEpoc
 	case f.NodeEpoch == 0:
 		return tiers.E(tiers.StaleFence, op, place, "the fence carries no node epoch: use control.RegistryOf")
 	case f.NodeEpoch != leaderEpoch:
-		return tiers.E(tiers.StaleFence, op, place, "node epoch %d was replaced by %d: node %d was started again", f.NodeEpoch, leaderEpoch, row.Leader)
+		return tiers.E(tiers.StaleFence, op, place, "node epoch %d was replaced by %d: node %d restarted", f.NodeEpoch, leaderEpoch, row.Leader)
 	}
 	return nil
 }
@@ -146,7 +146,7 @@ func CheckFence(op string, f partition.Fence, row Partition, ok bool, leaderEpoc
 // registered.
 func CheckSession(op string, s Session, epoch int64) error {
 	if s.Epoch == 0 || s.Epoch != epoch {
-		return tiers.E(tiers.StaleFence, op, "", "session %d of node %d was replaced by %d: the node was started again", s.Epoch, s.Node, epoch)
+		return tiers.E(tiers.StaleFence, op, "", "session %d of node %d was replaced by %d: the node restarted, or another node uses the same id", s.Epoch, s.Node, epoch)
 	}
 	return nil
 }
@@ -158,7 +158,7 @@ func CheckProducerBlock(next, n int64) error {
 		return tiers.E(tiers.InvalidRequest, op, "", "%d ids: choose 1 to %d", n, MaxProducerBlock)
 	}
 	if next+n < next {
-		return tiers.E(tiers.Other, op, "", "every producer id was given out")
+		return tiers.E(tiers.Other, op, "", "producer ids are exhausted")
 	}
 	return nil
 }
@@ -167,11 +167,11 @@ func CheckProducerBlock(next, n int64) error {
 func CheckCommit(op string, c OffsetCommit) error {
 	switch {
 	case len(c.Group) > MaxGroupID: // none at all is one that Kafka takes, too
-		return tiers.E(tiers.InvalidRequest, op, c.Partition.String(), "a group id has at most %d bytes, this one %d", MaxGroupID, len(c.Group))
+		return tiers.E(tiers.InvalidRequest, op, c.Partition.String(), "the group id must be at most %d bytes, got %d", MaxGroupID, len(c.Group))
 	case c.Offset < 0:
 		return tiers.E(tiers.InvalidRequest, op, c.Partition.String(), "group %q: offset %d is negative", c.Group, c.Offset)
 	case c.Epoch < tiers.NoEpoch:
-		return tiers.E(tiers.InvalidRequest, op, c.Partition.String(), "group %q: leader epoch %d", c.Group, c.Epoch)
+		return tiers.E(tiers.InvalidRequest, op, c.Partition.String(), "group %q: invalid leader epoch %d", c.Group, c.Epoch)
 	case len(c.Metadata) > MaxOffsetMetadata:
 		return tiers.E(tiers.InvalidRequest, op, c.Partition.String(), "group %q: metadata of %d bytes, at most %d", c.Group, len(c.Metadata), MaxOffsetMetadata)
 	}
@@ -188,10 +188,10 @@ func CheckCommitOf(op string, c OffsetCommit, row Partition, ok bool) error {
 	case !ok:
 		return tiers.E(tiers.UnknownTopicOrPartition, op, c.Partition.String(), "there is no such partition")
 	case c.Gen != row.Gen:
-		return tiers.E(tiers.StaleFence, op, c.Partition.String(), "history %d was replaced by %d (H11)", c.Gen, row.Gen)
+		return tiers.E(tiers.StaleFence, op, c.Partition.String(), "history %d was replaced by %d", c.Gen, row.Gen)
 	case c.Epoch != tiers.NoEpoch && c.Epoch < row.FirstEpoch:
 		return tiers.E(tiers.FencedLeaderEpoch, op, c.Partition.String(),
-			"offset %d was committed with leader epoch %d: the partition was purged, or its topic made again, since then, in leader epoch %d; start again at its log start", c.Offset, c.Epoch, row.FirstEpoch)
+			"offset %d has leader epoch %d, but the partition was purged or its topic recreated in leader epoch %d; resume from the log start offset", c.Offset, c.Epoch, row.FirstEpoch)
 	}
 	return nil
 }
@@ -212,11 +212,11 @@ func (c OffsetCommit) Moves(stored tiers.Offset, ok bool) bool {
 func CheckGroup(op string, g Group) error {
 	switch {
 	case g.ID == "" || len(g.ID) > MaxGroupID:
-		return tiers.E(tiers.InvalidRequest, op, "", "a group id has 1 to %d bytes, this one %d", MaxGroupID, len(g.ID))
+		return tiers.E(tiers.InvalidRequest, op, "", "the group id must be 1 to %d bytes, got %d", MaxGroupID, len(g.ID))
 	case g.Generation < 0 || g.Size < 0 || (g.Size == 0) != (len(g.Members) == 0) || len(g.ProtocolType) > MaxGroupID:
 		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "generation %d with %d members in %d bytes", g.Generation, g.Size, len(g.Members))
 	case len(g.Members) > MaxGroupMembers:
-		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "%d bytes of members: at most %d", len(g.Members), MaxGroupMembers)
+		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "member metadata of %d bytes exceeds the limit of %d", len(g.Members), MaxGroupMembers)
 	}
 	return nil
 }
@@ -299,16 +299,16 @@ func CheckReplicas(place string, n int, replicas [][]tiers.NodeID, known func(ti
 		return nil
 	}
 	if len(replicas) != n {
-		return tiers.E(tiers.InvalidReplicaAssignment, op, place, "replicas of %d partitions are named, there are %d", len(replicas), n)
+		return tiers.E(tiers.InvalidReplicaAssignment, op, place, "the replica assignment covers %d partitions, expected %d", len(replicas), n)
 	}
 	for i, nodes := range replicas {
 		for j, node := range nodes {
 			if !known(node) || slices.Contains(nodes[:j], node) {
-				return tiers.E(tiers.InvalidReplicaAssignment, op, place, "entry %d names node %d, which is not known or there twice", i, node)
+				return tiers.E(tiers.InvalidReplicaAssignment, op, place, "assignment %d has unknown or duplicate node %d", i, node)
 			}
 		}
 		if len(nodes) == 0 {
-			return tiers.E(tiers.InvalidReplicaAssignment, op, place, "entry %d names no node", i)
+			return tiers.E(tiers.InvalidReplicaAssignment, op, place, "assignment %d has no replicas", i)
 		}
 	}
 	return nil
@@ -323,13 +323,13 @@ func (t *Topic) Elect(e Election) error {
 	p := &t.Partitions[e.Partition.Index]
 	switch alone := len(p.Replicas) == 0; {
 	case alone && e.Leader != p.Leader, !alone && !slices.Contains(p.Replicas, e.Leader):
-		return tiers.E(tiers.InvalidReplicaAssignment, op, t.Name, "partition %d: node %d does not have it", p.Index, e.Leader)
+		return tiers.E(tiers.InvalidReplicaAssignment, op, t.Name, "partition %d: node %d is not a replica", p.Index, e.Leader)
 	case !alone && !slices.Contains(p.InSync, e.Leader) && p.Seal.Switching():
 		return tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d: node %d is not in sync, and unclean elections are not allowed until the switch reaches phase 2", p.Index, e.Leader)
 	case !alone && !slices.Contains(p.InSync, e.Leader) && p.Seal.Sealed(): // every record is in the bucket
 		p.InSync = append(slices.Clip(p.InSync), e.Leader)
 	case !alone && !e.Unclean && !slices.Contains(p.InSync, e.Leader):
-		return tiers.E(tiers.Conflict, op, t.Name, "partition %d: node %d is not in sync, %v are: what only they have would be lost", p.Index, e.Leader, p.InSync)
+		return tiers.E(tiers.Conflict, op, t.Name, "partition %d: node %d is not in sync (ISR %v); electing it could lose committed records", p.Index, e.Leader, p.InSync)
 	case !alone && !slices.Contains(p.InSync, e.Leader):
 		p.InSync = []tiers.NodeID{e.Leader}
 	}
@@ -351,9 +351,9 @@ func (t *Topic) SetInSync(f partition.Fence, in []partition.Member, life func(ti
 	for _, m := range in {
 		switch {
 		case !slices.Contains(p.Replicas, m.Node) || slices.Contains(out, m.Node):
-			return false, tiers.E(tiers.InvalidRequest, op, f.Partition.String(), "node %d is not one of the replicas %v, or there twice", m.Node, p.Replicas)
+			return false, tiers.E(tiers.InvalidRequest, op, f.Partition.String(), "node %d is listed twice or is not one of the replicas %v", m.Node, p.Replicas)
 		case m.Node != p.Leader && m.Epoch != life(m.Node):
-			return false, tiers.E(tiers.Conflict, op, f.Partition.String(), "node %d was started again since it proved what it has: its disk may be another one", m.Node)
+			return false, tiers.E(tiers.Conflict, op, f.Partition.String(), "node %d restarted after its last fetch and must catch up again", m.Node)
 		}
 		out = append(out, m.Node)
 	}
@@ -378,12 +378,12 @@ func Clash(name, other string) error {
 	if name == other {
 		return tiers.E(tiers.TopicExists, "create topic", name, "choose another name")
 	}
-	return tiers.E(tiers.InvalidTopic, "create topic", name, "topic %q differs only in . and _, which metrics cannot tell apart", other)
+	return tiers.E(tiers.InvalidTopic, "create topic", name, "the name collides with topic %q, because . and _ are equivalent in metric names", other)
 }
 
 // NotDoomed is the refusal to bury a segment that is not waiting for it.
 func NotDoomed(s tiers.RemoteSegment) error {
-	return tiers.E(tiers.Conflict, "bury", "segment "+s.ID.Hex(), "its topic %s and history %d exist", s.Partition.Topic, s.Gen)
+	return tiers.E(tiers.Conflict, "bury", "segment "+s.ID.Hex(), "its topic %s and history %d still exist", s.Partition.Topic, s.Gen)
 }
 
 // CheckRev compares a topic's revision with the one that the caller saw.
@@ -407,9 +407,9 @@ func CheckAfter(after, floor, rev Rev) error {
 	const op = "changes"
 	switch {
 	case after < floor:
-		return tiers.E(tiers.Conflict, op, "", "changes up to %d are gone: read the topics again", floor)
+		return tiers.E(tiers.Conflict, op, "", "changes up to revision %d were trimmed: reload the topics", floor)
 	case after > rev:
-		return tiers.E(tiers.Conflict, op, "", "revision %d was never reached, only %d: this is an older copy of the control plane", after, rev)
+		return tiers.E(tiers.Conflict, op, "", "revision %d is ahead of the latest revision %d: this is an older copy of the control plane", after, rev)
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func StartCopy(f partition.Fence, leader tiers.NodeID, now time.Time, row *tiers
 	}
 	s.CreatedAt = row.CreatedAt
 	if !sameFacts(*row, s) || row.State != tiers.CopyStarted {
-		return s, false, tiers.E(tiers.Conflict, op, place, "the id belongs to a segment %s in %s already: a new copy needs a new id (R3)", row.Partition, row.State)
+		return s, false, tiers.E(tiers.Conflict, op, place, "the id is already used by segment %s in state %s: each upload needs a new id", row.Partition, row.State)
 	}
 	return *row, false, nil
 }
@@ -74,11 +74,11 @@ func FinishCopy(f partition.Fence, row *tiers.RemoteSegment, s tiers.RemoteSegme
 	}
 	switch {
 	case row.Partition != s.Partition || row.Gen != s.Gen || row.Base != s.Base || row.End != s.End || !slices.Equal(row.Epochs, s.Epochs):
-		return s, false, tiers.E(tiers.Conflict, op, place, "the copy was started as [%d,%d) %s of %s gen %d", row.Base, row.End, row.Epochs, row.Partition, row.Gen)
+		return s, false, tiers.E(tiers.Conflict, op, place, "the upload was started as [%d,%d) %s of %s gen %d", row.Base, row.End, row.Epochs, row.Partition, row.Gen)
 	case !row.State.CanMove(tiers.CopyFinished):
 		return s, false, tiers.E(tiers.Conflict, op, place, "the segment is in %s", row.State)
 	case row.State == tiers.CopyFinished && !sameFacts(*row, s):
-		return s, false, tiers.E(tiers.Conflict, op, place, "the copy was finished with other facts")
+		return s, false, tiers.E(tiers.Conflict, op, place, "the upload was already finished with different metadata")
 	}
 	return s, row.State != tiers.CopyFinished, nil
 }
@@ -108,7 +108,7 @@ func FinishDelete(f partition.Fence, id tiers.SegmentID, row *tiers.RemoteSegmen
 		return false, err
 	}
 	if !row.State.CanMove(tiers.DeleteFinished) {
-		return false, tiers.E(tiers.Conflict, op, segmentPlace(f, id), "the segment is in %s: start the delete first (R11)", row.State)
+		return false, tiers.E(tiers.Conflict, op, segmentPlace(f, id), "the segment is in %s: start the delete first", row.State)
 	}
 	return true, nil
 }
@@ -118,11 +118,11 @@ func checkFacts(op, place string, f partition.Fence, s tiers.RemoteSegment) erro
 	case s.ID == tiers.SegmentID{}:
 		return tiers.E(tiers.InvalidRequest, op, place, "the segment has no id")
 	case s.Partition != f.Partition || s.Gen != f.Gen:
-		return tiers.E(tiers.InvalidRequest, op, place, "the segment is of %s gen %d", s.Partition, s.Gen)
+		return tiers.E(tiers.InvalidRequest, op, place, "the segment belongs to %s gen %d", s.Partition, s.Gen)
 	case len(s.Epochs) > MaxLineage:
 		return tiers.E(tiers.InvalidRequest, op, place, "%d leader epochs: at most %d", len(s.Epochs), MaxLineage)
 	case s.Size < 0 || s.MetaSize < 0:
-		return tiers.E(tiers.InvalidRequest, op, place, "sizes %d and %d", s.Size, s.MetaSize)
+		return tiers.E(tiers.InvalidRequest, op, place, "invalid object sizes %d and %d", s.Size, s.MetaSize)
 	}
 	if err := s.Valid(); err != nil {
 		return tiers.E(tiers.InvalidRequest, op, place, "%w", err)

@@ -44,7 +44,7 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 		return err
 	}
 	if err := j.prune(ctx); err != nil {
-		j.log.Warn("old snapshots stay in the bucket until the next snapshot", "bucket", j.bucket.String(), "error", err)
+		j.log.Warn("failed to delete old snapshots; the next snapshot retries", "bucket", j.bucket.String(), "err", err)
 	}
 	return j.store.TrimChanges(ctx, st.Rev)
 }

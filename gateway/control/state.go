@@ -80,10 +80,10 @@ func (st State) valid() error {
 			return err
 		}
 		if _, twice := topics[t.ID]; twice {
-			return fmt.Errorf("topic id %s twice", t.ID)
+			return fmt.Errorf("duplicate topic id %s", t.ID)
 		}
 		if other, twice := names[ClashKey(t.Name)]; twice {
-			return fmt.Errorf("topics %q and %q cannot be told apart", other, t.Name)
+			return fmt.Errorf("topic names %q and %q collide", other, t.Name)
 		}
 		topics[t.ID], names[ClashKey(t.Name)] = t.Partitions, t.Name
 	}
@@ -106,7 +106,7 @@ func (st State) validGroups() error {
 			return err
 		}
 		if ids[g.ID] {
-			return fmt.Errorf("group %q twice", g.ID)
+			return fmt.Errorf("duplicate group %q", g.ID)
 		}
 		ids[g.ID] = true
 	}
@@ -142,16 +142,16 @@ func (p Partition) validReplicas() error {
 	}
 	for i, n := range p.Replicas {
 		if n < 0 || slices.Contains(p.Replicas[:i], n) {
-			return fmt.Errorf("replicas %v", p.Replicas)
+			return fmt.Errorf("invalid replicas %v", p.Replicas)
 		}
 	}
 	for i, n := range p.InSync {
 		if !slices.Contains(p.Replicas, n) || slices.Contains(p.InSync[:i], n) {
-			return fmt.Errorf("in sync %v of %v", p.InSync, p.Replicas)
+			return fmt.Errorf("invalid ISR %v for replicas %v", p.InSync, p.Replicas)
 		}
 	}
 	if !slices.Contains(p.InSync, p.Leader) {
-		return fmt.Errorf("node %d leads and is not in sync: %v", p.Leader, p.InSync)
+		return fmt.Errorf("leader %d is not in the ISR %v", p.Leader, p.InSync)
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func (st State) validSegments(topics map[tiers.TopicID][]Partition) error {
 	ids := make(map[tiers.SegmentID]bool, len(st.Segments))
 	for _, s := range st.Segments {
 		if ids[s.ID] || s.ID == (tiers.SegmentID{}) {
-			return fmt.Errorf("segment id %s is zero or there twice", s.ID)
+			return fmt.Errorf("segment id %s is zero or a duplicate", s.ID)
 		}
 		ids[s.ID] = true
 		if s.State < tiers.CopyStarted || s.State > tiers.DeleteStarted {
@@ -177,7 +177,7 @@ func (st State) validSegments(topics map[tiers.TopicID][]Partition) error {
 		case !ok && s.State != tiers.DeleteStarted:
 			return fmt.Errorf("segment %s in %s of topic %s, which is gone", s.ID, s.State, s.Partition.Topic)
 		case ok && (int(s.Partition.Index) >= len(parts) || s.Gen > parts[s.Partition.Index].Gen):
-			return fmt.Errorf("segment %s of %s gen %d, which is not there", s.ID, s.Partition, s.Gen)
+			return fmt.Errorf("segment %s belongs to unknown partition %s gen %d", s.ID, s.Partition, s.Gen)
 		case ok && s.State != tiers.DeleteStarted && s.Gen < parts[s.Partition.Index].Gen:
 			return fmt.Errorf("segment %s in %s of %s gen %d, which is gone", s.ID, s.State, s.Partition, s.Gen)
 		}
@@ -199,7 +199,7 @@ func (st State) validOffsets(topics map[tiers.TopicID][]Partition) error {
 		parts := topics[c.Partition.Topic]
 		i := int(c.Partition.Index)
 		if i < 0 || i >= len(parts) || c.Gen < 1 || c.Gen > parts[i].Gen {
-			return fmt.Errorf("group %q: offset of %s gen %d, which is not there", c.Group, c.Partition, c.Gen)
+			return fmt.Errorf("group %q: offset for unknown partition %s gen %d", c.Group, c.Partition, c.Gen)
 		}
 		k := key{c.Group, c.Partition, c.Gen}
 		if seen[k] {

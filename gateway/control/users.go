@@ -64,7 +64,7 @@ func CheckUserName(op, name string) error {
 		}
 	}
 	if name == "" || len(name) > MaxUserName {
-		return tiers.E(tiers.InvalidRequest, op, "", "a user name has 1 to %d characters, this one %d", MaxUserName, len(name))
+		return tiers.E(tiers.InvalidRequest, op, "", "the user name must have 1 to %d characters, got %d", MaxUserName, len(name))
 	}
 	return nil
 }
@@ -81,9 +81,9 @@ func CheckUser(op string, u User) error {
 	}{{"SHA-256", u.SHA256, sha256.Size}, {"SHA-512", u.SHA512, sha512.Size}} {
 		switch {
 		case len(k.Stored) != k.size || len(k.Server) != k.size:
-			return tiers.E(tiers.InvalidRequest, op, u.Name, "keys for %s have %d bytes, these have %d and %d", k.hash, k.size, len(k.Stored), len(k.Server))
+			return tiers.E(tiers.InvalidRequest, op, u.Name, "keys for %s must be %d bytes, got %d and %d", k.hash, k.size, len(k.Stored), len(k.Server))
 		case len(k.Salt) < 8 || len(k.Salt) > maxSalt:
-			return tiers.E(tiers.InvalidRequest, op, u.Name, "a salt has 8 to %d bytes, the one for %s has %d", maxSalt, k.hash, len(k.Salt))
+			return tiers.E(tiers.InvalidRequest, op, u.Name, "the salt must be 8 to %d bytes; the salt for %s has %d", maxSalt, k.hash, len(k.Salt))
 		case k.Iterations < MinIterations || k.Iterations > MaxIterations:
 			return tiers.E(tiers.InvalidRequest, op, u.Name, "%d iterations for %s: choose %d to %d", k.Iterations, k.hash, MinIterations, MaxIterations)
 		}
@@ -95,7 +95,7 @@ func CheckUser(op string, u User) error {
 func CheckPutUser(op string, u User, replace, exists bool) error {
 	switch {
 	case exists && !replace:
-		return tiers.E(tiers.UserExists, op, u.Name, "choose another name, or give this one another password")
+		return tiers.E(tiers.UserExists, op, u.Name, "choose another name, or change this user's password")
 	case !exists && replace:
 		return tiers.E(tiers.UserNotFound, op, u.Name, "check the name")
 	}
@@ -112,7 +112,7 @@ func (st State) validUsers() error {
 			return err
 		}
 		if names[u.Name] {
-			return fmt.Errorf("user %q twice", u.Name)
+			return fmt.Errorf("duplicate user %q", u.Name)
 		}
 		names[u.Name] = true
 	}
@@ -127,7 +127,7 @@ func RandomSecret(r io.Reader) ([]byte, error) {
 	}
 	secret := make([]byte, secretSize)
 	if _, err := io.ReadFull(r, secret); err != nil {
-		return nil, tiers.E(tiers.Other, "make a secret", "", "no randomness: %w", err)
+		return nil, tiers.E(tiers.Other, "generate secret", "", "read random bytes: %w", err)
 	}
 	return secret, nil
 }

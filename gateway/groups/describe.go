@@ -74,7 +74,7 @@ func (c *Coordinator) Describe(ctx context.Context, group string) (d classic.Des
 	err = c.ask(ctx, group, func(m machine, _ time.Time) error {
 		g, _ := classicOf(m)
 		if summaryOf(m).Type != TypeClassic {
-			return tiers.E(tiers.GroupNotFound, "describe", "group "+group, "it is no classic group")
+			return tiers.E(tiers.GroupNotFound, "describe", "group "+group, "it does not use the classic protocol")
 		}
 		d = g.Describe()
 		return nil

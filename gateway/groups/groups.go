@@ -174,7 +174,7 @@ func named(id string) error {
 // delete them with the group.
 func (c *Coordinator) enterAny(id string) (*owner, error) {
 	if len(id) > control.MaxGroupID { // it could never be saved, and so its owner never go
-		return nil, tiers.E(tiers.InvalidGroupID, "find group", "", "a group id has at most %d bytes, this one %d", control.MaxGroupID, len(id))
+		return nil, tiers.E(tiers.InvalidGroupID, "find group", "", "the group id must be at most %d bytes, got %d", control.MaxGroupID, len(id))
 	}
 	if err := c.o.Node.Fenced(); err != nil {
 		return nil, err

@@ -14,13 +14,13 @@ import (
 func (c *Coordinator) Join(ctx context.Context, group string, j classic.Join) (classic.Joined, error) {
 	if l := c.o.Limits; j.Session < l.MinSession || j.Session > l.MaxSession {
 		return classic.Joined{}, tiers.E(tiers.InvalidSessionTimeout, "join", "group "+group,
-			"a session timeout of %v: this node takes %v to %v (groups.min_session_timeout, groups.max_session_timeout)", j.Session, l.MinSession, l.MaxSession)
+			"session timeout %v is outside the range %v to %v (groups.min_session_timeout, groups.max_session_timeout)", j.Session, l.MinSession, l.MaxSession)
 	}
 	switch n := len(j.ProtocolType); {
 	case n > control.MaxGroupID: // the group could not be saved any more
-		return classic.Joined{}, tiers.E(tiers.InvalidRequest, "join", "group "+group, "a protocol type has at most %d bytes, this one %d", control.MaxGroupID, n)
+		return classic.Joined{}, tiers.E(tiers.InvalidRequest, "join", "group "+group, "the protocol type must be at most %d bytes, got %d", control.MaxGroupID, n)
 	case j.ProtocolType == newerProtocol: // and would be taken for another kind of group
-		return classic.Joined{}, tiers.E(tiers.InvalidRequest, "join", "group "+group, "the protocol type %s cannot be used: call it something else", newerProtocol)
+		return classic.Joined{}, tiers.E(tiers.InvalidRequest, "join", "group "+group, "protocol type %s is reserved: choose another name", newerProtocol)
 	}
 	a, err := c.await(ctx, group, func(m machine, now time.Time, call classic.Call) []classic.Answer {
 		g, ok := classicOf(m)
@@ -58,7 +58,7 @@ func (c *Coordinator) Heartbeat(ctx context.Context, group string, who classic.I
 // order; the second one is why nothing was tried.
 func (c *Coordinator) Leave(ctx context.Context, group string, who []classic.Identity) (errs []error, err error) {
 	if most := c.o.Limits.MaxSize; len(who) > most {
-		return nil, tiers.E(tiers.InvalidRequest, "leave", "group "+group, "%d members are to leave: at most %d at a time", len(who), most)
+		return nil, tiers.E(tiers.InvalidRequest, "leave", "group "+group, "cannot remove %d members in one request: the limit is %d", len(who), most)
 	}
 	o, err := c.enter(group)
 	if err != nil {

@@ -19,7 +19,7 @@ func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
 			Name: "strandline_group_generations_total", Help: "Rebalances of consumer groups that ended in a new generation.",
 		}),
 		expired: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "strandline_group_offsets_expired_total", Help: "Committed offsets that were forgotten because nobody wanted them.",
+			Name: "strandline_group_offsets_expired_total", Help: "Committed offsets that expired after the offset retention period.",
 		}),
 	}
 	if r != nil {
@@ -27,7 +27,7 @@ func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
 			c:       c,
 			groups:  prometheus.NewDesc("strandline_groups", "Consumer groups that have members, by state.", []string{"state"}, nil),
 			members: prometheus.NewDesc("strandline_group_members", "Members of consumer groups.", nil, nil),
-			memory:  prometheus.NewDesc("strandline_group_memory_bytes", "Memory that members of consumer groups take, roughly. At groups.max_bytes nobody joins any more.", nil, nil),
+			memory:  prometheus.NewDesc("strandline_group_memory_bytes", "Approximate memory used by consumer group members. Joins are rejected at groups.max_bytes.", nil, nil),
 		})
 	}
 	return m

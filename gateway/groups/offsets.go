@@ -41,7 +41,7 @@ func (c *Coordinator) byHand(ctx context.Context, group string) (t *term, done f
 	}
 	return c.permit(ctx, group, func(g machine, _ time.Time) error {
 		if n := g.Size(); n > 0 {
-			return tiers.E(tiers.GroupNotEmpty, "move offsets", "group "+group, "it has members (%d), who would commit over it: stop them first, or use another name", n)
+			return tiers.E(tiers.GroupNotEmpty, "move offsets", "group "+group, "it has members (%d) that would overwrite the offset: stop them first, or use another name", n)
 		}
 		return nil
 	})
@@ -276,7 +276,7 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, group string, ps []tier
 	}
 	term, done, err := c.permit(ctx, group, func(g machine, _ time.Time) error {
 		if d := summaryOf(g); d.State != empty && d.ProtocolType != classic.ConsumerProtocol {
-			return tiers.E(tiers.GroupNotEmpty, op, "group "+group, "nobody but its members knows what they read: stop them first")
+			return tiers.E(tiers.GroupNotEmpty, op, "group "+group, "the members' subscriptions are unknown: stop them first")
 		}
 		may := once(g.MayForget)
 		for i, p := range ps {

@@ -174,7 +174,7 @@ func (o *owner) ready(s *state) error {
 		o.load(s)
 	}
 	if s.group == nil {
-		return tiers.E(tiers.StorageFailed, "read group", "group "+o.id, "the control plane does not answer: try again")
+		return tiers.E(tiers.StorageFailed, "read group", "group "+o.id, "the control plane is unavailable: try again")
 	}
 	if s.group.Unsaved() {
 		return o.save(s)
@@ -187,7 +187,7 @@ func (o *owner) ready(s *state) error {
 func (o *owner) settle(s *state, answers []classic.Answer) {
 	if s.group.Unsaved() {
 		if err := o.save(s); err != nil {
-			o.c.o.Log.Warn("a change of a consumer group is not durable: its members are told to try again", "group", o.id, "err", err)
+			o.c.o.Log.Warn("failed to persist consumer group state; members will retry", "group", o.id, "err", err)
 			for i := range answers {
 				answers[i] = classic.Answer{Call: answers[i].Call, Err: err}
 			}
@@ -233,11 +233,11 @@ func (o *owner) load(s *state) {
 	defer cancel()
 	row, err := o.c.o.Store.Group(ctx, o.id)
 	if err != nil {
-		o.c.o.Log.Warn("a consumer group cannot be read, trying again", "group", o.id, "err", err)
+		o.c.o.Log.Warn("failed to load consumer group; retrying", "group", o.id, "err", err)
 		return
 	}
 	if s.group, err = o.c.machineOf(row); err != nil {
-		o.c.o.Log.Error("the members of a consumer group are damaged in the control plane: they have to join again", "group", o.id, "err", err)
+		o.c.o.Log.Error("stored consumer group membership is corrupt; members must rejoin", "group", o.id, "err", err)
 	}
 	o.show(s)
 }

@@ -34,7 +34,7 @@ func (c *Coordinator) PlanReset(ctx context.Context, group string, r Reset) ([]M
 	const op = "reset offsets"
 	err := c.ask(ctx, group, func(g machine, _ time.Time) error {
 		if n := g.Size(); n > 0 {
-			return tiers.E(tiers.GroupNotEmpty, op, "group "+group, "nothing was changed: it has members (%d), who would go on where they are; stop them first", n)
+			return tiers.E(tiers.GroupNotEmpty, op, "group "+group, "nothing was changed: it has members (%d) that would overwrite the offsets; stop them first", n)
 		}
 		return nil
 	})
@@ -52,7 +52,7 @@ func (c *Coordinator) PlanReset(ctx context.Context, group string, r Reset) ([]M
 		}
 	}
 	if len(ps) == 0 {
-		return nil, tiers.E(tiers.GroupNotFound, op, "group "+group, "it has no offsets: say which topics it is to begin with")
+		return nil, tiers.E(tiers.GroupNotFound, op, "group "+group, "it has no offsets: specify the topics to reset")
 	}
 	ps = slices.Clone(ps)
 	slices.SortFunc(ps, tiers.TopicPartition.Compare)
@@ -87,7 +87,7 @@ func (c *Coordinator) target(ctx context.Context, r Reset, m Moved) (tiers.Offse
 	case r.Offset != nil:
 		return within(*r.Offset), nil
 	case r.Shift != nil && m.Was == tiers.NoOffset:
-		return 0, tiers.E(tiers.InvalidRequest, "reset offsets", m.String(), "the group has no offset there to count from: name an offset or a time")
+		return 0, tiers.E(tiers.InvalidRequest, "reset offsets", m.String(), "the group has no committed offset to shift: specify an offset or a time")
 	case r.Shift != nil:
 		by := min(max(tiers.Offset(*r.Shift), -m.Was), v.HighWatermark) // so that the sum is an offset
 		return within(m.Was + by), nil

@@ -176,7 +176,7 @@ func (c *Coordinator) termOf(group string) (*term, error) {
 }
 
 func errGone(group string) error {
-	return tiers.E(tiers.NotCoordinator, "find group", "group "+group, "this node is stopping, or another one coordinates the group: ask who does")
+	return tiers.E(tiers.NotCoordinator, "find group", "group "+group, "this node is stopping or does not coordinate the group: rediscover the coordinator")
 }
 
 // watch looks for slots that have changed hands.

@@ -113,11 +113,11 @@ func (f *finding) compare(p pair) {
 	case p.log == nil:
 		f.problem = "the records object is missing"
 	case p.meta == nil:
-		f.problem = "the companion object is missing"
+		f.problem = "the metadata object is missing"
 	case f.rowState == tiers.CopyFinished && p.log.Size != f.segment.Size:
 		f.problem = fmt.Sprintf("the records object has %d bytes instead of %d", p.log.Size, f.segment.Size)
 	case f.rowState == tiers.CopyFinished && p.meta.Size != f.segment.MetaSize:
-		f.problem = fmt.Sprintf("the companion object has %d bytes instead of %d", p.meta.Size, f.segment.MetaSize)
+		f.problem = fmt.Sprintf("the metadata object has %d bytes instead of %d", p.meta.Size, f.segment.MetaSize)
 	default:
 		f.whole = true
 	}
@@ -154,7 +154,7 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 			if asked.log != nil { // the error concerns the metadata object
 				f.bare = asked.log.Size
 			}
-			return f.unreadable(err, "look at the objects")
+			return f.unreadable(err, "check segment objects")
 		}
 		if f.compare(asked); !f.whole {
 			if asked.log != nil && (asked.meta == nil || asked.log.Size == f.segment.Size) {
@@ -174,26 +174,26 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 		return err
 	}
 	if damage != nil {
-		f.problem = fmt.Sprintf("the companion does not decode: %v", damage)
+		f.problem = fmt.Sprintf("the metadata object does not decode: %v", damage)
 		f.bare = p.log.Size
 		return nil
 	}
 	obj := *p.log
 	if f.rowState != tiers.CopyFinished { // else the copier has looked at it
 		if obj, err = b.Stat(ctx, p.log.Key); err != nil {
-			return f.unreadable(err, "look at the records object")
+			return f.unreadable(err, "check records object")
 		}
 	}
 	s := meta.Segment
 	switch k := p.key(); {
 	case s.ID != k.ID || s.Partition != k.Partition || s.Gen != k.Gen || s.Base != k.Base:
-		f.problem = "the companion names another segment than its key"
+		f.problem = "the metadata object describes a different segment than its key"
 	case s.Size != obj.Size:
-		f.problem = fmt.Sprintf("the records object has %d bytes, its companion says %d", obj.Size, s.Size)
+		f.problem = fmt.Sprintf("the records object has %d bytes, its metadata specifies %d", obj.Size, s.Size)
 	case obj.HasCRC && obj.CRC32C != s.CRC32C:
-		f.problem = "the records object has another checksum than its companion says"
+		f.problem = "the checksum of the records object does not match its metadata"
 	case f.rowState == tiers.CopyFinished && (s.CRC32C != f.segment.CRC32C || s.End != f.segment.End):
-		f.problem = "the companion describes other records than the row"
+		f.problem = "the metadata object does not match the control plane"
 	case s.Valid() != nil:
 		f.problem = s.Valid().Error()
 	default:

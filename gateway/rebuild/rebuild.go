@@ -118,7 +118,7 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	j := control.NewJournal(r.bucket, s, claim, r.opts.Log)
 	if err := errors.Join(j.Snapshot(ctx), claim.Release(ctx)); err != nil {
 		// The store is whole, and the next start does both again.
-		r.report.Note("the bucket does not know of the rebuild yet, the next start of the node tells it: %v", err)
+		r.report.Note("failed to record the rebuild in the bucket; the next startup retries: %v", err)
 	}
 	return nil
 }
@@ -132,7 +132,7 @@ func CheckEmpty(ctx context.Context, s control.Store) error {
 	}
 	if len(st.Topics) > 0 || len(st.Segments) > 0 || st.Rev > 0 {
 		return tiers.E(tiers.Conflict, "rebuild", "",
-			"the data directory holds a cluster with %d topics already: rebuild into an empty directory, or serve this one", len(st.Topics))
+			"the control plane already holds a cluster with %d topics: rebuild into an empty directory or database, or serve this one", len(st.Topics))
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func (r *run) read(ctx context.Context) error {
 	r.settle(found)
 	if r.state.Cluster == "" {
 		r.state.Cluster = tiers.TopicID(uuid.New()).String()
-		r.report.Note("no object names the cluster: it gets the new id %s", r.state.Cluster)
+		r.report.Note("no cluster id was found in the bucket; assigned the new id %s", r.state.Cluster)
 	}
 	r.report.Cluster = r.state.Cluster
 	_, r.state.NextProducer = r.state.Unused() // some were given out after the snapshot
@@ -211,7 +211,7 @@ func (r *run) listTopics(ctx context.Context) ([]tiers.TopicID, error) {
 		}
 		id, err := remote.ParseTopicPrefix(o.Key)
 		if !o.IsPrefix || err != nil {
-			r.report.orphan(o.Key, o.Size, "not the name of a topic's folder")
+			r.report.orphan(o.Key, o.Size, "not a topic's key prefix")
 			continue
 		}
 		out = append(out, id)

@@ -142,10 +142,10 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	fmt.Fprintf(&b, "%d partitions, %d segments (%d adopted), %d offsets, %d bytes, %d committed offsets\n",
 		len(r.Partitions), segments, adopted, records, bytes, r.Restored)
 	if r.InPlace {
-		fmt.Fprintln(&b, "that is what the bucket has; the records on this disk stay, and those that were not copied yet come on top")
+		fmt.Fprintln(&b, "these totals cover the bucket only; local records are kept, including those not yet uploaded")
 	}
 	if empty := r.empty(); len(empty) > 0 {
-		fmt.Fprintf(&b, "nothing was in the bucket of %s: what they had was on the lost disk only\n", strings.Join(empty, ", "))
+		fmt.Fprintf(&b, "no records found in the bucket for %s: these partitions are now empty, and any records that were never uploaded are lost\n", strings.Join(empty, ", "))
 	}
 	r.details(&b)
 	fmt.Fprintf(&b, "%d LIST, %d GET, %d HEAD requests in %.2f s\n", r.Lists, r.Gets, r.Stats, r.Seconds)
@@ -188,7 +188,7 @@ func (r *Report) head(b *strings.Builder) {
 	if r.Journal.Snapshot == "" {
 		fmt.Fprintln(b, "no snapshot of the control plane could be read")
 	} else {
-		fmt.Fprintf(b, "snapshot %s of %s, then %d changes of topics and %d log starts\n", r.Journal.Snapshot, stamp(r.Journal.At), r.Journal.Changes, r.Journal.LogStarts)
+		fmt.Fprintf(b, "snapshot %s of %s, then %d topic changes and %d log start updates\n", r.Journal.Snapshot, stamp(r.Journal.At), r.Journal.Changes, r.Journal.LogStarts)
 	}
 	for _, d := range r.Journal.Damaged {
 		fmt.Fprintf(b, "damaged: %s\n", d)

@@ -73,7 +73,7 @@ func (r *run) leave(f *topicFinds, rows []tiers.RemoteSegment) {
 	}
 	for _, s := range f.segments {
 		if !s.row {
-			r.report.orphan(remote.SegmentKey(s.segment), s.segment.Size, "of a topic that was deleted")
+			r.report.orphan(remote.SegmentKey(s.segment), s.segment.Size, "belongs to a deleted topic")
 		}
 	}
 }
@@ -105,7 +105,7 @@ func (r *run) reviveAs(id tiers.TopicID, name string) *control.Topic {
 	r.state.Topics = append(r.state.Topics, control.Topic{
 		ID: id, Name: name, Configs: map[string]string{}, Rev: r.state.Rev, CreatedAt: control.Instant(r.opts.Now()),
 	})
-	r.report.Note("topic %s (%s) is in no snapshot or change: it is back with default settings", name, id)
+	r.report.Note("topic %s (%s) is missing from the journal and was restored with default settings", name, id)
 	return r.topic(id)
 }
 
@@ -144,7 +144,7 @@ func (r *run) keepCopies(t *control.Topic) {
 	}
 	t.Configs = maps.Clone(t.Configs)
 	t.Configs[enable] = "true"
-	r.report.Note("topic %s has %s=true again: it was being switched off, and the bucket has what the disk had", t.Name, enable)
+	r.report.Note("topic %s has %s=true again: remote storage was being disabled, but the bucket now holds the only copy", t.Name, enable)
 }
 
 // grow adds partitions that only the bucket knows, unless the journal is sure
@@ -156,7 +156,7 @@ func (r *run) grow(t *control.Topic, found map[int32][]*finding) {
 		}
 		if r.intact() || int(index) >= control.MaxPartitions || !slices.ContainsFunc(found[index], func(f *finding) bool { return f.whole }) {
 			for _, s := range found[index] {
-				r.report.orphan(remote.SegmentKey(s.segment), s.segment.Size, "of a partition that the topic does not have")
+				r.report.orphan(remote.SegmentKey(s.segment), s.segment.Size, "belongs to an unknown partition")
 			}
 			continue
 		}
@@ -170,7 +170,7 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 	byID := make(map[tiers.SegmentID]*finding, len(found))
 	if gen := newest(found, p.Epoch); p.Gen > 0 && gen > p.Gen && !r.intact() { // a purge that no change tells of
-		r.report.Note("%s/%d has history %d, and the journal tells of %d only: it was purged", t.Name, p.Index, gen, p.Gen)
+		r.report.Note("%s/%d was purged: the bucket has history %d, the journal only %d", t.Name, p.Index, gen, p.Gen)
 		p.Gen, p.LogStart = gen, 0
 		p.Seal = seal.State{} // the commit log would name an object-first history
 	}
@@ -238,7 +238,7 @@ func newest(found []*finding, known tiers.LeaderEpoch) (gen tiers.HistoryGen) {
 // row goes on having its objects deleted, what has none is left to the sweep.
 func (r *run) purged(f *finding) {
 	if !f.row {
-		r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "of a history that was purged")
+		r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "belongs to a purged history")
 		return
 	}
 	row := f.segment

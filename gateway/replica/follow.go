@@ -229,7 +229,7 @@ func (f *fetcher) connect() error {
 			return err
 		}
 	}
-	return tiers.E(tiers.NotLeader, "follow", "", "node %d is not known", f.leader)
+	return tiers.E(tiers.NotLeader, "follow", "", "unknown node %d", f.leader)
 }
 
 // apply gives the answers to the owners, several at a time.
@@ -262,13 +262,13 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, answers []Answer)
 		case kind == tiers.FencedLeaderEpoch || kind == tiers.NotLeader || kind == tiers.UnknownLeaderEpoch || kind == tiers.Closed:
 			stale = true
 		case f.rests[id].failures == 0:
-			f.o.Log.Warn("a partition cannot follow its leader, trying again", "partition", owners[i].Identity().Name.String(), "leader", f.leader, "err", err)
+			f.o.Log.Warn("failed to replicate partition; retrying", "partition", owners[i].Identity().Name.String(), "leader", f.leader, "err", err)
 		}
 		f.rests[id] = f.rests[id].next(time.Now())
 	}
 	if stale && f.o.Broker.Cluster() == nil { // a cluster member is notified of new leaders
 		if err := f.o.Broker.Refresh(f.life); err != nil && !errors.Is(err, context.Canceled) {
-			f.o.Log.Debug("the leaders are not known anew", "err", err)
+			f.o.Log.Debug("failed to refresh partition leaders", "err", err)
 		}
 	}
 }

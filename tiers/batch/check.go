@@ -38,17 +38,17 @@ func Check(b []byte, l Limits) (Header, error) {
 	}
 	switch {
 	case h.Count <= 0:
-		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "%d records, a batch must have one at least", h.Count)
+		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "%d records, a batch must have at least one", h.Count)
 	case h.LastOffsetDelta != h.Count-1:
 		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "last offset delta %d does not fit %d records", h.LastOffsetDelta, h.Count)
 	case h.Codec() > Zstd:
-		return h, tiers.E(tiers.UnsupportedCompression, "check batch", "", "codec %d, known are none, gzip, snappy, lz4 and zstd", int8(h.Codec()))
+		return h, tiers.E(tiers.UnsupportedCompression, "check batch", "", "unknown codec %d: use none, gzip, snappy, lz4 or zstd", int8(h.Codec()))
 	case h.Control():
-		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "control batches are made by the broker only")
+		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "clients may not produce control batches")
 	case h.Attributes&^clientAttributes != 0:
-		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "attributes %#x have bits that are not for clients", uint16(h.Attributes))
+		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "attributes %#x set reserved bits", uint16(h.Attributes))
 	case h.Codec() == None && int64(h.Count) > (h.Size()-HeaderSize)/minRecord:
-		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "%d records in %d bytes, each takes %d at least", h.Count, h.Size()-HeaderSize, minRecord)
+		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "%d records cannot fit in %d bytes: each needs at least %d", h.Count, h.Size()-HeaderSize, minRecord)
 	case h.ProducerID >= 0 && (h.BaseSequence < 0 || h.ProducerEpoch < 0):
 		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "producer %d sends epoch %d and sequence %d, neither may be negative", h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	}
@@ -81,7 +81,7 @@ func CheckStored(b []byte) (Header, error) {
 // be smaller than a header of format 2, so it counts before the length does.
 func checkFrame(b []byte, op string) (Header, error) {
 	if len(b) > atMagic && b[atMagic] != 2 {
-		return Header{Magic: int8(b[atMagic])}, tiers.E(tiers.UnsupportedFormat, op, "", "magic %d, only record batches of version 2 are taken", int8(b[atMagic]))
+		return Header{Magic: int8(b[atMagic])}, tiers.E(tiers.UnsupportedFormat, op, "", "magic %d, only record batches of version 2 are supported", int8(b[atMagic]))
 	}
 	h, err := Parse(b)
 	if err != nil {

@@ -86,7 +86,7 @@ func (d *Decoder) Records(b []byte, f func(Record) bool) error {
 		return tiers.E(tiers.CorruptMessage, "decode batch", "", "the header says %d bytes, there are %d", h.Size(), len(b))
 	}
 	if h.Magic != 2 {
-		return tiers.E(tiers.UnsupportedFormat, "decode batch", "", "magic %d, only record batches of version 2 are read", h.Magic)
+		return tiers.E(tiers.UnsupportedFormat, "decode batch", "", "magic %d, only record batches of version 2 are supported", h.Magic)
 	}
 	if h.Count == 0 && h.Size() == HeaderSize { // Compaction left nothing of it but its offsets.
 		return nil
@@ -118,7 +118,7 @@ func (d *Decoder) walk(h Header, src []byte, f func(Record) bool) error {
 		}
 	}
 	if len(c.b) > 0 || h.Count < 0 {
-		return tiers.E(tiers.CorruptMessage, "decode batch", "", "%d bytes behind the %d records of the batch at %d", len(c.b), h.Count, h.BaseOffset)
+		return tiers.E(tiers.CorruptMessage, "decode batch", "", "%d trailing bytes after the %d records of the batch at %d", len(c.b), h.Count, h.BaseOffset)
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // errTooLarge says that a batch would decompress to more than the cap.
-var errTooLarge = errors.New("decompresses to too much")
+var errTooLarge = errors.New("decompressed size exceeds the limit")
 
 // decompress returns the records of a batch; they alias src or d.buf. A bomb is
 // given up when the cap is reached: no more than the cap is ever held, plus

@@ -29,7 +29,7 @@ type RecordErrors struct {
 const mostErrors = 100
 
 func (e *RecordErrors) Error() string {
-	return fmt.Sprintf("%d of its records cannot be taken, the first is number %d: %s", e.All, e.First[0].Index, e.First[0].Reason)
+	return fmt.Sprintf("%d of its records are invalid, the first at index %d: %s", e.All, e.First[0].Index, e.First[0].Reason)
 }
 
 // violations collects the records of a batch that break the rules.
@@ -98,7 +98,7 @@ func (d *Decoder) CheckRecords(b []byte, rules Rules) error {
 	case err != nil:
 		return err
 	case gap:
-		return tiers.E(tiers.InvalidRecord, "check records", "", "record %d of the batch has another offset delta", next-h.BaseOffset)
+		return tiers.E(tiers.InvalidRecord, "check records", "", "record %d of the batch has a non-sequential offset delta", next-h.BaseOffset)
 	}
 	return invalid.err()
 }

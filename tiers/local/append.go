@@ -99,7 +99,7 @@ func (l *Log) planAppend(data []byte, hs []batch.Header) (tiers.Lineage, map[int
 		pos, next = pos+h.Size(), h.Next()
 	}
 	if pos != int64(len(data)) {
-		return nil, nil, tiers.E(tiers.InvalidRequest, "append", l.place, "%d bytes behind the last of %d batches", int64(len(data))-pos, len(hs))
+		return nil, nil, tiers.E(tiers.InvalidRequest, "append", l.place, "%d trailing bytes after %d batches", int64(len(data))-pos, len(hs))
 	}
 	return lineage, markers, nil
 }
@@ -157,7 +157,7 @@ func (l *Log) reserve(size, n int64) error {
 	}
 	l.reserved = upTo
 	if err := l.dirty.Preallocate(l.reserved); err != nil {
-		l.o.Log.Debug("no room could be reserved", "bytes", l.reserved, "err", err)
+		l.o.Log.Debug("failed to preallocate segment space", "bytes", l.reserved, "err", err)
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func (l *Log) unreserve() {
 		return
 	}
 	if err := l.dirty.Truncate(size); err != nil {
-		l.o.Log.Debug("reserved room could not be given back", "err", err)
+		l.o.Log.Debug("failed to release preallocated segment space", "err", err)
 	}
 	l.reserved = 0
 }
@@ -335,7 +335,7 @@ func (l *Log) settle() error {
 		return err
 	}
 	if err := l.o.FS.SyncDir(l.dir); err != nil {
-		return tiers.E(tiers.StorageFailed, "sync folder", l.dir, "%w", err)
+		return tiers.E(tiers.StorageFailed, "sync directory", l.dir, "%w", err)
 	}
 	return nil
 }

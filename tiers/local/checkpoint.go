@@ -21,17 +21,17 @@ func checkpointLines(b []byte) ([]string, error) {
 	text, whole := strings.CutSuffix(string(b), "\n")
 	lines := strings.Split(text, "\n")
 	if len(lines) < 2 || lines[0] != "0" {
-		return nil, errors.New("no version 0 and count at the start")
+		return nil, errors.New("missing header: expected version 0 and an entry count")
 	}
 	n, err := strconv.Atoi(lines[1])
 	lines = lines[2:]
 	switch {
 	case err != nil || n < 0:
-		return lines, errors.New("the count is no number")
+		return lines, errors.New("the entry count is not a number")
 	case n != len(lines):
 		return lines, fmt.Errorf("%d entries, the count says %d", len(lines), n)
 	case !whole:
-		return lines, errors.New("the last line does not end")
+		return lines, errors.New("the last line is truncated")
 	}
 	return lines, nil
 }
@@ -76,7 +76,7 @@ func decodeOffsets(b []byte) (map[tiers.PartitionID]tiers.Offset, error) {
 			return nil, fmt.Errorf("entry %d: %w", i, err)
 		}
 		if _, twice := m[id]; twice {
-			return nil, fmt.Errorf("entry %d: %s is there twice", i, id)
+			return nil, fmt.Errorf("entry %d: duplicate partition %s", i, id)
 		}
 		m[id] = o
 	}
@@ -86,7 +86,7 @@ func decodeOffsets(b []byte) (map[tiers.PartitionID]tiers.Offset, error) {
 func parseOffset(line string) (id tiers.PartitionID, o tiers.Offset, err error) {
 	f := strings.Fields(line)
 	if len(f) != 3 {
-		return id, 0, fmt.Errorf("%q is no topic id, index and offset", line)
+		return id, 0, fmt.Errorf("%q is not a topic id, partition and offset", line)
 	}
 	if id.Topic, err = tiers.ParseTopicID(f[0]); err != nil {
 		return id, 0, err

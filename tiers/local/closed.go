@@ -136,7 +136,7 @@ func (p *opening) openClosed(i int) error {
 		return err
 	}
 	if why != "" {
-		p.o.Log.Warn("an index does not fit its segment and is made again", "segment", s.path(logSuffix), "why", why)
+		p.o.Log.Warn("index does not match its segment; rebuilding it", "segment", s.path(logSuffix), "reason", why)
 		if err := p.remakeIndexes(s); err != nil {
 			return err
 		}
@@ -159,7 +159,7 @@ func (p *opening) checkIndexes(s *segment) (why string, err error) {
 	if n > 0 {
 		e = readOffsetEntry(last)
 		if f := readOffsetEntry(first); n > 1 && (e.rel <= f.rel || e.pos <= f.pos) || int64(e.pos) >= s.size {
-			return "the last entry of the offset index is not behind the first", nil
+			return "the offset index is not in ascending order", nil
 		}
 	}
 	s.indexBytes = n * offsetEntrySize
@@ -199,7 +199,7 @@ func (p *opening) checkNewest(s *segment) (why string, err error) {
 	if d, damaged := errors.AsType[damage](err); damaged {
 		return d.Error(), nil
 	}
-	return whyIf(!ok || h.Last() != s.newestAt || h.MaxTimestamp != s.newest, "the last entry of the time index names no batch"), err
+	return whyIf(!ok || h.Last() != s.newestAt || h.MaxTimestamp != s.newest, "the last entry of the time index matches no batch"), err
 }
 
 // ends reads the first and the last entry of an index file.
@@ -211,7 +211,7 @@ func ends(f *file, size int64) (first, last []byte, n int64, why string, err err
 	defer h.release()
 	st, err := h.Stat()
 	if err != nil || st.Size()%size != 0 {
-		return nil, nil, 0, "an index file is no whole number of entries", err
+		return nil, nil, 0, "an index file ends with a partial entry", err
 	}
 	if n = st.Size() / size; n == 0 {
 		return nil, nil, 0, "", nil
@@ -235,7 +235,7 @@ func (p *opening) remakeIndexes(s *segment) error {
 	if d, damaged := errors.AsType[damage](err); damaged {
 		delete(p.batchEnds, s.base)
 		p.rec.Damage = append(p.rec.Damage, Damage{s.base, d.pos, Range{fresh.next, s.next}, d.why})
-		p.o.Log.Error("acknowledged records are damaged; reading them fails", "file", s.path(logSuffix), "err", err)
+		p.o.Log.Error("acknowledged records are corrupt and cannot be read", "file", s.path(logSuffix), "err", err)
 		err = nil
 	}
 	if err != nil {
@@ -268,7 +268,7 @@ func (p *opening) openTxnIndex(i int) error {
 	if err == nil {
 		return nil
 	}
-	p.o.Log.Warn("a transaction index is damaged and made again", "segment", s.path(logSuffix), "err", err)
+	p.o.Log.Warn("transaction index is corrupt; rebuilding it", "segment", s.path(logSuffix), "err", err)
 	p.rec.RebuiltIndexes++
 	if s.aborted, err = p.findAborted(p.found[:i+1], s.next); err != nil {
 		return err

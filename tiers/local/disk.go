@@ -165,7 +165,7 @@ func (d *Disk) readCheckpoint(name string) (map[tiers.PartitionID]tiers.Offset, 
 	}
 	m, err := decodeOffsets(b)
 	if err != nil {
-		d.out.Warn("a checkpoint is damaged and not used", "file", path.Join(d.dir, name), "err", err)
+		d.out.Warn("ignoring a corrupt checkpoint", "file", path.Join(d.dir, name), "err", err)
 	}
 	return m, nil
 }
@@ -200,7 +200,7 @@ func (d *Disk) Failed() error {
 
 // ErrGone is why a disk is offline whose folder is not the one any more that was locked.
 // What is written then is not there after a restart.
-var ErrGone = errors.New("the data directory is gone, or another one has its place")
+var ErrGone = errors.New("the data directory is missing or was replaced")
 
 // checkPlace takes the disk offline once its lock is gone from its place. A look that
 // fails says nothing.
@@ -208,10 +208,10 @@ func (d *Disk) checkPlace() {
 	if lost, err := d.lock.Lost(); err != nil || !lost || errors.Is(d.Failed(), ErrGone) {
 		return
 	}
-	var gone error = tiers.E(tiers.StorageFailed, "watch disk", d.dir, "%w: %s was removed, replaced or unmounted; "+
-		"bring it back and it goes on by itself, or restart the node with the directory that it is to use", ErrGone, path.Join(d.dir, lockFile))
+	var gone error = tiers.E(tiers.StorageFailed, "watch disk", d.dir, "%w: %s was removed, replaced or unmounted; restore it to resume automatically, or restart the node with the "+
+		"correct directory", ErrGone, path.Join(d.dir, lockFile))
 	d.failed.Store(&gone)
-	d.out.Error("the disk goes offline: nothing is acknowledged any more", "dir", d.dir, "err", gone)
+	d.out.Error("disk is offline; rejecting writes", "dir", d.dir, "err", gone)
 }
 
 // attach makes l the log of its partition, and returns what the files say of it.
@@ -275,7 +275,7 @@ func (d *Disk) Scan(ctx context.Context) (done func(), err error) {
 	case d.scans <- struct{}{}:
 		return func() { <-d.scans }, nil
 	case <-ctx.Done():
-		return nil, tiers.E(tiers.TimedOut, "look up", d.dir, "waiting for other look-ups by time: %w", context.Cause(ctx))
+		return nil, tiers.E(tiers.TimedOut, "look up", d.dir, "waiting for other timestamp lookups: %w", context.Cause(ctx))
 	}
 }
 
@@ -318,14 +318,14 @@ func (d *Disk) Mend() error {
 		return errors.Join(d.Failed(), err)
 	}
 	if err := d.probe(); err != nil {
-		return tiers.E(tiers.StorageFailed, "mend disk", d.dir, "%w", err)
+		return tiers.E(tiers.StorageFailed, "recover disk", d.dir, "%w", err)
 	}
 	d.written = [3][]byte{} // what the files hold is not known
 	if err := d.put(); err != nil {
 		return err
 	}
 	d.failed.Store(nil)
-	d.out.Info("the disk is back: its checkpoints could be written", "dir", d.dir)
+	d.out.Info("disk is back online", "dir", d.dir)
 	return nil
 }
 
@@ -350,7 +350,7 @@ func (d *Disk) lower(l *Log, to diskEntry, cut func() error) error {
 	err := d.ForDeletion(d.write)
 	if err != nil {
 		d.failed.Store(&err)
-		d.out.Error("the disk goes offline: its recovery points could not be lowered", "dir", d.dir, "err", err)
+		d.out.Error("disk is offline: failed to lower its recovery points", "dir", d.dir, "err", err)
 	} else {
 		err = cut()
 	}

@@ -43,7 +43,7 @@ func decodeEpochs(b []byte) (tiers.Lineage, error) {
 func parseEpoch(line string) (tiers.EpochStart, error) {
 	f := strings.Fields(line)
 	if len(f) != 2 {
-		return tiers.EpochStart{}, fmt.Errorf("%q is no epoch and start", line)
+		return tiers.EpochStart{}, fmt.Errorf("%q is not an epoch and start offset", line)
 	}
 	e, err := strconv.ParseInt(f[0], 10, 32)
 	if err != nil {

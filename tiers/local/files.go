@@ -68,7 +68,7 @@ func (s *Snapshot) producersFile(i int, next tiers.Offset) ([]byte, error) {
 	if err == nil {
 		return b, nil
 	}
-	s.out.Warn("a producer snapshot is made again from the log", "file", s.snapshotPath(next), "err", err)
+	s.out.Warn("rebuilding a producer snapshot from the log", "file", s.snapshotPath(next), "err", err)
 	p, err := s.producersAt(s.segs[:i+1], next)
 	if err != nil {
 		return nil, err

@@ -98,7 +98,7 @@ func (s *segment) foundOlder(seen older) {
 // from.
 func firstAt(b []byte, h batch.Header, ts int64, from tiers.Offset) (o tiers.Offset, at int64, ok bool, err error) {
 	if !batch.VerifyCRC(b) {
-		return 0, 0, false, damage{0, "the CRC does not hold"}
+		return 0, 0, false, damage{0, "CRC mismatch"}
 	}
 	err = batch.NewDecoder(0).Records(b, func(r batch.Record) bool {
 		o, at, ok = r.Offset, r.Timestamp, r.Timestamp >= ts && r.Offset >= from
@@ -221,7 +221,7 @@ func (s *segment) newestBatch(best *candidate, from, end tiers.Offset, toEnd boo
 // the newest timestamp of them, -1 if there is none.
 func newestRecord(b []byte, h batch.Header, from, end tiers.Offset) (o tiers.Offset, at int64, err error) {
 	if !batch.VerifyCRC(b) {
-		return 0, 0, damage{0, "the CRC does not hold"}
+		return 0, 0, damage{0, "CRC mismatch"}
 	}
 	at = -1
 	err = batch.NewDecoder(0).Records(b, func(r batch.Record) bool {

@@ -160,7 +160,7 @@ func (l *Log) usable(op string) error {
 		return tiers.E(tiers.Closed, op, l.place, "the log is closed")
 	}
 	if err := l.Broken(); err != nil {
-		return tiers.E(tiers.StorageFailed, op, l.place, "the log is offline until it is opened again: %w", err)
+		return tiers.E(tiers.StorageFailed, op, l.place, "the log is offline until it is reopened: %w", err)
 	}
 	return nil
 }
@@ -169,7 +169,7 @@ func (l *Log) usable(op string) error {
 func (l *Log) fail(op string, err error) error {
 	if l.broken == nil {
 		l.broken = tiers.E(tiers.StorageFailed, op, l.place, "%w", err)
-		l.o.Log.Error("the log goes offline", "op", op, "err", err)
+		l.o.Log.Error("taking the log offline", "op", op, "err", err)
 	}
 	return l.broken
 }

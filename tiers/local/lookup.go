@@ -53,7 +53,7 @@ func (s *segment) floorEntry(o tiers.Offset) (e offsetEntry, ok bool) {
 // distrust says once that an index is not used.
 func (s *segment) distrust(err error) {
 	if !s.warned.Swap(true) {
-		s.out.Warn("an index does not fit its segment and is not used; it is made again at the next start", "segment", s.log.path(), "err", err)
+		s.out.Warn("ignoring an index that does not match its segment; the next startup rebuilds it", "segment", s.log.path(), "err", err)
 	}
 }
 
@@ -107,7 +107,7 @@ func entryCount(f *file, size int64) (int64, error) {
 		return 0, err
 	}
 	if st.Size()%size != 0 {
-		return 0, fmt.Errorf("%d bytes are no whole number of entries", st.Size())
+		return 0, fmt.Errorf("size %d is not a multiple of the entry size", st.Size())
 	}
 	return st.Size() / size, nil
 }

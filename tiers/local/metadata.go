@@ -72,13 +72,13 @@ func (p *opening) claimDir() error {
 		have, derr := decodeMetadata(b)
 		switch {
 		case derr != nil:
-			o.Log.Warn("partition metadata is damaged and written again", "file", name, "err", derr)
+			o.Log.Warn("partition metadata is corrupt; rewriting it", "file", name, "err", derr)
 		case have == want:
 			return nil
 		case have.topic != want.topic:
-			return tiers.E(tiers.InconsistentTopicID, "open log", o.Dir, "the folder belongs to topic id %s, not %s: move it away", have.topic, want.topic)
+			return tiers.E(tiers.InconsistentTopicID, "open log", o.Dir, "the directory belongs to topic id %s, not %s: move it away", have.topic, want.topic)
 		case have.index >= 0 && have.index != want.index:
-			return tiers.E(tiers.InconsistentTopicID, "open log", o.Dir, "the folder belongs to partition %d, not %d: folders were swapped or copied; put them back", have.index, want.index)
+			return tiers.E(tiers.InconsistentTopicID, "open log", o.Dir, "the directory belongs to partition %d, not %d: directories were swapped or copied; put them back", have.index, want.index)
 		case have.gen > want.gen:
 			return later(o, have.gen)
 		}
@@ -93,13 +93,13 @@ func (p *opening) claimDir() error {
 }
 
 // OlderControl says what to do with a control plane that does not know what is on disk.
-const OlderControl = "the control plane is older than the records beside it. Bring its newest state back; or stop the node and run `strandline rebuild --in-place`; " +
-	"without a bucket `strandline serve --take-over` goes on with what is on disk"
+const OlderControl = "the control plane is older than the local log. Restore its latest state, or stop the node and run `strandline " +
+	"rebuild --in-place`; without a bucket, `strandline serve --take-over` continues with the local data"
 
 // later refuses a folder whose partition was purged, for a control plane that does
 // not know of it.
 func later(o Options, gen tiers.HistoryGen) error {
-	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the folder is at history %d, asked for was %d, so the partition was purged: "+OlderControl, gen, o.Gen)
+	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the directory has history %d, expected %d, so the partition was purged: "+OlderControl, gen, o.Gen)
 }
 
 // Newest returns the last history that was begun in the folder of a partition, and the
@@ -161,7 +161,7 @@ func (p *opening) purge() error {
 		return tiers.E(tiers.StorageFailed, "purge", p.o.Dir, "%w", err)
 	}
 	p.saved = diskEntry{id: p.saved.id, clean: tiers.NoOffset}
-	p.o.Log.Info("the partition was purged: its old history is gone from disk", "history", p.o.Gen, "folders", len(old))
+	p.o.Log.Info("deleted the local log of a purged partition", "history", p.o.Gen, "folders", len(old))
 	return nil
 }
 
@@ -176,7 +176,7 @@ func (p *opening) keepProducers(old []tiers.HistoryGen) error {
 	}
 	err := fsys.WriteFileAtomic(p.o.FS, p.snapshotPath(0), p.kept, filePerm)
 	if wantsRoom(err) { // which the purge makes: it is written then
-		p.o.Log.Warn("until the purge is done only memory has what producers send next", "err", err)
+		p.o.Log.Warn("failed to persist producer sequences; keeping them in memory until the purge completes", "err", err)
 		return nil
 	}
 	return err
@@ -188,7 +188,7 @@ func (p *opening) producersOf(old []tiers.HistoryGen) []byte {
 	for _, gen := range slices.Backward(old) {
 		var err error
 		if prods, err = p.lastProducers(gen); err != nil { // the more reason to purge it
-			p.o.Log.Warn("what the producers of the purged history send next is not known", "history", gen, "err", err)
+			p.o.Log.Warn("failed to load producer sequences from before the purge", "history", gen, "err", err)
 			prods = newProducers(p.place)
 		}
 		if prods.Len() > 0 { // else its own purge may have been cut short before it knew them

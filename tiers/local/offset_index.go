@@ -36,7 +36,7 @@ func encodeOffsetIndex(entries []offsetEntry) []byte {
 // be made again from the log.
 func decodeOffsetIndex(b []byte, logSize int64) ([]offsetEntry, error) {
 	if len(b)%offsetEntrySize != 0 {
-		return nil, fmt.Errorf("%d bytes are no whole number of entries of %d", len(b), offsetEntrySize)
+		return nil, fmt.Errorf("size %d is not a multiple of the entry size %d", len(b), offsetEntrySize)
 	}
 	entries := make([]offsetEntry, 0, len(b)/offsetEntrySize)
 	for i := 0; i < len(b); i += offsetEntrySize {

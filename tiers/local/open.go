@@ -81,7 +81,7 @@ func (o Options) valid() error {
 	case o.Gen < 1:
 		return tiers.E(tiers.Other, "open log", o.Dir, "history generation %d, the first is 1", o.Gen)
 	case o.Config.SegmentBytes <= 0 || o.Config.IndexInterval < 0:
-		return tiers.E(tiers.InvalidConfig, "open log", o.Dir, "segment.bytes %d must be above 0, index.interval.bytes %d not below", o.Config.SegmentBytes, o.Config.IndexInterval)
+		return tiers.E(tiers.InvalidConfig, "open log", o.Dir, "segment.bytes %d must be positive and index.interval.bytes %d must not be negative", o.Config.SegmentBytes, o.Config.IndexInterval)
 	}
 	return nil
 }
@@ -221,7 +221,7 @@ func (p *opening) checkStart(first tiers.Offset) {
 	if p.saved.start <= known || lowest(first, kept) >= p.saved.start {
 		return
 	}
-	p.o.Log.Error("log-start-offset-checkpoint would hide records that nobody has deleted: its line is damaged and not used",
+	p.o.Log.Error("ignoring a corrupt log-start-offset-checkpoint entry that would hide undeleted records",
 		"says", p.saved.start, "known", known, "first_on_disk", first, "first_elsewhere", kept)
 	p.saved.start = known
 }
@@ -240,7 +240,7 @@ func (p *opening) checkDurable(end tiers.Offset) error {
 
 // startOver empties a log whose start lies behind its end (s1.5).
 func (p *opening) startOver(start tiers.Offset) error {
-	p.o.Log.Warn("the log ends below its start and begins again there", "end", p.end, "start", start)
+	p.o.Log.Warn("log end offset is below the log start offset; resetting the log to its start offset", "end", p.end, "start", start)
 	for _, s := range slices.Backward(p.found) {
 		if err := p.discard(s); err != nil {
 			return err
@@ -290,7 +290,7 @@ func (p *opening) readLineage(first tiers.Offset) error {
 		p.began = lineage[0].Start
 	}
 	if !p.decided {
-		p.o.Log.Warn("the leader epoch checkpoint is damaged or too short and made again from the log", "file", file, "lineage", lineage, "below_the_disk", p.earlier, "err", derr)
+		p.o.Log.Warn("leader epoch checkpoint is corrupt or incomplete; rebuilding it from the log", "file", file, "lineage", lineage, "below_the_disk", p.earlier, "err", derr)
 	}
 	return nil
 }
@@ -351,7 +351,7 @@ func (p *opening) finish(start tiers.Offset) error {
 		}
 	}
 	if p.end < p.saved.point {
-		p.o.Log.Error("the log ends below its recovery point: acknowledged records are gone", "end", p.end, "recovery_point", p.saved.point)
+		p.o.Log.Error("log ends below its recovery point; acknowledged records are lost", "end", p.end, "recovery_point", p.saved.point)
 		if err := p.o.Disk.lower(p.Log, diskEntry{point: p.end, start: start, high: p.end}, func() error { return nil }); err != nil {
 			return err
 		}

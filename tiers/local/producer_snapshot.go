@@ -56,7 +56,7 @@ func snapshotCRC(b []byte) uint32 {
 func decodeSnapshot(b []byte) ([]snapshotEntry, error) {
 	be := binary.BigEndian
 	if len(b) < snapshotHead {
-		return nil, fmt.Errorf("%d bytes are less than a head of %d", len(b), snapshotHead)
+		return nil, fmt.Errorf("%d bytes are less than a header of %d", len(b), snapshotHead)
 	}
 	if v := be.Uint16(b); v != snapshotVersion {
 		return nil, fmt.Errorf("version %d, only %d is known", v, snapshotVersion)
@@ -67,7 +67,7 @@ func decodeSnapshot(b []byte) ([]snapshotEntry, error) {
 	n := int32(be.Uint32(b[6:]))
 	body := b[snapshotHead:]
 	if n < 0 || int64(len(body)) != int64(n)*snapshotEntrySize {
-		return nil, fmt.Errorf("%d bytes are not the %d entries that the file says", len(body), n)
+		return nil, fmt.Errorf("size %d does not match the declared %d entries", len(body), n)
 	}
 	entries := make([]snapshotEntry, n)
 	for i := range entries {

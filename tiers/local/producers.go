@@ -98,7 +98,7 @@ func (p *Producers) Check(h batch.Header, pending []batch.Header) (base tiers.Of
 		return now.batches[i].base(), true, nil
 	case now.wentOn(i):
 		return 0, false, tiers.E(tiers.DuplicateSequence, "check producer", p.place,
-			"producer %d wrote sequences %d to %d before the partition was purged, and went on since", h.ProducerID, h.BaseSequence, h.LastSequence())
+			"producer %d wrote sequences %d to %d before the partition was purged, and has written later ones since", h.ProducerID, h.BaseSequence, h.LastSequence())
 	}
 	return 0, false, nil // the purge took it before its producer was told: it is written anew
 }
@@ -133,9 +133,9 @@ func (p *producer) check(h batch.Header, place string) error {
 	case h.ProducerEpoch > p.epoch || h.BaseSequence == p.nextSequence():
 		return nil
 	case p.wroteLongAgo(h):
-		return tiers.E(tiers.DuplicateSequence, op, place, "producer %d wrote sequences %d to %d long before %d", h.ProducerID, h.BaseSequence, h.LastSequence(), last)
+		return tiers.E(tiers.DuplicateSequence, op, place, "producer %d already wrote sequences %d to %d; its last sequence is %d", h.ProducerID, h.BaseSequence, h.LastSequence(), last)
 	}
-	return tiers.E(tiers.OutOfOrderSequence, op, place, "producer %d sends sequence %d, %d comes after %d", h.ProducerID, h.BaseSequence, p.nextSequence(), last)
+	return tiers.E(tiers.OutOfOrderSequence, op, place, "producer %d sent sequence %d, expected %d after %d", h.ProducerID, h.BaseSequence, p.nextSequence(), last)
 }
 
 func (p *producer) lastSequence() int32 {

@@ -103,7 +103,7 @@ func wholeBatches(b []byte, least, end tiers.Offset) ([]byte, error) {
 			break
 		}
 		if err == nil && !batch.VerifyCRC(b[pos:pos+h.Size()]) {
-			err = damage{pos, "the CRC does not hold"}
+			err = damage{pos, "CRC mismatch"}
 		}
 		if err != nil {
 			if pos == 0 {

@@ -58,7 +58,7 @@ func (p *Producers) replay(segs []*segment, from, to tiers.Offset, f folder) err
 			return err
 		}
 		if err != nil {
-			f.out.Warn("producer state stops at damaged bytes", "file", s.log.path(), "err", err)
+			f.out.Warn("producer state replay stopped at corrupt data", "file", s.log.path(), "err", err)
 		}
 	}
 	return nil
@@ -85,7 +85,7 @@ func (f folder) producersAt(segs []*segment, at tiers.Offset) (*Producers, error
 			from = o
 			break
 		}
-		f.out.Warn("a producer snapshot cannot be used", "file", f.snapshotPath(o), "err", err)
+		f.out.Warn("ignoring an unusable producer snapshot", "file", f.snapshotPath(o), "err", err)
 	}
 	if from == at {
 		return p, nil // without a look at the segments

@@ -132,7 +132,7 @@ func (d *Disk) CheckRoom() {
 	case now.known && now.Free < now.Floor:
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		d.shut(fmt.Errorf("%w: %d bytes are free and %d are kept for what must go on (disk.min_free_bytes); make room, it goes on by itself", ErrFull, now.Free, now.Floor))
+		d.shut(fmt.Errorf("%w: %d bytes are free and %d are reserved (disk.min_free_bytes); free disk space and writes resume automatically", ErrFull, now.Free, now.Floor))
 	case now.Full == nil:
 		d.keepReserve(now)
 	case now.known && now.Free < now.Floor+now.Floor/4: // not to go to and fro at the border
@@ -155,7 +155,7 @@ func (d *Disk) measure() look {
 	r := &d.room
 	free, total, err := d.fs.Free(d.dir)
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) && !r.failed {
-		d.out.Warn("the free space of the disk is not known", "dir", d.dir, "err", err)
+		d.out.Warn("failed to read free disk space", "dir", d.dir, "err", err)
 	}
 	r.failed = err != nil
 	r.mu.Lock()
@@ -180,7 +180,7 @@ func (d *Disk) reopen(now look) {
 	r.forgiven, r.pause, r.waiting = r.refused, 0, 0
 	r.seen.Full = nil
 	r.full.Store(nil)
-	d.out.Info("the disk has room again and takes records", "dir", d.dir, "free", now.Free)
+	d.out.Info("disk space is available again; accepting writes", "dir", d.dir, "free", now.Free)
 }
 
 // wantsRoom reports whether a write failed for want of room.
@@ -197,7 +197,7 @@ func (d *Disk) noRoom(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.refused++
-	d.shut(fmt.Errorf("%w: a write was refused (%w); make room, it goes on by itself", ErrFull, err))
+	d.shut(fmt.Errorf("%w: a write failed (%w); free disk space and writes resume automatically", ErrFull, err))
 }
 
 // ForDeletion runs a write that deletions wait for. A disk without room has some in
@@ -220,7 +220,7 @@ func (d *Disk) spendReserve(err error) bool {
 	if d.fs.Remove(path.Join(d.dir, reserveFile)) != nil {
 		return false
 	}
-	d.out.Warn("the disk is full: the reserve is given up for deletions to go on", "dir", d.dir, "reserve", reserveSize)
+	d.out.Warn("disk is full; releasing the reserve file so that deletions can proceed", "dir", d.dir, "reserve", reserveSize)
 	return true
 }
 
@@ -232,7 +232,7 @@ func (d *Disk) shut(why error) {
 	full := r.seen.Full // of its own: whoever has loaded it reads it without the lock
 	r.full.Store(&full)
 	if first {
-		d.out.Error("the disk takes no records until there is room: its partitions are read-only", "dir", d.dir, "err", why)
+		d.out.Error("disk is full; its partitions are read-only until space is freed", "dir", d.dir, "err", why)
 	}
 }
 
@@ -272,7 +272,7 @@ func (d *Disk) keepReserve(now look) {
 	}
 	// Bytes and not only a size: a sparse file would hold nothing in reserve.
 	if err := fsys.WriteFileAtomic(d.fs, name, make([]byte, reserveSize), filePerm); err != nil {
-		d.out.Debug("no room could be put in reserve", "file", name, "err", err)
+		d.out.Debug("failed to create the reserve file", "file", name, "err", err)
 	}
 }
 
@@ -285,10 +285,10 @@ func (d *Disk) giveReserve() error {
 	err := d.fs.Remove(path.Join(d.dir, reserveFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		d.out.Warn("the disk is full and there is no reserve: the start may fail for want of room", "dir", d.dir, "free", free)
+		d.out.Warn("disk is full and has no reserve file; startup may fail", "dir", d.dir, "free", free)
 		return nil
 	case err == nil:
-		d.out.Warn("the disk is full: the reserve is given up to start", "dir", d.dir, "free", free, "reserve", reserveSize)
+		d.out.Warn("disk is full; releasing the reserve file for startup", "dir", d.dir, "free", free, "reserve", reserveSize)
 	}
 	return err
 }

@@ -114,7 +114,7 @@ func (s *segment) release() {
 	}
 	for _, f := range []*file{s.log, s.index, s.time} {
 		if err := f.letGo(); err != nil {
-			s.out.Warn("a dropped file could not be removed; the next start tries again", "err", err)
+			s.out.Warn("failed to delete an obsolete file; the next startup retries", "err", err)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func encodeTimeIndex(entries []timeEntry) []byte {
 // decodeTimeIndex reads a .timeindex file: timestamps rise, offsets do not fall.
 func decodeTimeIndex(b []byte) ([]timeEntry, error) {
 	if len(b)%timeEntrySize != 0 {
-		return nil, fmt.Errorf("%d bytes are no whole number of entries of %d", len(b), timeEntrySize)
+		return nil, fmt.Errorf("size %d is not a multiple of the entry size %d", len(b), timeEntrySize)
 	}
 	entries := make([]timeEntry, 0, len(b)/timeEntrySize)
 	for i := 0; i < len(b); i += timeEntrySize {

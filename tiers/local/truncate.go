@@ -167,9 +167,9 @@ func (l *Log) BeginAt(o tiers.Offset) error {
 func (st Start) valid() error {
 	switch {
 	case st.LogStart < 0 || st.At < st.LogStart:
-		return fmt.Errorf("B1: log start %d, local start %d", st.LogStart, st.At)
+		return fmt.Errorf("invalid offsets: log start %d, local start %d", st.LogStart, st.At)
 	case len(st.Lineage) > 0 && st.Lineage[len(st.Lineage)-1].Start > st.At:
-		return fmt.Errorf("B5: lineage %s reaches beyond %d", st.Lineage, st.At)
+		return fmt.Errorf("leader epochs %s extend beyond offset %d", st.Lineage, st.At)
 	}
 	if len(st.Producers) > 0 {
 		if _, err := decodeSnapshot(st.Producers); err != nil {

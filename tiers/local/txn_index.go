@@ -37,7 +37,7 @@ func encodeTxnIndex(entries []AbortedTxn) []byte {
 // decodeTxnIndex reads a .txnindex file: markers are in offset order.
 func decodeTxnIndex(b []byte) ([]AbortedTxn, error) {
 	if len(b)%txnEntrySize != 0 {
-		return nil, fmt.Errorf("%d bytes are no whole number of entries of %d", len(b), txnEntrySize)
+		return nil, fmt.Errorf("size %d is not a multiple of the entry size %d", len(b), txnEntrySize)
 	}
 	be := binary.BigEndian
 	entries := make([]AbortedTxn, 0, len(b)/txnEntrySize)

@@ -104,7 +104,7 @@ func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 		return nil, err
 	}
 	if !o.id.Leads() {
-		return nil, tiers.E(tiers.NotLeader, "append", o.place, "node %d leads it in epoch %d", o.id.Leader, o.id.Epoch)
+		return nil, tiers.E(tiers.NotLeader, "append", o.place, "the leader is node %d in epoch %d", o.id.Leader, o.id.Epoch)
 	}
 	h, err := o.check(ctx, &r, began)
 	if err != nil {
@@ -165,7 +165,7 @@ func (o *Owner) awaitReplicas(ctx context.Context, end tiers.Offset) error {
 		case fenced != nil:
 			return fenced
 		case v.HighWatermark >= end && v.InSync < o.id.minInSync(*o.config.Load()):
-			return tiers.E(tiers.ReplicasTimedOut, "append", o.place, "it is written on the %d replicas that are still in sync, min.insync.replicas is %d", v.InSync, o.config.Load().MinInSync)
+			return tiers.E(tiers.ReplicasTimedOut, "append", o.place, "the batch was written, but only %d replicas are in sync and min.insync.replicas is %d", v.InSync, o.config.Load().MinInSync)
 		case v.HighWatermark >= end:
 			return nil
 		case v.Err != nil:
@@ -176,7 +176,7 @@ func (o *Owner) awaitReplicas(ctx context.Context, end tiers.Offset) error {
 		case <-o.fence:
 			return o.fencedErr("append")
 		case <-ctx.Done():
-			return tiers.E(tiers.ReplicasTimedOut, "append", o.place, "it is written here and not everywhere yet: %w", context.Cause(ctx))
+			return tiers.E(tiers.ReplicasTimedOut, "append", o.place, "the batch was written to the leader but is not fully replicated: %w", context.Cause(ctx))
 		}
 	}
 }
@@ -307,7 +307,7 @@ func (s *state) led(op string) error {
 	if err := s.offline(); err != nil || s.id.Leads() {
 		return err
 	}
-	return tiers.E(tiers.NotLeader, op, s.place, "node %d leads it in epoch %d", s.id.Leader, s.id.Epoch)
+	return tiers.E(tiers.NotLeader, op, s.place, "the leader is node %d in epoch %d", s.id.Leader, s.id.Epoch)
 }
 
 // gathered is what one step of the loop has collected.
@@ -337,7 +337,7 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 	base, duplicate, err := s.local.Producers().Check(c.header, g.headers)
 	switch {
 	case c.all && tiers.KindOf(err) == tiers.DuplicateSequence && !s.isr.known():
-		c.err = tiers.E(tiers.ReplicasTimedOut, "append", s.place, "not all replicas in sync can tell yet: %w", err)
+		c.err = tiers.E(tiers.ReplicasTimedOut, "append", s.place, "waiting for in-sync replicas to confirm: %w", err)
 		return
 	case err != nil:
 		c.err = tiers.E(tiers.Other, "append", s.place, "%w", err)

@@ -72,7 +72,7 @@ func checkAppend(r AppendRequest, c Config, place string) (batch.Header, error) 
 		// stable offset, and copying with it, would stop here for ever.
 		return h, tiers.E(tiers.InvalidRequest, "append", place, "transactional batches are not supported")
 	case h.LogAppendTime():
-		return h, tiers.E(tiers.InvalidTimestamp, "append", place, "the batch says that its time is that of its append: only the topic can say so (message.timestamp.type)")
+		return h, tiers.E(tiers.InvalidTimestamp, "append", place, "producers may not set the LogAppendTime timestamp type: set message.timestamp.type on the topic")
 	}
 	return h, nil
 }

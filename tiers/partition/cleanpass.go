@@ -205,7 +205,7 @@ func (p *cleanPass) decide(ctx context.Context, log *cleaner.Log, keys *cleaner.
 
 func (p *cleanPass) openPolicy(ctx context.Context, policy Policy, role PolicyRole) (Compactor, error) {
 	if p.owner.deps.Cleaner.Policies == nil {
-		return nil, plugins.Fail(plugins.Missing, "this node runs no compaction policies")
+		return nil, plugins.Fail(plugins.Missing, "compaction policies are not enabled on this node")
 	}
 	return p.owner.deps.Cleaner.Policies.OpenCompactor(ctx, policy, p.owner.id.Name, role)
 }

@@ -44,7 +44,7 @@ func (re *retentionEnforcer) checkClock(s *state, now time.Time) {
 	was := re.clock
 	re.clock = was.look(now)
 	if was.set.IsZero() && !re.clock.set.IsZero() {
-		s.log.Warn("the clock was set by more than an hour, or the machine slept: nothing is deleted by its age until the clock has gone on steadily for some minutes",
+		s.log.Warn("clock jumped by more than an hour; time-based retention is paused until the clock is stable",
 			"was", was.trusted.Add(now.Sub(was.trusted)).UTC(), "is", now.UTC())
 	}
 }

@@ -38,7 +38,7 @@ func (r *retrying) finish(s *state, what string, err error) {
 		return
 	}
 	if r.err == nil {
-		s.log.Warn(what+" failed and will be retried", "error", err)
+		s.log.Warn(what+" failed and will be retried", "err", err)
 	}
 	r.retry, r.err = r.retry.next(s.now(), s.jitter), err
 }

@@ -106,7 +106,7 @@ func (o *Owner) LastPolled(ctx context.Context, group string) (last tiers.Offset
 
 // ForgetPolled forgets what a group was given.
 func (o *Owner) ForgetPolled(ctx context.Context, group string) error {
-	return o.do(ctx, "forget a consumer", func(s *state) {
+	return o.do(ctx, "delete consumer state", func(s *state) {
 		s.poller.known.forget(group)
 	})
 }

@@ -122,7 +122,7 @@ func (up *uploader) plan(s *state) {
 		seg = replacing(seg, old)
 	}
 	if !v.files.share() {
-		panic("partition: the loop has no share of the files that its View shows")
+		panic("partition: the loop holds no reference to the snapshot of its View")
 	}
 	a := attempt{
 		tokens: s.tokens(), fence: s.fence(), seg: seg, lineage: v.Lineage.TruncateEnd(seg.End), files: v.files,
@@ -303,19 +303,19 @@ func (r copyDone) on(s *state) {
 		s.reloader.stale = true
 	}
 	if s.uploader.trouble != nil {
-		s.log.Info("copying to the bucket works again", "failures", s.uploader.retry.failures)
+		s.log.Info("segment uploads recovered", "failures", s.uploader.retry.failures)
 	}
 	s.uploader.retry = backoff{}
 	s.uploader.clearStall(s)
 	s.metrics.copied(r.seg.Size, s.now().Sub(r.began))
-	s.log.Debug("copied a segment", "base", r.seg.Base, "end", r.seg.End, "bytes", r.seg.Size, "id", r.seg.ID)
+	s.log.Debug("uploaded segment", "base", r.seg.Base, "end", r.seg.End, "bytes", r.seg.Size, "id", r.seg.ID)
 	s.uploader.endAttempt()
 	s.evictor.refresh(s) // the disk may be freed of what is in the bucket now
 }
 
 // discard gives up an attempt that was planned on what is no longer so.
 func (up *uploader) discard(s *state, a attempt) {
-	s.log.Info("the log changed under a copy: it is undone", "base", a.seg.Base, "end", a.seg.End, "id", a.seg.ID)
+	s.log.Info("aborting segment upload because the log changed", "base", a.seg.Base, "end", a.seg.End, "id", a.seg.ID)
 	s.deleter.addLeftover(a.seg)
 	s.reloader.stale = true
 	up.endAttempt()
@@ -335,8 +335,8 @@ func (up *uploader) fail(s *state, seg tiers.RemoteSegment, err error) {
 			logAt = s.log.Warn
 		}
 	}
-	logAt("a copy to the bucket failed: appends and local reads go on, it is tried again until it works",
-		"base", seg.Base, "end", seg.End, "id", seg.ID, "failures", up.retry.failures, "error", err)
+	logAt("segment upload failed and will be retried; produce and local reads are unaffected",
+		"base", seg.Base, "end", seg.End, "id", seg.ID, "failures", up.retry.failures, "err", err)
 	up.failWaiters(tiers.E(copyKind(err), "copy", s.place, "segment [%d,%d): %w", seg.Base, seg.End, err))
 }
 

@@ -29,7 +29,7 @@ func (o *Owner) CopyAll(ctx context.Context) error {
 	case err := <-answer:
 		return err
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "copy", o.place, "copying goes on: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "copy", o.place, "uploads continue in the background: %w", context.Cause(ctx))
 	}
 }
 
@@ -52,7 +52,7 @@ func (up *uploader) addWaiter(s *state, answer chan<- error) {
 
 // untieredErr is why there are no copies to wait for.
 func (s *state) untieredErr() error {
-	return tiers.E(tiers.InvalidConfig, "copy", s.place, "segments are not copied: it takes a bucket, remote.storage.enable=true and remote.log.copy.disable=false")
+	return tiers.E(tiers.InvalidConfig, "copy", s.place, "uploads are disabled: they require a bucket, remote.storage.enable=true and remote.log.copy.disable=false")
 }
 
 // notifyWaiters answers those whose target is reached.
@@ -84,9 +84,9 @@ func (up *uploader) failBlockedWaiters(s *state, until tiers.Offset) {
 	if len(up.waiters) == 0 {
 		return
 	}
-	reason := "nothing is left to copy"
+	reason := "no segment is left to upload"
 	if until != noLimit {
-		reason = fmt.Sprintf("the segment that ends at %d is not decided yet (R1)", until)
+		reason = fmt.Sprintf("the segment that ends at %d has uncommitted records or an open transaction", until)
 	}
 	up.failWaiters(tiers.E(tiers.OffsetNotAvailable, "copy", s.place,
 		"the remote tier ends at %d, the last stable offset is %d: %s", s.view.RemoteEnd, s.view.LastStable, reason))

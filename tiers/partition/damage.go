@@ -77,7 +77,7 @@ func (l *damageLog) add(d Damage) {
 	slices.SortStableFunc(l.found, func(a, b Damage) int { return cmp.Compare(a.From, b.From) })
 	defer l.markChanged()
 	l.any.Store(true)
-	l.log.Error("offsets are unreadable; run `strandline verify --deep`", "tier", d.Tier, "from", d.From, "end", d.End, "error", d.Reason)
+	l.log.Error("offsets are unreadable; run `strandline verify --deep`", "tier", d.Tier, "from", d.From, "end", d.End, "err", d.Reason)
 }
 
 func (l *damageLog) addRemote(seg tiers.RemoteSegment, at tiers.Offset, err error) {

@@ -17,7 +17,7 @@ import (
 const verifyBatch = 20
 
 // errGone says that the bucket does not have a copy as its row says.
-var errGone = errors.New("the bucket does not have the copy as it was made")
+var errGone = errors.New("the remote segment is missing or was modified")
 
 // Gone is a segment whose objects were deleted, replaced or damaged by somebody else.
 type Gone struct {
@@ -119,7 +119,7 @@ func (j verifyCopiesJob) verify(ctx context.Context, t tools) verifyCopiesDone {
 	}
 	row := j.pieces[r.seen].Segment
 	if max(row.Base, j.view.LogStart) < j.view.LocalLogStart {
-		r.localErr = tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "the disk begins at %d and does not have all of it", j.view.LocalLogStart)
+		r.localErr = tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "the local log starts at %d and does not cover the segment", j.view.LocalLogStart)
 	} else {
 		r.localErr = verifyLocalJob{name: j.name, row: row, view: j.view, onDisk: j.onDisk}.check()
 	}
@@ -130,7 +130,7 @@ func (j verifyCopiesJob) verify(ctx context.Context, t tools) verifyCopiesDone {
 // nobody finds anything in them. The error is errGone if one is missing, has another size
 // or, the companion, is damaged, and says otherwise why that is not known.
 func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegment) error {
-	const op = "look for a copy"
+	const op = "verify remote segment"
 	key := remote.SegmentKey(seg)
 	switch o, err := bucket.Stat(ctx, key); {
 	case errors.Is(err, remote.ErrNotFound):
@@ -138,7 +138,7 @@ func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegme
 	case err != nil:
 		return tiers.E(remoteKind(err), op, key, "%w", err)
 	case o.Size != seg.Size:
-		return tiers.E(tiers.StorageFailed, op, key, "%w: the object has %d bytes, %d were copied", errGone, o.Size, seg.Size)
+		return tiers.E(tiers.StorageFailed, op, key, "%w: the object has %d bytes, %d were uploaded", errGone, o.Size, seg.Size)
 	}
 	// HEAD also succeeds for an archived object, or one whose encryption key is disabled.
 	if n, err := bucket.ReadAt(ctx, key, make([]byte, 1), 0); n == 0 {
@@ -147,7 +147,7 @@ func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegme
 	key = remote.MetaKey(seg)
 	_, damage, err := remote.ReadSound(ctx, bucket, key, seg.MetaSize, func(raw []byte) error {
 		if n := int64(len(raw)); n != seg.MetaSize {
-			return fmt.Errorf("the object has %d bytes, %d were copied", n, seg.MetaSize)
+			return fmt.Errorf("the object has %d bytes, %d were uploaded", n, seg.MetaSize)
 		}
 		_, err := remote.DecodeMetaOf(raw, seg)
 		return err
@@ -190,7 +190,7 @@ func (r verifyCopiesDone) on(s *state) {
 	case errors.Is(r.err, errGone):
 		s.evictor.handleMissingCopy(s, r.pieces[r.seen].Segment, r.err, r.localErr)
 	case r.err != nil:
-		s.retention.fail(s, tiers.E(copyKind(r.err), "free segments", s.place, "they stay on disk until the bucket was asked for their copies: %w", r.err))
+		s.retention.fail(s, tiers.E(copyKind(r.err), "evict segments", s.place, "they stay on disk until their remote copies are verified: %w", r.err))
 	case !s.evictor.pending(s):
 		s.retention.clearFailures(s)
 	}
@@ -225,7 +225,7 @@ func (r verifyCopiesDone) end(s *state) tiers.Offset {
 // Only a leader changes rows, and only if the disk has the same records.
 func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why, localErr error) {
 	if localErr == nil && !s.id.Leads() {
-		localErr = tiers.E(tiers.NotLeader, "copy", s.place, "node %d leads the partition, and copies it again if it has it on disk", s.id.Leader)
+		localErr = tiers.E(tiers.NotLeader, "copy", s.place, "the leader, node %d, will upload it again if it has a local copy", s.id.Leader)
 	}
 	was := ev.gone
 	ev.gone = &Gone{s.now(), row.Base, row.End, why}
@@ -235,10 +235,10 @@ func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why
 	} else {
 		s.metrics.gone()
 	}
-	logAt("THE COPY OF A SEGMENT IS GONE FROM THE BUCKET, or damaged there, and not by this node: look for a lifecycle rule, or for whoever deletes or writes there. The segment stays on disk",
-		"base", row.Base, "end", row.End, "id", row.ID, "copied_again", localErr == nil, "error", errors.Join(why, localErr))
+	logAt("remote segment was deleted or modified externally; keeping the local copy; check for a lifecycle rule or another writer on the bucket",
+		"base", row.Base, "end", row.End, "id", row.ID, "copied_again", localErr == nil, "err", errors.Join(why, localErr))
 	if localErr != nil {
-		s.retention.fail(s, tiers.E(tiers.StorageFailed, "free segments", s.place, "they stay on disk: %w", errors.Join(why, localErr)))
+		s.retention.fail(s, tiers.E(tiers.StorageFailed, "evict segments", s.place, "they stay on disk: %w", errors.Join(why, localErr)))
 		return
 	}
 	s.uploader.noteMissing(row)
@@ -262,11 +262,11 @@ func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
 			}
 			s.metrics.deleted("local", reason, 1, seg.Size)
 		}
-		s.log.Debug("freed local segments", "segments", len(gone), "bytes", bytes, "local_log_start", s.local.LocalLogStart())
+		s.log.Debug("evicted local segments", "segments", len(gone), "bytes", bytes, "local_log_start", s.local.LocalLogStart())
 	}
 	if err != nil {
 		ev.to = tiers.NoOffset
-		s.retention.fail(s, s.diskFailed("free segments", err))
+		s.retention.fail(s, s.diskFailed("evict segments", err))
 	}
 }
 
@@ -275,7 +275,7 @@ func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
 func verifyCopies(ctx context.Context, cache *remote.Cache, x *remoteindex.Index, from, to tiers.Offset, t remoteindex.Truth) error {
 	for p := range x.Pieces(from, to, t) {
 		if cache == nil {
-			return tiers.E(tiers.RemoteUnavailable, "look for a copy", remote.SegmentKey(p.Segment), "this node was started without a bucket: set bucket")
+			return tiers.E(tiers.RemoteUnavailable, "verify remote segment", remote.SegmentKey(p.Segment), "this node was started without a bucket: set bucket")
 		}
 		if err := verifyCopy(ctx, cache.Bucket(), p.Segment); err != nil {
 			return err

@@ -37,7 +37,7 @@ func TestSegmentsSayWhy(t *testing.T) {
 	d.stamped(hour.Add(-time.Millisecond), 1) // its newest record is of now
 	d.fill(1)
 	// The record in it is from 1970.
-	const active = "[4,5) local: active: closes at the next pass once all older ones may leave the disk (local.retention.ms has ended)"
+	const active = "[4,5) local: active: closes at the next pass once all older segments can be evicted (local.retention.ms has ended)"
 	const forTen, forNine = "; kept for 10h 0m more (retention.ms)", "; kept for 9h 0m more (retention.ms)"
 	d.run("copy.planned")
 	d.wantWhys("[0,2) local: being copied to the bucket"+forNine, "[2,4) local: waiting to be copied behind 1 others"+forTen, active)
@@ -57,7 +57,7 @@ func TestSegmentsSayWhy(t *testing.T) {
 	answer := d.ask(3)
 	d.run("start.raise")
 	<-answer
-	if got := d.whys()[0]; got != "[0,2) remote: leaves the bucket: its row is marked next" {
+	if got := d.whys()[0]; got != "[0,2) remote: about to be marked for deletion from the bucket" {
 		t.Errorf("%q", got)
 	}
 	d.run("remove.mark")
@@ -67,7 +67,7 @@ func TestSegmentsSayWhy(t *testing.T) {
 	clock = clock.Add(time.Minute)
 	d.step((*state).onTick)
 	d.run("remove.drop")
-	if got := d.whys()[0]; got != "[0,2) remote: its objects are gone, its row goes next" {
+	if got := d.whys()[0]; got != "[0,2) remote: objects deleted, metadata removal pending" {
 		t.Errorf("%q", got)
 	}
 	d.run("remove.row")

@@ -168,7 +168,7 @@ func (o *Owner) admit(op string, v *View, current tiers.LeaderEpoch) error {
 	}
 	switch {
 	case (current == tiers.NoEpoch || current == v.Epoch) && !o.id.Leads():
-		return tiers.E(tiers.NotLeader, op, o.place, "node %d leads it in epoch %d", o.id.Leader, v.Epoch)
+		return tiers.E(tiers.NotLeader, op, o.place, "the leader is node %d in epoch %d", o.id.Leader, v.Epoch)
 	case current == tiers.NoEpoch || current == v.Epoch:
 		return nil
 	case current < v.Epoch:

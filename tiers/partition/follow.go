@@ -92,11 +92,11 @@ func checkFollowed(f Followed, asked Position, place string) ([]batch.Header, er
 		h, err := batch.Parse(left)
 		switch {
 		case err != nil || h.Size() > int64(len(left)):
-			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the leader's answer has no whole batch at byte %d: %w", len(f.Records)-len(left), err)
+			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the leader's response has an incomplete batch at byte %d: %w", len(f.Records)-len(left), err)
 		case !batch.VerifyCRC(left[:h.Size()]):
 			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the batch at offset %d has a wrong checksum", h.BaseOffset)
 		case h.BaseOffset < next || h.LeaderEpoch > asked.Epoch:
-			return nil, tiers.E(tiers.Conflict, "follow", place, "a batch of epoch %d at offset %d, asked was for epoch %d from %d on", h.LeaderEpoch, h.BaseOffset, asked.Epoch, next)
+			return nil, tiers.E(tiers.Conflict, "follow", place, "received a batch of epoch %d at offset %d for a fetch in epoch %d from offset %d", h.LeaderEpoch, h.BaseOffset, asked.Epoch, next)
 		}
 		hs, next, left = append(hs, h), h.Next(), left[h.Size():]
 	}
@@ -163,7 +163,7 @@ func (s *state) moved(op string, asked Position) error {
 	if asked.tokens == s.tokens() && (asked.Next == s.id.replicated(s.local.LogEnd()) || s.blank && asked.Next == tiers.NoOffset) {
 		return nil
 	}
-	return tiers.E(tiers.StaleFence, op, s.place, "the log is at %d in epoch %d, the answer is for %d in epoch %d", s.local.LogEnd(), s.id.Epoch, asked.Next, asked.Epoch)
+	return tiers.E(tiers.StaleFence, op, s.place, "the log is at %d in epoch %d, the response is for %d in epoch %d", s.local.LogEnd(), s.id.Epoch, asked.Next, asked.Epoch)
 }
 
 // onCut cuts the log of a follower (T8). What was committed is cut only where a
@@ -178,9 +178,9 @@ func (s *state) onCut(to tiers.Offset) error {
 	s.committed, s.leaderHighWatermark, s.blank = min(was, end), min(s.leaderHighWatermark, end), s.isBlank()
 	if end < was {
 		s.history = newHistory(s.newID())
-		s.log.Error("RECORDS THAT WERE COMMITTED ARE CUT: the leader was elected without them", "from", end, "to", was)
+		s.log.Error("truncating committed records after an unclean leader election", "from", end, "to", was)
 	} else {
-		s.log.Info("cut what the leader does not have", "log_end", end)
+		s.log.Info("truncated the log to match the leader", "log_end", end)
 	}
 	return nil
 }
@@ -236,7 +236,7 @@ func (o *Owner) Restart(ctx context.Context, asked Position, b Beyond) (Position
 		return asked, err
 	}
 	var failed error
-	if err := o.do(ctx, "start again", func(s *state) { failed = s.onRestart(asked, b, start) }); err != nil {
+	if err := o.do(ctx, "reset replica log", func(s *state) { failed = s.onRestart(asked, b, start) }); err != nil {
 		return asked, err
 	}
 	if failed != nil {
@@ -257,14 +257,14 @@ func (o *Owner) startFor(ctx context.Context, asked Position, b Beyond) (local.S
 // of what that has in common with the leader's log (B4).
 func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, error) {
 	later := func(format string, args ...any) (local.Start, error) {
-		return local.Start{}, tiers.E(tiers.RemoteUnavailable, "start again", o.place, "nothing was changed: "+format, args...)
+		return local.Start{}, tiers.E(tiers.RemoteUnavailable, "reset replica log", o.place, "nothing was changed: "+format, args...)
 	}
 	if o.deps.Cache == nil {
 		return later("the leader's log below %d is in a bucket and this node was started without one: set bucket", b.LocalLogStart)
 	}
 	rows, err := o.deps.Registry.Segments(ctx, o.id.ID, o.id.Gen)
 	if err != nil {
-		return later("read the rows of the remote segments: %w", err)
+		return later("load remote segment metadata: %w", err)
 	}
 	x, err := remoteindex.New(o.id.ID, o.id.Gen, rows)
 	if err != nil {
@@ -272,22 +272,22 @@ func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, er
 	}
 	seg, ok := x.ByEpochOffset(b.Epoch, b.LocalLogStart-1)
 	if !ok {
-		return later("no remote segment holds offset %d of epoch %d, behind which the leader's disk begins", b.LocalLogStart-1, b.Epoch)
+		return later("no remote segment holds offset %d of epoch %d, which precedes the leader's local log", b.LocalLogStart-1, b.Epoch)
 	}
 	meta, err := o.deps.Cache.Meta(ctx, seg)
 	if err != nil {
-		return later("the companion of segment [%d,%d): %w", seg.Base, seg.End, err)
+		return later("metadata object of segment [%d,%d): %w", seg.Base, seg.End, err)
 	}
 	v := o.View() // what this node has may be the last of what the bucket has lost
 	truth := v.authority.whole()
 	if err := verifyCopies(ctx, o.deps.Cache, x, max(v.LocalLogStart, b.LogStart), v.LogEnd, truth); err != nil {
-		return later("what is on this disk is not given up before its copies were seen: %w", err)
+		return later("the local log is kept until its remote copies are verified: %w", err)
 	}
 	return localStart(plan.ResumeInEpoch(seg, meta.Lineage, b.LogStart, b.Epoch, b.EpochEnd), seg, meta), nil
 }
 
 func (s *state) onRestart(asked Position, b Beyond, start local.Start) error {
-	const op = "start again"
+	const op = "reset replica log"
 	if err := s.shut(); err != nil {
 		return err
 	}
@@ -302,10 +302,10 @@ func (s *state) onRestart(asked Position, b Beyond, start local.Start) error {
 	case end > b.LogEnd:
 		return s.onCut(b.LogEnd)
 	case end >= b.LocalLogStart:
-		return tiers.E(tiers.Conflict, op, s.place, "T4: the leader's log [%d,%d) has the position %d, and it was refused", b.LocalLogStart, b.LogEnd, end)
+		return tiers.E(tiers.Conflict, op, s.place, "the leader's log [%d,%d) contains offset %d, but the leader rejected the fetch", b.LocalLogStart, b.LogEnd, end)
 	}
 	if !s.blank {
-		s.log.Warn("the log starts again where the leader's allows it", "was", end, "at", start.At, "log_start", start.LogStart)
+		s.log.Warn("reset the replica log to the leader's offset range", "was", end, "at", start.At, "log_start", start.LogStart)
 	}
 	if err := s.local.Restart(start); err != nil {
 		return s.diskFailed("restart", err)

@@ -75,7 +75,7 @@ func (o *Owner) Succeed(ctx context.Context, id Identity, c Config, d Deps) (nex
 	<-o.done
 	got := <-log
 	if got.local == nil {
-		return nil, errors.Join(tiers.E(tiers.StorageFailed, op, o.place, "the log is to be opened anew"), o.closeErr)
+		return nil, errors.Join(tiers.E(tiers.StorageFailed, op, o.place, "the log must be reopened"), o.closeErr)
 	}
 	s, err := inherit(ctx, id, c, d, got)
 	if err != nil {

@@ -150,7 +150,7 @@ func (r inSyncDone) on(s *state) {
 	p.busy = false
 	if r.err != nil {
 		p.retry = p.retry.next(s.now(), s.jitter)
-		s.log.Warn("the replicas in sync could not be stored, trying again", "in_sync", r.want, "error", r.err)
+		s.log.Warn("failed to store the ISR; retrying", "in_sync", r.want, "err", r.err)
 		return
 	}
 	p.retry = backoff{}
@@ -158,7 +158,7 @@ func (r inSyncDone) on(s *state) {
 		o := &p.others[i]
 		o.InSync, o.Joining = slices.ContainsFunc(r.want, func(m Member) bool { return m.Node == o.Node }), false
 	}
-	s.log.Info("the replicas in sync have changed", "in_sync", r.want)
+	s.log.Info("ISR changed", "in_sync", r.want)
 }
 
 // collectProgress takes over what the replicas have shown.

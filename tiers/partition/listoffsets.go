@@ -74,7 +74,7 @@ func (o *Owner) listUnder(ctx context.Context, v *View, ts int64, iso Isolation,
 		return nowhere(), err
 	}
 	if v.settling() && (ts == Latest || at.Offset == tiers.NoOffset && (ts >= 0 || ts == MaxTimestamp)) {
-		return nowhere(), tiers.E(tiers.OffsetNotAvailable, "list offsets", o.place, "the leader is new and does not know yet how far the log is agreed on: retry")
+		return nowhere(), tiers.E(tiers.OffsetNotAvailable, "list offsets", o.place, "the new leader's high watermark has not caught up yet: retry")
 	}
 	if newest.History != v.History || at.Timestamp >= 0 && at.Offset < newest.LogStart {
 		return nowhere(), tiers.E(tiers.NotLeader, "list offsets", o.place, "the log changed while it was searched: retry")
@@ -124,7 +124,7 @@ func (v *View) special(ts int64, iso Isolation) (OffsetAt, error) {
 		}
 		return v.named(max(v.RemoteEnd, v.LogStart)), nil
 	}
-	return nowhere(), tiers.E(tiers.UnsupportedVersion, "", "", "timestamp %d has no meaning", ts)
+	return nowhere(), tiers.E(tiers.UnsupportedVersion, "", "", "unsupported timestamp %d", ts)
 }
 
 // named is an offset that no record's timestamp led to.
@@ -176,7 +176,7 @@ func (o *Owner) hidden(at, end tiers.Offset) error {
 		return nil
 	}
 	return tiers.E(tiers.OffsetNotAvailable, "list offsets", o.place,
-		"offset %d is in no tier, so nobody can tell what is the first or the newest record: restore its objects, or trim to the end of the hole", at)
+		"offset %d is in no tier, so the search cannot complete: restore its objects, or trim to the end of the hole", at)
 }
 
 func (o *Owner) searchFailed(err error) error {

@@ -89,7 +89,7 @@ func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, answer ch
 	}
 	switch {
 	case upTo < 0:
-		refuse(tiers.E(tiers.InvalidRequest, op, s.place, "offset %d: it is negative", upTo))
+		refuse(tiers.E(tiers.InvalidRequest, op, s.place, "offset %d is negative", upTo))
 	case upTo > m.HighWatermark:
 		refuse(tiers.E(tiers.OffsetOutOfRange, op, s.place, "offset %d is above the high watermark %d", upTo, m.HighWatermark))
 	case upTo <= m.LogStart:
@@ -142,7 +142,7 @@ func (o *Owner) confirmLogStart(ctx context.Context) error {
 	}
 	if err != nil {
 		return tiers.E(tiers.KindOf(err), op, o.place,
-			"the topic is on legal hold, but not its records below offset %d: they were given up before, and go once the bucket can be written: %w", to, err)
+			"the legal hold does not cover records below offset %d: their deletion had already started and completes once the bucket is writable: %w", to, err)
 	}
 	return nil
 }
@@ -224,7 +224,7 @@ func (j advanceJob) run(ctx context.Context, t tools) outcome {
 	r := advanceDone{j, t.registry.RaiseLogStart(ctx, j.fence, j.to)}
 	if r.err == nil {
 		if err := j.producers.store(ctx, t.cache); err != nil { // it must not keep retention from freeing space
-			t.owner.deps.Log.Warn("failed to store the producer state; a retry after a rebuild may be appended twice", "error", err)
+			t.owner.deps.Log.Warn("failed to store the producer state; a retry after a rebuild may be appended twice", "err", err)
 		}
 	}
 	return r
@@ -262,7 +262,7 @@ func (r advanceDone) on(s *state) {
 			s.logStart.fail(s, s.diskFailed("raise log start", err))
 			return
 		}
-		s.log.Debug("the log start moved", "to", r.to, "reason", r.reason)
+		s.log.Debug("log start offset advanced", "to", r.to, "reason", r.reason)
 		s.uploader.gapLogged = false // the hole may lie below
 		s.deleter.recordAdvance(r.to, r.reason)
 		s.retention.clearFailures(s)

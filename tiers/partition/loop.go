@@ -117,7 +117,7 @@ func (l *looping) wait(s *state) {
 		l.cancel() // saves work; the registry's fence is what protects
 		s.onFence(o.fencedErr("own"))
 		if !o.over() { // whoever purges or elects says so
-			s.log.Warn("this node no longer owns the partition: nothing more is acknowledged, answered or copied", "reason", s.fenced)
+			s.log.Warn("partition fenced; this node no longer serves or uploads it", "reason", s.fenced)
 		}
 	case <-l.closing:
 		l.closing, l.giveUp = nil, o.closeCtx.Done()
@@ -201,7 +201,7 @@ func (s *state) onFence(err error) {
 // so.
 func (s *state) onEnd(abandoned bool) {
 	if abandoned && !s.handedOff {
-		s.log.Warn("closed before its copies ended: what they left is removed at the next start")
+		s.log.Warn("partition closed with uploads in progress; the next startup cleans them up")
 	}
 	s.ended = tiers.E(tiers.Closed, "own", s.place, "the partition is closed on this node")
 	s.stopActivities(s.ended)

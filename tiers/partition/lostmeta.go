@@ -42,7 +42,7 @@ func ScanRecords(ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment, 
 // resumeMeta is tailMeta for an empty local log. If the metadata object is lost, the log still
 // resumes after tail, without producer state, so that the loss costs only that segment.
 func (s *state) resumeMeta(o opening, tail tiers.RemoteSegment) (*remote.SegmentMeta, error) {
-	meta, err := s.tailMeta(o, tail, "the local log is empty, so it is not known where to go on")
+	meta, err := s.tailMeta(o, tail, "cannot determine the next offset of an empty local log")
 	if o.deps.Cache == nil || !s.id.alone() || err != nil && !objectFault(err) {
 		return meta, err
 	}

@@ -41,7 +41,7 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 		if !o.deps.AcceptLoss && !s.id.Seal.Accepts(r) {
 			continue
 		}
-		s.log.Error("giving up lost records, as the operator accepted", "from", r.From, "end", r.End)
+		s.log.Error("skipping lost records because the operator accepted the loss", "from", r.From, "end", r.End)
 		// A range that follows the local records extends the local log, which keeps those records.
 		disk := s.onDisk()
 		extend := keep && disk.From < disk.End && r.From == disk.End

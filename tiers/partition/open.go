@@ -68,7 +68,7 @@ func openState(ctx context.Context, id Identity, c Config, d Deps) (*state, erro
 func (s *state) readRows(ctx context.Context, d Deps) error {
 	rows, err := d.Registry.Segments(ctx, s.id.ID, s.id.Gen)
 	if err != nil {
-		return tiers.E(tiers.Other, "open", s.place, "read the rows of the remote segments: %w", err)
+		return tiers.E(tiers.Other, "open", s.place, "load remote segment metadata: %w", err)
 	}
 	s.onRows(rows)
 	return nil
@@ -86,9 +86,9 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 	if !acceptLoss {
 		return s.lost(end, acked)
 	}
-	s.log.Error("ACKNOWLEDGED RECORDS ARE GONE, which was accepted: the log goes on behind them", "from", end, "to", acked)
+	s.log.Error("acknowledged records are lost; continuing after the gap because the loss was accepted", "from", end, "to", acked)
 	if err := s.local.SkipTo(acked); err != nil {
-		return tiers.E(tiers.StorageFailed, "open", s.place, "go on at %d: %w", acked, err)
+		return tiers.E(tiers.StorageFailed, "open", s.place, "skip to offset %d: %w", acked, err)
 	}
 	if _, missing := s.hole(s.authority().start); missing { // of a log that had no record, nothing is left below
 		return s.raiseTo(s.local.LocalLogStart())
@@ -98,8 +98,8 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 
 func (s *state) lost(end, acked tiers.Offset) error {
 	return tiers.E(tiers.StorageFailed, "open", s.place,
-		"ACKNOWLEDGED RECORDS ARE GONE: the log ends at %d and offsets up to %d were acknowledged; "+
-			"look for a copy of the disk first; `strandline topic reopen --accept-loss` goes on at %d without offsets [%d,%d)", end, acked, acked, end, acked)
+		"acknowledged records are lost: the log ends at %d and offsets up to %d were acknowledged; restore the disk "+
+			"from a backup, or run `strandline topic reopen --accept-loss` to continue at %d without offsets [%d,%d)", end, acked, acked, end, acked)
 }
 
 // short is local.Options.Short: what was durable may have been acknowledged, in this
@@ -229,9 +229,9 @@ func (s *state) logRecovery(r local.Recovery) {
 	}
 	switch {
 	case r.TruncatedAt != tiers.NoOffset:
-		s.log.Warn("the local log had a torn or damaged tail, which was cut", "at", r.TruncatedAt, "bytes", r.TruncatedBytes, "lost_segments", r.LostSegments)
+		s.log.Warn("truncated a torn or corrupt tail of the local log", "at", r.TruncatedAt, "bytes", r.TruncatedBytes, "lost_segments", r.LostSegments)
 	case !r.Clean:
-		s.log.Info("the local log was not closed cleanly and was checked", "segments", r.Scanned, "bytes", r.Bytes, "rebuilt_indexes", r.RebuiltIndexes)
+		s.log.Info("recovered the local log after an unclean shutdown", "segments", r.Scanned, "bytes", r.Bytes, "rebuilt_indexes", r.RebuiltIndexes)
 	}
 }
 
@@ -267,7 +267,7 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 		}
 		s.log.Error("the bucket lacks a range of offsets; consumers stop there until it is restored or given up with `strandline topic reopen --accept-loss`", "from", c)
 	}
-	s.log.Info("the local log is empty: it starts at the end of what the bucket holds", "log_start", start.LogStart, "log_end", tail.End)
+	s.log.Info("local log is empty; starting at the remote end offset", "log_start", start.LogStart, "log_end", tail.End)
 	return localStart(resume, tail, meta), nil
 }
 
@@ -282,7 +282,7 @@ func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
 	if !ok || s.indexErr != nil {
 		return nil, s.indexErr
 	}
-	meta, err := s.tailMeta(o, tail, "the leader epochs of what is in the bucket only are lost on disk, and without them it cannot be read")
+	meta, err := s.tailMeta(o, tail, "the leader epochs needed to read remote segments are missing locally")
 	if err != nil {
 		return nil, err
 	}
@@ -320,7 +320,7 @@ func (s *state) tailMeta(o opening, tail tiers.RemoteSegment, why string) (*remo
 	var err error
 	o.outside(func() { meta, err = o.deps.Cache.Meta(o.ctx, tail) })
 	if err != nil {
-		return nil, tiers.E(remoteKind(err), "open", s.place, "%s: the companion of segment [%d,%d) cannot be read: %w", why, tail.Base, tail.End, err)
+		return nil, tiers.E(remoteKind(err), "open", s.place, "%s: the metadata object of segment [%d,%d) cannot be read: %w", why, tail.Base, tail.End, err)
 	}
 	return meta, nil
 }
@@ -335,7 +335,7 @@ func (s *state) checkCovered(truth remoteindex.Truth) error {
 		}
 		next, _ := s.index.Next(c, truth)
 		return tiers.E(tiers.StorageFailed, "open", s.place,
-			"the local log is gone and the bucket has no segment for offsets [%d,%d): bring the local log back or restore the objects; to go on without them, run strandline rebuild into an empty directory, which reports the gap",
+			"the local log is missing and the bucket has no segment for offsets [%d,%d): restore the local log or the objects; to continue without them, run strandline rebuild into an empty directory, which reports the gap",
 			c, next.From)
 	}
 	return nil
@@ -391,7 +391,7 @@ func (s *state) catchUp(o opening) error {
 	if err := s.checkRemoteKept("the local log is behind the bucket", tail.End); err != nil {
 		return err
 	}
-	meta, err := s.tailMeta(o, tail, "the local log is behind the bucket, so it is not known where to go on")
+	meta, err := s.tailMeta(o, tail, "cannot determine the next offset because the local log is behind the bucket")
 	if err != nil {
 		return err
 	}
@@ -407,11 +407,11 @@ func (s *state) catchUp(o opening) error {
 	}
 	if err := s.verifyCopies(o, max(logStart, s.local.LocalLogStart()), end, truth); err != nil {
 		return tiers.E(tiers.KindOf(err), "open", s.place,
-			"the local log ends at %d, the bucket goes on to %d: what is on disk is not given up before its copies were seen: %w", end, tail.End, err)
+			"the local log ends at %d and the remote log at %d: the local log is kept until its remote copies are verified: %w", end, tail.End, err)
 	}
-	message := "THE LOCAL LOG HAS LOST ITS TAIL, which the bucket has: the local log starts anew at the end of what the bucket holds"
+	message := "local log lost its tail; resetting it to the remote end offset"
 	if s.superseded(o, tail) {
-		message = "ANOTHER COPY OF THIS DISK HAS GONE ON, and the bucket has what it wrote: the local log starts anew at the end of that"
+		message = "remote log has a newer leader epoch, written from another copy of this disk; resetting the local log to the remote end offset"
 	}
 	s.log.Warn(message, "local_log_end", end, "remote_end", tail.End, "log_start", logStart)
 	s.incarnation++
@@ -444,7 +444,7 @@ func (s *state) raiseStart() error {
 			"log-start-offset-checkpoint says that the log starts at %d, above its end at %d: the file is damaged; remove the partition's line", start, s.local.LogEnd())
 	}
 	if start > s.local.LogEnd() {
-		s.log.Warn("the log starts above the end of the local log, which starts anew there", "log_start", start, "local_log_end", s.local.LogEnd())
+		s.log.Warn("log start offset is above the local log end; resetting the local log to the start offset", "log_start", start, "local_log_end", s.local.LogEnd())
 		s.incarnation++
 		if err := s.local.Restart(local.Start{LogStart: start, At: start}); err != nil {
 			return tiers.E(tiers.StorageFailed, "open", s.place, "%w", err)
@@ -453,10 +453,10 @@ func (s *state) raiseStart() error {
 	}
 	switch end, missing := s.hole(start); {
 	case missing && s.indexErr != nil:
-		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d is in no tier that is understood: %w", start, s.indexErr)
+		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d is in no readable tier: %w", start, s.indexErr)
 	case missing:
-		s.log.Error("RECORDS ARE MISSING at the start of the log: they are in no tier, and nothing has deleted them; "+
-			"`strandline rebuild --in-place` finds those that the bucket has and the control plane has forgotten; `strandline topic trim` to the end of the hole goes on without them", "from", start, "to", end)
+		s.log.Error("records are missing from every tier at the start of the log; run `strandline rebuild --in-place` to recover "+
+			"any that are still in the bucket, or `strandline topic trim` to skip the gap", "from", start, "to", end)
 	}
 	return s.raiseTo(start)
 }

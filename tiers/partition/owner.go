@@ -82,7 +82,7 @@ func (c Config) check(place string) error {
 	case c.Local.SegmentBytes <= 0:
 		return tiers.E(tiers.InvalidConfig, "configure", place, "segment.bytes is %d: it must be above 0", c.Local.SegmentBytes)
 	case c.Ack > AckOS:
-		return tiers.E(tiers.InvalidConfig, "configure", place, "ack mode %d is not known: use fsync, interval or os", c.Ack)
+		return tiers.E(tiers.InvalidConfig, "configure", place, "unknown ack mode %d: use fsync, interval or os", c.Ack)
 	case c.Ack == AckInterval && c.FlushEvery <= 0:
 		return tiers.E(tiers.InvalidConfig, "configure", place, "ack mode interval needs an interval above 0, not %s", c.FlushEvery)
 	}
@@ -403,7 +403,7 @@ func (o *Owner) Configure(ctx context.Context, c Config) (err error) {
 	case <-o.done:
 		return nil
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "configure", o.place, "the log start may still move, as it was about to: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "configure", o.place, "a pending update may still advance the log start offset: %w", context.Cause(ctx))
 	}
 }
 

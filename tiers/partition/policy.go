@@ -192,7 +192,7 @@ func (j evaluateJob) run(ctx context.Context, t tools) outcome {
 
 func (t tools) ask(ctx context.Context, policy Policy, p *plugins.Pass, shadow bool) (Answer, error) {
 	if t.policies == nil {
-		return Answer{}, errors.New("this node runs no policies")
+		return Answer{}, errors.New("policies are not enabled on this node")
 	}
 	ctx, cancel := context.WithTimeout(ctx, evaluateTimeout)
 	defer cancel()
@@ -338,7 +338,7 @@ func (pe *policyEvaluator) beginHold(s *state, now time.Time, err error) {
 	}
 	h.Next = now.Add(s.jitter(pause))
 	if was == nil || plugins.ClassOf(was.Err) != plugins.ClassOf(err) {
-		s.log.Error("the retention policy fails: nothing expires until it answers again", "class", plugins.ClassOf(err), "next", h.Next.UTC(), "error", err)
+		s.log.Error("retention policy failed; expiration is suspended until it recovers", "class", plugins.ClassOf(err), "next", h.Next.UTC(), "err", err)
 	}
 	pe.hold = &h
 	s.retention.scheduleBy(h.Next)
@@ -349,7 +349,7 @@ func (pe *policyEvaluator) endHold(s *state) {
 	if h := pe.hold; h != nil {
 		pe.hold = nil
 		s.metrics.holds(-1)
-		s.log.Info("the retention policy answers again", "failures", h.Failures, "since", h.Since.UTC())
+		s.log.Info("retention policy recovered", "failures", h.Failures, "since", h.Since.UTC())
 	}
 }
 

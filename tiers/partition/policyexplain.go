@@ -27,7 +27,7 @@ type PolicyState struct {
 
 // PolicyState looks at the policy of the topic, as this partition has it.
 func (o *Owner) PolicyState(ctx context.Context) (out PolicyState, err error) {
-	err = o.do(ctx, "look at the policy", func(s *state) {
+	err = o.do(ctx, "describe policy", func(s *state) {
 		j := &s.policy
 		out = PolicyState{s.config.Retention.Policy, max(0, probation-j.passes), j.hold, j.last, j.shadow, s.deleter.graceTotals(s, s.now())}
 	})
@@ -41,7 +41,7 @@ func (o *Owner) PolicyState(ctx context.Context) (out PolicyState, err error) {
 // says. The zero Policy stands for that of the topic, of which it is told what would happen
 // now. For another one probation does not count: that passes.
 func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error) {
-	const op = "ask policy"
+	const op = "evaluate policy"
 	var (
 		r        Retention
 		asked    *plugins.Pass
@@ -68,7 +68,7 @@ func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error
 		policy = r.Policy
 	}
 	if policy == (Policy{}) {
-		return nil, tiers.E(tiers.InvalidRequest, op, o.place, "the topic has no policy: name one that it could have")
+		return nil, tiers.E(tiers.InvalidRequest, op, o.place, "the topic has no policy: specify one to evaluate")
 	}
 	if policy != r.Policy {
 		envelope.DryRun, envelope.Lately.Unknown = false, false
@@ -99,7 +99,7 @@ func unanswered(err error, op, place string) error {
 	kind := tiers.KindOf(err)
 	switch class := plugins.ClassOf(err); {
 	case class == plugins.Busy:
-		return tiers.E(tiers.TimedOut, op, place, "ask again in a moment, a large module is compiled first: %w", err)
+		return tiers.E(tiers.TimedOut, op, place, "the module may still be compiling, retry shortly: %w", err)
 	case class != "":
 		kind = tiers.InvalidConfig
 	}

@@ -62,11 +62,11 @@ func (r PollRequest) check(place string) error {
 	const op = "poll"
 	switch {
 	case r.From > PollLast:
-		return tiers.E(tiers.InvalidRequest, op, place, "there is no way %d to begin", r.From)
+		return tiers.E(tiers.InvalidRequest, op, place, "unknown start position %d", r.From)
 	case r.Group == "" && (r.From == PollNext || r.Commit):
-		return tiers.E(tiers.InvalidRequest, op, place, "say whose progress is meant: name a consumer or a group")
+		return tiers.E(tiers.InvalidRequest, op, place, "a consumer or a group is required")
 	case r.Count < 1 || r.MaxBytes < 1:
-		return tiers.E(tiers.InvalidRequest, op, place, "%d records of %d bytes: ask for at least one of each", r.Count, r.MaxBytes)
+		return tiers.E(tiers.InvalidRequest, op, place, "limits of %d records and %d bytes: both must be at least 1", r.Count, r.MaxBytes)
 	case r.Offset < 0 || r.Time < 0:
 		return tiers.E(tiers.InvalidRequest, op, place, "offset %d, time %d: neither can be negative", r.Offset, r.Time)
 	}
@@ -153,9 +153,9 @@ func (pl *poller) begin(s *state, c pollCall) {
 	case s.led("poll") != nil:
 		refuse(s.led("poll"))
 	case len(pl.calls) >= maxPolls:
-		refuse(tiers.E(tiers.Busy, "poll", s.place, "%d polls are under way: ask again in a moment", maxPolls))
+		refuse(tiers.E(tiers.Busy, "poll", s.place, "%d polls are in progress: retry shortly", maxPolls))
 	case c.ask.Group != "" && !pl.known.reserve(c.ask.Group):
-		refuse(tiers.E(tiers.Busy, "poll", s.place, "%d consumers poll at the same time: ask again in a moment", pl.known.most))
+		refuse(tiers.E(tiers.Busy, "poll", s.place, "%d consumers are polling concurrently: retry shortly", pl.known.most))
 	default:
 		if pl.calls == nil {
 			pl.calls = map[uint64]pollCall{}
@@ -195,7 +195,7 @@ func (s *state) outdated(t tokens) error {
 	case s.led("poll") != nil:
 		return s.led("poll")
 	case t != s.tokens():
-		return tiers.E(tiers.HistoryChanged, "poll", s.place, "the log was replaced meanwhile, nothing was moved: poll again")
+		return tiers.E(tiers.HistoryChanged, "poll", s.place, "the log was replaced during the poll and no offset was committed: poll again")
 	}
 	return nil
 }
@@ -209,7 +209,7 @@ func (pl *poller) accept(s *state, r pollDone) {
 	case stale != nil:
 		pl.finish(r.ticket, PollResult{}, stale)
 	case pl.calls[r.ticket].ctx.Err() != nil:
-		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.TimedOut, "poll", s.place, "nobody waits for it"))
+		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.TimedOut, "poll", s.place, "the poll was canceled"))
 	case r.from < start && r.ask.From != PollOffset:
 		pl.startRead(s, r.pollJob) // the log start has passed it, and the caller did not choose it
 	case r.err != nil:

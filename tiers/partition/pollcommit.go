@@ -131,7 +131,7 @@ func (r commitDone) on(s *state) {
 		case r.err == nil && s.fenced == nil && c.tokens == s.tokens():
 			err = nil
 		case r.err != nil && err == nil:
-			err = tiers.E(tiers.Other, "poll", s.place, "the progress of %q could not be stored: %w", c.Group, r.err)
+			err = tiers.E(tiers.Other, "poll", s.place, "commit the offset of %q: %w", c.Group, r.err)
 		}
 		s.poller.finishCommit(s, c, err)
 	}

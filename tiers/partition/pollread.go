@@ -70,7 +70,7 @@ func (j pollJob) begin(ctx context.Context, t tools) (f found, err error) {
 	f.stored, f.from = tiers.NoOffset, noLimit
 	if j.ask.From == PollNext || j.ask.Commit {
 		if f.stored, err = t.registry.Progress(ctx, j.id.ID, j.id.Gen, j.ask.Group); err != nil {
-			return f, tiers.E(tiers.Other, "poll", j.id.Name.String(), "read the progress of %q: %w", j.ask.Group, err)
+			return f, tiers.E(tiers.Other, "poll", j.id.Name.String(), "read the committed offset of %q: %w", j.ask.Group, err)
 		}
 	}
 	v := t.log.View()
@@ -100,7 +100,7 @@ func (j pollJob) goOn(f *found, v *View) error {
 	switch {
 	case f.stored > v.LogEnd:
 		return tiers.E(tiers.OffsetOutOfRange, "poll", j.id.Name.String(),
-			"the progress of %q is offset %d and the log ends at %d: store an offset from %d to %d as its progress, or delete its progress to begin at the start", j.ask.Group, f.stored, v.LogEnd, v.LogStart, v.LogEnd)
+			"the committed offset of %q is %d and the log ends at %d: commit an offset from %d to %d, or delete the offset to read from the start", j.ask.Group, f.stored, v.LogEnd, v.LogStart, v.LogEnd)
 	case f.stored != tiers.NoOffset:
 		f.skipped = int64(f.from - f.stored)
 	}
@@ -143,7 +143,7 @@ func (b *bag) fill(ctx context.Context, res ReadResult) (full bool, err error) {
 	for rest := res.Records; len(rest) > 0 && !full; {
 		h, err := batch.Parse(rest)
 		if err != nil {
-			return false, tiers.E(tiers.Other, "poll", b.place, "behind offset %d: %w", b.next, err)
+			return false, tiers.E(tiers.Other, "poll", b.place, "after offset %d: %w", b.next, err)
 		}
 		one := rest[:min(h.Size(), int64(len(rest)))]
 		rest = rest[len(one):]
@@ -164,7 +164,7 @@ func (b *bag) unreadable(h batch.Header, err error) error {
 	if tiers.KindOf(err) == tiers.TimedOut {
 		return err
 	}
-	return tiers.E(tiers.Other, "poll", b.place, "offsets [%d,%d): %w (to go on behind them, store %d as the progress)", h.BaseOffset, h.Next(), err, h.Next())
+	return tiers.E(tiers.Other, "poll", b.place, "offsets [%d,%d): %w (to skip them, commit offset %d)", h.BaseOffset, h.Next(), err, h.Next())
 }
 
 // hidden reports whether the batch belongs to one of the aborted transactions.

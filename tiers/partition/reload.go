@@ -60,10 +60,10 @@ func (r reloadDone) on(s *state) {
 	case s.offline() != nil:
 	case r.err != nil:
 		s.uploader.retry = s.uploader.retry.next(s.now(), s.jitter)
-		s.log.Debug("cannot read the rows of the remote segments", "error", r.err)
+		s.log.Debug("failed to load remote segment metadata", "err", r.err)
 		s.uploader.failWaiters(r.err)
 		notifyCompaction(&s.cleaner.waiting, CompactionResult{Err: r.err})
-		s.retention.notifyWaiters(tiers.E(copyKind(r.err), "apply retention", s.place, "it is not known what the bucket holds: %w", r.err))
+		s.retention.notifyWaiters(tiers.E(copyKind(r.err), "apply retention", s.place, "remote segment metadata is unavailable: %w", r.err))
 	case overtaken:
 	case r.tokens != s.tokens():
 	default:
@@ -101,8 +101,8 @@ func (s *state) onIndex(rows []tiers.RemoteSegment) {
 	x, err := remoteindex.New(s.id.ID, s.id.Gen, rows)
 	s.indexErr = nil
 	if err != nil {
-		s.log.Error("rows of remote segments are not used", "error", err)
-		s.indexErr = tiers.E(tiers.StorageFailed, "read rows", s.place, "rows of remote segments cannot be used, so it is not known what the bucket holds: %w", err)
+		s.log.Error("ignoring invalid remote segment metadata", "err", err)
+		s.indexErr = tiers.E(tiers.StorageFailed, "load remote segments", s.place, "remote segment metadata is invalid: %w", err)
 	}
 	s.index, s.uploader.idle, s.uploader.gapLogged = x, uploadIdle{}, false
 }

@@ -139,7 +139,7 @@ func (r deleteDone) on(s *state) {
 	case s.offline() != nil:
 		return
 	case tiers.KindOf(r.stop) == tiers.StaleFence:
-		s.log.Debug("segments are not removed: this node does not lead the partition any more", "segments", len(q.list))
+		s.log.Debug("remote segment deletion stopped: this node is no longer the leader", "segments", len(q.list))
 		q.fenced = true
 		q.drop(func(*obsoleteSegment) bool { return true })
 		s.retention.notifyWaiters(tiers.E(tiers.NotLeader, "remove segments", s.place, "%w", r.stop))
@@ -171,7 +171,7 @@ func (r deleteDone) on(s *state) {
 	}
 	switch {
 	case len(done) > 0 && retry.failures > 0:
-		s.log.Info("removing segments from the bucket works again", "failures", retry.failures)
+		s.log.Info("remote segment deletion recovered", "failures", retry.failures)
 		*retry = backoff{}
 	case len(done) == 0:
 		*retry = retry.next(s.now(), s.jitter)
@@ -187,8 +187,8 @@ func (rd *remoteDeleter) fail(s *state, j deleteJob, first bool, err error) {
 	if first {
 		logAt = s.log.Warn
 	}
-	logAt("cannot remove segments from the bucket: it is tried again until it works",
-		"base", j.segs[0].Base, "segments", len(j.segs), "waiting", len(rd.list), "step", j.point().Name, "error", err)
+	logAt("remote segment deletion failed and will be retried",
+		"base", j.segs[0].Base, "segments", len(j.segs), "waiting", len(rd.list), "step", j.point().Name, "err", err)
 	s.metrics.retainFailed()
 	s.retention.notifyWaiters(tiers.E(copyKind(err), "remove segments", s.place, "[%d,%d): %w", j.segs[0].Base, j.segs[0].End, err))
 }
@@ -206,7 +206,7 @@ func (*remoteDeleter) advance(s *state, d *obsoleteSegment, noRow bool) {
 	case marked:
 		d.phase = emptied
 		s.metrics.deleted("remote", d.reason, 1, d.seg.Size)
-		s.log.Debug("removed the objects of a segment", "base", d.seg.Base, "end", d.seg.End, "id", d.seg.ID, "reason", d.reason)
+		s.log.Debug("deleted remote segment", "base", d.seg.Base, "end", d.seg.End, "id", d.seg.ID, "reason", d.reason)
 	case emptied:
 	}
 }

@@ -86,7 +86,7 @@ func (j verifyLocalJob) check() error {
 		return nil // it was copied and then discarded: nobody can read it
 	}
 	if !j.view.files.share() {
-		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the segments have changed meanwhile")
+		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the segments changed during the check")
 	}
 	defer j.view.files.drop()
 	for _, seg := range j.onDisk {
@@ -143,8 +143,8 @@ func (r verifyLocalDone) on(s *state) {
 		}
 		f.mismatched[r.row.ID] = s.now().Add(recheckAfter)
 		s.metrics.retainFailed()
-		s.log.Error("a segment is not on disk as it is in the bucket: its copy stays although remote storage was switched off",
-			"base", r.row.Base, "end", r.row.End, "id", r.row.ID, "error", r.err)
+		s.log.Error("local segment differs from its remote copy; keeping the copy although remote storage is disabled",
+			"base", r.row.Base, "end", r.row.End, "id", r.row.ID, "err", r.err)
 		s.retention.notifyWaiters(r.err)
 	}
 }

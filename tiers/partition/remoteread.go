@@ -49,7 +49,7 @@ func (o *Owner) notCovered(v *View, r ReadRequest, from tiers.Offset) (ReadResul
 		return res, tiers.E(tiers.OffsetOutOfRange, "read", o.place, "offset %d was removed: the log starts at %d", r.From, newest.LogStart)
 	}
 	o.deps.Metrics.hole()
-	o.deps.Log.Error("an offset of the log is in no tier", "partition", o.place, "offset", from, "log_start", v.LogStart, "local_log_start", v.LocalLogStart, "remote_end", v.RemoteEnd)
+	o.deps.Log.Error("offset is missing from every tier", "partition", o.place, "offset", from, "log_start", v.LogStart, "local_log_start", v.LocalLogStart, "remote_end", v.RemoteEnd)
 	return res, tiers.E(tiers.NotLeader, "read", o.place, "no remote segment holds offset %d", from)
 }
 
@@ -103,7 +103,7 @@ func (o *Owner) openSegment(ctx context.Context, seg tiers.RemoteSegment) (remot
 	}
 	meta, err := s.cache.Meta(ctx, seg)
 	if err != nil {
-		return s, s.failed(ctx, "read companion", remote.MetaKey(seg), err)
+		return s, s.failed(ctx, "read segment metadata", remote.MetaKey(seg), err)
 	}
 	s.meta = meta
 	return s, nil

@@ -55,7 +55,7 @@ func (o *Owner) answerReplica(r ReplicaRequest) (res ReadResult, proven bool, er
 func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 	res := ReadResult{View: v}
 	if r.CurrentEpoch == tiers.NoEpoch || !slices.Contains(o.id.Replicas, r.Node) {
-		return res, tiers.E(tiers.UnknownLeaderEpoch, "read for a replica", o.place, "node %d is no replica in leader epoch %d, or does not say that it knows the epoch", r.Node, v.Epoch)
+		return res, tiers.E(tiers.UnknownLeaderEpoch, "read for a replica", o.place, "node %d is not a replica in leader epoch %d, or its fetch has no leader epoch", r.Node, v.Epoch)
 	}
 	if err := o.admit("read for a replica", v, r.CurrentEpoch); err != nil {
 		return res, err
@@ -79,7 +79,7 @@ func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 		res.Diverging = &EpochEnd{p.Epoch, p.End}
 	case p.Source == plan.Moved:
 		res.Beyond = v.beyond()
-		return res, tiers.E(tiers.OffsetMoved, "read for a replica", o.place, "offset %d is in the bucket only: the disk begins at %d", r.From, v.LocalLogStart)
+		return res, tiers.E(tiers.OffsetMoved, "read for a replica", o.place, "offset %d is in the bucket only: the local log starts at %d", r.From, v.LocalLogStart)
 	case p.Source == plan.Local && p.From < o.id.replicated(p.End):
 		p.End = o.id.replicated(p.End)
 		return o.readLocal(v, ReadRequest{From: r.From, MaxBytes: r.MaxBytes, MinOne: r.MinOne, Alloc: r.Alloc}, p.From, p.End)

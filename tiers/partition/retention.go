@@ -89,7 +89,7 @@ func (o *Owner) Retain(ctx context.Context) error {
 			return err
 		}
 		if err := o.CopyAll(ctx); err != nil {
-			return tiers.E(copyKind(err), "apply retention", o.place, "what is due is to be copied first: %w", err)
+			return tiers.E(copyKind(err), "apply retention", o.place, "expired segments must be uploaded first: %w", err)
 		}
 	}
 	return nil
@@ -108,7 +108,7 @@ func (o *Owner) retainOnce(ctx context.Context) error {
 		}
 		return err
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "apply retention", o.place, "it goes on: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "apply retention", o.place, "retention continues in the background: %w", context.Cause(ctx))
 	}
 }
 
@@ -236,7 +236,7 @@ func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Off
 // clearFailures ends a row of failures.
 func (re *retentionEnforcer) clearFailures(s *state) {
 	if re.failures > 0 {
-		s.log.Info("retention works again", "failures", re.failures)
+		s.log.Info("retention recovered", "failures", re.failures)
 	}
 	re.failures = 0
 }
@@ -299,7 +299,7 @@ func (re *retentionEnforcer) reportHeld(s *state, seg *plan.Future) {
 		return
 	}
 	if seg != nil {
-		s.log.Warn("a record dated in the future keeps segments that are older than retention.ms: retention.bytes still counts, and strandline topic trim removes them",
+		s.log.Warn("a record dated in the future blocks deletion of segments older than retention.ms; retention.bytes still applies, and strandline topic trim removes them",
 			"base", seg.Base, "end", seg.Next, "newest", time.UnixMilli(seg.MaxTimestamp).UTC())
 	}
 	s.metrics.held(count(seg != nil) - count(was != nil))
@@ -315,7 +315,7 @@ func (re *retentionEnforcer) reportFutureDated(s *state, segs []plan.Future) {
 		}
 		re.dated = seg.Next
 		s.metrics.outdated()
-		s.log.Warn("a segment with a record dated in the future is deleted by the time of its last append: retention.ms has ended since",
+		s.log.Warn("deleting a segment with a record dated in the future because its last append is older than retention.ms",
 			"base", seg.Base, "end", seg.Next, "newest", time.UnixMilli(seg.MaxTimestamp).UTC())
 	}
 }
@@ -333,7 +333,7 @@ func (re *retentionEnforcer) fail(s *state, err error) {
 	if re.failures == 0 {
 		logAt = s.log.Warn
 	}
-	logAt("retention could not be applied: nothing is lost, it is tried again", "failures", re.failures+1, "error", err)
+	logAt("retention failed and will be retried", "failures", re.failures+1, "err", err)
 	next := backoff{failures: re.failures}.next(s.now(), s.jitter)
 	re.failures, re.at = next.failures, next.at
 	s.metrics.retainFailed()

@@ -96,7 +96,7 @@ func (r rebuildDone) apply(s *state) error {
 	s.log.Info("rebuilt the local log from the bucket", "seal", r.tiers.Offset, "recorded_epoch", r.tiers.RecordedEpoch(),
 		"segment", remote.SegmentKey(r.plan.Anchor), "log_start", start.LogStart, "log_end", start.At)
 	if err := r.tiers.Check(seal.Replica{Lineage: r.anchor.Lineage, LogStart: start.LogStart, LogEnd: r.tiers.WALStart()}); err != nil {
-		s.log.Error("segment metadata contradicts the recorded lineage, which is used instead", "segment", remote.MetaKey(r.plan.Anchor), "error", err)
+		s.log.Error("segment metadata contradicts the recorded lineage, which is used instead", "segment", remote.MetaKey(r.plan.Anchor), "err", err)
 	}
 	return nil
 }

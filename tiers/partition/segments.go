@@ -186,7 +186,7 @@ func (s *state) onCopied(seg tiers.RemoteSegment) {
 		x, err = x.Apply(seg)
 	}
 	if err != nil {
-		s.log.Error("the index refuses a segment that the registry took: the rows are read again", "id", seg.ID, "error", err)
+		s.log.Error("remote index rejected a registered segment; reloading it from the control plane", "id", seg.ID, "err", err)
 		s.reloader.stale = true
 		return
 	}

@@ -170,7 +170,7 @@ func (s *state) diskFailed(op string, err error) error {
 		s.failed = failed
 		s.metrics.disk(1)
 		s.stopActivities(failed)
-		s.log.Error("the partition is offline until it is opened again, because nobody knows what its disk holds", "op", op, "error", err)
+		s.log.Error("partition is offline until it is reopened: its on-disk state is unknown", "op", op, "err", err)
 	}
 	return failed
 }
@@ -188,7 +188,7 @@ func (s *state) logDiskError(op string, err error) {
 		s.diskErrorLogged = map[string]time.Time{}
 	}
 	s.diskErrorLogged[op] = now
-	s.log.Error("the disk refused: nothing was changed", "op", op, "error", err)
+	s.log.Error("disk operation failed; the log is unchanged", "op", op, "err", err)
 }
 
 // backoff is when to try again, and how often it failed in a row.

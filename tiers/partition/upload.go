@@ -74,7 +74,7 @@ func (a *attempt) uploadMeta(ctx context.Context, bucket remote.Bucket, f *local
 		Validated: a.validated,
 	})
 	if err != nil {
-		return tiers.E(tiers.Other, "encode companion", key, "%w", err)
+		return tiers.E(tiers.Other, "encode segment metadata", key, "%w", err)
 	}
 	a.seg.MetaSize = int64(len(encoded))
 	crc := remote.CRC32C(encoded)
@@ -89,7 +89,7 @@ func (a *attempt) uploadMeta(ctx context.Context, bucket remote.Bucket, f *local
 		return tiers.E(tiers.Other, "read back", key, "%w", err)
 	}
 	if !bytes.Equal(stored, encoded) {
-		return tiers.E(tiers.CorruptMessage, "read back", key, "%w: the bucket holds other bytes than were sent", remote.ErrChecksum)
+		return tiers.E(tiers.CorruptMessage, "read back", key, "%w: the stored bytes differ from the uploaded bytes", remote.ErrChecksum)
 	}
 	return nil
 }

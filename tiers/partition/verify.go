@@ -86,7 +86,7 @@ func (o *Owner) fillHole(ctx context.Context, v *View, h local.Range) error {
 
 func (o *Owner) logGivenUp(lost []local.Range) {
 	for _, r := range lost {
-		o.damage.log.Error("giving up lost records, as the operator accepted", "from", r.From, "end", r.To)
+		o.damage.log.Error("skipping lost records because the operator accepted the loss", "from", r.From, "end", r.To)
 	}
 }
 

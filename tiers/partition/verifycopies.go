@@ -18,7 +18,7 @@ import (
 // What neither the bucket nor the disk has is told, and no error. Any error but NotLeader
 // means that it is to be tried again.
 func (o *Owner) LookForCopies(ctx context.Context) error {
-	const op = "look for copies"
+	const op = "verify remote segments"
 	asked := map[tiers.SegmentID]bool{}
 	for {
 		var j verifyCopiesJob
@@ -63,7 +63,7 @@ func (*localEvictor) nextAudit(s *state, op string, asked map[tiers.SegmentID]bo
 		return verifyCopiesJob{}, err
 	}
 	if !s.bucket || s.indexIncomplete() {
-		return verifyCopiesJob{}, tiers.E(tiers.RemoteUnavailable, op, s.place, "it is not known what the bucket should have")
+		return verifyCopiesJob{}, tiers.E(tiers.RemoteUnavailable, op, s.place, "remote segment metadata is unavailable")
 	}
 	v := s.view
 	j := verifyCopiesJob{tokens: s.tokens(), name: s.id.Name, view: v, onDisk: s.local.Segments()}
@@ -78,7 +78,7 @@ func (*localEvictor) nextAudit(s *state, op string, asked map[tiers.SegmentID]bo
 		}
 	}
 	if len(j.pieces) == 0 && slices.ContainsFunc(s.deleter.list, func(d *obsoleteSegment) bool { return d.reason == reasonGone && d.phase == unmarked }) {
-		return j, tiers.E(tiers.RemoteUnavailable, op, s.place, "rows still say that a copy is there which is not")
+		return j, tiers.E(tiers.RemoteUnavailable, op, s.place, "the control plane still lists a missing remote segment")
 	}
 	return j, nil
 }

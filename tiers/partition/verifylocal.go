@@ -30,9 +30,9 @@ func (s *state) verifyLocalSegments(o opening) error {
 		return err
 	}
 	if err := s.verifyCopies(o, s.local.LocalLogStart(), below, truth); err != nil {
-		return tiers.E(tiers.KindOf(err), "open", s.place, "%s: they are not given up before their copies were seen: put the files or the objects back: %w", why, err)
+		return tiers.E(tiers.KindOf(err), "open", s.place, "%s: local segments are kept until their remote copies are verified: put the files or the objects back: %w", why, err)
 	}
-	s.log.Warn("local segments are not what was copied to the bucket: they are given up and served from there", "below", below, "why", why)
+	s.log.Warn("local segments differ from their remote copies; discarding them and reading from the bucket", "below", below, "reason", why)
 	s.incarnation++
 	if err := s.local.DropBefore(below); err != nil {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "%w", err)
@@ -47,8 +47,9 @@ func (s *state) checkRemoteKept(why string, end tiers.Offset) error {
 		return nil
 	}
 	return tiers.E(tiers.StorageFailed, "open", s.place,
-		"%s: records below offset %d are in the bucket only, and that is to be emptied because remote storage was switched off: put the files back, "+
-			"or set remote.storage.enable=true for the topic, then run `strandline topic reopen`", why, end)
+		"%s: records below offset %d are in the bucket only, and are pending deletion because remote storage was "+
+			"disabled: put the files back, or set remote.storage.enable=true for the topic, then run `strandline topic "+
+			"reopen`", why, end)
 }
 
 // checkRows refuses rows that are older than the disk. That lets go of a segment only
@@ -66,8 +67,8 @@ func (s *state) checkRows() error {
 		}
 		if s.index.Coverage(s.authority().between(from, end)) < end {
 			return tiers.E(tiers.StorageFailed, "open", s.place,
-				"the disk has let go of offsets [%d,%d), and the control plane does not know that they were copied: it is older than the records beside it. "+
-					"Stop the node and run `strandline rebuild --in-place`", from, end)
+				"offsets [%d,%d) were evicted from disk, but their upload is not recorded: the control plane is older than the "+
+					"local log. Stop the node and run `strandline rebuild --in-place`", from, end)
 		}
 	}
 	return nil

@@ -191,7 +191,7 @@ func (r verifyTimesDone) on(s *state) {
 	if r.err != nil {
 		seg := r.segments[len(r.newest)]
 		tv.results[seg.offsetRange] = verifiedTime{seg.written.UnixMilli(), s.now().Add(verifyRetry)}
-		s.log.Warn("cannot verify a segment's timestamps; retention uses its write time", "base", seg.base, "end", seg.end, "error", r.err)
+		s.log.Warn("cannot verify a segment's timestamps; retention uses its write time", "base", seg.base, "end", seg.end, "err", r.err)
 	}
 }
 

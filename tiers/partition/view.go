@@ -91,7 +91,7 @@ func (f *files) drop() {
 	case n == 0:
 		f.Release()
 	case n < 0:
-		panic("partition: more shares of a snapshot were given back than taken")
+		panic("partition: snapshot released more often than retained")
 	}
 }
 

@@ -23,7 +23,7 @@ func Cut(l tiers.Lineage, logEnd tiers.Offset, d Divergence) (tiers.Offset, erro
 		}
 	}
 	if to >= logEnd {
-		return logEnd, tiers.E(tiers.Conflict, "truncate", "", "T4: the leader says that the log diverges behind epoch %d, which ends at %d: log %s up to %d has nothing to cut",
+		return logEnd, tiers.E(tiers.Conflict, "truncate", "", "the leader reports divergence after epoch %d, which ends at %d, but log %s up to %d has nothing to truncate",
 			d.Epoch, d.End, l, logEnd)
 	}
 	return to, nil

@@ -79,11 +79,11 @@ func Explain(p Placement, f ExplainFacts) string {
 	switch below := p.Next <= f.LogStart; {
 	case p.Active:
 	case below && p.OnDisk:
-		say("below the log start: its file goes next")
+		say("below the log start: pending deletion from disk")
 	case below && p.Removal == nil:
-		say("below the log start: it leaves the bucket next")
+		say("below the log start: pending deletion from the bucket")
 	case p.Discarded:
-		say("nobody reads it: it holds records of a log that was discarded, and goes once the log has passed it")
+		say("not served: it holds discarded records and is deleted once the log start passes it")
 	case p.Removal != nil:
 	default:
 		if p.OnDisk && p.InBucket {
@@ -107,9 +107,9 @@ func explainActive(p Placement, f ExplainFacts) string {
 	out := "active: closes at " + Bytes(f.Roll.Bytes)
 	switch {
 	case limits.Bytes == 0:
-		return "active: closes at the next pass once all older ones may leave the disk (" + name + ".bytes=0)"
+		return "active: closes at the next pass once all older segments can be evicted (" + name + ".bytes=0)"
 	case limits.Age >= 0 && !due.After(f.Now):
-		return "active: closes at the next pass once all older ones may leave the disk (" + name + ".ms has ended)"
+		return "active: closes at the next pass once all older segments can be evicted (" + name + ".ms has elapsed)"
 	}
 	if roll := f.Now.Add(f.Roll.Age - age(a, f.Now)); f.Roll.Age > 0 && (limits.Age < 0 || !roll.After(due)) {
 		return out + " or on " + stamp(roll)
@@ -122,14 +122,14 @@ func explainActive(p Placement, f ExplainFacts) string {
 
 func explainRemoval(p Placement, f ExplainFacts) string {
 	r := *p.Removal
-	out := "leaves the bucket: its row is marked next"
+	out := "about to be marked for deletion from the bucket"
 	switch {
 	case r.Trash && f.LegalHold:
-		return "in the trash: the topic's policy let it expire, and it is on legal hold"
+		return "in the trash: expired by the topic's policy, kept by a legal hold"
 	case r.Trash:
-		return "in the trash: the topic's policy let it expire, and it is deleted in " + Duration(r.At.Sub(f.Now))
+		return "in the trash: expired by the topic's policy, deleted in " + Duration(r.At.Sub(f.Now))
 	case r.Emptied:
-		out = "its objects are gone, its row goes next"
+		out = "objects deleted, metadata removal pending"
 	case r.Marked && r.Since.IsZero():
 		out = "being deleted since before this node started"
 	case r.Marked:
@@ -139,7 +139,7 @@ func explainRemoval(p Placement, f ExplainFacts) string {
 		return out + fmt.Sprintf(", failed %d times: %s, next try in %s", r.Failures, r.Why, Duration(r.At.Sub(f.Now)))
 	}
 	if r.Marked && !r.Emptied && r.At.After(f.Now) {
-		return out + ": its objects go in " + Duration(r.At.Sub(f.Now)) + ", readers may be on them"
+		return out + ": its objects are deleted in " + Duration(r.At.Sub(f.Now)) + ", to let reads finish"
 	}
 	return out
 }
@@ -169,11 +169,11 @@ func explainLocal(p Placement, f ExplainFacts) string {
 	}
 	switch left := f.Local.Age - f.Now.Sub(localTime(s, f.Now)); {
 	case f.Policy:
-		return "on disk too, until the topic's policy frees it"
+		return "on disk too, until the topic's policy evicts it"
 	case !f.Copied:
-		return "on disk too, where the total limits hold as nothing is copied"
+		return "on disk too, under the total retention limits because uploads are off"
 	case f.Local.Age >= 0 && left <= 0, f.Local.Bytes >= 0 && f.LocalBytes-p.Size >= f.Local.Bytes:
-		return "on disk too: it goes from there once all older ones did"
+		return "on disk too: evicted after all older segments"
 	case f.ClockSet:
 		return "on disk too"
 	case f.Local.Age >= 0 && size != "":
@@ -206,15 +206,15 @@ func explainTotal(p Placement, f ExplainFacts) string {
 	case f.LegalHold:
 		return "kept: the topic is on legal hold"
 	case f.Policy:
-		return "kept until the topic's policy lets it go (strandline policy explain)"
+		return "kept until the topic's policy expires it (strandline policy explain)"
 	case f.Unavailable:
-		return "kept: it is not known what the bucket holds, so nothing is due"
+		return "kept: remote segment metadata is unavailable, so retention is paused"
 	case f.ClockSet && !over:
-		return "kept: the clock was set by more than an hour, and no age counts until it has gone on steadily for some minutes"
+		return "kept: the clock jumped by more than an hour, so time-based retention is paused until it is stable"
 	case f.Limits.Age < 0 && f.Limits.Bytes < 0:
-		return "kept for ever: no limit is set"
+		return "kept indefinitely: no limit is set"
 	case (over || f.Limits.Age >= 0 && left <= 0) && p.Next > f.Protected:
-		return "kept: a protected group has still to read it (strandline.retention.protected.groups)"
+		return "kept: a protected group has not read it yet (strandline.retention.protected.groups)"
 	case over && !p.InBucket && f.Copied:
 		return "kept until it is copied, and then by size: " + size
 	case over:
@@ -222,11 +222,11 @@ func explainTotal(p Placement, f ExplainFacts) string {
 	case f.Limits.Age < 0:
 		return "kept: " + size
 	case p.InBucket && aged.After(f.Now):
-		return "kept: a record dated " + stamp(aged) + ", in the future, holds it by age; a size limit still applies"
+		return "kept: a record dated " + stamp(aged) + ", in the future, blocks time-based retention; a size limit still applies"
 	case left <= 0 && !p.InBucket && f.Copied:
-		return "kept until it is copied, although retention.ms has ended"
+		return "kept until it is copied, although retention.ms has elapsed"
 	case left <= 0 && f.Held != tiers.NoOffset && f.Held < p.Base:
-		return fmt.Sprintf("kept: the segment at %d, which a record from the future holds, is older", f.Held)
+		return fmt.Sprintf("kept: the older segment at %d is blocked by a future timestamp", f.Held)
 	case left <= 0:
 		return "due by age " + turn
 	}
@@ -244,7 +244,7 @@ func byFile(p Placement, now time.Time) string {
 	case p.InBucket:
 		return ""
 	case p.MaxTimestamp < 0:
-		return ", from its last append: its records carry no time"
+		return ", from its last append: its records have no timestamps"
 	case time.UnixMilli(p.MaxTimestamp).After(now):
 		return ", from its last append: a record in it is dated " + stamp(time.UnixMilli(p.MaxTimestamp)) + ", in the future"
 	}

@@ -256,7 +256,7 @@ func (w *WAL) noteFailure(op string, err error) {
 	w.mu.Unlock()
 	switch {
 	case err != nil && !failing:
-		w.o.Log.Error("WAL write failed; producers wait while it is retried", "operation", op, "error", err)
+		w.o.Log.Error("WAL write failed; producers wait while it is retried", "operation", op, "err", err)
 	case err == nil && failing:
 		w.o.Log.Info("WAL write recovered", "operation", op)
 	}

@@ -100,7 +100,7 @@ func (s *Store) do(ctx context.Context, op string, f func() error) error {
 		return tiers.E(tiers.Closed, op, "", "the control plane is closed")
 	}
 	if err := ctx.Err(); err != nil {
-		return tiers.E(tiers.TimedOut, op, "", "nothing was done: %w", err)
+		return tiers.E(tiers.TimedOut, op, "", "the operation was not started: %w", err)
 	}
 	return f()
 }
@@ -211,7 +211,7 @@ func (s *Store) Load(ctx context.Context, st control.State) error {
 			return err
 		}
 		if len(s.topics)+len(s.segments) > 0 || s.rev > 0 {
-			return tiers.E(tiers.Conflict, op, "", "the control plane is not empty: use a new data directory")
+			return tiers.E(tiers.Conflict, op, "", "the control plane is not empty: use a new data directory or an empty database")
 		}
 		st = st.Normal()
 		s.cluster, s.rev, s.floor = st.Cluster, st.Rev, st.Rev

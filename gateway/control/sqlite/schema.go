@@ -312,7 +312,7 @@ func set(d *db, pragma, want string) error {
 		return fmt.Errorf("%s: %w", pragma, err)
 	}
 	if got != want {
-		return fmt.Errorf("%s: SQLite answers %q", pragma, got)
+		return fmt.Errorf("%s: SQLite returned %q", pragma, got)
 	}
 	return nil
 }

@@ -64,12 +64,12 @@ func (s *Store) checkWAL() error {
 		return s.lost("it is damaged at byte 0")
 	}
 	if behind := w.commits(at); behind > 1 && !s.o.AcceptLoss {
-		return s.lost("it is damaged at byte %d, and %d transactions are behind that", at, behind)
+		return s.lost("it is damaged at byte %d, with %d transactions after that point", at, behind)
 	}
 	if apart, err := d.apart(w, at); err != nil {
 		return err
 	} else if apart && !s.o.AcceptLoss {
-		return s.lost("it is of another time than the file beside it: one of them is a copy")
+		return s.lost("it does not match the database file: one of them was restored from a copy")
 	} else if apart {
 		at = 0 // the file alone is whole, if it is an older one
 	}
@@ -80,8 +80,8 @@ func (s *Store) checkWAL() error {
 }
 
 func (s *Store) lost(format string, args ...any) error {
-	return tiers.E(tiers.StorageFailed, "", s.disk.path+walSuffix, "the file has lost what was durable: %s. Bring it back; or %s; "+
-		"`strandline serve --take-over` goes on with what is left", fmt.Sprintf(format, args...), wayOut)
+	return tiers.E(tiers.StorageFailed, "", s.disk.path+walSuffix, "committed transactions are missing: %s. Restore the file; or %s; `strandline serve --take-over` continues with"+
+		" the remaining data", fmt.Sprintf(format, args...), wayOut)
 }
 
 // noteLog says beside the log that it must be there from now on.

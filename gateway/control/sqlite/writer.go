@@ -33,7 +33,7 @@ func (r *request) claim() bool { return r.claimed.CompareAndSwap(false, true) }
 // before f began gets TimedOut, and f never runs; afterwards it gets f's answer.
 func (s *Store) do(ctx context.Context, op string, write bool, f func(d *db) error) error {
 	if err := ctx.Err(); err != nil {
-		return tiers.E(tiers.TimedOut, op, "", "nothing was done: %w", err)
+		return tiers.E(tiers.TimedOut, op, "", "the operation was not started: %w", err)
 	}
 	r := &request{ctx: ctx, op: op, write: write, run: f, done: make(chan error, 1)}
 	select {
@@ -41,14 +41,14 @@ func (s *Store) do(ctx context.Context, op string, write bool, f func(d *db) err
 	case <-s.quit:
 		return errClosed(op)
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, "", "nothing was done: %w", ctx.Err())
+		return tiers.E(tiers.TimedOut, op, "", "the operation was not started: %w", ctx.Err())
 	}
 	select {
 	case err := <-r.done:
 		return err
 	case <-ctx.Done():
 		if r.claim() {
-			return tiers.E(tiers.TimedOut, op, "", "nothing was done: %w", ctx.Err())
+			return tiers.E(tiers.TimedOut, op, "", "the operation was not started: %w", ctx.Err())
 		}
 	case <-s.dead:
 		if r.claim() {
@@ -173,7 +173,7 @@ func (s *Store) transact(d *db, writes []*request) error {
 	}
 	d.commits++
 	if s.disk.failed.Load() {
-		return errors.New("an fsync failed: what the disk holds is unknown")
+		return errors.New("an fsync failed, so the on-disk state is unknown")
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func (s *Store) Err() error { return s.explain("use control plane", s.usable()) 
 // nobody knows what is durable, so nothing is answered either.
 func (s *Store) usable() error {
 	if s.broken.Load() || s.disk.failed.Load() {
-		return tiers.E(tiers.StorageFailed, "", s.disk.path, "the disk failed before: restart the node once it is repaired")
+		return tiers.E(tiers.StorageFailed, "", s.disk.path, "offline after a disk failure: repair the disk and restart the node")
 	}
 	return nil
 }
@@ -231,7 +231,7 @@ const wayOut = sqlstore.RebuildAdvice
 
 // bringBack says what to do about a file that cannot be read. Without a bucket there is but
 // the first way.
-const bringBack = "bring its newest copy back; or " + wayOut
+const bringBack = "restore the latest backup; or " + wayOut
 
 // explain turns SQLite's errors into ours.
 func (s *Store) explain(op string, err error) error {
@@ -248,7 +248,7 @@ func (s *Store) explain(op string, err error) error {
 	case errors.Is(err, sqlite3.FULL):
 		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the disk is full, nothing was changed: free space: %w", err)
 	case errors.Is(err, sqlite3.BUSY):
-		return tiers.E(tiers.Conflict, op, s.disk.path, "another program has the file open, as sqlite3 does: end that one, then start again: %w", err)
+		return tiers.E(tiers.Conflict, op, s.disk.path, "another program, such as sqlite3, has the file open: close it and restart: %w", err)
 	case errors.Is(err, sqlite3.CORRUPT), errors.Is(err, sqlite3.NOTADB):
 		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the file is damaged: %s: %w", bringBack, err)
 	}

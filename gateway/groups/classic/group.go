@@ -184,7 +184,7 @@ func (g *Group) current(op string, who Identity, generation int32) (*member, err
 	case generation != g.generation:
 		err = g.refuse(tiers.IllegalGeneration, op, "generation %d was replaced by %d: join again", generation, g.generation)
 	case m.outdated:
-		err = g.refuse(tiers.IllegalGeneration, op, "member %q reads a partition that was purged or made again: join again", m.Member)
+		err = g.refuse(tiers.IllegalGeneration, op, "member %q reads a partition that was purged or recreated: join again", m.Member)
 	}
 	return m, err
 }
@@ -270,7 +270,7 @@ func sizeOf(client, host, instance string, ps []Protocol) int {
 // wait has a caller wait for the member's answer. An earlier one is let go: it
 // belongs to a connection that its client gave up.
 func (g *Group) wait(now time.Time, m *member, c Call) {
-	g.fail(now, m, g.refuse(tiers.RebalanceInProgress, "wait", "member %q asked again", m.Member))
+	g.fail(now, m, g.refuse(tiers.RebalanceInProgress, "wait", "superseded by a newer request from member %q", m.Member))
 	m.call, m.deadline = c, time.Time{}
 }
 

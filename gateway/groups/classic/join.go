@@ -63,12 +63,12 @@ func (g *Group) join(now time.Time, c Call, j Join) error {
 			g.shrunk(now)
 		}
 		if j.Full {
-			return g.refuse(tiers.GroupFull, op, "the members of all groups take the memory that there is for them")
+			return g.refuse(tiers.GroupFull, op, "the memory limit for group members is reached (groups.max_bytes)")
 		}
-		return g.refuse(tiers.GroupFull, op, "members: %d of %d; bytes that they say of themselves: %d of %d", len(g.members), g.limits.MaxSize, g.bytes, g.limits.MaxBytes)
+		return g.refuse(tiers.GroupFull, op, "members: %d of %d; member metadata: %d of %d bytes", len(g.members), g.limits.MaxSize, g.bytes, g.limits.MaxBytes)
 	}
 	if !g.understands(j) {
-		return g.refuse(tiers.InconsistentProtocol, op, "its members use protocol type %q and share another assignor: give all consumers of the group one in common", g.protocolType)
+		return g.refuse(tiers.InconsistentProtocol, op, "its members use protocol type %q: configure all consumers with that type and a common assignor", g.protocolType)
 	}
 	if j.Member == "" {
 		return g.first(now, c, j)
@@ -193,7 +193,7 @@ func (g *Group) update(m *member, j Join) {
 // change: nobody would consume them for it.
 func (g *Group) replace(now time.Time, c Call, m *member, j Join) {
 	was := m.Member
-	g.fail(now, m, g.refuse(tiers.FencedInstance, "join", "instance %q was started again: it is member %q now", j.Instance, j.NewID))
+	g.fail(now, m, g.refuse(tiers.FencedInstance, "join", "instance %q restarted as member %q", j.Instance, j.NewID))
 	delete(g.byID, was)
 	m.Member, m.told = j.NewID, false
 	g.byID[m.Member] = m

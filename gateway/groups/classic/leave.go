@@ -46,7 +46,7 @@ func (g *Group) HungUp(now time.Time, c Call) []Answer {
 		return nil
 	}
 	m := g.members[i]
-	g.fail(now, m, g.refuse(tiers.TimedOut, "wait", "the caller has left"))
+	g.fail(now, m, g.refuse(tiers.TimedOut, "wait", "the client disconnected"))
 	if !m.told && m.Instance == "" {
 		g.remove(now, m)
 		g.shrunk(now)

@@ -80,14 +80,14 @@ func Restore(now time.Time, id string, l Limits, r Record) (*Group, error) {
 func (g *Group) restore(now time.Time, b []byte) error {
 	r := reader{b: b}
 	if v := r.byte(); v != recordVersion {
-		return fmt.Errorf("version %d is not known", v)
+		return fmt.Errorf("unknown version %d", v)
 	}
 	g.state = State(r.byte())
 	g.protocol, g.leader = r.string(), r.string()
 	for range r.count() {
 		m := r.member()
 		if g.byID[m.Member] != nil || m.Member == "" || m.Instance != "" && g.instances[m.Instance] != nil {
-			return errors.New("a member is there twice")
+			return errors.New("duplicate member")
 		}
 		m.told = true
 		m.owes = m.owes && g.state == Completing
@@ -116,7 +116,7 @@ type reader struct {
 	err error
 }
 
-var errShort = errors.New("the record ends early")
+var errShort = errors.New("the record is truncated")
 
 func (r *reader) fail() {
 	if r.err == nil {

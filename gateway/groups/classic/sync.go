@@ -41,7 +41,7 @@ func (g *Group) sync(now time.Time, c Call, s Sync) error {
 	case s.ProtocolType != "" && s.ProtocolType != g.protocolType, s.Protocol != "" && s.Protocol != g.protocol:
 		return g.refuse(tiers.InconsistentProtocol, op, "generation %d uses %s %q, not %s %q", g.generation, g.protocolType, g.protocol, s.ProtocolType, s.Protocol)
 	case g.state == Preparing:
-		return g.refuse(tiers.RebalanceInProgress, op, "the members change: join again")
+		return g.refuse(tiers.RebalanceInProgress, op, "the group is rebalancing: join again")
 	}
 	if g.state == Completing && g.leader == m.Member {
 		more := 0
@@ -49,7 +49,7 @@ func (g *Group) sync(now time.Time, c Call, s Sync) error {
 			more += len(s.Assignments[o.Member]) - len(o.assignment)
 		}
 		if more > 0 && (s.Full || g.tooLarge(more)) {
-			return g.refuse(tiers.GroupFull, op, "what its members are to do takes %d bytes, and there is no memory for that", more)
+			return g.refuse(tiers.GroupFull, op, "assignments of %d bytes exceed the memory limit", more)
 		}
 	}
 	m.owes = false
@@ -93,7 +93,7 @@ func (g *Group) Heartbeat(now time.Time, who Identity, generation int32) error {
 	}
 	g.renew(now, m)
 	if g.state == Preparing {
-		return g.refuse(tiers.RebalanceInProgress, op, "the members change: join again")
+		return g.refuse(tiers.RebalanceInProgress, op, "the group is rebalancing: join again")
 	}
 	return nil
 }
@@ -107,9 +107,9 @@ func (g *Group) Commit(now time.Time, who Identity, generation int32) error {
 	case generation < 0 && g.state == Empty:
 		return nil
 	case generation < 0 && who == Identity{}:
-		return g.refuse(tiers.UnknownMember, op, "it has members, who alone may commit: stop them first")
+		return g.refuse(tiers.UnknownMember, op, "only members may commit while the group is active: stop them first")
 	case g.generation == 0 && g.state == Empty:
-		return g.refuse(tiers.IllegalGeneration, op, "it never had generation %d: join it", generation)
+		return g.refuse(tiers.IllegalGeneration, op, "unknown generation %d: join the group first", generation)
 	}
 	m, err := g.current(op, who, generation)
 	if err != nil {

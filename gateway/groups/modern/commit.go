@@ -24,7 +24,7 @@ func (g *Group) Commit(who Identity, epoch int32, id tiers.PartitionID) (tiers.H
 	case epoch != m.epoch:
 		return 0, g.refuse(tiers.StaleMemberEpoch, op, "member %q is in epoch %d, not %d", m.Member, m.epoch, epoch)
 	}
-	return 0, g.refuse(tiers.UnknownMember, op, "member %q does not have partition %s", m.Member, id)
+	return 0, g.refuse(tiers.UnknownMember, op, "member %q is not assigned partition %s", m.Member, id)
 }
 
 // Ended says that a history ended in which a member holds a partition. It has to let go

@@ -53,17 +53,17 @@ func (h *Heartbeat) valid() error {
 	var why string
 	switch {
 	case h.Epoch < Away:
-		why = "there is no such epoch"
+		why = "invalid member epoch"
 	case strings.TrimSpace(h.Member) == "":
 		why = "the member id is empty"
 	case len(h.Member) > maxID || len(h.Instance) > maxID:
 		return tiers.E(tiers.InvalidRequest, op, "member", "its id has %d bytes, its group.instance.id %d: at most %d", len(h.Member), len(h.Instance), maxID)
 	case h.Epoch == Join && h.Rebalance < 0:
-		why = "who joins must give its rebalance timeout"
+		why = "a joining member must set a rebalance timeout"
 	case h.Epoch == Join && (h.Owned == nil || len(h.Owned) > 0):
-		why = "who joins must say that it has no partitions"
+		why = "a joining member must send an empty list of owned partitions"
 	case h.Epoch == Join && h.Names == nil && h.Regex == nil:
-		why = "who joins must say which topics it reads"
+		why = "a joining member must send a subscription"
 	case h.Assignor != nil && !slices.Contains(Assignors(), *h.Assignor):
 		return tiers.E(tiers.UnsupportedAssignor, op, "member "+h.Member, "there is no assignor %q: use %s", *h.Assignor, strings.Join(Assignors(), " or "))
 	default:
@@ -184,7 +184,7 @@ func (g *Group) sender(h *Heartbeat) (*member, error) {
 		m.previous, m.epoch = m.epoch, h.Epoch
 		return m, nil
 	}
-	return nil, g.refuse(tiers.FencedMemberEpoch, op, "member %q is in epoch %d, not %d: give up all partitions and join again", m.Member, m.epoch, h.Epoch)
+	return nil, g.refuse(tiers.FencedMemberEpoch, op, "member %q is in epoch %d, not %d: revoke all partitions and join again", m.Member, m.epoch, h.Epoch)
 }
 
 // fits reports whether a member holds nothing that it has to let go of: else it cannot have
@@ -264,14 +264,14 @@ func (g *Group) about(m *member, h *Heartbeat) (about, error) {
 		}
 	}
 	if next.size() > maxSaid {
-		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "member %q says %d bytes of itself, most of them topics: at most %d; a pattern says more with less", h.Member, next.size(), maxSaid)
+		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "member %q has %d bytes of metadata, the limit is %d; subscribe with a pattern instead of listing topics", h.Member, next.size(), maxSaid)
 	}
 	size += next.size()
 	if h.Full && size > g.bytes {
-		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "the members of all groups take the memory that there is for them")
+		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "the memory limit for group members is reached (groups.max_bytes)")
 	}
 	if g.limits.MaxBytes > 0 && size > max(g.limits.MaxBytes, g.bytes) {
-		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "its members say %d bytes of themselves: at most %d", size, g.limits.MaxBytes)
+		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "member metadata of %d bytes exceeds the limit of %d", size, g.limits.MaxBytes)
 	}
 	return next, nil
 }
@@ -316,7 +316,7 @@ func (g *Group) leave(now time.Time, h *Heartbeat) error {
 	case h.Epoch == Leave:
 		g.remove(m)
 	case m.Instance == "":
-		return g.refuse(tiers.InvalidRequest, op, "member %q has no group.instance.id: nobody could come back for it", m.Member)
+		return g.refuse(tiers.InvalidRequest, op, "member %q has no group.instance.id: only static members can leave temporarily", m.Member)
 	default:
 		m.epoch, m.previous, m.revokeBy = Away, Away, time.Time{}
 		m.deadline = now.Add(g.limits.Session)

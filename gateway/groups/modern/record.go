@@ -98,7 +98,7 @@ func Restore(now time.Time, id string, l Limits, epoch int32, record []byte) (*G
 func (g *Group) restore(now time.Time, b []byte) error {
 	r := reading{b: b, patterns: map[string]*pattern{}}
 	if v := r.byte(); v != RecordVersion {
-		return fmt.Errorf("version %d is not known", v)
+		return fmt.Errorf("unknown version %d", v)
 	}
 	for range r.count() {
 		m := r.member()
@@ -106,7 +106,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 		case r.err != nil:
 			return r.err
 		case g.members[m.Member] != nil || m.Instance != "" && g.instances[m.Instance] != nil:
-			return errors.New("a member is there twice")
+			return errors.New("duplicate member")
 		}
 		g.members[m.Member] = m
 		if m.Instance != "" {
@@ -115,7 +115,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 		g.bytes += m.size()
 		for id, p := range m.held {
 			if g.holders[id] != nil {
-				return fmt.Errorf("partition %s has two holders", id)
+				return fmt.Errorf("partition %s has two owners", id)
 			}
 			g.holders[id] = m
 			if p.revoked {
@@ -141,7 +141,7 @@ type reading struct {
 
 func (r *reading) take(n uint64) []byte {
 	if n > uint64(len(r.b)) {
-		r.b, r.err = nil, errors.New("the record ends early")
+		r.b, r.err = nil, errors.New("the record is truncated")
 		return nil
 	}
 	out := r.b[:n]

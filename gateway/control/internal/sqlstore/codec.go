@@ -16,7 +16,7 @@ import (
 // This file encodes the structured columns, as described in docs/format/control-plane.md. The
 // decoders check every length against a limit before they allocate.
 
-var errShort = errors.New("it ends too early")
+var errShort = errors.New("unexpected end of data")
 
 // reader decodes a blob. After the first error, its methods return zero values.
 type reader struct {
@@ -250,7 +250,7 @@ func decodeTopic(b []byte) (control.Topic, error) {
 		return t, fmt.Errorf("topic: %w", errShort)
 	}
 	if b[0] != kindTopic && b[0] != kindTopic1 && b[0] != kindSealed && b[0] != kindPlaced {
-		return t, fmt.Errorf("topic: version %d is not known", b[0])
+		return t, fmt.Errorf("topic: unknown version %d", b[0])
 	}
 	copy(t.ID[:], b[1:])
 	r := reader{b: b[1+len(t.ID):]}

@@ -94,7 +94,7 @@ func (s *Store) Load(ctx context.Context, st control.State) error {
 			return err
 		}
 		if full {
-			return tiers.E(tiers.Conflict, op, s.o.Place, "the control plane is not empty: use a new data directory")
+			return tiers.E(tiers.Conflict, op, s.o.Place, "the control plane is not empty: use a new data directory or an empty database")
 		}
 		return load(tx, st.Normal())
 	})
