@@ -270,7 +270,7 @@ func TestOlderPartitionFolder(t *testing.T) {
 	for range 2 { // it is told again and again
 		n = startNode(t, c, Deps{FS: disk, Bucket: b})
 		_, err = n.Broker().Owner("orders", 0)
-		wantKind(t, "the partition", err, tiers.StorageFailed, "ACKNOWLEDGED RECORDS ARE GONE", "[10,20)", "--accept-loss")
+		wantKind(t, "the partition", err, tiers.StorageFailed, "acknowledged records are lost", "[10,20)", "--accept-loss")
 		stopNode(t, n)
 	}
 	putBack(t, disk, newest, names...) // as it says

@@ -1,7 +1,5 @@
-// Package testenv runs a whole node in one process on a file system in memory
-// whose crash copies drop what was not synced, and on a bucket in memory with a
-// schedule of faults; a Scheduler holds jobs at their points. Around it:
-// layers (who may import whom), s3srv (a real S3 server as a child process),
-// faultproxy (an HTTP proxy with faults), binary (the real program as a child
-// process), e2e (what a user would see).
+// Package testenv runs a whole node in process, with an in-memory file system that simulates
+// power loss and an in-memory bucket with fault injection. A Scheduler pauses jobs at named
+// points. Subpackages include layers (import rules), s3srv (a real S3 server), faultproxy (HTTP
+// faults), binary (the program as a child process) and e2e (end-to-end tests).
 package testenv

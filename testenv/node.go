@@ -50,7 +50,7 @@ func Start(t testing.TB) *Node {
 	return n
 }
 
-// Open starts a node on a disk and a bucket; it may refuse.
+// Open starts a node on a disk and a bucket and returns any startup error.
 func Open(t testing.TB, c gateway.Config, fs *mem.FS, b *memory.Bucket) (*Node, error) {
 	t.Helper()
 	return OpenAt(t, c, fs, b, time.Now)
@@ -84,7 +84,7 @@ func (n *Node) end() {
 	_ = n.Node.Stop(ctx) // a test may have broken its disk or its bucket
 }
 
-// Shutdown stops the node in order, as SIGTERM does.
+// Shutdown stops the node gracefully, as SIGTERM does.
 func (n *Node) Shutdown() {
 	n.t.Helper()
 	n.stopped = true
@@ -96,9 +96,8 @@ func (n *Node) Shutdown() {
 	}
 }
 
-// PowerCut returns the disk as a power loss at this moment leaves it, and the
-// bucket of the same moment. The node itself goes on with what it has, and is of
-// no interest any more.
+// PowerCut returns copies of the disk and bucket as a power loss would leave them now. The node
+// keeps running on the originals.
 func (n *Node) PowerCut(seed uint64) (disk *mem.FS, bucket *memory.Bucket) {
 	bucket = n.Bucket.CloneAnd(func() { disk = n.FS.CrashCopy(seed) })
 	return disk, bucket
@@ -122,15 +121,14 @@ func (n *Node) again(disk *mem.FS, bucket *memory.Bucket) *Node {
 	return next
 }
 
-// Restart stops the node in order and starts it again.
+// Restart stops the node gracefully and starts it again.
 func (n *Node) Restart() *Node {
 	n.t.Helper()
 	n.Shutdown()
 	return n.again(n.FS, n.Bucket)
 }
 
-// Kill ends the process in the middle of what it does, and starts another on what
-// it had written, synced or not.
+// Kill simulates a process crash and restarts on all written data, synced or not.
 func (n *Node) Kill() *Node {
 	n.t.Helper()
 	var disk *mem.FS

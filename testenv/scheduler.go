@@ -31,8 +31,8 @@ type Gate struct {
 	once    sync.Once
 }
 
-// Hold has the jobs at the point of this name wait until the gate is opened. An
-// empty topic holds them for all partitions.
+// Hold pauses jobs at the named point until the gate opens. An empty topic matches all
+// partitions.
 func (s *Scheduler) Hold(name, topic string) *Gate {
 	g := &Gate{
 		match: func(p partition.Point) bool {
@@ -72,7 +72,7 @@ func (g *Gate) opened() bool {
 	}
 }
 
-// Open lets the jobs go on, those that wait and those that come.
+// Open releases waiting and future jobs.
 func (g *Gate) Open() { g.once.Do(func() { close(g.open) }) }
 
 // Go implements partition.Scheduler.
@@ -98,7 +98,7 @@ func (s *Scheduler) gate(p partition.Point) *Gate {
 	return nil
 }
 
-// OpenAll opens every gate. Whoever closes an owner waits for its jobs by that.
+// OpenAll opens every gate, so that closing an owner does not block on paused jobs.
 func (s *Scheduler) OpenAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Tool returns the path of a program that a test needs. Where it is missing the
-// test is left out and says how to get it; in CI that is a failure.
+// Tool returns the path of a required program. If it is missing, the test is skipped with
+// installation instructions, or fails in CI.
 func Tool(t testing.TB, name, install string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
@@ -18,7 +18,7 @@ func Tool(t testing.TB, name, install string) string {
 	return ""
 }
 
-// Missing leaves a test out for want of a program; in CI it fails.
+// Missing skips a test that lacks a program, or fails it in CI.
 func Missing(t testing.TB, name, install string) {
 	t.Helper()
 	if os.Getenv("CI") != "" {

@@ -81,7 +81,7 @@ func TestPollRefusals(t *testing.T) {
 	r.create("orders")
 	progress := "/v1/topics/orders/partitions/0/progress"
 	for _, c := range []struct{ method, path, body, words string }{
-		{"POST", pollPath, `{}`, "name a consumer or a group"},
+		{"POST", pollPath, `{}`, "a consumer or a group is required"},
 		{"POST", pollPath, `{"consumer": "c", "group": "g"}`, "give one of them"},
 		{"POST", pollPath, `{"group": "consumer:c"}`, "ask for consumer"},
 		{"POST", pollPath, `{"group": "g", "strategy": "newest"}`, "use next, offset, timestamp, first or last"},
@@ -89,8 +89,8 @@ func TestPollRefusals(t *testing.T) {
 		{"POST", pollPath, `{"strategy": "timestamp"}`, "must be used together"},
 		{"POST", pollPath, `{"group": "g", "count": 10001}`, "at most 10000"},
 		{"POST", pollPath, `{"group": "g", "max_bytes": 16777217}`, "at most"},
-		{"POST", pollPath, `{"group": "g", "count": -1}`, "at least one"},
-		{"POST", pollPath, `{"group": "g", "max_bytes": -1}`, "at least one"},
+		{"POST", pollPath, `{"group": "g", "count": -1}`, "at least 1"},
+		{"POST", pollPath, `{"group": "g", "max_bytes": -1}`, "at least 1"},
 		{"POST", pollPath, `{"group": "g", "wait_ms": 60001}`, "choose 0 to 60000"},
 		{"POST", pollPath, `{"strategy": "offset", "offset": 1}`, "not in [0,0]"},
 		{"GET", progress, ``, "?consumer=NAME or ?group=NAME"},

@@ -72,7 +72,7 @@ func TestUserProblems(t *testing.T) {
 	}{
 		"a name that is taken": {r.client.CreateUser(t.Context(), client.NewUser{Name: "ana", Password: good}), http.StatusConflict, "choose another name"},
 		"a name with a comma":  {r.client.CreateUser(t.Context(), client.NewUser{Name: "a,b", Password: good}), http.StatusBadRequest, "use letters"},
-		"no keys":              {r.client.CreateUser(t.Context(), client.NewUser{Name: "bob"}), http.StatusBadRequest, "have 32 bytes"},
+		"no keys":              {r.client.CreateUser(t.Context(), client.NewUser{Name: "bob"}), http.StatusBadRequest, "must be 32 bytes"},
 		"keys that are weak":   {r.client.SetPassword(t.Context(), "ana", weak), http.StatusBadRequest, "choose 4096"},
 		"password of nobody":   {r.client.SetPassword(t.Context(), "bob", good), http.StatusNotFound, "check the name"},
 		"deletion of nobody":   {r.client.DeleteUser(t.Context(), "bob"), http.StatusNotFound, "check the name"},

@@ -73,7 +73,7 @@ func TestAcceptedLossIsNotForEver(t *testing.T) {
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		_, err := n.Owner("orders", 0)
-		wantKind(t, "later", err, tiers.StorageFailed, "ACKNOWLEDGED RECORDS ARE GONE")
+		wantKind(t, "later", err, tiers.StorageFailed, "acknowledged records are lost")
 		n.end()
 	})
 }

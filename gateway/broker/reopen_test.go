@@ -310,7 +310,7 @@ func TestLostAcknowledgedRecordsStayOffline(t *testing.T) {
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		_, err = n.Owner("orders", 0)
-		wantKind(t, "after the loss", err, tiers.StorageFailed, "ACKNOWLEDGED RECORDS ARE GONE", "--accept-loss", "[0,3)")
+		wantKind(t, "after the loss", err, tiers.StorageFailed, "acknowledged records are lost", "--accept-loss", "[0,3)")
 		wantKind(t, "reopen", n.Reopen(t.Context(), "orders", 0, false), tiers.StorageFailed, "ACKNOWLEDGED")
 		if err := n.Reopen(t.Context(), "orders", 0, true); err != nil {
 			t.Fatal(err)
@@ -441,14 +441,14 @@ func TestDataDirectoryIsGone(t *testing.T) {
 			t.Errorf("gone %v, offline: %q", h.DiskGone, h.Offline)
 		}
 		for _, why := range h.Offline {
-			if !strings.Contains(why, "bring it back") {
+			if !strings.Contains(why, "restore it") {
 				t.Errorf("%q does not say what to do", why)
 			}
 		}
 		_, err := n.append("orders", 0, "lost")
-		wantKind(t, "append", err, tiers.StorageFailed, "data directory is gone")
+		wantKind(t, "append", err, tiers.StorageFailed, "data directory is missing")
 		_, err = n.CreateTopic(t.Context(), CreateTopic{Name: "lost", Partitions: 1, Replication: 1})
-		wantKind(t, "create topic", err, tiers.StorageFailed, "data directory is gone")
+		wantKind(t, "create topic", err, tiers.StorageFailed, "data directory is missing")
 		if err := r.disk.Rename("/away", dataDir); err != nil {
 			t.Fatal(err)
 		}

@@ -18,26 +18,24 @@ import (
 
 const (
 	claimKey = "cluster/claim"
-	// claimTries bounds the races that one Acquire takes part in: each lost one
-	// means that somebody else started.
+	// claimTries limits how many races with other starting processes AcquireClaim may lose.
 	claimTries = 100
 	// maxClaim is far above what a claim needs and below what every store can
 	// refuse with 412 without breaking the connection.
 	maxClaim = 64 << 10
 )
 
-// ClaimOptions say who claims a bucket.
+// ClaimOptions identify the node that claims a bucket.
 type ClaimOptions struct {
 	Cluster  string // the cluster id; a bucket claimed by another cluster is refused
 	Node     tiers.NodeID
-	Instance string // made at each start, unique
-	// Known tells the starts of this very data directory. A claim that another one
-	// left is refused: a directory that was replaced by a rebuild, or cloned, must
-	// not take the bucket back and write a second history. Nil takes over from
-	// anybody: a rebuild, or an operator who insists.
+	Instance string // unique to each process start
+	// Known identifies the instances that ran on this data directory. A claim left by any other
+	// instance is rejected, so that a cloned or replaced directory cannot write a second history.
+	// Nil takes over any claim, as a rebuild or --take-over does.
 	Known func(instance string) bool
-	// NewLine says that the one which had the claim is not continued: a part of what it
-	// wrote may be missing here, and will be written otherwise.
+	// NewLine means that this node may lack some of the previous holder's writes and may diverge
+	// from them.
 	NewLine bool
 	Now     func() time.Time
 	Log     hclog.Logger
@@ -56,17 +54,17 @@ type ClaimRecord struct {
 	Generation int64        `json:"generation"`
 	Node       tiers.NodeID `json:"node"`
 	Instance   string       `json:"instance"`
-	Line       string       `json:"line"`   // first of the starts that went on with what the one before had, all of it
-	PutID      string       `json:"put_id"` // of the write, so that its writer knows it again
+	Line       string       `json:"line"`   // first of the consecutive instances that each kept all data of the previous one
+	PutID      string       `json:"put_id"` // lets the writer recognize its own write
 	Released   bool         `json:"released"`
 	At         time.Time    `json:"at"`
 	LeaseMs    int64        `json:"lease_ms,omitempty"` // 0: the holder has no heartbeat
 	Location   string       `json:"location,omitempty"`
 }
 
-// Claim is this node's hold on a bucket prefix: the object cluster/claim, changed
-// by conditional writes only. One cluster has a prefix; within it the newest
-// start wins, so a node that was cloned or replaced finds out.
+// Claim is this node's ownership of a bucket prefix. It is stored in cluster/claim and changed
+// only by conditional writes. A prefix belongs to one cluster. The most recently started instance
+// wins, which fences a cloned or replaced node.
 type Claim struct {
 	bucket remote.Bucket
 	now    func() time.Time
@@ -113,7 +111,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), o.Cluster)
 		case o.Known != nil && !o.Known(old.Instance):
 			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
-				"this data directory is out of date: a rebuilt or copied data directory of cluster %s has claimed the bucket "+
+				"this data directory is out of date: another data directory of cluster %s has claimed the bucket "+
 					"(node %d, since %s, generation %d). Use that directory, or run `strandline rebuild` into an empty data "+
 					"directory; `strandline serve --take-over` uses this one and discards the other's writes",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), old.Generation)
@@ -152,9 +150,9 @@ func (c *Claim) checkGenerationUnused(ctx context.Context) error {
 	return err
 }
 
-// unclaimed returns the generation of the newest snapshot or change in a bucket whose claim
-// somebody has removed: a new one must not begin below it, or what it writes would not
-// count. The journal may be that of another cluster, whose snapshots would be cleared away.
+// unclaimed returns the newest journal generation in a bucket whose claim was deleted. A new
+// claim must not start below it, or its writes would be ignored. It also rejects another
+// cluster's journal, whose snapshots would otherwise be pruned.
 func unclaimed(ctx context.Context, b remote.Bucket, cluster string) (last int64, err error) {
 	st, rep, err := ReadJournal(ctx, b)
 	if err == nil && st.Cluster != "" && st.Cluster != cluster {
@@ -165,10 +163,9 @@ func unclaimed(ctx context.Context, b remote.Bucket, cluster string) (last int64
 	return rep.Newest, err
 }
 
-// write puts c.rec under cond, with a put id of its own. won is false if
-// somebody else was first. After an error that leaves the outcome open, and
-// after a refusal, which may be the answer to a write of ours whose first answer
-// was lost, the object says who won.
+// write conditionally stores c.rec with a fresh put id. won is false if another writer came
+// first. After an ambiguous error or a failed precondition, which our own retried write can
+// cause, it reads the object to find the winner.
 func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool) (won bool, err error) {
 	rec, began := c.rec, time.Now()
 	rec.PutID, rec.At, rec.Released = uuid.NewString(), c.now().UTC(), released
@@ -211,7 +208,7 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool) (won
 // Generation rises with every start on this bucket.
 func (c *Claim) Generation() int64 { return c.rec.Generation }
 
-// Check reads the claim again: StaleFence if it is somebody else's now.
+// Check rereads the claim and returns StaleFence if another instance holds it.
 func (c *Claim) Check(ctx context.Context) error {
 	if err := c.LeaseError(); err != nil {
 		return err
@@ -256,9 +253,8 @@ func (c *Claim) rewrite(ctx context.Context, op string, released bool) error {
 	return tiers.E(tiers.RemoteUnavailable, op, c.bucket.String(), "the store did not apply the write")
 }
 
-// readClaim also returns the ETag. What does not decode is read again, so that
-// nobody is told to delete a claim for a bit that flipped on the way, and no rebuild
-// takes the bucket for one that nobody holds.
+// readClaim also returns the ETag. It rereads an undecodable claim, so that corruption in transit
+// is not mistaken for a corrupt or absent claim.
 func readClaim(ctx context.Context, b remote.Bucket) (rec ClaimRecord, etag string, err error) {
 	o, damage, err := remote.ReadSound(ctx, b, claimKey, maxClaim, func(raw []byte) (err error) {
 		rec, err = decodeClaim(raw)

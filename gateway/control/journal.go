@@ -28,15 +28,13 @@ const (
 	maxBacklog = 64
 )
 
-// Journal puts what the control plane knows into the bucket: each change of
-// topics and configurations as an object of its own, log starts that moved up one
-// after the other together in one, before they are answered, and snapshots of
-// everything.
+// Journal replicates the control plane to the bucket. Each topic or configuration change is
+// written as one object before it is acknowledged; consecutive log start updates share an object.
+// Snapshots hold the full state.
 //
-// A generation of the claim begins with a snapshot. So a reader knows what a node
-// that had already been replaced wrote late: a change counts only if its
-// generation is that of the snapshot it follows, and never beyond the revision at
-// which a later generation began.
+// Every claim generation begins with a snapshot, so readers can discard late writes from a fenced
+// node: a change applies only if it has the generation of the preceding snapshot and does not
+// pass the revision at which a later generation began.
 type Journal struct {
 	bucket     remote.Bucket
 	store      Store
@@ -44,7 +42,7 @@ type Journal struct {
 	shared     bool // other processes write this generation too
 	log        hclog.Logger
 
-	turn      chan struct{} // holds one token: who has it writes changes
+	turn      chan struct{} // semaphore held while writing changes
 	published atomic.Int64  // Rev up to which the bucket has every change
 	guarded   atomic.Bool   // this start has written the downgrade guard
 	snapshots sync.Mutex    // one snapshot at a time

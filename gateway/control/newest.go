@@ -21,18 +21,16 @@ const (
 	newestJump = 500
 )
 
-// Ages says which of two is an older copy, as after a backup was restored or a part of a file
-// was lost: old is what the bucket has that a control plane, whose state is here, does not know
-// of although it wrote it, and lost what the bucket does not have although it was there. Both
-// empty: nothing was found.
+// Ages detects whether the control plane or the bucket was rolled back, for example by restoring
+// a backup. old describes data in the bucket that the control plane state here lacks; lost
+// describes data missing from the bucket. Both are empty if they agree.
 //
-// An old control plane would give offsets and producer ids a second time, and take newer
-// segments for nobody's. An old bucket lacks segments whose rows say that they are there.
+// A stale control plane would reuse offsets and producer ids and treat newer segments as orphans.
+// A stale bucket lacks segments that the control plane references.
 //
-// What old is about is durable in the control plane before it is in the bucket, and what lost
-// is about the other way round. last is what Store.LastSnapshot says: a snapshot that failed or
-// was cut off does not count. After a clean stop the last snapshot tells it all. After any
-// other, what was copied since the last snapshot is looked for too (unclean).
+// The evidence for old is always written to the control plane first, and that for lost to the
+// bucket first. last is the result of Store.LastSnapshot. After a clean shutdown the last
+// snapshot is sufficient; with unclean, later uploads are checked too.
 func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean bool) (old, lost string, err error) {
 	there, rep, err := ReadJournal(ctx, b)
 	switch {
@@ -62,9 +60,9 @@ func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean 
 	return "", lost, nil
 }
 
-// lostCopy looks for the last copy since the snapshot that there comes from: a copy of the
-// bucket that is a few minutes older has the same snapshots. Others may be missing because
-// somebody has deleted them.
+// lostCopy checks for the most recent upload since the bucket's snapshot, because a bucket rolled
+// back by a few minutes has the same snapshots. Other segments may have been deleted externally
+// and prove nothing.
 func lostCopy(ctx context.Context, b remote.Bucket, here, there State) (string, error) {
 	known := make(map[tiers.SegmentID]bool, len(there.Segments))
 	for _, s := range there.Segments {

@@ -7,14 +7,13 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Remember returns once the bucket knows that a log starts at o, which is the case
-// when it has every change up to rev. The fence is that of the owner.
+// Remember blocks until the log start offset o is durable in the bucket, which requires every
+// change up to rev. The fence is the partition owner's.
 type Remember func(ctx context.Context, f partition.Fence, o tiers.Offset, rev Rev) error
 
-// RegistryOf is the store as the partition owners of one session see it: every
-// fence gets the session's node epoch, so an owner that an earlier incarnation of
-// the node left running is refused. A log start is raised once remember returns
-// nil, too; a nil remember is that of a node without a bucket.
+// RegistryOf adapts a store for the partition owners of one session. It adds the session's node
+// epoch to every fence, which rejects owners from an earlier incarnation of the node. Raising a
+// log start also waits for remember, which is nil on a node without a bucket.
 func RegistryOf(s Store, session Session, remember Remember) partition.Registry {
 	return registry{s, session, remember}
 }

@@ -23,7 +23,7 @@ type JournalReport struct {
 	Missing            []Rev     `json:"missing"`    // revisions whose change is not in the bucket
 	Generation         int64     `json:"generation"` // of the claim, 0 if there is none
 
-	Newest  int64           `json:"-"` // generation of a snapshot or change, 0 if there is none
+	Newest  int64           `json:"-"` // newest generation of any snapshot or change, 0 if there is none
 	Deleted []tiers.TopicID `json:"-"` // topics whose deletion is among the changes
 }
 

@@ -12,22 +12,21 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Limits of what a row may hold. They are far above what is sensible: they keep
-// a bad request or a damaged row from taking the node's memory.
+// Row size limits. They are generous and only keep a bad request or a corrupt row from exhausting
+// memory.
 const (
-	MaxTopicName      = 249     // bytes; Kafka's limit, which a folder name needs too
+	MaxTopicName      = 249     // bytes; Kafka's limit
 	MaxPartitions     = 100_000 // of one topic
 	MaxConfigs        = 1_000   // settings of one topic
 	MaxConfigBytes    = 1 << 20 // all keys and values of one topic
-	MaxGroupID        = 32_767  // bytes; Kafka's classic strings end there
+	MaxGroupID        = 32_767  // bytes; the limit of a non-compact Kafka string
 	MaxOffsetMetadata = 64 << 10
 	MaxLineage        = 65_536    // epochs of one segment
 	MaxProducerBlock  = 1_000_000 // producer ids of one reservation
-	MaxGroupMembers   = 256 << 20 // bytes of what is kept of a group's members
+	MaxGroupMembers   = 256 << 20 // bytes of a group's encoded membership
 )
 
-// ClashKey is equal for names that metrics and file names cannot tell apart:
-// a.b and a_b (report row 15).
+// ClashKey is equal for topic names that collide in metric names, such as a.b and a_b.
 func ClashKey(name string) string { return strings.ReplaceAll(name, ".", "_") }
 
 // ReservedTopicID reports whether id is one that Kafka keeps for itself: 0 is
@@ -61,7 +60,7 @@ func RandomID(r io.Reader) (tiers.TopicID, error) {
 // Instant is t as rows keep it: milliseconds, UTC.
 func Instant(t time.Time) time.Time { return time.UnixMilli(t.UnixMilli()).UTC() }
 
-// Clone returns a topic that shares nothing with t.
+// Clone returns a deep copy of t.
 func (t Topic) Clone() Topic {
 	t.Configs = maps.Clone(t.Configs)
 	if t.Configs == nil {
@@ -71,7 +70,7 @@ func (t Topic) Clone() Topic {
 	return t
 }
 
-// Clone returns a change that shares nothing with c.
+// Clone returns a deep copy of c.
 func (c Change) Clone() Change {
 	if c.Raised != nil {
 		c.Raised = new(*c.Raised)
@@ -81,7 +80,7 @@ func (c Change) Clone() Change {
 	return c
 }
 
-// Check returns nil if a store may take t.
+// Check validates t.
 func (t NewTopic) Check() error {
 	const op = "create topic"
 	switch {
@@ -95,8 +94,7 @@ func (t NewTopic) Check() error {
 	return CheckConfigs(op, t.Name, t.Configs)
 }
 
-// CheckConfigs returns nil if the settings of a topic are within the limits. What
-// they mean is not the store's business.
+// CheckConfigs checks a topic's settings against the size limits. It does not interpret them.
 func CheckConfigs(op, place string, configs map[string]string) error {
 	if len(configs) > MaxConfigs {
 		return tiers.E(tiers.InvalidConfig, op, place, "%d settings exceed the limit of %d", len(configs), MaxConfigs)
@@ -114,7 +112,7 @@ func CheckConfigs(op, place string, configs map[string]string) error {
 	return nil
 }
 
-// CheckCount returns nil if a topic that has some partitions may have n.
+// CheckCount checks that a topic's partition count may grow to n.
 func CheckCount(place string, has int, n int32) error {
 	if int(n) <= has || n > MaxPartitions {
 		return tiers.E(tiers.InvalidPartitions, "add partitions", place, "%d partitions requested: the count must be above the current %d and at most %d", n, has, MaxPartitions)
@@ -196,8 +194,8 @@ func CheckCommitOf(op string, c OffsetCommit, row Partition, ok bool) error {
 	return nil
 }
 
-// Moves reports whether c, which has passed CheckCommitOf, changes what is stored
-// for its group; ok says that there is something.
+// Moves reports whether c, which has passed CheckCommitOf, changes the stored offset. ok reports
+// whether one is stored.
 func (c OffsetCommit) Moves(stored tiers.Offset, ok bool) bool {
 	switch {
 	case !c.Raise:
@@ -248,10 +246,9 @@ func (t *Topic) Purge(to map[int32]tiers.HistoryGen) ([]int32, error) {
 	return changed, nil
 }
 
-// NewPartitions are the rows of the partitions [from, to): node has them alone, or
-// each is on its replicas, of which the first leads. They begin in the leader epoch
-// State.NextEpoch: whoever read or consumed a deleted topic of the same name, and does
-// not know that it is gone, is told by his epoch (H12).
+// NewPartitions returns rows for the partitions [from, to). The first replica of each is its
+// leader; without replicas, node is the only one. They start at State.NextEpoch, so that clients
+// of a deleted topic with the same name are fenced by their leader epoch (H12).
 func NewPartitions(node tiers.NodeID, epoch tiers.LeaderEpoch, from, to int32, replicas [][]tiers.NodeID) []Partition {
 	out := make([]Partition, 0, max(to-from, 0))
 	for i := from; i < to; i++ {
@@ -265,7 +262,7 @@ func NewPartitions(node tiers.NodeID, epoch tiers.LeaderEpoch, from, to int32, r
 	return out
 }
 
-// EpochAfter is what State.NextEpoch is once t was deleted, if it was next before.
+// EpochAfter returns State.NextEpoch after deleting t, given its current value next.
 func (t Topic) EpochAfter(next tiers.LeaderEpoch) tiers.LeaderEpoch {
 	for _, p := range t.Partitions {
 		next = max(next, p.Epoch+1)
@@ -273,17 +270,16 @@ func (t Topic) EpochAfter(next tiers.LeaderEpoch) tiers.LeaderEpoch {
 	return next
 }
 
-// How far producer ids and leader epochs jump where it is not known which were given out
-// last: some may be of clients that still live, or of records that are still there. A
-// start has producer ids go on from the clock, in nanoseconds: they must not get ahead of it.
+// Producer ids and leader epochs skip ahead by these amounts when the last assigned values are
+// unknown, because clients or records may still use them. Startup also derives producer ids from
+// the clock in nanoseconds, so they must not overtake it.
 const (
 	ProducerGap = 1 << 20
 	EpochGap    = 1000
 )
 
-// Unused returns a leader epoch and a producer id from which on nobody has had any, as
-// far as a control plane with the state st has given them out: for one that goes on in
-// its place.
+// Unused returns a leader epoch and a producer id above any that a control plane with state st
+// can have assigned, for use by its replacement.
 func (st State) Unused() (e tiers.LeaderEpoch, producer int64) {
 	e = st.NextEpoch
 	for _, t := range st.Topics {
@@ -342,8 +338,7 @@ func (t *Topic) Elect(e Election) error {
 	return nil
 }
 
-// SetInSync changes who is in sync, as the leader says. life is the epoch of a node's
-// last session.
+// SetInSync applies a leader's ISR update. life returns a node's current epoch.
 func (t *Topic) SetInSync(f partition.Fence, in []partition.Member, life func(tiers.NodeID) int64) (changed bool, err error) {
 	const op = "set replicas in sync"
 	p := &t.Partitions[f.Partition.Index]
@@ -367,13 +362,13 @@ func (t *Topic) SetInSync(f partition.Fence, in []partition.Member, life func(ti
 	return true, nil
 }
 
-// Shared reports whether other nodes have partitions that node leads.
+// Shared reports whether any partition that node leads has other replicas.
 func (t *Topic) Shared(node tiers.NodeID) bool {
 	return slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.Leader == node && len(p.Replicas) > 1 })
 }
 
-// Clash is the refusal of a name because of another topic's: TopicExists, or, as in
-// Kafka, InvalidTopic if the two are not the same.
+// Clash returns the error for a topic name conflict: TopicExists for the same name or, as in
+// Kafka, InvalidTopic for a colliding one.
 func Clash(name, other string) error {
 	if name == other {
 		return tiers.E(tiers.TopicExists, "create topic", name, "choose another name")
@@ -381,7 +376,7 @@ func Clash(name, other string) error {
 	return tiers.E(tiers.InvalidTopic, "create topic", name, "the name collides with topic %q, because . and _ are equivalent in metric names", other)
 }
 
-// NotDoomed is the refusal to bury a segment that is not waiting for it.
+// NotDoomed returns the error for garbage-collecting a segment that is not pending deletion.
 func NotDoomed(s tiers.RemoteSegment) error {
 	return tiers.E(tiers.Conflict, "bury", "segment "+s.ID.Hex(), "its topic %s and history %d still exist", s.Partition.Topic, s.Gen)
 }
@@ -394,7 +389,7 @@ func CheckRev(op string, t Topic, ifRev Rev) error {
 	return nil
 }
 
-// CheckRaise returns nil if a log may be said to start at o.
+// CheckRaise validates o as a log start offset.
 func CheckRaise(op string, f partition.Fence, o tiers.Offset) error {
 	if o < 0 {
 		return tiers.E(tiers.InvalidRequest, op, f.Partition.String(), "offset %d is negative", o)
@@ -422,7 +417,7 @@ func CheckTrim(upTo, rev Rev) error {
 	return nil
 }
 
-// CheckLimit returns nil if a listing may have the limit.
+// CheckLimit validates the row limit of a listing.
 func CheckLimit(limit int) error {
 	if limit < 1 {
 		return tiers.E(tiers.InvalidRequest, "doomed", "", "a limit of %d rows: choose at least 1", limit)

@@ -9,10 +9,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// This file decides the moves of remote segments (spec s6.1). The engines look
-// the rows up, ask here, and write the answer in the same transaction.
+// This file validates remote segment state transitions. An engine reads the row, calls these
+// functions and writes the result in one transaction.
 
-// CloneSegment returns a segment that shares nothing with s.
+// CloneSegment returns a deep copy of s.
 func CloneSegment(s tiers.RemoteSegment) tiers.RemoteSegment {
 	s.Epochs = slices.Clone(s.Epochs)
 	return s
@@ -33,9 +33,9 @@ func ComparePartitions(a, b tiers.PartitionID) int {
 	return cmp.Or(slices.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Index, b.Index))
 }
 
-// StartCopy decides about CopyStarted. row is the row with the segment's id, nil
-// if there is none. It returns the row to write; write is false if it is there
-// already. Who copies is what the fence proves, not what the caller says.
+// StartCopy validates a CopyStarted transition. row is the existing row with the segment's id, or
+// nil. It returns the row to store; write is false if it is already stored. The uploader's
+// identity comes from the fence.
 func StartCopy(f partition.Fence, leader tiers.NodeID, now time.Time, row *tiers.RemoteSegment, s tiers.RemoteSegment) (_ tiers.RemoteSegment, write bool, err error) {
 	const op = "start copy"
 	place := segmentPlace(f, s.ID)
@@ -58,8 +58,8 @@ func StartCopy(f partition.Fence, leader tiers.NodeID, now time.Time, row *tiers
 	return *row, false, nil
 }
 
-// FinishCopy decides about CopyFinished: the facts of s are stored unless they
-// contradict those that CopyStarted gave.
+// FinishCopy validates a CopyFinished transition. The metadata of s must agree with that given to
+// CopyStarted.
 func FinishCopy(f partition.Fence, row *tiers.RemoteSegment, s tiers.RemoteSegment) (_ tiers.RemoteSegment, write bool, err error) {
 	const op = "finish copy"
 	place := segmentPlace(f, s.ID)
@@ -83,7 +83,7 @@ func FinishCopy(f partition.Fence, row *tiers.RemoteSegment, s tiers.RemoteSegme
 	return s, row.State != tiers.CopyFinished, nil
 }
 
-// StartDelete decides about DeleteStarted.
+// StartDelete validates a DeleteStarted transition.
 func StartDelete(f partition.Fence, id tiers.SegmentID, row *tiers.RemoteSegment) (write bool, err error) {
 	const op = "start delete"
 	if row == nil {
@@ -98,7 +98,7 @@ func StartDelete(f partition.Fence, id tiers.SegmentID, row *tiers.RemoteSegment
 	return row.State != tiers.DeleteStarted, nil
 }
 
-// FinishDelete decides about DeleteFinished. A row that is gone is finished.
+// FinishDelete validates a DeleteFinished transition. A missing row counts as finished.
 func FinishDelete(f partition.Fence, id tiers.SegmentID, row *tiers.RemoteSegment) (write bool, err error) {
 	const op = "finish delete"
 	if row == nil {

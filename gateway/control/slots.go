@@ -7,14 +7,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// SlotCount is into how many shares the groups are divided, and with them the work of
-// coordinating them. It never changes: the rows of a running cluster depend on it.
+// SlotCount is the number of coordinator slots that groups hash into. Stored rows depend on it,
+// so it must never change.
 const SlotCount = 64
 
-// Slot says who coordinates a share of the groups.
+// Slot names the coordinator of the groups that hash to it.
 type Slot struct {
 	Holder tiers.NodeID
-	Epoch  int64 // one more with every node that takes the slot; 0: nobody ever has
+	Epoch  int64 // incremented on every takeover; 0 if never held
 }
 
 // Slots are all slots, by number.
@@ -24,8 +24,8 @@ type Slots [SlotCount]Slot
 // modulo SlotCount.
 func SlotOf(id string) int { return int(sum([]byte(id)) % SlotCount) }
 
-// Take gives a node the slots that still are in the epoch in which it has seen them, and
-// returns their numbers in order.
+// Take assigns to a node the slots whose epochs still match those it saw, and returns their
+// numbers in order.
 func (s *Slots) Take(node tiers.NodeID, seen map[int]int64) ([]int, error) {
 	var taken []int
 	for _, i := range slices.Sorted(maps.Keys(seen)) {

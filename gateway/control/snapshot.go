@@ -59,9 +59,8 @@ func (j *Journal) raisePublished(rev Rev) {
 	}
 }
 
-// prune removes what the newest snapshots make superfluous. A listing that breaks
-// off removes nothing. Objects of a later generation than ours are somebody
-// else's: a node that was replaced removes nothing either.
+// prune deletes objects that the newest snapshots make obsolete. It deletes nothing if the
+// listing is incomplete or shows a later generation, which means that this node was replaced.
 func (j *Journal) prune(ctx context.Context) error {
 	found, err := listSnapshots(ctx, j.bucket)
 	if err != nil || len(found) <= keptSnapshots {
@@ -135,7 +134,7 @@ func encodeSnapshot(st State) ([]byte, error) {
 			o.Group, o.Partition.Topic, o.Partition.Index, o.Gen, o.Offset, o.Epoch, o.Metadata, o.At.UnixMilli(), noText(o.Group), noText(o.Metadata),
 		})
 	}
-	// Members stay behind: after a rebuild nobody of the time before is one.
+	// Members are omitted: they must rejoin after a rebuild.
 	for _, g := range st.Groups {
 		d.Groups = append(d.Groups, groupDoc{g.ID, g.Generation, g.ProtocolType, g.Since.UnixMilli(), noText(g.ID), noText(g.ProtocolType)})
 	}

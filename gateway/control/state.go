@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Sort brings everything in the order that State promises.
+// Sort puts every list in the order documented on State.
 func (st *State) Sort() {
 	slices.SortFunc(st.Topics, func(a, b Topic) int { return slices.Compare(a.ID[:], b.ID[:]) })
 	slices.SortFunc(st.Segments, CompareSegments)
@@ -26,7 +26,7 @@ func CompareOffsets(a, b OffsetCommit) int {
 	return cmp.Or(strings.Compare(a.Group, b.Group), ComparePartitions(a.Partition, b.Partition), cmp.Compare(a.Gen, b.Gen))
 }
 
-// Clone returns a state that shares nothing with st.
+// Clone returns a deep copy of st.
 func (st State) Clone() State {
 	out := st
 	out.Topics, out.Segments, out.Offsets, out.Groups, out.Users = nil, nil, slices.Clone(st.Offsets), nil, nil
@@ -50,7 +50,7 @@ func (st State) Clone() State {
 	return out
 }
 
-// Clone returns a group that shares nothing with g.
+// Clone returns a deep copy of g.
 func (g Group) Clone() Group {
 	g.Members = bytes.Clone(g.Members)
 	return g
@@ -210,13 +210,13 @@ func (st State) validOffsets(topics map[tiers.TopicID][]Partition) error {
 	return nil
 }
 
-// Histories are those that partitions have now.
+// Histories holds the current history of each partition.
 type Histories map[tiers.PartitionID]tiers.HistoryGen
 
 // Doomed reports whether the topic or the history of a segment is gone.
 func (h Histories) Doomed(s tiers.RemoteSegment) bool { return h[s.Partition] != s.Gen }
 
-// Histories returns those of all partitions.
+// Histories returns the current history of every partition.
 func (st State) Histories() Histories {
 	out := Histories{}
 	for _, t := range st.Topics {
@@ -227,8 +227,8 @@ func (st State) Histories() Histories {
 	return out
 }
 
-// Normal returns st sorted, with the instants that rows can keep and the kinds of
-// emptiness that Dump returns: what a Load of st is dumped as.
+// Normal returns st as Dump would return it after Load: sorted, with times and empty values
+// normalized.
 func (st State) Normal() State {
 	out := st.Clone()
 	for i := range out.Topics {

@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// User is somebody who may connect. There is no password in it, only what shows that
-// somebody knows it (RFC 5802), for both of the hashes that clients use.
+// User holds a user's SCRAM credentials (RFC 5802) for SHA-256 and SHA-512. The password is not
+// stored.
 type User struct {
 	Name      string
 	SHA256    Keys
@@ -23,8 +23,8 @@ type User struct {
 	ChangedAt time.Time // of the keys
 }
 
-// Keys are made of a password. Whoever has them can try passwords at leisure, and pass
-// for the server, but not for the user.
+// Keys are derived from a password. Leaked keys allow offline guessing and impersonating the
+// server, but are not enough to log in.
 type Keys struct {
 	Salt       []byte
 	Iterations int
@@ -41,7 +41,7 @@ const (
 	secretSize    = 32      // bytes
 )
 
-// Clone returns a user that shares nothing with u.
+// Clone returns a deep copy of u.
 func (u User) Clone() User {
 	u.SHA256, u.SHA512 = u.SHA256.clone(), u.SHA512.clone()
 	return u
@@ -52,8 +52,8 @@ func (k Keys) clone() Keys {
 	return k
 }
 
-// CheckUserName returns nil if a user may have the name. Characters that one client
-// writes in another way than the next, or that end a path or a line, are none of it.
+// CheckUserName validates a user name. It rejects path and line separators, and characters that
+// clients encode inconsistently.
 func CheckUserName(op, name string) error {
 	const extra = "._@+-"
 	for i := range len(name) {
@@ -69,7 +69,7 @@ func CheckUserName(op, name string) error {
 	return nil
 }
 
-// CheckUser returns nil if u is what a store may hold.
+// CheckUser validates u.
 func CheckUser(op string, u User) error {
 	if err := CheckUserName(op, u.Name); err != nil {
 		return err
@@ -91,7 +91,7 @@ func CheckUser(op string, u User) error {
 	return nil
 }
 
-// CheckPutUser compares what is to become of a user with whether there is one.
+// CheckPutUser checks that a user exists when replaced and does not when created.
 func CheckPutUser(op string, u User, replace, exists bool) error {
 	switch {
 	case exists && !replace:

@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// ConsumerHeartbeat is what members of the newer protocol say (KIP-848). It joins them,
-// too: a group without members takes whatever protocol the first one uses.
+// ConsumerHeartbeat handles ConsumerGroupHeartbeat (KIP-848), including joins. An empty group
+// adopts the protocol of its first member.
 func (c *Coordinator) ConsumerHeartbeat(ctx context.Context, group string, h modern.Heartbeat) (b modern.Beat, err error) {
 	o, err := c.enter(group)
 	if err != nil {
@@ -42,7 +42,7 @@ func (c *Coordinator) ConsumerHeartbeat(ctx context.Context, group string, h mod
 	return b, err
 }
 
-// Interval is how often members of the newer protocol are to send heartbeats.
+// Interval returns the heartbeat interval of KIP-848 members.
 func (c *Coordinator) Interval() time.Duration { return c.o.Limits.Interval }
 
 // modernOf returns the members of the newer protocol, if there are any or may be.
@@ -65,7 +65,7 @@ type picture struct {
 	groups []modern.Topic
 }
 
-// topics returns the topics of now, in the same slice while nothing changed.
+// topics returns the current topics, in the same slice until they change.
 func (c *Coordinator) topics() []modern.Topic {
 	node, last := c.o.Node.Topics(), c.seen.Load()
 	if last != nil && len(node) == len(last.node) && (len(node) == 0 || &node[0] == &last.node[0]) {
@@ -82,8 +82,8 @@ func (c *Coordinator) topics() []modern.Topic {
 	return next.groups
 }
 
-// DescribeConsumer returns a group whose members use the newer protocol, or did while there
-// were some: else GroupNotFound.
+// DescribeConsumer describes a group that uses, or last used, the KIP-848 protocol. Otherwise it
+// returns GroupNotFound.
 func (c *Coordinator) DescribeConsumer(ctx context.Context, group string) (d modern.Description, err error) {
 	err = c.ask(ctx, group, func(m machine, _ time.Time) error {
 		s := summaryOf(m)
@@ -100,10 +100,9 @@ func (c *Coordinator) DescribeConsumer(ctx context.Context, group string) (d mod
 	return d, err
 }
 
-// MayFetch reports whether a member may ask where to begin: those of the newer protocol
-// must be in the epoch that they say, or what they learn could be of before another's
-// last commit. Those of the classic protocol learned their generation after it, and do not
-// have to wait for the group.
+// MayFetch checks whether a member may fetch committed offsets. A KIP-848 member must send its
+// current epoch, or it could miss the previous owner's last commit. Classic members need no
+// check, because they learn their generation after that commit.
 func (c *Coordinator) MayFetch(ctx context.Context, group, member string, epoch int32) error {
 	c.mu.Lock()
 	o := c.owners[group]
@@ -126,7 +125,7 @@ func (c *Coordinator) MayFetch(ctx context.Context, group, member string, epoch 
 // into cs, and in errs why it may not commit the others.
 func (c *Coordinator) readBy(g *modern.Group, who classic.Identity, epoch int32, cs []Commit, read map[int]classic.History, errs []error) {
 	for i, m := range cs {
-		t, _ := c.o.Node.Topic(m.Topic) // one that is not there nobody has
+		t, _ := c.o.Node.Topic(m.Topic) // no member owns an unknown topic
 		gen, err := g.Commit(modern.Identity(who), epoch, tiers.PartitionID{Topic: t.ID, Index: m.Index})
 		if errs[i] = err; err == nil && m.Epoch == tiers.NoEpoch {
 			read[i] = classic.History{Topic: t.ID, Gen: gen}

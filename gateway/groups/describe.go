@@ -99,7 +99,7 @@ func (c *Coordinator) exists(ctx context.Context, op, group string) error {
 	return err
 }
 
-// Delete forgets a group without members, with all of its offsets.
+// Delete deletes an empty group and its offsets.
 func (c *Coordinator) Delete(ctx context.Context, group string) error {
 	o, err := c.enterAny(group)
 	if err != nil {
@@ -111,8 +111,7 @@ func (c *Coordinator) Delete(ctx context.Context, group string) error {
 	}))
 }
 
-// forget deletes the group. Commits that were allowed are stored first, and go with
-// it; the next one begins anew.
+// forget deletes the group after accepted commits are stored, so that they are deleted too.
 func (o *owner) forget(s *state) error {
 	const op = "delete group"
 	if n := s.group.Size(); n > 0 {

@@ -10,11 +10,11 @@ import (
 	"github.com/strandline-io/strandline/gateway/groups/classic"
 )
 
-// grace is how long a node that was started lets every offset live, however old: while
-// it was away nobody could commit.
+// grace delays offset expiration after startup, because clients could not commit during the
+// downtime.
 const grace = 24 * time.Hour
 
-// expireForEver forgets offsets that nobody has wanted for Limits.KeepOffsets.
+// expireForEver periodically deletes offsets unused for Limits.KeepOffsets.
 func (c *Coordinator) expireForEver() {
 	keep := c.o.Limits.KeepOffsets
 	if keep == 0 {

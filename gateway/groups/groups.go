@@ -1,31 +1,24 @@
-// Package groups coordinates consumer groups: who is a member, what each is told, and
-// how far they have come.
+// Package groups is the group coordinator: it manages membership, assignments and committed
+// offsets.
 //
-// Membership is a pure state machine: package classic for Kafka's classic protocol,
-// package modern for that of KIP-848. Each group that somebody uses has an owner here
-// (owner.go): one goroutine that holds the machine, its timer and the callers that wait.
-// A group that nobody uses is a row of the control plane and nothing else.
+// Membership is a pure state machine: package classic for Kafka's classic protocol and package
+// modern for KIP-848. Each active group has an owner goroutine that holds the machine, its timer
+// and pending requests. An idle group exists only in the control plane.
 //
-// Groups are divided into slots, and each slot has one node that coordinates them
-// (slots.go). A node that is alone has all.
+// Groups hash into slots, each coordinated by one node. A standalone node holds all slots.
 //
-// Offsets are rows of the control plane, one per group, partition and history (H11);
-// nothing of them is kept in memory. Names become partition ids with the node's
-// catalog, so a topic that was created again starts without offsets. A group may have
-// offsets and never a member: a consumer that assigns its own partitions commits
-// without a generation.
+// Offsets are control plane rows keyed by group, partition id and history (H11), and are not
+// cached. A recreated topic therefore starts without offsets. A consumer that assigns its own
+// partitions commits without joining the group.
 //
 // # Invariants
 //
-//   - Nobody is told of a generation, an assignment or a new member id before it is
-//     durable. So a node that was started again knows every member that may commit,
-//     and refuses those of an earlier generation.
-//   - A commit that was allowed in one generation is in the control plane before the
-//     members of the next are told of it: who takes over a partition finds the last
-//     offset, and none goes back.
-//   - Nothing lands that was allowed by a node after another one took the slot: every
-//     change names the epoch in which the node has it.
-//   - Owners wait for nobody but the control plane.
+//   - Generations, assignments and member ids are durable before members receive them, so a
+//     restarted node still rejects members of earlier generations.
+//   - A commit accepted in one generation is stored before the next is announced, so a
+//     partition's new owner sees the latest offset.
+//   - Every mutation carries the slot epoch, which fences a previous coordinator.
+//   - Owners block only on the control plane.
 package groups
 
 import (
@@ -61,9 +54,8 @@ type Limits struct {
 // maxBytes is how much the members of a group may say of themselves in all.
 const maxBytes = 64 << 20
 
-// full reports whether groups take the memory that there is for them. At the limit nobody
-// joins any more. Members that are there go on: they may subscribe to more, and be given
-// more, until all together take twice as much.
+// full reports whether groups have used their memory budget. New members are rejected at the
+// limit; existing members may grow to twice the limit.
 func (c *Coordinator) full(member bool) bool {
 	most := c.o.Limits.MaxBytes
 	if member {
@@ -91,7 +83,7 @@ func (l Limits) modern() modern.Limits {
 	return modern.Limits{Session: l.Session, MaxSize: l.MaxSize, MaxBytes: maxBytes}
 }
 
-// Options is what a coordinator is handed.
+// Options configure a Coordinator.
 type Options struct {
 	// Assigner spreads the slots over a cluster. Without it, a node takes every slot that is free.
 	Assigner Assigner
@@ -100,12 +92,12 @@ type Options struct {
 	Store      control.Store
 	Session    control.Session
 	Limits     Limits
-	WatchEvery time.Duration         // how often to look whether slots have changed hands; 0: there is no other node
+	WatchEvery time.Duration         // interval between slot ownership checks; 0 on a standalone node
 	Log        hclog.Logger          // nil: nothing is logged
 	Registerer prometheus.Registerer // nil: metrics are kept, but not exposed
 }
 
-// Coordinator answers for groups. All methods are safe for concurrent use.
+// Coordinator serves consumer group requests. All methods are safe for concurrent use.
 type Coordinator struct {
 	o       Options
 	metrics *metrics
@@ -124,8 +116,7 @@ type Coordinator struct {
 	closed bool
 }
 
-// Open returns a coordinator that knows the members that there were when the node
-// stopped.
+// Open returns a coordinator with the stored group memberships restored.
 func Open(ctx context.Context, o Options) (*Coordinator, error) {
 	o.Limits = o.Limits.withDefaults()
 	if o.Log == nil {
@@ -144,8 +135,8 @@ func Open(ctx context.Context, o Options) (*Coordinator, error) {
 	return c, nil
 }
 
-// Close ends all owners. Who waits is told to look for a coordinator again; members
-// keep their place for the next start.
+// Close stops all groups. Pending requests fail with NotCoordinator; membership survives a
+// restart.
 func (c *Coordinator) Close(context.Context) error {
 	c.mu.Lock()
 	c.closed = true
@@ -205,8 +196,7 @@ func (c *Coordinator) leave(o *owner) {
 	}
 }
 
-// retire takes an owner whose group is at rest out of the directory, unless somebody
-// has entered.
+// retire unregisters an idle group's owner unless a caller is using it.
 func (c *Coordinator) retire(o *owner) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

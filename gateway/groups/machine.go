@@ -8,9 +8,9 @@ import (
 	"github.com/strandline-io/strandline/gateway/groups/modern"
 )
 
-// machine is the members of a group: a *classic.Group, or a *modern.Group as long as it
-// has members. So whoever joins first decides for the protocol. Which one the last members
-// used the protocol type tells.
+// machine is a group's state machine: a *classic.Group, or a *modern.Group while that has
+// members. The first member to join selects the protocol. The protocol type records which was
+// used last.
 type machine interface {
 	Unsaved() bool
 	Saved()
@@ -22,8 +22,7 @@ type machine interface {
 	Expired(now time.Time, keep time.Duration, topic string, at time.Time) bool
 }
 
-// once asks f once for each topic: a large group takes long to answer, and hears nobody
-// meanwhile.
+// once memoizes f by topic, because it is slow for a large group and blocks its loop.
 func once(f func(topic string) bool) func(topic string) bool {
 	known := map[string]bool{}
 	return func(topic string) bool {

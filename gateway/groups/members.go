@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Join has a member take part in the next generation of a group. It returns when that
-// is complete: within the rebalance timeout of its members.
+// Join adds a member to a group's next generation. It blocks until the join phase completes, at
+// most for the rebalance timeout.
 func (c *Coordinator) Join(ctx context.Context, group string, j classic.Join) (classic.Joined, error) {
 	if l := c.o.Limits; j.Session < l.MinSession || j.Session > l.MaxSession {
 		return classic.Joined{}, tiers.E(tiers.InvalidSessionTimeout, "join", "group "+group,
@@ -33,7 +33,7 @@ func (c *Coordinator) Join(ctx context.Context, group string, j classic.Join) (c
 	return a.Join, err
 }
 
-// Sync returns what a member is to do, once the leader has said so.
+// Sync returns a member's assignment once the leader has sent it.
 func (c *Coordinator) Sync(ctx context.Context, group string, s classic.Sync) (classic.Synced, error) {
 	s.HistoryOf = c.historyOf
 	a, err := c.await(ctx, group, func(m machine, now time.Time, call classic.Call) []classic.Answer {
@@ -54,8 +54,8 @@ func (c *Coordinator) Heartbeat(ctx context.Context, group string, who classic.I
 	})
 }
 
-// Leave removes members from a group. The result has one error, or nil, for each, in
-// order; the second one is why nothing was tried.
+// Leave removes members from a group. It returns one result per member, in order, or an error for
+// the whole request.
 func (c *Coordinator) Leave(ctx context.Context, group string, who []classic.Identity) (errs []error, err error) {
 	if most := c.o.Limits.MaxSize; len(who) > most {
 		return nil, tiers.E(tiers.InvalidRequest, "leave", "group "+group, "cannot remove %d members in one request: the limit is %d", len(who), most)
@@ -84,8 +84,8 @@ func (c *Coordinator) event(do func(s *state, now time.Time, call classic.Call) 
 	}
 }
 
-// await has something happen to a group and waits for the answer that it leads to. If
-// ctx ends first, the group is told.
+// await submits an event to a group and waits for the response. It notifies the group if ctx ends
+// first.
 func (c *Coordinator) await(ctx context.Context, group string, do func(machine, time.Time, classic.Call) []classic.Answer) (classic.Answer, error) {
 	o, err := c.enter(group)
 	if err != nil {

@@ -10,23 +10,23 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Node is what the coordinator asks of the node. NodeOf is the one of a broker.
+// Node is the coordinator's view of its node. See NodeOf.
 type Node interface {
 	Now() time.Time
-	Fenced() error // why this node must not answer any more
+	Fenced() error // non-nil once this node must stop serving
 	Topic(name string) (control.Topic, bool)
 	TopicByID(id tiers.TopicID) (control.Topic, bool)
 	Topics() []control.Topic // by name, in the same slice while nothing changed
 	Log(topic string, index int32) (Log, error)
 }
 
-// Log is what the coordinator asks of a partition.
+// Log is the coordinator's view of a partition.
 type Log interface {
 	View() *partition.View
 	ListOffset(ctx context.Context, ts int64, iso partition.Isolation, current tiers.LeaderEpoch) (partition.OffsetAt, error)
 }
 
-// NodeOf returns the node that a broker is.
+// NodeOf adapts a broker to Node.
 func NodeOf(b *broker.Broker) Node { return brokerNode{b} }
 
 type brokerNode struct{ *broker.Broker }

@@ -24,9 +24,9 @@ type Commit struct {
 	Metadata string
 }
 
-// ByHand asks whether somebody who is no member may move a group's offsets: not while
-// it has members (GroupNotEmpty), who would commit over it. It is done in the session that
-// this returns; no generation begins before done is called.
+// ByHand authorizes a non-member to change a group's offsets. It fails with GroupNotEmpty if
+// members could overwrite them. The change must use the returned session; no generation starts
+// until done is called.
 func (c *Coordinator) ByHand(ctx context.Context, group string) (s control.Session, done func(), err error) {
 	t, done, err := c.byHand(ctx, group)
 	if err != nil {
@@ -55,17 +55,15 @@ func (c *Coordinator) Commit(ctx context.Context, group string, cs []Commit) []e
 	return c.CommitAs(ctx, group, classic.Identity{}, NoGeneration, cs)
 }
 
-// NoGeneration is that of a consumer that is no member.
+// NoGeneration is the generation sent by a non-member.
 const NoGeneration int32 = -1
 
-// CommitAs is Commit by a member of a generation. One that commits what it read of an
-// ended history (H11) is told to join again (IllegalGeneration): members do so by
-// themselves, and then begin where the new history does. FencedLeaderEpoch they do not
-// expect here; the Java client takes it for fatal.
+// CommitAs is Commit for a group member. A commit for an ended history (H11) fails with
+// IllegalGeneration, so the member rejoins and resets its position. FencedLeaderEpoch is not used
+// because the Java client treats it as fatal here.
 //
-// Which history it read the leader epoch of a commit tells. A member that gives none has
-// read what there was when it got its partitions. It will not notice by itself that this
-// is gone, so its generation ends with that commit.
+// The commit's leader epoch identifies the history. Without one, the history at assignment time
+// is assumed. Such a member cannot detect a purge, so the commit ends its generation.
 func (c *Coordinator) CommitAs(ctx context.Context, group string, who classic.Identity, generation int32, cs []Commit) []error {
 	errs, ended := c.commitAs(ctx, group, who, generation, cs)
 	if len(ended) == 0 {
@@ -143,7 +141,7 @@ func (c *Coordinator) commitAs(ctx context.Context, group string, who classic.Id
 type pending struct {
 	row   control.OffsetCommit
 	asked []int
-	again tiers.Kind // what a member is told whose history has ended; Other: it is none
+	again tiers.Kind // error for a member whose history ended; Other for a non-member
 }
 
 func (p pending) refuse(errs []error, err error) {
@@ -152,9 +150,8 @@ func (p pending) refuse(errs []error, err error) {
 	}
 }
 
-// put stores the rows. The control plane takes all or none, and may know of a
-// deletion or a purge that whoever commits does not know yet: then those rows are
-// refused that it would refuse, and the others tried again. Each round has fewer rows.
+// put stores the rows. The control plane commits atomically and may know of a newer deletion or
+// purge. The affected rows then fail and the rest are retried, so each round is smaller.
 func (c *Coordinator) put(ctx context.Context, t *term, rows []pending, errs []error) {
 	for len(rows) > 0 {
 		batch := make([]control.OffsetCommit, len(rows))
@@ -210,7 +207,7 @@ func (c *Coordinator) sift(ctx context.Context, rows []pending, errs []error) []
 	return rest
 }
 
-// fill gives err to all who have none.
+// fill sets every nil result to err.
 func fill(errs []error, err error) []error {
 	for i := range errs {
 		if errs[i] == nil {
@@ -265,9 +262,8 @@ func (c *Coordinator) Fetch(ctx context.Context, group string) (map[tiers.TopicP
 	return out, nil
 }
 
-// DeleteOffsets forgets offsets of a group. The result has one error, or nil, per
-// partition: those of topics that members of the group read stay (GroupSubscribed).
-// The second result is why nothing was tried.
+// DeleteOffsets deletes offsets of a group. It returns one result per partition, or an error for
+// the whole request. Subscribed topics fail with GroupSubscribed.
 func (c *Coordinator) DeleteOffsets(ctx context.Context, group string, ps []tiers.TopicPartition) ([]error, error) {
 	const op = "delete offsets"
 	errs := make([]error, len(ps))

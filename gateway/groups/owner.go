@@ -19,7 +19,7 @@ const (
 	saveTimeout = 10 * time.Second
 	// tryAgain is the pause before a group that could not be read or saved is tried again.
 	tryAgain = time.Second
-	// brief is what heartbeats may take without a rest after them.
+	// brief is how long heartbeats may take without a pause afterwards.
 	brief = 20 * time.Millisecond
 	// longestRest is how long they wait at most.
 	longestRest = time.Second
@@ -48,8 +48,8 @@ type owner struct {
 	users int                     // guarded by Coordinator.mu
 	shown atomic.Pointer[Summary] // nil: the group was not read yet
 
-	// changes are offsets on their way to the control plane that the state of now
-	// allows. Callers add on the loop and take away when they are done.
+	// changes counts accepted offset writes in flight. Callers increment it on the loop and
+	// decrement it when done.
 	changes sync.WaitGroup
 }
 
@@ -67,7 +67,7 @@ func newOwner(c *Coordinator, t *term, id string) *owner {
 	return &owner{c: c, term: t, id: id, mail: make(chan event), beats: make(chan event), left: make(chan struct{}, 1)}
 }
 
-// loop owns the group until nobody uses it or the term is over.
+// loop owns the group until it is idle or the slot is lost.
 func (o *owner) loop() {
 	s := &state{waiting: map[classic.Call]chan<- classic.Answer{}}
 	defer func() {
@@ -130,9 +130,8 @@ func (o *owner) turn(s *state, e event) {
 	o.settle(s, e.do(s, o.c.o.Node.Now()))
 }
 
-// hear has everybody speak who wants to, and then answers. If that took long, because the
-// group is large, it rests for four times as long: one member that always has something
-// new to say would keep a processor or the control plane from all others.
+// hear processes all queued heartbeats and then responds. If that was slow, it pauses four times
+// as long, so that one busy group cannot monopolize a CPU or the control plane.
 func (o *owner) hear(s *state, e event) {
 	if err := o.ready(s); err != nil {
 		e.done <- classic.Answer{Call: e.call, Err: err}
@@ -167,8 +166,7 @@ func (o *owner) hear(s *state, e event) {
 	}
 }
 
-// ready reads the group if that failed before, and saves it if that did: nobody may be
-// allowed to commit on a state that is in memory only.
+// ready retries a failed load or save. Commits must not be accepted against unpersisted state.
 func (o *owner) ready(s *state) error {
 	if s.group == nil {
 		o.load(s)
@@ -182,8 +180,7 @@ func (o *owner) ready(s *state) error {
 	return nil
 }
 
-// settle makes what happened durable, then tells those whom it concerns. If it cannot
-// be saved they are told to try again.
+// settle persists the state and then sends responses, or retriable errors if saving fails.
 func (o *owner) settle(s *state, answers []classic.Answer) {
 	if s.group.Unsaved() {
 		if err := o.save(s); err != nil {

@@ -9,18 +9,17 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Progress is how far a group has come in a partition.
+// Progress is a group's position in a partition.
 type Progress struct {
 	tiers.TopicPartition
-	Committed tiers.Offset // the next record that it wants; NoOffset: it has committed nothing
+	Committed tiers.Offset // next offset to read; NoOffset if none is committed
 	Metadata  string
 	At        time.Time
-	LogStart  tiers.Offset // NoOffset: the partition does not serve
-	End       tiers.Offset // of what consumers may read; NoOffset: the partition does not serve
+	LogStart  tiers.Offset // NoOffset if the partition is unavailable
+	End       tiers.Offset // readable end; NoOffset if the partition is unavailable
 }
 
-// Lag is how many offsets the group is behind: -1 if nobody knows. Offsets below the
-// log start cannot be read any more and do not count.
+// Lag returns the consumer lag, or -1 if unknown. Offsets below the log start do not count.
 func (p Progress) Lag() int64 {
 	if p.End == tiers.NoOffset || p.Committed == tiers.NoOffset {
 		return -1
@@ -28,8 +27,8 @@ func (p Progress) Lag() int64 {
 	return max(0, int64(p.End-max(p.Committed, p.LogStart)))
 }
 
-// Progress returns what a group has committed, by partition. Those of also are in it
-// without a commit too.
+// Progress returns a group's positions, by partition. Partitions in also are included even
+// without a commit.
 func (c *Coordinator) Progress(ctx context.Context, group string, also ...tiers.TopicPartition) ([]Progress, error) {
 	have, err := c.Fetch(ctx, group)
 	if err != nil {

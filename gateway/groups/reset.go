@@ -10,12 +10,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Reset says where a group is to go on. Exactly one of the pointers is set, or none
-// and Time is one of partition.Earliest and partition.Latest.
+// Reset describes an offset reset. At most one pointer is set; otherwise Time applies, which may
+// be partition.Earliest or partition.Latest.
 type Reset struct {
 	Partitions []tiers.TopicPartition // none: those that the group has offsets of
-	Offset     *tiers.Offset          // to this one
-	Shift      *int64                 // by so many from where it is
+	Offset     *tiers.Offset          // absolute offset
+	Shift      *int64                 // relative to the committed offset
 	Time       int64                  // to the first record that is not older, in milliseconds since 1970
 }
 
@@ -28,8 +28,8 @@ type Moved struct {
 	row control.OffsetCommit // of the history that Is was found in
 }
 
-// PlanReset says what Reset would do. Like that it is refused while the group has
-// members: they would go on where they are, and commit over it (report 046).
+// PlanReset is a dry run of Reset. Both fail while the group has members, which would overwrite
+// the new offsets.
 func (c *Coordinator) PlanReset(ctx context.Context, group string, r Reset) ([]Moved, error) {
 	const op = "reset offsets"
 	err := c.ask(ctx, group, func(g machine, _ time.Time) error {
@@ -99,8 +99,8 @@ func (c *Coordinator) target(ctx context.Context, r Reset, m Moved) (tiers.Offse
 	return within(at.Offset), err
 }
 
-// Reset has a group without members go on somewhere else. After an error it is where it
-// was, in all partitions: one may have been purged since its offset was found.
+// Reset changes the offsets of an empty group atomically. If it fails, for example after a
+// concurrent purge, no offset changes.
 func (c *Coordinator) Reset(ctx context.Context, group string, r Reset) ([]Moved, error) {
 	moved, err := c.PlanReset(ctx, group, r)
 	if err != nil {

@@ -32,9 +32,9 @@ func (c *Coordinator) newTerm(slot int, epoch int64) *term {
 	return t
 }
 
-// look takes the slots whose holder is away, or all if the node is alone, and gives up
-// those that others have. Groups with members are read at once: their sessions end whether
-// or not anybody asks. If it fails it has to be repeated.
+// look takes the slots of offline nodes, or all slots on a standalone node, and releases those
+// that others hold. Groups with members are loaded immediately so that sessions expire. Retry it
+// on error.
 func (c *Coordinator) look(ctx context.Context) error {
 	now, err := c.o.Store.Slots(ctx)
 	if err != nil {
@@ -141,7 +141,7 @@ func (c *Coordinator) heed(t *term, err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.terms[t.slot] == t {
-		c.slots[t.slot] = control.Slot{} // who has it the next look tells
+		c.slots[t.slot] = control.Slot{} // the next refresh finds the new holder
 		c.quit(t)
 	}
 	return err

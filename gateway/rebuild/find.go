@@ -39,8 +39,8 @@ type pair struct {
 	log, meta *remote.Object
 }
 
-// findTopic lists the topic and reads the companion of every segment: nothing is
-// believed of a segment that is not in the bucket.
+// findTopic lists a topic's objects and reads every segment's metadata object. Rows alone are not
+// trusted.
 func findTopic(ctx context.Context, b remote.Bucket, id tiers.TopicID, rows []tiers.RemoteSegment) (*topicFinds, error) {
 	out := &topicFinds{id: id}
 	pairs, err := out.list(ctx, b)

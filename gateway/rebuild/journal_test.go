@@ -185,7 +185,7 @@ func TestReportInPlaceIsOfTheBucket(t *testing.T) {
 		var text strings.Builder
 		_, err = rep.WriteTo(&text)
 		c.must(err)
-		for _, says := range []string{"end in bucket", "the records on this disk stay"} {
+		for _, says := range []string{"end in bucket", "local records are kept"} {
 			if strings.Contains(text.String(), says) != inPlace {
 				t.Errorf("in place %t, %q:\n%s", inPlace, says, text.String())
 			}

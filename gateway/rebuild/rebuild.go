@@ -1,11 +1,8 @@
-// Package rebuild brings a cluster back on an empty machine from its bucket
-// alone: the newest snapshot of the control plane, the changes after it, and what
-// a listing of the bucket finds beyond both.
+// Package rebuild restores a cluster from its bucket alone, using the newest control plane
+// snapshot, the later changes and a listing of the objects.
 //
-// It owns nothing but the store that it fills, in one transaction at its end: a
-// run that ends early leaves an empty store and can be repeated. The claim is
-// taken first, so the node that had the bucket is fenced before its objects are
-// counted. With DryRun nothing changes anywhere.
+// It takes the claim first, which fences the previous node, and fills the store in one final
+// transaction, so an interrupted run can be repeated. DryRun changes nothing.
 package rebuild
 
 import (
@@ -30,21 +27,21 @@ const (
 	parallel = 16
 )
 
-// Options say how to rebuild.
+// Options configure a rebuild.
 type Options struct {
 	DryRun bool
 	// AcceptLoss gives up the offsets that the bucket lacks.
 	AcceptLoss bool
-	// InPlace says that the records on the node's disk stay: the log starts and the
-	// committed offsets that are known hold, whatever the bucket has.
+	// InPlace keeps the local records. Known log start offsets and committed offsets are
+	// preserved regardless of the bucket's contents.
 	InPlace bool
 	Node    tiers.NodeID // leads every partition from now on
 	// KeepReplicas leaves replicated partitions on their nodes instead of giving them to Node.
 	KeepReplicas bool
-	// Instance is the start that this rebuild enters into the claim: the rebuilt
-	// data directory must know it to take the claim over. Empty: a random one.
+	// Instance is written to the claim. The rebuilt data directory must record it to take over
+	// the claim. If empty, a random value is used.
 	Instance string
-	// Known tells the starts whose claim may be taken; nil takes it from anybody.
+	// Known identifies the instances whose claim may be taken over. Nil allows any.
 	Known func(instance string) bool
 	// Replaces, if set, is the PutID of the only claim that may be taken over.
 	Replaces string
@@ -52,11 +49,9 @@ type Options struct {
 	Log      hclog.Logger
 }
 
-// Run rebuilds into s, which must be empty and is not needed in a dry run, and
-// says what it found. The report is
-// as complete as the run got, also with an error. Error kinds: Conflict for a
-// store that holds something, UnknownTopicOrPartition for a bucket that holds no
-// cluster, RemoteUnavailable.
+// Run rebuilds into s, which must be empty and is unused in a dry run. On error the report is
+// partial. Error kinds: Conflict if the store is not empty, UnknownTopicOrPartition if the bucket
+// holds no cluster, RemoteUnavailable.
 func Run(ctx context.Context, b remote.Bucket, s control.Store, o Options) (Report, error) {
 	r := &run{bucket: &counted{Bucket: b}, opts: o, began: o.Now()}
 	rep := &r.report
@@ -123,8 +118,8 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	return nil
 }
 
-// CheckEmpty returns a Conflict if s holds anything. Run checks it too; whoever
-// writes next to the store before a run asks first.
+// CheckEmpty returns Conflict if s is not empty. Run checks this too; call it before writing
+// other files next to the store.
 func CheckEmpty(ctx context.Context, s control.Store) error {
 	st, err := s.Dump(ctx)
 	if err != nil {

@@ -249,7 +249,7 @@ func TestRebuildDamage(t *testing.T) {
 		want   string
 	}{
 		"records missing":   {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.Delete(c.t.Context(), remote.SegmentKey(s))) }, true, "records object is missing"},
-		"companion missing": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.Delete(c.t.Context(), remote.MetaKey(s))) }, true, "companion object is missing"},
+		"companion missing": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.Delete(c.t.Context(), remote.MetaKey(s))) }, true, "metadata object is missing"},
 		"both missing": {func(c *cluster, s tiers.RemoteSegment) {
 			c.must(c.bucket.Delete(c.t.Context(), remote.MetaKey(s), remote.SegmentKey(s)))
 		}, true, "both objects are missing"},
@@ -261,7 +261,7 @@ func TestRebuildDamage(t *testing.T) {
 		"records replaced, no row": {func(c *cluster, s tiers.RemoteSegment) {
 			_, err := c.bucket.Put(c.t.Context(), remote.SegmentKey(s), remote.BytesBody(make([]byte, s.Size)), remote.PutOptions{})
 			c.must(err)
-		}, false, "another checksum"},
+		}, false, "checksum of the records object"},
 		"companion of another segment": {func(c *cluster, s tiers.RemoteSegment) {
 			b, _ := c.bucket.Bytes(remote.MetaKey(s))
 			other := s
@@ -271,7 +271,7 @@ func TestRebuildDamage(t *testing.T) {
 			_, err = c.bucket.Put(c.t.Context(), remote.SegmentKey(other), remote.BytesBody([]byte("x")), remote.PutOptions{})
 			c.must(err)
 			c.must(c.bucket.Delete(c.t.Context(), remote.MetaKey(s), remote.SegmentKey(s)))
-		}, false, "another segment"},
+		}, false, "a different segment"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cl := newCluster(t)
@@ -406,7 +406,7 @@ func TestReport049RebuildInTheMiddleOfRetention(t *testing.T) {
 		}
 	}
 	var text strings.Builder
-	if _, err := rep.WriteTo(&text); err != nil || !strings.Contains(text.String(), "1 log starts") {
+	if _, err := rep.WriteTo(&text); err != nil || !strings.Contains(text.String(), "1 log start updates") {
 		t.Errorf("%v: %s", err, text.String())
 	}
 }

@@ -22,13 +22,13 @@ type Report struct {
 	Cluster string                `json:"cluster"`
 	DryRun  bool                  `json:"dry_run"`
 	InPlace bool                  `json:"in_place,omitempty"` // the records on disk stay
-	Holder  *control.ClaimRecord  `json:"holder"`             // who held the bucket; null if nobody did
+	Holder  *control.ClaimRecord  `json:"holder"`             // previous claim holder, or null
 	Journal control.JournalReport `json:"journal"`
 
 	CommitLogIncomplete bool `json:"commit_log_incomplete,omitempty"`
 
 	Partitions []PartitionReport `json:"partitions"`
-	Orphans    []Object          `json:"orphans"` // objects that belong to nothing; they stay
+	Orphans    []Object          `json:"orphans"` // unreferenced objects; not deleted
 	Offsets    []OffsetReport    `json:"clamped_offsets"`
 	Restored   int               `json:"restored_offsets"`
 	Notes      []string          `json:"notes"`
@@ -39,7 +39,7 @@ type Report struct {
 	Seconds float64 `json:"seconds"`
 }
 
-// PartitionReport is what is left of one partition.
+// PartitionReport describes one recovered partition.
 type PartitionReport struct {
 	Topic    string            `json:"topic"`
 	ID       tiers.TopicID     `json:"topic_id"`
@@ -48,9 +48,9 @@ type PartitionReport struct {
 	LogEnd   tiers.Offset      `json:"log_end"`
 	Epoch    tiers.LeaderEpoch `json:"leader_epoch"`
 	Segments int               `json:"segments"`
-	Adopted  int               `json:"adopted"` // of these, named by no row: copied after the snapshot
+	Adopted  int               `json:"adopted"` // segments uploaded after the snapshot
 	Bytes    int64             `json:"bytes"`
-	Doomed   int               `json:"deleting"` // segments of which whatever is left is deleted once the node serves
+	Doomed   int               `json:"deleting"` // segments to delete after startup
 	Gaps     []Gap             `json:"gaps"`
 	Problems []Problem         `json:"problems"` // segments that are missing, damaged, or overlap
 
@@ -79,9 +79,8 @@ type Object struct {
 	Why   string `json:"why"`
 }
 
-// OffsetReport is a committed offset beyond the end of what came back. It was
-// set to that end, so the group neither fails nor skips records that will get the
-// offsets in between.
+// OffsetReport is a committed offset that was clamped to the recovered log end, so that the group
+// neither fails nor skips new records.
 type OffsetReport struct {
 	Group string       `json:"group"`
 	Topic string       `json:"topic"`
@@ -99,7 +98,7 @@ func (r *Report) orphan(key string, size int64, why string) {
 	r.Orphans = append(r.Orphans, Object{key, size, why})
 }
 
-// Whole reports whether everything that had been copied came back.
+// Whole reports whether all uploaded data was recovered.
 func (r *Report) Whole() bool {
 	for _, p := range r.Partitions {
 		if len(p.Gaps) > 0 || slices.ContainsFunc(p.Problems, func(q Problem) bool { return q.Loss }) {
@@ -109,8 +108,7 @@ func (r *Report) Whole() bool {
 	return !r.CommitLogIncomplete && len(r.Journal.Damaged) == 0 && len(r.Journal.Missing) == 0
 }
 
-// Records counts the offsets that came back: records, plus what compaction or
-// aborted transactions left as holes.
+// Records counts the recovered offsets, including those of compacted or aborted records.
 func (p PartitionReport) Records() int64 {
 	n := int64(p.LogEnd - p.LogStart)
 	for _, g := range p.Gaps {

@@ -36,7 +36,7 @@ func (r *run) settle(finds []*topicFinds) {
 		r.settleTopic(&r.state.Topics[i], byTopic[r.state.Topics[i].ID])
 	}
 	r.report.Restored = len(r.state.Offsets)
-	for i := range r.state.Groups { // their members are gone, as of now: offsets are kept for as long as after any other end
+	for i := range r.state.Groups { // groups become empty now, which starts their offset retention period
 		r.state.Groups[i].Since = control.Instant(r.opts.Now())
 	}
 }
@@ -234,8 +234,8 @@ func newest(found []*finding, known tiers.LeaderEpoch) (gen tiers.HistoryGen) {
 	return gen
 }
 
-// purged sees to what is left of a history that a purge ended. Nobody misses it: a
-// row goes on having its objects deleted, what has none is left to the sweep.
+// purged handles the remains of a purged history. Segments with a row stay pending deletion; the
+// rest are left to the orphan sweep.
 func (r *run) purged(f *finding) {
 	if !f.row {
 		r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "belongs to a purged history")

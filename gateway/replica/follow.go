@@ -16,13 +16,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Options is what replicas work with.
+// Options configure the replica fetchers.
 type Options struct {
 	Broker *broker.Broker
-	// Dial connects to a node that leads. Its context ends with the connection's use.
+	// Dial connects to a leader. Its context is canceled when the connection is no longer needed.
 	Dial func(ctx context.Context, n control.NodeInfo) (Leader, error)
 	Log  hclog.Logger
-	// MaxBytes of one partition in one answer; 0: 1 MiB, as replica.fetch.max.bytes.
+	// MaxBytes is the limit per partition and response, like replica.fetch.max.bytes. Zero means
+	// 1 MiB.
 	MaxBytes int
 	// Wait is how long a leader may wait for something new; 0: 500 ms, as
 	// replica.fetch.wait.max.ms.
@@ -36,7 +37,7 @@ const (
 	applyAtOne = 16 // partitions that take over their answers at the same time: each waits for its disk
 )
 
-// Replicas follow until Close.
+// Replicas runs a node's replica fetchers until Close.
 type Replicas struct {
 	o       Options
 	life    context.Context //nolint:containedctx // of all fetchers: ends with Close
@@ -46,7 +47,7 @@ type Replicas struct {
 	running map[tiers.NodeID]*assignment
 }
 
-// New starts to follow.
+// New starts the replica fetchers.
 func New(o Options) *Replicas {
 	if o.MaxBytes <= 0 {
 		o.MaxBytes = 1 << 20
@@ -131,7 +132,7 @@ type fetcher struct {
 	turn       int // of the partition that is asked for first
 }
 
-// rest is how long a partition is left alone after failures in a row.
+// rest is a partition's backoff after consecutive failures.
 type rest struct {
 	failures int
 	until    time.Time
@@ -186,7 +187,7 @@ func (f *fetcher) hangUp() {
 	}
 }
 
-// round is one fetch for all partitions that do not rest.
+// round fetches once for all partitions that are not backing off.
 func (f *fetcher) round(owners []*partition.Owner) error {
 	now, wait := time.Now(), f.o.Wait
 	asked, fs := make([]*partition.Owner, 0, len(owners)), make([]Fetch, 0, len(owners))

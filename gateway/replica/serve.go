@@ -1,10 +1,8 @@
-// Package replica keeps the partitions that a node follows up with their leaders. One
-// goroutine per leader fetches for all of them at once; what an answer may change is
-// decided by each partition's owner, in one step.
+// Package replica replicates partitions from their leaders. One goroutine per leader fetches all
+// of its partitions, and each partition's owner applies its response atomically.
 //
-// The package owns which leaders are asked, and how long a partition rests after a
-// failure. It knows leaders through an interface: the wire is gateway/kafka's, and
-// tests put a broker of the same process there.
+// The package tracks leaders and per-partition backoff. It reaches leaders through an interface,
+// implemented by gateway/kafka or, in tests, by an in-process broker.
 package replica
 
 import (
@@ -16,18 +14,18 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Fetch asks for one partition.
+// Fetch is a replica's request for one partition.
 type Fetch struct {
 	Partition tiers.PartitionID
 	At        partition.Position
 	MaxBytes  int
 }
 
-// Answer is what the leader says to it.
+// Answer is the leader's response to a Fetch.
 type Answer struct {
 	partition.Followed
 	Beyond *partition.Beyond // not nil: the position is not on the leader's disk
-	Err    error             // any other reason why there is nothing
+	Err    error             // any other failure
 }
 
 // empty reports whether the replica learns nothing from it but watermarks.
@@ -35,7 +33,7 @@ func (a Answer) empty() bool {
 	return a.Err == nil && a.Beyond == nil && a.Diverging == nil && len(a.Records) == 0
 }
 
-// News reports whether the replica that asked for f learns something from it.
+// News reports whether the response has anything new for the replica that sent f.
 func (a Answer) News(f Fetch) bool {
 	return !a.empty() || a.HighWatermark > f.At.HighWatermark || a.LogStart > f.At.LogStart
 }
@@ -48,20 +46,20 @@ func (a Answer) size() int {
 	return len(a.Records)
 }
 
-// NothingNew is the answer that tells a replica no more than it said in f.
+// NothingNew returns an empty response that repeats the state in f.
 func (f Fetch) NothingNew() Answer {
 	return Answer{Followed: partition.Followed{HighWatermark: f.At.HighWatermark, LogStart: f.At.LogStart}}
 }
 
 // Leader answers the fetches of replicas.
 type Leader interface {
-	// Fetch answers each of them, in order. If there is nothing for any it waits, for
-	// as long as wait at most. The records are the caller's until the next call.
+	// Fetch returns one response per partition, in order. It blocks for up to wait if none has
+	// new data. The records are valid until the next call.
 	Fetch(ctx context.Context, fs []Fetch, wait time.Duration) ([]Answer, error)
 	Close() error
 }
 
-// Request is what a node asks of a leader at once.
+// Request is a follower's fetch of several partitions.
 type Request struct {
 	From     partition.Member
 	Fetches  []Fetch
@@ -70,8 +68,7 @@ type Request struct {
 	Alloc    func(n int) []byte // memory for records; nil: allocate
 }
 
-// Serve is a leader's side: it answers the fetches of a node from the partitions of
-// b, in order.
+// Serve handles a follower's request on the leader b and returns the responses in order.
 func Serve(ctx context.Context, b *broker.Broker, r Request) []Answer {
 	s := serving{Request: r, owners: make([]*partition.Owner, len(r.Fetches)), out: make([]Answer, len(r.Fetches)), seen: make([]*partition.View, len(r.Fetches))}
 	for i, f := range r.Fetches {

@@ -4,5 +4,5 @@ package binary
 
 import "os/exec"
 
-// DieWithParent does nothing where the kernel has no such thing.
+// DieWithParent does nothing on this platform.
 func DieWithParent(*exec.Cmd) {}

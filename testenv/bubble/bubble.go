@@ -1,11 +1,9 @@
-// Package bubble runs tests on the fake clock of testing/synctest, and is the only
-// way in: under the race detector a bubble needs more than synctest.Test gives it.
+// Package bubble runs tests on the fake clock of testing/synctest. Use it instead of
+// synctest.Test, which can crash under the race detector.
 //
-// Go runs a bubble's timers on whichever thread asks for them, all with one race
-// context, which the detector's runtime takes for one thread. Two at a time write
-// over each other there and the process dies of SIGSEGV or of a failed CHECK
-// (go.dev/issue/78156). One thread of Go at a time cannot: what the detector finds
-// it finds by order of events, not by luck in time, so next to nothing is lost.
+// A bubble's timers share one race context but may run on several threads at once, causing
+// SIGSEGV or a failed CHECK (go.dev/issue/78156). Running on one thread avoids that. The detector
+// uses happens-before ordering, so it loses little coverage.
 package bubble
 
 import (

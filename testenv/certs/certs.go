@@ -1,5 +1,5 @@
-// Package certs makes the certificates that tests of TLS need, as files: those of an
-// authority of the test's own, good for an hour.
+// Package certs writes TLS certificates for tests, signed by a temporary authority and valid for
+// an hour.
 package certs
 
 import (
@@ -27,7 +27,7 @@ type Authority struct {
 	key  *ecdsa.PrivateKey
 }
 
-// New returns an authority whose files are in a folder that goes with the test.
+// New returns an authority whose files are in the test's temporary directory.
 func New(tb testing.TB) *Authority {
 	tb.Helper()
 	a := &Authority{File: filepath.Join(tb.TempDir(), "ca.pem"), Pool: x509.NewCertPool(), tb: tb}

@@ -1,7 +1,6 @@
-// Package clients judges the real program by other people's clients and by the
-// suites that they test themselves with: franz-go's, sarama's, kafka-go, kafkajs,
-// @platformatic/kafka, kafka-python, librdkafka old and new, and Kafka's own tools,
-// which also read the files of a partition.
+// Package clients tests the real binary with third-party clients and their own suites: franz-go,
+// sarama, kafka-go, kafkajs, @platformatic/kafka, kafka-python, librdkafka and Kafka's tools,
+// which also read partition files.
 //
 // Together they take minutes, so `go test` leaves them out; `make clients` installs
 // what is missing and runs them. Every suite has a node of its own on a free port of

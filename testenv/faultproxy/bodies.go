@@ -154,7 +154,7 @@ func aged(b []byte, by time.Duration) []byte {
 	})
 }
 
-// Class is a kind of request, as a bill has it.
+// Class is a request's billing category.
 type Class string
 
 // The classes.

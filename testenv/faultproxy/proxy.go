@@ -1,10 +1,9 @@
-// Package faultproxy is an HTTP proxy that hurts requests on purpose: it delays,
-// refuses, cuts, drops and damages those that a rule picks, between a client and
-// a real S3 server. The Host header passes unchanged, so signatures verify.
+// Package faultproxy is an HTTP proxy that injects faults between a client and an S3 server. It
+// delays, rejects, truncates, drops or corrupts the requests that a rule selects. The Host header
+// is preserved, so signatures verify.
 //
-// A Proxy belongs to the test that made it and ends with it. Its rules may be
-// changed while requests run; each request is counted against the rules in the
-// order in which they were added, and the first that is due strikes.
+// A Proxy stops when its test ends. Rules may change while requests run. They are evaluated in
+// the order added, and the first that is due applies.
 package faultproxy
 
 import (
@@ -46,11 +45,11 @@ const (
 	Strip        Action = "strip"         // pass it on without the headers that begin with Rule.Headers (see Sign)
 	StripAnswer  Action = "strip answer"  // answer without the headers that begin with Rule.Headers
 
-	// A listing that is not what the server answered.
-	ListNoToken   Action = "list: no token"    // more follows, and no token to ask for it
-	ListSameToken Action = "list: same token"  // more follows, always with the same token
+	// Actions that alter listings.
+	ListNoToken   Action = "list: no token"    // truncated, without a continuation token
+	ListSameToken Action = "list: same token"  // truncated, always with the same token
 	ListDropKey   Action = "list: key missing" // its first key is missing
-	ListOld       Action = "list: old"         // all is as it is, but for Rule.Age
+	ListOld       Action = "list: old"         // unchanged except for Rule.Age
 )
 
 // Rule picks requests and says what happens to them. Empty fields match all.
@@ -58,8 +57,8 @@ type Rule struct {
 	Method string
 	Key    string // the path contains it
 	Query  string // a parameter that is present, as name or name=value
-	Nth    int    // the first that is struck among those that match, 1 if 0
-	Times  int    // how many are struck from there on, 1 if 0, all if negative
+	Nth    int    // first matching request to affect; default 1
+	Times  int    // requests to affect; default 1, all if negative
 
 	Action  Action
 	Latency time.Duration
@@ -126,7 +125,7 @@ func New(tb testing.TB, upstream string) *Proxy {
 	return p
 }
 
-// Add puts a rule behind those that are there.
+// Add appends a rule.
 func (p *Proxy) Add(r Rule) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -147,7 +146,7 @@ func (p *Proxy) Seen() []Seen {
 	return append([]Seen(nil), p.seen...)
 }
 
-// Hits is how many requests were struck.
+// Hits returns the number of requests that had a fault injected.
 func (p *Proxy) Hits() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,9 +157,8 @@ func (p *Proxy) Hits() int {
 	return n
 }
 
-// Sign has the proxy sign what it passes on under these keys, where it has changed
-// the headers: a server that knows nothing of a header is played by one that never
-// sees it, and must not be told by the signature.
+// Sign re-signs requests whose headers the proxy changed, so that stripping a header simulates a
+// server that ignores it.
 func (p *Proxy) Sign(access, secret, region string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -209,7 +207,7 @@ func (a *armed) matches(r *http.Request) bool {
 	return q.Has(name) && (!exact || q.Get(name) == value)
 }
 
-// ServeHTTP is one request.
+// ServeHTTP implements http.Handler.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rule := p.strike(r)
 	switch rule.Action {

@@ -17,13 +17,12 @@ const defaultLimit = 30 * time.Second
 // Mutant is one broken rule, and the tests that must notice.
 type Mutant struct {
 	Name    string   // of the file, without its suffix
-	Rules   []string // labels of docs/SPECIFICATION.md, vectors, reports
+	Rules   []string // labels of docs/SPECIFICATION.md, vectors or subject areas
 	Package string   // of the tests, as go test takes it: ./tiers/plan
 	Run     string   // regular expression of the tests, as go test -run takes it
 	Breaks  string   // what is wrong with the mutant, one sentence
 	Limit   time.Duration
-	// HangKills says that tests which do not end have noticed: the rule is what
-	// keeps a loop from going on for ever.
+	// HangKills counts a test timeout as a kill, for rules that guarantee termination.
 	HangKills bool
 	Hunks     []Hunk
 }
@@ -35,11 +34,9 @@ type Hunk struct {
 	Old, New []string
 }
 
-// Parse reads a mutant. Its head has lines "key: value"; an empty line ends it.
-// Then come hunks: a line "@ path/of/file.go", and below it the lines as a diff
-// has them, without numbers: " " before those that stay, "-" before those that
-// go, "+" before those that come. Empty lines and those that begin with # do not
-// count.
+// Parse reads a mutant: "key: value" headers, an empty line, then hunks. A hunk is a line "@
+// path/of/file.go" followed by diff lines prefixed with " ", "-" or "+". Empty lines and #
+// comments are ignored.
 func Parse(name, text string) (Mutant, error) {
 	m := Mutant{Name: name, Limit: defaultLimit}
 	head, body, _ := strings.Cut(text, "\n\n")

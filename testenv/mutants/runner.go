@@ -37,7 +37,7 @@ type plain struct {
 	runs   map[string]error // by regular expression: nil if the tests pass
 }
 
-// Outcome is what became of a mutant.
+// Outcome is the result of running a mutant.
 type Outcome struct {
 	Killed bool
 	How    string // the first line that says so, or that it survived

@@ -113,8 +113,7 @@ func StartOwn(tb testing.TB) *Server {
 	return s
 }
 
-// Launch finds or starts a server. It is for those that have no test at hand;
-// they call Stop.
+// Launch finds or starts a server outside a test. The caller must call Stop.
 func Launch(ctx context.Context) (*Server, error) {
 	endpoint := os.Getenv(envEndpoint)
 	if endpoint == "" {
@@ -297,7 +296,7 @@ func (s *Server) Crash() error { return s.endChild(os.Kill) }
 // Restart starts the child again, on the same port and folder.
 func (s *Server) Restart(ctx context.Context) error { return s.run(ctx) }
 
-// Stop ends the child in good order and removes its folder.
+// Stop stops the server gracefully and removes its directory.
 func (s *Server) Stop() error {
 	if s.dir == "" {
 		return nil

@@ -1,5 +1,4 @@
-// Package script plays scripts: the life of a node in lines that read like the
-// examples of the specification. They are in testdata. This is one:
+// Package script runs scripted scenarios from testdata against a node. For example:
 //
 //	== purged while a fetch reads from the bucket
 //	topic t local.retention.bytes=0
@@ -18,30 +17,26 @@
 //
 //	go test ./testenv/script -run TestScripts/FILE -rewrite
 //
-// puts in what they lead to. Read that: it is what the node does, not what it should
-// do. From then on the test holds each step to it.
+// fills in the outcomes. Review them: they record actual behavior, which may be wrong. Later runs
+// must match them.
 //
 // A line that begins with "== " begins a scene, in a world of its own: a whole node
 // on a disk, a bucket and a network in memory, with a clock that only moves when the
 // script says so. A title that ends in ", for WORD of a b c" plays its scene once for
 // each of them, with WORD replaced in every line. Lines that begin with # are comments.
 //
-// The outcome of a step is what the world has come to when everything in it has come
-// to rest: what the step itself has to say (nothing, if it just went well), then who
-// of those that waited has ended, then who has come to a point where he is held.
-// A step that may wait needs a name ("a:"). So "waits" is a proof: nobody is left who
-// could still do something, and the step has not ended.
+// A step's outcome is recorded once all goroutines are blocked. It lists the step's result (empty
+// on success), the waiting steps that finished, and the workers that reached a hold. A step that
+// may block needs a name ("a:"). "waits" therefore proves that the step is blocked.
 //
-// Wherever a worker can be held the world can be changed under it: hold, do the other
-// thing, release. Write both orders.
+// To test a race, hold a worker, perform the other operation and release it. Cover both orders.
 //
-// # What need not be written
+// # Automatic checks
 //
-// Every record that a step reads is held against what its offset names (ledger.go),
-// and so is every offset that is given out. At its end each scene lets all work end,
-// reads every log from its start to its end, compares files and objects with what
-// there should be, cuts the power and looks at it all again (check.go). A hold that
-// nobody came to, and a step that waits still, are errors: they would show nothing.
+// Every record read and every offset assigned is checked against a ledger (ledger.go). Each scene
+// ends by draining all work, reading every log, checking files and objects, and repeating the
+// checks after a power cut (check.go). A hold that was never reached or a step that still waits
+// is an error.
 //
 // # Steps
 //

@@ -18,9 +18,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// World is what a scene happens in: a machine with a node, a bucket, a network and
-// the clock of a synctest bubble. It belongs to the goroutine that plays the scene;
-// steps run one after the other, and those that wait have what they need.
+// World is a scene's environment: a node, a bucket, a network and a fake clock. It belongs to the
+// goroutine that runs the scene's steps in order.
 type World struct {
 	t       *testing.T
 	net     *network

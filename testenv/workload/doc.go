@@ -1,8 +1,8 @@
-// Package workload lives random lives of a whole node (produce, roll, copy, apply
-// retention, trim, crash, lose the disk, rebuild, restart with other settings)
-// and compares what a client sees with a model of what was acknowledged.
+// Package workload runs random operations against a whole node (produce, roll, upload, retention,
+// trim, crash, disk loss, rebuild, reconfiguration) and compares what clients see with a model of
+// the acknowledged records.
 //
-// What it holds the node to:
+// It checks that:
 //
 //   - an acknowledged record at or above the log start is read back, unchanged,
 //     at its offset, until the disk is lost before it was copied;
@@ -13,6 +13,5 @@
 //   - at the end the bucket holds the objects of the segments that there are, and
 //     no others.
 //
-// The steps of a life follow from its seed; their interleaving with the node's
-// own work does not.
+// The seed determines the steps, but not their interleaving with background work.
 package workload

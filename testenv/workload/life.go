@@ -28,7 +28,7 @@ const (
 	overhead = 160
 )
 
-// Life is one life of a node and what is known of it.
+// Life is one randomized run of a node and its model.
 type Life struct {
 	t      testing.TB
 	seed   uint64
@@ -117,7 +117,7 @@ func steps() []step {
 	}
 }
 
-// Live takes n steps, and then looks at everything.
+// Live runs n steps and then checks all invariants.
 func (l *Life) Live(n int) {
 	l.t.Helper()
 	all, total := steps(), 0

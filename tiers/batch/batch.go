@@ -1,15 +1,13 @@
-// Package batch reads, checks and stamps Kafka record batches, version 2. It is
-// pure: bytes in, facts or bytes out.
+// Package batch parses, validates and builds Kafka record batches of version 2. It performs no
+// I/O.
 //
-// Base offset, length and leader epoch sit outside the CRC, so Stamp needs no new
-// one (B6). Nobody owns anything here except a Decoder, which belongs to the
-// goroutine that uses it.
+// The base offset, length and leader epoch are outside the CRC, so Stamp does not recompute it
+// (B6). A Decoder is not safe for concurrent use.
 //
-// Invariants: what Check lets through claims Count offsets that are dense from the
-// base offset on, has nothing behind its last byte and, if it is not compressed,
-// room for that many records; only a Decoder looks at the records. What the
-// package allocates is bounded by the bytes it was given and by the cap of the
-// Decoder, never by a length that was read, except for a zstd window of up to 128 MiB.
+// A batch that passes Check declares Count consecutive offsets, has no trailing bytes and, if
+// uncompressed, is large enough for that many records. Only a Decoder reads records. Allocations
+// are bounded by the input size and the Decoder's limit, never by a declared length, except for a
+// zstd window of up to 128 MiB.
 package batch
 
 import (
@@ -56,8 +54,8 @@ func (h Header) LogAppendTime() bool { return h.Attributes&8 != 0 }
 // Transactional reports whether the batch is part of a transaction.
 func (h Header) Transactional() bool { return h.Attributes&16 != 0 }
 
-// DeleteHorizon reports whether the compactor put the time at which tombstones
-// and markers may go in the place of the first timestamp (KIP-534).
+// DeleteHorizon reports whether the first timestamp holds the time after which tombstones and
+// markers may be removed (KIP-534).
 func (h Header) DeleteHorizon() bool { return h.Attributes&64 != 0 }
 
 // Control reports whether the batch is a marker rather than records.

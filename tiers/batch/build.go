@@ -45,8 +45,8 @@ func (b Builder) Build(recs []Record) ([]byte, error) {
 	return out, nil
 }
 
-// Gap returns a batch without records that stands for the offsets [base, next), as
-// compaction leaves one (report 077): who reads there goes on behind it.
+// Gap returns an empty batch covering [base, next), like one left by compaction. Consumers skip
+// past it.
 func Gap(base, next tiers.Offset, epoch tiers.LeaderEpoch) []byte {
 	out := make([]byte, HeaderSize)
 	Builder{ProducerID: -1, LeaderEpoch: epoch}.header(out, []Record{{Offset: base, Timestamp: -1}, {Offset: next - 1}}, -1)

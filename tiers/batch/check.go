@@ -55,10 +55,9 @@ func Check(b []byte, l Limits) (Header, error) {
 	return h, nil
 }
 
-// CheckStored validates the one batch that b must be exactly as it may stand in
-// a log: length, magic, CRC and offsets. Other than one from a client it may be
-// a control batch and have fewer records than offsets, even none, because of
-// compaction. Every failure but a foreign magic is of kind CorruptMessage.
+// CheckStored validates the length, magic, CRC and offsets of b, which must be exactly one stored
+// batch. It allows control batches and compacted or empty batches. Every failure except an
+// unsupported magic is CorruptMessage.
 func CheckStored(b []byte) (Header, error) {
 	h, err := checkFrame(b, "check stored batch")
 	if err != nil {
@@ -100,8 +99,8 @@ func checkCRC(b []byte, h Header, op string) error {
 	return nil
 }
 
-// VerifyCRC reports whether the CRC-32C of the batch b holds. Bytes behind the
-// batch do not count; if bytes are missing it does not hold.
+// VerifyCRC reports whether the batch's CRC-32C matches. Trailing bytes are ignored; a truncated
+// batch fails.
 func VerifyCRC(b []byte) bool {
 	h, err := Parse(b)
 	if err != nil || h.Size() > int64(len(b)) {

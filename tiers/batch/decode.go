@@ -31,9 +31,8 @@ type RecordHeader struct {
 // MiB, the largest window that zstd clients use.
 const DefaultMaxDecompressed = 128 << 20
 
-// Decoder iterates over the records of batches; it holds buffers for reuse and is
-// not safe for concurrent use. maxBytes caps what a batch may decompress to
-// (MessageTooLarge): a bomb stops there (report 069).
+// Decoder iterates over the records of batches. It reuses buffers and is not safe for concurrent
+// use. A batch that decompresses to more than maxBytes fails with MessageTooLarge.
 type Decoder struct {
 	max     int64
 	buf     []byte         // decompressed records of the last call
@@ -60,10 +59,11 @@ func NewDecoder(maxBytes int64) *Decoder {
 	return &Decoder{max: min(maxBytes, math.MaxInt32)}
 }
 
-// restBytes is the largest buffer that a decoder keeps while nobody uses it.
+// restBytes is the largest buffer that an idle decoder keeps.
 const restBytes = 4 << 20
 
-// Rest lets go of what the last call of Records needed, but for a buffer of usual size.
+// Rest releases the memory used by the last call of Records, except for a buffer of ordinary
+// size.
 func (d *Decoder) Rest() {
 	d.headers = nil
 	if cap(d.buf) > restBytes {

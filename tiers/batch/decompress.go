@@ -170,9 +170,8 @@ func cutXerialBlock(src []byte) (block, rest []byte, err error) {
 	return src[4:end], src[end:], nil
 }
 
-// snappyBlock appends the raw snappy block src to d.buf. The length that the
-// block claims is looked at before a byte is allocated for it, and believed only
-// as far as snappy can reach: a copy makes at most 64 bytes of 2.
+// snappyBlock appends the decoded snappy block src to d.buf. Before allocating, it checks the
+// declared length against snappy's maximum expansion of 64 bytes per 2.
 func (d *Decoder) snappyBlock(src []byte, limit int64) ([]byte, error) {
 	n, err := snappy.DecodedLen(src)
 	if err != nil {

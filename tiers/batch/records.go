@@ -6,9 +6,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Rules are what a topic asks of each record. The zero value asks nothing.
+// Rules are a topic's constraints on each record. The zero value has none.
 type Rules struct {
-	Keys   bool  // that it has one: the topic is compacted
+	Keys   bool  // require a key, for compacted topics
 	Oldest int64 // least timestamp, in milliseconds since 1970; 0: any
 	Newest int64 // greatest timestamp; 0: any
 }
@@ -19,10 +19,10 @@ type RecordError struct {
 	Reason string
 }
 
-// RecordErrors are what the sender of a refused batch is told of its records (KIP-467).
+// RecordErrors lists the invalid records of a rejected batch (KIP-467).
 type RecordErrors struct {
 	First []RecordError // at most mostErrors
-	All   int           // how many records are to blame
+	All   int           // total number of invalid records
 }
 
 // mostErrors bounds an answer that would be larger than the batch is.

@@ -18,11 +18,10 @@ const (
 	reserveMost  = 16 << 20
 )
 
-// Append writes data, the concatenation of stamped batches whose headers are in
-// order in hs, at LogEnd: one write, no sync. The first must have base offset
-// LogEnd. Lineage, indexes and producer state follow. On an error nothing of it
-// is in the log; if even that cannot be assured, the log is Broken. While the disk
-// is full it is ErrFull.
+// Append writes the stamped batches in data, whose headers are hs, in one write without syncing.
+// The first must start at LogEnd. It updates the lineage, indexes and producer state. A failed
+// append is rolled back; if that fails too, the log is Broken. It returns ErrFull while the disk
+// is full.
 func (l *Log) Append(data []byte, hs []batch.Header) error {
 	if err := l.usable("append"); err != nil {
 		return err
@@ -41,7 +40,7 @@ func (l *Log) Append(data []byte, hs []batch.Header) error {
 		return tiers.E(tiers.InvalidRequest, "append", l.place, "%d batches span more than 2^31 offsets: append fewer at once", len(hs))
 	}
 	err = l.append(data, hs, lineage)
-	if errors.Is(err, ErrFull) { // as a look has shown
+	if errors.Is(err, ErrFull) { // detected by a space check
 		return err
 	}
 	if wantsRoom(err) && l.broken == nil && l.o.Disk.gaveWay() {
@@ -104,8 +103,8 @@ func (l *Log) planAppend(data []byte, hs []batch.Header) (tiers.Lineage, map[int
 	return lineage, markers, nil
 }
 
-// overflows reports whether the batches cannot be told by the 31-bit offsets and
-// positions of the active segment's index.
+// overflows reports whether the batches exceed the 31-bit offsets or positions of the active
+// segment's index.
 func (l *Log) overflows(data []byte, hs []batch.Header) bool {
 	s := l.active()
 	size, _ := s.extent()
@@ -218,8 +217,8 @@ func (l *Log) Assign(e tiers.LeaderEpoch, s tiers.Offset) error {
 	return l.setLineage(lineage)
 }
 
-// Sync makes every record below LogEnd durable. After a failed sync the log is
-// Broken: nobody knows what is on disk, so it must be opened again (fsyncgate).
+// Sync makes every record below LogEnd durable. A failed sync leaves the on-disk state unknown,
+// so the log is Broken until it is reopened.
 func (l *Log) Sync() error {
 	if err := l.usable("sync"); err != nil {
 		return err
@@ -276,8 +275,8 @@ func (l *Log) roll() error {
 	return nil
 }
 
-// create makes an empty segment, durably. If that fails there must be none:
-// appends go on behind its base.
+// create durably creates an empty segment. On failure it must not exist, because the old segment
+// will grow past its base offset.
 func (l *Log) create(base tiers.Offset) (*segment, error) {
 	s := newSegment(&l.o, l.dir, base)
 	s.modified = l.o.Now()
@@ -299,11 +298,10 @@ func (l *Log) create(base tiers.Offset) (*segment, error) {
 	return s, nil
 }
 
-// Close syncs, writes what spares the next Open a scan, and closes the files.
-// Readers may still use their snapshots. A log that is Broken, or whose side
-// files could not be written, is recovered by the next Open. If that is in this
-// process, and the log is Broken, Open keeps what was acknowledged and cuts what
-// was not: see opening.doubt.
+// Close syncs the log, writes the files that let Open skip recovery, and closes it. Snapshots
+// remain readable. If the log is Broken or those files cannot be written, the next Open recovers
+// it. Reopening a Broken log in the same process keeps acknowledged records and truncates the
+// rest.
 func (l *Log) Close() error {
 	if l.closed {
 		return nil

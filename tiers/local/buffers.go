@@ -6,11 +6,10 @@ import "sync"
 // with room for one batch. An exceptional batch must not pin more.
 const keptBuffer = 8 << 20
 
-// Buffers lends byte slices of any length. The zero value is ready. It is safe
-// for concurrent use.
+// Buffers is a pool of byte slices. The zero value is valid and safe for concurrent use.
 type Buffers struct{ pool sync.Pool }
 
-// Get lends a buffer; what it holds is of no meaning.
+// Get returns a buffer with arbitrary contents.
 func (b *Buffers) Get() *[]byte {
 	if buf, ok := b.pool.Get().(*[]byte); ok {
 		return buf

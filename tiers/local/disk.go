@@ -39,9 +39,7 @@ type Disk struct {
 	// decoders are those for batches on their way in (inspect.go).
 	decoders chan *batch.Decoder
 
-	// Buffers is memory for those who gather batches before they append them,
-	// shared by all logs of the disk: one buffer for each that writes now, none
-	// for those that rest.
+	// Buffers is the append buffer pool shared by the disk's logs, so idle logs hold no buffer.
 	Buffers Buffers
 
 	mu      turn
@@ -50,13 +48,12 @@ type Disk struct {
 	written [3][]byte    // what each checkpoint file holds, nil: not known
 	closed  bool
 
-	wishes wishes // what waits for the next write of the checkpoint files
+	wishes wishes // updates for the next checkpoint write
 
 	failed atomic.Pointer[error] // why the disk is offline; read without the lock
 }
 
-// turn is a lock that is held while files are written. Who waits for it waits on a
-// channel, which a synctest bubble can tell from work.
+// turn is held while files are written. It is a channel so that synctest sees waiters as blocked.
 type turn chan struct{}
 
 func (t turn) Lock()   { t <- struct{}{} }
@@ -198,12 +195,12 @@ func (d *Disk) Failed() error {
 	return nil
 }
 
-// ErrGone is why a disk is offline whose folder is not the one any more that was locked.
-// What is written then is not there after a restart.
+// ErrGone means that the locked data directory was removed or replaced. Further writes would not
+// survive a restart.
 var ErrGone = errors.New("the data directory is missing or was replaced")
 
-// checkPlace takes the disk offline once its lock is gone from its place. A look that
-// fails says nothing.
+// checkPlace takes the disk offline if its lock file was removed or replaced. A failed check is
+// ignored.
 func (d *Disk) checkPlace() {
 	if lost, err := d.lock.Lost(); err != nil || !lost || errors.Is(d.Failed(), ErrGone) {
 		return
@@ -267,9 +264,8 @@ func (d *Disk) detach(l *Log, clean bool) {
 // maxScans is how many look-ups by time may decompress a batch at the same time.
 const maxScans = 2
 
-// Scan waits for the right to decompress records for a look-up. Clients choose what
-// is looked up and producers what it decompresses to, so the memory of all of
-// them together is bounded here. done gives the right back.
+// Scan waits for permission to decompress records for a lookup, which bounds the memory that
+// clients can make lookups use. Call done to release it.
 func (d *Disk) Scan(ctx context.Context) (done func(), err error) {
 	select {
 	case d.scans <- struct{}{}:
@@ -288,9 +284,8 @@ func (d *Disk) Checkpoint() error {
 	return err
 }
 
-// Due gets a value when a checkpoint is worth writing now: a segment was closed,
-// and what is in it is not to be scanned, let alone cut, after a crash. Many that
-// are closed at once ask for one.
+// Due signals that a segment was closed and a checkpoint should be written, so that crash
+// recovery neither scans nor truncates it. Signals are coalesced.
 func (d *Disk) Due() <-chan struct{} { return d.due }
 
 func (d *Disk) wantCheckpoint() {
@@ -300,14 +295,12 @@ func (d *Disk) wantCheckpoint() {
 	}
 }
 
-// Mend brings a disk back that went offline because its recovery points could not
-// be lowered: once it takes a write and an fsync, all checkpoint files are
-// written again with the values that hold now, the lowered ones included.
-// Nothing was cut when they could not be. A disk that is not offline is left
-// alone. The error is why it stays offline.
+// Mend recovers a disk that went offline because its recovery points could not be lowered; no log
+// was truncated in that case. Once a write and fsync succeed, it rewrites all checkpoints. It
+// does nothing if the disk is online. On error the disk stays offline.
 func (d *Disk) Mend() error {
 	if d.Failed() == nil {
-		return nil // whoever asks does not wait for a checkpoint that hangs
+		return nil // do not block on a stalled checkpoint
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -383,7 +376,7 @@ func (d *Disk) usable() error {
 	return d.Failed()
 }
 
-// put is write without a look at whether it may.
+// put is write without the precondition checks.
 func (d *Disk) put() error {
 	for _, e := range d.parts {
 		e.sample()

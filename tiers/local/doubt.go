@@ -6,13 +6,11 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// A log that broke and is opened again by the same process. After a fsync that
-// failed the kernel calls the pages clean: reading the file shows bytes that no
-// disk has, and another fsync succeeds without writing them. So nothing above the
-// recovery point is believed to be on disk. What was acknowledged all the same
-// (other ack modes than fsync) is written again, byte for byte, and then synced;
-// what was not is cut, as if the process had never tried. If the sync fails with which
-// recovery begins after a crash, the next one writes all of that tail again.
+// Reopening a broken log in the same process. After a failed fsync the kernel marks the pages
+// clean: reads return bytes that are not on disk, and another fsync succeeds without writing
+// them. Nothing above the recovery point is therefore assumed durable. Records acknowledged
+// without fsync are rewritten and synced; unacknowledged ones are truncated. If the initial sync
+// of crash recovery fails, the next recovery rewrites the whole tail.
 
 // doubt is what recovery knows of a log that broke in this process, or could not be
 // synced when it was opened. Its zero value is none.
@@ -22,7 +20,7 @@ type doubt struct {
 }
 
 func (p *opening) doubt() doubt {
-	if !p.saved.suspect { // nobody knows what an earlier process has acknowledged
+	if !p.saved.suspect { // an earlier process may have acknowledged any of it
 		return doubt{on: p.saved.unsynced, cut: math.MaxInt64}
 	}
 	// What was synced is kept even if it was not acknowledged: it may be below a

@@ -31,9 +31,8 @@ func (s *Snapshot) Files(base tiers.Offset) (*SegmentFiles, error) {
 	return f, nil
 }
 
-// indexFiles makes what the index files must hold of the log itself, and so reads
-// every batch of the segment: what goes to the bucket is sound, and has indexes
-// that fit it, whatever happened to the files on disk.
+// indexFiles rebuilds the indexes by reading every batch, so that the uploaded segment is valid
+// and matches its indexes even if the local files were damaged.
 func (s *segment) indexFiles(facts Segment, interval int64) (offsets, times []byte, err error) {
 	w := newWalker(s.log, facts.Size, facts.Next, int(min(scanWindow, max(facts.Size, batch.HeaderSize))))
 	fresh := &segment{base: s.base, next: s.base, newest: -1, newestAt: s.base}
@@ -48,8 +47,7 @@ func (s *segment) indexFiles(facts Segment, interval int64) (offsets, times []by
 	return encodeOffsetIndex(fresh.offsets), encodeTimeIndex(fresh.times), nil
 }
 
-// Producers returns a producer snapshot at o, which is in the log or at its end: what a
-// log starts with that begins there.
+// Producers returns the producer snapshot at o, which must be within the log or at its end.
 func (s *Snapshot) Producers(o tiers.Offset) ([]byte, error) {
 	p, err := s.producersAt(s.segs[:s.floor(o)+1], o)
 	if err != nil {

@@ -61,11 +61,9 @@ func (s *segment) findTime(ts int64, from, end tiers.Offset) (o tiers.Offset, at
 	return o, at, ok, err
 }
 
-// older says that no record in [from,to) has a timestamp above newest. The time index
-// has rising timestamps only: behind the newest record it tells nothing. If that one
-// lies below the log start, because it was dated in the future and trimmed, every
-// look-up would read what is left of the segment; so one does, and the segment
-// remembers what came of it.
+// older caches that no record in [from,to) has a timestamp above newest. The time index has no
+// entries after the maximum timestamp. If that record was trimmed, every lookup would otherwise
+// scan the rest of the segment.
 type older struct {
 	from, to tiers.Offset
 	newest   int64
@@ -81,8 +79,7 @@ func (s *segment) behindOlder(o tiers.Offset, ts int64) tiers.Offset {
 	return o
 }
 
-// foundOlder remembers what a look-up has passed over, if that is more than is known,
-// or goes on where that ends.
+// foundOlder caches a scanned range if it is larger than the cached one or extends it.
 func (s *segment) foundOlder(seen older) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -31,7 +31,7 @@ type file struct {
 	name   string  // guarded by cache.mu
 	h      *handle // guarded by cache.mu
 	owners int     // segments that it is of; guarded by cache.mu
-	doomed bool    // it is removed when the last owner lets go; guarded by cache.mu
+	doomed bool    // delete on the last release; guarded by cache.mu
 }
 
 // handle is an open file and how many use it.
@@ -179,8 +179,7 @@ func (f *file) isDoomed() bool {
 	return f.doomed
 }
 
-// letGo ends an ownership. With the last one the file is closed and, if it is
-// doomed, removed.
+// letGo drops a reference. The last one closes the file and deletes it if it is obsolete.
 func (f *file) letGo() error {
 	f.cache.mu.Lock()
 	f.owners--

@@ -20,9 +20,8 @@ func newDecoders() chan *batch.Decoder {
 	return c
 }
 
-// Inspector waits for a decoder for a batch that somebody wants to write. There are few,
-// since producers choose what a batch decompresses to, and none of them is for look-ups
-// (Scan): who writes does not wait for those who search. done gives it back.
+// Inspector waits for a decoder to validate a produced batch. The pool is small to bound memory,
+// and separate from Scan so that lookups never delay producers. Call done to release the decoder.
 func (d *Disk) Inspector(ctx context.Context) (dec *batch.Decoder, done func(), err error) {
 	select {
 	case dec = <-d.decoders:

@@ -18,8 +18,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// Config is what a topic's settings say of its local files. It may change while
-// a log is open (Configure).
+// Config holds the topic settings that affect local files. Configure changes them on an open log.
 type Config struct {
 	SegmentBytes  int64         // segment.bytes
 	SegmentAge    time.Duration // segment.ms
@@ -46,25 +45,22 @@ type Options struct {
 	// segments were in the bucket starts at the end of the remote cover, with
 	// the lineage and the producers of the last segment.
 	Empty Start
-	// Earlier tells the lineage of the offsets below first, where the disk
-	// begins. It is asked when the leader epoch checkpoint is damaged, gone or
-	// does not reach down to the log start, before anything is changed; an error
-	// of it is that of Open. Nil, or an empty answer: nobody else knows.
+	// Earlier returns the lineage below first, the first local offset. Open calls it, before
+	// changing anything, if the leader epoch checkpoint is corrupt, missing or incomplete, and
+	// fails if it fails. A nil function or empty result means unknown.
 	Earlier func(first tiers.Offset) (tiers.Lineage, error)
 	// Hides reports whether a lineage contradicts the records below first, where the disk begins.
 	// Earlier replaces it then. It may be nil.
 	Hides func(l tiers.Lineage, first tiers.Offset) bool
-	// Known tells what is known elsewhere of the log start, which is raised there
-	// before it is raised on disk (R8), and the first offset that is kept elsewhere
-	// from there on, NoOffset if there is none. log-start-offset-checkpoint has no
-	// checksum: a value in it above that one is not believed if it would hide
-	// records. Nil: nobody knows.
+	// Known returns the externally recorded log start offset, which is raised before the local
+	// one (R8), and the first offset from there that another tier holds, or NoOffset.
+	// log-start-offset-checkpoint has no checksum, so a higher value in it is ignored if it would
+	// hide records. It may be nil.
 	Known func() (start, kept tiers.Offset)
-	// Short is asked about a log that ends at end, although the disk's recovery point says
-	// that more was durable: files are missing, or older ones were put back. An error of it
-	// is that of Open, which then says so again the next time. If it will have the log go on
-	// at durable or above, it answers owed: the recovery point stays until the log has come
-	// there, so that one that does not come there is short again. Nil: the loss is only logged.
+	// Short is called when the log ends below its recovery point, because files are missing or
+	// were restored from an older copy. An error fails Open, and the next Open calls it again. If
+	// the caller will advance the log to at least durable, it returns owed as true, and the
+	// recovery point is kept until the log gets there. If nil, the loss is only logged.
 	Short func(end, durable tiers.Offset) (owed bool, err error)
 	Now   func() time.Time
 	Log   hclog.Logger
@@ -89,9 +85,9 @@ type Recovery struct {
 	TruncatedAt    tiers.Offset // NoOffset, or where a torn or corrupt tail was cut
 	TruncatedBytes int64        // bytes that were cut
 	RebuiltIndexes int          // index files made again from the log
-	LostSegments   int          // segments dropped behind the cut
-	// Epoch is the last leader epoch that had begun at or below the end, also if it has no
-	// record: Lineage does not tell of such. NoEpoch: none, or the log is empty.
+	LostSegments   int          // segments deleted after the truncation point
+	// Epoch is the last leader epoch that started at or below the log end. Unlike Lineage, it
+	// includes epochs without records. It is NoEpoch if there is none or the log is empty.
 	Epoch tiers.LeaderEpoch
 	// Damage is the corrupt and missing records. They are never truncated, because
 	// they were acknowledged: reading it is an error of kind CorruptMessage.
@@ -101,18 +97,18 @@ type Recovery struct {
 	Holes []Range
 }
 
-// Damage is bytes of a segment that are no sound batch.
+// Damage is a corrupt region of a segment.
 type Damage struct {
 	Segment tiers.Offset // its base
 	At      int64        // first damaged byte
-	Offsets Range        // that the bytes held, as far as can be told
+	Offsets Range        // best estimate of the affected offsets
 	Why     string
 }
 
 // Range is the offsets [From, To).
 type Range struct{ From, To tiers.Offset }
 
-// Segment is the facts of one local segment: what plan decides on.
+// Segment is the metadata of one local segment.
 type Segment struct {
 	Base         tiers.Offset
 	Next         tiers.Offset // base of the segment after it; LogEnd for the active one
@@ -147,7 +143,7 @@ type Log struct {
 	sampled  bool // the disk has it
 	closed   bool
 
-	owed tiers.Offset // the recovery point is not below it until the log has come there; with the disk's lock
+	owed tiers.Offset // floor of the recovery point until the log reaches it; guarded by the disk's lock
 
 	flushed  atomic.Int64
 	logStart atomic.Int64
@@ -174,7 +170,7 @@ func (l *Log) fail(op string, err error) error {
 	return l.broken
 }
 
-// Broken returns the error that ended this log or its disk, nil while it lives.
+// Broken returns the error that took the log or its disk offline, or nil.
 func (l *Log) Broken() error {
 	if l.broken != nil {
 		return l.broken
@@ -203,7 +199,7 @@ func (l *Log) FirstUndecided() tiers.Offset { return l.prods.firstUndecided(l.en
 // before the last checkpoint; never above LogEnd.
 func (l *Log) HighWatermark() tiers.Offset { return tiers.Offset(l.high.Load()) }
 
-// SetHighWatermark has the next checkpoints of the disk hold o.
+// SetHighWatermark sets the high watermark for the next checkpoint.
 func (l *Log) SetHighWatermark(o tiers.Offset) { l.high.Store(int64(min(o, l.end))) }
 
 // Lineage is the leader epochs of the log.
@@ -215,7 +211,7 @@ func (l *Log) Truncations() uint64 { return l.truncs }
 // Producers is the state of idempotent and transactional producers.
 func (l *Log) Producers() *Producers { return l.prods }
 
-// Segments are the facts of all segments in offset order, the active one last.
+// Segments returns the metadata of all segments in offset order, the active one last.
 func (l *Log) Segments() []Segment {
 	out := make([]Segment, len(l.segs))
 	for i := range l.segs {
@@ -224,7 +220,7 @@ func (l *Log) Segments() []Segment {
 	return out
 }
 
-// Active is the facts of the active segment.
+// Active returns the metadata of the active segment.
 func (l *Log) Active() Segment { return l.active().facts(l.end) }
 
 func (l *Log) active() *segment { return l.segs[len(l.segs)-1] }
@@ -240,10 +236,8 @@ func (l *Log) nextOf(i int) tiers.Offset {
 // Configure changes the settings.
 func (l *Log) Configure(c Config) { l.o.Config = c }
 
-// Snapshot returns an immutable picture of the segments for readers, holding a
-// reference that the caller must release. Taking one is cheap enough for every
-// published View: it is the same one until the log changes its segments, and
-// the readable end is given per read.
+// Snapshot returns an immutable set of segments, which the caller must release. It is cheap: the
+// snapshot is shared until the set changes, and each read passes its own end offset.
 func (l *Log) Snapshot() *Snapshot {
 	l.current.Retain()
 	return l.current
@@ -260,8 +254,8 @@ func (l *Log) setSegments(segs []*segment) {
 	}
 }
 
-// SegmentFiles is a closed segment as the copier reads it. Missing or damaged
-// side files were made again from the log (report 105).
+// SegmentFiles is a closed segment ready for upload. Missing or corrupt indexes and snapshots
+// have been rebuilt from the log.
 type SegmentFiles struct {
 	Segment     Segment
 	Log         io.ReaderAt // readable as long as the snapshot is held

@@ -179,8 +179,8 @@ func (s *segment) hop(w *walker, pos int64, from tiers.Offset) (h batch.Header, 
 // resyncReach bounds how far a reader looks for the end of damaged bytes.
 const resyncReach = 4 << 20
 
-// passOver finds the first sound batch behind damaged bytes that all lie below
-// from; otherwise it returns err.
+// passOver skips corrupt bytes that lie entirely below from and finds the next valid batch.
+// Otherwise it returns err.
 func passOver(w *walker, pos int64, least, from tiers.Offset, err error) (batch.Header, int64, error) {
 	if from <= least || !errors.As(err, new(damage)) {
 		return batch.Header{}, pos, err

@@ -92,7 +92,8 @@ func (p *opening) claimDir() error {
 	return nil
 }
 
-// OlderControl says what to do with a control plane that does not know what is on disk.
+// OlderControl is the error text, with remedies, for a control plane that is older than the local
+// log.
 const OlderControl = "the control plane is older than the local log. Restore its latest state, or stop the node and run `strandline " +
 	"rebuild --in-place`; without a bucket, `strandline serve --take-over` continues with the local data"
 
@@ -218,8 +219,8 @@ func (p *opening) keptProducers() ([]byte, error) {
 	return b, nil
 }
 
-// lastProducers makes the producer state at the end of an earlier history, also if that
-// was not closed cleanly. What is torn was told to nobody.
+// lastProducers rebuilds the final producer state of an earlier history, even after an unclean
+// shutdown. A torn tail was never acknowledged.
 func (p *opening) lastProducers(gen tiers.HistoryGen) (*Producers, error) {
 	f := p.folder
 	f.dir = genDir(p.o.Dir, gen)

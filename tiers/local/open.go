@@ -39,16 +39,15 @@ type opening struct {
 	kept    []byte        // producers of the history that was purged, as a snapshot
 }
 
-// Open opens or creates the log, recovering what was not shut down cleanly
-// (spec s1.5): every segment from the one that holds the recovery point on is
-// read batch by batch, its indexes, the lineage and the producer state are made
-// again, and the first batch that is torn, out of order or has a wrong CRC ends
-// the log, unless Options.OnlyCopyBelow prevents that. What is served after Open was synced first, and the checkpoint moves
-// last (report 027).
+// Open opens or creates the log. After an unclean shutdown it scans the segments from the
+// recovery point and rebuilds their indexes, the lineage and the producer state. The log is
+// truncated at the first batch that is torn, out of order or fails its CRC, unless
+// Options.OnlyCopyBelow prevents that. Recovered data is synced before it is served, and the
+// checkpoint is updated last.
 //
-// Damage below the recovery point is not cut, since it was acknowledged: it is
-// reported, and reading it fails. If it reaches the end of the log, a new segment
-// begins at the recovery point, so that no offset is given twice.
+// Corruption below the recovery point affects acknowledged records, so it is reported and not
+// truncated, and reading it fails. If it extends to the log end, a new segment starts at the
+// recovery point so that no offset is reused.
 func Open(o Options) (*Log, Recovery, error) {
 	if err := o.valid(); err != nil {
 		return nil, Recovery{}, err

@@ -65,8 +65,8 @@ func newProducers(place string) *Producers {
 // without a producer id always passes. pending are the headers of batches that
 // will be appended before it.
 //
-// A batch that only a purged history had, and that its producer has gone on behind since,
-// is a DuplicateSequence too.
+// Retrying a batch from before a purge is also a DuplicateSequence if the producer has written
+// later batches since.
 //
 // As in Kafka, a producer of which nothing is known may begin with any sequence:
 // its records may have been removed by retention.
@@ -100,7 +100,7 @@ func (p *Producers) Check(h batch.Header, pending []batch.Header) (base tiers.Of
 		return 0, false, tiers.E(tiers.DuplicateSequence, "check producer", p.place,
 			"producer %d wrote sequences %d to %d before the partition was purged, and has written later ones since", h.ProducerID, h.BaseSequence, h.LastSequence())
 	}
-	return 0, false, nil // the purge took it before its producer was told: it is written anew
+	return 0, false, nil // purged before the producer saw the response: append it again
 }
 
 // wentOn reports whether something behind the batch at i was written after a purge had
@@ -267,8 +267,8 @@ func (p *Producers) firstUndecided(end tiers.Offset) tiers.Offset {
 	return end
 }
 
-// Expire forgets producers that have written nothing since before, and returns
-// how many. Those with an open transaction stay. A restart counts as writing.
+// Expire removes producers idle since before and returns their number. Producers with an open
+// transaction are kept. A restart resets the idle time.
 func (p *Producers) Expire(before time.Time) int {
 	n := len(p.byID)
 	maps.DeleteFunc(p.byID, func(_ int64, one *producer) bool {
@@ -284,9 +284,8 @@ func (p *Producers) Len() int { return len(p.byID) }
 // Config says: the default of Kafka's producer.id.expiration.ms.
 const producerExpiry = 24 * time.Hour
 
-// ExpireProducers forgets the producers that have written nothing for
-// Config.ProducerExpiry, and returns how many. Every snapshot does it first, so
-// that none brings them back.
+// ExpireProducers removes producers idle for Config.ProducerExpiry and returns their number. It
+// runs before every snapshot, so snapshots never restore expired producers.
 func (l *Log) ExpireProducers() int {
 	after := l.o.Config.ProducerExpiry
 	if after <= 0 {

@@ -142,8 +142,8 @@ func (p *opening) upto(s *segment) tiers.Offset {
 	return upto
 }
 
-// keepDamage leaves damaged bytes where they are and
-// returns where to go on: at the next sound batch, else at the segment's end.
+// keepDamage leaves corrupt bytes in place and returns the position of the next valid batch, or
+// the segment's end.
 func (r *rescan) keepDamage(s *segment, w *walker, d damage) (pos int64, err error) {
 	h, at, ok, err := w.resync(d.pos, w.end, r.next, s.base+maxRelative)
 	if err != nil {

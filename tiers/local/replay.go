@@ -14,8 +14,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// folder is where a log lives: all that is needed to make producer state of its
-// files. It never changes, so readers may use it.
+// folder holds what is needed to rebuild producer state from a log's files. It is immutable, so
+// readers may use it.
 type folder struct {
 	fs    fsys.FS
 	dir   string // of the history

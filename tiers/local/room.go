@@ -14,13 +14,11 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// A disk without room refuses appends to all of its logs at once, before there is
-// no room left for what must go on: checkpoints, the control plane, and the
-// deletions that make room. Reads, copies and deletions go on. It takes appends
-// again by itself.
+// A nearly full disk rejects appends to all its logs, leaving space for checkpoints, the control
+// plane and deletions. Reads, uploads and deletions continue. Appends resume automatically.
 
-// ErrFull is why a log takes no records now, in the chain of an error of kind
-// StorageFailed. Nothing was changed.
+// ErrFull is wrapped in a StorageFailed error when an append is rejected because the disk is
+// full. The log is unchanged.
 var ErrFull = errors.New("the disk is full")
 
 const (
@@ -33,21 +31,21 @@ const (
 	maxProbePause = 32
 )
 
-// Room is what is known of the free space of a disk, in bytes.
+// Room is a disk's free space, in bytes.
 type Room struct {
-	Free, Total int64 // zero until the first look
+	Free, Total int64 // zero until the first check
 	Floor       int64 // appends are refused below it
 	Full        error // why appends are refused now, nil while they are not
 }
 
-// room is the disk's own picture. mu is never held while the disk is asked: one
-// that hangs must not hang those who only want to know how it is.
+// room tracks free space. mu is never held during I/O, so a stalled disk does not block status
+// queries.
 type room struct {
 	full  atomic.Pointer[error] // read by the logs with every append
-	spare atomic.Int64          // what appends may take until the next look is due
+	spare atomic.Int64          // bytes that appends may use before the next check
 
-	look    sync.Mutex // held by who looks at the disk, however long that takes
-	failed  bool       // the last look at the free space failed: told once
+	look    sync.Mutex // held during a space check
+	failed  bool       // the last check failed and was logged
 	pause   int        // looks between two probes
 	waiting int        // looks until the next probe
 
@@ -59,10 +57,9 @@ type room struct {
 	forgiven uint64              // of those, the ones that a probe has made good
 }
 
-// KeepFree has the disk refuse appends while fewer than floor bytes of it are
-// free, but never more than a twentieth of it, and keep a small file in reserve
-// that is given up when there is no room to start. 0 only reacts to writes that
-// fail.
+// KeepFree rejects appends while free space is below floor, capped at 5% of the disk, and keeps a
+// reserve file that is released if startup needs space. With 0, only failed writes mark the disk
+// as full.
 func (d *Disk) KeepFree(floor int64) {
 	d.room.mu.Lock()
 	d.room.least = floor
@@ -70,9 +67,9 @@ func (d *Disk) KeepFree(floor int64) {
 	d.CheckRoom()
 }
 
-// Neighbour names somebody whose files on this disk can be done without. giveWay
-// removes some if the disk runs short, and reports whether it has. It is called with
-// every look at the disk, and before an append fails for want of room.
+// Neighbour registers a user of the disk whose files are expendable. giveWay deletes some if
+// space is low and reports whether it did. It is called on every space check and before an append
+// fails for lack of space.
 func (d *Disk) Neighbour(giveWay func() (freed bool)) {
 	d.room.mu.Lock()
 	defer d.room.mu.Unlock()
@@ -87,14 +84,14 @@ func (d *Disk) gaveWay() bool {
 	return giveWay != nil && giveWay()
 }
 
-// Room returns what the last look at the disk has shown.
+// Room returns the result of the last space check.
 func (d *Disk) Room() Room {
 	d.room.mu.Lock()
 	defer d.room.mu.Unlock()
 	return d.room.seen
 }
 
-// Full is why the disk takes no records now, nil while it does.
+// Full returns an error while the disk is too full for appends.
 func (d *Disk) Full() error {
 	if err := d.room.full.Load(); err != nil {
 		return *err
@@ -102,9 +99,9 @@ func (d *Disk) Full() error {
 	return nil
 }
 
-// take counts bytes that an append is about to use against what was free at the last
-// look, and looks again once that is used up: a second is long for a fast producer.
-// It returns why the disk takes no records, if that is so by now.
+// take charges an append against the free space seen at the last check, and checks again once
+// that is used up, since a fast producer can outrun the periodic check. It returns an error if
+// the disk is full.
 func (d *Disk) take(n int64) error {
 	if d.room.spare.Add(-n) < 0 {
 		d.CheckRoom()
@@ -116,11 +113,9 @@ func (d *Disk) take(n int64) error {
 	return d.Full()
 }
 
-// CheckRoom looks whether the folder is still there, and at the free space, and shuts
-// or opens the disk to appends. It is
-// to be called regularly. After a write that failed for want of room a small
-// file must be written and synced first, with growing pauses: a quota or a lack
-// of inodes does not show in the free space.
+// CheckRoom checks that the directory still exists and blocks or unblocks appends by free space.
+// Call it periodically. After an out-of-space error, a probe file must first be written and
+// synced, with backoff, because free space does not reveal quota or inode exhaustion.
 func (d *Disk) CheckRoom() {
 	r := &d.room
 	r.look.Lock()
@@ -142,7 +137,7 @@ func (d *Disk) CheckRoom() {
 	}
 }
 
-// look is the picture of one moment.
+// look is the result of one space check.
 type look struct {
 	Room
 	known             bool // the free space is
@@ -163,7 +158,7 @@ func (d *Disk) measure() look {
 	r.seen.Free, r.seen.Total, r.seen.Floor = free, total, min(r.least, total/20)
 	if spare := int64(math.MaxInt64); err != nil || r.seen.Floor <= 0 {
 		r.spare.Store(spare)
-	} else { // near the floor not every append is worth a look
+	} else { // avoid checking on every append near the floor
 		r.spare.Store(max(free-r.seen.Floor, r.seen.Floor/16))
 	}
 	return look{r.seen, err == nil, r.least, r.refused, r.forgiven}
@@ -200,9 +195,8 @@ func (d *Disk) noRoom(err error) {
 	d.shut(fmt.Errorf("%w: a write failed (%w); free disk space and writes resume automatically", ErrFull, err))
 }
 
-// ForDeletion runs a write that deletions wait for. A disk without room has some in
-// reserve for that: the write is tried again in its place. The reserve is made again
-// once there is plenty.
+// ForDeletion runs a write that deletions depend on. If the disk is full, it releases the reserve
+// file and retries. The reserve is recreated when space allows.
 func (d *Disk) ForDeletion(write func() error) error {
 	err := write()
 	if err != nil && d.spendReserve(err) {
@@ -229,7 +223,7 @@ func (d *Disk) shut(why error) {
 	r := &d.room
 	first := r.seen.Full == nil
 	r.seen.Full = tiers.E(tiers.StorageFailed, "append", d.dir, "%w", why)
-	full := r.seen.Full // of its own: whoever has loaded it reads it without the lock
+	full := r.seen.Full // a copy, because readers use it without the lock
 	r.full.Store(&full)
 	if first {
 		d.out.Error("disk is full; its partitions are read-only until space is freed", "dir", d.dir, "err", why)

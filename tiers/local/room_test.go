@@ -78,7 +78,7 @@ func TestAppendsStopBeforeTheDiskIsFull(t *testing.T) {
 	if l.LogEnd() != 5 || len(kept) == 0 {
 		t.Error(l.LogEnd())
 	}
-	if strings.Count(said.String(), "takes no records") != 1 || strings.Count(said.String(), "has room again") != 1 {
+	if strings.Count(said.String(), "partitions are read-only") != 1 || strings.Count(said.String(), "space is available again") != 1 {
 		t.Errorf("the log says:\n%s", said)
 	}
 }
@@ -232,7 +232,7 @@ func TestMendDisk(t *testing.T) {
 	}
 	faulty.Clear()
 	must(t, n.disk.Mend())
-	if n.disk.Failed() != nil || !bytes.Equal(content(t, l), want) || !strings.Contains(said.String(), "the disk is back") {
+	if n.disk.Failed() != nil || !bytes.Equal(content(t, l), want) || !strings.Contains(said.String(), "disk is back online") {
 		t.Errorf("%v\n%s", n.disk.Failed(), said)
 	}
 	if p := point(t, disk.SyncedCopy(), partitionID(0)); p != 8 {

@@ -7,11 +7,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// SkipTo has the log go on at o, above its end: the offsets in between were given
-// to records that are gone, and are given to no others. What is on disk stays;
-// readers go on behind the gap. If all that is below is in the bucket only, a batch without
-// records stands for the gap: no copy would ever end behind it, and nobody could read on.
-// A log without any record has nothing below o then, as after Restart.
+// SkipTo advances the log end to o, so that the offsets of lost records are never reused.
+// Existing records stay, and readers skip the gap. If all earlier records are remote, an empty
+// batch covers the gap so that uploads and reads can pass it. A log with no records at all starts
+// at o, as after Restart.
 func (l *Log) SkipTo(o tiers.Offset) error {
 	if err := l.usable("skip"); err != nil {
 		return err

@@ -11,9 +11,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// TruncateTo cuts the log so that it ends at o (T8), or at the start of the batch
-// that o is inside of. It counts as a truncation if o < LogEnd. The lineage loses
-// entries from o on in any case: one may be assigned that owns no record yet.
+// TruncateTo truncates the log to o (T8), or to the start of the batch containing o. It counts as
+// a truncation if o < LogEnd. Leader epochs starting at or after o are always removed, even those
+// without records.
 func (l *Log) TruncateTo(o tiers.Offset) error {
 	if err := l.usable("truncate"); err != nil {
 		return err
@@ -47,8 +47,8 @@ func (l *Log) trimLineage(o tiers.Offset) error {
 	return l.setLineage(lineage)
 }
 
-// lower runs cut after the checkpoint files hold at most these values. If cut
-// fails half way, nobody knows what is on disk.
+// lower runs cut after lowering the checkpoints to these values. A partial failure of cut leaves
+// the on-disk state unknown.
 func (l *Log) lower(point, start tiers.Offset, cut func() error) error {
 	began := false
 	err := l.o.Disk.lower(l, diskEntry{point: point, start: start, high: point}, func() error {
@@ -220,10 +220,9 @@ func (l *Log) forgetSegment(s *segment) error {
 	return l.drop(s)
 }
 
-// drop takes a segment out of the folder; its files go when no reader has it any
-// more. The .log goes first and durably: a crash leaves no hole between the
-// segments, and side files alone never make a log. If the .log is not
-// doomed after an error, nothing was changed.
+// drop removes a segment; its files are deleted after the last reader releases it. The .log is
+// removed first and durably, so a crash leaves no gap between segments; index files alone never
+// form a segment. After an error, nothing changed unless the .log is marked obsolete.
 func (l *Log) drop(s *segment) error {
 	l.removals++
 	gone := fmt.Sprintf(".%d%s", l.removals, deletedSuffix)

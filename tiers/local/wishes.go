@@ -6,17 +6,15 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// A pass of retention raises the log starts of thousands of partitions, and each
-// raise must be on disk before it is true (C6). All that wait while the disk's lock
-// is taken go into one write: whoever gets the lock first does it for the others.
+// A retention pass can raise thousands of log start offsets, and each must be on disk before it
+// takes effect (C6). Updates that queue for the disk's lock are combined into one write by the
+// first caller to get it.
 //
-// Each write makes the whole file anew: with 10,000 partitions that is 2 ms of
-// processor time, and 8 ms with the fsync. If every one of them lost a segment in
-// every pass, which are five minutes apart, that would be some 40 a second, a tenth
-// of a core; with segments of an hour it is nothing. A file of changes would have to
-// be read, cut and trusted, and is not worth that.
+// Each write replaces the whole file: with 10,000 partitions, 2 ms of CPU time and 8 ms including
+// the fsync. Even if every partition deleted a segment in every five-minute pass, that is about
+// 40 writes a second, a tenth of a core. An incremental format is not worth its complexity.
 
-// wishes are what waits for the lock.
+// wishes holds the checkpoint updates waiting for the lock.
 type wishes struct {
 	mu      sync.Mutex
 	raises  []*raise
@@ -113,8 +111,8 @@ func (d *Disk) putStarts(changed bool) error {
 	return d.ForDeletion(func() error { return d.putFile(startsAt, logStartFile, b) })
 }
 
-// Forget removes the entries of partitions: they never come back (C6), whatever a
-// log that is still open does.
+// Forget permanently removes partitions from the checkpoints (C6), even if their logs are still
+// open.
 func (d *Disk) Forget(ids ...tiers.PartitionID) error {
 	f := &forget{ids: ids}
 	d.wishes.mu.Lock()

@@ -108,7 +108,7 @@ func TestAcceptedLossIsNotForgotten(t *testing.T) {
 				if err == nil {
 					t.Fatalf("the log goes on at %d, offsets up to 7 were given", s.local.LogEnd())
 				}
-				if !strings.Contains(err.Error(), "ACKNOWLEDGED RECORDS ARE GONE") {
+				if !strings.Contains(err.Error(), "acknowledged records are lost") {
 					t.Fatal(err)
 				}
 				deps.AcceptLoss = true

@@ -1,8 +1,7 @@
 package partition
 
-// Append: the caller's goroutine checks the batch, the loop writes what has
-// gathered in one go, syncs once where the topic asks for it, publishes the View
-// and then tells everybody.
+// Append: the caller's goroutine validates the batch. The loop writes all queued batches
+// together, syncs once if the topic requires it, publishes the View and then acknowledges them.
 
 import (
 	"cmp"
@@ -23,25 +22,23 @@ type AppendRequest struct {
 	Batch []byte
 	// AllowZstd is false for clients that are too old for it (Produce < 7).
 	AllowZstd bool
-	// All has the batch acknowledged once every replica in sync has it (acks=all).
+	// All waits for every in-sync replica (acks=all).
 	All bool
 }
 
-// AppendResult is where a batch went.
+// AppendResult is the position of an appended batch.
 type AppendResult struct {
 	Base       tiers.Offset
 	AppendTime int64 // milliseconds since 1970, -1 unless the topic stamps the append time
 	LogStart   tiers.Offset
 }
 
-// drainBytes bounds what one step of the loop writes: a group commit. Everybody
-// in it waits for its one sync, so it should not be much larger than what a disk
-// takes while it syncs.
+// drainBytes limits one group commit. All its appends wait for one sync, so it should not greatly
+// exceed what a disk can write during a sync.
 const drainBytes = 4 << 20
 
-// appendCall is an append on its way through the loop. Its fields belong to
-// whoever has it: the caller until it is sent and after done is closed, the loop
-// in between.
+// appendCall is an append in progress. The loop owns its fields from the send until done is
+// closed; otherwise the caller does.
 type appendCall struct {
 	data   []byte
 	header batch.Header
@@ -270,8 +267,8 @@ func (o *Owner) drain(c *appendCall) (calls []*appendCall) {
 	}
 }
 
-// onAppend writes the batches of calls and settles what each is to be told. The
-// loop tells them once the View is out.
+// onAppend writes the batches of calls and sets their results, which the loop delivers after
+// publishing the View.
 func (s *state) onAppend(calls []*appendCall) {
 	err := s.shut()
 	if err == nil {
@@ -433,9 +430,8 @@ func (s *state) onWritten() error {
 	return nil
 }
 
-// onCommit does what the ack mode asks before the promises are kept. If it
-// fails, or the log broke meanwhile, nobody knows what is on disk: everybody is
-// told so.
+// onCommit syncs as the ack mode requires before acknowledging. If that fails or the log is
+// broken, the on-disk state is unknown and every append fails.
 func (s *state) onCommit(g *gathered) {
 	if len(g.written) > 0 && s.failed == nil {
 		_ = s.onWritten() // the error is in s.failed, see below

@@ -242,7 +242,7 @@ func TestRefusalsAreToldNowAndThen(t *testing.T) {
 			}
 			now = now.Add(time.Second)
 		}
-		if said := strings.Count(w.noise.String(), "the disk refused"); said != minute+1 {
+		if said := strings.Count(w.noise.String(), "disk operation failed"); said != minute+1 {
 			t.Errorf("minute %d: told %d times:\n%s", minute, said, w.noise)
 		}
 		now = now.Add(diskErrorLogInterval)

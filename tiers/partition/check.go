@@ -68,8 +68,8 @@ func checkAppend(r AppendRequest, c Config, place string) (batch.Header, error) 
 	case h.Codec() == batch.Zstd && !r.AllowZstd:
 		return h, tiers.E(tiers.UnsupportedCompression, "append", place, "zstd needs Produce version 7 (KIP-110)")
 	case h.Transactional():
-		// Without a coordinator nobody would ever write the marker: the last
-		// stable offset, and copying with it, would stop here for ever.
+		// Without a transaction coordinator no marker would be written, and the last stable
+		// offset and uploads would stall here.
 		return h, tiers.E(tiers.InvalidRequest, "append", place, "transactional batches are not supported")
 	case h.LogAppendTime():
 		return h, tiers.E(tiers.InvalidTimestamp, "append", place, "producers may not set the LogAppendTime timestamp type: set message.timestamp.type on the topic")

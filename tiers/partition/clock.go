@@ -1,8 +1,8 @@
 package partition
 
-// Clock: records age by the wall clock, which somebody may set. One that is wrong for a
-// moment must not end every retention.ms: after it has moved by more than an hour beside
-// the clock that nobody sets, no age counts until it has gone on steadily for a while.
+// Records age by the wall clock, and a brief clock error must not expire them all. After it moves
+// more than an hour relative to the monotonic clock, time-based retention pauses until it is
+// stable.
 
 import (
 	"time"
@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// clockSettles is how long a clock that was set must go on steadily until it is trusted.
-// It is less than there is between two retention passes.
+// clockSettles is how long the clock must be stable after a jump. It is shorter than the
+// retention interval.
 const clockSettles = 2 * time.Minute
 
 // wallClock is what is known of the wall clock.
@@ -20,7 +20,7 @@ type wallClock struct {
 	set     time.Time // when it was found to be set since; zero: it was not
 }
 
-// look is the next of what is known, at now.
+// look returns the clock state updated to now.
 func (c wallClock) look(now time.Time) wallClock {
 	switch {
 	case drift(c.trusted, now) <= plugins.MaxDrift:
@@ -33,8 +33,8 @@ func (c wallClock) look(now time.Time) wallClock {
 	return c
 }
 
-// drift is how far the wall clock has moved beside the one that nobody sets. Times that
-// only have the former have not moved.
+// drift is how far the wall clock moved relative to the monotonic clock. It is zero for times
+// without a monotonic reading.
 func drift(since, now time.Time) time.Duration {
 	return (now.Round(0).Sub(since.Round(0)) - now.Sub(since)).Abs()
 }

@@ -55,10 +55,10 @@ func TestClockSet(t *testing.T) {
 			pass("in order", retainEvery, 0, 0, 0)
 			pass("wrong", retainEvery, month, 0, 0)
 			pass("still wrong", time.Second, 0, 0, 0)
-			if n := strings.Count(w.noise.String(), "the clock was set"); n != 1 {
+			if n := strings.Count(w.noise.String(), "clock jumped"); n != 1 {
 				t.Errorf("told %d times", n)
 			}
-			if why := d.whys()[0]; !strings.Contains(why, "the clock was set") {
+			if why := d.whys()[0]; !strings.Contains(why, "clock jumped") {
 				t.Error(why)
 			}
 			pass("right again", time.Second, -month, 0, 0)

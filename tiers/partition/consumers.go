@@ -6,10 +6,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// consumers knows who polls, and how far each has read in this life of the owner;
-// what counts after a restart is stored by the control plane. A name whose polls are
-// not answered has its place for certain. The others give way to new names, the one
-// that has rested longest first.
+// consumers tracks polling consumers and their positions in memory; committed offsets are in the
+// control plane. Consumers with polls in flight are pinned, and the others are evicted in LRU
+// order.
 type consumers struct {
 	most   int
 	turn   uint64
@@ -89,8 +88,8 @@ func (cs *consumers) forget(name string) {
 	}
 }
 
-// LastPolled returns the last offset that a group was given since the partition was
-// opened, also without having it stored; NoOffset if none is known.
+// LastPolled returns the last offset delivered to a group since the partition opened, committed
+// or not, or NoOffset.
 func (o *Owner) LastPolled(ctx context.Context, group string) (last tiers.Offset, err error) {
 	err = o.do(ctx, "look up a consumer", func(s *state) {
 		last = tiers.NoOffset
@@ -104,7 +103,7 @@ func (o *Owner) LastPolled(ctx context.Context, group string) (last tiers.Offset
 	return last, nil
 }
 
-// ForgetPolled forgets what a group was given.
+// ForgetPolled clears a group's last polled offset.
 func (o *Owner) ForgetPolled(ctx context.Context, group string) error {
 	return o.do(ctx, "delete consumer state", func(s *state) {
 		s.poller.known.forget(group)

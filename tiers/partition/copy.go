@@ -6,8 +6,8 @@ package partition
 //	plan -> startJob (row CopyStarted) -> uploadJob (objects, read back)
 //	     -> finishJob (row CopyFinished) -> applyJob -> RemoteEnd moves
 //
-// A step that fails leads to remotedelete.go, one whose outcome nobody knows to
-// resolveJob, which asks the registry first (R3).
+// A failed step leads to remotedelete.go. An ambiguous one leads to resolveJob, which first
+// checks the registry (R3).
 
 import (
 	"context"
@@ -81,8 +81,8 @@ type attempt struct {
 
 func (a attempt) at(point string) Point { return Point{point, a.name, a.seg.Base} }
 
-// uploadIdle is what planning has seen when it found nothing to do, so that it need
-// not look again at every append.
+// uploadIdle caches the state in which there was nothing to upload, to avoid planning on every
+// append.
 type uploadIdle struct {
 	files *files
 	index *remoteindex.Index
@@ -268,7 +268,7 @@ func (r finishDone) on(s *state) {
 	case s.offline() != nil:
 		s.uploader.endAttempt()
 	case tiers.KindOf(r.err) == tiers.StaleFence:
-		// The row stays in CopyStarted: whoever leads now removes it.
+		// The row stays in CopyStarted for the new leader to delete.
 		s.uploader.fail(s, r.seg, r.err)
 	case r.err != nil:
 		s.todo = append(s.todo, resolveJob{r.attempt, r.err})
@@ -287,9 +287,8 @@ func (j applyJob) run(context.Context, tools) outcome { return copyDone(j) }
 
 type copyDone struct{ attempt }
 
-// on brings the copy home. If the log was truncated meanwhile, the segment is in
-// the bucket all the same, capped by R14; but what it covers is derived anew from
-// the rows (F3, F4).
+// on applies a finished upload. After a concurrent truncation the segment stays in the bucket,
+// capped by R14, and the remote range is recomputed from the rows (F3, F4).
 func (r copyDone) on(s *state) {
 	if s.offline() != nil {
 		s.uploader.endAttempt()

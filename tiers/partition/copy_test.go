@@ -439,7 +439,7 @@ func TestReport127LeftoversAreRetried(t *testing.T) {
 	if keys := w.bucket.Keys(""); !slices.Equal(keys, w.rows.keysOf()) || len(keys) != 2 {
 		t.Fatalf("keys %v, rows %v", keys, w.rows.list())
 	}
-	if n := strings.Count(w.noise.String(), "cannot remove"); n != 1 {
+	if n := strings.Count(w.noise.String(), "remote segment deletion failed"); n != 1 {
 		t.Fatalf("%d warnings for one episode:\n%s", n, w.noise)
 	}
 	d.end()
@@ -476,7 +476,7 @@ func TestP6BucketDown(t *testing.T) {
 	if got := readAll(t, d.Owner, ReadUncommitted); len(got) != 11 {
 		t.Fatalf("%d records", len(got))
 	}
-	if n := strings.Count(w.noise.String(), "a copy to the bucket failed"); n != 1 || !strings.Contains(w.noise.String(), "object store unavailable") {
+	if n := strings.Count(w.noise.String(), "segment upload failed"); n != 1 || !strings.Contains(w.noise.String(), "object store unavailable") {
 		t.Fatalf("%d warnings for one episode:\n%s", n, w.noise)
 	}
 	w.bucket.Clear()

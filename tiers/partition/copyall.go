@@ -17,8 +17,8 @@ type copyWaiter struct {
 	answer chan<- error // has room for one
 }
 
-// CopyAll has every closed segment copied, and returns when RemoteEnd has reached
-// the end of the last one that was closed at the call, or with the first error.
+// CopyAll uploads every segment that is closed at the time of the call. It returns when RemoteEnd
+// covers them, or on the first error.
 func (o *Owner) CopyAll(ctx context.Context) error {
 	_ = o.awaitConsolidated(ctx, "copy") // the closed segments can be uploaded even if this fails
 	answer := make(chan error, 1)
@@ -78,8 +78,8 @@ func (up *uploader) failWaiters(err error) {
 	up.waiters = nil
 }
 
-// failBlockedWaiters tells those who wait that copying does not bring them on: only a
-// client can decide a transaction, and only an operator can fill a hole.
+// failBlockedWaiters fails waiters whose uploads are blocked by an open transaction or a gap,
+// which only a client or an operator can resolve.
 func (up *uploader) failBlockedWaiters(s *state, until tiers.Offset) {
 	if len(up.waiters) == 0 {
 		return

@@ -1,13 +1,12 @@
 package partition
 
-// Grace period (ER9): what a policy lets expire is out of the log at once, and its file off
-// the disk. Its row and its objects in the bucket stay for Envelope.Grace, and go then
-// like everything else below the log start (remotedelete.go). A log start never falls, so
-// nothing comes back into the log; the objects are Kafka's .log byte for byte.
+// Grace period (ER9): a segment that a policy expires leaves the log and the disk immediately.
+// Its row and objects are kept for Envelope.Grace and then deleted (remotedelete.go). The log
+// start never decreases, so records can be recovered only from the objects, which are Kafka .log
+// files.
 //
-// When the grace began is not stored. A new owner finds rows below the log start that
-// nobody has marked, takes them for trash, and the grace begins anew: it may be longer
-// than it says, never shorter.
+// The start of the period is not stored. A new owner restarts it for unmarked rows below the log
+// start, so it can be longer than configured but never shorter.
 
 import (
 	"time"
@@ -19,11 +18,11 @@ import (
 // the loop before.
 const holdCheck = time.Hour
 
-// Trash is what expired by a policy and is in the bucket still.
+// Trash summarizes the segments that a policy expired and that are still in the bucket.
 type Trash struct {
 	Segments int
 	Bytes    int64     // of records
-	Next     time.Time // when the first of them goes, zero if none does: a legal hold keeps them
+	Next     time.Time // next deletion; zero under a legal hold
 }
 
 // graceStart is the time from which the grace of a segment counts that goes for reason,
@@ -35,8 +34,8 @@ func (*remoteDeleter) graceStart(s *state, reason string) time.Time {
 	return time.Time{}
 }
 
-// graceEnd is until when a segment is trash, zero if it is none. A legal hold keeps it.
-// Whoever has a topic leave the bucket means the trash, too.
+// graceEnd returns the end of a segment's grace period, or zero if it has none. A legal hold
+// extends it; deleting the topic's remote data ends it.
 func (*remoteDeleter) graceEnd(s *state, d *obsoleteSegment) time.Time {
 	r := s.config.Retention
 	switch {

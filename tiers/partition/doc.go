@@ -1,17 +1,14 @@
-// Package partition is the single owner of a partition: one goroutine per
-// partition, the loop, holds its state; everybody else sends it work or reads
-// its View.
+// Package partition implements a partition's owner. One goroutine, the loop, holds the state;
+// other goroutines send it requests or read its View.
 //
-// There is one file per verb (append, fetch, copy, ...). A verb's file reads top
-// to bottom in time: decide (package plan), say what should be done (a job
-// value), do it (a worker), bring it home (the outcome's on method, which
-// compares its tokens in the same step that applies it). docs/CONCURRENCY.md has
-// the picture.
+// Each operation has its own file and follows the same steps: package plan decides, the loop
+// creates a job, a worker runs it, and the outcome's on method checks its fencing tokens and
+// applies it atomically. See docs/CONCURRENCY.md.
 //
 // Background work is divided into activities (activity.go). Decisions about the remote tier
 // take their lineage and bounds from state.authority (authority.go).
 //
-// Who may touch what is in the signatures, and a test reads them:
+// Signatures determine what a function may access, and a test enforces this:
 //
 //	func (o *Owner) Append(ctx, ...)      any caller: channels and the View
 //	func (s *state) onAppend(...)         the loop: all state, the local disk
@@ -20,21 +17,17 @@
 //
 // Invariants:
 //
-//	(P1) A record is acknowledged only after it is as durable as the topic asks,
-//	     and a View that shows it was published.
-//	(P2) With AckFsync no reader sees a record that is not on disk: the high
-//	     watermark is the end of what was synced.
-//	(P3) An outcome changes nothing if its tokens are not the state's (spec H2,
-//	     F3, F6).
-//	(P4) A segment's records object is named by a CopyFinished row only after the
-//	     bucket told its size and CRC back (R2); an object that a CopyFinished row
-//	     names is never deleted by the copier (R3).
-//	(P5) One copy at a time, in offset order, so the remote cover has no hole.
-//	(P6) The bucket can delay a copy, a remote read, a move of the log start or the
-//	     freeing of the disk, and nothing else.
-//	(P7) The log start is remembered, then on disk, then in the View, and only then
-//	     does anything below it go (R8). Above it nothing leaves a tier that the
-//	     other one does not hold; the bucket is asked for that, not only the rows.
-//	(P8) There is one way out of the bucket (remotedelete.go), for whatever reason, and
-//	     what is on it is derived, never only remembered.
+//   - (P1) A record is acknowledged only after it is as durable as the topic requires and visible
+//     in a published View.
+//   - (P2) With AckFsync the high watermark never passes the synced offset.
+//   - (P3) An outcome with stale tokens changes nothing (H2, F3, F6).
+//   - (P4) A segment becomes CopyFinished only after the bucket confirms its size and CRC (R2).
+//     The uploader never deletes such a segment's objects (R3).
+//   - (P5) Segments are uploaded one at a time in offset order, leaving no gaps.
+//   - (P6) A slow bucket delays only uploads, remote reads, log start updates and eviction.
+//   - (P7) A new log start offset is stored in the control plane and bucket, then on disk, then
+//     published, before anything below it is deleted (R8). Above it, a segment leaves one tier
+//     only if the other holds it, as verified against the bucket.
+//   - (P8) All remote deletions go through remotedelete.go, and pending deletions can be derived
+//     from stored state.
 package partition

@@ -19,7 +19,7 @@ const verifyBatch = 20
 // errGone says that the bucket does not have a copy as its row says.
 var errGone = errors.New("the remote segment is missing or was modified")
 
-// Gone is a segment whose objects were deleted, replaced or damaged by somebody else.
+// Gone is a remote segment that was deleted, replaced or corrupted externally.
 type Gone struct {
 	At        time.Time // when that was noticed
 	Base, End tiers.Offset
@@ -126,9 +126,9 @@ func (j verifyCopiesJob) verify(ctx context.Context, t tools) verifyCopiesDone {
 	return r
 }
 
-// verifyCopy asks for the records of a segment, and reads its companion: without a sound one
-// nobody finds anything in them. The error is errGone if one is missing, has another size
-// or, the companion, is damaged, and says otherwise why that is not known.
+// verifyCopy checks a segment's records object and reads its metadata object, which reads depend
+// on. It returns errGone if either is missing or has the wrong size, or the metadata is corrupt.
+// Other errors are inconclusive.
 func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegment) error {
 	const op = "verify remote segment"
 	key := remote.SegmentKey(seg)
@@ -231,7 +231,7 @@ func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why
 	ev.gone = &Gone{s.now(), row.Base, row.End, why}
 	logAt := s.log.Error
 	if was != nil && was.Base == row.Base && localErr != nil {
-		logAt = s.log.Debug // it was told, and nothing has changed
+		logAt = s.log.Debug // already logged
 	} else {
 		s.metrics.gone()
 	}
@@ -246,8 +246,8 @@ func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why
 	s.deleter.hideFromIndex(s, []tiers.RemoteSegment{row})
 }
 
-// deleteBelow removes the local segments that end at or below o. Readers that are on them go
-// on (report 091).
+// deleteBelow removes the local segments that end at or below o. Reads in progress are
+// unaffected.
 func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
 	before := s.local.Segments()
 	err := s.dropLocal(o)

@@ -86,7 +86,7 @@ func TestFreeAsksForTheCopy(t *testing.T) {
 			if v := d.View(); v.LocalLogStart != 2 || v.RemoteEnd != 2 || v.Gone == nil || v.Gone.Base != 2 {
 				t.Fatalf("%+v, gone %+v", v.Watermarks, v.Gone)
 			}
-			if !strings.Contains(w.noise.String(), "GONE FROM THE BUCKET") {
+			if !strings.Contains(w.noise.String(), "deleted or modified externally") {
 				t.Error("nobody is told")
 			}
 			d.runAll()

@@ -37,7 +37,7 @@ func TestSegmentsSayWhy(t *testing.T) {
 	d.stamped(hour.Add(-time.Millisecond), 1) // its newest record is of now
 	d.fill(1)
 	// The record in it is from 1970.
-	const active = "[4,5) local: active: closes at the next pass once all older segments can be evicted (local.retention.ms has ended)"
+	const active = "[4,5) local: active: closes at the next pass once all older segments can be evicted (local.retention.ms has elapsed)"
 	const forTen, forNine = "; kept for 10h 0m more (retention.ms)", "; kept for 9h 0m more (retention.ms)"
 	d.run("copy.planned")
 	d.wantWhys("[0,2) local: being copied to the bucket"+forNine, "[2,4) local: waiting to be copied behind 1 others"+forTen, active)
@@ -61,7 +61,7 @@ func TestSegmentsSayWhy(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	d.run("remove.mark")
-	if got, want := d.whys()[0], "[0,2) remote: being deleted since "+clock.UTC().Format("2006-01-02 15:04 UTC")+": its objects go in 1m 0s, readers may be on them"; got != want {
+	if got, want := d.whys()[0], "[0,2) remote: being deleted since "+clock.UTC().Format("2006-01-02 15:04 UTC")+": its objects are deleted in 1m 0s, to let reads finish"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 	clock = clock.Add(time.Minute)

@@ -42,7 +42,7 @@ type ReadRequest struct {
 
 // ReadResult is what a read found.
 type ReadResult struct {
-	View      *View // what it was read under
+	View      *View // the View used for the read
 	Records   []byte
 	Aborted   []local.AbortedTxn // only for ReadCommitted
 	Diverging *EpochEnd          // not nil: the client's history diverged; no records
@@ -233,10 +233,9 @@ func (o *Owner) validate(v *View, r ReadRequest, res ReadResult) error {
 	return err
 }
 
-// Stands returns why records from an offset on that were read under v must not be
-// answered any more, nil if they may: their offsets may have been bound anew or
-// removed meanwhile (R17). Who keeps what he has read, to answer it with more, asks
-// again when he does.
+// Stands checks that records read under v are still valid. It returns an error if their offsets
+// may have been reassigned or deleted (R17). Callers that buffer records must call it again
+// before responding.
 func (o *Owner) Stands(v *View, from tiers.Offset, current tiers.LeaderEpoch) error {
 	newest := o.View()
 	if err := o.admit("read", newest, current); err != nil {

@@ -15,19 +15,19 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// Position is where a replica is: what its next fetch says.
+// Position is a follower's next fetch position.
 type Position struct {
 	Leader       tiers.NodeID
-	Epoch        tiers.LeaderEpoch // that it follows
-	Next         tiers.Offset      // end of its log; NoOffset: it asks where to begin
+	Epoch        tiers.LeaderEpoch // current leader epoch
+	Next         tiers.Offset      // log end offset; NoOffset requests a starting point
 	FetchedEpoch tiers.LeaderEpoch // of its record before Next; NoEpoch if there is none
-	// What the replica has been told of the log. An answer that says the same and has
-	// nothing else need not be taken over.
+	// The leader's offsets as last received. An empty response with the same values need not be
+	// applied.
 	HighWatermark, LogStart tiers.Offset
 	tokens                  tokens
 }
 
-// Position returns where the replica is. It is no follower if err is not nil.
+// Position returns the next fetch position, or an error if the replica is not following.
 func (o *Owner) Position() (Position, error) {
 	v := o.View()
 	switch err := o.fencedErr("follow"); {
@@ -52,7 +52,7 @@ func (o *Owner) Position() (Position, error) {
 	return p, nil
 }
 
-// Followed is a leader's answer to a fetch from a position.
+// Followed is a leader's response to a replica fetch.
 type Followed struct {
 	Records       []byte // whole batches; Follow does not keep them
 	Diverging     *EpochEnd
@@ -60,9 +60,9 @@ type Followed struct {
 	LogStart      tiers.Offset
 }
 
-// Follow takes an answer over and returns where the replica is then. StaleFence says
-// that it has moved since it asked, and nothing was changed: ask again. Conflict says
-// that the leader's answer brings it no further (T4).
+// Follow applies a fetch response and returns the new position. StaleFence means that the
+// position changed since the request: fetch again. Conflict means that the response allows no
+// progress (T4).
 func (o *Owner) Follow(ctx context.Context, asked Position, f Followed) (Position, error) {
 	headers, err := checkFollowed(f, asked, o.place)
 	if err != nil {
@@ -166,9 +166,8 @@ func (s *state) moved(op string, asked Position) error {
 	return tiers.E(tiers.StaleFence, op, s.place, "the log is at %d in epoch %d, the response is for %d in epoch %d", s.local.LogEnd(), s.id.Epoch, asked.Next, asked.Epoch)
 }
 
-// onCut cuts the log of a follower (T8). What was committed is cut only where a
-// leader was elected that did not have it; then the offsets are bound anew, and
-// whoever still reads the old records is told (T7, H12).
+// onCut truncates a follower's log (T8). Committed records are truncated only after an unclean
+// election. Their offsets are then reused, so reads of the old records fail (T7, H12).
 func (s *state) onCut(to tiers.Offset) error {
 	was := s.committed
 	if err := s.local.TruncateTo(to); err != nil {
@@ -199,19 +198,20 @@ func (s *state) onLeaderStart(start tiers.Offset) error {
 	return nil
 }
 
-// Beyond is what a leader tells a replica whose position is not on its disk.
+// Beyond describes the leader's log to a follower whose position is outside the leader's local
+// segments.
 type Beyond struct {
 	LogStart      tiers.Offset
 	LocalLogStart tiers.Offset // above LogStart: what is below is in the bucket only
 	LogEnd        tiers.Offset
 	Epoch         tiers.LeaderEpoch // of the record before LocalLogStart; NoEpoch if there is none
 	EpochEnd      tiers.Offset      // where that epoch ends
-	// Producers are those known at LogStart, as a snapshot, for a replica that starts
-	// there. Empty if the bucket has something: its companions tell.
+	// Producers is the producer snapshot at LogStart. It is empty if remote segment metadata
+	// provides one.
 	Producers []byte
 }
 
-// Valid reports whether a log can be so.
+// Valid checks that the fields are consistent.
 func (b Beyond) Valid() bool {
 	return 0 <= b.LogStart && b.LogStart <= b.LocalLogStart && b.LocalLogStart <= b.LogEnd &&
 		(b.Epoch == tiers.NoEpoch || b.Epoch >= 0 && b.LocalLogStart <= b.EpochEnd && b.EpochEnd <= b.LogEnd)
@@ -226,10 +226,10 @@ func (v *View) beyond() *Beyond {
 	return b
 }
 
-// Restart has the replica go on where the leader's log allows it: cut to its end if
-// it is above that (T7); behind the remote segment that holds the record before the
-// leader's disk, if it is below that (KIP-405); or at the log start, if nothing is in
-// the bucket only. Nothing is cut before it is known where to go on.
+// Restart moves a follower into the leader's offset range. A follower that is ahead truncates to
+// the leader's end (T7). One that is behind restarts after the remote segment preceding the
+// leader's local log (KIP-405), or at the log start if the leader has everything locally. Nothing
+// is truncated until the new position is known.
 func (o *Owner) Restart(ctx context.Context, asked Position, b Beyond) (Position, error) {
 	start, err := o.startFor(ctx, asked, b)
 	if err != nil {

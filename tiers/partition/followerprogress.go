@@ -39,6 +39,6 @@ func (w *progressTracker) update(s followerProgress) {
 	}
 	select {
 	case w.news <- struct{}{}:
-	default: // the loop will look anyway
+	default: // a wakeup is already pending
 	}
 }

@@ -1,8 +1,6 @@
 package partition
 
-// Forecast: what retention would do under other settings, for whoever must know
-// before the settings change. Nothing is done. What a policy will do is not known here,
-// and counts as nothing.
+// Forecast previews retention under proposed settings. It does not predict a policy's decisions.
 
 import (
 	"context"
@@ -13,20 +11,18 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// Forecast is what the next passes of retention delete, until one finds nothing
-// that is due: the active segment too, which one of them closes, and what is copied
-// first. What falls due until the next pass comes counts. Records that come meanwhile
-// change it.
+// Forecast predicts what retention will delete if nothing is appended. It includes segments that
+// must first be rolled or uploaded, and those that expire before the next pass.
 type Forecast struct {
-	LogStart    tiers.Offset // now
-	NewStart    tiers.Offset // then
+	LogStart    tiers.Offset // current value
+	NewStart    tiers.Offset // after retention
 	Segments    int          // readable ones that end between the two, each counted once
-	LocalBytes  int64        // of files that go
-	RemoteBytes int64        // of objects that go
+	LocalBytes  int64        // to delete from disk
+	RemoteBytes int64        // to delete from the bucket
 }
 
-// Forecast applies the rules of retention (R6-R10) to what there is, as they are
-// under c, and as far as its protected groups are now.
+// Forecast simulates retention (R6-R10) under c, using the current offsets of its protected
+// groups.
 func (o *Owner) Forecast(ctx context.Context, c Config) (Forecast, error) {
 	var out Forecast
 	var failed error

@@ -67,7 +67,7 @@ func TestReport110FutureOnDiskOnly(t *testing.T) {
 				if v.LogStart != start || (v.Held != nil) != shown {
 					t.Fatalf("%+v, held %+v", v.Watermarks, v.Held)
 				}
-				if a, b := strings.Count(noise, "keeps segments"), strings.Count(noise, "deleted by the time of its last append"); a != held || b != gone {
+				if a, b := strings.Count(noise, "blocks deletion of segments"), strings.Count(noise, "because its last append is older"); a != held || b != gone {
 					t.Fatalf("told %d and %d times, want %d and %d\n%s", a, b, held, gone, noise)
 				}
 				if got := testutil.ToFloat64(m.datedGone); got != float64(gone) {

@@ -1,9 +1,8 @@
 package partition
 
-// Handoff: a partition gets a new leader epoch. An owner serves one epoch in one
-// role; its successor takes over the open log and nothing else. So whatever the old
-// one still had under way, a copy, a read, a raise of the log start, has nobody to
-// bring its outcome to.
+// Handoff moves a partition to a new leader epoch. An owner serves one epoch in one role, and its
+// successor inherits only the open log. Results of the old owner's uploads, reads and log start
+// updates are discarded.
 
 import (
 	"cmp"
@@ -16,21 +15,21 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
-// Replication says which nodes have a partition in one leader epoch. Its zero value
-// is that of a partition that the node has alone.
+// Replication is a partition's replica set in one leader epoch. The zero value means that this
+// node is the only replica.
 type Replication struct {
 	Leader   tiers.NodeID
-	Replicas []tiers.NodeID // all of them, the leader too
-	InSync   []tiers.NodeID // those that hold back the high watermark, the leader too
+	Replicas []tiers.NodeID // including the leader
+	InSync   []tiers.NodeID // the ISR, including the leader
 }
 
-// Member is a node in one of its lives.
+// Member identifies one incarnation of a node.
 type Member struct {
 	Node  tiers.NodeID
-	Epoch int64 // node epoch; 0: of the node that says so
+	Epoch int64 // node epoch; 0 for the calling node
 }
 
-// alone reports whether nobody else has the partition.
+// alone reports whether this node is the only replica.
 func (r Replication) alone() bool { return len(r.Replicas) == 0 }
 
 // minInSync returns min.insync.replicas, limited to the number of replicas.
@@ -49,10 +48,9 @@ type inherited struct {
 // successor is a successor that waits for the log.
 type successor chan<- inherited // has room for one
 
-// Succeed ends o and returns the owner of a later leader epoch, in whatever role,
-// over the same open log. Everybody who still uses o is told that the epoch is over:
-// FencedLeaderEpoch if they carried one, else NotLeader. If the log cannot be taken
-// over it is closed, and the error says why: open it anew.
+// Succeed stops o and hands its open log to a new owner for a later leader epoch, as leader or
+// follower. Calls on o then fail with FencedLeaderEpoch if they carry an epoch, otherwise
+// NotLeader. If the handoff fails, the log is closed and must be reopened.
 func (o *Owner) Succeed(ctx context.Context, id Identity, c Config, d Deps) (next *Owner, err error) {
 	const op = "take over"
 	seals := id.Epoch == o.id.Epoch && o.id.Seal.Phase == seal.Pending && id.Seal.Sealed() // the seal commit keeps the epoch
@@ -111,8 +109,8 @@ func (s *state) onHandoff(h successor) {
 	s.handedOff = true
 }
 
-// reconcile brings the log of a replica in line with what its node is to be. Only
-// a leader knows better than its disk: a follower is told.
+// reconcile prepares the log for the node's role. A leader repairs its own log; a follower relies
+// on its leader.
 func (s *state) reconcile(o opening) error {
 	s.loadDamage(o.ctx)
 	if s.sealed() {
@@ -129,10 +127,9 @@ func (s *state) reconcile(o opening) error {
 	return nil
 }
 
-// isBlank reports whether a log without records must learn from its leader what producers
-// sent before the first one. Who is not in sync may know them as they were long before, and
-// would be in sync at once: there is nothing to copy. In a history that a purge has begun
-// the others, too, may lack what was not on all of them.
+// isBlank reports whether an empty log must get producer state from its leader. An out-of-sync
+// replica may have stale state, yet would join the ISR immediately because there is nothing to
+// fetch. After a purge, in-sync replicas may also lack state that was not fully replicated.
 func (s *state) isBlank() bool {
 	end := s.local.LogEnd()
 	return end == s.local.LogStart() && (!slices.Contains(s.id.InSync, s.id.Node) || end == 0 && s.id.Gen > 1)

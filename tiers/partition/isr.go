@@ -52,7 +52,7 @@ func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
 		return
 	}
 	p, last := &im.others[i], &im.lastFetch[i]
-	switch { // as Kafka has it: who gets what there was when it last asked is not behind
+	switch { // as in Kafka, reaching the log end as of the previous fetch counts as caught up
 	case r.next >= r.end:
 		p.CaughtUp = r.at
 	case r.next >= last.end && !last.at.IsZero():
@@ -93,7 +93,7 @@ func (im *isrMaintainer) plan(s *state) {
 	if len(im.others) == 0 || im.busy || !im.retry.due(s.plannedAt) {
 		return
 	}
-	im.collectProgress(s) // who has everything says so again and again, and wakes nobody
+	im.collectProgress(s) // caught-up followers report without waking the loop
 	f := plan.InSyncFacts{Others: im.others, Committed: s.id.replicated(s.view.HighWatermark), Began: im.began, LogEnd: s.id.replicated(s.view.LogEnd), Lag: im.lag}
 	want, change := []Member{{Node: s.id.Node}}, false
 	for i := range im.others {
@@ -111,8 +111,7 @@ func (im *isrMaintainer) plan(s *state) {
 	}
 }
 
-// nextDeadline is when to look again who has fallen behind; zero: something else wakes
-// the loop.
+// nextDeadline returns when to check for lagging followers, or zero if no timer is needed.
 func (im *isrMaintainer) nextDeadline(s *state) time.Time {
 	if len(im.others) == 0 || im.busy {
 		return time.Time{}
@@ -144,7 +143,7 @@ type inSyncDone struct {
 	err error
 }
 
-// on brings the set home. As long as nobody knows whether it counts, both sets do.
+// on applies an ISR update. While its outcome is unknown, both the old and new sets count.
 func (r inSyncDone) on(s *state) {
 	p := &s.isr
 	p.busy = false

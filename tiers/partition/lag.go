@@ -7,15 +7,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
-// Lag is what of a partition is on this disk only and should be in the bucket too:
-// its closed segments that are not copied. The active segment is no lag.
+// Lag describes the closed segments waiting for upload. It excludes the active segment.
 type Lag struct {
 	Bytes    int64
 	Segments int
 	Oldest   time.Time // when the oldest of them was last written to; zero if there is none
 }
 
-// Lag is how far the copies are behind. It takes no step of the loop.
+// Lag returns the upload backlog without waiting for the loop.
 func (o *Owner) Lag() Lag { return o.view.Load().lag }
 
 // onLag is the lag that goes with v, computed anew only if v differs from the last

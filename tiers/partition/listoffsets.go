@@ -322,9 +322,8 @@ func (s remoteSegment) batches(ctx context.Context, from, end tiers.Offset, leas
 	return err
 }
 
-// records calls f for the records of one batch; more is false once f said so. The
-// right to decompress is taken once the batch is there: nobody who looks something
-// up on disk waits for the bucket.
+// records calls f for the records of one batch; more is false once f stops. The decompression
+// permit is taken after the download, so local lookups never wait for the bucket.
 func (s remoteSegment) records(ctx context.Context, dec *batch.Decoder, pos int64, h batch.Header, f func(batch.Record) bool) (more bool, err error) {
 	b := make([]byte, h.Size())
 	if err = s.fill(ctx, b, pos); err != nil {

@@ -32,9 +32,8 @@ func (la *logStartAdvancer) configure(s *state, old Config) {
 
 func (la *logStartAdvancer) stop(_ *state, err error) { la.failWaiters(err) }
 
-// unconfirmedAdvance is a start that the control plane has and the bucket does not have for
-// certain: a restart would begin there, so this life goes there too. Every pass
-// asks for it again, and passes come with growing pauses while that fails.
+// unconfirmedAdvance is a log start offset that the control plane has but the bucket may not. A
+// restart would apply it, so this owner must too. Each pass retries it, with backoff.
 type unconfirmedAdvance struct {
 	to     tiers.Offset // at or below LogStart: none
 	reason string
@@ -51,13 +50,11 @@ type logStartResult struct {
 	err   error
 }
 
-// DeleteRecords removes what is below upTo, in every tier: LogStart moves there,
-// in the middle of a segment too. tiers.NoOffset stands for the high watermark.
-// It returns the log start that holds afterwards, which is above upTo if it was so
-// before. The new start is remembered in the control plane, in the bucket and on
-// disk before it returns, and every reader sees it; files and objects go in the
-// background. Above the high watermark it is OffsetOutOfRange and changes nothing
-// (B2).
+// DeleteRecords advances the log start offset to upTo in every tier, even within a segment.
+// tiers.NoOffset means the high watermark. It returns the resulting log start offset, which may
+// already be higher. The offset is durable in the control plane, the bucket and on disk, and
+// visible to readers, before the call returns; data is deleted in the background. An offset above
+// the high watermark fails with OffsetOutOfRange (B2).
 func (o *Owner) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error) {
 	const op = "delete records"
 	answer := make(chan logStartResult, 1)
@@ -124,8 +121,8 @@ func (la *logStartAdvancer) retryUnconfirmed(s *state) {
 	}
 }
 
-// confirmLogStart tries at once to bring the log start to where the next life would begin,
-// also on legal hold: these records were given up before.
+// confirmLogStart immediately retries an unconfirmed log start offset, even under a legal hold,
+// because the deletion preceded the hold.
 func (o *Owner) confirmLogStart(ctx context.Context) error {
 	const op = "configure"
 	answer := make(chan logStartResult, 1)
@@ -241,8 +238,7 @@ func (r advanceDone) risen() bool {
 	return r.err == nil || tiers.KindOf(r.err) == tiers.RemoteUnavailable
 }
 
-// on brings the new start home. From here on it is remembered, so the local log
-// must have it too.
+// on applies the new, now durable, log start offset to the local log.
 func (r advanceDone) on(s *state) {
 	s.logStart.busy = false
 	close(s.logStart.ended)
@@ -278,8 +274,8 @@ func (la *logStartAdvancer) failWaiters(err error) {
 	la.waiters = nil
 }
 
-// fail answers everybody. Nothing was removed; retention decides anew
-// later, with growing pauses, and asks for what is owed.
+// fail fails all waiters. Nothing was deleted; retention retries with backoff, including any
+// unconfirmed advance.
 func (la *logStartAdvancer) fail(s *state, err error) {
 	la.failWaiters(err)
 	la.target = s.authority().start

@@ -19,9 +19,8 @@ type job interface {
 // its tokens stale must change nothing that they guard.
 type outcome interface{ on(s *state) }
 
-// started is a job that was handed to the scheduler. Whoever claims it first has
-// it: the worker runs it, a Close that gave up waiting sees to it that it never
-// runs.
+// started is a scheduled job. Either a worker claims and runs it, or a timed-out Close claims and
+// cancels it.
 type started struct {
 	job
 	claimed atomic.Bool
@@ -58,7 +57,7 @@ type looping struct {
 	closing <-chan struct{}       // nil once seen
 	giveUp  <-chan struct{}       // ends the wait for workers
 
-	// Who is told once the View is out.
+	// Callers to notify after the View is published.
 	appended []*appendCall
 	ran      chan struct{}
 
@@ -111,12 +110,12 @@ func (l *looping) wait(s *state) {
 		s.onTick()
 	case h := <-o.successors:
 		s.onHandoff(h)
-		l.abandon() // nobody wants what its workers bring
+		l.abandon() // worker results are no longer needed
 	case <-l.fence:
 		l.fence = nil
 		l.cancel() // saves work; the registry's fence is what protects
 		s.onFence(o.fencedErr("own"))
-		if !o.over() { // whoever purges or elects says so
+		if !o.over() { // purges and elections are logged by their initiator
 			s.log.Warn("partition fenced; this node no longer serves or uploads it", "reason", s.fenced)
 		}
 	case <-l.closing:
@@ -155,8 +154,7 @@ func (l *looping) start(s *state) {
 	}
 }
 
-// abandon ends the wait for workers: those that have not begun never will,
-// those that run are told to stop and not waited for.
+// abandon stops waiting for workers. Queued jobs never start, and running ones are canceled.
 func (l *looping) abandon() {
 	l.cancel()
 	for j := range l.under {
@@ -197,8 +195,7 @@ func (s *state) onFence(err error) {
 	s.stopActivities(err)
 }
 
-// onEnd is the last step but one: nobody works any more, and the next View says
-// so.
+// onEnd runs after all workers stop and marks the next View as closed.
 func (s *state) onEnd(abandoned bool) {
 	if abandoned && !s.handedOff {
 		s.log.Warn("partition closed with uploads in progress; the next startup cleans them up")
@@ -215,8 +212,7 @@ func (s *state) onEnd(abandoned bool) {
 	}
 }
 
-// onClose closes the log, cleanly unless its disk failed before: then that was
-// told already.
+// onClose closes the log. An earlier disk failure is not reported again.
 func (s *state) onClose() error {
 	if err := s.local.Close(); err != nil && s.failed == nil {
 		return tiers.E(tiers.StorageFailed, "close", s.place, "%w", err)

@@ -6,8 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics is where owners count. It is shared by all owners of a node. A nil
-// Metrics counts nothing.
+// Metrics holds the collectors shared by a node's partitions. A nil Metrics records nothing.
 type Metrics struct {
 	cleaner          cleanerMetrics
 	expiredOnArrival prometheus.Counter
@@ -191,8 +190,7 @@ func (m *Metrics) deleted(tier, reason string, segments int, bytes int64) {
 	}
 }
 
-// condemned makes the gauge, which sums up all partitions, hold now of this one
-// instead of *held.
+// condemned replaces this partition's contribution to the gauge, *held, with now.
 func (m *Metrics) condemned(held *int, now int) {
 	if m != nil {
 		m.obsoleteSegment.Add(float64(now - *held))

@@ -1,8 +1,7 @@
 package partition
 
-// Open: the rows of the remote tier first, then the disk, then the two are
-// compared. The remote tier's word counts where the disk has lost something; the
-// disk's where the remote tier holds what was discarded.
+// Open loads the remote segment rows, opens the local log and reconciles them. The remote tier
+// wins where the disk lost data; the disk wins where the remote tier holds discarded records.
 
 import (
 	"cmp"
@@ -74,10 +73,9 @@ func (s *state) readRows(ctx context.Context, d Deps) error {
 	return nil
 }
 
-// checkAcknowledged refuses a log that has lost what this process promised. If the
-// loss is accepted it goes on behind the offsets that were acknowledged: whoever
-// has read them would take other records under the same offsets, in the same
-// leader epoch, for those.
+// checkAcknowledged rejects a log that lost records which this process acknowledged. If the loss
+// is accepted, the log skips their offsets: consumers could not detect reuse within the same
+// leader epoch.
 func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 	end := s.local.LogEnd()
 	if end >= acked {
@@ -325,9 +323,9 @@ func (s *state) tailMeta(o opening, tail tiers.RemoteSegment, why string) (*remo
 	return meta, nil
 }
 
-// checkCovered returns nil if the bucket has the whole range. A hole is an error:
-// records are missing, and only an operator may decide to go on without them. What
-// expired is below the range: the partition's row says so (R8, report 057).
+// checkCovered checks that the bucket has the whole range. A gap is data loss that only an
+// operator may accept. Expired records lie below the range, because the partition's row stores
+// the log start (R8).
 func (s *state) checkCovered(truth remoteindex.Truth) error {
 	if c := s.index.Coverage(truth); c < truth.Bound {
 		if s.indexErr != nil {
@@ -379,13 +377,12 @@ func (s *state) lead(o opening) error {
 	return nil
 }
 
-// catchUp starts the local log anew at the end of the remote cover if it has lost
-// its tail: what the bucket holds was acknowledged, so nothing may be appended in
-// its middle.
+// catchUp resets a local log that lost its tail to the remote end offset, so that acknowledged
+// offsets are not reused.
 func (s *state) catchUp(o opening) error {
 	tail, ok := plan.NewestSegment(s.index, noLimit)
 	end := s.local.LogEnd()
-	if !ok || tail.End <= s.id.LogStart || !s.superseded(o, tail) && (tail.End <= end || s.discarded(o, tail, end)) { // what lies below the log start is nobody's
+	if !ok || tail.End <= s.id.LogStart || !s.superseded(o, tail) && (tail.End <= end || s.discarded(o, tail, end)) { // offsets below the log start do not matter
 		return nil
 	}
 	if err := s.checkRemoteKept("the local log is behind the bucket", tail.End); err != nil {

@@ -208,7 +208,7 @@ func TestR15MissingIsNotExpired(t *testing.T) {
 		if err := o.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if v.LogStart != 0 || !strings.Contains(w.noise.String(), "RECORDS ARE MISSING") {
+		if v.LogStart != 0 || !strings.Contains(w.noise.String(), "records are missing") {
 			t.Errorf("%+v, said was %s", v.Watermarks, w.noise.String())
 		}
 	})
@@ -266,7 +266,7 @@ func TestLostTail(t *testing.T) {
 	if v := d.View(); v.LogEnd != 4 || v.LocalLogStart != 4 || v.LogStart != 0 || v.RemoteEnd != 4 {
 		t.Fatalf("%+v", v.Watermarks)
 	}
-	if !strings.Contains(w.noise.String(), "LOST ITS TAIL") {
+	if !strings.Contains(w.noise.String(), "lost its tail") {
 		t.Fatal("nobody is told")
 	}
 	d.must(one("4"))
@@ -350,7 +350,7 @@ func TestTVR1DiscardedTail(t *testing.T) {
 	d.end()
 	w.restart(func() {})
 	d = w.drive()
-	if v := d.View(); v.LogEnd != 8 || v.RemoteEnd != 6 || strings.Contains(w.noise.String(), "LOST") {
+	if v := d.View(); v.LogEnd != 8 || v.RemoteEnd != 6 || strings.Contains(w.noise.String(), "lost its tail") {
 		t.Fatalf("%+v\n%s", v.Watermarks, w.noise)
 	}
 	d.end()

@@ -30,8 +30,7 @@ const (
 	AckOS                  // after the write; the operating system decides
 )
 
-// Config is what a topic's settings mean to its partitions. It can change while
-// an owner runs (Configure).
+// Config holds a partition's topic settings. Configure changes them at run time.
 type Config struct {
 	Local           local.Config
 	Ack             Ack
@@ -42,7 +41,7 @@ type Config struct {
 	TimestampAfter  time.Duration // message.timestamp.after.max.ms; 0: no limit
 	Keyed           bool          // every record must have a key: cleanup.policy has compact
 	Remote          bool          // remote.storage.enable
-	MinInSync       int           // min.insync.replicas, of appends that ask for all
+	MinInSync       int           // min.insync.replicas, for acks=all
 	Retention       Retention
 	SwitchHoldBytes int64 // local bytes that a phase-1 leader keeps for lagging followers
 	Compaction      Compaction
@@ -52,27 +51,25 @@ type Config struct {
 	MaxDecompressedBytes int64             // of one produced batch; 0: batch.DefaultMaxValidated
 }
 
-// Retention says what of a log goes by itself. Its zero value keeps everything.
+// Retention configures automatic deletion. The zero value keeps everything.
 type Retention struct {
 	On    bool
 	Total plan.Limits // retention.*
 	Local plan.Limits // local.retention.*; never wider than Total
 	// Policy decides instead of Total and Local, within the Envelope (policy.go).
 	Policy    Policy
-	Shadow    Policy // is asked beside Policy, and decides nothing (policyshadow.go)
+	Shadow    Policy // evaluated alongside Policy, without effect
 	Envelope  plugins.Envelope
-	LegalHold bool   // no record is deleted, whoever asks
-	Groups    string // with commas between them: what they have not read does not expire
-	// CopyPaused stops the copies (remote.log.copy.disable, KIP-950): Total then
-	// holds for local segments too, and what is in the bucket stays readable until
-	// it is due (report 108).
+	LegalHold bool   // blocks all record deletion
+	Groups    string // comma-separated groups whose unread records do not expire
+	// CopyPaused stops uploads (remote.log.copy.disable, KIP-950). Total then applies to local
+	// segments too, and remote segments stay readable until they expire.
 	CopyPaused bool
-	// ForgetRemote has everything that is in the bucket only deleted, once Remote
-	// is off: the log then starts where the disk does
-	// (remote.log.delete.on.disable, KIP-950).
+	// ForgetRemote deletes remote data once Remote is off and advances the log start to the local
+	// log start (remote.log.delete.on.disable, KIP-950).
 	ForgetRemote bool
-	// Delay is how long objects stay after their row has gone to DeleteStarted,
-	// for readers that are on them still (file.delete.delay.ms, report 047).
+	// Delay keeps objects after DeleteStarted so that reads in progress can finish
+	// (file.delete.delay.ms).
 	Delay time.Duration
 }
 
@@ -99,7 +96,7 @@ type Identity struct {
 	ID    tiers.PartitionID
 	Name  tiers.TopicPartition
 	Gen   tiers.HistoryGen
-	Epoch tiers.LeaderEpoch // an owner serves one
+	Epoch tiers.LeaderEpoch // fixed for the owner's lifetime
 	Node  tiers.NodeID
 	Replication
 	// LogStart is the log start in the control plane's row. The larger of it and
@@ -128,26 +125,24 @@ type Registry interface {
 	Segments(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) ([]tiers.RemoteSegment, error)
 	// CopyStarted adds a row in state CopyStarted.
 	CopyStarted(ctx context.Context, f Fence, s tiers.RemoteSegment) error
-	// CopyFinished moves the row to CopyFinished and stores the facts of s.
+	// CopyFinished moves the row to CopyFinished and stores the metadata of s.
 	CopyFinished(ctx context.Context, f Fence, s tiers.RemoteSegment) error
 	// DeleteStarted moves the row to DeleteStarted.
 	DeleteStarted(ctx context.Context, f Fence, id tiers.SegmentID) error
 	// DeleteFinished removes the row, which must be in DeleteStarted.
 	DeleteFinished(ctx context.Context, f Fence, id tiers.SegmentID) error
-	// SetInSync says which nodes hold back the high watermark from now on. It counts
-	// once it returns nil; with an error it may count. A node that was started again
-	// since it proved what it has is Conflict, and then nothing was changed: its disk
-	// may be another one (KIP-903).
+	// SetInSync stores a new ISR. After an error the update may still have been applied. It fails
+	// with Conflict, changing nothing, if a member restarted after its last fetch, because its
+	// disk may have been replaced (KIP-903).
 	SetInSync(ctx context.Context, f Fence, in []Member) error
-	// RaiseLogStart moves the partition's log start up and returns once that is
-	// remembered wherever a rebuild would look: in the control plane and, if there
-	// is a bucket, in the bucket (R8). A lower offset changes nothing. The error is
-	// RemoteUnavailable if the control plane has it, and it is not certain that the
-	// bucket does: it is asked for again then. With any other nothing was written.
+	// RaiseLogStart advances the log start offset and returns once it is durable in the control
+	// plane and the bucket, if any (R8). A lower offset is a no-op. RemoteUnavailable means that
+	// only the control plane is known to have it, and the caller retries. After any other error
+	// nothing was written.
 	RaiseLogStart(ctx context.Context, f Fence, o tiers.Offset) error
 }
 
-// Deps is what an owner is handed. Nothing of it changes.
+// Deps holds an owner's immutable dependencies.
 type Deps struct {
 	FS        fsys.FS
 	Dir       string // of this partition
@@ -159,9 +154,8 @@ type Deps struct {
 	Scheduler Scheduler
 	Cleaner   CleanerDeps
 	Cluster   string
-	// MayDelete is asked right before objects that rows name are deleted: whether
-	// this node's claim on the bucket still holds. An error means that nothing may
-	// be deleted now. Nil: always.
+	// MayDelete checks the node's claim on the bucket just before segment objects are deleted. An
+	// error blocks the deletion. Nil always allows it.
 	MayDelete func(ctx context.Context) error
 	// LeaseError returns an error once the node's lease on the bucket has ended, which fences the
 	// owner. It is called before every response and must not block. Nil: there is no lease.
@@ -169,33 +163,31 @@ type Deps struct {
 	// Suspended returns an error while the node must neither acknowledge nor serve records. Unlike
 	// LeaseError, it can return nil again. It must not block, and may be nil.
 	Suspended func() error
-	// Outside runs calls of Open that wait for the bucket, which may take minutes: whoever
-	// opens many partitions has another one go on meanwhile. Nil: they are just run.
+	// Outside wraps the steps of Open that wait for the bucket, so that the caller can open other
+	// partitions meanwhile. If nil, they run directly.
 	Outside func(call func())
-	// ReplicaLag is how long a replica in sync may lack something that the leader had
-	// before it holds nobody up any more; 0: 30 s, as Kafka's replica.lag.time.max.ms.
+	// ReplicaLag is how long a follower may lag before it leaves the ISR, like
+	// replica.lag.time.max.ms. Zero means 30 s.
 	ReplicaLag time.Duration
 	// RetainEvery is the time between two retention passes; 0: 5 min, as Kafka's
 	// log.retention.check.interval.ms.
 	RetainEvery time.Duration
-	// Acknowledged is the high watermark that an earlier owner of this process had.
-	// A log that ends below it has lost records that were promised, and is not
-	// opened unless AcceptLoss, and then goes on there. 0: there was none.
+	// Acknowledged is the high watermark of an earlier owner in this process, or 0. A log that
+	// ends below it has lost acknowledged records. It opens only with AcceptLoss, and then
+	// continues at this offset.
 	Acknowledged tiers.Offset
 	AcceptLoss   bool
 	Now          func() time.Time
 	NewID        func() tiers.SegmentID
 	Log          hclog.Logger
 	Metrics      *Metrics // may be nil
-	// Jitter spreads the tries of many owners over a delay. Nil: somewhere
-	// between half of it and all of it.
+	// Jitter randomizes a retry delay. If nil, 50% to 100% of the delay is used.
 	Jitter func(time.Duration) time.Duration
-	// QueueBytes bounds the bytes of appends that wait for the loop: callers
-	// beyond it wait at the door. 0: 32 MiB.
+	// QueueBytes limits the size of queued appends; further callers block. Zero means 32 MiB.
 	QueueBytes int64
 }
 
-// Owner is the door to one partition. All methods are safe for concurrent use.
+// Owner is the entry point to one partition. All methods are safe for concurrent use.
 type Owner struct {
 	id    Identity
 	deps  Deps
@@ -260,13 +252,13 @@ func begin(s *state, id Identity, c Config, d Deps) *Owner {
 	return o
 }
 
-// View returns the latest picture of the partition: never nil.
+// View returns the latest published state. It is never nil.
 func (o *Owner) View() *View { return o.view.Load() }
 
 // Identity is which partition this is.
 func (o *Owner) Identity() Identity { return o.id }
 
-// letter is a step that somebody wants the loop to take.
+// letter is a request for the loop.
 type letter struct {
 	step func(*state)
 	ran  chan struct{} // closed once the View shows what step did
@@ -308,8 +300,7 @@ func (o *Owner) refusal(op string) error {
 	}
 }
 
-// closed is why the owner does nothing more. One that was fenced is closed for that
-// reason, and whoever comes late is told of it, too.
+// closed returns the error for calls on a closed owner: the fencing reason, if it was fenced.
 func (o *Owner) closed(op string) error {
 	if err := o.fencedErr(op); err != nil {
 		return err
@@ -355,12 +346,11 @@ func (o *Owner) over() bool {
 	return reason != nil && (tiers.KindOf(*reason) == tiers.HistoryChanged || tiers.KindOf(*reason) == tiers.FencedLeaderEpoch)
 }
 
-// Fence stops the owner from acknowledging, answering or copying anything from
-// now on, because this node, its hold on the bucket or the partition's history was
-// replaced: every call, also one that is under way, fails with NotLeader, or with
-// HistoryChanged if that is the kind of the reason (H5). If the kind is that or
-// FencedLeaderEpoch, those who name the epoch that has ended get that. Only Close and
-// Succeed remain.
+// Fence stops the owner from acknowledging, serving or uploading, because the node, its claim or
+// the partition's history was replaced. All calls, including those in flight, fail with
+// NotLeader, or with HistoryChanged if reason has that kind (H5). If reason is HistoryChanged or
+// FencedLeaderEpoch, requests carrying the ended epoch get FencedLeaderEpoch. Only Close and
+// Succeed still work.
 func (o *Owner) Fence(reason error) {
 	o.fenceOnce.Do(func() {
 		o.fenced.Store(&reason)
@@ -368,9 +358,9 @@ func (o *Owner) Fence(reason error) {
 	})
 }
 
-// Configure changes the settings. Once it has put a topic on legal hold, the log start
-// stays: it waits for one that is moving, and for what is owed. If that fails the
-// settings hold all the same, and the error says up to where records still go.
+// Configure changes the settings. When it sets a legal hold, it waits for pending log start
+// updates, after which the log start is fixed. If the wait fails, the settings still apply and
+// the error gives the offset up to which records may be deleted.
 func (o *Owner) Configure(ctx context.Context, c Config) (err error) {
 	if err := c.check(o.place); err != nil {
 		return err

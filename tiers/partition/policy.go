@@ -1,14 +1,13 @@
 package partition
 
-// Policies (ER1-ER9): what goes of a topic can be decided by a policy instead of
-// retention.*. It is somebody else's code, so it runs away from the loop and only
-// proposes:
+// A policy can replace retention.* (ER1-ER9). It is untrusted code, so it runs outside the loop
+// and only proposes:
 //
 //	a pass (retention.go) -> facts -> evaluateJob: the policy -> evaluateDone: the envelope -> logstart.go, evictTo
 //
-// The envelope judges the proposal by what holds when it is home, in the step that
-// acts. What is let through goes the way of built-in retention. A policy that fails
-// has the topic on hold: nothing expires until it answers again.
+// The envelope checks the proposal against the current state, in the step that applies it.
+// Allowed decisions take the same path as built-in retention. While a policy fails, nothing
+// expires.
 
 import (
 	"context"
@@ -25,10 +24,10 @@ import (
 // retention.* decides.
 type Policy struct {
 	Module   string // its digest
-	Settings string // JSON, in its one form
+	Settings string // canonical JSON
 }
 
-// Answer is what a policy says of a pass.
+// Answer is a policy's result for one pass.
 type Answer struct {
 	Decisions []plugins.Decision // one for each segment
 	Reasons   []string           // that decisions refer to
@@ -36,17 +35,16 @@ type Answer struct {
 
 // Policies runs policies. gateway/policies implements it.
 type Policies interface {
-	// Retain asks a policy about a partition. An error, whose class says what happened,
-	// means that nothing goes.
+	// Retain evaluates a policy for a partition. On error nothing expires.
 	Retain(ctx context.Context, policy Policy, p *plugins.Pass) (Answer, error)
-	// Shadow is Retain for a policy that decides nothing.
+	// Shadow is Retain for a shadow policy.
 	Shadow(ctx context.Context, policy Policy, p *plugins.Pass) (Answer, error)
-	// Note is told what became of an answer, if something of it was done, or held back
-	// that was not before. It must not wait, nor change what it is given.
+	// Note is called when a decision was applied or newly blocked. It must not block or modify
+	// its arguments.
 	Note(j Judgement)
 }
 
-// Judgement is what a policy was asked and said, and what became of that.
+// Judgement records a policy evaluation: input, decisions and outcome.
 type Judgement struct {
 	Policy    Policy
 	Pass      *plugins.Pass
@@ -96,19 +94,19 @@ func (pe *policyEvaluator) stop(s *state, _ error) {
 	}
 }
 
-// Hold is why nothing expires although a policy is to decide.
+// Hold describes the policy failure that suspends expiration.
 type Hold struct {
 	Since    time.Time
-	Failures int       // in a row, but for those where it had no turn
-	Next     time.Time // when it is asked again
-	Err      error     // of the last one; plugins.ClassOf says what kind
+	Failures int       // consecutive, excluding attempts in which the policy did not run
+	Next     time.Time // next attempt
+	Err      error     // last failure; see plugins.ClassOf
 }
 
-// Judged is what became of an answer.
+// Judged summarizes the outcome of a policy's decisions.
 type Judged struct {
 	At      time.Time
 	Expired int // segments
-	Freed   int // segments that left the disk and are in the bucket
+	Freed   int // segments evicted from disk
 	Cuts    []plugins.Cut
 }
 
@@ -211,8 +209,8 @@ type evaluateDone struct {
 	shadowErr error
 }
 
-// on does what the envelope lets through. An answer to what is not so any more is
-// forgotten, and the next pass asks anew.
+// on applies the decisions that the envelope allows. A stale result is dropped, and the next pass
+// evaluates again.
 func (r evaluateDone) on(s *state) {
 	j := &s.policy
 	j.busy = false

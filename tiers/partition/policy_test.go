@@ -573,7 +573,7 @@ func TestAskPolicy(t *testing.T) {
 	})
 	_, err = o.AskPolicy(t.Context(), Policy{Module: "sha256:1"})
 	wantKind(t, err, tiers.TimedOut)
-	if !strings.Contains(err.Error(), "ask again in a moment") {
+	if !strings.Contains(err.Error(), "retry shortly") {
 		t.Error(err)
 	}
 }

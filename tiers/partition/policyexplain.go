@@ -7,25 +7,25 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Proposal is what a policy wants for one segment, and what would become of it.
+// Proposal is a policy's decision for one segment and its expected outcome.
 type Proposal struct {
 	plugins.Segment
 	plugins.Decision
 	Why  string       // the policy's reason
-	Rule plugins.Rule // of the envelope that does not let it through; empty: none
+	Rule plugins.Rule // safety rule that blocks it, if any
 }
 
-// PolicyState is how a partition is with its policy.
+// PolicyState is the status of a partition's retention policy.
 type PolicyState struct {
 	Policy
 	Probation int   // passes until something may expire
-	Hold      *Hold // nil: it answers
+	Hold      *Hold // nil while the policy works
 	Last      Judged
-	Shadow    Shadow // of the policy that only looks on, if the topic has one
+	Shadow    Shadow // results of the shadow policy, if any
 	Trash     Trash
 }
 
-// PolicyState looks at the policy of the topic, as this partition has it.
+// PolicyState returns the status of the partition's retention policy.
 func (o *Owner) PolicyState(ctx context.Context) (out PolicyState, err error) {
 	err = o.do(ctx, "describe policy", func(s *state) {
 		j := &s.policy
@@ -37,9 +37,8 @@ func (o *Owner) PolicyState(ctx context.Context) (out PolicyState, err error) {
 	return out, nil
 }
 
-// AskPolicy asks a policy about the partition as it is now, and does nothing of what it
-// says. The zero Policy stands for that of the topic, of which it is told what would happen
-// now. For another one probation does not count: that passes.
+// AskPolicy evaluates a policy without applying its decisions. The zero Policy means the topic's
+// own. For any other policy, probation is ignored.
 func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error) {
 	const op = "evaluate policy"
 	var (
@@ -93,8 +92,8 @@ func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error
 	return out, nil
 }
 
-// unanswered tells of a policy's failure: somebody has to do something about it, unless
-// it is only busy.
+// unanswered converts a policy failure to an error, which is retriable only if the policy was
+// busy.
 func unanswered(err error, op, place string) error {
 	kind := tiers.KindOf(err)
 	switch class := plugins.ClassOf(err); {

@@ -5,16 +5,15 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Shadow is how a policy that decides nothing compares with the one that does: both are
-// asked the same, and both answers meet the same envelope.
+// Shadow compares a shadow policy with the active one, given the same input and safety rules.
 type Shadow struct {
-	Passes  int          // in which it answered
-	Differs int          // of them, those where it would have had something else done
-	Last    []Difference // of the last of those, the first of them
-	Err     error        // why it did not answer in the last pass; nil: it did
+	Passes  int          // successful evaluations
+	Differs int          // passes with a different outcome
+	Last    []Difference // first differences of the last such pass
+	Err     error        // failure of the last pass, if any
 }
 
-// Difference is a segment of which two policies think differently.
+// Difference is a segment on which two policies disagree.
 type Difference struct {
 	Base           tiers.Offset
 	Policy, Shadow plugins.Action // what would be done
@@ -36,7 +35,7 @@ func (pe *policyEvaluator) compareShadow(s *state, r evaluateDone, p *plugins.Pa
 	e := s.config.Retention.Envelope
 	own, _ := e.Clamp(r.pass, p, r.answer.Decisions, 0)
 	other, _ := e.Clamp(r.pass, p, r.shadow.Decisions, 0)
-	action := func(ds []plugins.Decision, i int) plugins.Action { // nobody says anything about the last ones
+	action := func(ds []plugins.Decision, i int) plugins.Action { // trailing segments have no decision
 		if i < len(ds) {
 			return ds[i].Action
 		}

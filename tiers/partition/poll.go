@@ -1,13 +1,13 @@
 package partition
 
-// Poll: records for clients without a position of their own. The node keeps how far
-// each has come. A poll takes three steps, and only the last one has effects:
+// Poll serves clients whose position the node tracks. It has three steps, and only the last has
+// effects:
 //
 //	begin: a place, before any I/O -> pollJob: reads, and can do nothing else -> accept
 //
-// accept is one step of the loop: tokens, progress and the right to answer. So a
-// read that ends after the partition was purged or cut moves nothing (H1-H5).
-// Progress that is to be stored goes on in pollcommit.go, which compares again (H6).
+// accept checks the tokens, updates the position and authorizes the response in one loop step, so
+// a read that ends after a purge or truncation has no effect (H1-H5). pollcommit.go checks again
+// when committing the offset (H6).
 
 import (
 	"context"
@@ -30,24 +30,24 @@ const (
 
 // PollRequest asks for records.
 type PollRequest struct {
-	Group    string // whose progress it is; empty: nobody's, which PollNext and Commit do not allow
+	Group    string // owner of the committed offset; required by PollNext and Commit
 	From     PollFrom
 	Offset   tiers.Offset
 	Time     int64 // milliseconds since 1970
 	Count    int   // records at most
 	MaxBytes int   // of keys, values and headers; the first record may have more
-	Commit   bool  // store the progress before the records are given
+	Commit   bool  // commit the offset before returning records
 }
 
-// PollResult is what a poll gives.
+// PollResult is the result of a poll.
 type PollResult struct {
 	Records  []Record
 	Gen      tiers.HistoryGen // the history that the offsets belong to
-	From     tiers.Offset     // where it began
-	Next     tiers.Offset     // where to go on
+	From     tiers.Offset     // start offset of this poll
+	Next     tiers.Offset     // start offset of the next poll
 	Skipped  int64            // offsets between the stored progress and From: they were removed before they were read
 	LogStart tiers.Offset
-	End      tiers.Offset // of what can be read now
+	End      tiers.Offset // readable end offset
 }
 
 // Bounds of the polls of one partition.
@@ -73,13 +73,11 @@ func (r PollRequest) check(place string) error {
 	return nil
 }
 
-// Poll returns the records that are there now: it does not wait for any to arrive.
-// With Commit the progress is durable before it returns. Of an error nothing is
-// moved, unless it is TimedOut, Closed, NotLeader or FencedLeaderEpoch: then progress
-// that was on its way may have been stored. Error kinds:
-// HistoryChanged if the partition was purged meanwhile, Busy if too many ask at
-// once, and those of Read. All but OffsetOutOfRange, CorruptMessage and
-// InvalidRequest are worth a retry.
+// Poll returns available records without waiting for more. With Commit, the offset is durable
+// before it returns. A failed poll commits nothing, except that the outcome is unknown after
+// TimedOut, Closed, NotLeader or FencedLeaderEpoch. Error kinds: HistoryChanged after a
+// concurrent purge, Busy for too many concurrent polls, and those of Read. All are retriable
+// except OffsetOutOfRange, CorruptMessage and InvalidRequest.
 func (o *Owner) Poll(ctx context.Context, r PollRequest) (PollResult, error) {
 	const op = "poll"
 	if err := r.check(o.place); err != nil {
@@ -116,8 +114,7 @@ func (o *Owner) polled(a pollAnswer) (PollResult, error) {
 	return a.result, a.err
 }
 
-// pollCall is who waits for a poll. Only the loop has it: a worker that reads for a
-// poll cannot answer it.
+// pollCall is a waiting poll. Only the loop holds it, so a worker cannot respond.
 type pollCall struct {
 	ctx    context.Context //nolint:containedctx // of the caller: nothing is moved for one that has left
 	ask    PollRequest
@@ -176,7 +173,7 @@ func (pl *poller) startRead(s *state, j pollJob) {
 	s.todo = append(s.todo, j)
 }
 
-// on brings home what was read.
+// on applies the result of the read.
 func (r pollDone) on(s *state) {
 	p := &s.poller
 	p.reading--

@@ -55,16 +55,16 @@ func TestPollRefuses(t *testing.T) {
 	o := w.open()
 	o.mustAppend(t, "a")
 	for want, change := range map[string]func(*PollRequest){
-		"name a consumer":     func(r *PollRequest) { r.Group = "" },
-		"name a consumer or":  func(r *PollRequest) { r.Group, r.From, r.Commit = "", PollFirst, true },
-		"at least one":        func(r *PollRequest) { r.Count = 0 },
-		"at least one of":     func(r *PollRequest) { r.MaxBytes = 0 },
-		"can be negative":     func(r *PollRequest) { r.Offset = -1 },
-		"neither can be":      func(r *PollRequest) { r.Time = -1 },
-		"no way 5 to begin":   func(r *PollRequest) { r.From = PollLast + 1 },
-		"is not in [0,1]":     func(r *PollRequest) { r.From, r.Offset = PollOffset, 2 },
-		"the log ends at 1":   func(*PollRequest) { w.rows.next["c"] = 7 },
-		"or delete its progr": func(*PollRequest) { w.rows.next["c"] = 2 },
+		"name a consumer":          func(r *PollRequest) { r.Group = "" },
+		"a consumer or a group":    func(r *PollRequest) { r.Group, r.From, r.Commit = "", PollFirst, true },
+		"at least 1":               func(r *PollRequest) { r.Count = 0 },
+		"both must be at least 1":  func(r *PollRequest) { r.MaxBytes = 0 },
+		"can be negative":          func(r *PollRequest) { r.Offset = -1 },
+		"neither can be":           func(r *PollRequest) { r.Time = -1 },
+		"unknown start position 5": func(r *PollRequest) { r.From = PollLast + 1 },
+		"is not in [0,1]":          func(r *PollRequest) { r.From, r.Offset = PollOffset, 2 },
+		"the log ends at 1":        func(*PollRequest) { w.rows.next["c"] = 7 },
+		"or delete its progr":      func(*PollRequest) { w.rows.next["c"] = 2 },
 	} {
 		r := onward("c", false)
 		change(&r)

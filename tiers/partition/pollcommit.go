@@ -12,7 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Progress is how far a consumer or a group has come with a poll.
+// Progress is the offset commit of a poll.
 type Progress struct {
 	Group string
 	Since tiers.Offset      // what was stored when the records were read; NoOffset: nothing
@@ -20,19 +20,17 @@ type Progress struct {
 	Epoch tiers.LeaderEpoch // of the last record read
 }
 
-// Offsets is what polls need of the control plane: the progress of consumers, which
-// belongs to a history (H11).
+// Offsets stores the committed offsets of polls, per history (H11).
 type Offsets interface {
 	// Progress returns the next offset that a group is to read of a history;
 	// NoOffset if none is stored, or if the partition has another history.
 	Progress(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen, group string) (tiers.Offset, error)
-	// Advance stores progress, all or none. It never moves any back, and leaves alone
-	// what somebody else has moved back since Since. For a history that is not the
-	// partition's any more it is StaleFence and changes nothing.
+	// Advance commits offsets atomically. It never lowers an offset and skips any that was
+	// rewound below Since. For an ended history it fails with StaleFence.
 	Advance(ctx context.Context, f Fence, ps []Progress) error
 }
 
-// pollCommit is progress that is to be stored, and who waits for that.
+// pollCommit is a pending offset commit and its caller.
 type pollCommit struct {
 	Progress
 	tokens  tokens
@@ -120,8 +118,8 @@ func (j commitJob) run(ctx context.Context, t tools) outcome {
 
 type commitDone struct{ err error }
 
-// on has the records given whose progress is stored. That holds for a disk that failed
-// meanwhile, too: the next poll would go on behind them.
+// on delivers the records whose offset was committed, even if the disk has since failed, because
+// the next poll would skip them.
 func (r commitDone) on(s *state) {
 	stored := s.poller.storing
 	s.poller.storing = nil

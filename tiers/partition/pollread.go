@@ -47,7 +47,7 @@ type pollDone struct {
 type found struct {
 	records []Record
 	epoch   tiers.LeaderEpoch // of the last of them
-	stored  tiers.Offset      // the progress; NoOffset: none, or nobody asked
+	stored  tiers.Offset      // committed offset; NoOffset if absent or not needed
 	from    tiers.Offset      // noLimit until it is known
 	next    tiers.Offset
 	skipped int64
@@ -64,8 +64,8 @@ func (j pollJob) run(ctx context.Context, t tools) outcome {
 	return pollDone{j, f, err}
 }
 
-// begin finds out where to read from. The View comes after the progress: whoever
-// stored that had read under a View that was no newer.
+// begin resolves the start offset. It loads the View after the committed offset, so the View is
+// at least as new as the committer's.
 func (j pollJob) begin(ctx context.Context, t tools) (f found, err error) {
 	f.stored, f.from = tiers.NoOffset, noLimit
 	if j.ask.From == PollNext || j.ask.Commit {
@@ -93,8 +93,7 @@ func (j pollJob) begin(ctx context.Context, t tools) (f found, err error) {
 	return f, err
 }
 
-// goOn begins at the stored progress, or where the log goes on if retention was
-// faster than the consumer.
+// goOn starts at the committed offset, or at the log start if retention has passed it.
 func (j pollJob) goOn(f *found, v *View) error {
 	f.from = max(f.stored, v.LogStart)
 	switch {

@@ -1,8 +1,7 @@
 package partition
 
-// Protected groups: what a group that the topic names has still to read does not leave
-// the log, whoever wants it to. How far they are is known to the control plane, so a
-// pass asks it first, away from the loop, and decides when the answer is home.
+// Retention keeps records that a protected group has not read. A pass first reads the groups'
+// offsets from the control plane, outside the loop, and then decides.
 
 import (
 	"context"

@@ -1,7 +1,6 @@
 package partition
 
-// Records for those who have no batches: what polls give, and what is appended
-// without a Kafka client.
+// Record-level reads and appends, for callers without a Kafka client.
 
 import (
 	"context"
@@ -18,7 +17,7 @@ type (
 	RecordHeader = batch.RecordHeader
 )
 
-// Draft is records that would be taken now. Nothing of it is written yet.
+// Draft holds validated records that have not been appended yet.
 type Draft struct {
 	owner   *Owner
 	batches []draftBatch

@@ -68,7 +68,7 @@ func TestPollMeetsDamage(t *testing.T) {
 		d.runAll()
 		a := d.answered(answer)
 		wantKind(t, a.err, tiers.CorruptMessage)
-		if !strings.Contains(a.err.Error(), "offsets [2,4)") || !strings.Contains(a.err.Error(), "store 4 as the progress") {
+		if !strings.Contains(a.err.Error(), "offsets [2,4)") || !strings.Contains(a.err.Error(), "commit offset 4") {
 			t.Error(a.err)
 		}
 	}

@@ -30,7 +30,7 @@ type obsoleteSegment struct {
 	seg      tiers.RemoteSegment
 	reason   string
 	phase    phase
-	since    time.Time // when its row went to DeleteStarted; zero: in an earlier life
+	since    time.Time // time of DeleteStarted; zero if before this owner opened
 	at       time.Time // when the next step may be taken
 	failures int       // of this step, in a row
 	err      error     // of the last of them
@@ -168,9 +168,8 @@ func (rd *remoteDeleter) addLeftover(seg tiers.RemoteSegment) {
 	rd.put(obsoleteSegment{seg: seg, reason: reasonLeftover})
 }
 
-// adoptMarked takes over a row in DeleteStarted: what an earlier life has left, or the
-// answer to our own wish got lost. Readers may still be on a segment that was
-// readable in the index of before.
+// adoptMarked adopts a DeleteStarted row left by an earlier owner or by a request whose response
+// was lost. A segment that the previous index served may still have readers.
 func (rd *remoteDeleter) adoptMarked(s *state, row tiers.RemoteSegment, before *remoteindex.Index) {
 	rd.put(obsoleteSegment{seg: row, reason: rd.reasonOf(row.End)})
 	d := rd.byID[row.ID]
@@ -235,8 +234,7 @@ func (rd *remoteDeleter) findObsolete(s *state) {
 	})
 }
 
-// nextDeadline is when to go on removing by the clock; zero: something else wakes the
-// loop, or there is nothing to do.
+// nextDeadline returns when deletion should continue, or zero if no timer is needed.
 func (rd *remoteDeleter) nextDeadline(*state) time.Time {
 	if rd.busy || rd.fenced {
 		return time.Time{}

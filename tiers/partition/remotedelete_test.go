@@ -91,7 +91,7 @@ func TestReport127StubbornKey(t *testing.T) {
 	if n := len(w.bucket.Calls(memory.OpDelete, "")) - calls; n == 0 || n > 6 {
 		t.Fatalf("%d deletes of three segments", n)
 	}
-	if n := strings.Count(w.noise.String(), "cannot remove"); n == 0 || n > 4 {
+	if n := strings.Count(w.noise.String(), "remote segment deletion failed"); n == 0 || n > 4 {
 		t.Fatalf("told %d times:\n%s", n, w.noise)
 	}
 	w.bucket.Clear()
@@ -344,7 +344,7 @@ func TestReport108DiskIsHeldAgainstCopies(t *testing.T) {
 		t.Fatal(got)
 	}
 	w.wantBucket(t, 1)
-	if n := strings.Count(w.noise.String(), "its copy stays"); n != 1 {
+	if n := strings.Count(w.noise.String(), "keeping the copy"); n != 1 {
 		t.Fatalf("told %d times\n%s", n, w.noise)
 	}
 	if got := readAll(t, d.Owner, ReadUncommitted); len(got) != 6 {

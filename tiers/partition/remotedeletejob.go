@@ -60,7 +60,7 @@ func (j deleteJob) run(ctx context.Context, t tools) outcome {
 	return r
 }
 
-// mark moves the rows to DeleteStarted: from then on nobody can finish a copy.
+// mark moves the rows to DeleteStarted, after which their uploads cannot finish.
 func (r *deleteDone) mark(ctx context.Context, registry Registry) error {
 	var rows []tiers.RemoteSegment
 	var read bool
@@ -131,7 +131,7 @@ func (r *deleteDone) forget(ctx context.Context, registry Registry) error {
 	return nil
 }
 
-// on brings the step home.
+// on applies the step's result.
 func (r deleteDone) on(s *state) {
 	q := &s.deleter
 	q.busy, q.marking, q.dirty = false, false, true
@@ -227,7 +227,7 @@ func (rd *remoteDeleter) updateIndex(s *state, p phase, done []tiers.SegmentID) 
 		}
 		rd.drop(func(d *obsoleteSegment) bool { return gone[d.seg.ID] })
 	}
-	if !all { // the rows are the truth: an index that does not take them is made anew
+	if !all { // the rows are authoritative: rebuild the index
 		s.reloader.stale = true
 	}
 }

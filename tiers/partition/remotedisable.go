@@ -39,7 +39,7 @@ func (di *remoteDisabler) plan(s *state) {
 	v := s.view
 	switch {
 	case !di.active(s):
-		// What is on disk now may leave it before the next wish.
+		// Local segments may be evicted before the next attempt.
 		*di = remoteDisabler{busy: di.busy, generation: di.generation + 1}
 		return
 	case di.busy || s.uploader.current != nil || v.LogStart < v.LocalLogStart:

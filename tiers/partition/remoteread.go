@@ -93,7 +93,7 @@ type remoteSegment struct {
 	meta   *remote.SegmentMeta
 	place  string
 	disk   *local.Disk
-	follow remote.Following // of a reader that goes on; nil for look-ups
+	follow remote.Following // sequential read state; nil for lookups
 }
 
 func (o *Owner) openSegment(ctx context.Context, seg tiers.RemoteSegment) (remoteSegment, error) {
@@ -109,9 +109,8 @@ func (o *Owner) openSegment(ctx context.Context, seg tiers.RemoteSegment) (remot
 	return s, nil
 }
 
-// failed gives an error of the bucket the kind that a client should see. A caller
-// that stopped waiting is told just that: what it asked for still arrives in the
-// cache, and nobody knows anything bad of the bucket.
+// failed maps a bucket error to a client-facing kind. A caller's timeout is not a bucket failure:
+// the data still arrives in the cache.
 func (s remoteSegment) failed(ctx context.Context, op, key string, err error) error {
 	kind := remoteKind(err)
 	if ctx.Err() != nil && interrupted(err) {
@@ -184,7 +183,7 @@ func (s remoteSegment) fill(ctx context.Context, dst []byte, pos int64) error {
 	return s.filled(ctx, n, len(dst), pos, err)
 }
 
-// fillOn is fill for a reader that goes on behind it.
+// fillOn is fill for a sequential reader.
 func (s remoteSegment) fillOn(ctx context.Context, dst []byte, pos int64) error {
 	n, err := s.cache.ReadOnWith(ctx, s.meta, dst, pos, s.follow)
 	return s.filled(ctx, n, len(dst), pos, err)

@@ -12,21 +12,20 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// ReplicaRequest is a fetch of another replica.
+// ReplicaRequest is a follower's fetch request.
 type ReplicaRequest struct {
 	Member
 	From         tiers.Offset      // the end of its log
-	CurrentEpoch tiers.LeaderEpoch // that it follows; must be given
+	CurrentEpoch tiers.LeaderEpoch // required
 	FetchedEpoch tiers.LeaderEpoch // of its own record before From (T1); NoEpoch: it has none
 	MaxBytes     int
 	MinOne       bool
 	Alloc        func(n int) []byte // nil: allocate
 }
 
-// ReadReplica answers the fetch of a replica: batches from From on, also those that
-// no consumer sees yet, or how the replica's log diverges (T2). It never waits.
-// Error kinds: those of Read, and OffsetMoved if what is asked for is in the bucket
-// only: the replica starts there (109).
+// ReadReplica serves a follower's fetch without waiting. It returns batches starting at From,
+// including uncommitted ones, or the diverging epoch (T2). Error kinds: those of Read, and
+// OffsetMoved if the offset is only in the bucket.
 func (o *Owner) ReadReplica(r ReplicaRequest) (ReadResult, error) {
 	res, proven, err := o.answerReplica(r)
 	if proven {

@@ -22,7 +22,7 @@ const (
 	reasonDuplicate = "duplicate" // another copy covers it
 	reasonCompacted = "compacted" // replaced by a rewritten segment
 	reasonGone      = "gone"      // its objects were not there
-	reasonBelow     = "below"     // the log start passed it in an earlier life
+	reasonBelow     = "below"     // the log start passed it under an earlier owner
 	reasonDiscarded = "discarded" // its records are not in the lineage that the seal recorded
 	reasonPolicy    = "policy"
 )
@@ -72,10 +72,9 @@ func (re *retentionEnforcer) scheduleBy(at time.Time) {
 	}
 }
 
-// Retain runs retention passes now, and returns when what was due at the call is
-// gone from both tiers (but for objects that wait out Retention.Delay), or with
-// the first error. It has the active segment closed if that is due, and waits for
-// the copies that must come first.
+// Retain runs retention until everything expired at the time of the call is deleted from both
+// tiers, except objects waiting for Retention.Delay, or until the first error. It rolls the
+// active segment and waits for uploads as needed.
 func (o *Owner) Retain(ctx context.Context) error {
 	_ = o.awaitConsolidated(ctx, "apply retention") // retention must also run while a full disk blocks consolidation
 	// Worst: copy what is older, close the active segment, copy that, delete it. On a
@@ -214,7 +213,7 @@ func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Off
 	re.reportHeld(s, p.Held)
 	re.reportFutureDated(s, p.Dated)
 	s.evictor.evictTo(s, p.DropBefore)
-	re.rolled = p.Roll && !re.rolled && s.onRoll() == nil // an error was told; a later pass tries again
+	re.rolled = p.Roll && !re.rolled && s.onRoll() == nil // errors are already logged; a later pass retries
 	if re.rolled {
 		re.at = now // what was closed may be due itself
 	}

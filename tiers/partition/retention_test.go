@@ -345,7 +345,7 @@ func TestReport001RefusedRows(t *testing.T) {
 	w.rows.byID[bad.ID] = bad
 	clock = hour.Add(2 * time.Hour)
 	d.step(func(s *state) { s.reloader.stale = true })
-	if err := d.retain(); err == nil || !strings.Contains(err.Error(), "cannot be used") {
+	if err := d.retain(); err == nil || !strings.Contains(err.Error(), "metadata is invalid") {
 		t.Fatal(err)
 	}
 	if v := d.View(); v.LogStart != 0 || v.LocalLogStart != 6 {
@@ -441,7 +441,7 @@ func TestRetainSaysWhatWaitsForItsCopy(t *testing.T) {
 	}
 	err := o.Retain(t.Context())
 	wantKind(t, err, tiers.RemoteUnavailable)
-	if !strings.Contains(err.Error(), "to be copied first") || o.View().LogStart != 0 {
+	if !strings.Contains(err.Error(), "must be uploaded first") || o.View().LogStart != 0 {
 		t.Errorf("%v; %+v", err, o.View().Watermarks)
 	}
 	w.bucket.Clear()

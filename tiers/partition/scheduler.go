@@ -7,15 +7,13 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Scheduler runs jobs away from the loop. The product's is a bounded pool; the
-// tests' holds a job by its point (spec s14).
+// Scheduler runs jobs outside the loop. Production uses Pool; tests pause jobs by Point.
 type Scheduler interface {
 	// Go runs f on a worker, sooner or later. It does not block.
 	Go(p Point, f func())
 }
 
-// Point names a border between two jobs: the job at a point has not begun, all
-// before it is done.
+// Point names the boundary before a job: earlier jobs have finished and this one has not started.
 //
 //	copy.planned    a segment was chosen, nothing was written
 //	copy.started    its row is in CopyStarted, no object was put
@@ -99,12 +97,10 @@ func kindOf(p Point) jobKind {
 	return rowJobs
 }
 
-// Pool is the product's Scheduler. Of each kind a bounded number of jobs runs at
-// once. Those that wait take turns by topic, within a topic in the order in which
-// they came: a partition has one copy at a time and asks for the next one behind
-// the others, so neither a deep backlog nor a topic of many partitions keeps
-// anybody out. A copy that has begun goes before one that has not: its row waits
-// to be finished. An idle pool holds no goroutine.
+// Pool is the production Scheduler. It limits concurrency per job kind. Waiting jobs run
+// round-robin by topic and in FIFO order within a topic. A partition queues one upload at a time,
+// so neither a backlog nor a large topic starves others. Started uploads take priority over new
+// ones. An idle pool has no goroutines.
 type Pool struct {
 	mu    sync.Mutex
 	kinds [jobKinds]workers
@@ -195,7 +191,7 @@ type Jobs struct {
 	Running, Waiting int
 }
 
-// Jobs pictures the pool.
+// Jobs returns the pool's job counts.
 func (p *Pool) Jobs() []Jobs {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -35,8 +35,7 @@ func (i SegmentInfo) Readable() bool {
 	return i.Base < i.Next && (i.Tier != "remote" || i.State == tiers.CopyFinished.String())
 }
 
-// Ends reports whether readers lose the whole of the segment, or what the log had
-// left of it, when the log start moves.
+// Ends reports whether moving the log start removes all remaining records of the segment.
 func (i SegmentInfo) Ends(from, to tiers.Offset) bool {
 	return i.Readable() && i.Next > from && i.Next <= to
 }

@@ -113,7 +113,7 @@ func (t tools) mayDelete(ctx context.Context) error {
 	return t.may(ctx)
 }
 
-// offline is why nothing is served, nil while the partition lives.
+// offline returns why the partition is offline, or nil.
 func (s *state) offline() error {
 	switch {
 	case s.ended != nil:
@@ -124,9 +124,8 @@ func (s *state) offline() error {
 	return s.failed
 }
 
-// marks is the ladder of offsets as of now. The high watermark follows what is
-// on disk where acknowledged means that, and the log end elsewhere, on all replicas
-// that are in sync; it never goes back except with a truncation.
+// marks returns the current offsets. The high watermark is the ISR's lowest synced offset in
+// fsync mode, and otherwise its lowest log end. Only truncation lowers it.
 func (s *state) marks() tiers.Watermarks {
 	if s.sealed() {
 		return s.sealedMarks()
@@ -154,14 +153,13 @@ func (s *state) sync() error {
 	return nil
 }
 
-// diskFailed turns what the disk said into an error of kind StorageFailed. If
-// nobody knows what is on disk now, the partition goes offline until it is
-// opened again (report 039).
+// diskFailed wraps a disk error as StorageFailed. If the on-disk state is unknown, the partition
+// goes offline until it is reopened.
 func (s *state) diskFailed(op string, err error) error {
 	failed := tiers.E(tiers.StorageFailed, op, s.place, "%w", err)
 	switch {
 	case errors.Is(err, local.ErrFull):
-		return failed // the disk has told, once for all that would
+		return failed // the disk logs this once for all partitions
 	case s.local.Broken() == nil:
 		s.logDiskError(op, err)
 		return failed
@@ -175,8 +173,8 @@ func (s *state) diskFailed(op string, err error) error {
 	return failed
 }
 
-// diskErrorLogInterval is how often the log says that the disk refuses an operation. Producers try
-// again many times a second, and are told each time.
+// diskErrorLogInterval rate-limits the logging of disk errors, since producers retry many times a
+// second.
 const diskErrorLogInterval = time.Minute
 
 func (s *state) logDiskError(op string, err error) {

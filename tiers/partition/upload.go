@@ -1,7 +1,7 @@
 package partition
 
-// Upload: the part of a copy that moves bytes. Records first, companion last, and
-// both are read back before anybody is told (R2, P4).
+// Upload writes the records object and then the metadata object, and verifies both before
+// reporting success (R2, P4).
 
 import (
 	"bytes"
@@ -151,8 +151,7 @@ func readObject(ctx context.Context, bucket remote.Bucket, key string, size int6
 	return b, nil
 }
 
-// copyKind is the kind of an error of the bucket or of the registry, as whoever
-// asked for a copy should see it.
+// copyKind maps a bucket or registry error to the kind reported for an upload.
 func copyKind(err error) tiers.Kind {
 	if k := tiers.KindOf(err); k != tiers.Other {
 		return k

@@ -13,10 +13,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// LookForCopies asks the bucket once for the copy of every segment that the disk has, and
-// has those that are missing made again. After nil every restart knows which those were.
-// What neither the bucket nor the disk has is told, and no error. Any error but NotLeader
-// means that it is to be tried again.
+// LookForCopies verifies the remote copy of every local segment and schedules missing ones for
+// upload. After it returns nil, the result survives a restart. Segments missing from both tiers
+// are reported but are not an error. Retry after any error except NotLeader.
 func (o *Owner) LookForCopies(ctx context.Context) error {
 	const op = "verify remote segments"
 	asked := map[tiers.SegmentID]bool{}

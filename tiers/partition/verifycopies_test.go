@@ -66,7 +66,7 @@ func TestLookForCopies(t *testing.T) {
 	if got := readAll(t, o, ReadUncommitted); !maps.Equal(got, want) {
 		t.Errorf("records %v, want %v", got, want)
 	}
-	if !strings.Contains(w.noise.String(), "GONE FROM THE BUCKET") {
+	if !strings.Contains(w.noise.String(), "deleted or modified externally") {
 		t.Error("nobody is told")
 	}
 	w.close(o)

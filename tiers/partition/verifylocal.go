@@ -1,8 +1,8 @@
 package partition
 
-// At open, local segments are verified against their copies. What somebody
-// removed, emptied or replaced on disk is served from the bucket; if that cannot
-// be, the partition does not open: offsets are never skipped in silence.
+// At open, local segments are verified against their remote copies. Segments removed or modified
+// externally are served from the bucket. If that is impossible, the partition does not open:
+// offsets are never skipped silently.
 
 import (
 	"github.com/strandline-io/strandline/remoteindex"

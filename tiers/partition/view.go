@@ -15,7 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
-// View is an immutable picture of a partition.
+// View is an immutable snapshot of a partition's state.
 type View struct {
 	tiers.Watermarks
 	History tiers.HistoryID
@@ -23,10 +23,10 @@ type View struct {
 	Lineage tiers.Lineage
 	Err     error // not nil: the partition is offline or closed, and why
 	Copying *CopyTrouble
-	InSync  int          // of a leader: the replicas in sync, this node included
-	Hold    *Hold        // nothing expires, because the policy fails; nil: it does not
-	Held    *plan.Future // what only a record dated in the future keeps (report 110); nil: nothing
-	Gone    *Gone        // the last copy that was missed in the bucket; nil: none
+	InSync  int          // ISR size, on the leader
+	Hold    *Hold        // policy failure that suspends expiration, if any
+	Held    *plan.Future // segment retained only by a future timestamp, if any
+	Gone    *Gone        // last remote segment found missing, if any
 
 	// LocalLogEnd is the end of the local log. In a sealed partition it can be below LogEnd.
 	LocalLogEnd tiers.Offset
@@ -47,19 +47,17 @@ type View struct {
 	lag    Lag
 }
 
-// CopyTrouble is why copies of a partition to the bucket fail: nothing of it gets
-// there, and what is not there exists once. A View without one has no trouble, or
-// nothing to copy.
+// CopyTrouble describes ongoing upload failures. It is absent from a View while uploads succeed
+// or none is needed.
 type CopyTrouble struct {
 	Since time.Time // of the first failure
 	Err   error     // the first one
 }
 
-// files counts the Views and readers that use one local.Snapshot. The Snapshot
-// counts references too, but a reader that has only loaded a View holds none
-// yet, and the loop may give the last one back at that moment. So a reader takes
-// a share only while there is at least one left, and otherwise loads the View
-// anew: the count reaches zero only after a newer View was stored.
+// files counts the Views and readers that use one local.Snapshot. A reader that has just loaded a
+// View holds no reference yet, and the loop may release the last one concurrently. The reader
+// therefore increments only a nonzero count, and otherwise reloads the View: the count reaches
+// zero only after a newer one is stored.
 type files struct {
 	*local.Snapshot
 	shares atomic.Int64
@@ -109,8 +107,7 @@ func (o *Owner) pinned() (v *View, drop func()) {
 	}
 }
 
-// LocalBytes is what the partition has on disk, zero while it is offline. It takes
-// no step of the loop.
+// LocalBytes returns the size on disk, or zero while offline, without waiting for the loop.
 func (o *Owner) LocalBytes() int64 {
 	v, drop := o.pinned()
 	defer drop()
@@ -120,8 +117,7 @@ func (o *Owner) LocalBytes() int64 {
 	return v.files.Bytes()
 }
 
-// RemoteBytes is what the partition has in the bucket that can be read. It takes no
-// step of the loop.
+// RemoteBytes returns the readable size in the bucket without waiting for the loop.
 func (o *Owner) RemoteBytes() int64 {
 	v := o.View()
 	if v.index == nil {
@@ -156,7 +152,7 @@ func (s *state) onView() *View {
 		v.Watermarks, v.Lineage, v.index = s.view.Watermarks, s.view.Lineage, s.view.index
 		v.authority, v.localLineage = s.view.authority, s.view.localLineage
 		if s.ended == nil {
-			v.lag = s.view.lag // nobody copies now, and nothing of it is gone
+			v.lag = s.view.lag // uploads have stopped, but the backlog remains
 		}
 	}
 	if s.view != nil && s.view.same(v) {
@@ -176,8 +172,8 @@ func (s *state) onFiles() *files {
 	return newFiles(snap)
 }
 
-// onPublished notes that v replaced the last View in the door, and gives back
-// the loop's share of what only that one showed.
+// onPublished records that v is published and releases the loop's reference to files that only
+// the previous View used.
 func (s *state) onPublished(v *View) {
 	old := s.view
 	s.view = v
@@ -208,9 +204,8 @@ type subscribers struct {
 	byID map[uint64]chan<- struct{}
 }
 
-// Subscribe has c get a value, if it has room, whenever a View is published that
-// a waiting fetch could want: more committed records, another epoch, the end.
-// The returned function ends that.
+// Subscribe sends to c, without blocking, when records are committed, the epoch changes or the
+// partition closes. The returned function unsubscribes.
 func (o *Owner) Subscribe(c chan<- struct{}) (cancel func()) {
 	s := &o.subs
 	s.mu.Lock()

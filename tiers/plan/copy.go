@@ -6,7 +6,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// CopyFacts is what decides which segment is copied next.
+// CopyFacts is the input of Copy.
 type CopyFacts struct {
 	Segments   []LocalSegment // by offset
 	Copied     tiers.Offset   // exclusive: remoteindex.Copied; 0 if nothing was copied
@@ -46,10 +46,8 @@ func Copy(f CopyFacts) (CopyNext, bool) {
 	return CopyNext{s, epochs, max(s.Base-at, 0)}, true
 }
 
-// SegmentLineage returns the lineage of the records in [base, next), with its
-// first entry at base even where the log, and with it the lineage, begins behind
-// base: nobody reads those records any more, and a segment that starts between
-// two entries would not be valid.
+// SegmentLineage returns the lineage of [base, next). Its first entry is at base even if the log
+// starts later, because a valid segment needs an epoch for every offset.
 func SegmentLineage(l tiers.Lineage, base, next tiers.Offset) tiers.Lineage {
 	s := l.Slice(base, next)
 	if len(s) == 0 || s[0].Start == base {

@@ -1,12 +1,8 @@
-// Package plan holds every decision of a plain partition, one file each: facts
-// and settings in, what should be done out. Its callers own all state and act.
+// Package plan holds a partition's decisions as pure functions: when to roll, upload, truncate or
+// delete, and where to read. Callers own the state, pass in the time and apply the results.
 //
-// It is pure: whoever decides by time is told the time. Facts come in structs of
-// its own, because it sees no disk and no bucket.
-//
-// Invariants: a decision depends on its arguments alone; it never proposes to
-// drop a record that is in no other tier, unless retention or DeleteRecords asks
-// for it; ends are exclusive.
+// No decision deletes the only copy of a record unless retention or DeleteRecords requires it.
+// End offsets are exclusive.
 package plan
 
 import (
@@ -15,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// LocalSegment is the facts of a segment on disk.
+// LocalSegment is the metadata of a segment on disk.
 type LocalSegment struct {
 	Base         tiers.Offset
 	Next         tiers.Offset // base of the segment after it; LogEnd for the active one
@@ -27,5 +23,5 @@ type LocalSegment struct {
 	Active       bool
 }
 
-// Forever is the age or size that is no limit: Kafka's -1.
+// Forever means no age or size limit, like Kafka's -1.
 const Forever = -1

@@ -19,12 +19,12 @@ type Placement struct {
 	OnDisk       bool
 	Active       bool
 	InBucket     bool     // and readable there
-	Discarded    bool     // it holds records of a log that was given up: nobody reads it
-	Copy         *Copying // it is to be copied; nil: it is not
-	Removal      *Removal // it is leaving the bucket; nil: it is not
+	Discarded    bool     // holds discarded records and is never read
+	Copy         *Copying // pending upload, if any
+	Removal      *Removal // pending remote deletion, if any
 }
 
-// Copying is how far the copy of a segment is.
+// Copying is the status of a segment upload.
 type Copying struct {
 	Ahead     int  // segments that are copied before it
 	Running   bool // it is being copied
@@ -34,7 +34,7 @@ type Copying struct {
 	Next      time.Time // of the next try
 }
 
-// Removal is how far the removal of a segment from the bucket is.
+// Removal is the status of a remote segment deletion.
 type Removal struct {
 	Trash    bool      // a policy let it expire, and it stays until At
 	Marked   bool      // its row is in DeleteStarted: no reader finds it any more
@@ -45,7 +45,7 @@ type Removal struct {
 	Why      string
 }
 
-// ExplainFacts is what holds for all segments of a log.
+// ExplainFacts is the partition-wide input of Explain.
 type ExplainFacts struct {
 	LogStart    tiers.Offset
 	Copied      bool // segments are being copied
@@ -55,12 +55,12 @@ type ExplainFacts struct {
 	Roll        RollLimits
 	LocalBytes  int64        // on disk
 	TotalBytes  int64        // of the log, each counted once
-	Held        tiers.Offset // base of the segment that a record from the future keeps, NoOffset: none
+	Held        tiers.Offset // base of the segment retained by a future timestamp, or NoOffset
 	Policy      bool         // a policy decides, not the limits
 	LegalHold   bool         // nothing expires
-	Protected   tiers.Offset // what ends above it has still to be read by a protected group; plugins.Unprotected: none
-	Unavailable bool         // it is not known what the bucket holds
-	ClockSet    bool         // the clock was set: no age counts now, nor is one in the limits
+	Protected   tiers.Offset // lowest offset of any protected group, or plugins.Unprotected
+	Unavailable bool         // remote segment metadata is unavailable
+	ClockSet    bool         // the clock jumped, so age limits are suspended
 	Now         time.Time
 }
 

@@ -39,9 +39,9 @@ func TestExplain(t *testing.T) {
 		{active, facts(func(f *ExplainFacts) { f.Local.Age = 4 * time.Hour }), "active: closes at 1 GiB or on 2023-11-15 01:13 UTC (local.retention.ms)"},
 		{active, facts(func(f *ExplainFacts) { f.Local.Age = 400 * time.Hour }), "active: closes at 1 GiB or on 2023-11-21 22:13 UTC"},
 		{active, facts(func(f *ExplainFacts) { f.Local.Age, f.Roll.Age = 4*time.Hour, 0 }), "active: closes at 1 GiB or on 2023-11-15 01:13 UTC (local.retention.ms)"},
-		{active, facts(func(f *ExplainFacts) { f.Local.Age = time.Hour }), "active: closes at the next pass once all older segments can be evicted (local.retention.ms has ended)"},
+		{active, facts(func(f *ExplainFacts) { f.Local.Age = time.Hour }), "active: closes at the next pass once all older segments can be evicted (local.retention.ms has elapsed)"},
 		{active, facts(func(f *ExplainFacts) { f.Limits.Age = time.Hour }), "active: closes at 1 GiB or on 2023-11-21 22:13 UTC"}, // only once it is copied
-		{active, facts(func(f *ExplainFacts) { f.Copied, f.Limits.Age = false, time.Hour }), "active: closes at the next pass once all older segments can be evicted (retention.ms has ended)"},
+		{active, facts(func(f *ExplainFacts) { f.Copied, f.Limits.Age = false, time.Hour }), "active: closes at the next pass once all older segments can be evicted (retention.ms has elapsed)"},
 		{active, facts(func(f *ExplainFacts) { f.Local.Bytes = 0 }), "active: closes at the next pass once all older segments can be evicted (local.retention.bytes=0)"},
 		{active, facts(func(f *ExplainFacts) { f.Local.Bytes = 1 }), "active: closes at 1 GiB or on 2023-11-21 22:13 UTC"}, // size counts closed ones
 		{copying(Copying{Running: true}), facts(nil), "being copied to the bucket; kept indefinitely: no limit is set"},
@@ -65,7 +65,7 @@ func TestExplain(t *testing.T) {
 		{remote, facts(func(f *ExplainFacts) { f.Limits.Age = time.Minute }), "due by age once all older ones are gone"},
 		{remote, facts(func(f *ExplainFacts) { f.Limits.Age, f.LogStart = time.Minute, 10 }), "due by age at the next pass"}, // older ones are below the log start
 		{remote, facts(func(f *ExplainFacts) { f.Limits.Bytes, f.LogStart = 1<<30, 15 }), "due by size at the next pass: 1.2 GiB of retention.bytes=1 GiB are used"},
-		{remote, facts(func(f *ExplainFacts) { f.Limits.Age, f.Held = time.Minute, 0 }), "kept: the segment at 0, which a record from the future holds, is older"},
+		{remote, facts(func(f *ExplainFacts) { f.Limits.Age, f.Held = time.Minute, 0 }), "kept: the older segment at 0 is blocked by a future timestamp"},
 		{remote, facts(func(f *ExplainFacts) { week(f); f.Unavailable = true }), "kept: remote segment metadata is unavailable, so retention is paused"},
 		{both, facts(func(f *ExplainFacts) { f.ClockSet = true }), "on disk too; kept: the clock jumped by more than an hour, so time-based retention is paused until it is stable"},
 		{remote, facts(func(f *ExplainFacts) { f.Limits.Bytes, f.Protected = 1<<30, 19 }), "kept: a protected group has not read it yet (strandline.retention.protected.groups)"},
@@ -73,7 +73,7 @@ func TestExplain(t *testing.T) {
 		{remote, facts(func(f *ExplainFacts) { f.Limits.Age, f.Protected = time.Minute, 20 }), "due by age once all older ones are gone"},
 		{remote, facts(func(f *ExplainFacts) { week(f); f.Protected = 0 }), "kept for 6d 23h more (retention.ms)"},
 		{removal(Removal{}), facts(func(f *ExplainFacts) { f.LogStart = 20 }), "about to be marked for deletion from the bucket"},
-		{removal(Removal{Marked: true, Since: noon().Add(-20 * time.Second), At: noon().Add(40 * time.Second)}), facts(func(f *ExplainFacts) { f.LogStart = 20 }), "being deleted since 2023-11-14 22:13 UTC: its objects go in 40s, readers may be on them"},
+		{removal(Removal{Marked: true, Since: noon().Add(-20 * time.Second), At: noon().Add(40 * time.Second)}), facts(func(f *ExplainFacts) { f.LogStart = 20 }), "being deleted since 2023-11-14 22:13 UTC: its objects are deleted in 40s, to let reads finish"},
 		{removal(Removal{Marked: true, At: noon().Add(time.Minute), Failures: 2, Why: "access denied"}), facts(func(f *ExplainFacts) { f.LogStart = 20 }), "being deleted since before this node started, failed 2 times: access denied, next try in 1m 0s"},
 		{removal(Removal{Marked: true, Emptied: true}), facts(nil), "objects deleted, metadata removal pending"},
 		{remote, facts(func(f *ExplainFacts) { f.LogStart = 20 }), "below the log start: pending deletion from the bucket"},

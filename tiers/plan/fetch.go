@@ -4,14 +4,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// FetchFacts is what a published View knows.
+// FetchFacts is the partition state that Fetch needs.
 type FetchFacts struct {
 	tiers.Watermarks
 	Lineage     tiers.Lineage
 	LeaderEpoch tiers.LeaderEpoch
 }
 
-// FetchAsk is what a client or a replica asks for.
+// FetchAsk is a consumer's or follower's request.
 type FetchAsk struct {
 	Offset      tiers.Offset
 	LeaderEpoch tiers.LeaderEpoch // that the client knows, NoEpoch if it says none

@@ -2,10 +2,9 @@ package plan
 
 import "github.com/strandline-io/strandline/tiers"
 
-// Gone reports whether a readable segment may be removed now, whatever its age is:
-// nobody can read it, because it lies below the floor that is published, or in
-// epochs that the log has forgotten (R10). What TotalRetention deletes besides may
-// go once its Floor is published.
+// Gone reports whether a segment can be deleted regardless of age, because it is below the
+// published floor or its epochs precede the lineage (R10). Other deletions by TotalRetention must
+// wait until its Floor is published.
 func (f TotalFacts) Gone(r tiers.RemoteSegment) bool {
 	return r.State == tiers.CopyFinished && f.before(r) && forgotten(r, f)
 }

@@ -10,10 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// AppendLayout appends a log as one row of segments, by offset and without holes, whatever
-// tiers they are in: what a policy is told, and decides about. A segment that the log
-// start, another epoch or another copy cuts is what is left of it. The rows are those of
-// the bucket by base, in place of those of f: there may be very many, so nobody copies them.
+// AppendLayout appends the log as the contiguous sequence of segments, across tiers, that a
+// policy sees. Segments are clipped by the log start, other epochs and overlapping copies. rows
+// replaces the rows of f, is ordered by base offset and is not copied.
 func AppendLayout(dst []plugins.Segment, f PassFacts, rows iter.Seq[tiers.RemoteSegment]) []plugins.Segment {
 	t := f.Total
 	truth := remoteindex.Truth{Lineage: t.Lineage, Start: t.Floor, Bound: t.LogEnd}
@@ -75,8 +74,7 @@ func onDisk(s LocalSegment, copying tiers.Offset) plugins.Segment {
 	return out
 }
 
-// Protect holds the log start back: no segment leaves the log that ends above protected,
-// whatever limits say.
+// Protect limits the log start so that no segment ending above protected is deleted.
 func (p *Pass) Protect(f PassFacts, protected tiers.Offset) {
 	if p.LogStart <= protected {
 		return

@@ -7,12 +7,10 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Mistrust compares the local segments with the copies that were made of them.
-// Closed segments never change, so one that is not as long as its copy was
-// changed from outside: a file was removed, emptied or replaced, and offsets would
-// be skipped or served from other bytes. It returns the offset below which the
-// local log is not to be used, 0 if there is none, and what is wrong. Segments in
-// the lineage only: the copy of a tail that was discarded says nothing.
+// Mistrust compares local segments with their remote copies. Closed segments are immutable, so a
+// size mismatch means that a file was removed, truncated or replaced externally. It returns the
+// offset below which the local log is unusable, or 0, and the reason. Remote segments outside the
+// lineage are ignored.
 func Mistrust(segs []LocalSegment, rows []tiers.RemoteSegment, t remoteindex.Truth) (below tiers.Offset, why string) {
 	byBase := make(map[tiers.Offset]LocalSegment, len(segs))
 	for _, s := range segs {

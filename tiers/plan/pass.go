@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// PassFacts is what a retention pass over both tiers decides on.
+// PassFacts is the input of a retention pass over both tiers.
 type PassFacts struct {
 	Total         TotalFacts // Local, Floor and LogEnd are those of the local tier too
 	HighWatermark tiers.Offset
@@ -20,17 +20,16 @@ type PassFacts struct {
 // Pass is what retention does next. First LogStart is published, then DropBefore
 // can rise, so a pass that raised it is followed by another.
 type Pass struct {
-	LogStart   tiers.Offset // to be remembered and published
-	DropBefore tiers.Offset // local segments that end at or below it go now: nobody misses them
+	LogStart   tiers.Offset // to persist and publish
+	DropBefore tiers.Offset // delete local segments that end at or below it
 	Roll       bool         // the active segment is due: close it
 	ByAge      bool         // age has moved LogStart, not size
 	Dated      []Future     // LocalDrop.Dated
-	Held       *Future      // of either tier: stays by age only because of a record from the future
+	Held       *Future      // segment of either tier retained only by a future timestamp
 }
 
-// Retention decides what a pass does with what is published now (R6-R10). Where
-// segments are not copied the total limits hold on disk too, but only for what
-// has become the oldest of the log: the bucket's segments go first (report 108).
+// Retention plans one pass from the published state (R6-R10). With uploads off, the total limits
+// also apply to local segments, but only after older remote segments are deleted.
 func Retention(f PassFacts, now time.Time) Pass {
 	total := TotalRetention(f.Total, now)
 	p := Pass{LogStart: total.Floor, ByAge: total.ByAge}
@@ -59,10 +58,8 @@ func Retention(f PassFacts, now time.Time) Pass {
 	return p
 }
 
-// Settle returns where the log start comes to rest if nothing is appended and
-// pass follows pass: one closes the active segment that is due, and a later one
-// deletes it. If segments are copied, those that are closed get into the bucket
-// meanwhile, and then the total limits hold for them. What ends above protected stays.
+// Settle returns the log start offset after repeated passes without appends, including the rolls
+// and uploads that they need. Segments ending above protected are kept.
 func Settle(f PassFacts, protected tiers.Offset, now time.Time) tiers.Offset {
 	f.Total.Local, f.Total.Rows = slices.Clone(f.Total.Local), slices.Clone(f.Total.Rows)
 	for {

@@ -12,15 +12,15 @@ import (
 // Found is what was found of one segment: objects in the bucket, a row in the
 // snapshot of the control plane, or both.
 type Found struct {
-	Segment tiers.RemoteSegment // from the companion, from the row if there is none
-	Lineage tiers.Lineage       // of the whole log below Segment.End; from the companion
-	// Complete says that both objects are there and as long as the companion says.
+	Segment tiers.RemoteSegment // from the metadata object, or else the row
+	Lineage tiers.Lineage       // of the whole log below Segment.End, from the metadata object
+	// Complete means that both objects exist and have the recorded sizes.
 	Complete bool
 	// Row is the state of the row; 0 if there is none.
 	Row tiers.SegmentState
 }
 
-// Prefer says which part of a log goes on where a hole has cut it.
+// Prefer selects which part of a log with gaps to keep.
 type Prefer uint8
 
 // What a rebuild keeps of a log with holes.
@@ -56,12 +56,12 @@ const (
 	Redundant                 // other segments hold all of it: after a copy that was tried again
 	Stale                     // it lies below the log start, whatever is left of it: to be deleted
 	Discarded                 // its records were discarded by a later leader
-	Stranded                  // good, but behind a hole from the run that is kept
+	Stranded                  // valid, but separated from the kept run by a gap
 	Incomplete                // an object is missing or cut
 	Missing                   // a row names it and no object is there
 	Deleting                  // its deletion had begun
-	Elsewhere                 // of another partition or history
-	Invalid                   // its facts contradict each other
+	Elsewhere                 // belongs to another partition or history
+	Invalid                   // its metadata is inconsistent
 )
 
 // String is the verdict in reports.
@@ -72,21 +72,20 @@ func (v Verdict) String() string {
 	}[v]
 }
 
-// Judged is a segment and what becomes of it.
+// Judged is a segment and its verdict.
 type Judged struct {
 	Segment tiers.RemoteSegment
 	Verdict Verdict
 }
 
-// Rebuilt is the partition as it rises again.
+// Rebuilt is the recovered state of a partition.
 type Rebuilt struct {
 	Gen      tiers.HistoryGen
 	LogStart tiers.Offset
 	LogEnd   tiers.Offset  // the local log starts here, empty
 	Lineage  tiers.Lineage // of [LogStart, LogEnd)
-	// MinEpoch is the least leader epoch that the next leader may have: above each
-	// that was found, so that offsets which were lost are not taken for those that
-	// are written anew (B4).
+	// MinEpoch is the lowest allowed next leader epoch. It is above every epoch found, so that
+	// new records are not mistaken for lost ones (B4).
 	MinEpoch tiers.LeaderEpoch
 	Rows     []tiers.RemoteSegment // to be CopyFinished
 	// Producers is the segment whose producer snapshot the log starts with. Zero:
@@ -98,9 +97,9 @@ type Rebuilt struct {
 	Overlaps []Range  // offsets that more than one good segment holds
 }
 
-// Rebuild decides how a partition rises from what was found. The newest leader's
-// companions say which epoch each offset has; what contradicts them was
-// discarded. Without AllRuns or a recorded lineage, the log is one contiguous run.
+// Rebuild plans a partition's recovery. The newest leader's segment metadata determines the epoch
+// of each offset, and contradicting segments are discarded. Without AllRuns or a recorded
+// lineage, the log is one contiguous run.
 func Rebuild(f RebuildFacts) Rebuilt {
 	f.Gen = f.gen()
 	f.Found = retireReplaced(f)
@@ -216,10 +215,10 @@ func fits(s Found) bool {
 	return s.Lineage[len(s.Lineage)-1].Start < end && remoteindex.Agree(s.Segment.Epochs, s.Lineage, from, end) == max(from, end)
 }
 
-// authority returns the lineage of the log, the start that its newest copies knew
-// and the end that they reach. Later leaders are believed first. An earlier one
-// adds the end of its log if it agrees with them as far as both reach: nobody
-// knows then that it was discarded, and only committed records are copied (R1).
+// authority returns the log's lineage, and the start and end offsets according to its newest
+// segments. Later leaders take precedence. An earlier leader extends the log if it agrees with
+// them on the overlap: nothing then shows that its tail was discarded, and only committed records
+// are uploaded (R1).
 func authority(good []Found) (l tiers.Lineage, start, end tiers.Offset) {
 	byLeader := slices.Clone(good)
 	slices.SortStableFunc(byLeader, func(a, b Found) int {

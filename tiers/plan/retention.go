@@ -22,9 +22,8 @@ func (l Limits) Young(r tiers.RemoteSegment, now time.Time) bool {
 	return l.Age < 0 || !t.After(now) && now.Sub(t) < l.Age
 }
 
-// DropOldest is the size rule of every tier (R9, R13): how many of the oldest
-// units go so that what stays of total is as near to limit as can be, but never
-// below it.
+// DropOldest applies the size limit of any tier (R9, R13). It returns how many of the oldest
+// units can be deleted without total falling below limit.
 func DropOldest(sizes []int64, total, limit int64) int {
 	if limit < 0 {
 		return 0
@@ -38,15 +37,14 @@ func DropOldest(sizes []int64, total, limit int64) int {
 	return len(sizes)
 }
 
-// LocalFacts is what decides which local segments go.
+// LocalFacts is the input of LocalRetention.
 type LocalFacts struct {
 	Segments      []LocalSegment // by offset, the active one last
 	LogStart      tiers.Offset
 	HighWatermark tiers.Offset
 	RemoteEnd     tiers.Offset // exclusive: what is safely in the bucket
-	// Copied says that segments are being copied: those that are not in the
-	// bucket stay then. Otherwise local disk is all that counts, and LogStart
-	// moves with what goes (report 108).
+	// Copied means that uploads are on, so segments are kept until uploaded. Otherwise deleting a
+	// local segment advances LogStart.
 	Copied bool
 	Limits Limits // local.retention.* if Copied, retention.* if not
 }
@@ -57,12 +55,11 @@ type LocalDrop struct {
 	LogStart tiers.Offset // to be published before anything goes
 	Roll     bool         // the active segment is due: close it, a later pass drops it
 	ByAge    bool         // age, not size, was what made the last one due
-	// Dated are the segments that leave the log by the age of their file, because
-	// a record in them is dated in the future: tell (report 110). Only if not Copied;
-	// else the bucket has them.
+	// Dated lists segments deleted by file modification time because they contain a future
+	// timestamp. The caller logs them. It is empty if Copied.
 	Dated []Future
-	// Held is the segment that stays by the age of its file for that reason, although
-	// something behind it is due. Only if not Copied. Nil: none.
+	// Held is such a segment whose modification time blocks the deletion of later, expired ones.
+	// It is nil if there is none or if Copied.
 	Held *Future
 }
 
@@ -72,11 +69,10 @@ type Future struct {
 	MaxTimestamp int64 // milliseconds since 1970
 }
 
-// LocalRetention decides which segments leave the disk (R6): from the oldest on,
-// until one is not due, not committed or, if segments are copied, not in the
-// bucket. A segment below LogStart is due at once. Age is that of the newest
-// record; one from the future or without a time counts by the file's time (report
-// 110).
+// LocalRetention selects local segments to delete (R6), oldest first. It stops at one that is
+// unexpired, uncommitted or still to be uploaded. Segments below LogStart are always expired. Age
+// is measured from the newest timestamp, or from the file's modification time if that timestamp
+// is missing or in the future.
 func LocalRetention(f LocalFacts, now time.Time) LocalDrop {
 	d := LocalDrop{LogStart: f.LogStart}
 	if len(f.Segments) == 0 {
@@ -141,12 +137,12 @@ func localTime(s LocalSegment, now time.Time) time.Time {
 	return s.Modified
 }
 
-// TotalFacts is what decides which remote segments go.
+// TotalFacts is the input of TotalRetention.
 type TotalFacts struct {
 	Rows     []tiers.RemoteSegment // all, by base, whatever their state is
 	Local    []LocalSegment        // by offset: each offset counts in one tier only (report 001)
 	Lineage  tiers.Lineage         // authoritative
-	Floor    tiers.Offset          // classic LogStart, switched X
+	Floor    tiers.Offset          // log start offset; the cross-tier start after a switch
 	LogEnd   tiers.Offset
 	Copying  tiers.Offset // base of the segment being copied, NoOffset if none is
 	Switched bool         // switched or born object-first: the guard of R10 holds
@@ -163,14 +159,12 @@ type TotalDrop struct {
 	Floor  tiers.Offset          // to be published before the first object goes (R8)
 	Left   int                   // segments of the log that stay
 	ByAge  bool                  // age, not size, has moved Floor that far
-	// Held is the segment that stays by age only because of a record from the
-	// future: warn (report 110). Nil: none.
+	// Held is the segment retained only by a future timestamp, or nil.
 	Held *tiers.RemoteSegment
 }
 
-// TotalRetention decides which remote segments are deleted (R7, R10): those
-// below the floor and of epochs that the log has forgotten, then from the oldest
-// in the lineage on those that are due by age or size, until one is not.
+// TotalRetention selects remote segments to delete (R7, R10): those below the floor or from
+// epochs before the lineage, then the oldest ones while they exceed the age or size limit.
 func TotalRetention(f TotalFacts, now time.Time) TotalDrop {
 	d := TotalDrop{Floor: f.Floor}
 	for _, r := range f.Rows {

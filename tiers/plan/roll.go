@@ -16,10 +16,9 @@ type RollLimits struct {
 	IndexBytes int64         // segment.index.bytes
 }
 
-// Jitter is how much sooner than age a segment is closed (segment.jitter.ms): from 0
-// up to most, and less than age, evenly spread over segments, so that those of many
-// partitions are not all closed, and copied, at once. Kafka draws a number; this one
-// is made of the segment's name, so a restart changes nothing.
+// Jitter returns how much earlier than age a segment rolls (segment.jitter.ms), so that
+// partitions do not all roll and upload together. It is uniform up to most and below age. Unlike
+// in Kafka it is derived from the segment's name, so it is stable across restarts.
 func Jitter(most, age time.Duration, id tiers.PartitionID, base tiers.Offset) time.Duration {
 	most = min(most, age)
 	if most <= 0 {
@@ -59,14 +58,12 @@ func (r Reason) String() string {
 // indexEntry is the size of an entry of Kafka's offset index.
 const indexEntry = 8
 
-// Roll decides whether the active segment a ends before the append of in. An
-// empty one never does: rolling it would make another of the same name.
+// Roll decides whether to roll the active segment a before appending in. An empty segment never
+// rolls.
 //
-// Age runs from the first append by the clock, not by the timestamps of records,
-// so one record from the future neither holds a segment for years nor ends one
-// per append (report 110). After a restart the first append is known only by the
-// first record's timestamp: one that lies in the future does not count, the time
-// of the file stands in for it.
+// Age is wall-clock time since the first append, so a future timestamp neither blocks rolling nor
+// rolls on every append. After a restart the first record's timestamp is used, or the file's
+// modification time if that is in the future.
 func Roll(a LocalSegment, in Incoming, l RollLimits, now time.Time) Reason {
 	if a.Size == 0 {
 		return Stay

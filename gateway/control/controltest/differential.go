@@ -14,9 +14,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Differential runs random lists of operations on two engines and compares every
-// answer and, at the end, everything that they hold. Where an engine can, it is
-// closed and opened again in between.
+// Differential runs random operations on two engines and compares every result and the final
+// state. Persistent engines are reopened along the way.
 func Differential(t *testing.T, a, b Engine) {
 	t.Helper()
 	rapid.Check(t, func(rt *rapid.T) {

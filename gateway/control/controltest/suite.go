@@ -17,7 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Options are what a test hands to the engine that it opens.
+// Options configure the engine under test.
 type Options struct {
 	Now  func() time.Time
 	Rand io.Reader
@@ -27,8 +27,7 @@ type Options struct {
 type Engine struct {
 	// Open returns an empty store.
 	Open func(t testing.TB, o Options) control.Store
-	// Reopen closes the store, opens its file again and returns that; nil for an
-	// engine that forgets.
+	// Reopen closes and reopens the store. It is nil for an in-memory engine.
 	Reopen func(t testing.TB, s control.Store) control.Store
 }
 

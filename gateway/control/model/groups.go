@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 )
 
-// ExpireOffsets forgets offsets that are still the same.
+// ExpireOffsets deletes offsets that have not been committed again.
 func (s *Store) ExpireOffsets(ctx context.Context, ses control.Session, group string, cs []control.OffsetCommit) error {
 	const op = "expire offsets"
 	return s.do(ctx, op, func() (err error) {
@@ -37,7 +37,7 @@ func (s *Store) hasOffsets(group string) bool {
 	return false
 }
 
-// PutGroup stores what is known of a group's members.
+// PutGroup stores a group's membership.
 func (s *Store) PutGroup(ctx context.Context, ses control.Session, g control.Group) error {
 	const op = "store group"
 	return s.do(ctx, op, func() (err error) {
@@ -54,7 +54,7 @@ func (s *Store) PutGroup(ctx context.Context, ses control.Session, g control.Gro
 	})
 }
 
-// Group returns what is known of a group's members.
+// Group returns a group's membership.
 func (s *Store) Group(ctx context.Context, id string) (g control.Group, err error) {
 	err = s.do(ctx, "group", func() (err error) {
 		g = s.groups[id].Clone()
@@ -77,7 +77,7 @@ func (s *Store) MemberGroups(ctx context.Context) (out []control.Group, err erro
 	return out, err
 }
 
-// DeleteGroup forgets a group with its offsets.
+// DeleteGroup deletes a group and its offsets.
 func (s *Store) DeleteGroup(ctx context.Context, ses control.Session, id string) (found bool, err error) {
 	const op = "delete group"
 	err = s.do(ctx, op, func() (err error) {

@@ -13,7 +13,7 @@ import (
 
 func (s *Store) known(n tiers.NodeID) bool { return s.nodes[n].Epoch > 0 }
 
-// Announce says where a node is to be found.
+// Announce records a node's addresses.
 func (s *Store) Announce(ctx context.Context, ses control.Session, n control.NodeInfo) error {
 	const op = "announce node"
 	return s.do(ctx, op, func() error {
@@ -40,7 +40,7 @@ func (s *Store) Elect(ctx context.Context, ses control.Session, e control.Electi
 	return s.edit(ctx, "elect leader", ses, e.Partition.Topic, func(t *control.Topic) (bool, error) { return true, t.Elect(e) })
 }
 
-// SetInSync changes who is in sync.
+// SetInSync replaces the ISR.
 func (s *Store) SetInSync(ctx context.Context, f partition.Fence, in []partition.Member) error {
 	const op = "set replicas in sync"
 	return s.do(ctx, op, func() error {

@@ -73,7 +73,7 @@ func (s *Store) Offsets(ctx context.Context, group string) (out []control.Offset
 	return out, err
 }
 
-// DeleteOffsets forgets offsets of a group.
+// DeleteOffsets deletes offsets of a group.
 func (s *Store) DeleteOffsets(ctx context.Context, ses control.Session, group string, ps []tiers.PartitionID) error {
 	const op = "delete offsets"
 	return s.do(ctx, op, func() (err error) {

@@ -56,7 +56,7 @@ func (s *Store) CopyStarted(ctx context.Context, f partition.Fence, seg tiers.Re
 	})
 }
 
-// CopyFinished stores the facts of a copy.
+// CopyFinished records a completed upload.
 func (s *Store) CopyFinished(ctx context.Context, f partition.Fence, seg tiers.RemoteSegment) error {
 	const op = "finish copy"
 	return s.do(ctx, op, func() (err error) {
@@ -71,7 +71,7 @@ func (s *Store) CopyFinished(ctx context.Context, f partition.Fence, seg tiers.R
 	})
 }
 
-// DeleteStarted condemns a segment.
+// DeleteStarted marks a segment for deletion.
 func (s *Store) DeleteStarted(ctx context.Context, f partition.Fence, id tiers.SegmentID) error {
 	const op = "start delete"
 	return s.do(ctx, op, func() (err error) {

@@ -6,7 +6,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 )
 
-// Slots returns who coordinates which groups.
+// Slots returns the coordinator slot assignment.
 func (s *Store) Slots(ctx context.Context) (out control.Slots, err error) {
 	err = s.do(ctx, "slots", func() error {
 		out = s.slots
@@ -32,7 +32,7 @@ func (s *Store) TakeSlots(ctx context.Context, ses control.Session, seen map[int
 	return out, err
 }
 
-// coordinator compares a session with the node's, and with who holds a group's slot.
+// coordinator checks a session's node epoch and slot epoch.
 func (s *Store) coordinator(op string, ses control.Session, group string) error {
 	if err := s.session(op, ses); err != nil {
 		return err

@@ -1,8 +1,7 @@
-// Package model is the control plane in maps: the oracle that the engines are
-// compared with, and their twin in tests. It forgets everything when it ends.
+// Package model is an in-memory control plane. It is the reference that other engines are
+// compared with, and replaces them in tests.
 //
-// The Store owns all of its state; its mutex is held for the whole of every
-// operation, so an operation is one step. What goes in and out is copied.
+// One mutex makes every operation atomic. Arguments and results are copied.
 package model
 
 import (
@@ -19,10 +18,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Options are what a Store is handed. The zero value is ready.
+// Options configure a Store. The zero value is valid.
 type Options struct {
 	Now  func() time.Time // nil: time.Now
-	Rand io.Reader        // of ids; nil: the operating system's
+	Rand io.Reader        // source of ids; nil uses crypto/rand
 }
 
 // Store is a control.Store.
@@ -255,7 +254,7 @@ func (s *Store) Surpass(ctx context.Context, e tiers.LeaderEpoch, producer int64
 	})
 }
 
-// Close ends the store.
+// Close closes the store.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

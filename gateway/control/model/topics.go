@@ -222,7 +222,7 @@ func (s *Store) Changes(ctx context.Context, after control.Rev) (out []control.C
 	return out, err
 }
 
-// TrimChanges forgets changes.
+// TrimChanges deletes old changes.
 func (s *Store) TrimChanges(ctx context.Context, upTo control.Rev) error {
 	return s.do(ctx, "trim changes", func() (err error) {
 		if err := control.CheckTrim(upTo, s.rev); err != nil {

@@ -31,7 +31,7 @@ func (s *Store) PutUser(ctx context.Context, ses control.Session, u control.User
 	})
 }
 
-// DeleteUser forgets a user.
+// DeleteUser deletes a user.
 func (s *Store) DeleteUser(ctx context.Context, ses control.Session, name string) error {
 	const op = "delete user"
 	return s.do(ctx, op, func() (err error) {
@@ -67,7 +67,7 @@ func (s *Store) Users(ctx context.Context) (out []control.User, err error) {
 	return out, err
 }
 
-// Secret returns what the cluster has shown nobody.
+// Secret returns the cluster secret.
 func (s *Store) Secret(ctx context.Context) (out []byte, err error) {
 	err = s.do(ctx, "secret", func() (err error) {
 		out = bytes.Clone(s.secret)

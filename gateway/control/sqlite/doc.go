@@ -2,19 +2,15 @@
 // single node. The operations are in gateway/control/internal/sqlstore; this package
 // provides their transactions, the schema and the file handling.
 //
-// One goroutine owns the connection. It takes up to 256 waiting mutations, runs
-// each in a savepoint of one BEGIN IMMEDIATE transaction, commits, and only then
-// answers all of them, so a mutation that returned nil survives a power cut and
-// one that was refused undid nothing but itself. Readings run between two
-// transactions on the same goroutine: there is no second connection, so nothing
-// pins the write-ahead log (report 119), and SQLite's shared memory is not needed
-// (locking_mode=EXCLUSIVE). Its locks keep other SQLites out, such as the sqlite3 of a
-// shell: they would remove the log. A Dump is a copy of the pages, read
-// away from that goroutine.
+// One goroutine owns the only connection. It runs up to 256 queued mutations in one BEGIN
+// IMMEDIATE transaction, each in its own savepoint, and acknowledges them after the commit. A
+// successful mutation therefore survives power loss, and a failed one rolls back alone. Reads run
+// between transactions, so nothing pins the write-ahead log and no shared memory is needed
+// (locking_mode=EXCLUSIVE). The lock also keeps out programs such as sqlite3, which would remove
+// the log. Dump reads a copy of the pages on the caller's goroutine.
 //
-// All file operations go through tiers/fsys, where the tests crash them. An
-// fsync that fails ends the store until it is opened again: what the disk then
-// holds is unknown.
+// All file operations go through tiers/fsys so that tests can inject crashes. A failed fsync
+// leaves the on-disk state unknown and takes the store offline until it is reopened.
 //
 // Invariants: synchronous=FULL, WAL, one process per file (a lock file beside
 // it), SQLite >= 3.51.3 (the WAL-reset bug). The tables are described in

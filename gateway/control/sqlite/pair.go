@@ -12,18 +12,18 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 )
 
-// SQLite lays the pages of its log over the file whatever that is, and says nothing if
-// one of the two is an older copy: what was written in between is gone, or the file is
-// damaged. So each transaction counts itself in the first page of the file, which is in
-// the log with it then. A log goes on where the file ends, or has what the file has too.
-// A checkpoint writes that page last, so the file has every transaction that it counts.
+// SQLite applies its WAL to the database file without checking that they belong together. If
+// either is an older copy, transactions are silently lost or the file is corrupted. Each
+// transaction therefore increments a counter in the first page, which puts it in the WAL too. A
+// matching WAL continues from the file's counter or overlaps it. A checkpoint writes that page
+// last, so the file has every transaction that it counts.
 
 // countAt is where the first page has the count, which SQLite calls user_version:
 // https://sqlite.org/fileformat2.html#user_version_number
 const countAt = 60
 
-// headLen is the length of SQLite's header, and writerAt where it notes its version number
-// when it writes the first page, for nobody but a curious reader.
+// headLen is the length of SQLite's header. writerAt is the position of the library version,
+// which is informational.
 const (
 	headLen  = 100
 	writerAt = 96
@@ -79,8 +79,8 @@ func (d *db) count() error {
 	return d.conn.Exec(fmt.Sprintf("PRAGMA user_version = %d", d.commits+1))
 }
 
-// begin has a new file count from anywhere, so that the log of another control plane does
-// not fit either. It comes before there is a log: that goes on from what the file says.
+// begin gives a new file an arbitrary initial counter, so that another database's WAL does not
+// match. It runs before the WAL exists.
 func (d *db) begin() error {
 	pages, err := d.number("PRAGMA page_count")
 	if err != nil || pages > 0 {
@@ -100,8 +100,8 @@ func (d *db) readCount() error {
 	return err
 }
 
-// apart reports whether the file and the log, whose frames below end are sound, are of
-// different times.
+// apart reports whether the file and the WAL, whose frames are valid below end, do not belong
+// together.
 func (d *disk) apart(w wal, end int) (bool, error) {
 	first, last, ok := w.counts(end)
 	if !ok {

@@ -97,7 +97,7 @@ func TestLogOfAnotherControlPlane(t *testing.T) {
 		t.Fatal(err)
 	}
 	copyFile(t, old, disk, "/control.db", "/control.db")
-	if s, err = sqlite.Open(disk, "/control.db", options(0)); tiers.KindOf(err) != tiers.StorageFailed || !strings.Contains(err.Error(), "another time") {
+	if s, err = sqlite.Open(disk, "/control.db", options(0)); tiers.KindOf(err) != tiers.StorageFailed || !strings.Contains(err.Error(), "does not match the database file") {
 		_ = s.Close() // the test fails anyway
 		t.Errorf("Open: %v", err)
 	}
@@ -216,7 +216,7 @@ func TestCopyDuringACheckpoint(t *testing.T) {
 			copyFile(t, now, c, "/control.db-wal", "/control.db-wal")
 			got, err := sqlite.Open(c, "/control.db", options(0))
 			if err != nil {
-				if !strings.Contains(err.Error(), "another time") {
+				if !strings.Contains(err.Error(), "does not match the database file") {
 					t.Errorf("with %d topics: %v", i+1, err)
 				}
 				refused++

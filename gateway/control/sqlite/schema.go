@@ -317,8 +317,8 @@ func set(d *db, pragma, want string) error {
 	return nil
 }
 
-// mend makes sure that a file which has lost its log is one: a crash in a checkpoint leaves
-// pages of two times. Indexes can be made anew from their tables.
+// mend checks a file that lost its WAL, since a crash during a checkpoint leaves mixed page
+// versions. Indexes can be rebuilt from their tables.
 func mend(d *db) error {
 	if check(d, "integrity_check") == nil {
 		return nil

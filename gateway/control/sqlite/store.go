@@ -17,15 +17,15 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// Options are what a Store is handed. The zero value is ready.
+// Options configure a Store. The zero value is valid.
 type Options struct {
 	Now  func() time.Time // nil: time.Now
-	Rand io.Reader        // of ids; nil: the operating system's
+	Rand io.Reader        // source of ids; nil uses crypto/rand
 	// QuickCheck has SQLite check the file's structure at Open: about 0.8 s per
 	// million rows.
 	QuickCheck bool
-	// ForDeletion runs a write that deletions wait for, and again once it has made room
-	// if the error says that there was none (syscall.ENOSPC). Nil: it is run once.
+	// ForDeletion runs a write that deletions depend on. On syscall.ENOSPC it frees space and
+	// retries. If nil, the write runs once.
 	ForDeletion func(write func() error) error
 	// AcceptLoss opens a file that has lost transactions, with what is left.
 	AcceptLoss bool
@@ -47,7 +47,7 @@ type Store struct {
 	queue  chan *request
 	quit   chan struct{} // closed by Close
 	dead   chan struct{} // closed when the loop has ended
-	broken atomic.Bool   // nothing is answered any more: the file is in doubt
+	broken atomic.Bool   // the file's state is unknown; all calls fail
 	images atomic.Int64  // numbers the images
 
 	end   sync.Once
@@ -132,8 +132,8 @@ func (s *Store) open() (err error) {
 	return s.usable()
 }
 
-// leave keeps SQLite from laying the log of a file that was refused over it: whoever puts
-// one of the two right needs the other, and a newer binary may have its own rules for them.
+// leave keeps SQLite from checkpointing a rejected database. Repair needs both files intact, and
+// a newer binary may treat them differently.
 func (s *Store) leave() error {
 	if s.db == nil {
 		return nil
@@ -152,8 +152,8 @@ func (s *Store) release() error {
 	return errors.Join(err, s.lock.Close())
 }
 
-// Close refuses new work, lets the transaction that runs end, and closes the
-// file. It may be called again.
+// Close rejects new work, waits for the current transaction and closes the file. It is
+// idempotent.
 func (s *Store) Close() error {
 	s.end.Do(func() {
 		close(s.quit)

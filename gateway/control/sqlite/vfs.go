@@ -165,7 +165,7 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// write writes. A full disk is told apart, since the store goes on after it.
+// write reports a full disk separately, because the store survives that error.
 func (f *file) write(p []byte, off int64) (int, error) {
 	n, err := f.f.WriteAt(p, off)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {

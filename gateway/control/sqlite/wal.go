@@ -145,7 +145,7 @@ func (w wal) frame(at int) []byte {
 	return w.raw[at : at+frameHeader+pageSize]
 }
 
-// sound returns where the first frame that does not fit begins; 0 if the header does not.
+// sound returns the position of the first invalid frame, or 0 if the header is invalid.
 func (w wal) sound() int {
 	sum := w.sum([2]uint32{}, w.raw[:24])
 	if binary.BigEndian.Uint32(w.raw)&walMagicMask != walMagic || !same(sum, w.raw[24:]) {
@@ -174,7 +174,7 @@ func (w wal) commits(at int) (n int) {
 	return n
 }
 
-// sum goes on with SQLite's checksum over b, whose length 8 divides.
+// sum extends SQLite's checksum over b, whose length is a multiple of 8.
 func (w wal) sum(s [2]uint32, b []byte) [2]uint32 {
 	for ; len(b) >= 8; b = b[8:] {
 		s[0] += w.order.Uint32(b) + s[1]

@@ -163,7 +163,7 @@ func TestFileAndLogOfDifferentTimes(t *testing.T) {
 			s, err := sqlite.Open(c, "/control.db", o)
 			if err != nil {
 				refused++
-				if i == j || !strings.Contains(err.Error(), "another time") {
+				if i == j || !strings.Contains(err.Error(), "does not match the database file") {
 					t.Fatalf("file %d with log %d: %v", i, j, err)
 				}
 				o.AcceptLoss = true

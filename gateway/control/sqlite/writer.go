@@ -154,8 +154,8 @@ func roomless(err error) error {
 	return err
 }
 
-// transact returns nil once every write whose err is nil is durable. An error
-// means that none is, or that nobody knows.
+// transact returns nil once every successful write is durable. After an error, none is or the
+// outcome is unknown.
 func (s *Store) transact(d *db, writes []*request) error {
 	if err := d.exec("BEGIN IMMEDIATE"); err != nil {
 		return err
@@ -205,9 +205,8 @@ func rollback(d *db) error {
 	return d.conn.Exec("ROLLBACK")
 }
 
-// doubt ends the store after an error of SQLite's that leaves the file in doubt.
-// A full disk does not: it kept the commit record from being written, so nothing
-// was committed.
+// doubt takes the store offline after an error that leaves the file's state unknown. A full disk
+// is exempt: the commit record was not written.
 func (s *Store) doubt(err error) {
 	if refusal := (*tiers.Error)(nil); err == nil || errors.As(err, &refusal) || errors.Is(err, sqlite3.FULL) {
 		return
@@ -218,8 +217,7 @@ func (s *Store) doubt(err error) {
 // Err implements control.Store.
 func (s *Store) Err() error { return s.explain("use control plane", s.usable()) }
 
-// usable returns why everything is refused, if it is: after a failed commit
-// nobody knows what is durable, so nothing is answered either.
+// usable returns an error if the store is offline. After a failed commit, reads fail too.
 func (s *Store) usable() error {
 	if s.broken.Load() || s.disk.failed.Load() {
 		return tiers.E(tiers.StorageFailed, "", s.disk.path, "offline after a disk failure: repair the disk and restart the node")

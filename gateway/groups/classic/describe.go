@@ -5,7 +5,7 @@ import "time"
 // Description is a group as operators see it.
 type Description struct {
 	State        State
-	Since        time.Time // of the state
+	Since        time.Time // time of the last state change
 	Generation   int32     // 0: it never had members
 	ProtocolType string
 	Protocol     string // while it is stable
@@ -22,7 +22,7 @@ type DescribedMember struct {
 	Assignment         []byte // while the group is stable
 }
 
-// Describe returns what there is to see.
+// Describe returns the group's state and members.
 func (g *Group) Describe() Description {
 	d := Description{State: g.state, Since: g.since, Generation: g.generation, ProtocolType: g.protocolType, Leader: g.leader}
 	if g.state == Stable {
@@ -46,12 +46,12 @@ type Summary struct {
 	Size         int // members
 }
 
-// Summary returns what lists tell.
+// Summary returns the group's entry for listings.
 func (g *Group) Summary() Summary {
 	return Summary{State: g.state, Generation: g.generation, ProtocolType: g.protocolType, Size: len(g.members)}
 }
 
-// State returns where the group is.
+// State returns the group's state.
 func (g *Group) State() State { return g.state }
 
 // Size is the number of members.

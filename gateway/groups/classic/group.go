@@ -1,6 +1,6 @@
-// Package classic is the membership of one consumer group under Kafka's classic
-// rebalance protocol: a pure state machine. Events and the time go in, answers come
-// out; whoever runs it holds the timers and the callers that wait.
+// Package classic implements Kafka's classic rebalance protocol for one consumer group as a pure
+// state machine. It takes events and the current time and returns responses. The caller owns the
+// timers and pending requests.
 //
 //	       first member          everybody joined         leader's assignment
 //	Empty ------------> Preparing ------------> Completing ------------> Stable
@@ -9,15 +9,13 @@
 //
 // # Invariants
 //
-//   - A generation is given out once. What a member is told stands on a state that
-//     must be durable first: Unsaved says so, and nothing that an event returned may
-//     leave before the state was saved.
-//   - All members share at least one protocol, so one can always be chosen.
-//   - A member that waits for an answer does not have to send heartbeats.
-//   - An instance id belongs to one member; who had it before is fenced (KIP-345).
+//   - A generation is assigned once. While Unsaved is true, the state must be persisted before
+//     any response is sent.
+//   - All members share at least one protocol.
+//   - A member waiting for a response need not send heartbeats.
+//   - An instance id belongs to one member; its previous holder is fenced (KIP-345).
 //
-// Where Kafka is known to do harm it is not followed: see Group.HungUp, Group.Tick
-// and replace.
+// Group.HungUp, Group.Tick and replace deliberately differ from Kafka.
 package classic
 
 import (
@@ -43,21 +41,21 @@ func (s State) String() string {
 	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable"}[s]
 }
 
-// ConsumerProtocol is the protocol type of consumers: of those the members'
-// metadata can be read.
+// ConsumerProtocol is the protocol type of consumers, whose member metadata the coordinator can
+// parse.
 const ConsumerProtocol = "consumer"
 
 // Limits bound a group.
 type Limits struct {
 	InitialDelay time.Duration // how long the first members of a group wait for others
 	MaxSize      int           // members; 0: any number
-	MaxBytes     int           // of what all members say of themselves and are to do; 0: any number
+	MaxBytes     int           // total member metadata and assignments; 0 is unlimited
 }
 
-// Call names a caller that waits for an answer. 0 is nobody.
+// Call identifies a pending request. Zero means none.
 type Call uint64
 
-// Answer is what a caller gets.
+// Answer is the response to a Call.
 type Answer struct {
 	Call Call
 	Err  error
@@ -65,13 +63,13 @@ type Answer struct {
 	Sync Synced // to a Sync
 }
 
-// Identity is who a member says it is.
+// Identity identifies a member in a request.
 type Identity struct {
 	Member   string // its id; empty: it has none yet
 	Instance string // group.instance.id of a static member; else empty
 }
 
-// Protocol is a way to assign partitions, with what the member says under it.
+// Protocol is an assignor name and the member's metadata for it.
 type Protocol struct {
 	Name     string
 	Metadata []byte
@@ -95,7 +93,7 @@ type Group struct {
 	supported    map[string]int       // how many members know a protocol
 	bytes        int
 	reads        map[tiers.TopicPartition]History // as of the last assignment
-	wanted       *topics                          // by all members; nil: nobody has asked since the last event
+	wanted       *topics                          // cached subscriptions of all members; reset by each event
 
 	gathering window
 	syncBy    time.Time // when members that did not ask for their assignment go; zero: all did
@@ -120,7 +118,7 @@ type member struct {
 	protocols          []Protocol
 	assignment         []byte
 
-	call     Call      // who waits for its answer to Join or Sync
+	call     Call      // pending Join or Sync
 	told     bool      // its client knows its id
 	joined   bool      // it takes part in the next generation
 	owes     bool      // it has not asked for its assignment yet
@@ -136,21 +134,19 @@ func New(id string, l Limits) *Group {
 	}
 }
 
-// Unsaved reports whether something changed that must be durable before what the
-// event returned may leave. During a rebalance nothing did: the last generation stands
-// until the next is complete.
+// Unsaved reports whether the state must be persisted before responses are sent. It is false
+// during a rebalance: the stored generation remains valid until the next is complete.
 func (g *Group) Unsaved() bool { return g.unsaved && g.state != Preparing }
 
-// Saved says that the state of now is durable.
+// Saved marks the current state as durable.
 func (g *Group) Saved() { g.unsaved = false }
 
-// AtRest reports whether nothing of the group is in memory only, and nobody is in
-// it.
+// AtRest reports whether the group is empty and fully persisted.
 func (g *Group) AtRest() bool {
 	return len(g.members) == 0 && len(g.pending) == 0 && !g.unsaved
 }
 
-// Wake is when Tick wants to be called; zero: never.
+// Wake returns when to call Tick next, or zero if no timer is pending.
 func (g *Group) Wake() time.Time { return g.wake }
 
 // refuse makes an error that names the group.
@@ -158,8 +154,7 @@ func (g *Group) refuse(kind tiers.Kind, op, format string, args ...any) error {
 	return tiers.E(kind, op, "group "+g.id, format, args...)
 }
 
-// find looks a member up: UnknownMember, or FencedInstance if somebody else has its
-// instance id now.
+// find returns a member, UnknownMember, or FencedInstance if another member has its instance id.
 func (g *Group) find(op string, who Identity) (*member, error) {
 	if who.Instance != "" {
 		switch m := g.instances[who.Instance]; {
@@ -200,7 +195,7 @@ func (g *Group) add(m *member) {
 	g.count(m, 1)
 }
 
-// remove takes a member out. Who waits for its answer is told that it is unknown.
+// remove deletes a member and fails its pending request with UnknownMember.
 func (g *Group) remove(now time.Time, m *member) {
 	g.fail(now, m, g.refuse(tiers.UnknownMember, "join", "member %q was removed: join again", m.Member))
 	g.count(m, -1)
@@ -234,7 +229,7 @@ func (g *Group) tooLarge(more int) bool {
 	return g.limits.MaxBytes > 0 && g.bytes+more > g.limits.MaxBytes
 }
 
-// has finds the member that somebody is, or takes the place of; nil: it is new.
+// has returns the member that the identity matches or replaces, or nil.
 func (g *Group) has(who Identity) *member {
 	if m := g.byID[who.Member]; m != nil || who.Member != "" {
 		return m
@@ -242,7 +237,7 @@ func (g *Group) has(who Identity) *member {
 	return g.instances[who.Instance]
 }
 
-// Has reports whether somebody is a member, or takes the place of one.
+// Has reports whether the identity is a member or would replace one.
 func (g *Group) Has(who Identity) bool { return g.has(who) != nil }
 
 // What a member takes that says nothing, each protocol after its first beside name and

@@ -11,24 +11,22 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// History is what a partition's offsets are of: a topic that is deleted and created
-// again has another id, and one that is purged another generation (H12). The zero
-// History is that of a partition that is not there.
+// History identifies the log that offsets refer to. Recreating a topic changes the id, and
+// purging changes the generation (H12). The zero value means that the partition does not exist.
 type History struct {
 	Topic tiers.TopicID
 	Gen   tiers.HistoryGen
 }
 
-// Reads returns the history of a partition that the members of this generation read. ok
-// is false if nobody can tell: the partition was not assigned, or the assignment is in
-// a format of the members' own.
+// Reads returns the history of a partition as assigned in this generation. ok is false if the
+// partition is unassigned or the assignment has a custom format.
 func (g *Group) Reads(p tiers.TopicPartition) (h History, ok bool) {
 	h, ok = g.reads[p]
 	return h, ok
 }
 
-// remember notes what the members of a new assignment read: the histories of now. Who
-// keeps a partition goes on where it is, and so in the history that it was in.
+// remember records the current histories for a new assignment. A member that keeps a partition
+// keeps its position, and so its old history.
 func (g *Group) remember(now func(tiers.TopicPartition) History) {
 	before := g.reads
 	g.reads = map[tiers.TopicPartition]History{}
@@ -56,9 +54,8 @@ func (g *Group) remember(now func(tiers.TopicPartition) History) {
 	}
 }
 
-// Outdated says that a member has committed what it read of a history that has ended.
-// Whatever it asks from now on, its generation is over: so it gives up where it was,
-// and joins the next one.
+// Outdated records that a member committed an offset from an ended history. Its later requests
+// fail with IllegalGeneration, so it discards its position and rejoins.
 func (g *Group) Outdated(who Identity, generation int32) {
 	if m, err := g.current("commit offsets", who, generation); err == nil {
 		m.outdated = true

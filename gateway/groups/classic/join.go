@@ -8,27 +8,27 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Join asks to take part in the next generation.
+// Join is a JoinGroup request.
 type Join struct {
 	Identity
-	NewID              string // what the member is called if it has no id yet
+	NewID              string // id to assign if the member has none
 	ClientID, Host     string
 	Session, Rebalance time.Duration
 	ProtocolType       string
-	Protocols          []Protocol // the one that it likes best first
+	Protocols          []Protocol // in order of preference
 	IDFirst            bool       // the client comes back with the id that it is given (KIP-394)
 	CanSkip            bool       // the client knows Joined.Skip
 	Full               bool       // the node has no memory for a larger group
 }
 
-// Joined is the generation that a member is in.
+// Joined is a JoinGroup response.
 type Joined struct {
 	Member       string
 	Generation   int32
 	ProtocolType string
 	Protocol     string
 	Leader       string
-	Skip         bool           // the leader must not assign anew (KIP-814)
+	Skip         bool           // the leader must skip assignment (KIP-814)
 	Members      []JoinedMember // for the leader, who assigns; else empty
 }
 
@@ -38,11 +38,11 @@ type JoinedMember struct {
 	Metadata []byte
 }
 
-// maxPending is how many ids may be given out that nobody came back with.
+// maxPending limits the member ids that were issued but not yet used to join.
 const maxPending = 10_000
 
-// Join takes a member in, or one that is there into the next generation. It is
-// answered when that is complete, or at once where nothing changes.
+// Join adds a new or existing member to the next generation. The response is returned when the
+// join phase completes, or immediately if nothing changes.
 func (g *Group) Join(now time.Time, c Call, j Join) []Answer {
 	j.Protocols = eachOnce(j.Protocols)
 	if err := g.join(now, c, j); err != nil {
@@ -96,9 +96,8 @@ func (g *Group) join(now time.Time, c Call, j Join) error {
 	return nil
 }
 
-// room reports whether the limits allow that somebody joins. Members that are there
-// count once they have joined the next generation: so a group that is larger than a
-// limit which was lowered becomes smaller with its next rebalance.
+// room checks whether the limits admit another member. Existing members count only after
+// rejoining, so a group above a lowered limit shrinks at its next rebalance.
 func (g *Group) room(j Join) bool {
 	m, more := g.byID[j.Member], sizeOf(j.ClientID, j.Host, j.Instance, j.Protocols)
 	if was := g.has(j.Identity); was != nil {
@@ -130,7 +129,7 @@ func (g *Group) understands(j Join) bool {
 	return j.ProtocolType == g.protocolType && slices.ContainsFunc(j.Protocols, g.common)
 }
 
-// first takes in somebody who has no id yet.
+// first handles a join without a member id.
 func (g *Group) first(now time.Time, c Call, j Join) error {
 	if m := g.instances[j.Instance]; m != nil {
 		g.replace(now, c, m, j)
@@ -187,10 +186,9 @@ func (g *Group) update(m *member, j Join) {
 	g.count(m, 1)
 }
 
-// replace gives a static member that was started again the place that it had. Who
-// had it is fenced. If nothing changes for the others they are not bothered
-// (KIP-345). Other than in Kafka, topics that it did not ask for before are a
-// change: nobody would consume them for it.
+// replace gives a restarted static member its previous place and fences the old member id. It
+// avoids a rebalance if nothing changed (KIP-345). Unlike in Kafka, newly subscribed topics count
+// as a change, because they would otherwise stay unassigned.
 func (g *Group) replace(now time.Time, c Call, m *member, j Join) {
 	was := m.Member
 	g.fail(now, m, g.refuse(tiers.FencedInstance, "join", "instance %q restarted as member %q", j.Instance, j.NewID))
@@ -219,7 +217,7 @@ func (g *Group) replace(now time.Time, c Call, m *member, j Join) {
 	g.answer(now, m, Answer{Join: joined})
 }
 
-// joined is what a member is told of the current generation.
+// joined builds a member's JoinGroup response.
 func (g *Group) joined(m *member) Joined {
 	out := Joined{Member: m.Member, Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader}
 	if g.leader != m.Member {

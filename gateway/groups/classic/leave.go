@@ -36,10 +36,9 @@ func (g *Group) Leave(now time.Time, who []Identity) ([]error, []Answer) {
 	return errs, g.take()
 }
 
-// HungUp says that a caller has stopped waiting. A member whose client never learned
-// its id is gone for good; others have until their session ends to come back, and
-// are part of the next generation meanwhile. Kafka does not notice, and keeps the
-// first ones for five minutes.
+// HungUp handles an abandoned request. A member whose client never received its id is removed,
+// whereas Kafka keeps it for five minutes. Other members remain in the next generation until
+// their session expires.
 func (g *Group) HungUp(now time.Time, c Call) []Answer {
 	i := slices.IndexFunc(g.members, func(m *member) bool { return m.call == c })
 	if c == 0 || i < 0 {
@@ -62,9 +61,8 @@ const (
 	lateness = time.Second
 )
 
-// Tick does what is due. If it comes late, because the machine or a disk stood still,
-// everything is due later by as much: members could not be heard meanwhile, and
-// their heartbeats may still be in the queue.
+// Tick processes expired deadlines. If a stall delayed the call, all deadlines are extended by
+// that delay, because heartbeats may still be queued.
 func (g *Group) Tick(now time.Time) []Answer {
 	if g.wake.IsZero() || now.Before(g.wake) {
 		return nil
@@ -89,8 +87,8 @@ func (g *Group) Tick(now time.Time) []Answer {
 	return g.take()
 }
 
-// expire removes members whose session has ended, and reports whether there were
-// any. Ids that nobody came back with go, too.
+// expire removes expired members and unused pending ids, and reports whether any member was
+// removed.
 func (g *Group) expire(now time.Time) (lost bool) {
 	maps.DeleteFunc(g.pending, func(_ string, until time.Time) bool { return !now.Before(until) })
 	for _, m := range slices.Clone(g.members) {

@@ -8,8 +8,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// begin starts a rebalance, unless one is under way. Who waits for its assignment
-// has to join again.
+// begin starts a rebalance unless one is in progress. Members waiting for an assignment must
+// rejoin.
 func (g *Group) begin(now time.Time) {
 	if g.state == Preparing {
 		return
@@ -23,8 +23,7 @@ func (g *Group) begin(now time.Time) {
 	g.enter(now, Preparing)
 }
 
-// gather completes the rebalance once everybody has joined. The first members of a
-// group are given a moment for others to come.
+// gather completes the join phase once all members have joined and any initial delay has passed.
 func (g *Group) gather(now time.Time) {
 	w := &g.gathering
 	if w.until.IsZero() {
@@ -89,8 +88,7 @@ func (g *Group) complete(now time.Time) {
 	}
 }
 
-// empty ends a group's last generation. If nobody was told of one, there is nothing
-// to end.
+// empty ends the group's last generation, if one was announced.
 func (g *Group) empty(now time.Time) {
 	if !g.gathering.initial {
 		g.next()
@@ -108,8 +106,8 @@ func (g *Group) next() {
 	g.unsaved = true
 }
 
-// elect settles the leader: who is, if it has joined and its client is there, else
-// the first for whom that is so. It returns false if nobody has joined.
+// elect keeps the leader if it has joined and is connected, and otherwise picks the first such
+// member. It returns false if no member has joined.
 func (g *Group) elect() bool {
 	for _, fits := range []func(*member) bool{
 		func(m *member) bool { return m.joined && m.call != 0 && m.Member == g.leader },
@@ -145,7 +143,7 @@ func (g *Group) choose() string {
 	return best
 }
 
-// shrunk goes on after members were removed.
+// shrunk advances the state after members were removed.
 func (g *Group) shrunk(now time.Time) {
 	if g.state != Empty {
 		g.begin(now)

@@ -8,12 +8,11 @@ import (
 	"time"
 )
 
-// Record is what of a group must outlive the process. docs/format/group-members.md
-// describes Members.
+// Record is a group's persistent state. docs/format/group-members.md describes Members.
 type Record struct {
 	Generation   int32
 	ProtocolType string
-	Since        time.Time // of the state
+	Since        time.Time // time of the last state change
 	Size         int       // members
 	Members      []byte    // nil: there are none
 }
@@ -22,7 +21,7 @@ type Record struct {
 // not say what the members read: they have to join again.
 const recordVersion = 2
 
-// Record returns the state of now. It is asked for when Unsaved says so.
+// Record returns the state to persist when Unsaved is true.
 func (g *Group) Record() Record {
 	r := Record{Generation: g.generation, ProtocolType: g.protocolType, Since: g.since, Size: len(g.members)}
 	if r.Size == 0 {
@@ -60,9 +59,8 @@ func appendString[T string | []byte](b []byte, s T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// Restore returns a group as a record has it. Its members have a new session: the
-// node was away, not they. After an error the group is empty: its members will join
-// again.
+// Restore recreates a group from a record and restarts its members' session timeouts. On error
+// the group is empty and its members must rejoin.
 func Restore(now time.Time, id string, l Limits, r Record) (*Group, error) {
 	g := New(id, l)
 	g.generation, g.protocolType, g.since = r.Generation, r.ProtocolType, r.Since

@@ -6,25 +6,25 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Sync asks for a member's assignment; the leader brings all of them.
+// Sync is a SyncGroup request. The leader's carries all assignments.
 type Sync struct {
 	Identity
 	Generation   int32
-	ProtocolType string // empty: the client does not say
-	Protocol     string // empty: the client does not say
+	ProtocolType string // optional
+	Protocol     string // optional
 	Assignments  map[string][]byte
-	HistoryOf    func(tiers.TopicPartition) History // that it has now
+	HistoryOf    func(tiers.TopicPartition) History // returns a partition's current history
 	Full         bool                               // the node has no memory for a larger group
 }
 
-// Synced is what a member is to do.
+// Synced is a SyncGroup response.
 type Synced struct {
 	ProtocolType string
 	Protocol     string
 	Assignment   []byte
 }
 
-// Sync is answered once the leader has brought the assignments.
+// Sync responds once the leader has sent the assignments.
 func (g *Group) Sync(now time.Time, c Call, s Sync) []Answer {
 	if err := g.sync(now, c, s); err != nil {
 		g.out = append(g.out, Answer{Call: c, Err: err})
@@ -64,8 +64,7 @@ func (g *Group) sync(now time.Time, c Call, s Sync) error {
 	return nil
 }
 
-// assign has everybody consume. A member that the leader left out gets nothing to
-// do.
+// assign distributes the leader's assignments. An omitted member gets an empty one.
 func (g *Group) assign(now time.Time, to map[string][]byte) {
 	for _, m := range g.members {
 		g.give(m, to[m.Member])
@@ -98,9 +97,8 @@ func (g *Group) Heartbeat(now time.Time, who Identity, generation int32) error {
 	return nil
 }
 
-// Commit reports whether offsets may be committed: by members of the current
-// generation, or, while there are none, by anybody who claims to be none (generation
-// -1).
+// Commit checks whether a commit is allowed. It must come from a member of the current generation
+// or, if the group is empty, from a non-member (generation -1).
 func (g *Group) Commit(now time.Time, who Identity, generation int32) error {
 	const op = "commit offsets"
 	switch {

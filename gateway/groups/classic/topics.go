@@ -10,8 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// topics are those that members subscribe to. Without known nobody can tell: the
-// group has another protocol type, or metadata of its own.
+// topics is the group's subscription. known is false for other protocol types or custom metadata.
 type topics struct {
 	names map[string]bool
 	known bool
@@ -19,7 +18,7 @@ type topics struct {
 
 func (t topics) equal(o topics) bool { return t.known == o.known && maps.Equal(t.names, o.names) }
 
-// covers reports whether somebody may be interested in a topic.
+// covers reports whether any member may subscribe to a topic.
 func (t topics) covers(name string) bool { return !t.known || t.names[name] }
 
 // topicsOf returns what members subscribe to under the group's protocol.
@@ -82,8 +81,7 @@ func (r *wire) count() uint32 {
 	return n
 }
 
-// Assigned returns the partitions of a consumer's assignment, and whether they can be
-// read: how far into the bytes it got does not matter to anybody but those who look.
+// Assigned parses a consumer assignment into partitions and reports whether it is valid.
 func Assigned(b []byte) ([]tiers.TopicPartition, bool) {
 	r := wire{b: b}
 	r.skip(2)
@@ -131,10 +129,9 @@ func (g *Group) MayForget(topic string) bool {
 	return g.protocolType == ConsumerProtocol && !g.wanted.covers(topic)
 }
 
-// Expired reports whether an offset that was committed at a time has been of no use
-// for as long as offsets are kept: since the last member left, or, if members consume
-// other topics, since it was committed. While members come and go nobody knows what
-// they want, and nothing expires.
+// Expired reports whether a committed offset is past its retention. The period starts when the
+// last member left or, if members consume only other topics, at the commit. Nothing expires
+// during a rebalance.
 func (g *Group) Expired(now time.Time, keep time.Duration, topic string, at time.Time) bool {
 	switch {
 	case g.state == Empty:

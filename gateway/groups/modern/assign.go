@@ -14,8 +14,8 @@ const (
 // Assignors lists the assignors that members may ask for, the default first.
 func Assignors() []string { return []string{uniform, ranges} }
 
-// assignors change what readers have to what they shall have: every partition of a
-// topic that somebody reads, and each once. counts are the partitions of the topics.
+// assignors turn current assignments into targets that cover each subscribed partition once.
+// counts holds each topic's partition count.
 func assignors() map[string]func(rs []*reader, counts []int32) {
 	return map[string]func([]*reader, []int32){uniform: assignUniform, ranges: assignRanges}
 }
@@ -29,7 +29,7 @@ type reader struct {
 	turn         int             // in topics: of which it gives next, so that it keeps some of each
 }
 
-// readersOf lists who reads a topic, by topic.
+// readersOf returns the subscribers of each topic.
 func readersOf(rs []*reader, topics int) [][]*reader {
 	out := make([][]*reader, topics)
 	for _, r := range rs {
@@ -71,8 +71,8 @@ func assignRanges(rs []*reader, counts []int32) {
 	}
 }
 
-// assignUniform gives everybody as many partitions as the others, as far as what they
-// read allows, and takes away no more than that needs.
+// assignUniform balances partition counts as far as subscriptions allow, moving as few as
+// possible.
 func assignUniform(rs []*reader, counts []int32) {
 	readers, taken := readersOf(rs, len(counts)), make([][]bool, len(counts))
 	for t, n := range counts {
@@ -98,9 +98,9 @@ func assignUniform(rs []*reader, counts []int32) {
 	level(rs, readers)
 }
 
-// level evens out who has how much. Those who have the most give first, one partition a
-// turn: so nobody gets back what it gave. Where members read different topics a gift
-// can make another one possible. It ends because each makes the sum of squares smaller.
+// level moves one partition at a time from the most loaded members, so none gets back what it
+// gave up. With differing subscriptions one move can enable another. It terminates because each
+// move lowers the sum of squared counts.
 func level(rs []*reader, readers [][]*reader) {
 	moves := 1
 	fewest := make([]*reader, len(readers)) // by topic

@@ -7,11 +7,10 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Commit returns the history in which a member holds a partition that it commits an
-// offset of. It must have had it in the epoch that it says (KIP-1251): else that is
-// StaleMemberEpoch, which clients try again in the epoch of now, and then UnknownMember,
-// which they do not. Other than in Kafka nobody commits what it does not have: somebody
-// else may have it by now.
+// Commit validates a commit and returns the history in which the member owns the partition. The
+// member must have owned it in the request's epoch (KIP-1251). Otherwise the error is
+// StaleMemberEpoch, which clients retry with the current epoch, and then UnknownMember, which
+// they do not retry. Unlike Kafka, it rejects commits for unassigned partitions.
 func (g *Group) Commit(who Identity, epoch int32, id tiers.PartitionID) (tiers.HistoryGen, error) {
 	const op = "commit offsets"
 	m, err := g.find(op, who)
@@ -27,8 +26,8 @@ func (g *Group) Commit(who Identity, epoch int32, id tiers.PartitionID) (tiers.H
 	return 0, g.refuse(tiers.UnknownMember, op, "member %q is not assigned partition %s", m.Member, id)
 }
 
-// Ended says that a history ended in which a member holds a partition. It has to let go
-// of it, and gets it again in a later epoch.
+// Ended records that the history of a member's partition has ended. The partition is revoked and
+// reassigned in a later epoch.
 func (g *Group) Ended(who Identity, id tiers.PartitionID, gen tiers.HistoryGen) {
 	m := g.members[who.Member]
 	if m == nil {
@@ -41,8 +40,7 @@ func (g *Group) Ended(who Identity, id tiers.PartitionID, gen tiers.HistoryGen) 
 	}
 }
 
-// Fetch reports whether a member may ask where to begin: not in an epoch that it has
-// left.
+// Fetch checks that a member fetches offsets with its current epoch.
 func (g *Group) Fetch(member string, epoch int32) error {
 	const op = "fetch offsets"
 	m, err := g.find(op, Identity{Member: member})
@@ -69,8 +67,8 @@ func (a *about) reads(topic string) bool {
 	return named || a.pattern.fits(topic)
 }
 
-// Expired reports whether an offset that was committed at a time has been of no use for
-// as long as offsets are kept: members read other topics.
+// Expired reports whether a committed offset is past its retention and no member subscribes to
+// its topic.
 func (g *Group) Expired(now time.Time, keep time.Duration, topic string, at time.Time) bool {
 	return now.Sub(at) >= keep && g.MayForget(topic)
 }

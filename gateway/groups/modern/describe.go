@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// State is where a group is, in Kafka's words.
+// State is Kafka's name for a group state.
 type State string
 
 // The states.
@@ -16,10 +16,10 @@ const (
 	Empty       State = "Empty"       // no members
 	Assigning   State = "Assigning"   // the next heartbeat makes a new target
 	Reconciling State = "Reconciling" // members move towards the target
-	Stable      State = "Stable"      // everybody has its part
+	Stable      State = "Stable"      // every member has its target assignment
 )
 
-// State returns where the group is.
+// State returns the group's state.
 func (g *Group) State() State {
 	switch {
 	case len(g.members) == 0:
@@ -52,12 +52,12 @@ type DescribedMember struct {
 	Epoch                int32
 	ClientID, Host, Rack string
 	Rebalance            time.Duration
-	Names                []string // of topics
-	Regex                string   // of more topics; empty: none
+	Names                []string // subscribed topics
+	Regex                string   // subscription pattern, if any
 	Assigned, Target     []tiers.PartitionID
 }
 
-// Describe returns what there is to see.
+// Describe returns the group's state and members.
 func (g *Group) Describe() Description {
 	d := Description{State: g.State(), Epoch: g.epoch, Assignor: g.assignor()}
 	for _, id := range slices.Sorted(maps.Keys(g.members)) {

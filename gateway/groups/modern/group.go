@@ -1,26 +1,21 @@
-// Package modern is the membership of one consumer group under the protocol of
-// KIP-848: the coordinator assigns, and each member moves towards its part by itself.
-// It is a pure state machine: heartbeats, the topics and the time go in, answers come
-// out; whoever runs it holds the timers.
+// Package modern implements the KIP-848 protocol for one consumer group as a pure state machine.
+// It takes heartbeats, topics and the current time and returns responses. The caller owns the
+// timers.
 //
-//	 members, subscriptions or topics change: a new epoch, with a new target
-//	                        |
-//	member:   give up what the target has not -> say so -> be in the epoch -> take what
-//	          is free -> take the rest once others have given it up
+// A change of members, subscriptions or topics starts a new epoch with a new target assignment.
+// Each member revokes the partitions outside its target, acknowledges that, moves to the new
+// epoch and receives its other partitions as they become free.
 //
 // # Invariants
 //
-//   - A partition has one holder. It stays that until it says that it has let go, or is
-//     no member any more.
-//   - A member is in the newest epoch once it holds nothing that the target gives to
-//     others. Only then does it get more.
-//   - Who holds a partition holds it in the history of then (H11). If that ends, commits
-//     that could be of it are refused, and the member has to let go and is given the
-//     partition again.
-//   - What a member is told must be durable first: Unsaved says so.
+//   - A partition has one owner until that member acknowledges revocation or leaves.
+//   - A member advances to the newest epoch, and receives partitions, only after revoking those
+//     that the target assigns to others.
+//   - Ownership is tied to a history (H11). When that ends, commits that could refer to it are
+//     rejected, and the partition is revoked and reassigned.
+//   - While Unsaved is true, the state must be persisted before any response is sent.
 //
-// Members of the classic protocol do not take part: a group has one protocol as long as
-// it has members.
+// Classic and KIP-848 members cannot share a group.
 package modern
 
 import (
@@ -32,19 +27,19 @@ import (
 
 // Limits bound a group.
 type Limits struct {
-	Session  time.Duration // how long a member may be silent
+	Session  time.Duration // session timeout
 	MaxSize  int           // members; 0: any number
-	MaxBytes int           // of what all members say of themselves; 0: any number
+	MaxBytes int           // total member metadata; 0 is unlimited
 }
 
-// Topic is what a group must know of one.
+// Topic is the topic metadata needed for assignment.
 type Topic struct {
 	Name string
 	ID   tiers.TopicID
 	Gens []tiers.HistoryGen // of its partitions
 }
 
-// Identity is who a member says it is.
+// Identity identifies a member in a request.
 type Identity struct {
 	Member   string
 	Instance string // group.instance.id of a static member; else empty
@@ -74,7 +69,7 @@ type member struct {
 	Identity
 	about
 	epoch    int32 // that it is in, or away
-	previous int32 // that it was in before: the answer that told it may be lost
+	previous int32 // previous epoch, in case a response was lost
 	held     map[tiers.PartitionID]grant
 	target   map[tiers.PartitionID]bool
 	saidIn   int32 // epoch in which it last said what it has
@@ -100,7 +95,7 @@ type grant struct {
 	gen     tiers.HistoryGen
 	since   int32 // epoch that the member got it in
 	taken   bool  // the member has said that it has it
-	revoked bool  // it was told to let go
+	revoked bool  // revocation was requested
 	ended   bool  // the history is known to have ended
 }
 
@@ -112,20 +107,19 @@ func New(id string, l Limits, epoch int32) *Group {
 	}
 }
 
-// Unsaved reports whether something changed that must be durable before an answer may
-// leave.
+// Unsaved reports whether the state must be persisted before responses are sent.
 func (g *Group) Unsaved() bool { return g.unsaved }
 
-// Saved says that the state of now is durable.
+// Saved marks the current state as durable.
 func (g *Group) Saved() { g.unsaved = false }
 
-// AtRest reports whether nothing of the group is in memory only, and nobody is in it.
+// AtRest reports whether the group is empty and fully persisted.
 func (g *Group) AtRest() bool { return len(g.members) == 0 && !g.unsaved }
 
-// Wake is when Tick wants to be called; zero: never.
+// Wake returns when to call Tick next, or zero if no timer is pending.
 func (g *Group) Wake() time.Time { return g.wake }
 
-// Size is the number of members, static ones that are away among them.
+// Size is the number of members, including static members that left temporarily.
 func (g *Group) Size() int { return len(g.members) }
 
 // refuse makes an error that names the group.
@@ -133,8 +127,7 @@ func (g *Group) refuse(kind tiers.Kind, op, format string, args ...any) error {
 	return tiers.E(kind, op, "group "+g.id, format, args...)
 }
 
-// find looks a member up: UnknownMember, or FencedInstance if somebody else has its
-// instance id now.
+// find returns a member, UnknownMember, or FencedInstance if another member has its instance id.
 func (g *Group) find(op string, who Identity) (*member, error) {
 	if m := g.instances[who.Instance]; m != nil && m.Member != who.Member {
 		return nil, g.refuse(tiers.FencedInstance, op, "instance %q is member %q now, not %q: two consumers use one group.instance.id", who.Instance, m.Member, who.Member)
@@ -183,13 +176,13 @@ func (g *Group) free(m *member, id tiers.PartitionID) {
 	delete(g.holders, id)
 }
 
-// Has reports whether somebody is a member, or takes the place of one.
+// Has reports whether the identity is a member or would replace one.
 func (g *Group) Has(who Identity) bool {
 	return g.members[who.Member] != nil || g.instances[who.Instance] != nil
 }
 
-// What a member takes that says nothing, a partition that is somebody's, and a topic that a
-// pattern knows to fit it, roughly and in bytes.
+// Approximate memory overhead, in bytes, of a member, an assigned partition and a cached pattern
+// match.
 const (
 	perMember    = 1 << 10
 	perPartition = 256

@@ -8,36 +8,36 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// The epochs that are none.
+// Special member epochs.
 const (
-	Join  int32 = 0  // begins, or begins again without partitions
+	Join  int32 = 0  // joins, or rejoins without partitions
 	Leave int32 = -1 // leaves
-	Away  int32 = -2 // a static member stops, and has its place until its session ends
+	Away  int32 = -2 // a static member leaves temporarily, until its session expires
 )
 
-// Heartbeat is what a member says. Pointers and lists that are nil, and a negative
-// Rebalance, stand for what it said before.
+// Heartbeat is a ConsumerGroupHeartbeat request. Nil pointers and slices, and a negative
+// Rebalance, mean unchanged.
 type Heartbeat struct {
 	Identity
-	Epoch          int32 // that the member knows, or one of the above
+	Epoch          int32 // the member's epoch, or a special one
 	ClientID, Host string
 	Rack           *string
 	Rebalance      time.Duration
 	Assignor       *string
-	Names          []string            // of topics
-	Regex          *string             // of more topics, in RE2's syntax, for the whole name; empty: none
-	Owned          []tiers.PartitionID // that it has
+	Names          []string            // subscribed topics
+	Regex          *string             // RE2 pattern matched against whole topic names; empty for none
+	Owned          []tiers.PartitionID // partitions that the member owns
 	Full           bool                // the node has no memory for a larger group
 
 	// Visible restricts the topics that Regex matches. Nil allows all topics.
 	Visible func(topic string) bool
 }
 
-// Beat is what a member is told.
+// Beat is a heartbeat response.
 type Beat struct {
 	Member   string
 	Epoch    int32
-	Assigned []tiers.PartitionID // that it is to have, in order; nil: as before
+	Assigned []tiers.PartitionID // sorted assignment; nil if unchanged
 }
 
 // full reports whether a heartbeat says everything, as that of a member does that is
@@ -78,8 +78,8 @@ type Heard struct {
 	from *member // nil: it leaves
 }
 
-// Heartbeat is all of the protocol: members join with it, stay, say what they have, and
-// leave. topics are those of now, by name, in the same slice while nothing changed.
+// Heartbeat handles a join, keepalive, acknowledgement or leave. topics lists the current topics
+// by name and must be the same slice until they change.
 func (g *Group) Heartbeat(now time.Time, topics []Topic, h Heartbeat) (Beat, error) {
 	heard, err := g.Hear(now, topics, h)
 	if err != nil {
@@ -88,8 +88,8 @@ func (g *Group) Heartbeat(now time.Time, topics []Topic, h Heartbeat) (Beat, err
 	return g.Answer(now, heard)
 }
 
-// Hear is the first half of Heartbeat. Who hears all that speak at the same time before it
-// answers them has one new target made, and not one for each.
+// Hear is the first half of Heartbeat. Calling it for several requests before Answer computes the
+// target assignment only once.
 func (g *Group) Hear(now time.Time, topics []Topic, h Heartbeat) (Heard, error) {
 	if err := h.valid(); err != nil {
 		return Heard{}, err
@@ -140,8 +140,8 @@ func (g *Group) Answer(now time.Time, h Heard) (Beat, error) {
 	return out, nil
 }
 
-// hear returns which of its partitions a member says that it has; nil: it does not say.
-// What was sent in an earlier epoch than the last word arrives late.
+// hear returns the partitions that a member reports as owned, or nil if it reports none. A report
+// from an earlier epoch than the last is stale.
 func (m *member) hear(epoch int32, owned []tiers.PartitionID) map[tiers.PartitionID]bool {
 	if owned == nil || epoch < m.saidIn {
 		return nil
@@ -157,8 +157,8 @@ func (m *member) hear(epoch int32, owned []tiers.PartitionID) map[tiers.Partitio
 	return said
 }
 
-// knows reports whether what a member says that it has is all that it is to have. It may
-// have let something go that it was told to before a restart, and that is its own again.
+// knows reports whether a member's owned partitions cover its assignment. Before a restart it may
+// have revoked one that is now assigned to it again.
 func (m *member) knows(said map[tiers.PartitionID]bool) bool {
 	for id, p := range m.held {
 		if !p.revoked && !said[id] {
@@ -187,8 +187,8 @@ func (g *Group) sender(h *Heartbeat) (*member, error) {
 	return nil, g.refuse(tiers.FencedMemberEpoch, op, "member %q is in epoch %d, not %d: revoke all partitions and join again", m.Member, m.epoch, h.Epoch)
 }
 
-// fits reports whether a member holds nothing that it has to let go of: else it cannot have
-// been told of the newest epoch.
+// fits reports whether a member has nothing to revoke, without which it cannot have received the
+// newest epoch.
 func (m *member) fits() bool {
 	for id, p := range m.held {
 		if p.revoked || !m.target[id] {
@@ -223,7 +223,7 @@ func (g *Group) joiner(h *Heartbeat) (*member, error) {
 	return m, nil
 }
 
-// again has a member begin anew, which has let go of everything.
+// again resets a member that rejoins without partitions.
 func (g *Group) again(m *member, id string) {
 	g.release(m)
 	delete(g.members, m.Member)
@@ -241,7 +241,7 @@ func (g *Group) about(m *member, h *Heartbeat) (about, error) {
 	if m != nil {
 		size -= m.size()
 	}
-	if m != nil && h.Epoch != Join { // who joins says everything: it may be another program in the place of a static member
+	if m != nil && h.Epoch != Join { // a join replaces all fields: a static member may be a different program now
 		next = m.about
 	}
 	next.client, next.host = h.ClientID, h.Host

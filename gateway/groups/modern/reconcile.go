@@ -10,18 +10,17 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// reconcile moves a member one step towards the target, and reports whether what it is
-// to have changed. said is what it says now that it has: only by that it lets go. What it
-// said before can be of before it got a partition.
+// reconcile moves a member one step towards the target and reports whether its assignment
+// changed. said is the owned partitions in this heartbeat. Only they acknowledge a revocation,
+// since an earlier report may predate the assignment.
 //
-// What a member gets and lets go is durable. That it is to let go it is told again after
-// a restart, and in which epoch it is it says itself: so for one member that comes the
-// group is not written once for each of the others.
+// Ownership changes are persisted. Revocation requests are resent after a restart and members
+// report their own epoch, so one join does not cause a write for every other member.
 func (g *Group) reconcile(now time.Time, m *member, said map[tiers.PartitionID]bool) (changed bool) {
 	if g.settled(m) {
 		return false
 	}
-	var rest []tiers.PartitionID // that it has to let go of, and has not
+	var rest []tiers.PartitionID // pending revocation
 	told, takes := false, false  // of some of them; it has yet to say that it has others
 	for id, p := range m.held {
 		switch {
@@ -35,7 +34,7 @@ func (g *Group) reconcile(now time.Time, m *member, said map[tiers.PartitionID]b
 		}
 	}
 	if len(rest) > 0 {
-		if told { // first those: else who lets nothing go would have longer each time that others come
+		if told { // finish these first, or each join would extend the revocation deadline
 			return changed
 		}
 		g.revoke(now, m, rest)
@@ -113,8 +112,7 @@ func same(a, b []Topic) bool {
 	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
 }
 
-// fits reports whether the target is of all partitions that somebody reads, and of no
-// others.
+// fits reports whether the target covers exactly the subscribed partitions.
 func (g *Group) fits() bool {
 	target := map[tiers.PartitionID]bool{}
 	for _, m := range g.members {

@@ -24,8 +24,7 @@ const (
 	isNeighbour // of the same topic as the one before
 )
 
-// Record returns the members of now. It is asked for when Unsaved says so; the epoch is
-// kept beside it.
+// Record encodes the membership to persist when Unsaved is true. The epoch is stored separately.
 func (g *Group) Record() []byte {
 	b := append(make([]byte, 0, 64+g.bytes+8*len(g.holders)), RecordVersion)
 	b = binary.AppendUvarint(b, uint64(len(g.members)))
@@ -85,8 +84,8 @@ func appendString(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// Restore returns a group as a record has it. Its members have a new session: the node
-// was away, not they. After an error the group is empty: its members will join again.
+// Restore recreates a group from a record and restarts its members' session timeouts. On error
+// the group is empty and its members must rejoin.
 func Restore(now time.Time, id string, l Limits, epoch int32, record []byte) (*Group, error) {
 	g := New(id, l, epoch)
 	if err := g.restore(now, record); err != nil {
@@ -187,8 +186,8 @@ func (r *reading) count() uint64 {
 	return n
 }
 
-// pattern reads one. If an older version accepted it, and this does not, there is none: the
-// member is told when it says it again.
+// pattern decodes a subscription pattern. One that only an older version accepted is dropped; the
+// member gets an error when it sends it again.
 func (r *reading) pattern() *pattern {
 	text := r.string()
 	p, known := r.patterns[text]

@@ -10,9 +10,8 @@ const (
 	lateness = time.Second
 )
 
-// Tick removes members whose session has ended, and those that did not let go in time.
-// If it comes late, because the machine or a disk stood still, everything is due later
-// by as much: members could not be heard meanwhile.
+// Tick removes members whose session or revocation timed out. If a stall delayed the call, all
+// deadlines are extended by that delay.
 func (g *Group) Tick(now time.Time) {
 	if g.wake.IsZero() || now.Before(g.wake) {
 		return
