@@ -18,7 +18,7 @@ import (
 const (
 	changePrefix   = "cluster/change/"
 	snapshotPrefix = "cluster/snapshot/"
-	// keptSnapshots is how many snapshots stay: a damaged one must not be the end.
+	// keptSnapshots is how many snapshots are kept, so that one corrupt snapshot is not fatal.
 	keptSnapshots = 3
 	// maxRaised is how many log starts one object carries: a pass of retention over
 	// thousands of partitions costs a few requests.

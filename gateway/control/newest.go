@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// newestParallel bounds the listings under way at once.
+	// newestParallel bounds the listings in progress at once.
 	newestParallel = 16
 	// newestJump is how many segments of a partition are worth a request of its own to
 	// list only what comes after them.
@@ -93,9 +93,9 @@ type part struct {
 	last  string // key of the last segment that is known
 }
 
-// newerSegment finds a whole segment that was copied in the last session of here or in a
-// later one, and has no row. A copy has its row before its first object, and a deletion
-// keeps it until both are gone, so there is none if here is the newest.
+// newerSegment finds a complete segment without a row that was uploaded in the last session of
+// here or later. A row exists before its objects are written and until they are deleted, so a
+// current control plane has none.
 func newerSegment(ctx context.Context, b remote.Bucket, here State) (*remote.SegmentName, error) {
 	known := make(map[tiers.SegmentID]bool, len(here.Segments))
 	parts := make(map[tiers.PartitionID]*part)
@@ -142,7 +142,7 @@ func newerAmong(ctx context.Context, b remote.Bucket, some []*part, parts map[ti
 	for after != "" {
 		from := after
 		after = ""
-		var records remote.SegmentName // of the key before: those of a segment come before its companion
+		var records remote.SegmentName // of the key before: those of a segment come before its metadata object
 		for o, err := range b.List(ctx, remote.ListOptions{Prefix: remote.TopicsPrefix, StartAfter: from}) {
 			if err != nil {
 				return nil, err

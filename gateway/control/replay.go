@@ -171,9 +171,8 @@ func (st *State) replaced(c Change, rep *JournalReport) {
 	}
 }
 
-// counts reports whether the change belongs to the history that used began: it is
-// of a generation from there on, above where that generation began, and not above
-// where the next one began.
+// counts reports whether a change continues the snapshot used: its generation is the same or
+// later, and its revision lies within that generation.
 func counts(c changeName, used snapshotName, gens []start) bool {
 	if c.generation < used.generation {
 		return false
@@ -217,7 +216,7 @@ func (st *State) apply(c Change) {
 	}
 }
 
-// forget does to what belongs to purged histories of t what Purge does (H11).
+// forget applies the effects of Purge to the rows of t's ended histories (H11).
 func (st *State) forget(t Topic) {
 	gone := func(p tiers.PartitionID, gen tiers.HistoryGen) bool {
 		return p.Topic == t.ID && int(p.Index) < len(t.Partitions) && gen < t.Partitions[p.Index].Gen
@@ -234,7 +233,7 @@ func (st *State) find(id tiers.TopicID) int {
 	return slices.IndexFunc(st.Topics, func(t Topic) bool { return t.ID == id })
 }
 
-// raise moves a log start up. A topic or history that is gone takes it along.
+// raise advances a log start offset, unless its topic or history no longer exists.
 func (st *State) raise(r Raised) {
 	i := st.find(r.Partition.Topic)
 	if i < 0 || int(r.Partition.Index) >= len(st.Topics[i].Partitions) {

@@ -130,8 +130,8 @@ func checkFacts(op, place string, f partition.Fence, s tiers.RemoteSegment) erro
 	return nil
 }
 
-// ownRow refuses to touch a row of another partition, or of a history that is
-// still to come. Rows of older histories may be deleted (spec s2.3, step 9).
+// ownRow rejects a row of another partition or a future history. Rows of older histories may be
+// deleted.
 func ownRow(op string, f partition.Fence, row *tiers.RemoteSegment) error {
 	if row.Partition != f.Partition || row.Gen > f.Gen {
 		return tiers.E(tiers.Conflict, op, segmentPlace(f, row.ID), "the segment belongs to %s gen %d", row.Partition, row.Gen)

@@ -35,7 +35,7 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 		j.seq = st.Snapshots
 	}
 	name := snapshotName{generation: j.generation, rev: st.Rev, seq: j.seq}
-	j.seq++ // also if it fails: the store may take it in later, and not in the place of the next one
+	j.seq++ // even on failure: a delayed write must not overwrite the next snapshot
 	if _, err := j.bucket.Put(ctx, name.key(), remote.BytesBody(raw), remote.PutOptions{}); err != nil {
 		return claimError("write snapshot", j.bucket, err)
 	}
@@ -290,8 +290,8 @@ type groupDoc struct {
 	TypeBytes  []byte `json:"protocol_type_bytes,omitempty"`
 }
 
-// noText is s if it is not UTF-8: JSON puts other characters there, and takes two groups for
-// one. Clients may send any bytes.
+// noText returns s if it is not valid UTF-8. Clients may send any bytes, and JSON would replace
+// them and merge distinct group ids.
 func noText(s string) []byte {
 	if utf8.ValidString(s) {
 		return nil

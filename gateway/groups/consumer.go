@@ -121,8 +121,8 @@ func (c *Coordinator) MayFetch(ctx context.Context, group, member string, epoch 
 	})
 }
 
-// readBy notes of which histories a member commits offsets that do not say so, by index
-// into cs, and in errs why it may not commit the others.
+// readBy finds the history of each commit that does not identify one, by index into cs, and
+// records rejections in errs.
 func (c *Coordinator) readBy(g *modern.Group, who classic.Identity, epoch int32, cs []Commit, read map[int]classic.History, errs []error) {
 	for i, m := range cs {
 		t, _ := c.o.Node.Topic(m.Topic) // no member owns an unknown topic

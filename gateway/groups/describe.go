@@ -121,7 +121,7 @@ func (o *owner) forget(s *state) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(o.c.life), saveTimeout)
 	defer cancel()
 	found, err := o.c.o.Store.DeleteGroup(ctx, o.term.session, o.id)
-	switch err = o.c.heed(o.term, err); {
+	switch err = o.c.checkResult(o.term, err); {
 	case err != nil:
 		return err
 	case !found:

@@ -15,7 +15,7 @@ import (
 const grace = 24 * time.Hour
 
 // expireForEver periodically deletes offsets unused for Limits.KeepOffsets.
-func (c *Coordinator) expireForEver() {
+func (c *Coordinator) expireLoop() {
 	keep := c.o.Limits.KeepOffsets
 	if keep == 0 {
 		return
@@ -97,7 +97,7 @@ func (c *Coordinator) expireGroup(ctx context.Context, id string, keep time.Dura
 	if err := o.send(ctx, e); err != nil || len(due) == 0 && (inUse || len(offsets) > 0) {
 		return err
 	}
-	if err := c.heed(o.term, c.o.Store.ExpireOffsets(ctx, o.term.session, id, due)); err != nil {
+	if err := c.checkResult(o.term, c.o.Store.ExpireOffsets(ctx, o.term.session, id, due)); err != nil {
 		return err
 	}
 	if len(due) > 0 {

@@ -51,7 +51,7 @@ type Limits struct {
 	CheckEvery   time.Duration // Kafka's offsets.retention.check.interval.ms; default 10 min
 }
 
-// maxBytes is how much the members of a group may say of themselves in all.
+// maxBytes limits a group's total member metadata.
 const maxBytes = 64 << 20
 
 // full reports whether groups have used their memory budget. New members are rejected at the
@@ -125,10 +125,10 @@ func Open(ctx context.Context, o Options) (*Coordinator, error) {
 	c := &Coordinator{o: o, owners: map[string]*owner{}}
 	c.metrics = newMetrics(o.Registerer, c)
 	c.life, c.endLife = context.WithCancel(context.WithoutCancel(ctx))
-	if err := c.look(ctx); err != nil {
+	if err := c.refreshSlots(ctx); err != nil {
 		return nil, errors.Join(tiers.E(tiers.Other, "open groups", "control plane", "read the groups: %w", err), c.Close(ctx))
 	}
-	c.tasks.Go(c.expireForEver)
+	c.tasks.Go(c.expireLoop)
 	if o.WatchEvery > 0 {
 		c.tasks.Go(c.watch)
 	}
@@ -161,8 +161,8 @@ func named(id string) error {
 	return nil
 }
 
-// enterAny is enter for what Kafka allows without a name too: to commit offsets, and to
-// delete them with the group.
+// enterAny is like enter but allows an empty group id, as Kafka does for offset commits and group
+// deletion.
 func (c *Coordinator) enterAny(id string) (*owner, error) {
 	if len(id) > control.MaxGroupID { // it could never be saved, and so its owner never go
 		return nil, tiers.E(tiers.InvalidGroupID, "find group", "", "the group id must be at most %d bytes, got %d", control.MaxGroupID, len(id))

@@ -105,8 +105,8 @@ func rowOf(id string, now time.Time, m machine) (row control.Group) {
 	return row
 }
 
-// machineOf is the way back. If the members are damaged it is a group without any, and
-// the error.
+// machineOf restores a state machine from a row. If the membership is corrupt, it returns an
+// empty group and an error.
 func (c *Coordinator) machineOf(row control.Group) (machine, error) {
 	now := c.o.Node.Now()
 	if len(row.Members) > 0 && row.Members[0] == modern.RecordVersion {

@@ -23,8 +23,7 @@ const (
 	brief = 20 * time.Millisecond
 	// longestRest is how long they wait at most.
 	longestRest = time.Second
-	// small is how many bytes of a group take no longer to write than a few: if that is slow
-	// the disk is.
+	// small is the group size in bytes below which a slow save is due to the disk.
 	small = 64 << 10
 )
 
@@ -203,15 +202,14 @@ func (s *state) answer(a classic.Answer) {
 	}
 }
 
-// save writes the group's row. Offsets that earlier members were allowed to commit
-// are stored first. A group of the newer protocol is one without members behind its
-// last one: the next may use the other.
+// save writes the group's row after storing the accepted commits of earlier members. An empty
+// KIP-848 group is saved as an empty group, so its next member may use either protocol.
 func (o *owner) save(s *state) error {
 	o.changes.Wait()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(o.c.life), saveTimeout)
 	defer cancel()
 	row := rowOf(o.id, o.c.o.Node.Now(), s.group)
-	if err := o.c.heed(o.term, o.c.o.Store.PutGroup(ctx, o.term.session, row)); err != nil {
+	if err := o.c.checkResult(o.term, o.c.o.Store.PutGroup(ctx, o.term.session, row)); err != nil {
 		return err
 	}
 	s.group.Saved()

@@ -15,9 +15,8 @@ type Assigner interface {
 	Coordinator(slot int) (node tiers.NodeID, ok bool)
 }
 
-// term is the time in which this node coordinates the groups of a slot: from when it took
-// it until it learns that another one has. What its owners change the slot's epoch fences,
-// so whatever they do after that is refused.
+// term is the period in which this node coordinates a slot. Its writes carry the slot epoch and
+// are rejected once another node takes over.
 type term struct {
 	slot    int
 	session control.Session // with the slot's epoch
@@ -32,10 +31,10 @@ func (c *Coordinator) newTerm(slot int, epoch int64) *term {
 	return t
 }
 
-// look takes the slots of offline nodes, or all slots on a standalone node, and releases those
+// refreshSlots takes the slots of offline nodes, or all slots on a standalone node, and releases those
 // that others hold. Groups with members are loaded immediately so that sessions expire. Retry it
 // on error.
-func (c *Coordinator) look(ctx context.Context) error {
+func (c *Coordinator) refreshSlots(ctx context.Context) error {
 	now, err := c.o.Store.Slots(ctx)
 	if err != nil {
 		return err
@@ -128,10 +127,9 @@ func (c *Coordinator) quit(t *term) {
 	maps.DeleteFunc(c.owners, func(_ string, o *owner) bool { return o.term == t })
 }
 
-// heed returns err, the control plane's answer to a change. If that says that another
-// node has the slot, the term is over. A successful change is not acknowledged if the node was
-// fenced meanwhile.
-func (c *Coordinator) heed(t *term, err error) error {
+// checkResult checks the result of a mutation and ends the term if another node holds the slot. A
+// successful mutation is not acknowledged if the node was fenced meanwhile.
+func (c *Coordinator) checkResult(t *term, err error) error {
 	if err == nil {
 		return c.o.Node.Fenced()
 	}
@@ -189,7 +187,7 @@ func (c *Coordinator) watch() {
 		case <-c.life.Done():
 			return
 		}
-		err := c.look(c.life)
+		err := c.refreshSlots(c.life)
 		if err != nil && !failing && c.life.Err() == nil {
 			c.o.Log.Warn("reading the coordinator slots failed and will be retried", "err", err)
 		}

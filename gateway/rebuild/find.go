@@ -11,19 +11,19 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// perTopic bounds the reads under way for one topic.
+// perTopic bounds the reads in progress for one topic.
 const perTopic = 16
 
 // finding is one segment of which something is in the bucket or in the rows.
 type finding struct {
 	segment  tiers.RemoteSegment
-	name     string             // topic name that the companion tells, for topics without an entry
+	name     string             // topic name that the metadata object tells, for topics without an entry
 	row      bool               // a row names it
 	rowState tiers.SegmentState // of that row
 	whole    bool               // both objects are there as they should be
 	damaged  bool               // both are there, and one is not as it should be
 	problem  string             // why not
-	lineage  tiers.Lineage      // of the log below its end, from the companion
+	lineage  tiers.Lineage      // of the log below its end, from the metadata object
 	bare     int64              // size of the records object if the metadata object is missing or corrupt, else 0
 }
 
@@ -123,8 +123,8 @@ func (f *finding) compare(p pair) {
 	}
 }
 
-// ask looks at both objects by their keys. A listing carries no checksum: one bit
-// that flips in it hides an object, or gives it another size.
+// ask checks both objects by key. Listings have no checksum, so a flipped bit could hide an
+// object or change its size.
 func (f *finding) ask(ctx context.Context, b remote.Bucket) (p pair, err error) {
 	if p.log, err = stat(ctx, b, remote.SegmentKey(f.segment)); err != nil {
 		return p, err
@@ -145,8 +145,8 @@ func stat(ctx context.Context, b remote.Bucket, key string) (*remote.Object, err
 	return &o, nil
 }
 
-// read takes the facts from the companion and holds the records object against
-// them. What is damaged is a finding, not an error.
+// read reads the metadata object and checks the records object against it. Corruption is a
+// finding, not an error.
 func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 	if f.compare(p); !f.whole {
 		asked, err := f.ask(ctx, b)
@@ -203,8 +203,7 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 	return nil
 }
 
-// unreadable tells what is wrong with one object from a bucket that cannot be
-// reached, which ends the run.
+// unreadable distinguishes a bad object from an unreachable bucket, which ends the run.
 func (f *finding) unreadable(err error, what string) error {
 	if errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrChecksum) || errors.Is(err, remote.ErrRange) {
 		f.problem = fmt.Sprintf("%s: %v", what, err)

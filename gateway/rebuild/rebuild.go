@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// parallel bounds the listings and reads under way at once.
+	// parallel bounds the listings and reads in progress at once.
 	parallel = 16
 )
 
@@ -64,7 +64,7 @@ func Run(ctx context.Context, b remote.Bucket, s control.Store, o Options) (Repo
 	return *rep, err
 }
 
-// run is one rebuild under way. Its fields belong to the goroutine of Run.
+// run is one rebuild in progress. Its fields belong to the goroutine of Run.
 type run struct {
 	bucket *counted
 	opts   Options

@@ -151,8 +151,8 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	return int64(n), err
 }
 
-// empty are the partitions, the first of them, that come back without a record. In place
-// the disk still has theirs.
+// empty returns the first few partitions recovered without records. An in-place rebuild has none,
+// since it keeps the local logs.
 func (r *Report) empty() (out []string) {
 	const most = 10
 	for _, p := range r.Partitions {

@@ -50,8 +50,8 @@ func (r *run) topic(id tiers.TopicID) *control.Topic {
 	return nil
 }
 
-// intact reports whether the journal tells every change: then a topic that it
-// does not name was deleted.
+// intact reports whether the journal is complete, in which case any topic missing from it was
+// deleted.
 func (r *run) intact() bool {
 	return r.journal.Snapshot != "" && len(r.journal.Damaged) == 0 && len(r.journal.Missing) == 0
 }
@@ -78,9 +78,8 @@ func (r *run) leave(f *topicFinds, rows []tiers.RemoteSegment) {
 	}
 }
 
-// revive brings a topic back that a damaged journal does not name, under the name
-// that its companions tell and with default settings. It reports whether there
-// was enough to go by.
+// revive restores a topic missing from a damaged journal, with default settings and the name in
+// its segment metadata. It reports whether that was possible.
 func (r *run) revive(f *topicFinds) bool {
 	if r.intact() {
 		return false
@@ -134,8 +133,8 @@ func (r *run) settleTopic(t *control.Topic, f *topicFinds) {
 	r.keepCopies(t)
 }
 
-// keepCopies takes a switch-off back that was to empty the bucket: it was asked for while the
-// disk had the records, and what is left in the bucket is all that there is now.
+// keepCopies re-enables remote storage on a topic whose remote data was being deleted, because
+// the bucket now holds the only copy.
 func (r *run) keepCopies(t *control.Topic) {
 	const enable, empties = "remote.storage.enable", "remote.log.delete.on.disable"
 	left := slices.ContainsFunc(r.state.Segments, func(s tiers.RemoteSegment) bool { return s.Partition.Topic == t.ID && s.State == tiers.CopyFinished })
@@ -223,8 +222,8 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 	r.report.Partitions = append(r.report.Partitions, rep)
 }
 
-// newest is the newest history of which a segment is whole. A purge begins a leader epoch:
-// what was copied in known or before is of one that was given up since.
+// newest returns the newest history with a complete segment. A purge starts a leader epoch, so
+// segments uploaded in epoch known or earlier cannot belong to a valid newer history.
 func newest(found []*finding, known tiers.LeaderEpoch) (gen tiers.HistoryGen) {
 	for _, f := range found {
 		if f.whole && f.segment.CopierEpoch > known {
@@ -273,9 +272,8 @@ func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged) {
 		}
 		problem = j.Verdict.String()
 	case plan.Deleting, plan.Stale:
-		// Below the log start nothing is served. The owner deletes what is left of it,
-		// and a key of which nothing is left costs it one request. What is whole may be in
-		// the trash of a policy (ER9): that is the owner's to say.
+		// Segments below the log start are not served. The partition owner deletes them, or keeps
+		// complete ones for a policy's grace period (ER9).
 		row.State = tiers.DeleteStarted
 		if j.Verdict == plan.Stale && f.whole {
 			row.State = tiers.CopyFinished

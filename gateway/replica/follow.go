@@ -34,7 +34,7 @@ const (
 	lookEvery  = 20 * time.Millisecond // minimum interval between scans of the partitions
 	firstRest  = 50 * time.Millisecond // of a partition or a leader that failed
 	lastRest   = time.Second
-	applyAtOne = 16 // partitions that take over their answers at the same time: each waits for its disk
+	applyAtOne = 16 // partitions that apply responses concurrently
 )
 
 // Replicas runs a node's replica fetchers until Close.
@@ -60,7 +60,7 @@ func New(o Options) *Replicas {
 	}
 	r := &Replicas{o: o, running: map[tiers.NodeID]*assignment{}}
 	r.life, r.end = context.WithCancel(context.Background())
-	r.tasks.Go(r.look)
+	r.tasks.Go(r.refresh)
 	return r
 }
 
@@ -77,8 +77,8 @@ type assignment struct {
 	end    context.CancelFunc
 }
 
-// look keeps one fetcher for every node that leads a partition of this node.
-func (r *Replicas) look() {
+// refresh keeps one fetcher for every node that leads a partition of this node.
+func (r *Replicas) refresh() {
 	for r.life.Err() == nil {
 		changed := r.o.Broker.OwnersChanged()
 		r.assign(r.o.Broker.Following())

@@ -99,13 +99,11 @@ func (d *Decoder) grow(have, n int) int {
 // wants behind it.
 const zstdBlock = 128<<10 + 16
 
-// unzstd decodes into a buffer of limited capacity and starts again with a larger
-// one if it did not do. The decoder's own limit of memory would refuse each frame
-// with a window above the cap, however small its content is.
+// unzstd decodes into a bounded buffer and retries with a larger one if needed. The decoder's own
+// memory limit would reject any frame whose window exceeds the cap, even with little content.
 //
-// Decoding stops for want of room less than a block before the end of the buffer;
-// what stops earlier is corrupt. The last buffer has room for a block more than
-// the cap, so a bomb is known by having come beyond the cap.
+// A full buffer stops decoding within one block of its end; an earlier stop means corruption. The
+// last buffer is one block larger than the cap, so that exceeding the cap is detectable.
 func (d *Decoder) unzstd(src []byte) ([]byte, error) {
 	if d.zstd == nil {
 		z, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecodeAllCapLimit(true))

@@ -141,15 +141,14 @@ func (l *Log) write(data []byte) error {
 	return tiers.E(tiers.StorageFailed, "append", l.place, "%w", err)
 }
 
-// reserve has the file system hold room for n bytes behind size and some more, but not
-// for what the disk is to keep free. That is only to write faster: a disk without a byte
-// left shows when it is written to. It fails if the disk takes no records by now.
+// reserve preallocates at least n bytes after size, without using the disk's minimum free space.
+// Preallocation is only an optimization. It fails if the disk is rejecting appends.
 func (l *Log) reserve(size, n int64) error {
 	end, d := size+n, l.o.Disk
 	if end <= l.reserved {
 		return d.take(n)
 	}
-	ahead := min(max(end, reserveLeast), reserveMost, max(d.room.spare.Load()/2, reserveLeast))
+	ahead := min(max(end, reserveLeast), reserveMost, max(d.freeSpace.spare.Load()/2, reserveLeast))
 	upTo := max(end, min(end+ahead, l.o.Config.SegmentBytes))
 	if err := d.take(upTo - size); err != nil {
 		return err
@@ -161,8 +160,7 @@ func (l *Log) reserve(size, n int64) error {
 	return nil
 }
 
-// unreserve gives the room behind the end of the active segment back: cutting a
-// file to its size frees what is reserved beyond it.
+// unreserve releases the active segment's preallocated space by truncating the file to its size.
 func (l *Log) unreserve() {
 	size, _ := l.active().extent()
 	if l.dirty == nil || l.reserved <= size {

@@ -62,8 +62,8 @@ func appendOffset(b []byte, id tiers.PartitionID, o tiers.Offset) []byte {
 	return append(b, '\n')
 }
 
-// decodeOffsets reads a checkpoint of a disk. It is whole or worth nothing: a
-// missing recovery point only means more work, a wrong one means loss (C7).
+// decodeOffsets parses a checkpoint and rejects all of it on any error: a missing recovery point
+// only costs time, but a wrong one loses data (C7).
 func decodeOffsets(b []byte) (map[tiers.PartitionID]tiers.Offset, error) {
 	lines, err := checkpointLines(b)
 	if err != nil {

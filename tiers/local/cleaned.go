@@ -16,7 +16,7 @@ import (
 // Cleaned is a segment that the log cleaner is writing. It consists of temporary files until
 // Log.Swap installs it. One goroutine uses it at a time.
 type Cleaned struct {
-	folder
+	logDir
 	id       string
 	end      tiers.Offset
 	interval int64
@@ -37,7 +37,7 @@ func (s *Snapshot) Closed(base tiers.Offset) (_ Segment, _ io.ReaderAt, ok bool)
 // NewCleaned starts a segment for the offsets [base, end). The id makes its file names unique. The
 // result may outlive s, and the caller must Close it.
 func (s *Snapshot) NewCleaned(base, end tiers.Offset, id tiers.SegmentID) (_ *Cleaned, err error) {
-	c := &Cleaned{folder: s.folder, id: id.Hex(), end: end, interval: s.interval, seg: &segment{base: base, next: base, newest: -1, newestAt: base}}
+	c := &Cleaned{logDir: s.logDir, id: id.Hex(), end: end, interval: s.interval, seg: &segment{base: base, next: base, newest: -1, newestAt: base}}
 	if c.file, err = s.fs.OpenFile(c.temp(logSuffix), openCreate, filePerm); err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // indexSlack is how many index intervals may lie behind the last entry of an
-// index before entries count as lost. Fewer only make look-ups slower, and the
+// index before entries count as lost. Fewer only make lookups slower, and the
 // interval may have been larger when the entries were written.
 const indexSlack = 16
 
@@ -25,7 +25,7 @@ func (p *opening) openClean() (ok bool, err error) {
 	if ok, err = p.openLast(p.found[last]); err != nil || !ok {
 		return false, err
 	}
-	if err := p.mendLineage(len(p.found)); err != nil {
+	if err := p.repairLineage(len(p.found)); err != nil {
 		return false, err
 	}
 	p.end = p.saved.clean
@@ -127,7 +127,7 @@ func (p *opening) tail(s *segment, e offsetEntry) (t tailOf, why string, err err
 }
 
 // openClosed opens a segment below the recovery point without reading it. Index
-// files that do not fit it are made again (report 116).
+// files that do not fit it are rebuilt (report 116).
 func (p *opening) openClosed(i int) error {
 	s := p.found[i]
 	s.size, s.closed, s.next = p.sizes[s.base], true, p.found[i+1].base
@@ -285,7 +285,7 @@ func within(txns []AbortedTxn, base, next tiers.Offset) error {
 }
 
 // findAborted makes the transaction index of the last of segs again.
-func (f folder) findAborted(segs []*segment, next tiers.Offset) ([]AbortedTxn, error) {
+func (f logDir) findAborted(segs []*segment, next tiers.Offset) ([]AbortedTxn, error) {
 	s := segs[len(segs)-1]
 	prods, err := f.producersAt(segs[:len(segs)-1], s.base)
 	if err != nil {

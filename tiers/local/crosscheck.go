@@ -95,7 +95,7 @@ func (p *opening) setAsideStrays(bases []tiers.Offset) (kept []tiers.Offset, err
 	return kept, nil
 }
 
-func (f folder) setAside(name string) error {
+func (f logDir) setAside(name string) error {
 	file := path.Join(f.dir, name)
 	f.out.Warn("ignoring a file whose name contradicts the batches of the log", "file", file, "renamed_to", name+straySuffix)
 	return f.renameInOrder(file, file+straySuffix)
@@ -103,7 +103,7 @@ func (f folder) setAside(name string) error {
 
 // batchesEnd returns where the valid batches at the start of a file end, and whether they fill the
 // file. With dense, a batch is valid only if it directly follows the previous one.
-func (f folder) batchesEnd(name string, base tiers.Offset, dense bool) (next tiers.Offset, whole bool, err error) {
+func (f logDir) batchesEnd(name string, base tiers.Offset, dense bool) (next tiers.Offset, whole bool, err error) {
 	file, err := f.fs.OpenFile(path.Join(f.dir, name), openRead, 0)
 	if err != nil {
 		return 0, false, err
@@ -130,7 +130,7 @@ func (f folder) batchesEnd(name string, base tiers.Offset, dense bool) (next tie
 
 // resumeSwap finishes a committed swap, unless its file cannot be a rewrite of the segments that
 // it would delete. A rewrite always has a batch from its last source segment.
-func (f folder) resumeSwap(base, end tiers.Offset, entries []fs.DirEntry) error {
+func (f logDir) resumeSwap(base, end tiers.Offset, entries []fs.DirEntry) error {
 	name := path.Base(f.swapPath(base, end))
 	var sources []tiers.Offset
 	bounded := false

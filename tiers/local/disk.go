@@ -25,16 +25,16 @@ import (
 // and writing a file is one step under one lock (C2); truncation lowers the
 // recovery point in the file first (C4).
 type Disk struct {
-	fs      fsys.FS
-	dir     string
-	out     hclog.Logger
-	lock    fsys.Lock
-	files   handles
-	windows windows
-	room    room
-	due     chan struct{} // a checkpoint is wanted before the next one is due
+	fs        fsys.FS
+	dir       string
+	out       hclog.Logger
+	lock      fsys.Lock
+	files     handles
+	windows   windows
+	freeSpace freeSpace
+	due       chan struct{} // a checkpoint is wanted before the next one is due
 
-	// scans bounds how many look-ups decompress records at once (report 069).
+	// scans bounds how many lookups decompress records at once (report 069).
 	scans chan struct{}
 	// decoders are those for batches on their way in (inspect.go).
 	decoders chan *batch.Decoder
@@ -44,11 +44,11 @@ type Disk struct {
 
 	mu      turn
 	parts   map[tiers.PartitionID]*diskEntry
-	order   []*diskEntry // of parts by id, nil: to be made again
+	order   []*diskEntry // of parts by id, nil: to be rebuilt
 	written [3][]byte    // what each checkpoint file holds, nil: not known
 	closed  bool
 
-	wishes wishes // updates for the next checkpoint write
+	pendingUpdates pendingUpdates // updates for the next checkpoint write
 
 	failed atomic.Pointer[error] // why the disk is offline; read without the lock
 }
@@ -71,17 +71,17 @@ type diskEntry struct {
 	log                *Log
 	busy               bool   // its log is being opened
 	suspect            bool   // its log broke in this process: see Log.Close
-	unsynced           bool   // a sync has failed while its log was opened: see doubt
+	unsynced           bool   // a sync has failed while its log was opened: see unverifiedTail
 	kept               []byte // of an open that failed: see opening.kept
 }
 
 // sample brings the values of an open log into the entry.
 func (e *diskEntry) sample() {
 	if l := e.log; l != nil {
-		if l.Flushed() >= l.owed {
-			l.owed = 0
+		if l.Flushed() >= l.pendingEnd {
+			l.pendingEnd = 0
 		}
-		e.point, e.start, e.high = max(l.Flushed(), l.owed), l.LogStart(), l.HighWatermark()
+		e.point, e.start, e.high = max(l.Flushed(), l.pendingEnd), l.LogStart(), l.HighWatermark()
 	}
 }
 
@@ -93,7 +93,7 @@ func OpenDisk(fs fsys.FS, dir string, log hclog.Logger) (*Disk, error) {
 		fs: fs, dir: dir, out: log, files: handles{limit: maxOpenFiles}, parts: map[tiers.PartitionID]*diskEntry{},
 		mu: make(turn, 1), scans: make(chan struct{}, maxScans), decoders: newDecoders(), due: make(chan struct{}, 1),
 	}
-	d.room.spare.Store(math.MaxInt64)
+	d.freeSpace.spare.Store(math.MaxInt64)
 	if err := fsys.MkdirAllSync(fs, dir, dirPerm); err != nil {
 		return nil, tiers.E(tiers.StorageFailed, "open disk", dir, "%w", err)
 	}
@@ -229,8 +229,8 @@ func (d *Disk) attach(l *Log) (diskEntry, error) {
 	}
 }
 
-// opened begins to sample a log, if it could be opened. Until then its entry is what
-// the files said.
+// opened starts sampling a successfully opened log. Until then its entry holds the checkpointed
+// values.
 func (d *Disk) opened(p *opening, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -261,7 +261,7 @@ func (d *Disk) detach(l *Log, clean bool) {
 	e.suspect = l.broken != nil
 }
 
-// maxScans is how many look-ups by time may decompress a batch at the same time.
+// maxScans is how many lookups by time may decompress a batch at the same time.
 const maxScans = 2
 
 // Scan waits for permission to decompress records for a lookup, which bounds the memory that
@@ -336,7 +336,7 @@ func (d *Disk) lower(l *Log, to diskEntry, cut func() error) error {
 	e.sample()
 	log := e.log
 	e.log = nil // not to be sampled while it is cut
-	if l.owed > 0 {
+	if l.pendingEnd > 0 {
 		to.point = tiers.NoOffset
 	}
 	e.point, e.start, e.high = lowest(e.point, to.point), lowest(e.start, to.start), lowest(e.high, to.high)

@@ -28,10 +28,10 @@ type file struct {
 	cache *handles
 	flag  int
 
-	name   string  // guarded by cache.mu
-	h      *handle // guarded by cache.mu
-	owners int     // segments that it is of; guarded by cache.mu
-	doomed bool    // delete on the last release; guarded by cache.mu
+	name     string  // guarded by cache.mu
+	h        *handle // guarded by cache.mu
+	owners   int     // segments that it is of; guarded by cache.mu
+	obsolete bool    // delete on the last release; guarded by cache.mu
 }
 
 // handle is an open file and how many use it.
@@ -170,20 +170,20 @@ func (f *file) share() *file {
 func (f *file) doom() {
 	f.cache.mu.Lock()
 	defer f.cache.mu.Unlock()
-	f.doomed = true
+	f.obsolete = true
 }
 
 func (f *file) isDoomed() bool {
 	f.cache.mu.Lock()
 	defer f.cache.mu.Unlock()
-	return f.doomed
+	return f.obsolete
 }
 
-// letGo drops a reference. The last one closes the file and deletes it if it is obsolete.
-func (f *file) letGo() error {
+// unref drops a reference. The last one closes the file and deletes it if it is obsolete.
+func (f *file) unref() error {
 	f.cache.mu.Lock()
 	f.owners--
-	last, remove, name := f.owners == 0, f.doomed, f.name
+	last, remove, name := f.owners == 0, f.obsolete, f.name
 	f.cache.mu.Unlock()
 	if !last {
 		return nil

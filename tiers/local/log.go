@@ -124,7 +124,7 @@ type Segment struct {
 // Log is the local tier of one partition. The owner's goroutine calls its
 // methods; the atomic fields are what the disk's checkpoints sample.
 type Log struct {
-	folder
+	logDir
 	o Options
 
 	segs    []*segment // by base; the last is the active one
@@ -143,7 +143,7 @@ type Log struct {
 	sampled  bool // the disk has it
 	closed   bool
 
-	owed tiers.Offset // floor of the recovery point until the log reaches it; guarded by the disk's lock
+	pendingEnd tiers.Offset // floor of the recovery point until the log reaches it; guarded by the disk's lock
 
 	flushed  atomic.Int64
 	logStart atomic.Int64
@@ -248,7 +248,7 @@ func (l *Log) Snapshot() *Snapshot {
 func (l *Log) setSegments(segs []*segment) {
 	old := l.current
 	l.segs = segs
-	l.current = newSnapshot(l.folder, l.o.Config.IndexInterval, segs)
+	l.current = newSnapshot(l.logDir, l.o.Config.IndexInterval, segs)
 	if old != nil {
 		old.Release()
 	}

@@ -164,7 +164,7 @@ func (s *segment) hop(w *walker, pos int64, from tiers.Offset) (h batch.Header, 
 	for pos < w.end {
 		h, err = w.header(pos, least)
 		if err != nil {
-			if h, pos, err = passOver(w, pos, least, from, err); err != nil {
+			if h, pos, err = skipCorrupt(w, pos, least, from, err); err != nil {
 				return h, pos, false, err
 			}
 		}
@@ -179,9 +179,9 @@ func (s *segment) hop(w *walker, pos int64, from tiers.Offset) (h batch.Header, 
 // resyncReach bounds how far a reader looks for the end of damaged bytes.
 const resyncReach = 4 << 20
 
-// passOver skips corrupt bytes that lie entirely below from and finds the next valid batch.
+// skipCorrupt skips corrupt bytes that lie entirely below from and finds the next valid batch.
 // Otherwise it returns err.
-func passOver(w *walker, pos int64, least, from tiers.Offset, err error) (batch.Header, int64, error) {
+func skipCorrupt(w *walker, pos int64, least, from tiers.Offset, err error) (batch.Header, int64, error) {
 	if from <= least || !errors.As(err, new(damage)) {
 		return batch.Header{}, pos, err
 	}

@@ -56,11 +56,10 @@ func decodeMetadata(b []byte) (m metadata, err error) {
 	return m, nil
 }
 
-// claimDir makes the folder that of this partition and history, or says why it
-// cannot be. The file names the last history that was begun here: it is written
-// after what earlier ones have left is gone, so a purge that was cut short is done
-// again, and one that ended never is (spec s2.3). A damaged file is written again:
-// the folder is named after the partition too.
+// claimDir binds the directory to this partition and history. The metadata file names the latest
+// history and is written after earlier ones are deleted, so an interrupted purge is repeated and
+// a completed one never is. A corrupt file is rewritten, since the directory name also identifies
+// the partition.
 func (p *opening) claimDir() error {
 	name, o := path.Join(p.o.Dir, metadataFile), p.o
 	want := metadata{o.ID.Topic, o.Gen, o.ID.Index}
@@ -97,13 +96,12 @@ func (p *opening) claimDir() error {
 const OlderControl = "the control plane is older than the local log. Restore its latest state, or stop the node and run `strandline " +
 	"rebuild --in-place`; without a bucket, `strandline serve --take-over` continues with the local data"
 
-// later refuses a folder whose partition was purged, for a control plane that does
-// not know of it.
+// later rejects a directory with a later history than the control plane knows.
 func later(o Options, gen tiers.HistoryGen) error {
 	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the directory has history %d, expected %d, so the partition was purged: "+OlderControl, gen, o.Gen)
 }
 
-// Newest returns the last history that was begun in the folder of a partition, and the
+// Newest returns the last history that was begun in the directory of a partition, and the
 // last leader epoch in it: 0 and NoEpoch if there is none.
 func Newest(files fsys.FS, dir string) (gen tiers.HistoryGen, epoch tiers.LeaderEpoch, err error) {
 	entries, err := files.ReadDir(dir)
@@ -166,8 +164,8 @@ func (p *opening) purge() error {
 	return nil
 }
 
-// keepProducers has the history that begins know what the producers of earlier ones
-// send next, before anything of those goes (H10).
+// keepProducers saves the producers' next sequences for the new history before earlier histories
+// are deleted (H10).
 func (p *opening) keepProducers(old []tiers.HistoryGen) error {
 	if p.kept == nil {
 		if kept, err := p.keptProducers(); err != nil || kept != nil { // an earlier try did, and may have removed the rest since
@@ -222,7 +220,7 @@ func (p *opening) keptProducers() ([]byte, error) {
 // lastProducers rebuilds the final producer state of an earlier history, even after an unclean
 // shutdown. A torn tail was never acknowledged.
 func (p *opening) lastProducers(gen tiers.HistoryGen) (*Producers, error) {
-	f := p.folder
+	f := p.logDir
 	f.dir = genDir(p.o.Dir, gen)
 	entries, err := f.fs.ReadDir(f.dir)
 	if err != nil {

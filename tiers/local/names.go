@@ -53,7 +53,7 @@ func genDir(dir string, gen tiers.HistoryGen) string {
 	return path.Join(dir, "h"+strconv.Itoa(int(gen)))
 }
 
-// parseGenDir is the reverse of genDir, for the name of the folder.
+// parseGenDir is the reverse of genDir, for the name of the directory.
 func parseGenDir(name string) (gen tiers.HistoryGen, ok bool) {
 	digits, ok := strings.CutPrefix(name, "h")
 	n, err := strconv.ParseInt(digits, 10, 32)

@@ -10,7 +10,7 @@ import (
 const offsetEntrySize = 8
 
 // offsetEntry says that the batch which ends with offset base+rel begins at pos.
-// Kafka names the last offset of a batch, not the first, so a look-up of any
+// Kafka names the last offset of a batch, not the first, so a lookup of any
 // offset lands on a batch that does not lie behind it.
 type offsetEntry struct{ rel, pos uint32 }
 
@@ -33,7 +33,7 @@ func encodeOffsetIndex(entries []offsetEntry) []byte {
 
 // decodeOffsetIndex reads an .index file of a segment with logSize bytes. Any
 // byte that Kafka's rules do not explain makes it an error, because an index can
-// be made again from the log.
+// be rebuilt from the log.
 func decodeOffsetIndex(b []byte, logSize int64) ([]offsetEntry, error) {
 	if len(b)%offsetEntrySize != 0 {
 		return nil, fmt.Errorf("size %d is not a multiple of the entry size %d", len(b), offsetEntrySize)

@@ -25,7 +25,7 @@ type opening struct {
 	sizes     map[tiers.Offset]int64     // of the .log files
 	modified  map[tiers.Offset]time.Time // of the .log files
 	snapshots map[tiers.Offset]bool      // offsets of the producer snapshots
-	names     map[string]bool            // of all files in the folder
+	names     map[string]bool            // of all files in the directory
 
 	batchEnds map[tiers.Offset]tiers.Offset // by base, of closed segments that end with a whole batch
 	badIndex  map[tiers.Offset]bool         // bases of the indexes that have no segment or do not match it
@@ -52,7 +52,7 @@ func Open(o Options) (*Log, Recovery, error) {
 	if err := o.valid(); err != nil {
 		return nil, Recovery{}, err
 	}
-	l := &Log{o: o, folder: folder{fs: o.FS, dir: genDir(o.Dir, o.Gen), place: o.Name.String(), now: o.Now, out: o.Log}}
+	l := &Log{o: o, logDir: logDir{fs: o.FS, dir: genDir(o.Dir, o.Gen), place: o.Name.String(), now: o.Now, out: o.Log}}
 	saved, err := o.Disk.attach(l)
 	if err != nil {
 		return nil, Recovery{}, err
@@ -137,7 +137,7 @@ func (p *opening) segment(base tiers.Offset) *segment {
 	return s
 }
 
-// list sorts out what is in the folder and returns the bases of the segments.
+// list sorts out what is in the directory and returns the bases of the segments.
 // Leftovers go: files that were dropped or not finished, side files without a
 // segment.
 func (p *opening) list() ([]tiers.Offset, error) {
@@ -189,7 +189,7 @@ func (p *opening) removeLeftovers() error {
 	return nil
 }
 
-// startEmpty makes the log of a folder without segments. What the checkpoints
+// startEmpty makes the log of a directory without segments. What the checkpoints
 // say belongs to files that are gone; it is lowered before anything is appended.
 func (p *opening) startEmpty(st Start) error {
 	if err := st.valid(); err != nil {
@@ -208,7 +208,7 @@ func (p *opening) startEmpty(st Start) error {
 	return err
 }
 
-// checkStart holds the log start of the checkpoint against what is known elsewhere.
+// checkStart checks the checkpointed log start offset against Options.Known.
 func (p *opening) checkStart(first tiers.Offset) {
 	if p.o.Known == nil {
 		return
@@ -232,7 +232,7 @@ func (p *opening) checkDurable(end tiers.Offset) error {
 	}
 	owed, err := p.o.Short(end, p.saved.point)
 	if owed {
-		p.owed = p.saved.point
+		p.pendingEnd = p.saved.point
 	}
 	return err
 }
@@ -262,9 +262,8 @@ func (p *opening) start() tiers.Offset {
 	return p.found[0].base
 }
 
-// readLineage reads the epoch checkpoint. If it is damaged it is made again from
-// the batches (report 117), and what is below the first of them is asked for: a
-// lineage that does not reach down there would hide the bucket.
+// readLineage reads the leader epoch checkpoint. A corrupt one is rebuilt from the batches and
+// Options.Earlier, because remote segments outside the lineage would be unreadable.
 func (p *opening) readLineage(first tiers.Offset) error {
 	file := path.Join(p.dir, epochFile)
 	b, err := fsys.ReadFile(p.o.FS, file)
@@ -318,10 +317,9 @@ func (o Options) earlier(first tiers.Offset) (tiers.Lineage, error) {
 	return known.TruncateEnd(first), nil
 }
 
-// mendLineage makes the lineage of offsets below from again, if its file did not
-// tell: from the batches, and before them from what the caller knows of the whole
-// log or what could be read of the file.
-func (p *opening) mendLineage(from int) error {
+// repairLineage rebuilds the lineage below from if the checkpoint lacks it, using the batches and,
+// before them, Options.Earlier or the readable part of the file.
+func (p *opening) repairLineage(from int) error {
 	if err := p.checkLineage(p.found[:from]); err != nil || p.decided {
 		return err
 	}

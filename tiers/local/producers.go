@@ -103,8 +103,7 @@ func (p *Producers) Check(h batch.Header, pending []batch.Header) (base tiers.Of
 	return 0, false, nil // purged before the producer saw the response: append it again
 }
 
-// wentOn reports whether something behind the batch at i was written after a purge had
-// taken that.
+// wentOn reports whether a later batch was written after batch i was purged.
 func (p *producer) wentOn(i int) bool {
 	return slices.ContainsFunc(p.batches[i+1:p.n], func(b producerBatch) bool { return b.last > p.batches[i].last })
 }
@@ -159,7 +158,7 @@ func (p *producer) wroteLongAgo(h batch.Header) bool {
 // add takes in a batch of records that was appended.
 func (p *producer) add(h batch.Header) {
 	p.meet(h.ProducerEpoch)
-	if i := p.find(h); i >= 0 { // written anew after a purge, and so is what followed it
+	if i := p.find(h); i >= 0 { // written again after a purge, and so is what followed it
 		p.n = i
 	}
 	if p.n == 0 {
@@ -245,9 +244,8 @@ func (p *Producers) apply(h batch.Header, m marker, now time.Time) (aborted Abor
 	return AbortedTxn{h.ProducerID, first, h.BaseOffset, p.firstUndecided(h.BaseOffset + 1)}, true
 }
 
-// purged makes p that of a log whose records are all gone, and with them their offsets.
-// What a producer sends next is known still: of the batches that it has under way the
-// first to arrive need not be the first in order (H10).
+// purged drops all offsets but keeps each producer's next sequence, because in-flight batches may
+// arrive out of order after a purge (H10).
 func (p *Producers) purged() {
 	clear(p.open)
 	for _, one := range p.byID {

@@ -91,7 +91,7 @@ func (s *segment) wasCut(size int64) bool {
 	return now < size
 }
 
-// wholeBatches returns the sound batches at the start of b that end at or below
+// wholeBatches returns the valid batches at the start of b that end at or below
 // end, the first of which has base offset least. If there is none because b
 // begins with damaged bytes, that is the error.
 func wholeBatches(b []byte, least, end tiers.Offset) ([]byte, error) {

@@ -30,7 +30,7 @@ func (p *opening) openSegments() error {
 			return err
 		}
 	}
-	if err := p.mendLineage(from); err != nil {
+	if err := p.repairLineage(from); err != nil {
 		return err
 	}
 	p.ends = p.ends.TruncateEnd(p.found[from].base)
@@ -39,7 +39,7 @@ func (p *opening) openSegments() error {
 		return err
 	}
 	p.prods = prods
-	r := &rescan{opening: p, from: from, next: p.found[from].base, decoder: batch.NewDecoder(0), unsure: p.doubt()}
+	r := &rescan{opening: p, from: from, next: p.found[from].base, decoder: batch.NewDecoder(0), unsure: p.unverifiedTail()}
 	return r.run()
 }
 
@@ -47,10 +47,10 @@ func (p *opening) openSegments() error {
 type rescan struct {
 	*opening
 	from    int
-	next    tiers.Offset // after the last sound batch
+	next    tiers.Offset // after the last valid batch
 	decoder *batch.Decoder
 	lost    bool // the end of the last segment is damaged below the recovery point
-	unsure  doubt
+	unsure  unverifiedTail
 	again   int64 // where the bytes of the last segment begin that are written again
 }
 
@@ -76,7 +76,7 @@ func (r *rescan) run() error {
 		return err
 	}
 	if r.lost {
-		return r.goOnAtPoint()
+		return r.rollAtRecoveryPoint()
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (r *rescan) keepDamage(s *segment, w *walker, d damage) (pos int64, err err
 	return at, nil
 }
 
-// take makes a sound batch part of the log.
+// take makes a valid batch part of the log.
 func (r *rescan) take(s *segment, h batch.Header, b []byte, pos int64) {
 	s.add(h, pos, r.o.Config.IndexInterval)
 	r.see(h)
@@ -276,9 +276,9 @@ func (p *opening) setFirst(s *segment) {
 	}
 }
 
-// goOnAtPoint starts a segment at the recovery point behind damaged bytes, so
+// rollAtRecoveryPoint starts a segment at the recovery point behind damaged bytes, so
 // that the offsets which they held are not given to other records.
-func (r *rescan) goOnAtPoint() error {
+func (r *rescan) rollAtRecoveryPoint() error {
 	if err := r.closeScanned(r.found[len(r.found)-1], max(r.point, r.next)); err != nil {
 		return err
 	}

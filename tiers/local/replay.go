@@ -14,9 +14,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// folder holds what is needed to rebuild producer state from a log's files. It is immutable, so
+// logDir holds what is needed to rebuild producer state from a log's files. It is immutable, so
 // readers may use it.
-type folder struct {
+type logDir struct {
 	fs    fsys.FS
 	dir   string // of the history
 	place string
@@ -25,13 +25,13 @@ type folder struct {
 }
 
 // snapshotPath is the file of the producer snapshot at o.
-func (f folder) snapshotPath(o tiers.Offset) string {
+func (f logDir) snapshotPath(o tiers.Offset) string {
 	return path.Join(f.dir, fileName(o, snapshotSuffix))
 }
 
 // replay applies the batches of [from, to) in segs to p. Damaged bytes end the
 // replay of their segment: what they held is not known.
-func (p *Producers) replay(segs []*segment, from, to tiers.Offset, f folder) error {
+func (p *Producers) replay(segs []*segment, from, to tiers.Offset, f logDir) error {
 	d, now := batch.NewDecoder(0), f.now()
 	for i, s := range segs {
 		if s.base >= to || i+1 < len(segs) && segs[i+1].base <= from {
@@ -66,7 +66,7 @@ func (p *Producers) replay(segs []*segment, from, to tiers.Offset, f folder) err
 
 // producersAt makes the producer state at offset at: the newest usable snapshot
 // at or below it, and the batches from there on. segs hold what lies below at.
-func (f folder) producersAt(segs []*segment, at tiers.Offset) (*Producers, error) {
+func (f logDir) producersAt(segs []*segment, at tiers.Offset) (*Producers, error) {
 	offsets, err := f.listSnapshots()
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func (f folder) producersAt(segs []*segment, at tiers.Offset) (*Producers, error
 }
 
 // listSnapshots returns the offsets of the producer snapshots, the newest first.
-func (f folder) listSnapshots() ([]tiers.Offset, error) {
+func (f logDir) listSnapshots() ([]tiers.Offset, error) {
 	list, err := f.fs.ReadDir(f.dir)
 	if err != nil {
 		return nil, err

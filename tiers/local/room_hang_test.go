@@ -27,7 +27,7 @@ func TestDiskThatHangsHidesNothing(t *testing.T) {
 			n := newNode(t, faulty)
 			n.open()
 			defer n.close()
-			n.disk.room.least = 1 << 20
+			n.disk.freeSpace.least = 1 << 20
 			if c.full {
 				n.disk.noRoom(syscall.ENOSPC)
 			}
@@ -39,12 +39,12 @@ func TestDiskThatHangsHidesNothing(t *testing.T) {
 				n.disk.CheckRoom()
 			}()
 			<-reached
-			if !n.disk.room.mu.TryLock() {
+			if !n.disk.freeSpace.mu.TryLock() {
 				close(hold)
 				<-looked
 				t.Fatal("the disk is asked under the lock that health needs")
 			}
-			n.disk.room.mu.Unlock()
+			n.disk.freeSpace.mu.Unlock()
 			if full := n.disk.Room().Full != nil; full != c.full {
 				t.Errorf("full: %v", full)
 			}
@@ -59,7 +59,7 @@ func TestDiskThatHangsHidesNothing(t *testing.T) {
 }
 
 // TestNeighbourGivesWay: what nobody needs goes before appends are refused, whether a
-// look finds that room is short or a write does.
+// spaceCheck finds that room is short or a write does.
 func TestNeighbourGivesWay(t *testing.T) {
 	disk := mem.New()
 	n, said := watched(t, disk)

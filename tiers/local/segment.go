@@ -47,7 +47,7 @@ type segment struct {
 	newest     int64         // timestamp, -1: none
 	newestAt   tiers.Offset
 	indexBytes int64 // of a closed segment
-	older      older // what look-ups by time have passed over
+	older      older // what lookups by time have passed over
 	first      time.Time
 	modified   time.Time
 }
@@ -113,7 +113,7 @@ func (s *segment) release() {
 		return
 	}
 	for _, f := range []*file{s.log, s.index, s.time} {
-		if err := f.letGo(); err != nil {
+		if err := f.unref(); err != nil {
 			s.out.Warn("failed to delete an obsolete file; the next startup retries", "err", err)
 		}
 	}

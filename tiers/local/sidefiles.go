@@ -45,7 +45,7 @@ func (l *Log) writeSnapshot(at tiers.Offset, b []byte) error {
 
 // writeFile writes and syncs a file in place: whoever reads it after a crash
 // checks it.
-func (f folder) writeFile(name string, b []byte) error {
+func (f logDir) writeFile(name string, b []byte) error {
 	file, err := f.fs.OpenFile(name, openCreate, filePerm)
 	if err == nil {
 		if _, err = file.Write(b); err == nil {

@@ -29,7 +29,7 @@ func (l *Log) SkipTo(o tiers.Offset) error {
 		return err
 	}
 	if err := l.skipTo(o, active, size); err != nil {
-		return l.fail("skip", err) // the folder is between two states
+		return l.fail("skip", err) // the directory is between two states
 	}
 	return nil
 }

@@ -11,17 +11,17 @@ import (
 // meanwhile, until Release. Records that a truncation took are gone for it too:
 // it then reads as if the log ended before them.
 type Snapshot struct {
-	folder
+	logDir
 	segs     []*segment // by base, never empty
 	interval int64      // index.interval.bytes
 	refs     atomic.Int32
 }
 
-func newSnapshot(f folder, interval int64, segs []*segment) *Snapshot {
+func newSnapshot(f logDir, interval int64, segs []*segment) *Snapshot {
 	for _, s := range segs {
 		s.retain()
 	}
-	out := &Snapshot{folder: f, segs: segs, interval: interval}
+	out := &Snapshot{logDir: f, segs: segs, interval: interval}
 	out.refs.Store(1)
 	return out
 }

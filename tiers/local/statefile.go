@@ -38,7 +38,7 @@ func decodeState(b []byte, v any) error {
 	return nil
 }
 
-func (f folder) readState(name string, v any) error {
+func (f logDir) readState(name string, v any) error {
 	b, err := fsys.ReadFile(f.fs, path.Join(f.dir, name))
 	if err != nil {
 		return err
@@ -46,7 +46,7 @@ func (f folder) readState(name string, v any) error {
 	return decodeState(b, v)
 }
 
-func (f folder) writeState(name string, v any) error {
+func (f logDir) writeState(name string, v any) error {
 	body, err := json.Marshal(v)
 	if err != nil {
 		return err

@@ -21,7 +21,7 @@ const swapSuffix = ".swap"
 
 func indexSuffixes() []string { return []string{indexSuffix, timeSuffix, txnSuffix} }
 
-func (f folder) swapPath(base, end tiers.Offset) string {
+func (f logDir) swapPath(base, end tiers.Offset) string {
 	return path.Join(f.dir, fileName(base, "."+fileName(end, swapSuffix)))
 }
 
@@ -63,7 +63,7 @@ func (l *Log) Swap(c *Cleaned) error {
 	return nil
 }
 
-func (f folder) commitSwap(c *Cleaned) error {
+func (f logDir) commitSwap(c *Cleaned) error {
 	for _, suffix := range indexSuffixes() {
 		if err := f.fs.Rename(c.temp(suffix), path.Join(f.dir, fileName(c.seg.base, suffix+swapSuffix))); err != nil {
 			return err
@@ -73,7 +73,7 @@ func (f folder) commitSwap(c *Cleaned) error {
 }
 
 // renameInOrder makes a rename durable after all earlier directory changes and before later ones.
-func (f folder) renameInOrder(from, to string) error {
+func (f logDir) renameInOrder(from, to string) error {
 	if err := f.fs.SyncDir(f.dir); err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (f folder) renameInOrder(from, to string) error {
 	return f.fs.SyncDir(f.dir)
 }
 
-func (f folder) finishSwap(base, end tiers.Offset) error {
+func (f logDir) finishSwap(base, end tiers.Offset) error {
 	entries, err := f.fs.ReadDir(f.dir)
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ func (f folder) finishSwap(base, end tiers.Offset) error {
 
 // recoverSwap completes or discards an interrupted swap. Digits sort before letters, so it finds a
 // committed swap before that swap's indexes.
-func (f folder) recoverSwap() error {
+func (f logDir) recoverSwap() error {
 	entries, err := f.fs.ReadDir(f.dir)
 	if err != nil {
 		return err

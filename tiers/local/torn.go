@@ -107,7 +107,7 @@ func embeds(w *walker, pos, inner int64) (bool, error) {
 	return false, nil
 }
 
-func (f folder) copyFile(name string, from io.Reader) error {
+func (f logDir) copyFile(name string, from io.Reader) error {
 	file, err := f.fs.OpenFile(name, openCreate, filePerm)
 	if err != nil {
 		return err

@@ -179,8 +179,8 @@ func (st Start) valid() error {
 	return st.Lineage.Valid()
 }
 
-// begin makes an empty log of a folder without segments. The .log file comes
-// last: until it is there the folder counts as empty.
+// begin makes an empty log of a directory without segments. The .log file comes
+// last: until it is there the directory counts as empty.
 func (l *Log) begin(st Start) error {
 	if l.dirty != nil {
 		l.dirty.release()
@@ -242,8 +242,8 @@ func (l *Log) drop(s *segment) error {
 	return errors.Join(err, l.removeFile(s.path(txnSuffix)), l.removeFile(s.path(snapshotSuffix)))
 }
 
-// isGone reports that there is no file of that name for certain: what was reported
-// to have failed has happened, now or earlier.
+// isGone reports whether the file definitely does not exist, meaning that an operation reported
+// as failed took effect.
 func (l *Log) isGone(name string) bool {
 	_, err := l.o.FS.Stat(name)
 	return isNotExist(err)

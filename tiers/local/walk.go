@@ -117,7 +117,7 @@ func (w *walker) batch(pos int64, least tiers.Offset) (batch.Header, []byte, err
 	return h, b, nil
 }
 
-// resync looks for the first sound batch that begins behind pos and below limit
+// resync looks for the first valid batch that begins behind pos and below limit
 // and whose base offset is in [least, most). ok is false if there is none.
 func (w *walker) resync(pos, limit int64, least, most tiers.Offset) (h batch.Header, at int64, ok bool, err error) {
 	for pos++; pos <= limit-batch.HeaderSize; pos++ {

@@ -148,9 +148,8 @@ func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 	return c.result, nil
 }
 
-// awaitReplicas returns nil once all replicas in sync have what is below end, and are
-// as many as the topic wants: some may have left since it was written. With none but
-// this node they do already.
+// awaitReplicas waits until the ISR has replicated up to end, then rechecks min.insync.replicas,
+// since the ISR may have shrunk.
 func (o *Owner) awaitReplicas(ctx context.Context, end tiers.Offset) error {
 	if o.id.alone() {
 		return nil
@@ -320,8 +319,7 @@ type gathered struct {
 	err     error          // why nothing more of this step is written
 }
 
-// onGather stamps one batch and puts it behind those gathered before it, or
-// settles that it is refused or a duplicate.
+// onGather stamps a batch and adds it to the group commit, unless it is rejected or a duplicate.
 func (s *state) onGather(g *gathered, c *appendCall) {
 	if g.err != nil {
 		c.err = g.err

@@ -53,7 +53,7 @@ func (cs *consumers) makeRoom() bool {
 	return found
 }
 
-// release gives a place back. Nothing is left of a name that was given nothing.
+// release releases a reservation and removes a consumer that never received records.
 func (cs *consumers) release(name string) {
 	c, known := cs.byName[name]
 	if !known {

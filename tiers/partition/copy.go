@@ -277,8 +277,7 @@ func (r finishDone) on(s *state) {
 	}
 }
 
-// applyJob does nothing: it is the border between the commit and the loop's
-// knowing of it.
+// applyJob does nothing. It is the pause point between the commit and the loop applying it.
 type applyJob struct{ attempt }
 
 func (j applyJob) point() Point { return j.at("copy.finished") }

@@ -47,9 +47,8 @@ func (ev *localEvictor) configure(s *state, old Config) {
 	}
 }
 
-// refresh frees what a copy, or a log start that moved, has made free: the part of
-// a pass that costs little. It closes no segment, or a client that trims all that
-// it has read would make a segment of each trim.
+// refresh evicts segments after an upload or a log start change. It never rolls, or a client that
+// trims after every read would create a segment per trim.
 func (ev *localEvictor) refresh(s *state) {
 	now := s.now()
 	s.retention.checkClock(s, now)
@@ -76,7 +75,7 @@ func (ev *localEvictor) plan(s *state) {
 	v, segs := s.view, s.local.Segments()
 	to := min(ev.to, segs[min(len(segs), verifyBatch)-1].Next)
 	pieces := s.evictionPieces(v.LocalLogStart, to)
-	if len(pieces) == 0 { // the rows have changed: the next pass decides anew
+	if len(pieces) == 0 { // the rows have changed: the next pass decides again
 		ev.to = tiers.NoOffset
 		return
 	}
@@ -204,8 +203,8 @@ func (r verifyCopiesDone) replaced(s *state) bool {
 	})
 }
 
-// end is up to where the log is in the bucket for certain: a segment may be on its way
-// out since it was seen.
+// end returns the verified remote end offset, excluding segments whose deletion has since
+// started.
 func (r verifyCopiesDone) end(s *state) tiers.Offset {
 	end, x := s.local.LocalLogStart(), s.index
 	for _, p := range r.pieces[:r.seen] {
@@ -220,9 +219,9 @@ func (r verifyCopiesDone) end(s *state) tiers.Offset {
 	return end
 }
 
-// handleMissingCopy keeps the disk's copy of a segment whose other one is gone, and has it copied
-// again: from here on the row covers nothing, and takes the way that all take (remotedelete.go).
-// Only a leader changes rows, and only if the disk has the same records.
+// handleMissingCopy keeps a local segment whose remote copy is missing, deletes the row
+// (remotedelete.go) and uploads it again. Only a leader with the same records on disk changes the
+// row.
 func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why, localErr error) {
 	if localErr == nil && !s.id.Leads() {
 		localErr = tiers.E(tiers.NotLeader, "copy", s.place, "the leader, node %d, will upload it again if it has a local copy", s.id.Leader)

@@ -1,8 +1,7 @@
 package partition
 
-// Read: a reader never enters the loop. It takes a share of the files that the
-// View shows, decides, reads, and compares what it did with the newest View
-// before it answers (R17).
+// Reads bypass the loop. A reader pins the View's files, reads, and validates the result against
+// the newest View before responding (R17).
 
 import (
 	"cmp"

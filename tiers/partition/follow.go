@@ -1,9 +1,8 @@
 package partition
 
-// Follow: what a replica does with the answers of its leader. It asks with the end
-// of its log and the epoch of its own last record (T1), and takes an answer only if
-// it is still where it was when it asked (T5). What diverges is cut first (T3); then
-// batches are appended as they come, offsets and epochs included.
+// A follower fetches with its log end offset and last epoch (T1), and applies a response only if
+// its position is unchanged (T5). It truncates any diverging tail (T3), then appends batches with
+// the leader's offsets and epochs.
 
 import (
 	"context"
@@ -78,8 +77,7 @@ func (o *Owner) Follow(ctx context.Context, asked Position, f Followed) (Positio
 	return o.Position()
 }
 
-// checkFollowed holds every batch against its checksum: a replica must not take over
-// what the way here has damaged.
+// checkFollowed verifies each batch's checksum to detect corruption in transit.
 func checkFollowed(f Followed, asked Position, place string) ([]batch.Header, error) {
 	var hs []batch.Header
 	next := asked.Next
@@ -157,8 +155,8 @@ func (s *state) fillCompacted(next batch.Header) error {
 	return s.local.Append(gap, []batch.Header{h})
 }
 
-// moved is why an answer to a fetch from asked must not be taken any more (T5). That
-// the log ends there again proves nothing: it may have been cut in between.
+// moved returns an error if the response to a fetch from asked is stale (T5). An equal log end is
+// not enough, because the log may have been truncated in between.
 func (s *state) moved(op string, asked Position) error {
 	if asked.tokens == s.tokens() && (asked.Next == s.id.replicated(s.local.LogEnd()) || s.blank && asked.Next == tiers.NoOffset) {
 		return nil

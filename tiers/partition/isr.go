@@ -44,8 +44,8 @@ func (im *isrMaintainer) begin(id Identity, end tiers.Offset, now time.Time) {
 	im.lastFetch = make([]followerFetch, len(im.others))
 }
 
-// applyProgress takes over what a replica has. It was right when it was read; the log of a
-// leader is never cut, so it still is.
+// applyProgress records a follower's progress. It cannot be stale, since a leader never
+// truncates.
 func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
 	i := slices.IndexFunc(im.others, func(o plan.Replica) bool { return o.Node == r.Node })
 	if i < 0 || s.offline() != nil {
@@ -62,8 +62,8 @@ func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
 	*last = followerFetch{r.at, r.end}
 }
 
-// known reports whether all in sync have shown in this epoch what they have, and so know
-// what the log began with.
+// known reports whether every in-sync replica has fetched in this epoch, and so has the log's
+// initial state.
 func (im *isrMaintainer) known() bool {
 	return !slices.ContainsFunc(im.others, func(o plan.Replica) bool { return o.InSync && !o.Known })
 }
@@ -79,7 +79,7 @@ func (im *isrMaintainer) inSync() int {
 	return n
 }
 
-// agreed is how far the log may be promised, of which this node has safe.
+// agreed returns the offset up to which records may be committed, given the local end safe.
 func (s *state) agreed(safe tiers.Offset) tiers.Offset {
 	if !s.id.Leads() {
 		return min(safe, s.leaderHighWatermark)
@@ -87,8 +87,7 @@ func (s *state) agreed(safe tiers.Offset) tiers.Offset {
 	return plan.Agreed(safe, s.committed, s.isr.others)
 }
 
-// plan has another in-sync set stored if replicas have come up with the
-// leader or fallen behind.
+// plan starts an ISR update if replicas have caught up or fallen behind.
 func (im *isrMaintainer) plan(s *state) {
 	if len(im.others) == 0 || im.busy || !im.retry.due(s.plannedAt) {
 		return

@@ -17,7 +17,7 @@ type Lag struct {
 // Lag returns the upload backlog without waiting for the loop.
 func (o *Owner) Lag() Lag { return o.view.Load().lag }
 
-// onLag is the lag that goes with v, computed anew only if v differs from the last
+// onLag is the lag that goes with v, computed again only if v differs from the last
 // View in what it depends on. A partition whose copies are paused lags too: that is
 // what a pause costs.
 func (s *state) onLag(v *View) Lag {

@@ -1,8 +1,7 @@
 package partition
 
-// ListOffset (spec s6.5, the classic column): the special timestamps are answered
-// from the View; a time is looked up in the remote tier up to the local start,
-// then on disk.
+// ListOffset serves special timestamps from the View. Other timestamps are searched in the remote
+// tier up to the local log start, then on disk.
 
 import (
 	"context"
@@ -169,8 +168,8 @@ func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offse
 	return OffsetAt{off, at, v.Lineage.EpochFor(off)}, nil
 }
 
-// hidden is why a search of the bucket that has come to at is no answer for what lies
-// behind: there is a hole before end, and a later record would pass for the first (R15).
+// hidden fails a remote search that reached at if there is a gap before end, where the true first
+// match could be (R15).
 func (o *Owner) hidden(at, end tiers.Offset) error {
 	if at >= end {
 		return nil

@@ -158,7 +158,7 @@ func (la *logStartAdvancer) awaitUnconfirmed(s *state, answer chan<- logStartRes
 	return to
 }
 
-// resetTarget forgets where retention wants the log start: it decides anew.
+// resetTarget forgets where retention wants the log start: it decides again.
 func (la *logStartAdvancer) resetTarget(s *state) {
 	la.target = s.authority().start
 	for _, c := range la.waiters {
@@ -166,8 +166,7 @@ func (la *logStartAdvancer) resetTarget(s *state) {
 	}
 }
 
-// plan answers those whose target every reader sees, and starts the next
-// step up.
+// plan responds to waiters whose target is published and starts the next advance.
 func (la *logStartAdvancer) plan(s *state) {
 	la.waiters = slices.DeleteFunc(la.waiters, func(c logStartWaiter) bool {
 		if c.target > s.view.LogStart {

@@ -142,8 +142,7 @@ func (m *Metrics) stalled(by float64) {
 	}
 }
 
-// lag makes the gauge, which sums up all partitions, hold now of this one instead
-// of *held.
+// lag replaces this partition's contribution to the gauge, *held, with now.
 func (m *Metrics) lag(held *int64, now int64) {
 	if m != nil {
 		m.copyLag.Add(float64(now - *held))
@@ -198,8 +197,7 @@ func (m *Metrics) condemned(held *int, now int) {
 	*held = now
 }
 
-// trash makes the gauge, which sums up all partitions, hold now of this one instead of
-// *held.
+// trash replaces this partition's contribution to the gauge, *held, with now.
 func (m *Metrics) trash(held *int64, now int64) {
 	if m != nil {
 		m.trashed.Add(float64(now - *held))
@@ -234,7 +232,7 @@ func (m *Metrics) cut(rule string) {
 	}
 }
 
-// held counts a partition in or out of those whose segments the future keeps.
+// held updates the count of partitions whose retention is blocked by a future timestamp.
 func (m *Metrics) held(by int) {
 	if m != nil {
 		m.heldByFuture.Add(float64(by))

@@ -37,7 +37,7 @@ func newOwner(id Identity, c Config, d Deps) *Owner {
 	}
 	o := &Owner{
 		id: id, deps: d, place: id.Name.String(), damage: &damageLog{log: d.Log}, room: semaphore.NewWeighted(size), roomSize: size,
-		appends: make(chan *appendCall, appendQueueLength), mail: make(chan letter), successors: make(chan successor), outcomes: make(chan finished, maxJobs()),
+		appends: make(chan *appendCall, appendQueueLength), mail: make(chan loopRequest), successors: make(chan successor), outcomes: make(chan finished, maxJobs()),
 		fence: make(chan struct{}), closing: make(chan struct{}), done: make(chan struct{}), replaced: make(chan struct{}),
 	}
 	o.config.Store(&c)
@@ -269,9 +269,8 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 	return localStart(resume, tail, meta), nil
 }
 
-// earlier is the lineage of the log below first, where the disk begins, of which
-// the disk knows no more. The companion of the last segment that begins there
-// tells; empty if there is none, so nothing below is in the bucket either.
+// earlier returns the lineage below first, the local log start, from the metadata of the last
+// remote segment that starts below it. It is empty if there is no such segment.
 func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
 	if s.sealed() {
 		return s.id.Seal.FullLineage().Slice(s.id.LogStart, first), nil
@@ -308,7 +307,7 @@ func localStart(r plan.Resume, seg tiers.RemoteSegment, meta *remote.SegmentMeta
 	return start
 }
 
-// tailMeta reads the companion of tail; why says what is at stake.
+// tailMeta reads the metadata object of tail; why says what is at stake.
 func (s *state) tailMeta(o opening, tail tiers.RemoteSegment, why string) (*remote.SegmentMeta, error) {
 	if o.deps.Cache == nil {
 		return nil, tiers.E(tiers.RemoteUnavailable, "open", s.place,
@@ -419,14 +418,14 @@ func (s *state) catchUp(o opening) error {
 	return nil
 }
 
-// superseded reports whether tail was copied in a leader epoch that this disk has never seen:
-// another copy of it has gone on, and what is here behind that was given up.
+// superseded reports whether tail was uploaded in a leader epoch unknown to this disk. Another
+// copy of the disk then continued the log, and the local tail is obsolete.
 func (s *state) superseded(o opening, tail tiers.RemoteSegment) bool {
 	return s.id.alone() && tail.Epochs.Last() > max(o.epoch, s.local.Lineage().Last())
 }
 
-// discarded reports whether the local log went on in a newer leader epoch than
-// that of tail, whose end is then history that never was (R14 hides it).
+// discarded reports whether the local log continued in a newer leader epoch than tail, whose end
+// is then discarded history (R14).
 func (s *state) discarded(o opening, tail tiers.RemoteSegment, end tiers.Offset) bool {
 	return end > s.local.LogStart() && max(o.epoch, s.local.Lineage().EpochFor(end-1)) > tail.Epochs.Last()
 }

@@ -197,15 +197,15 @@ type Owner struct {
 	view     atomic.Pointer[View]
 	subs     subscribers
 	progress *progressTracker    // of the other replicas
-	room     *semaphore.Weighted // bytes of appends under way
+	room     *semaphore.Weighted // bytes of appends in progress
 	roomSize int64
 
 	// Channels to the loop. mail and heirs are unbuffered. A queued append can be withdrawn
 	// until the loop claims it.
 	appends    chan *appendCall
-	mail       chan letter
+	mail       chan loopRequest
 	successors chan successor
-	outcomes   chan finished // holds all that are under way: a worker never waits for the loop
+	outcomes   chan finished // holds all that are in progress: a worker never waits for the loop
 
 	wal       *wal.Log      // nil unless the partition is sealed
 	switching atomic.Bool   // a handoff that is part of a switch has begun
@@ -258,8 +258,8 @@ func (o *Owner) View() *View { return o.view.Load() }
 // Identity is which partition this is.
 func (o *Owner) Identity() Identity { return o.id }
 
-// letter is a request for the loop.
-type letter struct {
+// loopRequest is a request for the loop.
+type loopRequest struct {
 	step func(*state)
 	ran  chan struct{} // closed once the View shows what step did
 }
@@ -271,7 +271,7 @@ func (o *Owner) do(ctx context.Context, op string, step func(*state)) error {
 	if err := o.refusal(op); err != nil {
 		return err
 	}
-	l := letter{step, make(chan struct{})}
+	l := loopRequest{step, make(chan struct{})}
 	select {
 	case o.mail <- l:
 	case <-ctx.Done():

@@ -17,7 +17,7 @@ func TestPipelinedAppends(t *testing.T) {
 	o := w.open()
 	defer w.close(o)
 	busy := make(chan struct{})
-	o.mail <- letter{step: func(*state) { <-busy }, ran: make(chan struct{})}
+	o.mail <- loopRequest{step: func(*state) { <-busy }, ran: make(chan struct{})}
 	before := len(f.Ops(fsys.OpAnySync))
 	var pending []*PendingAppend
 	for range 5 {

@@ -53,7 +53,7 @@ type Judgement struct {
 }
 
 const (
-	evaluateTimeout = 30 * time.Second // that an answer may take, what others run before included
+	evaluateTimeout = 30 * time.Second // includes time spent queued
 	probation       = 3                // passes after a change, and after a start, in which nothing expires
 
 	// The pauses between two questions to a policy that fails.
@@ -298,9 +298,9 @@ type expiredRange struct {
 	bytes    int64
 }
 
-// recentlyExpired is what has expired in the last hour. In its first hour an owner does not know
-// what the one before it has let expire: it takes all that it found in the trash for
-// that, and everything if there is none that lasts an hour.
+// recentlyExpired returns what expired in the last hour. A new owner does not know what its
+// predecessor expired, so for an hour it counts all the trash that it found, or everything if the
+// grace period is shorter than an hour.
 func (pe *policyEvaluator) recentlyExpired(s *state, now time.Time) (out plugins.Spent) {
 	r := s.config.Retention
 	pe.expired = slices.DeleteFunc(pe.expired, func(x expiredRange) bool { return now.Sub(x.at) >= time.Hour })

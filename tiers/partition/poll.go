@@ -133,7 +133,7 @@ type poller struct {
 	ticket  uint64 // the last one
 	calls   map[uint64]pollCall
 	known   consumers
-	reading int       // jobs under way
+	reading int       // jobs in progress
 	waiting []pollJob // for one of them to end
 	commits []pollCommit
 	storing []pollCommit // by a job; nil: there is none
@@ -142,8 +142,8 @@ type poller struct {
 // jobBudget covers the reads and one offset commit.
 func (*poller) jobBudget() int { return maxReads + 1 }
 
-// begin reserves what the answer will need, or refuses: nothing that was read is
-// ever dropped for want of room.
+// begin reserves capacity for the response or rejects the poll, so a completed read is never
+// dropped.
 func (pl *poller) begin(s *state, c pollCall) {
 	refuse := func(err error) { c.answer <- pollAnswer{err: err} }
 	switch {

@@ -1,9 +1,8 @@
 package partition
 
-// The progress of polls that ask for it to be stored. What is accepted while one job
-// stores goes with the next one, the newest value of each consumer. It is held
-// against the history three times: when it was accepted, when the job is made, and in
-// the transaction of the control plane (H6).
+// Offset commits of polls are batched: those accepted while a job runs go into the next, keeping
+// each consumer's latest. The history is checked on acceptance, when the job is created, and in
+// the control plane's transaction (H6).
 
 import (
 	"context"

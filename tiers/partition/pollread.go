@@ -1,8 +1,7 @@
 package partition
 
-// What a worker does for a poll: it reads the stored progress, then records, by the
-// same way as any reader. Its tools have no way to the loop, so whatever it finds is
-// only a proposal (H3).
+// A poll's worker reads the committed offset and then the records, like any reader. It cannot
+// reach the loop's state, so its result is only a proposal (H3).
 
 import (
 	"bytes"
@@ -76,7 +75,7 @@ func (j pollJob) begin(ctx context.Context, t tools) (f found, err error) {
 	v := t.log.View()
 	switch j.ask.From {
 	case PollNext:
-		err = j.goOn(&f, v)
+		err = j.resumeCommitted(&f, v)
 	case PollOffset:
 		f.from = j.ask.Offset
 	case PollTime:
@@ -93,8 +92,8 @@ func (j pollJob) begin(ctx context.Context, t tools) (f found, err error) {
 	return f, err
 }
 
-// goOn starts at the committed offset, or at the log start if retention has passed it.
-func (j pollJob) goOn(f *found, v *View) error {
+// resumeCommitted starts at the committed offset, or at the log start if retention has passed it.
+func (j pollJob) resumeCommitted(f *found, v *View) error {
 	f.from = max(f.stored, v.LogStart)
 	switch {
 	case f.stored > v.LogEnd:

@@ -75,9 +75,8 @@ func (r reloadDone) on(s *state) {
 	}
 }
 
-// onRows takes over what the registry holds. Segments whose copy has not ended are
-// left over, unless the copy under way owns them. Readers may still be on those
-// that were readable until now.
+// onRows applies the registry's rows. Unfinished uploads other than the current one are
+// leftovers. Segments that were readable until now may still have readers.
 func (s *state) onRows(rows []tiers.RemoteSegment) {
 	before := s.index
 	s.onIndex(rows)

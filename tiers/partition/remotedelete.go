@@ -229,7 +229,7 @@ func (rd *remoteDeleter) findObsolete(s *state) {
 			}
 		}
 	}
-	rd.drop(func(d *obsoleteSegment) bool { // pardoned, unless the rows are to say first what became of it
+	rd.drop(func(d *obsoleteSegment) bool { // cancel the deletion, unless its outcome must first be read from the rows
 		return d.derived && d.phase == unmarked && why[d.seg.ID] == "" && (key.known || !d.readable)
 	})
 }
@@ -242,9 +242,8 @@ func (rd *remoteDeleter) nextDeadline(*state) time.Time {
 	return rd.wakeAt
 }
 
-// plan begins the next step for as many segments as can take it. What was
-// derived from rows that are to be read again waits for them: rows that are read and
-// rows that are marked would overtake each other.
+// plan starts the next step for all ready segments. Deletions derived from the rows wait for a
+// pending reload, which would otherwise race with marking them.
 func (rd *remoteDeleter) plan(s *state) {
 	if !s.bucket || rd.busy || rd.fenced {
 		return
@@ -272,7 +271,7 @@ func (rd *remoteDeleter) plan(s *state) {
 
 // hideFromIndex takes segments out of the index before their rows are marked: from
 // here on they cover nothing, so the disk keeps what it has of them whatever the
-// settings become while the job is under way.
+// settings become while the job is in progress.
 func (rd *remoteDeleter) hideFromIndex(s *state, segs []tiers.RemoteSegment) {
 	ids := make([]tiers.SegmentID, len(segs))
 	for i, seg := range segs {
@@ -284,9 +283,8 @@ func (rd *remoteDeleter) hideFromIndex(s *state, segs []tiers.RemoteSegment) {
 	s.index, _ = s.index.MoveAll(ids, tiers.DeleteStarted)
 }
 
-// next chooses: what is nearly done first, what failed in company last, and of that
-// what failed least: keys that cannot be deleted at all would always be first.
-// wakeAt is when to choose again if there is nothing now.
+// next prefers nearly finished deletions. Those that failed in a batch come last, fewest failures
+// first, so that undeletable keys cannot starve others. wakeAt is when to retry if none is ready.
 func (rd *remoteDeleter) next(now time.Time, stale bool, grace func(*obsoleteSegment) time.Time) (j deleteJob, wakeAt time.Time) {
 	best := -1
 	rank := func(d *obsoleteSegment) int {

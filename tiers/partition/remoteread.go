@@ -53,10 +53,9 @@ func (o *Owner) notCovered(v *View, r ReadRequest, from tiers.Offset) (ReadResul
 	return res, tiers.E(tiers.NotLeader, "read", o.place, "no remote segment holds offset %d", from)
 }
 
-// readPiece reads whole batches of one segment. found is false if the piece has
-// no batch at or behind its begin: a hole up to its end. A batch that is there
-// and may not be answered is found, without records: nothing behind it may be
-// answered instead.
+// readPiece reads whole batches of one segment. found is false if the piece has no batch at or
+// after its start. A batch that exists but cannot be returned counts as found, so that the caller
+// does not skip it.
 func (o *Owner) readPiece(ctx context.Context, v *View, r ReadRequest, p remoteindex.Piece, end tiers.Offset) (res ReadResult, found bool, err error) {
 	defer func() { o.noteRemoteRead(p, err) }()
 	res = ReadResult{View: v, Remote: true}
@@ -177,7 +176,7 @@ func (s remoteSegment) headerAt(ctx context.Context, pos int64) (h batch.Header,
 	return h, true, nil
 }
 
-// fill reads all of dst from pos, for a look-up.
+// fill reads all of dst from pos, for a lookup.
 func (s remoteSegment) fill(ctx context.Context, dst []byte, pos int64) error {
 	n, err := s.cache.ReadAtWith(ctx, s.meta, dst, pos)
 	return s.filled(ctx, n, len(dst), pos, err)
@@ -264,7 +263,7 @@ func wholeBatches(b []byte, base, limit tiers.Offset) (n int, err error) {
 // abortedTiers collects the aborted transactions that overlap [from,end) from the
 // transaction indexes of the segments that serve it and of those behind, up to
 // the one that knows the last stable offset to be past end; then from disk
-// (R16). The row says whether a segment has any, so that no companion is fetched
+// (R16). The row says whether a segment has any, so that no metadata object is fetched
 // for nothing (report 134).
 func (o *Owner) abortedTiers(ctx context.Context, v *View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	var found []local.AbortedTxn

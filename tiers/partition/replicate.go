@@ -1,9 +1,8 @@
 package partition
 
-// Replicate: what a leader does for the other replicas. They read past the high
-// watermark, and what they ask for next proves what they have (KIP-101): only a
-// fetch that was held against the lineage counts, never one that diverges or that names
-// no epoch (T9), unless the log has no records. The high watermark is what all in sync have.
+// The leader side of replication. Followers read past the high watermark, and each fetch offset
+// acknowledges the records before it (KIP-101). A fetch counts only if its epoch matches the
+// lineage (T9) or the log is empty. The high watermark is the lowest such offset in the ISR.
 
 import (
 	"slices"

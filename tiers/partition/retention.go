@@ -145,9 +145,9 @@ func (re *retentionEnforcer) tick(s *state, now time.Time) {
 	}
 }
 
-// limits are the total and the local limits that hold now. A policy decides instead, but
-// not on the disk of a follower, which asks none; and while it fails and the disk is
-// full, that is freed of all that is in the bucket. No age counts after the clock was set.
+// limits returns the effective total and local limits. A policy replaces them, except for a
+// follower's local limits. While the policy fails and the disk is full, all uploaded segments are
+// evicted. Age limits are suspended after a clock jump.
 func (re *retentionEnforcer) limits(s *state) (total, onDisk plan.Limits) {
 	r := s.config.Retention
 	total, onDisk = r.limits()
@@ -290,8 +290,7 @@ func (re *retentionEnforcer) facts(s *state, rows []tiers.RemoteSegment) plan.Pa
 	})
 }
 
-// reportHeld tells of a segment that would be due but for a record from the future
-// (report 110).
+// reportHeld logs a segment that only a future timestamp keeps from expiring.
 func (re *retentionEnforcer) reportHeld(s *state, seg *plan.Future) {
 	was := re.held
 	if seg == was || seg != nil && was != nil && *seg == *was {
@@ -305,8 +304,8 @@ func (re *retentionEnforcer) reportHeld(s *state, seg *plan.Future) {
 	re.held = seg
 }
 
-// reportFutureDated tells, once for each, of segments that leave the log by the time of their
-// file because that of their records is no age (report 110).
+// reportFutureDated logs, once each, segments deleted by file modification time because of a
+// future timestamp.
 func (re *retentionEnforcer) reportFutureDated(s *state, segs []plan.Future) {
 	for _, seg := range segs {
 		if seg.Next <= re.dated {

@@ -69,8 +69,8 @@ const (
 	walWorkers    = 16
 	policyWorkers = 16
 
-	// policyOfTopic of these are for one topic at most. Few policies run at once, in the order in
-	// which they come: behind more of those that take all the time they may, others would give up.
+	// policyOfTopic limits policy jobs per topic. Few policies run at once, in FIFO order, so one
+	// topic's slow jobs would otherwise make others time out.
 	policyOfTopic = 4
 )
 

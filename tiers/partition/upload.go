@@ -65,7 +65,7 @@ func (a *attempt) complete(f *local.SegmentFiles, sums recordSums) {
 	a.seg.MaxTimestamp, a.seg.HasAborted = f.Segment.MaxTimestamp, len(f.TxnIndex) > 0
 }
 
-// uploadMeta puts the companion and decodes what the bucket gives back.
+// uploadMeta puts the metadata object and decodes what the bucket gives back.
 func (a *attempt) uploadMeta(ctx context.Context, bucket remote.Bucket, f *local.SegmentFiles, sums recordSums) error {
 	key := remote.MetaKey(a.seg)
 	encoded, err := remote.EncodeMeta(&remote.SegmentMeta{
@@ -94,8 +94,8 @@ func (a *attempt) uploadMeta(ctx context.Context, bucket remote.Bucket, f *local
 	return nil
 }
 
-// putVerified stores body and asks the bucket what it holds now. What a Put
-// answers is not enough: it may have been another try of it that was stored.
+// putVerified uploads body and then checks the stored object. The Put response is not enough,
+// since a different attempt may have been stored.
 func putVerified(ctx context.Context, bucket remote.Bucket, key string, body remote.Body, crc uint32) error {
 	_, err := bucket.Put(ctx, key, body, remote.PutOptions{})
 	if err != nil && !errors.Is(err, remote.ErrUnknownOutcome) {
@@ -167,10 +167,8 @@ type recordSums struct {
 	times   []remote.ChunkTime
 }
 
-// sumRecords reads a segment once: it makes the checksums that the bucket and the
-// companion get, and sees to it that what is copied are whole batches in offset
-// order whose own CRCs hold. A disk that lies must not get its bytes into the
-// bucket, where they would outlive the good ones.
+// sumRecords reads a segment once to compute its checksums and to verify that it holds whole
+// batches, in offset order, with valid CRCs. Local corruption must not reach the bucket.
 func sumRecords(r io.ReaderAt, size int64, walk batchWalk) (recordSums, error) {
 	sums := recordSums{chunks: make([]uint32, 0, remote.ChunkCount(size)), times: remote.NewChunkTimes(size)}
 	walk.times = sums.times

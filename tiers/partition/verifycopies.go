@@ -1,8 +1,7 @@
 package partition
 
-// LookForCopies: rows say what is in the bucket, and evict.go asks for it only when the disk
-// is to let go of it. A bucket that came back from a backup has less than the rows say, and
-// until then the disk has the only copy.
+// Remote copies are normally verified only before eviction. A bucket restored from a backup may
+// lack segments that the rows list, so LookForCopies verifies them early.
 
 import (
 	"context"

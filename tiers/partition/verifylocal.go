@@ -10,9 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// verifyLocalSegments gives up the local segments that are not what was copied, with all
-// before them. Replicas cut their segments each in its own way, so what another one
-// has copied tells nothing of this disk.
+// verifyLocalSegments discards local segments that differ from their remote copies, and all
+// earlier ones. Replicas roll independently, so other replicas' uploads are not compared.
 func (s *state) verifyLocalSegments(o opening) error {
 	if !s.id.alone() {
 		return nil
@@ -52,9 +51,8 @@ func (s *state) checkRemoteKept(why string, end tiers.Offset) error {
 			"reopen`", why, end)
 }
 
-// checkRows refuses rows that are older than the disk. That lets go of a segment only
-// once its copy has ended: if the row says that it has not, the objects may be all that
-// there is, and would go as what a copy has left over.
+// checkRows rejects rows that are older than the local log. Only uploaded segments are evicted,
+// so if the row shows an unfinished upload, cleanup could delete the only copy.
 func (s *state) checkRows() error {
 	if !s.id.alone() {
 		return nil

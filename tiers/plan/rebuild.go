@@ -178,9 +178,8 @@ func (r *Rebuilt) sift(f RebuildFacts) (good []Found, known tiers.Offset) {
 	return good, known
 }
 
-// expire judges what is missing below the start: its deletion had begun, and what
-// went on purpose is no loss (reports 049 and 057). An upload that no row names and
-// that was never whole has no known end: it stays incomplete.
+// expire classifies segments missing below the log start as deleted rather than lost. An
+// incomplete upload without a row has no known end and stays incomplete.
 func (r *Rebuilt) expire(start tiers.Offset) {
 	for i, j := range r.Judged {
 		missing := j.Verdict == Missing || j.Verdict == Incomplete

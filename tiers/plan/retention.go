@@ -194,11 +194,10 @@ func (f TotalFacts) before(r tiers.RemoteSegment) bool {
 	return f.Copying == tiers.NoOffset || r.Base < f.Copying
 }
 
-// forgotten reports whether a segment goes whatever its age is: it lies below
-// the floor, or all its epochs are older than the lineage. The latter does not
-// hold for a switched partition, whose lineage may be empty while it is rebuilt
-// (s10.3). Kafka lets a segment below the floor stay if it ends in an epoch that
-// is newer than the lineage's first, and may keep it for ever (report 125).
+// forgotten reports whether a segment is deleted regardless of age: it is below the floor, or all
+// its epochs precede the lineage. The latter does not apply to a switched partition, whose
+// lineage may be empty during a rebuild. Kafka can leak a segment below the floor if it ends in
+// an epoch newer than the lineage's first.
 func forgotten(r tiers.RemoteSegment, f TotalFacts) bool {
 	if r.End <= f.Floor {
 		return true

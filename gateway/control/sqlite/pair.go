@@ -29,8 +29,8 @@ const (
 	writerAt = 96
 )
 
-// sign puts our name where SQLite has put its version. One that was not ours, as that of a
-// shell, has only written the first page when it had the whole log in the file.
+// sign overwrites SQLite's library version with our marker. If the marker is missing, another
+// SQLite, such as the shell, wrote the first page and checkpointed the whole WAL.
 func sign(first []byte) []byte {
 	first = slices.Clone(first)
 	binary.BigEndian.PutUint32(first[writerAt:], applicationID)
@@ -73,8 +73,8 @@ func (d *disk) head() ([]byte, error) {
 	return head[:n], errors.Join(err, f.Close())
 }
 
-// count has the transaction that is open count itself. The caller raises d.commits once
-// it is durable.
+// count increments the counter in the open transaction. The caller increments d.commits after the
+// commit.
 func (d *db) count() error {
 	return d.conn.Exec(fmt.Sprintf("PRAGMA user_version = %d", d.commits+1))
 }
@@ -96,7 +96,7 @@ func (d *db) begin() error {
 // readCount learns how many transactions there were.
 func (d *db) readCount() error {
 	n, err := d.number("PRAGMA user_version")
-	d.commits = int32(n) //nolint:gosec // it has 32 bits, and begins anew after the last
+	d.commits = int32(n) //nolint:gosec // it has 32 bits, and begins again after the last
 	return err
 }
 
@@ -115,8 +115,8 @@ func (d *disk) apart(w wal, end int) (bool, error) {
 	return first-in > 1 || last-in < 0, nil
 }
 
-// counts returns what the first and the last transaction of the log count, of those that
-// do: ones that are complete below end.
+// counts returns the first and last counter values among the WAL transactions committed below
+// end.
 func (w wal) counts(end int) (first, last int32, ok bool) {
 	var now int32
 	counted := false

@@ -317,14 +317,14 @@ func set(d *db, pragma, want string) error {
 	return nil
 }
 
-// mend checks a file that lost its WAL, since a crash during a checkpoint leaves mixed page
+// repair checks a file that lost its WAL, since a crash during a checkpoint leaves mixed page
 // versions. Indexes can be rebuilt from their tables.
-func mend(d *db) error {
+func repair(d *db) error {
 	if check(d, "integrity_check") == nil {
 		return nil
 	}
 	if err := d.conn.Exec("REINDEX"); err != nil {
-		return tiers.E(tiers.StorageFailed, "", "", "the file is damaged: %s: %w", bringBack, err)
+		return tiers.E(tiers.StorageFailed, "", "", "the file is damaged: %s: %w", restoreAdvice, err)
 	}
 	return check(d, "integrity_check")
 }
@@ -333,7 +333,7 @@ func mend(d *db) error {
 func check(d *db, pragma string) error {
 	return d.each("PRAGMA "+pragma+"(10)", nil, func(st *sqlite3.Stmt) error {
 		if s := st.ColumnText(0); s != "ok" {
-			return tiers.E(tiers.StorageFailed, "", "", "%s: %s: %s", pragma, s, bringBack)
+			return tiers.E(tiers.StorageFailed, "", "", "%s: %s: %s", pragma, s, restoreAdvice)
 		}
 		return nil
 	})

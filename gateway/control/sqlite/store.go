@@ -57,7 +57,7 @@ type Store struct {
 
 var _ control.Store = (*Store)(nil)
 
-// Open opens the control plane in the file at path, whose folder must exist and
+// Open opens the control plane in the file at path, whose directory must exist and
 // be durable, or makes an empty one. Error kinds: Conflict if another process has
 // it open, UnsupportedVersion if it is newer than this binary, InvalidConfig if
 // the file is something else, StorageFailed.
@@ -109,7 +109,7 @@ func (s *Store) open() (err error) {
 		return err
 	}
 	if s.o.AcceptLoss {
-		if err := mend(s.db); err != nil {
+		if err := repair(s.db); err != nil {
 			return err
 		}
 	}

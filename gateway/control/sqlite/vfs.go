@@ -23,9 +23,8 @@ const (
 	imageName = "image-"
 )
 
-// What other SQLites lock in a database. One that could read it would checkpoint the
-// write-ahead log when it is done, and remove it: it would be the last that has the file
-// open, as far as it can see.
+// The byte range that SQLite locks. Another process that could open the database would assume it
+// was the last user, and checkpoint and delete the WAL on exit.
 const (
 	lockBytes = 0x40000000
 	lockLen   = 512

@@ -12,14 +12,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// SQLite takes a write-ahead log up to the first frame that does not fit, and says
-// nothing of what comes after it. That is right for a transaction that a crash cut off,
-// and loses what was answered if the log is damaged in its middle or missing. So both are
-// looked for before SQLite sees the file. Its format: https://sqlite.org/fileformat2.html#walformat
+// SQLite replays a WAL up to the first invalid frame and silently ignores the rest. That is
+// correct for a torn transaction, but loses acknowledged commits if the WAL is missing or corrupt
+// in the middle. Both are checked before SQLite opens the file. Format:
+// https://sqlite.org/fileformat2.html#walformat
 
 const (
 	walSuffix    = "-wal"
-	loggedSuffix = "-logged" // of an empty file: it is there only while the log must be
+	loggedSuffix = "-logged" // an empty marker file that exists while the WAL is required
 	walHeader    = 32
 	frameHeader  = 24
 	pageSize     = 4096
@@ -27,12 +27,11 @@ const (
 	walMagicMask = 0xfffffffe
 )
 
-// checkWAL returns an error if the log lacks transactions that were durable. A commit is
-// synced before the next one begins, so at most one can be torn: two that were completed
-// behind a frame that does not fit prove that the disk has lost something.
+// checkWAL fails if the WAL has lost durable transactions. Each commit is synced before the next
+// begins, so at most one can be torn: two commits after an invalid frame prove data loss.
 //
-// What does not fit is cut off before SQLite writes behind the last frame that does: the
-// next check would take frames of before for what this log has lost.
+// It truncates the invalid tail before SQLite appends, or the next check would mistake the stale
+// frames for lost commits.
 func (s *Store) checkWAL() error {
 	d := s.disk
 	if _, err := d.fs.Stat(d.path); errors.Is(err, fs.ErrNotExist) {
@@ -59,7 +58,7 @@ func (s *Store) checkWAL() error {
 		return d.cutLog(0)
 	}
 	w := walOf(raw)
-	at := w.sound()
+	at := w.validEnd()
 	if at == 0 && needed {
 		return s.lost("it is damaged at byte 0")
 	}
@@ -145,8 +144,8 @@ func (w wal) frame(at int) []byte {
 	return w.raw[at : at+frameHeader+pageSize]
 }
 
-// sound returns the position of the first invalid frame, or 0 if the header is invalid.
-func (w wal) sound() int {
+// validEnd returns the position of the first invalid frame, or 0 if the header is invalid.
+func (w wal) validEnd() int {
 	sum := w.sum([2]uint32{}, w.raw[:24])
 	if binary.BigEndian.Uint32(w.raw)&walMagicMask != walMagic || !same(sum, w.raw[24:]) {
 		return 0

@@ -116,13 +116,13 @@ func (s *Store) turn(d *db, batch []*request) {
 	}
 }
 
-// commit runs writes in one transaction and answers them. If the disk has no room for
-// it, those that make some are tried by themselves.
+// commit runs writes in one transaction and responds. If the disk is full, writes that free space
+// are retried on their own.
 func (s *Store) commit(d *db, writes []*request) {
 	err := s.usable()
 	if err == nil {
 		err = s.transact(d, writes)
-		s.doubt(err)
+		s.failIfUnsafe(err)
 	}
 	if errors.Is(err, sqlite3.FULL) {
 		full := err
@@ -135,7 +135,7 @@ func (s *Store) commit(d *db, writes []*request) {
 		})
 		if len(writes) > 0 {
 			err = s.o.ForDeletion(func() error { return roomless(s.transact(d, writes)) })
-			s.doubt(err)
+			s.failIfUnsafe(err)
 		}
 	}
 	for _, r := range writes {
@@ -205,9 +205,9 @@ func rollback(d *db) error {
 	return d.conn.Exec("ROLLBACK")
 }
 
-// doubt takes the store offline after an error that leaves the file's state unknown. A full disk
+// failIfUnsafe takes the store offline after an error that leaves the file's state unknown. A full disk
 // is exempt: the commit record was not written.
-func (s *Store) doubt(err error) {
+func (s *Store) failIfUnsafe(err error) {
 	if refusal := (*tiers.Error)(nil); err == nil || errors.As(err, &refusal) || errors.Is(err, sqlite3.FULL) {
 		return
 	}
@@ -227,9 +227,8 @@ func (s *Store) usable() error {
 
 const wayOut = sqlstore.RebuildAdvice
 
-// bringBack says what to do about a file that cannot be read. Without a bucket there is but
-// the first way.
-const bringBack = "restore the latest backup; or " + wayOut
+// restoreAdvice is the remedy for an unreadable file. Without a bucket, only a backup helps.
+const restoreAdvice = "restore the latest backup; or " + wayOut
 
 // explain turns SQLite's errors into ours.
 func (s *Store) explain(op string, err error) error {
@@ -248,7 +247,7 @@ func (s *Store) explain(op string, err error) error {
 	case errors.Is(err, sqlite3.BUSY):
 		return tiers.E(tiers.Conflict, op, s.disk.path, "another program, such as sqlite3, has the file open: close it and restart: %w", err)
 	case errors.Is(err, sqlite3.CORRUPT), errors.Is(err, sqlite3.NOTADB):
-		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the file is damaged: %s: %w", bringBack, err)
+		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the file is damaged: %s: %w", restoreAdvice, err)
 	}
 	return tiers.E(tiers.StorageFailed, op, s.disk.path, "%w", err)
 }

@@ -240,8 +240,8 @@ func (g *Group) has(who Identity) *member {
 // Has reports whether the identity is a member or would replace one.
 func (g *Group) Has(who Identity) bool { return g.has(who) != nil }
 
-// What a member takes that says nothing, each protocol after its first beside name and
-// metadata, and a partition that members read, roughly and in bytes.
+// Approximate memory overhead, in bytes, of a member, each additional protocol and each assigned
+// partition.
 const (
 	perMember    = 1 << 10
 	perProtocol  = 128
@@ -253,7 +253,7 @@ func (g *Group) Weight() int {
 	return g.bytes + perMember*(len(g.members)+len(g.pending)) + perPartition*len(g.reads)
 }
 
-// sizeOf is how many bytes a member claims by what it says. Its id is the node's.
+// sizeOf returns the size of a member's client-supplied metadata, which excludes its id.
 func sizeOf(client, host, instance string, ps []Protocol) int {
 	n := len(client) + len(host) + len(instance) + perProtocol*max(0, len(ps)-1)
 	for _, p := range ps {
@@ -262,8 +262,8 @@ func sizeOf(client, host, instance string, ps []Protocol) int {
 	return n
 }
 
-// wait has a caller wait for the member's answer. An earlier one is let go: it
-// belongs to a connection that its client gave up.
+// wait registers a member's pending request. It fails any earlier one, whose connection the
+// client has abandoned.
 func (g *Group) wait(now time.Time, m *member, c Call) {
 	g.fail(now, m, g.refuse(tiers.RebalanceInProgress, "wait", "superseded by a newer request from member %q", m.Member))
 	m.call, m.deadline = c, time.Time{}

@@ -44,7 +44,7 @@ func (g *Group) remember(now func(tiers.TopicPartition) History) {
 			if !known {
 				h = now(p)
 			}
-			if h != (History{}) { // else it is not there, and neither is a limit to how many such a leader names
+			if h != (History{}) { // skip unknown partitions: a leader could list any number of them
 				reads[p] = h
 			}
 		}

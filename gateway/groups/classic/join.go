@@ -57,7 +57,7 @@ func (g *Group) Join(now time.Time, c Call, j Join) []Answer {
 
 func (g *Group) join(now time.Time, c Call, j Join) error {
 	const op = "join"
-	if !g.room(j) {
+	if !g.hasCapacity(j) {
 		if m := g.byID[j.Member]; m != nil {
 			g.remove(now, m)
 			g.shrunk(now)
@@ -85,7 +85,7 @@ func (g *Group) join(now time.Time, c Call, j Join) error {
 		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
 	})
 	if same && !m.outdated && (g.state == Completing || g.state == Stable && g.leader != m.Member) {
-		// It did not get its answer, or has nothing new to say. A leader has: the
+		// A lost response or unchanged metadata needs no rebalance. A leader rejoins because
 		// topics changed.
 		m.owes = m.owes || g.state == Completing
 		g.wait(now, m, c)
@@ -96,9 +96,9 @@ func (g *Group) join(now time.Time, c Call, j Join) error {
 	return nil
 }
 
-// room checks whether the limits admit another member. Existing members count only after
+// hasCapacity checks whether the limits admit another member. Existing members count only after
 // rejoining, so a group above a lowered limit shrinks at its next rebalance.
-func (g *Group) room(j Join) bool {
+func (g *Group) hasCapacity(j Join) bool {
 	m, more := g.byID[j.Member], sizeOf(j.ClientID, j.Host, j.Instance, j.Protocols)
 	if was := g.has(j.Identity); was != nil {
 		more -= sizeOf(was.client, was.host, was.Instance, was.protocols)

@@ -54,8 +54,8 @@ func (g *Group) HungUp(now time.Time, c Call) []Answer {
 }
 
 const (
-	// pulse is how often Tick is called at least while there are members, so that it
-	// notices when it was not.
+	// pulse is the longest interval between ticks while there are members, so that stalls are
+	// detected.
 	pulse = 5 * time.Second
 	// lateness is how late a Tick may be and still be in time.
 	lateness = time.Second

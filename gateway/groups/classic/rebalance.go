@@ -44,8 +44,7 @@ func (g *Group) gather(now time.Time) {
 	}
 }
 
-// gathered ends the time in which members could join. While more of the first ones
-// come it is extended.
+// gathered ends the join phase, or extends the initial delay while members keep arriving.
 func (g *Group) gathered(now time.Time) {
 	w := &g.gathering
 	if w.initial && w.grew && w.left > 0 {

@@ -89,8 +89,8 @@ func Assigned(b []byte) ([]tiers.TopicPartition, bool) {
 	return out, !r.short
 }
 
-// owned returns the partitions that a consumer brings along into the next generation,
-// with its position in them (KIP-429): clients that do so say it in their metadata.
+// owned returns the owned partitions in a cooperative consumer's metadata (KIP-429), whose
+// positions it keeps across the rebalance.
 func owned(b []byte) iter.Seq[tiers.TopicPartition] {
 	r := wire{b: b}
 	if version := binary.BigEndian.Uint16(r.skip(2)); version == 0 {

@@ -40,8 +40,8 @@ type Beat struct {
 	Assigned []tiers.PartitionID // sorted assignment; nil if unchanged
 }
 
-// full reports whether a heartbeat says everything, as that of a member does that is
-// not sure what arrived.
+// full reports whether a heartbeat sets every field, as a client does after a possibly lost
+// request.
 func (h *Heartbeat) full() bool {
 	return h.Epoch == Join || h.Rebalance >= 0 && (h.Names != nil || h.Regex != nil) && h.Owned != nil
 }
@@ -205,8 +205,8 @@ func (m *member) holds(owned []tiers.PartitionID) bool {
 	})
 }
 
-// joiner finds whose place a member takes that joins: its own, or that of the static
-// member that has left it; nil: none.
+// joiner returns the member that a join replaces: itself or a departed static member. Otherwise
+// it returns nil.
 func (g *Group) joiner(h *Heartbeat) (*member, error) {
 	const op = "join"
 	m, was := g.members[h.Member], g.instances[h.Instance]
@@ -234,7 +234,7 @@ func (g *Group) again(m *member, id string) {
 	g.unsaved = true
 }
 
-// about returns what is known of a member after a heartbeat, if it can be.
+// about validates a heartbeat and returns the resulting member metadata.
 func (g *Group) about(m *member, h *Heartbeat) (about, error) {
 	var next about
 	size := g.bytes + h.size()
@@ -263,8 +263,8 @@ func (g *Group) about(m *member, h *Heartbeat) (about, error) {
 			return about{}, g.refuse(tiers.InvalidRegex, "heartbeat", "member %q: %w", h.Member, err)
 		}
 	}
-	if next.size() > maxSaid {
-		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "member %q has %d bytes of metadata, the limit is %d; subscribe with a pattern instead of listing topics", h.Member, next.size(), maxSaid)
+	if next.size() > maxMemberBytes {
+		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "member %q has %d bytes of metadata, the limit is %d; subscribe with a pattern instead of listing topics", h.Member, next.size(), maxMemberBytes)
 	}
 	size += next.size()
 	if h.Full && size > g.bytes {
@@ -280,12 +280,12 @@ const (
 	// maxID is the longest id of a member or an instance in bytes. Java's have 22 and at
 	// most 249.
 	maxID = 512
-	// maxSaid is how many bytes a member may say of itself: 40,000 topics have room. All of
-	// it is written each time that the group changes.
-	maxSaid = 2 << 20
+	// maxMemberBytes limits a member's metadata, enough for 40,000 topics. It is rewritten on every
+	// group change.
+	maxMemberBytes = 2 << 20
 )
 
-// pattern returns what a text stands for, which costs no more if another member has the same.
+// pattern compiles a subscription pattern, or reuses another member's.
 func (g *Group) pattern(text string) (*pattern, error) {
 	for _, m := range g.members {
 		if m.about.pattern.String() == text {
@@ -299,7 +299,8 @@ func (g *Group) pattern(text string) (*pattern, error) {
 	return p, err
 }
 
-// update notes what a member says of itself. What changes no target is written with what does.
+// update stores a member's metadata. Changes that do not affect the target are persisted with the
+// next one that does.
 func (g *Group) update(m *member, next about) {
 	g.stale = g.stale || m.pattern != next.pattern || m.assignor != next.assignor || !m.lists(next.names)
 	g.bytes += next.size() - m.about.size()

@@ -118,7 +118,7 @@ func TestWhatOneMemberSays(t *testing.T) {
 	if _, err := r.g.Heartbeat(r.now, r.topics, h); err != nil || r.g.Unsaved() {
 		t.Errorf("another address: to be written: %v, %v", r.g.Unsaved(), err)
 	}
-	h.Names = []string{strings.Repeat("t", maxSaid)}
+	h.Names = []string{strings.Repeat("t", maxMemberBytes)}
 	_, err := r.g.Heartbeat(r.now, r.topics, h)
 	wantKind(t, "too much", err, tiers.GroupFull)
 }

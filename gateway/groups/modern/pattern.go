@@ -14,10 +14,9 @@ const (
 	maxSteps = 20_000_000
 )
 
-// pattern says which topics a member reads, in RE2's syntax and for whole names, as in Kafka.
-// Members with the same one share it. It is not for package regexp to find them: that takes
-// twenty seconds to compare a pattern of thirty characters with ten thousand names. Here names
-// come in order, and what one shares with the name before it is not looked at again.
+// pattern is an RE2 subscription matched against whole topic names, as in Kafka, and shared
+// between members. Package regexp can take twenty seconds for a thirty-character pattern and ten
+// thousand names. This matcher takes names in order and reuses its state for common prefixes.
 type pattern struct {
 	text  string
 	prog  *syntax.Prog

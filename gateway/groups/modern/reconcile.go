@@ -44,7 +44,7 @@ func (g *Group) reconcile(now time.Time, m *member, said map[tiers.PartitionID]b
 	if m.epoch != g.epoch {
 		m.previous, m.epoch = m.epoch, g.epoch
 	}
-	if takes { // what it says next is of those: more would not be in it, and pass for let go
+	if takes { // wait for the acknowledgement: newer partitions would be missing from it and appear revoked
 		return changed
 	}
 	for id := range m.target {

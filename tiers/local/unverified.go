@@ -12,20 +12,20 @@ import (
 // without fsync are rewritten and synced; unacknowledged ones are truncated. If the initial sync
 // of crash recovery fails, the next recovery rewrites the whole tail.
 
-// doubt is what recovery knows of a log that broke in this process, or could not be
-// synced when it was opened. Its zero value is none.
-type doubt struct {
+// unverifiedTail describes the tail of a log that broke in this process or failed to sync when opened. The
+// zero value means that there is none.
+type unverifiedTail struct {
 	on  bool
 	cut tiers.Offset // nothing at or above it was acknowledged
 }
 
-func (p *opening) doubt() doubt {
+func (p *opening) unverifiedTail() unverifiedTail {
 	if !p.saved.suspect { // an earlier process may have acknowledged any of it
-		return doubt{on: p.saved.unsynced, cut: math.MaxInt64}
+		return unverifiedTail{on: p.saved.unsynced, cut: math.MaxInt64}
 	}
 	// What was synced is kept even if it was not acknowledged: it may be below a
 	// checkpoint that was written since.
-	return doubt{on: true, cut: max(p.saved.high, p.saved.point)}
+	return unverifiedTail{on: true, cut: max(p.saved.high, p.saved.point)}
 }
 
 // rewriteStep is how much is read and written at once, in bytes.

@@ -61,9 +61,9 @@ func TestRaisesShareAWrite(t *testing.T) {
 			go func() { results <- l.RaiseLogStart(2) }()
 		}
 		for waiting := 0; waiting < len(logs)-1; runtime.Gosched() {
-			n.disk.wishes.mu.Lock()
-			waiting = len(n.disk.wishes.raises)
-			n.disk.wishes.mu.Unlock()
+			n.disk.pendingUpdates.mu.Lock()
+			waiting = len(n.disk.pendingUpdates.raises)
+			n.disk.pendingUpdates.mu.Unlock()
 		}
 		for _, l := range logs {
 			if l.LogStart() != 0 {

@@ -38,22 +38,22 @@ type Room struct {
 	Full        error // why appends are refused now, nil while they are not
 }
 
-// room tracks free space. mu is never held during I/O, so a stalled disk does not block status
+// freeSpace tracks free space. mu is never held during I/O, so a stalled disk does not block status
 // queries.
-type room struct {
+type freeSpace struct {
 	full  atomic.Pointer[error] // read by the logs with every append
 	spare atomic.Int64          // bytes that appends may use before the next check
 
-	look    sync.Mutex // held during a space check
-	failed  bool       // the last check failed and was logged
-	pause   int        // looks between two probes
-	waiting int        // looks until the next probe
+	spaceCheck sync.Mutex // held during a space check
+	failed     bool       // the last check failed and was logged
+	pause      int        // looks between two probes
+	waiting    int        // looks until the next probe
 
 	mu       sync.Mutex
 	least    int64 // what KeepFree was given
 	seen     Room
 	giveWay  func() (freed bool) // what Neighbour was given
-	refused  uint64              // writes that failed for want of room, whatever the free space says
+	refused  uint64              // writes that failed for lack of space, whatever the free space says
 	forgiven uint64              // of those, the ones that a probe has made good
 }
 
@@ -61,9 +61,9 @@ type room struct {
 // reserve file that is released if startup needs space. With 0, only failed writes mark the disk
 // as full.
 func (d *Disk) KeepFree(floor int64) {
-	d.room.mu.Lock()
-	d.room.least = floor
-	d.room.mu.Unlock()
+	d.freeSpace.mu.Lock()
+	d.freeSpace.least = floor
+	d.freeSpace.mu.Unlock()
 	d.CheckRoom()
 }
 
@@ -71,29 +71,29 @@ func (d *Disk) KeepFree(floor int64) {
 // space is low and reports whether it did. It is called on every space check and before an append
 // fails for lack of space.
 func (d *Disk) Neighbour(giveWay func() (freed bool)) {
-	d.room.mu.Lock()
-	defer d.room.mu.Unlock()
-	d.room.giveWay = giveWay
+	d.freeSpace.mu.Lock()
+	defer d.freeSpace.mu.Unlock()
+	d.freeSpace.giveWay = giveWay
 }
 
 // gaveWay has the neighbour make room, and reports whether it could.
 func (d *Disk) gaveWay() bool {
-	d.room.mu.Lock()
-	giveWay := d.room.giveWay
-	d.room.mu.Unlock()
+	d.freeSpace.mu.Lock()
+	giveWay := d.freeSpace.giveWay
+	d.freeSpace.mu.Unlock()
 	return giveWay != nil && giveWay()
 }
 
 // Room returns the result of the last space check.
 func (d *Disk) Room() Room {
-	d.room.mu.Lock()
-	defer d.room.mu.Unlock()
-	return d.room.seen
+	d.freeSpace.mu.Lock()
+	defer d.freeSpace.mu.Unlock()
+	return d.freeSpace.seen
 }
 
 // Full returns an error while the disk is too full for appends.
 func (d *Disk) Full() error {
-	if err := d.room.full.Load(); err != nil {
+	if err := d.freeSpace.full.Load(); err != nil {
 		return *err
 	}
 	return nil
@@ -103,9 +103,9 @@ func (d *Disk) Full() error {
 // that is used up, since a fast producer can outrun the periodic check. It returns an error if
 // the disk is full.
 func (d *Disk) take(n int64) error {
-	if d.room.spare.Add(-n) < 0 {
+	if d.freeSpace.spare.Add(-n) < 0 {
 		d.CheckRoom()
-		d.room.spare.Add(-n)
+		d.freeSpace.spare.Add(-n)
 		if err := d.Failed(); err != nil {
 			return err
 		}
@@ -117,9 +117,9 @@ func (d *Disk) take(n int64) error {
 // Call it periodically. After an out-of-space error, a probe file must first be written and
 // synced, with backoff, because free space does not reveal quota or inode exhaustion.
 func (d *Disk) CheckRoom() {
-	r := &d.room
-	r.look.Lock()
-	defer r.look.Unlock()
+	r := &d.freeSpace
+	r.spaceCheck.Lock()
+	defer r.spaceCheck.Unlock()
 	d.checkPlace()
 	d.gaveWay()
 	now := d.measure()
@@ -137,8 +137,8 @@ func (d *Disk) CheckRoom() {
 	}
 }
 
-// look is the result of one space check.
-type look struct {
+// spaceCheck is the result of one space check.
+type spaceCheck struct {
 	Room
 	known             bool // the free space is
 	least             int64
@@ -146,8 +146,8 @@ type look struct {
 }
 
 // measure asks for the free space.
-func (d *Disk) measure() look {
-	r := &d.room
+func (d *Disk) measure() spaceCheck {
+	r := &d.freeSpace
 	free, total, err := d.fs.Free(d.dir)
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) && !r.failed {
 		d.out.Warn("failed to read free disk space", "dir", d.dir, "err", err)
@@ -161,12 +161,12 @@ func (d *Disk) measure() look {
 	} else { // avoid checking on every append near the floor
 		r.spare.Store(max(free-r.seen.Floor, r.seen.Floor/16))
 	}
-	return look{r.seen, err == nil, r.least, r.refused, r.forgiven}
+	return spaceCheck{r.seen, err == nil, r.least, r.refused, r.forgiven}
 }
 
 // reopen takes records again, unless a write was refused after now.
-func (d *Disk) reopen(now look) {
-	r := &d.room
+func (d *Disk) reopen(now spaceCheck) {
+	r := &d.freeSpace
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.refused != now.refused {
@@ -178,17 +178,17 @@ func (d *Disk) reopen(now look) {
 	d.out.Info("disk space is available again; accepting writes", "dir", d.dir, "free", now.Free)
 }
 
-// wantsRoom reports whether a write failed for want of room.
+// wantsRoom reports whether a write failed for lack of space.
 func wantsRoom(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// noRoom notes a write that failed, if it did for want of room.
+// noRoom notes a write that failed, if it did for lack of space.
 func (d *Disk) noRoom(err error) {
 	if !wantsRoom(err) {
 		return
 	}
-	r := &d.room
+	r := &d.freeSpace
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.refused++
@@ -220,7 +220,7 @@ func (d *Disk) spendReserve(err error) bool {
 
 // shut refuses appends. The caller holds mu.
 func (d *Disk) shut(why error) {
-	r := &d.room
+	r := &d.freeSpace
 	first := r.seen.Full == nil
 	r.seen.Full = tiers.E(tiers.StorageFailed, "append", d.dir, "%w", why)
 	full := r.seen.Full // a copy, because readers use it without the lock
@@ -232,7 +232,7 @@ func (d *Disk) shut(why error) {
 
 // takesWrites tries a write, if it is time for one. The caller looks at the disk.
 func (d *Disk) takesWrites() bool {
-	r := &d.room
+	r := &d.freeSpace
 	if r.waiting > 0 {
 		r.waiting--
 		return false
@@ -256,7 +256,7 @@ func (d *Disk) probe() error {
 }
 
 // keepReserve makes the reserve again, once there is plenty of room.
-func (d *Disk) keepReserve(now look) {
+func (d *Disk) keepReserve(now spaceCheck) {
 	if now.least <= 0 || now.Free < now.Floor+2*reserveSize {
 		return
 	}

@@ -14,14 +14,14 @@ import (
 // the fsync. Even if every partition deleted a segment in every five-minute pass, that is about
 // 40 writes a second, a tenth of a core. An incremental format is not worth its complexity.
 
-// wishes holds the checkpoint updates waiting for the lock.
-type wishes struct {
+// pendingUpdates holds the checkpoint updates waiting for the lock.
+type pendingUpdates struct {
 	mu      sync.Mutex
 	raises  []*raise
 	forgets []*forget
 }
 
-// raise is a log start that is to be written, and then made true by set.
+// raise is a log start offset to write and then apply with set.
 type raise struct {
 	log  *Log
 	to   tiers.Offset
@@ -37,7 +37,7 @@ type forget struct {
 	err  error
 }
 
-func (w *wishes) takeRaises() []*raise {
+func (w *pendingUpdates) takeRaises() []*raise {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	out := w.raises
@@ -45,7 +45,7 @@ func (w *wishes) takeRaises() []*raise {
 	return out
 }
 
-func (w *wishes) takeForgets() []*forget {
+func (w *pendingUpdates) takeForgets() []*forget {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	out := w.forgets
@@ -53,23 +53,23 @@ func (w *wishes) takeForgets() []*forget {
 	return out
 }
 
-// raiseStart writes a new log start, and then has set make it true. The log's
-// owner waits here, so set may run on another goroutine.
+// raiseStart writes a new log start offset and then applies it with set. The log's owner blocks
+// here, so set may run on another goroutine.
 func (d *Disk) raiseStart(l *Log, o tiers.Offset, set func()) error {
 	r := &raise{log: l, to: o, set: set}
-	d.wishes.mu.Lock()
-	d.wishes.raises = append(d.wishes.raises, r)
-	d.wishes.mu.Unlock()
+	d.pendingUpdates.mu.Lock()
+	d.pendingUpdates.raises = append(d.pendingUpdates.raises, r)
+	d.pendingUpdates.mu.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !r.done {
-		d.raiseAll(d.wishes.takeRaises())
+		d.raiseAll(d.pendingUpdates.takeRaises())
 	}
 	return r.err
 }
 
-// raiseAll writes the log starts, of all files their own only. The caller holds the
-// lock, and one of them is its own.
+// raiseAll writes the pending log start offsets, including the caller's, and no other checkpoint.
+// The caller holds the lock.
 func (d *Disk) raiseAll(all []*raise) {
 	for _, e := range d.parts {
 		if e.log != nil {
@@ -115,13 +115,13 @@ func (d *Disk) putStarts(changed bool) error {
 // open.
 func (d *Disk) Forget(ids ...tiers.PartitionID) error {
 	f := &forget{ids: ids}
-	d.wishes.mu.Lock()
-	d.wishes.forgets = append(d.wishes.forgets, f)
-	d.wishes.mu.Unlock()
+	d.pendingUpdates.mu.Lock()
+	d.pendingUpdates.forgets = append(d.pendingUpdates.forgets, f)
+	d.pendingUpdates.mu.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !f.done {
-		d.forgetAll(d.wishes.takeForgets())
+		d.forgetAll(d.pendingUpdates.takeForgets())
 	}
 	return f.err
 }
