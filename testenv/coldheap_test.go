@@ -16,10 +16,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestReport135HeapStaysFlat: fetches that mix partitions in the bucket with one
+// TestHeapStaysFlat: fetches that mix partitions in the bucket with one
 // that has nothing new, and clients that go away in the middle of one, leave no
 // memory and no goroutines behind.
-func TestReport135HeapStaysFlat(t *testing.T) {
+func TestHeapStaysFlat(t *testing.T) {
 	n := inBucketOnly(t, 4)
 	cl := kafka(t, n)
 	ids := map[string][16]byte{}

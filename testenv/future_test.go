@@ -12,11 +12,11 @@ import (
 	"github.com/strandline-io/strandline/testenv"
 )
 
-// TestReport110HeldPartitionsAreNamed: twelve partitions have a record dated in ten
+// TestHeldPartitionsAreNamed: twelve partitions have a record dated in ten
 // years in their oldest segment, all of which are in the bucket and older than
 // retention.ms. Readiness names ten of them and says that there are more, and nothing
 // once a trim has taken the last of them.
-func TestReport110HeldPartitionsAreNamed(t *testing.T) {
+func TestHeldPartitionsAreNamed(t *testing.T) {
 	const partitions = 12
 	n := testenv.Start(t)
 	n.CreateTopic("log", partitions, kept("message.timestamp.after.max.ms", fmt.Sprint(int64(1)<<62), "retention.ms", "1000"))

@@ -255,9 +255,9 @@ func TestGroupWhileMembersComeAndGo(t *testing.T) {
 	}
 }
 
-// TestReport100RestartsMoveNothing: the node is stopped and started, and killed and
+// TestRestartsMoveNothing: the node is stopped and started, and killed and
 // started, within the members' session timeout. Nobody is told to give up a partition.
-func TestReport100RestartsMoveNothing(t *testing.T) {
+func TestRestartsMoveNothing(t *testing.T) {
 	n := grouping(t)
 	n.CreateTopic("log", 6, nil)
 	l := &ledger{seen: map[string]int{}, more: make(chan struct{}, 1)}

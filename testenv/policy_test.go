@@ -166,10 +166,10 @@ func TestPoliciesThatARebuildNeeds(t *testing.T) {
 	retain(t, n)
 }
 
-// TestReport070PoliciesThatFailOnALiveTopic: what hangs, breaks off, says that it failed or does
+// TestPoliciesThatFailOnALiveTopic: what hangs, breaks off, says that it failed or does
 // not answer what it was asked has the topic on hold. Nothing goes, that is told, other
-// topics go on, and the way out works (report 072 too).
-func TestReport070PoliciesThatFailOnALiveTopic(t *testing.T) {
+// topics go on, and the way out works.
+func TestPoliciesThatFailOnALiveTopic(t *testing.T) {
 	for what, classes := range map[string][]plugins.Class{
 		"l": {plugins.Fuel, plugins.Deadline}, // whichever comes first
 		"t": {plugins.Trap}, "s": {plugins.Status}, "m": {plugins.Output},

@@ -16,10 +16,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestReport049StartIsDurableBeforeTheFirstDelete: at every moment of a pass of
+// TestStartIsDurableBeforeTheFirstDelete: at every moment of a pass of
 // retention at which an object is about to go, the bucket and the node know the
 // start already; a kill in the middle leaves a log that can be read from there.
-func TestReport049StartIsDurableBeforeTheFirstDelete(t *testing.T) {
+func TestStartIsDurableBeforeTheFirstDelete(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept("local.retention.bytes", "0"))
 	times := steps(100)
@@ -65,9 +65,9 @@ func TestReport049StartIsDurableBeforeTheFirstDelete(t *testing.T) {
 	agree(t, "at the end", rebuilt, start, times)
 }
 
-// TestReport057StartAfterALostCheckpoint: the disk forgot its log start, the
+// TestStartAfterALostCheckpoint: the disk forgot its log start, the
 // control plane did not.
-func TestReport057StartAfterALostCheckpoint(t *testing.T) {
+func TestStartAfterALostCheckpoint(t *testing.T) {
 	for name, change := range map[string]func(n *testenv.Node, old []byte) error{
 		"an old checkpoint": func(n *testenv.Node, old []byte) error { return fsys.WriteFileAtomic(n.FS, checkpoint, old, 0o644) },
 		"no checkpoint":     func(n *testenv.Node, _ []byte) error { return n.FS.Remove(checkpoint) },
@@ -120,9 +120,9 @@ func objects(n *testenv.Node) int {
 	return count
 }
 
-// TestReport108PauseAndSwitchOff alters settings in sequence: which retention holds
+// TestPauseAndSwitchOff alters settings in sequence: which retention holds
 // locally, what stays readable, what is refused, what goes.
-func TestReport108PauseAndSwitchOff(t *testing.T) {
+func TestPauseAndSwitchOff(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept("local.retention.bytes", "0"))
 	times := steps(60)
@@ -188,10 +188,10 @@ func TestReport108PauseAndSwitchOff(t *testing.T) {
 	agree(t, "switched off, restarted", n, 100, times)
 }
 
-// TestReport012SwitchedOnWithoutABucket: remote storage and a tiny local limit are
+// TestSwitchedOnWithoutABucket: remote storage and a tiny local limit are
 // switched on for a live topic while the bucket refuses everything. Nothing is
 // freed that is not copied.
-func TestReport012SwitchedOnWithoutABucket(t *testing.T) {
+func TestSwitchedOnWithoutABucket(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept("remote.storage.enable", "false"))
 	times := steps(60)

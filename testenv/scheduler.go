@@ -11,7 +11,7 @@ import (
 // patience bounds every wait for something that must happen.
 const patience = 30 * time.Second
 
-// Scheduler is a partition.Scheduler that holds jobs at their points (spec s14).
+// Scheduler is a partition.Scheduler that holds jobs at their points.
 // What is not held runs at once. All methods are safe for concurrent use.
 type Scheduler struct {
 	mu    sync.Mutex

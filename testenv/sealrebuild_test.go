@@ -78,7 +78,7 @@ func epochEnd(t *testing.T, cl *kgo.Client, current, epoch int32) kmsg.OffsetFor
 	return resp.Topics[0].Partitions[0]
 }
 
-func TestReport019And056EpochsAcrossTheSeal(t *testing.T) {
+func TestEpochsAcrossTheSeal(t *testing.T) {
 	n := walNode(t)
 	for i := range 3 {
 		n = n.Restart()
@@ -104,7 +104,7 @@ func TestReport019And056EpochsAcrossTheSeal(t *testing.T) {
 	}
 }
 
-func TestReport021ProducerSurvivesSwitchAndWipe(t *testing.T) {
+func TestProducerSurvivesSwitchAndWipe(t *testing.T) {
 	n := walNode(t)
 	send := func(sequence int32) {
 		t.Helper()
@@ -123,7 +123,7 @@ func TestReport021ProducerSurvivesSwitchAndWipe(t *testing.T) {
 	send(10)
 }
 
-func TestReport052PendingSwitchSurvivesARestart(t *testing.T) {
+func TestPendingSwitchSurvivesARestart(t *testing.T) {
 	n := walNode(t)
 	write(t, n, 0, 3)
 	n.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrDenied})
@@ -136,7 +136,7 @@ func TestReport052PendingSwitchSurvivesARestart(t *testing.T) {
 	}
 }
 
-func TestReport054And057EarliestOffset(t *testing.T) {
+func TestEarliestOffset(t *testing.T) {
 	n, times := walNode(t), steps(30)
 	writeAt(t, n, 0, times...)
 	alter(t, n, "diskless.enable", "true")

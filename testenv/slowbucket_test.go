@@ -12,10 +12,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestReport060SlowBucketOverARealOwner: the bucket answers later than the client
+// TestSlowBucketOverARealOwner: the bucket answers later than the client
 // wants to wait. The fetch is answered in time, empty and without an error, and
 // the chunk that came meanwhile serves a later one.
-func TestReport060SlowBucketOverARealOwner(t *testing.T) {
+func TestSlowBucketOverARealOwner(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, settings())
 	write(t, n, 0, 60)

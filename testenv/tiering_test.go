@@ -16,11 +16,11 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestReport131NoPartitionIsForgotten: fifty partitions roll all the time, an upload
+// TestNoPartitionIsForgotten: fifty partitions roll all the time, an upload
 // fails now and then, and the node is killed in the middle. Every time the disk of
 // each of them soon holds less than its limit, one segment more (R9), the active one, and
 // what is not in the bucket yet; no pass of retention runs meanwhile. Nothing is lost.
-func TestReport131NoPartitionIsForgotten(t *testing.T) {
+func TestNoPartitionIsForgotten(t *testing.T) {
 	const partitions, rounds, perRound = 50, 10, 6
 	n := testenv.Start(t)
 	n.CreateTopic("log", partitions, kept("local.retention.bytes", fmt.Sprint(diskLimit)))
@@ -147,10 +147,10 @@ func eachRecord(t *testing.T, n *testenv.Node, partitions int32, count int) {
 	}
 }
 
-// TestReport091SlowConsumer: a consumer that takes a few records at a time reads from
+// TestSlowConsumer: a consumer that takes a few records at a time reads from
 // disk; the segment that it is in the middle of, and all behind it, leave the disk,
 // twice. It sees no error, is not reset, and misses nothing.
-func TestReport091SlowConsumer(t *testing.T) {
+func TestSlowConsumer(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept())
 	writeAt(t, n, 0, steps(100)...)
@@ -208,11 +208,11 @@ func owner(t *testing.T, n *testenv.Node) *partition.Owner {
 	return o
 }
 
-// TestReport082NewestOverTheWire: the record with the greatest timestamp lies in the
+// TestNewestOverTheWire: the record with the greatest timestamp lies in the
 // bucket, another one has the same, newer ones have smaller ones. ListOffsets(-3) is
 // the first of the two, from both tiers, after a restart and after a rebuild; once a
 // trim has passed it, it is the second.
-func TestReport082NewestOverTheWire(t *testing.T) {
+func TestNewestOverTheWire(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept())
 	times := steps(100)

@@ -290,10 +290,10 @@ func consumeFrom(t *testing.T, n *testenv.Node, start, end int64) {
 	}
 }
 
-// TestReport025TrimStays: earliest and every look-up agree after each step of a
+// TestTrimStays: earliest and every look-up agree after each step of a
 // life: a trim inside of a batch's segment in the bucket, the rotation of snapshots,
 // restarts, a power cut, a kill, a rebuild, a second trim past what was copied.
-func TestReport025TrimStays(t *testing.T) {
+func TestTrimStays(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept("local.retention.bytes", "0"))
 	times := steps(100)
@@ -362,9 +362,9 @@ func TestDeleteRecordsOverTheWire(t *testing.T) {
 	agree(t, "once it is back", n, 5, times)
 }
 
-// TestReport036TrimByTimeOverTheNode: the announced offset is the one that the log
+// TestTrimByTimeOverTheNode: the announced offset is the one that the log
 // starts at afterwards, and what is newer than the time stays.
-func TestReport036TrimByTimeOverTheNode(t *testing.T) {
+func TestTrimByTimeOverTheNode(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept())
 	times := []int64{100_000, 50_000, 900_000, 60_000}
@@ -400,9 +400,9 @@ func TestReport036TrimByTimeOverTheNode(t *testing.T) {
 	agree(t, "after a trim of newer ones", n, 4, times)
 }
 
-// TestReport078LookUpsBelowTheStart: objects below the start are in the bucket
+// TestLookUpsBelowTheStart: objects below the start are in the bucket
 // still, since deleting them is refused, and no look-up finds them.
-func TestReport078LookUpsBelowTheStart(t *testing.T) {
+func TestLookUpsBelowTheStart(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept("local.retention.bytes", "0"))
 	// Times that go up and down, so that a hidden record would often be found first.

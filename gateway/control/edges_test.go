@@ -52,7 +52,7 @@ func TestClaimOvertaken(t *testing.T) {
 }
 
 // TestR8RaiseIsRememberedBeforeItIsAnswered: an owner hears that its log start was
-// raised when the bucket knows it (report 025), and only then; a raise that the
+// raised when the bucket knows it, and only then; a raise that the
 // store refuses is not remembered.
 func TestR8RaiseIsRememberedBeforeItIsAnswered(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))

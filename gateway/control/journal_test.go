@@ -207,7 +207,7 @@ func TestJournalLateSnapshot(t *testing.T) {
 	})
 }
 
-// TestJournalBrokenListingRemovesNothing: report 104, no deletion is based on a
+// TestJournalBrokenListingRemovesNothing: no deletion is based on a
 // partial listing.
 func TestJournalBrokenListingRemovesNothing(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
@@ -401,10 +401,10 @@ func (n *node) raise(t *testing.T, id tiers.TopicID, index int32, o tiers.Offset
 	return rev
 }
 
-// TestReport025LogStartsAreInTheBucket: after each step the bucket tells the same
+// TestLogStartsAreInTheBucket: after each step the bucket tells the same
 // log start as the store, through changes, changes of the topic and the rotation of
 // snapshots.
-func TestReport025LogStartsAreInTheBucket(t *testing.T) {
+func TestLogStartsAreInTheBucket(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	topic := n.create(t, "orders")
 	n.publish(t, n.raise(t, topic.ID, 1, 500))

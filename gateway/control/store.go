@@ -115,7 +115,7 @@ type Raised struct {
 	LogStart  tiers.Offset
 }
 
-// OffsetCommit is the committed offset of a group for one partition (spec H11).
+// OffsetCommit is the committed offset of a group for one partition (H11).
 type OffsetCommit struct {
 	Group     string
 	Partition tiers.PartitionID

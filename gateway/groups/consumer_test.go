@@ -57,9 +57,9 @@ func consuming(t *testing.T, c *Coordinator, group string, ids ...string) []*con
 	return cs
 }
 
-// TestReport100ConsumersOutliveRestarts: three restarts, one of them a crash, and the
+// TestConsumersOutliveRestarts: three restarts, one of them a crash, and the
 // members go on in their epoch with what they have.
-func TestReport100ConsumersOutliveRestarts(t *testing.T) {
+func TestConsumersOutliveRestarts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
 		cs := consuming(t, s.Coordinator, "g", "a", "b")

@@ -58,9 +58,9 @@ func TestList(t *testing.T) {
 	})
 }
 
-// TestReport050DeletedGroupStaysAway: nothing of a deleted group comes back with a
+// TestDeletedGroupStaysAway: nothing of a deleted group comes back with a
 // restart, nor do those who were in it.
-func TestReport050DeletedGroupStaysAway(t *testing.T) {
+func TestDeletedGroupStaysAway(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
 		m := s.started("g", 1)[0]
@@ -112,9 +112,9 @@ func TestDeleteOffsets(t *testing.T) {
 	})
 }
 
-// TestReport032ExpiryLeavesWhatIsWanted: offsets go when their group has been without
+// TestExpiryLeavesWhatIsWanted: offsets go when their group has been without
 // members for as long as they are kept, and the group with the last of them.
-func TestReport032ExpiryLeavesWhatIsWanted(t *testing.T) {
+func TestExpiryLeavesWhatIsWanted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{KeepOffsets: time.Hour, CheckEvery: time.Minute, MaxSession: 2 * time.Hour})
 		m := s.started("live", 1)[0]
@@ -178,9 +178,9 @@ func (u *unreadable) Group(ctx context.Context, id string) (control.Group, error
 	return u.Store.Group(ctx, id)
 }
 
-// TestReport097LoadingEnds: a group whose members are damaged, and one that could not
+// TestLoadingEnds: a group whose members are damaged, and one that could not
 // be read at the start, keep nobody else from working, and work again themselves.
-func TestReport097LoadingEnds(t *testing.T) {
+func TestLoadingEnds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &unreadable{Store: model.New(model.Options{})}
 		s := newStand(t, store, Limits{})

@@ -16,9 +16,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestReport100RestartsForceNoRebalance: three restarts, one of them a crash, and the
+// TestRestartsForceNoRebalance: three restarts, one of them a crash, and the
 // members go on in their generation; a member of before is refused.
-func TestReport100RestartsForceNoRebalance(t *testing.T) {
+func TestRestartsForceNoRebalance(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{InitialDelay: time.Second})
 		ms := s.started("g", 3)

@@ -97,8 +97,8 @@ func TestReset(t *testing.T) {
 	}
 }
 
-// TestReport046LiveGroupIsNotReset: its members would go on where they are.
-func TestReport046LiveGroupIsNotReset(t *testing.T) {
+// TestLiveGroupIsNotReset: its members would go on where they are.
+func TestLiveGroupIsNotReset(t *testing.T) {
 	r := newRig(t)
 	r.written("orders")
 	r.commit(Commit{"orders", 0, 3, tiers.NoEpoch, ""})

@@ -78,7 +78,7 @@ func TestRebuildEpochsOfLostPurges(t *testing.T) {
 }
 
 // TestRebuildDeletedTopicStaysDeleted: objects that a deletion had not reached
-// are no reason to bring the topic back (report 050's kind, report 129).
+// are no reason to bring the topic back.
 func TestRebuildDeletedTopicStaysDeleted(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(1)

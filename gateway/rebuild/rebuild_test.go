@@ -377,11 +377,11 @@ func (c *cluster) raised(t control.Topic, index int32, o tiers.Offset) {
 	c.must(control.RegistryOf(c.store, c.session, remember).RaiseLogStart(c.t.Context(), f, o))
 }
 
-// TestReport049RebuildInTheMiddleOfRetention: the log start was raised, and the
+// TestRebuildInTheMiddleOfRetention: the log start was raised, and the
 // machine was lost while objects went. The last snapshot still names all of them.
 // What is left below the start is not served, and nobody is alarmed. Parts are deleted;
 // of what is whole the owner says when it goes.
-func TestReport049RebuildInTheMiddleOfRetention(t *testing.T) {
+func TestRebuildInTheMiddleOfRetention(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(1)
 	lin := tiers.Lineage{{Epoch: 0, Start: 0}}
@@ -411,9 +411,9 @@ func TestReport049RebuildInTheMiddleOfRetention(t *testing.T) {
 	}
 }
 
-// TestReport025TrimIsNotUndoneByARebuild, whatever became of the snapshots, even
+// TestTrimIsNotUndoneByARebuild, whatever became of the snapshots, even
 // for segments that no row names and for a log that was trimmed to its end.
-func TestReport025TrimIsNotUndoneByARebuild(t *testing.T) {
+func TestTrimIsNotUndoneByARebuild(t *testing.T) {
 	for name, after := range map[string]func(c *cluster){
 		"changes alone": func(*cluster) {},
 		"in a snapshot": func(c *cluster) { c.must(c.journal.Snapshot(c.t.Context())) },
@@ -455,9 +455,9 @@ func TestReport025TrimIsNotUndoneByARebuild(t *testing.T) {
 	}
 }
 
-// TestReport057RebuildKnowsTheStartOfTheNewestCopies: without a journal, it is what
+// TestRebuildKnowsTheStartOfTheNewestCopies: without a journal, it is what
 // these knew.
-func TestReport057RebuildKnowsTheStartOfTheNewestCopies(t *testing.T) {
+func TestRebuildKnowsTheStartOfTheNewestCopies(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(1)
 	c.copied(orders, 0, 0, 20, tiers.Lineage{{Epoch: 0, Start: 0}})
@@ -471,9 +471,9 @@ func TestReport057RebuildKnowsTheStartOfTheNewestCopies(t *testing.T) {
 	}
 }
 
-// TestReport104BrokenListing: a listing that breaks off ends the rebuild with an
+// TestBrokenListing: a listing that breaks off ends the rebuild with an
 // error, and the store stays empty.
-func TestReport104BrokenListing(t *testing.T) {
+func TestBrokenListing(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(1)
 	lin := tiers.Lineage{{Epoch: 0, Start: 0}}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/testenv/faultproxy"
+	"github.com/strandline-io/strandline/testenv/loopback"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -30,7 +31,7 @@ func TestBucketThatCannotBeUsedIsLoudAtTheStart(t *testing.T) {
 			s.config.Bucket = strings.Replace(s.config.Bucket, "region=us-east-1", "region=eu-west-9", 1)
 		}, tiers.InvalidConfig, []string{"wrong region"}},
 		"https for http":    {func(s *site) { s.setEndpoint("https://" + strings.TrimPrefix(s.proxy.URL, "http://")) }, tiers.RemoteUnavailable, []string{"scheme"}},
-		"nobody listens":    {func(s *site) { s.setEndpoint("http://127.0.0.1:1") }, tiers.RemoteUnavailable, []string{"object store unavailable", "check the network"}},
+		"nobody listens":    {func(s *site) { s.setEndpoint("http://" + loopback.Closed(t)) }, tiers.RemoteUnavailable, []string{"object store unavailable", "check the network"}},
 		"may only read":     {func(s *site) { s.deny(http.MethodPut) }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "put"}},
 		"may not delete":    {func(s *site) { s.deny(http.MethodDelete); s.denyBatch() }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "delete"}},
 		"may not list":      {func(s *site) { s.proxy.Add(denied("", "list-type=2")) }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "list"}},

@@ -14,7 +14,7 @@ import (
 
 // TestRebuildUnderOneFlip: one bit of one answer flips on its way, once, and nothing
 // in the bucket is damaged. The rebuild has every record that was copied, and the
-// log start that was answered, all the same (report 025).
+// log start that was answered, all the same.
 func TestRebuildUnderOneFlip(t *testing.T) {
 	for name, key := range map[string]string{"companion": ".meta", "snapshot": "/cluster/snapshot", "change": "/cluster/change"} {
 		for _, driver := range drivers() {

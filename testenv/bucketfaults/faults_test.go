@@ -63,9 +63,9 @@ func (s *site) struck() {
 	}
 }
 
-// TestReport126CopyUnderFaults: each PUT may fail in every way. In the end there
+// TestCopyUnderFaults: each PUT may fail in every way. In the end there
 // is one complete copy of each segment, nothing else, and the records are right.
-func TestReport126CopyUnderFaults(t *testing.T) {
+func TestCopyUnderFaults(t *testing.T) {
 	faults := storm(http.MethodPut, "/topics/")
 	faults["body cut"] = rules{{Method: http.MethodPut, Key: "/topics/", Action: faultproxy.CutRequest, Times: 3}}
 	faults["body stalls"] = rules{{Method: http.MethodPut, Key: ".log", Action: faultproxy.StallRequest}}
@@ -133,9 +133,9 @@ func TestColdReadUnderFaults(t *testing.T) {
 	})
 }
 
-// TestReport127TopicDeletionUnderFaults: a deletion that fails is tried until the
+// TestTopicDeletionUnderFaults: a deletion that fails is tried until the
 // objects are gone, through a restart, and nobody else's object goes.
-func TestReport127TopicDeletionUnderFaults(t *testing.T) {
+func TestTopicDeletionUnderFaults(t *testing.T) {
 	faults := map[string]rules{}
 	for name, f := range storm("", "") {
 		for _, r := range f {
@@ -166,11 +166,11 @@ func TestReport127TopicDeletionUnderFaults(t *testing.T) {
 	})
 }
 
-// TestReport127RetentionUnderFaults: what retention deletes is refused by the store
+// TestRetentionUnderFaults: what retention deletes is refused by the store
 // for as long as it likes, through a restart. Nobody reads it, it does not count for
 // retention.bytes, so no pass takes more, and within two passes after the store is
 // sound all of it is gone, and nothing else.
-func TestReport127RetentionUnderFaults(t *testing.T) {
+func TestRetentionUnderFaults(t *testing.T) {
 	faults := map[string]rules{}
 	for name, status := range map[string]int{"500": 500, "403": 403} {
 		code := map[int]string{500: "InternalError", 403: "AccessDenied"}[status]
@@ -267,9 +267,9 @@ func TestAKeyThatAListingHides(t *testing.T) {
 	})
 }
 
-// TestReport008ConditionsThatAreIgnored: a store that never sees If-Match and
+// TestConditionsThatAreIgnored: a store that never sees If-Match and
 // If-None-Match is refused at the start, by name.
-func TestReport008ConditionsThatAreIgnored(t *testing.T) {
+func TestConditionsThatAreIgnored(t *testing.T) {
 	each(t, map[string]rules{"If-* stripped": {{Method: http.MethodPut, Action: faultproxy.Strip, Headers: []string{"If-"}, Times: -1}}}, func(s *site, f rules) {
 		s.hurt(f)
 		n, err := s.start()

@@ -12,11 +12,11 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// TestReport104ListingsThatLie: there is something to sweep, old and named by nobody.
+// TestListingsThatLie: there is something to sweep, old and named by nobody.
 // While the store's listing has no end, all of them or that of the partition only, the
 // sweep stops with an error that names the store, soon, and deletes nothing, not even
 // what it saw. Once the store is sound exactly that goes.
-func TestReport104ListingsThatLie(t *testing.T) {
+func TestListingsThatLie(t *testing.T) {
 	const old = 48 * time.Hour
 	for where, of := range map[string]func(prefix string) string{
 		"every listing":           func(string) string { return "list-type=2" },

@@ -14,9 +14,9 @@ import (
 	"github.com/strandline-io/strandline/testenv/binary"
 )
 
-// TestReport025TrimWithTheRealProgram: the command trims, kcat sees the earliest
+// TestTrimWithTheRealProgram: the command trims, kcat sees the earliest
 // offset, and it stays through a stop, a kill and the loss of the disk.
-func TestReport025TrimWithTheRealProgram(t *testing.T) {
+func TestTrimWithTheRealProgram(t *testing.T) {
 	t.Parallel()
 	testenv.Tool(t, "kcat", "apt-get install kcat")
 	path := binary.Build(t)

@@ -207,7 +207,7 @@ func runner(t *testing.T) *Runner {
 
 // good is a mutant whose parts the tests of Parse spoil one by one.
 const good = `# why this one
-rules: B5, report 000
+rules: B5, leader epochs
 package: ./tiers
 run: ^TestB5_Valid$
 breaks: entries may repeat.
@@ -229,7 +229,7 @@ func TestParse(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := fmt.Sprintf("%+v", m)
-	want := "{Name:B5-x Rules:[B5 report 000] Package:./tiers Run:^TestB5_Valid$ Breaks:entries may repeat. Limit:5s HangKills:true " +
+	want := "{Name:B5-x Rules:[B5 leader epochs] Package:./tiers Run:^TestB5_Valid$ Breaks:entries may repeat. Limit:5s HangKills:true " +
 		"Hunks:[{File:tiers/lineage.go Old:[     a b] New:[     a c]} {File:tiers/offsets.go Old:[d] New:[]}]}"
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
@@ -238,8 +238,8 @@ func TestParse(t *testing.T) {
 
 func TestParseRefuses(t *testing.T) {
 	for _, c := range []struct{ old, new, want string }{
-		{"rules: B5, report 000\n", "", "which one does it break"},
-		{"B5, report", "B5,, report", "which one does it break"},
+		{"rules: B5, leader epochs\n", "", "which one does it break"},
+		{"B5, leader", "B5,, report", "which one does it break"},
 		{"package: ./tiers\n", "", "does not begin with ./"},
 		{"package: ./tiers", "package: tiers", "does not begin with ./"},
 		{"run: ^TestB5_Valid$\n", "", "which tests must fail"},

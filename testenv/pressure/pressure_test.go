@@ -344,9 +344,9 @@ func (s *site) read(topic string, end tiers.Offset) {
 	}
 }
 
-// TestReport132LimitsOfANode: limits of the configuration hold, PATCH /v1/limits changes
-// them for what is under way, and the lag shows meanwhile (report 132).
-func TestReport132LimitsOfANode(t *testing.T) {
+// TestLimitsOfANode: limits of the configuration hold, PATCH /v1/limits changes
+// them for what is under way, and the lag shows meanwhile.
+func TestLimitsOfANode(t *testing.T) {
 	s := newSite(t, "s3", func(c *gateway.Config) { c.Limits.UploadBytes = 4 << 10 })
 	s.topic("orders", 1, nil)
 	o := s.owner("orders", 0)
@@ -402,10 +402,10 @@ func (s *site) series(name string) map[string]float64 {
 	return out
 }
 
-// BenchmarkReport132ProduceUnderUploads compares the time of an append while the
+// BenchmarkProduceUnderUploads compares the time of an append while the
 // node is idle with that while fifty partitions, which rolled together, are copied
 // at 20 MB a second.
-func BenchmarkReport132ProduceUnderUploads(b *testing.B) {
+func BenchmarkProduceUnderUploads(b *testing.B) {
 	const partitions, segment = 50, 1 << 20
 	s := newSite(b, "s3", func(c *gateway.Config) { c.DataDir, c.Limits.UploadBytes = b.TempDir(), 20_000_000 })
 	s.topic("busy", partitions, nil)

@@ -240,7 +240,7 @@ func TestGap(t *testing.T) {
 	}
 }
 
-func TestReport077_EmptyBatchKeepsItsOffsets(t *testing.T) {
+func TestEmptyBatchKeepsItsOffsets(t *testing.T) {
 	b := emptied(t)
 	h, err := CheckStored(b)
 	if err != nil || h.Next() != 103 {

@@ -92,9 +92,9 @@ type nothing struct{}
 
 func (nothing) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 
-// Report 069: a bomb of each codec ends at the cap, as MESSAGE_TOO_LARGE, and
+// A bomb of each codec ends at the cap, as MESSAGE_TOO_LARGE, and
 // costs memory in proportion to the cap, not to what it would become.
-func TestReport069_BombsStopAtTheCap(t *testing.T) {
+func TestBombsStopAtTheCap(t *testing.T) {
 	const limit = 1 << 20
 	for name, b := range bombs(t, 64<<20) {
 		t.Run(name, func(t *testing.T) {
@@ -131,7 +131,7 @@ func TestReport069_BombsStopAtTheCap(t *testing.T) {
 }
 
 // What ends exactly at the cap passes, one byte more does not.
-func TestReport069_TheCapIsExact(t *testing.T) {
+func TestTheCapIsExact(t *testing.T) {
 	recs := []Record{{Offset: 1, Timestamp: 5, Value: bytes.Repeat([]byte("abcdefgh"), 20_000)}}
 	plain, _ := encode(recs)
 	for _, c := range codecs()[1:] {
@@ -386,7 +386,7 @@ func TestBuildRefuses(t *testing.T) {
 	}
 }
 
-// Report 044 from the batch's side: what Build makes of any records comes back.
+// What Build makes of any records comes back.
 func TestBuildDecodeAnyRecords(t *testing.T) {
 	bytesOrNull := rapid.OneOf(rapid.Just([]byte(nil)), rapid.SliceOfN(rapid.Byte(), 0, 40))
 	rapid.Check(t, func(t *rapid.T) {

@@ -127,7 +127,7 @@ func (p *opening) tail(s *segment, e offsetEntry) (t tailOf, why string, err err
 }
 
 // openClosed opens a segment below the recovery point without reading it. Index
-// files that do not fit it are rebuilt (report 116).
+// files that do not fit it are rebuilt.
 func (p *opening) openClosed(i int) error {
 	s := p.found[i]
 	s.size, s.closed, s.next = p.sizes[s.base], true, p.found[i+1].base

@@ -277,7 +277,7 @@ func checkCrash(t *testing.T, disk *mem.FS, e expectation, when string) {
 	}
 	end, start, lineage := n.log.LogEnd(), n.log.LogStart(), n.log.Lineage().String()
 
-	n.fs = disk.SyncedCopy() // the power fails again: all that was served is durable (report 027)
+	n.fs = disk.SyncedCopy() // the power fails again: all that was served is durable
 	if err := n.tryOpen(); err != nil {
 		t.Errorf("%s: second open: %v", when, err)
 		return

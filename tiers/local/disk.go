@@ -34,7 +34,7 @@ type Disk struct {
 	freeSpace freeSpace
 	due       chan struct{} // a checkpoint is wanted before the next one is due
 
-	// scans bounds how many lookups decompress records at once (report 069).
+	// scans bounds how many lookups decompress records at once.
 	scans chan struct{}
 	// decoders are those for batches on their way in (inspect.go).
 	decoders chan *batch.Decoder

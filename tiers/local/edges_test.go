@@ -12,9 +12,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// Report 117: the file is the only one that knows the epochs of what is in the
+// The file is the only one that knows the epochs of what is in the
 // bucket alone. No crash while another epoch begins may cost them.
-func TestReport117EpochsOfTheBucketSurviveACrash(t *testing.T) {
+func TestEpochsOfTheBucketSurviveACrash(t *testing.T) {
 	disk := mem.New()
 	n := newNode(t, disk)
 	n.empty = Start{At: 40, Lineage: tiers.Lineage{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 20}}}
@@ -126,9 +126,9 @@ func TestEpochWithoutRecordsEndsWithTheStart(t *testing.T) {
 	n.close()
 }
 
-// Report 041, R1: a hole at the end of a segment belongs to it, and a read in it
+// R1: a hole at the end of a segment belongs to it, and a read in it
 // goes on with the next one.
-func TestReport041HoleAtTheEndOfASegment(t *testing.T) {
+func TestHoleAtTheEndOfASegment(t *testing.T) {
 	l := newNode(t, mem.New()).open()
 	must(t, put(l, build(t, plain(1), 0, 5)))
 	l.end = 12 // What compaction leaves where it removes the last batches.

@@ -23,7 +23,7 @@ func encodeEpochs(l tiers.Lineage) []byte {
 
 // decodeEpochs reads a leader-epoch-checkpoint. With an error it returns the
 // entries before the first that is wrong: they may still be of use where the
-// batches that would tell are no longer on disk (report 117).
+// batches that would tell are no longer on disk.
 func decodeEpochs(b []byte) (tiers.Lineage, error) {
 	lines, err := checkpointLines(b)
 	var l tiers.Lineage

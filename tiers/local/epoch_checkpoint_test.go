@@ -10,7 +10,7 @@ import (
 )
 
 // Once every segment is evicted, no batch can contradict the readable part of a corrupt checkpoint.
-func TestReport117CorruptEpochsWithoutLocalBatches(t *testing.T) {
+func TestCorruptEpochsWithoutLocalBatches(t *testing.T) {
 	n := newNode(t, mem.New())
 	l := n.open()
 	for e := range tiers.LeaderEpoch(3) {

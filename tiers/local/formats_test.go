@@ -128,7 +128,7 @@ func TestDecodersRefuse(t *testing.T) {
 }
 
 // A damaged epoch checkpoint still tells what stands before the damage.
-func TestReport117EpochPrefix(t *testing.T) {
+func TestEpochPrefix(t *testing.T) {
 	l, err := decodeEpochs([]byte("0\n3\n0 0\n3 120\n4 10"))
 	if err == nil || l.String() != "{0:0, 3:120}" {
 		t.Errorf("%s, %v", l, err)

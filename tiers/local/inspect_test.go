@@ -7,9 +7,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestReport069InspectionsShareMemory: no more than maxInspected batches are decompressed
+// TestInspectionsShareMemory: no more than maxInspected batches are decompressed
 // at once before they are written, and none of them waits for look-ups.
-func TestReport069InspectionsShareMemory(t *testing.T) {
+func TestInspectionsShareMemory(t *testing.T) {
 	d := &Disk{decoders: newDecoders(), scans: make(chan struct{}), dir: "/d"}
 	var done []func()
 	for range maxInspected() {

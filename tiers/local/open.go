@@ -237,7 +237,7 @@ func (p *opening) checkDurable(end tiers.Offset) error {
 	return err
 }
 
-// startOver empties a log whose start lies behind its end (s1.5).
+// startOver empties a log whose start lies behind its end.
 func (p *opening) startOver(start tiers.Offset) error {
 	p.o.Log.Warn("log end offset is below the log start offset; resetting the log to its start offset", "end", p.end, "start", start)
 	for _, s := range slices.Backward(p.found) {

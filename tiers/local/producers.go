@@ -18,7 +18,7 @@ const keptBatches = 5
 // noSequence stands for the sequence of a producer without batches.
 const noSequence int32 = -1
 
-// Producers is the state of producers of one partition (spec s1.4): per producer
+// Producers is the state of producers of one partition: per producer
 // id its epoch, its last five batches and its open transaction. It belongs to
 // the owner of the log.
 type Producers struct {

@@ -27,7 +27,7 @@ func holes(tb testing.TB) *Log {
 	return l
 }
 
-func TestReport041HoleGivesNextBatch(t *testing.T) {
+func TestHoleGivesNextBatch(t *testing.T) {
 	l := holes(t)
 	s := l.Snapshot()
 	defer s.Release()
@@ -55,7 +55,7 @@ func TestReport041HoleGivesNextBatch(t *testing.T) {
 	}
 }
 
-func TestReport089FirstBatchLargerThanLimit(t *testing.T) {
+func TestFirstBatchLargerThanLimit(t *testing.T) {
 	l := newNode(t, mem.New()).open()
 	one, two := add(t, l, 1, 5), add(t, l, 1, 5)
 	s := l.Snapshot()
@@ -90,9 +90,9 @@ func TestReport089FirstBatchLargerThanLimit(t *testing.T) {
 	}
 }
 
-// Report 091: readers go on in segments that were dropped; the files go with the
+// Readers go on in segments that were dropped; the files go with the
 // last of them.
-func TestReport091DropUnderReader(t *testing.T) {
+func TestDropUnderReader(t *testing.T) {
 	n := newNode(t, mem.New())
 	l := n.open()
 	var all []byte
@@ -217,9 +217,9 @@ func TestSnapshotMisuse(t *testing.T) {
 	must(t, n.disk.Close())
 }
 
-// Report 105: side files that are missing or damaged do not keep a segment from
+// Side files that are missing or damaged do not keep a segment from
 // being copied.
-func TestReport105SideFilesAreMadeAgain(t *testing.T) {
+func TestSideFilesAreMadeAgain(t *testing.T) {
 	n := newNode(t, mem.New())
 	l := n.open()
 	p := batch.Builder{LeaderEpoch: 1, ProducerID: 7}
@@ -274,7 +274,7 @@ func TestReport105SideFilesAreMadeAgain(t *testing.T) {
 }
 
 // A damaged segment is reported rather than copied.
-func TestReport105DamagedSegmentIsNotCopied(t *testing.T) {
+func TestDamagedSegmentIsNotCopied(t *testing.T) {
 	for _, at := range []int{8, 70, -1} {
 		n, _ := threeSegments(t)
 		s := n.log.Snapshot()

@@ -221,7 +221,7 @@ func (r *rescan) cutAt(i int, pos int64) error {
 	return nil
 }
 
-// makeDurable syncs what was scanned before anybody reads it (report 027), and
+// makeDurable syncs what was scanned before anybody reads it, and
 // writes the indexes of all but the last segment.
 func (r *rescan) makeDurable() error {
 	for i := r.from; i < len(r.found); i++ {

@@ -130,9 +130,9 @@ func TestDamageBelowRecoveryPoint(t *testing.T) {
 	}
 }
 
-// Report 027: what recovery found is synced before it is served, and the
+// What recovery found is synced before it is served, and the
 // checkpoint moves last.
-func TestReport027RecoveredIsSyncedFirst(t *testing.T) {
+func TestRecoveredIsSyncedFirst(t *testing.T) {
 	n := newNode(t, mem.New())
 	l := n.open()
 	add(t, l, 1, 3)
@@ -167,9 +167,9 @@ func TestReport027RecoveredIsSyncedFirst(t *testing.T) {
 	}
 }
 
-// Report 039: after a failed fsync nothing is acknowledged until the log is
+// After a failed fsync nothing is acknowledged until the log is
 // opened again; a full disk fails appends and breaks nothing.
-func TestReport039FailedSync(t *testing.T) {
+func TestFailedSync(t *testing.T) {
 	for _, applied := range []bool{false, true} {
 		faulty := fsys.NewFaulty(mem.New())
 		n := newNode(t, faulty)
@@ -200,7 +200,7 @@ func TestReport039FailedSync(t *testing.T) {
 	}
 }
 
-func TestReport039DiskFull(t *testing.T) {
+func TestDiskFull(t *testing.T) {
 	fs := mem.New()
 	n := newNode(t, fs)
 	l := n.open()
@@ -226,8 +226,8 @@ func TestReport039DiskFull(t *testing.T) {
 	}
 }
 
-// Report 039: a hole between segments is reported with its offsets.
-func TestReport039HoleIsReported(t *testing.T) {
+// A hole between segments is reported with its offsets.
+func TestHoleIsReported(t *testing.T) {
 	n := newNode(t, mem.New())
 	l := n.open()
 	for range 3 {
@@ -260,9 +260,9 @@ func threeSegments(tb testing.TB) (*node, []byte) {
 	return n, all
 }
 
-// Report 116: an index that does not fit is made again; offsets and times are
+// An index that does not fit is made again; offsets and times are
 // found as before.
-func TestReport116DamagedIndex(t *testing.T) {
+func TestDamagedIndex(t *testing.T) {
 	for _, clean := range []bool{false, true} {
 		for _, suffix := range []string{indexSuffix, timeSuffix, txnSuffix} {
 			for _, how := range []string{"missing", "empty", "zeroed", "cut", "cut by an entry", "extended by zeros", "extended by garbage"} {
@@ -297,7 +297,7 @@ func TestReport116DamagedIndex(t *testing.T) {
 }
 
 // Indexes that are in order and say what is not so.
-func TestReport116IndexThatLies(t *testing.T) {
+func TestIndexThatLies(t *testing.T) {
 	n, all := threeSegments(t)
 	shift := func(base tiers.Offset) {
 		b, err := fsys.ReadFile(n.fs, n.file(base, indexSuffix))
@@ -360,8 +360,8 @@ func TestDamagedIndexWhileOpen(t *testing.T) {
 	}
 }
 
-// Report 117: a damaged epoch checkpoint is made again from the batches.
-func TestReport117EpochCheckpoint(t *testing.T) {
+// A damaged epoch checkpoint is made again from the batches.
+func TestEpochCheckpoint(t *testing.T) {
 	for _, how := range []string{"missing", "empty", "zeroed", "cut", "count"} {
 		for _, clean := range []bool{false, true} {
 			n := newNode(t, mem.New())
@@ -396,9 +396,9 @@ func TestReport117EpochCheckpoint(t *testing.T) {
 	}
 }
 
-// Report 117, where the first epochs are only in the bucket: they come from what
+// The same, where the first epochs are only in the bucket: they come from what
 // the caller knows of the whole log, else from what the file still tells.
-func TestReport117EpochsBelowLocalStart(t *testing.T) {
+func TestEpochsBelowLocalStart(t *testing.T) {
 	for _, known := range []bool{true, false} {
 		n := newNode(t, mem.New())
 		l := n.open()
@@ -420,9 +420,9 @@ func TestReport117EpochsBelowLocalStart(t *testing.T) {
 	}
 }
 
-// Report 138: after a crash only the segments from the recovery point on are
+// After a crash only the segments from the recovery point on are
 // read, and the one whose index is damaged.
-func TestReport138OnlyTheTailIsRead(t *testing.T) {
+func TestOnlyTheTailIsRead(t *testing.T) {
 	n := newNode(t, mem.New())
 	n.conf.IndexInterval = 4096
 	l := n.open()
@@ -495,7 +495,7 @@ func TestBaseOffsetBeyondSegment(t *testing.T) {
 	}
 }
 
-// A log whose start lies behind its end begins again there (s1.5).
+// A log whose start lies behind its end begins again there.
 func TestLogStartBehindEnd(t *testing.T) {
 	n := newNode(t, mem.New())
 	l := n.open()

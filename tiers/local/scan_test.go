@@ -7,9 +7,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestReport069LookUpsShareMemory: no more than maxScans look-ups decompress at
+// TestLookUpsShareMemory: no more than maxScans look-ups decompress at
 // once; the others wait, as long as their callers do.
-func TestReport069LookUpsShareMemory(t *testing.T) {
+func TestLookUpsShareMemory(t *testing.T) {
 	d := &Disk{scans: make(chan struct{}, maxScans), dir: "/d"}
 	var done []func()
 	for range maxScans {

@@ -124,10 +124,10 @@ func create(t *testing.T, fs fsys.FS, name string, size int64) fsys.File {
 	return f
 }
 
-// TestReport039NoSpaceThatDoesNotShow: a quota refuses a write although there is
+// TestNoSpaceThatDoesNotShow: a quota refuses a write although there is
 // free space. Nothing is acknowledged, nothing is lost, and a probe with growing
 // pauses finds out when it is over.
-func TestReport039NoSpaceThatDoesNotShow(t *testing.T) {
+func TestNoSpaceThatDoesNotShow(t *testing.T) {
 	for _, no := range []error{syscall.ENOSPC, syscall.EDQUOT} {
 		faulty := fsys.NewFaulty(mem.New())
 		n, said := watched(t, faulty)
@@ -279,11 +279,11 @@ func TestCheckpointIsDueWhenASegmentCloses(t *testing.T) {
 	}
 }
 
-// TestReport039OpenedAgainAfterAFailedSync: what was acknowledged is on disk
+// TestOpenedAgainAfterAFailedSync: what was acknowledged is on disk
 // afterwards, really: after a fsync that failed Linux calls the pages clean, so
 // they can be read and are never written unless somebody writes them again. What
 // was not acknowledged is gone.
-func TestReport039OpenedAgainAfterAFailedSync(t *testing.T) {
+func TestOpenedAgainAfterAFailedSync(t *testing.T) {
 	for _, acked := range []tiers.Offset{2, 4, 6} {
 		t.Run(fmt.Sprint(acked), func(t *testing.T) {
 			disk := mem.New()

@@ -251,7 +251,7 @@ func (l *Log) isGone(name string) bool {
 
 // DropBefore removes the closed segments that end at or below o from disk and
 // moves LocalLogStart. It does not move LogStart. Files go only after readers
-// have released them (report 091).
+// have released them.
 func (l *Log) DropBefore(o tiers.Offset) error {
 	if err := l.usable("drop"); err != nil {
 		return err

@@ -118,9 +118,9 @@ func TestProducerChecksInGroup(t *testing.T) {
 	d.end()
 }
 
-// TestReport039: once an fsync failed nothing is acknowledged until the partition
+// Once an fsync failed nothing is acknowledged until the partition
 // was opened again, and what was not acknowledged is not visible.
-func TestReport039FailedSyncEndsThePartition(t *testing.T) {
+func TestFailedSyncEndsThePartition(t *testing.T) {
 	w := newWorld(t)
 	f := w.useFaults()
 	d := w.drive()
@@ -203,9 +203,9 @@ func TestFailedGroup(t *testing.T) {
 	d.end()
 }
 
-// TestReport039DiskFull: a write that is refused is told to those that it was for;
+// TestDiskFull: a write that is refused is told to those that it was for;
 // the partition lives on.
-func TestReport039DiskFull(t *testing.T) {
+func TestDiskFull(t *testing.T) {
 	w := newWorld(t)
 	f := w.useFaults()
 	d := w.drive()

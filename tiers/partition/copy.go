@@ -1,6 +1,6 @@
 package partition
 
-// Copy (spec s6.2): a closed segment goes to the bucket as two objects. The work
+// Copy: a closed segment goes to the bucket as two objects. The work
 // is a chain of jobs, so that a test can hold it at each border:
 //
 //	plan -> startJob (row CopyStarted) -> uploadJob (objects, read back)

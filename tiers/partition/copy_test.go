@@ -210,10 +210,10 @@ func TestI12(t *testing.T) {
 	})
 }
 
-// TestReport126: a failure at any call of a copy, and of what cleans up after it,
+// A failure at any call of a copy, and of what cleans up after it,
 // ends with exactly one complete set of objects for each segment, every key of
 // which a row names.
-func TestReport126CopyLeavesNothingBehind(t *testing.T) {
+func TestCopyLeavesNothingBehind(t *testing.T) {
 	type failure struct {
 		name string
 		set  func(w *world)
@@ -407,9 +407,9 @@ func TestStaleReload(t *testing.T) {
 	d.end()
 }
 
-// TestReport127: what an earlier life left in CopyStarted or DeleteStarted is
+// What an earlier life left in CopyStarted or DeleteStarted is
 // removed after a restart, however long the bucket refuses.
-func TestReport127LeftoversAreRetried(t *testing.T) {
+func TestLeftoversAreRetried(t *testing.T) {
 	w := newWorld(t)
 	clock := time.Unix(1000, 0)
 	w.now = func() time.Time { return clock }

@@ -249,10 +249,10 @@ func straddling(t *testing.T) *driven {
 	return d
 }
 
-// TestReport017: the abort list comes from the tiers that served the batches, also
+// The abort list comes from the tiers that served the batches, also
 // at the seam between them and where the marker is in a later segment (R16).
-// TestReport085: read_uncommitted gets none.
-func TestReport017AbortListAtTheSeam(t *testing.T) {
+// read_uncommitted gets none.
+func TestAbortListAtTheSeam(t *testing.T) {
 	d := straddling(t)
 	if v := d.View(); v.LastStable != 8 || v.HighWatermark != 10 || v.RemoteEnd != 8 {
 		t.Fatalf("%+v", v.Watermarks)
@@ -272,7 +272,7 @@ func TestReport017AbortListAtTheSeam(t *testing.T) {
 				t.Errorf("local from %d, read at %d: aborted %s, want %s (remote %t)", drop, c.from, got, c.want, res.Remote)
 			}
 			if res := mustRead(t, d.Owner, read(c.from)); res.Aborted != nil {
-				t.Errorf("read_uncommitted at %d is told of %v (report 085)", c.from, res.Aborted)
+				t.Errorf("read_uncommitted at %d is told of %v", c.from, res.Aborted)
 			}
 		}
 		r := read(8)
@@ -307,9 +307,9 @@ func TestR16TwoAbortsInOneSegment(t *testing.T) {
 	d.end()
 }
 
-// TestReport134: companions of segments without aborted transactions are not
+// Companions of segments without aborted transactions are not
 // fetched to look for some.
-func TestReport134NoWalkOverSegmentsWithoutAborts(t *testing.T) {
+func TestNoWalkOverSegmentsWithoutAborts(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	for range 30 {
@@ -330,9 +330,9 @@ func TestReport134NoWalkOverSegmentsWithoutAborts(t *testing.T) {
 	d.end()
 }
 
-// TestReport060: a read whose caller leaves is an error that says retry and
+// A read whose caller leaves is an error that says retry and
 // blames nobody; the download goes on for the next one.
-func TestReport060SlowBucket(t *testing.T) {
+func TestSlowBucket(t *testing.T) {
 	for name, leave := range map[string]func(context.Context) (context.Context, context.CancelFunc){
 		"cancelled": context.WithCancel,
 		"deadline": func(ctx context.Context) (context.Context, context.CancelFunc) {

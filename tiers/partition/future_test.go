@@ -10,9 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestReport110Future: a record from the future neither keeps its segment on disk
+// TestFuture: a record from the future neither keeps its segment on disk
 // nor keeps a size limit from working; by age it holds, and that is told.
-func TestReport110Future(t *testing.T) {
+func TestFuture(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age, r.Local.Age = 2*time.Hour, time.Hour }))
 	w.config.TimestampAfter = 0
@@ -37,11 +37,11 @@ func TestReport110Future(t *testing.T) {
 	d.end()
 }
 
-// TestReport110FutureOnDiskOnly: without the bucket a segment with a record from the
+// TestFutureOnDiskOnly: without the bucket a segment with a record from the
 // future goes by the time of its file. That is told once for each, counted, and the
 // log goes on behind it. While the file is new, and what follows is due, it holds that,
 // which is told, shown and counted too.
-func TestReport110FutureOnDiskOnly(t *testing.T) {
+func TestFutureOnDiskOnly(t *testing.T) {
 	for name, mode := range map[string]func(*Config){
 		"no remote storage": func(c *Config) { c.Remote = false },
 		"copies are paused": func(c *Config) { c.Retention.CopyPaused = true },

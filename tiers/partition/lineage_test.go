@@ -44,9 +44,9 @@ func (w *world) spoil(how string) {
 	}
 }
 
-// TestReport117RemoteLineage: a leader epoch checkpoint that is damaged or gone
+// TestRemoteLineage: a leader epoch checkpoint that is damaged or gone
 // does not hide the bucket: what the disk cannot tell, a companion does.
-func TestReport117RemoteLineage(t *testing.T) {
+func TestRemoteLineage(t *testing.T) {
 	for _, how := range []string{"missing", "garbage"} {
 		t.Run(how, func(t *testing.T) {
 			w := aboveTheBucket(t)
@@ -67,9 +67,9 @@ func TestReport117RemoteLineage(t *testing.T) {
 	}
 }
 
-// TestReport117ShortLineage: a sound lineage that begins above the log start is
+// TestShortLineage: a sound lineage that begins above the log start is
 // not all of it.
-func TestReport117ShortLineage(t *testing.T) {
+func TestShortLineage(t *testing.T) {
 	w := copied(t)
 	w.id.LogStart = 1
 	w.restart(w.lose)
@@ -84,9 +84,9 @@ func TestReport117ShortLineage(t *testing.T) {
 	d.end()
 }
 
-// TestReport117Offline: while the companion cannot be read the partition is
+// TestOffline: while the companion cannot be read the partition is
 // offline, and nothing is written that would hide the bucket later.
-func TestReport117Offline(t *testing.T) {
+func TestOffline(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		set  func(w *world)

@@ -35,7 +35,7 @@ type OffsetAt struct {
 func nowhere() OffsetAt { return OffsetAt{tiers.NoOffset, -1, tiers.NoEpoch} }
 
 // ListOffset answers a special timestamp or finds the first record with a
-// timestamp >= ts over all tiers (spec s6.5).
+// timestamp >= ts over all tiers.
 func (o *Owner) ListOffset(ctx context.Context, ts int64, iso Isolation, current tiers.LeaderEpoch) (OffsetAt, error) {
 	if ts >= Latest || ts == MaxTimestamp {
 		if err := o.syncLogEnd(ctx, "list offsets"); err != nil {
@@ -132,7 +132,7 @@ func (v *View) named(o tiers.Offset) OffsetAt {
 }
 
 // findTime is the first record with timestamp >= ts in [LogStart,end). What the
-// bucket holds below the log start is not searched (report 078).
+// bucket holds below the log start is not searched.
 func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offset) (OffsetAt, error) {
 	searched := v.LogStart
 	for p := range v.index.Pieces(v.LogStart, min(v.LocalLogStart, end), v.authority.readable()) {
@@ -189,8 +189,7 @@ func (o *Owner) searchFailed(err error) error {
 	return tiers.E(kind, "list offsets", o.place, "local tier: %w", err)
 }
 
-// findNewest is the first record that carries the newest timestamp of all tiers
-// (report 082).
+// findNewest is the first record that carries the newest timestamp of all tiers.
 func (o *Owner) findNewest(ctx context.Context, v *View, end tiers.Offset) (OffsetAt, error) {
 	best, err := o.newestOnDisk(ctx, v, end)
 	if err != nil {

@@ -49,7 +49,7 @@ func look(t *testing.T, o *Owner, ts int64, iso Isolation) string {
 	return fmt.Sprintf("%d@%d/%d", at.Offset, at.Timestamp, at.Epoch)
 }
 
-// TestListOffset: the classic column of s6.5.
+// TestListOffset: every kind of lookup on a classic partition.
 func TestListOffset(t *testing.T) {
 	d := timed(t, nil)
 	for _, c := range []struct {
@@ -61,7 +61,7 @@ func TestListOffset(t *testing.T) {
 		{Latest, "11@-1/1"},
 		{LatestTiered, "8@-1/1"},
 		{EarliestPendingUpload, "9@-1/1"},
-		{MaxTimestamp, "5@502/1"}, // report 082: the first that carries it, in the bucket
+		{MaxTimestamp, "5@502/1"}, // the first that carries it, in the bucket
 		{0, "0@100/1"},
 		{100, "0@100/1"},
 		{102, "2@102/1"},
@@ -154,9 +154,9 @@ func TestSearchRefusesHoles(t *testing.T) {
 	d.end()
 }
 
-// TestReport078: what the bucket holds below the log start is not found by time,
+// What the bucket holds below the log start is not found by time,
 // and hides nothing.
-func TestReport078TimeAndTheLogStart(t *testing.T) {
+func TestTimeAndTheLogStart(t *testing.T) {
 	model := map[tiers.Offset]int64{0: 100, 1: 101, 2: 102, 3: 500, 4: 501, 5: 502, 6: 200, 7: 201, 8: 202, 9: 300, 10: 502}
 	for start := range tiers.Offset(11) {
 		d := timed(t, nil)
@@ -214,9 +214,9 @@ func TestNewestInPartOfASegment(t *testing.T) {
 	d.end()
 }
 
-// TestReport080: an empty active segment is all that is on disk; the bucket is
+// An empty active segment is all that is on disk; the bucket is
 // asked.
-func TestReport080TimeWithEmptyDisk(t *testing.T) {
+func TestTimeWithEmptyDisk(t *testing.T) {
 	d := timed(t, nil)
 	d.roll()
 	d.runAll()

@@ -117,9 +117,9 @@ func TestTrimReachesEveryTier(t *testing.T) {
 	d.end()
 }
 
-// TestReport025TrimSurvivesTheCheckpoint: the start that the control plane knows
+// TestTrimSurvivesTheCheckpoint: the start that the control plane knows
 // holds, whatever the disk's checkpoint says.
-func TestReport025TrimSurvivesTheCheckpoint(t *testing.T) {
+func TestTrimSurvivesTheCheckpoint(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(10)

@@ -174,8 +174,7 @@ func someOf(d time.Duration) time.Duration {
 	return d/2 + time.Duration(rand.Int64N(int64(d/2)+1)) //nolint:gosec // it spreads retries, nothing depends on it
 }
 
-// openLocal opens the local log; an empty one begins where the remote cover ends
-// (reports 021 and 057).
+// openLocal opens the local log; an empty one begins where the remote cover ends.
 func (s *state) openLocal(o *opening) error {
 	empty, err := hasNoSegments(o.deps.FS, o.deps.Dir, s.id.Gen)
 	if err != nil {
@@ -368,7 +367,7 @@ func (s *state) lead(o opening) error {
 			return tiers.E(tiers.StorageFailed, "seal", s.place, "%w", err)
 		}
 	}
-	s.committed = s.local.LogEnd() // what is served after a recovery was synced first (report 027)
+	s.committed = s.local.LogEnd() // what is served after a recovery was synced first
 	if !s.id.alone() {
 		s.committed = s.agreedBefore() // the others may not have all of it
 		s.isr.begin(s.id, s.local.LogEnd(), s.now())
@@ -430,7 +429,7 @@ func (s *state) discarded(o opening, tail tiers.RemoteSegment, end tiers.Offset)
 	return end > s.local.LogStart() && max(o.epoch, s.local.Lineage().EpochFor(end-1)) > tail.Epochs.Last()
 }
 
-// raiseStart moves the log start up to what the partition's row says (report 057).
+// raiseStart moves the log start up to what the partition's row says.
 // It never concludes from a segment's absence that it expired (R15): the row moved
 // before any of it was deleted (R8).
 func (s *state) raiseStart() error {

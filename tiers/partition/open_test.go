@@ -58,9 +58,9 @@ func TestReopen(t *testing.T) {
 	d.end()
 }
 
-// TestReport021: the disk is lost: the log goes on where the bucket's cover ends,
+// The disk is lost: the log goes on where the bucket's cover ends,
 // with its epochs and its producers; the records are served from the bucket.
-func TestReport021LostDisk(t *testing.T) {
+func TestLostDisk(t *testing.T) {
 	w := copied(t)
 	w.restart(w.lose)
 	d := w.drive()
@@ -87,9 +87,9 @@ func TestReport021LostDisk(t *testing.T) {
 	d.end()
 }
 
-// TestReport021Offline: the disk is lost and the bucket cannot say where the log
+// TestOffline: the disk is lost and the bucket cannot say where the log
 // ended: an explicit error, never a silent restart at 0.
-func TestReport021Offline(t *testing.T) {
+func TestOffline(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		set  func(w *world)
@@ -114,9 +114,9 @@ func TestReport021Offline(t *testing.T) {
 	}
 }
 
-// TestReport057: the log start is what the rows say, with a disk that knows less
+// The log start is what the rows say, with a disk that knows less
 // and with none.
-func TestReport057LogStart(t *testing.T) {
+func TestLogStart(t *testing.T) {
 	expire := func(w *world) { // the first segment is gone from the bucket, and the row has moved before (R8)
 		w.id.LogStart = 2
 		for id, row := range w.rows.byID {
@@ -384,9 +384,9 @@ func TestOpenRefusals(t *testing.T) {
 	w.stop()
 }
 
-// TestReport105: a topic whose segments were closed before tiering was switched on,
+// A topic whose segments were closed before tiering was switched on,
 // with side files missing: all are copied, in order.
-func TestReport105OldSegments(t *testing.T) {
+func TestOldSegments(t *testing.T) {
 	w := newWorld(t)
 	w.config.Remote = false
 	o := w.open()

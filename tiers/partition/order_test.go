@@ -18,10 +18,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestReport082NewestInTheBucket: the newest timestamp of a log lies in the bucket;
+// TestNewestInTheBucket: the newest timestamp of a log lies in the bucket;
 // of several records that carry it the first one counts. So it is after a restart
 // on an empty disk too, and never below the log start.
-func TestReport082NewestInTheBucket(t *testing.T) {
+func TestNewestInTheBucket(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	plain := func(ts int64, vs ...string) []byte { return build(batch.Builder{ProducerID: -1}, ts, vs...) }
@@ -62,10 +62,10 @@ func TestReport082NewestInTheBucket(t *testing.T) {
 	d.end()
 }
 
-// TestReport078TrimmedAndNotDeleted: records were trimmed, up to the middle of a
+// TestTrimmedAndNotDeleted: records were trimmed, up to the middle of a
 // batch, and no object can be deleted. Look-ups never show what is hidden, and
 // find what is not.
-func TestReport078TrimmedAndNotDeleted(t *testing.T) {
+func TestTrimmedAndNotDeleted(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	times := map[tiers.Offset]int64{}
@@ -111,10 +111,10 @@ func TestReport078TrimmedAndNotDeleted(t *testing.T) {
 	d.end()
 }
 
-// TestReport091ReaderOnADroppedSegment: a reader is on a local segment; it leaves the
+// TestReaderOnADroppedSegment: a reader is on a local segment; it leaves the
 // disk. The reader goes on at its position, from the files that it holds and then
 // from the bucket.
-func TestReport091ReaderOnADroppedSegment(t *testing.T) {
+func TestReaderOnADroppedSegment(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.Local.Age = time.Hour })
 	v, drop := d.pinned()

@@ -100,7 +100,7 @@ type Identity struct {
 	Node  tiers.NodeID
 	Replication
 	// LogStart is the log start in the control plane's row. The larger of it and
-	// the disk's wins (report 057).
+	// the disk's wins.
 	LogStart tiers.Offset
 	// Seal is the state of the switch to object-first. An owner serves one phase.
 	Seal seal.State
@@ -117,7 +117,7 @@ type Fence struct {
 }
 
 // Registry is what an owner needs of the control plane: the rows of its remote
-// segments (spec s6.1) and the progress of consumers. gateway/control implements it.
+// segments and the progress of consumers. gateway/control implements it.
 type Registry interface {
 	Offsets
 
@@ -340,7 +340,7 @@ func (o *Owner) fencedErr(op string) error {
 }
 
 // over reports whether only the leader epoch has ended: by an election, or by a purge,
-// which begins one too (s2.4).
+// which begins one too.
 func (o *Owner) over() bool {
 	reason := o.fenced.Load()
 	return reason != nil && (tiers.KindOf(*reason) == tiers.HistoryChanged || tiers.KindOf(*reason) == tiers.FencedLeaderEpoch)

@@ -55,7 +55,7 @@ func TestPollRefuses(t *testing.T) {
 	o := w.open()
 	o.mustAppend(t, "a")
 	for want, change := range map[string]func(*PollRequest){
-		"name a consumer":          func(r *PollRequest) { r.Group = "" },
+		"a group is required":      func(r *PollRequest) { r.Group = "" },
 		"a consumer or a group":    func(r *PollRequest) { r.Group, r.From, r.Commit = "", PollFirst, true },
 		"at least 1":               func(r *PollRequest) { r.Count = 0 },
 		"both must be at least 1":  func(r *PollRequest) { r.MaxBytes = 0 },
@@ -64,7 +64,7 @@ func TestPollRefuses(t *testing.T) {
 		"unknown start position 5": func(r *PollRequest) { r.From = PollLast + 1 },
 		"is not in [0,1]":          func(r *PollRequest) { r.From, r.Offset = PollOffset, 2 },
 		"the log ends at 1":        func(*PollRequest) { w.rows.next["c"] = 7 },
-		"or delete its progr":      func(*PollRequest) { w.rows.next["c"] = 2 },
+		"or delete the offset":     func(*PollRequest) { w.rows.next["c"] = 2 },
 	} {
 		r := onward("c", false)
 		change(&r)

@@ -1,7 +1,7 @@
 package partition
 
 // Polls and the end of histories: whatever is under way when a partition is purged
-// moves nothing of what comes after (spec s2, s15.2 I1-I3). The owner is driven, so
+// moves nothing of what comes after (I1-I3). The owner is driven, so
 // each order is one that the test chose. The same with real purges is in
 // gateway/broker.
 

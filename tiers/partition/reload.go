@@ -107,7 +107,7 @@ func (s *state) onIndex(rows []tiers.RemoteSegment) {
 }
 
 // indexIncomplete reports whether the rows may not be all that the bucket holds: then
-// nothing is due by size or age (report 001).
+// nothing is due by size or age.
 func (s *state) indexIncomplete() bool {
 	return s.reloader.stale || s.reloader.busy || s.indexErr != nil
 }

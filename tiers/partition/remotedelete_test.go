@@ -63,9 +63,9 @@ func TestR11Batches(t *testing.T) {
 	d.end()
 }
 
-// TestReport127StubbornKey: a key that cannot be deleted holds up no other, however
+// TestStubbornKey: a key that cannot be deleted holds up no other, however
 // many there are, and is tried until it can, alone.
-func TestReport127StubbornKey(t *testing.T) {
+func TestStubbornKey(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 50, func(*Retention) {})
 	var stubborn []string
@@ -103,9 +103,9 @@ func TestReport127StubbornKey(t *testing.T) {
 	d.end()
 }
 
-// TestReport127StubbornKeysOnly: keys that cannot be deleted hold up no other when a job
+// TestStubbornKeysOnly: keys that cannot be deleted hold up no other when a job
 // meets nothing else, neither those that failed with them nor what expires later.
-func TestReport127StubbornKeysOnly(t *testing.T) {
+func TestStubbornKeysOnly(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 30, func(*Retention) {})
 	for _, key := range w.bucket.Keys("")[:8] { // of the first four segments
@@ -196,9 +196,9 @@ func TestR11ClaimIsAskedRightBefore(t *testing.T) {
 	d.end()
 }
 
-// TestReport047AfterAReload: the answer to DeleteStarted got lost. The rows tell
+// TestAfterAReload: the answer to DeleteStarted got lost. The rows tell
 // that it happened; those who read under the View of before still have their time.
-func TestReport047AfterAReload(t *testing.T) {
+func TestAfterAReload(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 2, func(r *Retention) { r.Delay = time.Minute })
 	answer := d.ask(2)
@@ -218,9 +218,9 @@ func TestReport047AfterAReload(t *testing.T) {
 	d.end()
 }
 
-// TestReport047SlowRead: a reader whose objects go while it reads goes on, as often
+// TestSlowRead: a reader whose objects go while it reads goes on, as often
 // as that happens, and is told what became of its offset.
-func TestReport047SlowRead(t *testing.T) {
+func TestSlowRead(t *testing.T) {
 	for name, call := range map[string]func(context.Context, *driven) (any, error){
 		"read": func(ctx context.Context, d *driven) (any, error) {
 			r, err := d.Read(ctx, read(0))
@@ -305,10 +305,10 @@ func TestDuplicatesGo(t *testing.T) {
 	d.end()
 }
 
-// TestReport108DiskIsHeldAgainstCopies: what is in the bucket goes after a switch-off
+// TestDiskIsHeldAgainstCopies: what is in the bucket goes after a switch-off
 // only if the disk has the same; a segment that has not keeps its copy, which is
 // told, and goes once the disk has it again.
-func TestReport108DiskIsHeldAgainstCopies(t *testing.T) {
+func TestDiskIsHeldAgainstCopies(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.ForgetRemote = true })
 	const name = "/data/orders-0/h1/00000000000000000002.log"
@@ -359,9 +359,9 @@ func TestReport108DiskIsHeldAgainstCopies(t *testing.T) {
 	d.end()
 }
 
-// TestReport108SwitchedOnAgain: a switch-off that is taken back stops what has not
+// TestSwitchedOnAgain: a switch-off that is taken back stops what has not
 // gone yet; what has gone is copied anew.
-func TestReport108SwitchedOnAgain(t *testing.T) {
+func TestSwitchedOnAgain(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.ForgetRemote, r.Delay = true, time.Minute })
 	set := func(on bool) {
@@ -394,9 +394,9 @@ func TestReport108SwitchedOnAgain(t *testing.T) {
 	d.end()
 }
 
-// TestReport047DeleteWaitsForReaders: objects stay for the delay after their rows
+// TestDeleteWaitsForReaders: objects stay for the delay after their rows
 // went, so a reader that began before ends well.
-func TestReport047DeleteWaitsForReaders(t *testing.T) {
+func TestDeleteWaitsForReaders(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age, r.Delay = time.Hour, time.Minute }))
 	d := w.drive()
@@ -459,9 +459,9 @@ func TestR11LeftoversAfterARestart(t *testing.T) {
 	}
 }
 
-// TestReport127DeletesAreRetried: a bucket that refuses deletes is asked again
+// TestDeletesAreRetried: a bucket that refuses deletes is asked again
 // until it does not; one key that it refuses for good does not keep the others.
-func TestReport127DeletesAreRetried(t *testing.T) {
+func TestDeletesAreRetried(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age = time.Hour }))
 	d := w.drive()

@@ -264,7 +264,7 @@ func wholeBatches(b []byte, base, limit tiers.Offset) (n int, err error) {
 // transaction indexes of the segments that serve it and of those behind, up to
 // the one that knows the last stable offset to be past end; then from disk
 // (R16). The row says whether a segment has any, so that no metadata object is fetched
-// for nothing (report 134).
+// for nothing.
 func (o *Owner) abortedTiers(ctx context.Context, v *View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	var found []local.AbortedTxn
 	for p := range v.index.Pieces(from, min(v.LocalLogStart, v.LastStable), v.authority.readable()) {

@@ -62,10 +62,10 @@ func (w *world) fresh(d *driven) {
 	d.Owner.deps.Cache = w.cache
 }
 
-// TestReport123LookUpsByTimeAreSmall: with nothing in memory, a look-up by time
+// TestLookUpsByTimeAreSmall: with nothing in memory, a look-up by time
 // costs one companion and one or two chunks, wherever it leads, and however many
 // segments there are before.
-func TestReport123LookUpsByTimeAreSmall(t *testing.T) {
+func TestLookUpsByTimeAreSmall(t *testing.T) {
 	w, d := dated(t)
 	remoteRecords := int64((datedSegments - 1) * datedBatches * datedRecords)
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -174,8 +174,8 @@ func TestNewestOfATrimmedSegment(t *testing.T) {
 	}
 }
 
-// TestReport123LookUpsEndWithTheirCaller: who leaves gets no more requests made.
-func TestReport123LookUpsEndWithTheirCaller(t *testing.T) {
+// TestLookUpsEndWithTheirCaller: who leaves gets no more requests made.
+func TestLookUpsEndWithTheirCaller(t *testing.T) {
 	w, d := dated(t)
 	w.fresh(d)
 	hold, reached := make(chan struct{}), make(chan memory.Call, 1)

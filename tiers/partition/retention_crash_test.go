@@ -132,12 +132,12 @@ func (m moment) outlive(t *testing.T, w *world, left *mem.FS) {
 	w.stop()
 }
 
-// TestReport049CrashCopies ends the process at every moment of a life in which
+// TestCrashDuringRetention ends the process at every moment of a life in which
 // records leave. The next one starts exactly where was remembered, which is never
 // below what readers have seen; every record from there on is there, in one of the
 // tiers; what was to go goes; no object is without a row in the end, and no row
 // without a reason.
-func TestReport049CrashCopies(t *testing.T) {
+func TestCrashDuringRetention(t *testing.T) {
 	r := recordRetention(t)
 	seen := map[string]bool{}
 	for _, m := range r.moments {

@@ -12,10 +12,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestReport108CopyPaused: while copies are paused, local segments follow the total
+// TestCopyPaused: while copies are paused, local segments follow the total
 // limits, what is in the bucket stays readable until it is due, and copying goes on
 // where it was.
-func TestReport108CopyPaused(t *testing.T) {
+func TestCopyPaused(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age, r.Local.Age = 10*time.Hour, time.Hour }))
 	d := w.drive()
@@ -48,9 +48,9 @@ func TestReport108CopyPaused(t *testing.T) {
 	d.end()
 }
 
-// TestReport108PausedDiskKeepsOrder: a disk that nothing is copied from does not
+// TestPausedDiskKeepsOrder: a disk that nothing is copied from does not
 // lose what is older than what the bucket is to keep.
-func TestReport108PausedDiskKeepsOrder(t *testing.T) {
+func TestPausedDiskKeepsOrder(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age, r.Local.Age = 3*time.Hour, time.Hour }))
 	d := w.drive()
@@ -68,10 +68,10 @@ func TestReport108PausedDiskKeepsOrder(t *testing.T) {
 	d.end()
 }
 
-// TestReport108SwitchedOff: remote storage that is switched off keeps what is in
+// TestSwitchedOff: remote storage that is switched off keeps what is in
 // the bucket readable, unless the topic says that it goes: then the log starts
 // where the disk does, and the bucket is emptied.
-func TestReport108SwitchedOff(t *testing.T) {
+func TestSwitchedOff(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Local.Age = time.Hour }))
 	d := w.drive()
@@ -168,9 +168,9 @@ func TestSwitchedOffOpens(t *testing.T) {
 	w.drive().end()
 }
 
-// TestReport012EnableOnALiveTopic: remote storage that is switched on with a tiny
+// TestEnableOnALiveTopic: remote storage that is switched on with a tiny
 // local limit frees nothing before it is in the bucket.
-func TestReport012EnableOnALiveTopic(t *testing.T) {
+func TestEnableOnALiveTopic(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(*Retention) {}))
 	w.config.Remote = false

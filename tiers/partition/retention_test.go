@@ -130,9 +130,9 @@ func TestTVR3AtTheOwner(t *testing.T) {
 	}
 }
 
-// TestReport001SizeIsCountedOnce: while it is not known what the bucket holds, no
+// TestSizeIsCountedOnce: while it is not known what the bucket holds, no
 // size pass runs; once it is, local copies of what the bucket holds do not count.
-func TestReport001SizeIsCountedOnce(t *testing.T) {
+func TestSizeIsCountedOnce(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(*Retention) {}))
 	d := w.drive()
@@ -167,8 +167,8 @@ func TestReport001SizeIsCountedOnce(t *testing.T) {
 	d.end()
 }
 
-// TestReport001HoleInTheCover: bytes behind a hole are counted once too.
-func TestReport001HoleInTheCover(t *testing.T) {
+// TestHoleInTheCover: bytes behind a hole are counted once too.
+func TestHoleInTheCover(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(*Retention) {}))
 	d := w.drive()
@@ -194,9 +194,9 @@ func TestReport001HoleInTheCover(t *testing.T) {
 	d.end()
 }
 
-// TestReport049StartBeforeDelete: the log start is remembered and seen by readers
+// TestStartBeforeDelete: the log start is remembered and seen by readers
 // before the first object goes; at every step a reader at the start is served.
-func TestReport049StartBeforeDelete(t *testing.T) {
+func TestStartBeforeDelete(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age = time.Hour }))
 	d := w.drive()
@@ -263,9 +263,9 @@ func TestR8NotRemembered(t *testing.T) {
 	d.end()
 }
 
-// TestReport125StraddlingSegment: a segment of an epoch that the log start has passed
+// TestStraddlingSegment: a segment of an epoch that the log start has passed
 // goes with the others.
-func TestReport125StraddlingSegment(t *testing.T) {
+func TestStraddlingSegment(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(*Retention) {}))
 	d := w.drive()
@@ -289,9 +289,9 @@ func TestReport125StraddlingSegment(t *testing.T) {
 	d.end()
 }
 
-// TestReport131NoPartitionIsForgotten: segments that close after the start are
+// TestNoPartitionIsForgotten: segments that close after the start are
 // freed like all others, also when copies fail now and then.
-func TestReport131NoPartitionIsForgotten(t *testing.T) {
+func TestNoPartitionIsForgotten(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Local.Bytes = 1000 }))
 	d := w.drive()
@@ -335,9 +335,9 @@ func TestRetainIsOffByDefault(t *testing.T) {
 	d.end()
 }
 
-// TestReport001RefusedRows: rows that nobody understands hold retention up, which is
+// TestRefusedRows: rows that nobody understands hold retention up, which is
 // told to whoever asks; what is certain goes on.
-func TestReport001RefusedRows(t *testing.T) {
+func TestRefusedRows(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.Total.Age, r.Local.Age = time.Hour, time.Hour })
 	d.dropLocal(2)

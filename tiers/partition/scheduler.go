@@ -43,7 +43,7 @@ type Point struct {
 }
 
 // Kinds of jobs. Each has workers of its own, so that what is due at once does not
-// wait behind hours of uploads (report 132).
+// wait behind hours of uploads.
 type jobKind uint8
 
 const (

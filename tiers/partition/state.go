@@ -74,7 +74,7 @@ type state struct {
 }
 
 // tokens tell whether the state that a job was planned on is still the state
-// (spec s0.3, H2, F3, F6).
+// (H2, F3, F6).
 type tokens struct {
 	history     tiers.HistoryID
 	incarnation uint64

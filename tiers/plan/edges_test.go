@@ -21,9 +21,9 @@ func TestR6_LocalRetentionPassesNothingOver(t *testing.T) {
 	}
 }
 
-// Report 110: a segment whose records carry no time is as old as its file, not as
+// A segment whose records carry no time is as old as its file, not as
 // old as time itself.
-func TestReport110_NoTimestampIsNotOld(t *testing.T) {
+func TestNoTimestampIsNotOld(t *testing.T) {
 	segs := local(0, 100, 50, 10, 20)
 	segs[0].MaxTimestamp, segs[0].Modified = -1, noon().Add(-time.Minute)
 	f := LocalFacts{Segments: segs, HighWatermark: 50, RemoteEnd: 20, Copied: true, Limits: Limits{Forever, time.Hour}}

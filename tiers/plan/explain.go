@@ -238,7 +238,7 @@ func explainTotal(p Placement, f ExplainFacts) string {
 }
 
 // byFile says that it is the time of its file that a segment on disk ages by, and
-// why (report 110).
+// why.
 func byFile(p Placement, now time.Time) string {
 	switch {
 	case p.InBucket:

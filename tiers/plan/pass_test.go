@@ -34,21 +34,21 @@ func TestRetentionPass(t *testing.T) {
 		{"local limits drop what is in the bucket", func(f *PassFacts) { f.Local = hour }, Pass{DropBefore: 30}},
 		{"total limits keep what is not copied", func(f *PassFacts) { f.Total.Limits = hour }, Pass{LogStart: 30, DropBefore: 20, ByAge: true}},
 		{"by size", func(f *PassFacts) { f.Total.Limits = Limits{400, Forever} }, Pass{LogStart: 10, DropBefore: 20}},
-		{"report 108: not copied, but the bucket's are not all due", func(f *PassFacts) { f.Copied, f.Total.Limits = false, Limits{400, Forever} }, Pass{LogStart: 10, DropBefore: 20}},
-		{"report 108: not copied, one limit over both tiers", func(f *PassFacts) { f.Copied, f.Total.Limits = false, Limits{100, Forever} }, Pass{LogStart: 40, DropBefore: 20}},
-		{"report 108: not copied, the local limits do not hold", func(f *PassFacts) { f.Copied, f.Local = false, hour }, Pass{DropBefore: 20}},
+		{"not copied, but the bucket's are not all due", func(f *PassFacts) { f.Copied, f.Total.Limits = false, Limits{400, Forever} }, Pass{LogStart: 10, DropBefore: 20}},
+		{"not copied, one limit over both tiers", func(f *PassFacts) { f.Copied, f.Total.Limits = false, Limits{100, Forever} }, Pass{LogStart: 40, DropBefore: 20}},
+		{"not copied, the local limits do not hold", func(f *PassFacts) { f.Copied, f.Local = false, hour }, Pass{DropBefore: 20}},
 		{"not copied, all is due", func(f *PassFacts) { f.Copied, f.Total.Limits = false, hour }, Pass{LogStart: 40, DropBefore: 20, Roll: true, ByAge: true}},
 		{"not copied, a record from the future holds the bucket's", func(f *PassFacts) {
 			f.Copied, f.Total.Limits = false, hour
 			f.Total.Rows[1].MaxTimestamp = noon().Add(time.Hour).UnixMilli()
 		}, Pass{LogStart: 10, DropBefore: 20, ByAge: true, Held: &Future{10, 20, noon().Add(time.Hour).UnixMilli()}}},
-		{"report 110: not copied, a record from the future on disk", func(f *PassFacts) {
+		{"not copied, a record from the future on disk", func(f *PassFacts) {
 			f.Copied, f.Total.Limits, f.Total.Local[1].MaxTimestamp = false, hour, noon().Add(time.Hour).UnixMilli()
 		}, Pass{LogStart: 40, DropBefore: 20, Roll: true, ByAge: true, Dated: []Future{{30, 40, noon().Add(time.Hour).UnixMilli()}}}},
-		{"report 110: and its file is new", func(f *PassFacts) {
+		{"and its file is new", func(f *PassFacts) {
 			f.Copied, f.Total.Limits, f.Total.Local[1].MaxTimestamp, f.Total.Local[1].Modified = false, hour, noon().Add(time.Hour).UnixMilli(), noon()
 		}, Pass{LogStart: 30, DropBefore: 20, ByAge: true, Held: &Future{30, 40, noon().Add(time.Hour).UnixMilli()}}},
-		{"report 001: rows that are not known hold all", func(f *PassFacts) { f.Copied, f.Total.Limits, f.Total.Suspended = false, hour, true }, Pass{DropBefore: 20}},
+		{"rows that are not known hold all", func(f *PassFacts) { f.Copied, f.Total.Limits, f.Total.Suspended = false, hour, true }, Pass{DropBefore: 20}},
 		{"local retention goes on by what is known", func(f *PassFacts) { f.Local, f.Total.Limits, f.Total.Suspended = hour, hour, true }, Pass{DropBefore: 30}},
 		{"below the log start", func(f *PassFacts) { f.Total.Floor, f.Total.Lineage = 35, lin(0, 35) }, Pass{LogStart: 35, DropBefore: 30}},
 		{"nothing in the bucket", func(f *PassFacts) {

@@ -54,7 +54,7 @@ func TestRoll(t *testing.T) {
 		{"the index has room for less than an entry", func(a *LocalSegment, _ *Incoming, _ *RollLimits) { a.IndexSize = 73 }, IndexFull},
 		{"no limit for the index", func(a *LocalSegment, _ *Incoming, l *RollLimits) { a.IndexSize, l.IndexBytes = 1<<20, 0 }, Stay},
 		{"the last relative offset", func(_ *LocalSegment, in *Incoming, _ *RollLimits) { in.Last = 100 + math.MaxInt32 }, Stay},
-		{"report 006: an offset beyond 32 bits", func(_ *LocalSegment, in *Incoming, _ *RollLimits) { in.Last = 101 + math.MaxInt32 }, OffsetsTooFar},
+		{"an offset beyond 32 bits", func(_ *LocalSegment, in *Incoming, _ *RollLimits) { in.Last = 101 + math.MaxInt32 }, OffsetsTooFar},
 		{"one nanosecond young", func(a *LocalSegment, _ *Incoming, _ *RollLimits) { a.FirstAppend = noon().Add(-time.Hour + 1) }, Stay},
 		{"old", func(a *LocalSegment, _ *Incoming, _ *RollLimits) { a.FirstAppend = noon().Add(-time.Hour) }, Old},
 		{"old, and nothing comes", func(a *LocalSegment, in *Incoming, _ *RollLimits) {
@@ -107,9 +107,9 @@ func TestJitter(t *testing.T) {
 	}
 }
 
-// Report 110: a first record from the future does not hold the segment, and no
+// A first record from the future does not hold the segment, and no
 // record makes each append roll.
-func TestReport110_FutureTimestampsNeitherHoldNorStorm(t *testing.T) {
+func TestFutureTimestampsNeitherHoldNorStorm(t *testing.T) {
 	limits := RollLimits{Bytes: 1 << 30, Age: time.Hour}
 	future := LocalSegment{Base: 0, Next: 9, Size: 9, FirstAppend: noon().AddDate(10, 0, 0), MaxTimestamp: noon().AddDate(10, 0, 0).UnixMilli(), Modified: noon().Add(-2 * time.Hour), Active: true}
 	if got := Roll(future, Incoming{}, limits, noon()); got != Old {
@@ -287,7 +287,7 @@ func TestT2_Fetch(t *testing.T) {
 	}
 }
 
-// The leader's side of s3.2: what it answers to each fetch.
+// The leader's side of replication: what it answers to each fetch.
 func TestTVT_Diverging(t *testing.T) {
 	leader := func(l tiers.Lineage, start, end tiers.Offset) FetchFacts {
 		return FetchFacts{Watermarks: tiers.Watermarks{LogStart: start, LocalLogStart: start, RemoteEnd: start, LastStable: end, HighWatermark: end, LogEnd: end}, Lineage: l, LeaderEpoch: l.Last()}

@@ -150,9 +150,9 @@ func TestRebuild(t *testing.T) {
 	}
 }
 
-// Report 013 without a control plane: epoch 1 copied [0,100), lost the leadership
+// An unclean election, rebuilt without a control plane: epoch 1 copied [0,100), lost the leadership
 // at 60, epoch 2 went on there.
-func TestReport013_RebuildLeavesTheDiscardedTailOut(t *testing.T) {
+func TestRebuildLeavesTheDiscardedTailOut(t *testing.T) {
 	old := found(remote(1, 0, 99, lin(1, 0)), 1, lin(1, 0))
 	tail := found(remote(3, 100, 119, lin(1, 100)), 1, lin(1, 0))
 	now := found(remote(2, 60, 89, lin(2, 60)), 2, lin(1, 0, 2, 60))
@@ -246,9 +246,9 @@ func TestRebuildJudges(t *testing.T) {
 	}
 }
 
-// TestReport049_WhatIsMissingBelowTheStartIsNoLoss: retention raises the start,
+// TestWhatIsMissingBelowTheStartIsNoLoss: retention raises the start,
 // then deletes; the rows of the last snapshot still say that all is there.
-func TestReport049_WhatIsMissingBelowTheStartIsNoLoss(t *testing.T) {
+func TestWhatIsMissingBelowTheStartIsNoLoss(t *testing.T) {
 	l := lin(1, 0)
 	a, b, c := remote(1, 0, 19, l), remote(2, 20, 39, lin(1, 20)), remote(3, 40, 59, lin(1, 40))
 	all := []Found{found(a, 1, l), found(b, 1, l), found(c, 1, l)}

@@ -140,14 +140,14 @@ func localTime(s LocalSegment, now time.Time) time.Time {
 // TotalFacts is the input of TotalRetention.
 type TotalFacts struct {
 	Rows     []tiers.RemoteSegment // all, by base, whatever their state is
-	Local    []LocalSegment        // by offset: each offset counts in one tier only (report 001)
+	Local    []LocalSegment        // by offset: each offset counts in one tier only
 	Lineage  tiers.Lineage         // authoritative
 	Floor    tiers.Offset          // log start offset; the cross-tier start after a switch
 	LogEnd   tiers.Offset
 	Copying  tiers.Offset // base of the segment being copied, NoOffset if none is
 	Switched bool         // switched or born object-first: the guard of R10 holds
 	// Suspended keeps age and size from dropping anything: progress is not known
-	// yet (report 001), or a rebuild has not ended (N1).
+	// yet, or a rebuild has not ended (N1).
 	Suspended bool
 	Limits    Limits // retention.*
 }

@@ -98,12 +98,12 @@ func TestR6_LocalRetention(t *testing.T) {
 		{"by age", closed(LocalFacts{HighWatermark: 50, RemoteEnd: 50, Copied: true, Limits: Limits{Forever, time.Hour}}), 40, 0, true},
 		{"not old enough", closed(LocalFacts{HighWatermark: 50, RemoteEnd: 50, Copied: true, Limits: Limits{Forever, time.Hour + 1}}), 0, 0, false},
 		{"not in the bucket", closed(LocalFacts{HighWatermark: 50, RemoteEnd: 29, Copied: true, Limits: all}), 20, 0, false},
-		{"report 012: nothing is in the bucket", closed(LocalFacts{HighWatermark: 50, Copied: true, Limits: all}), 0, 0, false},
+		{"nothing is in the bucket", closed(LocalFacts{HighWatermark: 50, Copied: true, Limits: all}), 0, 0, false},
 		{"not committed", closed(LocalFacts{HighWatermark: 29, RemoteEnd: 50, Copied: true, Limits: all}), 20, 0, false},
 		{"committed to its end", closed(LocalFacts{HighWatermark: 30, RemoteEnd: 50, Copied: true, Limits: all}), 30, 0, false},
 		{"the active one is rolled first", closed(LocalFacts{HighWatermark: 50, RemoteEnd: 50, Copied: true, Limits: all}), 40, 0, true},
 		{"below the log start, in no bucket and not due", closed(LocalFacts{HighWatermark: 50, LogStart: 25, Copied: true, Limits: none()}), 20, 25, false},
-		{"report 108: not copied, the log start moves", closed(LocalFacts{HighWatermark: 50, Limits: Limits{300, Forever}}), 20, 20, false},
+		{"not copied, the log start moves", closed(LocalFacts{HighWatermark: 50, Limits: Limits{300, Forever}}), 20, 20, false},
 		{"not copied, the log start is higher already", closed(LocalFacts{HighWatermark: 50, LogStart: 35, Limits: Limits{300, Forever}}), 30, 35, false},
 		{"no segments", LocalFacts{LogStart: 7, HighWatermark: 50, Limits: all}, 0, 7, false},
 	} {
@@ -118,9 +118,9 @@ func TestR6_LocalRetention(t *testing.T) {
 	}
 }
 
-// Report 110: a record of the year after next, in the first of the segments, all
+// A record of the year after next, in the first of the segments, all
 // of which are in the bucket. Age falls back to the file's time.
-func TestReport110_FutureTimestampDoesNotPinLocalSegments(t *testing.T) {
+func TestFutureTimestampDoesNotPinLocalSegments(t *testing.T) {
 	segs := local(0, 100, 50, 10, 20)
 	segs[0].MaxTimestamp = noon().AddDate(2, 0, 0).UnixMilli()
 	segs[1].MaxTimestamp = -1
@@ -148,10 +148,10 @@ func TestReport110_FutureTimestampDoesNotPinLocalSegments(t *testing.T) {
 	}
 }
 
-// Report 110, where nothing is copied: what goes by the time of its file although a
+// Future timestamps, where nothing is copied: what goes by the time of its file although a
 // record in it is dated in the future, and what stays by it before something that is
 // due, is named. What size or a trim takes is not, nor what is in the bucket.
-func TestReport110_WhatTheFilesTimeDecidesIsNamed(t *testing.T) {
+func TestWhatTheFilesTimeDecidesIsNamed(t *testing.T) {
 	later := noon().AddDate(10, 0, 0).UnixMilli()
 	for _, c := range []struct {
 		name  string
@@ -189,8 +189,8 @@ func TestReport110_WhatTheFilesTimeDecidesIsNamed(t *testing.T) {
 	}
 }
 
-// Report 001: a restart forgets how much is remote. No offset counts twice.
-func TestReport001_NoOffsetCountsTwice(t *testing.T) {
+// A restart forgets how much is remote. No offset counts twice.
+func TestNoOffsetCountsTwice(t *testing.T) {
 	segs := local(20, 100, 50, 30, 40)
 	for end, want := range map[tiers.Offset]int64{0: 300, 20: 300, 30: 200, 35: 100, 40: 100, 50: 0} {
 		f := TotalFacts{Local: segs, Lineage: lin(0, 0), LogEnd: 50, Copying: tiers.NoOffset}
@@ -249,8 +249,8 @@ func TestRetentionDoesNotPassWhatIsOnDiskOnly(t *testing.T) {
 	}
 }
 
-// Report 125: whatever epochs a segment is of, below the log start it goes.
-func TestReport125_StraddlingSegmentsGo(t *testing.T) {
+// Whatever epochs a segment is of, below the log start it goes.
+func TestStraddlingSegmentsGo(t *testing.T) {
 	straddles := remote(1, 0, 29, lin(1, 0, 2, 20))
 	newer := remote(2, 5, 24, lin(1, 5, 7, 20)) // its last epoch is of a log that was discarded
 	f := TotalFacts{Rows: []tiers.RemoteSegment{straddles, newer}, LogEnd: 50, Copying: tiers.NoOffset, Limits: none()}

@@ -64,7 +64,7 @@ func testPurgeForgets(b *bench) {
 	b.must(b.Buried(b.ctx, b.ses, s.ID))
 
 	// An offset that was committed with a leader epoch of the old history is of its
-	// records, whatever history the commit is said to be of (spec s2.4).
+	// records, whatever history the commit is said to be of.
 	commit := control.OffsetCommit{Group: "g", Partition: p, Gen: 2, Offset: 9, Epoch: first - 1}
 	b.unchanged("an offset of the old history", func() {
 		b.refused(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{commit}), tiers.FencedLeaderEpoch)

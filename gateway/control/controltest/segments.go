@@ -37,7 +37,7 @@ func testLifecycle(b *bench) {
 	}
 }
 
-// testEveryMove tries each operation in each state: spec s6.1 with idempotent
+// testEveryMove tries each operation in each state, including idempotent
 // repeats.
 func testEveryMove(b *bench) {
 	f := b.fence(tiers.PartitionID{Topic: b.topic("t", 1).ID})

@@ -405,8 +405,8 @@ func TestFsyncOfCheckpointFails(t *testing.T) {
 	_ = s.Close() // It cannot checkpoint either.
 }
 
-// TestReport119LogStaysSmall commits 24 MB while snapshots are read all the time.
-func TestReport119LogStaysSmall(t *testing.T) {
+// TestLogStaysSmall commits 24 MB while snapshots are read all the time.
+func TestLogStaysSmall(t *testing.T) {
 	fs := mem.New()
 	s, err := sqlite.Open(fs, "/control.db", options(0))
 	if err != nil {

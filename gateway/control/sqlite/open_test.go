@@ -19,9 +19,9 @@ import (
 
 const testPath = "/control.db"
 
-// TestReport003SecondProcess shows that a second opener is refused and that a
+// TestSecondProcess shows that a second opener is refused and that a
 // refused Open leaves nothing behind.
-func TestReport003SecondProcess(t *testing.T) {
+func TestSecondProcess(t *testing.T) {
 	fs := mem.New()
 	s, err := Open(fs, testPath, Options{})
 	if err != nil {

@@ -21,9 +21,9 @@ func (r *rig) restart() {
 	r.g = g
 }
 
-// TestReport100RestartWithoutRebalance: members go on in the same generation with
+// TestRestartWithoutRebalance: members go on in the same generation with
 // the same assignment, and none of before it is taken for one of them.
-func TestReport100RestartWithoutRebalance(t *testing.T) {
+func TestRestartWithoutRebalance(t *testing.T) {
 	r := stable(t, "a", "b", "@s")
 	for range 3 {
 		r.restart()

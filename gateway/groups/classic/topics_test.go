@@ -45,9 +45,9 @@ func TestExpiry(t *testing.T) {
 	expired("although committed by hand since", "t", r.now.Add(-time.Hour), false)
 }
 
-// TestReport032OffsetsStayWhileMembersComeAndGo: a member that joins and never syncs
+// TestOffsetsStayWhileMembersComeAndGo: a member that joins and never syncs
 // keeps the group unstable for ever; the offset of its idle topic stays.
-func TestReport032OffsetsStayWhileMembersComeAndGo(t *testing.T) {
+func TestOffsetsStayWhileMembersComeAndGo(t *testing.T) {
 	r := stable(t, "a")
 	short := 20 * time.Second
 	committed := r.now

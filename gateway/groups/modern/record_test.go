@@ -11,9 +11,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestReport100RestartMovesNothing: members go on in their epoch with what they have,
+// TestRestartMovesNothing: members go on in their epoch with what they have,
 // also in the middle of a change.
-func TestReport100RestartMovesNothing(t *testing.T) {
+func TestRestartMovesNothing(t *testing.T) {
 	r := newRig(t, topic("t", 4), topic("u", 1))
 	r.beat("a", "t")
 	r.beat("@s/1", "t")

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/testenv/faultproxy"
+	"github.com/strandline-io/strandline/testenv/loopback"
 	"github.com/strandline-io/strandline/testenv/s3srv"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
@@ -224,7 +225,7 @@ func TestAbortStale(t *testing.T) {
 
 // TestStrictStores refuse what the SDKs send by default.
 func TestStrictStores(t *testing.T) {
-	t.Setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:1")
+	t.Setenv("AWS_ENDPOINT_URL", "http://"+loopback.Closed(t))
 	t.Setenv("AWS_REQUEST_CHECKSUM_CALCULATION", "when_supported")
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
