@@ -55,7 +55,7 @@ func TestWhatIsAskedDuringAnAttempt(t *testing.T) {
 		go func() { second <- n.Reopen(t.Context(), "orders", 0, true) }()
 		synctest.Wait()
 		close(hold)
-		wantKind(t, "the first", <-first, tiers.StorageFailed, "ACKNOWLEDGED")
+		wantKind(t, "the first", <-first, tiers.StorageFailed, "acknowledged records are lost")
 		if err := <-second; err != nil {
 			t.Errorf("the loss was accepted: %v", err)
 		}

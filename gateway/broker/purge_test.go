@@ -222,10 +222,10 @@ func TestFailedPurgeAcceptsNoLoss(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		wantKind(t, "after the loss", n.Reopen(t.Context(), "t", 0, false), tiers.StorageFailed, "ACKNOWLEDGED")
+		wantKind(t, "after the loss", n.Reopen(t.Context(), "t", 0, false), tiers.StorageFailed, "acknowledged records are lost")
 		wantKind(t, "the purge", n.purge("t", 0, 1), tiers.StorageFailed, "no room")
 		time.Sleep(time.Minute)
-		wantKind(t, "after a purge that did not happen", n.Reopen(t.Context(), "t", 0, false), tiers.StorageFailed, "ACKNOWLEDGED")
+		wantKind(t, "after a purge that did not happen", n.Reopen(t.Context(), "t", 0, false), tiers.StorageFailed, "acknowledged records are lost")
 		n.end()
 	})
 }

@@ -184,7 +184,7 @@ func TestLogStartsWithoutABucket(t *testing.T) {
 			t.Errorf("the row says %d", got)
 		}
 		_, err := r.store.Changes(t.Context(), 9)
-		wantKind(t, "changes", err, tiers.Conflict, "are gone")
+		wantKind(t, "changes", err, tiers.Conflict, "were trimmed")
 		n.create("payments", 1) // what was trimmed is missed by nobody
 		n.end()
 	})

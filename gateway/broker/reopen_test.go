@@ -311,7 +311,7 @@ func TestLostAcknowledgedRecordsStayOffline(t *testing.T) {
 		synctest.Wait()
 		_, err = n.Owner("orders", 0)
 		wantKind(t, "after the loss", err, tiers.StorageFailed, "acknowledged records are lost", "--accept-loss", "[0,3)")
-		wantKind(t, "reopen", n.Reopen(t.Context(), "orders", 0, false), tiers.StorageFailed, "ACKNOWLEDGED")
+		wantKind(t, "reopen", n.Reopen(t.Context(), "orders", 0, false), tiers.StorageFailed, "acknowledged records are lost")
 		if err := n.Reopen(t.Context(), "orders", 0, true); err != nil {
 			t.Fatal(err)
 		}

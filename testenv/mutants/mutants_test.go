@@ -239,7 +239,7 @@ func TestParse(t *testing.T) {
 func TestParseRefuses(t *testing.T) {
 	for _, c := range []struct{ old, new, want string }{
 		{"rules: B5, leader epochs\n", "", "which one does it break"},
-		{"B5, leader", "B5,, report", "which one does it break"},
+		{"B5, leader", "B5,, leader", "which one does it break"},
 		{"package: ./tiers\n", "", "does not begin with ./"},
 		{"package: ./tiers", "package: tiers", "does not begin with ./"},
 		{"run: ^TestB5_Valid$\n", "", "which tests must fail"},

@@ -139,7 +139,7 @@ func (o *Owner) confirmLogStart(ctx context.Context) error {
 	}
 	if err != nil {
 		return tiers.E(tiers.KindOf(err), op, o.place,
-			"the legal hold does not cover records below offset %d: their deletion had already started and completes once the bucket is writable: %w", to, err)
+			"the topic is on legal hold, but not its records below offset %d: their deletion had already started and completes once the bucket is writable: %w", to, err)
 	}
 	return nil
 }
