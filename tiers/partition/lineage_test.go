@@ -84,9 +84,9 @@ func TestShortLineage(t *testing.T) {
 	d.end()
 }
 
-// TestOffline: while the companion cannot be read the partition is
+// TestOfflineWithoutLineage: while the companion cannot be read the partition is
 // offline, and nothing is written that would hide the bucket later.
-func TestOffline(t *testing.T) {
+func TestOfflineWithoutLineage(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		set  func(w *world)
