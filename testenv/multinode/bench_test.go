@@ -34,15 +34,12 @@ func BenchmarkFailover(b *testing.B) {
 				write()
 				return float64(time.Since(began).Milliseconds())
 			}
-			var kills, drains []float64
+			var kills []float64
 			for id := int32(1); id <= 3; id++ {
-				drains = append(drains, timed(id, func() { r.cli("cluster", "drain", fmt.Sprint(id), "--admin", r.nodes[id].Admin) }))
-				r.cli("cluster", "undrain", fmt.Sprint(id), "--admin", r.nodes[id].Admin)
 				kills = append(kills, timed(id, r.nodes[id].Kill))
 				r.start(id)
 			}
 			b.ReportMetric(slices.Max(kills), "max-kill-ms")
-			b.ReportMetric(slices.Max(drains), "max-drain-ms")
 		})
 	}
 }

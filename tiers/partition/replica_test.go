@@ -309,7 +309,13 @@ func TestAppendWaitsForReplicas(t *testing.T) {
 	if call.header, err = checkAppend(AppendRequest{Batch: call.data}, l.w.config, place); err != nil {
 		t.Fatal(err)
 	}
-	l.step(func(s *state) { s.onAppend([]*appendCall{call}) })
+	l.step(func(s *state) {
+		// The minimum is limited to the replication factor, so add a replica that is out of sync.
+		replicas := s.id.Replicas
+		s.id.Replicas = []tiers.NodeID{1, 2, 3}
+		s.onAppend([]*appendCall{call})
+		s.id.Replicas = replicas
+	})
 	wantKind(t, call.err, tiers.NotEnoughReplicas)
 	l.fill(1) // who does not ask for all is not refused
 	done := make(chan error, 1)
