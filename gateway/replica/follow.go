@@ -102,7 +102,7 @@ func (r *Replicas) assign(following map[tiers.NodeID][]*partition.Owner) {
 	}
 	for leader, old := range r.running {
 		if next := (&assignment{owners: following[leader]}); !slices.Equal(old.owners, next.owners) {
-			next.life, next.end = context.WithCancel(r.life)
+			next.life, next.end = context.WithCancel(r.life) //nolint:fatcontext // each derives from r.life, so they do not nest
 			r.running[leader] = next
 			old.end()
 		}

@@ -93,8 +93,8 @@ func (p *opening) claimDir() error {
 
 // OlderControl is the error text, with remedies, for a control plane that is older than the local
 // log.
-const OlderControl = "the control plane is older than the local log. Restore its latest state, or stop the node and run `strandline " +
-	"rebuild --in-place`; without a bucket, `strandline serve --take-over` continues with the local data"
+const OlderControl = "the control plane is older than the records beside it. Bring its newest state back; or stop the node and run `strandline rebuild --in-place`; " +
+	"without a bucket `strandline serve --take-over` goes on with what is on disk"
 
 // later rejects a directory with a later history than the control plane knows.
 func later(o Options, gen tiers.HistoryGen) error {

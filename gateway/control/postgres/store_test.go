@@ -38,10 +38,12 @@ func TestConformance(t *testing.T) {
 	pg, schemas := pgsrv.Start(t), 0
 	e := controltest.Engine{
 		Open: func(t testing.TB, o controltest.Options) control.Store {
+			t.Helper()
 			schemas++
 			return open(t, pg.URL(fmt.Sprint("s", schemas)), Options{Now: o.Now, Rand: o.Rand})
 		},
 		Reopen: func(t testing.TB, s control.Store) control.Store {
+			t.Helper()
 			must(0, s.Close())
 			return open(t, pg.URL(s.(*Store).schema), s.(*Store).o)
 		},
@@ -69,6 +71,7 @@ func TestFaults(t *testing.T) {
 }
 
 func lostCommitResponse(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
 	link := faultproxy.NewLink(t, pg.Addr)
 	s := open(t, pgsrv.URLAt(link.Addr, "lost"), Options{})
 	ses := must(s.OpenSession(t.Context(), 1))
@@ -82,6 +85,7 @@ func lostCommitResponse(t *testing.T, pg *pgsrv.Server) {
 }
 
 func concurrentNodes(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
 	var nodes sync.WaitGroup
 	for node := range tiers.NodeID(4) {
 		nodes.Go(func() {
@@ -104,6 +108,7 @@ func concurrentNodes(t *testing.T, pg *pgsrv.Server) {
 }
 
 func stalledLockHolder(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
 	paused, other := open(t, pg.URL("stalled"), Options{}), open(t, pg.URL("stalled"), Options{})
 	_, err := paused.EditReplicas(t.Context(), must(paused.OpenSession(t.Context(), 1)), nil, func([]byte, []control.Topic) error {
 		must(other.OpenSession(t.Context(), 1)) // needs the lock that this transaction holds
@@ -115,6 +120,7 @@ func stalledLockHolder(t *testing.T, pg *pgsrv.Server) {
 }
 
 func restartAndRollback(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
 	ctx, s := t.Context(), open(t, pg.URL("restart"), Options{})
 	incarnation := func() string {
 		s.leases.Reset()
@@ -137,6 +143,7 @@ func restartAndRollback(t *testing.T, pg *pgsrv.Server) {
 }
 
 func longGroupID(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
 	ctx, s := t.Context(), open(t, pg.URL("long"), Options{})
 	ses, raw := must(s.OpenSession(ctx, 1)), make([]byte, control.MaxGroupID)
 	must(rand.Read(raw))
@@ -151,6 +158,7 @@ func longGroupID(t *testing.T, pg *pgsrv.Server) {
 }
 
 func rejections(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
 	must(open(t, pg.URL("newer"), Options{}).pool.Exec(t.Context(), "UPDATE schema_version SET version = 99, min_reader = 99; CREATE TABLE public.users ()"))
 	for url, want := range map[string]string{
 		pg.URL("newer"):  "newer release",

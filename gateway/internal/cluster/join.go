@@ -165,7 +165,7 @@ func (m *Member) Serve(ctx context.Context, at control.NodeInfo) error {
 // HandOver moves the node's leaderships to other nodes before it stops.
 func (m *Member) HandOver(ctx context.Context) error {
 	if m.lease.status.Store(Stopping); m.Err() != nil {
-		return nil //nolint:nilerr // the other nodes take over when the lease expires
+		return nil // the other nodes take over when the lease expires
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.o.Lease)
 	defer cancel()

@@ -125,7 +125,7 @@ func (m *Member) publish(ctx context.Context) error {
 	_, unrecorded := m.update(ctx, func(now *State) error {
 		if err != nil {
 			now.JournalError = err.Error()
-			return nil
+			return nil //nolint:nilerr // commits the report; the error is returned below
 		}
 		if now.JournalError, now.Published = "", max(now.Published, journal.Published()); snapshot {
 			now.SnapshotsDone, now.SnapshotAt = max(now.SnapshotsDone, s.SnapshotsWanted), s.record.Now
