@@ -161,6 +161,13 @@ func TestCompactionThenSwitch(t *testing.T) {
 	cl.Close()
 	m.table["after"] = "the seal"
 	m.node = m.node.Rebuild()
+	// The rebuilt node resumes an unfinished switch, which replaces the partition's owner.
+	for range time.Tick(time.Millisecond) {
+		status, err := m.node.Admin().SwitchStatus(ctx, "table")
+		if m.must(err); status.Done {
+			break
+		}
+	}
 	if got := m.check(); got != want+1 {
 		t.Fatalf("%d records, want %d", got, want+1)
 	}
