@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/testenv/faultproxy"
@@ -114,9 +115,17 @@ func TestSingleNodeMovesToPostgres(t *testing.T) {
 	r.rejected(r.tryStart(1, "STRANDLINE_NODE_ID=7"), "check node.id")
 	r.start(1, 2)
 	r.extendBothKinds(10, 20)
-	if got, err := kadm.NewClient(r.client()).FetchOffsets(r.ctx(), "g"); err != nil || got["classic"][0].At != 7 {
-		t.Errorf("committed offsets: %v, %v", got, err)
-	}
+	admin := kadm.NewClient(r.client())
+	r.eventually(func() error {
+		got, err := admin.FetchOffsets(r.ctx(), "g")
+		if kerr.IsRetriable(err) {
+			return err // coordinators move while the nodes join
+		}
+		if err != nil || got["classic"][0].At != 7 {
+			t.Errorf("committed offsets: %v, %v", got, err)
+		}
+		return nil
+	})
 	r.rejected(r.tryStart(3, "STRANDLINE_NODE_ID=2"), "already running")
 	r.rejected(r.tryStart(3, "STRANDLINE_BUCKET="+strings.Replace(r.bucket, "?", "/other?", 1)), "same bucket")
 	r.stop(2)
