@@ -257,14 +257,14 @@ func TestOlderPartitionFolder(t *testing.T) {
 	topic, _ := n.Broker().Catalog().Topic("orders")
 	stopNode(t, n)
 	newest := disk.KillCopy()
-	folder := topic.ID.Hex() + "-0/h1/"
-	files, err := disk.ReadDir("/data/" + folder)
+	directory := topic.ID.Hex() + "-0/h1/"
+	files, err := disk.ReadDir("/data/" + directory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var names []string
 	for _, f := range files {
-		names = append(names, folder+f.Name())
+		names = append(names, directory+f.Name())
 	}
 	putBack(t, disk, old, names...)
 	for range 2 { // it is told again and again

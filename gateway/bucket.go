@@ -19,15 +19,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/spool"
 )
 
-// OpenBucket opens the bucket that a configuration names, without retries. The
-// caller closes it. Without a bucket it returns nil. A folder that is missing is
-// made.
+// OpenBucket opens the configured bucket without retries, or returns nil if there is none. It
+// creates a missing directory bucket. The caller must close the bucket.
 func OpenBucket(ctx context.Context, c Config) (remote.Bucket, error) {
 	return openConfigured(ctx, c, dir.Options{})
 }
 
-// openConfigured is OpenBucket with options for a folder.
-func openConfigured(ctx context.Context, c Config, folder dir.Options) (remote.Bucket, error) {
+// openConfigured is OpenBucket with options for a directory bucket.
+func openConfigured(ctx context.Context, c Config, directory dir.Options) (remote.Bucket, error) {
 	scheme, rest, _ := strings.Cut(c.Bucket, ":")
 	switch scheme {
 	case "":
@@ -35,7 +34,7 @@ func openConfigured(ctx context.Context, c Config, folder dir.Options) (remote.B
 	case "memory":
 		return memory.New(), nil
 	case "dir":
-		return openDir(rest, folder)
+		return openDir(rest, directory)
 	}
 	conf, driver, err := c.s3Bucket()
 	if err != nil {
@@ -59,15 +58,15 @@ func openDir(path string, o dir.Options) (remote.Bucket, error) {
 	return nil, err // and no b: a nil *dir.Bucket in an interface is not nil
 }
 
-// usedBucket reports whether the data directory has been used with a bucket. What
-// cannot be looked at counts: a folder that is missing is then not made.
+// usedBucket reports whether the data directory has been used with a bucket. It returns true
+// after an I/O error, so that a missing bucket is not recreated.
 func (n *Node) usedBucket() bool {
 	_, err := n.d.FS.Stat(n.c.DataDir + "/" + StartsFile)
 	_, member := n.d.FS.Stat(n.c.DataDir + "/" + identityFile)
 	return !errors.Is(err, fs.ErrNotExist) || member == nil
 }
 
-// openBucket opens the bucket and asks it to show that it keeps its promises.
+// openBucket opens the bucket and runs its self-test.
 func (n *Node) openBucket(ctx context.Context) error {
 	b := n.d.Bucket
 	if b == nil {
@@ -79,7 +78,7 @@ func (n *Node) openBucket(ctx context.Context) error {
 		b = opened
 	}
 	if n.c.Bucket == "memory:" {
-		n.d.Log.Warn("the bucket is in memory: what is copied there is gone when this process ends")
+		n.d.Log.Warn("the bucket is in memory; uploaded data is lost when the process exits")
 	}
 	n.gate = remote.NewGate(remote.GateOptions{Limits: n.c.Limits, Registerer: n.d.Registry})
 	b, err := negotiate(ctx, "start", remote.WithGate(b, n.gate), n.d.Log)
@@ -103,25 +102,24 @@ func (n *Node) openBucket(ctx context.Context) error {
 	return nil
 }
 
-// cacheLeaves is what the disk cache leaves free on its disk, at least.
-const cacheLeaves = 64 << 20
+// cacheMinFree is the minimum free space that the disk cache leaves on its disk.
+const cacheMinFree = 64 << 20
 
-// openSpool opens the disk cache, if there is to be one. A folder that cannot be
-// used costs the disk cache and not the node: all of it is in the bucket.
+// openSpool opens the disk cache, if one is configured. A failure only disables the cache.
 func (n *Node) openSpool() *spool.Spool {
 	if n.c.CacheDiskBytes == 0 {
 		return nil
 	}
-	folder := n.c.CacheDir
-	if folder == "" {
-		folder = n.c.DataDir + "/" + cacheFolder
+	directory := n.c.CacheDir
+	if directory == "" {
+		directory = n.c.DataDir + "/" + cacheSubdir
 	}
 	s, err := spool.Open(n.d.FS, spool.Options{
-		Dir: folder, Bytes: n.c.CacheDiskBytes, Leave: max(2*n.c.DiskMinFree, cacheLeaves),
+		Dir: directory, Bytes: n.c.CacheDiskBytes, Leave: max(2*n.c.DiskMinFree, cacheMinFree),
 		Log: n.d.Log.Named("disk-cache"), Registerer: n.d.Registry,
 	})
 	if err != nil {
-		n.d.Log.Warn("there is no disk cache before the next start, and everything is read from the bucket", "folder", folder, "error", err)
+		n.d.Log.Warn("disk cache disabled until the next start", "dir", directory, "err", err)
 		return nil
 	}
 	n.disk.Neighbour(s.GiveWay)
@@ -129,8 +127,7 @@ func (n *Node) openSpool() *spool.Spool {
 	return s
 }
 
-// testBucket asks a bucket to keep its promises before anybody relies on them,
-// and says what to do about one that does not.
+// testBucket runs the bucket's self-test and adds a remedy to its error.
 func testBucket(ctx context.Context, op string, b remote.Bucket) error {
 	return bucketError(op, b, remote.SelfTest(ctx, b))
 }

@@ -15,8 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
-// Config is what a node is told. Its zero value is not usable: begin with
-// DefaultConfig.
+// Config is the configuration of a node. The zero value is invalid; start from DefaultConfig.
 type Config struct {
 	NodeID   int32
 	NodeRack string
@@ -40,7 +39,7 @@ type Config struct {
 	CreateBucket     bool
 	AutoRebuild      bool
 	ClaimLease       time.Duration
-	Limits           remote.Limits // of what is asked of the bucket, at the start
+	Limits           remote.Limits // initial rate limits for bucket requests
 	Prices           remote.Prices
 	CacheBytes       int64
 	CacheMetaBytes   int64
@@ -54,16 +53,16 @@ type Config struct {
 	LogFormat        string
 }
 
-// S3Config is what a bucket URL must not say or does not.
+// S3Config holds the S3 settings that are not part of the bucket URL.
 type S3Config struct {
 	AccessKey, SecretKey, SessionToken string // all empty: the default chain
 	AllowHTTP                          bool
 }
 
-// KafkaConfig is the listeners of Kafka clients and their limits.
+// KafkaConfig configures the Kafka listeners and their limits.
 type KafkaConfig struct {
-	ListenerConfig                            // the one that needs no name
-	Listeners      map[string]*ListenerConfig // the others, by name
+	ListenerConfig                            // the default listener
+	Listeners      map[string]*ListenerConfig // additional listeners, by name
 
 	MaxRequestBytes       int64
 	InFlightRequestBytes  int64
@@ -77,7 +76,7 @@ type KafkaConfig struct {
 	SessionLifetime       time.Duration // 0: as long as the connection
 }
 
-// AdminConfig is the listener of operators.
+// AdminConfig configures the admin API listener.
 type AdminConfig struct {
 	Listen      string
 	AllowRemote bool
@@ -87,7 +86,7 @@ type AdminConfig struct {
 	ProbesListen      string // if empty, there is no probes listener
 }
 
-// TopicsConfig says how topics are made.
+// TopicsConfig configures topic creation.
 type TopicsConfig struct {
 	AutoCreate           bool
 	DefaultPartitions    int64
@@ -95,7 +94,7 @@ type TopicsConfig struct {
 	Defaults             map[string]string // topic settings, under Kafka's names
 }
 
-// DefaultConfig is what holds where nothing is said.
+// DefaultConfig returns the default configuration.
 func DefaultConfig() Config {
 	return Config{
 		NodeID: 1,
@@ -145,10 +144,10 @@ type setting struct {
 	secret bool
 	set    func(string) error
 	get    func() string
-	show   func(string) string // what may be shown of a value; nil: all of it
+	show   func(string) string // redacts a value; nil: no redaction
 }
 
-// shown is the value as it may be shown.
+// shown returns the value with secrets redacted.
 func (s setting) shown() string {
 	v := s.get()
 	switch {
@@ -170,40 +169,44 @@ func (c *Config) settings() []setting {
 
 func (c *Config) nodeSettings() []setting {
 	return []setting{
-		number("node.id", &c.NodeID, 0, math.MaxInt32, "Id of this node, Kafka's broker id. Partitions remember it: keep it for the life of a data directory."),
-		text("node.rack", &c.NodeRack, "Rack of this node, as clients see it."),
+		number("node.id", &c.NodeID, 0, math.MaxInt32, "ID of this node, Kafka's broker.id. It must not change during the life of a data directory."),
+		text("node.rack", &c.NodeRack, "Rack reported to clients, Kafka's broker.rack."),
 		text("data_dir", &c.DataDir, "Directory for segments and the control plane, used by one process at a time. A relative path in a configuration file is relative to that file. "+
 			"If neither data_dir nor bucket is set, serve keeps both under ./strandline-data."),
-		size("disk.min_free_bytes", &c.DiskMinFree, 0, "Free bytes of the data directory's disk below which no records are taken, so that there is room for what must go on: "+
-			"checkpoints, the control plane, deletions. At most a twentieth of the disk; 0: only writes that fail count."),
-		address("bucket", &c.Bucket, "Where closed segments go: s3://BUCKET/PREFIX?endpoint=URL&region=NAME&driver=s3|minio or dir:PATH; OBJECT_STORES.md lists all options. "+
-			"Empty: everything stays on local disk. memory: is for trying things out and forgets everything at the end."),
+		size("disk.min_free_bytes", &c.DiskMinFree, 0, "Free space below which produce requests are rejected, reserved for checkpoints, the control plane "+
+			"and deletions. Capped at 5% of the disk. 0: reject only after a write fails."),
+		address("bucket", &c.Bucket, "Object store for closed segments: s3://BUCKET/PREFIX?endpoint=URL&region=NAME&driver=s3|minio or "+
+			"dir:PATH; OBJECT_STORES.md lists all options. Empty: all data stays on local disk. memory: is for "+
+			"experiments and loses its data on exit."),
 		boolean("create_bucket", &c.CreateBucket, "Create the S3 bucket at the first start if it does not exist."),
 		boolean("auto_rebuild", &c.AutoRebuild, "Rebuild an empty data directory from the bucket once the previous node has stopped. The node then writes a heartbeat, and exits if none reaches the bucket for claim_lease."),
 		duration("claim_lease", &c.ClaimLease, 0, 24*time.Hour, "With auto_rebuild: how long the node serves without a successful heartbeat, at least 1s. A replacement waits 25% longer."),
 		secret("s3.access_key", &c.S3.AccessKey, "Static access key. Empty: the environment (AWS_ACCESS_KEY_ID, ...), shared files or the machine's role."),
-		secret("s3.secret_key", &c.S3.SecretKey, "Static secret key. Better given by STRANDLINE_S3_SECRET_KEY or the default chain than in a file."),
-		secret("s3.session_token", &c.S3.SessionToken, "Session token that belongs to temporary keys."),
-		boolean("s3.allow_http", &c.S3.AllowHTTP, "Allow an http:// endpoint that is not on this machine. Records and signatures then cross the network in the clear."),
-		number("copy.workers", &c.CopyWorkers, 1, 1024, "Segments that are copied to the bucket at the same time."),
-		boolean("remote.hedge", &c.BucketHedge, "Ask once more for a small range that takes longer than 95 of 100 do (and 250 ms at least), and take the first answer. At most 5 a second and 2 of 100 requests; never for writes."),
-		rate("remote.upload_bytes_per_second", &c.Limits.UploadBytes, "Bytes of segments that go to the bucket per second, at most. 0: no limit. Like the three below it can be changed while the node runs (PATCH /v1/limits)."),
-		rate("remote.download_bytes_per_second", &c.Limits.DownloadBytes, "Bytes of segments that are read from the bucket per second, at most. 0: no limit."),
-		number("remote.write_requests_per_second", &c.Limits.WriteRequests, 0, 1_000_000, "Requests of class A (PUT, POST, LIST) for segments per second, at most. 0: no limit. The claim, the control plane and deletions have none of these limits."),
-		number("remote.read_requests_per_second", &c.Limits.ReadRequests, 0, 1_000_000, "Requests of class B (GET, HEAD) for segments per second, at most. 0: no limit."),
-		size("cache.bytes", &c.CacheBytes, 1<<20, "Memory for what was read from the bucket, its indexes and what is on its way included."),
-		size("cache.meta_bytes", &c.CacheMetaBytes, 256<<10, "How much of cache.bytes is for the indexes of segments, about 700 KiB for one of 1 GiB. At most half."),
-		size("cache.disk_bytes", &c.CacheDiskBytes, 0, "Disk for what was read from the bucket and does not fit into cache.bytes. It outlives the process, and gives way when the disk runs short. 0: none; the disk of the data directory is best left to what is not in the bucket yet."),
-		text("cache.dir", &c.CacheDir, "Directory for cache.disk_bytes, of this node alone, best on a disk of its own. Empty: the folder cache in the data directory."),
-		duration("snapshot_interval", &c.SnapshotInterval, time.Second, 24*time.Hour, "How often the whole control plane is written to the bucket. Changes of topics go there at once."),
-		duration("retention_check_interval", &c.RetentionCheck, 100*time.Millisecond, 24*time.Hour, "How often each partition looks for records that retention deletes, Kafka's log.retention.check.interval.ms."),
+		secret("s3.secret_key", &c.S3.SecretKey, "Static secret key. Prefer STRANDLINE_S3_SECRET_KEY or the default credential chain to a configuration file."),
+		secret("s3.session_token", &c.S3.SessionToken, "Session token for temporary credentials."),
+		boolean("s3.allow_http", &c.S3.AllowHTTP, "Allow an http:// endpoint on another machine. Records and signatures then cross the network unencrypted."),
+		number("copy.workers", &c.CopyWorkers, 1, 1024, "Maximum number of concurrent segment uploads."),
+		boolean("remote.hedge", &c.BucketHedge, "Repeat a small ranged read that exceeds both the p95 latency and 250 ms, and use the first response. "+
+			"Limited to 5 per second and 2% of requests."),
+		rate("remote.upload_bytes_per_second", &c.Limits.UploadBytes, "Bandwidth limit for segment uploads. 0: no limit. PATCH /v1/limits changes the remote.* limits at run time."),
+		rate("remote.download_bytes_per_second", &c.Limits.DownloadBytes, "Bandwidth limit for segment downloads. 0: no limit."),
+		number("remote.write_requests_per_second", &c.Limits.WriteRequests, 0, 1_000_000, "Rate limit for class A requests (PUT, POST, LIST) on segments. 0: no limit. The claim, the control "+
+			"plane and deletions are exempt from the remote.* limits."),
+		number("remote.read_requests_per_second", &c.Limits.ReadRequests, 0, 1_000_000, "Rate limit for class B requests (GET, HEAD) on segments. 0: no limit."),
+		size("cache.bytes", &c.CacheBytes, 1<<20, "Memory for the remote read cache, including indexes and downloads in flight."),
+		size("cache.meta_bytes", &c.CacheMetaBytes, 256<<10, "Share of cache.bytes for segment indexes, capped at half. A 1 GiB segment needs about 700 KiB."),
+		size("cache.disk_bytes", &c.CacheDiskBytes, 0, "Size of the disk cache for remote reads. It survives restarts and shrinks when disk space is low. 0: no disk cache."),
+		text("cache.dir", &c.CacheDir, "Directory of the disk cache, used only by this node. A separate disk leaves more space for records "+
+			"that await upload. Empty: cache/ in the data directory."),
+		duration("snapshot_interval", &c.SnapshotInterval, time.Second, 24*time.Hour, "Interval between control plane snapshots in the bucket. Topic changes are written immediately."),
+		duration("retention_check_interval", &c.RetentionCheck, 100*time.Millisecond, 24*time.Hour, "Interval between retention checks of a partition, Kafka's log.retention.check.interval.ms."),
 		number("cleaner.map_bytes", &c.Cleaner.MapBytes, 1<<10, 64<<30, "Size of the log cleaner's key map, Kafka's log.cleaner.dedupe.buffer.size. A key takes 30 bytes; a pass with more keys takes several rounds."),
 		rate("cleaner.bytes_per_second", &c.Cleaner.BytesPerSecond, "Limit on the bytes that the log cleaner reads and writes, Kafka's log.cleaner.io.max.bytes.per.second. 0: no limit. The remote.* limits also apply."),
 		duration("cleaner.check_interval", &c.Cleaner.CheckInterval, 100*time.Millisecond, 24*time.Hour, "How often each compacted partition checks whether it needs a pass, Kafka's log.cleaner.backoff.ms."),
-		duration("drain_timeout", &c.DrainTimeout, time.Second, time.Hour, "How long a stop may take before what is under way is cut off. Nothing acknowledged is lost."),
+		duration("drain_timeout", &c.DrainTimeout, time.Second, time.Hour, "Time limit for a graceful shutdown, after which work in progress is canceled. Acknowledged records are not lost."),
 		boolean("upload_on_stop", &c.UploadOnStop, "Roll and upload the active segments during a clean stop, within drain_timeout, so that the bucket has every record."),
-		choice("log.level", &c.LogLevel, []string{"trace", "debug", "info", "warn", "error"}, "Least level of messages that are logged."),
-		choice("log.format", &c.LogFormat, []string{"json", "text"}, "Form of log lines on standard error."),
+		choice("log.level", &c.LogLevel, []string{"trace", "debug", "info", "warn", "error"}, "Minimum level of logged messages."),
+		choice("log.format", &c.LogFormat, []string{"json", "text"}, "Format of the log on standard error."),
 	}
 }
 
@@ -211,16 +214,16 @@ func (c *Config) listenerSettings() []setting {
 	k := &c.Kafka
 	return append(k.listeners(), []setting{
 		size("kafka.max_request_bytes", &k.MaxRequestBytes, 1<<10, "Largest request, Kafka's socket.request.max.bytes."),
-		size("kafka.in_flight_request_bytes", &k.InFlightRequestBytes, 1<<10, "Memory for requests that are read or handled. Connections wait beyond it."),
-		size("kafka.in_flight_response_bytes", &k.InFlightResponseBytes, 1<<10, "Memory for records on their way to clients."),
+		size("kafka.in_flight_request_bytes", &k.InFlightRequestBytes, 1<<10, "Memory for requests in flight. At the limit, the node stops reading from connections."),
+		size("kafka.in_flight_response_bytes", &k.InFlightResponseBytes, 1<<10, "Memory for fetch responses in flight."),
 		size("kafka.fetch_max_bytes", &k.FetchMaxBytes, 1<<10, "Largest response to a fetch, Kafka's fetch.max.bytes."),
-		number("kafka.fetch_sessions", &k.FetchSessions, 1, 1_000_000, "Fetch sessions that are remembered, Kafka's max.incremental.fetch.session.cache.slots."),
-		number("kafka.max_connections", &k.MaxConnections, 1, 1_000_000, "Connections in all; at most half of the files that the process may open."),
-		number("kafka.max_connections_per_ip", &k.MaxConnectionsPerIP, 1, 1_000_000, "Connections of one address."),
-		duration("kafka.max_fetch_wait", &k.MaxFetchWait, time.Millisecond, time.Hour, "Longest time that a fetch waits for records, whatever the client asks."),
+		number("kafka.fetch_sessions", &k.FetchSessions, 1, 1_000_000, "Maximum number of cached fetch sessions, Kafka's max.incremental.fetch.session.cache.slots."),
+		number("kafka.max_connections", &k.MaxConnections, 1, 1_000_000, "Maximum number of connections, capped at half of the open file limit."),
+		number("kafka.max_connections_per_ip", &k.MaxConnectionsPerIP, 1, 1_000_000, "Maximum number of connections from one IP address."),
+		duration("kafka.max_fetch_wait", &k.MaxFetchWait, time.Millisecond, time.Hour, "Upper bound on a client's fetch.max.wait.ms."),
 		duration("kafka.idle_timeout", &k.IdleTimeout, time.Second, 24*time.Hour, "A connection without a request for this long is closed, Kafka's connections.max.idle.ms."),
-		duration("kafka.session_lifetime", &k.SessionLifetime, 0, 30*24*time.Hour, "How long clients go on after they have authenticated. Then those that can do so again, without a new connection, and others are disconnected. Kafka's connections.max.reauth.ms. 0: as long as they are connected."),
-		text("admin.listen", &c.Admin.Listen, "Address of the admin interface: health, metrics, /v1. Port 0 takes a free one."),
+		duration("kafka.session_lifetime", &k.SessionLifetime, 0, 30*24*time.Hour, "Time after which a SASL client must reauthenticate or be disconnected, Kafka's connections.max.reauth.ms. 0: no limit."),
+		text("admin.listen", &c.Admin.Listen, "Address of the admin API, health probes and metrics. Port 0 selects a free port."),
 		boolean("admin.allow_remote", &c.Admin.AllowRemote, "Allow admin.listen to be reachable from other machines without admin.token_file. Every caller then has full access."),
 	}...)
 }
@@ -228,24 +231,28 @@ func (c *Config) listenerSettings() []setting {
 func (c *Config) groupSettings() []setting {
 	g := &c.Groups
 	return []setting{
-		duration("groups.min_session_timeout", &g.MinSession, time.Millisecond, 24*time.Hour, "Shortest session timeout that a member of a consumer group may ask for, Kafka's group.min.session.timeout.ms."),
-		duration("groups.max_session_timeout", &g.MaxSession, time.Millisecond, 24*time.Hour, "Longest session timeout that a member may ask for, Kafka's group.max.session.timeout.ms."),
-		duration("groups.initial_rebalance_delay", &g.InitialDelay, 0, time.Hour, "How long the first members of a group wait for others that are starting too, Kafka's group.initial.rebalance.delay.ms. It is extended while more come."),
-		number("groups.max_size", &g.MaxSize, 1, 1_000_000, "Members that a group may have, Kafka's group.max.size."),
-		size("groups.max_bytes", &g.MaxBytes, 1<<20, "Memory for the members of all groups, roughly: 1 KiB each, what they say of themselves, and their partitions. Beyond it nobody joins any more (GROUP_MAX_SIZE_REACHED). Members that are there go on, and may take as much again."),
-		duration("groups.consumer_session_timeout", &g.Session, time.Millisecond, 24*time.Hour, "How long members with group.protocol=consumer may be silent, Kafka's group.consumer.session.timeout.ms. They do not choose it themselves."),
-		duration("groups.consumer_heartbeat_interval", &g.Interval, time.Millisecond, time.Hour, "How often such members send heartbeats, Kafka's group.consumer.heartbeat.interval.ms. A rebalance takes a few of them."),
+		duration("groups.min_session_timeout", &g.MinSession, time.Millisecond, 24*time.Hour, "Minimum session timeout that a group member may request, Kafka's group.min.session.timeout.ms."),
+		duration("groups.max_session_timeout", &g.MaxSession, time.Millisecond, 24*time.Hour, "Maximum session timeout that a group member may request, Kafka's group.max.session.timeout.ms."),
+		duration("groups.initial_rebalance_delay", &g.InitialDelay, 0, time.Hour, "Delay before the first rebalance of an empty group, Kafka's group.initial.rebalance.delay.ms. It is "+
+			"extended while members keep joining."),
+		number("groups.max_size", &g.MaxSize, 1, 1_000_000, "Maximum number of members in a group, Kafka's group.max.size."),
+		size("groups.max_bytes", &g.MaxBytes, 1<<20, "Approximate memory limit for the members of all groups: 1 KiB each, plus metadata and assignments. "+
+			"At the limit, new members get GROUP_MAX_SIZE_REACHED. Existing members may use up to twice the "+
+			"limit."),
+		duration("groups.consumer_session_timeout", &g.Session, time.Millisecond, 24*time.Hour, "Session timeout of members with group.protocol=consumer, Kafka's group.consumer.session.timeout.ms."),
+		duration("groups.consumer_heartbeat_interval", &g.Interval, time.Millisecond, time.Hour, "Heartbeat interval of members with group.protocol=consumer, Kafka's "+
+			"group.consumer.heartbeat.interval.ms. A rebalance takes a few heartbeats."),
 		duration("groups.offsets_retention", &g.KeepOffsets, 0, 100*365*24*time.Hour, "How long the offsets of a group are kept after its last member has left, and those of a consumer without a group after its last commit, Kafka's offsets.retention.minutes. 0: as long as the topic."),
-		duration("groups.offsets_retention_check_interval", &g.CheckEvery, time.Millisecond, 24*time.Hour, "How often the node looks for offsets to forget, Kafka's offsets.retention.check.interval.ms."),
+		duration("groups.offsets_retention_check_interval", &g.CheckEvery, time.Millisecond, 24*time.Hour, "Interval between checks for expired offsets, Kafka's offsets.retention.check.interval.ms."),
 	}
 }
 
 func (c *Config) topicSettings() []setting {
 	t := &c.Topics
 	out := []setting{
-		boolean("topics.auto_create", &t.AutoCreate, "Make a topic when a client asks for one that does not exist."),
-		number("topics.default_partitions", &t.DefaultPartitions, 1, 100_000, "Partitions of a topic where the client leaves it open."),
-		boolean("topics.accept_any_replication", &t.AcceptAnyReplication, "Accept any replication factor and keep one copy, for tools that insist on more."),
+		boolean("topics.auto_create", &t.AutoCreate, "Create a topic when a client first requests it, Kafka's auto.create.topics.enable."),
+		number("topics.default_partitions", &t.DefaultPartitions, 1, 100_000, "Default number of partitions of a new topic, Kafka's num.partitions."),
+		boolean("topics.accept_any_replication", &t.AcceptAnyReplication, "Accept a replication factor that the node cannot provide and keep one replica, for tools that require more."),
 	}
 	for _, s := range broker.TopicSettings(c.Bucket != "") {
 		out = append(out, t.defaultOf(s))
@@ -262,7 +269,7 @@ func (t *TopicsConfig) defaultOf(s broker.TopicSetting) setting {
 		doc:  "Default of " + name + ".",
 		set: func(v string) error {
 			t.Defaults[name] = v
-			return nil // broker.CheckTopicDefaults looks at all of them together
+			return nil // broker.CheckTopicDefaults validates the defaults together
 		},
 		get: func() string {
 			if v, ok := t.Defaults[name]; ok {
@@ -291,7 +298,7 @@ func text(key string, v *string, doc string) setting {
 	}
 }
 
-// address is a URL. A password does not belong into it, and is not shown.
+// address is a URL setting whose password is redacted.
 func address(key string, v *string, doc string) setting {
 	s := text(key, v, doc)
 	s.show = redactURL

@@ -21,10 +21,10 @@ type world struct {
 	bucket *memory.Bucket
 }
 
-// TestReport129CrashAtEveryOperationOfADeletion: whenever the power goes, the
+// TestCrashAtEveryOperationOfADeletion: whenever the power goes, the
 // topic is whole afterwards or gone from disk, control plane and bucket; its
 // neighbour has every record.
-func TestReport129CrashAtEveryOperationOfADeletion(t *testing.T) {
+func TestCrashAtEveryOperationOfADeletion(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
 	disk, b := mem.New(), memory.New()

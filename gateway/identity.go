@@ -58,7 +58,7 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 	}
 	return cluster.Disk{ID: id.Disk, Known: known || hasData, HasData: hasData, Adopt: func(topics []control.Topic) error {
 		// From now on, the directories of unknown topics are deleted. These may predate a rebuild.
-		aside, err := broker.SetAside(n.d.FS, n.c.DataDir, topics, gone+n.d.Now().UTC().Format("20060102T150405"))
+		aside, err := broker.SetAside(n.d.FS, n.c.DataDir, topics, replacedSuffix+n.d.Now().UTC().Format("20060102T150405"))
 		if len(aside) > 0 {
 			n.d.Log.Warn("renamed the directories of topics that the control database does not have; delete them if the topics were deleted", "directories", aside)
 		}

@@ -16,12 +16,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// A control plane whose disk has lost a part of it is made anew from the bucket, beside
-// the records that are still there: they may be the only ones.
+// An in-place rebuild recreates the control plane from the bucket and keeps the local records,
+// which may be the only copy.
 
 const (
-	coming = ".rebuilt" // ends the name of the new control plane until it takes its place
-	gone   = ".before-" // stands between the name of the old one and when it was replaced
+	rebuiltSuffix  = ".rebuilt" // suffix of the new control plane until it is installed
+	replacedSuffix = ".before-" // suffix of a replaced file, followed by a timestamp
 )
 
 func rebuildInPlace(ctx context.Context, b remote.Bucket, d Deps, dir string, o rebuild.Options) (rep rebuild.Report, err error) {
@@ -31,10 +31,9 @@ func rebuildInPlace(ctx context.Context, b remote.Bucket, d Deps, dir string, o 
 		return rep, tiers.E(tiers.RemoteUnavailable, "rebuild", b.String(), "read the claim: %w", err)
 	}
 	if len(known) == 0 && held.Instance != "" && !d.TakeOver {
-		return rep, errors.Join(startsGone("rebuild", dir, b, held, "`strandline rebuild --in-place --take-over` does without it"), damage)
+		return rep, errors.Join(missingStartsError("rebuild", dir, b, held, "run `strandline rebuild --in-place --take-over`"), damage)
 	}
-	// Whoever went on where this directory was, with all that it had, has left nothing in
-	// it that contradicts the bucket.
+	// A later start in this directory's own line of starts cannot have diverged from it.
 	o.Known = func(instance string) bool {
 		return d.TakeOver || slices.Contains(known, instance) || instance == held.Instance && slices.Contains(known, held.Line)
 	}
@@ -44,10 +43,10 @@ func rebuildInPlace(ctx context.Context, b remote.Bucket, d Deps, dir string, o 
 		}
 	}
 	path := dir + "/" + ControlFile
-	if err := dropComing(d.FS, path); err != nil { // of a run that was cut off
+	if err := removeRebuilt(d.FS, path); err != nil { // left by an interrupted run
 		return rep, err
 	}
-	store, err := sqlite.Open(d.FS, path+coming, sqlite.Options{Now: d.Now})
+	store, err := sqlite.Open(d.FS, path+rebuiltSuffix, sqlite.Options{Now: d.Now})
 	if err != nil {
 		return rep, err
 	}
@@ -56,36 +55,36 @@ func rebuildInPlace(ctx context.Context, b remote.Bucket, d Deps, dir string, o 
 		err = followDisk(ctx, store, o.Node, d.FS, dir)
 	}
 	topics, terr := store.Topics(ctx)
-	if err = errors.Join(err, terr, store.Close(), checkWhole(d.FS, path+coming)); err != nil {
-		return rep, errors.Join(err, dropComing(d.FS, path))
+	if err = errors.Join(err, terr, store.Close(), checkCheckpointed(d.FS, path+rebuiltSuffix)); err != nil {
+		return rep, errors.Join(err, removeRebuilt(d.FS, path))
 	}
-	old := gone + d.Now().UTC().Format("20060102T150405.000")
+	old := replacedSuffix + d.Now().UTC().Format("20060102T150405.000")
 	aside, err := broker.SetAside(d.FS, dir, topics, old)
 	if err != nil {
 		return rep, err
 	}
-	why := "of a topic that was deleted since"
+	why := "its topic was deleted"
 	if j := rep.Journal; j.Snapshot == "" || len(j.Damaged)+len(j.Missing) > 0 {
-		why = "of a topic that was deleted, or that the bucket has lost: KEEP IT, it may be the only copy"
+		why = "its topic was deleted or is missing from the bucket; keep the directory, which may be the only copy"
 	}
 	for _, name := range aside {
-		rep.Note("the folder %s is called %s%s now: it is %s", name, name, old, why)
+		rep.Note("renamed directory %s to %s%s: %s", name, name, old, why)
 	}
 	return rep, replaceControl(d, dir, old)
 }
 
-// checkWhole refuses a closed control plane whose write-ahead log is still needed: SQLite
-// does not say that it could not put that into the file.
-func checkWhole(files fsys.FS, path string) error {
+// checkCheckpointed rejects a closed database that still has a write-ahead log. SQLite does not report
+// a failed checkpoint on close.
+func checkCheckpointed(files fsys.FS, path string) error {
 	_, err := files.Stat(path + "-wal")
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return tiers.E(tiers.StorageFailed, "rebuild", path, "its last write failed, nothing was changed: free space, or look at the disk, and try again")
+	return tiers.E(tiers.StorageFailed, "rebuild", path, "the final write failed and nothing was changed; check the disk and its free space, then retry")
 }
 
-// followDisk brings a control plane up to the records beside it, if they have gone on in
-// histories or leader epochs that it has lost.
+// followDisk advances the control plane to the newest history generations and leader epochs in
+// the local logs.
 func followDisk(ctx context.Context, store control.Store, node tiers.NodeID, files fsys.FS, dir string) error {
 	topics, err := store.Topics(ctx)
 	if err != nil {
@@ -96,7 +95,7 @@ func followDisk(ctx context.Context, store control.Store, node tiers.NodeID, fil
 		for _, p := range t.Partitions {
 			gen, epoch, err := local.Newest(files, broker.PartitionDir(dir, tiers.PartitionID{Topic: t.ID, Index: p.Index}))
 			if err != nil {
-				return tiers.E(tiers.StorageFailed, "look at the records", dir, "%w", err)
+				return tiers.E(tiers.StorageFailed, "scan local logs", dir, "%w", err)
 			}
 			newest = max(newest, epoch)
 			for next := p.Gen + 1; next <= gen; next++ {
@@ -114,19 +113,18 @@ func followDisk(ctx context.Context, store control.Store, node tiers.NodeID, fil
 	return store.Surpass(ctx, max(newest, 0), 0)
 }
 
-// dropComing removes a new control plane that will not take its place.
-func dropComing(files fsys.FS, path string) error {
+// removeRebuilt removes a rebuilt control plane that was not installed.
+func removeRebuilt(files fsys.FS, path string) error {
 	for _, end := range []string{"", "-wal", "-logged", ".lock"} {
-		if err := removeFile(files, path+coming+end); err != nil {
-			return tiers.E(tiers.StorageFailed, "rebuild", path+coming+end, "%w", err)
+		if err := removeFile(files, path+rebuiltSuffix+end); err != nil {
+			return tiers.E(tiers.StorageFailed, "rebuild", path+rebuiltSuffix+end, "%w", err)
 		}
 	}
 	return nil
 }
 
-// replaceControl puts the new control plane in the place of the old one, which stays
-// under another name. If it is cut off, there is none, and the directory is refused
-// until it is rebuilt again.
+// replaceControl installs the new control plane and renames the old one. After an interruption
+// the directory has no control plane and must be rebuilt again.
 func replaceControl(d Deps, dir, old string) error {
 	path := dir + "/" + ControlFile
 	old = path + old
@@ -138,8 +136,8 @@ func replaceControl(d Deps, dir, old string) error {
 		func() error { return renameFile(d.FS, path+"-wal", old+"-wal") },
 		func() error { return removeFile(d.FS, path+"-logged") },
 		func() error { return d.FS.SyncDir(dir) },
-		func() error { return d.FS.Rename(path+coming, path) },
-		func() error { return removeFile(d.FS, path+coming+".lock") },
+		func() error { return d.FS.Rename(path+rebuiltSuffix, path) },
+		func() error { return removeFile(d.FS, path+rebuiltSuffix+".lock") },
 		func() error { return d.FS.SyncDir(dir) },
 	} {
 		if err := step(); err != nil {

@@ -152,7 +152,7 @@ func TestBackupOfAnEarlierStart(t *testing.T) {
 		stopNode(t, n)
 	}
 	_, err := Start(t.Context(), c, Deps{FS: backup, Bucket: b})
-	wantKind(t, "start", err, tiers.Conflict, "older state", "--in-place")
+	wantKind(t, "start", err, tiers.Conflict, "outdated copy", "--in-place")
 	if _, err := Rebuild(t.Context(), c, RebuildDeps{FS: backup, Bucket: b, InPlace: true}); err != nil {
 		t.Fatal(err)
 	}

@@ -15,35 +15,35 @@ import (
 	"github.com/strandline-io/strandline/gateway/users"
 )
 
-// ListenerConfig is one address for Kafka clients, and who may use it.
+// ListenerConfig configures the address and authentication of one Kafka listener.
 type ListenerConfig struct {
 	Listen, Advertised string
 	AllowPlaintext     bool
 	AllowAnonymous     bool
 	TLS                TLSConfig
-	SASL               string // mechanisms with commas between them; empty: clients are anonymous
+	SASL               string // comma-separated mechanisms; empty: clients are anonymous
 }
 
-// TLSConfig is the certificates of a listener; without a CertFile it has no TLS.
+// TLSConfig names a listener's certificate files. An empty CertFile disables TLS.
 type TLSConfig struct {
 	CertFile, KeyFile, ClientCAFile string
 	ClientCertificates              string
 }
 
-// What is asked of a client's certificate.
+// Values of TLSConfig.ClientCertificates.
 const (
 	certificatesNone     = "none"
 	certificatesOptional = "optional"
 	certificatesRequired = "required"
 )
 
-// mainListener is the name of the listener that needs none.
+// mainListener is the name of the default listener.
 const mainListener = "main"
 
-// listenerName is short and has no sign that a variable's name could not have.
+// listenerName matches names that can be part of an environment variable's name.
 const listenerName = `^[a-z][a-z0-9]{0,30}$`
 
-// namedListener returns one with the defaults.
+// namedListener returns the defaults of an additional listener.
 func namedListener() *ListenerConfig {
 	return &ListenerConfig{TLS: TLSConfig{ClientCertificates: certificatesNone}}
 }
@@ -53,7 +53,7 @@ func (k *KafkaConfig) listeners() []setting {
 	out := k.settings("kafka")
 	for _, name := range slices.Sorted(maps.Keys(k.Listeners)) {
 		for i, s := range k.Listeners[name].settings("kafka.listeners." + name) {
-			s.doc = "As " + out[i].key + ", for one more listener."
+			s.doc = "Like " + out[i].key + ", for an additional listener."
 			out = append(out, s)
 		}
 	}
@@ -62,15 +62,19 @@ func (k *KafkaConfig) listeners() []setting {
 
 func (l *ListenerConfig) settings(key string) []setting {
 	return []setting{
-		text(key+".listen", &l.Listen, "Address for Kafka clients. Port 0 takes a free one. There can be more listeners, each with a name of lower-case letters and digits and with settings of its own: kafka.listeners.NAME.listen, ... If there are, this one is opened only if it is set."),
-		text(key+".advertised", &l.Advertised, "Address that clients are told to come back to. Empty: the one that is listened on."),
-		text(key+".tls.cert_file", &l.TLS.CertFile, "Absolute path of the certificate (PEM, with those between it and the root). Set, the listener speaks TLS. Files that change are read again by themselves, and at once on SIGHUP."),
+		text(key+".listen", &l.Listen, "Address for Kafka clients. Port 0 selects a free port. Configure additional listeners under "+
+			"kafka.listeners.NAME, where NAME has lower-case letters and digits. With additional listeners, this "+
+			"one is opened only if it is set explicitly."),
+		text(key+".advertised", &l.Advertised, "Address advertised to clients in metadata. Empty: the listen address."),
+		text(key+".tls.cert_file", &l.TLS.CertFile, "Absolute path of the certificate chain (PEM). Setting it enables TLS. The files are reloaded when they change and on SIGHUP."),
 		text(key+".tls.key_file", &l.TLS.KeyFile, "Absolute path of the certificate's key (PEM)."),
-		text(key+".tls.client_ca_file", &l.TLS.ClientCAFile, "Absolute path of the authorities that sign the certificates of clients (PEM)."),
+		text(key+".tls.client_ca_file", &l.TLS.ClientCAFile, "Absolute path of the CA certificates that verify clients (PEM)."),
 		choice(key+".tls.client_certificates", &l.TLS.ClientCertificates, []string{certificatesNone, certificatesOptional, certificatesRequired},
-			"Whether clients show a certificate, Kafka's ssl.client.auth. An optional one must be good if there is one."),
-		text(key+".sasl", &l.SASL, "How clients authenticate: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, or several of them with commas between. Empty: they do not. PLAIN needs TLS, or a listener on loopback. Users are made with `strandline user create`."),
-		boolean(key+".allow_anonymous", &l.AllowAnonymous, "Allow the listener to be reachable from other machines although clients do not authenticate: anybody there may read, write and delete."),
+			"Whether clients must present a certificate, Kafka's ssl.client.auth. An optional certificate is verified if present."),
+		text(key+".sasl", &l.SASL, "Comma-separated SASL mechanisms: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512. Empty: no SASL. PLAIN requires "+
+			"TLS or a loopback address. Add users with `strandline user create`."),
+		boolean(key+".allow_anonymous", &l.AllowAnonymous, "Allow the listener to be reachable from other machines without authentication. Unless ACLs are "+
+			"enabled, any client can then read, write and delete data."),
 		boolean(key+".allow_plaintext", &l.AllowPlaintext, "Allow the listener to be reachable from other machines without encryption, and without authentication if it has none."),
 	}
 }
@@ -83,7 +87,7 @@ func (l *ListenerConfig) mechanisms() ([]users.Mechanism, error) {
 		switch {
 		case m == "" && l.SASL == "":
 		case !slices.Contains(users.Mechanisms(), m):
-			return nil, fmt.Errorf("%q: choose from %v, with commas between", l.SASL, users.Mechanisms())
+			return nil, fmt.Errorf("%q: choose from %v, separated by commas", l.SASL, users.Mechanisms())
 		case !slices.Contains(out, m):
 			out = append(out, m)
 		}
@@ -100,8 +104,8 @@ func (l OpenListener) check() error {
 	return errors.Join(l.checkReach(l.Key, host), l.checkTLS(l.Key), l.checkAdvertised(l.Key, host))
 }
 
-// checkReach: what crosses a network is encrypted, and those who send it are known,
-// unless the operator has said otherwise.
+// checkReach requires encryption and authentication beyond loopback, unless the operator opts
+// out.
 func (l *ListenerConfig) checkReach(key, host string) error {
 	mechanisms, err := l.mechanisms()
 	if err != nil {
@@ -121,8 +125,9 @@ func (l *ListenerConfig) checkReach(key, host string) error {
 		return fmt.Errorf("%s.listen %s can be reached from other machines without encryption: "+
 			"set %s.tls.cert_file, or set %s.allow_plaintext if the network is trusted", key, l.Listen, key, key)
 	case !known && !l.AllowAnonymous:
-		return fmt.Errorf("%s.listen %s can be reached from other machines without authentication: anybody there could read, write and delete; "+
-			"set %s.sasl or %s.tls.client_certificates=required, or set %s.allow_anonymous if the network is trusted", key, l.Listen, key, key, key)
+		return fmt.Errorf("%s.listen %s can be reached from other machines without authentication: any client could read, write "+
+			"and delete data; set %s.sasl or %s.tls.client_certificates=required, or set %s.allow_anonymous if "+
+			"the network is trusted", key, l.Listen, key, key, key)
 	}
 	return nil
 }
@@ -140,7 +145,8 @@ func (l *ListenerConfig) checkTLS(key string) error {
 	case t.ClientCertificates != certificatesNone && (t.CertFile == "" || t.ClientCAFile == ""):
 		return fmt.Errorf("%s.tls.client_certificates is %s: set cert_file, and client_ca_file to the authorities that sign them", key, t.ClientCertificates)
 	case t.ClientCertificates == certificatesNone && t.ClientCAFile != "":
-		return fmt.Errorf("%s.tls.client_ca_file is set and nobody is asked for a certificate: set client_certificates to required or optional, or remove it", key)
+		return fmt.Errorf("%s.tls.client_ca_file is unused because client_certificates is none: set client_certificates to "+
+			"required or optional, or remove client_ca_file", key)
 	}
 	return nil
 }
@@ -148,25 +154,24 @@ func (l *ListenerConfig) checkTLS(key string) error {
 func (l *ListenerConfig) checkAdvertised(key, listens string) error {
 	if l.Advertised == "" {
 		if isWildcard(listens) {
-			return fmt.Errorf("%s.listen %s is every address, which clients cannot be told to connect to: "+
-				"set %s.advertised to HOST:PORT as clients reach this node", key, l.Listen, key)
+			return fmt.Errorf("%s.listen %s is a wildcard address, which cannot be advertised: set %s.advertised to a reachable HOST:PORT", key, l.Listen, key)
 		}
 		return nil
 	}
 	host, _, err := splitAddress(key+".advertised", l.Advertised)
 	if err == nil && isWildcard(host) {
-		err = fmt.Errorf("%s.advertised %s is every address: clients would connect to themselves; give the host name or address by which they reach this node", key, l.Advertised)
+		err = fmt.Errorf("%s.advertised %s is a wildcard address: give the host name or address at which clients reach this node", key, l.Advertised)
 	}
 	return err
 }
 
-// OpenListener is a listener with its name and the key that its settings are under.
+// OpenListener is an enabled listener with its name and the prefix of its settings.
 type OpenListener struct {
 	Name, Key string
 	*ListenerConfig
 }
 
-// Opened are the listeners that are opened, the one that needs no name first.
+// Opened returns the enabled listeners, starting with the default listener.
 func (k *KafkaConfig) Opened() []OpenListener {
 	var out []OpenListener
 	if k.Listen != "" {
@@ -178,7 +183,7 @@ func (k *KafkaConfig) Opened() []OpenListener {
 	return out
 }
 
-// kafka is the listener as the server takes it.
+// kafka converts the listener to the server's options.
 func (l OpenListener) kafka() (kafka.Listener, error) {
 	out := kafka.Listener{Name: l.Name, Address: l.Listen, TLS: l.Certificate()}
 	var err error
@@ -189,7 +194,7 @@ func (l OpenListener) kafka() (kafka.Listener, error) {
 	return out, err
 }
 
-// Certificate is what the listener speaks TLS with, nil if it does not.
+// Certificate returns the listener's TLS files, or nil without TLS.
 func (l *ListenerConfig) Certificate() *kafka.Certificate {
 	t := &l.TLS
 	if t.CertFile == "" {

@@ -62,7 +62,7 @@ kafka:
 		"kafka: {listeners: {main: {listen: x}}}":       "is not main",
 		"kafka: {listeners: {a: {listn: x}}}":           `did you mean "kafka.listeners.a.listen"?`,
 		"kafka: {listeners: [a]}":                       "unknown key",
-		"kafka: {listeners: {a: 127.0.0.1:9092}}":       "holds keys",
+		"kafka: {listeners: {a: 127.0.0.1:9092}}":       "must contain `key: value` pairs",
 		"kafka: {listeners: {a: {tls: {cert: x}}}}":     `unknown key "kafka.listeners.a.tls.cert"`,
 		"kafka: {listeners: {a: {allow_plaintext: 1}}}": "neither true nor false",
 	} {
@@ -95,7 +95,7 @@ func TestListenersThatExposeTheNode(t *testing.T) {
 			l.TLS.ClientCAFile, l.TLS.ClientCertificates = "/ca.pem", "optional"
 		}, "without authentication"},
 		"client certificates of nobody":  {func(l *ListenerConfig) { secured(l); l.TLS.ClientCertificates = "required" }, "client_ca_file"},
-		"authorities that nobody checks": {func(l *ListenerConfig) { secured(l); l.SASL, l.TLS.ClientCAFile = "PLAIN", "/ca.pem" }, "nobody is asked"},
+		"authorities that nobody checks": {func(l *ListenerConfig) { secured(l); l.SASL, l.TLS.ClientCAFile = "PLAIN", "/ca.pem" }, "is unused"},
 		"no key":                         {func(l *ListenerConfig) { l.TLS.CertFile, l.SASL = "/c.pem", "PLAIN" }, "both cert_file and key_file"},
 		"a relative path":                {func(l *ListenerConfig) { l.TLS.CertFile, l.TLS.KeyFile, l.SASL = "c.pem", "/k.pem", "PLAIN" }, "is relative"},
 		"an unknown mechanism":           {func(l *ListenerConfig) { secured(l); l.SASL = "PLAIN,GSSAPI" }, "choose from"},

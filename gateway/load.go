@@ -19,15 +19,15 @@ import (
 // maxConfigFile bounds a configuration file, in bytes.
 const maxConfigFile = 1 << 20
 
-// Sources are the places that a configuration comes from. Flags win over the
-// environment, that over the file, that over the defaults.
+// Sources lists the inputs of Load. The order of precedence is flags, environment, file,
+// defaults.
 type Sources struct {
 	File    string            // path of a YAML file; empty: none
 	Environ []string          // as os.Environ gives it
 	Flags   map[string]string // flags that were given, by name (Flags)
 }
 
-// Loaded is a configuration with where each value comes from.
+// Loaded is a configuration that records the source of each value.
 type Loaded struct {
 	Config
 	Warnings []string
@@ -53,8 +53,8 @@ func Flags() []Flag {
 	return out
 }
 
-// Load reads a configuration. It reports everything that is wrong, not only the
-// first. Validate looks at what the values mean together.
+// Load reads a configuration and reports all invalid values. Call Validate to check the
+// combination of values.
 func Load(src Sources) (*Loaded, error) {
 	l := &Loaded{Config: DefaultConfig(), origins: map[string]string{}, file: src.File}
 	var errs []error
@@ -72,7 +72,7 @@ func Load(src Sources) (*Loaded, error) {
 	errs = append(errs, l.loadEnviron(src.Environ, keys)...)
 	errs = append(errs, l.loadFlags(src.Flags, keys)...)
 	if _, asked := l.origins["kafka.listen"]; !asked && len(l.Kafka.Listeners) > 0 {
-		l.Kafka.Listen = "" // nobody who asks for others wants one that lets everybody in
+		l.Kafka.Listen = "" // do not add an unauthenticated listener that was not requested
 	}
 	return l, errors.Join(append(errs, l.resolvePaths())...)
 }
@@ -80,7 +80,7 @@ func Load(src Sources) (*Loaded, error) {
 func (l *Loaded) assign(s setting, value, origin string) error {
 	if err := s.set(value); err != nil {
 		if s.secret {
-			err = errors.New("not a value that can be used") // never print it
+			err = errors.New("invalid value") // never print it
 		}
 		return fmt.Errorf("%s (%s): %w", s.key, origin, err)
 	}
@@ -156,7 +156,7 @@ func (l *Loaded) parseFile(path string) (*yaml.Node, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: one YAML document is expected, there are more", path)
+		return nil, fmt.Errorf("%s: expected one YAML document, found several", path)
 	}
 	return doc.Content[0], nil
 }
@@ -199,14 +199,14 @@ func (y *yamlFile) section(prefix string, n *yaml.Node) {
 		if prefix != "" {
 			what = "the section " + strings.TrimSuffix(prefix, ".")
 		}
-		y.fail(n, "%s holds keys, not a value or a list", what)
+		y.fail(n, "%s must contain `key: value` pairs, not a single value or a list", what)
 		return
 	}
 	seen := map[string]bool{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		name, value := n.Content[i], n.Content[i+1]
 		if seen[name.Value] {
-			y.fail(name, "%s%s is there twice", prefix, name.Value)
+			y.fail(name, "%s%s is set twice", prefix, name.Value)
 			continue
 		}
 		seen[name.Value] = true
@@ -241,15 +241,14 @@ func (y *yamlFile) scalar(s setting, n *yaml.Node) {
 	}
 }
 
-// Entry is one key as config print and /v1/config show it. Secrets are not in
-// it.
+// Entry is one setting as `config print` and /v1/config show it, with secrets redacted.
 type Entry struct {
 	Key    string `json:"key"`
 	Value  string `json:"value"`
 	Source string `json:"source"`
 }
 
-// Entries lists every key with its value and where that comes from.
+// Entries returns every setting with its value and source.
 func (l *Loaded) Entries() []Entry {
 	all := l.settings()
 	out := make([]Entry, len(all))

@@ -6,7 +6,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 )
 
-// health is a collector of what the broker says of itself when it is asked.
+// health collects the broker's health metrics.
 type health struct {
 	broker                                                     *broker.Broker
 	build, partitions, topics, fenced, claimed, behind, stamp  *prometheus.Desc
@@ -23,32 +23,32 @@ func healthMetrics(b *broker.Broker, version string) prometheus.Collector {
 		broker:     b,
 		version:    version,
 		build:      desc("build_info", "Always 1, with the version of the program.", "version"),
-		topics:     desc("topics", "Topics."),
+		topics:     desc("topics", "Number of topics."),
 		partitions: desc("partitions", "Partitions by state: online, read-only, opening, offline.", "state"),
 		fenced:     desc("fenced", "1 once this node has lost its claim on the bucket."),
-		claimed:    desc("claim_checked_timestamp_seconds", "When the claim on the bucket was last read and this node's, in seconds since 1970."),
-		behind:     desc("journal_behind", "1 while a change of topics is not in the bucket yet."),
+		claimed:    desc("claim_checked_timestamp_seconds", "Unix time at which this node last verified its claim on the bucket."),
+		behind:     desc("journal_behind", "1 while a topic change has not been written to the bucket."),
 		free:       desc("disk_free_bytes", "Free bytes of the data directory's disk."),
-		full:       desc("disk_full", "1 while the disk has no room for records: its partitions are read-only."),
-		silent:     desc("disk_silent_seconds", "For how long the disk has not answered, 0 while it does."),
-		up:         desc("bucket_up", "1 if the bucket answered when it was asked last. Else the series with the reason (denied, no-bucket, throttled, unavailable, other) is 0.", "reason"),
-		stalled:    desc("copies_failing", "Partitions whose copies to the bucket have failed for two minutes or more."),
-		orphans:    desc("sweep_found_total", "Objects that sweeps found and no row names."),
-		sweptOff:   desc("sweep_deleted_total", "Objects that sweeps deleted."),
-		foreign:    desc("sweep_foreign_objects", "Objects below our prefix that are not ours, as of the last sweep."),
+		full:       desc("disk_full", "1 while partitions are read-only because the disk is full."),
+		silent:     desc("disk_silent_seconds", "Time for which the disk has been unresponsive, or 0."),
+		up:         desc("bucket_up", "1 if the last bucket check succeeded. Otherwise 0, with a reason: denied, no-bucket, throttled, unavailable or other.", "reason"),
+		stalled:    desc("copies_failing", "Partitions whose uploads have been failing for at least two minutes."),
+		orphans:    desc("sweep_found_total", "Orphaned objects found by sweeps."),
+		sweptOff:   desc("sweep_deleted_total", "Orphaned objects deleted by sweeps."),
+		foreign:    desc("sweep_foreign_objects", "Unrecognized objects under the bucket prefix at the last sweep."),
 		swept:      desc("sweep_complete", "1 if the last sweep was complete, 0 if it was not."),
-		stamp:      desc("meta_snapshot_timestamp_seconds", "When the control plane was last written to the bucket, in seconds since 1970."),
+		stamp:      desc("meta_snapshot_timestamp_seconds", "Unix time of the last control plane snapshot in the bucket."),
 	}
 }
 
-// Describe sends the descriptions.
+// Describe implements prometheus.Collector.
 func (h *health) Describe(c chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{h.build, h.partitions, h.topics, h.fenced, h.claimed, h.behind, h.stamp, h.free, h.full, h.silent, h.up, h.stalled, h.orphans, h.sweptOff, h.foreign, h.swept} {
 		c <- d
 	}
 }
 
-// Collect asks the broker.
+// Collect implements prometheus.Collector.
 func (h *health) Collect(c chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		c <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
@@ -92,8 +92,7 @@ func (h *health) Collect(c chan<- prometheus.Metric) {
 	}
 }
 
-// bucket is what there is to say with a bucket. While it answers there is one
-// series of bucket_up, without a reason; else one with the reason.
+// bucket collects the metrics of a node with a bucket. bucket_up always has exactly one series.
 func (h *health) bucket(c chan<- prometheus.Metric, now broker.Health, gauge func(*prometheus.Desc, float64, ...string), flag func(bool) float64) {
 	gauge(h.up, flag(now.Bucket == nil), now.BucketReason())
 	gauge(h.stalled, float64(now.Stalled))

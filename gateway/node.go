@@ -1,14 +1,11 @@
-// Package gateway is one node: its configuration (config.go, load.go,
-// validate.go), its start and its stop.
+// Package gateway configures, starts and stops a Strandline node.
 //
-// A Node owns everything that Start opened: it closes it in the reverse order,
-// and a start that fails on the way closes what it had opened. What the caller
-// passes in (Deps) stays the caller's.
+// A [Node] owns the resources that [Start] opens and closes them in reverse order, also after a
+// failed start. The caller keeps ownership of the resources in [Deps].
 //
-// Invariants: nothing is opened in a data directory without its lock; nothing is
-// written to a bucket without its claim, but for the objects of the self-test,
-// which have names of their own and are gone before the claim is asked for;
-// nothing is served before the epochs of this start are in the bucket.
+// A node locks the data directory before opening files in it. It holds the bucket's claim before
+// writing any object, except the temporary objects of the self-test. It serves clients only
+// after its epochs are durable in the bucket.
 package gateway
 
 import (
@@ -44,20 +41,19 @@ import (
 // ControlFile is the control plane's file in a data directory.
 const ControlFile = "control.db"
 
-// Deps is what a node is handed besides its configuration. Every field may be
-// left out.
+// Deps holds the dependencies of a node. All fields are optional.
 type Deps struct {
-	FS        fsys.FS              // nil: the machine's
+	FS        fsys.FS              // nil: the operating system's file system
 	Store     control.Store        // nil: SQLite in the data directory
-	Bucket    remote.Bucket        // nil: what Config.Bucket names
+	Bucket    remote.Bucket        // nil: opened from Config.Bucket
 	Scheduler partition.Scheduler  // nil: a pool of Config.CopyWorkers
-	Compiler  wasm.Compiler        // of policies; nil: they are interpreted, which is slow
-	Registry  *prometheus.Registry // nil: one of the node's own
+	Compiler  wasm.Compiler        // nil: policies are interpreted, which is slow
+	Registry  *prometheus.Registry // nil: a new registry
 	Log       hclog.Logger         // nil: nothing is logged
 	Now       func() time.Time     // nil: time.Now
-	Bind      kafka.Bind           // of all listeners; nil: ports of this machine
-	Version   string               // of the program
-	TakeOver  bool                 // take the bucket although another data directory used it since
+	Bind      kafka.Bind           // opens all listeners; nil: TCP
+	Version   string               // reported in metrics and status
+	TakeOver  bool                 // claim the bucket even if another data directory used it last
 	Config    []Entry              // what /v1/config shows; nil: Config without sources
 
 	// PeerTrust, if set, replaces the cluster secret and the cluster.tls settings.
@@ -71,35 +67,35 @@ type Node struct {
 	c Config
 	d Deps
 
-	disk     *local.Disk
-	store    control.Store
-	bucket   remote.Bucket   // nil: none
-	gate     *remote.Gate    // nil: no bucket
-	pool     *partition.Pool // nil: Deps.Scheduler runs the jobs
-	cache    *remote.Cache   // nil: no bucket
-	claim    *control.Claim
-	claimAt  time.Time // when it was taken
-	told     bool      // the last snapshot is in the bucket
-	rows     time.Time // since when the control plane has kept the rows of the bucket
-	journal  *control.Journal
-	session  control.Session
-	cluster  string
-	member   *cluster.Member // nil on a single node
-	trust    *kafka.Trust    // nil on a single node
-	policies *policies.Catalog
-	broker   *broker.Broker
-	groups   *groups.Coordinator
-	users    *users.Directory
-	kafka    *kafka.Server
-	admin    *admin.Server
-	access   accessState
+	disk          *local.Disk
+	store         control.Store
+	bucket        remote.Bucket   // nil: none
+	gate          *remote.Gate    // nil: no bucket
+	pool          *partition.Pool // nil: Deps.Scheduler runs the jobs
+	cache         *remote.Cache   // nil: no bucket
+	claim         *control.Claim
+	claimAt       time.Time // when it was taken
+	closedCleanly bool      // the last snapshot is in the bucket
+	rows          time.Time // see RowsSinceFile
+	journal       *control.Journal
+	session       control.Session
+	cluster       string
+	member        *cluster.Member // nil on a single node
+	trust         *kafka.Trust    // nil on a single node
+	policies      *policies.Catalog
+	broker        *broker.Broker
+	groups        *groups.Coordinator
+	users         *users.Directory
+	kafka         *kafka.Server
+	admin         *admin.Server
+	access        accessState
 
 	replaces  string // PutID of the claim that auto_rebuild found vacant
 	leaseLost chan error
 
 	serving  atomic.Bool
 	draining atomic.Bool
-	undo     []undo // what Stop does, last first
+	undo     []undo // run by Stop in reverse order
 	stop     sync.Once
 	stopped  error
 }
@@ -110,8 +106,8 @@ type undo struct {
 	f    func(context.Context) error
 }
 
-// Start starts a node, which serves when Start returns. The configuration must
-// have passed Validate.
+// Start starts a node and returns once it is serving. The configuration must have passed
+// Validate.
 func Start(ctx context.Context, c Config, d Deps) (*Node, error) {
 	n := &Node{c: c, d: d.withDefaults()}
 	for _, step := range n.steps() {
@@ -132,11 +128,11 @@ type step = func(context.Context) error
 // steps returns the steps of a start, in order.
 func (n *Node) steps() []step {
 	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
-	services := []step{n.openPolicies, n.openBroker, n.openGroups, n.openUsers, n.openAccess, n.openAdmin, n.settle, n.openKafka}
+	services := []step{n.openPolicies, n.openBroker, n.openGroups, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.openSharedStore, n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})
 	}
-	return slices.Concat([]step{n.checkNotMember}, storage, []step{n.checkNewcomer, n.openStore, n.checkRemoteRows, n.takeClaim, n.openSession}, services)
+	return slices.Concat([]step{n.checkNotMember}, storage, []step{n.checkNewDataDir, n.openStore, n.checkRemoteRows, n.takeClaim, n.openSession}, services)
 }
 
 func (d Deps) withDefaults() Deps {
@@ -156,12 +152,12 @@ func (d Deps) withDefaults() Deps {
 	return d
 }
 
-// onStop adds what has to be closed at the end.
+// onStop registers a cleanup step.
 func (n *Node) onStop(what string, f func(context.Context) error) {
 	n.undo = append(n.undo, undo{what, f})
 }
 
-// unwind closes everything, the last opened first, whatever fails on the way.
+// unwind runs all cleanup steps in reverse order and joins their errors.
 func (n *Node) unwind(ctx context.Context) error {
 	var errs []error
 	for _, u := range slices.Backward(n.undo) {
@@ -173,34 +169,37 @@ func (n *Node) unwind(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Stop drains the node: it is no longer ready, takes no connections, answers what
-// is under way, uploads the active segments, closes the partitions with everything on disk, writes a last
-// snapshot, gives the claim back and unlocks the data directory. It takes at most
-// Config.DrainTimeout, and less if ctx ends: requests and copies are cut off
-// then, nothing acknowledged is lost. A second call waits for the first.
+// Stop shuts the node down gracefully. It stops accepting connections, completes requests in
+// flight, uploads the active segments, flushes the partitions, writes a final snapshot, releases
+// the claim and unlocks the data directory.
+//
+// When ctx ends or Config.DrainTimeout expires, requests and uploads are canceled without losing
+// acknowledged records. A second call waits for the first.
 func (n *Node) Stop(ctx context.Context) error {
 	n.stop.Do(func() {
 		n.draining.Store(true)
 		n.d.Log.Info("stopping", "drain_timeout", n.c.DrainTimeout.String())
 		bounded, cancel := context.WithTimeout(ctx, n.c.DrainTimeout)
 		defer cancel()
-		n.stopped = n.unwind(bounded)
-		n.d.Log.Info("stopped", "err", n.stopped)
+		if n.stopped = n.unwind(bounded); n.stopped != nil {
+			n.d.Log.Warn("stopped", "err", n.stopped)
+			return
+		}
+		n.d.Log.Info("stopped")
 	})
 	return n.stopped
 }
 
-// Broker is the node's directory.
+// Broker returns the node's broker.
 func (n *Node) Broker() *broker.Broker { return n.broker }
 
-// Bucket is the node's bucket, nil if it has none.
+// Bucket returns the node's bucket, or nil if it has none.
 func (n *Node) Bucket() remote.Bucket { return n.bucket }
 
-// Cluster is the cluster's id.
+// Cluster returns the cluster ID.
 func (n *Node) Cluster() string { return n.cluster }
 
-// KafkaAddr is the address that Kafka clients reach, of the first listener if there are
-// several.
+// KafkaAddr returns the address of the first Kafka listener.
 func (n *Node) KafkaAddr() string {
 	for _, l := range n.c.Kafka.Opened() {
 		if a := n.kafka.Addr(l.Name); a != nil {
@@ -210,7 +209,7 @@ func (n *Node) KafkaAddr() string {
 	return ""
 }
 
-// KafkaAddrs are the addresses of all listeners for Kafka clients, by name.
+// KafkaAddrs returns the addresses of all Kafka client listeners by name.
 func (n *Node) KafkaAddrs() map[string]string {
 	out := map[string]string{}
 	for _, l := range n.c.Kafka.Opened() {
@@ -221,11 +220,11 @@ func (n *Node) KafkaAddrs() map[string]string {
 	return out
 }
 
-// Reload reads certificates that have changed. What is wrong with new ones is logged,
-// and the old ones stay.
+// Reload reloads changed certificates. If a new certificate is invalid, the previous one stays
+// in use.
 func (n *Node) Reload() error { return errors.Join(n.kafka.Reload(), n.reloadAdminCertificate()) }
 
-// AdminAddr is the address of the admin interface.
+// AdminAddr returns the address of the admin API.
 func (n *Node) AdminAddr() string { return n.admin.Addr() }
 
 func (n *Node) bucketName() string {
@@ -235,7 +234,7 @@ func (n *Node) bucketName() string {
 	return n.bucket.String()
 }
 
-// NewLogger is the log that a configuration asks for.
+// NewLogger returns a logger with the configured level and format.
 func NewLogger(c Config, w io.Writer) hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{
 		Name: "strandline", Level: hclog.LevelFromString(c.LogLevel), JSONFormat: c.LogFormat == "json", Output: w,

@@ -334,11 +334,11 @@ func TestDataDirectoryOfAnotherProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := Start(t.Context(), c, Deps{})
-	wantKind(t, "start", err, tiers.Conflict, "orders-0", "Choose an empty data_dir")
+	wantKind(t, "start", err, tiers.Conflict, "orders-0", "choose an empty data_dir")
 	for _, d := range []RebuildDeps{{}, {DryRun: true}, {InPlace: true, TakeOver: true}} {
 		d.Bucket = memory.New()
 		_, err = Rebuild(t.Context(), c, d)
-		wantKind(t, "rebuild", err, tiers.Conflict, "orders-0", "Choose an empty data_dir")
+		wantKind(t, "rebuild", err, tiers.Conflict, "orders-0", "choose an empty data_dir")
 	}
 	entries, err := os.ReadDir(c.DataDir)
 	if err != nil || len(entries) != 2 {
@@ -359,10 +359,10 @@ func TestSegmentsInABucketThatIsNotConfiguredAnyMore(t *testing.T) {
 	}
 	stopNode(t, n)
 	_, err := Start(t.Context(), c, Deps{})
-	wantKind(t, "no bucket", err, tiers.InvalidConfig, "set bucket to the one that it had")
+	wantKind(t, "no bucket", err, tiers.InvalidConfig, "set bucket to its previous value")
 	fresh := memory.New()
 	_, err = Start(t.Context(), c, Deps{Bucket: fresh})
-	wantKind(t, "another bucket", err, tiers.InvalidConfig, "set bucket to the one that it had")
+	wantKind(t, "another bucket", err, tiers.InvalidConfig, "set bucket to its previous value")
 	if keys := fresh.Keys(""); len(keys) != 0 {
 		t.Errorf("the other bucket was written to: %v", keys)
 	}

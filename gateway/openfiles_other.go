@@ -4,5 +4,5 @@ package gateway
 
 import "errors"
 
-// OpenFileLimit is not known here.
+// OpenFileLimit returns errors.ErrUnsupported on this platform.
 func OpenFileLimit() (uint64, error) { return 0, errors.ErrUnsupported }

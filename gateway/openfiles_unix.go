@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// OpenFileLimit is how many files a process started like this one may have open at once.
-// Programs in Go raise the soft limit to the hard one by themselves.
+// OpenFileLimit returns the hard limit on open files. The Go runtime raises the soft limit to
+// it.
 func OpenFileLimit() (uint64, error) {
 	var r syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &r); err != nil {

@@ -15,16 +15,16 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// PoliciesConfig says whose retention policies a node loads, and what it grants them.
+// PoliciesConfig configures the trusted signers, capabilities and resource limits of policies.
 type PoliciesConfig struct {
 	Keys             string // as policies.ParseKeys reads them
 	RequireSignature bool
 	Capabilities     string // as plugins.ParseCapabilities reads them
-	MemoryBytes      int64  // of one that runs
-	Fuel             int64  // for a question
+	MemoryBytes      int64  // per running instance
+	Fuel             int64  // per invocation
 	FuelPerSegment   int64
 	Timeout          time.Duration
-	LoadedBytes      int64 // of all that nobody runs
+	LoadedBytes      int64 // total for idle compiled modules
 }
 
 func defaultPolicies() PoliciesConfig {
@@ -35,7 +35,7 @@ func defaultPolicies() PoliciesConfig {
 	}
 }
 
-// grant is what policies get.
+// grant returns the configured capabilities and limits.
 func (p *PoliciesConfig) grant() (g plugins.Granted, err error) {
 	if p.MemoryBytes%plugins.PageSize != 0 || p.MemoryBytes > plugins.MaxMemoryPages*plugins.PageSize {
 		return g, fmt.Errorf("policies.memory_bytes: %s is not a multiple of 64KiB up to %s", FormatBytes(p.MemoryBytes), FormatBytes(plugins.MaxMemoryPages*plugins.PageSize))
@@ -52,14 +52,15 @@ func (p *PoliciesConfig) grant() (g plugins.Granted, err error) {
 func (c *Config) policySettings() []setting {
 	p := &c.Policies
 	return []setting{
-		text("policies.keys", &p.Keys, "Ed25519 public keys of those who may sign retention policies, with commas between them: the lines that `strandline policy sign` prints."),
-		boolean("policies.require_signature", &p.RequireSignature, "Load no retention policy that is not signed by one of policies.keys. Those that are part of the program need no signature."),
-		text("policies.capabilities", &p.Capabilities, "What policies may ask for in their manifests, with commas between: expire, drop_latest, read_values, read_headers. A module that asks for more is refused. Those that are part of the program need no grant."),
-		size("policies.memory_bytes", &p.MemoryBytes, plugins.PageSize, "Memory that one running policy can have, at most 64MiB."),
-		number("policies.fuel", &p.Fuel, 1, 1<<50, "Work that a policy may do for an answer, about one unit for each instruction; policies.fuel_per_segment comes on top."),
-		number("policies.fuel_per_segment", &p.FuelPerSegment, 0, 1<<30, "Work that a policy may do for each segment."),
-		duration("policies.timeout", &p.Timeout, 10*time.Millisecond, 20*time.Second, "Time that an answer may take."),
-		size("policies.loaded_bytes", &p.LoadedBytes, 1<<20, "Memory for compiled policies that nobody runs just now. What was not used for the longest time goes first, and is loaded again when it is wanted."),
+		text("policies.keys", &p.Keys, "Comma-separated Ed25519 public keys of trusted policy signers, as printed by `strandline policy sign`."),
+		boolean("policies.require_signature", &p.RequireSignature, "Load only policies signed with one of policies.keys. Built-in policies are exempt."),
+		text("policies.capabilities", &p.Capabilities, "Comma-separated capabilities that a policy's manifest may request: expire, drop_latest, read_values, "+
+			"read_headers. A module that requests others is rejected. Built-in policies are exempt."),
+		size("policies.memory_bytes", &p.MemoryBytes, plugins.PageSize, "Memory limit of a running policy, at most 64MiB."),
+		number("policies.fuel", &p.Fuel, 1, 1<<50, "Base fuel for one policy invocation. An instruction uses about one unit."),
+		number("policies.fuel_per_segment", &p.FuelPerSegment, 0, 1<<30, "Additional fuel for each segment in an invocation."),
+		duration("policies.timeout", &p.Timeout, 10*time.Millisecond, 20*time.Second, "Time limit for one policy invocation."),
+		size("policies.loaded_bytes", &p.LoadedBytes, 1<<20, "Memory for idle compiled policies. The least recently used are evicted and reloaded on demand."),
 	}
 }
 
@@ -70,12 +71,12 @@ func (c *Config) checkPolicies() error {
 	case err != nil:
 		return fmt.Errorf("policies.keys: %w", err)
 	case c.Policies.RequireSignature && len(keys) == 0:
-		return errors.New("policies.require_signature without policies.keys: no policy could be loaded; give the keys of those who sign them")
+		return errors.New("policies.require_signature without policies.keys would reject every policy: set policies.keys to the signers' public keys")
 	}
 	return notGranted
 }
 
-// openPolicies has policies ready to be looked for. A node that has none opens nothing.
+// openPolicies creates the policy catalog, which opens its resources on first use.
 func (n *Node) openPolicies(context.Context) error {
 	keys, err := policies.ParseKeys(n.c.Policies.Keys)
 	if err != nil {
@@ -85,22 +86,22 @@ func (n *Node) openPolicies(context.Context) error {
 	if err != nil {
 		return tiers.E(tiers.InvalidConfig, "start", "policies", "%w", err)
 	}
-	folder := n.c.DataDir + "/" + policiesFolder
+	directory := n.c.DataDir + "/" + policiesSubdir
 	n.policies = policies.New(policies.Options{
 		Modules: func() (remote.Bucket, error) {
 			if n.bucket != nil {
 				return n.bucket, nil
 			}
-			return dir.Open(n.d.FS, folder+"/modules", dir.Options{Now: n.d.Now})
+			return dir.Open(n.d.FS, directory+"/modules", dir.Options{Now: n.d.Now})
 		},
 		Host: func(ctx context.Context) (*wasm.Host, error) {
 			return wasm.Open(ctx, wasm.Config{
-				Dir: folder + "/code", Compiler: n.d.Compiler, Interpret: n.d.Compiler == nil, Log: n.d.Log.Named("policies"),
+				Dir: directory + "/code", Compiler: n.d.Compiler, Interpret: n.d.Compiler == nil, Log: n.d.Log.Named("policies"),
 			})
 		},
 		Grant: grant, Loaded: n.c.Policies.LoadedBytes,
 		Keys: keys, RequireSignature: n.c.Policies.RequireSignature, Cluster: n.policyCluster(),
-		FS: n.d.FS, Journal: folder + "/journal", Now: n.d.Now, Log: n.d.Log.Named("policies"), Registerer: n.d.Registry,
+		FS: n.d.FS, Journal: directory + "/journal", Now: n.d.Now, Log: n.d.Log.Named("policies"), Registerer: n.d.Registry,
 	})
 	n.onStop("close the policies", n.policies.Close)
 	return nil

@@ -11,14 +11,13 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// mostLagging bounds the topics that have series of their own: a scrape shows the
-// worst.
-const mostLagging = 200
+// maxTopicSeries limits the upload lag series to the topics with the largest lag.
+const maxTopicSeries = 200
 
-// pressure is a collector of how far copies are behind and what waits for workers.
+// pressure collects upload lag and job queue metrics.
 type pressure struct {
 	lags                             func() []broker.TopicLag
-	pool                             *partition.Pool // nil: no figures of jobs
+	pool                             *partition.Pool // nil: no job metrics
 	now                              func() time.Time
 	lagBytes, lagSeconds, rest, jobs *prometheus.Desc
 }
@@ -31,28 +30,28 @@ func pressureMetrics(lags func() []broker.TopicLag, pool *partition.Pool, now fu
 		lags:       lags,
 		pool:       pool,
 		now:        now,
-		lagBytes:   desc("topic_copy_lag_bytes", "Bytes of closed segments of a topic that are not in the bucket. Topics without any are left out, and so are all but the 200 worst.", "topic"),
-		lagSeconds: desc("topic_copy_lag_seconds", "Age of the oldest closed segment of a topic that is not in the bucket.", "topic"),
-		rest:       desc("topics_copy_lag_unlisted", "Topics that lag and have no series of their own."),
+		lagBytes:   desc("topic_copy_lag_bytes", "Bytes in closed segments that await upload. Reported for the 200 topics with the largest nonzero lag.", "topic"),
+		lagSeconds: desc("topic_copy_lag_seconds", "Age of the oldest closed segment that awaits upload.", "topic"),
+		rest:       desc("topics_copy_lag_unlisted", "Topics with upload lag that are omitted because of the series limit."),
 		jobs:       desc("jobs", "Jobs of partitions by kind (copy, remove, raise, rows, poll, progress, policy, wal, compact) and state (running, waiting).", "kind", "state"),
 	}
 }
 
-// Describe sends the descriptions.
+// Describe implements prometheus.Collector.
 func (p *pressure) Describe(c chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{p.lagBytes, p.lagSeconds, p.rest, p.jobs} {
 		c <- d
 	}
 }
 
-// Collect asks the broker and the pool.
+// Collect implements prometheus.Collector.
 func (p *pressure) Collect(c chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		c <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	lags := p.lags()
 	slices.SortFunc(lags, func(a, b broker.TopicLag) int { return cmp.Compare(b.Bytes, a.Bytes) })
-	listed := lags[:min(len(lags), mostLagging)]
+	listed := lags[:min(len(lags), maxTopicSeries)]
 	now := p.now()
 	for _, l := range listed {
 		gauge(p.lagBytes, float64(l.Bytes), l.Topic)

@@ -17,10 +17,10 @@ import (
 func TestPressureMetrics(t *testing.T) {
 	now := time.Unix(10_000, 0)
 	var lags []broker.TopicLag
-	for i := range mostLagging + 3 {
+	for i := range maxTopicSeries + 3 {
 		lags = append(lags, broker.TopicLag{Topic: fmt.Sprint("t", i), Lag: partition.Lag{Bytes: int64(i) + 1, Segments: 1, Oldest: now.Add(-time.Duration(i) * time.Second)}})
 	}
-	lags[mostLagging+2].Oldest = now.Add(time.Hour) // a file of a clock that was ahead
+	lags[maxTopicSeries+2].Oldest = now.Add(time.Hour) // a file of a clock that was ahead
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(pressureMetrics(func() []broker.TopicLag { return lags }, partition.NewPool(1), func() time.Time { return now }))
 	all, err := reg.Gather()
@@ -30,7 +30,7 @@ func TestPressureMetrics(t *testing.T) {
 	for _, f := range all {
 		switch f.GetName() {
 		case "strandline_topic_copy_lag_bytes", "strandline_topic_copy_lag_seconds":
-			if n := len(f.GetMetric()); n != mostLagging {
+			if n := len(f.GetMetric()); n != maxTopicSeries {
 				t.Errorf("%s has %d series", f.GetName(), n)
 			}
 			for _, m := range f.GetMetric() {
@@ -61,7 +61,7 @@ strandline_jobs{kind="progress",state="running"} 0
 strandline_jobs{kind="progress",state="waiting"} 0
 strandline_jobs{kind="policy",state="running"} 0
 strandline_jobs{kind="policy",state="waiting"} 0
-# HELP strandline_topics_copy_lag_unlisted Topics that lag and have no series of their own.
+# HELP strandline_topics_copy_lag_unlisted Topics with upload lag that are omitted because of the series limit.
 # TYPE strandline_topics_copy_lag_unlisted gauge
 strandline_topics_copy_lag_unlisted 3
 `

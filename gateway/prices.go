@@ -1,7 +1,5 @@
 package gateway
 
-// The price table, and settings of its kind.
-
 import (
 	"fmt"
 	"math"
@@ -10,8 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// defaultPrices is a list price that was public once (AWS, us-east-1, without
-// egress). It is an example to be replaced, not a promise.
+// defaultPrices returns example list prices of AWS us-east-1, without egress.
 func defaultPrices() remote.Prices {
 	return remote.Prices{WritesPerMillion: 5, ReadsPerMillion: 0.4, StorageGiBMonth: 0.023, EgressGiB: 0, Currency: "USD"}
 }
@@ -19,11 +16,12 @@ func defaultPrices() remote.Prices {
 func (c *Config) costSettings() []setting {
 	p := &c.Prices
 	return []setting{
-		amount("cost.put_per_million", &p.WritesPerMillion, "Price of a million requests of class A (PUT, POST, LIST), for /v1/cost. The defaults are a public list of AWS us-east-1: put in what your store charges."),
-		amount("cost.get_per_million", &p.ReadsPerMillion, "Price of a million requests of class B (GET, HEAD). Deletions cost nothing."),
-		amount("cost.storage_gib_month", &p.StorageGiBMonth, "Price of a GiB that is kept for 30 days."),
-		amount("cost.egress_gib", &p.EgressGiB, "Price of a GiB that is read from the bucket. 0 where the node is next to it."),
-		text("cost.currency", &p.Currency, "Word that is printed beside amounts."),
+		amount("cost.put_per_million", &p.WritesPerMillion, "Price per million class A requests (PUT, POST, LIST), used by /v1/cost. The defaults are AWS "+
+			"us-east-1 list prices; replace them with your provider's."),
+		amount("cost.get_per_million", &p.ReadsPerMillion, "Price per million class B requests (GET, HEAD). Deletions are counted as free."),
+		amount("cost.storage_gib_month", &p.StorageGiBMonth, "Price of storing one GiB for 30 days."),
+		amount("cost.egress_gib", &p.EgressGiB, "Price per GiB downloaded from the bucket."),
+		text("cost.currency", &p.Currency, "Currency label for cost reports."),
 	}
 }
 

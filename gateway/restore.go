@@ -22,28 +22,27 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/dir"
 )
 
-// RebuildDeps is what a rebuild is handed besides the configuration. Every field
-// may be left out.
+// RebuildDeps holds the options and dependencies of Rebuild. All fields are optional.
 type RebuildDeps struct {
 	DryRun bool
-	// InPlace makes a new control plane for a data directory that has records and was the
-	// last to use the bucket. The old one is kept beside it.
+	// InPlace replaces the control plane of the data directory that last used the bucket. It keeps
+	// the local records and renames the old control plane.
 	InPlace bool
-	// TakeOver does so although the directory cannot tell that it was the last.
+	// TakeOver allows InPlace without proof that the directory was the last to use the bucket.
 	TakeOver bool
-	// AcceptLoss gives up the offsets that the bucket lacks.
+	// AcceptLoss records the offsets that are missing from the bucket as lost.
 	AcceptLoss bool
 
-	FS     fsys.FS          // nil: the machine's
-	Bucket remote.Bucket    // nil: what Config.Bucket names
+	FS     fsys.FS          // nil: the operating system's file system
+	Bucket remote.Bucket    // nil: opened from Config.Bucket
 	Log    hclog.Logger     // nil: nothing is logged
 	Now    func() time.Time // nil: time.Now
 
 	replaces string // see control.ClaimOptions.Replaces
 }
 
-// Rebuild brings the cluster of the configured bucket back into the configured
-// data directory, which must be empty or missing. A dry run makes nothing there.
+// Rebuild restores a cluster from the configured bucket. The data directory must be empty or
+// missing unless d.InPlace is set. A dry run writes nothing.
 func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, err error) {
 	base := Deps{FS: d.FS, Log: d.Log, Now: d.Now, TakeOver: d.TakeOver, Registry: prometheus.NewRegistry()}.withDefaults()
 	if err := checkForeign("rebuild", base.FS, c.DataDir); err != nil && c.Control == "" {
@@ -68,7 +67,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	if d.DryRun {
 		return rebuild.Run(ctx, remote.WithRetry(b, remote.RetryOptions{}), nil, o)
 	}
-	// The claim fences the node that has the bucket only where conditions hold.
+	// The claim fences the previous node only if conditional writes work.
 	if b, err = verifiedBucket(ctx, "rebuild", b, base.Log); err != nil {
 		return rep, err
 	}
@@ -92,7 +91,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		return rep, err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	// The starts of a directory that holds a cluster are what its claim is known by.
+	// Do not overwrite the starts of an existing cluster: they identify its claim.
 	if err := rebuild.CheckEmpty(ctx, store); err != nil {
 		return rep, err
 	}
@@ -102,7 +101,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	if rep, err = rebuild.Run(ctx, b, store, o); err != nil {
 		return rep, err
 	}
-	// Checkpoints may be left of logs that are gone: those that begin now owe them nothing.
+	// Checkpoints of deleted logs must not apply to the new logs.
 	topics, err := store.Topics(ctx)
 	var ids []tiers.PartitionID
 	for _, t := range topics {
@@ -113,25 +112,24 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 	return rep, errors.Join(err, disk.Forget(ids...))
 }
 
-// cacheFolder is the disk cache's place in a data directory. Nothing in it counts.
-const cacheFolder = "cache"
+// cacheSubdir is the default subdirectory of the disk cache. Its contents are disposable.
+const cacheSubdir = "cache"
 
-// policiesFolder has what belongs to retention policies in a data directory: machine code,
-// which can be made again, and on a node without a bucket the modules.
-const policiesFolder = "policies"
+// policiesSubdir is the subdirectory for compiled policies and, without a bucket, their modules.
+const policiesSubdir = "policies"
 
-// OfPartition reports whether an entry of a data directory is the folder of a partition.
+// OfPartition reports whether an entry of a data directory is a partition directory.
 func OfPartition(e fs.DirEntry) bool {
-	return e.IsDir() && !slices.Contains([]string{cacheFolder, policiesFolder}, e.Name()) && !ofFileSystem(e.Name())
+	return e.IsDir() && !slices.Contains([]string{cacheSubdir, policiesSubdir}, e.Name()) && !ofFileSystem(e.Name())
 }
 
-// ofFileSystem reports whether file systems show a folder of that name in an empty directory.
+// ofFileSystem reports whether name is a directory that file systems create themselves.
 func ofFileSystem(name string) bool {
 	return slices.Contains([]string{"lost+found", ".snapshot", ".snapshots", ".zfs", ".Trashes", ".fseventsd", ".Spotlight-V100"}, name)
 }
 
-// Foreign returns a folder that says that a data directory is another program's, or "":
-// nothing there is a node's.
+// Foreign returns the name of a subdirectory if the entries belong to another program. It
+// returns "" if there is no subdirectory or any entry belongs to a node.
 func Foreign(entries []fs.DirEntry) string {
 	var foreign string
 	for _, e := range entries {
@@ -146,8 +144,8 @@ func Foreign(entries []fs.DirEntry) string {
 	return foreign
 }
 
-// checkForeign refuses a data directory of another program before anything is written
-// there: Kafka's checkpoints have the names of ours.
+// checkForeign rejects another program's directory before any write, because Kafka's checkpoint
+// files have the same names as ours.
 func checkForeign(op string, files fsys.FS, dir string) error {
 	entries, err := files.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -157,19 +155,18 @@ func checkForeign(op string, files fsys.FS, dir string) error {
 		return tiers.E(tiers.StorageFailed, op, dir, "%w", err)
 	}
 	if name := Foreign(entries); name != "" {
-		return tiers.E(tiers.Conflict, op, dir, "the folder %s is in it and nothing of a node: it belongs to something else, and was left as it is. Choose an empty data_dir", name)
+		return tiers.E(tiers.Conflict, op, dir, "the directory contains %s and no Strandline data, so it may belong to another program: choose an empty data_dir", name)
 	}
 	return nil
 }
 
-// inUse is why a data directory is not touched that a node has open.
+// inUse returns the error for rebuilding a locked data directory.
 func inUse(dir string) error {
-	return tiers.E(tiers.Conflict, "rebuild", dir, "a node runs on this data directory: nothing was changed; stop it first, if it has to be rebuilt at all: %w", fsys.ErrLocked)
+	return tiers.E(tiers.Conflict, "rebuild", dir, "a node is running on this data directory; stop it before rebuilding: %w", fsys.ErrLocked)
 }
 
-// checkEmpty refuses a data directory with partitions in it. The files of a
-// rebuild that was cut off do not count: whether the control plane is empty is
-// asked of it.
+// checkEmpty rejects a data directory that has partitions. It ignores the files of an
+// interrupted rebuild, which rebuild.CheckEmpty examines.
 func checkEmpty(files fsys.FS, dir string) error {
 	entries, err := files.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -183,7 +180,8 @@ func checkEmpty(files fsys.FS, dir string) error {
 			if local.InUse(files, dir) {
 				return inUse(dir)
 			}
-			return tiers.E(tiers.Conflict, "rebuild", dir, "the folder %s is in it already: `strandline rebuild --in-place` keeps the records that are there; else rebuild into an empty directory", e.Name())
+			return tiers.E(tiers.Conflict, "rebuild", dir, "the data directory already contains %s: run `strandline rebuild --in-place` to keep the local "+
+				"records, or rebuild into an empty directory", e.Name())
 		}
 	}
 	return nil

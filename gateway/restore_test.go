@@ -65,7 +65,7 @@ func TestRebuildUnderARunningNode(t *testing.T) {
 	for _, d := range []RebuildDeps{{}, {DryRun: true}, {InPlace: true}} {
 		d.Bucket = b
 		_, err := Rebuild(t.Context(), c, d)
-		wantKind(t, "rebuild", err, tiers.Conflict, "a node runs on this data directory", "stop it first")
+		wantKind(t, "rebuild", err, tiers.Conflict, "a node is running on this data directory", "stop it before")
 	}
 	stopNode(t, n)
 	_, err := Rebuild(t.Context(), c, RebuildDeps{Bucket: b})
@@ -122,10 +122,10 @@ func TestSecondRebuildLeavesTheFirstOne(t *testing.T) {
 // empty bucket. The first start makes the folder, none after it does.
 func TestBucketFolderThatIsGone(t *testing.T) {
 	c := testConfig(t)
-	folder := t.TempDir() + "/bucket"
-	c.Bucket = "dir:" + folder
+	directory := t.TempDir() + "/bucket"
+	c.Bucket = "dir:" + directory
 	stopNode(t, startNode(t, c, Deps{}))
-	if err := os.Rename(folder, folder+"-elsewhere"); err != nil {
+	if err := os.Rename(directory, directory+"-elsewhere"); err != nil {
 		t.Fatal(err)
 	}
 	_, err := Start(t.Context(), c, Deps{})
@@ -136,10 +136,10 @@ func TestBucketFolderThatIsGone(t *testing.T) {
 		_, err = Rebuild(t.Context(), other, RebuildDeps{DryRun: dry})
 		wantKind(t, "rebuild", err, tiers.InvalidConfig, "mount it or correct the bucket setting")
 	}
-	if _, err := os.Stat(folder); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(directory); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("the folder was made: %v", err)
 	}
-	if err := os.Rename(folder+"-elsewhere", folder); err != nil {
+	if err := os.Rename(directory+"-elsewhere", directory); err != nil {
 		t.Fatal(err)
 	}
 	stopNode(t, startNode(t, c, Deps{}))

@@ -22,9 +22,9 @@ func TestGoldenRowsSince(t *testing.T) {
 	first := time.Date(2026, 5, 1, 12, 0, 0, 500, time.UTC)
 	var said strings.Builder
 	log := hclog.New(&hclog.LoggerOptions{Output: &said})
-	at := func(now time.Time, anew bool) time.Time {
+	at := func(now time.Time, reset bool) time.Time {
 		t.Helper()
-		since, err := rowsSince(files, "/data", now, anew, log)
+		since, err := rowsSince(files, "/data", now, reset, log)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,7 +51,7 @@ func TestGoldenRowsSince(t *testing.T) {
 			t.Fatal(err)
 		}
 		now := first.Add(time.Duration(4+i) * time.Hour)
-		if got := at(now, false); got.Before(now) || !strings.Contains(said.String(), "begins anew") {
+		if got := at(now, false); got.Before(now) || !strings.Contains(said.String(), "resetting") {
 			t.Errorf("%q: %s, %s", damaged, got, said.String())
 		}
 	}

@@ -13,29 +13,28 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Standing is how a data directory and a bucket stand to each other: what a start
-// would find. Looking at it changes neither.
+// Standing describes the relationship between a data directory and a bucket.
 type Standing struct {
-	Claim *control.ClaimRecord // who holds the bucket; nil: nobody ever did
-	// Left is the cluster that a bucket without a claim holds, "?" if that is damaged.
+	Claim *control.ClaimRecord // nil if the bucket has no claim
+	// Left is the ID of the cluster in a bucket without a claim, or "?" if the ID is unreadable.
 	Left string
-	// New says that the data directory has no control plane.
+	// New is true if the data directory has no control plane.
 	New bool
-	// Known says that the claim was left by a start of this data directory.
+	// Known is true if a start of this data directory wrote the claim.
 	Known bool
-	// Used says that the data directory was started with a bucket before.
+	// Used is true if the data directory has been used with a bucket.
 	Used bool
 }
 
-// Stand compares the data directory of c with the bucket b. Error kinds:
-// StorageFailed, RemoteUnavailable, CorruptMessage for a damaged claim.
+// Stand compares the data directory of c with the bucket b without changing either. Error kinds:
+// StorageFailed, RemoteUnavailable, and CorruptMessage for a corrupt claim.
 func Stand(ctx context.Context, files fsys.FS, c Config, b remote.Bucket) (s Standing, err error) {
 	path := c.DataDir + "/" + ControlFile
 	switch _, err := files.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):
 		s.New = true
 	case err != nil:
-		return s, tiers.E(tiers.StorageFailed, "look at", path, "%w", err)
+		return s, tiers.E(tiers.StorageFailed, "stat", path, "%w", err)
 	}
 	starts, err := readStarts(files, c.DataDir)
 	if err != nil {

@@ -14,10 +14,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// StartsFile names the starts of a data directory that may hold the bucket's
-// claim, one per line: the last one that did, and the one that is asking for it.
-// A directory whose starts do not have the claim was replaced by a rebuild, or
-// is an old copy. docs/format/checkpoints.md has the format.
+// StartsFile lists the starts of a data directory that may hold the bucket's claim, one per
+// line. If none of them holds it, the directory is an old copy or was replaced by a rebuild.
+// docs/format/checkpoints.md has the format.
 const StartsFile = "claim-starts"
 
 const startsVersion = "0"
@@ -36,7 +35,7 @@ func readStarts(files fsys.FS, dir string) ([]string, error) {
 	starts, err := decodeStarts(string(raw))
 	if err != nil {
 		return nil, tiers.E(tiers.StorageFailed, "read starts", path,
-			"%w: `strandline serve --take-over` writes it anew, if this data directory was the last to use the bucket", err)
+			"%w: if this data directory was the last to use the bucket, run `strandline serve --take-over` to recreate the file", err)
 	}
 	return starts, nil
 }
@@ -48,13 +47,13 @@ func decodeStarts(s string) ([]string, error) {
 	}
 	body, ok := strings.CutSuffix(rest, "\nend\n")
 	if !ok || body == "" {
-		return nil, errors.New("the file is cut short")
+		return nil, errors.New("the file is truncated")
 	}
 	return strings.Split(body, "\n"), nil
 }
 
-// writeStarts makes the starts durable. It comes before the claim is asked for:
-// whatever becomes of that, the directory knows its own start again.
+// writeStarts persists the starts. It must precede the claim request, so that the directory
+// recognizes its claim even if the response is lost.
 func writeStarts(files fsys.FS, dir string, starts []string) error {
 	path := dir + "/" + StartsFile
 	body := startsVersion + "\n" + strings.Join(starts, "\n") + "\nend\n"
@@ -64,19 +63,19 @@ func writeStarts(files fsys.FS, dir string, starts []string) error {
 	return nil
 }
 
-// startsGone refuses a data directory that has lost the file; way does without it.
-func startsGone(op, dir string, b remote.Bucket, held control.ClaimRecord, way string) error {
-	return tiers.E(tiers.Conflict, op, dir, "%s is missing or damaged, so nobody knows whether this data directory was the last to use the bucket %s (as node %d, since %s). "+
-		"Bring the file back; or, if no other directory was served since, %s", StartsFile, b, held.Node, held.At.Format(time.RFC3339), way)
+// missingStartsError returns the error for a data directory without a usable StartsFile.
+func missingStartsError(op, dir string, b remote.Bucket, held control.ClaimRecord, remedy string) error {
+	return tiers.E(tiers.Conflict, op, dir, "%s is missing or corrupt, so this data directory cannot prove that it was the last to use the bucket "+
+		"%s (claimed by node %d since %s): restore the file or, if no other directory has used the bucket "+
+		"since, %s", StartsFile, b, held.Node, held.At.Format(time.RFC3339), remedy)
 }
 
-// mostStarts bounds the starts that are remembered although they never got the claim.
-const mostStarts = 100
+// maxStarts limits the recorded starts that never acquired the claim.
+const maxStarts = 100
 
-// nextStarts are the starts to remember when start asks for a claim that holder has:
-// those that may be in the claim, and the one that the line of starts began with. An
-// older copy of this directory knows that one too. Whoever has asked since holder did
-// may get the claim still: a store can carry a write out that was given up.
+// nextStarts returns the starts to record before start requests the claim from holder. It keeps
+// the first start of the line, which older copies of the directory also have, and every start
+// since holder's, because the store may still apply an abandoned write.
 func nextStarts(known []string, holder control.ClaimRecord, start string) []string {
 	var out []string
 	for _, s := range []string{holder.Line, holder.Instance} {
@@ -85,7 +84,7 @@ func nextStarts(known []string, holder control.ClaimRecord, start string) []stri
 		}
 	}
 	if i := slices.Index(known, holder.Instance); i >= 0 {
-		out = append(out, known[max(i+1, len(known)-mostStarts):]...)
+		out = append(out, known[max(i+1, len(known)-maxStarts):]...)
 	}
 	return append(out, start)
 }

@@ -1,6 +1,6 @@
 package gateway
 
-// The steps of a start, in its order.
+// The startup steps, in order.
 
 import (
 	"cmp"
@@ -46,10 +46,9 @@ func (n *Node) openDisk(context.Context) error {
 	return nil
 }
 
-// checkNewcomer refuses a data directory without a control plane on a bucket that
-// holds a cluster: it would begin an empty cluster next to one whose local disk
-// was lost.
-func (n *Node) checkNewcomer(ctx context.Context) error {
+// checkNewDataDir rejects a data directory without a control plane if the bucket holds a cluster.
+// Otherwise a lost disk would result in a second, empty cluster.
+func (n *Node) checkNewDataDir(ctx context.Context) error {
 	if n.d.Store != nil {
 		return nil
 	}
@@ -63,20 +62,20 @@ func (n *Node) checkNewcomer(ctx context.Context) error {
 	if err := n.checkNoPartitions(); err != nil || n.bucket == nil {
 		return err
 	}
-	st, rep, err := control.ReadJournal(ctx, n.bucket) // the claim alone may have been deleted, as one that is damaged says
+	st, rep, err := control.ReadJournal(ctx, n.bucket) // the operator may have deleted a corrupt claim
 	if err != nil {
-		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "look for a cluster: %w", err)
+		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read cluster metadata: %w", err)
 	}
 	if rep.Generation == 0 && rep.Newest == 0 && len(rep.Damaged) == 0 {
 		return nil
 	}
 	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
-		"the data directory is empty and the bucket %s holds cluster %s: run `strandline rebuild --bucket URL --data-dir %s` to bring it back, or choose another bucket prefix for a new cluster",
-		n.bucket, cmp.Or(st.Cluster, "(its name is damaged)"), n.c.DataDir)
+		"the data directory is empty and the bucket %s holds cluster %s: run `strandline rebuild --bucket URL "+
+			"--data-dir %s` to restore it, or choose another bucket prefix for a new cluster",
+		n.bucket, cmp.Or(st.Cluster, "(unreadable ID)"), n.c.DataDir)
 }
 
-// checkNoPartitions refuses a data directory that has lost its control plane: a
-// new one would know nothing of the partitions whose folders are there.
+// checkNoPartitions rejects a data directory that has partitions but no control plane.
 func (n *Node) checkNoPartitions() error {
 	entries, err := n.d.FS.ReadDir(n.c.DataDir)
 	if err != nil {
@@ -85,8 +84,9 @@ func (n *Node) checkNoPartitions() error {
 	for _, e := range entries {
 		if OfPartition(e) {
 			return tiers.E(tiers.StorageFailed, "start", n.c.DataDir,
-				"%s is missing, but there are folders of partitions (%s). If the node has a bucket, run `strandline rebuild --in-place`, which makes a new one from it and keeps the records "+
-					"that are here; else bring the file back from this disk, not from a backup", ControlFile, e.Name())
+				"%s is missing, but partition directories exist (%s): run `strandline rebuild --in-place` to recreate "+
+					"it from the bucket and keep the local records; without a bucket, recover the file from this disk, "+
+					"not from a backup", ControlFile, e.Name())
 		}
 	}
 	return nil
@@ -109,16 +109,15 @@ func (n *Node) openStore(ctx context.Context) error {
 	return err
 }
 
-// checkRemoteRows refuses to run with segments in a bucket that is not this one:
-// reads of them would fail, and copies would go somewhere else.
+// checkRemoteRows rejects a bucket other than the one that holds the node's remote segments.
 func (n *Node) checkRemoteRows(ctx context.Context) error {
 	st, err := n.store.Dump(ctx)
 	if err == nil {
 		err = st.Valid()
 	}
 	if err != nil && ctx.Err() == nil {
-		return tiers.E(tiers.StorageFailed, "start", n.controlPath(), "the file is damaged, or of another time than the %s-wal beside it: "+
-			"run `strandline rebuild --in-place`, which makes a new one from the bucket and keeps the records that are in the data directory: %w", ControlFile, err)
+		return tiers.E(tiers.StorageFailed, "start", n.controlPath(), "the file is corrupt or does not match %s-wal: %w; run `strandline rebuild --in-place` to recreate it "+
+			"from the bucket and keep the local records", ControlFile, err)
 	}
 	if err != nil {
 		return err
@@ -128,21 +127,22 @@ func (n *Node) checkRemoteRows(ctx context.Context) error {
 		return nil
 	}
 	if n.bucket == nil {
-		return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "some segments of this node are in a bucket: set bucket to the one that it had")
+		return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "this node has remote data but no bucket is configured: set bucket to its previous value")
 	}
 	_, ok, err := control.ReadClaim(ctx, n.bucket)
 	if err != nil {
 		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the claim: %w", err)
 	}
-	if !ok && !n.d.TakeOver { // somebody may have deleted it, as one that is damaged says
+	if !ok && !n.d.TakeOver { // the operator may have deleted a corrupt claim
 		there, _, err := control.ReadJournal(ctx, n.bucket)
 		if err != nil {
 			return err
 		}
 		if there.Cluster != n.cluster {
 			return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
-				"some segments of this node are in a bucket, but %s does not know it: set bucket to the one that it had; "+
-					"or, if this is the one and has lost cluster/, `strandline serve --take-over` writes that anew", n.bucket)
+				"this node has remote data, but %s does not hold its cluster: set bucket to its previous value; if "+
+					"the bucket is correct and has lost cluster/, run `strandline serve --take-over` to recreate that "+
+					"metadata", n.bucket)
 		}
 	}
 	return nil
@@ -156,8 +156,8 @@ func (n *Node) takeClaim(ctx context.Context) error {
 	o := control.ClaimOptions{
 		Cluster: n.cluster, Node: tiers.NodeID(n.c.NodeID), Instance: uuid.NewString(), Now: n.d.Now, Log: n.d.Log.Named("claim"),
 	}
-	if n.d.Store == nil { // the rows are in this data directory, so it must be the one that goes on
-		if err := n.rememberStart(ctx, &o); err != nil {
+	if n.d.Store == nil { // the control plane is local, so this directory must be the bucket's last user
+		if err := n.recordStart(ctx, &o); err != nil {
 			return err
 		}
 	}
@@ -178,31 +178,30 @@ func (n *Node) takeClaim(ctx context.Context) error {
 		return err
 	}
 	n.claim = claim
-	n.onStop("give the claim back", n.releaseClaim)
+	n.onStop("release the claim", n.releaseClaim)
 	n.startHeartbeat(ctx)
 	if n.d.TakeOver {
-		return n.surpass(ctx)
+		return n.advanceEpochFloor(ctx)
 	}
 	return nil
 }
 
-// surpass keeps what this node will write apart from what another control plane wrote
-// that is given up: both have offsets of their own behind the same records, and a reader
-// or a rebuild tells them by the leader epoch.
-func (n *Node) surpass(ctx context.Context) error {
+// advanceEpochFloor skips the leader epochs and producer IDs of the control plane that a
+// take-over discards. Readers and rebuilds distinguish the two histories by leader epoch.
+func (n *Node) advanceEpochFloor(ctx context.Context) error {
 	gone, rep, err := control.ReadJournal(ctx, n.bucket)
 	if err != nil {
 		return err
 	}
 	epoch, producer := gone.Unused()
-	// Starts that did not come to a snapshot have raised it too.
+	// Starts that wrote no snapshot also raised the epoch.
 	epoch += tiers.LeaderEpoch(max(0, rep.Generation-rep.SnapshotGeneration))
 	return n.store.Surpass(ctx, epoch, producer)
 }
 
-// rememberStart notes this start in the data directory, and has the claim refused
-// if a start of another one has it.
-func (n *Node) rememberStart(ctx context.Context, o *control.ClaimOptions) error {
+// recordStart records this start in the data directory, and sets o to reject a claim held by
+// another directory.
+func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
 	known, err := readStarts(n.d.FS, n.c.DataDir)
 	if err != nil && !n.d.TakeOver {
 		return err
@@ -215,22 +214,23 @@ func (n *Node) rememberStart(ctx context.Context, o *control.ClaimOptions) error
 		if err := n.checkWALTakeOver(ctx, held, known); err != nil {
 			return err
 		}
-		n.d.Log.Warn("taking the bucket over, whoever used it last", "node", held.Node, "generation", held.Generation, "since", held.At)
+		n.d.Log.Warn("taking over the bucket's claim", "node", held.Node, "generation", held.Generation, "since", held.At)
 		o.NewLine = true
 	} else {
 		o.Known = func(instance string) bool { return slices.Contains(known, instance) }
 		switch {
 		case held.Cluster != n.cluster && (o.Known(held.Instance) || o.Known(held.Line)):
 			return tiers.E(tiers.Conflict, "start", n.c.DataDir,
-				"%s is not that of cluster %s, for which this data directory has used the bucket %s, as one that was copied without its %s-wal: "+
-					"run `strandline rebuild --in-place`, which makes a new one from the bucket and keeps the records that are in the data directory", ControlFile, held.Cluster, n.bucket, ControlFile)
+				"%s does not belong to cluster %s, which this data directory ran on bucket %s; it may have been "+
+					"copied without %s-wal: run `strandline rebuild --in-place` to recreate it from the bucket and keep "+
+					"the local records", ControlFile, held.Cluster, n.bucket, ControlFile)
 		case held.Instance == "" || o.Known(held.Instance):
 		case held.Line != "" && o.Known(held.Line):
-			return n.otherTimes(ctx, held)
+			return n.outdatedError(ctx, held)
 		case len(known) == 0 && held.Cluster == n.cluster:
-			return startsGone("start", n.c.DataDir, n.bucket, held, "`strandline serve --take-over` writes it anew")
+			return missingStartsError("start", n.c.DataDir, n.bucket, held, "run `strandline serve --take-over`")
 		default:
-			return nil // it will be refused: nothing is written
+			return nil // AcquireClaim will fail, so write nothing
 		}
 		if err := n.checkNewest(ctx, !held.Released); err != nil {
 			return err
@@ -239,9 +239,9 @@ func (n *Node) rememberStart(ctx context.Context, o *control.ClaimOptions) error
 	return writeStarts(n.d.FS, n.c.DataDir, nextStarts(known, held, o.Instance))
 }
 
-// otherTimes refuses a data directory and a bucket of one line of starts, of which one
-// is older than the other. Each start counts a snapshot.
-func (n *Node) otherTimes(ctx context.Context, held control.ClaimRecord) error {
+// outdatedError reports whether the data directory or the bucket is the outdated one. Every start
+// increments the snapshot count.
+func (n *Node) outdatedError(ctx context.Context, held control.ClaimRecord) error {
 	here, err := n.store.Dump(ctx)
 	if err != nil {
 		return err
@@ -251,34 +251,35 @@ func (n *Node) otherTimes(ctx context.Context, held control.ClaimRecord) error {
 		return err
 	}
 	if here.Snapshots > there.Snapshots {
-		return n.olderBucket(fmt.Sprintf("it has %d snapshots of the control plane, and %d were begun", there.Snapshots, here.Snapshots))
+		return n.olderBucket(fmt.Sprintf("it has control plane snapshot %d, expected %d", there.Snapshots, here.Snapshots))
 	}
 	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
-		"this is an older state of the data directory that used the bucket %s last (node %d, since %s), as after restoring a backup. Serve that one if it is still there; "+
-			"else run `strandline rebuild --in-place`, which brings this one up to date from the bucket and keeps the records that are in it", n.bucket, held.Node, held.At.Format(time.RFC3339))
+		"this is an outdated copy of the data directory that last used the bucket %s (node %d, since %s), "+
+			"possibly a backup: use the current directory, or run `strandline rebuild --in-place` to update this "+
+			"copy from the bucket and keep the local records", n.bucket, held.Node, held.At.Format(time.RFC3339))
 }
 
 func (n *Node) olderBucket(why string) error {
 	return tiers.E(tiers.Conflict, "start", n.bucket.String(),
-		"the bucket is older than the data directory %s (%s), as after restoring a backup of it: bring its newest state back; "+
-			"or `strandline serve --take-over` goes on with the data directory as it is, and copies again what the bucket has lost and the disk still has", n.c.DataDir, why)
+		"the bucket is older than the data directory %s (%s), possibly a backup: restore its latest state, or "+
+			"run `strandline serve --take-over` to continue from the data directory and upload the missing "+
+			"segments that are still on disk", n.c.DataDir, why)
 }
 
-// releaseClaim says that the bucket knows everything. If it does not, the next start has
-// to look more closely, and finds the claim as after a crash.
+// releaseClaim marks a clean shutdown. Without a final snapshot it leaves the claim held, so
+// that the next start runs the checks for a crash.
 func (n *Node) releaseClaim(ctx context.Context) error {
-	if !n.told {
+	if !n.closedCleanly {
 		return nil
 	}
 	err := n.claim.Release(ctx)
 	if n.broker != nil && n.broker.Fenced() != nil && tiers.KindOf(err) == tiers.StaleFence {
-		return nil // it is somebody else's; that was logged
+		return nil // another node holds the claim, which has been logged
 	}
 	return err
 }
 
-// checkNewest refuses a control plane that is older than what the bucket has of it, and a
-// bucket that is older than what the control plane has put there.
+// checkNewest rejects a control plane that is older than the bucket, and the reverse.
 func (n *Node) checkNewest(ctx context.Context, unclean bool) error {
 	here, err := n.store.Dump(ctx)
 	if err != nil {
@@ -298,16 +299,15 @@ func (n *Node) checkNewest(ctx context.Context, unclean bool) error {
 		return nil
 	}
 	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
-		"%s is older than what the bucket %s knows of it (%s), as after restoring a backup or a disk snapshot, or without its %s-wal: "+
-			"run `strandline rebuild --in-place`, which brings it up to date from the bucket and keeps the records that are in the data directory", ControlFile, n.bucket, old, ControlFile)
+		"%s is older than the metadata in the bucket %s (%s), possibly a backup or a copy without %s-wal: run "+
+			"`strandline rebuild --in-place` to update it from the bucket and keep the local records", ControlFile, n.bucket, old, ControlFile)
 }
 
 // openSession registers this start and makes its epochs durable in the bucket
 // before anything is served: no rebuild can hand one of them out again.
 func (n *Node) openSession(ctx context.Context) error {
-	// A control plane that is a little older than its last session may know nothing that
-	// the bucket contradicts. The clock knows that time has passed: no producer id of that
-	// session is given again.
+	// A slightly outdated control plane may be undetectable. A floor from the clock prevents it from
+	// reusing producer IDs.
 	if err := n.store.Surpass(ctx, 0, n.d.Now().UnixNano()); err != nil {
 		return err
 	}
@@ -385,7 +385,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 			b.UploadDiskOnly(ctx)
 		}
 		err := b.Close(ctx)
-		n.told = err == nil
+		n.closedCleanly = err == nil
 		return err
 	})
 	return nil
@@ -437,7 +437,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	return nil
 }
 
-// unready says why clients should not be sent here.
+// unready returns the reason why the node is not ready, or "".
 func (n *Node) unready() string {
 	switch {
 	case n.draining.Load():
@@ -464,20 +464,19 @@ func (n *Node) advertised() []string {
 	return out
 }
 
-// settleTime is how long clients are kept out while partitions open. One that
-// comes too early is told to ask again, and asks seconds later; those that take
-// longer to recover keep no other from serving.
-const settleTime = 2 * time.Second
+// partitionOpenWait limits how long the listeners wait for partitions to open. Waiting spares clients a
+// retry backoff, and the limit keeps a slow recovery from blocking other partitions.
+const partitionOpenWait = 2 * time.Second
 
-func (n *Node) settle(ctx context.Context) error {
-	bounded, cancel := context.WithTimeout(ctx, settleTime)
+func (n *Node) awaitPartitions(ctx context.Context) error {
+	bounded, cancel := context.WithTimeout(ctx, partitionOpenWait)
 	defer cancel()
 	n.broker.Settle(bounded)
 	return ctx.Err()
 }
 
-// connectionsFor is how many connections a process may have that may open so many files. Half of
-// them are for the disk: a log or a control plane that cannot open one has failed.
+// connectionsFor returns the connection limit for an open file limit. Half of the descriptors
+// are reserved for logs and the control plane.
 func connectionsFor(files uint64) int { return int(min(max(1, files/2), math.MaxInt32)) }
 
 func (n *Node) openKafka(ctx context.Context) error {
@@ -499,7 +498,7 @@ func (n *Node) openKafka(ctx context.Context) error {
 	limits := n.c.Kafka.limits()
 	if files, err := OpenFileLimit(); err == nil && limits.MaxConnections > connectionsFor(files) {
 		limits.MaxConnections = connectionsFor(files)
-		n.d.Log.Info("fewer connections than kafka.max_connections, as the process may open few files: see strandline doctor",
+		n.d.Log.Info("kafka.max_connections reduced to fit the open file limit; see strandline doctor",
 			"connections", limits.MaxConnections, "open_files", files)
 	}
 	server, err := kafka.New(kafka.Options{
@@ -517,7 +516,7 @@ func (n *Node) openKafka(ctx context.Context) error {
 		return tiers.E(tiers.InvalidConfig, "start", "kafka", "%w", err)
 	}
 	if err := server.Start(ctx); err != nil {
-		return tiers.E(tiers.Other, "start", "", "%w (change its listen, or stop what uses the port)", err)
+		return tiers.E(tiers.Other, "start", "", "%w; change the listen address, or stop the process that uses the port", err)
 	}
 	n.kafka = server
 	n.onStop("stop serving Kafka clients", n.stopKafka)

@@ -19,13 +19,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// Validate returns nil if a node may run with the configuration, else everything
-// that is wrong with it: what, why, and what to do.
+// Validate checks that a node can run with the configuration, and reports all problems.
 func (l *Loaded) Validate() error {
 	return errors.Join(l.checkSecretsInFile(), l.Config.Validate())
 }
 
-// checkSecretsInFile refuses static keys in a file that other users can read.
+// checkSecretsInFile rejects static keys in a world-readable file.
 func (l *Loaded) checkSecretsInFile() error {
 	if l.file == "" || l.fileMode.Perm()&0o007 == 0 {
 		return nil
@@ -39,7 +38,7 @@ func (l *Loaded) checkSecretsInFile() error {
 	return nil
 }
 
-// Validate is Loaded.Validate for a configuration that was made by hand.
+// Validate is Loaded.Validate for a configuration that was built in code.
 func (c *Config) Validate() error {
 	return errors.Join(
 		c.checkValues(),
@@ -55,7 +54,7 @@ func (c *Config) Validate() error {
 	)
 }
 
-// checkValues checks each value once more, for a Config that no Load has seen.
+// checkValues checks the range of each value, because a Config need not come from Load.
 func (c *Config) checkValues() error {
 	var errs []error
 	scratch := *c
@@ -75,18 +74,19 @@ func (c *Config) checkValues() error {
 		errs = append(errs, fmt.Errorf("cache.dir %q is relative: it would move with the working directory; give an absolute path", c.CacheDir))
 	}
 	if c.CacheDir != "" && filepath.Clean(c.CacheDir) == filepath.Clean(c.DataDir) {
-		errs = append(errs, fmt.Errorf("cache.dir is data_dir %s: give the cache a folder of its own", c.DataDir))
+		errs = append(errs, fmt.Errorf("cache.dir is data_dir %s: use a separate directory for the cache", c.DataDir))
 	}
 	if c.Kafka.MaxRequestBytes > c.Kafka.InFlightRequestBytes {
-		errs = append(errs, fmt.Errorf("kafka.max_request_bytes = %s does not fit into kafka.in_flight_request_bytes = %s: raise that or lower this",
+		errs = append(errs, fmt.Errorf("kafka.max_request_bytes = %s exceeds kafka.in_flight_request_bytes = %s: lower the first or raise the second",
 			FormatBytes(c.Kafka.MaxRequestBytes), FormatBytes(c.Kafka.InFlightRequestBytes)))
 	}
 	if c.Groups.MinSession > c.Groups.MaxSession {
-		errs = append(errs, fmt.Errorf("groups.min_session_timeout = %v is more than groups.max_session_timeout = %v: nobody could join a group; raise this or lower that",
+		errs = append(errs, fmt.Errorf("groups.min_session_timeout = %v exceeds groups.max_session_timeout = %v: lower the first or raise the second",
 			c.Groups.MinSession, c.Groups.MaxSession))
 	}
 	if c.Groups.Interval >= c.Groups.Session {
-		errs = append(errs, fmt.Errorf("groups.consumer_heartbeat_interval = %v is not below groups.consumer_session_timeout = %v: members would be taken for dead; raise that or lower this",
+		errs = append(errs, fmt.Errorf("groups.consumer_heartbeat_interval = %v must be less than groups.consumer_session_timeout = %v: "+
+			"lower the first or raise the second",
 			c.Groups.Interval, c.Groups.Session))
 	}
 	return errors.Join(errs...)
@@ -99,7 +99,7 @@ func (c *Config) checkDataDir() error {
 	case !filepath.IsAbs(c.DataDir):
 		return fmt.Errorf("data_dir %q is relative: it would move with the working directory; give an absolute path", c.DataDir)
 	case filepath.Clean(c.DataDir) == "/":
-		return errors.New("data_dir is the root of the file system: give a folder of its own")
+		return errors.New("data_dir is the root of the file system: use a dedicated directory")
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func (c *Config) checkBucket() error {
 	keys := c.S3.AccessKey != "" || c.S3.SecretKey != "" || c.S3.SessionToken != ""
 	scheme, rest, _ := strings.Cut(c.Bucket, ":")
 	if keys && scheme != "s3" {
-		return errors.New("s3.access_key, s3.secret_key and s3.session_token are for a bucket of the form s3://BUCKET/PREFIX: remove them or set that")
+		return errors.New("s3.access_key, s3.secret_key and s3.session_token require an S3 bucket: remove them, or set bucket to s3://BUCKET/PREFIX")
 	}
 	switch {
 	case c.Bucket == "", c.Bucket == "memory:":
@@ -124,7 +124,7 @@ func (c *Config) checkBucket() error {
 	return fmt.Errorf("bucket %q: use s3://BUCKET/PREFIX?endpoint=...&region=... or dir:/absolute/path", redactURL(c.Bucket))
 }
 
-// redactURL hides a password that somebody wrote into a URL.
+// redactURL hides the password in a URL.
 func redactURL(raw string) string {
 	u, err := url.Parse(raw)
 	if err != nil {
@@ -143,11 +143,12 @@ func (c *Config) checkDirBucket(path string) error {
 	bucket, local := realPath(path), realPath(c.DataDir)
 	switch {
 	case bucket == local:
-		return fmt.Errorf("bucket and data_dir are the same folder %s: losing it would lose both tiers; give the bucket a folder of its own, on another disk if possible", local)
+		return fmt.Errorf("bucket and data_dir are the same directory %s: losing it would lose both tiers; use a separate "+
+			"directory for the bucket, preferably on another disk", local)
 	case within(bucket, local):
-		return fmt.Errorf("bucket %s is inside data_dir %s: removing the data directory would remove the bucket; choose a folder outside of it", path, c.DataDir)
+		return fmt.Errorf("bucket %s is inside data_dir %s: removing the data directory would remove the bucket; choose a directory outside it", path, c.DataDir)
 	case within(local, bucket):
-		return fmt.Errorf("data_dir %s is inside the bucket %s: choose a folder outside of it", c.DataDir, path)
+		return fmt.Errorf("data_dir %s is inside the bucket %s: choose a directory outside it", c.DataDir, path)
 	}
 	return nil
 }
@@ -165,8 +166,8 @@ func realPath(path string) string {
 	return filepath.Join(realPath(parent), filepath.Base(path))
 }
 
-func within(path, folder string) bool {
-	rel, err := filepath.Rel(folder, path)
+func within(path, directory string) bool {
+	rel, err := filepath.Rel(directory, path)
 	return err == nil && rel != "." && rel != ".." && !strings.HasPrefix(rel, "../")
 }
 
@@ -211,8 +212,9 @@ func (c *Config) checkKafkaListeners() error {
 func (c *Config) checkAdminListener() error {
 	host, _, err := splitAddress("admin.listen", c.Admin.Listen)
 	if err == nil && !isLoopback(host) && !c.Admin.AllowRemote && c.Admin.TokenFile == "" {
-		err = fmt.Errorf("admin.listen %s can be reached from other machines and has no authentication: anybody there could delete topics; "+
-			"listen on 127.0.0.1, set admin.token_file, or set admin.allow_remote if the network is trusted", c.Admin.Listen)
+		err = fmt.Errorf("admin.listen %s can be reached from other machines and has no authentication: any caller could "+
+			"delete topics; listen on 127.0.0.1, set admin.token_file, or set admin.allow_remote if the network "+
+			"is trusted", c.Admin.Listen)
 	}
 	return err
 }
@@ -220,11 +222,11 @@ func (c *Config) checkAdminListener() error {
 func (c *Config) checkPorts() error {
 	taken := [][2]string{{"admin.listen", c.Admin.Listen}, {"admin.probes_listen", c.Admin.ProbesListen}} // keys and addresses
 	for _, l := range c.Kafka.Opened() {
-		host, port, _ := splitAddress("", l.Listen) // that they parse is checked elsewhere
+		host, port, _ := splitAddress("", l.Listen) // syntax is checked elsewhere
 		for _, t := range taken {
 			other, otherPort, _ := splitAddress("", t[1])
 			if port != 0 && port == otherPort && (host == other || isWildcard(host) || isWildcard(other)) {
-				return fmt.Errorf("%s.listen %s and %s %s want the same port: change one of them", l.Key, l.Listen, t[0], t[1])
+				return fmt.Errorf("%s.listen %s and %s %s use the same port: change one of them", l.Key, l.Listen, t[0], t[1])
 			}
 		}
 		taken = append(taken, [2]string{l.Key + ".listen", l.Listen})

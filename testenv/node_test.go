@@ -210,7 +210,7 @@ func TestClonedDirectory(t *testing.T) {
 	}
 	write(t, clone, 30, 30)
 	clone.Shutdown()
-	if _, err := testenv.Open(t, original.Config, disk, original.Bucket); err == nil || !strings.Contains(err.Error(), "older state") {
+	if _, err := testenv.Open(t, original.Config, disk, original.Bucket); err == nil || !strings.Contains(err.Error(), "outdated copy") {
 		t.Fatalf("two directories use one bucket in turn: %v", err)
 	}
 }

@@ -120,9 +120,9 @@ func decode[T any](t *testing.T, s string) (out T) {
 	return out
 }
 
-// TestReport036TrimCommand: a dry run by default, --yes for what is meant, and
+// TestTrimCommand: a dry run by default, --yes for what is meant, and
 // --allow-newer for what --before forbids.
-func TestReport036TrimCommand(t *testing.T) {
+func TestTrimCommand(t *testing.T) {
 	s := newShell(t)
 	out := s.must("topic", "trim", "orders/0", "--before", "1970-01-01T00:08:20Z")
 	if !strings.Contains(out, "a dry run, nothing was deleted: say --yes") || !strings.Contains(out, "1970-01-01 00:01:40.000") || s.starts() != [2]int64{} {

@@ -36,10 +36,10 @@ func (s *lateFinish) CopyFinished(ctx context.Context, f partition.Fence, seg ti
 	return err
 }
 
-// TestReport037CopiesOfTwoLeaders: the first leader has put a segment into the bucket
+// TestCopiesOfTwoLeaders: the first leader has put a segment into the bucket
 // when it is replaced, and the second copies the same offsets, in another segment. One
 // of them counts, the other goes, and every record is read from what stays.
-func TestReport037CopiesOfTwoLeaders(t *testing.T) {
+func TestCopiesOfTwoLeaders(t *testing.T) {
 	store := &lateFinish{Store: model.New(model.Options{}), reached: make(chan tiers.RemoteSegment, 1), release: make(chan struct{}), refused: make(chan error, 1)}
 	bucket := memory.New()
 	c := Start(t, Options{Store: store, Bucket: bucket})

@@ -123,10 +123,10 @@ func TestConsumerSaysWhatItHas(t *testing.T) {
 	}
 }
 
-// TestReport013WhatWasCopiedOutlivesAnUncleanElection: the new leader lacks what the
+// TestWhatWasCopiedOutlivesAnUncleanElection: the new leader lacks what the
 // bucket has. It goes on behind that, nothing is copied twice or left out, and once all
 // disks are lost the bucket has the whole log.
-func TestReport013WhatWasCopiedOutlivesAnUncleanElection(t *testing.T) {
+func TestWhatWasCopiedOutlivesAnUncleanElection(t *testing.T) {
 	c := Start(t, Options{Settings: map[string]string{"segment.bytes": "2000"}})
 	c.CreateTopic("r", 1, nil)
 	want := append(numbered("early", 60), numbered("copied", 40)...)

@@ -93,12 +93,19 @@ func (p *opening) claimDir() error {
 
 // OlderControl is the error text, with remedies, for a control plane that is older than the local
 // log.
+//
+// Deprecated: errors now use [OutdatedControlPlane].
 const OlderControl = "the control plane is older than the records beside it. Bring its newest state back; or stop the node and run `strandline rebuild --in-place`; " +
 	"without a bucket `strandline serve --take-over` goes on with what is on disk"
 
+// OutdatedControlPlane is the cause and remedy in errors about a control plane that is older than
+// the local log.
+const OutdatedControlPlane = "the control plane is older than the local log; restore its latest state, or stop the node and run " +
+	"`strandline rebuild --in-place` (without a bucket, `strandline serve --take-over`)"
+
 // later rejects a directory with a later history than the control plane knows.
 func later(o Options, gen tiers.HistoryGen) error {
-	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the directory has history %d, expected %d, so the partition was purged: "+OlderControl, gen, o.Gen)
+	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the directory has history %d, expected %d, so the partition was purged: "+OutdatedControlPlane, gen, o.Gen)
 }
 
 // Newest returns the last history that was begun in the directory of a partition, and the

@@ -357,7 +357,7 @@ func (s *state) lead(o opening) error {
 	}
 	last := s.local.Lineage().Last()
 	if last > s.id.Epoch {
-		return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, this node was made leader in %d: "+local.OlderControl, last, s.id.Epoch)
+		return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, this node was made leader in %d: "+local.OutdatedControlPlane, last, s.id.Epoch)
 	}
 	if err := s.local.Assign(s.id.Epoch, s.local.LogEnd()); err != nil { // T6
 		return tiers.E(tiers.StorageFailed, "open", s.place, "record leader epoch %d: %w", s.id.Epoch, err)

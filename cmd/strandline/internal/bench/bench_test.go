@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/strandline-io/strandline/testenv"
+	"github.com/strandline-io/strandline/testenv/loopback"
 )
 
 // servers runs f against franz-go's kfake and against a node: the benchmarks
@@ -429,7 +430,7 @@ func TestErrorsOfTheServer(t *testing.T) {
 		}
 	}()
 	for says, broker := range map[string]string{
-		"start the server":        "127.0.0.1:1",
+		"start the server":        loopback.Closed(t),
 		"closes the connection":   closing.Addr().String(),
 		"the name of host.invali": "host.invalid:9092",
 	} {
@@ -521,7 +522,7 @@ func TestReportForms(t *testing.T) {
 			t.Errorf("no %q in\n%s", line, text.String())
 		}
 	}
-	o.Admin = "127.0.0.1:1"
+	o.Admin = loopback.Closed(t)
 	if _, err := Produce(t.Context(), o); err == nil || !strings.Contains(err.Error(), "--admin") {
 		t.Error(err)
 	}

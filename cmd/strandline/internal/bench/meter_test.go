@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/strandline-io/strandline/testenv/loopback"
 )
 
 func TestStopwatch(t *testing.T) {
@@ -64,7 +66,7 @@ func TestServerMetrics(t *testing.T) {
 	if _, err := serverMetrics(t.Context(), srv.URL); err == nil || !strings.Contains(err.Error(), "403") {
 		t.Error(err)
 	}
-	if _, err := serverMetrics(t.Context(), "127.0.0.1:1"); err == nil || !strings.Contains(err.Error(), "--admin") {
+	if _, err := serverMetrics(t.Context(), loopback.Closed(t)); err == nil || !strings.Contains(err.Error(), "--admin") {
 		t.Error(err)
 	}
 }

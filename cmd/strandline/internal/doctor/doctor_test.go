@@ -17,6 +17,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/testenv/certs"
+	"github.com/strandline-io/strandline/testenv/loopback"
 	"github.com/strandline-io/strandline/testenv/s3srv"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -416,7 +417,7 @@ func TestRealStore(t *testing.T) {
 			denied.Config.S3.SecretKey = "wrong"
 			want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &denied}), "bucket", Failed, "check the keys")
 			away := *l
-			away.Config.Bucket = "s3://nobody/p?endpoint=http://127.0.0.1:1&region=us-east-1&driver=" + driver
+			away.Config.Bucket = "s3://nobody/p?endpoint=http://" + loopback.Closed(t) + "&region=us-east-1&driver=" + driver
 			want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &away}), "bucket", Failed, "check the endpoint")
 		})
 	}
