@@ -83,7 +83,7 @@ func TestPollRefusals(t *testing.T) {
 	for _, c := range []struct{ method, path, body, words string }{
 		{"POST", pollPath, `{}`, "a consumer or a group is required"},
 		{"POST", pollPath, `{"consumer": "c", "group": "g"}`, "give one of them"},
-		{"POST", pollPath, `{"group": "consumer:c"}`, "ask for consumer"},
+		{"POST", pollPath, `{"group": "consumer:c"}`, "use consumer"},
 		{"POST", pollPath, `{"group": "g", "strategy": "newest"}`, "use next, offset, timestamp, first or last"},
 		{"POST", pollPath, `{"group": "g", "offset": 4}`, "must be used together"},
 		{"POST", pollPath, `{"strategy": "timestamp"}`, "must be used together"},

@@ -1,18 +1,16 @@
-// Package broker is the directory of a node: which topics there are, who owns
-// each of their partitions, and the operations on topics that the wire, the
-// admin interface and the command line share, so that a rule is enforced once
-// for all of them.
+// Package broker manages a node's topics and partition replicas. It implements the topic operations
+// that the Kafka protocol, the admin API and the CLI share, so that each rule is enforced once.
 //
-// Who owns what: the catalog is immutable and swapped whole, so look-ups take no
-// lock. Whoever holds the operations token (Broker.ops) may change topics and
-// swap the catalog. A slot owns the life of one partition's owner: opening,
-// offline, open, closed.
+// The catalog is immutable and replaced whole, so lookups take no lock. The holder of the
+// operations token may change topics. A slot manages one partition's owner for one leader epoch.
 //
-// Invariants: a change is visible in the catalog only once it is in the bucket
-// (where there is one) and the claim, read afterwards, is still this node's;
-// objects of a deleted topic are removed only after the deletion is in the bucket
-// and the topic's owners are closed, and never without a look at the claim right
-// before; once the claim is lost nothing is acknowledged any more.
+// Invariants:
+//
+//   - A change becomes visible only after it is in the bucket and the claim has been verified. In a
+//     cluster, elections are exempt.
+//   - A deleted topic's objects are removed only after the deletion is in the bucket, its owners
+//     are closed and the claim has been verified.
+//   - Nothing is acknowledged after the claim is lost.
 package broker
 
 import (
@@ -35,15 +33,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
-// Journal puts changes into the bucket before they are answered.
-// *control.Journal is the one of the product.
+// Journal writes changes to the bucket before they are acknowledged. [control.Journal] implements
+// it.
 type Journal interface {
 	Publish(ctx context.Context, rev control.Rev) error
 	Snapshot(ctx context.Context) error
 }
 
-// Claim is this node's hold on the bucket. *control.Claim is the one of the
-// product.
+// Claim verifies that this node may use the bucket. [control.Claim] implements it.
 type Claim interface {
 	Check(ctx context.Context) error
 }
@@ -55,7 +52,7 @@ type Node struct {
 	Rack    string
 }
 
-// Options say what a broker works with. Nothing of it changes.
+// Options holds a broker's dependencies and settings. They must not change after Open.
 type Options struct {
 	Node      Node
 	Session   control.Session
@@ -71,8 +68,8 @@ type Options struct {
 	// Cleaner configures log compaction. Its Rewrites must be bound to Session (control.RewritesOf).
 	Cleaner partition.CleanerDeps
 
-	// What a bucket brings; all are zero without one.
-	Bucket  string // where it is, as clients may know
+	// These fields are zero on a node without a bucket.
+	Bucket  string // URL without credentials
 	Journal Journal
 	Claim   Claim
 	Cache   *remote.Cache
@@ -96,20 +93,18 @@ type Options struct {
 	RetainEvery     time.Duration // between two retention passes of a partition; 0: 5 min
 	CheckpointEvery time.Duration // how often the recovery points are written; 0: 5 s
 
-	// Peers says that other nodes share the control plane: partitions may be theirs, or
-	// be on several nodes, and changes that they make are looked for every WatchEvery
-	// (0: 250 ms). Burials and sweeps are left to the node without Guest.
+	// Peers means that other nodes share the control plane. Without Cluster, the broker polls for their
+	// changes every WatchEvery (default 250 ms), and leaves garbage collection to them if Guest is set.
 	Peers bool
 	// Cluster is set by package gateway, together with Peers. The broker then follows its view of
 	// the topics, obeys its lease, and cleans up the bucket while the node is the controller.
 	Cluster    *cluster.Member
 	Guest      bool
 	WatchEvery time.Duration
-	ReplicaLag time.Duration // how long a replica in sync may be behind; 0: 30 s
+	ReplicaLag time.Duration // how long an in-sync replica may lag; 0: 30 s
 
-	// RowsSince is when this control plane began to keep the rows of the bucket:
-	// it was made, rebuilt or took the bucket over then. Of what was uploaded
-	// earlier nobody knows whether it is needed. Zero: it always kept them.
+	// RowsSince is when this control plane was created, rebuilt or given the bucket. The orphan sweep
+	// keeps older objects. Zero means that it has tracked every upload.
 	RowsSince  time.Time
 	SnapshotAt time.Time // of the snapshot that the caller has written
 	ClaimAt    time.Time // when the caller took the claim
@@ -159,9 +154,8 @@ type Broker struct {
 	trashes   chan string // topics whose records a default policy has expired
 }
 
-// Open reads the topics and starts to open their partitions. It does not wait
-// for them: a partition that recovers answers NotLeader meanwhile, one that
-// cannot be opened is offline and keeps no other from serving.
+// Open reads the topics and opens their partitions in the background. A recovering partition
+// returns NotLeader. One that cannot be opened is offline and does not affect the others.
 func Open(ctx context.Context, o Options) (*Broker, error) {
 	o = o.withDefaults()
 	settings, err := newTopicSettings(o.Cache != nil, o.Defaults)
@@ -190,7 +184,7 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.host.finishRemovals(st.Topics); err != nil {
 		return err
 	}
-	if err := b.updates.look(ctx); err != nil {
+	if err := b.updates.readNodes(ctx); err != nil {
 		return err
 	}
 	if err := b.host.openWAL(ctx); err != nil {
@@ -212,8 +206,8 @@ func (u *catalogUpdater) initialTopics(ctx context.Context) (control.State, erro
 	return control.State{Topics: v.Topics, Rev: v.Progress.Topics}, nil
 }
 
-// checkLeaders refuses to run beside partitions that another node id leads: this
-// node would never serve them, and nobody else is there to.
+// checkLeaders rejects partitions of another node ID on a single node, where they would never be
+// served.
 func (u *catalogUpdater) checkLeaders(topics []control.Topic) error {
 	if u.o.Peers {
 		return nil
@@ -229,11 +223,11 @@ func (u *catalogUpdater) checkLeaders(topics []control.Topic) error {
 	return nil
 }
 
-// startTasks starts what runs until Close.
+// startTasks starts the background tasks.
 func (b *Broker) startTasks() {
 	b.task(b.updates.flushOnDemand)
-	b.task(b.host.checkpointForEver)
-	b.task(b.host.guardForEver)
+	b.task(b.host.checkpointLoop)
+	b.task(b.host.diskLoop)
 	b.task(b.noteTrashes)
 	if b.wal != nil {
 		b.task(b.switcher.switchLoop)
@@ -244,22 +238,22 @@ func (b *Broker) startTasks() {
 	if m := b.o.Cluster; m != nil {
 		b.task(b.updates.followCluster)
 		b.task(b.host.resignLoop)
-		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.buryForEver) })
-		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.sweepForEver) })
+		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.deleteLoop) })
+		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.sweepLoop) })
 		return
 	}
 	if b.o.Peers {
-		b.task(b.updates.watchForEver)
+		b.task(b.updates.watchLoop)
 	}
 	if b.o.Cache != nil && !b.o.Guest {
-		b.task(b.gc.buryForEver)
-		b.task(b.gc.sweepForEver)
-		b.task(b.lookForCopies)
+		b.task(b.gc.deleteLoop)
+		b.task(b.gc.sweepLoop)
+		b.task(b.verifyUploads)
 	}
 	if b.o.Journal != nil {
-		b.task(b.guard.snapshotForEver)
+		b.task(b.guard.snapshotLoop)
 	} else {
-		b.task(b.guard.trimForEver)
+		b.task(b.guard.trimLoop)
 	}
 }
 
@@ -270,17 +264,17 @@ func (v *env) task(f func(context.Context)) {
 func wake(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // somebody asked already
+	default: // a wake-up is already pending
 	}
 }
 
-// Node returns who this node is.
+// Node returns this node's identity.
 func (b *Broker) Node() Node { return b.o.Node }
 
 // Now is the node's clock.
 func (b *Broker) Now() time.Time { return b.o.Now() }
 
-// Fenced returns why this node must not answer any more, nil while it may.
+// Fenced returns an error while this node must not serve requests.
 func (b *Broker) Fenced() error {
 	b.guard.checkLease()
 	if e := b.guard.fenced.Load(); e != nil {
@@ -289,7 +283,7 @@ func (b *Broker) Fenced() error {
 	return b.o.suspended()
 }
 
-// Catalog returns the latest picture.
+// Catalog returns the current topics.
 func (b *Broker) Catalog() *Catalog { return b.catalog.Load() }
 
 // Owner returns the owner of a partition: UnknownTopicOrPartition, NotLeader
@@ -313,14 +307,14 @@ func (b *Broker) OwnerByID(id tiers.TopicID, index int32) (*partition.Owner, err
 	return e.owner(index)
 }
 
-// Settle waits until every partition that there is was tried once, or ctx ends.
+// Settle waits until each partition has had one attempt to open, or until ctx ends.
 func (b *Broker) Settle(ctx context.Context) { awaitTried(ctx, b.Catalog().slots()) }
 
-// awaitTasks waits for what is under way. A folder as bucket can hang where nothing ends it.
+// awaitTasks waits for the background tasks. A directory bucket can block them in a system call.
 func (u *catalogUpdater) awaitTasks(ctx context.Context) error {
 	ended := make(chan struct{})
 	go func() {
-		u.ops <- struct{}{} // never given back: no topic changes after Close
+		u.ops <- struct{}{} // never released, so no topic changes after Close
 		u.tasks.Wait()
 		close(ended)
 	}()
@@ -328,14 +322,13 @@ func (u *catalogUpdater) awaitTasks(ctx context.Context) error {
 	case <-ended:
 		return nil
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "close broker", "work under way", "it does not end, as if the disk or the bucket hung: what it was to do is found out at the next start: %w", ctx.Err())
+		return tiers.E(tiers.TimedOut, "close broker", "background tasks", "a task did not stop; check the disk and the object store; unfinished work resumes at the next startup: %w", ctx.Err())
 	}
 }
 
-// Close closes every partition (all acknowledged records are on disk then),
-// puts a last snapshot into the bucket and ends the background work. If ctx ends
-// first, copies under way are abandoned; nothing acknowledged is lost. A second
-// call does nothing.
+// Close stops the background tasks, syncs and closes every partition, and writes a final snapshot.
+// If ctx ends first, uploads in progress are abandoned, and no acknowledged record is lost. A
+// second call does nothing.
 func (b *Broker) Close(ctx context.Context) error {
 	if !b.closing.CompareAndSwap(false, true) {
 		return nil

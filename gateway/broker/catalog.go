@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Catalog is an immutable picture of the topics. What it returns is shared: it
-// must not be changed.
+// Catalog is an immutable snapshot of the topics. Callers must not modify the values that it
+// returns.
 type Catalog struct {
 	entries []*entry        // by name
 	topics  []control.Topic // by name
@@ -85,7 +85,7 @@ func (c *Catalog) slots() []*slot {
 func (e *entry) owner(index int32) (*partition.Owner, error) {
 	if index < 0 || int(index) >= len(e.slots) {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", e.topic.Name,
-			"partition %d: the topic has %d", index, len(e.slots))
+			"partition %d does not exist; the topic has %d", index, len(e.slots))
 	}
 	s := e.slots[index].state.Load()
 	if o := cmp.Or(s.owner, s.previous); o != nil {

@@ -12,17 +12,16 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
-// How long a change that did not reach the bucket waits for the next try.
+// Backoff for publishing a change.
 const (
 	firstFlush = time.Second
 	lastFlush  = 30 * time.Second
 )
 
-// change makes one change of topics: in the control plane, then in the bucket,
-// then visible. If the bucket cannot be reached the answer is a retriable error;
-// the change stays in the control plane, is published in the background and
-// becomes visible then. decide runs with the token held, when every earlier change is
-// visible: it checks the request against the catalog. act makes the change.
+// change stores a topic change, publishes it to the bucket, and then makes it visible. If the
+// bucket is unavailable, it returns a retriable error and publishes in the background. decide
+// validates the request against an up-to-date catalog, and act stores it. Both run with the token
+// held, and again if another node changed the topic in between.
 func (u *catalogUpdater) change(ctx context.Context, op, place string, decide func(*Catalog) error, act func(context.Context) error) error {
 	for {
 		err := u.changeOnce(ctx, op, place, decide, act)
@@ -59,16 +58,16 @@ func (u *catalogUpdater) changeOnce(ctx context.Context, op, place string, decid
 		return err
 	}
 	if err := act(ctx); err != nil {
-		wake(u.flushes) // it may have happened all the same
+		wake(u.flushes) // the change may have been committed anyway
 		return err
 	}
 	return u.flush(ctx, notVisible)
 }
 
-// What it means for whoever made a change that the bucket did not take one.
+// The consequences of a failure to publish, for error messages.
 const (
-	notVisible = "it is not known to be in the bucket yet and becomes visible once it is"
-	notMade    = "an earlier change is not in the bucket yet: this one was not made; try again"
+	notVisible = "the change is stored, and becomes visible once it is in the bucket"
+	notMade    = "this change was not made, because an earlier change is not in the bucket yet; try again"
 )
 
 // errDone is what decide returns if there is nothing to do.
@@ -89,7 +88,7 @@ func (u *catalogUpdater) enter(ctx context.Context, op, place string) error {
 	case u.ops <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, place, "nothing was done, another change of topics is under way: %w", ctx.Err())
+		return tiers.E(tiers.TimedOut, op, place, "nothing was done, because another topic change is in progress: %w", ctx.Err())
 	case <-u.life.Done():
 		return tiers.E(tiers.Closed, op, place, "the node is stopping")
 	}
@@ -97,7 +96,8 @@ func (u *catalogUpdater) enter(ctx context.Context, op, place string) error {
 
 func (u *catalogUpdater) leave() { <-u.ops }
 
-// whileAlive ends with ctx and with the broker, so that Close waits for no bucket.
+// whileAlive returns a context that also ends with the broker, so that Close does not wait for the
+// bucket.
 func (v *env) whileAlive(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	release := context.AfterFunc(v.life, cancel)
@@ -112,9 +112,8 @@ func (g *bucketGuard) lost(op, place string) error {
 	return nil
 }
 
-// flush brings the bucket and then the catalog up to date with the control
-// plane. The caller holds the token. If the bucket does not take them the error says
-// so in these words.
+// flush publishes the stored changes and then updates the catalog. says describes the consequence
+// of a failure. The caller holds the token.
 func (u *catalogUpdater) flush(ctx context.Context, says string) error {
 	if u.o.Cluster != nil {
 		return u.flushCluster(ctx, says)
@@ -135,7 +134,7 @@ func (u *catalogUpdater) flush(ctx context.Context, says string) error {
 		wake(u.flushes)
 		return tiers.E(tiers.Other, "read topics", "control plane", "%w", err)
 	}
-	if err := u.look(ctx); err != nil { // after the topics: what a later start of this node was given is not ours
+	if err := u.readNodes(ctx); err != nil { // after the topics, which may have the epochs of a later process of this node
 		return err
 	}
 	u.seen, u.stale = last, false
@@ -169,22 +168,22 @@ func (u *catalogUpdater) publish(ctx context.Context, rev control.Rev, says stri
 		return err
 	}
 	unpublished := func(says string) *tiers.Error {
-		return tiers.E(tiers.RemoteUnavailable, "publish", "the change of topics", "%s: %w", says, err)
+		return tiers.E(tiers.RemoteUnavailable, "publish", "topic change", "%s: %w", says, err)
 	}
 	u.publishing.Store(unpublished(notVisible))
 	wake(u.flushes)
 	return unpublished(says)
 }
 
-// putChanges returns nil once the bucket has every change up to rev, for certain:
-// a start that took over before the write will not read it.
+// putChanges publishes the changes up to rev, and then verifies the claim, because a node that took
+// over earlier would not read them.
 func (g *bucketGuard) putChanges(ctx context.Context, rev control.Rev) error {
 	if g.o.Journal == nil {
 		return nil
 	}
 	publish := func() error { return g.o.Journal.Publish(ctx, rev) }
 	err := publish()
-	if err != nil && g.o.Disk.Full() != nil { // the bucket may be a folder on it
+	if err != nil && g.o.Disk.Full() != nil { // the bucket may be a directory on this disk
 		err = g.o.Disk.ForDeletion(publish)
 	}
 	if err == nil {
@@ -197,8 +196,7 @@ func (g *bucketGuard) putChanges(ctx context.Context, rev control.Rev) error {
 	return err
 }
 
-// flushOnDemand tries again, with growing pauses, to bring out changes that
-// could not be published when they were made.
+// flushOnDemand retries unpublished changes with backoff.
 func (u *catalogUpdater) flushOnDemand(ctx context.Context) {
 	for {
 		select {
@@ -217,13 +215,13 @@ func (u *catalogUpdater) flushOnDemand(ctx context.Context) {
 // flushOnce reports whether there is nothing left to publish.
 func (u *catalogUpdater) flushOnce(ctx context.Context) bool {
 	if err := u.enter(ctx, "publish", "changes"); err != nil {
-		return true // stopping or fenced: nobody will ask again
+		return true // the node is stopping or fenced
 	}
 	defer u.leave()
 	defer drain(u.flushes) // flush itself asked for this
 	err := u.flush(ctx, notVisible)
 	if err != nil {
-		u.o.Log.Warn("changes of topics are not in the bucket yet", "err", err)
+		u.o.Log.Warn("writing topic changes to the bucket failed and will be retried", "err", err)
 	}
 	return err == nil
 }

@@ -9,20 +9,18 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// claimMisses is how many reads of the claim in a row may fail before health
-// warns: one is noise, three are half a minute in which nobody would notice a
-// second node.
+// claimMisses is the number of consecutive failed claim reads that causes a health warning.
 const claimMisses = 3
 
-// claimWatch is what the reads of the claim have shown.
+// claimWatch holds the results of reading the claim.
 type claimWatch struct {
 	mu     sync.Mutex
-	at     time.Time // the claim was ours at this time, for certain
+	at     time.Time // when the claim was last verified
 	misses int       // reads that failed since
 	err    error     // of the last one
 }
 
-// note enters the outcome of a read that began at the given time.
+// note records the result of a read that began at the given time.
 func (w *claimWatch) note(began time.Time, err error) (misses int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -38,8 +36,7 @@ func (w *claimWatch) note(began time.Time, err error) (misses int) {
 	return 0
 }
 
-// report returns when the claim was last seen to be ours, and why that is not
-// known any more once too many reads have failed.
+// report returns when the claim was last verified, and an error after too many failed reads.
 func (w *claimWatch) report() (at time.Time, unread error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -47,7 +44,7 @@ func (w *claimWatch) report() (at time.Time, unread error) {
 		return w.at, nil
 	}
 	return w.at, tiers.E(tiers.RemoteUnavailable, "check claim", "cluster/claim",
-		"not read in %d tries in a row, last ours at %s: whether another start has the bucket is not known: %w",
+		"%d reads in a row failed since the claim was verified at %s, so a takeover by another node would go unnoticed: %w",
 		w.misses, w.at.UTC().Format(time.RFC3339), w.err)
 }
 
@@ -58,13 +55,10 @@ func (w *claimWatch) last() error {
 	return w.err
 }
 
-// checkClaim reads the claim, for at most ClaimEvery. One that is somebody else's
-// fences this node and is StaleFence; any other error proves nothing, and whoever
-// is about to do what cannot be undone must not do it.
+// checkClaim reads the claim, for at most ClaimEvery. If another node holds it, this node is fenced
+// and the error is StaleFence. After any error, the caller must not do anything irreversible.
 //
-// A read says something only to those who asked before it began. All who ask while
-// one is under way share the next one, so a pass of retention over thousands of
-// partitions reads the claim a few times, not thousands.
+// A read counts only for callers that arrived before it began. Later callers share the next read.
 func (g *bucketGuard) checkClaim(ctx context.Context) error {
 	if g.o.Claim == nil {
 		return nil
@@ -102,7 +96,7 @@ func (g *bucketGuard) leaseCheck() func() error {
 	return nil
 }
 
-// readClaims reads for r, and then for whoever has asked meanwhile.
+// readClaims performs r and then the reads that were requested meanwhile.
 func (g *bucketGuard) readClaims(r *claimRead) {
 	for ; r != nil; r = g.reads.next() {
 		r.err = g.readClaim()
@@ -119,14 +113,14 @@ func (g *bucketGuard) readClaim() error {
 	case tiers.KindOf(err) == tiers.StaleFence:
 		g.fence(err)
 		return g.lost("check claim", "this node")
-	case g.life.Err() != nil: // the node stops: says nothing of the bucket
+	case g.life.Err() != nil: // the error comes from the shutdown
 		return err
 	}
 	g.claim.note(began, err)
 	return err
 }
 
-// claimReads are the reads of the claim under way: at most one, and one that waits.
+// claimReads allows one read of the claim in progress and one waiting.
 type claimReads struct {
 	mu      sync.Mutex
 	running bool
@@ -138,8 +132,7 @@ type claimRead struct {
 	err  error
 }
 
-// join returns the read that has not begun yet. If mine, nobody reads: the caller
-// must have it done.
+// join returns the next read. If mine is true, the caller must start it.
 func (c *claimReads) join() (r *claimRead, mine bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -162,17 +155,16 @@ func (c *claimReads) next() *claimRead {
 	return r
 }
 
-// watchClaim reads the claim again and again. A bucket that cannot be reached
-// proves nothing: only a claim that is somebody else's fences.
+// watchClaim reads the claim periodically. An unreachable bucket does not fence the node.
 func (g *bucketGuard) watchClaim(ctx context.Context) {
 	every(ctx, g.o.ClaimEvery, func(ctx context.Context) {
 		if err := g.checkClaim(ctx); err != nil && ctx.Err() == nil && g.fenced.Load() == nil {
-			g.o.Log.Warn("cannot read the claim", "err", err)
+			g.o.Log.Warn("failed to read the bucket claim", "err", err)
 		}
 	})
 }
 
-// mayDelete is asked before objects that rows name are deleted.
+// mayDelete must succeed immediately before segment objects are deleted.
 func (g *bucketGuard) mayDelete(ctx context.Context) error {
 	if err := g.lost("delete objects", "this node"); err != nil {
 		return err

@@ -31,9 +31,9 @@ type env struct {
 	tasks   sync.WaitGroup
 	closing atomic.Bool
 
-	flushes  chan struct{} // a change may be unpublished
-	burials  chan struct{} // segments may be ready for deletion
-	switches chan struct{} // a switch may be able to advance
+	flushes   chan struct{} // a change may be unpublished
+	deletions chan struct{} // segments may be ready for deletion
+	switches  chan struct{} // a switch may be able to advance
 }
 
 // bucketGuard watches the claim, writes the journal and fences the node when the claim is lost.
@@ -98,7 +98,7 @@ type collector struct {
 
 func assemble(ctx context.Context, o Options, settings *topicSettings) *Broker {
 	token := func() chan struct{} { return make(chan struct{}, 1) }
-	v := &env{o: o, settings: settings, flushes: token(), burials: token(), switches: token()}
+	v := &env{o: o, settings: settings, flushes: token(), deletions: token(), switches: token()}
 	v.life, v.endLife = context.WithCancel(context.WithoutCancel(ctx))
 	v.catalog.Store(newCatalog(nil))
 	b := &Broker{env: v, configs: &configurator{v}, producers: producerIDs{turn: token()}, trashes: make(chan string, 100)}

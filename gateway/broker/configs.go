@@ -33,7 +33,7 @@ func (b *Broker) AlterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 	return b.alterConfigs(ctx, topic, ops, replace, checkOnly, func(control.Topic) error { return nil })
 }
 
-// alterConfigs is AlterConfigs for a topic that still is as may wants it.
+// alterConfigs is AlterConfigs with a precondition on the topic.
 func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp, replace, checkOnly bool, may func(control.Topic) error) error {
 	const op = "alter configs"
 	ops, tried, err := b.configs.checkPolicy(ctx, topic, ops, replace)
@@ -66,13 +66,13 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 			return errDone
 		}
 		if p := b.settings.pairOf(set); p != tried && p != b.settings.pairOf(t.Configs) {
-			return tiers.E(tiers.Conflict, op, topic, "its settings were changed at the same time: look at them, and try again")
+			return tiers.E(tiers.Conflict, op, topic, "the topic's settings were changed at the same time: review them and try again")
 		}
 		before, next = t, set
 		return nil
 	}
 	err = b.updates.change(ctx, op, topic, decide, func(ctx context.Context) error {
-		if err := b.configs.stillThere(ctx, before.Configs, next); err != nil {
+		if err := b.configs.checkPoliciesExist(ctx, before.Configs, next); err != nil {
 			return err
 		}
 		if diskless(next) && !diskless(before.Configs) {
@@ -85,14 +85,13 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 		return b.explainSwitchOff(ctx, topic, err)
 	}
 	if !checkOnly && slices.ContainsFunc(ops, func(o ConfigOp) bool { return o.Name == legalHold && o.Op != OpDelete }) {
-		return b.configs.settleHold(ctx, topic)
+		return b.configs.awaitHold(ctx, topic)
 	}
 	return nil
 }
 
-// settleHold tells whoever puts a topic on legal hold, or says so again, if records that
-// were given up before may still go.
-func (cf *configurator) settleHold(ctx context.Context, topic string) error {
+// awaitHold returns an error if a deletion that preceded a legal hold may still complete.
+func (cf *configurator) awaitHold(ctx context.Context, topic string) error {
 	e, ok := cf.catalog.Load().byName[topic]
 	if !ok || cf.checkHold("", e.topic.Configs, topic) == nil {
 		return nil // it was deleted, or is not held
@@ -108,8 +107,8 @@ func (cf *configurator) settleHold(ctx context.Context, topic string) error {
 	return nil
 }
 
-// checkPolicy resolves and tries the policies that a change gives a topic, before anybody
-// else has to wait for the change. What else is wrong with it is told later.
+// checkPolicy resolves and loads the policies of a change before the token is taken. The change
+// itself reports other errors.
 func (cf *configurator) checkPolicy(ctx context.Context, topic string, ops []ConfigOp, replace bool) ([]ConfigOp, pair, error) {
 	ops, err := cf.resolve(ctx, ops)
 	if err != nil {
@@ -202,13 +201,11 @@ func (s *topicSettings) alterOne(place string, t *TopicSetting, o ConfigOp, next
 	return nil
 }
 
-// errSwitchOff is the refusal to switch remote storage off without a word on what
-// is in the bucket only.
-var errSwitchOff = errors.New("remote.storage.enable cannot be switched off like this")
+// errSwitchOff rejects disabling remote storage without a decision about remote-only records.
+var errSwitchOff = errors.New("remote.storage.enable=false needs confirmation")
 
-// checkRemoteStays refuses to switch remote storage off unless the topic says that
-// what is in the bucket is to be deleted: older records are there only, and
-// forgetting them must be a choice of its own (report 108, KIP-950).
+// checkRemoteStays allows disabling remote storage only together with remote.log.delete.on.disable
+// (KIP-950).
 func (s *topicSettings) checkRemoteStays(t control.Topic, next map[string]string) error {
 	if !s.remote(t.Configs) || s.remote(next) {
 		return nil
@@ -246,8 +243,7 @@ func (b *Broker) TopicConfigs(topic string) ([]ConfigEntry, error) {
 	return b.settings.describe(t.Configs), nil
 }
 
-// describe lists every setting with the places where its value could come from,
-// the one that holds first.
+// describe lists every setting with its sources, the effective one first.
 func (s *topicSettings) describe(set map[string]string) []ConfigEntry {
 	out := make([]ConfigEntry, len(s.list))
 	for i := range s.list {
@@ -262,7 +258,7 @@ func (s *topicSettings) describe(set map[string]string) []ConfigEntry {
 	return out
 }
 
-// synonyms are the places of a setting's value below the topic.
+// synonyms returns the node's and the built-in default of a setting.
 func (s *topicSettings) synonyms(t *TopicSetting) []ConfigSynonym {
 	name := t.Broker
 	if name == "" {

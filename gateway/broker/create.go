@@ -10,20 +10,19 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// CreateTopic asks for a topic.
+// CreateTopic is a request to create a topic.
 type CreateTopic struct {
 	Name        string
 	Partitions  int32
 	Replication int16
-	Assignment  map[int32][]tiers.NodeID // by partition; nil: ours
+	Assignment  map[int32][]tiers.NodeID // by partition; nil places the replicas automatically
 	Configs     map[string]*string       // nil values are absent
 	CheckOnly   bool
 }
 
-// CreateTopic validates the request (name, count, replication factor, configs)
-// and, unless check is set, creates the topic and opens its partitions.
-// Partitions -1 and replication factor -1 stand for the defaults. It returns once
-// the partitions are open, or when ctx ends: they go on opening then.
+// CreateTopic validates the request and, unless CheckOnly is set, creates the topic. A partition
+// count or replication factor of -1 selects the default. It returns once the partitions are open or
+// ctx ends.
 func (b *Broker) CreateTopic(ctx context.Context, r CreateTopic) (control.Topic, error) {
 	topics, errs := b.CreateTopics(ctx, []CreateTopic{r})
 	return topics[0], errs[0]
@@ -50,7 +49,7 @@ func (b *Broker) CreateTopics(ctx context.Context, requests []CreateTopic) ([]co
 	}
 	err := b.updates.change(ctx, op, requests[valid[0]].Name, func(*Catalog) error { return nil }, func(ctx context.Context) error {
 		for _, i := range valid {
-			if errs[i] = b.configs.stillThere(ctx, nil, wanted[i].Configs); errs[i] == nil {
+			if errs[i] = b.configs.checkPoliciesExist(ctx, nil, wanted[i].Configs); errs[i] == nil {
 				_, errs[i] = b.o.Store.CreateTopic(ctx, b.o.Session, wanted[i]) // rejects a name that is taken
 			}
 		}
@@ -91,14 +90,14 @@ func preview(n control.NewTopic) control.Topic {
 func (b *Broker) awaitTopic(ctx context.Context, op, name string) (control.Topic, error) {
 	e, ok := b.Catalog().byName[name]
 	if !ok { // deleted again meanwhile
-		return control.Topic{}, tiers.E(tiers.UnknownTopicOrPartition, op, name, "it was deleted meanwhile")
+		return control.Topic{}, tiers.E(tiers.UnknownTopicOrPartition, op, name, "the topic was deleted during the request")
 	}
 	awaitTried(ctx, e.slots)
 	return e.topic, nil
 }
 
-// checkFree returns TopicExists if the name is taken, and InvalidTopic if one is that
-// metrics cannot tell from it.
+// checkFree returns TopicExists if the name is taken, or InvalidTopic if it collides with another
+// in metric names.
 func checkFree(c *Catalog, name string) error {
 	if _, ok := c.Topic(name); ok {
 		return control.Clash(name, name)
@@ -109,7 +108,7 @@ func checkFree(c *Catalog, name string) error {
 	return nil
 }
 
-// checkCreate turns a request into what the control plane is asked for.
+// checkCreate validates a request and converts it for the control plane.
 func (b *Broker) checkCreate(r CreateTopic, placed []control.Topic) (control.NewTopic, error) {
 	if err := CheckTopicName(r.Name); err != nil {
 		return control.NewTopic{}, err
@@ -151,7 +150,7 @@ func (b *Broker) partitionCount(r CreateTopic) (int32, error) {
 	if r.Assignment != nil {
 		if r.Partitions != -1 || r.Replication != -1 {
 			return 0, tiers.E(tiers.InvalidRequest, op, r.Name,
-				"both an assignment and a count or replication factor are given: leave the numbers at -1")
+				"with a replica assignment, the partition count and the replication factor must be -1")
 		}
 		return int32(len(r.Assignment)), b.checkAssignment(r.Name, r.Assignment)
 	}
@@ -160,7 +159,7 @@ func (b *Broker) partitionCount(r CreateTopic) (int32, error) {
 		n = b.o.DefaultPartitions
 	}
 	if n < 1 || n > control.MaxPartitions {
-		return 0, tiers.E(tiers.InvalidPartitions, op, r.Name, "%d partitions: choose 1 to %d, or -1 for the default of %d",
+		return 0, tiers.E(tiers.InvalidPartitions, op, r.Name, "invalid count of %d partitions: choose 1 to %d, or -1 for the default of %d",
 			r.Partitions, control.MaxPartitions, b.o.DefaultPartitions)
 	}
 	return n, nil
@@ -171,11 +170,12 @@ func (b *Broker) checkReplication(r CreateTopic) error {
 		return nil
 	}
 	return tiers.E(tiers.InvalidReplicationFactor, "create topic", r.Name,
-		"replication factor %d: a single node holds one copy, plus the one in the bucket; ask for 1 or -1 (or set topics.accept_any_replication)",
+		"replication factor %d needs a cluster: on a single node, use 1 or -1, or set topics.accept_any_replication",
 		r.Replication)
 }
 
-// checkAssignment wants partitions from 0 on without a gap, each on this node.
+// checkAssignment requires consecutive partitions from 0, and on a single node that they are
+// assigned to it.
 func (b *Broker) checkAssignment(topic string, a map[int32][]tiers.NodeID) error {
 	const op = "create topic"
 	if len(a) == 0 || len(a) > control.MaxPartitions {
@@ -184,10 +184,10 @@ func (b *Broker) checkAssignment(topic string, a map[int32][]tiers.NodeID) error
 	for i := range int32(len(a)) {
 		nodes, ok := a[i]
 		if !ok {
-			return tiers.E(tiers.InvalidReplicaAssignment, op, topic, "partition %d is missing: number them from 0 on without a gap", i)
+			return tiers.E(tiers.InvalidReplicaAssignment, op, topic, "partition %d is missing from the assignment: number the partitions consecutively from 0", i)
 		}
 		if !b.o.Peers && !slices.Equal(nodes, []tiers.NodeID{b.o.Node.ID}) {
-			return tiers.E(tiers.InvalidReplicaAssignment, op, topic, "partition %d on nodes %v: the only node is %d", i, nodes, b.o.Node.ID)
+			return tiers.E(tiers.InvalidReplicaAssignment, op, topic, "partition %d is assigned to nodes %v, but the only node is %d", i, nodes, b.o.Node.ID)
 		}
 	}
 	return nil
@@ -205,7 +205,7 @@ func (b *Broker) AutoCreate(ctx context.Context, name string) (control.Topic, er
 		return control.Topic{}, err
 	}
 	if !b.o.AutoCreate {
-		return control.Topic{}, tiers.E(tiers.UnknownTopicOrPartition, op, name, "topics.auto_create is off: create it first")
+		return control.Topic{}, tiers.E(tiers.UnknownTopicOrPartition, op, name, "topics.auto_create is off: create the topic first")
 	}
 	t, err := b.CreateTopic(ctx, CreateTopic{Name: name, Partitions: -1, Replication: -1})
 	if tiers.KindOf(err) == tiers.TopicExists {

@@ -10,10 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// A policy that topics have from the node's defaults is named nowhere once the default is
-// gone: then nothing would say that there may be something in their trash, and it would go
-// at once, just when somebody has seen that the policy was wrong. So the topic notes it, as
-// one does that has forgotten its own policy (forget).
+// Records that a policy expires stay in the bucket for a grace period. If the policy came from the
+// node's defaults, removing that default must not end the grace period. The topic therefore records
+// that it has had a policy.
 
 // partitionPolicies returns the policy catalog as one partition uses it, or nil if there is none.
 func (b *Broker) partitionPolicies() partition.Policies {
@@ -23,7 +22,7 @@ func (b *Broker) partitionPolicies() partition.Policies {
 	return b.withPolicyInputs(noting{b.o.Policies, b})
 }
 
-// noting is what partitions ask policies through.
+// noting observes the policy decisions of a partition.
 type noting struct {
 	Policies
 	b *Broker
@@ -38,12 +37,12 @@ func (n noting) Note(j partition.Judgement) {
 	if t, ok := n.b.Catalog().Topic(j.Pass.Topic); ok && forgetsTrash(t) {
 		select {
 		case n.b.trashes <- t.Name:
-		default: // what expires next tells again
+		default: // the next expiry tries again
 		}
 	}
 }
 
-// forgetsTrash reports whether nothing but a default says that a topic may have trash.
+// forgetsTrash reports whether only a node default gives the topic a grace period.
 func forgetsTrash(t control.Topic) bool {
 	return t.Configs[policyModule] == "" && t.Configs[previousPolicy] == ""
 }
@@ -55,7 +54,7 @@ func (b *Broker) noteTrashes(ctx context.Context) {
 			return
 		case topic := <-b.trashes:
 			if err := b.noteTrash(ctx, topic); err != nil {
-				b.o.Log.Warn("a topic does not know yet that it has something in its trash: it is told again when more expires", "topic", topic, "err", err)
+				b.o.Log.Warn("failed to record the grace period of expired records; retrying at the next expiry", "topic", topic, "err", err)
 			}
 		}
 	}

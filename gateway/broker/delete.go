@@ -18,30 +18,27 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// A topic is deleted in this order: a note of the intent on disk, the row in the
-// control plane, the bucket's journal, the owners, the folders, the note. What a
-// crash cuts short is finished at the next start: a note whose topic has no row
-// means that the folders go, one whose topic has a row means that nothing
-// happened. Objects are deleted last, from rows that outlive the topic
-// (bury.go).
+// A topic is deleted in this order: a marker file is written, the row is deleted, the change is
+// published, the owners close, and the directories and the marker are removed. After a crash, a
+// marker without a topic completes the deletion. The collector deletes the objects last.
 
-// removalSuffix ends the name of the note of a deletion that is under way.
+// removalSuffix ends the name of a deletion's marker file.
 const removalSuffix = ".removing"
 
 // retireTimeout bounds how long a deletion waits for the topic's uploads before it cancels them.
 // The orphan sweep removes an object that the store commits after that.
 const retireTimeout = 2 * time.Second
 
-// withdrawTimeout bounds how long a deletion that failed looks for what became of it.
+// withdrawTimeout limits the check of a failed deletion's outcome.
 const withdrawTimeout = 10 * time.Second
 
-// PartitionDir is the folder of a partition in a data directory. It is named by
-// the topic's id, so a topic that is created again never meets old files.
+// PartitionDir returns a partition's directory. Its name has the topic ID, so a recreated topic
+// never sees old files.
 func PartitionDir(dataDir string, id tiers.PartitionID) string {
 	return fmt.Sprintf("%s/%s-%d", dataDir, id.Topic.Hex(), id.Index)
 }
 
-// retirements are the deleted topics whose owners or folders are still there.
+// retirements tracks the deleted topics whose owners or directories remain.
 type retirements struct {
 	mu     sync.Mutex
 	topics map[tiers.TopicID]chan struct{} // closed at the end
@@ -63,7 +60,7 @@ func (r *retirements) end(id tiers.TopicID) {
 	delete(r.topics, id)
 }
 
-// of returns what closes when the topic is gone, nil if it does not retire.
+// of returns a channel that is closed once the topic is removed, or nil if it is not being removed.
 func (r *retirements) of(id tiers.TopicID) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -105,14 +102,14 @@ func (u *catalogUpdater) removeRow(ctx context.Context, id tiers.TopicID) error 
 	}
 	if err != nil {
 		if err := u.host.withdrawNote(ctx, id); err != nil {
-			u.o.Log.Warn("the note of a deletion that failed is left until the next start", "topic_id", id, "err", err)
+			u.o.Log.Warn("failed to remove a deletion marker; it is removed at the next startup", "topic_id", id, "err", err)
 		}
 	}
 	return err
 }
 
-// withdrawNote removes the note if the topic is still there. With an older copy of the
-// control plane, from before the topic, it would have the folders deleted.
+// withdrawNote removes the marker if the topic still exists. Otherwise, restoring an older control
+// plane would delete its directories.
 func (h *host) withdrawNote(ctx context.Context, id tiers.TopicID) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
@@ -144,11 +141,10 @@ func (h *host) noteRemoval(id tiers.TopicID) error {
 	return nil
 }
 
-// retire closes the owners of a topic that is gone, removes its folders and then
-// lets its objects be deleted.
+// retire closes a deleted topic's owners, removes its directories and then wakes the collector.
 func (h *host) retire(e *entry) {
 	h.tasks.Go(func() {
-		defer wake(h.burials)
+		defer wake(h.deletions)
 		defer h.retiring.end(e.topic.ID)
 		ctx, cancel := context.WithTimeout(h.life, retireTimeout)
 		defer cancel()
@@ -159,20 +155,20 @@ func (h *host) retire(e *entry) {
 		for i, s := range e.slots {
 			ids[i] = s.identity.ID
 		}
-		if h.o.Peers { // another node may have deleted it: this one has no note yet
+		if h.o.Peers { // another node may have deleted the topic, so there may be no marker yet
 			if err := h.noteRemoval(e.topic.ID); err != nil {
-				h.o.Log.Error("a crash now would leave files of a deleted topic", "topic", e.topic.Name, "err", err)
+				h.o.Log.Error("failed to write a deletion marker", "topic", e.topic.Name, "err", err)
 			}
 		}
-		if err := h.removeFolders(e.topic.ID, ids); err != nil {
-			h.o.Log.Error("files of a deleted topic are left, they go at the next start", "topic", e.topic.Name, "err", err)
+		if err := h.removeDirs(e.topic.ID, ids); err != nil {
+			h.o.Log.Error("failed to remove a deleted topic's files; retrying at the next startup", "topic", e.topic.Name, "err", err)
 		}
 	})
 }
 
-// removeFolders removes the partitions' folders and checkpoint entries, then the
-// note. It may be repeated.
-func (h *host) removeFolders(id tiers.TopicID, ids []tiers.PartitionID) error {
+// removeDirs removes the partitions' directories and checkpoint entries, then the marker. It is
+// idempotent.
+func (h *host) removeDirs(id tiers.TopicID, ids []tiers.PartitionID) error {
 	var errs []error
 	for _, p := range ids {
 		errs = append(errs, h.o.FS.RemoveAll(PartitionDir(h.o.DataDir, p)))
@@ -187,9 +183,8 @@ func (h *host) removeFolders(id tiers.TopicID, ids []tiers.PartitionID) error {
 	return h.o.FS.Remove(h.notePath(id))
 }
 
-// finishRemovals ends the deletions that an earlier run left half done. A folder that
-// no topic claims has lost its row: its topic would be made anew under the same name,
-// and its offsets given a second time.
+// finishRemovals completes interrupted deletions. On a single node, a directory without a topic or
+// marker is an error, because recreating that topic would reuse its offsets.
 func (h *host) finishRemovals(topics []control.Topic) error {
 	files, err := h.o.FS.ReadDir(h.o.DataDir)
 	if err != nil {
@@ -200,23 +195,23 @@ func (h *host) finishRemovals(topics []control.Topic) error {
 	for _, t := range topics {
 		known[t.ID] = true
 	}
-	folders := map[tiers.TopicID][]tiers.PartitionID{}
+	dirs := map[tiers.TopicID][]tiers.PartitionID{}
 	removing := map[tiers.TopicID]bool{}
 	for _, f := range files {
 		if id, ok := ParsePartitionDir(f.Name()); ok {
-			folders[id.Topic] = append(folders[id.Topic], id)
+			dirs[id.Topic] = append(dirs[id.Topic], id)
 		}
 		if id, err := tiers.ParseTopicID(strings.TrimSuffix(f.Name(), removalSuffix)); err == nil && strings.HasSuffix(f.Name(), removalSuffix) {
 			removing[id] = true
 		}
 	}
 	for id := range removing {
-		if err := h.finishRemoval(id, known[id], folders[id]); err != nil {
+		if err := h.finishRemoval(id, known[id], dirs[id]); err != nil {
 			return tiers.E(tiers.StorageFailed, "open broker", h.notePath(id), "finish deleting a topic: %w", err)
 		}
-		delete(folders, id)
+		delete(dirs, id)
 	}
-	for id, ps := range folders {
+	for id, ps := range dirs {
 		switch {
 		case known[id]:
 			for _, p := range ps {
@@ -226,30 +221,30 @@ func (h *host) finishRemovals(topics []control.Topic) error {
 			if err := cmp.Or(h.noteRemoval(id), h.finishRemoval(id, false, ps)); err != nil {
 				return tiers.E(tiers.StorageFailed, "open broker", h.notePath(id), "finish deleting a topic: %w", err)
 			}
-		case h.o.Peers: // another node has deleted it while this one was away
-			h.o.Log.Warn("folders belong to no topic of the control plane: left alone", "topic_id", id, "folders", len(ps), "data_dir", h.o.DataDir)
+		case h.o.Peers: // another node deleted the topic while this one was offline
+			h.o.Log.Warn("ignoring partition directories of an unknown topic", "topic_id", id, "dirs", len(ps), "data_dir", h.o.DataDir)
 		default:
 			return tiers.E(tiers.StorageFailed, "open broker", PartitionDir(h.o.DataDir, ps[0]),
-				"the folder belongs to no topic: the control plane is older than the records beside it. Bring its newest state back, or move the folder away to go on without its records")
+				"the directory belongs to no topic, so the control plane is older than the records: restore its newest state, or move the directory away to continue without its records")
 		}
 	}
 	return nil
 }
 
-func (h *host) finishRemoval(id tiers.TopicID, exists bool, folders []tiers.PartitionID) error {
+func (h *host) finishRemoval(id tiers.TopicID, exists bool, dirs []tiers.PartitionID) error {
 	if exists {
 		return h.o.FS.Remove(h.notePath(id))
 	}
-	h.o.Log.Info("finishing the deletion of a topic", "topic_id", id, "folders", len(folders))
-	return h.removeFolders(id, folders)
+	h.o.Log.Info("finishing the deletion of a topic", "topic_id", id, "dirs", len(dirs))
+	return h.removeDirs(id, dirs)
 }
 
-// SetAside renames the folders in a data directory that belong to none of the topics: end
-// follows their names, so that no partition finds them. It returns what they were called.
+// SetAside appends end to the names of the partition directories that belong to none of the topics.
+// It returns their former names.
 func SetAside(files fsys.FS, dataDir string, topics []control.Topic, end string) ([]string, error) {
 	entries, err := files.ReadDir(dataDir)
 	if err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "set folders aside", dataDir, "%w", err)
+		return nil, tiers.E(tiers.StorageFailed, "rename directories of unknown topics", dataDir, "%w", err)
 	}
 	var out []string
 	for _, f := range entries {
@@ -258,7 +253,7 @@ func SetAside(files fsys.FS, dataDir string, topics []control.Topic, end string)
 			continue
 		}
 		if err := files.Rename(dataDir+"/"+f.Name(), dataDir+"/"+f.Name()+end); err != nil {
-			return out, tiers.E(tiers.StorageFailed, "set folders aside", f.Name(), "%w", err)
+			return out, tiers.E(tiers.StorageFailed, "rename directories of unknown topics", f.Name(), "%w", err)
 		}
 		out = append(out, f.Name())
 	}

@@ -23,7 +23,7 @@ func TestPoliciesThatTopicsNeed(t *testing.T) {
 		}
 	}
 	for module, says := range map[string]string{
-		"1": "orders would go back to it with a rollback", "2": "orders has it", "3": "orders has it beside its own", "4": "new topics get it",
+		"1": "orders keeps it for a rollback", "2": "orders uses it for retention", "3": "orders uses it as a shadow policy", "4": "it is the default for new topics",
 	} {
 		wantKind(t, says, n.DeletePolicy(t.Context(), digest(module)), tiers.Conflict, module+"@"+module+": conflict: nothing was deleted", says)
 	}

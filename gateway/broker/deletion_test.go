@@ -13,9 +13,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestReport129DeletionIsNotForgottenByARestart: the bucket refuses deletes, the
+// TestDeletionIsNotForgottenByARestart: the bucket refuses deletes, the
 // node dies, and the next start finishes.
-func TestReport129DeletionIsNotForgottenByARestart(t *testing.T) {
+func TestDeletionIsNotForgottenByARestart(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	topic, other := n.create("orders", 2), n.create("other", 1)

@@ -10,16 +10,15 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Effect is what retention deletes of one partition under new settings.
+// Effect describes what retention would delete from one partition under new settings.
 type Effect struct {
 	Partition int32
 	partition.Forecast
-	Unknown error // the partition could not be asked; everything else is zero then
+	Unknown error // why the partition is unavailable; the forecast is then zero
 }
 
-// AlterEffects says what a change of settings deletes beyond what the present
-// ones do, by partition; those of which nothing more goes are left out. The
-// change is checked, and nothing is changed. Error kinds are those of AlterConfigs.
+// AlterEffects validates a change of settings without applying it, and returns the partitions that
+// would lose more records under it. It fails like AlterConfigs.
 func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp, replace bool) ([]Effect, error) {
 	t, ok := b.Catalog().Topic(topic)
 	if !ok {
@@ -49,7 +48,7 @@ func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp,
 	return out, nil
 }
 
-// forecast asks a partition what retention by c deletes.
+// forecast returns what retention would delete from a partition under c.
 func (b *Broker) forecast(ctx context.Context, topic string, index int32, c partition.Config) (partition.Forecast, error) {
 	o, err := b.Owner(topic, index)
 	if err != nil {
@@ -66,7 +65,7 @@ func deletesMore(before, after partition.Config) bool {
 	return a.ForgetRemote && !b.ForgetRemote || lower(a.Total.Bytes, b.Total.Bytes) || lower(int64(a.Total.Age), int64(b.Total.Age))
 }
 
-// holdings is what a partition has, at one moment.
+// holdings is a snapshot of a partition's offsets and segments.
 type holdings struct {
 	marks    tiers.Watermarks
 	segments []partition.SegmentInfo
@@ -95,8 +94,8 @@ func remoteBytes(s partition.SegmentInfo) int64 {
 	return s.Bytes
 }
 
-// explainSwitchOff adds to the refusal of a switch-off what it would delete, and
-// the ways out. Another error stays as it is.
+// explainSwitchOff adds the affected records and the remedies to errSwitchOff. It returns other
+// errors unchanged.
 func (b *Broker) explainSwitchOff(ctx context.Context, topic string, err error) error {
 	t, ok := b.Catalog().Topic(topic)
 	if !ok || !errors.Is(err, errSwitchOff) {
@@ -122,11 +121,9 @@ func (b *Broker) explainSwitchOff(ctx context.Context, topic string, err error) 
 	}
 	also := ""
 	if len(unknown) > 0 {
-		also = fmt.Sprintf(" (not counting what could not be asked: partitions %s)", strings.Join(unknown, ", "))
+		also = fmt.Sprintf(" (excluding the unavailable partitions %s)", strings.Join(unknown, ", "))
 	}
 	return tiers.E(tiers.InvalidConfig, "alter configs", topic,
-		"%w: it would delete what is in the bucket only, %d offsets in %d segments of %d bytes%s. "+
-			"To keep them readable and copy nothing more, set remote.storage.enable=true,remote.log.copy.disable=true. "+
-			"To delete them, set remote.storage.enable=false,remote.log.delete.on.disable=true",
+		"%w: it would delete %d offsets in %d segments of %d bytes that exist only in the bucket%s. To keep them and stop uploading, set remote.storage.enable=true,remote.log.copy.disable=true. To delete them, set remote.storage.enable=false,remote.log.delete.on.disable=true",
 		errSwitchOff, offsets, segments, size, also)
 }

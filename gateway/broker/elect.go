@@ -7,9 +7,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Lead has a node lead a partition from a new leader epoch on. One that does not have
-// the partition is InvalidReplicaAssignment, one that is not in sync Conflict: what only
-// the others have would be lost.
+// Lead elects a node as a partition's leader in a new epoch. It fails with InvalidReplicaAssignment
+// if the node has no replica, and with Conflict if the replica is not in sync.
 func (b *Broker) Lead(ctx context.Context, topic string, index int32, node tiers.NodeID) error {
 	const op = "elect leader"
 	e := control.Election{Partition: tiers.PartitionID{Index: index}, Leader: node}

@@ -10,9 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Sums adds the segments of a partition up, in bytes.
+// Sums holds the total sizes of a partition's segments, in bytes.
 type Sums struct {
-	Local, Remote int64 // what is in both counts in both
+	Local, Remote int64 // each includes Both
 	Both          int64
 	InWAL         int64 // of Local: not uploaded as segments, but in the WAL
 	CopyLag       int64 // closed segments that are not in the bucket and should be
@@ -21,7 +21,7 @@ type Sums struct {
 // Total counts each byte once.
 func (s Sums) Total() int64 { return s.Local + s.Remote - s.Both }
 
-// Explained says why the segments of a partition are where they are.
+// Explained describes where a partition's segments are stored, and why.
 type Explained struct {
 	Marks    tiers.Watermarks
 	Segments []partition.SegmentInfo
@@ -29,7 +29,7 @@ type Explained struct {
 	Next     []string // what retention will do next, in words
 }
 
-// Explain looks at a partition.
+// Explain describes a partition's segments and the next steps of retention.
 func (b *Broker) Explain(ctx context.Context, topic string, index int32) (Explained, error) {
 	t, ok := b.Catalog().Topic(topic)
 	if !ok {
@@ -67,7 +67,7 @@ func (b *Broker) SumOf(t control.Topic, segments []partition.SegmentInfo) Sums {
 	return out
 }
 
-// next says what retention does next by c, the total limits first.
+// next describes the next steps of retention under c.
 func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) []string {
 	var out []string
 	total := c.Retention.Total
@@ -78,13 +78,13 @@ func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) 
 		return []string{"the topic's policy decides: see `strandline policy explain`"}
 	}
 	if c.Keyed && total.Age < 0 && total.Bytes < 0 {
-		return []string{"nothing expires: " + cleanupPolicy + " has no delete, or retention.* sets no limit"}
+		return []string{"nothing expires: " + cleanupPolicy + " does not include delete, or retention.* sets no limit"}
 	}
 	if g := c.Retention.Groups; g != "" {
-		out = append(out, "nothing expires that the groups "+g+" have still to read")
+		out = append(out, "records do not expire until the groups "+g+" have consumed them")
 	}
 	if e.NewStart > e.LogStart {
-		out = append(out, fmt.Sprintf("the next passes move the log start from %d to %d: %d segments go, %d bytes on disk and %d in the bucket",
+		out = append(out, fmt.Sprintf("the next passes move the log start from %d to %d and delete %d segments: %d bytes on disk and %d in the bucket",
 			e.LogStart, e.NewStart, e.Segments, e.LocalBytes, e.RemoteBytes))
 	} else {
 		out = append(out, h.nextByAge(total.Age, now))
@@ -120,11 +120,11 @@ func (h holdings) nextByAge(limit time.Duration, now time.Time) string {
 		case s.State == "active":
 			return "by age: the oldest records are in the active segment, which is closed first"
 		case s.MaxTimestamp < 0:
-			return fmt.Sprintf("by age: the oldest segment, [%d,%d), has no timestamps and ages from its copy or file on", s.Base, s.Next)
+			return fmt.Sprintf("by age: the oldest segment, [%d,%d), has no timestamps, so its upload or file time counts", s.Base, s.Next)
 		}
 		at := time.UnixMilli(s.MaxTimestamp)
 		if at.After(now) {
-			return fmt.Sprintf("by age: the oldest segment, [%d,%d), is held by a record from the future, %s", s.Base, s.Next, stamp(s.MaxTimestamp))
+			return fmt.Sprintf("by age: the oldest segment, [%d,%d), is retained by a timestamp in the future, %s", s.Base, s.Next, stamp(s.MaxTimestamp))
 		}
 		return fmt.Sprintf("by age: the oldest segment, [%d,%d), is due at %s", s.Base, s.Next, stamp(at.Add(limit).UnixMilli()))
 	}

@@ -35,7 +35,7 @@ func TestWhatRetentionDoesNext(t *testing.T) {
 			"by age: retention.ms sets no limit", "by size: retention.bytes sets no limit",
 		}},
 		"compacted": {[]partition.SegmentInfo{old, active}, 0, partition.Forecast{}, partition.Config{Keyed: true, Retention: with(-1, -1).Retention}, []string{
-			"nothing expires: cleanup.policy has no delete, or retention.* sets no limit",
+			"nothing expires: cleanup.policy does not include delete, or retention.* sets no limit",
 		}},
 		"later": {[]partition.SegmentInfo{leaving, old, active}, 0, partition.Forecast{}, with(1000, 4*time.Hour), []string{
 			"by age: the oldest segment, [0,10), is due at 2026-03-01T13:00:00.000Z", "by size: 200 bytes of retention.bytes=1000",
@@ -47,13 +47,13 @@ func TestWhatRetentionDoesNext(t *testing.T) {
 			"by age: the oldest segment, [0,10), is due at 2026-03-01T13:00:00.000Z", "by size: retention.bytes sets no limit",
 		}},
 		"now": {[]partition.SegmentInfo{old, active}, 0, partition.Forecast{NewStart: 10, Segments: 1, RemoteBytes: 100}, with(-1, time.Hour), []string{
-			"the next passes move the log start from 0 to 10: 1 segments go, 0 bytes on disk and 100 in the bucket", "by size: retention.bytes sets no limit",
+			"the next passes move the log start from 0 to 10 and delete 1 segments: 0 bytes on disk and 100 in the bucket", "by size: retention.bytes sets no limit",
 		}},
 		"from the future": {[]partition.SegmentInfo{seg(0, 10, "both", "copy-finished", noon.Add(time.Hour)), active}, 0, partition.Forecast{}, with(-1, time.Hour), []string{
-			"by age: the oldest segment, [0,10), is held by a record from the future, 2026-03-01T13:00:00.000Z", "by size: retention.bytes sets no limit",
+			"by age: the oldest segment, [0,10), is retained by a timestamp in the future, 2026-03-01T13:00:00.000Z", "by size: retention.bytes sets no limit",
 		}},
 		"without times": {[]partition.SegmentInfo{timeless, active}, 0, partition.Forecast{}, with(-1, time.Hour), []string{
-			"by age: the oldest segment, [0,10), has no timestamps and ages from its copy or file on", "by size: retention.bytes sets no limit",
+			"by age: the oldest segment, [0,10), has no timestamps, so its upload or file time counts", "by size: retention.bytes sets no limit",
 		}},
 		"only the active one": {[]partition.SegmentInfo{active}, 10, partition.Forecast{}, with(-1, time.Hour), []string{
 			"by age: the oldest records are in the active segment, which is closed first", "by size: retention.bytes sets no limit",

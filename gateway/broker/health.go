@@ -11,35 +11,35 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// copiesMayFail is how long the copies of a partition may fail before health
-// warns: a store that asks to slow down, or restarts, is no news.
+// copiesMayFail is how long uploads may fail before a health warning. Brief throttling and restarts
+// are normal.
 const copiesMayFail = 2 * time.Minute
 
-// Health says how the node is doing.
+// Health describes the state of a node.
 type Health struct {
 	Fenced     error     // the claim was lost: nothing is served
 	Publishing error     // why the last change of topics is not in the bucket yet
-	ClaimAt    time.Time // when the claim was last seen to be ours; zero: never read yet, or no bucket
-	Unclaimed  error     // why it is not known whether the claim is ours still: it could not be read, several times
+	ClaimAt    time.Time // when the claim was last verified; zero without a bucket
+	Unclaimed  error     // set after several reads of the claim have failed
 	SnapshotAt time.Time // of the last snapshot in the bucket; zero: none is known
-	Opening    int       // partitions that were not tried yet
-	Partitions int       // all of them
+	Opening    int       // partitions that are still opening
+	Partitions int       // replicas on this node
 	Offline    []string  // partitions that could not be opened or have failed, with the reason
 
 	Disk     local.Room
 	DiskDown error     // why the disk is offline with all of its partitions
-	DiskGone bool      // DiskDown says that the data directory is gone: nothing is served
-	Full     error     // why the disk takes no records now: the partitions are read-only
-	Silent   time.Time // since when the disk has not answered; zero: it does
+	DiskGone bool      // the data directory is missing, so nothing is served
+	Full     error     // why the disk is full and the partitions are read-only
+	Silent   time.Time // when the disk stopped responding; zero if it responds
 
-	Control   error // why the control plane refuses everything until the node is started again
+	Control   error // why the control plane is unusable until a restart
 	HasBucket bool
-	Bucket    error        // why the bucket did not answer when it was asked last (every few seconds)
-	Stalled   int          // partitions whose copies have failed for a while
+	Bucket    error        // result of the last periodic bucket check
+	Stalled   int          // partitions whose uploads keep failing
 	StalledBy *CopiesFail  // the one that has failed for the longest
-	Held      int          // partitions where a record dated in the future keeps what is older than retention.ms (report 110)
+	Held      int          // partitions where a future timestamp delays retention
 	HeldBy    []Held       // the first of them
-	Gone      int          // partitions where a copy was missed in the bucket in the last day
+	Gone      int          // partitions where an uploaded segment was found missing in the last day
 	GoneBy    *Gone        // the last of them
 	OnHold    int          // partitions where nothing expires because their policy fails
 	OnHoldBy  []OnHold     // the first of them
@@ -50,17 +50,17 @@ type Health struct {
 	Consolidation error // of one partition that cannot consolidate or prune its WAL
 }
 
-// CopiesFail is a partition whose copies fail.
+// CopiesFail is a partition whose uploads fail.
 type CopiesFail struct {
 	Partition string
 	partition.CopyTrouble
 }
 
-// goneTold is for how long health warns of a copy that was missed: what has deleted it
-// may come again, and then the disk may not have the segment any more.
-const goneTold = 24 * time.Hour
+// missingWarning is how long a missing segment causes a warning. The cause may recur after the local copy
+// is evicted.
+const missingWarning = 24 * time.Hour
 
-// Gone is a partition where a copy was missed in the bucket.
+// Gone is a partition where an uploaded segment was found missing.
 type Gone struct {
 	Partition string
 	partition.Gone
@@ -82,7 +82,7 @@ type OnHold struct {
 	partition.Hold
 }
 
-// Health looks at every partition.
+// Health checks the node and each of its replicas.
 func (b *Broker) Health() Health {
 	h := Health{Offline: []string{}, SnapshotAt: *b.guard.snapshotAt.Load(), HasBucket: b.o.Cache != nil}
 	h.ClaimAt, h.Unclaimed = b.guard.claim.report()
@@ -142,7 +142,7 @@ func (h *Health) see(s *slot, now time.Time) {
 			h.HeldBy = append(h.HeldBy, Held{name, *f})
 		}
 	}
-	if g := v.Gone; g != nil && now.Sub(g.At) < goneTold {
+	if g := v.Gone; g != nil && now.Sub(g.At) < missingWarning {
 		h.Gone++
 		if h.GoneBy == nil || g.At.After(h.GoneBy.At) {
 			h.GoneBy = &Gone{name, *g}
@@ -162,10 +162,10 @@ func (h *Health) see(s *slot, now time.Time) {
 	}
 }
 
-// ReadOnly is why no partition takes records now, nil if they do.
+// ReadOnly returns an error while the disk is too full for appends.
 func (b *Broker) ReadOnly() error { return b.o.Disk.Full() }
 
-// BucketReason is in a word why the bucket does not answer: empty if it does.
+// BucketReason classifies the bucket's failure in one word. It is empty if there is none.
 func (h Health) BucketReason() string {
 	if h.Bucket == nil {
 		return ""

@@ -10,10 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// install swaps the catalog for one of these topics, starts the partitions that
-// are new or have a new history, hands changed settings to the others and retires
-// those that are gone.
-// The caller holds the token.
+// install replaces the catalog with these topics. It opens new replicas, applies changed settings
+// and removes deleted topics. purging means that the outcome of a purge is undecided. The caller
+// holds the token.
 func (h *host) install(topics []control.Topic, purging bool) {
 	old := h.catalog.Load()
 	entries := make([]*entry, len(topics))
@@ -31,7 +30,7 @@ func (h *host) install(topics []control.Topic, purging bool) {
 				e.slots = append(e.slots, was)
 				continue
 			}
-			s := h.newSlot(t, p, config()) // only if it is used: its context ends with it
+			s := h.newSlot(t, p, config()) // only when needed, because a slot holds a context
 			if s.onDisk.Store(h.has(s.identity) || was == nil && h.found[s.identity.ID]); was != nil && was.onDisk.Load() {
 				s.before = was
 				s.onDisk.Store(true)
@@ -55,15 +54,15 @@ func (h *host) install(topics []control.Topic, purging bool) {
 	wake(h.switches)
 	h.ownersChanged.Broadcast()
 	if h.o.Cluster != nil && len(fresh) > 0 {
-		wake(h.burials) // the controller may have no replica of a purged partition
+		wake(h.deletions) // the controller may have no replica of a purged partition
 	}
 	for _, e := range gone {
 		h.retire(e)
 	}
 }
 
-// reconfigure hands the settings of topics that changed to their partitions. It
-// goes on if the client that asked for them leaves.
+// reconfigure applies changed topic settings to the partitions, even if the client has
+// disconnected.
 func (h *host) reconfigure(old, next *Catalog) {
 	for _, e := range next.entries {
 		before := old.byID[e.topic.ID]
@@ -73,7 +72,7 @@ func (h *host) reconfigure(old, next *Catalog) {
 		config := h.settings.config(e.topic.Configs)
 		for _, s := range e.slots {
 			if err := s.configure(h.life, config); err != nil {
-				h.o.Log.Error("a partition has not taken all of its settings", "partition", s.identity.Name.String(), "err", err)
+				h.o.Log.Error("failed to apply settings to a partition", "partition", s.identity.Name.String(), "err", err)
 			}
 		}
 	}
@@ -93,9 +92,8 @@ func (h *host) dropped(old, next *Catalog) []*entry {
 	return gone
 }
 
-// inherit sees to the slot that s takes the place of. If only the leader epoch is
-// another one its owner's log goes on, and s serves; it reports true then. Else the
-// old owner is closed: until then it has the folder.
+// inherit takes over from the slot that s replaces. If only the leader epoch changed, s continues
+// the open log, and the result is true. Otherwise the old owner is closed.
 func (h *host) inherit(s *slot) bool {
 	s.mu.Lock()
 	was, config := s.before, s.config
@@ -103,7 +101,7 @@ func (h *host) inherit(s *slot) bool {
 	if was == nil {
 		return false
 	}
-	defer wake(h.burials)
+	defer wake(h.deletions)
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -118,10 +116,10 @@ func (h *host) inherit(s *slot) bool {
 			h.serve(ctx, s, next, config)
 			return true
 		}
-		h.o.Log.Warn("the partition is opened anew for its leader epoch", "partition", s.identity.Name.String(), "epoch", s.identity.Epoch, "err", err)
+		h.o.Log.Warn("leader epoch handoff failed; reopening the partition", "partition", s.identity.Name.String(), "epoch", s.identity.Epoch, "err", err)
 	}
 	if err := was.close(ctx); err != nil {
-		h.o.Log.Debug("closing an earlier owner", "partition", s.identity.Name.String(), "err", err)
+		h.o.Log.Debug("failed to close the previous owner", "partition", s.identity.Name.String(), "err", err)
 	}
 	if was.identity.Gen == s.identity.Gen && h.has(s.identity) {
 		s.remember(was, h.o.Now())
@@ -129,8 +127,8 @@ func (h *host) inherit(s *slot) bool {
 	return false
 }
 
-// remember takes over what was acknowledged and removed by the owners of was, which is
-// closed: what follows is held against that.
+// remember copies the acknowledged offset and the log start from a closed slot, to verify the
+// reopened log.
 func (s *slot) remember(was *slot, now time.Time) {
 	was.mu.Lock()
 	acked, started, closedAt := was.acked, was.started, was.closedAt

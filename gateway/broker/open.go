@@ -33,19 +33,17 @@ func (h *host) newSlot(t control.Topic, p control.Partition, c partition.Config)
 		diskLost: p.Placement.DiskLost && p.Leader == h.o.Node.ID,
 	}
 	s.life, s.stop = context.WithCancel(h.life)
-	why := tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "it is being opened")
+	why := tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "the partition is being opened")
 	if !h.has(s.identity) {
-		why = tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "it is on node %d", p.Leader)
+		why = tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "the partition is on node %d", p.Leader)
 		s.once.Do(func() { close(s.tried) })
 	}
 	s.state.Store(&slotState{err: why})
 	return s
 }
 
-// begin starts the attempts to open the slot's partition, after broken, its last
-// owner, is closed for the reason why; nil if there was none. It does nothing while
-// attempts are under way, or once the slot is closed. It is called by tasks of the
-// broker only.
+// begin starts to open the slot's partition, unless it is opening or closed. broken, if not nil, is
+// a failed owner to close first, and why is its error.
 func (h *host) begin(s *slot, broken *partition.Owner, why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,13 +54,12 @@ func (h *host) begin(s *slot, broken *partition.Owner, why error) {
 	h.tasks.Go(func() { h.keepOpening(s, broken, why) })
 }
 
-// keepOpening opens the slot's partition, again and again until that succeeds:
-// soon while the bucket or the machine refuses, later if somebody must do
-// something first.
+// keepOpening retries until the partition opens: quickly after transient errors, and slowly after
+// those that need an operator.
 func (h *host) keepOpening(s *slot, broken *partition.Owner, why error) {
 	defer s.end()
 	if h.inherit(s) {
-		s.tell(nil)
+		s.notify(nil)
 		return
 	}
 	if !h.has(s.identity) {
@@ -75,12 +72,12 @@ func (h *host) keepOpening(s *slot, broken *partition.Owner, why error) {
 	for failures := 0; ; failures++ {
 		asked, err := h.tryOpen(s)
 		if s.life.Err() != nil {
-			answer(asked, s.closing())
+			deliver(asked, s.closing())
 			return
 		}
-		answer(asked, err)
+		deliver(asked, err)
 		if err == nil {
-			s.tell(nil)
+			s.notify(nil)
 			return
 		}
 		wait := reopenPause(err, failures)
@@ -93,8 +90,8 @@ func (h *host) keepOpening(s *slot, broken *partition.Owner, why error) {
 	}
 }
 
-// replace closes an owner whose disk failed, and waits if that happens again and
-// again. It reports false if the slot was closed meanwhile.
+// replace closes a failed owner, and backs off if it fails repeatedly. It returns false if the slot
+// was closed.
 func (h *host) replace(s *slot, broken *partition.Owner, why error) bool {
 	v, name := broken.View(), s.identity.Name.String()
 	s.mu.Lock()
@@ -105,14 +102,14 @@ func (h *host) replace(s *slot, broken *partition.Owner, why error) bool {
 	wait := s.relapse
 	s.relapse = min(max(2*s.relapse, firstReopen), lastSlow)
 	if !s.closed {
-		s.state.Store(&slotState{leaving: broken, offline: true, err: tiers.E(tiers.StorageFailed, "find partition", name, "it is offline and being opened again: %w", why)})
+		s.state.Store(&slotState{leaving: broken, offline: true, err: tiers.E(tiers.StorageFailed, "find partition", name, "the partition is offline and being reopened: %w", why)})
 	}
 	s.mu.Unlock()
-	h.o.Log.Warn("a partition whose disk failed is opened again", "partition", name, "after", wait, "acknowledged", v.HighWatermark, "err", why)
+	h.o.Log.Warn("reopening a partition after a disk failure", "partition", name, "after", wait, "acknowledged", v.HighWatermark, "err", why)
 	ctx, cancel := context.WithTimeout(s.life, closeBroken)
 	defer cancel()
 	if err := broken.Close(ctx); err != nil {
-		h.o.Log.Debug("closing it", "partition", name, "err", err)
+		h.o.Log.Debug("failed to close the partition", "partition", name, "err", err)
 	}
 	s.mu.Lock()
 	s.closedAt, s.started = h.o.Now(), max(s.started, broken.View().LogStart)
@@ -125,24 +122,23 @@ func (h *host) goOffline(s *slot, err error, wait time.Duration) {
 	s.state.Store(&slotState{
 		offline: true,
 		remote:  tiers.KindOf(err) == tiers.RemoteUnavailable || tiers.KindOf(err) == tiers.TimedOut,
-		err:     tiers.E(tiers.StorageFailed, "find partition", name, "it is offline: %w", err),
+		err:     tiers.E(tiers.StorageFailed, "find partition", name, "the partition is offline: %w", err),
 	})
 	s.mu.Lock()
-	again := s.told == err.Error()
-	s.told = err.Error()
+	again := s.logged == err.Error()
+	s.logged = err.Error()
 	s.mu.Unlock()
 	switch {
-	case again: // it was told
-	case passes(err):
-		h.o.Log.Warn("partition is offline, trying again", "partition", name, "after", wait, "err", err)
+	case again: // already logged
+	case transient(err):
+		h.o.Log.Warn("partition is offline and will be retried", "partition", name, "after", wait, "err", err)
 	default:
-		h.o.Log.Error("partition is offline: remove the cause; it is tried again, and at once by `strandline topic reopen`", "partition", name, "after", wait, "err", err)
+		h.o.Log.Error("partition is offline; fix the cause, then wait for the retry or run `strandline topic reopen`", "partition", name, "after", wait, "err", err)
 	}
 }
 
-// tryOpen opens the partition once, when its turn comes. asked are those who wait for
-// the outcome. Whoever asks later wants something that this attempt does not know of,
-// and an accepted loss is that of one attempt: what is missing later is another one.
+// tryOpen makes one attempt to open the partition, and returns the requests that preceded it. An
+// accepted loss applies only to this attempt.
 func (h *host) tryOpen(s *slot) (asked []chan error, err error) {
 	ctx := s.life
 	turn := opening{places: h.openings}
@@ -173,19 +169,18 @@ func (h *host) tryOpen(s *slot) (asked []chan error, err error) {
 	return asked, nil
 }
 
-// serve makes the owner visible. What was asked of the slot while it opened is
-// done now.
+// serve publishes the owner, and applies the fences and settings that arrived while it opened.
 func (h *host) serve(ctx context.Context, s *slot, owner *partition.Owner, opened partition.Config) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if was := s.state.Load(); was.offline {
-		h.o.Log.Info("partition is back", "partition", s.identity.Name.String(), "log_end", owner.View().LogEnd)
+		h.o.Log.Info("partition is back online", "partition", s.identity.Name.String(), "log_end", owner.View().LogEnd)
 	}
-	s.openedAt, s.told, s.acked, s.acceptLoss = h.o.Now(), "", 0, false
+	s.openedAt, s.logged, s.acked, s.acceptLoss = h.o.Now(), "", 0, false
 	s.state.Store(&slotState{owner: owner})
 	h.ownersChanged.Broadcast()
-	// Broker.Fence sets fenced first and then looks at the slots; here the owner
-	// is shown first: one of the two sees the other.
+	// fence stores the reason before it reads the slots, and the owner is stored here before the reason
+	// is read, so one of the two sees the other.
 	if reason := h.guard.fenced.Load(); reason != nil {
 		owner.Fence(reason)
 	}
@@ -194,7 +189,7 @@ func (h *host) serve(ctx context.Context, s *slot, owner *partition.Owner, opene
 	}
 	if s.config != opened {
 		if err := owner.Configure(ctx, s.config); err != nil {
-			h.o.Log.Error("a partition has not taken all of its settings", "partition", s.identity.Name.String(), "err", err)
+			h.o.Log.Error("failed to apply settings to a partition", "partition", s.identity.Name.String(), "err", err)
 		}
 	}
 }

@@ -13,20 +13,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// The orphan sweep finds objects that no row names: what is left of a copy whose
-// clean-up failed too, or of a deletion that the store only said it did. Rows
-// come first everywhere else (a row is there before its objects, and goes after
-// them), so a key without a row is nobody's, if the rows can be trusted. A key is
-// deleted only if all of this holds:
+// The orphan sweep deletes objects without a segment row, which failed uploads and deletions can
+// leave. A row is created before its objects and deleted after them. A key is deleted only if:
 //
-//   - it is exactly a key that a copy of ours could have written, so never a
-//     neighbour's and never a stranger's;
-//   - no row of its history has its segment id, in any state, in rows that were
-//     read after the listing of its partition had ended well (report 104);
-//   - it is a day old by the clock of the store, which agrees with ours;
-//   - it was uploaded while this control plane was the one that kept the rows:
-//     after it was made, rebuilt or took the bucket over;
-//   - the claim, read right before, is ours.
+//   - it has exactly the form of a key that this cluster writes;
+//   - no row has its segment ID, as read after the partition was listed completely;
+//   - it is a day old by the store's clock, which agrees with the local one;
+//   - it was uploaded after this control plane was created, rebuilt or given the bucket; and
+//   - the claim was verified immediately before.
 
 const (
 	orphanAge     = 24 * time.Hour
@@ -37,27 +31,26 @@ const (
 	maxNamed      = 100     // keys that a report names, of each kind
 )
 
-// SweepRequest says how to sweep.
+// SweepRequest holds the options of an orphan sweep.
 type SweepRequest struct {
 	DryRun bool // delete nothing
-	// All takes keys too that were in the bucket before this control plane kept
-	// its rows. Whoever asks has seen a report.
+	// All includes objects that are older than the control plane. Review a dry run first.
 	All bool
 }
 
-// SweepReport is what a sweep has found.
+// SweepReport is the result of an orphan sweep.
 type SweepReport struct {
 	SweepRequest
 	Began      time.Time
 	Took       time.Duration
-	Partitions int   // that were listed to their end
+	Partitions int   // listed completely
 	Objects    int64 // that were listed
 
-	Orphans Keys // that no row names, old enough, ours to delete
+	Orphans Keys // without a row and old enough to delete
 	Deleted int64
-	Young   int64 // without a row and not a day old: perhaps a copy under way
-	Unknown Keys  // without a row, from before this control plane kept its rows
-	Foreign Keys  // below our prefix and not ours
+	Young   int64 // without a row and less than a day old, so possibly an upload in progress
+	Unknown Keys  // without a row and older than the control plane
+	Foreign Keys  // under the prefix, but not written by Strandline
 	More    bool  // there are more orphans than one sweep takes
 	Err     error // why it is not complete; nil if it is
 }
@@ -76,18 +69,18 @@ func (k *Keys) add(o remote.Object) {
 	}
 }
 
-// sweeps is what is known of the sweeps of this process.
+// sweeps holds the results of this process's sweeps.
 type sweeps struct {
 	turn chan struct{} // one token: one sweep at a time
 
 	mu      sync.Mutex
-	at      time.Time    // when the last that was no dry run has ended by itself, in this process or before
+	at      time.Time    // when the last real sweep completed, possibly in an earlier process
 	last    *SweepReport // the last that ended
-	failing error        // of the last that was no dry run
+	failing error        // of the last real sweep
 	totals  SweepTotals
 }
 
-// SweepTotals add up since the start of the process.
+// SweepTotals counts objects since the process started.
 type SweepTotals struct{ Found, Deleted, Foreign int64 }
 
 // Swept returns the report of the last sweep, nil if there was none.
@@ -104,10 +97,9 @@ func (b *Broker) SweepTotals() SweepTotals {
 	return b.gc.sweeps.totals
 }
 
-// Sweep looks through the bucket, one partition at a time, and deletes what is
-// nobody's. A partition that cannot be listed to its end loses nothing and is in
-// the report's Err; the others are swept all the same. The error is why there is
-// no report: InvalidConfig without a bucket, Conflict while another sweep runs.
+// Sweep deletes orphaned objects, one partition at a time. A partition that cannot be listed
+// completely is skipped and reported in Err. Sweep fails with InvalidConfig without a bucket, and
+// with Conflict while another sweep runs.
 func (b *Broker) Sweep(ctx context.Context, r SweepRequest) (SweepReport, error) {
 	return b.gc.sweep(ctx, r)
 }
@@ -115,7 +107,7 @@ func (b *Broker) Sweep(ctx context.Context, r SweepRequest) (SweepReport, error)
 func (gc *collector) sweep(ctx context.Context, r SweepRequest) (SweepReport, error) {
 	const op = "sweep"
 	if gc.o.Cache == nil {
-		return SweepReport{}, tiers.E(tiers.InvalidConfig, op, "this node", "it has no bucket")
+		return SweepReport{}, tiers.E(tiers.InvalidConfig, op, "this node", "no bucket is configured")
 	}
 	if err := gc.guard.lost(op, "this node"); err != nil {
 		return SweepReport{}, err
@@ -124,7 +116,7 @@ func (gc *collector) sweep(ctx context.Context, r SweepRequest) (SweepReport, er
 	case gc.sweeps.turn <- struct{}{}:
 		defer func() { <-gc.sweeps.turn }()
 	default:
-		return SweepReport{}, tiers.E(tiers.Conflict, op, "this node", "a sweep is under way: wait for its end")
+		return SweepReport{}, tiers.E(tiers.Conflict, op, "this node", "another sweep is in progress: wait until it finishes")
 	}
 	w := &sweeper{gc: gc, bucket: gc.o.Cache.Bucket(), rep: SweepReport{SweepRequest: r, Began: gc.o.Now()}}
 	w.fail(w.run(ctx))
@@ -150,19 +142,18 @@ func (gc *collector) noteSweep(r SweepReport) {
 	}
 }
 
-// maxSweepErrors is how many partitions a sweep reports as failed before it gives
-// up: the bucket is away then.
+// maxSweepErrors is the number of failed partitions that ends a sweep.
 const maxSweepErrors = 10
 
 // sweeper is one sweep. It belongs to one goroutine.
 type sweeper struct {
-	gc     *collector
-	bucket remote.Bucket
-	rep    SweepReport
-	errs   []error
-	oldest time.Time // keys that were written later are too young
-	since  time.Time // keys that were written earlier are unknown
-	graves graves
+	gc          *collector
+	bucket      remote.Bucket
+	rep         SweepReport
+	errs        []error
+	oldest      time.Time // keys that were written later are too young
+	since       time.Time // keys that were written earlier are unknown
+	pendingRows pendingRows
 }
 
 func (w *sweeper) fail(err error) {
@@ -200,8 +191,7 @@ func (w *sweeper) run(ctx context.Context) error {
 	return nil
 }
 
-// storeClock asks for the store's time and refuses one that is not ours: ages
-// could not be told.
+// storeClock returns the store's time, or an error if it differs too much from the local time.
 func (w *sweeper) storeClock(ctx context.Context) (time.Time, error) {
 	before := w.gc.o.Now()
 	at, err := remote.Clock(ctx, w.bucket)
@@ -211,59 +201,58 @@ func (w *sweeper) storeClock(ctx context.Context) (time.Time, error) {
 		return at, err
 	case at.Before(before.Add(-clockTrust)) || at.After(after.Add(clockTrust)):
 		return at, tiers.E(tiers.Conflict, "sweep", w.bucket.String(),
-			"the clock of the store says %s and this machine's %s: set the clocks; nothing was deleted", at.UTC().Format(time.RFC3339), after.UTC().Format(time.RFC3339))
+			"the object store's clock shows %s and this machine's %s: correct the clocks; nothing was deleted", at.UTC().Format(time.RFC3339), after.UTC().Format(time.RFC3339))
 	}
 	return at, nil
 }
 
-// below lists the folders below a prefix that are of the given form. All else is
-// foreign.
+// below lists the expected key prefixes under prefix, and reports everything else as foreign.
 func (w *sweeper) below(ctx context.Context, prefix string, ours func(string) bool) ([]string, error) {
-	var folders []string
+	var dirs []string
 	for o, err := range w.bucket.List(ctx, remote.ListOptions{Prefix: prefix, Delimiter: "/"}) {
 		switch {
 		case err != nil:
 			return nil, w.unlisted(prefix, err)
 		case o.IsPrefix && ours(o.Key):
-			folders = append(folders, o.Key)
+			dirs = append(dirs, o.Key)
 		default:
 			w.rep.Foreign.add(o)
 		}
 	}
-	return folders, nil
+	return dirs, nil
 }
 
 func (w *sweeper) unlisted(prefix string, err error) error {
-	return tiers.E(tiers.RemoteUnavailable, "sweep", prefix, "%s could not be listed to its end, so nothing below it was deleted: %w", w.bucket, err)
+	return tiers.E(tiers.RemoteUnavailable, "sweep", prefix, "listing %s failed, so nothing under this prefix was deleted: %w", w.bucket, err)
 }
 
-var partitionFolder = regexp.MustCompile(`^topics/[0-9a-f]{32}/[0-9]{10}/$`)
+var partitionPrefix = regexp.MustCompile(`^topics/[0-9a-f]{32}/[0-9]{10}/$`)
 
 // topic sweeps the partitions of a topic. Its error ends the sweep.
 func (w *sweeper) topic(ctx context.Context, prefix string) error {
-	partitions, err := w.below(ctx, prefix, partitionFolder.MatchString)
+	partitions, err := w.below(ctx, prefix, partitionPrefix.MatchString)
 	w.fail(err)
 	for _, p := range partitions {
-		if err := w.hopeless(ctx); err != nil {
+		if err := w.stopReason(ctx); err != nil {
 			return err
 		}
 		w.fail(w.partition(ctx, p))
 	}
-	return w.hopeless(ctx)
+	return w.stopReason(ctx)
 }
 
-// hopeless is why there is no point in going on.
-func (w *sweeper) hopeless(ctx context.Context) error {
+// stopReason returns an error if the sweep must stop.
+func (w *sweeper) stopReason(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
-		return tiers.E(tiers.TimedOut, "sweep", w.bucket.String(), "it was broken off: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "sweep", w.bucket.String(), "the sweep was interrupted: %w", context.Cause(ctx))
 	case w.gc.guard.fenced.Load() != nil || len(w.errs) >= maxSweepErrors:
-		return tiers.E(tiers.RemoteUnavailable, "sweep", w.bucket.String(), "it was given up after %d errors", len(w.errs))
+		return tiers.E(tiers.RemoteUnavailable, "sweep", w.bucket.String(), "the sweep stopped after %d errors", len(w.errs))
 	}
 	return nil
 }
 
-// partition lists a partition and deletes what is nobody's.
+// partition lists a partition and deletes its orphans.
 func (w *sweeper) partition(ctx context.Context, prefix string) error {
 	f := finding{sweeper: w, rows: w.rowsOf()}
 	for o, err := range w.bucket.List(ctx, remote.ListOptions{Prefix: prefix}) {
@@ -275,7 +264,7 @@ func (w *sweeper) partition(ctx context.Context, prefix string) error {
 		}
 	}
 	w.rep.Partitions++
-	// The listing is over: a key that was in it and has no row now is nobody's.
+	// A listed key that has no row after the listing is an orphan.
 	f.rows = w.rowsOf()
 	var orphans []string
 	for _, c := range f.candidates {
@@ -328,8 +317,7 @@ func (f *finding) see(ctx context.Context, o remote.Object) error {
 	return nil
 }
 
-// selfTestKey is a key of a self-test, of a start or of doctor, which removes its
-// objects itself unless it is cut off.
+// selfTestKey matches the objects that an interrupted startup check or doctor run leaves.
 var selfTestKey = regexp.MustCompile(`^` + regexp.QuoteMeta(remote.SelfTestPrefix) + `(doctor-)?[A-Z2-7]{26,}/[a-z0-9-]+$`)
 
 // producersKey matches remote.ProducersKey.
@@ -352,7 +340,7 @@ func (w *sweeper) expired(ctx context.Context, prefix string, key *regexp.Regexp
 
 // String is the report in one line.
 func (r SweepReport) String() string {
-	parts := []string{fmt.Sprintf("%d orphans (%d bytes) in %d objects of %d partitions, %d deleted, %d too young, %d of before, %d foreign",
+	parts := []string{fmt.Sprintf("%d orphans (%d bytes) in %d objects of %d partitions, %d deleted, %d too young, %d older than the control plane, %d foreign",
 		r.Orphans.Count, r.Orphans.Bytes, r.Objects, r.Partitions, r.Deleted, r.Young, r.Unknown.Count, r.Foreign.Count)}
 	if r.DryRun {
 		parts = append(parts, "dry run")

@@ -183,9 +183,9 @@ func TestSweepDeletesExactlyWhatIsNobodys(t *testing.T) {
 	})
 }
 
-// TestReport126And037FailedCopies: whatever of a copy is left without a row goes
+// TestFailedCopies: whatever of a copy is left without a row goes
 // once it is a day old; the live copy of the same offsets does not.
-func TestReport126And037FailedCopies(t *testing.T) {
+func TestFailedCopies(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.change = quiet
@@ -223,9 +223,9 @@ func TestReport126And037FailedCopies(t *testing.T) {
 	})
 }
 
-// TestReport104PartialListingDeletesNothing: of the partition whose listing broke
+// TestPartialListingDeletesNothing: of the partition whose listing broke
 // off; the others are swept, and the report names the store.
-func TestReport104PartialListingDeletesNothing(t *testing.T) {
+func TestPartialListingDeletesNothing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		bucket := memory.New()
 		a := newAttic(t, bucket)
@@ -382,22 +382,22 @@ func TestSweepRemovesLeftSelfTests(t *testing.T) {
 	})
 }
 
-// TestReport129SweepKnowsDoomedRows: the objects of a deleted topic belong to its
-// doomed rows until those are gone.
-func TestReport129SweepKnowsDoomedRows(t *testing.T) {
+// TestSweepKnowsDoomedRows: the objects of a deleted topic belong to its
+// pending rows until those are gone.
+func TestSweepKnowsDoomedRows(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := newAttic(t, memory.New())
 		topic := a.topic("orders", 1)
-		doomed, nobody := a.segment(topic.ID, 0, 1), a.segment(topic.ID, 0, 1)
-		a.row(doomed, tiers.CopyFinished)
-		a.put(remote.SegmentKey(doomed), 2*orphanAge)
+		pending, nobody := a.segment(topic.ID, 0, 1), a.segment(topic.ID, 0, 1)
+		a.row(pending, tiers.CopyFinished)
+		a.put(remote.SegmentKey(pending), 2*orphanAge)
 		a.put(remote.SegmentKey(nobody), 2*orphanAge)
 		_, err := a.store.DeleteTopic(t.Context(), a.session, topic.ID)
 		a.must(err)
-		if rep := a.sweep(SweepRequest{}); rep.Deleted != 1 || !slices.Equal(a.left(), []string{remote.SegmentKey(doomed)}) {
+		if rep := a.sweep(SweepRequest{}); rep.Deleted != 1 || !slices.Equal(a.left(), []string{remote.SegmentKey(pending)}) {
 			t.Errorf("%s, left %q", rep, a.left())
 		}
-		a.must(a.store.Buried(t.Context(), a.session, doomed.ID))
+		a.must(a.store.Buried(t.Context(), a.session, pending.ID))
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 1 || len(a.left()) != 0 {
 			t.Errorf("%s, left %q", rep, a.left())
 		}
@@ -433,15 +433,15 @@ func TestSweepGivesUpOnABucketThatIsAway(t *testing.T) {
 	}
 	a.b.gc.sweeps.turn <- struct{}{}
 	_, err := a.b.Sweep(t.Context(), SweepRequest{})
-	wantKind(t, "two sweeps", err, tiers.Conflict, "under way")
+	wantKind(t, "two sweeps", err, tiers.Conflict, "in progress")
 	a.b.o.Cache.Close()
 	a.b.o.Cache = nil
 	_, err = a.b.Sweep(t.Context(), SweepRequest{})
 	wantKind(t, "no bucket", err, tiers.InvalidConfig)
 }
 
-// TestReport127StubbornOrphans hold up no others, of whichever batch.
-func TestReport127StubbornOrphans(t *testing.T) {
+// TestStubbornOrphans hold up no others, of whichever batch.
+func TestStubbornOrphans(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := newAttic(t, memory.New())
 		topic := a.topic("orders", 1)
@@ -458,7 +458,7 @@ func TestReport127StubbornOrphans(t *testing.T) {
 			}
 		}
 		rep, err := a.b.Sweep(t.Context(), SweepRequest{})
-		if err != nil || rep.Err == nil || !strings.Contains(rep.Err.Error(), "20 orphans of 500 were refused") {
+		if err != nil || rep.Err == nil || !strings.Contains(rep.Err.Error(), "20 of 500 orphans could not be deleted") {
 			t.Errorf("%v, %v", rep, err)
 		}
 		if left := a.bucket.Keys("topics/"); !slices.Equal(left, keys[:2*giveUpAfter]) || rep.Deleted != int64(len(keys)-2*giveUpAfter) {

@@ -9,20 +9,19 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Several nodes share a control plane: each has the partitions whose rows name it, as
-// leader or as a replica that follows. A new leader epoch is a new slot whose owner
-// takes over the open log of the one before.
+// When nodes share a control plane, each hosts the partitions that list it as a replica. A new
+// leader epoch gets a new slot, whose owner takes over the open log.
 
-// watchForEver looks for what other nodes have changed.
-func (u *catalogUpdater) watchForEver(ctx context.Context) {
+// watchLoop polls for the changes of other nodes.
+func (u *catalogUpdater) watchLoop(ctx context.Context) {
 	every(ctx, u.o.WatchEvery, func(ctx context.Context) {
 		if err := u.refresh(ctx); err != nil && ctx.Err() == nil {
-			u.o.Log.Warn("what other nodes have changed is not known, trying again", "err", err)
+			u.o.Log.Warn("reading the changes of other nodes failed and will be retried", "err", err)
 		}
 	})
 }
 
-// Refresh takes over what other nodes have changed by now.
+// Refresh applies the changes that other nodes have made.
 func (b *Broker) Refresh(ctx context.Context) error {
 	return b.updates.refresh(ctx)
 }
@@ -32,15 +31,14 @@ func (u *catalogUpdater) refresh(ctx context.Context) error {
 		return err
 	}
 	defer u.leave()
-	if err := u.look(ctx); err != nil {
+	if err := u.readNodes(ctx); err != nil {
 		return err
 	}
 	return u.flush(ctx, notVisible)
 }
 
-// look reads which nodes there are. If this one was started again, by whomever, it is
-// over with this process: the leader epochs belong to the other one (B4).
-func (u *catalogUpdater) look(ctx context.Context) error {
+// readNodes reads the nodes, and fences this process if another one has started with its node ID.
+func (u *catalogUpdater) readNodes(ctx context.Context) error {
 	nodes, err := u.o.Store.Nodes(ctx)
 	if err != nil {
 		return tiers.E(tiers.Other, "read nodes", "control plane", "%w", err)
@@ -50,16 +48,15 @@ func (u *catalogUpdater) look(ctx context.Context) error {
 	}
 	for _, n := range nodes {
 		if n.ID == u.o.Node.ID && n.Epoch != u.o.Session.Epoch {
-			u.guard.fence(tiers.E(tiers.StaleFence, "read nodes", "control plane", "node %d was started again as %d, this is %d", n.ID, n.Epoch, u.o.Session.Epoch))
+			u.guard.fence(tiers.E(tiers.StaleFence, "read nodes", "control plane", "node %d was started again with session %d; this process has session %d", n.ID, n.Epoch, u.o.Session.Epoch))
 			return u.guard.lost("read nodes", "control plane")
 		}
 	}
 	return nil
 }
 
-// place chooses the nodes of n new partitions, of which first is the number: each has
-// its leader on the next node, so that no node leads more than its share. Nil: this
-// node has them alone.
+// place chooses the replicas of n new partitions, numbered from first. It returns nil on a single
+// node.
 func (b *Broker) place(placed []control.Topic, topic string, first, n int32, factor int16) ([][]tiers.NodeID, error) {
 	if m := b.o.Cluster; m != nil {
 		return m.State().Place(placed, n, factor)
@@ -72,7 +69,7 @@ func (b *Broker) place(placed []control.Topic, topic string, first, n int32, fac
 		factor = int16(min(3, len(nodes)))
 	}
 	if factor < 1 || int(factor) > len(nodes) {
-		return nil, tiers.E(tiers.InvalidReplicationFactor, "place partitions", topic, "replication factor %d: %d nodes are there", factor, len(nodes))
+		return nil, tiers.E(tiers.InvalidReplicationFactor, "place partitions", topic, "replication factor %d is invalid with %d nodes online", factor, len(nodes))
 	}
 	out := make([][]tiers.NodeID, n)
 	for i := range out {
@@ -83,8 +80,7 @@ func (b *Broker) place(placed []control.Topic, topic string, first, n int32, fac
 	return out, nil
 }
 
-// Nodes returns the nodes that share the control plane, by id, as of the last look;
-// none if this node is alone.
+// Nodes returns the nodes of the cluster by ID, or nil on a single node.
 func (b *Broker) Nodes() []control.NodeInfo {
 	return b.knownNodes()
 }
@@ -104,7 +100,7 @@ func (v *env) has(id partition.Identity) bool {
 	return id.Leader == v.o.Node.ID || slices.Contains(id.Replicas, v.o.Node.ID)
 }
 
-// Following returns the owners of this node that follow another one, by leader.
+// Following returns this node's follower replicas, by leader.
 func (b *Broker) Following() map[tiers.NodeID][]*partition.Owner {
 	out := map[tiers.NodeID][]*partition.Owner{}
 	for _, s := range b.Catalog().slots() {

@@ -250,7 +250,7 @@ func TestGroupOf(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ consumer, group, words string }{
-		{"c", "g", "give one of them"}, {"", "consumer:c", `ask for consumer "c"`}, {strings.Repeat("c", maxReaderName+1), "", "at most 1024"},
+		{"c", "g", "give one of them"}, {"", "consumer:c", `use consumer "c"`}, {strings.Repeat("c", maxReaderName+1), "", "at most 1024"},
 	} {
 		_, err := GroupOf(c.consumer, c.group)
 		wantKind(t, c.words, err, tiers.InvalidRequest, c.words)

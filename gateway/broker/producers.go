@@ -6,12 +6,11 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// producerBlock is how many producer ids are reserved at once. A restart loses
-// the rest of a block, which is nothing of 2^63.
+// producerBlock is how many producer IDs are reserved at once. A restart discards the rest.
 const producerBlock = 1000
 
-// producerIDs hands out reserved producer ids. Whoever holds the token owns the
-// block; a channel is it because waiting for the control plane must end with ctx.
+// producerIDs hands out reserved producer IDs. Its lock is a channel, so that waiting can be
+// canceled.
 type producerIDs struct {
 	turn      chan struct{}
 	next, end int64
@@ -19,7 +18,7 @@ type producerIDs struct {
 
 // ProducerID returns a producer id that was never given before.
 func (b *Broker) ProducerID(ctx context.Context) (int64, error) {
-	const op = "make producer id"
+	const op = "allocate producer ID"
 	if err := b.guard.lost(op, ""); err != nil {
 		return 0, err
 	}

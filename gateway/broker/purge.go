@@ -8,31 +8,27 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// A purge empties partitions: offsets begin at 0 again, in a new history and a new
-// leader epoch (spec s2.3). It is one change of the control plane, which also
-// forgets the progress of every group (H11); everything else follows from that row,
-// now or after a crash. In this order: the owners are fenced, so that nobody is
-// told any more that a record of the old history was taken; the row; the bucket's
-// journal; new owners, which remove what is on disk before they serve (package
-// local, purge); objects (bury.go). Until that is done the partition is closed (H8).
+// A purge empties partitions and restarts them at offset 0, in a new history and leader epoch. One
+// control plane change decides it and deletes the committed offsets. The order is: fence the
+// owners, change the row, publish the change, open new owners that delete the old files, and delete
+// the objects. The partition is closed until its new owner opens.
 
-// History is a partition's history: what Purge ends.
+// History identifies the history of a partition that Purge ends.
 type History struct {
 	Partition int32
 	Gen       tiers.HistoryGen
 }
 
-// Purged is what a purge deletes of one partition.
+// Purged describes what a purge deletes from one partition.
 type Purged struct {
 	History
 	LogStart, LogEnd        tiers.Offset
 	Segments                int
 	LocalBytes, RemoteBytes int64
-	Unknown                 error // the partition could not be asked; its offsets and sizes are 0 then
+	Unknown                 error // why the partition is unavailable; its offsets and sizes are then zero
 }
 
-// PlanPurge says what a purge of these partitions, or of all if there is none,
-// would delete. Nothing is changed.
+// PlanPurge returns what purging the given partitions, or all of them, would delete.
 func (b *Broker) PlanPurge(ctx context.Context, topic string, partitions ...int32) ([]Purged, error) {
 	t, ok := b.Catalog().Topic(topic)
 	if !ok {
@@ -49,7 +45,7 @@ func (b *Broker) PlanPurge(ctx context.Context, topic string, partitions ...int3
 	var out []Purged
 	for _, i := range partitions {
 		if i < 0 || int(i) >= len(t.Partitions) {
-			return nil, tiers.E(tiers.UnknownTopicOrPartition, "purge", topic, "partition %d: the topic has %d", i, len(t.Partitions))
+			return nil, tiers.E(tiers.UnknownTopicOrPartition, "purge", topic, "partition %d does not exist; the topic has %d", i, len(t.Partitions))
 		}
 		p := Purged{History: History{i, t.Partitions[i].Gen}}
 		var held holdings
@@ -66,11 +62,10 @@ func (b *Broker) PlanPurge(ctx context.Context, topic string, partitions ...int3
 	return out, nil
 }
 
-// Purge ends histories of a topic's partitions: their records and the progress of
-// all consumers are gone, and offsets begin at 0. A partition that has another
-// history by now is a Conflict, and none is purged then. It returns once the
-// partitions serve, or when ctx ends: the purge goes on then. With an error of kind
-// RemoteUnavailable it goes on too, and the partitions are closed until it is done.
+// Purge deletes the records and committed offsets of partitions, which restart at offset 0. If one
+// of them has another history, it fails with Conflict and purges none. It returns once the
+// partitions serve again. After a timeout or RemoteUnavailable, the purge continues in the
+// background.
 func (b *Broker) Purge(ctx context.Context, topic string, hs ...History) error {
 	const op = "purge"
 	t, ok := b.Catalog().Topic(topic)
@@ -96,34 +91,32 @@ func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []His
 	t, ok := c.TopicByID(id)
 	switch {
 	case !ok:
-		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "it was deleted meanwhile")
+		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "the topic was deleted during the request")
 	case len(hs) == 0:
-		return tiers.E(tiers.InvalidRequest, op, topic, "say which partitions")
+		return tiers.E(tiers.InvalidRequest, op, topic, "no partitions were given")
 	}
 	if err := b.configs.checkHold(op, t.Configs, topic); err != nil {
 		return err
 	}
 	for _, h := range hs {
 		if h.Partition < 0 || int(h.Partition) >= len(t.Partitions) {
-			return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d: the topic has %d", h.Partition, len(t.Partitions))
+			return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d does not exist; the topic has %d", h.Partition, len(t.Partitions))
 		}
 		if leader := t.Partitions[h.Partition].Leader; leader != b.o.Node.ID {
-			return tiers.E(tiers.NotLeader, op, topic, "partition %d: ask node %d, which leads it and acknowledges its records", h.Partition, leader)
+			return tiers.E(tiers.NotLeader, op, topic, "partition %d is led by node %d: send the request there", h.Partition, leader)
 		}
 		if _, err := t.Partitions[h.Partition].Seal.AfterPurge(0); err != nil {
 			return tiers.E(tiers.Other, op, topic, "partition %d: %w", h.Partition, err)
 		}
 		if now := t.Partitions[h.Partition].Gen; now != h.Gen {
-			return tiers.E(tiers.Conflict, op, topic, "nothing was purged: partition %d has history %d, not %d; look at what it holds now, then ask again", h.Partition, now, h.Gen)
+			return tiers.E(tiers.Conflict, op, topic, "nothing was purged: partition %d has history %d, not %d, because it was already purged; check its records before you repeat the request", h.Partition, now, h.Gen)
 		}
 	}
 	return nil
 }
 
-// endHistories fences the owners and changes the rows. Whether or not the rows
-// change, the partitions are opened anew from what they say: the outcome may be
-// unknown, and an owner that was fenced never serves again. The caller holds the
-// token.
+// endHistories fences the owners and changes the rows. The outcome can be unknown, so the
+// partitions are reopened from their rows in either case. The caller holds the token.
 func (u *catalogUpdater) endHistories(ctx context.Context, id tiers.TopicID, to map[int32]tiers.HistoryGen) error {
 	e := u.catalog.Load().byID[id]
 	u.stale = true
@@ -134,22 +127,21 @@ func (u *catalogUpdater) endHistories(ctx context.Context, id tiers.TopicID, to 
 	return err
 }
 
-// endHistory has whoever still uses the history told that it is gone, also by an
-// owner that opens only now.
+// endHistory fences the slot's owner, including one that is still opening.
 func (s *slot) endHistory() {
-	reason := tiers.E(tiers.HistoryChanged, "purge", "", "history %d ends, and offsets begin at 0: try again", s.identity.Gen)
+	reason := tiers.E(tiers.HistoryChanged, "purge", "", "history %d is being purged, and offsets restart at 0: try again", s.identity.Gen)
 	s.purged.Store(reason)
 	s.state.Load().fence(reason)
 }
 
-// alone reports whether nobody of an earlier history is left.
+// alone reports whether the previous slot has closed.
 func (s *slot) alone() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.before == nil
 }
 
-// awaitPurged waits until the partitions were tried, and says which do not serve.
+// awaitPurged waits for the partitions to open, and reports one that is offline.
 func (b *Broker) awaitPurged(ctx context.Context, id tiers.TopicID, topic string, to map[int32]tiers.HistoryGen) error {
 	e := b.Catalog().byID[id]
 	if e == nil {
@@ -159,11 +151,11 @@ func (b *Broker) awaitPurged(ctx context.Context, id tiers.TopicID, topic string
 		s := e.slots[i]
 		awaitTried(ctx, []*slot{s})
 		if st := s.state.Load(); st.offline {
-			return tiers.E(tiers.StorageFailed, "purge", topic, "partition %d is purged and does not serve yet: %w", i, st.err)
+			return tiers.E(tiers.StorageFailed, "purge", topic, "partition %d was purged and is still offline: %w", i, st.err)
 		}
 	}
 	if ctx.Err() != nil {
-		return tiers.E(tiers.TimedOut, "purge", topic, "it goes on in the background: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "purge", topic, "the purge continues in the background: %w", context.Cause(ctx))
 	}
 	return nil
 }

@@ -146,7 +146,7 @@ func TestTVH9PurgeThatFailsStaysClosed(t *testing.T) {
 			n.create("t", 1)
 			n.next(0)
 			r.faulty.Add(f)
-			wantKind(t, "the purge", n.purge("t", 0, 1), tiers.StorageFailed, "is purged and does not serve yet")
+			wantKind(t, "the purge", n.purge("t", 0, 1), tiers.StorageFailed, "was purged and is still offline")
 			if got := n.next(0); got != tiers.NoOffset {
 				t.Fatalf("a record was taken at %d", got)
 			}
@@ -253,7 +253,7 @@ func TestDeletePurged(t *testing.T) {
 	go func() { outcome <- n.Purge(hurried, "t", History{0, 1}, History{1, 1}, History{2, 1}) }()
 	<-reached // the old files go
 	cancel()
-	wantKind(t, "the purge", <-outcome, tiers.TimedOut, "it goes on in the background")
+	wantKind(t, "the purge", <-outcome, tiers.TimedOut, "the purge continues in the background")
 	go func() { outcome <- n.DeleteTopic(t.Context(), topic.ID) }()
 	eventually(t, "the topic goes", func() bool { _, ok := n.Catalog().Topic("t"); return !ok })
 	close(hold)

@@ -14,16 +14,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// A partition whose disk failed comes back without a restart: its owner is closed
-// and opened again, which recovers what is on disk. Nothing that this process has
-// acknowledged may be missing then: a log that ends below it stays offline until
-// an operator accepts the loss.
+// After a disk failure, a partition is closed and reopened without a restart. If it then lacks
+// records that this process acknowledged, it stays offline until an operator accepts the loss.
 
-// guardEvery is how often the disk and the partitions are looked at.
+// guardEvery is the interval between checks of the disk and the partitions.
 const guardEvery = time.Second
 
-// guardForEver looks after the disk's room and brings back what failed.
-func (h *host) guardForEver(ctx context.Context) {
+// diskLoop monitors free space and reopens failed partitions.
+func (h *host) diskLoop(ctx context.Context) {
 	h.checkDisk()
 	t := time.NewTicker(guardEvery)
 	defer t.Stop()
@@ -42,7 +40,7 @@ func (h *host) checkDisk() {
 	h.guarding.while(h.o.Now, func() {
 		h.o.Disk.CheckRoom()
 		if err := h.o.Disk.Mend(); err != nil {
-			h.o.Log.Debug("the disk stays offline", "err", err)
+			h.o.Log.Debug("disk is still offline", "err", err)
 		}
 	})
 	if h.guard.fenced.Load() != nil {
@@ -58,7 +56,7 @@ func (h *host) checkDisk() {
 		case o == nil:
 		case failed(o):
 			h.begin(s, o, o.View().Err)
-		case gone != nil: // one that rests does not notice, and what it serves is gone
+		case gone != nil: // an idle partition does not notice that its files are missing
 			h.begin(s, o, gone)
 		}
 	}
@@ -71,9 +69,8 @@ func failed(o *partition.Owner) bool {
 	return err != nil && tiers.KindOf(err) == tiers.StorageFailed
 }
 
-// Reopen has a partition that is offline opened at once instead of later, and
-// returns the outcome. One that serves keeps serving. With acceptLoss it is opened although
-// acknowledged records are gone, and its unreadable ranges are given up (partition.Owner.AcceptLoss).
+// Reopen retries an offline partition now and returns the result. With acceptLoss, the partition
+// opens although acknowledged records are missing, and its unreadable ranges are skipped.
 func (b *Broker) Reopen(ctx context.Context, topic string, index int32, acceptLoss bool) error {
 	if err := b.host.reopen(ctx, topic, index, acceptLoss); errors.Is(err, errDone) {
 		return nil
@@ -97,7 +94,7 @@ func (h *host) reopen(ctx context.Context, topic string, index int32, acceptLoss
 		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
 	}
 	if index < 0 || int(index) >= len(e.slots) {
-		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d: the topic has %d", index, len(e.slots))
+		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d does not exist; the topic has %d", index, len(e.slots))
 	}
 	if id := e.slots[index].identity.ID; acceptLoss && e.topic.Partitions[index].Placement.DiskLost {
 		return cmp.Or(h.o.Cluster.Apply(ctx, op, map[tiers.PartitionID]cluster.Rule{id: cluster.ElectUnclean()})[id], errDone)
@@ -111,12 +108,12 @@ func (h *host) reopen(ctx context.Context, topic string, index int32, acceptLoss
 	case err := <-outcome:
 		return err
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, topic, "partition %d: it goes on in the background: %w", index, context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, op, topic, "partition %d is still opening in the background: %w", index, context.Cause(ctx))
 	}
 }
 
-// await asks for the next attempt now and returns where its outcome comes; nil if
-// the partition serves.
+// await requests an attempt now and returns a channel for its result, or nil if the partition is
+// open.
 func (s *slot) await(acceptLoss bool) <-chan error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,7 +125,7 @@ func (s *slot) await(acceptLoss bool) <-chan error {
 	case s.closed:
 		outcome <- s.closing()
 		return outcome
-	case st.owner == nil && s.attempts == nil: // nobody tries: another node has it
+	case st.owner == nil && s.attempts == nil: // the partition is on another node
 		outcome <- st.err
 		return outcome
 	}
@@ -136,15 +133,14 @@ func (s *slot) await(acceptLoss bool) <-chan error {
 	s.waiting = append(s.waiting, outcome)
 	select {
 	case s.nudge <- struct{}{}:
-	default: // it is asked for already
+	default: // already requested
 	}
 	return outcome
 }
 
-// startAgain returns the log start with which a partition is opened again whose
-// last owner served one of had. What its row says beyond that counts only once it
-// is in the bucket (R8): the raise may be what failed, and below the log start of
-// an owner objects go.
+// startAgain refreshes id's in-sync replicas and returns the log start for a reopened partition. A
+// stored log start above had applies only once it is in the bucket (R8), because objects below it
+// are deleted.
 func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt time.Time, had tiers.Offset) (tiers.Offset, error) {
 	p, err := h.rows.partition(ctx, h, id.ID, closedAt)
 	if p.Gen == id.Gen && p.Epoch == id.Epoch {
@@ -160,7 +156,7 @@ func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt 
 	if err != nil {
 		return had, tiers.E(tiers.Other, "open partition", id.Name.String(), "read the last change: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, h.o.ClaimEvery) // it can do without for now
+	ctx, cancel := context.WithTimeout(ctx, h.o.ClaimEvery) // the partition can open with the old log start
 	defer cancel()
 	err = h.guard.putChanges(ctx, rev)
 	switch {
@@ -170,7 +166,7 @@ func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt 
 		return had, err
 	}
 	wake(h.flushes)
-	h.o.Log.Warn("a log start is not known to be in the bucket and is not used yet: the partition starts where it did",
+	h.o.Log.Warn("new log start offset is not in the bucket yet; opening the partition with the previous one",
 		"partition", id.Name.String(), "log_start", had, "row", row, "err", err)
 	return had, nil
 }
@@ -190,7 +186,7 @@ func (r *rowsAsOf) partition(ctx context.Context, h *host, id tiers.PartitionID,
 		began := h.o.Now()
 		topics, err := h.o.Store.Topics(ctx)
 		if err != nil {
-			return control.Partition{}, tiers.E(tiers.Other, "open partition", id.String(), "read its row: %w", err)
+			return control.Partition{}, tiers.E(tiers.Other, "open partition", id.String(), "read the partition's metadata: %w", err)
 		}
 		r.read, r.rows = began, map[tiers.PartitionID]control.Partition{}
 		for _, t := range topics {

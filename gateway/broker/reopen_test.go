@@ -112,10 +112,10 @@ func (n *node) serves(topic string, within time.Duration) bool {
 	return false
 }
 
-// TestReport039FailedSyncComesBack: a fsync that fails takes one partition
+// TestFailedSyncComesBack: a fsync that fails takes one partition
 // offline, for a moment; what was acknowledged is readable afterwards, nothing
 // else is, and the others have not noticed.
-func TestReport039FailedSyncComesBack(t *testing.T) {
+func TestFailedSyncComesBack(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.change = quiet
@@ -160,10 +160,10 @@ func TestReport039FailedSyncComesBack(t *testing.T) {
 	})
 }
 
-// TestReport039FaultAtEveryFileOperation: each change of the disk fails once,
+// TestFaultAtEveryFileOperation: each change of the disk fails once,
 // refused, torn or applied and reported as failed. The node comes back by itself,
 // and what was acknowledged is what can be read.
-func TestReport039FaultAtEveryFileOperation(t *testing.T) {
+func TestFaultAtEveryFileOperation(t *testing.T) {
 	t.Parallel()
 	work := func(n *node, g *ledger) {
 		for i := range 6 {
@@ -231,9 +231,9 @@ func TestReport039FaultAtEveryFileOperation(t *testing.T) {
 	}
 }
 
-// TestReport039FullDisk: a disk that is full makes its partitions read-only, with
+// TestFullDisk: a disk that is full makes its partitions read-only, with
 // the reason, and takes records again once there is room.
-func TestReport039FullDisk(t *testing.T) {
+func TestFullDisk(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.change = quiet
@@ -408,7 +408,7 @@ func TestWholeDiskComesBack(t *testing.T) {
 		// A purge lowers the recovery point before it removes anything.
 		r.faulty.Add(fsys.Fault{Kinds: fsys.OpWrite, Name: "recovery-point", Err: syscall.EIO})
 		r.faulty.Add(fsys.Fault{Kinds: fsys.OpAnySync, Name: "probe", Err: syscall.EIO, Times: 5})
-		wantKind(t, "purge", n.Purge(t.Context(), "orders", History{0, 1}), tiers.StorageFailed, "does not serve yet")
+		wantKind(t, "purge", n.Purge(t.Context(), "orders", History{0, 1}), tiers.StorageFailed, "is still offline")
 		if n.disk.Failed() == nil {
 			t.Fatal("the disk did not go offline")
 		}

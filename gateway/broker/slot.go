@@ -14,13 +14,13 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// How long a partition waits before it is opened again: doubled from the first to
-// the last. One that fails again soon after it was opened waits longer each time.
+// Backoff for reopening a partition. It also grows if the partition fails again soon after it
+// opened.
 const (
 	firstReopen  = 500 * time.Millisecond
-	lastReopen   = 30 * time.Second // while the bucket or the machine refuses: that passes
+	lastReopen   = 30 * time.Second // for transient errors
 	firstSlow    = 30 * time.Second
-	lastSlow     = 5 * time.Minute // anything else: somebody must do something first
+	lastSlow     = 5 * time.Minute // for errors that need an operator
 	settledAfter = 10 * time.Minute
 )
 
@@ -28,7 +28,7 @@ const (
 // to end before it is opened again.
 const closeBroken = 30 * time.Second
 
-// slot is the place of one partition in the directory.
+// slot manages one partition on this node for one leader epoch.
 type slot struct {
 	identity partition.Identity
 	diskLost bool                      // see control.Placement
@@ -51,12 +51,11 @@ type slot struct {
 	closedAt time.Time     // when the last owner had ended; zero: there was none
 	openedAt time.Time     // the last time
 	relapse  time.Duration // the pause before the attempts of a partition that failed again
-	told     string        // the last reason that was logged
+	logged   string        // the last reason that was logged
 
-	acceptLoss bool // the next attempt may do without records that were acknowledged
+	acceptLoss bool // the next attempt may open without acknowledged records
 
-	// before is the slot of the history that was purged, until it is closed: it has
-	// the folder and the files of the disk.
+	// before is the previous slot, which owns the partition's directory until it has closed.
 	before *slot
 	purged atomic.Pointer[tiers.Error] // its history is being ended: another slot takes its place
 }
@@ -64,15 +63,14 @@ type slot struct {
 // slotState is either an owner or the reason why there is none.
 type slotState struct {
 	owner    *partition.Owner
-	leaving  *partition.Owner // closes still; look-ups see err
+	leaving  *partition.Owner // is closing; lookups return err
 	previous *partition.Owner // hands its log over during a switch; look-ups see it until then
 	err      error
 	remote   bool // the cause is the bucket or the control plane, so other replicas would fail too
 	offline  bool // could not be opened, as opposed to not yet or no longer
 }
 
-// fence stops whatever owner there is. It waits for nobody: whoever holds a
-// slot's lock may be waiting for a disk that hangs.
+// fence fences the slot's owners. It takes no lock, because the holder may be blocked on the disk.
 func (st *slotState) fence(reason error) {
 	for _, o := range []*partition.Owner{st.owner, st.leaving, st.previous} {
 		if o != nil {
@@ -84,24 +82,22 @@ func (st *slotState) fence(reason error) {
 // reopenPause is how long to wait after so many failures in a row.
 func reopenPause(err error, failures int) time.Duration {
 	first, last := firstSlow, lastSlow
-	if passes(err) {
+	if transient(err) {
 		first, last = firstReopen, lastReopen
 	}
 	return min(first<<min(failures, 10), last)
 }
 
-// passes reports whether the cause of an error can go away by itself: a bucket
-// that is away, a disk that is full, does not answer or is put back.
-func passes(err error) bool {
+// transient reports whether err is transient, such as an unavailable bucket or a full disk.
+func transient(err error) bool {
 	if kind := tiers.KindOf(err); kind == tiers.RemoteUnavailable || kind == tiers.TimedOut {
 		return true
 	}
 	_, refused := errors.AsType[syscall.Errno](err)
-	return refused || errors.Is(err, local.ErrGone) || errors.Is(err, remote.ErrChecksum) // it may have been the way here
+	return refused || errors.Is(err, local.ErrGone) || errors.Is(err, remote.ErrChecksum) // the transfer may have been corrupted
 }
 
-// rest waits, less if somebody asks to go on, and reports false if the slot was
-// closed meanwhile.
+// rest waits for d or a request to retry. It returns false if the slot was closed.
 func (s *slot) rest(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -114,7 +110,7 @@ func (s *slot) rest(d time.Duration) bool {
 	return s.life.Err() == nil
 }
 
-// end lets others begin anew.
+// end allows a new series of attempts.
 func (s *slot) end() {
 	s.once.Do(func() { close(s.tried) })
 	s.mu.Lock()
@@ -123,27 +119,27 @@ func (s *slot) end() {
 	s.attempts = nil
 }
 
-// tell gives an outcome to all who wait for one.
-func (s *slot) tell(err error) {
+// notify delivers a result to all waiting requests.
+func (s *slot) notify(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	answer(s.waiting, err)
+	deliver(s.waiting, err)
 	s.waiting = nil
 }
 
-func answer(waiting []chan error, err error) {
+func deliver(waiting []chan error, err error) {
 	for _, c := range waiting {
-		c <- err // there is room for one
+		c <- err // the channel is buffered
 	}
 }
 
-// closing is what those are told who wait for a slot that is closed.
+// closing returns the error for requests that wait on a closed slot.
 func (s *slot) closing() error {
-	return tiers.E(tiers.Closed, "open partition", s.identity.Name.String(), "it is being closed on this node")
+	return tiers.E(tiers.Closed, "open partition", s.identity.Name.String(), "the partition is being closed on this node")
 }
 
-// opening is a partition's place among those that recover, which is work for processor
-// and disk: who waits for the bucket leaves it to another one.
+// opening holds one of the tokens that limit concurrent recoveries. It is released while waiting
+// for the bucket.
 type opening struct {
 	places chan struct{}
 	inside bool
@@ -165,11 +161,11 @@ func (o *opening) leave() {
 	}
 }
 
-// outside runs a call without the place.
+// outside runs call without the token.
 func (o *opening) outside(ctx context.Context, call func()) {
 	o.leave()
 	call()
-	_ = o.enter(ctx) // whoever goes on looks at ctx
+	_ = o.enter(ctx) // the caller checks ctx
 }
 
 // configure changes the settings of the slot's partition, now or once it opens.
@@ -186,7 +182,7 @@ func (s *slot) configure(ctx context.Context, c partition.Config) error {
 	return nil
 }
 
-// settle returns nil once the slot's partition has taken its settings, all of them.
+// settle returns nil once the partition has applied all of its settings.
 func (s *slot) settle(ctx context.Context) error {
 	awaitTried(ctx, []*slot{s})
 	s.mu.Lock()
@@ -199,10 +195,10 @@ func (s *slot) settle(ctx context.Context) error {
 		}
 	}
 	return tiers.E(tiers.KindOf(why), "configure", s.identity.Name.String(),
-		"the topic is on legal hold, but partition %d does not serve: what was given up of it before may still go: %w", s.identity.ID.Index, why)
+		"the topic is on legal hold, but partition %d is offline, and a deletion that began earlier may still complete: %w", s.identity.ID.Index, why)
 }
 
-// giveUp ends the attempts to open the partition, and tells all who wait for them.
+// giveUp stops the attempts to open the partition and fails the waiting requests.
 func (s *slot) giveUp() {
 	s.stop()
 	s.mu.Lock()
@@ -212,7 +208,7 @@ func (s *slot) giveUp() {
 	if attempts != nil {
 		<-attempts
 	}
-	s.tell(s.closing())
+	s.notify(s.closing())
 }
 
 // close ends the attempts to open the partition and closes its owner.
@@ -220,12 +216,12 @@ func (s *slot) close(ctx context.Context) error {
 	s.giveUp()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.before != nil { // nobody tried to open it
+	if s.before != nil { // the slot never opened
 		_ = s.before.close(ctx) // what it held was purged
 		s.before = nil
 	}
 	o := s.state.Load().owner
-	s.state.Store(&slotState{leaving: o, err: tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "it is closed")})
+	s.state.Store(&slotState{leaving: o, err: tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "the partition is closed")})
 	if o == nil {
 		return nil
 	}

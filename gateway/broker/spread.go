@@ -7,14 +7,12 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// PartitionOf is the partition of a topic that Kafka's clients choose for a key, so
-// that records of one key are in one partition whoever sends them.
+// PartitionOf returns the partition that Kafka's default partitioner chooses for a key.
 func PartitionOf(key []byte, partitions int) int32 {
 	return int32((murmur2(key) & 0x7fffffff) % uint32(partitions))
 }
 
-// AnyPartition is a partition for records without a key: one that serves now, another
-// one each time.
+// AnyPartition returns a random available partition, for records without a key.
 func (b *Broker) AnyPartition(topic string) (int32, error) {
 	e, ok := b.Catalog().byName[topic]
 	if !ok {
@@ -29,7 +27,7 @@ func (b *Broker) AnyPartition(topic string) (int32, error) {
 	}
 	_, err := e.owner(int32(first))
 	if err == nil {
-		err = tiers.E(tiers.StorageFailed, "choose a partition", topic, "none of the %d partitions serves", len(e.slots))
+		err = tiers.E(tiers.StorageFailed, "choose a partition", topic, "none of the %d partitions is available", len(e.slots))
 	}
 	return 0, err
 }

@@ -14,8 +14,8 @@ import (
 // stampVersion is that of docs/format/checkpoints.md.
 const stampVersion = "0"
 
-// ReadStamp returns the time that a small file of a data directory holds, the zero
-// time if there is no such file. One that is damaged is CorruptMessage.
+// ReadStamp returns the time in a timestamp file, or zero if the file is missing. A corrupt file is
+// a CorruptMessage error.
 func ReadStamp(files fsys.FS, name string) (time.Time, error) {
 	raw, err := fsys.ReadFile(files, name)
 	switch {
@@ -39,7 +39,7 @@ func decodeStamp(s string) (time.Time, error) {
 	return time.Parse(time.RFC3339, lines[1])
 }
 
-// WriteStamp replaces such a file. Parts of a second are dropped.
+// WriteStamp replaces a timestamp file. It truncates the time to seconds.
 func WriteStamp(files fsys.FS, name string, at time.Time) error {
 	body := stampVersion + "\n" + at.UTC().Format(time.RFC3339) + "\nend\n"
 	if err := fsys.WriteFileAtomic(files, name, []byte(body), 0o600); err != nil {

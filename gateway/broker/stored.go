@@ -7,7 +7,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// TopicLag is how far the copies of a topic are behind.
+// TopicLag is the upload backlog of a topic.
 type TopicLag struct {
 	Topic string
 	partition.Lag
@@ -41,15 +41,15 @@ func (t *TopicLag) add(l partition.Lag) {
 	t.Segments += l.Segments
 }
 
-// Stored is what the rows say that the bucket holds, in bytes.
+// Stored holds the bytes in the bucket according to the control plane.
 type Stored struct {
-	Topics  map[tiers.TopicID]int64 // those of the catalog
-	Deleted int64                   // of topics that are gone: it is about to go
+	Topics  map[tiers.TopicID]int64 // of existing topics
+	Deleted int64                   // of deleted topics, pending deletion
 	WAL     int64                   // objects that the object-first topics share
 }
 
-// Stored sums up the rows of remote segments, both objects of each, whether they
-// are finished or on their way out. Error kinds: those of the control plane.
+// Stored sums the record and metadata objects of all remote segments, including those pending
+// deletion.
 func (b *Broker) Stored(ctx context.Context) (Stored, error) {
 	st, err := b.o.Store.Dump(ctx)
 	if err != nil {

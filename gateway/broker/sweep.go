@@ -5,27 +5,26 @@ import (
 	"time"
 )
 
-// Parts of an upload that was cut off are paid for and shown by no listing of
-// objects. What is a day old is under way no more: an upload takes minutes.
+// The parts of an interrupted upload are billed but not listed. After a day, no upload is still in
+// progress.
 const (
 	sweepEvery = 24 * time.Hour
 	sweepAge   = 24 * time.Hour
-	// sweepRest is how long a node lets the bucket be before it sweeps: one that
-	// starts has other things to ask it.
+	// sweepRest delays the first sweep, which would compete with startup.
 	sweepRest = 10 * time.Minute
 )
 
-// sweptFile holds when the bucket was swept last, so that a node which is restarted
-// daily sweeps daily too. docs/format/checkpoints.md has the format.
+// sweptFile holds the time of the last sweep across restarts. docs/format/checkpoints.md has the
+// format.
 const sweptFile = "last-sweep"
 
-// sweepForEver drops uploads that an earlier run left, at once and then daily, and
-// objects that no row names a day after the last sweep, whoever asked for that.
-func (gc *collector) sweepForEver(ctx context.Context) {
+// sweepLoop aborts stale multipart uploads at once and then daily, and deletes orphans a day
+// after the last sweep.
+func (gc *collector) sweepLoop(ctx context.Context) {
 	gc.dropUploads(ctx)
 	at, err := ReadStamp(gc.o.FS, gc.sweptPath())
 	if err != nil {
-		gc.o.Log.Warn("it is not known when the bucket was swept last: that is due in a day", "err", err)
+		gc.o.Log.Warn("failed to read the time of the last sweep; the next one runs in a day", "err", err)
 	}
 	gc.sweeps.recall(at)
 	for pause(ctx, max(sweepRest, gc.untilSweep())) {
@@ -38,8 +37,8 @@ func (gc *collector) sweepForEver(ctx context.Context) {
 
 func (gc *collector) sweptPath() string { return gc.o.DataDir + "/" + sweptFile }
 
-// untilSweep is how long the next sweep is away. If there was none yet, or the clock
-// was ahead when it was noted, the day begins now.
+// untilSweep returns the time until the next sweep. A missing or future timestamp restarts the
+// interval.
 func (gc *collector) untilSweep() time.Duration {
 	now, at := gc.o.Now(), gc.sweeps.lastAt()
 	if at.IsZero() || at.After(now) {
@@ -53,11 +52,11 @@ func (gc *collector) untilSweep() time.Duration {
 func (gc *collector) stampSweep(at time.Time) {
 	gc.sweeps.setAt(at)
 	if err := WriteStamp(gc.o.FS, gc.sweptPath(), at); err != nil {
-		gc.o.Log.Warn("the time of the last sweep is not noted: after a restart the bucket is swept earlier", "err", err)
+		gc.o.Log.Warn("failed to save the time of the last sweep; a restart may repeat it", "err", err)
 	}
 }
 
-// recall is what an earlier process has noted; a sweep of this one is later.
+// recall sets the time that an earlier process saved, unless this one has already swept.
 func (s *sweeps) recall(at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,10 +87,10 @@ func (gc *collector) dropUploads(ctx context.Context) {
 		dropped, err = gc.o.Cache.Bucket().AbortStale(ctx, sweepAge)
 	}
 	if dropped > 0 {
-		gc.o.Log.Info("dropped uploads that were never finished", "uploads", dropped, "older_than", sweepAge)
+		gc.o.Log.Info("aborted stale multipart uploads", "uploads", dropped, "older_than", sweepAge)
 	}
 	if err != nil && ctx.Err() == nil && gc.guard.fenced.Load() == nil {
-		gc.o.Log.Warn("unfinished uploads in the bucket are left, trying again later", "after", sweepEvery, "err", err)
+		gc.o.Log.Warn("aborting stale multipart uploads failed and will be retried", "after", sweepEvery, "err", err)
 	}
 }
 
@@ -100,10 +99,10 @@ func (gc *collector) dropOrphans(ctx context.Context) {
 	switch {
 	case ctx.Err() != nil || gc.guard.fenced.Load() != nil:
 	case err != nil:
-		gc.o.Log.Warn("the bucket was not swept, trying again later", "after", sweepEvery, "err", err)
+		gc.o.Log.Warn("orphan sweep failed and will be retried", "after", sweepEvery, "err", err)
 	case rep.Err != nil:
-		gc.o.Log.Warn("the bucket was not swept completely, trying again later", "after", sweepEvery, "err", rep.Err)
+		gc.o.Log.Warn("orphan sweep was incomplete and will be retried", "after", sweepEvery, "err", rep.Err)
 	case rep.Orphans.Count+rep.Unknown.Count+rep.Foreign.Count > 0:
-		gc.o.Log.Info("swept the bucket", "orphans", rep.Orphans.Count, "bytes", rep.Orphans.Bytes, "deleted", rep.Deleted, "of_before", rep.Unknown.Count, "foreign", rep.Foreign.Count)
+		gc.o.Log.Info("orphan sweep finished", "orphans", rep.Orphans.Count, "bytes", rep.Orphans.Bytes, "deleted", rep.Deleted, "unknown", rep.Unknown.Count, "foreign", rep.Foreign.Count)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// delete deletes keys, unless it is a dry run, not faster than the store likes.
-// What is refused in a batch is tried one by one, and holds up no other batch.
+// delete deletes keys in paced batches, unless this is a dry run. A failed batch is retried key by
+// key.
 func (w *sweeper) delete(ctx context.Context, keys []string) error {
 	var left error
 	for len(keys) > 0 && !w.rep.DryRun {
@@ -32,7 +32,7 @@ func (w *sweeper) delete(ctx context.Context, keys []string) error {
 	return left
 }
 
-// remove deletes keys in one request. refused is what the store says to that.
+// remove deletes keys in one request. refused is the store's error.
 func (w *sweeper) remove(ctx context.Context, keys ...string) (refused, err error) {
 	if err := w.gc.guard.mayDelete(ctx); err != nil {
 		return nil, err
@@ -41,12 +41,11 @@ func (w *sweeper) remove(ctx context.Context, keys ...string) (refused, err erro
 		return tiers.E(tiers.RemoteUnavailable, "sweep", keys[0], "%w", err), nil
 	}
 	w.rep.Deleted += int64(len(keys))
-	w.gc.o.Log.Info("deleted objects that no row names", "objects", len(keys), "first", keys[0], "last", keys[len(keys)-1])
+	w.gc.o.Log.Info("deleted orphaned objects", "objects", len(keys), "first", keys[0], "last", keys[len(keys)-1])
 	return nil, nil
 }
 
-// oneByOne deletes keys each alone. Of a store that does not answer few are tried;
-// one that denies single keys answers for the others.
+// oneByOne deletes each key separately. It stops early if the store is unavailable.
 func (w *sweeper) oneByOne(ctx context.Context, keys []string) (refused, err error) {
 	count, inARow := 0, 0
 	for _, key := range keys {
@@ -65,7 +64,7 @@ func (w *sweeper) oneByOne(ctx context.Context, keys []string) (refused, err err
 		}
 	}
 	if refused != nil {
-		refused = tiers.E(tiers.RemoteUnavailable, "sweep", keys[0], "%d orphans of %d were refused: %w", count, len(keys), refused)
+		refused = tiers.E(tiers.RemoteUnavailable, "sweep", keys[0], "%d of %d orphans could not be deleted: %w", count, len(keys), refused)
 	}
 	return refused, nil
 }

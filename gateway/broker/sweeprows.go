@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// What the rows of the control plane name, as a sweep needs it.
+// The sweep's view of the segment rows.
 
 // idSet are segment ids.
 type idSet map[tiers.SegmentID]bool
@@ -21,8 +21,7 @@ func idsOf(rows []tiers.RemoteSegment) idSet {
 	return ids
 }
 
-// rowsOf are the segment ids that rows of a partition have, as of the first
-// question after a history.
+// rowsOf caches the segment IDs of each history of a partition.
 type rowsOf struct {
 	*sweeper
 	gens map[tiers.HistoryGen]idSet
@@ -30,22 +29,20 @@ type rowsOf struct {
 
 func (w *sweeper) rowsOf() rowsOf { return rowsOf{w, map[tiers.HistoryGen]idSet{}} }
 
-// name reports whether a row has the segment, in whatever state. Ids are unique
-// for ever, so the id alone decides: a row may say less of its key than it could.
+// name reports whether the segment has a row in any state. Segment IDs are never reused.
 func (r rowsOf) name(ctx context.Context, n remote.SegmentName) (bool, error) {
 	ids, ok := r.gens[n.Gen]
 	if !ok {
 		var err error
 		if ids, err = r.read(ctx, n.Partition, n.Gen); err != nil {
-			return false, tiers.E(tiers.Other, "sweep", n.Partition.String(), "read its rows: %w", err)
+			return false, tiers.E(tiers.Other, "sweep", n.Partition.String(), "read the segment rows: %w", err)
 		}
 		r.gens[n.Gen] = ids
 	}
 	return ids[n.ID], nil
 }
 
-// read returns what the rows of a history name. Those of a topic that is gone are
-// the doomed ones.
+// read returns the segment IDs of a history. For a deleted topic, these are pending deletion.
 func (r rowsOf) read(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (idSet, error) {
 	rows, err := r.gc.o.Store.Segments(ctx, id, gen)
 	switch {
@@ -54,21 +51,19 @@ func (r rowsOf) read(ctx context.Context, id tiers.PartitionID, gen tiers.Histor
 	case tiers.KindOf(err) != tiers.UnknownTopicOrPartition:
 		return nil, err
 	}
-	return r.graves.of(ctx, r.gc.o.Store, id.Topic)
+	return r.pendingRows.of(ctx, r.gc.o.Store, id.Topic)
 }
 
-// graves are what the doomed rows name, of all deleted topics together. A topic that
-// is gone gets no more rows, so they are read once for all topics that were gone by
-// then, and not for each partition that a deleted topic had.
-type graves struct {
+// pendingRows caches the segments that are pending deletion. A deleted topic gets no new rows, so one
+// read serves all topics that were deleted before it.
+type pendingRows struct {
 	ids   idSet                  // nil: not read yet
 	alive map[tiers.TopicID]bool // topics that were there right before ids were read
 }
 
-// of returns what doomed rows name, as of a moment after the topic was deleted. Its
-// folder was listed before the first call, so a topic that was not alive then was
-// gone, and not still to come.
-func (g *graves) of(ctx context.Context, store control.Store, topic tiers.TopicID) (idSet, error) {
+// of returns the segments pending deletion, as of a moment after the topic was deleted. The topic's
+// prefix was listed before the first call, so an unknown topic cannot be a new one.
+func (g *pendingRows) of(ctx context.Context, store control.Store, topic tiers.TopicID) (idSet, error) {
 	if g.ids != nil && !g.alive[topic] {
 		return g.ids, nil
 	}
@@ -77,11 +72,11 @@ func (g *graves) of(ctx context.Context, store control.Store, topic tiers.TopicI
 		return nil, err
 	}
 	const all = 1 << 30
-	doomed, err := store.Doomed(ctx, all)
+	pending, err := store.Doomed(ctx, all)
 	if err != nil {
 		return nil, err
 	}
-	g.ids, g.alive = idsOf(doomed), make(map[tiers.TopicID]bool, len(topics))
+	g.ids, g.alive = idsOf(pending), make(map[tiers.TopicID]bool, len(topics))
 	for _, t := range topics {
 		g.alive[t.ID] = true
 	}

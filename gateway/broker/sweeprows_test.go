@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// graveyard counts how often the doomed rows are read.
+// graveyard counts how often the pending rows are read.
 type graveyard struct {
 	control.Store
 	reads int

@@ -73,7 +73,7 @@ func (sw *switcher) checkSwitch(e *entry, configs map[string]string, o SwitchOpt
 	for i, p := range e.topic.Partitions {
 		switch st := e.slots[i].state.Load(); {
 		case p.Seal.Phase != seal.Classic:
-		case sw.away(p.Leader):
+		case sw.offline(p.Leader):
 			return reject("the leader of partition %d, node %d, is offline", i, p.Leader)
 		case len(p.InSync) < len(p.Replicas) && !o.AllowOfflineReplicas:
 			return reject("partition %d has replicas %v, of which only %v are in sync: wait for them, or use `strandline topic switch --allow-offline-replicas`", i, p.Replicas, p.InSync)
@@ -89,8 +89,8 @@ func (sw *switcher) checkSwitch(e *entry, configs map[string]string, o SwitchOpt
 	return sw.checkObjectFirst(opSwitch, e.topic.Name)
 }
 
-// away reports whether another node is known to be offline.
-func (v *env) away(node tiers.NodeID) bool {
+// offline reports whether another node is known to be offline.
+func (v *env) offline(node tiers.NodeID) bool {
 	return node != v.o.Node.ID && slices.ContainsFunc(v.knownNodes(), func(n control.NodeInfo) bool { return n.ID == node && n.Away() })
 }
 
@@ -189,7 +189,7 @@ func (sw *switcher) override(ctx context.Context, topic string, index int32, dec
 	place := tiers.TopicPartition{Topic: topic, Partition: index}.String()
 	return sw.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
 		if index < 0 || int(index) >= len(e.slots) {
-			return tiers.E(tiers.UnknownTopicOrPartition, opSwitch, topic, "partition %d: the topic has %d", index, len(e.slots))
+			return tiers.E(tiers.UnknownTopicOrPartition, opSwitch, topic, "partition %d does not exist; the topic has %d", index, len(e.slots))
 		}
 		s, was := e.slots[index], e.topic.Partitions[index]
 		if !sw.has(s.identity) {

@@ -49,7 +49,7 @@ func (sw *switcher) switchLoop(ctx context.Context) {
 			}
 		}
 		if err != nil && !failing && ctx.Err() == nil {
-			sw.o.Log.Warn("updating object-first partitions failed and will be retried", "error", err)
+			sw.o.Log.Warn("updating object-first partitions failed and will be retried", "err", err)
 		}
 		if again, failing = nil, err != nil; waiting || failing {
 			again = time.After(delay)
@@ -111,7 +111,7 @@ func (sw *switcher) switchSteps(e *entry) (steps []func(*control.Topic) error) {
 			}
 		}
 		// A leader whose log is short or cannot be recreated yields to an in-sync replica (SEAL-G5).
-		other := slices.IndexFunc(p.InSync, func(n tiers.NodeID) bool { return n != p.Leader && !sw.away(n) })
+		other := slices.IndexFunc(p.InSync, func(n tiers.NodeID) bool { return n != p.Leader && !sw.offline(n) })
 		if st.offline && other >= 0 {
 			steps = append(steps, func(t *control.Topic) error {
 				if t.Partitions[i].Epoch != p.Epoch {

@@ -46,7 +46,7 @@ func (sw *switcher) diagnose(p SwitchProgress, st *slotState, uploadsPaused bool
 		seal.Phase1:  fmt.Sprintf(", or run `strandline topic switch --force-phase2 --partition %d`", p.Index),
 	}[p.Seal.Phase]
 	switch v, unpublished := p.View, sw.updates.publishing.Load(); {
-	case sw.away(p.Leader):
+	case sw.offline(p.Leader):
 		return fmt.Sprintf("the leader, node %d, is offline", p.Leader), "restart that node" + override
 	case st.offline:
 		return st.err.Error(), "remove the cause and run `strandline topic reopen`" + override

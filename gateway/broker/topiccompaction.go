@@ -36,7 +36,7 @@ func survivorSetting() TopicSetting {
 			if name, ok := strings.CutPrefix(v, "header:"); ok && name != "" || v == "offset" || v == "timestamp" {
 				return v, nil
 			}
-			return "", refusal("use offset, timestamp or header:NAME")
+			return "", invalidValue("use offset, timestamp or header:NAME")
 		},
 		apply: func(c *partition.Config, v string) {
 			c.Compaction.ByTimestamp = v == "timestamp"

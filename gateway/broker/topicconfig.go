@@ -61,13 +61,13 @@ func TopicSettings(bucket bool) []TopicSetting {
 func segmentSettings() []TopicSetting {
 	return []TopicSetting{
 		integer("segment.bytes", "log.segment.bytes", TypeInt, "1073741824", 14, math.MaxInt32,
-			"Size in bytes at which the active segment is closed. Only closed segments are copied to the bucket.",
+			"Size in bytes at which the active segment is rolled. Only closed segments are uploaded.",
 			func(c *partition.Config, n int64) { c.Local.SegmentBytes = n }),
 		integer("segment.ms", "log.roll.ms", TypeLong, week, 1, math.MaxInt64,
-			"Age of its first record, in milliseconds, at which the active segment is closed.",
+			"Age of its first record, in milliseconds, at which the active segment is rolled.",
 			func(c *partition.Config, n int64) { c.Local.SegmentAge = millis(n) }),
 		integer("segment.jitter.ms", "log.roll.jitter.ms", TypeLong, "0", 0, math.MaxInt64,
-			"How much sooner than segment.ms, in milliseconds, a segment may be closed: each one by another part of it, so that those of many partitions are not closed, and copied, at once.",
+			"Maximum random time, in milliseconds, that is subtracted from segment.ms, so that partitions do not all roll and upload at once.",
 			func(c *partition.Config, n int64) { c.Local.SegmentJitter = millis(n) }),
 		integer("segment.index.bytes", "log.index.size.max.bytes", TypeInt, "10485760", 12, math.MaxInt32,
 			"Size of an index file at which the active segment is closed.",
@@ -87,10 +87,10 @@ func messageSettings() []TopicSetting {
 			"Whether a record keeps the time that its producer gave it or gets the time of its append.",
 			func(c *partition.Config, v string) { c.LogAppendTime = v == "LogAppendTime" }),
 		integer("message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms", TypeLong, forever, 0, math.MaxInt64,
-			"How far before the node's clock a record's timestamp may be. Not looked at with LogAppendTime.",
+			"How far before the node's clock a record's timestamp may be. Ignored with LogAppendTime.",
 			func(c *partition.Config, n int64) { c.TimestampBefore = window(n) }),
 		integer("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", TypeLong, hour, 0, math.MaxInt64,
-			"How far after the node's clock a record's timestamp may be. Not looked at with LogAppendTime.",
+			"How far after the node's clock a record's timestamp may be. Ignored with LogAppendTime.",
 			func(c *partition.Config, n int64) { c.TimestampAfter = window(n) }),
 	}
 }
@@ -101,14 +101,13 @@ func tierSettings(bucket bool) []TopicSetting {
 		enabled = "true"
 	}
 	enable := boolean("remote.storage.enable", "", enabled,
-		"Whether closed segments are copied to the bucket. True by default on a node that has one. It is switched off for a topic together "+
-			"with remote.log.delete.on.disable=true alone, which deletes what is only in the bucket; remote.log.copy.disable=true keeps it.",
+		"Whether closed segments are uploaded to the bucket. The default is true if the node has one. Disabling it requires remote.log.delete.on.disable=true and deletes remote-only records; to keep them, set remote.log.copy.disable=true instead.",
 		func(c *partition.Config, on bool) { c.Remote = on })
 	parse := enable.check
 	enable.check = func(v string) (string, error) {
 		v, err := parse(v)
 		if err == nil && v == "true" && !bucket {
-			return "", refusal(noBucket)
+			return "", invalidValue(noBucket)
 		}
 		return v, err
 	}
@@ -123,11 +122,10 @@ func tierSettings(bucket bool) []TopicSetting {
 				}
 			}),
 		boolean("remote.log.copy.disable", "", "false",
-			"Whether copying to the bucket is paused (KIP-950). What is there stays readable until retention.* ends; "+
-				"local disk keeps everything else that retention.* keeps, and local.retention.* does not count.",
+			"Whether uploads are paused (KIP-950). Remote segments stay readable until they expire. Other records stay on local disk, and local.retention.* is ignored.",
 			func(c *partition.Config, on bool) { c.Retention.CopyPaused = on }),
 		boolean("remote.log.delete.on.disable", "", "false",
-			"Whether setting remote.storage.enable=false deletes what is in the bucket (KIP-950): the log starts where local disk does then.",
+			"Whether remote.storage.enable=false deletes the remote segments (KIP-950). The log then starts at its first local record.",
 			func(c *partition.Config, on bool) { c.Retention.ForgetRemote = on }),
 	}
 }
@@ -137,12 +135,10 @@ func ownSettings() []TopicSetting {
 	acks := []string{"fsync", "interval", "os"}
 	return []TopicSetting{
 		oneOf("strandline.ack", "", "fsync", acks,
-			"When a batch is acknowledged: fsync, once it survives a power loss; interval, once it is written, with a sync every "+
-				"strandline.flush.interval.ms; os, once it is written, with the operating system syncing when it likes. "+
-				"interval and os can lose acknowledged records when the machine fails, not when the process does.",
+			"When a batch is acknowledged. fsync: after it is synced to disk. interval: after the write, with a sync every strandline.flush.interval.ms. os: after the write, without explicit syncs. With interval and os, a machine failure can lose acknowledged records; a process crash cannot.",
 			func(c *partition.Config, v string) { c.Ack = partition.Ack(slices.Index(acks, v)) }),
 		integer("strandline.flush.interval.ms", "", TypeLong, "1000", 1, math.MaxInt64,
-			"Milliseconds between two syncs where strandline.ack is interval.",
+			"Milliseconds between syncs if strandline.ack is interval.",
 			func(c *partition.Config, n int64) { c.FlushEvery = millis(n) }),
 		integer("flush.messages", "log.flush.interval.messages", TypeLong, forever, 1, math.MaxInt64,
 			"1 syncs every batch before it is acknowledged, overriding strandline.ack. Larger values have no effect.", inApplyFlush),
@@ -212,7 +208,7 @@ func newSettings(list []TopicSetting, bucket bool, defaults map[string]string) (
 	for i := range s.list {
 		s.byName[s.list[i].Name] = &s.list[i]
 	}
-	static, err := s.check("open broker", "defaults of topics", defaults)
+	static, err := s.check("open broker", "topic defaults", defaults)
 	s.static = static
 	return s, err
 }
@@ -247,7 +243,7 @@ func (s *topicSettings) check(op, place string, set map[string]string) (map[stri
 		if err != nil {
 			return nil, err
 		}
-		if !utf8.ValidString(value) { // the bucket keeps it as JSON, which would have something else there
+		if !utf8.ValidString(value) { // the JSON snapshot would replace invalid bytes
 			return nil, tiers.E(tiers.InvalidConfig, op, place, "the value of %s is not UTF-8", name)
 		}
 		v, err := t.check(value)
@@ -262,7 +258,7 @@ func (s *topicSettings) check(op, place string, set map[string]string) (map[stri
 	return out, nil
 }
 
-// value is the setting that holds, and where it comes from.
+// value returns a setting's effective value and its source.
 func (s *topicSettings) value(t *TopicSetting, set map[string]string) (value string, source int8) {
 	if v, ok := set[t.Name]; ok {
 		return v, SourceTopic
@@ -273,7 +269,7 @@ func (s *topicSettings) value(t *TopicSetting, set map[string]string) (value str
 	return t.Default, SourceDefault
 }
 
-// config is what the settings mean to a partition.
+// config converts topic settings to a partition's configuration.
 func (s *topicSettings) config(set map[string]string) partition.Config {
 	var c partition.Config
 	c.Retention.On = true
@@ -285,7 +281,7 @@ func (s *topicSettings) config(set map[string]string) partition.Config {
 		}
 	}
 	s.applyFlush(&c, set)
-	s.settleRetention(&c, set)
+	s.resolveRetention(&c, set)
 	resolveCompaction(&c, s.deletes(set))
 	return c
 }

@@ -248,7 +248,7 @@ func TestBadSettingsAreRefusedWithAReason(t *testing.T) {
 		"unknown, ours":   {with, map[string]string{"strandline.acks": "os"}, `did you mean "strandline.ack"?`},
 		"unknown, far":    {with, map[string]string{"zzz": "1"}, `unknown setting "zzz"`},
 		"clean up how":    {with, map[string]string{"cleanup.policy": "delete,compress"}, "neither delete nor compact: compress"},
-		"no clean-up":     {with, map[string]string{"cleanup.policy": ""}, "to keep everything set retention.ms=-1"},
+		"no clean-up":     {with, map[string]string{"cleanup.policy": ""}, "to keep everything, set retention.ms=-1"},
 		"policy, compact": {with, map[string]string{"cleanup.policy": "compact", policyModule: "sha256:" + strings.Repeat("0", 64)}, "set it to compact,delete"},
 		"unknown codec":   {with, map[string]string{"compression.type": "brotli"}, "choose one of"},
 		"two replicas":    {with, map[string]string{"min.insync.replicas": "2"}, "a single node holds one copy"},
@@ -266,13 +266,13 @@ func TestBadSettingsAreRefusedWithAReason(t *testing.T) {
 		"format":          {with, map[string]string{"message.format.version": "0.10.2"}, "use 0.11 or later"},
 		"no format":       {with, map[string]string{"message.format.version": "latest"}, "use 0.11 or later"},
 		"former bounds":   {with, map[string]string{"message.timestamp.difference.max.ms": "5"}, "set message.timestamp.before.max.ms and"},
-		"late copies":     {with, map[string]string{"remote.copy.lag.ms": "5"}, "copied at once"},
-		"share groups":    {with, map[string]string{"errors.deadletterqueue.group.enable": "true"}, "share groups are not offered"},
+		"late copies":     {with, map[string]string{"remote.copy.lag.ms": "5"}, "uploaded at once"},
+		"share groups":    {with, map[string]string{"errors.deadletterqueue.group.enable": "true"}, "share groups are not supported"},
 		"record size":     {with, map[string]string{"max.decompressed.message.bytes": "5"}, "max.message.bytes limits a batch"},
 		"not a ratio":     {with, map[string]string{"min.cleanable.dirty.ratio": "NaN"}, "not a number from 0 to 1"},
-		"local above all": {with, map[string]string{"retention.ms": "10", "local.retention.ms": "11"}, "local.retention.ms=11 is more than retention.ms=10"},
-		"local for ever":  {with, map[string]string{"local.retention.ms": "-1"}, "local.retention.ms=-1 is more than retention.ms"},
-		"local bytes":     {with, map[string]string{"retention.bytes": "10", "local.retention.bytes": "11"}, "is more than retention.bytes=10"},
+		"local above all": {with, map[string]string{"retention.ms": "10", "local.retention.ms": "11"}, "local.retention.ms=11 exceeds retention.ms=10"},
+		"local for ever":  {with, map[string]string{"local.retention.ms": "-1"}, "local.retention.ms=-1 exceeds retention.ms"},
+		"local bytes":     {with, map[string]string{"retention.bytes": "10", "local.retention.bytes": "11"}, "exceeds retention.bytes=10"},
 		"lags":            {with, map[string]string{"min.compaction.lag.ms": "9", "max.compaction.lag.ms": "8"}, "is more than max.compaction.lag.ms=8"},
 	} {
 		_, err := c.s.check("create topic", "t", c.set)
@@ -373,9 +373,9 @@ func equal(a, b map[string]string) bool {
 	return true
 }
 
-// TestReport108SwitchingOffIsAChoice between keeping and deleting what is in the
+// TestSwitchingOffIsAChoice between keeping and deleting what is in the
 // bucket: whoever says neither is refused.
-func TestReport108SwitchingOffIsAChoice(t *testing.T) {
+func TestSwitchingOffIsAChoice(t *testing.T) {
 	s := settingsOf(t, true, nil)
 	const enable, forget, pause = "remote.storage.enable", "remote.log.delete.on.disable", "remote.log.copy.disable"
 	off := ConfigOp{enable, OpSet, new("false")}

@@ -34,11 +34,11 @@ func ignoresNodeDefault(name string, set map[string]string) bool {
 func (s *topicSettings) checkDiskless(set map[string]string) error {
 	switch policy, _ := s.value(s.byName[cleanupPolicy], set); {
 	case !s.bucket:
-		return refusal("object-first topics need an object store: set bucket")
+		return invalidValue("object-first topics need an object store: set bucket")
 	case policy != byRetention:
-		return refusal("object-first topics cannot be compacted: they need cleanup.policy=delete, not " + policy)
+		return invalidValue("object-first topics cannot be compacted: they need cleanup.policy=delete, not " + policy)
 	case !s.remote(set):
-		return refusal("object-first topics need remote.storage.enable=true")
+		return invalidValue("object-first topics need remote.storage.enable=true")
 	}
 	return nil
 }

@@ -21,18 +21,15 @@ const (
 	policySettings = "strandline.retention.policy.config"
 	shadowModule   = "strandline.retention.policy.shadow"
 	shadowSettings = "strandline.retention.policy.shadow.config"
-	// previousPolicy is not a setting: alter keeps there what RollbackPolicy goes back
-	// to, "DIGEST SETTINGS". It is where settings are, so that it survives what they do,
-	// and can be unset, so that nothing needs the module any more (forget).
+	// previousPolicy is not a setting. It holds the rollback target as "DIGEST SETTINGS". It is stored
+	// with the settings, so that it survives a rebuild and can be unset to release the module.
 	previousPolicy = "strandline.retention.policy.previous"
 )
 
-// digestForm is how a policy is kept: a module by its digest, one that is part of the
-// program by its name.
+// digestForm matches a stored policy: the digest of a module, or the name of a built-in.
 var digestForm = regexp.MustCompile(`^(sha256:[0-9a-f]{64}|builtin:[a-z-]+)$`)
 
-// Policies is the catalog of retention policies. *policies.Catalog is the one of the
-// product.
+// Policies is the catalog of policy modules. Package policies implements it.
 type Policies interface {
 	partition.Policies
 
@@ -40,13 +37,13 @@ type Policies interface {
 	Resolve(ctx context.Context, name string) (digest string, err error)
 	// Name returns the NAME@VERSION of a module, empty if it cannot be read.
 	Name(ctx context.Context, digest string) string
-	// Try returns why no topic can have the policy, nil if one can.
+	// Try loads the policy and returns why a topic cannot use it, or nil.
 	Try(ctx context.Context, p partition.Policy) error
-	// Forgive has a module asked again that is in quarantine.
+	// Forgive releases a module from quarantine.
 	Forgive(digest string)
-	// Has returns why there is no such module any more, nil if there is.
+	// Has returns an error if the module does not exist.
 	Has(ctx context.Context, digest string) error
-	// Delete removes a module that nobody needs.
+	// Delete removes an unused module.
 	Delete(ctx context.Context, digest string) error
 }
 
@@ -56,7 +53,7 @@ func policyName(name, doc string, apply func(*partition.Config, string)) TopicSe
 		Name: name, Type: TypeString, Valid: "name or digest of a policy", Doc: doc, apply: apply,
 		check: func(v string) (string, error) {
 			if v = strings.TrimSpace(v); v != "" && !digestForm.MatchString(v) {
-				return "", refusal("not the digest of a module: sha256: and 64 hexadecimal digits")
+				return "", invalidValue("not the digest of a module: expected sha256: and 64 hexadecimal digits")
 			}
 			return v, nil
 		},
@@ -79,33 +76,32 @@ func policyConfig(name, doc string, apply func(*partition.Config, string)) Topic
 
 func decidingSettings() []TopicSetting {
 	groups := list("strandline.retention.protected.groups",
-		"Consumer groups that must have read a record before it expires, whatever limits or policies say. A group that has committed nothing has read nothing. Deletions by hand do not look at it.")
+		"Consumer groups that must consume a record before a limit or policy can expire it. A group without committed offsets protects all records. Manual deletions ignore this setting.")
 	groups.apply = func(c *partition.Config, v string) { c.Retention.Groups = v }
 	return []TopicSetting{
-		policyName(policyModule, "Policy that decides what expires and what leaves local disk, instead of retention.* and local.retention.*: a module that was pushed with "+
-			"strandline policy push, by name, NAME@VERSION or digest, or one that is part of the program (strandline policy list). The digest is kept. Empty: none.",
+		policyName(policyModule, "Policy that replaces retention.* and local.retention.*: a pushed or built-in module from strandline policy list, by name, NAME@VERSION or digest. The digest is stored. Empty: none.",
 			func(c *partition.Config, v string) { c.Retention.Policy.Module = v }),
-		policyConfig(policySettings, "Settings of strandline.retention.policy, as it documents them. Another version of the same policy keeps them, one of another name does not get them.",
+		policyConfig(policySettings, "Settings of strandline.retention.policy. They carry over only to another version of the same policy.",
 			func(c *partition.Config, v string) { c.Retention.Policy.Settings = cmp.Or(v, "{}") }),
-		policyName(shadowModule, "Policy that is asked beside strandline.retention.policy and decides nothing: strandline policy status shows where it would.",
+		policyName(shadowModule, "Retention policy that runs in every pass without effect. strandline policy status shows where it decides differently.",
 			func(c *partition.Config, v string) { c.Retention.Shadow.Module = v }),
 		policyConfig(shadowSettings, "Settings of strandline.retention.policy.shadow. Empty: those of strandline.retention.policy.",
 			func(c *partition.Config, v string) { c.Retention.Shadow.Settings = v }),
 		groups,
 		boolean(legalHold, "", "false",
-			"Whether the topic is on legal hold: no record expires, and DeleteRecords, purges and the deletion of the topic are refused (POLICY_VIOLATION).",
+			"Whether the topic is on legal hold. No record expires, and DeleteRecords, purges and topic deletion fail with POLICY_VIOLATION.",
 			func(c *partition.Config, on bool) { c.Retention.LegalHold = on }),
 		integer("strandline.retention.policy.min.ms", "", TypeLong, "0", 0, math.MaxInt64,
-			"Age in milliseconds below which no policy can let records expire.",
+			"Age in milliseconds below which a policy cannot expire records.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.MinAge = millis(n) }),
 		integer("strandline.retention.policy.min.bytes", "", TypeLong, "0", 0, math.MaxInt64,
-			"Bytes of a partition that no policy can let expire.",
+			"Size in bytes below which a policy cannot shrink a partition.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.MinBytes = n }),
 		integer("strandline.retention.policy.max.percent", "", TypeInt, "10", 0, 100,
-			"How much of a partition, in percent of its segments and bytes, a policy can let expire in one pass, and a third of what it can in an hour; one segment always.",
+			"Largest share of a partition's segments and bytes that a policy may expire in one pass. The hourly limit is three times as large. One segment is always allowed.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.Percent = int(n) }),
 		integer("strandline.retention.policy.grace.ms", "", TypeLong, "86400000", 0, math.MaxInt64,
-			"Milliseconds for which the bucket keeps what a policy let expire. It is out of the log at once. 0: it is deleted at once, too.",
+			"Milliseconds for which the bucket keeps segments that a policy has expired. Consumers lose access at once. 0 deletes them immediately.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.Grace = millis(n) }),
 	}
 }
@@ -125,12 +121,12 @@ func (cf *configurator) policyOf(t control.Topic) (now, before partition.Policy)
 	return cf.settings.policyOf(t.Configs), before
 }
 
-// ShadowOf returns the policy that is asked beside that of a topic.
+// ShadowOf returns a topic's shadow retention policy.
 func (b *Broker) ShadowOf(t control.Topic) partition.Policy {
 	return b.settings.pairOf(t.Configs).shadow
 }
 
-// SetOf returns the settings of a topic that somebody has made.
+// SetOf returns the settings that were set explicitly on a topic.
 func SetOf(t control.Topic) map[string]string {
 	set := maps.Clone(t.Configs)
 	delete(set, previousPolicy)
@@ -164,8 +160,8 @@ func rememberUnder(key string, was, now partition.Policy, before, next map[strin
 	}
 }
 
-// forget has a topic go back to no policy, and takes out settings that are nobody's then.
-// What the one before has put into the trash stays there, for which it still counts.
+// forget clears the rollback target and unused policy settings. Expired records keep their grace
+// period.
 func (s *topicSettings) forget(next map[string]string, keepSettings bool) {
 	if next[previousPolicy] != "" {
 		next[previousPolicy] = " "
@@ -175,9 +171,9 @@ func (s *topicSettings) forget(next map[string]string, keepSettings bool) {
 	}
 }
 
-// ownSettings adds to a change that gives a topic a policy of another name, and says
-// nothing of settings, that those of the one before go. Another version keeps them, and so
-// does what cannot be read: it is better refused than asked with settings that nobody wants.
+// ownSettings also unsets the policy settings when a change selects a policy of another name
+// without new ones. If a name cannot be read, the settings stay, so that validation fails instead
+// of applying defaults.
 func (cf *configurator) ownSettings(ctx context.Context, t control.Topic, ops []ConfigOp) []ConfigOp {
 	from, before := cf.policyOf(t)
 	ops = cf.dropSettings(ctx, t, ops, policyModule, from, before)
@@ -229,8 +225,7 @@ func (cf *configurator) resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp
 	return out, nil
 }
 
-// forgive has the policy asked again that a change names although the topic has it, or has
-// it beside its own: who takes it over was not tried anew.
+// forgive releases a policy from quarantine when a change sets it again or promotes it from shadow.
 func (cf *configurator) forgive(t control.Topic, ops []ConfigOp) {
 	for _, o := range ops {
 		if (o.Name == policyModule || o.Name == compactionModule) && o.Op == OpSet && o.Value != nil && *o.Value != "" && cf.o.Policies != nil &&
@@ -263,7 +258,7 @@ func errNoPolicies(name string) error {
 	return tiers.E(tiers.InvalidConfig, "attach policy", name, "this node runs no policies")
 }
 
-// try sees that a topic can have the policies that next means, but for those that it has.
+// try loads the policies that next adds, to validate them.
 func (cf *configurator) try(ctx context.Context, before, next map[string]string) (pair, error) {
 	now := cf.settings.pairOf(next)
 	for _, p := range cf.settings.brought(before, next) {
@@ -277,7 +272,7 @@ func (cf *configurator) try(ctx context.Context, before, next map[string]string)
 	return now, cf.tryCompaction(ctx, before, next)
 }
 
-// brought returns the policies that a change of settings brings to a topic.
+// brought returns the retention policies that a change adds.
 func (s *topicSettings) brought(before, next map[string]string) []partition.Policy {
 	now, was := s.pairOf(next), s.pairOf(before)
 	return slices.DeleteFunc([]partition.Policy{now.policy, now.shadow}, func(p partition.Policy) bool {
@@ -285,9 +280,8 @@ func (s *topicSettings) brought(before, next map[string]string) []partition.Poli
 	})
 }
 
-// RollbackPolicy gives a topic the policy back that it had before the present one, with
-// its settings, and returns it. That makes the present one the one before: done twice it
-// changes nothing.
+// RollbackPolicy exchanges a topic's retention policy and its settings with the previous ones, and
+// returns the restored policy.
 func (b *Broker) RollbackPolicy(ctx context.Context, topic string) (partition.Policy, error) {
 	const op = "roll back policy"
 	t, ok := b.Catalog().Topic(topic)
@@ -296,31 +290,31 @@ func (b *Broker) RollbackPolicy(ctx context.Context, topic string) (partition.Po
 	}
 	now, before := b.PolicyOf(t)
 	if before == (partition.Policy{}) {
-		return partition.Policy{}, tiers.E(tiers.Conflict, op, topic, "it had no other policy: unset %s to have retention.* decide", policyModule)
+		return partition.Policy{}, tiers.E(tiers.Conflict, op, topic, "the topic has no previous policy: unset %s to use retention.* instead", policyModule)
 	}
-	return before, b.goBack(ctx, op, topic, now, before)
+	return before, b.restorePolicy(ctx, op, topic, now, before)
 }
 
-// goBack gives a topic another policy if it still has the one that the caller has seen.
-func (b *Broker) goBack(ctx context.Context, op, topic string, from, to partition.Policy) error {
+// restorePolicy replaces the topic's policy if it is still from.
+func (b *Broker) restorePolicy(ctx context.Context, op, topic string, from, to partition.Policy) error {
 	ops := []ConfigOp{{Name: policyModule, Value: &to.Module}, {Name: policySettings, Value: &to.Settings}}
 	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic) error {
 		if now, _ := b.PolicyOf(t); now != from {
-			return tiers.E(tiers.Conflict, op, topic, "it was given another one meanwhile")
+			return tiers.E(tiers.Conflict, op, topic, "the policy was changed concurrently")
 		}
 		return nil
 	})
 }
 
-// RevertPolicy gives a topic the policy back that it had before, if it still has from and
-// the one before worked. It returns the zero Policy if it does nothing.
+// RevertPolicy restores the previous policy if the topic still has from and the previous one
+// worked. Otherwise it returns the zero Policy.
 func (b *Broker) RevertPolicy(ctx context.Context, topic string, from partition.Policy, worked func(partition.Policy) bool) (to partition.Policy, err error) {
 	t, _ := b.Catalog().Topic(topic)
 	now, before := b.PolicyOf(t)
 	if now != from || before == (partition.Policy{}) || !worked(before) {
 		return to, nil
 	}
-	return before, b.goBack(ctx, "revert policy", topic, from, before)
+	return before, b.restorePolicy(ctx, "revert policy", topic, from, before)
 }
 
 // checkHold refuses to delete records of a topic on legal hold.

@@ -15,28 +15,24 @@ import (
 // (KIP-405).
 const sameAsTotal = -2
 
-// retentionSettings say when records go. local.retention.* may be -2 in the
-// configuration while it is put together: settleRetention ends that.
+// retentionSettings returns the retention limits. resolveRetention resolves the local value -2.
 func retentionSettings() []TopicSetting {
 	return []TopicSetting{
 		cleanup(),
 		integer("retention.ms", "log.retention.ms", TypeLong, week, -1, math.MaxInt64,
-			"How long records are kept, in milliseconds from the newest timestamp of their segment; -1 is for ever. A timestamp in the future counts as it is in the bucket, "+
-				"and holds the segment, and what is behind it, until then. On disk, where nothing is copied, the time of the last append stands in for one. "+
-				"Either way a warning tells. Without any timestamp a segment ages from its copy, or on disk from the last append.",
+			"How long records are kept, in milliseconds from the newest timestamp in their segment. -1: no limit. A future timestamp causes a warning; it retains a remote segment and all later ones, while a topic without remote storage uses the time of the last append instead. A segment without timestamps ages from its upload or last append.",
 			func(c *partition.Config, n int64) { c.Retention.Total.Age = age(n) }),
 		integer("retention.bytes", "log.retention.bytes", TypeLong, "-1", -1, math.MaxInt64,
-			"How many bytes of a partition are kept in both tiers together, each counted once. The oldest segments go as long as no less than this stays; -1 is no limit.",
+			"Size to which retention reduces a partition, counting each record once across tiers. The oldest segments are deleted as long as at least this much remains. -1: no limit.",
 			func(c *partition.Config, n int64) { c.Retention.Total.Bytes = n }),
 		integer("local.retention.ms", "log.local.retention.ms", TypeLong, "-2", sameAsTotal, math.MaxInt64,
-			"How long segments that are in the bucket stay on local disk as well; -2 is retention.ms, -1 for ever. It runs from their newest timestamp, "+
-				"or from the last append if that is missing or lies in the future: such a record keeps nothing on disk.",
+			"How long uploaded segments also stay on local disk, from their newest timestamp, or from the last append if that timestamp is missing or in the future. -2: same as retention.ms. -1: no limit.",
 			func(c *partition.Config, n int64) { c.Retention.Local.Age = age(n) }),
 		integer("local.retention.bytes", "log.local.retention.bytes", TypeLong, "-2", sameAsTotal, math.MaxInt64,
-			"How many bytes of a partition stay on local disk once they are in the bucket; -2 is retention.bytes, -1 no limit.",
+			"Size to which a partition's local log is reduced by evicting uploaded segments. -2: same as retention.bytes. -1: no limit.",
 			func(c *partition.Config, n int64) { c.Retention.Local.Bytes = n }),
 		integer("file.delete.delay.ms", "log.segment.delete.delay.ms", TypeLong, "60000", 0, math.MaxInt64,
-			"Milliseconds that an object stays in the bucket after nothing leads to it any more, for readers that are on it. Local files go once no reader holds them.",
+			"Milliseconds for which a deleted segment's objects stay in the bucket for reads in progress. Local files are deleted when their last reader finishes.",
 			func(c *partition.Config, n int64) { c.Retention.Delay = millis(n) }),
 	}
 }
@@ -51,29 +47,28 @@ const (
 func cleanup() TopicSetting {
 	t := TopicSetting{
 		Name: cleanupPolicy, Broker: "log.cleanup.policy", Type: TypeList, Default: byRetention, Valid: "delete, compact, or both with a comma between them",
-		Doc: "What happens to old records. With delete they go by retention.*. With compact alone none goes by age or size, and each must have a key. " +
-			"Compaction keeps the latest record of each key, on local disk and in the bucket.",
+		Doc:   "What happens to old records. delete applies retention.*. compact keeps the latest record of each key, on local disk and in the bucket, and requires every record to have a key.",
 		apply: func(c *partition.Config, value string) { c.Keyed = slices.Contains(words(value), byKey) },
 	}
 	t.check = func(value string) (string, error) {
 		var out []string
 		for _, w := range words(value) {
 			if w != byRetention && w != byKey {
-				return "", refusal("neither delete nor compact: " + w)
+				return "", invalidValue("neither delete nor compact: " + w)
 			}
 			if !slices.Contains(out, w) {
 				out = append(out, w)
 			}
 		}
 		if len(out) == 0 {
-			return "", refusal("say delete, compact or both; to keep everything set retention.ms=-1")
+			return "", invalidValue("use delete, compact or both; to keep everything, set retention.ms=-1")
 		}
 		return strings.Join(out, ","), nil
 	}
 	return t
 }
 
-// deletes reports whether records go by age and size.
+// deletes reports whether records expire by age and size.
 func (s *topicSettings) deletes(set map[string]string) bool {
 	v, _ := s.value(s.byName[cleanupPolicy], set)
 	return slices.Contains(words(v), byRetention)
@@ -87,9 +82,9 @@ func age(n int64) time.Duration {
 	return millis(n)
 }
 
-// settleRetention gives the local limits their values, never wider than the total
-// ones, and keeps what was not said from deleting anything.
-func (s *topicSettings) settleRetention(c *partition.Config, set map[string]string) {
+// resolveRetention resolves the local limits, which never exceed the total ones, and disables
+// deletions that the topic did not request.
+func (s *topicSettings) resolveRetention(c *partition.Config, set map[string]string) {
 	r := &c.Retention
 	if !s.deletes(set) {
 		r.Total.Bytes, r.Total.Age = -1, -1
@@ -97,11 +92,11 @@ func (s *topicSettings) settleRetention(c *partition.Config, set map[string]stri
 	}
 	r.Local.Bytes = narrower(r.Local.Bytes, r.Total.Bytes)
 	r.Local.Age = time.Duration(narrower(int64(r.Local.Age), int64(r.Total.Age)))
-	// A node that lost its bucket from its configuration, or got other defaults,
-	// must not take that for the wish to delete: the topic itself must say it.
+	// Only the topic's own settings can request a deletion. A missing bucket or changed defaults must
+	// not.
 	if r.Policy.Module == "" {
 		r.Policy, r.Shadow = partition.Policy{}, partition.Policy{}
-		if set[previousPolicy] == "" { // else there may be something in its trash
+		if set[previousPolicy] == "" { // otherwise expired records may still be in their grace period
 			r.Envelope.Grace = 0
 		}
 	}
@@ -141,20 +136,20 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 		}
 		total, local := number("retention."+unit), number("local.retention."+unit)
 		if total != -1 && s.deletes(set) && local != sameAsTotal && (local == -1 || local > total) {
-			return refusal(fmt.Sprintf("local.retention.%s=%d is more than retention.%s=%d: what local disk holds is part of the whole; use -2 for the same",
+			return invalidValue(fmt.Sprintf("local.retention.%s=%d exceeds retention.%s=%d: lower it, or use -2 for the same value",
 				unit, local, unit, total))
 		}
 	}
 	if module, source := s.value(s.byName[policyModule], set); module != "" && source == SourceTopic && !s.deletes(set) {
-		return refusal(policyModule + " decides what is deleted, and " + cleanupPolicy + " has no delete: set it to compact,delete")
+		return invalidValue(policyModule + " requires that " + cleanupPolicy + " includes delete: set it to compact,delete")
 	}
 	for _, name := range []string{compactionModule, compactionShadow} {
 		if set[name] != "" && !s.config(set).Keyed {
-			return refusal(name + " requires " + cleanupPolicy + " to include compact")
+			return invalidValue(name + " requires " + cleanupPolicy + " to include compact")
 		}
 	}
 	if low, high := number("min.compaction.lag.ms"), number("max.compaction.lag.ms"); low > high {
-		return refusal(fmt.Sprintf("min.compaction.lag.ms=%d is more than max.compaction.lag.ms=%d", low, high))
+		return invalidValue(fmt.Sprintf("min.compaction.lag.ms=%d is more than max.compaction.lag.ms=%d", low, high))
 	}
 	return nil
 }

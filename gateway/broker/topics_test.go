@@ -71,7 +71,7 @@ func TestCreateTopicRefusals(t *testing.T) {
 		"no partitions":   {CreateTopic{Name: "t", Partitions: 0, Replication: 1}, tiers.InvalidPartitions, []string{"1 to 100000"}},
 		"too many":        {CreateTopic{Name: "t", Partitions: 100_001, Replication: 1}, tiers.InvalidPartitions, nil},
 		"below -1":        {CreateTopic{Name: "t", Partitions: -2, Replication: 1}, tiers.InvalidPartitions, nil},
-		"three copies":    {CreateTopic{Name: "t", Partitions: 1, Replication: 3}, tiers.InvalidReplicationFactor, []string{"a single node holds one copy, plus the one in the bucket"}},
+		"three copies":    {CreateTopic{Name: "t", Partitions: 1, Replication: 3}, tiers.InvalidReplicationFactor, []string{"needs a cluster: on a single node, use 1 or -1"}},
 		"no copy":         {CreateTopic{Name: "t", Partitions: 1, Replication: 0}, tiers.InvalidReplicationFactor, nil},
 		"config":          {CreateTopic{Name: "t", Partitions: 1, Replication: 1, Configs: map[string]*string{"segment.byte": new("1")}}, tiers.InvalidConfig, []string{"segment.bytes"}},
 		"both":            {CreateTopic{Name: "t", Partitions: 1, Replication: -1, Assignment: map[int32][]tiers.NodeID{0: node}}, tiers.InvalidRequest, nil},
@@ -325,7 +325,7 @@ func TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket(t *testing.T) {
 	wantKind(t, "auto-create while the bucket is away", err, tiers.RemoteUnavailable)
 	// The next change is not made: to say of it that it becomes visible would be a lie.
 	_, err = b.CreateTopic(t.Context(), CreateTopic{Name: "others", Partitions: 1, Replication: 1})
-	wantKind(t, "another", err, tiers.RemoteUnavailable, "an earlier change is not in the bucket yet: this one was not made; try again")
+	wantKind(t, "another", err, tiers.RemoteUnavailable, "this change was not made, because an earlier change is not in the bucket yet; try again")
 	if strings.Contains(err.Error(), "becomes visible") || !strings.Contains(b.Health().Publishing.Error(), "becomes visible") {
 		t.Errorf("%v; health %v", err, b.Health().Publishing)
 	}
@@ -354,8 +354,8 @@ func TestUnpublishedDeletionKeepsTheObjects(t *testing.T) {
 	r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change", Sticky: true, Err: remote.ErrUnavailable})
 	err := n.DeleteTopic(t.Context(), topic.ID)
 	wantKind(t, "delete", err, tiers.RemoteUnavailable)
-	wake(n.burials)
-	if err := newBurial(n.gc).round(t.Context()); err != nil {
+	wake(n.deletions)
+	if err := newDeletion(n.gc).round(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if keys := r.bucket.Keys(remote.TopicPrefix(topic.ID)); len(keys) != 2 {
@@ -421,7 +421,7 @@ func TestFoldersOfNoTopic(t *testing.T) {
 			r.start()
 		} else {
 			_, err := r.tryStart()
-			wantKind(t, "start", err, tiers.StorageFailed, "control plane is older", "move the folder away")
+			wantKind(t, "start", err, tiers.StorageFailed, "control plane is older", "move the directory away")
 		}
 		if _, err := r.disk.Stat(stray); err != nil {
 			t.Errorf("a folder that nobody deleted is gone: %v", err)

@@ -8,35 +8,33 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Trim says up to where the records of a partition are to go.
+// Trim selects the records to delete from the start of a partition.
 type Trim struct {
-	// To is the first offset that stays; tiers.NoOffset is the high watermark. Nil:
-	// Before says it.
+	// To is the first offset to keep. tiers.NoOffset means the high watermark, and nil derives it from
+	// Before.
 	To *tiers.Offset
-	// Before, in milliseconds since 1970, is a time none of whose records may go, nor
-	// any later one, unless AllowNewer. Without To it also says where to trim to: the
-	// first record with a timestamp >= Before, the high watermark if there is none.
-	// Records with an earlier timestamp behind that one stay (report 036).
+	// Before, in Unix milliseconds, protects records at or after this time unless AllowNewer is set.
+	// Without To, the trim ends at the first such record, or at the high watermark. Older records after
+	// that offset stay.
 	Before     *int64
 	AllowNewer bool
-	// Gen is the history whose offsets are meant: Conflict if the partition has another
-	// one. 0: whichever it has.
+	// Gen, if not 0, must be the partition's history; otherwise the trim fails with Conflict.
 	Gen tiers.HistoryGen
 }
 
-// Trimmed is what a trim deletes.
+// Trimmed describes what a trim deletes.
 type Trimmed struct {
 	Gen         tiers.HistoryGen
-	LogStart    tiers.Offset // before it
-	Offset      tiers.Offset // after it, not below LogStart
-	Segments    int          // readable ones that it takes the last record of
-	LocalBytes  int64        // of files that go
-	RemoteBytes int64        // of objects that go
-	Newest      int64        // newest timestamp that goes, -1 if no record carries one
+	LogStart    tiers.Offset // before the trim
+	Offset      tiers.Offset // the log start after the trim
+	Segments    int          // readable segments that are deleted completely
+	LocalBytes  int64        // of the deleted files
+	RemoteBytes int64        // of the deleted objects
+	Newest      int64        // newest deleted timestamp, or -1
 	Newer       bool         // Newest is not before Trim.Before
 }
 
-// PlanTrim says what Trim would do now.
+// PlanTrim returns what Trim would delete now.
 func (b *Broker) PlanTrim(ctx context.Context, topic string, index int32, t Trim) (Trimmed, error) {
 	o, err := b.Owner(topic, index)
 	if err != nil {
@@ -50,8 +48,8 @@ func (b *Broker) PlanTrim(ctx context.Context, topic string, index int32, t Trim
 	return planTrim(ctx, o, t)
 }
 
-// Trim deletes what lies below an offset, in every tier, and says what went. It
-// refuses to delete what is not older than Trim.Before unless that is allowed.
+// Trim deletes the records below an offset from every tier. It fails if that includes records that
+// Trim.Before protects.
 func (b *Broker) Trim(ctx context.Context, topic string, index int32, t Trim) (Trimmed, error) {
 	o, err := b.Owner(topic, index)
 	if err != nil {
@@ -63,7 +61,7 @@ func (b *Broker) Trim(ctx context.Context, topic string, index int32, t Trim) (T
 	}
 	if out.Newer && !t.AllowNewer {
 		return out, tiers.E(tiers.InvalidRequest, "trim", o.Identity().Name.String(),
-			"nothing was deleted: below offset %d there are records up to %s, which is not before %s: trim to a lower offset, or allow newer records to go",
+			"nothing was deleted: below offset %d there are records up to %s, which is not before %s: trim to a lower offset, or allow deleting newer records",
 			out.Offset, stamp(out.Newest), stamp(*t.Before))
 	}
 	start, err := o.DeleteRecords(ctx, out.Offset)
@@ -86,7 +84,7 @@ type trimmable interface {
 func planTrim(ctx context.Context, o trimmable, t Trim) (Trimmed, error) {
 	id := o.Identity()
 	if t.Gen != 0 && t.Gen != id.Gen {
-		return Trimmed{}, tiers.E(tiers.Conflict, "trim", id.Name.String(), "nothing was deleted: the partition has history %d, not %d: its records are others; look at what it holds now", id.Gen, t.Gen)
+		return Trimmed{}, tiers.E(tiers.Conflict, "trim", id.Name.String(), "nothing was deleted: the partition was purged and has history %d, not %d; check its current offsets", id.Gen, t.Gen)
 	}
 	segments, err := o.Segments(ctx)
 	if err != nil {
@@ -129,7 +127,7 @@ func trimOffset(ctx context.Context, o trimmable, v *partition.View, t Trim) (ti
 	place := o.Identity().Name.String()
 	switch {
 	case t.To == nil && t.Before == nil:
-		return 0, tiers.E(tiers.InvalidRequest, "trim", place, "say up to where: an offset, latest, or a time")
+		return 0, tiers.E(tiers.InvalidRequest, "trim", place, "the end of the trim is missing: give an offset, latest, or a time")
 	case t.Before != nil && *t.Before < 0:
 		return 0, tiers.E(tiers.InvalidRequest, "trim", place, "the time %d is before 1970", *t.Before)
 	case t.To != nil && *t.To == tiers.NoOffset:
@@ -149,10 +147,8 @@ func trimOffset(ctx context.Context, o trimmable, v *partition.View, t Trim) (ti
 	return at.Offset, nil
 }
 
-// newest is the newest timestamp of the offsets [start, to), -1 if there is none.
-// Segments wholly in there tell it; in those that reach out it is searched, by
-// asking for the first record that is as new as a guess: it takes about as many
-// look-ups as a timestamp has bits.
+// newest returns the newest timestamp in [start, to), or -1. In partly covered segments it does a
+// binary search with lookups by time.
 func newest(ctx context.Context, o trimmable, segments []partition.SegmentInfo, start, to tiers.Offset) (int64, error) {
 	low, high := int64(-1), int64(-1) // the answer is in [low, high]
 	for _, s := range segments {
@@ -167,7 +163,7 @@ func newest(ctx context.Context, o trimmable, segments []partition.SegmentInfo, 
 	for guess := high; low < high; guess = low + (high-low+1)/2 {
 		at, err := o.ListOffset(ctx, guess, partition.ReadUncommitted, tiers.NoEpoch)
 		if tiers.KindOf(err) == tiers.OffsetNotAvailable {
-			return high, nil // a hole hides it, and a trim is the way out: none is newer
+			return high, nil // the range is unreadable, and must remain trimmable
 		}
 		if err != nil {
 			return 0, err

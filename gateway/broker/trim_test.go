@@ -58,9 +58,9 @@ func (s *stamped) Segments(context.Context) ([]partition.SegmentInfo, error) {
 	return out, nil
 }
 
-// TestReport036TrimByTime: times that are not in order. The first record that is
+// TestTrimByTime: times that are not in order. The first record that is
 // not older stays, and so does everything behind it, though some of that is older.
-func TestReport036TrimByTime(t *testing.T) {
+func TestTrimByTime(t *testing.T) {
 	times := []int64{100_000, 50_000, 900_000, 60_000}
 	for _, size := range []int{1, 2, 3, 4, 9} {
 		for _, c := range []struct {

@@ -21,25 +21,25 @@ func every(ctx context.Context, interval time.Duration, f func(context.Context))
 	}
 }
 
-// Fence stops this node from acknowledging or answering anything from now on,
-// because its hold on the bucket was lost. Only Close remains.
+// Fence permanently stops this node from serving, because it has lost the bucket. Only Close may
+// follow.
 func (b *Broker) Fence(reason error) {
 	b.guard.fence(reason)
 }
 
 func (g *bucketGuard) fence(reason error) {
-	e := tiers.E(tiers.NotLeader, "serve", "this node", "it was replaced and acknowledges nothing any more: %w", reason)
+	e := tiers.E(tiers.NotLeader, "serve", "this node", "the node was replaced and no longer serves requests: %w", reason)
 	if !g.fenced.CompareAndSwap(nil, e) {
 		return
 	}
-	g.o.Log.Error("FENCED: this node lost its claim on the bucket and stops serving. "+
+	g.o.Log.Error("node fenced: it lost its claim on the bucket and stops serving. "+
 		"If another node took the claim unexpectedly, two nodes share one bucket prefix: stop both, then start the one that should stay", "err", reason)
 	for _, s := range g.catalog.Load().slots() {
 		s.state.Load().fence(e)
 	}
 }
 
-func (g *bucketGuard) snapshotForEver(ctx context.Context) {
+func (g *bucketGuard) snapshotLoop(ctx context.Context) {
 	every(ctx, g.o.SnapshotEvery, func(ctx context.Context) {
 		if g.fenced.Load() != nil {
 			return
@@ -50,13 +50,13 @@ func (g *bucketGuard) snapshotForEver(ctx context.Context) {
 		case tiers.KindOf(err) == tiers.StaleFence:
 			g.fence(err)
 		default:
-			g.o.Log.Warn("no snapshot of the control plane in the bucket, trying again later", "after", g.o.SnapshotEvery, "err", err)
+			g.o.Log.Warn("writing a control plane snapshot failed and will be retried", "after", g.o.SnapshotEvery, "err", err)
 		}
 	})
 }
 
-// Snapshot returns nil once the bucket, if there is one, has the whole control plane as
-// it is now, for certain: a start that took over before the write will not read it.
+// Snapshot writes the whole control plane to the bucket, if there is one, and then verifies the
+// claim.
 func (b *Broker) Snapshot(ctx context.Context) error {
 	if b.o.Journal == nil {
 		return nil
@@ -83,16 +83,14 @@ func (g *bucketGuard) snapshot(ctx context.Context) error {
 	return nil
 }
 
-// Segments that are closed one after the other must not have the checkpoints
-// written without a break: with 10,000 partitions one takes some 70 ms.
+// Limits on the checkpoint rate. With 10,000 partitions, one checkpoint takes about 70 ms.
 const (
 	checkpointPause = 250 * time.Millisecond
 	checkpointShare = 10 // at most this part of the time is spent on them
 )
 
-// checkpointForEver writes the recovery points regularly, and when a segment was
-// closed: what is in it is durable, and a crash need not look at it again.
-func (h *host) checkpointForEver(ctx context.Context) {
+// checkpointLoop writes the recovery points periodically and after a segment rolls.
+func (h *host) checkpointLoop(ctx context.Context) {
 	t := time.NewTicker(h.o.CheckpointEvery)
 	defer t.Stop()
 	var failed bool
@@ -108,7 +106,7 @@ func (h *host) checkpointForEver(ctx context.Context) {
 		h.checkpointing.while(h.o.Now, func() { err = h.o.Disk.Checkpoint() })
 		took := h.o.Now().Sub(began)
 		if err != nil && !failed {
-			h.o.Log.Error("checkpoints were not written: recovery after a crash will read more", "err", err)
+			h.o.Log.Error("failed to write checkpoints; recovery after a crash will take longer", "err", err)
 		}
 		failed = err != nil
 		if !pause(ctx, max(checkpointPause, checkpointShare*took)) {

@@ -5,13 +5,12 @@ import (
 	"time"
 )
 
-// A disk that hangs gives no error: nothing fails, and nothing is acknowledged. So
-// the tasks that ask it regularly note since when they have been waiting.
+// A disk that hangs returns no error, so the periodic tasks record how long they have been waiting.
 
 // diskMayTake is how long the disk may take before health warns.
 const diskMayTake = 10 * time.Second
 
-// silence is since when one task has been waiting for the disk.
+// silence records when one task began to wait for the disk.
 type silence struct{ since atomic.Pointer[time.Time] }
 
 // while runs ask, which waits for the disk.
@@ -22,8 +21,7 @@ func (s *silence) while(now func() time.Time, ask func()) {
 	ask()
 }
 
-// silentSince is when the disk was asked first of what it has not answered for too
-// long; zero if there is nothing.
+// silentSince returns the start of the oldest overdue disk operation, or zero if there is none.
 func (h *host) silentSince(now time.Time) (since time.Time) {
 	for _, s := range []*silence{&h.guarding, &h.checkpointing} {
 		began := s.since.Load()

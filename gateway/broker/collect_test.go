@@ -13,9 +13,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestReport127StubbornObjectsOfDeletedTopics hold up no others, more of them in a
+// TestStubbornObjectsOfDeletedTopics hold up no others, more of them in a
 // row than are taken for a bucket that is away neither; and they go once they can.
-func TestReport127StubbornObjectsOfDeletedTopics(t *testing.T) {
+func TestStubbornObjectsOfDeletedTopics(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.change = quiet
@@ -46,8 +46,8 @@ func TestReport127StubbornObjectsOfDeletedTopics(t *testing.T) {
 				t.Errorf("%s is held up", key)
 			}
 		}
-		if doomed, _ := r.store.Doomed(t.Context(), 1<<20); len(doomed) != 2*giveUpAfter {
-			t.Errorf("%d rows are left, want %d", len(doomed), 2*giveUpAfter)
+		if pending, _ := r.store.Doomed(t.Context(), 1<<20); len(pending) != 2*giveUpAfter {
+			t.Errorf("%d rows are left, want %d", len(pending), 2*giveUpAfter)
 		}
 		r.bucket.Clear()
 		time.Sleep(time.Hour)

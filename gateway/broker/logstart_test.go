@@ -56,9 +56,9 @@ func (r *rig) bucketStart(topic control.Topic, index int32) tiers.Offset {
 	return 0
 }
 
-// TestReport049LogStartIsInTheBucketBeforeItIsAnswered, and while it is not the
+// TestLogStartIsInTheBucketBeforeItIsAnswered, and while it is not the
 // owner is told so: nothing below it may go then.
-func TestReport049LogStartIsInTheBucketBeforeItIsAnswered(t *testing.T) {
+func TestLogStartIsInTheBucketBeforeItIsAnswered(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	topic := n.create("orders", 2)
@@ -71,7 +71,7 @@ func TestReport049LogStartIsInTheBucketBeforeItIsAnswered(t *testing.T) {
 		t.Errorf("the bucket says %d", got)
 	}
 	away := r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrUnavailable})
-	wantKind(t, "raise", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable, "not known to be in the bucket", "may still go")
+	wantKind(t, "raise", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable, "is not in the bucket yet", "the deletion will be retried")
 	if got := r.bucketStart(topic, 1); got != 5 {
 		t.Errorf("the bucket says %d", got)
 	}
@@ -138,8 +138,8 @@ func TestLogStartIsNotAnsweredWhileTheClaimIsNotRead(t *testing.T) {
 	}
 }
 
-// TestReport025LogStartSurvivesRestartsAndSnapshots.
-func TestReport025LogStartSurvivesRestartsAndSnapshots(t *testing.T) {
+// TestLogStartSurvivesRestartsAndSnapshots.
+func TestLogStartSurvivesRestartsAndSnapshots(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	topic := n.create("orders", 1)
@@ -280,7 +280,7 @@ func TestReopenUsesNoUnrememberedStart(t *testing.T) {
 		objects := len(r.bucket.Keys("topics/"))
 		r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrUnavailable})
 		_, err := n.owner("orders", 0).DeleteRecords(t.Context(), 3)
-		wantKind(t, "trim", err, tiers.RemoteUnavailable, "may still go")
+		wantKind(t, "trim", err, tiers.RemoteUnavailable, "the deletion will be retried")
 		breakDisk := func() tiers.Offset {
 			r.faulty.Add(fsys.Fault{Kinds: fsys.OpSyncData, Name: topic.ID.Hex(), Err: syscall.EIO})
 			if _, err := n.append("orders", 0, "x"); err == nil {

@@ -1,0 +1,174 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote"
+)
+
+// The segment rows of a deleted topic or purged history stay until their objects are deleted, so
+// the deletion resumes after a restart. Keys come only from rows, never from a listing.
+const (
+	deleteBatch      = 400 // segments; two keys each stay below S3's 1000 per request
+	firstDeleteRetry = time.Second
+	lastDeleteRetry  = time.Minute
+)
+
+// giveUpAfter is the number of consecutive failed deletions that ends a round.
+const giveUpAfter = 10
+
+// deleteLoop deletes the segments that are pending deletion, and retries while the bucket fails.
+func (gc *collector) deleteLoop(ctx context.Context) {
+	g := newDeletion(gc)
+	wake(gc.deletions) // what an earlier run or controller left
+	for {
+		select {
+		case <-gc.deletions:
+		case <-ctx.Done():
+			return
+		}
+		for wait := firstDeleteRetry; ; wait = min(2*wait, lastDeleteRetry) {
+			err := g.round(ctx)
+			if err == nil || ctx.Err() != nil || gc.guard.fenced.Load() != nil {
+				break
+			}
+			gc.o.Log.Warn("deleting the objects of deleted or purged topics failed and will be retried", "after", wait, "err", err)
+			if !pause(ctx, wait) {
+				return
+			}
+		}
+	}
+}
+
+// deletion tracks failures across rounds, so that a locked object does not block the others.
+type deletion struct {
+	*collector
+	failures map[tiers.SegmentID]int  // number of failed attempts
+	tried    map[tiers.SegmentID]bool // failed in this round
+}
+
+func newDeletion(gc *collector) *deletion {
+	return &deletion{collector: gc, failures: map[tiers.SegmentID]int{}}
+}
+
+// round tries once to delete each segment that is ready, and returns the failures.
+func (g *deletion) round(ctx context.Context) (left error) {
+	g.tried = map[tiers.SegmentID]bool{}
+	for limit := deleteBatch; ; {
+		pending, err := g.o.Store.Doomed(ctx, limit)
+		if err != nil {
+			return err
+		}
+		next, more := g.pick(pending), len(pending) == limit
+		switch {
+		case more && (len(next) == 0 || g.failures[next[0].ID] > 0):
+			limit *= 2 // read past the segments that must wait or have failed before
+			continue
+		case len(next) == 0:
+			return left // the loop is woken again when a topic has closed
+		}
+		refused, err := g.batch(ctx, next)
+		if err != nil {
+			return err
+		}
+		left = errors.Join(left, refused)
+	}
+}
+
+// pick returns the ready segments that have failed the fewest times.
+func (g *deletion) pick(pending []tiers.RemoteSegment) []tiers.RemoteSegment {
+	var next []tiers.RemoteSegment
+	for _, s := range pending {
+		if g.tried[s.ID] || g.host.mustWait(s) {
+			continue
+		}
+		if n := g.failures[s.ID]; len(next) > 0 && n != g.failures[next[0].ID] {
+			if n > g.failures[next[0].ID] {
+				continue
+			}
+			next = nil
+		}
+		next = append(next, s)
+	}
+	return next[:min(len(next), deleteBatch)]
+}
+
+// batch deletes segments in one request, or one by one if that fails. refused reports individual
+// failures; err ends the round.
+func (g *deletion) batch(ctx context.Context, segs []tiers.RemoteSegment) (refused, err error) {
+	refused, err = g.deleteSegments(ctx, segs...)
+	switch {
+	case refused == nil || err != nil:
+		return nil, err
+	case len(segs) == 1:
+		g.refuse(segs[0])
+		return refused, nil
+	}
+	count, inARow := 0, 0
+	var last error
+	for _, s := range segs {
+		refused, err := g.deleteSegments(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		inARow++
+		if refused == nil {
+			inARow = 0
+			continue
+		}
+		count, last = count+1, refused
+		g.refuse(s)
+		if inARow == giveUpAfter || ctx.Err() != nil {
+			return nil, last
+		}
+	}
+	if count == 0 {
+		return nil, nil
+	}
+	return tiers.E(tiers.RemoteUnavailable, "delete objects", "", "%d segments could not be deleted: %w", count, last), nil
+}
+
+// mustWait reports whether a segment's topic or history is still visible to clients or still
+// closing.
+func (h *host) mustWait(s tiers.RemoteSegment) bool {
+	// In this order: a topic retires before it leaves the catalog.
+	if e := h.catalog.Load().byID[s.Partition.Topic]; e != nil {
+		i := int(s.Partition.Index)
+		return i >= len(e.slots) || e.slots[i].identity.Gen <= s.Gen || !e.slots[i].alone()
+	}
+	return h.retiring.of(s.Partition.Topic) != nil
+}
+
+func (g *deletion) refuse(s tiers.RemoteSegment) {
+	g.tried[s.ID] = true
+	g.failures[s.ID]++
+}
+
+// deleteSegments deletes the objects of segments and then their rows. refused is the bucket's error.
+func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSegment) (refused, err error) {
+	keys := make([]string, 0, 2*len(pending))
+	ids := make([]tiers.SegmentID, len(pending))
+	for i, s := range pending {
+		keys = append(keys, remote.SegmentKey(s), remote.MetaKey(s))
+		ids[i] = s.ID
+	}
+	// A node that has taken over the bucket may still need these segments.
+	if err := g.guard.mayDelete(ctx); err != nil {
+		return nil, err
+	}
+	g.o.Cache.EvictFromDisk(ctx, pending...)
+	if err := g.o.Cache.Bucket().Delete(ctx, keys...); err != nil {
+		return tiers.E(tiers.RemoteUnavailable, "delete objects", keys[0], "%w", err), nil
+	}
+	if err := g.o.Store.Buried(ctx, g.o.Session, ids...); err != nil {
+		return nil, err
+	}
+	for _, id := range ids {
+		delete(g.failures, id)
+	}
+	g.o.Log.Info("deleted the objects of deleted topics and purged histories", "segments", len(pending))
+	return nil, nil
+}

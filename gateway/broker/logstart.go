@@ -1,0 +1,35 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// remember returns nil once a raised log start is in the bucket under a valid claim (R8). No record
+// below it may be deleted earlier. It does not take the operations token. It fails with
+// RemoteUnavailable, which is retried, or StaleFence.
+func (g *bucketGuard) remember(ctx context.Context, f partition.Fence, o tiers.Offset, rev control.Rev) error {
+	err := g.putChanges(ctx, rev)
+	if err == nil || g.fenced.Load() != nil {
+		return err
+	}
+	wake(g.flushes) // its row is there, so a restart begins at it in any case
+	return tiers.E(tiers.RemoteUnavailable, "publish log start offset", f.Partition.String(),
+		"log start offset %d is not in the bucket yet; nothing was deleted yet, but the deletion will be retried: %w", o, err)
+}
+
+// trimLoop deletes old changes on a node without a bucket, where no snapshot trims them.
+func (g *bucketGuard) trimLoop(ctx context.Context) {
+	every(ctx, g.o.SnapshotEvery, func(ctx context.Context) {
+		rev, err := g.o.Store.LastRev(ctx)
+		if err == nil {
+			err = g.o.Store.TrimChanges(ctx, rev)
+		}
+		if err != nil && ctx.Err() == nil {
+			g.o.Log.Warn("trimming the control plane's change log failed and will be retried", "after", g.o.SnapshotEvery, "err", err)
+		}
+	})
+}

@@ -1,0 +1,65 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/fsys"
+)
+
+// unverifiedFile marks that the bucket may lack uploaded segments. docs/format/checkpoints.md has the
+// format.
+const unverifiedFile = "copies-in-doubt"
+
+// DoubtCopies makes the next broker on a data directory verify the uploads of all local segments,
+// as is needed after the bucket was restored from a backup.
+func DoubtCopies(files fsys.FS, dir string, now time.Time) error {
+	return WriteStamp(files, dir+"/"+unverifiedFile, now)
+}
+
+// verifyUploads performs the verification that DoubtCopies requests, and retries until it succeeds.
+func (b *Broker) verifyUploads(ctx context.Context) {
+	name := b.o.DataDir + "/" + unverifiedFile
+	if at, err := ReadStamp(b.o.FS, name); err == nil && at.IsZero() {
+		return
+	}
+	b.o.Log.Info("verifying the uploads of all local segments after a takeover")
+	awaitTried(ctx, b.Catalog().slots())
+	seen := map[tiers.PartitionID]bool{}
+	for rest := time.Second; !b.verifyPartitions(ctx, seen); rest = min(2*rest, time.Minute) {
+		if !pause(ctx, rest) {
+			return
+		}
+	}
+	if err := b.o.FS.Remove(name); err != nil {
+		b.o.Log.Warn("failed to remove the verification marker; the uploads are verified again at the next startup", "file", name, "err", err)
+		return
+	}
+	b.o.Log.Info("verified the uploads of all local segments; missing ones are uploaded again")
+}
+
+// verifyPartitions reports whether all partitions have been verified.
+func (b *Broker) verifyPartitions(ctx context.Context, seen map[tiers.PartitionID]bool) bool {
+	all := true
+	for _, t := range b.Catalog().Topics() {
+		for _, p := range t.Partitions {
+			id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
+			if seen[id] {
+				continue
+			}
+			o, err := b.OwnerByID(t.ID, p.Index)
+			if err == nil && p.Seal.Sealed() {
+				err = o.Roll(ctx) // the bucket may also lack WAL objects, which the upload replaces
+			}
+			if err == nil {
+				err = o.LookForCopies(ctx)
+			}
+			if seen[id] = err == nil; err != nil {
+				b.o.Log.Debug("verifying a partition's uploads failed and will be retried", "topic", t.Name, "partition", p.Index, "err", err)
+				all = false
+			}
+		}
+	}
+	return all
+}
