@@ -49,10 +49,10 @@ type benchFlags struct {
 	duration time.Duration
 }
 
-// addTarget adds what says where the server is, and how to report.
+// addTarget adds the flags for the server, the topic and the output format.
 func (f *benchFlags) addTarget(c *cobra.Command) {
 	fs := c.Flags()
-	fs.StringVarP(&f.brokers, "brokers", "b", defaultBrokers, "addresses of the server, with commas in between")
+	fs.StringVarP(&f.brokers, "brokers", "b", defaultBrokers, "comma-separated bootstrap servers")
 	fs.StringVarP(&f.topic, "topic", "t", bench.TopicPrefix, "topic")
 	fs.StringVar(&f.admin, "admin", "", "admin address of a strandline node, such as "+defaultAdmin+": its CPU time and memory are reported")
 	fs.BoolVar(&f.json, "json", false, "print JSON")
@@ -61,9 +61,9 @@ func (f *benchFlags) addTarget(c *cobra.Command) {
 func (f *benchFlags) add(c *cobra.Command) {
 	f.addTarget(c)
 	fs := c.Flags()
-	fs.Int64Var(&f.records, "records", 0, "end after so many records")
-	fs.Var(&f.bytes, "bytes", "end after so many bytes, such as 1GiB")
-	fs.DurationVar(&f.duration, "duration", 0, "end after this time, such as 30s")
+	fs.Int64Var(&f.records, "records", 0, "stop after this many records")
+	fs.Var(&f.bytes, "bytes", "stop after this many bytes, such as 1GiB")
+	fs.DurationVar(&f.duration, "duration", 0, "stop after this time, such as 30s")
 }
 
 func (f *benchFlags) target() (bench.Target, error) {
@@ -75,11 +75,11 @@ func (f *benchFlags) target() (bench.Target, error) {
 	}
 	switch {
 	case len(t.Brokers) == 0:
-		return t, usageError{errors.New("--brokers names no address")}
+		return t, usageError{errors.New("--brokers is empty")}
 	case f.topic == "":
 		return t, usageError{errors.New("--topic is empty")}
 	case f.records < 0 || f.duration < 0:
-		return t, usageError{errors.New("--records and --duration are not negative")}
+		return t, usageError{errors.New("--records and --duration must not be negative")}
 	}
 	return t, nil
 }
@@ -88,8 +88,7 @@ func (f *benchFlags) limits() bench.Limits {
 	return bench.Limits{Records: f.records, Bytes: int64(f.bytes), Duration: f.duration}
 }
 
-// printReport prints what was measured, whatever came of the run, and returns
-// what came of it. A report without any measurement is not printed.
+// printReport prints the measurements, if any, even after a failed run, and returns err.
 func printReport(c *cobra.Command, asJSON, measured bool, rep io.WriterTo, err error) error {
 	if errors.Is(err, bench.ErrRefused) {
 		return usageError{err}

@@ -15,18 +15,16 @@ func benchColdCommand() *cobra.Command {
 	ranged := byteSize(1 << 20)
 	cmd := &cobra.Command{
 		Use:   "cold",
-		Short: "Read a topic that is in the object store only, next to plain ranged GETs",
-		Long: `Reads a topic as "bench consume" does, after making sure, with --admin, that it is
-in the object store only: --evict has the node close, copy and drop everything
-that the topic holds on local disk.
+		Short: "Measure reads from the object store against plain ranged GETs",
+		Long: `Consumes a topic like "bench consume". With --admin, it first checks that the records are
+only in the object store; --evict rolls, uploads and evicts the local segments.
 
-A node keeps what it has read in memory, and on disk if it has a disk cache. With
---admin the report says how much came from the bucket; a run of which less than
-90 % did is no cold read. --evict does not drop these caches: restart the node
-between two runs, and empty the folder of the disk cache before it starts.
+A run is cold only if at least 90% of its bytes came from the bucket. --evict does not
+clear the read caches: between runs, stop the node, empty its disk cache directory if it
+has one, and start it again.
 
-With --bucket it then reads the same objects by plain ranged GETs, as many at once
-as the topic has partitions, and says how the two compare, if the run was a cold one.`,
+With --bucket, it then reads the same objects with plain ranged GETs, one stream per
+partition, and compares the throughput of a cold run with theirs.`,
 		Example: "  strandline bench cold --admin 127.0.0.1:8092 --evict --bucket 's3://logs/main?region=eu-central-1' --verify",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) (err error) {
@@ -55,14 +53,14 @@ as the topic has partitions, and says how the two compare, if the run was a cold
 	}
 	f.add(cmd)
 	addBucketFlags(cmd)
-	cmd.Flags().BoolVar(&o.Evict, "evict", false, "have the node drop the topic from its local disk first")
-	cmd.Flags().BoolVar(&o.Yes, "yes", false, "evict a topic whatever its name")
+	cmd.Flags().BoolVar(&o.Evict, "evict", false, "evict the topic's local segments first")
+	cmd.Flags().BoolVar(&o.Yes, "yes", false, "allow evicting a topic that is not a benchmark topic")
 	cmd.Flags().Var(&ranged, "range-bytes", "bytes of one plain GET")
 	return cmd
 }
 
-// addBucketFlags gives a command the flags of the configuration that say where
-// the bucket is. Keys come from the environment or the file.
+// addBucketFlags adds the flags that locate the bucket. Credentials come from the environment or
+// the file.
 func addBucketFlags(c *cobra.Command) {
 	c.Flags().String("config", "", "configuration file (YAML) that has the bucket and its keys")
 	for _, f := range gateway.Flags() {

@@ -19,12 +19,12 @@ func (f *consumeFlags) add(c *cobra.Command) {
 	f.benchFlags.add(c)
 	f.fetch, f.partition = 50<<20, 1<<20 // the defaults of Kafka's own consumer
 	fs := c.Flags()
-	fs.Var(&f.fetch, "fetch-bytes", "largest answer to a fetch")
-	fs.Var(&f.partition, "partition-bytes", "most of one partition in an answer")
-	fs.IntVar(&f.clients, "concurrency", 1, "clients, among which the partitions are shared out")
+	fs.Var(&f.fetch, "fetch-bytes", "maximum size of a fetch response")
+	fs.Var(&f.partition, "partition-bytes", "maximum bytes per partition in a fetch response")
+	fs.IntVar(&f.clients, "concurrency", 1, "number of clients that share the partitions")
 	fs.BoolVar(&f.verify, "verify", false, "check the number and checksum of every record that \"bench produce\" wrote")
-	fs.Int64Var(&f.expect, "expect", 0, "with --verify: how many records of \"bench produce\" there are in all; fewer are a failure")
-	fs.BoolVar(&f.cleanup, "cleanup", false, "delete the topic in the end, if its name begins with "+bench.TopicPrefix)
+	fs.Int64Var(&f.expect, "expect", 0, "with --verify: fail if there are fewer benchmark records than this")
+	fs.BoolVar(&f.cleanup, "cleanup", false, "delete the topic afterwards, if its name begins with "+bench.TopicPrefix)
 }
 
 func (f *consumeFlags) options() (o bench.ConsumeOptions, err error) {
@@ -45,16 +45,14 @@ func benchConsumeCommand() *cobra.Command {
 	var f consumeFlags
 	cmd := &cobra.Command{
 		Use:   "consume",
-		Short: "Read a topic from its earliest offsets and measure how fast it comes",
-		Long: `Reads everything from the earliest offset of each partition up to the end that it
-has when the run begins. With --verify it checks that every record that "bench
-produce" wrote is there once, in order and undamaged, and exits with 1 otherwise.
+		Short: "Measure consumer throughput from the earliest offsets",
+		Long: `Reads each partition from its earliest offset to its end offset at the start of the run.
+--verify checks that each record from "bench produce" appears once, in order and intact,
+and exits with 1 otherwise.
 
-Records are numbered, so a gap shows by itself. What is missing behind the last
-record of a producer does not: say --expect with the number of records that "bench
-produce" has printed, of all its runs on this topic together. Records may be
-missing without a failure where a partition's log start is above 0, as many as are
-below it, and where a limit has ended the reading early.`,
+Sequence numbers reveal gaps, but not records lost after a producer's last surviving one.
+To detect those, pass --expect with the total of all "bench produce" runs on the topic.
+Records below the log start offset or beyond a read limit do not count as lost.`,
 		Example: "  strandline bench consume --verify --expect 1000000\n  strandline bench consume --topic orders --brokers kafka-1:9092,kafka-2:9092 --bytes 1GiB",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -16,16 +16,15 @@ func benchProduceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "produce",
 		Short: "Write numbered records and measure how fast they are acknowledged",
-		Long: `Writes records that carry their number and a checksum ("bench consume --verify"
-checks them), for 10 s unless told otherwise.
+		Long: `Writes records with a sequence number and a checksum for "bench consume --verify".
+A run lasts 10 s by default.
 
-Without --rate it writes as fast as the server acknowledges; the latency is then
-mostly the wait in the client's own buffer. With --rate records are due at fixed
-times and the latency counts from then on, so a server that stalls cannot hide it.
-With --sync each client waits for one record before it sends the next.
+Without --rate, it writes as fast as possible, so latency is mostly time in the client's
+buffer. With --rate, latency is measured from each record's scheduled send time, which
+includes server stalls. With --sync, each client has one record in flight.
 
-It refuses to write to a topic that was there before, unless its name begins with
-"` + bench.TopicPrefix + `" or --yes is given.`,
+Writing to an existing topic requires --yes, unless its name begins with
+"` + bench.TopicPrefix + `".`,
 		Example: `  strandline bench produce --create --partitions 4 --records 1000000 --set strandline.ack=fsync
   strandline bench produce --rate 5000 --duration 30s
   strandline bench produce --sync --concurrency 1 --duration 10s --json`,
@@ -63,16 +62,16 @@ It refuses to write to a topic that was there before, unless its name begins wit
 	fs.StringVar(&o.Compression, "compression", "none", "none, gzip, snappy, lz4 or zstd")
 	fs.Var(&batch, "batch-bytes", "largest batch (0: the client's default)")
 	fs.DurationVar(&o.Linger, "linger", 0, "how long a batch waits for more records")
-	fs.IntVar(&o.Clients, "concurrency", 1, "clients, each with connections of its own")
-	fs.IntVar(&o.Buffered, "buffered", 50_000, "records that a client holds at most")
-	fs.Float64Var(&o.Rate, "rate", 0, "records per second in all (0: as fast as it goes)")
+	fs.IntVar(&o.Clients, "concurrency", 1, "number of clients, each with its own connections")
+	fs.IntVar(&o.Buffered, "buffered", 50_000, "maximum records buffered per client")
+	fs.Float64Var(&o.Rate, "rate", 0, "total records per second (0: unlimited)")
 	fs.BoolVar(&o.Idempotent, "idempotent", true, "idempotent producers")
 	fs.BoolVar(&o.Sync, "sync", false, "each client waits for one record before it sends the next")
-	fs.BoolVar(&o.Create, "create", false, "make the topic if it is missing")
-	fs.Int32VarP(&o.Partitions, "partitions", "p", 4, "partitions of a topic that is made")
-	fs.Int16Var(&o.Replicas, "replicas", -1, "replication factor of a topic that is made (-1: the server's default)")
-	fs.StringArrayVarP(&settings, "set", "s", nil, "a setting of a topic that is made, as NAME=VALUE; can be given several times")
-	fs.BoolVar(&o.Cleanup, "cleanup", false, "delete the topic in the end")
+	fs.BoolVar(&o.Create, "create", false, "create the topic if it is missing")
+	fs.Int32VarP(&o.Partitions, "partitions", "p", 4, "partitions of a new topic")
+	fs.Int16Var(&o.Replicas, "replicas", -1, "replication factor of a new topic (-1: the server's default)")
+	fs.StringArrayVarP(&settings, "set", "s", nil, "a setting of a new topic, as NAME=VALUE; can be given several times")
+	fs.BoolVar(&o.Cleanup, "cleanup", false, "delete the topic afterwards")
 	fs.BoolVar(&o.Yes, "yes", false, "write to an existing topic, whatever its name")
 	return cmd
 }

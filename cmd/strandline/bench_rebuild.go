@@ -21,11 +21,9 @@ func benchRebuildCommand() *cobra.Command {
 	companion := byteSize(64 << 10)
 	cmd := &cobra.Command{
 		Use:   "rebuild",
-		Short: "Measure how fast a cluster comes back from a bucket of made segments",
-		Long: `Makes a bucket as a node leaves it behind, with the metadata of many small segments,
-and measures a dry run of a rebuild from it and a real one. The bucket is a
-temporary folder, or a prefix of its own in the one that is given; it is removed
-in the end.`,
+		Short: "Measure a rebuild from a generated bucket",
+		Long: `Generates a bucket with many small segments, then times a dry run and a real rebuild. It
+uses a temporary directory, or a new prefix in --bucket, and removes it afterwards.`,
 		Example: "  strandline bench rebuild --segments 1000\n  strandline bench rebuild --segments 10000 --partitions 100 --bucket 's3://scratch?region=eu-central-1'",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) (err error) {
@@ -45,8 +43,8 @@ in the end.`,
 			if o.Config.Bucket, err = ownPrefix(l.Bucket, o.Work); err != nil {
 				return usageError{err}
 			}
-			if folder, ok := strings.CutPrefix(o.Config.Bucket, "dir:"); ok { // empty folders are no objects, and stay
-				defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
+			if directory, ok := strings.CutPrefix(o.Config.Bucket, "dir:"); ok { // empty directories are no objects, and stay
+				defer func() { err = errors.Join(err, os.RemoveAll(directory)) }()
 			}
 			rep, err := bench.Rebuild(c.Context(), o)
 			return printReport(c, asJSON, rep.MadeSeconds > 0, &rep, err)
@@ -55,14 +53,14 @@ in the end.`,
 	addBucketFlags(cmd)
 	cmd.Flags().IntVar(&o.Segments, "segments", 1000, "segments in the bucket")
 	cmd.Flags().IntVarP(&o.Partitions, "partitions", "p", 10, "partitions that they belong to")
-	cmd.Flags().IntVar(&o.Known, "known", 50, "percentage of segments that the last snapshot knows; the others are found by listing")
+	cmd.Flags().IntVar(&o.Known, "known", 50, "percentage of segments in the last snapshot; the others are found by listing")
 	cmd.Flags().Var(&companion, "companion-bytes", "size of a segment's indexes in the bucket")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 
 // ownPrefix is a bucket URL with a random prefix of its own below the one that
-// was given, or a folder in work if none was.
+// was given, or a directory in work if none was.
 func ownPrefix(bucket, work string) (string, error) {
 	own := "strandline-bench-" + uuid.NewString()
 	scheme, rest, _ := strings.Cut(bucket, ":")

@@ -16,7 +16,7 @@ import (
 // addConfigFlags gives a command a flag for every key of the configuration, and
 // --config for the file.
 func addConfigFlags(fs *pflag.FlagSet) {
-	fs.String("config", "", "configuration file (YAML); STRANDLINE_CONFIG does the same. Every key of \"strandline config reference\" is a flag too; this shows the most common")
+	fs.String("config", "", "YAML configuration file (or STRANDLINE_CONFIG); every key in \"strandline config reference\" is also a flag")
 	common := []string{"data-dir", "bucket", "control", "node-id", "kafka-listen", "kafka-advertised", "admin-listen", "log-level"}
 	for _, f := range gateway.Flags() {
 		fs.String(f.Name, f.Default, f.Usage)
@@ -27,8 +27,7 @@ func addConfigFlags(fs *pflag.FlagSet) {
 	}
 }
 
-// loadConfig reads the configuration that the command's flags, the environment
-// and the file make.
+// loadConfig reads the configuration from the flags, the environment and the file.
 func loadConfig(c *cobra.Command) (*gateway.Loaded, error) {
 	src := gateway.Sources{File: os.Getenv("STRANDLINE_CONFIG"), Environ: os.Environ(), Flags: map[string]string{}}
 	known := make(map[string]bool)
@@ -47,20 +46,18 @@ func loadConfig(c *cobra.Command) (*gateway.Loaded, error) {
 }
 
 func configCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "config", Short: "Look at the configuration"}
+	cmd := &cobra.Command{Use: "config", Short: "Inspect the configuration"}
 	group(cmd)
 	cmd.AddCommand(configPrintCommand(), configReferenceCommand())
 	return cmd
 }
 
-// configPrintCommand shows every key with its value and where that comes from.
-// It prints first and then says what a node would refuse, so that the reason can
-// be seen.
+// configPrintCommand prints the values before validating them, so that they explain any error.
 func configPrintCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "print",
-		Short: "Print every key, its value and where the value comes from",
+		Short: "Print every setting with its value and source",
 		Args:  exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			l, err := loadConfig(c)
@@ -71,7 +68,7 @@ func configPrintCommand() *cobra.Command {
 				return err
 			}
 			if err := l.Validate(); err != nil {
-				return fmt.Errorf("a node would refuse this configuration:\n%w", err)
+				return fmt.Errorf("invalid configuration:\n%w", err)
 			}
 			return nil
 		},

@@ -15,11 +15,9 @@ func costCommand() *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
 		Use:   "cost",
-		Short: "Show what a running node asks of its bucket, by topic, and what that costs",
-		Long: `Show requests, bytes and money by topic since the node started, by the price table
-of its configuration (cost.*). PER 30 DAYS is what a month costs if requests and
-reads go on as they did since the start and storage stays as it is: a guess, not a
-bill.`,
+		Short: "Show a node's object store usage and cost by topic",
+		Long: `Shows requests, bytes and cost by topic since the node started, using the cost.* prices.
+PER 30 DAYS is an estimate that assumes the same request rate and stored bytes.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cost, err := a.client().Cost(c.Context())
@@ -55,7 +53,7 @@ func printCost(out io.Writer, cost client.Cost) error {
 	if err := tw.Flush(); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(out, "\nPER 30 DAYS is extrapolated from the time since the start. Prices are those of the configuration, not of your store.")
+	_, err := fmt.Fprintln(out, "\nPER 30 DAYS is extrapolated from usage since startup, at the prices in the cost.* settings.")
 	return err
 }
 
@@ -68,7 +66,7 @@ func printCostLine(tw io.Writer, name string, l client.CostLine) {
 		humanBytes(l.BytesUp), humanBytes(l.BytesDown), humanBytes(l.StoredBytes), money(l.Requests+l.Egress), money(l.Storage), month)
 }
 
-// money prints an amount with as many digits as say something.
+// money formats an amount, with more decimals below one cent.
 func money(v float64) string {
 	switch {
 	case v == 0:

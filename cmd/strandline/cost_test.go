@@ -48,7 +48,7 @@ func TestCostCommand(t *testing.T) {
 	if len(got.Topics) != 1 || *got.Topics[0].Projected30d != month {
 		t.Errorf("%+v", got)
 	}
-	if _, err = run(t, "cost", "orders"); !isUsage(err) && err == nil {
+	if _, err = run(t, "cost", "orders", "--admin", server.URL); !isUsage(err) && err == nil {
 		t.Errorf("an argument too much: %v", err)
 	}
 }

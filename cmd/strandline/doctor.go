@@ -13,17 +13,17 @@ func doctorCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Examine the machine, the disk and the bucket that a node would run on",
-		Long: `Takes the configuration that "serve" takes and examines what a node with it stands
-on: the clock, limits on files and memory, the data directory, what an fsync costs,
-free space, the addresses, and of the bucket its promises, latency, throughput,
-clock, claim and lifecycle rules. Says what to do about what is wrong.
+		Short: "Check a node's configuration, machine, disk and bucket",
+		Long: `Takes the same configuration as "serve" and checks the clock, file and memory limits,
+data directory, fsync latency, free space and listen addresses. For the bucket it checks
+consistency, latency, throughput, clock skew, the claim and lifecycle rules. Each problem
+comes with a remedy.
 
-It may run next to the node and before the first start: it takes neither the data
-directory's lock nor the bucket's claim, and removes the files and objects that it
-tries things with. Next to a busy node its figures share the disk with that.
+It is safe to run before the first start or beside a running node: it takes neither the
+data directory's lock nor the bucket's claim, and removes its test files and objects.
+A busy node affects the measurements.
 
-Exits with 0 if nothing failed (warnings do not count), else with 1.`,
+The exit status is 1 if a check failed. Warnings do not affect it.`,
 		Example: "  strandline doctor --config /etc/strandline.yaml\n  strandline doctor --data-dir /var/lib/strandline --bucket 's3://logs/main?region=eu-central-1' --json",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {

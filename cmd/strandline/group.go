@@ -13,7 +13,7 @@ import (
 )
 
 func groupCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "group", Short: "List, describe, move and delete consumer groups of a running node"}
+	cmd := &cobra.Command{Use: "group", Short: "Manage consumer groups and their offsets"}
 	group(cmd)
 	cmd.AddCommand(groupListCommand(), groupDescribeCommand(), groupResetCommand(), groupDeleteOffsetsCommand(), groupDeleteCommand())
 	return cmd
@@ -56,8 +56,8 @@ func groupDescribeCommand() *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
 		Use:   "describe GROUP",
-		Short: "Show the members of a group, what each of them reads, and how far behind it is",
-		Args:  exactly("the id of the group"),
+		Short: "Show a group's members, assignments and lag",
+		Args:  exactly("the group ID"),
 		RunE: func(c *cobra.Command, args []string) error {
 			g, err := a.client().Group(c.Context(), args[0])
 			if err != nil {
@@ -97,7 +97,7 @@ func printGroup(c *cobra.Command, g client.GroupDetail) error {
 	return tw.Flush()
 }
 
-// known prints a number that is -1 if nobody knows it.
+// known formats n, or "-" if it is negative, which means unknown.
 func known(n int64) string {
 	if n < 0 {
 		return "-"
@@ -105,7 +105,7 @@ func known(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// resetFlags say where a group is to go on, and how seriously that is meant.
+// resetFlags holds the flags of reset-offsets.
 type resetFlags struct {
 	topics    []string
 	to, since string
@@ -118,20 +118,19 @@ func groupResetCommand() *cobra.Command {
 	var f resetFlags
 	cmd := &cobra.Command{
 		Use:   "reset-offsets GROUP",
-		Short: "Have a group go on from somewhere else",
-		Long: `Commits other offsets for a group, so that its consumers go on from there when they
-are started again. It is refused while the group has members: they would go on where
-they are, and commit over it. Without --yes it only says what would change.
+		Short: "Reset a group's committed offsets",
+		Long: `Commits new offsets for a group. Stop its consumers first: a group with members is
+rejected, because they would overwrite the offsets. Without --yes, this is a dry run.
 
-Offsets outside of the log are moved to its start or end. Without --topic it is about
-every partition that the group has an offset of.
+Offsets outside the log are clamped to its start or end. Without --topic, every partition
+with a committed offset is reset.
 
-TIME is 2026-05-04T03:02:01Z (RFC 3339), 2026-05-04 (UTC), milliseconds since 1970, or
-how long ago: 30d, 12h, 90m.`,
+TIME is 2026-05-04T03:02:01Z (RFC 3339), 2026-05-04 (UTC), Unix milliseconds, or an age
+such as 30d, 12h or 90m.`,
 		Example: "  strandline group reset-offsets billing --to earliest\n" +
 			"  strandline group reset-offsets billing --topic orders --since 2026-05-04 --yes\n" +
 			"  strandline group reset-offsets billing --topic orders/3 --shift-by -100 --yes",
-		Args: exactly("the id of the group"),
+		Args: exactly("the group ID"),
 		RunE: func(c *cobra.Command, args []string) error {
 			req, err := f.request(c.Flags().Changed("shift-by"))
 			if err != nil {
@@ -152,16 +151,16 @@ how long ago: 30d, 12h, 90m.`,
 			if err := tw.Flush(); err != nil || done.Done {
 				return err
 			}
-			_, err = fmt.Fprintln(c.OutOrStdout(), "a dry run, nothing was changed: say --yes to do it")
+			_, err = fmt.Fprintln(c.OutOrStdout(), "dry run: nothing was changed; pass --yes to apply")
 			return err
 		},
 	}
 	a.add(cmd)
 	cmd.Flags().StringArrayVar(&f.topics, "topic", nil, "TOPIC or TOPIC/PARTITION; can be given several times")
 	cmd.Flags().StringVar(&f.to, "to", "", "earliest, latest or an offset")
-	cmd.Flags().StringVar(&f.since, "since", "", "time: to the first record that is not older")
-	cmd.Flags().Int64Var(&f.shift, "shift-by", 0, "so many offsets on from where it is, or back if negative")
-	cmd.Flags().BoolVar(&f.yes, "yes", false, "yes, move it")
+	cmd.Flags().StringVar(&f.since, "since", "", "reset to the first record at or after this time")
+	cmd.Flags().Int64Var(&f.shift, "shift-by", 0, "move the offsets by this amount; negative moves back")
+	cmd.Flags().BoolVar(&f.yes, "yes", false, "apply the reset")
 	return cmd
 }
 
@@ -195,7 +194,7 @@ func (f resetFlags) request(shift bool) (client.Reset, error) {
 		}
 	}
 	if given != 1 {
-		return out, usageError{errors.New("say where to, in one way: --to earliest, --to latest, --to OFFSET, --since TIME or --shift-by N")}
+		return out, usageError{errors.New("specify exactly one of --to earliest, --to latest, --to OFFSET, --since TIME or --shift-by N")}
 	}
 	return out, nil
 }
@@ -206,26 +205,26 @@ func groupDeleteOffsetsCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:     "delete-offsets GROUP",
-		Short:   "Forget how far a group has come in topics that its members do not read",
+		Short:   "Delete a group's offsets for topics that it no longer subscribes to",
 		Example: "  strandline group delete-offsets billing --topic orders --yes",
-		Args:    exactly("the id of the group"),
+		Args:    exactly("the group ID"),
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {
 			case len(topics) == 0:
-				return usageError{errors.New("say which: --topic TOPIC or --topic TOPIC/PARTITION")}
+				return usageError{errors.New("specify --topic TOPIC or --topic TOPIC/PARTITION")}
 			case !yes:
-				return usageError{fmt.Errorf("consumers of %s would begin %s anew: say --yes", args[0], strings.Join(topics, ", "))}
+				return usageError{fmt.Errorf("this deletes the committed offsets of group %s for %s: pass --yes to confirm", args[0], strings.Join(topics, ", "))}
 			}
 			if err := a.client().DeleteOffsets(c.Context(), args[0], topics...); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "forgot the offsets of group %s for %s\n", args[0], strings.Join(topics, ", "))
+			_, err := fmt.Fprintf(c.OutOrStdout(), "deleted the offsets of group %s for %s\n", args[0], strings.Join(topics, ", "))
 			return err
 		},
 	}
 	a.add(cmd)
 	cmd.Flags().StringArrayVar(&topics, "topic", nil, "TOPIC or TOPIC/PARTITION; can be given several times")
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, forget them")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
 	return cmd
 }
 
@@ -234,11 +233,11 @@ func groupDeleteCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "delete GROUP",
-		Short: "Forget a group that has no members, with its offsets",
-		Args:  exactly("the id of the group"),
+		Short: "Delete an empty group and its offsets",
+		Args:  exactly("the group ID"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {
-				return usageError{fmt.Errorf("consumers of %s would begin all of its topics anew: say --yes", args[0])}
+				return usageError{fmt.Errorf("this deletes group %s and all its committed offsets: pass --yes to confirm", args[0])}
 			}
 			if err := a.client().DeleteGroup(c.Context(), args[0]); err != nil {
 				return err
@@ -248,6 +247,6 @@ func groupDeleteCommand() *cobra.Command {
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, delete it")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
 	return cmd
 }

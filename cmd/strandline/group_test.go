@@ -98,14 +98,14 @@ func TestGroupCommands(t *testing.T) {
 func TestGroupCommandsAskFirst(t *testing.T) {
 	s := newShell(t)
 	for _, c := range []struct{ args, says string }{
-		{"delete billing", "say --yes"},
-		{"delete-offsets billing --topic orders", "say --yes"},
-		{"delete-offsets billing --yes", "say which"},
-		{"reset-offsets billing", "say where to"},
-		{"reset-offsets billing --to 1 --shift-by 2", "in one way"},
+		{"delete billing", "pass --yes"},
+		{"delete-offsets billing --topic orders", "pass --yes"},
+		{"delete-offsets billing --yes", "specify --topic"},
+		{"reset-offsets billing", "exactly one of"},
+		{"reset-offsets billing --to 1 --shift-by 2", "exactly one of"},
 		{"reset-offsets billing --to yesterday", "give earliest, latest or an offset"},
 		{"reset-offsets billing --since yesterday", "--since yesterday"},
-		{"reset-offsets", "the id of the group is missing"},
+		{"reset-offsets", "the group ID is missing"},
 	} {
 		if _, errs, code := s.run(append([]string{"group"}, strings.Fields(c.args)...)...); code != 2 || !strings.Contains(errs, c.says) {
 			t.Errorf("%s: %d %s", c.args, code, errs)

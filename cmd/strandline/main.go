@@ -1,6 +1,5 @@
-// Command strandline is the whole program: a tiered storage gateway for
-// partitioned logs that Kafka clients talk to, and the tools around it. There is
-// one file per command.
+// Command strandline runs and administers Strandline, a Kafka-compatible tiered storage gateway
+// for partitioned logs.
 package main
 
 import (
@@ -22,21 +21,21 @@ func main() {
 	os.Exit(exitCode(err))
 }
 
-// exitCode prints err and says how the program ends: 0 well, 1 something failed,
-// 2 it was not asked properly.
+// exitCode prints err and returns the exit status: 0 for success, 1 for failure, 2 for a usage
+// error.
 func exitCode(err error) int {
 	if err == nil {
 		return 0
 	}
-	fmt.Fprintln(os.Stderr, complaint(err))
+	fmt.Fprintln(os.Stderr, errorText(err))
 	if _, ok := errors.AsType[usageError](err); ok {
 		return 2
 	}
 	return 1
 }
 
-// complaint is err behind the name of the program, unless it begins with the command.
-func complaint(err error) string {
+// errorText prefixes err with the program's name, unless it already starts with it.
+func errorText(err error) string {
 	text := err.Error()
 	if strings.HasPrefix(text, "strandline ") || strings.HasPrefix(text, "strandline: ") {
 		return text
@@ -44,7 +43,7 @@ func complaint(err error) string {
 	return "strandline: " + text
 }
 
-// usageError is a command line that cannot be understood.
+// usageError is an invalid command line or configuration.
 type usageError struct{ error }
 
 func (e usageError) Unwrap() error { return e.error }
@@ -53,7 +52,7 @@ func (e usageError) Unwrap() error { return e.error }
 func root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "strandline",
-		Short: "A tiered storage gateway for partitioned logs that Kafka clients talk to",
+		Short: "A Kafka-compatible tiered storage gateway for partitioned logs",
 		Long: `Strandline speaks the Kafka protocol, keeps the recent part of each partition in
 segments on local disk and copies every closed segment to an object store, from
 where it serves older records.
@@ -72,7 +71,7 @@ Then:        strandline serve --data-dir /var/lib/strandline --bucket 's3://BUCK
 	return cmd
 }
 
-// group makes a command that only holds others refuse what is none of them.
+// group makes a parent command reject unknown subcommands.
 func group(cmd *cobra.Command) {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.RunE = func(c *cobra.Command, args []string) error {
@@ -84,22 +83,22 @@ func group(cmd *cobra.Command) {
 		if names := c.SuggestionsFor(args[0]); len(names) > 0 {
 			near = fmt.Sprintf(": did you mean %q?", names[0])
 		}
-		return usageError{fmt.Errorf("%s: there is no command %q%s (see %s --help)", c.CommandPath(), args[0], near, c.CommandPath())}
+		return usageError{fmt.Errorf("%s: unknown command %q%s (see %s --help)", c.CommandPath(), args[0], near, c.CommandPath())}
 	}
 }
 
-// exactly is cobra.ExactArgs with an error that tells what is missing.
+// exactly is cobra.ExactArgs with errors that name the argument.
 func exactly(names ...string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		switch {
 		case len(args) < len(names):
 			return usageError{fmt.Errorf("%s: %s is missing (see %s --help)", c.CommandPath(), names[len(args)], c.CommandPath())}
 		case len(args) > len(names) && (args[len(names)] == "true" || args[len(names)] == "false"):
-			return usageError{fmt.Errorf("%s: write the value of a switch behind an equals sign, such as --topics-auto-create=%s", c.CommandPath(), args[len(names)])}
+			return usageError{fmt.Errorf("%s: a boolean flag takes its value after an equals sign, as in --topics-auto-create=%s", c.CommandPath(), args[len(names)])}
 		case len(args) > len(names) && strings.Contains(args[len(names)], "=") && c.Flags().Lookup("set") != nil:
 			return usageError{fmt.Errorf("%s: write --set in front of %s", c.CommandPath(), args[len(names)])}
 		case len(args) > len(names):
-			return usageError{fmt.Errorf("%s: %q is too much (see %s --help)", c.CommandPath(), args[len(names)], c.CommandPath())}
+			return usageError{fmt.Errorf("%s: unexpected argument %q (see %s --help)", c.CommandPath(), args[len(names)], c.CommandPath())}
 		}
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/strandline-io/strandline/cmd/strandline/internal/bench"
 	"github.com/strandline-io/strandline/cmd/strandline/internal/doctor"
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/testenv/loopback"
 )
 
 // run runs a command line as main does and returns what it printed.
@@ -105,6 +106,9 @@ func TestBenchUsage(t *testing.T) {
 		{"rebuild", "--bucket", "gopher:x"},
 		{"nothing"},
 	} {
+		if args[0] != "rebuild" && args[0] != "nothing" {
+			args = append([]string{args[0], "--brokers", loopback.Closed(t)}, args[1:]...)
+		}
 		if out, err := run(t, append([]string{"bench"}, args...)...); !isUsage(err) || out != "" {
 			t.Errorf("%q: %v, %s", args, err, out)
 		}
@@ -214,15 +218,15 @@ func TestServeRefusesAConfiguration(t *testing.T) {
 
 func TestComplaints(t *testing.T) {
 	for line, want := range map[string]string{
-		"srve":                          `strandline: there is no command "srve": did you mean "serve"? (see strandline --help)`,
-		"topic lst":                     `strandline topic: there is no command "lst": did you mean "list"? (see strandline topic --help)`,
-		"topic xyzzy":                   `strandline topic: there is no command "xyzzy" (see strandline topic --help)`,
+		"srve":                          `strandline: unknown command "srve": did you mean "serve"? (see strandline --help)`,
+		"topic lst":                     `strandline topic: unknown command "lst": did you mean "list"? (see strandline topic --help)`,
+		"topic xyzzy":                   `strandline topic: unknown command "xyzzy" (see strandline topic --help)`,
 		"topic config t retention.ms=5": `strandline topic config: write --set in front of retention.ms=5`,
 		"serve --data":                  `strandline: unknown flag: --data (see strandline serve --help)`,
 	} {
 		_, err := run(t, strings.Fields(line)...)
-		if !isUsage(err) || complaint(err) != want {
-			t.Errorf("%s: %s", line, complaint(err))
+		if !isUsage(err) || errorText(err) != want {
+			t.Errorf("%s: %s", line, errorText(err))
 		}
 	}
 }

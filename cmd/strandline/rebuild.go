@@ -15,22 +15,19 @@ func rebuildCommand() *cobra.Command {
 	var dryRun, inPlace, takeOver, acceptLoss, asJSON bool
 	cmd := &cobra.Command{
 		Use:   "rebuild",
-		Short: "Bring a cluster back on an empty machine from its bucket alone",
-		Long: `Reads the newest snapshot of the control plane, the changes after it, and lists the
-bucket for segments that came later. Topics, settings, segments and committed
-offsets come back; "strandline serve" on the same data directory then serves them.
-The node that held the bucket is fenced: if it still runs, it stops acknowledging.
+		Short: "Restore a cluster from its bucket",
+		Long: `Restores topics, settings, segments and committed offsets from the latest control plane
+snapshot, the changes after it, and a listing of the bucket. Then run "strandline serve"
+on the same data directory. If the previous node is still running, it is fenced.
 
-With --in-place it makes a new control plane for a data directory that has lost a part
-of its own, or was restored from a backup, and keeps the records there. The old one
-stays beside it as control.db.before-TIME.
+--in-place replaces a corrupt or outdated control plane and keeps the local records.
+The old control plane is renamed to control.db.before-TIME.
 
 With --control it restores into an empty PostgreSQL database and touches no data
 directory. Add --in-place if the nodes still have their disks.
 
-Says what was found, what overlaps and what is missing. Exits with 1 if something
-that was acknowledged and copied could not be found; what was found is there all
-the same.`,
+The report lists recovered, overlapping and missing data. If uploaded data is missing,
+the rest is still restored and the exit status is 1.`,
 		Example: "  strandline rebuild --bucket 's3://logs/main?region=eu-central-1' --data-dir /var/lib/strandline --dry-run",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -40,7 +37,7 @@ the same.`,
 			}
 			if data != "" {
 				if c.Flags().Changed("data-dir") {
-					return usageError{errors.New("--data and --data-dir name the same thing: give one of them")}
+					return usageError{errors.New("--data is an alias of --data-dir: give only one")}
 				}
 				if l.DataDir, err = filepath.Abs(data); err != nil {
 					return err
@@ -50,7 +47,7 @@ the same.`,
 				return usageError{errors.New("rebuild needs --bucket URL and --data-dir DIR, or a configuration that has both")}
 			}
 			if takeOver && !inPlace {
-				return usageError{errors.New("--take-over is for --in-place: into an empty directory a rebuild takes the bucket from anybody")}
+				return usageError{errors.New("--take-over requires --in-place: a rebuild into an empty directory always takes the claim")}
 			}
 			validate := l.Validate
 			if l.Control != "" {
@@ -69,17 +66,17 @@ the same.`,
 				_, err = rep.WriteTo(c.OutOrStdout())
 			}
 			if err == nil && !rep.Whole() && !acceptLoss {
-				err = fmt.Errorf("not everything was found; the report has the details")
+				err = fmt.Errorf("some data is missing from the bucket; see the report")
 			}
 			return err
 		},
 	}
 	addConfigFlags(cmd.Flags())
 	cmd.Flags().Lookup("data-dir").Usage = "Data directory to rebuild into: empty or missing, unless --in-place. (text)"
-	cmd.Flags().StringVar(&data, "data", "", "what --data-dir was called here")
+	cmd.Flags().StringVar(&data, "data", "", "alias of --data-dir")
 	cmd.Flags().Lookup("data").Hidden = true
-	cmd.Flags().BoolVar(&inPlace, "in-place", false, "keep the records of the data directory and make its control plane anew")
-	cmd.Flags().BoolVar(&takeOver, "take-over", false, "with --in-place: although the data directory cannot tell that it was the last to use the bucket")
+	cmd.Flags().BoolVar(&inPlace, "in-place", false, "keep the local records and replace only the control plane")
+	cmd.Flags().BoolVar(&takeOver, "take-over", false, "with --in-place: proceed without proof that this data directory was the last to use the bucket")
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "give up the offsets that are missing from the bucket, so that consumers skip them, and exit with 0")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing, only report")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the report as JSON")

@@ -16,7 +16,7 @@ func segmentsCommand() *cobra.Command {
 	var explain bool
 	cmd := &cobra.Command{
 		Use:     "segments TOPIC/PARTITION",
-		Short:   "List the segments of a partition in both tiers, and say why they are where they are",
+		Short:   "List local and remote segments",
 		Example: "  strandline segments orders/0\n  strandline segments orders/0 --explain",
 		Args:    exactly("TOPIC/PARTITION"),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -39,7 +39,7 @@ func segmentsCommand() *cobra.Command {
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().BoolVar(&explain, "explain", false, "say why each segment is where it is, and what retention will do next")
+	cmd.Flags().BoolVar(&explain, "explain", false, "explain each segment's placement and the next retention action")
 	return cmd
 }
 

@@ -23,15 +23,15 @@ func serveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run a node",
-		Long: `Run a node until SIGTERM or an interrupt. It then stops accepting, finishes what is
-under way, syncs, writes a snapshot to the bucket and exits with 0; a second
-signal ends it at once, which loses nothing that was acknowledged in fsync mode. With
-TLS, SIGHUP has certificates read that have changed.
+		Long: `Runs a node until SIGTERM or an interrupt. The node then completes requests in flight,
+flushes its logs, writes a snapshot to the bucket and exits with 0. A second signal stops
+it immediately, which loses no record acknowledged in fsync mode. SIGHUP reloads TLS
+certificates.
 
 Without data_dir and bucket, both are directories under ./strandline-data.
 
 Values come from flags, then the environment (STRANDLINE_...), then the file given
-with --config, then the defaults. "strandline config print" shows the outcome.`,
+with --config, then the defaults. "strandline config print" shows the result.`,
 		Example: `  strandline serve
   strandline serve --data-dir data --bucket 's3://logs?endpoint=http://127.0.0.1:9000' --create-bucket --auto-rebuild
   strandline serve --data-dir /var/lib/strandline --bucket dir:/srv/bucket
@@ -51,7 +51,7 @@ with --config, then the defaults. "strandline config print" shows the outcome.`,
 	addConfigFlags(cmd.Flags())
 	cmd.Flags().Lookup("create-bucket").Hidden = false
 	cmd.Flags().Lookup("auto-rebuild").Hidden = false
-	cmd.Flags().BoolVar(&takeOver, "take-over", false, "use this data directory although another one, or a later state of it, used the bucket since, and give up what was written then")
+	cmd.Flags().BoolVar(&takeOver, "take-over", false, "claim the bucket even if another or newer data directory used it last, discarding what that directory wrote")
 	return cmd
 }
 
@@ -78,12 +78,12 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 	doctor.LimitHeap()
 	self, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find this program, which compiles policies: %w", err)
+		return fmt.Errorf("locate the executable for compiling policies: %w", err)
 	}
 	node, err := gateway.Start(c.Context(), l.Config, gateway.Deps{
 		Log: log, Version: version(), Config: l.Entries(), TakeOver: takeOver, Compiler: wasm.Child{Command: []string{self, "policy-compile"}},
 	})
-	if tiers.KindOf(err) == tiers.InvalidConfig { // what only a try shows: no such bucket, keys, a folder that is gone
+	if tiers.KindOf(err) == tiers.InvalidConfig { // for example, a missing bucket or invalid credentials
 		return usageError{err}
 	}
 	if err != nil {
@@ -98,12 +98,11 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 	return errors.Join(lost, node.Stop(ctx))
 }
 
-// sameSignal is how soon after the first signal another one is taken for its echo:
-// some tools signal the process and then its group.
+// sameSignal is the window in which a second signal counts as a duplicate. Some tools signal
+// both the process and its group.
 const sameSignal = time.Second
 
-// untilNextSignal ends with a signal that comes later than that: then the process is
-// to end at once.
+// untilNextSignal returns a context that a signal cancels once sameSignal has passed.
 func untilNextSignal(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	first, again := time.Now(), make(chan os.Signal, 1)
@@ -123,9 +122,8 @@ func untilNextSignal(ctx context.Context) (context.Context, func()) {
 	return ctx, func() { signal.Stop(again); cancel() }
 }
 
-// reloadOnHangUp returns when ctx ends, or with an error when the node loses its lease.
-// Until then SIGHUP has certificates read again; a
-// node without any ends with its terminal, as other programs do.
+// reloadOnHangUp reloads certificates on SIGHUP until ctx ends or the node loses its lease. A
+// node with nothing to reload keeps the default action of SIGHUP.
 func reloadOnHangUp(ctx context.Context, l *gateway.Loaded, node *gateway.Node) error {
 	hangUps := make(chan os.Signal, 1)
 	if l.Admin.CertFile != "" || l.Admin.TokenFile != "" || slices.ContainsFunc(l.Kafka.Opened(), func(k gateway.OpenListener) bool { return k.Certificate() != nil }) {
@@ -135,7 +133,7 @@ func reloadOnHangUp(ctx context.Context, l *gateway.Loaded, node *gateway.Node) 
 	for {
 		select {
 		case <-hangUps:
-			_ = node.Reload() // The node logs it, and goes on with what it had.
+			_ = node.Reload() // The node logs the error and keeps the previous certificates.
 		case err := <-node.LeaseLost():
 			return err
 		case <-ctx.Done():

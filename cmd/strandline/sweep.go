@@ -15,20 +15,19 @@ func sweepCommand() *cobra.Command {
 	var dryRun, all, yes bool
 	cmd := &cobra.Command{
 		Use:   "sweep",
-		Short: "Delete objects in the bucket that belong to nothing; --dry-run only shows them",
-		Long: `Looks through the bucket of a running node, one partition at a time, for objects
-of segments that no row of the control plane names, such as a copy that was cut
-off may leave, and deletes those that are at least a day old. A node does this
-daily by itself.
+		Short: "Delete orphaned objects from the bucket",
+		Long: `Scans the bucket for segment objects that the control plane does not reference, such as
+those of interrupted uploads, and deletes the ones that are at least a day old. Nodes
+also do this daily.
 
-Objects from before this node's control plane was made, rebuilt or took the
-bucket over are reported and left alone: run "strandline rebuild --dry-run" to
-see what they are, then "strandline sweep --all --yes" if nobody needs them.`,
+Objects that predate the control plane's creation, rebuild or take-over are only reported.
+Inspect them with "strandline rebuild --dry-run", and delete them with
+"strandline sweep --all --yes".`,
 		Example: "  strandline sweep --dry-run",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if all && !dryRun && !yes {
-				return usageError{errors.New("--all deletes objects that this node never had in its rows: look at --all --dry-run first, then say --yes")}
+				return usageError{errors.New("--all deletes objects that predate this control plane: review them with --all --dry-run, then pass --yes")}
 			}
 			rep, err := a.client().Sweep(c.Context(), dryRun, all)
 			if err != nil {
@@ -47,8 +46,8 @@ see what they are, then "strandline sweep --all --yes" if nobody needs them.`,
 	}
 	a.add(cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing")
-	cmd.Flags().BoolVar(&all, "all", false, "also what was in the bucket before this control plane kept its rows")
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, delete with --all")
+	cmd.Flags().BoolVar(&all, "all", false, "include objects that predate this control plane")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm --all")
 	return cmd
 }
 
@@ -58,9 +57,9 @@ func printSweep(w io.Writer, r client.Sweep) {
 		what string
 		keys client.SweepKeys
 	}{
-		{"that no row names", r.Orphans},
-		{"without a row, from before this control plane: left", r.Unknown},
-		{"that are not ours: left", r.Foreign},
+		{"are orphaned", r.Orphans},
+		{"are unreferenced but predate this control plane: kept", r.Unknown},
+		{"are not Strandline objects: kept", r.Foreign},
 	} {
 		if k.keys.Count == 0 {
 			continue
@@ -74,10 +73,10 @@ func printSweep(w io.Writer, r client.Sweep) {
 		}
 	}
 	if r.Young > 0 {
-		fmt.Fprintf(w, "%d objects without a row are not a day old: left\n", r.Young)
+		fmt.Fprintf(w, "%d unreferenced objects are less than a day old: kept\n", r.Young)
 	}
 	if r.More {
-		fmt.Fprintln(w, "there are more than one sweep takes: sweep again")
+		fmt.Fprintln(w, "the limit for one sweep was reached: run it again")
 	}
 	if r.DryRun {
 		fmt.Fprintln(w, "dry run: nothing was deleted")
@@ -92,12 +91,11 @@ func topicReopenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reopen TOPIC/PARTITION",
 		Short: "Reopen an offline partition, or accept the loss of unreadable offsets",
-		Long: `A partition whose disk failed, or that could not be opened, is tried again by the
-node, with growing pauses. This does it at once and says what comes of it. A
-partition that serves keeps serving.
+		Long: `The node retries offline partitions with backoff. This command retries immediately and
+reports the result. An online partition stays online.
 
-If the log ends below what this run of the node has acknowledged, records are
-gone, and the partition stays offline. --accept-loss goes on behind them; their offsets are given to no other records.
+If acknowledged records are missing from the end of the log, the partition stays offline.
+--accept-loss resumes after them, and their offsets are never reused.
 
 --accept-loss also gives up the unreadable ranges that "strandline segments" lists,
 on a serving partition too. Intact batches are kept, and consumers skip the rest.
@@ -112,11 +110,11 @@ This cannot be undone.`,
 			if err := a.client().Reopen(c.Context(), topic, partition, acceptLoss); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "partition %s serves\n", args[0])
+			_, err = fmt.Fprintf(c.OutOrStdout(), "partition %s is online\n", args[0])
 			return err
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "go on although acknowledged records are gone")
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "reopen even if acknowledged records are lost")
 	return cmd
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 const (
@@ -28,7 +29,7 @@ type adminFlags struct {
 }
 
 func (a *adminFlags) addAddress(c *cobra.Command) {
-	c.Flags().StringVar(&a.address, "admin", cmp.Or(os.Getenv(adminVariable), defaultAdmin), "admin address of the node; "+adminVariable+" does the same, and "+client.TokenVariable+" supplies the token")
+	c.Flags().StringVar(&a.address, "admin", cmp.Or(os.Getenv(adminVariable), defaultAdmin), "admin address of a node (or "+adminVariable+"); "+client.TokenVariable+" supplies the token")
 }
 
 func (a *adminFlags) add(c *cobra.Command) {
@@ -39,7 +40,7 @@ func (a *adminFlags) add(c *cobra.Command) {
 func (a *adminFlags) client() *client.Client { return client.FromEnvironment(a.address) }
 
 func topicCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "topic", Short: "Create, list, describe, configure, copy, trim and delete topics of a running node"}
+	cmd := &cobra.Command{Use: "topic", Short: "Manage topics and their records"}
 	group(cmd)
 	cmd.AddCommand(topicCreateCommand(), topicListCommand(), topicDescribeCommand(), topicConfigCommand(), topicRollCommand(), topicCopyCommand(), topicTrimCommand(), topicRetainCommand(), topicPurgeCommand(), topicDeleteCommand(), topicReopenCommand())
 	cmd.AddCommand(topicSwitchCommand(), topicCompactCommand())
@@ -83,7 +84,7 @@ func topicCreateCommand() *cobra.Command {
 	a.add(cmd)
 	cmd.Flags().Int32VarP(&partitions, "partitions", "p", 0, "number of partitions (default: the node's)")
 	cmd.Flags().StringArrayVarP(&settings, "set", "s", nil, "a setting as NAME=VALUE; can be given several times")
-	cmd.Flags().BoolVar(&check, "check-only", false, "only say whether the topic could be created")
+	cmd.Flags().BoolVar(&check, "check-only", false, "validate the request without creating the topic")
 	return cmd
 }
 
@@ -153,6 +154,9 @@ func topicDescribeCommand() *cobra.Command {
 			}
 			w := c.OutOrStdout()
 			fmt.Fprintf(w, "topic %s  id %s  created %s\n", t.Name, t.ID, t.CreatedAt.Format("2006-01-02 15:04:05Z07:00"))
+			if id, err := tiers.ParseTopicID(t.ID); err == nil {
+				fmt.Fprintf(w, "id in directory names and object keys (hex) %s\n", id.Hex())
+			}
 			if len(t.Configs) > 0 {
 				fmt.Fprintf(w, "settings %s\n", settingsText(t.Configs))
 			}
@@ -193,16 +197,16 @@ func topicDeleteCommand() *cobra.Command {
 		Args:  exactly("the name of the topic"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {
-				return usageError{errors.New("this deletes every record of the topic on disk and in the bucket: say --yes")}
+				return usageError{errors.New("this deletes every record of the topic on disk and in the bucket: pass --yes to confirm")}
 			}
 			if err := a.client().DeleteTopic(c.Context(), args[0]); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "deleted topic %s; its objects go in the background\n", args[0])
+			_, err := fmt.Fprintf(c.OutOrStdout(), "deleted topic %s; its objects are removed in the background\n", args[0])
 			return err
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, delete it")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
 	return cmd
 }

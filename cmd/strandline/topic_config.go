@@ -21,10 +21,10 @@ func topicConfigCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config TOPIC",
 		Short: "Show or change the settings of a topic",
-		Long: `Shows the settings of a topic, or changes some of them and shows those.
+		Long: `Shows a topic's settings, or changes settings and shows their new values.
 
-A change that makes retention delete more than it would have, or that switches the
-bucket off for the topic, first says what would go, and is made with --yes only.`,
+If a change would delete records, through retention or by disabling remote storage, the
+command lists them and requires --yes.`,
 		Example: "  strandline topic config orders\n" +
 			"  strandline topic config orders --set segment.ms=60000 --unset strandline.ack\n" +
 			"  strandline topic config orders --set retention.ms=3600000 --yes",
@@ -50,13 +50,13 @@ bucket off for the topic, first says what would go, and is made with --yes only.
 	}
 	a.add(cmd)
 	cmd.Flags().StringArrayVarP(&set, "set", "s", nil, "a setting as NAME=VALUE; can be given several times")
-	cmd.Flags().StringArrayVarP(&unset, "unset", "u", nil, "a setting to put back to its default; can be given several times")
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, also if that deletes records")
+	cmd.Flags().StringArrayVarP(&unset, "unset", "u", nil, "a setting to reset to its default; can be given several times")
+	cmd.Flags().BoolVar(&yes, "yes", false, "apply the change even if it deletes records")
 	return cmd
 }
 
-// checkDeletion says what a change of settings would delete, and refuses it unless
-// yes.
+// checkDeletion prints the records that a change would delete, and returns an error unless yes
+// is set.
 func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[string]*string, yes bool) error {
 	effects, err := a.client().CheckConfigs(c.Context(), topic, changes)
 	if err != nil || len(effects) == 0 {
@@ -66,14 +66,14 @@ func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[st
 	fmt.Fprintln(w, "with these settings, retention deletes:")
 	for _, e := range effects {
 		if e.Unknown != "" {
-			fmt.Fprintf(w, "  %s/%d: not known, the partition could not be asked: %s\n", topic, e.Partition, e.Unknown)
+			fmt.Fprintf(w, "  %s/%d: unknown, the partition is unavailable: %s\n", topic, e.Partition, e.Unknown)
 			continue
 		}
 		fmt.Fprintf(w, "  %s/%d: offsets [%d,%d), segments: %d, %s on disk, %s in the bucket\n",
 			topic, e.Partition, e.LogStart, e.NewLogStart, e.Segments, humanBytes(e.LocalBytes), humanBytes(e.RemoteBytes))
 	}
 	if !yes {
-		return usageError{errors.New("nothing was changed: say --yes if that is what you want")}
+		return usageError{errors.New("nothing was changed: pass --yes to confirm")}
 	}
 	return nil
 }
@@ -96,7 +96,7 @@ func settingChanges(set, unset []string) (map[string]*string, error) {
 	return out, nil
 }
 
-// warnIdle says which of the changed settings do nothing in this version.
+// warnIdle reports the changed settings that have no effect.
 func warnIdle(c *cobra.Command, a *adminFlags, topic string, changes map[string]*string) error {
 	entries, err := a.client().Configs(c.Context(), topic)
 	if err != nil {

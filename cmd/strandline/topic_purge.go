@@ -15,25 +15,26 @@ func topicPurgeCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "purge TOPIC/PARTITION | TOPIC",
-		Short: "Delete all records of a partition, or of every partition of a topic, and begin at offset 0 again",
-		Long: `Empties partitions in both tiers. Offsets begin at 0 again, the committed offsets of
-every group are forgotten, and settings stay. Consumers that validate their position
-(KIP-320: Java, franz-go, librdkafka since 2.1) notice the truncation, and other members
-of groups with their next commit. Stop consumers that are neither before: they may go on
-where they were and skip new records. Without --yes it only says what would go.
+		Short: "Delete all records and restart at offset 0",
+		Long: `Empties partitions in both tiers. Offsets restart at 0, committed offsets are deleted, and
+settings are kept. Without --yes, this is a dry run.
 
-To delete old records and keep the offsets, use topic trim. While a purge is under way
-the partition takes no records; producers try again by themselves.`,
+Consumers that validate their position (KIP-320: Java, franz-go, librdkafka since 2.1)
+detect the truncation, and other group members detect it at their next commit. Stop all
+other consumers first, because they may keep their position and skip new records.
+Producers get retriable errors during the purge.
+
+To delete old records without resetting offsets, use "strandline topic trim".`,
 		Example: "  strandline topic purge orders/0\n  strandline topic purge orders --yes",
 		Args:    exactly("TOPIC/PARTITION or TOPIC"),
 		RunE:    func(c *cobra.Command, args []string) error { return purge(c, &a, yes, args[0]) },
 	}
 	a.add(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, delete all of them")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
 	return cmd
 }
 
-// purge ends exactly the histories that it has shown, or none.
+// purge deletes exactly the history generations that its dry run found, or none.
 func purge(c *cobra.Command, a *adminFlags, yes bool, what string) error {
 	topic, partitions, err := partitionsOf(c, a, what)
 	if err != nil {
@@ -62,7 +63,7 @@ func purge(c *cobra.Command, a *adminFlags, yes bool, what string) error {
 	if err := printPurged(c.OutOrStdout(), plan); err != nil {
 		return err
 	}
-	says := "a dry run, nothing was deleted: say --yes to do it"
+	says := "dry run: nothing was deleted; pass --yes to apply"
 	if yes {
 		says = "deleted; offsets begin at 0 again"
 	}
@@ -75,7 +76,7 @@ func printPurged(w io.Writer, p client.Purged) error {
 	fmt.Fprintln(tw, "PARTITION\tHISTORY\tLOG START\tLOG END\tSEGMENTS\tON DISK\tIN BUCKET")
 	for _, t := range p.Partitions {
 		if t.Unknown != "" {
-			fmt.Fprintf(tw, "%s/%d\t%d\tnot known: %s\n", p.Topic, t.Partition, t.HistoryGen, t.Unknown)
+			fmt.Fprintf(tw, "%s/%d\t%d\tunknown: %s\n", p.Topic, t.Partition, t.HistoryGen, t.Unknown)
 			continue
 		}
 		fmt.Fprintf(tw, "%s/%d\t%d\t%d\t%d\t%d\t%s\t%s\n", p.Topic, t.Partition, t.HistoryGen, t.LogStart, t.HighWatermark, t.Segments, humanBytes(t.LocalBytes), humanBytes(t.RemoteBytes))

@@ -10,7 +10,7 @@ import (
 func TestTopicPurge(t *testing.T) {
 	s := newShell(t)
 	out := s.must("topic", "purge", "orders")
-	for _, want := range []string{"orders/0", "orders/1", "a dry run, nothing was deleted"} {
+	for _, want := range []string{"orders/0", "orders/1", "dry run: nothing was deleted"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in\n%s", want, out)
 		}

@@ -29,7 +29,7 @@ func topicCopyCommand() *cobra.Command {
 		}
 		x, err := a.Explain(ctx, topic, p)
 		if err != nil {
-			return 0, fmt.Errorf("closed segments are in the bucket; what is not: %w", err)
+			return 0, fmt.Errorf("closed segments are in the bucket, but counting the remaining records failed: %w", err)
 		}
 		if x.Summary.WALBytes > 0 { // the rest is in the WAL
 			return 0, nil
@@ -37,16 +37,15 @@ func topicCopyCommand() *cobra.Command {
 		return x.Summary.LogEnd - max(x.Summary.RemoteEnd, x.Summary.LogStart), nil
 	})
 	cmd.Use = "copy TOPIC/PARTITION | TOPIC"
-	cmd.Short = "Copy closed segments to the bucket now, and wait until they are there"
-	cmd.Long = `Returns once every closed segment of a partition, or of every partition of a topic,
-is in the bucket. What is in the active segment is not, and the answer says how much
-that is: "strandline topic roll" closes it.`
+	cmd.Short = "Upload closed segments now and wait for completion"
+	cmd.Long = `Waits until every closed segment of a partition or topic is in the bucket, then reports
+the records left in active segments. Run "strandline topic roll" first to include them.`
 	cmd.Example = "  strandline topic copy orders\n  strandline topic copy orders/0"
 	return cmd
 }
 
-// partitionsCommand does one thing to a partition, or to all of a topic in turn. do says
-// how many records are still on the node's disk only, if it was about them.
+// partitionsCommand calls do for one partition or for each partition of a topic. do returns the
+// number of disk-only records to report.
 func partitionsCommand(done string, do func(context.Context, *client.Client, string, int32) (int64, error)) *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
@@ -73,7 +72,7 @@ func partitionsCommand(done string, do func(context.Context, *client.Client, str
 			}
 			_, err = fmt.Fprintf(c.OutOrStdout(), "%s: %s, partitions %v\n", topic, done, partitions)
 			if err == nil && diskOnly > 0 {
-				_, err = fmt.Fprintf(c.OutOrStdout(), "%d records are on the node's disk only, in segments that are still written to: `strandline topic roll %s` closes them, then copy again\n", diskOnly, args[0])
+				_, err = fmt.Fprintf(c.OutOrStdout(), "%d records are on the node's disk only, in active segments: run `strandline topic roll %s`, then copy again\n", diskOnly, args[0])
 			}
 			return err
 		},

@@ -125,7 +125,7 @@ func decode[T any](t *testing.T, s string) (out T) {
 func TestTrimCommand(t *testing.T) {
 	s := newShell(t)
 	out := s.must("topic", "trim", "orders/0", "--before", "1970-01-01T00:08:20Z")
-	if !strings.Contains(out, "a dry run, nothing was deleted: say --yes") || !strings.Contains(out, "1970-01-01 00:01:40.000") || s.starts() != [2]int64{} {
+	if !strings.Contains(out, "dry run: nothing was deleted; pass --yes") || !strings.Contains(out, "1970-01-01 00:01:40.000") || s.starts() != [2]int64{} {
 		t.Errorf("%v after:\n%s", s.starts(), out)
 	}
 	plans := decode[[]client.Trimmed](t, s.must("topic", "trim", "orders", "--before", "500000", "--json"))
@@ -133,7 +133,7 @@ func TestTrimCommand(t *testing.T) {
 		t.Errorf("%v after %+v", s.starts(), plans)
 	}
 	out = s.must("topic", "trim", "orders/0", "--to", "latest", "--before", "500000")
-	if !strings.Contains(out, "--yes alone does not do that, --allow-newer is needed too") {
+	if !strings.Contains(out, "both --yes and --allow-newer") {
 		t.Error(out)
 	}
 	_, errs, code := s.run("topic", "trim", "orders", "--to", "latest", "--before", "500000", "--yes")
@@ -177,7 +177,7 @@ func TestTrimCommandRefuses(t *testing.T) {
 		code int
 		says string
 	}{
-		"nothing said":             {[]string{"orders/0"}, 2, "say up to where"},
+		"nothing said":             {[]string{"orders/0"}, 2, "specify --to"},
 		"a history of a topic":     {[]string{"orders", "--to", "latest", "--history", "1"}, 2, "name one, such as orders/0"},
 		"another history":          {[]string{"orders/0", "--to", "1", "--history", "2", "--yes"}, 1, "has history 1, not 2"},
 		"an offset of a topic":     {[]string{"orders", "--to", "1"}, 2, "name one, such as orders/0"},
@@ -214,7 +214,7 @@ func TestConfigCommandAsksBeforeItDeletes(t *testing.T) {
 	}
 	for _, args := range [][]string{{"--set", "retention.ms=1000"}, {"--unset", "retention.ms"}, {"--set", "retention.bytes=0"}} {
 		_, errs, code := s.run(append([]string{"topic", "config", "orders"}, args...)...)
-		if code != 2 || !strings.Contains(errs, "orders/0: offsets [0,4), segments: 2, ") || strings.Contains(errs, "orders/1") || !strings.Contains(errs, "say --yes") {
+		if code != 2 || !strings.Contains(errs, "orders/0: offsets [0,4), segments: 2, ") || strings.Contains(errs, "orders/1") || !strings.Contains(errs, "pass --yes") {
 			t.Errorf("%v: %d %s", args, code, errs)
 		}
 		if value("retention.ms") != "-1" || value("retention.bytes") != "-1" {

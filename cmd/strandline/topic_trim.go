@@ -15,7 +15,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
-// trimFlags say up to where to trim, and how seriously that is meant.
+// trimFlags holds the flags of topic trim.
 type trimFlags struct {
 	to, before      string
 	history         int32
@@ -27,21 +27,20 @@ func topicTrimCommand() *cobra.Command {
 	var f trimFlags
 	cmd := &cobra.Command{
 		Use:   "trim TOPIC/PARTITION | TOPIC",
-		Short: "Delete the oldest records of a partition, or of every partition of a topic, in both tiers",
-		Long: `Deletes the records below an offset, on disk and in the bucket. The new log start
-is remembered in the bucket before anything goes; a rebuild does not bring the
-records back. Without --yes it only says what would go.
+		Short: "Delete the oldest records from both tiers",
+		Long: `Deletes the records below an offset, on disk and in the bucket. The new log start offset is
+written to the bucket first, so a rebuild cannot restore them. Without --yes, this is a
+dry run.
 
---before TIME trims to the first record that is not older than TIME. Times need not
-be in order: older records behind that one stay. Where --to is given as well, it
-says up to where, and --before that nothing as new as TIME may go; that is refused
-unless --allow-newer says otherwise.
+--before TIME trims to the first record at or after TIME. Later records with older
+timestamps are kept. Combined with --to, --before is a safety check: deleting a record at
+or after TIME then requires --allow-newer.
 
-An offset is one of a history: after a purge it names another record. With --history,
-which is in the output, nothing goes if the partition was purged since.
+A purge restarts offsets in a new history. Pass the dry run's HISTORY as --history to
+make the trim fail if the partition has been purged since.
 
-TIME is 2026-05-04T03:02:01Z (RFC 3339), 2026-05-04 (UTC), milliseconds since 1970, or
-how long ago: 30d, 12h, 90m.`,
+TIME is 2026-05-04T03:02:01Z (RFC 3339), 2026-05-04 (UTC), Unix milliseconds, or an age
+such as 30d, 12h or 90m.`,
 		Example: "  strandline topic trim orders/0 --to 1000\n" +
 			"  strandline topic trim orders/0 --to 1000 --yes\n" +
 			"  strandline topic trim orders --before 2026-05-04 --yes\n" +
@@ -51,11 +50,11 @@ how long ago: 30d, 12h, 90m.`,
 		RunE: func(c *cobra.Command, args []string) error { return trim(c, &a, f, args[0]) },
 	}
 	a.add(cmd)
-	cmd.Flags().StringVar(&f.to, "to", "", "first offset that stays, or latest: everything that consumers can see goes")
-	cmd.Flags().StringVar(&f.before, "before", "", "time that no record that goes may have reached")
-	cmd.Flags().Int32Var(&f.history, "history", 0, "history that the offset is of; 0: whichever the partition has")
-	cmd.Flags().BoolVar(&f.yes, "yes", false, "yes, delete them")
-	cmd.Flags().BoolVar(&f.allowNewer, "allow-newer", false, "yes, also records that are not older than --before")
+	cmd.Flags().StringVar(&f.to, "to", "", "first offset to keep, or latest for the high watermark")
+	cmd.Flags().StringVar(&f.before, "before", "", "delete only records older than this time")
+	cmd.Flags().Int32Var(&f.history, "history", 0, "expected history generation (0: any)")
+	cmd.Flags().BoolVar(&f.yes, "yes", false, "confirm the deletion")
+	cmd.Flags().BoolVar(&f.allowNewer, "allow-newer", false, "allow --to to delete records at or after --before")
 	return cmd
 }
 
@@ -70,10 +69,10 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 		return err
 	}
 	if len(partitions) > 1 && req.To != nil && *req.To != client.Latest {
-		return usageError{fmt.Errorf("%s has %d partitions, and an offset means something else in each: name one, such as %s/0", topic, len(partitions), topic)}
+		return usageError{fmt.Errorf("%s has %d partitions, and an offset applies to only one: name one, such as %s/0", topic, len(partitions), topic)}
 	}
 	if len(partitions) > 1 && f.history != 0 {
-		return usageError{fmt.Errorf("%s has %d partitions, each with histories of its own: name one, such as %s/0", topic, len(partitions), topic)}
+		return usageError{fmt.Errorf("%s has %d partitions, and --history applies to only one: name one, such as %s/0", topic, len(partitions), topic)}
 	}
 	plans := []client.Trimmed{}
 	req.DryRun = true
@@ -85,12 +84,12 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 		plans = append(plans, t)
 	}
 	if f.yes {
-		if err := f.refuseNewer(plans); err != nil {
+		if err := f.rejectNewer(plans); err != nil {
 			return err
 		}
 		req.DryRun, req.Confirm = false, true
 		for i, t := range plans {
-			req.To, req.HistoryGen = new(client.Position(t.Offset)), t.HistoryGen // what was planned, whatever was written since
+			req.To, req.HistoryGen = new(client.Position(t.Offset)), t.HistoryGen // exclude records written since the dry run
 			if plans[i], err = a.client().Trim(c.Context(), topic, t.Partition, req); err != nil {
 				return errors.Join(printTrimmed(c.OutOrStdout(), plans[:i]), fmt.Errorf("%s/%d: %w", topic, t.Partition, err))
 			}
@@ -113,7 +112,7 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 func (f trimFlags) request() (client.Trim, error) {
 	out := client.Trim{AllowNewer: f.allowNewer, HistoryGen: f.history}
 	if f.to == "" && f.before == "" {
-		return out, usageError{errors.New("say up to where: --to OFFSET, --to latest or --before TIME")}
+		return out, usageError{errors.New("specify --to OFFSET, --to latest or --before TIME")}
 	}
 	switch n, err := strconv.ParseInt(f.to, 10, 64); {
 	case f.to == "":
@@ -152,8 +151,8 @@ func parseInstant(flag, s string) (client.Instant, error) {
 	return 0, usageError{fmt.Errorf("%s %s: write 2026-05-04T03:02:01Z, 2026-05-04, milliseconds since 1970, or how long ago: 30d, 12h, 90m", flag, s)}
 }
 
-// refuseNewer refuses the whole command, so that not half of a topic is trimmed.
-func (f trimFlags) refuseNewer(plans []client.Trimmed) error {
+// rejectNewer checks all partitions first, so that a topic is not partly trimmed.
+func (f trimFlags) rejectNewer(plans []client.Trimmed) error {
 	if f.allowNewer {
 		return nil
 	}
@@ -166,16 +165,16 @@ func (f trimFlags) refuseNewer(plans []client.Trimmed) error {
 	if len(where) == 0 {
 		return nil
 	}
-	return usageError{fmt.Errorf("nothing was deleted: records that are not older than %s would go (%s): say --allow-newer if that is what you want", f.before, strings.Join(where, ", "))}
+	return usageError{fmt.Errorf("nothing was deleted: the range has records at or after %s (%s): pass --allow-newer to delete them", f.before, strings.Join(where, ", "))}
 }
 
 func (f trimFlags) advice(plans []client.Trimmed) string {
 	for _, t := range plans {
 		if t.Newer && !f.allowNewer {
-			return "a dry run, nothing was deleted. Records that are not older than " + f.before + " would go: --yes alone does not do that, --allow-newer is needed too"
+			return "dry run: nothing was deleted; the range has records at or after " + f.before + ", so pass both --yes and --allow-newer to apply"
 		}
 	}
-	return "a dry run, nothing was deleted: say --yes to do it"
+	return "dry run: nothing was deleted; pass --yes to apply"
 }
 
 // partitionsOf reads TOPIC/PARTITION or TOPIC, which stands for all of them.
@@ -218,9 +217,9 @@ func topicRetainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retain TOPIC/PARTITION | TOPIC",
 		Short: "Run a retention pass now, instead of within retention_check_interval",
-		Long: `Applies the retention settings of the topic now and returns once what was due is gone
-(objects stay in the bucket for file.delete.delay.ms). An active segment that is due is
-closed, and copied first if segments are.`,
+		Long: `Applies the topic's retention settings and waits until expired segments are deleted. Their
+objects stay in the bucket for file.delete.delay.ms. An expired active segment is rolled,
+and uploaded first if the topic is tiered.`,
 		Example: "  strandline topic retain orders\n  strandline topic retain orders/0",
 		Args:    exactly("TOPIC/PARTITION or TOPIC"),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -230,7 +229,7 @@ closed, and copied first if segments are.`,
 			}
 			var done []int32
 			var errs []error
-			for _, p := range partitions { // one that cannot keeps no other waiting
+			for _, p := range partitions { // a failed partition does not block the others
 				if err := a.client().Retain(c.Context(), topic, p, true); err != nil {
 					errs = append(errs, fmt.Errorf("%s/%d: %w", topic, p, err))
 					continue

@@ -18,7 +18,7 @@ import (
 )
 
 func userCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "user", Short: "Say who may connect to the listeners of a running node that want authentication"}
+	cmd := &cobra.Command{Use: "user", Short: "Manage SASL users"}
 	group(cmd)
 	cmd.AddCommand(userCreateCommand(), userListCommand(), userPasswordCommand(), userDeleteCommand())
 	return cmd
@@ -55,12 +55,12 @@ func userPasswordCommand() *cobra.Command {
 	var p passwordFlag
 	cmd := &cobra.Command{
 		Use:   "password USER",
-		Short: "Give a user another password",
-		Long: "Give a user another password. " + passwordDoc + `
+		Short: "Change a user's password",
+		Long: "Change a user's password. " + passwordDoc + `
 
-Connections that are open go on, for kafka.session_lifetime at most; new ones need the
-new password at once. To change it without a gap, create a second user, move the
-clients over, then delete the first one.`,
+New connections need the new password immediately. Existing connections stay open for up
+to kafka.session_lifetime. To rotate without downtime, create a second user, move the
+clients to it, then delete the first.`,
 		Args: exactly("the name of the user"),
 		RunE: func(c *cobra.Command, args []string) error {
 			u, err := p.user(c, args[0])
@@ -70,7 +70,7 @@ clients over, then delete the first one.`,
 			if err := a.client().SetPassword(c.Context(), u.Name, admin.PasswordOf(u)); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "user %s has another password\n", u.Name)
+			_, err = fmt.Fprintf(c.OutOrStdout(), "changed the password of user %s\n", u.Name)
 			return err
 		},
 	}
@@ -110,11 +110,11 @@ func userDeleteCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "delete USER",
-		Short: "Delete a user, and end its connections",
+		Short: "Delete a user and close its connections",
 		Args:  exactly("the name of the user"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {
-				return usageError{fmt.Errorf("clients that connect as %s would be locked out: say --yes", args[0])}
+				return usageError{fmt.Errorf("clients that connect as %s would be locked out: pass --yes to confirm", args[0])}
 			}
 			if err := a.client().DeleteUser(c.Context(), args[0]); err != nil {
 				return err
@@ -124,13 +124,12 @@ func userDeleteCommand() *cobra.Command {
 		},
 	}
 	a.addAddress(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, delete it")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
 	return cmd
 }
 
-const passwordDoc = `Its password is asked for, or read from a file or from
-standard input; never give it as an argument, which every user of the machine can
-see. It does not leave this command: the node gets keys that were made of it.`
+const passwordDoc = `The password is read from a prompt, a file or standard input,
+because arguments are visible to other users. Only derived keys are sent to the node.`
 
 // passwordFlag is where a password comes from.
 type passwordFlag struct{ file string }
@@ -141,7 +140,7 @@ func (p *passwordFlag) add(c *cobra.Command) {
 
 // user returns a user with keys of the password.
 func (p *passwordFlag) user(c *cobra.Command, name string) (control.User, error) {
-	if err := control.CheckUserName("check user", name); err != nil { // before anybody types
+	if err := control.CheckUserName("check user", name); err != nil { // before prompting
 		return control.User{}, usageError{err}
 	}
 	password, err := p.read(c)
@@ -179,7 +178,7 @@ func firstLine(r io.Reader) (string, error) {
 	return strings.TrimSuffix(line, "\r"), nil
 }
 
-// askPassword has the password typed twice, without showing it.
+// askPassword prompts for the password twice, without echo.
 func askPassword(c *cobra.Command) (string, error) {
 	terminal, ok := c.InOrStdin().(*os.File)
 	if !ok || !term.IsTerminal(int(terminal.Fd())) {
@@ -196,7 +195,7 @@ func askPassword(c *cobra.Command) (string, error) {
 		typed[i] = string(raw)
 	}
 	if typed[0] != typed[1] {
-		return "", errors.New("the two are not the same: nothing was changed")
+		return "", errors.New("the passwords do not match; nothing was changed")
 	}
 	return typed[0], nil
 }

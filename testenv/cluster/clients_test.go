@@ -180,7 +180,7 @@ func (c *Cluster) readAll(topic string, partitions int32) map[spot]string {
 	}
 	client := c.Client(kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	out := map[spot]string{}
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	for int64(len(out)) < left {
 		fs := client.PollFetches(ctx)

@@ -24,26 +24,25 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// patience bounds every wait for something that must happen.
-const patience = 30 * time.Second
+// waitTimeout limits every wait for a condition.
+const waitTimeout = 30 * time.Second
 
-// Options qualify Start. The zero value is three nodes with disks in memory.
+// Options configures Start. The zero value selects three nodes with in-memory disks.
 type Options struct {
 	Nodes    int               // 0: 3
-	Dir      string            // "": disks in memory; else a folder on the machine's disk
+	Dir      string            // parent of the data directories; "": in-memory disks
 	Store    control.Store     // nil: in memory; else the caller's
 	Bucket   remote.Bucket     // nil: in memory
-	Settings map[string]string // of topics that do not say otherwise
-	Lag      time.Duration     // that a replica in sync may have; 0: 500 ms
+	Settings map[string]string // topic defaults
+	Lag      time.Duration     // maximum lag of an in-sync replica; 0: 500 ms
 	Log      hclog.Logger      // nil: nothing is logged
-	// Trust is how a node shows others who it is; nil: a secret.
+	// Trust returns a node's peer credentials. Nil selects a shared secret.
 	Trust func(tiers.NodeID) *kafka.Trust
-	// Between gets between a replica and its leader; nil: nobody does. It may hold,
-	// repeat or lose what is said.
+	// Between, if set, intercepts a follower's requests to delay, repeat or drop them.
 	Between func(from, to tiers.NodeID, l replica.Leader) replica.Leader
 }
 
-// Cluster is the nodes and what they share. Only the test's goroutine may call it.
+// Cluster is a set of nodes with their shared stores. Only the test's goroutine may use it.
 type Cluster struct {
 	t       testing.TB
 	o       Options
@@ -55,10 +54,10 @@ type Cluster struct {
 
 	machines map[tiers.NodeID]*machine
 	mu       sync.Mutex
-	nodes    map[tiers.NodeID]*Node // that run
+	nodes    map[tiers.NodeID]*Node // running nodes
 }
 
-// Start starts a cluster, whose nodes are numbered from 1 on. The test's end stops it.
+// Start starts a cluster with node IDs from 1, and stops it when the test ends.
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	if o.Nodes == 0 {
@@ -94,7 +93,7 @@ func Start(t testing.TB, o Options) *Cluster {
 	return c
 }
 
-// share makes what all nodes use.
+// share creates the shared stores.
 func (c *Cluster) share() {
 	c.t.Helper()
 	ctx := c.t.Context()
@@ -115,7 +114,7 @@ func (c *Cluster) must(err error) {
 	}
 }
 
-// Start starts a node on the disk that it had.
+// Start starts a node on its existing disk.
 func (c *Cluster) Start(id tiers.NodeID) *Node {
 	c.t.Helper()
 	n, err := c.run(id, c.machines[id])
@@ -137,12 +136,12 @@ func (c *Cluster) spreadMembership(ctx context.Context) {
 	}
 }
 
-// Node returns a node that runs.
+// Node returns a running node.
 func (c *Cluster) Node(id tiers.NodeID) *Node {
 	c.t.Helper()
 	n := c.running(id)
 	if n == nil {
-		c.t.Fatalf("node %d does not run", id)
+		c.t.Fatalf("node %d is not running", id)
 	}
 	return n
 }
@@ -153,7 +152,7 @@ func (c *Cluster) running(id tiers.NodeID) *Node {
 	return c.nodes[id]
 }
 
-// end ends a node, if it runs.
+// end stops a node if it is running.
 func (c *Cluster) end(id tiers.NodeID, crashed bool) {
 	c.mu.Lock()
 	n := c.nodes[id]
@@ -162,7 +161,7 @@ func (c *Cluster) end(id tiers.NodeID, crashed bool) {
 	if n == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.t.Context()), patience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.t.Context()), waitTimeout)
 	defer cancel()
 	n.net.resume()
 	if err := n.process.Stop(ctx); err != nil && !crashed {
@@ -171,14 +170,13 @@ func (c *Cluster) end(id tiers.NodeID, crashed bool) {
 	c.spreadMembership(ctx)
 }
 
-// Stop ends a node in order.
+// Stop shuts a node down gracefully.
 func (c *Cluster) Stop(id tiers.NodeID) { c.end(id, false) }
 
-// Crash kills a node's process: its disk has what it had written, synced or not. Only
-// disks in memory can tell what that is.
+// Crash simulates a killed process, which keeps unsynced writes. It requires in-memory disks.
 func (c *Cluster) Crash(id tiers.NodeID) { c.crash(id, (*mem.FS).KillCopy) }
 
-// PowerLoss is Crash with a disk that has only what was synced.
+// PowerLoss is like Crash but discards unsynced writes.
 func (c *Cluster) PowerLoss(id tiers.NodeID) { c.crash(id, (*mem.FS).SyncedCopy) }
 
 func (c *Cluster) crash(id tiers.NodeID, left func(*mem.FS) *mem.FS) {
@@ -186,7 +184,7 @@ func (c *Cluster) crash(id tiers.NodeID, left func(*mem.FS) *mem.FS) {
 	m := c.machines[id]
 	fs, ok := m.fs.(*mem.FS)
 	if !ok {
-		c.t.Fatal("a crash needs disks in memory: leave Options.Dir out")
+		c.t.Fatal("a crash requires in-memory disks: leave Options.Dir empty")
 	}
 	n := c.Node(id)
 	n.net.cut()
@@ -195,22 +193,22 @@ func (c *Cluster) crash(id tiers.NodeID, left func(*mem.FS) *mem.FS) {
 	c.end(id, true)
 }
 
-// Wipe gives a node that does not run an empty disk.
+// Wipe gives a stopped node an empty disk.
 func (c *Cluster) Wipe(id tiers.NodeID) {
 	c.t.Helper()
 	m := c.machines[id]
 	c.must(m.fs.RemoveAll(m.dir))
 }
 
-// Pause has a node hang: its connections stay open, nothing moves on them, and it
-// learns nothing of the others. Resume has it go on as if nothing had happened.
+// Pause freezes a node until Resume. Its connections stay open but carry no data, and it
+// receives no metadata changes.
 func (c *Cluster) Pause(id tiers.NodeID) { c.Node(id).net.pause() }
 
 // Resume ends a Pause.
 func (c *Cluster) Resume(id tiers.NodeID) { c.Node(id).net.resume() }
 
-// CreateTopic makes a topic that all nodes have, three of them at most, and know of;
-// partition i is led by node 1+i.
+// CreateTopic creates a topic with up to three replicas and waits until all nodes have its
+// metadata. Node 1+i leads partition i.
 func (c *Cluster) CreateTopic(name string, partitions int32, settings map[string]string) control.Topic {
 	c.t.Helper()
 	configs := map[string]*string{}
@@ -243,11 +241,11 @@ func (c *Cluster) anyNode() *Node {
 	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
 		return c.nodes[id]
 	}
-	c.t.Fatal("no node runs")
+	c.t.Fatal("no node is running")
 	return nil
 }
 
-// Row is what the control plane says of a partition.
+// Row returns a partition's row in the control plane.
 func (c *Cluster) Row(topic string, index int32) (tiers.PartitionID, control.Partition) {
 	c.t.Helper()
 	ts, err := c.store.Topics(c.t.Context())
@@ -259,9 +257,8 @@ func (c *Cluster) Row(topic string, index int32) (tiers.PartitionID, control.Par
 	return tiers.PartitionID{Topic: ts[i].ID, Index: index}, ts[i].Partitions[index]
 }
 
-// Elect makes a node the leader of a partition, as soon as it is in sync, and returns
-// when that is decided: the nodes learn of it by and by. Nobody waits for nodes that do
-// not run from then on.
+// Elect waits until a node is in sync and commits it as the partition's leader. Stopped nodes
+// leave the in-sync replicas. Nodes apply the change asynchronously.
 func (c *Cluster) Elect(topic string, index int32, leader tiers.NodeID) {
 	c.t.Helper()
 	c.await("a replica that is in sync", func() bool {
@@ -270,7 +267,7 @@ func (c *Cluster) Elect(topic string, index int32, leader tiers.NodeID) {
 	})
 }
 
-// ElectUnclean makes a node the leader whatever it has: the rest is lost.
+// ElectUnclean elects a node even if it is out of sync. Records that it lacks are lost.
 func (c *Cluster) ElectUnclean(topic string, index int32, leader tiers.NodeID) {
 	c.t.Helper()
 	c.must(c.elect(topic, index, leader, true))
@@ -315,21 +312,21 @@ func (c *Cluster) AwaitInSync(topic string, index int32, nodes ...tiers.NodeID) 
 	})
 }
 
-// await looks again and again until ok holds.
+// await polls until ok returns true.
 func (c *Cluster) await(what string, ok func() bool) {
 	c.t.Helper()
-	tick, over := time.NewTicker(2*time.Millisecond), time.After(patience)
+	tick, over := time.NewTicker(2*time.Millisecond), time.After(waitTimeout)
 	defer tick.Stop()
 	for !ok() {
 		select {
 		case <-tick.C:
 		case <-over:
-			c.t.Fatalf("%s: not within %s\n%s", what, patience, c.Picture())
+			c.t.Fatalf("%s: not within %s\n%s", what, waitTimeout, c.Picture())
 		}
 	}
 }
 
-// Seeds are the addresses of the nodes, also of those that do not run.
+// Seeds returns the addresses of all nodes, including stopped ones.
 func (c *Cluster) Seeds() []string {
 	var out []string
 	for _, id := range slices.Sorted(maps.Keys(c.machines)) {
@@ -338,13 +335,13 @@ func (c *Cluster) Seeds() []string {
 	return out
 }
 
-// Client is a Kafka client that learns of new leaders as fast as it can.
+// Client returns a Kafka client that refreshes its metadata quickly.
 func (c *Cluster) Client(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
 	client, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(c.Seeds()...), kgo.MetadataMinAge(10 * time.Millisecond), kgo.MetadataMaxAge(time.Second),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kgo.FetchMaxWait(100 * time.Millisecond),
-		kgo.AlwaysRetryEOF(), // a node that stops closes connections that it has not answered on yet
+		kgo.AlwaysRetryEOF(), // a stopping node may close a connection before its first response
 	}, opts...)...)
 	c.must(err)
 	c.t.Cleanup(client.Close)

@@ -17,7 +17,7 @@ import (
 func (c *Cluster) kcat(stdin io.Reader, args ...string) (wait func() string) {
 	c.t.Helper()
 	path := testenv.Tool(c.t, "kcat", "apt-get install kcat")
-	ctx, cancel := context.WithTimeout(c.t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), 2*waitTimeout)
 	quick := []string{"-X", "reconnect.backoff.ms=20", "-X", "reconnect.backoff.max.ms=100", "-X", "retry.backoff.ms=20", "-X", "topic.metadata.refresh.fast.interval.ms=50"}
 	cmd := exec.CommandContext(ctx, path, slices.Concat([]string{"-b", strings.Join(c.Seeds(), ",")}, quick, args)...)
 	cmd.Stdin = stdin

@@ -10,16 +10,15 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
-// Value is the record that Lay writes at an offset in a leader epoch: logs have the
-// same records exactly where their epochs are the same.
+// Value returns the record that Lay writes at an offset and leader epoch, so two logs match
+// exactly where their epochs do.
 func Value(o tiers.Offset, e tiers.LeaderEpoch) string { return fmt.Sprintf("%d of epoch %d", o, e) }
 
-// Lay replaces what a node that does not run has of a partition by records with this
-// lineage, up to end.
+// Lay replaces a stopped node's replica with records of lineage l, up to end.
 func (c *Cluster) Lay(id tiers.NodeID, topic string, index int32, l tiers.Lineage, end tiers.Offset) {
 	c.t.Helper()
 	if c.running(id) != nil {
-		c.t.Fatalf("node %d runs: stop it first", id)
+		c.t.Fatalf("node %d is running: stop it first", id)
 	}
 	m := c.machines[id]
 	part, row := c.Row(topic, index)

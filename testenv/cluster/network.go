@@ -7,18 +7,17 @@ import (
 	"sync"
 )
 
-// network is a node's end of all its connections. While the node is paused nothing
-// that arrives gets to it and nothing that it says goes out, and nobody is told.
+// network holds a node's connections. While the node is paused, reads and writes block.
 type network struct {
-	mu     sync.Mutex
-	goes   chan struct{} // closed while the node runs
-	paused bool
-	open   map[io.Closer]struct{}
+	mu      sync.Mutex
+	resumed chan struct{} // closed while the node runs
+	paused  bool
+	open    map[io.Closer]struct{}
 }
 
 func newNetwork() *network {
-	n := &network{goes: make(chan struct{}), open: map[io.Closer]struct{}{}}
-	close(n.goes)
+	n := &network{resumed: make(chan struct{}), open: map[io.Closer]struct{}{}}
+	close(n.resumed)
 	return n
 }
 
@@ -26,7 +25,7 @@ func (n *network) pause() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.paused {
-		n.paused, n.goes = true, make(chan struct{})
+		n.paused, n.resumed = true, make(chan struct{})
 	}
 }
 
@@ -35,7 +34,7 @@ func (n *network) resume() {
 	defer n.mu.Unlock()
 	if n.paused {
 		n.paused = false
-		close(n.goes)
+		close(n.resumed)
 	}
 }
 
@@ -50,20 +49,20 @@ func (n *network) cut() {
 	}
 }
 
-// running is closed as soon as the node runs.
+// running returns a channel that is closed while the node is not paused.
 func (n *network) running() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.goes
+	return n.resumed
 }
 
-func (n *network) keep(c io.Closer) {
+func (n *network) track(c io.Closer) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.open[c] = struct{}{}
 }
 
-func (n *network) forget(c io.Closer) {
+func (n *network) untrack(c io.Closer) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.open, c)
@@ -77,7 +76,7 @@ func (n *network) Listen(ctx context.Context, address string) (net.Listener, err
 		return nil, err
 	}
 	l := &listener{ln, n}
-	n.keep(l)
+	n.track(l)
 	return l, nil
 }
 
@@ -93,7 +92,7 @@ func (n *network) Dial(ctx context.Context, address string) (net.Conn, error) {
 
 func (n *network) wrap(nc net.Conn) net.Conn {
 	c := &conn{Conn: nc, net: n, closed: make(chan struct{})}
-	n.keep(c)
+	n.track(c)
 	return c
 }
 
@@ -138,6 +137,6 @@ func (c *conn) await() {
 
 func (c *conn) Close() error {
 	c.once.Do(func() { close(c.closed) })
-	c.net.forget(c)
+	c.net.untrack(c)
 	return c.Conn.Close()
 }

@@ -29,7 +29,7 @@ type Node struct {
 	peer    string // address for the other nodes
 }
 
-// machine is what outlives a node's processes.
+// machine holds the state that survives a node's restarts.
 type machine struct {
 	fs      fsys.FS
 	dir     string
@@ -50,7 +50,7 @@ func (c *Cluster) run(id tiers.NodeID, m *machine) (*Node, error) {
 	config := gateway.DefaultConfig()
 	config.NodeID, config.DataDir, config.Control = int32(id), m.dir, "postgres://replaced-by-the-test"
 	config.Kafka.Listen, config.Admin.Listen = m.address, "127.0.0.1:0"
-	config.Cluster.Lease, config.Cluster.ReplicaLag, config.Cluster.BalanceDelay = 2*patience, c.o.Lag, 0
+	config.Cluster.Lease, config.Cluster.ReplicaLag, config.Cluster.BalanceDelay = 2*waitTimeout, c.o.Lag, 0
 	config.Topics.AutoCreate, config.UploadOnStop, config.Groups.InitialDelay, config.Diskless.FlushInterval = false, false, 0, 5*time.Millisecond
 	maps.Copy(config.Topics.Defaults, c.o.Settings)
 	var err error

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Picture says what the control plane and every node have, for messages.
+// Picture describes the control plane and every replica, for failure messages.
 func (c *Cluster) Picture() string {
 	topics, err := c.store.Topics(c.t.Context())
 	if err != nil {

@@ -61,7 +61,7 @@ func (c nodePair) write(author string, from, end tiers.Offset) {
 func (c nodePair) append(author string, from, end tiers.Offset, all bool) {
 	c.t.Helper()
 	_, o := c.Leader("r", 0)
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	for ; from < end; from += 10 {
 		res, err := o.Append(ctx, partition.AppendRequest{Batch: c.batch(author), All: all})
@@ -85,7 +85,7 @@ func (c nodePair) wantConsumed(parts ...[]string) {
 	c.t.Helper()
 	leader, _ := c.Leader("r", 0)
 	client := c.Client(kgo.SeedBrokers(leader.Address), kgo.ConsumeTopics("r"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	var got []string
 	want := slices.Concat(parts...)

@@ -51,7 +51,7 @@ func TestTrimWithTheRealProgram(t *testing.T) {
 			t.Errorf("%s: the first record is %q, want %q", when, first, wantFirst)
 		}
 	}
-	if out := strandline("topic", "trim", "trim/0", "--to", "2345", "--admin", p.Admin); !strings.Contains(out, "a dry run, nothing was deleted") {
+	if out := strandline("topic", "trim", "trim/0", "--to", "2345", "--admin", p.Admin); !strings.Contains(out, "dry run: nothing was deleted") {
 		t.Error(out)
 	}
 	earliest("after a dry run", 0)

@@ -321,12 +321,12 @@ func TestRecordThatIsRefused(t *testing.T) {
 // A consumer that checks finds records that are there twice, damaged, or gone.
 func TestConsumeFindsWhatIsWrong(t *testing.T) {
 	for says, values := range map[string][][]byte{
-		"doubled":             {sealed(0), sealed(1), sealed(1)},
-		"reordered":           {sealed(1), sealed(0)},
-		"damaged":             {sealed(0), append(sealed(1), 'x')},
-		"missing":             {sealed(0), sealed(2)},
-		"nothing to verify":   {[]byte("hello")},
-		"produced: 1 damaged": {append(sealed(0), 'x')},
+		"1 duplicated":      {sealed(0), sealed(1), sealed(1)},
+		"reordered":         {sealed(1), sealed(0)},
+		"1 corrupt":         {sealed(0), append(sealed(1), 'x')},
+		"missing":           {sealed(0), sealed(2)},
+		"nothing to verify": {[]byte("hello")},
+		"failed: 1 corrupt": {append(sealed(0), 'x')},
 	} {
 		brokers := []string{seeded(t)}
 		cl, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -408,7 +408,7 @@ func trimTo(t *testing.T, brokers []string, partition int32, offset int64) {
 
 func sealed(number uint64) []byte {
 	b := make([]byte, 50)
-	seal(b, stamp{run: 1, producer: 1, number: number}, castagnoli())
+	writeStamp(b, stamp{run: 1, producer: 1, number: number}, castagnoli())
 	return b
 }
 
@@ -430,9 +430,8 @@ func TestErrorsOfTheServer(t *testing.T) {
 		}
 	}()
 	for says, broker := range map[string]string{
-		"start the server":        loopback.Closed(t),
-		"closes the connection":   closing.Addr().String(),
-		"the name of host.invali": "host.invalid:9092",
+		"start the server":      loopback.Closed(t),
+		"closed the connection": closing.Addr().String(),
 	} {
 		o := produceOptions([]string{broker}, 1)
 		if _, err := Produce(t.Context(), o); err == nil || !strings.Contains(err.Error(), says) {
@@ -442,6 +441,7 @@ func TestErrorsOfTheServer(t *testing.T) {
 	target := Target{Brokers: []string{"b:1"}, Topic: "t"}
 	for says, err := range map[string]error{
 		"without TLS and without a user": kerr.TopicAuthorizationFailed,
+		"cannot resolve b:1":             &net.DNSError{IsNotFound: true},
 		"its disk is full":               kerr.KafkaStorageError,
 		"in time":                        fmt.Errorf("x: %w", context.DeadlineExceeded),
 		"b:1: something":                 errors.New("something"),
@@ -471,14 +471,14 @@ func seeded(t *testing.T) string {
 
 func TestOptionsThatMakeNoSense(t *testing.T) {
 	for says, change := range map[string]func(*ProduceOptions){
-		"--record-size": func(o *ProduceOptions) { o.RecordSize = MinRecordSize - 1 },
-		"--fill":        func(o *ProduceOptions) { o.Fill = "zeroes" },
-		"--concurrency": func(o *ProduceOptions) { o.Clients = 0 },
-		"--rate":        func(o *ProduceOptions) { o.Rate = -1 },
-		"how long":      func(o *ProduceOptions) { o.Limits = Limits{} },
-		"--idempotent":  func(o *ProduceOptions) { o.Acks = "1" },
-		"--acks":        func(o *ProduceOptions) { o.Acks, o.Idempotent = "2", false },
-		"--compression": func(o *ProduceOptions) { o.Compression = "rar" },
+		"--record-size":   func(o *ProduceOptions) { o.RecordSize = MinRecordSize - 1 },
+		"--fill":          func(o *ProduceOptions) { o.Fill = "zeroes" },
+		"--concurrency":   func(o *ProduceOptions) { o.Clients = 0 },
+		"--rate":          func(o *ProduceOptions) { o.Rate = -1 },
+		"specify a limit": func(o *ProduceOptions) { o.Limits = Limits{} },
+		"--idempotent":    func(o *ProduceOptions) { o.Acks = "1" },
+		"--acks":          func(o *ProduceOptions) { o.Acks, o.Idempotent = "2", false },
+		"--compression":   func(o *ProduceOptions) { o.Compression = "rar" },
 	} {
 		o := produceOptions(nil, 1)
 		change(&o)
@@ -488,7 +488,7 @@ func TestOptionsThatMakeNoSense(t *testing.T) {
 	}
 	for says, o := range map[string]ConsumeOptions{
 		"--concurrency": {}, "--fetch-bytes": {Clients: 1, MaxPartitionBytes: 1}, "--partition-bytes": {Clients: 1, MaxBytes: 1},
-		"needs --verify": {Clients: 1, MaxBytes: 1, MaxPartitionBytes: 1, Expect: 1}, "a number of records": {Clients: 1, MaxBytes: 1, MaxPartitionBytes: 1, Verify: true, Expect: -1},
+		"needs --verify": {Clients: 1, MaxBytes: 1, MaxPartitionBytes: 1, Expect: 1}, "not be negative": {Clients: 1, MaxBytes: 1, MaxPartitionBytes: 1, Verify: true, Expect: -1},
 	} {
 		if err := o.Valid(); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", says, err)

@@ -15,40 +15,37 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// ColdOptions say what to consume from the object store.
+// ColdOptions configures Cold.
 type ColdOptions struct {
 	ConsumeOptions
-	// Evict has the node close, copy and drop from its disk everything that the
-	// topic holds. It needs Admin.
+	// Evict rolls, uploads and evicts the topic's local segments first. It requires Admin.
 	Evict bool
 	Yes   bool // evict a topic whatever its name
-	// Bucket, if not nil, is read next to the topic: the same objects by plain
-	// ranged GETs. It needs Admin, which knows the keys.
+	// Bucket, if set, is used to read the same objects with plain ranged GETs. It requires Admin.
 	Bucket     remote.Bucket
 	RangeBytes int64 // of one GET
 }
 
-// Valid returns nil if the options make sense.
+// Valid checks the options.
 func (o *ColdOptions) Valid() error {
 	switch {
 	case o.Evict && o.Admin == "":
-		return errors.New("--evict needs --admin: only the node can drop what it has on disk")
+		return errors.New("--evict needs --admin, because eviction uses the admin API")
 	case o.Bucket != nil && o.Admin == "":
-		return errors.New("--bucket needs --admin: the node knows which objects are the topic's")
+		return errors.New("--bucket needs --admin to list the topic's objects")
 	case o.RangeBytes < 1:
-		return errors.New("--range-bytes is at least 1")
+		return errors.New("--range-bytes must be at least 1")
 	}
 	return o.ConsumeOptions.Valid()
 }
 
-// ColdReport is what a cold run knows beyond a consumer's.
+// ColdReport holds the additional measurements of a cold run.
 type ColdReport struct {
 	RemoteOnly int64   `json:"remote_only_offsets"` // of those that were consumed
 	Offsets    int64   `json:"offsets"`
 	Evicted    float64 `json:"evict_s,omitempty"` // what closing, copying and dropping took
-	// Objects are the bytes of the objects that were consumed, FromBucket how many
-	// of them the node had to read for that: the rest was in its cache. An
-	// estimate where a limit ended the run.
+	// Objects is the size of the consumed objects, estimated if a limit ended the run. FromBucket is
+	// the part that the node downloaded instead of reading from its cache.
 	Objects    int64        `json:"object_bytes,omitempty"`
 	FromBucket int64        `json:"from_bucket_bytes"`
 	Plain      *PlainReport `json:"plain,omitempty"`
@@ -57,14 +54,14 @@ type ColdReport struct {
 	onDisk bool // the node had part of what was consumed on its disk
 }
 
-// coldParts of ten have to come from the bucket for a run to count as cold.
-const coldParts = 9
+// coldTenths is the share of bytes, in tenths, that a cold run must read from the bucket.
+const coldTenths = 9
 
 // cold reports whether nearly everything came from the bucket.
-func (c *ColdReport) cold() bool { return !c.onDisk && c.FromBucket*10 >= c.Objects*coldParts }
+func (c *ColdReport) cold() bool { return !c.onDisk && c.FromBucket*10 >= c.Objects*coldTenths }
 
-// came notes how much of what was consumed came from the bucket.
-func (c *ColdReport) came(rep *Report, objects []client.Segment, limited bool) {
+// recordSources records how much of the consumed data came from the bucket.
+func (c *ColdReport) recordSources(rep *Report, objects []client.Segment, limited bool) {
 	for _, s := range objects {
 		c.Objects += s.Bytes
 	}
@@ -76,26 +73,26 @@ func (c *ColdReport) came(rep *Report, objects []client.Segment, limited bool) {
 		c.Objects = int64(float64(c.Objects) * float64(read) / float64(c.RemoteOnly))
 	}
 	c.FromBucket = min(rep.Server.BucketDown, c.Objects)
-	c.onDisk = c.RemoteOnly*10 < read*coldParts
+	c.onDisk = c.RemoteOnly*10 < read*coldTenths
 	switch {
 	case c.onDisk:
-		rep.note("this was no cold read: part of the topic is on the node's disk, so it is not compared with plain reads. Say --evict, or wait for local.retention to drop it")
+		rep.note("not a cold read: part of the topic is on the node's disk; to compare with plain reads, pass --evict " +
+			"or wait for local retention")
 	case !c.cold():
-		rep.note("this was no cold read: the node had part of it in its cache, so it is not compared with plain reads. " +
-			"Restart the node, which drops the cache in memory (and, before that, empty the folder of the disk cache, if it has one), then run it again")
+		rep.note("not a cold read: the node had part of the topic in its cache; to compare with plain reads, restart " +
+			"the node with an empty disk cache directory and run again")
 	}
 }
 
-// compare says how fast the objects were consumed in so many seconds, beside plain reads
-// of them. Records are no measure: they may be compressed in there.
+// compare sets the ratio to plain reads. It uses object bytes, because records may be
+// compressed.
 func (c *ColdReport) compare(seconds float64) {
 	if c.cold() {
 		c.Ratio = over(float64(c.Objects)/mebibyte/seconds, c.Plain.MiBPerSecond)
 	}
 }
 
-// PlainReport is the same objects by ranged GETs, without Kafka and without a
-// node.
+// PlainReport measures ranged GETs of the same objects, bypassing the node.
 type PlainReport struct {
 	Requests     int64   `json:"requests"`
 	Bytes        int64   `json:"bytes"`
@@ -125,12 +122,12 @@ func (c *ColdReport) write(w io.Writer) {
 	}
 }
 
-// Cold consumes what is in the object store alone.
+// Cold consumes records that are only in the object store.
 func Cold(ctx context.Context, o ColdOptions) (rep Report, err error) {
 	rep = Report{Bench: "cold", Brokers: strings.Join(o.Brokers, ","), Topic: o.Topic, Clients: o.Clients, Cold: &ColdReport{}}
 	var objects []client.Segment
 	if o.Admin == "" {
-		rep.note("without --admin nothing says that the records came from the object store and not from local disk")
+		rep.note("without --admin, the records may have come from local disk instead of the object store")
 	} else if objects, err = o.prepare(ctx, rep.Cold); err != nil {
 		return rep, err
 	}
@@ -138,7 +135,7 @@ func Cold(ctx context.Context, o ColdOptions) (rep Report, err error) {
 	o.Cleanup = false // the objects are read once more
 	runErr := o.into(ctx, &rep)
 	if rep.Server != nil {
-		rep.Cold.came(&rep, objects, o.Limits != Limits{} || rep.Interrupted)
+		rep.Cold.recordSources(&rep, objects, o.Limits != Limits{} || rep.Interrupted)
 	}
 	if runErr == nil && o.Bucket != nil && ctx.Err() == nil {
 		if rep.Cold.Plain, err = o.plain(ctx, objects, rep.Partitions); err == nil {
@@ -169,7 +166,7 @@ func (o *ColdOptions) prepare(ctx context.Context, c *ColdReport) ([]client.Segm
 	a := client.FromEnvironment(o.Admin)
 	if o.Evict {
 		if !ownTopic(o.Topic) && !o.Yes {
-			return nil, refuse("--evict drops topic %s from the node's disk, so that its consumers read from the object store; its name does not begin with %s: say --yes if that is wanted", o.Topic, TopicPrefix)
+			return nil, reject("--evict would move all reads of topic %s to the object store, and its name does not begin with %s: pass --yes to confirm", o.Topic, TopicPrefix)
 		}
 		began := time.Now()
 		if err := evict(ctx, a, o.Topic); err != nil {
@@ -196,7 +193,7 @@ func (o *ColdOptions) prepare(ctx context.Context, c *ColdReport) ([]client.Segm
 		}
 	}
 	if c.RemoteOnly == 0 && c.Offsets > 0 {
-		return nil, fmt.Errorf("every record of topic %s is on the node's disk: say --evict, or wait for local.retention to drop it", o.Topic)
+		return nil, fmt.Errorf("every record of topic %s is on the node's disk: pass --evict, or wait for local retention", o.Topic)
 	}
 	return objects, nil
 }
@@ -206,7 +203,7 @@ func (o *ColdOptions) prepare(ctx context.Context, c *ColdReport) ([]client.Segm
 // memory.
 func (o *ColdOptions) plain(ctx context.Context, objects []client.Segment, streams int) (*PlainReport, error) {
 	if len(objects) == 0 {
-		return nil, errors.New("the node names no object of the topic: there is nothing to compare with")
+		return nil, errors.New("the topic has no remote-only segments to compare with")
 	}
 	p := &PlainReport{RangeBytes: o.RangeBytes, Streams: streams}
 	var err error

@@ -78,7 +78,7 @@ func TestColdOfACache(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := rep.Cold
-	if c.Objects == 0 || c.FromBucket*10 > c.Objects || c.Ratio != 0 || c.Plain == nil || !strings.Contains(strings.Join(rep.Notes, " "), "Restart the node") {
+	if c.Objects == 0 || c.FromBucket*10 > c.Objects || c.Ratio != 0 || c.Plain == nil || !strings.Contains(strings.Join(rep.Notes, " "), "restart the node") {
 		t.Errorf("%+v, %v", c, rep.Notes)
 	}
 	var text strings.Builder
@@ -107,7 +107,7 @@ func TestColdPart(t *testing.T) {
 	} {
 		rep := Report{Records: 25, Server: &ServerCost{BucketDown: v.down}}
 		c := ColdReport{Offsets: 100, RemoteOnly: v.remote}
-		c.came(&rep, []client.Segment{{Bytes: 600}, {Bytes: 400}}, v.limited)
+		c.recordSources(&rep, []client.Segment{{Bytes: 600}, {Bytes: 400}}, v.limited)
 		if c.Objects != v.objects || c.FromBucket != v.from || c.cold() != v.cold || (len(rep.Notes) == 0) != v.cold {
 			t.Errorf("%+v: %+v, %v", v, c, rep.Notes)
 		}

@@ -19,8 +19,7 @@ const stallTime = 60 * time.Second
 
 const fetchKey = 1 // of a Fetch request
 
-// ConsumeOptions say what to consume: a topic from its earliest offsets up to the
-// ends that it has when the run begins.
+// ConsumeOptions configures Consume.
 type ConsumeOptions struct {
 	Target
 	Limits
@@ -29,20 +28,20 @@ type ConsumeOptions struct {
 	MaxPartitionBytes int32
 	Verify            bool
 	Expect            int64 // records of benchmarks that there should be in all; 0: not known. It needs Verify.
-	// Cleanup deletes the topic in the end, if its name is one of a benchmark.
+	// Cleanup deletes the topic afterwards, if its name is one of a benchmark.
 	Cleanup bool
 }
 
-// Valid returns nil if the options make sense.
+// Valid checks the options.
 func (o *ConsumeOptions) Valid() error {
 	if o.Clients < 1 {
-		return errors.New("--concurrency is at least 1")
+		return errors.New("--concurrency must be at least 1")
 	}
 	if o.MaxBytes < 1 || o.MaxPartitionBytes < 1 {
-		return errors.New("--fetch-bytes and --partition-bytes are at least 1")
+		return errors.New("--fetch-bytes and --partition-bytes must be at least 1")
 	}
 	if o.Expect < 0 || o.Expect > 0 && !o.Verify {
-		return errors.New("--expect is a number of records and needs --verify")
+		return errors.New("--expect needs --verify and must not be negative")
 	}
 	return nil
 }
@@ -50,8 +49,8 @@ func (o *ConsumeOptions) Valid() error {
 // span is the part of a partition that is to be read.
 type span struct{ start, end int64 }
 
-// Consume reads the topic and says how fast it came. The report is of what was
-// measured, also with an error.
+// Consume measures reading a topic from its earliest offsets to its current end. It returns a
+// partial report with an error.
 func Consume(ctx context.Context, o ConsumeOptions) (Report, error) {
 	rep := Report{Bench: "consume", Brokers: strings.Join(o.Brokers, ","), Topic: o.Topic, Clients: o.Clients}
 	return rep, o.into(ctx, &rep)
@@ -97,22 +96,22 @@ func (o *ConsumeOptions) into(ctx context.Context, rep *Report) (err error) {
 	return verdict(rep.Verify)
 }
 
-// verdict is the error of records that are not what was produced.
+// verdict returns an error if verification failed.
 func verdict(v *Verification) error {
 	switch {
 	case v == nil:
 		return nil
 	case !v.OK():
-		return fmt.Errorf("the records are not those that were produced: %d damaged, %d doubled, %d reordered", v.Damaged, v.Doubled, v.Reordered)
+		return fmt.Errorf("verification failed: %d corrupt, %d duplicated, %d reordered", v.Damaged, v.Doubled, v.Reordered)
 	case v.Missing > 0 && !v.Excused:
-		return fmt.Errorf("%d records are missing: they are lost, unless the run that produced them ended with an error or was cut off", v.Lost)
+		return fmt.Errorf("%d records are missing: they are lost, unless the producing run failed or was interrupted", v.Lost)
 	case v.Records == v.Foreign && v.Records > 0:
 		return errors.New("no record was written by strandline bench produce: there is nothing to verify")
 	}
 	return nil
 }
 
-// spans asks what there is to read.
+// spans returns the offset range of each partition.
 func (o *ConsumeOptions) spans(ctx context.Context, cl *kgo.Client) (map[int32]span, error) {
 	admin := kadm.NewClient(cl)
 	starts, err := admin.ListStartOffsets(ctx, o.Topic)
@@ -241,7 +240,7 @@ func (r *reader) poll(ctx context.Context) (kgo.Fetches, error) {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case bounded.Err() != nil && fetches.NumRecords() == 0:
-		return nil, fmt.Errorf("no record came for %s: partitions %v are not read up", stallTime, r.unread())
+		return nil, fmt.Errorf("no record arrived for %s: partitions %v have unread records", stallTime, r.unread())
 	}
 	var errs []error
 	fetches.EachError(func(topic string, p int32, err error) {
@@ -311,26 +310,25 @@ func (c *consuming) fill(rep *Report, spans map[int32]span) {
 	v := rep.Verify
 	switch {
 	case v.Missing == 0 && v.Expected == 0 && rep.Bench == "consume":
-		rep.note("records that are missing behind the last one of a producer do not show: say --expect with the number that `bench produce` printed")
+		rep.note("records lost at the end of the log are not detected: pass --expect with the count that `bench produce` printed")
 	case v.Missing == 0:
 	case unread > 0:
-		rep.note("missing records may be in what was not read")
+		rep.note("the missing records may be in the unread part of the topic")
 		v.Excused = true
 	case v.Lost == 0:
-		rep.note("partitions do not begin at 0: the missing records may have been deleted there")
+		rep.note("the log start offset is above 0: the missing records may have been deleted")
 		v.Excused = true
 	case v.Lost < v.Missing:
-		rep.note(fmt.Sprintf("partitions do not begin at 0: %d of the missing records may have been deleted there, %d were not", v.Missing-v.Lost, v.Lost))
+		rep.note(fmt.Sprintf("the log start offset is above 0: %d of the missing records may have been deleted, %d were not", v.Missing-v.Lost, v.Lost))
 	}
 }
 
-// fetchTimes takes the time of each fetch that brought records, from its request's first
-// byte to its answer's last. Any other is no work of the server's: a client that has read
-// its partitions up goes on asking, and each time waits for as long as it may.
+// fetchTimes records the round trip of each fetch that returned records. Empty fetches would
+// measure only the long-poll timeout.
 type fetchTimes struct {
 	watch *stopwatch
 	mu    sync.Mutex
-	took  map[int32]time.Duration // by node: of an answer that was not looked into yet
+	took  map[int32]time.Duration // latest unparsed response, by node
 }
 
 var (

@@ -1,16 +1,10 @@
-// Package bench measures a Kafka server through standard requests only, so that
-// any server can be measured the same way: produce, consume, cold (consume of
-// what is in the object store alone, next to plain ranged GETs), group (commits and
-// rebalances), and rebuild.
+// Package bench implements the produce, consume, cold read, group and rebuild benchmarks. The
+// Kafka benchmarks use only standard requests, so they work with any server.
 //
-// A run owns its clients, its histograms and the topic that it made. Nothing is
-// written to a topic that was not made for this unless the caller insists.
-//
-// Invariants: a record counts once it was acknowledged or consumed, never when it
-// was sent; a run that ends early, by an error or a cancelled context, reports
-// what it has measured up to then; the payload of each record carries its run,
-// its number and a checksum, so a consumer can tell a lost, doubled, reordered
-// or damaged record.
+// A record counts when it is acknowledged or consumed. A run that ends early reports its partial
+// measurements. Each payload has a run ID, a sequence number and a checksum, which reveal lost,
+// duplicated, reordered and corrupt records. Writing to a topic that is not a benchmark topic
+// requires confirmation.
 package bench
 
 import (
@@ -19,16 +13,15 @@ import (
 	"strings"
 )
 
-// TopicPrefix begins the names of topics that are taken to be for benchmarks:
-// they are written to and deleted without further questions.
+// TopicPrefix marks benchmark topics, which may be written to and deleted without confirmation.
 const TopicPrefix = "strandline-bench"
 
-// ErrRefused is what a run answers that would touch somebody's records.
+// ErrRefused reports that a run would modify data that does not belong to a benchmark.
 var ErrRefused = errors.New("refused")
 
 // ownTopic reports whether the name is one of a topic for benchmarks.
 func ownTopic(name string) bool { return strings.HasPrefix(name, TopicPrefix) }
 
-func refuse(format string, args ...any) error {
+func reject(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }

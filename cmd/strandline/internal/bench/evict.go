@@ -12,8 +12,8 @@ import (
 // evictTime bounds how long a node may take to drop what it has.
 const evictTime = 10 * time.Minute
 
-// evict closes and copies everything, and has the node drop it from its disk. The
-// topic's own limits are put back in the end: they do not bring anything back.
+// evict rolls, uploads and evicts all local segments, then restores the topic's retention
+// settings.
 func evict(ctx context.Context, a *client.Client, topic string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, evictTime)
 	defer cancel()
@@ -34,7 +34,7 @@ func evict(ctx context.Context, a *client.Client, topic string) (err error) {
 			return fmt.Errorf("evict topic %s, partition %d: %w", topic, p.Index, err)
 		}
 	}
-	defer func() { // also if that fails: it may have been done all the same
+	defer func() { // a failed request may still have been applied
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 		defer cancel()
 		err = errors.Join(err, a.AlterConfigs(bounded, topic, back))
@@ -52,7 +52,7 @@ func evict(ctx context.Context, a *client.Client, topic string) (err error) {
 	}
 	for _, p := range t.Detail {
 		if p.LocalLogStart < p.HighWatermark {
-			return fmt.Errorf("evict topic %s: partition %d still has offsets %d to %d on its disk: `strandline segments %s/%d --explain` says why",
+			return fmt.Errorf("evict topic %s: partition %d still has offsets %d to %d on its disk: see `strandline segments %s/%d --explain`",
 				topic, p.Index, p.LocalLogStart, p.HighWatermark, topic, p.Index)
 		}
 	}

@@ -22,8 +22,7 @@ const (
 	heartbeatKey, heartbeatVersion = 68, 1 // of a member by that protocol
 )
 
-// GroupOptions say what consumer group to measure. It is made for the run and deleted
-// after it; the topic is not written to.
+// GroupOptions configures Group, which uses a temporary group and writes no records.
 type GroupOptions struct {
 	Target
 	TopicOptions
@@ -34,17 +33,17 @@ type GroupOptions struct {
 	Heartbeat  time.Duration // of classic members; others are told by the server
 }
 
-// Valid returns nil if the options make sense.
+// Valid checks the options.
 func (o *GroupOptions) Valid() error {
 	switch {
 	case o.Members < 1:
-		return errors.New("--members is at least 1")
+		return errors.New("--members must be at least 1")
 	case o.Protocol != Classic && o.Protocol != Consumer:
 		return fmt.Errorf("--protocol %s: choose %s or %s", o.Protocol, Classic, Consumer)
 	case o.Duration < 0 || o.Rebalances < 0 || o.Duration == 0 && o.Rebalances == 0:
-		return errors.New("--duration or --rebalances is above 0, and neither below")
+		return errors.New("--duration or --rebalances must be positive, and neither may be negative")
 	case o.Heartbeat < time.Millisecond || o.Heartbeat > 10*time.Second:
-		return errors.New("--heartbeat is 1ms to 10s")
+		return errors.New("--heartbeat must be from 1ms to 10s")
 	case o.Create && int(o.Partitions) <= o.Members:
 		return o.tooFew(int(o.Partitions))
 	}
@@ -52,11 +51,11 @@ func (o *GroupOptions) Valid() error {
 }
 
 func (o *GroupOptions) tooFew(partitions int) error {
-	return fmt.Errorf("%d partitions for %d members and one that comes and goes: each needs one at least", partitions, o.Members)
+	return fmt.Errorf("%d partitions are too few for %d members and the extra member: raise --partitions or lower --members", partitions, o.Members)
 }
 
-// Group measures commits of a group at rest, then the time in which it takes in a
-// member and lets it go. The report is of what was measured, also with an error.
+// Group measures the commits of a stable group, then its rebalances. It returns a partial report
+// with an error.
 func Group(ctx context.Context, o GroupOptions) (rep GroupReport, err error) {
 	rep = GroupReport{Bench: "group", Brokers: strings.Join(o.Brokers, ","), Topic: o.Topic, Protocol: o.Protocol, Members: o.Members}
 	cl, err := o.open(ctx)
@@ -64,14 +63,14 @@ func Group(ctx context.Context, o GroupOptions) (rep GroupReport, err error) {
 		return rep, err
 	}
 	defer cl.Close()
-	if err := o.speaks(ctx, cl); err != nil {
+	if err := o.checkProtocol(ctx, cl); err != nil {
 		return rep, err
 	}
 	partitions, done, err := o.topic(ctx, cl, o.TopicOptions, false)
 	if err != nil {
 		return rep, err
 	}
-	c := &crew{o: &o, name: TopicPrefix + "-" + strings.ToLower(rand.Text()), partitions: partitions, owners: map[int32]*member{}, changed: make(chan struct{})}
+	c := &groupRun{o: &o, name: TopicPrefix + "-" + strings.ToLower(rand.Text()), partitions: partitions, owners: map[int32]*member{}, changed: make(chan struct{})}
 	defer func() {
 		c.close()
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
@@ -91,9 +90,9 @@ func Group(ctx context.Context, o GroupOptions) (rep GroupReport, err error) {
 	return rep, err
 }
 
-// speaks returns nil if the server knows the protocol. The client would silently take
-// the other one.
-func (o *GroupOptions) speaks(ctx context.Context, cl *kgo.Client) error {
+// checkProtocol checks that the server supports the protocol, because the client would silently
+// fall back.
+func (o *GroupOptions) checkProtocol(ctx context.Context, cl *kgo.Client) error {
 	if o.Protocol == Classic {
 		return nil
 	}
@@ -109,8 +108,8 @@ func (o *GroupOptions) speaks(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-// crew is the members of the group, and who has which partition.
-type crew struct {
+// groupRun tracks the members and their assignments.
+type groupRun struct {
 	o          *GroupOptions
 	name       string
 	partitions int
@@ -119,22 +118,22 @@ type crew struct {
 	members []*member
 	owners  map[int32]*member
 	failed  error         // the last one of any member
-	changed chan struct{} // closed, and made anew, with each change
+	changed chan struct{} // closed and replaced on each change
 }
 
 // member is one consumer.
 type member struct {
-	crew   *crew
-	client *kgo.Client
+	groupRun *groupRun
+	client   *kgo.Client
 }
 
-func (c *crew) run(ctx context.Context, rep *GroupReport) error {
+func (c *groupRun) run(ctx context.Context, rep *GroupReport) error {
 	for range c.o.Members {
 		if _, err := c.join(ctx); err != nil {
 			return err
 		}
 	}
-	if err := c.settle(ctx); err != nil {
+	if err := c.awaitStable(ctx); err != nil {
 		return err
 	}
 	if c.o.Duration > 0 {
@@ -157,7 +156,7 @@ func (c *crew) run(ctx context.Context, rep *GroupReport) error {
 			c.leave(extra)
 			extra = nil
 		}
-		if err := c.settle(ctx); err != nil {
+		if err := c.awaitStable(ctx); err != nil {
 			return err
 		}
 		watch.record(time.Since(began))
@@ -166,8 +165,8 @@ func (c *crew) run(ctx context.Context, rep *GroupReport) error {
 }
 
 // join adds a member, which does not have partitions yet.
-func (c *crew) join(ctx context.Context) (*member, error) {
-	m := &member{crew: c}
+func (c *groupRun) join(ctx context.Context) (*member, error) {
+	m := &member{groupRun: c}
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(c.name), kgo.ConsumeTopics(c.o.Topic), kgo.DisableAutoCommit(), kgo.HeartbeatInterval(c.o.Heartbeat), kgo.WithHooks(m),
 		kgo.OnPartitionsAssigned(m.has(true)), kgo.OnPartitionsRevoked(m.has(false)), kgo.OnPartitionsLost(m.has(false)),
@@ -182,8 +181,8 @@ func (c *crew) join(ctx context.Context) (*member, error) {
 	return m, err
 }
 
-// leave ends a member, whose partitions belong to nobody from then on.
-func (c *crew) leave(m *member) {
+// leave closes a member and clears its assignment.
+func (c *groupRun) leave(m *member) {
 	c.change(func() {
 		for i := range c.members {
 			if c.members[i] == m {
@@ -200,7 +199,7 @@ func (c *crew) leave(m *member) {
 	m.client.Close()
 }
 
-func (c *crew) close() {
+func (c *groupRun) close() {
 	var all errgroup.Group
 	for _, m := range c.members {
 		if m.client != nil {
@@ -210,7 +209,7 @@ func (c *crew) close() {
 	_ = all.Wait()
 }
 
-func (c *crew) change(f func()) {
+func (c *groupRun) change(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f()
@@ -221,12 +220,12 @@ func (c *crew) change(f func()) {
 // has is what the client calls when it was given partitions, or they were taken away.
 func (m *member) has(given bool) func(context.Context, *kgo.Client, map[string][]int32) {
 	return func(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
-		m.crew.change(func() {
-			for _, p := range topics[m.crew.o.Topic] {
+		m.groupRun.change(func() {
+			for _, p := range topics[m.groupRun.o.Topic] {
 				if given {
-					m.crew.owners[p] = m
-				} else if m.crew.owners[p] == m {
-					delete(m.crew.owners, p)
+					m.groupRun.owners[p] = m
+				} else if m.groupRun.owners[p] == m {
+					delete(m.groupRun.owners, p)
 				}
 			}
 		})
@@ -237,11 +236,11 @@ var _ kgo.HookGroupManageError = (*member)(nil)
 
 // OnGroupManageError is kgo.HookGroupManageError. The client tries again.
 func (m *member) OnGroupManageError(err error) {
-	m.crew.change(func() { m.crew.failed = err })
+	m.groupRun.change(func() { m.groupRun.failed = err })
 }
 
-// settled needs mu to be held.
-func (c *crew) settled() bool {
+// stable needs mu to be held.
+func (c *groupRun) stable() bool {
 	busy := map[*member]bool{}
 	for _, m := range c.owners {
 		busy[m] = true
@@ -249,21 +248,21 @@ func (c *crew) settled() bool {
 	return len(c.owners) == c.partitions && len(busy) == len(c.members)
 }
 
-// settle waits until every partition has a member, and every member a partition.
-func (c *crew) settle(ctx context.Context) error {
+// awaitStable waits until every partition has a member, and every member a partition.
+func (c *groupRun) awaitStable(ctx context.Context) error {
 	late := time.NewTimer(stallTime)
 	defer late.Stop()
 	for {
 		c.mu.Lock()
-		settled, changed, failed := c.settled(), c.changed, c.failed
+		stable, changed, failed := c.stable(), c.changed, c.failed
 		c.mu.Unlock()
-		if settled {
+		if stable {
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-late.C:
-			return errors.Join(fmt.Errorf("the group has not shared out its partitions for %s", stallTime), c.o.explain(failed))
+			return errors.Join(fmt.Errorf("the group did not finish rebalancing within %s", stallTime), c.o.explain(failed))
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -271,7 +270,7 @@ func (c *crew) settle(ctx context.Context) error {
 }
 
 // commits has each member commit all its partitions, again as soon as it is answered.
-func (c *crew) commits(ctx context.Context, rep *GroupReport) error {
+func (c *groupRun) commits(ctx context.Context, rep *GroupReport) error {
 	m, err := begin(ctx, c.o.Admin)
 	if err != nil {
 		return err
@@ -295,19 +294,19 @@ func (c *crew) commits(ctx context.Context, rep *GroupReport) error {
 
 func (m *member) commit(ctx context.Context, watch *stopwatch) error {
 	var at []*kgo.Record
-	m.crew.mu.Lock()
-	for p, owner := range m.crew.owners {
+	m.groupRun.mu.Lock()
+	for p, owner := range m.groupRun.owners {
 		if owner == m {
-			at = append(at, &kgo.Record{Topic: m.crew.o.Topic, Partition: p, LeaderEpoch: -1})
+			at = append(at, &kgo.Record{Topic: m.groupRun.o.Topic, Partition: p, LeaderEpoch: -1})
 		}
 	}
-	m.crew.mu.Unlock()
+	m.groupRun.mu.Unlock()
 	for ctx.Err() == nil {
 		began := time.Now()
 		if err := m.client.CommitRecords(ctx, at...); err == nil {
 			watch.record(time.Since(began))
 		} else if ctx.Err() == nil {
-			return fmt.Errorf("commit: %w", m.crew.o.explain(err))
+			return fmt.Errorf("commit: %w", m.groupRun.o.explain(err))
 		}
 		for _, r := range at {
 			r.Offset++

@@ -6,8 +6,7 @@ import (
 	"text/tabwriter"
 )
 
-// GroupReport is what a group took. Commits are requests, each with all partitions of
-// a member.
+// GroupReport is the result of Group. A commit is one request with all of a member's partitions.
 type GroupReport struct {
 	Bench      string `json:"bench"`
 	Brokers    string `json:"brokers"`
@@ -22,14 +21,13 @@ type GroupReport struct {
 	ClientCPU        float64     `json:"client_cpu_s"`
 	Server           *ServerCost `json:"server,omitempty"`
 
-	// Rebalance is from a member's coming or going until every partition has a member
-	// again and every member a partition.
+	// Rebalance is the time from a join or leave until the assignment is complete.
 	Rebalance *Latency `json:"rebalance,omitempty"`
 
 	Interrupted bool `json:"interrupted,omitempty"`
 }
 
-// WriteTo prints the report for people.
+// WriteTo prints the report as text.
 func (r *GroupReport) WriteTo(w io.Writer) (int64, error) {
 	var b counter
 	tw := tabwriter.NewWriter(io.MultiWriter(w, &b), 0, 0, 2, ' ', 0)
@@ -45,7 +43,7 @@ func (r *GroupReport) WriteTo(w io.Writer) (int64, error) {
 		fmt.Fprintf(tw, "rebalances\t%d\t\tp50 %.0f ms\tp99 %.0f ms\tmax %.0f ms\n", l.Count, l.P50, l.P99, l.Max)
 	}
 	if r.Interrupted {
-		fmt.Fprintln(tw, "interrupted: this is what was measured until then")
+		fmt.Fprintln(tw, "interrupted: the results are partial")
 	}
 	err := tw.Flush()
 	return int64(b), err

@@ -87,7 +87,7 @@ func TestWhenARebalanceIsOver(t *testing.T) {
 		{map[int32]*member{0: a, 2: b}, []*member{a, b}, false},
 		{map[int32]*member{0: a, 1: a, 2: b}, []*member{a, b}, true},
 	} {
-		if c := (&crew{partitions: 3, owners: w.owners, members: w.members}); c.settled() != w.want {
+		if c := (&groupRun{partitions: 3, owners: w.owners, members: w.members}); c.stable() != w.want {
 			t.Errorf("%d partitions have one of %d members: %v", len(w.owners), len(w.members), !w.want)
 		}
 	}
@@ -98,13 +98,13 @@ func TestGroupOfTooFewPartitions(t *testing.T) {
 	brokers := fake(t).ListenAddrs()
 	o := groupOptions(brokers, Classic)
 	if o.Partitions = 3; o.Valid() == nil {
-		t.Error("3 partitions for 3 members and another one are enough")
+		t.Error("3 partitions are too few for 3 members and another one are enough")
 	}
 	p := produceOptions(brokers, 1)
 	p.Partitions = 3
 	mustProduce(t, p)
 	o.Create, o.Cleanup = false, false
-	if rep, err := Group(t.Context(), o); err == nil || rep.Commit != nil || !strings.Contains(err.Error(), "3 partitions for 3 members") {
+	if rep, err := Group(t.Context(), o); err == nil || rep.Commit != nil || !strings.Contains(err.Error(), "3 partitions are too few for 3 members") {
 		t.Errorf("%+v, %v", rep, err)
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"math/bits"
 )
 
-// maxProblems bounds the problems that are told one by one.
+// maxProblems limits the problems that are listed individually.
 const maxProblems = 10
 
-// Verification is what a consumer found when it checked every record.
+// Verification is the result of checking every consumed record.
 type Verification struct {
 	Records   int64    `json:"records"`
 	Producers int      `json:"producers"` // runs times producers whose records were seen
@@ -20,17 +20,15 @@ type Verification struct {
 	Damaged   int64    `json:"damaged"`
 	Doubled   int64    `json:"doubled"`
 	Reordered int64    `json:"reordered"` // a lower number after a higher one of the same producer
-	Missing   int64    `json:"missing"`   // numbers below the highest one that never came, or what there is less than was expected
+	Missing   int64    `json:"missing"`   // gaps in the sequence numbers, or the shortfall from Expected
 	Lost      int64    `json:"lost"`      // of Missing, those that no log start above 0 explains
 	Expected  int64    `json:"expected,omitempty"`
 	Excused   bool     `json:"excused"`  // what is missing was not read, or may have been deleted
 	Problems  []string `json:"problems"` // the first ones
 }
 
-// OK reports whether every record was there once, in order and undamaged.
-// Missing is the caller's to judge: retention may have taken what is missing, and
-// the records behind the highest number of a producer are missed by nobody who
-// does not know how many there were.
+// OK reports whether no record was corrupt, duplicated or reordered. The caller evaluates
+// Missing, which retention may explain.
 func (v *Verification) OK() bool { return v.Damaged == 0 && v.Doubled == 0 && v.Reordered == 0 }
 
 // source is who wrote a record.
@@ -110,11 +108,11 @@ func (l *ledger) add(partition int32, offset int64, value []byte) {
 		l.found.Foreign++
 		return
 	case err == nil && st.number >= maxNumber:
-		err = fmt.Errorf("its number is %d", st.number)
+		err = fmt.Errorf("invalid sequence number %d", st.number)
 	}
 	if err != nil {
 		l.found.Damaged++
-		l.problem("partition %d, offset %d: the record is damaged: %v", partition, offset, err)
+		l.problem("partition %d, offset %d: the record is corrupt: %v", partition, offset, err)
 		return
 	}
 	src := source{st.run, st.producer}
@@ -123,7 +121,7 @@ func (l *ledger) add(partition int32, offset int64, value []byte) {
 	}
 	if l.sources[src].add(st.number) {
 		l.found.Doubled++
-		l.problem("partition %d, offset %d: record %d of producer %d is there twice", partition, offset, st.number, st.producer)
+		l.problem("partition %d, offset %d: record %d of producer %d is duplicated", partition, offset, st.number, st.producer)
 	}
 	p := place{src, partition}
 	if first, ok := l.first[p]; !ok || st.number < first {
@@ -165,9 +163,8 @@ func (l *ledger) merge(o *ledger) {
 	}
 }
 
-// verification counts what is missing and returns everything. starts are the log
-// starts of the partitions: what was below them may have been deleted. expected
-// is how many records there should be, 0: nobody knows.
+// verification counts the missing records and returns the result. starts holds the log start
+// offsets. expected is the total number of records, or 0 if unknown.
 func (l *ledger) verification(starts map[int32]int64, expected int64) *Verification {
 	v := l.found
 	v.Producers, v.Expected = len(l.sources), expected
@@ -184,7 +181,7 @@ func (l *ledger) verification(starts map[int32]int64, expected int64) *Verificat
 		v.Missing += int64(n)
 		below += int64(s.missing(l.explained(src, starts)))
 		if len(v.Problems) < maxProblems {
-			v.Problems = append(v.Problems, fmt.Sprintf("producer %d of run %016x: %d of its first %d records are not there", src.producer, src.run, n, s.next))
+			v.Problems = append(v.Problems, fmt.Sprintf("producer %d of run %016x: %d of its first %d records are missing", src.producer, src.run, n, s.next))
 		}
 	}
 	v.Lost = v.Missing - min(below, deleted)
@@ -192,7 +189,7 @@ func (l *ledger) verification(starts map[int32]int64, expected int64) *Verificat
 		return &v
 	}
 	if short := expected - have; short > v.Missing && len(v.Problems) < maxProblems {
-		v.Problems = append(v.Problems, fmt.Sprintf("%d records are there and %d were expected", have, expected))
+		v.Problems = append(v.Problems, fmt.Sprintf("found %d records, expected %d", have, expected))
 	}
 	v.Missing, v.Lost = max(v.Missing, expected-have), max(v.Lost, expected-have-deleted)
 	return &v

@@ -16,7 +16,7 @@ func book(entries ...entry) *ledger {
 	l := newLedger()
 	for i, e := range entries {
 		b := make([]byte, 64)
-		seal(b, e.stamp, l.table)
+		writeStamp(b, e.stamp, l.table)
 		if e.harm != nil {
 			b = e.harm(b)
 		}
@@ -41,12 +41,12 @@ func TestLedger(t *testing.T) {
 	}{
 		"all there":                       {[]entry{rec(0, 1, 0), rec(1, 1, 1), rec(0, 1, 2), rec(0, 2, 0)}, Verification{Records: 4, Producers: 2}, ""},
 		"missing":                         {[]entry{rec(0, 1, 0), rec(0, 1, 3)}, Verification{Records: 2, Producers: 1, Missing: 2}, "2 of its first 4"},
-		"doubled":                         {[]entry{rec(0, 1, 0), rec(0, 1, 0)}, Verification{Records: 2, Producers: 1, Doubled: 1}, "is there twice"},
-		"doubled in another partition":    {[]entry{rec(0, 1, 0), rec(1, 1, 0)}, Verification{Records: 2, Producers: 1, Doubled: 1}, "is there twice"},
+		"doubled":                         {[]entry{rec(0, 1, 0), rec(0, 1, 0)}, Verification{Records: 2, Producers: 1, Doubled: 1}, "is duplicated"},
+		"doubled in another partition":    {[]entry{rec(0, 1, 0), rec(1, 1, 0)}, Verification{Records: 2, Producers: 1, Doubled: 1}, "is duplicated"},
 		"reordered":                       {[]entry{rec(0, 1, 1), rec(0, 1, 0)}, Verification{Records: 2, Producers: 1, Reordered: 1}, "comes after 1"},
 		"not reordered across partitions": {[]entry{rec(0, 1, 1), rec(1, 1, 0)}, Verification{Records: 2, Producers: 1}, ""},
-		"damaged":                         {[]entry{rec(0, 1, 0), {0, stamp{1, 1, 1}, flip}}, Verification{Records: 2, Producers: 1, Damaged: 1}, "offset 1: the record is damaged"},
-		"a number without end":            {[]entry{huge}, Verification{Records: 1, Damaged: 1}, "its number is"},
+		"damaged":                         {[]entry{rec(0, 1, 0), {0, stamp{1, 1, 1}, flip}}, Verification{Records: 2, Producers: 1, Damaged: 1}, "offset 1: the record is corrupt"},
+		"a number without end":            {[]entry{huge}, Verification{Records: 1, Damaged: 1}, "invalid sequence number"},
 		"foreign":                         {[]entry{rec(0, 1, 0), {harm: foreign}}, Verification{Records: 2, Producers: 1, Foreign: 1}, ""},
 	} {
 		got := *book(c.entries...).verification(nil, 0)

@@ -69,7 +69,7 @@ func (s *stopwatch) merge(o *stopwatch) {
 	s.h.Merge(o.h)
 }
 
-// ClientCost is what the benchmark's own process spent.
+// ClientCost is the resource usage of the benchmark process.
 type ClientCost struct {
 	CPUSeconds       float64 `json:"cpu_s"`
 	CPUPerGiB        float64 `json:"cpu_s_per_gib"`
@@ -78,13 +78,13 @@ type ClientCost struct {
 	GarbageCollected uint32  `json:"gc_cycles"`
 }
 
-// ServerCost is what the server spent, from its metrics.
+// ServerCost is the resource usage of the server, from its metrics.
 type ServerCost struct {
 	CPUSeconds float64 `json:"cpu_s"`
 	CPUPerGiB  float64 `json:"cpu_s_per_gib"`
 	RSSBytes   int64   `json:"rss_bytes"` // at the end
 	OpenFiles  int64   `json:"open_files"`
-	BucketDown int64   `json:"bucket_down_bytes"` // that the node read from its bucket, for anybody
+	BucketDown int64   `json:"bucket_down_bytes"` // downloaded for all clients
 }
 
 // meter measures what a run costs, from begin to end.
@@ -173,7 +173,7 @@ func serverMetrics(ctx context.Context, admin string) (out map[string]float64, e
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("metrics of the server: %s answers %s (is --admin its admin address?)", req.URL, resp.Status)
+		return nil, fmt.Errorf("metrics of the server: %s returned %s (is --admin its admin address?)", req.URL, resp.Status)
 	}
 	out = make(map[string]float64)
 	sc := bufio.NewScanner(resp.Body)

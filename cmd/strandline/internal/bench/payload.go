@@ -19,7 +19,7 @@ const (
 // MinRecordSize is the size of the smallest record that carries a number.
 const MinRecordSize = payloadHead
 
-// Fills of a payload behind its head.
+// Payload contents after the header.
 const (
 	FillRandom = "random" // does not compress
 	FillText   = "text"   // compresses about as JSON lines do
@@ -37,8 +37,8 @@ var errNoStamp = errors.New("it was not written by strandline bench")
 // castagnoli is made once per ledger and producer; the table behind it is shared.
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// seal writes s and the checksum into the head of a payload.
-func seal(b []byte, s stamp, table *crc32.Table) {
+// writeStamp writes s and the checksum into the head of a payload.
+func writeStamp(b []byte, s stamp, table *crc32.Table) {
 	be := binary.BigEndian
 	copy(b, payloadMagic)
 	be.PutUint64(b[4:], s.run)
@@ -51,7 +51,7 @@ func sum(b []byte, table *crc32.Table) uint32 {
 	return crc32.Update(crc32.Checksum(b[:payloadCRC], table), table, b[payloadHead:])
 }
 
-// open reads the head of a payload. errNoStamp is a record of somebody else.
+// open decodes a payload's header. It returns errNoStamp for a record from another producer.
 func open(b []byte, table *crc32.Table) (stamp, error) {
 	if len(b) < payloadHead || string(b[:4]) != payloadMagic {
 		return stamp{}, errNoStamp

@@ -14,7 +14,7 @@ func TestPayload(t *testing.T) {
 		b := make([]byte, size)
 		fill(b[payloadHead:], FillRandom, 1)
 		want := stamp{run: 1<<63 + 7, producer: 3, number: 1<<40 + 9}
-		seal(b, want, table)
+		writeStamp(b, want, table)
 		if got, err := open(b, table); got != want || err != nil {
 			t.Fatalf("%+v, %v", got, err)
 		}
@@ -38,7 +38,7 @@ func TestPayload(t *testing.T) {
 
 func FuzzOpenPayload(f *testing.F) {
 	b := make([]byte, 64)
-	seal(b, stamp{1, 2, 3}, castagnoli())
+	writeStamp(b, stamp{1, 2, 3}, castagnoli())
 	f.Add(b)
 	f.Add([]byte(payloadMagic))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -47,7 +47,7 @@ func FuzzOpenPayload(f *testing.F) {
 			return
 		}
 		again := bytes.Clone(b)
-		seal(again, s, castagnoli())
+		writeStamp(again, s, castagnoli())
 		if !bytes.Equal(again, b) {
 			t.Fatal("what was read is not what was written")
 		}

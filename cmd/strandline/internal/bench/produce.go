@@ -23,7 +23,7 @@ const (
 	// deliveryTime bounds one record, retries included, and so how long a run that ended
 	// by itself waits for the last ones.
 	deliveryTime = 2 * time.Minute
-	// tries of a record that a server refuses each time, as with a full disk: some 10 s.
+	// tries limits the retries of a record to about 10 s.
 	tries = 200
 	// bufferBytes bounds the payloads of one run that wait in its clients.
 	bufferBytes = 256 << 20
@@ -36,7 +36,7 @@ type Limits struct {
 	Duration time.Duration
 }
 
-// ProduceOptions say what to produce.
+// ProduceOptions configures Produce.
 type ProduceOptions struct {
 	Target
 	TopicOptions
@@ -56,19 +56,19 @@ type ProduceOptions struct {
 	tries int // 0: the usual ones
 }
 
-// Valid returns nil if the options make sense.
+// Valid checks the options.
 func (o *ProduceOptions) Valid() error {
 	switch {
 	case o.RecordSize < MinRecordSize:
-		return fmt.Errorf("--record-size %d: a record has at least %d bytes, for its number and checksum", o.RecordSize, MinRecordSize)
+		return fmt.Errorf("--record-size %d: a record needs at least %d bytes for its number and checksum", o.RecordSize, MinRecordSize)
 	case o.Fill != FillRandom && o.Fill != FillText:
 		return fmt.Errorf("--fill %q: choose %s or %s", o.Fill, FillRandom, FillText)
 	case o.Clients < 1 || o.Buffered < 1:
-		return errors.New("--concurrency and --buffered are at least 1")
+		return errors.New("--concurrency and --buffered must be at least 1")
 	case o.Rate < 0:
-		return errors.New("--rate is not negative")
+		return errors.New("--rate must not be negative")
 	case o.Limits == Limits{}:
-		return errors.New("say how long: --records, --bytes or --duration")
+		return errors.New("specify a limit: --records, --bytes or --duration")
 	case o.Idempotent && o.Acks != "all":
 		return errors.New("--idempotent needs --acks all")
 	}
@@ -121,8 +121,7 @@ func (o *ProduceOptions) buffered() int {
 	return max(1, min(o.Buffered, bufferBytes/o.RecordSize/o.Clients))
 }
 
-// Produce writes numbered records and says how fast they were acknowledged. The
-// report is of what was measured, also with an error.
+// Produce measures writing numbered records. It returns a partial report with an error.
 func Produce(ctx context.Context, o ProduceOptions) (rep Report, err error) {
 	rep = Report{
 		Bench: "produce", Brokers: strings.Join(o.Brokers, ","), Topic: o.Topic, RecordSize: int64(o.RecordSize), Acks: o.Acks,
@@ -258,8 +257,8 @@ type sender struct {
 	failed error // the first record that was not acknowledged
 }
 
-// send sends until the share or ctx is at its end, then waits for what is under
-// way until life ends.
+// send produces until its share is sent or ctx ends, then waits for acknowledgements until life
+// ends.
 func (s *sender) send(ctx, life context.Context) error {
 	began := time.Now()
 	timer := time.NewTimer(0)
@@ -277,7 +276,7 @@ func (s *sender) send(ctx, life context.Context) error {
 		if buf == nil {
 			break
 		}
-		seal(buf, stamp{run: s.run, producer: s.id, number: uint64(i)}, s.table)
+		writeStamp(buf, stamp{run: s.run, producer: s.id, number: uint64(i)}, s.table)
 		if s.every == 0 {
 			due = time.Now()
 		}

@@ -29,11 +29,11 @@ const (
 	recordsPerSegment = 1000
 )
 
-// RebuildOptions say what bucket to make and rebuild from.
+// RebuildOptions configures Rebuild.
 type RebuildOptions struct {
 	Config         gateway.Config // Bucket is the one to fill: an empty prefix of its own
 	Bucket         remote.Bucket  // nil: what Config.Bucket names
-	Work           string         // folder for data directories; the caller removes it
+	Work           string         // directory for data directories; the caller removes it
 	Segments       int
 	Partitions     int
 	CompanionBytes int // of each segment: its indexes
@@ -43,22 +43,22 @@ type RebuildOptions struct {
 	Log   hclog.Logger
 }
 
-// Valid returns nil if the options make sense.
+// Valid checks the options.
 func (o *RebuildOptions) Valid() error {
 	switch {
 	case o.Segments < 1 || o.Partitions < 1:
-		return errors.New("--segments and --partitions are at least 1")
+		return errors.New("--segments and --partitions must be at least 1")
 	case o.Partitions > o.Segments:
-		return fmt.Errorf("--partitions %d: each partition has at least one of the %d segments", o.Partitions, o.Segments)
+		return fmt.Errorf("--partitions %d must not exceed --segments %d", o.Partitions, o.Segments)
 	case o.CompanionBytes < 0 || o.CompanionBytes > remote.MaxMetaSize/2:
 		return fmt.Errorf("--companion-bytes %d: at most %d", o.CompanionBytes, remote.MaxMetaSize/2)
 	case o.Known < 0 || o.Known > 100:
-		return fmt.Errorf("--known %d: it is a percentage", o.Known)
+		return fmt.Errorf("--known %d must be a percentage from 0 to 100", o.Known)
 	}
 	return nil
 }
 
-// RebuildReport is what rebuilding took.
+// RebuildReport is the result of Rebuild.
 type RebuildReport struct {
 	Bench          string         `json:"bench"`
 	Bucket         string         `json:"bucket"`
@@ -82,11 +82,11 @@ type RebuildTiming struct {
 	CPUSeconds        float64 `json:"cpu_s"`
 }
 
-// WriteTo prints the report for people.
+// WriteTo prints the report as text.
 func (r *RebuildReport) WriteTo(w io.Writer) (int64, error) {
 	var b counter
 	tw := tabwriter.NewWriter(io.MultiWriter(w, &b), 0, 0, 2, ' ', 0)
-	fmt.Fprintf(tw, "rebuild from %s: %d segments in %d partitions, %d of them in the snapshot, companions of %d B; made in %.2f s\n",
+	fmt.Fprintf(tw, "rebuild from %s: %d segments in %d partitions, %d of them in the snapshot, indexes of %d B; generated in %.2f s\n",
 		r.Bucket, r.Segments, r.Partitions, r.Known, r.CompanionBytes, r.MadeSeconds)
 	for _, t := range []struct {
 		name string
@@ -98,7 +98,7 @@ func (r *RebuildReport) WriteTo(w io.Writer) (int64, error) {
 		}
 	}
 	if r.Interrupted {
-		fmt.Fprintln(tw, "interrupted: this is what was measured until then")
+		fmt.Fprintln(tw, "interrupted: the results are partial")
 	}
 	err := tw.Flush()
 	return int64(b), err
@@ -112,8 +112,8 @@ func (c *counter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Rebuild makes a bucket, rebuilds from it and removes what it made. The report
-// is of what was measured, also with an error.
+// Rebuild generates a bucket, rebuilds from it and removes the objects. It returns a partial
+// report with an error.
 func Rebuild(ctx context.Context, o RebuildOptions) (rep RebuildReport, err error) {
 	rep = RebuildReport{
 		Bench: "rebuild", Segments: o.Segments, Partitions: o.Partitions, CompanionBytes: o.CompanionBytes, Known: o.Segments * o.Known / 100,
@@ -148,14 +148,13 @@ func Rebuild(ctx context.Context, o RebuildOptions) (rep RebuildReport, err erro
 	return rep, err
 }
 
-// checkUnused refuses a prefix that holds anything: it would be removed in the
-// end.
+// checkUnused rejects a nonempty prefix, because the cleanup deletes everything in it.
 func checkUnused(ctx context.Context, b remote.Bucket) error {
 	for o, err := range b.List(ctx, remote.ListOptions{}) {
 		if err != nil {
-			return fmt.Errorf("look into %s: %w", b, err)
+			return fmt.Errorf("list %s: %w", b, err)
 		}
-		return refuse("%s is not empty (%s is there): give a prefix of its own", b, o.Key)
+		return reject("%s is not empty (it contains %s): use an unused prefix", b, o.Key)
 	}
 	return nil
 }
@@ -168,14 +167,14 @@ func empty(ctx context.Context, b remote.Bucket) error {
 	var keys []string
 	for o, err := range b.List(ctx, remote.ListOptions{}) {
 		if err != nil {
-			return fmt.Errorf("remove what was made in %s: %w", b, err)
+			return fmt.Errorf("clean up %s: %w", b, err)
 		}
 		keys = append(keys, o.Key)
 	}
 	for len(keys) > 0 {
 		n := min(batch, len(keys))
 		if err := b.Delete(ctx, keys[:n]...); err != nil {
-			return fmt.Errorf("remove what was made in %s: %w", b, err)
+			return fmt.Errorf("clean up %s: %w", b, err)
 		}
 		keys = keys[n:]
 	}
@@ -192,7 +191,7 @@ func (o *RebuildOptions) time(ctx context.Context, b remote.Bucket, dry bool) (*
 		return nil, err
 	}
 	if !rep.Whole() {
-		return nil, errors.New("the rebuild did not find everything that was made")
+		return nil, errors.New("the rebuild reported missing data")
 	}
 	found := 0
 	for _, p := range rep.Partitions {

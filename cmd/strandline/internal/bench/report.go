@@ -7,8 +7,7 @@ import (
 	"text/tabwriter"
 )
 
-// Report is what a run measured. It marshals to JSON; members that a benchmark
-// does not measure are left out.
+// Report is the result of a produce, consume or cold run.
 type Report struct {
 	Bench       string `json:"bench"`
 	Brokers     string `json:"brokers"`
@@ -45,7 +44,7 @@ func (r *Report) note(text string) {
 	r.Notes = append(r.Notes, text)
 }
 
-// WriteTo prints the report for people.
+// WriteTo prints the report as text.
 func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	var b strings.Builder
 	r.head(&b)
@@ -88,7 +87,7 @@ func (r *Report) head(b *strings.Builder) {
 		b.WriteString(", one record at a time")
 	}
 	if r.TargetRate > 0 {
-		fmt.Fprintf(b, ", %.0f records/s asked for", r.TargetRate)
+		fmt.Fprintf(b, ", target %.0f records/s", r.TargetRate)
 	}
 	b.WriteString("\n")
 }
@@ -106,7 +105,7 @@ func (r *Report) latencyOf() string {
 
 func (r *Report) tail(b *strings.Builder) {
 	if v := r.Verify; v != nil {
-		fmt.Fprintf(b, "verified %d records of %d producers: %d damaged, %d doubled, %d reordered, %d missing, %d foreign\n",
+		fmt.Fprintf(b, "verified %d records of %d producers: %d corrupt, %d duplicated, %d reordered, %d missing, %d foreign\n",
 			v.Records, v.Producers, v.Damaged, v.Doubled, v.Reordered, v.Missing, v.Foreign)
 		for _, p := range v.Problems {
 			fmt.Fprintf(b, "problem: %s\n", p)
@@ -119,6 +118,6 @@ func (r *Report) tail(b *strings.Builder) {
 		fmt.Fprintf(b, "note: %s\n", n)
 	}
 	if r.Interrupted {
-		b.WriteString("interrupted: this is what was measured until then\n")
+		b.WriteString("interrupted: the results are partial\n")
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// connectTime bounds how long a server may take to answer at first, in total.
+// connectTime limits the wait for the server's first response.
 const connectTime = 10 * time.Second
 
 // Target is the server and the topic.
@@ -25,14 +25,14 @@ type Target struct {
 	Admin   string // admin address of a strandline node; empty: not asked
 }
 
-// TopicOptions say what may be done with the topic.
+// TopicOptions controls the creation and deletion of the topic.
 type TopicOptions struct {
 	Create     bool // make it if it is missing
 	Cleanup    bool // delete it in the end, if this run made it or its name is one of a benchmark
 	Yes        bool // write to an existing topic whatever its name
 	Partitions int32
 	Replicas   int16
-	Settings   map[string]string // of a topic that is made
+	Settings   map[string]string // of a new topic
 }
 
 // open returns a client that has reached the server.
@@ -53,7 +53,7 @@ func (t *Target) open(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error)
 	return cl, nil
 }
 
-// explain says what to do about an error of the server or of the way to it.
+// explain adds a remedy to a server or network error.
 func (t *Target) explain(err error) error {
 	where := strings.Join(t.Brokers, ",")
 	dns := (*net.DNSError)(nil)
@@ -62,19 +62,19 @@ func (t *Target) explain(err error) error {
 	case err == nil, errors.Is(err, context.Canceled), errors.Is(err, ErrRefused):
 		return err
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
-		return fmt.Errorf("topic %s does not exist on %s: correct --topic, or make it, as `strandline bench produce --create` does: %w", t.Topic, where, err)
+		return fmt.Errorf("topic %s does not exist on %s: correct --topic, or create it with `strandline bench produce --create`: %w", t.Topic, where, err)
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.SaslAuthenticationFailed):
-		return fmt.Errorf("%s does not let this client do that: the benchmark connects without TLS and without a user; give it a listener that allows that: %w", where, err)
+		return fmt.Errorf("%s denied access: use a listener that allows clients without TLS and without a user: %w", where, err)
 	case errors.Is(err, kerr.KafkaStorageError):
-		return fmt.Errorf("%s cannot write: its disk is full, or fails; its log says which: %w", where, err)
+		return fmt.Errorf("%s cannot write: its disk is full or failing; see the server's log: %w", where, err)
 	case errors.As(err, &dns):
-		return fmt.Errorf("the name of %s is not known: check --brokers: %w", where, err)
+		return fmt.Errorf("cannot resolve %s: check --brokers: %w", where, err)
 	case errors.As(err, &op) && op.Op == "dial":
-		return fmt.Errorf("nothing answers at %s: start the server, or check --brokers: %w", where, err)
+		return fmt.Errorf("cannot connect to %s: start the server, or check --brokers: %w", where, err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.As(err, &op) && op.Op == "read" && !op.Timeout():
-		return fmt.Errorf("%s closes the connection: is it a Kafka listener without TLS and SASL? %w", where, err)
+		return fmt.Errorf("%s closed the connection: is it a Kafka listener without TLS and SASL? %w", where, err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("%s does not answer in time: %w", where, err)
+		return fmt.Errorf("%s did not respond in time: %w", where, err)
 	}
 	return fmt.Errorf("%s: %w", where, err)
 }
@@ -103,9 +103,9 @@ func (t *Target) topic(ctx context.Context, cl *kgo.Client, o TopicOptions, writ
 	case detail.Err != nil:
 		return 0, nothing, t.explain(detail.Err)
 	case write && !ownTopic(t.Topic) && !o.Yes:
-		return 0, nothing, refuse("topic %s exists and its name does not begin with %s: writing to it would mix records of the benchmark with others; say --yes if that is wanted", t.Topic, TopicPrefix)
+		return 0, nothing, reject("topic %s exists and its name does not begin with %s: pass --yes to add benchmark records to it", t.Topic, TopicPrefix)
 	case o.Cleanup && !ownTopic(t.Topic):
-		return 0, nothing, refuse("topic %s was there before: --cleanup deletes only topics that the benchmark made or whose name begins with %s", t.Topic, TopicPrefix)
+		return 0, nothing, reject("topic %s already exists: --cleanup deletes only topics that the benchmark created or whose name begins with %s", t.Topic, TopicPrefix)
 	case o.Cleanup:
 		return len(detail.Partitions), remove, nil
 	}
@@ -140,7 +140,7 @@ func (t *Target) create(ctx context.Context, admin *kadm.Client, o TopicOptions)
 			return len(d.Partitions), nil
 		}
 		if time.Now().After(deadline) {
-			return 0, fmt.Errorf("topic %s was made and has no leaders after %s", t.Topic, connectTime)
+			return 0, fmt.Errorf("topic %s was created but has no leaders after %s", t.Topic, connectTime)
 		}
 		select {
 		case <-tick.C:

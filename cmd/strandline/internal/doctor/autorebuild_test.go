@@ -21,7 +21,7 @@ func TestClaimCheckWithAutoRebuild(t *testing.T) {
 		{false, control.ClaimRecord{}, Failed},
 	} {
 		s := gateway.Standing{Claim: &c.claim, New: c.empty, Known: !c.empty}
-		if got := withAutoRebuild(judgeStanding(s, "/data", false), s); got.Status != c.want {
+		if got := withAutoRebuild(evaluateStanding(s, "/data", false), s); got.Status != c.want {
 			t.Errorf("%+v: %+v", c, got)
 		}
 	}

@@ -1,12 +1,14 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"path"
+	"regexp"
 	"strings"
 	"time"
 
@@ -26,29 +28,29 @@ const (
 )
 
 // bucketChecks checks the bucket. What it writes is removed at the end.
-func (e *exam) bucketChecks(ctx context.Context) []Check {
+func (e *checker) bucketChecks(ctx context.Context) []Check {
 	if done := e.openBucket(ctx); done != nil {
 		if e.c.Bucket == "" || e.c.Bucket == "memory:" {
 			return done
 		}
-		return unlooked(done)
+		return skipRemaining(done)
 	}
 	if e.given == nil {
 		defer func(b remote.Bucket) { _ = b.Close() }(e.bucket) // connections that idle
 	}
-	r := &recorder{Bucket: e.bucket, folders: map[string]bool{}}
+	r := &recorder{Bucket: e.bucket, directories: map[string]bool{}}
 	e.bucket = r
-	defer e.removeFolders(r)
+	defer e.removeDirectories(r)
 	ctx, cancel := context.WithTimeout(ctx, bucketTime)
 	defer cancel()
 	began := time.Now()
 	if err := e.reach(ctx); err != nil {
 		if errors.Is(err, remote.ErrNoBucket) && e.c.CreateBucket && !e.usedBucket() {
-			return unlooked([]Check{ok("bucket", "%s does not exist yet: the first start creates it", e.bucket)})
+			return skipRemaining([]Check{ok("bucket", "%s does not exist yet: the first start creates it", e.bucket)})
 		}
-		return unlooked([]Check{unreachable("bucket", e.bucket.String(), err)})
+		return skipRemaining([]Check{unreachable("bucket", e.bucket.String(), err)})
 	}
-	first := ok("bucket", "%s answers after %s", e.bucket, round(time.Since(began)))
+	first := ok("bucket", "%s responded in %s", e.bucket, round(time.Since(began)))
 	if !e.bucket.Caps().StoresCRC32C {
 		first.Found += ", without checksums of whole objects (checksum=md5 in its URL)"
 	}
@@ -58,7 +60,7 @@ func (e *exam) bucketChecks(ctx context.Context) []Check {
 	} else {
 		checks = append(checks, skipped(probeNames())...)
 	}
-	return append(checks, e.standing(ctx), e.settings(ctx))
+	return append(checks, e.claim(ctx), e.settings(ctx))
 }
 
 // probeNames are the checks of probes.
@@ -66,30 +68,30 @@ func probeNames() []string {
 	return []string{"bucket.latency", "bucket.clock", "bucket.throughput"}
 }
 
-// afterBucket are the checks that need a bucket that answers.
+// afterBucket lists the checks that need a reachable bucket.
 func afterBucket() []string {
 	return append(append([]string{"bucket.promises"}, probeNames()...), "bucket.claim", "bucket.settings")
 }
 
-// unlooked adds the checks that need a bucket, none of which was made.
-func unlooked(checks []Check) []Check { return append(checks, skipped(afterBucket())...) }
+// skipRemaining marks the checks that need a bucket as skipped.
+func skipRemaining(checks []Check) []Check { return append(checks, skipped(afterBucket())...) }
 
 func skipped(names []string) []Check {
 	var out []Check
 	for _, name := range names {
-		out = append(out, skip(name, "not looked at: see the check of the bucket above"))
+		out = append(out, skip(name, "skipped: see the bucket check above"))
 	}
 	return out
 }
 
-// recorder notes the folders that objects are written to.
+// recorder notes the directories that objects are written to.
 type recorder struct {
 	remote.Bucket
-	folders map[string]bool
+	directories map[string]bool
 }
 
 func (r *recorder) Put(ctx context.Context, key string, body remote.Body, o remote.PutOptions) (remote.Object, error) {
-	r.folders[path.Dir(key)] = true
+	r.directories[path.Dir(key)] = true
 	return r.Bucket.Put(ctx, key, body, o)
 }
 
@@ -101,35 +103,35 @@ func (r *recorder) Settings(ctx context.Context) (remote.Settings, error) {
 	return remote.Settings{}, errors.ErrUnsupported
 }
 
-// removeFolders removes the folders that objects leave behind in a bucket that is
-// a folder. One that holds something is not removed.
-func (e *exam) removeFolders(r *recorder) {
+// removeDirectories removes the directories that objects leave behind in a bucket that is
+// a directory. One that holds something is not removed.
+func (e *checker) removeDirectories(r *recorder) {
 	root, isDir := strings.CutPrefix(r.String(), "dir:")
 	if !isDir {
 		return
 	}
-	for folder := range r.folders {
-		_ = e.fs.Remove(path.Join(root, "objects", folder))
+	for directory := range r.directories {
+		_ = e.fs.Remove(path.Join(root, "objects", directory))
 	}
 }
 
-// openBucket opens it, or returns what there is to say without one.
-func (e *exam) openBucket(ctx context.Context) []Check {
+// openBucket opens the bucket, or returns the checks that explain why it did not.
+func (e *checker) openBucket(ctx context.Context) []Check {
 	if e.bucket = e.given; e.bucket != nil {
 		return nil
 	}
 	c := ok("bucket", "none is configured")
-	folder, isDir := strings.CutPrefix(e.c.Bucket, "dir:")
+	directory, isDir := strings.CutPrefix(e.c.Bucket, "dir:")
 	switch {
 	case e.c.Bucket == "":
 		return []Check{c.warn("set bucket: until then every record is on this disk only")}
 	case e.c.Bucket == "memory:":
-		c.Found = "it is in the memory of a node"
-		return []Check{c.warn("set bucket to a folder or an S3 bucket: what is copied into memory goes with the process")}
+		c.Found = "in-memory bucket"
+		return []Check{c.warn("set bucket to a directory or an S3 bucket: uploaded data is lost when the process exits")}
 	case isDir:
-		if _, err := e.fs.Stat(folder); err != nil {
+		if _, err := e.fs.Stat(directory); err != nil {
 			// Opening it would make it.
-			return []Check{e.missingFolder(folder, err)}
+			return []Check{e.missingDirectory(directory, err)}
 		}
 	}
 	b, err := gateway.OpenBucket(ctx, e.c)
@@ -140,24 +142,24 @@ func (e *exam) openBucket(ctx context.Context) []Check {
 	return nil
 }
 
-// missingFolder is what there is to say of a folder that is not there.
-func (e *exam) missingFolder(folder string, err error) Check {
+// missingDirectory evaluates a directory bucket that does not exist.
+func (e *checker) missingDirectory(directory string, err error) Check {
 	c := ok("bucket", "%v", err)
 	if e.usedBucket() {
-		return c.fail("mount it, or correct bucket: this data directory was in use with a bucket, and the folder is gone; a node does not start")
+		return c.fail("mount the bucket directory or correct the bucket setting: this data directory has used a bucket and cannot start without it")
 	}
-	c.Found = folder + " does not exist yet: the first start makes it"
+	c.Found = directory + " does not exist yet: the first start creates it"
 	return c
 }
 
 // usedBucket reports whether the data directory has been started with a bucket.
-func (e *exam) usedBucket() bool {
+func (e *checker) usedBucket() bool {
 	_, err := e.fs.Stat(e.c.DataDir + "/" + gateway.StartsFile)
 	return err == nil
 }
 
 // reach asks for one object that is not there.
-func (e *exam) reach(ctx context.Context) error {
+func (e *checker) reach(ctx context.Context) error {
 	_, err := e.bucket.Stat(ctx, remote.SelfTestPrefix+rand.Text())
 	if errors.Is(err, remote.ErrNotFound) {
 		return nil
@@ -165,43 +167,54 @@ func (e *exam) reach(ctx context.Context) error {
 	return err
 }
 
-// unreachable says what to do about a bucket that does not let itself be used.
+// splitRemedy separates an error from the remedy that the S3 drivers append to it.
+func splitRemedy(err error) (cause, remedy string) {
+	text := fmt.Sprint(err)
+	if m := regexp.MustCompile(`^(.*); ((?:check|set|synchronize) [^;]*)$`).FindStringSubmatch(text); m != nil {
+		return m[1], m[2]
+	}
+	return text, ""
+}
+
+// unreachable converts a bucket error to a check with one remedy.
 func unreachable(name, where string, err error) Check {
-	c := ok(name, "%v", err)
+	cause, remedy := splitRemedy(err)
+	c := ok(name, "%s", cause)
 	switch {
 	case err == nil:
 		return c
 	case strings.Contains(err.Error(), "RequestTimeTooSkewed"):
-		return c.fail("set this machine's clock: the store refuses requests whose time is more than 15 minutes off")
+		return c.fail("set this machine's clock: the store rejects requests with more than 15 minutes of skew")
 	case strings.Contains(err.Error(), "wrong region"):
-		return c.fail("set region in the bucket's URL (region=NAME) to that of the bucket, and endpoint to one of that region if it is set")
+		return c.fail("%s", cmp.Or(remedy, "set region=NAME in the bucket URL, and check that the endpoint is in that region"))
 	case strings.Contains(err.Error(), "NoCredentials"):
-		return c.fail("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment, or s3.access_key and s3.secret_key, or give the machine a role: there are no keys")
+		return c.fail("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, set s3.access_key and s3.secret_key, or attach an IAM role")
 	case errors.Is(err, remote.ErrNoBucket):
-		return c.fail("create the bucket %s (serve --create-bucket does), or correct its name", where)
+		return c.fail("create the bucket %s with serve --create-bucket, or correct its name or endpoint", where)
 	case errors.Is(err, remote.ErrDenied):
-		return c.fail("check the keys, and that they may get, put, delete and list below the prefix (s3:GetObject, PutObject, DeleteObject, ListBucket, AbortMultipartUpload, ListBucketMultipartUploads; " +
-			"with SSE-KMS also kms:GenerateDataKey and kms:Decrypt); a bucket policy may require sse= in the URL")
+		return c.fail("check the credentials and their permissions on the prefix (s3:GetObject, PutObject, DeleteObject, " +
+			"ListBucket, AbortMultipartUpload, ListBucketMultipartUploads; with SSE-KMS also kms:GenerateDataKey " +
+			"and kms:Decrypt); a bucket policy may require sse= in the URL")
 	case errors.Is(err, context.Canceled):
 		return skip(name, "interrupted")
 	case errors.Is(err, context.DeadlineExceeded):
-		return c.fail("it did not answer in time: check the endpoint, the network and the store")
+		return c.fail("the request timed out: check the endpoint, the network and the store")
 	case errors.Is(err, remote.ErrThrottled):
-		return c.warn("the store asks to slow down: see what else uses it, and try again")
+		return c.warn("the store is throttling requests: check its other clients, then try again")
 	case errors.Is(err, remote.ErrUnavailable):
 		return c.fail("check the endpoint, the region, the network and the store, then try again")
 	}
-	return c.fail("the message says what the store has against it; check the URL, the region and the keys")
+	return c.fail("%s", cmp.Or(remedy, "check the bucket URL, the region and the credentials"))
 }
 
 // selfTest runs the checks of a start, with the same retries, and switches r to the negotiated mode.
-func (e *exam) selfTest(ctx context.Context, r *recorder) Check {
+func (e *checker) selfTest(ctx context.Context, r *recorder) Check {
 	negotiated, err := s3wire.Negotiate(ctx, r.Bucket)
 	if err == nil {
 		r.Bucket = negotiated
 		err = remote.SelfTest(ctx, remote.WithRetry(r, remote.RetryOptions{}))
 	}
-	c := ok("bucket.promises", "what was written is read and listed at once, ranges, checksums and conditions hold")
+	c := ok("bucket.promises", "read-after-write, listing, ranged reads, checksums and conditional writes work")
 	if wire, isS3 := negotiated.(*s3wire.Bucket); isS3 {
 		c.Found += " (" + wire.Mode() + ")"
 	}
@@ -212,14 +225,14 @@ func (e *exam) selfTest(ctx context.Context, r *recorder) Check {
 		return c
 	case tiers.KindOf(err) == tiers.InvalidConfig:
 		c.Found = err.Error()
-		return c.fail("follow the message, or use another store or another version of it: a node refuses to start on this one")
+		return c.fail("a node cannot start until this is fixed; otherwise use another store or version")
 	}
 	return unreachable(c.Name, e.bucket.String(), err)
 }
 
 // probes measures requests, and removes the objects that it writes, also after an
 // interrupt.
-func (e *exam) probes(ctx context.Context) (checks []Check) {
+func (e *checker) probes(ctx context.Context) (checks []Check) {
 	p := &prober{b: e.bucket, prefix: remote.SelfTestPrefix + "doctor-" + rand.Text() + "/"}
 	defer func() {
 		if err := p.cleanUp(ctx); err != nil {
@@ -231,12 +244,12 @@ func (e *exam) probes(ctx context.Context) (checks []Check) {
 	if err != nil {
 		return []Check{unreachable("bucket.latency", e.bucket.String(), err)}
 	}
-	checks = append(checks, judgeLatency(latency), judgeSkew(p.before, p.stored, p.after))
+	checks = append(checks, evaluateLatency(latency), evaluateSkew(p.before, p.stored, p.after))
 	up, down, err := p.throughput(ctx)
 	if err != nil {
 		return append(checks, unreachable("bucket.throughput", e.bucket.String(), err))
 	}
-	return append(checks, judgeThroughput(up, down))
+	return append(checks, evaluateThroughput(up, down))
 }
 
 // prober writes objects, below a prefix of its own.
@@ -298,7 +311,7 @@ func (p *prober) latency(ctx context.Context) (map[string][]time.Duration, error
 	return out, nil
 }
 
-// clock asks when the store says that the object was written.
+// clock reads the object's modification time from the store.
 func (p *prober) clock(ctx context.Context, key string) error {
 	o, err := p.b.Stat(ctx, key)
 	p.stored = o.Modified
@@ -337,14 +350,14 @@ func (p *prober) throughput(ctx context.Context) (up, down float64, err error) {
 	}
 	down = rate(began)
 	if remote.CRC32C(got) != remote.CRC32C(body) {
-		return 0, 0, fmt.Errorf("get: %w: %d bytes were written, and %d others came back", remote.ErrChecksum, len(body), len(got))
+		return 0, 0, fmt.Errorf("get: %w: wrote %d bytes and read back %d bytes with different content", remote.ErrChecksum, len(body), len(got))
 	}
 	return up, down, nil
 }
 
 func rate(began time.Time) float64 { return largeObject / max(time.Since(began).Seconds(), 1e-9) }
 
-func judgeLatency(all map[string][]time.Duration) Check {
+func evaluateLatency(all map[string][]time.Duration) Check {
 	c := ok("bucket.latency", "")
 	c.Values = make(map[string]float64)
 	var parts []string
@@ -357,16 +370,16 @@ func judgeLatency(all map[string][]time.Duration) Check {
 	}
 	c.Found = "4 KiB: " + strings.Join(parts, ", ")
 	if worst > time.Second {
-		return c.warn("requests take long: cold reads wait for several of them; use a store that is closer, or see what keeps it busy")
+		return c.warn("high latency slows remote reads: use a closer store, or check its load")
 	}
 	return c
 }
 
-func judgeThroughput(up, down float64) Check {
+func evaluateThroughput(up, down float64) Check {
 	c := ok("bucket.throughput", "16 MiB: PUT %s/s, GET %s/s, in one request", human(int64(up)), human(int64(down)))
 	c.Values = map[string]float64{"put_bytes_per_s": up, "get_bytes_per_s": down}
 	if min(up, down) < 4<<20 {
-		return c.warn("slow: segments must leave at least as fast as records come in; use a store that is closer, or see what keeps it busy")
+		return c.warn("uploads may not keep up with producers: use a closer store, or check its load")
 	}
 	return c
 }

@@ -15,31 +15,30 @@ const (
 	bucketFail = 5 * time.Minute
 )
 
-// judgeClock looks at the wall clock, from which records get their time and
-// retention its ages. steady and wall are how long a run took by the monotonic
-// clock and by that one.
-func judgeClock(at time.Time, steady, wall time.Duration, kept bool) Check {
+// evaluateClock evaluates the wall clock. steady and wall are the run's duration by the monotonic
+// clock and the wall clock.
+func evaluateClock(at time.Time, steady, wall time.Duration, kept bool) Check {
 	c := ok("clock", "%s", at.UTC().Format(time.RFC3339))
 	switch year := at.UTC().Year(); {
 	case year < 2024 || year > 2100:
-		return c.fail("this machine's clock is wrong: set it, and keep it right with chrony or systemd-timesyncd; records get their time from it")
+		return c.fail("set this machine's clock and run chrony or systemd-timesyncd: timestamps and retention depend on it")
 	case (wall - steady).Abs() > stepTolerance:
-		c.Found += ", it was set by " + (wall - steady).Round(time.Millisecond).String() + " during this run"
-		return c.warn("have it slewed rather than stepped (chrony, systemd-timesyncd): records and retention go by it")
+		c.Found += ", stepped by " + (wall - steady).Round(time.Millisecond).String() + " during this run"
+		return c.warn("configure chrony or systemd-timesyncd to slew the clock: timestamps and retention depend on it")
 	case !kept:
-		c.Found += ", not synchronized, as the kernel says"
-		return c.warn("run chrony or systemd-timesyncd, unless something outside keeps this machine's clock: retention and the ages of objects go by it")
+		c.Found += ", not synchronized according to the kernel"
+		return c.warn("run chrony or systemd-timesyncd, unless the host synchronizes this clock: retention depends on it")
 	}
 	return c
 }
 
-// judgeSkew compares the store's time of an object with this machine's before
+// evaluateSkew compares the store's time of an object with this machine's before
 // and after it was written. The store tells whole seconds.
-func judgeSkew(before, stored, after time.Time) Check {
+func evaluateSkew(before, stored, after time.Time) Check {
 	var off time.Duration
 	switch {
 	case stored.IsZero():
-		return skip("bucket.clock", "the store does not tell when an object was written")
+		return skip("bucket.clock", "the store does not report modification times")
 	case stored.After(after):
 		off = stored.Sub(after)
 	case stored.Add(time.Second).Before(before):
@@ -52,7 +51,7 @@ func judgeSkew(before, stored, after time.Time) Check {
 	}
 	switch {
 	case off.Abs() > bucketFail:
-		return c.fail("set this machine's clock, or the store's: requests are refused when they are too far apart, and objects would be taken for older or younger than they are")
+		return c.fail("synchronize both clocks: this much skew distorts object ages and can cause rejected requests")
 	case off.Abs() > bucketWarn:
 		return c.warn("synchronize both clocks")
 	}

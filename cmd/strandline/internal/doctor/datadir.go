@@ -16,44 +16,43 @@ import (
 )
 
 const (
-	// probePrefix begins the names of files that are tried things with.
+	// probePrefix starts the names of temporary test files.
 	probePrefix = ".strandline-doctor-"
 
-	// Free space, in bytes and as a part of the disk, below which a node should
-	// not be left alone.
+	// Thresholds for free space, in bytes and as a fraction of the disk.
 	lowSpace  = 5 << 30
 	noSpace   = 256 << 20
 	lowParts  = 10
 	lowInodes = 100_000 // a segment takes four
 
-	cacheFolder = "cache" // in the data directory, unless cache.dir names another
+	cacheSubdir = "cache" // in the data directory, unless cache.dir names another
 
 	syncTime  = 5 * time.Second // at most, for each size
 	syncCount = 200             // and so many, unless the options say otherwise
 )
 
 // dataDir checks the data directory and its disk.
-func (e *exam) dataDir(ctx context.Context) []Check {
+func (e *checker) dataDir(ctx context.Context) []Check {
 	dir := path.Clean(e.c.DataDir)
 	if e.c.DataDir == "" || !path.IsAbs(dir) {
-		return []Check{skip("data_dir", "it is not set")} // the configuration's check says what to do
+		return []Check{skip("data_dir", "not set")} // the configuration's check says what to do
 	}
 	st, err := e.fs.Stat(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		above := e.existing(dir)
-		return append([]Check{ok("data_dir", "%s does not exist yet: the first start makes it", dir)}, e.disk(ctx, above)...)
+		return append([]Check{ok("data_dir", "%s does not exist yet: the first start creates it", dir)}, e.disk(ctx, above)...)
 	case err != nil:
 		return []Check{ok("data_dir", "%v", err).fail("let the user that runs the node read and write %s", dir)}
 	case !st.IsDir():
-		return []Check{ok("data_dir", "%s is not a folder", dir).fail("give the node a folder")}
+		return []Check{ok("data_dir", "%s is not a directory", dir).fail("set data_dir to a directory")}
 	}
 	e.running = lockHolder(path.Join(dir, ".lock"))
 	return append([]Check{e.contents(dir, st)}, e.disk(ctx, dir)...)
 }
 
-// existing is the closest folder above dir that exists.
-func (e *exam) existing(dir string) string {
+// existing is the closest directory above dir that exists.
+func (e *checker) existing(dir string) string {
 	for dir != "/" {
 		dir = path.Dir(dir)
 		if _, err := e.fs.Stat(dir); err == nil {
@@ -64,7 +63,7 @@ func (e *exam) existing(dir string) string {
 }
 
 // contents checks what is in the data directory, without its lock.
-func (e *exam) contents(dir string, st fs.FileInfo) Check {
+func (e *checker) contents(dir string, st fs.FileInfo) Check {
 	entries, err := e.fs.ReadDir(dir)
 	if err != nil {
 		return ok("data_dir", "%v", err).fail("let the user that runs the node read %s", dir)
@@ -80,50 +79,51 @@ func (e *exam) contents(dir string, st fs.FileInfo) Check {
 	foreign := gateway.Foreign(entries)
 	switch {
 	case foreign != "":
-		c.Found = fmt.Sprintf("%s has a folder %s and nothing of a node", dir, foreign)
-		return c.fail("choose an empty data_dir: this one belongs to something else")
+		c.Found = fmt.Sprintf("%s contains %s and no Strandline data", dir, foreign)
+		return c.fail("choose an empty data_dir: this one may belong to another program")
 	case !control && partitions > 0:
-		c.Found = fmt.Sprintf("%s has %d folders of partitions and no %s", dir, partitions, gateway.ControlFile)
-		return c.fail("if the node has a bucket, run `strandline rebuild --in-place`, which makes a new one from it and keeps the records that are here; else bring the file back from this disk, not from a backup")
+		c.Found = fmt.Sprintf("%s has %d partition directories and no %s", dir, partitions, gateway.ControlFile)
+		return c.fail("run `strandline rebuild --in-place` to recreate it from the bucket and keep the local records; " +
+			"without a bucket, recover the file from this disk, not from a backup")
 	case !control:
 		c.Found = fmt.Sprintf("%s is empty, %s", dir, e.running)
 	}
 	if st.Mode().Perm()&0o002 != 0 {
 		c.Found += fmt.Sprintf(", every user may write to it (mode %04o)", st.Mode().Perm())
-		return c.warn("chmod o-w %s: whoever writes there can change records", dir)
+		return c.warn("run chmod o-w %s: any local user can modify records", dir)
 	}
 	return c
 }
 
-// disk checks the disk of a folder.
-func (e *exam) disk(ctx context.Context, dir string) []Check {
-	checks := []Check{judgeFileSystem(fileSystem(dir))}
+// disk checks the disk of a directory.
+func (e *checker) disk(ctx context.Context, dir string) []Check {
+	checks := []Check{evaluateFileSystem(fileSystem(dir))}
 	free, total, err := e.fs.Free(dir)
 	if err != nil {
 		checks = append(checks, skip("disk.space", "%v", err))
 	} else {
-		checks = append(checks, judgeSpace(free, total))
+		checks = append(checks, evaluateSpace(free, total))
 	}
 	if left, known := freeInodes(dir); known {
-		checks = append(checks, judgeInodes(left))
+		checks = append(checks, evaluateInodes(left))
 	}
 	checks = append(checks, e.cacheDisk(path.Clean(e.c.DataDir))...)
 	small, large, err := e.syncs(ctx, dir)
 	if err != nil {
 		return append(checks, syncFailed(dir, err))
 	}
-	return append(checks, judgeSyncs(small, large))
+	return append(checks, evaluateSyncs(small, large))
 }
 
 // cacheDisk checks that what the cache may take on disk is there.
-func (e *exam) cacheDisk(dataDir string) []Check {
+func (e *checker) cacheDisk(dataDir string) []Check {
 	want := e.c.CacheDiskBytes
 	if want == 0 {
 		return nil
 	}
 	dir := e.c.CacheDir
 	if dir == "" {
-		dir = path.Join(dataDir, cacheFolder)
+		dir = path.Join(dataDir, cacheSubdir)
 	}
 	if _, err := e.fs.Stat(dir); err != nil {
 		dir = e.existing(dir)
@@ -132,52 +132,52 @@ func (e *exam) cacheDisk(dataDir string) []Check {
 	if err != nil {
 		return []Check{skip("cache.disk", "%v", err)}
 	}
-	return []Check{judgeCacheDisk(free, want, e.c.CacheDir == "")}
+	return []Check{evaluateCacheDisk(free, want, e.c.CacheDir == "")}
 }
 
-func judgeCacheDisk(free, want int64, shared bool) Check {
+func evaluateCacheDisk(free, want int64, shared bool) Check {
 	c := ok("cache.disk", "cache.disk_bytes = %s, %s free", human(want), human(free))
 	c.Values = map[string]float64{"free_bytes": float64(free), "wanted_bytes": float64(want)}
 	switch {
 	case want > free:
-		return c.warn("lower cache.disk_bytes, unless the cache has filled already: it gives way when the disk runs short, and will be smaller")
+		return c.warn("lower cache.disk_bytes, unless the cache already occupies the space: it cannot grow beyond the free space")
 	case shared && free-want < lowSpace:
-		return c.warn("it shares the disk with the data directory and may leave it less than %s: lower cache.disk_bytes, or give cache.dir a disk of its own", human(lowSpace))
+		return c.warn("the cache may leave the data directory less than %s: lower cache.disk_bytes, or put cache.dir on another disk", human(lowSpace))
 	}
 	return c
 }
 
-// judgeFileSystem knows the file systems that do not keep what they promise.
-func judgeFileSystem(name string) Check {
+// evaluateFileSystem warns about file systems with weak durability.
+func evaluateFileSystem(name string) Check {
 	c := ok("disk.filesystem", "%s", name)
 	switch name {
 	case "":
-		return skip("disk.filesystem", "its kind is not known on this system")
+		return skip("disk.filesystem", "the type is unknown on this platform")
 	case "nfs", "smb", "cifs", "9p", "ceph", "afs":
-		return c.warn("use a local disk: locks and fsync of a network file system are what its server makes of them, and an outage stops every partition")
+		return c.warn("use a local disk: on a network file system, locks and fsync depend on the server, and an outage stops every partition")
 	case "tmpfs", "ramfs":
-		return c.warn("use a disk: this is memory, and a reboot takes what was not copied to the bucket")
+		return c.warn("use a disk: this file system is in memory, so a reboot loses records that were not uploaded")
 	case "overlay":
-		return c.warn("mount a volume there: this is the container's own layer, which goes with the container")
+		return c.warn("mount a volume: the container's writable layer is deleted with the container")
 	case "fuse":
-		return c.warn("use a local disk: what fsync promises depends on the program behind this file system")
+		return c.warn("use a local disk: fsync durability depends on the FUSE driver")
 	}
 	return c
 }
 
-func judgeSpace(free, total int64) Check {
+func evaluateSpace(free, total int64) Check {
 	c := ok("disk.space", "%s free of %s", human(free), human(total))
 	c.Values = map[string]float64{"free_bytes": float64(free), "total_bytes": float64(total)}
 	switch {
 	case free < noSpace:
-		return c.fail("make room: appends are refused when the disk is full")
+		return c.fail("free disk space: produce requests are rejected when the disk is full")
 	case free < lowSpace, free < total/lowParts:
-		return c.warn("make room, or lower local.retention.bytes or local.retention.ms of topics: appends are refused when the disk is full")
+		return c.warn("free disk space, or lower local.retention.bytes or local.retention.ms: produce requests are rejected when the disk is full")
 	}
 	return c
 }
 
-func judgeInodes(free uint64) Check {
+func evaluateInodes(free uint64) Check {
 	c := ok("disk.inodes", "%d free", free)
 	c.Values = map[string]float64{"free": float64(free)}
 	if free < lowInodes {
@@ -188,7 +188,7 @@ func judgeInodes(free uint64) Check {
 
 // syncs measures appends of 4 KiB and of 64 KiB, each followed by fdatasync, as
 // an acknowledged batch is.
-func (e *exam) syncs(ctx context.Context, dir string) (small, large []time.Duration, err error) {
+func (e *checker) syncs(ctx context.Context, dir string) (small, large []time.Duration, err error) {
 	e.removeProbes(dir)
 	name := path.Join(dir, probePrefix+rand.Text())
 	f, err := e.fs.OpenFile(name, fsys.WriteOnly|fsys.Create|fsys.Exclusive, 0o600)
@@ -210,7 +210,7 @@ func (e *exam) syncs(ctx context.Context, dir string) (small, large []time.Durat
 }
 
 // removeProbes removes what a doctor that was killed has left.
-func (e *exam) removeProbes(dir string) {
+func (e *checker) removeProbes(dir string) {
 	entries, err := e.fs.ReadDir(dir)
 	if err != nil {
 		return // what follows will say so
@@ -222,7 +222,7 @@ func (e *exam) removeProbes(dir string) {
 	}
 }
 
-func (e *exam) appends(ctx context.Context, f fsys.File, b []byte) ([]time.Duration, error) {
+func (e *checker) appends(ctx context.Context, f fsys.File, b []byte) ([]time.Duration, error) {
 	var took []time.Duration
 	for begin := time.Now(); len(took) < e.syncsEach && time.Since(begin) < syncTime; {
 		if err := ctx.Err(); err != nil {
@@ -248,13 +248,13 @@ func syncFailed(dir string, err error) Check {
 	case errors.Is(err, fs.ErrPermission), isReadOnly(err):
 		return c.fail("let the user that runs the node write to %s", dir)
 	case isFull(err):
-		return c.fail("the disk is full: make room")
+		return c.fail("free disk space")
 	}
-	return c.fail("the disk does not take writes: look at the kernel's log (dmesg) and at the disk itself")
+	return c.fail("check the kernel's log (dmesg) and the disk's health")
 }
 
-// judgeSyncs says what the disk costs an acknowledgement.
-func judgeSyncs(small, large []time.Duration) Check {
+// evaluateSyncs evaluates the fsync latency.
+func evaluateSyncs(small, large []time.Duration) Check {
 	s50, s99 := quantile(small, 50), quantile(small, 99)
 	l50, l99 := quantile(large, 50), quantile(large, 99)
 	c := ok("disk.sync", "write and fdatasync of 4 KiB: p50 %s, p99 %s; of 64 KiB: p50 %s, p99 %s", round(s50), round(s99), round(l50), round(l99))
@@ -263,11 +263,12 @@ func judgeSyncs(small, large []time.Duration) Check {
 	}
 	switch {
 	case s50 < 8*time.Microsecond:
-		return c.warn("no disk is that fast: something acknowledges before the data is safe (a write cache without a battery, memory), and a power cut may take acknowledged records")
+		return c.warn("fsync is implausibly fast: check for a volatile write cache, which can lose acknowledged records in a power failure")
 	case l99 > 100*time.Millisecond:
-		return c.warn("producers wait for it with strandline.ack=fsync: use a faster disk, or one that nothing else keeps busy; strandline.ack=interval waits for no sync and may lose the last second")
+		return c.warn("use a faster or dedicated disk: with strandline.ack=fsync, producers wait this long; " +
+			"strandline.ack=interval avoids the wait but may lose the last second")
 	case l99 > 20*time.Millisecond:
-		return c.warn("slow for strandline.ack=fsync: producers see it as latency, batches that wait together share a sync")
+		return c.warn("with strandline.ack=fsync, this adds to produce latency: consider a faster disk")
 	}
 	return c
 }

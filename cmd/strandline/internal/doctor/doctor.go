@@ -1,14 +1,9 @@
-// Package doctor examines what a node stands on: its configuration, this machine's
-// clock, limits and disk, and the bucket. Each check says what it found and, where
-// something is wrong, what to do.
+// Package doctor checks a node's configuration, machine, disk and bucket. Each check reports a
+// finding and, for a problem, a remedy.
 //
-// It owns nothing for longer than a run and changes nothing: it takes neither the
-// lock of the data directory nor the claim of the bucket, so it may run next to a
-// node and before the first start. The files and objects that it tries things
-// with have names of their own and are removed, also after an interrupt.
-//
-// Measuring and judging are apart: what measures returns numbers, a pure function
-// makes a Check of them.
+// A run takes neither the data directory's lock nor the bucket's claim, so it is safe beside a
+// running node. It removes its test files and objects, even after an interrupt. Pure functions
+// evaluate the measurements.
 package doctor
 
 import (
@@ -16,6 +11,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -25,18 +21,18 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Status is what came of a check.
+// Status is the outcome of a check.
 type Status string
 
-// What can come of a check.
+// The outcomes of a check.
 const (
 	OK      Status = "ok"
-	Warn    Status = "warn" // a node runs, and may do worse than it could
-	Failed  Status = "fail" // a node does not start, or loses something
-	Skipped Status = "skip" // it could not be looked at
+	Warn    Status = "warn" // the node runs but may be degraded
+	Failed  Status = "fail" // the node cannot start or may lose data
+	Skipped Status = "skip" // the check could not run
 )
 
-// Check is one thing that was looked at.
+// Check is the result of one check.
 type Check struct {
 	Name   string             `json:"name"`
 	Status Status             `json:"status"`
@@ -53,19 +49,19 @@ func skip(name, format string, args ...any) Check {
 	return Check{Name: name, Status: Skipped, Found: fmt.Sprintf(format, args...)}
 }
 
-// warn makes c one that a node can live with.
+// warn returns c as a warning with a remedy.
 func (c Check) warn(advice string, args ...any) Check {
 	c.Status, c.Advice = Warn, fmt.Sprintf(advice, args...)
 	return c
 }
 
-// fail makes c one that has to be dealt with.
+// fail returns c as a failure with a remedy.
 func (c Check) fail(advice string, args ...any) Check {
 	c.Status, c.Advice = Failed, fmt.Sprintf(advice, args...)
 	return c
 }
 
-// Report is what came of all checks. It marshals to JSON.
+// Report holds the results of all checks.
 type Report struct {
 	Status      Status  `json:"status"` // the worst of the checks
 	Running     bool    `json:"running"`
@@ -73,7 +69,7 @@ type Report struct {
 	Interrupted bool    `json:"interrupted,omitempty"`
 }
 
-// Count is how many checks have the status.
+// Count returns the number of checks with status s.
 func (r *Report) Count(s Status) int {
 	n := 0
 	for _, c := range r.Checks {
@@ -84,7 +80,7 @@ func (r *Report) Count(s Status) int {
 	return n
 }
 
-// WriteTo prints the report for people.
+// WriteTo prints the report as text.
 func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	var b strings.Builder
 	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -100,43 +96,54 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 		return 0, err
 	}
 	if r.Interrupted {
-		b.WriteString("interrupted: the rest was not looked at\n")
+		b.WriteString("interrupted: the remaining checks were skipped\n")
 	}
-	fmt.Fprintf(&b, "%d ok, %d warnings, %d failures, %d not looked at\n", r.Count(OK), r.Count(Warn), r.Count(Failed), r.Count(Skipped))
+	fmt.Fprintf(&b, "%d ok, %d warnings, %d failures, %d skipped\n", r.Count(OK), r.Count(Warn), r.Count(Failed), r.Count(Skipped))
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err
 }
 
-// Options are what is examined, and with what.
+// Options configures Run.
 type Options struct {
 	Loaded *gateway.Loaded
 	FS     fsys.FS          // nil: the machine's
 	Bucket remote.Bucket    // nil: what the configuration names
 	Now    func() time.Time // nil: time.Now
 	Syncs  int              // writes of each size whose fsync is measured; 0: 200
+
+	Listen     func(ctx context.Context, network, address string) (net.Listener, error) // nil: the operating system's
+	LookupHost func(ctx context.Context, host string) ([]string, error)                 // nil: the default resolver
 }
 
-// exam is one run. Its fields belong to the goroutine of Run.
-type exam struct {
-	c         gateway.Config
-	l         *gateway.Loaded
-	fs        fsys.FS
-	now       func() time.Time
-	given     remote.Bucket
-	syncsEach int
-	bucket    remote.Bucket // once it is open
-	running   holder        // who has the lock of the data directory
-	report    Report
+// checker is one run. Its fields belong to the goroutine of Run.
+type checker struct {
+	c          gateway.Config
+	l          *gateway.Loaded
+	fs         fsys.FS
+	now        func() time.Time
+	given      remote.Bucket
+	syncsEach  int
+	bucket     remote.Bucket // once it is open
+	running    holder        // who has the lock of the data directory
+	report     Report
+	listen     func(ctx context.Context, network, address string) (net.Listener, error)
+	lookupHost func(ctx context.Context, host string) ([]string, error)
 }
 
-// Run makes all checks, or those that it gets to before ctx ends.
+// Run runs all checks, or stops early when ctx ends.
 func Run(ctx context.Context, o Options) Report {
-	e := &exam{c: o.Loaded.Config, l: o.Loaded, fs: o.FS, now: o.Now, given: o.Bucket, syncsEach: cmp.Or(o.Syncs, syncCount)}
+	e := &checker{c: o.Loaded.Config, l: o.Loaded, fs: o.FS, now: o.Now, given: o.Bucket, syncsEach: cmp.Or(o.Syncs, syncCount)}
 	if e.fs == nil {
 		e.fs = fsys.OS{}
 	}
 	if e.now == nil {
 		e.now = time.Now
+	}
+	if e.listen = o.Listen; e.listen == nil {
+		e.listen = new(net.ListenConfig).Listen
+	}
+	if e.lookupHost = o.LookupHost; e.lookupHost == nil {
+		e.lookupHost = net.DefaultResolver.LookupHost
 	}
 	began := e.now()
 	e.report = Report{Status: OK, Checks: []Check{}}
@@ -144,7 +151,7 @@ func Run(ctx context.Context, o Options) Report {
 		e.configuration, e.machine, e.dataDir, e.listeners, e.bucketChecks,
 		func(context.Context) []Check {
 			ended := e.now()
-			return []Check{judgeClock(ended, ended.Sub(began), ended.Round(0).Sub(began.Round(0)), !unsynchronized())}
+			return []Check{evaluateClock(ended, ended.Sub(began), ended.Round(0).Sub(began.Round(0)), !unsynchronized())}
 		},
 	} {
 		if ctx.Err() != nil {
@@ -163,15 +170,15 @@ func Run(ctx context.Context, o Options) Report {
 }
 
 // configuration checks what a start would check.
-func (e *exam) configuration(context.Context) []Check {
-	c := ok("config", "a node would accept it")
+func (e *checker) configuration(context.Context) []Check {
+	c := ok("config", "the configuration is valid")
 	if err := e.l.Validate(); err != nil {
 		c.Found = err.Error()
-		return []Check{c.fail("change what is named; `strandline config print` shows where each value comes from")}
+		return []Check{c.fail("run `strandline config print` to see the source of each value")}
 	}
 	if w := e.l.Warnings; len(w) > 0 {
 		c.Found = strings.Join(w, "\n")
-		return []Check{c.warn("remove it, or correct its name: a node passes it over")}
+		return []Check{c.warn("the variable is ignored: remove it or correct its name")}
 	}
 	return []Check{c}
 }

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) { os.Exit(s3srv.Main(m)) }
 
 func errDeadline() error { return context.DeadlineExceeded }
 
-// loaded is a configuration in folders of the test.
+// loaded is a configuration in directories of the test.
 func loaded(t *testing.T) *gateway.Loaded {
 	t.Helper()
 	root := t.TempDir()
@@ -43,6 +43,25 @@ func loaded(t *testing.T) *gateway.Loaded {
 		t.Fatal(err)
 	}
 	return l
+}
+
+// isolated returns options that bind only to loopback and send no DNS queries.
+func isolated(l *gateway.Loaded) Options {
+	return Options{
+		Syncs: syncs, Loaded: l,
+		Listen: func(ctx context.Context, network, address string) (net.Listener, error) {
+			if !strings.HasPrefix(address, "127.0.0.1:") {
+				return nil, syscall.EADDRNOTAVAIL
+			}
+			return new(net.ListenConfig).Listen(ctx, network, address)
+		},
+		LookupHost: func(_ context.Context, host string) ([]string, error) {
+			if host != "localhost" {
+				return nil, &net.DNSError{Name: host, IsNotFound: true}
+			}
+			return []string{"127.0.0.1"}, nil
+		},
+	}
 }
 
 // check returns the check of a name.
@@ -65,7 +84,7 @@ func want(t *testing.T, r Report, name string, s Status, says string) {
 	}
 }
 
-// tree lists everything below the folders, with sizes and times of files.
+// tree lists everything below the directories, with sizes and times of files.
 func tree(t *testing.T, roots ...string) string {
 	t.Helper()
 	var b strings.Builder
@@ -112,7 +131,7 @@ func stop(t *testing.T, n *gateway.Node) {
 	}
 }
 
-func folders(l *gateway.Loaded) []string {
+func directories(l *gateway.Loaded) []string {
 	return []string{l.DataDir, strings.TrimPrefix(l.Config.Bucket, "dir:")}
 }
 
@@ -121,9 +140,9 @@ func TestBeforeTheFirstStart(t *testing.T) {
 	l := loaded(t)
 	r := Run(t.Context(), Options{Syncs: syncs, Loaded: l})
 	want(t, r, "config", OK, "")
-	want(t, r, "data_dir", OK, "the first start makes it")
+	want(t, r, "data_dir", OK, "the first start creates it")
 	want(t, r, "disk.sync", check(t, r, "disk.sync").Status, "fdatasync")
-	want(t, r, "bucket", OK, "the first start makes it")
+	want(t, r, "bucket", OK, "the first start creates it")
 	if r.Count(Failed) > 0 || r.Running {
 		t.Errorf("%+v", r)
 	}
@@ -150,7 +169,7 @@ func TestNextToANode(t *testing.T) {
 		t.Error("the node that runs was not seen")
 	}
 	stop(t, n)
-	before := tree(t, folders(l)...)
+	before := tree(t, directories(l)...)
 	r = Run(t.Context(), Options{Syncs: syncs, Loaded: l})
 	want(t, r, "bucket.claim", OK, "was released")
 	for _, c := range r.Checks {
@@ -166,7 +185,7 @@ func TestNextToANode(t *testing.T) {
 	if r.Count(Failed) > 0 || r.Running {
 		t.Errorf("%+v", r)
 	}
-	if after := tree(t, folders(l)...); after != before {
+	if after := tree(t, directories(l)...); after != before {
 		t.Errorf("before:\n%s\nafter:\n%s", before, after)
 	}
 	// What a killed doctor left is removed by the next one.
@@ -175,7 +194,7 @@ func TestNextToANode(t *testing.T) {
 		t.Fatal(err)
 	}
 	Run(t.Context(), Options{Syncs: syncs, Loaded: l})
-	if after := tree(t, folders(l)...); after != before {
+	if after := tree(t, directories(l)...); after != before {
 		t.Errorf("before:\n%s\nafter:\n%s", before, after)
 	}
 	stop(t, start(t, l)) // and a node starts on what is there
@@ -195,16 +214,16 @@ func TestDataDirsThatAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &other}), "bucket.claim", Failed, "strandline rebuild")
-	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "bucket.claim", OK, "nobody has claimed it")
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "bucket.claim", OK, "has no claim")
 	if err := os.Rename(aside, claim); err != nil {
 		t.Fatal(err)
 	}
 
-	for _, c := range []struct{ folder, words string }{
-		{"orders-0", "belongs to something else"},
+	for _, c := range []struct{ directory, words string }{
+		{"orders-0", "belong to another program"},
 		{strings.Repeat("01", 16) + "-0", "strandline rebuild --in-place"}, // into an empty one it would leave behind what was not copied
 	} {
-		if err := os.MkdirAll(filepath.Join(other.DataDir, c.folder), 0o750); err != nil {
+		if err := os.MkdirAll(filepath.Join(other.DataDir, c.directory), 0o750); err != nil {
 			t.Fatal(err)
 		}
 		want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &other}), "data_dir", Failed, c.words)
@@ -212,14 +231,14 @@ func TestDataDirsThatAreRefused(t *testing.T) {
 
 	file := *l
 	file.DataDir = filepath.Join(l.DataDir, gateway.ControlFile)
-	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &file}), "data_dir", Failed, "not a folder")
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &file}), "data_dir", Failed, "not a directory")
 
 	gone := *l
 	gone.Config.Bucket += "-2"
 	r := Run(t.Context(), Options{Syncs: syncs, Loaded: &gone})
-	want(t, r, "bucket", Failed, "the folder is gone")
+	want(t, r, "bucket", Failed, "mount the bucket directory")
 	for _, name := range afterBucket() {
-		want(t, r, name, Skipped, "not looked at")
+		want(t, r, name, Skipped, "skipped")
 	}
 
 	if err := os.Chmod(l.DataDir, 0o777); err != nil { //nolint:gosec // that is what is looked at
@@ -232,13 +251,13 @@ func TestConfigurationThatIsRefused(t *testing.T) {
 	l := loaded(t)
 	l.Config.DataDir, l.Config.Bucket = "relative", ""
 	l.Config.Kafka.Listen = "0.0.0.0:9092"
-	r := Run(t.Context(), Options{Syncs: syncs, Loaded: l})
+	r := Run(t.Context(), isolated(l))
 	want(t, r, "config", Failed, "relative")
 	want(t, r, "config", Failed, "kafka.allow_plaintext")
 	want(t, r, "data_dir", Skipped, "")
 	want(t, r, "bucket", Warn, "this disk only")
 	l.Config.Bucket = "memory:"
-	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "bucket", Warn, "goes with the process")
+	want(t, Run(t.Context(), isolated(l)), "bucket", Warn, "lost when the process exits")
 	l = loaded(t)
 	l.Warnings = []string{"unknown environment variable"}
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "config", Warn, "unknown environment variable")
@@ -254,17 +273,17 @@ func TestListeners(t *testing.T) {
 	defer taken.Close()
 	l.Config.Kafka.Listen = taken.Addr().String()
 	l.Config.Kafka.Advertised = "host.invalid:9092"
-	r := Run(t.Context(), Options{Syncs: syncs, Loaded: l})
+	r := Run(t.Context(), isolated(l))
 	want(t, r, "kafka.listen", Failed, "ss -ltnp")
 	want(t, r, "kafka.advertised", Warn, "host.invalid")
 	l.Config.Kafka.Listen, l.Config.Kafka.Advertised = "192.0.2.1:9092", "localhost:9092"
-	r = Run(t.Context(), Options{Syncs: syncs, Loaded: l})
+	r = Run(t.Context(), isolated(l))
 	want(t, r, "kafka.listen", Failed, "an address of this machine")
 	want(t, r, "kafka.advertised", OK, "127.0.0.1")
 
 	n := start(t, loaded(t)) // a node with another data directory
 	l.Config.Kafka.Listen, l.Config.Admin.Listen = n.KafkaAddr(), n.AdminAddr()
-	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "kafka.listen", Failed, n.Cluster())
+	want(t, Run(t.Context(), isolated(l)), "kafka.listen", Failed, n.Cluster())
 	stop(t, n)
 }
 
@@ -277,7 +296,7 @@ func TestCertificates(t *testing.T) {
 	for at, c := range map[time.Time]struct {
 		status Status
 		says   string
-	}{now.Add(-renewBefore): {OK, "expires on"}, now.Add(2 * time.Hour): {Failed, "clients refuse it"}} {
+	}{now.Add(-renewBefore): {OK, "expires on"}, now.Add(2 * time.Hour): {Failed, "clients reject it"}} {
 		if got := certificate("kafka.tls", files, at); got.Status != c.status || !strings.Contains(got.Found+got.Advice, c.says) {
 			t.Errorf("at %v: %+v", at, got)
 		}
@@ -289,7 +308,7 @@ func TestCertificates(t *testing.T) {
 // A disk that is full, read-only or broken: what to do, and no file is left.
 func TestDisksThatFail(t *testing.T) {
 	for says, f := range map[string]fsys.Fault{
-		"make room":        {Kinds: fsys.OpWrite, Skip: 3, Err: syscall.ENOSPC},
+		"free disk space":  {Kinds: fsys.OpWrite, Skip: 3, Err: syscall.ENOSPC},
 		"write to":         {Kinds: fsys.OpCreate, Err: syscall.EROFS},
 		"let the user":     {Kinds: fsys.OpCreate, Err: fs.ErrPermission},
 		"the kernel's log": {Kinds: fsys.OpSyncData, Skip: 5, Err: syscall.EIO},
@@ -327,13 +346,13 @@ func TestBucketsThatFail(t *testing.T) {
 		name  string
 		says  string
 	}{
-		{memory.Fault{Ops: memory.OpStat, Err: remote.ErrDenied}, "bucket", "check the keys"},
+		{memory.Fault{Ops: memory.OpStat, Err: remote.ErrDenied}, "bucket", "check the credentials"},
 		{memory.Fault{Ops: memory.OpStat, Err: remote.ErrNoBucket}, "bucket", "create the bucket"},
 		{memory.Fault{Ops: memory.OpPut, Err: remote.ErrDenied}, "bucket.promises", "PutObject"},
 		{memory.Fault{Ops: memory.OpDelete, Err: remote.ErrDenied, Sticky: true}, "bucket.promises", "DeleteObject"},
 		{memory.Fault{Ops: memory.OpPut, Key: "small-3", Err: remote.ErrUnavailable}, "bucket.latency", "the network"},
 		{memory.Fault{Ops: memory.OpGet, Key: "large", Err: remote.ErrUnavailable}, "bucket.throughput", "the network"},
-		{memory.Fault{Ops: memory.OpGet, Key: "large", Flip: true, FlipAt: 1000}, "bucket.throughput", "others came back"},
+		{memory.Fault{Ops: memory.OpGet, Key: "large", Flip: true, FlipAt: 1000}, "bucket.throughput", "different content"},
 		{memory.Fault{Ops: memory.OpDelete, Key: "large", Err: remote.ErrDenied}, "bucket.cleanup", "by hand"},
 		{memory.Fault{Ops: memory.OpGet, Key: "cluster/claim", Err: remote.ErrUnavailable}, "bucket.claim", "the network"},
 	} {
@@ -367,7 +386,7 @@ func TestInterrupted(t *testing.T) {
 	}
 	l := loaded(t)
 	stop(t, start(t, l))
-	before := tree(t, folders(l)...)
+	before := tree(t, directories(l)...)
 	ctx, cancel := context.WithCancel(t.Context())
 	faulty := fsys.NewFaulty(fsys.OS{})
 	reached := make(chan fsys.Op)
@@ -375,8 +394,8 @@ func TestInterrupted(t *testing.T) {
 	go func() { <-reached; cancel() }()
 	r := Run(ctx, Options{Syncs: syncs, Loaded: l, FS: faulty})
 	want(t, r, "disk.sync", Skipped, "interrupted")
-	if !r.Interrupted || tree(t, folders(l)...) != before {
-		t.Errorf("%+v, left behind:\n%s", r, tree(t, folders(l)...))
+	if !r.Interrupted || tree(t, directories(l)...) != before {
+		t.Errorf("%+v, left behind:\n%s", r, tree(t, directories(l)...))
 	}
 }
 
@@ -415,7 +434,11 @@ func TestRealStore(t *testing.T) {
 			want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &missing}), "bucket", Failed, "create the bucket")
 			denied := *l
 			denied.Config.S3.SecretKey = "wrong"
-			want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &denied}), "bucket", Failed, "check the keys")
+			r = Run(t.Context(), Options{Syncs: syncs, Loaded: &denied})
+			want(t, r, "bucket", Failed, "check the credentials")
+			if c := check(t, r, "bucket"); strings.Contains(c.Found, "check the") {
+				t.Errorf("the finding repeats the remedy: %+v", c)
+			}
 			away := *l
 			away.Config.Bucket = "s3://nobody/p?endpoint=http://" + loopback.Closed(t) + "&region=us-east-1&driver=" + driver
 			want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &away}), "bucket", Failed, "check the endpoint")

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileSystem is the kind of file system of a folder, in mount(8)'s words where
+// fileSystem is the kind of file system of a directory, in mount(8)'s words where
 // it is one of the usual ones, else its number.
 func fileSystem(dir string) string {
 	var s unix.Statfs_t

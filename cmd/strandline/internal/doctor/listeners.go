@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"strings"
 	"syscall"
 	"time"
 
@@ -12,17 +13,17 @@ import (
 	"github.com/strandline-io/strandline/gateway/kafka"
 )
 
-// lookUpTime bounds a look-up of a name and a question to a node.
+// lookUpTime limits a DNS lookup or an admin request.
 const lookUpTime = 3 * time.Second
 
 // listeners checks the addresses of the node.
-func (e *exam) listeners(ctx context.Context) []Check {
+func (e *checker) listeners(ctx context.Context) []Check {
 	node := e.node(ctx)
 	var checks []Check
 	for _, l := range e.c.Kafka.Opened() {
 		checks = append(checks, e.port(ctx, l.Key+".listen", l.Listen, node))
 		if l.Advertised != "" {
-			checks = append(checks, advertised(ctx, l.Key+".advertised", l.Advertised))
+			checks = append(checks, e.advertised(ctx, l.Key+".advertised", l.Advertised))
 		}
 		if files := l.Certificate(); files != nil {
 			checks = append(checks, certificate(l.Key+".tls", *files, time.Now()))
@@ -37,8 +38,11 @@ func (e *exam) listeners(ctx context.Context) []Check {
 	return append(checks, e.port(ctx, "admin.listen", e.c.Admin.Listen, node))
 }
 
-// node is the node that answers at the admin address, nil if none does.
-func (e *exam) node(ctx context.Context) *client.Cluster {
+// node returns the node at the admin address, or nil if there is none.
+func (e *checker) node(ctx context.Context) *client.Cluster {
+	if strings.HasSuffix(e.c.Admin.Listen, ":0") {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, lookUpTime)
 	defer cancel()
 	c, err := client.New(e.c.Admin.Listen, nil).Cluster(ctx)
@@ -49,24 +53,24 @@ func (e *exam) node(ctx context.Context) *client.Cluster {
 }
 
 // port tries whether a node could listen there.
-func (e *exam) port(ctx context.Context, name, address string, node *client.Cluster) Check {
-	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
+func (e *checker) port(ctx context.Context, name, address string, node *client.Cluster) Check {
+	l, err := e.listen(ctx, "tcp", address)
 	if err == nil {
-		_ = l.Close() // nobody has connected to it
+		_ = l.Close() // it has accepted no connections
 		return ok(name, "%s is free", address)
 	}
 	c := ok(name, "%s: %v", address, err)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE) && node != nil && e.running.held:
-		c.Found = address + " is used by the node that runs, version " + node.Version
+		c.Found = address + " is used by the running node, version " + node.Version
 		return c
 	case errors.Is(err, syscall.EADDRINUSE) && node != nil:
 		return c.fail("a node with another data directory runs here (cluster %s): stop it, or change %s", node.ClusterID, name)
 	case errors.Is(err, syscall.EADDRINUSE) && e.running.held:
-		c.Found = address + " is used, it seems by the node that runs"
+		c.Found = address + " is used by a process, probably the running node"
 		return c
 	case errors.Is(err, syscall.EADDRINUSE):
-		return c.fail("stop what uses the port (ss -ltnp shows it), or change %s", name)
+		return c.fail("stop the process that uses the port (see ss -ltnp), or change %s", name)
 	case errors.Is(err, os.ErrPermission):
 		return c.fail("ports below 1024 need a privilege: choose another, or give the program CAP_NET_BIND_SERVICE")
 	}
@@ -76,35 +80,35 @@ func (e *exam) port(ctx context.Context, name, address string, node *client.Clus
 // renewBefore is how long a certificate should be good for.
 const renewBefore = 14 * 24 * time.Hour
 
-// certificate reads what a listener speaks TLS with.
+// certificate checks a listener's TLS files.
 func certificate(name string, files kafka.Certificate, now time.Time) Check {
 	expires, err := kafka.CheckCertificate(files)
 	if err != nil {
-		return ok(name, "%v", err).fail("give the node a certificate with its key, in files that it may read")
+		return ok(name, "%v", err).fail("provide a matching certificate and key that the node can read")
 	}
 	c := ok(name, "%s expires on %s", files.CertFile, expires.Format(time.DateOnly))
 	switch {
 	case now.After(expires):
-		return c.fail("renew it: clients refuse it. A running node takes the new one by itself")
+		return c.fail("renew the certificate: clients reject it; the node reloads it automatically")
 	case now.Add(renewBefore).After(expires):
-		return c.warn("renew it soon. A running node takes the new one by itself")
+		return c.warn("renew it soon; the node reloads it automatically")
 	}
 	return c
 }
 
-// advertised looks the name up that clients are told.
-func advertised(ctx context.Context, name, address string) Check {
+// advertised resolves the host of an advertised address.
+func (e *checker) advertised(ctx context.Context, name, address string) Check {
 	ctx, cancel := context.WithTimeout(ctx, lookUpTime)
 	defer cancel()
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return skip(name, "%v", err) // the configuration's check says what is wrong
 	}
-	addrs, err := net.DefaultResolver.LookupHost(ctx, host)
-	c := ok(name, "%s is %v here", host, addrs)
+	addrs, err := e.lookupHost(ctx, host)
+	c := ok(name, "%s resolves to %v", host, addrs)
 	if err != nil {
 		c.Found = err.Error()
-		return c.warn("clients are told to connect to %s: make sure that they can resolve it; this machine cannot", address)
+		return c.warn("make sure that clients can resolve the advertised address %s; this machine cannot", address)
 	}
 	return c
 }

@@ -9,13 +9,13 @@ type holder struct {
 	known bool // whether it could be found out
 }
 
-// String says it for people.
+// String describes the lock's state.
 func (h holder) String() string {
 	switch {
 	case h.held:
-		return fmt.Sprintf("used by process %d (the lock was looked at, not taken)", h.pid)
+		return fmt.Sprintf("locked by process %d", h.pid)
 	case h.known:
-		return "not used by a process that can be seen from here"
+		return "not locked by any visible process"
 	}
-	return "whether a process uses it is not known"
+	return "lock state unknown"
 }

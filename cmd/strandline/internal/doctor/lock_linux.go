@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// lockHolder asks the kernel who has the lock of a file. Taking it, even for a
-// moment, could make a node that starts at the same time refuse.
+// lockHolder queries the kernel for a file's lock. Taking the lock could make a concurrent start
+// fail.
 func lockHolder(file string) holder {
 	st, err := os.Stat(file)
 	if os.IsNotExist(err) {

@@ -20,17 +20,17 @@ const (
 )
 
 // machine checks the limits of a process.
-func (e *exam) machine(context.Context) []Check {
+func (e *checker) machine(context.Context) []Check {
 	files, err := gateway.OpenFileLimit()
-	checks := []Check{judgeFiles(files, e.c.Kafka.MaxConnections)}
+	checks := []Check{evaluateFiles(files, e.c.Kafka.MaxConnections)}
 	if err != nil {
 		checks[0] = skip("limits.files", "%v", err)
 	}
 	limit, what := memoryLimit()
-	return append(checks, judgeMemory(limit, what, memoryWanted(e.c)))
+	return append(checks, evaluateMemory(limit, what, memoryWanted(e.c)))
 }
 
-func judgeFiles(limit uint64, connections int64) Check {
+func evaluateFiles(limit uint64, connections int64) Check {
 	want := uint64(segmentFiles + otherFiles + connections)
 	c := ok("limits.files", "%d open files", limit)
 	c.Values = map[string]float64{"limit": float64(limit), "wanted": float64(want)}
@@ -60,8 +60,8 @@ func memoryWanted(c gateway.Config) int64 {
 	return baseMemory + c.CacheBytes + c.Kafka.InFlightRequestBytes + c.Kafka.InFlightResponseBytes + c.Groups.MaxBytes
 }
 
-// judgeMemory compares the limit, 0 if it is not known, with what is wanted.
-func judgeMemory(limit int64, what string, want int64) Check {
+// evaluateMemory compares the limit, 0 if it is not known, with what is wanted.
+func evaluateMemory(limit int64, what string, want int64) Check {
 	if limit <= 0 {
 		return skip("limits.memory", "the memory of this machine is not known; the configuration may take %s", human(want))
 	}
@@ -71,12 +71,12 @@ func judgeMemory(limit int64, what string, want int64) Check {
 	case want > limit:
 		return c.fail("lower cache.bytes, kafka.in_flight_request_bytes or kafka.in_flight_response_bytes, or give the node more memory: it would be killed under load")
 	case want > limit/4*3:
-		return c.warn("leave room for the page cache and the runtime: lower cache.bytes or the in-flight limits, or give the node more memory")
+		return c.warn("leave memory for the page cache and the runtime: lower cache.bytes or the in-flight limits, or add memory")
 	}
 	return c
 }
 
-// human prints a number of bytes for people.
+// human prints a number of bytes as text.
 func human(n int64) string {
 	const units = "KMGTPE"
 	if n < 1<<10 {

@@ -17,19 +17,19 @@ import (
 // segment on a slow line takes its time, and a node drops its own after a day.
 const minAbort = 48 * time.Hour
 
-// standing says whether a start would get the bucket. The claim is only read.
-func (e *exam) standing(ctx context.Context) Check {
+// claim checks whether a start could acquire the claim. It only reads.
+func (e *checker) claim(ctx context.Context) Check {
 	if e.c.DataDir == "" {
 		return skip("bucket.claim", "data_dir is not set")
 	}
 	s, err := gateway.Stand(ctx, e.fs, e.c, e.bucket)
 	switch {
 	case tiers.KindOf(err) == tiers.CorruptMessage, tiers.KindOf(err) == tiers.StorageFailed:
-		return ok("bucket.claim", "%v", err).fail("a node refuses to start like this; the message says what to do")
+		return ok("bucket.claim", "%v", err).fail("a node cannot start until this is fixed")
 	case err != nil:
 		return unreachable("bucket.claim", e.bucket.String(), err)
 	}
-	c := judgeStanding(s, e.c.DataDir, e.running.held)
+	c := evaluateStanding(s, e.c.DataDir, e.running.held)
 	if e.c.AutoRebuild && s.Claim != nil && !e.running.held && !e.bucket.Caps().SingleWriter {
 		return withAutoRebuild(c, s)
 	}
@@ -49,19 +49,20 @@ func withAutoRebuild(c Check, s gateway.Standing) Check {
 	return c
 }
 
-func judgeStanding(s gateway.Standing, dataDir string, running bool) Check {
+func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 	c := ok("bucket.claim", "no cluster has used this bucket")
-	const comeBack = "the data directory is empty and the bucket holds a cluster: run `strandline rebuild --bucket URL --data-dir %s` to bring it back, or choose another prefix for a new cluster"
+	const restoreAdvice = "the data directory is empty and the bucket holds a cluster: run `strandline rebuild --bucket URL " +
+		"--data-dir %s` to restore it, or choose another prefix for a new cluster"
 	switch {
 	case s.Claim != nil:
 	case s.Left != "":
-		if c.Found = "it holds cluster " + s.Left + ", and nobody has claimed it"; s.New {
-			return c.fail(comeBack, dataDir)
+		if c.Found = "the bucket holds cluster " + s.Left + " and has no claim"; s.New {
+			return c.fail(restoreAdvice, dataDir)
 		}
 		return c
 	default:
 		if s.Used {
-			return c.warn("this data directory was started with a bucket before, and this one holds nothing of it: check bucket")
+			return c.warn("check the bucket setting: this data directory has used a bucket, but this bucket holds no cluster")
 		}
 		return c
 	}
@@ -77,15 +78,16 @@ func judgeStanding(s gateway.Standing, dataDir string, running bool) Check {
 	case s.Known:
 		c.Found += ", by this data directory"
 	case s.New:
-		return c.fail(comeBack, dataDir)
+		return c.fail(restoreAdvice, dataDir)
 	default:
-		return c.fail("another data directory used the bucket since: serve that one, or `strandline rebuild` into an empty one; `strandline serve --take-over` insists on this one and gives up what the other wrote")
+		return c.fail("another data directory used the bucket last: use that directory, or run `strandline rebuild` into an " +
+			"empty one; `strandline serve --take-over` uses this one and discards the other's writes")
 	}
 	return c
 }
 
-// settings reads how the bucket's owner has set it up, where that may be read.
-func (e *exam) settings(ctx context.Context) Check {
+// settings checks the bucket's versioning and lifecycle rules, if they are readable.
+func (e *checker) settings(ctx context.Context) Check {
 	r, known := e.bucket.(remote.SettingsReader)
 	if !known {
 		return skip("bucket.settings", "%v", errors.ErrUnsupported)
@@ -93,14 +95,14 @@ func (e *exam) settings(ctx context.Context) Check {
 	s, err := r.Settings(ctx)
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
-		return skip("bucket.settings", "this kind of bucket has none")
+		return skip("bucket.settings", "not applicable to this type of bucket")
 	case err != nil:
 		return skip("bucket.settings", "%v", err)
 	}
-	return judgeSettings(s)
+	return evaluateSettings(s)
 }
 
-func judgeSettings(s remote.Settings) Check {
+func evaluateSettings(s remote.Settings) Check {
 	c := ok("bucket.settings", "")
 	var found, advice []string
 	status := OK
@@ -118,7 +120,7 @@ func judgeSettings(s remote.Settings) Check {
 		cleaned = cleaned || r.OldVersions && !r.Filtered
 		if r.Expires {
 			say(Failed, fmt.Sprintf("lifecycle rule %q deletes objects of this prefix", r.ID),
-				"limit the rule to other prefixes: it deletes segments that partitions still hold; retention.ms and retention.bytes of topics are what deletes them")
+				"limit the rule to other prefixes: it deletes live segments; use retention.ms and retention.bytes instead")
 		}
 		if i := slices.IndexFunc(r.Moves, archives); i >= 0 {
 			say(Failed, fmt.Sprintf("lifecycle rule %q moves objects of this prefix to %s", r.ID, r.Moves[i]),
@@ -134,7 +136,7 @@ func judgeSettings(s remote.Settings) Check {
 		}
 	}
 	if s.Versioning == "Enabled" && !cleaned && s.Unread["lifecycle"] == nil {
-		say(Warn, "versions are kept and no rule deletes old ones", "add a lifecycle rule that deletes versions which are not current: what a node deletes is kept, and paid for, until then")
+		say(Warn, "versioning is enabled and no rule deletes old versions", "add a lifecycle rule that expires noncurrent versions: deleted segments are still stored and billed")
 	}
 	for _, part := range []string{"versioning", "lifecycle"} {
 		switch err := s.Unread[part]; {
@@ -149,7 +151,7 @@ func judgeSettings(s remote.Settings) Check {
 		return skip(c.Name, "%s", strings.Join(found, "; "))
 	}
 	if c.Status = status; len(found) == 0 {
-		found = []string{fmt.Sprintf("versioning %s, %d lifecycle rules, none of which gets in the way", orNone(s.Versioning), len(s.Rules))}
+		found = []string{fmt.Sprintf("versioning %s, %d lifecycle rules, no conflicts", orNone(s.Versioning), len(s.Rules))}
 	}
 	c.Found, c.Advice = strings.Join(found, "; "), strings.Join(advice, "\n")
 	return c
@@ -169,7 +171,7 @@ func orNone(s string) string {
 // short is why something could not be read, in a few words.
 func short(err error) string {
 	if errors.Is(err, remote.ErrDenied) {
-		return "the keys may not"
+		return "access denied"
 	}
 	return err.Error()
 }
