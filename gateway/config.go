@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/groups"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
@@ -200,7 +201,7 @@ func (c *Config) nodeSettings() []setting {
 			"that await upload. Empty: cache/ in the data directory."),
 		duration("snapshot_interval", &c.SnapshotInterval, time.Second, 24*time.Hour, "Interval between control plane snapshots in the bucket. Topic changes are written immediately."),
 		duration("retention_check_interval", &c.RetentionCheck, 100*time.Millisecond, 24*time.Hour, "Interval between retention checks of a partition, Kafka's log.retention.check.interval.ms."),
-		number("cleaner.map_bytes", &c.Cleaner.MapBytes, 1<<10, 64<<30, "Size of the log cleaner's key map, Kafka's log.cleaner.dedupe.buffer.size. A key takes 30 bytes; a pass with more keys takes several rounds."),
+		boundedSize("cleaner.map_bytes", &c.Cleaner.MapBytes, 1<<10, 64<<30, "Size of the log cleaner's key map, Kafka's log.cleaner.dedupe.buffer.size. A key takes 30 bytes; a pass with more keys takes several rounds."),
 		rate("cleaner.bytes_per_second", &c.Cleaner.BytesPerSecond, "Limit on the bytes that the log cleaner reads and writes, Kafka's log.cleaner.io.max.bytes.per.second. 0: no limit. The remote.* limits also apply."),
 		duration("cleaner.check_interval", &c.Cleaner.CheckInterval, 100*time.Millisecond, 24*time.Hour, "How often each compacted partition checks whether it needs a pass, Kafka's log.cleaner.backoff.ms."),
 		duration("drain_timeout", &c.DrainTimeout, time.Second, time.Hour, "Time limit for a graceful shutdown, after which work in progress is canceled. Acknowledged records are not lost."),
@@ -268,6 +269,10 @@ func (t *TopicsConfig) defaultOf(s broker.TopicSetting) setting {
 		kind: s.Valid,
 		doc:  "Default of " + name + ".",
 		set: func(v string) error {
+			v, err := ParseTopicValue(name, v)
+			if err != nil {
+				return err
+			}
 			t.Defaults[name] = v
 			return nil // broker.CheckTopicDefaults validates the defaults together
 		},
@@ -314,13 +319,12 @@ func secret(key string, v *string, doc string) setting {
 func boolean(key string, v *bool, doc string) setting {
 	return setting{
 		key: key, kind: "true or false", doc: doc,
-		set: func(s string) (err error) {
-			switch s {
-			case "true", "false":
-				*v = s == "true"
-				return nil
+		set: func(s string) error {
+			on, err := human.Bool(s)
+			if err == nil {
+				*v = on
 			}
-			return fmt.Errorf("%q is neither true nor false", s)
+			return err
 		},
 		get: func() string { return strconv.FormatBool(*v) },
 	}
@@ -330,7 +334,7 @@ func number[T int | int32 | int64](key string, v *T, low, high int64, doc string
 	return setting{
 		key: key, kind: fmt.Sprintf("%d to %d", low, high), doc: doc,
 		set: func(s string) error {
-			n, err := strconv.ParseInt(s, 10, 64)
+			n, err := human.Int(s)
 			if err != nil || n < low || n > high {
 				return fmt.Errorf("%q is not a whole number from %d to %d", s, low, high)
 			}
@@ -346,7 +350,7 @@ func choice(key string, v *string, words []string, doc string) setting {
 	s.kind = strings.Join(words, ", ")
 	s.set = func(given string) error {
 		for _, w := range words {
-			if w == given {
+			if strings.EqualFold(w, given) {
 				*v = w
 				return nil
 			}
@@ -360,9 +364,12 @@ func duration(key string, v *time.Duration, low, high time.Duration, doc string)
 	return setting{
 		key: key, kind: fmt.Sprintf("duration, %s to %s", low, high), doc: doc,
 		set: func(s string) error {
-			d, err := time.ParseDuration(s)
-			if err != nil || d < low || d > high {
-				return fmt.Errorf("%q is not a duration from %s to %s: write it like 90s or 5m", s, low, high)
+			d, err := human.Duration(s)
+			if err != nil {
+				return err
+			}
+			if d < low || d > high {
+				return fmt.Errorf("%q is not a duration from %s to %s", s, low, high)
 			}
 			*v = d
 			return nil
@@ -389,6 +396,19 @@ func size(key string, v *int64, low int64, doc string) setting {
 	}
 }
 
+func boundedSize(key string, v *int64, low, high int64, doc string) setting {
+	s := size(key, v, low, doc)
+	s.kind = "bytes, " + FormatBytes(low) + " to " + FormatBytes(high)
+	set := s.set
+	s.set = func(given string) error {
+		if n, _ := ParseBytes(given); n > high {
+			return fmt.Errorf("%q is more than %s", given, FormatBytes(high))
+		}
+		return set(given)
+	}
+	return s
+}
+
 type byteUnit struct {
 	name string
 	size int64
@@ -398,22 +418,8 @@ func byteUnits() []byteUnit {
 	return []byteUnit{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}}
 }
 
-// ParseBytes reads a number of bytes: 1048576, 1024KiB or 1MiB.
-func ParseBytes(s string) (int64, error) {
-	unit := int64(1)
-	digits := s
-	for _, u := range byteUnits() {
-		if d, ok := strings.CutSuffix(s, u.name); ok {
-			digits, unit = strings.TrimSpace(d), u.size
-			break
-		}
-	}
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || n < 0 || n > math.MaxInt64/unit {
-		return 0, fmt.Errorf("%q is not a number of bytes: write it like 1048576, 512KiB, 64MiB or 2GiB", s)
-	}
-	return n * unit, nil
-}
+// ParseBytes parses a size, as [human.Bytes] does.
+func ParseBytes(s string) (int64, error) { return human.Bytes(s) }
 
 // FormatBytes writes n with the largest unit that divides it.
 func FormatBytes(n int64) string {

@@ -106,12 +106,16 @@ func TestFileIsStrict(t *testing.T) {
 		"no value":            {"data_dir:\n", "data_dir has no value"},
 		"value for a section": {"kafka: 9092\n", "the section kafka must contain `key: value` pairs"},
 		"not a number":        {"node:\n  id: one\n", `:2): "one" is not a whole number from 0 to`},
-		"not a boolean":       {"topics:\n  auto_create: yes\n", `"yes" is neither true nor false`},
+		"not a boolean":       {"topics:\n  auto_create: maybe\n", `"maybe" is neither true nor false`},
 		"not a duration":      {"drain_timeout: 60\n", `"60" is not a duration`},
-		"not bytes":           {"cache:\n  bytes: 1GB\n", "is not a number of bytes"},
+		"not bytes":           {"cache:\n  bytes: 1XB\n", "is not a number of bytes"},
 		"not a level":         {"log:\n  level: loud\n", "choose one of trace, debug, info, warn, error"},
 		"two documents":       {"data_dir: /a\n---\ndata_dir: /b\n", "expected one YAML document"},
 		"not YAML":            {"\t:", "strandline.yaml: yaml:"},
+		"tab":                 {"node:\n\tid: 1\n", "line 2 is indented with a tab"},
+		"non-breaking space":  {"a:\u00a0b\nc: d\n", "line 1 has a non-breaking space"},
+		"code fence":          {"```yaml\n", "code fence"},
+		"Latin-1":             {"# Z\xfcrich\n", "save the file as UTF-8"},
 		"top level list":      {"- a\n", "the file must contain `key: value` pairs"},
 	} {
 		_, err := Load(Sources{File: writeConfig(t, 0o600, c.text)})
@@ -185,7 +189,7 @@ func TestParseBytes(t *testing.T) {
 			t.Errorf("%s: got %d, %v", s, got, err)
 		}
 	}
-	for _, s := range []string{"", "-1", "1.5MiB", "MiB", "1mb", "9223372036854775807KiB"} {
+	for _, s := range []string{"", "-1", "1,5MiB", "MiB", "1m", "9223372036854775807KiB"} {
 		if _, err := ParseBytes(s); err == nil {
 			t.Errorf("%q is accepted", s)
 		}

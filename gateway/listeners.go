@@ -203,9 +203,8 @@ func (l *ListenerConfig) Certificate() *kafka.Certificate {
 	return &kafka.Certificate{CertFile: t.CertFile, KeyFile: t.KeyFile, ClientCAFile: t.ClientCAFile, ClientsMust: t.ClientCertificates == certificatesRequired}
 }
 
-// nameListeners makes the listeners that a file and the environment name, so that
-// they have keys.
-func (k *KafkaConfig) nameListeners(file *yaml.Node, environ []string) error {
+// nameListeners creates the listeners that the sources mention, so that their keys exist.
+func (k *KafkaConfig) nameListeners(file *yaml.Node, src Sources) error {
 	legal := regexp.MustCompile(listenerName)
 	add := func(name string) bool {
 		if !legal.MatchString(name) || name == mainListener {
@@ -219,34 +218,40 @@ func (k *KafkaConfig) nameListeners(file *yaml.Node, environ []string) error {
 		}
 		return true
 	}
-	for _, e := range environ {
+	for _, e := range src.Environ {
 		variable, _, _ := strings.Cut(e, "=")
 		if rest, ok := strings.CutPrefix(variable, envPrefix+"KAFKA_LISTENERS_"); ok {
 			name, _, _ := strings.Cut(rest, "_")
-			add(strings.ToLower(name)) // if it is none, the variable is not known, which is told
+			add(strings.ToLower(name)) // an invalid name is reported as an unknown variable
 		}
 	}
-	listeners := member(member(file, "kafka"), "listeners")
-	if listeners == nil || listeners.Kind != yaml.MappingNode {
-		return nil
+	for flag := range src.Flags {
+		if rest, ok := strings.CutPrefix(flag, "kafka-listeners-"); ok {
+			name, _, _ := strings.Cut(rest, "-")
+			add(name)
+		}
 	}
-	for i := 0; i+1 < len(listeners.Content); i += 2 {
-		if name := listeners.Content[i].Value; !add(name) {
+	for _, name := range listenerNames("", file) {
+		if !add(name) {
 			return fmt.Errorf("kafka.listeners.%s: a name has lower-case letters and digits, 31 at most, begins with a letter and is not %s", name, mainListener)
 		}
 	}
 	return nil
 }
 
-// member returns what a mapping has under a key, nil if there is nothing.
-func member(n *yaml.Node, key string) *yaml.Node {
-	if n == nil || n.Kind != yaml.MappingNode {
+// listenerNames returns the listeners in the YAML section at prefix. Keys may be nested or dotted.
+func listenerNames(prefix string, n *yaml.Node) (names []string) {
+	const section = "kafka.listeners."
+	if n == nil || n.Kind != yaml.MappingNode || !strings.HasPrefix(section, prefix) {
 		return nil
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		if n.Content[i].Value == key {
-			return n.Content[i+1]
+		key := prefix + n.Content[i].Value
+		if rest, ok := strings.CutPrefix(key, section); ok {
+			name, _, _ := strings.Cut(rest, ".")
+			names = append(names, name)
 		}
+		names = append(names, listenerNames(key+".", n.Content[i+1])...)
 	}
-	return nil
+	return names
 }

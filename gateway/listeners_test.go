@@ -64,7 +64,7 @@ kafka:
 		"kafka: {listeners: [a]}":                       "unknown key",
 		"kafka: {listeners: {a: 127.0.0.1:9092}}":       "must contain `key: value` pairs",
 		"kafka: {listeners: {a: {tls: {cert: x}}}}":     `unknown key "kafka.listeners.a.tls.cert"`,
-		"kafka: {listeners: {a: {allow_plaintext: 1}}}": "neither true nor false",
+		"kafka: {listeners: {a: {allow_plaintext: 2}}}": "neither true nor false",
 	} {
 		if _, err := Load(Sources{File: writeConfig(t, 0o600, text)}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", text, err)

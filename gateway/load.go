@@ -8,12 +8,15 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // maxConfigFile bounds a configuration file, in bytes.
@@ -59,7 +62,7 @@ func Load(src Sources) (*Loaded, error) {
 	l := &Loaded{Config: DefaultConfig(), origins: map[string]string{}, file: src.File}
 	var errs []error
 	doc, err := l.parseFile(src.File)
-	errs = append(errs, err, l.Kafka.nameListeners(doc, src.Environ))
+	errs = append(errs, err, l.Kafka.nameListeners(doc, src))
 	keys := map[string]setting{}
 	for _, s := range l.settings() {
 		keys[s.key] = s
@@ -78,7 +81,7 @@ func Load(src Sources) (*Loaded, error) {
 }
 
 func (l *Loaded) assign(s setting, value, origin string) error {
-	if err := s.set(value); err != nil {
+	if err := s.set(l.trim(s.key, value)); err != nil {
 		if s.secret {
 			err = errors.New("invalid value") // never print it
 		}
@@ -88,6 +91,22 @@ func (l *Loaded) assign(s setting, value, origin string) error {
 	return nil
 }
 
+// trim removes the white space around a value. The first release kept it, so a directory that
+// exists under the untrimmed name may hold data and stays in use.
+func (l *Loaded) trim(key, value string) string {
+	trimmed := human.Trim(value)
+	if trimmed != value && (key == "data_dir" || key == "bucket") {
+		if _, err := os.Stat(strings.TrimPrefix(value, "dir:")); err == nil {
+			l.Warnings = append(l.Warnings, fmt.Sprintf("%s %q keeps its white space because that directory exists: stop the node and rename the directory", key, value))
+			return value
+		}
+	}
+	return trimmed
+}
+
+// serviceVariable matches the NAME=VALUE pairs that Kubernetes adds for each Service.
+var serviceVariable = regexp.MustCompile(`^\w+_(SERVICE_\w+=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=(tcp|udp|sctp)://)`)
+
 func (l *Loaded) loadEnviron(environ []string, keys map[string]setting) (errs []error) {
 	names := map[string]setting{}
 	for _, s := range keys {
@@ -95,13 +114,11 @@ func (l *Loaded) loadEnviron(environ []string, keys map[string]setting) (errs []
 	}
 	for _, e := range environ {
 		name, value, _ := strings.Cut(e, "=")
-		if !strings.HasPrefix(name, envPrefix) || strings.HasPrefix(name, envPrefix+"TEST_") || name == envPrefix+"CONFIG" || isClientVariable(name) {
+		if !strings.HasPrefix(name, envPrefix) || strings.HasPrefix(name, envPrefix+"TEST_") || name == envPrefix+"CONFIG" || isClientVariable(name) || serviceVariable.MatchString(e) {
 			continue
 		}
 		s, ok := names[name]
 		if !ok {
-			// Not an error: Kubernetes puts variables with the name of every
-			// service into the environment (STRANDLINE_PORT, ...).
 			l.Warnings = append(l.Warnings, unknown("environment variable", name, slices.Sorted(maps.Keys(names))))
 			continue
 		}
@@ -153,12 +170,33 @@ func (l *Loaded) parseFile(path string) (*yaml.Node, error) {
 	case errors.Is(err, io.EOF):
 		return nil, nil
 	case err != nil:
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, fmt.Errorf("%s: %w%s", path, err, syntaxHint(raw))
 	}
-	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: expected one YAML document, found several", path)
+	for {
+		var extra any // nil for the empty document after a trailing ---
+		if err := dec.Decode(&extra); errors.Is(err, io.EOF) {
+			return doc.Content[0], nil
+		} else if err != nil || extra != nil {
+			return nil, fmt.Errorf("%s: expected one YAML document, found several", path)
+		}
 	}
-	return doc.Content[0], nil
+}
+
+// syntaxHint names a likely cause of a YAML syntax error that is invisible or comes from pasting.
+func syntaxHint(raw []byte) string {
+	for i, line := range strings.Split(string(raw), "\n") {
+		switch code, _, _ := strings.Cut(strings.TrimLeft(line, " "), "#"); {
+		case !utf8.ValidString(line):
+			return "; save the file as UTF-8"
+		case strings.HasPrefix(code, "\t"):
+			return fmt.Sprintf("; line %d is indented with a tab: use spaces", i+1)
+		case strings.Contains(code, "\u00a0"):
+			return fmt.Sprintf("; line %d has a non-breaking space: use a plain space", i+1)
+		case strings.HasPrefix(code, "```"):
+			return fmt.Sprintf("; line %d is a Markdown code fence: remove it", i+1)
+		}
+	}
+	return ""
 }
 
 func readConfigFile(path string) (raw []byte, mode fs.FileMode, err error) {

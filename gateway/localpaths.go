@@ -45,6 +45,9 @@ func (l *Loaded) resolvePaths() error {
 		if strings.HasPrefix(path, "~") {
 			return fmt.Errorf("%s %q: ~ is not expanded; give the full path", p.key, *p.value)
 		}
+		if strings.ContainsAny(path[:1], `"'`) { // Docker's --env-file keeps quotes
+			return fmt.Errorf("%s %s: remove the quotes, which would be part of the path", p.key, *p.value)
+		}
 		if strings.HasPrefix(l.origins[p.key], "file ") {
 			path = filepath.Join(filepath.Dir(l.file), path)
 		}

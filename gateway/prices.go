@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -48,7 +49,7 @@ func rate(key string, v *int64, doc string) setting {
 	s := size(key, v, 0, doc)
 	s.kind = "bytes per second, at least " + FormatBytes(leastRate) + ", or 0"
 	s.set = func(given string) error {
-		n, err := ParseBytes(given)
+		n, err := ParseBytes(strings.TrimSuffix(given, "/s"))
 		if err != nil {
 			return err
 		}

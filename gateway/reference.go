@@ -21,6 +21,19 @@ with secrets redacted.
 The key ` + "`node.id`" + ` is ` + "`node: {id: 1}`" + ` in YAML, ` + "`STRANDLINE_NODE_ID`" + ` in the environment and ` +
 		"`--node-id`" + ` on the command line.
 
+## Value syntax
+
+Flags, environment variables, YAML and the CLI's --set share one syntax. Surrounding white space is ignored, as is
+the letter case of units and choices. Topic settings sent through the Kafka protocol or the admin API take Kafka's plain numbers.
+
+| Type | Examples | Rejected as ambiguous |
+|---|---|---|
+| Size, and *.bytes | 4096, 16MiB, 512Mi, 1.5GiB (powers of 1024), 1GB (powers of 1000) | 1G, 512m |
+| Duration, and *.ms | 500ms, 5m, 1d12h, 2w, 7 days | 6M, 1y; a nonzero number without a unit, except for *.ms |
+| Integer | 1000000, 1_000_000, 1e+06 | 1,000 and 1.000 |
+| Boolean | true, yes, on, 1; false, no, off, 0 | |
+| Time, in commands and JSON | 2026-12-20 (UTC), 2026-12-20 10:00:00Z, 2026-12-20T10:00+0100 | a time of day without a zone |
+
 ## Node settings
 
 | Key | Values | Default | Meaning |

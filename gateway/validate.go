@@ -66,8 +66,11 @@ func (c *Config) checkValues() error {
 		if strings.HasPrefix(s.key, "topics.defaults.") {
 			continue
 		}
-		if err := s.set(s.get()); err != nil {
+		given := s.get()
+		if err := s.set(given); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", s.key, err))
+		} else if s.get() != given { // only Load normalizes letter case
+			errs = append(errs, fmt.Errorf("%s: write %q as %q", s.key, given, s.get()))
 		}
 	}
 	if c.CacheDir != "" && !filepath.IsAbs(c.CacheDir) {

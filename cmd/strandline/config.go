@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // addConfigFlags gives a command a flag for every key of the configuration, and
@@ -25,11 +27,25 @@ func addConfigFlags(fs *pflag.FlagSet) {
 			fs.Lookup(f.Name).NoOptDefVal = "true"
 		}
 	}
+	// Listener names are arbitrary, so their flags are defined when the parser looks them up.
+	defined, dashes := map[string]bool{}, strings.NewReplacer("_", "-", ".", "-")
+	fs.SetNormalizeFunc(func(fs *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name = dashes.Replace(name); strings.HasPrefix(name, listenerFlags) && !defined[name] {
+			defined[name] = true
+			fs.String(name, "", "setting of a named listener")
+			if strings.Contains(strings.TrimPrefix(name, listenerFlags), "-allow-") {
+				fs.Lookup(name).NoOptDefVal = "true"
+			}
+		}
+		return pflag.NormalizedName(name)
+	})
 }
+
+const listenerFlags = "kafka-listeners-"
 
 // loadConfig reads the configuration from the flags, the environment and the file.
 func loadConfig(c *cobra.Command) (*gateway.Loaded, error) {
-	src := gateway.Sources{File: os.Getenv("STRANDLINE_CONFIG"), Environ: os.Environ(), Flags: map[string]string{}}
+	src := gateway.Sources{File: human.Trim(os.Getenv("STRANDLINE_CONFIG")), Environ: os.Environ(), Flags: map[string]string{}}
 	known := make(map[string]bool)
 	for _, f := range gateway.Flags() {
 		known[f.Name] = true
@@ -38,7 +54,7 @@ func loadConfig(c *cobra.Command) (*gateway.Loaded, error) {
 		switch {
 		case f.Name == "config":
 			src.File = f.Value.String()
-		case known[f.Name]:
+		case known[f.Name], strings.HasPrefix(f.Name, listenerFlags):
 			src.Flags[f.Name] = f.Value.String()
 		}
 	})
@@ -88,7 +104,7 @@ func printConfig(c *cobra.Command, l *gateway.Loaded, asJSON bool) error {
 	tw := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "KEY\tVALUE\tSOURCE")
 	for _, e := range l.Entries() {
-		fmt.Fprintf(tw, "%s\t%s\t%s\n", e.Key, e.Value, e.Source)
+		human.Fprintf(tw, "%s\t%s\t%s\n", e.Key, e.Value, e.Source)
 	}
 	return tw.Flush()
 }

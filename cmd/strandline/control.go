@@ -2,13 +2,13 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func controlCommand() *cobra.Command {
@@ -88,5 +88,5 @@ func importControl(c *cobra.Command, args []string) error {
 }
 
 func printControl(c *cobra.Command, verb string, st control.State) {
-	fmt.Fprintf(c.OutOrStdout(), "%s cluster %s: topics=%d segments=%d committed_offsets=%d users=%d\n", verb, st.Cluster, len(st.Topics), len(st.Segments), len(st.Offsets), len(st.Users))
+	human.Fprintf(c.OutOrStdout(), "%s cluster %s: topics=%d segments=%d committed_offsets=%d users=%d\n", verb, st.Cluster, len(st.Topics), len(st.Segments), len(st.Offsets), len(st.Users))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func costCommand() *cobra.Command {
@@ -36,7 +37,7 @@ PER 30 DAYS is an estimate that assumes the same request rate and stored bytes.`
 
 func printCost(out io.Writer, cost client.Cost) error {
 	p := cost.Prices
-	fmt.Fprintf(out, "Since %s (%s). Prices in %s: %g per million writes, %g per million reads, %g per GiB and 30 days, %g per GiB read.\n\n",
+	human.Fprintf(out, "Since %s (%s). Prices in %s: %g per million writes, %g per million reads, %g per GiB and 30 days, %g per GiB read.\n\n",
 		cost.Since.Format(time.DateTime), (time.Duration(cost.Seconds) * time.Second).String(), p.Currency,
 		p.PutPerMillion, p.GetPerMillion, p.StorageGiBMonth, p.EgressGiB)
 	tw := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
@@ -62,7 +63,7 @@ func printCostLine(tw io.Writer, name string, l client.CostLine) {
 	if l.Projected30d != nil {
 		month = money(*l.Projected30d)
 	}
-	fmt.Fprintf(tw, "%s\t%d\t%d\t%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\t\n", name, l.Writes, l.Reads, l.Deletes, l.Refused,
+	human.Fprintf(tw, "%s\t%d\t%d\t%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\t\n", name, l.Writes, l.Reads, l.Deletes, l.Refused,
 		humanBytes(l.BytesUp), humanBytes(l.BytesDown), humanBytes(l.StoredBytes), money(l.Requests+l.Egress), money(l.Storage), month)
 }
 

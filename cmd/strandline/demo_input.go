@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -76,28 +77,20 @@ func generateRecords(count int, f func(*kgo.Record)) {
 	}
 }
 
-// lines makes a record of each line; lines that are too long are cut into
-// several.
+// lines makes a record of each line, or several of a line longer than maxLine.
 func lines(name string, in io.Reader, f func(*kgo.Record)) error {
-	r := bufio.NewReaderSize(in, maxLine)
-	now := time.Now()
-	for i := int64(0); ; i++ {
-		line, err := r.ReadSlice('\n')
-		switch {
-		case len(line) > 0:
-			f(&kgo.Record{
-				Value:     append([]byte{}, line...),
-				Headers:   []kgo.RecordHeader{{Key: "line", Value: fmt.Append(nil, i)}},
-				Timestamp: now,
-			})
-		case errors.Is(err, io.EOF) && i == 0:
-			return fmt.Errorf("%s is empty: there is nothing to produce", name)
-		}
-		switch {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
-			return fmt.Errorf("read %s: %w", name, err)
-		}
+	s := bufio.NewScanner(in)
+	s.Buffer(nil, maxLine+1)
+	s.Split(splitLines(maxLine))
+	now, count := time.Now(), 0
+	for ; s.Scan(); count++ {
+		f(&kgo.Record{Value: bytes.Clone(s.Bytes()), Headers: []kgo.RecordHeader{{Key: "line", Value: fmt.Append(nil, count)}}, Timestamp: now})
 	}
+	if err := s.Err(); err != nil {
+		return fmt.Errorf("read %s: %w", name, err)
+	}
+	if count == 0 {
+		return fmt.Errorf("%s is empty: there is nothing to produce", name)
+	}
+	return nil
 }

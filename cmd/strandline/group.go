@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func groupCommand() *cobra.Command {
@@ -36,7 +37,7 @@ func groupListCommand() *cobra.Command {
 			tw := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
 			fmt.Fprintln(tw, "GROUP\tTYPE\tSTATE\tMEMBERS\tPROTOCOL")
 			for _, g := range groups {
-				fmt.Fprintf(tw, "%s\t%s\t%s\t%d\t%s\n", g.ID, g.Type, g.State, g.Members, orDash(g.ProtocolType))
+				human.Fprintf(tw, "%s\t%s\t%s\t%d\t%s\n", g.ID, g.Type, g.State, g.Members, orDash(g.ProtocolType))
 			}
 			return tw.Flush()
 		},
@@ -75,12 +76,12 @@ func groupDescribeCommand() *cobra.Command {
 
 func printGroup(c *cobra.Command, g client.GroupDetail) error {
 	w := c.OutOrStdout()
-	fmt.Fprintf(w, "group %s  %s  generation %d  assignor %s\n", g.ID, g.State, g.Generation, orDash(g.Assignor))
+	human.Fprintf(w, "group %s  %s  generation %d  assignor %s\n", g.ID, g.State, g.Generation, orDash(g.Assignor))
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	if len(g.Detail) > 0 {
 		fmt.Fprintln(tw, "MEMBER\tINSTANCE\tHOST\tCLIENT\tREADS")
 		for _, m := range g.Detail {
-			fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\n", m.ID, orDash(m.Instance), m.Host, m.ClientID, orDash(strings.Join(m.Partitions, " ")))
+			human.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\n", m.ID, orDash(m.Instance), m.Host, m.ClientID, orDash(strings.Join(m.Partitions, " ")))
 		}
 		if err := tw.Flush(); err != nil {
 			return err
@@ -92,7 +93,7 @@ func printGroup(c *cobra.Command, g client.GroupDetail) error {
 		if o.Committed >= 0 {
 			at = timeText(o.At.UnixMilli())
 		}
-		fmt.Fprintf(tw, "%s/%d\t%s\t%s\t%s\t%s\t%s\t%s\n", o.Topic, o.Partition, known(o.Committed), known(o.LogStart), known(o.End), known(o.Lag), at, orDash(o.Member))
+		human.Fprintf(tw, "%s/%d\t%s\t%s\t%s\t%s\t%s\t%s\n", o.Topic, o.Partition, known(o.Committed), known(o.LogStart), known(o.End), known(o.Lag), at, orDash(o.Member))
 	}
 	return tw.Flush()
 }
@@ -146,7 +147,7 @@ such as 30d, 12h or 90m.`,
 			tw := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
 			fmt.Fprintln(tw, "PARTITION\tWAS\tIS")
 			for _, o := range done.Offsets {
-				fmt.Fprintf(tw, "%s/%d\t%s\t%d\n", o.Topic, o.Partition, known(o.Was), o.Is)
+				human.Fprintf(tw, "%s/%d\t%s\t%d\n", o.Topic, o.Partition, known(o.Was), o.Is)
 			}
 			if err := tw.Flush(); err != nil || done.Done {
 				return err
@@ -176,11 +177,11 @@ func (f resetFlags) request(shift bool) (client.Reset, error) {
 		}
 		out.Since = &at
 	}
-	switch n, err := strconv.ParseInt(f.to, 10, 64); {
+	switch n, err := human.Int(f.to); {
 	case f.to == "":
-	case f.to == "earliest":
+	case keyword(f.to) == "earliest":
 		out.To = new(client.Position(0))
-	case f.to == "latest":
+	case keyword(f.to) == "latest":
 		out.To = new(client.Latest)
 	case err != nil || n < 0:
 		return out, usageError{fmt.Errorf("--to %s: give earliest, latest or an offset", f.to)}
@@ -213,12 +214,12 @@ func groupDeleteOffsetsCommand() *cobra.Command {
 			case len(topics) == 0:
 				return usageError{errors.New("specify --topic TOPIC or --topic TOPIC/PARTITION")}
 			case !yes:
-				return usageError{fmt.Errorf("this deletes the committed offsets of group %s for %s: pass --yes to confirm", args[0], strings.Join(topics, ", "))}
+				return usageError{fmt.Errorf("this deletes the committed offsets of group %q for %s: pass --yes to confirm", args[0], strings.Join(topics, ", "))}
 			}
 			if err := a.client().DeleteOffsets(c.Context(), args[0], topics...); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "deleted the offsets of group %s for %s\n", args[0], strings.Join(topics, ", "))
+			_, err := human.Fprintf(c.OutOrStdout(), "deleted the offsets of group %s for %s\n", args[0], strings.Join(topics, ", "))
 			return err
 		},
 	}
@@ -237,12 +238,12 @@ func groupDeleteCommand() *cobra.Command {
 		Args:  exactly("the group ID"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {
-				return usageError{fmt.Errorf("this deletes group %s and all its committed offsets: pass --yes to confirm", args[0])}
+				return usageError{fmt.Errorf("this deletes group %q and all its committed offsets: pass --yes to confirm", args[0])}
 			}
 			if err := a.client().DeleteGroup(c.Context(), args[0]); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "deleted group %s\n", args[0])
+			_, err := human.Fprintf(c.OutOrStdout(), "deleted group %s\n", args[0])
 			return err
 		},
 	}

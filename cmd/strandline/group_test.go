@@ -104,7 +104,7 @@ func TestGroupCommandsAskFirst(t *testing.T) {
 		{"reset-offsets billing", "exactly one of"},
 		{"reset-offsets billing --to 1 --shift-by 2", "exactly one of"},
 		{"reset-offsets billing --to yesterday", "give earliest, latest or an offset"},
-		{"reset-offsets billing --since yesterday", "--since yesterday"},
+		{"reset-offsets billing --since yesterday", `--since "yesterday" is not a time`},
 		{"reset-offsets", "the group ID is missing"},
 	} {
 		if _, errs, code := s.run(append([]string{"group"}, strings.Fields(c.args)...)...); code != 2 || !strings.Contains(errs, c.says) {

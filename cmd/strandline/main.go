@@ -36,7 +36,7 @@ func exitCode(err error) int {
 
 // errorText prefixes err with the program's name, unless it already starts with it.
 func errorText(err error) string {
-	text := err.Error()
+	text := escapeLines(err.Error())
 	if strings.HasPrefix(text, "strandline ") || strings.HasPrefix(text, "strandline: ") {
 		return text
 	}
@@ -68,6 +68,7 @@ Then:        strandline serve --data-dir /var/lib/strandline --bucket 's3://BUCK
 	})
 	group(cmd)
 	cmd.AddCommand(serveCommand(), demoCommand(), topicCommand(), groupCommand(), userCommand(), segmentsCommand(), verifyCommand(), costCommand(), sweepCommand(), rebuildCommand(), controlCommand(), configCommand(), doctorCommand(), benchCommand(), versionCommand(), policyCommand(), policyCompileCommand())
+	useHumanValues(cmd)
 	return cmd
 }
 
@@ -93,7 +94,7 @@ func exactly(names ...string) cobra.PositionalArgs {
 		switch {
 		case len(args) < len(names):
 			return usageError{fmt.Errorf("%s: %s is missing (see %s --help)", c.CommandPath(), names[len(args)], c.CommandPath())}
-		case len(args) > len(names) && (args[len(names)] == "true" || args[len(names)] == "false"):
+		case len(args) > len(names) && (keyword(args[len(names)]) == "true" || keyword(args[len(names)]) == "false"):
 			return usageError{fmt.Errorf("%s: a boolean flag takes its value after an equals sign, as in --topics-auto-create=%s", c.CommandPath(), args[len(names)])}
 		case len(args) > len(names) && strings.Contains(args[len(names)], "=") && c.Flags().Lookup("set") != nil:
 			return usageError{fmt.Errorf("%s: write --set in front of %s", c.CommandPath(), args[len(names)])}

@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func policyActivateCommand() *cobra.Command {
@@ -28,11 +29,11 @@ strandline.compaction.policy.probation.ms, or when you run "strandline topic com
 		Args:    exactly("the name of the topic", "the policy"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if kind.compaction(c.Context(), a.client(), args[0], args[1]) {
-				return activateCompaction(c, &a, args[0], args[1], config, yes)
+				return activateCompaction(c, &a, args[0], args[1], human.Trim(config), yes)
 			}
 			changes := map[string]*string{"strandline.retention.policy": &args[1]}
 			if c.Flags().Changed("config") {
-				changes["strandline.retention.policy.config"] = &config
+				changes["strandline.retention.policy.config"] = new(human.Trim(config))
 			}
 			if err := checkDeletion(c, &a, args[0], changes, yes); err != nil {
 				return err

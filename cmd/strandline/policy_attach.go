@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/plugins/sdk"
 )
 
@@ -30,7 +31,7 @@ written to NAME.wasm next to the manifest unless --output is set. Sign it afterw
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "wrote %s: %s@%s, %s\n", to, m.Name, m.Version, humanBytes(int64(len(module))))
+			_, err = human.Fprintf(c.OutOrStdout(), "wrote %s: %s@%s, %s\n", to, m.Name, m.Version, humanBytes(int64(len(module))))
 			return err
 		},
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func policyBenchCommand() *cobra.Command {
@@ -40,7 +41,7 @@ the last call; growth indicates a leak.`,
 			tw := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
 			fmt.Fprintln(tw, "KIND\tNS/ITEM\tIN GO\tRATIO\tFUEL/ITEM\tPAGES")
 			for _, s := range all {
-				fmt.Fprintf(tw, "%s\t%.1f\t%.1f\t%.1f\t%.0f\t%d, then %d\n", s.Kind, s.NsPerItem, s.NativeNs, s.NsPerItem/s.NativeNs, s.FuelPerItem, s.FirstPages, s.Pages)
+				human.Fprintf(tw, "%s\t%.1f\t%.1f\t%.1f\t%.0f\t%d, then %d\n", s.Kind, s.NsPerItem, s.NativeNs, s.NsPerItem/s.NativeNs, s.FuelPerItem, s.FirstPages, s.Pages)
 			}
 			return tw.Flush()
 		},

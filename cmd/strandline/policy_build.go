@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/wasm"
 )
 
@@ -37,7 +38,7 @@ func buildPolicy(c *cobra.Command, args []string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = fmt.Fprintf(c.ErrOrStderr(), "built %s: %s@%s, %s\n", p.Module(), p.Manifest.Name, p.Manifest.Version, humanBytes(int64(len(module))))
+	_, err = human.Fprintf(c.ErrOrStderr(), "built %s: %s@%s, %s\n", p.Module(), p.Manifest.Name, p.Manifest.Version, humanBytes(int64(len(module))))
 	return module, err
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/plugins/sdk"
 )
 
@@ -29,7 +30,7 @@ a third of its fuel. Exits with 1 if a case fails.`,
 				return err
 			}
 			cases, err := author.ReadCases(filepath.Join(projectDir(args), sdk.Cases), func(file, reason string) {
-				fmt.Fprintf(c.OutOrStdout(), "SKIP  %s: %s\n", file, reason)
+				human.Fprintf(c.OutOrStdout(), "SKIP  %s: %s\n", file, reason)
 			})
 			if err != nil {
 				return err
@@ -45,7 +46,7 @@ a third of its fuel. Exits with 1 if a case fails.`,
 					failed++
 					text = "FAIL  " + one.Name + "\n      " + strings.ReplaceAll(err.Error(), "\n", "\n      ")
 				}
-				fmt.Fprintln(c.OutOrStdout(), text)
+				fmt.Fprintln(c.OutOrStdout(), escapeLines(text))
 			}
 			if failed > 0 {
 				return fmt.Errorf("%d of %d cases failed", failed, len(cases))

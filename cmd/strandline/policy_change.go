@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // policyChange is the JSON output of a command that changes a topic's policy.
@@ -30,9 +31,9 @@ func (p attached) String() string {
 	case p.Digest == "":
 		return "none (retention.* decides)"
 	case p.Name == "":
-		return p.Digest + " with " + p.Settings
+		return p.Digest + " with " + human.Escape(p.Settings)
 	}
-	return p.Name + " with " + p.Settings + ", " + p.Digest
+	return p.Name + " with " + human.Escape(p.Settings) + ", " + p.Digest
 }
 
 // changePolicy changes a topic's policy and prints the old and the new one.

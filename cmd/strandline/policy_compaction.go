@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/wasm"
 )
@@ -105,12 +106,12 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 	if policy == nil {
 		return
 	}
-	fmt.Fprintf(w, "%s compaction policy: %s\n", t.Topic, strings.TrimSpace(cmp.Or(policy.Name, policy.Digest, "none")+" "+policy.Settings))
+	human.Fprintf(w, "%s compaction policy: %s\n", t.Topic, strings.TrimSpace(cmp.Or(policy.Name, policy.Digest, "none")+" "+policy.Settings))
 	if policy.Shadow != "" {
-		fmt.Fprintf(w, "  shadow policy: %s\n", policy.Shadow)
+		human.Fprintf(w, "  shadow policy: %s\n", policy.Shadow)
 	}
 	if policy.Reverted != "" {
-		fmt.Fprintf(w, "  restored automatically: %s\n", policy.Reverted)
+		human.Fprintf(w, "  restored automatically: %s\n", policy.Reverted)
 	}
 	for _, p := range policy.Partitions {
 		text := p.State
@@ -125,7 +126,7 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 				text += "; the shadow policy failed: " + last.ShadowError
 			}
 		}
-		fmt.Fprintf(w, "  %s/%d: %s\n", t.Topic, p.Partition, text)
+		human.Fprintf(w, "  %s/%d: %s\n", t.Topic, p.Partition, text)
 	}
 }
 
@@ -157,9 +158,9 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
 	switch {
 	case q.Key == nil && q.Offset == nil:
-		fmt.Fprintf(w, "%s/%d dry run: %s\n", f.topic, f.partition, countsText(pass.CompactionCounts))
+		human.Fprintf(w, "%s/%d dry run: %s\n", f.topic, f.partition, countsText(pass.CompactionCounts))
 	case len(pass.Records) == 0:
-		fmt.Fprintf(w, "%s/%d has no such record below offset %d\n", f.topic, f.partition, pass.End)
+		human.Fprintf(w, "%s/%d has no such record below offset %d\n", f.topic, f.partition, pass.End)
 	default:
 		fmt.Fprintln(w, "OFFSET\tTIME\tRESULT\tCAUSE\tPOLICY'S REASON")
 	}
@@ -168,10 +169,10 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 		if r.Drop {
 			result = "drop"
 		}
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", r.Offset, timeText(r.Timestamp), result, r.Cause, cmp.Or(r.Reason, "-"))
+		human.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", r.Offset, timeText(r.Timestamp), result, r.Cause, cmp.Or(r.Reason, "-"))
 	}
 	if pass.Error != "" {
-		fmt.Fprintf(w, "  the pass would fail: %s\n", pass.Error)
+		human.Fprintf(w, "  the pass would fail: %s\n", pass.Error)
 	}
 	fmt.Fprint(w, unexaminedText(pass, "active segment, pending upload, min.compaction.lag.ms or a full key map"))
 	return w.Flush()
@@ -188,7 +189,8 @@ func printCompactionJournal(w io.Writer, all []client.PolicyDecision) (rest []cl
 		if d.Shadow {
 			d.Policy += " (shadow)"
 		}
-		fmt.Fprintf(tw, "%s%s\t%s/%d\t%s\t%s\t%s\n", header, timeText(d.At.UnixMilli()), d.Topic, d.Partition, d.Policy, d.Settings, cmp.Or(d.Error, countsText(*d.Compaction)))
+		fmt.Fprint(tw, header)
+		human.Fprintf(tw, "%s\t%s/%d\t%s\t%s\t%s\n", timeText(d.At.UnixMilli()), d.Topic, d.Partition, d.Policy, d.Settings, cmp.Or(d.Error, countsText(*d.Compaction)))
 		header = ""
 	}
 	return rest, tw.Flush()

@@ -1,9 +1,9 @@
 package main
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func policyDeleteCommand() *cobra.Command {
@@ -24,7 +24,7 @@ A deleted module can be pushed again.`,
 			if err := a.client().DeletePolicy(c.Context(), args[0]); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "deleted %s\n", args[0])
+			_, err := human.Fprintf(c.OutOrStdout(), "deleted %s\n", args[0])
 			return err
 		},
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // explainFlags select the subject. The topic, policy and partition flags are older alternatives to
@@ -98,13 +99,13 @@ func (f *explainFlags) read(args []string) (err error) {
 
 func (f *explainFlags) ask(ctx context.Context, node *client.Client) ([]client.Proposal, error) {
 	if !isModuleFile(f.policy) {
-		return node.ExplainPolicy(ctx, f.topic, f.partition, f.policy, f.config)
+		return node.ExplainPolicy(ctx, f.topic, f.partition, f.policy, human.Trim(f.config))
 	}
 	module, signature, err := readSigned(f.policy)
 	if err != nil {
 		return nil, err
 	}
-	return node.ExplainModule(ctx, f.topic, f.partition, module, strings.TrimSpace(signature), f.config)
+	return node.ExplainModule(ctx, f.topic, f.partition, module, strings.TrimSpace(signature), human.Trim(f.config))
 }
 
 func printProposals(w io.Writer, all []client.Proposal) error {
@@ -120,7 +121,7 @@ func printProposals(w io.Writer, all []client.Proposal) error {
 		case p.Action == "drop-local" && !p.OnDisk:
 			done = "done already"
 		}
-		fmt.Fprintf(tw, "%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Base, p.Next, whereOf(p), humanBytes(p.Bytes), timeText(p.MaxTimestamp), p.Action, p.Reason, done)
+		human.Fprintf(tw, "%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Base, p.Next, whereOf(p), humanBytes(p.Bytes), timeText(p.MaxTimestamp), p.Action, p.Reason, done)
 	}
 	return tw.Flush()
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/plugins"
 	"github.com/strandline-io/strandline/wasm"
 )
@@ -72,7 +73,7 @@ func inspectionOf(m wasm.Inspection) inspection {
 
 func printInspection(w io.Writer, m wasm.Inspection) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	line := func(name string, value any) { fmt.Fprintf(tw, "%s\t%v\n", name, value) }
+	line := func(name string, value any) { human.Fprintf(tw, "%s\t%v\n", name, value) }
 	man := m.Manifest
 	line("policy", man.Name+"@"+man.Version)
 	line("digest", m.Digest)

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/plugins"
 )
 
@@ -62,7 +63,7 @@ func printJournal(w io.Writer, all []client.PolicyDecision) error {
 		if d.Shadow {
 			notDone = "shadow policy " + notDone
 		}
-		fmt.Fprintf(tw, "%s\t%s/%d\t%s\t%s\t%d\t%d\t%s\t%s\n", timeText(d.At.UnixMilli()), d.Topic, d.Partition, d.Policy, d.Settings, d.Expired, d.Freed, notDone, replay)
+		human.Fprintf(tw, "%s\t%s/%d\t%s\t%s\t%d\t%d\t%s\t%s\n", timeText(d.At.UnixMilli()), d.Topic, d.Partition, d.Policy, d.Settings, d.Expired, d.Freed, notDone, replay)
 	}
 	return tw.Flush()
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func policyListCommand() *cobra.Command {
@@ -40,7 +41,7 @@ and version. TOPICS includes uses as a shadow policy ("shadow") and as a rollbac
 				case m.Replaced:
 					name += " (replaced)"
 				}
-				fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\n", name, humanBytes(int64(m.Bytes)), pushed, signedText(m), words(neededBy(m)), m.Digest)
+				human.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\n", name, humanBytes(int64(m.Bytes)), pushed, signedText(m), words(neededBy(m)), m.Digest)
 			}
 			return tw.Flush()
 		},

@@ -2,11 +2,11 @@ package main
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/plugins"
 )
 
@@ -28,7 +28,7 @@ example keeps the latest record of each key and erases keys by prefix.`,
 			if err != nil {
 				return usageError{err}
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "Created %s with a policy in %s and test cases.\nNext: strandline policy test %s\n", p.Dir, p.Language.Source, p.Dir)
+			_, err = human.Fprintf(c.OutOrStdout(), "Created %s with a policy in %s and test cases.\nNext: strandline policy test %s\n", p.Dir, p.Language.Source, p.Dir)
 			return err
 		},
 	}

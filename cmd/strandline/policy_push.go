@@ -1,10 +1,11 @@
 package main
 
 import (
-	"fmt"
 	"net/http"
 
 	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func policyPushCommand() *cobra.Command {
@@ -35,7 +36,7 @@ you push it, use "policy explain".`,
 			if a.json {
 				return printJSON(c, m)
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "pushed %s@%s, %s\n", m.Name, m.Version, m.Digest)
+			_, err = human.Fprintf(c.OutOrStdout(), "pushed %s@%s, %s\n", m.Name, m.Version, m.Digest)
 			return err
 		},
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/policies"
 )
 
@@ -41,7 +42,7 @@ key for policies.keys. KEY is an Ed25519 private key in PEM format:
 			if err := os.WriteFile(args[0]+".sig", []byte(policies.Sign(key, module)+"\n"), 0o644); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "signed %s\nfor nodes with policies.keys: %s\n", args[0], base64.StdEncoding.EncodeToString(public))
+			_, err = human.Fprintf(c.OutOrStdout(), "signed %s\nfor nodes with policies.keys: %s\n", args[0], base64.StdEncoding.EncodeToString(public))
 			return err
 		},
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func policyStatusCommand() *cobra.Command {
@@ -65,7 +66,7 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 		name := t.Name
 		switch {
 		case t.Digest == "":
-			fmt.Fprintf(tw, "%s\t-\tretention.* decides\t-\t-\t-\t-\t-\n", t.Topic)
+			human.Fprintf(tw, "%s\t-\tretention.* decides\t-\t-\t-\t-\t-\n", t.Topic)
 		case name == "":
 			name = t.Digest
 		}
@@ -81,7 +82,7 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 			case p.Probation > 0:
 				why = fmt.Sprintf("probation passes left: %d", p.Probation)
 			}
-			fmt.Fprintf(tw, "%s/%d\t%s\t%s\t%s\t%d\t%d\t%d\t%s\n", t.Topic, p.Partition, name, p.State, last, p.Expired, p.Freed, p.Cut, why)
+			human.Fprintf(tw, "%s/%d\t%s\t%s\t%s\t%d\t%d\t%d\t%s\n", t.Topic, p.Partition, name, p.State, last, p.Expired, p.Freed, p.Cut, why)
 		}
 	}
 	if err := tw.Flush(); err != nil {
@@ -90,7 +91,7 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 	for _, t := range all {
 		printCompactionPolicy(w, t)
 		if t.Reverted != "" {
-			fmt.Fprintf(w, "%s policy restored automatically: %s\n", t.Topic, t.Reverted)
+			human.Fprintf(w, "%s policy restored automatically: %s\n", t.Topic, t.Reverted)
 		}
 		for _, p := range t.Partitions {
 			if p.TrashSegments > 0 {
@@ -98,10 +99,10 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 				if p.TrashNext != nil {
 					until = "deleted from " + timeText(p.TrashNext.UnixMilli()) + " on"
 				}
-				fmt.Fprintf(w, "%s/%d trash: %d segments, %s, %s\n", t.Topic, p.Partition, p.TrashSegments, humanBytes(p.TrashBytes), until)
+				human.Fprintf(w, "%s/%d trash: %d segments, %s, %s\n", t.Topic, p.Partition, p.TrashSegments, humanBytes(p.TrashBytes), until)
 			}
 			if p.Shadow != nil {
-				fmt.Fprintf(w, "%s/%d shadow policy %s: %s\n", t.Topic, p.Partition, cmp.Or(t.ShadowName, t.Shadow), shadowText(*p.Shadow))
+				human.Fprintf(w, "%s/%d shadow policy %s: %s\n", t.Topic, p.Partition, cmp.Or(t.ShadowName, t.Shadow), shadowText(*p.Shadow))
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/wasm"
 )
@@ -44,7 +45,7 @@ as policies.keys.`,
 			if err := keys.Check(digest, string(signature)); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "%s, %s: signed by one of your keys\n", args[0], digest)
+			_, err = human.Fprintf(c.OutOrStdout(), "%s, %s: signed by one of your keys\n", args[0], digest)
 			return err
 		},
 	}

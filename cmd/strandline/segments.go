@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func segmentsCommand() *cobra.Command {
@@ -49,21 +50,21 @@ func printExplained(c *cobra.Command, x client.Segments) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "BASE\tNEXT\tTIER\tSTATE\tSIZE\tNEWEST RECORD\tWHY")
 	for _, s := range x.Segments {
-		fmt.Fprintf(tw, "%d\t%d\t%s\t%s\t%s\t%s\t%s\n", s.Base, s.Next, s.Tier, s.State, humanBytes(s.Bytes), timeText(s.MaxTimestamp), s.Why)
+		human.Fprintf(tw, "%d\t%d\t%s\t%s\t%s\t%s\t%s\n", s.Base, s.Next, s.Tier, s.State, humanBytes(s.Bytes), timeText(s.MaxTimestamp), s.Why)
 	}
 	if err := tw.Flush(); err != nil {
 		return err
 	}
 	m := x.Summary
-	fmt.Fprintf(w, "offsets: log start %d, local start %d, remote end %d, high watermark %d, log end %d\n",
+	human.Fprintf(w, "offsets: log start %d, local start %d, remote end %d, high watermark %d, log end %d\n",
 		m.LogStart, m.LocalLogStart, m.RemoteEnd, m.HighWatermark, m.LogEnd)
-	fmt.Fprintf(w, "bytes: %s on disk, %s in the bucket, %s of them in both; %s on this disk only, which are lost with it; %s in closed segments that wait for upload\n",
+	human.Fprintf(w, "bytes: %s on disk, %s in the bucket, %s of them in both; %s on this disk only, which are lost with it; %s in closed segments that wait for upload\n",
 		humanBytes(m.LocalBytes), humanBytes(m.RemoteBytes), humanBytes(m.BothBytes), humanBytes(m.LocalBytes-m.BothBytes-m.WALBytes), humanBytes(m.CopyLagBytes))
 	if m.WALBytes > 0 {
-		fmt.Fprintf(w, "WAL: %s of the bytes on disk are also in the WAL in the bucket\n", humanBytes(m.WALBytes))
+		human.Fprintf(w, "WAL: %s of the bytes on disk are also in the WAL in the bucket\n", humanBytes(m.WALBytes))
 	}
 	for _, next := range m.Next {
-		fmt.Fprintf(w, "retention: %s\n", next)
+		human.Fprintf(w, "retention: %s\n", next)
 	}
 	return nil
 }
@@ -86,20 +87,9 @@ func printSegments(c *cobra.Command, segments []client.Segment) error {
 		for _, e := range s.Epochs {
 			epochs = append(epochs, fmt.Sprintf("%d:%d", e.Epoch, e.Start))
 		}
-		fmt.Fprintf(tw, "%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", s.Base, s.Next, s.Tier, s.State, humanBytes(s.Bytes), timeText(s.MaxTimestamp), strings.Join(epochs, " "), s.Key)
+		human.Fprintf(tw, "%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", s.Base, s.Next, s.Tier, s.State, humanBytes(s.Bytes), timeText(s.MaxTimestamp), strings.Join(epochs, " "), s.Key)
 	}
 	return tw.Flush()
 }
 
-// humanBytes prints a size for people.
-func humanBytes(n int64) string {
-	const units = "KMGTPE"
-	if n < 1024 {
-		return fmt.Sprintf("%d B", n)
-	}
-	v, i := float64(n)/1024, 0
-	for v >= 1024 && i < len(units)-1 {
-		v, i = v/1024, i+1
-	}
-	return fmt.Sprintf("%.1f %ciB", v, units[i])
-}
+func humanBytes(n int64) string { return human.FormatSize(n) }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/strandline-io/strandline/cmd/strandline/internal/doctor"
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/wasm"
 )
@@ -63,7 +64,7 @@ func loadNodeConfig(c *cobra.Command) (*gateway.Loaded, error) {
 	}
 	used, err := l.UseLocalDefaults()
 	if used && err == nil {
-		fmt.Fprintf(c.ErrOrStderr(), "no data_dir is configured; using --data-dir %s --bucket %s\n", l.DataDir, l.Bucket)
+		human.Fprintf(c.ErrOrStderr(), "no data_dir is configured; using --data-dir %s --bucket %s\n", l.DataDir, l.Bucket)
 	}
 	return l, err
 }
@@ -89,7 +90,7 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.OutOrStdout(), "ready kafka=%s admin=%s\n", node.KafkaAddr(), node.AdminAddr())
+	human.Fprintf(c.OutOrStdout(), "ready kafka=%s admin=%s\n", node.KafkaAddr(), node.AdminAddr())
 	lost := reloadOnHangUp(c.Context(), l, node)
 	ctx, cancel := context.WithTimeout(context.Background(), l.DrainTimeout)
 	defer cancel()

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func sweepCommand() *cobra.Command {
@@ -52,7 +53,7 @@ Inspect them with "strandline rebuild --dry-run", and delete them with
 }
 
 func printSweep(w io.Writer, r client.Sweep) {
-	fmt.Fprintf(w, "%d objects of %d partitions in %.1f s\n", r.Objects, r.Partitions, r.TookSeconds)
+	human.Fprintf(w, "%d objects of %d partitions in %.1f s\n", r.Objects, r.Partitions, r.TookSeconds)
 	for _, k := range []struct {
 		what string
 		keys client.SweepKeys
@@ -64,16 +65,16 @@ func printSweep(w io.Writer, r client.Sweep) {
 		if k.keys.Count == 0 {
 			continue
 		}
-		fmt.Fprintf(w, "%d objects (%s) %s\n", k.keys.Count, humanBytes(k.keys.Bytes), k.what)
+		human.Fprintf(w, "%d objects (%s) %s\n", k.keys.Count, humanBytes(k.keys.Bytes), k.what)
 		for _, key := range k.keys.First {
-			fmt.Fprintln(w, "  "+key)
+			human.Fprintf(w, "  %s\n", key)
 		}
 		if more := k.keys.Count - int64(len(k.keys.First)); more > 0 {
-			fmt.Fprintf(w, "  and %d more\n", more)
+			human.Fprintf(w, "  and %d more\n", more)
 		}
 	}
 	if r.Young > 0 {
-		fmt.Fprintf(w, "%d unreferenced objects are less than a day old: kept\n", r.Young)
+		human.Fprintf(w, "%d unreferenced objects are less than a day old: kept\n", r.Young)
 	}
 	if r.More {
 		fmt.Fprintln(w, "the limit for one sweep was reached: run it again")
@@ -82,7 +83,7 @@ func printSweep(w io.Writer, r client.Sweep) {
 		fmt.Fprintln(w, "dry run: nothing was deleted")
 		return
 	}
-	fmt.Fprintf(w, "deleted %d objects\n", r.Deleted)
+	human.Fprintf(w, "deleted %d objects\n", r.Deleted)
 }
 
 func topicReopenCommand() *cobra.Command {
@@ -110,7 +111,7 @@ This cannot be undone.`,
 			if err := a.client().Reopen(c.Context(), topic, partition, acceptLoss); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "partition %s is online\n", args[0])
+			_, err = human.Fprintf(c.OutOrStdout(), "partition %s is online\n", args[0])
 			return err
 		},
 	}

@@ -13,7 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -37,7 +39,7 @@ func (a *adminFlags) add(c *cobra.Command) {
 	c.Flags().BoolVar(&a.json, "json", false, "print JSON")
 }
 
-func (a *adminFlags) client() *client.Client { return client.FromEnvironment(a.address) }
+func (a *adminFlags) client() *client.Client { return client.FromEnvironment(human.Trim(a.address)) }
 
 func topicCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "topic", Short: "Manage topics and their records"}
@@ -55,7 +57,7 @@ func topicCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "create TOPIC",
 		Short:   "Create a topic",
-		Example: "  strandline topic create orders --partitions 4 --set segment.bytes=67108864 --set strandline.ack=fsync",
+		Example: "  strandline topic create orders --partitions 4 --set segment.bytes=64MiB --set retention.ms=7d",
 		Args:    exactly("the name of the topic"),
 		RunE: func(c *cobra.Command, args []string) error {
 			configs, err := parseSettings(settings)
@@ -74,10 +76,10 @@ func topicCreateCommand() *cobra.Command {
 				return printJSON(c, t)
 			}
 			if check {
-				_, err = fmt.Fprintf(c.OutOrStdout(), "topic %s could be created\n", args[0])
+				_, err = human.Fprintf(c.OutOrStdout(), "topic %s could be created\n", args[0])
 				return err
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "created topic %s, partitions: %d, id %s\n", t.Name, t.Partitions, t.ID)
+			_, err = human.Fprintf(c.OutOrStdout(), "created topic %s, partitions: %d, id %s\n", t.Name, t.Partitions, t.ID)
 			return err
 		},
 	}
@@ -93,11 +95,15 @@ func parseSettings(pairs []string) (map[string]string, error) {
 	out := make(map[string]string, len(pairs))
 	for _, p := range pairs {
 		name, value, ok := strings.Cut(p, "=")
-		if !ok || name == "" {
+		if name = human.Trim(name); !ok || name == "" {
 			return nil, usageError{fmt.Errorf("setting %q: write it as NAME=VALUE", p)}
 		}
 		if _, twice := out[name]; twice {
 			return nil, usageError{fmt.Errorf("setting %s is given twice", name)}
+		}
+		value, err := gateway.ParseTopicValue(name, value)
+		if err != nil {
+			return nil, usageError{fmt.Errorf("setting %s: %w", name, err)}
 		}
 		out[name] = value
 	}
@@ -121,7 +127,7 @@ func topicListCommand() *cobra.Command {
 			tw := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
 			fmt.Fprintln(tw, "TOPIC\tPARTITIONS\tID\tSETTINGS")
 			for _, t := range topics {
-				fmt.Fprintf(tw, "%s\t%d\t%s\t%s\n", t.Name, t.Partitions, t.ID, settingsText(t.Configs))
+				human.Fprintf(tw, "%s\t%d\t%s\t%s\n", t.Name, t.Partitions, t.ID, settingsText(t.Configs))
 			}
 			return tw.Flush()
 		},
@@ -153,17 +159,17 @@ func topicDescribeCommand() *cobra.Command {
 				return printJSON(c, t)
 			}
 			w := c.OutOrStdout()
-			fmt.Fprintf(w, "topic %s  id %s  created %s\n", t.Name, t.ID, t.CreatedAt.Format("2006-01-02 15:04:05Z07:00"))
+			human.Fprintf(w, "topic %s  id %s  created %s\n", t.Name, t.ID, t.CreatedAt.Format("2006-01-02 15:04:05Z07:00"))
 			if id, err := tiers.ParseTopicID(t.ID); err == nil {
-				fmt.Fprintf(w, "id in directory names and object keys (hex) %s\n", id.Hex())
+				human.Fprintf(w, "id in directory names and object keys (hex) %s\n", id.Hex())
 			}
 			if len(t.Configs) > 0 {
-				fmt.Fprintf(w, "settings %s\n", settingsText(t.Configs))
+				human.Fprintf(w, "settings %s\n", settingsText(t.Configs))
 			}
 			tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 			fmt.Fprintln(tw, "PARTITION\tSTATE\tEPOCH\tLOG START\tLOCAL START\tREMOTE END\tHIGH WATERMARK\tLOG END\tLOCAL\tREMOTE\tDISK ONLY")
 			for _, p := range t.Detail {
-				fmt.Fprintf(tw, "%d\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s in %d\t%s in %d\t%s\n", p.Index, p.State, p.LeaderEpoch, p.LogStart, p.LocalLogStart,
+				human.Fprintf(tw, "%d\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s in %d\t%s in %d\t%s\n", p.Index, p.State, p.LeaderEpoch, p.LogStart, p.LocalLogStart,
 					p.RemoteEnd, p.HighWatermark, p.LogEnd, humanBytes(p.LocalBytes), p.LocalSegments, humanBytes(p.RemoteBytes), p.RemoteSegments, diskOnlyText(p))
 			}
 			if err := tw.Flush(); err != nil {
@@ -171,7 +177,7 @@ func topicDescribeCommand() *cobra.Command {
 			}
 			for _, p := range t.Detail {
 				if p.Reason != "" {
-					fmt.Fprintf(w, "partition %d: %s\n", p.Index, p.Reason)
+					human.Fprintf(w, "partition %d: %s\n", p.Index, p.Reason)
 				}
 			}
 			return nil
@@ -202,7 +208,7 @@ func topicDeleteCommand() *cobra.Command {
 			if err := a.client().DeleteTopic(c.Context(), args[0]); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "deleted topic %s; its objects are removed in the background\n", args[0])
+			_, err := human.Fprintf(c.OutOrStdout(), "deleted topic %s; its objects are removed in the background\n", args[0])
 			return err
 		},
 	}

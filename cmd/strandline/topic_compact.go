@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func topicCompactCommand() *cobra.Command {
@@ -36,8 +37,9 @@ standard error. If a partition fails, the others are still compacted.`,
 				if err != nil {
 					failed, pass = errors.Join(failed, err), client.CompactionPass{Partition: p, Error: err.Error()}
 				} else if !a.json {
-					fmt.Fprintf(c.OutOrStdout(), "%s/%d: %s; rewrote %d segments (%s) as %d (%s)\n%s", topic, p, countsText(pass.CompactionCounts),
-						pass.SegmentsReplaced, humanBytes(pass.BytesBefore), pass.SegmentsWritten, humanBytes(pass.BytesAfter), unexaminedText(pass, "active segment or min.compaction.lag.ms"))
+					human.Fprintf(c.OutOrStdout(), "%s/%d: %s; rewrote %d segments (%s) as %d (%s)\n", topic, p, countsText(pass.CompactionCounts),
+						pass.SegmentsReplaced, humanBytes(pass.BytesBefore), pass.SegmentsWritten, humanBytes(pass.BytesAfter))
+					fmt.Fprint(c.OutOrStdout(), unexaminedText(pass, "active segment or min.compaction.lag.ms"))
 				}
 				passes = append(passes, pass)
 			}
@@ -63,7 +65,7 @@ func compactWithProgress(ctx context.Context, progress io.Writer, node *client.C
 			return pass, err
 		case <-time.After(2 * time.Second):
 			if s, err := node.Compaction(ctx, topic, p); err == nil {
-				fmt.Fprintf(progress, "%s/%d: %s, %s read\n", topic, p, s.State, humanBytes(s.BytesRead))
+				human.Fprintf(progress, "%s/%d: %s, %s read\n", topic, p, s.State, humanBytes(s.BytesRead))
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func topicConfigCommand() *cobra.Command {
@@ -26,8 +27,8 @@ func topicConfigCommand() *cobra.Command {
 If a change would delete records, through retention or by disabling remote storage, the
 command lists them and requires --yes.`,
 		Example: "  strandline topic config orders\n" +
-			"  strandline topic config orders --set segment.ms=60000 --unset strandline.ack\n" +
-			"  strandline topic config orders --set retention.ms=3600000 --yes",
+			"  strandline topic config orders --set segment.ms=10m --unset strandline.ack\n" +
+			"  strandline topic config orders --set retention.ms=1d12h --yes",
 		Args: exactly("the name of the topic"),
 		RunE: func(c *cobra.Command, args []string) error {
 			changes, err := settingChanges(set, unset)
@@ -66,10 +67,10 @@ func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[st
 	fmt.Fprintln(w, "with these settings, retention deletes:")
 	for _, e := range effects {
 		if e.Unknown != "" {
-			fmt.Fprintf(w, "  %s/%d: unknown, the partition is unavailable: %s\n", topic, e.Partition, e.Unknown)
+			human.Fprintf(w, "  %s/%d: unknown, the partition is unavailable: %s\n", topic, e.Partition, e.Unknown)
 			continue
 		}
-		fmt.Fprintf(w, "  %s/%d: offsets [%d,%d), segments: %d, %s on disk, %s in the bucket\n",
+		human.Fprintf(w, "  %s/%d: offsets [%d,%d), segments: %d, %s on disk, %s in the bucket\n",
 			topic, e.Partition, e.LogStart, e.NewLogStart, e.Segments, humanBytes(e.LocalBytes), humanBytes(e.RemoteBytes))
 	}
 	if !yes {
@@ -104,7 +105,7 @@ func warnIdle(c *cobra.Command, a *adminFlags, topic string, changes map[string]
 	}
 	for _, e := range entries {
 		if _, changed := changes[e.Name]; changed && strings.Contains(e.Doc, "ithout effect") {
-			fmt.Fprintf(c.ErrOrStderr(), "note: %s is stored, but without effect in this version\n", e.Name)
+			human.Fprintf(c.ErrOrStderr(), "note: %s is stored, but without effect in this version\n", e.Name)
 		}
 	}
 	return nil
@@ -131,7 +132,7 @@ func showConfigs(ctx context.Context, c *cobra.Command, a *adminFlags, topic str
 	tw := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "SETTING\tVALUE\tSOURCE\tDEFAULT")
 	for _, e := range entries {
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\n", e.Name, e.Value, e.Source, e.Default)
+		human.Fprintf(tw, "%s\t%s\t%s\t%s\n", e.Name, e.Value, e.Source, e.Default)
 	}
 	return tw.Flush()
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func topicPurgeCommand() *cobra.Command {
@@ -76,10 +77,10 @@ func printPurged(w io.Writer, p client.Purged) error {
 	fmt.Fprintln(tw, "PARTITION\tHISTORY\tLOG START\tLOG END\tSEGMENTS\tON DISK\tIN BUCKET")
 	for _, t := range p.Partitions {
 		if t.Unknown != "" {
-			fmt.Fprintf(tw, "%s/%d\t%d\tunknown: %s\n", p.Topic, t.Partition, t.HistoryGen, t.Unknown)
+			human.Fprintf(tw, "%s/%d\t%d\tunknown: %s\n", p.Topic, t.Partition, t.HistoryGen, t.Unknown)
 			continue
 		}
-		fmt.Fprintf(tw, "%s/%d\t%d\t%d\t%d\t%d\t%s\t%s\n", p.Topic, t.Partition, t.HistoryGen, t.LogStart, t.HighWatermark, t.Segments, humanBytes(t.LocalBytes), humanBytes(t.RemoteBytes))
+		human.Fprintf(tw, "%s/%d\t%d\t%d\t%d\t%d\t%s\t%s\n", p.Topic, t.Partition, t.HistoryGen, t.LogStart, t.HighWatermark, t.Segments, humanBytes(t.LocalBytes), humanBytes(t.RemoteBytes))
 	}
 	return tw.Flush()
 }

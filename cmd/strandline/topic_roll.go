@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func topicRollCommand() *cobra.Command {
@@ -70,9 +71,9 @@ func partitionsCommand(done string, do func(context.Context, *client.Client, str
 				}
 				return printJSON(c, out)
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "%s: %s, partitions %v\n", topic, done, partitions)
+			_, err = human.Fprintf(c.OutOrStdout(), "%s: %s, partitions %v\n", topic, done, partitions)
 			if err == nil && diskOnly > 0 {
-				_, err = fmt.Fprintf(c.OutOrStdout(), "%d records are on the node's disk only, in active segments: run `strandline topic roll %s`, then copy again\n", diskOnly, args[0])
+				_, err = human.Fprintf(c.OutOrStdout(), "%d records are on the node's disk only, in active segments: run `strandline topic roll %s`, then copy again\n", diskOnly, args[0])
 			}
 			return err
 		},

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/seal"
 )
 
@@ -109,13 +110,13 @@ func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
 	err = printSwitch(out, st)
 	switch {
 	case st.Done:
-		fmt.Fprintf(out, "%s is object-first\n", topic)
+		human.Fprintf(out, "%s is object-first\n", topic)
 	case f.DryRun:
-		fmt.Fprintf(out, "dry run: %s can be switched; nothing was changed\n", topic)
+		human.Fprintf(out, "dry run: %s can be switched; nothing was changed\n", topic)
 	case f.abort:
 		fmt.Fprintln(out, "the pending partitions are classic again")
 	case !f.status:
-		fmt.Fprintf(out, "the switch continues in the background; follow it with: strandline topic switch %s --status --wait\n", topic)
+		human.Fprintf(out, "the switch continues in the background; follow it with: strandline topic switch %s --status --wait\n", topic)
 	}
 	return err
 }
@@ -155,14 +156,14 @@ func awaitSwitch(ctx context.Context, a *client.Client, st client.SwitchStatus, 
 }
 
 func stuckText(p client.SwitchPartition) string {
-	return fmt.Sprintf("partition %d is stuck: %s\n  remedy: %s\n", p.Partition, p.Cause, p.Remedy)
+	return fmt.Sprintf("partition %d is stuck: %s\n  remedy: %s\n", p.Partition, human.Escape(p.Cause), p.Remedy)
 }
 
 func printSwitch(w io.Writer, st client.SwitchStatus) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "PARTITION\tPHASE\tSEAL\tRECORDED EPOCH\tLOG START\tREMOTE END\tWAL START\tLOG END")
 	for _, p := range st.Partitions {
-		fmt.Fprintf(tw, "%d\t%s", p.Partition, p.Phase)
+		human.Fprintf(tw, "%d\t%s", p.Partition, p.Phase)
 		for _, n := range []int64{p.Seal, int64(p.RecordedEpoch), p.LogStart, p.RemoteEnd, p.WALStart, p.LogEnd} {
 			cell := "-"
 			if n >= 0 {
@@ -179,7 +180,7 @@ func printSwitch(w io.Writer, st client.SwitchStatus) error {
 		}
 	}
 	for _, r := range st.Discarded {
-		fmt.Fprintf(w, "gave up offsets [%d,%d)\n", r.Start, r.End)
+		human.Fprintf(w, "gave up offsets [%d,%d)\n", r.Start, r.End)
 	}
 	return err
 }

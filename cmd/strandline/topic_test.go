@@ -158,7 +158,7 @@ func TestHowLongAgo(t *testing.T) {
 			t.Errorf("%s: %d, %v, want %d", s, at, err, before)
 		}
 	}
-	for _, s := range []string{"0d", "0s", "-1h", "-1d", "d", "1.5d", "60000d", "70000d", "h"} {
+	for _, s := range []string{"0d", "0s", "-1h", "-1d", "d", "1,5d", "60000d", "70000d", "h"} {
 		if at, err := parseInstant("--before", s); err == nil {
 			t.Errorf("%s: %d", s, at)
 		}

@@ -4,15 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/strandline-io/strandline/cmd/strandline/internal/author"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // trimFlags holds the flags of topic trim.
@@ -114,9 +113,9 @@ func (f trimFlags) request() (client.Trim, error) {
 	if f.to == "" && f.before == "" {
 		return out, usageError{errors.New("specify --to OFFSET, --to latest or --before TIME")}
 	}
-	switch n, err := strconv.ParseInt(f.to, 10, 64); {
+	switch n, err := human.Int(f.to); {
 	case f.to == "":
-	case f.to == "latest":
+	case keyword(f.to) == "latest":
 		out.To = new(client.Latest)
 	case err != nil || n < 0:
 		return out, usageError{fmt.Errorf("--to %s: give an offset or latest", f.to)}
@@ -133,22 +132,22 @@ func (f trimFlags) request() (client.Trim, error) {
 	return out, nil
 }
 
-// parseInstant reads a time, or how long ago it is by the clock of this machine.
+// parseInstant parses a time, Unix milliseconds, or an age relative to this machine's clock.
 func parseInstant(flag, s string) (client.Instant, error) {
-	if ms, err := strconv.ParseInt(s, 10, 64); err == nil && ms >= 0 {
+	if ms, err := human.Int(s); err == nil && ms >= 0 {
 		return client.Instant(ms), nil
 	}
-	for _, layout := range []string{time.RFC3339Nano, time.DateOnly} {
-		if at, err := time.Parse(layout, s); err == nil && at.UnixMilli() >= 0 {
-			return client.Instant(at.UnixMilli()), nil
-		}
+	at, err := human.Time(s)
+	if age, _ := human.Duration(s); age > 0 {
+		at, err = time.Now().Add(-age), nil
 	}
-	if d, err := author.ParseSpan(s); err == nil && d > 0 {
-		if at := time.Now().Add(-d); at.UnixMilli() >= 0 {
-			return client.Instant(at.UnixMilli()), nil
-		}
+	if err == nil && at.UnixMilli() < 0 {
+		err = fmt.Errorf("%q is before 1970", s)
 	}
-	return 0, usageError{fmt.Errorf("%s %s: write 2026-05-04T03:02:01Z, 2026-05-04, milliseconds since 1970, or how long ago: 30d, 12h, 90m", flag, s)}
+	if err != nil {
+		return 0, usageError{fmt.Errorf("%s %w; milliseconds since 1970 and ages such as 30d also work", flag, err)}
+	}
+	return client.Instant(at.UnixMilli()), nil
 }
 
 // rejectNewer checks all partitions first, so that a topic is not partly trimmed.
@@ -198,7 +197,7 @@ func printTrimmed(w io.Writer, ts []client.Trimmed) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "PARTITION\tHISTORY\tLOG START\tNEW LOG START\tOFFSETS\tSEGMENTS\tON DISK\tIN BUCKET\tNEWEST RECORD")
 	for _, t := range ts {
-		fmt.Fprintf(tw, "%s/%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\n", t.Topic, t.Partition, t.HistoryGen, t.LogStart, t.Offset, t.Offsets, t.Segments,
+		human.Fprintf(tw, "%s/%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\n", t.Topic, t.Partition, t.HistoryGen, t.LogStart, t.Offset, t.Offsets, t.Segments,
 			humanBytes(t.LocalBytes), humanBytes(t.RemoteBytes), timeText(t.Newest))
 	}
 	return tw.Flush()
@@ -242,7 +241,7 @@ and uploaded first if the topic is tiered.`,
 			if a.json {
 				return errors.Join(printJSON(c, map[string]any{"topic": topic, "partitions": done}), errors.Join(errs...))
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "retention of %s: done for partitions %v\n", topic, done)
+			_, err = human.Fprintf(c.OutOrStdout(), "retention of %s: done for partitions %v\n", topic, done)
 			return errors.Join(err, errors.Join(errs...))
 		},
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin"
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/users"
 )
 
@@ -41,7 +42,7 @@ func userCreateCommand() *cobra.Command {
 			if err := a.client().CreateUser(c.Context(), client.NewUser{Name: u.Name, Password: admin.PasswordOf(u)}); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "created user %s\n", u.Name)
+			_, err = human.Fprintf(c.OutOrStdout(), "created user %s\n", u.Name)
 			return err
 		},
 	}
@@ -70,7 +71,7 @@ clients to it, then delete the first.`,
 			if err := a.client().SetPassword(c.Context(), u.Name, admin.PasswordOf(u)); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "changed the password of user %s\n", u.Name)
+			_, err = human.Fprintf(c.OutOrStdout(), "changed the password of user %s\n", u.Name)
 			return err
 		},
 	}
@@ -96,7 +97,7 @@ func userListCommand() *cobra.Command {
 			tw := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
 			fmt.Fprintln(tw, "USER\tCREATED\tPASSWORD SINCE")
 			for _, u := range us {
-				fmt.Fprintf(tw, "%s\t%s\t%s\n", u.Name, timeText(u.CreatedAt.UnixMilli()), timeText(u.ChangedAt.UnixMilli()))
+				human.Fprintf(tw, "%s\t%s\t%s\n", u.Name, timeText(u.CreatedAt.UnixMilli()), timeText(u.ChangedAt.UnixMilli()))
 			}
 			return tw.Flush()
 		},
@@ -119,7 +120,7 @@ func userDeleteCommand() *cobra.Command {
 			if err := a.client().DeleteUser(c.Context(), args[0]); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "deleted user %s\n", args[0])
+			_, err := human.Fprintf(c.OutOrStdout(), "deleted user %s\n", args[0])
 			return err
 		},
 	}

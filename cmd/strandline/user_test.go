@@ -27,7 +27,7 @@ func TestUserCommands(t *testing.T) {
 		says string
 	}{
 		{"user create ana --password-file " + file, 1, "choose another name"},
-		{"user create bob secret-password", 2, "unexpected argument"},
+		{"user create bob secret-password", 2, `unexpected argument "secret-password"`},
 		{"user create bob --password-file -", 2, "8 to 1024 characters"},
 		{"user create bob", 2, "no terminal"},
 		{"user create b,b", 2, "use letters"},

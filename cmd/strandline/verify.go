@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // verifyResult is the outcome for one partition.
@@ -49,7 +50,7 @@ damage remains or a partition could not be checked.`,
 			for i := range results {
 				r := &results[i]
 				r.verify(c.Context(), api, deep, func(progress string) {
-					fmt.Fprintf(c.ErrOrStderr(), "[%d/%d] %s/%d: %s\n", i+1, len(results), r.Topic, r.Partition, progress)
+					human.Fprintf(c.ErrOrStderr(), "[%d/%d] %s/%d: %s\n", i+1, len(results), r.Topic, r.Partition, progress)
 				})
 				if err := c.Context().Err(); err != nil {
 					return err
@@ -111,17 +112,17 @@ func printVerified(w io.Writer, results []verifyResult) error {
 	for _, r := range results {
 		segments, repairs, unreadable = segments+r.Segments, repairs+len(r.Repairs), unreadable+len(r.Unreadable)
 		for _, repair := range r.Repairs {
-			fmt.Fprintf(w, "%s/%d: repaired %s\n", r.Topic, r.Partition, repair)
+			human.Fprintf(w, "%s/%d: repaired %s\n", r.Topic, r.Partition, repair)
 		}
 		for _, u := range r.Unreadable {
-			fmt.Fprintf(w, "%s/%d: unreadable [%d,%d), tier %s: %s\n", r.Topic, r.Partition, u.From, u.End, u.Tier, u.Reason)
+			human.Fprintf(w, "%s/%d: unreadable [%d,%d), tier %s: %s\n", r.Topic, r.Partition, u.From, u.End, u.Tier, u.Reason)
 		}
 		if r.Error != "" {
 			failed++
-			fmt.Fprintf(w, "%s/%d: not verified: %s\n", r.Topic, r.Partition, r.Error)
+			human.Fprintf(w, "%s/%d: not verified: %s\n", r.Topic, r.Partition, r.Error)
 		}
 	}
-	fmt.Fprintf(w, "partitions: %d, segments: %d, repaired: %d, unreadable: %d\n", len(results), segments, repairs, unreadable)
+	human.Fprintf(w, "partitions: %d, segments: %d, repaired: %d, unreadable: %d\n", len(results), segments, repairs, unreadable)
 	switch {
 	case unreadable > 0:
 		return errors.New("some offsets are unreadable: restore them and verify again, or give them up with `strandline topic reopen TOPIC/PARTITION --accept-loss`")

@@ -49,6 +49,7 @@ func readJSON(r *http.Request, v any, optional bool) error {
 	if err != nil {
 		return tiers.E(tiers.InvalidRequest, "read body", "", "%w", err)
 	}
+	raw = bytes.TrimPrefix(raw, []byte("\ufeff"))
 	if len(raw) == 0 && optional {
 		return nil
 	}

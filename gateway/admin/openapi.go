@@ -189,6 +189,9 @@ func (w schemaWriter) structSchema(t reflect.Type) object {
 			required = append(required, name)
 		}
 	}
+	if w.input && (t == reflect.TypeFor[record]() || t == reflect.TypeFor[keyValue]()) {
+		properties["value"] = object{"nullable": true, "description": "A string is stored as UTF-8, and any other value except null as its JSON text."}
+	}
 	schema := object{"type": "object", "properties": properties}
 	if w.input {
 		schema["additionalProperties"] = false

@@ -153,7 +153,7 @@ func TestProduceRefusals(t *testing.T) {
 		{`{"records": [{"value": "a"}, {"key": "k", "value": "` + long + long + `"}]}`, "message too large", 413},
 		{`{"records": [{"value": "a"}, {"key": "k", "timestamp": 99999999999999}]}`, "message.timestamp.after.max.ms", 400},
 		{`{"records": [{"vaule": "a"}]}`, `unknown field "vaule"`, 400},
-		{`{"records": [{"key": 7}]}`, "key and value must be text or null", 400},
+		{`{"records": [{"key": 7}]}`, "a key must be text or null", 400},
 		{`{"records": [{"value_base64": "?"}]}`, "illegal base64", 400},
 		{`{"records": [{"value": "a", "value_base64": "YQ=="}]}`, "not both", 400},
 		{`{"records": [{"headers": [{"value": "a"}]}]}`, "header 0: key is required", 400},

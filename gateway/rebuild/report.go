@@ -11,6 +11,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -130,23 +131,23 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	var segments, adopted int
 	var bytes, records int64
 	for _, p := range r.Partitions {
-		fmt.Fprintf(tw, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n",
+		human.Fprintf(tw, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n",
 			p.Topic, p.Index, p.LogStart, p.LogEnd, p.Epoch, p.Segments, p.Adopted, p.Bytes, p.Doomed, len(p.Gaps), len(p.Problems))
 		segments, adopted, bytes, records = segments+p.Segments, adopted+p.Adopted, bytes+p.Bytes, records+p.Records()
 	}
 	if err := tw.Flush(); err != nil {
 		return 0, err
 	}
-	fmt.Fprintf(&b, "%d partitions, %d segments (%d adopted), %d offsets, %d bytes, %d committed offsets\n",
+	human.Fprintf(&b, "%d partitions, %d segments (%d adopted), %d offsets, %d bytes, %d committed offsets\n",
 		len(r.Partitions), segments, adopted, records, bytes, r.Restored)
 	if r.InPlace {
 		fmt.Fprintln(&b, "these totals cover the bucket only; local records are kept, including those not yet uploaded")
 	}
 	if empty := r.empty(); len(empty) > 0 {
-		fmt.Fprintf(&b, "no records found in the bucket for %s: these partitions are now empty, and any records that were never uploaded are lost\n", strings.Join(empty, ", "))
+		human.Fprintf(&b, "no records found in the bucket for %s: these partitions are now empty, and any records that were never uploaded are lost\n", strings.Join(empty, ", "))
 	}
 	r.details(&b)
-	fmt.Fprintf(&b, "%d LIST, %d GET, %d HEAD requests in %.2f s\n", r.Lists, r.Gets, r.Stats, r.Seconds)
+	human.Fprintf(&b, "%d LIST, %d GET, %d HEAD requests in %.2f s\n", r.Lists, r.Gets, r.Stats, r.Seconds)
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err
 }
@@ -172,7 +173,7 @@ func (r *Report) head(b *strings.Builder) {
 	if r.DryRun {
 		what = "dry run, nothing was changed: would rebuild"
 	}
-	fmt.Fprintf(b, "%s cluster %s from %s\n", what, r.Cluster, r.Bucket)
+	human.Fprintf(b, "%s cluster %s from %s\n", what, r.Cluster, r.Bucket)
 	if h := r.Holder; h != nil {
 		state := "it had not released the bucket and is fenced from now on"
 		if h.Released {
@@ -181,21 +182,21 @@ func (r *Report) head(b *strings.Builder) {
 		if r.DryRun && !h.Released {
 			state = "it has not released the bucket and may be running"
 		}
-		fmt.Fprintf(b, "the bucket was held by node %d since %s (generation %d): %s\n", h.Node, stamp(h.At), h.Generation, state)
+		human.Fprintf(b, "the bucket was held by node %d since %s (generation %d): %s\n", h.Node, stamp(h.At), h.Generation, state)
 	}
 	if r.Journal.Snapshot == "" {
 		fmt.Fprintln(b, "no snapshot of the control plane could be read")
 	} else {
-		fmt.Fprintf(b, "snapshot %s of %s, then %d topic changes and %d log start updates\n", r.Journal.Snapshot, stamp(r.Journal.At), r.Journal.Changes, r.Journal.LogStarts)
+		human.Fprintf(b, "snapshot %s of %s, then %d topic changes and %d log start updates\n", r.Journal.Snapshot, stamp(r.Journal.At), r.Journal.Changes, r.Journal.LogStarts)
 	}
 	for _, d := range r.Journal.Damaged {
-		fmt.Fprintf(b, "damaged: %s\n", d)
+		human.Fprintf(b, "damaged: %s\n", d)
 	}
 	for _, d := range r.Journal.Ignored {
-		fmt.Fprintf(b, "ignored, written by a node that had been replaced: %s\n", d)
+		human.Fprintf(b, "ignored, written by a node that had been replaced: %s\n", d)
 	}
 	if n := len(r.Journal.Missing); n > 0 {
-		fmt.Fprintf(b, "missing: %d changes from revision %d to %d\n", n, r.Journal.Missing[0], r.Journal.Missing[n-1])
+		human.Fprintf(b, "missing: %d changes from revision %d to %d\n", n, r.Journal.Missing[0], r.Journal.Missing[n-1])
 	}
 }
 
@@ -205,24 +206,24 @@ func (r *Report) details(b *strings.Builder) {
 			p.Seal.write(b, p)
 		}
 		for _, g := range p.Gaps {
-			fmt.Fprintf(b, "gap: %s-%d has no object for offsets [%d,%d)\n", p.Topic, p.Index, g.Start, g.End)
+			human.Fprintf(b, "gap: %s-%d has no object for offsets [%d,%d)\n", p.Topic, p.Index, g.Start, g.End)
 		}
 		for _, q := range p.Problems {
 			what := "not needed"
 			if q.Loss {
 				what = "not served"
 			}
-			fmt.Fprintf(b, "%s: %s-%d [%d,%d) %s: %s\n", what, p.Topic, p.Index, q.Base, q.End, q.Segment, q.What)
+			human.Fprintf(b, "%s: %s-%d [%d,%d) %s: %s\n", what, p.Topic, p.Index, q.Base, q.End, q.Segment, q.What)
 		}
 	}
 	for _, o := range r.Offsets {
-		fmt.Fprintf(b, "group %s: offset of %s-%d set from %d to the end %d\n", o.Group, o.Topic, o.Index, o.Was, o.Is)
+		human.Fprintf(b, "group %s: offset of %s-%d set from %d to the end %d\n", o.Group, o.Topic, o.Index, o.Was, o.Is)
 	}
 	for _, o := range r.Orphans {
-		fmt.Fprintf(b, "orphan: %s (%d bytes): %s\n", o.Key, o.Bytes, o.Why)
+		human.Fprintf(b, "orphan: %s (%d bytes): %s\n", o.Key, o.Bytes, o.Why)
 	}
 	for _, n := range r.Notes {
-		fmt.Fprintf(b, "note: %s\n", n)
+		human.Fprintf(b, "note: %s\n", n)
 	}
 }
 

@@ -74,10 +74,21 @@ func quote(b []byte, binary bool) (text json.RawMessage, bytes []byte) {
 
 // pairIn is a pairOut on its way in. What is not there is null.
 type pairIn struct {
-	Key         *string `json:"key"`
-	KeyBase64   []byte  `json:"key_base64"`
-	Value       *string `json:"value"`
-	ValueBase64 []byte  `json:"value_base64"`
+	Key         *string    `json:"key"`
+	KeyBase64   []byte     `json:"key_base64"`
+	Value       *jsonValue `json:"value"`
+	ValueBase64 []byte     `json:"value_base64"`
+}
+
+// jsonValue is the content of a JSON string, or the source text of any other JSON value.
+type jsonValue string
+
+func (v *jsonValue) UnmarshalJSON(b []byte) error {
+	if b[0] == '"' {
+		return json.Unmarshal(b, (*string)(v))
+	}
+	*v = jsonValue(b)
+	return nil
 }
 
 func (p pairIn) bytes() (key, value []byte, err error) {
@@ -108,7 +119,7 @@ func (r *Record) UnmarshalJSON(b []byte) error {
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its own message names Go types
 			err = fmt.Errorf("unexpected JSON %s", wrong.Value)
 		}
-		return fmt.Errorf("record: %w (key and value must be text or null; use key_base64 and value_base64 for binary data)", err)
+		return fmt.Errorf("record: %w (a key must be text or null; use key_base64 and value_base64 for binary data)", err)
 	}
 	out := Record{Offset: in.Offset}
 	if in.Timestamp != nil {

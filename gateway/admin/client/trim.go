@@ -5,7 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"time"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // Latest is the position of the high watermark.
@@ -36,7 +37,7 @@ func (p *Position) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// Instant is a time in Unix milliseconds. In JSON it is that number or an RFC 3339 string.
+// Instant is a time in Unix milliseconds. In JSON it is that number or a string for [human.Time].
 type Instant int64
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -46,9 +47,11 @@ func (i *Instant) UnmarshalJSON(b []byte) error {
 		*i = Instant(n)
 		return nil
 	}
-	var at time.Time
-	if err := json.Unmarshal(b, &at); err != nil || at.UnixMilli() < 0 {
-		return fmt.Errorf("%s is neither an RFC 3339 time nor Unix milliseconds", b)
+	var text string
+	_ = json.Unmarshal(b, &text) // any other type leaves it empty, which is not a time
+	at, err := human.Time(text)
+	if err != nil || at.UnixMilli() < 0 {
+		return fmt.Errorf("%s is neither an RFC 3339 time nor Unix milliseconds; write it like 2026-05-04T03:02:01Z, with a zone", b)
 	}
 	*i = Instant(at.UnixMilli())
 	return nil

@@ -1,6 +1,10 @@
 package client
 
-import "time"
+import (
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/human"
+)
 
 // Health is the response of the health probes. Arrays are never null.
 type Health struct {
@@ -188,12 +192,12 @@ type Problem struct {
 // stored, and the next poll starts in the new history.
 const HistoryChanged = "https://github.com/strandline-io/strandline/blob/main/docs/ADMIN_API.md#history-changed"
 
-// Error returns the problem's detail.
+// Error returns the problem's detail, with control characters escaped.
 func (p *Problem) Error() string {
 	if p.Detail == "" {
 		return p.Title
 	}
-	return p.Detail
+	return human.Escape(p.Detail)
 }
 
 // The list responses are objects, so that fields can be added.

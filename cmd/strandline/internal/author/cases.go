@@ -16,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/plugins"
 )
 
@@ -297,13 +298,10 @@ func (i *instant) UnmarshalYAML(n *yaml.Node) error {
 		*i = instant(ms)
 		return nil
 	}
-	text := strings.ReplaceAll(strings.Replace(strings.ToUpper(strings.TrimSpace(n.Value)), " ", "T", 1), " ", "")
-	for _, clock := range []string{"T15:04:05", "T15:04", ""} {
-		for _, zone := range []string{"Z07:00", "Z0700", "Z07", "UTC", ""} {
-			if t, err := time.Parse(time.DateOnly+clock+zone, text); err == nil && t.UnixMilli() > 0 && t.UnixMilli() <= maxTime {
-				*i = instant(t.UnixMilli())
-				return nil
-			}
+	for _, zone := range []string{"", "Z"} {
+		if t, err := human.Time(n.Value + zone); err == nil && t.UnixMilli() > 0 && t.UnixMilli() <= maxTime {
+			*i = instant(t.UnixMilli())
+			return nil
 		}
 	}
 	return fmt.Errorf("line %d: invalid time %q: want 2027-01-31, 2027-01-31T09:30:00+01:00 or Unix milliseconds, after 1970-01-01 and before 2255", n.Line, n.Value)
@@ -320,27 +318,12 @@ func (s *span) UnmarshalYAML(n *yaml.Node) error {
 	if s.none = n.Value == "none"; s.none {
 		return nil
 	}
-	d, err := ParseSpan(n.Value)
+	d, err := human.Duration(n.Value)
 	if err != nil {
 		return fmt.Errorf("line %d: %w", n.Line, err)
 	}
 	s.Duration = d
 	return nil
-}
-
-// ParseSpan parses a duration that may be given in days: 8d, 12h or 90m.
-func ParseSpan(s string) (time.Duration, error) {
-	if days, ok := strings.CutSuffix(s, "d"); ok {
-		const day = 24 * time.Hour
-		if d, err := strconv.Atoi(days); err == nil && d == int(time.Duration(d)*day/day) {
-			return time.Duration(d) * day, nil
-		}
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil {
-		return 0, fmt.Errorf("invalid duration %q: use a form like 8d, 12h or 90m", s)
-	}
-	return d, nil
 }
 
 // bytesize is a number of bytes: 1048576 or 1MiB.

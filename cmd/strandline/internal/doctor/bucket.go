@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
@@ -376,7 +377,7 @@ func evaluateLatency(all map[string][]time.Duration) Check {
 }
 
 func evaluateThroughput(up, down float64) Check {
-	c := ok("bucket.throughput", "16 MiB: PUT %s/s, GET %s/s, in one request", human(int64(up)), human(int64(down)))
+	c := ok("bucket.throughput", "16 MiB: PUT %s/s, GET %s/s, in one request", human.FormatSize(int64(up)), human.FormatSize(int64(down)))
 	c.Values = map[string]float64{"put_bytes_per_s": up, "get_bytes_per_s": down}
 	if min(up, down) < 4<<20 {
 		return c.warn("uploads may not keep up with producers: use a closer store, or check its load")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
@@ -136,13 +137,13 @@ func (e *checker) cacheDisk(dataDir string) []Check {
 }
 
 func evaluateCacheDisk(free, want int64, shared bool) Check {
-	c := ok("cache.disk", "cache.disk_bytes = %s, %s free", human(want), human(free))
+	c := ok("cache.disk", "cache.disk_bytes = %s, %s free", human.FormatSize(want), human.FormatSize(free))
 	c.Values = map[string]float64{"free_bytes": float64(free), "wanted_bytes": float64(want)}
 	switch {
 	case want > free:
 		return c.warn("lower cache.disk_bytes, unless the cache already occupies the space: it cannot grow beyond the free space")
 	case shared && free-want < lowSpace:
-		return c.warn("the cache may leave the data directory less than %s: lower cache.disk_bytes, or put cache.dir on another disk", human(lowSpace))
+		return c.warn("the cache may leave the data directory less than %s: lower cache.disk_bytes, or put cache.dir on another disk", human.FormatSize(lowSpace))
 	}
 	return c
 }
@@ -166,7 +167,7 @@ func evaluateFileSystem(name string) Check {
 }
 
 func evaluateSpace(free, total int64) Check {
-	c := ok("disk.space", "%s free of %s", human(free), human(total))
+	c := ok("disk.space", "%s free of %s", human.FormatSize(free), human.FormatSize(total))
 	c.Values = map[string]float64{"free_bytes": float64(free), "total_bytes": float64(total)}
 	switch {
 	case free < noSpace:

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -85,10 +86,10 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	var b strings.Builder
 	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, c := range r.Checks {
-		fmt.Fprintf(tw, "%s\t%s\t%s\n", c.Status, c.Name, strings.ReplaceAll(c.Found, "\n", "; "))
+		human.Fprintf(tw, "%s\t%s\t%s\n", c.Status, c.Name, strings.ReplaceAll(c.Found, "\n", "; "))
 		for line := range strings.SplitSeq(c.Advice, "\n") {
 			if line != "" {
-				fmt.Fprintf(tw, "\t\t-> %s\n", line)
+				human.Fprintf(tw, "\t\t-> %s\n", line)
 			}
 		}
 	}
@@ -98,7 +99,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	if r.Interrupted {
 		b.WriteString("interrupted: the remaining checks were skipped\n")
 	}
-	fmt.Fprintf(&b, "%d ok, %d warnings, %d failures, %d skipped\n", r.Count(OK), r.Count(Warn), r.Count(Failed), r.Count(Skipped))
+	human.Fprintf(&b, "%d ok, %d warnings, %d failures, %d skipped\n", r.Count(OK), r.Count(Warn), r.Count(Failed), r.Count(Skipped))
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err
 }
@@ -178,7 +179,7 @@ func (e *checker) configuration(context.Context) []Check {
 	}
 	if w := e.l.Warnings; len(w) > 0 {
 		c.Found = strings.Join(w, "\n")
-		return []Check{c.warn("the variable is ignored: remove it or correct its name")}
+		return []Check{c.warn("run `strandline config print` to see the values in effect")}
 	}
 	return []Check{c}
 }

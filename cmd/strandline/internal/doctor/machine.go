@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 const (
@@ -63,9 +64,9 @@ func memoryWanted(c gateway.Config) int64 {
 // evaluateMemory compares the limit, 0 if it is not known, with what is wanted.
 func evaluateMemory(limit int64, what string, want int64) Check {
 	if limit <= 0 {
-		return skip("limits.memory", "the memory of this machine is not known; the configuration may take %s", human(want))
+		return skip("limits.memory", "the memory of this machine is not known; the configuration may take %s", human.FormatSize(want))
 	}
-	c := ok("limits.memory", "%s (%s), the configuration may take %s", human(limit), what, human(want))
+	c := ok("limits.memory", "%s (%s), the configuration may take %s", human.FormatSize(limit), what, human.FormatSize(want))
 	c.Values = map[string]float64{"limit_bytes": float64(limit), "wanted_bytes": float64(want)}
 	switch {
 	case want > limit:
@@ -74,17 +75,4 @@ func evaluateMemory(limit int64, what string, want int64) Check {
 		return c.warn("leave memory for the page cache and the runtime: lower cache.bytes or the in-flight limits, or add memory")
 	}
 	return c
-}
-
-// human prints a number of bytes as text.
-func human(n int64) string {
-	const units = "KMGTPE"
-	if n < 1<<10 {
-		return fmt.Sprintf("%d B", n)
-	}
-	v, i := float64(n)/1024, 0
-	for v >= 1024 && i < len(units)-1 {
-		v, i = v/1024, i+1
-	}
-	return fmt.Sprintf("%.1f %ciB", v, units[i])
 }
