@@ -95,7 +95,7 @@ func (n *Node) openBucket(ctx context.Context) error {
 	n.bucket = b
 	o := remote.CacheOptions{Bytes: n.c.CacheBytes, MetaBytes: n.c.CacheMetaBytes, Concurrency: concurrentDownloads, ReadAhead: readAheadBytes, Registerer: n.d.Registry}
 	if s := n.openSpool(); s != nil { // a nil *Spool in an interface would not be nil
-		o.Disk = s
+		o.Disk, n.spool = s, s
 	}
 	n.cache = remote.NewCache(b, o)
 	n.onStop("close the cache", func(context.Context) error { n.cache.Close(); return nil })

@@ -1,13 +1,18 @@
 package gateway
 
 import (
+	"context"
+	"slices"
+	"time"
+
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // cleanerDeps resolves the optional capabilities that log compaction uses.
 func (n *Node) cleanerDeps() partition.CleanerDeps {
-	d := partition.CleanerDeps{CleanerLimits: n.c.Cleaner, Policies: n.policies}
+	d := partition.CleanerDeps{CleanerLimits: n.c.Cleaner, Policies: n.policies, FullyReplicated: n.fullyReplicated}
 	if store, ok := n.store.(control.RewriteStore); ok && n.bucket != nil {
 		// The first release ignores generations, so its rebuild could restore deleted keys.
 		// A cluster writes the guard when it claims the bucket.
@@ -18,4 +23,43 @@ func (n *Node) cleanerDeps() partition.CleanerDeps {
 		}
 	}
 	return d
+}
+
+// fullyReplicated queries the store, because the broker's catalog can lag behind an ISR change.
+func (n *Node) fullyReplicated(ctx context.Context, id tiers.PartitionID) (bool, error) {
+	topics, err := n.store.Topics(ctx)
+	i := slices.IndexFunc(topics, func(t control.Topic) bool { return t.ID == id.Topic })
+	if err != nil || i < 0 || int(id.Index) >= len(topics[i].Partitions) {
+		return false, err
+	}
+	p := topics[i].Partitions[id.Index]
+	return len(p.InSync) == len(p.Replicas), nil
+}
+
+// startCachePruning periodically removes deleted segments from the disk cache. The node that deletes
+// a segment evicts it at once, but any former leader may have cached it too.
+func (n *Node) startCachePruning(ctx context.Context) error {
+	if n.spool == nil {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	// Stop does not wait for the loop, because the cache's disk may hang.
+	n.onStop("stop pruning the disk cache", func(context.Context) error { cancel(); return nil })
+	go func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(n.c.RetentionCheck):
+			}
+			err := n.spool.Prune(func() ([]tiers.RemoteSegment, error) {
+				st, err := n.store.Dump(ctx)
+				return st.Segments, err
+			})
+			if err != nil && ctx.Err() == nil {
+				n.d.Log.Warn("failed to remove deleted segments from the disk cache; retrying at the next retention check", "err", err)
+			}
+		}
+	}()
+	return nil
 }

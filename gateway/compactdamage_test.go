@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -116,6 +117,18 @@ func TestDeletedSegmentsLeaveTheDiskCache(t *testing.T) {
 	for name, remove := range map[string]func(*site){
 		"compaction":     func(s *site) { s.overwrite("0", nil); s.compact() },
 		"topic deletion": func(s *site) { s.must(s.api.DeleteTopic(s.t.Context(), "orders")) },
+		"compaction without this cache": func(s *site) { // as if another node were the leader
+			restart := func(cacheDir string) {
+				stopNode(s.t, s.Node)
+				s.config.CacheDir, s.config.RetentionCheck = cacheDir, 100*time.Millisecond
+				s.start()
+			}
+			restart("/other")
+			s.overwrite("0", nil)
+			s.compact()
+			s.must(mustOwner(s.t, s.Node).Retain(s.t.Context()))
+			restart("/cache")
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, func(c *Config) {

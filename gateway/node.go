@@ -35,6 +35,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/partition"
 	"github.com/strandline-io/strandline/tiers/remote"
+	"github.com/strandline-io/strandline/tiers/remote/spool"
 	"github.com/strandline-io/strandline/wasm"
 )
 
@@ -73,6 +74,7 @@ type Node struct {
 	gate          *remote.Gate    // nil: no bucket
 	pool          *partition.Pool // nil: Deps.Scheduler runs the jobs
 	cache         *remote.Cache   // nil: no bucket
+	spool         *spool.Spool    // nil: no disk cache
 	claim         *control.Claim
 	claimAt       time.Time // when it was taken
 	closedCleanly bool      // the last snapshot is in the bucket
@@ -128,7 +130,7 @@ type step = func(context.Context) error
 // steps returns the steps of a start, in order.
 func (n *Node) steps() []step {
 	storage := []step{n.prepareBucket, n.openDisk, n.openBucket}
-	services := []step{n.openPolicies, n.openBroker, n.openGroups, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka}
+	services := []step{n.openPolicies, n.openBroker, n.startCachePruning, n.openGroups, n.openUsers, n.openAccess, n.openAdmin, n.awaitPartitions, n.openKafka}
 	if n.c.Control != "" {
 		return slices.Concat(storage, []step{n.openSharedStore, n.loadTrust, n.joinCluster}, services, []step{n.serveCluster})
 	}

@@ -181,6 +181,7 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 // printCompactionJournal prints the compaction passes among all and returns the other entries.
 func printCompactionJournal(w io.Writer, all []client.PolicyDecision) (rest []client.PolicyDecision, _ error) {
 	tw, header := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), "TIME\tPARTITION\tPOLICY\tSETTINGS\tCOMPACTION\n"
+	var replay string // the same explanation for every entry
 	for _, d := range all {
 		if d.Compaction == nil {
 			rest = append(rest, d)
@@ -191,7 +192,10 @@ func printCompactionJournal(w io.Writer, all []client.PolicyDecision) (rest []cl
 		}
 		fmt.Fprint(tw, header)
 		human.Fprintf(tw, "%s\t%s/%d\t%s\t%s\t%s\n", timeText(d.At.UnixMilli()), d.Topic, d.Partition, d.Policy, d.Settings, cmp.Or(d.Error, countsText(*d.Compaction)))
-		header = ""
+		header, replay = "", d.Replay
+	}
+	if replay != "" {
+		human.Fprintf(tw, "%s\n", replay)
 	}
 	return rest, tw.Flush()
 }

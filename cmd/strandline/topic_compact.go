@@ -82,7 +82,7 @@ func countsText(n client.CompactionCounts) string {
 	add(n.PolicyDropped, "dropped by the policy")
 	add(n.Keyless, "dropped without a key")
 	add(n.Unreadable, "aborted or trimmed")
-	add(n.Deferred, "deferred while their keys have other records")
+	add(n.Deferred, "deferred while their keys have other records or a replica is out of sync")
 	add(n.ShadowDifferences, "decided differently by the shadow policy")
 	if n.Probation {
 		parts = append(parts, "not applied during probation")

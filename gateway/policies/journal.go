@@ -270,7 +270,7 @@ func readJournal(r io.Reader, topic string, limit int) []Entry {
 // same decisions or the same failure class.
 func (c *Catalog) Replay(ctx context.Context, e Entry) (same bool, err error) {
 	if e.Compaction != nil {
-		return false, errors.New("not replayable: the journal stores no records")
+		return false, errors.New("compaction cannot be replayed: journaling its input would retain erased records")
 	}
 	a, err := c.invoke(ctx, partition.Policy{Module: e.Module, Settings: string(e.Settings)}, &e.Pass, false)
 	if err != nil && e.Class != "" && plugins.ClassOf(err) == e.Class {

@@ -76,6 +76,9 @@ func (s *Snapshot) FilesOf(r Range) (*SegmentFiles, error) {
 	w := newWalker(seg.log, size, next, hopWindow)
 	h, from, _, err := seg.seek(w, r.From)
 	end := from + h.Size()
+	if h.Count == 0 && h.BaseOffset < r.From { // an empty batch for compacted offsets
+		from = end
+	}
 	for err == nil && h.Next() < r.To {
 		h, err = w.header(end, h.Next())
 		end += h.Size()

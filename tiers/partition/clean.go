@@ -28,6 +28,7 @@ type logCleaner struct {
 	last       CompactionResult
 
 	policySince time.Time    // when the policy last changed; zero if it has not since the partition opened
+	rolledAt    time.Time    // when tick last rolled under this policy
 	publishedAt time.Time    // the start of the last pass that called CleanerDeps.Publish
 	proposedEnd tiers.Offset // of the segments that the retention policy wants compacted
 
@@ -53,15 +54,33 @@ func (cl *logCleaner) nextDeadline(s *state) time.Time {
 	switch {
 	case cl.unresolved:
 		return s.retryDeadline(cl.abortRetry.at)
-	case s.config.Compaction.On:
+	case cl.enabled(s):
 		return s.retryDeadline(cl.checkAt)
 	}
 	return time.Time{}
 }
 
+// enabled reports whether periodic checks run. Outdated segments can outlast cleanup.policy=compact.
+func (*logCleaner) enabled(s *state) bool { return s.config.Compaction.On || s.view.outdatedEnd > 0 }
+
+// tick closes an active segment that would otherwise keep erased records on an idle replica. A
+// leader's manual roll does not reach its followers.
+func (cl *logCleaner) tick(s *state, now time.Time) {
+	if !cl.enabled(s) {
+		return
+	}
+	c, end := s.config.Compaction, s.view.outdatedEnd
+	outdated := s.local.Active().Base < end && end <= s.local.LogEnd()
+	policyDue := c.Policy != Policy{} && !s.tiered() && !s.id.Leads() &&
+		(cl.rolledAt.IsZero() || c.PolicyInterval > 0 && now.Sub(cl.rolledAt) >= c.PolicyInterval)
+	if (outdated || policyDue) && s.onRoll() == nil { // errors are already logged; the next check retries
+		cl.rolledAt = now
+	}
+}
+
 func (cl *logCleaner) configure(s *state, old Config) {
 	if s.config.Compaction.Policy != old.Compaction.Policy {
-		cl.policySince = s.now()
+		cl.policySince, cl.rolledAt = s.now(), time.Time{}
 	}
 	if s.config.compactionDiffers(old) {
 		cl.retry = backoff{}
@@ -148,15 +167,15 @@ func (cl *logCleaner) plan(s *state) {
 			s.todo = append(s.todo, abortRewritesJob{cl.deps.Rewrites, s.fence(), s.id.Name})
 		}
 		return
-	case len(cl.waiting) == 0 && (!s.config.Compaction.On || now.Before(cl.checkAt)), s.bucket && (s.reloader.stale || s.reloader.busy):
+	case len(cl.waiting) == 0 && (!cl.enabled(s) || now.Before(cl.checkAt)), s.bucket && (s.reloader.stale || s.reloader.busy):
 		return
 	}
 	cl.scheduleCheck(s)
+	s.evictOutdated()
 	if err := cl.blocked(s); err != nil {
 		notifyCompaction(&cl.waiting, CompactionResult{Err: err})
 		return
 	}
-	s.evictOutdated()
 	if len(cl.waiting) > 0 || cl.retry.due(now) && cl.needsPass(s, now) {
 		cl.running = &cleanProgress{}
 		cl.running.phase.Store("queued")

@@ -6,12 +6,24 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// compact runs a pass on a driven owner, serving the pass's calls to the loop.
+// compact runs a pass on a driven owner.
 func (d *driven) compact() CompactionResult {
 	d.t.Helper()
-	result, done := make(chan CompactionResult, 1), make(chan outcome)
+	result := make(chan CompactionResult, 1)
 	d.step(func(s *state) { s.cleaner.request(s, result) })
-	j := d.take("clean.pass")
+	d.serve(d.take("clean.pass"))
+	return <-result
+}
+
+func (d *driven) runAllWithPasses() {
+	for len(d.jobs) > 0 {
+		d.serve(d.take(d.jobs[0].point().Name))
+	}
+}
+
+// serve runs a job and its calls to the loop.
+func (d *driven) serve(j job) {
+	done := make(chan outcome)
 	go func() { done <- j.run(d.t.Context(), d.tools()) }()
 	for {
 		select {
@@ -20,7 +32,7 @@ func (d *driven) compact() CompactionResult {
 			close(m.ran)
 		case out := <-done:
 			d.step(out.on)
-			return <-result
+			return
 		}
 	}
 }
@@ -64,12 +76,14 @@ func TestCleanerMergesOverlappingUploads(t *testing.T) {
 		closes.roll()
 	}
 	first.runAll()
-	if res := first.compact(); res.Err != nil || res.End != 4 {
-		t.Fatalf("%+v", res)
-	}
+	second.w.config.Compaction.On = false // the uploads of a compacted topic do not overlap
 	c.elect(2)
 	c.sync(1)
-	second.runAll() // uploads [2,6) beside the compacted [0,4)
+	second.runAll()
+	if rows := c.first.rows.list(); len(rows) != 2 || rows[1] != "[2,6) copy-finished" {
+		t.Fatalf("no overlap: %v", rows)
+	}
+	second.s.config.Compaction.On = true
 	res := second.compact()
 	second.runAll()
 	if got, rows := readAll(t, second.Owner, ReadCommitted), c.first.rows.list(); res.Err != nil || len(got) != 1 || got[5] != "record 5" || len(rows) != 1 {

@@ -227,28 +227,3 @@ func (s *state) onReplaced(seg tiers.RemoteSegment, old []tiers.SegmentID) (err 
 	}
 	return nil
 }
-
-// outdatedEnd returns the end of the last local segment that differs from a rewritten remote
-// segment starting below limit, or 0 if there is none.
-func (s *state) outdatedEnd(limit tiers.Offset) (end tiers.Offset) {
-	segs := s.local.Segments()
-	for row := range s.index.All() {
-		if row.Generation == 0 || row.State != tiers.CopyFinished || row.Base >= limit || row.End <= s.local.LocalLogStart() {
-			continue
-		}
-		for len(segs) > 1 && segs[0].Next < row.End {
-			segs = segs[1:]
-		}
-		if seg := segs[0]; seg.Base != row.Base || seg.Next != row.End || seg.Size != row.Size {
-			end = seg.Next
-		}
-	}
-	return end
-}
-
-// evictOutdated evicts local segments that missed a swap, so readers get the compacted copies.
-func (s *state) evictOutdated() {
-	if to := min(s.outdatedEnd(noLimit), s.marks().RemoteEnd); s.tiered() && to > max(s.evictor.to, s.local.LocalLogStart()) {
-		s.evictor.to = to
-	}
-}

@@ -3,6 +3,7 @@ package partition
 import (
 	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/strandline-io/strandline/plugins"
@@ -152,6 +153,9 @@ func (p *cleanPass) open(ctx context.Context, limit tiers.Offset) (*cleaner.Log,
 	if err != nil || len(p.units) == 0 {
 		return log, err
 	}
+	if len(p.units[0].rows) == 0 && len(p.owner.id.Replicas) > 1 {
+		log.UnderReplicated = sync.OnceValue(func() bool { return !p.fullyReplicated(ctx) })
+	}
 	for _, u := range p.units {
 		u.Read = func(visit func(batch.Batch) error) error { return p.read(ctx, u, visit) }
 		log.Segments = append(log.Segments, u.Segment)
@@ -166,6 +170,19 @@ func (p *cleanPass) open(ctx context.Context, limit tiers.Offset) (*cleaner.Log,
 		log.Aborted[txn.ProducerID] = append(log.Aborted[txn.ProducerID], txn)
 	}
 	return log, err
+}
+
+// fullyReplicated reports whether every replica has the records of p.units, which are committed.
+func (p *cleanPass) fullyReplicated(ctx context.Context) bool {
+	o := p.owner
+	if o.deps.Cleaner.FullyReplicated == nil {
+		return false
+	}
+	ok, err := o.deps.Cleaner.FullyReplicated(ctx, o.id.ID)
+	if err != nil {
+		o.deps.Log.Warn("failed to read the ISR; this compaction pass keeps the last record of every key", "topic", o.id.Name.Topic, "partition", o.id.Name.Partition, "err", err)
+	}
+	return ok && err == nil
 }
 
 // decide runs the read-only steps of a round with the policies of c.
@@ -213,13 +230,13 @@ func (p *cleanPass) openPolicy(ctx context.Context, policy Policy, role PolicyRo
 func (r *CompactionResult) add(round *cleaner.Round) {
 	n := round.Records
 	r.End, r.ShadowErr = round.End, cmp.Or(r.ShadowErr, round.ShadowErr)
-	r.Kept = n[cleaner.Latest] + n[cleaner.Retained] + n[cleaner.PolicyKept] + n[cleaner.Pinned] // every round starts at the log start
+	r.Kept = n[cleaner.Latest] + n[cleaner.Retained] + n[cleaner.PolicyKept] + n[cleaner.Pinned] + n[cleaner.Unreplicated] // every round starts at the log start
 	r.Superseded += n[cleaner.Superseded]
 	r.Tombstones += n[cleaner.Expired]
 	r.PolicyDropped += n[cleaner.PolicyDropped]
 	r.Keyless += n[cleaner.Keyless]
 	r.Unreadable += n[cleaner.Unreadable]
-	r.Deferred += n[cleaner.Pinned]
+	r.Deferred += n[cleaner.Pinned] + n[cleaner.Unreplicated]
 	r.ShadowDifferences += round.ShadowDifferences
 }
 

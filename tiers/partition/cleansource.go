@@ -26,6 +26,9 @@ func (s *state) cleanable(now time.Time, limit tiers.Offset) (units []cleanUnit)
 	limit = min(limit, v.LastStable, s.intactEnd())
 	if s.tiered() {
 		units, limit = s.remoteUnits(), min(limit, v.RemoteEnd)
+		if s.uploader.current != nil { // it may overlap, if it began before compaction was enabled
+			limit = min(limit, s.uploader.currentBase())
+		}
 	} else {
 		for _, seg := range s.local.Segments() {
 			if !seg.Active && seg.Next > v.LogStart {

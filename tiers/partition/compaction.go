@@ -56,6 +56,9 @@ type CleanerDeps struct {
 	// Publish, if set, records the committed replacements in the bucket. A rebuild then never falls
 	// back to their sources, even if a rewritten object is lost.
 	Publish func(context.Context) error
+	// FullyReplicated reports whether all replicas of a partition are in the ISR now. Without it, an
+	// untiered partition with several replicas never removes the last record of a key.
+	FullyReplicated func(context.Context, tiers.PartitionID) (bool, error)
 }
 
 // RewriteRegistry replaces remote segments. A rewrite starts with Registry.CopyStarted for a segment
@@ -105,7 +108,7 @@ type CompactionCounts struct {
 	PolicyDropped int64 `json:"policy_dropped"` // compaction without the policy would keep them
 	Keyless       int64 `json:"keyless"`
 	Unreadable    int64 `json:"unreadable"` // aborted or below the log start
-	Deferred      int64 `json:"deferred"`   // kept only because another record of the key remains (EC2)
+	Deferred      int64 `json:"deferred"`   // kept while another record of the key may remain on any replica (EC2)
 
 	ShadowDifferences int64 `json:"shadow_differences"`
 	Probation         bool  `json:"probation,omitempty"` // the pass was a dry run and removed nothing (EC5)

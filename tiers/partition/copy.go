@@ -156,7 +156,7 @@ func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, unt
 	if !ok {
 		return tiers.RemoteSegment{}, undecided(segs, max(copied, v.LogStart)), false
 	}
-	next = s.skipDamaged(facts, next)
+	next = s.trimUpload(facts, s.skipDamaged(facts, next))
 	return tiers.RemoteSegment{
 		ID: s.newID(), Partition: s.id.ID, Gen: s.id.Gen, Base: next.Segment.Base, End: next.Segment.Next, Epochs: next.Epochs,
 		State: tiers.CopyStarted, MaxTimestamp: next.Segment.MaxTimestamp, CopierEpoch: s.id.Epoch, Copier: s.id.Node, CreatedAt: s.now().UTC(),

@@ -117,6 +117,10 @@ func (j verifyCopiesJob) verify(ctx context.Context, t tools) verifyCopiesDone {
 		return r
 	}
 	row := j.pieces[r.seen].Segment
+	if !t.owner.id.Leads() { // a follower's index lags behind the leader's deletions
+		rows, err := t.registry.Segments(ctx, row.Partition, row.Gen)
+		r.staleIndex = err != nil || !slices.ContainsFunc(rows, func(s tiers.RemoteSegment) bool { return s.ID == row.ID && s.State == tiers.CopyFinished })
+	}
 	if max(row.Base, j.view.LogStart) < j.view.LocalLogStart {
 		r.localErr = tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "the local log starts at %d and does not cover the segment", j.view.LocalLogStart)
 	} else {
@@ -163,10 +167,11 @@ func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegme
 // verifyCopiesDone says how many of the pieces are there, and what is wrong with the next one.
 type verifyCopiesDone struct {
 	verifyCopiesJob
-	late     bool // the segments had changed before it began
-	seen     int
-	err      error // nil: nothing
-	localErr error // with errGone: why the disk cannot replace the copy
+	late       bool // the segments had changed before it began
+	staleIndex bool // with errGone: the leader may have deleted the segment
+	seen       int
+	err        error // nil: nothing
+	localErr   error // with errGone: why the disk cannot replace the copy
 }
 
 func (r verifyCopiesDone) on(s *state) {
@@ -174,6 +179,9 @@ func (r verifyCopiesDone) on(s *state) {
 	f.busy = false
 	switch {
 	case s.offline() != nil:
+		return
+	case r.staleIndex:
+		f.to, s.reloader.stale = tiers.NoOffset, true
 		return
 	case r.late || r.tokens != s.tokens() || r.replaced(s):
 		s.evictor.refresh(s)

@@ -120,6 +120,9 @@ func (o *Owner) readUnder(ctx context.Context, v *View, r ReadRequest) (ReadResu
 	if err != nil {
 		return res, tiers.E(tiers.Other, "read", o.place, "%w", err)
 	}
+	if p.Source == plan.Local && p.From < v.outdatedEnd {
+		p.Source = plan.Remote
+	}
 	switch p.Source {
 	case plan.Diverging:
 		res.Diverging = &EpochEnd{p.Epoch, p.End}

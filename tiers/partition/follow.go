@@ -122,10 +122,7 @@ func (s *state) onFollow(asked Position, f Followed, hs []batch.Header) error {
 				return s.diskFailed("begin", err)
 			}
 		}
-		if err := s.fillCompacted(hs[0]); err != nil {
-			return s.diskFailed("append", err)
-		}
-		if err := s.local.Append(f.Records, hs); err != nil {
+		if err := s.appendFollowed(f.Records, hs); err != nil {
 			return s.diskFailed("append", err)
 		}
 		if err := s.onWritten(); err != nil {
@@ -134,6 +131,30 @@ func (s *state) onFollow(asked Position, f Followed, hs []batch.Header) error {
 	}
 	s.leaderHighWatermark = max(s.leaderHighWatermark, f.HighWatermark)
 	return s.onLeaderStart(f.LogStart)
+}
+
+// appendFollowed appends the leader's batches and rolls segments by the leader's rules, because
+// retention, eviction and compaction apply only to closed segments.
+func (s *state) appendFollowed(data []byte, hs []batch.Header) error {
+	for len(hs) > 0 {
+		if s.rollBefore(&gathered{next: hs[0].BaseOffset}, hs[0]) {
+			if err := s.local.Roll(); err != nil {
+				return err
+			}
+		}
+		if err := s.fillCompacted(hs[0]); err != nil {
+			return err
+		}
+		n, size := 1, hs[0].Size()
+		for ; n < len(hs) && !s.rollBefore(&gathered{data: data[:size], next: hs[n].BaseOffset}, hs[n]); n++ {
+			size += hs[n].Size()
+		}
+		if err := s.local.Append(data[:size], hs[:n]); err != nil {
+			return err
+		}
+		data, hs = data[size:], hs[n:]
+	}
+	return nil
 }
 
 // fillCompacted appends an empty batch for the offsets before next that the leader has compacted

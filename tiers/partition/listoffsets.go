@@ -135,7 +135,7 @@ func (v *View) named(o tiers.Offset) OffsetAt {
 // bucket holds below the log start is not searched.
 func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offset) (OffsetAt, error) {
 	searched := v.LogStart
-	for p := range v.index.Pieces(v.LogStart, min(v.LocalLogStart, end), v.authority.readable()) {
+	for p := range v.index.Pieces(v.LogStart, min(v.localReadStart(), end), v.authority.readable()) {
 		searched = p.End
 		if p.Segment.MaxTimestamp < ts {
 			continue
@@ -153,7 +153,7 @@ func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offse
 			return found, nil
 		}
 	}
-	if err := o.hidden(searched, min(v.LocalLogStart, end)); err != nil {
+	if err := o.hidden(searched, min(v.localReadStart(), end)); err != nil {
 		return nowhere(), err
 	}
 	done, err := o.deps.Disk.Scan(ctx)
@@ -161,7 +161,7 @@ func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offse
 		return nowhere(), err
 	}
 	defer done()
-	off, at, ok, err := v.files.FindTime(ts, max(v.LogStart, v.LocalLogStart), end)
+	off, at, ok, err := v.files.FindTime(ts, max(v.LogStart, v.localReadStart()), end)
 	if err != nil || !ok {
 		return nowhere(), o.searchFailed(err)
 	}
@@ -196,7 +196,7 @@ func (o *Owner) findNewest(ctx context.Context, v *View, end tiers.Offset) (Offs
 		return nowhere(), err
 	}
 	searched := v.LogStart
-	for p := range v.index.Pieces(v.LogStart, min(v.LocalLogStart, end), v.authority.readable()) {
+	for p := range v.index.Pieces(v.LogStart, min(v.localReadStart(), end), v.authority.readable()) {
 		searched = p.End
 		if p.Segment.MaxTimestamp < max(best.Timestamp, 0) {
 			continue
@@ -213,7 +213,7 @@ func (o *Owner) findNewest(ctx context.Context, v *View, end tiers.Offset) (Offs
 			best = found
 		}
 	}
-	if err := o.hidden(searched, min(v.LocalLogStart, end)); err != nil {
+	if err := o.hidden(searched, min(v.localReadStart(), end)); err != nil {
 		return nowhere(), err
 	}
 	if best.Offset != tiers.NoOffset {
@@ -228,7 +228,7 @@ func (o *Owner) newestOnDisk(ctx context.Context, v *View, end tiers.Offset) (Of
 		return nowhere(), err
 	}
 	defer done()
-	off, at, ok, err := v.files.MaxTimestamp(max(v.LogStart, v.LocalLogStart), end)
+	off, at, ok, err := v.files.MaxTimestamp(max(v.LogStart, v.localReadStart()), end)
 	if err != nil || !ok {
 		return nowhere(), o.searchFailed(err)
 	}

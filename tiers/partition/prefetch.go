@@ -9,7 +9,7 @@ import (
 // Prefetch starts to load the records at an offset if only the bucket has them. It does not block.
 func (o *Owner) Prefetch(from tiers.Offset) {
 	v := o.View()
-	if o.deps.Cache == nil || o.admit("read", v, tiers.NoEpoch) != nil || from >= v.LocalLogStart {
+	if o.deps.Cache == nil || o.admit("read", v, tiers.NoEpoch) != nil || from >= v.localReadStart() {
 		return
 	}
 	if p, where := v.index.Find(from, v.authority.readable()); where == remoteindex.Covered {

@@ -85,6 +85,9 @@ func (j verifyLocalJob) check() error {
 	if end <= from {
 		return nil // it was copied and then discarded: nobody can read it
 	}
+	if j.row.Generation > 0 && from < j.view.outdatedEnd {
+		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "base %d: the local log may have records that compaction removed, so it cannot replace the remote segment", j.row.Base)
+	}
 	if !j.view.files.share() {
 		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the segments changed during the check")
 	}

@@ -24,7 +24,7 @@ import (
 // segment went away under the read, the newest View is tried once more.
 func (o *Owner) readTiers(ctx context.Context, v *View, r ReadRequest, end tiers.Offset) (ReadResult, error) {
 	from := r.From
-	for from < end && from < v.LocalLogStart {
+	for from < end && from < v.localReadStart() {
 		piece, where := v.index.Find(from, v.authority.readable())
 		if where != remoteindex.Covered {
 			return o.notCovered(v, r, from)
@@ -33,7 +33,7 @@ func (o *Owner) readTiers(ctx context.Context, v *View, r ReadRequest, end tiers
 		if err != nil || found {
 			return res, err
 		}
-		from = min(piece.End, v.LocalLogStart) // from there on the disk knows better
+		from = min(piece.End, v.localReadStart()) // from there on the disk knows better
 	}
 	if from >= end {
 		return ReadResult{View: v}, nil
@@ -75,7 +75,7 @@ func (o *Owner) readPiece(ctx context.Context, v *View, r ReadRequest, p remotei
 // following is the segment that a reader of seg will want next, unless it is on
 // disk by then.
 func (v *View) following(seg tiers.RemoteSegment) (next tiers.RemoteSegment, ok bool) {
-	if seg.End >= v.LocalLogStart {
+	if seg.End >= v.localReadStart() {
 		return next, false
 	}
 	p, where := v.index.Find(seg.End, v.authority.readable())
@@ -267,7 +267,7 @@ func wholeBatches(b []byte, base, limit tiers.Offset) (n int, err error) {
 // for nothing.
 func (o *Owner) abortedTiers(ctx context.Context, v *View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	var found []local.AbortedTxn
-	for p := range v.index.Pieces(from, min(v.LocalLogStart, v.LastStable), v.authority.readable()) {
+	for p := range v.index.Pieces(from, min(v.localReadStart(), v.LastStable), v.authority.readable()) {
 		if !p.Segment.HasAborted {
 			continue
 		}

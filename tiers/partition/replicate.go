@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/batch"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -80,7 +81,17 @@ func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 		return res, tiers.E(tiers.OffsetMoved, "read for a replica", o.place, "offset %d is in the bucket only: the local log starts at %d", r.From, v.LocalLogStart)
 	case p.Source == plan.Local && p.From < o.id.replicated(p.End):
 		p.End = o.id.replicated(p.End)
-		return o.readLocal(v, ReadRequest{From: r.From, MaxBytes: r.MaxBytes, MinOne: r.MinOne, Alloc: r.Alloc}, p.From, p.End)
+		res, err = o.readLocal(v, ReadRequest{From: r.From, MaxBytes: r.MaxBytes, MinOne: r.MinOne, Alloc: r.Alloc}, p.From, p.End)
+		trimGap(res.Records, r.From)
+		return res, err
 	}
 	return res, nil
+}
+
+// trimGap makes a leading empty batch start at from. A batch from fillCompacted can span several
+// original batches, so another replica's log may end inside it.
+func trimGap(records []byte, from tiers.Offset) {
+	if h, err := batch.Parse(records); err == nil && h.Size() == batch.HeaderSize && h.ProducerID < 0 && h.BaseOffset < from {
+		copy(records, batch.Gap(from, h.Next(), h.LeaderEpoch))
+	}
 }

@@ -306,6 +306,9 @@ func (p *verifyPass) repairRemote(ctx context.Context, v *View, row tiers.Remote
 		return err
 	}
 	how, elsewhere := "rewrote the remote segment from its intact batches", row.End > v.LocalLogStart
+	if row.Generation > 0 && row.End <= v.outdatedEnd { // the local log cannot replace the rewrite
+		elsewhere = false
+	}
 	if disk := localRecords(v.files, row.Base, v.Lineage); disk.offsets == offsets && disk.size == row.Size {
 		onDisk, err := disk.salvage(ctx, nil)
 		if elsewhere = err != nil; err == nil && onDisk.count() <= found.count() {

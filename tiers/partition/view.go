@@ -37,6 +37,7 @@ type View struct {
 
 	authority    authority     // state.authority when the View was made
 	localLineage tiers.Lineage // of the local log
+	outdatedEnd  tiers.Offset  // local records below it missed a compaction
 
 	tokens tokens             // of the state that it shows
 	files  *files             // of the local tier; nil once Err is set
@@ -138,6 +139,7 @@ func (s *state) onView() *View {
 		v.Lineage, v.localLineage = v.authority.lineage, s.local.Lineage()
 		v.files, v.tiered, v.tokens, v.blank = s.onFiles(), s.tiered(), s.tokens(), s.blank
 		v.LocalLogEnd, v.wal, v.indexComplete = s.local.LogEnd(), s.wal.log, s.indexErr == nil
+		v.outdatedEnd = s.outdatedEndFor(v)
 		v.WAL = WALView{s.wal.status.Start, s.wal.status.Bytes, cmp.Or(s.consolidator.err, s.pruner.err)}
 		v.lag, v.InSync = s.onLag(v), s.isr.inSync()
 		if v.lag.Segments == 0 || !v.tiered {

@@ -48,6 +48,10 @@ type Log struct {
 	Aborted   map[int64][]local.AbortedTxn // by producer ID, in offset order
 	Producers map[int64]tiers.Offset       // the last offset of each active producer
 
+	// UnderReplicated, if set, reports whether a replica may lack some of the segments. Survivors
+	// then stay, or that replica would keep an older value of their keys indefinitely.
+	UnderReplicated func() bool
+
 	MaxBatchBytes   int64 // after decompression; 0: batch.DefaultMaxDecompressed
 	Now             int64
 	DeleteRetention int64

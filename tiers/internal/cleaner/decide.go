@@ -17,6 +17,7 @@ const (
 	Retained
 	PolicyKept
 	Pinned
+	Unreplicated
 	Superseded
 	Expired
 	PolicyDropped
@@ -31,7 +32,8 @@ func (c Cause) Drops() bool { return c >= Superseded }
 func (c Cause) String() string {
 	return [causes]string{
 		"survivor of its key", "tombstone within delete.retention.ms", "superseded, but kept by the policy",
-		"removing it would expose another record of its key (EC2)", "superseded", "tombstone past its delete horizon",
+		"removing it would expose another record of its key (EC2)", "kept until all replicas are in sync",
+		"superseded", "tombstone past its delete horizon",
 		"dropped by the policy", "record without a key", "aborted or below the log start",
 	}[c]
 }
@@ -236,6 +238,9 @@ func (d *decider) classify(c *candidate, rec *batch.Record, hash keyHash, aborte
 	}
 }
 
+// replicaRetryMillis is the delay before another pass tries to remove Unreplicated records.
+const replicaRetryMillis = 15 * 60 * 1000
+
 // mark records the final decision. Records of one key must be marked in offset order.
 func (d *decider) mark(c *candidate) {
 	switch {
@@ -243,6 +248,8 @@ func (d *decider) mark(c *candidate) {
 		c.slot.pin()
 	case (c.Cause == Expired || c.Cause == PolicyDropped) && c.slot.pinned():
 		c.Cause = Pinned
+	case (c.Cause == Expired || c.Cause == PolicyDropped) && d.log.UnderReplicated != nil && d.log.UnderReplicated():
+		c.Cause, d.Due = Unreplicated, min(d.Due, d.log.Now+replicaRetryMillis)
 	}
 	switch {
 	case c.Cause.Drops():

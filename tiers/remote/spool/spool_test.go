@@ -449,3 +449,20 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+func TestPrune(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := open(t, mem.New(), 1<<20)
+		put(s, 1, 2)
+		if s.Prune(func() ([]tiers.RemoteSegment, error) { return nil, errSlow }) == nil {
+			t.Error("a failed listing was not reported")
+		}
+		must(t, s.Prune(func() ([]tiers.RemoteSegment, error) {
+			put(s, 3) // newer than the listing
+			return []tiers.RemoteSegment{{ID: id(1).Segment}}, nil
+		}))
+		for n, kept := range map[int]bool{1: true, 2: false, 3: true} {
+			wantPiece(t, s, n, kept)
+		}
+	})
+}

@@ -1,0 +1,78 @@
+package partition
+
+// A local segment is outdated if the bucket has a rewrite of its offsets: the node was a follower
+// during the pass, or it crashed before the swap. The segment can hold erased records, and values
+// whose tombstones this replica never received. Its outdated offsets are therefore never served to
+// consumers or uploaded, and it is evicted (CMP-K10).
+
+import (
+	"slices"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
+)
+
+// outdatedEnd returns the end of the last rewritten remote segment that starts below limit and
+// differs from the local log, or 0 if there is none. It can exceed the log end of a follower.
+func (s *state) outdatedEnd(limit tiers.Offset) (end tiers.Offset) {
+	segs, a := s.local.Segments(), s.authority()
+	for row := range s.index.All() {
+		if row.Generation == 0 || row.State != tiers.CopyFinished || row.Base >= limit {
+			continue
+		}
+		from, to := remoteindex.SafeRange(row, a.between(a.start, noLimit))
+		if to <= max(from, s.local.LocalLogStart()) {
+			continue
+		}
+		for len(segs) > 1 && segs[0].Next < to {
+			segs = segs[1:]
+		}
+		if seg := segs[0]; seg.Base != row.Base || seg.Next != row.End || seg.Size != row.Size {
+			end = max(end, to)
+		}
+	}
+	return end
+}
+
+// outdatedEndFor returns outdatedEnd for the next View, without a scan after a mere append.
+func (s *state) outdatedEndFor(v *View) tiers.Offset {
+	if old := s.view; old != nil && old.files == v.files && old.index == v.index && slices.Equal(old.Lineage, v.Lineage) {
+		return old.outdatedEnd
+	}
+	return s.outdatedEnd(noLimit)
+}
+
+// localReadStart returns the first offset that consumers read from local disk.
+func (v *View) localReadStart() tiers.Offset { return max(v.LocalLogStart, v.outdatedEnd) }
+
+// evictOutdated evicts the outdated segments that the bucket covers completely.
+func (s *state) evictOutdated() {
+	end := s.outdatedEnd(noLimit)
+	if end == 0 || !s.tiered() || s.config.Retention.LegalHold {
+		return
+	}
+	covered := min(s.marks().RemoteEnd, s.heldForFollowers())
+	for _, seg := range s.local.Segments() {
+		if !seg.Active && seg.Base < end && seg.Next <= covered {
+			s.evictor.to = max(s.evictor.to, seg.Next)
+		}
+	}
+}
+
+// trimUpload restricts an upload of a compacted log to offsets that the bucket lacks. Replicas roll
+// at different offsets, and an overlapping upload would take the place of a rewrite.
+func (s *state) trimUpload(f plan.CopyFacts, next plan.CopyNext) plan.CopyNext {
+	v, seg := s.view, &next.Segment
+	if !s.config.Compaction.On && v.outdatedEnd <= seg.Base {
+		return next
+	}
+	if max(seg.Base, f.LogStart) < f.Copied && f.Copied < seg.Next {
+		seg.Base = f.Copied
+	}
+	if p, ok := v.index.Next(max(seg.Base, f.LogStart), v.authority.readable()); ok {
+		seg.Next = min(seg.Next, p.From)
+	}
+	next.Epochs = plan.SegmentLineage(f.Lineage, seg.Base, seg.Next)
+	return next
+}
