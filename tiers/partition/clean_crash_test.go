@@ -169,6 +169,13 @@ func TestOutdatedLocalSegmentKeepsItsTombstone(t *testing.T) {
 		if res := r.compact(); res.Tombstones != 1 {
 			r.t.Fatalf("the tombstone did not leave the bucket: %+v", res)
 		}
-		r.wantTable("on disk", table)
+		r.wantTable("for consumers", table)
+		const tombstone = 6
+		v, drop := r.o.pinned()
+		defer drop()
+		raw, err := v.files.Read(tombstone, v.LogEnd, 1<<20, true, nil)
+		if _, ok := values(r.t, raw)[tombstone]; !ok {
+			r.t.Fatalf("the tombstone left the disk before its value: %v", err)
+		}
 	})
 }
