@@ -18,7 +18,6 @@ import (
 // as far as it is uploaded, so the bucket alone always has the survivor of every key. Each replica
 // of an untiered partition compacts its own log.
 type logCleaner struct {
-	noActivity
 	deps       CleanerDeps
 	checkAt    time.Time
 	retry      backoff
