@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net"
 	"net/url"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control/postgres"
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/replica"
 	"github.com/strandline-io/strandline/tiers"
@@ -111,7 +113,22 @@ func (n *Node) shareBroker(o *broker.Options) {
 	claim := n.member.State().Claim
 	o.Cluster, o.Peers, o.ReplicaLag = n.member, true, n.c.Cluster.ReplicaLag
 	o.Store, o.Journal, o.Claim = n.member.Store(), n.member, n.member
-	o.Generation, o.RowsSince = claim.Generation, claim.Since
+	o.Generation, o.RowsSince, o.Mesh = claim.Generation, claim.Since, n.openMesh()
+}
+
+func (n *Node) openMesh() *mesh.Mesh {
+	entry := func(id tiers.NodeID) *cluster.Node {
+		return cmp.Or(n.member.State().Node(id), &cluster.Node{Status: cluster.Offline})
+	}
+	m := mesh.New(mesh.Options{
+		Self: tiers.NodeID(n.c.NodeID), Timeout: n.c.Cluster.Lease, Log: n.d.Log.Named("cluster"),
+		Online: func(id tiers.NodeID) bool { return entry(id).Status != cluster.Offline },
+		Dial: func(ctx context.Context, id tiers.NodeID) (net.Conn, error) {
+			return kafka.Dialer{Trust: n.trust, Dial: n.d.Dial}.Open(ctx, entry(id).NodeInfo)
+		},
+	})
+	n.onStop("disconnect from the other nodes", func(context.Context) error { m.Close(); return nil })
+	return m
 }
 
 // shareGroups spreads the group coordinator slots over the cluster.
@@ -143,7 +160,7 @@ func (n *Node) serveCluster(ctx context.Context) error {
 	if err := n.member.Serve(ctx, at); err != nil {
 		return err
 	}
-	dialer := kafka.Dialer{Trust: n.trust, Epoch: n.session.Epoch}
+	dialer := kafka.Dialer{Trust: n.trust, Epoch: n.session.Epoch, Dial: n.d.Dial}
 	replicas := replica.New(replica.Options{Broker: n.broker, Log: n.d.Log.Named("replica"), Dial: func(ctx context.Context, to control.NodeInfo) (replica.Leader, error) {
 		if n.d.DialPeer != nil {
 			return n.d.DialPeer(ctx, dialer, to)

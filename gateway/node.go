@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -59,6 +60,8 @@ type Deps struct {
 
 	// PeerTrust, if set, replaces the cluster secret and the cluster.tls settings.
 	PeerTrust *kafka.Trust
+	// Dial opens a connection to another node of the cluster. Nil selects TCP.
+	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// DialPeer connects a follower to another node of its cluster. Nil selects d.Connect.
 	DialPeer func(ctx context.Context, d kafka.Dialer, to control.NodeInfo) (replica.Leader, error)
 }

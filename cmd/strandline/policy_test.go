@@ -90,13 +90,13 @@ func TestPolicyCommandsSayWhatChanges(t *testing.T) {
 	if change.From.Name != "moody@1" || change.To.Name != "moody@2" || change.To.Digest != change.Digest || change.From.Digest != change.Previous || change.Topic != "orders" {
 		t.Errorf("%+v", change)
 	}
-	s.refused(1, "orders would go back to it", "policy", "delete", "moody@1")
-	s.refused(1, "orders has it", "policy", "delete", change.To.Digest)
+	s.refused(1, "orders keeps it for a rollback", "policy", "delete", "moody@1")
+	s.refused(1, "orders uses it for retention", "policy", "delete", change.To.Digest)
 	s.shows("orders (rollback)  sha256:", "policy", "list")
 	s.must("policy", "push", moodyFile(t, "1", "told otherwise"), "--replace")
 	s.shows("moody@1 (replaced)", "policy", "list")
 	s.must("policy", "delete", "moody@1")
-	s.refused(1, "orders would go back to it", "policy", "delete", "moody@1") // the first one has its name back
+	s.refused(1, "orders keeps it for a rollback", "policy", "delete", "moody@1") // the first one has its name back
 	s.shows("\nstrandline.retention.policy.previous ", "topic", "config", "orders", "--unset", "strandline.retention.policy.previous")
 	s.must("policy", "delete", "moody@1")
 	s.must("policy", "push", one)

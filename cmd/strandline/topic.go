@@ -52,6 +52,7 @@ func topicCommand() *cobra.Command {
 func topicCreateCommand() *cobra.Command {
 	var a adminFlags
 	var partitions int32
+	var replicas int16
 	var settings []string
 	var check bool
 	cmd := &cobra.Command{
@@ -67,6 +68,9 @@ func topicCreateCommand() *cobra.Command {
 			req := client.NewTopic{Name: args[0], Configs: configs, CheckOnly: check}
 			if c.Flags().Changed("partitions") {
 				req.Partitions = &partitions
+			}
+			if c.Flags().Changed("replication-factor") {
+				req.Replication = &replicas
 			}
 			t, err := a.client().CreateTopic(c.Context(), req)
 			if err != nil {
@@ -85,6 +89,7 @@ func topicCreateCommand() *cobra.Command {
 	}
 	a.add(cmd)
 	cmd.Flags().Int32VarP(&partitions, "partitions", "p", 0, "number of partitions (default: the node's)")
+	cmd.Flags().Int16VarP(&replicas, "replication-factor", "r", 0, "replicas of each partition (default: 3, or the number of nodes if that is less)")
 	cmd.Flags().StringArrayVarP(&settings, "set", "s", nil, "a setting as NAME=VALUE; can be given several times")
 	cmd.Flags().BoolVar(&check, "check-only", false, "validate the request without creating the topic")
 	return cmd
@@ -180,7 +185,7 @@ func topicDescribeCommand() *cobra.Command {
 					human.Fprintf(w, "partition %d: %s\n", p.Index, p.Reason)
 				}
 			}
-			return nil
+			return printAssignments(w, t.Assignments)
 		},
 	}
 	a.add(cmd)

@@ -28,6 +28,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/tiers"
@@ -75,6 +76,8 @@ type Options struct {
 type Server struct {
 	o            Options
 	handler      http.Handler
+	mesh         *mesh.Mesh // nil on a single node
+	peers        peerMethods
 	listener     net.Listener
 	probes       net.Listener
 	servers      []*http.Server
@@ -108,6 +111,10 @@ func New(o Options) *Server {
 	}
 	s := &Server{o: o, recordMemory: semaphore.NewWeighted(recordBudget), bodies: semaphore.NewWeighted(bodyBudget)}
 	s.life, s.endLife = context.WithCancel(context.Background())
+	if o.Broker != nil {
+		s.mesh = o.Broker.Mesh()
+	}
+	s.registerMethods()
 	s.handler = s.apiHandler()
 	return s
 }

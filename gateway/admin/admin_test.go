@@ -305,7 +305,7 @@ func TestMistakesAreProblems(t *testing.T) {
 	_, err = c.CreateTopic(ctx, client.NewTopic{Name: "t", Partitions: new(int32(0))})
 	wantProblem(t, "no partitions", err, http.StatusBadRequest, "choose 1 to")
 	_, err = c.CreateTopic(ctx, client.NewTopic{Name: "t", Replication: new(int16(3))})
-	wantProblem(t, "three copies", err, http.StatusBadRequest, "one copy")
+	wantProblem(t, "three copies", err, http.StatusBadRequest, "needs a cluster")
 	wantProblem(t, "delete nothing", c.DeleteTopic(ctx, "other"), http.StatusNotFound)
 	wantProblem(t, "unknown setting", c.AlterConfigs(ctx, "orders", map[string]*string{"segment.byte": new("1")}), http.StatusBadRequest, `did you mean "segment.bytes"?`)
 	_, err = c.Segments(ctx, "orders", 1)

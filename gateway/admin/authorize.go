@@ -27,7 +27,14 @@ func (s *Server) mux(routes []route, authenticate func(header string) access.Gra
 	for _, rt := range routes {
 		method, path, _ := rt.split()
 		mux.HandleFunc(method+" "+path, func(w http.ResponseWriter, r *http.Request) {
-			s.serveRoute(w, r, rt, authenticate(r.Header.Get("Authorization")))
+			grant := authenticate(r.Header.Get("Authorization"))
+			if s.mesh == nil || !grant.Scope.Includes(rt.scope) {
+				s.serveRoute(w, r, rt, grant)
+			} else if node := s.nodeFor(r); s.mesh.IsLocal(node) {
+				s.serveRoute(w, r, rt, grant)
+			} else if err := s.forward(w, r, node, grant); err != nil {
+				s.fail(w, r, err)
+			}
 		})
 	}
 	return mux

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -25,8 +26,12 @@ func (s *Server) compactionPolicyOf(ctx context.Context, t control.Topic) *clien
 	if r, ok := s.o.Policies.RevertedCompaction(t.Name); ok && r.To == p {
 		out.Reverted = r.String()
 	}
-	for _, part := range t.Partitions {
-		out.Partitions = append(out.Partitions, s.compactionIn(ctx, t.Name, part.Index))
+	var errs []error
+	out.Partitions, errs = s.peers.compaction.Scatter(ctx, broker.PartitionsOf(t), s.o.Broker.LeaderOf)
+	for i, err := range errs {
+		if err != nil {
+			out.Partitions[i] = client.PartitionCompaction{Partition: int32(i), State: "offline", Error: err.Error()}
+		}
 	}
 	return out
 }

@@ -4,6 +4,7 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -27,7 +29,45 @@ func (s *Server) getCost(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeJSON(w, http.StatusOK, costOf(s.o.Gate.Meter().Tally(), stored, s.o.Broker.Catalog().Topics(), s.o.Prices, time.Now()))
+	traffic, errs := onEveryNode(r.Context(), s, s.peers.traffic)
+	if err := cmp.Or(errs...); err != nil {
+		return err
+	}
+	out := costOf(s.o.Gate.Meter().Tally(), stored, s.o.Broker.Catalog().Topics(), s.o.Prices, time.Now())
+	for _, other := range traffic[1:] {
+		addTraffic(&out, other)
+	}
+	return writeJSON(w, http.StatusOK, out)
+}
+
+// localTraffic returns the cost of this node's requests, without storage.
+func (s *Server) localTraffic(context.Context, tiers.NodeID) (client.Cost, error) {
+	return costOf(s.o.Gate.Meter().Tally(), broker.Stored{}, s.o.Broker.Catalog().Topics(), s.o.Prices, time.Now()), nil
+}
+
+// addTraffic adds the requests that another node has made since it started.
+func addTraffic(sum *client.Cost, other client.Cost) {
+	add := func(to *client.CostLine, l client.CostLine) {
+		to.Writes, to.Reads, to.Deletes, to.Refused = to.Writes+l.Writes, to.Reads+l.Reads, to.Deletes+l.Deletes, to.Refused+l.Refused
+		to.BytesUp, to.BytesDown, to.Requests, to.Egress = to.BytesUp+l.BytesUp, to.BytesDown+l.BytesDown, to.Requests+l.Requests, to.Egress+l.Egress
+		if to.Projected24h == nil || l.Projected24h == nil {
+			to.Projected24h, to.Projected30d = nil, nil
+		} else {
+			to.Projected24h, to.Projected30d = new(*to.Projected24h+*l.Projected24h), new(*to.Projected30d+*l.Projected30d)
+		}
+	}
+	byID := make(map[string]client.CostLine, len(other.Topics))
+	for _, l := range other.Topics {
+		byID[l.ID] = l
+	}
+	for i := range sum.Topics {
+		add(&sum.Topics[i], byID[sum.Topics[i].ID])
+	}
+	sortByCost(sum.Topics)
+	add(&sum.Cluster, other.Cluster)
+	add(&sum.WAL, other.WAL)
+	add(&sum.Deleted, other.Deleted)
+	add(&sum.Total, other.Total)
 }
 
 // costOf is the whole bill.
@@ -47,14 +87,18 @@ func costOf(t remote.Tally, stored broker.Stored, topics []control.Topic, p remo
 		out.Topics = append(out.Topics, line)
 		bytes += stored.Topics[topic.ID]
 	}
-	slices.SortStableFunc(out.Topics, func(a, b client.CostLine) int {
-		return cmp.Or(cmp.Compare(b.Requests+b.Egress+b.Storage, a.Requests+a.Egress+a.Storage), cmp.Compare(a.Topic, b.Topic))
-	})
+	sortByCost(out.Topics)
 	out.Cluster = costLine(t.Cluster, stored.WAL, p, up)
 	out.WAL = costLine(t.WAL, stored.WAL, p, up)
 	out.Deleted = costLine(t.Deleted, stored.Deleted, p, up)
 	out.Total = costLine(t.Total(), bytes, p, up)
 	return out
+}
+
+func sortByCost(lines []client.CostLine) {
+	slices.SortStableFunc(lines, func(a, b client.CostLine) int {
+		return cmp.Or(cmp.Compare(b.Requests+b.Egress+b.Storage, a.Requests+a.Egress+a.Storage), cmp.Compare(a.Topic, b.Topic))
+	})
 }
 
 // minProjectionUptime is how long a node must be up for a guess about the future: before

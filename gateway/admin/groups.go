@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -18,15 +19,22 @@ import (
 )
 
 func (s *Server) listGroups(w http.ResponseWriter, r *http.Request) error {
-	gs, err := s.o.Groups.List(r.Context())
-	if err != nil {
+	lists, errs := onEveryNode(r.Context(), s, s.peers.groups)
+	if err := cmp.Or(errs...); err != nil {
 		return err
 	}
-	out := client.Groups{Groups: []client.Group{}}
+	all := append([]client.Group{}, slices.Concat(lists...)...)
+	slices.SortFunc(all, func(a, b client.Group) int { return cmp.Compare(a.ID, b.ID) })
+	return writeJSON(w, http.StatusOK, client.Groups{Groups: slices.CompactFunc(all, func(a, b client.Group) bool { return a.ID == b.ID })})
+}
+
+// localGroups lists the groups that this node coordinates.
+func (s *Server) localGroups(ctx context.Context, _ tiers.NodeID) (out []client.Group, _ error) {
+	gs, err := s.o.Groups.List(ctx)
 	for _, g := range gs {
-		out.Groups = append(out.Groups, groupOf(g))
+		out = append(out, groupOf(g))
 	}
-	return writeJSON(w, http.StatusOK, out)
+	return out, err
 }
 
 func groupOf(g groups.Listed) client.Group {

@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -59,7 +60,7 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 	if !s.started.over(h) {
 		reasons = append(reasons, opening(h))
 	}
-	return writeHealth(w, r, reasons, append(warnings(h), damageWarnings(s.o.Broker.Damage())...))
+	return writeHealth(w, r, reasons, slices.Concat(s.clusterWarnings(), warnings(h), damageWarnings(s.o.Broker.Damage())))
 }
 
 // warnings lists problems that do not affect readiness.
@@ -141,7 +142,7 @@ func writeHealth(w http.ResponseWriter, r *http.Request, reasons, warnings []str
 
 func (s *Server) getCluster(w http.ResponseWriter, _ *http.Request) error {
 	node, h := s.o.Broker.Node(), s.o.Broker.Health()
-	return writeJSON(w, http.StatusOK, client.Cluster{
+	return writeJSON(w, http.StatusOK, s.withNodes(client.Cluster{
 		ClusterID:  node.Cluster,
 		NodeID:     int32(node.ID),
 		Rack:       node.Rack,
@@ -154,7 +155,7 @@ func (s *Server) getCluster(w http.ResponseWriter, _ *http.Request) error {
 		Disk:       client.Disk{FreeBytes: h.Disk.Free, TotalBytes: h.Disk.Total, FloorBytes: h.Disk.Floor, ReadOnly: message(h.Full), Offline: message(h.DiskDown)},
 		BucketDown: message(h.Bucket),
 		Stalled:    h.Stalled,
-	})
+	}))
 }
 
 // message is what an error says, empty for none.

@@ -12,6 +12,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
+func (s *Server) localPartition(ctx context.Context, tp tiers.TopicPartition) (client.Partition, error) {
+	t, _ := s.o.Broker.Catalog().Topic(tp.Topic)
+	if int(tp.Partition) >= len(t.Partitions) {
+		return client.Partition{}, tiers.E(tiers.UnknownTopicOrPartition, "describe", tp.String(), "")
+	}
+	return s.partition(ctx, t, t.Partitions[tp.Partition]), nil
+}
+
 // partition describes a partition in any state.
 func (s *Server) partition(ctx context.Context, t control.Topic, p control.Partition) client.Partition {
 	out := client.Partition{Index: p.Index, State: "online", LeaderEpoch: int32(p.Epoch), HistoryGen: int32(p.Gen)}
@@ -54,18 +62,30 @@ func (s *Server) partition(ctx context.Context, t control.Topic, p control.Parti
 	return out
 }
 
-// owner finds the partition that the path names.
-func (s *Server) owner(r *http.Request) (*partition.Owner, int32, error) {
+// partitionOf returns the partition that the path names.
+func (s *Server) partitionOf(r *http.Request) (tiers.TopicPartition, error) {
 	t, err := s.topic(r)
 	if err != nil {
-		return nil, 0, err
+		return tiers.TopicPartition{}, err
 	}
 	index, err := strconv.ParseUint(r.PathValue("partition"), 10, 31)
 	if err != nil {
-		return nil, 0, tiers.E(tiers.InvalidRequest, "find partition", t.Name, "%q is not a partition number", r.PathValue("partition"))
+		return tiers.TopicPartition{}, tiers.E(tiers.InvalidRequest, "find partition", t.Name, "%q is not a partition number", r.PathValue("partition"))
 	}
-	o, err := s.o.Broker.Owner(t.Name, int32(index))
-	return o, int32(index), err
+	if int(index) >= len(t.Partitions) {
+		return tiers.TopicPartition{}, tiers.E(tiers.UnknownTopicOrPartition, "find partition", t.Name, "partition %d does not exist; the topic has %d", index, len(t.Partitions))
+	}
+	return tiers.TopicPartition{Topic: t.Name, Partition: int32(index)}, nil
+}
+
+// owner returns this node's replica of the partition that the path names.
+func (s *Server) owner(r *http.Request) (*partition.Owner, int32, error) {
+	tp, err := s.partitionOf(r)
+	if err != nil {
+		return nil, 0, err
+	}
+	o, err := s.o.Broker.Owner(tp.Topic, tp.Partition)
+	return o, tp.Partition, err
 }
 
 func (s *Server) listSegments(w http.ResponseWriter, r *http.Request) error {

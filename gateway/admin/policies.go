@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/plugins"
@@ -191,8 +192,11 @@ func (s *Server) policyOf(ctx context.Context, t control.Topic) client.TopicPoli
 	if r, ok := s.o.Policies.Reverted(t.Name); ok && r.To == p {
 		out.Reverted = fmt.Sprintf("%s, which it had until %s, failed from the beginning: %v", r.From.Module, r.At.UTC().Format(time.RFC3339), r.Err)
 	}
-	for _, part := range t.Partitions {
-		in := s.policyIn(ctx, t.Name, part.Index)
+	states, errs := s.peers.policy.Scatter(ctx, broker.PartitionsOf(t), s.o.Broker.LeaderOf)
+	for i, in := range states {
+		if errs[i] != nil {
+			in = client.PartitionPolicy{Partition: int32(i), State: "offline", Error: errs[i].Error()}
+		}
 		if out.Shadow == "" {
 			in.Shadow = nil
 		}

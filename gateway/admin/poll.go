@@ -46,11 +46,9 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if ask.Commit && ask.Group != "" {
-		_, moved, err := s.o.Groups.ByHand(r.Context(), ask.Group)
-		if err != nil {
+		if _, err := s.peers.checkEmpty.Call(r.Context(), s.coordinatorOf(ask.Group), ask.Group); err != nil {
 			return err
 		}
-		moved() // a poll may wait for long; what it stores then only goes up
 	}
 	res, done, err := s.await(r.Context(), o, ask, time.Duration(in.WaitMS)*time.Millisecond)
 	if err != nil {
@@ -65,6 +63,16 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 		out.Records[i] = recordOf(rec, in.Base64)
 	}
 	return writeJSON(w, http.StatusOK, out)
+}
+
+// checkGroupEmpty fails if the group has members. It does not hold off new ones, because a poll may
+// wait for long, and only ever raises the offset.
+func (s *Server) checkGroupEmpty(ctx context.Context, group string) (struct{}, error) {
+	_, done, err := s.o.Groups.ByHand(ctx, group)
+	if err == nil {
+		done()
+	}
+	return struct{}{}, err
 }
 
 func recordOf(r partition.Record, base64 bool) client.Record {

@@ -65,7 +65,7 @@ func (s *Server) produce(w http.ResponseWriter, r *http.Request, choose func([]p
 	if err != nil {
 		return err
 	}
-	shares, err := s.share(r.PathValue("topic"), rs, to)
+	shares, err := s.share(r.Context(), r.PathValue("topic"), rs, to)
 	if err != nil {
 		return err
 	}
@@ -104,13 +104,13 @@ func (s *Server) recordsOf(r *http.Request) ([]partition.Record, error) {
 type share struct {
 	partition int32
 	places    []int // of its records in the request
-	draft     partition.Draft
+	write     func(context.Context) ([]tiers.Offset, error)
 	offsets   []tiers.Offset
 	err       error
 }
 
 // share deals the records out and has each partition look at its own.
-func (s *Server) share(topic string, rs []partition.Record, to []int32) ([]*share, error) {
+func (s *Server) share(ctx context.Context, topic string, rs []partition.Record, to []int32) ([]*share, error) {
 	places := map[int32][]int{}
 	for i := range rs {
 		at := to[min(i, len(to)-1)]
@@ -118,16 +118,13 @@ func (s *Server) share(topic string, rs []partition.Record, to []int32) ([]*shar
 	}
 	var out []*share
 	for _, at := range slices.Sorted(maps.Keys(places)) {
-		o, err := s.o.Broker.Owner(topic, at)
-		if err != nil {
-			return nil, err
-		}
 		sh := &share{partition: at, places: places[at]}
 		own := make([]partition.Record, len(sh.places))
 		for i, place := range sh.places {
 			own[i] = rs[place]
 		}
-		if sh.draft, err = o.Draft(own); err != nil {
+		var err error
+		if sh.write, err = s.draft(ctx, remoteShare{Partition: tiers.TopicPartition{Topic: topic, Partition: at}, Records: own}); err != nil {
 			return nil, err
 		}
 		out = append(out, sh)
@@ -135,11 +132,57 @@ func (s *Server) share(topic string, rs []partition.Record, to []int32) ([]*shar
 	return out, nil
 }
 
+// remoteShare is a share on its way to the partition's leader.
+type remoteShare struct {
+	Partition  tiers.TopicPartition
+	Records    []partition.Record
+	HeaderKeys [][]byte // of all records, because a JSON string cannot hold arbitrary bytes
+	Write      bool     // false only validates the records
+}
+
+// draft has the leader validate records, and returns the function that writes them.
+func (s *Server) draft(ctx context.Context, r remoteShare) (func(context.Context) ([]tiers.Offset, error), error) {
+	leader := s.o.Broker.LeaderOf(r.Partition)
+	if s.mesh.IsLocal(leader) {
+		d, err := s.localDraft(r)
+		return d.Append, err
+	}
+	for _, record := range r.Records {
+		for _, h := range record.Headers {
+			r.HeaderKeys = append(r.HeaderKeys, []byte(h.Key))
+		}
+	}
+	_, err := s.peers.produce.Call(ctx, leader, r)
+	r.Write = true
+	return func(ctx context.Context) ([]tiers.Offset, error) { return s.peers.produce.Call(ctx, leader, r) }, err
+}
+
+func (s *Server) localDraft(r remoteShare) (partition.Draft, error) {
+	o, err := s.o.Broker.Owner(r.Partition.Topic, r.Partition.Partition)
+	if err != nil {
+		return partition.Draft{}, err
+	}
+	return o.Draft(r.Records)
+}
+
+func (s *Server) produceShare(ctx context.Context, r remoteShare) ([]tiers.Offset, error) {
+	for _, record := range r.Records {
+		for i := range record.Headers {
+			record.Headers[i].Key, r.HeaderKeys = string(r.HeaderKeys[0]), r.HeaderKeys[1:]
+		}
+	}
+	d, err := s.localDraft(r)
+	if err != nil || !r.Write {
+		return nil, err
+	}
+	return d.Append(ctx)
+}
+
 // appendAll writes the shares beside each other, since each waits for its disk.
 func appendAll(ctx context.Context, shares []*share, records int) ([]client.Written, error) {
 	var all sync.WaitGroup
 	for _, sh := range shares {
-		all.Go(func() { sh.offsets, sh.err = sh.draft.Append(ctx) })
+		all.Go(func() { sh.offsets, sh.err = sh.write(ctx) })
 	}
 	all.Wait()
 	out, n, failed := make([]client.Written, records), 0, error(nil)

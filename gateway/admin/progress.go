@@ -29,12 +29,12 @@ func reader(r *http.Request) (string, error) {
 
 // progressOf says whose progress a request is about, and where.
 func (s *Server) progressOf(r *http.Request) (topic string, index int32, group string, err error) {
-	o, index, err := s.owner(r)
+	tp, err := s.partitionOf(r)
 	if err != nil {
 		return "", 0, "", err
 	}
 	group, err = reader(r)
-	return o.Identity().Name.Topic, index, group, err
+	return tp.Topic, tp.Partition, group, err
 }
 
 func (s *Server) getProgress(w http.ResponseWriter, r *http.Request) error {

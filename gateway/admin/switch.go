@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"cmp"
+	"context"
 	"net/http"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -14,7 +16,7 @@ func (s *Server) getSwitch(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return s.writeSwitchStatus(w, t.Name, nil)
+	return s.writeSwitchStatus(r.Context(), w, t.Name, nil)
 }
 
 func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
@@ -46,15 +48,42 @@ func (s *Server) switchTopic(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return s.writeSwitchStatus(w, t.Name, discarded)
+	return s.writeSwitchStatus(r.Context(), w, t.Name, discarded)
 }
 
-func (s *Server) writeSwitchStatus(w http.ResponseWriter, topic string, discarded []seal.Range) error {
-	progress, err := s.o.Broker.SwitchStatus(topic)
+// writeSwitchStatus responds with each partition's status on its leader.
+func (s *Server) writeSwitchStatus(ctx context.Context, w http.ResponseWriter, topic string, discarded []seal.Range) error {
+	out, err := s.localSwitchStatus(ctx, topic)
 	if err != nil {
 		return err
 	}
-	out := client.SwitchStatus{Topic: topic, Done: true, Discarded: offsetRanges(discarded)}
+	out.Discarded = offsetRanges(discarded)
+	byLeader := map[tiers.NodeID][]int{}
+	for i, p := range out.Partitions {
+		if leader := s.o.Broker.LeaderOf(tiers.TopicPartition{Topic: topic, Partition: p.Partition}); !s.mesh.IsLocal(leader) {
+			byLeader[leader] = append(byLeader[leader], i)
+		}
+	}
+	for leader, indexes := range byLeader {
+		theirs, err := s.peers.switching.Call(ctx, leader, topic)
+		out.Done = out.Done && theirs.Done
+		for _, i := range indexes {
+			if p := &out.Partitions[i]; i < len(theirs.Partitions) && theirs.Partitions[i].Phase == p.Phase {
+				*p = theirs.Partitions[i]
+			} else {
+				p.Cause = cmp.Or(p.Cause, message(err))
+			}
+		}
+	}
+	return writeJSON(w, http.StatusOK, out)
+}
+
+func (s *Server) localSwitchStatus(_ context.Context, topic string) (client.SwitchStatus, error) {
+	progress, err := s.o.Broker.SwitchStatus(topic)
+	if err != nil {
+		return client.SwitchStatus{}, err
+	}
+	out := client.SwitchStatus{Topic: topic, Done: true}
 	for _, p := range progress {
 		c := client.SwitchPartition{
 			Partition: p.Index, Phase: p.Seal.Phase.String(), Seal: -1, RecordedEpoch: int32(p.Seal.RecordedEpoch()), ObjectFirstEpoch: -1,
@@ -72,7 +101,7 @@ func (s *Server) writeSwitchStatus(w http.ResponseWriter, topic string, discarde
 		serving := p.View != nil || p.Leader != s.o.Broker.Node().ID
 		out.Partitions, out.Done = append(out.Partitions, c), out.Done && p.Seal.Phase >= seal.Phase2 && serving
 	}
-	return writeJSON(w, http.StatusOK, out)
+	return out, nil
 }
 
 func offsetRanges(ranges []seal.Range) []client.OffsetRange {

@@ -73,10 +73,13 @@ func (s *Server) getTopic(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := client.TopicDetail{Topic: topicOf(t), Detail: []client.Partition{}}
-	for _, p := range t.Partitions {
-		out.Detail = append(out.Detail, s.partition(r.Context(), t, p))
+	detail, errs := s.peers.partition.Scatter(r.Context(), broker.PartitionsOf(t), s.o.Broker.LeaderOf)
+	for i, p := range t.Partitions {
+		if errs[i] != nil {
+			detail[i] = client.Partition{Index: p.Index, State: "offline", Reason: errs[i].Error(), LeaderEpoch: int32(p.Epoch), HistoryGen: int32(p.Gen)}
+		}
 	}
+	out := client.TopicDetail{Topic: topicOf(t), Detail: detail, Assignments: s.assignmentsOf(t)}
 	return writeJSON(w, http.StatusOK, out)
 }
 

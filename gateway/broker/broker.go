@@ -25,6 +25,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/local"
@@ -99,6 +100,7 @@ type Options struct {
 	// Cluster is set by package gateway, together with Peers. The broker then follows its view of
 	// the topics, obeys its lease, and cleans up the bucket while the node is the controller.
 	Cluster    *cluster.Member
+	Mesh       *mesh.Mesh // set with Cluster
 	Guest      bool
 	WatchEvery time.Duration
 	ReplicaLag time.Duration // how long an in-sync replica may lag; 0: 30 s
@@ -150,6 +152,7 @@ type Broker struct {
 	switcher *switcher
 	gc       *collector
 
+	leaders   leaderMethods
 	producers producerIDs
 	trashes   chan string // topics whose records a default policy has expired
 }

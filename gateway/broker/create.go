@@ -60,6 +60,7 @@ func (b *Broker) CreateTopics(ctx context.Context, requests []CreateTopic) ([]co
 			topics[i], errs[i] = b.awaitTopic(ctx, op, wanted[i].Name)
 		}
 	}
+	b.awaitLeaders(ctx, topics...)
 	return topics, errs
 }
 
@@ -218,8 +219,15 @@ func (b *Broker) AutoCreate(ctx context.Context, name string) (control.Topic, er
 
 // AddPartitions raises a topic's partition count.
 func (b *Broker) AddPartitions(ctx context.Context, topic string, n int32, checkOnly bool) (control.Topic, error) {
+	return b.AddAssignedPartitions(ctx, topic, n, nil, checkOnly)
+}
+
+// AddAssignedPartitions is AddPartitions with the replicas of each new partition. Nil places them
+// automatically, and a single node ignores them.
+func (b *Broker) AddAssignedPartitions(ctx context.Context, topic string, n int32, assigned [][]tiers.NodeID, checkOnly bool) (control.Topic, error) {
 	const op = "add partitions"
 	var id tiers.TopicID
+	var replicas [][]tiers.NodeID
 	decide := func(c *Catalog) error {
 		t, ok := c.Topic(topic)
 		if !ok {
@@ -232,22 +240,14 @@ func (b *Broker) AddPartitions(ctx context.Context, topic string, n int32, check
 		if err := control.CheckCount(topic, len(t.Partitions), n); err != nil {
 			return err
 		}
-		if checkOnly {
+		var err error
+		if replicas, err = b.placeAdded(c, t, n, assigned); err == nil && checkOnly {
 			return errDone
 		}
-		return nil
+		return err
 	}
 	err := b.updates.change(ctx, op, topic, decide, func(ctx context.Context) error {
-		t, _ := b.Catalog().TopicByID(id)
-		has, factor := int32(len(t.Partitions)), int16(-1)
-		if has > 0 {
-			factor = int16(cmp.Or(len(t.Partitions[0].Placement.Target), len(t.Partitions[0].Replicas), 1))
-		}
-		replicas, err := b.place(b.Catalog().Topics(), topic, has, n-has, factor)
-		if err != nil {
-			return err
-		}
-		_, err = b.o.Store.AddPartitions(ctx, b.updates.validated(), id, n, replicas...)
+		_, err := b.o.Store.AddPartitions(ctx, b.updates.validated(), id, n, replicas...)
 		return err
 	})
 	if errors.Is(err, errDone) {
@@ -258,5 +258,22 @@ func (b *Broker) AddPartitions(ctx context.Context, topic string, n int32, check
 	if err != nil {
 		return control.Topic{}, err
 	}
-	return b.awaitTopic(ctx, op, topic)
+	t, err := b.awaitTopic(ctx, op, topic)
+	b.awaitLeaders(ctx, t)
+	return t, err
+}
+
+// placeAdded returns the replicas of the partitions that raise a topic's count to n.
+func (b *Broker) placeAdded(c *Catalog, t control.Topic, n int32, assigned [][]tiers.NodeID) ([][]tiers.NodeID, error) {
+	has, factor := int32(len(t.Partitions)), -1
+	if has > 0 {
+		factor = cmp.Or(len(t.Partitions[0].Placement.Target), len(t.Partitions[0].Replicas), 1)
+	}
+	if assigned == nil || b.o.Cluster == nil {
+		return b.place(c.Topics(), t.Name, has, n-has, int16(factor))
+	}
+	if slices.ContainsFunc(assigned, func(ids []tiers.NodeID) bool { return len(ids) != factor }) {
+		return nil, tiers.E(tiers.InvalidReplicaAssignment, "add partitions", t.Name, "each new partition needs %d replicas, like the existing ones", factor)
+	}
+	return assigned, control.CheckReplicas(t.Name, int(n-has), assigned, func(id tiers.NodeID) bool { return b.o.Cluster.State().Node(id) != nil })
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,12 +34,16 @@ func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp,
 		return nil, b.explainSwitchOff(ctx, topic, err)
 	}
 	before, after := b.settings.config(t.Configs), b.settings.config(next)
+	var requests []forecastRequest
+	for _, tp := range PartitionsOf(t) {
+		requests = append(requests, forecastRequest{tp, t.Configs}, forecastRequest{tp, next})
+	}
+	forecasts, errs := b.leaders.forecast.Scatter(ctx, requests, func(r forecastRequest) tiers.NodeID { return b.LeaderOf(r.Partition) })
 	var out []Effect
-	for _, p := range t.Partitions {
-		e := Effect{Partition: p.Index}
-		var old partition.Forecast
-		if old, e.Unknown = b.forecast(ctx, topic, p.Index, before); e.Unknown == nil {
-			e.Forecast, e.Unknown = b.forecast(ctx, topic, p.Index, after)
+	for i, p := range t.Partitions {
+		old, e := forecasts[2*i], Effect{Partition: p.Index, Unknown: cmp.Or(errs[2*i], errs[2*i+1])}
+		if e.Unknown == nil {
+			e.Forecast = forecasts[2*i+1]
 		}
 		more := e.NewStart > old.NewStart || e.RemoteBytes > old.RemoteBytes
 		if more || e.Unknown != nil && deletesMore(before, after) {
@@ -48,13 +53,18 @@ func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp,
 	return out, nil
 }
 
-// forecast returns what retention would delete from a partition under c.
-func (b *Broker) forecast(ctx context.Context, topic string, index int32, c partition.Config) (partition.Forecast, error) {
-	o, err := b.Owner(topic, index)
+type forecastRequest struct {
+	Partition tiers.TopicPartition
+	Configs   map[string]string
+}
+
+// localForecast returns what retention would delete from a partition under the given settings.
+func (b *Broker) localForecast(ctx context.Context, r forecastRequest) (partition.Forecast, error) {
+	o, err := b.Owner(r.Partition.Topic, r.Partition.Partition)
 	if err != nil {
 		return partition.Forecast{}, err
 	}
-	return o.Forecast(ctx, c)
+	return o.Forecast(ctx, b.settings.config(r.Configs))
 }
 
 // deletesMore reports whether a partition could lose more under after than under
@@ -67,12 +77,17 @@ func deletesMore(before, after partition.Config) bool {
 
 // holdings is a snapshot of a partition's offsets and segments.
 type holdings struct {
-	marks    tiers.Watermarks
-	segments []partition.SegmentInfo
+	Marks    tiers.Watermarks
+	Segments []partition.SegmentInfo
 }
 
 func (b *Broker) holdings(ctx context.Context, topic string, index int32) (holdings, error) {
-	o, err := b.Owner(topic, index)
+	tp := tiers.TopicPartition{Topic: topic, Partition: index}
+	return b.leaders.holdings.Call(ctx, b.LeaderOf(tp), tp)
+}
+
+func (b *Broker) localHoldings(ctx context.Context, tp tiers.TopicPartition) (holdings, error) {
+	o, err := b.Owner(tp.Topic, tp.Partition)
 	if err != nil {
 		return holdings{}, err
 	}
@@ -111,9 +126,9 @@ func (b *Broker) explainSwitchOff(ctx context.Context, topic string, err error) 
 			unknown = append(unknown, fmt.Sprint(p.Index))
 			continue
 		}
-		offsets += held.marks.LocalLogStart - held.marks.LogStart
-		for _, s := range held.segments {
-			if s.Tier == "remote" && s.Readable() && s.Base < held.marks.LocalLogStart && s.Next > held.marks.LogStart {
+		offsets += held.Marks.LocalLogStart - held.Marks.LogStart
+		for _, s := range held.Segments {
+			if s.Tier == "remote" && s.Readable() && s.Base < held.Marks.LocalLogStart && s.Next > held.Marks.LogStart {
 				segments++
 				size += s.Bytes
 			}

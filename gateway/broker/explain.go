@@ -40,11 +40,12 @@ func (b *Broker) Explain(ctx context.Context, topic string, index int32) (Explai
 		return Explained{}, err
 	}
 	c := b.settings.config(t.Configs)
-	f, err := b.forecast(ctx, topic, index, c)
+	tp := tiers.TopicPartition{Topic: topic, Partition: index}
+	f, err := b.leaders.forecast.Call(ctx, b.LeaderOf(tp), forecastRequest{tp, t.Configs})
 	if err != nil {
 		return Explained{}, err
 	}
-	return Explained{h.marks, h.segments, b.SumOf(t, h.segments), h.next(f, c, b.o.Now())}, nil
+	return Explained{h.Marks, h.Segments, b.SumOf(t, h.Segments), h.next(f, c, b.o.Now())}, nil
 }
 
 // SumOf adds up segments of a partition of t.
@@ -93,7 +94,7 @@ func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) 
 		return append(out, "by size: retention.bytes sets no limit")
 	}
 	var size, active int64
-	for _, s := range h.segments {
+	for _, s := range h.Segments {
 		if s.Readable() {
 			size += s.Bytes
 		}
@@ -113,9 +114,9 @@ func (h holdings) nextByAge(limit time.Duration, now time.Time) string {
 	if limit < 0 {
 		return "by age: retention.ms sets no limit"
 	}
-	for _, s := range h.segments {
+	for _, s := range h.Segments {
 		switch {
-		case s.Next <= h.marks.LogStart, !s.Readable():
+		case s.Next <= h.Marks.LogStart, !s.Readable():
 			continue
 		case s.State == "active":
 			return "by age: the oldest records are in the active segment, which is closed first"

@@ -60,7 +60,7 @@ func TestWhatRetentionDoesNext(t *testing.T) {
 		}},
 		"empty": {nil, 0, partition.Forecast{}, with(0, time.Hour), []string{"by age: there are no records", "by size: 0 bytes of retention.bytes=0"}},
 	} {
-		h := holdings{marks: tiers.Watermarks{LogStart: c.start}, segments: c.segments}
+		h := holdings{Marks: tiers.Watermarks{LogStart: c.start}, Segments: c.segments}
 		if got := h.next(c.forecast, c.c, noon); !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s:\n got %q\nwant %q", name, got, c.want)
 		}

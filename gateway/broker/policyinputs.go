@@ -78,7 +78,7 @@ func (in *policyInputs) invoke(ctx context.Context, p partition.Policy, pass *pl
 
 func (in *policyInputs) complete(ctx context.Context, m plugins.Manifest, pass *plugins.Pass) error {
 	if m.ABIMinor >= 1 {
-		pass.Storage = &plugins.Storage{TopicBytes: in.b.topicBytes(pass.Topic), FreeDiskBytes: -1}
+		pass.Storage = &plugins.Storage{TopicBytes: in.b.topicBytes(ctx, pass.Topic), FreeDiskBytes: -1}
 		if room := in.b.o.Disk.Room(); room.Total > 0 {
 			pass.Storage.FreeDiskBytes = room.Free
 		}
@@ -89,22 +89,18 @@ func (in *policyInputs) complete(ctx context.Context, m plugins.Manifest, pass *
 	return nil
 }
 
-// topicBytes returns the size of a topic, or -1 unless all its partitions are open on this node.
-func (b *Broker) topicBytes(topic string) int64 {
-	e, ok := b.Catalog().byName[topic]
+// topicBytes returns the size of a topic, or -1 if one of its partitions is unavailable.
+func (b *Broker) topicBytes(ctx context.Context, topic string) (total int64) {
+	t, ok := b.Catalog().Topic(topic)
 	if !ok {
 		return -1
 	}
-	var total int64
-	for _, s := range e.slots {
-		size := int64(-1)
-		if owner := s.state.Load().owner; owner != nil {
-			size = owner.TotalBytes()
-		}
-		if size < 0 {
+	statuses, errs := b.Statuses(ctx, PartitionsOf(t))
+	for i, s := range statuses {
+		if errs[i] != nil || s.TotalBytes < 0 {
 			return -1
 		}
-		total += size
+		total += s.TotalBytes
 	}
 	return total
 }

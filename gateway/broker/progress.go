@@ -62,33 +62,47 @@ func (b *Broker) Progress(ctx context.Context, topic string, index int32, group 
 // of the group's coordinator. It fails with Conflict if the partition was purged since history.
 func (b *Broker) SetProgress(ctx context.Context, s control.Session, topic string, index int32, group string, history tiers.HistoryGen, next tiers.Offset) error {
 	const op = "store progress"
-	o, err := b.Owner(topic, index)
-	if err != nil {
-		return err
-	}
-	id, v := o.Identity(), o.View()
+	t, _ := b.Catalog().Topic(topic)
+	tp := tiers.TopicPartition{Topic: topic, Partition: index}
+	status, err := b.leaders.status.Call(ctx, b.LeaderOf(tp), tp)
+	v := status.Marks
 	switch {
-	case v.Err != nil:
-		return tiers.E(tiers.Other, op, id.Name.String(), "%w", v.Err)
-	case history != id.Gen:
-		return tiers.E(tiers.Conflict, op, id.Name.String(), "nothing was stored: offset %d belongs to history %d, but the partition was purged and has history %d; poll again", next, history, id.Gen)
+	case err != nil:
+		return err
+	case history != status.Gen:
+		return tiers.E(tiers.Conflict, op, tp.String(), "nothing was stored: offset %d belongs to history %d, but the partition was purged and has history %d; poll again", next, history, status.Gen)
 	case next < 0 || next > v.HighWatermark:
-		return tiers.E(tiers.OffsetOutOfRange, op, id.Name.String(), "nothing was stored: the next offset must be in [%d,%d], not %d", v.LogStart, v.HighWatermark, next)
+		return tiers.E(tiers.OffsetOutOfRange, op, tp.String(), "nothing was stored: the next offset must be in [%d,%d], not %d", v.LogStart, v.HighWatermark, next)
 	}
 	return b.o.Store.CommitOffsets(ctx, s, []control.OffsetCommit{
-		{Group: group, Partition: id.ID, Gen: history, Offset: max(next, v.LogStart), Epoch: tiers.NoEpoch, At: b.o.Now()},
+		{Group: group, Partition: tiers.PartitionID{Topic: t.ID, Index: index}, Gen: history, Offset: max(next, v.LogStart), Epoch: tiers.NoEpoch, At: b.o.Now()},
 	})
 }
 
 // ForgetProgress deletes a group's position, so that it restarts at the log start. s is as for
 // SetProgress.
 func (b *Broker) ForgetProgress(ctx context.Context, s control.Session, topic string, index int32, group string) error {
-	o, err := b.Owner(topic, index)
-	if err != nil {
+	t, _ := b.Catalog().Topic(topic)
+	tp := tiers.TopicPartition{Topic: topic, Partition: index}
+	if _, err := b.leaders.status.Call(ctx, b.LeaderOf(tp), tp); err != nil {
 		return err
 	}
-	if err := b.o.Store.DeleteOffsets(ctx, s, group, []tiers.PartitionID{o.Identity().ID}); err != nil {
+	if err := b.o.Store.DeleteOffsets(ctx, s, group, []tiers.PartitionID{{Topic: t.ID, Index: index}}); err != nil {
 		return err
 	}
-	return o.ForgetPolled(ctx, group)
+	_, err := b.leaders.forgetPolled.Call(ctx, b.LeaderOf(tp), groupRequest{tp, group})
+	return err
+}
+
+type groupRequest struct {
+	Partition tiers.TopicPartition
+	Group     string
+}
+
+func (b *Broker) forgetPolled(ctx context.Context, r groupRequest) (struct{}, error) {
+	o, err := b.Owner(r.Partition.Topic, r.Partition.Partition)
+	if err == nil {
+		err = o.ForgetPolled(ctx, r.Group)
+	}
+	return struct{}{}, err
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -51,8 +52,8 @@ func (b *Broker) PlanPurge(ctx context.Context, topic string, partitions ...int3
 		var held holdings
 		held, p.Unknown = b.holdings(ctx, topic, i)
 		if p.Unknown == nil {
-			p.LogStart, p.LogEnd, p.Segments = held.marks.LogStart, held.marks.HighWatermark, len(held.segments)
-			for _, s := range held.segments {
+			p.LogStart, p.LogEnd, p.Segments = held.Marks.LogStart, held.Marks.HighWatermark, len(held.Segments)
+			for _, s := range held.Segments {
 				p.LocalBytes += localBytes(s)
 				p.RemoteBytes += remoteBytes(s)
 			}
@@ -65,28 +66,64 @@ func (b *Broker) PlanPurge(ctx context.Context, topic string, partitions ...int3
 // Purge deletes the records and committed offsets of partitions, which restart at offset 0. If one
 // of them has another history, it fails with Conflict and purges none. It returns once the
 // partitions serve again. After a timeout or RemoteUnavailable, the purge continues in the
-// background.
+// background. In a cluster, each leader purges its partitions in turn, and an error names those that
+// were already purged.
 func (b *Broker) Purge(ctx context.Context, topic string, hs ...History) error {
 	const op = "purge"
 	t, ok := b.Catalog().Topic(topic)
 	if !ok {
 		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
 	}
-	to := make(map[int32]tiers.HistoryGen, len(hs))
-	for _, h := range hs {
-		to[h.Partition] = h.Gen + 1
-	}
-	err := b.updates.change(ctx, op, topic,
-		func(c *Catalog) error { return b.checkPurge(c, t.ID, topic, hs) },
-		func(ctx context.Context) error { return b.updates.endHistories(ctx, t.ID, to) })
-	if err != nil {
+	if b.o.Mesh == nil {
+		_, err := b.purgeLocal(ctx, purgeRequest{t.ID, topic, hs})
 		return err
 	}
-	b.o.Log.Info("purged", "topic", topic, "partitions", slices.Sorted(maps.Keys(to)))
-	return b.awaitPurged(ctx, t.ID, topic, to)
+	if err := b.checkPurge(b.Catalog(), t.ID, topic, hs, func(leader tiers.NodeID) bool { return !b.offline(leader) }); err != nil {
+		return err
+	}
+	byLeader := map[tiers.NodeID][]History{}
+	for _, h := range hs {
+		leader := b.LeaderOf(tiers.TopicPartition{Topic: topic, Partition: h.Partition})
+		byLeader[leader] = append(byLeader[leader], h)
+	}
+	var purged []int32
+	for leader, share := range byLeader {
+		if _, err := b.leaders.purge.Call(ctx, leader, purgeRequest{t.ID, topic, share}); err != nil && len(purged) > 0 {
+			return fmt.Errorf("partitions %v were purged, but node %d failed: %w", purged, leader, err)
+		} else if err != nil {
+			return err
+		}
+		for _, h := range share {
+			purged = append(purged, h.Partition)
+		}
+	}
+	return nil
 }
 
-func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []History) error {
+type purgeRequest struct {
+	ID        tiers.TopicID
+	Topic     string
+	Histories []History
+}
+
+// purgeLocal purges partitions that this node leads. Only the leader can fence them first.
+func (b *Broker) purgeLocal(ctx context.Context, r purgeRequest) (struct{}, error) {
+	to := make(map[int32]tiers.HistoryGen, len(r.Histories))
+	for _, h := range r.Histories {
+		to[h.Partition] = h.Gen + 1
+	}
+	here := func(leader tiers.NodeID) bool { return leader == b.o.Node.ID }
+	err := b.updates.change(ctx, "purge", r.Topic,
+		func(c *Catalog) error { return b.checkPurge(c, r.ID, r.Topic, r.Histories, here) },
+		func(ctx context.Context) error { return b.updates.endHistories(ctx, r.ID, to) })
+	if err == nil {
+		b.o.Log.Info("purged", "topic", r.Topic, "partitions", slices.Sorted(maps.Keys(to)))
+		err = b.awaitPurged(ctx, r.ID, r.Topic, to)
+	}
+	return struct{}{}, err
+}
+
+func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []History, usable func(leader tiers.NodeID) bool) error {
 	const op = "purge"
 	t, ok := c.TopicByID(id)
 	switch {
@@ -102,8 +139,8 @@ func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []His
 		if h.Partition < 0 || int(h.Partition) >= len(t.Partitions) {
 			return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d does not exist; the topic has %d", h.Partition, len(t.Partitions))
 		}
-		if leader := t.Partitions[h.Partition].Leader; leader != b.o.Node.ID {
-			return tiers.E(tiers.NotLeader, op, topic, "partition %d is led by node %d: send the request there", h.Partition, leader)
+		if leader := t.Partitions[h.Partition].Leader; !usable(leader) {
+			return tiers.E(tiers.NotLeader, op, topic, "partition %d is led by node %d, which is offline or was just elected: check `strandline cluster status` and try again", h.Partition, leader)
 		}
 		if _, err := t.Partitions[h.Partition].Seal.AfterPurge(0); err != nil {
 			return tiers.E(tiers.Other, op, topic, "partition %d: %w", h.Partition, err)

@@ -21,7 +21,11 @@ func (b *Broker) AnyPartition(topic string) (int32, error) {
 	first := rand.IntN(len(e.slots)) //nolint:gosec // it spreads load, nothing depends on it
 	for i := range e.slots {
 		at := int32((first + i) % len(e.slots))
-		if o, err := e.owner(at); err == nil && o.View().Err == nil {
+		if p := e.topic.Partitions[at]; !b.o.Mesh.IsLocal(p.Leader) {
+			if b.o.Cluster.State().HasLeader(p) {
+				return at, nil
+			}
+		} else if o, err := e.owner(at); err == nil && o.View().Err == nil {
 			return at, nil
 		}
 	}

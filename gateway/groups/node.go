@@ -46,3 +46,38 @@ func (n brokerNode) Log(topic string, index int32) (Log, error) {
 	}
 	return o, nil
 }
+
+// leaderNode is a Node that can ask the leaders of partitions.
+type leaderNode interface {
+	Statuses(ctx context.Context, partitions []tiers.TopicPartition) ([]broker.PartitionStatus, []error)
+	ListOffset(ctx context.Context, tp tiers.TopicPartition, timestamp int64) (partition.OffsetAt, error)
+}
+
+func leadersOf(n Node) leaderNode {
+	if leaders, ok := n.(leaderNode); ok {
+		return leaders
+	}
+	return localLogs{n}
+}
+
+// localLogs implements leaderNode with a Node's own logs.
+type localLogs struct{ Node }
+
+func (n localLogs) Statuses(_ context.Context, partitions []tiers.TopicPartition) ([]broker.PartitionStatus, []error) {
+	out, errs := make([]broker.PartitionStatus, len(partitions)), make([]error, len(partitions))
+	for i, tp := range partitions {
+		var log Log
+		if log, errs[i] = n.Log(tp.Topic, tp.Partition); errs[i] == nil {
+			out[i].Marks = log.View().Watermarks
+		}
+	}
+	return out, errs
+}
+
+func (n localLogs) ListOffset(ctx context.Context, tp tiers.TopicPartition, timestamp int64) (partition.OffsetAt, error) {
+	log, err := n.Log(tp.Topic, tp.Partition)
+	if err != nil {
+		return partition.OffsetAt{}, err
+	}
+	return log.ListOffset(ctx, timestamp, partition.ReadUncommitted, tiers.NoEpoch)
+}

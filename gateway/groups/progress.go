@@ -2,6 +2,7 @@ package groups
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -40,14 +41,15 @@ func (c *Coordinator) Progress(ctx context.Context, group string, also ...tiers.
 		}
 	}
 	out := make([]Progress, 0, len(have))
-	for tp, o := range have {
+	partitions := slices.SortedFunc(maps.Keys(have), tiers.TopicPartition.Compare)
+	statuses, errs := leadersOf(c.o.Node).Statuses(ctx, partitions)
+	for i, tp := range partitions {
+		o := have[tp]
 		p := Progress{TopicPartition: tp, Committed: o.Offset, Metadata: o.Metadata, At: o.At, LogStart: tiers.NoOffset, End: tiers.NoOffset}
-		if log, err := c.o.Node.Log(tp.Topic, tp.Partition); err == nil { // else it is offline, which others tell
-			v := log.View()
+		if v := statuses[i].Marks; errs[i] == nil {
 			p.LogStart, p.End = v.LogStart, v.HighWatermark
 		}
 		out = append(out, p)
 	}
-	slices.SortFunc(out, func(a, b Progress) int { return a.Compare(b.TopicPartition) })
 	return out, nil
 }

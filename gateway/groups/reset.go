@@ -7,7 +7,6 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
-	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 // Reset describes an offset reset. At most one pointer is set; otherwise Time applies, which may
@@ -77,11 +76,12 @@ func (c *Coordinator) PlanReset(ctx context.Context, group string, r Reset) ([]M
 
 // target is the offset that a partition is moved to.
 func (c *Coordinator) target(ctx context.Context, r Reset, m Moved) (tiers.Offset, error) {
-	log, err := c.o.Node.Log(m.Topic, m.Partition)
-	if err != nil {
-		return 0, err
+	leaders := leadersOf(c.o.Node)
+	statuses, errs := leaders.Statuses(ctx, []tiers.TopicPartition{m.TopicPartition})
+	if errs[0] != nil {
+		return 0, errs[0]
 	}
-	v := log.View()
+	v := statuses[0].Marks
 	within := func(o tiers.Offset) tiers.Offset { return min(max(o, v.LogStart), v.HighWatermark) }
 	switch {
 	case r.Offset != nil:
@@ -92,7 +92,7 @@ func (c *Coordinator) target(ctx context.Context, r Reset, m Moved) (tiers.Offse
 		by := min(max(tiers.Offset(*r.Shift), -m.Was), v.HighWatermark) // so that the sum is an offset
 		return within(m.Was + by), nil
 	}
-	at, err := log.ListOffset(ctx, r.Time, partition.ReadUncommitted, tiers.NoEpoch)
+	at, err := leaders.ListOffset(ctx, m.TopicPartition, r.Time)
 	if err == nil && at.Offset == tiers.NoOffset { // nothing is as new as that
 		return v.HighWatermark, nil
 	}

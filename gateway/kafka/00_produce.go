@@ -213,11 +213,11 @@ func errorRecords(err error) []kmsg.ProduceResponseTopicPartitionErrorRecord {
 }
 
 // logOf finds a log by what this version of Produce tells of it.
-func (s *Server) logOf(version int16, k wantedKey) (partitionLog, error) {
+func (s *Server) logOf(version int16, k wantedKey) (recordLog, error) {
 	if version >= 13 {
-		return s.dir.LogByID(k.id, k.index)
+		return s.servedLogByID(k.id, k.index)
 	}
-	return s.dir.Log(k.name, k.index)
+	return s.servedLog(k.name, k.index)
 }
 
 // The bounds of how long an append may take. A producer's timeout is about

@@ -128,12 +128,12 @@ func (s *Server) nameOf(name string, id tiers.TopicID) string {
 // locate finds the log of a partition, or says why there is none. An id that no
 // topic has is INCONSISTENT_TOPIC_ID if the session knew it by a name that now
 // belongs to another topic, else UNKNOWN_TOPIC_ID.
-func (s *Server) locate(w wanted) (partitionLog, int16) {
+func (s *Server) locate(w wanted) (recordLog, int16) {
 	if w.id.IsZero() && w.name != "" {
-		log, err := s.dir.Log(w.name, w.index)
+		log, err := s.servedLog(w.name, w.index)
 		return log, codeOf(err)
 	}
-	log, err := s.dir.LogByID(w.id, w.index)
+	log, err := s.servedLogByID(w.id, w.index)
 	code := codeOf(err)
 	if code == codeUnknownTopicID && w.name != "" {
 		if t, ok := s.dir.Topic(w.name); ok && t.ID != w.id {

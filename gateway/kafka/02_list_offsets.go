@@ -104,7 +104,7 @@ func (s *Server) listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, t
 	if req.Version >= 4 {
 		current = tiers.LeaderEpoch(p.CurrentLeaderEpoch)
 	}
-	log, err := s.dir.Log(topic, p.Partition)
+	log, err := s.servedLog(topic, p.Partition)
 	var at partition.OffsetAt
 	if err == nil {
 		at, err = log.ListOffset(ctx, p.Timestamp, iso, current)
@@ -145,7 +145,7 @@ func oldStyle(at, start tiers.Offset, most int32) []int64 {
 	if most > 0 && at != tiers.NoOffset {
 		out = append(out, int64(at))
 	}
-	if most > 1 && start < at {
+	if most > 1 && start >= 0 && start < at {
 		out = append(out, int64(start))
 	}
 	return out

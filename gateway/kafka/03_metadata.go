@@ -29,6 +29,9 @@ import (
 //   - v12: topics asked for by id (KIP-516)
 //   - v13: an error of the whole (KIP-1102); there is none
 func (s *Server) metadata(c *call) response {
+	if s.stale() {
+		return response{hangUp: true, code: codeNotLeader}
+	}
 	req, _ := c.req.(*kmsg.MetadataRequest)
 	node, nodes := s.dir.Node(), s.places(c.conn.listener)
 	resp := kmsg.NewPtrMetadataResponse()
@@ -170,7 +173,7 @@ func (s *Server) describeTopic(c *call, t control.Topic, nodes places, operation
 			inSync = replicas
 		}
 		rp.Replicas, rp.ISR, rp.OfflineReplicas = numbers(replicas), numbers(there.have(inSync)), numbers(there.lack(replicas))
-		if there.find(p.Leader) == nil {
+		if there.find(p.Leader) == nil || p.Placement.DiskLost {
 			rp.ErrorCode, rp.Leader = codeLeaderNotAvailable, -1
 		}
 		rt.Partitions = append(rt.Partitions, rp)

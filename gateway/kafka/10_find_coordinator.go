@@ -14,6 +14,9 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 //   - v4: several keys (KIP-699)
 //   - v6: share groups
 func (s *Server) findCoordinator(c *call) response {
+	if s.stale() {
+		return response{hangUp: true, code: codeNotLeader}
+	}
 	req, _ := c.req.(*kmsg.FindCoordinatorRequest)
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	resp.Version = req.Version

@@ -107,14 +107,6 @@ func topicRequest(t *kmsg.CreateTopicsRequestTopic, checkOnly bool) (broker.Crea
 	return r, nil
 }
 
-func nodeIDs(replicas []int32) []tiers.NodeID {
-	out := make([]tiers.NodeID, 0, len(replicas))
-	for _, r := range replicas {
-		out = append(out, tiers.NodeID(r))
-	}
-	return out
-}
-
 // describeCreated fills in what came out. A topic that was only checked has
 // neither id nor configs yet.
 func (s *Server) describeCreated(rt *kmsg.CreateTopicsResponseTopic, t control.Topic, checkOnly bool) {

@@ -46,7 +46,7 @@ func (s *Server) offsetForLeaderEpoch(c *call) response {
 }
 
 func (s *Server) epochEnd(topic string, p kmsg.OffsetForLeaderEpochRequestTopicPartition) (partition.EpochEnd, error) {
-	log, err := s.dir.Log(topic, p.Partition)
+	log, err := s.servedLog(topic, p.Partition)
 	if err != nil {
 		return partition.EpochEnd{}, err
 	}

@@ -14,7 +14,7 @@ import (
 //   - v2: flexible
 //   - v3: throttling may be rejected (KIP-599); nothing is throttled
 //
-// An assignment must name this node once for each new partition.
+// An assignment lists the replicas of each new partition.
 func (s *Server) createPartitions(c *call) response {
 	req, _ := c.req.(*kmsg.CreatePartitionsRequest)
 	ctx, cancel := context.WithTimeout(c.ctx, adminTimeout(req.TimeoutMillis))
@@ -48,12 +48,16 @@ func (s *Server) createPartitions(c *call) response {
 }
 
 func (s *Server) addPartitions(ctx context.Context, t *kmsg.CreatePartitionsRequestTopic, checkOnly bool) error {
+	var replicas [][]tiers.NodeID
+	for _, a := range t.Assignment {
+		replicas = append(replicas, nodeIDs(a.Replicas))
+	}
 	if t.Assignment != nil {
 		if err := s.checkAssignment(t); err != nil {
 			return err
 		}
 	}
-	_, err := s.dir.AddPartitions(ctx, t.Topic, t.Count, checkOnly)
+	_, err := s.dir.AddAssignedPartitions(ctx, t.Topic, t.Count, replicas, checkOnly)
 	return err
 }
 
@@ -68,7 +72,7 @@ func (s *Server) checkAssignment(t *kmsg.CreatePartitionsRequestTopic) error {
 	}
 	self := int32(s.dir.Node().ID)
 	for _, a := range t.Assignment {
-		if len(a.Replicas) != 1 || a.Replicas[0] != self {
+		if s.member == nil && (len(a.Replicas) != 1 || a.Replicas[0] != self) {
 			return tiers.E(tiers.InvalidReplicaAssignment, "create partitions", t.Topic, "replicas %v: the only node is %d", a.Replicas, self)
 		}
 	}

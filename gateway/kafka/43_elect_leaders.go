@@ -7,17 +7,18 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
 )
 
 // ElectLeaders: v0-2.
 //
-// The first replica of a partition leads it again: ELECTION_NOT_NEEDED (84) if it does,
-// PREFERRED_LEADER_NOT_AVAILABLE (80) if it is offline or not in sync. Null topics are all,
-// and only those are told of that needed it.
+// A preferred election makes the first replica the leader. It fails with ELECTION_NOT_NEEDED (84) if
+// that replica leads, and PREFERRED_LEADER_NOT_AVAILABLE (80) if it is offline, drained or not in sync.
+// Null topics select all partitions, and only those that needed an election are reported.
 //
-//   - v1: the kind of election (KIP-460). An unclean one, which loses records, is for
-//     partitions without a leader, and never made: ELIGIBLE_LEADERS_NOT_AVAILABLE (83)
+//   - v1: the election type (KIP-460). An unclean election is for partitions without a leader, and
+//     fails with ELIGIBLE_LEADERS_NOT_AVAILABLE (83) if no replica is online.
 //   - v2: flexible
 func (s *Server) electLeaders(c *call) response {
 	req, _ := c.req.(*kmsg.ElectLeadersRequest)
@@ -34,7 +35,11 @@ func (s *Server) electLeaders(c *call) response {
 	if req.ElectionType < preferredElection || req.ElectionType > uncleanElection {
 		resp.ErrorCode, requested = firstError(resp.ErrorCode, codeInvalidRequest), nil
 	}
-	code, nodes := resp.ErrorCode, s.places(c.conn.listener)
+	code := resp.ErrorCode
+	var results []partitionResult
+	if code == codeNone {
+		results = s.elect(ctx, s.places(c.conn.listener), requested, req.ElectionType)
+	}
 	resp.Topics = make([]kmsg.ElectLeadersResponseTopic, 0, len(requested))
 	for _, t := range requested {
 		rt := kmsg.NewElectLeadersResponseTopic()
@@ -43,11 +48,11 @@ func (s *Server) electLeaders(c *call) response {
 			rp := kmsg.NewElectLeadersResponseTopicPartition()
 			rp.Partition = index
 			if rp.ErrorCode = resp.ErrorCode; rp.ErrorCode == codeNone {
-				rp.ErrorCode, rp.ErrorMessage = s.elect(ctx, nodes, t.Topic, index, req.ElectionType)
+				rp.ErrorCode, rp.ErrorMessage, results = results[0].code, results[0].message, results[1:]
 			}
 			if req.Topics != nil || rp.ErrorCode != codeElectionNotNeeded {
 				rt.Partitions = append(rt.Partitions, rp)
-				c.audit(access.Topic, t.Topic, rp.ErrorCode, "partition", index)
+				c.audit(access.Topic, t.Topic, rp.ErrorCode, "partition", index, "unclean", req.ElectionType == uncleanElection)
 				code = firstError(code, rp.ErrorCode)
 			}
 		}
@@ -75,32 +80,32 @@ func (s *Server) allPartitions() []kmsg.ElectLeadersRequestTopic {
 	return out
 }
 
-func (s *Server) elect(ctx context.Context, nodes places, topic string, index int32, kind int8) (code int16, msg *string) {
-	t, ok := s.dir.Topic(topic)
-	if !ok || index < 0 || int(index) >= len(t.Partitions) {
-		return codeUnknownPartition, new("There is no such partition.")
+func (s *Server) elect(ctx context.Context, nodes places, topics []kmsg.ElectLeadersRequestTopic, kind int8) []partitionResult {
+	var names []tiers.TopicPartition
+	for _, t := range topics {
+		for _, index := range t.Partitions {
+			names = append(names, tiers.TopicPartition{Topic: t.Topic, Partition: index})
+		}
 	}
-	p := t.Partitions[index]
-	first := firstReplica(p)
-	switch {
-	case kind == preferredElection && p.Leader == first, kind == uncleanElection && nodes.find(p.Leader) != nil:
-		return codeElectionNotNeeded, new("The partition does not need an election.")
-	case kind == uncleanElection:
-		return codeNoEligibleLeader, new("Unclean elections are not supported: start an in-sync replica.")
-	case nodes.find(first) == nil:
-		return codeNoPreferredLeader, new("The preferred replica is offline.")
+	codes := map[tiers.Kind]int16{tiers.Conflict: codeNoPreferredLeader}
+	if kind == uncleanElection {
+		codes = map[tiers.Kind]int16{tiers.Conflict: codeElectionNotNeeded, tiers.NotLeader: codeNoEligibleLeader}
 	}
-	err := s.dir.Lead(ctx, topic, index, first)
-	if tiers.KindOf(err) == tiers.Conflict {
-		return codeNoPreferredLeader, detail(err)
-	}
-	return codeOf(err), detail(err)
-}
-
-// firstReplica is the node that should lead a partition.
-func firstReplica(p control.Partition) tiers.NodeID {
-	if len(p.Replicas) == 0 { // its node has it alone
-		return p.Leader
-	}
-	return p.Replicas[0]
+	return s.changePartitions(ctx, "elect leader", names, codes, func(i int, p control.Partition) partitionResult {
+		first, hasLeader := replicasOf(p)[0], nodes.find(p.Leader) != nil && !p.Placement.DiskLost
+		switch {
+		case kind == preferredElection && p.Leader == first, kind == uncleanElection && hasLeader:
+			return failedWith(codeElectionNotNeeded, "The partition does not need an election.")
+		case kind == uncleanElection && s.member != nil:
+			return partitionResult{rule: cluster.ElectUnclean()}
+		case kind == uncleanElection:
+			return failedWith(codeNoEligibleLeader, "An unclean election needs a cluster: start an in-sync replica.")
+		case nodes.find(first) == nil || p.Placement.DiskLost:
+			return failedWith(codeNoPreferredLeader, "The preferred replica is offline.")
+		case s.member != nil:
+			return partitionResult{rule: cluster.Elect(first)}
+		}
+		err := s.dir.Lead(ctx, names[i].Topic, p.Index, first)
+		return partitionResult{code: firstError(codes[tiers.KindOf(err)], codeOf(err)), message: detail(err)}
+	})
 }

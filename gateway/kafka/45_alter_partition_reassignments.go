@@ -1,11 +1,17 @@
 package kafka
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -13,9 +19,7 @@ import (
 //
 //   - v1: whether the number of replicas may change (KIP-860)
 //
-// Replicas stay on the nodes that a partition began with. To ask for just those is
-// fine, for others INVALID_REPLICA_ASSIGNMENT (39); nothing is ever on its way, so there
-// is nothing to cancel: NO_REASSIGNMENT_IN_PROGRESS (85).
+// Null replicas cancel a reassignment, or fail with NO_REASSIGNMENT_IN_PROGRESS (85).
 func (s *Server) alterPartitionReassignments(c *call) response {
 	req, _ := c.req.(*kmsg.AlterPartitionAssignmentsRequest)
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
@@ -23,6 +27,10 @@ func (s *Server) alterPartitionReassignments(c *call) response {
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	resp.ErrorCode = c.authorizeCluster()
 	code := resp.ErrorCode
+	var results []partitionResult
+	if code == codeNone {
+		results = s.reassign(c.ctx, req)
+	}
 	for _, t := range req.Topics {
 		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		rt.Topic, rt.Partitions = t.Topic, []kmsg.AlterPartitionAssignmentsResponseTopicPartition{}
@@ -30,7 +38,7 @@ func (s *Server) alterPartitionReassignments(c *call) response {
 			rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			rp.Partition = p.Partition
 			if rp.ErrorCode = resp.ErrorCode; rp.ErrorCode == codeNone {
-				rp.ErrorCode, rp.ErrorMessage = s.reassign(t.Topic, p.Partition, p.Replicas)
+				rp.ErrorCode, rp.ErrorMessage, results = results[0].code, results[0].message, results[1:]
 			}
 			c.audit(access.Topic, t.Topic, rp.ErrorCode, "partition", p.Partition, "replicas", p.Replicas)
 			code = firstError(code, rp.ErrorCode)
@@ -41,21 +49,28 @@ func (s *Server) alterPartitionReassignments(c *call) response {
 	return response{resp: resp, code: code}
 }
 
-func (s *Server) reassign(topic string, index int32, wanted []int32) (code int16, msg *string) {
-	t, ok := s.dir.Topic(topic)
-	if !ok || index < 0 || int(index) >= len(t.Partitions) {
-		return codeUnknownPartition, new("There is no such partition.")
+func (s *Server) reassign(ctx context.Context, req *kmsg.AlterPartitionAssignmentsRequest) []partitionResult {
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout(req.TimeoutMillis))
+	defer cancel()
+	var names []tiers.TopicPartition
+	var targets [][]tiers.NodeID
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			names, targets = append(names, tiers.TopicPartition{Topic: t.Topic, Partition: p.Partition}), append(targets, nodeIDs(p.Replicas))
+		}
 	}
-	p := t.Partitions[index]
-	has := p.Replicas
-	if len(has) == 0 { // its node has it alone
-		has = []tiers.NodeID{p.Leader}
-	}
-	switch {
-	case wanted == nil:
-		return codeNoReassignment, new("No reassignment is in progress.")
-	case !slices.EqualFunc(wanted, has, func(a int32, b tiers.NodeID) bool { return a == int32(b) }):
-		return codeInvalidAssignment, new("Reassignment is not supported: create a topic with the required assignment.")
-	}
-	return codeNone, nil
+	return s.changePartitions(ctx, "reassign", names, nil, func(i int, p control.Partition) partitionResult {
+		switch target, factor := targets[i], cmp.Or(len(p.Placement.Target), len(replicasOf(p))); {
+		case target == nil && len(p.Placement.Target) == 0:
+			return failedWith(codeNoReassignment, "No reassignment is in progress.")
+		case s.member == nil && slices.Equal(target, replicasOf(p)):
+			return partitionResult{}
+		case s.member == nil:
+			return failedWith(codeInvalidAssignment, "A reassignment needs a cluster, and this is a single node.")
+		case target != nil && len(target) != factor && !req.AllowReplicationFactorChange:
+			return failedWith(kerr.InvalidReplicationFactor.Code, fmt.Sprintf("The request does not allow the replication factor to change from %d to %d.", factor, len(target)))
+		default:
+			return partitionResult{rule: cluster.Reassign(target)}
+		}
+	})
 }

@@ -24,6 +24,9 @@ const maxDescribed = 2000
 // No replica is eligible to lead without being in sync: the lists of those are empty,
 // and never null, at which Java clients die (T3).
 func (s *Server) describeTopicPartitions(c *call) response {
+	if s.stale() {
+		return response{hangUp: true, code: codeNotLeader}
+	}
 	req, _ := c.req.(*kmsg.DescribeTopicPartitionsRequest)
 	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
 	resp.Version = req.Version

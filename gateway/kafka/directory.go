@@ -20,7 +20,7 @@ type directory interface {
 	LogByID(id tiers.TopicID, index int32) (partitionLog, error)
 	CreateTopics(ctx context.Context, requests []broker.CreateTopic) ([]control.Topic, []error)
 	AutoCreate(ctx context.Context, name string) (control.Topic, error)
-	AddPartitions(ctx context.Context, topic string, n int32, checkOnly bool) (control.Topic, error)
+	AddAssignedPartitions(ctx context.Context, topic string, n int32, replicas [][]tiers.NodeID, checkOnly bool) (control.Topic, error)
 	DeleteTopic(ctx context.Context, id tiers.TopicID) error
 	Lead(ctx context.Context, topic string, index int32, node tiers.NodeID) error
 	AlterConfigs(ctx context.Context, topic string, ops []broker.ConfigOp, replace, checkOnly bool) error
@@ -34,15 +34,20 @@ type directory interface {
 
 // partitionLog is the server's view of a *partition.Owner.
 type partitionLog interface {
-	View() *partition.View
+	recordLog
 	LocalBytes() int64
 	RemoteBytes() int64
+	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
+}
+
+// recordLog is what producers and consumers use of a partition.
+type recordLog interface {
+	View() *partition.View
 	Subscribe(c chan<- struct{}) (cancel func())
 	StartAppend(ctx context.Context, r partition.AppendRequest) (pendingAppend, error)
 	Read(ctx context.Context, r partition.ReadRequest) (partition.ReadResult, error)
 	Stands(v *partition.View, from tiers.Offset, current tiers.LeaderEpoch) error
 	ListOffset(ctx context.Context, ts int64, iso partition.Isolation, current tiers.LeaderEpoch) (partition.OffsetAt, error)
-	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
 	EpochEnd(current, q tiers.LeaderEpoch) (partition.EpochEnd, error)
 }
 

@@ -431,7 +431,7 @@ func (n *fakeNode) AutoCreate(ctx context.Context, name string) (control.Topic, 
 	return n.CreateTopic(ctx, broker.CreateTopic{Name: name, Partitions: -1, Replication: -1})
 }
 
-func (n *fakeNode) AddPartitions(_ context.Context, topic string, count int32, checkOnly bool) (control.Topic, error) {
+func (n *fakeNode) AddAssignedPartitions(_ context.Context, topic string, count int32, _ [][]tiers.NodeID, checkOnly bool) (control.Topic, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	t, ok := n.topics[topic]

@@ -17,7 +17,7 @@ import (
 // byte is read once.
 type pull struct {
 	want wanted
-	log  partitionLog
+	log  recordLog
 
 	code      int16
 	view      *partition.View // of the last read; nil: none yet

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"net"
+	"net/url"
 	"slices"
 	"strconv"
 
@@ -17,8 +18,7 @@ type place struct {
 	rack *string
 }
 
-// places lists the online nodes as seen from a listener: this node with the listener's address, the
-// others with their announced addresses.
+// places lists the online nodes, each with the address of its listener of the same name.
 type places []place
 
 func (s *Server) places(l *listener) places {
@@ -28,7 +28,7 @@ func (s *Server) places(l *listener) places {
 	for _, n := range s.dir.Nodes() {
 		if n.ID == self.ID {
 			out, here.id = append(out, here), -1
-		} else if there, ok := placeOf(n); ok && !n.Away() {
+		} else if there, ok := placeOf(n, l.Name); ok && !n.Away() {
 			out = append(out, there)
 		}
 	}
@@ -38,8 +38,16 @@ func (s *Server) places(l *listener) places {
 	return out
 }
 
-func placeOf(n control.NodeInfo) (place, bool) {
-	host, digits, err := net.SplitHostPort(n.Kafka)
+// stale reports whether this node has no lease, so that its leaders and coordinators may be outdated.
+// Closing the connection makes a client ask another node.
+func (s *Server) stale() bool { return s.member != nil && s.member.Err() != nil }
+
+func placeOf(n control.NodeInfo, listener string) (place, bool) {
+	address := n.Kafka
+	if listeners, _ := url.ParseQuery(n.Listeners); len(listeners) > 0 {
+		address = listeners.Get(listener)
+	}
+	host, digits, err := net.SplitHostPort(address)
 	if err != nil {
 		return place{}, false
 	}

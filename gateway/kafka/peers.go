@@ -11,7 +11,7 @@ import (
 )
 
 // Trust configures how nodes authenticate each other: with a shared secret or with certificates. A
-// listener with a Trust accepts only authenticated nodes and serves only replication.
+// listener with a Trust accepts only authenticated nodes, and serves no client requests.
 //
 // The secret authenticates the start of a connection, but provides neither encryption nor
 // integrity. Use certificates on an untrusted network.

@@ -29,8 +29,7 @@ func peerAPIs() table {
 	return newTable([]api{{keyFetch, peerFetch, peerFetch, (*Server).follow, exempt()}})
 }
 
-// admitPeer reports whether a node of the cluster is at the other end. It runs before
-// the reader does.
+// admitPeer authenticates a node, and reports whether the connection is to serve replication.
 func (c *conn) admitPeer() bool {
 	node, err := c.identify()
 	switch {
@@ -40,6 +39,9 @@ func (c *conn) admitPeer() bool {
 	default:
 		c.srv.metrics.protocol.WithLabelValues("peer").Inc()
 		c.srv.warn("peer", "peer authentication failed", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "err", err)
+		return false
+	}
+	if c.serveMesh() {
 		return false
 	}
 	c.reader.apis, c.reader.most = peerAPIs(), c.srv.lim.MaxControlBytes

@@ -36,6 +36,25 @@ const (
 // Connect returns a mutually authenticated connection to a node. The connection closes when ctx
 // ends.
 func (d Dialer) Connect(ctx context.Context, n control.NodeInfo) (replica.Leader, error) {
+	p, err := d.connect(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	p.stop = context.AfterFunc(ctx, func() { drop(p.nc) })
+	return p, nil
+}
+
+// Open returns a mutually authenticated connection for forwarded requests. The caller closes it.
+func (d Dialer) Open(ctx context.Context, n control.NodeInfo) (net.Conn, error) {
+	p, err := d.connect(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	_ = p.nc.SetDeadline(time.Time{}) // a broken connection fails on its first use
+	return bufferedConn{p.nc, p.nc}, nil
+}
+
+func (d Dialer) connect(ctx context.Context, n control.NodeInfo) (*peer, error) {
 	const op = "connect to node"
 	p := &peer{d: d, to: n.ID, place: fmt.Sprintf("%d at %s", n.ID, n.Peer)}
 	if d.MaxBytes <= 0 {
@@ -61,7 +80,6 @@ func (d Dialer) Connect(ctx context.Context, n control.NodeInfo) (replica.Leader
 		drop(p.nc)
 		return nil, tiers.E(tiers.Other, op, p.place, "%w", err)
 	}
-	p.stop = context.AfterFunc(ctx, func() { drop(p.nc) })
 	return p, nil
 }
 

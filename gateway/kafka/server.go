@@ -17,6 +17,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/gateway/users"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -49,6 +51,11 @@ type Server struct {
 	open    Bind
 
 	authorizer *access.Authorizer
+
+	// These are nil on a single node.
+	member *cluster.Member
+	mesh   *mesh.Mesh
+	relay  *relay
 
 	buffers   buffers
 	requests  *intake             // for requests in flight
@@ -92,6 +99,9 @@ func newServer(o Options, d directory, g *groups.Coordinator) (*Server, error) {
 	}
 	if s.authorizer = o.Authorizer; s.authorizer == nil {
 		s.authorizer = access.AllowAll(cmp.Or(o.Log, hclog.NewNullLogger()))
+	}
+	if b := o.Broker; b != nil && b.Cluster() != nil {
+		s.member, s.mesh, s.relay = b.Cluster(), b.Mesh(), newRelay(b)
 	}
 	if s.open == nil {
 		s.open = bindPort

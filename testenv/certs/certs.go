@@ -13,6 +13,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 )
@@ -44,8 +45,12 @@ func (a *Authority) Issue(name string) (certFile, keyFile string) {
 	a.tb.Helper()
 	dir, key := a.tb.TempDir(), a.newKey()
 	certFile, keyFile = filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key")
+	names := []string{"localhost"}
+	if strings.HasSuffix(name, ".internal") { // identifies a node to its peers
+		names = append(names, name)
+	}
 	a.sign(&x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		Subject: pkix.Name{CommonName: name}, DNSNames: names, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, key, certFile)
 	raw, err := x509.MarshalPKCS8PrivateKey(key)

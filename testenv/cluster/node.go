@@ -56,8 +56,8 @@ func (c *Cluster) run(id tiers.NodeID, m *machine) (*Node, error) {
 	var err error
 	n.process, err = gateway.Start(c.t.Context(), config, gateway.Deps{
 		FS: m.fs, Store: c.storeOf(n), Bucket: c.bucket, Log: c.o.Log.Named("node-" + strconv.Itoa(int(id))), Bind: n.net.Listen, PeerTrust: c.trust(id),
+		Dial: n.net.Dial,
 		DialPeer: func(ctx context.Context, d kafka.Dialer, to control.NodeInfo) (replica.Leader, error) {
-			d.Dial = n.net.Dial
 			l, err := d.Connect(ctx, to)
 			if err == nil && c.o.Between != nil {
 				l = c.o.Between(id, to.ID, l)

@@ -61,6 +61,7 @@ var arrows = map[string]string{
 	"gateway/human": "",
 
 	// Several nodes.
+	"gateway/internal/mesh":    "tiers",
 	"gateway/internal/notify":  "",
 	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify",
 	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify",
@@ -74,7 +75,7 @@ var arrows = map[string]string{
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore",
 	"gateway/control/controltest": "seal tiers tiers/partition gateway/control",
 	"gateway/rebuild":             "seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
-	"gateway/broker":              "gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control",
+	"gateway/broker":              "gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control",
 	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control",
 	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control",
 	"gateway/groups/classic":      "tiers",
@@ -83,8 +84,8 @@ var arrows = map[string]string{
 	"gateway/users":               "tiers gateway/control",
 	"gateway/internal/access":     "tiers gateway/control",
 	"gateway/internal/certs":      "",
-	"gateway/kafka":               "tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs",
-	"gateway/admin":               "seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access",
+	"gateway/kafka":               "gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs",
+	"gateway/admin":               "gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access",
 	"gateway/admin/client":        "gateway/human",
 	"gateway":                     "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
 

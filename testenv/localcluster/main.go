@@ -55,7 +55,7 @@ func run(program string, kafka, admin int) error {
 			return fmt.Errorf("start node %d: %w", i+1, err)
 		}
 	}
-	fmt.Fprintf(os.Stdout, "\nTry: %s topic list --admin 127.0.0.1:%d\nCtrl-C stops the cluster and deletes its data.\n", program, admin)
+	fmt.Fprintf(os.Stdout, "\nTry: %s cluster status --admin 127.0.0.1:%d\nCtrl-C stops the cluster and deletes its data.\n", program, admin)
 	<-ctx.Done()
 	return nil
 }

@@ -34,12 +34,15 @@ func BenchmarkFailover(b *testing.B) {
 				write()
 				return float64(time.Since(began).Milliseconds())
 			}
-			var kills []float64
+			var kills, drains []float64
 			for id := int32(1); id <= 3; id++ {
 				kills = append(kills, timed(id, r.nodes[id].Kill))
 				r.start(id)
+				drains = append(drains, timed(id, func() { result(r.admin(id).Drain(r.ctx(), id))(r) }))
+				result(r.admin(id).Undrain(r.ctx(), id))(r)
 			}
 			b.ReportMetric(slices.Max(kills), "max-kill-ms")
+			b.ReportMetric(slices.Max(drains), "max-drain-ms")
 		})
 	}
 }

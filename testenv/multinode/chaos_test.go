@@ -82,6 +82,9 @@ func (l *load) expectFenced(id int32) {
 			l.t.Errorf("fenced node %d responded to a write to %s with code %d", id, topic, code)
 		}
 	}
+	if _, err := kmsg.NewPtrMetadataRequest().RequestWith(l.ctx(), c.SeedBrokers()[0]); err == nil {
+		l.t.Errorf("fenced node %d returned its outdated metadata", id)
+	}
 }
 
 // TestChaos injects each fault once, which takes about a minute, or for 30 minutes in `make soak`.

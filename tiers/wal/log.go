@@ -27,6 +27,9 @@ func (w *WAL) Attach(p Partition) *Log {
 	return l
 }
 
+// Writer returns a Log for appends on a node that does not lead the partition. It needs no Detach.
+func (w *WAL) Writer(p Partition) *Log { return &Log{w: w, p: p} }
+
 // Detach ends change notifications. Appends that have started still complete.
 func (l *Log) Detach() {
 	l.EndTurn()

@@ -27,6 +27,12 @@ type Cluster struct {
 	Disk       Disk     `json:"disk"`
 	BucketDown string   `json:"bucket_down"` // error of the last bucket check, if any
 	Stalled    int      `json:"stalled"`     // partitions whose copies to the bucket have failed for a while
+
+	Nodes           []Node `json:"nodes"`
+	UnderReplicated int    `json:"under_replicated"` // partitions in the cluster
+	Leaderless      int    `json:"leaderless"`
+	Reassigning     int    `json:"reassigning"`
+	Stale           string `json:"stale"` // why this node's view of the cluster may be outdated, if it may
 }
 
 // Topic is a topic in a list.
@@ -41,7 +47,8 @@ type Topic struct {
 // TopicDetail is a topic with its partitions.
 type TopicDetail struct {
 	Topic
-	Detail []Partition `json:"partition_detail"`
+	Detail      []Partition  `json:"partition_detail"`
+	Assignments []Assignment `json:"assignments"` // empty on a single node
 }
 
 // Partition describes a partition. As in Kafka, end offsets are exclusive.

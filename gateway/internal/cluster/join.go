@@ -59,7 +59,7 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 	if err := m.register(ctx, disk); err != nil {
 		return err
 	}
-	m.loop("publish journal", m.Changed, m.publish)
+	m.loop("publish journal", m.Changed, (&publisher{Member: m}).step)
 	if err := m.openSession(ctx, disk); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -99,6 +100,33 @@ func (m *Member) Check(ctx context.Context) error {
 	err := checkClaim(ctx, m.o.Bucket, m.State().Claim)
 	if tiers.KindOf(err) == tiers.StaleFence {
 		return m.fail(err)
+	}
+	return err
+}
+
+// publisher holds the state of the journal task.
+type publisher struct {
+	*Member
+	failingSince time.Time
+}
+
+// step publishes. After failing for a whole lease it passes the controller role to the next node,
+// which may still reach the bucket.
+func (p *publisher) step(ctx context.Context) error {
+	if p.failingSince.IsZero() {
+		p.failingSince = time.Now()
+	}
+	err := p.publish(ctx)
+	if err == nil {
+		p.failingSince = time.Time{}
+	} else if time.Since(p.failingSince) >= p.o.Lease {
+		_, _ = p.update(ctx, func(s *State) error { // repeated after the next failure
+			others := without(s.rotation(slices.Index(s.rotation(0), p.o.Node)+1), p.o.Node)
+			if next, ok := s.best(others); ok && s.Controller == p.o.Node {
+				s.Controller = next
+			}
+			return nil
+		})
 	}
 	return err
 }

@@ -12,7 +12,7 @@ import (
 // The operator's requests. Any node can carry them out.
 
 func unknownNode(op string, id tiers.NodeID) error {
-	return tiers.E(tiers.InvalidRequest, op, "", "the cluster has no node %d", id)
+	return tiers.E(tiers.InvalidRequest, op, "", "the cluster has no node %d: see `strandline cluster status`", id)
 }
 
 // Drain moves leaderships and coordinator slots away from a node, or allows them again. The node

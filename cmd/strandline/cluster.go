@@ -1,0 +1,150 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+)
+
+func clusterCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "cluster", Short: "Show the nodes of a cluster, and drain or remove them"}
+	group(cmd)
+	cmd.AddCommand(
+		clusterStatusCommand(),
+		nodeCommand("drain", "Move partition leaders and group coordinators away from a node", drainNode),
+		nodeCommand("undrain", "Let a drained node lead partitions again", func(c *cobra.Command, api *client.Client, node int32) (string, error) {
+			_, err := api.Undrain(c.Context(), node)
+			return "node %d can lead partitions again", err
+		}),
+		nodeCommand("remove", "Remove a stopped node that has no replicas", func(c *cobra.Command, api *client.Client, node int32) (string, error) {
+			return "removed node %d", api.RemoveNode(c.Context(), node)
+		}),
+	)
+	return cmd
+}
+
+func clusterStatusCommand() *cobra.Command {
+	var a adminFlags
+	var check bool
+	cmd := &cobra.Command{
+		Use:     "status",
+		Short:   "Show the nodes and the state of replication",
+		Example: "  until strandline cluster status --check; do sleep 1; done",
+		Args:    exactly(),
+		RunE: func(c *cobra.Command, _ []string) error {
+			status, err := a.client().Cluster(c.Context())
+			switch {
+			case err != nil:
+			case a.json:
+				err = printJSON(c, status)
+			default:
+				err = printCluster(c.OutOrStdout(), status)
+			}
+			if err != nil || !check {
+				return err
+			}
+			return checkCluster(status)
+		},
+	}
+	a.add(cmd)
+	cmd.Flags().BoolVar(&check, "check", false, "exit with status 1 unless every node is online and every replica is in sync")
+	return cmd
+}
+
+func checkCluster(c client.Cluster) error {
+	if c.Stale != "" {
+		return errors.New(c.Stale)
+	}
+	for _, n := range c.Nodes {
+		if n.Status != "online" {
+			return fmt.Errorf("node %d is %s", n.ID, n.Status)
+		}
+		if n.InSync < n.Replicas {
+			return fmt.Errorf("node %d has %d of %d replicas in sync", n.ID, n.InSync, n.Replicas)
+		}
+	}
+	if c.Leaderless > 0 {
+		return fmt.Errorf("%d of %d partitions have no leader", c.Leaderless, c.Partitions)
+	}
+	return nil
+}
+
+func printCluster(w io.Writer, c client.Cluster) error {
+	fmt.Fprintf(w, "cluster %s\npartitions: %d, without a leader: %d, under-replicated: %d, being reassigned: %d\n", c.ClusterID, c.Partitions, c.Leaderless, c.UnderReplicated, c.Reassigning)
+	if c.Stale != "" {
+		fmt.Fprintf(w, "warning: this status may be outdated: %s\n", c.Stale)
+	}
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "NODE\tSTATUS\tKAFKA\tRACK\tLEADERS\tIN SYNC\tVERSION")
+	for _, n := range c.Nodes {
+		if n.Drained {
+			n.Status += ", drained"
+		}
+		if n.Controller {
+			n.Status += ", controller"
+		}
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%d\t%d/%d\t%s\n", n.ID, n.Status, cmp.Or(n.Kafka, "-"), cmp.Or(n.Rack, "-"), n.Leaders, n.InSync, n.Replicas, n.Version)
+	}
+	return tw.Flush()
+}
+
+// nodeCommand returns a command that acts on one node. run returns the format of its confirmation.
+func nodeCommand(name, short string, run func(*cobra.Command, *client.Client, int32) (string, error)) *cobra.Command {
+	var a adminFlags
+	cmd := &cobra.Command{
+		Use:   name + " NODE",
+		Short: short,
+		Args:  exactly("the ID of the node"),
+		RunE: func(c *cobra.Command, args []string) error {
+			node, err := strconv.ParseUint(args[0], 10, 31)
+			if err != nil {
+				return usageError{fmt.Errorf("%q is not a node ID: see `strandline cluster status`", args[0])}
+			}
+			done, err := run(c, a.client(), int32(node))
+			if err == nil {
+				_, err = fmt.Fprintf(c.OutOrStdout(), done+"\n", node)
+			}
+			return err
+		},
+	}
+	a.addAddress(cmd)
+	return cmd
+}
+
+func drainNode(c *cobra.Command, api *client.Client, node int32) (string, error) {
+	status, err := api.Drain(c.Context(), node)
+	for _, n := range status.Nodes {
+		if n.ID == node && n.Leaders > 0 {
+			return "", fmt.Errorf("node %d is drained, but still leads %d of its partitions because no other in-sync replica can take over: "+
+				"wait for the replicas to catch up, undrain another node, or add replicas with kafka-reassign-partitions", node, n.Leaders)
+		}
+	}
+	return "drained node %d", err
+}
+
+// printAssignments prints the replicas of a topic. A single node has none.
+func printAssignments(w io.Writer, assignments []client.Assignment) error {
+	if len(assignments) == 0 {
+		return nil
+	}
+	list := func(ids ...int32) string {
+		if len(ids) == 0 || ids[0] < 0 {
+			return "-"
+		}
+		return strings.ReplaceAll(strings.Trim(fmt.Sprint(ids), "[]"), " ", ",")
+	}
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "\nPARTITION\tLEADER\tREPLICAS\tIN SYNC\tMOVING TO")
+	for _, a := range assignments {
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%s\n", a.Partition, list(a.Leader), list(a.Replicas...), list(a.InSync...), list(a.Target...))
+	}
+	return tw.Flush()
+}

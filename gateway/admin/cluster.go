@@ -1,0 +1,131 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+func (s *Server) clusterRoutes() []route {
+	const nodePath = "/v1/cluster/nodes/{node}"
+	return []route{
+		{"POST " + nodePath + "/drain", scopeAdmin, s.drainNode(true), "Drain node", nil, returns(client.Cluster{})},
+		{"POST " + nodePath + "/undrain", scopeAdmin, s.drainNode(false), "Undrain node", nil, returns(client.Cluster{})},
+		{"DELETE " + nodePath, scopeAdmin, s.removeNode, "Remove node", nil, noContent()},
+	}
+}
+
+// nodeOf returns the membership and the node that the path names.
+func (s *Server) nodeOf(r *http.Request) (*cluster.Member, tiers.NodeID, error) {
+	m := s.o.Broker.Cluster()
+	if m == nil {
+		return nil, 0, problem{http.StatusConflict, "no cluster", "this is a single node; a cluster needs the control setting"}
+	}
+	id, err := strconv.ParseUint(r.PathValue("node"), 10, 31)
+	if err != nil {
+		return nil, 0, tiers.E(tiers.InvalidRequest, "find node", "", "%q is not a node ID", r.PathValue("node"))
+	}
+	return m, tiers.NodeID(id), readJSON(r, &struct{}{}, true)
+}
+
+func (s *Server) drainNode(drained bool) handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		m, id, err := s.nodeOf(r)
+		if err != nil {
+			return err
+		}
+		ctx, done := s.longRequestContext(r)
+		defer done()
+		if err := m.Drain(ctx, id, drained); err != nil {
+			return err
+		}
+		return s.getCluster(w, r)
+	}
+}
+
+func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) error {
+	m, id, err := s.nodeOf(r)
+	if err != nil {
+		return err
+	}
+	if err := m.Remove(r.Context(), id); err != nil {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// withNodes adds the nodes and the state of replication, as this node last saw them.
+func (s *Server) withNodes(c client.Cluster) client.Cluster {
+	m := s.o.Broker.Cluster()
+	if m == nil {
+		self := client.Node{ID: c.NodeID, Status: string(cluster.Online), Controller: true, Rack: c.Rack, Version: c.Version, Leaders: c.Partitions, Replicas: c.Partitions, InSync: c.Partitions}
+		if len(c.Kafka) > 0 {
+			self.Kafka = c.Kafka[0]
+		}
+		c.Nodes = []client.Node{self}
+		return c
+	}
+	state := m.State()
+	sum := state.Summarize(s.o.Broker.Catalog().Topics())
+	c.Partitions, c.UnderReplicated, c.Leaderless, c.Reassigning, c.Stale = sum.Partitions, sum.UnderReplicated, sum.Leaderless, sum.Reassigning, message(m.Err())
+	for _, n := range state.Nodes {
+		c.Nodes = append(c.Nodes, client.Node{
+			ID: int32(n.ID), Status: string(n.Status), Drained: n.Drained, Controller: n.ID == state.Controller, Rack: n.Rack, Version: n.Version, Kafka: n.Kafka,
+			Leaders: sum.Leaders[n.ID], Replicas: sum.Replicas[n.ID], InSync: sum.InSync[n.ID],
+		})
+	}
+	return c
+}
+
+func (s *Server) clusterWarnings() (out []string) {
+	m := s.o.Broker.Cluster()
+	if m == nil {
+		return nil
+	}
+	state := m.State()
+	for _, n := range state.Nodes {
+		if n.Status == cluster.Offline {
+			out = append(out, fmt.Sprintf("node %d is offline", n.ID))
+		}
+	}
+	sum := state.Summarize(s.o.Broker.Catalog().Topics())
+	if sum.Leaderless > 0 {
+		out = append(out, fmt.Sprintf("%d of %d partitions have no leader", sum.Leaderless, sum.Partitions))
+	}
+	if sum.UnderReplicated > 0 {
+		out = append(out, fmt.Sprintf("%d of %d partitions are under-replicated", sum.UnderReplicated, sum.Partitions))
+	}
+	if state.JournalError != "" {
+		out = append(out, "the controller cannot write to the bucket: "+state.JournalError)
+	}
+	return out
+}
+
+// assignmentsOf returns the replicas of a topic in a cluster, and an empty list on a single node.
+func (s *Server) assignmentsOf(t control.Topic) []client.Assignment {
+	numbers := func(ids []tiers.NodeID) []int32 {
+		out := make([]int32, len(ids))
+		for i, id := range ids {
+			out[i] = int32(id)
+		}
+		return out
+	}
+	out, m := []client.Assignment{}, s.o.Broker.Cluster()
+	if m == nil {
+		return out
+	}
+	for _, p := range t.Partitions {
+		a := client.Assignment{Partition: p.Index, Leader: -1, Replicas: numbers(p.Replicas), InSync: numbers(p.InSync), Target: numbers(p.Placement.Target)}
+		if m.State().HasLeader(p) {
+			a.Leader = int32(p.Leader)
+		}
+		out = append(out, a)
+	}
+	return out
+}

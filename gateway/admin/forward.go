@@ -1,0 +1,135 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// Any node of a cluster accepts any request. A request about one partition or group is forwarded
+// whole, and the node that runs it audits it. The others collect their parts with peerMethods.
+
+// peerMethods are the parts of requests that run on a partition's leader or a group's coordinator.
+type peerMethods struct {
+	partition  mesh.Method[tiers.TopicPartition, client.Partition]
+	policy     mesh.Method[tiers.TopicPartition, client.PartitionPolicy]
+	compaction mesh.Method[tiers.TopicPartition, client.PartitionCompaction]
+	switching  mesh.Method[string, client.SwitchStatus]
+	produce    mesh.Method[remoteShare, []tiers.Offset]
+	checkEmpty mesh.Method[string, struct{}]
+	groups     mesh.Method[tiers.NodeID, []client.Group]
+	traffic    mesh.Method[tiers.NodeID, client.Cost]
+}
+
+func (s *Server) registerMethods() {
+	m := s.mesh
+	s.peers = peerMethods{
+		partition:  mesh.Register(m, "admin.partition", s.localPartition),
+		policy:     mesh.Register(m, "admin.policy", infallible(s.policyIn)),
+		compaction: mesh.Register(m, "admin.compaction", infallible(s.compactionIn)),
+		switching:  mesh.Register(m, "admin.switch", s.localSwitchStatus),
+		produce:    mesh.Register(m, "admin.produce", s.produceShare),
+		checkEmpty: mesh.Register(m, "admin.check-empty", s.checkGroupEmpty),
+		groups:     mesh.Register(m, "admin.groups", s.localGroups),
+		traffic:    mesh.Register(m, "admin.traffic", s.localTraffic),
+	}
+	for _, rt := range s.routes() {
+		method, path, _ := rt.split()
+		m.Handle(method+" "+path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var caller forwardedCaller
+			_ = json.Unmarshal([]byte(r.Header.Get(callerHeader)), &caller) // the zero grant allows nothing
+			r.RemoteAddr = caller.Address
+			s.serveRoute(w, r, rt, caller.Grant)
+		}))
+	}
+}
+
+func infallible[Out any](f func(context.Context, string, int32) Out) func(context.Context, tiers.TopicPartition) (Out, error) {
+	return func(ctx context.Context, tp tiers.TopicPartition) (Out, error) {
+		return f(ctx, tp.Topic, tp.Partition), nil
+	}
+}
+
+// onEveryNode calls a method on this node and on the others that are online.
+func onEveryNode[Out any](ctx context.Context, s *Server, m mesh.Method[tiers.NodeID, Out]) ([]Out, []error) {
+	nodes := []tiers.NodeID{s.o.Broker.Node().ID}
+	for _, n := range s.o.Broker.Nodes() {
+		if !s.mesh.IsLocal(n.ID) && !n.Away() {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	return m.Scatter(ctx, nodes, func(id tiers.NodeID) tiers.NodeID { return id })
+}
+
+// callerHeader carries a forwardedCaller. It is read only on inter-node connections.
+const callerHeader = "Strandline-Caller"
+
+type forwardedCaller struct {
+	Grant   access.Grant
+	Address string
+}
+
+// nodeFor returns the node that must run a request. Invalid requests stay here, and are rejected.
+func (s *Server) nodeFor(r *http.Request) tiers.NodeID {
+	b := s.o.Broker
+	t, _ := b.Catalog().Topic(r.PathValue("topic"))
+	index, err := strconv.ParseUint(r.PathValue("partition"), 10, 31)
+	switch {
+	case r.URL.Path == "/v1/sweep":
+		return b.Cluster().State().Controller
+	case r.PathValue("group") != "":
+		return s.coordinatorOf(r.PathValue("group"))
+	case err != nil || int(index) >= len(t.Partitions) || t.Partitions[index].Placement.DiskLost:
+		return b.Node().ID
+	case strings.HasSuffix(r.URL.Path, "/progress") && (r.Method == http.MethodPost || r.Method == http.MethodDelete):
+		group, _ := reader(r)
+		return s.coordinatorOf(group)
+	}
+	return t.Partitions[index].Leader
+}
+
+func (s *Server) coordinatorOf(group string) tiers.NodeID {
+	if node, ok := s.o.Groups.Holder(group); ok {
+		return node
+	}
+	return s.o.Broker.Node().ID
+}
+
+// forward passes an authorized request to another node and copies the response.
+func (s *Server) forward(w http.ResponseWriter, r *http.Request, node tiers.NodeID, grant access.Grant) error {
+	ctx, done := s.longRequestContext(r)
+	defer done()
+	caller, err := json.Marshal(forwardedCaller{grant, r.RemoteAddr})
+	if err != nil {
+		return err
+	}
+	out := r.Clone(ctx)
+	out.Header, out.Close = http.Header{callerHeader: {string(caller)}}, false
+	for _, name := range []string{"Content-Type", "Content-Encoding", "X-Forwarded-For"} {
+		out.Header[name] = r.Header[name]
+	}
+	if r.ContentLength == 0 {
+		out.Body = nil
+	}
+	resp, err := s.mesh.Do(node, out)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	w.Header()["Content-Type"] = resp.Header["Content-Type"]
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only for a test's recorder
+	w.WriteHeader(resp.StatusCode)
+	if _, err := io.Copy(w, resp.Body); err != nil {
+		panic(http.ErrAbortHandler) // the client must not take a truncated response for a whole one
+	}
+	return nil
+}

@@ -1,0 +1,130 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/mesh"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// leaderMethods are the operations that run on a partition's leader, whichever node was asked.
+type leaderMethods struct {
+	status       mesh.Method[tiers.TopicPartition, PartitionStatus]
+	opened       mesh.Method[tiers.TopicPartition, struct{}]
+	holdings     mesh.Method[tiers.TopicPartition, holdings]
+	forecast     mesh.Method[forecastRequest, partition.Forecast]
+	listOffset   mesh.Method[offsetRequest, partition.OffsetAt]
+	forgetPolled mesh.Method[groupRequest, struct{}]
+	purge        mesh.Method[purgeRequest, struct{}]
+}
+
+type offsetRequest struct {
+	Partition tiers.TopicPartition
+	Timestamp int64
+}
+
+func (b *Broker) registerMethods() {
+	m := b.o.Mesh
+	b.leaders = leaderMethods{
+		status:       mesh.Register(m, "broker.status", b.localStatus),
+		opened:       mesh.Register(m, "broker.opened", b.awaitLocal),
+		holdings:     mesh.Register(m, "broker.holdings", b.localHoldings),
+		forecast:     mesh.Register(m, "broker.forecast", b.localForecast),
+		listOffset:   mesh.Register(m, "broker.list-offset", b.localOffset),
+		forgetPolled: mesh.Register(m, "broker.forget-polled", b.forgetPolled),
+		purge:        mesh.Register(m, "broker.purge", b.purgeLocal),
+	}
+}
+
+// Mesh returns the connections to the other nodes, or nil on a single node.
+func (b *Broker) Mesh() *mesh.Mesh { return b.o.Mesh }
+
+// LeaderOf returns a partition's leader, or this node if the partition does not exist.
+func (b *Broker) LeaderOf(tp tiers.TopicPartition) tiers.NodeID {
+	if e := b.Catalog().byName[tp.Topic]; e != nil && tp.Partition >= 0 && int(tp.Partition) < len(e.slots) {
+		return e.topic.Partitions[tp.Partition].Leader
+	}
+	return b.o.Node.ID
+}
+
+// PartitionsOf lists the partitions of topics.
+func PartitionsOf(topics ...control.Topic) (out []tiers.TopicPartition) {
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			out = append(out, tiers.TopicPartition{Topic: t.Name, Partition: p.Index})
+		}
+	}
+	return out
+}
+
+// PartitionStatus is a partition's offsets and sizes on its leader.
+type PartitionStatus struct {
+	Marks                   tiers.Watermarks
+	Gen                     tiers.HistoryGen
+	LocalBytes, RemoteBytes int64
+	TotalBytes              int64 // counts a segment in both tiers once; -1 if unknown
+}
+
+// Statuses returns a status or an error for each partition, with one request to each leader.
+func (b *Broker) Statuses(ctx context.Context, partitions []tiers.TopicPartition) ([]PartitionStatus, []error) {
+	return b.leaders.status.Scatter(ctx, partitions, b.LeaderOf)
+}
+
+func (b *Broker) localStatus(_ context.Context, tp tiers.TopicPartition) (PartitionStatus, error) {
+	o, err := b.Owner(tp.Topic, tp.Partition)
+	if err != nil {
+		return PartitionStatus{}, err
+	}
+	v := o.View()
+	return PartitionStatus{v.Watermarks, o.Identity().Gen, o.LocalBytes(), o.RemoteBytes(), o.TotalBytes()}, v.Err
+}
+
+// ListOffset looks up a timestamp on the partition's leader, as partition.Owner.ListOffset does.
+func (b *Broker) ListOffset(ctx context.Context, tp tiers.TopicPartition, timestamp int64) (partition.OffsetAt, error) {
+	return b.leaders.listOffset.Call(ctx, b.LeaderOf(tp), offsetRequest{tp, timestamp})
+}
+
+func (b *Broker) localOffset(ctx context.Context, r offsetRequest) (partition.OffsetAt, error) {
+	o, err := b.Owner(r.Partition.Topic, r.Partition.Partition)
+	if err != nil {
+		return partition.OffsetAt{}, err
+	}
+	return o.ListOffset(ctx, r.Timestamp, partition.ReadUncommitted, tiers.NoEpoch)
+}
+
+// maxRemoteOpen limits the wait for other nodes to open new partitions.
+const maxRemoteOpen = 5 * time.Second
+
+// awaitLeaders gives the leaders time to open the topics, so that the client's next request succeeds.
+func (b *Broker) awaitLeaders(ctx context.Context, topics ...control.Topic) {
+	ctx, cancel := context.WithTimeout(ctx, maxRemoteOpen)
+	defer cancel()
+	b.leaders.opened.Scatter(ctx, PartitionsOf(topics...), b.LeaderOf)
+}
+
+func (b *Broker) awaitLocal(ctx context.Context, tp tiers.TopicPartition) (struct{}, error) {
+	if e := b.Catalog().byName[tp.Topic]; e != nil && int(tp.Partition) < len(e.slots) {
+		awaitTried(ctx, e.slots[tp.Partition:][:1])
+	}
+	return struct{}{}, nil
+}
+
+// StartDirectAppend writes to an object-first partition that another node leads.
+func (b *Broker) StartDirectAppend(ctx context.Context, id tiers.PartitionID, r partition.AppendRequest) (*partition.DirectAppend, error) {
+	e := b.Catalog().byID[id.Topic]
+	if e == nil || id.Index < 0 || int(id.Index) >= len(e.slots) {
+		return nil, tiers.E(tiers.UnknownTopicOrPartition, "append", id.String(), "the partition does not exist")
+	}
+	if err := cmp.Or(b.Fenced(), b.switcher.checkObjectFirst("append", e.topic.Name)); err != nil {
+		return nil, err
+	}
+	s := e.slots[id.Index]
+	s.mu.Lock()
+	config := s.config
+	s.mu.Unlock()
+	return partition.StartDirectAppend(ctx, s.identity, config, b.host.deps(s.identity), r)
+}
