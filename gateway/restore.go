@@ -32,6 +32,8 @@ type RebuildDeps struct {
 	TakeOver bool
 	// AcceptLoss records the offsets that are missing from the bucket as lost.
 	AcceptLoss bool
+	// Progress, if set, is updated during the rebuild.
+	Progress *rebuild.Progress
 
 	FS     fsys.FS          // nil: the operating system's file system
 	Bucket remote.Bucket    // nil: opened from Config.Bucket
@@ -63,7 +65,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 			return rep, err
 		}
 	}
-	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, AcceptLoss: d.AcceptLoss, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces}
+	o := rebuild.Options{DryRun: d.DryRun, InPlace: d.InPlace, AcceptLoss: d.AcceptLoss, Node: tiers.NodeID(c.NodeID), Now: base.Now, Log: base.Log, Replaces: d.replaces, Progress: d.Progress}
 	if d.DryRun {
 		return rebuild.Run(ctx, remote.WithRetry(b, remote.RetryOptions{}), nil, o)
 	}

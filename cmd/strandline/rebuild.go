@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/rebuild"
 )
 
 func rebuildCommand() *cobra.Command {
@@ -56,7 +58,12 @@ the rest is still restored and the exit status is 1.`,
 			if err := validate(); err != nil {
 				return usageError{err}
 			}
-			rep, err := gateway.Rebuild(c.Context(), l.Config, gateway.RebuildDeps{DryRun: dryRun, InPlace: inPlace, TakeOver: takeOver, AcceptLoss: acceptLoss, Log: gateway.NewLogger(l.Config, c.ErrOrStderr())})
+			progress := new(rebuild.Progress)
+			stop := showProgress(c.Context(), c.ErrOrStderr(), func(context.Context) string { return progress.String() })
+			rep, err := gateway.Rebuild(c.Context(), l.Config, gateway.RebuildDeps{
+				Progress: progress, DryRun: dryRun, InPlace: inPlace, TakeOver: takeOver, AcceptLoss: acceptLoss, Log: gateway.NewLogger(l.Config, c.ErrOrStderr()),
+			})
+			stop()
 			if err != nil {
 				return err
 			}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -16,11 +17,14 @@ func segmentsCommand() *cobra.Command {
 	var a adminFlags
 	var explain bool
 	cmd := &cobra.Command{
-		Use:     "segments TOPIC/PARTITION",
+		Use:     "segments TOPIC | TOPIC/PARTITION",
 		Short:   "List local and remote segments",
-		Example: "  strandline segments orders/0\n  strandline segments orders/0 --explain",
-		Args:    exactly("TOPIC/PARTITION"),
+		Example: "  strandline segments orders\n  strandline segments orders/0 --explain",
+		Args:    exactly("TOPIC or TOPIC/PARTITION"),
 		RunE: func(c *cobra.Command, args []string) error {
+			if !strings.Contains(args[0], "/") {
+				return topicSegments(c, &a, args[0], explain)
+			}
 			topic, partition, err := parsePartition(args[0])
 			if err != nil {
 				return err
@@ -42,6 +46,41 @@ func segmentsCommand() *cobra.Command {
 	a.add(cmd)
 	cmd.Flags().BoolVar(&explain, "explain", false, "explain each segment's placement and the next retention action")
 	return cmd
+}
+
+// topicSegments prints every partition. A partition that fails does not hide the others.
+func topicSegments(c *cobra.Command, a *adminFlags, name string, explain bool) error {
+	topic, partitions, err := partitionsOf(c, a, name)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	api, all := a.client(), []client.Segments{}
+	for _, p := range partitions {
+		switch x, err := api.Explain(c.Context(), topic, p); {
+		case c.Context().Err() != nil:
+			return c.Context().Err()
+		case err != nil:
+			errs = append(errs, fmt.Errorf("%s/%d: %w", topic, p, err))
+		default:
+			all = append(all, x)
+		}
+	}
+	if a.json {
+		return errors.Join(append(errs, printJSON(c, all))...)
+	}
+	for i, x := range all {
+		if i > 0 {
+			fmt.Fprintln(c.OutOrStdout())
+		}
+		human.Fprintf(c.OutOrStdout(), "%s/%d\n", topic, x.Partition)
+		if explain {
+			errs = append(errs, printExplained(c, x))
+		} else {
+			errs = append(errs, printSegments(c, x.Segments))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // printExplained prints one line per segment, then the sums.

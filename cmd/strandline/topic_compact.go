@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -54,21 +53,14 @@ standard error. If a partition fails, the others are still compacted.`,
 }
 
 func compactWithProgress(ctx context.Context, progress io.Writer, node *client.Client, topic string, p int32) (pass client.CompactionPass, err error) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		pass, err = node.Compact(ctx, topic, p)
-	}()
-	for {
-		select {
-		case <-done:
-			return pass, err
-		case <-time.After(2 * time.Second):
-			if s, err := node.Compaction(ctx, topic, p); err == nil {
-				human.Fprintf(progress, "%s/%d: %s, %s read\n", topic, p, s.State, humanBytes(s.BytesRead))
-			}
+	defer showProgress(ctx, progress, func(ctx context.Context) string {
+		s, err := node.Compaction(ctx, topic, p)
+		if err != nil {
+			return ""
 		}
-	}
+		return fmt.Sprintf("%s/%d: %s, %s read", topic, p, s.State, humanBytes(s.BytesRead))
+	})()
+	return node.Compact(ctx, topic, p)
 }
 
 func countsText(n client.CompactionCounts) string {

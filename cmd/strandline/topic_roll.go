@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -11,7 +12,7 @@ import (
 )
 
 func topicRollCommand() *cobra.Command {
-	cmd := partitionsCommand("closed", func(ctx context.Context, a *client.Client, topic string, p int32) (int64, error) {
+	cmd := partitionsCommand("closed", nil, func(ctx context.Context, a *client.Client, topic string, p int32) (int64, error) {
 		return 0, a.Roll(ctx, topic, p)
 	})
 	cmd.Use = "roll TOPIC/PARTITION | TOPIC"
@@ -24,7 +25,7 @@ copy" waits for that.`
 }
 
 func topicCopyCommand() *cobra.Command {
-	cmd := partitionsCommand("closed segments are in the bucket", func(ctx context.Context, a *client.Client, topic string, p int32) (int64, error) {
+	cmd := partitionsCommand("closed segments are in the bucket", uploadProgress, func(ctx context.Context, a *client.Client, topic string, p int32) (int64, error) {
 		if err := a.Copy(ctx, topic, p, true); err != nil {
 			return 0, err
 		}
@@ -45,9 +46,21 @@ the records left in active segments. Run "strandline topic roll" first to includ
 	return cmd
 }
 
+func uploadProgress(t client.TopicDetail, partitions []int32) string {
+	left, done := int64(0), 0
+	for _, p := range t.Detail {
+		if _, selected := slices.BinarySearch(partitions, p.Index); selected {
+			if left += p.CopyLagBytes; p.CopyLagBytes == 0 && p.State != "offline" {
+				done++
+			}
+		}
+	}
+	return fmt.Sprintf("uploading: %s left, %d of %d partitions done", humanBytes(left), done, len(partitions))
+}
+
 // partitionsCommand calls do for one partition or for each partition of a topic. do returns the
 // number of disk-only records to report.
-func partitionsCommand(done string, do func(context.Context, *client.Client, string, int32) (int64, error)) *cobra.Command {
+func partitionsCommand(done string, progress func(client.TopicDetail, []int32) string, do func(context.Context, *client.Client, string, int32) (int64, error)) *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
 		Args: exactly("TOPIC/PARTITION or TOPIC"),
@@ -55,6 +68,15 @@ func partitionsCommand(done string, do func(context.Context, *client.Client, str
 			topic, partitions, err := partitionsOf(c, &a, args[0])
 			if err != nil {
 				return err
+			}
+			if progress != nil {
+				defer showProgress(c.Context(), c.ErrOrStderr(), func(ctx context.Context) string {
+					t, err := a.client().Topic(ctx, topic)
+					if err != nil {
+						return ""
+					}
+					return progress(t, partitions)
+				})()
 			}
 			var diskOnly int64
 			for _, p := range partitions {

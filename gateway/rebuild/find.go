@@ -41,7 +41,7 @@ type pair struct {
 
 // findTopic lists a topic's objects and reads every segment's metadata object. Rows alone are not
 // trusted.
-func findTopic(ctx context.Context, b remote.Bucket, id tiers.TopicID, rows []tiers.RemoteSegment) (*topicFinds, error) {
+func findTopic(ctx context.Context, b remote.Bucket, id tiers.TopicID, rows []tiers.RemoteSegment, progress *Progress) (*topicFinds, error) {
 	out := &topicFinds{id: id}
 	pairs, err := out.list(ctx, b)
 	if err != nil {
@@ -62,11 +62,16 @@ func findTopic(ctx context.Context, b remote.Bucket, id tiers.TopicID, rows []ti
 	}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(perTopic)
+	progress.found.Add(int64(len(out.segments)))
 	for _, f := range out.segments {
 		if f.rowState == tiers.DeleteStarted {
-			continue // nobody reads it again
+			progress.checked.Add(1)
+			continue // it is never read again
 		}
-		g.Go(func() error { return f.read(gctx, b, pairs[f.segment.ID]) })
+		g.Go(func() error {
+			defer progress.checked.Add(1)
+			return f.read(gctx, b, pairs[f.segment.ID])
+		})
 	}
 	return out, g.Wait()
 }

@@ -47,12 +47,14 @@ type Options struct {
 	Replaces string
 	Now      func() time.Time
 	Log      hclog.Logger
+	Progress *Progress // optional
 }
 
 // Run rebuilds into s, which must be empty and is unused in a dry run. On error the report is
 // partial. Error kinds: Conflict if the store is not empty, UnknownTopicOrPartition if the bucket
 // holds no cluster, RemoteUnavailable.
 func Run(ctx context.Context, b remote.Bucket, s control.Store, o Options) (Report, error) {
+	o.Progress = cmp.Or(o.Progress, new(Progress))
 	r := &run{bucket: &counted{Bucket: b}, opts: o, began: o.Now()}
 	rep := &r.report
 	*rep = Report{
@@ -101,6 +103,7 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	if r.opts.DryRun {
 		return nil
 	}
+	r.opts.Progress.enter("writing the control plane")
 	if err := r.saveWAL(ctx, claim); err != nil {
 		return err
 	}
@@ -161,6 +164,7 @@ func (r *run) acquire(ctx context.Context, cluster string) (*control.Claim, erro
 
 // read brings r.state to what the bucket proves.
 func (r *run) read(ctx context.Context) error {
+	r.opts.Progress.enter("reading the commit log and the snapshot")
 	err := r.readWAL(ctx)
 	if err != nil {
 		return err
@@ -170,6 +174,7 @@ func (r *run) read(ctx context.Context) error {
 	}
 	r.report.Cluster, r.report.Journal = r.state.Cluster, r.journal
 	r.generation = max(r.generation, r.journal.Newest)
+	r.opts.Progress.enter("reading segment metadata")
 	listed, err := r.listTopics(ctx)
 	if err != nil {
 		return err
@@ -230,7 +235,7 @@ func (r *run) gather(ctx context.Context, listed []tiers.TopicID) ([]*topicFinds
 	g.SetLimit(parallel)
 	for i, id := range listed {
 		g.Go(func() (err error) {
-			finds[i], err = findTopic(gctx, r.bucket, id, rows[id])
+			finds[i], err = findTopic(gctx, r.bucket, id, rows[id], r.opts.Progress)
 			return err
 		})
 	}

@@ -212,7 +212,11 @@ func TestRebuildDryRunChangesNothing(t *testing.T) {
 	orders := c.orders(1)
 	c.copied(orders, 0, 0, 40, tiers.Lineage{{Epoch: 0, Start: 0}})
 	before := c.bucket.Keys("")
-	st, rep, err := c.rebuild(rebuild.Options{DryRun: true})
+	var progress rebuild.Progress
+	st, rep, err := c.rebuild(rebuild.Options{DryRun: true, Progress: &progress})
+	if want := fmt.Sprintf("%d of %[1]d segments checked", rep.Partitions[0].Segments); !strings.HasSuffix(progress.String(), want) {
+		t.Errorf("progress %q, want %q", &progress, want)
+	}
 	c.must(err)
 	if len(st.Topics) != 0 || rep.Partitions[0].LogEnd != 40 || !rep.DryRun {
 		t.Fatalf("%+v %+v", st, rep)

@@ -72,6 +72,28 @@ var _ control.Store = (*Store)(nil)
 // Open connects to the database at url, and creates or migrates the tables. They are in the schema
 // that the URL's search_path parameter names, or else in "strandline".
 func Open(ctx context.Context, url string, o Options) (*Store, error) {
+	return connect(ctx, url, o, (*Store).migrate)
+}
+
+// Inspect is like Open, but does not create or migrate tables. Unless initialized is true, only
+// String, Warnings and Close may be called.
+func Inspect(ctx context.Context, url string) (s *Store, initialized bool, err error) {
+	s, err = connect(ctx, url, Options{}, func(s *Store, ctx context.Context) error {
+		return s.transact(ctx, func(t *tx) error {
+			t.add("BEGIN")
+			if err := t.flush(); err != nil {
+				return err
+			}
+			version, err := t.schemaVersion() // creating a missing schema tests the user's privileges
+			initialized = version > 0
+			t.add("ROLLBACK")
+			return cmp.Or(err, t.flush())
+		})
+	})
+	return s, initialized, err
+}
+
+func connect(ctx context.Context, url string, o Options, prepare func(*Store, context.Context) error) (*Store, error) {
 	const op = "open control database"
 	config, err := parseURL(url)
 	if err != nil {
@@ -96,7 +118,7 @@ func Open(ctx context.Context, url string, o Options) (*Store, error) {
 		s.leases, err = pgxpool.NewWithConfig(ctx, leases)
 	}
 	if err == nil {
-		err = s.migrate(ctx)
+		err = prepare(s, ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(s.explain(op, err), s.Close())

@@ -82,10 +82,21 @@ func (m *Member) awaitHeartbeats(ctx context.Context, selected func(Node) bool) 
 	})
 }
 
+// admit checks that a process with disk may take over the entry n.
+func (s *State) admit(n *Node, disk Disk, process string) error {
+	const op = "join cluster"
+	switch {
+	case s.leased(n) && n.Disk != disk.ID && n.Process != process:
+		return tiers.E(tiers.InvalidConfig, op, "", "node %d is already running (%s): give each node its own node.id", n.ID, cmp.Or(n.Kafka, "starting"))
+	case s.EmptyDisks && n.Disk == "" && disk.HasData:
+		return tiers.E(tiers.InvalidConfig, op, "", "the database was rebuilt without --in-place, and the data directory has older records: start with an empty data directory")
+	}
+	return nil
+}
+
 // register takes over the node's entry. The lock on the data directory proves that a previous
 // process on the same disk has ended. A process on another disk must first lose its lease.
 func (m *Member) register(ctx context.Context, disk Disk) error {
-	const op = "join cluster"
 	if err := m.awaitHeartbeats(ctx, func(n Node) bool { return n.ID == m.o.Node && n.Disk != disk.ID }); err != nil {
 		return err
 	}
@@ -95,11 +106,8 @@ func (m *Member) register(ctx context.Context, disk Disk) error {
 			slices.SortFunc(s.Nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 		}
 		n := s.Node(m.o.Node)
-		switch {
-		case s.leased(n) && n.Disk != disk.ID && n.Process != m.process:
-			return tiers.E(tiers.InvalidConfig, op, "", "node %d is already running (%s): give each node its own node.id", n.ID, cmp.Or(n.Kafka, "starting"))
-		case s.EmptyDisks && n.Disk == "" && disk.HasData:
-			return tiers.E(tiers.InvalidConfig, op, "", "the database was rebuilt without --in-place, and the data directory has older records: start with an empty data directory")
+		if err := s.admit(n, disk, m.process); err != nil {
+			return err
 		}
 		n.Process, n.Rack, n.Version, n.Applied = m.process, m.o.Rack, m.o.Version, Progress{}
 		n.Renewed, n.Lease, n.Confirmed = s.record.Now, m.o.Lease, s.Verified

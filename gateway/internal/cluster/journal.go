@@ -60,8 +60,7 @@ func takeClaim(ctx context.Context, store Store, b remote.Bucket, node tiers.Nod
 	case held.Instance != s.Claim.Instance && rejected != nil && tiers.KindOf(rejected) != tiers.Conflict:
 		return rejected
 	case held.Instance != s.Claim.Instance:
-		return tiers.E(tiers.Conflict, "claim bucket", b.String(), "the bucket holds a cluster that this database does not know: "+
-			"correct the control URL, move a single node with `strandline control import`, restore with `strandline rebuild`, or choose another bucket prefix")
+		return foreignBucketError(b)
 	}
 	if err := control.ResumeJournal(b, store, held.Generation, 0, nil).GuardDowngrade(ctx); err != nil {
 		return err
@@ -77,6 +76,11 @@ func takeClaim(ctx context.Context, store Store, b remote.Bucket, node tiers.Nod
 		return err
 	}
 	return checkClaim(ctx, b, s.Claim)
+}
+
+func foreignBucketError(b remote.Bucket) error {
+	return tiers.E(tiers.Conflict, "claim bucket", b.String(), "the bucket holds a cluster that this database does not know: "+
+		"correct the control URL, move a single node with `strandline control import`, restore with `strandline rebuild`, or choose another bucket prefix")
 }
 
 func checkClaim(ctx context.Context, b remote.Bucket, want Claim) error {

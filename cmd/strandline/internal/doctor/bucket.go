@@ -156,7 +156,7 @@ func (e *checker) missingDirectory(directory string, err error) Check {
 // usedBucket reports whether the data directory has been started with a bucket.
 func (e *checker) usedBucket() bool {
 	_, err := e.fs.Stat(e.c.DataDir + "/" + gateway.StartsFile)
-	return err == nil
+	return err == nil || gateway.IsMember(e.fs, e.c.DataDir)
 }
 
 // reach asks for one object that is not there.

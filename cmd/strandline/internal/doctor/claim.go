@@ -19,6 +19,9 @@ const minAbort = 48 * time.Hour
 
 // claim checks whether a start could acquire the claim. It only reads.
 func (e *checker) claim(ctx context.Context) Check {
+	if e.c.Control != "" {
+		return e.clusterClaim(ctx)
+	}
 	if e.c.DataDir == "" {
 		return skip("bucket.claim", "data_dir is not set")
 	}

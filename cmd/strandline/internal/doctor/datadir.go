@@ -82,6 +82,9 @@ func (e *checker) contents(dir string, st fs.FileInfo) Check {
 	case foreign != "":
 		c.Found = fmt.Sprintf("%s contains %s and no Strandline data", dir, foreign)
 		return c.fail("choose an empty data_dir: this one may belong to another program")
+	case e.c.Control != "": // see the cluster.node check
+	case gateway.IsMember(e.fs, dir):
+		return c.fail("set control to the cluster's database: this data directory belongs to a node of a cluster")
 	case !control && partitions > 0:
 		c.Found = fmt.Sprintf("%s has %d partition directories and no %s", dir, partitions, gateway.ControlFile)
 		return c.fail("run `strandline rebuild --in-place` to recreate it from the bucket and keep the local records; " +

@@ -118,17 +118,18 @@ type Options struct {
 
 // checker is one run. Its fields belong to the goroutine of Run.
 type checker struct {
-	c          gateway.Config
-	l          *gateway.Loaded
-	fs         fsys.FS
-	now        func() time.Time
-	given      remote.Bucket
-	syncsEach  int
-	bucket     remote.Bucket // once it is open
-	running    holder        // who has the lock of the data directory
-	report     Report
-	listen     func(ctx context.Context, network, address string) (net.Listener, error)
-	lookupHost func(ctx context.Context, host string) ([]string, error)
+	c           gateway.Config
+	l           *gateway.Loaded
+	fs          fsys.FS
+	now         func() time.Time
+	given       remote.Bucket
+	hasDatabase bool // the control database is reachable
+	syncsEach   int
+	bucket      remote.Bucket // once it is open
+	running     holder        // who has the lock of the data directory
+	report      Report
+	listen      func(ctx context.Context, network, address string) (net.Listener, error)
+	lookupHost  func(ctx context.Context, host string) ([]string, error)
 }
 
 // Run runs all checks, or stops early when ctx ends.
@@ -149,7 +150,7 @@ func Run(ctx context.Context, o Options) Report {
 	began := e.now()
 	e.report = Report{Status: OK, Checks: []Check{}}
 	for _, group := range []func(context.Context) []Check{
-		e.configuration, e.machine, e.dataDir, e.listeners, e.bucketChecks,
+		e.configuration, e.machine, e.dataDir, e.listeners, e.cluster, e.bucketChecks,
 		func(context.Context) []Check {
 			ended := e.now()
 			return []Check{evaluateClock(ended, ended.Sub(began), ended.Round(0).Sub(began.Round(0)), !unsynchronized())}

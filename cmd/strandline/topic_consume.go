@@ -1,0 +1,244 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
+)
+
+const (
+	// followInterval is the time between checks for new records, and between retries.
+	followInterval = 250 * time.Millisecond
+	// maxReadRetries outlasts a leader failover with the default lease.
+	maxReadRetries = 120
+)
+
+type consumer struct {
+	adminFlags
+	from, since, separator string
+	count                  int
+	follow                 bool
+
+	api      *client.Client
+	topic    client.TopicDetail
+	cursors  map[int32]*cursor
+	out      *bufio.Writer
+	warn     io.Writer
+	terminal bool
+	printed  int
+}
+
+// cursor is the next offset to read in one history of a partition.
+type cursor struct {
+	history int32
+	next    int64
+}
+
+func topicConsumeCommand() *cobra.Command {
+	var r consumer
+	cmd := &cobra.Command{
+		Use:   "consume TOPIC | TOPIC/PARTITION",
+		Short: "Print records",
+		Long: `Prints one record per line, partition by partition, up to the end offsets at the start of
+the command. It reads both tiers through the admin API and commits no offsets.
+
+Values are escaped on a terminal and unchanged in a pipe or file. A null value is an
+empty line. --json prints one object per line with the partition, offset, timestamp, key,
+value and headers, using base64 for binary data.`,
+		Example: `  strandline topic consume orders
+  strandline topic consume orders --from -10 --follow
+  strandline topic consume orders/3 --since 1h -n 100 --json`,
+		Args: exactly("TOPIC or TOPIC/PARTITION"),
+		RunE: func(c *cobra.Command, args []string) error {
+			err := r.run(c, args[0])
+			if r.follow && c.Context().Err() != nil { // an interrupt is the normal end
+				err = nil
+			}
+			return err
+		},
+	}
+	r.add(cmd)
+	cmd.Flags().StringVar(&r.from, "from", "earliest", "start in each partition: earliest, latest, an offset, or -N for the last N offsets")
+	cmd.Flags().StringVar(&r.since, "since", "", "start at a time, such as 2026-05-04T03:02:01Z, or an age, such as 1h")
+	cmd.Flags().IntVarP(&r.count, "count", "n", 0, "stop after this many records")
+	cmd.Flags().BoolVarP(&r.follow, "follow", "f", false, "wait for new records until interrupted")
+	cmd.Flags().StringVarP(&r.separator, "key-separator", "K", "", `print the key and this text before each value; \t is a tab`)
+	return cmd
+}
+
+// startFunc returns the first offset to read in a partition.
+type startFunc func(client.Partition) (int64, error)
+
+func earliest(p client.Partition) (int64, error) { return p.LogStart, nil }
+
+func (r *consumer) startOf(c *cobra.Command) (startFunc, error) {
+	switch n, err := human.Int(r.from); {
+	case c.Flags().Changed("count") && r.count < 1:
+		return nil, errors.New("--count must be at least 1")
+	case r.since != "" && c.Flags().Changed("from"):
+		return nil, errors.New("use only one of --from and --since")
+	case r.since != "":
+		at, err := parseInstant("--since", r.since)
+		return func(p client.Partition) (int64, error) {
+			page, err := r.poll(c.Context(), p.Index, client.Poll{Strategy: "timestamp", Timestamp: &at, Count: 1})
+			return page.From, err
+		}, err
+	case keyword(r.from) == "earliest":
+		return earliest, nil
+	case keyword(r.from) == "latest", n < 0:
+		return func(p client.Partition) (int64, error) { return max(p.LogStart, p.LastStable+n), nil }, nil
+	case err != nil:
+		return nil, fmt.Errorf("--from %q: give earliest, latest, an offset or -N", r.from)
+	default:
+		return func(client.Partition) (int64, error) { return n, nil }, nil
+	}
+}
+
+func (r *consumer) run(c *cobra.Command, target string) error {
+	start, err := r.startOf(c)
+	if err != nil {
+		return usageError{err}
+	}
+	name, only := target, int32(-1)
+	if strings.Contains(target, "/") {
+		if name, only, err = parsePartition(target); err != nil {
+			return err
+		}
+	}
+	file, ok := c.OutOrStdout().(*os.File)
+	r.terminal, r.separator, r.count = ok && term.IsTerminal(int(file.Fd())), expandTabs(r.separator), cmp.Or(r.count, math.MaxInt)
+	r.api, r.out, r.warn, r.cursors = r.client(), bufio.NewWriter(c.OutOrStdout()), c.ErrOrStderr(), map[int32]*cursor{}
+	for ctx := c.Context(); ; start = earliest { // of partitions that are added later
+		if err := r.retry(ctx, func() error { return r.describe(ctx, name, only) }); err != nil {
+			return err
+		}
+		for _, p := range r.topic.Detail {
+			if err := r.read(ctx, p, start); err != nil || r.printed == r.count {
+				return err
+			}
+		}
+		if !r.follow {
+			return nil
+		}
+		if err := pause(ctx, followInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// describe refreshes the offsets of one partition, or of all if only is negative.
+func (r *consumer) describe(ctx context.Context, name string, only int32) error {
+	t, err := r.api.Topic(ctx, name)
+	switch {
+	case err != nil:
+		return err
+	case r.topic.ID != "" && r.topic.ID != t.ID:
+		return fmt.Errorf("topic %s was deleted and recreated: run the command again", name)
+	case int(only) >= len(t.Detail):
+		return fmt.Errorf("partition %s/%d does not exist: the topic has %d partitions", name, only, len(t.Detail))
+	case only >= 0:
+		t.Detail = t.Detail[only : only+1]
+	}
+	r.topic = t
+	for _, p := range t.Detail {
+		if p.State == "offline" {
+			return &client.Problem{Retryable: true, Detail: fmt.Sprintf("partition %s/%d is offline: %s", name, p.Index, p.Reason)}
+		}
+	}
+	return nil
+}
+
+// read prints a partition up to the end offset in p.
+func (r *consumer) read(ctx context.Context, p client.Partition, start startFunc) (err error) {
+	at := r.cursors[p.Index]
+	if at == nil {
+		at = &cursor{history: p.HistoryGen}
+		r.cursors[p.Index] = at
+		at.next, err = start(p)
+	}
+	for history := p.HistoryGen; err == nil; {
+		if history != at.history {
+			return fmt.Errorf("partition %s/%d was purged: run the command again to read its new records", r.topic.Name, p.Index)
+		}
+		if at.next >= p.LastStable || r.printed == r.count {
+			return nil
+		}
+		var page client.Polled
+		page, err = r.poll(ctx, p.Index, client.Poll{Strategy: "offset", Offset: &at.next, Count: min(batchRecords, r.count-r.printed)})
+		if history = page.HistoryGen; err != nil || history != at.history {
+			continue
+		}
+		if page.Skipped > 0 {
+			human.Fprintf(r.warn, "%s/%d: skipped %d deleted offsets\n", r.topic.Name, p.Index, page.Skipped)
+		}
+		if page.Next <= at.next { // a new leader's high watermark can lag
+			err = pause(ctx, followInterval)
+			continue
+		}
+		at.next, err = min(page.Next, p.LastStable), r.print(page, p.LastStable)
+	}
+	return err
+}
+
+func (r *consumer) poll(ctx context.Context, partition int32, req client.Poll) (page client.Polled, err error) {
+	err = r.retry(ctx, func() (err error) {
+		page, err = r.api.Poll(ctx, r.topic.Name, partition, req)
+		return err
+	})
+	return page, err
+}
+
+func (r *consumer) retry(ctx context.Context, request func() error) error {
+	for attempt := 0; ; attempt++ {
+		err := request()
+		if problem, ok := errors.AsType[*client.Problem](err); !ok || !problem.Retryable || attempt == maxReadRetries || pause(ctx, followInterval) != nil {
+			return err
+		}
+		if attempt == 0 {
+			human.Fprintf(r.warn, "retrying: %v\n", err)
+		}
+	}
+}
+
+// print writes the records of a page that are below end.
+func (r *consumer) print(page client.Polled, end int64) error {
+	text := func(b []byte) string {
+		if r.terminal {
+			return human.Escape(string(b))
+		}
+		return string(b)
+	}
+	for _, record := range page.Records {
+		switch {
+		case record.Offset >= end:
+			continue
+		case r.json:
+			fmt.Fprintln(r.out, encodeRecord(page.Partition, record))
+		case r.separator != "":
+			fmt.Fprintln(r.out, text(record.Key)+r.separator+text(record.Value))
+		default:
+			fmt.Fprintln(r.out, text(record.Value))
+		}
+		r.printed++
+	}
+	return r.out.Flush()
+}
+
+// encodeRecord returns a record's JSON with an additional partition field.
+func encodeRecord(partition int32, r client.Record) string {
+	raw, _ := r.MarshalJSON() // every record can be encoded
+	return fmt.Sprintf(`{"partition":%d,%s`, partition, raw[1:])
+}
