@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// maxTopicSeries limits the upload lag series to the topics with the largest lag.
+// maxTopicSeries limits a per-topic metric to the topics with the largest values.
 const maxTopicSeries = 200
 
 // pressure collects upload lag and job queue metrics.

@@ -403,6 +403,7 @@ func (n *Node) openGroups(ctx context.Context) error {
 		return err
 	}
 	n.groups = c
+	n.d.Registry.MustRegister(newUsageMetrics(n.broker, c))
 	n.onStop("close the groups", c.Close)
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 func clusterCommand() *cobra.Command {
@@ -78,9 +79,9 @@ func checkCluster(c client.Cluster) error {
 }
 
 func printCluster(w io.Writer, c client.Cluster) error {
-	fmt.Fprintf(w, "cluster %s\npartitions: %d, without a leader: %d, under-replicated: %d, being reassigned: %d\n", c.ClusterID, c.Partitions, c.Leaderless, c.UnderReplicated, c.Reassigning)
+	human.Fprintf(w, "cluster %s\npartitions: %d, without a leader: %d, under-replicated: %d, being reassigned: %d\n", c.ClusterID, c.Partitions, c.Leaderless, c.UnderReplicated, c.Reassigning)
 	if c.Stale != "" {
-		fmt.Fprintf(w, "warning: this status may be outdated: %s\n", c.Stale)
+		human.Fprintf(w, "warning: this status may be outdated: %s\n", c.Stale)
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "NODE\tSTATUS\tKAFKA\tRACK\tLEADERS\tIN SYNC\tVERSION")
@@ -91,7 +92,7 @@ func printCluster(w io.Writer, c client.Cluster) error {
 		if n.Controller {
 			n.Status += ", controller"
 		}
-		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%d\t%d/%d\t%s\n", n.ID, n.Status, cmp.Or(n.Kafka, "-"), cmp.Or(n.Rack, "-"), n.Leaders, n.InSync, n.Replicas, n.Version)
+		human.Fprintf(tw, "%d\t%s\t%s\t%s\t%d\t%d/%d\t%s\n", n.ID, n.Status, cmp.Or(n.Kafka, "-"), cmp.Or(n.Rack, "-"), n.Leaders, n.InSync, n.Replicas, n.Version)
 	}
 	return tw.Flush()
 }
@@ -110,7 +111,7 @@ func nodeCommand(name, short string, run func(*cobra.Command, *client.Client, in
 			}
 			done, err := run(c, a.client(), int32(node))
 			if err == nil {
-				_, err = fmt.Fprintf(c.OutOrStdout(), done+"\n", node)
+				_, err = human.Fprintf(c.OutOrStdout(), done+"\n", node)
 			}
 			return err
 		},
@@ -144,7 +145,7 @@ func printAssignments(w io.Writer, assignments []client.Assignment) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "\nPARTITION\tLEADER\tREPLICAS\tIN SYNC\tMOVING TO")
 	for _, a := range assignments {
-		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%s\n", a.Partition, list(a.Leader), list(a.Replicas...), list(a.InSync...), list(a.Target...))
+		human.Fprintf(tw, "%d\t%s\t%s\t%s\t%s\n", a.Partition, list(a.Leader), list(a.Replicas...), list(a.InSync...), list(a.Target...))
 	}
 	return tw.Flush()
 }

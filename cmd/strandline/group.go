@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -24,10 +25,10 @@ func groupListCommand() *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List the groups",
+		Short: "List groups with their lag",
 		Args:  exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
-			groups, err := a.client().Groups(c.Context())
+			groups, err := a.client().GroupsWithLag(c.Context())
 			if err != nil {
 				return err
 			}
@@ -35,9 +36,9 @@ func groupListCommand() *cobra.Command {
 				return printJSON(c, groups)
 			}
 			tw := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
-			fmt.Fprintln(tw, "GROUP\tTYPE\tSTATE\tMEMBERS\tPROTOCOL")
+			fmt.Fprintln(tw, "GROUP\tTYPE\tSTATE\tMEMBERS\tPROTOCOL\tLAG")
 			for _, g := range groups {
-				human.Fprintf(tw, "%s\t%s\t%s\t%d\t%s\n", g.ID, g.Type, g.State, g.Members, orDash(g.ProtocolType))
+				human.Fprintf(tw, "%s\t%s\t%s\t%d\t%s\t%s\n", g.ID, g.Type, g.State, g.Members, orDash(g.ProtocolType), known(*cmp.Or(g.Lag, new(int64(-1)))))
 			}
 			return tw.Flush()
 		},

@@ -45,7 +45,7 @@ func topicCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "topic", Short: "Manage topics and their records"}
 	group(cmd)
 	cmd.AddCommand(topicCreateCommand(), topicListCommand(), topicDescribeCommand(), topicConfigCommand(), topicRollCommand(), topicCopyCommand(), topicTrimCommand(), topicRetainCommand(), topicPurgeCommand(), topicDeleteCommand(), topicReopenCommand())
-	cmd.AddCommand(topicSwitchCommand(), topicCompactCommand(), topicProduceCommand(), topicConsumeCommand())
+	cmd.AddCommand(topicSwitchCommand(), topicCompactCommand(), topicProduceCommand(), topicConsumeCommand(), topicAddPartitionsCommand())
 	return cmd
 }
 
@@ -119,10 +119,10 @@ func topicListCommand() *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List the topics",
+		Short: "List topics with their sizes",
 		Args:  exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
-			topics, err := a.client().Topics(c.Context())
+			topics, err := a.client().TopicsWithSizes(c.Context())
 			if err != nil {
 				return err
 			}
@@ -130,9 +130,13 @@ func topicListCommand() *cobra.Command {
 				return printJSON(c, topics)
 			}
 			tw := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
-			fmt.Fprintln(tw, "TOPIC\tPARTITIONS\tID\tSETTINGS")
+			fmt.Fprintln(tw, "TOPIC\tPARTITIONS\tID\tSIZE\tLOCAL\tREMOTE\tSETTINGS")
 			for _, t := range topics {
-				human.Fprintf(tw, "%s\t%d\t%s\t%s\n", t.Name, t.Partitions, t.ID, settingsText(t.Configs))
+				total, local, remote := "-", "-", "-"
+				if s := t.Size; s != nil && s.Unavailable == 0 {
+					total, local, remote = humanBytes(s.TotalBytes), humanBytes(s.LocalBytes), humanBytes(s.RemoteBytes)
+				}
+				human.Fprintf(tw, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", t.Name, t.Partitions, t.ID, total, local, remote, settingsText(t.Configs))
 			}
 			return tw.Flush()
 		},

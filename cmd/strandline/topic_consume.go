@@ -184,10 +184,6 @@ func (r *consumer) read(ctx context.Context, p client.Partition, start startFunc
 		if page.Skipped > 0 {
 			human.Fprintf(r.warn, "%s/%d: skipped %d deleted offsets\n", r.topic.Name, p.Index, page.Skipped)
 		}
-		if page.Next <= at.next { // a new leader's high watermark can lag
-			err = pause(ctx, followInterval)
-			continue
-		}
 		at.next, err = min(page.Next, p.LastStable), r.print(page, p.LastStable)
 	}
 	return err
@@ -196,6 +192,10 @@ func (r *consumer) read(ctx context.Context, p client.Partition, start startFunc
 func (r *consumer) poll(ctx context.Context, partition int32, req client.Poll) (page client.Polled, err error) {
 	err = r.retry(ctx, func() (err error) {
 		page, err = r.api.Poll(ctx, r.topic.Name, partition, req)
+		if err == nil && req.Offset != nil && page.Next <= *req.Offset && page.HistoryGen == r.cursors[partition].history {
+			// A new leader's high watermark can lag.
+			err = &client.Problem{Retryable: true, Detail: fmt.Sprintf("the end of %s/%d moved back to offset %d", r.topic.Name, partition, page.End)}
+		}
 		return err
 	})
 	return page, err

@@ -27,6 +27,7 @@ type peerMethods struct {
 	produce    mesh.Method[remoteShare, []tiers.Offset]
 	checkEmpty mesh.Method[string, struct{}]
 	groups     mesh.Method[tiers.NodeID, []client.Group]
+	groupLags  mesh.Method[tiers.NodeID, []client.Group]
 	traffic    mesh.Method[tiers.NodeID, client.Cost]
 }
 
@@ -40,6 +41,7 @@ func (s *Server) registerMethods() {
 		produce:    mesh.Register(m, "admin.produce", s.produceShare),
 		checkEmpty: mesh.Register(m, "admin.check-empty", s.checkGroupEmpty),
 		groups:     mesh.Register(m, "admin.groups", s.localGroups),
+		groupLags:  mesh.Register(m, "admin.group-lags", s.localGroupsWithLag),
 		traffic:    mesh.Register(m, "admin.traffic", s.localTraffic),
 	}
 	for _, rt := range s.routes() {

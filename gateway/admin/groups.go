@@ -19,7 +19,11 @@ import (
 )
 
 func (s *Server) listGroups(w http.ResponseWriter, r *http.Request) error {
-	lists, errs := onEveryNode(r.Context(), s, s.peers.groups)
+	method := s.peers.groups
+	if r.URL.Query().Get("lag") == "true" {
+		method = s.peers.groupLags
+	}
+	lists, errs := onEveryNode(r.Context(), s, method)
 	if err := cmp.Or(errs...); err != nil {
 		return err
 	}

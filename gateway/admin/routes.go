@@ -75,12 +75,13 @@ func (s *Server) nodeRoutes() []route {
 func (s *Server) topicRoutes() []route {
 	wait, background := optional{client.Wait{}}, responses{202: nil, 204: nil}
 	return []route{
-		{"GET /v1/topics", scopeRead, s.listTopics, "List topics", nil, returns(client.Topics{})},
+		{"GET /v1/topics?sizes=boolean", scopeRead, s.listTopics, "List topics", nil, returns(client.Topics{})},
 		{"POST /v1/topics", scopeAdmin, s.createTopic, "Create topic", client.NewTopic{}, responses{200: client.Topic{}, 201: client.Topic{}}},
 		{"GET " + topicPath, scopeRead, s.getTopic, "Describe topic", nil, returns(client.TopicDetail{})},
 		{"DELETE " + topicPath, scopeAdmin, s.deleteTopic, "Delete topic", nil, noContent()},
 		{"GET " + topicPath + "/configs", scopeRead, s.getConfigs, "Get topic settings", nil, returns(client.Configs{})},
 		{"PATCH " + topicPath + "/configs?check_only=boolean", scopeAdmin, s.patchConfigs, "Change topic settings", map[string]*string{}, responses{200: client.ConfigCheck{}, 204: nil}},
+		{"POST " + topicPath + "/partitions", scopeAdmin, s.addPartitions, "Add partitions", client.PartitionCount{}, returns(client.Topic{})},
 		{"POST " + topicPath + "/purge", scopeAdmin, s.purgeTopic, "Purge topic", client.Purge{}, returns(client.Purged{})},
 		{"GET " + topicPath + "/switch", scopeRead, s.getSwitch, "Get switch status", nil, returns(client.SwitchStatus{})},
 		{"POST " + topicPath + "/switch", scopeAdmin, s.switchTopic, "Switch topic", client.Switch{}, returns(client.SwitchStatus{})},
@@ -111,7 +112,7 @@ func (s *Server) recordRoutes() []route {
 
 func (s *Server) groupRoutes() []route {
 	return []route{
-		{"GET /v1/groups", scopeRead, s.listGroups, "List groups", nil, returns(client.Groups{})},
+		{"GET /v1/groups?lag=boolean", scopeRead, s.listGroups, "List groups", nil, returns(client.Groups{})},
 		{"GET /v1/groups/{group}", scopeRead, s.getGroup, "Describe group", nil, returns(client.GroupDetail{})},
 		{"DELETE /v1/groups/{group}", scopeAdmin, s.deleteGroup, "Delete group", nil, noContent()},
 		{"POST /v1/groups/{group}/reset", scopeAdmin, s.resetGroup, "Reset group offsets", client.Reset{}, returns(client.ResetDone{})},

@@ -12,10 +12,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-func (s *Server) listTopics(w http.ResponseWriter, _ *http.Request) error {
+func (s *Server) listTopics(w http.ResponseWriter, r *http.Request) error {
 	out := client.Topics{Topics: []client.Topic{}}
-	for _, t := range s.o.Broker.Catalog().Topics() {
+	topics := s.o.Broker.Catalog().Topics()
+	for _, t := range topics {
 		out.Topics = append(out.Topics, topicOf(t))
+	}
+	if r.URL.Query().Get("sizes") == "true" {
+		s.setSizes(r.Context(), topics, out.Topics)
 	}
 	return writeJSON(w, http.StatusOK, out)
 }
@@ -53,6 +57,20 @@ func (s *Server) createTopic(w http.ResponseWriter, r *http.Request) error {
 	}
 	w.Header().Set("Location", "/v1/topics/"+url.PathEscape(t.Name))
 	return writeJSON(w, http.StatusCreated, topicOf(t))
+}
+
+func (s *Server) addPartitions(w http.ResponseWriter, r *http.Request) error {
+	var in client.PartitionCount
+	if err := readJSON(r, &in, false); err != nil {
+		return err
+	}
+	t, err := s.o.Broker.AddPartitions(r.Context(), r.PathValue("topic"), in.Partitions, in.CheckOnly)
+	if err != nil {
+		return err
+	}
+	out := topicOf(t)
+	out.Partitions = int(in.Partitions) // also after a check
+	return writeJSON(w, http.StatusOK, out)
 }
 
 // topic finds the topic that the path names.

@@ -79,6 +79,11 @@ func (c *Client) CreateTopic(ctx context.Context, t NewTopic) (out Topic, err er
 	return out, c.do(ctx, http.MethodPost, "/v1/topics", t, &out)
 }
 
+// AddPartitions increases a topic's partition count.
+func (c *Client) AddPartitions(ctx context.Context, topic string, to PartitionCount) (out Topic, err error) {
+	return out, c.do(ctx, http.MethodPost, topicPath(topic)+"/partitions", to, &out)
+}
+
 // DeleteTopic removes a topic in both tiers.
 func (c *Client) DeleteTopic(ctx context.Context, name string) error {
 	return c.do(ctx, http.MethodDelete, topicPath(name), nil, nil)
@@ -160,6 +165,10 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 		return fmt.Errorf("%s %s: %w", method, path, err)
 	}
 	if resp.StatusCode/100 == 2 {
+		if text, ok := out.(*string); ok {
+			*text = string(raw)
+			return nil
+		}
 		if out == nil || len(raw) == 0 {
 			return nil
 		}

@@ -15,6 +15,7 @@ type Group struct {
 	ProtocolType string `json:"protocol_type"` // "consumer" for consumers; empty: it never had members, only offsets
 	Generation   int32  `json:"generation"`
 	Members      int    `json:"members"`
+	Lag          *int64 `json:"lag,omitempty"` // only from GroupsWithLag; -1 if unknown
 }
 
 // GroupDetail is a group with its members and offsets.

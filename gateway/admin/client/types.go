@@ -41,7 +41,8 @@ type Topic struct {
 	ID         string            `json:"id"`
 	Partitions int               `json:"partitions"`
 	CreatedAt  time.Time         `json:"created_at"`
-	Configs    map[string]string `json:"configs"` // only what was set
+	Configs    map[string]string `json:"configs"`        // only what was set
+	Size       *TopicSize        `json:"size,omitempty"` // only from TopicsWithSizes
 }
 
 // TopicDetail is a topic with its partitions.
@@ -160,6 +161,12 @@ type NewTopic struct {
 	Replication *int16            `json:"replication_factor,omitempty"` // nil: the node's default
 	Configs     map[string]string `json:"configs,omitempty"`
 	CheckOnly   bool              `json:"check_only,omitempty"`
+}
+
+// PartitionCount is a request to increase a topic's partition count.
+type PartitionCount struct {
+	Partitions int32 `json:"partitions"` // the new total
+	CheckOnly  bool  `json:"check_only,omitempty"`
 }
 
 // ConfigEntry is a setting of a topic.

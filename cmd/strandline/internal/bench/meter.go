@@ -1,11 +1,8 @@
 package bench
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"runtime"
 	"strconv"
 	"strings"
@@ -13,6 +10,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
 const (
@@ -158,36 +157,21 @@ const (
 // serverMetrics reads the metrics of the server's process, those of them that a
 // report needs.
 func serverMetrics(ctx context.Context, admin string) (out map[string]float64, err error) {
-	if !strings.Contains(admin, "://") {
-		admin = "http://" + admin
-	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(admin, "/")+"/metrics", nil)
+	text, err := client.FromEnvironment(admin).Metrics(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("metrics of the server: %w", err)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return nil, fmt.Errorf("metrics of the server: %w (is --admin its admin address?)", err)
-	}
-	defer func() { err = errors.Join(err, resp.Body.Close()) }()
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("metrics of the server: %s returned %s (is --admin its admin address?)", req.URL, resp.Status)
+		return nil, fmt.Errorf("read metrics from --admin %s: %w", admin, err)
 	}
 	out = make(map[string]float64)
-	sc := bufio.NewScanner(resp.Body)
-	for sc.Scan() {
-		name, value, ok := strings.Cut(sc.Text(), " ")
+	for line := range strings.SplitSeq(text, "\n") {
+		name, value, ok := strings.Cut(line, " ")
 		if !ok || (name != metricCPU && name != metricRSS && name != metricFiles && name != metricDown) {
 			continue
 		}
 		if out[name], err = strconv.ParseFloat(value, 64); err != nil {
 			return nil, fmt.Errorf("metrics of the server: %s: %w", name, err)
 		}
-	}
-	if err := sc.Err(); err != nil {
-		return nil, fmt.Errorf("metrics of the server: %w", err)
 	}
 	return out, nil
 }

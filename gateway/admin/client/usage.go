@@ -1,0 +1,34 @@
+package client
+
+import (
+	"context"
+	"net/http"
+)
+
+// TopicSize is the size of a topic's segments on its leaders.
+type TopicSize struct {
+	LocalBytes  int64 `json:"local_bytes"`
+	RemoteBytes int64 `json:"remote_bytes"`
+	TotalBytes  int64 `json:"total_bytes"`            // counts a segment in both tiers once
+	Unavailable int   `json:"unavailable_partitions"` // missing from the sums
+}
+
+// TopicsWithSizes is like Topics, and sets Topic.Size.
+func (c *Client) TopicsWithSizes(ctx context.Context) ([]Topic, error) {
+	var out Topics
+	err := c.do(ctx, http.MethodGet, "/v1/topics?sizes=true", nil, &out)
+	return out.Topics, err
+}
+
+// GroupsWithLag is like Groups, and sets Group.Lag.
+func (c *Client) GroupsWithLag(ctx context.Context) ([]Group, error) {
+	var out Groups
+	err := c.do(ctx, http.MethodGet, "/v1/groups?lag=true", nil, &out)
+	return out.Groups, err
+}
+
+// Metrics returns the node's metrics in the Prometheus text format.
+func (c *Client) Metrics(ctx context.Context) (text string, err error) {
+	err = c.do(ctx, http.MethodGet, "/metrics", nil, &text)
+	return text, err
+}
