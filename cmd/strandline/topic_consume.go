@@ -169,6 +169,10 @@ func (r *consumer) read(ctx context.Context, p client.Partition, start startFunc
 		r.cursors[p.Index] = at
 		at.next, err = start(p)
 	}
+	if err == nil && at.next < p.LogStart {
+		r.reportSkipped(p.Index, p.LogStart-at.next)
+		at.next = p.LogStart
+	}
 	for history := p.HistoryGen; err == nil; {
 		if history != at.history {
 			return fmt.Errorf("partition %s/%d was purged: run the command again to read its new records", r.topic.Name, p.Index)
@@ -182,11 +186,15 @@ func (r *consumer) read(ctx context.Context, p client.Partition, start startFunc
 			continue
 		}
 		if page.Skipped > 0 {
-			human.Fprintf(r.warn, "%s/%d: skipped %d deleted offsets\n", r.topic.Name, p.Index, page.Skipped)
+			r.reportSkipped(p.Index, page.Skipped)
 		}
 		at.next, err = min(page.Next, p.LastStable), r.print(page, p.LastStable)
 	}
 	return err
+}
+
+func (r *consumer) reportSkipped(partition int32, offsets int64) {
+	human.Fprintf(r.warn, "%s/%d: skipped %d deleted offsets\n", r.topic.Name, partition, offsets)
 }
 
 func (r *consumer) poll(ctx context.Context, partition int32, req client.Poll) (page client.Polled, err error) {

@@ -61,6 +61,14 @@ func TestRecordCommandErrors(t *testing.T) {
 	s.refused(1, "has 2 partitions", "topic", "consume", "orders/2")
 }
 
+func TestConsumeReportsDeletedOffsets(t *testing.T) {
+	s := newShell(t)
+	s.must("topic", "trim", "orders/0", "--to", "3", "--yes")
+	if out, errs, _ := s.run("topic", "consume", "orders", "--from", "1"); out != "v\n" || errs != "orders/0: skipped 2 deleted offsets\n" {
+		t.Errorf("%q, %q", out, errs)
+	}
+}
+
 type writerFunc func(string)
 
 func (f writerFunc) Write(b []byte) (int, error) { f(string(b)); return len(b), nil }
