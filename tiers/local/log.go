@@ -64,7 +64,7 @@ type Options struct {
 	Short func(end, durable tiers.Offset) (owed bool, err error)
 	Now   func() time.Time
 	Log   hclog.Logger
-	// OnlyCopyBelow is the end of the offsets that no replica or WAL can restore. Below it, recovery
+	// OnlyCopyBelow is the end of the offsets that may have no other copy. Below it, recovery
 	// truncates only an interrupted write, and reports other corruption as Damage.
 	OnlyCopyBelow tiers.Offset
 }

@@ -198,7 +198,7 @@ func skipCorrupt(w *walker, pos int64, least, from tiers.Offset, err error) (bat
 // refill makes the indexes in memory again from the headers of its batches
 // that end at or below o, and returns where they end.
 func (s *segment) refill(w *walker, o tiers.Offset, interval int64) (pos int64, err error) {
-	for pos < w.end {
+	for pos < w.end && s.next < o {
 		h, err := w.header(pos, s.next)
 		if errors.As(err, new(damage)) {
 			again, at, ok, rerr := w.resync(pos, w.end, s.next, o)

@@ -112,8 +112,11 @@ func (r *rescan) scan(i int) (cut int64, err error) {
 		}
 		h, b, err := r.nextBatch(w, pos)
 		if d, damaged := errors.AsType[damage](err); damaged {
-			if truncate, err := r.mayTruncate(i, w, pos); truncate || err != nil {
-				return pos, err
+			if truncate, err := r.mayTruncate(i, w, pos); err != nil {
+				return -1, err
+			} else if truncate {
+				r.saveTail(w, pos)
+				return pos, nil
 			}
 			if pos, err = r.keepDamage(s, w, d); err != nil {
 				return -1, err

@@ -16,7 +16,7 @@ func Salvage(r io.ReaderAt, size int64, offsets Range, valid func(batch.Header, 
 	w := newWalker(r, size, offsets.To, int(min(scanWindow, size)))
 	next := offsets.From
 	for pos := int64(0); pos < size; {
-		h, b, err := w.batch(pos, next)
+		h, b, err := w.following(pos, next)
 		if errors.As(err, new(damage)) {
 			var found bool
 			if h, pos, found, err = w.resync(pos, size, next, offsets.To); err != nil {
@@ -117,4 +117,37 @@ func (l *Log) SetAside(o, end tiers.Offset) error {
 	s.time.doom()
 	l.setSegments(slices.Clone(l.segs[1:]))
 	return l.fs.SyncDir(l.dir)
+}
+
+// SaveFrom preserves the segments that TruncateDamaged(o) would change, under names that the log
+// never opens or deletes.
+func (l *Log) SaveFrom(o tiers.Offset) (err error) {
+	for i, s := range l.segs[l.current.floor(o):] {
+		name := l.savedName(s.base)
+		switch size, _ := s.extent(); {
+		case size == 0:
+			continue
+		case i == 0: // it is truncated in place
+			err = l.copyFile(name, io.NewSectionReader(s.log, 0, size))
+		default:
+			err = l.fs.Link(s.path(logSuffix), name)
+		}
+		if err != nil {
+			return err
+		}
+		l.o.Log.Warn("saved a segment before truncation; delete the file once the replica is in sync", "file", name)
+	}
+	return l.fs.SyncDir(l.dir)
+}
+
+// TruncateDamaged is like TruncateTo, but does not read the batch at o, and starts a new segment
+// there. o must be the base of a segment or the end of a valid batch.
+func (l *Log) TruncateDamaged(o tiers.Offset) error {
+	if err := l.usable("truncate"); err != nil || o < l.segs[0].base || o >= l.end {
+		return err
+	}
+	if err := l.lower(o, min(o, l.LogStart()), func() error { return l.cutTo(o) }); err != nil {
+		return err
+	}
+	return l.Roll()
 }

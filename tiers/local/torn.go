@@ -10,25 +10,21 @@ import (
 	"io"
 	"path"
 	"slices"
+	"strconv"
 
+	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
 // sectorSize is the smallest unit that a power failure leaves unwritten.
 const sectorSize = 512
 
-// nextBatch returns the batch at pos if it continues the log. The CRC covers neither the base offset
-// nor the leader epoch, so a wrong value must not be blamed on the batches that follow it.
+// nextBatch returns the batch at pos if it continues the log. The CRC does not cover the leader
+// epoch, so a wrong value must not be blamed on the batches that follow it.
 func (r *rescan) nextBatch(w *walker, pos int64) (batch.Header, []byte, error) {
-	h, b, err := w.batch(pos, r.next)
+	h, b, err := w.following(pos, r.next)
 	if err != nil {
 		return h, nil, err
-	}
-	if h.BaseOffset > r.next {
-		after, err := newWalker(w.r, w.end, w.upto, batch.HeaderSize).header(pos+h.Size(), r.next)
-		if err == nil && after.BaseOffset == r.next+h.Next()-h.BaseOffset {
-			return h, nil, damage{pos, "its base offset contradicts the adjacent batches"}
-		}
 	}
 	if h.LeaderEpoch >= 0 && h.LeaderEpoch < r.ends.Last() {
 		if saved, err := decodeEpochs(r.onDisk); err == nil && r.next < r.o.OnlyCopyBelow && saved.EpochFor(h.BaseOffset) == h.LeaderEpoch {
@@ -51,8 +47,13 @@ func (r *rescan) mayTruncate(i int, w *walker, pos int64) (bool, error) {
 		return false, nil
 	}
 	h, at, found, err := w.resync(pos, w.end, r.next+1, w.upto)
-	if err != nil || !found {
-		return true, err
+	if err != nil {
+		return false, err
+	}
+	if !found {
+		end, err := r.writtenEnd(w, pos)
+		r.point = max(r.point, end) // the next segment starts after the corrupt batches
+		return end == r.next, err
 	}
 	for o := range r.snapshots {
 		if o > h.BaseOffset { // the log is synced before a producer snapshot is written
@@ -63,16 +64,49 @@ func (r *rescan) mayTruncate(i int, w *walker, pos int64) (bool, error) {
 	if err == nil && !torn {
 		torn, err = embeds(w, pos, at)
 	}
-	if err == nil && torn {
-		// Corruption can look the same, so the valid batches are preserved if there is space.
-		name := path.Join(r.dir, fileName(h.BaseOffset, ".truncated"+straySuffix))
-		if err := r.copyFile(name, io.NewSectionReader(w.r, at, w.end-at)); err != nil {
-			r.o.Log.Error("failed to save the batches that follow an interrupted write", "file", name, "err", err)
-		} else {
-			r.o.Log.Warn("saved the batches that follow an interrupted write", "file", name)
+	return torn, err
+}
+
+// writtenEnd returns the end offset of the corrupt batches at pos that were written completely. The
+// record count confirms the offsets, since the CRC cannot.
+func (r *rescan) writtenEnd(w *walker, pos int64) (tiers.Offset, error) {
+	for end := r.next; ; {
+		h, err := w.header(pos, end)
+		if err != nil && !errors.As(err, new(damage)) {
+			return end, err
+		}
+		if err != nil || h.BaseOffset != end || h.Count != h.LastOffsetDelta+1 {
+			return end, nil
+		}
+		if torn, err := r.hasUnwrittenSector(w, pos, pos+h.Size()); torn || err != nil {
+			return end, err
+		}
+		pos, end = pos+h.Size(), h.Next()
+	}
+}
+
+// saveTail copies the bytes that recovery is about to truncate, because corruption can look like an
+// interrupted write. A full disk must not prevent the recovery, so a failure is only logged.
+func (r *rescan) saveTail(w *walker, pos int64) {
+	if r.next >= r.o.OnlyCopyBelow {
+		return
+	}
+	name := r.savedName(r.next)
+	if err := r.copyFile(name, io.NewSectionReader(w.r, pos, w.end-pos)); err != nil {
+		r.o.Log.Error("failed to save an invalid log tail", "file", name, "err", err)
+	} else {
+		r.o.Log.Warn("saved an invalid log tail; after a crash, it is usually an interrupted write", "file", name)
+	}
+}
+
+// savedName returns an unused path for truncated bytes that start at offset o.
+func (f logDir) savedName(o tiers.Offset) string {
+	for n, suffix := 2, ""; ; n, suffix = n+1, "."+strconv.Itoa(n) {
+		name := path.Join(f.dir, fileName(o, ".truncated"+suffix+straySuffix))
+		if _, err := f.fs.Stat(name); err != nil {
+			return name
 		}
 	}
-	return torn, err
 }
 
 // hasUnwrittenSector reports whether a sector that overlaps [pos, end) has only zeros from pos on.

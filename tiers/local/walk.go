@@ -117,6 +117,24 @@ func (w *walker) batch(pos int64, least tiers.Offset) (batch.Header, []byte, err
 	return h, b, nil
 }
 
+// following is like batch for the successor of a batch that ends at next. The CRC does not cover the
+// base offset, so a wrong value must not be blamed on the batches after it.
+func (w *walker) following(pos int64, next tiers.Offset) (batch.Header, []byte, error) {
+	h, err := w.header(pos, next)
+	if err != nil {
+		return h, nil, err
+	}
+	if h.BaseOffset > next {
+		switch after, err := w.header(pos+h.Size(), next); {
+		case err != nil && !errors.As(err, new(damage)):
+			return h, nil, err
+		case err == nil && after.BaseOffset == next+h.Next()-h.BaseOffset:
+			return h, nil, damage{pos, "its base offset contradicts the adjacent batches"}
+		}
+	}
+	return w.batch(pos, next)
+}
+
 // resync looks for the first valid batch that begins behind pos and below limit
 // and whose base offset is in [least, most). ok is false if there is none.
 func (w *walker) resync(pos, limit int64, least, most tiers.Offset) (h batch.Header, at int64, ok bool, err error) {
