@@ -83,8 +83,9 @@ func TestLocalLossBeforeUpload(t *testing.T) {
 					s.t.Error("the damaged file was deleted")
 				}
 			},
-			"rebuilt":  func(s *site) { s.evictPastGap(40); s.rebuild(false) },
-			"switched": (*site).switchTopic,
+			"rebuilt":              func(s *site) { s.evictPastGap(40); s.rebuild(false) },
+			"switched":             (*site).switchTopic,
+			"switched and evicted": func(s *site) { s.switchTopic(); s.evictPastGap(40) },
 		} {
 			t.Run(name+"/"+then, func(t *testing.T) {
 				s := backlog(t, tc.uploaded)
@@ -212,4 +213,22 @@ func TestRemovedFirstSegmentIsReported(t *testing.T) {
 	s.wantUnreadable(0, 10)
 	s.must(s.acceptLoss())
 	s.wantNormalService(40, 0, 10)
+}
+
+func TestDamagedCopyOfTheWALIsConsolidatedAgain(t *testing.T) {
+	for _, verify := range []bool{false, true} {
+		s := newSite(t, objectFirst)
+		s.write(0, 10)
+		eventually(t, "consolidation", func() bool { return mustOwner(t, s.Node).View().LocalLogEnd == 10 })
+		s.editSegment(0, func(f fsys.File, _ int64) error {
+			_, err := f.WriteAt([]byte{0xff}, 16) // the magic of the first batch
+			return err
+		})
+		if verify && len(s.verify(true).Repairs) != 1 {
+			t.Error("verify repaired nothing")
+		}
+		s.must(s.api.Roll(t.Context(), "orders", 0))
+		s.evictPastGap(10)
+		s.wantNormalService(10, 0, 0)
+	}
 }

@@ -162,14 +162,6 @@ func TestTVP2(t *testing.T) {
 	equal(t, prefix(seg(120, 3, 110)).PruneBound(), 100)
 }
 
-func TestTVL12(t *testing.T) {
-	log := remoteindex.Truth{Lineage: lin(2, 0), Bound: 100}
-	equal(t, ClassicStart(bucket(State{}, seg(20, 1, 0), seg(60, 2, 20)).Remote, log, 60), 20)
-	equal(t, ClassicStart(bucket(State{}).Remote, log, 60), 60)
-	log.Start = 30
-	equal(t, ClassicStart(bucket(State{}, seg(60, 2, 20)).Remote, log, 60), 30)
-}
-
 func TestDiscarded(t *testing.T) {
 	for name, c := range map[string]struct {
 		Tiers

@@ -8,15 +8,6 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// ClassicStart returns the cross-tier start of a partition that is being sealed: the lowest offset
-// of the log that a remote segment or the leader's disk holds (SEAL-L12).
-func ClassicStart(x *remoteindex.Index, log remoteindex.Truth, localStart tiers.Offset) tiers.Offset {
-	if first, ok := x.Next(log.Start-1, log); ok {
-		localStart = min(localStart, first.From)
-	}
-	return max(log.Start, localStart)
-}
-
 // Diverged returns the remote segments that hold records outside the authoritative lineage. An
 // unclean election or a lower seal discarded these records after they were uploaded (SEAL-L13).
 func (t Tiers) Diverged() (diverged []tiers.RemoteSegment) {

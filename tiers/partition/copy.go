@@ -242,6 +242,7 @@ func (r uploadDone) on(s *state) {
 	case r.err != nil:
 		s.deleter.addLeftover(r.seg)
 		s.uploader.fail(s, r.seg, r.err)
+		s.reconsolidateLost()
 	case r.tokens != s.tokens():
 		s.uploader.discard(s, r.attempt)
 	default:

@@ -15,14 +15,13 @@ import (
 )
 
 // lostRanges returns, in order, the local ranges that overlap [from, end) and that a scan by this
-// owner found lost. It is empty if a replica or the WAL may restore them, and for a switched
-// partition, which does not open with a gap in the remote log.
+// owner found lost. It omits those that a replica or the WAL may restore.
 func (s *state) lostRanges(from, end tiers.Offset) (out []local.Range) {
-	if !s.id.alone() || s.sealed() || s.id.Seal.Switching() {
+	if s.replicaMayRestore() {
 		return nil
 	}
 	for _, d := range s.damage.list() {
-		if d.lost && d.overlaps(from, end) {
+		if d.lost && d.overlaps(from, end) && d.End <= s.walStart() {
 			out = append(out, local.Range{From: d.From, To: d.End})
 		}
 	}
@@ -114,9 +113,10 @@ func (s *state) dropLocal(o tiers.Offset) error {
 // intactEnd returns the base of the first damaged local segment that the bucket does not cover.
 // Compaction stops there, because a rewrite would turn missing offsets into compacted ones.
 func (s *state) intactEnd() tiers.Offset {
-	v := s.view
+	v, damage := s.view, s.damage.list()
 	for _, seg := range s.local.Segments() {
-		if (v.files.Incomplete(seg.Base) || len(s.lostRanges(seg.Base, seg.Next)) > 0) && !v.uploaded(max(seg.Base, v.LogStart), seg.Next) {
+		lost := func(d Damage) bool { return d.lost && d.overlaps(seg.Base, seg.Next) }
+		if (v.files.Incomplete(seg.Base) || slices.ContainsFunc(damage, lost)) && !v.uploaded(max(seg.Base, v.LogStart), seg.Next) {
 			return seg.Base
 		}
 	}

@@ -38,6 +38,11 @@ func (s *state) loadDamage(ctx context.Context) {
 	if err := s.local.DamageCheckpoint(&reports); err != nil {
 		s.log.Warn("failed to read the damage checkpoint; run `strandline verify --deep`", "err", err)
 	}
+	if !s.id.alone() { // Incomplete needs a scan of what recovery has found
+		for _, d := range s.damage.list() {
+			reports = append(reports, storedDamage{From: d.From, End: d.End, Tier: d.Tier})
+		}
+	}
 	if len(reports) == 0 {
 		return
 	}

@@ -298,6 +298,9 @@ func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, er
 		return later("metadata object of segment [%d,%d): %w", seg.Base, seg.End, err)
 	}
 	v := o.View() // what this node has may be the last of what the bucket has lost
+	if at, ok := v.onlyCopy(x, meta.Lineage, b.LogStart); ok {
+		return later("the local log has offset %d, which the leader and the bucket have lost: run `strandline verify` on the leader", at)
+	}
 	truth := v.authority.whole()
 	if err := verifyCopies(ctx, o.deps.Cache, x, max(v.LocalLogStart, b.LogStart), v.LogEnd, truth); err != nil {
 		return later("the local log is kept until its remote copies are verified: %w", err)

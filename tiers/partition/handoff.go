@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -29,7 +28,8 @@ type Member struct {
 	Epoch int64 // node epoch; 0 for the calling node
 }
 
-// alone reports whether this node is the only replica.
+// alone reports whether the partition belongs to a single node. In a cluster it is false even with
+// one replica.
 func (r Replication) alone() bool { return len(r.Replicas) == 0 }
 
 // minInSync returns min.insync.replicas, limited to the number of replicas.
@@ -113,6 +113,10 @@ func (s *state) onHandoff(h successor) {
 // on its leader.
 func (s *state) reconcile(o opening) error {
 	s.loadDamage(o.ctx)
+	if err := s.checkComplete(s.local.LogEnd(), o.deps.Acknowledged); err != nil {
+		s.saveDamage()
+		return err
+	}
 	if s.sealed() {
 		s.timestamps.validatedFrom = s.id.Seal.Offset
 		return s.openSealed(o)
@@ -120,6 +124,9 @@ func (s *state) reconcile(o opening) error {
 	if s.id.Leads() {
 		err := s.lead(o)
 		s.timestamps.validatedFrom = s.authority().end
+		return err
+	}
+	if err := s.refetchLost(); err != nil {
 		return err
 	}
 	s.committed = s.agreedBefore()
@@ -132,7 +139,7 @@ func (s *state) reconcile(o opening) error {
 // fetch. After a purge, in-sync replicas may also lack state that was not fully replicated.
 func (s *state) isBlank() bool {
 	end := s.local.LogEnd()
-	return end == s.local.LogStart() && (!slices.Contains(s.id.InSync, s.id.Node) || end == 0 && s.id.Gen > 1)
+	return end == s.local.LogStart() && (!s.id.inSync() || end == 0 && s.id.Gen > 1)
 }
 
 // agreedBefore is how far the log was committed when it was last checkpointed.

@@ -43,7 +43,7 @@ func ScanRecords(ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment, 
 // resumes after tail, without producer state, so that the loss costs only that segment.
 func (s *state) resumeMeta(o opening, tail tiers.RemoteSegment) (*remote.SegmentMeta, error) {
 	meta, err := s.tailMeta(o, tail, "cannot determine the next offset of an empty local log")
-	if o.deps.Cache == nil || !s.id.alone() || err != nil && !objectFault(err) {
+	if o.deps.Cache == nil || !s.id.Leads() || len(s.id.InSync) > 1 || err != nil && !objectFault(err) {
 		return meta, err
 	}
 	var cause error

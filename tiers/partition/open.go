@@ -85,7 +85,7 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 		return s.lost(end, acked)
 	}
 	s.log.Error("acknowledged records are lost; continuing after the gap because the loss was accepted", "from", end, "to", acked)
-	if err := s.local.SkipTo(acked); err != nil {
+	if err := s.skipLost(acked); err != nil {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "skip to offset %d: %w", acked, err)
 	}
 	if _, missing := s.hole(s.authority().start); missing { // of a log that had no record, nothing is left below
@@ -103,9 +103,6 @@ func (s *state) lost(end, acked tiers.Offset) error {
 // short is local.Options.Short: what was durable may have been acknowledged, in this
 // process or before. What the bucket has of it is not lost.
 func (s *state) short(o *opening, end, durable tiers.Offset) error {
-	if !s.id.alone() {
-		return nil // the other replicas say what is missing
-	}
 	o.deps.Acknowledged = max(o.deps.Acknowledged, durable)
 	if tail, ok := plan.NewestSegment(s.index, noLimit); ok {
 		end = max(end, tail.End)
@@ -187,7 +184,7 @@ func (s *state) openLocal(o *opening) error {
 		}
 	}
 	var onlyCopy tiers.Offset
-	if len(s.id.Replicas) <= 1 {
+	if s.id.inSync() {
 		onlyCopy = s.id.replicated(noLimit)
 	}
 	var refused error
@@ -198,11 +195,11 @@ func (s *state) openLocal(o *opening) error {
 		Known:   s.known,
 		Hides:   s.hidesRemote,
 		Short: func(end, durable tiers.Offset) (owed bool, err error) {
-			if s.sealed() {
-				return false, nil // openSealed restores the tail from the bucket
+			if refused = s.checkComplete(end, durable); refused != nil || s.sealed() || !s.id.Leads() {
+				return false, refused // the bucket or the leader restores the tail
 			}
 			refused = s.short(o, end, durable)
-			return s.id.alone(), refused // checkAcknowledged sees that the log comes there
+			return true, refused // checkAcknowledged sees that the log comes there
 		},
 	})
 	if refused != nil {

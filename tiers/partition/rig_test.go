@@ -46,6 +46,7 @@ type world struct {
 	noise  *strings.Builder
 	tweak  func(*Deps)
 	wal    *wal.WAL
+	gaps   bool // offsets may be in no tier
 }
 
 func newWorld(tb testing.TB) *world {
@@ -159,6 +160,7 @@ type driven struct {
 	t    testing.TB
 	s    *state
 	jobs []job
+	gaps bool
 }
 
 func (w *world) drive() *driven {
@@ -173,8 +175,8 @@ func (w *world) drive() *driven {
 
 func (w *world) driveState(s *state, deps Deps) *driven {
 	w.t.Helper()
-	d := &driven{Owner: newOwner(w.id, w.config, deps), t: w.t, s: s}
-	d.wal = s.wal.log
+	d := &driven{Owner: newOwner(w.id, w.config, deps), t: w.t, s: s, gaps: w.gaps}
+	d.wal, d.damage = s.wal.log, s.damage
 	d.settle()
 	return d
 }
@@ -185,6 +187,9 @@ func (d *driven) settle() {
 	d.publish(d.s)
 	if v := d.View(); v.Err == nil {
 		w := v.Watermarks
+		if d.gaps {
+			w.RemoteEnd = max(w.RemoteEnd, w.LocalLogStart)
+		}
 		if !d.id.Leads() { // its log start follows the leader's, and what is below that may be gone
 			w.LogStart = max(w.LogStart, min(w.LocalLogStart, w.LastStable))
 		}

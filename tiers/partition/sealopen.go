@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -49,6 +48,9 @@ func (s *state) resumeSealed(o opening) (err error) {
 	if err = cmp.Or(err, s.indexErr); err != nil {
 		return err
 	}
+	if err := s.refetchLost(); err != nil {
+		return err
+	}
 	keep, err := s.checkReplica(o)
 	switch {
 	case err != nil:
@@ -68,7 +70,7 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 	r := seal.Replica{Lineage: s.local.Lineage(), LogStart: max(s.local.LogStart(), s.wal.start), LogEnd: s.local.LogEnd()}
 	problem, at := s.id.Seal.Check(r), s.id.Seal.Divergence(r)
 	if problem != nil && s.id.Seal.Phase == seal.Phase1 {
-		if at < s.id.Seal.Offset && (s.id.Leads() || slices.Contains(s.id.InSync, s.id.Node)) {
+		if at < s.id.Seal.Offset && s.id.inSync() {
 			return false, fmt.Errorf("the local log contradicts the recorded lineage (%w): restore the disk, or run `strandline topic switch --force-phase2`", problem)
 		}
 		s.metrics.sealEvent("truncated")

@@ -47,11 +47,10 @@ func (o *Owner) Proposal() (p seal.Proposal, ready bool) {
 	if v.Err != nil || !o.id.Leads() {
 		return p, false
 	}
-	p = seal.Proposal{LeaderEpoch: v.Epoch, Start: v.LogStart}
+	p = seal.Proposal{LeaderEpoch: v.Epoch, Start: v.LogStart} // a leading gap stays reported (SEAL-L12)
 	switch o.id.Seal.Phase {
 	case seal.Pending:
 		p.To, p.Offset, ready = seal.Phase1, v.LogEnd, v.HighWatermark == v.LogEnd && v.indexComplete
-		p.Start = seal.ClassicStart(v.index, v.authority.whole(), v.LocalLogStart)
 	case seal.Phase1:
 		p.To, p.Offset, ready = seal.Phase2, o.id.Seal.Offset, v.RemoteEnd >= o.id.Seal.Offset
 	default:

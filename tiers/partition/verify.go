@@ -50,6 +50,9 @@ func (o *Owner) AcceptLoss(ctx context.Context) error {
 		return tiers.E(tiers.PolicyViolation, "accept loss", o.place, "the topic is on legal hold (strandline.legal.hold), so damaged segments are kept as they are")
 	}
 	p := verifyPass{Owner: o, accept: true}
+	if err := o.do(ctx, "accept loss", func(s *state) { p.replicated = s.replicaMayRestore() }); err != nil {
+		return err
+	}
 	if err := p.run(ctx, 0); err != nil {
 		return err
 	}
@@ -92,10 +95,11 @@ func (o *Owner) logGivenUp(lost []local.Range) {
 
 type verifyPass struct {
 	*Owner
-	deep     bool
-	accept   bool // only reported damage is checked, and lost offsets are given up
-	reupload bool // a local segment has become due for upload
-	out      Verified
+	deep       bool
+	accept     bool // only reported damage is checked, and lost offsets are given up
+	replicated bool // another in-sync replica may have the lost local records
+	reupload   bool // a local segment has become due for upload
+	out        Verified
 }
 
 // verifyTarget is a local segment, or a remote one if row is set.
@@ -196,12 +200,9 @@ func (p *verifyPass) checkLocal(ctx context.Context, v *View, base tiers.Offset)
 		how, err = "restored the local segment from the bucket", p.swapLocal(ctx, v, r, salvaged{})
 	case v.wal != nil && from >= v.WAL.Start:
 		how, err = "consolidating the local segment from the WAL again", p.repairStep(ctx, v, func(s *state) error {
-			if err := s.local.TruncateTo(from); err != nil {
-				return s.diskFailed("truncate", err)
-			}
-			return nil
+			return s.truncateDamaged(r.offsets.From, "wal")
 		})
-	case len(found.lost) > 0 && (!p.accept || !p.id.alone()): // another copy may have the records
+	case len(found.lost) > 0 && (!p.accept || p.replicated): // another copy may have the records
 		return nil
 	case len(found.lost) > 0 && (piece.Segment.Generation > 0 || slices.ContainsFunc(found.lost, v.partlyUploaded)):
 		return p.giveUpRemotely(ctx, v, found.lost)

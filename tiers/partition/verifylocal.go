@@ -75,8 +75,11 @@ func (s *state) checkRows() error {
 // hidesRemote reports whether l disowns an uploaded record below first for which it has no other
 // segment. Such a segment would be unreadable, and retention could delete it as discarded.
 func (s *state) hidesRemote(l tiers.Lineage, first tiers.Offset) bool {
-	if !s.id.alone() || s.sealed() {
+	if s.sealed() {
 		return false
+	}
+	if tail, ok := plan.NewestSegment(s.index, first); ok && !s.id.inSync() && tail.Epochs.EpochFor(first-1) > l.EpochFor(first) {
+		return false // the follower missed an epoch, and its first fetch truncates the log
 	}
 	truth := remoteindex.Truth{Lineage: l, Start: s.id.LogStart, Bound: first}
 	for row := range s.index.All() {

@@ -1,0 +1,111 @@
+package partition
+
+// A replica that has lost records leaves the ISR and fetches them again. The last in-sync replica
+// cannot, so it reports the loss as a single node does.
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/strandline-io/strandline/remoteindex"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// ErrIncomplete means that a replica has lost the end of its log while another replica is in sync.
+// Open succeeds once the caller has removed the replica from the ISR.
+var ErrIncomplete = errors.New("the replica must leave the in-sync replicas to catch up")
+
+// inSync reports whether the node was in the ISR when the owner started.
+func (id Identity) inSync() bool { return id.Leads() || slices.Contains(id.InSync, id.Node) }
+
+// checkComplete rejects a log that ends below durable if another in-sync replica can take over.
+func (s *state) checkComplete(end, durable tiers.Offset) error {
+	if !s.id.inSync() || len(s.id.InSync) < 2 || s.id.Seal.Phase == seal.Phase2 || max(end, s.id.LogStart) >= s.id.replicated(durable) {
+		return nil
+	}
+	return tiers.E(tiers.StorageFailed, "open", s.place, "the log ends at %d instead of %d: %w", end, durable, ErrIncomplete)
+}
+
+// Incomplete reports whether the replica has lost records that the bucket lacks too. If another
+// replica is in sync, the caller should start a leader epoch without this one in the ISR.
+func (o *Owner) Incomplete() bool {
+	v := o.View()
+	return v.Err == nil && o.id.Seal.Phase != seal.Phase2 && slices.ContainsFunc(o.damage.list(), func(d Damage) bool {
+		return d.lost && !v.uploaded(max(d.From, v.LocalLogStart), o.id.replicated(min(d.End, v.LocalLogEnd)))
+	})
+}
+
+// replicaMayRestore reports whether another in-sync replica can provide lost classic records.
+func (s *state) replicaMayRestore() bool {
+	return s.id.Seal.Phase != seal.Phase2 && (!s.id.Leads() || s.isr.inSync() > 1)
+}
+
+// firstLost returns the start of the first lost local range that starts in [from, end) and that no
+// remote segment replaces.
+func (s *state) firstLost(from, end tiers.Offset) (tiers.Offset, bool) {
+	for _, d := range s.damage.list() {
+		if d.lost && from <= d.From && d.From < end && s.coveredFrom(max(d.From, s.local.LocalLogStart())) < d.End {
+			return d.From, true
+		}
+	}
+	return 0, false
+}
+
+// refetchLost truncates an out-of-sync follower at its first lost range. The records after the range
+// are saved, because the leader's copy of them has not been verified.
+func (s *state) refetchLost() error {
+	at, ok := s.firstLost(0, s.id.replicated(noLimit))
+	if !ok || s.id.inSync() || s.id.Seal.Phase == seal.Phase2 {
+		return nil
+	}
+	if err := s.local.SaveFrom(at); err != nil {
+		return tiers.E(tiers.StorageFailed, "open", s.place, "save the records after corrupt offset %d: %w", at, err)
+	}
+	return s.truncateDamaged(at, "leader")
+}
+
+// reconsolidateLost truncates a sealed partition at the first lost range that the WAL still has.
+func (s *state) reconsolidateLost() {
+	if at, ok := s.firstLost(s.walStart(), noLimit); ok {
+		_ = s.truncateDamaged(at, "wal") // diskFailed reports it
+	}
+}
+
+// walStart returns the first offset that the WAL holds, or noLimit for a classic partition.
+func (s *state) walStart() tiers.Offset {
+	if !s.sealed() {
+		return noLimit
+	}
+	return s.bucketTiers().WALStart()
+}
+
+func (s *state) truncateDamaged(at tiers.Offset, source string) error {
+	s.log.Warn("truncating a corrupt log to copy its records again", "offset", at, "source", source)
+	if err := s.local.TruncateDamaged(at); err != nil {
+		return s.diskFailed("truncate", err)
+	}
+	s.damage.setLocal(at, noLimit, nil)
+	return nil
+}
+
+// skipLost advances the log past an accepted loss. Followers need batches for the lost offsets, or
+// they would not reach the log end and rejoin the ISR.
+func (s *state) skipLost(to tiers.Offset) error {
+	lineage, end := s.local.Lineage(), s.local.LogEnd()
+	if len(s.id.Replicas) < 2 || lineage.EpochFor(end) == tiers.NoEpoch {
+		return s.local.SkipTo(to)
+	}
+	for _, l := range splitLost(lineage, end, to) {
+		if err := s.appendStamped(l.batch()); err != nil {
+			return err
+		}
+	}
+	return s.local.Sync()
+}
+
+// onlyCopy returns an offset of a follower's log that the leader has evicted without a remote copy.
+func (v *View) onlyCopy(x *remoteindex.Index, leader tiers.Lineage, logStart tiers.Offset) (tiers.Offset, bool) {
+	at := x.Coverage(remoteindex.Truth{Lineage: leader, Start: max(v.LocalLogStart, logStart), Bound: v.LogEnd})
+	return at, at < v.LogEnd && leader.EpochFor(at) == v.localLineage.EpochFor(at)
+}
