@@ -157,6 +157,9 @@ func (n *Node) serveCluster(ctx context.Context) error {
 		listeners.Set(l.Name, n.kafka.Advertised(l.Name))
 	}
 	at.Listeners = listeners.Encode()
+	if err := n.broker.WithdrawIncomplete(ctx); err != nil {
+		return err
+	}
 	if err := n.member.Serve(ctx, at); err != nil {
 		return err
 	}

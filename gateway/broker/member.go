@@ -73,6 +73,7 @@ func (u *catalogUpdater) flushCluster(ctx context.Context, consequence string) e
 // resignLoop hands classic partitions whose log has failed here to another in-sync replica.
 func (h *host) resignLoop(ctx context.Context) {
 	every(ctx, guardEvery, func(ctx context.Context) {
+		_ = h.withdraw(ctx, h.sharedISRs()) // the next pass retries
 		rules := map[tiers.PartitionID]cluster.Rule{}
 		for _, e := range h.catalog.Load().entries {
 			for i, p := range e.topic.Partitions {

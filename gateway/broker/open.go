@@ -162,6 +162,11 @@ func (h *host) tryOpen(s *slot) (asked []chan error, err error) {
 		}
 	}
 	owner, err := partition.Open(ctx, id, config, deps)
+	if errors.Is(err, partition.ErrIncomplete) { // the next attempt reads the in-sync replicas again
+		s.mu.Lock()
+		s.closedAt = h.o.Now()
+		s.mu.Unlock()
+	}
 	if err != nil {
 		return asked, err
 	}

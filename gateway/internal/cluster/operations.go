@@ -90,6 +90,19 @@ func Resign(epoch tiers.LeaderEpoch) Rule {
 	}
 }
 
+// Withdraw takes a replica that has lost records out of the in-sync replicas, unless it is the last
+// one. If the others are offline, the partition waits for them.
+func Withdraw(id tiers.NodeID) Rule {
+	return func(s *State, p control.Partition) (control.Partition, error) {
+		if len(p.InSync) < 2 {
+			return p, nil
+		}
+		next := s.restart(p, id, true)
+		next.Epoch = p.Epoch // Apply increments it
+		return next, nil
+	}
+}
+
 // maxPropagation limits how long a successful request waits for the other nodes.
 const maxPropagation = time.Second
 

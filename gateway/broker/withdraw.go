@@ -1,0 +1,60 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/seal"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
+)
+
+// WithdrawIncomplete removes this cluster node from the ISR of partitions in which it has lost
+// records. Call it before the node goes online: offline replicas, which may have the only copy, then
+// leave the ISR. It waits for logs to open only after a failure of all their in-sync replicas.
+func (b *Broker) WithdrawIncomplete(ctx context.Context) error {
+	for ctx.Err() == nil {
+		slots := b.host.sharedISRs()
+		awaitTried(ctx, slots)
+		err := b.host.withdraw(ctx, slots)
+		if replaced := slices.ContainsFunc(slots, func(s *slot) bool { return s.life.Err() != nil }); err != nil || !replaced {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// sharedISRs returns the partitions that rely on replicas, and have this node and another in sync.
+func (h *host) sharedISRs() (slots []*slot) {
+	for _, e := range h.catalog.Load().entries {
+		for i, p := range e.topic.Partitions {
+			if len(p.InSync) > 1 && slices.Contains(p.InSync, h.o.Node.ID) && p.Seal.Phase != seal.Phase2 {
+				slots = append(slots, e.slots[i])
+			}
+		}
+	}
+	return slots
+}
+
+// withdraw removes the incomplete replicas among slots from their ISRs, and logs the results.
+func (h *host) withdraw(ctx context.Context, slots []*slot) (err error) {
+	rules := map[tiers.PartitionID]cluster.Rule{}
+	for _, s := range slots {
+		if st := s.state.Load(); errors.Is(st.err, partition.ErrIncomplete) || st.owner != nil && st.owner.Incomplete() {
+			rules[s.identity.ID] = cluster.Withdraw(h.o.Node.ID)
+		}
+	}
+	if len(rules) == 0 {
+		return nil
+	}
+	errs := h.o.Cluster.Apply(ctx, "leave the in-sync replicas", rules)
+	h.o.Log.Warn("leaving the in-sync replicas to fetch lost records again", "partitions", len(rules), "failed", len(errs))
+	for _, e := range errs {
+		if tiers.KindOf(e) != tiers.UnknownTopicOrPartition {
+			err = e
+		}
+	}
+	return err
+}
