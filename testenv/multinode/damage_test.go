@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -20,8 +21,7 @@ var shortenings = map[string]func(size int64) int64{
 func twoBatches(t *testing.T, replicas ...int32) *rig {
 	t.Helper()
 	r := newRig(t, "STRANDLINE_UPLOAD_ON_STOP=false")
-	r.start(1) // the controller, which shrinks the ISR as soon as it is back
-	r.start(2)
+	r.start(1, 2)
 	r.create("t", [][]int32{replicas}, "min.insync.replicas=2")
 	r.produce("t", values("v", 0, 1))
 	r.produce("t", values("v", 1, 2))
@@ -55,6 +55,14 @@ func TestShortReplicaReturnsFirstAfterAnOutage(t *testing.T) {
 			r.nodes[1].Kill()
 			r.nodes[2].Kill()
 			r.shorten(1, to)
+			r.start(3) // a controller that drops node 2 from the ISR as soon as node 1 leads
+			admin := kadm.NewClient(r.client())
+			r.eventually(func() error {
+				if online, err := admin.ListBrokers(r.ctx()); len(online) != 1 {
+					return fmt.Errorf("online nodes: %v, %w", online, err)
+				}
+				return nil
+			})
 			r.start(1)
 			if topics, err := r.store.Topics(r.ctx()); err != nil || !without(1)(topics[0].Partitions[0]) {
 				t.Fatalf("node 1 went online as an in-sync replica: %+v, %v", topics, err)

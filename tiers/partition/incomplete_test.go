@@ -12,6 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
+	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 const historyDir = "/data/orders-0/h1/"
@@ -106,6 +107,8 @@ func TestDamagedReplicaFetchesItsRecordsAgain(t *testing.T) {
 				r.elect(nodeA)
 				r.sync(nodeB)
 				r.equal(r.b.Incomplete(), false)
+				_, err := r.b.w.fs.Stat(historyDir + "00000000000000000000.truncated.stray")
+				r.must(err)
 				r.lead(5, nodeB)
 				r.wantLog("{1:0}", 0, 30)
 			})
@@ -178,4 +181,17 @@ func TestEpochCheckpointOfAReplicaCannotHideRemoteSegments(t *testing.T) {
 			r.wantLog("{1:0, 2:10, 3:20}", 0, 30)
 		})
 	}
+}
+
+func TestLastReplicaResumesAfterASegmentWithoutMetadata(t *testing.T) {
+	withSealRig(t, func(r *sealRig) {
+		r.lead(1, nodeA)
+		r.writeSegments(10)
+		r.a.runOnly("copy")
+		r.must(r.first.bucket.Delete(r.t.Context(), remote.MetaKey(r.a.s.rowList()[0])))
+		r.appoint(2, nodeA)
+		r.crash(nodeA, emptyDisk)
+		r.equal(r.a.View().LogEnd, 10)
+		r.equal(len(r.a.Damage()), 1)
+	})
 }
