@@ -17,20 +17,21 @@ var shortenings = map[string]func(size int64) int64{
 	"torn":  func(size int64) int64 { return size - 7 },
 }
 
-// twoBatches starts nodes 1 and 2, and writes two batches to topic t.
+// twoBatches starts nodes 1 and 2, and writes two batches to a topic.
 func twoBatches(t *testing.T, replicas ...int32) *rig {
 	t.Helper()
 	r := newRig(t, "STRANDLINE_UPLOAD_ON_STOP=false")
 	r.start(1, 2)
-	r.create("t", [][]int32{replicas}, "min.insync.replicas=2")
-	r.produce("t", values("v", 0, 1))
-	r.produce("t", values("v", 1, 2))
+	r.create("events", [][]int32{replicas}, "min.insync.replicas=2")
+	r.produce("events", values("v", 0, 1))
+	r.produce("events", values("v", 1, 2))
 	return r
 }
 
-func (r *rig) shorten(id int32, to func(int64) int64) {
+// shorten resizes the only segment of node 1.
+func (r *rig) shorten(to func(int64) int64) {
 	r.t.Helper()
-	files, err := filepath.Glob(r.nodes[id].dir + "/*-0/h1/*.log")
+	files, err := filepath.Glob(r.nodes[1].dir + "/*-0/h1/*.log")
 	if err != nil || len(files) != 1 {
 		r.t.Fatal(files, err)
 	}
@@ -51,10 +52,10 @@ func TestShortReplicaReturnsFirstAfterAnOutage(t *testing.T) {
 				}
 				return err
 			})
-			r.await("t", healthy)
+			r.await("events", healthy)
 			r.nodes[1].Kill()
 			r.nodes[2].Kill()
-			r.shorten(1, to)
+			r.shorten(to)
 			r.start(3) // a controller that drops node 2 from the ISR as soon as node 1 leads
 			admin := kadm.NewClient(r.client())
 			r.eventually(func() error {
@@ -68,9 +69,9 @@ func TestShortReplicaReturnsFirstAfterAnOutage(t *testing.T) {
 				t.Fatalf("node 1 went online as an in-sync replica: %+v, %v", topics, err)
 			}
 			r.start(2)
-			r.await("t", healthy) // node 1 leads again
-			r.produce("t", values("v", 2, 3))
-			r.expect("t", values("v", 0, 3))
+			r.await("events", healthy) // node 1 leads again
+			r.produce("events", values("v", 2, 3))
+			r.expect("events", values("v", 0, 3))
 		})
 	}
 }
@@ -78,14 +79,14 @@ func TestShortReplicaReturnsFirstAfterAnOutage(t *testing.T) {
 func TestLeaderWithACorruptSegmentIsRepairedByAFollower(t *testing.T) {
 	t.Parallel()
 	r := twoBatches(t, 1, 2)
-	r.await("t", healthy)
+	r.await("events", healthy)
 	var size int64
-	r.shorten(1, func(n int64) int64 { size = n; return n - 7 })
-	r.shorten(1, func(int64) int64 { return size }) // the last bytes are zeros now
-	r.expect("t", values("v", 0, 2))
-	r.await("t", healthy)
+	r.shorten(func(n int64) int64 { size = n; return n - 7 })
+	r.shorten(func(int64) int64 { return size }) // the last bytes are zeros now
+	r.expect("events", values("v", 0, 2))
+	r.await("events", healthy)
 	r.stop(2)
-	r.expect("t", values("v", 0, 2))
+	r.expect("events", values("v", 0, 2))
 }
 
 func TestLastInSyncReplicaLosesItsLogEnd(t *testing.T) {
@@ -94,7 +95,7 @@ func TestLastInSyncReplicaLosesItsLogEnd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := twoBatches(t, replicas...)
 			r.stop(2, 1)
-			r.shorten(1, shortenings[name])
+			r.shorten(shortenings[name])
 			r.start(1, 2)
 			r.eventually(func() error {
 				if health, err := r.admin(1).Ready(r.ctx()); !strings.Contains(fmt.Sprint(health, err), "offsets [1,2)") {
@@ -102,11 +103,11 @@ func TestLastInSyncReplicaLosesItsLogEnd(t *testing.T) {
 				}
 				return nil
 			})
-			r.must(r.admin(1).Reopen(r.ctx(), "t", 0, true))
-			r.await("t", healthy)
-			r.produce("t", []string{"next"})
-			r.upload(1, "t")
-			c := r.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {0: kgo.NewOffset().At(1)}}))
+			r.must(r.admin(1).Reopen(r.ctx(), "events", 0, true))
+			r.await("events", healthy)
+			r.produce("events", []string{"next"})
+			r.upload(1, "events")
+			c := r.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"events": {0: kgo.NewOffset().At(1)}}))
 			if got := c.PollFetches(r.ctx()).Records(); len(got) != 1 || got[0].Offset != 2 {
 				t.Errorf("after the gap: %+v", got)
 			}

@@ -72,11 +72,11 @@ func (r *rescan) mayTruncate(i int, w *walker, pos int64) (bool, error) {
 func (r *rescan) writtenEnd(w *walker, pos int64) (tiers.Offset, error) {
 	for end := r.next; ; {
 		h, err := w.header(pos, end)
-		if err != nil && !errors.As(err, new(damage)) {
-			return end, err
+		if errors.As(err, new(damage)) {
+			return end, nil
 		}
 		if err != nil || h.BaseOffset != end || h.Count != h.LastOffsetDelta+1 {
-			return end, nil
+			return end, err
 		}
 		if torn, err := r.hasUnwrittenSector(w, pos, pos+h.Size()); torn || err != nil {
 			return end, err
