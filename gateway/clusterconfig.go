@@ -10,7 +10,7 @@ import (
 
 // ClusterConfig configures a node that shares a control database with others.
 type ClusterConfig struct {
-	Listen, Advertised        string // of the listener for other nodes
+	Listen, Advertised        string // addresses of the inter-node listener
 	CertFile, KeyFile, CAFile string // empty: nodes authenticate with the cluster secret
 	AllowPlaintext            bool
 	Lease                     time.Duration

@@ -55,7 +55,7 @@ type Envelope struct {
 	MinAge     time.Duration // younger records never expire
 	MinBytes   int64         // minimum size of the partition
 	LocalBytes int64         // minimum size on local disk
-	Percent    int           // of segments and bytes that may expire in one pass, at least one segment
+	Percent    int           // share of segments and bytes that may expire in one pass, at least one segment
 	Grace      time.Duration // how long expired segments stay in the bucket
 	DryRun     bool          // nothing expires: the policy is on probation
 	Lately     Spent
@@ -80,7 +80,7 @@ const MaxDrift = time.Hour
 
 // Cut is a decision that a safety limit blocked.
 type Cut struct {
-	Base   tiers.Offset // of the segment
+	Base   tiers.Offset // the segment's base offset
 	Action Action       // that was proposed
 	Rule   Rule
 }

@@ -16,10 +16,10 @@ const MaxMemoryPages = 1024
 type Limits struct {
 	Fuel           int64         // base amount per call
 	FuelPerItem    int64         // added for each segment or record
-	MemoryPages    uint32        // of one instance
+	MemoryPages    uint32        // per instance
 	RetentionTime  time.Duration // for one pass
 	CompactionTime time.Duration // for one batch
-	ConfigBytes    int           // of its settings
+	ConfigBytes    int           // maximum size of the settings
 }
 
 // DefaultLimits returns limits that suffice for every SDK, including Go with its garbage collector.

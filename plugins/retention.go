@@ -80,7 +80,7 @@ type Segment struct {
 	LastEpoch      tiers.LeaderEpoch
 	Flags          SegmentFlags
 	Tier           Tier
-	Records        uint32 // 1<<32-1 if there are more
+	Records        uint32 // record count, capped at 1<<32-1
 }
 
 // Has reports whether all of flags are set.

@@ -7,7 +7,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Tiers describes what the bucket holds of a sealed partition.
+// Tiers describes a sealed partition's data in the bucket.
 type Tiers struct {
 	State
 	Start  tiers.Offset // the cross-tier start
@@ -50,7 +50,7 @@ const (
 	Rebuild               // start an empty log after the anchor segment
 )
 
-// Plan says where a replica's local log continues.
+// Plan specifies where a replica's local log continues.
 type Plan struct {
 	Action  Action
 	At      tiers.Offset        // the next offset to read from the WAL
@@ -73,7 +73,7 @@ func (e *MissingError) Error() string {
 }
 
 // Plan decides where a local log that ends at logEnd continues. A wiped or recreated replica passes
-// NoOffset. hasRecords says that the replica has local records, which a rebuild would delete.
+// NoOffset. hasRecords indicates that the replica has local records, which a rebuild would delete.
 //
 // The anchor is looked up by offset and authoritative epoch: seal-1 in the recorded epoch, or, once
 // the WAL is pruned beyond the seal, the last pruned offset in the object-first epoch (SEAL-G9).

@@ -86,7 +86,7 @@ func (s State) Valid(leaderEpoch tiers.LeaderEpoch) error {
 	case s.Phase > Native:
 		return fmt.Errorf("unknown switch %s", s.Phase)
 	case !s.Sealed() && (s.Offset != 0 || s.Epoch != 0 || len(s.Lineage)+len(s.Lost) > 0), s.Phase == Native && s.Offset != 0:
-		return fmt.Errorf("a %s partition has seal %d in epoch %d", s.Phase, s.Offset, s.Epoch)
+		return fmt.Errorf("inconsistent switch state: a %s partition has seal %d in epoch %d", s.Phase, s.Offset, s.Epoch)
 	case s.Epoch > leaderEpoch:
 		return fmt.Errorf("object-first epoch %d is above leader epoch %d", s.Epoch, leaderEpoch)
 	case slices.ContainsFunc(s.Lost, func(r Range) bool { return r.From < 0 || r.End <= r.From }):

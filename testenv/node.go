@@ -103,7 +103,7 @@ func (n *Node) PowerCut(seed uint64) (disk *mem.FS, bucket *memory.Bucket) {
 	return disk, bucket
 }
 
-// Reopen cuts the power and starts a node on what is left.
+// Reopen simulates a power failure and starts a node on the surviving data.
 func (n *Node) Reopen(seed uint64) *Node {
 	n.t.Helper()
 	disk, bucket := n.PowerCut(seed)

@@ -47,7 +47,7 @@ func (s *Scheduler) Hold(name, topic string) *Gate {
 	return g
 }
 
-// Wait returns once a job has reached the gate, and says which.
+// Wait blocks until a job reaches the gate, and identifies that job.
 func (g *Gate) Wait(t testing.TB) partition.Point {
 	t.Helper()
 	select {

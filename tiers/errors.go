@@ -84,11 +84,11 @@ var kindNames = [...]string{ //nolint:gochecknoglobals // Read only.
 	"unknown leader epoch", "unknown topic id", "inconsistent topic id", "offset not available", "policy violation",
 	"storage failed", "object store unavailable", "stale fence", "closed", "conflict",
 	"offset metadata too large", "history changed", "offset moved to the object store",
-	"not enough replicas in sync", "not enough replicas had it in time", "busy",
+	"not enough replicas in sync", "replication timed out", "busy",
 	"not the coordinator", "unknown member", "member id required",
 	"fenced instance", "illegal generation", "rebalance in progress", "inconsistent group protocol",
 	"invalid session timeout", "invalid group id", "group is full", "group is not empty", "group not found",
-	"group reads the topic", "user not found", "user already exists",
+	"group is subscribed to the topic", "user not found", "user already exists",
 	"fenced member epoch", "stale member epoch", "instance id is in use", "unsupported assignor", "invalid regular expression",
 }
 

@@ -136,7 +136,7 @@ because arguments are visible to other users. Only derived keys are sent to the 
 type passwordFlag struct{ file string }
 
 func (p *passwordFlag) add(c *cobra.Command) {
-	c.Flags().StringVar(&p.file, "password-file", "", "file whose first line is the password; - is standard input (default: ask)")
+	c.Flags().StringVar(&p.file, "password-file", "", "file whose first line is the password; - is standard input (default: prompt)")
 }
 
 // user returns a user with keys of the password.

@@ -59,7 +59,7 @@ type Options struct {
 	Bucket   string             // without secrets; empty: none
 	Config   []client.ConfigKey // without secrets
 	Gate     *remote.Gate       // nil without a bucket
-	Prices   remote.Prices      // of the bucket
+	Prices   remote.Prices      // object store prices
 	Pool     *partition.Pool    // runs the broker's jobs; nil with a custom scheduler
 	Unready  func() string      // returns why the node is not ready, or ""; may be nil
 	Log      hclog.Logger

@@ -118,7 +118,7 @@ func TestGroupProblems(t *testing.T) {
 	}{
 		{"GET", "/v1/groups/nobody", "", http.StatusNotFound, "neither members nor offsets"},
 		{"DELETE", "/v1/groups/nobody", "", http.StatusNotFound, "neither members nor offsets"},
-		{"DELETE", "/v1/groups/live", "", http.StatusConflict, "it has members (1)"},
+		{"DELETE", "/v1/groups/live", "", http.StatusConflict, "the group has members (1)"},
 		{"DELETE", "/v1/groups/live/offsets", "", http.StatusBadRequest, "specify ?topic="},
 		{"DELETE", "/v1/groups/live/offsets?topic=u", "", http.StatusNotFound, "no such topic"},
 		{"POST", "/v1/groups/live/reset", `{"to":"latest","confirm":true}`, http.StatusConflict, "stop them first"},

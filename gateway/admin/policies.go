@@ -190,7 +190,7 @@ func (s *Server) policyOf(ctx context.Context, t control.Topic) client.TopicPoli
 		out.ShadowName = s.o.Policies.Name(ctx, out.Shadow)
 	}
 	if r, ok := s.o.Policies.Reverted(t.Name); ok && r.To == p {
-		out.Reverted = fmt.Sprintf("%s, which it had until %s, failed from the beginning: %v", r.From.Module, r.At.UTC().Format(time.RFC3339), r.Err)
+		out.Reverted = fmt.Sprintf("%s failed after activation and was rolled back at %s: %v", r.From.Module, r.At.UTC().Format(time.RFC3339), r.Err)
 	}
 	states, errs := s.peers.policy.Scatter(ctx, broker.PartitionsOf(t), s.o.Broker.LeaderOf)
 	for i, in := range states {

@@ -79,18 +79,18 @@ type Options struct {
 	// bucket, the node has classic topics only.
 	Seals      control.SealStore
 	WAL        wal.Config
-	Generation int64                 // of Claim
+	Generation int64                 // generation of Claim
 	Registerer prometheus.Registerer // for the WAL's metrics; may be nil
 
-	Defaults          map[string]string // of topic settings, under Kafka's names
-	Settings          []ConfigEntry     // of the node, for NodeConfigs
+	Defaults          map[string]string // default topic settings, under Kafka's names
+	Settings          []ConfigEntry     // node settings, for NodeConfigs
 	AutoCreate        bool
 	DefaultPartitions int32 // 0: 1
 	AnyReplication    bool  // accept any replication factor and keep one copy
 
 	OpenAtOnce      int           // partitions that recover at the same time; 0: 8
 	ClaimEvery      time.Duration // how often the claim is read again; 0: 10 s
-	SnapshotEvery   time.Duration // how often the control plane goes to the bucket; 0: 5 min
+	SnapshotEvery   time.Duration // interval between control plane snapshots; 0: 5 min
 	RetainEvery     time.Duration // between two retention passes of a partition; 0: 5 min
 	CheckpointEvery time.Duration // how often the recovery points are written; 0: 5 s
 
@@ -108,7 +108,7 @@ type Options struct {
 	// RowsSince is when this control plane was created, rebuilt or given the bucket. The orphan sweep
 	// keeps older objects. Zero means that it has tracked every upload.
 	RowsSince  time.Time
-	SnapshotAt time.Time // of the snapshot that the caller has written
+	SnapshotAt time.Time // time of the snapshot that the caller has written
 	ClaimAt    time.Time // when the caller took the claim
 
 	NewID func() tiers.SegmentID // nil: random

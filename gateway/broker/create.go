@@ -194,9 +194,8 @@ func (b *Broker) checkAssignment(topic string, a map[int32][]tiers.NodeID) error
 	return nil
 }
 
-// AutoCreate creates a topic that a client asked for, if the node allows it; else
-// UnknownTopicOrPartition. Requests for the same name at the same time create
-// one topic.
+// AutoCreate creates a topic that a client requested. It returns UnknownTopicOrPartition if
+// automatic creation is disabled. Concurrent requests for the same name create one topic.
 func (b *Broker) AutoCreate(ctx context.Context, name string) (control.Topic, error) {
 	const op = "auto-create topic"
 	if t, ok := b.Catalog().Topic(name); ok {

@@ -14,7 +14,7 @@ import (
 type Sums struct {
 	Local, Remote int64 // each includes Both
 	Both          int64
-	InWAL         int64 // of Local: not uploaded as segments, but in the WAL
+	InWAL         int64 // the part of Local that is in the WAL but not uploaded as segments
 	CopyLag       int64 // closed segments that are not in the bucket and should be
 }
 
@@ -26,7 +26,7 @@ type Explained struct {
 	Marks    tiers.Watermarks
 	Segments []partition.SegmentInfo
 	Sums     Sums
-	Next     []string // what retention will do next, in words
+	Next     []string // descriptions of the next retention actions
 }
 
 // Explain describes a partition's segments and the next steps of retention.

@@ -21,7 +21,7 @@ type Health struct {
 	Publishing error     // why the last change of topics is not in the bucket yet
 	ClaimAt    time.Time // when the claim was last verified; zero without a bucket
 	Unclaimed  error     // set after several reads of the claim have failed
-	SnapshotAt time.Time // of the last snapshot in the bucket; zero: none is known
+	SnapshotAt time.Time // time of the last snapshot in the bucket; zero if unknown
 	Opening    int       // partitions that are still opening
 	Partitions int       // replicas on this node
 	Offline    []string  // partitions that could not be opened or have failed, with the reason
@@ -47,7 +47,7 @@ type Health struct {
 	Swept     *SweepReport // the last sweep, nil: none yet
 
 	WAL           error // why appends to object-first topics are waiting
-	Consolidation error // of one partition that cannot consolidate or prune its WAL
+	Consolidation error // one partition's failure to consolidate or prune its WAL
 }
 
 // CopiesFail is a partition whose uploads fail.

@@ -51,7 +51,7 @@ type SweepReport struct {
 	Young   int64 // without a row and less than a day old, so possibly an upload in progress
 	Unknown Keys  // without a row and older than the control plane
 	Foreign Keys  // under the prefix, but not written by Strandline
-	More    bool  // there are more orphans than one sweep takes
+	More    bool  // the sweep reached its orphan limit
 	Err     error // why it is not complete; nil if it is
 }
 
@@ -90,7 +90,7 @@ func (b *Broker) Swept() *SweepReport {
 	return b.gc.sweeps.last
 }
 
-// SweepTotals returns what all sweeps together have found.
+// SweepTotals returns the cumulative results of all sweeps.
 func (b *Broker) SweepTotals() SweepTotals {
 	b.gc.sweeps.mu.Lock()
 	defer b.gc.sweeps.mu.Unlock()

@@ -15,7 +15,7 @@ type Progress struct {
 	Stored     tiers.Offset // the next offset to read; NoOffset: nothing is stored
 	LastPolled tiers.Offset // the last offset that polls gave since the partition was opened, stored or not; NoOffset: none
 	LogStart   tiers.Offset
-	End        tiers.Offset // of the readable records
+	End        tiers.Offset // end of the readable records
 }
 
 // consumerPrefix begins the group names that store the progress of standalone consumers.

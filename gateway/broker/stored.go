@@ -43,8 +43,8 @@ func (t *TopicLag) add(l partition.Lag) {
 
 // Stored holds the bytes in the bucket according to the control plane.
 type Stored struct {
-	Topics  map[tiers.TopicID]int64 // of existing topics
-	Deleted int64                   // of deleted topics, pending deletion
+	Topics  map[tiers.TopicID]int64 // bytes per existing topic
+	Deleted int64                   // bytes of deleted topics, pending deletion
 	WAL     int64                   // objects that the object-first topics share
 }
 

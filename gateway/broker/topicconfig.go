@@ -50,8 +50,7 @@ const (
 	noBucket = "this node has no bucket: set bucket first"
 )
 
-// TopicSettings lists all settings of topics, by name. bucket says whether the
-// node has one.
+// TopicSettings lists all topic settings by name. bucket indicates whether the node has a bucket.
 func TopicSettings(bucket bool) []TopicSetting {
 	all := slices.Concat(segmentSettings(), messageSettings(), compressionSettings(), tierSettings(bucket), retentionSettings(), decidingSettings(), compactionSettings(), compactionPolicySettings(), ownSettings(), disklessSettings(), storedSettings())
 	slices.SortFunc(all, func(a, b TopicSetting) int { return strings.Compare(a.Name, b.Name) })

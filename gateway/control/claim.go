@@ -282,7 +282,7 @@ func decodeClaim(raw []byte) (ClaimRecord, error) {
 		return ClaimRecord{}, fmt.Errorf("decode claim: %w", err)
 	}
 	if rec.Cluster == "" || rec.Generation < 1 {
-		return ClaimRecord{}, fmt.Errorf("claim of cluster %q with generation %d", rec.Cluster, rec.Generation)
+		return ClaimRecord{}, fmt.Errorf("invalid claim of cluster %q with generation %d", rec.Cluster, rec.Generation)
 	}
 	return rec, nil
 }

@@ -36,7 +36,7 @@ type ClusterRecord struct {
 	Version int64
 	Body    []byte // opaque to the store; empty in a new database
 
-	Rev Rev       // of the last topic change
+	Rev Rev       // revision of the last topic change
 	Now time.Time // by the database's clock, which decides when a lease expires
 	// Incarnation changes whenever the database may have lost commits: at a restart, a failover or
 	// a restore. It is empty for a store that cannot lose any.

@@ -160,18 +160,18 @@ func decodeChanges(raw []byte) ([]Change, error) {
 	if d.Topic != nil {
 		c := Change{Rev: d.Rev, Deleted: d.Deleted, Topic: d.Topic.topic()}
 		if c.Rev < 1 || c.Topic.ID.IsZero() || len(d.Raised) > 0 {
-			return nil, fmt.Errorf("change %d of topic %s with %d log starts", c.Rev, c.Topic.ID, len(d.Raised))
+			return nil, fmt.Errorf("invalid journal entry: change %d of topic %s with %d log starts", c.Rev, c.Topic.ID, len(d.Raised))
 		}
 		return []Change{c}, nil
 	}
 	first := d.Rev - Rev(len(d.Raised)) + 1
 	if first < 1 || len(d.Raised) == 0 || d.Deleted {
-		return nil, fmt.Errorf("change %d without a topic, with %d log starts", d.Rev, len(d.Raised))
+		return nil, fmt.Errorf("invalid journal entry: change %d without a topic, with %d log starts", d.Rev, len(d.Raised))
 	}
 	out := make([]Change, len(d.Raised))
 	for i, r := range d.Raised {
 		if r.Topic.IsZero() || r.Index < 0 || r.Gen < 1 || r.LogStart < 0 {
-			return nil, fmt.Errorf("change %d: log start %d of %s-%d gen %d", first+Rev(i), r.LogStart, r.Topic, r.Index, r.Gen)
+			return nil, fmt.Errorf("invalid journal entry: change %d: log start %d of %s-%d gen %d", first+Rev(i), r.LogStart, r.Topic, r.Index, r.Gen)
 		}
 		out[i] = Change{Rev: first + Rev(i), Raised: &Raised{tiers.PartitionID{Topic: r.Topic, Index: r.Index}, r.Gen, r.LogStart}}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// JournalReport says what ReadJournal found.
+// JournalReport describes the objects that ReadJournal read.
 type JournalReport struct {
 	Snapshot string `json:"snapshot"` // key of the snapshot that was used, empty if none
 	// SnapshotGeneration is the generation of the claim under which it was written.
@@ -21,7 +21,7 @@ type JournalReport struct {
 	Ignored            []string  `json:"ignored"`    // changes that a replaced node wrote too late
 	Damaged            []string  `json:"damaged"`    // keys that did not decode, with the reason
 	Missing            []Rev     `json:"missing"`    // revisions whose change is not in the bucket
-	Generation         int64     `json:"generation"` // of the claim, 0 if there is none
+	Generation         int64     `json:"generation"` // claim generation, or 0 without a claim
 
 	Newest  int64           `json:"-"` // newest generation of any snapshot or change, 0 if there is none
 	Deleted []tiers.TopicID `json:"-"` // topics whose deletion is among the changes

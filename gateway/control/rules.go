@@ -16,7 +16,7 @@ import (
 // memory.
 const (
 	MaxTopicName      = 249     // bytes; Kafka's limit
-	MaxPartitions     = 100_000 // of one topic
+	MaxPartitions     = 100_000 // per topic
 	MaxConfigs        = 1_000   // settings of one topic
 	MaxConfigBytes    = 1 << 20 // all keys and values of one topic
 	MaxGroupID        = 32_767  // bytes; the limit of a non-compact Kafka string
@@ -36,9 +36,8 @@ func ReservedTopicID(id tiers.TopicID) bool {
 	return id[last] <= 1 && tiers.TopicID(append(slices.Clone(id[:last]), 0)).IsZero()
 }
 
-// RandomID draws a random UUID of version 4 from r; nil stands for the operating
-// system's. An id never starts with a dash in Kafka's text form, since command
-// lines would take it for a flag.
+// RandomID generates a version 4 UUID from r, or from the operating system if r is nil. An id never
+// starts with a dash in Kafka's text form, which command lines would parse as a flag.
 func RandomID(r io.Reader) (tiers.TopicID, error) {
 	if r == nil {
 		r = rand.Reader
@@ -120,9 +119,8 @@ func CheckCount(place string, has int, n int32) error {
 	return nil
 }
 
-// CheckFence compares a fence with the row of its partition and with the node
-// epoch of the row's leader, 0 if that never registered. ok says that there is
-// a row.
+// CheckFence compares a fencing token with its partition's row and the leader's node epoch, which
+// is 0 if the leader never registered. ok indicates whether the row exists.
 func CheckFence(op string, f partition.Fence, row Partition, ok bool, leaderEpoch int64) error {
 	place := f.Partition.String()
 	switch {
@@ -133,7 +131,7 @@ func CheckFence(op string, f partition.Fence, row Partition, ok bool, leaderEpoc
 	case f.Epoch != row.Epoch:
 		return tiers.E(tiers.StaleFence, op, place, "leader epoch %d was replaced by %d", f.Epoch, row.Epoch)
 	case f.NodeEpoch == 0:
-		return tiers.E(tiers.StaleFence, op, place, "the fence carries no node epoch: use control.RegistryOf")
+		return tiers.E(tiers.StaleFence, op, place, "the fencing token has no node epoch: use control.RegistryOf")
 	case f.NodeEpoch != leaderEpoch:
 		return tiers.E(tiers.StaleFence, op, place, "node epoch %d was replaced by %d: node %d restarted", f.NodeEpoch, leaderEpoch, row.Leader)
 	}
@@ -153,7 +151,7 @@ func CheckSession(op string, s Session, epoch int64) error {
 func CheckProducerBlock(next, n int64) error {
 	const op = "reserve producer ids"
 	if n < 1 || n > MaxProducerBlock {
-		return tiers.E(tiers.InvalidRequest, op, "", "%d ids: choose 1 to %d", n, MaxProducerBlock)
+		return tiers.E(tiers.InvalidRequest, op, "", "cannot reserve %d ids: choose 1 to %d", n, MaxProducerBlock)
 	}
 	if next+n < next {
 		return tiers.E(tiers.Other, op, "", "producer ids are exhausted")
@@ -176,8 +174,8 @@ func CheckCommit(op string, c OffsetCommit) error {
 	return nil
 }
 
-// CheckCommitOf is CheckCommit, and compares c with the row of its partition. ok
-// says that there is a row.
+// CheckCommitOf calls CheckCommit and also compares c with its partition's row. ok indicates
+// whether the row exists.
 func CheckCommitOf(op string, c OffsetCommit, row Partition, ok bool) error {
 	if err := CheckCommit(op, c); err != nil {
 		return err
@@ -212,7 +210,7 @@ func CheckGroup(op string, g Group) error {
 	case g.ID == "" || len(g.ID) > MaxGroupID:
 		return tiers.E(tiers.InvalidRequest, op, "", "the group id must be 1 to %d bytes, got %d", MaxGroupID, len(g.ID))
 	case g.Generation < 0 || g.Size < 0 || (g.Size == 0) != (len(g.Members) == 0) || len(g.ProtocolType) > MaxGroupID:
-		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "generation %d with %d members in %d bytes", g.Generation, g.Size, len(g.Members))
+		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "invalid group state: generation %d with %d members in %d bytes", g.Generation, g.Size, len(g.Members))
 	case len(g.Members) > MaxGroupMembers:
 		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "member metadata of %d bytes exceeds the limit of %d", len(g.Members), MaxGroupMembers)
 	}
@@ -226,7 +224,7 @@ func (t *Topic) Purge(to map[int32]tiers.HistoryGen) ([]int32, error) {
 	var changed []int32
 	for _, i := range slices.Sorted(maps.Keys(to)) {
 		if i < 0 || int(i) >= len(t.Partitions) {
-			return nil, tiers.E(tiers.UnknownTopicOrPartition, op, t.Name, "partition %d: the topic has %d", i, len(t.Partitions))
+			return nil, tiers.E(tiers.UnknownTopicOrPartition, op, t.Name, "partition %d does not exist: the topic has %d", i, len(t.Partitions))
 		}
 		p := &t.Partitions[i]
 		switch {
@@ -314,7 +312,7 @@ func CheckReplicas(place string, n int, replicas [][]tiers.NodeID, known func(ti
 func (t *Topic) Elect(e Election) error {
 	const op = "elect leader"
 	if e.Partition.Index < 0 || int(e.Partition.Index) >= len(t.Partitions) {
-		return tiers.E(tiers.UnknownTopicOrPartition, op, t.Name, "partition %d: the topic has %d", e.Partition.Index, len(t.Partitions))
+		return tiers.E(tiers.UnknownTopicOrPartition, op, t.Name, "partition %d does not exist: the topic has %d", e.Partition.Index, len(t.Partitions))
 	}
 	p := &t.Partitions[e.Partition.Index]
 	switch alone := len(p.Replicas) == 0; {

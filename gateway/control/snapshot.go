@@ -67,7 +67,7 @@ func (j *Journal) prune(ctx context.Context) error {
 		return err
 	}
 	if found[len(found)-1].generation > j.generation {
-		return tiers.E(tiers.StaleFence, "prune snapshots", j.bucket.String(), "generation %d has begun", found[len(found)-1].generation)
+		return tiers.E(tiers.StaleFence, "prune snapshots", j.bucket.String(), "the bucket was claimed again: generation %d has begun", found[len(found)-1].generation)
 	}
 	cut := len(found) - keptSnapshots
 	oldest := found[cut]

@@ -56,9 +56,8 @@ func (g Group) Clone() Group {
 	return g
 }
 
-// Valid returns nil if st is what a Store may hold, else an error of kind
-// InvalidRequest. The order does not matter. A segment whose topic or history is
-// gone must be in DeleteStarted: that is what Doomed lists.
+// Valid returns an InvalidRequest error if st violates a Store's invariants. Row order does not
+// matter. Segments of deleted topics and purged histories must be in DeleteStarted.
 func (st State) Valid() error {
 	if err := st.valid(); err != nil {
 		return tiers.E(tiers.InvalidRequest, "check state", "", "%w", err)
@@ -175,11 +174,11 @@ func (st State) validSegments(topics map[tiers.TopicID][]Partition) error {
 		parts, ok := topics[s.Partition.Topic]
 		switch {
 		case !ok && s.State != tiers.DeleteStarted:
-			return fmt.Errorf("segment %s in %s of topic %s, which is gone", s.ID, s.State, s.Partition.Topic)
+			return fmt.Errorf("segment %s in %s of topic %s, which no longer exists", s.ID, s.State, s.Partition.Topic)
 		case ok && (int(s.Partition.Index) >= len(parts) || s.Gen > parts[s.Partition.Index].Gen):
 			return fmt.Errorf("segment %s belongs to unknown partition %s gen %d", s.ID, s.Partition, s.Gen)
 		case ok && s.State != tiers.DeleteStarted && s.Gen < parts[s.Partition.Index].Gen:
-			return fmt.Errorf("segment %s in %s of %s gen %d, which is gone", s.ID, s.State, s.Partition, s.Gen)
+			return fmt.Errorf("segment %s in %s of %s gen %d, which no longer exists", s.ID, s.State, s.Partition, s.Gen)
 		}
 	}
 	return nil
@@ -213,7 +212,7 @@ func (st State) validOffsets(topics map[tiers.TopicID][]Partition) error {
 // Histories holds the current history of each partition.
 type Histories map[tiers.PartitionID]tiers.HistoryGen
 
-// Doomed reports whether the topic or the history of a segment is gone.
+// Doomed reports whether a segment belongs to a deleted topic or a purged history.
 func (h Histories) Doomed(s tiers.RemoteSegment) bool { return h[s.Partition] != s.Gen }
 
 // Histories returns the current history of every partition.

@@ -23,9 +23,9 @@ type Rev int64
 type Topic struct {
 	ID         tiers.TopicID
 	Name       string
-	Configs    map[string]string // only what was set; never nil
+	Configs    map[string]string // overrides only; never nil
 	Partitions []Partition       // by index, dense from 0
-	Rev        Rev               // of its last change
+	Rev        Rev               // revision of the last change
 	CreatedAt  time.Time
 }
 
@@ -78,7 +78,7 @@ type NewTopic struct {
 // NodeInfo is a node's registration and addresses.
 type NodeInfo struct {
 	ID    tiers.NodeID `json:"id"`
-	Epoch int64        `json:"epoch"` // of its last session
+	Epoch int64        `json:"epoch"` // epoch of the last session
 	Kafka string       `json:"kafka"` // host:port for clients; empty while offline
 	Peer  string       `json:"peer"`  // host:port for the other nodes; empty: it has no listener for them
 	Rack  string       `json:"rack"`
@@ -143,8 +143,7 @@ type Group struct {
 	Members      []byte    // encoded by gateway/groups; nil if there are none
 }
 
-// State is everything that a Store holds: what a snapshot carries and a rebuild
-// loads.
+// State is the full content of a Store. Snapshots save it and rebuilds load it.
 type State struct {
 	Cluster      string // cluster id, 22 characters
 	Rev          Rev
@@ -156,7 +155,7 @@ type State struct {
 	Offsets      []OffsetCommit        // by group, partition, gen
 	Groups       []Group               // by id
 	Users        []User                // by name
-	Secret       []byte                // of the cluster; nil: the store that loads this keeps its own
+	Secret       []byte                // cluster secret; if nil, Load keeps the store's own
 
 	Documents       []Document // by kind and key
 	DocumentVersion int64      // see DocumentStore.DocumentVersion
@@ -295,9 +294,9 @@ type Store interface {
 	LastSnapshot(ctx context.Context) (n int64, err error)
 	// Dump returns a consistent copy of the whole state.
 	Dump(ctx context.Context) (State, error)
-	// Load fills an empty store and adopts the cluster id; a store that knows a
-	// topic, a segment or a change is Conflict. Producer ids that were given out
-	// already are never given again. Changes then starts after st.Rev.
+	// Load fills an empty store and adopts the cluster id. It fails with Conflict if the store has a
+	// topic, segment or change. Allocated producer ids are never reused. Changes then starts after
+	// st.Rev.
 	Load(ctx context.Context, st State) error
 	// Surpass raises the leader epoch of all current and future partitions to at least e, and the
 	// next producer id to at least producer.

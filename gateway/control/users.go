@@ -20,7 +20,7 @@ type User struct {
 	SHA256    Keys
 	SHA512    Keys
 	CreatedAt time.Time
-	ChangedAt time.Time // of the keys
+	ChangedAt time.Time // last key change
 }
 
 // Keys are derived from a password. Leaked keys allow offline guessing and impersonating the
@@ -104,7 +104,7 @@ func CheckPutUser(op string, u User, replace, exists bool) error {
 
 func (st State) validUsers() error {
 	if n := len(st.Secret); n != 0 && n != secretSize {
-		return fmt.Errorf("a secret of %d bytes, not %d", n, secretSize)
+		return fmt.Errorf("the cluster secret has %d bytes, expected %d", n, secretSize)
 	}
 	names := make(map[string]bool, len(st.Users))
 	for _, u := range st.Users {
@@ -119,8 +119,7 @@ func (st State) validUsers() error {
 	return nil
 }
 
-// RandomSecret draws the secret of a cluster from r; nil stands for the operating
-// system's randomness.
+// RandomSecret generates a cluster secret from r, or from the operating system if r is nil.
 func RandomSecret(r io.Reader) ([]byte, error) {
 	if r == nil {
 		r = rand.Reader

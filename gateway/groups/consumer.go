@@ -54,7 +54,7 @@ func (c *Coordinator) modernOf(group string, m machine, epoch int32) (*modern.Gr
 	case m.Size() > 0:
 		return nil, tiers.E(tiers.GroupNotFound, "heartbeat", "group "+group, "its members use group.protocol=classic: use that, or stop them first")
 	case epoch != modern.Join:
-		return nil, tiers.E(tiers.UnknownMember, "heartbeat", "group "+group, "it has no members: join again")
+		return nil, tiers.E(tiers.UnknownMember, "heartbeat", "group "+group, "the group has no members: join again")
 	}
 	return modern.New(group, c.o.Limits.modern(), summaryOf(m).Generation), nil
 }
@@ -88,7 +88,7 @@ func (c *Coordinator) DescribeConsumer(ctx context.Context, group string) (d mod
 	err = c.ask(ctx, group, func(m machine, _ time.Time) error {
 		s := summaryOf(m)
 		if s.Type != TypeConsumer {
-			return tiers.E(tiers.GroupNotFound, "describe", "group "+group, "it has no members with group.protocol=consumer")
+			return tiers.E(tiers.GroupNotFound, "describe", "group "+group, "the group has no members with group.protocol=consumer")
 		}
 		g, ok := m.(*modern.Group)
 		if !ok {

@@ -74,7 +74,7 @@ func (c *Coordinator) Describe(ctx context.Context, group string) (d classic.Des
 	err = c.ask(ctx, group, func(m machine, _ time.Time) error {
 		g, _ := classicOf(m)
 		if summaryOf(m).Type != TypeClassic {
-			return tiers.E(tiers.GroupNotFound, "describe", "group "+group, "it does not use the classic protocol")
+			return tiers.E(tiers.GroupNotFound, "describe", "group "+group, "the group does not use the classic protocol")
 		}
 		d = g.Describe()
 		return nil
@@ -94,7 +94,7 @@ func (c *Coordinator) exists(ctx context.Context, op, group string) error {
 	}
 	offsets, err := c.o.Store.Offsets(ctx, group)
 	if err == nil && len(offsets) == 0 {
-		err = tiers.E(tiers.GroupNotFound, op, "group "+group, "it has neither members nor offsets")
+		err = tiers.E(tiers.GroupNotFound, op, "group "+group, "the group has neither members nor offsets")
 	}
 	return err
 }
@@ -115,7 +115,7 @@ func (c *Coordinator) Delete(ctx context.Context, group string) error {
 func (o *owner) forget(s *state) error {
 	const op = "delete group"
 	if n := s.group.Size(); n > 0 {
-		return tiers.E(tiers.GroupNotEmpty, op, "group "+o.id, "it has members (%d): stop them first", n)
+		return tiers.E(tiers.GroupNotEmpty, op, "group "+o.id, "the group has members (%d): stop them first", n)
 	}
 	o.changes.Wait()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(o.c.life), saveTimeout)
@@ -125,7 +125,7 @@ func (o *owner) forget(s *state) error {
 	case err != nil:
 		return err
 	case !found:
-		return tiers.E(tiers.GroupNotFound, op, "group "+o.id, "it has neither members nor offsets")
+		return tiers.E(tiers.GroupNotFound, op, "group "+o.id, "the group has neither members nor offsets")
 	}
 	s.group = classic.New(o.id, o.c.o.Limits.classic())
 	return nil

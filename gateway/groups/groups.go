@@ -38,14 +38,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Limits bound what members may ask for. Zero values stand for the defaults.
+// Limits constrain group members. Zero values select the defaults.
 type Limits struct {
 	MinSession   time.Duration // Kafka's group.min.session.timeout.ms; default 6 s
 	MaxSession   time.Duration // Kafka's group.max.session.timeout.ms; default 30 min
 	InitialDelay time.Duration // Kafka's group.initial.rebalance.delay.ms; 0 is none
 	MaxSize      int           // Kafka's group.max.size; default 10,000
-	MaxBytes     int64         // of memory that the members of all groups may take; default 128 MiB
-	Session      time.Duration // of members with group.protocol=consumer, Kafka's group.consumer.session.timeout.ms; default 45 s
+	MaxBytes     int64         // memory limit for the members of all groups; default 128 MiB
+	Session      time.Duration // timeout with group.protocol=consumer, Kafka's group.consumer.session.timeout.ms; default 45 s
 	Interval     time.Duration // between their heartbeats, Kafka's group.consumer.heartbeat.interval.ms; default 5 s
 	KeepOffsets  time.Duration // Kafka's offsets.retention.minutes; 0: as long as their topic
 	CheckEvery   time.Duration // Kafka's offsets.retention.check.interval.ms; default 10 min

@@ -46,7 +46,7 @@ func (c *Coordinator) Sync(ctx context.Context, group string, s classic.Sync) (c
 	return a.Sync, err
 }
 
-// Heartbeat keeps a member's session alive, or tells it why it has to join again.
+// Heartbeat keeps a member's session alive, or returns the reason why the member must rejoin.
 func (c *Coordinator) Heartbeat(ctx context.Context, group string, who classic.Identity, generation int32) error {
 	return c.ask(ctx, group, func(m machine, now time.Time) error {
 		g, _ := classicOf(m)

@@ -41,7 +41,7 @@ func (c *Coordinator) byHand(ctx context.Context, group string) (t *term, done f
 	}
 	return c.permit(ctx, group, func(g machine, _ time.Time) error {
 		if n := g.Size(); n > 0 {
-			return tiers.E(tiers.GroupNotEmpty, "move offsets", "group "+group, "it has members (%d) that would overwrite the offset: stop them first, or use another name", n)
+			return tiers.E(tiers.GroupNotEmpty, "move offsets", "group "+group, "the group has members (%d) that would overwrite the offset: stop them first, or use another name", n)
 		}
 		return nil
 	})

@@ -18,7 +18,7 @@ type Reset struct {
 	Time       int64                  // to the first record that is not older, in milliseconds since 1970
 }
 
-// Moved is what a reset does to a partition. Offsets lie within the log.
+// Moved describes an offset reset in one partition. Offsets are clamped to the log.
 type Moved struct {
 	tiers.TopicPartition
 	Was tiers.Offset // NoOffset: there was none
@@ -33,7 +33,7 @@ func (c *Coordinator) PlanReset(ctx context.Context, group string, r Reset) ([]M
 	const op = "reset offsets"
 	err := c.ask(ctx, group, func(g machine, _ time.Time) error {
 		if n := g.Size(); n > 0 {
-			return tiers.E(tiers.GroupNotEmpty, op, "group "+group, "nothing was changed: it has members (%d) that would overwrite the offsets; stop them first", n)
+			return tiers.E(tiers.GroupNotEmpty, op, "group "+group, "nothing was changed: the group has members (%d) that would overwrite the offsets; stop them first", n)
 		}
 		return nil
 	})
@@ -51,7 +51,7 @@ func (c *Coordinator) PlanReset(ctx context.Context, group string, r Reset) ([]M
 		}
 	}
 	if len(ps) == 0 {
-		return nil, tiers.E(tiers.GroupNotFound, op, "group "+group, "it has no offsets: specify the topics to reset")
+		return nil, tiers.E(tiers.GroupNotFound, op, "group "+group, "the group has no offsets: specify the topics to reset")
 	}
 	ps = slices.Clone(ps)
 	slices.SortFunc(ps, tiers.TopicPartition.Compare)

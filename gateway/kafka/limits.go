@@ -9,23 +9,23 @@ import (
 
 // Limits bounds the resources that clients can use. Zero values select the defaults.
 type Limits struct {
-	MaxRequestBytes       int // of a Produce; Kafka's socket.request.max.bytes; default 100 MiB
-	MaxControlBytes       int // of any other request; default 8 MiB
+	MaxRequestBytes       int // Produce request limit; Kafka's socket.request.max.bytes; default 100 MiB
+	MaxControlBytes       int // limit for other requests; default 8 MiB
 	MaxPartitions         int // that one Produce may name; default 100,000
-	InFlightRequestBytes  int // of requests larger than 64 KiB that are read or handled; default 256 MiB
-	InFlightResponseBytes int // of records read for responses; default 256 MiB
-	FetchMaxBytes         int // of a Fetch response; Kafka's fetch.max.bytes; default 55 MiB
-	ReplicaMaxBytes       int // of records in a response to another node; Kafka's replica.fetch.response.max.bytes; default 10 MiB
+	InFlightRequestBytes  int // memory for requests larger than 64 KiB; default 256 MiB
+	InFlightResponseBytes int // memory for records in responses; default 256 MiB
+	FetchMaxBytes         int // Kafka's fetch.max.bytes; default 55 MiB
+	ReplicaMaxBytes       int // Kafka's replica.fetch.response.max.bytes; default 10 MiB
 	MaxFetchWait          time.Duration
 	FetchSessions         int // Kafka's max.incremental.fetch.session.cache.slots; default 1,000
 	FetchSessionIdle      time.Duration
 	OffsetMetadataBytes   int // Kafka's offset.metadata.max.bytes; default 4,096
 
-	MaxConnections      int           // of a listener; Kafka's max.connections; default 10,000
+	MaxConnections      int           // per listener; Kafka's max.connections; default 10,000
 	MaxConnectionsPerIP int           // likewise; Kafka's max.connections.per.ip; default 1,000
 	FirstRequestTimeout time.Duration // from accept to the first byte of a request, and between those of a login; default 10 s
 	SignInTimeout       time.Duration // from accept to the end of a login; default 30 s
-	SessionLifetime     time.Duration // of a client that has authenticated; Kafka's connections.max.reauth.ms; 0: its connection's
+	SessionLifetime     time.Duration // Kafka's connections.max.reauth.ms; 0: no limit
 	IdleTimeout         time.Duration // between requests; Kafka's connections.max.idle.ms; default 10 min
 	FrameTimeout        time.Duration // for each 64 KiB of a request that has begun; default 10 s
 	WriteTimeout        time.Duration // for each 1 MiB of a response; default 30 s

@@ -22,7 +22,7 @@ import (
 type Dialer struct {
 	Trust    *Trust
 	Epoch    int64 // epoch of this node's session, to which ISR membership is tied (KIP-903)
-	MaxBytes int   // of the records in one response; 0: 10 MiB, as replica.fetch.response.max.bytes
+	MaxBytes int   // record bytes per response; 0: 10 MiB, as replica.fetch.response.max.bytes
 	// Dial connects; nil: TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }

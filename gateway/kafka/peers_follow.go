@@ -78,7 +78,7 @@ func decodeResponses(body []byte, fs []replica.Fetch) ([]replica.Answer, error) 
 			if next == len(fs) {
 				return nil, fmt.Errorf("response for %s is unrequested or out of order", id)
 			}
-			out[next] = answerOf(&t.Partitions[j], id)
+			out[next] = replicaResponse(&t.Partitions[j], id)
 			next++
 		}
 	}
@@ -88,7 +88,7 @@ func decodeResponses(body []byte, fs []replica.Fetch) ([]replica.Answer, error) 
 	return out, nil
 }
 
-func answerOf(p *kmsg.FetchResponseTopicPartition, id tiers.PartitionID) (a replica.Answer) {
+func replicaResponse(p *kmsg.FetchResponseTopicPartition, id tiers.PartitionID) (a replica.Answer) {
 	if p.ErrorCode != codeNone {
 		a.Err = tiers.E(kindOfCode(p.ErrorCode), "fetch from leader", id.String(), "%w", kerr.ErrorForCode(p.ErrorCode))
 		p.UnknownTags.Each(func(tag uint32, b []byte) {

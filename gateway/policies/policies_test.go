@@ -194,7 +194,7 @@ func TestPoliciesOfTheProgram(t *testing.T) {
 	if err := r.Try(t.Context(), p); err != nil {
 		t.Error(err)
 	}
-	if a, err := r.Retain(t.Context(), p, pass()); err != nil || a.Decisions[0].Action != plugins.Expire || a.Reasons[a.Decisions[0].Reason] != "older than the topic keeps" {
+	if a, err := r.Retain(t.Context(), p, pass()); err != nil || a.Decisions[0].Action != plugins.Expire || a.Reasons[a.Decisions[0].Reason] != "older than the retention time" {
 		t.Errorf("%+v, %v", a, err)
 	}
 	for bad, class := range map[partition.Policy]plugins.Class{

@@ -16,8 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Report is what a rebuild found and did. It marshals to JSON; arrays are never
-// null in it.
+// Report describes a rebuild's findings and actions. Arrays in its JSON form are never null.
 type Report struct {
 	Bucket  string                `json:"bucket"`
 	Cluster string                `json:"cluster"`

@@ -31,7 +31,7 @@ type Options struct {
 }
 
 const (
-	lookEvery  = 20 * time.Millisecond // minimum interval between scans of the partitions
+	scanEvery  = 20 * time.Millisecond // minimum interval between scans of the partitions
 	firstRest  = 50 * time.Millisecond // of a partition or a leader that failed
 	lastRest   = time.Second
 	applyAtOne = 16 // partitions that apply responses concurrently
@@ -82,7 +82,7 @@ func (r *Replicas) refresh() {
 	for r.life.Err() == nil {
 		changed := r.o.Broker.OwnersChanged()
 		r.assign(r.o.Broker.Following())
-		sleep(r.life, lookEvery)
+		sleep(r.life, scanEvery)
 		select {
 		case <-changed:
 		case <-r.life.Done():

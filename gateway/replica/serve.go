@@ -51,7 +51,7 @@ func (f Fetch) NothingNew() Answer {
 	return Answer{Followed: partition.Followed{HighWatermark: f.At.HighWatermark, LogStart: f.At.LogStart}}
 }
 
-// Leader answers the fetches of replicas.
+// Leader serves replica fetches.
 type Leader interface {
 	// Fetch returns one response per partition, in order. It blocks for up to wait if none has
 	// new data. The records are valid until the next call.
@@ -63,7 +63,7 @@ type Leader interface {
 type Request struct {
 	From     partition.Member
 	Fetches  []Fetch
-	MaxBytes int // of all records and producers together; one batch, or the producers of one partition, may be larger
+	MaxBytes int // limit on records and producer state; one batch, or one partition's producer state, may exceed it
 	Wait     time.Duration
 	Alloc    func(n int) []byte // memory for records; nil: allocate
 }

@@ -69,9 +69,9 @@ func (s Status) Error() string {
 	case BadConfig:
 		return "settings refused"
 	case BadInput:
-		return "input not understood"
+		return "the policy cannot decode its input"
 	case TooSmall:
-		return "output too small"
+		return "output buffer too small"
 	case Unsupported:
 		return "not supported by the policy"
 	}

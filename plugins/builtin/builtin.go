@@ -26,15 +26,15 @@ const (
 	tooOld
 	tooMuch
 	notCopied
-	noRoom
+	overLocalLimit
 	settled
 	unread
 )
 
 func reasons() []string {
 	return []string{
-		"nothing to do", "older than the topic keeps", "more than the topic keeps", "not in the bucket yet", "the disk has no room for it",
-		"long enough on disk", "somebody has still to read it",
+		"nothing to do", "older than the retention time", "exceeds the retention size", "not in the bucket yet", "exceeds the local size limit",
+		"no longer needed on disk", "not yet read by a protected group",
 	}
 }
 

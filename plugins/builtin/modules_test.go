@@ -122,7 +122,7 @@ func TestModulesDecideAsTheirTwins(t *testing.T) {
 			}
 		}
 		says := map[string][]uint16{
-			"time-size": {tooOld, tooMuch, notCopied}, "local-first": {tooOld, tooMuch, notCopied, noRoom},
+			"time-size": {tooOld, tooMuch, notCopied}, "local-first": {tooOld, tooMuch, notCopied, overLocalLimit},
 			"keep-while-unread": {tooOld, tooMuch, notCopied, settled, unread}, "tiered-age": {tooOld, notCopied, settled},
 		}
 		for _, reason := range says[name] {

@@ -87,7 +87,7 @@ func (l localFirst) decide(p *plugins.Pass) []plugins.Decision {
 		if !copied(s, &ds[i]) {
 			over = 0 // this segment and all later ones stay
 		} else if s.Has(plugins.OnDisk) && over > 0 {
-			ds[i] = plugins.Decision{Action: plugins.DropLocal, Reason: noRoom}
+			ds[i] = plugins.Decision{Action: plugins.DropLocal, Reason: overLocalLimit}
 			over -= s.Size
 		}
 	}

@@ -80,7 +80,7 @@ func Run(ctx context.Context, path string, env []string, args ...string) (stdout
 	return out.String(), errs.String(), err
 }
 
-// Options say how to serve.
+// Options configure the server process.
 type Options struct {
 	Path string // of the program
 	// Config is the YAML of the configuration file, without listen addresses.

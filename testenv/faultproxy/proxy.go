@@ -29,21 +29,21 @@ type Action string
 // The actions. Those named After let the server do its work first.
 const (
 	Delay       Action = "delay"        // wait for Rule.Latency, then pass it on
-	Status      Action = "status"       // answer Rule.Status with Rule.Code, the body read, nothing passed on
+	Status      Action = "status"       // read the body and respond with Rule.Status and Rule.Code, without forwarding
 	Reset       Action = "reset"        // reset the connection at once
-	Hang        Action = "hang"         // read the body, never answer
+	Hang        Action = "hang"         // read the body and never respond
 	CutRequest  Action = "cut request"  // pass on half of the body, then reset both sides
-	DropAfter   Action = "drop after"   // pass it on, reset instead of the answer
-	StatusAfter Action = "status after" // pass it on, answer Rule.Status with Rule.Code
-	Truncate    Action = "truncate"     // half of the answer's body, then reset
-	Stall       Action = "stall"        // half of the answer's body, then nothing
-	FlipBit     Action = "flip bit"     // one bit of the answer's body is wrong
+	DropAfter   Action = "drop after"   // forward the request, then reset the connection
+	StatusAfter Action = "status after" // forward the request, then respond with Rule.Status and Rule.Code
+	Truncate    Action = "truncate"     // send half of the response body, then reset
+	Stall       Action = "stall"        // send half of the response body, then hang
+	FlipBit     Action = "flip bit"     // corrupt one bit of the response body
 
 	StallRequest Action = "stall request" // pass on half of the body, then nothing
 	FlipRequest  Action = "flip request"  // one bit of the body that is passed on is wrong
 	Bandwidth    Action = "bandwidth"     // wait for Rule.Latency, then move both bodies at Rule.Rate bytes a second
 	Strip        Action = "strip"         // pass it on without the headers that begin with Rule.Headers (see Sign)
-	StripAnswer  Action = "strip answer"  // answer without the headers that begin with Rule.Headers
+	StripAnswer  Action = "strip answer"  // remove response headers that begin with Rule.Headers
 
 	// Actions that alter listings.
 	ListNoToken   Action = "list: no token"    // truncated, without a continuation token
@@ -52,7 +52,7 @@ const (
 	ListOld       Action = "list: old"         // unchanged except for Rule.Age
 )
 
-// Rule picks requests and says what happens to them. Empty fields match all.
+// Rule selects requests and the fault to inject. Empty fields match all requests.
 type Rule struct {
 	Method string
 	Key    string // the path contains it
@@ -132,7 +132,7 @@ func (p *Proxy) Add(r Rule) {
 	p.rules = append(p.rules, &armed{Rule: r})
 }
 
-// Clear removes all rules and forgets what was seen.
+// Clear removes all rules and recorded requests.
 func (p *Proxy) Clear() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

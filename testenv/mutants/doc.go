@@ -4,7 +4,7 @@
 // this: a mutant reaches the compiler by `go build -overlay` only.
 //
 // Nothing is kept between runs but the build cache: each mutant has a temporary
-// folder of its own, and no file of the repository is written.
+// directory of its own, and no file of the repository is written.
 //
 // Invariants:
 //

@@ -27,8 +27,7 @@ type Mutant struct {
 	Hunks     []Hunk
 }
 
-// Hunk replaces lines of a file. Lines are compared without the blanks around
-// them, so code may be indented anew.
+// Hunk replaces lines of a file. Comparisons ignore leading and trailing white space.
 type Hunk struct {
 	File     string // relative to the root of the module
 	Old, New []string
@@ -160,8 +159,8 @@ func (m *Mutant) valid() error {
 	return nil
 }
 
-// Apply returns the files that the mutant changes, by path. read returns a file
-// of the module as it is. An error says which hunk does not fit any more.
+// Apply returns the mutated files by path. read returns an unmodified file of the module. An error
+// names the hunk that no longer matches.
 func (m *Mutant) Apply(read func(file string) (string, error)) (map[string]string, error) {
 	out := map[string]string{}
 	for i, h := range m.Hunks {

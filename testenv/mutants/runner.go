@@ -22,7 +22,7 @@ const grace = 10 * time.Second
 // same time.
 type Runner struct {
 	Root string // of the module
-	Temp string // a folder for binaries and patched files
+	Temp string // directory for binaries and patched files
 
 	mu    sync.Mutex
 	plain map[string]*plain // by package
@@ -40,7 +40,7 @@ type plain struct {
 // Outcome is the result of running a mutant.
 type Outcome struct {
 	Killed bool
-	How    string // the first line that says so, or that it survived
+	How    string // the first line of the failure, or a note that the mutant survived
 	Output string // of the tests
 }
 

@@ -36,8 +36,8 @@ func (b Bucket) Sign(r *http.Request) {
 	r.Header = signer.SignV4(*r, b.AccessKey, b.SecretKey, "", b.Region).Header
 }
 
-// Bucket makes an empty bucket for the test. On a server from the environment it
-// is emptied and removed at the end; a child's folder is removed with it.
+// Bucket creates an empty bucket. On an external server, it is removed when the test ends. A child
+// process's buckets are removed with its directory.
 func (s *Server) Bucket(tb testing.TB) Bucket {
 	tb.Helper()
 	b, err := s.MakeBucket(tb.Context())

@@ -290,10 +290,10 @@ func (c *child) end(sig os.Signal) error {
 	return nil
 }
 
-// Crash kills the child with SIGKILL. Its folder stays.
+// Crash kills the child process with SIGKILL and keeps its directory.
 func (s *Server) Crash() error { return s.endChild(os.Kill) }
 
-// Restart starts the child again, on the same port and folder.
+// Restart starts the child process again, with the same port and directory.
 func (s *Server) Restart(ctx context.Context) error { return s.run(ctx) }
 
 // Stop stops the server gracefully and removes its directory.

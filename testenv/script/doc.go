@@ -40,7 +40,7 @@
 //
 // # Steps
 //
-// TOPIC is a name, with "/1" behind it for another partition than 0.
+// TOPIC is a name, with a suffix such as "/1" for a partition other than 0.
 //
 //	append TOPIC COUNT [producer ID] [seq N]
 //	                                      produce records, each in a batch of its own; with an id, idempotent ones
@@ -63,21 +63,21 @@
 //	copy TOPIC                            wait until all closed segments are in the bucket
 //	retain TOPIC                          apply retention now
 //	log TOPIC                             start, end, lineage and tiers
-//	checkpoints TOPIC                     what the checkpoint files have of it
-//	lost TOPIC OFFSET                     records from there on are rightly gone: the scene knows why
+//	checkpoints TOPIC                     the partition's checkpoint entries
+//	lost TOPIC OFFSET                     expect the loss of records from this offset on
 //
-//	hold POINT [TOPIC]                    keep there who comes to a point; release lets go
+//	hold POINT [TOPIC]                    block workers at a point until release
 //	release POINT
 //	fail POINT [TIMES]                    have an operation of the disk or the bucket fail
 //	pass DURATION                         let time go by
 //	crash                                 end the process: what it wrote is there, synced or not
 //	power cut                             only what was synced is there
-//	stop                                  end the node in order
+//	stop                                  shut down cleanly
 //	start
 //	restart
-//	rebuild                               the disk is lost: bring back what the bucket has, for start
+//	rebuild                               discard the disk and rebuild from the bucket
 //	damage TOPIC OFFSET                   flip a bit of the batch on disk: a fault of the disk, not a power cut
-//	sweep [all]                           delete objects that belong to nothing now; all: also from before a rebuild
+//	sweep [all]                           delete orphaned objects; all: also from before a rebuild
 //	folders                               the histories that are on disk
 //	objects                               the segments that are in the bucket
 //

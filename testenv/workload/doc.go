@@ -7,10 +7,10 @@
 //   - an acknowledged record at or above the log start is read back, unchanged,
 //     at its offset, until the disk is lost before it was copied;
 //   - an offset never names two records, and a record never has two offsets;
-//   - the log start is never below what DeleteRecords has answered, and never
+//   - the log start is never below the offset that DeleteRecords returned, and never
 //     above what the settings since have allowed;
 //   - look-ups by time and the special offsets agree with what can be read;
-//   - at the end the bucket holds the objects of the segments that there are, and
+//   - at the end the bucket holds the objects of the live segments, and
 //     no others.
 //
 // The seed determines the steps, but not their interleaving with background work.

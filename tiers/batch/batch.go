@@ -78,7 +78,7 @@ const (
 	Zstd
 )
 
-// Limits bound what a batch may be.
+// Limits constrain a batch.
 type Limits struct {
 	MaxBytes int64 // max.message.bytes; 0: no limit
 }

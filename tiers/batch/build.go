@@ -65,7 +65,7 @@ func buildable(recs []Record) error {
 		}
 	}
 	if d := recs[len(recs)-1].Offset - recs[0].Offset; d > math.MaxInt32 {
-		return tiers.E(tiers.InvalidRecord, "build batch", "", "offsets are %d apart, a batch spans 2^31-1 at most", d)
+		return tiers.E(tiers.InvalidRecord, "build batch", "", "offset delta %d exceeds the batch limit of 2^31-1", d)
 	}
 	return nil
 }

@@ -15,13 +15,12 @@ const clientAttributes = 0x3f
 // and offset deltas, lengths of key and value, number of headers, a byte each.
 const minRecord = 7
 
-// Check validates the one batch that b must be exactly, in the order of Kafka:
-// length (InvalidRecord if there is more than a batch), magic (UnsupportedFormat), size (MessageTooLarge), CRC
-// (CorruptMessage), count and last offset delta (InvalidRecord), codec
-// (UnsupportedCompression), control bit from a client, more records than the bytes
-// can hold, a producer id without epoch or sequence (InvalidRecord). It allocates
-// nothing and decompresses nothing, so the count of a compressed batch is not
-// compared with its bytes.
+// Check validates that b is exactly one batch. It checks, in Kafka's order: length (InvalidRecord
+// for trailing bytes), magic (UnsupportedFormat), size (MessageTooLarge), CRC (CorruptMessage),
+// count and last offset delta (InvalidRecord), and codec (UnsupportedCompression). A client's
+// control batch, more records than the bytes can hold, and a producer id without epoch or sequence
+// are InvalidRecord. Check neither allocates nor decompresses, so it does not compare a compressed
+// batch's count with its size.
 func Check(b []byte, l Limits) (Header, error) {
 	h, err := checkFrame(b, "check batch")
 	if err != nil && h.Magic == 2 && h.Size() < int64(len(b)) {
@@ -31,7 +30,7 @@ func Check(b []byte, l Limits) (Header, error) {
 		return h, err
 	}
 	if l.MaxBytes > 0 && h.Size() > l.MaxBytes {
-		return h, tiers.E(tiers.MessageTooLarge, "check batch", "", "%d bytes, max.message.bytes is %d", h.Size(), l.MaxBytes)
+		return h, tiers.E(tiers.MessageTooLarge, "check batch", "", "the batch has %d bytes, max.message.bytes is %d", h.Size(), l.MaxBytes)
 	}
 	if err := checkCRC(b, h, "check batch"); err != nil {
 		return h, err
@@ -67,10 +66,10 @@ func CheckStored(b []byte) (Header, error) {
 		return h, err
 	}
 	if h.BaseOffset < 0 || h.LastOffsetDelta < 0 || h.BaseOffset > math.MaxInt64-1-tiers.Offset(h.LastOffsetDelta) {
-		return h, tiers.E(tiers.CorruptMessage, "check stored batch", "", "base offset %d with last offset delta %d", h.BaseOffset, h.LastOffsetDelta)
+		return h, tiers.E(tiers.CorruptMessage, "check stored batch", "", "invalid base offset %d or last offset delta %d", h.BaseOffset, h.LastOffsetDelta)
 	}
 	if h.Count < 0 || int64(h.Count) > int64(h.LastOffsetDelta)+1 {
-		return h, tiers.E(tiers.CorruptMessage, "check stored batch", "", "%d records on %d offsets", h.Count, int64(h.LastOffsetDelta)+1)
+		return h, tiers.E(tiers.CorruptMessage, "check stored batch", "", "record count %d is invalid for a range of %d offsets", h.Count, int64(h.LastOffsetDelta)+1)
 	}
 	return h, nil
 }

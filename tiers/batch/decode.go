@@ -74,7 +74,7 @@ func (d *Decoder) Rest() {
 // Records calls f for each record of the batch b until f returns false. Fields
 // passed to f are valid until the next call of Records.
 //
-// Bytes behind the batch are ignored. The CRC is not checked. Records out of
+// Bytes after the batch are ignored. The CRC is not checked. Records out of
 // order, outside of the batch's offsets or not ending with the batch are of kind
 // CorruptMessage; f may have seen records before them.
 func (d *Decoder) Records(b []byte, f func(Record) bool) error {

@@ -31,7 +31,7 @@ const (
 // header is there and the length is not absurd: kind CorruptMessage.
 func Parse(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
-		return Header{}, tiers.E(tiers.CorruptMessage, "parse batch", "", "%d bytes are less than a header of %d", len(b), HeaderSize)
+		return Header{}, tiers.E(tiers.CorruptMessage, "parse batch", "", "truncated batch header: %d of %d bytes", len(b), HeaderSize)
 	}
 	h := header(b)
 	if h.Length < minLength {
@@ -66,9 +66,9 @@ type Batch struct {
 	Bytes []byte
 }
 
-// Split walks over the batches that b is the concatenation of. It checks what
-// Parse checks. If the bytes do not end with a whole batch, the last step is an
-// error of kind CorruptMessage; its Batch then holds the bytes that are left.
+// Split iterates over the concatenated batches in b, with the same checks as Parse. If b ends with
+// a partial batch, the last step yields a CorruptMessage error and a Batch with the remaining
+// bytes.
 func Split(b []byte) iter.Seq2[Batch, error] {
 	return func(yield func(Batch, error) bool) {
 		for len(b) > 0 {

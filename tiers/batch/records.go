@@ -75,11 +75,10 @@ func (v *violations) err() error {
 	return tiers.E(kind, "check records", "", "%w", new(v.RecordErrors))
 }
 
-// CheckRecords decompresses the batch b, which has passed Check, and validates what
-// only the records tell: that there are Count of them with offset deltas 0, 1, 2...
-// (InvalidRecord), and that each keeps to the rules: *RecordErrors, of kind
-// InvalidTimestamp if a timestamp is among the reasons, else InvalidRecord. One that
-// cannot be decompressed is CorruptMessage. Produced batches go through Validate instead.
+// CheckRecords decompresses the batch b, which has passed Check, and validates its records. There
+// must be Count of them with offset deltas 0, 1, 2... (InvalidRecord). Rule violations return
+// *RecordErrors, of kind InvalidTimestamp if a timestamp is among the causes and InvalidRecord
+// otherwise. Invalid compressed data is CorruptMessage. Produced batches use Validate instead.
 func (d *Decoder) CheckRecords(b []byte, rules Rules) error {
 	h, err := Parse(b)
 	if err != nil {

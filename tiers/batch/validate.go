@@ -14,12 +14,12 @@ const DefaultMaxValidated = 512 << 20
 
 const noLimit = math.MaxInt64
 
-// Validation is what a topic requires of a produced batch.
+// Validation holds a topic's requirements for produced batches.
 type Validation struct {
 	Rules           Rules
 	Compression     Compression
-	MaxBytes        int64 // of a rewritten batch; 0: no limit
-	MaxDecompressed int64 // of the records of a compressed batch; 0: DefaultMaxValidated
+	MaxBytes        int64 // size limit of a rewritten batch; 0: no limit
+	MaxDecompressed int64 // decompressed size limit; 0: DefaultMaxValidated
 }
 
 // Validate checks every record of b, which has passed Check, and returns the batch to store.

@@ -52,7 +52,7 @@ type Op struct {
 	Seq     int // counts from 1
 	Kind    Kind
 	Name    string
-	NewName string // of Rename and Link
-	Off     int64  // of Write and Read, the new size of Truncate and Preallocate
+	NewName string // target of Rename and Link
+	Off     int64  // position for Write and Read; new size for Truncate and Preallocate
 	Len     int
 }

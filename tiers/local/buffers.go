@@ -17,7 +17,7 @@ func (b *Buffers) Get() *[]byte {
 	return new([]byte)
 }
 
-// Put gives a buffer back. The caller must not use it, or its bytes, any more.
+// Put returns a buffer to the pool. The caller must not use the buffer or its bytes afterwards.
 func (b *Buffers) Put(buf *[]byte) {
 	if cap(*buf) <= keptBuffer {
 		b.pool.Put(buf)

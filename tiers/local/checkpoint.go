@@ -29,7 +29,7 @@ func checkpointLines(b []byte) ([]string, error) {
 	case err != nil || n < 0:
 		return lines, errors.New("the entry count is not a number")
 	case n != len(lines):
-		return lines, fmt.Errorf("%d entries, the count says %d", len(lines), n)
+		return lines, fmt.Errorf("found %d entries, expected %d", len(lines), n)
 	case !whole:
 		return lines, errors.New("the last line is truncated")
 	}

@@ -279,7 +279,7 @@ func (p *opening) openTxnIndex(i int) error {
 // within checks that the markers of a transaction index are in its segment.
 func within(txns []AbortedTxn, base, next tiers.Offset) error {
 	if n := len(txns); n > 0 && (txns[0].Last < base || txns[n-1].Last >= next) {
-		return fmt.Errorf("markers at %d to %d are not in [%d,%d)", txns[0].Last, txns[n-1].Last, base, next)
+		return fmt.Errorf("abort markers at %d to %d are not in [%d,%d)", txns[0].Last, txns[n-1].Last, base, next)
 	}
 	return nil
 }

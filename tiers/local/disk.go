@@ -85,9 +85,8 @@ func (e *diskEntry) sample() {
 	}
 }
 
-// OpenDisk locks the directory and reads its checkpoints. It fails with
-// fsys.ErrLocked, naming the directory, if another process has it. The
-// clean-shutdown marker is taken away, durably, before anything can be written.
+// OpenDisk locks the directory and reads its checkpoints. It fails with fsys.ErrLocked if another
+// process holds the lock. It durably removes the clean-shutdown marker before any write.
 func OpenDisk(fs fsys.FS, dir string, log hclog.Logger) (*Disk, error) {
 	d := &Disk{
 		fs: fs, dir: dir, out: log, files: handles{limit: maxOpenFiles}, parts: map[tiers.PartitionID]*diskEntry{},

@@ -7,9 +7,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// FindTime returns the first record with timestamp >= ts and offset >= from and
-// < end. ok is false if there is none. One batch is decompressed, up to
-// batch.DefaultMaxDecompressed; if it is larger the answer is its first offset.
+// FindTime returns the first record in [from, end) with timestamp >= ts. ok is false if there is
+// none. It decompresses one batch; for a batch above batch.DefaultMaxDecompressed, it returns the
+// first offset.
 func (s *Snapshot) FindTime(ts int64, from, end tiers.Offset) (o tiers.Offset, at int64, ok bool, err error) {
 	for i := s.floor(from); i < len(s.segs) && s.segs[i].base < end; i++ {
 		seg := s.segs[i]
@@ -121,7 +121,7 @@ func (s *segment) floorTimeEntry(ts int64) (e timeEntry, ok bool) {
 	}
 	e, ok, err := s.floorTimeInFile(ts)
 	if err != nil {
-		s.distrust(err)
+		s.invalidateIndex(err)
 		return e, false
 	}
 	return e, ok

@@ -173,7 +173,7 @@ func (f *file) doom() {
 	f.obsolete = true
 }
 
-func (f *file) isDoomed() bool {
+func (f *file) pendingDeletion() bool {
 	f.cache.mu.Lock()
 	defer f.cache.mu.Unlock()
 	return f.obsolete

@@ -30,10 +30,10 @@ type Config struct {
 	ProducerExpiry time.Duration
 }
 
-// Options say which log to open and how.
+// Options configure Open.
 type Options struct {
 	FS     fsys.FS
-	Dir    string // of the partition; files of a history are in Dir/h<gen>
+	Dir    string // partition directory; files of a history are in Dir/h<gen>
 	ID     tiers.PartitionID
 	Name   tiers.TopicPartition // for messages
 	Gen    tiers.HistoryGen
@@ -77,7 +77,7 @@ type Start struct {
 	Producers []byte        // producer snapshot at At, in Kafka's format; may be empty
 }
 
-// Recovery says what Open found.
+// Recovery describes the state in which Open found the log.
 type Recovery struct {
 	Clean          bool         // nothing had to be scanned
 	Scanned        int          // segments read batch by batch
@@ -178,7 +178,7 @@ func (l *Log) Broken() error {
 	return l.o.Disk.Failed()
 }
 
-// Flushed is the end of what is durable: the recovery point (C1).
+// Flushed returns the recovery point: the end of the synced records (C1).
 func (l *Log) Flushed() tiers.Offset { return tiers.Offset(l.flushed.Load()) }
 
 // LogStart is the first offset of the whole log.

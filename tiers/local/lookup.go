@@ -44,14 +44,14 @@ func (s *segment) floorEntry(o tiers.Offset) (e offsetEntry, ok bool) {
 	}
 	e, ok, err := s.floorInFile(rel)
 	if err != nil {
-		s.distrust(err)
+		s.invalidateIndex(err)
 		return e, false
 	}
 	return e, ok
 }
 
-// distrust says once that an index is not used.
-func (s *segment) distrust(err error) {
+// invalidateIndex says once that an index is not used.
+func (s *segment) invalidateIndex(err error) {
 	if !s.warned.Swap(true) {
 		s.out.Warn("ignoring an index that does not match its segment; the next startup rebuilds it", "segment", s.log.path(), "err", err)
 	}
@@ -151,7 +151,7 @@ func (s *segment) seek(w *walker, from tiers.Offset) (h batch.Header, pos int64,
 	case err != nil && !errors.As(err, new(damage)):
 		return h, 0, false, err
 	case err != nil || h.Last() != s.base+tiers.Offset(e.rel):
-		s.distrust(fmt.Errorf("no batch that ends with offset %d at byte %d", s.base+tiers.Offset(e.rel), e.pos))
+		s.invalidateIndex(fmt.Errorf("no batch that ends with offset %d at byte %d", s.base+tiers.Offset(e.rel), e.pos))
 		return s.hop(w, 0, from)
 	}
 	return s.hop(w, int64(e.pos), from)

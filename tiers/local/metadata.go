@@ -49,7 +49,7 @@ func decodeMetadata(b []byte) (m metadata, err error) {
 	}
 	switch {
 	case version != "0":
-		return metadata{}, fmt.Errorf("version %q, only 0 is known", version)
+		return metadata{}, fmt.Errorf("unsupported version %q, expected 0", version)
 	case m.topic.IsZero() || m.gen < 1:
 		return metadata{}, errors.New("topic_id or history_gen is missing")
 	}

@@ -78,7 +78,7 @@ func (o Options) valid() error {
 	case o.FS == nil || o.Disk == nil || o.Now == nil || o.Log == nil:
 		return tiers.E(tiers.Other, "open log", o.Dir, "FS, Disk, Now and Log must be given")
 	case o.Gen < 1:
-		return tiers.E(tiers.Other, "open log", o.Dir, "history generation %d, the first is 1", o.Gen)
+		return tiers.E(tiers.Other, "open log", o.Dir, "history generation %d must be at least 1", o.Gen)
 	case o.Config.SegmentBytes <= 0 || o.Config.IndexInterval < 0:
 		return tiers.E(tiers.InvalidConfig, "open log", o.Dir, "segment.bytes %d must be positive and index.interval.bytes %d must not be negative", o.Config.SegmentBytes, o.Config.IndexInterval)
 	}

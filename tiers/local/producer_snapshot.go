@@ -56,10 +56,10 @@ func snapshotCRC(b []byte) uint32 {
 func decodeSnapshot(b []byte) ([]snapshotEntry, error) {
 	be := binary.BigEndian
 	if len(b) < snapshotHead {
-		return nil, fmt.Errorf("%d bytes are less than a header of %d", len(b), snapshotHead)
+		return nil, fmt.Errorf("truncated batch header: %d of %d bytes", len(b), snapshotHead)
 	}
 	if v := be.Uint16(b); v != snapshotVersion {
-		return nil, fmt.Errorf("version %d, only %d is known", v, snapshotVersion)
+		return nil, fmt.Errorf("unsupported version %d, expected %d", v, snapshotVersion)
 	}
 	if sum, want := snapshotCRC(b), be.Uint32(b[2:]); sum != want {
 		return nil, fmt.Errorf("CRC is %08x, the file says %08x", sum, want)

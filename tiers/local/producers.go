@@ -58,7 +58,7 @@ func newProducers(place string) *Producers {
 	return &Producers{place: place, byID: map[int64]*producer{}, open: map[int64]tiers.Offset{}}
 }
 
-// Check says whether a batch of a client may be appended. duplicate is true if it
+// Check reports whether a client's batch may be appended. duplicate is true if it
 // was appended before: then base is the offset that it got. The error kinds are
 // InvalidProducerEpoch (47), OutOfOrderSequence (45), DuplicateSequence (46),
 // InvalidRecord for a batch outside of its producer's open transaction. A batch
@@ -68,7 +68,7 @@ func newProducers(place string) *Producers {
 // Retrying a batch from before a purge is also a DuplicateSequence if the producer has written
 // later batches since.
 //
-// As in Kafka, a producer of which nothing is known may begin with any sequence:
+// As in Kafka, an unknown producer may begin with any sequence:
 // its records may have been removed by retention.
 func (p *Producers) Check(h batch.Header, pending []batch.Header) (base tiers.Offset, duplicate bool, err error) {
 	if h.ProducerID < 0 {

@@ -8,15 +8,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// Read returns whole batches from the one that holds from on (or the next one,
-// where compaction left a hole), none of which ends above end. At most maxBytes,
-// except that with minOne the first batch may be larger (KIP-74). The bytes are
-// read into memory from alloc (len n wanted, return a slice of len n); nil alloc
-// allocates. An empty result means that there is no batch in [from, end), or
-// that the first is larger than maxBytes. Bytes that do not parse as a batch, or
-// whose CRC does not hold, are an error of kind CorruptMessage where the result
-// would begin with them; a result ends before them otherwise. A from below Start
-// is of kind OffsetOutOfRange.
+// Read returns whole batches, starting with the one that contains from, or the next one after a
+// compaction gap. No batch ends above end. The result has at most maxBytes, except that with minOne
+// the first batch may be larger (KIP-74). alloc, if not nil, must return a buffer of the requested
+// length. An empty result means that [from, end) has no batch, or that the first exceeds maxBytes.
+// The result ends before a corrupt batch; if the first batch is corrupt, the error is
+// CorruptMessage. A from below Start is OffsetOutOfRange.
 func (s *Snapshot) Read(from, end tiers.Offset, maxBytes int, minOne bool, alloc func(n int) []byte) ([]byte, error) {
 	if from < s.Start() {
 		return nil, tiers.E(tiers.OffsetOutOfRange, "read", s.place, "offset %d is below the local start %d", from, s.Start())

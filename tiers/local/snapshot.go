@@ -7,9 +7,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Snapshot is a set of segments that stay readable, even if they are dropped
-// meanwhile, until Release. Records that a truncation took are gone for it too:
-// it then reads as if the log ended before them.
+// Snapshot is a set of segments that stay readable until Release, even if they are deleted. A
+// truncation also affects existing snapshots, which then end at the truncation point.
 type Snapshot struct {
 	logDir
 	segs     []*segment // by base, never empty
@@ -50,7 +49,7 @@ func (s *Snapshot) Release() {
 // Start is the first offset in it.
 func (s *Snapshot) Start() tiers.Offset { return s.segs[0].base }
 
-// Bytes is what its segments hold, without their indexes.
+// Bytes returns the size of the segments, excluding indexes.
 func (s *Snapshot) Bytes() int64 {
 	var sum int64
 	for _, seg := range s.segs {

@@ -159,7 +159,7 @@ func (l *Log) Restart(st Start) error {
 	return nil
 }
 
-// BeginAt drops all records and begins at o, with the producers that the log knows.
+// BeginAt deletes all records and restarts the log at o, keeping the producer state.
 func (l *Log) BeginAt(o tiers.Offset) error {
 	return l.Restart(Start{LogStart: o, At: o, Producers: l.prods.snapshot()})
 }
@@ -260,7 +260,7 @@ func (l *Log) DropBefore(o tiers.Offset) error {
 	var err error
 	for ; err == nil && n < len(l.segs)-1 && l.segs[n+1].base <= o; n++ {
 		s := l.segs[n]
-		if err = l.drop(s); err != nil && !s.log.isDoomed() {
+		if err = l.drop(s); err != nil && !s.log.pendingDeletion() {
 			break
 		}
 	}

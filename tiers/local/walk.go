@@ -81,7 +81,7 @@ func (w *walker) fill(pos, n int64) error {
 // the disk's.
 func (w *walker) header(pos int64, least tiers.Offset) (batch.Header, error) {
 	if w.end-pos < batch.HeaderSize {
-		return batch.Header{}, damage{pos, fmt.Sprintf("%d bytes are less than a batch header", w.end-pos)}
+		return batch.Header{}, damage{pos, fmt.Sprintf("truncated batch header of %d bytes", w.end-pos)}
 	}
 	b, err := w.view(pos, batch.HeaderSize)
 	if err != nil {

@@ -179,11 +179,11 @@ func (o *Owner) awaitReplicas(ctx context.Context, end tiers.Offset) error {
 
 // enqueue reserves memory budget for c and adds it to the append queue.
 func (o *Owner) enqueue(ctx context.Context, c *appendCall) error {
-	if err := o.room.Acquire(ctx, o.budgetOf(c)); err != nil {
-		return tiers.E(tiers.TimedOut, "append", o.place, "waiting behind %d bytes of other appends, nothing was written: %w", o.roomSize, context.Cause(ctx))
+	if err := o.appendBudget.Acquire(ctx, o.budgetOf(c)); err != nil {
+		return tiers.E(tiers.TimedOut, "append", o.place, "waiting behind %d bytes of other appends, nothing was written: %w", o.appendBudgetSize, context.Cause(ctx))
 	}
 	if o.holdsAppends() {
-		o.room.Release(o.budgetOf(c))
+		o.appendBudget.Release(o.budgetOf(c))
 		return errPending("append", o.place)
 	}
 	select {
@@ -197,11 +197,11 @@ func (o *Owner) enqueue(ctx context.Context, c *appendCall) error {
 }
 
 // budgetOf returns the part of the append memory budget that c occupies.
-func (o *Owner) budgetOf(c *appendCall) int64 { return min(int64(len(c.data)), o.roomSize) }
+func (o *Owner) budgetOf(c *appendCall) int64 { return min(int64(len(c.data)), o.appendBudgetSize) }
 
 // withdraw releases a call that the loop will not process, and returns the reason.
 func (o *Owner) withdraw(ctx context.Context, c *appendCall) error {
-	o.room.Release(o.budgetOf(c))
+	o.appendBudget.Release(o.budgetOf(c))
 	c.data = nil
 	switch {
 	case isClosed(o.fence):

@@ -26,7 +26,7 @@ type Compaction struct {
 	ByHeader    string
 
 	Policy, Shadow Policy
-	MaxDropPercent int           // of live values, by Policy in one pass (EC4)
+	MaxDropPercent int           // share of live values that Policy may drop in one pass (EC4)
 	PolicyInterval time.Duration // the longest time between passes with a policy; 0: no limit
 	// Probation is the time after a change of Policy, or after the partition is opened, during which a
 	// background pass is a dry run if the policy would drop a survivor (EC5).

@@ -25,7 +25,7 @@ type consumer struct {
 func (cs *consumers) reserve(name string) bool {
 	c, known := cs.byName[name]
 	if !known {
-		if len(cs.byName) >= cs.most && !cs.makeRoom() {
+		if len(cs.byName) >= cs.most && !cs.evictIdle() {
 			return false
 		}
 		c.last = tiers.NoOffset
@@ -39,8 +39,8 @@ func (cs *consumers) reserve(name string) bool {
 	return true
 }
 
-// makeRoom forgets the name that has rested longest.
-func (cs *consumers) makeRoom() bool {
+// evictIdle removes the least recently used idle consumer.
+func (cs *consumers) evictIdle() bool {
 	oldest, found := "", false
 	for name, c := range cs.byName {
 		if c.under == 0 && (!found || c.turn < cs.byName[oldest].turn) {

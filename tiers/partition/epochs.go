@@ -12,8 +12,8 @@ type EpochEnd struct {
 	End   tiers.Offset
 }
 
-// EpochEnd answers OffsetForLeaderEpoch: the largest epoch that is not above q
-// and its end. Undefined is {NoEpoch, NoOffset}.
+// EpochEnd implements OffsetForLeaderEpoch. It returns the largest epoch at or below q and its end
+// offset, or {NoEpoch, NoOffset} if that is undefined.
 func (o *Owner) EpochEnd(current, q tiers.LeaderEpoch) (EpochEnd, error) {
 	if err := o.syncLogEnd(context.Background(), "find epoch end"); err != nil {
 		return EpochEnd{}, err

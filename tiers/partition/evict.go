@@ -197,7 +197,7 @@ func (r verifyCopiesDone) on(s *state) {
 	case errors.Is(r.err, errGone):
 		s.evictor.handleMissingCopy(s, r.pieces[r.seen].Segment, r.err, r.localErr)
 	case r.err != nil:
-		s.retention.fail(s, tiers.E(copyKind(r.err), "evict segments", s.place, "they stay on disk until their remote copies are verified: %w", r.err))
+		s.retention.fail(s, tiers.E(copyKind(r.err), "evict segments", s.place, "the segments stay on disk until their remote copies are verified: %w", r.err))
 	case !s.evictor.pending(s):
 		s.retention.clearFailures(s)
 	}
@@ -245,7 +245,7 @@ func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why
 	logAt("remote segment was deleted or modified externally; keeping the local copy; check for a lifecycle rule or another writer on the bucket",
 		"base", row.Base, "end", row.End, "id", row.ID, "copied_again", localErr == nil, "err", errors.Join(why, localErr))
 	if localErr != nil {
-		s.retention.fail(s, tiers.E(tiers.StorageFailed, "evict segments", s.place, "they stay on disk: %w", errors.Join(why, localErr)))
+		s.retention.fail(s, tiers.E(tiers.StorageFailed, "evict segments", s.place, "the segments stay on disk: %w", errors.Join(why, localErr)))
 		return
 	}
 	s.uploader.noteMissing(row)

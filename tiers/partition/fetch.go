@@ -24,10 +24,10 @@ const (
 	ReadCommitted
 )
 
-// ReadRequest asks for records.
+// ReadRequest selects the records to read.
 type ReadRequest struct {
 	From         tiers.Offset
-	CurrentEpoch tiers.LeaderEpoch // what the client believes; NoEpoch: not given
+	CurrentEpoch tiers.LeaderEpoch // the client's leader epoch, or NoEpoch
 	FetchedEpoch tiers.LeaderEpoch // LastFetchedEpoch; NoEpoch: not given
 	MaxBytes     int
 	MinOne       bool // the first batch may be larger than MaxBytes (KIP-74)
@@ -39,22 +39,21 @@ type ReadRequest struct {
 	HideEmptyTail bool
 }
 
-// ReadResult is what a read found.
+// ReadResult is the result of a read.
 type ReadResult struct {
 	View      *View // the View used for the read
 	Records   []byte
 	Aborted   []local.AbortedTxn // only for ReadCommitted
 	Diverging *EpochEnd          // not nil: the client's history diverged; no records
 	Remote    bool               // came from the bucket
-	Beyond    *Beyond            // of ReadReplica with OffsetOutOfRange or OffsetMoved
+	Beyond    *Beyond            // set by ReadReplica with OffsetOutOfRange or OffsetMoved
 }
 
-// Read returns whole batches from From on, from whichever tier holds them, and
-// never waits for records to arrive; it does wait for the bucket, until ctx
-// ends. The chunks then still arrive, for the next try. Error kinds:
-// OffsetOutOfRange below LogStart or above the readable end (View is set),
-// FencedLeaderEpoch, UnknownLeaderEpoch, NotLeader, TimedOut if ctx ended before
-// the bucket answered, RemoteUnavailable, StorageFailed, CorruptMessage.
+// Read returns whole batches starting at From, from whichever tier holds them. It never waits for
+// new records, but waits for the bucket until ctx ends. Downloads then continue, so that a retry
+// finds them cached. Error kinds: OffsetOutOfRange below LogStart or above the readable end (View
+// is set), FencedLeaderEpoch, UnknownLeaderEpoch, NotLeader, TimedOut if ctx ended before the
+// bucket responded, RemoteUnavailable, StorageFailed, CorruptMessage.
 func (o *Owner) Read(ctx context.Context, r ReadRequest) (ReadResult, error) {
 	if v := o.View(); r.From > v.LogEnd {
 		if err := o.syncLogEnd(ctx, "read"); err != nil {
@@ -176,7 +175,7 @@ func (o *Owner) admit(op string, v *View, current tiers.LeaderEpoch) error {
 	case current < v.Epoch:
 		return tiers.E(tiers.FencedLeaderEpoch, op, o.place, "the leader epoch is %d, the client's is %d", v.Epoch, current)
 	}
-	return tiers.E(tiers.UnknownLeaderEpoch, op, o.place, "the leader epoch is %d, the client's is %d already", v.Epoch, current)
+	return tiers.E(tiers.UnknownLeaderEpoch, op, o.place, "the leader epoch is %d, the client's is newer (%d)", v.Epoch, current)
 }
 
 // readInstead reads the copy of what cannot be read on disk. The same offset is

@@ -221,7 +221,7 @@ func (s *state) onLeaderStart(start tiers.Offset) error {
 // segments.
 type Beyond struct {
 	LogStart      tiers.Offset
-	LocalLogStart tiers.Offset // above LogStart: what is below is in the bucket only
+	LocalLogStart tiers.Offset // offsets in [LogStart, LocalLogStart) are only in the bucket
 	LogEnd        tiers.Offset
 	Epoch         tiers.LeaderEpoch // of the record before LocalLogStart; NoEpoch if there is none
 	EpochEnd      tiers.Offset      // where that epoch ends

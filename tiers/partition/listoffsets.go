@@ -24,7 +24,7 @@ const (
 	EarliestPendingUpload = -6 // KIP-1023
 )
 
-// OffsetAt is an answer of ListOffset.
+// OffsetAt is the result of ListOffset.
 type OffsetAt struct {
 	Offset    tiers.Offset // NoOffset: there is none
 	Timestamp int64        // -1: none
@@ -34,8 +34,8 @@ type OffsetAt struct {
 // nowhere is the answer if there is no such record.
 func nowhere() OffsetAt { return OffsetAt{tiers.NoOffset, -1, tiers.NoEpoch} }
 
-// ListOffset answers a special timestamp or finds the first record with a
-// timestamp >= ts over all tiers.
+// ListOffset resolves a special timestamp, or finds the first record in any tier with a timestamp
+// >= ts.
 func (o *Owner) ListOffset(ctx context.Context, ts int64, iso Isolation, current tiers.LeaderEpoch) (OffsetAt, error) {
 	if ts >= Latest || ts == MaxTimestamp {
 		if err := o.syncLogEnd(ctx, "list offsets"); err != nil {

@@ -71,7 +71,7 @@ func (l *looping) finishStep(s *state) {
 	s.saveDamage()
 	l.owner.publish(s)
 	for _, c := range l.appended {
-		l.owner.room.Release(l.owner.budgetOf(c))
+		l.owner.appendBudget.Release(l.owner.budgetOf(c))
 		close(c.done)
 	}
 	if l.ran != nil {

@@ -189,8 +189,8 @@ func (m *Metrics) deleted(tier, reason string, segments int, bytes int64) {
 	}
 }
 
-// condemned replaces this partition's contribution to the gauge, *held, with now.
-func (m *Metrics) condemned(held *int, now int) {
+// setPendingDeletions replaces this partition's contribution to the gauge, *held, with now.
+func (m *Metrics) setPendingDeletions(held *int, now int) {
 	if m != nil {
 		m.obsoleteSegment.Add(float64(now - *held))
 	}

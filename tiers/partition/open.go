@@ -36,7 +36,7 @@ func newOwner(id Identity, c Config, d Deps) *Owner {
 		size = defaultQueue
 	}
 	o := &Owner{
-		id: id, deps: d, place: id.Name.String(), damage: &damageLog{log: d.Log}, room: semaphore.NewWeighted(size), roomSize: size,
+		id: id, deps: d, place: id.Name.String(), damage: &damageLog{log: d.Log}, appendBudget: semaphore.NewWeighted(size), appendBudgetSize: size,
 		appends: make(chan *appendCall, appendQueueLength), mail: make(chan loopRequest), successors: make(chan successor), outcomes: make(chan finished, maxJobs()),
 		fence: make(chan struct{}), closing: make(chan struct{}), done: make(chan struct{}), replaced: make(chan struct{}),
 	}

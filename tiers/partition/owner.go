@@ -20,7 +20,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
-// Ack says when an append is acknowledged.
+// Ack determines when an append is acknowledged.
 type Ack uint8
 
 // The ack modes (strandline.ack).
@@ -34,7 +34,7 @@ const (
 type Config struct {
 	Local           local.Config
 	Ack             Ack
-	FlushEvery      time.Duration // of AckInterval
+	FlushEvery      time.Duration // sync interval for AckInterval
 	MaxMessageBytes int64
 	LogAppendTime   bool          // message.timestamp.type
 	TimestampBefore time.Duration // message.timestamp.before.max.ms; 0: no limit
@@ -106,9 +106,8 @@ type Identity struct {
 	Seal seal.State
 }
 
-// Fence goes with every change that an owner asks of the control plane, which
-// compares it in the transaction that makes the change. A mismatch is an error
-// of kind StaleFence and changes nothing.
+// Fence is the fencing token that an owner sends with every control plane change. It is checked in
+// the change's transaction. A mismatch fails with StaleFence and changes nothing.
 type Fence struct {
 	Partition tiers.PartitionID
 	Gen       tiers.HistoryGen
@@ -116,8 +115,8 @@ type Fence struct {
 	NodeEpoch int64 // filled in by the implementation
 }
 
-// Registry is what an owner needs of the control plane: the rows of its remote
-// segments and the progress of consumers. gateway/control implements it.
+// Registry is an owner's interface to the control plane: remote segment rows and consumer progress.
+// gateway/control implements it.
 type Registry interface {
 	Offsets
 
@@ -145,7 +144,7 @@ type Registry interface {
 // Deps holds an owner's immutable dependencies.
 type Deps struct {
 	FS        fsys.FS
-	Dir       string // of this partition
+	Dir       string // partition directory
 	Disk      *local.Disk
 	Cache     *remote.Cache // nil: no bucket
 	WAL       *wal.WAL      // nil if the node cannot host object-first partitions
@@ -193,12 +192,12 @@ type Owner struct {
 	deps  Deps
 	place string // names the partition in errors
 
-	config   atomic.Pointer[Config] // what Append validates with
-	view     atomic.Pointer[View]
-	subs     subscribers
-	progress *progressTracker    // of the other replicas
-	room     *semaphore.Weighted // bytes of appends in progress
-	roomSize int64
+	config           atomic.Pointer[Config] // what Append validates with
+	view             atomic.Pointer[View]
+	subs             subscribers
+	progress         *progressTracker    // of the other replicas
+	appendBudget     *semaphore.Weighted // bytes of appends in progress
+	appendBudgetSize int64
 
 	// Channels to the loop. mail and heirs are unbuffered. A queued append can be withdrawn
 	// until the loop claims it.

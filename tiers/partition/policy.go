@@ -20,8 +20,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// Policy names a retention policy and its settings. The zero value is none: then
-// retention.* decides.
+// Policy names a retention policy and its settings. With the zero value, retention.* applies.
 type Policy struct {
 	Module   string // its digest
 	Settings string // canonical JSON

@@ -16,7 +16,7 @@ type Shadow struct {
 // Difference is a segment on which two policies disagree.
 type Difference struct {
 	Base           tiers.Offset
-	Policy, Shadow plugins.Action // what would be done
+	Policy, Shadow plugins.Action // the two policies' decisions
 }
 
 // mostDifferences are kept of a pass.

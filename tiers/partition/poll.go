@@ -16,7 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// PollFrom says where a poll begins.
+// PollFrom selects a poll's start position.
 type PollFrom uint8
 
 // The places where a poll can begin.
@@ -28,14 +28,14 @@ const (
 	PollLast                   // at the last PollRequest.Count offsets
 )
 
-// PollRequest asks for records.
+// PollRequest selects the records to poll.
 type PollRequest struct {
 	Group    string // owner of the committed offset; required by PollNext and Commit
 	From     PollFrom
 	Offset   tiers.Offset
 	Time     int64 // milliseconds since 1970
 	Count    int   // records at most
-	MaxBytes int   // of keys, values and headers; the first record may have more
+	MaxBytes int   // limit on keys, values and headers; the first record may exceed it
 	Commit   bool  // commit the offset before returning records
 }
 
@@ -68,7 +68,7 @@ func (r PollRequest) check(place string) error {
 	case r.Count < 1 || r.MaxBytes < 1:
 		return tiers.E(tiers.InvalidRequest, op, place, "limits of %d records and %d bytes: both must be at least 1", r.Count, r.MaxBytes)
 	case r.Offset < 0 || r.Time < 0:
-		return tiers.E(tiers.InvalidRequest, op, place, "offset %d, time %d: neither can be negative", r.Offset, r.Time)
+		return tiers.E(tiers.InvalidRequest, op, place, "offset %d and timestamp %d must not be negative", r.Offset, r.Time)
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (o *Owner) Poll(ctx context.Context, r PollRequest) (PollResult, error) {
 	if err := r.check(o.place); err != nil {
 		return PollResult{}, err
 	}
-	answer := make(chan pollAnswer, 1)
+	answer := make(chan pollResponse, 1)
 	if err := o.do(ctx, op, func(s *state) { s.poller.begin(s, pollCall{ctx, r, answer}) }); err != nil {
 		return PollResult{}, err
 	}
@@ -107,7 +107,7 @@ func (o *Owner) Poll(ctx context.Context, r PollRequest) (PollResult, error) {
 }
 
 // polled is the answer, unless this node must not say so any more.
-func (o *Owner) polled(a pollAnswer) (PollResult, error) {
+func (o *Owner) polled(a pollResponse) (PollResult, error) {
 	if err := o.fencedErr("poll"); err != nil {
 		return PollResult{}, err
 	}
@@ -118,10 +118,10 @@ func (o *Owner) polled(a pollAnswer) (PollResult, error) {
 type pollCall struct {
 	ctx    context.Context //nolint:containedctx // of the caller: nothing is moved for one that has left
 	ask    PollRequest
-	answer chan<- pollAnswer // has room for one
+	answer chan<- pollResponse // has room for one
 }
 
-type pollAnswer struct {
+type pollResponse struct {
 	result PollResult
 	err    error
 }
@@ -145,7 +145,7 @@ func (*poller) jobBudget() int { return maxReads + 1 }
 // begin reserves capacity for the response or rejects the poll, so a completed read is never
 // dropped.
 func (pl *poller) begin(s *state, c pollCall) {
-	refuse := func(err error) { c.answer <- pollAnswer{err: err} }
+	refuse := func(err error) { c.answer <- pollResponse{err: err} }
 	switch {
 	case s.led("poll") != nil:
 		refuse(s.led("poll"))
@@ -245,5 +245,5 @@ func (pl *poller) finish(ticket uint64, res PollResult, err error) {
 	c := pl.calls[ticket]
 	delete(pl.calls, ticket)
 	pl.known.release(c.ask.Group)
-	c.answer <- pollAnswer{res, err}
+	c.answer <- pollResponse{res, err}
 }

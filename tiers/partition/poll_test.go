@@ -162,13 +162,13 @@ func TestPollsShareACommit(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(4)
-	ask := func(group string, from tiers.Offset, count int) <-chan pollAnswer {
+	ask := func(group string, from tiers.Offset, count int) <-chan pollResponse {
 		answer := d.poll(PollRequest{Group: group, From: PollOffset, Offset: from, Count: count, MaxBytes: 1 << 20, Commit: true})
 		d.run("poll.read")
 		return answer
 	}
 	first := ask("a", 0, 1)
-	later := []<-chan pollAnswer{ask("b", 0, 3), ask("a", 1, 3), ask("b", 0, 1), ask("b", 0, 2)}
+	later := []<-chan pollResponse{ask("b", 0, 3), ask("a", 1, 3), ask("b", 0, 1), ask("b", 0, 2)}
 	if got := fmt.Sprint(d.points()); got != "[commit.assign@-1]" {
 		t.Fatal(got)
 	}
@@ -233,7 +233,7 @@ func TestPollRoom(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(1)
-	var answers []<-chan pollAnswer
+	var answers []<-chan pollResponse
 	r := PollRequest{From: PollFirst, Count: 1, MaxBytes: 1}
 	for range maxPolls {
 		answers = append(answers, d.poll(r))

@@ -14,7 +14,7 @@ import (
 // Progress is the offset commit of a poll.
 type Progress struct {
 	Group string
-	Since tiers.Offset      // what was stored when the records were read; NoOffset: nothing
+	Since tiers.Offset      // the committed offset at the time of the read, or NoOffset
 	Next  tiers.Offset      // the next offset to read
 	Epoch tiers.LeaderEpoch // of the last record read
 }
@@ -89,8 +89,8 @@ func (pl *poller) finishCommit(s *state, c pollCommit, err error) {
 	}
 }
 
-// from is r without the records below a log start that has moved up since they were
-// read: they are not to be given any more (R17).
+// from returns r without the records that the log start has passed since they were read, which must
+// not be returned (R17).
 func (r PollResult) from(start tiers.Offset) PollResult {
 	if r.From >= start {
 		return r

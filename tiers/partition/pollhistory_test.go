@@ -19,9 +19,9 @@ func onward(group string, commit bool) PollRequest {
 }
 
 // poll has the loop take a poll, which waits for a worker then.
-func (d *driven) poll(r PollRequest) <-chan pollAnswer {
+func (d *driven) poll(r PollRequest) <-chan pollResponse {
 	d.t.Helper()
-	answer := make(chan pollAnswer, 1)
+	answer := make(chan pollResponse, 1)
 	d.step(func(s *state) { s.poller.begin(s, pollCall{d.t.Context(), r, answer}) })
 	return answer
 }
@@ -42,21 +42,21 @@ func (d *driven) polled(r PollRequest) PollResult {
 }
 
 // answered is what the caller of a poll gets, who must have an answer by now.
-func (d *driven) answered(answer <-chan pollAnswer) pollAnswer {
+func (d *driven) answered(answer <-chan pollResponse) pollResponse {
 	d.t.Helper()
 	select {
 	case a := <-answer:
 		res, err := d.Owner.polled(a)
-		return pollAnswer{res, err}
+		return pollResponse{res, err}
 	default:
 		d.t.Fatal("the poll is not answered")
-		return pollAnswer{}
+		return pollResponse{}
 	}
 }
 
 // wantRefused is H5: a retryable error, no records, nothing stored, nothing under
 // way, no place taken.
-func (d *driven) wantRefused(w *world, answer <-chan pollAnswer, kind tiers.Kind) {
+func (d *driven) wantRefused(w *world, answer <-chan pollResponse, kind tiers.Kind) {
 	d.t.Helper()
 	a := d.answered(answer)
 	wantKind(d.t, a.err, kind)
@@ -291,7 +291,7 @@ func TestH1_AWaitingReadIsAsOldAsItsPoll(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(3)
-	var answers []<-chan pollAnswer
+	var answers []<-chan pollResponse
 	for i := range maxReads + 2 {
 		answers = append(answers, d.poll(onward(fmt.Sprint("c", i), true)))
 	}
@@ -317,7 +317,7 @@ func TestH6_AssignedAnew(t *testing.T) {
 	d.run("poll.read")
 	d.step(func(s *state) { s.history++ })
 	d.run("commit.assign")
-	for _, answer := range []<-chan pollAnswer{first, second} {
+	for _, answer := range []<-chan pollResponse{first, second} {
 		wantKind(t, d.answered(answer).err, tiers.HistoryChanged)
 	}
 	if _, stored := w.rows.next["c2"]; stored || len(d.jobs) != 0 {

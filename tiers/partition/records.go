@@ -76,10 +76,9 @@ func fitting(rs []Record, limit int64) int {
 	return len(rs)
 }
 
-// Append writes the draft and returns the offset of each record, once every replica in
-// sync has it. With an error there are offsets of the first ones only; the others were
-// not written, unless the error is TimedOut or ReplicasTimedOut. A Draft can be appended
-// once.
+// Append writes the draft and returns each record's offset once all in-sync replicas have it. After
+// an error, it returns the offsets of the written prefix. The other records were not written,
+// unless the error is TimedOut or ReplicasTimedOut. A Draft can be appended only once.
 func (d Draft) Append(ctx context.Context) ([]tiers.Offset, error) {
 	var offsets []tiers.Offset
 	for _, b := range d.batches {

@@ -78,7 +78,7 @@ func (rd *remoteDeleter) configure(s *state, old Config) {
 
 func (rd *remoteDeleter) stop(s *state, _ error) {
 	if s.ended != nil {
-		s.metrics.condemned(&rd.gauge, 0)
+		s.metrics.setPendingDeletions(&rd.gauge, 0)
 		s.metrics.trash(&rd.graceGauge, 0)
 	}
 }
@@ -253,7 +253,7 @@ func (rd *remoteDeleter) plan(s *state) {
 		return
 	}
 	trash := rd.graceTotals(s, s.plannedAt)
-	s.metrics.condemned(&rd.gauge, len(rd.list)-trash.Segments)
+	s.metrics.setPendingDeletions(&rd.gauge, len(rd.list)-trash.Segments)
 	s.metrics.trash(&rd.graceGauge, trash.Bytes)
 	rd.dirty = false
 	j, wakeAt := rd.next(s.plannedAt, s.reloader.stale || s.reloader.busy, func(d *obsoleteSegment) time.Time { return rd.graceEnd(s, d) })

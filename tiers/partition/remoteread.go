@@ -299,7 +299,7 @@ const txnEntry = 2 + 4*8
 // of another one that overlaps.
 func abortedIn(ix []byte, from, end tiers.Offset) (txns []local.AbortedTxn, complete bool, err error) {
 	if len(ix)%txnEntry != 0 {
-		return nil, false, tiers.E(tiers.CorruptMessage, "read transaction index", "", "%d bytes are not whole entries", len(ix))
+		return nil, false, tiers.E(tiers.CorruptMessage, "read transaction index", "", "size %d is not a multiple of the entry size", len(ix))
 	}
 	for ; len(ix) > 0; ix = ix[txnEntry:] {
 		if version := binary.BigEndian.Uint16(ix); version != 0 {

@@ -161,7 +161,7 @@ func (c *cluster) ask(n tiers.NodeID, size int) reply {
 // has no loop.
 func (d *driven) askedBy(n tiers.NodeID, at Position, size int) (ReadResult, error) {
 	req := ReplicaRequest{Member: Member{n, d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, MaxBytes: size, MinOne: true}
-	res, proven, err := d.answerReplica(req)
+	res, proven, err := d.serveReplica(req)
 	if proven {
 		d.step(func(s *state) {
 			s.isr.applyProgress(s, followerProgress{req.Member, req.From, d.id.replicated(res.View.LogEnd), s.now()})

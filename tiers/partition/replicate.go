@@ -27,15 +27,15 @@ type ReplicaRequest struct {
 // including uncommitted ones, or the diverging epoch (T2). Error kinds: those of Read, and
 // OffsetMoved if the offset is only in the bucket.
 func (o *Owner) ReadReplica(r ReplicaRequest) (ReadResult, error) {
-	res, proven, err := o.answerReplica(r)
+	res, proven, err := o.serveReplica(r)
 	if proven {
 		o.progress.update(followerProgress{r.Member, r.From, o.id.replicated(res.View.LogEnd), o.deps.Now()})
 	}
 	return res, err
 }
 
-// answerReplica is ReadReplica; proven says that r has shown what it has.
-func (o *Owner) answerReplica(r ReplicaRequest) (res ReadResult, proven bool, err error) {
+// serveReplica is ReadReplica; proven says that r has shown what it has.
+func (o *Owner) serveReplica(r ReplicaRequest) (res ReadResult, proven bool, err error) {
 	v, drop := o.pinned()
 	defer drop()
 	res, err = o.readFor(v, r)

@@ -19,18 +19,18 @@ type Scheduler interface {
 //	copy.started    its row is in CopyStarted, no object was put
 //	copy.uploaded   both objects are there and were read back
 //	copy.finished   its row is in CopyFinished, the loop does not know it yet
-//	copy.settle     nobody knows whether a change of a row happened: ask
-//	start.raise     the log start is to be remembered, nothing has moved
-//	remove.mark     rows are to go to DeleteStarted
-//	remove.drop     no reader finds the segments any more, their objects are to go
-//	remove.row      their objects are gone, their rows are to go
-//	free.look       segments are to leave the disk, their copies were not looked for
-//	forget.check    a segment on disk is to be held against its copy
+//	copy.settle     a row update has an unknown outcome and will be read back
+//	start.raise     a new log start offset will be stored
+//	remove.mark     rows will move to DeleteStarted
+//	remove.drop     the segments are hidden from readers; their objects will be deleted
+//	remove.row      the objects are deleted; their rows will be deleted
+//	free.look       remote copies will be verified before eviction
+//	forget.check    a local segment will be compared with its remote copy
 //	index.reload    the rows are to be read again
-//	poll.read       a poll has its place, nothing was read for it
+//	poll.read       a poll was admitted and has not read yet
 //	commit.assign   the progress of polls was accepted and is to be stored
-//	groups.read     a pass is to know how far protected groups are
-//	policy.ask      a policy is to be asked about the partition as it was
+//	groups.read     the offsets of protected groups will be read
+//	policy.ask      a policy will run on a snapshot of the partition
 //	consolidate.read  records are to be read from the WAL
 //	rebuild.start   a sealed log is to be rebuilt; nothing has changed yet
 //	prune.computed  a prune bound was chosen and is not committed yet
@@ -39,7 +39,7 @@ type Scheduler interface {
 type Point struct {
 	Name      string
 	Partition tiers.TopicPartition
-	Offset    tiers.Offset // what the job is about, NoOffset if nothing
+	Offset    tiers.Offset // the offset that the job concerns, or NoOffset
 }
 
 // Kinds of jobs. Each has workers of its own, so that what is due at once does not

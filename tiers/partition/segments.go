@@ -25,7 +25,7 @@ type SegmentInfo struct {
 	MaxTimestamp int64
 	Epochs       tiers.Lineage
 	Key          string // of the records object
-	Why          string // why it is still where it is, or what is about to happen to it
+	Why          string // explains the segment's placement or its next transition
 	InWAL        bool   // it is not uploaded yet, and the WAL in the bucket has its records
 }
 

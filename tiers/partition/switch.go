@@ -75,8 +75,8 @@ func (o *Owner) EndsBatchAt(offset tiers.Offset) bool {
 // producers see neither errors nor reordering. The caller must call finish with the successor, or
 // with nil if there is none.
 func (o *Owner) beginSwitchHandoff(ctx context.Context) (finish func(*Owner)) {
-	if o.room.Acquire(ctx, o.roomSize) == nil {
-		defer o.room.Release(o.roomSize)
+	if o.appendBudget.Acquire(ctx, o.appendBudgetSize) == nil {
+		defer o.appendBudget.Release(o.appendBudgetSize)
 	}
 	if o.switching.Swap(true) {
 		return func(*Owner) {}

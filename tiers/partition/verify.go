@@ -26,13 +26,13 @@ const (
 // Verified is the result of one call of Verify.
 type Verified struct {
 	Segments int          // counts a segment once for each tier in which it was checked
-	Bytes    int64        // of records that were read
-	Repairs  []string     // what was repaired, in words
+	Bytes    int64        // record bytes read
+	Repairs  []string     // descriptions of the repairs
 	Next     tiers.Offset // where to continue, or NoOffset at the end of the log
 }
 
-// Verify checks the segments from an offset on against the index, and repairs them where no record
-// is lost by that. With deep it reads every record in both tiers. Damage lists what remains broken.
+// Verify checks segments against the index, starting at an offset, and makes the repairs that lose
+// no records. With deep, it reads every record in both tiers. Damage lists the remaining faults.
 func (o *Owner) Verify(ctx context.Context, from tiers.Offset, deep bool) (Verified, error) {
 	p := verifyPass{Owner: o, deep: deep}
 	err := p.run(ctx, from)

@@ -51,7 +51,7 @@ type View struct {
 // CopyTrouble describes ongoing upload failures. It is absent from a View while uploads succeed
 // or none is needed.
 type CopyTrouble struct {
-	Since time.Time // of the first failure
+	Since time.Time // time of the first failure
 	Err   error     // the first one
 }
 

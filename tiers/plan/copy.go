@@ -18,7 +18,7 @@ type CopyFacts struct {
 // CopyNext is a segment to copy.
 type CopyNext struct {
 	Segment LocalSegment
-	Epochs  tiers.Lineage // of it, the first entry at its base
+	Epochs  tiers.Lineage // the segment's leader epochs, starting at its base offset
 	// Hole is the number of offsets between the copied end and the segment which
 	// no local segment holds. If it is not 0 they are in no tier: raise an alarm.
 	Hole tiers.Offset

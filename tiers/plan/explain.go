@@ -8,14 +8,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Placement is what is known of one segment, which may be in both tiers.
+// Placement describes one segment, which may be in both tiers.
 type Placement struct {
 	Base, Next   tiers.Offset
 	Size         int64
 	MaxTimestamp int64     // newest record's, milliseconds since 1970, -1 if none
-	Modified     time.Time // of the file; zero if it is not on disk
-	Created      time.Time // of the copy; zero if there is none
-	FirstAppend  time.Time // of the active one
+	Modified     time.Time // file modification time; zero if the segment is not on disk
+	Created      time.Time // upload time; zero without a remote copy
+	FirstAppend  time.Time // set for the active segment
 	OnDisk       bool
 	Active       bool
 	InBucket     bool     // and readable there
@@ -31,16 +31,16 @@ type Copying struct {
 	Undecided bool // a transaction in it is open, or it is not committed
 	Failures  int  // in a row
 	Why       string
-	Next      time.Time // of the next try
+	Next      time.Time // time of the next attempt
 }
 
 // Removal is the status of a remote segment deletion.
 type Removal struct {
 	Trash    bool      // a policy let it expire, and it stays until At
-	Marked   bool      // its row is in DeleteStarted: no reader finds it any more
-	Emptied  bool      // its objects are gone, its row is not
+	Marked   bool      // the row is in DeleteStarted and hidden from readers
+	Emptied  bool      // the objects are deleted, but the row remains
 	Since    time.Time // when it was marked; zero: before this node started
-	At       time.Time // of the next step
+	At       time.Time // time of the next step
 	Failures int       // in a row
 	Why      string
 }
@@ -54,7 +54,7 @@ type ExplainFacts struct {
 	Local       Limits // only if Copied
 	Roll        RollLimits
 	LocalBytes  int64        // on disk
-	TotalBytes  int64        // of the log, each counted once
+	TotalBytes  int64        // log size, counting each offset in one tier
 	Held        tiers.Offset // base of the segment retained by a future timestamp, or NoOffset
 	Policy      bool         // a policy decides, not the limits
 	LegalHold   bool         // nothing expires
@@ -64,7 +64,7 @@ type ExplainFacts struct {
 	Now         time.Time
 }
 
-// Explain says in words why a segment is where it is and what happens to it next.
+// Explain describes a segment's placement and its next transition.
 func Explain(p Placement, f ExplainFacts) string {
 	var parts []string
 	say := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }

@@ -14,25 +14,25 @@ type FetchFacts struct {
 // FetchAsk is a consumer's or follower's request.
 type FetchAsk struct {
 	Offset      tiers.Offset
-	LeaderEpoch tiers.LeaderEpoch // that the client knows, NoEpoch if it says none
-	LastEpoch   tiers.LeaderEpoch // of its own record before Offset, NoEpoch if it says none (T1)
+	LeaderEpoch tiers.LeaderEpoch // the client's current leader epoch, or NoEpoch
+	LastEpoch   tiers.LeaderEpoch // epoch of the client's record before Offset, or NoEpoch (T1)
 	Committed   bool              // read_committed
 	Replica     bool
 }
 
-// Source says where to read.
+// Source identifies the tier to read from.
 type Source uint8
 
 // The answers to a fetch.
 const (
-	Wait      Source = iota // there is nothing yet: wait or answer without records
+	Wait      Source = iota // no records yet: wait or return an empty response
 	Local                   // read from disk
 	Remote                  // look up in the bucket
-	Diverging               // answer Epoch and End, no records (T2)
+	Diverging               // return Epoch and End without records (T2)
 	Moved                   // a replica starts at LocalLogStart: 109
 )
 
-// FetchPlan says how a fetch is answered.
+// FetchPlan specifies how to serve a fetch.
 type FetchPlan struct {
 	Source Source
 	From   tiers.Offset
@@ -40,9 +40,9 @@ type FetchPlan struct {
 	Epoch  tiers.LeaderEpoch // that diverges
 }
 
-// Fetch decides about one partition of a fetch, in the order of T2: epoch fence,
-// divergence, range, tier. A request without an epoch skips the divergence
-// check. Offsets above what the reader may see but not above LogEnd wait.
+// Fetch plans a fetch from one partition. It checks, in the order of T2: leader epoch, divergence,
+// range and tier. A request without an epoch skips the divergence check. A fetch between the
+// readable end and LogEnd waits.
 func Fetch(f FetchFacts, a FetchAsk) (FetchPlan, error) {
 	if err := fence(f.LeaderEpoch, a.LeaderEpoch); err != nil {
 		return FetchPlan{}, err

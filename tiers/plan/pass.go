@@ -12,13 +12,13 @@ import (
 type PassFacts struct {
 	Total         TotalFacts // Local, Floor and LogEnd are those of the local tier too
 	HighWatermark tiers.Offset
-	RemoteEnd     tiers.Offset // exclusive: what is safely in the bucket
+	RemoteEnd     tiers.Offset // exclusive end of the verified uploads
 	Copied        bool         // segments are being copied
 	Local         Limits       // local.retention.*; only if Copied
 }
 
-// Pass is what retention does next. First LogStart is published, then DropBefore
-// can rise, so a pass that raised it is followed by another.
+// Pass holds the next retention actions. LogStart must be published before DropBefore can rise, so
+// a pass that raises LogStart is followed by another.
 type Pass struct {
 	LogStart   tiers.Offset // to persist and publish
 	DropBefore tiers.Offset // delete local segments that end at or below it

@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Found is what was found of one segment: objects in the bucket, a row in the
-// snapshot of the control plane, or both.
+// Found describes a segment that a rebuild discovered in the bucket, in the control plane snapshot,
+// or in both.
 type Found struct {
 	Segment tiers.RemoteSegment // from the metadata object, or else the row
 	Lineage tiers.Lineage       // of the whole log below Segment.End, from the metadata object
@@ -34,7 +34,7 @@ const (
 // RebuildFacts is all that is known of one partition.
 type RebuildFacts struct {
 	Partition tiers.PartitionID
-	Gen       tiers.HistoryGen // of the control plane's snapshot; 0: the highest that is found
+	Gen       tiers.HistoryGen // history in the control plane snapshot; 0: the highest found
 	LogStart  tiers.Offset     // likewise; 0 if nothing is known
 	Found     []Found
 	Prefer    Prefer
@@ -46,7 +46,7 @@ type RebuildFacts struct {
 // Range is the offsets [From, End).
 type Range struct{ From, End tiers.Offset }
 
-// Verdict says what becomes of a segment.
+// Verdict is a rebuild's decision about a segment.
 type Verdict uint8
 
 // The verdicts. Everything but Keep stays in the bucket until the sweep and is
@@ -54,7 +54,7 @@ type Verdict uint8
 const (
 	Keep       Verdict = iota // serves a part of the log
 	Redundant                 // other segments hold all of it: after a copy that was tried again
-	Stale                     // it lies below the log start, whatever is left of it: to be deleted
+	Stale                     // below the log start; its remaining objects are deleted
 	Discarded                 // its records were discarded by a later leader
 	Stranded                  // valid, but separated from the kept run by a gap
 	Incomplete                // an object is missing or cut
@@ -146,7 +146,7 @@ func (f RebuildFacts) gen() tiers.HistoryGen {
 	return g
 }
 
-func (r *Rebuilt) judge(s tiers.RemoteSegment, v Verdict) {
+func (r *Rebuilt) setVerdict(s tiers.RemoteSegment, v Verdict) {
 	r.Judged = append(r.Judged, Judged{s, v})
 }
 
@@ -161,7 +161,7 @@ func (r *Rebuilt) sift(f RebuildFacts) (good []Found, known tiers.Offset) {
 		}
 		seen[s.Segment.ID] = true
 		if v == Elsewhere || v == Invalid {
-			r.judge(s.Segment, v)
+			r.setVerdict(s.Segment, v)
 			continue
 		}
 		r.MinEpoch = max(r.MinEpoch, s.Segment.CopierEpoch+1, s.Segment.Epochs.Last()+1, s.Lineage.Last()+1)
@@ -169,7 +169,7 @@ func (r *Rebuilt) sift(f RebuildFacts) (good []Found, known tiers.Offset) {
 			known = max(known, s.Segment.End)
 		}
 		if v != Keep {
-			r.judge(s.Segment, v)
+			r.setVerdict(s.Segment, v)
 			continue
 		}
 		s.Segment.State = tiers.CopyFinished
@@ -261,9 +261,9 @@ func (r *Rebuilt) pieces(good []Found, t remoteindex.Truth) []remoteindex.Piece 
 		from, end := remoteindex.SafeRange(s.Segment, t)
 		switch {
 		case s.Segment.End <= t.Start:
-			r.judge(s.Segment, Stale)
+			r.setVerdict(s.Segment, Stale)
 		case end <= from:
-			r.judge(s.Segment, Discarded)
+			r.setVerdict(s.Segment, Discarded)
 		default:
 			out = append(out, remoteindex.Piece{Segment: s.Segment, From: from, End: end})
 		}
@@ -335,7 +335,7 @@ func (r *Rebuilt) keep(f RebuildFacts, pieces []remoteindex.Piece, resume Resume
 		if p.From >= resume.LogStart && p.End <= resume.At {
 			rows = append(rows, p.Segment)
 		} else {
-			r.judge(p.Segment, Stranded)
+			r.setVerdict(p.Segment, Stranded)
 		}
 	}
 	// The error names rows that are invalid or twice there: sift took them out.
@@ -346,10 +346,10 @@ func (r *Rebuilt) keep(f RebuildFacts, pieces []remoteindex.Piece, resume Resume
 	}
 	for _, s := range rows {
 		if redundant[s.ID] {
-			r.judge(s, Redundant)
+			r.setVerdict(s, Redundant)
 			continue
 		}
-		r.judge(s, Keep)
+		r.setVerdict(s, Keep)
 		r.Rows = append(r.Rows, s)
 		if resume.UsesProducersOf(s) {
 			r.Producers = s.ID

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Limits say how much of a log is kept. A negative limit is none: Forever.
+// Limits are a log's retention limits. A negative value (Forever) means no limit.
 type Limits struct {
 	Bytes int64
 	Age   time.Duration
@@ -42,19 +42,19 @@ type LocalFacts struct {
 	Segments      []LocalSegment // by offset, the active one last
 	LogStart      tiers.Offset
 	HighWatermark tiers.Offset
-	RemoteEnd     tiers.Offset // exclusive: what is safely in the bucket
+	RemoteEnd     tiers.Offset // exclusive end of the verified uploads
 	// Copied means that uploads are on, so segments are kept until uploaded. Otherwise deleting a
 	// local segment advances LogStart.
 	Copied bool
 	Limits Limits // local.retention.* if Copied, retention.* if not
 }
 
-// LocalDrop says what local retention does.
+// LocalDrop is the result of local retention.
 type LocalDrop struct {
 	Before   tiers.Offset // segments that end at or below it go; LocalLogStart moves there
-	LogStart tiers.Offset // to be published before anything goes
+	LogStart tiers.Offset // must be published before any deletion
 	Roll     bool         // the active segment is due: close it, a later pass drops it
-	ByAge    bool         // age, not size, was what made the last one due
+	ByAge    bool         // the last segment is due by age rather than size
 	// Dated lists segments deleted by file modification time because they contain a future
 	// timestamp. The caller logs them. It is empty if Copied.
 	Dated []Future
@@ -152,11 +152,11 @@ type TotalFacts struct {
 	Limits    Limits // retention.*
 }
 
-// TotalDrop says what total retention does.
+// TotalDrop is the result of retention across all tiers.
 type TotalDrop struct {
 	Retry  []tiers.RemoteSegment // DeleteStarted already: finish these first
 	Delete []tiers.RemoteSegment // in this order
-	Floor  tiers.Offset          // to be published before the first object goes (R8)
+	Floor  tiers.Offset          // must be published before any object is deleted (R8)
 	Left   int                   // segments of the log that stay
 	ByAge  bool                  // age, not size, has moved Floor that far
 	// Held is the segment retained only by a future timestamp, or nil.

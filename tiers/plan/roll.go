@@ -31,14 +31,14 @@ func Jitter(most, age time.Duration, id tiers.PartitionID, base tiers.Offset) ti
 	return time.Duration((mixed ^ mixed>>29) % uint64(most))
 }
 
-// Incoming is what is about to be appended. The zero value asks whether the
-// segment should be rolled although nothing comes.
+// Incoming describes the next append. Use the zero value to check whether an idle segment should
+// roll.
 type Incoming struct {
 	Bytes int64
-	Last  tiers.Offset // of its last record
+	Last  tiers.Offset // offset of the last record
 }
 
-// Reason says why a segment should be rolled before the next append.
+// Reason is the cause of a segment roll.
 type Reason uint8
 
 // The reasons to roll.
@@ -46,7 +46,7 @@ const (
 	Stay          Reason = iota
 	Full                 // the append would make it larger than segment.bytes
 	Old                  // its first record was appended segment.ms ago
-	IndexFull            // its offset index has no room for an entry
+	IndexFull            // the offset index is full
 	OffsetsTooFar        // an index entry holds 32 bits of offset
 )
 

@@ -31,10 +31,8 @@ var (
 // Bucket is one prefix of an object store. Keys are relative to the prefix. All
 // methods are safe for concurrent use.
 type Bucket interface {
-	// Put stores body under key in one step: readers see all of it or nothing.
-	// The CRC-32C of the body goes with it and the store rejects a body that
-	// does not match. If o.If is set and does not hold, nothing changes and the
-	// error is ErrPrecondition.
+	// Put atomically stores body under key. It sends the body's CRC-32C, and the store rejects a
+	// mismatch. If the condition o.If fails, Put changes nothing and returns ErrPrecondition.
 	Put(ctx context.Context, key string, body Body, o PutOptions) (Object, error)
 	// Get opens the object, or the range of it that r names, for reading.
 	Get(ctx context.Context, key string, r Range) (io.ReadCloser, Object, error)
@@ -90,7 +88,7 @@ type Cond struct {
 type Range struct {
 	Off  int64
 	Len  int64  // 0: to the end
-	ETag string // of Get: if not empty the object must have it, else ErrPrecondition
+	ETag string // if set, Get fails with ErrPrecondition unless the object has this ETag
 }
 
 // ListOptions filters a listing.

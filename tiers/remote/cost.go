@@ -11,10 +11,10 @@ import (
 // Counts holds request and byte counts. Each request counts in exactly one of the first four
 // fields.
 type Counts struct {
-	Writes  int64 // of class A: PUT, POST, LIST
-	Reads   int64 // of class B: GET, HEAD
+	Writes  int64 // class A requests: PUT, POST, LIST
+	Reads   int64 // class B requests: GET, HEAD
 	Deletes int64
-	Refused int64 // of any class, answered with 429 or 5xx
+	Refused int64 // requests that got a 429 or 5xx response
 
 	BytesUp   int64 // body bytes, including failed attempts
 	BytesDown int64

@@ -15,7 +15,7 @@ import (
 // HedgeOptions configures WithHedge. Zero fields take their defaults.
 type HedgeOptions struct {
 	Least     time.Duration // minimum delay before a hedge, default 250 ms
-	MaxBytes  int64         // of a range that is hedged, default 4 MiB
+	MaxBytes  int64         // largest hedged range, default 4 MiB
 	PerSecond float64       // hedges, default 5
 	Share     float64       // hedges per request, default 0.02
 	// Registerer optionally exports hedge metrics.

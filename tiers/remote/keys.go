@@ -55,7 +55,7 @@ type SegmentName struct {
 	Partition tiers.PartitionID
 	Gen       tiers.HistoryGen
 	Base      tiers.Offset
-	Epoch     tiers.LeaderEpoch // of the copier
+	Epoch     tiers.LeaderEpoch // the uploader's leader epoch
 	ID        tiers.SegmentID
 	Meta      bool // the metadata object, not the records
 }

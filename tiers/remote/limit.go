@@ -44,7 +44,7 @@ const (
 	OpListUploads
 	OpDelete
 	OpDeleteMany
-	OpSettings // of the bucket
+	OpSettings // reads the bucket's settings
 	opEnd
 )
 

@@ -26,7 +26,7 @@ type Settings struct {
 type LifecycleRule struct {
 	ID          string
 	Enabled     bool
-	Prefix      string // of the whole keys that it applies to
+	Prefix      string // prefix of the full keys to which the rule applies
 	Filtered    bool   // tags or sizes narrow it further
 	Tagged      bool   // it applies only to tagged objects, and a node tags none
 	Expires     bool   // it deletes objects, by age or date

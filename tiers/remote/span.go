@@ -11,7 +11,7 @@ import (
 // valid.
 func (r Range) Span(size int64) (off, end int64, err error) {
 	if r.Off < 0 || r.Len < 0 || r.Off >= size && (r.Off > 0 || r.Len > 0) {
-		return 0, 0, fmt.Errorf("%w: %d bytes from %d of %d", ErrRange, r.Len, r.Off, size)
+		return 0, 0, fmt.Errorf("%w: requested %d bytes at position %d of an object of %d bytes", ErrRange, r.Len, r.Off, size)
 	}
 	if r.Len == 0 || r.Len > size-r.Off {
 		return r.Off, size, nil
@@ -19,9 +19,9 @@ func (r Range) Span(size int64) (off, end int64, err error) {
 	return r.Off, r.Off + r.Len, nil
 }
 
-// ReadAtSpan is Span for ReadAt with a buffer of n bytes: the bytes [from, to)
-// to read, and whether they are fewer than asked for (io.EOF). Reading nothing
-// is always possible; reading at the end or beyond it is ErrRange.
+// ReadAtSpan is Span for ReadAt with a buffer of n bytes. It returns the range [from, to) and
+// whether the read is short (io.EOF). An empty read always succeeds; other reads at or beyond the
+// end return ErrRange.
 func ReadAtSpan(n int, off, size int64) (from, to int64, short bool, err error) {
 	if n == 0 && off >= 0 {
 		return off, off, false, nil

@@ -78,7 +78,7 @@ func (l *Log) open(x *index) (*logState, error) {
 	case st != nil && st.Gen > l.p.Gen:
 		return nil, tiers.E(tiers.HistoryChanged, "use the WAL of", l.p.place(), "the partition was purged")
 	case st == nil || st.Gen < l.p.Gen || st.closed || st.Seal.Offset != l.p.Seal.Offset || st.Seal.Epoch != l.p.Seal.Epoch:
-		return nil, tiers.E(tiers.NotLeader, "use the WAL of", l.p.place(), "it is not open at seal %d", l.p.Seal.Offset)
+		return nil, tiers.E(tiers.NotLeader, "use the WAL of", l.p.place(), "the WAL is not open at seal %d", l.p.Seal.Offset)
 	default:
 		return st, nil
 	}

@@ -207,9 +207,9 @@ func (r *Recovery) Bounds(id tiers.PartitionID, gen tiers.HistoryGen) (bounds se
 	return seal.Range{From: l.start, End: l.end}, true
 }
 
-// Repair replaces what cannot be read of a partition with empty offset ranges, and returns the
-// ranges that are lost. The offsets below covered are in remote segments or deleted, so they are
-// not lost. The partition must have an open WAL.
+// Repair replaces a partition's unreadable WAL data with empty offset ranges, and returns the lost
+// ranges. Offsets below covered are in remote segments or deleted, so they are not lost. The
+// partition must have an open WAL.
 func (r *Recovery) Repair(id tiers.PartitionID, covered tiers.Offset) (lost []seal.Range) {
 	l, seq := r.index.logs[id], r.index.seq
 	incomplete := len(r.missing) > 0 || covered > l.end // otherwise empty ranges were accepted earlier

@@ -81,7 +81,7 @@ func (w *walker) declarations(params int) []local {
 
 func (w *walker) open(op byte) {
 	if c := w.r.signed(33); c >= int64(len(w.types)) || c < 0 && !shortType(c) {
-		w.r.fail("a block of type %d", c)
+		w.r.fail("invalid block type %d", c)
 	}
 	w.outer = append(w.outer, w.here)
 	if len(w.outer) > w.lim.Depth {
@@ -158,7 +158,7 @@ func (w *walker) immediates(op byte, at int) {
 		w.address()
 	case op == opLocalGet, op == opLocalSet, op == opLocalTee:
 		if i := r.u32(); int64(i) >= int64(w.locals) {
-			r.fail("there is no local %d", i)
+			r.fail("the module references undefined local %d", i)
 		}
 	case op == opGlobalGet, op == opGlobalSet:
 		w.global(r)

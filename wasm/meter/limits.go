@@ -3,23 +3,23 @@ package meter
 // Limits bound the structure of a module, and thereby the time and memory to compile it. The
 // defaults are about ten times the values of the largest real policy.
 type Limits struct {
-	Bytes         int // of the module; twice as many after instrumentation
+	Bytes         int // module size; doubled after instrumentation
 	Types         int
-	Params        int // of a function
-	Results       int // of a function or block
+	Params        int // per function
+	Results       int // per function or block
 	Functions     int // imported ones included
 	Globals       int
 	Exports       int
 	Custom        int // sections
 	TableEntries  int // of all tables at the start, and of all element segments
 	DataSegments  int
-	BodyBytes     int // of a function
-	Locals        int // of a function, parameters included
+	BodyBytes     int // per function
+	Locals        int // per function, parameters included
 	Blocks        int // in a function
-	Depth         int // of nested blocks
-	BranchTargets int // of a br_table
+	Depth         int // block nesting depth
+	BranchTargets int // per br_table
 	Product       int // locals times blocks of a function
-	ProductSum    int // of all functions
+	ProductSum    int // summed over all functions
 }
 
 // MaxBytes is the maximum size of a policy module.

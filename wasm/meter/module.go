@@ -61,17 +61,17 @@ func (k ExternKind) String() string {
 
 // Extern is an import or export.
 type Extern struct {
-	Module string // of an import
+	Module string // set for an import
 	Name   string
 	Kind   ExternKind
-	Type   FuncType // of a function
+	Type   FuncType // set for a function
 }
 
 // Module describes a module and holds its instrumented code.
 type Module struct {
 	Imports []Extern
 	Exports []Extern
-	Pages   uint32   // of memory at the start
+	Pages   uint32   // initial memory size
 	Custom  []Custom // sections, in their order
 	Code    []byte   // the instrumented module; of the custom sections, only names remain
 }
@@ -245,7 +245,7 @@ func (m *meter) custom(body []byte) error {
 func (m *meter) function(r *reader) uint32 {
 	i := r.u32()
 	if int64(i) >= int64(len(m.funcs)) {
-		r.fail("there is no function %d", i)
+		r.fail("the module references undefined function %d", i)
 		return 0
 	}
 	return i

@@ -111,6 +111,6 @@ func (m *meter) constant(r *reader, out []byte) []byte {
 		}
 		out = append(out, r.b[at:r.at]...)
 	}
-	r.fail("an expression without an end")
+	r.fail("unterminated constant expression")
 	return out
 }

@@ -53,7 +53,7 @@ func (r *reader) u32() uint32 {
 			return uint32(v)
 		}
 	}
-	r.fail("a number of more than 32 bits")
+	r.fail("the module has an integer of more than 32 bits")
 	return 0
 }
 
@@ -84,7 +84,7 @@ func (r *reader) signed(bits int) int64 {
 			return v
 		}
 	}
-	r.fail("a number of more than %d bits", bits)
+	r.fail("the module has an integer of more than %d bits", bits)
 	return 0
 }
 
@@ -106,7 +106,7 @@ func (r *reader) count(what string, limit int) int {
 func (r *reader) name() string {
 	b := r.take(int(r.u32()))
 	if !utf8.Valid(b) {
-		r.fail("a name that is not UTF-8")
+		r.fail("the module has a name that is not UTF-8")
 	}
 	return string(b)
 }

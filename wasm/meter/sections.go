@@ -65,7 +65,7 @@ func (m *meter) typeSection(r *reader, out []byte) []byte {
 func (m *meter) typeIndex(r *reader) uint32 {
 	i := r.u32()
 	if int64(i) >= int64(len(m.types)) {
-		r.fail("there is no type %d", i)
+		r.fail("the module references undefined type %d", i)
 		return 0
 	}
 	return i
@@ -184,7 +184,7 @@ func (m *meter) globalSection(r *reader, out []byte, fuel int64) []byte {
 // global reads a global index. Without the range check, a module could write to the gauge.
 func (m *meter) global(r *reader) {
 	if i := r.u32(); int64(i) >= int64(m.globals) {
-		r.fail("there is no global %d", i)
+		r.fail("the module references undefined global %d", i)
 	}
 }
 

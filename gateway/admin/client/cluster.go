@@ -18,7 +18,7 @@ type Node struct {
 
 	Leaders  int `json:"leaders"`  // partitions that it leads
 	Replicas int `json:"replicas"` // partitions that it stores
-	InSync   int `json:"in_sync"`  // of its replicas
+	InSync   int `json:"in_sync"`  // number of its replicas that are in sync
 }
 
 // Assignment lists the nodes of a partition.

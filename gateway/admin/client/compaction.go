@@ -33,7 +33,7 @@ type CompactionPass struct {
 	SegmentsWritten  int              `json:"segments_written"`
 	BytesBefore      int64            `json:"bytes_before"`
 	BytesAfter       int64            `json:"bytes_after"`
-	Records          []RecordDecision `json:"records"` // of a dry run for a key or an offset
+	Records          []RecordDecision `json:"records"` // set by a dry run for a key or an offset
 	Error            string           `json:"error"`
 	ShadowError      string           `json:"shadow_error"`
 }
@@ -90,8 +90,8 @@ func (c *Client) RollbackCompactionPolicy(ctx context.Context, topic string) (ou
 type CompactionQuery struct {
 	Policy    string // a pushed or built-in policy; empty: the topic's
 	Module    []byte // a module that was not pushed, instead of Policy
-	Signature string // of Module
-	Settings  string // of Policy or Module
+	Signature string // signature of Module
+	Settings  string // settings of Policy or Module
 	Key       []byte // if not nil, explain the records of this key
 	Offset    *int64 // if not nil, explain the record at this offset
 }

@@ -18,7 +18,7 @@ type Poll struct {
 	Count      int      `json:"count,omitempty"`       // records at most; 0: 100
 	MaxBytes   int      `json:"max_bytes,omitempty"`   // size limit, which the first record may exceed; default 1 MiB
 	AutoCommit bool     `json:"auto_commit,omitempty"` // store the progress before responding
-	WaitMS     int      `json:"wait_ms,omitempty"`     // for records to arrive if there are none
+	WaitMS     int      `json:"wait_ms,omitempty"`     // maximum wait for records
 	Base64     bool     `json:"base64,omitempty"`      // give everything in base64
 }
 
@@ -32,7 +32,7 @@ type Polled struct {
 	Next       int64    `json:"next"`    // offset for the next poll
 	Skipped    int64    `json:"skipped"` // offsets that were removed before this consumer had read them
 	LogStart   int64    `json:"log_start"`
-	End        int64    `json:"end"` // of what can be read now
+	End        int64    `json:"end"` // end of the readable records
 }
 
 // Reader identifies a consumer or a group. Set exactly one field.

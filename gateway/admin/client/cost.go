@@ -13,9 +13,9 @@ type Cost struct {
 	Prices  Prices    `json:"prices"`
 	// Topics lists the existing topics, most expensive first.
 	Topics  []CostLine `json:"topics"`
-	Cluster CostLine   `json:"cluster"`        // what belongs to no topic: claim, control plane, self-test, WAL
+	Cluster CostLine   `json:"cluster"`        // shared usage: claim, control plane, self-test, WAL
 	WAL     CostLine   `json:"wal"`            // the part of Cluster that the object-first topics share
-	Deleted CostLine   `json:"deleted_topics"` // topics that are gone, together
+	Deleted CostLine   `json:"deleted_topics"` // total of all deleted topics
 	Total   CostLine   `json:"total"`
 }
 
@@ -33,9 +33,9 @@ type CostLine struct {
 	Topic     string `json:"topic"` // empty but for topics
 	ID        string `json:"id"`
 	Writes    int64  `json:"writes"` // requests of class A: PUT, POST, LIST
-	Reads     int64  `json:"reads"`  // of class B: GET, HEAD
+	Reads     int64  `json:"reads"`  // class B requests: GET, HEAD
 	Deletes   int64  `json:"deletes"`
-	Refused   int64  `json:"refused"` // answered with 429 or 5xx, of any class
+	Refused   int64  `json:"refused"` // requests that got a 429 or 5xx response
 	BytesUp   int64  `json:"bytes_up"`
 	BytesDown int64  `json:"bytes_down"`
 
@@ -74,7 +74,7 @@ type Lane struct {
 	InFlight     int     `json:"in_flight"`
 	Waiting      int     `json:"waiting"`
 	SlowDowns    int64   `json:"slow_downs"`
-	PauseSeconds float64 `json:"pause_seconds"` // until the next request, because the store asked for it
+	PauseSeconds float64 `json:"pause_seconds"` // remaining backoff after throttling
 }
 
 // Jobs is the jobs of one kind.

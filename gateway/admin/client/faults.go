@@ -37,7 +37,7 @@ type Sweep struct {
 	Young       int64     `json:"young"`   // less than a day old
 	Unknown     SweepKeys `json:"unknown"` // uploaded before this control plane kept its rows
 	Foreign     SweepKeys `json:"foreign"` // not ours, never touched
-	More        bool      `json:"more"`    // there are more orphans than one sweep takes
+	More        bool      `json:"more"`    // the sweep reached its orphan limit
 	Error       string    `json:"error"`   // reason that the sweep is incomplete, if any
 }
 
@@ -48,8 +48,8 @@ type SweepKeys struct {
 	First []string `json:"first"`
 }
 
-// Reopen opens a partition that is offline again, now. acceptLoss goes on although
-// acknowledged records are gone.
+// Reopen reopens an offline partition immediately. With acceptLoss, it succeeds even if
+// acknowledged records are lost.
 func (c *Client) Reopen(ctx context.Context, topic string, partition int32, acceptLoss bool) error {
 	return c.do(ctx, http.MethodPost, partitionPath(topic, partition)+"/reopen", Reopen{AcceptLoss: acceptLoss}, nil)
 }

@@ -42,7 +42,7 @@ type GroupOffset struct {
 	Partition int32     `json:"partition"`
 	Committed int64     `json:"committed"` // next offset to read; -1 if none is committed
 	LogStart  int64     `json:"log_start"` // -1: the partition does not serve
-	End       int64     `json:"end"`       // of what consumers may read; -1: the partition does not serve
+	End       int64     `json:"end"`       // end of the readable records; -1 if the partition is unavailable
 	Lag       int64     `json:"lag"`       // -1 if unknown
 	Metadata  string    `json:"metadata"`
 	At        time.Time `json:"committed_at,omitzero"`
@@ -52,11 +52,11 @@ type GroupOffset struct {
 // Reset moves the offsets of an empty group. Set exactly one of To, Since and ShiftBy.
 type Reset struct {
 	Topics  []string  `json:"topics,omitempty"`   // TOPIC or TOPIC/PARTITION; none: those that the group has offsets of
-	To      *Position `json:"to,omitempty"`       // an offset, or "latest"; 0 is the earliest that there is
+	To      *Position `json:"to,omitempty"`       // an offset, or "latest"; 0 selects the earliest offset
 	Since   *Instant  `json:"since,omitempty"`    // the first record that is not older
 	ShiftBy *int64    `json:"shift_by,omitempty"` // relative to the committed offset; may be negative
 	DryRun  bool      `json:"dry_run,omitempty"`
-	// Confirm has to be true unless dry_run is.
+	// Confirm is required unless DryRun is set.
 	Confirm bool `json:"confirm,omitempty"`
 }
 

@@ -34,7 +34,7 @@ type TopicPolicy struct {
 	Settings   string            `json:"settings"`    // JSON
 	Shadow     string            `json:"shadow"`      // digest of the shadow policy, if any
 	ShadowName string            `json:"shadow_name"` // its NAME@VERSION, empty if it cannot be read
-	Previous   string            `json:"previous"`    // digest of the policy that a rollback goes back to, empty: none
+	Previous   string            `json:"previous"`    // digest of the rollback target, or empty
 	Reverted   string            `json:"reverted"`    // reason for an automatic rollback, if any
 	Partitions []PartitionPolicy `json:"partitions"`
 
@@ -46,7 +46,7 @@ type PartitionPolicy struct {
 	Partition int32      `json:"partition"`
 	State     string     `json:"state"`     // "deciding", "probation", "hold", "quarantine" or "offline"
 	Probation int        `json:"probation"` // passes until something may expire
-	Class     string     `json:"class"`     // of the failure that has it on hold, such as E_TRAP
+	Class     string     `json:"class"`     // class of the failure that suspended retention, such as E_TRAP
 	Error     string     `json:"error"`     // why it is on hold or offline
 	Since     *time.Time `json:"since"`     // start of the hold
 	Next      *time.Time `json:"next"`      // time of the next attempt
@@ -74,7 +74,7 @@ type Shadow struct {
 // Difference is a segment on which the two policies most recently disagreed.
 type Difference struct {
 	Base   int64  `json:"base"`
-	Policy string `json:"policy"` // what the policy that decides would have done
+	Policy string `json:"policy"` // the active policy's decision
 	Shadow string `json:"shadow"` // and the other one
 }
 
@@ -88,7 +88,7 @@ type Proposal struct {
 	InBucket     bool   `json:"in_bucket"`
 	Active       bool   `json:"active"`
 	Action       string `json:"action"`  // "keep", "offload", "drop-local", "expire", "pin-local" or "compact"
-	Reason       string `json:"reason"`  // of the policy
+	Reason       string `json:"reason"`  // the policy's reason
 	Arg          uint32 `json:"arg"`     // that it gave with the reason
 	Rule         string `json:"rule"`    // safety rule that blocks the action, such as ER3, if any
 	Because      string `json:"because"` // the rule in words
@@ -104,9 +104,9 @@ type PolicyDecision struct {
 	Settings  string      `json:"settings"` // JSON
 	Expired   int         `json:"expired"`  // segments
 	Freed     int         `json:"freed"`    // segments that left the disk, and are in the bucket
-	Cuts      []PolicyCut `json:"cuts"`     // what was not done
+	Cuts      []PolicyCut `json:"cuts"`     // decisions that a safety limit blocked
 	Shadow    bool        `json:"shadow"`   // the entry is from a shadow policy
-	Class     string      `json:"class"`    // of a failure, as in PartitionPolicy; empty: it has answered
+	Class     string      `json:"class"`    // failure class, as in PartitionPolicy; empty on success
 	Error     string      `json:"error"`
 	Replay    string      `json:"replay"` // "same", "differs" or an error; empty unless requested
 
@@ -115,7 +115,7 @@ type PolicyDecision struct {
 
 // PolicyCut is an action that a safety rule blocked.
 type PolicyCut struct {
-	Base   int64  `json:"base"` // of the segment
+	Base   int64  `json:"base"` // the segment's base offset
 	Action string `json:"action"`
 	Rule   string `json:"rule"` // that keeps it, such as ER3
 }

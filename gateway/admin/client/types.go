@@ -10,7 +10,7 @@ import (
 type Health struct {
 	Status   string   `json:"status"`   // "ok" or "unavailable"
 	Reasons  []string `json:"reasons"`  // why it is unavailable
-	Warnings []string `json:"warnings"` // what is wrong without stopping the node
+	Warnings []string `json:"warnings"` // problems that do not affect readiness
 }
 
 // Cluster describes a node's identity and status.
@@ -41,7 +41,7 @@ type Topic struct {
 	ID         string            `json:"id"`
 	Partitions int               `json:"partitions"`
 	CreatedAt  time.Time         `json:"created_at"`
-	Configs    map[string]string `json:"configs"`        // only what was set
+	Configs    map[string]string `json:"configs"`        // overrides only
 	Size       *TopicSize        `json:"size,omitempty"` // only from TopicsWithSizes
 }
 
@@ -87,7 +87,7 @@ type Segment struct {
 	Bytes        int64        `json:"bytes"`
 	MaxTimestamp int64        `json:"max_timestamp"` // milliseconds since 1970, -1: none
 	Epochs       []EpochStart `json:"epochs"`
-	Key          string       `json:"key"` // of the object, empty if there is none
+	Key          string       `json:"key"` // object key, or empty
 	Why          string       `json:"why"` // explains the segment's placement or its next transition
 }
 
@@ -102,10 +102,10 @@ type Summary struct {
 	LocalBytes    int64    `json:"local_bytes"`
 	RemoteBytes   int64    `json:"remote_bytes"`
 	BothBytes     int64    `json:"both_bytes"`
-	WALBytes      int64    `json:"wal_bytes"` // of LocalBytes: not uploaded as segments, but in the WAL
+	WALBytes      int64    `json:"wal_bytes"` // the part of LocalBytes that is in the WAL but not uploaded as segments
 	TotalBytes    int64    `json:"total_bytes"`
 	CopyLagBytes  int64    `json:"copy_lag_bytes"` // closed segments that are not in the bucket and should be
-	Next          []string `json:"next"`           // what retention will do next, in words
+	Next          []string `json:"next"`           // descriptions of the next retention actions
 }
 
 // Trim is a request to delete records from the start of a partition.
@@ -113,7 +113,7 @@ type Trim struct {
 	To     *Position `json:"to,omitempty"`     // the first offset that stays
 	Before *Instant  `json:"before,omitempty"` // without to: trim to the first record that is not older
 	DryRun bool      `json:"dry_run,omitempty"`
-	// Confirm has to be true unless dry_run is.
+	// Confirm is required unless DryRun is set.
 	Confirm bool `json:"confirm,omitempty"`
 	// AllowNewer permits deleting records that are not older than Before.
 	AllowNewer bool `json:"allow_newer,omitempty"`
@@ -129,7 +129,7 @@ type Trimmed struct {
 	Done        bool   `json:"done"`      // false: a dry run
 	LogStart    int64  `json:"log_start"` // before it
 	Offset      int64  `json:"offset"`    // the log start after it
-	Offsets     int64  `json:"offsets"`   // between the two: records, and what is left of aborted or compacted ones
+	Offsets     int64  `json:"offsets"`   // number of deleted offsets, including aborted and compacted ones
 	Segments    int    `json:"segments"`  // that go as a whole
 	LocalBytes  int64  `json:"local_bytes"`
 	RemoteBytes int64  `json:"remote_bytes"`
@@ -199,7 +199,7 @@ type Problem struct {
 	Kind   string `json:"kind"` // machine-readable error category
 
 	Retryable bool      `json:"retryable"`         // the same request may succeed once the reason has passed
-	Records   []Written `json:"records,omitempty"` // of a request to produce that was written in part
+	Records   []Written `json:"records,omitempty"` // per-record results of a partially written produce request
 }
 
 // HistoryChanged is the problem type for a partition that was purged during a read. No progress was

@@ -11,7 +11,7 @@ import (
 type User struct {
 	Name      string    `json:"name"`
 	CreatedAt time.Time `json:"created_at"`
-	ChangedAt time.Time `json:"changed_at"` // of the password
+	ChangedAt time.Time `json:"changed_at"` // last password change
 }
 
 // Users is a list of users.

@@ -18,7 +18,7 @@ type Verified struct {
 	Next       int64        `json:"next"` // -1 after the last page
 	LogEnd     int64        `json:"log_end"`
 	Repairs    []string     `json:"repairs"`
-	Unreadable []Unreadable `json:"unreadable"` // of the whole partition
+	Unreadable []Unreadable `json:"unreadable"` // covers the whole partition
 }
 
 // Unreadable is a range of offsets that cannot be read from a tier.

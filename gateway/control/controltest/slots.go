@@ -29,7 +29,7 @@ func (b *bench) take(ses control.Session, group string) control.Session {
 
 func testSlots(b *bench) {
 	two, _ := b.others()
-	equal(b.t, "slots that nobody has taken", b.slots(), control.Slots{})
+	equal(b.t, "unassigned coordinator slots", b.slots(), control.Slots{})
 	all := map[int]int64{}
 	var want control.Slots
 	for i := range want {

@@ -1,6 +1,6 @@
-// Package controltest holds what every engine of the control plane must pass:
-// one conformance suite, and a differential test that runs one random list of
-// operations on two engines and compares what they answer and hold.
+// Package controltest tests control plane engines. It provides a conformance suite, and a
+// differential test that runs the same random operations on two engines and compares their results
+// and state.
 package controltest
 
 import (

@@ -108,7 +108,7 @@ func (s *Store) doomed(r tiers.RemoteSegment) bool {
 	return !alive || r.Gen < row.Gen
 }
 
-// Doomed returns segments whose topic or history is gone.
+// Doomed returns the segments of deleted topics and purged histories.
 func (s *Store) Doomed(ctx context.Context, limit int) (out []tiers.RemoteSegment, err error) {
 	err = s.do(ctx, "doomed", func() (err error) {
 		if err := control.CheckLimit(limit); err != nil {
@@ -121,7 +121,7 @@ func (s *Store) Doomed(ctx context.Context, limit int) (out []tiers.RemoteSegmen
 	return out, err
 }
 
-// Buried removes rows of segments whose topic or history is gone.
+// Buried removes segment rows of deleted topics and purged histories.
 func (s *Store) Buried(ctx context.Context, ses control.Session, ids ...tiers.SegmentID) error {
 	const op = "bury"
 	return s.do(ctx, op, func() (err error) {

@@ -14,5 +14,5 @@
 //
 // Invariants: synchronous=FULL, WAL, one process per file (a lock file beside
 // it), SQLite >= 3.51.3 (the WAL-reset bug). The tables are described in
-// docs/format/control-plane.md; a golden test holds the two together.
+// docs/format/control-plane.md; a golden test keeps that page current.
 package sqlite

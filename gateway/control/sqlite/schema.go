@@ -253,7 +253,7 @@ func storedVersion(d *db, newest int64) (int64, error) {
 		return 0, err
 	}
 	if reader > newest {
-		return 0, tiers.E(tiers.UnsupportedVersion, "", "", "the control plane has format %d, which needs a binary that knows format %d; this one knows %d: use the newer binary", version, reader, newest)
+		return 0, tiers.E(tiers.UnsupportedVersion, "", "", "the control plane has format %d and requires support for format %d; this release supports %d: use the newer binary", version, reader, newest)
 	}
 	return version, nil
 }
@@ -353,7 +353,7 @@ func checkVersion(got string) error {
 	for i := range a {
 		if a[i] != b[i] {
 			if a[i] < b[i] {
-				return tiers.E(tiers.UnsupportedVersion, "", "", "this binary holds SQLite %s, which can lose a write-ahead log: build it with %s or later", got, minSQLite)
+				return tiers.E(tiers.UnsupportedVersion, "", "", "this binary embeds SQLite %s, which can lose a write-ahead log: build it with %s or later", got, minSQLite)
 			}
 			return nil
 		}

@@ -27,7 +27,7 @@ type Options struct {
 	// ForDeletion runs a write that deletions depend on. On syscall.ENOSPC it frees space and
 	// retries. If nil, the write runs once.
 	ForDeletion func(write func() error) error
-	// AcceptLoss opens a file that has lost transactions, with what is left.
+	// AcceptLoss allows opening a database that has lost transactions.
 	AcceptLoss bool
 
 	walPages int64 // a checkpoint follows after so many pages; 0: 1000, that is 4 MB

@@ -2,10 +2,10 @@
 // state machine. It takes events and the current time and returns responses. The caller owns the
 // timers and pending requests.
 //
-//	       first member          everybody joined         leader's assignment
+//	       first member          all members joined       leader's assignment
 //	Empty ------------> Preparing ------------> Completing ------------> Stable
 //	  ^                  |  ^  ^                    |                       |
-//	  +--- all left -----+  |  +-- somebody comes, leaves, is lost or changes --+
+//	  +--- all left -----+  |  +-- a member joins, leaves, expires or changes --+
 //
 // # Invariants
 //
@@ -33,7 +33,7 @@ const (
 	Empty      State = iota // no members
 	Preparing               // the members of the next generation are joining
 	Completing              // they have joined, the leader's assignment is awaited
-	Stable                  // everybody may consume
+	Stable                  // all members have their assignments
 )
 
 // String is Kafka's name of the state.
@@ -119,7 +119,7 @@ type member struct {
 	assignment         []byte
 
 	call     Call      // pending Join or Sync
-	told     bool      // its client knows its id
+	idSent   bool      // its client knows its id
 	joined   bool      // it takes part in the next generation
 	owes     bool      // it has not asked for its assignment yet
 	outdated bool      // it reads what is gone, and has to join again
@@ -273,7 +273,7 @@ func (g *Group) wait(now time.Time, m *member, c Call) {
 // session.
 func (g *Group) answer(now time.Time, m *member, a Answer) {
 	if a.Call = m.call; a.Call != 0 {
-		m.call, m.told = 0, true
+		m.call, m.idSent = 0, true
 		g.out = append(g.out, a)
 	}
 	g.renew(now, m)

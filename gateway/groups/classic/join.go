@@ -16,8 +16,8 @@ type Join struct {
 	Session, Rebalance time.Duration
 	ProtocolType       string
 	Protocols          []Protocol // in order of preference
-	IDFirst            bool       // the client comes back with the id that it is given (KIP-394)
-	CanSkip            bool       // the client knows Joined.Skip
+	IDFirst            bool       // the client rejoins with its assigned member id (KIP-394)
+	CanSkip            bool       // the client supports Joined.Skip
 	Full               bool       // the node has no memory for a larger group
 }
 
@@ -29,10 +29,10 @@ type Joined struct {
 	Protocol     string
 	Leader       string
 	Skip         bool           // the leader must skip assignment (KIP-814)
-	Members      []JoinedMember // for the leader, who assigns; else empty
+	Members      []JoinedMember // set only for the group leader
 }
 
-// JoinedMember is what the leader knows of a member.
+// JoinedMember is the member metadata that the group leader receives.
 type JoinedMember struct {
 	Identity
 	Metadata []byte
@@ -151,7 +151,7 @@ func (g *Group) admit(now time.Time, c Call, j Join, id string) {
 	if len(g.members) == 0 {
 		g.protocolType = j.ProtocolType
 	}
-	m := &member{Identity: Identity{id, j.Instance}, told: j.Member != ""}
+	m := &member{Identity: Identity{id, j.Instance}, idSent: j.Member != ""}
 	g.add(m)
 	g.gathering.grew = true
 	g.rejoin(now, c, m, j)
@@ -193,7 +193,7 @@ func (g *Group) replace(now time.Time, c Call, m *member, j Join) {
 	was := m.Member
 	g.fail(now, m, g.refuse(tiers.FencedInstance, "join", "instance %q restarted as member %q", j.Instance, j.NewID))
 	delete(g.byID, was)
-	m.Member, m.told = j.NewID, false
+	m.Member, m.idSent = j.NewID, false
 	g.byID[m.Member] = m
 	leads := g.leader == was
 	if leads {

@@ -46,7 +46,7 @@ func (g *Group) HungUp(now time.Time, c Call) []Answer {
 	}
 	m := g.members[i]
 	g.fail(now, m, g.refuse(tiers.TimedOut, "wait", "the client disconnected"))
-	if !m.told && m.Instance == "" {
+	if !m.idSent && m.Instance == "" {
 		g.remove(now, m)
 		g.shrunk(now)
 	}

@@ -87,7 +87,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 		if g.byID[m.Member] != nil || m.Member == "" || m.Instance != "" && g.instances[m.Instance] != nil {
 			return errors.New("duplicate member")
 		}
-		m.told = true
+		m.idSent = true
 		m.owes = m.owes && g.state == Completing
 		g.add(m)
 		g.renew(now, m)
@@ -99,7 +99,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 	case len(r.b) > 0:
 		return fmt.Errorf("%d bytes are left over", len(r.b))
 	case g.state != Completing && g.state != Stable || g.byID[g.leader] == nil || !g.common(Protocol{Name: g.protocol}):
-		return fmt.Errorf("state %d with leader %q and protocol %q", g.state, g.leader, g.protocol)
+		return fmt.Errorf("invalid group state %d with leader %q and protocol %q", g.state, g.leader, g.protocol)
 	}
 	if g.state == Completing {
 		g.syncBy = now.Add(g.rebalanceTimeout())

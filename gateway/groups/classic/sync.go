@@ -82,8 +82,7 @@ func (g *Group) synced(m *member) Answer {
 	return Answer{Sync: Synced{ProtocolType: g.protocolType, Protocol: g.protocol, Assignment: m.assignment}}
 }
 
-// Heartbeat keeps a member's session alive. RebalanceInProgress says that it has to
-// join again.
+// Heartbeat keeps a member's session alive. RebalanceInProgress means that the member must rejoin.
 func (g *Group) Heartbeat(now time.Time, who Identity, generation int32) error {
 	const op = "heartbeat"
 	m, err := g.current(op, who, generation)

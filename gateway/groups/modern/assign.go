@@ -11,7 +11,7 @@ const (
 	ranges  = "range"
 )
 
-// Assignors lists the assignors that members may ask for, the default first.
+// Assignors lists the supported assignors, the default first.
 func Assignors() []string { return []string{uniform, ranges} }
 
 // assignors turn current assignments into targets that cover each subscribed partition once.

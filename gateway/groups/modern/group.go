@@ -36,7 +36,7 @@ type Limits struct {
 type Topic struct {
 	Name string
 	ID   tiers.TopicID
-	Gens []tiers.HistoryGen // of its partitions
+	Gens []tiers.HistoryGen // history generation per partition
 }
 
 // Identity identifies a member in a request.

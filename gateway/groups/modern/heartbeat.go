@@ -57,7 +57,7 @@ func (h *Heartbeat) valid() error {
 	case strings.TrimSpace(h.Member) == "":
 		why = "the member id is empty"
 	case len(h.Member) > maxID || len(h.Instance) > maxID:
-		return tiers.E(tiers.InvalidRequest, op, "member", "its id has %d bytes, its group.instance.id %d: at most %d", len(h.Member), len(h.Instance), maxID)
+		return tiers.E(tiers.InvalidRequest, op, "member", "the member id has %d bytes and group.instance.id has %d; the limit is %d", len(h.Member), len(h.Instance), maxID)
 	case h.Epoch == Join && h.Rebalance < 0:
 		why = "a joining member must set a rebalance timeout"
 	case h.Epoch == Join && (h.Owned == nil || len(h.Owned) > 0):
@@ -72,7 +72,7 @@ func (h *Heartbeat) valid() error {
 	return tiers.E(tiers.InvalidRequest, op, "member "+h.Member, "epoch %d: %s", h.Epoch, why)
 }
 
-// Heard is a heartbeat that has yet to be answered.
+// Heard is a heartbeat whose response is pending.
 type Heard struct {
 	Heartbeat
 	from *member // nil: it leaves
@@ -216,7 +216,7 @@ func (g *Group) joiner(h *Heartbeat) (*member, error) {
 	case m == nil && was != nil && was.epoch != Away:
 		return nil, g.refuse(tiers.UnreleasedInstance, op, "instance %q is member %q, which has not left: two consumers use one group.instance.id, or wait until its session ends", h.Instance, was.Member)
 	case m == nil && was == nil && g.limits.MaxSize > 0 && len(g.members) >= g.limits.MaxSize:
-		return nil, g.refuse(tiers.GroupFull, op, "it has %d members: at most %d", len(g.members), g.limits.MaxSize)
+		return nil, g.refuse(tiers.GroupFull, op, "the group has %d members: at most %d", len(g.members), g.limits.MaxSize)
 	case m == nil:
 		return was, nil
 	}

@@ -50,7 +50,7 @@ func newPattern(text string) (*pattern, error) {
 	}
 	size := instructions(tree)
 	if size > maxRegex {
-		return nil, fmt.Errorf("it expands to %d characters, the limit is %d", size, maxRegex)
+		return nil, fmt.Errorf("the pattern expands to %d characters, the limit is %d", size, maxRegex)
 	}
 	prog, err := syntax.Compile(tree.Simplify())
 	if err != nil {
@@ -92,7 +92,7 @@ func (p *pattern) compare(topics []Topic, most int) error {
 			found = append(found, i)
 		}
 		if m.steps > most {
-			return fmt.Errorf("matching it against %d topics takes too long: simplify it or list the topics", len(topics))
+			return fmt.Errorf("matching the pattern against %d topics takes too long: simplify it or list the topics", len(topics))
 		}
 	}
 	p.seen, p.found = topics, found

@@ -32,7 +32,7 @@ func (c Cause) Drops() bool { return c >= Superseded }
 func (c Cause) String() string {
 	return [causes]string{
 		"survivor of its key", "tombstone within delete.retention.ms", "superseded, but kept by the policy",
-		"removing it would expose another record of its key (EC2)", "kept until all replicas are in sync",
+		"removing it would expose another record of its key", "kept until all replicas are in sync",
 		"superseded", "tombstone past its delete horizon",
 		"dropped by the policy", "record without a key", "aborted or below the log start",
 	}[c]

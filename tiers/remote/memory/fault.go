@@ -48,7 +48,7 @@ type Call struct {
 	Off int64
 	Len int64
 	If  remote.Cond
-	Err error // what the caller got
+	Err error // the error returned to the caller
 }
 
 // Fault selects calls and how they fail. The zero value fails the first call with

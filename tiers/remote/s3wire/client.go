@@ -62,7 +62,7 @@ type Part struct {
 
 // Header holds an object's response headers.
 type Header struct {
-	Length       int64  // of the body that comes with it
+	Length       int64  // length of the response body
 	ContentRange string // as in HTTP, empty if the body is the whole object
 	ETag         string
 	CRC32C       string // empty if unknown
@@ -89,7 +89,7 @@ type Deleted struct {
 	Fault Fault
 }
 
-// UploadsRequest asks for one page of unfinished uploads.
+// UploadsRequest selects one page of unfinished uploads.
 type UploadsRequest struct {
 	Prefix, KeyMarker, IDMarker string
 }

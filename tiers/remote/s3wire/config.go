@@ -18,9 +18,8 @@ const (
 	DefaultPartSize  = 16 << 20
 	DefaultSinglePut = 32 << 20
 
-	// MaxConditional bounds the body of a conditional write: a store that
-	// rejects one closes the connection with the body unread, and above this
-	// size the refusal gets lost in a reset.
+	// MaxConditional limits the body of a conditional write. A store that rejects one closes the
+	// connection with the body unread; above this size, a connection reset hides the error response.
 	MaxConditional = 256 << 10
 )
 
@@ -92,7 +91,7 @@ type Credentials struct {
 	SessionToken string
 }
 
-// IsZero reports whether there are none.
+// IsZero reports whether the credentials are unset.
 func (c Credentials) IsZero() bool { return c == Credentials{} }
 
 // String returns the access key and omits the secrets.
@@ -149,7 +148,7 @@ func (c Config) Valid() error {
 	case len(c.Bucket) < 3 || len(c.Bucket) > 63 || strings.ContainsAny(c.Bucket, "/?#%: "):
 		return fmt.Errorf("bucket %q: a bucket's name has 3 to 63 characters of a-z, 0-9, dot and hyphen", c.Bucket)
 	case strings.Contains(c.Prefix, "//"):
-		return fmt.Errorf("prefix %q: remove the empty segment", c.Prefix)
+		return fmt.Errorf("prefix %q contains consecutive slashes: remove the empty segment", c.Prefix)
 	case c.Checksum != ChecksumCRC32C && c.Checksum != ChecksumMD5:
 		return fmt.Errorf("checksum %q: choose %s or %s", c.Checksum, ChecksumCRC32C, ChecksumMD5)
 	case c.Addressing != AddressPath && c.Addressing != AddressVirtual:

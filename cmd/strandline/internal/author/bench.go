@@ -37,13 +37,13 @@ func Bench(ctx context.Context, h *wasm.Host, module []byte, calls int) ([]Speed
 	defer p.Close()
 	var out []Speed
 	if p.Manifest.Decides(plugins.Retention) {
-		twin, err := builtin.New("time-size", nil)
+		reference, err := builtin.New("time-size", nil)
 		if err != nil {
 			return nil, err
 		}
 		pass := manySegments(10_000)
 		s, err := measure(ctx, p, Speed{Kind: plugins.Retention, Items: len(pass.Segments), Calls: calls},
-			func(r *wasm.Run) error { _, err := r.Retain(pass); return err }, func() { _, _ = twin.Retain(pass) })
+			func(r *wasm.Run) error { _, err := r.Retain(pass); return err }, func() { _, _ = reference.Retain(pass) })
 		if err != nil {
 			return nil, err
 		}

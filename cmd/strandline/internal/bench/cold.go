@@ -108,7 +108,7 @@ func (c *ColdReport) write(w io.Writer) {
 		fmt.Fprintf(w, "in the bucket only\t%d of %d offsets\n", c.RemoteOnly, c.Offsets)
 	}
 	if c.Evicted > 0 {
-		fmt.Fprintf(w, "copied and dropped\tin %.2f s\n", c.Evicted)
+		fmt.Fprintf(w, "uploaded and evicted\tin %.2f s\n", c.Evicted)
 	}
 	if c.Objects > 0 {
 		fmt.Fprintf(w, "from the bucket\t%.1f of %.1f MiB came from the bucket, the rest from the node's cache\n", float64(c.FromBucket)/mebibyte, float64(c.Objects)/mebibyte)

@@ -30,7 +30,7 @@ type GroupOptions struct {
 	Protocol   string
 	Duration   time.Duration // of the commits
 	Rebalances int
-	Heartbeat  time.Duration // of classic members; others are told by the server
+	Heartbeat  time.Duration // interval for classic members; the server sets it for others
 }
 
 // Valid checks the options.

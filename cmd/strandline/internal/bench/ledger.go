@@ -23,7 +23,7 @@ type Verification struct {
 	Missing   int64    `json:"missing"`   // gaps in the sequence numbers, or the shortfall from Expected
 	Lost      int64    `json:"lost"`      // of Missing, those that no log start above 0 explains
 	Expected  int64    `json:"expected,omitempty"`
-	Excused   bool     `json:"excused"`  // what is missing was not read, or may have been deleted
+	Excused   bool     `json:"excused"`  // the missing records were not read, or may have been deleted
 	Problems  []string `json:"problems"` // the first ones
 }
 

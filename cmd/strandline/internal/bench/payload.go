@@ -32,7 +32,7 @@ type stamp struct {
 	number   uint64
 }
 
-var errNoStamp = errors.New("it was not written by strandline bench")
+var errNoStamp = errors.New("the record was not written by strandline bench")
 
 // castagnoli is made once per ledger and producer; the table behind it is shared.
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }

@@ -22,7 +22,7 @@ const connectTime = 10 * time.Second
 type Target struct {
 	Brokers []string
 	Topic   string
-	Admin   string // admin address of a strandline node; empty: not asked
+	Admin   string // admin address of a strandline node; optional
 }
 
 // TopicOptions controls the creation and deletion of the topic.

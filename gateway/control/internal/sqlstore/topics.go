@@ -32,7 +32,7 @@ func readTopics(tx txn, id *tiers.TopicID) ([]control.Topic, error) {
 	err = tx.Query("SELECT topic, key, value FROM configs"+filter("topic"), args, func(row Row) error {
 		i, ok := at[topicID(row, 0)]
 		if !ok {
-			return errors.New("configs: a row without its topic")
+			return errors.New("a row in the configs table references a missing topic")
 		}
 		out[i].Configs[row.Text(1)] = row.Text(2)
 		return nil
@@ -43,7 +43,7 @@ func readTopics(tx txn, id *tiers.TopicID) ([]control.Topic, error) {
 	err = tx.Query("SELECT topic, idx, gen, leader, epoch, log_start, first_epoch, replicas, in_sync, seal, placement FROM partitions"+filter("topic")+" ORDER BY topic, idx", args, func(row Row) error {
 		i, ok := at[topicID(row, 0)]
 		if !ok {
-			return errors.New("partitions: a row without its topic")
+			return errors.New("a row in the partitions table references a missing topic")
 		}
 		p := control.Partition{
 			Index: int32(row.Int(1)), Gen: tiers.HistoryGen(row.Int(2)), Leader: tiers.NodeID(row.Int(3)),
