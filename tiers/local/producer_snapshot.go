@@ -56,7 +56,7 @@ func snapshotCRC(b []byte) uint32 {
 func decodeSnapshot(b []byte) ([]snapshotEntry, error) {
 	be := binary.BigEndian
 	if len(b) < snapshotHead {
-		return nil, fmt.Errorf("truncated batch header: %d of %d bytes", len(b), snapshotHead)
+		return nil, fmt.Errorf("truncated producer snapshot header: %d of %d bytes", len(b), snapshotHead)
 	}
 	if v := be.Uint16(b); v != snapshotVersion {
 		return nil, fmt.Errorf("unsupported version %d, expected %d", v, snapshotVersion)

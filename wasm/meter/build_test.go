@@ -46,10 +46,10 @@ func TestRefused(t *testing.T) {
 		module []byte
 		why    string
 	}{
-		"the gauge is set":         {one(none, []byte{opI64Const, 0, opGlobalSet, 0}), "no global 0"},
-		"the gauge is exported":    {one(none, nil, []byte{secExport, 5, 1, 1, 'g', byte(Global), 0}), "no global 0"},
-		"our local is used":        {one(none, []byte{opLocalGet, 0, opMemoryGrow, 0, opDrop}), "no local 0"},
-		"our type is used":         {one(none, []byte{opBlock, 1, opEnd}), "block of type 1"},
+		"the gauge is set":         {one(none, []byte{opI64Const, 0, opGlobalSet, 0}), "undefined global 0"},
+		"the gauge is exported":    {one(none, nil, []byte{secExport, 5, 1, 1, 'g', byte(Global), 0}), "undefined global 0"},
+		"our local is used":        {one(none, []byte{opLocalGet, 0, opMemoryGrow, 0, opDrop}), "undefined local 0"},
+		"our type is used":         {one(none, []byte{opBlock, 1, opEnd}), "invalid block type 1"},
 		"a name of ours exported":  {one(none, nil, []byte{secExport, 10, 1, 6, '_', '_', 't', 'l', '_', 'x', byte(Func), 0}), "__tl_x"},
 		"a name of ours imported":  {one(none, nil, []byte{secImport, 10, 1, 4, '_', '_', 't', 'l', 1, 'x', byte(Func), 0}), "__tl"},
 		"table.grow":               {one(none, []byte{opMisc, miscTableGrow, 0}), "table.grow"},
@@ -104,11 +104,11 @@ func TestNobodyReachesTick(t *testing.T) {
 		module []byte
 		why    string
 	}{
-		"called":              {one(none, append([]byte{opI64Const, 0, opCall}, append(last, opDrop)...)), "no function 4294967295"},
-		"undeclared function": {one(none, append([]byte{opRefFunc}, append(last, opDrop)...)), "no function 4294967295"},
+		"called":              {one(none, append([]byte{opI64Const, 0, opCall}, append(last, opDrop)...)), "undefined function 4294967295"},
+		"undeclared function": {one(none, append([]byte{opRefFunc}, append(last, opDrop)...)), "undefined function 4294967295"},
 		"started":             {one(none, nil, section(secStart, last...)), "start function 4294967295 does not exist"},
-		"in a global":         {one(none, nil, section(secGlobal, slices.Concat([]byte{1, byte(FuncRef), 0, opRefFunc}, last, []byte{opEnd})...)), "no function 4294967295"},
-		"in a table":          {one(none, nil, table, section(secElement, append([]byte{1, 0, opI32Const, 0, opEnd, 1}, last...)...)), "no function 4294967295"},
+		"in a global":         {one(none, nil, section(secGlobal, slices.Concat([]byte{1, byte(FuncRef), 0, opRefFunc}, last, []byte{opEnd})...)), "undefined function 4294967295"},
+		"in a table":          {one(none, nil, table, section(secElement, append([]byte{1, 0, opI32Const, 0, opEnd, 1}, last...)...)), "undefined function 4294967295"},
 		"by a type of types":  {one(none, nil, table, section(secElement, 1, 5, 0x63, 0)), "reference type 0x63"},
 		"by another kind":     {one(none, nil, table, section(secElement, 1, 1, 1, 0)), "kind 1"},
 	} {

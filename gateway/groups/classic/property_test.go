@@ -85,10 +85,10 @@ func (w *world) answered(c *consumer, a Answer) {
 	if j.Generation < w.newest {
 		w.rt.Fatalf("generation %d was told after %d", j.Generation, w.newest)
 	}
-	first, known := w.idSent[j.Generation]
+	first, known := w.told[j.Generation]
 	if !known {
 		first, w.newest = j, j.Generation
-		w.idSent[j.Generation] = j
+		w.told[j.Generation] = j
 	}
 	if first.Protocol != j.Protocol {
 		w.rt.Fatalf("generation %d uses %s and %s", j.Generation, first.Protocol, j.Protocol)
@@ -137,7 +137,7 @@ func (w *world) sync() {
 		return
 	}
 	to := map[string][]byte{}
-	for _, m := range w.idSent[c.generation].Members {
+	for _, m := range w.told[c.generation].Members {
 		to[m.Member] = []byte(m.Member)
 	}
 	w.step(w.g.Sync(w.now, w.call(c), Sync{Identity: c.who, Generation: c.generation, Assignments: to, HistoryOf: func(tiers.TopicPartition) History { return History{} }}))

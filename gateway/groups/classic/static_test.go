@@ -32,7 +32,7 @@ func TestKIP345RestartWithoutRebalance(t *testing.T) {
 		t.Run(c.what, func(t *testing.T) {
 			r := stable(t, c.names...)
 			got := r.is(r.join(restarted(c.skip, "t")), 0).Join
-			if got.Member != "@s-2" || got.Generation != 1 || got.Leader != c.leader || got.Skip != (c.idSent > 0) || len(got.Members) != c.idSent {
+			if got.Member != "@s-2" || got.Generation != 1 || got.Leader != c.leader || got.Skip != (c.told > 0) || len(got.Members) != c.told {
 				t.Errorf("was told %+v", got)
 			}
 			if got := r.is(r.sync("@s-2", nil), 0).Sync; string(got.Assignment) != "for @s-1" {
