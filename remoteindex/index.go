@@ -178,7 +178,7 @@ func transition(old *tiers.RemoteSegment, row tiers.RemoteSegment) (keep bool, e
 }
 
 func (x *Index) admit(row tiers.RemoteSegment) error {
-	const op = "admit remote segment"
+	const op = "add remote segment to the index"
 	switch {
 	case row.Partition != x.partition || row.Gen != x.gen:
 		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "segment belongs to history %d of %s, expected history %d of %s", row.Gen, row.Partition, x.gen, x.partition)

@@ -112,7 +112,7 @@ func TestGroupCommandsAskFirst(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ args, says string }{
-		{"reset-offsets billing --to 1", "it has no offsets"},
+		{"reset-offsets billing --to 1", "the group has no offsets"},
 		{"reset-offsets billing --to 1 --topic nowhere", "no such topic"},
 		{"reset-offsets billing --to 1 --topic orders/9", "has 2 partitions"},
 		{"reset-offsets billing --to 1 --topic orders/x", "write TOPIC"},

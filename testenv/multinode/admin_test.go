@@ -148,7 +148,7 @@ func (r *rig) checkGroups(api *client.Client, end int64) {
 	defer member.Close()
 	r.must(member.PollFetches(ctx).Err())
 	_, err := api.Poll(ctx, "t", 0, client.Poll{Group: groups[2], AutoCommit: true})
-	r.rejected(err, "it has members")
+	r.rejected(err, "the group has members")
 }
 
 // awaitCoordinator waits until every node knows that id coordinates the group.

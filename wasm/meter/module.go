@@ -177,7 +177,7 @@ func Build(module []byte, lim Limits, fuel int64) (*Module, error) {
 		code = appendBytes(append(code, id), section)
 	}
 	if len(bodies[secCode]) == 0 && len(m.funcs) > m.foreign {
-		return nil, errors.New("functions without code")
+		return nil, errors.New("the module declares functions without code")
 	}
 	m.out.Code = m.appendNames(code)
 	return m.out, nil

@@ -225,7 +225,7 @@ func validItem(age span, timestamp instant, times int) error {
 	case age != span{} && timestamp != 0:
 		return errors.New("set either age or timestamp")
 	case times < 0 || times > maxItems:
-		return fmt.Errorf("times is %d: want 1 to %d", times, maxItems)
+		return fmt.Errorf("the repeat count in times is %d: want 1 to %d", times, maxItems)
 	}
 	return nil
 }
