@@ -20,7 +20,7 @@ MUTANTS   ?= all
 TESTED     = $(patsubst ./...,./testenv/multinode ./testenv/e2e ./...,$(PKGS))
 LINT       = $(GO) tool -modfile=.ci/tools.mod golangci-lint
 
-.PHONY: all build test race lint fmt fuzz bench clients stores compat soak mutants cluster demo docs s3srv tools clean
+.PHONY: all build test race lint fmt fuzz bench bench-peers clients stores compat soak mutants cluster demo docs s3srv tools clean
 
 all: build test
 
@@ -66,6 +66,11 @@ fuzz:
 
 bench: s3srv
 	$(GO) test -run '^$$' -bench . -benchmem $(PKGS)
+
+# Compares throughput with Apache Kafka, and rewrites the table and chart. Needs Java 17, Maven and an idle machine.
+bench-peers:
+	testenv/clients/install java
+	STRANDLINE_TEST_COMPAT=docs/BENCHMARKS.md $(GO) test -v -run '^$$' -bench Peers -benchtime 1x -timeout 30m ./testenv/clients/compat
 
 # Needs a C compiler, Node.js 20, Python 3 with venv, Java 17 and Maven.
 clients:

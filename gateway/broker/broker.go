@@ -230,6 +230,7 @@ func (u *catalogUpdater) checkLeaders(topics []control.Topic) error {
 func (b *Broker) startTasks() {
 	b.task(b.updates.flushOnDemand)
 	b.task(b.host.checkpointLoop)
+	b.task(b.host.journalLoop)
 	b.task(b.host.diskLoop)
 	b.task(b.noteTrashes)
 	if b.wal != nil {

@@ -114,3 +114,20 @@ func (h *host) checkpointLoop(ctx context.Context) {
 		}
 	}
 }
+
+// journalLoop flushes the disk's commit journal.
+func (h *host) journalLoop(ctx context.Context) {
+	for tick, failed := time.Tick(h.o.CheckpointEvery), false; ; {
+		select {
+		case <-tick:
+		case <-h.o.Disk.JournalDue():
+		case <-ctx.Done():
+			return
+		}
+		err := h.o.Disk.FlushJournal()
+		if err != nil && !failed {
+			h.o.Log.Error("flushing the commit journal failed and will be retried", "err", err)
+		}
+		failed = err != nil
+	}
+}

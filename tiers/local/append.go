@@ -121,6 +121,7 @@ func (l *Log) write(data []byte) error {
 			return tiers.E(tiers.StorageFailed, "append", l.place, "%w", err)
 		}
 		l.dirty = h
+		l.dirtyFrom, _ = s.extent()
 	}
 	size, _ := s.extent()
 	if err := l.reserve(size, int64(len(data))); err != nil {
@@ -227,10 +228,14 @@ func (l *Log) Sync() error {
 	if err := l.dirty.SyncData(); err != nil {
 		return l.fail("sync", err)
 	}
+	l.markDurable()
+	return nil
+}
+
+func (l *Log) markDurable() {
 	l.flushed.Store(int64(l.end))
 	l.dirty.release()
 	l.dirty = nil
-	return nil
 }
 
 // Roll closes the active segment and starts an empty one at LogEnd, with a

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,8 @@ type Disk struct {
 
 	// Buffers is the append buffer pool shared by the disk's logs, so idle logs hold no buffer.
 	Buffers Buffers
+	entries Buffers // for journal entries
+	journal journal
 
 	mu      turn
 	parts   map[tiers.PartitionID]*diskEntry
@@ -91,6 +94,7 @@ func OpenDisk(fs fsys.FS, dir string, log hclog.Logger) (*Disk, error) {
 	d := &Disk{
 		fs: fs, dir: dir, out: log, files: handles{limit: maxOpenFiles}, parts: map[tiers.PartitionID]*diskEntry{},
 		mu: make(turn, 1), scans: make(chan struct{}, maxScans), decoders: newDecoders(), due: make(chan struct{}, 1),
+		journal: journal{flushing: make(turn, 1), writing: make(turn, 1), due: make(chan struct{}, 1)},
 	}
 	d.freeSpace.spare.Store(math.MaxInt64)
 	if err := fsys.MkdirAllSync(fs, dir, dirPerm); err != nil {
@@ -102,6 +106,9 @@ func OpenDisk(fs fsys.FS, dir string, log hclog.Logger) (*Disk, error) {
 	}
 	d.lock = lock
 	err = d.giveReserve()
+	if err == nil {
+		err = d.recoverJournal()
+	}
 	if err == nil {
 		err = d.load()
 	}
@@ -424,7 +431,7 @@ func (d *Disk) Close() error {
 	if d.closed {
 		return nil
 	}
-	err := d.write()
+	err := cmp.Or(d.FlushJournal(), d.write())
 	if err == nil {
 		err = d.mark()
 	}

@@ -40,6 +40,28 @@ type handle struct {
 	of   *file
 	refs int           // guarded by cache.mu
 	elem *list.Element // guarded by cache.mu; not nil while idle
+
+	syncing turn
+	syncErr error // guarded by syncing
+}
+
+// SyncData keeps failing once it has failed. The kernel reports a write error only once, and both the
+// log and the commit journal must see it.
+func (h *handle) SyncData() error {
+	h.syncing.Lock()
+	defer h.syncing.Unlock()
+	if h.syncErr == nil {
+		h.syncErr = h.File.SyncData()
+	}
+	return h.syncErr
+}
+
+// retain adds a user to a handle that has one.
+func (h *handle) retain() *handle {
+	h.of.cache.mu.Lock()
+	defer h.of.cache.mu.Unlock()
+	h.use()
+	return h
 }
 
 func (c *handles) file(fs fsys.FS, name string, flag int) *file {
@@ -85,7 +107,7 @@ func (f *file) install(name string, opened fsys.File, err error) (h *handle, aga
 		h = f.h
 		h.use()
 	default:
-		h = &handle{File: opened, of: f, refs: 1}
+		h = &handle{File: opened, of: f, refs: 1, syncing: make(turn, 1)}
 		f.h = h
 		opened = nil
 		c.open++

@@ -135,13 +135,14 @@ type Log struct {
 
 	integrity integrity
 
-	dirty    *handle // of the active segment, while it has unsynced bytes
-	reserved int64   // bytes of the active segment that the file system holds ready
-	removals int     // makes the names of dropped files unique
-	truncs   uint64
-	broken   error
-	sampled  bool // the disk has it
-	closed   bool
+	dirty     *handle // of the active segment, while it has unsynced bytes
+	dirtyFrom int64   // position of the first of them
+	reserved  int64   // bytes of the active segment that the file system holds ready
+	removals  int     // makes the names of dropped files unique
+	truncs    uint64
+	broken    error
+	sampled   bool // the disk has it
+	closed    bool
 
 	pendingEnd tiers.Offset // floor of the recovery point until the log reaches it; guarded by the disk's lock
 

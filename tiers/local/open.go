@@ -86,6 +86,9 @@ func (o Options) valid() error {
 }
 
 func (p *opening) run() error {
+	if err := p.leaveJournal(); err != nil {
+		return err
+	}
 	if err := fsys.MkdirAllSync(p.o.FS, p.dir, dirPerm); err != nil {
 		return err
 	}

@@ -38,6 +38,9 @@ func (l *Log) Swap(c *Cleaned) error {
 	if l.segs[first].base != base || l.segs[next].base != c.end {
 		return tiers.E(tiers.Conflict, op, l.place, "[%d,%d) is no longer a sequence of closed segments", base, c.end)
 	}
+	if err := l.leaveJournal(); err != nil {
+		return l.fail(op, err)
+	}
 	if err := l.recordSkip(c.seg.next, c.end); err != nil {
 		return l.fail(op, err)
 	}

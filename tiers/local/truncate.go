@@ -50,6 +50,9 @@ func (l *Log) trimLineage(o tiers.Offset) error {
 // lower runs cut after lowering the checkpoints to these values. A partial failure of cut leaves
 // the on-disk state unknown.
 func (l *Log) lower(point, start tiers.Offset, cut func() error) error {
+	if err := l.leaveJournal(); err != nil {
+		return err
+	}
 	began := false
 	err := l.o.Disk.lower(l, diskEntry{point: point, start: start, high: point}, func() error {
 		began = true

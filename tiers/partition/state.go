@@ -145,7 +145,7 @@ func (s *state) marks() tiers.Watermarks {
 // sync makes the log durable. The partition is offline if it cannot.
 func (s *state) sync() error {
 	began := s.now()
-	if err := s.local.Sync(); err != nil {
+	if err := s.local.Commit(); err != nil {
 		return s.diskFailed("sync", err)
 	}
 	s.metrics.synced(s.now().Sub(began))

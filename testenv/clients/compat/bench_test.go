@@ -38,7 +38,7 @@ func requireJava(b *testing.B) {
 func startBoth(b *testing.B, bucket string) (kafka, ours contender) {
 	b.Helper()
 	requireJava(b)
-	config := fmt.Sprintf("data_dir: %q\nbucket: %q\ntopics: {defaults: {ack: os}}\ncleaner: {check_interval: 100ms}\n", filepath.Join(b.TempDir(), "data"), bucket)
+	config := fmt.Sprintf("data_dir: %q\nbucket: %q\ntopics: {defaults: {ack: os}}\ncleaner: {check_interval: 100ms}\ngroups: {initial_rebalance_delay: 0s}\n", filepath.Join(b.TempDir(), "data"), bucket)
 	node := binary.Serve(b, binary.Options{Path: binary.Build(b), Config: config})
 	addr, pid, version := apache(b)
 	return contender{name: "Apache Kafka " + version, addr: addr, pid: pid}, contender{name: "Strandline", addr: node.Kafka, admin: node.Admin, pid: node.Pid()}
