@@ -34,6 +34,7 @@ type Config struct {
 	Diskless wal.Config
 	Cleaner  partition.CleanerLimits
 
+	MemoryBytes      int64 // see Loaded.FitMemory
 	DiskMinFree      int64
 	CopyWorkers      int64
 	BucketHedge      bool
@@ -174,6 +175,8 @@ func (c *Config) nodeSettings() []setting {
 		text("node.rack", &c.NodeRack, "Rack reported to clients, Kafka's broker.rack."),
 		text("data_dir", &c.DataDir, "Directory for segments and the control plane, used by one process at a time. A relative path in a configuration file is relative to that file. "+
 			"If neither data_dir nor bucket is set, serve keeps both under ./strandline-data."),
+		size("memory_bytes", &c.MemoryBytes, 0, "Memory that the process may use, at least 128MiB. Below 2GiB, the default sizes of caches and buffers shrink in proportion. "+
+			"0: the limit of the container or machine."),
 		size("disk.min_free_bytes", &c.DiskMinFree, 0, "Free space below which produce requests are rejected, reserved for checkpoints, the control plane "+
 			"and deletions. Capped at 5% of the disk. 0: reject only after a write fails."),
 		address("bucket", &c.Bucket, "Object store for closed segments: s3://BUCKET/PREFIX?endpoint=URL&region=NAME&driver=s3|minio or "+

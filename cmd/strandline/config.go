@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/strandline-io/strandline/cmd/strandline/internal/doctor"
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/human"
 )
@@ -58,7 +59,9 @@ func loadConfig(c *cobra.Command) (*gateway.Loaded, error) {
 			src.Flags[f.Name] = f.Value.String()
 		}
 	})
-	return gateway.Load(src)
+	l, err := gateway.Load(src)
+	l.FitMemory(doctor.AvailableMemory())
+	return l, err
 }
 
 func configCommand() *cobra.Command {

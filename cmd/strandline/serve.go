@@ -76,7 +76,7 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 	for _, w := range l.Warnings {
 		log.Warn(w)
 	}
-	doctor.LimitHeap()
+	doctor.LimitHeap(l.Config)
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("locate the executable for compiling policies: %w", err)

@@ -21,8 +21,9 @@ type Catalog struct {
 
 // entry is a topic with the slots of its partitions, by index.
 type entry struct {
-	topic control.Topic
-	slots []*slot
+	topic   control.Topic
+	slots   []*slot
+	purging bool // a slot may be fenced for a purge; belongs to the holder of the operations token
 }
 
 func newCatalog(entries []*entry) *Catalog {

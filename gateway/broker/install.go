@@ -18,8 +18,12 @@ func (h *host) install(topics []control.Topic, purging bool) {
 	entries := make([]*entry, len(topics))
 	var fresh []*slot
 	for i, t := range topics {
-		e := &entry{topic: t}
 		before := old.byID[t.ID]
+		if before.shows(t) {
+			entries[i] = before
+			continue
+		}
+		e := &entry{topic: t, purging: purging}
 		config := sync.OnceValue(func() partition.Config { return h.settings.config(t.Configs) })
 		for _, p := range t.Partitions {
 			var was *slot
@@ -59,6 +63,12 @@ func (h *host) install(topics []control.Topic, purging bool) {
 	for _, e := range gone {
 		h.retire(e)
 	}
+}
+
+// shows reports whether e, which may be nil, needs no update for t. It takes constant time: a changed
+// topic has a new slice of partitions.
+func (e *entry) shows(t control.Topic) bool {
+	return e != nil && !e.purging && e.topic.Rev == t.Rev && len(t.Partitions) > 0 && &e.topic.Partitions[0] == &t.Partitions[0]
 }
 
 // reconfigure applies changed topic settings to the partitions, even if the client has

@@ -156,7 +156,7 @@ func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []His
 // partitions are reopened from their rows in either case. The caller holds the token.
 func (u *catalogUpdater) endHistories(ctx context.Context, id tiers.TopicID, to map[int32]tiers.HistoryGen) error {
 	e := u.catalog.Load().byID[id]
-	u.stale = true
+	u.stale, e.purging = true, true
 	for i := range to {
 		e.slots[i].endHistory()
 	}

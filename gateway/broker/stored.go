@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -51,7 +52,7 @@ type Stored struct {
 // Stored sums the record and metadata objects of all remote segments, including those pending
 // deletion.
 func (b *Broker) Stored(ctx context.Context) (Stored, error) {
-	st, err := b.o.Store.Dump(ctx)
+	usage, err := control.SegmentBytes(ctx, b.o.Store)
 	if err != nil {
 		return Stored{}, err
 	}
@@ -60,10 +61,9 @@ func (b *Broker) Stored(ctx context.Context) (Stored, error) {
 		_, out.WAL = b.wal.Usage()
 	}
 	catalog := b.Catalog()
-	for _, s := range st.Segments {
-		bytes := s.Size + s.MetaSize
-		if _, known := catalog.TopicByID(s.Partition.Topic); known {
-			out.Topics[s.Partition.Topic] += bytes
+	for id, bytes := range usage {
+		if _, known := catalog.TopicByID(id); known {
+			out.Topics[id] += bytes
 		} else {
 			out.Deleted += bytes
 		}

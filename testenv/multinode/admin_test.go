@@ -78,7 +78,8 @@ func TestAdminAPIOnAnyNode(t *testing.T) {
 	topic := result(api.Topic(ctx, "t"))(r)
 	r.equal("offsets", []int64{topic.Detail[0].LogEnd, topic.Detail[1].RemoteEnd}, []int64{ends[0], ends[1]})
 	r.equal("leader", topic.Assignments[1].Leader, int32(2))
-	r.equal("cost includes node 2's upload", result(api.Cost(ctx))(r).Topics[0].Writes > 0, true)
+	cost := result(api.Cost(ctx))(r).Topics[0]
+	r.equal("cost includes node 2's upload", cost.Writes > 0 && cost.StoredBytes > topic.Detail[1].RemoteBytes, true)
 	r.equal("sweep", result(api.Sweep(ctx, true, false))(r).Objects, int64(2))
 	effects := result(api.CheckConfigs(ctx, "t", map[string]*string{"retention.bytes": new("0")}))(r)
 	r.equal("forecast", effects[len(effects)-1].NewLogStart, ends[1])

@@ -33,6 +33,10 @@ func (s memberStore) Nodes(context.Context) ([]control.NodeInfo, error) {
 	return s.m.State().Infos(), nil
 }
 
+func (s memberStore) SegmentBytes(ctx context.Context) (map[tiers.TopicID]int64, error) {
+	return control.SegmentBytes(ctx, s.Store)
+}
+
 func (s memberStore) SetInSync(ctx context.Context, f partition.Fence, members []partition.Member) error {
 	c := &isrChange{fence: f, members: members, done: make(chan struct{})}
 	for queue := s.m.isr; ; queue = nil {

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -28,6 +29,9 @@ func (e *checker) machine(context.Context) []Check {
 		checks[0] = skip("limits.files", "%v", err)
 	}
 	limit, what := memoryLimit()
+	if configured := e.c.MemoryLimit(limit); configured != limit {
+		limit, what = configured, "memory_bytes"
+	}
 	return append(checks, evaluateMemory(limit, what, memoryWanted(e.c)))
 }
 
@@ -47,18 +51,24 @@ func evaluateFiles(limit uint64, connections int64) Check {
 	return c
 }
 
-// LimitHeap sets the Go runtime's soft memory limit to 90% of what the process may use, unless
-// GOMEMLIMIT is set. The memory check relies on it: without a limit, the heap grows to twice the
-// live data between collections.
-func LimitHeap() {
-	if limit, _ := memoryLimit(); limit > 0 && os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(limit / 10 * 9)
+// AvailableMemory returns the container's or machine's memory, or 0 if it is unknown.
+func AvailableMemory() int64 {
+	limit, _ := memoryLimit()
+	return limit
+}
+
+// LimitHeap sets the Go runtime's soft memory limit, unless GOMEMLIMIT is set. It leaves a tenth, or
+// at least 64 MiB, for the program's code and other memory that the runtime does not count. Without
+// a limit, the heap grows to twice the live data between collections.
+func LimitHeap(c gateway.Config) {
+	if limit := c.MemoryLimit(AvailableMemory()); limit > 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(max(limit/2, limit-max(limit/10, 64<<20)))
 	}
 }
 
 // memoryWanted is what a node may take by its configuration, in bytes.
 func memoryWanted(c gateway.Config) int64 {
-	return baseMemory + c.CacheBytes + c.Kafka.InFlightRequestBytes + c.Kafka.InFlightResponseBytes + c.Groups.MaxBytes
+	return min(baseMemory, cmp.Or(c.MemoryLimit(AvailableMemory())/4, baseMemory)) + c.CacheBytes + c.Kafka.InFlightRequestBytes + c.Kafka.InFlightResponseBytes + c.Groups.MaxBytes
 }
 
 // evaluateMemory compares the limit, 0 if it is not known, with what is wanted.
@@ -67,6 +77,9 @@ func evaluateMemory(limit int64, what string, want int64) Check {
 		return skip("limits.memory", "the memory of this machine is not known; the configuration may take %s", human.FormatSize(want))
 	}
 	c := ok("limits.memory", "%s (%s), the configuration may take %s", human.FormatSize(limit), what, human.FormatSize(want))
+	if want < limit {
+		c.Found += fmt.Sprintf(", and up to %s between garbage collections", human.FormatSize(min(2*want, limit)))
+	}
 	c.Values = map[string]float64{"limit_bytes": float64(limit), "wanted_bytes": float64(want)}
 	switch {
 	case want > limit:

@@ -105,7 +105,7 @@ func TestLimitHeap(t *testing.T) {
 	available, _ := memoryLimit()
 	for _, env := range []string{"off", ""} {
 		t.Setenv("GOMEMLIMIT", env)
-		LimitHeap()
+		LimitHeap(gateway.Config{})
 		if got := debug.SetMemoryLimit(-1); (got < available) != (env == "") {
 			t.Errorf("GOMEMLIMIT=%s: limit %d with %d bytes available", env, got, available)
 		}

@@ -178,3 +178,15 @@ func (s *Store) Buried(ctx context.Context, ses control.Session, ids ...tiers.Se
 		return nil
 	})
 }
+
+// SegmentBytes implements control.UsageStore.
+func (s *Store) SegmentBytes(ctx context.Context) (out map[tiers.TopicID]int64, err error) {
+	err = s.read(ctx, "sum segments", func(tx txn) error {
+		out = map[tiers.TopicID]int64{}
+		return tx.Query("SELECT topic, CAST(SUM(size + meta_size) AS BIGINT) FROM segments GROUP BY topic", nil, func(row Row) error {
+			out[topicID(row, 0)] = row.Int(1)
+			return nil
+		})
+	})
+	return out, err
+}
