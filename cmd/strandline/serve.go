@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime"
 	"slices"
 	"syscall"
 	"time"
@@ -77,6 +78,9 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 		log.Warn(w)
 	}
 	doctor.LimitHeap(l.Config)
+	// A heap of a few MiB would be collected a hundred times a second under load. These bytes are
+	// never touched, and only space the collections out.
+	defer runtime.KeepAlive(make([]byte, min(32<<20, l.CacheBytes/6)))
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("locate the executable for compiling policies: %w", err)

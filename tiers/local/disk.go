@@ -42,7 +42,6 @@ type Disk struct {
 
 	// Buffers is the append buffer pool shared by the disk's logs, so idle logs hold no buffer.
 	Buffers Buffers
-	entries Buffers // for journal entries
 	journal journal
 
 	mu      turn

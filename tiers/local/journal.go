@@ -41,6 +41,8 @@ type journal struct {
 	flushing   turn
 	writing    turn // its holder may write to a file and owns the file's handle and sizes
 
+	entries, groups Buffers // separate, because their sizes differ
+
 	mu    sync.Mutex
 	files []*journalFile // oldest first; only the last may be unsealed
 	next  int64          // number of the next file
@@ -88,8 +90,8 @@ func (l *Log) commitToJournal(concurrent bool) bool {
 	if size-l.dirtyFrom > maxJournalEntry || !inside || d.freeSpace.spare.Load() < 2*maxJournalBytes || !concurrent && !d.journal.inUse() {
 		return false
 	}
-	entry := d.entries.Get()
-	defer d.entries.Put(entry)
+	entry := d.journal.entries.Get()
+	defer d.journal.entries.Put(entry)
 	var err error
 	if *entry, err = encodeEntry((*entry)[:0], name, l.dirty, l.dirtyFrom, size); err != nil {
 		return false
@@ -143,9 +145,12 @@ func (d *Disk) enqueue(name string, segment *handle, entry []byte) (f *journalFi
 		}
 	}
 	if first = f.group == nil; first {
-		f.group = &commitGroup{entries: d.Buffers.Get(), done: make(chan struct{})}
+		f.group = &commitGroup{entries: j.groups.Get(), done: make(chan struct{})}
 		*f.group.entries = (*f.group.entries)[:0]
 		f.groups.Add(1)
+	}
+	if b := f.group.entries; cap(*b)-len(*b) < len(entry) {
+		*b = slices.Grow(*b, 2*len(*b)+journalPadding) // append would grow it in many small steps
 	}
 	*f.group.entries = append(*f.group.entries, entry...)
 	return f, f.group, first
@@ -165,7 +170,7 @@ func (d *Disk) writeGroup(f *journalFile, g *commitGroup) {
 			d.out.Warn("commit journal write failed; partitions sync their own segments until the next flush", "file", f.name, "err", f.err)
 		}
 	}
-	d.Buffers.Put(g.entries)
+	j.groups.Put(g.entries)
 	g.err = f.err
 	close(g.done)
 	f.groups.Done()

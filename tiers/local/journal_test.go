@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
@@ -47,7 +48,7 @@ func wantAfterPowerLoss(t *testing.T, m *mem.FS, logs ...*Log) {
 }
 
 func TestConcurrentCommitsShareASync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := mem.New()
 		faulty := fsys.NewFaulty(m)
 		n, logs := busyLogs(t, faulty, 50)

@@ -2,12 +2,13 @@ package cluster
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strandline-io/strandline/testenv/bubble"
 )
 
 func TestNodeServesOnlyUnderItsLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := &Member{o: Options{Lease: 10 * time.Second}, life: t.Context()}
 		m.lease.grant.Store(&grant{at: time.Now(), catchUp: 5})
 		if m.applied.Store(&Progress{Leaders: 4}); m.Err() == nil {

@@ -11,11 +11,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers"
 )
 
 func TestScatter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const self, other, older, silent, offline = 1, 2, 3, 4, 5
 		meshes := map[tiers.NodeID]*Mesh{}
 		dial := func(_ context.Context, id tiers.NodeID) (net.Conn, error) {
