@@ -18,7 +18,7 @@ type reading struct {
 	seen []string
 }
 
-// read consumes as a member until ctx ends, and commits each batch before it counts.
+// read consumes as a member until ctx ends, and commits after each poll.
 func (r *reading) read(ctx context.Context, client *kgo.Client) {
 	for {
 		fs := client.PollFetches(ctx)
@@ -28,8 +28,11 @@ func (r *reading) read(ctx context.Context, client *kgo.Client) {
 		if fs.Empty() {
 			continue
 		}
-		if client.CommitRecords(ctx, fs.Records()...) != nil {
-			continue // whoever has the partition next reads them again
+		// A member keeps its partitions when the coordinator moves, so it must repeat a failed commit.
+		for client.CommitUncommittedOffsets(ctx) != nil {
+			if ctx.Err() != nil {
+				return
+			}
 		}
 		r.mu.Lock()
 		fs.EachRecord(func(rec *kgo.Record) { r.seen = append(r.seen, string(rec.Value)) })
@@ -47,7 +50,7 @@ func (r *reading) has(want []string) bool {
 // TestGroupOutlivesItsCoordinator: two members consume while the node that coordinates
 // them dies, and then the next one stops. They find the third by themselves and go on.
 func TestGroupOutlivesItsCoordinator(t *testing.T) {
-	c := Start(t, Options{})
+	c := Start(t, Options{Lag: waitTimeout}) // a slow follower must remain electable
 	c.CreateTopic("r", 2, nil)
 	want := numbered("record", 30)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -65,10 +68,19 @@ func TestGroupOutlivesItsCoordinator(t *testing.T) {
 		id := slots[control.SlotOf("g")].Holder
 		return id
 	}
+	committed := func() (sum int) {
+		offsets, err := c.store.Offsets(t.Context(), "g")
+		c.must(err)
+		for _, o := range offsets {
+			sum += int(o.Offset)
+		}
+		return sum
+	}
 	var had []tiers.NodeID
 	for i, end := range []func(tiers.NodeID){c.Crash, c.Stop, nil} {
 		c.produce(kgo.AllISRAcks(), want[10*i:10*i+10]...)
 		c.await("the members to read on", func() bool { return r.has(want[:10*i+10]) })
+		c.await("the commit of every record", func() bool { return committed() == 10*i+10 })
 		c.await("another coordinator", func() bool { return c.running(holder()) != nil && !slices.Contains(had, holder()) })
 		if had = append(had, holder()); end != nil {
 			end(had[i])
@@ -76,14 +88,5 @@ func TestGroupOutlivesItsCoordinator(t *testing.T) {
 				c.Elect("r", p, c.anyNode().ID)
 			}
 		}
-	}
-	offsets, err := c.store.Offsets(t.Context(), "g")
-	c.must(err)
-	sum := 0
-	for _, o := range offsets {
-		sum += int(o.Offset)
-	}
-	if sum != len(want) {
-		t.Errorf("committed %+v: %d records of %d", offsets, sum, len(want))
 	}
 }

@@ -28,7 +28,7 @@ func numbered(name string, n int) (out []string) {
 // only nodes 1 and 2 have.
 func lose(t *testing.T) (c *Cluster, consumer *kgo.Client) {
 	t.Helper()
-	c = Start(t, Options{})
+	c = Start(t, Options{Lag: waitTimeout}) // node 3 must get the first ten records, however slow it is
 	c.CreateTopic("r", 1, nil)
 	c.produce(kgo.AllISRAcks(), numbered("kept", 10)...)
 	c.Stop(3)
