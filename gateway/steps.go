@@ -409,7 +409,7 @@ func (n *Node) openGroups(ctx context.Context) error {
 }
 
 func (n *Node) openUsers(ctx context.Context) (err error) {
-	n.users, err = users.Open(ctx, users.Options{Store: n.store, Session: n.session, Publish: n.broker.Snapshot, Now: n.d.Now})
+	n.users, err = users.Open(ctx, users.Options{Store: n.store, Session: n.session, Publish: n.broker.Snapshot, Now: n.d.Now, Shared: n.member != nil})
 	return err
 }
 

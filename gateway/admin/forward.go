@@ -90,7 +90,7 @@ func (s *Server) nodeFor(r *http.Request) tiers.NodeID {
 		return b.Cluster().State().Controller
 	case r.PathValue("group") != "":
 		return s.coordinatorOf(r.PathValue("group"))
-	case err != nil || int(index) >= len(t.Partitions) || t.Partitions[index].Placement.DiskLost:
+	case err != nil || int(index) >= len(t.Partitions) || t.Partitions[index].Placement.Leaderless():
 		return b.Node().ID
 	case strings.HasSuffix(r.URL.Path, "/progress") && (r.Method == http.MethodPost || r.Method == http.MethodDelete):
 		group, _ := reader(r)

@@ -242,6 +242,8 @@ func (b *Broker) startTasks() {
 	if m := b.o.Cluster; m != nil {
 		b.task(b.updates.followCluster)
 		b.task(b.host.resignLoop)
+		b.task(b.host.strayLoop)
+		b.task(func(ctx context.Context) { every(ctx, guardEvery, b.electRebuilt) })
 		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.deleteLoop) })
 		b.task(func(ctx context.Context) { m.WhileController(ctx, b.gc.sweepLoop) })
 		return

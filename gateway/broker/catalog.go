@@ -88,6 +88,9 @@ func (e *entry) owner(index int32) (*partition.Owner, error) {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", e.topic.Name,
 			"partition %d does not exist; the topic has %d", index, len(e.slots))
 	}
+	if id := &e.slots[index].identity; id.Leader == noLeader {
+		return nil, errRebuilt(*id)
+	}
 	s := e.slots[index].state.Load()
 	if o := cmp.Or(s.owner, s.previous); o != nil {
 		return o, nil

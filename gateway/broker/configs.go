@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -41,9 +43,13 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 		return err
 	}
 	var (
-		before control.Topic
-		next   map[string]string
+		before     control.Topic
+		next       map[string]string
+		leadersErr error
 	)
+	if slices.ContainsFunc(ops, func(o ConfigOp) bool { return o.Name == control.DisklessEnable }) {
+		leadersErr = b.checkSwitchOnLeaders(ctx, topic)
+	}
 	decide := func(c *Catalog) error {
 		t, ok := c.Topic(topic)
 		if !ok {
@@ -54,7 +60,7 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 			err = may(t)
 		}
 		if err == nil && diskless(set) && !diskless(t.Configs) {
-			err = b.switcher.checkSwitch(c.byName[topic], set, SwitchOptions{})
+			err = cmp.Or(b.switcher.checkSwitch(c.byName[topic], set, SwitchOptions{}), leadersErr)
 		}
 		if err != nil {
 			return err
@@ -71,7 +77,8 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 		before, next = t, set
 		return nil
 	}
-	err = b.updates.change(ctx, op, topic, decide, func(ctx context.Context) error {
+	attaches := !checkOnly && slices.ContainsFunc(ops, func(o ConfigOp) bool { return slices.Contains(policySettingNames(), o.Name) })
+	err = b.updates.changeWithPolicies(ctx, attaches, op, topic, decide, func(ctx context.Context) error {
 		if err := b.configs.checkPoliciesExist(ctx, before.Configs, next); err != nil {
 			return err
 		}
@@ -85,26 +92,36 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 		return b.explainSwitchOff(ctx, topic, err)
 	}
 	if !checkOnly && slices.ContainsFunc(ops, func(o ConfigOp) bool { return o.Name == legalHold && o.Op != OpDelete }) {
-		return b.configs.awaitHold(ctx, topic)
+		return b.awaitHold(ctx, topic)
 	}
 	return nil
 }
 
 // awaitHold returns an error if a deletion that preceded a legal hold may still complete.
-func (cf *configurator) awaitHold(ctx context.Context, topic string) error {
-	e, ok := cf.catalog.Load().byName[topic]
-	if !ok || cf.checkHold("", e.topic.Configs, topic) == nil {
+func (b *Broker) awaitHold(ctx context.Context, topic string) error {
+	t, ok := b.Catalog().Topic(topic)
+	if !ok || b.configs.checkHold("", t.Configs, topic) == nil {
 		return nil // it was deleted, or is not held
 	}
-	for _, s := range e.slots {
-		if err := s.settle(ctx); err != nil && cf.has(s.identity) {
+	if m := b.o.Cluster; m != nil {
+		if err := m.AwaitApplied(ctx, cluster.Progress{Topics: t.Rev}); err != nil {
 			return err
 		}
 	}
-	if m := cf.o.Cluster; m != nil {
-		return m.AwaitApplied(ctx, cluster.Progress{Topics: e.topic.Rev})
+	_, errs := b.leaders.confirmHold.Scatter(ctx, PartitionsOf(t), b.LeaderOf)
+	for i, err := range errs {
+		if leader := t.Partitions[i].Leader; err != nil && !b.o.Mesh.IsLocal(leader) {
+			return fmt.Errorf("the legal hold is stored, but node %d has not confirmed it; repeat the request: %w", leader, err)
+		}
 	}
-	return nil
+	return cmp.Or(errs...)
+}
+
+func (b *Broker) confirmLocalHold(ctx context.Context, tp tiers.TopicPartition) (struct{}, error) {
+	if e := b.Catalog().byName[tp.Topic]; e != nil && int(tp.Partition) < len(e.slots) && b.has(e.slots[tp.Partition].identity) {
+		return struct{}{}, cmp.Or(b.o.suspended(), e.slots[tp.Partition].settle(ctx))
+	}
+	return struct{}{}, nil
 }
 
 // checkPolicy resolves and loads the policies of a change before the token is taken. The change

@@ -47,7 +47,10 @@ func (b *Broker) CreateTopics(ctx context.Context, requests []CreateTopic) ([]co
 	if len(valid) == 0 {
 		return topics, errs
 	}
-	err := b.updates.change(ctx, op, requests[valid[0]].Name, func(*Catalog) error { return nil }, func(ctx context.Context) error {
+	attaches := slices.ContainsFunc(wanted, func(t control.NewTopic) bool {
+		return slices.ContainsFunc(policySettingNames(), func(name string) bool { return t.Configs[name] != "" })
+	})
+	err := b.updates.changeWithPolicies(ctx, attaches, op, requests[valid[0]].Name, func(*Catalog) error { return nil }, func(ctx context.Context) error {
 		for _, i := range valid {
 			if errs[i] = b.configs.checkPoliciesExist(ctx, nil, wanted[i].Configs); errs[i] == nil {
 				_, errs[i] = b.o.Store.CreateTopic(ctx, b.o.Session, wanted[i]) // rejects a name that is taken

@@ -9,8 +9,21 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// checkPoliciesExist verifies that the policies of a change still exist. The caller holds the token, which
-// excludes their deletion.
+// changeWithPolicies is change for a request that may attach or delete a policy. If it does, lock
+// must be set, because the token excludes only the requests to this node.
+func (u *catalogUpdater) changeWithPolicies(ctx context.Context, lock bool, op, place string, decide func(*Catalog) error, act func(context.Context) error) error {
+	if m := u.o.Cluster; m != nil && lock {
+		unlock, err := m.LockPolicies(ctx)
+		if err != nil {
+			return tiers.E(tiers.TimedOut, op, place, "nothing was done while waiting for other policy changes: %w", err)
+		}
+		defer unlock()
+	}
+	return u.change(ctx, op, place, decide, act)
+}
+
+// checkPoliciesExist verifies that the policies of a change still exist. It runs within
+// changeWithPolicies, which excludes their deletion.
 func (cf *configurator) checkPoliciesExist(ctx context.Context, before, next map[string]string) error {
 	for _, p := range append(cf.settings.brought(before, next), cf.settings.broughtCompaction(before, next)...) {
 		if err := cf.o.Policies.Has(ctx, p.Module); err != nil {
@@ -34,7 +47,7 @@ func (b *Broker) DeletePolicy(ctx context.Context, digest string) error {
 		}
 		return nil
 	}
-	return b.updates.change(ctx, op, digest, needed, func(ctx context.Context) error {
+	return b.updates.changeWithPolicies(ctx, true, op, digest, needed, func(ctx context.Context) error {
 		if err := b.guard.mayDelete(ctx); err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -20,6 +21,9 @@ type leaderMethods struct {
 	listOffset   mesh.Method[offsetRequest, partition.OffsetAt]
 	forgetPolled mesh.Method[groupRequest, struct{}]
 	purge        mesh.Method[purgeRequest, struct{}]
+	confirmHold  mesh.Method[tiers.TopicPartition, struct{}]
+	checkSwitch  mesh.Method[tiers.TopicPartition, struct{}]
+	logEnd       mesh.Method[logEndRequest, cluster.LogEnd] // runs on every replica
 }
 
 type offsetRequest struct {
@@ -37,6 +41,9 @@ func (b *Broker) registerMethods() {
 		listOffset:   mesh.Register(m, "broker.list-offset", b.localOffset),
 		forgetPolled: mesh.Register(m, "broker.forget-polled", b.forgetPolled),
 		purge:        mesh.Register(m, "broker.purge", b.purgeLocal),
+		confirmHold:  mesh.Register(m, "broker.confirm-hold", b.confirmLocalHold),
+		checkSwitch:  mesh.Register(m, "broker.check-switch", b.checkLocalSwitch),
+		logEnd:       mesh.Register(m, "broker.log-end", b.localLogEnd),
 	}
 }
 

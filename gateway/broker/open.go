@@ -32,6 +32,9 @@ func (h *host) newSlot(t control.Topic, p control.Partition, c partition.Config)
 		config:   c,
 		diskLost: p.Placement.DiskLost && p.Leader == h.o.Node.ID,
 	}
+	if p.Placement.Rebuilt {
+		s.identity.Leader = noLeader
+	}
 	s.life, s.stop = context.WithCancel(h.life)
 	why := tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "the partition is being opened")
 	if !h.has(s.identity) {

@@ -104,7 +104,7 @@ func (v *env) has(id partition.Identity) bool {
 func (b *Broker) Following() map[tiers.NodeID][]*partition.Owner {
 	out := map[tiers.NodeID][]*partition.Owner{}
 	for _, s := range b.Catalog().slots() {
-		if o := s.state.Load().owner; o != nil && !o.Identity().Leads() {
+		if o := s.state.Load().owner; o != nil && !o.Identity().Leads() && s.identity.Leader != noLeader {
 			leader := o.Identity().Leader
 			out[leader] = append(out[leader], o)
 		}

@@ -96,8 +96,11 @@ func (h *host) reopen(ctx context.Context, topic string, index int32, acceptLoss
 	if index < 0 || int(index) >= len(e.slots) {
 		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d does not exist; the topic has %d", index, len(e.slots))
 	}
-	if id := e.slots[index].identity.ID; acceptLoss && e.topic.Partitions[index].Placement.DiskLost {
+	if id := e.slots[index].identity.ID; acceptLoss && e.topic.Partitions[index].Placement.Leaderless() {
 		return cmp.Or(h.o.Cluster.Apply(ctx, op, map[tiers.PartitionID]cluster.Rule{id: cluster.ElectUnclean()})[id], errDone)
+	}
+	if e.topic.Partitions[index].Placement.Rebuilt {
+		return errRebuilt(e.slots[index].identity)
 	}
 	outcome := e.slots[index].await(acceptLoss)
 	if outcome == nil {

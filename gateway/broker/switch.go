@@ -3,6 +3,7 @@ package broker
 // The operator's side of the switch from a classic to an object-first log.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -26,13 +27,14 @@ type SwitchOptions struct {
 // Switch begins to switch the classic partitions of a topic to object-first, and restarts those that
 // are pending. It returns once that is recorded; SwitchStatus reports the progress.
 func (b *Broker) Switch(ctx context.Context, topic string, o SwitchOptions) error {
+	leadersErr := b.checkSwitchOnLeaders(ctx, topic)
 	return b.switcher.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
 		if !slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return !p.Seal.Sealed() }) {
 			return nil
 		}
 		configs, err := b.settings.alter(e.topic, []ConfigOp{{Name: control.DisklessEnable, Value: new("true")}}, false)
 		if err == nil {
-			err = b.switcher.checkSwitch(e, configs, o)
+			err = cmp.Or(b.switcher.checkSwitch(e, configs, o), leadersErr)
 		}
 		if err != nil || o.DryRun {
 			return err
@@ -71,22 +73,60 @@ func (sw *switcher) checkSwitch(e *entry, configs map[string]string, o SwitchOpt
 		return reject("the existing records must be uploaded: set remote.log.copy.disable=false")
 	}
 	for i, p := range e.topic.Partitions {
-		switch st := e.slots[i].state.Load(); {
+		switch {
 		case p.Seal.Phase != seal.Classic:
 		case sw.offline(p.Leader):
 			return reject("the leader of partition %d, node %d, is offline", i, p.Leader)
 		case len(p.InSync) < len(p.Replicas) && !o.AllowOfflineReplicas:
 			return reject("partition %d has replicas %v, of which only %v are in sync: wait for them, or use `strandline topic switch --allow-offline-replicas`", i, p.Replicas, p.InSync)
-		case p.Leader != sw.o.Node.ID:
-		case st.offline:
-			return reject("partition %d is offline: %s", i, st.err)
-		case st.owner != nil:
-			if v := st.owner.View(); v.RemoteEnd < v.LocalLogStart {
-				return reject("offset %d of partition %d is in no tier: restore the missing objects, or delete the range with `strandline topic trim`", v.RemoteEnd, i)
+		case p.Placement.Leaderless():
+			return reject("partition %d has no leader: see `strandline topic reopen`", i)
+		case p.Leader == sw.o.Node.ID:
+			if err := e.slots[i].checkSwitch(); err != nil {
+				return err
 			}
 		}
 	}
 	return sw.checkObjectFirst(opSwitch, e.topic.Name)
+}
+
+// checkSwitch returns why a leader could not upload all of its records.
+func (s *slot) checkSwitch() error {
+	switch st, name := s.state.Load(), s.identity.Name; {
+	case s.identity.Seal.Phase != seal.Classic || !s.identity.Leads():
+	case st.offline:
+		return tiers.E(tiers.InvalidConfig, opSwitch, name.Topic, "partition %d is offline: %s", name.Partition, st.err)
+	case st.owner != nil:
+		if v := st.owner.View(); v.RemoteEnd < v.LocalLogStart {
+			return tiers.E(tiers.InvalidConfig, opSwitch, name.Topic,
+				"offset %d of partition %d is in no tier: restore the missing objects, or delete the range with `strandline topic trim`", v.RemoteEnd, name.Partition)
+		}
+	}
+	return nil
+}
+
+// checkSwitchOnLeaders checks the classic partitions that other nodes lead. The caller must not hold
+// the token, or an unresponsive node would delay elections.
+func (b *Broker) checkSwitchOnLeaders(ctx context.Context, topic string) error {
+	if b.o.Mesh == nil {
+		return nil
+	}
+	if err := b.updates.refresh(ctx); err != nil { // a leader may have just been replaced
+		return err
+	}
+	t, _ := b.Catalog().Topic(topic)
+	_, errs := b.leaders.checkSwitch.Scatter(ctx, slices.DeleteFunc(PartitionsOf(t), func(tp tiers.TopicPartition) bool {
+		p := t.Partitions[tp.Partition]
+		return p.Seal.Phase != seal.Classic || b.o.Mesh.IsLocal(p.Leader)
+	}), b.LeaderOf)
+	return cmp.Or(errs...)
+}
+
+func (b *Broker) checkLocalSwitch(_ context.Context, tp tiers.TopicPartition) (struct{}, error) {
+	if e := b.Catalog().byName[tp.Topic]; e != nil && int(tp.Partition) < len(e.slots) {
+		return struct{}{}, e.slots[tp.Partition].checkSwitch()
+	}
+	return struct{}{}, nil
 }
 
 // offline reports whether another node is known to be offline.

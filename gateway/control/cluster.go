@@ -52,16 +52,22 @@ type Placement struct {
 	// DiskLost means that the last in-sync replica returned without its data. The partition is
 	// offline until an unclean election.
 	DiskLost bool `json:"disk_lost,omitempty"`
+	// Rebuilt means that the leader and the in-sync replicas were restored from the bucket, which may
+	// have missed elections. The partition is offline until the replicas' logs have been compared.
+	Rebuilt bool `json:"rebuilt,omitempty"`
 }
 
+// Leaderless reports whether Partition.Leader must not serve, even if it is online.
+func (p Placement) Leaderless() bool { return p.DiskLost || p.Rebuilt }
+
 // IsZero reports whether p holds no state.
-func (p Placement) IsZero() bool { return len(p.Target) == 0 && !p.DiskLost }
+func (p Placement) IsZero() bool { return len(p.Target) == 0 && !p.Leaderless() }
 
 // SameLeadership reports whether p and q have the same leader, leader epoch, replicas, in-sync
 // replicas and placement.
 func (p Partition) SameLeadership(q Partition) bool {
 	return p.Leader == q.Leader && p.Epoch == q.Epoch && slices.Equal(p.Replicas, q.Replicas) && slices.Equal(p.InSync, q.InSync) &&
-		slices.Equal(p.Placement.Target, q.Placement.Target) && p.Placement.DiskLost == q.Placement.DiskLost
+		slices.Equal(p.Placement.Target, q.Placement.Target) && p.Placement.DiskLost == q.Placement.DiskLost && p.Placement.Rebuilt == q.Placement.Rebuilt
 }
 
 // EditReplicas applies the edit of a ClusterStore.EditReplicas call to copies of topics, and

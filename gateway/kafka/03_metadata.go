@@ -173,7 +173,7 @@ func (s *Server) describeTopic(c *call, t control.Topic, nodes places, operation
 			inSync = replicas
 		}
 		rp.Replicas, rp.ISR, rp.OfflineReplicas = numbers(replicas), numbers(there.have(inSync)), numbers(there.lack(replicas))
-		if there.find(p.Leader) == nil || p.Placement.DiskLost {
+		if there.find(p.Leader) == nil || p.Placement.Leaderless() {
 			rp.ErrorCode, rp.Leader = codeLeaderNotAvailable, -1
 		}
 		rt.Partitions = append(rt.Partitions, rp)

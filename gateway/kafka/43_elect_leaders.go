@@ -92,7 +92,7 @@ func (s *Server) elect(ctx context.Context, nodes places, topics []kmsg.ElectLea
 		codes = map[tiers.Kind]int16{tiers.Conflict: codeElectionNotNeeded, tiers.NotLeader: codeNoEligibleLeader}
 	}
 	return s.changePartitions(ctx, "elect leader", names, codes, func(i int, p control.Partition) partitionResult {
-		first, hasLeader := replicasOf(p)[0], nodes.find(p.Leader) != nil && !p.Placement.DiskLost
+		first, hasLeader := replicasOf(p)[0], nodes.find(p.Leader) != nil && !p.Placement.Leaderless()
 		switch {
 		case kind == preferredElection && p.Leader == first, kind == uncleanElection && hasLeader:
 			return failedWith(codeElectionNotNeeded, "The partition does not need an election.")
@@ -100,7 +100,7 @@ func (s *Server) elect(ctx context.Context, nodes places, topics []kmsg.ElectLea
 			return partitionResult{rule: cluster.ElectUnclean()}
 		case kind == uncleanElection:
 			return failedWith(codeNoEligibleLeader, "An unclean election needs a cluster: start an in-sync replica.")
-		case nodes.find(first) == nil || p.Placement.DiskLost:
+		case nodes.find(first) == nil || p.Placement.Leaderless():
 			return failedWith(codeNoPreferredLeader, "The preferred replica is offline.")
 		case s.member != nil:
 			return partitionResult{rule: cluster.Elect(first)}

@@ -32,6 +32,7 @@ type Options struct {
 	Session control.Session
 	Publish func(context.Context) error // writes a snapshot to the bucket; nil without a bucket
 	Now     func() time.Time            // nil: time.Now
+	Shared  bool                        // other nodes change users too
 }
 
 // Directory manages the users of the cluster. It is safe for concurrent use.
@@ -113,10 +114,11 @@ func (d *Directory) remove(ctx context.Context, name string) error {
 }
 
 // publishResult publishes a change whose local result is err. UserExists and UserNotFound also publish
-// after an earlier failure, because the call may be a retry.
+// if an earlier publish may have failed, here or on another node, because the call may be a retry.
 func (d *Directory) publishResult(ctx context.Context, op, name string, err error) error {
 	kind := tiers.KindOf(err)
-	if err == nil || d.failures.Load() > d.failuresAtLastPublish.Load() && (kind == tiers.UserExists || kind == tiers.UserNotFound) {
+	unpublished := d.o.Shared || d.failures.Load() > d.failuresAtLastPublish.Load()
+	if err == nil || unpublished && (kind == tiers.UserExists || kind == tiers.UserNotFound) {
 		if err := d.publish(ctx, op, name); err != nil {
 			return err
 		}

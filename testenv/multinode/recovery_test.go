@@ -185,3 +185,32 @@ func TestFailoverWhileTheBucketIsDown(t *testing.T) {
 		t.Errorf("the deleted topic is still on the node that was down: %v", left)
 	}
 }
+
+func TestInPlaceRebuildAfterAnUnpublishedElection(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.start(1, 2, 3)
+	r.create("t", [][]int32{{1, 2}})
+	r.create("stranded", [][]int32{{3, 2}})
+	r.produce("t", values("v", 0, 10))
+	r.produce("stranded", values("v", 0, 10))
+	r.await("", healthy)
+	r.s3.Add(faultproxy.Rule{Action: faultproxy.Status, Times: -1})
+	r.nodes[1].Kill()
+	r.produce("t", values("v", 10, 20))
+	r.nodes[2].Kill()
+	r.nodes[3].Kill()
+	r.s3.Clear()
+	r.useSchema("second")
+	r.cli("rebuild", "--in-place", "--control", r.pg.URL(r.schema))
+	r.start(1) // the bucket names it as the leader
+	r.start(2)
+	r.await("t", func(p control.Partition) bool { return healthy(p) && p.Placement.IsZero() })
+	r.produce("t", values("v", 20, 30))
+	r.expect("t", values("v", 0, 30))
+
+	// Node 3 never returns.
+	r.rejected(r.admin(1).Reopen(r.ctx(), "stranded", 0, false), "--accept-loss")
+	r.must(r.admin(1).Reopen(r.ctx(), "stranded", 0, true))
+	r.expect("stranded", values("v", 0, 10))
+}

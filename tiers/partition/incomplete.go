@@ -21,7 +21,7 @@ func (id Identity) inSync() bool { return id.Leads() || slices.Contains(id.InSyn
 
 // checkComplete rejects a log that ends below durable if another in-sync replica can take over.
 func (s *state) checkComplete(end, durable tiers.Offset) error {
-	if !s.id.inSync() || len(s.id.InSync) < 2 || s.id.Seal.Phase == seal.Phase2 || max(end, s.id.LogStart) >= s.id.replicated(durable) {
+	if !s.id.inSync() || s.id.Leads() && len(s.id.InSync) < 2 || s.id.Seal.Phase == seal.Phase2 || max(end, s.id.LogStart) >= s.id.replicated(durable) {
 		return nil
 	}
 	return tiers.E(tiers.StorageFailed, "open", s.place, "the log ends at %d instead of %d: %w", end, durable, ErrIncomplete)

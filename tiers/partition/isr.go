@@ -137,6 +137,13 @@ func (j inSyncJob) run(ctx context.Context, t tools) outcome {
 	return inSyncDone{j, t.registry.SetInSync(ctx, j.fence, j.want)}
 }
 
+func (j inSyncJob) nodes() (ids []tiers.NodeID) {
+	for _, m := range j.want {
+		ids = append(ids, m.Node)
+	}
+	return ids
+}
+
 type inSyncDone struct {
 	inSyncJob
 	err error
@@ -148,7 +155,7 @@ func (r inSyncDone) on(s *state) {
 	p.busy = false
 	if r.err != nil {
 		p.retry = p.retry.next(s.now(), s.jitter)
-		s.log.Warn("failed to store the ISR; retrying", "in_sync", r.want, "err", r.err)
+		s.log.Warn("failed to store the ISR; retrying", "in_sync", r.nodes(), "err", r.err)
 		return
 	}
 	p.retry = backoff{}
@@ -156,7 +163,7 @@ func (r inSyncDone) on(s *state) {
 		o := &p.others[i]
 		o.InSync, o.Joining = slices.ContainsFunc(r.want, func(m Member) bool { return m.Node == o.Node }), false
 	}
-	s.log.Info("ISR changed", "in_sync", r.want)
+	s.log.Info("ISR changed", "in_sync", r.nodes())
 }
 
 // collectProgress takes over what the replicas have shown.

@@ -38,7 +38,7 @@ func testEditReplicas(b *bench) {
 	untouched := b.topic("b", 1)
 	want := topic.Partitions[1]
 	want.Leader, want.Epoch, want.Replicas, want.InSync = 2, 5, []tiers.NodeID{3, 2}, []tiers.NodeID{2}
-	want.Placement = control.Placement{Original: []tiers.NodeID{2}, Target: []tiers.NodeID{3}, DiskLost: true}
+	want.Placement = control.Placement{Original: []tiers.NodeID{2}, Target: []tiers.NodeID{3}, DiskLost: true, Rebuilt: true}
 	edit := func(ses control.Session, ids []tiers.TopicID) (control.Rev, error) {
 		return store.EditReplicas(b.ctx, ses, ids, func(_ []byte, topics []control.Topic) error {
 			for _, t := range topics {

@@ -56,6 +56,9 @@ type policy struct {
 
 // reconcile returns p as it should be with the nodes in s.
 func (s *State) reconcile(p control.Partition, rules policy) control.Partition {
+	if p.Placement.Rebuilt { // see ElectLongest
+		return p
+	}
 	next := s.finishReassignment(replicated(p))
 	switch first := next.Replicas[0]; {
 	case !s.eligible(next.Leader) || next.Placement.DiskLost:
@@ -97,22 +100,30 @@ func (s *State) replaceLeader(p control.Partition, rules policy) control.Partiti
 // electUnclean gives a partition without a leader to a replica that may lack records.
 func (s *State) electUnclean(p control.Partition) (control.Partition, error) {
 	id, ok := s.best(append(without(p.Replicas, p.Leader), p.Leader))
+	if p.Placement.Rebuilt {
+		id, ok = s.best(byLastKnownRole(p))
+	}
 	switch {
-	case !p.Placement.DiskLost && slices.ContainsFunc(p.InSync, func(id tiers.NodeID) bool { return s.status(id) != Offline }):
+	case !p.Placement.Leaderless() && slices.ContainsFunc(p.InSync, func(id tiers.NodeID) bool { return s.status(id) != Offline }):
 		return p, tiers.E(tiers.Conflict, "", "", "an in-sync replica is online, so no unclean election is needed")
 	case p.Seal.Switching():
 		return p, tiers.E(tiers.InvalidRequest, "", "", "unclean elections are not allowed during a switch: see `strandline topic switch --status`")
 	case !ok:
 		return p, tiers.E(tiers.NotLeader, "", "", "none of the replicas %v is online: start one, or add one with a reassignment", p.Replicas)
 	}
-	p.Leader, p.InSync, p.Placement.DiskLost = id, nodeIDs{id}, false
+	p.Leader, p.InSync, p.Placement.DiskLost, p.Placement.Rebuilt = id, nodeIDs{id}, false, false
 	return p, nil
+}
+
+// byLastKnownRole returns the leader, then the other in-sync replicas, then the rest.
+func byLastKnownRole(p control.Partition) nodeIDs {
+	return union(union(nodeIDs{p.Leader}, p.InSync), p.Replicas)
 }
 
 // restart returns p after node id has started again. The node may have lost unflushed records, so
 // it leaves the in-sync replicas if another one is online. Without its disk, it always leaves.
 func (s *State) restart(p control.Partition, id tiers.NodeID, diskLost bool) control.Partition {
-	if !in(replicated(p).InSync)(id) {
+	if !in(replicated(p).InSync)(id) || p.Placement.Rebuilt && !diskLost {
 		return p
 	}
 	p = replicated(p)
@@ -127,6 +138,7 @@ func (s *State) restart(p control.Partition, id tiers.NodeID, diskLost bool) con
 		}
 	} else if diskLost && !p.Seal.Sealed() { // a sealed partition detects missing records itself
 		p.Placement.DiskLost = true
+		p.Placement.Rebuilt = false
 	}
 	p.Epoch++
 	return p
@@ -154,7 +166,7 @@ func (s *State) reassign(p control.Partition, target nodeIDs) (control.Partition
 // fewer in-sync replicas than the original ones provide.
 func (s *State) finishReassignment(p control.Partition) control.Partition {
 	move := p.Placement
-	if len(move.Target) == 0 || move.DiskLost {
+	if len(move.Target) == 0 || move.Leaderless() {
 		return p
 	}
 	inSync := only(only(move.Target, in(p.InSync)), s.online)

@@ -180,3 +180,29 @@ func TestOnlyElectionsPrecedePublication(t *testing.T) {
 		t.Errorf("an unpublished deletion undid the election: %+v", got)
 	}
 }
+
+func TestElectionAfterAnInPlaceRebuild(t *testing.T) {
+	p, s := row("2 123 23"), nodes("ooo")
+	p.Placement.Rebuilt = true
+	for name, c := range map[string]struct {
+		rule Rule
+		want string // empty: the partition keeps waiting
+	}{
+		"equal logs":           {ElectLongest(0, map[tiers.NodeID]LogEnd{1: {1, 9}, 2: {1, 9}, 3: {1, 9}}), "2 123 2"},
+		"longer log":           {ElectLongest(0, map[tiers.NodeID]LogEnd{1: {1, 9}, 2: {1, 8}, 3: {1, 9}}), "3 123 3"},
+		"newer epoch":          {ElectLongest(0, map[tiers.NodeID]LogEnd{1: {2, 5}, 2: {1, 9}, 3: {1, 9}}), "1 123 1"},
+		"a replica is missing": {ElectLongest(0, map[tiers.NodeID]LogEnd{2: {1, 9}, 3: {1, 9}}), ""},
+		"unclean":              {ElectUnclean(), "2 123 2"},
+	} {
+		want := p
+		if c.want != "" {
+			want = row(c.want)
+		}
+		if got, err := c.rule(s, p); err != nil || !got.SameLeadership(want) {
+			t.Errorf("%s: %+v, %v", name, got, err)
+		}
+	}
+	if got := s.restart(s.restart(p, 2, true), 3, true).Placement; !got.DiskLost || got.Rebuilt {
+		t.Errorf("after all in-sync replicas lost their disks: %+v", got)
+	}
+}

@@ -25,6 +25,7 @@ type Disk struct {
 // returns once View is available. The caller must call Leave.
 func Join(ctx context.Context, o Options, disk Disk) (*Member, error) {
 	m := &Member{o: o, process: uuid.NewString(), updates: make(chan struct{}, 1), failed: make(chan error, 1), isr: make(chan *isrChange)}
+	m.policyLock = make(chan struct{}, 1)
 	m.life, m.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.state.Store(&State{})
 	m.applied.Store(&Progress{})
@@ -161,8 +162,11 @@ func (m *Member) openSession(ctx context.Context, disk Disk) (err error) {
 	return m.updateSelf(ctx, func(_ *State, n *Node) { n.Disk = disk.ID })
 }
 
-// Serve announces the node's addresses and brings it online.
+// Serve announces the node's addresses and brings it online, once its lease allows it to serve.
 func (m *Member) Serve(ctx context.Context, at control.NodeInfo) error {
+	if err := m.await(ctx, func(*State) bool { return m.Err() == nil }); err != nil {
+		return err
+	}
 	return m.updateSelf(ctx, func(s *State, n *Node) {
 		n.Kafka, n.Peer, n.Listeners = at.Kafka, at.Peer, at.Listeners
 		m.lease.status.Store(Online)

@@ -66,6 +66,9 @@ func (m *Member) renew(ctx context.Context) error {
 			n.Renewed = s.record.Now
 		}
 		s.setStatus(n, status)
+		if s.PolicyLock == m.process && len(m.policyLock) == 0 {
+			s.PolicyLock = ""
+		}
 		if !s.leased(s.Node(s.Controller)) {
 			s.Controller = n.ID
 		}

@@ -53,6 +53,8 @@ type Member struct {
 	updates chan struct{} // its holder may update the record and replace state
 	isr     chan *isrChange
 
+	policyLock chan struct{} // full while a request holds or awaits State.PolicyLock
+
 	life   context.Context //nolint:containedctx // ends with Leave or a fatal error
 	stop   context.CancelCauseFunc
 	failed chan error

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -74,6 +75,26 @@ func Elect(id tiers.NodeID) Rule {
 			return p, tiers.E(tiers.Conflict, "", "", "node %d is offline, drained or not in sync", id)
 		}
 		p.Leader = id
+		return p, nil
+	}
+}
+
+// LogEnd is the end of a replica's log.
+type LogEnd struct {
+	Epoch  tiers.LeaderEpoch // the last one in the log
+	Offset tiers.Offset
+}
+
+// ElectLongest gives a rebuilt partition to the longest log of the newest leader epoch, which has
+// every committed record. It does nothing unless ends has all replicas of the given epoch.
+func ElectLongest(epoch tiers.LeaderEpoch, ends map[tiers.NodeID]LogEnd) Rule {
+	return func(_ *State, p control.Partition) (control.Partition, error) {
+		if p.Epoch == epoch && len(ends) == len(p.Replicas) {
+			p.Leader = slices.MaxFunc(byLastKnownRole(p), func(a, b tiers.NodeID) int {
+				return cmp.Or(cmp.Compare(ends[a].Epoch, ends[b].Epoch), cmp.Compare(ends[a].Offset, ends[b].Offset))
+			})
+			p.InSync, p.Placement.Rebuilt = nodeIDs{p.Leader}, false
+		}
 		return p, nil
 	}
 }

@@ -38,6 +38,7 @@ type State struct {
 	Controller tiers.NodeID `json:"controller"` // while that node's lease lasts
 	RollCall   time.Time    `json:"roll_call"`  // asks the nodes to renew their leases after this time
 	Claim      Claim        `json:"claim"`
+	PolicyLock string       `json:"policy_lock"` // the process that holds it; see LockPolicies
 
 	Published       control.Rev `json:"published"`        // the bucket has the changes up to here
 	JournalError    string      `json:"journal_error"`    // why the controller cannot publish

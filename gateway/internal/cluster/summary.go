@@ -15,7 +15,7 @@ type Summary struct {
 
 // HasLeader reports whether a node serves p.
 func (s *State) HasLeader(p control.Partition) bool {
-	return s.status(p.Leader) != Offline && !p.Placement.DiskLost
+	return s.status(p.Leader) != Offline && !p.Placement.Leaderless()
 }
 
 // Summarize counts the partitions of topics.

@@ -66,11 +66,12 @@ func readSomeTopics(tx txn, ids []tiers.TopicID) (out []control.Topic, err error
 	return out, nil
 }
 
-// encodePlacement encodes the original and the target replicas, and the disk-lost flag.
+// encodePlacement encodes the original and the target replicas, and the flags.
 func encodePlacement(p control.Placement) []byte {
-	return append(appendNodes(appendNodes(nil, p.Original), p.Target), byte(flag(p.DiskLost)))
+	return append(appendNodes(appendNodes(nil, p.Original), p.Target), byte(flag(p.DiskLost)|flag(p.Rebuilt)<<1))
 }
 
 func (r *reader) placement() control.Placement {
-	return control.Placement{Original: r.nodes(), Target: r.nodes(), DiskLost: r.uvarint(1) == 1}
+	original, target, flags := r.nodes(), r.nodes(), r.uvarint(3)
+	return control.Placement{Original: original, Target: target, DiskLost: flags&1 != 0, Rebuilt: flags&2 != 0}
 }
