@@ -30,7 +30,7 @@ func (n *securedNode) operations() map[string]operation {
 	}
 	out := map[string]operation{}
 	for path, item := range doc.Paths.Map() {
-		path = strings.NewReplacer("{partition}", "0", "{policy}", "custom").Replace(path)
+		path = strings.NewReplacer("{partition}", "0", "{policy}", "custom", "{file}", "main.js").Replace(path)
 		for method, op := range item.Operations() {
 			out[op.OperationID] = operation{op, method, regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, "x")}
 		}

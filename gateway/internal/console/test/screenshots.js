@@ -1,0 +1,39 @@
+// Writes screenshots of every page, light and dark, to the directory given as the argument.
+
+import path from "node:path";
+import { DAY_MS, seed } from "./fixture.js";
+import { launchBrowser, Server, show, signIn } from "./server.js";
+
+const VIEWS = {
+  overview: "",
+  map: "topic?topic=orders",
+  classic: "topic?topic=payments",
+  "dry-run": `topic?topic=orders&policy=builtin:tiered-age&settings={"expire_ms":${11.5 * DAY_MS}}`,
+  records: "topic?topic=orders&tab=records",
+  switch: "topic?topic=orders&tab=switch",
+  policy: "topic?topic=payments&tab=policy",
+  settings: "topic?topic=orders&tab=settings",
+  group: "group?group=warehouse",
+  policies: "policies",
+};
+
+const server = await new Server().start();
+await seed(server, 3, (p, i) => 1500 + (((i + 3) * (p + 5) * 7919) % 1700));
+const browser = await launchBrowser();
+const page = await browser.newPage({ viewport: { width: 1440, height: 920 } });
+await show(page, server, "");
+await signIn(page, "data");
+for (const [name, view] of Object.entries(VIEWS)) {
+  await show(page, server, view);
+  await page.waitForLoadState("networkidle");
+  if (name === "map") {
+    await page.getByRole("button", { name: "Remote segment" }).nth(8).click();
+    await page.getByText("Zoom in").waitFor();
+  }
+  for (const colorScheme of ["light", "dark"]) {
+    await page.emulateMedia({ colorScheme });
+    await page.screenshot({ path: path.join(process.argv[2] ?? "../../../tmp", `${name}-${colorScheme}.png`) });
+  }
+}
+await browser.close();
+await server.stop();

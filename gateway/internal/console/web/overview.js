@@ -1,0 +1,121 @@
+// The overview: health, nodes, stored bytes and cost.
+
+import * as api from "./api.js";
+import { h } from "./dom.js";
+import * as format from "./format.js";
+import { table } from "./table.js";
+import { topicTable } from "./topics.js";
+import { badge, card, empty, facts, failure, heading, meter, notice, stat } from "./widgets.js";
+
+/** @import { Cluster, Cost, Health, Topic } from "./types.js" */
+
+const MAX_WARNINGS = 10;
+
+export async function overviewPage() {
+  const [cluster, health, { topics }] = await Promise.all([
+    api.required(api.cluster()),
+    api.required(api.health()),
+    api.required(api.topics()),
+  ]);
+  const cost = cluster.bucket ? api.deferred(api.cost()) : undefined;
+  /** @param {(topic: Topic) => number} value */
+  const total = (value) => topics.reduce((sum, topic) => sum + value(topic), 0);
+  const largest = topics.toSorted((a, b) => b.remote_bytes + b.local_bytes - a.remote_bytes - a.local_bytes);
+  const omitted = health.warnings.length - MAX_WARNINGS;
+  return [
+    heading("Overview", status(health)),
+    h(
+      "div",
+      {},
+      health.reasons.map((text) => notice(text, "bad")),
+      health.warnings.slice(0, MAX_WARNINGS).map((text) => notice(text, "warn")),
+      omitted > 0 && notice(`/readyz lists ${format.count(omitted, "more warning")}`, "warn"),
+    ),
+    h(
+      "div.stats",
+      {},
+      stat(
+        "Topics",
+        format.number(topics.length),
+        format.count(
+          total((t) => t.partitions),
+          "partition",
+        ),
+      ),
+      stat("Local", format.bytes(total((t) => t.local_bytes)), "on the leaders' disks"),
+      stat("Remote", format.bytes(total((t) => t.remote_bytes)), "in segments in the bucket"),
+      stat("Unprotected", format.bytes(total((t) => t.disk_only_bytes)), "on disk, but not in the bucket"),
+      costStat(cost),
+    ),
+    h("div.columns", {}, card("Nodes", nodeTable(cluster)), card("This node", nodeFacts(cluster))),
+    card("Largest topics", topicTable(largest.slice(0, 5))),
+    card("Bucket cost", cluster.bucket ? costTable(cost) : empty("This node has no bucket.")),
+  ];
+}
+
+/** @param {Health} health */
+function status({ reasons, warnings }) {
+  if (reasons.length > 0) return badge("Not ready", "bad");
+  return warnings.length > 0 ? badge(format.count(warnings.length, "warning"), "warn") : badge("Healthy", "good");
+}
+
+/** @param {Cluster} cluster */
+function nodeTable(cluster) {
+  return table(
+    "nodes",
+    [cluster],
+    [
+      ["Node", (n) => String(n.node_id)],
+      ["Kafka address", (n) => n.kafka.join(", ")],
+      ["Rack", (n) => n.rack || "–"],
+    ],
+  );
+}
+
+/** @param {Cluster} cluster */
+function nodeFacts({ node_id, cluster_id, version, bucket, disk }) {
+  const free = `${format.bytes(disk.free_bytes)} of ${format.bytes(disk.total_bytes)} free`;
+  return facts([
+    ["Node", `${node_id} in cluster ${cluster_id}`],
+    ["Version", version],
+    ["Bucket", bucket || "None"],
+    ["Disk", meter(1 - disk.free_bytes / disk.total_bytes, free, "local")],
+  ]);
+}
+
+/** @param {Cost | Error | undefined} cost */
+function costStat(cost) {
+  if (!cost || cost instanceof Error) return stat("Cost for 30 days", "–", "not available");
+  const { projected_30d: projected, storage_cost_30d: storage } = cost.total;
+  const note = projected === null ? "storage only, in the first hour" : "storage and this node's requests";
+  return stat("Cost for 30 days", format.money(projected ?? storage, cost.prices.currency), note);
+}
+
+/** @param {Cost | Error | undefined} cost */
+function costTable(cost) {
+  if (!cost) return empty("Loading…");
+  if (cost instanceof Error) return failure(cost);
+  /** @param {number} amount */
+  const money = (amount) => format.money(amount, cost.prices.currency);
+  const lines = [
+    { ...cost.cluster, topic: "WAL and metadata" },
+    ...cost.topics,
+    { ...cost.deleted_topics, topic: "Deleted topics" },
+  ];
+  return [
+    h("p.muted", {}, `Requests by this node since ${format.time(cost.since)}, at the prices of the cost.* settings.`),
+    table(
+      "costs",
+      lines.filter((c) => c.writes + c.reads + c.stored_bytes > 0),
+      [
+        ["Topic", (c) => c.topic],
+        ["Writes", (c) => c.writes],
+        ["Reads", (c) => c.reads],
+        ["Requests and egress", (c) => c.requests_cost + c.egress_cost, (c) => money(c.requests_cost + c.egress_cost)],
+        ["Stored", (c) => c.stored_bytes, (c) => format.bytes(c.stored_bytes)],
+        ["Storage for 30 days", (c) => c.storage_cost_30d, (c) => money(c.storage_cost_30d)],
+      ],
+      10,
+    ),
+  ];
+}

@@ -1,0 +1,105 @@
+// Policy modules, a topic's policy status, and the journal of decisions.
+
+import * as api from "./api.js";
+import { h } from "./dom.js";
+import * as format from "./format.js";
+import { href } from "./route.js";
+import { table } from "./table.js";
+import { ACTIVE_POLICY } from "./tiermap.js";
+import { badge, card, facts, failure, heading, notice, topicLink } from "./widgets.js";
+
+/** @import { PolicyDecision, Topic } from "./types.js" */
+
+const MAX_LINKS = 5;
+
+/** @param {string[]} topics */
+const topicLinks = (topics) =>
+  h(
+    "span.row",
+    {},
+    topics.slice(0, MAX_LINKS).map((name) => topicLink(name)),
+    topics.length > MAX_LINKS && `and ${topics.length - MAX_LINKS} more`,
+  );
+
+export async function policiesPage() {
+  const [{ policies }, journal] = await Promise.all([api.required(api.policies()), journalCard("")]);
+  return [
+    heading("Policies"),
+    card(
+      "Modules",
+      table("modules", policies, [
+        [
+          "Name",
+          (m) => m.name,
+          (m) => [m.name, " ", m.replaced && badge("replaced"), m.error && notice(m.error, "bad")],
+        ],
+        ["Version", (m) => m.version],
+        ["Kind", (m) => m.kinds.join(", ")],
+        ["Digest", (m) => m.digest, (m) => h("code", {}, m.digest)],
+        ["Size", (m) => m.bytes, (m) => format.bytes(m.bytes)],
+        ["Topics", (m) => m.topics.join(), (m) => topicLinks(m.topics)],
+      ]),
+    ),
+    journal,
+  ];
+}
+
+/** @param {Topic} topic */
+export async function policyTab({ name: topic }) {
+  const [policy, journal] = await Promise.all([api.required(api.topicPolicy(topic)), journalCard(topic)]);
+  return [
+    policy.reverted && notice(`The policy was rolled back: ${policy.reverted}`, "warn"),
+    card(
+      "Policies",
+      facts([
+        ["Retention", policy.name || policy.digest || "None; the retention.* settings apply"],
+        ["Settings", policy.settings && h("code", {}, policy.settings)],
+        ["Shadow", policy.shadow_name],
+        ["Compaction", policy.compaction?.name],
+      ]),
+      policy.digest &&
+        h("a.button", { href: href("topic", { topic, policy: ACTIVE_POLICY }) }, "Dry run on the tier map"),
+    ),
+    policy.digest &&
+      card(
+        "Partitions",
+        table(
+          "partitions",
+          policy.partitions,
+          [
+            ["Partition", (p) => String(p.partition), (p) => topicLink(topic, p.partition)],
+            ["State", (p) => p.state, (p) => badge(p.state, p.error ? "bad" : "plain")],
+            ["Last pass", (p) => format.time(p.last_pass)],
+            ["Trash", (p) => p.trash_bytes, (p) => format.bytes(p.trash_bytes)],
+            ["Error", (p) => p.error || "–"],
+          ],
+          10,
+        ),
+      ),
+    journal,
+  ];
+}
+
+/** @param {PolicyDecision} decision */
+function outcome({ error, compaction, expired, freed, cuts }) {
+  if (error) return `Failed: ${error}`;
+  if (compaction)
+    return `Kept ${format.count(compaction.kept, "record")}; removed ${compaction.superseded} superseded and ${compaction.policy_dropped} by policy`;
+  const blocked = cuts.length > 0 ? `; safety limits blocked ${format.count(cuts.length, "action")}` : "";
+  return `Expired ${format.count(expired, "segment")} and evicted ${format.number(freed)} from disk${blocked}`;
+}
+
+/** @param {string} topic empty for all topics */
+async function journalCard(topic) {
+  const journal = await api.journal(topic);
+  if (journal instanceof Error) return card("Journal", failure(journal));
+  return card(
+    "Journal",
+    table("decisions", journal.decisions, [
+      ["Time", (d) => format.time(d.at)],
+      ["Partition", (d) => `${d.topic}/${d.partition}`, (d) => topicLink(d.topic, d.partition)],
+      ["Policy", (d) => d.policy, (d) => [d.policy, " ", d.shadow && badge("shadow")]],
+      ["Result", outcome],
+    ]),
+  );
+}

@@ -1,0 +1,204 @@
+// The tier map of a topic. Only the partitions on the current page are requested.
+
+import * as api from "./api.js";
+import { consumerBlocks, epochBlocks, lostBlocks, proposalBlocks, segmentBlocks, walBlocks } from "./blocks.js";
+import { drawChart } from "./chart.js";
+import { h } from "./dom.js";
+import * as format from "./format.js";
+import { changed, href, integerParam, param, replace } from "./route.js";
+import { badge, card, empty, facts, failure, form, input, notice, paginate, select } from "./widgets.js";
+
+/** @import { Block } from "./blocks.js" */
+/** @import { Chart } from "./chart.js" */
+/** @import { ConsumerList, Topic } from "./types.js" */
+/** @typedef {{index: number, chart?: Chart, error?: Error}} Partition */
+
+/** The value of the policy parameter that selects the topic's own policy and settings. */
+export const ACTIVE_POLICY = "active";
+
+const PAGE_SIZE = 8;
+const LEGEND = [
+  ["local", "Local", "on disk and in the bucket"],
+  ["unprotected", "Unprotected", "only on disk"],
+  ["remote", "Remote", "a segment in the bucket"],
+  ["wal", "WAL", "object-first records in the bucket"],
+  ["inactive", "Inactive", "being uploaded or deleted"],
+];
+
+/** @param {Topic} topic */
+export async function tierMapTab(topic) {
+  const only = integerParam("partition");
+  const { from, to, controls } =
+    only === undefined
+      ? paginate("page", topic.partitions, PAGE_SIZE)
+      : { from: only, to: only + 1, controls: undefined };
+  const consumers = api.consumers(topic.name, { from, to });
+  const tools = toolbar(topic);
+  const partitions = await Promise.all(
+    Array.from({ length: to - from }, (_, i) => loadPartition(topic.name, from + i, consumers)),
+  );
+  const positions = await consumers;
+  const legend = LEGEND.map(([color, name, meaning]) => h("li", {}, h(`i.${color}`), name, h("small", {}, meaning)));
+  return [
+    tools,
+    positions instanceof Error && notice(`Consumer positions are unavailable: ${positions.message}`, "warn"),
+    h(
+      "div.tiermap",
+      {},
+      h("div", {}, partitions.map(partitionCard), controls),
+      h(
+        "aside",
+        {},
+        h("section.card", { "aria-label": "Selection", "aria-live": "polite" }, details(topic.name, partitions)),
+        card("Legend", h("ul.legend", {}, legend)),
+      ),
+    ),
+  ];
+}
+
+/**
+ * @param {string} topic @param {number} index @param {Promise<ConsumerList | Error>} consumers
+ * @returns {Promise<Partition>}
+ */
+async function loadPartition(topic, index, consumers) {
+  const [from, to, policy] = [integerParam("from"), integerParam("to"), param("policy")];
+  const [map, proposals, positions] = await Promise.all([
+    api.tierMap(topic, index, { from, to }),
+    policy
+      ? api.dryRun(topic, index, policy === ACTIVE_POLICY ? {} : { policy, settings: param("settings") })
+      : { segments: [] },
+    consumers,
+  ]);
+  if (map instanceof Error) return { index, error: map };
+
+  const axis = {
+    from: from ?? Math.min(map.log_start, map.spans[0]?.base ?? Infinity),
+    to: to ?? Math.max(map.log_end, ...map.spans.map((s) => s.next)),
+  };
+  const ranges = [
+    ...segmentBlocks(map),
+    ...walBlocks(map),
+    ...lostBlocks(map),
+    ...epochBlocks(map),
+    ...(proposals instanceof Error ? [] : proposalBlocks(proposals.segments)),
+  ];
+  const committed = positions instanceof Error ? [] : positions.consumers.filter((c) => c.partition === index);
+  const zoomed = from !== undefined || to !== undefined;
+  const blocks = [
+    ...ranges.filter(({ start, end }) => end > axis.from && start < axis.to),
+    ...consumerBlocks(
+      committed.filter((c) => !zoomed || (axis.from <= c.committed && c.committed <= axis.to)),
+      map,
+      axis,
+    ),
+  ];
+  /** @param {Block} block */
+  const key = (block) => `${index}.${block.lane}.${block.id}`;
+  const selection = param("select");
+  return {
+    index,
+    chart: {
+      map,
+      axis,
+      blocks,
+      selected: blocks.find((block) => key(block) === selection),
+      select: (block) => replace({ select: block && key(block) }),
+    },
+    error: proposals instanceof Error ? proposals : undefined,
+  };
+}
+
+/** @param {Topic} topic */
+function toolbar(topic) {
+  const list = api.deferred(api.policies());
+  const modules = list instanceof Error ? [] : (list?.policies ?? []);
+  const options = [
+    ["", "None"],
+    ...(modules.some((m) => m.kinds.includes("retention") && m.topics.includes(topic.name))
+      ? [[ACTIVE_POLICY, "The topic's policy"]]
+      : []),
+    ...modules.filter((m) => m.kinds.includes("retention")).map((m) => [m.digest, `${m.name}@${m.version}`]),
+  ];
+  const narrowed = param("partition") || param("from") || param("to");
+  return h(
+    "div.toolbar",
+    {},
+    form(
+      input("Partition", "partition", { type: "number", min: 0, max: topic.partitions - 1, placeholder: "All" }),
+      input("Offsets from", "from", { type: "number", min: 0, placeholder: "Start" }),
+      input("until", "to", { type: "number", min: 1, placeholder: "End" }),
+      h("button", {}, "Show"),
+      narrowed && h("a", { href: changed({ partition: "", from: "", to: "" }) }, "Show all"),
+    ),
+    form(
+      select("Policy", "policy", options),
+      input("Settings", "settings", { placeholder: "JSON, optional", size: 24 }),
+      h("button.primary", {}, "Dry run"),
+    ),
+  );
+}
+
+/** @param {Partition} partition */
+function partitionCard({ index, chart, error }) {
+  const title = `Partition ${index}`;
+  const map = chart?.map;
+  return h(
+    "section.card.partition",
+    { "aria-label": title },
+    h(
+      "div.row",
+      {},
+      h("h2", {}, title),
+      map && [
+        badge(map.phase, map.seal >= 0 ? "info" : "plain"),
+        map.disk_only_bytes > 0 && badge(`${format.bytes(map.disk_only_bytes)} unprotected`, "warn"),
+        h(
+          "small",
+          {},
+          `Leader ${map.leader} · ${format.bytes(map.local_bytes)} local · ${format.bytes(map.remote_bytes)} remote · log end ${format.number(map.log_end)}`,
+        ),
+      ],
+    ),
+    error && failure(error),
+    chart && (chart.axis.from < chart.axis.to ? drawChart(chart) : empty("There are no records.")),
+  );
+}
+
+/** @param {string} topic @param {Partition[]} partitions */
+function details(topic, partitions) {
+  const { index: partition, chart } = partitions.find((p) => p.chart?.selected) ?? {};
+  if (!chart?.selected) {
+    return [
+      h("h2", {}, "Select a segment"),
+      h(
+        "p.muted",
+        {},
+        "See why it is in its tier and when it will be deleted. Click a segment, or press Tab and use the arrow keys.",
+      ),
+    ];
+  }
+  const { map, selected: block } = chart;
+  const groups = block.groups?.map((group) => h("div", {}, h("a", { href: href("group", { group }) }, group)));
+  const start = Math.max(block.start, map.log_start);
+  return [
+    h("h2", {}, block.title),
+    h("p.why", {}, format.sentence(block.why)),
+    facts([
+      ["Partition", `${partition}`],
+      ["Offsets", format.offsets(block.start, block.end)],
+      ...block.facts,
+      ["Object", block.objectKey && h("code.key", { title: block.objectKey }, block.objectKey)],
+      ["Groups", groups],
+    ]),
+    h(
+      "div.row",
+      {},
+      (groups || start < block.end) &&
+        h("a.button", { href: href("topic", { topic, tab: "records", partition, start }) }, "View records"),
+      block.start < block.end &&
+        h("a.button", { href: changed({ partition, from: block.start, to: block.end }) }, "Zoom in"),
+    ),
+    h("h3", {}, "Retention in this partition"),
+    map.retention.map((text) => h("p.muted", {}, format.sentence(text))),
+  ];
+}

@@ -1,0 +1,88 @@
+// The topic list, and the frame around the tabs of one topic.
+
+import * as api from "./api.js";
+import { h } from "./dom.js";
+import * as format from "./format.js";
+import { policyTab } from "./policies.js";
+import { recordsTab } from "./records.js";
+import { href, param } from "./route.js";
+import { switchTab } from "./switch.js";
+import { table } from "./table.js";
+import { tierMapTab } from "./tiermap.js";
+import { badge, card, empty, heading, meter, topicLink } from "./widgets.js";
+
+/** @import { Topic } from "./types.js" */
+
+const TABS = [
+  { name: "", title: "Tier map", view: tierMapTab },
+  { name: "records", title: "Records", view: recordsTab },
+  { name: "switch", title: "Switch", view: switchTab },
+  { name: "policy", title: "Policy", view: policyTab },
+  { name: "settings", title: "Settings", view: settingsTab },
+];
+
+/** @param {Topic} topic */
+const storage = (topic) => (topic.configs["diskless.enable"] === "true" ? "object-first" : "classic");
+
+/** @param {Topic} topic */
+const badges = (topic) => [
+  badge(storage(topic), storage(topic) === "classic" ? "plain" : "info"),
+  topic.configs["cleanup.policy"]?.includes("compact") && badge("compacted"),
+  topic.configs["strandline.legal.hold"] === "true" && badge("legal hold", "warn"),
+];
+
+export async function topicsPage() {
+  const { topics } = await api.required(api.topics());
+  return [heading("Topics"), card(format.count(topics.length, "topic"), topicTable(topics))];
+}
+
+/** @param {Topic[]} topics */
+export function topicTable(topics) {
+  if (topics.length === 0)
+    return empty("There are no topics. Run ", h("code", {}, "strandline topic create NAME"), ".");
+  const largest = topics.reduce((max, t) => Math.max(max, t.local_bytes, t.remote_bytes), 0);
+  /** @param {number} bytes @param {string} color */
+  const size = (bytes, color) => meter(bytes / largest, format.bytes(bytes), color);
+  return table("topics", topics, [
+    ["Topic", (t) => t.name, (t) => topicLink(t.name)],
+    ["Type", storage, badges],
+    ["Partitions", (t) => t.partitions],
+    ["Local", (t) => t.local_bytes, (t) => size(t.local_bytes, "local")],
+    ["Remote", (t) => t.remote_bytes, (t) => size(t.remote_bytes, "remote")],
+    ["Unprotected", (t) => t.disk_only_bytes, (t) => format.bytes(t.disk_only_bytes)],
+  ]);
+}
+
+export async function topicPage() {
+  const { topics } = await api.required(api.topics());
+  const topic = topics.find(({ name }) => name === param("topic"));
+  if (!topic) throw new Error(`The topic "${param("topic")}" does not exist`);
+  const active = TABS.find(({ name }) => name === param("tab")) ?? TABS[0];
+  const links = TABS.map((tab) =>
+    h(
+      "a",
+      { href: href("topic", { topic: topic.name, tab: tab.name }), "aria-current": tab === active && "page" },
+      tab.title,
+    ),
+  );
+  return [
+    heading(topic.name, badges(topic), h("span.muted", {}, format.count(topic.partitions, "partition"))),
+    h("nav.tabs", { "aria-label": "Topic" }, links),
+    await active.view(topic),
+  ];
+}
+
+/** @param {Topic} topic */
+async function settingsTab(topic) {
+  const { configs } = await api.required(api.configs(topic.name));
+  const overridesFirst = configs.toSorted((a, b) => Number(a.source === "default") - Number(b.source === "default"));
+  return card(
+    "Settings",
+    table("settings", overridesFirst, [
+      ["Name", (c) => c.name, (c) => h("code.nowrap", {}, c.name)],
+      ["Value", (c) => c.value, (c) => h("code", {}, c.value)],
+      ["Source", (c) => c.source, (c) => badge(c.source, c.source === "default" ? "plain" : "info")],
+      ["Description", (c) => c.doc],
+    ]),
+  );
+}

@@ -1,0 +1,243 @@
+// The fields of the admin API that the console uses. Each interface has the name of its schema in
+// /v1/openapi.json, and a test compares the two.
+
+export interface Identity {
+  principal: string;
+  scope: string;
+  token_required: boolean;
+}
+export interface Health {
+  reasons: string[];
+  warnings: string[];
+}
+export interface Cluster {
+  cluster_id: string;
+  node_id: number;
+  rack: string;
+  version: string;
+  kafka: string[];
+  bucket: string;
+  disk: Disk;
+}
+export interface Disk {
+  free_bytes: number;
+  total_bytes: number;
+}
+export interface Cost {
+  since: string;
+  prices: Prices;
+  topics: CostLine[];
+  cluster: CostLine;
+  deleted_topics: CostLine;
+  total: CostLine;
+}
+export interface Prices {
+  currency: string;
+}
+export interface CostLine {
+  topic: string;
+  writes: number;
+  reads: number;
+  stored_bytes: number;
+  requests_cost: number;
+  egress_cost: number;
+  storage_cost_30d: number;
+  projected_30d: number | null;
+}
+export interface Topics {
+  topics: Topic[];
+}
+export interface Topic {
+  name: string;
+  partitions: number;
+  configs: { [name: string]: string };
+  local_bytes: number;
+  remote_bytes: number;
+  disk_only_bytes: number;
+}
+export interface Configs {
+  configs: ConfigEntry[];
+}
+export interface ConfigEntry {
+  name: string;
+  value: string;
+  source: string;
+  doc: string;
+}
+export interface TierMap {
+  leader: number;
+  phase: string;
+  log_start: number;
+  remote_end: number;
+  high_watermark: number;
+  log_end: number;
+  seal: number;
+  wal_start: number;
+  wal_bytes: number;
+  wal_error: string;
+  local_bytes: number;
+  remote_bytes: number;
+  disk_only_bytes: number;
+  epochs: EpochStart[];
+  lost: OffsetRange[];
+  spans: SegmentSpan[];
+  retention: string[];
+}
+export interface EpochStart {
+  epoch: number;
+  start: number;
+}
+export interface OffsetRange {
+  start: number;
+  end: number;
+}
+export interface SegmentSpan {
+  base: number;
+  next: number;
+  count: number;
+  tier: string;
+  state: string;
+  bytes: number;
+  max_timestamp: number;
+  epochs: EpochStart[];
+  key: string;
+  why: string;
+}
+export interface ConsumerList {
+  consumers: ConsumerPosition[];
+}
+export interface ConsumerPosition {
+  group: string;
+  partition: number;
+  committed: number;
+}
+export interface SwitchStatus {
+  done: boolean;
+  partitions: SwitchPartition[];
+}
+export interface SwitchPartition {
+  partition: number;
+  phase: string;
+  seal: number;
+  log_start: number;
+  remote_end: number;
+  log_end: number;
+  cause?: string;
+  remedy?: string;
+}
+export interface Groups {
+  groups: Group[];
+}
+export interface Group {
+  id: string;
+  type: string;
+  state: string;
+  members: number;
+  lag: number;
+}
+export interface GroupDetail {
+  state: string;
+  type: string;
+  member_detail: GroupMember[];
+  offsets: GroupOffset[];
+}
+export interface GroupMember {
+  id: string;
+  client_id: string;
+  host: string;
+  partitions: string[];
+}
+export interface GroupOffset {
+  topic: string;
+  partition: number;
+  committed: number;
+  end: number;
+  lag: number;
+  committed_at?: string;
+  member: string;
+}
+export interface PolicyList {
+  policies: PolicyModule[];
+}
+export interface PolicyModule {
+  name: string;
+  version: string;
+  digest: string;
+  bytes: number;
+  kinds: string[];
+  topics: string[];
+  replaced: boolean;
+  error: string;
+}
+export interface TopicPolicy {
+  digest: string;
+  name: string;
+  settings: string;
+  shadow_name: string;
+  reverted: string;
+  partitions: PartitionPolicy[];
+  compaction?: CompactionPolicy;
+}
+export interface CompactionPolicy {
+  name: string;
+}
+export interface PartitionPolicy {
+  partition: number;
+  state: string;
+  error: string;
+  last_pass: string | null;
+  trash_bytes: number;
+}
+export interface ProposalList {
+  segments: Proposal[];
+}
+export interface Proposal {
+  base: number;
+  next: number;
+  bytes: number;
+  action: string;
+  reason: string;
+  rule: string;
+  because: string;
+}
+export interface DecisionList {
+  decisions: PolicyDecision[];
+}
+export interface PolicyDecision {
+  at: string;
+  topic: string;
+  partition: number;
+  policy: string;
+  expired: number;
+  freed: number;
+  cuts: PolicyCut[];
+  shadow: boolean;
+  error: string;
+  compaction?: CompactionCounts;
+}
+export interface PolicyCut {
+  action: string;
+}
+export interface CompactionCounts {
+  kept: number;
+  superseded: number;
+  policy_dropped: number;
+}
+export interface Polled {
+  records: Record[];
+  from: number;
+  next: number;
+  log_start: number;
+  end: number;
+}
+export interface KeyValue {
+  key?: string | null;
+  key_base64?: string;
+  value?: string | null;
+  value_base64?: string;
+}
+export interface Record extends KeyValue {
+  offset: number;
+  timestamp: number | null;
+  headers: KeyValue[];
+}
