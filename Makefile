@@ -9,18 +9,25 @@
 # make soak    the long runs: more crash points, more kills, longer fuzzing, whole suites
 # make mutants the tests against broken rules: MUTANTS=all, names (R14-*) or a part (2/3)
 # make cluster a temporary PostgreSQL and three nodes on this machine
+# make console the web console's linter, type checker and browser tests
+# make dist    release archives for PLATFORMS in dist/
 # make docs    the pages that are generated from code
 
 GO        ?= go
 FUZZTIME  ?= 5s
 PKGS      ?= ./...
 MUTANTS   ?= all
+PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
 # The longest first: begun last, it would run alone in the end.
 TESTED     = $(patsubst ./...,./testenv/multinode ./testenv/e2e ./...,$(PKGS))
 LINT       = $(GO) tool -modfile=.ci/tools.mod golangci-lint
+CONSOLE    = gateway/internal/console
+NPM        = npm --prefix $(CONSOLE) --loglevel=error
+HAS_BROWSER = [ -d $(CONSOLE)/node_modules ] && command -v "$${CHROMIUM:-chromium}" >/dev/null
 
 .PHONY: all build test race lint fmt fuzz bench bench-peers clients stores compat soak mutants cluster demo docs s3srv tools clean
+.PHONY: console console-lint console-test dist
 
 all: build test
 
@@ -35,6 +42,26 @@ s3srv:
 
 test: s3srv tools
 	$(GO) test -timeout 20m $(TESTED)
+	@if [ '$(PKGS)' = ./... ] && $(HAS_BROWSER); then $(MAKE) console-test; fi
+
+# Needs Node.js 20 and Chromium.
+console: console-lint console-test
+
+$(CONSOLE)/node_modules: $(CONSOLE)/package-lock.json
+	$(NPM) ci --ignore-scripts --no-audit --no-fund
+	@touch $@
+
+console-lint: $(CONSOLE)/node_modules
+	$(NPM) run lint
+
+# Without -trimpath, the build reuses the packages that go test compiled.
+console-test: $(CONSOLE)/node_modules
+	$(GO) build -o bin/strandline ./cmd/strandline
+	$(NPM) test
+
+dist:
+	rm -rf dist
+	CGO_ENABLED=0 GOFLAGS=-trimpath .ci/dist dist $(PLATFORMS)
 
 # SQLite, translated to Go, is one caller's memory, and twenty times slower if the detector
 # looks at it. SHORT=-short has tests of gigabytes or hundreds of rounds do fewer.
@@ -51,6 +78,10 @@ tools:
 	@command -v asc >/dev/null 2>&1 || echo "left out: policies in AssemblyScript; to have them: npm install --global assemblyscript@0.28"
 	@command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || echo "left out: the PostgreSQL store and clusters of real processes; to have them: apt-get install postgresql"
 	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "left out: tests that run the released binary; to have them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR/strandline"
+	@$(HAS_BROWSER) || echo "left out: the web console's browser tests; to have them: install Chromium and Node.js 20, then run make console"
+	@for tool in docker-compose kubernetes-validate promtool; do command -v $$tool >/dev/null || \
+	  echo "left out: checking deployment files with $$tool; to have it: .ci/validators DIR, then add DIR/bin to PATH"; done
+	@command -v systemd-analyze >/dev/null || echo "left out: checking the systemd unit; to have it: apt-get install systemd"
 	@echo "left out: suites of other people's clients, which take minutes; to run them: make clients"
 
 lint:
@@ -105,4 +136,4 @@ docs:
 	$(GO) run ./cmd/strandline config reference > docs/CONFIGURATION.md
 
 clean:
-	rm -rf bin
+	rm -rf bin dist

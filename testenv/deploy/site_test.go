@@ -1,0 +1,237 @@
+// Package deploy tests the files in docs/deploy without a container engine. It extracts each node's
+// command, environment, mounts and addresses from them, and runs the real program accordingly.
+package deploy
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/testenv/binary"
+	"github.com/strandline-io/strandline/testenv/pgsrv"
+	"github.com/strandline-io/strandline/testenv/s3srv"
+)
+
+const (
+	files = "../../docs/deploy/"
+	token = "0123456789abcdef"
+)
+
+var (
+	hostPort = regexp.MustCompile(`[\w.-]+:\d{4,5}\b`)
+	hostPath = regexp.MustCompile(`/(?:var/lib|etc|run/secrets)/[\w/.-]+`)
+)
+
+func TestMain(m *testing.M) { os.Exit(binary.Main(func() int { return s3srv.Main(m) })) }
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func read(t *testing.T, name string) string {
+	t.Helper()
+	content, err := os.ReadFile(name)
+	check(t, err)
+	return string(content)
+}
+
+// directive returns the rest of the first line that starts with prefix.
+func directive(t *testing.T, text, prefix string) string {
+	t.Helper()
+	_, rest, ok := strings.Cut(text, "\n"+prefix)
+	if !ok {
+		t.Fatalf("no line starts with %q", prefix)
+	}
+	line, _, _ := strings.Cut(rest, "\n")
+	return line
+}
+
+// node is a process as a deployment file describes it.
+type node struct {
+	host      string
+	env       map[string]string
+	config    string // YAML
+	volume    string // the persistent directory
+	tokenFile string // where the deployment puts the tokens
+	grace     time.Duration
+}
+
+// containerNode returns a node with the defaults of the image.
+func containerNode(t *testing.T, host string) node {
+	t.Helper()
+	image := read(t, "../../Dockerfile")
+	if directive(t, image, "CMD ") != `["serve"]` || directive(t, image, "ENTRYPOINT ") != `["`+directive(t, image, "COPY --from=build /out/strandline ")+`"]` {
+		t.Fatal("the image does not run strandline serve")
+	}
+	name, value, _ := strings.Cut(directive(t, image, "ENV "), "=")
+	return node{host: host, env: map[string]string{name: value}}
+}
+
+// site maps the addresses of a deployment to loopback ports. Using an address that the deployment
+// does not provide fails the test.
+type site struct {
+	t     *testing.T
+	addrs map[string]string
+}
+
+func newSite(t *testing.T) *site {
+	t.Helper()
+	return &site{t, map[string]string{}}
+}
+
+func (s *site) allocate(addr string) string {
+	for s.addrs[addr] == "" {
+		free, err := pgsrv.FreeAddr(s.t.Context())
+		check(s.t, err)
+		if !slices.Contains(slices.Collect(maps.Values(s.addrs)), free) {
+			s.addrs[addr] = free
+		}
+	}
+	return s.addrs[addr]
+}
+
+func (s *site) resolve(addr string) string {
+	if s.addrs[addr] == "" {
+		s.t.Fatalf("the deployment does not provide %s", addr)
+	}
+	return s.addrs[addr]
+}
+
+// load validates a node's settings with their original addresses. Only its paths are moved.
+func (s *site) load(n node) (binary.Options, *gateway.Loaded) {
+	t, root := s.t, s.t.TempDir()
+	relocate := func(path string) string {
+		if path != n.tokenFile && (n.volume == "" || !strings.HasPrefix(path, n.volume+"/")) {
+			t.Fatalf("%s is not mounted on %s", path, n.host)
+		}
+		return root + path
+	}
+	o := binary.Options{Path: binary.Build(t), Config: hostPath.ReplaceAllStringFunc(n.config, relocate)}
+	for name, value := range n.env {
+		o.Env = append(o.Env, name+"="+hostPath.ReplaceAllStringFunc(value, relocate))
+	}
+	check(t, os.MkdirAll(root+n.volume, 0o700))
+	check(t, os.MkdirAll(root+filepath.Dir(n.tokenFile), 0o700))
+	check(t, os.WriteFile(root+n.tokenFile, []byte(token), 0o600))
+	check(t, os.WriteFile(root+"/config.yaml", []byte(o.Config), 0o600))
+	l, err := gateway.Load(gateway.Sources{File: root + "/config.yaml", Environ: o.Env})
+	check(t, err)
+	check(t, l.Validate())
+	if len(l.Warnings) > 0 || l.Admin.TokenFile == "" || n.grace <= l.DrainTimeout {
+		t.Fatalf("%s: warnings %q, token file %q, %s to drain for %s", n.host, l.Warnings, l.Admin.TokenFile, n.grace, l.DrainTimeout)
+	}
+	return o, l
+}
+
+// start runs the nodes at the same time, as an orchestrator does, and waits until they are ready.
+func (s *site) start(nodes ...node) []*binary.Process {
+	options := make([]binary.Options, len(nodes))
+	for i, n := range nodes {
+		o, l := s.load(n)
+		// Other hosts cannot reach a listener on a node's own loopback interface.
+		onHost := strings.NewReplacer("0.0.0.0", n.host, "127.0.0.1", "loopback."+n.host)
+		listeners := map[string]string{}
+		for _, e := range l.Entries() {
+			if strings.HasSuffix(e.Key, "listen") && e.Value != "" {
+				listeners["STRANDLINE_"+strings.ToUpper(strings.ReplaceAll(e.Key, ".", "_"))] = s.allocate(onHost.Replace(e.Value))
+			}
+		}
+		for j, variable := range o.Env {
+			if name, _, _ := strings.Cut(variable, "="); listeners[name] != "" {
+				o.Env[j] = name + "=" + listeners[name]
+			} else {
+				o.Env[j] = hostPort.ReplaceAllStringFunc(variable, s.resolve)
+			}
+		}
+		o.Kafka, o.Admin = listeners["STRANDLINE_KAFKA_LISTEN"], listeners["STRANDLINE_ADMIN_LISTEN"]
+		options[i] = o
+	}
+	var group errgroup.Group
+	processes := make([]*binary.Process, len(nodes))
+	for i, o := range options {
+		group.Go(func() (err error) {
+			processes[i], err = binary.Start(s.t, o)
+			return err
+		})
+	}
+	check(s.t, group.Wait())
+	for _, p := range processes {
+		s.get(p.Admin+"/readyz", "")
+	}
+	return processes
+}
+
+// eventually retries until try succeeds. The deadline only ends a test that would hang.
+func (s *site) eventually(try func(context.Context) error) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), 2*time.Minute)
+	defer cancel()
+	for err := try(ctx); err != nil; err = try(ctx) {
+		select {
+		case <-ctx.Done():
+			s.t.Fatal(err)
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}
+
+// get waits for status 200 and returns the body.
+func (s *site) get(url, bearer string) string {
+	s.t.Helper()
+	var body []byte
+	s.eventually(func(ctx context.Context) error {
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+url, nil)
+		check(s.t, err)
+		req.Header.Set("Authorization", "Bearer "+bearer)
+		resp, err := http.DefaultClient.Do(req)
+		check(s.t, err)
+		defer resp.Body.Close()
+		if body, err = io.ReadAll(resp.Body); resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("%s: %s: %s", url, resp.Status, body)
+		}
+		return err
+	})
+	return string(body)
+}
+
+// roundTrip creates a topic with a replica on every node, then produces and consumes a record.
+func (s *site) roundTrip(bootstrap string, nodes int, opts ...kgo.Opt) {
+	s.t.Helper()
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(bootstrap))...)
+	check(s.t, err)
+	defer cl.Close()
+	var topic string
+	s.eventually(func(ctx context.Context) error {
+		topic = rand.Text()
+		if _, err := kadm.NewClient(cl).CreateTopic(ctx, 1, int16(nodes), nil, topic); err != nil {
+			return err
+		}
+		return cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte("hello")}).FirstErr()
+	})
+	cl.AddConsumeTopics(topic)
+	s.eventually(func(ctx context.Context) error {
+		fetches := cl.PollFetches(ctx)
+		if !slices.ContainsFunc(fetches.Records(), func(r *kgo.Record) bool { return string(r.Value) == "hello" }) {
+			return fmt.Errorf("the record was not consumed: %v", fetches.Errors())
+		}
+		return nil
+	})
+}
