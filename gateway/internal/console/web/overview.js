@@ -28,6 +28,7 @@ export async function overviewPage() {
       "div",
       {},
       health.reasons.map((text) => notice(text, "bad")),
+      cluster.stale && notice(`The list of nodes may be outdated: ${cluster.stale}`, "warn"),
       health.warnings.slice(0, MAX_WARNINGS).map((text) => notice(text, "warn")),
       omitted > 0 && notice(`/readyz lists ${format.count(omitted, "more warning")}`, "warn"),
     ),
@@ -60,16 +61,15 @@ function status({ reasons, warnings }) {
 }
 
 /** @param {Cluster} cluster */
-function nodeTable(cluster) {
-  return table(
-    "nodes",
-    [cluster],
-    [
-      ["Node", (n) => String(n.node_id)],
-      ["Kafka address", (n) => n.kafka.join(", ")],
-      ["Rack", (n) => n.rack || "–"],
-    ],
-  );
+function nodeTable({ nodes }) {
+  return table("nodes", nodes, [
+    ["Node", (n) => String(n.id)],
+    ["Status", (n) => n.status, (n) => [badge(n.status, n.status === "online" ? "good" : "bad"), n.drained && badge("drained", "warn"), n.controller && nodes.length > 1 && badge("controller")]],
+    ["Kafka address", (n) => n.kafka],
+    ["Rack", (n) => n.rack || "–"],
+    ["Leads", (n) => n.leaders],
+    ["In sync", (n) => n.in_sync, (n) => `${format.number(n.in_sync)} of ${format.number(n.replicas)}`],
+  ]);
 }
 
 /** @param {Cluster} cluster */
@@ -87,7 +87,7 @@ function nodeFacts({ node_id, cluster_id, version, bucket, disk }) {
 function costStat(cost) {
   if (!cost || cost instanceof Error) return stat("Cost for 30 days", "–", "not available");
   const { projected_30d: projected, storage_cost_30d: storage } = cost.total;
-  const note = projected === null ? "storage only, in the first hour" : "storage and this node's requests";
+  const note = projected === null ? "storage only, in the first hour" : "storage and requests";
   return stat("Cost for 30 days", format.money(projected ?? storage, cost.prices.currency), note);
 }
 
@@ -103,7 +103,7 @@ function costTable(cost) {
     { ...cost.deleted_topics, topic: "Deleted topics" },
   ];
   return [
-    h("p.muted", {}, `Requests by this node since ${format.time(cost.since)}, at the prices of the cost.* settings.`),
+    h("p.muted", {}, `Requests since ${format.time(cost.since)}, at the prices of the cost.* settings.`),
     table(
       "costs",
       lines.filter((c) => c.writes + c.reads + c.stored_bytes > 0),

@@ -13,12 +13,13 @@ export interface Health {
 export interface Cluster {
   cluster_id: string;
   node_id: number;
-  rack: string;
   version: string;
-  kafka: string[];
+  nodes: Node[];
+  stale: string;
   bucket: string;
   disk: Disk;
 }
+export interface Node {id: number; status: string; drained: boolean; controller: boolean; rack: string; kafka: string; leaders: number; replicas: number; in_sync: number}
 export interface Disk {
   free_bytes: number;
   total_bytes: number;
