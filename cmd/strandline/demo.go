@@ -340,7 +340,7 @@ func (s *show) serve(ctx context.Context) error {
 	}
 	addr := s.node.KafkaAddr()
 	fmt.Fprintf(s.out, `
-still serving; try:
+still serving; open the console at http://%[3]s/ or try:
   kcat -b %[1]s -L
   kcat -b %[1]s -C -t %[2]s -o beginning -c 5 -f '%%p/%%o %%k %%s\n'
   echo hello | kcat -b %[1]s -P -t %[2]s -k me

@@ -27,6 +27,7 @@ func (s *Server) setSizes(ctx context.Context, topics []control.Topic, out []cli
 		size.LocalBytes += st.LocalBytes
 		size.RemoteBytes += st.RemoteBytes
 		size.TotalBytes += st.TotalBytes
+		size.DiskOnlyBytes += st.DiskOnlyBytes
 	}
 }
 

@@ -74,6 +74,7 @@ type PartitionStatus struct {
 	Gen                     tiers.HistoryGen
 	LocalBytes, RemoteBytes int64
 	TotalBytes              int64 // counts a segment in both tiers once; -1 if unknown
+	DiskOnlyBytes           int64 // records that the bucket lacks
 }
 
 // Statuses returns a status or an error for each partition, with one request to each leader.
@@ -87,7 +88,7 @@ func (b *Broker) localStatus(_ context.Context, tp tiers.TopicPartition) (Partit
 		return PartitionStatus{}, err
 	}
 	v := o.View()
-	return PartitionStatus{v.Watermarks, o.Identity().Gen, o.LocalBytes(), o.RemoteBytes(), o.TotalBytes()}, v.Err
+	return PartitionStatus{v.Watermarks, o.Identity().Gen, o.LocalBytes(), o.RemoteBytes(), o.TotalBytes(), o.DiskOnly().Bytes}, v.Err
 }
 
 // ListOffset looks up a timestamp on the partition's leader, as partition.Owner.ListOffset does.

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -77,7 +78,11 @@ func TestQueriesUseExportedMetrics(t *testing.T) {
 	}
 	p := s.start(n)[0]
 	s.roundTrip(p.Kafka, 1)
-	metrics := s.get(p.Admin+"/metrics", token)
+	var metrics string
+	s.eventually(func(context.Context) error { // A slow scrape omits the lags.
+		metrics = s.get(p.Admin+"/metrics", token)
+		return checkQuery("strandline_group_lag", metrics)
+	})
 	for _, query := range queries(t) {
 		if err := checkQuery(query, metrics); err != nil {
 			t.Error(err)

@@ -212,7 +212,7 @@ func (s *site) get(url, bearer string) string {
 	return string(body)
 }
 
-// roundTrip creates a topic with a replica on every node, then produces and consumes a record.
+// roundTrip creates a topic with a replica on every node, then produces, consumes and commits.
 func (s *site) roundTrip(bootstrap string, nodes int, opts ...kgo.Opt) {
 	s.t.Helper()
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(bootstrap))...)
@@ -233,5 +233,8 @@ func (s *site) roundTrip(bootstrap string, nodes int, opts ...kgo.Opt) {
 			return fmt.Errorf("the record was not consumed: %v", fetches.Errors())
 		}
 		return nil
+	})
+	s.eventually(func(ctx context.Context) error {
+		return kadm.NewClient(cl).CommitAllOffsets(ctx, "group", kadm.OffsetsFromRecords(kgo.Record{Topic: topic}))
 	})
 }

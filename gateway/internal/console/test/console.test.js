@@ -86,6 +86,7 @@ test("the overview shows nodes, unprotected bytes, cost and warnings", async (t)
   const [{ disk_only_bytes }] = (await server.call("topics/payments")).partition_detail;
   await see(page.locator(".stat", { hasText: "Unprotected" }), `${(disk_only_bytes / 1024).toFixed(1)} KiB`);
   await see(region(page, "Bucket cost"), "orders");
+  await page.route(/sizes=true/, () => {}); // An unresponsive leader must not hide the warnings.
   await page.route("**/readyz", (route) =>
     route.fulfill({ status: 503, json: { reasons: ["draining"], warnings: [MARKUP] } }),
   );
@@ -128,7 +129,8 @@ test("the keyboard operates the map, and a refresh keeps focus and input", async
   const page = await open(t, "topic?topic=orders");
   await page.getByLabel("Settings").fill("unfinished");
   for (const [keys, want] of [
-    ["Tab Tab Enter", "Remote segment, 0"], ["ArrowUp", "Local segment, 80"],
+    ["Tab Tab Enter", "Remote segment, 0"],
+    ["ArrowUp", "Local segment, 80"],
     ["ArrowDown ArrowLeft", "Remote segment, 70"],
     ["End ArrowDown", "Write-ahead log"],
     ["ArrowUp Home", "Remote segment, 0"],

@@ -4,8 +4,8 @@ import { until } from "./server.js";
 
 export const DAY_MS = 86_400_000;
 
-/** The segments of "orders": two leader epochs, the seal, and a tail that is only in the WAL. */
-const [RESTART, SEAL, DAYS] = [4, 10, 14];
+/** The segments of "orders" at which the second epoch, the local log, the seal and the WAL begin. */
+const [RESTART, EVICTED, SEAL, DAYS] = [4, 8, 10, 14];
 
 /** size(partition, segment) returns the number of records in a segment. */
 export async function seed(server, partitions, size) {
@@ -50,7 +50,7 @@ export async function seed(server, partitions, size) {
     await server.call(`${url}/retain`, { wait: true });
     await until(async () => {
       const map = await server.call(`${url}/map`);
-      return map.wal_start === map.log_end - size(p, DAYS);
+      return map.spans[EVICTED - 1].tier === "remote" && map.wal_start === map.log_end - size(p, DAYS);
     });
     const { end, history_gen } = await server.call(`${url}/progress?group=billing`);
     await server.call(`${url}/progress?group=billing`, { offset: end - 1, history_gen });

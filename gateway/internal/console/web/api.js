@@ -8,6 +8,7 @@ import { query } from "./route.js";
 
 const TOKEN_KEY = "strandline.token";
 const TIMEOUT_MS = 30_000;
+const OPTIONAL_WAIT_MS = 2000;
 
 /** The token lasts as long as the tab. It is not a cookie, so other sites cannot cause its use. */
 export const token = {
@@ -84,6 +85,13 @@ export function deferred(result) {
   return /** @type {V | Error | undefined} */ (settled.get(result));
 }
 
+/** Like deferred, but first waits briefly for the response. @template V @param {Result<V>} result */
+export async function optional(result) {
+  /** @type {Promise<undefined>} */
+  const timeout = new Promise((resolve) => setTimeout(resolve, OPTIONAL_WAIT_MS));
+  return (await Promise.race([result, timeout])) ?? deferred(result);
+}
+
 /** @param {string} topic */
 const topicURL = (topic) => `v1/topics/${encodeURIComponent(topic)}`;
 
@@ -97,6 +105,8 @@ export const cluster = () => live.load("v1/cluster");
 export const cost = () => onDemand.load("v1/cost");
 /** @type {() => Result<T.Topics>} */
 export const topics = () => live.load("v1/topics");
+/** @type {() => Result<T.Topics>} */
+export const topicsWithSizes = () => live.load("v1/topics?sizes=true");
 /** @type {(topic: string) => Result<T.Configs>} */
 export const configs = (topic) => live.load(`${topicURL(topic)}/configs`);
 /** @type {(topic: string) => Result<T.SwitchStatus>} */
@@ -115,7 +125,7 @@ export const dryRun = (topic, partition, policy) =>
 export const poll = (topic, partition, options) =>
   onDemand.load(`${topicURL(topic)}/partitions/${partition}/poll`, JSON.stringify(options));
 /** @type {() => Result<T.Groups>} */
-export const groups = () => live.load("v1/groups");
+export const groups = () => live.load("v1/groups?lag=true");
 /** @type {(id: string) => Result<T.GroupDetail>} */
 export const group = (id) => live.load(`v1/groups/${encodeURIComponent(id)}`);
 /** @type {() => Result<T.PolicyList>} */

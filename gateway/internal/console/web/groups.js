@@ -10,10 +10,10 @@ import { badge, card, heading, meter, topicLink } from "./widgets.js";
 /** @param {{state: string}} group */
 const stateBadge = ({ state }) => badge(state, state === "Stable" ? "good" : state === "Empty" ? "plain" : "warn");
 
-/** @param {{lag: number}[]} rows @returns {import("./table.js").Column<{lag: number}>} */
+/** @param {{lag?: number}[]} rows @returns {import("./table.js").Column<{lag?: number}>} */
 function lagColumn(rows) {
-  const largest = rows.reduce((max, { lag }) => Math.max(max, lag), 0);
-  return ["Lag", ({ lag }) => lag, ({ lag }) => meter(lag / largest, format.number(lag))];
+  const largest = rows.reduce((max, { lag = -1 }) => Math.max(max, lag), 0);
+  return ["Lag", ({ lag = -1 }) => lag, ({ lag = -1 }) => meter(lag / largest, format.number(lag))];
 }
 
 export async function groupsPage() {

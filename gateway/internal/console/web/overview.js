@@ -4,23 +4,23 @@ import * as api from "./api.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
 import { table } from "./table.js";
-import { topicTable } from "./topics.js";
+import { loadTopics, topicTable } from "./topics.js";
 import { badge, card, empty, facts, failure, heading, meter, notice, stat } from "./widgets.js";
 
-/** @import { Cluster, Cost, Health, Topic } from "./types.js" */
+/** @import { Cluster, Cost, Health } from "./types.js" */
 
 const MAX_WARNINGS = 10;
 
 export async function overviewPage() {
-  const [cluster, health, { topics }] = await Promise.all([
+  const [cluster, health, { topics, warning }] = await Promise.all([
     api.required(api.cluster()),
     api.required(api.health()),
-    api.required(api.topics()),
+    loadTopics(),
   ]);
   const cost = cluster.bucket ? api.deferred(api.cost()) : undefined;
-  /** @param {(topic: Topic) => number} value */
+  /** @param {(topic: (typeof topics)[number]) => number} value */
   const total = (value) => topics.reduce((sum, topic) => sum + value(topic), 0);
-  const largest = topics.toSorted((a, b) => b.remote_bytes + b.local_bytes - a.remote_bytes - a.local_bytes);
+  const largest = topics.toSorted((a, b) => b.total_bytes - a.total_bytes);
   const omitted = health.warnings.length - MAX_WARNINGS;
   return [
     heading("Overview", status(health)),
@@ -30,6 +30,7 @@ export async function overviewPage() {
       health.reasons.map((text) => notice(text, "bad")),
       cluster.stale && notice(`The list of nodes may be outdated: ${cluster.stale}`, "warn"),
       health.warnings.slice(0, MAX_WARNINGS).map((text) => notice(text, "warn")),
+      warning,
       omitted > 0 && notice(`/readyz lists ${format.count(omitted, "more warning")}`, "warn"),
     ),
     h(
@@ -64,7 +65,15 @@ function status({ reasons, warnings }) {
 function nodeTable({ nodes }) {
   return table("nodes", nodes, [
     ["Node", (n) => String(n.id)],
-    ["Status", (n) => n.status, (n) => [badge(n.status, n.status === "online" ? "good" : "bad"), n.drained && badge("drained", "warn"), n.controller && nodes.length > 1 && badge("controller")]],
+    [
+      "Status",
+      (n) => n.status,
+      (n) => [
+        badge(n.status, n.status === "online" ? "good" : "bad"),
+        n.drained && badge("drained", "warn"),
+        n.controller && nodes.length > 1 && badge("controller"),
+      ],
+    ],
     ["Kafka address", (n) => n.kafka],
     ["Rack", (n) => n.rack || "–"],
     ["Leads", (n) => n.leaders],

@@ -9,9 +9,9 @@ import { href, param } from "./route.js";
 import { switchTab } from "./switch.js";
 import { table } from "./table.js";
 import { tierMapTab } from "./tiermap.js";
-import { badge, card, empty, heading, meter, topicLink } from "./widgets.js";
+import { badge, card, empty, heading, meter, notice, topicLink } from "./widgets.js";
 
-/** @import { Topic } from "./types.js" */
+/** @import { Topic, TopicSize } from "./types.js" */
 
 const TABS = [
   { name: "", title: "Tier map", view: tierMapTab },
@@ -31,12 +31,33 @@ const badges = (topic) => [
   topic.configs["strandline.legal.hold"] === "true" && badge("legal hold", "warn"),
 ];
 
-export async function topicsPage() {
-  const { topics } = await api.required(api.topics());
-  return [heading("Topics"), card(format.count(topics.length, "topic"), topicTable(topics))];
+const UNKNOWN_SIZE = {
+  local_bytes: NaN,
+  remote_bytes: NaN,
+  total_bytes: NaN,
+  disk_only_bytes: NaN,
+  unavailable_partitions: 0,
+};
+
+/** Sizes come from every leader, so one unresponsive node must not block the list. */
+export async function loadTopics() {
+  const sized = await api.optional(api.topicsWithSizes());
+  const list = sized && !(sized instanceof Error) ? sized : await api.required(api.topics());
+  const topics = list.topics.map((topic) => ({ ...topic, ...(topic.size ?? UNKNOWN_SIZE) }));
+  const unavailable = topics.reduce((sum, topic) => sum + topic.unavailable_partitions, 0);
+  const problem =
+    sized instanceof Error
+      ? `Sizes are unavailable: ${sized.message}`
+      : unavailable > 0 && `Sizes omit ${format.count(unavailable, "unavailable partition")}`;
+  return { topics, warning: problem && notice(problem, "warn") };
 }
 
-/** @param {Topic[]} topics */
+export async function topicsPage() {
+  const { topics, warning } = await loadTopics();
+  return [heading("Topics"), warning, card(format.count(topics.length, "topic"), topicTable(topics))];
+}
+
+/** @param {(Topic & TopicSize)[]} topics */
 export function topicTable(topics) {
   if (topics.length === 0)
     return empty("There are no topics. Run ", h("code", {}, "strandline topic create NAME"), ".");

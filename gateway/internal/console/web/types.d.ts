@@ -19,7 +19,17 @@ export interface Cluster {
   bucket: string;
   disk: Disk;
 }
-export interface Node {id: number; status: string; drained: boolean; controller: boolean; rack: string; kafka: string; leaders: number; replicas: number; in_sync: number}
+export interface Node {
+  id: number;
+  status: string;
+  drained: boolean;
+  controller: boolean;
+  rack: string;
+  kafka: string;
+  leaders: number;
+  replicas: number;
+  in_sync: number;
+}
 export interface Disk {
   free_bytes: number;
   total_bytes: number;
@@ -52,6 +62,11 @@ export interface Topic {
   name: string;
   partitions: number;
   configs: { [name: string]: string };
+  size?: TopicSize;
+}
+export interface TopicSize {
+  unavailable_partitions: number;
+  total_bytes: number;
   local_bytes: number;
   remote_bytes: number;
   disk_only_bytes: number;
@@ -134,7 +149,7 @@ export interface Group {
   type: string;
   state: string;
   members: number;
-  lag: number;
+  lag?: number;
 }
 export interface GroupDetail {
   state: string;
