@@ -341,7 +341,7 @@ func TestHostileRequests(t *testing.T) {
 		"no body":                {"POST", "/v1/topics", "", []string{"Content-Type", "application/json"}, 400},
 		"number as a setting":    {"PATCH", "/v1/topics/orders/configs", `{"segment.bytes":5}`, nil, 400},
 		"unknown path":           {"GET", "/v2", "", nil, 404},
-		"root":                   {"GET", "/", "", nil, 404},
+		"unknown top-level path": {"GET", "/nothing", "", nil, 404},
 		"wrong method":           {"PUT", "/v1/topics", "{}", nil, 405},
 		"partition is a word":    {"GET", "/v1/topics/orders/partitions/x/segments", "", nil, 400},
 		"partition overflows":    {"GET", "/v1/topics/orders/partitions/4294967296/segments", "", nil, 400},
