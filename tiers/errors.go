@@ -142,6 +142,17 @@ func statesKind(err error, k Kind) bool {
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
+// Unlabeled gives err a kind without adding the kind's name to its text. Use it where the kind only
+// tells clients how to react, and would misstate the cause.
+func Unlabeled(kind Kind, err error) error { return unlabeled{err, kind} }
+
+type unlabeled struct {
+	error
+	kind Kind
+}
+
+func (u unlabeled) Unwrap() error { return &Error{Kind: u.kind, Err: u.error} }
+
 // KindOf returns the kind of the outermost Error in err's chain that has one,
 // Other if there is none.
 func KindOf(err error) Kind {

@@ -61,21 +61,24 @@ func clusterStatusCommand() *cobra.Command {
 }
 
 func checkCluster(c client.Cluster) error {
+	var problems []string
 	if c.Stale != "" {
-		return errors.New(c.Stale)
+		problems = append(problems, c.Stale)
+	}
+	if c.Leaderless > 0 {
+		problems = append(problems, fmt.Sprintf("%d of %d partitions have no leader", c.Leaderless, c.Partitions))
 	}
 	for _, n := range c.Nodes {
 		if n.Status != "online" {
-			return fmt.Errorf("node %d is %s", n.ID, n.Status)
-		}
-		if n.InSync < n.Replicas {
-			return fmt.Errorf("node %d has %d of %d replicas in sync", n.ID, n.InSync, n.Replicas)
+			problems = append(problems, fmt.Sprintf("node %d is %s", n.ID, n.Status))
+		} else if n.InSync < n.Replicas {
+			problems = append(problems, fmt.Sprintf("node %d has %d of %d replicas in sync", n.ID, n.InSync, n.Replicas))
 		}
 	}
-	if c.Leaderless > 0 {
-		return fmt.Errorf("%d of %d partitions have no leader", c.Leaderless, c.Partitions)
+	if len(problems) == 0 {
+		return nil
 	}
-	return nil
+	return errors.New(strings.Join(problems, "; "))
 }
 
 func printCluster(w io.Writer, c client.Cluster) error {

@@ -50,7 +50,7 @@ retention policy again with the recorded input; "same" means that the result is 
 
 func printJournal(w io.Writer, all []client.PolicyDecision) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "TIME\tPARTITION\tPOLICY\tSETTINGS\tEXPIRED\tFREED\tNOT DONE\tREPLAY")
+	fmt.Fprintln(tw, "TIME\tPARTITION\tPOLICY\tSETTINGS\tEXPIRED\tEVICTED\tOVERRULED\tREPLAY")
 	for _, d := range all {
 		replay := d.Replay
 		if replay == "" {

@@ -61,12 +61,12 @@ Expired segments stay in the bucket, as trash, for strandline.retention.policy.g
 
 func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "PARTITION\tPOLICY\tSTATE\tLAST PASS\tEXPIRED\tFREED\tCUT\tWHY")
+	fmt.Fprintln(tw, "PARTITION\tPOLICY\tSTATE\tLAST PASS\tEXPIRED\tEVICTED\tOVERRULED\tWHY")
 	for _, t := range all {
 		name := t.Name
 		switch {
 		case t.Digest == "":
-			human.Fprintf(tw, "%s\t-\tretention.* decides\t-\t-\t-\t-\t-\n", t.Topic)
+			human.Fprintf(tw, "%s\t-\tno retention policy\t-\t-\t-\t-\t-\n", t.Topic)
 		case name == "":
 			name = t.Digest
 		}

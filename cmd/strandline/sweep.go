@@ -85,37 +85,3 @@ func printSweep(w io.Writer, r client.Sweep) {
 	}
 	human.Fprintf(w, "deleted %d objects\n", r.Deleted)
 }
-
-func topicReopenCommand() *cobra.Command {
-	var a adminFlags
-	var acceptLoss bool
-	cmd := &cobra.Command{
-		Use:   "reopen TOPIC/PARTITION",
-		Short: "Reopen an offline partition, or accept the loss of unreadable offsets",
-		Long: `The node retries offline partitions with backoff. This command retries immediately and
-reports the result. An online partition stays online.
-
-If acknowledged records are missing from the end of the log, the partition stays offline.
---accept-loss resumes after them, and their offsets are never reused.
-
---accept-loss also gives up the unreadable ranges that "strandline segments" lists,
-on a serving partition too. Intact batches are kept, and consumers skip the rest.
-This cannot be undone.`,
-		Example: "  strandline topic reopen orders/0",
-		Args:    exactly("TOPIC/PARTITION"),
-		RunE: func(c *cobra.Command, args []string) error {
-			topic, partition, err := parsePartition(args[0])
-			if err != nil {
-				return err
-			}
-			if err := a.client().Reopen(c.Context(), topic, partition, acceptLoss); err != nil {
-				return err
-			}
-			_, err = human.Fprintf(c.OutOrStdout(), "partition %s is online\n", args[0])
-			return err
-		},
-	}
-	a.add(cmd)
-	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "reopen even if acknowledged records are lost")
-	return cmd
-}

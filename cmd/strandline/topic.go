@@ -178,6 +178,10 @@ func topicDescribeCommand() *cobra.Command {
 			tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 			fmt.Fprintln(tw, "PARTITION\tSTATE\tEPOCH\tLOG START\tLOCAL START\tREMOTE END\tHIGH WATERMARK\tLOG END\tLOCAL\tREMOTE\tDISK ONLY")
 			for _, p := range t.Detail {
+				if p.State == "offline" && p.LogEnd == 0 { // the offsets are unknown
+					human.Fprintf(tw, "%d\t%s\t%d\t-\t-\t-\t-\t-\t-\t-\t-\n", p.Index, p.State, p.LeaderEpoch)
+					continue
+				}
 				human.Fprintf(tw, "%d\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s in %d\t%s in %d\t%s\n", p.Index, p.State, p.LeaderEpoch, p.LogStart, p.LocalLogStart,
 					p.RemoteEnd, p.HighWatermark, p.LogEnd, humanBytes(p.LocalBytes), p.LocalSegments, humanBytes(p.RemoteBytes), p.RemoteSegments, diskOnlyText(p))
 			}
@@ -185,6 +189,9 @@ func topicDescribeCommand() *cobra.Command {
 				return err
 			}
 			for _, p := range t.Detail {
+				if p.Unreadable != "" {
+					human.Fprintf(w, "partition %d: offsets %s are unreadable: run `strandline verify`\n", p.Index, p.Unreadable)
+				}
 				if p.Reason != "" {
 					human.Fprintf(w, "partition %d: %s\n", p.Index, p.Reason)
 				}

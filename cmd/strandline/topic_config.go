@@ -104,7 +104,7 @@ func warnIdle(c *cobra.Command, a *adminFlags, topic string, changes map[string]
 		return err
 	}
 	for _, e := range entries {
-		if _, changed := changes[e.Name]; changed && strings.Contains(e.Doc, "ithout effect") {
+		if _, changed := changes[e.Name]; changed && strings.Contains(e.Doc, "Stored without effect.") {
 			human.Fprintf(c.ErrOrStderr(), "note: %s is stored, but without effect in this version\n", e.Name)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func topicRollCommand() *cobra.Command {
-	cmd := partitionsCommand("closed", nil, func(ctx context.Context, a *client.Client, topic string, p int32) (int64, error) {
+	cmd := partitionsCommand("rolled the active segments", nil, func(ctx context.Context, a *client.Client, topic string, p int32) (int64, error) {
 		return 0, a.Roll(ctx, topic, p)
 	})
 	cmd.Use = "roll TOPIC/PARTITION | TOPIC"

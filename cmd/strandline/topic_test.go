@@ -23,9 +23,10 @@ import (
 // the first one with four records whose times are not in order, two of them in
 // the bucket.
 type shell struct {
-	t     *testing.T
-	admin string
-	stdin io.Reader // nil: there is none
+	bucket *memory.Bucket
+	t      *testing.T
+	admin  string
+	stdin  io.Reader // nil: there is none
 }
 
 func newShell(t *testing.T) *shell {
@@ -33,7 +34,8 @@ func newShell(t *testing.T) *shell {
 	c := gateway.DefaultConfig()
 	c.DataDir, c.Bucket = "/data", "memory:"
 	c.Kafka.Listen, c.Admin.Listen = "127.0.0.1:0", "127.0.0.1:0"
-	n, err := gateway.Start(t.Context(), c, gateway.Deps{FS: mem.New(), Bucket: memory.New()})
+	bucket := memory.New()
+	n, err := gateway.Start(t.Context(), c, gateway.Deps{FS: mem.New(), Bucket: bucket})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +46,7 @@ func newShell(t *testing.T) *shell {
 			t.Error(err)
 		}
 	})
-	s := &shell{t: t, admin: n.AdminAddr()}
+	s := &shell{t: t, admin: n.AdminAddr(), bucket: bucket}
 	s.must("topic", "create", "orders", "--partitions", "2", "--set", "retention.ms=-1")
 	cl, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr()), kgo.DefaultProduceTopic("orders"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
@@ -282,7 +284,7 @@ func TestRollAndCopyCommands(t *testing.T) {
 	if end := remoteEnd(); end != 2 {
 		t.Fatalf("the bucket ends at %d, want 2", end)
 	}
-	if out := s.must("topic", "roll", "orders"); !strings.Contains(out, "closed, partitions [0 1]") {
+	if out := s.must("topic", "roll", "orders"); !strings.Contains(out, "rolled the active segments, partitions [0 1]") {
 		t.Error(out)
 	}
 	if out := s.must("topic", "copy", "orders/0", "--json"); !strings.Contains(out, `"topic"`) || strings.Contains(out, "disk_only") {

@@ -122,7 +122,7 @@ func printVerified(w io.Writer, results []verifyResult) error {
 			human.Fprintf(w, "%s/%d: not verified: %s\n", r.Topic, r.Partition, r.Error)
 		}
 	}
-	human.Fprintf(w, "partitions: %d, segments: %d, repaired: %d, unreadable: %d\n", len(results), segments, repairs, unreadable)
+	human.Fprintf(w, "partitions: %d, local and remote segments: %d, repaired: %d, unreadable: %d\n", len(results), segments, repairs, unreadable)
 	switch {
 	case unreadable > 0:
 		return errors.New("some offsets are unreadable: restore them and verify again, or give them up with `strandline topic reopen TOPIC/PARTITION --accept-loss`")

@@ -11,7 +11,7 @@ import (
 func TestVerifyCommand(t *testing.T) {
 	s := newShell(t)
 	stdout, stderr, code := s.run("verify")
-	if code != 0 || stdout != "partitions: 2, segments: 1, repaired: 0, unreadable: 0\n" || !strings.Contains(stderr, "[2/2] orders/1") {
+	if code != 0 || stdout != "partitions: 2, local and remote segments: 1, repaired: 0, unreadable: 0\n" || !strings.Contains(stderr, "[2/2] orders/1") {
 		t.Errorf("exit %d: %s%s", code, stdout, stderr)
 	}
 	if got := decode[[]verifyResult](t, s.must("verify", "orders/0", "--deep", "--json")); len(got) != 1 || got[0].Segments != 3 || got[0].Bytes == 0 {
@@ -22,4 +22,17 @@ func TestVerifyCommand(t *testing.T) {
 	if printVerified(io.Discard, []verifyResult{{Unreadable: []client.Unreadable{{From: 1, End: 2}}}}) == nil {
 		t.Error("an unreadable range does not fail the command")
 	}
+}
+
+func TestUnreadableRangeIsNamedUntilAccepted(t *testing.T) {
+	s := newShell(t)
+	s.must("topic", "config", "orders", "--set", "local.retention.bytes=1")
+	s.must("topic", "retain", "orders")
+	if err := s.bucket.Delete(t.Context(), s.bucket.Keys("topics/")...); err != nil {
+		t.Fatal(err)
+	}
+	s.refused(1, "unreadable", "verify", "orders")
+	s.shows("offsets [0,2) are unreadable", "topic", "describe", "orders")
+	s.shows("offsets [0,2) remain unreadable", "topic", "reopen", "orders/0")
+	s.shows("accepted the loss of the unreadable records in [0,2)", "topic", "reopen", "orders/0", "--accept-loss")
 }

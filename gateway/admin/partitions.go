@@ -2,8 +2,10 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
@@ -49,6 +51,11 @@ func (s *Server) partition(ctx context.Context, t control.Topic, p control.Parti
 			out.RemoteSegments++
 		}
 	}
+	var unreadable []string
+	for _, d := range owner.Damage() {
+		unreadable = append(unreadable, fmt.Sprintf("[%d,%d)", d.From, d.End))
+	}
+	out.Unreadable = strings.Join(unreadable, ", ")
 	if why := s.o.Broker.ReadOnly(); why != nil {
 		out.State, out.Reason = "read-only", why.Error()
 	}

@@ -173,9 +173,17 @@ func (s *topicSettings) alter(t control.Topic, ops []ConfigOp, replace bool) (ma
 	}
 	delete(next, previousPolicy)
 	delete(next, previousCompaction)
+	// A topic that came from a cluster keeps a value that a single node would not accept.
+	inSync, inherited := next[minInSync]
+	if inherited = inherited && inSync == t.Configs[minInSync]; inherited {
+		delete(next, minInSync)
+	}
 	next, err := s.check(op, t.Name, next)
 	if err != nil {
 		return nil, err
+	}
+	if inherited {
+		next[minInSync] = inSync
 	}
 	s.remember(t.Configs, next)
 	if seen[previousCompaction] {

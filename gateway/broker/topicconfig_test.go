@@ -501,3 +501,14 @@ func TestSettingsAreText(t *testing.T) {
 		t.Errorf("%v, %.200q", err, rep.Damaged)
 	}
 }
+
+func TestTopicFromAClusterAcceptsOtherChanges(t *testing.T) {
+	s, _ := newTopicSettings(true, nil)
+	topic := control.Topic{Configs: map[string]string{minInSync: "2"}}
+	if next, err := s.alter(topic, []ConfigOp{{"retention.ms", OpSet, new("5")}}, false); err != nil || next[minInSync] != "2" {
+		t.Errorf("%v, %v", next, err)
+	}
+	if _, err := s.alter(topic, []ConfigOp{{minInSync, OpSet, new("3")}}, false); err == nil {
+		t.Error("a single node accepted a new value above 1")
+	}
+}

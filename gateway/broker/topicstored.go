@@ -22,7 +22,7 @@ func replicasInSync() TopicSetting {
 func storedSettings() []TopicSetting {
 	list := []TopicSetting{
 		fixed(minInSync, minInSync, TypeInt, "1", "a single node holds one copy: set topics.accept_any_replication to accept more anyway",
-			"Copies that acks=all waits for. A single node holds one. With topics.accept_any_replication, larger values are accepted and act as 1."),
+			"Minimum number of in-sync replicas for acks=all. A cluster accepts larger values. On a single node they need topics.accept_any_replication, and act as 1."),
 		boolean("preallocate", "log.preallocate", "false", "Whether a new segment file is preallocated. Strandline reserves space as the log grows.", nil),
 		boolean("unclean.leader.election.enable", "unclean.leader.election.enable", "false", "Whether an out-of-sync replica is elected when no in-sync replica is online, which can lose records. It has no effect on a single node.",
 			func(*partition.Config, bool) {}), // applied by the controller

@@ -32,8 +32,10 @@ func (g *bucketGuard) fence(reason error) {
 	if !g.fenced.CompareAndSwap(nil, e) {
 		return
 	}
-	g.o.Log.Error("node fenced: it lost its claim on the bucket and stops serving. "+
-		"If another node took the claim unexpectedly, two nodes share one bucket prefix: stop both, then start the one that should stay", "err", reason)
+	if g.o.Cluster == nil { // a member logs why it left
+		g.o.Log.Error("node fenced: it lost its claim on the bucket and stops serving. "+
+			"If another node took the claim unexpectedly, two nodes share one bucket prefix: stop both, then start the one that should stay", "err", reason)
+	}
 	for _, s := range g.catalog.Load().slots() {
 		s.state.Load().fence(e)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -109,6 +110,9 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 				"the bucket belongs to cluster %s (node %d, since %s) and this node to cluster %s: choose another bucket or "+
 					"prefix, or restore that cluster with `strandline rebuild` into an empty data directory",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), o.Cluster)
+		case o.Known != nil && !o.Known(old.Instance) && old.Shared():
+			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
+				"the bucket has belonged to a cluster on PostgreSQL since %s: start the node with --control and that database's URL", old.At.Format(time.RFC3339))
 		case o.Known != nil && !o.Known(old.Instance):
 			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
 				"this data directory is out of date: another data directory of cluster %s has claimed the bucket "+
@@ -294,3 +298,9 @@ func claimError(op string, b remote.Bucket, err error) error {
 	}
 	return tiers.E(tiers.RemoteUnavailable, op, b.String(), "%w", err)
 }
+
+// SharedInstancePrefix begins the instance of a claim that belongs to a cluster's database.
+const SharedInstancePrefix = "cluster-"
+
+// Shared reports whether a cluster holds the claim. It keeps it even while all its nodes are stopped.
+func (r ClaimRecord) Shared() bool { return strings.HasPrefix(r.Instance, SharedInstancePrefix) }

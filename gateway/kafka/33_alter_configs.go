@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -83,6 +84,8 @@ func (s *Server) alter(ctx context.Context, seen map[resource]bool, r resource, 
 	switch {
 	case twice:
 		return tiers.E(tiers.InvalidRequest, "alter configs", r.name, "the request names this resource twice")
+	case r.kind == kmsg.ConfigResourceTypeBroker && len(ops) > 0 && !slices.ContainsFunc(ops, func(op broker.ConfigOp) bool { return op.Op != broker.OpDelete }):
+		return nil // no dynamic value exists; kafka-reassign-partitions --verify always deletes its throttles
 	case r.kind == kmsg.ConfigResourceTypeBroker:
 		return tiers.E(tiers.InvalidRequest, "alter configs", "broker "+r.name,
 			"node settings are static: change the configuration file and restart the node")

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/strandline-io/strandline/gateway/internal/access"
@@ -10,8 +11,8 @@ import (
 //
 //   - v2: flexible
 //
-// A node has one directory for partitions, so what is here is where it should be. Any other
-// is LOG_DIR_NOT_FOUND (57), the bucket too: what is copied there says the policy.
+// A node has one directory, so nothing moves. Any other is LOG_DIR_NOT_FOUND (57). A replica that has
+// not arrived yet is REPLICA_NOT_AVAILABLE (9), which tools retry.
 func (s *Server) alterReplicaLogDirs(c *call) response {
 	req, _ := c.req.(*kmsg.AlterReplicaLogDirsRequest)
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
@@ -27,7 +28,9 @@ func (s *Server) alterReplicaLogDirs(c *call) response {
 				rp.Partition, rp.ErrorCode = index, firstError(denied, codeNoLogDir)
 				if denied == codeNone && d.Dir == only {
 					_, err := s.dir.Log(t.Topic, index)
-					rp.ErrorCode = codeOf(err)
+					if rp.ErrorCode = codeOf(err); rp.ErrorCode == codeNotLeader {
+						rp.ErrorCode = kerr.ReplicaNotAvailable.Code
+					}
 				}
 				c.audit(access.Topic, t.Topic, rp.ErrorCode, "partition", index)
 				code = firstError(code, rp.ErrorCode)

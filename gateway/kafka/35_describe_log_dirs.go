@@ -13,10 +13,9 @@ import (
 //   - v4: bytes of the disk (KIP-827)
 //   - v5: directories that take no new partitions; there are none
 //
-// A node has one directory, and beside it, as if it were another one, the bucket: there a
-// partition has what was copied, and its lag is what was not yet. What is in both
-// counts in both. No topics: all, if the list is null. What does not exist, is not open
-// here, or has nothing in the bucket is left out, as Kafka does.
+// A single node lists the bucket as a second directory, with the uploaded bytes and the upload lag.
+// A cluster does not, because reassignment tools would take it for a replica's location. Null topics
+// select all. Partitions that are not open here are omitted, as in Kafka.
 func (s *Server) describeLogDirs(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeLogDirsRequest)
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
@@ -29,7 +28,7 @@ func (s *Server) describeLogDirs(c *call) response {
 	d.Dir, d.ErrorCode, d.TotalBytes, d.UsableBytes = at.Path, codeOf(at.Err), at.Total, at.Free
 	d.Topics = s.sizes(req, onDisk)
 	resp.Dirs = []kmsg.DescribeLogDirsResponseDir{d}
-	if at.Bucket != "" {
+	if at.Bucket != "" && s.member == nil {
 		b := kmsg.NewDescribeLogDirsResponseDir()
 		b.Dir, b.Topics = at.Bucket, s.sizes(req, inBucket)
 		resp.Dirs = append(resp.Dirs, b)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -34,7 +35,7 @@ func (c *conn) admitPeer() bool {
 	node, err := c.identify()
 	switch {
 	case err == nil:
-	case c.half.stopping.Load():
+	case c.half.stopping.Load() || errors.Is(err, io.EOF): // the peer gave up, or only probed the port
 		return false
 	default:
 		c.srv.metrics.protocol.WithLabelValues("peer").Inc()

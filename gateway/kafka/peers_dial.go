@@ -64,7 +64,7 @@ func (d Dialer) connect(ctx context.Context, n control.NodeInfo) (*peer, error) 
 		return nil, tiers.E(tiers.InvalidConfig, op, p.place, "%w", err)
 	}
 	if n.Peer == "" {
-		return nil, tiers.E(tiers.NotLeader, op, p.place, "the node has not announced an inter-node address")
+		return nil, tiers.E(tiers.NotLeader, op, fmt.Sprint(n.ID), "the node has not announced an inter-node address")
 	}
 	dial := d.Dial
 	if dial == nil {
@@ -74,7 +74,7 @@ func (d Dialer) connect(ctx context.Context, n control.NodeInfo) (*peer, error) 
 	defer cancel()
 	var err error
 	if p.nc, err = dial(within, n.Peer); err != nil {
-		return nil, tiers.E(tiers.TimedOut, op, p.place, "%w", err)
+		return nil, tiers.E(tiers.Other, op, p.place, "%w", tiers.Unlabeled(tiers.TimedOut, err))
 	}
 	if err := p.prove(within); err != nil {
 		drop(p.nc)

@@ -137,7 +137,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	if err := tw.Flush(); err != nil {
 		return 0, err
 	}
-	human.Fprintf(&b, "%d partitions, %d segments (%d adopted), %d offsets, %d bytes, %d committed offsets\n",
+	human.Fprintf(&b, "%d partitions, %d segments (%d adopted, that is, uploaded after the snapshot), %d offsets, %d bytes, %d committed offsets\n",
 		len(r.Partitions), segments, adopted, records, bytes, r.Restored)
 	if r.InPlace {
 		fmt.Fprintln(&b, "these totals cover the bucket only; local records are kept, including those not yet uploaded")
@@ -173,7 +173,9 @@ func (r *Report) head(b *strings.Builder) {
 		what = "dry run, nothing was changed: would rebuild"
 	}
 	human.Fprintf(b, "%s cluster %s from %s\n", what, r.Cluster, r.Bucket)
-	if h := r.Holder; h != nil {
+	if h := r.Holder; h != nil && h.Shared() {
+		human.Fprintf(b, "the bucket was held by a cluster on PostgreSQL since %s (generation %d); a rebuild fences any of its nodes that still run\n", stamp(h.At), h.Generation)
+	} else if h != nil {
 		state := "it had not released the bucket and is fenced from now on"
 		if h.Released {
 			state = "it had stopped cleanly"
@@ -212,7 +214,11 @@ func (r *Report) details(b *strings.Builder) {
 			if q.Loss {
 				what = "not served"
 			}
-			human.Fprintf(b, "%s: %s-%d [%d,%d) %s: %s\n", what, p.Topic, p.Index, q.Base, q.End, q.Segment, q.What)
+			offsets := fmt.Sprintf("[%d,%d)", q.Base, q.End)
+			if q.End <= q.Base { // only the key was read
+				offsets = fmt.Sprint("from ", q.Base)
+			}
+			human.Fprintf(b, "%s: %s-%d %s %s: %s\n", what, p.Topic, p.Index, offsets, q.Segment, q.What)
 		}
 	}
 	for _, o := range r.Offsets {

@@ -80,6 +80,10 @@ func TestReassignAndRemoveNode(t *testing.T) {
 		})
 	}
 
+	// kafka-reassign-partitions also records the replicas' directories, and clears its throttles.
+	r.equal("log directories", len(result(adm.DescribeBrokerLogDirs(r.ctx(), 1, nil))(r)), 1)
+	r.must(result(adm.AlterBrokerConfigs(r.ctx(), []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: "leader.replication.throttled.rate"}}, 1))(r)[0].Err)
+
 	r.equal("unknown node", r.reassign(adm, "t", 2, 9), kerr.InvalidReplicaAssignment)
 	r.equal("nothing to cancel", r.reassign(adm, "t"), kerr.NoReassignmentInProgress)
 	r.must(r.reassign(adm, "t", 3, 2))
@@ -143,6 +147,7 @@ func TestElectLeaders(t *testing.T) {
 	r.start(2)
 	r.equal("partitions without a leader", result(r.admin(2).Cluster(r.ctx()))(r).Leaderless, 1)
 	r.must(elect(kadm.ElectLiveReplica))
+	r.awaitLog(2, "unclean leader election")
 	r.expect("t", values("v", 0, 20))
 }
 

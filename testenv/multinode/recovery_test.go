@@ -109,7 +109,7 @@ func TestSingleNodeMovesToPostgres(t *testing.T) {
 	r.rejected(err, "export again")
 	r.cli("control", "export", current, "--data-dir", dir)
 	r.cli("control", "import", current, "--control", r.pg.URL("first"))
-	r.rejected(r.tryStart(1), "another data directory")
+	r.rejected(r.tryStart(1), "start the node with --control")
 
 	r.schema = "first"
 	r.rejected(r.tryStart(1, "STRANDLINE_NODE_ID=7"), "check node.id")

@@ -29,7 +29,7 @@ type RecordErrors struct {
 const mostErrors = 100
 
 func (e *RecordErrors) Error() string {
-	return fmt.Sprintf("%d of its records are invalid, the first at index %d: %s", e.All, e.First[0].Index, e.First[0].Reason)
+	return fmt.Sprintf("record %d of the batch is invalid (%d in total): %s", e.First[0].Index, e.All, e.First[0].Reason)
 }
 
 // violations collects the records of a batch that break the rules.

@@ -32,7 +32,7 @@ func (p *opening) checkLineage(segs []*segment) error {
 			return err
 		}
 	}
-	p.o.Log.Warn("the leader epoch checkpoint contradicts the batches; rebuilding it", "lineage", p.ends)
+	p.o.Log.Warn("the leader epoch checkpoint contradicts the batches; rebuilding it", "lineage", p.ends.String())
 	var err error
 	p.decided = false
 	p.earlier, err = p.o.earlier(p.found[0].base)

@@ -291,7 +291,7 @@ func (p *opening) readLineage(first tiers.Offset) error {
 		p.began = lineage[0].Start
 	}
 	if !p.decided {
-		p.o.Log.Warn("leader epoch checkpoint is corrupt or incomplete; rebuilding it from the log", "file", file, "lineage", lineage, "below_the_disk", p.earlier, "err", derr)
+		p.o.Log.Warn("leader epoch checkpoint is corrupt or incomplete; rebuilding it from the log", "file", file, "lineage", lineage.String(), "remote_lineage", p.earlier.String(), "err", derr)
 	}
 	return nil
 }

@@ -274,7 +274,7 @@ func (r cleanDone) on(s *state) {
 		// A retry reads the log again, so the delay grows to about an hour by default.
 		cl.retry.at = s.now().Add(cmp.Or(cl.deps.CheckInterval, DefaultCleanerInterval) << min(cl.retry.failures, 8))
 		cl.retry.failures++
-		s.log.Warn("compaction failed", "failures", cl.retry.failures, "retry_at", cl.retry.at, "err", r.result.Err)
+		s.log.Warn("compaction failed", "failures", cl.retry.failures, "retry_at", cl.retry.at.UTC().Format(time.RFC3339), "err", r.result.Err)
 	case r.result.Probation:
 		if r.invalid(s) != nil {
 			return

@@ -334,7 +334,7 @@ func (up *uploader) fail(s *state, seg tiers.RemoteSegment, err error) {
 			logAt = s.log.Warn
 		}
 	}
-	logAt("segment upload failed and will be retried; produce and local reads are unaffected",
+	logAt("segment upload failed and will be retried",
 		"base", seg.Base, "end", seg.End, "id", seg.ID, "failures", up.retry.failures, "err", err)
 	up.failWaiters(tiers.E(copyKind(err), "copy", s.place, "segment [%d,%d): %w", seg.Base, seg.End, err))
 }

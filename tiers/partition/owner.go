@@ -194,6 +194,7 @@ type Owner struct {
 
 	config           atomic.Pointer[Config] // what Append validates with
 	view             atomic.Pointer[View]
+	gapLogged        atomic.Int64 // when a read last logged a missing offset, in Unix nanoseconds
 	subs             subscribers
 	progress         *progressTracker    // of the other replicas
 	appendBudget     *semaphore.Weighted // bytes of appends in progress

@@ -9,9 +9,11 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"sort"
+	"time"
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
@@ -49,8 +51,11 @@ func (o *Owner) notCovered(v *View, r ReadRequest, from tiers.Offset) (ReadResul
 		return res, tiers.E(tiers.OffsetOutOfRange, "read", o.place, "offset %d was removed: the log starts at %d", r.From, newest.LogStart)
 	}
 	o.deps.Metrics.hole()
-	o.deps.Log.Error("offset is missing from every tier", "partition", o.place, "offset", from, "log_start", v.LogStart, "local_log_start", v.LocalLogStart, "remote_end", v.RemoteEnd)
-	return res, tiers.E(tiers.NotLeader, "read", o.place, "no remote segment holds offset %d", from)
+	if now, last := o.deps.Now().UnixNano(), o.gapLogged.Load(); now-last >= int64(time.Minute) && o.gapLogged.CompareAndSwap(last, now) {
+		o.deps.Log.Error("offset is missing from every tier", "offset", from, "log_start", v.LogStart, "local_log_start", v.LocalLogStart, "remote_end", v.RemoteEnd)
+	}
+	// NotLeader makes Kafka clients retry instead of skipping the offset.
+	return res, tiers.Unlabeled(tiers.NotLeader, fmt.Errorf("read %s: offset %d is missing from every tier: restore its objects, or skip it with `strandline topic reopen --accept-loss`", o.place, from))
 }
 
 // readPiece reads whole batches of one segment. found is false if the piece has no batch at or

@@ -57,6 +57,8 @@ type Partition struct {
 	Index  int32  `json:"index"`
 	State  string `json:"state"`  // "online", or "offline" or "read-only" with a reason
 	Reason string `json:"reason"` // empty while online
+	// Unreadable lists the damaged or missing offset ranges, as in "[10,20), [40,41)".
+	Unreadable string `json:"unreadable"`
 
 	LeaderEpoch   int32 `json:"leader_epoch"`
 	HistoryGen    int32 `json:"history_gen"`

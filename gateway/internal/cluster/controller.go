@@ -45,7 +45,7 @@ func (m *Member) reconcile(ctx context.Context, ids []tiers.TopicID) (control.Re
 				if t.Partitions[i] = q; q.Leader != p.Leader {
 					elected++
 				}
-				if !inBucket(p) && !in(replicated(p).InSync)(q.Leader) || p.Placement.DiskLost != q.Placement.DiskLost {
+				if isUnclean(p, q) {
 					unclean = append(unclean, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())
 				}
 			}
@@ -55,10 +55,20 @@ func (m *Member) reconcile(ctx context.Context, ids []tiers.TopicID) (control.Re
 	if err == nil && elected > 0 {
 		m.o.Log.Info("elected partition leaders", "partitions", elected)
 	}
-	if err == nil && len(unclean) > 0 {
-		m.o.Log.Error("unclean leader election; acknowledged records may be lost", "partitions", unclean)
+	if err == nil {
+		m.logUnclean(unclean)
 	}
 	return rev, err
+}
+
+func isUnclean(before, after control.Partition) bool {
+	return !inBucket(before) && !in(replicated(before).InSync)(after.Leader) || before.Placement.DiskLost && !after.Placement.DiskLost
+}
+
+func (m *Member) logUnclean(partitions []string) {
+	if len(partitions) > 0 {
+		m.o.Log.Error("unclean leader election; acknowledged records may be lost", "partitions", partitions)
+	}
 }
 
 // reconcileNow applies the election rules and waits until all nodes know the result.

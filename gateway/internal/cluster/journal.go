@@ -36,7 +36,7 @@ func Bind(ctx context.Context, store Store, b remote.Bucket, replaces string, em
 // the database, whichever node is the controller. Nodes that start together take the same claim.
 func takeClaim(ctx context.Context, store Store, b remote.Bucket, node tiers.NodeID) error {
 	s, err := update(ctx, store, func(s *State) error {
-		s.Claim.Instance = cmp.Or(s.Claim.Instance, "cluster-"+uuid.NewString())
+		s.Claim.Instance = cmp.Or(s.Claim.Instance, control.SharedInstancePrefix+uuid.NewString())
 		return nil
 	})
 	if err != nil {

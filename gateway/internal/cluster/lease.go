@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,9 +39,9 @@ func (m *Member) Err() error {
 	case m.life.Err() != nil:
 		return tiers.E(tiers.NotLeader, "serve", "", "%w", context.Cause(m.life))
 	case !g.valid(m.o.Lease):
-		return tiers.E(tiers.NotLeader, "serve", "", "node %d has not renewed its lease in the control database since %s", m.o.Node, g.at.UTC().Format(time.RFC3339))
+		return tiers.Unlabeled(tiers.NotLeader, fmt.Errorf("node %d has not renewed its lease in the control database since %s", m.o.Node, g.at.UTC().Format(time.RFC3339)))
 	case m.applied.Load().Leaders < g.catchUp:
-		return tiers.E(tiers.NotLeader, "serve", "", "node %d is loading the current partition leaders", m.o.Node)
+		return tiers.Unlabeled(tiers.NotLeader, fmt.Errorf("node %d is loading the current partition leaders", m.o.Node))
 	}
 	return nil
 }

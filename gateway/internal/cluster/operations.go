@@ -141,7 +141,9 @@ func (m *Member) Apply(ctx context.Context, op string, rules map[tiers.Partition
 	for id := range rules {
 		ids, errs[id] = append(ids, id.Topic), tiers.E(tiers.UnknownTopicOrPartition, op, id.String(), "the partition does not exist")
 	}
+	var unclean []string
 	rev, err := m.edit(ctx, ids, func(s *State, topics []control.Topic) error {
+		unclean = nil
 		for _, t := range topics {
 			for i, p := range t.Partitions {
 				id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
@@ -152,7 +154,9 @@ func (m *Member) Apply(ctx context.Context, op string, rules map[tiers.Partition
 					errs[id] = tiers.E(tiers.Other, op, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String(), "%w", err)
 				} else if !q.SameLeadership(p) {
 					q.Epoch++
-					t.Partitions[i] = q
+					if t.Partitions[i] = q; isUnclean(p, q) {
+						unclean = append(unclean, tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String())
+					}
 				}
 			}
 		}
@@ -164,6 +168,7 @@ func (m *Member) Apply(ctx context.Context, op string, rules map[tiers.Partition
 		}
 		return errs
 	}
+	m.logUnclean(unclean)
 	m.Propagate(ctx, Progress{Leaders: rev})
 	return errs
 }

@@ -6,6 +6,7 @@ package mesh
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"strconv"
@@ -71,7 +72,7 @@ func (m *Mesh) Handle(pattern string, h http.Handler) {
 // is offline, and with TimedOut if the node may have received the request.
 func (m *Mesh) Do(node tiers.NodeID, r *http.Request) (*http.Response, error) {
 	if !m.o.Online(node) {
-		return nil, tiers.E(tiers.NotLeader, "", "", "node %d is offline: see `strandline cluster status`", node)
+		return nil, tiers.Unlabeled(tiers.NotLeader, fmt.Errorf("node %d is offline: see `strandline cluster status`", node))
 	}
 	r.URL.Scheme, r.URL.Host = "http", strconv.Itoa(int(node))
 	resp, err := m.transport.RoundTrip(r)
@@ -82,7 +83,7 @@ func (m *Mesh) Do(node tiers.NodeID, r *http.Request) (*http.Response, error) {
 }
 
 func noResponse(node tiers.NodeID, err error) error {
-	return tiers.E(tiers.TimedOut, "", "", "node %d did not respond: %w", node, err)
+	return tiers.Unlabeled(tiers.TimedOut, fmt.Errorf("node %d did not respond: %w", node, err))
 }
 
 // Serve serves an authenticated connection until it is closed. When draining ends, requests in flight

@@ -26,15 +26,6 @@ type result[Out any] struct {
 	Kind  tiers.Kind `json:"kind,omitempty"`
 }
 
-// remoteError has the text and the kind of another node's error.
-type remoteError struct {
-	text string
-	kind tiers.Kind
-}
-
-func (e remoteError) Error() string { return e.text }
-func (e remoteError) Unwrap() error { return &tiers.Error{Kind: e.kind} }
-
 // Register offers f to the other nodes under a unique name.
 func Register[In, Out any](m *Mesh, name string, f func(context.Context, In) (Out, error)) Method[In, Out] {
 	method := Method[In, Out]{m, "/call/" + name, f}
@@ -111,7 +102,7 @@ func (m Method[In, Out]) batch(ctx context.Context, node tiers.NodeID, ins []In)
 			continue
 		}
 		if outs[i] = results[i].Value; results[i].Error != "" {
-			errs[i] = remoteError{results[i].Error, results[i].Kind}
+			errs[i] = tiers.Unlabeled(results[i].Kind, errors.New(results[i].Error))
 		}
 	}
 	return outs, errs
