@@ -430,7 +430,7 @@ func (d *Disk) Close() error {
 	if d.closed {
 		return nil
 	}
-	err := cmp.Or(d.FlushJournal(), d.write())
+	err := cmp.Or(d.closeJournal(), d.write())
 	if err == nil {
 		err = d.mark()
 	}

@@ -45,13 +45,16 @@ type handle struct {
 	syncErr error // guarded by syncing
 }
 
-// SyncData keeps failing once it has failed. The kernel reports a write error only once, and both the
+func (h *handle) Sync() error     { return h.syncWith(h.File.Sync) }
+func (h *handle) SyncData() error { return h.syncWith(h.File.SyncData) }
+
+// syncWith keeps failing once it has failed. The kernel reports a write error only once, and both the
 // log and the commit journal must see it.
-func (h *handle) SyncData() error {
+func (h *handle) syncWith(flush func() error) error {
 	h.syncing.Lock()
 	defer h.syncing.Unlock()
 	if h.syncErr == nil {
-		h.syncErr = h.File.SyncData()
+		h.syncErr = flush()
 	}
 	return h.syncErr
 }

@@ -2,7 +2,6 @@ package local
 
 import (
 	"cmp"
-	"maps"
 	"path"
 	"runtime"
 	"slices"
@@ -39,13 +38,15 @@ type journal struct {
 	committing atomic.Int32 // calls of Log.Commit in progress
 	due        chan struct{}
 	flushing   turn
-	writing    turn // its holder may write to a file and owns the file's handle and sizes
+	closeErr   error // of the last flush; guarded by flushing
+	writing    turn  // its holder may write to a file and owns the file's handle and sizes
 
 	entries, groups Buffers // separate, because their sizes differ
 
-	mu    sync.Mutex
-	files []*journalFile // oldest first; only the last may be unsealed
-	next  int64          // number of the next file
+	mu     sync.Mutex
+	files  []*journalFile // oldest first; only the last may be unsealed
+	next   int64          // number of the next file
+	closed bool
 }
 
 type journalFile struct {
@@ -127,6 +128,9 @@ func (d *Disk) enqueue(name string, segment *handle, entry []byte) (f *journalFi
 	j := &d.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if j.closed {
+		return nil, nil, false
+	}
 	if len(j.files) == 0 || len(j.files) == 1 && j.files[0].sealed {
 		j.files = append(j.files, &journalFile{name: d.journalPath(j.next), segments: map[string]*handle{}})
 		j.next++
@@ -178,6 +182,9 @@ func (d *Disk) writeGroup(f *journalFile, g *commitGroup) {
 
 func (d *Disk) appendJournal(f *journalFile, entries []byte) (err error) {
 	if f.handle == nil {
+		if lost, _ := d.lock.Lost(); lost {
+			return ErrGone
+		}
 		handle, err := d.fs.OpenFile(f.name, openCreate, filePerm)
 		if err != nil {
 			return err
@@ -233,8 +240,8 @@ func (d *Disk) flushJournal(prefix string) error {
 	}
 	j.flushing.Lock()
 	defer j.flushing.Unlock()
-	if !j.holds(prefix) {
-		return nil
+	if j.closeErr != nil || !j.holds(prefix) {
+		return j.closeErr
 	}
 	j.mu.Lock()
 	files := slices.Clone(j.files)
@@ -257,7 +264,8 @@ func (d *Disk) flushFile(f *journalFile) error {
 	if lost, _ := d.lock.Lost(); lost { // the paths no longer name this disk's files
 		return ErrGone
 	}
-	if syncAll(slices.Collect(maps.Values(f.segments))) != nil {
+	if err := eachSegment(f.segments, func(_ string, h *handle) error { return h.SyncData() }); err != nil {
+		d.out.Warn("segment sync failed; rewriting its records from the commit journal", "file", f.name, "err", err)
 		// After a failed sync, only writing the bytes again can make them durable.
 		if err := d.replayJournal(f.name); err != nil {
 			return err
@@ -275,11 +283,29 @@ func (f *journalFile) close() {
 	}
 }
 
-func syncAll[F fsys.File](files []F) error {
+// closeJournal flushes the journal for the last time. After a failure, its files stay for OpenDisk.
+func (d *Disk) closeJournal() error {
+	j := &d.journal
+	j.mu.Lock()
+	j.closed = true
+	j.mu.Unlock()
+	err := d.FlushJournal()
+	j.flushing.Lock()
+	defer j.flushing.Unlock()
+	for _, f := range j.files { // only a flush could still change them
+		f.groups.Wait()
+		f.close()
+	}
+	j.closeErr = err
+	return err
+}
+
+// eachSegment calls do for all segments, a few at a time, and returns the first error.
+func eachSegment[V any](segments map[string]V, do func(string, V) error) error {
 	var g errgroup.Group
 	g.SetLimit(16)
-	for _, f := range files {
-		g.Go(f.SyncData)
+	for name, v := range segments {
+		g.Go(func() error { return do(name, v) })
 	}
 	return g.Wait()
 }

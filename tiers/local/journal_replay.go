@@ -1,13 +1,16 @@
 package local
 
 import (
+	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"io/fs"
-	"maps"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -20,14 +23,14 @@ import (
 const (
 	journalSuffix  = ".journal"
 	journalVersion = 1
-	entryHeader    = 18
+	entryHeader    = 22
 )
 
-// journalEntry is a copy of bytes of a segment.
+// journalEntry locates a copy of bytes of a segment.
 type journalEntry struct {
-	segment  string // path in the data directory
-	position int64
-	data     []byte
+	source   int64 // in the journal file
+	position int64 // in the segment
+	length   int
 }
 
 func (d *Disk) journalPath(number int64) string {
@@ -46,29 +49,48 @@ func encodeEntry(b []byte, name string, segment io.ReaderAt, from, to int64) ([]
 	binary.BigEndian.PutUint32(b[8:], journalVersion)
 	binary.BigEndian.PutUint32(b[12:], uint32(from))
 	binary.BigEndian.PutUint16(b[16:], uint16(len(name)))
+	binary.BigEndian.PutUint32(b[18:], entryChecksum(b[:18]))
 	_, err := segment.ReadAt(b[entryHeader+copy(b[entryHeader:], name):], from)
 	binary.BigEndian.PutUint32(b, entryChecksum(b))
 	return b, err
 }
 
-// decodeJournal returns the entries up to the first incomplete one, which was not acknowledged.
-func decodeJournal(b []byte) (entries []journalEntry, _ error) {
-	for len(b) >= entryHeader {
-		size := int64(binary.BigEndian.Uint32(b[4:]))
-		if size < entryHeader || size > int64(len(b)) || binary.BigEndian.Uint32(b) != entryChecksum(b[:size]) {
-			break
+// scanJournal returns the valid entries by segment, and whether it met a torn or corrupt one. It
+// continues after such an entry only if the header is intact. Searching for the next entry instead
+// could find one that a producer has embedded in a record.
+func scanJournal(file io.Reader) (entries map[string][]journalEntry, corrupt bool, _ error) {
+	entries = map[string][]journalEntry{}
+	r := bufio.NewReaderSize(file, entryHeader+math.MaxUint16+maxJournalEntry)
+	for at := int64(0); ; {
+		b, err := r.Peek(entryHeader)
+		if err != nil || binary.BigEndian.Uint32(b[18:]) != entryChecksum(b[:18]) {
+			return entries, corrupt || len(bytes.Trim(b, "\x00")) > 0, exceptEOF(err)
 		}
-		if version := binary.BigEndian.Uint32(b[8:]); version != journalVersion {
-			return nil, fmt.Errorf("format version %d is unknown: start the release that wrote it", version)
+		size, dataAt := int(binary.BigEndian.Uint32(b[4:])), entryHeader+int(binary.BigEndian.Uint16(b[16:]))
+		if version := binary.BigEndian.Uint32(b[8:]); version != journalVersion || size < dataAt || size-dataAt > maxJournalEntry {
+			return nil, false, fmt.Errorf("an entry of format version %d and %d bytes is not supported: start the release that wrote it", version, size)
 		}
-		dataAt := min(size, entryHeader+int64(binary.BigEndian.Uint16(b[16:])))
-		e := journalEntry{string(b[entryHeader:dataAt]), int64(binary.BigEndian.Uint32(b[12:])), b[dataAt:size]}
-		if !fs.ValidPath(e.segment) || !strings.HasSuffix(e.segment, logSuffix) {
-			return nil, fmt.Errorf("%q is not a segment of the data directory", e.segment)
+		if b, err = r.Peek(size); err != nil {
+			return entries, true, exceptEOF(err)
 		}
-		entries, b = append(entries, e), b[size:]
+		switch segment := string(b[entryHeader:dataAt]); {
+		case binary.BigEndian.Uint32(b) != entryChecksum(b):
+			corrupt = true
+		case !fs.ValidPath(segment) || !strings.HasSuffix(segment, logSuffix):
+			return nil, false, fmt.Errorf("%q is not a segment of the data directory", segment)
+		default:
+			entries[segment] = append(entries[segment], journalEntry{at + int64(dataAt), int64(binary.BigEndian.Uint32(b[12:])), size - dataAt})
+		}
+		_, _ = r.Discard(size) // cannot fail after Peek
+		at += int64(size)
 	}
-	return entries, nil
+}
+
+func exceptEOF(err error) error {
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
 }
 
 // recoverJournal replays and deletes the files that a crash left behind.
@@ -82,8 +104,14 @@ func (d *Disk) recoverJournal() error {
 			continue
 		}
 		name := path.Join(d.dir, e.Name())
+		// A clean shutdown leaves no journal, so one of the two files is from another time.
+		if clean, err := d.readCheckpoint(cleanFile); err != nil {
+			return err
+		} else if len(clean) > 0 {
+			return fmt.Errorf("commit journal %s exists after a clean shutdown and could overwrite newer records: move it away, or restore the backup into an empty directory", name)
+		}
 		if err := d.replayJournal(name); err != nil {
-			return fmt.Errorf("replay commit journal %s: %w", name, err)
+			return fmt.Errorf("replay commit journal %s: %w; keep the file, which may hold the only copy of acknowledged records", name, err)
 		}
 		if err := cmp.Or(d.fs.Remove(name), d.fs.SyncDir(d.dir)); err != nil {
 			return err
@@ -92,36 +120,58 @@ func (d *Disk) recoverJournal() error {
 	return nil
 }
 
-// replayJournal writes a file's entries to their segments and syncs them. It skips deleted segments,
-// and leaves one that has lost earlier bytes to recovery, which reports it.
+// replayJournal writes a file's entries to their segments and syncs them.
 func (d *Disk) replayJournal(name string) error {
-	content, err := fsys.ReadFile(d.fs, name)
-	if err != nil && !isNotExist(err) {
+	file, err := d.fs.OpenFile(name, openRead, 0)
+	if isNotExist(err) {
+		return nil
+	} else if err != nil {
 		return err
 	}
-	entries, err := decodeJournal(content)
+	defer closeAll([]fsys.File{file})
+	entries, corrupt, err := scanJournal(file)
 	if err != nil {
 		return err
 	}
-	segments := map[string]fsys.File{}
-	defer func() { closeAll(slices.Collect(maps.Values(segments))) }()
+	if corrupt {
+		d.out.Warn("skipping torn or corrupt entries of the commit journal", "file", name)
+	}
+	return eachSegment(entries, func(segment string, entries []journalEntry) error {
+		return d.replaySegment(file, path.Join(d.dir, segment), entries, corrupt)
+	})
+}
+
+// replaySegment restores one segment, unless it was deleted. If gaps is set, skipped entries leave
+// zeros for recovery to find. Otherwise a gap means that the segment has lost synced bytes.
+func (d *Disk) replaySegment(journal io.ReaderAt, name string, entries []journalEntry, gaps bool) error {
+	f, err := d.fs.OpenFile(name, openWrite, 0)
+	if isNotExist(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer closeAll([]fsys.File{f})
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	var b []byte
+	size := info.Size()
 	for _, e := range entries {
-		f := segments[e.segment]
-		if f == nil {
-			if f, err = d.fs.OpenFile(path.Join(d.dir, e.segment), openWrite, 0); isNotExist(err) {
-				continue
-			} else if err != nil {
-				return err
+		if e.position > size {
+			d.out.Error("acknowledged records are missing from a segment and the commit journal", "file", name, "from_byte", size, "to_byte", e.position)
+			if !gaps {
+				break
 			}
-			segments[e.segment] = f
 		}
-		info, err := f.Stat()
-		if err == nil && e.position <= info.Size() {
-			_, err = f.WriteAt(e.data, e.position)
-		}
-		if err != nil {
+		b = slices.Grow(b[:0], e.length)[:e.length]
+		if n, err := journal.ReadAt(b, e.source); n < len(b) {
 			return err
 		}
+		if _, err := f.WriteAt(b, e.position); err != nil {
+			return err
+		}
+		size = max(size, e.position+int64(e.length))
 	}
-	return syncAll(slices.Collect(maps.Values(segments)))
+	return f.SyncData()
 }

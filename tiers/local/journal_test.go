@@ -183,17 +183,17 @@ func FuzzJournal(f *testing.F) {
 	f.Add("p/h1/0.log", []byte("records"), []byte{0, 0})
 	f.Add("../0.log", []byte("records"), []byte{})
 	f.Fuzz(func(t *testing.T, name string, data, tail []byte) {
-		if len(name) > 4096 || len(data) == 0 {
+		if len(name) > 4096 || len(data) == 0 || len(data) > maxJournalEntry {
 			t.Skip()
 		}
 		entry, err := encodeEntry(nil, name, bytes.NewReader(data), 0, int64(len(data)))
 		must(t, err)
-		if torn, _ := decodeJournal(entry[:len(entry)-1]); len(torn) > 0 {
+		if torn, _, _ := scanJournal(bytes.NewReader(entry[:len(entry)-1])); len(torn) > 0 {
 			t.Fatal("a torn entry was accepted")
 		}
-		got, err := decodeJournal(append(entry, tail...))
-		if err == nil && (got[0].segment != name || !bytes.Equal(got[0].data, data) || strings.Contains("/"+name, "/../")) {
-			t.Fatalf("decoded %+v", got[0])
+		got, _, err := scanJournal(bytes.NewReader(append(entry, tail...)))
+		if err == nil && (len(got[name]) == 0 || !bytes.Equal(entry[got[name][0].source:][:got[name][0].length], data) || strings.Contains("/"+name, "/../")) {
+			t.Fatalf("decoded %+v", got)
 		}
 	})
 }

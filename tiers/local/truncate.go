@@ -105,7 +105,7 @@ func (l *Log) cutTo(o tiers.Offset) error {
 // one keeps serving its readers with what stays.
 func (l *Log) shorten(old *segment, o tiers.Offset) (*segment, error) {
 	if l.dirty != nil {
-		l.dirty.release()
+		defer l.dirty.release() // the handle remembers a failed sync
 		l.dirty = nil
 	}
 	s := newSegment(&l.o, l.dir, old.base)
