@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"net/url"
 	"os"
 	"regexp"
 	"slices"
@@ -92,12 +93,18 @@ func (l *Loaded) assign(s setting, value, origin string) error {
 }
 
 // trim removes the white space around a value. The first release kept it, so a directory that
-// exists under the untrimmed name may hold data and stays in use.
+// exists under the untrimmed name may hold data and stays in use, as does an S3 prefix.
 func (l *Loaded) trim(key, value string) string {
 	trimmed := human.Trim(value)
 	if trimmed != value && (key == "data_dir" || key == "bucket") {
 		if _, err := os.Stat(strings.TrimPrefix(value, "dir:")); err == nil {
 			l.Warnings = append(l.Warnings, fmt.Sprintf("%s %q keeps its white space because that directory exists: stop the node and rename the directory", key, value))
+			return value
+		}
+	}
+	if key == "bucket" && trimmed != value && !strings.ContainsAny(value, "?#") {
+		if u, err := url.Parse(value); err == nil && u.Scheme == "s3" && u.Path != "" {
+			l.Warnings = append(l.Warnings, fmt.Sprintf("bucket %q ends in white space, which is part of the prefix: remove it, or write %s if the data is there", value, u.Redacted()))
 			return value
 		}
 	}

@@ -49,3 +49,19 @@ func TestKubernetesServiceVariablesAreIgnored(t *testing.T) {
 		t.Errorf("warnings %q", l.Warnings)
 	}
 }
+
+func TestS3PrefixKeepsTrailingSpace(t *testing.T) {
+	for given, want := range map[string]string{
+		"s3://logs/p ":          "s3://logs/p ",
+		"s3://logs/p\u00a0":     "s3://logs/p\u00a0",
+		"s3://logs/p\r":         "s3://logs/p",
+		" s3://logs/p ":         "s3://logs/p",
+		"s3://logs ":            "s3://logs",
+		"s3://logs/p?region=r ": "s3://logs/p?region=r",
+	} {
+		l := load(t, Sources{Environ: []string{"STRANDLINE_BUCKET=" + given}})
+		if l.Bucket != want || (len(l.Warnings) == 1) != (given == want) {
+			t.Errorf("%q became %q, with warnings %q", given, l.Bucket, l.Warnings)
+		}
+	}
+}
