@@ -10,6 +10,14 @@ await server.call("groups/g/reset", { topics: ["wide"], to: 0, confirm: true });
 
 const browser = await launchBrowser();
 const page = await browser.newPage();
+// The page takes the time itself, because polling it from here adds up to half a second.
+await page.addInitScript(() => {
+  const { document, requestAnimationFrame } = globalThis;
+  globalThis.rendered = new Promise(function check(resolve) {
+    if (document.querySelector("table, .chart")) setTimeout(() => resolve(performance.now()));
+    else requestAnimationFrame(() => check(resolve));
+  });
+});
 await show(page, server, "");
 await signIn(page, "read");
 for (const view of ["", "topics", "topic?topic=wide", "topic?topic=wide&tab=switch", "groups", "group?group=g"]) {
@@ -17,7 +25,7 @@ for (const view of ["", "topics", "topic?topic=wide", "topic?topic=wide&tab=swit
   for (let run = 0; run < 5; run++) {
     await show(page, server, view);
     await page.locator("table, .chart").first().waitFor();
-    times.push(Math.round(await page.evaluate(() => performance.now())));
+    times.push(Math.round(await page.evaluate("rendered")));
   }
   times.sort((a, b) => a - b);
   console.log(`#/${view}: median ${times[2]} ms, maximum ${times[4]} ms`);
