@@ -30,7 +30,8 @@ func (l *Loaded) FitMemory(available int64) {
 	} {
 		derive(key, value, scaled(*value))
 	}
-	// The largest request must still fit.
+	// Lowering the request limit rejects requests, so it is kept as long as one fits.
+	derive("kafka.max_request_bytes", &l.Kafka.MaxRequestBytes, min(l.Kafka.MaxRequestBytes, max(limit, minMemory)/5>>20<<20))
 	derive("kafka.in_flight_request_bytes", &l.Kafka.InFlightRequestBytes, max(scaled(l.Kafka.InFlightRequestBytes), l.Kafka.MaxRequestBytes))
 }
 

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -143,7 +145,7 @@ func (m *usageMetrics) readLags() (any, error) {
 			switch {
 			case lag < 0:
 				r.complete = 0
-			case len(group) > maxGroupLabel || !utf8.ValidString(group):
+			case len(group) > maxGroupLabel || !utf8.ValidString(group) || strings.ContainsFunc(group, unicode.IsControl):
 				r.unlisted++
 			default:
 				r.series = append(r.series, lagSeries{group, topic, lag})

@@ -77,6 +77,9 @@ func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 	for _, w := range l.Warnings {
 		log.Warn(w)
 	}
+	if check := doctor.Memory(l.Config); check.Status == doctor.Failed {
+		log.Warn("the configured caches and buffers exceed the memory limit; run `strandline doctor`", "detail", check.Found)
+	}
 	doctor.LimitHeap(l.Config)
 	// A heap of a few MiB would be collected a hundred times a second under load. These bytes are
 	// never touched, and only space the collections out.

@@ -161,6 +161,9 @@ func (p *producer) flush(ctx context.Context, batch []inputRecord) error {
 	if problem, ok := errors.AsType[*client.Problem](err); ok && problem.Status < http.StatusInternalServerError && len(problem.Records) == 0 {
 		outcome = "were rejected"
 	}
+	if len(batch) == 1 {
+		return fmt.Errorf("line %d %s: %w", batch[0].line, strings.Replace(outcome, "were", "was", 1), err)
+	}
 	return fmt.Errorf("lines %d to %d %s: %w", batch[0].line, batch[len(batch)-1].line, outcome, err)
 }
 

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -74,6 +75,7 @@ type stateKey struct{}
 type requestState struct {
 	grant   access.Grant
 	audited any
+	object  string // path of the object that the request creates, if any
 }
 
 func stateOf(r *http.Request) *requestState {
@@ -99,7 +101,7 @@ func (s *Server) audit(r *http.Request, rt route, result string, err error) {
 			details = append(details, field[0], field[1])
 		}
 	}
-	s.o.Authorizer.Audit(access.Caller{Principal: state.grant.Principal, Peer: r.RemoteAddr}, rt.operation(), r.URL.EscapedPath(), result, details...)
+	s.o.Authorizer.Audit(access.Caller{Principal: state.grant.Principal, Peer: r.RemoteAddr}, rt.operation(), cmp.Or(state.object, r.URL.EscapedPath()), result, details...)
 }
 
 func (s *Server) getIdentity(w http.ResponseWriter, r *http.Request) error {

@@ -38,6 +38,7 @@ func (s *Server) createTopic(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(r, &in, false); err != nil {
 		return err
 	}
+	stateOf(r).object = "/v1/topics/" + url.PathEscape(in.Name)
 	want := broker.CreateTopic{Name: in.Name, Partitions: -1, Replication: -1, Configs: map[string]*string{}, CheckOnly: in.CheckOnly}
 	if in.Partitions != nil {
 		want.Partitions = *in.Partitions

@@ -97,7 +97,8 @@ func (g *generatedBucket) List(ctx context.Context, o remote.ListOptions) iter.S
 }
 
 func check(b *testing.B, err error) {
-	if b.Helper(); err != nil {
+	b.Helper()
+	if err != nil {
 		b.Fatal(err)
 	}
 }

@@ -130,10 +130,12 @@ func TestJournalOutranksAnEmptyShutdownMarker(t *testing.T) {
 func TestJournalStaysInTheLockedDirectory(t *testing.T) {
 	for name, lose := range map[string]func(*testing.T, *node){
 		"replaced": func(t *testing.T, n *node) {
+			t.Helper()
 			must(t, n.fs.Rename(root, "/moved"))
 			must(t, n.fs.MkdirAll(root, dirPerm))
 		},
 		"closed": func(t *testing.T, n *node) {
+			t.Helper()
 			must(t, n.disk.Forget(partitionID(0)))
 			must(t, n.disk.Close())
 		},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/testenv/bubble"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
@@ -19,7 +20,7 @@ type silentStore struct{ *model.Store }
 func (silentStore) Changed() <-chan struct{} { return nil }
 
 func TestNodeIsAbleToServeOnceItIsOnline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m, err := Join(t.Context(), Options{
 			Node: 1, Store: silentStore{model.New(model.Options{})}, Bucket: memory.New(), Log: hclog.NewNullLogger(), Lease: time.Minute, SnapshotEvery: time.Hour,
 		}, Disk{ID: "disk", Adopt: func([]control.Topic) error { return nil }})

@@ -28,11 +28,16 @@ func (e *checker) machine(context.Context) []Check {
 	if err != nil {
 		checks[0] = skip("limits.files", "%v", err)
 	}
+	return append(checks, Memory(e.c))
+}
+
+// Memory checks that the configured caches and buffers fit into the node's memory.
+func Memory(c gateway.Config) Check {
 	limit, what := memoryLimit()
-	if configured := e.c.MemoryLimit(limit); configured != limit {
+	if configured := c.MemoryLimit(limit); configured != limit {
 		limit, what = configured, "memory_bytes"
 	}
-	return append(checks, evaluateMemory(limit, what, memoryWanted(e.c)))
+	return evaluateMemory(limit, what, memoryWanted(c))
 }
 
 func evaluateFiles(limit uint64, connections int64) Check {
@@ -76,7 +81,7 @@ func evaluateMemory(limit int64, what string, want int64) Check {
 	if limit <= 0 {
 		return skip("limits.memory", "the memory of this machine is not known; the configuration may take %s", human.FormatSize(want))
 	}
-	c := ok("limits.memory", "%s (%s), the configuration may take %s", human.FormatSize(limit), what, human.FormatSize(want))
+	c := ok("limits.memory", "limit %s (%s); estimated use under load %s", human.FormatSize(limit), what, human.FormatSize(want))
 	if want < limit {
 		c.Found += fmt.Sprintf(", and up to %s between garbage collections", human.FormatSize(min(2*want, limit)))
 	}

@@ -111,3 +111,12 @@ func TestLimitHeap(t *testing.T) {
 		}
 	}
 }
+
+func TestDefaultsFitEveryMemoryLimit(t *testing.T) {
+	for _, limit := range []string{"128MiB", "256MiB", "512MiB", "1GiB"} {
+		l, err := gateway.Load(gateway.Sources{Flags: map[string]string{"memory-bytes": limit}})
+		if l.FitMemory(0); err != nil || Memory(l.Config).Status != OK {
+			t.Errorf("%s: %+v, %v", limit, Memory(l.Config), err)
+		}
+	}
+}
