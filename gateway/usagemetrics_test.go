@@ -15,7 +15,7 @@ import (
 func TestUsageMetricsAreBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var topics []topicUsage
-		lags := map[string]map[string]int64{"\xff": {"t": 1}, strings.Repeat("g", 256): {"t": 1}}
+		lags := map[string]map[string]int64{"\xff": {"t": 1}, "\x1b[31m": {"t": 5000}, strings.Repeat("g", 256): {"t": 1}}
 		for i := range int64(1005) {
 			topics, lags[fmt.Sprint(i)] = append(topics, topicUsage{name: fmt.Sprint(i), total: i}), map[string]int64{"t": i}
 		}
@@ -43,7 +43,7 @@ func TestUsageMetricsAreBounded(t *testing.T) {
 		expect("topics_unlisted", 1, 805)
 		close(available)
 		expect("group_lag", 1000, 5)
-		expect("group_lag_unlisted", 1, 7)
+		expect("group_lag_unlisted", 1, 8)
 		expect("group_lag_complete", 1, 1)
 		lags["0"]["offline"] = -1
 		expect("group_lag_complete", 1, 0)

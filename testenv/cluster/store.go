@@ -70,6 +70,12 @@ func (s nodeStore) EditReplicas(ctx context.Context, ses control.Session, _ []ti
 	}
 	return 0, control.EditReplicas(topics, func(topics []control.Topic) error { return edit(record.Body, topics) }, func(t control.Topic, changed []control.Partition) (err error) {
 		before := topics[slices.IndexFunc(topics, func(old control.Topic) bool { return old.ID == t.ID })]
+		for _, p := range changed { // a leader that stays in sync is replaced only at a client's request
+			if old := before.Partitions[p.Index].Leader; p.Leader != old && slices.Contains(p.InSync, old) {
+				_, failed := s.Elect(ctx, ses, control.Election{Partition: tiers.PartitionID{Topic: t.ID, Index: p.Index}, Leader: p.Leader})
+				err = errors.Join(err, failed)
+			}
+		}
 		for _, p := range slices.DeleteFunc(changed, func(p control.Partition) bool { return p.Epoch != before.Partitions[p.Index].Epoch }) {
 			var members []partition.Member
 			for _, id := range p.InSync {

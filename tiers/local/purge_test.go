@@ -369,3 +369,21 @@ func TestPurgedFolderAndOlderControlPlane(t *testing.T) {
 	}
 	n.close()
 }
+
+// A crash can remove a history's files and leave its directory.
+func TestH10_HalfRemovedHistoryForgetsNoProducer(t *testing.T) {
+	disk := fsys.NewFaulty(mem.New())
+	n := newNode(t, disk)
+	must(t, put(n.open(), build(t, batch.Builder{ProducerID: 7, BaseSequence: 4, LeaderEpoch: 1}, 0, 1)))
+	n.close()
+	n.gen = 2
+	disk.Add(fsys.Fault{Kinds: fsys.OpRemoveAll, Applied: true, Err: syscall.EIO})
+	if err := n.tryOpen(); !errors.Is(err, syscall.EIO) {
+		t.Fatal(err)
+	}
+	must(t, n.disk.Close())
+	must(t, disk.MkdirAll(genDir(n.options().Dir, 1), dirPerm))
+	if _, _, err := n.open().Producers().Check(idempotent(7, 0, 6, 0, 1), nil); tiers.KindOf(err) != tiers.OutOfOrderSequence {
+		t.Errorf("sequence 6 after 4: %v", err)
+	}
+}

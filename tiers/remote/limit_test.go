@@ -248,8 +248,11 @@ func TestControlTrafficPassesFreely(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		start := time.Now()
+		defer cancel()
+		bounded, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
 		for range 30 {
-			must(t, putSize(t.Context(), b, "cluster/claim", 1000))
+			must(t, putSize(bounded, b, "cluster/claim", 1000))
 			must(t, putSize(t.Context(), b, "cluster/change/1", 100_000))
 			_, err := b.ReadAt(t.Context(), "cluster/claim", make([]byte, 1000), 0)
 			must(t, err)
