@@ -21,9 +21,10 @@ type Catalog struct {
 
 // entry is a topic with the slots of its partitions, by index.
 type entry struct {
-	topic   control.Topic
-	slots   []*slot
-	purging bool // a slot may be fenced for a purge; belongs to the holder of the operations token
+	topic    control.Topic
+	slots    []*slot
+	usesSeal bool // caches topic.UsesSeal
+	purging  bool // a slot may be fenced for a purge; belongs to the holder of the operations token
 }
 
 func newCatalog(entries []*entry) *Catalog {

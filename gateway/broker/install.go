@@ -23,7 +23,7 @@ func (h *host) install(topics []control.Topic, purging bool) {
 			entries[i] = before
 			continue
 		}
-		e := &entry{topic: t, purging: purging}
+		e := &entry{topic: t, usesSeal: t.UsesSeal(), purging: purging}
 		config := sync.OnceValue(func() partition.Config { return h.settings.config(t.Configs) })
 		for _, p := range t.Partitions {
 			var was *slot

@@ -43,6 +43,10 @@ func (sw *switcher) switchLoop(ctx context.Context) {
 		}
 		waiting, err := false, sw.dropDeletedTopics(ctx)
 		for _, e := range sw.catalog.Load().entries {
+			if !e.usesSeal {
+				delete(readySince, e.topic.ID)
+				continue
+			}
 			waiting = waiting || slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return p.Seal.Switching() })
 			if sw.switchDue(e, readySince) {
 				err = errors.Join(err, sw.advanceSwitch(ctx, e))

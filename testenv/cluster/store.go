@@ -59,7 +59,8 @@ func (nodeStore) Changed() <-chan struct{} {
 	return poll
 }
 
-// EditReplicas stores only the changes of in-sync replicas that leaders request.
+// EditReplicas stores only the changes of in-sync replicas that leaders request, and the elections that
+// clients request.
 func (s nodeStore) EditReplicas(ctx context.Context, ses control.Session, _ []tiers.TopicID, edit func([]byte, []control.Topic) error) (control.Rev, error) {
 	paused := s.awake(ctx)
 	record, recordErr := s.ReadCluster(ctx)

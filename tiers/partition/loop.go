@@ -31,7 +31,7 @@ func (o *Owner) loop(s *state) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	l := &looping{owner: o, ctx: ctx, cancel: cancel, timer: time.NewTimer(time.Hour), fence: o.fence, closing: o.closing}
-	defer l.timer.Stop()
+	defer func() { l.timer.Stop() }()
 	s.onTick()           // leftovers and the first copy
 	s.evictor.refresh(s) // what lay below the log start already
 	for !l.ended {
@@ -90,7 +90,12 @@ func (l *looping) wait(s *state) {
 	if l.ended {
 		return
 	}
-	l.timer.Reset(s.untilWake())
+	if d := s.untilWake(); d > time.Millisecond {
+		l.timer.Reset(d)
+	} else { // when a reset timer is due, the runtime scans the timers of all partitions
+		l.timer.Stop()
+		l.timer = time.NewTimer(d)
+	}
 	o := l.owner
 	select {
 	case c := <-o.appends:
