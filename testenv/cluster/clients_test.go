@@ -230,8 +230,15 @@ func (c *Cluster) trouble(rnd *rand.Rand, topic string, index int32) {
 		if how != "replaced" && !slices.Contains(row.InSync, next) {
 			to = 1 + 2 + 3 - old.ID - next // it had fallen behind, and nobody takes it in now
 		}
-		if row.Leader == old.ID {
+		switch {
+		case row.Leader != old.ID:
+		case how == "replaced" || slices.Contains(row.InSync, to):
 			c.Elect(topic, p, to)
+		case how == "paused": // both followers had left the ISR, so only the old leader can continue
+			c.Resume(old.ID)
+			how = "replaced"
+		default: // likewise, and it needs its disk
+			how = "stopped"
 		}
 	}
 	switch how {

@@ -387,7 +387,7 @@ func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
 		during bool // the hold comes while the log start moves
 		fails  int  // raises
 		start  tiers.Offset
-	}{{"before", false, 1, 4}, {"under way", true, 1, 4}, {"still away", false, 2, 0}, {"under way, still away", true, 2, 0}} {
+	}{{"before", false, 1, 4}, {"under way", true, 1, 4}, {"still away", false, 1000, 0}, {"under way, still away", true, 1000, 0}} {
 		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t)
 			until := make(chan struct{})
@@ -425,6 +425,7 @@ func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
 			if err != nil && !strings.Contains(err.Error(), "below offset 4") {
 				t.Errorf("%s: %v", c.name, err)
 			}
+			w.rows.failNext("raise-log-start", 0, true, away)
 			time.Sleep(time.Hour) // it is asked for again on hold, too
 			if v := o.View(); v.LogStart != 4 {
 				t.Errorf("%s: the log starts at %d, the next start of the node would begin at 4", c.name, v.LogStart)
