@@ -21,7 +21,7 @@ func TestPipelinedProducesShareASync(t *testing.T) {
 	n.CreateTopic("t", 2, nil)
 	ctx, cancel := n.Context()
 	defer cancel()
-	var syncs atomic.Int32
+	var syncs, writes atomic.Int32
 	stalled, queued := make(chan struct{}), make(chan struct{})
 	await := func(c <-chan struct{}) {
 		select {
@@ -30,7 +30,11 @@ func TestPipelinedProducesShareASync(t *testing.T) {
 		}
 	}
 	n.FS.OnOp(func(op fsys.Op) {
-		if op.Kind != fsys.OpSyncData || !strings.HasSuffix(op.Name, ".log") {
+		segment := strings.HasSuffix(op.Name, ".log")
+		if segment && op.Kind == fsys.OpWrite { // a group commit is one write, synced here or in the journal
+			writes.Add(1)
+		}
+		if op.Kind != fsys.OpSyncData || !segment && !strings.HasSuffix(op.Name, ".journal") {
 			return
 		}
 		switch syncs.Add(1) {
@@ -67,7 +71,7 @@ func TestPipelinedProducesShareASync(t *testing.T) {
 			t.Fatalf("response %d: %+v, %+v, %v", i, head, resp, err)
 		}
 	}
-	if got := syncs.Load(); got != 3 {
-		t.Errorf("%d syncs, want 3: one for the first request, one for the next five, one for the other partition", got)
+	if got := writes.Load(); got != 3 || syncs.Load() < 3 {
+		t.Errorf("%d group commits with %d syncs, want 3: one for the first request, one for the next five, one for the other partition", got, syncs.Load())
 	}
 }

@@ -188,7 +188,7 @@ func TestProduceRefusals(t *testing.T) {
 func TestProducedInPart(t *testing.T) {
 	r := newRig(t)
 	r.wide(2, nil)
-	r.disk.Add(fsys.Fault{Kinds: fsys.OpAnySync, Name: "-1/h1", Err: syscall.EIO, Times: 1})
+	r.disk.Add(fsys.Fault{Kinds: fsys.OpWrite, Name: "-1/h1", Err: syscall.EIO, Times: 1})
 	rs := []client.Record{{Key: []byte("a")}, {Key: []byte("b")}, {Key: []byte("c")}, {Key: []byte("d")}}
 	_, err := r.client.Produce(t.Context(), "orders", rs...)
 	var p *client.Problem
