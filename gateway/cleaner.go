@@ -52,14 +52,32 @@ func (n *Node) startCachePruning(ctx context.Context) error {
 				return
 			case <-time.After(n.c.RetentionCheck):
 			}
-			err := n.spool.Prune(func() ([]tiers.RemoteSegment, error) {
-				st, err := n.store.Dump(ctx)
-				return st.Segments, err
-			})
+			err := n.spool.Prune(func(report func(tiers.SegmentID)) error { return n.listSegments(ctx, report) })
 			if err != nil && ctx.Err() == nil {
 				n.d.Log.Warn("failed to remove deleted segments from the disk cache; retrying at the next retention check", "err", err)
 			}
 		}
 	}()
+	return nil
+}
+
+// listSegments reports the remote segments of all topics. It reads one partition at a time, so that
+// its memory does not grow with the size of the control plane.
+func (n *Node) listSegments(ctx context.Context, report func(tiers.SegmentID)) error {
+	topics, err := n.store.Topics(ctx)
+	if err != nil {
+		return err
+	}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			segs, err := n.store.Segments(ctx, tiers.PartitionID{Topic: t.ID, Index: p.Index}, p.Gen)
+			if err != nil && tiers.KindOf(err) != tiers.UnknownTopicOrPartition { // deleted meanwhile
+				return err
+			}
+			for _, seg := range segs {
+				report(seg.ID)
+			}
+		}
+	}
 	return nil
 }

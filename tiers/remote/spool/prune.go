@@ -7,25 +7,24 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Prune removes the files of all segments that list does not return. It keeps files that are added
+// Prune removes the files of all segments that list does not report. It keeps files that are added
 // after list is called, and does not call list if the cache is empty.
-func (s *Spool) Prune(list func() ([]tiers.RemoteSegment, error)) error {
+func (s *Spool) Prune(list func(report func(tiers.SegmentID)) error) error {
 	s.mu.Lock()
 	cached := slices.Collect(maps.Keys(s.files))
 	s.mu.Unlock()
 	if len(cached) == 0 {
 		return nil
 	}
-	segs, err := list()
-	if err != nil {
+	deleted := map[tiers.SegmentID]bool{}
+	for _, id := range cached {
+		deleted[id.Segment] = true
+	}
+	if err := list(func(id tiers.SegmentID) { delete(deleted, id) }); err != nil {
 		return err
 	}
-	exists := make(map[tiers.SegmentID]bool, len(segs))
-	for _, seg := range segs {
-		exists[seg.ID] = true
-	}
 	for _, id := range cached {
-		if !exists[id.Segment] {
+		if deleted[id.Segment] {
 			s.Drop(id)
 		}
 	}

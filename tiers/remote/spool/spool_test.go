@@ -454,12 +454,13 @@ func TestPrune(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := open(t, mem.New(), 1<<20)
 		put(s, 1, 2)
-		if s.Prune(func() ([]tiers.RemoteSegment, error) { return nil, errSlow }) == nil {
+		if s.Prune(func(func(tiers.SegmentID)) error { return errSlow }) == nil {
 			t.Error("a failed listing was not reported")
 		}
-		must(t, s.Prune(func() ([]tiers.RemoteSegment, error) {
+		must(t, s.Prune(func(report func(tiers.SegmentID)) error {
 			put(s, 3) // newer than the listing
-			return []tiers.RemoteSegment{{ID: id(1).Segment}}, nil
+			report(id(1).Segment)
+			return nil
 		}))
 		for n, kept := range map[int]bool{1: true, 2: false, 3: true} {
 			wantPiece(t, s, n, kept)
