@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -12,7 +11,7 @@ import (
 
 // cleanerDeps resolves the optional capabilities that log compaction uses.
 func (n *Node) cleanerDeps() partition.CleanerDeps {
-	d := partition.CleanerDeps{CleanerLimits: n.c.Cleaner, Policies: n.policies, FullyReplicated: n.fullyReplicated}
+	d := partition.CleanerDeps{CleanerLimits: n.c.Cleaner, Policies: n.policies}
 	if store, ok := n.store.(control.RewriteStore); ok && n.bucket != nil {
 		// The first release ignores generations, so its rebuild could restore deleted keys.
 		// A cluster writes the guard when it claims the bucket.
@@ -23,17 +22,6 @@ func (n *Node) cleanerDeps() partition.CleanerDeps {
 		}
 	}
 	return d
-}
-
-// fullyReplicated queries the store, because the broker's catalog can lag behind an ISR change.
-func (n *Node) fullyReplicated(ctx context.Context, id tiers.PartitionID) (bool, error) {
-	topics, err := n.store.Topics(ctx)
-	i := slices.IndexFunc(topics, func(t control.Topic) bool { return t.ID == id.Topic })
-	if err != nil || i < 0 || int(id.Index) >= len(topics[i].Partitions) {
-		return false, err
-	}
-	p := topics[i].Partitions[id.Index]
-	return len(p.InSync) == len(p.Replicas), nil
 }
 
 // startCachePruning periodically removes deleted segments from the disk cache. The node that deletes

@@ -112,5 +112,6 @@ func assemble(ctx context.Context, o Options, settings *topicSettings) *Broker {
 	b.switcher = &switcher{env: v, guard: b.guard, updates: b.updates, configs: b.configs}
 	b.gc = &collector{env: v, guard: b.guard, host: b.host, sweeps: sweeps{turn: token()}}
 	b.registerMethods()
+	b.registerErasure()
 	return b
 }

@@ -137,6 +137,10 @@ func (e *fetchEncoder) partitionTags(p *pull) {
 	if p.beyond != nil {
 		n++
 	}
+	erased := p.beyond != nil && p.beyond.Erasure > 0
+	if erased {
+		n++
+	}
 	e.out = append(e.out, n)
 	if p.diverging != nil {
 		e.out = append(e.out, 0, 13)
@@ -153,6 +157,10 @@ func (e *fetchEncoder) partitionTags(p *pull) {
 	if p.beyond != nil {
 		e.out = binary.AppendUvarint(binary.AppendUvarint(e.out, beyondTag), uint64(beyondSize+len(p.beyond.Producers)))
 		e.out = appendBeyond(e.out, *p.beyond)
+	}
+	if erased {
+		e.out = append(binary.AppendUvarint(e.out, erasureTag), 8)
+		e.int64(p.beyond.Erasure)
 	}
 }
 

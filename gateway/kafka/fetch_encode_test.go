@@ -61,6 +61,7 @@ func randomPull(r *rand.Rand, a *fetchResponse, version int16) *pull {
 	}
 	if version >= 12 && r.IntN(3) == 0 {
 		p.beyond = &partition.Beyond{LogStart: tiers.Offset(r.Int64()), LocalLogStart: 5, LogEnd: 9, Epoch: tiers.LeaderEpoch(r.Int32()), EpochEnd: -1, Producers: make([]byte, r.IntN(300))}
+		p.beyond.Erasure = r.Int64N(2) * r.Int64()
 	}
 	return p
 }
@@ -93,6 +94,7 @@ func asKmsg(a *fetchResponse) *kmsg.FetchResponse {
 			}
 			if p.beyond != nil {
 				rp.UnknownTags.Set(beyondTag, appendBeyond(nil, *p.beyond))
+				setErasure(&rp.UnknownTags, p.beyond.Erasure)
 			}
 			if p.diverging != nil {
 				rp.DivergingEpoch.Epoch, rp.DivergingEpoch.EndOffset = int32(p.diverging.Epoch), int64(p.diverging.End)

@@ -64,7 +64,7 @@ func fetches(req *kmsg.FetchRequest) []replica.Fetch {
 				Partition: tiers.PartitionID{Topic: t.TopicID, Index: p.Partition},
 				At: partition.Position{
 					Epoch: tiers.LeaderEpoch(p.CurrentLeaderEpoch), Next: tiers.Offset(p.FetchOffset), FetchedEpoch: tiers.LeaderEpoch(p.LastFetchedEpoch),
-					HighWatermark: tiers.Offset(p.HighWatermark), LogStart: tiers.Offset(p.LogStartOffset),
+					HighWatermark: tiers.Offset(p.HighWatermark), LogStart: tiers.Offset(p.LogStartOffset), Erasure: erasureOf(&p.UnknownTags),
 				},
 				MaxBytes: max(int(p.PartitionMaxBytes), 0),
 			})
@@ -108,4 +108,23 @@ func decodeBeyond(b []byte) (out partition.Beyond, ok bool) {
 	at := func(i int) tiers.Offset { return tiers.Offset(binary.BigEndian.Uint64(b[i:])) }
 	out = partition.Beyond{LogStart: at(0), LocalLogStart: at(8), LogEnd: at(16), Epoch: tiers.LeaderEpoch(binary.BigEndian.Uint32(b[24:])), EpochEnd: at(28), Producers: b[beyondSize:]}
 	return out, out.Valid()
+}
+
+// erasureTag is the tagged field of a partition that holds Position.Erasure in a request, and
+// Beyond.Erasure in a response. It is omitted if the number is 0.
+const erasureTag = 1001
+
+func setErasure(tags *kmsg.Tags, number int64) {
+	if number > 0 {
+		tags.Set(erasureTag, binary.BigEndian.AppendUint64(nil, uint64(number)))
+	}
+}
+
+func erasureOf(tags *kmsg.Tags) (number int64) {
+	tags.Each(func(tag uint32, b []byte) {
+		if tag == erasureTag && len(b) == 8 {
+			number = int64(binary.BigEndian.Uint64(b))
+		}
+	})
+	return number
 }

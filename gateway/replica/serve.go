@@ -121,7 +121,7 @@ func (s *serving) sweep() (something bool) {
 func (r Request) answer(o *partition.Owner, f Fetch, left int, minOne bool) Answer {
 	res, err := o.ReadReplica(partition.ReplicaRequest{
 		Member: r.From, From: f.At.Next, CurrentEpoch: f.At.Epoch, FetchedEpoch: f.At.FetchedEpoch, MaxBytes: min(f.MaxBytes, left), MinOne: minOne,
-		Alloc: r.Alloc,
+		Erasure: f.At.Erasure, Alloc: r.Alloc,
 	})
 	if err != nil {
 		if a := (Answer{Beyond: res.Beyond, Err: err}); minOne || a.size() <= left {

@@ -120,3 +120,15 @@ func (l *Log) resetCleanerCheckpoint() error {
 	}
 	return errors.Join(l.removeFile(name), l.fs.SyncDir(l.dir))
 }
+
+// SetErasureCheckpoint stores the state of the owner's erasures, which must be encodable as JSON.
+// Unlike the cleaner checkpoint, it survives a truncation.
+func (l *Log) SetErasureCheckpoint(state any) error { return l.writeState(erasureFile, state) }
+
+// ErasureCheckpoint decodes the value last given to SetErasureCheckpoint, if any, into state.
+func (l *Log) ErasureCheckpoint(state any) error {
+	if err := l.readState(erasureFile, state); !isNotExist(err) {
+		return err
+	}
+	return nil
+}

@@ -16,7 +16,7 @@ import (
 
 // logCleaner schedules compaction passes. A tiered partition is compacted by its leader, and only
 // as far as it is uploaded, so the bucket alone always has the survivor of every key. Each replica
-// of an untiered partition compacts its own log.
+// of an untiered partition compacts its own log, and the leader removes deleted keys from all of them.
 type logCleaner struct {
 	deps       CleanerDeps
 	checkAt    time.Time
@@ -25,15 +25,16 @@ type logCleaner struct {
 	loadedFor  tokens
 	generation int64 // of this owner's last rewrite
 	last       CompactionResult
+	erasures   erasureState
 
 	policySince time.Time    // when the policy last changed; zero if it has not since the partition opened
-	rolledAt    time.Time    // when tick last rolled under this policy
 	publishedAt time.Time    // the start of the last pass that called CleanerDeps.Publish
 	proposedEnd tiers.Offset // of the segments that the retention policy wants compacted
 
 	waiting, served []chan<- CompactionResult // callers of Compact, for the next and the current pass
 	running         *cleanProgress            // nil between passes
 	cancel          context.CancelFunc        // of the pass, once it has a worker
+	cancelErasure   context.CancelCauseFunc   // ends the pass's wait for followers; may be nil
 	committing      chan struct{}             // non-nil during a remote replacement; closed after it
 
 	unresolved bool // the registry may hold an unfinished rewrite
@@ -62,24 +63,17 @@ func (cl *logCleaner) nextDeadline(s *state) time.Time {
 // enabled reports whether periodic checks run. Outdated segments can outlast cleanup.policy=compact.
 func (*logCleaner) enabled(s *state) bool { return s.config.Compaction.On || s.view.outdatedEnd > 0 }
 
-// tick closes an active segment that would otherwise keep erased records on an idle replica. A
-// leader's manual roll does not reach its followers.
-func (cl *logCleaner) tick(s *state, now time.Time) {
-	if !cl.enabled(s) {
-		return
-	}
-	c, end := s.config.Compaction, s.view.outdatedEnd
-	outdated := s.local.Active().Base < end && end <= s.local.LogEnd()
-	policyDue := c.Policy != Policy{} && !s.tiered() && !s.id.Leads() &&
-		(cl.rolledAt.IsZero() || c.PolicyInterval > 0 && now.Sub(cl.rolledAt) >= c.PolicyInterval)
-	if (outdated || policyDue) && s.onRoll() == nil { // errors are already logged; the next check retries
-		cl.rolledAt = now
+// tick closes an outdated active segment, which would otherwise keep erased records on an idle
+// replica. A leader's manual roll does not reach its followers.
+func (*logCleaner) tick(s *state, _ time.Time) {
+	if end := s.view.outdatedEnd; end > 0 && s.local.Active().Base < end && end <= s.local.LogEnd() {
+		_ = s.onRoll() // errors are already logged; the next check retries
 	}
 }
 
 func (cl *logCleaner) configure(s *state, old Config) {
 	if s.config.Compaction.Policy != old.Compaction.Policy {
-		cl.policySince, cl.rolledAt = s.now(), time.Time{}
+		cl.policySince = s.now()
 	}
 	if s.config.compactionDiffers(old) {
 		cl.retry = backoff{}
@@ -158,6 +152,9 @@ func (cl *logCleaner) blocked(s *state) error {
 
 func (cl *logCleaner) plan(s *state) {
 	now := s.plannedAt
+	if cl.cancelErasure != nil && !s.canErase() {
+		cl.cancelErasure(errLeftISR)
+	}
 	switch {
 	case cl.running != nil || cl.aborting:
 		return
@@ -187,6 +184,9 @@ func (cl *logCleaner) scheduleCheck(s *state) {
 }
 
 func (cl *logCleaner) needsPass(s *state, now time.Time) bool {
+	if s.pendingErasure() != nil && s.canErase() {
+		return true
+	}
 	c, overdue := s.config.Compaction, int64(math.MinInt64)
 	if c.MaxLag > 0 { // a segment's first record can be segment.ms older than its newest
 		overdue = now.UnixMilli() - max(c.MaxLag-s.config.Local.SegmentAge, 0).Milliseconds()
@@ -251,7 +251,7 @@ type cleanDone struct{ *cleanPass }
 
 func (r cleanDone) on(s *state) {
 	cl := &s.cleaner
-	cl.running, cl.cancel, cl.committing = nil, nil, nil
+	cl.running, cl.cancel, cl.cancelErasure, cl.committing = nil, nil, nil, nil
 	cl.unresolved = cl.unresolved || r.unresolved
 	if s.offline() != nil {
 		return

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -23,6 +24,10 @@ type replicatedTable struct {
 	now   time.Time
 	table map[string]string
 	down  tiers.NodeID // does not fetch; 0 if all do
+
+	mapBytes int64 // applies from the next leader epoch
+	eraseMu  sync.Mutex
+	onErase  func(n tiers.NodeID, step ErasureStep, run func() error) error // replaces a follower's step, if set
 }
 
 // newReplicatedTable optionally sets a policy that erases the keys whose value is "erase".
@@ -39,11 +44,25 @@ func newReplicatedTable(t *testing.T, tiered, policy bool) *replicatedTable {
 		w.tweak = func(d *Deps) {
 			d.Cleaner.Rewrites = w.rows
 			d.Cleaner.Policies = verdictFunc(func(rec plugins.Record) (bool, error) { return rec.Superseded || string(rec.Value) == "erase", nil })
-			d.Cleaner.FullyReplicated = func(context.Context, tiers.PartitionID) (bool, error) { return len(w.rows.inSync) == 3, nil }
+			d.Cleaner.Erase, d.Cleaner.MapBytes = r.erase, r.mapBytes
 		}
 	})
 	t.Cleanup(r.end)
 	return r
+}
+
+// erase delivers a leader's request to a follower.
+func (r *replicatedTable) erase(ctx context.Context, n tiers.NodeID, req ErasureRequest) error {
+	r.eraseMu.Lock()
+	defer r.eraseMu.Unlock()
+	run := func() (err error) {
+		r.nodes[n].serveCall(func() { err = r.nodes[n].Erase(ctx, req) })
+		return err
+	}
+	if r.onErase != nil {
+		return r.onErase(n, req.Step, run)
+	}
+	return run()
 }
 
 func (r *replicatedTable) leader() *member { return r.nodes[r.leads] }
@@ -281,7 +300,7 @@ func (r *replicatedTable) randomStep(rng *rand.Rand, step int, tiered bool) {
 	record := func() string {
 		return fmt.Sprint(rng.IntN(12)) + []string{"", "=erase", "=x", fmt.Sprint("=", step)}[rng.IntN(4)]
 	}
-	switch op := rng.IntN(12); {
+	switch op := rng.IntN(15); {
 	case op == 0:
 		r.nodes[n].roll()
 	case op == 1:
@@ -300,6 +319,12 @@ func (r *replicatedTable) randomStep(rng *rand.Rand, step int, tiered bool) {
 		r.crash(n, (*mem.FS).SyncedCopy)
 	case op == 7 && n == r.down:
 		r.crash(n, func(*mem.FS) *mem.FS { return mem.New() })
+	case op == 8 && r.down != 0: // a copy of the log that the next leader continues
+		for i := rng.IntN(3); i >= 0 && r.nodes[r.down].View().LogEnd < r.leader().View().LogEnd; i-- {
+			r.fetchBatch(r.down)
+		}
+	case op == 9 && !tiered:
+		r.interruptErasure(n, []ErasureStep{ErasurePrepare, ErasureCommit, ErasureFinish}[rng.IntN(3)], rng.IntN(2) == 0)
 	default:
 		r.write(record() + " " + record() + "," + record())
 	}

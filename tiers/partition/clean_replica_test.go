@@ -23,15 +23,24 @@ func (d *driven) runAllWithPasses() {
 
 // serve runs a job and its calls to the loop.
 func (d *driven) serve(j job) {
-	done := make(chan outcome)
-	go func() { done <- j.run(d.t.Context(), d.tools()) }()
+	var out outcome
+	d.serveCall(func() { out = j.run(d.t.Context(), d.tools()) })
+	d.step(out.on)
+}
+
+// serveCall acts as the loop until call returns.
+func (d *driven) serveCall(call func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		call()
+	}()
 	for {
 		select {
 		case m := <-d.mail:
 			d.step(m.step)
 			close(m.ran)
-		case out := <-done:
-			d.step(out.on)
+		case <-done:
 			return
 		}
 	}

@@ -19,12 +19,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// apply installs a round. retry reports whether the previous pass failed.
+// apply installs a round. If its erasure fails, those records count as deferred.
 //
 // If a rewrite is lost before its replacement is published, a rebuild falls back to its sources.
 // That is harmless while every record that it removed is still superseded. Replacements are
 // therefore published before a tombstone expires, and before and after a policy drops survivors.
-func (p *cleanPass) apply(ctx context.Context, round *cleaner.Round, retry bool) error {
+func (p *cleanPass) apply(ctx context.Context, round *cleaner.Round) error {
 	c, erases := p.config.Compaction, round.Records[cleaner.PolicyDropped] > 0
 	if erases || round.Records[cleaner.Expired] > 0 {
 		// The values that a tombstone supersedes were removed by the pass that stamped it.
@@ -39,7 +39,12 @@ func (p *cleanPass) apply(ctx context.Context, round *cleaner.Round, retry bool)
 	if err := p.rewrite(ctx, round); err != nil {
 		return err
 	}
-	if erases || retry && c.hasPolicy() {
+	if len(round.Erasable) > 0 {
+		if p.erasureErr = p.erase(ctx, round); p.erasureErr != nil {
+			round.Defer()
+		}
+	}
+	if erases || p.retry && c.hasPolicy() {
 		return p.publish(ctx, p.result.At)
 	}
 	return nil

@@ -3,7 +3,6 @@ package partition
 import (
 	"cmp"
 	"context"
-	"sync"
 	"time"
 
 	"github.com/strandline-io/strandline/plugins"
@@ -26,6 +25,7 @@ type cleanPass struct {
 	config    Config
 	start     tiers.Offset
 	probation bool // the policy must not drop a survivor
+	retry     bool // the previous pass failed
 
 	units       []cleanUnit // of the current round
 	reasons     []string    // of the policy
@@ -33,6 +33,7 @@ type cleanPass struct {
 	throttledTo time.Time
 
 	result     CompactionResult
+	erasureErr error // why the replicas could not remove deleted keys together
 	cancelled  bool
 	unresolved bool // a remote rewrite was started and is not known to be in the index
 }
@@ -69,13 +70,16 @@ func (p *cleanPass) begin(s *state) error {
 }
 
 func (p *cleanPass) compact(ctx context.Context) error {
+	if err := p.owner.cleaning.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer p.owner.cleaning.Release(1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
 		p.cancelled = ctx.Err() != nil
 		cancel()
 	}()
 	var checkpoint cleaner.Checkpoint
-	var retry bool
 	err := p.callLoop(ctx, func(s *state) error {
 		cl := &s.cleaner
 		cl.cancel, cl.served, cl.waiting = cancel, cl.waiting, nil
@@ -83,19 +87,27 @@ func (p *cleanPass) compact(ctx context.Context) error {
 		if checkpoint = cl.progress(s); len(cl.served) > 0 || s.config.Compaction.hasPolicy() {
 			checkpoint.FirstDirty = s.authority().start
 		}
-		p.probation, retry = len(cl.served) == 0 && s.now().Before(cl.probationEnd(s)), cl.retry.failures > 0
+		p.probation, p.retry = len(cl.served) == 0 && s.now().Before(cl.probationEnd(s)), cl.retry.failures > 0
 		return p.begin(s)
 	})
 	if err != nil {
 		return err
 	}
+	// A follower's failure does not hold up the removal of superseded records.
+	unfinished := p.resumeErasure(ctx)
+	err = p.runRounds(ctx, checkpoint)
+	p.result.Deferred = max(p.result.Deferred, unfinished) // the rounds count those that the leader still has
+	return cmp.Or(err, p.erasureErr)
+}
+
+func (p *cleanPass) runRounds(ctx context.Context, checkpoint cleaner.Checkpoint) error {
 	c, due := p.config.Compaction, int64(cleaner.Never)
 	if c.hasPolicy() && c.PolicyInterval > 0 {
 		due = p.result.At.UnixMilli() + c.PolicyInterval.Milliseconds()
 	}
 	var keys *cleaner.KeyMap
-	for end := noLimit; checkpoint.FirstDirty < end; {
-		log, err := p.open(ctx, end)
+	for end, more := noLimit, true; more; {
+		log, err := p.open(ctx, func(s *state) []cleanUnit { return s.cleanable(p.result.At, end) })
 		if err != nil || len(log.Segments) == 0 {
 			return err
 		}
@@ -108,15 +120,18 @@ func (p *cleanPass) compact(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		p.result.add(round)
-		if p.result.Probation = p.probation && p.result.PolicyDropped > 0; p.result.Probation {
+		if p.result.Probation = p.probation && round.Records[cleaner.PolicyDropped] > 0; p.result.Probation {
+			p.result.add(round)
 			return nil
 		}
-		if err := p.apply(ctx, round, retry); err != nil {
+		err = p.apply(ctx, round)
+		if p.result.add(round); err != nil {
 			return err
 		}
+		// Another round continues with the records that did not fit the key map or the erasure.
+		more = round.End < end || len(round.Erasable) > 0 && round.Records[cleaner.Unreplicated] > 0
 		due = min(due, round.Due)
-		if checkpoint.FirstDirty, checkpoint.Due = round.End, due; round.End < end {
+		if checkpoint.FirstDirty, checkpoint.Due = round.End, due; more || p.erasureErr != nil {
 			checkpoint.Due = log.Now // resume after an interruption
 		}
 		if err := p.saveCheckpoint(ctx, checkpoint); err != nil {
@@ -137,8 +152,8 @@ func (p *cleanPass) newKeyMap(log *cleaner.Log, maxKeys int64) *cleaner.KeyMap {
 	return cleaner.NewKeyMap(cmp.Or(p.owner.deps.Cleaner.MapBytes, DefaultCleanerMapBytes), maxKeys, log.Survivor)
 }
 
-// open describes the cleanable log below limit as it is now.
-func (p *cleanPass) open(ctx context.Context, limit tiers.Offset) (*cleaner.Log, error) {
+// open describes the selected units of the log as they are now.
+func (p *cleanPass) open(ctx context.Context, selected func(*state) []cleanUnit) (*cleaner.Log, error) {
 	c := p.config.Compaction
 	log := &cleaner.Log{
 		Name: p.owner.id.Name, Now: p.result.At.UnixMilli(), DeleteRetention: c.DeleteRetention.Milliseconds(), MaxDropPercent: c.MaxDropPercent,
@@ -146,15 +161,13 @@ func (p *cleanPass) open(ctx context.Context, limit tiers.Offset) (*cleaner.Log,
 		MaxBatchBytes: cmp.Or(p.config.MaxDecompressedBytes, batch.DefaultMaxValidated),
 	}
 	err := p.ifValid(ctx, func(s *state) error {
-		p.units = s.cleanable(p.result.At, limit)
+		p.units = selected(s)
+		log.Replicated, log.MaxErasable = !s.tiered() && !s.id.alone(), p.maxErasable(s)
 		log.Start, log.Lineage, log.Producers = s.view.LogStart, s.view.Lineage, s.local.Producers().LastOffsets()
 		return nil
 	})
 	if err != nil || len(p.units) == 0 {
 		return log, err
-	}
-	if len(p.units[0].rows) == 0 && len(p.owner.id.Replicas) > 1 {
-		log.UnderReplicated = sync.OnceValue(func() bool { return !p.fullyReplicated(ctx) })
 	}
 	for _, u := range p.units {
 		u.Read = func(visit func(batch.Batch) error) error { return p.read(ctx, u, visit) }
@@ -170,19 +183,6 @@ func (p *cleanPass) open(ctx context.Context, limit tiers.Offset) (*cleaner.Log,
 		log.Aborted[txn.ProducerID] = append(log.Aborted[txn.ProducerID], txn)
 	}
 	return log, err
-}
-
-// fullyReplicated reports whether every replica has the records of p.units, which are committed.
-func (p *cleanPass) fullyReplicated(ctx context.Context) bool {
-	o := p.owner
-	if o.deps.Cleaner.FullyReplicated == nil {
-		return false
-	}
-	ok, err := o.deps.Cleaner.FullyReplicated(ctx, o.id.ID)
-	if err != nil {
-		o.deps.Log.Warn("failed to read the ISR; this compaction pass keeps the last record of every key", "topic", o.id.Name.Topic, "partition", o.id.Name.Partition, "err", err)
-	}
-	return ok && err == nil
 }
 
 // decide runs the read-only steps of a round with the policies of c.
@@ -236,7 +236,7 @@ func (r *CompactionResult) add(round *cleaner.Round) {
 	r.PolicyDropped += n[cleaner.PolicyDropped]
 	r.Keyless += n[cleaner.Keyless]
 	r.Unreadable += n[cleaner.Unreadable]
-	r.Deferred += n[cleaner.Pinned] + n[cleaner.Unreplicated]
+	r.Deferred = n[cleaner.Pinned] + n[cleaner.Unreplicated]
 	r.ShadowDifferences += round.ShadowDifferences
 }
 
@@ -244,11 +244,12 @@ func (p *cleanPass) explain(ctx context.Context, q CompactionQuery) error {
 	if err := p.callLoop(ctx, p.begin); err != nil {
 		return err
 	}
-	log, err := p.open(ctx, noLimit)
+	log, err := p.open(ctx, func(s *state) []cleanUnit { return s.cleanable(p.result.At, noLimit) })
 	if err != nil || len(log.Segments) == 0 {
 		return err
 	}
 	log.DryRun, log.Key, p.result.End = true, q.Key, log.End()
+	log.Replicated = log.Replicated && log.MaxErasable == 0 // a pass would run as many erasures as it needs
 	if q.Offset != nil {
 		rec, found, err := log.Find(*q.Offset)
 		if found && rec.Key == nil {

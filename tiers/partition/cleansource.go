@@ -21,7 +21,20 @@ type cleanUnit struct {
 }
 
 // cleanable returns the prefix of the log that may be compacted, up to limit.
-func (s *state) cleanable(now time.Time, limit tiers.Offset) (units []cleanUnit) {
+func (s *state) cleanable(now time.Time, limit tiers.Offset) []cleanUnit {
+	lag := s.config.Compaction.MinLag.Milliseconds()
+	return unitsBefore(s.closedUnits(limit), func(u cleanUnit) bool { return lag > 0 && u.MaxTimestamp > now.UnixMilli()-lag })
+}
+
+func unitsBefore(units []cleanUnit, stop func(cleanUnit) bool) []cleanUnit {
+	if i := slices.IndexFunc(units, stop); i >= 0 {
+		return units[:i]
+	}
+	return units
+}
+
+// closedUnits returns the prefix of the log that is closed, committed and intact, up to limit.
+func (s *state) closedUnits(limit tiers.Offset) (units []cleanUnit) {
 	v := s.view
 	limit = min(limit, v.LastStable, s.intactEnd())
 	if s.tiered() {
@@ -36,13 +49,7 @@ func (s *state) cleanable(now time.Time, limit tiers.Offset) (units []cleanUnit)
 			}
 		}
 	}
-	lag := s.config.Compaction.MinLag.Milliseconds()
-	for i, u := range units {
-		if u.End > limit || lag > 0 && u.MaxTimestamp > now.UnixMilli()-lag {
-			return units[:i]
-		}
-	}
-	return units
+	return unitsBefore(units, func(u cleanUnit) bool { return u.End > limit })
 }
 
 func (s *state) remoteUnits() (units []cleanUnit) {

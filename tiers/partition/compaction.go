@@ -1,7 +1,8 @@
 package partition
 
 // This file is the API of log compaction. clean.go schedules passes, cleanpass.go runs one, and
-// cleaninstall.go replaces the segments. The algorithm is in tiers/internal/cleaner.
+// cleaninstall.go replaces the segments. erasure.go coordinates the replicas of an untiered
+// partition. The algorithm is in tiers/internal/cleaner.
 
 import (
 	"context"
@@ -56,9 +57,9 @@ type CleanerDeps struct {
 	// Publish, if set, records the committed replacements in the bucket. A rebuild then never falls
 	// back to their sources, even if a rewritten object is lost.
 	Publish func(context.Context) error
-	// FullyReplicated reports whether all replicas of a partition are in the ISR now. Without it, an
-	// untiered partition with several replicas never removes the last record of a key.
-	FullyReplicated func(context.Context, tiers.PartitionID) (bool, error)
+	// Erase calls Owner.Erase on another node. Without it, an untiered partition with several
+	// replicas never removes the last record of a key.
+	Erase func(context.Context, tiers.NodeID, ErasureRequest) error
 }
 
 // RewriteRegistry replaces remote segments. A rewrite starts with Registry.CopyStarted for a segment
@@ -148,8 +149,9 @@ type CompactionStatus struct {
 func (o *Owner) Compaction() Compaction { return o.config.Load().Compaction }
 
 // Compact runs a pass over all closed segments older than min.compaction.lag.ms and waits for it. A
-// tiered partition uploads its closed segments first. Probation does not apply. The pass continues
-// if ctx ends.
+// tiered partition uploads its closed segments first. The leader of an untiered partition also waits
+// until its followers have removed the keys that the pass deletes. Probation does not apply. The
+// pass continues if ctx ends.
 func (o *Owner) Compact(ctx context.Context) (CompactionResult, error) {
 	if o.View().tiered && o.Compaction().On {
 		if err := o.CopyAll(ctx); err != nil {

@@ -23,6 +23,7 @@ type Position struct {
 	// The leader's offsets as last received. An empty response with the same values need not be
 	// applied.
 	HighWatermark, LogStart tiers.Offset
+	Erasure                 int64 // number of the last Erasure that the follower has committed
 	tokens                  tokens
 }
 
@@ -39,7 +40,7 @@ func (o *Owner) Position() (Position, error) {
 	}
 	p := Position{
 		Leader: o.id.Leader, Epoch: v.Epoch, Next: v.LogEnd, FetchedEpoch: v.localLineage.TruncateEnd(v.LogEnd).EpochFor(v.LogEnd - 1),
-		HighWatermark: v.HighWatermark, LogStart: v.LogStart, tokens: v.tokens,
+		HighWatermark: v.HighWatermark, LogStart: v.LogStart, Erasure: v.erasures.Committed, tokens: v.tokens,
 	}
 	if o.id.Seal.Sealed() {
 		p.Next = o.id.replicated(v.LocalLogEnd)
@@ -218,7 +219,7 @@ func (s *state) onLeaderStart(start tiers.Offset) error {
 }
 
 // Beyond describes the leader's log to a follower whose position is outside the leader's local
-// segments.
+// segments, or that missed an Erasure.
 type Beyond struct {
 	LogStart      tiers.Offset
 	LocalLogStart tiers.Offset // offsets in [LogStart, LocalLogStart) are only in the bucket
@@ -228,6 +229,7 @@ type Beyond struct {
 	// Producers is the producer snapshot at LogStart. It is empty if remote segment metadata
 	// provides one.
 	Producers []byte
+	Erasure   int64 // number of the last Erasure that all replicas have applied
 }
 
 // Valid checks that the fields are consistent.
@@ -238,7 +240,7 @@ func (b Beyond) Valid() bool {
 
 // beyond is what v tells of its log.
 func (v *View) beyond() *Beyond {
-	b := &Beyond{LogStart: v.LogStart, LocalLogStart: v.LocalLogStart, LogEnd: v.LogEnd, Epoch: tiers.NoEpoch, EpochEnd: tiers.NoOffset}
+	b := &Beyond{LogStart: v.LogStart, LocalLogStart: v.LocalLogStart, LogEnd: v.LogEnd, Epoch: tiers.NoEpoch, EpochEnd: tiers.NoOffset, Erasure: v.erasures.Finished}
 	if v.LocalLogStart > v.LogStart {
 		b.Epoch, b.EpochEnd, _ = v.Lineage.EndFor(v.Lineage.EpochFor(v.LocalLogStart-1), v.LogEnd)
 	}
@@ -316,18 +318,22 @@ func (s *state) onRestart(asked Position, b Beyond, start local.Start) error {
 	if err := s.moved(op, asked); err != nil {
 		return err
 	}
-	end := s.local.LogEnd()
+	end, reason := s.local.LogEnd(), "reset the replica log to the leader's offset range"
 	switch {
 	case s.sealed():
 		return s.restartSealed(b)
 	case s.blank:
+	case s.id.missedErasure(s.id.Node, s.cleaner.erasures.Committed, b.Erasure):
+		reason = "discarded the replica log, because it may hold keys that compaction has deleted; copying the leader's log again"
+	case asked.Erasure != s.cleaner.erasures.Committed:
+		return tiers.E(tiers.StaleFence, op, s.place, "the log was compacted after the fetch request")
 	case end > b.LogEnd:
 		return s.onCut(b.LogEnd)
 	case end >= b.LocalLogStart:
 		return tiers.E(tiers.Conflict, op, s.place, "the leader's log [%d,%d) contains offset %d, but the leader rejected the fetch", b.LocalLogStart, b.LogEnd, end)
 	}
 	if !s.blank {
-		s.log.Warn("reset the replica log to the leader's offset range", "was", end, "at", start.At, "log_start", start.LogStart)
+		s.log.Warn(reason, "old_log_end", end, "log_end", start.At, "log_start", start.LogStart)
 	}
 	if err := s.local.Restart(start); err != nil {
 		return s.diskFailed("restart", err)
@@ -337,5 +343,8 @@ func (s *state) onRestart(asked Position, b Beyond, start local.Start) error {
 	s.history = newHistory(s.newID())
 	s.committed, s.leaderHighWatermark = start.At, start.At // the bucket has only what is committed
 	s.reloader.stale = true
+	if copied := (erasureState{erasureNumbers: erasureNumbers{b.Erasure, b.Erasure}}); copied != s.cleaner.erasures {
+		return s.storeErasures(copied)
+	}
 	return nil
 }

@@ -113,6 +113,7 @@ func (s *state) onHandoff(h successor) {
 // on its leader.
 func (s *state) reconcile(o opening) error {
 	s.loadDamage(o.ctx)
+	s.loadErasures()
 	if err := s.checkComplete(s.local.LogEnd(), o.deps.Acknowledged); err != nil {
 		s.saveDamage()
 		return err

@@ -39,6 +39,7 @@ func newOwner(id Identity, c Config, d Deps) *Owner {
 		id: id, deps: d, place: id.Name.String(), damage: &damageLog{log: d.Log}, appendBudget: semaphore.NewWeighted(size), appendBudgetSize: size,
 		appends: make(chan *appendCall, appendQueueLength), mail: make(chan loopRequest), successors: make(chan successor), outcomes: make(chan finished, maxJobs()),
 		fence: make(chan struct{}), closing: make(chan struct{}), done: make(chan struct{}), replaced: make(chan struct{}),
+		cleaning: semaphore.NewWeighted(1),
 	}
 	o.config.Store(&c)
 	return o

@@ -199,6 +199,7 @@ type Owner struct {
 	progress         *progressTracker    // of the other replicas
 	appendBudget     *semaphore.Weighted // bytes of appends in progress
 	appendBudgetSize int64
+	cleaning         *semaphore.Weighted // held by a compaction pass or a step of an erasure
 
 	// Channels to the loop. mail and heirs are unbuffered. A queued append can be withdrawn
 	// until the loop claims it.

@@ -20,6 +20,8 @@ type cluster struct {
 	nodes map[tiers.NodeID]*member
 	epoch tiers.LeaderEpoch
 	leads tiers.NodeID
+
+	unassigned tiers.NodeID // is not a replica, but keeps its disk
 }
 
 // member is a node, with a disk of its own.
@@ -62,7 +64,9 @@ func newLeaderless(t testing.TB, n int, tweak func(*world)) *cluster {
 
 func (c *cluster) replicas() (all []tiers.NodeID) {
 	for i := range len(c.nodes) {
-		all = append(all, tiers.NodeID(i+1))
+		if n := tiers.NodeID(i + 1); n != c.unassigned {
+			all = append(all, n)
+		}
 	}
 	return all
 }
@@ -160,7 +164,7 @@ func (c *cluster) ask(n tiers.NodeID, size int) reply {
 // askedBy answers a fetch. What it proves goes to the state at once: a driven owner
 // has no loop.
 func (d *driven) askedBy(n tiers.NodeID, at Position, size int) (ReadResult, error) {
-	req := ReplicaRequest{Member: Member{n, d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, MaxBytes: size, MinOne: true}
+	req := ReplicaRequest{Member: Member{n, d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, Erasure: at.Erasure, MaxBytes: size, MinOne: true}
 	res, proven, err := d.serveReplica(req)
 	if proven {
 		d.step(func(s *state) {

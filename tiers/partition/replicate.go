@@ -18,6 +18,7 @@ type ReplicaRequest struct {
 	From         tiers.Offset      // the end of its log
 	CurrentEpoch tiers.LeaderEpoch // required
 	FetchedEpoch tiers.LeaderEpoch // of its own record before From (T1); NoEpoch: it has none
+	Erasure      int64             // Position.Erasure
 	MaxBytes     int
 	MinOne       bool
 	Alloc        func(n int) []byte // nil: allocate
@@ -64,10 +65,13 @@ func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 	}
 	ask := plan.FetchAsk{Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: r.FetchedEpoch, Replica: true}
 	p, err := plan.Fetch(v.facts(), ask)
+	if r.From != tiers.NoOffset && o.id.missedErasure(r.Node, r.Erasure, v.erasures.Finished) {
+		err = tiers.E(tiers.OffsetOutOfRange, "", "", "node %d must copy the log again, because it may hold keys that compaction has deleted", r.Node)
+	}
 	switch {
 	case err != nil:
 		res.Beyond = v.beyond()
-		if r.From < v.LogStart && v.LogStart == v.LocalLogStart && v.LogStart <= v.LocalLogEnd {
+		if (r.From < v.LogStart || r.Erasure < v.erasures.Finished) && v.LogStart == v.LocalLogStart && v.LogStart <= v.LocalLogEnd {
 			var failed error
 			if res.Beyond.Producers, failed = v.files.Producers(v.LogStart); failed != nil {
 				return ReadResult{View: v}, tiers.E(tiers.StorageFailed, "read for a replica", o.place, "producers at the log start: %w", failed)

@@ -48,9 +48,10 @@ type Log struct {
 	Aborted   map[int64][]local.AbortedTxn // by producer ID, in offset order
 	Producers map[int64]tiers.Offset       // the last offset of each active producer
 
-	// UnderReplicated, if set, reports whether a replica may lack some of the segments. Survivors
-	// then stay, or that replica would keep an older value of their keys indefinitely.
-	UnderReplicated func() bool
+	// Replicated makes a round keep the last record of every key. Up to MaxErasable of those that it
+	// would remove are listed in Round.Erasable, and the others count as Unreplicated.
+	Replicated  bool
+	MaxErasable int
 
 	MaxBatchBytes   int64 // after decompression; 0: batch.DefaultMaxDecompressed
 	Now             int64
@@ -91,6 +92,10 @@ type Round struct {
 	From, End tiers.Offset // the mapped range
 	Counts                 // set by Decide
 	Due       int64        // when another pass can remove more without new records, or Never
+
+	// Erasable has the offsets of the records that count as removed, but that the caller must remove
+	// with Log.Erase. It is empty unless the log is Replicated.
+	Erasable []tiers.Offset
 
 	log      *Log
 	keys     *KeyMap

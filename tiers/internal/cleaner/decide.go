@@ -32,7 +32,7 @@ func (c Cause) Drops() bool { return c >= Superseded }
 func (c Cause) String() string {
 	return [causes]string{
 		"survivor of its key", "tombstone within delete.retention.ms", "superseded, but kept by the policy",
-		"removing it would expose another record of its key", "kept until all replicas are in sync",
+		"removing it would expose another record of its key", "kept until all replicas can remove it together",
 		"superseded", "tombstone past its delete horizon",
 		"dropped by the policy", "record without a key", "aborted or below the log start",
 	}[c]
@@ -209,7 +209,7 @@ func (d *decider) visitMarker(h batch.Header, c candidate) {
 	}
 	c.position++
 	c.Tombstone, c.Cause = true, Retained
-	if c.horizon <= d.log.Now {
+	if c.horizon <= d.log.Now && !d.log.Replicated { // another replica may still have its batches
 		c.Cause = Expired
 	}
 	d.mark(&c)
@@ -248,10 +248,20 @@ func (d *decider) mark(c *candidate) {
 		c.slot.pin()
 	case (c.Cause == Expired || c.Cause == PolicyDropped) && c.slot.pinned():
 		c.Cause = Pinned
-	case (c.Cause == Expired || c.Cause == PolicyDropped) && d.log.UnderReplicated != nil && d.log.UnderReplicated():
+	}
+	if !c.Tombstone && (c.Cause == Latest || c.Cause == Pinned || c.Cause == PolicyDropped) {
+		d.live++
+		if c.Cause == PolicyDropped {
+			d.liveDropped++
+		}
+	}
+	shared := d.log.Replicated && (c.Cause == Expired || c.Cause == PolicyDropped)
+	if shared && len(d.Erasable) == d.log.MaxErasable {
 		c.Cause, d.Due = Unreplicated, min(d.Due, d.log.Now+replicaRetryMillis)
 	}
 	switch {
+	case shared && c.Cause.Drops():
+		d.Erasable = append(d.Erasable, c.Offset)
 	case c.Cause.Drops():
 		d.current.drop.set(c.position)
 		d.current.dropped++
@@ -262,13 +272,7 @@ func (d *decider) mark(c *candidate) {
 	case c.horizon > d.log.Now:
 		d.Due = min(d.Due, c.horizon)
 	}
-	if !c.Tombstone && (c.Cause == Latest || c.Cause == Pinned || c.Cause == PolicyDropped) {
-		d.live++
-		if c.Cause == PolicyDropped {
-			d.liveDropped++
-		}
-	}
-	if !c.Cause.Drops() {
+	if shared || !c.Cause.Drops() {
 		d.current.keepBatch(c)
 	}
 	d.Records[c.Cause]++
