@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"math"
 	"path"
@@ -60,6 +61,7 @@ func (c *Cleaned) Append(b []byte) error {
 		return fmt.Errorf("batch [%d,%d) at byte %d does not fit the cleaned segment [%d,%d)", h.BaseOffset, h.Next(), s.size, s.base, c.end)
 	}
 	s.add(h, s.size, c.interval)
+	s.swappedCRC = crc32.Update(s.swappedCRC, crc32.MakeTable(crc32.Castagnoli), b)
 	_, err = c.buf.Write(b)
 	return err
 }

@@ -119,6 +119,7 @@ type Segment struct {
 	Modified     time.Time // of the .log file
 	Active       bool
 	HasAborted   bool
+	SwappedCRC   uint32 // CRC-32C of the .log file if Log.Swap installed it, otherwise 0
 }
 
 // Log is the local tier of one partition. The owner's goroutine calls its

@@ -16,6 +16,8 @@ import (
 type integrity struct {
 	ValidatedFrom tiers.Offset      `json:"validated_from"`
 	Skipped       [][2]tiers.Offset `json:"skipped,omitempty"` // half-open ranges
+	// Swapped has the Segment.SwappedCRC of the segments that Swap installed, by base offset.
+	Swapped map[tiers.Offset]uint32 `json:"swapped,omitempty"`
 }
 
 // skip returns the first offset from o on that was not skipped on purpose.
@@ -54,6 +56,7 @@ func (p *opening) findMissing() error {
 		p.integrity = integrity{ValidatedFrom: p.end}
 	}
 	for i, s := range p.segs[:len(p.segs)-1] {
+		s.swappedCRC = p.integrity.Swapped[s.base]
 		end, known := p.batchEnds[s.base]
 		switch gap := (Range{p.integrity.skip(end), p.nextOf(i)}); {
 		case !known || gap.From >= gap.To:

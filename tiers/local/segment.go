@@ -46,8 +46,9 @@ type segment struct {
 	indexedAt  int64         // position of the last batch with an index entry
 	newest     int64         // timestamp, -1: none
 	newestAt   tiers.Offset
-	indexBytes int64 // of a closed segment
-	older      older // what lookups by time have passed over
+	indexBytes int64  // of a closed segment
+	older      older  // what lookups by time have passed over
+	swappedCRC uint32 // see Segment.SwappedCRC
 	first      time.Time
 	modified   time.Time
 }
@@ -96,7 +97,7 @@ func (s *segment) facts(next tiers.Offset) Segment {
 	defer s.mu.RUnlock()
 	f := Segment{
 		Base: s.base, Next: next, Size: s.size, IndexSize: s.indexBytes, MaxTimestamp: s.newest,
-		FirstAppend: s.first, Modified: s.modified, Active: !s.closed, HasAborted: len(s.aborted) > 0,
+		FirstAppend: s.first, Modified: s.modified, Active: !s.closed, HasAborted: len(s.aborted) > 0, SwappedCRC: s.swappedCRC,
 	}
 	if !s.closed {
 		f.IndexSize = max(int64(len(s.offsets))*offsetEntrySize, int64(len(s.times))*timeEntrySize)

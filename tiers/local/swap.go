@@ -62,8 +62,24 @@ func (l *Log) Swap(c *Cleaned) error {
 	s := newSegment(&l.o, l.dir, base)
 	s.closed, s.size, s.next, s.indexBytes = true, c.seg.size, c.end, c.seg.indexBytes
 	s.newest, s.newestAt, s.aborted, s.modified = c.seg.newest, c.seg.newestAt, c.seg.aborted, l.segs[next-1].modified
+	s.swappedCRC = c.seg.swappedCRC
 	l.setSegments(slices.Concat(l.segs[:first], []*segment{s}, l.segs[next:]))
+	if err := l.recordSwaps(); err != nil {
+		return l.fail(op, err)
+	}
 	return nil
+}
+
+// recordSwaps stores the checksums of the swapped segments. It runs after a swap, so a crash can
+// hide that a segment was rewritten, but never makes the old one look rewritten.
+func (l *Log) recordSwaps() error {
+	l.integrity.Swapped = map[tiers.Offset]uint32{}
+	for _, s := range l.segs {
+		if s.swappedCRC != 0 {
+			l.integrity.Swapped[s.base] = s.swappedCRC
+		}
+	}
+	return l.writeState(integrityFile, l.integrity)
 }
 
 func (f logDir) commitSwap(c *Cleaned) error {

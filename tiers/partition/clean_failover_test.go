@@ -203,6 +203,26 @@ func TestNewLeaderDoesNotRestoreErasedRecords(t *testing.T) {
 	r.wantOffsets(1, 2)
 }
 
+func TestRewriteOfTheSameSizeOutdatesASegment(t *testing.T) {
+	r := newReplicatedTable(t, true, true)
+	// The erased record has 30 bytes, and the delete horizon adds 3 to each tombstone.
+	r.write(strings.ReplaceAll("a=erase@,b@,c@,d@,e@,f@,g@,h@,i@,j@,k@ |", "@", fmt.Sprint("@", r.now.UnixMilli())))
+	r.nodes[2].roll()
+	if res := r.compact(1); res.Written != 1 || res.BytesAfter != res.BytesBefore {
+		t.Fatalf("want a rewrite of the same size: %+v", res)
+	}
+	r.crash(1, (*mem.FS).SyncedCopy)
+	if end := r.leader().View().outdatedEnd; end != 0 {
+		t.Fatalf("after a restart, the leader's own rewrite is outdated up to %d", end)
+	}
+	r.failOver(2, 0)
+	r.wantOffsets(1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
+	r.configure(func(c *Compaction) { c.Policy = Policy{} })
+	r.failOver(2, 0)
+	r.compact(2)
+	r.wantOffsets()
+}
+
 func TestLostRewriteIsNotReplacedByAnOutdatedSegment(t *testing.T) {
 	r := newReplicatedTable(t, true, true)
 	r.write("a=erase b=1 | c=1")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/local"
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
@@ -28,11 +29,17 @@ func (s *state) outdatedEnd(limit tiers.Offset) (end tiers.Offset) {
 		for len(segs) > 1 && segs[0].Next < to {
 			segs = segs[1:]
 		}
-		if seg := segs[0]; seg.Base != row.Base || seg.Next != row.End || seg.Size != row.Size {
+		if !sameRecords(segs[0], row) {
 			end = max(end, to)
 		}
 	}
 	return end
+}
+
+// sameRecords reports whether a local segment has the content of a remote one. The size does not
+// identify a rewrite: a delete horizon can add as many bytes as a removed record had.
+func sameRecords(seg local.Segment, row tiers.RemoteSegment) bool {
+	return seg.Base == row.Base && seg.Next == row.End && seg.Size == row.Size && (row.Generation == 0 || seg.SwappedCRC == row.CRC32C)
 }
 
 // outdatedEndFor returns outdatedEnd for the next View, without a scan after a mere append.

@@ -75,7 +75,7 @@ func (s *state) remoteUnits() (units []cleanUnit) {
 // does not keep replaced or evicted segments on disk.
 func (p *cleanPass) read(ctx context.Context, u cleanUnit, visit func(batch.Batch) error) error {
 	if len(u.rows) == 0 {
-		found, err := p.readLocal(ctx, u.Base, u.End, u.Size, visit)
+		found, err := p.readLocal(ctx, tiers.RemoteSegment{Base: u.Base, End: u.End, Size: u.Size}, visit)
 		if !found {
 			return tiers.E(tiers.Conflict, "compact", p.owner.place, "segment [%d,%d) was removed during the pass", u.Base, u.End)
 		}
@@ -89,7 +89,7 @@ func (p *cleanPass) read(ctx context.Context, u cleanUnit, visit func(batch.Batc
 			return visit(b)
 		}
 		row := piece.Segment
-		found, err := p.readLocal(ctx, row.Base, row.End, row.Size, inPiece)
+		found, err := p.readLocal(ctx, row, inPiece)
 		if !found {
 			err = p.readRemote(ctx, row, inPiece)
 		}
@@ -100,22 +100,23 @@ func (p *cleanPass) read(ctx context.Context, u cleanUnit, visit func(batch.Batc
 	return nil
 }
 
-func (p *cleanPass) readLocal(ctx context.Context, base, end tiers.Offset, size int64, visit func(batch.Batch) error) (found bool, err error) {
+// readLocal visits the batches of the local segment that has the same records as like, if any.
+func (p *cleanPass) readLocal(ctx context.Context, like tiers.RemoteSegment, visit func(batch.Batch) error) (found bool, err error) {
 	v, drop := p.owner.pinned()
 	defer drop()
 	if v.files == nil {
 		return true, v.Err
 	}
-	seg, r, ok := v.files.Closed(base)
-	if !ok || seg.Next != end || seg.Size != size {
+	seg, r, ok := v.files.Closed(like.Base)
+	if !ok || !sameRecords(seg, like) {
 		return false, nil
 	}
 	return true, p.scanner.Scan(func(dst []byte, pos int64) error {
 		if n, err := r.ReadAt(dst, pos); n < len(dst) {
-			return tiers.E(tiers.StorageFailed, "compact", p.owner.place, "read segment %d: %w", base, err)
+			return tiers.E(tiers.StorageFailed, "compact", p.owner.place, "read segment %d: %w", seg.Base, err)
 		}
 		return p.countRead(ctx, len(dst))
-	}, size, base, end, visit)
+	}, seg.Size, seg.Base, seg.Next, visit)
 }
 
 // readRemote bypasses the chunk cache, which would otherwise fill with segments about to be deleted.

@@ -310,7 +310,8 @@ func (p *verifyPass) repairRemote(ctx context.Context, v *View, row tiers.Remote
 	if row.Generation > 0 && row.End <= v.outdatedEnd { // the local log cannot replace the rewrite
 		elsewhere = false
 	}
-	if disk := localRecords(v.files, row.Base, v.Lineage); disk.offsets == offsets && disk.size == row.Size {
+	if seg, _ := v.files.Holding(row.Base); sameRecords(seg, row) {
+		disk := localRecords(v.files, row.Base, v.Lineage)
 		onDisk, err := disk.salvage(ctx, nil)
 		if elsewhere = err != nil; err == nil && onDisk.count() <= found.count() {
 			r, found, how = disk, onDisk, "uploaded the local copy again"
