@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
@@ -29,10 +29,29 @@ standard error. If a partition fails, the others are still compacted.`,
 			if err != nil {
 				return err
 			}
+			// One timer covers all partitions, so that many short passes also report progress.
+			node := a.client()
+			var current atomic.Int64
+			stop := showProgress(c.Context(), c.ErrOrStderr(), func(ctx context.Context) string {
+				i := current.Load()
+				text := fmt.Sprintf("compacting %s/%d", topic, partitions[i])
+				if len(partitions) > 1 {
+					text += fmt.Sprintf(" (%d of %d partitions done)", i, len(partitions))
+				}
+				s, err := node.Compaction(ctx, topic, partitions[i])
+				if ctx.Err() != nil || current.Load() != i { // the pass has ended
+					return ""
+				}
+				if step := compactionProgress(s); err == nil && step != "" {
+					text += ": " + step
+				}
+				return text
+			})
 			var failed error
 			passes := []client.CompactionPass{}
-			for _, p := range partitions {
-				pass, err := compactWithProgress(c.Context(), c.ErrOrStderr(), a.client(), topic, p)
+			for i, p := range partitions {
+				current.Store(int64(i))
+				pass, err := node.Compact(c.Context(), topic, p)
 				if err != nil {
 					failed, pass = errors.Join(failed, err), client.CompactionPass{Partition: p, Error: err.Error()}
 				} else if !a.json {
@@ -42,6 +61,7 @@ standard error. If a partition fails, the others are still compacted.`,
 				}
 				passes = append(passes, pass)
 			}
+			stop()
 			if a.json {
 				return errors.Join(failed, printJSON(c, map[string]any{"topic": topic, "partitions": passes}))
 			}
@@ -52,15 +72,23 @@ standard error. If a partition fails, the others are still compacted.`,
 	return cmd
 }
 
-func compactWithProgress(ctx context.Context, progress io.Writer, node *client.Client, topic string, p int32) (pass client.CompactionPass, err error) {
-	defer showProgress(ctx, progress, func(ctx context.Context) string {
-		s, err := node.Compaction(ctx, topic, p)
-		if err != nil {
-			return ""
-		}
-		return fmt.Sprintf("%s/%d: %s, %s read", topic, p, s.State, humanBytes(s.BytesRead))
-	})()
-	return node.Compact(ctx, topic, p)
+// compactionProgress describes the pass that is running on a partition. It returns "" if there is
+// none: the other states describe an earlier pass, and the result reports a failure of this one.
+func compactionProgress(s client.PartitionCompaction) string {
+	var step string
+	switch s.State {
+	case "queued":
+		return "waiting for the log cleaner, which compacts one partition at a time"
+	case "mapping":
+		step = "indexing keys"
+	case "deciding":
+		step = "selecting the records to keep"
+	case "rewriting":
+		step = "rewriting segments"
+	default:
+		return ""
+	}
+	return fmt.Sprintf("%s; %s read so far, including repeated reads", step, humanBytes(s.BytesRead))
 }
 
 func countsText(n client.CompactionCounts) string {

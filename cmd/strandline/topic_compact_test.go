@@ -1,0 +1,102 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/strandline-io/strandline/gateway/admin/client"
+)
+
+// watchedOutput calls seen when its contents include want.
+type watchedOutput struct {
+	text strings.Builder
+	want string
+	seen func()
+}
+
+func (w *watchedOutput) Write(b []byte) (int, error) {
+	w.text.Write(b)
+	if strings.Contains(w.text.String(), w.want) {
+		w.seen()
+	}
+	return len(b), nil
+}
+
+// TestTopicCompactShowsProgress blocks the pass of the second partition until its progress is on
+// standard error. Standard output must hold only the JSON result.
+func TestTopicCompactShowsProgress(t *testing.T) {
+	t.Parallel()
+	release := make(chan struct{})
+	stderr := &watchedOutput{
+		want: "compacting c/1 (1 of 2 partitions done): rewriting segments; 3.0 MiB read so far, including repeated reads\n",
+		seen: sync.OnceFunc(func() { close(release) }),
+	}
+	mux := http.NewServeMux()
+	respond := func(w http.ResponseWriter, body any) {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(body) // the client may have canceled the request
+	}
+	mux.HandleFunc("GET /v1/topics/c", func(w http.ResponseWriter, _ *http.Request) {
+		topic := client.TopicDetail{Detail: []client.Partition{{Index: 0}, {Index: 1}}}
+		topic.Name = "c"
+		respond(w, topic)
+	})
+	mux.HandleFunc("POST /v1/topics/c/partitions/0/compact", func(w http.ResponseWriter, _ *http.Request) {
+		respond(w, client.CompactionPass{})
+	})
+	mux.HandleFunc("GET /v1/topics/c/partitions/1/compaction", func(w http.ResponseWriter, _ *http.Request) {
+		respond(w, client.PartitionCompaction{Partition: 1, State: "rewriting", BytesRead: 3 << 20})
+	})
+	mux.HandleFunc("POST /v1/topics/c/partitions/1/compact", func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-release:
+			respond(w, client.CompactionPass{Partition: 1, SegmentsWritten: 7})
+		case <-r.Context().Done():
+		}
+	})
+	server := httptest.NewServer(mux)
+	defer server.Close()
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // only ends a failing test
+	defer cancel()
+	var stdout bytes.Buffer
+	cmd := root()
+	cmd.SetArgs([]string{"topic", "compact", "c", "--json", "--admin", server.Listener.Addr().String()})
+	cmd.SetOut(&stdout)
+	cmd.SetErr(stderr)
+	if err := cmd.ExecuteContext(ctx); err != nil {
+		t.Fatalf("%v; want %q on standard error, got %q", err, stderr.want, stderr.text.String())
+	}
+	var result struct {
+		Topic      string                  `json:"topic"`
+		Partitions []client.CompactionPass `json:"partitions"`
+	}
+	parse(t, stdout.String(), &result)
+	if len(result.Partitions) != 2 || result.Partitions[1].SegmentsWritten != 7 {
+		t.Errorf("result: %s", &stdout)
+	}
+}
+
+func TestCompactionProgress(t *testing.T) {
+	for state, want := range map[string]string{
+		"queued":    "waiting for the log cleaner, which compacts one partition at a time",
+		"mapping":   "indexing keys; 2.0 KiB read so far, including repeated reads",
+		"deciding":  "selecting the records to keep; 2.0 KiB read so far, including repeated reads",
+		"rewriting": "rewriting segments; 2.0 KiB read so far, including repeated reads",
+		"idle":      "",
+		"failed":    "",
+		"blocked":   "",
+		"offline":   "",
+	} {
+		if got := compactionProgress(client.PartitionCompaction{State: state, BytesRead: 2 << 10}); got != want {
+			t.Errorf("%s: got %q, want %q", state, got, want)
+		}
+	}
+}
