@@ -4,19 +4,19 @@ package plugins
 // apply safety limits. Segments after the last decision are kept.
 func (m Manifest) CheckDecisions(p *Pass, ds []Decision) error {
 	if len(ds) > len(p.Segments) {
-		return Fail(Output, "%d decisions for %d segments", len(ds), len(p.Segments))
+		return Fail(Output, "the policy returned %d decisions for %d segments", len(ds), len(p.Segments))
 	}
 	mayExpire, reasons := m.Asks(MayExpire), max(1, len(m.Reasons)) // reason 0 is always valid
 	for i, d := range ds {
 		switch {
 		case d.Action == Move || d.Action > Compact:
-			return Fail(Output, "segment %d: action %d does not exist in this version", p.Segments[i].Base, d.Action)
+			return Fail(Output, "segment %d: the policy returned action %d, which this version does not support", p.Segments[i].Base, d.Action)
 		case d.Action == Expire && !mayExpire:
-			return Fail(Output, "segment %d: expiring it requires the capability %q in the manifest", p.Segments[i].Base, MayExpire)
+			return Fail(Output, "segment %d: expiring a segment requires the capability %q in the policy's manifest", p.Segments[i].Base, MayExpire)
 		case d.Tier > Remote:
-			return Fail(Output, "segment %d: tier %d does not exist in this version", p.Segments[i].Base, d.Tier)
+			return Fail(Output, "segment %d: the policy returned storage tier %d, which this version does not support", p.Segments[i].Base, d.Tier)
 		case int(d.Reason) >= reasons:
-			return Fail(Output, "segment %d: reason %d, but the manifest has %d", p.Segments[i].Base, d.Reason, len(m.Reasons))
+			return Fail(Output, "segment %d: the policy returned reason index %d, but its manifest lists only %d reasons", p.Segments[i].Base, d.Reason, len(m.Reasons))
 		}
 	}
 	return nil
@@ -25,15 +25,15 @@ func (m Manifest) CheckDecisions(p *Pass, ds []Decision) error {
 // CheckVerdicts is CheckDecisions for the records of a batch.
 func (m Manifest) CheckVerdicts(b *Batch, vs []Verdict) error {
 	if len(vs) != len(b.Records) {
-		return Fail(Output, "%d verdicts for %d records", len(vs), len(b.Records))
+		return Fail(Output, "the policy returned %d verdicts for %d records", len(vs), len(b.Records))
 	}
 	for i, v := range vs {
 		r := &b.Records[i]
 		switch {
 		case v.Drop && !r.Superseded && !m.Asks(MayDropLatest):
-			return Fail(Output, "offset %d: dropping the latest record of a key requires the capability %q in the manifest", r.Offset, MayDropLatest)
+			return Fail(Output, "offset %d: dropping the latest record of a key requires the capability %q in the policy's manifest", r.Offset, MayDropLatest)
 		case !m.hasReason(v.Reason):
-			return Fail(Output, "offset %d: reason %d, but the manifest has %d", r.Offset, v.Reason, len(m.Reasons))
+			return Fail(Output, "offset %d: the policy returned reason index %d, but its manifest lists only %d reasons", r.Offset, v.Reason, len(m.Reasons))
 		}
 	}
 	return nil

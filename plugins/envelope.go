@@ -27,25 +27,25 @@ const (
 func (r Rule) Words() string {
 	switch r {
 	case Prefix:
-		return "an older segment is kept, or this one is active, held or being uploaded"
+		return "segments expire oldest first and an older one is kept, or this segment is active, on hold or being uploaded"
 	case Protected:
-		return "protected by strandline.legal.hold, strandline.retention.protected.groups, the high watermark or an open transaction"
+		return "the segment is protected by strandline.legal.hold, strandline.retention.protected.groups, the high watermark or an open transaction"
 	case Floor:
-		return "kept by strandline.retention.policy.min.ms or strandline.retention.policy.min.bytes, a future timestamp or a clock jump"
+		return "the segment is kept by strandline.retention.policy.min.ms or strandline.retention.policy.min.bytes, a future timestamp or a clock jump"
 	case Covered:
 		return "the segment is not uploaded yet, or an older segment stays on disk"
 	case Closed:
 		return "the segment is still active"
 	case Radius:
-		return "the limit per pass is reached; raise strandline.retention.policy.max.percent"
+		return "the limit on how much a policy may expire in one retention pass is reached; raise strandline.retention.policy.max.percent"
 	case Unchanged:
 		return "the segment changed while the policy ran"
 	case Trash:
 		return "the segment is not uploaded yet, which strandline.retention.policy.grace.ms requires"
 	case Hourly:
-		return "the limit per hour is reached; raise strandline.retention.policy.max.percent"
+		return "the limit on how much a policy may expire per hour is reached; raise strandline.retention.policy.max.percent"
 	case Probation:
-		return "the policy is on probation, nothing expires in its first passes"
+		return "the policy is on probation: nothing expires in the first retention passes after a policy change or restart"
 	}
 	return string(r)
 }

@@ -46,7 +46,7 @@ func AllCapabilities() string {
 func (g Granted) Settle(m Manifest) (Limits, error) {
 	l := g.Limits
 	if err := l.Valid(); err != nil {
-		return l, Fail(Grant, "limits: %w", err)
+		return l, Fail(Grant, "invalid policy resource limits: %w", err)
 	}
 	var missing []string
 	for _, c := range m.Capabilities {
@@ -55,13 +55,13 @@ func (g Granted) Settle(m Manifest) (Limits, error) {
 		}
 	}
 	if len(missing) > 0 {
-		return l, Fail(Grant, "the policy requests %s, which this node does not grant; add it to policies.capabilities", strings.Join(missing, ", "))
+		return l, Fail(Grant, "the policy requests capabilities that this node does not grant (%s); add them to policies.capabilities", strings.Join(missing, ", "))
 	}
 	if n := m.Needs.MemoryPages; n > l.MemoryPages {
-		return l, Fail(Grant, "the policy requests %d KiB of memory, but the limit is %d; raise policies.memory_bytes", n*PageSize>>10, l.MemoryPages*PageSize>>10)
+		return l, Fail(Grant, "the policy requests %d KiB of memory, but the limit is %d KiB; raise policies.memory_bytes", n*PageSize>>10, l.MemoryPages*PageSize>>10)
 	}
 	if n := m.Needs.FuelPerItem; n > l.FuelPerItem {
-		return l, Fail(Grant, "the policy requests %d units of fuel per segment, but the limit is %d; raise policies.fuel_per_segment", n, l.FuelPerItem)
+		return l, Fail(Grant, "the policy requests %d units of fuel (instruction budget) per segment, but the limit is %d; raise policies.fuel_per_segment", n, l.FuelPerItem)
 	}
 	if m.Needs.MemoryPages > 0 {
 		l.MemoryPages = m.Needs.MemoryPages

@@ -34,15 +34,15 @@ func DefaultLimits() Limits {
 func (l Limits) Valid() error {
 	switch {
 	case l.Fuel <= 0 || l.Fuel > 1<<50:
-		return fmt.Errorf("fuel %d: want 1 to 2^50", l.Fuel)
+		return fmt.Errorf("the fuel (instruction budget) per call is %d, but must be from 1 to 2^50", l.Fuel)
 	case l.FuelPerItem < 0 || l.FuelPerItem > 1<<30:
-		return fmt.Errorf("fuel per item %d: want 0 to 2^30", l.FuelPerItem)
+		return fmt.Errorf("the fuel (instruction budget) per segment or record is %d, but must be from 0 to 2^30", l.FuelPerItem)
 	case l.MemoryPages == 0 || l.MemoryPages > MaxMemoryPages:
-		return fmt.Errorf("memory pages %d: want 1 to %d", l.MemoryPages, MaxMemoryPages)
+		return fmt.Errorf("the memory limit is %d pages of 64 KiB, but must be from 1 to %d", l.MemoryPages, MaxMemoryPages)
 	case l.RetentionTime <= 0 || l.CompactionTime <= 0:
-		return fmt.Errorf("timeouts %v and %v must be positive", l.RetentionTime, l.CompactionTime)
+		return fmt.Errorf("the policy timeouts for retention (%v) and compaction (%v) must be positive", l.RetentionTime, l.CompactionTime)
 	case l.ConfigBytes <= 0 || l.ConfigBytes > 64<<10:
-		return fmt.Errorf("bytes of settings %d: want 1 to %d", l.ConfigBytes, 64<<10)
+		return fmt.Errorf("the size limit for policy settings is %d bytes, but must be from 1 to %d", l.ConfigBytes, 64<<10)
 	}
 	return nil
 }

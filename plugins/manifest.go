@@ -93,19 +93,19 @@ func ParseManifest(raw []byte) (Manifest, error) {
 func (m Manifest) Valid() error {
 	switch {
 	case !nameForm.MatchString(m.Name):
-		return fmt.Errorf("manifest: name %q: want 1 to 63 of a-z, 0-9, '.', '_' and '-', with a letter or digit at both ends", m.Name)
+		return fmt.Errorf("manifest: name %q must have 1 to 63 characters from a-z, 0-9, '.', '_' and '-', with a letter or digit at both ends", m.Name)
 	case !versionForm.MatchString(m.Version):
-		return fmt.Errorf("manifest: version %q: want something like 1.2.3", m.Version)
+		return fmt.Errorf("manifest: version %q is invalid; use a form like 1.2.3", m.Version)
 	case len(m.Kinds) == 0 || repeats(m.Kinds):
-		return fmt.Errorf("manifest: kinds %q: want %q, %q or both", m.Kinds, Retention, Compaction)
+		return fmt.Errorf("manifest: kinds %q must list %q, %q or both, without duplicates", m.Kinds, Retention, Compaction)
 	case m.ABIMinor < 0 || m.ABIMinor > 1:
-		return fmt.Errorf("manifest: abi_minor %d: this version supports 0 and 1", m.ABIMinor)
+		return fmt.Errorf("manifest: abi_minor %d is not supported; this release supports 0 and 1", m.ABIMinor)
 	case len(m.Reasons) > MaxReasons:
-		return fmt.Errorf("manifest: %d reasons: at most %d", len(m.Reasons), MaxReasons)
+		return fmt.Errorf("manifest: %d reasons are listed; the limit is %d", len(m.Reasons), MaxReasons)
 	case len(m.Metrics) > MaxMetrics || repeats(m.Metrics):
-		return fmt.Errorf("manifest: metrics %q: want at most %d, each once", m.Metrics, MaxMetrics)
+		return fmt.Errorf("manifest: metrics %q must have at most %d names, without duplicates", m.Metrics, MaxMetrics)
 	case m.Needs.ArenaBytes > MaxArena:
-		return fmt.Errorf("manifest: needs.arena_bytes %d: at most %d", m.Needs.ArenaBytes, MaxArena)
+		return fmt.Errorf("manifest: needs.arena_bytes %d exceeds the limit of %d", m.Needs.ArenaBytes, MaxArena)
 	case m.Needs.FuelPerItem < 0:
 		return fmt.Errorf("manifest: needs.fuel_per_item %d is negative", m.Needs.FuelPerItem)
 	case repeats(m.Capabilities):
@@ -117,22 +117,22 @@ func (m Manifest) Valid() error {
 func (m Manifest) validWords() error {
 	for _, k := range m.Kinds {
 		if k != Retention && k != Compaction {
-			return fmt.Errorf("manifest: kind %q: want %q or %q", k, Retention, Compaction)
+			return fmt.Errorf("manifest: kind %q is unknown; use %q or %q", k, Retention, Compaction)
 		}
 	}
 	for _, c := range m.Capabilities {
 		if !slices.Contains([]Capability{MayExpire, MayDropLatest, MayReadValues, MayReadHeaders}, c) {
-			return fmt.Errorf("manifest: capability %q is not known", c)
+			return fmt.Errorf("manifest: capability %q is unknown", c)
 		}
 	}
 	for _, r := range m.Reasons {
 		if r == "" || len(r) > maxText || strings.ContainsFunc(r, func(c rune) bool { return c < ' ' || c == 0x7f }) {
-			return fmt.Errorf("manifest: reason %q: want 1 to %d bytes on one line", r, maxText)
+			return fmt.Errorf("manifest: reason %q must be one line of 1 to %d bytes", r, maxText)
 		}
 	}
 	for _, name := range m.Metrics {
 		if !metricForm.MatchString(name) {
-			return fmt.Errorf("manifest: metric %q: want a-z, 0-9 and '_', a letter first", name)
+			return fmt.Errorf("manifest: metric %q must start with a letter and have at most 63 characters from a-z, 0-9 and '_'", name)
 		}
 	}
 	return nil

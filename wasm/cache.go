@@ -82,7 +82,7 @@ func (c *cache) fingerprint(ctx context.Context) (name string, err error) {
 	}
 	names, err := files(dir)
 	if err == nil && len(names) > 1 {
-		err = fmt.Errorf("the engine wrote %d files for one module", len(names))
+		err = fmt.Errorf("the WebAssembly compiler wrote %d cache files for one module, expected 1", len(names))
 	}
 	return strings.Join(names, ""), err
 }
@@ -94,7 +94,7 @@ func (c *cache) codeDir(ctx context.Context, module []byte, keep bool) (dir stri
 	case c.turn <- struct{}{}:
 		defer func() { <-c.turn }()
 	case <-ctx.Done():
-		return "", plugins.Fail(plugins.Busy, "timed out waiting for other compilations: %w", context.Cause(ctx))
+		return "", plugins.Fail(plugins.Busy, "timed out waiting for other policy modules to compile: %w", context.Cause(ctx))
 	}
 	dir = c.where(module)
 	if err := verify(dir); err == nil {
@@ -148,7 +148,7 @@ func verify(dir string) error {
 		return err
 	}
 	if len(got) == 0 || !bytes.Equal(got, want) {
-		return errors.New("the cached files do not match their checksums")
+		return errors.New("the cached machine code files do not match their checksums")
 	}
 	return nil
 }

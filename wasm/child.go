@@ -52,13 +52,13 @@ func (c Child) Compile(parent context.Context, codeDir string, module []byte) er
 	state := cmd.ProcessState
 	switch text := lastLine.String(); {
 	case parent.Err() != nil:
-		return plugins.Fail(plugins.Busy, "compilation was cancelled: %w", context.Cause(parent))
+		return plugins.Fail(plugins.Busy, "policy compilation was cancelled: %w", context.Cause(parent))
 	case ctx.Err() != nil:
-		return plugins.Fail(plugins.Compile, "compilation took more than %v", c.Time)
+		return plugins.Fail(plugins.Compile, "policy compilation took more than %v", c.Time)
 	case !state.Exited() && state.UserTime()+state.SystemTime() > c.CPU/2: // the kernel's clocks do not agree to the millisecond
-		return plugins.Fail(plugins.Compile, "compilation took more than %v of CPU time", c.CPU)
+		return plugins.Fail(plugins.Compile, "policy compilation took more than %v of CPU time", c.CPU)
 	case strings.Contains(text, "out of memory") || strings.Contains(text, "cannot allocate memory") || strings.Contains(text, "address space"):
-		return plugins.Fail(plugins.Compile, "compilation took more than %d MiB of memory", c.Memory>>20)
+		return plugins.Fail(plugins.Compile, "policy compilation took more than %d MiB of memory", c.Memory>>20)
 	default:
 		return plugins.Fail(plugins.Compile, "%s (%w)", plain([]byte(strings.TrimSpace(text)), 512), err)
 	}

@@ -94,7 +94,7 @@ func manifestOf(m *meter.Module) (plugins.Manifest, error) {
 		}
 	}
 	if len(found) != 1 {
-		return plugins.Manifest{}, plugins.Fail(plugins.ABI, "the module has %d sections %q, want one with the manifest; run `strandline policy attach`", len(found), abi.ManifestSection)
+		return plugins.Manifest{}, plugins.Fail(plugins.ABI, "the module has %d custom sections named %q, but needs exactly one with the policy manifest; run `strandline policy attach`", len(found), abi.ManifestSection)
 	}
 	man, err := plugins.ParseManifest(found[0])
 	if err != nil {

@@ -43,7 +43,7 @@ type instance struct {
 func (p *Policy) start(ctx context.Context, s *session, room uint32) (*instance, error) {
 	l, err := p.host.regions.take(int(p.limits.MemoryPages) * plugins.PageSize)
 	if err != nil {
-		return nil, plugins.Fail(plugins.Busy, "no memory for an instance: %w", err)
+		return nil, plugins.Fail(plugins.Busy, "cannot allocate memory for a policy instance: %w", err)
 	}
 	s.region = l
 	ctx = experimental.WithMemoryAllocator(context.WithValue(ctx, sessionKey{}, s), l)
@@ -77,11 +77,11 @@ func (i *instance) begin(p *Policy) (err error) {
 	}
 	i.arena = uint32(i.stack[0])
 	if end := uint64(i.arena) + uint64(i.size); i.arena == 0 || i.arena%8 != 0 || end > uint64(i.module.Memory().Size()) {
-		return plugins.Fail(plugins.Init, "%s returned address %d for %d bytes, which is null, not 8-byte aligned or out of bounds; the policy may need more memory",
+		return plugins.Fail(plugins.Init, "the policy's %s function returned address %d for %d bytes, which is null, not 8-byte aligned or out of bounds; the policy may need more memory",
 			abi.Alloc, i.arena, i.size)
 	}
 	if !i.module.Memory().Write(i.arena, p.config) {
-		return plugins.Fail(plugins.Init, "%s returned a buffer that is too small", abi.Alloc)
+		return plugins.Fail(plugins.Init, "the policy's %s function returned a buffer that is too small", abi.Alloc)
 	}
 	i.stack[0], i.stack[1] = uint64(i.arena), uint64(len(p.config))
 	if err := i.session.call(i.ctx, i.module.ExportedFunction(abi.Configure), i.stack[:]); err != nil {
@@ -143,7 +143,7 @@ func (i *instance) call(f api.Function, in int, output []byte, fuel int64, limit
 	case n < 0:
 		return plugins.Fail(plugins.Status, "%w%s", abi.Status(n), message(output))
 	case int(n) != len(output):
-		return plugins.Fail(plugins.Output, "the policy returned an output size of %d bytes, want %d", n, len(output))
+		return plugins.Fail(plugins.Output, "the policy returned an output size of %d bytes, expected %d", n, len(output))
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func (m *Module) load(ctx context.Context, src Source) error {
 		return plugins.Fail(plugins.Grant, "the module starts with %d pages of memory (64 KiB each), but the limit is %d; raise policies.memory_bytes", scan.Pages, m.limits.MemoryPages)
 	}
 	if int64(m.limits.MemoryPages)*plugins.PageSize > m.host.conf.Memory {
-		return plugins.Fail(plugins.Grant, "%d pages of memory exceed the total budget for policies", m.limits.MemoryPages)
+		return plugins.Fail(plugins.Grant, "the policy's memory limit of %d pages (64 KiB each) exceeds the node's total memory budget for policies", m.limits.MemoryPages)
 	}
 	return m.compile(ctx, scan.Code, !src.Once)
 }

@@ -159,7 +159,7 @@ func (r *Run) invoke(q request) error {
 func (r *Run) try(q request) error {
 	p := r.policy
 	if !p.Manifest.Decides(q.kind) {
-		return plugins.Fail(plugins.ABI, "the manifest does not declare the kind %s", q.kind)
+		return plugins.Fail(plugins.ABI, "the module is not a %s policy: its manifest does not declare that kind", q.kind)
 	}
 	// Acquire memory first, so that the holder of an execution slot never waits.
 	if err := r.reserveMemory(q); err != nil {
@@ -183,7 +183,7 @@ func (r *Run) put(q request) error {
 	i.session.now = q.now
 	facts, output, ok := i.input(q.in, q.out)
 	if !ok {
-		return plugins.Fail(plugins.Init, "no space for %d bytes of input", q.in)
+		return plugins.Fail(plugins.Init, "the policy's buffer is too small for %d bytes of input", q.in)
 	}
 	if err := q.write(facts); err != nil {
 		return fmt.Errorf("cannot encode the policy's input: %w", err)

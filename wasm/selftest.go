@@ -17,7 +17,7 @@ func (p *Policy) selfTest(ctx context.Context) error {
 	for again, room := range []int{batchArena, passArena} { // sequentially: holding two instances could deadlock
 		now, err := p.exam(ctx, room)
 		if err != nil {
-			return fmt.Errorf("self-test: %w", err)
+			return fmt.Errorf("self-test with sample input: %w", err)
 		}
 		if again > 0 && (!slices.Equal(now.decisions, before.decisions) || !slices.Equal(now.verdicts, before.verdicts)) {
 			return plugins.Fail(plugins.SelfTest, "the policy is not deterministic: two instances returned different results")
@@ -87,7 +87,7 @@ func testCompaction(r *Run) ([]plugins.Verdict, error) {
 			want = got
 		}
 		if !slices.Equal(got, want) {
-			return nil, plugins.Fail(plugins.SelfTest, "the verdicts depend on the batch size: batches of %d and %d records gave different results", len(all), size)
+			return nil, plugins.Fail(plugins.SelfTest, "the policy's verdicts depend on the batch size: batches of %d and %d records gave different results", len(all), size)
 		}
 	}
 	return want, nil

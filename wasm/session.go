@@ -96,7 +96,7 @@ func (s *session) inParts(b []byte, work func([]byte)) {
 
 func (s *session) check(covered int64) {
 	if s.left+covered < 0 {
-		panic(plugins.Fail(plugins.Fuel, "the policy ran out of fuel; optimize it, or raise policies.fuel or policies.fuel_per_segment"))
+		panic(plugins.Fail(plugins.Fuel, "the policy ran out of fuel (its instruction budget); optimize it, or raise policies.fuel or policies.fuel_per_segment"))
 	}
 	if time.Now().After(s.deadline) {
 		panic(plugins.Fail(plugins.Deadline, "the policy exceeded its time limit"))

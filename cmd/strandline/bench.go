@@ -20,12 +20,12 @@ const defaultBrokers = "127.0.0.1:9092"
 func benchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure a Kafka server: produce, consume, cold reads, groups, rebuild",
+		Short: "Benchmark producing, consuming, object store reads, consumer groups and rebuilds",
 		Long: `Measures any server that speaks the Kafka protocol, with standard requests only.
 An interrupt ends a run early and prints what was measured so far.
 
-With --admin the report has the CPU time and memory of the server too, from its
-/metrics.`,
+With --admin, the report also includes the server's CPU time and memory, read from its
+/metrics endpoint.`,
 		Example: `  strandline bench produce --create --records 1000000
   strandline bench consume --verify
   strandline bench cold --admin 127.0.0.1:8092 --evict --bucket 's3://logs/main?region=eu-central-1'
@@ -53,8 +53,8 @@ type benchFlags struct {
 func (f *benchFlags) addTarget(c *cobra.Command) {
 	fs := c.Flags()
 	fs.StringVarP(&f.brokers, "brokers", "b", defaultBrokers, "comma-separated bootstrap servers")
-	fs.StringVarP(&f.topic, "topic", "t", bench.TopicPrefix, "topic")
-	fs.StringVar(&f.admin, "admin", "", "admin address of a strandline node, such as "+defaultAdmin+": its CPU time and memory are reported")
+	fs.StringVarP(&f.topic, "topic", "t", bench.TopicPrefix, "topic to run the benchmark on")
+	fs.StringVar(&f.admin, "admin", "", "admin address of a strandline node, such as "+defaultAdmin+", to include the node's CPU time and memory in the report")
 	fs.BoolVar(&f.json, "json", false, "print JSON")
 }
 
@@ -63,7 +63,7 @@ func (f *benchFlags) add(c *cobra.Command) {
 	fs := c.Flags()
 	fs.Int64Var(&f.records, "records", 0, "stop after this many records")
 	fs.Var(&f.bytes, "bytes", "stop after this many bytes, such as 1GiB")
-	fs.DurationVar(&f.duration, "duration", 0, "stop after this time, such as 30s")
+	fs.DurationVar(&f.duration, "duration", 0, "stop after this duration, such as 30s")
 }
 
 func (f *benchFlags) target() (bench.Target, error) {
@@ -124,7 +124,7 @@ func (b *byteSize) Set(s string) error {
 // clientBytes is a size as Kafka clients take it: 32 bits.
 func clientBytes(flag string, b byteSize) (int32, error) {
 	if int64(b) > math.MaxInt32 {
-		return 0, usageError{fmt.Errorf("--%s %s: at most %d bytes", flag, &b, math.MaxInt32)}
+		return 0, usageError{fmt.Errorf("--%s %s is too large: the maximum is %d bytes", flag, &b, math.MaxInt32)}
 	}
 	return int32(b), nil
 }

@@ -15,7 +15,7 @@ func benchColdCommand() *cobra.Command {
 	ranged := byteSize(1 << 20)
 	cmd := &cobra.Command{
 		Use:   "cold",
-		Short: "Measure reads from the object store against plain ranged GETs",
+		Short: "Measure consuming from the object store, compared with direct ranged GETs",
 		Long: `Consumes a topic like "bench consume". With --admin, it first checks that the records are
 only in the object store; --evict rolls, uploads and evicts the local segments.
 
@@ -23,8 +23,8 @@ A run is cold only if at least 90% of its bytes came from the bucket. --evict do
 clear the read caches: between runs, stop the node, empty its disk cache directory if it
 has one, and start it again.
 
-With --bucket, it then reads the same objects with plain ranged GETs, one stream per
-partition, and compares the throughput of a cold run with theirs.`,
+With --bucket, it then reads the same objects with direct ranged GETs, one stream per
+partition, and compares the two throughputs.`,
 		Example: "  strandline bench cold --admin 127.0.0.1:8092 --evict --bucket 's3://logs/main?region=eu-central-1' --verify",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) (err error) {
@@ -53,16 +53,16 @@ partition, and compares the throughput of a cold run with theirs.`,
 	}
 	f.add(cmd)
 	addBucketFlags(cmd)
-	cmd.Flags().BoolVar(&o.Evict, "evict", false, "evict the topic's local segments first")
-	cmd.Flags().BoolVar(&o.Yes, "yes", false, "allow evicting a topic that is not a benchmark topic")
-	cmd.Flags().Var(&ranged, "range-bytes", "bytes of one plain GET")
+	cmd.Flags().BoolVar(&o.Evict, "evict", false, "upload the topic's segments and delete their local copies before the run")
+	cmd.Flags().BoolVar(&o.Yes, "yes", false, "allow --evict on a topic whose name does not begin with "+bench.TopicPrefix)
+	cmd.Flags().Var(&ranged, "range-bytes", "size of each direct ranged GET from --bucket")
 	return cmd
 }
 
 // addBucketFlags adds the flags that locate the bucket. Credentials come from the environment or
 // the file.
 func addBucketFlags(c *cobra.Command) {
-	c.Flags().String("config", "", "configuration file (YAML) that has the bucket and its keys")
+	c.Flags().String("config", "", "YAML configuration file with the bucket URL and its credentials")
 	for _, f := range gateway.Flags() {
 		if f.Name == "bucket" || f.Name == "s3-allow-http" {
 			c.Flags().String(f.Name, f.Default, f.Usage)

@@ -21,8 +21,8 @@ func (f *consumeFlags) add(c *cobra.Command) {
 	fs := c.Flags()
 	fs.Var(&f.fetch, "fetch-bytes", "maximum size of a fetch response")
 	fs.Var(&f.partition, "partition-bytes", "maximum bytes per partition in a fetch response")
-	fs.IntVar(&f.clients, "concurrency", 1, "number of clients that share the partitions")
-	fs.BoolVar(&f.verify, "verify", false, "check the number and checksum of every record that \"bench produce\" wrote")
+	fs.IntVar(&f.clients, "concurrency", 1, "number of consumers; the partitions are divided among them")
+	fs.BoolVar(&f.verify, "verify", false, "check the sequence number and checksum of every record that \"bench produce\" wrote")
 	fs.Int64Var(&f.expect, "expect", 0, "with --verify: fail if there are fewer benchmark records than this")
 	fs.BoolVar(&f.cleanup, "cleanup", false, "delete the topic afterwards, if its name begins with "+bench.TopicPrefix)
 }

@@ -21,7 +21,7 @@ func benchRebuildCommand() *cobra.Command {
 	companion := byteSize(64 << 10)
 	cmd := &cobra.Command{
 		Use:   "rebuild",
-		Short: "Measure a rebuild from a generated bucket",
+		Short: "Measure how long restoring a cluster from a generated bucket takes",
 		Long: `Generates a bucket with many small segments, then times a dry run and a real rebuild. It
 uses a temporary directory, or a new prefix in --bucket, and removes it afterwards.`,
 		Example: "  strandline bench rebuild --segments 1000\n  strandline bench rebuild --segments 10000 --partitions 100 --bucket 's3://scratch?region=eu-central-1'",
@@ -51,10 +51,10 @@ uses a temporary directory, or a new prefix in --bucket, and removes it afterwar
 		},
 	}
 	addBucketFlags(cmd)
-	cmd.Flags().IntVar(&o.Segments, "segments", 1000, "segments in the bucket")
-	cmd.Flags().IntVarP(&o.Partitions, "partitions", "p", 10, "partitions that they belong to")
-	cmd.Flags().IntVar(&o.Known, "known", 50, "percentage of segments in the last snapshot; the others are found by listing")
-	cmd.Flags().Var(&companion, "companion-bytes", "size of a segment's indexes in the bucket")
+	cmd.Flags().IntVar(&o.Segments, "segments", 1000, "number of segments to generate in the bucket")
+	cmd.Flags().IntVarP(&o.Partitions, "partitions", "p", 10, "number of partitions to spread the generated segments over")
+	cmd.Flags().IntVar(&o.Known, "known", 50, "percentage of the segments recorded in the metadata snapshot; the rebuild finds the others by listing the bucket")
+	cmd.Flags().Var(&companion, "companion-bytes", "size of the indexes in each generated segment's metadata object")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }

@@ -25,7 +25,7 @@ func clusterCommand() *cobra.Command {
 			_, err := api.Undrain(c.Context(), node)
 			return "node %d can lead partitions again", err
 		}),
-		nodeCommand("remove", "Remove a stopped node that has no replicas", func(c *cobra.Command, api *client.Client, node int32) (string, error) {
+		nodeCommand("remove", "Remove a stopped node that has no replicas from the cluster", func(c *cobra.Command, api *client.Client, node int32) (string, error) {
 			return "removed node %d", api.RemoveNode(c.Context(), node)
 		}),
 	)

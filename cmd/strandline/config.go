@@ -115,7 +115,7 @@ func printConfig(c *cobra.Command, l *gateway.Loaded, asJSON bool) error {
 func configReferenceCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "reference",
-		Short: "Print the reference of all keys and topic settings as Markdown",
+		Short: "Print the reference for all node and topic settings as Markdown",
 		Args:  exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			_, err := fmt.Fprint(c.OutOrStdout(), gateway.ConfigReference())

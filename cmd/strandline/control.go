@@ -14,23 +14,23 @@ import (
 func controlCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "control",
-		Short: "Move a single node's control plane to PostgreSQL",
+		Short: "Move a single node's cluster metadata (the control plane) to PostgreSQL",
 		Example: `  strandline control export control.export --data-dir /var/lib/strandline
   strandline control import control.export --control postgres://strandline@db/strandline --bucket s3://logs`,
 	}
 	export := &cobra.Command{
 		Use:   "export FILE",
-		Short: "Write the control plane of a stopped node to a new file",
-		Long: `Write topics, segments, committed offsets, users and ACLs to a new file. Stop the node
-first. The file contains password hashes and the cluster secret.`,
+		Short: "Export the cluster metadata of a stopped node to a new file",
+		Long: `Writes topics, segment metadata, committed offsets, users and ACLs to a new file. Stop
+the node first. The file contains password hashes and the cluster secret.`,
 		Args: exactly("FILE"),
 		RunE: exportControl,
 	}
 	load := &cobra.Command{
 		Use:   "import FILE",
-		Short: "Load an export into an empty PostgreSQL database",
-		Long: `Check that the export is the last state that used the bucket, load it into the empty
-database given by --control, read it back, and transfer the bucket to that database.
+		Short: "Load exported cluster metadata into an empty PostgreSQL database",
+		Long: `Checks that the bucket has not been used since the export, loads the export into the empty
+database given by --control, verifies it, and makes that database the bucket's owner.
 Then start the node with --control and its existing data directory and node ID.`,
 		Args: exactly("FILE"),
 		RunE: importControl,

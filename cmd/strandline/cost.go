@@ -37,7 +37,7 @@ PER 30 DAYS is an estimate that assumes the same request rate and stored bytes.`
 
 func printCost(out io.Writer, cost client.Cost) error {
 	p := cost.Prices
-	human.Fprintf(out, "Since %s (%s). Prices in %s: %g per million writes, %g per million reads, %g per GiB and 30 days, %g per GiB read.\n\n",
+	human.Fprintf(out, "Object store usage since %s (%s). Prices in %s: %g per million write requests, %g per million read requests, %g per GiB stored for 30 days, %g per GiB downloaded.\n\n",
 		cost.Since.Format(time.DateTime), (time.Duration(cost.Seconds) * time.Second).String(), p.Currency,
 		p.PutPerMillion, p.GetPerMillion, p.StorageGiBMonth, p.EgressGiB)
 	tw := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)

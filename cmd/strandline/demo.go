@@ -41,11 +41,12 @@ func demoCommand() *cobra.Command {
 	var o demoOptions
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Switch a live topic to object-first, lose the machine, rebuild, and compare every record",
+		Short: "Run a demo: produce records, lose the node's disk, and restore every record from the bucket",
 		Long: `Starts a node, produces records over two leader epochs, uploads them, switches the
-topic to object-first under load, and applies WebAssembly retention and compaction
-policies. It then ends the node without a flush, deletes its disk, rebuilds it from the
-bucket, and compares every acknowledged record. The node listens on free loopback ports.`,
+topic under load to object-first storage (records are written to the bucket before they
+are acknowledged), and applies WebAssembly retention and compaction policies. It then
+stops the node without a flush, deletes its data directory, rebuilds it from the bucket,
+and compares every acknowledged record. The node listens on free loopback ports.`,
 		Args: exactly(),
 		RunE: func(c *cobra.Command, _ []string) error { return demo(c.Context(), c.OutOrStdout(), o) },
 	}
@@ -76,7 +77,7 @@ type show struct {
 
 func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 	if o.records < 1 {
-		return usageError{fmt.Errorf("--records %d: want at least 1", o.records)}
+		return usageError{fmt.Errorf("--records must be at least 1, not %d", o.records)}
 	}
 	if o.file != "" { // before anything is started
 		if st, err := os.Stat(o.file); err != nil {
@@ -101,10 +102,10 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 		return errors.Join(err, remove())
 	}
 	defer func() { err = errors.Join(err, s.stop(), removeObjects(), remove()) }()
-	s.say("data %s, bucket %s", s.config.DataDir, s.config.Bucket)
+	s.say("using data directory %s and bucket %s", s.config.DataDir, s.config.Bucket)
 	for _, step := range []func(context.Context) error{
 		s.start, s.create, s.produce(20, "in the first leader epoch"), s.restart, s.produce(40, "in the second leader epoch"), s.tier, s.eraseCustomer,
-		s.switchUnderLoad, s.applyPolicy, s.produce(100, "to the WAL in the bucket"), s.loseMachine, s.rebuild, s.start, s.checkErased, s.compare, s.serve,
+		s.switchUnderLoad, s.applyPolicy, s.produce(100, "to the write-ahead log in the bucket"), s.loseMachine, s.rebuild, s.start, s.checkErased, s.compare, s.serve,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -262,7 +263,7 @@ func (s *show) rebuild(ctx context.Context) error {
 		return err
 	}
 	if !rep.Whole() {
-		return errors.New("the rebuild is incomplete")
+		return errors.New("the rebuild did not restore all data; see the report above")
 	}
 	return nil
 }
@@ -347,7 +348,7 @@ still serving; open the console at http://%[3]s/ or try:
   kcat -b %[1]s -Q -t %[2]s:0:-2
   %[4]s topic describe %[2]s --admin %[3]s
   %[4]s segments %[2]s/0 --admin %[3]s
-interrupt to end
+press Ctrl-C to stop
 `, addr, demoTopic, s.node.AdminAddr(), program())
 	<-ctx.Done()
 	return nil

@@ -71,13 +71,13 @@ func (s *show) checkErased(ctx context.Context) error {
 		}
 		for r := range fetches.RecordsAll() {
 			if strings.HasPrefix(string(r.Key), demoErased) || string(r.Value) != strconv.Itoa(demoVersions) {
-				return fmt.Errorf("the rebuild restored the removed record at offset %d of %s", r.Offset, demoTable)
+				return fmt.Errorf("the rebuild restored a record that compaction had removed, at offset %d of topic %s", r.Offset, demoTable)
 			}
 			count, next = count+1, r.Offset+1
 		}
 	}
 	if count != demoCustomers-1 {
-		return fmt.Errorf("%s has %d records, want %d", demoTable, count, demoCustomers-1)
+		return fmt.Errorf("topic %s has %d records after the rebuild, expected %d", demoTable, count, demoCustomers-1)
 	}
 	s.say("the topic %s has the latest value of %d keys, and no erased record came back", demoTable, count)
 	return nil

@@ -31,12 +31,12 @@ func (s *show) switchUnderLoad(ctx context.Context) error {
 	if err := s.admin().AlterConfigs(ctx, demoTopic, map[string]*string{"segment.bytes": nil}); err != nil {
 		return err
 	}
-	s.say("switching to object-first while producing")
+	s.say("switching the topic to object-first storage while producing")
 	g, ctx := errgroup.WithContext(ctx)
 	loaded, begin := context.WithCancel(ctx)
 	g.Go(func() error {
 		defer begin()
-		return s.send(ctx, 90, "across the switch", begin)
+		return s.send(ctx, 90, "during the switch", begin)
 	})
 	<-loaded.Done()
 	st, err := s.admin().Switch(ctx, demoTopic, client.Switch{Action: client.SwitchStart})

@@ -25,7 +25,7 @@ func groupListCommand() *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List groups with their lag",
+		Short: "List consumer groups with their lag",
 		Args:  exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			groups, err := a.client().GroupsWithLag(c.Context())
@@ -158,8 +158,8 @@ such as 30d, 12h or 90m.`,
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().StringArrayVar(&f.topics, "topic", nil, "TOPIC or TOPIC/PARTITION; can be given several times")
-	cmd.Flags().StringVar(&f.to, "to", "", "earliest, latest or an offset")
+	cmd.Flags().StringArrayVar(&f.topics, "topic", nil, "TOPIC or TOPIC/PARTITION whose offsets are affected; can be given several times")
+	cmd.Flags().StringVar(&f.to, "to", "", "reset to this position: earliest, latest or an offset")
 	cmd.Flags().StringVar(&f.since, "since", "", "reset to the first record at or after this time")
 	cmd.Flags().Int64Var(&f.shift, "shift-by", 0, "move the offsets by this amount; negative moves back")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "apply the reset")
@@ -225,7 +225,7 @@ func groupDeleteOffsetsCommand() *cobra.Command {
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().StringArrayVar(&topics, "topic", nil, "TOPIC or TOPIC/PARTITION; can be given several times")
+	cmd.Flags().StringArrayVar(&topics, "topic", nil, "TOPIC or TOPIC/PARTITION whose offsets are affected; can be given several times")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
 	return cmd
 }

@@ -97,7 +97,7 @@ func exactly(names ...string) cobra.PositionalArgs {
 		case len(args) > len(names) && (keyword(args[len(names)]) == "true" || keyword(args[len(names)]) == "false"):
 			return usageError{fmt.Errorf("%s: a boolean flag takes its value after an equals sign, as in --topics-auto-create=%s", c.CommandPath(), args[len(names)])}
 		case len(args) > len(names) && strings.Contains(args[len(names)], "=") && c.Flags().Lookup("set") != nil:
-			return usageError{fmt.Errorf("%s: write --set in front of %s", c.CommandPath(), args[len(names)])}
+			return usageError{fmt.Errorf("%s: %s looks like a setting; put --set before it", c.CommandPath(), args[len(names)])}
 		case len(args) > len(names):
 			return usageError{fmt.Errorf("%s: unexpected argument %q (see %s --help)", c.CommandPath(), args[len(names)], c.CommandPath())}
 		}

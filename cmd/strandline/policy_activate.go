@@ -14,16 +14,16 @@ func policyActivateCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "activate TOPIC POLICY",
-		Short: "Activate a policy for a topic",
-		Long: `POLICY is a name, NAME@VERSION or digest. The node loads and tests it first. Activating a
-quarantined policy again lifts the quarantine.
+		Short: "Activate a retention or compaction policy for a topic",
+		Long: `POLICY is a name, NAME@VERSION or digest. The node loads and tests it first. If a policy
+was quarantined (suspended after repeated failures), activating it again resumes it.
 
 The command sets strandline.retention.policy or strandline.compaction.policy and, with
 --config, the matching .config setting. Without --config, settings carry over only to
 another version of the same policy. --config '{}' clears them.
 
 A retention policy expires nothing in its first three passes. A compaction policy that can
-drop the latest record of a key needs --yes. It does so after
+drop the latest record of a key needs --yes. It starts dropping such records after
 strandline.compaction.policy.probation.ms, or when you run "strandline topic compact".`,
 		Example: "  strandline policy activate orders keep --config '{\"expire_ms\": 2592000000}'\n  strandline policy activate orders keep@1.1.0",
 		Args:    exactly("the name of the topic", "the policy"),

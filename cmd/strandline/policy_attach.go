@@ -16,7 +16,7 @@ func policyAttachCommand() *cobra.Command {
 	var manifestFile, output string
 	cmd := &cobra.Command{
 		Use:   "attach FILE.wasm",
-		Short: "Embed a manifest in a module built with your own tools; needs no node",
+		Short: "Embed a policy manifest in a WebAssembly module built with your own tools (runs locally)",
 		Long: `Embeds the manifest, replacing any existing one, and validates the module. The result is
 written to NAME.wasm next to the manifest unless --output is set. Sign it afterwards.`,
 		Example: "  strandline policy attach target/wasm32-unknown-unknown/release/policy.wasm\n  strandline policy attach out.wasm --manifest keep/policy.json --output keep.wasm",
@@ -35,7 +35,7 @@ written to NAME.wasm next to the manifest unless --output is set. Sign it afterw
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&manifestFile, "manifest", sdk.Manifest, "manifest to embed")
-	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write")
+	cmd.Flags().StringVar(&manifestFile, "manifest", sdk.Manifest, "policy manifest file to embed in the module")
+	cmd.Flags().StringVarP(&output, "output", "o", "", "output file (default: NAME.wasm next to the manifest)")
 	return cmd
 }

@@ -15,11 +15,12 @@ func policyBenchCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use:   "bench [DIR]",
-		Short: "Build a policy and measure what a decision costs; needs no node",
+		Short: "Build a policy and measure its time per segment or record (runs locally)",
 		Long: `Invokes the policy 1,000 times with 10,000 segments or 4,096 records, alternating with a
-native Go baseline: time-size for retention, a key-hashing loop for compaction.
-FUEL is the same on every machine. PAGES shows the 64 KiB memory pages after the first and
-the last call; growth indicates a leak.`,
+native Go baseline: the built-in time-size policy for retention, or a key-hashing loop for
+compaction.
+FUEL counts WebAssembly instructions and is the same on every machine. PAGES shows the
+64 KiB memory pages after the first and the last call; growth indicates a leak.`,
 		Example: "  strandline policy bench keep",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

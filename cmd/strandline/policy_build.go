@@ -16,7 +16,7 @@ import (
 func policyBuildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "build [DIR]",
-		Short: "Compile a policy and embed its manifest; needs no node",
+		Short: "Compile a policy and embed its manifest (runs locally)",
 		Long: `Compiles the project, embeds policy.json, validates the module and writes DIR/NAME.wasm.
 A project with a Cargo.toml is built with cargo. For other build systems, see policy attach.`,
 		Example: "  strandline policy build keep\n  strandline policy inspect keep/keep.wasm",
@@ -49,7 +49,7 @@ func projectDir(args []string) string {
 	return "."
 }
 
-const moduleFlagUsage = "use this module instead of building DIR (see policy attach)"
+const moduleFlagUsage = "use this prebuilt .wasm file instead of building DIR (see policy attach)"
 
 // moduleUnderTest reads the module file if one is given, and otherwise builds the project.
 func moduleUnderTest(c *cobra.Command, args []string, file string) ([]byte, error) {

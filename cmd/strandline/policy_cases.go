@@ -17,11 +17,11 @@ func policyTestCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use:   "test [DIR]",
-		Short: "Build a policy and run its test cases; needs no node",
+		Short: "Build a policy and run its test cases (runs locally)",
 		Long: `Runs every .yaml, .yml and .json file under DIR/cases and lists other files as skipped.
 A case describes segments or records and the expected decisions. Each case also checks that
 the policy is deterministic, handles empty input, stays within its buffers and uses at most
-a third of its fuel. Exits with 1 if a case fails.`,
+a third of its fuel (instruction budget). Exits with 1 if a case fails.`,
 		Example: "  strandline policy test keep\n  strandline policy test --verbose",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -29,11 +29,11 @@ func attachedTo(p client.TopicPolicy) attached { return attached{p.Name, p.Diges
 func (p attached) String() string {
 	switch {
 	case p.Digest == "":
-		return "none (retention.* decides)"
+		return "no policy (the retention.* settings apply)"
 	case p.Name == "":
-		return p.Digest + " with " + human.Escape(p.Settings)
+		return p.Digest + " with settings " + human.Escape(p.Settings)
 	}
-	return p.Name + " with " + human.Escape(p.Settings) + ", " + p.Digest
+	return p.Name + " with settings " + human.Escape(p.Settings) + ", " + p.Digest
 }
 
 // changePolicy changes a topic's policy and prints the old and the new one.
@@ -58,10 +58,10 @@ func changePolicy(c *cobra.Command, a *adminFlags, topic string, change func(*cl
 }
 
 func (p policyChange) print(w io.Writer) error {
-	text := fmt.Sprintf("%s had %v\n%[1]s has %[3]v\n", p.Topic, p.From, p.To)
+	text := fmt.Sprintf("topic %s used %v\ntopic %[1]s now uses %[3]v\n", p.Topic, p.From, p.To)
 	switch {
 	case p.From == p.To:
-		text = fmt.Sprintf("%s already uses %v; any quarantine is lifted\n", p.Topic, p.To)
+		text = fmt.Sprintf("topic %s already uses %v; if the policy was suspended after failures, it runs again\n", p.Topic, p.To)
 	case p.From.Digest != "":
 		text += fmt.Sprintf("to undo: strandline policy rollback %s\n", p.Topic)
 	}

@@ -26,14 +26,14 @@ func (*kindFlag) Type() string     { return "string" }
 
 func (k *kindFlag) Set(v string) error {
 	if v != string(plugins.Retention) && v != string(plugins.Compaction) {
-		return errors.New("use retention or compaction")
+		return errors.New("the policy kind must be retention or compaction")
 	}
 	*k = kindFlag(v)
 	return nil
 }
 
 func (k *kindFlag) add(cmd *cobra.Command) {
-	cmd.Flags().Var(k, "kind", "retention or compaction (default: retention, unless only compaction applies)")
+	cmd.Flags().Var(k, "kind", "kind of policy: retention or compaction (default: retention, unless the policy or topic has only compaction)")
 }
 
 // compaction reports whether a command concerns compaction. Without the flag it looks at the policy
@@ -108,15 +108,15 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 	}
 	human.Fprintf(w, "%s compaction policy: %s\n", t.Topic, strings.TrimSpace(cmp.Or(policy.Name, policy.Digest, "none")+" "+policy.Settings))
 	if policy.Shadow != "" {
-		human.Fprintf(w, "  shadow policy: %s\n", policy.Shadow)
+		human.Fprintf(w, "  shadow policy (evaluated but not applied): %s\n", policy.Shadow)
 	}
 	if policy.Reverted != "" {
-		human.Fprintf(w, "  restored automatically: %s\n", policy.Reverted)
+		human.Fprintf(w, "  rolled back to this policy automatically: %s\n", policy.Reverted)
 	}
 	for _, p := range policy.Partitions {
 		text := p.State
 		if !p.ProbationEnd.IsZero() && p.Error == "" {
-			text += ", on probation until " + timeText(p.ProbationEnd.UnixMilli())
+			text += ", on probation (background passes drop no key's latest record) until " + timeText(p.ProbationEnd.UnixMilli())
 		}
 		if last := p.LastPass; p.Error != "" {
 			text += ": " + p.Error
@@ -160,7 +160,7 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 	case q.Key == nil && q.Offset == nil:
 		human.Fprintf(w, "%s/%d dry run: %s\n", f.topic, f.partition, countsText(pass.CompactionCounts))
 	case len(pass.Records) == 0:
-		human.Fprintf(w, "%s/%d has no such record below offset %d\n", f.topic, f.partition, pass.End)
+		human.Fprintf(w, "%s/%d has no matching record below offset %d, where compaction would stop\n", f.topic, f.partition, pass.End)
 	default:
 		fmt.Fprintln(w, "OFFSET\tTIME\tRESULT\tCAUSE\tPOLICY'S REASON")
 	}
@@ -172,9 +172,9 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 		human.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", r.Offset, timeText(r.Timestamp), result, r.Cause, cmp.Or(r.Reason, "-"))
 	}
 	if pass.Error != "" {
-		human.Fprintf(w, "  the pass would fail: %s\n", pass.Error)
+		human.Fprintf(w, "  the compaction pass would fail: %s\n", pass.Error)
 	}
-	fmt.Fprint(w, unexaminedText(pass, "active segment, pending upload, min.compaction.lag.ms or a full key map"))
+	fmt.Fprint(w, unexaminedText(pass, "they are in the active segment, not uploaded yet or newer than min.compaction.lag.ms, or cleaner.map_bytes is too small for their keys"))
 	return w.Flush()
 }
 

@@ -12,9 +12,9 @@ import (
 // busy indefinitely, and only a process can be killed.
 func policyCompileCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:    "policy-compile FOLDER",
+		Use:    "policy-compile DIR",
 		Hidden: true,
-		Args:   exactly("FOLDER"),
+		Args:   exactly("DIR"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return wasm.CompileChild(c.Context(), args[0], c.InOrStdin(), func() { os.Exit(1) })
 		},

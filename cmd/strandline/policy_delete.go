@@ -10,7 +10,7 @@ func policyDeleteCommand() *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
 		Use:   "delete NAME@VERSION|DIGEST",
-		Short: "Delete a module that no topic needs",
+		Short: "Delete a policy module that no topic uses",
 		Long: `Deletes a pushed module and its signature. The command fails, and lists the topics, if the
 module is an active policy, a shadow policy or a rollback target. To clear the rollback
 target of topic T:

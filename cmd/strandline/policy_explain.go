@@ -34,9 +34,10 @@ func policyExplainCommand() *cobra.Command {
 		Long: `Shows each segment with the proposed action, the reason, and the safety limit that would
 block it. The partition defaults to 0 and the policy to the topic's own.
 
-POLICY selects a pushed or built-in policy, and shows its effect after probation. FILE, a
-name that ends in .wasm or contains a slash, sends a local module. The node runs it with
-the usual limits and does not store it. A required signature is read from FILE.sig.
+POLICY selects a pushed or built-in policy, and ignores the probation period in which a
+new policy deletes nothing. FILE, a name that ends in .wasm or contains a slash, sends a
+local module. The node runs it with the usual limits and does not store it. A required
+signature is read from FILE.sig.
 
 For compaction it counts the records that a pass would remove. --key and --offset show
 the decisions for individual records, also on a topic without a policy.`,
@@ -66,10 +67,10 @@ the decisions for individual records, also on a topic without a policy.`,
 	cmd.Flags().StringVar(&f.key, "key", "", "explain what compaction would do with the records of this key")
 	cmd.Flags().Int64Var(&f.offset, "offset", 0, "explain what compaction would do with the record at this offset")
 	cmd.Flags().StringVar(&f.config, "config", "", "settings of POLICY or FILE, as a JSON object")
-	cmd.Flags().StringVar(&f.topic, "topic", "", "the same as TOPIC")
-	cmd.Flags().Int32Var(&f.partition, "partition", 0, "the same as /PARTITION")
-	cmd.Flags().StringVar(&f.policy, "policy", "", "the same as POLICY")
-	cmd.Flags().StringVar(&f.config, "settings", "", "the same as --config")
+	cmd.Flags().StringVar(&f.topic, "topic", "", "alternative to the TOPIC argument")
+	cmd.Flags().Int32Var(&f.partition, "partition", 0, "alternative to the /PARTITION suffix of the TOPIC argument")
+	cmd.Flags().StringVar(&f.policy, "policy", "", "alternative to the POLICY argument")
+	cmd.Flags().StringVar(&f.config, "settings", "", "alias of --config")
 	return cmd
 }
 
@@ -115,11 +116,11 @@ func printProposals(w io.Writer, all []client.Proposal) error {
 		done := "yes"
 		switch {
 		case p.Rule != "":
-			done = fmt.Sprintf("no, %s: %s", p.Rule, p.Because)
+			done = "no: " + p.Because
 		case p.Action == "keep" || p.Action == "pin-local":
 			done = "-"
 		case p.Action == "drop-local" && !p.OnDisk:
-			done = "done already"
+			done = "already evicted"
 		}
 		human.Fprintf(tw, "%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Base, p.Next, whereOf(p), humanBytes(p.Bytes), timeText(p.MaxTimestamp), p.Action, p.Reason, done)
 	}

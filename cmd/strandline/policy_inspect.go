@@ -20,9 +20,9 @@ func policyInspectCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "inspect FILE",
-		Short: "Show a module's manifest, imports and digest; needs no node",
+		Short: "Show a policy module's manifest, imports and digest (runs locally)",
 		Long: `Validates a module without running it, and prints its size, digest, manifest, imports and
-requested capabilities. Exits with 1 and the failure class if the module is invalid.`,
+requested capabilities. If the module is invalid, prints an error code and exits with 1.`,
 		Example: "  strandline policy inspect keep.wasm",
 		Args:    exactly("the module file"),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -78,9 +78,9 @@ func printInspection(w io.Writer, m wasm.Inspection) error {
 	line("policy", man.Name+"@"+man.Version)
 	line("digest", m.Digest)
 	line("size", humanBytes(int64(m.Size)))
-	line("decides about", words(man.Kinds))
-	line("asks for", words(man.Capabilities))
-	line("memory", fmt.Sprintf("%d pages of 64 KiB at the start", m.Pages))
+	line("kinds", words(man.Kinds))
+	line("capabilities", words(man.Capabilities))
+	line("memory", fmt.Sprintf("%d pages of 64 KiB initially", m.Pages))
 	line("imports", words(m.Imports))
 	line("reasons", words(man.Reasons))
 	line("counters", words(man.Metrics))

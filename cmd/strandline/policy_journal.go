@@ -79,7 +79,7 @@ func cutsText(cuts []client.PolicyCut) string {
 		n[c.Rule]++
 	}
 	for i, r := range rules {
-		rules[i] = fmt.Sprintf("%d by %s (%s)", n[r], r, plugins.Rule(r).Words())
+		rules[i] = fmt.Sprintf("%d blocked (%s)", n[r], plugins.Rule(r).Words())
 	}
 	return words(rules)
 }

@@ -14,7 +14,7 @@ func policyNewCommand() *cobra.Command {
 	var language, kind string
 	cmd := &cobra.Command{
 		Use:   "new --lang go|rust|c|as [--kind retention|compaction] DIR",
-		Short: "Create a policy project from a working example; needs no node",
+		Short: "Create a policy project from a working example (runs locally)",
 		Long: `Creates DIR with a working policy, its manifest, the SDK and test cases. The policy is
 named after the directory. The retention example expires segments by age; the compaction
 example keeps the latest record of each key and erases keys by prefix.`,

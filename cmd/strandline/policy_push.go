@@ -42,6 +42,6 @@ you push it, use "policy explain".`,
 	}
 	a.add(cmd)
 	cmd.Flags().StringVar(&pin, "sha256", "", "expected digest of the module; required for a URL")
-	cmd.Flags().BoolVar(&replace, "replace", false, "reassign NAME@VERSION if it identifies another module")
+	cmd.Flags().BoolVar(&replace, "replace", false, "reassign NAME@VERSION to this module if a different module already has that name and version")
 	return cmd
 }

@@ -19,7 +19,7 @@ func policySignCommand() *cobra.Command {
 	var keyFile string
 	cmd := &cobra.Command{
 		Use:   "sign FILE --key KEY",
-		Short: "Sign a module; needs no node",
+		Short: "Sign a policy module (runs locally)",
 		Long: `Writes the signature to FILE.sig, where "policy push FILE" finds it, and prints the public
 key for policies.keys. KEY is an Ed25519 private key in PEM format:
 
@@ -42,7 +42,7 @@ key for policies.keys. KEY is an Ed25519 private key in PEM format:
 			if err := os.WriteFile(args[0]+".sig", []byte(policies.Sign(key, module)+"\n"), 0o644); err != nil {
 				return err
 			}
-			_, err = human.Fprintf(c.OutOrStdout(), "signed %s\nfor nodes with policies.keys: %s\n", args[0], base64.StdEncoding.EncodeToString(public))
+			_, err = human.Fprintf(c.OutOrStdout(), "signed %s\npublic key for the nodes' policies.keys setting: %s\n", args[0], base64.StdEncoding.EncodeToString(public))
 			return err
 		},
 	}

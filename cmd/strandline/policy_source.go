@@ -28,11 +28,11 @@ func pushed(ctx context.Context, h *http.Client, source, pin string) (module []b
 	}
 	switch {
 	case strings.HasPrefix(source, "http://"):
-		return nil, "", usageError{fmt.Errorf("%s: use https, which protects the module in transit", source)}
+		return nil, "", usageError{fmt.Errorf("%s: modules cannot be downloaded over plain HTTP; use an https URL", source)}
 	case !strings.HasPrefix(source, "https://"):
 		module, signature, err = readSigned(source)
 	case pin == "":
-		return nil, "", usageError{fmt.Errorf("%s: give its digest with --sha256, as `strandline policy inspect FILE` shows it", source)}
+		return nil, "", usageError{fmt.Errorf("%s: a URL requires --sha256 with the module's digest, which `strandline policy inspect FILE` prints", source)}
 	default:
 		var raw []byte
 		if module, err = fetch(ctx, h, source, wasm.MaxModule); err != nil {
@@ -73,7 +73,7 @@ func fetch(ctx context.Context, h *http.Client, url string, most int64) (body []
 	only := *h
 	only.CheckRedirect = func(r *http.Request, via []*http.Request) error {
 		if r.URL.Scheme != "https" || len(via) > 5 {
-			return fmt.Errorf("%s redirects to %s, which is not allowed", url, r.URL)
+			return fmt.Errorf("%s redirects to %s: only https redirects are allowed, at most 5 in a row", url, r.URL)
 		}
 		return nil
 	}

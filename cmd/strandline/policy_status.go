@@ -17,7 +17,7 @@ func policyStatusCommand() *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
 		Use:   "status [TOPIC...]",
-		Short: "Show the state of each partition's policy",
+		Short: "Show the state of each partition's retention and compaction policy",
 		Long: `Without arguments, shows all topics that have a policy. A retention policy has these states:
 
 deciding    the policy runs in every retention pass
@@ -80,7 +80,7 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 			case p.Next != nil:
 				why += "; next attempt at " + timeText(p.Next.UnixMilli())
 			case p.Probation > 0:
-				why = fmt.Sprintf("probation passes left: %d", p.Probation)
+				why = fmt.Sprintf("the new or restarted policy expires nothing for %d more retention passes", p.Probation)
 			}
 			human.Fprintf(tw, "%s/%d\t%s\t%s\t%s\t%d\t%d\t%d\t%s\n", t.Topic, p.Partition, name, p.State, last, p.Expired, p.Freed, p.Cut, why)
 		}
@@ -91,15 +91,15 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 	for _, t := range all {
 		printCompactionPolicy(w, t)
 		if t.Reverted != "" {
-			human.Fprintf(w, "%s policy restored automatically: %s\n", t.Topic, t.Reverted)
+			human.Fprintf(w, "%s: the policy was rolled back automatically: %s\n", t.Topic, t.Reverted)
 		}
 		for _, p := range t.Partitions {
 			if p.TrashSegments > 0 {
 				until := "kept by the topic's legal hold"
 				if p.TrashNext != nil {
-					until = "deleted from " + timeText(p.TrashNext.UnixMilli()) + " on"
+					until = "deletion starts at " + timeText(p.TrashNext.UnixMilli())
 				}
-				human.Fprintf(w, "%s/%d trash: %d segments, %s, %s\n", t.Topic, p.Partition, p.TrashSegments, humanBytes(p.TrashBytes), until)
+				human.Fprintf(w, "%s/%d trash: %d expired segments (%s) are still in the bucket, %s\n", t.Topic, p.Partition, p.TrashSegments, humanBytes(p.TrashBytes), until)
 			}
 			if p.Shadow != nil {
 				human.Fprintf(w, "%s/%d shadow policy %s: %s\n", t.Topic, p.Partition, cmp.Or(t.ShadowName, t.Shadow), shadowText(*p.Shadow))
@@ -112,7 +112,7 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 // shadowText summarizes how a shadow policy differs from the active one.
 func shadowText(x client.Shadow) string {
 	const shown = 5
-	parts := []string{fmt.Sprintf("%d of %d passes differ", x.Differs, x.Passes)}
+	parts := []string{fmt.Sprintf("decided differently from the active policy in %d of %d passes", x.Differs, x.Passes)}
 	for _, d := range x.Differences[:min(shown, len(x.Differences))] {
 		parts = append(parts, fmt.Sprintf("segment %d: %s instead of %s", d.Base, d.Shadow, d.Policy))
 	}

@@ -17,7 +17,7 @@ func policyVerifyCommand() *cobra.Command {
 	var trusted string
 	cmd := &cobra.Command{
 		Use:   "verify FILE --keys PUBLIC[,PUBLIC...]",
-		Short: "Verify a module's signature; needs no node",
+		Short: "Verify a policy module's signature (runs locally)",
 		Long: `Verifies FILE.sig as a node with policies.require_signature does. --keys has the same format
 as policies.keys.`,
 		Example: "  strandline policy verify keep.wasm --keys MCowBQYDK2VwAyEA...",

@@ -18,12 +18,12 @@ func rebuildCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rebuild",
 		Short: "Restore a cluster from its bucket",
-		Long: `Restores topics, settings, segments and committed offsets from the latest control plane
+		Long: `Restores topics, settings, segments and committed offsets from the latest metadata
 snapshot, the changes after it, and a listing of the bucket. Then run "strandline serve"
 on the same data directory. If the previous node is still running, it is fenced.
 
---in-place replaces a corrupt or outdated control plane and keeps the local records.
-The old control plane is renamed to control.db.before-TIME.
+--in-place replaces a corrupt or outdated metadata database (the control plane) and keeps
+the local records. The old database is renamed to control.db.before-TIME.
 
 With --control it restores into an empty PostgreSQL database and touches no data
 directory. Add --in-place if the nodes still have their disks.
@@ -49,7 +49,7 @@ the rest is still restored and the exit status is 1.`,
 				return usageError{errors.New("rebuild needs --bucket URL and --data-dir DIR, or a configuration that has both")}
 			}
 			if takeOver && !inPlace {
-				return usageError{errors.New("--take-over requires --in-place: a rebuild into an empty directory always takes the claim")}
+				return usageError{errors.New("--take-over requires --in-place: a rebuild into an empty directory always takes ownership of the bucket")}
 			}
 			validate := l.Validate
 			if l.Control != "" {
@@ -82,10 +82,10 @@ the rest is still restored and the exit status is 1.`,
 	cmd.Flags().Lookup("data-dir").Usage = "Data directory to rebuild into: empty or missing, unless --in-place. (text)"
 	cmd.Flags().StringVar(&data, "data", "", "alias of --data-dir")
 	cmd.Flags().Lookup("data").Hidden = true
-	cmd.Flags().BoolVar(&inPlace, "in-place", false, "keep the local records and replace only the control plane")
+	cmd.Flags().BoolVar(&inPlace, "in-place", false, "keep the local records and replace only the metadata database")
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "with --in-place: proceed without proof that this data directory was the last to use the bucket")
-	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "give up the offsets that are missing from the bucket, so that consumers skip them, and exit with 0")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing, only report")
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "accept the loss of offsets that are missing from the bucket: consumers skip them, and the exit status is 0")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "report what would be restored without changing anything")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the report as JSON")
 	return cmd
 }

@@ -97,10 +97,10 @@ func printExplained(c *cobra.Command, x client.Segments) error {
 	m := x.Summary
 	human.Fprintf(w, "offsets: log start %d, local start %d, remote end %d, high watermark %d, log end %d\n",
 		m.LogStart, m.LocalLogStart, m.RemoteEnd, m.HighWatermark, m.LogEnd)
-	human.Fprintf(w, "bytes: %s on disk, %s in the bucket, %s of them in both; %s on this disk only, which are lost with it; %s in closed segments that wait for upload\n",
+	human.Fprintf(w, "bytes: %s on disk, %s in the bucket, %s in both; %s on this disk only (lost if the disk fails); %s in closed segments awaiting upload\n",
 		humanBytes(m.LocalBytes), humanBytes(m.RemoteBytes), humanBytes(m.BothBytes), humanBytes(m.LocalBytes-m.BothBytes-m.WALBytes), humanBytes(m.CopyLagBytes))
 	if m.WALBytes > 0 {
-		human.Fprintf(w, "WAL: %s of the bytes on disk are also in the WAL in the bucket\n", humanBytes(m.WALBytes))
+		human.Fprintf(w, "WAL: %s of the bytes on disk are also in the write-ahead log in the bucket\n", humanBytes(m.WALBytes))
 	}
 	for _, next := range m.Next {
 		human.Fprintf(w, "retention: %s\n", next)
@@ -113,7 +113,7 @@ func parsePartition(s string) (topic string, partition int32, err error) {
 	topic, index, ok := strings.Cut(s, "/")
 	n, err := strconv.ParseInt(index, 10, 32)
 	if !ok || topic == "" || err != nil || n < 0 {
-		return "", 0, usageError{fmt.Errorf("%q: write it as TOPIC/PARTITION, such as orders/0", s)}
+		return "", 0, usageError{fmt.Errorf("invalid partition %q: use the form TOPIC/PARTITION, such as orders/0", s)}
 	}
 	return topic, int32(n), nil
 }

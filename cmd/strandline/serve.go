@@ -26,11 +26,11 @@ func serveCommand() *cobra.Command {
 		Use:   "serve",
 		Short: "Run a node",
 		Long: `Runs a node until SIGTERM or an interrupt. The node then completes requests in flight,
-flushes its logs, writes a snapshot to the bucket and exits with 0. A second signal stops
-it immediately, which loses no record acknowledged in fsync mode. SIGHUP reloads TLS
-certificates.
+flushes its logs, writes a metadata snapshot to the bucket and exits with 0. A second
+signal stops it immediately, which loses no record acknowledged with strandline.ack=fsync.
+SIGHUP reloads TLS certificates.
 
-Without data_dir and bucket, both are directories under ./strandline-data.
+If neither data_dir nor bucket is set, both default to directories under ./strandline-data.
 
 Values come from flags, then the environment (STRANDLINE_...), then the file given
 with --config, then the defaults. "strandline config print" shows the result.`,
@@ -53,7 +53,7 @@ with --config, then the defaults. "strandline config print" shows the result.`,
 	addConfigFlags(cmd.Flags())
 	cmd.Flags().Lookup("create-bucket").Hidden = false
 	cmd.Flags().Lookup("auto-rebuild").Hidden = false
-	cmd.Flags().BoolVar(&takeOver, "take-over", false, "claim the bucket even if another or newer data directory used it last, discarding what that directory wrote")
+	cmd.Flags().BoolVar(&takeOver, "take-over", false, "take ownership of the bucket even if another or newer data directory used it last, discarding what that directory wrote")
 	return cmd
 }
 

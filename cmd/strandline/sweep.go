@@ -17,18 +17,19 @@ func sweepCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sweep",
 		Short: "Delete orphaned objects from the bucket",
-		Long: `Scans the bucket for segment objects that the control plane does not reference, such as
+		Long: `Scans the bucket for segment objects that the cluster metadata does not reference, such as
 those of interrupted uploads, and deletes the ones that are at least a day old. Nodes
 also do this daily.
 
-Objects that predate the control plane's creation, rebuild or take-over are only reported.
+Objects written before the metadata database was created, rebuilt or took over the bucket
+are only reported.
 Inspect them with "strandline rebuild --dry-run", and delete them with
 "strandline sweep --all --yes".`,
 		Example: "  strandline sweep --dry-run",
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if all && !dryRun && !yes {
-				return usageError{errors.New("--all deletes objects that predate this control plane: review them with --all --dry-run, then pass --yes")}
+				return usageError{errors.New("--all also deletes unreferenced objects that predate the cluster's metadata database: review them with --all --dry-run, then pass --yes")}
 			}
 			rep, err := a.client().Sweep(c.Context(), dryRun, all)
 			if err != nil {
@@ -40,26 +41,26 @@ Inspect them with "strandline rebuild --dry-run", and delete them with
 				printSweep(c.OutOrStdout(), rep)
 			}
 			if err == nil && rep.Error != "" {
-				err = errors.New("the sweep is not complete: " + rep.Error)
+				err = errors.New("the scan for orphaned objects did not finish: " + rep.Error)
 			}
 			return err
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing")
-	cmd.Flags().BoolVar(&all, "all", false, "include objects that predate this control plane")
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm --all")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list the orphaned objects without deleting them")
+	cmd.Flags().BoolVar(&all, "all", false, "also delete unreferenced objects that predate the cluster's metadata database")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion that --all requests")
 	return cmd
 }
 
 func printSweep(w io.Writer, r client.Sweep) {
-	human.Fprintf(w, "%d objects of %d partitions in %.1f s\n", r.Objects, r.Partitions, r.TookSeconds)
+	human.Fprintf(w, "scanned %d objects of %d partitions in %.1f s\n", r.Objects, r.Partitions, r.TookSeconds)
 	for _, k := range []struct {
 		what string
 		keys client.SweepKeys
 	}{
 		{"are orphaned", r.Orphans},
-		{"are unreferenced but predate this control plane: kept", r.Unknown},
+		{"are unreferenced but predate the cluster's metadata database: kept", r.Unknown},
 		{"are not Strandline objects: kept", r.Foreign},
 	} {
 		if k.keys.Count == 0 {
@@ -77,7 +78,7 @@ func printSweep(w io.Writer, r client.Sweep) {
 		human.Fprintf(w, "%d unreferenced objects are less than a day old: kept\n", r.Young)
 	}
 	if r.More {
-		fmt.Fprintln(w, "the limit for one sweep was reached: run it again")
+		fmt.Fprintln(w, "the object limit for one run was reached: run `strandline sweep` again for the rest")
 	}
 	if r.DryRun {
 		fmt.Fprintln(w, "dry run: nothing was deleted")

@@ -80,7 +80,7 @@ func topicCreateCommand() *cobra.Command {
 				return printJSON(c, t)
 			}
 			if check {
-				_, err = human.Fprintf(c.OutOrStdout(), "topic %s could be created\n", args[0])
+				_, err = human.Fprintf(c.OutOrStdout(), "the request is valid; topic %s was not created because of --check-only\n", args[0])
 				return err
 			}
 			_, err = human.Fprintf(c.OutOrStdout(), "created topic %s, partitions: %d, id %s\n", t.Name, t.Partitions, t.ID)
@@ -88,7 +88,7 @@ func topicCreateCommand() *cobra.Command {
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().Int32VarP(&partitions, "partitions", "p", 0, "number of partitions (default: the node's)")
+	cmd.Flags().Int32VarP(&partitions, "partitions", "p", 0, "number of partitions (default: the node's default partition count)")
 	cmd.Flags().Int16VarP(&replicas, "replication-factor", "r", 0, "replicas of each partition (default: 3, or the number of nodes if that is less)")
 	cmd.Flags().StringArrayVarP(&settings, "set", "s", nil, "a setting as NAME=VALUE; can be given several times")
 	cmd.Flags().BoolVar(&check, "check-only", false, "validate the request without creating the topic")
@@ -101,7 +101,7 @@ func parseSettings(pairs []string) (map[string]string, error) {
 	for _, p := range pairs {
 		name, value, ok := strings.Cut(p, "=")
 		if name = human.Trim(name); !ok || name == "" {
-			return nil, usageError{fmt.Errorf("setting %q: write it as NAME=VALUE", p)}
+			return nil, usageError{fmt.Errorf("invalid setting %q: use the form NAME=VALUE", p)}
 		}
 		if _, twice := out[name]; twice {
 			return nil, usageError{fmt.Errorf("setting %s is given twice", name)}
@@ -170,7 +170,7 @@ func topicDescribeCommand() *cobra.Command {
 			w := c.OutOrStdout()
 			human.Fprintf(w, "topic %s  id %s  created %s\n", t.Name, t.ID, t.CreatedAt.Format("2006-01-02 15:04:05Z07:00"))
 			if id, err := tiers.ParseTopicID(t.ID); err == nil {
-				human.Fprintf(w, "id in directory names and object keys (hex) %s\n", id.Hex())
+				human.Fprintf(w, "topic id in hex, as in directory names and object keys: %s\n", id.Hex())
 			}
 			if len(t.Configs) > 0 {
 				human.Fprintf(w, "settings %s\n", settingsText(t.Configs))
@@ -215,7 +215,7 @@ func topicDeleteCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "delete TOPIC",
-		Short: "Delete a topic and its records in both tiers",
+		Short: "Delete a topic and its records on disk and in the bucket",
 		Args:  exactly("the name of the topic"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {

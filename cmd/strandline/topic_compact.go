@@ -57,7 +57,7 @@ standard error. If a partition fails, the others are still compacted.`,
 				} else if !a.json {
 					human.Fprintf(c.OutOrStdout(), "%s/%d: %s; rewrote %d segments (%s) as %d (%s)\n", topic, p, countsText(pass.CompactionCounts),
 						pass.SegmentsReplaced, humanBytes(pass.BytesBefore), pass.SegmentsWritten, humanBytes(pass.BytesAfter))
-					fmt.Fprint(c.OutOrStdout(), unexaminedText(pass, "active segment or min.compaction.lag.ms"))
+					fmt.Fprint(c.OutOrStdout(), unexaminedText(pass, "they are in the active segment or newer than min.compaction.lag.ms"))
 				}
 				passes = append(passes, pass)
 			}
@@ -92,7 +92,7 @@ func compactionProgress(s client.PartitionCompaction) string {
 }
 
 func countsText(n client.CompactionCounts) string {
-	parts := []string{fmt.Sprintf("%d kept, %d superseded", n.Kept, n.Superseded)}
+	parts := []string{fmt.Sprintf("%d records kept, %d superseded", n.Kept, n.Superseded)}
 	add := func(count int64, label string) {
 		if count > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", count, label))
@@ -100,12 +100,12 @@ func countsText(n client.CompactionCounts) string {
 	}
 	add(n.Tombstones, "tombstones expired")
 	add(n.PolicyDropped, "dropped by the policy")
-	add(n.Keyless, "dropped without a key")
-	add(n.Unreadable, "aborted or trimmed")
-	add(n.Deferred, "deferred while their keys have other records or a replica is out of sync")
+	add(n.Keyless, "dropped for having no key")
+	add(n.Unreadable, "dropped as aborted or below the log start offset")
+	add(n.Deferred, "kept until the other records of their keys are gone and all replicas are in sync")
 	add(n.ShadowDifferences, "decided differently by the shadow policy")
 	if n.Probation {
-		parts = append(parts, "not applied during probation")
+		parts = append(parts, "nothing was removed because the new policy is still on probation")
 	}
 	return strings.Join(parts, ", ")
 }

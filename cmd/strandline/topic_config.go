@@ -90,7 +90,7 @@ func settingChanges(set, unset []string) (map[string]*string, error) {
 	}
 	for _, name := range unset {
 		if _, twice := out[name]; twice {
-			return nil, usageError{fmt.Errorf("setting %s is set and unset", name)}
+			return nil, usageError{fmt.Errorf("setting %s is given with both --set and --unset; use only one", name)}
 		}
 		out[name] = nil
 	}
@@ -105,7 +105,7 @@ func warnIdle(c *cobra.Command, a *adminFlags, topic string, changes map[string]
 	}
 	for _, e := range entries {
 		if _, changed := changes[e.Name]; changed && strings.Contains(e.Doc, "Stored without effect.") {
-			human.Fprintf(c.ErrOrStderr(), "note: %s is stored, but without effect in this version\n", e.Name)
+			human.Fprintf(c.ErrOrStderr(), "note: the setting %s is stored but has no effect in this version\n", e.Name)
 		}
 	}
 	return nil

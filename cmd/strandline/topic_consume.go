@@ -51,9 +51,10 @@ func topicConsumeCommand() *cobra.Command {
 	var r consumer
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC | TOPIC/PARTITION",
-		Short: "Print records",
+		Short: "Print the records of a topic or partition",
 		Long: `Prints one record per line, partition by partition, up to the end offsets at the start of
-the command. It reads both tiers through the admin API and commits no offsets.
+the command. It reads local and remote segments through the admin API and commits no
+offsets.
 
 Values are escaped on a terminal and unchanged in a pipe or file. A null value is an
 empty line. --json prints one object per line with the partition, offset, timestamp, key,
@@ -71,7 +72,7 @@ value and headers, using base64 for binary data.`,
 		},
 	}
 	r.add(cmd)
-	cmd.Flags().StringVar(&r.from, "from", "earliest", "start in each partition: earliest, latest, an offset, or -N for the last N offsets")
+	cmd.Flags().StringVar(&r.from, "from", "earliest", "where to start in each partition: earliest, latest, an offset, or -N for the last N offsets")
 	cmd.Flags().StringVar(&r.since, "since", "", "start at a time, such as 2026-05-04T03:02:01Z, or an age, such as 1h")
 	cmd.Flags().IntVarP(&r.count, "count", "n", 0, "stop after this many records")
 	cmd.Flags().BoolVarP(&r.follow, "follow", "f", false, "wait for new records until interrupted")

@@ -55,7 +55,7 @@ not retry, because a retry could create duplicates.`,
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c, args[0]) },
 	}
 	p.add(cmd)
-	cmd.Flags().StringVarP(&p.key, "key", "k", "", "key of every record")
+	cmd.Flags().StringVarP(&p.key, "key", "k", "", "key to set on every record")
 	cmd.Flags().StringVarP(&p.separator, "key-separator", "K", "", `split each line into key and value at this text; \t is a tab`)
 	cmd.Flags().StringArrayVarP(&p.headers, "header", "H", nil, "a header as NAME=VALUE; can be given several times")
 	cmd.Flags().StringVar(&p.format, "format", "text", "input format: text or json")
@@ -77,7 +77,7 @@ func (p *producer) resolve(hasKey bool) error {
 	for _, h := range p.headers {
 		name, value, ok := strings.Cut(h, "=")
 		if !ok {
-			return fmt.Errorf("--header %q: write it as NAME=VALUE", h)
+			return fmt.Errorf("invalid --header %q: use the form NAME=VALUE", h)
 		}
 		p.template.Headers = append(p.template.Headers, client.Header{Key: name, Value: []byte(value)})
 	}

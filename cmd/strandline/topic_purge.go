@@ -17,8 +17,8 @@ func topicPurgeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "purge TOPIC/PARTITION | TOPIC",
 		Short: "Delete all records and restart at offset 0",
-		Long: `Empties partitions in both tiers. Offsets restart at 0, committed offsets are deleted, and
-settings are kept. Without --yes, this is a dry run.
+		Long: `Empties partitions on disk and in the bucket. Offsets restart at 0, committed offsets are
+deleted, and settings are kept. Without --yes, this is a dry run.
 
 Consumers that validate their position (KIP-320: Java, franz-go, librdkafka since 2.1)
 detect the truncation, and other group members detect it at their next commit. Stop all
@@ -66,7 +66,7 @@ func purge(c *cobra.Command, a *adminFlags, yes bool, what string) error {
 	}
 	says := "dry run: nothing was deleted; pass --yes to apply"
 	if yes {
-		says = "deleted; offsets begin at 0 again"
+		says = "deleted all records; offsets restart at 0"
 	}
 	_, err = fmt.Fprintln(c.OutOrStdout(), says)
 	return err

@@ -19,8 +19,8 @@ reports the result. An online partition stays online.
 If acknowledged records are missing from the end of the log, the partition stays offline.
 --accept-loss resumes after them, and their offsets are never reused.
 
---accept-loss also gives up the unreadable ranges that "strandline segments" lists,
-on a serving partition too. Intact batches are kept, and consumers skip the rest.
+--accept-loss also discards the unreadable ranges that "strandline segments" lists,
+even if the partition is online. Intact batches are kept, and consumers skip the rest.
 This cannot be undone.`,
 		Example: "  strandline topic reopen orders/0",
 		Args:    exactly("TOPIC/PARTITION"),
@@ -54,9 +54,9 @@ func reopen(c *cobra.Command, api *client.Client, topic string, index int32, acc
 	case after.Unreadable != "":
 		human.Fprintf(w, "offsets %s remain unreadable: run `strandline verify`, or skip them with --accept-loss\n", after.Unreadable)
 	case acceptLoss && before.Unreadable != "":
-		human.Fprintf(w, "accepted the loss of the unreadable records in %s\n", before.Unreadable)
+		human.Fprintf(w, "accepted the loss of the unreadable records at offsets %s\n", before.Unreadable)
 	case acceptLoss && before.State == "offline":
-		human.Fprintf(w, "the next offset is %d; the partition was offline with: %s\n", after.LogEnd, before.Reason)
+		human.Fprintf(w, "the next offset is %d; the partition had been offline because of this error: %s\n", after.LogEnd, before.Reason)
 	}
 	return err
 }

@@ -19,7 +19,7 @@ func topicRollCommand() *cobra.Command {
 	cmd.Short = "Close the active segment now, instead of when it is full or old"
 	cmd.Long = `Closes the active segment of a partition, or of every partition of a topic, and
 begins a new one. Only closed segments are copied to the bucket: "strandline topic
-copy" waits for that.`
+copy" waits for their upload.`
 	cmd.Example = "  strandline topic roll orders && strandline topic copy orders"
 	return cmd
 }

@@ -28,18 +28,18 @@ func topicSwitchCommand() *cobra.Command {
 	var f switchFlags
 	cmd := &cobra.Command{
 		Use:   "switch TOPIC",
-		Short: "Switch a live topic to object-first",
-		Long: `Seals the classic log of each partition and continues it in the write-ahead log in the
-bucket. Offsets continue without a gap, and clients keep running. A topic cannot be
-switched back.
+		Short: "Switch a live topic to object-first storage, which writes records to the bucket first",
+		Long: `Ends the classic (disk-first) log of each partition at an offset called the seal, and
+writes later records to the write-ahead log in the bucket. Offsets continue without a
+gap, and clients keep running. A topic cannot be switched back.
 
 A partition passes through three phases:
-  pending   produce requests are held while the seal is determined
-  phase-1   new records go to the bucket; the classic records are being uploaded
+  pending   produce requests are held while the seal offset is determined
+  phase-1   new records go to the bucket; the records below the seal are being uploaded
   phase-2   every acknowledged record is in the bucket, and the disk is only a cache
 
 --status shows the cause and the remedy if a partition is stuck. --reseal and
---force-phase2 are for a partition whose classic records were lost in phase 1.`,
+--force-phase2 are for a partition whose records below the seal were lost in phase 1.`,
 		Example: "  strandline topic switch orders --dry-run\n  strandline topic switch orders --wait\n  strandline topic switch orders --force-phase2 --partition 3",
 		Args:    exactly("TOPIC"),
 		RunE:    func(c *cobra.Command, args []string) error { return f.run(c, args[0]) },
@@ -47,14 +47,14 @@ A partition passes through three phases:
 	f.add(cmd)
 	flags := cmd.Flags()
 	flags.BoolVar(&f.DryRun, "dry-run", false, "only check that the topic can be switched")
-	flags.BoolVar(&f.wait, "wait", false, "show progress and return when every partition is in phase 2")
-	flags.BoolVar(&f.status, "status", false, "only show the state of each partition")
-	flags.BoolVar(&f.abort, "abort", false, "return the partitions that are still pending to the classic log")
-	flags.BoolVar(&f.AllowOfflineReplicas, "allow-offline-replicas", false, "switch although some replicas are not in sync")
-	flags.Int64Var(&f.reseal, "reseal", 0, "move the seal of --partition down to this `offset`; possible until the first object-first write")
-	flags.BoolVar(&f.force, "force-phase2", false, "complete the switch of --partition with the records that are in the bucket")
+	flags.BoolVar(&f.wait, "wait", false, "show progress and wait until every partition has completed the switch (phase 2)")
+	flags.BoolVar(&f.status, "status", false, "only show the progress of the switch for each partition")
+	flags.BoolVar(&f.abort, "abort", false, "cancel the switch for partitions that are still pending; they keep classic (disk-first) storage")
+	flags.BoolVar(&f.AllowOfflineReplicas, "allow-offline-replicas", false, "switch even if some replicas are not in sync")
+	flags.Int64Var(&f.reseal, "reseal", 0, "lower the seal (the offset where the disk-first log ends) of --partition to this `offset`; possible only until the partition accepts a new record")
+	flags.BoolVar(&f.force, "force-phase2", false, "complete the switch of --partition with only the records that are already in the bucket")
 	flags.Int32Var(&f.partition, "partition", 0, "the partition for --reseal or --force-phase2")
-	flags.BoolVar(&f.AcceptLoss, "accept-loss", false, "confirm that --reseal or --force-phase2 may give up records")
+	flags.BoolVar(&f.AcceptLoss, "accept-loss", false, "confirm that --reseal or --force-phase2 may permanently discard records")
 	return cmd
 }
 
@@ -110,11 +110,11 @@ func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
 	err = printSwitch(out, st)
 	switch {
 	case st.Done:
-		human.Fprintf(out, "%s is object-first\n", topic)
+		human.Fprintf(out, "topic %s now uses object-first storage\n", topic)
 	case f.DryRun:
-		human.Fprintf(out, "dry run: %s can be switched; nothing was changed\n", topic)
+		human.Fprintf(out, "dry run: topic %s can be switched to object-first storage; nothing was changed\n", topic)
 	case f.abort:
-		fmt.Fprintln(out, "the pending partitions are classic again")
+		fmt.Fprintln(out, "canceled the switch for the pending partitions; they use classic (disk-first) storage again")
 	case !f.status:
 		human.Fprintf(out, "the switch continues in the background; follow it with: strandline topic switch %s --status --wait\n", topic)
 	}
@@ -137,10 +137,10 @@ func awaitSwitch(ctx context.Context, a *client.Client, st client.SwitchStatus, 
 			}
 		}
 		if n := phases[seal.Classic.String()]; n > 0 {
-			return st, fmt.Errorf("%d partitions of %s are classic: the switch was aborted or never started", n, st.Topic)
+			return st, fmt.Errorf("%d partitions of %s still use classic (disk-first) storage: the switch to object-first storage was aborted or never started", n, st.Topic)
 		}
 		pending, phase1 := phases[seal.Pending.String()], phases[seal.Phase1.String()]
-		line := fmt.Sprintf("partitions: %d pending, %d in phase 1 (%d offsets to upload), %d done\n%s", pending, phase1, left, len(st.Partitions)-pending-phase1, stuck)
+		line := fmt.Sprintf("switching partitions: %d pending, %d uploading older records (phase 1, %d offsets left), %d done\n%s", pending, phase1, left, len(st.Partitions)-pending-phase1, stuck)
 		if line != shown && time.Since(shownAt) >= time.Second {
 			shown, shownAt = line, time.Now()
 			fmt.Fprint(progress, line)
@@ -180,7 +180,7 @@ func printSwitch(w io.Writer, st client.SwitchStatus) error {
 		}
 	}
 	for _, r := range st.Discarded {
-		human.Fprintf(w, "gave up offsets [%d,%d)\n", r.Start, r.End)
+		human.Fprintf(w, "permanently discarded offsets [%d,%d)\n", r.Start, r.End)
 	}
 	return err
 }

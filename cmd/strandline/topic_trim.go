@@ -26,7 +26,7 @@ func topicTrimCommand() *cobra.Command {
 	var f trimFlags
 	cmd := &cobra.Command{
 		Use:   "trim TOPIC/PARTITION | TOPIC",
-		Short: "Delete the oldest records from both tiers",
+		Short: "Delete the oldest records on disk and in the bucket",
 		Long: `Deletes the records below an offset, on disk and in the bucket. The new log start offset is
 written to the bucket first, so a rebuild cannot restore them. Without --yes, this is a
 dry run.
@@ -35,8 +35,9 @@ dry run.
 timestamps are kept. Combined with --to, --before is a safety check: deleting a record at
 or after TIME then requires --allow-newer.
 
-A purge restarts offsets in a new history. Pass the dry run's HISTORY as --history to
-make the trim fail if the partition has been purged since.
+"strandline topic purge" restarts offsets at 0 and increments the partition's HISTORY
+number. Pass the dry run's HISTORY as --history to make the trim fail if the partition
+has been purged since.
 
 TIME is 2026-05-04T03:02:01Z (RFC 3339), 2026-05-04 (UTC), Unix milliseconds, or an age
 such as 30d, 12h or 90m.`,
@@ -51,9 +52,9 @@ such as 30d, 12h or 90m.`,
 	a.add(cmd)
 	cmd.Flags().StringVar(&f.to, "to", "", "first offset to keep, or latest for the high watermark")
 	cmd.Flags().StringVar(&f.before, "before", "", "delete only records older than this time")
-	cmd.Flags().Int32Var(&f.history, "history", 0, "expected history generation (0: any)")
+	cmd.Flags().Int32Var(&f.history, "history", 0, "fail if the partition was purged since a dry run showed this HISTORY number (0: no check)")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "confirm the deletion")
-	cmd.Flags().BoolVar(&f.allowNewer, "allow-newer", false, "allow --to to delete records at or after --before")
+	cmd.Flags().BoolVar(&f.allowNewer, "allow-newer", false, "allow --to to delete records whose timestamp is at or after the --before time")
 	return cmd
 }
 
@@ -68,10 +69,10 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 		return err
 	}
 	if len(partitions) > 1 && req.To != nil && *req.To != client.Latest {
-		return usageError{fmt.Errorf("%s has %d partitions, and an offset applies to only one: name one, such as %s/0", topic, len(partitions), topic)}
+		return usageError{fmt.Errorf("%s has %d partitions, and an offset applies to only one: specify a partition, such as %s/0", topic, len(partitions), topic)}
 	}
 	if len(partitions) > 1 && f.history != 0 {
-		return usageError{fmt.Errorf("%s has %d partitions, and --history applies to only one: name one, such as %s/0", topic, len(partitions), topic)}
+		return usageError{fmt.Errorf("%s has %d partitions, and --history applies to only one: specify a partition, such as %s/0", topic, len(partitions), topic)}
 	}
 	plans := []client.Trimmed{}
 	req.DryRun = true
@@ -100,7 +101,7 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 	if err := printTrimmed(c.OutOrStdout(), plans); err != nil {
 		return err
 	}
-	says := "deleted"
+	says := "deleted the records below the new log start offset"
 	if !f.yes {
 		says = f.advice(plans)
 	}
@@ -215,7 +216,7 @@ func topicRetainCommand() *cobra.Command {
 	var a adminFlags
 	cmd := &cobra.Command{
 		Use:   "retain TOPIC/PARTITION | TOPIC",
-		Short: "Run a retention pass now, instead of within retention_check_interval",
+		Short: "Apply retention now instead of waiting for the next retention_check_interval",
 		Long: `Applies the topic's retention settings and waits until expired segments are deleted. Their
 objects stay in the bucket for file.delete.delay.ms. An expired active segment is rolled,
 and uploaded first if the topic is tiered.`,
@@ -241,7 +242,7 @@ and uploaded first if the topic is tiered.`,
 			if a.json {
 				return errors.Join(printJSON(c, map[string]any{"topic": topic, "partitions": done}), errors.Join(errs...))
 			}
-			_, err = human.Fprintf(c.OutOrStdout(), "retention of %s: done for partitions %v\n", topic, done)
+			_, err = human.Fprintf(c.OutOrStdout(), "applied retention to topic %s, partitions %v\n", topic, done)
 			return errors.Join(err, errors.Join(errs...))
 		},
 	}

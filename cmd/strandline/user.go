@@ -183,10 +183,10 @@ func firstLine(r io.Reader) (string, error) {
 func askPassword(c *cobra.Command) (string, error) {
 	terminal, ok := c.InOrStdin().(*os.File)
 	if !ok || !term.IsTerminal(int(terminal.Fd())) {
-		return "", usageError{errors.New("there is no terminal to ask for the password: give --password-file FILE, or - for standard input")}
+		return "", usageError{errors.New("cannot prompt for the password without a terminal: use --password-file FILE, or - for standard input")}
 	}
 	var typed [2]string
-	for i, question := range []string{"Password: ", "Again: "} {
+	for i, question := range []string{"Password: ", "Repeat password: "} {
 		fmt.Fprint(c.ErrOrStderr(), question)
 		raw, err := term.ReadPassword(int(terminal.Fd()))
 		fmt.Fprintln(c.ErrOrStderr())

@@ -29,11 +29,11 @@ func verifyCommand() *cobra.Command {
 	var deep bool
 	cmd := &cobra.Command{
 		Use:   "verify [TOPIC | TOPIC/PARTITION]",
-		Short: "Check the bucket against the segment index and repair it from intact copies",
+		Short: "Check uploaded segments for loss or corruption, and repair them from intact copies",
 		Long: `Checks that every uploaded segment exists, has the recorded size, can be read and
-has valid metadata. A damaged segment is repaired if an intact copy exists. No
-record is given up. Progress goes to standard error. The exit status is 1 if
-damage remains or a partition could not be checked.`,
+has valid metadata. A corrupt segment is repaired if an intact copy exists. No
+record is discarded. Progress goes to standard error. The exit status is 1 if
+corruption remains or a partition could not be checked.`,
 		Example: "  strandline verify\n  strandline verify orders --deep",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 {
@@ -115,7 +115,7 @@ func printVerified(w io.Writer, results []verifyResult) error {
 			human.Fprintf(w, "%s/%d: repaired %s\n", r.Topic, r.Partition, repair)
 		}
 		for _, u := range r.Unreadable {
-			human.Fprintf(w, "%s/%d: unreadable [%d,%d), tier %s: %s\n", r.Topic, r.Partition, u.From, u.End, u.Tier, u.Reason)
+			human.Fprintf(w, "%s/%d: unreadable offsets [%d,%d), tier %s: %s\n", r.Topic, r.Partition, u.From, u.End, u.Tier, u.Reason)
 		}
 		if r.Error != "" {
 			failed++
@@ -125,7 +125,7 @@ func printVerified(w io.Writer, results []verifyResult) error {
 	human.Fprintf(w, "partitions: %d, local and remote segments: %d, repaired: %d, unreadable: %d\n", len(results), segments, repairs, unreadable)
 	switch {
 	case unreadable > 0:
-		return errors.New("some offsets are unreadable: restore them and verify again, or give them up with `strandline topic reopen TOPIC/PARTITION --accept-loss`")
+		return errors.New("some offsets are unreadable: restore their segments and verify again, or accept their loss with `strandline topic reopen TOPIC/PARTITION --accept-loss`")
 	case failed > 0:
 		return fmt.Errorf("%d of %d partitions could not be verified", failed, len(results))
 	}

@@ -44,7 +44,7 @@ func BatchSize(b *plugins.Batch, show Show) int {
 func AppendBatch(dst []byte, b *plugins.Batch, show Show) ([]byte, error) {
 	size := BatchSize(b, show)
 	if size > math.MaxInt32 {
-		return dst, errors.New("the batch exceeds 2 GiB")
+		return dst, errors.New("the encoded input of the compaction policy exceeds 2 GiB")
 	}
 	start := len(dst)
 	dst = append(dst, make([]byte, size)...)
@@ -55,7 +55,7 @@ func AppendBatch(dst []byte, b *plugins.Batch, show Show) ([]byte, error) {
 		r := &b.Records[i]
 		delta := r.Offset - b.BaseOffset
 		if delta < 0 || delta > math.MaxUint32 {
-			return dst[:start], fmt.Errorf("offset %d is too far from the batch's base %d", r.Offset, b.BaseOffset)
+			return dst[:start], fmt.Errorf("offset %d cannot be encoded as a 32-bit delta from the batch's base offset %d", r.Offset, b.BaseOffset)
 		}
 		w.record(w.in[batchHeader+i*recordStride:][:recordStride], r, uint32(delta), show)
 	}
@@ -179,7 +179,7 @@ func ReadVerdicts(out []byte, records int, explain bool) ([]plugins.Verdict, err
 	for i := range vs {
 		v := out[outHeader+i]
 		if v > 1 {
-			return nil, plugins.Fail(plugins.Output, "verdict %d on record %d: want 0 (keep) or 1 (drop)", v, i)
+			return nil, plugins.Fail(plugins.Output, "the policy returned the invalid verdict %d for record %d; expected 0 (keep) or 1 (drop)", v, i)
 		}
 		vs[i].Drop = v == 1
 	}

@@ -65,15 +65,15 @@ func (s Status) Error() string {
 	case OK:
 		return "ok"
 	case Internal:
-		return "internal error of the policy"
+		return "internal error in the policy"
 	case BadConfig:
-		return "settings refused"
+		return "the policy rejected its settings"
 	case BadInput:
 		return "the policy cannot decode its input"
 	case TooSmall:
-		return "output buffer too small"
+		return "the policy reports that its output buffer is too small"
 	case Unsupported:
-		return "not supported by the policy"
+		return "the policy does not support this call"
 	}
-	return fmt.Sprintf("status %d", int32(s))
+	return fmt.Sprintf("the policy returned error status %d", int32(s))
 }

@@ -19,7 +19,7 @@ func PassSize(p *plugins.Pass) int {
 func AppendPass(dst []byte, p *plugins.Pass) ([]byte, error) {
 	size := PassSize(p)
 	if size > math.MaxInt32 {
-		return dst, errors.New("the pass exceeds 2 GiB")
+		return dst, errors.New("the encoded input of the retention policy exceeds 2 GiB")
 	}
 	at := len(dst)
 	dst = slices.Grow(dst, size)[:at+size] // each byte is written below
@@ -135,13 +135,13 @@ func readOutHeader(out []byte, magic uint32, count, size int) error {
 	le := binary.LittleEndian
 	switch {
 	case len(out) != size:
-		return plugins.Fail(plugins.Output, "the output has %d bytes, want %d", len(out), size)
+		return plugins.Fail(plugins.Output, "the policy's output has %d bytes, expected %d", len(out), size)
 	case le.Uint32(out) != magic:
-		return plugins.Fail(plugins.Output, "the output has the invalid magic %q", out[:4])
+		return plugins.Fail(plugins.Output, "the policy's output starts with the invalid magic number %q", out[:4])
 	case le.Uint32(out[4:]) != uint32(count):
-		return plugins.Fail(plugins.Output, "the output has %d items, want %d", le.Uint32(out[4:]), count)
+		return plugins.Fail(plugins.Output, "the policy's output has %d decisions, expected %d", le.Uint32(out[4:]), count)
 	case le.Uint64(out[8:]) != 0:
-		return plugins.Fail(plugins.Output, "reserved bytes of the output are not 0")
+		return plugins.Fail(plugins.Output, "the reserved header bytes of the policy's output are not 0")
 	}
 	return nil
 }

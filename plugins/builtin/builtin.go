@@ -72,7 +72,7 @@ func New(name string, settings []byte) (Policy, error) {
 }
 
 func unknown(name string, known []string) error {
-	return fmt.Errorf("there is no built-in policy %q: want one of %q", name, known)
+	return fmt.Errorf("there is no built-in policy %q: choose one of %q", name, known)
 }
 
 func schema(properties string) json.RawMessage {
@@ -99,7 +99,7 @@ func read(settings []byte, r rule, known map[string]*int64) (func(*plugins.Pass)
 func readIntegers(settings []byte, known map[string]*int64) error {
 	return readSettings(settings, known, func(value []byte, to *int64) (err error) {
 		if *to, err = strconv.ParseInt(string(value), 10, 64); err != nil || len(value) > longest {
-			return fmt.Errorf("want a whole number of at most %d characters", longest)
+			return fmt.Errorf("the value must be an integer of at most %d characters", longest)
 		}
 		return nil
 	})
@@ -116,10 +116,10 @@ func readSettings[T any](settings []byte, known map[string]*T, parse func([]byte
 	for name, value := range given {
 		to, ok := known[name]
 		if !ok {
-			return fmt.Errorf("there is no setting %q", name)
+			return fmt.Errorf("the policy has no setting %q", name)
 		}
 		if err := parse(value, to); err != nil {
-			return fmt.Errorf("%s is %s: %w", name, value, err)
+			return fmt.Errorf("policy setting %s has the invalid value %s: %w", name, value, err)
 		}
 	}
 	return nil

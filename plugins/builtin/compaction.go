@@ -95,7 +95,7 @@ func keyPrefix(settings []byte) (recordRule, error) {
 	var prefixes []string
 	err := readSettings(settings, map[string]*[]string{"prefixes": &prefixes}, func(value []byte, to *[]string) error {
 		if json.Unmarshal(value, to) != nil || *to == nil {
-			return errors.New("want a list of strings")
+			return errors.New("the value must be a list of strings")
 		}
 		return nil
 	})

@@ -66,12 +66,12 @@ type local struct {
 }
 
 func (w *walker) declarations(params int) []local {
-	decls := make([]local, w.r.count("groups of locals", w.lim.BodyBytes))
+	decls := make([]local, w.r.count("local variable declarations", w.lim.BodyBytes))
 	w.locals = params
 	for i := range decls {
 		decls[i] = local{w.r.u32(), w.r.valueType()}
 		if int64(decls[i].n) > int64(w.lim.Locals-w.locals) {
-			w.r.fail("more than %d locals", w.lim.Locals)
+			w.r.fail("a function has more than %d local variables", w.lim.Locals)
 			return nil
 		}
 		w.locals += int(decls[i].n)
@@ -105,7 +105,7 @@ func shortType(c int64) bool {
 // block counts an original or inserted block.
 func (w *walker) block() {
 	if w.blocks++; w.blocks > w.lim.Blocks {
-		w.r.fail("more than %d blocks", w.lim.Blocks)
+		w.r.fail("a function has more than %d blocks", w.lim.Blocks)
 	}
 }
 
@@ -113,10 +113,10 @@ func (w *walker) block() {
 func (w *walker) bound() {
 	p := w.locals * w.blocks
 	if p > w.lim.Product {
-		w.r.fail("%d locals in %d blocks: the product may be %d at most", w.locals, w.blocks, w.lim.Product)
+		w.r.fail("a function is too complex to compile: %d locals times %d blocks exceeds the limit of %d", w.locals, w.blocks, w.lim.Product)
 	}
 	if w.product += p; w.product > w.lim.ProductSum {
-		w.r.fail("locals times blocks, over all functions: more than %d", w.lim.ProductSum)
+		w.r.fail("the module is too complex to compile: locals times blocks, summed over all functions, exceeds the limit of %d", w.lim.ProductSum)
 	}
 }
 
@@ -179,7 +179,7 @@ func (w *walker) rare(op byte, at int) {
 	r := w.r
 	switch op {
 	case opBrTable:
-		n := r.count("targets of a branch", w.lim.BranchTargets)
+		n := r.count("targets in a br_table instruction", w.lim.BranchTargets)
 		for range n + 1 {
 			r.u32()
 		}
@@ -188,7 +188,7 @@ func (w *walker) rare(op byte, at int) {
 		w.typeIndex(r)
 		r.u32()
 	case opSelectTyped:
-		r.valueTypes("types of a select", 1)
+		r.valueTypes("types in a select instruction", 1)
 	case opMemorySize:
 		w.zero()
 	case opMemoryGrow:
@@ -201,7 +201,7 @@ func (w *walker) rare(op byte, at int) {
 	case opVector:
 		w.vector()
 	default:
-		r.fail("instruction 0x%02x is not allowed", op)
+		r.fail("WebAssembly instruction 0x%02x is not allowed", op)
 	}
 }
 
@@ -215,7 +215,7 @@ func (w *walker) zero() {
 // address reads alignment and offset of a load or store.
 func (w *walker) address() {
 	if align := w.r.u32(); align > 4 {
-		w.r.fail("alignment %d", align)
+		w.r.fail("a memory instruction has the invalid alignment exponent %d", align)
 	}
 	w.r.u32()
 }
@@ -247,7 +247,7 @@ func (w *walker) misc(at int) {
 		r.fail("table.grow is not allowed, because the memory limit does not cover tables")
 	default:
 		if op > miscLastTrunc {
-			r.fail("instruction 0xfc %d is not allowed", op)
+			r.fail("WebAssembly instruction 0xfc %d is not allowed", op)
 		}
 	}
 }

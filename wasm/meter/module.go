@@ -216,7 +216,7 @@ func (m *meter) split(b []byte) (bodies [secDataCount + 1][]byte, err error) {
 		}
 		at := bytes.IndexByte(sequence[next:], id)
 		if at < 0 {
-			return bodies, fmt.Errorf("section %d is unknown, duplicated or out of order", id)
+			return bodies, fmt.Errorf("WebAssembly section %d is unknown, duplicated or out of order", id)
 		}
 		next += at + 1
 		bodies[id] = slices.Clip(body)
@@ -235,7 +235,7 @@ func (m *meter) custom(body []byte) error {
 		return fmt.Errorf("custom section: %w", r.err)
 	}
 	if len(m.out.Custom) == m.lim.Custom {
-		return fmt.Errorf("more than %d custom sections", m.lim.Custom)
+		return fmt.Errorf("the module has more than %d custom sections", m.lim.Custom)
 	}
 	m.out.Custom = append(m.out.Custom, Custom{name, body[r.at:]})
 	return nil

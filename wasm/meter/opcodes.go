@@ -103,11 +103,11 @@ func (m *meter) constant(r *reader, out []byte) []byte {
 			continue
 		case opVector:
 			if r.vector() != vecConst {
-				r.fail("a vector instruction in a constant expression")
+				r.fail("a vector instruction other than v128.const is not allowed in a constant expression")
 			}
 			r.take(16)
 		default:
-			r.fail("instruction 0x%02x in a constant expression", op)
+			r.fail("instruction 0x%02x is not allowed in a constant expression", op)
 		}
 		out = append(out, r.b[at:r.at]...)
 	}

@@ -24,7 +24,7 @@ func (r *reader) more() bool { return r.err == nil && r.at < len(r.b) }
 
 func (r *reader) u8() byte {
 	if r.at >= len(r.b) {
-		r.fail("unexpected end of input")
+		r.fail("unexpected end of the module's data")
 		return 0
 	}
 	r.at++
@@ -33,7 +33,7 @@ func (r *reader) u8() byte {
 
 func (r *reader) take(n int) []byte {
 	if n < 0 || n > len(r.b)-r.at {
-		r.fail("unexpected end of input")
+		r.fail("unexpected end of the module's data")
 		return nil
 	}
 	r.at += n
@@ -94,10 +94,10 @@ func (r *reader) count(what string, limit int) int {
 	n := int(r.u32())
 	switch {
 	case n > limit:
-		r.fail("%d %s: at most %d are allowed", n, what, limit)
+		r.fail("the module declares %d %s: at most %d are allowed", n, what, limit)
 		return 0
 	case n > len(r.b)-r.at:
-		r.fail("%d %s in %d bytes", n, what, len(r.b)-r.at)
+		r.fail("the module declares %d %s, but only %d bytes remain", n, what, len(r.b)-r.at)
 		return 0
 	}
 	return n
@@ -114,7 +114,7 @@ func (r *reader) name() string {
 // end fails if bytes remain.
 func (r *reader) end() {
 	if r.err == nil && r.at != len(r.b) {
-		r.fail("%d trailing bytes", len(r.b)-r.at)
+		r.fail("%d unexpected trailing bytes", len(r.b)-r.at)
 	}
 }
 

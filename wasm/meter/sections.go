@@ -35,7 +35,7 @@ func (r *reader) valueType() ValueType {
 	switch t {
 	case I32, I64, F32, F64, V128, FuncRef, ExternRef:
 	default:
-		r.fail("value type 0x%02x is not known", byte(t))
+		r.fail("unknown WebAssembly value type 0x%02x", byte(t))
 	}
 	return t
 }
@@ -79,7 +79,7 @@ func (m *meter) importSection(r *reader, out []byte) []byte {
 	for range n {
 		e := Extern{Module: r.name(), Name: r.name(), Kind: ExternKind(r.u8())}
 		if reserved(e.Module) {
-			r.fail("import module %.60q is reserved", e.Module)
+			r.fail("import module %.60q is reserved for the host", e.Module)
 		}
 		switch e.Kind {
 		case Func:
@@ -95,7 +95,7 @@ func (m *meter) importSection(r *reader, out []byte) []byte {
 			r.mutability()
 			m.globals++
 		default:
-			r.fail("import of kind %d is not known", byte(e.Kind))
+			r.fail("unknown WebAssembly import kind %d", byte(e.Kind))
 		}
 		m.out.Imports = append(m.out.Imports, e)
 	}
@@ -125,7 +125,7 @@ func (r *reader) limits() (least uint32) {
 
 func (r *reader) refType() {
 	if t := ValueType(r.u8()); t != FuncRef && t != ExternRef {
-		r.fail("reference type 0x%02x is not known", byte(t))
+		r.fail("unknown WebAssembly reference type 0x%02x", byte(t))
 	}
 }
 
@@ -138,7 +138,7 @@ func (m *meter) table(r *reader) {
 // entry counts the entries of tables and element segments.
 func (m *meter) entry(r *reader, n int64) {
 	if n > int64(m.lim.TableEntries-m.entries) {
-		r.fail("tables of more than %d entries", m.lim.TableEntries)
+		r.fail("the module's tables have more than %d entries", m.lim.TableEntries)
 		return
 	}
 	m.entries += int(n)
@@ -163,7 +163,7 @@ func (m *meter) memorySection(r *reader, out []byte) []byte {
 func (r *reader) mutability() byte {
 	b := r.u8()
 	if b > 1 {
-		r.fail("invalid mutability %d of a global", b)
+		r.fail("a global variable has the invalid mutability flag %d", b)
 	}
 	return b
 }
@@ -199,7 +199,7 @@ func (m *meter) exportSection(r *reader, out []byte) []byte {
 	for range n {
 		e := Extern{Name: r.name(), Kind: ExternKind(r.u8())}
 		if reserved(e.Name) {
-			r.fail("export name %.60q is reserved", e.Name)
+			r.fail("export name %.60q is reserved for the host", e.Name)
 		}
 		out = append(appendBytes(out, e.Name), byte(e.Kind))
 		switch e.Kind {
@@ -247,7 +247,7 @@ func (m *meter) elementSection(r *reader, out []byte) []byte {
 	for range n {
 		flags := r.u32()
 		if flags > 7 {
-			r.fail("invalid flags %d of an element segment", flags)
+			r.fail("a WebAssembly element segment has the invalid flags %d", flags)
 		}
 		out = appendU32(out, flags)
 		if flags&1 == 0 {
@@ -291,7 +291,7 @@ func (m *meter) dataSection(r *reader, out []byte) []byte {
 	for range n {
 		flags := r.u32()
 		if flags > 2 {
-			r.fail("invalid flags %d of a data segment", flags)
+			r.fail("a WebAssembly data segment has the invalid flags %d", flags)
 		}
 		out = appendU32(out, flags)
 		if flags == 2 {
@@ -308,7 +308,7 @@ func (m *meter) dataSection(r *reader, out []byte) []byte {
 func (m *meter) codeSection(r *reader, out []byte) []byte {
 	n := r.count("function bodies", m.lim.Functions)
 	if own := len(m.funcs) - m.foreign; n != own && r.err == nil {
-		r.fail("%d bodies for %d functions", n, own)
+		r.fail("the module has %d function bodies for %d declared functions", n, own)
 	}
 	out = appendU32(out, uint32(n))
 	for i := range n {
@@ -326,7 +326,7 @@ func (m *meter) codeSection(r *reader, out []byte) []byte {
 			return out
 		}
 		if out = appendBytes(out, code); len(out) > 2*m.lim.Bytes {
-			r.fail("the instrumented module exceeds %d bytes; it has too many loops", 2*m.lim.Bytes)
+			r.fail("the module has too many loops: with instruction counting added, it exceeds %d bytes", 2*m.lim.Bytes)
 			return out
 		}
 	}

@@ -108,7 +108,7 @@ func (m *meter) functionNames(r *reader) []byte {
 	for range n {
 		i := r.u32()
 		if int64(i) <= last || int64(i) >= int64(len(m.funcs)) {
-			r.fail("names out of order")
+			r.fail("the function names in the name section are out of order")
 		}
 		last = int64(i)
 		name := r.name()

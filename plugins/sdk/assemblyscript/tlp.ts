@@ -214,7 +214,7 @@ export class Settings {
   boolean(name: string, fallback: bool): bool {
     const v = this.find(name);
     if (v === null) return fallback;
-    if (v != "true" && v != "false") this.bad = name + ": want true or false, not " + v;
+    if (v != "true" && v != "false") this.bad = name + ": expected true or false, not " + v;
     return v == "true";
   }
   numbers(name: string, fallback: i64[]): i64[] {
@@ -233,16 +233,16 @@ export class Settings {
   }
   private parseNumber(name: string, v: string): i64 {
     const n = I64.parseInt(v);
-    if (n.toString() != v) this.bad = name + ": want an integer, not " + v;
+    if (n.toString() != v) this.bad = name + ": expected an integer, not " + v;
     return n;
   }
   private parseText(name: string, v: string): string {
-    if (!v.startsWith('"')) this.bad = name + ": want a string, not " + v;
+    if (!v.startsWith('"')) this.bad = name + ": expected a string, not " + v;
     return unquote(v);
   }
   private parseList(name: string, v: string): string[] {
     if (v.startsWith("[")) return split(v);
-    this.bad = name + ": want a list, not " + v;
+    this.bad = name + ": expected a list, not " + v;
     return [];
   }
   /** What is wrong with them. A single one comes first: the policy has judged what it was taken for. */

@@ -2,7 +2,7 @@
 // segment's age is that of its newest record.
 #include "tlp.h"
 
-enum { NOTHING, SETTLED, TOO_OLD }; // "reasons" in policy.json
+enum { NOTHING, NOT_NEEDED, TOO_OLD }; // indexes into "reasons" in policy.json
 
 static int64_t drop_local_ms = 86400000, expire_ms = 2592000000; // expire_ms -1: never
 
@@ -10,7 +10,7 @@ static int32_t configure(tlp_settings *s) {
 	tlp_number(s, "drop_local_ms", &drop_local_ms);
 	tlp_number(s, "expire_ms", &expire_ms);
 	if (drop_local_ms < 0 || (expire_ms >= 0 && expire_ms < drop_local_ms))
-		return tlp_refuse("want 0 <= drop_local_ms <= expire_ms, or expire_ms -1");
+		return tlp_refuse("drop_local_ms must not be negative or exceed expire_ms; set expire_ms to -1 to never expire");
 	return 0;
 }
 
@@ -22,7 +22,7 @@ static int32_t retain(const tlp_pass *p, tlp_decision *out) {
 		if (s->max_timestamp < 0 || age < 0) age = -1; // unknown or future timestamp: keep
 		oldest = oldest && !tlp_has(s, TLP_ACTIVE) && expire_ms >= 0 && age >= expire_ms;
 		if (oldest) out[i] = (tlp_decision){.action = TLP_EXPIRE, .reason = TOO_OLD};
-		else if (tlp_has(s, TLP_ON_DISK | TLP_IN_BUCKET) && age >= drop_local_ms) out[i] = (tlp_decision){.action = TLP_DROP_LOCAL, .reason = SETTLED};
+		else if (tlp_has(s, TLP_ON_DISK | TLP_IN_BUCKET) && age >= drop_local_ms) out[i] = (tlp_decision){.action = TLP_DROP_LOCAL, .reason = NOT_NEEDED};
 	}
 	return 0;
 }

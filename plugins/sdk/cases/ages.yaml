@@ -1,5 +1,5 @@
-# What becomes of segments by their age. They are numbered from 0, the oldest; "where" is
-# disk, bucket, both or active. What "expect" does not name has to be kept.
+# Tests the decisions for segments of different ages. Segments are numbered from 0, the oldest.
+# "where" is disk, bucket, both or active. Segments that "expect" does not list must be kept.
 segments:
   - {age: 40d, where: bucket, times: 2}
   - {age: 35d}
@@ -12,7 +12,7 @@ expect:
   expire: 0..2
   drop-local: 4..5
 ---
-name: one that stays keeps all that are newer
+name: segments after a kept one do not expire
 segments:
   - {age: 40d}
   - {age: none}

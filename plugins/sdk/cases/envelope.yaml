@@ -1,5 +1,7 @@
-# A policy proposes. What the topic protects stays whatever it says: "cut" names the rule.
-name: a consumer and a floor
+# The node blocks decisions that violate the topic's safety limits, which "envelope" sets here.
+# "cut" lists the blocked segments by limit: ER3 protects offsets that a consumer group has not
+# read, and ER4 enforces the minimum age and size. docs/RETENTION_POLICIES.md lists all limits.
+name: segments that a protected group has not read do not expire
 partition: {protected: 2500}
 segments:
   - {age: 60d, times: 4}
@@ -9,7 +11,7 @@ expect:
 envelope:
   cut: {ER3: 2..3}
 ---
-name: nothing younger than a floor
+name: segments younger than the minimum age do not expire
 segments:
   - {age: 60d}
   - {age: 50d}

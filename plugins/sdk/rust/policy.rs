@@ -4,8 +4,8 @@ mod tlp;
 
 use tlp::{Action, Decision, Pass, Policy, Settings, ACTIVE, IN_BUCKET, ON_DISK};
 
-// "reasons" in policy.json.
-const SETTLED: u16 = 1;
+// Indexes into "reasons" in policy.json.
+const NOT_NEEDED: u16 = 1;
 const TOO_OLD: u16 = 2;
 
 struct TieredAge {
@@ -20,7 +20,7 @@ impl Policy for TieredAge {
             expire_ms: s.number("expire_ms", 2_592_000_000)?,
         };
         if p.drop_local_ms < 0 || p.expire_ms >= 0 && p.expire_ms < p.drop_local_ms {
-            return Err("want 0 <= drop_local_ms <= expire_ms, or expire_ms -1".into());
+            return Err("drop_local_ms must not be negative or exceed expire_ms; set expire_ms to -1 to never expire".into());
         }
         Ok(p)
     }
@@ -36,7 +36,7 @@ impl Policy for TieredAge {
             if oldest {
                 *d = Decision::new(Action::Expire, TOO_OLD);
             } else if s.has(ON_DISK | IN_BUCKET) && age >= self.drop_local_ms {
-                *d = Decision::new(Action::DropLocal, SETTLED);
+                *d = Decision::new(Action::DropLocal, NOT_NEEDED);
             }
         }
         Ok(())

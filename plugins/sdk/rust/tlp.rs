@@ -352,7 +352,7 @@ impl Settings {
     fn get<T>(&self, name: &str, default: T, want: &str, parse: Parser<T>) -> Result<T, String> {
         match self.json(name) {
             None => Ok(default),
-            Some(v) => parse(v).ok_or_else(|| format!("{}: want {}, not {}", name, want, v)),
+            Some(v) => parse(v).ok_or_else(|| format!("{}: expected {}, not {}", name, want, v)),
         }
     }
 }

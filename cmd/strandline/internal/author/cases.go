@@ -174,7 +174,7 @@ func (c *Case) valid() error {
 	case c.Error != "" && (c.Expect != nil || c.Envelope != nil):
 		return errors.New("a case cannot expect both an error and decisions")
 	case c.Envelope != nil && len(c.Segments) == 0:
-		return errors.New("envelope applies only to segments")
+		return errors.New("the envelope field (retention safety limits) applies only to cases with segments")
 	case c.Partition.Index < 0 || c.Partition.LeaderEpoch < 0 || c.Partition.LogStart < 0:
 		return errors.New("partition: index, leader_epoch and log_start must not be negative")
 	}
@@ -193,7 +193,7 @@ func (c *Case) valid() error {
 
 func (s Segment) valid() error {
 	if s.FirstAge != nil && s.FirstTimestamp != 0 {
-		return errors.New("set either first_age or first_timestamp")
+		return errors.New("set either first_age or first_timestamp, not both")
 	}
 	_, err := s.flags()
 	return errors.Join(err, validItem(s.Age, s.Timestamp, s.Times))
@@ -223,9 +223,9 @@ const maxItems = 1 << 20
 func validItem(age span, timestamp instant, times int) error {
 	switch {
 	case age != span{} && timestamp != 0:
-		return errors.New("set either age or timestamp")
+		return errors.New("set either age or timestamp, not both")
 	case times < 0 || times > maxItems:
-		return fmt.Errorf("the repeat count in times is %d: want 1 to %d", times, maxItems)
+		return fmt.Errorf("the repeat count in times must be from 1 to %d, not %d", maxItems, times)
 	}
 	return nil
 }
@@ -242,7 +242,7 @@ func (s Segment) flags() (plugins.SegmentFlags, error) {
 	case "active":
 		f = plugins.OnDisk | plugins.Active
 	default:
-		return 0, fmt.Errorf("where: %q: want disk, bucket, both or active", s.Where)
+		return 0, fmt.Errorf("invalid value %q in the where field: use disk, bucket, both or active", s.Where)
 	}
 	for _, w := range s.With {
 		switch w {
@@ -253,7 +253,7 @@ func (s Segment) flags() (plugins.SegmentFlags, error) {
 		case "compacted":
 			f |= plugins.CompactedBefore
 		default:
-			return 0, fmt.Errorf("with: %q: want held, uploading or compacted", w)
+			return 0, fmt.Errorf("invalid value %q in the with field: use held, uploading or compacted", w)
 		}
 	}
 	return f, nil
@@ -304,7 +304,7 @@ func (i *instant) UnmarshalYAML(n *yaml.Node) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("line %d: invalid time %q: want 2027-01-31, 2027-01-31T09:30:00+01:00 or Unix milliseconds, after 1970-01-01 and before 2255", n.Line, n.Value)
+	return fmt.Errorf("line %d: invalid time %q: use a form like 2027-01-31, 2027-01-31T09:30:00+01:00 or Unix milliseconds, after 1970-01-01 and before 2255", n.Line, n.Value)
 }
 
 // span is a duration: 8d, 12h, 90m, or none.

@@ -50,9 +50,9 @@ func Check(ctx context.Context, h *wasm.Host, module []byte, c Case) error {
 	case c.Error == "":
 		return err
 	case err == nil:
-		return fmt.Errorf("the policy succeeded, want %s", c.Error)
+		return fmt.Errorf("the policy succeeded, but the case expects the error %s", c.Error)
 	case !strings.Contains(err.Error(), c.Error):
-		return fmt.Errorf("want %s, but: %w", c.Error, err)
+		return fmt.Errorf("the case expects the error %s, but the policy failed differently: %w", c.Error, err)
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (t trial) retention(c *Case) error {
 	}
 	for i, d := range ds {
 		if d.Action.String() != want[i] {
-			wrong = append(wrong, fmt.Errorf("segment %d: %s%s, want %s", i, d.Action, t.reason(d.Reason), want[i]))
+			wrong = append(wrong, fmt.Errorf("segment %d: the policy decided %s%s, expected %s", i, d.Action, t.reason(d.Reason), want[i]))
 		}
 	}
 	wrong = append(wrong, c.Envelope.check(pass, ds))
@@ -121,7 +121,7 @@ func (t trial) compaction(c *Case) error {
 			got = "drop"
 		}
 		if got != want[i] {
-			wrong = append(wrong, fmt.Errorf("record %d: %s%s, want %s", i, got, t.reason(v.Reason), want[i]))
+			wrong = append(wrong, fmt.Errorf("record %d: the policy decided %s%s, expected %s", i, got, t.reason(v.Reason), want[i]))
 		}
 	}
 	show := abi.Show{ValuePrefix: t.Manifest.Needs.ValuePrefix, Headers: t.Manifest.Needs.Headers}
@@ -154,25 +154,25 @@ func (t trial) always(q, nothing request) error {
 	}
 	var wrong []error
 	if got, _, err := t.put(q); err != nil || !bytes.Equal(got, want) {
-		wrong = append(wrong, wrongly("a second instance returned different output", err))
+		wrong = append(wrong, wrongly("the policy is not deterministic: a second instance returned different output", err))
 	}
 	short := q
 	short.room--
 	if _, _, err := t.put(short); !errors.Is(err, abi.TooSmall) {
-		wrong = append(wrong, wrongly(fmt.Sprintf("with an undersized output buffer, want status %d", abi.TooSmall), err))
+		wrong = append(wrong, wrongly(fmt.Sprintf("the policy must return status %d when its output buffer is too small", abi.TooSmall), err))
 	}
 	if _, _, err := t.put(nothing); err != nil {
-		wrong = append(wrong, fmt.Errorf("about nothing: %w", err))
+		wrong = append(wrong, fmt.Errorf("the policy failed on empty input: %w", err))
 	}
 	behind := q
 	behind.facts = append(bytes.Clone(q.facts), "something else"...)
 	if got, _, err := t.put(behind); err != nil || !bytes.Equal(got, want) {
-		wrong = append(wrong, wrongly("bytes after the input change the output", err))
+		wrong = append(wrong, wrongly("the policy reads past the end of its input: trailing bytes change its output", err))
 	}
 	limits := plugins.DefaultLimits()
 	limits.FuelPerItem = max(t.Manifest.Needs.FuelPerItem, limits.FuelPerItem)
 	if most := limits.FuelFor(q.items); 3*fuel > most {
-		wrong = append(wrong, fmt.Errorf("the policy used %d of %d units of fuel; stay below a third to leave a safety margin", fuel, most))
+		wrong = append(wrong, fmt.Errorf("the policy used %d of %d units of fuel (its instruction budget); stay below a third to leave a safety margin", fuel, most))
 	}
 	return errors.Join(wrong...)
 }
@@ -215,14 +215,14 @@ func words(expect map[string]places, n int, otherwise string, known []string) ([
 	out := slices.Repeat([]string{otherwise}, n)
 	for _, word := range slices.Sorted(maps.Keys(expect)) {
 		if word != otherwise && !slices.Contains(known, word) {
-			return nil, fmt.Errorf("expect: %q: want %s or %s", word, strings.Join(known, ", "), otherwise)
+			return nil, fmt.Errorf("unknown expected result %q: use %s or %s", word, strings.Join(known, ", "), otherwise)
 		}
 		for _, i := range expect[word] {
 			if i >= n {
-				return nil, fmt.Errorf("expect: %s: index %d is out of range; the last is %d", word, i, n-1)
+				return nil, fmt.Errorf("expected result %s: index %d is out of range; the last index is %d", word, i, n-1)
 			}
 			if out[i] != otherwise {
-				return nil, fmt.Errorf("expect: index %d is listed under both %s and %s", i, out[i], word)
+				return nil, fmt.Errorf("index %d has two expected results, %s and %s; list it only once", i, out[i], word)
 			}
 			out[i] = word
 		}
@@ -253,7 +253,7 @@ func (e *Envelope) check(pass *plugins.Pass, ds []plugins.Decision) error {
 			if words := plugins.Rule(cause).Words(); words != cause {
 				cause += " (" + words + ")"
 			}
-			wrong = append(wrong, fmt.Errorf("segment %d: %s is blocked by %s, want %s", i, ds[i].Action, cause, want[i]))
+			wrong = append(wrong, fmt.Errorf("segment %d: the safety limit that blocks %s is %s, expected %s", i, ds[i].Action, cause, want[i]))
 		}
 	}
 	return errors.Join(wrong...)

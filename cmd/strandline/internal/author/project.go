@@ -29,13 +29,13 @@ func Create(language string, kind plugins.Kind, dir string) (Project, error) {
 	all := sdk.Languages()
 	at := slices.IndexFunc(all, func(l sdk.Language) bool { return l.Name == language })
 	if at < 0 {
-		return Project{}, fmt.Errorf("language %q: want %s", language, names(all))
+		return Project{}, fmt.Errorf("unknown language %q: use one of %s", language, names(all))
 	}
 	template := all[at].Project
 	if kind == plugins.Compaction {
 		template = all[at].CompactionProject
 	} else if kind != plugins.Retention {
-		return Project{}, fmt.Errorf("kind %q: want %s or %s", kind, plugins.Retention, plugins.Compaction)
+		return Project{}, fmt.Errorf("unknown policy kind %q: use %s or %s", kind, plugins.Retention, plugins.Compaction)
 	}
 	full, err := filepath.Abs(dir)
 	if err != nil {
@@ -81,7 +81,7 @@ func Open(dir string) (Project, error) {
 		}
 		sources = append(sources, l.Source)
 	}
-	return p, fmt.Errorf("%s has no policy: want one of %s or %s; for a module built elsewhere, use `strandline policy attach`",
+	return p, fmt.Errorf("%s has no policy source file: expected one of %s or %s; for a module built elsewhere, use `strandline policy attach`",
 		dir, strings.Join(sources, ", "), cargoManifest)
 }
 

@@ -76,10 +76,10 @@ func (c *ColdReport) recordSources(rep *Report, objects []client.Segment, limite
 	c.onDisk = c.RemoteOnly*10 < read*coldTenths
 	switch {
 	case c.onDisk:
-		rep.note("not a cold read: part of the topic is on the node's disk; to compare with plain reads, pass --evict " +
+		rep.note("not a cold read: part of the topic is on the node's disk; to compare with direct GETs, pass --evict " +
 			"or wait for local retention")
 	case !c.cold():
-		rep.note("not a cold read: the node had part of the topic in its cache; to compare with plain reads, restart " +
+		rep.note("not a cold read: the node had part of the topic in its cache; to compare with direct GETs, restart " +
 			"the node with an empty disk cache directory and run again")
 	}
 }
@@ -114,10 +114,10 @@ func (c *ColdReport) write(w io.Writer) {
 		fmt.Fprintf(w, "from the bucket\t%.1f of %.1f MiB came from the bucket, the rest from the node's cache\n", float64(c.FromBucket)/mebibyte, float64(c.Objects)/mebibyte)
 	}
 	if p := c.Plain; p != nil {
-		fmt.Fprintf(w, "plain GETs\t%.1f MiB\t%.1f MiB/s\tfirst bytes %.1f ms\t%d requests of %d B on %d streams\n",
+		fmt.Fprintf(w, "direct GETs\t%.1f MiB\t%.1f MiB/s\tfirst byte after %.1f ms\t%d requests of %d B on %d streams\n",
 			float64(p.Bytes)/mebibyte, p.MiBPerSecond, p.FirstByte, p.Requests, p.RangeBytes, p.Streams)
 		if c.Ratio > 0 {
-			fmt.Fprintf(w, "cold / plain\t%.2f\n", c.Ratio)
+			fmt.Fprintf(w, "consumer / direct GET throughput\t%.2f\n", c.Ratio)
 		}
 	}
 }
@@ -225,7 +225,7 @@ func (o *ColdOptions) plain(ctx context.Context, objects []client.Segment, strea
 				for off := int64(0); off < s.Bytes; off += o.RangeBytes {
 					n := min(o.RangeBytes, s.Bytes-off)
 					if _, err := o.Bucket.ReadAt(gctx, s.Key, buf[:n], off); err != nil {
-						return fmt.Errorf("plain GET of %s: %w", s.Key, err)
+						return fmt.Errorf("direct GET of %s: %w", s.Key, err)
 					}
 					requests.Add(1)
 					bytes.Add(n)
@@ -250,7 +250,7 @@ func (o *ColdOptions) firstByte(ctx context.Context, s client.Segment) (float64,
 	for range 2 { // the first one connects
 		began := time.Now()
 		if _, err := o.Bucket.ReadAt(ctx, s.Key, one, 0); err != nil {
-			return 0, fmt.Errorf("plain GET of %s: %w", s.Key, err)
+			return 0, fmt.Errorf("direct GET of %s: %w", s.Key, err)
 		}
 		took = time.Since(began)
 	}

@@ -102,7 +102,7 @@ func verdict(v *Verification) error {
 	case v == nil:
 		return nil
 	case !v.OK():
-		return fmt.Errorf("verification failed: %d corrupt, %d duplicated, %d reordered", v.Damaged, v.Doubled, v.Reordered)
+		return fmt.Errorf("verification failed: %d corrupt, %d duplicated, %d reordered records", v.Damaged, v.Doubled, v.Reordered)
 	case v.Missing > 0 && !v.Excused:
 		return fmt.Errorf("%d records are missing: they are lost, unless the producing run failed or was interrupted", v.Lost)
 	case v.Records == v.Foreign && v.Records > 0:
@@ -130,7 +130,7 @@ func (o *ConsumeOptions) spans(ctx context.Context, cl *kgo.Client) (map[int32]s
 		total += s.end - s.start
 	}
 	if total == 0 {
-		return nil, fmt.Errorf("topic %s is empty: write to it first, as with `strandline bench produce`", o.Topic)
+		return nil, fmt.Errorf("topic %s is empty: write records first, for example with `strandline bench produce`", o.Topic)
 	}
 	return out, nil
 }
@@ -316,10 +316,10 @@ func (c *consuming) fill(rep *Report, spans map[int32]span) {
 		rep.note("the missing records may be in the unread part of the topic")
 		v.Excused = true
 	case v.Lost == 0:
-		rep.note("the log start offset is above 0: the missing records may have been deleted")
+		rep.note("the log start offset is above 0: the missing records may have been removed by retention or a trim")
 		v.Excused = true
 	case v.Lost < v.Missing:
-		rep.note(fmt.Sprintf("the log start offset is above 0: %d of the missing records may have been deleted, %d were not", v.Missing-v.Lost, v.Lost))
+		rep.note(fmt.Sprintf("the log start offset is above 0: %d of the missing records may have been removed by retention or a trim, but the other %d are lost", v.Missing-v.Lost, v.Lost))
 	}
 }
 

@@ -52,7 +52,7 @@ func evict(ctx context.Context, a *client.Client, topic string) (err error) {
 	}
 	for _, p := range t.Detail {
 		if p.LocalLogStart < p.HighWatermark {
-			return fmt.Errorf("evict topic %s: partition %d still has offsets %d to %d on its disk: see `strandline segments %s/%d --explain`",
+			return fmt.Errorf("evict topic %s: partition %d still has offsets %d to %d on local disk: see `strandline segments %s/%d --explain`",
 				topic, p.Index, p.LocalLogStart, p.HighWatermark, topic, p.Index)
 		}
 	}

@@ -51,7 +51,7 @@ func (o *GroupOptions) Valid() error {
 }
 
 func (o *GroupOptions) tooFew(partitions int) error {
-	return fmt.Errorf("%d partitions are too few for %d members and the extra member: raise --partitions or lower --members", partitions, o.Members)
+	return fmt.Errorf("%d partitions are too few for %d members plus the member that joins to cause rebalances: raise --partitions or lower --members", partitions, o.Members)
 }
 
 // Group measures the commits of a stable group, then its rebalances. It returns a partial report
@@ -102,7 +102,7 @@ func (o *GroupOptions) checkProtocol(ctx context.Context, cl *kgo.Client) error 
 	}
 	for _, b := range all {
 		if most, ok := b.KeyMaxVersion(heartbeatKey); !ok || most < heartbeatVersion {
-			return fmt.Errorf("node %d does not serve --protocol %s: choose %s", b.NodeID, Consumer, Classic)
+			return fmt.Errorf("node %d does not support the group protocol %s: use --protocol %s", b.NodeID, Consumer, Classic)
 		}
 	}
 	return nil

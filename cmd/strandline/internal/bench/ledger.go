@@ -129,7 +129,7 @@ func (l *ledger) add(partition int32, offset int64, value []byte) {
 	}
 	if next := l.last[p]; st.number+1 < next {
 		l.found.Reordered++
-		l.problem("partition %d, offset %d: record %d of producer %d comes after %d", partition, offset, st.number, st.producer, next-1)
+		l.problem("partition %d, offset %d: record %d of producer %d is out of order: it follows record %d", partition, offset, st.number, st.producer, next-1)
 	}
 	l.last[p] = max(l.last[p], st.number+1)
 }

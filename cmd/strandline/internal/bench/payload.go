@@ -58,7 +58,7 @@ func open(b []byte, table *crc32.Table) (stamp, error) {
 	}
 	be := binary.BigEndian
 	if want, got := be.Uint32(b[payloadCRC:]), sum(b, table); want != got {
-		return stamp{}, fmt.Errorf("its checksum is %08x and should be %08x", got, want)
+		return stamp{}, fmt.Errorf("the payload's checksum is %08x, expected %08x", got, want)
 	}
 	return stamp{run: be.Uint64(b[4:]), producer: be.Uint32(b[12:]), number: be.Uint64(b[16:])}, nil
 }

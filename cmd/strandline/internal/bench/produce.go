@@ -60,7 +60,7 @@ type ProduceOptions struct {
 func (o *ProduceOptions) Valid() error {
 	switch {
 	case o.RecordSize < MinRecordSize:
-		return fmt.Errorf("--record-size %d: a record needs at least %d bytes for its number and checksum", o.RecordSize, MinRecordSize)
+		return fmt.Errorf("--record-size %d: a record needs at least %d bytes for its sequence number and checksum", o.RecordSize, MinRecordSize)
 	case o.Fill != FillRandom && o.Fill != FillText:
 		return fmt.Errorf("--fill %q: choose %s or %s", o.Fill, FillRandom, FillText)
 	case o.Clients < 1 || o.Buffered < 1:
@@ -159,10 +159,10 @@ func Produce(ctx context.Context, o ProduceOptions) (rep Report, err error) {
 	took := time.Since(m.began)
 	rep.Records, rep.Bytes, rep.Latency = p.acked.Load(), p.acked.Load()*int64(o.RecordSize), p.watch.latency()
 	if o.Acks == "0" {
-		rep.note("acks=0: nothing was acknowledged, a record counts once it was handed to the connection")
+		rep.note("acks=0: the server acknowledged nothing, so records were counted when they were written to the connection")
 	}
 	if n := p.overdue.Load(); n > rep.Records/1000 { // fewer would not move the p99.9
-		rep.note(fmt.Sprintf("%d records were due before the end and never sent: the server did not keep up with --rate, and the latency leaves out how long they waited", n))
+		rep.note(fmt.Sprintf("%d records were scheduled but never sent: the server did not keep up with --rate, and the reported latency excludes their wait", n))
 	}
 	rep.Interrupted = ctx.Err() != nil
 	return rep, errors.Join(o.explain(runErr), m.end(context.WithoutCancel(ctx), &rep, took))
@@ -291,7 +291,7 @@ func (s *sender) send(ctx, life context.Context) error {
 	}
 	err := s.client.Flush(life)
 	if err != nil {
-		err = fmt.Errorf("records that were sent were not acknowledged: %w", err)
+		err = fmt.Errorf("the run ended before all sent records were acknowledged: %w", err)
 	}
 	return errors.Join(s.failure(), err)
 }

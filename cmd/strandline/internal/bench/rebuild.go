@@ -51,7 +51,7 @@ func (o *RebuildOptions) Valid() error {
 	case o.Partitions > o.Segments:
 		return fmt.Errorf("--partitions %d must not exceed --segments %d", o.Partitions, o.Segments)
 	case o.CompanionBytes < 0 || o.CompanionBytes > remote.MaxMetaSize/2:
-		return fmt.Errorf("--companion-bytes %d: at most %d", o.CompanionBytes, remote.MaxMetaSize/2)
+		return fmt.Errorf("--companion-bytes %d is out of range: the maximum is %d", o.CompanionBytes, remote.MaxMetaSize/2)
 	case o.Known < 0 || o.Known > 100:
 		return fmt.Errorf("--known %d must be a percentage from 0 to 100", o.Known)
 	}
@@ -86,7 +86,7 @@ type RebuildTiming struct {
 func (r *RebuildReport) WriteTo(w io.Writer) (int64, error) {
 	var b counter
 	tw := tabwriter.NewWriter(io.MultiWriter(w, &b), 0, 0, 2, ' ', 0)
-	fmt.Fprintf(tw, "rebuild from %s: %d segments in %d partitions, %d of them in the snapshot, indexes of %d B; generated in %.2f s\n",
+	fmt.Fprintf(tw, "rebuild from %s: %d segments in %d partitions, %d of the segments in the metadata snapshot, %d B of indexes per segment; generated in %.2f s\n",
 		r.Bucket, r.Segments, r.Partitions, r.Known, r.CompanionBytes, r.MadeSeconds)
 	for _, t := range []struct {
 		name string

@@ -96,23 +96,23 @@ func (r *Report) head(b *strings.Builder) {
 func (r *Report) latencyOf() string {
 	switch {
 	case r.Bench != "produce":
-		return "fetches"
+		return "fetch latency"
 	case r.TargetRate > 0:
-		return "acknowledged, from the time it was due"
+		return "ack latency from the scheduled send time"
 	}
-	return "acknowledged"
+	return "ack latency"
 }
 
 func (r *Report) tail(b *strings.Builder) {
 	if v := r.Verify; v != nil {
-		fmt.Fprintf(b, "verified %d records of %d producers: %d corrupt, %d duplicated, %d reordered, %d missing, %d foreign\n",
+		fmt.Fprintf(b, "verified %d records of %d producers: %d corrupt, %d duplicated, %d reordered, %d missing, %d not written by the benchmark\n",
 			v.Records, v.Producers, v.Damaged, v.Doubled, v.Reordered, v.Missing, v.Foreign)
 		for _, p := range v.Problems {
 			fmt.Fprintf(b, "problem: %s\n", p)
 		}
 	}
 	if r.Bench == "produce" && r.Records > 0 && r.Acks != "0" {
-		fmt.Fprintf(b, "to verify: strandline bench consume --topic %s --verify --expect %d (more if the topic has records of earlier runs)\n", r.Topic, r.Records)
+		fmt.Fprintf(b, "to verify: strandline bench consume --topic %s --verify --expect %d (add the records of earlier runs on this topic to --expect)\n", r.Topic, r.Records)
 	}
 	for _, n := range r.Notes {
 		fmt.Fprintf(b, "note: %s\n", n)

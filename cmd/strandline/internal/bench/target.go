@@ -64,7 +64,7 @@ func (t *Target) explain(err error) error {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return fmt.Errorf("topic %s does not exist on %s: correct --topic, or create it with `strandline bench produce --create`: %w", t.Topic, where, err)
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.SaslAuthenticationFailed):
-		return fmt.Errorf("%s denied access: use a listener that allows clients without TLS and without a user: %w", where, err)
+		return fmt.Errorf("%s denied access: use a listener that accepts unauthenticated plaintext clients: %w", where, err)
 	case errors.Is(err, kerr.KafkaStorageError):
 		return fmt.Errorf("%s cannot write: its disk is full or failing; see the server's log: %w", where, err)
 	case errors.As(err, &dns):
@@ -72,7 +72,7 @@ func (t *Target) explain(err error) error {
 	case errors.As(err, &op) && op.Op == "dial":
 		return fmt.Errorf("cannot connect to %s: start the server, or check --brokers: %w", where, err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.As(err, &op) && op.Op == "read" && !op.Timeout():
-		return fmt.Errorf("%s closed the connection: is it a Kafka listener without TLS and SASL? %w", where, err)
+		return fmt.Errorf("%s closed the connection: check that --brokers names a Kafka listener without TLS or SASL: %w", where, err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("%s did not respond in time: %w", where, err)
 	}

@@ -53,7 +53,7 @@ func (e *checker) bucketChecks(ctx context.Context) []Check {
 	}
 	first := ok("bucket", "%s responded in %s", e.bucket, round(time.Since(began)))
 	if !e.bucket.Caps().StoresCRC32C {
-		first.Found += ", without checksums of whole objects (checksum=md5 in its URL)"
+		first.Found += "; the store keeps no whole-object checksums (checksum=md5 in the bucket URL)"
 	}
 	checks := []Check{first, e.selfTest(ctx, r)}
 	if checks[1].Status == OK {
@@ -121,11 +121,11 @@ func (e *checker) openBucket(ctx context.Context) []Check {
 	if e.bucket = e.given; e.bucket != nil {
 		return nil
 	}
-	c := ok("bucket", "none is configured")
+	c := ok("bucket", "no bucket is configured")
 	directory, isDir := strings.CutPrefix(e.c.Bucket, "dir:")
 	switch {
 	case e.c.Bucket == "":
-		return []Check{c.warn("set bucket: until then every record is on this disk only")}
+		return []Check{c.warn("configure the bucket setting: without a bucket, every record exists only on this disk")}
 	case e.c.Bucket == "memory:":
 		c.Found = "in-memory bucket"
 		return []Check{c.warn("set bucket to a directory or an S3 bucket: uploaded data is lost when the process exits")}
@@ -226,7 +226,7 @@ func (e *checker) selfTest(ctx context.Context, r *recorder) Check {
 		return c
 	case tiers.KindOf(err) == tiers.InvalidConfig:
 		c.Found = err.Error()
-		return c.fail("a node cannot start until this is fixed; otherwise use another store or version")
+		return c.fail("a node cannot start with this object store: fix the reported problem, or use another store or store version")
 	}
 	return unreachable(c.Name, e.bucket.String(), err)
 }
@@ -238,7 +238,7 @@ func (e *checker) probes(ctx context.Context) (checks []Check) {
 	defer func() {
 		if err := p.cleanUp(ctx); err != nil {
 			c := ok("bucket.cleanup", "%v", err)
-			checks = append(checks, c.fail("remove the objects below %s by hand", p.prefix))
+			checks = append(checks, c.fail("manually delete the test objects under the prefix %s", p.prefix))
 		}
 	}()
 	latency, err := p.latency(ctx)
@@ -369,7 +369,7 @@ func evaluateLatency(all map[string][]time.Duration) Check {
 		c.Values[name+"_p50_ms"], c.Values[name+"_p99_ms"] = millis(p50), millis(p99)
 		worst = max(worst, p50)
 	}
-	c.Found = "4 KiB: " + strings.Join(parts, ", ")
+	c.Found = "requests for 4 KiB objects: " + strings.Join(parts, ", ")
 	if worst > time.Second {
 		return c.warn("high latency slows remote reads: use a closer store, or check its load")
 	}
@@ -377,7 +377,7 @@ func evaluateLatency(all map[string][]time.Duration) Check {
 }
 
 func evaluateThroughput(up, down float64) Check {
-	c := ok("bucket.throughput", "16 MiB: PUT %s/s, GET %s/s, in one request", human.FormatSize(int64(up)), human.FormatSize(int64(down)))
+	c := ok("bucket.throughput", "single request for a 16 MiB object: PUT %s/s, GET %s/s", human.FormatSize(int64(up)), human.FormatSize(int64(down)))
 	c.Values = map[string]float64{"put_bytes_per_s": up, "get_bytes_per_s": down}
 	if min(up, down) < 4<<20 {
 		return c.warn("uploads may not keep up with producers: use a closer store, or check its load")

@@ -45,9 +45,9 @@ func withAutoRebuild(c Check, s gateway.Standing) Check {
 	switch {
 	case s.New && canBeVacant:
 		return ok("bucket.claim", "the data directory is empty and the bucket holds cluster %s", s.Claim.Cluster).
-			warn("serve rebuilds it unless the previous node is still running; records that were never uploaded are not recovered")
+			warn("with auto_rebuild, serve restores the cluster from the bucket unless the previous node is still running; records that were never uploaded are not recovered")
 	case !s.New && s.Known && !canBeVacant && !strings.HasPrefix(s.Claim.Instance, "rebuild-"):
-		return c.fail("the holder has no heartbeat: make sure that it has stopped, then start and stop this node once without auto_rebuild")
+		return c.fail("the node that owns the bucket sends no heartbeats, so auto_rebuild cannot detect whether it is running: make sure that it has stopped, then start and stop this node once without auto_rebuild")
 	}
 	return c
 }
@@ -59,7 +59,7 @@ func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 	switch {
 	case s.Claim != nil:
 	case s.Left != "":
-		if c.Found = "the bucket holds cluster " + s.Left + " and has no claim"; s.New {
+		if c.Found = "the bucket holds cluster " + s.Left + " but has no ownership claim"; s.New {
 			return c.fail(restoreAdvice, dataDir)
 		}
 		return c
@@ -73,7 +73,7 @@ func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 	if !s.Claim.Released {
 		held = "is held"
 	}
-	c.Found = fmt.Sprintf("the claim of cluster %s %s (node %d, generation %d, since %s)",
+	c.Found = fmt.Sprintf("the bucket ownership claim of cluster %s %s (node %d, generation %d, since %s)",
 		s.Claim.Cluster, held, s.Claim.Node, s.Claim.Generation, s.Claim.At.UTC().Format(time.RFC3339))
 	switch {
 	case s.Known && running:
@@ -84,7 +84,7 @@ func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 		return c.fail(restoreAdvice, dataDir)
 	default:
 		return c.fail("another data directory used the bucket last: use that directory, or run `strandline rebuild` into an " +
-			"empty one; `strandline serve --take-over` uses this one and discards the other's writes")
+			"empty one; `strandline serve --take-over` uses this data directory and discards what the other one wrote")
 	}
 	return c
 }
@@ -127,15 +127,15 @@ func evaluateSettings(s remote.Settings) Check {
 		}
 		if i := slices.IndexFunc(r.Moves, archives); i >= 0 {
 			say(Failed, fmt.Sprintf("lifecycle rule %q moves objects of this prefix to %s", r.ID, r.Moves[i]),
-				"limit the rule to other prefixes: objects of that class cannot be read before they are restored")
+				"limit the rule to other prefixes: objects in that storage class cannot be read until they are restored")
 		}
 		if slices.Contains(r.Moves, "INTELLIGENT_TIERING") {
 			say(Warn, fmt.Sprintf("lifecycle rule %q moves objects of this prefix to INTELLIGENT_TIERING", r.ID),
 				"make sure that the optional Archive Access and Deep Archive Access tiers are off: objects there cannot be read")
 		}
 		if r.AbortAfter > 0 && r.AbortAfter < minAbort {
-			say(Warn, fmt.Sprintf("lifecycle rule %q drops unfinished uploads after %s", r.ID, r.AbortAfter),
-				"give uploads two days or more")
+			say(Warn, fmt.Sprintf("lifecycle rule %q aborts incomplete multipart uploads after %s", r.ID, r.AbortAfter),
+				"change the rule to abort incomplete uploads after two days or more")
 		}
 	}
 	if s.Versioning == "Enabled" && !cleaned && s.Unread["lifecycle"] == nil {
@@ -145,9 +145,9 @@ func evaluateSettings(s remote.Settings) Check {
 		switch err := s.Unread[part]; {
 		case err == nil:
 		case errors.Is(err, errors.ErrUnsupported):
-			found = append(found, "the store has no "+part+" settings: not supported")
+			found = append(found, "the store does not support "+part+" settings")
 		default:
-			found = append(found, part+" cannot be read: "+short(err))
+			found = append(found, "the bucket's "+part+" settings cannot be read: "+short(err))
 		}
 	}
 	if len(s.Unread) == 2 && status == OK {

@@ -8,7 +8,7 @@ const (
 	// stepTolerance is how far the wall clock and the monotonic clock may part
 	// during a run: slewing stays far below, a step does not.
 	stepTolerance = 250 * time.Millisecond
-	// bucketWarn and bucketFail bound how far the store's clock may be off. S3
+	// bucketWarn and bucketFail bound how far the object store's clock may be off. S3
 	// refuses requests from 15 minutes on; ages of unnamed objects are told by the
 	// store's clock.
 	bucketWarn = 5 * time.Second
@@ -44,16 +44,16 @@ func evaluateSkew(before, stored, after time.Time) Check {
 	case stored.Add(time.Second).Before(before):
 		off = stored.Add(time.Second).Sub(before)
 	}
-	c := ok("bucket.clock", "the store's clock agrees with this machine's")
+	c := ok("bucket.clock", "the object store's clock agrees with this machine's")
 	c.Values = map[string]float64{"skew_s": off.Seconds()}
 	if off != 0 {
-		c.Found = "the store's clock is " + off.Abs().Round(100*time.Millisecond).String() + map[bool]string{true: " ahead", false: " behind"}[off > 0]
+		c.Found = "the object store's clock is " + off.Abs().Round(100*time.Millisecond).String() + map[bool]string{true: " ahead", false: " behind"}[off > 0]
 	}
 	switch {
 	case off.Abs() > bucketFail:
-		return c.fail("synchronize both clocks: this much skew distorts object ages and can cause rejected requests")
+		return c.fail("synchronize the clocks of this machine and the object store: this much skew distorts object ages and can cause rejected requests")
 	case off.Abs() > bucketWarn:
-		return c.warn("synchronize both clocks")
+		return c.warn("synchronize the clocks of this machine and the object store")
 	}
 	return c
 }

@@ -56,7 +56,7 @@ func (e *checker) clusterClaim(ctx context.Context) Check {
 		return skip("bucket.claim", "skipped: see the control check above")
 	}
 	found, err := e.inspect(ctx, e.bucket)
-	return unless(cmp.Or(err, found.Claim), ok("bucket.claim", "the bucket matches the control database"))
+	return unless(cmp.Or(err, found.Claim), ok("bucket.claim", "the bucket belongs to the cluster in the control database (PostgreSQL)"))
 }
 
 // unless returns c, or a failure for a startup error, which includes its own remedy.

@@ -36,7 +36,7 @@ const (
 func (e *checker) dataDir(ctx context.Context) []Check {
 	dir := path.Clean(e.c.DataDir)
 	if e.c.DataDir == "" || !path.IsAbs(dir) {
-		return []Check{skip("data_dir", "not set")} // the configuration's check says what to do
+		return []Check{skip("data_dir", "data_dir is not set")} // the configuration's check says what to do
 	}
 	st, err := e.fs.Stat(dir)
 	switch {
@@ -84,10 +84,10 @@ func (e *checker) contents(dir string, st fs.FileInfo) Check {
 		return c.fail("choose an empty data_dir: this one may belong to another program")
 	case e.c.Control != "": // see the cluster.node check
 	case gateway.IsMember(e.fs, dir):
-		return c.fail("set control to the cluster's database: this data directory belongs to a node of a cluster")
+		return c.fail("set the control setting to the cluster's PostgreSQL URL: this data directory belongs to a node of a cluster")
 	case !control && partitions > 0:
 		c.Found = fmt.Sprintf("%s has %d partition directories and no %s", dir, partitions, gateway.ControlFile)
-		return c.fail("run `strandline rebuild --in-place` to recreate it from the bucket and keep the local records; " +
+		return c.fail("run `strandline rebuild --in-place` to recreate this metadata database from the bucket and keep the local records; " +
 			"without a bucket, recover the file from this disk, not from a backup")
 	case !control:
 		c.Found = fmt.Sprintf("%s is empty, %s", dir, e.running)
@@ -144,7 +144,7 @@ func evaluateCacheDisk(free, want int64, shared bool) Check {
 	c.Values = map[string]float64{"free_bytes": float64(free), "wanted_bytes": float64(want)}
 	switch {
 	case want > free:
-		return c.warn("lower cache.disk_bytes, unless the cache already occupies the space: it cannot grow beyond the free space")
+		return c.warn("cache.disk_bytes exceeds the free disk space: lower it, unless the cache's existing files account for the difference")
 	case shared && free-want < lowSpace:
 		return c.warn("the cache may leave the data directory less than %s: lower cache.disk_bytes, or put cache.dir on another disk", human.FormatSize(lowSpace))
 	}
@@ -156,7 +156,7 @@ func evaluateFileSystem(name string) Check {
 	c := ok("disk.filesystem", "%s", name)
 	switch name {
 	case "":
-		return skip("disk.filesystem", "the type is unknown on this platform")
+		return skip("disk.filesystem", "the file system type cannot be determined on this platform")
 	case "nfs", "smb", "cifs", "9p", "ceph", "afs":
 		return c.warn("use a local disk: on a network file system, locks and fsync depend on the server, and an outage stops every partition")
 	case "tmpfs", "ramfs":
@@ -182,7 +182,7 @@ func evaluateSpace(free, total int64) Check {
 }
 
 func evaluateInodes(free uint64) Check {
-	c := ok("disk.inodes", "%d free", free)
+	c := ok("disk.inodes", "%d free inodes", free)
 	c.Values = map[string]float64{"free": float64(free)}
 	if free < lowInodes {
 		return c.warn("a segment takes four files: use larger segments (segment.bytes), or a file system with more inodes")
@@ -270,9 +270,9 @@ func evaluateSyncs(small, large []time.Duration) Check {
 		return c.warn("fsync is implausibly fast: check for a volatile write cache, which can lose acknowledged records in a power failure")
 	case l99 > 100*time.Millisecond:
 		return c.warn("use a faster or dedicated disk: with strandline.ack=fsync, producers wait this long; " +
-			"strandline.ack=interval avoids the wait but may lose the last second")
+			"strandline.ack=interval avoids the wait, but a power failure may lose the last second of records")
 	case l99 > 20*time.Millisecond:
-		return c.warn("with strandline.ack=fsync, this adds to produce latency: consider a faster disk")
+		return c.warn("with strandline.ack=fsync, this fsync time adds to produce latency: consider a faster disk")
 	}
 	return c
 }

@@ -49,7 +49,7 @@ func fileSystemName(magic int64) string {
 	case unix.FUSE_SUPER_MAGIC:
 		return "fuse"
 	}
-	return fmt.Sprintf("kind 0x%x", uint32(magic))
+	return fmt.Sprintf("unknown type 0x%x", uint32(magic))
 }
 
 // freeInodes is how many files can still be made. Some file systems make inodes

@@ -65,16 +65,16 @@ func (e *checker) port(ctx context.Context, name, address string, node *client.C
 		c.Found = address + " is used by the running node, version " + node.Version
 		return c
 	case errors.Is(err, syscall.EADDRINUSE) && node != nil:
-		return c.fail("a node with another data directory runs here (cluster %s): stop it, or change %s", node.ClusterID, name)
+		return c.fail("a node with another data directory is using this address (cluster %s): stop it, or change %s", node.ClusterID, name)
 	case errors.Is(err, syscall.EADDRINUSE) && e.running.held:
 		c.Found = address + " is used by a process, probably the running node"
 		return c
 	case errors.Is(err, syscall.EADDRINUSE):
 		return c.fail("stop the process that uses the port (see ss -ltnp), or change %s", name)
 	case errors.Is(err, os.ErrPermission):
-		return c.fail("ports below 1024 need a privilege: choose another, or give the program CAP_NET_BIND_SERVICE")
+		return c.fail("ports below 1024 are privileged: choose another port, or give the program CAP_NET_BIND_SERVICE")
 	}
-	return c.fail("give %s an address of this machine", name)
+	return c.fail("set %s to an address of this machine", name)
 }
 
 // renewBefore is how long a certificate should be good for.
@@ -89,9 +89,9 @@ func certificate(name string, files kafka.Certificate, now time.Time) Check {
 	c := ok(name, "%s expires on %s", files.CertFile, expires.Format(time.DateOnly))
 	switch {
 	case now.After(expires):
-		return c.fail("renew the certificate: clients reject it; the node reloads it automatically")
+		return c.fail("renew the certificate: it has expired, so clients reject it; the node loads the new files automatically")
 	case now.Add(renewBefore).After(expires):
-		return c.warn("renew it soon; the node reloads it automatically")
+		return c.warn("renew the certificate soon; the node loads the new files automatically")
 	}
 	return c
 }

@@ -42,15 +42,15 @@ func Memory(c gateway.Config) Check {
 
 func evaluateFiles(limit uint64, connections int64) Check {
 	want := uint64(segmentFiles + otherFiles + connections)
-	c := ok("limits.files", "%d open files", limit)
+	c := ok("limits.files", "the limit is %d open files", limit)
 	c.Values = map[string]float64{"limit": float64(limit), "wanted": float64(want)}
-	advice := fmt.Sprintf("raise it to %d or more (LimitNOFILE= in the unit, ulimit -n, --ulimit nofile= of the container)", want)
+	advice := fmt.Sprintf("raise the open file limit to %d or more (LimitNOFILE= in the systemd unit, ulimit -n, or --ulimit nofile= for a container)", want)
 	switch {
 	case limit < segmentFiles+otherFiles:
-		c.Found += fmt.Sprintf("; segments alone may take %d", segmentFiles)
+		c.Found += fmt.Sprintf("; segment files alone may need %d", segmentFiles)
 		return c.fail("%s", advice)
 	case limit < want:
-		c.Found += fmt.Sprintf("; %d for segments and kafka.max_connections = %d do not fit", segmentFiles, connections)
+		c.Found += fmt.Sprintf(", too few for %d segment files plus %d connections (kafka.max_connections)", segmentFiles, connections)
 		return c.warn("%s, or lower kafka.max_connections", advice)
 	}
 	return c
@@ -79,16 +79,16 @@ func memoryWanted(c gateway.Config) int64 {
 // evaluateMemory compares the limit, 0 if it is not known, with what is wanted.
 func evaluateMemory(limit int64, what string, want int64) Check {
 	if limit <= 0 {
-		return skip("limits.memory", "the memory of this machine is not known; the configuration may take %s", human.FormatSize(want))
+		return skip("limits.memory", "this machine's memory size is unknown; with this configuration the node may use %s", human.FormatSize(want))
 	}
-	c := ok("limits.memory", "limit %s (%s); estimated use under load %s", human.FormatSize(limit), what, human.FormatSize(want))
+	c := ok("limits.memory", "memory limit %s (%s); estimated use under load %s", human.FormatSize(limit), what, human.FormatSize(want))
 	if want < limit {
 		c.Found += fmt.Sprintf(", and up to %s between garbage collections", human.FormatSize(min(2*want, limit)))
 	}
 	c.Values = map[string]float64{"limit_bytes": float64(limit), "wanted_bytes": float64(want)}
 	switch {
 	case want > limit:
-		return c.fail("lower cache.bytes, kafka.in_flight_request_bytes or kafka.in_flight_response_bytes, or give the node more memory: it would be killed under load")
+		return c.fail("lower cache.bytes, kafka.in_flight_request_bytes or kafka.in_flight_response_bytes, or give the node more memory: the process would run out of memory under load")
 	case want > limit/4*3:
 		return c.warn("leave memory for the page cache and the runtime: lower cache.bytes or the in-flight limits, or add memory")
 	}

@@ -11,7 +11,7 @@ import (
 // where it comes from; 0 if none is known.
 func memoryLimit() (limit int64, what string) {
 	meminfo, _ := os.ReadFile("/proc/meminfo") // without it, the control groups may still tell
-	limit, what = parseMemTotal(string(meminfo)), "of this machine"
+	limit, what = parseMemTotal(string(meminfo)), "this machine's RAM"
 	groups, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return limit, what
@@ -22,7 +22,7 @@ func memoryLimit() (limit int64, what string) {
 			continue
 		}
 		if n := parseLimit(string(raw)); n > 0 && (limit == 0 || n < limit) {
-			limit, what = n, "of the control group"
+			limit, what = n, "cgroup limit"
 		}
 	}
 	return limit, what

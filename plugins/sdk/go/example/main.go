@@ -8,10 +8,10 @@ import (
 	"github.com/strandline-io/strandline/plugins/sdk/go/tlp"
 )
 
-// "reasons" in policy.json.
+// Indexes into "reasons" in policy.json.
 const (
 	nothing uint16 = iota
-	settled
+	notNeeded
 	tooOld
 )
 
@@ -28,7 +28,7 @@ func main() {} // required by Go, never called
 
 func (t *tieredAge) Valid() error {
 	if t.DropLocal < 0 || t.Expire >= 0 && t.Expire < t.DropLocal {
-		return errors.New("want 0 <= drop_local_ms <= expire_ms, or expire_ms -1")
+		return errors.New("drop_local_ms must not be negative or exceed expire_ms; set expire_ms to -1 to never expire")
 	}
 	return nil
 }
@@ -45,7 +45,7 @@ func (t *tieredAge) Retain(p *tlp.Pass, out []tlp.Decision) error {
 		case oldest:
 			out[i] = tlp.Decision{Action: tlp.Expire, Reason: tooOld}
 		case s.Has(tlp.OnDisk|tlp.InBucket) && age >= t.DropLocal:
-			out[i] = tlp.Decision{Action: tlp.DropLocal, Reason: settled}
+			out[i] = tlp.Decision{Action: tlp.DropLocal, Reason: notNeeded}
 		}
 	}
 	return nil
