@@ -2,12 +2,12 @@
 # make race    the same under the race detector
 # make lint    golangci-lint, gofumpt and go vet
 # make fuzz    every fuzz target for FUZZTIME each
-# make bench   the benchmarks whose figures stand in docs/BENCHMARKS.md
-# make clients other people's clients and their suites against the program: minutes
+# make bench   the benchmarks whose results are in docs/BENCHMARKS.md
+# make clients third-party clients and their test suites against the binary; takes minutes
 # make stores  both S3 drivers and the demo against MinIO and SeaweedFS from PATH
-# make compat  the same questions to Apache Kafka and to us, into docs/COMPATIBILITY.md
+# make compat  compare responses with Apache Kafka's and write docs/COMPATIBILITY.md
 # make soak    the long runs: more crash points, more kills, longer fuzzing, whole suites
-# make mutants the tests against broken rules: MUTANTS=all, names (R14-*) or a part (2/3)
+# make mutants check that tests detect injected bugs: MUTANTS=all, names (R14-*) or a shard (2/3)
 # make cluster a temporary PostgreSQL and three nodes on this machine
 # make console the web console's linter, type checker and browser tests
 # make dist    release archives for PLATFORMS in dist/
@@ -19,7 +19,7 @@ PKGS      ?= ./...
 MUTANTS   ?= all
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
-# The longest first: begun last, it would run alone in the end.
+# The slowest packages come first, so that they do not run alone at the end.
 TESTED     = $(patsubst ./...,./testenv/multinode ./testenv/e2e ./...,$(PKGS))
 LINT       = $(GO) tool -modfile=.ci/tools.mod golangci-lint
 CONSOLE    = gateway/internal/console
@@ -63,26 +63,26 @@ dist:
 	rm -rf dist
 	CGO_ENABLED=0 GOFLAGS=-trimpath .ci/dist dist $(PLATFORMS)
 
-# SQLite, translated to Go, is one caller's memory, and twenty times slower if the detector
-# looks at it. SHORT=-short has tests of gigabytes or hundreds of rounds do fewer.
+# SQLite, translated to Go, shares no memory between goroutines and is twenty times slower with
+# race instrumentation. SHORT=-short reduces the data sizes and rounds of the largest tests.
 race: s3srv tools
 	$(GO) test -race $(SHORT) -gcflags='github.com/ncruces/go-sqlite3-wasm/...=-race=false' -timeout 30m $(PKGS)
 
-# Tests that need a tool which is missing are left out; this names them.
+# Lists the tests that are skipped because a tool is missing.
 tools:
-	@command -v kcat >/dev/null 2>&1 || echo "left out: tests with kcat (librdkafka); to have them: apt-get install kcat"
-	@curl --json {} --version >/dev/null 2>&1 || echo "left out: the quick start test; to have it: install curl 7.82 or later"
-	@command -v clang >/dev/null 2>&1 && command -v wasm-ld >/dev/null 2>&1 || echo "left out: policies in C; to have them: apt-get install clang lld"
+	@command -v kcat >/dev/null 2>&1 || echo "skipped: tests with kcat (librdkafka); to run them: apt-get install kcat"
+	@curl --json {} --version >/dev/null 2>&1 || echo "skipped: the quick start test; to run it: install curl 7.82 or later"
+	@command -v clang >/dev/null 2>&1 && command -v wasm-ld >/dev/null 2>&1 || echo "skipped: policies in C; to run them: apt-get install clang lld"
 	@for rustc in rustc /usr/bin/rustc; do [ -d "$$($$rustc --print target-libdir --target wasm32-unknown-unknown 2>/dev/null)" ] && exit; done; \
-	  echo "left out: policies in Rust; to have them: apt-get install cargo rustc libstd-rust-dev-wasm32 lld"
-	@command -v asc >/dev/null 2>&1 || echo "left out: policies in AssemblyScript; to have them: npm install --global assemblyscript@0.28"
-	@command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || echo "left out: the PostgreSQL store and clusters of real processes; to have them: apt-get install postgresql"
-	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "left out: tests that run the released binary; to have them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR/strandline"
-	@$(HAS_BROWSER) || echo "left out: the web console's browser tests; to have them: install Chromium and Node.js 20, then run make console"
+	  echo "skipped: policies in Rust; to run them: apt-get install cargo rustc libstd-rust-dev-wasm32 lld"
+	@command -v asc >/dev/null 2>&1 || echo "skipped: policies in AssemblyScript; to run them: npm install --global assemblyscript@0.28"
+	@command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || echo "skipped: the PostgreSQL store and clusters of real processes; to run them: apt-get install postgresql"
+	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "skipped: tests that run the released binary; to run them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR/strandline"
+	@$(HAS_BROWSER) || echo "skipped: the web console's browser tests; to run them: install Chromium and Node.js 20, then run make console"
 	@for tool in docker-compose kubernetes-validate promtool; do command -v $$tool >/dev/null || \
-	  echo "left out: checking deployment files with $$tool; to have it: .ci/validators DIR, then add DIR/bin to PATH"; done
-	@command -v systemd-analyze >/dev/null || echo "left out: checking the systemd unit; to have it: apt-get install systemd"
-	@echo "left out: suites of other people's clients, which take minutes; to run them: make clients"
+	  echo "skipped: checking deployment files with $$tool; to run it: .ci/validators DIR, then add DIR/bin to PATH"; done
+	@command -v systemd-analyze >/dev/null || echo "skipped: checking the systemd unit; to run it: apt-get install systemd"
+	@echo "skipped: test suites of third-party clients, which take minutes; to run them: make clients"
 
 lint:
 	$(GO) vet $(PKGS)
@@ -112,7 +112,7 @@ clients:
 stores:
 	STRANDLINE_TEST_STORES=1 $(GO) test -count=1 -parallel 8 -timeout 10m ./testenv/stores
 
-# Needs a JDK 17 and Maven, and for its figures a machine that is otherwise quiet.
+# Needs a JDK 17 and Maven, and an idle machine for its measurements.
 compat:
 	testenv/clients/install java ecosystem
 	STRANDLINE_TEST_COMPAT=docs/COMPATIBILITY.md $(GO) test -count=1 -timeout 20m -v ./testenv/clients/compat
@@ -122,7 +122,7 @@ soak: s3srv
 	STRANDLINE_SOAK=1 STRANDLINE_TEST_CLIENTS=1 $(GO) test -timeout 6h -count=1 $(PKGS)
 	@.ci/fuzz 5m
 
-# Each mutant is a build and a run of some tests: all of them take minutes.
+# Each mutant needs a build and a test run, so running all of them is slow.
 mutants:
 	STRANDLINE_MUTANTS='$(MUTANTS)' $(GO) test -count=1 -timeout 60m -run '^TestMutants' ./testenv/mutants
 

@@ -30,8 +30,7 @@ type Node struct {
 	stopped   bool
 }
 
-// Config is the configuration of a Node: loopback, free ports, and a bucket in
-// memory.
+// Config returns the configuration of a Node: free loopback ports and an in-memory bucket.
 func Config() gateway.Config {
 	c := gateway.DefaultConfig()
 	c.DataDir, c.Bucket = DataDir, "memory:"
@@ -39,8 +38,7 @@ func Config() gateway.Config {
 	return c
 }
 
-// Start starts a node on an empty disk and an empty bucket. The test's end stops
-// it.
+// Start starts a node on an empty disk and an empty bucket. The node stops when the test ends.
 func Start(t testing.TB) *Node {
 	t.Helper()
 	n, err := Open(t, Config(), mem.New(), memory.New())
@@ -72,14 +70,14 @@ func OpenAt(t testing.TB, c gateway.Config, fs *mem.FS, b *memory.Bucket, now fu
 	return n, nil
 }
 
-// end stops the node, if nobody did.
+// end stops the node unless it is already stopped.
 func (n *Node) end() {
 	if n.stopped {
 		return
 	}
 	n.stopped = true
 	n.Scheduler.OpenAll()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	_ = n.Node.Stop(ctx) // a test may have broken its disk or its bucket
 }
@@ -89,7 +87,7 @@ func (n *Node) Shutdown() {
 	n.t.Helper()
 	n.stopped = true
 	n.Scheduler.OpenAll()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if err := n.Node.Stop(ctx); err != nil {
 		n.t.Fatal(err)
@@ -108,11 +106,11 @@ func (n *Node) Reopen(seed uint64) *Node {
 	n.t.Helper()
 	disk, bucket := n.PowerCut(seed)
 	n.end()
-	return n.again(disk, bucket)
+	return n.startOn(disk, bucket)
 }
 
-// again starts a node on what this one left.
-func (n *Node) again(disk *mem.FS, bucket *memory.Bucket) *Node {
+// startOn starts a new node on the given disk and bucket.
+func (n *Node) startOn(disk *mem.FS, bucket *memory.Bucket) *Node {
 	n.t.Helper()
 	next, err := OpenAt(n.t, n.Config, disk, bucket, n.now)
 	if err != nil {
@@ -125,7 +123,7 @@ func (n *Node) again(disk *mem.FS, bucket *memory.Bucket) *Node {
 func (n *Node) Restart() *Node {
 	n.t.Helper()
 	n.Shutdown()
-	return n.again(n.FS, n.Bucket)
+	return n.startOn(n.FS, n.Bucket)
 }
 
 // Kill simulates a process crash and restarts on all written data, synced or not.
@@ -134,10 +132,10 @@ func (n *Node) Kill() *Node {
 	var disk *mem.FS
 	bucket := n.Bucket.CloneAnd(func() { disk = n.FS.KillCopy() })
 	n.end()
-	return n.again(disk, bucket)
+	return n.startOn(disk, bucket)
 }
 
-// Rebuild brings the node's cluster back on an empty disk, from the bucket alone.
+// Rebuild restores the node's cluster from the bucket onto an empty disk and starts it.
 func (n *Node) Rebuild() *Node {
 	n.t.Helper()
 	bucket := n.Bucket.Clone()
@@ -147,13 +145,13 @@ func (n *Node) Rebuild() *Node {
 	if _, err := gateway.Rebuild(n.t.Context(), n.Config, gateway.RebuildDeps{FS: disk, Bucket: bucket, Log: hclog.NewNullLogger(), Now: n.now}); err != nil {
 		n.t.Fatal(err)
 	}
-	return n.again(disk, bucket)
+	return n.startOn(disk, bucket)
 }
 
-// Admin is a client of the node's admin interface.
+// Admin returns a client for the node's admin API.
 func (n *Node) Admin() *client.Client { return client.New(n.AdminAddr(), nil) }
 
-// CreateTopic makes a topic with these settings.
+// CreateTopic creates a topic with the given settings.
 func (n *Node) CreateTopic(name string, partitions int32, settings map[string]string) {
 	n.t.Helper()
 	if _, err := n.Admin().CreateTopic(n.t.Context(), client.NewTopic{Name: name, Partitions: &partitions, Configs: settings}); err != nil {
@@ -161,7 +159,7 @@ func (n *Node) CreateTopic(name string, partitions int32, settings map[string]st
 	}
 }
 
-// Context bounds what a test waits for.
+// Context returns a context with the timeout for operations that must succeed.
 func (n *Node) Context() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(n.t.Context(), patience)
+	return context.WithTimeout(n.t.Context(), waitTimeout)
 }

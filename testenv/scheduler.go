@@ -8,11 +8,11 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// patience bounds every wait for something that must happen.
-const patience = 30 * time.Second
+// waitTimeout bounds every wait for something that must happen.
+const waitTimeout = 30 * time.Second
 
-// Scheduler is a partition.Scheduler that holds jobs at their points.
-// What is not held runs at once. All methods are safe for concurrent use.
+// Scheduler is a partition.Scheduler that pauses jobs at named points. Other jobs run immediately.
+// All methods are safe for concurrent use.
 type Scheduler struct {
 	mu    sync.Mutex
 	gates []*Gate
@@ -53,16 +53,16 @@ func (g *Gate) Wait(t testing.TB) partition.Point {
 	select {
 	case p := <-g.reached:
 		return p
-	case <-time.After(patience):
-		t.Fatal("no job came to the gate")
+	case <-time.After(waitTimeout):
+		t.Fatal("no job reached the gate")
 		return partition.Point{}
 	}
 }
 
-// Reached is how many jobs have come to the gate and were not waited for.
+// Reached returns the number of jobs that have reached the gate and that Wait has not returned.
 func (g *Gate) Reached() int { return len(g.reached) }
 
-// opened reports whether the gate is of no use any more.
+// opened reports whether Open has been called.
 func (g *Gate) opened() bool {
 	select {
 	case <-g.open:

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	startTimeout = 60 * time.Second // that the program may take to serve, recovery included
-	portTimeout  = 10 * time.Second // that others may use a port that was free a moment ago
+	startTimeout = 60 * time.Second // for the program to become ready, including recovery
+	portTimeout  = 10 * time.Second // for another process to release the port
 )
 
 // shared is the program that all tests of a test binary use.
@@ -39,7 +39,7 @@ func Main(run func() int) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer func() { _ = os.RemoveAll(dir) }() // what stays is in the folder for such things
+	defer func() { _ = os.RemoveAll(dir) }() // leftovers are in the temporary directory
 	shared.dir = dir
 	return run()
 }
@@ -70,7 +70,7 @@ func build(ctx context.Context, out string) error {
 	return nil
 }
 
-// Run runs the program to its end and returns what it printed.
+// Run runs the program until it exits and returns its output.
 func Run(ctx context.Context, path string, env []string, args ...string) (stdout, stderr string, err error) {
 	cmd := exec.CommandContext(ctx, path, args...)
 	var out, errs bytes.Buffer
@@ -82,7 +82,7 @@ func Run(ctx context.Context, path string, env []string, args ...string) (stdout
 
 // Options configure the server process.
 type Options struct {
-	Path string // of the program
+	Path string // the executable
 	// Config is the YAML of the configuration file, without listen addresses.
 	Config string
 	Env    []string
@@ -99,7 +99,7 @@ type Process struct {
 	log          *log
 }
 
-// Serve starts the program and returns once it serves. The test's end kills it.
+// Serve starts the program and waits until it is ready. The process is killed when the test ends.
 func Serve(t testing.TB, o Options) *Process {
 	t.Helper()
 	p, err := Start(t, o)
@@ -109,8 +109,7 @@ func Serve(t testing.TB, o Options) *Process {
 	return p
 }
 
-// Start is Serve for a program that may refuse to start: the error has what it
-// printed.
+// Start is like Serve, but returns a startup failure as an error that includes the program's log.
 func Start(t testing.TB, o Options) (*Process, error) {
 	t.Helper()
 	for late := time.After(portTimeout); ; {
@@ -173,14 +172,14 @@ func start(t testing.TB, o Options) (*Process, error) {
 		_, err := fmt.Sscanf(line, "kafka=%s admin=%s", &p.Kafka, &p.Admin)
 		return p, err
 	case <-p.done:
-		return nil, fmt.Errorf("strandline serve ended before it served: %w\n%s", p.err, p.Log())
+		return nil, fmt.Errorf("strandline serve exited before it was ready: %w\n%s", p.err, p.Log())
 	case <-time.After(startTimeout):
 		p.Kill()
-		return nil, fmt.Errorf("strandline serve does not serve after %s\n%s", startTimeout, p.Log())
+		return nil, fmt.Errorf("strandline serve is not ready after %s\n%s", startTimeout, p.Log())
 	}
 }
 
-// Pid is the process id.
+// Pid returns the process ID.
 func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
 // Kill ends the process with SIGKILL and waits.

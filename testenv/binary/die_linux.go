@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// DieWithParent has the kernel end the child if the test binary dies.
+// DieWithParent makes the kernel kill the child if the test binary dies.
 func DieWithParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }

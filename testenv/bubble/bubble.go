@@ -17,23 +17,22 @@ import (
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	if raceDetector {
-		one.enter()
-		defer one.leave()
+		singleThread.enter()
+		defer singleThread.leave()
 	}
 	synctest.Test(t, f)
 }
 
-// one holds the process to a single thread of Go while any bubble is there; tests
-// may run side by side.
-var one alone
+// singleThread sets GOMAXPROCS to 1 while any bubble is running. Tests may run in parallel.
+var singleThread threadLimiter
 
-type alone struct {
+type threadLimiter struct {
 	mu      sync.Mutex
 	bubbles int
-	before  int // GOMAXPROCS when the first came
+	before  int // GOMAXPROCS before the first bubble started
 }
 
-func (a *alone) enter() {
+func (a *threadLimiter) enter() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.bubbles++; a.bubbles == 1 {
@@ -41,7 +40,7 @@ func (a *alone) enter() {
 	}
 }
 
-func (a *alone) leave() {
+func (a *threadLimiter) leave() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.bubbles--; a.bubbles == 0 {

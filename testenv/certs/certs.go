@@ -39,8 +39,8 @@ func New(tb testing.TB) *Authority {
 	return a
 }
 
-// Issue makes a certificate for localhost and 127.0.0.1, that servers and clients can
-// use, and returns the files with it and its key.
+// Issue creates a server and client certificate for localhost and 127.0.0.1, and returns the paths
+// of the certificate and its key.
 func (a *Authority) Issue(name string) (certFile, keyFile string) {
 	a.tb.Helper()
 	dir, key := a.tb.TempDir(), a.newKey()

@@ -2,13 +2,11 @@
 // sarama, kafka-go, kafkajs, @platformatic/kafka, kafka-python, librdkafka and Kafka's tools,
 // which also read partition files.
 //
-// Together they take minutes, so `go test` leaves them out; `make clients` installs
-// what is missing and runs them. Every suite has a node of its own on a free port of
-// loopback, and a time limit. What takes several nodes, such as an unclean election,
-// runs against testenv/cluster.
+// The tests take minutes, so `go test` skips them; `make clients` installs missing clients and runs
+// them. Each suite has a time limit and its own node on a free loopback port. Tests that need
+// several nodes, such as an unclean election, use testenv/cluster.
 //
-// What is not written in the product's Go module lives beside this file: a Go module
-// (golang), one that needs a C compiler (confluent), a Node.js package (node), Python
-// scripts (python) and a list of Java archives (java). Each gets the address of its
-// broker in STRANDLINE_TEST_BROKER.
+// Code outside the product's Go module is in subdirectories: a Go module (golang), one that needs a
+// C compiler (confluent), a Node.js package (node), Python scripts (python) and a list of Java
+// archives (java). Each receives its broker's address in STRANDLINE_TEST_BROKER.
 package clients

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// body is what is passed on of a request's body.
+// body returns the request body to forward.
 func (p *Proxy) body(r *http.Request, rule Rule) io.ReadCloser {
 	half := func(then func() error) io.ReadCloser {
 		return &halfBody{Reader: io.LimitReader(r.Body, r.ContentLength/2), Closer: r.Body, then: then}
@@ -39,7 +39,7 @@ func (p *Proxy) body(r *http.Request, rule Rule) io.ReadCloser {
 // errCut breaks the connection to the server in the middle of a body.
 var errCut = errors.New("faultproxy: cut")
 
-// halfBody does something in the middle of a body.
+// halfBody calls then after half of a body has been read.
 type halfBody struct {
 	io.Reader
 	io.Closer
@@ -54,10 +54,10 @@ func (c *halfBody) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// flipped is a body with a wrong bit.
+// flipped is a body with one corrupt bit.
 type flipped struct {
 	io.ReadCloser
-	at int64 // bytes until the one
+	at int64 // bytes before the corrupt one
 }
 
 func (f *flipped) Read(b []byte) (int, error) {
@@ -69,7 +69,7 @@ func (f *flipped) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// slow reads at a rate.
+// slow limits the rate of a reader.
 type slow struct {
 	io.Reader
 	p    *Proxy
@@ -79,7 +79,7 @@ type slow struct {
 	tick time.Time
 }
 
-// slowTick is how often a slow body moves.
+// slowTick is the interval at which a slow body delivers bytes.
 const slowTick = 10 * time.Millisecond
 
 func (p *Proxy) slowly(body io.Reader, r *http.Request, rate int) io.Reader {
@@ -121,7 +121,7 @@ var (
 	entry     = regexp.MustCompile(`(?s)<(Contents|CommonPrefixes)>.*?</(Contents|CommonPrefixes)>`)
 )
 
-// rewrite makes a listing one of a store that is broken.
+// rewrite alters a listing to simulate a faulty store.
 func rewrite(b []byte, a Action) []byte {
 	const more = "<IsTruncated>true</IsTruncated>"
 	if a == ListDropKey {
@@ -140,7 +140,7 @@ func rewrite(b []byte, a Action) []byte {
 	return truncated.ReplaceAll(token.ReplaceAll(b, nil), []byte(next))
 }
 
-// aged makes everything in a listing older.
+// aged moves every modification time in a listing back.
 func aged(b []byte, by time.Duration) []byte {
 	if by == 0 {
 		return b
@@ -195,7 +195,7 @@ func (s Seen) Class() Class {
 	return Other
 }
 
-// Count is how many requests there were of each class since the last Clear.
+// Count returns the number of requests of each class since the last Clear.
 func (p *Proxy) Count() map[Class]int {
 	out := map[Class]int{}
 	for _, s := range p.Seen() {

@@ -26,7 +26,7 @@ import (
 // Action is what happens to a request.
 type Action string
 
-// The actions. Those named After let the server do its work first.
+// The actions. Those that end in After forward the request before the fault.
 const (
 	Delay       Action = "delay"        // wait for Rule.Latency, then pass it on
 	Status      Action = "status"       // read the body and respond with Rule.Status and Rule.Code, without forwarding
@@ -39,8 +39,8 @@ const (
 	Stall       Action = "stall"        // send half of the response body, then hang
 	FlipBit     Action = "flip bit"     // corrupt one bit of the response body
 
-	StallRequest Action = "stall request" // pass on half of the body, then nothing
-	FlipRequest  Action = "flip request"  // one bit of the body that is passed on is wrong
+	StallRequest Action = "stall request" // forward half of the body, then hang
+	FlipRequest  Action = "flip request"  // corrupt one bit of the request body
 	Bandwidth    Action = "bandwidth"     // wait for Rule.Latency, then move both bodies at Rule.Rate bytes a second
 	Strip        Action = "strip"         // pass it on without the headers that begin with Rule.Headers (see Sign)
 	StripAnswer  Action = "strip answer"  // remove response headers that begin with Rule.Headers
@@ -66,14 +66,14 @@ type Rule struct {
 	Code    string // S3's error code; SlowDown for 503, none for others if empty
 	Rate    int    // bytes a second
 	Headers []string
-	Age     time.Duration // of listings: everything in them was written that much earlier
+	Age     time.Duration // subtracted from the modification times in listings
 }
 
 // Seen is a request that reached the proxy.
 type Seen struct {
 	Method, Path, Query string
 	Header              http.Header
-	Struck              Action // empty if it passed unharmed
+	Struck              Action // the injected fault; empty if there was none
 }
 
 // Proxy is a running proxy.
@@ -95,8 +95,8 @@ type armed struct {
 	matched, hits int
 }
 
-// New starts a proxy before the server at upstream, such as
-// http://127.0.0.1:7070, until the test ends.
+// New starts a proxy in front of the server at upstream, such as http://127.0.0.1:7070. It runs
+// until the test ends.
 func New(tb testing.TB, upstream string) *Proxy {
 	tb.Helper()
 	var lc net.ListenConfig
@@ -169,8 +169,8 @@ func (p *Proxy) Sign(access, secret, region string) {
 	}
 }
 
-// strike returns the rule that is due for r, or one without an action.
-func (p *Proxy) strike(r *http.Request) Rule {
+// match returns the rule that is due for r, or one without an action.
+func (p *Proxy) match(r *http.Request) Rule {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var due Rule
@@ -209,7 +209,7 @@ func (a *armed) matches(r *http.Request) bool {
 
 // ServeHTTP implements http.Handler.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	rule := p.strike(r)
+	rule := p.match(r)
 	switch rule.Action {
 	case Bandwidth:
 		p.wait(r, max(rule.Latency, 1))
@@ -217,7 +217,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.wait(r, rule.Latency)
 	case Status:
 		_, _ = io.Copy(io.Discard, r.Body)
-		refuse(w, rule)
+		writeError(w, rule)
 		return
 	case Reset:
 		reset(w)
@@ -227,7 +227,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.wait(r, 0)
 		reset(w)
 		return
-	default: // what happens to the others happens later
+	default: // the other actions apply during or after forwarding
 	}
 	resp, err := p.forward(r, rule)
 	if err != nil {
@@ -235,10 +235,10 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer func() { _ = resp.Body.Close() }()
-	p.answer(w, r, resp, rule)
+	p.respond(w, r, resp, rule)
 }
 
-// wait ends after d, or never if d is 0, or when either side is gone.
+// wait blocks for d, or indefinitely if d is 0. It returns early if the request or the proxy ends.
 func (p *Proxy) wait(r *http.Request, d time.Duration) {
 	var after <-chan time.Time
 	if d > 0 {
@@ -272,7 +272,7 @@ func (p *Proxy) forward(r *http.Request, rule Rule) (*http.Response, error) {
 	return p.transport.RoundTrip(out)
 }
 
-func (p *Proxy) answer(w http.ResponseWriter, r *http.Request, resp *http.Response, rule Rule) {
+func (p *Proxy) respond(w http.ResponseWriter, r *http.Request, resp *http.Response, rule Rule) {
 	switch rule.Action {
 	case DropAfter:
 		_, _ = io.Copy(io.Discard, resp.Body)
@@ -280,7 +280,7 @@ func (p *Proxy) answer(w http.ResponseWriter, r *http.Request, resp *http.Respon
 		return
 	case StatusAfter:
 		_, _ = io.Copy(io.Discard, resp.Body)
-		refuse(w, rule)
+		writeError(w, rule)
 		return
 	default:
 	}
@@ -317,13 +317,13 @@ func (p *Proxy) answer(w http.ResponseWriter, r *http.Request, resp *http.Respon
 		}
 	default:
 		if _, err := io.Copy(w, resp.Body); err != nil {
-			reset(w) // the server broke off: so do we
+			reset(w) // propagate the server's disconnect
 		}
 	}
 }
 
-// refuse answers with an error as S3 words it.
-func refuse(w http.ResponseWriter, rule Rule) {
+// writeError writes an S3 error response.
+func writeError(w http.ResponseWriter, rule Rule) {
 	status, code := rule.Status, rule.Code
 	if status == 0 {
 		status = http.StatusServiceUnavailable
@@ -338,7 +338,7 @@ func refuse(w http.ResponseWriter, rule Rule) {
 	}
 }
 
-// reset ends the connection with a TCP reset, as far as it can be taken over.
+// reset closes the connection with a TCP reset, or aborts the handler if it cannot be hijacked.
 func reset(w http.ResponseWriter) {
 	conn, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {

@@ -1,15 +1,15 @@
-// Package mutants shows that the tests can fail. A mutant is a text file that
-// breaks one rule of the product (*.mutant); the runner builds the tests that
-// guard the rule against it and wants them to fail. The product has no hooks for
-// this: a mutant reaches the compiler by `go build -overlay` only.
+// Package mutants verifies that the tests can fail. A mutant is a text file (*.mutant) that breaks
+// one rule of the product. The runner builds the tests that guard the rule with the mutant applied,
+// and expects them to fail. Mutants are applied through `go build -overlay`, so the product needs
+// no hooks.
 //
-// Nothing is kept between runs but the build cache: each mutant has a temporary
-// directory of its own, and no file of the repository is written.
+// Only the build cache persists between runs. Each mutant has its own temporary directory, and the
+// repository is never modified.
 //
 // Invariants:
 //
 //   - A mutant counts as killed only if its tests ran and failed, and pass
 //     without it. One that does not build, or names no test, is an error.
-//   - The text that a hunk replaces is in its file exactly once. Code that moved
-//     on makes the mutant an error, never one that silently changes nothing.
+//   - The text that a hunk replaces is in its file exactly once. If the code has
+//     changed, the mutant is an error instead of silently changing nothing.
 package mutants

@@ -11,16 +11,16 @@ import (
 	"time"
 )
 
-// defaultLimit is how long the tests of a mutant may run, unless it says.
+// defaultLimit is the test timeout of a mutant without a limit header.
 const defaultLimit = 30 * time.Second
 
 // Mutant is one broken rule, and the tests that must notice.
 type Mutant struct {
-	Name    string   // of the file, without its suffix
+	Name    string   // file name without the suffix
 	Rules   []string // labels of docs/SPECIFICATION.md, vectors or subject areas
-	Package string   // of the tests, as go test takes it: ./tiers/plan
-	Run     string   // regular expression of the tests, as go test -run takes it
-	Breaks  string   // what is wrong with the mutant, one sentence
+	Package string   // package of the tests, such as ./tiers/plan
+	Run     string   // pattern for go test -run
+	Breaks  string   // one sentence that describes the injected bug
 	Limit   time.Duration
 	// HangKills counts a test timeout as a kill, for rules that guarantee termination.
 	HangKills bool
@@ -61,10 +61,10 @@ func (m *Mutant) parseHead(head string) error {
 		key, value, ok := strings.Cut(line, ":")
 		value = strings.TrimSpace(value)
 		if !ok || value == "" {
-			return fmt.Errorf("%q is no key and value", line)
+			return fmt.Errorf("%q is not a key: value header", line)
 		}
 		if seen[key] {
-			return fmt.Errorf("%s is there twice", key)
+			return fmt.Errorf("%s is given twice", key)
 		}
 		seen[key] = true
 		if err := m.set(key, value); err != nil {
@@ -92,7 +92,7 @@ func (m *Mutant) set(key, value string) (err error) {
 	case "hang":
 		m.HangKills = value == "kills"
 		if !m.HangKills {
-			err = fmt.Errorf("hang is %q: say kills or nothing", value)
+			err = fmt.Errorf("hang is %q: the only valid value is kills", value)
 		}
 	default:
 		err = fmt.Errorf("unknown key %q", key)
@@ -128,26 +128,26 @@ func (m *Mutant) parseHunks(body string) error {
 	return nil
 }
 
-// valid returns nil if everything is there that a run needs.
+// valid checks that the mutant is complete.
 func (m *Mutant) valid() error {
 	switch {
 	case len(m.Rules) == 0 || slices.Contains(m.Rules, ""):
-		return errors.New("rules: which one does it break?")
+		return errors.New("rules: name the rules that the mutant breaks")
 	case !strings.HasPrefix(m.Package, "./"):
 		return fmt.Errorf("package: %q does not begin with ./", m.Package)
 	case m.Run == "":
-		return errors.New("run: which tests must fail?")
+		return errors.New("run: name the tests that must fail")
 	case m.Breaks == "":
-		return errors.New("breaks: what is wrong with it?")
+		return errors.New("breaks: describe the injected bug")
 	case m.Limit <= 0:
-		return fmt.Errorf("limit: %s is no time", m.Limit)
+		return fmt.Errorf("limit: %s is not positive", m.Limit)
 	case len(m.Hunks) == 0:
-		return errors.New("it has no hunk")
+		return errors.New("the mutant has no hunk")
 	}
 	for i, h := range m.Hunks {
 		switch {
 		case path.Clean(h.File) != h.File || path.IsAbs(h.File) || strings.HasPrefix(h.File, "..") || path.Ext(h.File) != ".go":
-			return fmt.Errorf("hunk %d: %q is no Go file below the root of the module", i+1, h.File)
+			return fmt.Errorf("hunk %d: %q is not a Go file below the root of the module", i+1, h.File)
 		case strings.HasSuffix(h.File, "_test.go"):
 			return fmt.Errorf("hunk %d: %s is a test: a mutant breaks the product", i+1, h.File)
 		case len(h.Old) == 0:
@@ -191,9 +191,9 @@ func (h *Hunk) apply(text string) (string, error) {
 	}
 	switch {
 	case n == 0:
-		return "", fmt.Errorf("the text is gone; look where the rule went and write the hunk anew:\n\t%s", strings.Join(old, "\n\t"))
+		return "", fmt.Errorf("the text was not found; update the hunk to match the current code:\n\t%s", strings.Join(old, "\n\t"))
 	case n > 1:
-		return "", fmt.Errorf("the text is there %d times; add lines around it:\n\t%s", n, strings.Join(old, "\n\t"))
+		return "", fmt.Errorf("the text occurs %d times; add context lines:\n\t%s", n, strings.Join(old, "\n\t"))
 	}
 	return strings.Join(slices.Concat(lines[:at], h.New, lines[at+len(old):]), "\n"), nil
 }

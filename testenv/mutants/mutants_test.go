@@ -236,25 +236,25 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestParseRefuses(t *testing.T) {
+func TestParseRejects(t *testing.T) {
 	for _, c := range []struct{ old, new, want string }{
-		{"rules: B5, leader epochs\n", "", "which one does it break"},
-		{"B5, leader", "B5,, leader", "which one does it break"},
+		{"rules: B5, leader epochs\n", "", "name the rules that the mutant breaks"},
+		{"B5, leader", "B5,, leader", "name the rules that the mutant breaks"},
 		{"package: ./tiers\n", "", "does not begin with ./"},
 		{"package: ./tiers", "package: tiers", "does not begin with ./"},
-		{"run: ^TestB5_Valid$\n", "", "which tests must fail"},
+		{"run: ^TestB5_Valid$\n", "", "name the tests that must fail"},
 		{"^TestB5_Valid$", "(", "missing closing"},
-		{"breaks: entries may repeat.\n", "", "what is wrong with it"},
-		{"limit: 5s", "limit: -5s", "is no time"},
+		{"breaks: entries may repeat.\n", "", "describe the injected bug"},
+		{"limit: 5s", "limit: -5s", "is not positive"},
 		{"limit: 5s", "limit: five", "invalid duration"},
-		{"limit: 5s", "rules: B6", "rules is there twice"},
+		{"limit: 5s", "rules: B6", "rules is given twice"},
 		{"limit: 5s", "limits: 5s", `unknown key "limits"`},
-		{"limit: 5s", "limit 5s", "is no key and value"},
-		{"limit: 5s", "limit:", "is no key and value"},
-		{"hang: kills", "hang: yes", "say kills or nothing"},
-		{"@ tiers/lineage.go", "@ ../lineage.go", "no Go file below the root"},
-		{"@ tiers/lineage.go", "@ /tiers/lineage.go", "no Go file below the root"},
-		{"@ tiers/lineage.go", "@ tiers/lineage.txt", "no Go file below the root"},
+		{"limit: 5s", "limit 5s", "is not a key: value header"},
+		{"limit: 5s", "limit:", "is not a key: value header"},
+		{"hang: kills", "hang: yes", "the only valid value is kills"},
+		{"@ tiers/lineage.go", "@ ../lineage.go", "not a Go file below the root"},
+		{"@ tiers/lineage.go", "@ /tiers/lineage.go", "not a Go file below the root"},
+		{"@ tiers/lineage.go", "@ tiers/lineage.txt", "not a Go file below the root"},
 		{"@ tiers/lineage.go", "@ tiers/lineage_test.go", "is a test"},
 		{"@ tiers/lineage.go", "tiers/lineage.go", "comes before the first line"},
 		{"-b\n+c\n", "", "it changes nothing"},
@@ -262,7 +262,7 @@ func TestParseRefuses(t *testing.T) {
 		{"-d\n", "", "it names no line"},
 		{"-d\n", "d\n", "begins with none of"},
 		{"-d\n", "+d\n", "it names no line"},
-		{good[strings.Index(good, "\n\n"):], "\n", "it has no hunk"},
+		{good[strings.Index(good, "\n\n"):], "\n", "the mutant has no hunk"},
 	} {
 		text := strings.Replace(good, c.old, c.new, 1)
 		if text == good {
@@ -293,10 +293,10 @@ func TestApply(t *testing.T) {
 		{"lines around", []Hunk{{"a.go", []string{"two", " four"}, []string{"2", "four"}}}, "one\n\ttwo\n\t\tthree\n2\nfour\n"},
 		{"removed", []Hunk{{"a.go", []string{"two", "three"}, nil}}, "one\ntwo\nfour\n"},
 		{"one after the other", []Hunk{{"a.go", []string{"three"}, []string{"five"}}, {"a.go", []string{"five"}, []string{"six"}}}, "one\n\ttwo\nsix\ntwo\nfour\n"},
-		{"twice", []Hunk{{"a.go", []string{"two"}, []string{"2"}}}, "x: hunk 1 of a.go: the text is there 2 times"},
-		{"gone", []Hunk{{"a.go", []string{"three"}, []string{"five"}}, {"a.go", []string{"three"}, nil}}, "x: hunk 2 of a.go: the text is gone"},
-		{"part of a line", []Hunk{{"a.go", []string{"thre"}, nil}}, "x: hunk 1 of a.go: the text is gone"},
-		{"longer than the file", []Hunk{{"a.go", []string{"four", "", ""}, nil}}, "x: hunk 1 of a.go: the text is gone"},
+		{"twice", []Hunk{{"a.go", []string{"two"}, []string{"2"}}}, "x: hunk 1 of a.go: the text occurs 2 times"},
+		{"gone", []Hunk{{"a.go", []string{"three"}, []string{"five"}}, {"a.go", []string{"three"}, nil}}, "x: hunk 2 of a.go: the text was not found"},
+		{"part of a line", []Hunk{{"a.go", []string{"thre"}, nil}}, "x: hunk 1 of a.go: the text was not found"},
+		{"longer than the file", []Hunk{{"a.go", []string{"four", "", ""}, nil}}, "x: hunk 1 of a.go: the text was not found"},
 		{"no file", []Hunk{{"b.go", []string{"two"}, nil}}, "x: hunk 1: file does not exist"},
 	} {
 		got, err := (&Mutant{Name: "x", Hunks: c.hunks}).Apply(read)

@@ -15,13 +15,12 @@ import (
 	"time"
 )
 
-// grace is what a test binary gets beyond its own limit to print its stacks.
+// grace is the time after its timeout in which a test binary can print its stacks.
 const grace = 10 * time.Second
 
-// Runner builds and runs the tests of mutants. Its methods may be called at the
-// same time.
+// Runner builds and runs the tests of mutants. It is safe for concurrent use.
 type Runner struct {
-	Root string // of the module
+	Root string // root directory of the module
 	Temp string // directory for binaries and patched files
 
 	mu    sync.Mutex
@@ -33,7 +32,7 @@ type plain struct {
 	sync.Mutex
 
 	binary string
-	flags  []string         // that its test binaries take besides those of testing
+	flags  []string         // additional flags for the package's test binaries
 	runs   map[string]error // by regular expression: nil if the tests pass
 }
 
@@ -44,8 +43,8 @@ type Outcome struct {
 	Output string // of the tests
 }
 
-// Run builds the tests of m with it and runs them. An error means that nothing
-// is known: m does not fit the code, does not build, or its tests fail anyway.
+// Run builds and runs the tests of m with the mutant applied. An error means that there is no
+// result: m does not apply, does not build, or its tests also fail without it.
 func (r *Runner) Run(ctx context.Context, m Mutant) (Outcome, error) {
 	flags, err := r.passes(ctx, m)
 	if err != nil {
@@ -55,14 +54,14 @@ func (r *Runner) Run(ctx context.Context, m Mutant) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, err
 	}
-	defer func() { _ = os.RemoveAll(dir) }() // the folder above goes with the test
+	defer func() { _ = os.RemoveAll(dir) }() // the test removes the parent directory
 	overlay, err := r.overlay(dir, m)
 	if err != nil {
 		return Outcome{}, err
 	}
 	binary, err := r.build(ctx, dir, m.Package, "-overlay="+overlay)
 	if err != nil {
-		return Outcome{}, fmt.Errorf("%s: it does not build, so it shows nothing: %w", m.Name, err)
+		return Outcome{}, fmt.Errorf("%s: the mutant does not compile: %w", m.Name, err)
 	}
 	out, hung, err := r.test(ctx, binary, m, flags)
 	if hung {
@@ -77,9 +76,8 @@ func (r *Runner) Run(ctx context.Context, m Mutant) (Outcome, error) {
 	return Outcome{How: "its tests passed", Output: out}, nil
 }
 
-// passes sees to it, once for each package and regular expression, that there are
-// such tests and that they pass without a mutant. It returns the flags to run them
-// with.
+// passes checks, once per package and pattern, that the tests exist and pass without a mutant. It
+// returns the flags to run them with.
 func (r *Runner) passes(ctx context.Context, m Mutant) ([]string, error) {
 	r.mu.Lock()
 	if r.plain == nil {
@@ -121,13 +119,13 @@ func (r *Runner) pass(ctx context.Context, p *plain, m Mutant) error {
 	out, hung, err := r.test(ctx, p.binary, m, p.flags)
 	switch {
 	case hung:
-		return fmt.Errorf("it does not end within %s\n%s", m.Limit, out)
+		return fmt.Errorf("the tests did not end within %s\n%s", m.Limit, out)
 	case err != nil:
 		return fmt.Errorf("%w\n%s", err, out)
 	case !strings.Contains(out, "\n--- PASS: ") && !strings.HasPrefix(out, "--- PASS: "):
 		return fmt.Errorf("there is no such test\n%s", out)
 	case strings.Contains(out, "--- SKIP: "):
-		return fmt.Errorf("a test is left out here, so it could not notice\n%s", out)
+		return fmt.Errorf("a test is skipped on this machine, so it cannot detect the mutant\n%s", out)
 	}
 	return nil
 }
@@ -159,8 +157,7 @@ func (r *Runner) read(file string) (string, error) {
 	return string(b), err
 }
 
-// build makes a test binary without what only a debugger needs: linking is most
-// of the time.
+// build compiles a test binary without debug information, because linking takes most of the time.
 func (r *Runner) build(ctx context.Context, dir, pkg string, flags ...string) (string, error) {
 	binary := filepath.Join(dir, "tests.exe")
 	args := slices.Concat([]string{"test", "-c", "-ldflags=-s -w", "-o", binary}, flags, []string{pkg})
@@ -172,8 +169,8 @@ func (r *Runner) build(ctx context.Context, dir, pkg string, flags ...string) (s
 	return binary, nil
 }
 
-// rapidFlags keep the random tests of a package from being so, and from writing
-// what they find into its folder. Only a binary with rapid in it takes them.
+// rapidFlags returns flags that fix the seed of a package's property tests and keep them from
+// writing failure files. Only binaries that link rapid accept these flags.
 func (r *Runner) rapidFlags(ctx context.Context, pkg string) ([]string, error) {
 	cmd := exec.CommandContext(ctx, "go", "list", "-deps", "-test", pkg)
 	cmd.Dir = r.Root
@@ -187,8 +184,7 @@ func (r *Runner) rapidFlags(ctx context.Context, pkg string) ([]string, error) {
 	return []string{"-rapid.seed=1", "-rapid.nofailfile"}, nil
 }
 
-// test runs the tests of m in a binary, in the folder of their package. hung says
-// that they were ended by their limit.
+// test runs the tests of m in their package's directory. hung reports that they timed out.
 func (r *Runner) test(ctx context.Context, binary string, m Mutant, flags []string) (out string, hung bool, err error) {
 	limited, cancel := context.WithTimeout(ctx, m.Limit+grace)
 	defer cancel()
@@ -206,7 +202,7 @@ func (r *Runner) test(ctx context.Context, binary string, m Mutant, flags []stri
 	return out, limited.Err() != nil || strings.Contains(out, "panic: test timed out after "), err
 }
 
-// verdict is the line of a failed run that says most.
+// verdict returns the most informative line of a failed run.
 func verdict(out string) string {
 	for _, mark := range []string{"panic: ", "fatal error: ", "--- FAIL: ", "goleak: "} {
 		for line := range strings.Lines(out) {

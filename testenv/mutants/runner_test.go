@@ -91,11 +91,11 @@ func TestRunner(t *testing.T) {
 		{what: "alive", m: Mutant{Run: "^TestWeak$", Hunks: minus}, how: "its tests passed"},
 		{what: "hangs", m: Mutant{Run: "^TestDown$", Hunks: stays, Limit: time.Second}, how: "its tests did not end within 1s"},
 		{what: "may hang", m: Mutant{Run: "^TestDown$", Hunks: stays, Limit: time.Second, HangKills: true}, killed: true, how: "its tests did not end within 1s"},
-		{what: "does not build", m: Mutant{Run: "^TestAdd$", Hunks: []Hunk{{"p/p.go", []string{"return a + b"}, []string{"return"}}}}, fail: "it does not build, so it shows nothing"},
-		{what: "does not fit", m: Mutant{Run: "^TestAdd$", Hunks: []Hunk{{"p/p.go", []string{"return a * b"}, nil}}}, fail: "the text is gone"},
+		{what: "does not build", m: Mutant{Run: "^TestAdd$", Hunks: []Hunk{{"p/p.go", []string{"return a + b"}, []string{"return"}}}}, fail: "the mutant does not compile"},
+		{what: "does not fit", m: Mutant{Run: "^TestAdd$", Hunks: []Hunk{{"p/p.go", []string{"return a * b"}, nil}}}, fail: "the text was not found"},
 		{what: "names no test", m: Mutant{Run: "^TestNone$", Hunks: minus}, fail: "there is no such test"},
 		{what: "names a test that fails anyway", m: Mutant{Run: "^TestBroken$", Hunks: minus}, fail: "without a mutant: exit status 1"},
-		{what: "names a test that is left out", m: Mutant{Run: "^Test(Add|LeftOut)$", Hunks: minus}, fail: "a test is left out here"},
+		{what: "names a test that is left out", m: Mutant{Run: "^Test(Add|LeftOut)$", Hunks: minus}, fail: "a test is skipped on this machine"},
 		{what: "names no package", m: Mutant{Run: "^TestAdd$", Hunks: minus, Package: "./q"}, fail: "go list ./q"},
 	} {
 		c.m.Name = "m"

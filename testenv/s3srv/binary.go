@@ -13,8 +13,8 @@ import (
 
 const (
 	module       = "module github.com/strandline-io/strandline\n"
-	serverFolder = "testenv/s3srv/server"
-	buildCommand = "cd " + serverFolder + " && go tool -n versitygw"
+	serverDir    = "testenv/s3srv/server"
+	buildCommand = "cd " + serverDir + " && go tool -n versitygw"
 )
 
 // findBinary returns the program to start.
@@ -30,7 +30,7 @@ func findBinary(ctx context.Context) (string, error) {
 		return "", noServer(err)
 	}
 	cmd := exec.CommandContext(ctx, "go", "tool", "-n", "versitygw")
-	cmd.Dir = filepath.Join(root, serverFolder)
+	cmd.Dir = filepath.Join(root, serverDir)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -44,8 +44,8 @@ func noServer(err error) error {
 	return fmt.Errorf("no S3 server to test with: run `%s` once (it takes minutes), or set %s to a versitygw, or %s to a server: %w", buildCommand, envBinary, envEndpoint, err)
 }
 
-// moduleRoot looks for go.mod from the working folder upwards: that of a test is
-// its package's.
+// moduleRoot searches for go.mod upwards from the working directory, which in a test is the
+// package's directory.
 func moduleRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
@@ -61,7 +61,7 @@ func moduleRoot() (string, error) {
 		}
 		up := filepath.Dir(dir)
 		if up == dir {
-			return "", errors.New("the working folder is not within the module")
+			return "", errors.New("the working directory is not within the module")
 		}
 		dir = up
 	}

@@ -23,8 +23,7 @@ type Bucket struct {
 	SecretKey string
 }
 
-// URL is the bucket's URL for a driver, without the keys. The prefix may be
-// empty.
+// URL returns the bucket's URL for a driver, without credentials. The prefix may be empty.
 func (b Bucket) URL(driver, prefix string) string {
 	q := url.Values{"endpoint": {b.Endpoint}, "region": {b.Region}, "driver": {driver}}
 	u := url.URL{Scheme: "s3", Host: b.Name, Path: "/" + prefix, RawQuery: q.Encode()}
@@ -54,7 +53,7 @@ func (s *Server) Bucket(tb testing.TB) Bucket {
 	return b
 }
 
-// MakeBucket makes an empty bucket of a random name.
+// MakeBucket creates an empty bucket with a random name.
 func (s *Server) MakeBucket(ctx context.Context) (Bucket, error) {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
@@ -69,7 +68,7 @@ func (s *Server) MakeBucket(ctx context.Context) (Bucket, error) {
 	return Bucket{Name: name, Endpoint: s.Endpoint, Region: s.Region, AccessKey: s.AccessKey, SecretKey: s.SecretKey}, nil
 }
 
-// UnfinishedUploads is how many multipart uploads a bucket has.
+// UnfinishedUploads returns the number of incomplete multipart uploads in a bucket.
 func (s *Server) UnfinishedUploads(ctx context.Context, bucket string) (int, error) {
 	client, err := s.client()
 	if err != nil {

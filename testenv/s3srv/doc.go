@@ -1,19 +1,17 @@
-// Package s3srv gives tests a real S3 server. In this order: the server that
-// STRANDLINE_TEST_S3_ENDPOINT names (with STRANDLINE_TEST_S3_ACCESS_KEY,
-// _SECRET_KEY and _REGION); else the program in STRANDLINE_TEST_S3_BIN, called as
-// versitygw is; else versitygw, built from the module in the directory server.
-// There is no skipping: a machine without a server fails the test and says which
-// command helps.
+// Package s3srv gives tests a real S3 server. It uses the first available of: the server at
+// STRANDLINE_TEST_S3_ENDPOINT (with STRANDLINE_TEST_S3_ACCESS_KEY, _SECRET_KEY and _REGION); the
+// versitygw-compatible program in STRANDLINE_TEST_S3_BIN; and versitygw, built from the module in
+// the server directory. Without a server, tests fail with installation instructions instead of
+// being skipped.
 //
-// Building takes minutes where nothing is cached, so `make test` and .ci/run do
-// it before the tests' time runs:
+// An uncached build takes minutes, so `make test` and .ci/run build the server before the tests
+// start:
 //
 //	cd testenv/s3srv/server && go tool -n versitygw
 //
-// Ownership: a Server is a child process on 127.0.0.1 with a directory of its own.
-// A package whose TestMain is Main shares one among its tests and stops it at the
-// end; without that, each Start has its own until its test ends. Where Linux
-// allows it the child dies with the test binary.
+// A Server is a child process on 127.0.0.1 with its own directory. A package whose TestMain calls
+// [Main] shares one server among its tests. Otherwise each [Start] creates a server that stops when
+// its test ends. On Linux, the child dies with the test binary.
 //
 // versitygw keeps metadata in user xattrs. Its --sidecar mode needs none but tears
 // overwrites, so it is never used: a directory without xattrs is an error.

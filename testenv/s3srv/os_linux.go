@@ -8,12 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dieWithParent has the kernel kill the child when this process dies, however.
+// dieWithParent makes the kernel kill the child when this process exits for any reason.
 func dieWithParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
 
-// checkXattrs tries what versitygw will do.
+// checkXattrs verifies that dir supports the user xattrs that versitygw needs.
 func checkXattrs(dir string) error {
 	if err := unix.Setxattr(dir, "user.strandline", []byte("1"), 0); err != nil {
 		return fmt.Errorf("user xattrs: %w", err)

@@ -4,8 +4,8 @@ package s3srv
 
 import "os/exec"
 
-// dieWithParent is for Linux: elsewhere a killed test binary leaves its child.
+// dieWithParent does nothing on this platform, so the child outlives a killed test binary.
 func dieWithParent(*exec.Cmd) {}
 
-// checkXattrs leaves it to versitygw to complain.
+// checkXattrs does nothing on this platform; versitygw reports missing support itself.
 func checkXattrs(string) error { return nil }

@@ -41,7 +41,7 @@ type Server struct {
 	AccessKey string
 	SecretKey string
 
-	// Of a child; zero for a server from the environment.
+	// The child process. These fields are zero for an external server.
 	binary  string
 	product Product // empty for versitygw
 	dir     string
@@ -78,8 +78,8 @@ func Main(m *testing.M) int {
 	return code
 }
 
-// Start returns the server of this test binary, or one that ends with the test
-// where TestMain is not Main.
+// Start returns the test binary's shared server if TestMain calls Main. Otherwise it starts a
+// server that stops when the test ends.
 func Start(tb testing.TB) *Server {
 	tb.Helper()
 	shared.mu.Lock()
@@ -97,8 +97,8 @@ func Start(tb testing.TB) *Server {
 	return shared.server
 }
 
-// StartOwn starts a server for this test alone, which may crash it. It is
-// always a child: a server from the environment cannot be crashed.
+// StartOwn starts a private server that the test may crash. It is always a child process, because
+// an external server cannot be crashed.
 func StartOwn(tb testing.TB) *Server {
 	tb.Helper()
 	s, err := launchChild(tb.Context())
@@ -168,8 +168,8 @@ func freePort(ctx context.Context) (int, error) {
 	return ln.Addr().(*net.TCPAddr).Port, nil
 }
 
-// makeDir makes the server's folder where user xattrs work: beside the test
-// binary, which the go command removes by itself, else in the temporary folder.
+// makeDir creates the server's directory on a file system with user xattrs: next to the test
+// binary, where the go command cleans up, or else in the temporary directory.
 func makeDir() (string, error) {
 	var tried []error
 	for _, root := range roots() {
@@ -182,7 +182,7 @@ func makeDir() (string, error) {
 		}
 		tried = append(tried, fmt.Errorf("%s: %w", root, err))
 	}
-	return "", fmt.Errorf("no folder for the S3 server's data: it needs user xattrs (ext4, xfs, btrfs, tmpfs); point TMPDIR at one that has them: %w", errors.Join(tried...))
+	return "", fmt.Errorf("no directory for the S3 server's data: it needs user xattrs (ext4, xfs, btrfs, tmpfs); point TMPDIR at one that has them: %w", errors.Join(tried...))
 }
 
 func roots() []string {
@@ -201,8 +201,7 @@ type child struct {
 	err    error // once exited
 }
 
-// run starts a process on the server's folder and port and waits until it
-// answers.
+// run starts a process on the server's directory and port, and waits until it is healthy.
 func (s *Server) run(ctx context.Context) error {
 	cmd, health, err := s.command(ctx)
 	if err != nil {
@@ -247,20 +246,20 @@ func (c *child) waitReady(ctx context.Context, health string) error {
 	defer tick.Stop()
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for {
-		if answers(ctx, client, health) {
+		if healthy(ctx, client, health) {
 			return nil
 		}
 		select {
 		case <-c.exited:
-			return fmt.Errorf("it ended: %w", c.err)
+			return fmt.Errorf("the server exited: %w", c.err)
 		case <-ctx.Done():
-			return fmt.Errorf("it did not answer on %s within %s", health, readyTime)
+			return fmt.Errorf("the server did not respond on %s within %s", health, readyTime)
 		case <-tick.C:
 		}
 	}
 }
 
-func answers(ctx context.Context, client *http.Client, url string) bool {
+func healthy(ctx context.Context, client *http.Client, url string) bool {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
 	if err != nil {
 		return false
@@ -273,7 +272,7 @@ func answers(ctx context.Context, client *http.Client, url string) bool {
 	return resp.StatusCode == http.StatusOK
 }
 
-// end sends a signal and waits; a child that does not heed it is killed.
+// end sends a signal and waits. It kills a child that does not exit in time.
 func (c *child) end(sig os.Signal) error {
 	if err := c.cmd.Process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err

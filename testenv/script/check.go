@@ -15,14 +15,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// recovery is more time than anything takes that is tried again, or that waits for
-// readers.
+// recovery exceeds every retry delay and every grace period for readers.
 const recovery = 15 * time.Minute
 
-// check looks at the whole world at the end of a scene, when nothing fails any
-// more and all work is done, and once more after a power cut: each log holds what
-// was acknowledged and nothing else, and neither disk nor bucket holds anything of
-// another history.
+// check verifies the node at the end of a scene, after faults are cleared and all work is done, and
+// again after a power cut. Each log must hold exactly the acknowledged records, and neither the
+// disk nor the bucket may hold data of another history.
 func (w *World) check() {
 	w.machine.files.Clear()
 	w.machine.bucket.Clear()
@@ -36,14 +34,14 @@ func (w *World) check() {
 	w.checkAll("after a power cut at the end of the scene")
 }
 
-func (w *World) must(what, trouble string) {
+func (w *World) must(what, failure string) {
 	w.t.Helper()
-	if trouble != "" {
-		w.t.Fatalf("%s: %s", what, trouble)
+	if failure != "" {
+		w.t.Fatalf("%s: %s", what, failure)
 	}
 }
 
-// pass lets time go by, and everything that it wakes come to rest.
+// pass advances the fake clock and waits until all goroutines are blocked again.
 func pass(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
@@ -51,22 +49,22 @@ func pass(d time.Duration) {
 
 func (w *World) checkAll(when string) {
 	w.t.Helper()
-	var folders, objects []string
+	var dirs, objects []string
 	for _, t := range w.machine.node.Broker().Catalog().Topics() {
 		for _, p := range t.Partitions {
 			tp := tiers.TopicPartition{Topic: t.Name, Partition: p.Index}
-			folders = append(folders, fmt.Sprintf("%s/%d h%d", t.Name, p.Index, p.Gen))
+			dirs = append(dirs, fmt.Sprintf("%s/%d h%d", t.Name, p.Index, p.Gen))
 			objects = append(objects, w.checkLog(when, t, tp)...)
 		}
 	}
-	if wrong := w.truth.faults(); len(wrong) > 0 {
+	if wrong := w.ledger.faults(); len(wrong) > 0 {
 		w.t.Errorf("%s: %s", when, strings.Join(wrong, "\n"))
 	}
-	if have := strings.Split(w.folders(), ", "); !sameNames(have, folders) {
-		w.t.Errorf("%s the disk holds %v, and the histories are %v", when, have, folders)
+	if have := strings.Split(w.dirs(), ", "); !sameNames(have, dirs) {
+		w.t.Errorf("%s the disk holds %v, and the histories are %v", when, have, dirs)
 	}
 	if have := w.machine.bucket.Keys("topics/"); !sameNames(have, objects) {
-		w.t.Errorf("%s the bucket holds %v, and the segments name %v", when, have, objects)
+		w.t.Errorf("%s the bucket holds %v, but the segments reference %v", when, have, objects)
 	}
 }
 
@@ -82,11 +80,11 @@ func sameNames(a, b []string) bool {
 	return slices.Equal(a, b)
 }
 
-// checkLog reads a whole log, and returns the objects that its segments name.
+// checkLog reads a whole log and returns the object keys of its segments.
 func (w *World) checkLog(when string, t control.Topic, tp tiers.TopicPartition) (objects []string) {
 	w.t.Helper()
 	var marks tiers.Watermarks
-	trouble := w.by(func(ctx context.Context, b *broker.Broker) error {
+	failure := w.withBroker(func(ctx context.Context, b *broker.Broker) error {
 		o, err := b.Owner(tp.Topic, tp.Partition)
 		if err != nil {
 			return err
@@ -96,8 +94,8 @@ func (w *World) checkLog(when string, t control.Topic, tp tiers.TopicPartition) 
 		objects = keys(segments)
 		return err
 	})
-	if trouble != "" {
-		w.t.Errorf("%s %s does not serve: %s", when, tp, trouble)
+	if failure != "" {
+		w.t.Errorf("%s %s is unavailable: %s", when, tp, failure)
 		return nil
 	}
 	next := marks.LogStart
@@ -111,12 +109,12 @@ func (w *World) checkLog(when string, t control.Topic, tp tiers.TopicPartition) 
 		}
 		next = got.ranges[0][1] + 1
 	}
-	start, end := w.truth.bounds(w.history(tp))
+	start, end := w.ledger.bounds(w.history(tp))
 	if marks.LogEnd != end || marks.HighWatermark != end {
-		w.t.Errorf("%s %s ends at %d, its high watermark is %d; acknowledged is everything below %d", when, tp, marks.LogEnd, marks.HighWatermark, end)
+		w.t.Errorf("%s %s ends at %d, its high watermark is %d, but the acknowledged records end at %d", when, tp, marks.LogEnd, marks.HighWatermark, end)
 	}
 	if marks.LogStart > start && !retains(t) {
-		w.t.Errorf("%s %s starts at %d, and nobody trimmed it beyond %d", when, tp, marks.LogStart, start)
+		w.t.Errorf("%s %s starts at %d, but was trimmed only to %d", when, tp, marks.LogStart, start)
 	}
 	return objects
 }
@@ -131,7 +129,7 @@ func retains(t control.Topic) bool {
 	return false
 }
 
-// keys are the objects that segments name.
+// keys returns the object keys of the uploaded segments.
 func keys(segments []partition.SegmentInfo) (out []string) {
 	for _, s := range segments {
 		if s.Key != "" && s.Tier != "local" {

@@ -12,9 +12,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// ask sends one request to the node over a connection of its own. An error means
-// that no answer came.
-func ask[R kmsg.Response](w *World, version int16, req kmsg.Request) (resp R, err error) {
+// roundTrip sends one request to the node over a new connection. An error means that no response
+// arrived.
+func roundTrip[R kmsg.Response](w *World, version int16, req kmsg.Request) (resp R, err error) {
 	n := w.machine.node
 	if n == nil {
 		return resp, errors.New("the node is down")
@@ -23,7 +23,7 @@ func ask[R kmsg.Response](w *World, version int16, req kmsg.Request) (resp R, er
 	if err != nil {
 		return resp, err
 	}
-	defer func() { _ = nc.Close() }() // it has served
+	defer func() { _ = nc.Close() }() // the exchange is over
 	req.SetVersion(version)
 	if _, err := nc.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)); err != nil {
 		return resp, err
@@ -47,17 +47,16 @@ func ask[R kmsg.Response](w *World, version int16, req kmsg.Request) (resp R, er
 	return resp, resp.ReadFrom(body[head:])
 }
 
-// coded is the error that a code of the protocol stands for, nil for none.
-func coded(code int16) error {
+// errorForCode returns the error for a Kafka error code, or nil for 0.
+func errorForCode(code int16) error {
 	if code == 0 {
 		return nil
 	}
 	return kerr.ErrorForCode(code)
 }
 
-// inWords is how a script writes an error: by the number and name that Kafka
-// gives it, or by its kind.
-func inWords(err error) string {
+// errorText formats an error as scripts write it: Kafka's code and name, or the error's kind.
+func errorText(err error) string {
 	var e *kerr.Error
 	switch {
 	case err == nil:

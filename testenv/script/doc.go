@@ -20,10 +20,10 @@
 // fills in the outcomes. Review them: they record actual behavior, which may be wrong. Later runs
 // must match them.
 //
-// A line that begins with "== " begins a scene, in a world of its own: a whole node
-// on a disk, a bucket and a network in memory, with a clock that only moves when the
-// script says so. A title that ends in ", for WORD of a b c" plays its scene once for
-// each of them, with WORD replaced in every line. Lines that begin with # are comments.
+// A line that begins with "== " starts a scene. Each scene has its own node, with an in-memory
+// disk, bucket and network, and a clock that advances only in "pass" steps. A title that ends in ",
+// for WORD of a b c" runs the scene once for each value, with WORD replaced in every line. Lines
+// that begin with # are comments.
 //
 // A step's outcome is recorded once all goroutines are blocked. It lists the step's result (empty
 // on success), the waiting steps that finished, and the workers that reached a hold. A step that
@@ -43,13 +43,13 @@
 // TOPIC is a name, with a suffix such as "/1" for a partition other than 0.
 //
 //	append TOPIC COUNT [producer ID] [seq N]
-//	                                      produce records, each in a batch of its own; with an id, idempotent ones
+//	                                      produce one batch per record; a producer ID makes them idempotent
 //	fetch TOPIC OFFSET [and TOPIC OFFSET] [epoch E] [last E] [wait SECONDS] [least BYTES]
-//	                                      epoch is the leader's as the client knows it, last that of its last record
-//	consume GROUP TOPIC                   a consumer with auto-commit: goes on where it was, reads, commits
-//	poll CONSUMER TOPIC [auto]            the next records of a consumer whose progress the node keeps; auto: stores it
-//	progress CONSUMER TOPIC               its stored next offset, and the last one that it was given
-//	join GROUP TOPIC                      become the only member of a group, or join again: it commits for the group from now on
+//	                                      epoch is the current leader epoch, last the last fetched epoch
+//	consume GROUP TOPIC                   resume at the committed offset, fetch and commit
+//	poll CONSUMER TOPIC [auto]            read from the position that the node stores; auto advances it
+//	progress CONSUMER TOPIC               the consumer's stored offset and last polled offset
+//	join GROUP TOPIC                      join or rejoin as the only member, which sends later commits
 //	commit GROUP TOPIC OFFSET [epoch E]   OffsetCommit
 //	committed GROUP TOPIC                 OffsetFetch
 //	end TOPIC EPOCH                       OffsetForLeaderEpoch: where an epoch ends
@@ -68,19 +68,18 @@
 //
 //	hold POINT [TOPIC]                    block workers at a point until release
 //	release POINT
-//	fail POINT [TIMES]                    have an operation of the disk or the bucket fail
-//	pass DURATION                         let time go by
-//	crash                                 end the process: what it wrote is there, synced or not
-//	power cut                             only what was synced is there
+//	fail POINT [TIMES]                    make a disk or bucket operation fail
+//	pass DURATION                         advance the clock
+//	crash                                 kill the process; all written data survives, synced or not
+//	power cut                             only synced data survives
 //	stop                                  shut down cleanly
 //	start
 //	restart
 //	rebuild                               discard the disk and rebuild from the bucket
-//	damage TOPIC OFFSET                   flip a bit of the batch on disk: a fault of the disk, not a power cut
+//	damage TOPIC OFFSET                   corrupt one bit of the batch on disk
 //	sweep [all]                           delete orphaned objects; all: also from before a rebuild
-//	folders                               the histories that are on disk
+//	folders                               the history directories on disk
 //	objects                               the segments that are in the bucket
 //
-// Points are those of partition.Point, and those of the disk and the bucket in
-// holds.go.
+// POINT is the name of a partition.Point, or of a disk or bucket operation listed in holds.go.
 package script

@@ -8,8 +8,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// position is an offset that a group has committed: its next record, and the leader
-// epoch of the one before. NoOffset: none.
+// position is a committed offset: the next offset to read and the leader epoch of the previous
+// record. next is NoOffset if nothing is committed.
 type position struct {
 	next  tiers.Offset
 	epoch tiers.LeaderEpoch
@@ -25,26 +25,25 @@ func (p position) String() string {
 	return fmt.Sprintf("%d epoch %d", p.next, p.epoch)
 }
 
-// member is the only one of a group.
+// member is the only member of a group.
 type member struct {
 	id         string
 	generation int32
 }
 
-// join has the group's member, who may be new, read a partition. It answers the
-// generation that it is in.
+// join joins or rejoins the group, assigns the partition to its member and returns the generation.
 func (w *World) join(group string, tp tiers.TopicPartition) string {
 	reads := kmsg.ConsumerMemberMetadata{Topics: []string{tp.Topic}}
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Group, req.MemberID, req.ProtocolType = group, w.members[group].id, "consumer"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 30_000, 30_000
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: reads.AppendTo(nil)}}
-	joined, err := ask[*kmsg.JoinGroupResponse](w, 3, req)
+	joined, err := roundTrip[*kmsg.JoinGroupResponse](w, 3, req)
 	if err == nil {
-		err = coded(joined.ErrorCode)
+		err = errorForCode(joined.ErrorCode)
 	}
 	if err != nil {
-		return inWords(err)
+		return errorText(err)
 	}
 	m := member{joined.MemberID, joined.Generation}
 	w.members[group] = m
@@ -52,18 +51,17 @@ func (w *World) join(group string, tp tiers.TopicPartition) string {
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Group, sync.MemberID, sync.Generation = group, m.id, m.generation
 	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: m.id, MemberAssignment: does.AppendTo(nil)}}
-	synced, err := ask[*kmsg.SyncGroupResponse](w, 3, sync)
+	synced, err := roundTrip[*kmsg.SyncGroupResponse](w, 3, sync)
 	if err == nil {
-		err = coded(synced.ErrorCode)
+		err = errorForCode(synced.ErrorCode)
 	}
 	if err != nil {
-		return inWords(err)
+		return errorText(err)
 	}
 	return fmt.Sprint("generation ", m.generation)
 }
 
-// commit is what the group's member sends, or, if it has none, a consumer that assigns
-// its own partitions.
+// commit commits an offset as the group's member or, if there is none, as a standalone consumer.
 func (w *World) commit(group string, tp tiers.TopicPartition, p position) error {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = group, -1
@@ -74,11 +72,11 @@ func (w *World) commit(group string, tp tiers.TopicPartition, p position) error 
 	rp.Partition, rp.Offset, rp.LeaderEpoch = tp.Partition, int64(p.next), int32(p.epoch)
 	rt.Topic, rt.Partitions = tp.Topic, append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
-	resp, err := ask[*kmsg.OffsetCommitResponse](w, 8, req)
+	resp, err := roundTrip[*kmsg.OffsetCommitResponse](w, 8, req)
 	if err != nil {
 		return err
 	}
-	return coded(resp.Topics[0].Partitions[0].ErrorCode)
+	return errorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
 func (w *World) committed(group string, tp tiers.TopicPartition) (position, error) {
@@ -87,71 +85,70 @@ func (w *World) committed(group string, tp tiers.TopicPartition) (position, erro
 	rt := kmsg.NewOffsetFetchRequestTopic()
 	rt.Topic, rt.Partitions = tp.Topic, append(rt.Partitions, tp.Partition)
 	req.Topics = append(req.Topics, rt)
-	resp, err := ask[*kmsg.OffsetFetchResponse](w, 7, req)
+	resp, err := roundTrip[*kmsg.OffsetFetchResponse](w, 7, req)
 	if err != nil {
 		return position{}, err
 	}
 	got := resp.Topics[0].Partitions[0]
-	return position{tiers.Offset(got.Offset), tiers.LeaderEpoch(got.LeaderEpoch)}, coded(got.ErrorCode)
+	return position{tiers.Offset(got.Offset), tiers.LeaderEpoch(got.LeaderEpoch)}, errorForCode(got.ErrorCode)
 }
 
-// consume is a consumer with auto-commit, from its start to its end: it goes on where
-// its group has committed, unless the leader epoch of that has ended before (KIP-320),
-// and commits where it has come to.
+// consume acts as a consumer with auto-commit. It resumes at the committed offset, or at the end of
+// that offset's leader epoch if the log was truncated (KIP-320), fetches once and commits.
 func (w *World) consume(group string, tp tiers.TopicPartition) string {
 	at, err := w.committed(group, tp)
 	if err != nil {
-		return inWords(err)
+		return errorText(err)
 	}
 	if at.epoch != tiers.NoEpoch {
 		end, err := w.epochEnd(tp, at.epoch)
 		if err != nil {
-			return inWords(err)
+			return errorText(err)
 		}
 		at.next = min(at.next, end.next)
 	}
 	if at.next == tiers.NoOffset {
 		if at.next, err = w.earliest(tp); err != nil {
-			return inWords(err)
+			return errorText(err)
 		}
 	}
 	got, err := w.fetchOne(read(tp, at.next))
 	if err != nil || len(got.ranges) == 0 {
-		return answer(got, err)
+		return formatResult(got, err)
 	}
 	next := position{got.ranges[len(got.ranges)-1][1] + 1, got.epoch}
 	if err := w.commit(group, tp, next); err != nil {
-		return got.String() + ", commit: " + inWords(err)
+		return got.String() + ", commit: " + errorText(err)
 	}
 	return got.String()
 }
 
-// earliest is where ListOffsets says that a log starts.
+// earliest returns the log start offset from ListOffsets.
 func (w *World) earliest(tp tiers.TopicPartition) (tiers.Offset, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	rt, rp := kmsg.NewListOffsetsRequestTopic(), kmsg.NewListOffsetsRequestTopicPartition()
 	rp.Partition, rp.Timestamp, rp.CurrentLeaderEpoch = tp.Partition, -2, -1
 	rt.Topic, rt.Partitions = tp.Topic, append(rt.Partitions, rp)
 	req.ReplicaID, req.Topics = -1, append(req.Topics, rt)
-	resp, err := ask[*kmsg.ListOffsetsResponse](w, 7, req)
+	resp, err := roundTrip[*kmsg.ListOffsetsResponse](w, 7, req)
 	if err != nil {
 		return tiers.NoOffset, err
 	}
 	got := resp.Topics[0].Partitions[0]
-	return tiers.Offset(got.Offset), coded(got.ErrorCode)
+	return tiers.Offset(got.Offset), errorForCode(got.ErrorCode)
 }
 
-// epochEnd is OffsetForLeaderEpoch (KIP-320).
+// epochEnd sends OffsetForLeaderEpoch (KIP-320).
 func (w *World) epochEnd(tp tiers.TopicPartition, q tiers.LeaderEpoch) (position, error) {
 	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	rt, rp := kmsg.NewOffsetForLeaderEpochRequestTopic(), kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 	rp.Partition, rp.LeaderEpoch, rp.CurrentLeaderEpoch = tp.Partition, int32(q), -1
 	rt.Topic, rt.Partitions = tp.Topic, append(rt.Partitions, rp)
 	req.ReplicaID, req.Topics = -1, append(req.Topics, rt)
-	resp, err := ask[*kmsg.OffsetForLeaderEpochResponse](w, 4, req)
+	resp, err := roundTrip[*kmsg.OffsetForLeaderEpochResponse](w, 4, req)
 	if err != nil {
 		return position{}, err
 	}
 	got := resp.Topics[0].Partitions[0]
-	return position{tiers.Offset(got.EndOffset), tiers.LeaderEpoch(got.LeaderEpoch)}, coded(got.ErrorCode)
+	return position{tiers.Offset(got.EndOffset), tiers.LeaderEpoch(got.LeaderEpoch)}, errorForCode(got.ErrorCode)
 }

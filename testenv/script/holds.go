@@ -9,53 +9,52 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// place is where a point lies that is no border between two jobs: an operation of
-// the disk or a call of the bucket. Those can also fail.
+// place is a point inside a job: a disk operation or a bucket request. Unlike the points between
+// jobs, it can also fail.
 type place struct {
 	files  fsys.Fault
 	bucket memory.Fault
 }
 
-// places are the points of the disk and of the bucket by their names. Any other
-// name is a partition.Point.
+// places returns the disk and bucket points by name. Any other name is a partition.Point.
 func places() map[string]place {
 	return map[string]place{
 		// A checkpoint has sampled the logs, and its file is not replaced yet.
 		"ckpt.sampled": {files: fsys.Fault{Kinds: fsys.OpRename, Name: "recovery-point-offset-checkpoint"}},
 		"ckpt.write":   {files: fsys.Fault{Kinds: fsys.OpWrite, Name: "recovery-point-offset-checkpoint"}},
-		// A log is synced, and its owner does not know yet.
+		// A log is synced, but its owner has not been notified yet.
 		"flush.synced": {files: fsys.Fault{Kinds: fsys.OpSyncData, Name: ".log", Late: true}},
-		// Records are to be read from disk.
+		// Records are about to be read from disk.
 		"disk.read": {files: fsys.Fault{Kinds: fsys.OpRead, Name: ".log"}},
 		// The checkpoints are lowered for a purge, and nothing is removed yet.
 		"purge.lowered": {files: fsys.Fault{Kinds: fsys.OpRemoveAll, Name: "/h"}},
-		// The files of the old history are gone, and the folder does not say so yet.
+		// The files of the old history are gone, but partition.metadata is not updated yet.
 		"purge.wiped": {files: fsys.Fault{Kinds: fsys.OpCreate, Name: "partition.metadata"}},
-		// Records are on their way to the bucket, and nobody can call them back.
+		// An upload is in flight and can no longer be canceled.
 		"remote.put": {bucket: memory.Fault{Ops: memory.OpPut, Key: ".log", Adrift: true}},
-		// Records are to be read from the bucket, or were read. Eviction probes them with ReadAt.
+		// Records are about to be read from the bucket, or were read. Eviction probes them with ReadAt.
 		"remote.read":      {bucket: memory.Fault{Ops: memory.OpGet, Key: ".log"}},
 		"remote.read.done": {bucket: memory.Fault{Ops: memory.OpGet, Key: ".log", Late: true}},
-		// A change of topics is to go to the bucket.
+		// A topic change is about to be written to the bucket.
 		"change.put": {bucket: memory.Fault{Ops: memory.OpPut, Key: "cluster/"}},
 	}
 }
 
-// hold keeps everybody at a point who comes there.
+// hold blocks every goroutine that reaches a point.
 type hold struct {
-	point   string
-	told    int        // how many of hits the script knows of
-	hits    func() int // who came so far
-	release func()
+	point    string
+	reported int        // hits already reported in an outcome
+	hits     func() int // number of arrivals so far
+	release  func()
 }
 
-// hold begins to hold a point.
+// hold starts blocking at a point.
 func (w *World) hold(point, topic string) string {
 	h := &hold{point: point}
 	if at, ok := places()[point]; ok {
 		c := make(chan struct{})
 		h.release = func() { close(c) }
-		h.hits = w.machine.strike(at, func(f *fsys.Fault, b *memory.Fault) { f.Hold, b.Hold, f.Sticky, b.Sticky = c, c, true, true })
+		h.hits = w.machine.inject(at, func(f *fsys.Fault, b *memory.Fault) { f.Hold, b.Hold, f.Sticky, b.Sticky = c, c, true, true })
 	} else {
 		g := w.machine.jobs.Hold(point, topic)
 		h.release, h.hits = g.Open, g.Reached
@@ -64,9 +63,9 @@ func (w *World) hold(point, topic string) string {
 	return ""
 }
 
-// strike puts a fault at a place, as change wants it, and returns how to ask how
-// often it struck.
-func (m *machine) strike(at place, change func(*fsys.Fault, *memory.Fault)) (hits func() int) {
+// inject adds a fault, configured by change, at a place. It returns a function that counts its
+// hits.
+func (m *machine) inject(at place, change func(*fsys.Fault, *memory.Fault)) (hits func() int) {
 	change(&at.files, &at.bucket)
 	if at.files.Kinds != 0 {
 		return m.files.Add(at.files)
@@ -74,35 +73,35 @@ func (m *machine) strike(at place, change func(*fsys.Fault, *memory.Fault)) (hit
 	return m.bucket.Add(at.bucket)
 }
 
-// release lets those go on who are held at a point, and those who come later.
+// release unblocks current and future arrivals at a point.
 func (w *World) release(point string) string {
 	i := slices.IndexFunc(w.holds, func(h *hold) bool { return h.point == point })
 	if i < 0 {
-		w.truth.wrong("%s is not held", point)
+		w.ledger.wrong("%s is not held", point)
 		return ""
 	}
 	h := w.holds[i]
 	w.holds = slices.Delete(w.holds, i, i+1)
-	w.needed(h)
+	w.requireHit(h)
 	h.release()
 	return ""
 }
 
-// needed complains of a point that nobody came to.
-func (w *World) needed(h *hold) {
+// requireHit records a violation if the point was never reached.
+func (w *World) requireHit(h *hold) {
 	if h.hits() == 0 {
-		w.truth.wrong("nobody came to %s: this shows nothing", h.point)
+		w.ledger.wrong("%s was never reached, so the scene proves nothing", h.point)
 	}
 }
 
-// fail has what comes to a place fail, so many times.
+// fail makes the next operations at a place fail, the given number of times.
 func (w *World) fail(point string, times int) string {
 	at, ok := places()[point]
 	if !ok {
-		w.truth.wrong("%s cannot fail: it is no operation of the disk or the bucket", point)
+		w.ledger.wrong("%s cannot fail: it is not a disk or bucket operation", point)
 		return ""
 	}
-	hits := w.machine.strike(at, func(f *fsys.Fault, b *memory.Fault) {
+	hits := w.machine.inject(at, func(f *fsys.Fault, b *memory.Fault) {
 		f.Err, b.Err, f.Times, b.Times = syscall.EIO, remote.ErrUnavailable, times, times
 	})
 	w.fails = append(w.fails, &hold{point: point, hits: hits})

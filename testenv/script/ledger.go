@@ -8,34 +8,34 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// ledger is what must be true: which record each offset of each history names. An
-// answer is held against it when it arrives, so a script need not say that nothing
-// stale may come. It is safe for concurrent use.
+// ledger records the expected value at each offset of each history. Every response is checked
+// against it on arrival, so scripts need no assertions about stale data. It is safe for concurrent
+// use.
 type ledger struct {
-	mu    sync.Mutex
-	logs  map[history]*written
-	lives map[tiers.TopicPartition]history // that partitions are in, as far as is known
-	last  int
-	found []string // what was not true
+	mu      sync.Mutex
+	logs    map[history]*written
+	current map[tiers.TopicPartition]history // last known history of each partition
+	last    int
+	found   []string // violations
 }
 
-// history is one life of a partition.
+// history identifies a partition between two purges.
 type history struct {
 	id  tiers.PartitionID
 	gen tiers.HistoryGen
 }
 
-// written is what a history holds.
+// written is the expected content of a history.
 type written struct {
 	records []string        // by offset; "" is one that was lost
-	sent    map[string]bool // whose producer got no answer
+	sent    map[string]bool // values sent but not acknowledged
 	start   tiers.Offset    // records below may be gone
-	gone    tiers.Offset    // records below must not come any more
+	gone    tiers.Offset    // records below must no longer be returned
 }
 
 func newLedger() *ledger { return &ledger{logs: map[history]*written{}} }
 
-// wrong notes something that must not be. The scene ends with it.
+// wrong records a violation, which fails the scene.
 func (l *ledger) wrong(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -48,22 +48,22 @@ func (l *ledger) faults() []string {
 	return l.found
 }
 
-// knows takes over which topics there are.
-func (l *ledger) knows(topics []control.Topic) {
+// setTopics updates the current history of every partition.
+func (l *ledger) setTopics(topics []control.Topic) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.lives = map[tiers.TopicPartition]history{}
+	l.current = map[tiers.TopicPartition]history{}
 	for _, t := range topics {
 		for _, p := range t.Partitions {
-			l.lives[tiers.TopicPartition{Topic: t.Name, Partition: p.Index}] = history{tiers.PartitionID{Topic: t.ID, Index: p.Index}, p.Gen}
+			l.current[tiers.TopicPartition{Topic: t.Name, Partition: p.Index}] = history{tiers.PartitionID{Topic: t.ID, Index: p.Index}, p.Gen}
 		}
 	}
 }
 
-func (l *ledger) lifeOf(tp tiers.TopicPartition) history {
+func (l *ledger) historyOf(tp tiers.TopicPartition) history {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.lives[tp]
+	return l.current[tp]
 }
 
 func (l *ledger) log(h history) *written {
@@ -73,7 +73,7 @@ func (l *ledger) log(h history) *written {
 	return l.logs[h]
 }
 
-// next is a value that no record has.
+// next returns a unique record value.
 func (l *ledger) next(h history) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,7 +88,7 @@ func (l *ledger) sending(h history, value string) {
 	l.log(h).sent[value] = true
 }
 
-// acknowledged notes where a value went.
+// acknowledged records the offset that a value was assigned.
 func (l *ledger) acknowledged(h history, at tiers.Offset, value string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -99,7 +99,7 @@ func (l *ledger) acknowledged(h history, at tiers.Offset, value string) {
 	l.log(h).put(at, value)
 }
 
-// at is what an offset names; empty: nobody knows.
+// at returns the value at an offset, or "" if it is unknown.
 func (w *written) at(o tiers.Offset) string {
 	if o < tiers.Offset(len(w.records)) {
 		return w.records[o]
@@ -115,7 +115,7 @@ func (w *written) put(at tiers.Offset, value string) {
 	delete(w.sent, value)
 }
 
-// read holds a record that somebody got against what its offset names.
+// read checks a fetched record against the value at its offset.
 func (l *ledger) read(h history, at tiers.Offset, value string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -124,7 +124,7 @@ func (l *ledger) read(h history, at tiers.Offset, value string) {
 	case at < log.gone:
 		l.found = append(l.found, fmt.Sprintf("STALE: everything below %d was deleted, and a reader got %s at %d", log.gone, value, at))
 	case is == value:
-	case is == "" && log.sent[value]: // it was taken, and nobody was told
+	case is == "" && log.sent[value]: // appended, but the acknowledgement was lost
 		log.put(at, value)
 	default:
 		l.found = append(l.found, fmt.Sprintf("STALE: offset %d of history %d names %q, and a reader got %s", at, h.gen, is, value))
@@ -139,7 +139,7 @@ func (l *ledger) mayStartAt(h history, at tiers.Offset) {
 	log.start = max(log.start, at)
 }
 
-// deleted says that records below an offset must not come any more.
+// deleted records that offsets below the given one must no longer be returned.
 func (l *ledger) deleted(h history, below tiers.Offset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -147,8 +147,7 @@ func (l *ledger) deleted(h history, below tiers.Offset) {
 	log.gone = max(log.gone, below)
 }
 
-// lose says that the records of a log from an offset on are rightly gone: their
-// offsets may be given again.
+// lose expects the loss of the records from an offset on. Their offsets may be reused.
 func (l *ledger) lose(h history, from tiers.Offset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -156,7 +155,7 @@ func (l *ledger) lose(h history, from tiers.Offset) {
 	log.records = log.records[:min(from, tiers.Offset(len(log.records)))]
 }
 
-// bounds are the highest offset at which a log may begin, and where it ends.
+// bounds returns the highest permitted log start offset and the expected log end offset.
 func (l *ledger) bounds(h history) (start, end tiers.Offset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// network is loopback without a kernel. Its connections are pipes, so a synctest
-// bubble knows when everybody on both ends has come to rest.
+// network is an in-memory network. Its connections are pipes, so a synctest bubble can detect when
+// both ends are blocked.
 type network struct {
 	mu        sync.Mutex
 	listeners map[string]*listener
@@ -28,7 +28,7 @@ func (n *network) bind(context.Context, string) (net.Listener, error) {
 	return l, nil
 }
 
-// dial connects to an address that somebody listens on.
+// dial connects to a listener of the network.
 func (n *network) dial(at string) (net.Conn, error) {
 	n.mu.Lock()
 	l := n.listeners[at]
@@ -51,7 +51,7 @@ func (n *network) cut() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.conns {
-		_ = c.Close() // a pipe has nothing to say about that
+		_ = c.Close() // closing a pipe cannot fail
 	}
 	n.conns = nil
 }

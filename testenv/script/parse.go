@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// scene is what happens in one world, from its first start to its end.
+// scene is a sequence of steps that runs in one World.
 type scene struct {
 	title string
 	line  int
@@ -16,10 +16,10 @@ type scene struct {
 	word, value string
 }
 
-// step is a line of a scene, and what it must lead to.
+// step is a line of a scene with its expected outcome.
 type step struct {
-	line, last int    // the lines of the file that it takes, from 1
-	name       string // of a step that may go on while others follow; "": none
+	line, last int    // first and last line in the file, from 1
+	name       string // set if the step may block while later steps run
 	act        action
 	want       string
 }
@@ -27,12 +27,12 @@ type step struct {
 const (
 	sceneMark = "== "
 	arrow     = "->"
-	tableMark = "  " // begins the lines of an outcome that has several
+	tableMark = "  " // indents the lines of a multi-line outcome
 )
 
-// parse reads a script. Every step of it is understood before one is taken.
+// parse parses a whole script, so that syntax errors are found before any step runs.
 func parse(text string) ([]*scene, error) {
-	var all, playing []*scene // playing are those of the last title
+	var all, playing []*scene // playing holds the scenes of the last title
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
 	for i := 0; i < len(lines); i++ {
 		at := i + 1
@@ -41,7 +41,7 @@ func parse(text string) ([]*scene, error) {
 		}
 		if title, ok := strings.CutPrefix(lines[i], sceneMark); ok {
 			var err error
-			if playing, err = cast(title, at); err != nil {
+			if playing, err = expandTitle(title, at); err != nil {
 				return nil, fmt.Errorf("%d: %w", at, err)
 			}
 			all = append(all, playing...)
@@ -54,7 +54,7 @@ func parse(text string) ([]*scene, error) {
 			i++
 		}
 		for _, sc := range playing {
-			s, err := understood(sc.fill(strings.Join(lines[at-1:i+1], "\n")))
+			s, err := parseStep(sc.fill(strings.Join(lines[at-1:i+1], "\n")))
 			if err != nil {
 				return nil, fmt.Errorf("%d: %w", at, err)
 			}
@@ -69,9 +69,9 @@ func blank(line string) bool {
 	return strings.TrimSpace(line) == "" || strings.HasPrefix(line, "#")
 }
 
-// cast makes the scenes of a title: one, or one for each value of a word that
-// stands for several: "a copy at POINT, for POINT of copy.planned copy.started".
-func cast(title string, line int) ([]*scene, error) {
+// expandTitle returns the scenes of a title: one, or one per value for a title such as "a copy at
+// POINT, for POINT of copy.planned copy.started".
+func expandTitle(title string, line int) ([]*scene, error) {
 	head, loop, ok := strings.Cut(title, ", for ")
 	if !ok {
 		return []*scene{{title: title, line: line}}, nil
@@ -89,7 +89,7 @@ func cast(title string, line int) ([]*scene, error) {
 	return out, nil
 }
 
-// fill puts the scene's value where its word is.
+// fill replaces the scene's placeholder with its value.
 func (sc *scene) fill(text string) string {
 	if sc.word == "" {
 		return text
@@ -97,8 +97,8 @@ func (sc *scene) fill(text string) string {
 	return strings.ReplaceAll(text, sc.word, sc.value)
 }
 
-// understood is a step with its outcome: "NAME: VERB WORDS -> OUTCOME".
-func understood(text string) (*step, error) {
+// parseStep parses a step with its outcome: "NAME: VERB WORDS -> OUTCOME".
+func parseStep(text string) (*step, error) {
 	s := &step{want: outcomeOf(text)}
 	first, _, _ := strings.Cut(text, "\n")
 	left, _, _ := strings.Cut(first, arrow)
@@ -109,11 +109,11 @@ func understood(text string) (*step, error) {
 		}
 	}
 	var err error
-	s.act, err = understand(words)
+	s.act, err = parseAction(words)
 	return s, err
 }
 
-// outcomeOf is what a step leads to: beside it, or in the lines below it.
+// outcomeOf returns the expected outcome, which follows the arrow or is on the lines below.
 func outcomeOf(text string) string {
 	first, table, _ := strings.Cut(text, "\n")
 	_, beside, _ := strings.Cut(first, arrow)

@@ -24,17 +24,17 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// TestParseRefuses: a mistake is told with its line, before anything is played.
-func TestParseRefuses(t *testing.T) {
+// TestParseRejects checks that a syntax error is reported with its line.
+func TestParseRejects(t *testing.T) {
 	for text, want := range map[string]string{
 		"fetch t 0":                     `1: a scene begins with a line "== TITLE"`,
 		"== x\n\nfecth t 0":             `3: there is no verb "fecth"; the closest is "fetch"`,
-		"== x\nfetch t":                 "2: the offset is missing; say: fetch TOPIC OFFSET",
-		"== x\nappend t many":           `2: the count is "many" and no number; say: append TOPIC COUNT [producer ID] [seq N]`,
+		"== x\nfetch t":                 "2: the offset is missing; usage: fetch TOPIC OFFSET",
+		"== x\nappend t many":           `2: the count must be a number, not "many"; usage: append TOPIC COUNT [producer ID] [seq N]`,
 		"== x\nfetch t 0 epoch":         "2: epoch is missing",
 		"== x\nfetch t 0 0":             `2: "0" is left over`,
-		"== x\nfetch t/a 0":             `2: partition "a" is no number`,
-		"== x\npass by":                 `2: the time is "by" and not like 5s`,
+		"== x\nfetch t/a 0":             `2: partition "a" is not a number`,
+		"== x\npass by":                 `2: the time must be a duration such as 5s, not "by"`,
 		"== x\nset t a":                 `2: "a" is not KEY=VALUE`,
 		"== x\na: -> b":                 "2: there is no verb",
 		"== x at P, for p of a\nstop":   "1: a title for several values",

@@ -12,18 +12,18 @@ import (
 	"github.com/strandline-io/strandline/testenv/bubble"
 )
 
-// patience is how long, by the clock on the wall, a scene may take. Nothing in it
-// waits for that clock, so one that does not end hangs in a lock.
-const patience = time.Minute
+// sceneTimeout limits a scene in wall-clock time. Scenes wait only on the fake clock, so one that
+// exceeds it is blocked on a mutex.
+const sceneTimeout = time.Minute
 
-// task is a step under way.
+// task is a step in progress.
 type task struct {
 	name string
-	done chan string // takes what it led to
-	lost bool        // its node is gone, and so is the answer
+	done chan string // receives the outcome
+	lost bool        // the node crashed before it responded
 }
 
-// outcome is what the step led to, if it has ended.
+// outcome returns the step's outcome, if the step has ended.
 func (t *task) outcome() (got string, ended bool) {
 	select {
 	case got = <-t.done:
@@ -39,13 +39,13 @@ func (t *task) outcome() (got string, ended bool) {
 	return got, true
 }
 
-// play plays a scene in a world of its own and hands what each step led to to
-// learn, which reports whether to go on.
+// play runs a scene in a new World and passes each step's outcome to learn, which reports whether
+// to continue.
 func play(t *testing.T, sc *scene, learn func(s *step, got string) bool) {
 	t.Helper()
 	var line atomic.Int64
-	watch := time.AfterFunc(patience, func() {
-		panic(fmt.Sprintf("%s: line %d does not come to rest: somebody waits for a sync.Mutex whose holder waits", t.Name(), line.Load()))
+	watch := time.AfterFunc(sceneTimeout, func() {
+		panic(fmt.Sprintf("%s: line %d hangs: a goroutine waits for a sync.Mutex whose holder is blocked", t.Name(), line.Load()))
 	})
 	defer watch.Stop()
 	bubble.Test(t, func(t *testing.T) {
@@ -58,8 +58,8 @@ func play(t *testing.T, sc *scene, learn func(s *step, got string) bool) {
 		for _, s := range sc.steps {
 			line.Store(int64(s.line))
 			got := w.take(s)
-			if wrong := w.truth.faults(); len(wrong) > 0 {
-				t.Fatalf("line %d: %s\n(it led to %q)", s.line, strings.Join(wrong, "\n"), got)
+			if wrong := w.ledger.faults(); len(wrong) > 0 {
+				t.Fatalf("line %d: %s\n(the outcome was %q)", s.line, strings.Join(wrong, "\n"), got)
 			}
 			if !learn(s, got) {
 				return
@@ -74,9 +74,8 @@ func play(t *testing.T, sc *scene, learn func(s *step, got string) bool) {
 	})
 }
 
-// take takes a step, waits until the whole world has come to rest, and says what it
-// led to: what the step itself has to say, what steps under way had to say
-// meanwhile, and who has come to a point where he is held.
+// take runs a step and waits until all goroutines are blocked. It returns the step's result, the
+// results of earlier steps that finished meanwhile, and the holds that were reached.
 func (w *World) take(s *step) string {
 	now := &task{name: s.name, done: make(chan string, 1)}
 	go func() { now.done <- s.act(w) }()
@@ -96,7 +95,7 @@ func (w *World) take(s *step) string {
 	}
 	switch got, ended := now.outcome(); {
 	case !ended && s.name == "":
-		w.truth.wrong("the step waits: give it a name (\"x: ...\"), so that its outcome has one")
+		w.ledger.wrong("the step blocks: name it (\"x: ...\") so that its outcome can be reported later")
 	case !ended:
 		waiting, out = append(waiting, now), slices.Insert(out, 0, "waits")
 	case got != "done":
@@ -104,8 +103,8 @@ func (w *World) take(s *step) string {
 	}
 	w.tasks = waiting
 	for _, h := range w.holds {
-		if n := h.hits(); n > h.told {
-			h.told = n
+		if n := h.hits(); n > h.reported {
+			h.reported = n
 			out = append(out, "held at "+h.point)
 		}
 	}
@@ -115,18 +114,18 @@ func (w *World) take(s *step) string {
 	return strings.Join(out, "; ")
 }
 
-// left is what a scene must not leave open: an outcome that nobody saw, a point
-// that nobody was held at.
+// left describes what a scene left unfinished: blocked steps, unreleased holds and faults that were
+// never reached.
 func (w *World) left() (out []string) {
 	for _, t := range w.tasks {
-		out = append(out, fmt.Sprintf("%s waits still: release what holds it", t.name))
+		out = append(out, fmt.Sprintf("%s is still blocked: release its hold", t.name))
 	}
 	for _, h := range w.holds {
-		out = append(out, fmt.Sprintf("%s is held still: release it", h.point))
+		out = append(out, fmt.Sprintf("%s is still held: release it", h.point))
 	}
 	for _, h := range w.fails {
 		if h.hits() == 0 {
-			out = append(out, fmt.Sprintf("%s has never failed: nobody came there", h.point))
+			out = append(out, fmt.Sprintf("%s never failed because it was never reached", h.point))
 		}
 	}
 	return out

@@ -8,41 +8,41 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// poll asks for the next records of a consumer, whose progress the node keeps, and
-// says which offsets came.
+// poll reads the next records of a consumer whose position the node stores, and returns their
+// offsets.
 func (w *World) poll(consumer string, tp tiers.TopicPartition, store bool) string {
 	var got offsets
-	trouble := w.owner(tp, func(ctx context.Context, o *partition.Owner) error {
+	failure := w.owner(tp, func(ctx context.Context, o *partition.Owner) error {
 		res, err := o.Poll(ctx, partition.PollRequest{Group: consumer, Count: 100, MaxBytes: 1 << 20, Commit: store})
 		h := w.history(tp)
 		for _, r := range res.Records {
-			w.truth.read(h, r.Offset, string(r.Value))
+			w.ledger.read(h, r.Offset, string(r.Value))
 			got.add(r.Offset)
 		}
 		return err
 	})
-	if trouble != "" {
-		return got.and(trouble)
+	if failure != "" {
+		return got.and(failure)
 	}
 	return got.String()
 }
 
-// progress is how far a consumer has come.
+// progress returns a consumer's stored position.
 func (w *World) progress(consumer string, tp tiers.TopicPartition) string {
-	b, err := w.directory()
+	b, err := w.runningBroker()
 	if err != nil {
-		return inWords(err)
+		return errorText(err)
 	}
 	p, err := b.Progress(context.WithoutCancel(w.t.Context()), tp.Topic, tp.Partition, consumer)
 	if err != nil {
-		return inWords(err)
+		return errorText(err)
 	}
-	said := "none"
+	text := "none"
 	if p.Stored != tiers.NoOffset {
-		said = fmt.Sprint(p.Stored)
+		text = fmt.Sprint(p.Stored)
 	}
 	if p.LastPolled != tiers.NoOffset {
-		said += fmt.Sprintf(", polled to %d", p.LastPolled)
+		text += fmt.Sprintf(", polled to %d", p.LastPolled)
 	}
-	return said
+	return text
 }

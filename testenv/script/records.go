@@ -11,12 +11,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// history is the life that a partition is in, or was when the node went down.
+// history returns the partition's current history, or the last known one if the node is down.
 func (w *World) history(tp tiers.TopicPartition) history {
 	if n := w.machine.node; n != nil {
-		w.truth.knows(n.Broker().Catalog().Topics())
+		w.ledger.setTopics(n.Broker().Catalog().Topics())
 	}
-	return w.truth.lifeOf(tp)
+	return w.ledger.historyOf(tp)
 }
 
 // producer is an idempotent producer and its next sequence number.
@@ -25,23 +25,22 @@ type producer struct {
 	seq int64
 }
 
-// produce appends records one by one, each in a batch of its own, and says which
-// offsets they got.
+// produce appends one batch per record and returns the assigned offsets.
 func (w *World) produce(tp tiers.TopicPartition, count int64, p producer) string {
 	var got offsets
 	for range count {
 		h := w.history(tp)
-		value := w.truth.next(h)
-		if p.id >= 0 { // what is sent again is the same
+		value := w.ledger.next(h)
+		if p.id >= 0 { // a retry must have the same value
 			value = fmt.Sprintf("record %d of producer %d", p.seq, p.id)
 		}
-		w.truth.sending(h, value)
+		w.ledger.sending(h, value)
 		at, err := w.produceOne(tp, value, p)
 		p.seq++
 		if err != nil {
-			return got.and(inWords(err))
+			return got.and(errorText(err))
 		}
-		w.truth.acknowledged(h, at, value)
+		w.ledger.acknowledged(h, at, value)
 		got.add(at)
 	}
 	return got.String()
@@ -58,52 +57,52 @@ func (w *World) produceOne(tp tiers.TopicPartition, value string, p producer) (t
 	rp.Partition, rp.Records = tp.Partition, b
 	rt.Topic, rt.Partitions = tp.Topic, append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
-	resp, err := ask[*kmsg.ProduceResponse](w, 9, req)
+	resp, err := roundTrip[*kmsg.ProduceResponse](w, 9, req)
 	if err != nil {
 		return tiers.NoOffset, err
 	}
 	got := resp.Topics[0].Partitions[0]
-	return tiers.Offset(got.BaseOffset), coded(got.ErrorCode)
+	return tiers.Offset(got.BaseOffset), errorForCode(got.ErrorCode)
 }
 
-// fetching is what a consumer asks for.
+// fetching holds the parameters of a fetch request.
 type fetching struct {
 	parts   []reading
-	current tiers.LeaderEpoch // that it knows of the leaders
-	last    tiers.LeaderEpoch // of the records before
+	current tiers.LeaderEpoch // current leader epoch
+	last    tiers.LeaderEpoch // last fetched epoch
 	wait    time.Duration
-	least   int32 // bytes that are worth an answer before the wait is over
+	least   int32 // fetch.min.bytes
 }
 
-// reading is where a consumer reads on.
+// reading is a partition with its fetch offset.
 type reading struct {
 	tp   tiers.TopicPartition
 	from tiers.Offset
 }
 
-// read asks for records of one partition.
+// read returns a fetch request for one partition.
 func read(tp tiers.TopicPartition, from tiers.Offset) fetching {
 	return fetching{parts: []reading{{tp, from}}, current: tiers.NoEpoch, last: tiers.NoEpoch, least: 1}
 }
 
-// fetch says which offsets came.
+// fetch sends a fetch request and returns the offsets that it received.
 func (w *World) fetch(f fetching) string {
 	got, err := w.fetchAll(f)
 	if err != nil {
-		return inWords(err)
+		return errorText(err)
 	}
 	var out []string
 	for i, p := range got {
-		said := p.String()
+		text := p.String()
 		if len(got) > 1 {
-			said = fmt.Sprintf("%s/%d %s", f.parts[i].tp.Topic, f.parts[i].tp.Partition, said)
+			text = fmt.Sprintf("%s/%d %s", f.parts[i].tp.Topic, f.parts[i].tp.Partition, text)
 		}
-		out = append(out, said)
+		out = append(out, text)
 	}
 	return strings.Join(out, ", ")
 }
 
-// fetched is what came of one partition.
+// fetched is the fetch result of one partition.
 type fetched struct {
 	offsets
 
@@ -112,7 +111,7 @@ type fetched struct {
 
 func (p fetched) String() string {
 	if p.err != nil {
-		return p.and(inWords(p.err))
+		return p.and(errorText(p.err))
 	}
 	return p.offsets.String()
 }
@@ -130,18 +129,18 @@ func (w *World) fetchAll(f fetching) ([]fetched, error) {
 		rt.Topic, rt.Partitions = r.tp.Topic, append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
 	}
-	resp, err := ask[*kmsg.FetchResponse](w, 12, req)
+	resp, err := roundTrip[*kmsg.FetchResponse](w, 12, req)
 	if err != nil {
 		return nil, err
 	}
 	var out []fetched
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			got, err := w.held(tiers.TopicPartition{Topic: t.Topic, Partition: p.Partition}, p.RecordBatches)
+			got, err := w.checkRecords(tiers.TopicPartition{Topic: t.Topic, Partition: p.Partition}, p.RecordBatches)
 			switch {
 			case err != nil:
 			case p.ErrorCode != 0:
-				err = coded(p.ErrorCode)
+				err = errorForCode(p.ErrorCode)
 			case p.DivergingEpoch.EndOffset >= 0:
 				err = fmt.Errorf("diverges: epoch %d ends at %d", p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset)
 			}
@@ -160,8 +159,8 @@ func (w *World) fetchOne(f fetching) (offsets, error) {
 	return got[0].offsets, got[0].err
 }
 
-// held lists the records of an answer, each held against the truth.
-func (w *World) held(tp tiers.TopicPartition, records []byte) (got offsets, err error) {
+// checkRecords checks the records of a response against the ledger and returns their offsets.
+func (w *World) checkRecords(tp tiers.TopicPartition, records []byte) (got offsets, err error) {
 	h, d := w.history(tp), batch.NewDecoder(0)
 	for len(records) > 0 && err == nil {
 		var head batch.Header
@@ -169,7 +168,7 @@ func (w *World) held(tp tiers.TopicPartition, records []byte) (got offsets, err 
 			break
 		}
 		err = d.Records(records, func(r batch.Record) bool {
-			w.truth.read(h, r.Offset, string(r.Value))
+			w.ledger.read(h, r.Offset, string(r.Value))
 			got.add(r.Offset)
 			return true
 		})
@@ -207,10 +206,10 @@ func (o offsets) String() string {
 	return strings.Join(out, " ")
 }
 
-// and is what came, if anything, with what went wrong then.
-func (o offsets) and(trouble string) string {
+// and formats the offsets, if any, followed by the failure.
+func (o offsets) and(failure string) string {
 	if len(o.ranges) == 0 {
-		return trouble
+		return failure
 	}
-	return o.String() + ", then " + trouble
+	return o.String() + ", then " + failure
 }

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// column is where an outcome begins that is written anew.
+// column is the position of the arrow in a rewritten line.
 const column = 42
 
-// findings is what the steps of a script have led to, by line.
+// findings holds the actual outcome of each step, by line.
 type findings map[int]*finding
 
 type finding struct {
@@ -16,21 +16,20 @@ type finding struct {
 	got  string
 }
 
-// note remembers what a step of a scene led to. A scene that is played for several
-// values has one text, so all of them must lead to the same.
+// note records a step's outcome. A scene that runs for several values has one text, so all runs
+// must have the same outcome.
 func (f findings) note(sc *scene, s *step, got string) error {
 	if sc.word != "" {
 		got = strings.ReplaceAll(got, sc.value, sc.word)
 	}
 	if old := f[s.line]; old != nil && old.got != got {
-		return fmt.Errorf("line %d leads to %q and for %s to %q: make scenes of their own", s.line, old.got, sc.value, got)
+		return fmt.Errorf("line %d leads to %q and for %s to %q: use separate scenes", s.line, old.got, sc.value, got)
 	}
 	f[s.line] = &finding{s, got}
 	return nil
 }
 
-// rewrite returns the script with the outcomes that were found. Lines that were
-// right stay as they are.
+// rewrite returns the script with the actual outcomes. Correct lines are unchanged.
 func (f findings) rewrite(text string) string {
 	var out []string
 	lines := strings.Split(text, "\n")
@@ -51,7 +50,7 @@ func (f findings) rewrite(text string) string {
 	return strings.Join(out, "\n")
 }
 
-// withOutcome is a step with what it led to.
+// withOutcome formats a step with its outcome.
 func withOutcome(line, got string) string {
 	left, _, _ := strings.Cut(line, arrow)
 	left = strings.TrimRight(left, " ")

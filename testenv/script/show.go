@@ -17,10 +17,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// showLog is the picture that a partition's owner gives of it.
+// showLog formats the partition owner's view of the log.
 func (w *World) showLog(tp tiers.TopicPartition) string {
 	out := ""
-	trouble := w.owner(tp, func(_ context.Context, o *partition.Owner) error {
+	failure := w.owner(tp, func(_ context.Context, o *partition.Owner) error {
 		v := o.View()
 		if v.Err != nil {
 			return v.Err
@@ -37,13 +37,13 @@ func (w *World) showLog(tp tiers.TopicPartition) string {
 		}
 		return nil
 	})
-	return out + trouble
+	return out + failure
 }
 
-// named is a partition as scripts write it.
+// named formats a partition as scripts write it.
 func (w *World) named(id tiers.PartitionID) string {
 	name := "(deleted)"
-	if b, err := w.directory(); err == nil {
+	if b, err := w.runningBroker(); err == nil {
 		if t, ok := b.Catalog().TopicByID(id.Topic); ok {
 			name = t.Name
 		}
@@ -51,14 +51,14 @@ func (w *World) named(id tiers.PartitionID) string {
 	return fmt.Sprintf("%s/%d", name, id.Index)
 }
 
-// objects lists the segments of which something is in the bucket.
+// objects lists the segments that have a data object in the bucket.
 func (w *World) objects() string {
 	var out []string
 	for _, key := range w.machine.bucket.Keys("topics/") {
 		name, err := remote.ParseKey(key)
 		switch {
 		case err != nil:
-			return inWords(err)
+			return errorText(err)
 		case !name.Meta:
 			out = append(out, fmt.Sprintf("%s h%d at %d", w.named(name.Partition), name.Gen, name.Base))
 		}
@@ -73,12 +73,12 @@ func orNone(list []string) string {
 	return strings.Join(list, ", ")
 }
 
-// folders lists the histories of which something is on the disk.
-func (w *World) folders() string {
+// dirs lists the history directories on disk.
+func (w *World) dirs() string {
 	var out []string
 	partitions, err := w.machine.disk.ReadDir(testenv.DataDir)
 	if err != nil {
-		return inWords(err)
+		return errorText(err)
 	}
 	for _, p := range partitions {
 		if !p.IsDir() {
@@ -86,40 +86,39 @@ func (w *World) folders() string {
 		}
 		histories, err := w.machine.disk.ReadDir(path.Join(testenv.DataDir, p.Name()))
 		if err != nil {
-			return inWords(err)
+			return errorText(err)
 		}
 		for _, h := range histories {
 			if h.IsDir() {
-				out = append(out, w.folderOf(p.Name())+" "+h.Name())
+				out = append(out, w.partitionOfDir(p.Name())+" "+h.Name())
 			}
 		}
 	}
 	return orNone(out)
 }
 
-// folderOf is the partition that a folder belongs to, as scripts write it.
-func (w *World) folderOf(folder string) string {
-	id, index, _ := strings.Cut(folder, "-")
+// partitionOfDir returns the partition that a directory belongs to, as scripts write it.
+func (w *World) partitionOfDir(dir string) string {
+	id, index, _ := strings.Cut(dir, "-")
 	topic, err := tiers.ParseTopicID(id)
 	if err != nil {
-		return folder
+		return dir
 	}
 	var i int32
 	if _, err := fmt.Sscan(index, &i); err != nil {
-		return folder
+		return dir
 	}
 	return w.named(tiers.PartitionID{Topic: topic, Index: i})
 }
 
-// checkpoints are the lines that the checkpoint files of the disk have of a
-// partition.
+// checkpoints returns a partition's entries in the checkpoint files.
 func (w *World) checkpoints(tp tiers.TopicPartition) string {
 	id := w.history(tp).id
 	var out []string
 	for _, f := range [][2]string{{"recovery point", "recovery-point-offset-checkpoint"}, {"log start", "log-start-offset-checkpoint"}} {
 		b, err := fsys.ReadFile(w.machine.disk, path.Join(testenv.DataDir, f[1]))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return inWords(err)
+			return errorText(err)
 		}
 		for line := range strings.Lines(string(b)) {
 			if at, ok := strings.CutPrefix(line, fmt.Sprintf("%s %d ", id.Topic.Hex(), id.Index)); ok {
@@ -130,33 +129,32 @@ func (w *World) checkpoints(tp tiers.TopicPartition) string {
 	return orNone(out)
 }
 
-// damage flips a bit of the batch that holds an offset, on disk: a fault of the
-// disk, not what a power cut does.
-func (w *World) damage(tp tiers.TopicPartition, at tiers.Offset) string {
+// corrupt flips a bit of the batch on disk that holds an offset. It simulates a media fault.
+func (w *World) corrupt(tp tiers.TopicPartition, at tiers.Offset) string {
 	h := w.history(tp)
-	folder := path.Join(broker.PartitionDir(testenv.DataDir, h.id), fmt.Sprintf("h%d", h.gen))
-	files, err := w.machine.disk.ReadDir(folder)
+	dir := path.Join(broker.PartitionDir(testenv.DataDir, h.id), fmt.Sprintf("h%d", h.gen))
+	files, err := w.machine.disk.ReadDir(dir)
 	if err != nil {
-		return inWords(err)
+		return errorText(err)
 	}
 	for _, f := range files {
-		name := path.Join(folder, f.Name())
+		name := path.Join(dir, f.Name())
 		if path.Ext(name) != ".log" {
 			continue
 		}
 		b, err := fsys.ReadFile(w.machine.disk, name)
 		if err != nil {
-			return inWords(err)
+			return errorText(err)
 		}
 		if pos, ok := find(b, at); ok {
 			b[pos+batch.HeaderSize] ^= 1
-			return inWords(fsys.WriteFileAtomic(w.machine.disk, name, b, 0o644))
+			return errorText(fsys.WriteFileAtomic(w.machine.disk, name, b, 0o644))
 		}
 	}
 	return fmt.Sprintf("%d is not on disk", at)
 }
 
-// find is where the batch that holds an offset begins.
+// find returns the position of the batch that holds an offset.
 func find(log []byte, at tiers.Offset) (pos int64, ok bool) {
 	for pos < int64(len(log)) {
 		h, err := batch.Parse(log[pos:])

@@ -13,18 +13,18 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// action is a step that was understood. It runs on a goroutine of its own and
-// returns what it led to, in words; nothing if that is not worth a word.
+// action is a parsed step. It runs on its own goroutine and returns its outcome, which is empty for
+// plain success.
 type action func(*World) string
 
-// verb is a kind of step. Its usage is its documentation: capital letters stand
-// for words of the caller, brackets for what may be left out.
+// verb is a kind of step. In its usage, capital letters mark arguments and brackets mark optional
+// parts.
 type verb struct {
 	usage string
 	read  func(*args) action
 }
 
-// verbs is everything that a step can be.
+// verbs returns all verbs by name.
 func verbs() map[string]verb {
 	all := clientVerbs()
 	maps.Copy(all, topicVerbs())
@@ -32,8 +32,8 @@ func verbs() map[string]verb {
 	return all
 }
 
-// understand finds the verb that the first words name, and has it read the others.
-func understand(words []string) (action, error) {
+// parseAction looks up the verb in the first word and parses its arguments.
+func parseAction(words []string) (action, error) {
 	if len(words) == 0 {
 		return nil, errors.New("there is no verb")
 	}
@@ -48,12 +48,12 @@ func understand(words []string) (action, error) {
 		a.err = fmt.Errorf("%q is left over", strings.Join(a.words, " "))
 	}
 	if a.err != nil {
-		return nil, fmt.Errorf("%w; say: %s", a.err, v.usage)
+		return nil, fmt.Errorf("%w; usage: %s", a.err, v.usage)
 	}
 	return act, nil
 }
 
-// args are the words behind a verb. The first error stays.
+// args holds the words after a verb and the first parse error.
 type args struct {
 	words []string
 	err   error
@@ -76,7 +76,7 @@ func (a *args) word(what string) string {
 	return w
 }
 
-// maybe takes the next word if it is this one.
+// maybe consumes the next word if it equals word.
 func (a *args) maybe(word string) bool {
 	if len(a.words) == 0 || a.words[0] != word {
 		return false
@@ -89,7 +89,7 @@ func (a *args) number(what string) int64 {
 	w := a.word(what)
 	n, err := strconv.ParseInt(w, 10, 64)
 	if w != "" && err != nil {
-		a.fail("%s is %q and no number", what, w)
+		a.fail("%s must be a number, not %q", what, w)
 	}
 	return n
 }
@@ -98,13 +98,13 @@ func (a *args) duration(what string) time.Duration {
 	w := a.word(what)
 	d, err := time.ParseDuration(w)
 	if w != "" && err != nil {
-		a.fail("%s is %q and not like 5s", what, w)
+		a.fail("%s must be a duration such as 5s, not %q", what, w)
 	}
 	return d
 }
 
-// option takes a number that has its name before it, wherever among the words that
-// are left; else it is otherwise.
+// option consumes "name NUMBER" anywhere in the remaining words. It returns otherwise if name is
+// absent.
 func (a *args) option(name string, otherwise int64) int64 {
 	i := slices.Index(a.words, name)
 	if i < 0 {
@@ -119,7 +119,7 @@ func (a *args) option(name string, otherwise int64) int64 {
 	return n
 }
 
-// partition takes a topic's name, with the index behind a slash if it is not 0.
+// partition consumes TOPIC or TOPIC/INDEX. The index defaults to 0.
 func (a *args) partition() tiers.TopicPartition {
 	name, index, ok := strings.Cut(a.word("the topic"), "/")
 	tp := tiers.TopicPartition{Topic: name}
@@ -128,13 +128,13 @@ func (a *args) partition() tiers.TopicPartition {
 	}
 	n, err := strconv.ParseInt(index, 10, 32)
 	if err != nil {
-		a.fail("partition %q is no number", index)
+		a.fail("partition %q is not a number", index)
 	}
 	tp.Partition = int32(n)
 	return tp
 }
 
-// settings take the rest: KEY=VALUE.
+// settings consumes the remaining words as KEY=VALUE pairs.
 func (a *args) settings() map[string]*string {
 	out := map[string]*string{}
 	for _, w := range a.words {

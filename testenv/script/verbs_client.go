@@ -7,7 +7,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// clientVerbs are what Kafka clients do, over the wire.
+// clientVerbs returns the steps that act as clients.
 func clientVerbs() map[string]verb {
 	return map[string]verb{
 		"append": {"append TOPIC COUNT [producer ID] [seq N]", func(a *args) action {
@@ -44,15 +44,15 @@ func clientVerbs() map[string]verb {
 		"commit": {"commit GROUP TOPIC OFFSET [epoch E]", func(a *args) action {
 			group, tp := a.word("the group"), a.partition()
 			p := position{tiers.Offset(a.number("the offset")), tiers.LeaderEpoch(a.option("epoch", -1))}
-			return func(w *World) string { return inWords(w.commit(group, tp, p)) }
+			return func(w *World) string { return errorText(w.commit(group, tp, p)) }
 		}},
 		"committed": {"committed GROUP TOPIC", func(a *args) action {
 			group, tp := a.word("the group"), a.partition()
-			return func(w *World) string { return answer(w.committed(group, tp)) }
+			return func(w *World) string { return formatResult(w.committed(group, tp)) }
 		}},
 		"end": {"end TOPIC EPOCH", func(a *args) action {
 			tp, e := a.partition(), tiers.LeaderEpoch(a.number("the epoch"))
-			return func(w *World) string { return answer(w.epochEnd(tp, e)) }
+			return func(w *World) string { return formatResult(w.epochEnd(tp, e)) }
 		}},
 		"trim": {"trim TOPIC OFFSET", func(a *args) action {
 			tp, to := a.partition(), a.number("the offset")
@@ -61,10 +61,10 @@ func clientVerbs() map[string]verb {
 	}
 }
 
-// answer writes what came, or why nothing did.
-func answer(v fmt.Stringer, err error) string {
+// formatResult formats v, or err if there is one.
+func formatResult(v fmt.Stringer, err error) string {
 	if err != nil {
-		return inWords(err)
+		return errorText(err)
 	}
 	return v.String()
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// topicVerbs are what operators do with topics, and look at.
+// topicVerbs returns the steps that change or inspect topics.
 func topicVerbs() map[string]verb {
 	return map[string]verb{
 		"topic": {"topic NAME [partitions N] [KEY=VALUE...]", func(a *args) action {
@@ -43,7 +43,7 @@ func topicVerbs() map[string]verb {
 		"retain": {"retain TOPIC", func(a *args) action {
 			tp := a.partition()
 			return func(w *World) string {
-				return w.by(func(ctx context.Context, b *broker.Broker) error { return b.Retain(ctx, tp.Topic, tp.Partition) })
+				return w.withBroker(func(ctx context.Context, b *broker.Broker) error { return b.Retain(ctx, tp.Topic, tp.Partition) })
 			}
 		}},
 		"log": {"log TOPIC", func(a *args) action {
@@ -57,7 +57,7 @@ func topicVerbs() map[string]verb {
 		"lost": {"lost TOPIC OFFSET", func(a *args) action {
 			tp, at := a.partition(), tiers.Offset(a.number("the offset"))
 			return func(w *World) string {
-				w.truth.lose(w.history(tp), at)
+				w.ledger.lose(w.history(tp), at)
 				return ""
 			}
 		}},

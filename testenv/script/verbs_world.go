@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// worldVerbs are what happens to the node, and around it.
+// worldVerbs returns the steps that control the node, the clock and faults.
 func worldVerbs() map[string]verb {
 	return map[string]verb{
 		"hold": {"hold POINT [TOPIC]", func(a *args) action {
@@ -25,7 +25,7 @@ func worldVerbs() map[string]verb {
 		"fail": {"fail POINT [TIMES]", func(a *args) action {
 			point, times := a.word("the point"), int64(1)
 			if len(a.words) > 0 {
-				times = a.number("how often")
+				times = a.number("the count")
 			}
 			return func(w *World) string { return w.fail(point, int(times)) }
 		}},
@@ -41,7 +41,7 @@ func worldVerbs() map[string]verb {
 		}},
 		"power": {"power cut", func(a *args) action {
 			if !a.maybe("cut") {
-				a.fail("what of it?")
+				a.fail("the word cut is missing")
 			}
 			return func(w *World) string { return w.crash((*mem.FS).SyncedCopy) }
 		}},
@@ -53,18 +53,18 @@ func worldVerbs() map[string]verb {
 		"rebuild": {"rebuild", func(*args) action { return (*World).rebuild }},
 		"damage": {"damage TOPIC OFFSET", func(a *args) action {
 			tp, at := a.partition(), tiers.Offset(a.number("the offset"))
-			return func(w *World) string { return w.damage(tp, at) }
+			return func(w *World) string { return w.corrupt(tp, at) }
 		}},
 		"sweep": {"sweep [all]", func(a *args) action {
 			r := broker.SweepRequest{All: a.maybe("all")}
 			return func(w *World) string {
-				return w.by(func(ctx context.Context, b *broker.Broker) error {
+				return w.withBroker(func(ctx context.Context, b *broker.Broker) error {
 					_, err := b.Sweep(ctx, r)
 					return err
 				})
 			}
 		}},
-		"folders": {"folders", func(*args) action { return (*World).folders }},
+		"folders": {"folders", func(*args) action { return (*World).dirs }},
 		"objects": {"objects", func(*args) action { return (*World).objects }},
 	}
 }

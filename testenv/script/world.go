@@ -24,16 +24,16 @@ type World struct {
 	t       *testing.T
 	net     *network
 	machine *machine
-	tasks   []*task // that have a name and have not ended
+	tasks   []*task // named steps that are still blocked
 	holds   []*hold
-	fails   []*hold // points where something is to fail
-	truth   *ledger
-	log     *journal
-	passing time.Duration     // that a step wants to go by
-	members map[string]member // of groups, by group
+	fails   []*hold // points with an injected failure
+	ledger  *ledger
+	log     *logBuffer
+	passing time.Duration     // clock advance that the current step requested
+	members map[string]member // by group
 }
 
-// machine is a disk, the bucket as it was with it, and the node that runs there.
+// machine is a node with its disk and the matching state of the bucket.
 type machine struct {
 	disk   *mem.FS
 	files  *fsys.Faulty // disk, as the node sees it
@@ -46,10 +46,10 @@ func newMachine(disk *mem.FS, bucket *memory.Bucket) *machine {
 	return &machine{disk: disk, files: fsys.NewFaulty(disk), bucket: bucket, jobs: testenv.NewScheduler()}
 }
 
-// newWorld returns a world whose node serves. It ends with the test.
+// newWorld returns a World with a running node, which stops when the test ends.
 func newWorld(t *testing.T) *World {
 	t.Helper()
-	w := &World{t: t, net: newNetwork(), machine: newMachine(mem.New(), memory.New()), truth: newLedger(), log: &journal{}, members: map[string]member{}}
+	w := &World{t: t, net: newNetwork(), machine: newMachine(mem.New(), memory.New()), ledger: newLedger(), log: &logBuffer{}, members: map[string]member{}}
 	t.Cleanup(func() { w.end(w.machine) })
 	if got := w.start(); got != "" {
 		t.Fatalf("the first start: %s", got)
@@ -60,40 +60,40 @@ func newWorld(t *testing.T) *World {
 func (w *World) start() string {
 	m := w.machine
 	if m.node != nil {
-		w.truth.wrong("the node runs")
+		w.ledger.wrong("the node is already running")
 		return ""
 	}
 	log := hclog.New(&hclog.LoggerOptions{Output: w.log, Level: hclog.Info, TimeFormat: time.TimeOnly})
 	n, err := gateway.Start(w.t.Context(), testenv.Config(), gateway.Deps{FS: m.files, Bucket: m.bucket, Scheduler: m.jobs, Log: log, Bind: w.net.bind})
 	if err != nil {
-		return inWords(err)
+		return errorText(err)
 	}
 	m.node = n
 	return ""
 }
 
-// stop is what SIGTERM does.
+// stop shuts the node down gracefully, as SIGTERM does.
 func (w *World) stop() string {
 	m := w.machine
 	if m.node == nil {
-		w.truth.wrong("the node is down")
+		w.ledger.wrong("the node is down")
 		return ""
 	}
 	err := m.node.Stop(context.WithoutCancel(w.t.Context()))
 	m.node = nil
-	return inWords(err)
+	return errorText(err)
 }
 
-// crash ends the node where it is. What left says is on the disk afterwards, and
-// the bucket is that of the same moment. Nobody gets an answer any more.
+// crash kills the node. left returns the data that survives on disk, and the bucket is copied at
+// the same moment. Requests in flight get no response.
 func (w *World) crash(left func(*mem.FS) *mem.FS) string {
 	old := w.machine
 	if old.node == nil {
-		w.truth.wrong("the node is down")
+		w.ledger.wrong("the node is down")
 		return ""
 	}
 	for _, h := range slices.Concat(w.holds, w.fails) {
-		w.needed(h)
+		w.requireHit(h)
 	}
 	w.fails = nil
 	var disk *mem.FS
@@ -107,17 +107,17 @@ func (w *World) crash(left func(*mem.FS) *mem.FS) string {
 	return ""
 }
 
-// rebuild loses the disk and brings the cluster back from the bucket alone.
+// rebuild discards the disk and restores the cluster from the bucket.
 func (w *World) rebuild() string {
 	if w.machine.node != nil {
 		w.crash(func(*mem.FS) *mem.FS { return mem.New() })
 	}
 	m := w.machine
 	_, err := gateway.Rebuild(w.t.Context(), testenv.Config(), gateway.RebuildDeps{FS: m.files, Bucket: m.bucket, Log: hclog.NewNullLogger(), Now: time.Now})
-	return inWords(err)
+	return errorText(err)
 }
 
-// end has a node stop whose disk and bucket are of no interest any more.
+// end stops a node whose disk and bucket are no longer needed.
 func (w *World) end(m *machine) {
 	for _, h := range w.holds {
 		h.release()
@@ -132,19 +132,19 @@ func (w *World) end(m *machine) {
 	}
 }
 
-// journal is what nodes log, for who looks for the reason of a failure.
-type journal struct {
+// logBuffer collects the node's log, which is printed if the scene fails.
+type logBuffer struct {
 	mu  sync.Mutex
 	out bytes.Buffer
 }
 
-func (j *journal) Write(p []byte) (int, error) {
+func (j *logBuffer) Write(p []byte) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.out.Write(p)
 }
 
-func (j *journal) String() string {
+func (j *logBuffer) String() string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return strings.TrimSpace(j.out.String())

@@ -5,11 +5,11 @@
 // It checks that:
 //
 //   - an acknowledged record at or above the log start is read back, unchanged,
-//     at its offset, until the disk is lost before it was copied;
-//   - an offset never names two records, and a record never has two offsets;
+//     at its offset, unless the disk was lost before it was uploaded;
+//   - an offset never holds two records, and a record never has two offsets;
 //   - the log start is never below the offset that DeleteRecords returned, and never
-//     above what the settings since have allowed;
-//   - look-ups by time and the special offsets agree with what can be read;
+//     above what retention settings have allowed;
+//   - ListOffsets results agree with the readable records;
 //   - at the end the bucket holds the objects of the live segments, and
 //     no others.
 //

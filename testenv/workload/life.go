@@ -24,23 +24,23 @@ import (
 const (
 	topic      = "log"
 	partitions = 3
-	// overhead is more than a batch of one record takes besides its value.
+	// overhead is an upper bound on the size of a one-record batch, excluding the value.
 	overhead = 160
 )
 
 // Life is one randomized run of a node and its model.
 type Life struct {
-	t      testing.TB
-	seed   uint64
-	rng    *rand.Rand
-	node   *testenv.Node
-	cl     *kgo.Client
-	ahead  atomic.Int64 // nanoseconds that the node's clock is ahead of the machine's
-	parts  [partitions]*partition
-	set    map[string]string // settings of the topic
-	faulty bool
-	values int
-	steps  []string
+	t           testing.TB
+	seed        uint64
+	rng         *rand.Rand
+	node        *testenv.Node
+	cl          *kgo.Client
+	clockOffset atomic.Int64 // nanoseconds that the node's clock is ahead of the machine's
+	parts       [partitions]*partition
+	set         map[string]string // settings of the topic
+	faulty      bool
+	values      int
+	steps       []string
 }
 
 // Begin starts a node on an empty disk and an empty bucket.
@@ -57,7 +57,7 @@ func Begin(t testing.TB, seed uint64) *Life {
 	first := map[string]string{"segment.bytes": "2000", "file.delete.delay.ms": "0", "retention.ms": "-1", "message.timestamp.after.max.ms": "9223372036854775807"}
 	n.CreateTopic(topic, partitions, first)
 	maps.Copy(l.set, first)
-	l.take(n)
+	l.use(n)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("seed %d, the steps were:\n%s", seed, strings.Join(l.steps, "\n"))
@@ -66,10 +66,10 @@ func Begin(t testing.TB, seed uint64) *Life {
 	return l
 }
 
-func (l *Life) now() time.Time { return time.Now().Add(time.Duration(l.ahead.Load())) }
+func (l *Life) now() time.Time { return time.Now().Add(time.Duration(l.clockOffset.Load())) }
 
-// take makes n the node that lives on.
-func (l *Life) take(n *testenv.Node) {
+// use makes n the current node and connects a client to it.
+func (l *Life) use(n *testenv.Node) {
 	if l.cl != nil {
 		l.cl.Close()
 	}
@@ -89,7 +89,7 @@ func (l *Life) client(n *testenv.Node, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// step is one kind of thing that happens.
+// step is a kind of random operation.
 type step struct {
 	name   string
 	weight int
@@ -108,7 +108,7 @@ func steps() []step {
 		{"time passes", 6, (*Life).wait},
 		{"faults", 4, (*Life).faults},
 		{"read", 6, (*Life).read},
-		{"look up", 4, (*Life).lookUp},
+		{"look up", 4, (*Life).listOffsets},
 		{"power cut", 3, (*Life).powerCut},
 		{"power cut under load", 3, (*Life).powerCutUnderLoad},
 		{"kill", 3, (*Life).kill},
@@ -143,8 +143,8 @@ func (l *Life) act(i int, s step) {
 	l.must(s.name, s.do(l))
 }
 
-// say adds to the last step what it is about.
-func (l *Life) say(format string, args ...any) {
+// annotate appends details to the last step's description.
+func (l *Life) annotate(format string, args ...any) {
 	l.steps[len(l.steps)-1] += " " + fmt.Sprintf(format, args...)
 }
 
@@ -155,7 +155,7 @@ func (l *Life) must(what string, err error) {
 	}
 }
 
-// allow notes how far retention may have gone under the settings of now.
+// allow raises each partition's highest permitted log start to what the current settings allow.
 func (l *Life) allow() {
 	limit := func(name string) int64 {
 		n, err := strconv.ParseInt(l.set[name], 10, 64)
@@ -178,7 +178,7 @@ func (l *Life) pick() (int32, *partition) {
 	return int32(i), l.parts[i]
 }
 
-// fresh is a record that was never sent before.
+// fresh returns a record with a unique value.
 func (l *Life) fresh(i int32) *kgo.Record {
 	l.values++
 	value := fmt.Sprintf("%d/%d %s", i, l.values, strings.Repeat("x", l.rng.IntN(300)))
@@ -201,14 +201,14 @@ func (l *Life) produce() error {
 	defer cancel()
 	i, p := l.pick()
 	n := 1 + l.rng.IntN(12)
-	l.say("%d records to %d", n, i)
+	l.annotate("%d records to %d", n, i)
 	for range n {
 		r := l.fresh(i)
 		e := l.entry(r)
 		if err := l.cl.ProduceSync(ctx, r).FirstErr(); err != nil {
 			return err
 		}
-		if err := p.settle(r.Offset, e); err != nil {
+		if err := p.place(r.Offset, e); err != nil {
 			return err
 		}
 	}
@@ -230,11 +230,10 @@ func (l *Life) copy() error {
 	return l.unlessFaulty(err)
 }
 
-// unlessFaulty forgives what a fault of the bucket, or a pause of the copies,
-// explains.
+// unlessFaulty ignores err while bucket faults are injected or uploads are disabled.
 func (l *Life) unlessFaulty(err error) error {
 	if err != nil && (l.faulty || l.set["remote.log.copy.disable"] == "true" || l.set["remote.storage.enable"] == "false") {
-		l.say("(%v)", err)
+		l.annotate("(%v)", err)
 		return nil
 	}
 	return err
@@ -256,23 +255,23 @@ func (l *Life) trim() error {
 		to = l.rng.Int64N(p.end() + 1)
 	}
 	start, err := l.deleteRecords(ctx, i, to)
-	l.say("%d to %d: %d", i, to, start)
+	l.annotate("%d to %d: %d", i, to, start)
 	if err != nil {
-		p.may = max(p.may, to) // it may have happened
+		p.maxStart = max(p.maxStart, to) // the request may have been applied
 		if to < 0 {
-			p.may = max(p.may, p.end())
+			p.maxStart = max(p.maxStart, p.end())
 		}
 		return l.unlessFaulty(err)
 	}
 	if start < to || to < 0 && start < p.end() {
 		return fmt.Errorf("trimmed to %d, the log starts at %d", to, start)
 	}
-	p.trimmed, p.may = max(p.trimmed, start), max(p.may, to)
+	p.trimmed, p.maxStart = max(p.trimmed, start), max(p.maxStart, to)
 	if to < 0 {
-		p.may = max(p.may, start)
+		p.maxStart = max(p.maxStart, start)
 	}
-	if start > p.may {
-		return fmt.Errorf("the log starts at %d, at most %d is right", start, p.may)
+	if start > p.maxStart {
+		return fmt.Errorf("the log starts at %d, expected at most %d", start, p.maxStart)
 	}
 	return nil
 }
@@ -300,7 +299,7 @@ func (l *Life) settings() error {
 	for name, v := range next {
 		if v != "" && v != l.set[name] {
 			changes[name] = &v
-			l.say("%s=%s", name, v)
+			l.annotate("%s=%s", name, v)
 		}
 	}
 	if len(changes) == 0 {
@@ -310,7 +309,7 @@ func (l *Life) settings() error {
 	defer cancel()
 	err := l.node.Admin().AlterConfigs(ctx, topic, changes)
 	for name, v := range changes {
-		if err == nil || strings.HasPrefix(name, "retention.") { // it may hold from now on
+		if err == nil || strings.HasPrefix(name, "retention.") { // a failed request may have been applied
 			l.set[name] = *v
 		}
 	}
@@ -318,40 +317,40 @@ func (l *Life) settings() error {
 	return l.unlessFaulty(err)
 }
 
-// switchRemote switches remote storage off, with all that only the bucket holds, or
-// on again.
+// switchRemote toggles remote storage. Disabling it deletes the records that are only in the
+// bucket.
 func (l *Life) switchRemote() error {
-	on, forget := l.set["remote.storage.enable"] == "false", "true"
+	on, deleteOnDisable := l.set["remote.storage.enable"] == "false", "true"
 	enable := strconv.FormatBool(on)
-	l.say("%s", enable)
+	l.annotate("%s", enable)
 	ctx, cancel := l.node.Context()
 	defer cancel()
-	if !on { // the log may start where the disk does from now on
+	if !on { // the log start may advance to the local log start
 		for i, p := range l.parts {
 			local, err := l.offset(ctx, int32(i), -4)
 			if err != nil {
 				return err
 			}
-			p.may = max(p.may, local)
+			p.maxStart = max(p.maxStart, local)
 		}
 	}
-	err := l.node.Admin().AlterConfigs(ctx, topic, map[string]*string{"remote.storage.enable": &enable, "remote.log.delete.on.disable": &forget})
+	err := l.node.Admin().AlterConfigs(ctx, topic, map[string]*string{"remote.storage.enable": &enable, "remote.log.delete.on.disable": &deleteOnDisable})
 	if err == nil {
 		l.set["remote.storage.enable"] = enable
 	}
 	if err == nil && !on {
-		for i, p := range l.parts { // a copy may have ended, and its segment left the disk, in between
+		for i, p := range l.parts { // a segment may have been uploaded and evicted meanwhile
 			local, err := l.offset(ctx, int32(i), -4)
 			if err != nil {
 				return err
 			}
-			p.may = max(p.may, local)
+			p.maxStart = max(p.maxStart, local)
 		}
 	}
 	return l.unlessFaulty(err)
 }
 
-// narrow keeps the local limits within the total ones, as must be.
+// narrow keeps the local retention limits within the total ones, as the node requires.
 func narrow(set map[string]string) {
 	for _, name := range []string{"bytes", "ms"} {
 		total, terr := strconv.ParseInt(set["retention."+name], 10, 64)
@@ -364,8 +363,8 @@ func narrow(set map[string]string) {
 
 func (l *Life) wait() error {
 	d := time.Duration(1+l.rng.IntN(3*3600)) * time.Second
-	l.say("%s", d)
-	l.ahead.Add(int64(d))
+	l.annotate("%s", d)
+	l.clockOffset.Add(int64(d))
 	l.allow()
 	return nil
 }
@@ -374,7 +373,7 @@ func (l *Life) faults() error {
 	if l.faulty {
 		l.node.Bucket.Clear()
 		l.faulty = false
-		l.say("end")
+		l.annotate("end")
 		return nil
 	}
 	l.faulty = true
@@ -390,20 +389,20 @@ func (l *Life) faults() error {
 	for range 1 + l.rng.IntN(3) {
 		f := kinds[l.rng.IntN(len(kinds))]
 		f.Key, f.Skip, f.Times = "topics/", l.rng.IntN(4), 1+l.rng.IntN(4)
-		l.say("%s %v", f.Ops, f.Err)
+		l.annotate("%s %v", f.Ops, f.Err)
 		l.node.Bucket.Add(f)
 	}
 	return nil
 }
 
 func (l *Life) powerCut() error {
-	l.take(l.node.Reopen(l.rng.Uint64()))
+	l.use(l.node.Reopen(l.rng.Uint64()))
 	l.faulty = false
 	return nil
 }
 
 func (l *Life) kill() error {
-	l.take(l.node.Kill())
+	l.use(l.node.Kill())
 	l.faulty = false
 	return nil
 }
@@ -413,7 +412,7 @@ func (l *Life) restart() error {
 	l.faulty = false
 	l.node.Config.CacheBytes = 1 << (20 + l.rng.IntN(4))
 	l.node.Config.CopyWorkers = int64(1 + l.rng.IntN(4))
-	l.take(l.node.Restart())
+	l.use(l.node.Restart())
 	return nil
 }
 
@@ -433,7 +432,7 @@ func (l *Life) powerCutUnderLoad() error {
 		for range 40 {
 			r := l.fresh(i)
 			batch = append(batch, r)
-			l.parts[i].unsure[string(r.Value)] = l.entry(r)
+			l.parts[i].unacknowledged[string(r.Value)] = l.entry(r)
 		}
 		wg.Go(func() {
 			for _, r := range batch {
@@ -450,7 +449,7 @@ func (l *Life) powerCutUnderLoad() error {
 	for range 3 + l.rng.IntN(60) {
 		<-enough
 	}
-	// What is acknowledged now must be on the disk as it is after this moment.
+	// Every record acknowledged so far must survive the power cut that follows.
 	mu.Lock()
 	sure := acked
 	mu.Unlock()
@@ -459,16 +458,16 @@ func (l *Life) powerCutUnderLoad() error {
 	wg.Wait()
 	cl.Close()
 	l.faulty = false
-	l.take(next)
+	l.use(next)
 	rctx, rcancel := l.node.Context()
 	defer rcancel()
 	for i := range int32(partitions) {
 		if err := l.readRange(rctx, i, l.parts[i], l.parts[i].end(), -1); err != nil {
 			return err
 		}
-		l.parts[i].forget()
+		l.parts[i].deleteOnDisable()
 		for _, a := range sure[i] {
-			if at, ok := l.parts[i].spent[a.value]; (!ok || at != a.offset) && a.offset >= l.parts[i].trimmed {
+			if at, ok := l.parts[i].offsetOf[a.value]; (!ok || at != a.offset) && a.offset >= l.parts[i].trimmed {
 				return fmt.Errorf("partition %d: %q was acknowledged at %d and is at %d, %v after the power cut", i, a.value, a.offset, at, ok)
 			}
 		}

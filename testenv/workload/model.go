@@ -9,29 +9,29 @@ import (
 type record struct {
 	value string
 	ts    int64     // milliseconds since 1970
-	at    time.Time // of its append
-	size  int64     // no batch of it is larger
+	at    time.Time // time of the append
+	size  int64     // upper bound on its batch size
 }
 
-// partition is what must be true of one partition.
+// partition is the expected state of one partition.
 type partition struct {
-	records []record            // by offset: acknowledged, or seen by a reader
-	unsure  map[string]record   // sent, and nobody knows what became of them
-	spent   map[string]int64    // every value that is or was in the log, with its offset
-	trimmed int64               // the highest answer of a DeleteRecords
-	start   int64               // the highest log start that was seen
-	may     int64               // the log start may be as high as this
-	lost    map[string]struct{} // gone with a disk before they were copied
+	records        []record            // by offset: acknowledged, or seen by a reader
+	unacknowledged map[string]record   // sent, with an unknown outcome
+	offsetOf       map[string]int64    // every value that is or was in the log, with its offset
+	trimmed        int64               // the highest log start that DeleteRecords returned
+	start          int64               // the highest log start that was seen
+	maxStart       int64               // the log start may be as high as this
+	lost           map[string]struct{} // lost with a disk before they were uploaded
 }
 
 func newPartition() *partition {
-	return &partition{unsure: map[string]record{}, spent: map[string]int64{}, lost: map[string]struct{}{}}
+	return &partition{unacknowledged: map[string]record{}, offsetOf: map[string]int64{}, lost: map[string]struct{}{}}
 }
 
 func (p *partition) end() int64 { return int64(len(p.records)) }
 
-// settle puts a record at an offset: it was acknowledged there, or read there.
-func (p *partition) settle(offset int64, r record) error {
+// place records that r was acknowledged or read at an offset.
+func (p *partition) place(offset int64, r record) error {
 	if offset < p.end() {
 		if have := p.records[offset]; have.value != r.value {
 			return fmt.Errorf("offset %d named %q and now names %q", offset, have.value, r.value)
@@ -41,18 +41,18 @@ func (p *partition) settle(offset int64, r record) error {
 	if offset > p.end() {
 		return fmt.Errorf("offset %d comes after %d: there is a hole", offset, p.end())
 	}
-	if at, twice := p.spent[r.value]; twice {
+	if at, twice := p.offsetOf[r.value]; twice {
 		return fmt.Errorf("%q is at offset %d and at %d", r.value, at, offset)
 	}
 	if _, gone := p.lost[r.value]; gone {
 		return fmt.Errorf("%q was gone with the disk and is back at offset %d", r.value, offset)
 	}
-	delete(p.unsure, r.value)
-	p.records, p.spent[r.value] = append(p.records, r), offset
+	delete(p.unacknowledged, r.value)
+	p.records, p.offsetOf[r.value] = append(p.records, r), offset
 	return nil
 }
 
-// seen compares a record that a reader got.
+// seen checks a consumed record.
 func (p *partition) seen(offset int64, value string, ts int64) error {
 	if offset < p.end() {
 		want := p.records[offset]
@@ -61,46 +61,45 @@ func (p *partition) seen(offset int64, value string, ts int64) error {
 		}
 		return nil
 	}
-	r, sent := p.unsure[value]
+	r, sent := p.unacknowledged[value]
 	if !sent {
-		return fmt.Errorf("offset %d holds %q, which nobody sent there", offset, value)
+		return fmt.Errorf("offset %d holds %q, which was never produced to this partition", offset, value)
 	}
 	if r.ts != ts {
 		return fmt.Errorf("offset %d has time %d, sent was %d", offset, ts, r.ts)
 	}
-	return p.settle(offset, r)
+	return p.place(offset, r)
 }
 
-// cut is what a lost disk does to a log that was rebuilt up to end.
+// cut adjusts the model to a log that was rebuilt up to end after a disk loss.
 func (p *partition) cut(end int64) {
 	for p.end() > end {
 		last := p.records[p.end()-1]
 		p.records = p.records[:p.end()-1]
-		delete(p.spent, last.value)
+		delete(p.offsetOf, last.value)
 		p.lost[last.value] = struct{}{}
 	}
 	for p.end() < end { // trimmed beyond what was copied
 		p.records = append(p.records, record{})
 	}
-	p.forget()
+	p.dropUnacknowledged()
 }
 
-// forget gives up what was sent and is not in the log.
-func (p *partition) forget() {
-	for v := range p.unsure {
+// dropUnacknowledged marks the records that were sent but are not in the log as lost.
+func (p *partition) dropUnacknowledged() {
+	for v := range p.unacknowledged {
 		p.lost[v] = struct{}{}
 	}
-	clear(p.unsure)
+	clear(p.unacknowledged)
 }
 
-// limits are the settings that let the log start move by itself. Negative is
-// none.
+// limits are the retention settings. A negative value means no limit.
 type limits struct {
 	bytes int64
 	age   time.Duration
 }
 
-// allow moves up how far retention may have gone under these settings by now.
+// allow raises maxStart to what retention may have deleted by now.
 func (p *partition) allow(l limits, now time.Time) {
 	if l.bytes >= 0 {
 		var rest int64
@@ -110,16 +109,16 @@ func (p *partition) allow(l limits, now time.Time) {
 			rest += p.records[start].size
 		}
 		if rest >= l.bytes {
-			p.may = max(p.may, start)
+			p.maxStart = max(p.maxStart, start)
 		}
 	}
 	if l.age >= 0 {
-		p.may = max(p.may, p.expired(l.age, now))
+		p.maxStart = max(p.maxStart, p.expired(l.age, now))
 	}
 }
 
-// expired is the end of the run of records that are older than age. Where a segment
-// has one from the future, all of it may count by the time of its last append.
+// expired returns the end of the prefix of records that are older than age. A record with a future
+// timestamp counts by its append time, because its segment may.
 func (p *partition) expired(age time.Duration, now time.Time) int64 {
 	for i, r := range p.records {
 		t := time.UnixMilli(r.ts)

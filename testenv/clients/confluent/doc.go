@@ -1,4 +1,4 @@
-// Package confluent is a module of its own for confluent-kafka-go, which needs a C
-// compiler and brings its librdkafka along. Its test talks to the broker that
-// STRANDLINE_TEST_BROKER names; testenv/clients starts one and runs it.
+// Package confluent tests confluent-kafka-go. It is a separate module because that client bundles
+// librdkafka and needs a C compiler. The test connects to STRANDLINE_TEST_BROKER; testenv/clients
+// starts a broker and runs the test.
 package confluent

@@ -1,5 +1,4 @@
-// Package golang is a module of its own for Kafka clients in Go that are not the
-// product's, so that go.mod of the product stays small. Its tests talk to the
-// broker that STRANDLINE_TEST_BROKER names; testenv/clients starts one and runs
-// them, and also runs the suites that franz-go and sarama ship in their modules.
+// Package golang tests third-party Go clients. It is a separate module to keep them out of the
+// product's go.mod. The tests connect to STRANDLINE_TEST_BROKER; testenv/clients starts a broker
+// and runs them, along with the test suites of franz-go and sarama.
 package golang

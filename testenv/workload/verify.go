@@ -27,11 +27,11 @@ func (l *Life) readAll(i int32, p *partition) error {
 	if err != nil {
 		return err
 	}
-	l.say("%d from %d", i, start)
+	l.annotate("%d from %d", i, start)
 	return l.readRange(ctx, i, p, start, -1)
 }
 
-// start asks where the log starts, and holds the answer against what may be.
+// start returns the log start offset and checks it against the model.
 func (l *Life) start(ctx context.Context, i int32, p *partition) (int64, error) {
 	start, err := l.offset(ctx, i, -2)
 	switch {
@@ -41,14 +41,14 @@ func (l *Life) start(ctx context.Context, i int32, p *partition) (int64, error) 
 		return start, fmt.Errorf("partition %d starts at %d, it was trimmed to %d", i, start, p.trimmed)
 	case start < p.start:
 		return start, fmt.Errorf("partition %d starts at %d, it started at %d before", i, start, p.start)
-	case start > p.may:
-		return start, fmt.Errorf("partition %d starts at %d, at most %d is right", i, start, p.may)
+	case start > p.maxStart:
+		return start, fmt.Errorf("partition %d starts at %d, expected at most %d", i, start, p.maxStart)
 	}
 	p.start = start
 	return start, nil
 }
 
-// pause waits a moment for the node to go on.
+// pause waits briefly before a retry.
 func pause(ctx context.Context) {
 	select {
 	case <-time.After(5 * time.Millisecond):
@@ -56,7 +56,7 @@ func pause(ctx context.Context) {
 	}
 }
 
-// offset asks ListOffsets.
+// offset sends ListOffsets and retries retriable errors.
 func (l *Life) offset(ctx context.Context, i int32, ts int64) (int64, error) {
 	for ; ; pause(ctx) {
 		req := kmsg.NewPtrListOffsetsRequest()
@@ -77,9 +77,9 @@ func (l *Life) offset(ctx context.Context, i int32, ts int64) (int64, error) {
 	}
 }
 
-// readRange consumes [from, upTo) and holds each record against the model. upTo
-// -1 is the end of the log, which must not be below the model's. A log start that
-// moves meanwhile is right as far as the settings allow it.
+// readRange consumes [from, upTo) and checks each record against the model. An upTo of -1 means the
+// log end offset, which must not be below the model's. The log start may advance meanwhile, as far
+// as the settings allow.
 func (l *Life) readRange(ctx context.Context, i int32, p *partition, from, upTo int64) error {
 	if upTo < 0 {
 		end, err := l.offset(ctx, i, -1)
@@ -87,7 +87,7 @@ func (l *Life) readRange(ctx context.Context, i int32, p *partition, from, upTo 
 			return err
 		}
 		if end < p.end() {
-			return fmt.Errorf("partition %d ends at %d, acknowledged were %d", i, end, p.end())
+			return fmt.Errorf("partition %d ends at %d, but %d records were acknowledged", i, end, p.end())
 		}
 		upTo = end
 	}
@@ -100,7 +100,7 @@ func (l *Life) readRange(ctx context.Context, i int32, p *partition, from, upTo 
 	for next := from; next < upTo; {
 		fs := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
-			return fmt.Errorf("partition %d: offset %d of [%d,%d) does not come", i, next, from, upTo)
+			return fmt.Errorf("partition %d: offset %d of [%d,%d) was never returned", i, next, from, upTo)
 		}
 		for _, e := range fs.Errors() {
 			if errors.Is(e.Err, kerr.OffsetOutOfRange) {
@@ -127,8 +127,8 @@ func (l *Life) readRange(ctx context.Context, i int32, p *partition, from, upTo 
 	return nil
 }
 
-// lookUp asks for a time, and for the special offsets.
-func (l *Life) lookUp() error {
+// listOffsets checks ListOffsets for a timestamp and for the special offsets.
+func (l *Life) listOffsets() error {
 	ctx, cancel := l.node.Context()
 	defer cancel()
 	i, p := l.pick()
@@ -149,7 +149,7 @@ func (l *Life) lookUp() error {
 		return err
 	}
 	if got != p.firstAt(before, ts) && got != p.firstAt(after, ts) {
-		return fmt.Errorf("partition %d: the first record at %d or later is at %d, the answer is %d", i, ts, p.firstAt(after, ts), got)
+		return fmt.Errorf("partition %d: the first record at %d or later is at %d, but ListOffsets returned %d", i, ts, p.firstAt(after, ts), got)
 	}
 	return l.specials(ctx, i, p)
 }
@@ -202,7 +202,7 @@ func (l *Life) loseDisk() error {
 		}
 		copied[i] = tiered + 1
 	}
-	l.take(l.node.Rebuild())
+	l.use(l.node.Rebuild())
 	rctx, rcancel := l.node.Context()
 	defer rcancel()
 	for i, p := range l.parts {
@@ -213,22 +213,22 @@ func (l *Life) loseDisk() error {
 		if want := max(copied[i], p.trimmed); end < want {
 			return fmt.Errorf("partition %d ends at %d after the rebuild, the bucket had it up to %d", i, end, want)
 		}
-		l.say("%d:%d of %d", i, end, p.end())
+		l.annotate("%d:%d of %d", i, end, p.end())
 		if err := l.trimDeletedCopies(rctx, int32(i), p); err != nil {
 			return err
 		}
-		if end > p.end() && end > p.trimmed { // what nobody had seen yet came back
+		if end > p.end() && end > p.trimmed { // the rebuild restored unacknowledged records
 			if err := l.readRange(rctx, int32(i), p, p.end(), end); err != nil {
 				return err
 			}
 		}
 		p.cut(end)
-		p.may = min(p.may, end)
+		p.maxStart = min(p.maxStart, end)
 		if l.set["remote.storage.enable"] == "false" {
-			p.may = end // what was marked in the bucket goes
+			p.maxStart = end // segments marked for deletion are removed
 		}
 	}
-	if l.set["remote.storage.enable"] == "false" { // the rebuild has it on again, if the bucket had anything left
+	if l.set["remote.storage.enable"] == "false" { // the rebuild re-enables it if the bucket still had segments
 		return l.alter(rctx, map[string]string{"remote.storage.enable": "true"})
 	}
 	return nil
@@ -243,18 +243,17 @@ func (l *Life) trimDeletedCopies(ctx context.Context, i int32, p *partition) err
 	}
 	for _, d := range o.Damage() {
 		if _, switched := l.set["remote.storage.enable"]; !switched {
-			return fmt.Errorf("partition %d is damaged after the rebuild: %+v", i, d)
+			return fmt.Errorf("partition %d has unreadable offsets after the rebuild: %+v", i, d)
 		}
 		if _, err := o.DeleteRecords(ctx, d.End); err != nil {
 			return err
 		}
-		p.may = max(p.may, int64(d.End))
+		p.maxStart = max(p.maxStart, int64(d.End))
 	}
 	return nil
 }
 
-// finish ends all faults and limits, waits for the work to be done and looks at
-// everything.
+// finish removes all faults and limits, waits for background work and checks everything.
 func (l *Life) finish() error {
 	l.steps = append(l.steps, "end:")
 	l.node.Bucket.Clear()
@@ -275,8 +274,8 @@ func (l *Life) finish() error {
 			return err
 		}
 	}
-	// What a disk that was lost knew of the bucket is swept, a day later.
-	l.ahead.Add(int64(25 * time.Hour))
+	// Objects that only a lost disk referenced can be swept after a day.
+	l.clockOffset.Add(int64(25 * time.Hour))
 	if _, err := l.node.Admin().Sweep(ctx, false, true); err != nil {
 		return err
 	}
@@ -296,7 +295,7 @@ func (l *Life) alter(ctx context.Context, to map[string]string) error {
 	return l.node.Admin().AlterConfigs(ctx, topic, changes)
 }
 
-// copyAll has everything in the bucket that there is, and retention applied.
+// copyAll uploads every record and applies retention.
 func (l *Life) copyAll(ctx context.Context) error {
 	for i := range int32(partitions) {
 		if err := errors.Join(l.node.Admin().Roll(ctx, topic, i), l.node.Admin().Copy(ctx, topic, i, true), l.node.Admin().Retain(ctx, topic, i, true)); err != nil {
@@ -306,15 +305,14 @@ func (l *Life) copyAll(ctx context.Context) error {
 	return nil
 }
 
-// empty wants retention to work: first everything leaves the disk and is still read,
-// then everything goes.
+// empty checks retention: records stay readable after local eviction, and then all expire.
 func (l *Life) empty(ctx context.Context) error {
 	if err := errors.Join(l.alter(ctx, map[string]string{"local.retention.bytes": "0"}), l.copyAll(ctx)); err != nil {
 		return err
 	}
 	for i, p := range l.parts {
 		if local, err := l.offset(ctx, int32(i), -4); err != nil || local != p.end() {
-			return fmt.Errorf("partition %d is on disk from %d of %d, and nothing may be: %w", i, local, p.end(), err)
+			return fmt.Errorf("partition %d is on disk from %d of %d, but local retention should have evicted everything: %w", i, local, p.end(), err)
 		}
 		if err := l.readAll(int32(i), p); err != nil {
 			return err
@@ -325,7 +323,7 @@ func (l *Life) empty(ctx context.Context) error {
 	}
 	for i, p := range l.parts {
 		if start, err := l.start(ctx, int32(i), p); err != nil || start != p.end() {
-			return fmt.Errorf("partition %d starts at %d of %d, and nothing may be kept: %w", i, start, p.end(), err)
+			return fmt.Errorf("partition %d starts at %d of %d, but retention should have deleted everything: %w", i, start, p.end(), err)
 		}
 	}
 	if keys := l.node.Bucket.Keys("topics/"); len(keys) > 0 {
@@ -334,8 +332,7 @@ func (l *Life) empty(ctx context.Context) error {
 	return nil
 }
 
-// objects compares the bucket's keys with the segments that there are, once all
-// deletions have ended.
+// objects waits until deletions have finished and the bucket holds exactly the segments' objects.
 func (l *Life) objects(ctx context.Context) error {
 	for ; ; pause(ctx) {
 		var named []string
@@ -358,7 +355,7 @@ func (l *Life) objects(ctx context.Context) error {
 			return nil
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("the bucket holds %d objects, the segments name %d:\n%v\n%v", len(keys), len(named), keys, named)
+			return fmt.Errorf("the bucket holds %d objects, the segments reference %d:\n%v\n%v", len(keys), len(named), keys, named)
 		}
 	}
 }
