@@ -15,7 +15,7 @@ type Batch struct {
 	Partition        int32
 	Flags            BatchFlags
 	Now              int64
-	BaseOffset       tiers.Offset // no record lies below it
+	BaseOffset       tiers.Offset // no record has a lower offset
 	CleanBefore      tiers.Offset // exclusive end of the range being compacted
 	TombstoneHorizon int64        // Now minus delete.retention.ms
 	LogStart         tiers.Offset
@@ -32,7 +32,7 @@ type BatchFlags uint32
 const (
 	BatchExplain BatchFlags = 1 << iota // the caller wants reasons
 	BatchDryRun                         // the verdicts will not be applied
-	BatchLast                           // the last one of its task
+	BatchLast                           // the last batch of its task
 )
 
 // Record is one record. A policy sees the key, and sees the value and headers only as far as its

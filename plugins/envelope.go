@@ -81,23 +81,23 @@ const MaxDrift = time.Hour
 // Cut is a decision that a safety limit blocked.
 type Cut struct {
 	Base   tiers.Offset // the segment's base offset
-	Action Action       // that was proposed
+	Action Action       // the proposed action
 	Rule   Rule
 }
 
-// Clamp applies the safety limits to the decisions ds, which the policy made for the input asked. p
+// Clamp applies the safety limits to the decisions ds, which the policy made for input. p
 // is the current state of the partition, and drift is the jump of the wall clock. It returns the
 // allowed decisions, indexed like p.Segments up to the last proposal, and the blocked ones.
-func (e Envelope) Clamp(asked, p *Pass, ds []Decision, drift time.Duration) ([]Decision, []Cut) {
+func (e Envelope) Clamp(input, p *Pass, ds []Decision, drift time.Duration) ([]Decision, []Cut) {
 	ds = withoutKept(ds)
 	c := clamp{Envelope: e, pass: p, out: make([]Decision, 0, len(ds)), drift: drift.Abs()}
 	old := 0
 	for i := range p.Segments {
 		s := &p.Segments[i]
-		for old < len(asked.Segments) && asked.Segments[old].Base < s.Base {
+		for old < len(input.Segments) && input.Segments[old].Base < s.Base {
 			old++
 		}
-		if old >= min(len(asked.Segments), len(ds)) {
+		if old >= min(len(input.Segments), len(ds)) {
 			break
 		}
 		c.out = append(c.out, Decision{})
@@ -109,7 +109,7 @@ func (e Envelope) Clamp(asked, p *Pass, ds []Decision, drift time.Duration) ([]D
 		if ds[old].Action != Expire {
 			c.others++
 		}
-		if was := &asked.Segments[old]; asked.LeaderEpoch != p.LeaderEpoch || was.Base != s.Base || was.End != s.End {
+		if was := &input.Segments[old]; input.LeaderEpoch != p.LeaderEpoch || was.Base != s.Base || was.End != s.End {
 			c.cut(i, Unchanged)
 		}
 	}
@@ -209,15 +209,15 @@ func (c *clamp) keeps(s *Segment, going int, bytes int64) Rule {
 
 // spent reports whether the amount exceeds the hourly limit.
 func (c *clamp) spent(going int, bytes int64) bool {
-	most, was := PassesAnHour*c.Percent, c.Lately
+	hourly, was := PassesAnHour*c.Percent, c.Lately
 	switch {
-	case most >= 100:
+	case hourly >= 100:
 		return false
 	case was.Unknown:
 		return true
 	}
 	segments, size := was.Segments+going, was.Bytes+bytes
-	return segments > 1 && (100*segments > most*(was.Segments+len(c.pass.Segments)) || 100*float64(size) > float64(most)*float64(was.Bytes+c.pass.TotalBytes))
+	return segments > 1 && (100*segments > hourly*(was.Segments+len(c.pass.Segments)) || 100*float64(size) > float64(hourly)*float64(was.Bytes+c.pass.TotalBytes))
 }
 
 // local checks the decisions other than Expire. Eviction must keep the local log contiguous.

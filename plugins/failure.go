@@ -50,7 +50,7 @@ type Failure struct {
 	Err   error
 }
 
-// Fail makes a *Failure. The text is formatted as by fmt.Errorf.
+// Fail returns a *Failure whose cause is formatted as by fmt.Errorf.
 func Fail(class Class, format string, args ...any) error {
 	return &Failure{class, fmt.Errorf(format, args...)}
 }
@@ -61,8 +61,7 @@ func (f *Failure) Error() string { return string(f.Class) + ": " + f.Err.Error()
 // Unwrap returns the cause.
 func (f *Failure) Unwrap() error { return f.Err }
 
-// ClassOf returns the class of the first Failure in err's chain, "" if there is
-// none.
+// ClassOf returns the class of the first Failure in err's chain, or "" if there is none.
 func ClassOf(err error) Class {
 	if f, ok := errors.AsType[*Failure](err); ok {
 		return f.Class

@@ -36,7 +36,7 @@ type Pass struct {
 	// Storage is nil if it was not measured. Only modules with abi_minor 1 or later receive it.
 	Storage *Storage `json:",omitempty"`
 
-	Segments []Segment // by offset, without holes
+	Segments []Segment // contiguous and in offset order
 }
 
 // Storage describes space usage beyond the partition. A value is -1 if it is unknown.
@@ -74,7 +74,7 @@ type Segment struct {
 	Base           tiers.Offset
 	End            tiers.Offset // exclusive: the base of the next one
 	Size           int64
-	MaxTimestamp   int64 // of its records, -1 if none carries one
+	MaxTimestamp   int64 // the newest record timestamp, -1 if there is none
 	FirstTimestamp int64 // of its first record, -1 if it has none; see Needs.FirstTimestamp
 	FirstEpoch     tiers.LeaderEpoch
 	LastEpoch      tiers.LeaderEpoch
@@ -152,8 +152,7 @@ type Decision struct {
 	Arg    uint32 // for the policy's own use: it is shown with the reason
 }
 
-// Valid returns nil if the segments of p are in order and without holes, which
-// policies rely on.
+// Valid checks that the segments of p are contiguous and in offset order, which policies rely on.
 func (p *Pass) Valid() error {
 	for i := range p.Segments {
 		if s := &p.Segments[i]; s.Base < 0 || s.End < s.Base || i > 0 && s.Base != p.Segments[i-1].End {

@@ -10,7 +10,7 @@ import (
 // Canonical returns a policy's settings with sorted keys and no whitespace, so equal settings have
 // equal bytes. Empty input becomes {}. Input that is not a single JSON object or exceeds the size
 // limit is a Failure of class Config.
-func Canonical(settings []byte, most int) ([]byte, error) {
+func Canonical(settings []byte, limit int) ([]byte, error) {
 	if len(bytes.TrimSpace(settings)) == 0 {
 		return []byte("{}"), nil
 	}
@@ -30,8 +30,8 @@ func Canonical(settings []byte, most int) ([]byte, error) {
 		return nil, Fail(Config, "%w", err)
 	}
 	out := bytes.TrimSuffix(text.Bytes(), []byte("\n"))
-	if len(out) > most {
-		return nil, Fail(Config, "policy settings have %d bytes; the limit is %d", len(out), most)
+	if len(out) > limit {
+		return nil, Fail(Config, "policy settings have %d bytes; the limit is %d", len(out), limit)
 	}
 	return out, nil
 }

@@ -44,7 +44,7 @@ func (c Child) Compile(parent context.Context, codeDir string, module []byte) er
 		return fmt.Errorf("start %s: %w", c.Command[0], err)
 	}
 	// The pipe stays open until Wait, because EOF signals the child that its parent has died.
-	_, writeErr := in.Write(append(order{uint32(len(module)), uint32(c.CPU / time.Second), uint32(c.Memory >> 20)}.header(), module...))
+	_, writeErr := in.Write(append(compileRequest{uint32(len(module)), uint32(c.CPU / time.Second), uint32(c.Memory >> 20)}.header(), module...))
 	err = cmd.Wait()
 	if err == nil {
 		return writeErr
@@ -64,26 +64,26 @@ func (c Child) Compile(parent context.Context, codeDir string, module []byte) er
 	}
 }
 
-// order is the header that precedes the module on the child's standard input.
-type order struct{ size, cpuSeconds, memoryMiB uint32 }
+// compileRequest is the header that precedes the module on the child's standard input.
+type compileRequest struct{ size, cpuSeconds, memoryMiB uint32 }
 
-const orderSize = 12
+const requestHeaderSize = 12
 
-func (o order) header() []byte {
+func (o compileRequest) header() []byte {
 	le := binary.LittleEndian
 	return le.AppendUint32(le.AppendUint32(le.AppendUint32(nil, o.size), o.cpuSeconds), o.memoryMiB)
 }
 
 // CompileChild implements the subprocess of Child. It applies the resource limits, reads a module
 // from in and compiles it into the directory. If in ends early, the parent has died: CompileChild
-// then calls gone, which should exit the process.
-func CompileChild(ctx context.Context, codeDir string, in io.Reader, gone func()) error {
-	var h [orderSize]byte
+// then calls onParentExit, which should exit the process.
+func CompileChild(ctx context.Context, codeDir string, in io.Reader, onParentExit func()) error {
+	var h [requestHeaderSize]byte
 	if _, err := io.ReadFull(in, h[:]); err != nil {
 		return fmt.Errorf("read the compilation request: %w", err)
 	}
 	le := binary.LittleEndian
-	o := order{le.Uint32(h[:]), le.Uint32(h[4:]), le.Uint32(h[8:])}
+	o := compileRequest{le.Uint32(h[:]), le.Uint32(h[4:]), le.Uint32(h[8:])}
 	if err := o.limit(); err != nil {
 		return fmt.Errorf("set resource limits: %w", err)
 	}
@@ -93,7 +93,7 @@ func CompileChild(ctx context.Context, codeDir string, in io.Reader, gone func()
 	}
 	go func() {
 		_, _ = io.Copy(io.Discard, in)
-		gone()
+		onParentExit()
 	}()
 	return InProcess{}.Compile(ctx, codeDir, module)
 }

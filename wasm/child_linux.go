@@ -7,8 +7,8 @@ import (
 )
 
 // limit sets the resource limits of this process.
-func (o order) limit() error {
-	// What is mapped already does not count: the race detector maps terabytes.
+func (o compileRequest) limit() error {
+	// Existing mappings do not count, because the race detector maps terabytes.
 	var pages uint64
 	statm, err := os.ReadFile("/proc/self/statm")
 	if err == nil {

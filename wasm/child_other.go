@@ -2,5 +2,5 @@
 
 package wasm
 
-// limit does nothing here: Child.Time is the only limit.
-func (order) limit() error { return nil }
+// limit does nothing on this platform; Child.Time is the only limit.
+func (compileRequest) limit() error { return nil }

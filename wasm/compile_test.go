@@ -136,7 +136,7 @@ func TestChildEndsWithItsParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	bomb := function(1, blocks(50_000, true))
-	if _, err := in.Write(append(order{uint32(len(bomb)), 20, 2048}.header(), bomb...)); err != nil {
+	if _, err := in.Write(append(compileRequest{uint32(len(bomb)), 20, 2048}.header(), bomb...)); err != nil {
 		t.Fatal(err)
 	}
 	in.Close()

@@ -85,7 +85,7 @@ func signature(name string, params int, results []api.ValueType) string {
 	return s
 }
 
-// manifestOf reads the one manifest that a module has.
+// manifestOf parses a module's manifest, of which there must be exactly one.
 func manifestOf(m *meter.Module) (plugins.Manifest, error) {
 	var found [][]byte
 	for _, c := range m.Custom {

@@ -112,10 +112,10 @@ func TestWhatIsLogged(t *testing.T) {
 // it is, however deep it is wrapped.
 func TestBroken(t *testing.T) {
 	err := errors.New("wasm error: unreachable\nwasm stack trace:\n\t.inner(i32,i32) i32\n\t.outer()")
-	if got := broken(err).Error(); got != "E_TRAP: wasm error: unreachable in inner, called by outer" {
+	if got := classifyAbort(err).Error(); got != "E_TRAP: wasm error: unreachable in inner, called by outer" {
 		t.Error(got)
 	}
-	if got := broken(fmt.Errorf("module[] failed: %w", plugins.Fail(plugins.Fuel, "x"))).Error(); got != "E_FUEL: x" {
+	if got := classifyAbort(fmt.Errorf("module[] failed: %w", plugins.Fail(plugins.Fuel, "x"))).Error(); got != "E_FUEL: x" {
 		t.Error(got)
 	}
 }

@@ -40,14 +40,14 @@ type instance struct {
 }
 
 // start creates an instance with an input and output buffer of the given size.
-func (p *Policy) start(ctx context.Context, s *session, room uint32) (*instance, error) {
+func (p *Policy) start(ctx context.Context, s *session, bufferSize uint32) (*instance, error) {
 	l, err := p.host.regions.take(int(p.limits.MemoryPages) * plugins.PageSize)
 	if err != nil {
 		return nil, plugins.Fail(plugins.Busy, "cannot allocate memory for a policy instance: %w", err)
 	}
 	s.region = l
 	ctx = experimental.WithMemoryAllocator(context.WithValue(ctx, sessionKey{}, s), l)
-	i := &instance{ctx: ctx, session: s, regions: &p.host.regions, region: l, size: room}
+	i := &instance{ctx: ctx, session: s, regions: &p.host.regions, region: l, size: bufferSize}
 	if err := i.begin(p); err != nil {
 		return nil, errors.Join(err, i.close())
 	}
@@ -61,19 +61,19 @@ func (i *instance) begin(p *Policy) (err error) {
 	conf := wazero.NewModuleConfig().WithName("").WithStartFunctions().WithRandSource(i.session.random)
 	i.module, err = p.engine.InstantiateModule(i.ctx, p.compiled, conf)
 	if err != nil {
-		return broken(err)
+		return classifyAbort(err)
 	}
 	for _, name := range []string{meter.Start, abi.Initialize} {
 		if f := i.module.ExportedFunction(name); f != nil {
 			if err := i.session.call(i.ctx, f, i.stack[:]); err != nil {
-				return broken(err)
+				return classifyAbort(err)
 			}
 		}
 	}
 	i.gauge = i.module.ExportedGlobal(meter.Gauge).(api.MutableGlobal)
 	i.stack[0] = uint64(i.size)
 	if err := i.session.call(i.ctx, i.module.ExportedFunction(abi.Alloc), i.stack[:]); err != nil {
-		return broken(err)
+		return classifyAbort(err)
 	}
 	i.arena = uint32(i.stack[0])
 	if end := uint64(i.arena) + uint64(i.size); i.arena == 0 || i.arena%8 != 0 || end > uint64(i.module.Memory().Size()) {
@@ -85,7 +85,7 @@ func (i *instance) begin(p *Policy) (err error) {
 	}
 	i.stack[0], i.stack[1] = uint64(i.arena), uint64(len(p.config))
 	if err := i.session.call(i.ctx, i.module.ExportedFunction(abi.Configure), i.stack[:]); err != nil {
-		return broken(err)
+		return classifyAbort(err)
 	}
 	i.refundFuel()
 	if status := abi.Status(int32(i.stack[0])); status != abi.OK {
@@ -113,7 +113,7 @@ func (i *instance) refundFuel() {
 }
 
 // input returns views of the input and output buffers in the module's memory.
-func (i *instance) input(in, out int) (facts, output []byte, ok bool) {
+func (i *instance) input(in, out int) (inputBuf, output []byte, ok bool) {
 	from := (in + 15) &^ 15
 	if from+out > int(i.size) {
 		return nil, nil, false
@@ -137,7 +137,7 @@ func (i *instance) call(f api.Function, in int, output []byte, fuel int64, limit
 	err := i.session.call(i.ctx, f, i.stack[:])
 	i.refundFuel()
 	if err != nil {
-		return broken(err)
+		return classifyAbort(err)
 	}
 	switch n := int32(i.stack[0]); {
 	case n < 0:
@@ -162,16 +162,16 @@ func message(output []byte) string {
 
 // close frees the instance. Views of its memory must not be used any more.
 func (i *instance) close() error {
-	if i.module == nil { // how much it wrote is not known
+	if i.module == nil { // the amount of dirty memory is unknown
 		return i.region.free()
 	}
 	used := int(i.module.Memory().Size())
 	return errors.Join(i.module.Close(i.ctx), i.regions.give(i.region, used))
 }
 
-// broken classifies an aborted call. Host errors pass through; anything else becomes a trap with a
+// classifyAbort classifies an aborted call. Host errors pass through; anything else becomes a trap with a
 // stack trace.
-func broken(err error) error {
+func classifyAbort(err error) error {
 	if f, ok := errors.AsType[*plugins.Failure](err); ok {
 		return f
 	}

@@ -20,7 +20,7 @@ type lines struct {
 	count      int    // in this call
 	suppressed int    // in all calls
 	partial    []byte // an incomplete line of standard output
-	last       string // line of this call, as it was logged
+	last       string // the last line logged in this call
 }
 
 func (l *lines) add(level hclog.Level, text []byte) {
@@ -71,10 +71,10 @@ func (l *lines) end() {
 }
 
 // plain truncates text and neutralizes control characters, including line breaks.
-func plain(text []byte, most int) string {
-	cut := len(text) > most
+func plain(text []byte, limit int) string {
+	cut := len(text) > limit
 	var out strings.Builder
-	for _, r := range strings.ToValidUTF8(string(text[:min(len(text), most)]), "\uFFFD") {
+	for _, r := range strings.ToValidUTF8(string(text[:min(len(text), limit)]), "\uFFFD") {
 		if r == '\t' || unicode.IsPrint(r) {
 			out.WriteRune(r)
 		} else {

@@ -16,7 +16,7 @@ import (
 // Source is a policy as an operator configures it.
 type Source struct {
 	Module []byte
-	Digest string // of the module, "sha256:" and 64 digits; empty if it is not pinned
+	Digest string // the expected digest, as DigestOf returns it; empty if it is not pinned
 	Config []byte // settings as a JSON object; empty is {}
 	Grant  plugins.Granted
 	Once   bool // do not cache the machine code on disk

@@ -26,13 +26,13 @@ const maxCalls = 256
 // Run is one task of a policy: a retention pass or a compaction pass. It belongs to one goroutine
 // and has at most one instance, which is never reused by another task.
 type Run struct {
-	policy *Policy
-	ctx    context.Context // bounds waits for memory and execution slots, but not calls
-	inst   *instance
-	least  int    // minimum buffer size for input and output
-	size   uint32 // current buffer size
-	memory int64  // bytes taken from the host's budget
-	used   Usage
+	policy    *Policy
+	ctx       context.Context // bounds waits for memory and execution slots, but not calls
+	inst      *instance
+	minBuffer int    // minimum buffer size for input and output
+	size      uint32 // current buffer size
+	memory    int64  // bytes taken from the host's budget
+	used      Usage
 }
 
 // Usage is the resource usage of a run.
@@ -55,7 +55,7 @@ func (p *Policy) Begin(ctx context.Context) (*Run, error) {
 	if !p.enter() {
 		return nil, tiers.E(tiers.Closed, "run policy", p.String(), "the module was unloaded")
 	}
-	return &Run{policy: p, ctx: ctx, least: passArena, used: Usage{Metrics: make([]int64, len(p.Manifest.Metrics))}}, nil
+	return &Run{policy: p, ctx: ctx, minBuffer: passArena, used: Usage{Metrics: make([]int64, len(p.Manifest.Metrics))}}, nil
 }
 
 // Manifest returns the policy's manifest.
@@ -73,9 +73,9 @@ func (r *Run) Retain(pass *plugins.Pass) ([]plugins.Decision, error) {
 			return err
 		},
 		read: func(out []byte) (err error) {
-			var lastLine int
-			if ds, lastLine, err = abi.ReadDecisions(out, len(pass.Segments)); err == nil {
-				err = r.policy.Manifest.CheckDecisions(pass, ds[:lastLine])
+			var decided int
+			if ds, decided, err = abi.ReadDecisions(out, len(pass.Segments)); err == nil {
+				err = r.policy.Manifest.CheckDecisions(pass, ds[:decided])
 			}
 			return err
 		},
@@ -115,16 +115,16 @@ func (r *Run) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
 // Put invokes the module with encoded input (see package abi) and an output buffer of the given
 // size, and returns the raw output. It is meant for test tools and validates neither. Each byte of
 // the output buffer adds the fuel of one item.
-func (r *Run) Put(kind plugins.Kind, facts []byte, room int) (output []byte, err error) {
+func (r *Run) Put(kind plugins.Kind, input []byte, outputSize int) (output []byte, err error) {
 	const nowAt = 32 // in both headers; the Go runtime cannot start at time 0
 	at := int64(1)
-	if len(facts) >= nowAt+8 {
-		at = max(at, int64(binary.LittleEndian.Uint64(facts[nowAt:])))
+	if len(input) >= nowAt+8 {
+		at = max(at, int64(binary.LittleEndian.Uint64(input[nowAt:])))
 	}
 	err = r.invoke(request{
-		kind: kind, about: tiers.TopicPartition{Topic: "facts"}, now: at, seed: uint64(at), items: room, in: len(facts), out: room, limit: r.policy.limits.RetentionTime,
+		kind: kind, about: tiers.TopicPartition{Topic: "facts"}, now: at, seed: uint64(at), items: outputSize, in: len(input), out: outputSize, limit: r.policy.limits.RetentionTime,
 		write: func(dst []byte) error {
-			copy(dst[:len(facts)], facts)
+			copy(dst[:len(input)], input)
 			return nil
 		},
 		read: func(out []byte) error {
@@ -181,11 +181,11 @@ func (r *Run) put(q request) error {
 	}
 	i := r.inst
 	i.session.now = q.now
-	facts, output, ok := i.input(q.in, q.out)
+	input, output, ok := i.input(q.in, q.out)
 	if !ok {
 		return plugins.Fail(plugins.Init, "the policy's buffer is too small for %d bytes of input", q.in)
 	}
-	if err := q.write(facts); err != nil {
+	if err := q.write(input); err != nil {
 		return fmt.Errorf("cannot encode the policy's input: %w", err)
 	}
 	fuel := p.limits.FuelFor(q.items)
@@ -211,11 +211,11 @@ func (r *Run) reserveMemory(q request) error {
 	if r.memory > 0 {
 		return nil
 	}
-	least := r.least
+	minBuffer := r.minBuffer
 	if q.kind == plugins.Compaction {
-		least = batchArena
+		minBuffer = batchArena
 	}
-	size := max(least, int(p.Manifest.Needs.ArenaBytes), (need+7)&^7, len(p.config))
+	size := max(minBuffer, int(p.Manifest.Needs.ArenaBytes), (need+7)&^7, len(p.config))
 	bytes := int64(p.limits.MemoryPages) * plugins.PageSize
 	if int64(size) >= bytes {
 		return plugins.Fail(plugins.Init, "%d bytes of input and output exceed the policy's memory of %d bytes; raise needs.memory_pages or policies.memory_bytes", need, bytes)

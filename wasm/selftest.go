@@ -14,8 +14,8 @@ import (
 // calls or on the batch size. One instance must also allocate a buffer for thousands of segments.
 func (p *Policy) selfTest(ctx context.Context) error {
 	var before outputs
-	for again, room := range []int{batchArena, passArena} { // sequentially: holding two instances could deadlock
-		now, err := p.exam(ctx, room)
+	for again, bufferSize := range []int{batchArena, passArena} { // sequentially: holding two instances could deadlock
+		now, err := p.runSamples(ctx, bufferSize)
 		if err != nil {
 			return fmt.Errorf("self-test with sample input: %w", err)
 		}
@@ -33,13 +33,13 @@ type outputs struct {
 	verdicts  []plugins.Verdict
 }
 
-func (p *Policy) exam(ctx context.Context, room int) (a outputs, err error) {
+func (p *Policy) runSamples(ctx context.Context, bufferSize int) (a outputs, err error) {
 	r, err := p.Begin(ctx)
 	if err != nil {
 		return a, err
 	}
 	defer r.Close()
-	r.least = room
+	r.minBuffer = bufferSize
 	if p.Manifest.Decides(plugins.Retention) {
 		if a.decisions, err = testRetention(r); err != nil {
 			return a, err

@@ -47,18 +47,18 @@ func TestDeadlineOfOneInstruction(t *testing.T) {
 	p.limits.RetentionTime = 5 * time.Millisecond
 	pass := samplePass()
 	pass.Partition = 666
-	least := time.Hour
+	minBuffer := time.Hour
 	for range 5 {
 		r := begin(t, p)
 		before := cpuTime(t)
 		_, err := r.Retain(pass)
-		least = min(least, cpuTime(t)-before)
+		minBuffer = min(minBuffer, cpuTime(t)-before)
 		r.Close()
 		if plugins.ClassOf(err) != plugins.Deadline {
 			t.Fatal(err)
 		}
 	}
-	if least > 25*time.Millisecond {
-		t.Errorf("after 5 ms it went on for %v", least)
+	if minBuffer > 25*time.Millisecond {
+		t.Errorf("after 5 ms it went on for %v", minBuffer)
 	}
 }

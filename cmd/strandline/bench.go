@@ -121,7 +121,7 @@ func (b *byteSize) Set(s string) error {
 	return nil
 }
 
-// clientBytes is a size as Kafka clients take it: 32 bits.
+// clientBytes converts a size to the 32 bits that Kafka clients accept.
 func clientBytes(flag string, b byteSize) (int32, error) {
 	if int64(b) > math.MaxInt32 {
 		return 0, usageError{fmt.Errorf("--%s %s is too large: the maximum is %d bytes", flag, &b, math.MaxInt32)}

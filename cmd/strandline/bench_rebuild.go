@@ -18,7 +18,7 @@ import (
 func benchRebuildCommand() *cobra.Command {
 	var o bench.RebuildOptions
 	var asJSON bool
-	companion := byteSize(64 << 10)
+	indexBytes := byteSize(64 << 10)
 	cmd := &cobra.Command{
 		Use:   "rebuild",
 		Short: "Measure how long restoring a cluster from a generated bucket takes",
@@ -31,7 +31,7 @@ uses a temporary directory, or a new prefix in --bucket, and removes it afterwar
 			if err != nil {
 				return usageError{err}
 			}
-			o.CompanionBytes = int(companion)
+			o.CompanionBytes = int(indexBytes)
 			if err := o.Valid(); err != nil {
 				return usageError{err}
 			}
@@ -43,7 +43,7 @@ uses a temporary directory, or a new prefix in --bucket, and removes it afterwar
 			if o.Config.Bucket, err = ownPrefix(l.Bucket, o.Work); err != nil {
 				return usageError{err}
 			}
-			if directory, ok := strings.CutPrefix(o.Config.Bucket, "dir:"); ok { // empty directories are no objects, and stay
+			if directory, ok := strings.CutPrefix(o.Config.Bucket, "dir:"); ok { // deleting objects leaves empty directories behind
 				defer func() { err = errors.Join(err, os.RemoveAll(directory)) }()
 			}
 			rep, err := bench.Rebuild(c.Context(), o)
@@ -54,13 +54,13 @@ uses a temporary directory, or a new prefix in --bucket, and removes it afterwar
 	cmd.Flags().IntVar(&o.Segments, "segments", 1000, "number of segments to generate in the bucket")
 	cmd.Flags().IntVarP(&o.Partitions, "partitions", "p", 10, "number of partitions to spread the generated segments over")
 	cmd.Flags().IntVar(&o.Known, "known", 50, "percentage of the segments recorded in the metadata snapshot; the rebuild finds the others by listing the bucket")
-	cmd.Flags().Var(&companion, "companion-bytes", "size of the indexes in each generated segment's metadata object")
+	cmd.Flags().Var(&indexBytes, "companion-bytes", "size of the indexes in each generated segment's metadata object")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 
-// ownPrefix is a bucket URL with a random prefix of its own below the one that
-// was given, or a directory in work if none was.
+// ownPrefix returns the bucket URL with a new random prefix appended, or a directory in work if
+// bucket is empty.
 func ownPrefix(bucket, work string) (string, error) {
 	own := "strandline-bench-" + uuid.NewString()
 	scheme, rest, _ := strings.Cut(bucket, ":")

@@ -16,8 +16,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/human"
 )
 
-// addConfigFlags gives a command a flag for every key of the configuration, and
-// --config for the file.
+// addConfigFlags adds a flag for every configuration key, and --config for the file.
 func addConfigFlags(fs *pflag.FlagSet) {
 	fs.String("config", "", "YAML configuration file (or STRANDLINE_CONFIG); every key in \"strandline config reference\" is also a flag")
 	common := []string{"data-dir", "bucket", "control", "node-id", "kafka-listen", "kafka-advertised", "admin-listen", "log-level"}

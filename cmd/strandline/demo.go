@@ -59,8 +59,8 @@ and compares every acknowledged record. The node listens on free loopback ports.
 	return cmd
 }
 
-// show is one run of the demo.
-type show struct {
+// demoRun is one run of the demo.
+type demoRun struct {
 	demoOptions
 	out     io.Writer
 	config  gateway.Config
@@ -86,7 +86,7 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 			return fmt.Errorf("%s is empty: there is nothing to produce", o.file)
 		}
 	}
-	s := &show{demoOptions: o, out: out, sent: make(map[digest]int), began: time.Now()}
+	s := &demoRun{demoOptions: o, out: out, sent: make(map[digest]int), began: time.Now()}
 	if o.file != "" {
 		s.records = 0
 		if err := input(o.file, 0, func(*kgo.Record) { s.records++ }); err != nil {
@@ -102,7 +102,7 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 		return errors.Join(err, remove())
 	}
 	defer func() { err = errors.Join(err, s.stop(), removeObjects(), remove()) }()
-	s.say("using data directory %s and bucket %s", s.config.DataDir, s.config.Bucket)
+	s.report("using data directory %s and bucket %s", s.config.DataDir, s.config.Bucket)
 	for _, step := range []func(context.Context) error{
 		s.start, s.create, s.produce(20, "in the first leader epoch"), s.restart, s.produce(40, "in the second leader epoch"), s.tier, s.eraseCustomer,
 		s.switchUnderLoad, s.applyPolicy, s.produce(100, "to the write-ahead log in the bucket"), s.loseMachine, s.rebuild, s.start, s.checkErased, s.compare, s.serve,
@@ -115,7 +115,7 @@ func demo(ctx context.Context, out io.Writer, o demoOptions) (err error) {
 }
 
 // createDir creates the demo's directory and returns a function that removes it.
-func (s *show) createDir() (remove func() error, err error) {
+func (s *demoRun) createDir() (remove func() error, err error) {
 	remove = func() error { return nil }
 	if s.dir == "" {
 		if s.dir, err = os.MkdirTemp("", "strandline-demo-"); err != nil {
@@ -138,11 +138,11 @@ func (s *show) createDir() (remove func() error, err error) {
 	return remove, nil
 }
 
-func (s *show) say(format string, args ...any) {
+func (s *demoRun) report(format string, args ...any) {
 	fmt.Fprintf(s.out, "%6.2fs  %s\n", time.Since(s.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-func (s *show) log() hclog.Logger {
+func (s *demoRun) log() hclog.Logger {
 	level := hclog.Error
 	if s.verbose {
 		level = hclog.Info
@@ -150,7 +150,7 @@ func (s *show) log() hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{Name: "strandline", Level: level, Output: os.Stderr})
 }
 
-func (s *show) start(ctx context.Context) (err error) {
+func (s *demoRun) start(ctx context.Context) (err error) {
 	s.link, s.nodeLog = new(bucketLink), s.log()
 	b, err := gateway.OpenBucket(ctx, s.config)
 	if err != nil {
@@ -162,12 +162,12 @@ func (s *show) start(ctx context.Context) (err error) {
 	if s.node, err = gateway.Start(ctx, s.config, gateway.Deps{Bucket: s.link, Log: s.nodeLog, Version: version()}); err != nil {
 		return errors.Join(err, s.link.Close())
 	}
-	s.say("serving Kafka on %s, admin on %s", s.node.KafkaAddr(), s.node.AdminAddr())
+	s.report("serving Kafka on %s, admin on %s", s.node.KafkaAddr(), s.node.AdminAddr())
 	return nil
 }
 
 // stop ends the node, if one runs.
-func (s *show) stop() error {
+func (s *demoRun) stop() error {
 	if s.node == nil {
 		return nil
 	}
@@ -178,9 +178,9 @@ func (s *show) stop() error {
 	return errors.Join(n.Stop(ctx), s.link.Close())
 }
 
-func (s *show) admin() *client.Client { return client.New(s.node.AdminAddr(), nil) }
+func (s *demoRun) admin() *client.Client { return client.New(s.node.AdminAddr(), nil) }
 
-func (s *show) create(ctx context.Context) error {
+func (s *demoRun) create(ctx context.Context) error {
 	partitions := int32(demoPartitions)
 	_, err := s.admin().CreateTopic(ctx, client.NewTopic{Name: demoTopic, Partitions: &partitions, Configs: map[string]string{
 		"segment.bytes": fmt.Sprint(demoSegment), "strandline.ack": "fsync", "retention.ms": "-1",
@@ -188,17 +188,17 @@ func (s *show) create(ctx context.Context) error {
 	return err
 }
 
-func (s *show) kafka(opts ...kgo.Opt) (*kgo.Client, error) {
+func (s *demoRun) kafka(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(s.node.KafkaAddr())}, opts...)...)
 }
 
 // produce returns the step that sends the input up to a percentage of its records.
-func (s *show) produce(percent int64, when string) func(context.Context) error {
+func (s *demoRun) produce(percent int64, when string) func(context.Context) error {
 	return func(ctx context.Context) error { return s.send(ctx, percent, when, func() {}) }
 }
 
 // send produces the next part of the input and remembers each record that is acknowledged.
-func (s *show) send(ctx context.Context, percent int64, when string, acknowledged func()) error {
+func (s *demoRun) send(ctx context.Context, percent int64, when string, acknowledged func()) error {
 	cl, err := s.kafka(kgo.DefaultProduceTopic(demoTopic), kgo.MaxBufferedBytes(2*maxLine), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		return err
@@ -232,12 +232,12 @@ func (s *show) send(ctx context.Context, percent int64, when string, acknowledge
 	if failed != nil {
 		return fmt.Errorf("produce: %w", failed)
 	}
-	s.say("produced %d records %s: %s", s.count-first, when, rate(s.count-first, s.bytes-bytes, time.Since(began)))
+	s.report("produced %d records %s: %s", s.count-first, when, rate(s.count-first, s.bytes-bytes, time.Since(began)))
 	return nil
 }
 
 // tier rolls the active segments and waits until every segment is uploaded.
-func (s *show) tier(ctx context.Context) error {
+func (s *demoRun) tier(ctx context.Context) error {
 	a := s.admin()
 	for p := range int32(demoPartitions) {
 		if err := a.Roll(ctx, demoTopic, p); err != nil {
@@ -249,16 +249,16 @@ func (s *show) tier(ctx context.Context) error {
 			return err
 		}
 	}
-	s.say("uploaded every segment and verified it in the bucket")
+	s.report("uploaded every segment and verified it in the bucket")
 	return nil
 }
 
-func (s *show) rebuild(ctx context.Context) error {
+func (s *demoRun) rebuild(ctx context.Context) error {
 	rep, err := gateway.Rebuild(ctx, s.config, gateway.RebuildDeps{Log: s.log()})
 	if err != nil {
 		return err
 	}
-	s.say("rebuilt from the bucket alone:")
+	s.report("rebuilt from the bucket alone:")
 	if _, err := rep.WriteTo(s.out); err != nil {
 		return err
 	}
@@ -269,7 +269,7 @@ func (s *show) rebuild(ctx context.Context) error {
 }
 
 // compare consumes the topic from its start and checks it against the acknowledged records.
-func (s *show) compare(ctx context.Context) error {
+func (s *demoRun) compare(ctx context.Context) error {
 	cl, err := s.kafka(kgo.ConsumeTopics(demoTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		return err
@@ -302,13 +302,13 @@ func (s *show) compare(ctx context.Context) error {
 	if len(s.sent) > 0 {
 		return fmt.Errorf("%d acknowledged records are missing", len(s.sent))
 	}
-	s.say("consumed %d records: %s", count, rate(count, bytes, time.Since(began)))
-	s.say("all %d records are the same: partition, offset, timestamp, key, value and headers", count)
+	s.report("consumed %d records: %s", count, rate(count, bytes, time.Since(began)))
+	s.report("all %d records are the same: partition, offset, timestamp, key, value and headers", count)
 	return nil
 }
 
 // table prints what each tier holds.
-func (s *show) table(ctx context.Context, when string) error {
+func (s *demoRun) table(ctx context.Context, when string) error {
 	type tier struct{ segments, records, bytes int64 }
 	tiers := map[string]*tier{"local": {}, "remote": {}}
 	for p := range int32(demoPartitions) {
@@ -335,7 +335,7 @@ func (s *show) table(ctx context.Context, when string) error {
 }
 
 // serve blocks until an interrupt if --keep is set.
-func (s *show) serve(ctx context.Context) error {
+func (s *demoRun) serve(ctx context.Context) error {
 	if !s.keep {
 		return nil
 	}

@@ -22,7 +22,7 @@ const (
 )
 
 // eraseCustomer uploads a compacted topic and then rewrites it with a compaction policy.
-func (s *show) eraseCustomer(ctx context.Context) error {
+func (s *demoRun) eraseCustomer(ctx context.Context) error {
 	const policy = "builtin:key-prefix"
 	a := s.admin()
 	_, err := a.CreateTopic(ctx, client.NewTopic{Name: demoTable, Configs: map[string]string{
@@ -50,12 +50,12 @@ func (s *show) eraseCustomer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.say("the WebAssembly policy %s compacted the topic %s on disk and in the bucket, erasing keys %s*: %s", policy, demoTable, demoErased, countsText(pass.CompactionCounts))
+	s.report("the WebAssembly policy %s compacted the topic %s on disk and in the bucket, erasing keys %s*: %s", policy, demoTable, demoErased, countsText(pass.CompactionCounts))
 	return nil
 }
 
 // checkErased verifies that the rebuilt topic has exactly the latest values of the other customers.
-func (s *show) checkErased(ctx context.Context) error {
+func (s *demoRun) checkErased(ctx context.Context) error {
 	cl, err := s.kafka(kgo.ConsumeTopics(demoTable))
 	if err != nil {
 		return err
@@ -79,6 +79,6 @@ func (s *show) checkErased(ctx context.Context) error {
 	if count != demoCustomers-1 {
 		return fmt.Errorf("topic %s has %d records after the rebuild, expected %d", demoTable, count, demoCustomers-1)
 	}
-	s.say("the topic %s has the latest value of %d keys, and no erased record came back", demoTable, count)
+	s.report("the topic %s has the latest value of %d keys, and no erased record came back", demoTable, count)
 	return nil
 }

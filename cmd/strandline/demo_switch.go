@@ -17,8 +17,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-func (s *show) restart(ctx context.Context) error {
-	s.say("restarting the node, which begins a new leader epoch")
+func (s *demoRun) restart(ctx context.Context) error {
+	s.report("restarting the node, which begins a new leader epoch")
 	if err := s.stop(); err != nil {
 		return err
 	}
@@ -26,12 +26,12 @@ func (s *show) restart(ctx context.Context) error {
 }
 
 // switchUnderLoad starts the switch when the first of many records in flight is acknowledged.
-func (s *show) switchUnderLoad(ctx context.Context) error {
+func (s *demoRun) switchUnderLoad(ctx context.Context) error {
 	// With large segments, the records after the seal exist only in the WAL when the disk is lost.
 	if err := s.admin().AlterConfigs(ctx, demoTopic, map[string]*string{"segment.bytes": nil}); err != nil {
 		return err
 	}
-	s.say("switching the topic to object-first storage while producing")
+	s.report("switching the topic to object-first storage while producing")
 	g, ctx := errgroup.WithContext(ctx)
 	loaded, begin := context.WithCancel(ctx)
 	g.Go(func() error {
@@ -49,8 +49,8 @@ func (s *show) switchUnderLoad(ctx context.Context) error {
 	return printSwitch(s.out, st)
 }
 
-// applyPolicy has a WebAssembly retention policy evict the uploaded segments from the disk.
-func (s *show) applyPolicy(ctx context.Context) error {
+// applyPolicy evicts the uploaded segments from the disk with a WebAssembly retention policy.
+func (s *demoRun) applyPolicy(ctx context.Context) error {
 	const policy = "builtin:tiered-age"
 	a := s.admin()
 	err := a.AlterConfigs(ctx, demoTopic, map[string]*string{
@@ -67,19 +67,19 @@ func (s *show) applyPolicy(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("apply %s: %w", policy, err)
 	}
-	s.say("the WebAssembly policy %s evicted %d records from the disk and kept them in the bucket", policy, evicted)
+	s.report("the WebAssembly policy %s evicted %d records from the disk and kept them in the bucket", policy, evicted)
 	return s.table(ctx, "segments before the machine is lost")
 }
 
 // loseMachine ends the node without letting it write anything more to the bucket.
-func (s *show) loseMachine(ctx context.Context) error {
+func (s *demoRun) loseMachine(ctx context.Context) error {
 	s.nodeLog.SetLevel(hclog.Off)
 	s.link.cut.Store(true)
 	_ = s.stop() // the shutdown fails, because it cannot reach the bucket
 	if err := errors.Join(ctx.Err(), os.RemoveAll(s.config.DataDir)); err != nil {
 		return err
 	}
-	s.say("cut the node off from the bucket without a flush, and deleted %s", s.config.DataDir)
+	s.report("cut the node off from the bucket without a flush, and deleted %s", s.config.DataDir)
 	return nil
 }
 

@@ -36,7 +36,7 @@ func (k *kindFlag) add(cmd *cobra.Command) {
 	cmd.Flags().Var(k, "kind", "kind of policy: retention or compaction (default: retention, unless the policy or topic has only compaction)")
 }
 
-// compaction reports whether a command concerns compaction. Without the flag it looks at the policy
+// compaction reports whether a command concerns compaction. Without the flag it checks the policy
 // or, if that is empty, at the topic. Lookup errors are left for the command's own request to report.
 func (k *kindFlag) compaction(ctx context.Context, node *client.Client, topic, policy string) bool {
 	switch {
@@ -116,7 +116,7 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 	for _, p := range policy.Partitions {
 		text := p.State
 		if !p.ProbationEnd.IsZero() && p.Error == "" {
-			text += ", on probation (background passes drop no key's latest record) until " + timeText(p.ProbationEnd.UnixMilli())
+			text += ", on probation until " + timeText(p.ProbationEnd.UnixMilli()) + " (until then, background passes keep each key's latest record)"
 		}
 		if last := p.LastPass; p.Error != "" {
 			text += ": " + p.Error

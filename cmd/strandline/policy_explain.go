@@ -52,7 +52,7 @@ the decisions for individual records, also on a topic without a policy.`,
 			if c.Flags().Changed("key") || c.Flags().Changed("offset") || f.kind.compaction(c.Context(), a.client(), f.topic, f.policy) {
 				return f.explainCompaction(c, &a)
 			}
-			out, err := f.ask(c.Context(), a.client())
+			out, err := f.query(c.Context(), a.client())
 			if err != nil {
 				return err
 			}
@@ -98,7 +98,7 @@ func (f *explainFlags) read(args []string) (err error) {
 	return err
 }
 
-func (f *explainFlags) ask(ctx context.Context, node *client.Client) ([]client.Proposal, error) {
+func (f *explainFlags) query(ctx context.Context, node *client.Client) ([]client.Proposal, error) {
 	if !isModuleFile(f.policy) {
 		return node.ExplainPolicy(ctx, f.topic, f.partition, f.policy, human.Trim(f.config))
 	}

@@ -14,7 +14,7 @@ import (
 
 func policyJournalCommand() *cobra.Command {
 	var a adminFlags
-	var most int
+	var limit int
 	var replay bool
 	cmd := &cobra.Command{
 		Use:   "journal [TOPIC]",
@@ -28,7 +28,7 @@ retention policy again with the recorded input; "same" means that the result is 
 			if len(args) > 0 {
 				topic = args[0]
 			}
-			out, err := a.client().PolicyJournal(c.Context(), topic, most, replay)
+			out, err := a.client().PolicyJournal(c.Context(), topic, limit, replay)
 			if err != nil {
 				return err
 			}
@@ -43,7 +43,7 @@ retention policy again with the recorded input; "same" means that the result is 
 		},
 	}
 	a.add(cmd)
-	cmd.Flags().IntVarP(&most, "number", "n", 20, "number of entries to list, at most 100")
+	cmd.Flags().IntVarP(&limit, "number", "n", 20, "number of entries to list, at most 100")
 	cmd.Flags().BoolVar(&replay, "replay", false, "run retention policies again with the recorded input")
 	return cmd
 }

@@ -63,7 +63,7 @@ func readSigned(name string) (module []byte, signature string, err error) {
 }
 
 // fetch downloads a resource of limited size. It returns fs.ErrNotExist for a missing one.
-func fetch(ctx context.Context, h *http.Client, url string, most int64) (body []byte, err error) {
+func fetch(ctx context.Context, h *http.Client, url string, limit int64) (body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTime)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -88,9 +88,9 @@ func fetch(ctx context.Context, h *http.Client, url string, most int64) (body []
 	case resp.StatusCode != http.StatusOK:
 		return nil, fmt.Errorf("%s: %s", url, resp.Status)
 	}
-	body, err = io.ReadAll(io.LimitReader(resp.Body, most+1))
-	if err == nil && int64(len(body)) > most {
-		err = fmt.Errorf("%s is larger than %s", url, humanBytes(most))
+	body, err = io.ReadAll(io.LimitReader(resp.Body, limit+1))
+	if err == nil && int64(len(body)) > limit {
+		err = fmt.Errorf("%s is larger than %s", url, humanBytes(limit))
 	}
 	return body, err
 }

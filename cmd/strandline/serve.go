@@ -70,8 +70,8 @@ func loadNodeConfig(c *cobra.Command) (*gateway.Loaded, error) {
 	return l, err
 }
 
-// serve runs the node. Standard output gets one line, once it serves: "ready
-// kafka=HOST:PORT admin=HOST:PORT". The log goes to standard error.
+// serve runs the node. When it is ready, it prints "ready kafka=HOST:PORT admin=HOST:PORT" to
+// standard output. The log goes to standard error.
 func serve(c *cobra.Command, l *gateway.Loaded, takeOver bool) error {
 	log := gateway.NewLogger(l.Config, os.Stderr)
 	for _, w := range l.Warnings {

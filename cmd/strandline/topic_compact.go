@@ -92,7 +92,11 @@ func compactionProgress(s client.PartitionCompaction) string {
 }
 
 func countsText(n client.CompactionCounts) string {
-	parts := []string{fmt.Sprintf("%d records kept, %d superseded", n.Kept, n.Superseded)}
+	noun := "records"
+	if n.Kept == 1 {
+		noun = "record"
+	}
+	parts := []string{fmt.Sprintf("%d %s kept, %d superseded", n.Kept, noun, n.Superseded)}
 	add := func(count int64, label string) {
 		if count > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", count, label))

@@ -111,8 +111,7 @@ func warnIdle(c *cobra.Command, a *adminFlags, topic string, changes map[string]
 	return nil
 }
 
-// showConfigs prints the settings of a topic: those that were changed, all if none
-// was.
+// showConfigs prints the changed settings of a topic, or all settings if there are no changes.
 func showConfigs(ctx context.Context, c *cobra.Command, a *adminFlags, topic string, changes map[string]*string) error {
 	entries, err := a.client().Configs(ctx, topic)
 	if err != nil {

@@ -41,20 +41,20 @@ func purge(c *cobra.Command, a *adminFlags, yes bool, what string) error {
 	if err != nil {
 		return err
 	}
-	ask := client.Purge{DryRun: true}
+	req := client.Purge{DryRun: true}
 	for _, p := range partitions {
-		ask.Partitions = append(ask.Partitions, client.History{Partition: p})
+		req.Partitions = append(req.Partitions, client.History{Partition: p})
 	}
-	plan, err := a.client().Purge(c.Context(), topic, ask)
+	plan, err := a.client().Purge(c.Context(), topic, req)
 	if err != nil {
 		return err
 	}
 	if yes {
-		ask = client.Purge{Confirm: true}
+		req = client.Purge{Confirm: true}
 		for _, p := range plan.Partitions {
-			ask.Partitions = append(ask.Partitions, p.History)
+			req.Partitions = append(req.Partitions, p.History)
 		}
-		if plan, err = a.client().Purge(c.Context(), topic, ask); err != nil {
+		if plan, err = a.client().Purge(c.Context(), topic, req); err != nil {
 			return err
 		}
 	}
@@ -64,11 +64,11 @@ func purge(c *cobra.Command, a *adminFlags, yes bool, what string) error {
 	if err := printPurged(c.OutOrStdout(), plan); err != nil {
 		return err
 	}
-	says := "dry run: nothing was deleted; pass --yes to apply"
+	summary := "dry run: nothing was deleted; pass --yes to apply"
 	if yes {
-		says = "deleted all records; offsets restart at 0"
+		summary = "deleted all records; offsets restart at 0"
 	}
-	_, err = fmt.Fprintln(c.OutOrStdout(), says)
+	_, err = fmt.Fprintln(c.OutOrStdout(), summary)
 	return err
 }
 

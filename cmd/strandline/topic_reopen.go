@@ -37,7 +37,7 @@ This cannot be undone.`,
 	return cmd
 }
 
-// reopen reopens a partition, and reports which offsets were given up or remain unreadable.
+// reopen reopens a partition, and reports which offsets were discarded or remain unreadable.
 func reopen(c *cobra.Command, api *client.Client, topic string, index int32, acceptLoss bool) error {
 	describe := func() (p client.Partition) {
 		if t, _ := api.Topic(c.Context(), topic); int(index) < len(t.Detail) {

@@ -101,11 +101,11 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 	if err := printTrimmed(c.OutOrStdout(), plans); err != nil {
 		return err
 	}
-	says := "deleted the records below the new log start offset"
+	summary := "deleted the records below the new log start offset"
 	if !f.yes {
-		says = f.advice(plans)
+		summary = f.advice(plans)
 	}
-	_, err = fmt.Fprintln(c.OutOrStdout(), says)
+	_, err = fmt.Fprintln(c.OutOrStdout(), summary)
 	return err
 }
 
@@ -177,7 +177,7 @@ func (f trimFlags) advice(plans []client.Trimmed) string {
 	return "dry run: nothing was deleted; pass --yes to apply"
 }
 
-// partitionsOf reads TOPIC/PARTITION or TOPIC, which stands for all of them.
+// partitionsOf resolves TOPIC/PARTITION to one partition, or TOPIC to all its partitions.
 func partitionsOf(c *cobra.Command, a *adminFlags, what string) (string, []int32, error) {
 	if strings.Contains(what, "/") {
 		topic, p, err := parsePartition(what)
@@ -204,7 +204,7 @@ func printTrimmed(w io.Writer, ts []client.Trimmed) error {
 	return tw.Flush()
 }
 
-// timeText prints a record's time for people.
+// timeText formats a timestamp in UTC, or as "-" if it is negative.
 func timeText(ms int64) string {
 	if ms < 0 {
 		return "-"

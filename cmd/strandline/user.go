@@ -132,14 +132,14 @@ func userDeleteCommand() *cobra.Command {
 const passwordDoc = `The password is read from a prompt, a file or standard input,
 because arguments are visible to other users. Only derived keys are sent to the node.`
 
-// passwordFlag is where a password comes from.
+// passwordFlag is the --password-file flag.
 type passwordFlag struct{ file string }
 
 func (p *passwordFlag) add(c *cobra.Command) {
 	c.Flags().StringVar(&p.file, "password-file", "", "file whose first line is the password; - is standard input (default: prompt)")
 }
 
-// user returns a user with keys of the password.
+// user reads the password and returns a user with the keys derived from it.
 func (p *passwordFlag) user(c *cobra.Command, name string) (control.User, error) {
 	if err := control.CheckUserName("check user", name); err != nil { // before prompting
 		return control.User{}, usageError{err}
@@ -160,7 +160,7 @@ func (p *passwordFlag) read(c *cobra.Command) (string, error) {
 	case "-":
 		return firstLine(c.InOrStdin())
 	case "":
-		return askPassword(c)
+		return promptPassword(c)
 	}
 	f, err := os.Open(p.file)
 	if err != nil {
@@ -179,8 +179,8 @@ func firstLine(r io.Reader) (string, error) {
 	return strings.TrimSuffix(line, "\r"), nil
 }
 
-// askPassword prompts for the password twice, without echo.
-func askPassword(c *cobra.Command) (string, error) {
+// promptPassword prompts for the password twice, without echo.
+func promptPassword(c *cobra.Command) (string, error) {
 	terminal, ok := c.InOrStdin().(*os.File)
 	if !ok || !term.IsTerminal(int(terminal.Fd())) {
 		return "", usageError{errors.New("cannot prompt for the password without a terminal: use --password-file FILE, or - for standard input")}

@@ -20,7 +20,7 @@ func versionCommand() *cobra.Command {
 	}
 }
 
-// version is the module's version, with the commit where the build knows it.
+// version returns the module version, or the commit for a development build.
 func version() string {
 	b, ok := debug.ReadBuildInfo()
 	if !ok {

@@ -36,14 +36,14 @@ func AppendPass(dst []byte, p *plugins.Pass) ([]byte, error) {
 // because it dominates the host's cost of a pass. reserved is always 0; as a constant, it would
 // make the compiler write the zeros byte by byte.
 func putSegments(dst []byte, segments []plugins.Segment, reserved uint64) bool {
-	le, sound, end := binary.LittleEndian, true, tiers.Offset(0)
+	le, contiguous, end := binary.LittleEndian, true, tiers.Offset(0)
 	if len(segments) > 0 {
 		end = max(0, segments[0].Base)
 	}
 	for i := range segments {
 		s, b := &segments[i], dst[i*segmentStride:(i+1)*segmentStride:(i+1)*segmentStride]
 		if s.Base != end || s.End < end {
-			sound = false
+			contiguous = false
 		}
 		end = s.End
 		le.PutUint64(b, uint64(s.Base))
@@ -56,7 +56,7 @@ func putSegments(dst []byte, segments []plugins.Segment, reserved uint64) bool {
 		le.PutUint64(b[48:], uint64(s.Flags)|uint64(s.Tier)<<32|reserved)
 		le.PutUint64(b[56:], uint64(s.Records)|reserved)
 	}
-	return sound
+	return contiguous
 }
 
 func putPassHeader(b []byte, p *plugins.Pass) {
@@ -102,17 +102,17 @@ func DecisionsSize(segments int) int { return outHeader + decisionSize*segments 
 
 // ReadDecisions decodes the output of tlp_retention. It also returns the number of decisions up to
 // the last non-zero one. It does not validate the decisions.
-func ReadDecisions(out []byte, segments int) (ds []plugins.Decision, said int, err error) {
+func ReadDecisions(out []byte, segments int) (ds []plugins.Decision, used int, err error) {
 	if err := readOutHeader(out, magicDecisions, segments, DecisionsSize(segments)); err != nil {
 		return nil, 0, err
 	}
 	ds, out = make([]plugins.Decision, segments), out[outHeader:]
-	said = withoutZeros(out)
-	for i := range said {
+	used = withoutZeros(out)
+	for i := range used {
 		d := binary.LittleEndian.Uint64(out[i*decisionSize : (i+1)*decisionSize])
 		ds[i] = plugins.Decision{Action: plugins.Action(d), Tier: plugins.Tier(d >> 8), Reason: uint16(d >> 16), Arg: uint32(d >> 32)}
 	}
-	return ds, said, nil
+	return ds, used, nil
 }
 
 // withoutZeros returns the number of decisions without trailing zeros, which are usually most.

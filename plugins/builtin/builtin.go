@@ -27,7 +27,7 @@ const (
 	tooMuch
 	notCopied
 	overLocalLimit
-	settled
+	notNeeded
 	unread
 )
 

@@ -123,7 +123,7 @@ func TestModulesDecideAsTheirTwins(t *testing.T) {
 		}
 		says := map[string][]uint16{
 			"time-size": {tooOld, tooMuch, notCopied}, "local-first": {tooOld, tooMuch, notCopied, overLocalLimit},
-			"keep-while-unread": {tooOld, tooMuch, notCopied, settled, unread}, "tiered-age": {tooOld, notCopied, settled},
+			"keep-while-unread": {tooOld, tooMuch, notCopied, notNeeded, unread}, "tiered-age": {tooOld, notCopied, notNeeded},
 		}
 		for _, reason := range says[name] {
 			if !seen[reason] {

@@ -71,11 +71,11 @@ func (l localFirst) valid() error {
 
 func (l localFirst) decide(p *plugins.Pass) []plugins.Decision {
 	ds := make([]plugins.Decision, len(p.Segments))
-	room := l.bytes
+	budget := l.bytes
 	if p.Flags&plugins.PassPressure != 0 {
-		room /= 2
+		budget /= 2
 	}
-	over := p.LocalBytes - room
+	over := p.LocalBytes - budget
 	first := expired(p, ds, p.RetentionMs, p.RetentionBytes)
 	for _, s := range p.Segments[:first] {
 		if s.Has(plugins.OnDisk) {
@@ -108,7 +108,7 @@ func (keepWhileUnread) decide(p *plugins.Pass) []plugins.Decision {
 		case s.End > p.Protected:
 			ds[i] = plugins.Decision{Action: plugins.PinLocal, Reason: unread}
 		default:
-			ds[i] = plugins.Decision{Action: plugins.DropLocal, Reason: settled}
+			ds[i] = plugins.Decision{Action: plugins.DropLocal, Reason: notNeeded}
 		}
 	}
 	return ds
@@ -134,7 +134,7 @@ func (a tieredAge) decide(p *plugins.Pass) []plugins.Decision {
 		if old := age(p, s); old < a.offload || !copied(s, &ds[i]) {
 			continue
 		} else if s.Has(plugins.OnDisk) && old >= a.drop {
-			ds[i] = plugins.Decision{Action: plugins.DropLocal, Reason: settled}
+			ds[i] = plugins.Decision{Action: plugins.DropLocal, Reason: notNeeded}
 		}
 	}
 	return ds

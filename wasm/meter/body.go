@@ -14,7 +14,7 @@ type walker struct {
 	edits []edit  // by position
 }
 
-// edit is a change: what lies in [at, next) is replaced.
+// edit replaces the bytes in [at, next).
 type edit struct {
 	at, next int
 	kind     editKind
@@ -26,9 +26,9 @@ type editKind uint8
 const (
 	moveIndex   editKind = iota // the index of a function
 	chargeLoop                  // each loop iteration
-	chargeBytes                 // an instruction that goes over n bytes
+	chargeBytes                 // a bulk instruction on n bytes
 	chargePages                 // memory.grow by n pages
-	chargeItems                 // an instruction that goes over n entries of a table
+	chargeItems                 // a bulk instruction on n table entries
 )
 
 // rewrite reads the body and returns the new one.
@@ -95,8 +95,7 @@ func (w *walker) open(op byte) {
 	}
 }
 
-// shortType reports whether c, one byte as a signed number, says that a block
-// returns nothing or one value.
+// shortType reports whether the block type c is a one-byte type with at most one result.
 func shortType(c int64) bool {
 	t := ValueType(c & 0x7f)
 	return c >= -0x40 && (t == emptyBlock || t >= V128 && t <= I32 || t == FuncRef || t == ExternRef)
@@ -135,7 +134,7 @@ func (w *walker) call() uint32 {
 	return i
 }
 
-// charge notes an instruction whose cost is on the stack.
+// charge records an instruction whose cost depends on its top operand.
 func (w *walker) charge(at int, kind editKind) {
 	w.bulk = true
 	w.edit(at, kind, 0)
@@ -205,7 +204,7 @@ func (w *walker) rare(op byte, at int) {
 	}
 }
 
-// zero reads the number of the only memory.
+// zero reads a memory index, which must be 0.
 func (w *walker) zero() {
 	if w.r.u8() != 0 {
 		w.r.fail("a second memory is not allowed")

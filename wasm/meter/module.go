@@ -126,19 +126,19 @@ const magic = "\x00asm\x01\x00\x00\x00"
 
 // meter holds the state of one instrumentation.
 type meter struct {
-	lim     Limits
-	out     *Module
-	types   []FuncType
-	funcs   []uint32 // index of the type of each function, imported ones first
-	foreign int      // how many functions are imported
-	globals int
-	tables  int
-	entries int // of tables and element segments
-	product int // of locals and blocks so far
+	lim      Limits
+	out      *Module
+	types    []FuncType
+	funcs    []uint32 // index of the type of each function, imported ones first
+	imported int      // number of imported functions
+	globals  int
+	tables   int
+	entries  int // of tables and element segments
+	product  int // of locals and blocks so far
 
 	// Code may refer only to functions that are exported, in a table or in a global. Exporting the
 	// start function must not make an invalid reference to it valid.
-	starts   int64 // its index; -1: there is none
+	starts   int64 // index of the start function, or -1
 	referred bool  // the original module may refer to it
 }
 
@@ -176,7 +176,7 @@ func Build(module []byte, lim Limits, fuel int64) (*Module, error) {
 		}
 		code = appendBytes(append(code, id), section)
 	}
-	if len(bodies[secCode]) == 0 && len(m.funcs) > m.foreign {
+	if len(bodies[secCode]) == 0 && len(m.funcs) > m.imported {
 		return nil, errors.New("the module declares functions without code")
 	}
 	m.out.Code = m.appendNames(code)
@@ -251,7 +251,7 @@ func (m *meter) function(r *reader) uint32 {
 	return i
 }
 
-// refer reads the index of a function that code may refer to from now on.
+// refer reads a function index in a position that declares the function for ref.func.
 func (m *meter) refer(r *reader) uint32 {
 	i := m.function(r)
 	m.referred = m.referred || int64(i) == m.starts
@@ -260,7 +260,7 @@ func (m *meter) refer(r *reader) uint32 {
 
 // moved returns the relocated index of a function. The added import follows the original imports.
 func (m *meter) moved(i uint32) uint32 {
-	if int64(i) >= int64(m.foreign) {
+	if int64(i) >= int64(m.imported) {
 		return i + 1
 	}
 	return i

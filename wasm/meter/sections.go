@@ -99,13 +99,13 @@ func (m *meter) importSection(r *reader, out []byte) []byte {
 		}
 		m.out.Imports = append(m.out.Imports, e)
 	}
-	m.foreign = len(m.funcs)
+	m.imported = len(m.funcs)
 	out = appendBytes(appendBytes(append(out, r.b[start:r.at]...), Reserved), Tick)
 	return appendU32(append(out, byte(Func)), uint32(len(m.types)))
 }
 
 func (m *meter) functionSection(r *reader, out []byte) []byte {
-	for range r.count("functions", m.lim.Functions-m.foreign) {
+	for range r.count("functions", m.lim.Functions-m.imported) {
 		m.funcs = append(m.funcs, m.typeIndex(r))
 	}
 	return append(out, r.b[:r.at]...)
@@ -238,9 +238,9 @@ func (m *meter) startFunction(r *reader, out []byte) []byte {
 	return appendU32(out, m.moved(i))
 }
 
-// elementSection writes the functions that tables are filled with. Of the flags,
-// bit 0 says that the segment is passive or declared only, bit 1 that it names its
-// table, or that it is declared only, bit 2 that it has expressions.
+// elementSection relocates the functions that initialize tables. In a segment's flags, bit 0 marks
+// it as passive or declarative, bit 1 as having a table index or being declarative, and bit 2 as
+// using expressions.
 func (m *meter) elementSection(r *reader, out []byte) []byte {
 	n := r.count("element segments", m.lim.TableEntries)
 	out = appendU32(out, uint32(n))
@@ -275,8 +275,8 @@ func (m *meter) elementSection(r *reader, out []byte) []byte {
 	return out
 }
 
-// elements reads what a segment has: references of a type if it has expressions, or
-// functions, which are kind 0.
+// elements reads a segment's element type: a reference type if it uses expressions, or else kind 0
+// (functions).
 func (r *reader) elements(expressions bool) {
 	if expressions {
 		r.refType()
@@ -307,7 +307,7 @@ func (m *meter) dataSection(r *reader, out []byte) []byte {
 
 func (m *meter) codeSection(r *reader, out []byte) []byte {
 	n := r.count("function bodies", m.lim.Functions)
-	if own := len(m.funcs) - m.foreign; n != own && r.err == nil {
+	if own := len(m.funcs) - m.imported; n != own && r.err == nil {
 		r.fail("the module has %d function bodies for %d declared functions", n, own)
 	}
 	out = appendU32(out, uint32(n))
@@ -320,7 +320,7 @@ func (m *meter) codeSection(r *reader, out []byte) []byte {
 		if r.err != nil {
 			return out
 		}
-		code := w.rewrite(m.types[m.funcs[m.foreign+i]])
+		code := w.rewrite(m.types[m.funcs[m.imported+i]])
 		if w.r.err != nil {
 			r.fail("function %d: %w", i, w.r.err)
 			return out

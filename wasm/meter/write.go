@@ -56,8 +56,8 @@ func (m *meter) take(out []byte, cost int64) []byte {
 	return m.check(append(out, opI64Sub))
 }
 
-// takeTop appends code that takes fuel by the i32 on top of the stack, and leaves
-// it there.
+// takeTop appends code that charges fuel in proportion to the i32 on top of the stack, and leaves
+// that value in place.
 func (w *walker) takeTop(out []byte, by int64, op byte) []byte {
 	mine := uint32(w.locals)
 	out = w.gauge(appendU32(append(out, opLocalTee), mine), opGlobalGet)
@@ -71,7 +71,7 @@ func (w *walker) takeTop(out []byte, by int64, op byte) []byte {
 func (m *meter) check(out []byte) []byte {
 	out = m.gauge(m.gauge(out, opGlobalSet), opGlobalGet)
 	out = append(out, opI64Const, 0, opI64LtS, opIf, emptyBlock)
-	out = appendU32(append(m.gauge(out, opGlobalGet), opCall), uint32(m.foreign))
+	out = appendU32(append(m.gauge(out, opGlobalGet), opCall), uint32(m.imported))
 	return append(m.gauge(out, opGlobalSet), opEnd)
 }
 

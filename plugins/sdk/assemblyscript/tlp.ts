@@ -9,7 +9,7 @@
 // The default decision is to keep. Times are Unix milliseconds, and end offsets are exclusive.
 // Allocating a string or object for each record makes a policy about seven times slower.
 
-/** A partition at one moment. */
+/** A snapshot of a partition: the input of a retention policy. */
 @unmanaged
 export class Pass {
   private magic: u32;
@@ -33,7 +33,7 @@ export class Pass {
   totalBytes: i64;
   localBytes: i64;
   retentionMs: i64; // the topic's setting, -1: no limit
-  retentionBytes: i64; // the same
+  retentionBytes: i64; // the topic's setting, -1: no limit
 
   get length(): u32 { return this.count; }
   get topic(): string { return text(part(changetype<usize>(this), this.total, this.topicAt, this.topicLen), this.topicLen); }
@@ -73,10 +73,10 @@ export enum SegmentFlag { OnDisk = 1, InBucket = 2, Active = 4, Sealed = 8, Comp
 export enum Action { Keep, Offload, DropLocal, Expire, PinLocal, Compact = 6 }
 export enum Tier { Local, Remote }
 
-/** What becomes of the segments of a pass. */
+/** The decisions for the segments of a pass. */
 @unmanaged
 export class Decisions {
-  /** The reason is one of the manifest's; arg is shown with it. */
+  /** Decides segment i. reason is an index into the manifest's reasons; arg is shown with it. */
   set(i: u32, action: Action, reason: u16 = 0, tier: Tier = Tier.Local, arg: u32 = 0): void {
     assert(i < items);
     const at = changetype<usize>(this) + 8 * i;
@@ -87,7 +87,7 @@ export class Decisions {
   }
 }
 
-/** Some records of a partition. */
+/** Records of one partition in offset order: the input of a compaction policy. */
 @unmanaged
 export class Batch {
   private magic: u32;
@@ -98,7 +98,7 @@ export class Batch {
   private blob: u32;
   private total: u32;
   flags: u32; // BatchFlag
-  valuePrefix: u32; // bytes of each value that are shown
+  valuePrefix: u32; // bytes of each value that the policy can read
   now: i64;
   baseOffset: i64;
   cleanBefore: i64; // end of the range being compacted
@@ -116,12 +116,12 @@ export class Batch {
     assert(i < this.count);
     return changetype<Record>(changetype<usize>(this) + this.records + i * this.stride);
   }
-  /** Where the key is: r.keyLen bytes, for load<u8>(at). */
+  /** The address of the key's r.keyLen bytes, for load<u8>(at). */
   key(r: Record): usize { return this.part(r.keyAt, r.keyLen); }
-  /** As much of the value as the manifest asks for: this.shown(r) bytes. */
+  /** The address of the value prefix that the manifest requests: this.shown(r) bytes. */
   value(r: Record): usize { return this.part(r.valueAt, this.shown(r)); }
   shown(r: Record): u32 { return min(r.valueLen, this.valuePrefix); }
-  /** Headers, if the manifest asks for them: for (let h = b.headers(r); h.next();) ... */
+  /** Headers, if the manifest requests them: for (let h = b.headers(r); h.next();) ... */
   headers(r: Record): Headers { return new Headers(this.part(r.headersAt, r.headersLen), r.headersLen); }
 
   private part(at: u32, len: u32): usize { return part(changetype<usize>(this), this.total, at, len); }
@@ -137,7 +137,7 @@ export class Record {
   keyAt: u32;
   keyLen: u32;
   valueAt: u32;
-  valueLen: u32; // its true length
+  valueLen: u32; // the full length of the value
   headersAt: u32;
   headersLen: u32;
   keyHash: u64; // xxHash64
@@ -171,10 +171,10 @@ export class Headers {
   }
 }
 
-/** What becomes of the records of a batch. */
+/** The decisions for the records of a batch. */
 @unmanaged
 export class Verdicts {
-  /** Drops a record. The reason is one of the manifest's. */
+  /** Drops a record. reason is an index into the manifest's reasons. */
   drop(i: u32, reason: u16 = 0): void {
     assert(i < items);
     store<u8>(changetype<usize>(this) + i, 1);
@@ -245,10 +245,10 @@ export class Settings {
     this.bad = name + ": expected a list, not " + v;
     return [];
   }
-  /** What is wrong with them. A single one comes first: the policy has judged what it was taken for. */
-  settle(refused: string | null): string | null {
+  /** Returns the error to report, or null. A setting of the wrong type takes precedence over the policy's own error. */
+  settle(rejected: string | null): string | null {
     if (this.bad !== null) return this.bad;
-    if (refused !== null) return refused;
+    if (rejected !== null) return rejected;
     for (let i = 0; i < this.names.length; i++) {
       if (!this.known.includes(this.names[i])) return "there is no setting " + this.names[i];
     }
@@ -296,7 +296,7 @@ function unquote(json: string): string {
 let onConfigure: (s: Settings) => string | null = (_s: Settings): string | null => null;
 let onRetention: ((p: Pass, out: Decisions) => void) | null = null;
 let onCompaction: ((b: Batch, out: Verdicts) => void) | null = null;
-let items: u32 = 0; // of the call that runs
+let items: u32 = 0; // segments or records in the current call
 let reasons: usize = 0;
 
 export function configure(f: (s: Settings) => string | null): void { onConfigure = f; }
@@ -313,7 +313,7 @@ export function log(level: Level, text: string): void {
 }
 export function count(metric: u32, n: u64): void { hostMetric(metric, <u32>n, <u32>(n >> 32)); }
 
-/** What happens to a policy that throws or breaks an assertion: asc is told to use it. */
+/** Handles a throw or a failed assertion. The build passes it to asc with --use abort. */
 export function abort(message: string | null, file: string | null, line: u32, _column: u32): void {
   log(Level.Error, (message || "assertion failed") + " at " + file! + ":" + line.toString());
   unreachable();
@@ -333,43 +333,43 @@ export function tlp_configure(json: usize, len: u32): i32 {
   return -2;
 }
 
-export function tlp_retention(facts: usize, len: u32, out: usize, room: u32): i32 {
-  if (!sound(facts, len, 0x31524c54, 24, 128, offsetof<Segment>())) return -3;
+export function tlp_retention(input: usize, len: u32, out: usize, capacity: u32): i32 {
+  if (!validInput(input, len, 0x31524c54, 24, 128, offsetof<Segment>())) return -3;
   if (onRetention === null) return -5;
   const size: u32 = 16 + 8 * items;
-  if (room < size) return -4;
+  if (capacity < size) return -4;
   begin(out, size, 0x31444c54);
-  onRetention!(changetype<Pass>(facts), changetype<Decisions>(out + 16));
+  onRetention!(changetype<Pass>(input), changetype<Decisions>(out + 16));
   __collect();
   return size;
 }
 
-export function tlp_compaction(facts: usize, len: u32, out: usize, room: u32): i32 {
-  if (!sound(facts, len, 0x31434c54, 20, 96, offsetof<Record>())) return -3;
+export function tlp_compaction(input: usize, len: u32, out: usize, capacity: u32): i32 {
+  if (!validInput(input, len, 0x31434c54, 20, 96, offsetof<Record>())) return -3;
   if (onCompaction === null) return -5;
-  const explain = (changetype<Batch>(facts).flags & BatchFlag.Explain) != 0;
+  const explain = (changetype<Batch>(input).flags & BatchFlag.Explain) != 0;
   const at: u32 = 16 + ((items + 1) & ~1);
   const size: u32 = explain ? at + 2 * items : 16 + items;
-  if (room < size) return -4;
+  if (capacity < size) return -4;
   begin(out, size, 0x31564c54);
   reasons = explain ? out + at : 0;
-  onCompaction!(changetype<Batch>(facts), changetype<Verdicts>(out + 16));
+  onCompaction!(changetype<Batch>(input), changetype<Verdicts>(out + 16));
   __collect();
   return size;
 }
 
-/** Sees that facts are what they say, and how many items there are. */
-function sound(facts: usize, len: u32, magic: u32, totalAt: usize, head: u32, item: usize): bool {
-  if (len < head || load<u32>(facts) != magic) return false;
-  items = load<u32>(facts, 8);
-  const stride = load<u16>(facts, 6), first = load<u32>(facts, 12), total = load<u32>(facts + totalAt);
+/** Validates the input's header and bounds, and sets items. */
+function validInput(input: usize, len: u32, magic: u32, totalAt: usize, head: u32, item: usize): bool {
+  if (len < head || load<u32>(input) != magic) return false;
+  items = load<u32>(input, 8);
+  const stride = load<u16>(input, 6), first = load<u32>(input, 12), total = load<u32>(input + totalAt);
   return stride >= item && (first | stride) % 8 == 0 && total <= len && <u64>first + <u64>items * stride <= total;
 }
 
-/** Where a part of the facts is. */
-function part(facts: usize, total: u32, at: u32, len: u32): usize {
+/** Returns the address of a range of the input. */
+function part(input: usize, total: u32, at: u32, len: u32): usize {
   assert(<u64>at + len <= total);
-  return facts + at;
+  return input + at;
 }
 
 function begin(out: usize, size: u32, magic: u32): void {

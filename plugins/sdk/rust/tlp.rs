@@ -48,7 +48,7 @@ impl<H> Facts<'_, H> {
     }
 }
 
-/// A partition at one moment.
+/// A snapshot of a partition: the input of a retention policy.
 pub type Pass<'a> = Facts<'a, PassHead>;
 
 #[repr(C)]
@@ -184,7 +184,7 @@ impl Pass<'_> {
         assert!(i < self.len());
         self.item(self.segments, self.stride, i)
     }
-    /// All segments by offset, without holes.
+    /// All segments, contiguous and in offset order.
     pub fn segments(&self) -> impl Iterator<Item = &Segment> + '_ {
         (0..self.len()).map(move |i| self.segment(i))
     }
@@ -193,7 +193,7 @@ impl Pass<'_> {
     }
 }
 
-/// Some records of a partition.
+/// Records of one partition in offset order: the input of a compaction policy.
 pub type Batch<'a> = Facts<'a, BatchHead>;
 
 #[repr(C)]
@@ -228,7 +228,7 @@ pub struct Record {
     key: u32,
     key_len: u32,
     value: u32,
-    /// The true length of the value.
+    /// The full length of the value.
     pub value_len: u32,
     headers: u32,
     headers_len: u32,
@@ -271,7 +271,7 @@ impl Batch<'_> {
     pub fn value<'b>(&'b self, r: &Record) -> &'b [u8] {
         self.part(r.value, r.value_len.min(self.value_prefix))
     }
-    /// Key and value of each header, if the manifest asks for them.
+    /// Key and value of each header, if the manifest requests them.
     pub fn headers<'b>(&'b self, r: &Record) -> impl Iterator<Item = (&'b [u8], &'b [u8])> + 'b {
         let mut rest = self.part(r.headers, r.headers_len);
         std::iter::from_fn(move || {
@@ -295,7 +295,7 @@ pub struct Verdicts<'a> {
 }
 
 impl Verdicts<'_> {
-    /// Drops a record. The reason is one of the manifest's.
+    /// Drops a record. `reason` is an index into the manifest's reasons.
     pub fn drop(&mut self, i: usize, reason: u16) {
         self.drop[i] = 1;
         if let Some(r) = self.reasons.get_mut(i) {
@@ -410,14 +410,14 @@ fn unquote(json: &str) -> Option<String> {
     Some(out)
 }
 
-/// Levels of lines in the log of the node.
+/// Log levels.
 pub const TRACE: u32 = 1;
 pub const DEBUG: u32 = 2;
 pub const INFO: u32 = 3;
 pub const WARN: u32 = 4;
 pub const ERROR: u32 = 5;
 
-/// Writes a line to the log of the node.
+/// Writes a line to the node's log.
 pub fn log(level: u32, text: &str) {
     unsafe { host::log(level, text.as_ptr(), text.len()) }
 }
@@ -461,21 +461,21 @@ macro_rules! export_policy {
         }
         #[no_mangle]
         unsafe extern "C" fn tlp_retention(
-            facts: *const u8,
+            input: *const u8,
             len: usize,
             out: *mut u8,
-            room: usize,
+            capacity: usize,
         ) -> i32 {
-            $crate::tlp::exports::retention(&*std::ptr::addr_of!(POLICY), facts, len, out, room)
+            $crate::tlp::exports::retention(&*std::ptr::addr_of!(POLICY), input, len, out, capacity)
         }
         #[no_mangle]
         unsafe extern "C" fn tlp_compaction(
-            facts: *const u8,
+            input: *const u8,
             len: usize,
             out: *mut u8,
-            room: usize,
+            capacity: usize,
         ) -> i32 {
-            $crate::tlp::exports::compaction(&*std::ptr::addr_of!(POLICY), facts, len, out, room)
+            $crate::tlp::exports::compaction(&*std::ptr::addr_of!(POLICY), input, len, out, capacity)
         }
     };
 }
@@ -491,9 +491,9 @@ pub mod exports {
     const HEAD: usize = 16;
 
     pub fn alloc(size: usize) -> usize {
-        let mut room = Vec::<u64>::new();
-        match room.try_reserve_exact((size + 7) / 8) {
-            Ok(()) => mem::ManuallyDrop::new(room).as_mut_ptr() as usize,
+        let mut buffer = Vec::<u64>::new();
+        match buffer.try_reserve_exact((size + 7) / 8) {
+            Ok(()) => mem::ManuallyDrop::new(buffer).as_mut_ptr() as usize,
             Err(_) => 0,
         }
     }
@@ -521,9 +521,9 @@ pub mod exports {
     }
 
     /// Writes an error message to the output buffer.
-    unsafe fn fail(why: &str, out: *mut u8, room: usize) -> i32 {
-        if room >= 2 {
-            let len = why.len().min(room - 2).min(512);
+    unsafe fn fail(why: &str, out: *mut u8, capacity: usize) -> i32 {
+        if capacity >= 2 {
+            let len = why.len().min(capacity - 2).min(512);
             *(out as *mut u16) = len as u16;
             out.add(2).copy_from(why.as_ptr(), len);
         }
@@ -532,12 +532,12 @@ pub mod exports {
 
     /// Validates the input. Both headers start alike, except for the position of the length.
     unsafe fn read<'a, H, T>(
-        facts: *const u8,
+        input: *const u8,
         len: usize,
         magic: &[u8; 4],
         total_at: usize,
     ) -> Option<Facts<'a, H>> {
-        let all = slice::from_raw_parts(facts, len);
+        let all = slice::from_raw_parts(input, len);
         let word = |i: usize| u32::from_le_bytes(all[i..i + 4].try_into().unwrap()) as u64;
         if len < mem::size_of::<H>() || !all.starts_with(magic) {
             return None;
@@ -551,7 +551,7 @@ pub mod exports {
             return None;
         }
         Some(Facts {
-            head: &*(facts as *const H),
+            head: &*(input as *const H),
             all: &all[..total as usize],
         })
     }
@@ -565,42 +565,42 @@ pub mod exports {
 
     pub unsafe fn retention<P: Policy>(
         policy: &Option<P>,
-        facts: *const u8,
+        input: *const u8,
         len: usize,
         out: *mut u8,
-        room: usize,
+        capacity: usize,
     ) -> i32 {
-        let pass: Pass = match read::<_, Segment>(facts, len, b"TLR1", 24) {
+        let pass: Pass = match read::<_, Segment>(input, len, b"TLR1", 24) {
             Some(p) => p,
             None => return BAD_INPUT,
         };
         let size = HEAD + pass.len() * mem::size_of::<Decision>();
-        if room < size {
+        if capacity < size {
             return TOO_SMALL;
         }
         begin(out, size, b"TLD1", pass.len());
         let decisions = slice::from_raw_parts_mut(out.add(HEAD) as *mut Decision, pass.len());
         match policy.as_ref().unwrap().retain(&pass, decisions) {
             Ok(()) => size as i32,
-            Err(why) => fail(&why, out, room),
+            Err(why) => fail(&why, out, capacity),
         }
     }
 
     pub unsafe fn compaction<P: Policy>(
         policy: &Option<P>,
-        facts: *const u8,
+        input: *const u8,
         len: usize,
         out: *mut u8,
-        room: usize,
+        capacity: usize,
     ) -> i32 {
-        let batch: Batch = match read::<_, Record>(facts, len, b"TLC1", 20) {
+        let batch: Batch = match read::<_, Record>(input, len, b"TLC1", 20) {
             Some(b) => b,
             None => return BAD_INPUT,
         };
         let (n, explain) = (batch.len(), batch.flags & EXPLAIN != 0);
         let reasons = HEAD + (n + 1) / 2 * 2;
         let size = if explain { reasons + 2 * n } else { HEAD + n };
-        if room < size {
+        if capacity < size {
             return TOO_SMALL;
         }
         begin(out, size, b"TLV1", n);
@@ -613,7 +613,7 @@ pub mod exports {
         };
         match policy.as_ref().unwrap().compact(&batch, &mut verdicts) {
             Ok(()) => size as i32,
-            Err(why) => fail(&why, out, room),
+            Err(why) => fail(&why, out, capacity),
         }
     }
 }

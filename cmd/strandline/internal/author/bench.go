@@ -15,12 +15,12 @@ import (
 // Speed is the median cost of one kind of decision, including encoding and decoding.
 type Speed struct {
 	Kind        plugins.Kind `json:"kind"`
-	Items       int          `json:"items"` // segments or records of a call
+	Items       int          `json:"items"` // segments or records per call
 	Calls       int          `json:"calls"`
 	NsPerItem   float64      `json:"ns_per_item"`
-	NativeNs    float64      `json:"native_ns_per_item"` // of the native Go equivalent, measured in alternation
+	NativeNs    float64      `json:"native_ns_per_item"` // time of the native Go baseline, measured in alternation
 	FuelPerItem float64      `json:"fuel_per_item"`
-	FirstPages  uint32       `json:"pages_first"` // of memory, 64 KiB each, after one call
+	FirstPages  uint32       `json:"pages_first"` // 64 KiB memory pages after one call
 	Pages       uint32       `json:"pages"`       // after the last call
 }
 
@@ -61,7 +61,7 @@ func Bench(ctx context.Context, h *wasm.Host, module []byte, calls int) ([]Speed
 	return out, nil
 }
 
-func measure(ctx context.Context, p *wasm.Policy, s Speed, ask func(*wasm.Run) error, native func()) (Speed, error) {
+func measure(ctx context.Context, p *wasm.Policy, s Speed, invoke func(*wasm.Run) error, native func()) (Speed, error) {
 	one := func(times int) (ours, theirs []time.Duration, used wasm.Usage, err error) {
 		r, err := p.Begin(ctx)
 		if err != nil {
@@ -69,7 +69,7 @@ func measure(ctx context.Context, p *wasm.Policy, s Speed, ask func(*wasm.Run) e
 		}
 		for range times {
 			began := time.Now()
-			if err := ask(r); err != nil {
+			if err := invoke(r); err != nil {
 				r.Close()
 				return nil, nil, used, err
 			}
@@ -98,7 +98,7 @@ func median(ds []time.Duration) float64 {
 	return float64(ds[len(ds)/2])
 }
 
-// manySegments is a partition with a segment for each hour.
+// manySegments returns a partition with one segment per hour.
 func manySegments(n int) *plugins.Pass {
 	p := &plugins.Pass{Topic: "bench", Now: now, Protected: plugins.Unprotected, RetentionMs: 7 * 24 * 3600 * 1000, RetentionBytes: -1}
 	for i := range n {

@@ -98,8 +98,8 @@ func (t tool) find(ctx context.Context, dir string) (string, error) {
 		}
 		probe := exec.CommandContext(ctx, path, t.try...)
 		probe.Dir = dir // rustup selects the toolchain by directory
-		folder, err := probe.Output()
-		if _, there := os.Stat(strings.TrimSpace(string(folder))); err == nil && there == nil {
+		libDir, err := probe.Output()
+		if _, statErr := os.Stat(strings.TrimSpace(string(libDir))); err == nil && statErr == nil {
 			return path, nil
 		}
 		missing.Name = name + " for WebAssembly"
@@ -115,10 +115,10 @@ func (p Project) run(ctx context.Context, t tool, env []string, args ...string) 
 	}
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Dir, cmd.Env = p.Dir, append(os.Environ(), env...)
-	var said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &said, &said
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", filepath.Base(path), err, strings.TrimSpace(said.String()))
+		return fmt.Errorf("%s: %w\n%s", filepath.Base(path), err, strings.TrimSpace(output.String()))
 	}
 	return nil
 }

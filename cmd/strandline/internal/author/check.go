@@ -87,17 +87,17 @@ func (t trial) retention(c *Case) error {
 		}
 	}
 	wrong = append(wrong, c.Envelope.check(pass, ds))
-	facts, err := abi.AppendPass(nil, pass)
+	input, err := abi.AppendPass(nil, pass)
 	if err != nil {
 		return err
 	}
 	none := *pass
 	none.Segments = nil
-	nothing, err := abi.AppendPass(nil, &none)
+	empty, err := abi.AppendPass(nil, &none)
 	if err != nil {
 		return err
 	}
-	return errors.Join(append(wrong, t.always(request{plugins.Retention, facts, abi.DecisionsSize(len(ds)), len(ds)}, request{plugins.Retention, nothing, abi.DecisionsSize(0), 0}))...)
+	return errors.Join(append(wrong, t.checkRequirements(request{plugins.Retention, input, abi.DecisionsSize(len(ds)), len(ds)}, request{plugins.Retention, empty, abi.DecisionsSize(0), 0}))...)
 }
 
 func (t trial) compaction(c *Case) error {
@@ -125,59 +125,59 @@ func (t trial) compaction(c *Case) error {
 		}
 	}
 	show := abi.Show{ValuePrefix: t.Manifest.Needs.ValuePrefix, Headers: t.Manifest.Needs.Headers}
-	facts, err := abi.AppendBatch(nil, batch, show)
+	input, err := abi.AppendBatch(nil, batch, show)
 	if err != nil {
 		return err
 	}
 	none := *batch
 	none.Records = nil
-	nothing, err := abi.AppendBatch(nil, &none, show)
+	empty, err := abi.AppendBatch(nil, &none, show)
 	if err != nil {
 		return err
 	}
-	return errors.Join(append(wrong, t.always(request{plugins.Compaction, facts, abi.VerdictsSize(len(vs), true), len(vs)}, request{plugins.Compaction, nothing, abi.VerdictsSize(0, true), 0}))...)
+	return errors.Join(append(wrong, t.checkRequirements(request{plugins.Compaction, input, abi.VerdictsSize(len(vs), true), len(vs)}, request{plugins.Compaction, empty, abi.VerdictsSize(0, true), 0}))...)
 }
 
 // request is the encoded input of one call.
 type request struct {
-	kind  plugins.Kind
-	facts []byte
-	room  int
-	items int
+	kind       plugins.Kind
+	input      []byte
+	outputSize int
+	items      int
 }
 
-// always checks the requirements that apply to every policy.
-func (t trial) always(q, nothing request) error {
+// checkRequirements checks the requirements that apply to every policy.
+func (t trial) checkRequirements(q, empty request) error {
 	want, fuel, err := t.put(q)
 	if err != nil {
 		return err
 	}
 	var wrong []error
 	if got, _, err := t.put(q); err != nil || !bytes.Equal(got, want) {
-		wrong = append(wrong, wrongly("the policy is not deterministic: a second instance returned different output", err))
+		wrong = append(wrong, requirementError("the policy is not deterministic: a second instance returned different output", err))
 	}
 	short := q
-	short.room--
+	short.outputSize--
 	if _, _, err := t.put(short); !errors.Is(err, abi.TooSmall) {
-		wrong = append(wrong, wrongly(fmt.Sprintf("the policy must return status %d when its output buffer is too small", abi.TooSmall), err))
+		wrong = append(wrong, requirementError(fmt.Sprintf("the policy must return status %d when its output buffer is too small", abi.TooSmall), err))
 	}
-	if _, _, err := t.put(nothing); err != nil {
+	if _, _, err := t.put(empty); err != nil {
 		wrong = append(wrong, fmt.Errorf("the policy failed on empty input: %w", err))
 	}
-	behind := q
-	behind.facts = append(bytes.Clone(q.facts), "something else"...)
-	if got, _, err := t.put(behind); err != nil || !bytes.Equal(got, want) {
-		wrong = append(wrong, wrongly("the policy reads past the end of its input: trailing bytes change its output", err))
+	padded := q
+	padded.input = append(bytes.Clone(q.input), "something else"...)
+	if got, _, err := t.put(padded); err != nil || !bytes.Equal(got, want) {
+		wrong = append(wrong, requirementError("the policy reads past the end of its input: trailing bytes change its output", err))
 	}
 	limits := plugins.DefaultLimits()
 	limits.FuelPerItem = max(t.Manifest.Needs.FuelPerItem, limits.FuelPerItem)
-	if most := limits.FuelFor(q.items); 3*fuel > most {
-		wrong = append(wrong, fmt.Errorf("the policy used %d of %d units of fuel (its instruction budget); stay below a third to leave a safety margin", fuel, most))
+	if limit := limits.FuelFor(q.items); 3*fuel > limit {
+		wrong = append(wrong, fmt.Errorf("the policy used %d of %d units of fuel (its instruction budget); stay below a third to leave a safety margin", fuel, limit))
 	}
 	return errors.Join(wrong...)
 }
 
-func wrongly(what string, err error) error {
+func requirementError(what string, err error) error {
 	if err == nil {
 		return errors.New(what)
 	}
@@ -185,22 +185,22 @@ func wrongly(what string, err error) error {
 }
 
 // put invokes a new instance and also returns the fuel used.
-func (t trial) put(q request) (answer []byte, fuel int64, err error) {
+func (t trial) put(q request) (output []byte, fuel int64, err error) {
 	r, err := t.Begin(t.ctx)
 	if err != nil {
 		return nil, 0, err
 	}
-	answer, err = r.Put(q.kind, q.facts, q.room)
-	return answer, r.Close().Fuel, err
+	output, err = r.Put(q.kind, q.input, q.outputSize)
+	return output, r.Close().Fuel, err
 }
 
-func (t trial) with(ask func(*wasm.Run) error) error {
+func (t trial) with(invoke func(*wasm.Run) error) error {
 	r, err := t.Begin(t.ctx)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	return ask(r)
+	return invoke(r)
 }
 
 func (t trial) reason(i uint16) string {

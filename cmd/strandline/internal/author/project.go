@@ -45,9 +45,9 @@ func Create(language string, kind plugins.Kind, dir string) (Project, error) {
 	if err := (plugins.Manifest{Name: name, Version: "0", Kinds: []plugins.Kind{kind}}).Valid(); err != nil {
 		return Project{}, fmt.Errorf("the directory name is not a valid policy name: %w", err)
 	}
-	if there, err := os.ReadDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if entries, err := os.ReadDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Project{}, err
-	} else if len(there) > 0 {
+	} else if len(entries) > 0 {
 		return Project{}, fmt.Errorf("%s is not empty; choose another directory", dir)
 	}
 	for file, text := range template(name) {

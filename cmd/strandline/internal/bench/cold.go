@@ -20,10 +20,10 @@ type ColdOptions struct {
 	ConsumeOptions
 	// Evict rolls, uploads and evicts the topic's local segments first. It requires Admin.
 	Evict bool
-	Yes   bool // evict a topic whatever its name
+	Yes   bool // allow evicting a topic that is not a benchmark topic
 	// Bucket, if set, is used to read the same objects with plain ranged GETs. It requires Admin.
 	Bucket     remote.Bucket
-	RangeBytes int64 // of one GET
+	RangeBytes int64 // size of each GET
 }
 
 // Valid checks the options.
@@ -41,17 +41,17 @@ func (o *ColdOptions) Valid() error {
 
 // ColdReport holds the additional measurements of a cold run.
 type ColdReport struct {
-	RemoteOnly int64   `json:"remote_only_offsets"` // of those that were consumed
+	RemoteOnly int64   `json:"remote_only_offsets"` // offsets that are only in the bucket
 	Offsets    int64   `json:"offsets"`
-	Evicted    float64 `json:"evict_s,omitempty"` // what closing, copying and dropping took
+	Evicted    float64 `json:"evict_s,omitempty"` // seconds to roll, upload and evict
 	// Objects is the size of the consumed objects, estimated if a limit ended the run. FromBucket is
 	// the part that the node downloaded instead of reading from its cache.
 	Objects    int64        `json:"object_bytes,omitempty"`
 	FromBucket int64        `json:"from_bucket_bytes"`
 	Plain      *PlainReport `json:"plain,omitempty"`
-	Ratio      float64      `json:"ratio_to_plain,omitempty"` // of MiB/s of the same objects, consumed and plain; not of a run that was not cold
+	Ratio      float64      `json:"ratio_to_plain,omitempty"` // consumer throughput divided by Plain's; 0 unless the run was cold
 
-	onDisk bool // the node had part of what was consumed on its disk
+	onDisk bool // some consumed records were on the node's disk
 }
 
 // coldTenths is the share of bytes, in tenths, that a cold run must read from the bucket.
@@ -98,7 +98,7 @@ type PlainReport struct {
 	Bytes        int64   `json:"bytes"`
 	Seconds      float64 `json:"seconds"`
 	MiBPerSecond float64 `json:"mib_per_s"`
-	FirstByte    float64 `json:"first_byte_ms"` // of one GET, before the others
+	FirstByte    float64 `json:"first_byte_ms"` // measured with one GET before the others
 	RangeBytes   int64   `json:"range_bytes"`
 	Streams      int     `json:"streams"`
 }
@@ -160,8 +160,7 @@ func (o *ColdOptions) cleanUp(ctx context.Context) (err error) {
 	return errors.Join(err, done(ctx))
 }
 
-// prepare makes sure that the topic is in the bucket only, and returns its
-// objects.
+// prepare evicts the topic if requested, and returns the segments that are only in the bucket.
 func (o *ColdOptions) prepare(ctx context.Context, c *ColdReport) ([]client.Segment, error) {
 	a := client.FromEnvironment(o.Admin)
 	if o.Evict {
@@ -198,9 +197,8 @@ func (o *ColdOptions) prepare(ctx context.Context, c *ColdReport) ([]client.Segm
 	return objects, nil
 }
 
-// plain reads the objects by ranged GETs, in as many streams as the topic has
-// partitions. It comes after the consumer, so it has whatever the store keeps in
-// memory.
+// plain reads the objects with ranged GETs, using one stream per partition. It runs after the
+// consumer, so it benefits from any caching in the store.
 func (o *ColdOptions) plain(ctx context.Context, objects []client.Segment, streams int) (*PlainReport, error) {
 	if len(objects) == 0 {
 		return nil, errors.New("the topic has no remote-only segments to compare with")
@@ -242,8 +240,8 @@ func (o *ColdOptions) plain(ctx context.Context, objects []client.Segment, strea
 	return p, nil
 }
 
-// firstByte is how long the first byte of one object takes, in milliseconds, on
-// a connection that is there already.
+// firstByte measures the time to the first byte of an object, in milliseconds, on an established
+// connection.
 func (o *ColdOptions) firstByte(ctx context.Context, s client.Segment) (float64, error) {
 	one := make([]byte, 1)
 	var took time.Duration

@@ -17,18 +17,18 @@ import (
 // stallTime is how long a consumer waits for the next records before it gives up.
 const stallTime = 60 * time.Second
 
-const fetchKey = 1 // of a Fetch request
+const fetchKey = 1 // API key of Fetch
 
 // ConsumeOptions configures Consume.
 type ConsumeOptions struct {
 	Target
 	Limits
-	Clients           int // partitions are shared out among them
+	Clients           int // the partitions are divided among them
 	MaxBytes          int32
 	MaxPartitionBytes int32
 	Verify            bool
-	Expect            int64 // records of benchmarks that there should be in all; 0: not known. It needs Verify.
-	// Cleanup deletes the topic afterwards, if its name is one of a benchmark.
+	Expect            int64 // expected total of benchmark records, or 0 if unknown; requires Verify
+	// Cleanup deletes the topic afterwards, if its name begins with TopicPrefix.
 	Cleanup bool
 }
 
@@ -46,7 +46,7 @@ func (o *ConsumeOptions) Valid() error {
 	return nil
 }
 
-// span is the part of a partition that is to be read.
+// span is the offset range to read in a partition.
 type span struct{ start, end int64 }
 
 // Consume measures reading a topic from its earliest offsets to its current end. It returns a
@@ -56,7 +56,7 @@ func Consume(ctx context.Context, o ConsumeOptions) (Report, error) {
 	return rep, o.into(ctx, &rep)
 }
 
-// into is Consume with a report of the caller's.
+// into runs the benchmark and stores the measurements in rep.
 func (o *ConsumeOptions) into(ctx context.Context, rep *Report) (err error) {
 	cl, err := o.open(ctx)
 	if err != nil {
@@ -135,7 +135,7 @@ func (o *ConsumeOptions) spans(ctx context.Context, cl *kgo.Client) (map[int32]s
 	return out, nil
 }
 
-// consuming is one run.
+// consuming is the state of one consume benchmark.
 type consuming struct {
 	o       *ConsumeOptions
 	readers []*reader
@@ -151,15 +151,14 @@ type consuming struct {
 type reader struct {
 	*consuming
 	client  *kgo.Client
-	left    map[int32]int64 // ends of the partitions that are not read up
+	left    map[int32]int64 // end offsets of the partitions that are not fully read
 	assign  map[string]map[int32]kgo.Offset
 	ledger  *ledger
 	records int64
 	bytes   int64
 }
 
-// consuming makes the clients, which have reached the server and not asked for
-// records.
+// consuming creates and connects the clients. They do not fetch yet.
 func (o *ConsumeOptions) consuming(ctx context.Context, spans map[int32]span) (*consuming, error) {
 	c := &consuming{o: o, watch: newStopwatch()}
 	for i := range min(o.Clients, len(spans)) {
@@ -190,7 +189,7 @@ func (c *consuming) close() {
 	}
 }
 
-// all reads everything. An interrupt and the end of the time are no errors.
+// all runs every reader to completion. An interrupt or reaching the duration is not an error.
 func (c *consuming) all(ctx context.Context, began time.Time) error {
 	c.began = began
 	if c.o.Duration > 0 {
@@ -209,7 +208,7 @@ func (c *consuming) all(ctx context.Context, began time.Time) error {
 	return err
 }
 
-// share is a reader's part of a limit, which is at least 1 where there is one.
+// share returns one reader's part of a limit, rounded up.
 func (c *consuming) share(limit int64) int64 {
 	n := int64(len(c.readers))
 	return (limit + n - 1) / n
@@ -260,14 +259,14 @@ func (r *reader) unread() []int32 {
 	return out
 }
 
-// take counts a record. Control records move the position and count for nothing.
+// take counts a record. Control records only advance the position.
 func (r *reader) take(rec *kgo.Record) {
 	end, ok := r.left[rec.Partition]
 	if rec.Offset+1 >= end {
 		delete(r.left, rec.Partition) // the last one itself may have been compacted away
 	}
 	if !ok || rec.Offset >= end || rec.Attrs.IsControl() {
-		return // what was written since the run began does not count either
+		return // records written after the run began are not counted either
 	}
 	r.records++
 	r.bytes += int64(len(rec.Key) + len(rec.Value))
@@ -276,7 +275,7 @@ func (r *reader) take(rec *kgo.Record) {
 	}
 }
 
-// started notes when the first record came.
+// started records the arrival time of the first record.
 func (c *consuming) started() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -285,7 +284,7 @@ func (c *consuming) started() {
 	}
 }
 
-// fill brings the counts into the report.
+// fill copies the counts into the report.
 func (c *consuming) fill(rep *Report, spans map[int32]span) {
 	whole := newLedger()
 	unread := 0
@@ -336,7 +335,7 @@ var (
 	_ kgo.HookFetchBatchRead = (*fetchTimes)(nil)
 )
 
-// OnBrokerE2E is kgo.HookBrokerE2E.
+// OnBrokerE2E implements kgo.HookBrokerE2E.
 func (f *fetchTimes) OnBrokerE2E(node kgo.BrokerMetadata, key int16, e kgo.BrokerE2E) {
 	if key == fetchKey && e.Err() == nil {
 		f.mu.Lock()
@@ -345,7 +344,7 @@ func (f *fetchTimes) OnBrokerE2E(node kgo.BrokerMetadata, key int16, e kgo.Broke
 	}
 }
 
-// OnFetchBatchRead is kgo.HookFetchBatchRead, called for each batch of an answer.
+// OnFetchBatchRead implements kgo.HookFetchBatchRead, which is called for each batch of a response.
 func (f *fetchTimes) OnFetchBatchRead(node kgo.BrokerMetadata, _ string, _ int32, _ kgo.FetchBatchMetrics) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -2,5 +2,5 @@
 
 package bench
 
-// cpuSeconds is not known here.
+// cpuSeconds returns 0, because CPU time is not measured on this platform.
 func cpuSeconds() float64 { return 0 }

@@ -19,7 +19,7 @@ const TopicPrefix = "strandline-bench"
 // ErrRefused reports that a run would modify data that does not belong to a benchmark.
 var ErrRefused = errors.New("refused")
 
-// ownTopic reports whether the name is one of a topic for benchmarks.
+// ownTopic reports whether name is a benchmark topic.
 func ownTopic(name string) bool { return strings.HasPrefix(name, TopicPrefix) }
 
 func reject(format string, args ...any) error {

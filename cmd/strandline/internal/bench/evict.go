@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
-// evictTime bounds how long a node may take to drop what it has.
+// evictTime is the timeout for evicting a topic's local segments.
 const evictTime = 10 * time.Minute
 
 // evict rolls, uploads and evicts all local segments, then restores the topic's retention

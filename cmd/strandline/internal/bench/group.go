@@ -14,12 +14,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// The protocols of groups, as `group.protocol` of Kafka's consumers names them.
+// The group protocols, named as in the consumer setting group.protocol.
 const (
 	Classic  = "classic"
 	Consumer = "consumer" // KIP-848
 
-	heartbeatKey, heartbeatVersion = 68, 1 // of a member by that protocol
+	heartbeatKey, heartbeatVersion = 68, 1 // API key and minimum version of ConsumerGroupHeartbeat
 )
 
 // GroupOptions configures Group, which uses a temporary group and writes no records.
@@ -28,7 +28,7 @@ type GroupOptions struct {
 	TopicOptions
 	Members    int
 	Protocol   string
-	Duration   time.Duration // of the commits
+	Duration   time.Duration // length of the commit phase
 	Rebalances int
 	Heartbeat  time.Duration // interval for classic members; the server sets it for others
 }
@@ -117,7 +117,7 @@ type groupRun struct {
 	mu      sync.Mutex
 	members []*member
 	owners  map[int32]*member
-	failed  error         // the last one of any member
+	failed  error         // the latest group error of any member
 	changed chan struct{} // closed and replaced on each change
 }
 
@@ -174,7 +174,7 @@ func (c *groupRun) join(ctx context.Context) (*member, error) {
 	if c.o.Protocol == Consumer {
 		opts = append(opts, kgo.ServerSideBalancer())
 	}
-	// The member is there before its client, which may be given partitions at once.
+	// Register the member first, because its client may be assigned partitions immediately.
 	c.change(func() { c.members = append(c.members, m) })
 	cl, err := c.o.open(ctx, opts...)
 	c.change(func() { m.client = cl })
@@ -217,7 +217,7 @@ func (c *groupRun) change(f func()) {
 	c.changed = make(chan struct{})
 }
 
-// has is what the client calls when it was given partitions, or they were taken away.
+// has returns the callback for assigned partitions if given is true, or else for revoked ones.
 func (m *member) has(given bool) func(context.Context, *kgo.Client, map[string][]int32) {
 	return func(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
 		m.groupRun.change(func() {
@@ -234,12 +234,12 @@ func (m *member) has(given bool) func(context.Context, *kgo.Client, map[string][
 
 var _ kgo.HookGroupManageError = (*member)(nil)
 
-// OnGroupManageError is kgo.HookGroupManageError. The client tries again.
+// OnGroupManageError implements kgo.HookGroupManageError. The client retries.
 func (m *member) OnGroupManageError(err error) {
 	m.groupRun.change(func() { m.groupRun.failed = err })
 }
 
-// stable needs mu to be held.
+// stable reports whether the assignment is complete. The caller must hold mu.
 func (c *groupRun) stable() bool {
 	busy := map[*member]bool{}
 	for _, m := range c.owners {
@@ -269,7 +269,7 @@ func (c *groupRun) awaitStable(ctx context.Context) error {
 	}
 }
 
-// commits has each member commit all its partitions, again as soon as it is answered.
+// commits makes each member commit all its partitions in a loop, one request at a time.
 func (c *groupRun) commits(ctx context.Context, rep *GroupReport) error {
 	m, err := begin(ctx, c.o.Admin)
 	if err != nil {

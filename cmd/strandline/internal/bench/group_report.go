@@ -15,7 +15,7 @@ type GroupReport struct {
 	Protocol   string `json:"protocol"`
 	Members    int    `json:"members"`
 
-	Seconds          float64     `json:"seconds"` // of the commits, like the costs
+	Seconds          float64     `json:"seconds"` // length of the commit phase, which the CPU figures also cover
 	CommitsPerSecond float64     `json:"commits_per_s"`
 	Commit           *Latency    `json:"commit,omitempty"`
 	ClientCPU        float64     `json:"client_cpu_s"`

@@ -15,41 +15,41 @@ const maxProblems = 10
 // Verification is the result of checking every consumed record.
 type Verification struct {
 	Records   int64    `json:"records"`
-	Producers int      `json:"producers"` // runs times producers whose records were seen
+	Producers int      `json:"producers"` // distinct producers seen, across all runs
 	Foreign   int64    `json:"foreign"`   // not written by a benchmark: not checked
 	Damaged   int64    `json:"damaged"`
 	Doubled   int64    `json:"doubled"`
 	Reordered int64    `json:"reordered"` // a lower number after a higher one of the same producer
 	Missing   int64    `json:"missing"`   // gaps in the sequence numbers, or the shortfall from Expected
-	Lost      int64    `json:"lost"`      // of Missing, those that no log start above 0 explains
+	Lost      int64    `json:"lost"`      // the part of Missing that a log start above 0 does not explain
 	Expected  int64    `json:"expected,omitempty"`
 	Excused   bool     `json:"excused"`  // the missing records were not read, or may have been deleted
-	Problems  []string `json:"problems"` // the first ones
+	Problems  []string `json:"problems"` // the first few problems
 }
 
 // OK reports whether no record was corrupt, duplicated or reordered. The caller evaluates
 // Missing, which retention may explain.
 func (v *Verification) OK() bool { return v.Damaged == 0 && v.Doubled == 0 && v.Reordered == 0 }
 
-// source is who wrote a record.
+// source identifies the producer of a record.
 type source struct {
 	run      uint64
 	producer uint32
 }
 
-// place is where one producer's records are in order.
+// place is a producer and a partition, within which records are ordered.
 type place struct {
 	source
 	partition int32
 }
 
-// seen are the numbers of one producer.
+// seen is the set of sequence numbers consumed from one producer.
 type seen struct {
 	bits []uint64
-	next uint64 // above the highest one
+	next uint64 // the highest number plus one
 }
 
-// maxNumber bounds the numbers that are believed, and so the memory for them.
+// maxNumber bounds valid sequence numbers, and thereby the memory of a seen set.
 const maxNumber = 1 << 36
 
 func (s *seen) add(n uint64) (again bool) {
@@ -63,7 +63,7 @@ func (s *seen) add(n uint64) (again bool) {
 	return again
 }
 
-// missing counts the numbers below a bound that never came.
+// missing counts the absent numbers below a bound.
 func (s *seen) missing(below uint64) (n uint64) {
 	for i := range min(below, s.next) {
 		if s.bits[i/64]&(1<<(i%64)) == 0 {
@@ -85,7 +85,7 @@ type ledger struct {
 	table   *crc32.Table
 	sources map[source]*seen
 	first   map[place]uint64 // the lowest number
-	last    map[place]uint64 // the number that is expected next at least
+	last    map[place]uint64 // the lowest number that may come next
 	found   Verification
 }
 
@@ -134,8 +134,7 @@ func (l *ledger) add(partition int32, offset int64, value []byte) {
 	l.last[p] = max(l.last[p], st.number+1)
 }
 
-// merge brings the records of another ledger, of other partitions, into l. A
-// record that both have is there twice.
+// merge adds a ledger of other partitions to l. A record in both counts as duplicated.
 func (l *ledger) merge(o *ledger) {
 	maps.Copy(l.first, o.first)
 	for src, theirs := range o.sources {
@@ -195,8 +194,8 @@ func (l *ledger) verification(starts map[int32]int64, expected int64) *Verificat
 	return &v
 }
 
-// explained is the number below which a producer's records may have been in front
-// of a log start: in each partition they are in order.
+// explained returns the number below which a producer's records may have been deleted from the
+// start of a log. It relies on their order within each partition.
 func (l *ledger) explained(src source, starts map[int32]int64) (below uint64) {
 	for p, start := range starts {
 		first, ok := l.first[place{src, p}]

@@ -18,7 +18,7 @@ const (
 	mebibyte = 1 << 20
 	gibibyte = 1 << 30
 
-	// The range of a latency, in microseconds; what is longer counts as the longest.
+	// The maximum latency in microseconds. Longer ones are recorded as this value.
 	maxLatency = int64(10 * time.Minute / time.Microsecond)
 	digits     = 3
 )
@@ -33,7 +33,7 @@ type Latency struct {
 	Max   float64 `json:"max_ms"`
 }
 
-// stopwatch collects latencies. It may be used by many goroutines at once.
+// stopwatch collects latencies. It is safe for concurrent use.
 type stopwatch struct {
 	mu sync.Mutex
 	h  *hdrhistogram.Histogram
@@ -47,7 +47,7 @@ func (s *stopwatch) record(d time.Duration) {
 	_ = s.h.RecordValue(max(1, min(maxLatency, d.Microseconds()))) // It is in the range.
 }
 
-// latency is nil if nothing was recorded.
+// latency returns the distribution, or nil if nothing was recorded.
 func (s *stopwatch) latency() *Latency {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,12 +86,12 @@ type ServerCost struct {
 	BucketDown int64   `json:"bucket_down_bytes"` // downloaded for all clients
 }
 
-// meter measures what a run costs, from begin to end.
+// meter measures the resource usage of a run.
 type meter struct {
 	began  time.Time
 	cpu    float64
 	mem    runtime.MemStats
-	admin  string // address; empty: the server is not asked
+	admin  string // admin address; if empty, the server is not measured
 	server map[string]float64
 }
 
@@ -108,7 +108,7 @@ func begin(ctx context.Context, admin string) (*meter, error) {
 	return m, nil
 }
 
-// end fills in what the run took and cost. records and bytes are those of rep.
+// end stores the duration, rates and resource usage in rep, whose Records and Bytes must be set.
 func (m *meter) end(ctx context.Context, rep *Report, took time.Duration) error {
 	cpu := cpuSeconds() - m.cpu
 	var mem runtime.MemStats
@@ -137,7 +137,7 @@ func (m *meter) end(ctx context.Context, rep *Report, took time.Duration) error 
 	return nil
 }
 
-// over is a/b, or 0 where there is no b.
+// over returns a/b, or 0 if b is not positive.
 func over(a, b float64) float64 {
 	if b <= 0 {
 		return 0
@@ -145,8 +145,7 @@ func over(a, b float64) float64 {
 	return a / b
 }
 
-// Metrics of a server's process, as every Prometheus client library names them,
-// and what a node has read from its bucket.
+// The standard Prometheus process metrics, and the bytes that a node has downloaded.
 const (
 	metricCPU   = "process_cpu_seconds_total"
 	metricRSS   = "process_resident_memory_bytes"
@@ -154,8 +153,7 @@ const (
 	metricDown  = `strandline_bucket_bytes_total{direction="down"}`
 )
 
-// serverMetrics reads the metrics of the server's process, those of them that a
-// report needs.
+// serverMetrics reads the metrics that a report needs from the server.
 func serverMetrics(ctx context.Context, admin string) (out map[string]float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

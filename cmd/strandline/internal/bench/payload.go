@@ -8,8 +8,8 @@ import (
 	"math/rand/v2"
 )
 
-// The head of a payload, big endian: magic, run, producer, number, CRC-32C of
-// everything else.
+// A payload's header holds, in big-endian order, the magic, run, producer, sequence number and the
+// CRC-32C of all other bytes.
 const (
 	payloadMagic = "SLBN"
 	payloadHead  = 4 + 8 + 4 + 8 + 4
@@ -25,7 +25,7 @@ const (
 	FillText   = "text"   // compresses about as JSON lines do
 )
 
-// stamp says which record a payload is of.
+// stamp identifies the record that a payload belongs to.
 type stamp struct {
 	run      uint64
 	producer uint32
@@ -34,7 +34,7 @@ type stamp struct {
 
 var errNoStamp = errors.New("the record was not written by strandline bench")
 
-// castagnoli is made once per ledger and producer; the table behind it is shared.
+// castagnoli returns the shared CRC-32C table. Ledgers and producers call it once.
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
 // writeStamp writes s and the checksum into the head of a payload.
@@ -63,7 +63,7 @@ func open(b []byte, table *crc32.Table) (stamp, error) {
 	return stamp{run: be.Uint64(b[4:]), producer: be.Uint32(b[12:]), number: be.Uint64(b[16:])}, nil
 }
 
-// fill makes the content of a payload. The same seed makes the same.
+// fill generates the content of a payload deterministically from seed.
 func fill(b []byte, how string, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 1)) //nolint:gosec // content to send, not a secret
 	if how == FillText {

@@ -17,19 +17,18 @@ import (
 )
 
 const (
-	// grace is how long records that were sent may still be acknowledged when a
-	// run ends early.
+	// grace is how long an interrupted run waits for outstanding acknowledgements.
 	grace = 10 * time.Second
-	// deliveryTime bounds one record, retries included, and so how long a run that ended
-	// by itself waits for the last ones.
+	// deliveryTime is the delivery timeout of a record, including retries. It also bounds the final
+	// wait of a completed run.
 	deliveryTime = 2 * time.Minute
 	// tries limits the retries of a record to about 10 s.
 	tries = 200
-	// bufferBytes bounds the payloads of one run that wait in its clients.
+	// bufferBytes bounds the payloads buffered by all clients of a run.
 	bufferBytes = 256 << 20
 )
 
-// Limits end a run: whichever comes first. Zero is none.
+// Limits end a run when the first of them is reached. Zero means no limit.
 type Limits struct {
 	Records  int64
 	Bytes    int64
@@ -48,12 +47,12 @@ type ProduceOptions struct {
 	BatchBytes  int32  // 0: the client's default
 	Linger      time.Duration
 	Clients     int
-	Buffered    int     // records that a client holds at most
-	Rate        float64 // records per second in all; 0: as fast as it goes
+	Buffered    int     // maximum records buffered per client
+	Rate        float64 // total records per second; 0: unlimited
 	Idempotent  bool
 	Sync        bool // each client waits for one record before it sends the next
 
-	tries int // 0: the usual ones
+	tries int // 0: the default
 }
 
 // Valid checks the options.
@@ -76,7 +75,7 @@ func (o *ProduceOptions) Valid() error {
 	return err
 }
 
-// count is the number of records after which the run is over, 0: none.
+// count returns the number of records to send, or 0 if it is unlimited.
 func (o *ProduceOptions) count() int64 {
 	n := o.Records
 	if o.Bytes > 0 {
@@ -87,7 +86,7 @@ func (o *ProduceOptions) count() int64 {
 	return n
 }
 
-// client are the options of each client.
+// client returns the options for each client.
 func (o *ProduceOptions) client() ([]kgo.Opt, error) {
 	opts := []kgo.Opt{
 		kgo.DefaultProduceTopic(o.Topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerLinger(o.Linger),
@@ -116,7 +115,7 @@ func (o *ProduceOptions) client() ([]kgo.Opt, error) {
 	return opts, nil
 }
 
-// buffered is the number of records that a client holds at most.
+// buffered returns the maximum number of records that a client buffers.
 func (o *ProduceOptions) buffered() int {
 	return max(1, min(o.Buffered, bufferBytes/o.RecordSize/o.Clients))
 }
@@ -131,7 +130,7 @@ func Produce(ctx context.Context, o ProduceOptions) (rep Report, err error) {
 	if err != nil {
 		return rep, err
 	}
-	p := &producing{o: o, run: rand.Uint64(), watch: newStopwatch(), grace: grace} //nolint:gosec // tells runs apart, not a secret
+	p := &producing{o: o, run: rand.Uint64(), watch: newStopwatch(), grace: grace} //nolint:gosec // distinguishes runs, not a secret
 	for range o.Clients {
 		cl, err := o.open(ctx, opts...)
 		if err != nil {
@@ -168,7 +167,7 @@ func Produce(ctx context.Context, o ProduceOptions) (rep Report, err error) {
 	return rep, errors.Join(o.explain(runErr), m.end(context.WithoutCancel(ctx), &rep, took))
 }
 
-// producing is one run.
+// producing is the state of one produce benchmark.
 type producing struct {
 	o       ProduceOptions
 	run     uint64
@@ -176,11 +175,10 @@ type producing struct {
 	watch   *stopwatch
 	grace   time.Duration
 	acked   atomic.Int64
-	overdue atomic.Int64 // records that a rate wanted and the end of the run left unsent
+	overdue atomic.Int64 // records scheduled by the rate but unsent when the run ended
 }
 
-// senders makes one sender for each client, payloads included: they are not part
-// of what is measured.
+// senders creates one sender per client. Payloads are generated here, outside the measurement.
 func (p *producing) senders() []*sender {
 	total, n := p.o.count(), int64(len(p.clients))
 	out := make([]*sender, n)
@@ -208,11 +206,10 @@ func (p *producing) senders() []*sender {
 	return out
 }
 
-// all runs every sender to the end. An interrupt is no error.
+// all runs every sender to completion. An interrupt is not an error.
 func (p *producing) all(ctx context.Context, senders []*sender) error {
 	g, ctx := errgroup.WithContext(ctx)
-	// Records outlive the run: what was sent is waited for, but not for long after an
-	// interrupt.
+	// Sent records are awaited after the run ends, but only for the grace period after an interrupt.
 	life, cut := outlive(ctx, p.grace)
 	defer cut()
 	if p.o.Duration > 0 {
@@ -226,7 +223,7 @@ func (p *producing) all(ctx context.Context, senders []*sender) error {
 	return g.Wait()
 }
 
-// outlive returns a context that ends so much later than ctx.
+// outlive returns a context that is canceled the given duration after ctx.
 func outlive(ctx context.Context, by time.Duration) (context.Context, context.CancelFunc) {
 	life, cut := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
@@ -241,8 +238,8 @@ func outlive(ctx context.Context, by time.Duration) (context.Context, context.Ca
 	return life, func() { stop(); cut() }
 }
 
-// sender is one client's part of a run. Its fields belong to the goroutine of
-// send; what acknowledgements touch is safe for both.
+// sender is one client's part of a run. Its fields belong to the goroutine of send, except for
+// those that acknowledgement callbacks use, which are synchronized.
 type sender struct {
 	*producing
 	client  *kgo.Client
@@ -302,11 +299,10 @@ func (s *sender) failure() error {
 	return s.failed
 }
 
-// one sends a record. Its latency counts from due on: a record that had to wait
-// for its turn has waited.
+// one sends a record. Its latency is measured from due, so it includes any delay in sending.
 func (s *sender) one(ctx context.Context, buf []byte, due time.Time) {
 	acked := func(r *kgo.Record, err error) {
-		defer func() { s.free <- r.Value }() // there is room for all of them
+		defer func() { s.free <- r.Value }() // never blocks: the channel can hold every payload
 		if err != nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -326,7 +322,7 @@ func (s *sender) one(ctx context.Context, buf []byte, due time.Time) {
 	s.client.Produce(ctx, r, acked)
 }
 
-// payload returns one that no record uses, or nil if ctx ends first.
+// payload returns an unused payload, or nil if ctx ends first.
 func (s *sender) payload(ctx context.Context) []byte {
 	select {
 	case b := <-s.free:

@@ -23,22 +23,22 @@ import (
 )
 
 const (
-	// uploads is how many objects of a made bucket are written at once.
+	// uploads is the number of concurrent uploads that generate the bucket.
 	uploads = 16
-	// recordsPerSegment is how many offsets a made segment covers.
+	// recordsPerSegment is the number of offsets in a generated segment.
 	recordsPerSegment = 1000
 )
 
 // RebuildOptions configures Rebuild.
 type RebuildOptions struct {
-	Config         gateway.Config // Bucket is the one to fill: an empty prefix of its own
-	Bucket         remote.Bucket  // nil: what Config.Bucket names
+	Config         gateway.Config // its Bucket must be an unused prefix
+	Bucket         remote.Bucket  // nil: open Config.Bucket
 	Work           string         // directory for data directories; the caller removes it
 	Segments       int
 	Partitions     int
-	CompanionBytes int // of each segment: its indexes
-	// Known is the percentage of segments that the snapshot of the control plane
-	// names. The others were copied after it and are found by listing.
+	CompanionBytes int // size of each segment's indexes
+	// Known is the percentage of segments in the control plane snapshot. The rebuild finds the others
+	// by listing the bucket.
 	Known int
 	Log   hclog.Logger
 }
@@ -72,7 +72,7 @@ type RebuildReport struct {
 	Interrupted    bool           `json:"interrupted,omitempty"`
 }
 
-// RebuildTiming is one rebuild.
+// RebuildTiming holds the measurements of one rebuild.
 type RebuildTiming struct {
 	Seconds           float64 `json:"seconds"`
 	SegmentsPerSecond float64 `json:"segments_per_s"`
@@ -181,7 +181,7 @@ func empty(ctx context.Context, b remote.Bucket) error {
 	return nil
 }
 
-// time rebuilds once.
+// time runs and measures one rebuild.
 func (o *RebuildOptions) time(ctx context.Context, b remote.Bucket, dry bool) (*RebuildTiming, error) {
 	c := o.Config
 	c.DataDir = filepath.Join(o.Work, "rebuilt")
@@ -206,8 +206,7 @@ func (o *RebuildOptions) time(ctx context.Context, b remote.Bucket, dry bool) (*
 	}, nil
 }
 
-// make fills the bucket with a cluster as a node leaves it behind: a claim, a
-// snapshot, and segments.
+// make fills the bucket with what a stopped node leaves: a claim, a snapshot and segments.
 func (o *RebuildOptions) make(ctx context.Context, b remote.Bucket) (err error) {
 	first, err := o.store("made.db")
 	if err != nil {
@@ -251,8 +250,8 @@ func (o *RebuildOptions) store(name string) (*sqlite.Store, error) {
 	return sqlite.Open(fsys.OS{}, filepath.Join(o.Work, name), sqlite.Options{})
 }
 
-// segments writes the objects of every segment, and returns their facts in an
-// order in which each partition's come from its start on.
+// segments writes the objects of every segment and returns their metadata. Each partition's
+// segments are in offset order.
 func (o *RebuildOptions) segments(ctx context.Context, b remote.Bucket, cluster string, t control.Topic) ([]tiers.RemoteSegment, error) {
 	records := make([]byte, 4<<10)
 	indexes := make([]byte, o.CompanionBytes)

@@ -27,9 +27,9 @@ type Report struct {
 	MiBPerSecond     float64 `json:"mib_per_s"`
 	TargetRate       float64 `json:"target_records_per_s,omitempty"`
 
-	// Latency is of an acknowledgement (produce) or of a fetch (consume, cold).
+	// Latency measures acknowledgements (produce) or fetches (consume, cold).
 	Latency   *Latency `json:"latency,omitempty"`
-	FirstByte float64  `json:"first_byte_ms,omitempty"` // from asking to the first record
+	FirstByte float64  `json:"first_byte_ms,omitempty"` // from the start of the run to the first record
 
 	Client ClientCost    `json:"client"`
 	Server *ServerCost   `json:"server,omitempty"`
@@ -92,7 +92,7 @@ func (r *Report) head(b *strings.Builder) {
 	b.WriteString("\n")
 }
 
-// latencyOf says what the latency is of.
+// latencyOf returns the label of the latency line.
 func (r *Report) latencyOf() string {
 	switch {
 	case r.Bench != "produce":

@@ -27,15 +27,15 @@ type Target struct {
 
 // TopicOptions controls the creation and deletion of the topic.
 type TopicOptions struct {
-	Create     bool // make it if it is missing
-	Cleanup    bool // delete it in the end, if this run made it or its name is one of a benchmark
+	Create     bool // create the topic if it is missing
+	Cleanup    bool // delete it afterwards, if this run created it or it is a benchmark topic
 	Yes        bool // write to an existing topic whatever its name
 	Partitions int32
 	Replicas   int16
 	Settings   map[string]string // of a new topic
 }
 
-// open returns a client that has reached the server.
+// open returns a client that is connected to the server.
 func (t *Target) open(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error) {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(t.Brokers...), kgo.ClientID("strandline-bench"), kgo.MetadataMinAge(50 * time.Millisecond),
@@ -79,8 +79,8 @@ func (t *Target) explain(err error) error {
 	return fmt.Errorf("%s: %w", where, err)
 }
 
-// topic returns how many partitions the topic has. write says that records will
-// be written to it. done undoes what was made.
+// topic checks or creates the topic and returns its partition count. write is set if the benchmark
+// produces to it. done deletes the topic if o requests that.
 func (t *Target) topic(ctx context.Context, cl *kgo.Client, o TopicOptions, write bool) (partitions int, done func(context.Context) error, err error) {
 	admin := kadm.NewClient(cl)
 	nothing := func(context.Context) error { return nil }
@@ -127,7 +127,7 @@ func (t *Target) create(ctx context.Context, admin *kadm.Client, o TopicOptions)
 		}
 		return 0, fmt.Errorf("create topic %s: %w", t.Topic, t.explain(err))
 	}
-	// A cluster answers before every node knows the topic.
+	// A cluster responds before the topic has reached every node.
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for deadline := time.Now().Add(connectTime); ; {

@@ -28,7 +28,7 @@ const (
 	largeObject = 16 << 20
 )
 
-// bucketChecks checks the bucket. What it writes is removed at the end.
+// bucketChecks checks the bucket and then removes its test objects.
 func (e *checker) bucketChecks(ctx context.Context) []Check {
 	if done := e.openBucket(ctx); done != nil {
 		if e.c.Bucket == "" || e.c.Bucket == "memory:" {
@@ -37,7 +37,7 @@ func (e *checker) bucketChecks(ctx context.Context) []Check {
 		return skipRemaining(done)
 	}
 	if e.given == nil {
-		defer func(b remote.Bucket) { _ = b.Close() }(e.bucket) // connections that idle
+		defer func(b remote.Bucket) { _ = b.Close() }(e.bucket) // only closes idle connections
 	}
 	r := &recorder{Bucket: e.bucket, directories: map[string]bool{}}
 	e.bucket = r
@@ -64,7 +64,7 @@ func (e *checker) bucketChecks(ctx context.Context) []Check {
 	return append(checks, e.claim(ctx), e.settings(ctx))
 }
 
-// probeNames are the checks of probes.
+// probeNames returns the names of the checks that probes runs.
 func probeNames() []string {
 	return []string{"bucket.latency", "bucket.clock", "bucket.throughput"}
 }
@@ -96,7 +96,7 @@ func (r *recorder) Put(ctx context.Context, key string, body remote.Body, o remo
 	return r.Bucket.Put(ctx, key, body, o)
 }
 
-// Settings is remote.SettingsReader, where the bucket is one.
+// Settings implements remote.SettingsReader if the wrapped bucket does.
 func (r *recorder) Settings(ctx context.Context) (remote.Settings, error) {
 	if s, ok := r.Bucket.(remote.SettingsReader); ok {
 		return s.Settings(ctx)
@@ -104,8 +104,7 @@ func (r *recorder) Settings(ctx context.Context) (remote.Settings, error) {
 	return remote.Settings{}, errors.ErrUnsupported
 }
 
-// removeDirectories removes the directories that objects leave behind in a bucket that is
-// a directory. One that holds something is not removed.
+// removeDirectories removes the empty directories that test objects leave in a directory bucket.
 func (e *checker) removeDirectories(r *recorder) {
 	root, isDir := strings.CutPrefix(r.String(), "dir:")
 	if !isDir {
@@ -131,7 +130,7 @@ func (e *checker) openBucket(ctx context.Context) []Check {
 		return []Check{c.warn("set bucket to a directory or an S3 bucket: uploaded data is lost when the process exits")}
 	case isDir:
 		if _, err := e.fs.Stat(directory); err != nil {
-			// Opening it would make it.
+			// Opening the bucket would create the directory.
 			return []Check{e.missingDirectory(directory, err)}
 		}
 	}
@@ -159,7 +158,7 @@ func (e *checker) usedBucket() bool {
 	return err == nil || gateway.IsMember(e.fs, e.c.DataDir)
 }
 
-// reach asks for one object that is not there.
+// reach tests access to the bucket by requesting a nonexistent object.
 func (e *checker) reach(ctx context.Context) error {
 	_, err := e.bucket.Stat(ctx, remote.SelfTestPrefix+rand.Text())
 	if errors.Is(err, remote.ErrNotFound) {
@@ -253,13 +252,13 @@ func (e *checker) probes(ctx context.Context) (checks []Check) {
 	return append(checks, evaluateThroughput(up, down))
 }
 
-// prober writes objects, below a prefix of its own.
+// prober writes test objects under a unique prefix.
 type prober struct {
 	b      remote.Bucket
 	prefix string
 	keys   []string
 
-	before, stored, after time.Time // of the first object
+	before, stored, after time.Time // local and store times of the first PUT
 }
 
 func (p *prober) cleanUp(ctx context.Context) error {

@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// minAbort is the age from which a store may drop unfinished uploads: a large
-// segment on a slow line takes its time, and a node drops its own after a day.
+// minAbort is the lowest safe age for a lifecycle rule that aborts incomplete uploads. Large
+// segments upload slowly on a slow link, and a node aborts its own uploads after a day.
 const minAbort = 48 * time.Hour
 
 // claim checks whether a start could acquire the claim. It only reads.
@@ -109,7 +109,7 @@ func evaluateSettings(s remote.Settings) Check {
 	c := ok("bucket.settings", "")
 	var found, advice []string
 	status := OK
-	say := func(st Status, what, todo string) {
+	add := func(st Status, what, todo string) {
 		found, advice = append(found, what), append(advice, todo)
 		if status != Failed {
 			status = st
@@ -122,24 +122,24 @@ func evaluateSettings(s remote.Settings) Check {
 		}
 		cleaned = cleaned || r.OldVersions && !r.Filtered
 		if r.Expires {
-			say(Failed, fmt.Sprintf("lifecycle rule %q deletes objects of this prefix", r.ID),
+			add(Failed, fmt.Sprintf("lifecycle rule %q deletes objects of this prefix", r.ID),
 				"limit the rule to other prefixes: it deletes live segments; use retention.ms and retention.bytes instead")
 		}
 		if i := slices.IndexFunc(r.Moves, archives); i >= 0 {
-			say(Failed, fmt.Sprintf("lifecycle rule %q moves objects of this prefix to %s", r.ID, r.Moves[i]),
+			add(Failed, fmt.Sprintf("lifecycle rule %q moves objects of this prefix to %s", r.ID, r.Moves[i]),
 				"limit the rule to other prefixes: objects in that storage class cannot be read until they are restored")
 		}
 		if slices.Contains(r.Moves, "INTELLIGENT_TIERING") {
-			say(Warn, fmt.Sprintf("lifecycle rule %q moves objects of this prefix to INTELLIGENT_TIERING", r.ID),
+			add(Warn, fmt.Sprintf("lifecycle rule %q moves objects of this prefix to INTELLIGENT_TIERING", r.ID),
 				"make sure that the optional Archive Access and Deep Archive Access tiers are off: objects there cannot be read")
 		}
 		if r.AbortAfter > 0 && r.AbortAfter < minAbort {
-			say(Warn, fmt.Sprintf("lifecycle rule %q aborts incomplete multipart uploads after %s", r.ID, r.AbortAfter),
+			add(Warn, fmt.Sprintf("lifecycle rule %q aborts incomplete multipart uploads after %s", r.ID, r.AbortAfter),
 				"change the rule to abort incomplete uploads after two days or more")
 		}
 	}
 	if s.Versioning == "Enabled" && !cleaned && s.Unread["lifecycle"] == nil {
-		say(Warn, "versioning is enabled and no rule deletes old versions", "add a lifecycle rule that expires noncurrent versions: deleted segments are still stored and billed")
+		add(Warn, "versioning is enabled and no rule deletes old versions", "add a lifecycle rule that expires noncurrent versions: deleted segments are still stored and billed")
 	}
 	for _, part := range []string{"versioning", "lifecycle"} {
 		switch err := s.Unread[part]; {
@@ -171,7 +171,7 @@ func orNone(s string) string {
 	return strings.ToLower(s)
 }
 
-// short is why something could not be read, in a few words.
+// short returns a brief description of a read error.
 func short(err error) string {
 	if errors.Is(err, remote.ErrDenied) {
 		return "access denied"

@@ -5,12 +5,11 @@ import (
 )
 
 const (
-	// stepTolerance is how far the wall clock and the monotonic clock may part
-	// during a run: slewing stays far below, a step does not.
+	// stepTolerance is the allowed divergence of the wall clock from the monotonic clock during a
+	// run. Slewing stays far below it; a step does not.
 	stepTolerance = 250 * time.Millisecond
-	// bucketWarn and bucketFail bound how far the object store's clock may be off. S3
-	// refuses requests from 15 minutes on; ages of unnamed objects are told by the
-	// store's clock.
+	// bucketWarn and bucketFail bound the skew of the store's clock. S3 rejects requests with 15
+	// minutes of skew, and the ages of orphaned objects come from the store's clock.
 	bucketWarn = 5 * time.Second
 	bucketFail = 5 * time.Minute
 )
@@ -33,7 +32,7 @@ func evaluateClock(at time.Time, steady, wall time.Duration, kept bool) Check {
 }
 
 // evaluateSkew compares the store's time of an object with this machine's before
-// and after it was written. The store tells whole seconds.
+// and after it was written. The store reports whole seconds.
 func evaluateSkew(before, stored, after time.Time) Check {
 	var off time.Duration
 	switch {

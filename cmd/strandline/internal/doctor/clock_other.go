@@ -2,5 +2,5 @@
 
 package doctor
 
-// unsynchronized is not known here.
+// unsynchronized returns false, because this platform does not report the clock's state.
 func unsynchronized() bool { return false }

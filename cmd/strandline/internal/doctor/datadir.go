@@ -29,14 +29,14 @@ const (
 	cacheSubdir = "cache" // in the data directory, unless cache.dir names another
 
 	syncTime  = 5 * time.Second // at most, for each size
-	syncCount = 200             // and so many, unless the options say otherwise
+	syncCount = 200             // maximum writes of each size, unless Options.Syncs is set
 )
 
 // dataDir checks the data directory and its disk.
 func (e *checker) dataDir(ctx context.Context) []Check {
 	dir := path.Clean(e.c.DataDir)
 	if e.c.DataDir == "" || !path.IsAbs(dir) {
-		return []Check{skip("data_dir", "data_dir is not set")} // the configuration's check says what to do
+		return []Check{skip("data_dir", "data_dir is not set")} // the config check reports the remedy
 	}
 	st, err := e.fs.Stat(dir)
 	switch {
@@ -52,7 +52,7 @@ func (e *checker) dataDir(ctx context.Context) []Check {
 	return append([]Check{e.contents(dir, st)}, e.disk(ctx, dir)...)
 }
 
-// existing is the closest directory above dir that exists.
+// existing returns the closest existing ancestor of dir.
 func (e *checker) existing(dir string) string {
 	for dir != "/" {
 		dir = path.Dir(dir)
@@ -63,7 +63,7 @@ func (e *checker) existing(dir string) string {
 	return dir
 }
 
-// contents checks what is in the data directory, without its lock.
+// contents checks the files in the data directory without locking it.
 func (e *checker) contents(dir string, st fs.FileInfo) Check {
 	entries, err := e.fs.ReadDir(dir)
 	if err != nil {
@@ -119,7 +119,7 @@ func (e *checker) disk(ctx context.Context, dir string) []Check {
 	return append(checks, evaluateSyncs(small, large))
 }
 
-// cacheDisk checks that what the cache may take on disk is there.
+// cacheDisk checks that the disk has space for the configured cache.
 func (e *checker) cacheDisk(dataDir string) []Check {
 	want := e.c.CacheDiskBytes
 	if want == 0 {
@@ -190,8 +190,7 @@ func evaluateInodes(free uint64) Check {
 	return c
 }
 
-// syncs measures appends of 4 KiB and of 64 KiB, each followed by fdatasync, as
-// an acknowledged batch is.
+// syncs times appends of 4 KiB and 64 KiB, each followed by fdatasync like an acknowledged batch.
 func (e *checker) syncs(ctx context.Context, dir string) (small, large []time.Duration, err error) {
 	e.removeProbes(dir)
 	name := path.Join(dir, probePrefix+rand.Text())
@@ -213,15 +212,15 @@ func (e *checker) syncs(ctx context.Context, dir string) (small, large []time.Du
 	return small, large, err
 }
 
-// removeProbes removes what a doctor that was killed has left.
+// removeProbes removes test files left by a doctor run that was killed.
 func (e *checker) removeProbes(dir string) {
 	entries, err := e.fs.ReadDir(dir)
 	if err != nil {
-		return // what follows will say so
+		return // creating the test file reports the error
 	}
 	for _, d := range entries {
 		if strings.HasPrefix(d.Name(), probePrefix) {
-			_ = e.fs.Remove(path.Join(dir, d.Name())) // a running one may remove it first
+			_ = e.fs.Remove(path.Join(dir, d.Name())) // a concurrent run may remove it first
 		}
 	}
 }
@@ -277,7 +276,7 @@ func evaluateSyncs(small, large []time.Duration) Check {
 	return c
 }
 
-// quantile is the value that q percent of all are not above.
+// quantile returns the q-th percentile of all.
 func quantile(all []time.Duration, q int) time.Duration {
 	if len(all) == 0 {
 		return 0
@@ -288,7 +287,7 @@ func quantile(all []time.Duration, q int) time.Duration {
 
 func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// round keeps the digits that mean something.
+// round rounds a duration for display.
 func round(d time.Duration) time.Duration {
 	if d < time.Millisecond {
 		return d.Round(time.Microsecond)

@@ -38,8 +38,8 @@ type Check struct {
 	Name   string             `json:"name"`
 	Status Status             `json:"status"`
 	Found  string             `json:"found"`
-	Advice string             `json:"advice,omitempty"` // what to do
-	Values map[string]float64 `json:"values,omitempty"` // what was measured, units in the names
+	Advice string             `json:"advice,omitempty"` // the remedy
+	Values map[string]float64 `json:"values,omitempty"` // measurements, with units in their names
 }
 
 func ok(name, format string, args ...any) Check {
@@ -107,8 +107,8 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 // Options configures Run.
 type Options struct {
 	Loaded *gateway.Loaded
-	FS     fsys.FS          // nil: the machine's
-	Bucket remote.Bucket    // nil: what the configuration names
+	FS     fsys.FS          // nil: the operating system's
+	Bucket remote.Bucket    // nil: the configured bucket
 	Now    func() time.Time // nil: time.Now
 	Syncs  int              // writes of each size whose fsync is measured; 0: 200
 
@@ -126,7 +126,7 @@ type checker struct {
 	hasDatabase bool // the control database is reachable
 	syncsEach   int
 	bucket      remote.Bucket // once it is open
-	running     holder        // who has the lock of the data directory
+	running     holder        // the holder of the data directory's lock
 	report      Report
 	listen      func(ctx context.Context, network, address string) (net.Listener, error)
 	lookupHost  func(ctx context.Context, host string) ([]string, error)
@@ -171,7 +171,7 @@ func Run(ctx context.Context, o Options) Report {
 	return e.report
 }
 
-// configuration checks what a start would check.
+// configuration validates the configuration as a starting node does.
 func (e *checker) configuration(context.Context) []Check {
 	c := ok("config", "the configuration is valid")
 	if err := e.l.Validate(); err != nil {

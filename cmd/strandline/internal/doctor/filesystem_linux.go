@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileSystem is the kind of file system of a directory, in mount(8)'s words where
-// it is one of the usual ones, else its number.
+// fileSystem returns the file system type of a directory: its name as in mount(8) for common types,
+// or else its magic number.
 func fileSystem(dir string) string {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {
@@ -52,8 +52,8 @@ func fileSystemName(magic int64) string {
 	return fmt.Sprintf("unknown type 0x%x", uint32(magic))
 }
 
-// freeInodes is how many files can still be made. Some file systems make inodes
-// as they need them: known is false.
+// freeInodes returns the number of free inodes. known is false on file systems that allocate inodes
+// on demand.
 func freeInodes(dir string) (free uint64, known bool) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil || s.Files == 0 {

@@ -52,7 +52,7 @@ func (e *checker) node(ctx context.Context) *client.Cluster {
 	return &c
 }
 
-// port tries whether a node could listen there.
+// port checks whether a node could listen on address.
 func (e *checker) port(ctx context.Context, name, address string, node *client.Cluster) Check {
 	l, err := e.listen(ctx, "tcp", address)
 	if err == nil {
@@ -77,7 +77,7 @@ func (e *checker) port(ctx context.Context, name, address string, node *client.C
 	return c.fail("set %s to an address of this machine", name)
 }
 
-// renewBefore is how long a certificate should be good for.
+// renewBefore is the remaining validity below which a certificate causes a warning.
 const renewBefore = 14 * 24 * time.Hour
 
 // certificate checks a listener's TLS files.
@@ -102,7 +102,7 @@ func (e *checker) advertised(ctx context.Context, name, address string) Check {
 	defer cancel()
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
-		return skip(name, "%v", err) // the configuration's check says what is wrong
+		return skip(name, "%v", err) // the config check reports the error
 	}
 	addrs, err := e.lookupHost(ctx, host)
 	c := ok(name, "%s resolves to %v", host, addrs)

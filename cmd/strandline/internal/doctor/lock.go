@@ -2,11 +2,11 @@ package doctor
 
 import "fmt"
 
-// holder is who holds a lock.
+// holder describes the process that holds a lock.
 type holder struct {
 	held  bool
 	pid   int
-	known bool // whether it could be found out
+	known bool // whether the lock's state could be determined
 }
 
 // String describes the lock's state.

@@ -28,12 +28,12 @@ func lockHolder(file string) holder {
 		return holder{}
 	}
 	h := findLock(string(locks), inode.Dev, inode.Ino)
-	// Others show another device number to stat(2) than to the kernel's list.
+	// Other file systems report different device numbers in stat(2) and /proc/locks.
 	h.known = h.held || slices.Contains([]string{"ext4", "xfs", "f2fs", "tmpfs"}, fileSystem(file))
 	return h
 }
 
-// findLock looks for a flock(2) of the inode in /proc/locks:
+// findLock searches for a flock(2) of the inode in /proc/locks:
 //
 //	1: FLOCK  ADVISORY  WRITE 4242 fe:00:1311 0 EOF
 func findLock(locks string, dev, ino uint64) holder {

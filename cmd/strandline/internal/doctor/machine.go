@@ -12,12 +12,11 @@ import (
 )
 
 const (
-	// segmentFiles is how many files of segments a node keeps open at most.
+	// segmentFiles is the maximum number of segment files that a node keeps open.
 	segmentFiles = 7500
-	// otherFiles are those of the control plane, the listeners and the bucket.
+	// otherFiles covers the control plane, the listeners and bucket connections.
 	otherFiles = 500
-	// baseMemory is what a node takes besides its caches and requests, with 10,000
-	// partitions.
+	// baseMemory is the memory of a node with 10,000 partitions, excluding caches and requests.
 	baseMemory = 256 << 20
 )
 
@@ -71,12 +70,12 @@ func LimitHeap(c gateway.Config) {
 	}
 }
 
-// memoryWanted is what a node may take by its configuration, in bytes.
+// memoryWanted returns the bytes of memory that a node may use with this configuration.
 func memoryWanted(c gateway.Config) int64 {
 	return min(baseMemory, cmp.Or(c.MemoryLimit(AvailableMemory())/4, baseMemory)) + c.CacheBytes + c.Kafka.InFlightRequestBytes + c.Kafka.InFlightResponseBytes + c.Groups.MaxBytes
 }
 
-// evaluateMemory compares the limit, 0 if it is not known, with what is wanted.
+// evaluateMemory compares the memory limit, which is 0 if unknown, with the estimated use.
 func evaluateMemory(limit int64, what string, want int64) Check {
 	if limit <= 0 {
 		return skip("limits.memory", "this machine's memory size is unknown; with this configuration the node may use %s", human.FormatSize(want))

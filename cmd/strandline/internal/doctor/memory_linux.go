@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// memoryLimit is the tightest limit on this process's memory, in bytes, and
-// where it comes from; 0 if none is known.
+// memoryLimit returns the lowest limit on this process's memory in bytes, or 0 if none is known,
+// and the limit's source.
 func memoryLimit() (limit int64, what string) {
-	meminfo, _ := os.ReadFile("/proc/meminfo") // without it, the control groups may still tell
+	meminfo, _ := os.ReadFile("/proc/meminfo") // a cgroup may still provide a limit
 	limit, what = parseMemTotal(string(meminfo)), "this machine's RAM"
 	groups, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
@@ -41,8 +41,8 @@ func parseMemTotal(meminfo string) int64 {
 	return 0
 }
 
-// parseLimit reads a limit of a control group: a number, or "max". Version 1 has
-// a number near 2^63 instead of that.
+// parseLimit parses a cgroup memory limit. It returns 0 for no limit, which is "max" in version 2
+// and a number near 2^63 in version 1.
 func parseLimit(s string) int64 {
 	n, err := strconv.ParseInt(strings.TrimSpace(s), 10, 64)
 	if err != nil || n >= 1<<60 {
@@ -51,8 +51,7 @@ func parseLimit(s string) int64 {
 	return n
 }
 
-// limitFiles are the files that may hold a limit: those of the group that
-// /proc/self/cgroup names and of the groups above it.
+// limitFiles returns the limit files of the cgroup in /proc/self/cgroup and of its ancestors.
 func limitFiles(groups string) []string {
 	var out []string
 	for line := range strings.SplitSeq(groups, "\n") {

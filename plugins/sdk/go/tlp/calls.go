@@ -19,12 +19,12 @@ var (
 )
 
 const (
-	internal    = -1
-	badSettings = -2
-	badInput    = -3
-	tooSmall    = -4
-	unsupported = -5
-	answerHead  = 16
+	internal     = -1
+	badSettings  = -2
+	badInput     = -3
+	tooSmall     = -4
+	unsupported  = -5
+	outputHeader = 16
 )
 
 //go:wasmexport tlp_abi_1
@@ -57,42 +57,42 @@ func configure(at unsafe.Pointer, size uint32) (status int32) {
 }
 
 //go:wasmexport tlp_retention
-func retention(in unsafe.Pointer, size uint32, to unsafe.Pointer, room uint32) (n int32) {
+func retention(in unsafe.Pointer, size uint32, to unsafe.Pointer, capacity uint32) (n int32) {
 	defer runtime.Gosched()
-	p, out := (*Pass)(in), unsafe.Slice((*byte)(to), room)
+	p, out := (*Pass)(in), unsafe.Slice((*byte)(to), capacity)
 	switch {
 	case size < uint32(unsafe.Sizeof(*p)) || p.magic != magic("TLR1") || !inBounds(size, p.total, p.segments, p.stride, p.count, unsafe.Sizeof(Segment{})):
 		return badInput
 	case retainer == nil:
 		return unsupported
-	case uint64(room) < answerHead+8*uint64(p.count):
+	case uint64(capacity) < outputHeader+8*uint64(p.count):
 		return tooSmall
 	}
-	out = begin(out[:answerHead+8*p.count], "TLD1", p.count)
+	out = begin(out[:outputHeader+8*p.count], "TLD1", p.count)
 	return respond(out, func() error {
-		return retainer.Retain(p, unsafe.Slice((*Decision)(unsafe.Add(to, answerHead)), p.count))
+		return retainer.Retain(p, unsafe.Slice((*Decision)(unsafe.Add(to, outputHeader)), p.count))
 	})
 }
 
 //go:wasmexport tlp_compaction
-func compaction(in unsafe.Pointer, size uint32, to unsafe.Pointer, room uint32) (n int32) {
+func compaction(in unsafe.Pointer, size uint32, to unsafe.Pointer, capacity uint32) (n int32) {
 	defer runtime.Gosched()
-	b, out := (*Batch)(in), unsafe.Slice((*byte)(to), room)
+	b, out := (*Batch)(in), unsafe.Slice((*byte)(to), capacity)
 	if size < uint32(unsafe.Sizeof(*b)) || b.magic != magic("TLC1") || !inBounds(size, b.total, b.records, b.stride, b.count, unsafe.Sizeof(Record{})) {
 		return badInput
 	}
-	need, reasons := answerHead+b.count, answerHead+(b.count+1)&^1
+	need, reasons := outputHeader+b.count, outputHeader+(b.count+1)&^1
 	if b.Flags&Explain != 0 {
 		need = reasons + 2*b.count
 	}
 	switch {
 	case compactor == nil:
 		return unsupported
-	case room < need:
+	case capacity < need:
 		return tooSmall
 	}
 	out = begin(out[:need], "TLV1", b.count)
-	v := &Verdicts{drop: out[answerHead:][:b.count]}
+	v := &Verdicts{drop: out[outputHeader:][:b.count]}
 	if b.Flags&Explain != 0 {
 		v.reasons = unsafe.Slice((*uint16)(unsafe.Add(to, reasons)), b.count)
 	}

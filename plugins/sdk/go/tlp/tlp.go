@@ -37,6 +37,7 @@ type Retainer interface {
 // Compactor is a compaction policy.
 type Compactor interface {
 	Settings
+	// Compact calls out.Drop for each record to remove.
 	Compact(b *Batch, out *Verdicts) error
 }
 
@@ -62,16 +63,16 @@ type Pass struct {
 	Partition, LeaderEpoch    int32
 	TotalBytes, LocalBytes    int64
 	RetentionMs               int64 // the topic's setting, -1: no limit
-	RetentionBytes            int64 // the same
+	RetentionBytes            int64 // the topic's setting, -1: no limit
 }
 
 // Flags of a pass or batch. Ignore those that you do not know.
 const (
 	Explain        = 1 // the host wants reasons
 	DryRun         = 2 // the decisions will not be applied
-	CompactedTopic = 4 // of a pass
-	DiskPressure   = 8 // of a pass: the disk is filling up
-	LastBatch      = 4 // of a batch: the last one of its task
+	CompactedTopic = 4 // pass only: the topic is compacted
+	DiskPressure   = 8 // pass only: the disk is filling up
+	LastBatch      = 4 // batch only: the last batch of its task
 )
 
 // Segment describes a log segment in any tier.
@@ -163,13 +164,13 @@ type Batch struct {
 	count, records, blob, total uint32
 
 	Flags            uint32
-	ValuePrefix      uint32 // bytes of each value that are shown
+	ValuePrefix      uint32 // bytes of each value that the policy can read
 	Now              int64
 	BaseOffset       int64
 	CleanBefore      int64 // end of the range being compacted
 	TombstoneHorizon int64 // Now minus delete.retention.ms
 	LogStart         int64
-	Seed             uint64 // the same in a replay
+	Seed             uint64 // a random seed that is the same in a replay
 	Partition        int32
 	Seq              uint32 // number of the batch in its task
 	topic, length    uint32
