@@ -310,7 +310,7 @@ func TestPinned(t *testing.T) {
 		t.Error(err)
 	}
 	src.Module, _ = Attach(src.Module, manifest())
-	if _, err := h.Load(t.Context(), src); plugins.ClassOf(err) != plugins.ABI || !strings.Contains(err.Error(), "2 sections") {
+	if _, err := h.Load(t.Context(), src); plugins.ClassOf(err) != plugins.ABI || !strings.Contains(err.Error(), "2 custom sections") {
 		t.Error(err)
 	}
 }

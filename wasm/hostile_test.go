@@ -148,8 +148,8 @@ func TestHostileAtTheDoor(t *testing.T) {
 		{file: "newerabi", class: plugins.ABI, says: "targets tlp_abi_2, but this release supports tlp_abi_1"},
 		{file: "nomemory", class: plugins.ABI, says: `"memory"`},
 		{file: "wrongtype", class: plugins.ABI, says: "tlp_retention"},
-		{file: "badalloc", class: plugins.Init, says: "tlp_alloc returned address 65528"},
-		{file: "badconfig", class: plugins.Config, says: "settings refused"},
+		{file: "badalloc", class: plugins.Init, says: "tlp_alloc function returned address 65528"},
+		{file: "badconfig", class: plugins.Config, says: "rejected its settings"},
 		{file: "forgetful", class: plugins.SelfTest},
 	} {
 		p, err := h.Load(t.Context(), a.source(t))

@@ -122,7 +122,7 @@ func (r *Run) Put(kind plugins.Kind, input []byte, outputSize int) (output []byt
 		at = max(at, int64(binary.LittleEndian.Uint64(input[nowAt:])))
 	}
 	err = r.invoke(request{
-		kind: kind, about: tiers.TopicPartition{Topic: "facts"}, now: at, seed: uint64(at), items: outputSize, in: len(input), out: outputSize, limit: r.policy.limits.RetentionTime,
+		kind: kind, about: tiers.TopicPartition{Topic: "test-input"}, now: at, seed: uint64(at), items: outputSize, in: len(input), out: outputSize, limit: r.policy.limits.RetentionTime,
 		write: func(dst []byte) error {
 			copy(dst[:len(input)], input)
 			return nil

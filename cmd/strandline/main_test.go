@@ -221,7 +221,7 @@ func TestComplaints(t *testing.T) {
 		"srve":                          `strandline: unknown command "srve": did you mean "serve"? (see strandline --help)`,
 		"topic lst":                     `strandline topic: unknown command "lst": did you mean "list"? (see strandline topic --help)`,
 		"topic xyzzy":                   `strandline topic: unknown command "xyzzy" (see strandline topic --help)`,
-		"topic config t retention.ms=5": `strandline topic config: write --set in front of retention.ms=5`,
+		"topic config t retention.ms=5": `strandline topic config: retention.ms=5 looks like a setting; put --set before it`,
 		"serve --data":                  `strandline: unknown flag: --data (see strandline serve --help)`,
 	} {
 		_, err := run(t, strings.Fields(line)...)

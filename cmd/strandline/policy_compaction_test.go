@@ -38,10 +38,10 @@ func TestCompactionPolicyCommands(t *testing.T) {
 	const erase = `{"prefixes":["42/"]}`
 	s := manualCompaction(t, "1")
 	s.writeKeys(0, "42/email", "7/email", "42/email", "42/city")
-	s.shows("1 kept, 1 superseded, 2 dropped by the policy", "policy", "explain", "c", "key-prefix", "--config", erase)
+	s.shows("1 record kept, 1 superseded, 2 dropped by the policy", "policy", "explain", "c", "key-prefix", "--config", erase)
 	s.shows("key has an erased prefix", "policy", "explain", "c", "key-prefix", "--config", erase, "--key", "42/city")
 	s.shows("drop    superseded", "policy", "explain", "c", "--offset", "0")
-	s.shows("no such record", "policy", "explain", "c", "--key", "")
+	s.shows("no matching record", "policy", "explain", "c", "--key", "")
 	s.shows("max.percent", "policy", "explain", "c", "key-prefix", "--config", `{"prefixes":["4","7"]}`)
 
 	s.refused(1, "either a key or an offset", "policy", "explain", "c", "--offset", "0", "--key", "k")
@@ -55,11 +55,11 @@ func TestCompactionPolicyCommands(t *testing.T) {
 	s.refused(1, "no previous compaction policy", "policy", "rollback", "c", "--kind", "compaction")
 
 	s.must("topic", "config", "c", "--set", "strandline.compaction.policy.shadow=key-prefix", "--set", "strandline.compaction.policy.shadow.config="+erase)
-	s.shows("3 kept, 1 superseded, 2 decided differently", "topic", "compact", "c")
+	s.shows("3 records kept, 1 superseded, 2 decided differently", "topic", "compact", "c")
 	s.shows("2 decided differently", "policy", "status")
 	s.must("policy", "activate", "c", "key-prefix", "--config", erase, "--yes")
-	s.shows("1 kept, 0 superseded, 2 dropped by the policy;", "topic", "compact", "c")
-	s.shows("no such record", "policy", "explain", "c", "--offset", "2")
+	s.shows("1 record kept, 0 superseded, 2 dropped by the policy;", "topic", "compact", "c")
+	s.shows("no matching record", "policy", "explain", "c", "--offset", "2")
 	s.shows("2 dropped by the policy", "policy", "journal", "c")
 	s.shows("(shadow)", "policy", "journal", "c")
 	s.shows("would retain erased records", "policy", "journal", "c", "--replay")
@@ -92,14 +92,14 @@ func TestCompactionPolicyRollsBackAutomatically(t *testing.T) {
 	}
 	s.shows("compaction policy: faulty@1", "policy", "status", "c")
 	s.run("topic", "compact", "c") // fails, or is repeated with the restored policy
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(s.must("policy", "status", "c"), "restored automatically"); <-time.After(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); !strings.Contains(s.must("policy", "status", "c"), "rolled back to this policy automatically"); <-time.After(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the policy was not rolled back")
 		}
 	}
 	s.shows("compaction policy: keep-latest", "policy", "status", "c")
 	s.shows("rolled back to builtin:keep-latest", "policy", "journal", "c")
-	s.shows("1 kept", "topic", "compact", "c")
+	s.shows("1 record kept", "topic", "compact", "c")
 }
 
 func TestFaultyCompactionPolicyDropsNothing(t *testing.T) {
@@ -112,12 +112,12 @@ func TestFaultyCompactionPolicyDropsNothing(t *testing.T) {
 	s.must("policy", "push", file)
 	s.must("policy", "activate", "c", "faulty")
 	s.refused(1, "uses it for compaction", "policy", "delete", "faulty")
-	if out, _, code := s.run("topic", "compact", "c"); code != 1 || !strings.HasPrefix(out, "c/4: 2 kept, 1 superseded") {
+	if out, _, code := s.run("topic", "compact", "c"); code != 1 || !strings.HasPrefix(out, "c/4: 2 records kept, 1 superseded") {
 		t.Errorf("exit %d: %s", code, out)
 	}
 	for p, class := range []string{"E_TRAP", "E_", "E_OUTPUT", "E_OUTPUT"} { // the loop runs out of fuel or time
 		s.shows(fmt.Sprintf("for c-%d: %s", p, class), "policy", "status", "c")
-		s.shows("2 kept, 1 superseded", "policy", "explain", fmt.Sprint("c/", p), "keep-latest")
+		s.shows("2 records kept, 1 superseded", "policy", "explain", fmt.Sprint("c/", p), "keep-latest")
 	}
 	s.shows("E_TRAP", "policy", "journal", "c")
 	for range 4 {
@@ -125,6 +125,6 @@ func TestFaultyCompactionPolicyDropsNothing(t *testing.T) {
 	}
 	s.refused(1, "E_QUARANTINE", "topic", "compact", "c/0")
 	s.must("topic", "config", "c", "--unset", "strandline.compaction.policy", "--set", "strandline.compaction.policy.shadow=faulty")
-	s.shows("2 kept, 1 superseded", "topic", "compact", "c/2")
+	s.shows("2 records kept, 1 superseded", "topic", "compact", "c/2")
 	s.shows("the shadow policy failed: run policy faulty", "policy", "status", "c")
 }

@@ -46,9 +46,9 @@ func TestPolicyFromElsewhere(t *testing.T) {
 		{s.URL + "/keep.wasm", "", "", "--sha256"},
 		{s.URL + "/keep.wasm", strings.Repeat("0", 64), "", "nothing was pushed"},
 		{s.URL + "/none.wasm", hex, "", "not exist"},
-		{s.URL + "/away.wasm", hex, "", "which is not allowed"},
+		{s.URL + "/away.wasm", hex, "", "only https redirects are allowed"},
 		{s.URL + "/large.wasm", hex, "", "larger than"},
-		{plain.URL, hex, "", "use https"},
+		{plain.URL, hex, "", "use an https URL"},
 	} {
 		got, signature, err := pushed(t.Context(), s.Client(), c.source, c.pin)
 		switch {

@@ -82,10 +82,10 @@ func TestPolicyCommandsSayWhatChanges(t *testing.T) {
 	s.refused(1, "--replace", "policy", "push", moodyFile(t, "1", "told otherwise"))
 	s.must("policy", "push", two)
 	s.shows("not checked", "policy", "list")
-	s.shows("orders had none (retention.* decides)\norders has moody@1 with {}, sha256:", "policy", "activate", "orders", "moody@1")
-	s.shows("orders had moody@1 with {}, sha256:", "policy", "activate", "orders", "moody@2")
+	s.shows("orders used no policy (the retention.* settings apply)\ntopic orders now uses moody@1 with settings {}, sha256:", "policy", "activate", "orders", "moody@1")
+	s.shows("orders used moody@1 with settings {}, sha256:", "policy", "activate", "orders", "moody@2")
 	s.shows("already", "policy", "activate", "orders", "moody@2")
-	s.shows("\norders has moody@1 with {}, sha256:", "policy", "rollback", "orders")
+	s.shows("\ntopic orders now uses moody@1 with settings {}, sha256:", "policy", "rollback", "orders")
 	change := decode[policyChange](t, s.must("policy", "rollback", "orders", "--json"))
 	if change.From.Name != "moody@1" || change.To.Name != "moody@2" || change.To.Digest != change.Digest || change.From.Digest != change.Previous || change.Topic != "orders" {
 		t.Errorf("%+v", change)
@@ -110,16 +110,16 @@ func TestPolicyOfAnotherName(t *testing.T) {
 	s.must("policy", "push", moodyFile(t, "1", "told so"))
 	s.must("policy", "activate", "orders", "moody", "--config", `{"do":"k"}`)
 	s.must("topic", "config", "orders", "--unset", "strandline.retention.policy")
-	s.shows("orders has time-size@", "policy", "activate", "orders", "time-size")
+	s.shows("orders now uses time-size@", "policy", "activate", "orders", "time-size")
 	s.must("policy", "activate", "orders", "moody", "--config", `{"do":"k"}`)
 	s.must("policy", "push", moodyFile(t, "2", "told so"))
-	s.shows(`orders has moody@2 with {"do":"k"}`, "policy", "activate", "orders", "moody@2")
+	s.shows(`orders now uses moody@2 with settings {"do":"k"}`, "policy", "activate", "orders", "moody@2")
 }
 
 // TestProposalsThatAreDone: a segment that has left the disk need not leave it.
 func TestProposalsThatAreDone(t *testing.T) {
 	for want, p := range map[string]client.Proposal{
-		"  done already\n": {Action: "drop-local", InBucket: true}, "  yes\n": {Action: "drop-local", InBucket: true, OnDisk: true}, "  -\n": {Action: "keep", InBucket: true},
+		"  already evicted\n": {Action: "drop-local", InBucket: true}, "  yes\n": {Action: "drop-local", InBucket: true, OnDisk: true}, "  -\n": {Action: "keep", InBucket: true},
 	} {
 		var out strings.Builder
 		if err := printProposals(&out, []client.Proposal{p}); err != nil || !strings.HasSuffix(out.String(), want) {
@@ -153,7 +153,7 @@ func TestSettingsInExamples(t *testing.T) {
 // TestCutsText: the journal says in words what has kept segments.
 func TestCutsText(t *testing.T) {
 	got := cutsText([]client.PolicyCut{{Rule: "ER2"}, {Rule: "ER11"}, {Rule: "ER11"}})
-	if !strings.HasPrefix(got, "1 by ER2 (") || !strings.Contains(got, "2 by ER11 (the policy is on probation") || cutsText(nil) != "-" {
+	if !strings.HasPrefix(got, "1 blocked (segments expire oldest first") || !strings.Contains(got, "2 blocked (the policy is on probation") || cutsText(nil) != "-" {
 		t.Error(got)
 	}
 }

@@ -180,9 +180,9 @@ func TestTrimCommandRefuses(t *testing.T) {
 		says string
 	}{
 		"nothing said":             {[]string{"orders/0"}, 2, "specify --to"},
-		"a history of a topic":     {[]string{"orders", "--to", "latest", "--history", "1"}, 2, "name one, such as orders/0"},
+		"a history of a topic":     {[]string{"orders", "--to", "latest", "--history", "1"}, 2, "specify a partition, such as orders/0"},
 		"another history":          {[]string{"orders/0", "--to", "1", "--history", "2", "--yes"}, 1, "has history 1, not 2"},
-		"an offset of a topic":     {[]string{"orders", "--to", "1"}, 2, "name one, such as orders/0"},
+		"an offset of a topic":     {[]string{"orders", "--to", "1"}, 2, "specify a partition, such as orders/0"},
 		"no offset":                {[]string{"orders/0", "--to", "-1"}, 2, "give an offset or latest"},
 		"no time":                  {[]string{"orders/0", "--before", "noon"}, 2, "2026-05-04T03:02:01Z"},
 		"before 1970":              {[]string{"orders/0", "--before", "1969-01-01"}, 2, "milliseconds since 1970"},

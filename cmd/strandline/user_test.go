@@ -29,7 +29,7 @@ func TestUserCommands(t *testing.T) {
 		{"user create ana --password-file " + file, 1, "choose another name"},
 		{"user create bob secret-password", 2, `unexpected argument "secret-password"`},
 		{"user create bob --password-file -", 2, "8 to 1024 characters"},
-		{"user create bob", 2, "no terminal"},
+		{"user create bob", 2, "without a terminal"},
 		{"user create b,b", 2, "use letters"},
 		{"user password bob --password-file " + file, 1, "check the name"},
 		{"user password ana --password-file " + file + "x", 1, "no such file"},

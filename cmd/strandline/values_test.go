@@ -23,7 +23,7 @@ func wantMatches(t *testing.T, text string, patterns ...string) {
 func TestTypedValues(t *testing.T) {
 	s := newShell(t)
 	s.must("topic", "create", "t", "-p", " 2", "--check-only=No", "-s", "retention.ms=1d12h", "-s", "segment.bytes = 16MiB", "-s", "compression.type=ZSTD\r")
-	wantMatches(t, s.must("topic", "describe", "t"), "compression.type=zstd .*retention.ms=129600000 segment.bytes=16777216", `\(hex\) [0-9a-f]{32}`)
+	wantMatches(t, s.must("topic", "describe", "t"), "compression.type=zstd .*retention.ms=129600000 segment.bytes=16777216", `object keys: [0-9a-f]{32}`)
 	for value, want := range map[string]string{"6M": "ambiguous", "0.5ms": "whole number", "-1ms": "negative", "1GB": "not a duration"} {
 		s.refused(2, want, "topic", "config", "t", "-s", "retention.ms="+value)
 	}

@@ -34,5 +34,5 @@ func TestUnreadableRangeIsNamedUntilAccepted(t *testing.T) {
 	s.refused(1, "unreadable", "verify", "orders")
 	s.shows("offsets [0,2) are unreadable", "topic", "describe", "orders")
 	s.shows("offsets [0,2) remain unreadable", "topic", "reopen", "orders/0")
-	s.shows("accepted the loss of the unreadable records in [0,2)", "topic", "reopen", "orders/0", "--accept-loss")
+	s.shows("accepted the loss of the unreadable records at offsets [0,2)", "topic", "reopen", "orders/0", "--accept-loss")
 }

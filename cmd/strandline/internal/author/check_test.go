@@ -16,20 +16,20 @@ func TestWhatCheckSees(t *testing.T) {
 	const two = "segments: [{age: 9d}, {age: 1d}]\n"
 	for text, want := range map[string]string{
 		two:                                        "",
-		two + "settings: {do: room}":               "undersized output buffer, want status -4: ",
-		two + "settings: {do: end}":                "bytes after the input change the output",
+		two + "settings: {do: room}":               "must return status -4 when its output buffer is too small: ",
+		two + "settings: {do: end}":                "trailing bytes change its output",
 		two + "settings: {do: fuel}":               "stay below a third",
-		two + "settings: {do: flag}":               "about nothing",
-		two + "expect: {expire: 1}":                "segment 1: keep (nothing to do), want expire",
-		two + "expect: {expire: 2}":                "index 2 is out of range; the last is 1",
-		two + "expect: {drop: 1}":                  `"drop": want offload`,
-		two + "expect: {expire: 1, offload: 0..1}": "1 is listed under both expire and offload",
-		two + "envelope: {cut: {ER4: 0}}":          "segment 0: keep is blocked by nothing, want ER4",
-		two + "error: E_STATUS":                    "the policy succeeded, want E_STATUS",
+		two + "settings: {do: flag}":               "failed on empty input",
+		two + "expect: {expire: 1}":                "segment 1: the policy decided keep (nothing to do), expected expire",
+		two + "expect: {expire: 2}":                "index 2 is out of range; the last index is 1",
+		two + "expect: {drop: 1}":                  `"drop": use offload`,
+		two + "expect: {expire: 1, offload: 0..1}": "1 has two expected results, expire and offload",
+		two + "envelope: {cut: {ER4: 0}}":          "segment 0: the action keep is blocked by nothing, but the case expects it to be blocked by ER4",
+		two + "error: E_STATUS":                    "the policy succeeded, but the case expects the error E_STATUS",
 		two + "settings: {do: {1: end}}":           "cannot be converted to JSON",
 		"segments: [{first_age: 1d}]":              `require "needs"`,
-		"records: [{key: a}]":                      "does not declare the kind compaction",
-		"records: [{key: a}]\nerror: E_CONFIG":     "want E_CONFIG, but",
+		"records: [{key: a}]":                      "not a compaction policy",
+		"records: [{key: a}]\nerror: E_CONFIG":     "expects the error E_CONFIG, but",
 	} {
 		cases, err := parseCases([]byte(text), "test")
 		if err != nil || len(cases) != 1 {
@@ -48,9 +48,9 @@ func TestCasesThatMakeNoSense(t *testing.T) {
 		"{}":                            "neither segments nor records",
 		"segments: [{}]\nrecords: [{}]": "both segments and records",
 		"segments: [{}]\nerror: E_TRAP\nexpect: {}":   "both an error and decisions",
-		"records: [{}]\nenvelope: {}":                 "only to segments",
-		"segments: [{where: cloud}]":                  `"cloud": want disk, bucket, both or active`,
-		"segments: [{with: [lost]}]":                  `"lost": want held`,
+		"records: [{}]\nenvelope: {}":                 "only to cases with segments",
+		"segments: [{where: cloud}]":                  `"cloud" in the where field: use disk, bucket, both or active`,
+		"segments: [{with: [lost]}]":                  `"lost" in the with field: use held`,
 		"segments: [{age: old}]":                      "write it like 500ms",
 		"segments: [{age: 106752d}]":                  "exceeds the longest",
 		"segments: [{size: big}]":                     "not a number of bytes",
@@ -59,7 +59,7 @@ func TestCasesThatMakeNoSense(t *testing.T) {
 		"now: 1800000000":                             "invalid time",
 		"partition: {colour: red}":                    "colour",
 		"records: [{value: {a: 1}}]":                  "put JSON in quotes",
-		"records: [{times: -1}]":                      "times is -1",
+		"records: [{times: -1}]":                      "times must be from 1 to 1048576, not -1",
 		"records: [{age: 1d, timestamp: 2027-01-01}]": "either age or timestamp",
 		"records:\n\t- {}":                            "line 2 is indented with a tab",
 		"```yaml":                                     "Markdown fence",
@@ -101,7 +101,7 @@ func TestProjectsThatCannotBeMade(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range [][3]string{
-		{"cobol", filepath.Join(t.TempDir(), "keep"), "want go, rust, c, as"},
+		{"cobol", filepath.Join(t.TempDir(), "keep"), "use one of go, rust, c, as"},
 		{"go", filepath.Join(t.TempDir(), "Keep It"), "not a valid policy name"},
 		{"go", full, "choose another directory"},
 		{"go", filepath.Join(full, "main.go"), "not a directory"},

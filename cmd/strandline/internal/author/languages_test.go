@@ -101,7 +101,7 @@ func TestNewProjects(t *testing.T) {
 			p := create(t, l.Name, "keep", "")
 			module := build(t, p)
 			if again := build(t, create(t, l.Name, "keep", "")); !bytes.Equal(again, module) {
-				t.Error("the same source in another folder is another module, and needs another signature")
+				t.Error("the same source in another directory is another module, and needs another signature")
 			}
 			cases, err := ReadCases(filepath.Join(p.Dir, sdk.Cases), nil)
 			if err != nil || len(cases) < 6 {

@@ -440,11 +440,11 @@ func TestErrorsOfTheServer(t *testing.T) {
 	}
 	target := Target{Brokers: []string{"b:1"}, Topic: "t"}
 	for says, err := range map[string]error{
-		"without TLS and without a user": kerr.TopicAuthorizationFailed,
-		"cannot resolve b:1":             &net.DNSError{IsNotFound: true},
-		"its disk is full":               kerr.KafkaStorageError,
-		"in time":                        fmt.Errorf("x: %w", context.DeadlineExceeded),
-		"b:1: something":                 errors.New("something"),
+		"unauthenticated plaintext clients": kerr.TopicAuthorizationFailed,
+		"cannot resolve b:1":                &net.DNSError{IsNotFound: true},
+		"its disk is full":                  kerr.KafkaStorageError,
+		"in time":                           fmt.Errorf("x: %w", context.DeadlineExceeded),
+		"b:1: something":                    errors.New("something"),
 	} {
 		if got := target.explain(err); !errors.Is(got, err) || !strings.Contains(got.Error(), says) {
 			t.Error(got)

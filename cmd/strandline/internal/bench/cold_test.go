@@ -59,7 +59,7 @@ func TestCold(t *testing.T) {
 		t.Errorf("%+v, %v", topic.Configs, err)
 	}
 	var text strings.Builder
-	if _, err := rep.WriteTo(&text); err != nil || !strings.Contains(text.String(), "cold / plain") || !strings.Contains(text.String(), "3000 of 3000 offsets") {
+	if _, err := rep.WriteTo(&text); err != nil || !strings.Contains(text.String(), "consumer / direct GET") || !strings.Contains(text.String(), "3000 of 3000 offsets") {
 		t.Errorf("%v: %s", err, text.String())
 	}
 }
@@ -82,7 +82,7 @@ func TestColdOfACache(t *testing.T) {
 		t.Errorf("%+v, %v", c, rep.Notes)
 	}
 	var text strings.Builder
-	if _, err := rep.WriteTo(&text); err != nil || strings.Contains(text.String(), "cold / plain") || !strings.Contains(text.String(), "the rest from the node's cache") {
+	if _, err := rep.WriteTo(&text); err != nil || strings.Contains(text.String(), "consumer / direct GET") || !strings.Contains(text.String(), "the rest from the node's cache") {
 		t.Errorf("%v: %s", err, text.String())
 	}
 }

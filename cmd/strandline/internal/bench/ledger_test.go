@@ -43,7 +43,7 @@ func TestLedger(t *testing.T) {
 		"missing":                         {[]entry{rec(0, 1, 0), rec(0, 1, 3)}, Verification{Records: 2, Producers: 1, Missing: 2}, "2 of its first 4"},
 		"doubled":                         {[]entry{rec(0, 1, 0), rec(0, 1, 0)}, Verification{Records: 2, Producers: 1, Doubled: 1}, "is duplicated"},
 		"doubled in another partition":    {[]entry{rec(0, 1, 0), rec(1, 1, 0)}, Verification{Records: 2, Producers: 1, Doubled: 1}, "is duplicated"},
-		"reordered":                       {[]entry{rec(0, 1, 1), rec(0, 1, 0)}, Verification{Records: 2, Producers: 1, Reordered: 1}, "comes after 1"},
+		"reordered":                       {[]entry{rec(0, 1, 1), rec(0, 1, 0)}, Verification{Records: 2, Producers: 1, Reordered: 1}, "it follows record 1"},
 		"not reordered across partitions": {[]entry{rec(0, 1, 1), rec(1, 1, 0)}, Verification{Records: 2, Producers: 1}, ""},
 		"damaged":                         {[]entry{rec(0, 1, 0), {0, stamp{1, 1, 1}, flip}}, Verification{Records: 2, Producers: 1, Damaged: 1}, "offset 1: the record is corrupt"},
 		"a number without end":            {[]entry{huge}, Verification{Records: 1, Damaged: 1}, "invalid sequence number"},

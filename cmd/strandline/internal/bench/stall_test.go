@@ -50,7 +50,7 @@ func TestRateThatIsNotKept(t *testing.T) {
 		return nil, nil, false
 	})
 	rep := mustProduce(t, o)
-	if notes := strings.Join(rep.Notes, " "); rep.Records != 1 || !strings.Contains(notes, "records were due") {
+	if notes := strings.Join(rep.Notes, " "); rep.Records != 1 || !strings.Contains(notes, "records were scheduled but never sent") {
 		t.Errorf("%+v", rep)
 	}
 	o = produceOptions(fake(t).ListenAddrs(), 50)

@@ -124,7 +124,7 @@ func (e *checker) openBucket(ctx context.Context) []Check {
 	directory, isDir := strings.CutPrefix(e.c.Bucket, "dir:")
 	switch {
 	case e.c.Bucket == "":
-		return []Check{c.warn("configure the bucket setting: without a bucket, every record exists only on this disk")}
+		return []Check{c.warn("configure the bucket setting: without a bucket, every record is on this disk only")}
 	case e.c.Bucket == "memory:":
 		c.Found = "in-memory bucket"
 		return []Check{c.warn("set bucket to a directory or an S3 bucket: uploaded data is lost when the process exits")}

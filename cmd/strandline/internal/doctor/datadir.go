@@ -144,7 +144,7 @@ func evaluateCacheDisk(free, want int64, shared bool) Check {
 	c.Values = map[string]float64{"free_bytes": float64(free), "wanted_bytes": float64(want)}
 	switch {
 	case want > free:
-		return c.warn("cache.disk_bytes exceeds the free disk space: lower it, unless the cache's existing files account for the difference")
+		return c.warn("the cache does not fit in the free disk space: lower cache.disk_bytes, unless the cache's existing files account for the difference")
 	case shared && free-want < lowSpace:
 		return c.warn("the cache may leave the data directory less than %s: lower cache.disk_bytes, or put cache.dir on another disk", human.FormatSize(lowSpace))
 	}

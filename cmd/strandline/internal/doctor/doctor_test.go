@@ -214,7 +214,7 @@ func TestDataDirsThatAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &other}), "bucket.claim", Failed, "strandline rebuild")
-	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "bucket.claim", OK, "has no claim")
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "bucket.claim", OK, "has no ownership claim")
 	if err := os.Rename(aside, claim); err != nil {
 		t.Fatal(err)
 	}
@@ -291,7 +291,7 @@ func TestListeners(t *testing.T) {
 func TestCertificates(t *testing.T) {
 	l := loaded(t)
 	l.Config.Kafka.TLS.CertFile, l.Config.Kafka.TLS.KeyFile = certs.New(t).Issue("node")
-	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "kafka.tls", Warn, "renew it soon")
+	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "kafka.tls", Warn, "renew the certificate soon")
 	files, now := *l.Config.Kafka.Certificate(), time.Now()
 	for at, c := range map[time.Time]struct {
 		status Status
@@ -353,7 +353,7 @@ func TestBucketsThatFail(t *testing.T) {
 		{memory.Fault{Ops: memory.OpPut, Key: "small-3", Err: remote.ErrUnavailable}, "bucket.latency", "the network"},
 		{memory.Fault{Ops: memory.OpGet, Key: "large", Err: remote.ErrUnavailable}, "bucket.throughput", "the network"},
 		{memory.Fault{Ops: memory.OpGet, Key: "large", Flip: true, FlipAt: 1000}, "bucket.throughput", "different content"},
-		{memory.Fault{Ops: memory.OpDelete, Key: "large", Err: remote.ErrDenied}, "bucket.cleanup", "by hand"},
+		{memory.Fault{Ops: memory.OpDelete, Key: "large", Err: remote.ErrDenied}, "bucket.cleanup", "manually delete"},
 		{memory.Fault{Ops: memory.OpGet, Key: "cluster/claim", Err: remote.ErrUnavailable}, "bucket.claim", "the network"},
 	} {
 		b := memory.New()

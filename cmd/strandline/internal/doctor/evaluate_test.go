@@ -46,7 +46,7 @@ func TestEvaluations(t *testing.T) {
 		{"memory: unknown", evaluateMemory(0, "", 1<<30), Skipped, "1.0 GiB"},
 		{"memory: enough", evaluateMemory(4<<30, "of this machine", 1<<30), OK, "4.0 GiB"},
 		{"memory: tight", evaluateMemory(1<<30, "of the control group", 1<<30-1<<20), Warn, "page cache"},
-		{"memory: too little", evaluateMemory(1<<30-1, "of the control group", 1<<30), Failed, "killed"},
+		{"memory: too little", evaluateMemory(1<<30-1, "of the control group", 1<<30), Failed, "run out of memory"},
 
 		{"file system: local", evaluateFileSystem("xfs"), OK, "xfs"},
 		{"file system: unknown", evaluateFileSystem(""), Skipped, ""},
@@ -139,16 +139,16 @@ func TestEvaluateSettings(t *testing.T) {
 			remote.Settings{Versioning: "Enabled", Rules: []remote.LifecycleRule{{Enabled: true, OldVersions: true}}, Unread: none}, OK, "versioning enabled",
 		},
 		"keeps versions, rules unknown": {
-			remote.Settings{Versioning: "Enabled", Unread: map[string]error{"lifecycle": remote.ErrDenied}}, OK, "lifecycle cannot be read: access denied",
+			remote.Settings{Versioning: "Enabled", Unread: map[string]error{"lifecycle": remote.ErrDenied}}, OK, "lifecycle settings cannot be read: access denied",
 		},
 		"a failure stays one": {
 			remote.Settings{Versioning: "Enabled", Rules: []remote.LifecycleRule{{ID: "r", Enabled: true, Expires: true}}, Unread: none}, Failed, "versioning is enabled",
 		},
 		"no lifecycle, as of versitygw": {
-			remote.Settings{Unread: map[string]error{"lifecycle": fmt.Errorf("x: %w", errors.ErrUnsupported)}}, OK, "the store has no lifecycle settings",
+			remote.Settings{Unread: map[string]error{"lifecycle": fmt.Errorf("x: %w", errors.ErrUnsupported)}}, OK, "the store does not support lifecycle settings",
 		},
 		"nothing can be read": {
-			remote.Settings{Unread: map[string]error{"lifecycle": remote.ErrDenied, "versioning": errors.ErrUnsupported}}, Skipped, "not supported",
+			remote.Settings{Unread: map[string]error{"lifecycle": remote.ErrDenied, "versioning": errors.ErrUnsupported}}, Skipped, "does not support versioning",
 		},
 	} {
 		got := evaluateSettings(c.s)
