@@ -258,7 +258,7 @@ func TestQuarantine(t *testing.T) {
 // refusal names what is missing and where to grant it.
 func TestWhatIsNotGranted(t *testing.T) {
 	for missing, change := range map[string]func(*gateway.PoliciesConfig){
-		"requests expire, which this node does not grant; add it to policies.capabilities": func(c *gateway.PoliciesConfig) { c.Capabilities = "read_headers" },
+		"requests capabilities that this node does not grant (expire); add them to policies.capabilities": func(c *gateway.PoliciesConfig) { c.Capabilities = "read_headers" },
 		"E_INIT": func(c *gateway.PoliciesConfig) { c.MemoryBytes = 64 << 10 },
 		"E_FUEL": func(c *gateway.PoliciesConfig) { c.Fuel, c.FuelPerSegment = 1, 0 },
 	} {

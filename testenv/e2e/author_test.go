@@ -49,5 +49,5 @@ func TestPolicyOfAnAuthor(t *testing.T) {
 	})
 	run("pushed keep@0.1.0", "policy", "push", module, "--admin", p.Admin)
 	run("created", "topic", "create", "orders", "--admin", p.Admin, "--set", "strandline.retention.policy=keep")
-	run("E_CONFIG: settings refused: json: unknown field", "topic", "config", "orders", "--admin", p.Admin, "--set", `strandline.retention.policy.config={"days":1}`)
+	run("E_CONFIG: the policy rejected its settings: json: unknown field", "topic", "config", "orders", "--admin", p.Admin, "--set", `strandline.retention.policy.config={"days":1}`)
 }
