@@ -11,9 +11,9 @@ import (
 
 const day = 24 * time.Hour
 
-// sound is a partition of ten closed segments and an active one, each of 100 records,
+// healthyPass is a partition of ten closed segments and an active one, each of 100 records,
 // 100 bytes and a day, the older ones in both tiers.
-func sound() *Pass {
+func healthyPass() *Pass {
 	p := &Pass{
 		LeaderEpoch: 3, Now: 100 * day.Milliseconds(), LogStart: 0, HighWatermark: 1050, LastStable: 1050, RemoteEnd: 900,
 		Protected: Unprotected, TotalBytes: 1100, LocalBytes: 1100,
@@ -34,14 +34,14 @@ func sound() *Pass {
 	return p
 }
 
-// TestEnvelope: each rule takes out what it is there for, and nothing else does. A
-// letter for each segment: e expire, d drop local, o offload, c compact, p pin local.
+// TestEnvelope checks that each rule blocks exactly its own decisions. There is one letter per
+// segment: e expire, d drop local, o offload, c compact, p pin local.
 func TestEnvelope(t *testing.T) {
 	actions := map[rune]Action{'.': Keep, 'o': Offload, 'd': DropLocal, 'e': Expire, 'p': PinLocal, 'c': Compact}
 	for _, c := range []struct {
 		name, asks, gets string
 		rule             Rule
-		change           func(e *Envelope, asked, now *Pass, drift *time.Duration)
+		change           func(e *Envelope, input, now *Pass, drift *time.Duration)
 	}{
 		{name: "what is in order", asks: "eeddd...co.", gets: "eeddd...co."},
 		{name: "a hole", asks: "e.e........", gets: "e..........", rule: Prefix},
@@ -72,18 +72,18 @@ func TestEnvelope(t *testing.T) {
 		{name: "probation", asks: "ee.........", gets: "...........", rule: Probation, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.DryRun = true }},
 		{name: "probation on disk", asks: "e..d.......", gets: "...........", change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.DryRun = true }},
 		{name: "another leader", asks: "eedd.......", gets: "...........", rule: Unchanged, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.LeaderEpoch++ }},
-		{name: "another segment", asks: "eee........", gets: "ee.........", change: func(_ *Envelope, asked, _ *Pass, _ *time.Duration) { asked.Segments[2].End-- }},
+		{name: "another segment", asks: "eee........", gets: "ee.........", change: func(_ *Envelope, input, _ *Pass, _ *time.Duration) { input.Segments[2].End-- }},
 		{name: "fewer than it knew", asks: "eedd.......", gets: "edd.......", change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.Segments, p.LogStart = p.Segments[1:], 100 }},
 	} {
-		e, asked, now, drift := Envelope{Percent: 100}, sound(), sound(), time.Minute
+		e, input, now, drift := Envelope{Percent: 100}, healthyPass(), healthyPass(), time.Minute
 		if c.change != nil {
-			c.change(&e, asked, now, &drift)
+			c.change(&e, input, now, &drift)
 		}
 		var ds []Decision
 		for _, a := range c.asks {
 			ds = append(ds, Decision{Action: actions[a], Reason: 1})
 		}
-		got, cuts := e.Clamp(asked, now, ds, drift)
+		got, cuts := e.Clamp(input, now, ds, drift)
 		got = forAll(now, got)
 		var want []Action
 		for _, a := range c.gets {
@@ -98,9 +98,9 @@ func TestEnvelope(t *testing.T) {
 	}
 }
 
-// TestWhatHasLeftTheDisk is not held back from leaving it once more: it is done.
+// TestWhatHasLeftTheDisk checks that evicting an evicted segment is not reported as blocked.
 func TestWhatHasLeftTheDisk(t *testing.T) {
-	p := sound()
+	p := healthyPass()
 	for i := range 2 {
 		p.Segments[i].Flags &^= OnDisk
 		p.LocalBytes -= p.Segments[i].Size
@@ -112,7 +112,7 @@ func TestWhatHasLeftTheDisk(t *testing.T) {
 	}
 }
 
-// forAll adds the segments about which the envelope has nothing to say.
+// forAll adds the segments for which the envelope returned no decision.
 func forAll(p *Pass, ds []Decision) []Decision {
 	return append(ds, make([]Decision, len(p.Segments)-len(ds))...)
 }
@@ -140,27 +140,27 @@ func randomPartition(rng *rand.Rand) *Pass {
 	return p
 }
 
-// TestNothingProtectedIsEverDeleted: whatever is proposed, about whatever the
-// partition was, what goes may go.
+// TestNothingProtectedIsEverDeleted checks the invariants for arbitrary proposals and partition
+// states.
 func TestNothingProtectedIsEverDeleted(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	actions := []Action{Expire, Expire, Expire, DropLocal, DropLocal, Keep, Offload, PinLocal, Compact}
 	expired, dropped := 0, 0
 	for range 50_000 {
 		p := randomPartition(rng)
-		asked := p
+		input := p
 		if rng.IntN(5) == 0 {
-			asked = randomPartition(rng)
+			input = randomPartition(rng)
 		}
 		e := Envelope{
 			MinAge: time.Duration(rng.IntN(2)*rng.IntN(500)) * time.Millisecond, MinBytes: rng.Int64N(100), LocalBytes: rng.Int64N(100), Percent: rng.IntN(101),
 		}
-		ds := make([]Decision, len(asked.Segments))
+		ds := make([]Decision, len(input.Segments))
 		for i := range ds {
 			ds[i].Action = actions[rng.IntN(len(actions))]
 		}
-		out, _ := e.Clamp(asked, p, ds, 0)
-		x, d := judge(t, e, p, forAll(p, out))
+		out, _ := e.Clamp(input, p, ds, 0)
+		x, d := checkInvariants(t, e, p, forAll(p, out))
 		expired, dropped = expired+x, dropped+d
 	}
 	if expired < 5000 || dropped < 5000 {
@@ -168,8 +168,8 @@ func TestNothingProtectedIsEverDeleted(t *testing.T) {
 	}
 }
 
-// judge says what must hold, without a look at how Clamp does it.
-func judge(t *testing.T, e Envelope, p *Pass, out []Decision) (expired, dropped int) {
+// checkInvariants states the requirements independently of Clamp's implementation.
+func checkInvariants(t *testing.T, e Envelope, p *Pass, out []Decision) (expired, dropped int) {
 	t.Helper()
 	total, local, stays, staysLocal := p.TotalBytes, p.LocalBytes, false, false
 	for i, s := range p.Segments {

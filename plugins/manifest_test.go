@@ -28,9 +28,8 @@ func TestManifest(t *testing.T) {
 	}
 }
 
-// TestManifestsThatAreRefused: each case is a good manifest with one thing wrong,
-// and the error names it.
-func TestManifestsThatAreRefused(t *testing.T) {
+// TestInvalidManifests changes one field of a valid manifest at a time. The error must name it.
+func TestInvalidManifests(t *testing.T) {
 	for _, c := range []struct{ old, new, names string }{
 		{`"local-first"`, `"Local First"`, "name"},
 		{`"local-first"`, `"../x"`, "name"},
@@ -130,9 +129,8 @@ func TestLimitsHaveBounds(t *testing.T) {
 	}
 }
 
-// TestAnswersAreHeldToTheManifest: what a policy did not ask for it does not get by
-// answering it.
-func TestAnswersAreHeldToTheManifest(t *testing.T) {
+// TestOutputIsLimitedByManifest checks that a decision needs its capability in the manifest.
+func TestOutputIsLimitedByManifest(t *testing.T) {
 	p := &Pass{Segments: make([]Segment, 2)}
 	b := &Batch{Records: []Record{{Offset: 1}, {Offset: 2, Superseded: true}}}
 	plain := Manifest{Reasons: []string{"a", "b"}}

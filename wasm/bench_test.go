@@ -48,17 +48,17 @@ func BenchmarkRetention(b *testing.B) {
 			h, _ := openHost(b, nil)
 			r := begin(b, load(b, h, Source{Module: m, Grant: grant()}))
 			defer r.Close()
-			against(b, len(pass.Segments), func() { must(b, r.Retain, pass) }, func() { must(b, twin{days: 7}.Retain, pass) })
+			against(b, len(pass.Segments), func() { must(b, r.Retain, pass) }, func() { must(b, reference{days: 7}.Retain, pass) })
 		})
 	}
 }
 
 // hashed is the loop that compaction would be without policies: it hashes each key
 // to find what is superseded, and decides.
-type hashed struct{ twin }
+type hashed struct{ reference }
 
 func (w hashed) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
-	vs, err := w.twin.Compact(b)
+	vs, err := w.reference.Compact(b)
 	for i := range b.Records {
 		sum := uint64(14695981039346656037)
 		for _, c := range b.Records[i].Key { // FNV-1a
@@ -96,7 +96,7 @@ func must[Q, A any](b testing.TB, invoke func(Q) (A, error), q Q) {
 	}
 }
 
-// BenchmarkTask is what a task costs before its first question: an instance.
+// BenchmarkTask measures the creation of an instance, which precedes a task's first call.
 func BenchmarkTask(b *testing.B) {
 	pass := manySegments(1)
 	for name, m := range guests(b) {
@@ -129,7 +129,7 @@ func BenchmarkLoad(b *testing.B) {
 	}
 }
 
-// BenchmarkMeter is reading a module and building the gauge in.
+// BenchmarkMeter measures validating and instrumenting a module.
 func BenchmarkMeter(b *testing.B) {
 	for name, m := range guests(b) {
 		b.Run(name, func(b *testing.B) {
@@ -143,8 +143,8 @@ func BenchmarkMeter(b *testing.B) {
 	}
 }
 
-// lateness is how late a ticker of 1 ms was, each time, while the garbage collector
-// runs again and again: it stops everybody, and so waits for whoever does not stop.
+// lateness returns the delays of a 1 ms ticker while the garbage collector runs continuously. Each
+// collection stops all goroutines, so it waits for any that cannot be preempted.
 func lateness(span time.Duration) []time.Duration {
 	var all []time.Duration
 	collected := make(chan struct{}, 1)
@@ -215,7 +215,7 @@ func BenchmarkTicker(b *testing.B) {
 // fuel does not. The bar is 20 ms.
 func BenchmarkAttacks(b *testing.B) {
 	h, _ := openHost(b, nil)
-	for _, a := range asked() {
+	for _, a := range callAttacks() {
 		if a.class != plugins.Deadline && a.file != "stack" {
 			continue
 		}
@@ -243,8 +243,7 @@ func BenchmarkAttacks(b *testing.B) {
 	}
 }
 
-// keepBusy does something again and again, until the function is called that it
-// returns.
+// keepBusy repeats an operation until the returned function is called.
 func keepBusy(do func()) (end func()) {
 	stop, done := make(chan struct{}), make(chan struct{})
 	go func() {

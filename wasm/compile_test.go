@@ -42,8 +42,8 @@ func branches(n int) []byte {
 	return append(binary.AppendUvarint([]byte{0x41, 0, 0x0e}, uint64(n)), make([]byte, n+1)...)
 }
 
-// TestCompileBombs: modules that keep the compiler busy for seconds or hours are
-// refused before it sees them.
+// TestCompileBombs checks that modules that would take seconds or hours to compile are rejected
+// before compilation.
 func TestCompileBombs(t *testing.T) {
 	h, _ := openHost(t, nil)
 	for name, module := range map[string][]byte{
@@ -87,7 +87,7 @@ func TestTheWorstThatIsAllowed(t *testing.T) {
 	}
 }
 
-// TestChildIsEnded: what the scan would let through is ended by what it takes.
+// TestChildIsEnded checks that resource limits stop a compilation that validation would allow.
 func TestChildIsEnded(t *testing.T) {
 	bomb := function(1, blocks(50_000, true))
 	for _, c := range []struct {
@@ -115,7 +115,7 @@ func TestChildIsEnded(t *testing.T) {
 	}
 }
 
-// TestChildGetsNothingOfOurs: who breaks out of the compiler finds no keys of the bucket.
+// TestChildGetsNothingOfOurs checks that the compiler process does not inherit credentials.
 func TestChildGetsNothingOfOurs(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "a secret")
 	err := Child{Command: []string{"/bin/sh", "-c", `echo "it has ${AWS_SECRET_ACCESS_KEY-nothing}" >&2; exit 1`}}.Compile(t.Context(), t.TempDir(), nil)
@@ -124,7 +124,7 @@ func TestChildGetsNothingOfOurs(t *testing.T) {
 	}
 }
 
-// TestChildEndsWithItsParent: nobody is left who would wait for the code.
+// TestChildEndsWithItsParent checks that the compiler process exits when its parent dies.
 func TestChildEndsWithItsParent(t *testing.T) {
 	c := child(t)
 	cmd := exec.CommandContext(t.Context(), c.Command[0], c.Command[1], t.TempDir())
@@ -145,8 +145,8 @@ func TestChildEndsWithItsParent(t *testing.T) {
 	}
 }
 
-// TestWaitingToBeCompiledIsNoFault: while another module takes its time, nothing is wrong with
-// the next one.
+// TestWaitingToBeCompiledIsNoFault checks that a module is not blamed for waiting on another
+// compilation.
 func TestWaitingToBeCompiledIsNoFault(t *testing.T) {
 	h, _ := openHost(t, nil)
 	h.cache.turn <- struct{}{}
@@ -168,7 +168,7 @@ func (c *counter) Compile(ctx context.Context, codeDir string, module []byte) er
 	return c.Compiler.Compile(ctx, codeDir, module)
 }
 
-// TestCache: machine code is used again as long as nobody has touched it.
+// TestCache checks that machine code is reused unless it was modified.
 func TestCache(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new", "folder")
 	count := &counter{Compiler: InProcess{}}
@@ -178,7 +178,7 @@ func TestCache(t *testing.T) {
 		h, _ := openHost(t, func(c *Config) { c.Dir, c.Compiler = dir, count })
 		r := begin(t, load(t, h, src))
 		defer r.Close()
-		if askBoth(t, r, twin{days: 7}); count.n != want {
+		if compareWithReference(t, r, reference{days: 7}); count.n != want {
 			t.Errorf("%s: compiled %d times, want %d", what, count.n, want)
 		}
 	}
@@ -188,7 +188,7 @@ func TestCache(t *testing.T) {
 		t.Errorf("the folder is open to others: %v, %v", st.Mode(), err)
 	}
 	n := 1
-	for what, damage := range map[string]func(codeDir, code string, b []byte) error{
+	for what, corrupt := range map[string]func(codeDir, code string, b []byte) error{
 		"a bit of the code":        func(_, code string, b []byte) error { b[len(b)/2] ^= 1; return os.WriteFile(code, b, 0o600) },
 		"the table of functions":   func(_, code string, b []byte) error { b[20] ^= 1; return os.WriteFile(code, b, 0o600) },
 		"one byte short":           func(_, code string, b []byte) error { return os.WriteFile(code, b[:len(b)-1], 0o600) },
@@ -202,18 +202,18 @@ func TestCache(t *testing.T) {
 			return errors.Join(os.Remove(code), os.Truncate(filepath.Join(codeDir, sums), 0))
 		},
 	} {
-		folders, err := filepath.Glob(filepath.Join(dir, "*"))
-		if err != nil || len(folders) != 1 {
-			t.Fatalf("%s: %v, %v", what, folders, err)
+		dirs, err := filepath.Glob(filepath.Join(dir, "*"))
+		if err != nil || len(dirs) != 1 {
+			t.Fatalf("%s: %v, %v", what, dirs, err)
 		}
-		names, err := files(folders[0])
+		names, err := files(dirs[0])
 		if err != nil || len(names) != 1 {
 			t.Fatalf("%s: %v, %v", what, names, err)
 		}
-		code := filepath.Join(folders[0], names[0])
+		code := filepath.Join(dirs[0], names[0])
 		b, err := os.ReadFile(code)
 		if err == nil {
-			err = damage(folders[0], code, b)
+			err = corrupt(dirs[0], code, b)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -239,13 +239,13 @@ func TestCodeForOnce(t *testing.T) {
 	count := &counter{Compiler: InProcess{}}
 	h, _ := openHost(t, func(c *Config) { c.Dir, c.Compiler = dir, count })
 	src := Source{Module: module(t, "guest.wasm", manifest()), Grant: grant()}
-	for i, want := range []struct{ compiled, folders int }{{1, 0}, {2, 0}, {3, 1}, {3, 1}} {
+	for i, want := range []struct{ compiled, dirs int }{{1, 0}, {2, 0}, {3, 1}, {3, 1}} {
 		src.Once = i != 2
 		r := begin(t, load(t, h, src))
-		askBoth(t, r, twin{days: 7})
+		compareWithReference(t, r, reference{days: 7})
 		r.Close()
-		if folders, err := os.ReadDir(dir); err != nil || len(folders) != want.folders || count.n != want.compiled {
-			t.Errorf("load %d: compiled %d times, %d folders, %v, want %+v", i+1, count.n, len(folders), err, want)
+		if dirs, err := os.ReadDir(dir); err != nil || len(dirs) != want.dirs || count.n != want.compiled {
+			t.Errorf("load %d: compiled %d times, %d folders, %v, want %+v", i+1, count.n, len(dirs), err, want)
 		}
 	}
 }
@@ -275,7 +275,7 @@ func TestProcessesShareACache(t *testing.T) {
 	})
 	r := begin(t, load(t, h, src))
 	defer r.Close()
-	askBoth(t, r, twin{days: 7})
+	compareWithReference(t, r, reference{days: 7})
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 {
 		t.Errorf("%v, %v: want the machine code of one module", entries, err)
 	}
@@ -315,7 +315,7 @@ func TestPinned(t *testing.T) {
 	}
 }
 
-// exporting is a policy that fails when it is asked, with n functions that it all exports.
+// exporting returns a policy that fails when called and exports n functions.
 func exporting(t *testing.T, n int) []byte {
 	t.Helper()
 	vector := func(n int, items []byte) []byte { return append(binary.AppendUvarint(nil, uint64(n)), items...) }

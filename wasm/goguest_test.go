@@ -30,21 +30,21 @@ func buildGo(t testing.TB) []byte {
 	return b
 }
 
-// TestPolicyInGo: a module of two megabytes with a garbage collector keeps to the
-// default limits, and says what it does not like.
+// TestPolicyInGo checks that a two-megabyte module with a garbage collector stays within the
+// default limits and reports its errors.
 func TestPolicyInGo(t *testing.T) {
 	compiler := child(t)
 	compiler.Time, compiler.CPU = 10*time.Minute, 5*time.Minute // with the race detector, on a busy machine
 	h, out := openHost(t, func(c *Config) { c.Compiler = compiler })
 	src := Source{Module: buildGo(t), Config: []byte(`{"days":3}`), Grant: grant()}
 	r := begin(t, load(t, h, src))
-	askBoth(t, r, twin{days: 3})
+	compareWithReference(t, r, reference{days: 3})
 	for range 100 {
 		if _, err := r.Compact(sampleBatch()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if used := r.Close(); used.Instances != 2 { // the first had no room for the large pass
+	if used := r.Close(); used.Instances != 2 { // the first instance's buffer was too small for the large pass
 		t.Errorf("it used %+v", used)
 	}
 	src.Config = []byte(`{"weeks":1}`)

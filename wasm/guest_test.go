@@ -99,10 +99,10 @@ func begin(t testing.TB, p *Policy) *Run {
 	return r
 }
 
-// twin is testdata/guest.c in Go.
-type twin struct{ days int64 }
+// reference is testdata/guest.c in Go.
+type reference struct{ days int64 }
 
-func (w twin) Retain(p *plugins.Pass) ([]plugins.Decision, error) {
+func (w reference) Retain(p *plugins.Pass) ([]plugins.Decision, error) {
 	const hour = 3_600_000
 	ds := make([]plugins.Decision, len(p.Segments))
 	for i, s := range p.Segments {
@@ -119,7 +119,7 @@ func (w twin) Retain(p *plugins.Pass) ([]plugins.Decision, error) {
 	return ds, nil
 }
 
-func (twin) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
+func (reference) Compact(b *plugins.Batch) ([]plugins.Verdict, error) {
 	vs := make([]plugins.Verdict, len(b.Records))
 	for i := range b.Records {
 		r := &b.Records[i]

@@ -14,8 +14,8 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// TestHostFunctionsTakeAnything: whatever a module calls the host with, the host
-// answers or ends the call. It never breaks itself.
+// TestHostFunctionsTakeAnything checks that for any arguments a host function returns or aborts the
+// call, and never crashes the host.
 func TestHostFunctionsTakeAnything(t *testing.T) {
 	h, _ := openHost(t, nil)
 	r := begin(t, load(t, h, Source{Module: module(t, "guest.wasm", manifest()), Grant: grant()}))
@@ -108,9 +108,9 @@ func TestWhatIsLogged(t *testing.T) {
 	}
 }
 
-// TestBroken: a trap is told with where it happened; what the host found is told as
-// it is, however deep it is wrapped.
-func TestBroken(t *testing.T) {
+// TestClassifyAbort checks that a trap is reported with its location, and that a host error is
+// passed through however deeply it is wrapped.
+func TestClassifyAbort(t *testing.T) {
 	err := errors.New("wasm error: unreachable\nwasm stack trace:\n\t.inner(i32,i32) i32\n\t.outer()")
 	if got := classifyAbort(err).Error(); got != "E_TRAP: wasm error: unreachable in inner, called by outer" {
 		t.Error(got)

@@ -11,17 +11,17 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// attack is a module of testdata/hostile and what becomes of it.
+// attack is a module of testdata/hostile with its expected result.
 type attack struct {
-	file  string
-	class plugins.Class // that it dies of; "" if it has its way, and no harm is done
-	says  string        // in the error, or in the log
-	slow  bool          // fuel for hours
-	pages uint32        // of memory that it is granted, if not the default
+	file     string
+	class    plugins.Class // expected failure; "" if the attack succeeds harmlessly
+	wantText string        // in the error, or in the log
+	slow     bool          // fuel for hours
+	pages    uint32        // of memory that it is granted, if not the default
 }
 
-// hostileManifest asks for nothing.
-// hostileManifest asks for 2 MiB: some attacks go over much memory.
+// hostileManifest requests no capabilities and 2 MiB of memory, because some attacks touch much
+// memory.
 func hostileManifest() plugins.Manifest {
 	return plugins.Manifest{Name: "hostile", Version: "1", Kinds: []plugins.Kind{plugins.Retention}, Needs: plugins.Needs{ArenaBytes: 2 << 20}}
 }
@@ -41,8 +41,8 @@ func (a attack) source(t testing.TB) Source {
 	return src
 }
 
-// asked are attacks that begin when the policy is asked about partition 666.
-func asked() []attack {
+// callAttacks returns the attacks that begin when the policy is called for partition 666.
+func callAttacks() []attack {
 	return []attack{
 		{file: "loop", class: plugins.Fuel},
 		{file: "loop", class: plugins.Deadline, slow: true},
@@ -58,33 +58,33 @@ func asked() []attack {
 		{file: "slow", class: plugins.Deadline, slow: true},
 		{file: "chase", class: plugins.Fuel},
 		{file: "chase", class: plugins.Deadline, slow: true},
-		{file: "logflood", class: plugins.Fuel, says: `again\n\x1b[31m`},
-		{file: "logflood", class: plugins.Deadline, slow: true, says: "log output truncated"},
-		{file: "logpointer", class: plugins.Trap, says: "outside of its memory"},
-		{file: "grow", class: plugins.Output, says: "256 bytes"},
+		{file: "logflood", class: plugins.Fuel, wantText: `again\n\x1b[31m`},
+		{file: "logflood", class: plugins.Deadline, slow: true, wantText: "log output truncated"},
+		{file: "logpointer", class: plugins.Trap, wantText: "outside of its memory"},
+		{file: "grow", class: plugins.Output, wantText: "256 bytes"},
 		{file: "growhuge", class: plugins.Fuel},
-		{file: "growhuge", class: plugins.Output, says: "0 bytes", slow: true},
-		{file: "stack", class: plugins.Trap, says: "stack overflow"},
+		{file: "growhuge", class: plugins.Output, wantText: "0 bytes", slow: true},
+		{file: "stack", class: plugins.Trap, wantText: "stack overflow"},
 		{file: "operands", class: plugins.Status, slow: true},
-		{file: "unreachable", class: plugins.Trap, says: "unreachable in attack, called by tlp_retention"},
-		{file: "outofbounds", class: plugins.Trap, says: "out of bounds memory access"},
-		{file: "divzero", class: plugins.Trap, says: "integer divide by zero"},
-		{file: "hugeanswer", class: plugins.Output, says: "2147483647 bytes"},
+		{file: "unreachable", class: plugins.Trap, wantText: "unreachable in attack, called by tlp_retention"},
+		{file: "outofbounds", class: plugins.Trap, wantText: "out of bounds memory access"},
+		{file: "divzero", class: plugins.Trap, wantText: "integer divide by zero"},
+		{file: "hugeanswer", class: plugins.Output, wantText: "2147483647 bytes"},
 		{file: "shortanswer", class: plugins.Output},
-		{file: "badanswer", class: plugins.Output, says: "action 5"},
-		{file: "expire", class: plugins.Output, says: `requires the capability "expire"`},
-		{file: "status", class: plugins.Status, says: `status -101: broken\n\x1b[31m!`},
-		{file: "exit", class: plugins.Exit, says: "code 0"},
+		{file: "badanswer", class: plugins.Output, wantText: "action 5"},
+		{file: "expire", class: plugins.Output, wantText: `requires the capability "expire"`},
+		{file: "status", class: plugins.Status, wantText: `status -101: broken\n\x1b[31m!`},
+		{file: "exit", class: plugins.Exit, wantText: "code 0"},
 		{file: "sleep"},
 		{file: "random"},
 	}
 }
 
-// TestHostileModules: each attack ends, and is called by its name. Afterwards the
-// same run answers again, as if nothing had been.
+// TestHostileModules checks that each attack ends with the expected class, and that the same run
+// works afterwards.
 func TestHostileModules(t *testing.T) {
 	h, out := openHost(t, nil)
-	for _, a := range asked() {
+	for _, a := range callAttacks() {
 		name := a.file
 		if a.slow {
 			name += " for hours"
@@ -93,7 +93,7 @@ func TestHostileModules(t *testing.T) {
 			r := begin(t, load(t, h, a.source(t)))
 			instances := 1
 			if a.class != "" {
-				instances = 2 // nobody goes on with one that broke
+				instances = 2 // a failed instance is never reused
 			}
 			defer func() {
 				if used := r.Close(); used.Instances != instances {
@@ -112,8 +112,8 @@ func TestHostileModules(t *testing.T) {
 			if took := time.Since(began); plugins.ClassOf(err) != a.class || took > 20*time.Second {
 				t.Errorf("after %v: %v, want %s", took, err, a.class)
 			}
-			if err != nil && !strings.Contains(err.Error()+out.String(), a.says) || strings.ContainsAny(out.String(), "\x1b") {
-				t.Errorf("%v, and logged %s, want %s", err, out, a.says)
+			if err != nil && !strings.Contains(err.Error()+out.String(), a.wantText) || strings.ContainsAny(out.String(), "\x1b") {
+				t.Errorf("%v, and logged %s, want %s", err, out, a.wantText)
 			}
 			if n := strings.Count(out.String(), "\n"); n > maxLines+1 {
 				t.Errorf("%d lines were logged", n)
@@ -129,27 +129,27 @@ func TestHostileModules(t *testing.T) {
 	}
 }
 
-// TestHostileAtTheDoor: attacks that never come to be asked.
-func TestHostileAtTheDoor(t *testing.T) {
+// TestHostileAtLoad covers the attacks that fail while the module is loaded.
+func TestHostileAtLoad(t *testing.T) {
 	h, _ := openHost(t, nil)
 	for _, a := range []attack{
 		{file: "startloop", class: plugins.Fuel},
 		{file: "initloop", class: plugins.Fuel},
-		{file: "tablegrow", class: plugins.Scan, says: "table.grow"},
-		{file: "hugetable", class: plugins.Scan, says: "entries"},
-		{file: "hugememory", class: plugins.Grant, says: "30000 pages"},
-		{file: "memory64", class: plugins.Scan, says: "64-bit"},
-		{file: "sharedmemory", class: plugins.Scan, says: "shared"},
-		{file: "tailcall", class: plugins.Scan, says: "0x12"},
-		{file: "unknownimport", class: plugins.Import, says: "evil.syscall"},
-		{file: "badimport", class: plugins.Import, says: "wrong signature"},
-		{file: "importedmemory", class: plugins.Import, says: "memory tlp.log"},
-		{file: "noretention", class: plugins.ABI, says: "tlp_retention(i32, i32, i32, i32) -> i32"},
-		{file: "newerabi", class: plugins.ABI, says: "targets tlp_abi_2, but this release supports tlp_abi_1"},
-		{file: "nomemory", class: plugins.ABI, says: `"memory"`},
-		{file: "wrongtype", class: plugins.ABI, says: "tlp_retention"},
-		{file: "badalloc", class: plugins.Init, says: "tlp_alloc function returned address 65528"},
-		{file: "badconfig", class: plugins.Config, says: "rejected its settings"},
+		{file: "tablegrow", class: plugins.Scan, wantText: "table.grow"},
+		{file: "hugetable", class: plugins.Scan, wantText: "entries"},
+		{file: "hugememory", class: plugins.Grant, wantText: "30000 pages"},
+		{file: "memory64", class: plugins.Scan, wantText: "64-bit"},
+		{file: "sharedmemory", class: plugins.Scan, wantText: "shared"},
+		{file: "tailcall", class: plugins.Scan, wantText: "0x12"},
+		{file: "unknownimport", class: plugins.Import, wantText: "evil.syscall"},
+		{file: "badimport", class: plugins.Import, wantText: "wrong signature"},
+		{file: "importedmemory", class: plugins.Import, wantText: "memory tlp.log"},
+		{file: "noretention", class: plugins.ABI, wantText: "tlp_retention(i32, i32, i32, i32) -> i32"},
+		{file: "newerabi", class: plugins.ABI, wantText: "targets tlp_abi_2, but this release supports tlp_abi_1"},
+		{file: "nomemory", class: plugins.ABI, wantText: `"memory"`},
+		{file: "wrongtype", class: plugins.ABI, wantText: "tlp_retention"},
+		{file: "badalloc", class: plugins.Init, wantText: "tlp_alloc function returned address 65528"},
+		{file: "badconfig", class: plugins.Config, wantText: "rejected its settings"},
 		{file: "forgetful", class: plugins.SelfTest},
 	} {
 		p, err := h.Load(t.Context(), a.source(t))
@@ -157,7 +157,7 @@ func TestHostileAtTheDoor(t *testing.T) {
 		if got == plugins.Deadline && a.class == plugins.Fuel {
 			got = plugins.Fuel // on a busy machine the time is over first
 		}
-		if got != a.class || !strings.Contains(err.Error(), a.says) {
+		if got != a.class || !strings.Contains(err.Error(), a.wantText) {
 			t.Errorf("%s: %v, want %s", a.file, err, a.class)
 		}
 		if err == nil {
@@ -169,7 +169,8 @@ func TestHostileAtTheDoor(t *testing.T) {
 	}
 }
 
-// TestDeterminism: chance and time are those of the task, and sleep takes none.
+// TestDeterminism checks that random numbers and the clock depend only on the task, and that sleeps
+// return at once.
 func TestDeterminism(t *testing.T) {
 	h, _ := openHost(t, nil)
 	pass := samplePass()

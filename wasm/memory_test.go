@@ -15,7 +15,7 @@ func TestNothingIsLeftInMemory(t *testing.T) {
 	p := load(t, h, Source{Module: module(t, "guest.wasm", manifest()), Grant: grant()})
 	zeros, again := make([]byte, int(p.limits.MemoryPages)*plugins.PageSize), 0
 	var last *byte
-	for range 50 { // the race detector has pools forget some of what they are given
+	for range 50 { // under the race detector, pools drop some items
 		r := begin(t, p)
 		must(t, r.Retain, samplePass())
 		last = &r.inst.region.all[0]

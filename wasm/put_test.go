@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/plugins/abi"
 )
 
-// TestPut: a tool sees what a module answers to bytes, and with which status it refuses.
+// TestPut checks that Put returns a module's raw output or its error status.
 func TestPut(t *testing.T) {
 	h, _ := openHost(t, nil)
 	r := begin(t, load(t, h, Source{Module: module(t, "guest.wasm", manifest()), Grant: grant()}))
@@ -18,14 +18,14 @@ func TestPut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	room := abi.DecisionsSize(len(pass.Segments))
-	out, err := r.Put(plugins.Retention, facts, room)
-	if err != nil || !bytes.HasPrefix(out, []byte("TLD1")) || len(out) != room {
+	capacity := abi.DecisionsSize(len(pass.Segments))
+	out, err := r.Put(plugins.Retention, facts, capacity)
+	if err != nil || !bytes.HasPrefix(out, []byte("TLD1")) || len(out) != capacity {
 		t.Errorf("% x, %v", out, err)
 	}
 	for want, err := range map[abi.Status]error{
-		abi.TooSmall: second(r.Put(plugins.Retention, facts, room-1)),
-		abi.BadInput: second(r.Put(plugins.Retention, []byte("facts of another kind"), room)),
+		abi.TooSmall: second(r.Put(plugins.Retention, facts, capacity-1)),
+		abi.BadInput: second(r.Put(plugins.Retention, []byte("facts of another kind"), capacity)),
 	} {
 		if !errors.Is(err, want) || plugins.ClassOf(err) != plugins.Status {
 			t.Errorf("%v, want %v", err, want)

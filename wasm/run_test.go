@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// askBoth compares a policy with its twin.
-func askBoth(t *testing.T, r *Run, w twin) {
+// compareWithReference compares a policy with its Go implementation.
+func compareWithReference(t *testing.T, r *Run, w reference) {
 	t.Helper()
 	for _, p := range []*plugins.Pass{samplePass(), manySegments(1), manySegments(5000)} {
 		got, err := r.Retain(p)
@@ -26,7 +26,7 @@ func askBoth(t *testing.T, r *Run, w twin) {
 	}
 }
 
-func TestPolicyAnswersAsItsTwin(t *testing.T) {
+func TestPolicyMatchesReference(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"compiled here":  nil,
 		"by a child":     func(c *Config) { c.Compiler = child(t) },
@@ -37,8 +37,8 @@ func TestPolicyAnswersAsItsTwin(t *testing.T) {
 			h, out := openHost(t, change)
 			p := load(t, h, Source{Module: module(t, "guest.wasm", manifest()), Config: []byte(` { "days" : 3 } `), Grant: grant()})
 			r := begin(t, p)
-			askBoth(t, r, twin{days: 3})
-			used := r.Close() // the last pass needed more room than the first instance had
+			compareWithReference(t, r, reference{days: 3})
+			used := r.Close() // the last pass needed a larger buffer than the first instance had
 			if used.Calls != 4 || used.Instances != 2 || used.Fuel < 50_000 || used.Fuel > 1_000_000 || used.Metrics[0] < 100 {
 				t.Errorf("it used %+v", used)
 			}
@@ -62,7 +62,7 @@ func TestManyTasksShareWhatThereIs(t *testing.T) {
 				return
 			}
 			defer r.Close()
-			askBoth(t, r, twin{days: 7})
+			compareWithReference(t, r, reference{days: 7})
 		})
 	}
 	wg.Wait()
@@ -80,7 +80,7 @@ func TestClosedWhileItRuns(t *testing.T) {
 	if _, err := p.Begin(t.Context()); err == nil {
 		t.Error("a task began with a policy that was closed")
 	}
-	askBoth(t, r, twin{days: 7})
+	compareWithReference(t, r, reference{days: 7})
 	if p.users != 1 {
 		t.Errorf("%d users of a policy with one task", p.users)
 	}
@@ -90,8 +90,8 @@ func TestClosedWhileItRuns(t *testing.T) {
 	}
 }
 
-// TestInstancesAreReplaced: what a module forgets to free does not pile up, and a
-// pass that is larger than the room so far gets more.
+// TestInstancesAreReplaced checks that leaked memory does not accumulate, and that the buffer grows
+// for a larger pass.
 func TestInstancesAreReplaced(t *testing.T) {
 	h, _ := openHost(t, nil)
 	p := load(t, h, Source{Module: module(t, "guest.wasm", manifest()), Grant: grant()})
@@ -132,7 +132,7 @@ func TestUsageIsTheSameEachTime(t *testing.T) {
 	var first Usage
 	for i := range 3 {
 		r := begin(t, p)
-		askBoth(t, r, twin{days: 7})
+		compareWithReference(t, r, reference{days: 7})
 		used := r.Close()
 		if i == 0 {
 			first = used
@@ -143,9 +143,9 @@ func TestUsageIsTheSameEachTime(t *testing.T) {
 	}
 }
 
-// TestRoomIsTriedWhenLoaded: a policy that has memory for a small partition alone is refused at
-// once, and does not fail when a topic that has it has grown.
-func TestRoomIsTriedWhenLoaded(t *testing.T) {
+// TestMemoryIsCheckedAtLoad checks that a policy with only enough memory for a small partition is
+// rejected when it is loaded, not when its topic has grown.
+func TestMemoryIsCheckedAtLoad(t *testing.T) {
 	h, _ := openHost(t, nil)
 	man := manifest()
 	man.Kinds, man.Needs.MemoryPages = []plugins.Kind{plugins.Retention}, 8

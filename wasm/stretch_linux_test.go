@@ -17,10 +17,9 @@ func cpuTime(t testing.TB) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// TestNobodyWaitsLong: while a module uses up a slice of fuel the garbage collector
-// of the whole process waits for it. Measured is CPU time, which a busy machine does
-// not change much.
-func TestNobodyWaitsLong(t *testing.T) {
+// TestFuelSlicesAreShort bounds the time of one fuel slice, during which the garbage collector is
+// blocked. It measures CPU time, which a busy machine barely affects.
+func TestFuelSlicesAreShort(t *testing.T) {
 	h, _ := openHost(t, nil)
 	for _, file := range []string{"loop", "recursion", "calltree", "slow", "fill", "chase"} {
 		a := attack{file: file, slow: true, class: plugins.Deadline}.source(t)

@@ -43,7 +43,7 @@ func (s *shell) committed() int64 {
 	return g.Offsets[0].Committed
 }
 
-// TestGroupCommands: what a live group allows, and what one does that was stopped.
+// TestGroupCommands checks the commands on a group with members and on an empty one.
 func TestGroupCommands(t *testing.T) {
 	s := newShell(t)
 	cl := s.consumer()
@@ -95,9 +95,9 @@ func TestGroupCommands(t *testing.T) {
 	}
 }
 
-func TestGroupCommandsAskFirst(t *testing.T) {
+func TestGroupCommandsRequireConfirmation(t *testing.T) {
 	s := newShell(t)
-	for _, c := range []struct{ args, says string }{
+	for _, c := range []struct{ args, wantText string }{
 		{"delete billing", "pass --yes"},
 		{"delete-offsets billing --topic orders", "pass --yes"},
 		{"delete-offsets billing --yes", "specify --topic"},
@@ -107,17 +107,17 @@ func TestGroupCommandsAskFirst(t *testing.T) {
 		{"reset-offsets billing --since yesterday", `--since "yesterday" is not a time`},
 		{"reset-offsets", "the group ID is missing"},
 	} {
-		if _, errs, code := s.run(append([]string{"group"}, strings.Fields(c.args)...)...); code != 2 || !strings.Contains(errs, c.says) {
+		if _, errs, code := s.run(append([]string{"group"}, strings.Fields(c.args)...)...); code != 2 || !strings.Contains(errs, c.wantText) {
 			t.Errorf("%s: %d %s", c.args, code, errs)
 		}
 	}
-	for _, c := range []struct{ args, says string }{
+	for _, c := range []struct{ args, wantText string }{
 		{"reset-offsets billing --to 1", "the group has no offsets"},
 		{"reset-offsets billing --to 1 --topic nowhere", "no such topic"},
 		{"reset-offsets billing --to 1 --topic orders/9", "has 2 partitions"},
 		{"reset-offsets billing --to 1 --topic orders/x", "write TOPIC"},
 	} {
-		if _, errs, code := s.run(append([]string{"group"}, strings.Fields(c.args)...)...); code != 1 || !strings.Contains(errs, c.says) {
+		if _, errs, code := s.run(append([]string{"group"}, strings.Fields(c.args)...)...); code != 1 || !strings.Contains(errs, c.wantText) {
 			t.Errorf("%s: %d %s", c.args, code, errs)
 		}
 	}

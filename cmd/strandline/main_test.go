@@ -30,13 +30,13 @@ func run(t *testing.T, args ...string) (stdout string, err error) {
 	return out.String(), err
 }
 
-// isUsage reports whether the program would end with 2.
+// isUsage reports whether the program would exit with 2.
 func isUsage(err error) bool {
 	_, ok := errors.AsType[usageError](err)
 	return ok
 }
 
-// parse decodes JSON that knows no other members than v.
+// parse decodes JSON and rejects unknown fields.
 func parse(t *testing.T, s string, v any) {
 	t.Helper()
 	dec := json.NewDecoder(strings.NewReader(s))
@@ -174,7 +174,7 @@ func TestDoctorCommand(t *testing.T) {
 	if out, err = run(t, args...); err != nil || !strings.Contains(out, "disk.sync") {
 		t.Errorf("%v: %s", err, out)
 	}
-	// A failure ends with 1, whatever the form, and what cannot be understood with 2.
+	// A failure exits with 1 in every output format, and a usage error with 2.
 	bad := append(args, "--bucket", "ftp:unsupported")
 	if out, err = run(t, append(bad, "--json")...); err == nil || isUsage(err) || !strings.Contains(err.Error(), "checks failed") {
 		t.Errorf("%v: %s", err, out)
@@ -196,27 +196,27 @@ func TestDoctorCommand(t *testing.T) {
 	}
 }
 
-// TestServeRefusesAConfiguration with 2, whether the text of it is refused or
-// what it names.
-func TestServeRefusesAConfiguration(t *testing.T) {
+// TestServeRejectsInvalidConfiguration expects exit status 2, both for invalid syntax and for an
+// invalid resource.
+func TestServeRejectsInvalidConfiguration(t *testing.T) {
 	data, gone := t.TempDir(), "dir:"+filepath.Join(t.TempDir(), "gone")
 	if err := os.WriteFile(filepath.Join(data, gateway.StartsFile), []byte("0\na\nend\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for says, args := range map[string][]string{
+	for wantText, args := range map[string][]string{
 		"not expanded":   {"--data-dir", "~/data"},
 		"mount it":       {"--data-dir", data, "--bucket", gone},
 		"two slashes":    {"--data-dir", data, "--bucket", "s3:/logs"},
 		"data_dir is no": {"--bucket", "memory:"},
 	} {
 		args = append([]string{"serve", "--kafka-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}, args...)
-		if _, err := run(t, args...); !isUsage(err) || !strings.Contains(err.Error(), says) {
+		if _, err := run(t, args...); !isUsage(err) || !strings.Contains(err.Error(), wantText) {
 			t.Errorf("%v: %v", args, err)
 		}
 	}
 }
 
-func TestComplaints(t *testing.T) {
+func TestUsageErrors(t *testing.T) {
 	for line, want := range map[string]string{
 		"srve":                          `strandline: unknown command "srve": did you mean "serve"? (see strandline --help)`,
 		"topic lst":                     `strandline topic: unknown command "lst": did you mean "list"? (see strandline topic --help)`,
@@ -231,8 +231,8 @@ func TestComplaints(t *testing.T) {
 	}
 }
 
-// What was written for --data goes on working.
-func TestRebuildFolder(t *testing.T) {
+// The --data alias still works.
+func TestRebuildDataFlag(t *testing.T) {
 	out, err := run(t, "rebuild", "--help")
 	if err != nil || !strings.Contains(out, "--data-dir string") || strings.Contains(out, "--data ") {
 		t.Errorf("%v: %s", err, out)

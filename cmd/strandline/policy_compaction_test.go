@@ -44,15 +44,15 @@ func TestCompactionPolicyCommands(t *testing.T) {
 	s.shows("no matching record", "policy", "explain", "c", "--key", "")
 	s.shows("max.percent", "policy", "explain", "c", "key-prefix", "--config", `{"prefixes":["4","7"]}`)
 
-	s.refused(1, "either a key or an offset", "policy", "explain", "c", "--offset", "0", "--key", "k")
-	s.refused(1, "does not include compact", "topic", "compact", "orders")
-	s.refused(1, "to include compact", "policy", "activate", "orders", "keep-latest")
-	s.refused(1, "is not a compaction policy", "policy", "activate", "c", "time-size", "--kind", "compaction")
-	s.refused(1, "is not a retention policy", "policy", "activate", "orders", "keep-latest", "--kind", "retention")
-	s.refused(1, "E_CONFIG", "policy", "activate", "c", "key-prefix", "--config", `{"prefixes":[""]}`, "--yes")
-	s.refused(2, "add --yes", "policy", "activate", "c", "key-prefix", "--config", erase)
-	s.refused(1, "header:NAME", "topic", "config", "c", "--set", "strandline.compaction.survivor=header:")
-	s.refused(1, "no previous compaction policy", "policy", "rollback", "c", "--kind", "compaction")
+	s.rejected(1, "either a key or an offset", "policy", "explain", "c", "--offset", "0", "--key", "k")
+	s.rejected(1, "does not include compact", "topic", "compact", "orders")
+	s.rejected(1, "to include compact", "policy", "activate", "orders", "keep-latest")
+	s.rejected(1, "is not a compaction policy", "policy", "activate", "c", "time-size", "--kind", "compaction")
+	s.rejected(1, "is not a retention policy", "policy", "activate", "orders", "keep-latest", "--kind", "retention")
+	s.rejected(1, "E_CONFIG", "policy", "activate", "c", "key-prefix", "--config", `{"prefixes":[""]}`, "--yes")
+	s.rejected(2, "add --yes", "policy", "activate", "c", "key-prefix", "--config", erase)
+	s.rejected(1, "header:NAME", "topic", "config", "c", "--set", "strandline.compaction.survivor=header:")
+	s.rejected(1, "no previous compaction policy", "policy", "rollback", "c", "--kind", "compaction")
 
 	s.must("topic", "config", "c", "--set", "strandline.compaction.policy.shadow=key-prefix", "--set", "strandline.compaction.policy.shadow.config="+erase)
 	s.shows("3 records kept, 1 superseded, 2 decided differently", "topic", "compact", "c")
@@ -88,7 +88,7 @@ func TestCompactionPolicyRollsBackAutomatically(t *testing.T) {
 	s.must("policy", "push", faultyPolicyFile(t))
 	s.must("policy", "activate", "c", "faulty")
 	for range 3 {
-		s.refused(1, "E_TRAP", "topic", "compact", "c")
+		s.rejected(1, "E_TRAP", "topic", "compact", "c")
 	}
 	s.shows("compaction policy: faulty@1", "policy", "status", "c")
 	s.run("topic", "compact", "c") // fails, or is repeated with the restored policy
@@ -108,10 +108,10 @@ func TestFaultyCompactionPolicyDropsNothing(t *testing.T) {
 		s.writeKeys(int32(p), "$a", "$a") // the policy drops the first record before it fails
 		s.writeKeys(int32(p), key)
 	}
-	s.refused(1, "E_TRAP", "policy", "explain", "c", file)
+	s.rejected(1, "E_TRAP", "policy", "explain", "c", file)
 	s.must("policy", "push", file)
 	s.must("policy", "activate", "c", "faulty")
-	s.refused(1, "uses it for compaction", "policy", "delete", "faulty")
+	s.rejected(1, "uses it for compaction", "policy", "delete", "faulty")
 	if out, _, code := s.run("topic", "compact", "c"); code != 1 || !strings.HasPrefix(out, "c/4: 2 records kept, 1 superseded") {
 		t.Errorf("exit %d: %s", code, out)
 	}
@@ -121,9 +121,9 @@ func TestFaultyCompactionPolicyDropsNothing(t *testing.T) {
 	}
 	s.shows("E_TRAP", "policy", "journal", "c")
 	for range 4 {
-		s.refused(1, "E_TRAP", "topic", "compact", "c/0")
+		s.rejected(1, "E_TRAP", "topic", "compact", "c/0")
 	}
-	s.refused(1, "E_QUARANTINE", "topic", "compact", "c/0")
+	s.rejected(1, "E_QUARANTINE", "topic", "compact", "c/0")
 	s.must("topic", "config", "c", "--unset", "strandline.compaction.policy", "--set", "strandline.compaction.policy.shadow=faulty")
 	s.shows("2 records kept, 1 superseded", "topic", "compact", "c/2")
 	s.shows("the shadow policy failed: run policy faulty", "policy", "status", "c")

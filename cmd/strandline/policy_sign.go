@@ -42,7 +42,7 @@ key for policies.keys. KEY is an Ed25519 private key in PEM format:
 			if err := os.WriteFile(args[0]+".sig", []byte(policies.Sign(key, module)+"\n"), 0o644); err != nil {
 				return err
 			}
-			_, err = human.Fprintf(c.OutOrStdout(), "signed %s\npublic key for the nodes' policies.keys setting: %s\n", args[0], base64.StdEncoding.EncodeToString(public))
+			_, err = human.Fprintf(c.OutOrStdout(), "signed %s\npublic key to add to each node's policies.keys: %s\n", args[0], base64.StdEncoding.EncodeToString(public))
 			return err
 		},
 	}

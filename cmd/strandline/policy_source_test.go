@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// TestPolicyFromElsewhere: only what has the digest that was given is taken.
+// TestPolicyFromElsewhere checks that a download must match the pinned digest.
 func TestPolicyFromElsewhere(t *testing.T) {
 	module := []byte("\x00asm not one, but pushed does not look")
 	plain := httptest.NewServer(http.NotFoundHandler())

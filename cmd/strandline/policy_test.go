@@ -14,7 +14,7 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// moodyFile is the file of a module that does what its settings say (wasm/testdata).
+// moodyFile returns a module whose behavior is selected by its settings (wasm/testdata).
 func moodyFile(t *testing.T, version, reason string) string {
 	t.Helper()
 	module, err := os.ReadFile(filepath.Join("..", "..", "wasm", "testdata", "moody.wasm"))
@@ -34,11 +34,11 @@ func moodyFile(t *testing.T, version, reason string) string {
 	return name
 }
 
-// refused runs a command that fails, and sees what it says.
-func (s *shell) refused(code int, says string, args ...string) {
+// rejected runs a command that must fail, and checks its error.
+func (s *shell) rejected(code int, wantText string, args ...string) {
 	s.t.Helper()
-	if _, errs, got := s.run(args...); got != code || !strings.Contains(errs, says) {
-		s.t.Errorf("%v: %d %s, want %d with %q", args, got, errs, code, says)
+	if _, errs, got := s.run(args...); got != code || !strings.Contains(errs, wantText) {
+		s.t.Errorf("%v: %d %s, want %d with %q", args, got, errs, code, wantText)
 	}
 }
 
@@ -49,8 +49,8 @@ func (s *shell) shows(want string, args ...string) {
 	}
 }
 
-// TestPolicyFromAFile: a module is asked before it is pushed, however the topic is named,
-// and nothing is kept of it.
+// TestPolicyFromAFile explains a module that was not pushed, with each way to name the topic. The
+// node must not store the module.
 func TestPolicyFromAFile(t *testing.T) {
 	s := newShell(t)
 	file := moodyFile(t, "1", "told so")
@@ -65,21 +65,22 @@ func TestPolicyFromAFile(t *testing.T) {
 	if out := s.must("policy", "list"); strings.Contains(out, "moody") {
 		t.Errorf("it was kept:\n%s", out)
 	}
-	for says, args := range map[string][]string{
+	for wantText, args := range map[string][]string{
 		"missing topic": {file}, "unexpected argument": {"orders", "moody", "--policy", "other"}, "requires a POLICY or FILE": {"orders", "--config", "{}"},
 		"use only one": {"orders/0", "--partition", "1"}, "no such file": {"orders", "missing.wasm"},
 	} {
-		s.refused(2, says, append([]string{"policy", "explain"}, args...)...)
+		s.rejected(2, wantText, append([]string{"policy", "explain"}, args...)...)
 	}
-	s.refused(1, "E_CONFIG", "policy", "explain", "orders", file, "--config", `{"days":3}`)
+	s.rejected(1, "E_CONFIG", "policy", "explain", "orders", file, "--config", `{"days":3}`)
 }
 
-// TestPolicyCommandsSayWhatChanges: from what to what, what a name means, and who needs it.
-func TestPolicyCommandsSayWhatChanges(t *testing.T) {
+// TestPolicyCommandsReportChanges checks that the output names the old and new policy, the module
+// behind a name, and the topics that use it.
+func TestPolicyCommandsReportChanges(t *testing.T) {
 	s := newShell(t)
 	one, two := moodyFile(t, "1", "told so"), moodyFile(t, "2", "told so")
 	s.must("policy", "push", one)
-	s.refused(1, "--replace", "policy", "push", moodyFile(t, "1", "told otherwise"))
+	s.rejected(1, "--replace", "policy", "push", moodyFile(t, "1", "told otherwise"))
 	s.must("policy", "push", two)
 	s.shows("not checked", "policy", "list")
 	s.shows("orders used no policy (the retention.* settings apply)\ntopic orders now uses moody@1 with settings {}, sha256:", "policy", "activate", "orders", "moody@1")
@@ -90,13 +91,13 @@ func TestPolicyCommandsSayWhatChanges(t *testing.T) {
 	if change.From.Name != "moody@1" || change.To.Name != "moody@2" || change.To.Digest != change.Digest || change.From.Digest != change.Previous || change.Topic != "orders" {
 		t.Errorf("%+v", change)
 	}
-	s.refused(1, "orders keeps it for a rollback", "policy", "delete", "moody@1")
-	s.refused(1, "orders uses it for retention", "policy", "delete", change.To.Digest)
+	s.rejected(1, "orders keeps it for a rollback", "policy", "delete", "moody@1")
+	s.rejected(1, "orders uses it for retention", "policy", "delete", change.To.Digest)
 	s.shows("orders (rollback)  sha256:", "policy", "list")
 	s.must("policy", "push", moodyFile(t, "1", "told otherwise"), "--replace")
 	s.shows("moody@1 (replaced)", "policy", "list")
 	s.must("policy", "delete", "moody@1")
-	s.refused(1, "orders keeps it for a rollback", "policy", "delete", "moody@1") // the first one has its name back
+	s.rejected(1, "orders keeps it for a rollback", "policy", "delete", "moody@1") // the name identifies the first module again
 	s.shows("\nstrandline.retention.policy.previous ", "topic", "config", "orders", "--unset", "strandline.retention.policy.previous")
 	s.must("policy", "delete", "moody@1")
 	s.must("policy", "push", one)
@@ -104,7 +105,7 @@ func TestPolicyCommandsSayWhatChanges(t *testing.T) {
 	s.shows("orders/0 shadow policy moody@1: ", "policy", "status", "orders")
 }
 
-// TestPolicyOfAnotherName is not given settings that it does not know.
+// TestPolicyOfAnotherName checks that settings do not carry over to a different policy.
 func TestPolicyOfAnotherName(t *testing.T) {
 	s := newShell(t)
 	s.must("policy", "push", moodyFile(t, "1", "told so"))
@@ -116,7 +117,7 @@ func TestPolicyOfAnotherName(t *testing.T) {
 	s.shows(`orders now uses moody@2 with settings {"do":"k"}`, "policy", "activate", "orders", "moody@2")
 }
 
-// TestProposalsThatAreDone: a segment that has left the disk need not leave it.
+// TestProposalsThatAreDone checks the output for evicting a segment that is already evicted.
 func TestProposalsThatAreDone(t *testing.T) {
 	for want, p := range map[string]client.Proposal{
 		"  already evicted\n": {Action: "drop-local", InBucket: true}, "  yes\n": {Action: "drop-local", InBucket: true, OnDisk: true}, "  -\n": {Action: "keep", InBucket: true},
@@ -128,8 +129,8 @@ func TestProposalsThatAreDone(t *testing.T) {
 	}
 }
 
-// TestSettingsInExamples: they are settings of the policy that "policy new" makes, which
-// decides as tiered-age does.
+// TestSettingsInExamples checks the help's example settings against tiered-age, which decides like
+// the policy from "policy new".
 func TestSettingsInExamples(t *testing.T) {
 	text := policyExplainCommand().Example + policyActivateCommand().Example
 	for _, page := range []string{"RETENTION_POLICIES.md", "POLICY_AUTHORS.md"} {
@@ -150,7 +151,7 @@ func TestSettingsInExamples(t *testing.T) {
 	}
 }
 
-// TestCutsText: the journal says in words what has kept segments.
+// TestCutsText checks that the journal describes the limits that blocked decisions.
 func TestCutsText(t *testing.T) {
 	got := cutsText([]client.PolicyCut{{Rule: "ER2"}, {Rule: "ER11"}, {Rule: "ER11"}})
 	if !strings.HasPrefix(got, "1 blocked (segments expire oldest first") || !strings.Contains(got, "2 blocked (the policy is on probation") || cutsText(nil) != "-" {

@@ -11,8 +11,8 @@ func TestAddPartitions(t *testing.T) {
 	s.shows("could grow to 9", "topic", "add-partitions", "orders", "--total", "9", "--check-only")
 	s.shows("now has 3", "topic", "add-partitions", "orders", "-n", "1")
 	s.with("a").must("topic", "produce", "orders/2")
-	s.refused(1, "3", "topic", "add-partitions", "orders", "--total", "2")
-	s.refused(2, "either", "topic", "add-partitions", "orders", "--total", "4", "-n", "1")
+	s.rejected(1, "3", "topic", "add-partitions", "orders", "--total", "2")
+	s.rejected(2, "either", "topic", "add-partitions", "orders", "--total", "4", "-n", "1")
 }
 
 func TestSizesAndLag(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestTopicPurge: without --yes nothing goes; with it offsets begin at 0 again, in
-// the partitions that were named only.
+// TestTopicPurge checks that nothing is deleted without --yes, and that only the named partitions
+// restart at offset 0.
 func TestTopicPurge(t *testing.T) {
 	s := newShell(t)
 	out := s.must("topic", "purge", "orders")

@@ -51,14 +51,14 @@ func TestProduceAndConsume(t *testing.T) {
 
 func TestRecordCommandErrors(t *testing.T) {
 	s := newShell(t)
-	s.with("a:1\nb\nc:3\n").refused(1, "after 1 records: line 2: the key separator", "topic", "produce", "orders", "-K", ":")
-	s.with(strings.Repeat("x", maxInputLine+9)).refused(1, "after 0 records: line 1 is longer", "topic", "produce", "orders")
-	s.with("a").refused(1, "line 1 was rejected", "topic", "produce", "orders/2")
-	s.with("\xff\xfea\x00").refused(1, "UTF-16", "topic", "produce", "orders")
-	s.with(`{"id":1}`).refused(1, `unknown field "id"`, "topic", "produce", "orders", "--format", "json")
-	s.refused(2, "only one of", "topic", "produce", "orders", "-k", "a", "-K", ":")
-	s.refused(2, "only one of", "topic", "consume", "orders", "--from", "1", "--since", "1h")
-	s.refused(1, "has 2 partitions", "topic", "consume", "orders/2")
+	s.with("a:1\nb\nc:3\n").rejected(1, "after 1 records: line 2: the key separator", "topic", "produce", "orders", "-K", ":")
+	s.with(strings.Repeat("x", maxInputLine+9)).rejected(1, "after 0 records: line 1 is longer", "topic", "produce", "orders")
+	s.with("a").rejected(1, "line 1 was rejected", "topic", "produce", "orders/2")
+	s.with("\xff\xfea\x00").rejected(1, "UTF-16", "topic", "produce", "orders")
+	s.with(`{"id":1}`).rejected(1, `unknown field "id"`, "topic", "produce", "orders", "--format", "json")
+	s.rejected(2, "only one of", "topic", "produce", "orders", "-k", "a", "-K", ":")
+	s.rejected(2, "only one of", "topic", "consume", "orders", "--from", "1", "--since", "1h")
+	s.rejected(1, "has 2 partitions", "topic", "consume", "orders/2")
 }
 
 func TestConsumeReportsDeletedOffsets(t *testing.T) {

@@ -101,7 +101,7 @@ func (s *shell) must(args ...string) string {
 	return out
 }
 
-// starts are the log starts of both partitions.
+// starts returns the log start offsets of both partitions.
 func (s *shell) starts() (out [2]int64) {
 	s.t.Helper()
 	t, err := client.New(s.admin, nil).Topic(s.t.Context(), "orders")
@@ -122,8 +122,7 @@ func decode[T any](t *testing.T, s string) (out T) {
 	return out
 }
 
-// TestTrimCommand: a dry run by default, --yes for what is meant, and
-// --allow-newer for what --before forbids.
+// TestTrimCommand checks the default dry run, --yes, and --allow-newer together with --before.
 func TestTrimCommand(t *testing.T) {
 	s := newShell(t)
 	out := s.must("topic", "trim", "orders/0", "--before", "1970-01-01T00:08:20Z")
@@ -151,7 +150,7 @@ func TestTrimCommand(t *testing.T) {
 	}
 }
 
-// TestHowLongAgo: a time can also be said as the cases of policies say it.
+// TestHowLongAgo checks that a time can be given as an age, as in policy test cases.
 func TestHowLongAgo(t *testing.T) {
 	for s, want := range map[string]time.Duration{"30d": 720 * time.Hour, "12h": 12 * time.Hour, "1h30m": 90 * time.Minute} {
 		before := time.Now().Add(-want).UnixMilli()
@@ -172,12 +171,12 @@ func TestHowLongAgo(t *testing.T) {
 	}
 }
 
-func TestTrimCommandRefuses(t *testing.T) {
+func TestTrimCommandRejects(t *testing.T) {
 	s := newShell(t)
 	for name, c := range map[string]struct {
-		args []string
-		code int
-		says string
+		args     []string
+		code     int
+		wantText string
 	}{
 		"nothing said":             {[]string{"orders/0"}, 2, "specify --to"},
 		"a history of a topic":     {[]string{"orders", "--to", "latest", "--history", "1"}, 2, "specify a partition, such as orders/0"},
@@ -192,8 +191,8 @@ func TestTrimCommandRefuses(t *testing.T) {
 		"a partition that is none": {[]string{"orders/x", "--to", "0"}, 2, "TOPIC/PARTITION"},
 	} {
 		_, errs, code := s.run(append([]string{"topic", "trim"}, c.args...)...)
-		if code != c.code || !strings.Contains(errs, c.says) {
-			t.Errorf("%s: %d %s, want %d ...%s...", name, code, errs, c.code, c.says)
+		if code != c.code || !strings.Contains(errs, c.wantText) {
+			t.Errorf("%s: %d %s, want %d ...%s...", name, code, errs, c.code, c.wantText)
 		}
 	}
 	if s.starts() != [2]int64{} {
@@ -201,9 +200,9 @@ func TestTrimCommandRefuses(t *testing.T) {
 	}
 }
 
-// TestConfigCommandAsksBeforeItDeletes, says what would go, and asks about nothing
-// else.
-func TestConfigCommandAsksBeforeItDeletes(t *testing.T) {
+// TestConfigCommandConfirmsDeletion checks that only changes that delete records need --yes, and
+// that those records are listed.
+func TestConfigCommandConfirmsDeletion(t *testing.T) {
 	s := newShell(t)
 	value := func(name string) string {
 		t.Helper()
@@ -264,8 +263,7 @@ func TestSegmentsCommandExplains(t *testing.T) {
 	}
 }
 
-// TestRollAndCopyCommands: after both of them everything is in the bucket, and
-// after a copy alone what is in the active segment is not.
+// TestRollAndCopyCommands checks that copy uploads the active segment's records only after a roll.
 func TestRollAndCopyCommands(t *testing.T) {
 	s := newShell(t)
 	remoteEnd := func() int64 {

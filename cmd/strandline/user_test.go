@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestUserCommands: from a file and from standard input, and never from an argument.
+// TestUserCommands checks that a password comes from a file or standard input, never from an
+// argument.
 func TestUserCommands(t *testing.T) {
 	s := newShell(t)
 	file := filepath.Join(t.TempDir(), "password")
@@ -22,9 +23,9 @@ func TestUserCommands(t *testing.T) {
 	s.must("user", "password", "ana", "--password-file", "-")
 	s.stdin = strings.NewReader("short\n")
 	for _, c := range []struct {
-		line string
-		code int
-		says string
+		line     string
+		code     int
+		wantText string
 	}{
 		{"user create ana --password-file " + file, 1, "choose another name"},
 		{"user create bob secret-password", 2, `unexpected argument "secret-password"`},
@@ -36,7 +37,7 @@ func TestUserCommands(t *testing.T) {
 		{"user delete ana", 2, "pass --yes"},
 		{"user delete bob --yes", 1, "check the name"},
 	} {
-		if _, errs, code := s.run(strings.Fields(c.line)...); code != c.code || !strings.Contains(errs, c.says) {
+		if _, errs, code := s.run(strings.Fields(c.line)...); code != c.code || !strings.Contains(errs, c.wantText) {
 			t.Errorf("%s: %d %s", c.line, code, errs)
 		}
 	}

@@ -25,10 +25,10 @@ func TestTypedValues(t *testing.T) {
 	s.must("topic", "create", "t", "-p", " 2", "--check-only=No", "-s", "retention.ms=1d12h", "-s", "segment.bytes = 16MiB", "-s", "compression.type=ZSTD\r")
 	wantMatches(t, s.must("topic", "describe", "t"), "compression.type=zstd .*retention.ms=129600000 segment.bytes=16777216", `object keys: [0-9a-f]{32}`)
 	for value, want := range map[string]string{"6M": "ambiguous", "0.5ms": "whole number", "-1ms": "negative", "1GB": "not a duration"} {
-		s.refused(2, want, "topic", "config", "t", "-s", "retention.ms="+value)
+		s.rejected(2, want, "topic", "config", "t", "-s", "retention.ms="+value)
 	}
 	wantMatches(t, s.must("topic", "trim", "orders/0", "--before", "1970-01-01 01:05:00 +0100"), `orders/0 +1 +0 +2 `)
-	s.refused(2, "no time zone", "topic", "trim", "orders/0", "--before", "1970-01-01 01:05:00")
+	s.rejected(2, "no time zone", "topic", "trim", "orders/0", "--before", "1970-01-01 01:05:00")
 }
 
 func TestListenerFlags(t *testing.T) {

@@ -17,8 +17,8 @@ func TestVerifyCommand(t *testing.T) {
 	if got := decode[[]verifyResult](t, s.must("verify", "orders/0", "--deep", "--json")); len(got) != 1 || got[0].Segments != 3 || got[0].Bytes == 0 {
 		t.Errorf("%+v", got)
 	}
-	s.refused(1, "could not be verified", "verify", "orders/7")
-	s.refused(2, "at most one", "verify", "a", "b")
+	s.rejected(1, "could not be verified", "verify", "orders/7")
+	s.rejected(2, "at most one", "verify", "a", "b")
 	if printVerified(io.Discard, []verifyResult{{Unreadable: []client.Unreadable{{From: 1, End: 2}}}}) == nil {
 		t.Error("an unreadable range does not fail the command")
 	}
@@ -31,7 +31,7 @@ func TestUnreadableRangeIsNamedUntilAccepted(t *testing.T) {
 	if err := s.bucket.Delete(t.Context(), s.bucket.Keys("topics/")...); err != nil {
 		t.Fatal(err)
 	}
-	s.refused(1, "unreadable", "verify", "orders")
+	s.rejected(1, "unreadable", "verify", "orders")
 	s.shows("offsets [0,2) are unreadable", "topic", "describe", "orders")
 	s.shows("offsets [0,2) remain unreadable", "topic", "reopen", "orders/0")
 	s.shows("accepted the loss of the unreadable records at offsets [0,2)", "topic", "reopen", "orders/0", "--accept-loss")

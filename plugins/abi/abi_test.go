@@ -20,8 +20,8 @@ import (
 
 var update = flag.Bool("update", false, "write the vectors anew")
 
-// vector is one example in vectors/: facts, the input that says them, and an
-// answer with what it means.
+// vector is one example in vectors/: a pass or batch with its encoding, and an encoded output with
+// its meaning.
 type vector struct {
 	Name   string
 	Pass   *plugins.Pass  `json:",omitempty"`
@@ -41,8 +41,7 @@ func (v *vector) encode() ([]byte, error) {
 	return AppendBatch(nil, v.Batch, v.Show)
 }
 
-// TestVectors: input and answers are, byte for byte, those that policies were
-// written for.
+// TestVectors checks that input and output match, byte for byte, what existing policies expect.
 func TestVectors(t *testing.T) {
 	for _, name := range []string{"retention", "compaction"} {
 		file := filepath.Join("vectors", name+".json")
@@ -124,8 +123,7 @@ func drawPass(t *rapid.T) *plugins.Pass {
 	return p
 }
 
-// TestPolicyReadsThePass: a reader that was written from the format's page finds
-// every fact.
+// TestPolicyReadsThePass checks that a reader written from the format's page finds every field.
 func TestPolicyReadsThePass(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawPass(t)
@@ -157,8 +155,8 @@ func drawRecord(t *rapid.T, base tiers.Offset) plugins.Record {
 	return r
 }
 
-// TestPolicyReadsTheBatch: the same for records; and of values and headers it sees
-// what is shown and no more.
+// TestPolicyReadsTheBatch does the same for records, and checks that only the selected parts of
+// values and headers are visible.
 func TestPolicyReadsTheBatch(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := &plugins.Batch{
@@ -192,7 +190,7 @@ func TestPolicyReadsTheBatch(t *testing.T) {
 	})
 }
 
-// TestFactsOverOldOnes: the room that facts are written to has others in it.
+// TestFactsOverOldOnes encodes into a buffer that holds earlier input.
 func TestFactsOverOldOnes(t *testing.T) {
 	p := &plugins.Pass{Topic: "orders", Segments: []plugins.Segment{{End: 5, Tier: plugins.Remote, Records: 5}, {Base: 5, End: 9}}}
 	want, err := AppendPass(nil, p)
@@ -205,7 +203,7 @@ func TestFactsOverOldOnes(t *testing.T) {
 	}
 }
 
-func TestFactsThatCannotBeSaid(t *testing.T) {
+func TestUnencodableInput(t *testing.T) {
 	hole := &plugins.Pass{Segments: []plugins.Segment{{Base: 0, End: 5}, {Base: 6, End: 9}}}
 	if _, err := AppendPass(nil, hole); err == nil {
 		t.Error("a pass with a hole was written")
@@ -218,8 +216,8 @@ func TestFactsThatCannotBeSaid(t *testing.T) {
 	}
 }
 
-// TestAnswersThatAreNone: each byte of a header counts, and so does the size.
-func TestAnswersThatAreNone(t *testing.T) {
+// TestInvalidOutput checks that the size and every header byte are validated.
+func TestInvalidOutput(t *testing.T) {
 	ds := append([]byte("TLD1\x01\x00\x00\x00"), make([]byte, 16)...)
 	vs := append([]byte("TLV1\x01\x00\x00\x00"), make([]byte, 9)...)
 	if _, _, err := ReadDecisions(ds, 1); err != nil {
@@ -248,14 +246,14 @@ func TestAnswersThatAreNone(t *testing.T) {
 	}
 }
 
-func FuzzAnswers(f *testing.F) {
+func FuzzOutput(f *testing.F) {
 	f.Add([]byte("TLD1\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x03\x00\x01\x00\x00\x00\x00\x00"), 1, true)
 	f.Add([]byte("TLV1\x02\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01\x00"), 2, false)
 	f.Fuzz(func(t *testing.T, out []byte, n int, explain bool) {
 		if n < 0 || n > 1<<16 {
 			return
 		}
-		if ds, said, err := ReadDecisions(out, n); err == nil && (len(ds) != n || said > n || slices.ContainsFunc(ds[said:], func(d plugins.Decision) bool { return d != plugins.Decision{} })) || err != nil && plugins.ClassOf(err) != plugins.Output {
+		if ds, used, err := ReadDecisions(out, n); err == nil && (len(ds) != n || used > n || slices.ContainsFunc(ds[used:], func(d plugins.Decision) bool { return d != plugins.Decision{} })) || err != nil && plugins.ClassOf(err) != plugins.Output {
 			t.Errorf("%d decisions, %v", len(ds), err)
 		}
 		if vs, err := ReadVerdicts(out, n, explain); err == nil && len(vs) != n || err != nil && plugins.ClassOf(err) != plugins.Output {

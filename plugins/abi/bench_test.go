@@ -10,9 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// BenchmarkPass is what a pass over 10,000 segments costs beside the call of the module:
-// the facts are written, the answer is read and checked, the envelope judges it. The
-// fastest run of each counts: others may use the machine.
+// BenchmarkPass measures the host's work for a pass over 10,000 segments: encoding the input,
+// decoding and checking the output, and applying the safety limits. It reports the fastest run of
+// each, because the machine may be shared.
 func BenchmarkPass(b *testing.B) {
 	const segments = 10_000
 	now := int64(1_700_000_000_000)

@@ -96,7 +96,7 @@ func TestEveryPolicyIsOne(t *testing.T) {
 	}
 }
 
-func TestSettingsThatAreRefused(t *testing.T) {
+func TestInvalidSettings(t *testing.T) {
 	for _, c := range [][2]string{
 		{"unknown", ``},
 		{"time-size", `{"days":3}`},

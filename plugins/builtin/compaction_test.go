@@ -67,7 +67,7 @@ func TestKeyPrefixWithThousandsOfPrefixes(t *testing.T) {
 		}
 	}
 	settings, _ := json.Marshal(map[string][]string{"prefixes": prefixes})
-	verdicts, err := ask(t, openHost(t), "key-prefix", string(settings)).Compact(b)
+	verdicts, err := beginRun(t, openHost(t), "key-prefix", string(settings)).Compact(b)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func FuzzCompactionModules(f *testing.F) {
 				}
 				continue
 			}
-			module := ask(t, h, name, string(settings))
+			module := beginRun(t, h, name, string(settings))
 			if !reflect.DeepEqual(module.Manifest(), native.Manifest) {
 				t.Errorf("manifest is %+v, want %+v", module.Manifest(), native.Manifest)
 			}

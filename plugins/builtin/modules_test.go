@@ -38,8 +38,8 @@ func load(t testing.TB, h *wasm.Host, name, settings string) (*wasm.Policy, erro
 	return h.Load(t.Context(), wasm.Source{Module: module, Config: []byte(settings), Grant: plugins.Granted{Capabilities: []plugins.Capability{plugins.MayExpire, plugins.MayDropLatest}, Limits: limits}})
 }
 
-// ask begins a run of a module that a test has to have.
-func ask(t testing.TB, h *wasm.Host, name, settings string) *wasm.Run {
+// beginRun begins a run of a module, or fails the test.
+func beginRun(t testing.TB, h *wasm.Host, name, settings string) *wasm.Run {
 	t.Helper()
 	p, err := load(t, h, name, settings)
 	if err != nil {
@@ -85,9 +85,9 @@ func randomPass(r *rand.Rand) *plugins.Pass {
 	return p
 }
 
-// TestModulesDecideAsTheirTwins: asked the same, module and Go give the same decisions,
-// for the same reasons. Each policy does all that its twin can in some of the passes.
-func TestModulesDecideAsTheirTwins(t *testing.T) {
+// TestModulesMatchReference checks that each module and its Go implementation return the same
+// decisions and reasons. The passes must exercise every action of the policy.
+func TestModulesMatchReference(t *testing.T) {
 	h := openHost(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	for name, settings := range map[string][]string{
@@ -101,17 +101,17 @@ func TestModulesDecideAsTheirTwins(t *testing.T) {
 	} {
 		seen := map[uint16]bool{}
 		for _, set := range settings {
-			twin, err := New(name, []byte(set))
+			reference, err := New(name, []byte(set))
 			if err != nil {
 				t.Fatal(err)
 			}
-			r := ask(t, h, name, set)
-			if got := r.Manifest(); !reflect.DeepEqual(got, twin.Manifest) {
-				t.Errorf("%s says of itself %+v, its twin %+v", name, got, twin.Manifest)
+			r := beginRun(t, h, name, set)
+			if got := r.Manifest(); !reflect.DeepEqual(got, reference.Manifest) {
+				t.Errorf("%s says of itself %+v, its twin %+v", name, got, reference.Manifest)
 			}
 			for range 1000 {
 				pass := randomPass(random)
-				want, _ := twin.Retain(pass)
+				want, _ := reference.Retain(pass)
 				got, err := r.Retain(pass)
 				if err != nil || !slices.Equal(got, want) {
 					t.Fatalf("%s %s about %+v:\n%+v, %v, want\n%+v", name, set, pass, got, err, want)
@@ -121,11 +121,11 @@ func TestModulesDecideAsTheirTwins(t *testing.T) {
 				}
 			}
 		}
-		says := map[string][]uint16{
+		wantText := map[string][]uint16{
 			"time-size": {tooOld, tooMuch, notCopied}, "local-first": {tooOld, tooMuch, notCopied, overLocalLimit},
 			"keep-while-unread": {tooOld, tooMuch, notCopied, notNeeded, unread}, "tiered-age": {tooOld, notCopied, notNeeded},
 		}
-		for _, reason := range says[name] {
+		for _, reason := range wantText[name] {
 			if !seen[reason] {
 				t.Errorf("%s never said %q", name, reasons()[reason])
 			}
@@ -133,9 +133,9 @@ func TestModulesDecideAsTheirTwins(t *testing.T) {
 	}
 }
 
-// TestModulesRefuseAsTheirTwins: whatever settings they get, both take them or neither
-// does. If it is the numbers together that are wrong, both say so in the same words.
-func TestModulesRefuseAsTheirTwins(t *testing.T) {
+// TestModulesRejectSameSettings checks that each module and its Go implementation accept the same
+// settings, and explain an invalid combination of numbers with the same text.
+func TestModulesRejectSameSettings(t *testing.T) {
 	h := openHost(t)
 	random := rand.New(rand.NewPCG(3, 4))
 	values := []string{
@@ -144,7 +144,7 @@ func TestModulesRefuseAsTheirTwins(t *testing.T) {
 	for _, name := range Names() {
 		names := map[string][]string{"local-first": {"bytes"}, "tiered-age": {"offload_ms", "drop_local_ms", "expire_ms"}}[name]
 		others := []string{"bytes", "Bytes", "offload_ms", "days"}
-		taken, refused := 0, 0
+		taken, rejected := 0, 0
 		for range 100 {
 			set := map[string]json.RawMessage{}
 			for range random.IntN(4) {
@@ -167,20 +167,20 @@ func TestModulesRefuseAsTheirTwins(t *testing.T) {
 				p.Close()
 				taken++
 			} else {
-				refused++
+				rejected++
 			}
 			if plugins.ClassOf(got) != plugins.ClassOf(want) {
-				t.Errorf("%s %s: %v, its twin %v", name, raw, got, want)
+				t.Errorf("%s %s: %v, the Go implementation returned %v", name, raw, got, want)
 				continue
 			}
 			for _, words := range []string{"bytes is negative", "want 0 <= offload_ms"} {
 				if want != nil && strings.Contains(want.Error(), words) && !strings.Contains(got.Error(), strings.TrimPrefix(want.Error(), "E_CONFIG: ")) {
-					t.Errorf("%s %s: %v, its twin %v", name, raw, got, want)
+					t.Errorf("%s %s: %v, the Go implementation returned %v", name, raw, got, want)
 				}
 			}
 		}
-		if taken < 10 || refused < 10 {
-			t.Errorf("%s took %d settings and refused %d", name, taken, refused)
+		if taken < 10 || rejected < 10 {
+			t.Errorf("%s took %d settings and rejected %d", name, taken, rejected)
 		}
 	}
 }
@@ -208,9 +208,9 @@ func manySegments(n int) *plugins.Pass {
 	return p
 }
 
-// BenchmarkPass is what a pass costs as nodes run it, with an instance of its own, facts
-// and answer included, beside the same decisions in Go. They take turns, so that both see
-// the same machine. Times are medians.
+// BenchmarkPass measures a pass as nodes run it, including a new instance, encoding and decoding,
+// against the Go implementation. The two alternate so that both see the same load. Times are
+// medians.
 func BenchmarkPass(b *testing.B) {
 	interpreter, err := wasm.Open(b.Context(), wasm.Config{Interpret: true, Log: hclog.NewNullLogger()})
 	if err != nil {
@@ -227,7 +227,7 @@ func BenchmarkPass(b *testing.B) {
 
 func benchmarkPass(b *testing.B, h *wasm.Host, name string, pass *plugins.Pass) {
 	b.Helper()
-	twin, err := New(name, nil)
+	reference, err := New(name, nil)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -248,7 +248,7 @@ func benchmarkPass(b *testing.B, h *wasm.Host, name string, pass *plugins.Pass) 
 		}
 		r.Close()
 		middle := time.Now()
-		_, _ = twin.Retain(pass)
+		_, _ = reference.Retain(pass)
 		module, native = append(module, middle.Sub(began)), append(native, time.Since(middle))
 	}
 	slices.Sort(module)

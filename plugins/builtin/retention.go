@@ -64,7 +64,7 @@ type localFirst struct {
 
 func (l localFirst) valid() error {
 	if l.bytes < 0 {
-		return errors.New("the policy setting bytes must not be negative")
+		return errors.New("bytes is negative")
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ type tieredAge struct {
 
 func (a tieredAge) valid() error {
 	if a.offload < 0 || a.drop < a.offload || a.expire >= 0 && a.expire < a.drop {
-		return errors.New("the policy settings must satisfy 0 <= offload_ms <= drop_local_ms <= expire_ms; expire_ms may also be -1 (never expire)")
+		return errors.New("want 0 <= offload_ms <= drop_local_ms <= expire_ms, or expire_ms -1")
 	}
 	return nil
 }

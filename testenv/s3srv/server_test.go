@@ -43,7 +43,7 @@ func TestCrash(t *testing.T) {
 	if err = s.Crash(); err != nil {
 		t.Fatal(err)
 	}
-	if answers(t.Context(), http.DefaultClient, s.Endpoint+"/healthz") {
+	if healthy(t.Context(), http.DefaultClient, s.Endpoint+"/healthz") {
 		t.Fatal("it still answers after SIGKILL")
 	}
 	if err = s.Restart(t.Context()); err != nil {

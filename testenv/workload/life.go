@@ -465,7 +465,7 @@ func (l *Life) powerCutUnderLoad() error {
 		if err := l.readRange(rctx, i, l.parts[i], l.parts[i].end(), -1); err != nil {
 			return err
 		}
-		l.parts[i].deleteOnDisable()
+		l.parts[i].dropUnacknowledged()
 		for _, a := range sure[i] {
 			if at, ok := l.parts[i].offsetOf[a.value]; (!ok || at != a.offset) && a.offset >= l.parts[i].trimmed {
 				return fmt.Errorf("partition %d: %q was acknowledged at %d and is at %d, %v after the power cut", i, a.value, a.offset, at, ok)

@@ -38,9 +38,9 @@ func locals(n uint32) []byte { return append(appendU32([]byte{1}, n), byte(I64))
 // nested is n blocks in each other.
 func nested(n int) []byte { return append(repeat(n, opBlock, emptyBlock), repeat(n, opEnd)...) }
 
-// TestRefused: what the engine would have to be afraid of, or what would reach the
-// gauge, is refused in words that say what it is. With one byte less it is not.
-func TestRefused(t *testing.T) {
+// TestRejected checks that modules that endanger the engine or could reach the gauge are rejected
+// with a specific error.
+func TestRejected(t *testing.T) {
 	none := []byte{0}
 	for name, c := range map[string]struct {
 		module []byte
@@ -94,10 +94,9 @@ func TestGaugesAreBounded(t *testing.T) {
 	}
 }
 
-// TestNobodyReachesTick: the import that is added is the host's alone. An index that
-// points at nothing, or that the engine finds where the meter reads something else,
-// does not come to point at it: who can call it says how much fuel is left.
-func TestNobodyReachesTick(t *testing.T) {
+// TestTickIsUnreachable checks that no invalid or ambiguously encoded index comes to refer to the
+// added import. A module that could call it would control its own fuel.
+func TestTickIsUnreachable(t *testing.T) {
 	none, last := []byte{0}, []byte{0xff, 0xff, 0xff, 0xff, 0x0f} // the largest index: one more is 0
 	table := section(secTable, 1, byte(FuncRef), 0, 1)
 	for name, c := range map[string]struct {
@@ -235,8 +234,8 @@ func TestLongNamesAreCut(t *testing.T) {
 	}
 }
 
-// TestErrorsAreShort: what refuses a module goes to a log and to whoever sent it, and does not
-// repeat the megabytes that a name may have.
+// TestErrorsAreShort checks that errors, which reach logs and clients, do not repeat megabytes of a
+// name.
 func TestErrorsAreShort(t *testing.T) {
 	name := appendBytes(nil, Reserved+strings.Repeat("\x00", 1<<20))
 	for _, s := range [][]byte{
@@ -249,9 +248,9 @@ func TestErrorsAreShort(t *testing.T) {
 	}
 }
 
-// TestProgramsAnswerAlike is what FuzzPrograms does, with programs that are the
-// same in each run; most of them must come to an answer.
-func TestProgramsAnswerAlike(t *testing.T) {
+// TestProgramsBehaveAlike runs the check of FuzzPrograms on fixed programs, most of which must
+// return a result.
+func TestProgramsBehaveAlike(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	ended := 0
 	for range 150 {
@@ -310,7 +309,7 @@ func TestWhatBulkCosts(t *testing.T) {
 	}
 }
 
-// fuelOf starts a module and says what that took.
+// fuelOf starts a module and returns the fuel that it used.
 func fuelOf(t *testing.T, module []byte) (used int64) {
 	t.Helper()
 	rt := wazero.NewRuntimeWithConfig(t.Context(), wazero.NewRuntimeConfigInterpreter())

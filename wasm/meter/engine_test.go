@@ -7,10 +7,9 @@ import (
 	"github.com/tetratelabs/wazero"
 )
 
-// TestReadsAsTheEngine: behind whatever instruction, the engine takes no byte for code
-// that the meter takes for a number of it. There could be a loop in such bytes that
-// nobody counts. Here they are what is no instruction at all, in code that never runs, so
-// that types do not matter. A new version of the engine may read something else anew.
+// TestReadsAsTheEngine checks that the engine never executes a byte that the meter parses as an
+// immediate, because such bytes could hide an unmetered loop. The immediates here are invalid
+// opcodes in unreachable code, so types do not matter. A new engine version may parse differently.
 func TestReadsAsTheEngine(t *testing.T) {
 	rt := wazero.NewRuntimeWithConfig(t.Context(), wazero.NewRuntimeConfigInterpreter())
 	defer rt.Close(t.Context())

@@ -16,13 +16,12 @@ import (
 
 var errEmpty = errors.New("no fuel")
 
-// endless stands for the answer of a function that was out of fuel.
+// endless is the result of a function that ran out of fuel.
 const endless = "no fuel"
 
-// answers runs the exported functions f0, f1 and so on, each in an instance of its
-// own, and returns what each answers and leaves in memory. Those that are known to
-// be endless are left out.
-func answers(ctx context.Context, conf wazero.RuntimeConfig, module []byte, known []string) ([]string, error) {
+// results runs the exported functions f0, f1 and so on, each in a new instance, and returns their
+// results and memory. It skips those known not to terminate.
+func results(ctx context.Context, conf wazero.RuntimeConfig, module []byte, known []string) ([]string, error) {
 	rt := wazero.NewRuntimeWithConfig(ctx, conf.WithMemoryLimitPages(16))
 	defer rt.Close(ctx)
 	var left int64
@@ -51,13 +50,13 @@ func answers(ctx context.Context, conf wazero.RuntimeConfig, module []byte, know
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, answer(ctx, m, i))
+		out = append(out, result(ctx, m, i))
 		m.Close(ctx)
 	}
 	return out, nil
 }
 
-func answer(ctx context.Context, m api.Module, i int) string {
+func result(ctx context.Context, m api.Module, i int) string {
 	f := m.ExportedFunction(fmt.Sprintf("f%d", i))
 	args := make([]uint64, len(f.Definition().ParamTypes()))
 	for j := range args {
@@ -75,19 +74,18 @@ func answer(ctx context.Context, m api.Module, i int) string {
 	return out
 }
 
-// compare sees that a module answers with a gauge as it does without, and returns
-// the answers.
+// compare checks that a module behaves the same with and without metering, and returns the results.
 func compare(t *testing.T, conf wazero.RuntimeConfig, module []byte) []string {
 	t.Helper()
 	m, err := Build(module, DefaultLimits(), 0)
 	if err != nil || m.Pages > 16 || len(m.Imports) > 0 {
 		return nil
 	}
-	got, err := answers(t.Context(), conf, m.Code, nil)
+	got, err := results(t.Context(), conf, m.Code, nil)
 	if errors.Is(err, errEmpty) {
 		return nil // it does not come to an end when it is started
 	}
-	want, plain := answers(t.Context(), conf, module, got)
+	want, plain := results(t.Context(), conf, module, got)
 	if plain != nil && (strings.Contains(plain.Error(), "custom section") || strings.Contains(plain.Error(), "section custom")) {
 		return nil // names that cannot be read are left out
 	}
@@ -97,8 +95,7 @@ func compare(t *testing.T, conf wazero.RuntimeConfig, module []byte) []string {
 	return got
 }
 
-// FuzzModules: whatever a module is, with a gauge it is refused, or it is invalid
-// as before, or it answers as before.
+// FuzzModules checks that metering rejects a module, leaves it invalid, or preserves its results.
 func FuzzModules(f *testing.F) {
 	b, err := os.ReadFile("testdata/everything.wasm")
 	if err != nil {

@@ -112,7 +112,7 @@ func (g *generator) branch(out []byte, depth int) []byte {
 	return append(out, opMemorySize, 0)
 }
 
-// bulk fills or copies, then answers with the first byte.
+// bulk fills or copies, then returns the first byte.
 func (g *generator) bulk(out []byte, depth int) []byte {
 	out = g.value(g.value(g.value(out, depth), depth), depth)
 	if g.pick(2) == 0 {

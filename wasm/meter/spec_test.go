@@ -15,9 +15,8 @@ import (
 	"github.com/tetratelabs/wazero/api"
 )
 
-// The tests of the WebAssembly specification come with wazero's module. Here they
-// hold the gauge: each script runs in two worlds, one with plain modules and one
-// with metered ones, and every answer must be the same.
+// The WebAssembly specification tests come with wazero's module. Each script runs with plain and
+// with metered modules, and every result must be the same.
 
 // specDir is where the module cache has them.
 func specDir(t *testing.T) string {
@@ -79,14 +78,14 @@ type world struct {
 	rt      wazero.Runtime
 	build   func([]byte) ([]byte, error)
 	modules map[string]api.Module
-	last    api.Module // nil if it was refused
+	last    api.Module // nil if it was rejected
 }
 
 func newWorld(t *testing.T, spectest []byte, build func([]byte) ([]byte, error)) *world {
 	t.Helper()
 	ctx := t.Context()
 	w := &world{rt: wazero.NewRuntimeWithConfig(ctx, wazero.NewRuntimeConfigCompiler()), build: build, modules: map[string]api.Module{}}
-	tick := func(_ context.Context, stack []uint64) { stack[0] = 0 } // so the gauge is empty again at the next look
+	tick := func(_ context.Context, stack []uint64) { stack[0] = 0 } // so the gauge is empty again at the next check
 	_, err := w.rt.NewHostModuleBuilder(Reserved).NewFunctionBuilder().
 		WithGoFunction(api.GoFunc(tick), []api.ValueType{api.ValueTypeI64}, []api.ValueType{api.ValueTypeI64}).Export(Tick).Instantiate(ctx)
 	if err != nil {
@@ -98,8 +97,8 @@ func newWorld(t *testing.T, spectest []byte, build func([]byte) ([]byte, error))
 	return w
 }
 
-// load instantiates a module. Refused says that it was the meter that refused it.
-func (w *world) load(ctx context.Context, module []byte, as string) (refused, err error) {
+// load instantiates a module, and reports whether the meter rejected it.
+func (w *world) load(ctx context.Context, module []byte, as string) (rejected, err error) {
 	built, err := w.build(module)
 	if err != nil {
 		return err, err
@@ -111,7 +110,7 @@ func (w *world) load(ctx context.Context, module []byte, as string) (refused, er
 	return nil, err
 }
 
-// act does what a command says and returns the answer as text.
+// act runs a command and returns the result as text.
 func (w *world) act(t *testing.T, c command) string {
 	t.Helper()
 	m := w.last
@@ -135,7 +134,7 @@ func (w *world) act(t *testing.T, c command) string {
 
 // tally counts what a script came to.
 type tally struct {
-	modules, answers, invalid, refused int
+	modules, results, invalid, rejected int
 }
 
 func TestSpecification(t *testing.T) {
@@ -152,8 +151,8 @@ func TestSpecification(t *testing.T) {
 	for _, s := range scripts {
 		t.Run(strings.TrimSuffix(filepath.Base(s), ".json"), func(t *testing.T) { runScript(t, s, spectest, &sum) })
 	}
-	t.Logf("%d modules, %d answers, %d modules that are not valid, %d refused", sum.modules, sum.answers, sum.invalid, sum.refused)
-	if sum.modules < 1500 || sum.answers < 45_000 || sum.invalid < 2500 || sum.refused > 7 {
+	t.Logf("%d modules, %d answers, %d modules that are not valid, %d refused", sum.modules, sum.results, sum.invalid, sum.rejected)
+	if sum.modules < 1500 || sum.results < 45_000 || sum.invalid < 2500 || sum.rejected > 7 {
 		t.Error("that is not the whole specification")
 	}
 }
@@ -202,15 +201,15 @@ func runCommand(t *testing.T, dir string, c command, as string, plain, metered *
 			t.Fatal(err)
 		}
 		_, want := plain.load(t.Context(), module, as)
-		refused, got := metered.load(t.Context(), module, as)
+		rejected, got := metered.load(t.Context(), module, as)
 		switch {
 		case want != nil && got == nil:
 			t.Fatalf("line %d: not a module (%v), until it was metered", c.Line, want)
 		case want != nil:
 			sum.invalid++
 			return
-		case refused != nil && strings.Contains(refused.Error(), "table.grow"):
-			sum.refused++
+		case rejected != nil && strings.Contains(rejected.Error(), "table.grow"):
+			sum.rejected++
 			metered.last = nil
 		case got != nil:
 			t.Fatalf("line %d: %v", c.Line, got)
@@ -226,7 +225,7 @@ func runCommand(t *testing.T, dir string, c command, as string, plain, metered *
 		if want, got := plain.act(t, c), metered.act(t, c); got != want {
 			t.Errorf("line %d: %s answers %s, metered %s", c.Line, c.Action.Field, want, got)
 		}
-		sum.answers++
+		sum.results++
 	default:
 		t.Fatalf("line %d: command %q", c.Line, c.Type)
 	}

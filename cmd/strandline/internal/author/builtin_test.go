@@ -18,8 +18,8 @@ import (
 
 var update = flag.Bool("update", false, "write the built-in policies anew")
 
-// TestBuiltInModules: the built-in policies are what their sources say, built as anybody
-// builds a policy. Another compiler makes other bytes, which must decide alike.
+// TestBuiltInModules checks that the committed modules match their sources, built like any policy.
+// Another compiler version produces other bytes, which must make the same decisions.
 func TestBuiltInModules(t *testing.T) {
 	h := openHost(t)
 	sources := filepath.Join("..", "..", "..", "..", "plugins", "builtin", "c")
@@ -86,7 +86,7 @@ func nativePolicy(t *testing.T, name string) (plugins.Manifest, func(*wasm.Run),
 	}, err
 }
 
-// compiler is what a module says of those that made it.
+// compiler returns the toolchain that a module names as its producer.
 func compiler(t *testing.T, module []byte) []byte {
 	t.Helper()
 	m, err := meter.Build(module, meter.DefaultLimits(), 0)

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// TestWhatCheckSees: each thing that can be wrong is found, and said in words that help.
+// TestWhatCheckSees checks that Check detects and explains each kind of fault.
 func TestWhatCheckSees(t *testing.T) {
 	h := openHost(t)
 	module := build(t, create(t, "go", "careless", filepath.Join("testdata", "careless")))
@@ -42,7 +42,7 @@ func TestWhatCheckSees(t *testing.T) {
 	}
 }
 
-// TestCasesThatMakeNoSense are refused before any policy is asked.
+// TestCasesThatMakeNoSense checks that invalid cases are rejected before a policy runs.
 func TestCasesThatMakeNoSense(t *testing.T) {
 	for text, want := range map[string]string{
 		"{}":                            "neither segments nor records",
@@ -94,7 +94,8 @@ func TestRecordsOfACase(t *testing.T) {
 	}
 }
 
-// TestProjectsThatCannotBeMade: nothing is overwritten, and errors say what to do.
+// TestProjectsThatCannotBeMade checks that Create overwrites nothing and that its errors give a
+// remedy.
 func TestProjectsThatCannotBeMade(t *testing.T) {
 	full := t.TempDir()
 	if err := os.WriteFile(filepath.Join(full, "main.go"), nil, 0o600); err != nil {

@@ -41,7 +41,7 @@ func loggingHost(t testing.TB, log io.Writer) *wasm.Host {
 	return h
 }
 
-// create makes a new project, and puts another source into it if there is one.
+// create creates a project and optionally replaces its source.
 func create(t testing.TB, language, name, source string) Project {
 	t.Helper()
 	p, err := Create(language, plugins.Retention, filepath.Join(t.TempDir(), name))
@@ -92,8 +92,8 @@ func run(t testing.TB, h *wasm.Host, module []byte, settings string, f func(r *w
 	f(r)
 }
 
-// TestNewProjects: what a new project has builds at once, passes its cases, and decides
-// as the built-in policy does that it is modelled on, whatever it is asked.
+// TestNewProjects checks that a new project builds, passes its cases, and decides like the built-in
+// policy that it is modeled on.
 func TestNewProjects(t *testing.T) {
 	h := openHost(t)
 	for _, l := range sdk.Languages() {
@@ -113,16 +113,16 @@ func TestNewProjects(t *testing.T) {
 					t.Errorf("%s: %v", c.Name, err)
 				}
 			}
-			refusesSettings(t, h, module)
+			rejectsSettings(t, h, module)
 			for _, settings := range []string{``, `{"drop_local_ms":500000,"expire_ms":900000}`, `{"drop_local_ms":0,"expire_ms":-1}`, `{"drop_local_ms":0,"expire_ms":0}`} {
-				twin, err := builtin.New("tiered-age", []byte(settings))
+				reference, err := builtin.New("tiered-age", []byte(settings))
 				if err != nil {
 					t.Fatal(err)
 				}
 				run(t, h, module, settings, func(r *wasm.Run) {
 					random := rand.New(rand.NewPCG(1, 2))
 					for i := range 200 {
-						compare(t, r, twin, p.Manifest, randomPass(random, i%20))
+						compare(t, r, reference, p.Manifest, randomPass(random, i%20))
 					}
 				})
 			}
@@ -130,24 +130,24 @@ func TestNewProjects(t *testing.T) {
 	}
 }
 
-// refusesSettings sees that a policy takes nothing for a setting that is none, and says
-// which one is wrong. Only where each is a number does the policy judge them.
-func refusesSettings(t *testing.T, h *wasm.Host, module []byte) {
+// rejectsSettings checks that a policy rejects unknown and mistyped settings and names them. The
+// policy's own validation runs only if all values are numbers.
+func rejectsSettings(t *testing.T, h *wasm.Host, module []byte) {
 	t.Helper()
-	for settings, says := range map[string]string{
+	for settings, wantText := range map[string]string{
 		`{"days":1}`: "days", `{"expire":1}`: "expire", `{"days":1,"drop_local_ms":0,"expire_ms":1}`: "days",
 		`{"expire_ms":"1"}`: "expire_ms", `{"expire_ms":1.5}`: "expire_ms", `{"expire_ms":true}`: "expire_ms", `{"expire_ms":99999999999999999999}`: "expire_ms",
 		`{"drop_local_ms":"1s","expire_ms":5}`: "drop_local_ms",
 		`{"expire_ms":[1]}`:                    "", `{"expire_ms":{"ms":1}}`: "", `{"expire_ms":"\""}`: "",
-		`{"drop_local_ms":-1}`: "want 0 <= drop_local_ms", `{"drop_local_ms":2,"expire_ms":1}`: "want 0 <= drop_local_ms",
+		`{"drop_local_ms":-1}`: "must not be negative or exceed", `{"drop_local_ms":2,"expire_ms":1}`: "must not be negative or exceed",
 	} {
 		p, err := h.Load(t.Context(), wasm.Source{Module: module, Config: []byte(settings), Grant: Granted(plugins.Manifest{Capabilities: []plugins.Capability{plugins.MayExpire}})})
 		if err == nil {
 			p.Close()
 		}
-		_, why, _ := strings.Cut(fmt.Sprint(err), "refused: ")
-		if plugins.ClassOf(err) != plugins.Config || why == "" || !strings.Contains(why, says) || strings.Contains(why, "want 0 <=") != strings.HasPrefix(says, "want 0 <=") {
-			t.Errorf("%s: %v, want %q", settings, err, says)
+		_, why, _ := strings.Cut(fmt.Sprint(err), "rejected its settings: ")
+		if plugins.ClassOf(err) != plugins.Config || why == "" || !strings.Contains(why, wantText) || strings.Contains(why, "must not be negative") != strings.HasPrefix(wantText, "must not be negative") {
+			t.Errorf("%s: %v, want %q", settings, err, wantText)
 		}
 	}
 }
@@ -168,20 +168,20 @@ func documented(t *testing.T) []Case {
 	return cases
 }
 
-// compare sees that a module decides as a built-in policy does, for the same reasons. That
-// one also says what is to be copied, which happens anyway.
-func compare(t *testing.T, r *wasm.Run, twin builtin.Policy, man plugins.Manifest, pass *plugins.Pass) {
+// compare checks that a module returns the same decisions and reasons as a built-in policy, except
+// for the built-in policy's upload proposals.
+func compare(t *testing.T, r *wasm.Run, reference builtin.Policy, man plugins.Manifest, pass *plugins.Pass) {
 	t.Helper()
 	got, err := r.Retain(pass)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want, _ := twin.Retain(pass)
+	want, _ := reference.Retain(pass)
 	for i := range want {
 		if want[i].Action == plugins.Offload {
 			want[i] = plugins.Decision{}
 		}
-		if got[i].Action != want[i].Action || got[i].Tier != want[i].Tier || man.Reasons[got[i].Reason] != twin.Manifest.Reasons[want[i].Reason] && want[i].Action != plugins.Keep {
+		if got[i].Action != want[i].Action || got[i].Tier != want[i].Tier || man.Reasons[got[i].Reason] != reference.Manifest.Reasons[want[i].Reason] && want[i].Action != plugins.Keep {
 			t.Fatalf("segment %d of %+v: %+v, want %+v", i, pass, got[i], want[i])
 		}
 	}
@@ -229,9 +229,8 @@ func vectors(t *testing.T) []vector {
 	return all
 }
 
-// TestVectors replays the examples of the ABI in each language: a policy that reads
-// every fact with the SDK answers with a checksum of them. If it breaks, its author can
-// see why.
+// TestVectors replays the ABI examples in each language. The policy reads every field through the
+// SDK and returns a checksum. A failure must reach its author with its cause.
 func TestVectors(t *testing.T) {
 	var log bytes.Buffer
 	h := loggingHost(t, &log)
@@ -250,7 +249,7 @@ func TestVectors(t *testing.T) {
 					}
 				})
 			}
-			run(t, h, module, "", func(r *wasm.Run) { refusesLies(t, r) })
+			run(t, h, module, "", func(r *wasm.Run) { rejectsMalformedInput(t, r) })
 			rejectsWrongTypes(t, h, module)
 			readsStorage(t, h, module, p.Manifest)
 			log.Reset()
@@ -262,9 +261,9 @@ func TestVectors(t *testing.T) {
 	}
 }
 
-// refusesLies sees that nobody reads beside the facts, or gets an answer, if these say
-// what is not so. Numbers in them are changed one at a time: where they are, and to what.
-func refusesLies(t *testing.T, r *wasm.Run) {
+// rejectsMalformedInput changes one number of the input at a time. The SDK must neither read out of
+// bounds nor return decisions.
+func rejectsMalformedInput(t *testing.T, r *wasm.Run) {
 	t.Helper()
 	const topic, record = 16, 96
 	var pass, batch []byte
@@ -315,12 +314,12 @@ func refusesLies(t *testing.T, r *wasm.Run) {
 		if lie.at == 4 || lie.at == 12 {
 			le.PutUint32(facts[8:], 1) // there is room for that one
 		}
-		room := abi.DecisionsSize(int(le.Uint32(facts[8:]) % 1000))
+		capacity := abi.DecisionsSize(int(le.Uint32(facts[8:]) % 1000))
 		if lie.kind == plugins.Compaction {
-			room = abi.VerdictsSize(int(le.Uint32(facts[8:])%1000), true)
+			capacity = abi.VerdictsSize(int(le.Uint32(facts[8:])%1000), true)
 		}
-		if answer, err := r.Put(lie.kind, facts, room); err == nil {
-			t.Errorf("%s: % x", name, answer)
+		if output, err := r.Put(lie.kind, facts, capacity); err == nil {
+			t.Errorf("%s: % x", name, output)
 		}
 	}
 }
@@ -343,7 +342,7 @@ func replay(t *testing.T, r *wasm.Run, salt reader, v vector) {
 	}
 }
 
-// reasons are as many as there may be: the self-test looks at them.
+// reasons returns the maximum number of reasons, because the self-test validates reason indexes.
 func reasons() []string {
 	out := make([]string, plugins.MaxReasons)
 	for i := range out {
@@ -352,7 +351,7 @@ func reasons() []string {
 	return out
 }
 
-// reader is testdata/reader in Go: what is in its settings, and what it answers.
+// reader is the Go equivalent of testdata/reader: its settings and its output.
 type reader struct {
 	Salt    int64    `json:"salt"`
 	Word    string   `json:"word"`

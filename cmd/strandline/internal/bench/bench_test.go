@@ -83,7 +83,7 @@ func ends(t *testing.T, brokers []string, topic string) int64 {
 	return n
 }
 
-// What is produced is counted, timed, and there; what is consumed is all of it.
+// Produced records are counted, timed and stored, and the consumer reads all of them.
 func TestProduceAndConsume(t *testing.T) {
 	servers(t, func(t *testing.T, brokers []string) {
 		t.Helper()
@@ -109,7 +109,7 @@ func TestProduceAndConsume(t *testing.T) {
 			}
 			c := consumeOptions(brokers)
 			c.Clients, c.Cleanup = 3, true
-			c.Verify = o.Acks != "0" // nobody promised that they arrive before the client is gone
+			c.Verify = o.Acks != "0" // delivery before the client closes is not guaranteed
 			got, err := Consume(t.Context(), c)
 			if err != nil {
 				t.Fatal(err)
@@ -141,9 +141,8 @@ func TestConsumeLimits(t *testing.T) {
 	})
 }
 
-// Somebody's topic is neither made, nor written to, nor deleted without being
-// asked.
-func TestRefusals(t *testing.T) {
+// A topic that is not a benchmark topic is not created, written to or deleted without a flag.
+func TestForeignTopicsAreProtected(t *testing.T) {
 	servers(t, func(t *testing.T, brokers []string) {
 		t.Helper()
 		o := produceOptions(brokers, 10)
@@ -181,8 +180,7 @@ func TestRefusals(t *testing.T) {
 	})
 }
 
-// A topic that a run made goes with --cleanup, whatever its name; and so does
-// one with a benchmark's name that was there before.
+// --cleanup deletes a topic that the run created, and an existing topic with a benchmark name.
 func TestCleanup(t *testing.T) {
 	servers(t, func(t *testing.T, brokers []string) {
 		t.Helper()
@@ -204,7 +202,7 @@ func TestCleanup(t *testing.T) {
 	})
 }
 
-// A topic gets its settings, and a server that refuses them says why.
+// A new topic gets its settings, and a rejection includes the server's reason.
 func TestCreateWithSettings(t *testing.T) {
 	n := testenv.Start(t)
 	o := produceOptions([]string{n.KafkaAddr()}, 10)
@@ -253,7 +251,7 @@ func TestProduceInterrupted(t *testing.T) {
 	})
 }
 
-// What is written while a consumer reads is not its business.
+// A consumer ignores records written after it started.
 func TestConsumeEndsWhereItBegan(t *testing.T) {
 	r := &reader{left: map[int32]int64{0: 3, 1: 2, 3: 9}}
 	control := kgo.Record{Partition: 1, Offset: 1, Value: []byte("commit"), Attrs: kgo.NewRecordAttrs(kgo.RecordAttrsOpts{Control: true})}
@@ -276,8 +274,8 @@ func TestConsumeEndsWhereItBegan(t *testing.T) {
 	}
 }
 
-// TestFetchesThatBringNothing: who has read everything waits for more, and the longest
-// fetch would always be that wait.
+// TestFetchesThatBringNothing checks that empty fetches are not timed. Their long-poll wait would
+// always be the maximum latency.
 func TestFetchesThatBringNothing(t *testing.T) {
 	f := &fetchTimes{watch: newStopwatch(), took: map[int32]time.Duration{}}
 	fetch := func(node int32, took time.Duration, batches int) {
@@ -295,7 +293,7 @@ func TestFetchesThatBringNothing(t *testing.T) {
 	}
 }
 
-// Time ends a run, which is no error either.
+// Reaching the duration ends a run without an error.
 func TestDuration(t *testing.T) {
 	c := fake(t)
 	o := produceOptions(c.ListenAddrs(), 0)
@@ -306,8 +304,8 @@ func TestDuration(t *testing.T) {
 	}
 }
 
-// A record that is refused ends the run with the reason.
-func TestRecordThatIsRefused(t *testing.T) {
+// A rejected record ends the run with the reason.
+func TestRejectedRecord(t *testing.T) {
 	n := testenv.Start(t)
 	o := produceOptions([]string{n.KafkaAddr()}, 1000)
 	o.Settings = map[string]string{"max.message.bytes": "1024"}
@@ -318,9 +316,9 @@ func TestRecordThatIsRefused(t *testing.T) {
 	}
 }
 
-// A consumer that checks finds records that are there twice, damaged, or gone.
+// A verifying consumer finds duplicated, corrupt and missing records.
 func TestConsumeFindsWhatIsWrong(t *testing.T) {
-	for says, values := range map[string][][]byte{
+	for wantText, values := range map[string][][]byte{
 		"1 duplicated":      {sealed(0), sealed(1), sealed(1)},
 		"reordered":         {sealed(1), sealed(0)},
 		"1 corrupt":         {sealed(0), append(sealed(1), 'x')},
@@ -340,19 +338,19 @@ func TestConsumeFindsWhatIsWrong(t *testing.T) {
 		}
 		cl.Close()
 		rep, err := Consume(t.Context(), consumeOptions(brokers))
-		if err == nil || !strings.Contains(err.Error(), says) || rep.Records != int64(len(values)) {
-			t.Errorf("%s: %+v, %v", says, rep.Verify, err)
+		if err == nil || !strings.Contains(err.Error(), wantText) || rep.Records != int64(len(values)) {
+			t.Errorf("%s: %+v, %v", wantText, rep.Verify, err)
 		}
 		o := consumeOptions(brokers)
 		o.Verify = false
 		if rep, err = Consume(t.Context(), o); err != nil || rep.Verify != nil {
-			t.Errorf("%s: without looking: %v", says, err)
+			t.Errorf("%s: without looking: %v", wantText, err)
 		}
 	}
 }
 
-// TestConsumeMissesATail: the number that produce prints is what a consumer has to
-// find, and a log start above 0 excuses what is below it alone.
+// TestConsumeMissesATail checks that a consumer must find the count that produce prints. A log
+// start above 0 excuses only the records below it.
 func TestConsumeMissesATail(t *testing.T) {
 	servers(t, func(t *testing.T, brokers []string) {
 		t.Helper()
@@ -412,7 +410,7 @@ func sealed(number uint64) []byte {
 	return b
 }
 
-// Each error of the way to the server says what to do.
+// Each connection error includes a remedy.
 func TestErrorsOfTheServer(t *testing.T) {
 	closing, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -429,24 +427,24 @@ func TestErrorsOfTheServer(t *testing.T) {
 			_ = c.Close()
 		}
 	}()
-	for says, broker := range map[string]string{
+	for wantText, broker := range map[string]string{
 		"start the server":      loopback.Closed(t),
 		"closed the connection": closing.Addr().String(),
 	} {
 		o := produceOptions([]string{broker}, 1)
-		if _, err := Produce(t.Context(), o); err == nil || !strings.Contains(err.Error(), says) {
+		if _, err := Produce(t.Context(), o); err == nil || !strings.Contains(err.Error(), wantText) {
 			t.Errorf("%s: %v", broker, err)
 		}
 	}
 	target := Target{Brokers: []string{"b:1"}, Topic: "t"}
-	for says, err := range map[string]error{
+	for wantText, err := range map[string]error{
 		"unauthenticated plaintext clients": kerr.TopicAuthorizationFailed,
 		"cannot resolve b:1":                &net.DNSError{IsNotFound: true},
 		"its disk is full":                  kerr.KafkaStorageError,
 		"in time":                           fmt.Errorf("x: %w", context.DeadlineExceeded),
 		"b:1: something":                    errors.New("something"),
 	} {
-		if got := target.explain(err); !errors.Is(got, err) || !strings.Contains(got.Error(), says) {
+		if got := target.explain(err); !errors.Is(got, err) || !strings.Contains(got.Error(), wantText) {
 			t.Error(got)
 		}
 	}
@@ -470,7 +468,7 @@ func seeded(t *testing.T) string {
 }
 
 func TestOptionsThatMakeNoSense(t *testing.T) {
-	for says, change := range map[string]func(*ProduceOptions){
+	for wantText, change := range map[string]func(*ProduceOptions){
 		"--record-size":   func(o *ProduceOptions) { o.RecordSize = MinRecordSize - 1 },
 		"--fill":          func(o *ProduceOptions) { o.Fill = "zeroes" },
 		"--concurrency":   func(o *ProduceOptions) { o.Clients = 0 },
@@ -482,16 +480,16 @@ func TestOptionsThatMakeNoSense(t *testing.T) {
 	} {
 		o := produceOptions(nil, 1)
 		change(&o)
-		if err := o.Valid(); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: %v", says, err)
+		if err := o.Valid(); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%s: %v", wantText, err)
 		}
 	}
-	for says, o := range map[string]ConsumeOptions{
+	for wantText, o := range map[string]ConsumeOptions{
 		"--concurrency": {}, "--fetch-bytes": {Clients: 1, MaxPartitionBytes: 1}, "--partition-bytes": {Clients: 1, MaxBytes: 1},
 		"needs --verify": {Clients: 1, MaxBytes: 1, MaxPartitionBytes: 1, Expect: 1}, "not be negative": {Clients: 1, MaxBytes: 1, MaxPartitionBytes: 1, Verify: true, Expect: -1},
 	} {
-		if err := o.Valid(); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: %v", says, err)
+		if err := o.Valid(); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%s: %v", wantText, err)
 		}
 	}
 }

@@ -64,8 +64,8 @@ func TestCold(t *testing.T) {
 	}
 }
 
-// TestColdOfACache: what the node still has in memory is not measured as a cold
-// read, and not compared with one.
+// TestColdOfACache checks that reads from the node's cache do not count as cold and are not
+// compared with direct GETs.
 func TestColdOfACache(t *testing.T) {
 	n := testenv.Start(t)
 	mustProduce(t, produceOptions([]string{n.KafkaAddr()}, 3000))
@@ -87,8 +87,8 @@ func TestColdOfACache(t *testing.T) {
 	}
 }
 
-// TestColdPart: a limit asks for part of the objects only, and what is on disk is not
-// read from them.
+// TestColdPart checks the accounting when a limit covers only some objects, or some records are on
+// disk.
 func TestColdPart(t *testing.T) {
 	for _, v := range []struct {
 		remote, down, objects, from int64
@@ -122,9 +122,9 @@ func TestColdRatio(t *testing.T) {
 	}
 }
 
-// A topic that is on local disk is not measured as a cold one, somebody's topic
-// is not evicted, and without a node's word the report says so.
-func TestColdRefusals(t *testing.T) {
+// A topic on local disk is not measured as cold, a foreign topic is not evicted, and without
+// --admin the report has a note.
+func TestColdPreconditions(t *testing.T) {
 	n := testenv.Start(t)
 	p := produceOptions([]string{n.KafkaAddr()}, 100)
 	mustProduce(t, p)
@@ -150,20 +150,19 @@ func TestColdRefusals(t *testing.T) {
 	if err != nil || rep.Records != 100 || !strings.Contains(strings.Join(rep.Notes, " "), "--admin") {
 		t.Errorf("%+v, %v", rep, err)
 	}
-	for says, change := range map[string]func(*ColdOptions){
+	for wantText, change := range map[string]func(*ColdOptions){
 		"--evict": func(o *ColdOptions) { o.Admin, o.Bucket = "", nil }, "--bucket": func(o *ColdOptions) { o.Admin, o.Evict = "", false },
 		"--range-bytes": func(o *ColdOptions) { o.RangeBytes = 0 }, "--concurrency": func(o *ColdOptions) { o.Clients = 0 },
 	} {
 		o := coldOptions(n)
 		change(&o)
-		if err := o.Valid(); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: %v", says, err)
+		if err := o.Valid(); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%s: %v", wantText, err)
 		}
 	}
 }
 
-// lost is a connection on which the answer to the first change of settings does not
-// arrive.
+// lost is a connection that drops the response to the first settings change.
 type lost struct{ done bool }
 
 func (l *lost) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -175,8 +174,8 @@ func (l *lost) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// TestEvictPutsSettingsBack: also if nobody knows whether they were changed. Left as they
-// are, the node would drop from its disk whatever comes.
+// TestEvictPutsSettingsBack checks that settings are restored even if the outcome of changing them
+// is unknown. Otherwise the node would evict every new segment.
 func TestEvictPutsSettingsBack(t *testing.T) {
 	n := testenv.Start(t)
 	mustProduce(t, produceOptions([]string{n.KafkaAddr()}, 10))
@@ -189,7 +188,7 @@ func TestEvictPutsSettingsBack(t *testing.T) {
 	}
 }
 
-// The topic goes in the end if that is asked for, after the plain GETs.
+// With Cleanup, the topic is deleted after the direct GETs.
 func TestColdCleanup(t *testing.T) {
 	n := testenv.Start(t)
 	mustProduce(t, produceOptions([]string{n.KafkaAddr()}, 100))

@@ -21,7 +21,7 @@ func groupOptions(brokers []string, protocol string) GroupOptions {
 	}
 }
 
-// measured wants a group's report to be whole, and nothing of the group to be left.
+// measured checks that a group's report is complete and that the group was deleted.
 func measured(t *testing.T, o GroupOptions) {
 	t.Helper()
 	if err := o.Valid(); err != nil {
@@ -72,8 +72,8 @@ func TestGroup(t *testing.T) {
 	})
 }
 
-// TestWhenARebalanceIsOver: not while a partition has nobody, nor while a member that
-// came has nothing yet.
+// TestWhenARebalanceIsOver checks that a rebalance lasts while a partition is unassigned or a new
+// member has no partition.
 func TestWhenARebalanceIsOver(t *testing.T) {
 	a, b := &member{}, &member{}
 	for _, w := range []struct {
@@ -93,7 +93,8 @@ func TestWhenARebalanceIsOver(t *testing.T) {
 	}
 }
 
-// TestGroupOfTooFewPartitions: a member without one would never be seen to be there.
+// TestGroupOfTooFewPartitions covers a member without a partition, whose join could never be
+// observed.
 func TestGroupOfTooFewPartitions(t *testing.T) {
 	brokers := fake(t).ListenAddrs()
 	o := groupOptions(brokers, Classic)

@@ -35,9 +35,9 @@ func TestLedger(t *testing.T) {
 	foreign := func([]byte) []byte { return []byte("a record of somebody else") }
 	huge := entry{stamp: stamp{run: 1, number: maxNumber}}
 	for name, c := range map[string]struct {
-		entries []entry
-		want    Verification
-		says    string
+		entries  []entry
+		want     Verification
+		wantText string
 	}{
 		"all there":                       {[]entry{rec(0, 1, 0), rec(1, 1, 1), rec(0, 1, 2), rec(0, 2, 0)}, Verification{Records: 4, Producers: 2}, ""},
 		"missing":                         {[]entry{rec(0, 1, 0), rec(0, 1, 3)}, Verification{Records: 2, Producers: 1, Missing: 2}, "2 of its first 4"},
@@ -56,8 +56,8 @@ func TestLedger(t *testing.T) {
 			got.Reordered != c.want.Reordered || got.Damaged != c.want.Damaged || got.Foreign != c.want.Foreign {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
-		if (c.says == "") != (problems == "") || !strings.Contains(problems, c.says) {
-			t.Errorf("%s: told %q, want %q", name, problems, c.says)
+		if (c.wantText == "") != (problems == "") || !strings.Contains(problems, c.wantText) {
+			t.Errorf("%s: told %q, want %q", name, problems, c.wantText)
 		}
 		if ok := got.OK(); ok != (got.Damaged+got.Doubled+got.Reordered == 0) {
 			t.Errorf("%s: OK is %t", name, ok)
@@ -87,9 +87,8 @@ func TestProblemsAreFew(t *testing.T) {
 	}
 }
 
-// What is missing is excused by log starts only as far as these explain it: it
-// was below the start of a partition, and there are no more of them than that.
-// Nothing but the number that is expected shows a tail that is gone.
+// A log start excuses only missing records that were below it, and no more than its offset. Only
+// the expected count reveals a lost tail.
 func TestLostRecords(t *testing.T) {
 	t.Parallel()
 	gap := []entry{rec(0, 1, 0), rec(1, 1, 1), rec(0, 1, 3)} // 2 is missing, of partition 0 or 1

@@ -23,7 +23,7 @@ func TestStopwatch(t *testing.T) {
 	}
 	o := newStopwatch()
 	o.record(0)
-	o.record(time.Hour) // longer than what is told apart
+	o.record(time.Hour) // above the histogram's range
 	s.merge(o)
 	l := s.latency()
 	near := func(got, want float64) bool { return math.Abs(got-want) <= want/100 }

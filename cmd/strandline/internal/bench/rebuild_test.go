@@ -26,7 +26,8 @@ func rebuildOptions(t *testing.T, b *memory.Bucket) RebuildOptions {
 	return o
 }
 
-// Everything that was made comes back, known or not, and is removed in the end.
+// Every generated segment is restored, whether or not it is in the snapshot, and removed
+// afterwards.
 func TestRebuild(t *testing.T) {
 	for known, want := range map[int]int{0: 0, 50: 10, 100: 21} {
 		b := memory.New()
@@ -39,7 +40,7 @@ func TestRebuild(t *testing.T) {
 		if rep.Known != want || rep.Dry == nil || rep.Real == nil || rep.Dry.Gets < 21 || rep.Real.Gets < 21 || rep.Real.SegmentsPerSecond <= 0 {
 			t.Errorf("%+v, %+v, %+v", rep, rep.Dry, rep.Real)
 		}
-		// What the snapshot does not know is looked at once more.
+		// Segments that are not in the snapshot need another request.
 		if unknown := int64(21 - want); rep.Dry.Stats < unknown || rep.Dry.Stats > unknown+2 {
 			t.Errorf("%d HEAD requests for %d known segments", rep.Dry.Stats, want)
 		}
@@ -57,7 +58,7 @@ func TestRebuild(t *testing.T) {
 }
 
 // A prefix that holds anything is neither filled nor emptied.
-func TestRebuildRefusesAPrefixInUse(t *testing.T) {
+func TestRebuildRejectsAPrefixInUse(t *testing.T) {
 	b := memory.New()
 	if _, err := b.Put(t.Context(), "precious", remote.BytesBody([]byte("x")), remote.PutOptions{}); err != nil {
 		t.Fatal(err)
@@ -90,7 +91,7 @@ func TestRebuildInterrupted(t *testing.T) {
 }
 
 func TestRebuildOptionsThatMakeNoSense(t *testing.T) {
-	for says, change := range map[string]func(*RebuildOptions){
+	for wantText, change := range map[string]func(*RebuildOptions){
 		"--segments":        func(o *RebuildOptions) { o.Segments = 0 },
 		"--partitions":      func(o *RebuildOptions) { o.Partitions = 22 },
 		"--companion-bytes": func(o *RebuildOptions) { o.CompanionBytes = 1 << 30 },
@@ -98,8 +99,8 @@ func TestRebuildOptionsThatMakeNoSense(t *testing.T) {
 	} {
 		o := rebuildOptions(t, memory.New())
 		change(&o)
-		if err := o.Valid(); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: %v", says, err)
+		if err := o.Valid(); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%s: %v", wantText, err)
 		}
 	}
 }

@@ -38,8 +38,7 @@ func TestRateShowsAStall(t *testing.T) {
 	}
 }
 
-// TestRateThatIsNotKept: records that were due and never sent have no latency, and the
-// others look well without them.
+// TestRateThatIsNotKept checks the note about unsent records, whose absence flatters the latency.
 func TestRateThatIsNotKept(t *testing.T) {
 	c := fake(t)
 	o := produceOptions(c.ListenAddrs(), 0)
@@ -60,8 +59,8 @@ func TestRateThatIsNotKept(t *testing.T) {
 	}
 }
 
-// TestProduceInterruptedInAStall: who interrupts does not wait for a server that does
-// not answer, also where a client waits for each record.
+// TestProduceInterruptedInAStall checks that an interrupt does not wait for an unresponsive server,
+// even with Sync.
 func TestProduceInterruptedInAStall(t *testing.T) {
 	for _, alone := range []bool{false, true} {
 		c := fake(t)
@@ -94,9 +93,8 @@ func TestProduceInterruptedInAStall(t *testing.T) {
 	}
 }
 
-// TestProduceIsRefused: what a server answers again and again, as one whose disk is full,
-// ends the run.
-func TestProduceIsRefused(t *testing.T) {
+// TestProduceIsRejected checks that a persistent error, such as a full disk, ends the run.
+func TestProduceIsRejected(t *testing.T) {
 	c := fake(t)
 	mustProduce(t, produceOptions(c.ListenAddrs(), 1)) // makes the topic
 	c.ControlKey(int16(kmsg.Produce), func(req kmsg.Request) (kmsg.Response, error, bool) {

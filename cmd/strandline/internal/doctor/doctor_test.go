@@ -76,11 +76,11 @@ func check(t *testing.T, r Report, name string) Check {
 	return Check{}
 }
 
-// want compares the status of a check, and what it says.
-func want(t *testing.T, r Report, name string, s Status, says string) {
+// want checks the status and text of a check.
+func want(t *testing.T, r Report, name string, s Status, wantText string) {
 	t.Helper()
-	if c := check(t, r, name); c.Status != s || !strings.Contains(c.Found+" "+c.Advice, says) {
-		t.Errorf("%+v, want %s with %q", c, s, says)
+	if c := check(t, r, name); c.Status != s || !strings.Contains(c.Found+" "+c.Advice, wantText) {
+		t.Errorf("%+v, want %s with %q", c, s, wantText)
 	}
 }
 
@@ -151,8 +151,7 @@ func TestBeforeTheFirstStart(t *testing.T) {
 	}
 }
 
-// Next to a node and after it, everything is looked at and nothing changes: not
-// the lock, not the claim, not a file.
+// During and after a node's run, every check runs without changing the lock, the claim or any file.
 func TestNextToANode(t *testing.T) {
 	l := loaded(t)
 	n := start(t, l)
@@ -200,15 +199,15 @@ func TestNextToANode(t *testing.T) {
 	stop(t, start(t, l)) // and a node starts on what is there
 }
 
-// The states of a data directory that a start refuses.
-func TestDataDirsThatAreRefused(t *testing.T) {
+// The states of a data directory that prevent a start.
+func TestInvalidDataDirs(t *testing.T) {
 	l := loaded(t)
 	stop(t, start(t, l))
 	other := *l
 	other.DataDir += "-2"
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &other}), "bucket.claim", Failed, "strandline rebuild")
 
-	// Also without a claim, which somebody may have deleted, as one that is damaged says.
+	// The same holds without a claim, which an operator may delete if it is corrupt.
 	claim, aside := filepath.Join(strings.TrimPrefix(l.Config.Bucket, "dir:"), "objects/cluster/claim"), filepath.Join(t.TempDir(), "claim")
 	if err := os.Rename(claim, aside); err != nil {
 		t.Fatal(err)
@@ -247,7 +246,7 @@ func TestDataDirsThatAreRefused(t *testing.T) {
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "data_dir", Warn, "chmod o-w")
 }
 
-func TestConfigurationThatIsRefused(t *testing.T) {
+func TestInvalidConfiguration(t *testing.T) {
 	l := loaded(t)
 	l.Config.DataDir, l.Config.Bucket = "relative", ""
 	l.Config.Kafka.Listen = "0.0.0.0:9092"
@@ -263,7 +262,7 @@ func TestConfigurationThatIsRefused(t *testing.T) {
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "config", Warn, "unknown environment variable")
 }
 
-// A port that somebody else has, and names that lead nowhere.
+// A port that is in use, and host names that do not resolve.
 func TestListeners(t *testing.T) {
 	l := loaded(t)
 	taken, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -287,17 +286,17 @@ func TestListeners(t *testing.T) {
 	stop(t, n)
 }
 
-// A certificate that is good, one that is not for long, and none.
+// A valid certificate, one that expires soon, and a missing one.
 func TestCertificates(t *testing.T) {
 	l := loaded(t)
 	l.Config.Kafka.TLS.CertFile, l.Config.Kafka.TLS.KeyFile = certs.New(t).Issue("node")
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "kafka.tls", Warn, "renew the certificate soon")
 	files, now := *l.Config.Kafka.Certificate(), time.Now()
 	for at, c := range map[time.Time]struct {
-		status Status
-		says   string
+		status   Status
+		wantText string
 	}{now.Add(-renewBefore): {OK, "expires on"}, now.Add(2 * time.Hour): {Failed, "clients reject it"}} {
-		if got := certificate("kafka.tls", files, at); got.Status != c.status || !strings.Contains(got.Found+got.Advice, c.says) {
+		if got := certificate("kafka.tls", files, at); got.Status != c.status || !strings.Contains(got.Found+got.Advice, c.wantText) {
 			t.Errorf("at %v: %+v", at, got)
 		}
 	}
@@ -307,7 +306,7 @@ func TestCertificates(t *testing.T) {
 
 // A disk that is full, read-only or broken: what to do, and no file is left.
 func TestDisksThatFail(t *testing.T) {
-	for says, f := range map[string]fsys.Fault{
+	for wantText, f := range map[string]fsys.Fault{
 		"free disk space":  {Kinds: fsys.OpWrite, Skip: 3, Err: syscall.ENOSPC},
 		"write to":         {Kinds: fsys.OpCreate, Err: syscall.EROFS},
 		"let the user":     {Kinds: fsys.OpCreate, Err: fs.ErrPermission},
@@ -321,12 +320,12 @@ func TestDisksThatFail(t *testing.T) {
 		f.Name = probePrefix
 		hits := faulty.Add(f)
 		r := Run(t.Context(), Options{Syncs: syncs, Loaded: l, FS: faulty})
-		want(t, r, "disk.sync", Failed, says)
+		want(t, r, "disk.sync", Failed, wantText)
 		if hits() != 1 {
-			t.Errorf("%s: the disk did not fail", says)
+			t.Errorf("%s: the disk did not fail", wantText)
 		}
 		if r.Status != Failed || tree(t, l.DataDir) != before {
-			t.Errorf("%s: %s, left behind:\n%s", says, r.Status, tree(t, l.DataDir))
+			t.Errorf("%s: %s, left behind:\n%s", wantText, r.Status, tree(t, l.DataDir))
 		}
 	}
 	l := loaded(t)
@@ -336,15 +335,15 @@ func TestDisksThatFail(t *testing.T) {
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l, FS: faulty}), "data_dir", Failed, "read")
 }
 
-// Stores that break what a node relies on, or do not let it in.
+// Stores that violate a node's requirements or deny access.
 func TestBucketsThatFail(t *testing.T) {
 	careless := memory.New()
 	careless.IgnoreConditions()
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: loaded(t), Bucket: careless}), "bucket.promises", Failed, "another store")
 	for _, c := range []struct {
-		fault memory.Fault
-		name  string
-		says  string
+		fault    memory.Fault
+		name     string
+		wantText string
 	}{
 		{memory.Fault{Ops: memory.OpStat, Err: remote.ErrDenied}, "bucket", "check the credentials"},
 		{memory.Fault{Ops: memory.OpStat, Err: remote.ErrNoBucket}, "bucket", "create the bucket"},
@@ -359,7 +358,7 @@ func TestBucketsThatFail(t *testing.T) {
 		b := memory.New()
 		b.Add(c.fault)
 		r := Run(t.Context(), Options{Syncs: syncs, Loaded: loaded(t), Bucket: b})
-		want(t, r, c.name, Failed, c.says)
+		want(t, r, c.name, Failed, c.wantText)
 		if left := b.Keys(""); c.fault.Ops != memory.OpDelete && len(left) > 0 {
 			t.Errorf("%s: left behind: %q", c.name, left)
 		}

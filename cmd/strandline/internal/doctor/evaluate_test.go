@@ -20,10 +20,10 @@ func TestEvaluations(t *testing.T) {
 	at := time.Date(2026, 5, 4, 3, 2, 1, 0, time.UTC)
 	claim := &control.ClaimRecord{Cluster: "c", Generation: 3, Node: 1, At: at}
 	for _, c := range []struct {
-		name  string
-		check Check
-		want  Status
-		says  string // part of Found or Advice
+		name     string
+		check    Check
+		want     Status
+		wantText string // part of Found or Advice
 	}{
 		{"clock: fine", evaluateClock(at, time.Second, time.Second+200*time.Millisecond, true), OK, "2026-05-04"},
 		{"clock: before its time", evaluateClock(time.Unix(90, 0), time.Second, time.Second, true), Failed, "set this machine"},
@@ -45,8 +45,8 @@ func TestEvaluations(t *testing.T) {
 
 		{"memory: unknown", evaluateMemory(0, "", 1<<30), Skipped, "1.0 GiB"},
 		{"memory: enough", evaluateMemory(4<<30, "of this machine", 1<<30), OK, "4.0 GiB"},
-		{"memory: tight", evaluateMemory(1<<30, "of the control group", 1<<30-1<<20), Warn, "page cache"},
-		{"memory: too little", evaluateMemory(1<<30-1, "of the control group", 1<<30), Failed, "run out of memory"},
+		{"memory: tight", evaluateMemory(1<<30, "cgroup limit", 1<<30-1<<20), Warn, "page cache"},
+		{"memory: too little", evaluateMemory(1<<30-1, "cgroup limit", 1<<30), Failed, "run out of memory"},
 
 		{"file system: local", evaluateFileSystem("xfs"), OK, "xfs"},
 		{"file system: unknown", evaluateFileSystem(""), Skipped, ""},
@@ -86,8 +86,8 @@ func TestEvaluations(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			if c.check.Status != c.want || !strings.Contains(c.check.Found+c.check.Advice, c.says) {
-				t.Errorf("%+v, want %s with %q", c.check, c.want, c.says)
+			if c.check.Status != c.want || !strings.Contains(c.check.Found+c.check.Advice, c.wantText) {
+				t.Errorf("%+v, want %s with %q", c.check, c.want, c.wantText)
 			}
 			if bad := c.check.Status == Warn || c.check.Status == Failed; bad != (c.check.Advice != "") {
 				t.Errorf("%+v: what is wrong, and only that, comes with advice", c.check)
@@ -100,9 +100,9 @@ func TestEvaluateSettings(t *testing.T) {
 	t.Parallel()
 	none := map[string]error{}
 	for name, c := range map[string]struct {
-		s    remote.Settings
-		want Status
-		says string
+		s        remote.Settings
+		want     Status
+		wantText string
 	}{
 		"nothing set": {remote.Settings{Prefix: "main/", Unread: none}, OK, "versioning off"},
 		"expires the prefix": {
@@ -152,15 +152,15 @@ func TestEvaluateSettings(t *testing.T) {
 		},
 	} {
 		got := evaluateSettings(c.s)
-		if got.Status != c.want || !strings.Contains(got.Found+got.Advice, c.says) {
-			t.Errorf("%s: %+v, want %s with %q", name, got, c.want, c.says)
+		if got.Status != c.want || !strings.Contains(got.Found+got.Advice, c.wantText) {
+			t.Errorf("%s: %+v, want %s with %q", name, got, c.want, c.wantText)
 		}
 	}
 }
 
 func TestUnreachable(t *testing.T) {
 	t.Parallel()
-	for says, err := range map[string]error{
+	for wantText, err := range map[string]error{
 		"create the bucket":     fmt.Errorf("x: %w", remote.ErrNoBucket),
 		"check the credentials": fmt.Errorf("x: %w", remote.ErrDenied),
 		"check the endpoint":    fmt.Errorf("x: %w", remote.ErrUnavailable),
@@ -171,7 +171,7 @@ func TestUnreachable(t *testing.T) {
 		"throttling":            remote.ErrThrottled,
 		"timed out":             fmt.Errorf("%w", errDeadline()),
 	} {
-		if c := unreachable("bucket", "s3://b", err); !strings.Contains(c.Advice, says) {
+		if c := unreachable("bucket", "s3://b", err); !strings.Contains(c.Advice, wantText) {
 			t.Errorf("%v: %+v", err, c)
 		}
 	}

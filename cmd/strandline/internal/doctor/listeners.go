@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/kafka"
 )
 
-// lookUpTime limits a DNS lookup or an admin request.
-const lookUpTime = 3 * time.Second
+// lookupTimeout limits a DNS lookup or an admin request.
+const lookupTimeout = 3 * time.Second
 
 // listeners checks the addresses of the node.
 func (e *checker) listeners(ctx context.Context) []Check {
@@ -43,7 +43,7 @@ func (e *checker) node(ctx context.Context) *client.Cluster {
 	if strings.HasSuffix(e.c.Admin.Listen, ":0") {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookUpTime)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	c, err := client.New(e.c.Admin.Listen, nil).Cluster(ctx)
 	if err != nil || c.ClusterID == "" {
@@ -98,7 +98,7 @@ func certificate(name string, files kafka.Certificate, now time.Time) Check {
 
 // advertised resolves the host of an advertised address.
 func (e *checker) advertised(ctx context.Context, name, address string) Check {
-	ctx, cancel := context.WithTimeout(ctx, lookUpTime)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
