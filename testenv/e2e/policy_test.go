@@ -71,9 +71,9 @@ func TestPolicyWithTheRealProgram(t *testing.T) {
 	for range 2 {
 		node("probation", "policy", "status", "events")
 		node("instead of expire", "policy", "status", "events")
-		node("done", "topic", "retain", "events")
+		node("applied retention to topic events", "topic", "retain", "events")
 	}
-	node("done", "topic", "retain", "events")
+	node("applied retention to topic events", "topic", "retain", "events")
 	node("deciding", "policy", "status")
 	node("same", "policy", "journal", "events", "--replay")
 	node("the topic's policy decides", "segments", "events/0", "--explain")
