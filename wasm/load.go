@@ -16,7 +16,7 @@ import (
 // Source is a policy as an operator configures it.
 type Source struct {
 	Module []byte
-	Digest string // of the module, "sha256:" and 64 digits; empty if it is not pinned
+	Digest string // the expected digest, as DigestOf returns it; empty if it is not pinned
 	Config []byte // settings as a JSON object; empty is {}
 	Grant  plugins.Granted
 	Once   bool // do not cache the machine code on disk
@@ -101,7 +101,7 @@ func (m *Module) load(ctx context.Context, src Source) error {
 		return plugins.Fail(plugins.Grant, "the module starts with %d pages of memory (64 KiB each), but the limit is %d; raise policies.memory_bytes", scan.Pages, m.limits.MemoryPages)
 	}
 	if int64(m.limits.MemoryPages)*plugins.PageSize > m.host.conf.Memory {
-		return plugins.Fail(plugins.Grant, "%d pages of memory exceed the total budget for policies", m.limits.MemoryPages)
+		return plugins.Fail(plugins.Grant, "the policy's memory limit of %d pages (64 KiB each) exceeds the node's total memory budget for policies", m.limits.MemoryPages)
 	}
 	return m.compile(ctx, scan.Code, !src.Once)
 }

@@ -14,10 +14,10 @@ import (
 // calls or on the batch size. One instance must also allocate a buffer for thousands of segments.
 func (p *Policy) selfTest(ctx context.Context) error {
 	var before outputs
-	for again, room := range []int{batchArena, passArena} { // sequentially: holding two instances could deadlock
-		now, err := p.exam(ctx, room)
+	for again, bufferSize := range []int{batchArena, passArena} { // sequentially: holding two instances could deadlock
+		now, err := p.runSamples(ctx, bufferSize)
 		if err != nil {
-			return fmt.Errorf("self-test: %w", err)
+			return fmt.Errorf("self-test with sample input: %w", err)
 		}
 		if again > 0 && (!slices.Equal(now.decisions, before.decisions) || !slices.Equal(now.verdicts, before.verdicts)) {
 			return plugins.Fail(plugins.SelfTest, "the policy is not deterministic: two instances returned different results")
@@ -33,13 +33,13 @@ type outputs struct {
 	verdicts  []plugins.Verdict
 }
 
-func (p *Policy) exam(ctx context.Context, room int) (a outputs, err error) {
+func (p *Policy) runSamples(ctx context.Context, bufferSize int) (a outputs, err error) {
 	r, err := p.Begin(ctx)
 	if err != nil {
 		return a, err
 	}
 	defer r.Close()
-	r.least = room
+	r.minBuffer = bufferSize
 	if p.Manifest.Decides(plugins.Retention) {
 		if a.decisions, err = testRetention(r); err != nil {
 			return a, err
@@ -87,7 +87,7 @@ func testCompaction(r *Run) ([]plugins.Verdict, error) {
 			want = got
 		}
 		if !slices.Equal(got, want) {
-			return nil, plugins.Fail(plugins.SelfTest, "the verdicts depend on the batch size: batches of %d and %d records gave different results", len(all), size)
+			return nil, plugins.Fail(plugins.SelfTest, "the policy's verdicts depend on the batch size: batches of %d and %d records gave different results", len(all), size)
 		}
 	}
 	return want, nil

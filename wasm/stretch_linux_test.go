@@ -17,10 +17,9 @@ func cpuTime(t testing.TB) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// TestNobodyWaitsLong: while a module uses up a slice of fuel the garbage collector
-// of the whole process waits for it. Measured is CPU time, which a busy machine does
-// not change much.
-func TestNobodyWaitsLong(t *testing.T) {
+// TestFuelSlicesAreShort bounds the time of one fuel slice, during which the garbage collector is
+// blocked. It measures CPU time, which a busy machine barely affects.
+func TestFuelSlicesAreShort(t *testing.T) {
 	h, _ := openHost(t, nil)
 	for _, file := range []string{"loop", "recursion", "calltree", "slow", "fill", "chase"} {
 		a := attack{file: file, slow: true, class: plugins.Deadline}.source(t)
@@ -47,18 +46,18 @@ func TestDeadlineOfOneInstruction(t *testing.T) {
 	p.limits.RetentionTime = 5 * time.Millisecond
 	pass := samplePass()
 	pass.Partition = 666
-	least := time.Hour
+	minBuffer := time.Hour
 	for range 5 {
 		r := begin(t, p)
 		before := cpuTime(t)
 		_, err := r.Retain(pass)
-		least = min(least, cpuTime(t)-before)
+		minBuffer = min(minBuffer, cpuTime(t)-before)
 		r.Close()
 		if plugins.ClassOf(err) != plugins.Deadline {
 			t.Fatal(err)
 		}
 	}
-	if least > 25*time.Millisecond {
-		t.Errorf("after 5 ms it went on for %v", least)
+	if minBuffer > 25*time.Millisecond {
+		t.Errorf("after 5 ms it went on for %v", minBuffer)
 	}
 }

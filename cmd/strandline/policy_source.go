@@ -28,11 +28,11 @@ func pushed(ctx context.Context, h *http.Client, source, pin string) (module []b
 	}
 	switch {
 	case strings.HasPrefix(source, "http://"):
-		return nil, "", usageError{fmt.Errorf("%s: use https, which protects the module in transit", source)}
+		return nil, "", usageError{fmt.Errorf("%s: modules cannot be downloaded over plain HTTP; use an https URL", source)}
 	case !strings.HasPrefix(source, "https://"):
 		module, signature, err = readSigned(source)
 	case pin == "":
-		return nil, "", usageError{fmt.Errorf("%s: give its digest with --sha256, as `strandline policy inspect FILE` shows it", source)}
+		return nil, "", usageError{fmt.Errorf("%s: a URL requires --sha256 with the module's digest, which `strandline policy inspect FILE` prints", source)}
 	default:
 		var raw []byte
 		if module, err = fetch(ctx, h, source, wasm.MaxModule); err != nil {
@@ -63,7 +63,7 @@ func readSigned(name string) (module []byte, signature string, err error) {
 }
 
 // fetch downloads a resource of limited size. It returns fs.ErrNotExist for a missing one.
-func fetch(ctx context.Context, h *http.Client, url string, most int64) (body []byte, err error) {
+func fetch(ctx context.Context, h *http.Client, url string, limit int64) (body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTime)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -73,7 +73,7 @@ func fetch(ctx context.Context, h *http.Client, url string, most int64) (body []
 	only := *h
 	only.CheckRedirect = func(r *http.Request, via []*http.Request) error {
 		if r.URL.Scheme != "https" || len(via) > 5 {
-			return fmt.Errorf("%s redirects to %s, which is not allowed", url, r.URL)
+			return fmt.Errorf("%s redirects to %s: only https redirects are allowed, at most 5 in a row", url, r.URL)
 		}
 		return nil
 	}
@@ -88,9 +88,9 @@ func fetch(ctx context.Context, h *http.Client, url string, most int64) (body []
 	case resp.StatusCode != http.StatusOK:
 		return nil, fmt.Errorf("%s: %s", url, resp.Status)
 	}
-	body, err = io.ReadAll(io.LimitReader(resp.Body, most+1))
-	if err == nil && int64(len(body)) > most {
-		err = fmt.Errorf("%s is larger than %s", url, humanBytes(most))
+	body, err = io.ReadAll(io.LimitReader(resp.Body, limit+1))
+	if err == nil && int64(len(body)) > limit {
+		err = fmt.Errorf("%s is larger than %s", url, humanBytes(limit))
 	}
 	return body, err
 }

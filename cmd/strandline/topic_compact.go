@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
@@ -29,19 +29,39 @@ standard error. If a partition fails, the others are still compacted.`,
 			if err != nil {
 				return err
 			}
+			// One timer covers all partitions, so that many short passes also report progress.
+			node := a.client()
+			var current atomic.Int64
+			stop := showProgress(c.Context(), c.ErrOrStderr(), func(ctx context.Context) string {
+				i := current.Load()
+				text := fmt.Sprintf("compacting %s/%d", topic, partitions[i])
+				if len(partitions) > 1 {
+					text += fmt.Sprintf(" (%d of %d partitions done)", i, len(partitions))
+				}
+				s, err := node.Compaction(ctx, topic, partitions[i])
+				if ctx.Err() != nil || current.Load() != i { // the pass has ended
+					return ""
+				}
+				if step := compactionProgress(s); err == nil && step != "" {
+					text += ": " + step
+				}
+				return text
+			})
 			var failed error
 			passes := []client.CompactionPass{}
-			for _, p := range partitions {
-				pass, err := compactWithProgress(c.Context(), c.ErrOrStderr(), a.client(), topic, p)
+			for i, p := range partitions {
+				current.Store(int64(i))
+				pass, err := node.Compact(c.Context(), topic, p)
 				if err != nil {
 					failed, pass = errors.Join(failed, err), client.CompactionPass{Partition: p, Error: err.Error()}
 				} else if !a.json {
 					human.Fprintf(c.OutOrStdout(), "%s/%d: %s; rewrote %d segments (%s) as %d (%s)\n", topic, p, countsText(pass.CompactionCounts),
 						pass.SegmentsReplaced, humanBytes(pass.BytesBefore), pass.SegmentsWritten, humanBytes(pass.BytesAfter))
-					fmt.Fprint(c.OutOrStdout(), unexaminedText(pass, "active segment or min.compaction.lag.ms"))
+					fmt.Fprint(c.OutOrStdout(), unexaminedText(pass, "they are in the active segment or newer than min.compaction.lag.ms"))
 				}
 				passes = append(passes, pass)
 			}
+			stop()
 			if a.json {
 				return errors.Join(failed, printJSON(c, map[string]any{"topic": topic, "partitions": passes}))
 			}
@@ -52,19 +72,31 @@ standard error. If a partition fails, the others are still compacted.`,
 	return cmd
 }
 
-func compactWithProgress(ctx context.Context, progress io.Writer, node *client.Client, topic string, p int32) (pass client.CompactionPass, err error) {
-	defer showProgress(ctx, progress, func(ctx context.Context) string {
-		s, err := node.Compaction(ctx, topic, p)
-		if err != nil {
-			return ""
-		}
-		return fmt.Sprintf("%s/%d: %s, %s read", topic, p, s.State, humanBytes(s.BytesRead))
-	})()
-	return node.Compact(ctx, topic, p)
+// compactionProgress describes the pass that is running on a partition. It returns "" if there is
+// none: the other states describe an earlier pass, and the result reports a failure of this one.
+func compactionProgress(s client.PartitionCompaction) string {
+	var step string
+	switch s.State {
+	case "queued":
+		return "waiting for the log cleaner, which compacts one partition at a time"
+	case "mapping":
+		step = "indexing keys"
+	case "deciding":
+		step = "selecting the records to keep"
+	case "rewriting":
+		step = "rewriting segments"
+	default:
+		return ""
+	}
+	return fmt.Sprintf("%s; %s read so far, including repeated reads", step, humanBytes(s.BytesRead))
 }
 
 func countsText(n client.CompactionCounts) string {
-	parts := []string{fmt.Sprintf("%d kept, %d superseded", n.Kept, n.Superseded)}
+	noun := "records"
+	if n.Kept == 1 {
+		noun = "record"
+	}
+	parts := []string{fmt.Sprintf("%d %s kept, %d superseded", n.Kept, noun, n.Superseded)}
 	add := func(count int64, label string) {
 		if count > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", count, label))
@@ -72,12 +104,12 @@ func countsText(n client.CompactionCounts) string {
 	}
 	add(n.Tombstones, "tombstones expired")
 	add(n.PolicyDropped, "dropped by the policy")
-	add(n.Keyless, "dropped without a key")
-	add(n.Unreadable, "aborted or trimmed")
-	add(n.Deferred, "deferred while their keys have other records or a replica is out of sync")
+	add(n.Keyless, "dropped for having no key")
+	add(n.Unreadable, "dropped as aborted or below the log start offset")
+	add(n.Deferred, "kept until the other records of their keys are gone and all replicas are in sync")
 	add(n.ShadowDifferences, "decided differently by the shadow policy")
 	if n.Probation {
-		parts = append(parts, "not applied during probation")
+		parts = append(parts, "nothing was removed because the new policy is still on probation")
 	}
 	return strings.Join(parts, ", ")
 }

@@ -35,7 +35,7 @@ func (r *reader) valueType() ValueType {
 	switch t {
 	case I32, I64, F32, F64, V128, FuncRef, ExternRef:
 	default:
-		r.fail("value type 0x%02x is not known", byte(t))
+		r.fail("unknown WebAssembly value type 0x%02x", byte(t))
 	}
 	return t
 }
@@ -79,7 +79,7 @@ func (m *meter) importSection(r *reader, out []byte) []byte {
 	for range n {
 		e := Extern{Module: r.name(), Name: r.name(), Kind: ExternKind(r.u8())}
 		if reserved(e.Module) {
-			r.fail("import module %.60q is reserved", e.Module)
+			r.fail("import module %.60q is reserved for the host", e.Module)
 		}
 		switch e.Kind {
 		case Func:
@@ -95,17 +95,17 @@ func (m *meter) importSection(r *reader, out []byte) []byte {
 			r.mutability()
 			m.globals++
 		default:
-			r.fail("import of kind %d is not known", byte(e.Kind))
+			r.fail("unknown WebAssembly import kind %d", byte(e.Kind))
 		}
 		m.out.Imports = append(m.out.Imports, e)
 	}
-	m.foreign = len(m.funcs)
+	m.imported = len(m.funcs)
 	out = appendBytes(appendBytes(append(out, r.b[start:r.at]...), Reserved), Tick)
 	return appendU32(append(out, byte(Func)), uint32(len(m.types)))
 }
 
 func (m *meter) functionSection(r *reader, out []byte) []byte {
-	for range r.count("functions", m.lim.Functions-m.foreign) {
+	for range r.count("functions", m.lim.Functions-m.imported) {
 		m.funcs = append(m.funcs, m.typeIndex(r))
 	}
 	return append(out, r.b[:r.at]...)
@@ -125,7 +125,7 @@ func (r *reader) limits() (least uint32) {
 
 func (r *reader) refType() {
 	if t := ValueType(r.u8()); t != FuncRef && t != ExternRef {
-		r.fail("reference type 0x%02x is not known", byte(t))
+		r.fail("unknown WebAssembly reference type 0x%02x", byte(t))
 	}
 }
 
@@ -138,7 +138,7 @@ func (m *meter) table(r *reader) {
 // entry counts the entries of tables and element segments.
 func (m *meter) entry(r *reader, n int64) {
 	if n > int64(m.lim.TableEntries-m.entries) {
-		r.fail("tables of more than %d entries", m.lim.TableEntries)
+		r.fail("the module's tables have more than %d entries", m.lim.TableEntries)
 		return
 	}
 	m.entries += int(n)
@@ -163,7 +163,7 @@ func (m *meter) memorySection(r *reader, out []byte) []byte {
 func (r *reader) mutability() byte {
 	b := r.u8()
 	if b > 1 {
-		r.fail("invalid mutability %d of a global", b)
+		r.fail("a global variable has the invalid mutability flag %d", b)
 	}
 	return b
 }
@@ -199,7 +199,7 @@ func (m *meter) exportSection(r *reader, out []byte) []byte {
 	for range n {
 		e := Extern{Name: r.name(), Kind: ExternKind(r.u8())}
 		if reserved(e.Name) {
-			r.fail("export name %.60q is reserved", e.Name)
+			r.fail("export name %.60q is reserved for the host", e.Name)
 		}
 		out = append(appendBytes(out, e.Name), byte(e.Kind))
 		switch e.Kind {
@@ -238,16 +238,16 @@ func (m *meter) startFunction(r *reader, out []byte) []byte {
 	return appendU32(out, m.moved(i))
 }
 
-// elementSection writes the functions that tables are filled with. Of the flags,
-// bit 0 says that the segment is passive or declared only, bit 1 that it names its
-// table, or that it is declared only, bit 2 that it has expressions.
+// elementSection relocates the functions that initialize tables. In a segment's flags, bit 0 marks
+// it as passive or declarative, bit 1 as having a table index or being declarative, and bit 2 as
+// using expressions.
 func (m *meter) elementSection(r *reader, out []byte) []byte {
 	n := r.count("element segments", m.lim.TableEntries)
 	out = appendU32(out, uint32(n))
 	for range n {
 		flags := r.u32()
 		if flags > 7 {
-			r.fail("invalid flags %d of an element segment", flags)
+			r.fail("a WebAssembly element segment has the invalid flags %d", flags)
 		}
 		out = appendU32(out, flags)
 		if flags&1 == 0 {
@@ -275,8 +275,8 @@ func (m *meter) elementSection(r *reader, out []byte) []byte {
 	return out
 }
 
-// elements reads what a segment has: references of a type if it has expressions, or
-// functions, which are kind 0.
+// elements reads a segment's element type: a reference type if it uses expressions, or else kind 0
+// (functions).
 func (r *reader) elements(expressions bool) {
 	if expressions {
 		r.refType()
@@ -291,7 +291,7 @@ func (m *meter) dataSection(r *reader, out []byte) []byte {
 	for range n {
 		flags := r.u32()
 		if flags > 2 {
-			r.fail("invalid flags %d of a data segment", flags)
+			r.fail("a WebAssembly data segment has the invalid flags %d", flags)
 		}
 		out = appendU32(out, flags)
 		if flags == 2 {
@@ -307,8 +307,8 @@ func (m *meter) dataSection(r *reader, out []byte) []byte {
 
 func (m *meter) codeSection(r *reader, out []byte) []byte {
 	n := r.count("function bodies", m.lim.Functions)
-	if own := len(m.funcs) - m.foreign; n != own && r.err == nil {
-		r.fail("%d bodies for %d functions", n, own)
+	if own := len(m.funcs) - m.imported; n != own && r.err == nil {
+		r.fail("the module has %d function bodies for %d declared functions", n, own)
 	}
 	out = appendU32(out, uint32(n))
 	for i := range n {
@@ -320,13 +320,13 @@ func (m *meter) codeSection(r *reader, out []byte) []byte {
 		if r.err != nil {
 			return out
 		}
-		code := w.rewrite(m.types[m.funcs[m.foreign+i]])
+		code := w.rewrite(m.types[m.funcs[m.imported+i]])
 		if w.r.err != nil {
 			r.fail("function %d: %w", i, w.r.err)
 			return out
 		}
 		if out = appendBytes(out, code); len(out) > 2*m.lim.Bytes {
-			r.fail("the instrumented module exceeds %d bytes; it has too many loops", 2*m.lim.Bytes)
+			r.fail("the module has too many loops: with instruction counting added, it exceeds %d bytes", 2*m.lim.Bytes)
 			return out
 		}
 	}

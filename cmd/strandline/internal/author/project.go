@@ -29,13 +29,13 @@ func Create(language string, kind plugins.Kind, dir string) (Project, error) {
 	all := sdk.Languages()
 	at := slices.IndexFunc(all, func(l sdk.Language) bool { return l.Name == language })
 	if at < 0 {
-		return Project{}, fmt.Errorf("language %q: want %s", language, names(all))
+		return Project{}, fmt.Errorf("unknown language %q: use one of %s", language, names(all))
 	}
 	template := all[at].Project
 	if kind == plugins.Compaction {
 		template = all[at].CompactionProject
 	} else if kind != plugins.Retention {
-		return Project{}, fmt.Errorf("kind %q: want %s or %s", kind, plugins.Retention, plugins.Compaction)
+		return Project{}, fmt.Errorf("unknown policy kind %q: use %s or %s", kind, plugins.Retention, plugins.Compaction)
 	}
 	full, err := filepath.Abs(dir)
 	if err != nil {
@@ -45,9 +45,9 @@ func Create(language string, kind plugins.Kind, dir string) (Project, error) {
 	if err := (plugins.Manifest{Name: name, Version: "0", Kinds: []plugins.Kind{kind}}).Valid(); err != nil {
 		return Project{}, fmt.Errorf("the directory name is not a valid policy name: %w", err)
 	}
-	if there, err := os.ReadDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if entries, err := os.ReadDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Project{}, err
-	} else if len(there) > 0 {
+	} else if len(entries) > 0 {
 		return Project{}, fmt.Errorf("%s is not empty; choose another directory", dir)
 	}
 	for file, text := range template(name) {
@@ -81,7 +81,7 @@ func Open(dir string) (Project, error) {
 		}
 		sources = append(sources, l.Source)
 	}
-	return p, fmt.Errorf("%s has no policy: want one of %s or %s; for a module built elsewhere, use `strandline policy attach`",
+	return p, fmt.Errorf("%s has no policy source file: expected one of %s or %s; for a module built elsewhere, use `strandline policy attach`",
 		dir, strings.Join(sources, ", "), cargoManifest)
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
-// evictTime bounds how long a node may take to drop what it has.
+// evictTime is the timeout for evicting a topic's local segments.
 const evictTime = 10 * time.Minute
 
 // evict rolls, uploads and evicts all local segments, then restores the topic's retention
@@ -52,7 +52,7 @@ func evict(ctx context.Context, a *client.Client, topic string) (err error) {
 	}
 	for _, p := range t.Detail {
 		if p.LocalLogStart < p.HighWatermark {
-			return fmt.Errorf("evict topic %s: partition %d still has offsets %d to %d on its disk: see `strandline segments %s/%d --explain`",
+			return fmt.Errorf("evict topic %s: partition %d still has offsets %d to %d on local disk: see `strandline segments %s/%d --explain`",
 				topic, p.Index, p.LocalLogStart, p.HighWatermark, topic, p.Index)
 		}
 	}

@@ -27,15 +27,15 @@ type Target struct {
 
 // TopicOptions controls the creation and deletion of the topic.
 type TopicOptions struct {
-	Create     bool // make it if it is missing
-	Cleanup    bool // delete it in the end, if this run made it or its name is one of a benchmark
+	Create     bool // create the topic if it is missing
+	Cleanup    bool // delete it afterwards, if this run created it or it is a benchmark topic
 	Yes        bool // write to an existing topic whatever its name
 	Partitions int32
 	Replicas   int16
 	Settings   map[string]string // of a new topic
 }
 
-// open returns a client that has reached the server.
+// open returns a client that is connected to the server.
 func (t *Target) open(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error) {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(t.Brokers...), kgo.ClientID("strandline-bench"), kgo.MetadataMinAge(50 * time.Millisecond),
@@ -64,7 +64,7 @@ func (t *Target) explain(err error) error {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return fmt.Errorf("topic %s does not exist on %s: correct --topic, or create it with `strandline bench produce --create`: %w", t.Topic, where, err)
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.SaslAuthenticationFailed):
-		return fmt.Errorf("%s denied access: use a listener that allows clients without TLS and without a user: %w", where, err)
+		return fmt.Errorf("%s denied access: use a listener that accepts unauthenticated plaintext clients: %w", where, err)
 	case errors.Is(err, kerr.KafkaStorageError):
 		return fmt.Errorf("%s cannot write: its disk is full or failing; see the server's log: %w", where, err)
 	case errors.As(err, &dns):
@@ -72,15 +72,15 @@ func (t *Target) explain(err error) error {
 	case errors.As(err, &op) && op.Op == "dial":
 		return fmt.Errorf("cannot connect to %s: start the server, or check --brokers: %w", where, err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.As(err, &op) && op.Op == "read" && !op.Timeout():
-		return fmt.Errorf("%s closed the connection: is it a Kafka listener without TLS and SASL? %w", where, err)
+		return fmt.Errorf("%s closed the connection: check that --brokers names a Kafka listener without TLS or SASL: %w", where, err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("%s did not respond in time: %w", where, err)
 	}
 	return fmt.Errorf("%s: %w", where, err)
 }
 
-// topic returns how many partitions the topic has. write says that records will
-// be written to it. done undoes what was made.
+// topic checks or creates the topic and returns its partition count. write is set if the benchmark
+// produces to it. done deletes the topic if o requests that.
 func (t *Target) topic(ctx context.Context, cl *kgo.Client, o TopicOptions, write bool) (partitions int, done func(context.Context) error, err error) {
 	admin := kadm.NewClient(cl)
 	nothing := func(context.Context) error { return nil }
@@ -127,7 +127,7 @@ func (t *Target) create(ctx context.Context, admin *kadm.Client, o TopicOptions)
 		}
 		return 0, fmt.Errorf("create topic %s: %w", t.Topic, t.explain(err))
 	}
-	// A cluster answers before every node knows the topic.
+	// A cluster responds before the topic has reached every node.
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for deadline := time.Now().Add(connectTime); ; {

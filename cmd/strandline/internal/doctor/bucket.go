@@ -28,7 +28,7 @@ const (
 	largeObject = 16 << 20
 )
 
-// bucketChecks checks the bucket. What it writes is removed at the end.
+// bucketChecks checks the bucket and then removes its test objects.
 func (e *checker) bucketChecks(ctx context.Context) []Check {
 	if done := e.openBucket(ctx); done != nil {
 		if e.c.Bucket == "" || e.c.Bucket == "memory:" {
@@ -37,7 +37,7 @@ func (e *checker) bucketChecks(ctx context.Context) []Check {
 		return skipRemaining(done)
 	}
 	if e.given == nil {
-		defer func(b remote.Bucket) { _ = b.Close() }(e.bucket) // connections that idle
+		defer func(b remote.Bucket) { _ = b.Close() }(e.bucket) // only closes idle connections
 	}
 	r := &recorder{Bucket: e.bucket, directories: map[string]bool{}}
 	e.bucket = r
@@ -53,7 +53,7 @@ func (e *checker) bucketChecks(ctx context.Context) []Check {
 	}
 	first := ok("bucket", "%s responded in %s", e.bucket, round(time.Since(began)))
 	if !e.bucket.Caps().StoresCRC32C {
-		first.Found += ", without checksums of whole objects (checksum=md5 in its URL)"
+		first.Found += "; the store keeps no whole-object checksums (checksum=md5 in the bucket URL)"
 	}
 	checks := []Check{first, e.selfTest(ctx, r)}
 	if checks[1].Status == OK {
@@ -64,7 +64,7 @@ func (e *checker) bucketChecks(ctx context.Context) []Check {
 	return append(checks, e.claim(ctx), e.settings(ctx))
 }
 
-// probeNames are the checks of probes.
+// probeNames returns the names of the checks that probes runs.
 func probeNames() []string {
 	return []string{"bucket.latency", "bucket.clock", "bucket.throughput"}
 }
@@ -96,7 +96,7 @@ func (r *recorder) Put(ctx context.Context, key string, body remote.Body, o remo
 	return r.Bucket.Put(ctx, key, body, o)
 }
 
-// Settings is remote.SettingsReader, where the bucket is one.
+// Settings implements remote.SettingsReader if the wrapped bucket does.
 func (r *recorder) Settings(ctx context.Context) (remote.Settings, error) {
 	if s, ok := r.Bucket.(remote.SettingsReader); ok {
 		return s.Settings(ctx)
@@ -104,8 +104,7 @@ func (r *recorder) Settings(ctx context.Context) (remote.Settings, error) {
 	return remote.Settings{}, errors.ErrUnsupported
 }
 
-// removeDirectories removes the directories that objects leave behind in a bucket that is
-// a directory. One that holds something is not removed.
+// removeDirectories removes the empty directories that test objects leave in a directory bucket.
 func (e *checker) removeDirectories(r *recorder) {
 	root, isDir := strings.CutPrefix(r.String(), "dir:")
 	if !isDir {
@@ -121,17 +120,17 @@ func (e *checker) openBucket(ctx context.Context) []Check {
 	if e.bucket = e.given; e.bucket != nil {
 		return nil
 	}
-	c := ok("bucket", "none is configured")
+	c := ok("bucket", "no bucket is configured")
 	directory, isDir := strings.CutPrefix(e.c.Bucket, "dir:")
 	switch {
 	case e.c.Bucket == "":
-		return []Check{c.warn("set bucket: until then every record is on this disk only")}
+		return []Check{c.warn("configure the bucket setting: without a bucket, every record is on this disk only")}
 	case e.c.Bucket == "memory:":
 		c.Found = "in-memory bucket"
 		return []Check{c.warn("set bucket to a directory or an S3 bucket: uploaded data is lost when the process exits")}
 	case isDir:
 		if _, err := e.fs.Stat(directory); err != nil {
-			// Opening it would make it.
+			// Opening the bucket would create the directory.
 			return []Check{e.missingDirectory(directory, err)}
 		}
 	}
@@ -159,7 +158,7 @@ func (e *checker) usedBucket() bool {
 	return err == nil || gateway.IsMember(e.fs, e.c.DataDir)
 }
 
-// reach asks for one object that is not there.
+// reach tests access to the bucket by requesting a nonexistent object.
 func (e *checker) reach(ctx context.Context) error {
 	_, err := e.bucket.Stat(ctx, remote.SelfTestPrefix+rand.Text())
 	if errors.Is(err, remote.ErrNotFound) {
@@ -226,7 +225,7 @@ func (e *checker) selfTest(ctx context.Context, r *recorder) Check {
 		return c
 	case tiers.KindOf(err) == tiers.InvalidConfig:
 		c.Found = err.Error()
-		return c.fail("a node cannot start until this is fixed; otherwise use another store or version")
+		return c.fail("a node cannot start with this object store: fix the reported problem, or use another store or store version")
 	}
 	return unreachable(c.Name, e.bucket.String(), err)
 }
@@ -238,7 +237,7 @@ func (e *checker) probes(ctx context.Context) (checks []Check) {
 	defer func() {
 		if err := p.cleanUp(ctx); err != nil {
 			c := ok("bucket.cleanup", "%v", err)
-			checks = append(checks, c.fail("remove the objects below %s by hand", p.prefix))
+			checks = append(checks, c.fail("manually delete the test objects under the prefix %s", p.prefix))
 		}
 	}()
 	latency, err := p.latency(ctx)
@@ -253,13 +252,13 @@ func (e *checker) probes(ctx context.Context) (checks []Check) {
 	return append(checks, evaluateThroughput(up, down))
 }
 
-// prober writes objects, below a prefix of its own.
+// prober writes test objects under a unique prefix.
 type prober struct {
 	b      remote.Bucket
 	prefix string
 	keys   []string
 
-	before, stored, after time.Time // of the first object
+	before, stored, after time.Time // local and store times of the first PUT
 }
 
 func (p *prober) cleanUp(ctx context.Context) error {
@@ -369,7 +368,7 @@ func evaluateLatency(all map[string][]time.Duration) Check {
 		c.Values[name+"_p50_ms"], c.Values[name+"_p99_ms"] = millis(p50), millis(p99)
 		worst = max(worst, p50)
 	}
-	c.Found = "4 KiB: " + strings.Join(parts, ", ")
+	c.Found = "requests for 4 KiB objects: " + strings.Join(parts, ", ")
 	if worst > time.Second {
 		return c.warn("high latency slows remote reads: use a closer store, or check its load")
 	}
@@ -377,7 +376,7 @@ func evaluateLatency(all map[string][]time.Duration) Check {
 }
 
 func evaluateThroughput(up, down float64) Check {
-	c := ok("bucket.throughput", "16 MiB: PUT %s/s, GET %s/s, in one request", human.FormatSize(int64(up)), human.FormatSize(int64(down)))
+	c := ok("bucket.throughput", "single request for a 16 MiB object: PUT %s/s, GET %s/s", human.FormatSize(int64(up)), human.FormatSize(int64(down)))
 	c.Values = map[string]float64{"put_bytes_per_s": up, "get_bytes_per_s": down}
 	if min(up, down) < 4<<20 {
 		return c.warn("uploads may not keep up with producers: use a closer store, or check its load")

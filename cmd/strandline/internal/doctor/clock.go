@@ -5,12 +5,11 @@ import (
 )
 
 const (
-	// stepTolerance is how far the wall clock and the monotonic clock may part
-	// during a run: slewing stays far below, a step does not.
+	// stepTolerance is the allowed divergence of the wall clock from the monotonic clock during a
+	// run. Slewing stays far below it; a step does not.
 	stepTolerance = 250 * time.Millisecond
-	// bucketWarn and bucketFail bound how far the store's clock may be off. S3
-	// refuses requests from 15 minutes on; ages of unnamed objects are told by the
-	// store's clock.
+	// bucketWarn and bucketFail bound the skew of the store's clock. S3 rejects requests with 15
+	// minutes of skew, and the ages of orphaned objects come from the store's clock.
 	bucketWarn = 5 * time.Second
 	bucketFail = 5 * time.Minute
 )
@@ -33,7 +32,7 @@ func evaluateClock(at time.Time, steady, wall time.Duration, kept bool) Check {
 }
 
 // evaluateSkew compares the store's time of an object with this machine's before
-// and after it was written. The store tells whole seconds.
+// and after it was written. The store reports whole seconds.
 func evaluateSkew(before, stored, after time.Time) Check {
 	var off time.Duration
 	switch {
@@ -44,16 +43,16 @@ func evaluateSkew(before, stored, after time.Time) Check {
 	case stored.Add(time.Second).Before(before):
 		off = stored.Add(time.Second).Sub(before)
 	}
-	c := ok("bucket.clock", "the store's clock agrees with this machine's")
+	c := ok("bucket.clock", "the object store's clock agrees with this machine's")
 	c.Values = map[string]float64{"skew_s": off.Seconds()}
 	if off != 0 {
-		c.Found = "the store's clock is " + off.Abs().Round(100*time.Millisecond).String() + map[bool]string{true: " ahead", false: " behind"}[off > 0]
+		c.Found = "the object store's clock is " + off.Abs().Round(100*time.Millisecond).String() + map[bool]string{true: " ahead", false: " behind"}[off > 0]
 	}
 	switch {
 	case off.Abs() > bucketFail:
-		return c.fail("synchronize both clocks: this much skew distorts object ages and can cause rejected requests")
+		return c.fail("synchronize the clocks of this machine and the object store: this much skew distorts object ages and can cause rejected requests")
 	case off.Abs() > bucketWarn:
-		return c.warn("synchronize both clocks")
+		return c.warn("synchronize the clocks of this machine and the object store")
 	}
 	return c
 }

@@ -29,14 +29,14 @@ const (
 	cacheSubdir = "cache" // in the data directory, unless cache.dir names another
 
 	syncTime  = 5 * time.Second // at most, for each size
-	syncCount = 200             // and so many, unless the options say otherwise
+	syncCount = 200             // maximum writes of each size, unless Options.Syncs is set
 )
 
 // dataDir checks the data directory and its disk.
 func (e *checker) dataDir(ctx context.Context) []Check {
 	dir := path.Clean(e.c.DataDir)
 	if e.c.DataDir == "" || !path.IsAbs(dir) {
-		return []Check{skip("data_dir", "not set")} // the configuration's check says what to do
+		return []Check{skip("data_dir", "data_dir is not set")} // the config check reports the remedy
 	}
 	st, err := e.fs.Stat(dir)
 	switch {
@@ -52,7 +52,7 @@ func (e *checker) dataDir(ctx context.Context) []Check {
 	return append([]Check{e.contents(dir, st)}, e.disk(ctx, dir)...)
 }
 
-// existing is the closest directory above dir that exists.
+// existing returns the closest existing ancestor of dir.
 func (e *checker) existing(dir string) string {
 	for dir != "/" {
 		dir = path.Dir(dir)
@@ -63,7 +63,7 @@ func (e *checker) existing(dir string) string {
 	return dir
 }
 
-// contents checks what is in the data directory, without its lock.
+// contents checks the files in the data directory without locking it.
 func (e *checker) contents(dir string, st fs.FileInfo) Check {
 	entries, err := e.fs.ReadDir(dir)
 	if err != nil {
@@ -84,10 +84,10 @@ func (e *checker) contents(dir string, st fs.FileInfo) Check {
 		return c.fail("choose an empty data_dir: this one may belong to another program")
 	case e.c.Control != "": // see the cluster.node check
 	case gateway.IsMember(e.fs, dir):
-		return c.fail("set control to the cluster's database: this data directory belongs to a node of a cluster")
+		return c.fail("set the control setting to the cluster's PostgreSQL URL: this data directory belongs to a node of a cluster")
 	case !control && partitions > 0:
 		c.Found = fmt.Sprintf("%s has %d partition directories and no %s", dir, partitions, gateway.ControlFile)
-		return c.fail("run `strandline rebuild --in-place` to recreate it from the bucket and keep the local records; " +
+		return c.fail("run `strandline rebuild --in-place` to recreate this metadata database from the bucket and keep the local records; " +
 			"without a bucket, recover the file from this disk, not from a backup")
 	case !control:
 		c.Found = fmt.Sprintf("%s is empty, %s", dir, e.running)
@@ -119,7 +119,7 @@ func (e *checker) disk(ctx context.Context, dir string) []Check {
 	return append(checks, evaluateSyncs(small, large))
 }
 
-// cacheDisk checks that what the cache may take on disk is there.
+// cacheDisk checks that the disk has space for the configured cache.
 func (e *checker) cacheDisk(dataDir string) []Check {
 	want := e.c.CacheDiskBytes
 	if want == 0 {
@@ -144,7 +144,7 @@ func evaluateCacheDisk(free, want int64, shared bool) Check {
 	c.Values = map[string]float64{"free_bytes": float64(free), "wanted_bytes": float64(want)}
 	switch {
 	case want > free:
-		return c.warn("lower cache.disk_bytes, unless the cache already occupies the space: it cannot grow beyond the free space")
+		return c.warn("the cache does not fit in the free disk space: lower cache.disk_bytes, unless the cache's existing files account for the difference")
 	case shared && free-want < lowSpace:
 		return c.warn("the cache may leave the data directory less than %s: lower cache.disk_bytes, or put cache.dir on another disk", human.FormatSize(lowSpace))
 	}
@@ -156,7 +156,7 @@ func evaluateFileSystem(name string) Check {
 	c := ok("disk.filesystem", "%s", name)
 	switch name {
 	case "":
-		return skip("disk.filesystem", "the type is unknown on this platform")
+		return skip("disk.filesystem", "the file system type cannot be determined on this platform")
 	case "nfs", "smb", "cifs", "9p", "ceph", "afs":
 		return c.warn("use a local disk: on a network file system, locks and fsync depend on the server, and an outage stops every partition")
 	case "tmpfs", "ramfs":
@@ -182,7 +182,7 @@ func evaluateSpace(free, total int64) Check {
 }
 
 func evaluateInodes(free uint64) Check {
-	c := ok("disk.inodes", "%d free", free)
+	c := ok("disk.inodes", "%d free inodes", free)
 	c.Values = map[string]float64{"free": float64(free)}
 	if free < lowInodes {
 		return c.warn("a segment takes four files: use larger segments (segment.bytes), or a file system with more inodes")
@@ -190,8 +190,7 @@ func evaluateInodes(free uint64) Check {
 	return c
 }
 
-// syncs measures appends of 4 KiB and of 64 KiB, each followed by fdatasync, as
-// an acknowledged batch is.
+// syncs times appends of 4 KiB and 64 KiB, each followed by fdatasync like an acknowledged batch.
 func (e *checker) syncs(ctx context.Context, dir string) (small, large []time.Duration, err error) {
 	e.removeProbes(dir)
 	name := path.Join(dir, probePrefix+rand.Text())
@@ -213,15 +212,15 @@ func (e *checker) syncs(ctx context.Context, dir string) (small, large []time.Du
 	return small, large, err
 }
 
-// removeProbes removes what a doctor that was killed has left.
+// removeProbes removes test files left by a doctor run that was killed.
 func (e *checker) removeProbes(dir string) {
 	entries, err := e.fs.ReadDir(dir)
 	if err != nil {
-		return // what follows will say so
+		return // creating the test file reports the error
 	}
 	for _, d := range entries {
 		if strings.HasPrefix(d.Name(), probePrefix) {
-			_ = e.fs.Remove(path.Join(dir, d.Name())) // a running one may remove it first
+			_ = e.fs.Remove(path.Join(dir, d.Name())) // a concurrent run may remove it first
 		}
 	}
 }
@@ -270,14 +269,14 @@ func evaluateSyncs(small, large []time.Duration) Check {
 		return c.warn("fsync is implausibly fast: check for a volatile write cache, which can lose acknowledged records in a power failure")
 	case l99 > 100*time.Millisecond:
 		return c.warn("use a faster or dedicated disk: with strandline.ack=fsync, producers wait this long; " +
-			"strandline.ack=interval avoids the wait but may lose the last second")
+			"strandline.ack=interval avoids the wait, but a power failure may lose the last second of records")
 	case l99 > 20*time.Millisecond:
-		return c.warn("with strandline.ack=fsync, this adds to produce latency: consider a faster disk")
+		return c.warn("with strandline.ack=fsync, this fsync time adds to produce latency: consider a faster disk")
 	}
 	return c
 }
 
-// quantile is the value that q percent of all are not above.
+// quantile returns the q-th percentile of all.
 func quantile(all []time.Duration, q int) time.Duration {
 	if len(all) == 0 {
 		return 0
@@ -288,7 +287,7 @@ func quantile(all []time.Duration, q int) time.Duration {
 
 func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// round keeps the digits that mean something.
+// round rounds a duration for display.
 func round(d time.Duration) time.Duration {
 	if d < time.Millisecond {
 		return d.Round(time.Microsecond)

@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/kafka"
 )
 
-// lookUpTime limits a DNS lookup or an admin request.
-const lookUpTime = 3 * time.Second
+// lookupTimeout limits a DNS lookup or an admin request.
+const lookupTimeout = 3 * time.Second
 
 // listeners checks the addresses of the node.
 func (e *checker) listeners(ctx context.Context) []Check {
@@ -43,7 +43,7 @@ func (e *checker) node(ctx context.Context) *client.Cluster {
 	if strings.HasSuffix(e.c.Admin.Listen, ":0") {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookUpTime)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	c, err := client.New(e.c.Admin.Listen, nil).Cluster(ctx)
 	if err != nil || c.ClusterID == "" {
@@ -52,7 +52,7 @@ func (e *checker) node(ctx context.Context) *client.Cluster {
 	return &c
 }
 
-// port tries whether a node could listen there.
+// port checks whether a node could listen on address.
 func (e *checker) port(ctx context.Context, name, address string, node *client.Cluster) Check {
 	l, err := e.listen(ctx, "tcp", address)
 	if err == nil {
@@ -65,19 +65,19 @@ func (e *checker) port(ctx context.Context, name, address string, node *client.C
 		c.Found = address + " is used by the running node, version " + node.Version
 		return c
 	case errors.Is(err, syscall.EADDRINUSE) && node != nil:
-		return c.fail("a node with another data directory runs here (cluster %s): stop it, or change %s", node.ClusterID, name)
+		return c.fail("a node with another data directory is using this address (cluster %s): stop it, or change %s", node.ClusterID, name)
 	case errors.Is(err, syscall.EADDRINUSE) && e.running.held:
 		c.Found = address + " is used by a process, probably the running node"
 		return c
 	case errors.Is(err, syscall.EADDRINUSE):
 		return c.fail("stop the process that uses the port (see ss -ltnp), or change %s", name)
 	case errors.Is(err, os.ErrPermission):
-		return c.fail("ports below 1024 need a privilege: choose another, or give the program CAP_NET_BIND_SERVICE")
+		return c.fail("ports below 1024 are privileged: choose another port, or give the program CAP_NET_BIND_SERVICE")
 	}
-	return c.fail("give %s an address of this machine", name)
+	return c.fail("set %s to an address of this machine", name)
 }
 
-// renewBefore is how long a certificate should be good for.
+// renewBefore is the remaining validity below which a certificate causes a warning.
 const renewBefore = 14 * 24 * time.Hour
 
 // certificate checks a listener's TLS files.
@@ -89,20 +89,20 @@ func certificate(name string, files kafka.Certificate, now time.Time) Check {
 	c := ok(name, "%s expires on %s", files.CertFile, expires.Format(time.DateOnly))
 	switch {
 	case now.After(expires):
-		return c.fail("renew the certificate: clients reject it; the node reloads it automatically")
+		return c.fail("renew the certificate: it has expired, so clients reject it; the node loads the new files automatically")
 	case now.Add(renewBefore).After(expires):
-		return c.warn("renew it soon; the node reloads it automatically")
+		return c.warn("renew the certificate soon; the node loads the new files automatically")
 	}
 	return c
 }
 
 // advertised resolves the host of an advertised address.
 func (e *checker) advertised(ctx context.Context, name, address string) Check {
-	ctx, cancel := context.WithTimeout(ctx, lookUpTime)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
-		return skip(name, "%v", err) // the configuration's check says what is wrong
+		return skip(name, "%v", err) // the config check reports the error
 	}
 	addrs, err := e.lookupHost(ctx, host)
 	c := ok(name, "%s resolves to %v", host, addrs)

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// memoryLimit is the tightest limit on this process's memory, in bytes, and
-// where it comes from; 0 if none is known.
+// memoryLimit returns the lowest limit on this process's memory in bytes, or 0 if none is known,
+// and the limit's source.
 func memoryLimit() (limit int64, what string) {
-	meminfo, _ := os.ReadFile("/proc/meminfo") // without it, the control groups may still tell
-	limit, what = parseMemTotal(string(meminfo)), "of this machine"
+	meminfo, _ := os.ReadFile("/proc/meminfo") // a cgroup may still provide a limit
+	limit, what = parseMemTotal(string(meminfo)), "this machine's RAM"
 	groups, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return limit, what
@@ -22,7 +22,7 @@ func memoryLimit() (limit int64, what string) {
 			continue
 		}
 		if n := parseLimit(string(raw)); n > 0 && (limit == 0 || n < limit) {
-			limit, what = n, "of the control group"
+			limit, what = n, "cgroup limit"
 		}
 	}
 	return limit, what
@@ -41,8 +41,8 @@ func parseMemTotal(meminfo string) int64 {
 	return 0
 }
 
-// parseLimit reads a limit of a control group: a number, or "max". Version 1 has
-// a number near 2^63 instead of that.
+// parseLimit parses a cgroup memory limit. It returns 0 for no limit, which is "max" in version 2
+// and a number near 2^63 in version 1.
 func parseLimit(s string) int64 {
 	n, err := strconv.ParseInt(strings.TrimSpace(s), 10, 64)
 	if err != nil || n >= 1<<60 {
@@ -51,8 +51,7 @@ func parseLimit(s string) int64 {
 	return n
 }
 
-// limitFiles are the files that may hold a limit: those of the group that
-// /proc/self/cgroup names and of the groups above it.
+// limitFiles returns the limit files of the cgroup in /proc/self/cgroup and of its ancestors.
 func limitFiles(groups string) []string {
 	var out []string
 	for line := range strings.SplitSeq(groups, "\n") {
