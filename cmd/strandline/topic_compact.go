@@ -59,7 +59,9 @@ standard error. If a partition fails, the others are still compacted.`,
 						pass.SegmentsReplaced, humanBytes(pass.BytesBefore), pass.SegmentsWritten, humanBytes(pass.BytesAfter))
 					fmt.Fprint(c.OutOrStdout(), unexaminedText(pass, "they are in the active segment or newer than min.compaction.lag.ms"))
 				}
-				passes = append(passes, pass)
+				if passes = append(passes, pass); c.Context().Err() != nil {
+					break
+				}
 			}
 			stop()
 			if a.json {

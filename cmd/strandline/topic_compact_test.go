@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -98,5 +100,28 @@ func TestCompactionProgress(t *testing.T) {
 		if got := compactionProgress(client.PartitionCompaction{State: state, BytesRead: 2 << 10}); got != want {
 			t.Errorf("%s: got %q, want %q", state, got, want)
 		}
+	}
+}
+
+func TestTopicCompactStopsWhenInterrupted(t *testing.T) {
+	t.Parallel()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			interrupt()
+			_, _ = io.Copy(io.Discard, r.Body) // the server notices a disconnect only after the body
+			<-r.Context().Done()
+			return
+		}
+		_ = json.NewEncoder(w).Encode(client.TopicDetail{Detail: []client.Partition{{Index: 0}, {Index: 1}}})
+	}))
+	defer server.Close()
+	cmd := root()
+	cmd.SetArgs([]string{"topic", "compact", "c", "--admin", server.Listener.Addr().String()})
+	cmd.SetErr(io.Discard)
+	err := cmd.ExecuteContext(ctx)
+	if !errors.Is(err, context.Canceled) || strings.Contains(err.Error(), "partitions/1") || strings.Contains(err.Error(), "--admin") {
+		t.Fatalf("want one error without a hint about the address, got: %v", err)
 	}
 }

@@ -52,7 +52,7 @@ func FormatSize(n int64) string {
 		return fmt.Sprintf("%d B", n)
 	}
 	v, i := float64(n)/1024, 0
-	for v >= 1024 && i < len(units)-1 {
+	for v >= 1023.95 && i < len(units)-1 { // larger values round to 1024.0
 		v, i = v/1024, i+1
 	}
 	return fmt.Sprintf("%.1f %ciB", v, units[i])

@@ -156,6 +156,9 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return fmt.Errorf("admin API: %w (set %s to the CA certificate)", err, CAFileVariable)
 	}
+	if err != nil && ctx.Err() != nil { // the caller gave up, so the address may well be right
+		return fmt.Errorf("admin API: %w", err)
+	}
 	if err != nil {
 		return fmt.Errorf("admin API: %w (is it running? set the node's address with --admin or STRANDLINE_ADMIN)", err)
 	}
