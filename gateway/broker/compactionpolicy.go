@@ -21,13 +21,13 @@ const (
 
 func compactionPolicySettings() []TopicSetting {
 	return []TopicSetting{
-		policyName(compactionModule, "Policy that decides which records survive compaction, by name, NAME@VERSION or digest. The digest is stored. Empty: the survivor of each key is kept.",
+		policyName(compactionModule, "Policy that decides which records survive compaction, by name, NAME@VERSION or digest. The digest is stored. If empty, the latest record of each key is kept.",
 			func(c *partition.Config, v string) { c.Compaction.Policy.Module = v }),
-		policyConfig(compactionConfig, "Settings of strandline.compaction.policy. They carry over to another version of the same policy only.",
+		policyConfig(compactionConfig, "Settings of strandline.compaction.policy. They are kept when another version of that policy is activated, and cleared for a different policy.",
 			func(c *partition.Config, v string) { c.Compaction.Policy.Settings = cmp.Or(v, "{}") }),
 		policyName(compactionShadow, "Compaction policy that runs in every pass without effect. strandline policy status counts the records that it decides differently.",
 			func(c *partition.Config, v string) { c.Compaction.Shadow.Module = v }),
-		policyConfig(compactionShadow+".config", "Settings of strandline.compaction.policy.shadow. Empty: those of strandline.compaction.policy.",
+		policyConfig(compactionShadow+".config", "Settings of strandline.compaction.policy.shadow. If empty, the settings of strandline.compaction.policy apply.",
 			func(c *partition.Config, v string) { c.Compaction.Shadow.Settings = v }),
 		integer(compactionModule+".max.percent", "", TypeInt, "90", 0, 100,
 			"Largest share of a partition's live values that a compaction policy may drop at once. Above it, the pass fails. Superseded records and tombstones do not count.",
@@ -36,7 +36,7 @@ func compactionPolicySettings() []TopicSetting {
 			"Longest time between two passes with a compaction policy, so that time-based rules also apply to idle partitions. 0: no limit.",
 			func(c *partition.Config, n int64) { c.Compaction.PolicyInterval = millis(n) }),
 		integer(compactionModule+".probation.ms", "", TypeLong, "900000", 0, math.MaxInt64,
-			"Time after a change of the compaction policy, a restart or a leader change during which a background pass that would drop a live value is only journaled. strandline topic compact is not delayed.",
+			"Length of the trial period after a change of the compaction policy, a restart or a leader change. In this period, a background pass in which the policy would drop a live value removes nothing and is only recorded in the policy journal. strandline topic compact is not delayed.",
 			func(c *partition.Config, n int64) { c.Compaction.Probation = millis(n) }),
 	}
 }

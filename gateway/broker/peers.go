@@ -48,7 +48,7 @@ func (u *catalogUpdater) readNodes(ctx context.Context) error {
 	}
 	for _, n := range nodes {
 		if n.ID == u.o.Node.ID && n.Epoch != u.o.Session.Epoch {
-			u.guard.fence(tiers.E(tiers.StaleFence, "read nodes", "control plane", "node %d was started again with session %d; this process has session %d", n.ID, n.Epoch, u.o.Session.Epoch))
+			u.guard.fence(tiers.E(tiers.StaleFence, "read nodes", "control plane", "another process has started with node ID %d (session %d) and replaced this one (session %d)", n.ID, n.Epoch, u.o.Session.Epoch))
 			return u.guard.lost("read nodes", "control plane")
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // Fetch: v4-18.
 //
 // Only for consumers: a replica id is rejected with CLUSTER_AUTHORIZATION_FAILED
-// (31). Nodes have listeners of their own, where peers_fetch.go answers.
+// (31). peers_fetch.go serves replica fetches on the inter-node listener.
 //
 //   - v4: isolation level, last stable offset, aborted transactions. Older
 //     versions carry record formats that are not kept here.
@@ -68,7 +68,7 @@ func fromReplica(req *kmsg.FetchRequest) bool {
 	return req.ReplicaID >= 0 || req.Version >= 15 && req.ReplicaState.ID >= 0
 }
 
-// rejectFetch answers all with a code: at the top where there is such a place.
+// rejectFetch fails the whole request, with a top-level error code if the version has one.
 func rejectFetch(version int16, parts []wanted, code int16) response {
 	a := &fetchResponse{version: version, code: code}
 	if version < 7 {
@@ -125,7 +125,7 @@ func (s *Server) nameOf(name string, id tiers.TopicID) string {
 	return t.Name
 }
 
-// locate finds the log of a partition, or says why there is none. An id that no
+// locate finds the log of a partition, or the error code if there is none. An id that no
 // topic has is INCONSISTENT_TOPIC_ID if the session knew it by a name that now
 // belongs to another topic, else UNKNOWN_TOPIC_ID.
 func (s *Server) locate(w wanted) (recordLog, int16) {

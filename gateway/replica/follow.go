@@ -25,16 +25,16 @@ type Options struct {
 	// MaxBytes is the limit per partition and response, like replica.fetch.max.bytes. Zero means
 	// 1 MiB.
 	MaxBytes int
-	// Wait is how long a leader may wait for something new; 0: 500 ms, as
-	// replica.fetch.wait.max.ms.
+	// Wait is how long a leader may wait for new data, like replica.fetch.wait.max.ms. Zero means
+	// 500 ms.
 	Wait time.Duration
 }
 
 const (
-	scanEvery  = 20 * time.Millisecond // minimum interval between scans of the partitions
-	firstRest  = 50 * time.Millisecond // of a partition or a leader that failed
-	lastRest   = time.Second
-	applyAtOne = 16 // partitions that apply responses concurrently
+	scanEvery        = 20 * time.Millisecond // minimum interval between scans of the partitions
+	minBackoff       = 50 * time.Millisecond // after a partition or a leader fails
+	maxBackoff       = time.Second
+	applyConcurrency = 16 // partitions that apply responses concurrently
 )
 
 // Replicas runs a node's replica fetchers until Close.
@@ -90,7 +90,8 @@ func (r *Replicas) refresh() {
 	}
 }
 
-// assign interrupts the fetches that wait without a new partition, whose producers would wait too.
+// assign updates the partitions of each fetcher. It interrupts a waiting fetch that lacks a new
+// partition, because the producers of that partition would wait too.
 func (r *Replicas) assign(following map[tiers.NodeID][]*partition.Owner) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -122,47 +123,47 @@ func (r *Replicas) assigned(leader tiers.NodeID) *assignment {
 	return a
 }
 
-// fetcher asks one leader.
+// fetcher fetches from one leader.
 type fetcher struct {
 	*Replicas
 	assignment *assignment
 	leader     tiers.NodeID
 	wire       Leader
-	rests      map[tiers.PartitionID]rest
-	turn       int // of the partition that is asked for first
+	backoffs   map[tiers.PartitionID]backoff
+	turn       int // selects the first partition of a request
 }
 
-// rest is a partition's backoff after consecutive failures.
-type rest struct {
+// backoff is a partition's backoff after consecutive failures.
+type backoff struct {
 	failures int
 	until    time.Time
 }
 
-func (r rest) next(now time.Time) rest {
-	d := lastRest
+func (r backoff) next(now time.Time) backoff {
+	d := maxBackoff
 	if r.failures < 8 {
-		d = min(firstRest<<r.failures, lastRest)
+		d = min(minBackoff<<r.failures, maxBackoff)
 	}
-	return rest{r.failures + 1, now.Add(d)}
+	return backoff{r.failures + 1, now.Add(d)}
 }
 
-// fetchFrom asks a leader until nothing of it is followed any more.
+// fetchFrom fetches from a leader until this node follows none of its partitions.
 func (r *Replicas) fetchFrom(leader tiers.NodeID) {
-	f := &fetcher{Replicas: r, leader: leader, rests: map[tiers.PartitionID]rest{}}
-	defer f.hangUp()
-	var pause rest
+	f := &fetcher{Replicas: r, leader: leader, backoffs: map[tiers.PartitionID]backoff{}}
+	defer f.disconnect()
+	var pause backoff
 	for a := r.assigned(leader); a != nil; a = r.assigned(leader) {
 		if a != f.assignment {
-			f.hangUp()
+			f.disconnect()
 			f.assignment = a
-			clear(f.rests)
+			clear(f.backoffs)
 		}
 		err := f.round(a.owners)
 		if err == nil || a.life.Err() != nil {
-			pause = rest{}
+			pause = backoff{}
 			continue
 		}
-		f.hangUp()
+		f.disconnect()
 		if pause.failures == 0 {
 			r.o.Log.Warn("replica fetch failed and will be retried", "leader", leader, "partitions", len(a.owners), "err", err)
 		}
@@ -180,9 +181,9 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-func (f *fetcher) hangUp() {
+func (f *fetcher) disconnect() {
 	if f.wire != nil {
-		_ = f.wire.Close() // it is of no use any more
+		_ = f.wire.Close() // the connection is discarded either way
 		f.wire = nil
 	}
 }
@@ -190,20 +191,20 @@ func (f *fetcher) hangUp() {
 // round fetches once for all partitions that are not backing off.
 func (f *fetcher) round(owners []*partition.Owner) error {
 	now, wait := time.Now(), f.o.Wait
-	asked, fs := make([]*partition.Owner, 0, len(owners)), make([]Fetch, 0, len(owners))
-	first := f.turn % len(owners) // an answer has room for some of them only
+	requested, fs := make([]*partition.Owner, 0, len(owners)), make([]Fetch, 0, len(owners))
+	first := f.turn % len(owners) // a response may not have space for all partitions
 	for _, o := range slices.Concat(owners[first:], owners[:first]) {
 		id := o.Identity().ID
-		if f.rests[id].until.After(now) {
-			wait = min(wait, f.rests[id].until.Sub(now)+time.Millisecond)
+		if f.backoffs[id].until.After(now) {
+			wait = min(wait, f.backoffs[id].until.Sub(now)+time.Millisecond)
 			continue
 		}
 		if at, err := o.Position(); err == nil {
-			asked, fs = append(asked, o), append(fs, Fetch{id, at, f.o.MaxBytes})
+			requested, fs = append(requested, o), append(fs, Fetch{id, at, f.o.MaxBytes})
 		}
 	}
 	if len(fs) == 0 {
-		sleep(f.life, firstRest)
+		sleep(f.life, minBackoff)
 		return nil
 	}
 	if err := f.connect(); err != nil {
@@ -211,11 +212,11 @@ func (f *fetcher) round(owners []*partition.Owner) error {
 	}
 	ctx, cancel := context.WithTimeout(f.assignment.life, f.o.Wait+10*time.Second)
 	defer cancel()
-	answers, err := f.wire.Fetch(ctx, fs, wait)
+	responses, err := f.wire.Fetch(ctx, fs, wait)
 	if err != nil {
 		return err
 	}
-	f.apply(asked, fs, answers)
+	f.apply(requested, fs, responses)
 	return nil
 }
 
@@ -230,42 +231,42 @@ func (f *fetcher) connect() error {
 			return err
 		}
 	}
-	return tiers.E(tiers.NotLeader, "follow", "", "unknown node %d", f.leader)
+	return tiers.E(tiers.NotLeader, "follow", "", "the leader, node %d, is not a known node of the cluster", f.leader)
 }
 
-// apply gives the answers to the owners, several at a time.
-func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, answers []Answer) {
+// apply passes the responses to the owners, several at a time.
+func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, responses []Answer) {
 	errs := make([]error, len(owners))
 	var g errgroup.Group
-	g.SetLimit(applyAtOne)
+	g.SetLimit(applyConcurrency)
 	for i, o := range owners {
-		if !answers[i].News(fs[i]) {
+		if !responses[i].News(fs[i]) {
 			continue
 		}
 		g.Go(func() error {
-			errs[i] = take(f.life, o, fs[i], answers[i])
+			errs[i] = applyResponse(f.life, o, fs[i], responses[i])
 			return nil
 		})
 	}
 	_ = g.Wait() // the errors are in errs
 	stale := false
 	for i, err := range errs {
-		if len(answers[i].Records) > 0 {
+		if len(responses[i].Records) > 0 {
 			f.turn++
 		}
 		id := fs[i].Partition
 		switch kind := tiers.KindOf(err); {
 		case err == nil:
-			delete(f.rests, id)
+			delete(f.backoffs, id)
 			continue
-		case kind == tiers.StaleFence || kind == tiers.HistoryChanged: // it has moved on meanwhile
+		case kind == tiers.StaleFence || kind == tiers.HistoryChanged: // the replica's position changed meanwhile
 			continue
 		case kind == tiers.FencedLeaderEpoch || kind == tiers.NotLeader || kind == tiers.UnknownLeaderEpoch || kind == tiers.Closed:
 			stale = true
-		case f.rests[id].failures == 0:
+		case f.backoffs[id].failures == 0:
 			f.o.Log.Warn("failed to replicate partition; retrying", "partition", owners[i].Identity().Name.String(), "leader", f.leader, "err", err)
 		}
-		f.rests[id] = f.rests[id].next(time.Now())
+		f.backoffs[id] = f.backoffs[id].next(time.Now())
 	}
 	if stale && f.o.Broker.Cluster() == nil { // a cluster member is notified of new leaders
 		if err := f.o.Broker.Refresh(f.life); err != nil && !errors.Is(err, context.Canceled) {
@@ -274,8 +275,8 @@ func (f *fetcher) apply(owners []*partition.Owner, fs []Fetch, answers []Answer)
 	}
 }
 
-// take has an owner take an answer over.
-func take(ctx context.Context, o *partition.Owner, f Fetch, a Answer) error {
+// applyResponse passes one response to its owner.
+func applyResponse(ctx context.Context, o *partition.Owner, f Fetch, a Answer) error {
 	switch {
 	case a.Beyond != nil:
 		_, err := o.Restart(ctx, f.At, *a.Beyond)

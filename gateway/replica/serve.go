@@ -24,11 +24,11 @@ type Fetch struct {
 // Answer is the leader's response to a Fetch.
 type Answer struct {
 	partition.Followed
-	Beyond *partition.Beyond // not nil: the position is not on the leader's disk
+	Beyond *partition.Beyond // if not nil, the follower must reset its log
 	Err    error             // any other failure
 }
 
-// empty reports whether the replica learns nothing from it but watermarks.
+// empty reports whether the response holds only watermarks.
 func (a Answer) empty() bool {
 	return a.Err == nil && a.Beyond == nil && a.Diverging == nil && len(a.Records) == 0
 }
@@ -38,7 +38,7 @@ func (a Answer) News(f Fetch) bool {
 	return !a.empty() || a.HighWatermark > f.At.HighWatermark || a.LogStart > f.At.LogStart
 }
 
-// size is what it takes of the bytes that were asked for.
+// size returns the bytes that count against the request's limit.
 func (a Answer) size() int {
 	if a.Beyond != nil {
 		return len(a.Beyond.Producers)
@@ -79,7 +79,7 @@ func Serve(ctx context.Context, b *broker.Broker, r Request) []Answer {
 	}
 	news := make(chan struct{}, 1)
 	for _, o := range s.owners {
-		defer o.Subscribe(news)() // there is one for each, or it would have been answered
+		defer o.Subscribe(news)() // no owner is nil, or sweep would have reported its error
 	}
 	over := time.NewTimer(r.Wait)
 	defer over.Stop()
@@ -95,22 +95,22 @@ func Serve(ctx context.Context, b *broker.Broker, r Request) []Answer {
 	return s.out
 }
 
-// serving is a Request on its way.
+// serving is a Request in progress.
 type serving struct {
 	Request
 	owners []*partition.Owner
 	out    []Answer
-	seen   []*partition.View // when it was answered last
+	seen   []*partition.View // the View from which each response was built
 }
 
-// sweep answers for all partitions that have changed, and reports whether a replica
-// should hear of it now.
+// sweep updates the responses of the partitions that have changed, and reports whether any of them
+// must be sent now.
 func (s *serving) sweep() (something bool) {
 	left := s.MaxBytes
 	for i, o := range s.owners {
 		if o != nil && o.View() != s.seen[i] {
 			s.seen[i] = o.View()
-			s.out[i] = s.answer(o, s.Fetches[i], left, !something)
+			s.out[i] = s.respond(o, s.Fetches[i], left, !something)
 		}
 		left = max(left-s.out[i].size(), 0)
 		something = something || !s.out[i].empty()
@@ -118,7 +118,7 @@ func (s *serving) sweep() (something bool) {
 	return something
 }
 
-func (r Request) answer(o *partition.Owner, f Fetch, left int, minOne bool) Answer {
+func (r Request) respond(o *partition.Owner, f Fetch, left int, minOne bool) Answer {
 	res, err := o.ReadReplica(partition.ReplicaRequest{
 		Member: r.From, From: f.At.Next, CurrentEpoch: f.At.Epoch, FetchedEpoch: f.At.FetchedEpoch, MaxBytes: min(f.MaxBytes, left), MinOne: minOne,
 		Erasure: f.At.Erasure, Alloc: r.Alloc,
@@ -127,7 +127,7 @@ func (r Request) answer(o *partition.Owner, f Fetch, left int, minOne bool) Answ
 		if a := (Answer{Beyond: res.Beyond, Err: err}); minOne || a.size() <= left {
 			return a
 		}
-		return f.NothingNew() // it asks again
+		return f.NothingNew() // the follower repeats the fetch
 	}
 	return Answer{Followed: partition.Followed{
 		Records: res.Records, Diverging: res.Diverging, HighWatermark: res.View.HighWatermark, LogStart: res.View.LogStart,

@@ -32,7 +32,7 @@ func apart(t *testing.T, partitions int32, l asked) (leader *node, owners []*par
 	c.eventually("node 2 follows", func() bool { owners = c.nodes[2].Following()[1]; return len(owners) > 1 })
 	c.nodes[2].replicas.Close()
 	r := &Replicas{o: Options{Broker: c.nodes[2].Broker, MaxBytes: 1 << 20, Log: hclog.NewNullLogger()}, life: t.Context()}
-	return c.nodes[1], owners, &fetcher{Replicas: r, leader: 1, wire: l, assignment: &assignment{owners: owners, life: t.Context()}, rests: map[tiers.PartitionID]rest{}}
+	return c.nodes[1], owners, &fetcher{Replicas: r, leader: 1, wire: l, assignment: &assignment{owners: owners, life: t.Context()}, backoffs: map[tiers.PartitionID]backoff{}}
 }
 
 // T4: a partition that cannot follow is not asked for again and again.

@@ -19,7 +19,7 @@ type Position struct {
 	Leader       tiers.NodeID
 	Epoch        tiers.LeaderEpoch // current leader epoch
 	Next         tiers.Offset      // log end offset; NoOffset requests a starting point
-	FetchedEpoch tiers.LeaderEpoch // of its record before Next; NoEpoch if there is none
+	FetchedEpoch tiers.LeaderEpoch // of the record before Next; NoEpoch if there is none
 	// The leader's offsets as last received. An empty response with the same values need not be
 	// applied.
 	HighWatermark, LogStart tiers.Offset
@@ -63,28 +63,28 @@ type Followed struct {
 // Follow applies a fetch response and returns the new position. StaleFence means that the
 // position changed since the request: fetch again. Conflict means that the response allows no
 // progress (T4).
-func (o *Owner) Follow(ctx context.Context, asked Position, f Followed) (Position, error) {
-	headers, err := checkFollowed(f, asked, o.place)
+func (o *Owner) Follow(ctx context.Context, sent Position, f Followed) (Position, error) {
+	headers, err := checkFollowed(f, sent, o.place)
 	if err != nil {
-		return asked, err
+		return sent, err
 	}
 	var failed error
-	if err := o.do(ctx, "follow", func(s *state) { failed = s.onFollow(asked, f, headers) }); err != nil {
-		return asked, err
+	if err := o.do(ctx, "follow", func(s *state) { failed = s.onFollow(sent, f, headers) }); err != nil {
+		return sent, err
 	}
 	if failed != nil {
-		return asked, failed
+		return sent, failed
 	}
 	return o.Position()
 }
 
 // checkFollowed verifies each batch's checksum to detect corruption in transit.
-func checkFollowed(f Followed, asked Position, place string) ([]batch.Header, error) {
+func checkFollowed(f Followed, sent Position, place string) ([]batch.Header, error) {
 	var hs []batch.Header
-	next := asked.Next
+	next := sent.Next
 	if len(f.Records) >= batch.HeaderSize {
 		if h, err := batch.Parse(f.Records); err == nil && h.BaseOffset < min(next, f.LogStart) && next <= h.Last() {
-			next = h.BaseOffset // the leader's log starts inside of it
+			next = h.BaseOffset // the leader's log starts inside this batch
 		}
 	}
 	for left := f.Records; len(left) > 0; {
@@ -94,31 +94,31 @@ func checkFollowed(f Followed, asked Position, place string) ([]batch.Header, er
 			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the leader's response has an incomplete batch at byte %d: %w", len(f.Records)-len(left), err)
 		case !batch.VerifyCRC(left[:h.Size()]):
 			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the batch at offset %d has a wrong checksum", h.BaseOffset)
-		case h.BaseOffset < next || h.LeaderEpoch > asked.Epoch:
-			return nil, tiers.E(tiers.Conflict, "follow", place, "received a batch of epoch %d at offset %d for a fetch in epoch %d from offset %d", h.LeaderEpoch, h.BaseOffset, asked.Epoch, next)
+		case h.BaseOffset < next || h.LeaderEpoch > sent.Epoch:
+			return nil, tiers.E(tiers.Conflict, "follow", place, "received a batch of epoch %d at offset %d for a fetch in epoch %d from offset %d", h.LeaderEpoch, h.BaseOffset, sent.Epoch, next)
 		}
 		hs, next, left = append(hs, h), h.Next(), left[h.Size():]
 	}
 	return hs, nil
 }
 
-func (s *state) onFollow(asked Position, f Followed, hs []batch.Header) error {
+func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 	const op = "follow"
 	if err := s.shut(); err != nil {
 		return err
 	}
-	if err := s.moved(op, asked); err != nil {
+	if err := s.moved(op, sent); err != nil {
 		return err
 	}
 	if f.Diverging != nil {
-		to, err := plan.Cut(s.local.Lineage().TruncateEnd(asked.Next), asked.Next, plan.Divergence(*f.Diverging))
+		to, err := plan.Cut(s.local.Lineage().TruncateEnd(sent.Next), sent.Next, plan.Divergence(*f.Diverging))
 		if err != nil {
 			return tiers.E(tiers.Other, op, s.place, "%w", err)
 		}
 		return s.onCut(to)
 	}
 	if len(hs) > 0 {
-		if first := hs[0].BaseOffset; first < asked.Next { // the leader's log starts inside of it
+		if first := hs[0].BaseOffset; first < sent.Next { // the leader's log starts inside this batch
 			if err := s.local.BeginAt(first); err != nil {
 				return s.diskFailed("begin", err)
 			}
@@ -177,13 +177,13 @@ func (s *state) fillCompacted(next batch.Header) error {
 	return s.local.Append(gap, []batch.Header{h})
 }
 
-// moved returns an error if the response to a fetch from asked is stale (T5). An equal log end is
+// moved returns an error if the response to a fetch from sent is stale (T5). An equal log end is
 // not enough, because the log may have been truncated in between.
-func (s *state) moved(op string, asked Position) error {
-	if asked.tokens == s.tokens() && (asked.Next == s.id.replicated(s.local.LogEnd()) || s.blank && asked.Next == tiers.NoOffset) {
+func (s *state) moved(op string, sent Position) error {
+	if sent.tokens == s.tokens() && (sent.Next == s.id.replicated(s.local.LogEnd()) || s.blank && sent.Next == tiers.NoOffset) {
 		return nil
 	}
-	return tiers.E(tiers.StaleFence, op, s.place, "the log is at %d in epoch %d, the response is for %d in epoch %d", s.local.LogEnd(), s.id.Epoch, asked.Next, asked.Epoch)
+	return tiers.E(tiers.StaleFence, op, s.place, "the replica log ends at offset %d in leader epoch %d, but the fetch response is for offset %d in epoch %d", s.local.LogEnd(), s.id.Epoch, sent.Next, sent.Epoch)
 }
 
 // onCut truncates a follower's log (T8). Committed records are truncated only after an unclean
@@ -238,7 +238,7 @@ func (b Beyond) Valid() bool {
 		(b.Epoch == tiers.NoEpoch || b.Epoch >= 0 && b.LocalLogStart <= b.EpochEnd && b.EpochEnd <= b.LogEnd)
 }
 
-// beyond is what v tells of its log.
+// beyond describes the log of v to a follower.
 func (v *View) beyond() *Beyond {
 	b := &Beyond{LogStart: v.LogStart, LocalLogStart: v.LocalLogStart, LogEnd: v.LogEnd, Epoch: tiers.NoEpoch, EpochEnd: tiers.NoOffset, Erasure: v.erasures.Finished}
 	if v.LocalLogStart > v.LogStart {
@@ -251,37 +251,37 @@ func (v *View) beyond() *Beyond {
 // the leader's end (T7). One that is behind restarts after the remote segment preceding the
 // leader's local log (KIP-405), or at the log start if the leader has everything locally. Nothing
 // is truncated until the new position is known.
-func (o *Owner) Restart(ctx context.Context, asked Position, b Beyond) (Position, error) {
-	start, err := o.startFor(ctx, asked, b)
+func (o *Owner) Restart(ctx context.Context, sent Position, b Beyond) (Position, error) {
+	start, err := o.startFor(ctx, sent, b)
 	if err != nil {
-		return asked, err
+		return sent, err
 	}
 	var failed error
-	if err := o.do(ctx, "reset replica log", func(s *state) { failed = s.onRestart(asked, b, start) }); err != nil {
-		return asked, err
+	if err := o.do(ctx, "reset replica log", func(s *state) { failed = s.onRestart(sent, b, start) }); err != nil {
+		return sent, err
 	}
 	if failed != nil {
-		return asked, failed
+		return sent, failed
 	}
 	return o.Position()
 }
 
-// startFor is where the log begins if it is to start again.
-func (o *Owner) startFor(ctx context.Context, asked Position, b Beyond) (local.Start, error) {
-	if !o.id.Seal.Sealed() && b.Epoch != tiers.NoEpoch && asked.Next < b.LocalLogStart {
+// startFor returns the initial state of the log after a reset.
+func (o *Owner) startFor(ctx context.Context, sent Position, b Beyond) (local.Start, error) {
+	if !o.id.Seal.Sealed() && b.Epoch != tiers.NoEpoch && sent.Next < b.LocalLogStart {
 		return o.startAfterRemote(ctx, b)
 	}
 	return local.Start{LogStart: b.LogStart, At: b.LogStart, Producers: b.Producers}, nil
 }
 
-// startAfterRemote is the state of a log that begins behind a remote segment: at the end
-// of what that has in common with the leader's log (B4).
+// startAfterRemote returns the state of a log that begins after a remote segment, at the end of the
+// offsets that the segment shares with the leader's log (B4).
 func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, error) {
 	later := func(format string, args ...any) (local.Start, error) {
-		return local.Start{}, tiers.E(tiers.RemoteUnavailable, "reset replica log", o.place, "nothing was changed: "+format, args...)
+		return local.Start{}, tiers.E(tiers.RemoteUnavailable, "reset replica log", o.place, "the local log is unchanged: "+format, args...)
 	}
 	if o.deps.Cache == nil {
-		return later("the leader's log below %d is in a bucket and this node was started without one: set bucket", b.LocalLogStart)
+		return later("the leader's log below offset %d is in a bucket, but this node has no bucket configured: start it with --bucket", b.LocalLogStart)
 	}
 	rows, err := o.deps.Registry.Segments(ctx, o.id.ID, o.id.Gen)
 	if err != nil {
@@ -299,7 +299,7 @@ func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, er
 	if err != nil {
 		return later("metadata object of segment [%d,%d): %w", seg.Base, seg.End, err)
 	}
-	v := o.View() // what this node has may be the last of what the bucket has lost
+	v := o.View() // this node may have the last copy of records that the bucket has lost
 	if at, ok := v.onlyCopy(x, meta.Lineage, b.LogStart); ok {
 		return later("the local log has offset %d, which the leader and the bucket have lost: run `strandline verify` on the leader", at)
 	}
@@ -310,12 +310,12 @@ func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, er
 	return localStart(plan.ResumeInEpoch(seg, meta.Lineage, b.LogStart, b.Epoch, b.EpochEnd), seg, meta), nil
 }
 
-func (s *state) onRestart(asked Position, b Beyond, start local.Start) error {
+func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 	const op = "reset replica log"
 	if err := s.shut(); err != nil {
 		return err
 	}
-	if err := s.moved(op, asked); err != nil {
+	if err := s.moved(op, sent); err != nil {
 		return err
 	}
 	end, reason := s.local.LogEnd(), "reset the replica log to the leader's offset range"
@@ -325,12 +325,12 @@ func (s *state) onRestart(asked Position, b Beyond, start local.Start) error {
 	case s.blank:
 	case s.id.missedErasure(s.id.Node, s.cleaner.erasures.Committed, b.Erasure):
 		reason = "discarded the replica log, because it may hold keys that compaction has deleted; copying the leader's log again"
-	case asked.Erasure != s.cleaner.erasures.Committed:
-		return tiers.E(tiers.StaleFence, op, s.place, "the log was compacted after the fetch request")
+	case sent.Erasure != s.cleaner.erasures.Committed:
+		return tiers.E(tiers.StaleFence, op, s.place, "the fetch response is outdated, because compaction changed the replica log after the request")
 	case end > b.LogEnd:
 		return s.onCut(b.LogEnd)
 	case end >= b.LocalLogStart:
-		return tiers.E(tiers.Conflict, op, s.place, "the leader's log [%d,%d) contains offset %d, but the leader rejected the fetch", b.LocalLogStart, b.LogEnd, end)
+		return tiers.E(tiers.Conflict, op, s.place, "the leader rejected a replica fetch although its log, offsets [%d,%d), contains the requested offset %d", b.LocalLogStart, b.LogEnd, end)
 	}
 	if !s.blank {
 		s.log.Warn(reason, "old_log_end", end, "log_end", start.At, "log_start", start.LogStart)
@@ -341,7 +341,7 @@ func (s *state) onRestart(asked Position, b Beyond, start local.Start) error {
 	s.incarnation++
 	s.blank = false
 	s.history = newHistory(s.newID())
-	s.committed, s.leaderHighWatermark = start.At, start.At // the bucket has only what is committed
+	s.committed, s.leaderHighWatermark = start.At, start.At // the bucket has only committed records
 	s.reloader.stale = true
 	if copied := (erasureState{erasureNumbers: erasureNumbers{b.Erasure, b.Erasure}}); copied != s.cleaner.erasures {
 		return s.storeErasures(copied)

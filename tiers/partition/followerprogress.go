@@ -7,11 +7,11 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// followerProgress is what a replica has proven to have.
+// followerProgress is a follower's position, as validated by its last fetch.
 type followerProgress struct {
 	Member
-	next tiers.Offset // end of its log
-	end  tiers.Offset // of the leader's log then
+	next tiers.Offset // the follower's log end offset
+	end  tiers.Offset // the leader's log end offset at that time
 	at   time.Time
 }
 
@@ -19,7 +19,7 @@ type followerProgress struct {
 // blocks, because the loop may be syncing and a replica fetch covers other partitions too.
 // Unchanged progress does not wake the loop.
 type progressTracker struct {
-	news chan struct{} // has room for one
+	news chan struct{} // has capacity 1
 
 	mu   sync.Mutex
 	last map[tiers.NodeID]followerProgress

@@ -30,10 +30,10 @@ func (*isrMaintainer) jobBudget() int { return 1 }
 // followerFetch is the last fetch of a replica.
 type followerFetch struct {
 	at  time.Time
-	end tiers.Offset // of the leader's log then
+	end tiers.Offset // the leader's log end offset at that time
 }
 
-// begin begins a leader epoch: nothing is known of the others.
+// begin starts a leader epoch, in which the followers' progress is not known yet.
 func (im *isrMaintainer) begin(id Identity, end tiers.Offset, now time.Time) {
 	im.began = end
 	for _, n := range id.Replicas {
@@ -68,7 +68,7 @@ func (im *isrMaintainer) known() bool {
 	return !slices.ContainsFunc(im.others, func(o plan.Replica) bool { return o.InSync && !o.Known })
 }
 
-// inSync counts the replicas that are, this node included.
+// inSync returns the size of the ISR, including this node.
 func (im *isrMaintainer) inSync() int {
 	n := 1
 	for i := range im.others {
@@ -124,7 +124,7 @@ func (im *isrMaintainer) nextDeadline(s *state) time.Time {
 	return next
 }
 
-// inSyncJob has another in-sync set stored.
+// inSyncJob stores a new ISR.
 type inSyncJob struct {
 	fence Fence
 	name  tiers.TopicPartition
@@ -166,7 +166,7 @@ func (r inSyncDone) on(s *state) {
 	s.log.Info("ISR changed", "in_sync", r.nodes())
 }
 
-// collectProgress takes over what the replicas have shown.
+// collectProgress applies the latest progress of each follower.
 func (im *isrMaintainer) collectProgress(s *state) {
 	im.progress.mu.Lock()
 	defer im.progress.mu.Unlock()

@@ -15,9 +15,9 @@ import (
 // ReplicaRequest is a follower's fetch request.
 type ReplicaRequest struct {
 	Member
-	From         tiers.Offset      // the end of its log
+	From         tiers.Offset      // the follower's log end offset
 	CurrentEpoch tiers.LeaderEpoch // required
-	FetchedEpoch tiers.LeaderEpoch // of its own record before From (T1); NoEpoch: it has none
+	FetchedEpoch tiers.LeaderEpoch // of the follower's record before From (T1), or NoEpoch
 	Erasure      int64             // Position.Erasure
 	MaxBytes     int
 	MinOne       bool
@@ -35,7 +35,8 @@ func (o *Owner) ReadReplica(r ReplicaRequest) (ReadResult, error) {
 	return res, err
 }
 
-// serveReplica is ReadReplica; proven says that r has shown what it has.
+// serveReplica implements ReadReplica. proven reports whether the follower's log is known to match
+// the leader's up to r.From.
 func (o *Owner) serveReplica(r ReplicaRequest) (res ReadResult, proven bool, err error) {
 	v, drop := o.pinned()
 	defer drop()
@@ -43,7 +44,7 @@ func (o *Owner) serveReplica(r ReplicaRequest) (res ReadResult, proven bool, err
 	if stale := o.admit("read for a replica", o.View(), r.CurrentEpoch); stale != nil {
 		return ReadResult{View: v}, false, stale
 	}
-	// Of a log without records there is no epoch, and nothing that a replica could lack.
+	// An empty log has no epoch to compare, and no record that a replica could lack.
 	known := r.FetchedEpoch != tiers.NoEpoch || r.From == v.LogStart && r.From == v.LogEnd
 	if o.id.Seal.Sealed() && r.From >= o.id.Seal.Offset {
 		known = o.id.Seal.Validates(v.LogStart, r.From, r.FetchedEpoch)
@@ -51,7 +52,7 @@ func (o *Owner) serveReplica(r ReplicaRequest) (res ReadResult, proven bool, err
 	return res, err == nil && res.Diverging == nil && known, err
 }
 
-// readFor answers r as if v were the newest View.
+// readFor serves r from v, without checking that v is still current.
 func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 	res := ReadResult{View: v}
 	if r.CurrentEpoch == tiers.NoEpoch || !slices.Contains(o.id.Replicas, r.Node) {
@@ -74,7 +75,7 @@ func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 		if (r.From < v.LogStart || r.Erasure < v.erasures.Finished) && v.LogStart == v.LocalLogStart && v.LogStart <= v.LocalLogEnd {
 			var failed error
 			if res.Beyond.Producers, failed = v.files.Producers(v.LogStart); failed != nil {
-				return ReadResult{View: v}, tiers.E(tiers.StorageFailed, "read for a replica", o.place, "producers at the log start: %w", failed)
+				return ReadResult{View: v}, tiers.E(tiers.StorageFailed, "read for a replica", o.place, "read the producer state at the log start offset: %w", failed)
 			}
 		}
 		return res, tiers.E(tiers.Other, "read for a replica", o.place, "%w", err)
@@ -82,7 +83,7 @@ func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 		res.Diverging = &EpochEnd{p.Epoch, p.End}
 	case p.Source == plan.Moved:
 		res.Beyond = v.beyond()
-		return res, tiers.E(tiers.OffsetMoved, "read for a replica", o.place, "offset %d is in the bucket only: the local log starts at %d", r.From, v.LocalLogStart)
+		return res, tiers.E(tiers.OffsetMoved, "read for a replica", o.place, "offset %d is only in the bucket: the local log starts at offset %d", r.From, v.LocalLogStart)
 	case p.Source == plan.Local && p.From < o.id.replicated(p.End):
 		p.End = o.id.replicated(p.End)
 		res, err = o.readLocal(v, ReadRequest{From: r.From, MaxBytes: r.MaxBytes, MinOne: r.MinOne, Alloc: r.Alloc}, p.From, p.End)

@@ -101,7 +101,7 @@ func invoke(policy plugins.Compactor, b *plugins.Batch) ([]plugins.Verdict, erro
 		return nil, err
 	}
 	if len(verdicts) != len(b.Records) {
-		return nil, plugins.Fail(plugins.Output, "%d verdicts for %d records", len(verdicts), len(b.Records))
+		return nil, plugins.Fail(plugins.Output, "the policy returned %d verdicts for %d records", len(verdicts), len(b.Records))
 	}
 	return verdicts, nil
 }

@@ -31,7 +31,7 @@ func (s *Scanner) Scan(fill func(dst []byte, pos int64) error, size int64, base,
 				return err
 			}
 			if h.BaseOffset < base || h.Next() > end || h.Size() > int64(len(rest))+size-pos {
-				return tiers.E(tiers.CorruptMessage, "scan segment", "", "batch [%d,%d) of %d bytes does not fit the remaining range [%d,%d)", h.BaseOffset, h.Next(), h.Size(), base, end)
+				return tiers.E(tiers.CorruptMessage, "scan segment", "", "the batch with offsets [%d,%d) and %d bytes does not fit the rest of the segment, offsets [%d,%d)", h.BaseOffset, h.Next(), h.Size(), base, end)
 			}
 			if h.Size() > int64(len(rest)) {
 				break
