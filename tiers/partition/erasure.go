@@ -150,7 +150,7 @@ func (p *cleanPass) erase(ctx context.Context, round *cleaner.Round) error {
 	if err != nil {
 		return err
 	}
-	if err := p.onFollowers(ctx, ErasurePrepare, e); err != nil {
+	if err := p.callFollowers(ctx, ErasurePrepare, e); err != nil {
 		return err
 	}
 	if err := p.ifValid(ctx, func(s *state) error { return s.onErasureCommitted(e) }); err != nil {
@@ -160,22 +160,22 @@ func (p *cleanPass) erase(ctx context.Context, round *cleaner.Round) error {
 }
 
 func (p *cleanPass) commitErasure(ctx context.Context, e Erasure) error {
-	if err := p.onFollowers(ctx, ErasureCommit, e); err != nil {
+	if err := p.callFollowers(ctx, ErasureCommit, e); err != nil {
 		return err
 	}
 	if err := p.erasureStep(ctx, ErasureCommit, e); err != nil {
 		return err
 	}
 	e.Offsets = nil
-	if err := p.onFollowers(ctx, ErasureFinish, e); err != nil {
+	if err := p.callFollowers(ctx, ErasureFinish, e); err != nil {
 		return err
 	}
 	return p.erasureStep(ctx, ErasureFinish, e)
 }
 
-// onFollowers runs a step on all followers. It has no timeout, because a step rewrites segments, but
+// callFollowers runs a step on all followers. It has no timeout, because a step rewrites segments, but
 // it stops waiting when a follower leaves the ISR.
-func (p *cleanPass) onFollowers(ctx context.Context, step ErasureStep, e Erasure) error {
+func (p *cleanPass) callFollowers(ctx context.Context, step ErasureStep, e Erasure) error {
 	p.progress.phase.Store("rewriting")
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
