@@ -114,7 +114,7 @@ func (x *Index) Move(id tiers.SegmentID, to tiers.SegmentState) (*Index, error) 
 		if to == tiers.DeleteFinished {
 			return x, nil
 		}
-		return x, tiers.E(tiers.Conflict, "move remote segment", id.Hex(), "cannot move an unknown segment to state %s", to)
+		return x, tiers.E(tiers.Conflict, "change the state of remote segment", id.Hex(), "cannot change the state to %s because the segment is not in the remote segment index", to)
 	}
 	r.State = to
 	return x.Apply(r)
@@ -161,18 +161,18 @@ func (x *Index) MoveAll(ids []tiers.SegmentID, to tiers.SegmentState) (next *Ind
 
 // transition validates a row update and reports whether the index stays unchanged.
 func transition(old *tiers.RemoteSegment, row tiers.RemoteSegment) (keep bool, err error) {
-	const op = "apply remote segment"
+	const op = "update remote segment"
 	switch {
 	case old == nil && row.State == tiers.DeleteFinished:
 		return true, nil // It is gone already.
 	case old == nil && row.State != tiers.CopyStarted:
-		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "the first state of a segment is copy-started, not %s", row.State)
+		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "a new segment must be in state copy-started, not %s", row.State)
 	case old == nil:
 		return false, nil
 	case !old.State.CanMove(row.State):
-		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "%s cannot become %s", old.State, row.State)
+		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "the segment state cannot change from %s to %s", old.State, row.State)
 	case old.End != row.End || !slices.Equal(old.Epochs, row.Epochs):
-		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "[%d,%d)%s cannot become [%d,%d)%s", old.Base, old.End, old.Epochs, row.Base, row.End, row.Epochs)
+		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "an update cannot change offsets [%d,%d) with leader epochs %s to offsets [%d,%d) with leader epochs %s", old.Base, old.End, old.Epochs, row.Base, row.End, row.Epochs)
 	}
 	return old.State == row.State, nil
 }
@@ -181,9 +181,9 @@ func (x *Index) admit(row tiers.RemoteSegment) error {
 	const op = "add remote segment to the index"
 	switch {
 	case row.Partition != x.partition || row.Gen != x.gen:
-		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "segment belongs to history %d of %s, expected history %d of %s", row.Gen, row.Partition, x.gen, x.partition)
+		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "the segment belongs to history generation %d of partition %s, expected generation %d of partition %s", row.Gen, row.Partition, x.gen, x.partition)
 	case row.State < tiers.CopyStarted || row.State > tiers.DeleteFinished:
-		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "unknown %s", row.State)
+		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "unknown segment %s", row.State)
 	}
 	if err := row.Valid(); err != nil {
 		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "%w", err)

@@ -108,7 +108,7 @@ func TestNewLeavesBadRowsOutAndNamesThem(t *testing.T) {
 	if x.Rows() != 1 {
 		t.Fatalf("%d rows", x.Rows())
 	}
-	for _, want := range []string{"history 2", "do not match range", "duplicate segment ID"} {
+	for _, want := range []string{"history generation 2", "do not match offset range", "duplicate segment ID"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not say %q", err, want)
 		}

@@ -82,7 +82,7 @@ func (t Tiers) Plan(logEnd tiers.Offset, hasRecords bool) (Plan, error) {
 	truth, walStart := t.truth(), t.WALStart()
 	switch {
 	case logEnd > max(truth.Bound, t.Start):
-		return Plan{}, tiers.E(tiers.OffsetOutOfRange, "", "", "the local log ends at %d, beyond the WAL end offset %d", logEnd, truth.Bound)
+		return Plan{}, tiers.E(tiers.OffsetOutOfRange, "", "", "the local log ends at offset %d, beyond the end of the write-ahead log at offset %d", logEnd, truth.Bound)
 	case logEnd >= max(walStart, t.Start):
 		return Plan{Action: Resume, At: logEnd, Lineage: truth.Lineage.TruncateEnd(logEnd)}, nil
 	case t.Start >= walStart:

@@ -84,13 +84,13 @@ func (s State) Accepts(r Range) bool {
 func (s State) Valid(leaderEpoch tiers.LeaderEpoch) error {
 	switch {
 	case s.Phase > Native:
-		return fmt.Errorf("unknown switch %s", s.Phase)
+		return fmt.Errorf("the state of the switch to object-first storage has the unknown value %s", s.Phase)
 	case !s.Sealed() && (s.Offset != 0 || s.Epoch != 0 || len(s.Lineage)+len(s.Lost) > 0), s.Phase == Native && s.Offset != 0:
-		return fmt.Errorf("inconsistent switch state: a %s partition has seal %d in epoch %d", s.Phase, s.Offset, s.Epoch)
+		return fmt.Errorf("inconsistent state of the switch to object-first storage: phase %s does not allow seal offset %d in leader epoch %d", s.Phase, s.Offset, s.Epoch)
 	case s.Epoch > leaderEpoch:
-		return fmt.Errorf("object-first epoch %d is above leader epoch %d", s.Epoch, leaderEpoch)
+		return fmt.Errorf("the partition became object-first in leader epoch %d, which is above its current leader epoch %d", s.Epoch, leaderEpoch)
 	case slices.ContainsFunc(s.Lost, func(r Range) bool { return r.From < 0 || r.End <= r.From }):
-		return fmt.Errorf("invalid lost ranges %v", s.Lost)
+		return fmt.Errorf("the offset ranges recorded as lost are empty or negative: %v", s.Lost)
 	}
 	return s.FullLineage().Valid()
 }

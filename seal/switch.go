@@ -31,7 +31,7 @@ func invalid(format string, args ...any) error {
 // every replica act on the change.
 func (p *Partition) Begin() error {
 	if p.Sealed() {
-		return invalid("the partition is already object-first")
+		return invalid("the partition already uses object-first storage")
 	}
 	p.Phase = Pending
 	p.LeaderEpoch++
@@ -41,7 +41,7 @@ func (p *Partition) Begin() error {
 // Abort returns a pending partition to the classic log.
 func (p *Partition) Abort() error {
 	if p.Phase != Pending {
-		return invalid("only a pending switch can be aborted, and the partition's phase is %s", p.Phase)
+		return invalid("the switch to object-first storage can be aborted only while it is pending, but the partition's phase is %s", p.Phase)
 	}
 	p.State = State{}
 	p.LeaderEpoch++
@@ -54,15 +54,15 @@ func (p *Partition) Advance(r Proposal) error {
 	case r.To == Phase2 && p.Phase == Phase2 && p.matches(r):
 		return nil
 	case r.LeaderEpoch < p.LeaderEpoch:
-		return tiers.E(tiers.FencedLeaderEpoch, "", "", "leader epoch %d was replaced by %d", r.LeaderEpoch, p.LeaderEpoch)
+		return tiers.E(tiers.FencedLeaderEpoch, "", "", "leader epoch %d was replaced by leader epoch %d", r.LeaderEpoch, p.LeaderEpoch)
 	case r.LeaderEpoch > p.LeaderEpoch:
 		return tiers.E(tiers.UnknownLeaderEpoch, "", "", "leader epoch %d is above the current epoch %d", r.LeaderEpoch, p.LeaderEpoch)
 	case r.To == Phase1 && p.Phase == Pending:
 		return p.commit(r)
 	case r.To != Phase2 || p.Phase != Phase1:
-		return invalid("cannot advance from %s to %s", p.Phase, r.To)
+		return invalid("the switch to object-first storage cannot advance from phase %s to %s", p.Phase, r.To)
 	case !p.matches(r):
-		return invalid("the leader reports seal %d after epoch %d, but seal %d after epoch %d was recorded", r.Offset, r.Lineage.Last(), p.Offset, p.RecordedEpoch())
+		return invalid("the leader reports that the classic log ends at offset %d in leader epoch %d, but the switch to object-first storage recorded offset %d in leader epoch %d", r.Offset, r.Lineage.Last(), p.Offset, p.RecordedEpoch())
 	}
 	p.Phase = Phase2
 	p.LeaderEpoch++ // triggers the replica check
@@ -88,9 +88,9 @@ func (p *Partition) commit(r Proposal) error {
 	case err != nil:
 		return invalid("%w", err)
 	case next.Start > r.Offset:
-		return invalid("seal %d is below the log start offset %d", r.Offset, next.Start)
+		return invalid("the seal offset %d, where object-first storage would begin, is below the log start offset %d", r.Offset, next.Start)
 	case next.Start < r.Offset && len(lineage) == 0:
-		return invalid("the leader reports no leader epoch for the records below seal %d", r.Offset)
+		return invalid("the leader reports no leader epoch for the records below the seal offset %d, where object-first storage would begin", r.Offset)
 	}
 	*p = next
 	return nil
@@ -101,9 +101,9 @@ func (p *Partition) commit(r Proposal) error {
 func (p *Partition) Reseal(to tiers.Offset) error {
 	switch {
 	case p.Phase != Phase1:
-		return invalid("the seal can be moved only in phase 1, and the partition's phase is %s", p.Phase)
+		return invalid("the seal offset can be moved only in phase 1 of the switch to object-first storage, but the partition's phase is %s", p.Phase)
 	case to < p.Start || to >= p.Offset:
-		return invalid("the new seal %d must be at or above the log start offset %d and below the current seal %d", to, p.Start, p.Offset)
+		return invalid("the new seal offset %d must be at or above the log start offset %d and below the current seal offset %d", to, p.Start, p.Offset)
 	}
 	p.Offset, p.Lineage, p.Lost = to, slices.Concat(p.Lineage.TruncateEnd(to)), nil
 	p.LeaderEpoch++
@@ -115,9 +115,9 @@ func (p *Partition) Reseal(to tiers.Offset) error {
 func (p *Partition) ForcePhase2(missing []Range, acceptLoss bool) error {
 	switch {
 	case p.Phase != Phase1:
-		return invalid("phase 2 can be forced only in phase 1, and the partition's phase is %s", p.Phase)
+		return invalid("the switch to object-first storage can be forced into phase 2 only from phase 1, but the partition's phase is %s", p.Phase)
 	case len(missing) > 0 && !acceptLoss:
-		return invalid("offsets %v are not in the bucket: restore an in-sync replica, or add --accept-loss to give them up", missing)
+		return invalid("offsets %v are not in the bucket: restore an in-sync replica, or add --accept-loss to accept their loss", missing)
 	}
 	p.Phase, p.Lost = Phase2, slices.Concat(p.Lost, missing)
 	p.LeaderEpoch++
@@ -130,7 +130,7 @@ func (s State) AfterPurge(epoch tiers.LeaderEpoch) (State, error) {
 	case Classic:
 		return s, nil
 	case Pending:
-		return s, invalid("a switch to object-first is pending: wait for it or abort it")
+		return s, invalid("a switch to object-first storage is pending: wait for it to finish or abort it")
 	default:
 		return State{Phase: Native, Epoch: epoch}, nil
 	}

@@ -33,7 +33,7 @@ func ParseTopicID(s string) (TopicID, error) {
 		_, err = base64.RawURLEncoding.Decode(id[:], []byte(s))
 	}
 	if err != nil || s != id.String() && s != id.Hex() {
-		return TopicID{}, fmt.Errorf("topic id %q: want 32 lower-case hexadecimal digits or 22 characters of URL-safe base64", s)
+		return TopicID{}, fmt.Errorf("invalid topic id %q: expected 32 lower-case hexadecimal digits or 22 characters of URL-safe base64", s)
 	}
 	return id, nil
 }
@@ -55,7 +55,7 @@ func ParseSegmentID(s string) (SegmentID, error) {
 			return id, nil
 		}
 	}
-	return SegmentID{}, fmt.Errorf("segment id %q: want 32 lower-case hexadecimal digits", s)
+	return SegmentID{}, fmt.Errorf("invalid segment id %q: expected 32 lower-case hexadecimal digits", s)
 }
 
 // HistoryGen is the durable number of a partition's history: one assignment of offsets to records.

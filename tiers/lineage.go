@@ -25,10 +25,10 @@ type Lineage []EpochStart
 func (l Lineage) Valid() error {
 	for i, e := range l {
 		if e.Epoch < 0 || e.Start < 0 {
-			return fmt.Errorf("leader epoch entry %d in %s is negative", i, l)
+			return fmt.Errorf("entry %d of the leader epoch list %s has a negative epoch or start offset", i, l)
 		}
 		if i > 0 && (e.Epoch <= l[i-1].Epoch || e.Start <= l[i-1].Start) {
-			return fmt.Errorf("leader epochs %s do not increase at entry %d", l, i)
+			return fmt.Errorf("the leader epoch list %s is not in ascending order at entry %d", l, i)
 		}
 	}
 	return nil
@@ -112,7 +112,7 @@ func (l Lineage) Assign(e LeaderEpoch, s Offset) Lineage {
 // remaining one. An existing epoch's start never moves forward.
 func (l Lineage) Append(e LeaderEpoch, base, logEnd Offset) (Lineage, error) {
 	if e < 0 || base < logEnd {
-		return l, fmt.Errorf("cannot append leader epoch %d at offset %d to a log that ends at %d", e, base, logEnd)
+		return l, fmt.Errorf("cannot append a batch of leader epoch %d at offset %d to a log that ends at offset %d", e, base, logEnd)
 	}
 	owners, _ := slices.BinarySearchFunc(l, logEnd, byStart)
 	if i := slices.IndexFunc(l[owners:], func(s EpochStart) bool { return s.Epoch == e }); i >= 0 {
@@ -123,7 +123,7 @@ func (l Lineage) Append(e LeaderEpoch, base, logEnd Offset) (Lineage, error) {
 	case last == e:
 		return kept, nil
 	case last > e:
-		return l, fmt.Errorf("cannot append leader epoch %d at offset %d after epoch %d", e, base, last)
+		return l, fmt.Errorf("cannot append a batch of leader epoch %d at offset %d because the log already has the newer epoch %d", e, base, last)
 	}
 	if len(l) == owners+1 && l[owners] == (EpochStart{e, base}) {
 		return l, nil

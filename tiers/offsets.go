@@ -36,21 +36,21 @@ type Watermarks struct {
 func (w Watermarks) Valid() error {
 	switch {
 	case w.LogStart < 0:
-		return fmt.Errorf("log start %d is negative", w.LogStart)
+		return fmt.Errorf("log start offset %d is negative", w.LogStart)
 	case w.LogStart > w.LocalLogStart:
-		return fmt.Errorf("log start %d > local log start %d", w.LogStart, w.LocalLogStart)
+		return fmt.Errorf("log start offset %d is above the local log start offset %d", w.LogStart, w.LocalLogStart)
 	case w.LocalLogStart > w.LogEnd:
-		return fmt.Errorf("local log start %d > log end %d", w.LocalLogStart, w.LogEnd)
+		return fmt.Errorf("local log start offset %d is above the log end offset %d", w.LocalLogStart, w.LogEnd)
 	case w.LogStart > w.LastStable:
-		return fmt.Errorf("log start %d > last stable offset %d", w.LogStart, w.LastStable)
+		return fmt.Errorf("log start offset %d is above the last stable offset %d", w.LogStart, w.LastStable)
 	case w.LastStable > w.HighWatermark:
-		return fmt.Errorf("last stable offset %d > high watermark %d", w.LastStable, w.HighWatermark)
+		return fmt.Errorf("last stable offset %d is above the high watermark %d", w.LastStable, w.HighWatermark)
 	case w.HighWatermark > w.LogEnd:
-		return fmt.Errorf("high watermark %d > log end %d", w.HighWatermark, w.LogEnd)
+		return fmt.Errorf("high watermark %d is above the log end offset %d", w.HighWatermark, w.LogEnd)
 	case w.LogStart < w.LocalLogStart && w.RemoteEnd < w.LocalLogStart:
-		return fmt.Errorf("offsets [%d,%d) are in no tier", w.RemoteEnd, w.LocalLogStart)
+		return fmt.Errorf("offsets [%d,%d) are neither on local disk nor in the bucket", w.RemoteEnd, w.LocalLogStart)
 	case w.RemoteEnd > w.LastStable:
-		return fmt.Errorf("remote end %d > last stable offset %d", w.RemoteEnd, w.LastStable)
+		return fmt.Errorf("the uploaded records end at offset %d, above the last stable offset %d", w.RemoteEnd, w.LastStable)
 	}
 	return nil
 }

@@ -26,16 +26,16 @@ func TestWatermarksValid(t *testing.T) {
 		label string
 		bend  func(*Watermarks)
 	}{
-		{"log start 21 > local", func(w *Watermarks) { w.LogStart = 21 }},
-		{"log start -1 is negative", func(w *Watermarks) { *w = Watermarks{LogStart: -1, RemoteEnd: -1} }},
-		{"local log start 61 > log end", func(w *Watermarks) { w.LocalLogStart = 61 }},
-		{"log start 55 > last stable", func(w *Watermarks) { w.LogStart, w.LocalLogStart, w.LastStable = 55, 60, 54 }},
-		{"log start 45 > last stable", func(w *Watermarks) { w.LogStart, w.LocalLogStart = 45, 45 }}, // Below the high watermark, but not decided.
-		{"last stable offset 51 >", func(w *Watermarks) { w.LastStable = 51 }},
-		{"high watermark 61 >", func(w *Watermarks) { w.HighWatermark = 61 }},
-		{"offsets [19,20) are in no tier", func(w *Watermarks) { w.RemoteEnd = 19 }},
-		{"remote end 41 >", func(w *Watermarks) { w.RemoteEnd = 41 }},
-		{"remote end 1 >", func(w *Watermarks) { *w = Watermarks{RemoteEnd: 1} }},
+		{"log start offset 21 is above the local", func(w *Watermarks) { w.LogStart = 21 }},
+		{"log start offset -1 is negative", func(w *Watermarks) { *w = Watermarks{LogStart: -1, RemoteEnd: -1} }},
+		{"local log start offset 61 is above the log end", func(w *Watermarks) { w.LocalLogStart = 61 }},
+		{"log start offset 55 is above the last stable", func(w *Watermarks) { w.LogStart, w.LocalLogStart, w.LastStable = 55, 60, 54 }},
+		{"log start offset 45 is above the last stable", func(w *Watermarks) { w.LogStart, w.LocalLogStart = 45, 45 }}, // Below the high watermark, but not decided.
+		{"last stable offset 51 is above", func(w *Watermarks) { w.LastStable = 51 }},
+		{"high watermark 61 is above", func(w *Watermarks) { w.HighWatermark = 61 }},
+		{"offsets [19,20) are neither on local disk nor in the bucket", func(w *Watermarks) { w.RemoteEnd = 19 }},
+		{"the uploaded records end at offset 41, above", func(w *Watermarks) { w.RemoteEnd = 41 }},
+		{"the uploaded records end at offset 1, above", func(w *Watermarks) { *w = Watermarks{RemoteEnd: 1} }},
 	} {
 		w := ladder()
 		c.bend(&w)

@@ -39,7 +39,7 @@ func (b Builder) Build(recs []Record) ([]byte, error) {
 		return nil, err
 	}
 	if len(out)-lengthEnd > math.MaxInt32 {
-		return nil, tiers.E(tiers.MessageTooLarge, "build batch", "", "%d bytes do not fit a batch", len(out))
+		return nil, tiers.E(tiers.MessageTooLarge, "build batch", "", "the encoded size of %d bytes exceeds the batch limit of 2 GiB", len(out))
 	}
 	b.header(out, recs, newest)
 	return out, nil
@@ -57,11 +57,11 @@ func Gap(base, next tiers.Offset, epoch tiers.LeaderEpoch) []byte {
 
 func buildable(recs []Record) error {
 	if len(recs) == 0 {
-		return tiers.E(tiers.InvalidRecord, "build batch", "", "there is no record")
+		return tiers.E(tiers.InvalidRecord, "build batch", "", "a batch needs at least one record")
 	}
 	for i := 1; i < len(recs); i++ {
 		if recs[i].Offset <= recs[i-1].Offset {
-			return tiers.E(tiers.InvalidRecord, "build batch", "", "offset %d follows %d", recs[i].Offset, recs[i-1].Offset)
+			return tiers.E(tiers.InvalidRecord, "build batch", "", "record offsets must increase, but offset %d follows offset %d", recs[i].Offset, recs[i-1].Offset)
 		}
 	}
 	if d := recs[len(recs)-1].Offset - recs[0].Offset; d > math.MaxInt32 {
@@ -173,7 +173,7 @@ func compress(dst []byte, c Codec, src []byte) ([]byte, error) {
 		}
 		return z.EncodeAll(src, dst), z.Close()
 	}
-	return nil, tiers.E(tiers.UnsupportedCompression, "build batch", "", "codec %d", int8(c))
+	return nil, tiers.E(tiers.UnsupportedCompression, "build batch", "", "unknown compression codec %d", int8(c))
 }
 
 func drain(w *bytes.Buffer, z io.WriteCloser, src []byte) ([]byte, error) {

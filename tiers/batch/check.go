@@ -30,26 +30,26 @@ func Check(b []byte, l Limits) (Header, error) {
 		return h, err
 	}
 	if l.MaxBytes > 0 && h.Size() > l.MaxBytes {
-		return h, tiers.E(tiers.MessageTooLarge, "check batch", "", "the batch has %d bytes, max.message.bytes is %d", h.Size(), l.MaxBytes)
+		return h, tiers.E(tiers.MessageTooLarge, "check batch", "", "the batch has %d bytes, which exceeds max.message.bytes (%d)", h.Size(), l.MaxBytes)
 	}
 	if err := checkCRC(b, h, "check batch"); err != nil {
 		return h, err
 	}
 	switch {
 	case h.Count <= 0:
-		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "%d records, a batch must have at least one", h.Count)
+		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "the batch declares %d records but must have at least one", h.Count)
 	case h.LastOffsetDelta != h.Count-1:
-		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "last offset delta %d does not fit %d records", h.LastOffsetDelta, h.Count)
+		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "last offset delta %d does not match the record count %d", h.LastOffsetDelta, h.Count)
 	case h.Codec() > Zstd:
-		return h, tiers.E(tiers.UnsupportedCompression, "check batch", "", "unknown codec %d: use none, gzip, snappy, lz4 or zstd", int8(h.Codec()))
+		return h, tiers.E(tiers.UnsupportedCompression, "check batch", "", "unknown compression codec %d: use none, gzip, snappy, lz4 or zstd", int8(h.Codec()))
 	case h.Control():
 		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "clients may not produce control batches")
 	case h.Attributes&^clientAttributes != 0:
-		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "attributes %#x set reserved bits", uint16(h.Attributes))
+		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "the batch attributes %#x have reserved bits set", uint16(h.Attributes))
 	case h.Codec() == None && int64(h.Count) > (h.Size()-HeaderSize)/minRecord:
-		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "%d records cannot fit in %d bytes: each needs at least %d", h.Count, h.Size()-HeaderSize, minRecord)
+		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "the batch declares %d records in only %d bytes, but each record needs at least %d bytes", h.Count, h.Size()-HeaderSize, minRecord)
 	case h.ProducerID >= 0 && (h.BaseSequence < 0 || h.ProducerEpoch < 0):
-		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "producer %d sends epoch %d and sequence %d, neither may be negative", h.ProducerID, h.ProducerEpoch, h.BaseSequence)
+		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "producer %d sent producer epoch %d and base sequence %d, but neither may be negative", h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	}
 	return h, nil
 }
@@ -79,21 +79,21 @@ func CheckStored(b []byte) (Header, error) {
 // be smaller than a header of format 2, so it counts before the length does.
 func checkFrame(b []byte, op string) (Header, error) {
 	if len(b) > atMagic && b[atMagic] != 2 {
-		return Header{Magic: int8(b[atMagic])}, tiers.E(tiers.UnsupportedFormat, op, "", "magic %d, only record batches of version 2 are supported", int8(b[atMagic]))
+		return Header{Magic: int8(b[atMagic])}, tiers.E(tiers.UnsupportedFormat, op, "", "message format (magic) %d is not supported: only record batches of version 2 are", int8(b[atMagic]))
 	}
 	h, err := Parse(b)
 	if err != nil {
 		return h, err
 	}
 	if h.Size() != int64(len(b)) {
-		return h, tiers.E(tiers.CorruptMessage, op, "", "the header says %d bytes, there are %d", h.Size(), len(b))
+		return h, tiers.E(tiers.CorruptMessage, op, "", "the batch header declares %d bytes, but the batch has %d", h.Size(), len(b))
 	}
 	return h, nil
 }
 
 func checkCRC(b []byte, h Header, op string) error {
 	if sum := checksum(b[atAttributes:]); sum != h.CRC {
-		return tiers.E(tiers.CorruptMessage, op, "", "CRC is %08x, the header says %08x", sum, h.CRC)
+		return tiers.E(tiers.CorruptMessage, op, "", "the computed CRC %08x does not match the CRC %08x in the batch header", sum, h.CRC)
 	}
 	return nil
 }

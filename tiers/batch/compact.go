@@ -57,7 +57,7 @@ func (w *Rewriter) Rewrite(h Header, recs []Record) ([]byte, error) {
 
 func (w *Rewriter) compress(c Codec) error {
 	if c > Zstd {
-		return tiers.E(tiers.UnsupportedCompression, "rewrite batch", "", "codec %d", int8(c))
+		return tiers.E(tiers.UnsupportedCompression, "rewrite batch", "", "unknown compression codec %d", int8(c))
 	}
 	z, err := w.codecs.compressor(c, Compression{})
 	if err != nil {

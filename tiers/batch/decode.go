@@ -83,10 +83,10 @@ func (d *Decoder) Records(b []byte, f func(Record) bool) error {
 		return err
 	}
 	if h.Size() > int64(len(b)) {
-		return tiers.E(tiers.CorruptMessage, "decode batch", "", "the header says %d bytes, there are %d", h.Size(), len(b))
+		return tiers.E(tiers.CorruptMessage, "decode batch", "", "the batch header declares %d bytes, but the batch has %d", h.Size(), len(b))
 	}
 	if h.Magic != 2 {
-		return tiers.E(tiers.UnsupportedFormat, "decode batch", "", "magic %d, only record batches of version 2 are supported", h.Magic)
+		return tiers.E(tiers.UnsupportedFormat, "decode batch", "", "message format (magic) %d is not supported: only record batches of version 2 are", h.Magic)
 	}
 	if h.Count == 0 && h.Size() == HeaderSize { // Compaction left nothing of it but its offsets.
 		return nil
@@ -108,9 +108,9 @@ func (d *Decoder) walk(h Header, src []byte, f func(Record) bool) error {
 		r, delta := d.record(&body, h)
 		switch {
 		case body.bad || len(body.b) > 0:
-			return tiers.E(tiers.CorruptMessage, "decode batch", "", "record %d of %d at base offset %d is malformed", i, h.Count, h.BaseOffset)
+			return tiers.E(tiers.CorruptMessage, "decode batch", "", "record %d of %d in the batch at offset %d is malformed", i, h.Count, h.BaseOffset)
 		case delta <= last || delta > h.LastOffsetDelta:
-			return tiers.E(tiers.CorruptMessage, "decode batch", "", "record %d at base offset %d has offset delta %d after %d, the last of the batch is %d", i, h.BaseOffset, delta, last, h.LastOffsetDelta)
+			return tiers.E(tiers.CorruptMessage, "decode batch", "", "record %d in the batch at offset %d has offset delta %d, expected more than %d and at most %d", i, h.BaseOffset, delta, last, h.LastOffsetDelta)
 		}
 		last = delta
 		if !f(r) {
@@ -118,7 +118,7 @@ func (d *Decoder) walk(h Header, src []byte, f func(Record) bool) error {
 		}
 	}
 	if len(c.b) > 0 || h.Count < 0 {
-		return tiers.E(tiers.CorruptMessage, "decode batch", "", "%d trailing bytes after the %d records of the batch at %d", len(c.b), h.Count, h.BaseOffset)
+		return tiers.E(tiers.CorruptMessage, "decode batch", "", "%d trailing bytes after the %d records of the batch at offset %d", len(c.b), h.Count, h.BaseOffset)
 	}
 	return nil
 }

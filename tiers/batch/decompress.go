@@ -33,13 +33,13 @@ func (d *Decoder) decompress(c Codec, src []byte) ([]byte, error) {
 	case Zstd:
 		out, err = d.unzstd(src)
 	default:
-		return nil, tiers.E(tiers.UnsupportedCompression, "decompress batch", "", "codec %d", int8(c))
+		return nil, tiers.E(tiers.UnsupportedCompression, "decompress batch", "", "unknown compression codec %d", int8(c))
 	}
 	switch {
 	case errors.Is(err, errTooLarge):
-		return nil, tiers.E(tiers.MessageTooLarge, "decompress batch", "", "%d bytes of %s are more than %d bytes when decompressed", len(src), c, d.max)
+		return nil, tiers.E(tiers.MessageTooLarge, "decompress batch", "", "%d bytes of %s data decompress to more than the limit of %d bytes", len(src), c, d.max)
 	case err != nil:
-		return nil, tiers.E(tiers.CorruptMessage, "decompress batch", "", "%d bytes of %s: %w", len(src), c, err)
+		return nil, tiers.E(tiers.CorruptMessage, "decompress batch", "", "cannot decompress %d bytes of %s data: %w", len(src), c, err)
 	}
 	return out, nil
 }

@@ -35,7 +35,7 @@ func Parse(b []byte) (Header, error) {
 	}
 	h := header(b)
 	if h.Length < minLength {
-		return Header{}, tiers.E(tiers.CorruptMessage, "parse batch", "", "length %d is less than the %d of an empty batch", h.Length, minLength)
+		return Header{}, tiers.E(tiers.CorruptMessage, "parse batch", "", "the batch length %d is below the minimum of %d bytes", h.Length, minLength)
 	}
 	return h, nil
 }
@@ -74,7 +74,7 @@ func Split(b []byte) iter.Seq2[Batch, error] {
 		for len(b) > 0 {
 			h, err := Parse(b)
 			if err == nil && h.Size() > int64(len(b)) {
-				err = tiers.E(tiers.CorruptMessage, "split batches", "", "batch at offset %d has %d bytes, %d are left", h.BaseOffset, h.Size(), len(b))
+				err = tiers.E(tiers.CorruptMessage, "split batches", "", "the batch at offset %d is truncated: it declares %d bytes, but only %d remain", h.BaseOffset, h.Size(), len(b))
 			}
 			if err != nil {
 				yield(Batch{Header: h, Bytes: b}, err)

@@ -29,7 +29,7 @@ type RecordErrors struct {
 const mostErrors = 100
 
 func (e *RecordErrors) Error() string {
-	return fmt.Sprintf("record %d of the batch is invalid (%d in total): %s", e.First[0].Index, e.All, e.First[0].Reason)
+	return fmt.Sprintf("record %d of the batch is invalid (invalid records in total: %d): %s", e.First[0].Index, e.All, e.First[0].Reason)
 }
 
 // violations collects the records of a batch that break the rules.
@@ -42,7 +42,7 @@ type violations struct {
 func (v *violations) check(r Rules, i int32, timestamp int64, hasKey bool) {
 	switch {
 	case r.Keys && !hasKey:
-		v.add(i, func() string { return "it has no key, which a compacted topic needs" })
+		v.add(i, func() string { return "a compacted topic requires a key, but the record has none" })
 	case timestamp == -1:
 	case r.Oldest > 0 && timestamp < r.Oldest:
 		v.addTimestamp(i, timestamp, "before", r.Oldest)
@@ -54,7 +54,7 @@ func (v *violations) check(r Rules, i int32, timestamp int64, hasKey bool) {
 func (v *violations) addTimestamp(i int32, timestamp int64, side string, bound int64) {
 	v.timestamp = true
 	v.add(i, func() string {
-		return fmt.Sprintf("timestamp %d is %s %d (message.timestamp.%[2]s.max.ms)", timestamp, side, bound)
+		return fmt.Sprintf("timestamp %d is %s %d, the limit set by message.timestamp.%[2]s.max.ms", timestamp, side, bound)
 	})
 }
 

@@ -46,7 +46,7 @@ func TestCheckRecordsNamesEachOne(t *testing.T) {
 	for i := range recs {
 		recs[i].Offset = tiers.Offset(7 + i)
 	}
-	const before, after, key = "before.max.ms", "after.max.ms", "has no key"
+	const before, after, key = "before.max.ms", "after.max.ms", "requires a key"
 	for _, c := range []struct {
 		rules Rules
 		kind  tiers.Kind
@@ -87,7 +87,7 @@ func TestCheckRecordsNamesNotTooMany(t *testing.T) {
 	}
 	err := NewDecoder(0).CheckRecords(build(t, Builder{Codec: Zstd}, recs), Rules{Keys: true})
 	bad, ok := errors.AsType[*RecordErrors](err)
-	if !ok || len(bad.First) != mostErrors || bad.All != len(recs) || !strings.Contains(err.Error(), "5000 in total") {
+	if !ok || len(bad.First) != mostErrors || bad.All != len(recs) || !strings.Contains(err.Error(), "in total: 5000") {
 		t.Errorf("%v", err)
 	}
 }

@@ -38,7 +38,7 @@ func (c Compression) Target(produced Codec) Codec {
 func (d *Decoder) rewrite(h Header, b []byte, v Validation) ([]byte, error) {
 	codec := v.Compression.Target(h.Codec())
 	if codec < None || codec > Zstd {
-		return nil, tiers.E(tiers.UnsupportedCompression, "rewrite batch", "", "codec %d", int8(codec))
+		return nil, tiers.E(tiers.UnsupportedCompression, "rewrite batch", "", "unknown compression codec %d", int8(codec))
 	}
 	out := &boundedBuffer{b: slices.Clone(b[:HeaderSize]), limit: cmp.Or(v.MaxBytes, math.MaxInt32)}
 	defer func() { out.b = nil }() // the cached compressor still refers to out

@@ -198,7 +198,7 @@ func checkLZ4Frame(b []byte) error {
 		minHeader                                                = 7
 	)
 	if len(b) < minHeader || string(b[:4]) != magic || b[4]&independent == 0 {
-		return errors.New("not an lz4 frame of independent blocks")
+		return errors.New("the data is not an lz4 frame of independent blocks, which Java consumers require")
 	}
 	optional := func(flag byte, size int64) int64 {
 		if b[4]&flag == 0 {

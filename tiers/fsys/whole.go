@@ -68,7 +68,7 @@ func writeSynced(fsys FS, name string, data []byte, perm fs.FileMode) error {
 
 func removeIfThere(fsys FS, name string) error {
 	if err := fsys.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("clean up: %w", err)
+		return fmt.Errorf("remove the temporary file: %w", err)
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ func (l *Log) planAppend(data []byte, hs []batch.Header) (tiers.Lineage, map[int
 	lineage, next, pos := l.lineage, l.end, int64(0)
 	for i, h := range hs {
 		if h.BaseOffset < next || i == 0 && h.BaseOffset != next || h.LastOffsetDelta < 0 || h.Size() > int64(len(data))-pos {
-			return nil, nil, tiers.E(tiers.InvalidRequest, "append", l.place, "batch %d of %d has offsets %d to %d and %d bytes: the log ends at %d, %d bytes are left",
+			return nil, nil, tiers.E(tiers.InvalidRequest, "append", l.place, "batch %d of %d (offsets %d to %d, %d bytes) does not continue the log at offset %d, or exceeds the remaining %d bytes of the request",
 				i, len(hs), h.BaseOffset, h.Last(), h.Size(), next, int64(len(data))-pos)
 		}
 		var err error

@@ -21,17 +21,17 @@ func checkpointLines(b []byte) ([]string, error) {
 	text, whole := strings.CutSuffix(string(b), "\n")
 	lines := strings.Split(text, "\n")
 	if len(lines) < 2 || lines[0] != "0" {
-		return nil, errors.New("missing header: expected version 0 and an entry count")
+		return nil, errors.New("the checkpoint file has no header: expected version 0 and an entry count")
 	}
 	n, err := strconv.Atoi(lines[1])
 	lines = lines[2:]
 	switch {
 	case err != nil || n < 0:
-		return lines, errors.New("the entry count is not a number")
+		return lines, errors.New("the entry count of the checkpoint file is not a number")
 	case n != len(lines):
-		return lines, fmt.Errorf("found %d entries, expected %d", len(lines), n)
+		return lines, fmt.Errorf("the checkpoint file has %d entries, but its header declares %d", len(lines), n)
 	case !whole:
-		return lines, errors.New("the last line is truncated")
+		return lines, errors.New("the last line of the checkpoint file is truncated")
 	}
 	return lines, nil
 }
@@ -73,10 +73,10 @@ func decodeOffsets(b []byte) (map[tiers.PartitionID]tiers.Offset, error) {
 	for i, line := range lines {
 		id, o, err := parseOffset(line)
 		if err != nil {
-			return nil, fmt.Errorf("entry %d: %w", i, err)
+			return nil, fmt.Errorf("checkpoint entry %d: %w", i, err)
 		}
 		if _, twice := m[id]; twice {
-			return nil, fmt.Errorf("entry %d: duplicate partition %s", i, id)
+			return nil, fmt.Errorf("checkpoint entry %d: duplicate partition %s", i, id)
 		}
 		m[id] = o
 	}
@@ -86,7 +86,7 @@ func decodeOffsets(b []byte) (map[tiers.PartitionID]tiers.Offset, error) {
 func parseOffset(line string) (id tiers.PartitionID, o tiers.Offset, err error) {
 	f := strings.Fields(line)
 	if len(f) != 3 {
-		return id, 0, fmt.Errorf("%q is not a topic id, partition and offset", line)
+		return id, 0, fmt.Errorf("line %q does not consist of a topic id, a partition and an offset", line)
 	}
 	if id.Topic, err = tiers.ParseTopicID(f[0]); err != nil {
 		return id, 0, err
@@ -100,7 +100,7 @@ func parseOffset(line string) (id tiers.PartitionID, o tiers.Offset, err error) 
 		return id, 0, err
 	}
 	if index < 0 || n < 0 {
-		return id, 0, fmt.Errorf("%q has a negative number", line)
+		return id, 0, fmt.Errorf("line %q has a negative partition or offset", line)
 	}
 	id.Index = int32(index)
 	return id, tiers.Offset(n), nil

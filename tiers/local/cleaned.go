@@ -57,7 +57,7 @@ func (c *Cleaned) Append(b []byte) error {
 	}
 	s := c.seg
 	if h.BaseOffset < s.next || h.Next() > c.end || h.Last()-s.base > maxRelative || s.size > math.MaxInt32 {
-		return fmt.Errorf("batch [%d,%d) at byte %d does not fit the cleaned segment [%d,%d)", h.BaseOffset, h.Next(), s.size, s.base, c.end)
+		return fmt.Errorf("the batch with offsets [%d,%d) at byte %d does not fit into the compacted segment for offsets [%d,%d)", h.BaseOffset, h.Next(), s.size, s.base, c.end)
 	}
 	s.add(h, s.size, c.interval)
 	_, err = c.buf.Write(b)
@@ -84,7 +84,7 @@ func (c *Cleaned) Close() {
 		err = errors.Join(err, removeIfThere(c.fs, c.temp(suffix)))
 	}
 	if err != nil {
-		c.out.Warn("failed to remove the cleaner's temporary files; the next startup retries", "err", err)
+		c.out.Warn("failed to remove the temporary files of log compaction; the next startup retries", "err", err)
 	}
 }
 

@@ -55,7 +55,7 @@ func (p *opening) openLast(s *segment) (ok bool, err error) {
 		errs[2] = within(s.aborted, s.base, p.saved.clean)
 	}
 	if err := errors.Join(errs[:]...); err != nil {
-		p.o.Log.Warn("an index is damaged", "segment", s.path(logSuffix), "err", err)
+		p.o.Log.Warn("an index of the active segment is corrupt; rebuilding it", "segment", s.path(logSuffix), "err", err)
 		s.offsets, s.times, s.aborted = nil, nil, nil
 		return false, nil
 	}
@@ -116,9 +116,9 @@ func (p *opening) tail(s *segment, e offsetEntry) (t tailOf, why string, err err
 		case err != nil:
 			return t, "", err
 		case pos == t.from && e != (offsetEntry{}) && h.Last() != s.base+tiers.Offset(e.rel):
-			return t, fmt.Sprintf("the batch at byte %d ends with offset %d, its index entry says %d", pos, h.Last(), s.base+tiers.Offset(e.rel)), nil
+			return t, fmt.Sprintf("the batch at byte %d ends at offset %d, but its offset index entry has offset %d", pos, h.Last(), s.base+tiers.Offset(e.rel)), nil
 		case pos-t.from > most:
-			return t, "entries are missing at the end of the index", nil
+			return t, "entries are missing at the end of the offset index", nil
 		}
 		t.newest = max(t.newest, h.MaxTimestamp)
 		pos, t.next = pos+h.Size(), h.Next()
@@ -174,11 +174,11 @@ func (p *opening) checkIndexes(s *segment) (why string, err error) {
 	}
 	s.indexBytes = max(s.indexBytes, n*timeEntrySize)
 	if n == 0 {
-		return whyIf(t.newest >= 0, "the time index is empty"), nil
+		return whyIf(t.newest >= 0, "the time index is empty although the segment has timestamps"), nil
 	}
 	newest := readTimeEntry(last)
 	if n > 1 && newest.ts <= readTimeEntry(first).ts || newest.ts < t.newest {
-		return "the last entry of the time index is not the newest", nil
+		return "the last entry of the time index does not have the segment's largest timestamp", nil
 	}
 	s.newest, s.newestAt = newest.ts, s.base+tiers.Offset(newest.rel)
 	return p.checkNewest(s)
@@ -279,7 +279,7 @@ func (p *opening) openTxnIndex(i int) error {
 // within checks that the markers of a transaction index are in its segment.
 func within(txns []AbortedTxn, base, next tiers.Offset) error {
 	if n := len(txns); n > 0 && (txns[0].Last < base || txns[n-1].Last >= next) {
-		return fmt.Errorf("abort markers at %d to %d are not in [%d,%d)", txns[0].Last, txns[n-1].Last, base, next)
+		return fmt.Errorf("the transaction index lists abort markers at offsets %d to %d, outside the segment's offsets [%d,%d)", txns[0].Last, txns[n-1].Last, base, next)
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func (p *opening) checkLineage(segs []*segment) error {
 			return err
 		}
 	}
-	p.o.Log.Warn("the leader epoch checkpoint contradicts the batches; rebuilding it", "lineage", p.ends.String())
+	p.o.Log.Warn("leader epoch checkpoint does not match the epochs in the record batches; rebuilding it", "leader_epochs", p.ends.String())
 	var err error
 	p.decided = false
 	p.earlier, err = p.o.earlier(p.found[0].base)
@@ -97,7 +97,7 @@ func (p *opening) setAsideStrays(bases []tiers.Offset) (kept []tiers.Offset, err
 
 func (f logDir) setAside(name string) error {
 	file := path.Join(f.dir, name)
-	f.out.Warn("ignoring a file whose name contradicts the batches of the log", "file", file, "renamed_to", name+straySuffix)
+	f.out.Warn("ignoring a stray log file because the offsets in its name do not match the record batches", "file", file, "renamed_to", name+straySuffix)
 	return f.renameInOrder(file, file+straySuffix)
 }
 

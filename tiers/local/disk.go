@@ -210,7 +210,7 @@ func (d *Disk) checkPlace() {
 	if lost, err := d.lock.Lost(); err != nil || !lost || errors.Is(d.Failed(), ErrGone) {
 		return
 	}
-	var gone error = tiers.E(tiers.StorageFailed, "watch disk", d.dir, "%w: %s was removed, replaced or unmounted; restore it to resume automatically, or restart the node with the "+
+	var gone error = tiers.E(tiers.StorageFailed, "check disk", d.dir, "%w: %s was removed, replaced or unmounted; restore it to resume automatically, or restart the node with the "+
 		"correct directory", ErrGone, path.Join(d.dir, lockFile))
 	d.failed.Store(&gone)
 	d.out.Error("disk is offline; rejecting writes", "dir", d.dir, "err", gone)
@@ -226,7 +226,7 @@ func (d *Disk) attach(l *Log) (diskEntry, error) {
 	case d.Failed() != nil:
 		return diskEntry{}, d.Failed()
 	case e.log != nil || e.busy:
-		return diskEntry{}, tiers.E(tiers.Conflict, "open log", l.place, "the log is open already")
+		return diskEntry{}, tiers.E(tiers.Conflict, "open log", l.place, "the log is already open")
 	default:
 		found := *e
 		e.clean, e.busy = tiers.NoOffset, true
@@ -276,7 +276,7 @@ func (d *Disk) Scan(ctx context.Context) (done func(), err error) {
 	case d.scans <- struct{}{}:
 		return func() { <-d.scans }, nil
 	case <-ctx.Done():
-		return nil, tiers.E(tiers.TimedOut, "look up", d.dir, "waiting for other timestamp lookups: %w", context.Cause(ctx))
+		return nil, tiers.E(tiers.TimedOut, "look up timestamp", d.dir, "waiting for other timestamp lookups to finish: %w", context.Cause(ctx))
 	}
 }
 
@@ -348,7 +348,7 @@ func (d *Disk) lower(l *Log, to diskEntry, cut func() error) error {
 	err := d.ForDeletion(d.write)
 	if err != nil {
 		d.failed.Store(&err)
-		d.out.Error("disk is offline: failed to lower its recovery points", "dir", d.dir, "err", err)
+		d.out.Error("disk is offline because its recovery point checkpoint could not be written before a truncation", "dir", d.dir, "err", err)
 	} else {
 		err = cut()
 	}
@@ -451,7 +451,7 @@ func (d *Disk) mark() error {
 		}
 	}
 	if len(open) > 0 {
-		return fmt.Errorf("no clean-shutdown marker was written to %s, because logs are open: %s", d.dir, strings.Join(open, ", "))
+		return fmt.Errorf("no clean-shutdown marker was written to %s because these partitions are still open: %s", d.dir, strings.Join(open, ", "))
 	}
 	return fsys.WriteFileAtomic(d.fs, path.Join(d.dir, cleanFile), encodeOffsets(clean), filePerm)
 }

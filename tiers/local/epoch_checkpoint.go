@@ -33,7 +33,7 @@ func decodeEpochs(b []byte) (tiers.Lineage, error) {
 			lerr = append(slices.Clip(l), e).Valid()
 		}
 		if lerr != nil {
-			return l, fmt.Errorf("entry %d: %w", i, lerr)
+			return l, fmt.Errorf("leader epoch checkpoint entry %d: %w", i, lerr)
 		}
 		l = append(l, e)
 	}
@@ -43,7 +43,7 @@ func decodeEpochs(b []byte) (tiers.Lineage, error) {
 func parseEpoch(line string) (tiers.EpochStart, error) {
 	f := strings.Fields(line)
 	if len(f) != 2 {
-		return tiers.EpochStart{}, fmt.Errorf("%q is not an epoch and start offset", line)
+		return tiers.EpochStart{}, fmt.Errorf("line %q does not consist of a leader epoch and a start offset", line)
 	}
 	e, err := strconv.ParseInt(f[0], 10, 32)
 	if err != nil {

@@ -171,7 +171,7 @@ func (d *Disk) writeGroup(f *journalFile, g *commitGroup) {
 	j.mu.Unlock()
 	if f.err == nil {
 		if f.err = d.appendJournal(f, *g.entries); f.err != nil {
-			d.out.Warn("commit journal write failed; partitions sync their own segments until the next flush", "file", f.name, "err", f.err)
+			d.out.Warn("write to the shared commit journal failed; each partition fsyncs its own segment until the journal is next flushed", "file", f.name, "err", f.err)
 		}
 	}
 	j.groups.Put(g.entries)
@@ -265,7 +265,7 @@ func (d *Disk) flushFile(f *journalFile) error {
 		return ErrGone
 	}
 	if err := eachSegment(f.segments, func(_ string, h *handle) error { return h.SyncData() }); err != nil {
-		d.out.Warn("segment sync failed; rewriting its records from the commit journal", "file", f.name, "err", err)
+		d.out.Warn("segment fsync failed; rewriting the segment's records from their copies in the commit journal", "file", f.name, "err", err)
 		// After a failed sync, only writing the bytes again can make them durable.
 		if err := d.replayJournal(f.name); err != nil {
 			return err

@@ -68,7 +68,7 @@ func scanJournal(file io.Reader) (entries map[string][]journalEntry, corrupt boo
 		}
 		size, dataAt := int(binary.BigEndian.Uint32(b[4:])), entryHeader+int(binary.BigEndian.Uint16(b[16:]))
 		if version := binary.BigEndian.Uint32(b[8:]); version != journalVersion || size < dataAt || size-dataAt > maxJournalEntry {
-			return nil, false, fmt.Errorf("an entry of format version %d and %d bytes is not supported: start the release that wrote it", version, size)
+			return nil, false, fmt.Errorf("a commit journal entry has an unsupported format (version %d, %d bytes): start the Strandline release that wrote it", version, size)
 		}
 		if b, err = r.Peek(size); err != nil {
 			return entries, true, exceptEOF(err)
@@ -77,7 +77,7 @@ func scanJournal(file io.Reader) (entries map[string][]journalEntry, corrupt boo
 		case binary.BigEndian.Uint32(b) != entryChecksum(b):
 			corrupt = true
 		case !fs.ValidPath(segment) || !strings.HasSuffix(segment, logSuffix):
-			return nil, false, fmt.Errorf("%q is not a segment of the data directory", segment)
+			return nil, false, fmt.Errorf("a commit journal entry refers to %q, which is not a segment file in the data directory", segment)
 		default:
 			entries[segment] = append(entries[segment], journalEntry{at + int64(dataAt), int64(binary.BigEndian.Uint32(b[12:])), size - dataAt})
 		}
@@ -159,7 +159,7 @@ func (d *Disk) replaySegment(journal io.ReaderAt, name string, entries []journal
 	size := info.Size()
 	for _, e := range entries {
 		if e.position > size {
-			d.out.Error("acknowledged records are missing from a segment and the commit journal", "file", name, "from_byte", size, "to_byte", e.position)
+			d.out.Error("acknowledged records are lost: neither the segment file nor the commit journal has them", "file", name, "from_byte", size, "to_byte", e.position)
 			if !gaps {
 				break
 			}

@@ -166,7 +166,7 @@ func (l *Log) usable(op string) error {
 func (l *Log) fail(op string, err error) error {
 	if l.broken == nil {
 		l.broken = tiers.E(tiers.StorageFailed, op, l.place, "%w", err)
-		l.o.Log.Error("taking the log offline", "op", op, "err", err)
+		l.o.Log.Error("taking the partition's log offline after a disk error", "op", op, "err", err)
 	}
 	return l.broken
 }

@@ -107,7 +107,7 @@ func entryCount(f *file, size int64) (int64, error) {
 		return 0, err
 	}
 	if st.Size()%size != 0 {
-		return 0, fmt.Errorf("size %d is not a multiple of the entry size", st.Size())
+		return 0, fmt.Errorf("the index file size of %d bytes is not a multiple of the entry size", st.Size())
 	}
 	return st.Size() / size, nil
 }
@@ -151,7 +151,7 @@ func (s *segment) seek(w *walker, from tiers.Offset) (h batch.Header, pos int64,
 	case err != nil && !errors.As(err, new(damage)):
 		return h, 0, false, err
 	case err != nil || h.Last() != s.base+tiers.Offset(e.rel):
-		s.invalidateIndex(fmt.Errorf("no batch that ends with offset %d at byte %d", s.base+tiers.Offset(e.rel), e.pos))
+		s.invalidateIndex(fmt.Errorf("the offset index points to a batch that ends at offset %d at byte %d, but the segment has no such batch", s.base+tiers.Offset(e.rel), e.pos))
 		return s.hop(w, 0, from)
 	}
 	return s.hop(w, int64(e.pos), from)

@@ -49,9 +49,9 @@ func decodeMetadata(b []byte) (m metadata, err error) {
 	}
 	switch {
 	case version != "0":
-		return metadata{}, fmt.Errorf("unsupported version %q, expected 0", version)
+		return metadata{}, fmt.Errorf("partition.metadata has the unsupported version %q, expected 0", version)
 	case m.topic.IsZero() || m.gen < 1:
-		return metadata{}, errors.New("topic_id or history_gen is missing")
+		return metadata{}, errors.New("partition.metadata lacks topic_id or history_gen")
 	}
 	return m, nil
 }
@@ -75,9 +75,9 @@ func (p *opening) claimDir() error {
 		case have == want:
 			return nil
 		case have.topic != want.topic:
-			return tiers.E(tiers.InconsistentTopicID, "open log", o.Dir, "the directory belongs to topic id %s, not %s: move it away", have.topic, want.topic)
+			return tiers.E(tiers.InconsistentTopicID, "open log", o.Dir, "the directory belongs to topic id %s, not %s: move it out of the data directory", have.topic, want.topic)
 		case have.index >= 0 && have.index != want.index:
-			return tiers.E(tiers.InconsistentTopicID, "open log", o.Dir, "the directory belongs to partition %d, not %d: directories were swapped or copied; put them back", have.index, want.index)
+			return tiers.E(tiers.InconsistentTopicID, "open log", o.Dir, "the directory belongs to partition %d, not %d: partition directories were swapped or copied; restore their original names", have.index, want.index)
 		case have.gen > want.gen:
 			return later(o, have.gen)
 		}
@@ -105,7 +105,7 @@ const OutdatedControlPlane = "the control plane is older than the local log; res
 
 // later rejects a directory with a later history than the control plane knows.
 func later(o Options, gen tiers.HistoryGen) error {
-	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the directory has history %d, expected %d, so the partition was purged: "+OutdatedControlPlane, gen, o.Gen)
+	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the partition was purged (the directory has history generation %d, the control plane has %d): "+OutdatedControlPlane, gen, o.Gen)
 }
 
 // Newest returns the last history that was begun in the directory of a partition, and the
@@ -153,7 +153,7 @@ func (p *opening) purge() error {
 	}
 	slices.Sort(old)
 	if err := p.keepProducers(old); err != nil {
-		return tiers.E(tiers.StorageFailed, "purge", p.o.Dir, "producers of the old history: %w", err)
+		return tiers.E(tiers.StorageFailed, "purge", p.o.Dir, "save the producer state from before the purge: %w", err)
 	}
 	err = p.o.Disk.lower(p.Log, diskEntry{}, func() error {
 		for _, gen := range old {
@@ -167,7 +167,7 @@ func (p *opening) purge() error {
 		return tiers.E(tiers.StorageFailed, "purge", p.o.Dir, "%w", err)
 	}
 	p.saved = diskEntry{id: p.saved.id, clean: tiers.NoOffset}
-	p.o.Log.Info("deleted the local log of a purged partition", "history", p.o.Gen, "folders", len(old))
+	p.o.Log.Info("deleted the local log of a purged partition", "history_gen", p.o.Gen, "directories", len(old))
 	return nil
 }
 
@@ -182,7 +182,7 @@ func (p *opening) keepProducers(old []tiers.HistoryGen) error {
 	}
 	err := fsys.WriteFileAtomic(p.o.FS, p.snapshotPath(0), p.kept, filePerm)
 	if wantsRoom(err) { // which the purge makes: it is written then
-		p.o.Log.Warn("failed to persist producer sequences; keeping them in memory until the purge completes", "err", err)
+		p.o.Log.Warn("failed to save producer sequence numbers; keeping them in memory until the partition purge completes", "err", err)
 		return nil
 	}
 	return err
@@ -194,7 +194,7 @@ func (p *opening) producersOf(old []tiers.HistoryGen) []byte {
 	for _, gen := range slices.Backward(old) {
 		var err error
 		if prods, err = p.lastProducers(gen); err != nil { // the more reason to purge it
-			p.o.Log.Warn("failed to load producer sequences from before the purge", "history", gen, "err", err)
+			p.o.Log.Warn("failed to load producer sequence numbers from before the partition was purged", "history_gen", gen, "err", err)
 			prods = newProducers(p.place)
 		}
 		if prods.Len() > 0 { // else its own purge may have been cut short before it knew them

@@ -58,7 +58,7 @@ func (p *opening) findMissing() error {
 		switch gap := (Range{p.integrity.skip(end), p.nextOf(i)}); {
 		case !known || gap.From >= gap.To:
 		case upgrade && s.size > 0 && !p.badIndex[s.base] && !p.badIndex[gap.From]:
-			p.o.Log.Warn("treating a gap between segments as a loss that was accepted before the upgrade", "from", gap.From, "end", gap.To)
+			p.o.Log.Warn("found an offset gap between segments written by an earlier release; treating it as data loss that the operator already accepted", "from_offset", gap.From, "end_offset", gap.To)
 			p.integrity.Skipped = append(p.integrity.Skipped, [2]tiers.Offset{gap.From, gap.To})
 		default:
 			s.missing = gap
@@ -67,7 +67,7 @@ func (p *opening) findMissing() error {
 	}
 	if err != nil {
 		if err := p.writeState(integrityFile, p.integrity); err != nil { // a full disk must stay readable
-			p.o.Log.Warn("failed to write the integrity checkpoint; the next startup retries", "err", err)
+			p.o.Log.Warn("failed to write the integrity-checkpoint file; the next startup retries", "err", err)
 		}
 	}
 	return nil

@@ -36,14 +36,14 @@ func encodeOffsetIndex(entries []offsetEntry) []byte {
 // be rebuilt from the log.
 func decodeOffsetIndex(b []byte, logSize int64) ([]offsetEntry, error) {
 	if len(b)%offsetEntrySize != 0 {
-		return nil, fmt.Errorf("size %d is not a multiple of the entry size %d", len(b), offsetEntrySize)
+		return nil, fmt.Errorf("the offset index size of %d bytes is not a multiple of the entry size %d", len(b), offsetEntrySize)
 	}
 	entries := make([]offsetEntry, 0, len(b)/offsetEntrySize)
 	for i := 0; i < len(b); i += offsetEntrySize {
 		e := readOffsetEntry(b[i:])
 		n := len(entries)
 		if n > 0 && (e.rel <= entries[n-1].rel || e.pos <= entries[n-1].pos) || e.rel > maxRelative || int64(e.pos) >= logSize {
-			return nil, fmt.Errorf("entry %d (offset +%d, position %d) does not follow the one before it or lies outside of %d bytes", n, e.rel, e.pos, logSize)
+			return nil, fmt.Errorf("offset index entry %d (relative offset %d, position %d) is out of order or points beyond the segment's %d bytes", n, e.rel, e.pos, logSize)
 		}
 		entries = append(entries, e)
 	}

@@ -76,9 +76,9 @@ func Open(o Options) (*Log, Recovery, error) {
 func (o Options) valid() error {
 	switch {
 	case o.FS == nil || o.Disk == nil || o.Now == nil || o.Log == nil:
-		return tiers.E(tiers.Other, "open log", o.Dir, "FS, Disk, Now and Log must be given")
+		return tiers.E(tiers.Other, "open log", o.Dir, "the options lack a file system, a disk, a clock or a logger")
 	case o.Gen < 1:
-		return tiers.E(tiers.Other, "open log", o.Dir, "history generation %d must be at least 1", o.Gen)
+		return tiers.E(tiers.Other, "open log", o.Dir, "the partition's history generation must be at least 1, not %d", o.Gen)
 	case o.Config.SegmentBytes <= 0 || o.Config.IndexInterval < 0:
 		return tiers.E(tiers.InvalidConfig, "open log", o.Dir, "segment.bytes %d must be positive and index.interval.bytes %d must not be negative", o.Config.SegmentBytes, o.Config.IndexInterval)
 	}
@@ -196,7 +196,7 @@ func (p *opening) removeLeftovers() error {
 // say belongs to files that are gone; it is lowered before anything is appended.
 func (p *opening) startEmpty(st Start) error {
 	if err := st.valid(); err != nil {
-		return tiers.E(tiers.InvalidRequest, "open log", p.place, "start of an empty log: %w", err)
+		return tiers.E(tiers.InvalidRequest, "open log", p.place, "invalid initial state for an empty log: %w", err)
 	}
 	begin := func() error { return p.begin(st) }
 	var err error
@@ -223,8 +223,8 @@ func (p *opening) checkStart(first tiers.Offset) {
 	if p.saved.start <= known || lowest(first, kept) >= p.saved.start {
 		return
 	}
-	p.o.Log.Error("ignoring a corrupt log-start-offset-checkpoint entry that would hide undeleted records",
-		"says", p.saved.start, "known", known, "first_on_disk", first, "first_elsewhere", kept)
+	p.o.Log.Error("ignoring a corrupt log-start-offset-checkpoint entry because it would hide records that were not deleted",
+		"checkpoint_offset", p.saved.start, "log_start", known, "first_local_offset", first, "first_remote_offset", kept)
 	p.saved.start = known
 }
 
@@ -242,7 +242,7 @@ func (p *opening) checkDurable(end tiers.Offset) error {
 
 // startOver empties a log whose start lies behind its end.
 func (p *opening) startOver(start tiers.Offset) error {
-	p.o.Log.Warn("log end offset is below the log start offset; resetting the log to its start offset", "end", p.end, "start", start)
+	p.o.Log.Warn("log end offset is below the log start offset; resetting the log to its start offset", "log_end", p.end, "log_start", start)
 	for _, s := range slices.Backward(p.found) {
 		if err := p.discard(s); err != nil {
 			return err
@@ -291,7 +291,7 @@ func (p *opening) readLineage(first tiers.Offset) error {
 		p.began = lineage[0].Start
 	}
 	if !p.decided {
-		p.o.Log.Warn("leader epoch checkpoint is corrupt or incomplete; rebuilding it from the log", "file", file, "lineage", lineage.String(), "remote_lineage", p.earlier.String(), "err", derr)
+		p.o.Log.Warn("leader epoch checkpoint is corrupt or incomplete; rebuilding it from the log", "file", file, "leader_epochs", lineage.String(), "remote_leader_epochs", p.earlier.String(), "err", derr)
 	}
 	return nil
 }
@@ -351,7 +351,7 @@ func (p *opening) finish(start tiers.Offset) error {
 		}
 	}
 	if p.end < p.saved.point {
-		p.o.Log.Error("log ends below its recovery point; acknowledged records are lost", "end", p.end, "recovery_point", p.saved.point)
+		p.o.Log.Error("log ends below its recovery point; acknowledged records are lost", "log_end", p.end, "recovery_point", p.saved.point)
 		if err := p.o.Disk.lower(p.Log, diskEntry{point: p.end, start: start, high: p.end}, func() error { return nil }); err != nil {
 			return err
 		}

@@ -59,15 +59,15 @@ func decodeSnapshot(b []byte) ([]snapshotEntry, error) {
 		return nil, fmt.Errorf("truncated producer snapshot header: %d of %d bytes", len(b), snapshotHead)
 	}
 	if v := be.Uint16(b); v != snapshotVersion {
-		return nil, fmt.Errorf("unsupported version %d, expected %d", v, snapshotVersion)
+		return nil, fmt.Errorf("unsupported producer snapshot version %d, expected %d", v, snapshotVersion)
 	}
 	if sum, want := snapshotCRC(b), be.Uint32(b[2:]); sum != want {
-		return nil, fmt.Errorf("CRC is %08x, the file says %08x", sum, want)
+		return nil, fmt.Errorf("the computed CRC %08x does not match the CRC %08x in the producer snapshot", sum, want)
 	}
 	n := int32(be.Uint32(b[6:]))
 	body := b[snapshotHead:]
 	if n < 0 || int64(len(body)) != int64(n)*snapshotEntrySize {
-		return nil, fmt.Errorf("size %d does not match the declared %d entries", len(body), n)
+		return nil, fmt.Errorf("the producer snapshot has %d bytes of entries, which does not match its entry count %d", len(body), n)
 	}
 	entries := make([]snapshotEntry, n)
 	for i := range entries {

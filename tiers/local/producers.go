@@ -98,7 +98,7 @@ func (p *Producers) Check(h batch.Header, pending []batch.Header) (base tiers.Of
 		return now.batches[i].base(), true, nil
 	case now.wentOn(i):
 		return 0, false, tiers.E(tiers.DuplicateSequence, "check producer", p.place,
-			"producer %d wrote sequences %d to %d before the partition was purged, and has written later ones since", h.ProducerID, h.BaseSequence, h.LastSequence())
+			"producer %d wrote sequence numbers %d to %d before the partition was purged, and has written later ones since", h.ProducerID, h.BaseSequence, h.LastSequence())
 	}
 	return 0, false, nil // purged before the producer saw the response: append it again
 }
@@ -124,15 +124,15 @@ func (p *producer) check(h batch.Header, place string) error {
 	last := p.lastSequence()
 	switch {
 	case h.ProducerEpoch < p.epoch:
-		return tiers.E(tiers.InvalidProducerEpoch, op, place, "producer %d has epoch %d, the newest is %d: a newer producer took over", h.ProducerID, h.ProducerEpoch, p.epoch)
+		return tiers.E(tiers.InvalidProducerEpoch, op, place, "producer %d sent epoch %d, but its current epoch is %d: a newer producer took over", h.ProducerID, h.ProducerEpoch, p.epoch)
 	case p.txnFirst != tiers.NoOffset && !h.Transactional():
-		return tiers.E(tiers.InvalidRecord, op, place, "producer %d has an open transaction since offset %d, its batch is not part of one", h.ProducerID, p.txnFirst)
+		return tiers.E(tiers.InvalidRecord, op, place, "producer %d sent a non-transactional batch while its transaction from offset %d is open", h.ProducerID, p.txnFirst)
 	case h.ProducerEpoch > p.epoch && h.BaseSequence != 0:
-		return tiers.E(tiers.OutOfOrderSequence, op, place, "producer %d begins epoch %d with sequence %d, not 0", h.ProducerID, h.ProducerEpoch, h.BaseSequence)
+		return tiers.E(tiers.OutOfOrderSequence, op, place, "producer %d began epoch %d with sequence %d, expected 0", h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	case h.ProducerEpoch > p.epoch || h.BaseSequence == p.nextSequence():
 		return nil
 	case p.wroteLongAgo(h):
-		return tiers.E(tiers.DuplicateSequence, op, place, "producer %d already wrote sequences %d to %d; its last sequence is %d", h.ProducerID, h.BaseSequence, h.LastSequence(), last)
+		return tiers.E(tiers.DuplicateSequence, op, place, "producer %d already wrote sequence numbers %d to %d; its last sequence number is %d", h.ProducerID, h.BaseSequence, h.LastSequence(), last)
 	}
 	return tiers.E(tiers.OutOfOrderSequence, op, place, "producer %d sent sequence %d, expected %d after %d", h.ProducerID, h.BaseSequence, p.nextSequence(), last)
 }

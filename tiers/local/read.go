@@ -16,7 +16,7 @@ import (
 // CorruptMessage. A from below Start is OffsetOutOfRange.
 func (s *Snapshot) Read(from, end tiers.Offset, maxBytes int, minOne bool, alloc func(n int) []byte) ([]byte, error) {
 	if from < s.Start() {
-		return nil, tiers.E(tiers.OffsetOutOfRange, "read", s.place, "offset %d is below the local start %d", from, s.Start())
+		return nil, tiers.E(tiers.OffsetOutOfRange, "read", s.place, "offset %d is below the local log start offset %d", from, s.Start())
 	}
 	if alloc == nil {
 		alloc = func(n int) []byte { return make([]byte, n) }

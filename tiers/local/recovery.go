@@ -19,7 +19,7 @@ func (p *opening) openSegments() error {
 		if err != nil || ok {
 			return err
 		}
-		p.o.Log.Warn("log files are inconsistent despite a clean shutdown; running recovery", "end", p.saved.clean)
+		p.o.Log.Warn("log files are inconsistent despite a clean shutdown; running recovery", "expected_log_end", p.saved.clean)
 	}
 	from := max(0, sort.Search(len(p.found), func(i int) bool { return p.found[i].base > p.point })-1)
 	for i := from; i < len(p.found); i++ {
@@ -165,7 +165,7 @@ func (r *rescan) keepDamage(s *segment, w *walker, d damage) (pos int64, err err
 	}
 	dam := Damage{Segment: s.base, At: d.pos, Offsets: Range{s.next, until}, Why: d.why}
 	r.rec.Damage = append(r.rec.Damage, dam)
-	r.o.Log.Error("acknowledged records are corrupt and cannot be read", "file", s.path(logSuffix), "byte", d.pos, "from", dam.Offsets.From, "to", until, "reason", d.why)
+	r.o.Log.Error("acknowledged records are corrupt and cannot be read", "file", s.path(logSuffix), "position", d.pos, "from_offset", dam.Offsets.From, "end_offset", until, "reason", d.why)
 	return at, nil
 }
 
@@ -210,7 +210,7 @@ func (r *rescan) cutAt(i int, pos int64) error {
 	}
 	s := r.found[i]
 	r.rec.TruncatedBytes += r.sizes[s.base] - pos
-	r.o.Log.Warn("truncating a torn or corrupt log tail", "file", s.path(logSuffix), "at", pos, "offset", r.next, "bytes", r.rec.TruncatedBytes, "segments", r.rec.LostSegments)
+	r.o.Log.Warn("truncating a torn or corrupt log tail", "file", s.path(logSuffix), "position", pos, "offset", r.next, "bytes", r.rec.TruncatedBytes, "lost_segments", r.rec.LostSegments)
 	h, err := s.log.acquire()
 	if err != nil {
 		return err

@@ -110,9 +110,9 @@ func (l *Log) SetAside(o, end tiers.Offset) error {
 	}
 	name := s.path(logSuffix + ".damaged")
 	if err := s.log.rename(name); err != nil {
-		return l.fail("set aside segment", err)
+		return l.fail("rename corrupt segment", err)
 	}
-	l.o.Log.Warn("evicted a damaged segment whose intact batches are in the bucket; delete the file once the loss is accepted", "file", name)
+	l.o.Log.Warn("kept the file of a corrupt segment whose intact batches are in the bucket; delete it after accepting the loss of the other batches", "file", name)
 	s.index.doom()
 	s.time.doom()
 	l.setSegments(slices.Clone(l.segs[1:]))
@@ -135,7 +135,7 @@ func (l *Log) SaveFrom(o tiers.Offset) (err error) {
 		if err != nil {
 			return err
 		}
-		l.o.Log.Warn("saved a segment before truncation; delete the file once the replica is in sync", "file", name)
+		l.o.Log.Warn("saved a copy of a segment before truncating it; delete the file once the replica is in sync", "file", name)
 	}
 	return l.fs.SyncDir(l.dir)
 }

@@ -175,7 +175,7 @@ func (d *Disk) reopen(now spaceCheck) {
 	r.forgiven, r.pause, r.waiting = r.refused, 0, 0
 	r.seen.Full = nil
 	r.full.Store(nil)
-	d.out.Info("disk space is available again; accepting writes", "dir", d.dir, "free", now.Free)
+	d.out.Info("disk space is available again; accepting writes", "dir", d.dir, "free_bytes", now.Free)
 }
 
 // wantsRoom reports whether a write failed for lack of space.
@@ -214,7 +214,7 @@ func (d *Disk) spendReserve(err error) bool {
 	if d.fs.Remove(path.Join(d.dir, reserveFile)) != nil {
 		return false
 	}
-	d.out.Warn("disk is full; releasing the reserve file so that deletions can proceed", "dir", d.dir, "reserve", reserveSize)
+	d.out.Warn("disk is full; deleting the preallocated reserve file to make space for retention and deletions", "dir", d.dir, "reserve_bytes", reserveSize)
 	return true
 }
 
@@ -266,7 +266,7 @@ func (d *Disk) keepReserve(now spaceCheck) {
 	}
 	// Bytes and not only a size: a sparse file would hold nothing in reserve.
 	if err := fsys.WriteFileAtomic(d.fs, name, make([]byte, reserveSize), filePerm); err != nil {
-		d.out.Debug("failed to create the reserve file", "file", name, "err", err)
+		d.out.Debug("failed to create the file that reserves disk space for emergencies", "file", name, "err", err)
 	}
 }
 
@@ -279,10 +279,10 @@ func (d *Disk) giveReserve() error {
 	err := d.fs.Remove(path.Join(d.dir, reserveFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		d.out.Warn("disk is full and has no reserve file; startup may fail", "dir", d.dir, "free", free)
+		d.out.Warn("disk is full and has no reserve file to delete for space; startup may fail", "dir", d.dir, "free_bytes", free)
 		return nil
 	case err == nil:
-		d.out.Warn("disk is full; releasing the reserve file for startup", "dir", d.dir, "free", free, "reserve", reserveSize)
+		d.out.Warn("disk is full; deleting the preallocated reserve file to make space for startup", "dir", d.dir, "free_bytes", free, "reserve_bytes", reserveSize)
 	}
 	return err
 }

@@ -20,7 +20,7 @@ const (
 	stateHeader = len(statePrefix) + 4
 )
 
-var errStateFile = errors.New("the file is corrupt or has an unknown version")
+var errStateFile = errors.New("the checkpoint file is corrupt or has an unknown version")
 
 func frameState(body []byte) []byte {
 	b := append(binary.BigEndian.AppendUint32([]byte(statePrefix), uint32(len(body))), body...)

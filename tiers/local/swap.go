@@ -36,7 +36,7 @@ func (l *Log) Swap(c *Cleaned) error {
 	base := c.seg.base
 	first, next := l.current.floor(base), l.current.floor(c.end)
 	if l.segs[first].base != base || l.segs[next].base != c.end {
-		return tiers.E(tiers.Conflict, op, l.place, "[%d,%d) is no longer a sequence of closed segments", base, c.end)
+		return tiers.E(tiers.Conflict, op, l.place, "cannot install the rewritten segment because offsets [%d,%d) no longer match a sequence of closed segments", base, c.end)
 	}
 	if err := l.leaveJournal(); err != nil {
 		return l.fail(op, err)

@@ -37,14 +37,14 @@ func encodeTimeIndex(entries []timeEntry) []byte {
 // decodeTimeIndex reads a .timeindex file: timestamps rise, offsets do not fall.
 func decodeTimeIndex(b []byte) ([]timeEntry, error) {
 	if len(b)%timeEntrySize != 0 {
-		return nil, fmt.Errorf("size %d is not a multiple of the entry size %d", len(b), timeEntrySize)
+		return nil, fmt.Errorf("the time index size of %d bytes is not a multiple of the entry size %d", len(b), timeEntrySize)
 	}
 	entries := make([]timeEntry, 0, len(b)/timeEntrySize)
 	for i := 0; i < len(b); i += timeEntrySize {
 		e := readTimeEntry(b[i:])
 		n := len(entries)
 		if e.ts < 0 || e.rel > maxRelative || n > 0 && (e.ts <= entries[n-1].ts || e.rel < entries[n-1].rel) {
-			return nil, fmt.Errorf("entry %d (timestamp %d, offset +%d) does not follow the one before it", n, e.ts, e.rel)
+			return nil, fmt.Errorf("time index entry %d (timestamp %d, relative offset %d) is out of order", n, e.ts, e.rel)
 		}
 		entries = append(entries, e)
 	}

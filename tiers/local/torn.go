@@ -30,7 +30,7 @@ func (r *rescan) nextBatch(w *walker, pos int64) (batch.Header, []byte, error) {
 		if saved, err := decodeEpochs(r.onDisk); err == nil && r.next < r.o.OnlyCopyBelow && saved.EpochFor(h.BaseOffset) == h.LeaderEpoch {
 			r.ends = saved.TruncateEnd(h.Next())
 		} else if r.next >= r.point {
-			return h, nil, damage{pos, "its leader epoch is older than that of the batch before it"}
+			return h, nil, damage{pos, "the batch has an older leader epoch than the previous batch"}
 		}
 	}
 	return h, b, nil
@@ -93,9 +93,9 @@ func (r *rescan) saveTail(w *walker, pos int64) {
 	}
 	name := r.savedName(r.next)
 	if err := r.copyFile(name, io.NewSectionReader(w.r, pos, w.end-pos)); err != nil {
-		r.o.Log.Error("failed to save an invalid log tail", "file", name, "err", err)
+		r.o.Log.Error("failed to save a copy of the invalid end of the log before truncating it", "file", name, "err", err)
 	} else {
-		r.o.Log.Warn("saved an invalid log tail; after a crash, it is usually an interrupted write", "file", name)
+		r.o.Log.Warn("saved a copy of the invalid end of the log before truncating it; after a crash, the usual cause is an interrupted write", "file", name)
 	}
 }
 

@@ -170,13 +170,13 @@ func (l *Log) BeginAt(o tiers.Offset) error {
 func (st Start) valid() error {
 	switch {
 	case st.LogStart < 0 || st.At < st.LogStart:
-		return fmt.Errorf("invalid offsets: log start %d, local start %d", st.LogStart, st.At)
+		return fmt.Errorf("log start offset %d is negative or above the local log start offset %d", st.LogStart, st.At)
 	case len(st.Lineage) > 0 && st.Lineage[len(st.Lineage)-1].Start > st.At:
 		return fmt.Errorf("leader epochs %s extend beyond offset %d", st.Lineage, st.At)
 	}
 	if len(st.Producers) > 0 {
 		if _, err := decodeSnapshot(st.Producers); err != nil {
-			return fmt.Errorf("producer snapshot at %d: %w", st.At, err)
+			return fmt.Errorf("producer snapshot at offset %d: %w", st.At, err)
 		}
 	}
 	return st.Lineage.Valid()
@@ -195,7 +195,7 @@ func (l *Log) begin(st Start) error {
 	prods := newProducers(l.place)
 	if len(st.Producers) > 0 {
 		if err := prods.loadSnapshot(st.Producers, l.o.Now()); err != nil {
-			return fmt.Errorf("producer snapshot at %d: %w", st.At, err)
+			return fmt.Errorf("producer snapshot at offset %d: %w", st.At, err)
 		}
 	}
 	if err := fsys.WriteFileAtomic(l.o.FS, l.snapshotPath(st.At), prods.snapshot(), filePerm); err != nil {
@@ -279,11 +279,11 @@ func (l *Log) DropBefore(o tiers.Offset) error {
 // RaiseLogStart moves LogStart up to o and writes it to the disk's checkpoint. A
 // lower o changes nothing.
 func (l *Log) RaiseLogStart(o tiers.Offset) error {
-	if err := l.usable("raise log start"); err != nil {
+	if err := l.usable("advance log start offset"); err != nil {
 		return err
 	}
 	if o > l.end {
-		return tiers.E(tiers.OffsetOutOfRange, "raise log start", l.place, "offset %d is above the log end %d", o, l.end)
+		return tiers.E(tiers.OffsetOutOfRange, "advance log start offset", l.place, "offset %d is above the log end offset %d", o, l.end)
 	}
 	if o <= l.LogStart() {
 		return nil

@@ -37,7 +37,7 @@ func encodeTxnIndex(entries []AbortedTxn) []byte {
 // decodeTxnIndex reads a .txnindex file: markers are in offset order.
 func decodeTxnIndex(b []byte) ([]AbortedTxn, error) {
 	if len(b)%txnEntrySize != 0 {
-		return nil, fmt.Errorf("size %d is not a multiple of the entry size %d", len(b), txnEntrySize)
+		return nil, fmt.Errorf("the transaction index size of %d bytes is not a multiple of the entry size %d", len(b), txnEntrySize)
 	}
 	be := binary.BigEndian
 	entries := make([]AbortedTxn, 0, len(b)/txnEntrySize)
@@ -51,9 +51,9 @@ func decodeTxnIndex(b []byte) ([]AbortedTxn, error) {
 		n := len(entries)
 		switch v := be.Uint16(b[i:]); {
 		case v != 0:
-			return nil, fmt.Errorf("entry %d has version %d, expected 0", n, v)
+			return nil, fmt.Errorf("transaction index entry %d has version %d, expected 0", n, v)
 		case a.First < 0 || a.Last <= a.First || n > 0 && a.Last <= entries[n-1].Last:
-			return nil, fmt.Errorf("entry %d ([%d,%d]) does not follow the one before it", n, a.First, a.Last)
+			return nil, fmt.Errorf("transaction index entry %d (offsets %d to %d) is invalid or out of order", n, a.First, a.Last)
 		}
 		entries = append(entries, a)
 	}

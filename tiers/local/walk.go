@@ -70,7 +70,7 @@ func (w *walker) fill(pos, n int64) error {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
-		return fmt.Errorf("read %d bytes at %d: %w", want, pos, err)
+		return fmt.Errorf("read %d bytes at position %d: %w", want, pos, err)
 	}
 	w.n = want
 	return nil
@@ -92,11 +92,11 @@ func (w *walker) header(pos int64, least tiers.Offset) (batch.Header, error) {
 	case err != nil:
 		return h, damage{pos, err.Error()}
 	case h.Magic != 2:
-		return h, damage{pos, fmt.Sprintf("magic is %d, not 2", h.Magic)}
+		return h, damage{pos, fmt.Sprintf("the batch has message format (magic) %d, expected 2", h.Magic)}
 	case h.LastOffsetDelta < 0 || h.BaseOffset < least || h.BaseOffset >= w.upto || h.Next() > w.upto:
-		return h, damage{pos, fmt.Sprintf("offsets %d to %d are not in [%d,%d)", h.BaseOffset, h.Last(), least, w.upto)}
+		return h, damage{pos, fmt.Sprintf("the batch has offsets %d to %d, outside the expected range [%d,%d)", h.BaseOffset, h.Last(), least, w.upto)}
 	case h.Size() > w.end-pos:
-		return h, damage{pos, fmt.Sprintf("batch at offset %d has %d bytes, %d are left", h.BaseOffset, h.Size(), w.end-pos)}
+		return h, damage{pos, fmt.Sprintf("the batch at offset %d is truncated: it declares %d bytes, but only %d remain", h.BaseOffset, h.Size(), w.end-pos)}
 	}
 	return h, nil
 }
@@ -129,7 +129,7 @@ func (w *walker) following(pos int64, next tiers.Offset) (batch.Header, []byte, 
 		case err != nil && !errors.As(err, new(damage)):
 			return h, nil, err
 		case err == nil && after.BaseOffset == next+h.Next()-h.BaseOffset:
-			return h, nil, damage{pos, "its base offset contradicts the adjacent batches"}
+			return h, nil, damage{pos, "the batch's base offset is inconsistent with the adjacent batches"}
 		}
 	}
 	return w.batch(pos, next)

@@ -101,7 +101,7 @@ func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 		return nil, err
 	}
 	if !o.id.Leads() {
-		return nil, tiers.E(tiers.NotLeader, "append", o.place, "the leader is node %d in epoch %d", o.id.Leader, o.id.Epoch)
+		return nil, tiers.E(tiers.NotLeader, "append", o.place, "the leader is node %d in leader epoch %d", o.id.Leader, o.id.Epoch)
 	}
 	h, err := o.check(ctx, &r, began)
 	if err != nil {
@@ -180,7 +180,7 @@ func (o *Owner) awaitReplicas(ctx context.Context, end tiers.Offset) error {
 // enqueue reserves memory budget for c and adds it to the append queue.
 func (o *Owner) enqueue(ctx context.Context, c *appendCall) error {
 	if err := o.appendBudget.Acquire(ctx, o.budgetOf(c)); err != nil {
-		return tiers.E(tiers.TimedOut, "append", o.place, "waiting behind %d bytes of other appends, nothing was written: %w", o.appendBudgetSize, context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "append", o.place, "the batch was not written because the partition's append queue of %d bytes stayed full: %w", o.appendBudgetSize, context.Cause(ctx))
 	}
 	if o.holdsAppends() {
 		o.appendBudget.Release(o.budgetOf(c))
@@ -209,7 +209,7 @@ func (o *Owner) withdraw(ctx context.Context, c *appendCall) error {
 	case isClosed(o.closing):
 		return o.closed("append")
 	}
-	return tiers.E(tiers.TimedOut, "append", o.place, "nothing was written: %w", context.Cause(ctx))
+	return tiers.E(tiers.TimedOut, "append", o.place, "the batch was not written: %w", context.Cause(ctx))
 }
 
 // awaitWrite waits until the loop has processed c, and returns the call's error.
@@ -303,7 +303,7 @@ func (s *state) led(op string) error {
 	if err := s.offline(); err != nil || s.id.Leads() {
 		return err
 	}
-	return tiers.E(tiers.NotLeader, op, s.place, "the leader is node %d in epoch %d", s.id.Leader, s.id.Epoch)
+	return tiers.E(tiers.NotLeader, op, s.place, "the leader is node %d in leader epoch %d", s.id.Leader, s.id.Epoch)
 }
 
 // gathered is what one step of the loop has collected.
@@ -326,13 +326,13 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 		return
 	}
 	if in := s.isr.inSync(); c.all && in < s.id.minInSync(s.config) {
-		c.err = tiers.E(tiers.NotEnoughReplicas, "append", s.place, "%d replicas are in sync, min.insync.replicas is %d", in, s.config.MinInSync)
+		c.err = tiers.E(tiers.NotEnoughReplicas, "append", s.place, "only %d replicas are in sync, but min.insync.replicas is %d", in, s.config.MinInSync)
 		return
 	}
 	base, duplicate, err := s.local.Producers().Check(c.header, g.headers)
 	switch {
 	case c.all && tiers.KindOf(err) == tiers.DuplicateSequence && !s.isr.known():
-		c.err = tiers.E(tiers.ReplicasTimedOut, "append", s.place, "waiting for in-sync replicas to confirm: %w", err)
+		c.err = tiers.E(tiers.ReplicasTimedOut, "append", s.place, "the batch is a duplicate, but the in-sync replicas have not confirmed the original yet: %w", err)
 		return
 	case err != nil:
 		c.err = tiers.E(tiers.Other, "append", s.place, "%w", err)

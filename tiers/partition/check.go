@@ -24,7 +24,7 @@ func (o *Owner) check(ctx context.Context, r *AppendRequest, now time.Time) (bat
 	} else {
 		var done func()
 		if d, done, err = o.deps.Disk.Inspector(ctx); err != nil {
-			return h, tiers.E(tiers.TimedOut, "append", o.place, "nothing was written: %w", err)
+			return h, tiers.E(tiers.TimedOut, "append", o.place, "the batch was not written: %w", err)
 		}
 		defer done()
 	}
@@ -66,7 +66,7 @@ func checkAppend(r AppendRequest, c Config, place string) (batch.Header, error) 
 	}
 	switch {
 	case h.Codec() == batch.Zstd && !r.AllowZstd:
-		return h, tiers.E(tiers.UnsupportedCompression, "append", place, "zstd needs Produce version 7 (KIP-110)")
+		return h, tiers.E(tiers.UnsupportedCompression, "append", place, "zstd compression requires Produce version 7 or later (KIP-110)")
 	case h.Transactional():
 		// Without a transaction coordinator no marker would be written, and the last stable
 		// offset and uploads would stall here.

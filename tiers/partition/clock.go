@@ -45,6 +45,6 @@ func (re *retentionEnforcer) checkClock(s *state, now time.Time) {
 	re.clock = was.look(now)
 	if was.set.IsZero() && !re.clock.set.IsZero() {
 		s.log.Warn("clock jumped by more than an hour; time-based retention is paused until the clock is stable",
-			"was", was.trusted.Add(now.Sub(was.trusted)).UTC(), "is", now.UTC())
+			"expected_time", was.trusted.Add(now.Sub(was.trusted)).UTC(), "actual_time", now.UTC())
 	}
 }

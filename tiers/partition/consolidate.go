@@ -92,7 +92,7 @@ func (s *state) fetchesPrefix() bool {
 }
 
 func (c *consolidator) done(s *state, err error) {
-	if c.finish(s, "consolidation", err); err != nil {
+	if c.finish(s, "copying records from the write-ahead log to local segments", err); err != nil {
 		c.stop(s, err)
 	}
 }
@@ -199,6 +199,6 @@ func (o *Owner) awaitConsolidated(ctx context.Context, op string) error {
 	case err := <-result:
 		return err
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, o.place, "the WAL is still being consolidated: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, op, o.place, "records are still being copied from the write-ahead log to local segments: %w", context.Cause(ctx))
 	}
 }

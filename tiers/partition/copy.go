@@ -122,7 +122,7 @@ func (up *uploader) plan(s *state) {
 		seg = replacing(seg, old)
 	}
 	if !v.files.share() {
-		panic("partition: the loop holds no reference to the snapshot of its View")
+		panic("partition: the published view holds no reference to its segment snapshot")
 	}
 	a := attempt{
 		tokens: s.tokens(), fence: s.fence(), seg: seg, lineage: v.Lineage.TruncateEnd(seg.End), files: v.files,
@@ -175,8 +175,8 @@ func (up *uploader) reportGap(s *state, copied tiers.Offset, next plan.CopyNext)
 	if p, ok := v.index.Next(v.RemoteEnd, v.authority.readable()); ok {
 		ends = min(ends, p.From)
 	}
-	s.log.Error("the remote tier has a hole that no local segment can fill: restore the objects, give up the hole with `strandline topic reopen --accept-loss`, or delete everything below hole_ends with `strandline topic trim`",
-		"remote_end", v.RemoteEnd, "hole_ends", ends, "copied", copied, "missing", next.Hole, "local_log_start", v.LocalLogStart)
+	s.log.Error("a range of offsets is missing from both the bucket and the local disk; restore the objects, skip the range with `strandline topic reopen --accept-loss`, or delete all records below gap_end with `strandline topic trim`",
+		"remote_end", v.RemoteEnd, "gap_end", ends, "uploaded_end", copied, "missing_offsets", next.Hole, "local_log_start", v.LocalLogStart)
 }
 
 // undecided is the end of the first closed segment above at, noLimit if there is
@@ -302,19 +302,19 @@ func (r copyDone) on(s *state) {
 		s.reloader.stale = true
 	}
 	if s.uploader.trouble != nil {
-		s.log.Info("segment uploads recovered", "failures", s.uploader.retry.failures)
+		s.log.Info("segment uploads succeed again", "failures", s.uploader.retry.failures)
 	}
 	s.uploader.retry = backoff{}
 	s.uploader.clearStall(s)
 	s.metrics.copied(r.seg.Size, s.now().Sub(r.began))
-	s.log.Debug("uploaded segment", "base", r.seg.Base, "end", r.seg.End, "bytes", r.seg.Size, "id", r.seg.ID)
+	s.log.Debug("uploaded segment", "base_offset", r.seg.Base, "end_offset", r.seg.End, "bytes", r.seg.Size, "segment_id", r.seg.ID)
 	s.uploader.endAttempt()
 	s.evictor.refresh(s) // the disk may be freed of what is in the bucket now
 }
 
 // discard gives up an attempt that was planned on what is no longer so.
 func (up *uploader) discard(s *state, a attempt) {
-	s.log.Info("aborting segment upload because the log changed", "base", a.seg.Base, "end", a.seg.End, "id", a.seg.ID)
+	s.log.Info("aborting a segment upload because the local log was truncated or replaced", "base_offset", a.seg.Base, "end_offset", a.seg.End, "segment_id", a.seg.ID)
 	s.deleter.addLeftover(a.seg)
 	s.reloader.stale = true
 	up.endAttempt()
@@ -335,8 +335,8 @@ func (up *uploader) fail(s *state, seg tiers.RemoteSegment, err error) {
 		}
 	}
 	logAt("segment upload failed and will be retried",
-		"base", seg.Base, "end", seg.End, "id", seg.ID, "failures", up.retry.failures, "err", err)
-	up.failWaiters(tiers.E(copyKind(err), "copy", s.place, "segment [%d,%d): %w", seg.Base, seg.End, err))
+		"base_offset", seg.Base, "end_offset", seg.End, "segment_id", seg.ID, "failures", up.retry.failures, "err", err)
+	up.failWaiters(tiers.E(copyKind(err), "upload", s.place, "segment [%d,%d): %w", seg.Base, seg.End, err))
 }
 
 // clearStall ends that copies fail: one went well, or there is nothing to copy.

@@ -525,10 +525,10 @@ func TestTVR9HoleIsAlarmed(t *testing.T) {
 	d.s.onPlan()
 	d.s.uploader.idle = uploadIdle{}
 	d.s.onPlan()
-	if n := strings.Count(w.noise.String(), "has a hole"); n != 1 {
+	if n := strings.Count(w.noise.String(), "a range of offsets is missing from both"); n != 1 {
 		t.Fatalf("%d alarms:\n%s", n, w.noise)
 	}
-	if !strings.Contains(w.noise.String(), "strandline topic trim") || !strings.Contains(w.noise.String(), "hole_ends=4") {
+	if !strings.Contains(w.noise.String(), "strandline topic trim") || !strings.Contains(w.noise.String(), "gap_end=4") {
 		t.Fatalf("the way out is not named:\n%s", w.noise)
 	}
 	if v := d.View(); v.RemoteEnd != 2 {

@@ -20,21 +20,21 @@ type copyWaiter struct {
 // CopyAll uploads every segment that is closed at the time of the call. It returns when RemoteEnd
 // covers them, or on the first error.
 func (o *Owner) CopyAll(ctx context.Context) error {
-	_ = o.awaitConsolidated(ctx, "copy") // the closed segments can be uploaded even if this fails
+	_ = o.awaitConsolidated(ctx, "upload") // the closed segments can be uploaded even if this fails
 	answer := make(chan error, 1)
-	if err := o.do(ctx, "copy", func(s *state) { s.uploader.addWaiter(s, answer) }); err != nil {
+	if err := o.do(ctx, "upload", func(s *state) { s.uploader.addWaiter(s, answer) }); err != nil {
 		return err
 	}
 	select {
 	case err := <-answer:
 		return err
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "copy", o.place, "uploads continue in the background: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "upload", o.place, "uploads continue in the background: %w", context.Cause(ctx))
 	}
 }
 
 func (up *uploader) addWaiter(s *state, answer chan<- error) {
-	if err := s.led("copy"); err != nil {
+	if err := s.led("upload"); err != nil {
 		answer <- err
 		return
 	}
@@ -52,7 +52,7 @@ func (up *uploader) addWaiter(s *state, answer chan<- error) {
 
 // untieredErr is why there are no copies to wait for.
 func (s *state) untieredErr() error {
-	return tiers.E(tiers.InvalidConfig, "copy", s.place, "uploads are disabled: they require a bucket, remote.storage.enable=true and remote.log.copy.disable=false")
+	return tiers.E(tiers.InvalidConfig, "upload", s.place, "uploads are disabled: they require a bucket, remote.storage.enable=true and remote.log.copy.disable=false")
 }
 
 // notifyWaiters answers those whose target is reached.
@@ -86,8 +86,8 @@ func (up *uploader) failBlockedWaiters(s *state, until tiers.Offset) {
 	}
 	reason := "no segment is left to upload"
 	if until != noLimit {
-		reason = fmt.Sprintf("the segment that ends at %d has uncommitted records or an open transaction", until)
+		reason = fmt.Sprintf("the segment that ends at offset %d has uncommitted records or an open transaction", until)
 	}
-	up.failWaiters(tiers.E(tiers.OffsetNotAvailable, "copy", s.place,
-		"the remote tier ends at %d, the last stable offset is %d: %s", s.view.RemoteEnd, s.view.LastStable, reason))
+	up.failWaiters(tiers.E(tiers.OffsetNotAvailable, "upload", s.place,
+		"uploads stopped at offset %d (the last stable offset is %d): %s", s.view.RemoteEnd, s.view.LastStable, reason))
 }

@@ -77,7 +77,7 @@ func (l *damageLog) add(d Damage) {
 	slices.SortStableFunc(l.found, func(a, b Damage) int { return cmp.Compare(a.From, b.From) })
 	defer l.markChanged()
 	l.any.Store(true)
-	l.log.Error("offsets are unreadable; run `strandline verify --deep`", "tier", d.Tier, "from", d.From, "end", d.End, "err", d.Reason)
+	l.log.Error("a range of offsets is unreadable; run `strandline verify --deep` to check and repair it", "tier", d.Tier, "from_offset", d.From, "end_offset", d.End, "err", d.Reason)
 }
 
 func (l *damageLog) addRemote(seg tiers.RemoteSegment, at tiers.Offset, err error) {
@@ -229,7 +229,7 @@ func (r segmentRecords) inspect(ctx context.Context) (out []Damage, found salvag
 			out = append(out, localDamage(lost, reason))
 		}
 	case found.changed:
-		out = append(out, localDamage(r.offsets, "the segment has stray bytes or a wrong leader epoch; no record is lost"))
+		out = append(out, localDamage(r.offsets, "the segment has bytes outside of any batch, or a batch with a wrong leader epoch; no record is lost"))
 	}
 	for i := range out {
 		out[i].scanned, out[i].lost = true, err == nil && len(found.lost) > 0

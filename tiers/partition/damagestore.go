@@ -27,7 +27,7 @@ func (s *state) saveDamage() {
 		reports = append(reports, storedDamage{d.From, d.End, d.Tier, d.Reason, d.segment[:], d.at})
 	}
 	if err := s.local.SetDamageCheckpoint(reports); err != nil {
-		s.log.Warn("failed to save the unreadable ranges; run `strandline verify --deep` after the next restart", "err", err)
+		s.log.Warn("failed to save the list of unreadable offset ranges; run `strandline verify --deep` after the next restart to find them again", "err", err)
 	}
 }
 
@@ -36,7 +36,7 @@ func (s *state) saveDamage() {
 func (s *state) loadDamage(ctx context.Context) {
 	var reports []storedDamage
 	if err := s.local.DamageCheckpoint(&reports); err != nil {
-		s.log.Warn("failed to read the damage checkpoint; run `strandline verify --deep`", "err", err)
+		s.log.Warn("failed to load the list of unreadable offset ranges; run `strandline verify --deep` to find them again", "err", err)
 	}
 	if !s.id.alone() { // Incomplete needs a scan of what recovery has found
 		for _, d := range s.damage.list() {

@@ -48,7 +48,7 @@ func TestTrash(t *testing.T) {
 	wantKind(t, err, tiers.OffsetOutOfRange)
 	var listed []SegmentInfo
 	d.step(func(s *state) { listed = s.onSegments(plugins.Unprotected) })
-	for i, want := range []string{"in the trash: expired by the topic's policy, deleted in 1d 0h", "in the trash", "kept", "kept"} {
+	for i, want := range []string{"in the trash: expired by the topic's retention policy, deleted in 1d 0h", "in the trash", "kept", "kept"} {
 		if x := listed[i]; !strings.Contains(x.Why, want) || (x.State == "trash") != (i < 2) || x.Readable() != (i >= 2) {
 			t.Errorf("%+v, want %q", x, want)
 		}

@@ -15,11 +15,11 @@ type EpochEnd struct {
 // EpochEnd implements OffsetForLeaderEpoch. It returns the largest epoch at or below q and its end
 // offset, or {NoEpoch, NoOffset} if that is undefined.
 func (o *Owner) EpochEnd(current, q tiers.LeaderEpoch) (EpochEnd, error) {
-	if err := o.syncLogEnd(context.Background(), "find epoch end"); err != nil {
+	if err := o.syncLogEnd(context.Background(), "find the end offset of a leader epoch"); err != nil {
 		return EpochEnd{}, err
 	}
 	v := o.View()
-	if err := o.admit("find epoch end", v, current); err != nil {
+	if err := o.admit("find the end offset of a leader epoch", v, current); err != nil {
 		return EpochEnd{}, err
 	}
 	e, end, ok := v.Lineage.EndFor(o.id.recordEpoch(q), v.LogEnd)

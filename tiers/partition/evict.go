@@ -122,7 +122,7 @@ func (j verifyCopiesJob) verify(ctx context.Context, t tools) verifyCopiesDone {
 		r.staleIndex = err != nil || !slices.ContainsFunc(rows, func(s tiers.RemoteSegment) bool { return s.ID == row.ID && s.State == tiers.CopyFinished })
 	}
 	if max(row.Base, j.view.LogStart) < j.view.LocalLogStart {
-		r.localErr = tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "the local log starts at %d and does not cover the segment", j.view.LocalLogStart)
+		r.localErr = tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "the local log starts at offset %d and does not cover the remote segment", j.view.LocalLogStart)
 	} else {
 		r.localErr = verifyLocalJob{name: j.name, row: row, view: j.view, onDisk: j.onDisk}.check()
 	}
@@ -141,7 +141,7 @@ func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegme
 	case err != nil:
 		return tiers.E(remoteKind(err), op, key, "%w", err)
 	case o.Size != seg.Size:
-		return tiers.E(tiers.StorageFailed, op, key, "%w: the object has %d bytes, %d were uploaded", errGone, o.Size, seg.Size)
+		return tiers.E(tiers.StorageFailed, op, key, "%w: the object has %d bytes, but %d were uploaded", errGone, o.Size, seg.Size)
 	}
 	// HEAD also succeeds for an archived object, or one whose encryption key is disabled.
 	if n, err := bucket.ReadAt(ctx, key, make([]byte, 1), 0); n == 0 {
@@ -150,7 +150,7 @@ func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegme
 	key = remote.MetaKey(seg)
 	_, damage, err := remote.ReadSound(ctx, bucket, key, seg.MetaSize, func(raw []byte) error {
 		if n := int64(len(raw)); n != seg.MetaSize {
-			return fmt.Errorf("the object has %d bytes, %d were uploaded", n, seg.MetaSize)
+			return fmt.Errorf("the object has %d bytes, but %d were uploaded", n, seg.MetaSize)
 		}
 		_, err := remote.DecodeMetaOf(raw, seg)
 		return err
@@ -197,7 +197,7 @@ func (r verifyCopiesDone) on(s *state) {
 	case errors.Is(r.err, errGone):
 		s.evictor.handleMissingCopy(s, r.pieces[r.seen].Segment, r.err, r.localErr)
 	case r.err != nil:
-		s.retention.fail(s, tiers.E(copyKind(r.err), "evict segments", s.place, "the segments stay on disk until their remote copies are verified: %w", r.err))
+		s.retention.fail(s, tiers.E(copyKind(r.err), "evict local segments", s.place, "local segments are kept until their remote copies are verified: %w", r.err))
 	case !s.evictor.pending(s):
 		s.retention.clearFailures(s)
 	}
@@ -232,7 +232,7 @@ func (r verifyCopiesDone) end(s *state) tiers.Offset {
 // row.
 func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why, localErr error) {
 	if localErr == nil && !s.id.Leads() {
-		localErr = tiers.E(tiers.NotLeader, "copy", s.place, "the leader, node %d, will upload it again if it has a local copy", s.id.Leader)
+		localErr = tiers.E(tiers.NotLeader, "upload", s.place, "only the leader, node %d, can upload the segment again, if it has a local copy", s.id.Leader)
 	}
 	was := ev.gone
 	ev.gone = &Gone{s.now(), row.Base, row.End, why}
@@ -243,9 +243,9 @@ func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why
 		s.metrics.gone()
 	}
 	logAt("remote segment was deleted or modified externally; keeping the local copy; check for a lifecycle rule or another writer on the bucket",
-		"base", row.Base, "end", row.End, "id", row.ID, "copied_again", localErr == nil, "err", errors.Join(why, localErr))
+		"base_offset", row.Base, "end_offset", row.End, "segment_id", row.ID, "will_upload_again", localErr == nil, "err", errors.Join(why, localErr))
 	if localErr != nil {
-		s.retention.fail(s, tiers.E(tiers.StorageFailed, "evict segments", s.place, "the segments stay on disk: %w", errors.Join(why, localErr)))
+		s.retention.fail(s, tiers.E(tiers.StorageFailed, "evict local segments", s.place, "local segments are kept because their remote copy is unusable: %w", errors.Join(why, localErr)))
 		return
 	}
 	s.uploader.noteMissing(row)
@@ -273,7 +273,7 @@ func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
 	}
 	if err != nil {
 		ev.to = tiers.NoOffset
-		s.retention.fail(s, s.diskFailed("evict segments", err))
+		s.retention.fail(s, s.diskFailed("evict local segments", err))
 	}
 }
 
@@ -282,7 +282,7 @@ func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
 func verifyCopies(ctx context.Context, cache *remote.Cache, x *remoteindex.Index, from, to tiers.Offset, t remoteindex.Truth) error {
 	for p := range x.Pieces(from, to, t) {
 		if cache == nil {
-			return tiers.E(tiers.RemoteUnavailable, "verify remote segment", remote.SegmentKey(p.Segment), "this node was started without a bucket: set bucket")
+			return tiers.E(tiers.RemoteUnavailable, "verify remote segment", remote.SegmentKey(p.Segment), "this node was started without a bucket: configure the bucket setting and restart it")
 		}
 		if err := verifyCopy(ctx, cache.Bucket(), p.Segment); err != nil {
 			return err

@@ -37,23 +37,23 @@ func TestSegmentsSayWhy(t *testing.T) {
 	d.stamped(hour.Add(-time.Millisecond), 1) // its newest record is of now
 	d.fill(1)
 	// The record in it is from 1970.
-	const active = "[4,5) local: active: closes at the next pass once all older segments can be evicted (local.retention.ms has elapsed)"
+	const active = "[4,5) local: active: closes at the next retention check once all older segments can be evicted (local.retention.ms has elapsed)"
 	const forTen, forNine = "; kept for 10h 0m more (retention.ms)", "; kept for 9h 0m more (retention.ms)"
 	d.run("copy.planned")
-	d.wantWhys("[0,2) local: being copied to the bucket"+forNine, "[2,4) local: waiting to be copied behind 1 others"+forTen, active)
+	d.wantWhys("[0,2) local: being uploaded to the bucket"+forNine, "[2,4) local: waiting for upload after 1 other segments"+forTen, active)
 	d.run("copy.started")
-	if got, want := d.whys()[0], "[0,2) local: its copy failed 1 times: "; hits() != 1 || len(got) < len(want) || got[:len(want)] != want {
+	if got, want := d.whys()[0], "[0,2) local: upload failed 1 times: "; hits() != 1 || len(got) < len(want) || got[:len(want)] != want {
 		t.Errorf("%q", got)
 	}
 	clock = clock.Add(time.Second)
 	d.step((*state).onTick)
 	d.runAll()
-	d.wantWhys("[0,2) both: on disk too, for 59m 59s more (local.retention.ms); kept for 8h 59m more (retention.ms)",
-		"[2,4) both: on disk too, for 1h 59m more (local.retention.ms); kept for 9h 59m more (retention.ms)", active)
+	d.wantWhys("[0,2) both: also on disk for 59m 59s more (local.retention.ms); kept for 8h 59m more (retention.ms)",
+		"[2,4) both: also on disk for 1h 59m more (local.retention.ms); kept for 9h 59m more (retention.ms)", active)
 	clock = hour.Add(90 * time.Minute)
 	d.mustRetain()
 	d.wantWhys("[0,2) remote: kept for 7h 30m more (retention.ms)",
-		"[2,4) both: on disk too, for 30m 0s more (local.retention.ms); kept for 8h 30m more (retention.ms)", active)
+		"[2,4) both: also on disk for 30m 0s more (local.retention.ms); kept for 8h 30m more (retention.ms)", active)
 	answer := d.ask(3)
 	d.run("start.raise")
 	<-answer

@@ -169,13 +169,13 @@ func (o *Owner) admit(op string, v *View, current tiers.LeaderEpoch) error {
 	}
 	switch {
 	case (current == tiers.NoEpoch || current == v.Epoch) && !o.id.Leads():
-		return tiers.E(tiers.NotLeader, op, o.place, "the leader is node %d in epoch %d", o.id.Leader, v.Epoch)
+		return tiers.E(tiers.NotLeader, op, o.place, "the leader is node %d in leader epoch %d", o.id.Leader, v.Epoch)
 	case current == tiers.NoEpoch || current == v.Epoch:
 		return nil
 	case current < v.Epoch:
-		return tiers.E(tiers.FencedLeaderEpoch, op, o.place, "the leader epoch is %d, the client's is %d", v.Epoch, current)
+		return tiers.E(tiers.FencedLeaderEpoch, op, o.place, "the current leader epoch is %d, but the client sent the older epoch %d", v.Epoch, current)
 	}
-	return tiers.E(tiers.UnknownLeaderEpoch, op, o.place, "the leader epoch is %d, the client's is newer (%d)", v.Epoch, current)
+	return tiers.E(tiers.UnknownLeaderEpoch, op, o.place, "the current leader epoch is %d, but the client sent the newer epoch %d", v.Epoch, current)
 }
 
 // readInstead reads the copy of what cannot be read on disk. The same offset is
@@ -200,12 +200,12 @@ func (o *Owner) readLocal(v *View, r ReadRequest, from, end tiers.Offset) (ReadR
 		if kind == tiers.Other {
 			kind = tiers.StorageFailed
 		}
-		return res, tiers.E(kind, "read", o.place, "local tier at %d: %w", from, err)
+		return res, tiers.E(kind, "read", o.place, "read the local log at offset %d: %w", from, err)
 	}
 	res.Records = records
 	if r.Isolation == ReadCommitted && len(records) > 0 {
 		if res.Aborted, err = v.files.Aborted(from, nextAfter(records, end)); err != nil {
-			return res, tiers.E(tiers.StorageFailed, "read", o.place, "aborted transactions from %d: %w", from, err)
+			return res, tiers.E(tiers.StorageFailed, "read", o.place, "list aborted transactions from offset %d: %w", from, err)
 		}
 	}
 	return res, nil
@@ -244,9 +244,9 @@ func (o *Owner) Stands(v *View, from tiers.Offset, current tiers.LeaderEpoch) er
 	}
 	switch {
 	case newest.History != v.History:
-		return tiers.E(tiers.HistoryChanged, "read", o.place, "the partition's history changed while it was read")
+		return tiers.E(tiers.HistoryChanged, "read", o.place, "the partition was purged or its log was replaced during the read")
 	case from < newest.LogStart:
-		return tiers.E(tiers.OffsetOutOfRange, "read", o.place, "offset %d was removed while it was read: the log starts at %d", from, newest.LogStart)
+		return tiers.E(tiers.OffsetOutOfRange, "read", o.place, "offset %d was deleted during the read: the log now starts at offset %d", from, newest.LogStart)
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func TestFuture(t *testing.T) {
 	if v := d.View(); v.LogStart != 0 || v.LocalLogStart != 4 {
 		t.Fatalf("%+v", v.Watermarks)
 	}
-	if n := strings.Count(w.noise.String(), "dated in the future"); n != 1 || d.View().Held == nil || d.View().Held.Base != 0 {
+	if n := strings.Count(w.noise.String(), "a record with a future timestamp"); n != 1 || d.View().Held == nil || d.View().Held.Base != 0 {
 		t.Fatalf("told %d times, shown %v\n%s", n, d.View().Held, w.noise)
 	}
 	d.step(func(s *state) { s.config.Retention.Total.Bytes = 1 })
@@ -67,7 +67,7 @@ func TestFutureOnDiskOnly(t *testing.T) {
 				if v.LogStart != start || (v.Held != nil) != shown {
 					t.Fatalf("%+v, held %+v", v.Watermarks, v.Held)
 				}
-				if a, b := strings.Count(noise, "blocks deletion of segments"), strings.Count(noise, "because its last append is older"); a != held || b != gone {
+				if a, b := strings.Count(noise, "blocks the deletion of segments"), strings.Count(noise, "because the segment's last append is older"); a != held || b != gone {
 					t.Fatalf("told %d and %d times, want %d and %d\n%s", a, b, held, gone, noise)
 				}
 				if got := testutil.ToFloat64(m.datedGone); got != float64(gone) {

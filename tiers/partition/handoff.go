@@ -52,16 +52,16 @@ type successor chan<- inherited // has room for one
 // follower. Calls on o then fail with FencedLeaderEpoch if they carry an epoch, otherwise
 // NotLeader. If the handoff fails, the log is closed and must be reopened.
 func (o *Owner) Succeed(ctx context.Context, id Identity, c Config, d Deps) (next *Owner, err error) {
-	const op = "take over"
+	const op = "change leader epoch"
 	seals := id.Epoch == o.id.Epoch && o.id.Seal.Phase == seal.Pending && id.Seal.Sealed() // the seal commit keeps the epoch
 	if id.Epoch <= o.id.Epoch && !seals || id.Gen != o.id.Gen || id.ID != o.id.ID {
-		return nil, tiers.E(tiers.StaleFence, op, o.place, "leader epoch %d of history %d does not follow epoch %d of history %d", id.Epoch, id.Gen, o.id.Epoch, o.id.Gen)
+		return nil, tiers.E(tiers.StaleFence, op, o.place, "the new leader epoch %d (history generation %d) does not follow the current leader epoch %d (history generation %d)", id.Epoch, id.Gen, o.id.Epoch, o.id.Gen)
 	}
 	if id.Seal.Switching() || o.id.Seal.Switching() {
 		finish := o.beginSwitchHandoff(ctx)
 		defer func() { finish(next) }()
 	}
-	o.Fence(tiers.E(tiers.FencedLeaderEpoch, op, "", "leader epoch %d has begun", id.Epoch))
+	o.Fence(tiers.E(tiers.FencedLeaderEpoch, op, "", "a new leader epoch (%d) has begun", id.Epoch))
 	log := make(chan inherited, 1)
 	select {
 	case o.successors <- log:
@@ -73,7 +73,7 @@ func (o *Owner) Succeed(ctx context.Context, id Identity, c Config, d Deps) (nex
 	<-o.done
 	got := <-log
 	if got.local == nil {
-		return nil, errors.Join(tiers.E(tiers.StorageFailed, op, o.place, "the log must be reopened"), o.closeErr)
+		return nil, errors.Join(tiers.E(tiers.StorageFailed, op, o.place, "the log cannot be used in the new leader epoch after a disk error and must be reopened"), o.closeErr)
 	}
 	s, err := inherit(ctx, id, c, d, got)
 	if err != nil {

@@ -76,7 +76,7 @@ func (o *Owner) listUnder(ctx context.Context, v *View, ts int64, iso Isolation,
 		return nowhere(), tiers.E(tiers.OffsetNotAvailable, "list offsets", o.place, "the new leader's high watermark has not caught up yet: retry")
 	}
 	if newest.History != v.History || at.Timestamp >= 0 && at.Offset < newest.LogStart {
-		return nowhere(), tiers.E(tiers.NotLeader, "list offsets", o.place, "the log changed while it was searched: retry")
+		return nowhere(), tiers.E(tiers.NotLeader, "list offsets", o.place, "the log was truncated or replaced during the search: retry")
 	}
 	return at, nil
 }
@@ -175,7 +175,7 @@ func (o *Owner) hidden(at, end tiers.Offset) error {
 		return nil
 	}
 	return tiers.E(tiers.OffsetNotAvailable, "list offsets", o.place,
-		"offset %d is in no tier, so the search cannot complete: restore its objects, or trim to the end of the hole", at)
+		"the search cannot complete because offset %d is missing from both the local disk and the bucket: restore its objects, or delete the records up to the end of the gap with `strandline topic trim`", at)
 }
 
 func (o *Owner) searchFailed(err error) error {
@@ -186,7 +186,7 @@ func (o *Owner) searchFailed(err error) error {
 	if kind == tiers.Other {
 		kind = tiers.StorageFailed
 	}
-	return tiers.E(kind, "list offsets", o.place, "local tier: %w", err)
+	return tiers.E(kind, "list offsets", o.place, "search the local log: %w", err)
 }
 
 // findNewest is the first record that carries the newest timestamp of all tiers.

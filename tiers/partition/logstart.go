@@ -65,7 +65,7 @@ func (o *Owner) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Off
 	case a := <-answer:
 		return a.start, a.err
 	case <-ctx.Done():
-		return tiers.NoOffset, tiers.E(tiers.TimedOut, op, o.place, "the records may still be deleted: %w", context.Cause(ctx))
+		return tiers.NoOffset, tiers.E(tiers.TimedOut, op, o.place, "the deletion may still take effect: %w", context.Cause(ctx))
 	}
 }
 
@@ -139,7 +139,7 @@ func (o *Owner) confirmLogStart(ctx context.Context) error {
 	}
 	if err != nil {
 		return tiers.E(tiers.KindOf(err), op, o.place,
-			"the topic is on legal hold, but not its records below offset %d: their deletion had already started and completes once the bucket is writable: %w", to, err)
+			"the topic is on legal hold, but the hold does not protect records below offset %d, whose deletion had already started and completes once the bucket is writable: %w", to, err)
 	}
 	return nil
 }
@@ -220,7 +220,7 @@ func (j advanceJob) run(ctx context.Context, t tools) outcome {
 	r := advanceDone{j, t.registry.RaiseLogStart(ctx, j.fence, j.to)}
 	if r.err == nil {
 		if err := j.producers.store(ctx, t.cache); err != nil { // it must not keep retention from freeing space
-			t.owner.deps.Log.Warn("failed to store the producer state; a retry after a rebuild may be appended twice", "err", err)
+			t.owner.deps.Log.Warn("failed to save the producer state to the bucket; if the node is rebuilt from the bucket, a producer's retry may be appended twice", "err", err)
 		}
 	}
 	return r
@@ -248,16 +248,16 @@ func (r advanceDone) on(s *state) {
 	case s.offline() != nil:
 		s.logStart.fail(s, s.offline())
 	case r.err != nil:
-		s.logStart.fail(s, tiers.E(copyKind(r.err), "raise log start", s.place, "to %d: %w", r.to, r.err))
+		s.logStart.fail(s, tiers.E(copyKind(r.err), "advance log start offset", s.place, "store the new offset %d: %w", r.to, r.err))
 	case !s.sealed() && r.tokens != s.tokens(): // a rebuild of a sealed log keeps all offsets
-		s.logStart.fail(s, tiers.E(tiers.NotLeader, "raise log start", s.place, "the log changed while its start moved to %d: try again", r.to))
+		s.logStart.fail(s, tiers.E(tiers.NotLeader, "advance log start offset", s.place, "the log was truncated or replaced while its start offset was moving to %d: try again", r.to))
 	default:
 		s.raiseCrossTierStart(r.to)
 		if err := s.local.RaiseLogStart(min(r.to, s.local.LogEnd())); err != nil {
-			s.logStart.fail(s, s.diskFailed("raise log start", err))
+			s.logStart.fail(s, s.diskFailed("advance log start offset", err))
 			return
 		}
-		s.log.Debug("log start offset advanced", "to", r.to, "reason", r.reason)
+		s.log.Debug("log start offset advanced", "log_start", r.to, "reason", r.reason)
 		s.uploader.gapLogged = false // the hole may lie below
 		s.deleter.recordAdvance(r.to, r.reason)
 		s.retention.clearFailures(s)

@@ -119,7 +119,7 @@ func (l *looping) wait(s *state) {
 	case <-l.fence:
 		l.fence = nil
 		l.cancel() // saves work; the registry's fence is what protects
-		s.onFence(o.fencedErr("own"))
+		s.onFence(o.fencedErr("serve"))
 		if !o.over() { // purges and elections are logged by their initiator
 			s.log.Warn("partition fenced; this node no longer serves or uploads it", "reason", s.fenced)
 		}
@@ -205,7 +205,7 @@ func (s *state) onEnd(abandoned bool) {
 	if abandoned && !s.handedOff {
 		s.log.Warn("partition closed with uploads in progress; the next startup cleans them up")
 	}
-	s.ended = tiers.E(tiers.Closed, "own", s.place, "the partition is closed on this node")
+	s.ended = tiers.E(tiers.Closed, "serve", s.place, "the partition is closed on this node")
 	s.stopActivities(s.ended)
 	if s.sealed() {
 		s.wal.log.Detach()

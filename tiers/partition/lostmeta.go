@@ -28,7 +28,7 @@ func ScanRecords(ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment, 
 		return nil, err
 	}
 	if transactional || len(seg.Epochs) == 0 || seg.Epochs.Valid() != nil {
-		return nil, tiers.E(tiers.CorruptMessage, "scan records", remote.SegmentKey(seg), "the object is empty, or has transactions or invalid leader epochs")
+		return nil, tiers.E(tiers.CorruptMessage, "scan records", remote.SegmentKey(seg), "cannot rebuild the segment metadata: the segment object is empty, or has transactional batches or invalid leader epochs")
 	}
 	seg.Epochs[0].Start, seg.End, seg.MaxTimestamp = seg.Base, f.Segment.Next, f.Segment.MaxTimestamp
 	sums, err := sumRecords(f.Log, seg.Size, batchWalk{next: seg.Base, end: seg.End, lineage: seg.Epochs})

@@ -41,12 +41,12 @@ func (s *state) fillAcceptedLoss(o opening, keep bool) error {
 		if !o.deps.AcceptLoss && !s.id.Seal.Accepts(r) {
 			continue
 		}
-		s.log.Error("skipping lost records because the operator accepted the loss", "from", r.From, "end", r.End)
+		s.log.Error("skipping lost records because the operator accepted the loss", "from_offset", r.From, "end_offset", r.End)
 		// A range that follows the local records extends the local log, which keeps those records.
 		disk := s.onDisk()
 		extend := keep && disk.From < disk.End && r.From == disk.End
 		if s.wal.lineage.EpochFor(r.From) == tiers.NoEpoch {
-			return tiers.E(tiers.StorageFailed, "", "", "offset %d has no recorded leader epoch", r.From)
+			return tiers.E(tiers.StorageFailed, "", "", "cannot skip lost offset %d because no leader epoch is recorded for it", r.From)
 		}
 		for _, l := range splitLost(s.wal.lineage, r.From, r.End) {
 			var err error

@@ -87,14 +87,14 @@ func (s *state) explainWAL(segments []SegmentInfo) []SegmentInfo {
 	for i, seg := range segments {
 		if seg.Tier == "local" && seg.Base >= s.id.Seal.Offset && seg.Next > max(seg.Base, v.WAL.Start) {
 			segments[i].InWAL = true
-			segments[i].Why += "; the WAL in the bucket keeps its records until it is uploaded"
+			segments[i].Why += "; the write-ahead log in the bucket keeps this segment's records until the segment is uploaded"
 		}
 	}
 	from := max(v.LocalLogEnd, v.LogStart, v.WAL.Start)
 	if from >= v.LogEnd {
 		return segments
 	}
-	why := "in the WAL, waiting to be consolidated into a segment"
+	why := "in the write-ahead log in the bucket, waiting to be copied into a segment"
 	if v.WAL.Err != nil {
 		why += ": " + v.WAL.Err.Error()
 	}

@@ -84,7 +84,7 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 	if !acceptLoss {
 		return s.lost(end, acked)
 	}
-	s.log.Error("acknowledged records are lost; continuing after the gap because the loss was accepted", "from", end, "to", acked)
+	s.log.Error("acknowledged records are lost; continuing after the gap because the operator accepted the loss", "from_offset", end, "end_offset", acked)
 	if err := s.skipLost(acked); err != nil {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "skip to offset %d: %w", acked, err)
 	}
@@ -96,8 +96,8 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 
 func (s *state) lost(end, acked tiers.Offset) error {
 	return tiers.E(tiers.StorageFailed, "open", s.place,
-		"acknowledged records are lost: the log ends at %d and offsets up to %d were acknowledged; restore the disk "+
-			"from a backup, or run `strandline topic reopen --accept-loss` to continue at %d without offsets [%d,%d)", end, acked, acked, end, acked)
+		"acknowledged records are lost: the log ends at offset %d, but offsets up to %d were acknowledged; restore the disk "+
+			"from a backup, or run `strandline topic reopen --accept-loss` to continue at offset %d without offsets [%d,%d)", end, acked, acked, end, acked)
 }
 
 // short is local.Options.Short: what was durable may have been acknowledged, in this
@@ -223,7 +223,7 @@ func (s *state) logRecovery(r local.Recovery) {
 	}
 	switch {
 	case r.TruncatedAt != tiers.NoOffset:
-		s.log.Warn("truncated a torn or corrupt tail of the local log", "at", r.TruncatedAt, "bytes", r.TruncatedBytes, "lost_segments", r.LostSegments)
+		s.log.Warn("truncated a torn or corrupt tail of the local log", "offset", r.TruncatedAt, "bytes", r.TruncatedBytes, "lost_segments", r.LostSegments)
 	case !r.Clean:
 		s.log.Info("recovered the local log after an unclean shutdown", "segments", r.Scanned, "bytes", r.Bytes, "rebuilt_indexes", r.RebuiltIndexes)
 	}
@@ -259,9 +259,9 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 		if s.indexErr != nil {
 			return start, s.indexErr
 		}
-		s.log.Error("the bucket lacks a range of offsets; consumers stop there until it is restored or given up with `strandline topic reopen --accept-loss`", "from", c)
+		s.log.Error("a range of offsets is missing from the bucket; consumers stop there until it is restored or skipped with `strandline topic reopen --accept-loss`", "from_offset", c)
 	}
-	s.log.Info("local log is empty; starting at the remote end offset", "log_start", start.LogStart, "log_end", tail.End)
+	s.log.Info("local log is empty; starting it at the end offset of the segments in the bucket", "log_start", start.LogStart, "log_end", tail.End)
 	return localStart(resume, tail, meta), nil
 }
 
@@ -307,7 +307,7 @@ func localStart(r plan.Resume, seg tiers.RemoteSegment, meta *remote.SegmentMeta
 func (s *state) tailMeta(o opening, tail tiers.RemoteSegment, why string) (*remote.SegmentMeta, error) {
 	if o.deps.Cache == nil {
 		return nil, tiers.E(tiers.RemoteUnavailable, "open", s.place,
-			"records up to offset %d are in a bucket and this node was started without one: set bucket", tail.End)
+			"records up to offset %d are in a bucket, but this node was started without one: configure the bucket setting and restart it", tail.End)
 	}
 	var meta *remote.SegmentMeta
 	var err error
@@ -328,7 +328,7 @@ func (s *state) checkCovered(truth remoteindex.Truth) error {
 		}
 		next, _ := s.index.Next(c, truth)
 		return tiers.E(tiers.StorageFailed, "open", s.place,
-			"the local log is missing and the bucket has no segment for offsets [%d,%d): restore the local log or the objects; to continue without them, run strandline rebuild into an empty directory, which reports the gap",
+			"the local log is missing and the bucket has no segment for offsets [%d,%d): restore the local log or the objects; to continue without them, run `strandline rebuild` into an empty directory, which reports the gap",
 			c, next.From)
 	}
 	return nil
@@ -354,7 +354,7 @@ func (s *state) lead(o opening) error {
 	}
 	last := s.local.Lineage().Last()
 	if last > s.id.Epoch {
-		return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, this node was made leader in %d: "+local.OutdatedControlPlane, last, s.id.Epoch)
+		return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, but this node was made leader in the older epoch %d: "+local.OutdatedControlPlane, last, s.id.Epoch)
 	}
 	if err := s.local.Assign(s.id.Epoch, s.local.LogEnd()); err != nil { // T6
 		return tiers.E(tiers.StorageFailed, "open", s.place, "record leader epoch %d: %w", s.id.Epoch, err)
@@ -399,7 +399,7 @@ func (s *state) catchUp(o opening) error {
 	}
 	if err := s.verifyCopies(o, max(logStart, s.local.LocalLogStart()), end, truth); err != nil {
 		return tiers.E(tiers.KindOf(err), "open", s.place,
-			"the local log ends at %d and the remote log at %d: the local log is kept until its remote copies are verified: %w", end, tail.End, err)
+			"the local log (end offset %d) is behind the remote log (end offset %d), but is kept until its remote copies are verified: %w", end, tail.End, err)
 	}
 	message := "local log lost its tail; resetting it to the remote end offset"
 	if s.superseded(o, tail) {
@@ -433,7 +433,7 @@ func (s *state) raiseStart() error {
 	start := max(s.authority().start, s.id.LogStart)
 	if start > s.local.LogEnd() && s.id.LogStart <= s.local.LogEnd() {
 		return tiers.E(tiers.StorageFailed, "open", s.place,
-			"log-start-offset-checkpoint says that the log starts at %d, above its end at %d: the file is damaged; remove the partition's line", start, s.local.LogEnd())
+			"the log-start-offset-checkpoint file is corrupt: it has log start offset %d, above the log end offset %d; remove the partition's line from the file", start, s.local.LogEnd())
 	}
 	if start > s.local.LogEnd() {
 		s.log.Warn("log start offset is above the local log end; resetting the local log to the start offset", "log_start", start, "local_log_end", s.local.LogEnd())
@@ -445,10 +445,10 @@ func (s *state) raiseStart() error {
 	}
 	switch end, missing := s.hole(start); {
 	case missing && s.indexErr != nil:
-		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d is in no readable tier: %w", start, s.indexErr)
+		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d cannot be read from the local disk or the bucket: %w", start, s.indexErr)
 	case missing:
-		s.log.Error("records are missing from every tier at the start of the log; run `strandline rebuild --in-place` to recover "+
-			"any that are still in the bucket, or `strandline topic trim` to skip the gap", "from", start, "to", end)
+		s.log.Error("records at the start of the log are missing from both the local disk and the remote segment index; run `strandline rebuild --in-place` to recover "+
+			"any that are still in the bucket, or `strandline topic trim` to skip the gap", "from_offset", start, "end_offset", end)
 	}
 	return s.raiseTo(start)
 }

@@ -208,7 +208,7 @@ func TestR15MissingIsNotExpired(t *testing.T) {
 		if err := o.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if v.LogStart != 0 || !strings.Contains(w.noise.String(), "records are missing") {
+		if v.LogStart != 0 || !strings.Contains(w.noise.String(), "records at the start of the log are missing") {
 			t.Errorf("%+v, said was %s", v.Watermarks, w.noise.String())
 		}
 	})

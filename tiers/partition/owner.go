@@ -77,11 +77,11 @@ type Retention struct {
 func (c Config) check(place string) error {
 	switch {
 	case c.Local.SegmentBytes <= 0:
-		return tiers.E(tiers.InvalidConfig, "configure", place, "segment.bytes is %d: it must be above 0", c.Local.SegmentBytes)
+		return tiers.E(tiers.InvalidConfig, "configure", place, "segment.bytes must be positive, not %d", c.Local.SegmentBytes)
 	case c.Ack > AckOS:
-		return tiers.E(tiers.InvalidConfig, "configure", place, "unknown ack mode %d: use fsync, interval or os", c.Ack)
+		return tiers.E(tiers.InvalidConfig, "configure", place, "unknown value %d for strandline.ack: use fsync, interval or os", c.Ack)
 	case c.Ack == AckInterval && c.FlushEvery <= 0:
-		return tiers.E(tiers.InvalidConfig, "configure", place, "ack mode interval needs an interval above 0, not %s", c.FlushEvery)
+		return tiers.E(tiers.InvalidConfig, "configure", place, "strandline.ack=interval requires a positive strandline.flush.interval.ms, not %s", c.FlushEvery)
 	}
 	return nil
 }
@@ -336,7 +336,7 @@ func (o *Owner) fencedErr(op string) error {
 	case o.over():
 		return tiers.E(tiers.NotLeader, op, o.place, "%w", *reason)
 	}
-	return tiers.E(tiers.NotLeader, op, o.place, "this node was replaced: %w", *reason)
+	return tiers.E(tiers.NotLeader, op, o.place, "another node or process took over from this node: %w", *reason)
 }
 
 // over reports whether only the leader epoch has ended: by an election, or by a purge,
@@ -381,7 +381,7 @@ func (o *Owner) Configure(ctx context.Context, c Config) (err error) {
 		select {
 		case <-committing:
 		case <-ctx.Done():
-			return tiers.E(tiers.TimedOut, "configure", o.place, "compaction may still replace one segment: %w", context.Cause(ctx))
+			return tiers.E(tiers.TimedOut, "configure", o.place, "the legal hold is set, but a compaction in progress may still replace one segment: %w", context.Cause(ctx))
 		}
 	}
 	if !c.Retention.LegalHold || moving == nil {
@@ -393,7 +393,7 @@ func (o *Owner) Configure(ctx context.Context, c Config) (err error) {
 	case <-o.done:
 		return nil
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "configure", o.place, "a pending update may still advance the log start offset: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "configure", o.place, "the legal hold is set, but a deletion in progress may still advance the log start offset: %w", context.Cause(ctx))
 	}
 }
 

@@ -189,7 +189,7 @@ func (j evaluateJob) run(ctx context.Context, t tools) outcome {
 
 func (t tools) ask(ctx context.Context, policy Policy, p *plugins.Pass, shadow bool) (Answer, error) {
 	if t.policies == nil {
-		return Answer{}, errors.New("policies are not enabled on this node")
+		return Answer{}, errors.New("retention policies are not enabled on this node")
 	}
 	ctx, cancel := context.WithTimeout(ctx, evaluateTimeout)
 	defer cancel()
@@ -335,11 +335,11 @@ func (pe *policyEvaluator) beginHold(s *state, now time.Time, err error) {
 	}
 	h.Next = now.Add(s.jitter(pause))
 	if was == nil || plugins.ClassOf(was.Err) != plugins.ClassOf(err) {
-		s.log.Error("retention policy failed; expiration is suspended until it recovers", "class", plugins.ClassOf(err), "next", h.Next.UTC(), "err", err)
+		s.log.Error("retention policy failed; expiration is suspended until it recovers", "error_class", plugins.ClassOf(err), "retry_at", h.Next.UTC(), "err", err)
 	}
 	pe.hold = &h
 	s.retention.scheduleBy(h.Next)
-	s.retention.notifyWaiters(tiers.E(tiers.Other, "apply retention", s.place, "the topic is on hold, nothing expires: %w", err))
+	s.retention.notifyWaiters(tiers.E(tiers.Other, "apply retention", s.place, "no records expire while the topic's retention policy is failing: %w", err))
 }
 
 func (pe *policyEvaluator) endHold(s *state) {

@@ -67,7 +67,7 @@ func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error
 		policy = r.Policy
 	}
 	if policy == (Policy{}) {
-		return nil, tiers.E(tiers.InvalidRequest, op, o.place, "the topic has no policy: specify one to evaluate")
+		return nil, tiers.E(tiers.InvalidRequest, op, o.place, "the topic has no retention policy: specify one to evaluate")
 	}
 	if policy != r.Policy {
 		envelope.DryRun, envelope.Lately.Unknown = false, false
@@ -98,7 +98,7 @@ func unanswered(err error, op, place string) error {
 	kind := tiers.KindOf(err)
 	switch class := plugins.ClassOf(err); {
 	case class == plugins.Busy:
-		return tiers.E(tiers.TimedOut, op, place, "the module may still be compiling, retry shortly: %w", err)
+		return tiers.E(tiers.TimedOut, op, place, "the policy's WebAssembly module may still be compiling; retry shortly: %w", err)
 	case class != "":
 		kind = tiers.InvalidConfig
 	}

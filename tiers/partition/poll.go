@@ -64,9 +64,9 @@ func (r PollRequest) check(place string) error {
 	case r.From > PollLast:
 		return tiers.E(tiers.InvalidRequest, op, place, "unknown start position %d", r.From)
 	case r.Group == "" && (r.From == PollNext || r.Commit):
-		return tiers.E(tiers.InvalidRequest, op, place, "a consumer or a group is required")
+		return tiers.E(tiers.InvalidRequest, op, place, "a consumer or group name is required to read from or commit an offset")
 	case r.Count < 1 || r.MaxBytes < 1:
-		return tiers.E(tiers.InvalidRequest, op, place, "limits of %d records and %d bytes: both must be at least 1", r.Count, r.MaxBytes)
+		return tiers.E(tiers.InvalidRequest, op, place, "the record limit (%d) and the byte limit (%d) must both be at least 1", r.Count, r.MaxBytes)
 	case r.Offset < 0 || r.Time < 0:
 		return tiers.E(tiers.InvalidRequest, op, place, "offset %d and timestamp %d must not be negative", r.Offset, r.Time)
 	}
@@ -150,9 +150,9 @@ func (pl *poller) begin(s *state, c pollCall) {
 	case s.led("poll") != nil:
 		refuse(s.led("poll"))
 	case len(pl.calls) >= maxPolls:
-		refuse(tiers.E(tiers.Busy, "poll", s.place, "%d polls are in progress: retry shortly", maxPolls))
+		refuse(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrent polls: retry shortly", maxPolls))
 	case c.ask.Group != "" && !pl.known.reserve(c.ask.Group):
-		refuse(tiers.E(tiers.Busy, "poll", s.place, "%d consumers are polling concurrently: retry shortly", pl.known.most))
+		refuse(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrently polling consumers: retry shortly", pl.known.most))
 	default:
 		if pl.calls == nil {
 			pl.calls = map[uint64]pollCall{}
@@ -212,7 +212,7 @@ func (pl *poller) accept(s *state, r pollDone) {
 	case r.err != nil:
 		pl.finish(r.ticket, PollResult{}, r.err)
 	case r.from < start:
-		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.OffsetOutOfRange, "poll", s.place, "offset %d was removed while it was read: the log starts at %d", r.from, start))
+		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.OffsetOutOfRange, "poll", s.place, "offset %d was deleted during the read: the log now starts at offset %d", r.from, start))
 	default:
 		pl.deliver(s, r)
 	}

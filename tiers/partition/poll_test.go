@@ -55,16 +55,16 @@ func TestPollRefuses(t *testing.T) {
 	o := w.open()
 	o.mustAppend(t, "a")
 	for want, change := range map[string]func(*PollRequest){
-		"a group is required":      func(r *PollRequest) { r.Group = "" },
-		"a consumer or a group":    func(r *PollRequest) { r.Group, r.From, r.Commit = "", PollFirst, true },
-		"at least 1":               func(r *PollRequest) { r.Count = 0 },
-		"both must be at least 1":  func(r *PollRequest) { r.MaxBytes = 0 },
-		"offset -1 and timestamp":  func(r *PollRequest) { r.Offset = -1 },
-		"-1 must not be negative":  func(r *PollRequest) { r.Time = -1 },
-		"unknown start position 5": func(r *PollRequest) { r.From = PollLast + 1 },
-		"is not in [0,1]":          func(r *PollRequest) { r.From, r.Offset = PollOffset, 2 },
-		"the log ends at 1":        func(*PollRequest) { w.rows.next["c"] = 7 },
-		"or delete the offset":     func(*PollRequest) { w.rows.next["c"] = 2 },
+		"group name is required":          func(r *PollRequest) { r.Group = "" },
+		"a consumer or group":             func(r *PollRequest) { r.Group, r.From, r.Commit = "", PollFirst, true },
+		"at least 1":                      func(r *PollRequest) { r.Count = 0 },
+		"must both be at least 1":         func(r *PollRequest) { r.MaxBytes = 0 },
+		"offset -1 and timestamp":         func(r *PollRequest) { r.Offset = -1 },
+		"-1 must not be negative":         func(r *PollRequest) { r.Time = -1 },
+		"unknown start position 5":        func(r *PollRequest) { r.From = PollLast + 1 },
+		"start offset 0 and end offset 1": func(r *PollRequest) { r.From, r.Offset = PollOffset, 2 },
+		"the log end offset 1":            func(*PollRequest) { w.rows.next["c"] = 7 },
+		"or delete the committed offset":  func(*PollRequest) { w.rows.next["c"] = 2 },
 	} {
 		r := onward("c", false)
 		change(&r)

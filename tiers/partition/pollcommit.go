@@ -128,7 +128,7 @@ func (r commitDone) on(s *state) {
 		case r.err == nil && s.fenced == nil && c.tokens == s.tokens():
 			err = nil
 		case r.err != nil && err == nil:
-			err = tiers.E(tiers.Other, "poll", s.place, "commit the offset of %q: %w", c.Group, r.err)
+			err = tiers.E(tiers.Other, "poll", s.place, "commit the offset of group %q: %w", c.Group, r.err)
 		}
 		s.poller.finishCommit(s, c, err)
 	}

@@ -69,7 +69,7 @@ func (j pollJob) begin(ctx context.Context, t tools) (f found, err error) {
 	f.stored, f.from = tiers.NoOffset, noLimit
 	if j.ask.From == PollNext || j.ask.Commit {
 		if f.stored, err = t.registry.Progress(ctx, j.id.ID, j.id.Gen, j.ask.Group); err != nil {
-			return f, tiers.E(tiers.Other, "poll", j.id.Name.String(), "read the committed offset of %q: %w", j.ask.Group, err)
+			return f, tiers.E(tiers.Other, "poll", j.id.Name.String(), "read the committed offset of group %q: %w", j.ask.Group, err)
 		}
 	}
 	v := t.log.View()
@@ -98,7 +98,7 @@ func (j pollJob) resumeCommitted(f *found, v *View) error {
 	switch {
 	case f.stored > v.LogEnd:
 		return tiers.E(tiers.OffsetOutOfRange, "poll", j.id.Name.String(),
-			"the committed offset of %q is %d and the log ends at %d: commit an offset from %d to %d, or delete the offset to read from the start", j.ask.Group, f.stored, v.LogEnd, v.LogStart, v.LogEnd)
+			"the committed offset of group %q is %d, beyond the log end offset %d: commit an offset from %d to %d, or delete the committed offset to read from the start", j.ask.Group, f.stored, v.LogEnd, v.LogStart, v.LogEnd)
 	case f.stored != tiers.NoOffset:
 		f.skipped = int64(f.from - f.stored)
 	}
@@ -141,7 +141,7 @@ func (b *bag) fill(ctx context.Context, res ReadResult) (full bool, err error) {
 	for rest := res.Records; len(rest) > 0 && !full; {
 		h, err := batch.Parse(rest)
 		if err != nil {
-			return false, tiers.E(tiers.Other, "poll", b.place, "after offset %d: %w", b.next, err)
+			return false, tiers.E(tiers.Other, "poll", b.place, "parse the batch after offset %d: %w", b.next, err)
 		}
 		one := rest[:min(h.Size(), int64(len(rest)))]
 		rest = rest[len(one):]
@@ -162,7 +162,7 @@ func (b *bag) unreadable(h batch.Header, err error) error {
 	if tiers.KindOf(err) == tiers.TimedOut {
 		return err
 	}
-	return tiers.E(tiers.Other, "poll", b.place, "offsets [%d,%d): %w (to skip them, commit offset %d)", h.BaseOffset, h.Next(), err, h.Next())
+	return tiers.E(tiers.Other, "poll", b.place, "cannot read offsets [%d,%d): %w (to skip them, commit offset %d)", h.BaseOffset, h.Next(), err, h.Next())
 }
 
 // hidden reports whether the batch belongs to one of the aborted transactions.
@@ -176,7 +176,7 @@ func hidden(h batch.Header, txns []local.AbortedTxn) bool {
 // takes none.
 func (b *bag) add(ctx context.Context, h batch.Header, one []byte) (full bool, err error) {
 	if !batch.VerifyCRC(one) {
-		return false, tiers.E(tiers.CorruptMessage, "check batch", "", "its checksum is wrong")
+		return false, tiers.E(tiers.CorruptMessage, "check batch", "", "the batch does not match its checksum")
 	}
 	if h.Codec() != batch.None { // it can become very large
 		done, err := b.scan(ctx)

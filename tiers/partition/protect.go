@@ -43,7 +43,7 @@ func (t tools) unread(ctx context.Context, id Identity, groups string) (tiers.Of
 	for group := range strings.SplitSeq(groups, ",") {
 		next, err := t.registry.Progress(ctx, id.ID, id.Gen, group)
 		if err != nil {
-			return 0, tiers.E(tiers.KindOf(err), "apply retention", id.Name.String(), "read the committed offset of protected group %s: %w", group, err)
+			return 0, tiers.E(tiers.KindOf(err), "apply retention", id.Name.String(), "read the committed offset of group %s, which strandline.retention.protected.groups lists: %w", group, err)
 		}
 		first = min(first, max(next, 0))
 	}

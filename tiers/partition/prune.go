@@ -61,5 +61,5 @@ func (r pruneDone) on(s *state) {
 	if m := r.missing; errors.Is(m.err, errGone) && s.offline() == nil && m.tokens == s.tokens() && m.view.index == s.index {
 		s.evictor.handleMissingCopy(s, m.pieces[0].Segment, m.err, m.localErr)
 	}
-	s.pruner.finish(s, "WAL pruning", r.err)
+	s.pruner.finish(s, "removing uploaded records from the write-ahead log", r.err)
 }

@@ -344,7 +344,7 @@ func TestDiskIsHeldAgainstCopies(t *testing.T) {
 		t.Fatal(got)
 	}
 	w.wantBucket(t, 1)
-	if n := strings.Count(w.noise.String(), "keeping the copy"); n != 1 {
+	if n := strings.Count(w.noise.String(), "keeping the remote copy"); n != 1 {
 		t.Fatalf("told %d times\n%s", n, w.noise)
 	}
 	if got := readAll(t, d.Owner, ReadUncommitted); len(got) != 6 {

@@ -114,7 +114,7 @@ func deleteObjects(ctx context.Context, bucket remote.Bucket, segs ...tiers.Remo
 		keys = append(keys, remote.SegmentKey(seg), remote.MetaKey(seg))
 	}
 	if err := bucket.Delete(ctx, keys...); err != nil {
-		return tiers.E(remoteKind(err), "delete objects", keys[0], "of %d segments: %w", len(segs), err)
+		return tiers.E(remoteKind(err), "delete objects", keys[0], "delete the objects of %d segments: %w", len(segs), err)
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func (r deleteDone) on(s *state) {
 	}
 	switch {
 	case len(done) > 0 && retry.failures > 0:
-		s.log.Info("remote segment deletion recovered", "failures", retry.failures)
+		s.log.Info("remote segment deletion succeeds again", "failures", retry.failures)
 		*retry = backoff{}
 	case len(done) == 0:
 		*retry = retry.next(s.now(), s.jitter)
@@ -188,9 +188,9 @@ func (rd *remoteDeleter) fail(s *state, j deleteJob, first bool, err error) {
 		logAt = s.log.Warn
 	}
 	logAt("remote segment deletion failed and will be retried",
-		"base", j.segs[0].Base, "segments", len(j.segs), "waiting", len(rd.list), "step", j.point().Name, "err", err)
+		"base_offset", j.segs[0].Base, "segments", len(j.segs), "pending_segments", len(rd.list), "step", j.point().Name, "err", err)
 	s.metrics.retainFailed()
-	s.retention.notifyWaiters(tiers.E(copyKind(err), "remove segments", s.place, "[%d,%d): %w", j.segs[0].Base, j.segs[0].End, err))
+	s.retention.notifyWaiters(tiers.E(copyKind(err), "remove segments", s.place, "segment [%d,%d): %w", j.segs[0].Base, j.segs[0].End, err))
 }
 
 // advance notes that a segment has come one step on.
@@ -206,7 +206,7 @@ func (*remoteDeleter) advance(s *state, d *obsoleteSegment, noRow bool) {
 	case marked:
 		d.phase = emptied
 		s.metrics.deleted("remote", d.reason, 1, d.seg.Size)
-		s.log.Debug("deleted remote segment", "base", d.seg.Base, "end", d.seg.End, "id", d.seg.ID, "reason", d.reason)
+		s.log.Debug("deleted remote segment", "base_offset", d.seg.Base, "end_offset", d.seg.End, "segment_id", d.seg.ID, "reason", d.reason)
 	case emptied:
 	}
 }

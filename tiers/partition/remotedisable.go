@@ -86,10 +86,10 @@ func (j verifyLocalJob) check() error {
 		return nil // it was copied and then discarded: nobody can read it
 	}
 	if j.row.Generation > 0 && from < j.view.outdatedEnd {
-		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "base %d: the local log may have records that compaction removed, so it cannot replace the remote segment", j.row.Base)
+		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the local segment at offset %d cannot replace the remote segment because it may have records that compaction removed", j.row.Base)
 	}
 	if !j.view.files.share() {
-		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the segments changed during the check")
+		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the local segments changed while they were compared with the remote segment")
 	}
 	defer j.view.files.drop()
 	for _, seg := range j.onDisk {
@@ -97,7 +97,7 @@ func (j verifyLocalJob) check() error {
 			continue
 		}
 		if seg.Active {
-			return tiers.E(tiers.Conflict, "check segment", j.name.String(), "base %d: records of the copy are in the active segment", seg.Base)
+			return tiers.E(tiers.Conflict, "check segment", j.name.String(), "some records of the remote segment are in the active local segment at offset %d, which cannot be compared yet", seg.Base)
 		}
 		if err := j.compare(seg.Base); err != nil {
 			return err
@@ -111,16 +111,16 @@ func (j verifyLocalJob) check() error {
 func (j verifyLocalJob) compare(base tiers.Offset) error {
 	f, err := j.view.files.Files(base)
 	if err != nil {
-		return tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "base %d: %w", base, err)
+		return tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "open the local segment at offset %d: %w", base, err)
 	}
 	seg := f.Segment
 	sums, err := sumRecords(f.Log, seg.Size, batchWalk{next: seg.Base, end: seg.Next, lineage: j.view.localLineage})
 	switch {
 	case err != nil:
-		return tiers.E(tiers.CorruptMessage, "check segment", j.name.String(), "base %d: %w", seg.Base, err)
+		return tiers.E(tiers.CorruptMessage, "check segment", j.name.String(), "read the local segment at offset %d: %w", seg.Base, err)
 	case seg.Base == j.row.Base && seg.Next == j.row.End && (seg.Size != j.row.Size || sums.whole != j.row.CRC32C):
 		return tiers.E(tiers.CorruptMessage, "check segment", j.name.String(),
-			"base %d: the disk has %d bytes with CRC-32C %08x, the copy %d with %08x", seg.Base, seg.Size, sums.whole, j.row.Size, j.row.CRC32C)
+			"the local segment at offset %d has %d bytes with CRC-32C %08x, but its remote copy has %d bytes with CRC-32C %08x", seg.Base, seg.Size, sums.whole, j.row.Size, j.row.CRC32C)
 	}
 	return nil
 }
@@ -146,8 +146,8 @@ func (r verifyLocalDone) on(s *state) {
 		}
 		f.mismatched[r.row.ID] = s.now().Add(recheckAfter)
 		s.metrics.retainFailed()
-		s.log.Error("local segment differs from its remote copy; keeping the copy although remote storage is disabled",
-			"base", r.row.Base, "end", r.row.End, "id", r.row.ID, "err", r.err)
+		s.log.Error("local segment differs from its remote copy; keeping the remote copy although remote storage is disabled",
+			"base_offset", r.row.Base, "end_offset", r.row.End, "segment_id", r.row.ID, "err", r.err)
 		s.retention.notifyWaiters(r.err)
 	}
 }

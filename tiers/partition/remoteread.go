@@ -48,14 +48,14 @@ func (o *Owner) readTiers(ctx context.Context, v *View, r ReadRequest, end tiers
 func (o *Owner) notCovered(v *View, r ReadRequest, from tiers.Offset) (ReadResult, error) {
 	res := ReadResult{View: v}
 	if newest := o.View(); newest.LogStart > from && newest.Err == nil {
-		return res, tiers.E(tiers.OffsetOutOfRange, "read", o.place, "offset %d was removed: the log starts at %d", r.From, newest.LogStart)
+		return res, tiers.E(tiers.OffsetOutOfRange, "read", o.place, "offset %d was deleted: the log starts at offset %d", r.From, newest.LogStart)
 	}
 	o.deps.Metrics.hole()
 	if now, last := o.deps.Now().UnixNano(), o.gapLogged.Load(); now-last >= int64(time.Minute) && o.gapLogged.CompareAndSwap(last, now) {
-		o.deps.Log.Error("offset is missing from every tier", "offset", from, "log_start", v.LogStart, "local_log_start", v.LocalLogStart, "remote_end", v.RemoteEnd)
+		o.deps.Log.Error("offset is missing from both the local disk and the bucket", "offset", from, "log_start", v.LogStart, "local_log_start", v.LocalLogStart, "remote_end", v.RemoteEnd)
 	}
 	// NotLeader makes Kafka clients retry instead of skipping the offset.
-	return res, tiers.Unlabeled(tiers.NotLeader, fmt.Errorf("read %s: offset %d is missing from every tier: restore its objects, or skip it with `strandline topic reopen --accept-loss`", o.place, from))
+	return res, tiers.Unlabeled(tiers.NotLeader, fmt.Errorf("read %s: offset %d is missing from both the local disk and the bucket: restore its objects, or skip it with `strandline topic reopen --accept-loss`", o.place, from))
 }
 
 // readPiece reads whole batches of one segment. found is false if the piece has no batch at or
@@ -103,7 +103,7 @@ type remoteSegment struct {
 func (o *Owner) openSegment(ctx context.Context, seg tiers.RemoteSegment) (remoteSegment, error) {
 	s := remoteSegment{cache: o.deps.Cache, seg: seg, place: o.place, disk: o.deps.Disk}
 	if s.cache == nil {
-		return s, tiers.E(tiers.RemoteUnavailable, "read", o.place, "offset %d is in the bucket and this node was started without one", seg.Base)
+		return s, tiers.E(tiers.RemoteUnavailable, "read", o.place, "offset %d is in a bucket, but this node was started without one: configure the bucket setting and restart it", seg.Base)
 	}
 	meta, err := s.cache.Meta(ctx, seg)
 	if err != nil {
@@ -174,9 +174,9 @@ func (s remoteSegment) headerAt(ctx context.Context, pos int64) (h batch.Header,
 	h, err = batch.Parse(b[:])
 	switch {
 	case err != nil:
-		return h, false, tiers.E(tiers.CorruptMessage, "read", remote.SegmentKey(s.seg), "byte %d of %d: %w", pos, s.seg.Size, err)
+		return h, false, tiers.E(tiers.CorruptMessage, "read", remote.SegmentKey(s.seg), "invalid batch header at byte %d of %d: %w", pos, s.seg.Size, err)
 	case pos+h.Size() > s.seg.Size:
-		return h, false, tiers.E(tiers.CorruptMessage, "read", remote.SegmentKey(s.seg), "the batch at byte %d has %d bytes, the object ends at %d", pos, h.Size(), s.seg.Size)
+		return h, false, tiers.E(tiers.CorruptMessage, "read", remote.SegmentKey(s.seg), "the batch at byte %d declares %d bytes, but the object ends at byte %d", pos, h.Size(), s.seg.Size)
 	}
 	return h, true, nil
 }
@@ -198,7 +198,7 @@ func (s remoteSegment) filled(ctx context.Context, n, want int, pos int64, err e
 		return nil
 	}
 	if err == nil || errors.Is(err, io.EOF) {
-		return tiers.E(tiers.CorruptMessage, "read", remote.SegmentKey(s.seg), "the object ends at byte %d of %d", pos+int64(n), s.seg.Size)
+		return tiers.E(tiers.CorruptMessage, "read", remote.SegmentKey(s.seg), "the object is truncated: it ends at byte %d of %d", pos+int64(n), s.seg.Size)
 	}
 	return s.failed(ctx, "read", remote.SegmentKey(s.seg), err)
 }
@@ -234,7 +234,7 @@ func (s remoteSegment) read(ctx context.Context, p remoteindex.Piece, end tiers.
 	}
 	n, err := wholeBatches(buf, first.BaseOffset, limit)
 	if err != nil {
-		return nil, true, tiers.E(tiers.CorruptMessage, "read", remote.SegmentKey(s.seg), "from byte %d: %w", pos, err)
+		return nil, true, tiers.E(tiers.CorruptMessage, "read", remote.SegmentKey(s.seg), "invalid batches after byte %d: %w", pos, err)
 	}
 	return buf[:n], true, nil
 }
@@ -256,7 +256,7 @@ func wholeBatches(b []byte, base, limit tiers.Offset) (n int, err error) {
 		case err != nil:
 			return 0, err
 		case h.BaseOffset < base:
-			return 0, tiers.E(tiers.CorruptMessage, "check batch", "", "offset %d comes after %d", h.BaseOffset, base)
+			return 0, tiers.E(tiers.CorruptMessage, "check batch", "", "a batch starts at offset %d, but offsets must continue at %d or above", h.BaseOffset, base)
 		case h.Next() > limit || h.Size() > int64(len(b)-n):
 			return n, nil
 		}
@@ -291,7 +291,7 @@ func (o *Owner) abortedTiers(ctx context.Context, v *View, from, end tiers.Offse
 	}
 	onDisk, err := v.files.Aborted(from, end)
 	if err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "read", o.place, "aborted transactions from %d: %w", from, err)
+		return nil, tiers.E(tiers.StorageFailed, "read", o.place, "list aborted transactions from offset %d: %w", from, err)
 	}
 	return mergeAborted(found, onDisk), nil
 }
@@ -304,11 +304,11 @@ const txnEntry = 2 + 4*8
 // of another one that overlaps.
 func abortedIn(ix []byte, from, end tiers.Offset) (txns []local.AbortedTxn, complete bool, err error) {
 	if len(ix)%txnEntry != 0 {
-		return nil, false, tiers.E(tiers.CorruptMessage, "read transaction index", "", "size %d is not a multiple of the entry size", len(ix))
+		return nil, false, tiers.E(tiers.CorruptMessage, "read transaction index", "", "the index size of %d bytes is not a multiple of the entry size", len(ix))
 	}
 	for ; len(ix) > 0; ix = ix[txnEntry:] {
 		if version := binary.BigEndian.Uint16(ix); version != 0 {
-			return nil, false, tiers.E(tiers.UnsupportedVersion, "read transaction index", "", "version %d", version)
+			return nil, false, tiers.E(tiers.UnsupportedVersion, "read transaction index", "", "an entry has version %d, expected 0", version)
 		}
 		at := func(i int) int64 { return int64(binary.BigEndian.Uint64(ix[2+8*i:])) }
 		t := local.AbortedTxn{ProducerID: at(0), First: tiers.Offset(at(1)), Last: tiers.Offset(at(2)), LastStable: tiers.Offset(at(3))}

@@ -297,8 +297,8 @@ func (re *retentionEnforcer) reportHeld(s *state, seg *plan.Future) {
 		return
 	}
 	if seg != nil {
-		s.log.Warn("a record dated in the future blocks deletion of segments older than retention.ms; retention.bytes still applies, and strandline topic trim removes them",
-			"base", seg.Base, "end", seg.Next, "newest", time.UnixMilli(seg.MaxTimestamp).UTC())
+		s.log.Warn("a record with a future timestamp blocks the deletion of segments older than retention.ms; retention.bytes still applies, and `strandline topic trim` deletes them",
+			"base_offset", seg.Base, "end_offset", seg.Next, "max_timestamp", time.UnixMilli(seg.MaxTimestamp).UTC())
 	}
 	s.metrics.held(count(seg != nil) - count(was != nil))
 	re.held = seg
@@ -313,8 +313,8 @@ func (re *retentionEnforcer) reportFutureDated(s *state, segs []plan.Future) {
 		}
 		re.dated = seg.Next
 		s.metrics.outdated()
-		s.log.Warn("deleting a segment with a record dated in the future because its last append is older than retention.ms",
-			"base", seg.Base, "end", seg.Next, "newest", time.UnixMilli(seg.MaxTimestamp).UTC())
+		s.log.Warn("deleting a segment despite a record with a future timestamp, because the segment's last append is older than retention.ms",
+			"base_offset", seg.Base, "end_offset", seg.Next, "max_timestamp", time.UnixMilli(seg.MaxTimestamp).UTC())
 	}
 }
 

@@ -102,7 +102,7 @@ func (r segmentRecords) rewrite(ctx context.Context, v *View, id tiers.SegmentID
 		return err
 	}
 	if !slices.Equal(again.lost, scanned.lost) {
-		return tiers.E(tiers.StorageFailed, op, "", "two reads returned different bytes; try again")
+		return tiers.E(tiers.StorageFailed, op, "", "two reads of the segment returned different bytes; try again")
 	}
 	f, err := out.Finish(nil)
 	if err != nil {
@@ -144,7 +144,7 @@ func (o *Owner) uploadRepair(ctx context.Context, v *View, like tiers.RemoteSegm
 }
 
 func errLogChanged(place string) error {
-	return tiers.E(tiers.Conflict, opVerify, place, "the log changed during the repair; try again")
+	return tiers.E(tiers.Conflict, opVerify, place, "the log was truncated or rewritten during the repair; try again")
 }
 
 // repairStep runs step on the loop, unless the log was truncated or replaced since v.

@@ -15,9 +15,9 @@ import (
 func (s *state) checkWAL(w *wal.WAL) error {
 	switch {
 	case s.sealed() && w == nil:
-		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition is object-first, and this node has no bucket or its control plane does not support the WAL")
+		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition uses object-first storage, but this node has no bucket or its control plane does not support the write-ahead log")
 	case !s.sealed() && w != nil && w.Has(s.id.ID, s.id.Gen):
-		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition was switched to object-first, and the control database predates the switch: stop the node and run `strandline rebuild --in-place`")
+		return tiers.E(tiers.StorageFailed, "open", s.place, "the partition was switched to object-first storage, but the control database predates the switch: stop the node and run `strandline rebuild --in-place`")
 	}
 	return nil
 }
@@ -32,7 +32,7 @@ func (s *state) openSealed(o opening) error {
 	}
 	s.wal.log.Detach()
 	if _, missing := errors.AsType[*seal.MissingError](err); missing {
-		err = fmt.Errorf("%w or on this disk: restore the disk or the objects, or give up only these offsets with `strandline topic reopen --accept-loss`", err)
+		err = fmt.Errorf("%w or on this disk: restore the disk or the objects, or skip only these offsets with `strandline topic reopen --accept-loss`", err)
 	}
 	return tiers.E(cmp.Or(tiers.KindOf(err), tiers.StorageFailed), "open", s.place, "%w", err)
 }
@@ -71,10 +71,10 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 	problem, at := s.id.Seal.Check(r), s.id.Seal.Divergence(r)
 	if problem != nil && s.id.Seal.Phase == seal.Phase1 {
 		if at < s.id.Seal.Offset && s.id.inSync() {
-			return false, fmt.Errorf("the local log contradicts the recorded lineage (%w): restore the disk, or run `strandline topic switch --force-phase2`", problem)
+			return false, fmt.Errorf("the local log does not match the leader epochs recorded at the switch to object-first storage (%w): restore the disk, or run `strandline topic switch --force-phase2`", problem)
 		}
 		s.metrics.sealEvent("truncated")
-		s.log.Warn("truncating records that the seal discarded", "offset", at, "reason", problem)
+		s.log.Warn("truncating local records that the switch to object-first storage discarded", "offset", at, "reason", problem)
 		s.history = newHistory(s.newID())
 		if at < s.local.LocalLogStart() {
 			return true, s.local.Restart(local.Start{LogStart: s.wal.start, At: s.wal.start})
@@ -82,7 +82,7 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 		return true, s.local.TruncateTo(at)
 	}
 	if from, to := max(s.wal.status.Start, s.wal.start), s.local.LocalLogStart(); problem == nil && s.id.Leads() && s.index.Coverage(s.authority().between(from, noLimit)) < min(to, s.wal.status.End) {
-		problem = fmt.Errorf("offsets below %d are in the WAL but in no segment", to)
+		problem = fmt.Errorf("the local log starts at offset %d, but some earlier records are only in the write-ahead log and in no remote segment", to)
 	}
 	if problem == nil {
 		if problem = s.verifyLocalSegments(o); problem == nil || s.id.Seal.Phase == seal.Phase1 {
@@ -90,7 +90,7 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 		}
 	}
 	s.metrics.sealEvent("recreated")
-	s.log.Warn("the local log failed the replica check and will be recreated", "reason", problem)
+	s.log.Warn("local log of an object-first partition is inconsistent with the bucket and will be recreated", "reason", problem)
 	s.history = newHistory(s.newID())
 	return false, nil
 }
@@ -105,7 +105,7 @@ func (s *state) leadSealed(o opening, keep bool) error {
 		known = max(known, s.local.LogEnd())
 	}
 	if end := max(s.wal.status.End, s.wal.start); known > end && !o.deps.AcceptLoss {
-		return fmt.Errorf("segments reach offset %d but the WAL ends at %d, so commits were lost: restore wal/index/ in the bucket, or continue at %d with `strandline topic reopen --accept-loss`", known, end, known)
+		return fmt.Errorf("write-ahead log commits were lost: segments reach offset %d, but the write-ahead log ends at offset %d; restore wal/index/ in the bucket, or continue at offset %d with `strandline topic reopen --accept-loss`", known, end, known)
 	}
 	known = max(known, s.wal.start)
 	skip := known > s.wal.status.End

@@ -185,7 +185,7 @@ func (s *state) onCopied(seg tiers.RemoteSegment) {
 		x, err = x.Apply(seg)
 	}
 	if err != nil {
-		s.log.Error("remote index rejected a registered segment; reloading it from the control plane", "id", seg.ID, "err", err)
+		s.log.Error("failed to add an uploaded segment to the in-memory index of remote segments; reloading the index from the control plane", "segment_id", seg.ID, "err", err)
 		s.reloader.stale = true
 		return
 	}

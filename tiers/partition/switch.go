@@ -18,7 +18,7 @@ const maxAppendHold = 10 * time.Second
 // errPending is why a pending partition rejects changes. The owner of phase 1 can have the same
 // leader epoch, so the control plane could not fence a change that was still in flight.
 func errPending(op, place string) error {
-	return tiers.E(tiers.NotLeader, op, place, "the partition is being switched to object-first: retry")
+	return tiers.E(tiers.NotLeader, op, place, "the partition is being switched to object-first storage: retry")
 }
 
 // manages reports whether this owner uploads, expires and deletes the partition's segments.

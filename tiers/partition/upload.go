@@ -33,12 +33,12 @@ func (j uploadJob) run(ctx context.Context, t tools) outcome {
 // upload puts both objects and completes the facts of a.seg.
 func (a *attempt) upload(ctx context.Context, bucket remote.Bucket) error {
 	if !a.files.share() {
-		return tiers.E(tiers.Closed, "copy", a.name.String(), "the partition was closed")
+		return tiers.E(tiers.Closed, "upload", a.name.String(), "the partition was closed")
 	}
 	defer a.files.drop()
 	f, err := a.files.FilesOf(local.Range{From: a.seg.Base, To: a.seg.End})
 	if err != nil {
-		return tiers.E(tiers.StorageFailed, "open segment", a.name.String(), "base %d: %w", a.seg.Base, err)
+		return tiers.E(tiers.StorageFailed, "open segment", a.name.String(), "segment at offset %d: %w", a.seg.Base, err)
 	}
 	return a.uploadFiles(ctx, bucket, f)
 }
@@ -46,10 +46,10 @@ func (a *attempt) upload(ctx context.Context, bucket remote.Bucket) error {
 func (a *attempt) uploadFiles(ctx context.Context, bucket remote.Bucket, f *local.SegmentFiles) error {
 	sums, err := sumRecords(f.Log, f.Segment.Size, batchWalk{next: a.seg.Base, end: a.seg.End, lineage: a.lineage})
 	if err != nil {
-		return tiers.E(tiers.CorruptMessage, "read segment", a.name.String(), "base %d: %w", a.seg.Base, err)
+		return tiers.E(tiers.CorruptMessage, "read segment", a.name.String(), "segment at offset %d: %w", a.seg.Base, err)
 	}
 	if a.dense && sums.offsets != a.seg.End-a.seg.Base { // the upload would allow pruning the missing records from the WAL
-		return tiers.E(tiers.CorruptMessage, "read segment", a.name.String(), "segment [%d,%d) has only %d records: stop the node and delete the partition's directory to rebuild it from the bucket", a.seg.Base, a.seg.End, sums.offsets)
+		return tiers.E(tiers.CorruptMessage, "read segment", a.name.String(), "segment [%d,%d) is incomplete and has only %d records: stop the node and delete the partition's directory to rebuild it from the bucket", a.seg.Base, a.seg.End, sums.offsets)
 	}
 	a.complete(f, sums)
 	body := remote.WithCRC(remote.ReaderAtBody(f.Log, 0, f.Segment.Size), sums.whole)
@@ -86,10 +86,10 @@ func (a *attempt) uploadMeta(ctx context.Context, bucket remote.Bucket, f *local
 		return err
 	}
 	if _, err := remote.DecodeMeta(stored); err != nil {
-		return tiers.E(tiers.Other, "read back", key, "%w", err)
+		return tiers.E(tiers.Other, "verify uploaded object", key, "%w", err)
 	}
 	if !bytes.Equal(stored, encoded) {
-		return tiers.E(tiers.CorruptMessage, "read back", key, "%w: the stored bytes differ from the uploaded bytes", remote.ErrChecksum)
+		return tiers.E(tiers.CorruptMessage, "verify uploaded object", key, "%w: the stored bytes differ from the uploaded bytes", remote.ErrChecksum)
 	}
 	return nil
 }
@@ -103,10 +103,10 @@ func putVerified(ctx context.Context, bucket remote.Bucket, key string, body rem
 	}
 	o, err := bucket.Stat(ctx, key)
 	if err != nil {
-		return tiers.E(copyKind(err), "read back", key, "%w", err)
+		return tiers.E(copyKind(err), "verify uploaded object", key, "%w", err)
 	}
 	if o.Size != body.Size() {
-		return tiers.E(tiers.CorruptMessage, "read back", key, "%w: %d bytes were sent, the bucket holds %d", remote.ErrChecksum, body.Size(), o.Size)
+		return tiers.E(tiers.CorruptMessage, "verify uploaded object", key, "%w: %d bytes were uploaded, but the stored object has %d", remote.ErrChecksum, body.Size(), o.Size)
 	}
 	stored := o.CRC32C
 	if !o.HasCRC {
@@ -115,7 +115,7 @@ func putVerified(ctx context.Context, bucket remote.Bucket, key string, body rem
 		}
 	}
 	if stored != crc {
-		return tiers.E(tiers.CorruptMessage, "read back", key, "%w: CRC-32C %08x was sent, the bucket holds %08x", remote.ErrChecksum, crc, stored)
+		return tiers.E(tiers.CorruptMessage, "verify uploaded object", key, "%w: the upload had CRC-32C %08x, but the stored object has %08x", remote.ErrChecksum, crc, stored)
 	}
 	return nil
 }
@@ -124,12 +124,12 @@ func putVerified(ctx context.Context, bucket remote.Bucket, key string, body rem
 func objectCRC(ctx context.Context, bucket remote.Bucket, key string) (uint32, error) {
 	r, _, err := bucket.Get(ctx, key, remote.Range{})
 	if err != nil {
-		return 0, tiers.E(copyKind(err), "read back", key, "%w", err)
+		return 0, tiers.E(copyKind(err), "verify uploaded object", key, "%w", err)
 	}
 	w := &crcWriter{}
 	_, err = io.Copy(w, r)
 	if err = errors.Join(err, r.Close()); err != nil {
-		return 0, tiers.E(copyKind(err), "read back", key, "%w", err)
+		return 0, tiers.E(copyKind(err), "verify uploaded object", key, "%w", err)
 	}
 	return w.crc, nil
 }
@@ -146,7 +146,7 @@ func readObject(ctx context.Context, bucket remote.Bucket, key string, size int6
 	b := make([]byte, size)
 	n, err := bucket.ReadAt(ctx, key, b, 0)
 	if n < len(b) {
-		return nil, tiers.E(copyKind(err), "read back", key, "%w", err)
+		return nil, tiers.E(copyKind(err), "verify uploaded object", key, "%w", err)
 	}
 	return b, nil
 }
@@ -236,10 +236,10 @@ func (w *batchWalk) begin() error {
 	case err != nil:
 		return tiers.E(tiers.CorruptMessage, "check batch", "", "at byte %d: %w", w.walked, err)
 	case h.BaseOffset < w.next || h.Next() > w.end:
-		return tiers.E(tiers.CorruptMessage, "check batch", "", "at byte %d: offsets [%d,%d) are not within [%d,%d)", w.walked, h.BaseOffset, h.Next(), w.next, w.end)
+		return tiers.E(tiers.CorruptMessage, "check batch", "", "the batch at byte %d has offsets [%d,%d), outside the expected range [%d,%d)", w.walked, h.BaseOffset, h.Next(), w.next, w.end)
 	}
 	if e := w.lineage.EpochFor(h.BaseOffset); e != tiers.NoEpoch && e != h.LeaderEpoch {
-		return tiers.E(tiers.CorruptMessage, "check batch", "", "at byte %d, offset %d: the batch has leader epoch %d, the log %d", w.walked, h.BaseOffset, h.LeaderEpoch, e)
+		return tiers.E(tiers.CorruptMessage, "check batch", "", "the batch at byte %d (offset %d) has leader epoch %d, but the leader epoch checkpoint has %d", w.walked, h.BaseOffset, h.LeaderEpoch, e)
 	}
 	w.header, w.pending, w.left = h, true, h.Size()-batch.HeaderSize
 	remote.AddBatch(w.times, w.walked, h.MaxTimestamp)
@@ -249,7 +249,7 @@ func (w *batchWalk) begin() error {
 
 func (w *batchWalk) complete() error {
 	if w.crc != w.header.CRC {
-		return tiers.E(tiers.CorruptMessage, "check batch", "", "at byte %d, offset %d: CRC-32C is %08x, the header says %08x", w.walked, w.header.BaseOffset, w.crc, w.header.CRC)
+		return tiers.E(tiers.CorruptMessage, "check batch", "", "the batch at byte %d (offset %d) has CRC-32C %08x, but its header has %08x", w.walked, w.header.BaseOffset, w.crc, w.header.CRC)
 	}
 	w.next, w.walked = w.header.Next(), w.walked+w.header.Size()
 	w.offsets += w.header.Next() - w.header.BaseOffset
@@ -259,7 +259,7 @@ func (w *batchWalk) complete() error {
 
 func (w *batchWalk) finish() error {
 	if w.pending || len(w.head) > 0 {
-		return tiers.E(tiers.CorruptMessage, "check batch", "", "the batch at byte %d is cut off", w.walked)
+		return tiers.E(tiers.CorruptMessage, "check batch", "", "the batch at byte %d is truncated", w.walked)
 	}
 	return nil
 }

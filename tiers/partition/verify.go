@@ -47,7 +47,7 @@ func (o *Owner) AcceptLoss(ctx context.Context) error {
 		return nil
 	}
 	if o.config.Load().Retention.LegalHold {
-		return tiers.E(tiers.PolicyViolation, "accept loss", o.place, "the topic is on legal hold (strandline.legal.hold), so damaged segments are kept as they are")
+		return tiers.E(tiers.PolicyViolation, "accept loss", o.place, "the topic is on legal hold (strandline.legal.hold), so corrupt segments are kept unchanged")
 	}
 	p := verifyPass{Owner: o, accept: true}
 	if err := o.do(ctx, "accept loss", func(s *state) { p.replicated = s.replicaMayRestore() }); err != nil {
@@ -64,7 +64,7 @@ func (o *Owner) AcceptLoss(ctx context.Context) error {
 	}
 	for _, d := range o.Damage() {
 		if d.Tier != tierLocal || !o.View().uploaded(d.From, d.End) {
-			return tiers.E(tiers.Conflict, "accept loss", o.place, "offsets [%d,%d) were not given up, because an intact copy may exist; restore it, or delete through them with `strandline topic trim`: %s", d.From, d.End, d.Reason)
+			return tiers.E(tiers.Conflict, "accept loss", o.place, "offsets [%d,%d) were not skipped because an intact copy may exist; restore it, or delete the records up to the end of the range with `strandline topic trim`: %s", d.From, d.End, d.Reason)
 		}
 	}
 	return nil
@@ -77,7 +77,7 @@ func (o *Owner) fillHole(ctx context.Context, v *View, h local.Range) error {
 		return err
 	}
 	if o.deps.Cache == nil {
-		return tiers.E(tiers.RemoteUnavailable, "accept loss", o.place, "this node was started without its bucket")
+		return tiers.E(tiers.RemoteUnavailable, "accept loss", o.place, "this node was started without its bucket: configure the bucket setting and restart it")
 	}
 	for _, l := range splitLost(v.Lineage, h.From, h.To) {
 		if err := o.uploadRepair(ctx, v, l.segment(tiers.RemoteSegment{}), l.files()); err != nil {
@@ -89,7 +89,7 @@ func (o *Owner) fillHole(ctx context.Context, v *View, h local.Range) error {
 
 func (o *Owner) logGivenUp(lost []local.Range) {
 	for _, r := range lost {
-		o.damage.log.Error("skipping lost records because the operator accepted the loss", "from", r.From, "end", r.To)
+		o.damage.log.Error("skipping lost records because the operator accepted the loss", "from_offset", r.From, "end_offset", r.To)
 	}
 }
 
@@ -121,7 +121,7 @@ func (p *verifyPass) targets(from tiers.Offset) (out []verifyTarget, err error) 
 		}
 	}
 	if len(out) > 0 && p.deps.Cache == nil {
-		return nil, tiers.E(tiers.RemoteUnavailable, opVerify, p.place, "this node was started without its bucket")
+		return nil, tiers.E(tiers.RemoteUnavailable, opVerify, p.place, "this node was started without its bucket: configure the bucket setting and restart it")
 	}
 	for _, seg := range v.files.Segments() {
 		if seg.Base >= from && seg.Next > seg.Base {
@@ -177,7 +177,7 @@ func (p *verifyPass) check(ctx context.Context, t verifyTarget, deep bool) error
 
 func (p *verifyPass) repaired(r local.Range, how string) {
 	p.out.Repairs = append(p.out.Repairs, fmt.Sprintf("[%d,%d): %s", r.From, r.To, how))
-	p.damage.log.Info("repaired a segment", "base", r.From, "end", r.To, "action", how)
+	p.damage.log.Info("repaired a segment", "base_offset", r.From, "end_offset", r.To, "action", how)
 }
 
 func (p *verifyPass) checkLocal(ctx context.Context, v *View, base tiers.Offset) error {
@@ -199,7 +199,7 @@ func (p *verifyPass) checkLocal(ctx context.Context, v *View, base tiers.Offset)
 		r.ReaderAt, r.size, r.truncated = objectReader(ctx, p.deps.Cache.Bucket(), piece.Segment), piece.Segment.Size, false
 		how, err = "restored the local segment from the bucket", p.swapLocal(ctx, v, r, salvaged{})
 	case v.wal != nil && from >= v.WAL.Start:
-		how, err = "consolidating the local segment from the WAL again", p.repairStep(ctx, v, func(s *state) error {
+		how, err = "recreating the local segment from the write-ahead log", p.repairStep(ctx, v, func(s *state) error {
 			return s.truncateDamaged(r.offsets.From, "wal")
 		})
 	case len(found.lost) > 0 && (!p.accept || p.replicated): // another copy may have the records
@@ -313,7 +313,7 @@ func (p *verifyPass) repairRemote(ctx context.Context, v *View, row tiers.Remote
 	if disk := localRecords(v.files, row.Base, v.Lineage); disk.offsets == offsets && disk.size == row.Size {
 		onDisk, err := disk.salvage(ctx, nil)
 		if elsewhere = err != nil; err == nil && onDisk.count() <= found.count() {
-			r, found, how = disk, onDisk, "uploaded the local copy again"
+			r, found, how = disk, onDisk, "uploaded the local segment again to replace its remote copy"
 		}
 	}
 	if len(found.lost) > 0 && (!p.accept || elsewhere || v.wal != nil && row.End > v.WAL.Start) {

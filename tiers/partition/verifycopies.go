@@ -76,7 +76,7 @@ func (*localEvictor) nextAudit(s *state, op string, asked map[tiers.SegmentID]bo
 		}
 	}
 	if len(j.pieces) == 0 && slices.ContainsFunc(s.deleter.list, func(d *obsoleteSegment) bool { return d.reason == reasonGone && d.phase == unmarked }) {
-		return j, tiers.E(tiers.RemoteUnavailable, op, s.place, "the control plane still lists a missing remote segment")
+		return j, tiers.E(tiers.RemoteUnavailable, op, s.place, "the control plane still lists a segment that is missing from the bucket; retry once its entry is removed")
 	}
 	return j, nil
 }

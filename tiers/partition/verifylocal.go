@@ -23,15 +23,15 @@ func (s *state) verifyLocalSegments(o opening) error {
 	}
 	if cover := s.index.Coverage(s.authority().between(max(truth.Start, s.local.LocalLogStart()), truth.Bound)); cover < below {
 		return tiers.E(tiers.StorageFailed, "open", s.place,
-			"%s: files of the partition were removed or replaced, and the bucket has the log only up to %d: put the files back", why, cover)
+			"%s: files of the partition were removed or replaced, and the bucket has the log only up to offset %d: restore the files", why, cover)
 	}
 	if err := s.checkRemoteKept(why, below); err != nil {
 		return err
 	}
 	if err := s.verifyCopies(o, s.local.LocalLogStart(), below, truth); err != nil {
-		return tiers.E(tiers.KindOf(err), "open", s.place, "%s: local segments are kept until their remote copies are verified: put the files or the objects back: %w", why, err)
+		return tiers.E(tiers.KindOf(err), "open", s.place, "%s: local segments are kept until their remote copies are verified: restore the files or the objects: %w", why, err)
 	}
-	s.log.Warn("local segments differ from their remote copies; discarding them and reading from the bucket", "below", below, "reason", why)
+	s.log.Warn("local segments differ from their remote copies; discarding them and reading from the bucket", "end_offset", below, "reason", why)
 	s.incarnation++
 	if err := s.local.DropBefore(below); err != nil {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "%w", err)
@@ -47,7 +47,7 @@ func (s *state) checkRemoteKept(why string, end tiers.Offset) error {
 	}
 	return tiers.E(tiers.StorageFailed, "open", s.place,
 		"%s: records below offset %d are in the bucket only, and are pending deletion because remote storage was "+
-			"disabled: put the files back, or set remote.storage.enable=true for the topic, then run `strandline topic "+
+			"disabled: restore the files, or set remote.storage.enable=true for the topic, then run `strandline topic "+
 			"reopen`", why, end)
 }
 
@@ -66,7 +66,7 @@ func (s *state) checkRows() error {
 		if s.index.Coverage(s.authority().between(from, end)) < end {
 			return tiers.E(tiers.StorageFailed, "open", s.place,
 				"offsets [%d,%d) were evicted from disk, but their upload is not recorded: the control plane is older than the "+
-					"local log. Stop the node and run `strandline rebuild --in-place`", from, end)
+					"local log; stop the node and run `strandline rebuild --in-place`", from, end)
 		}
 	}
 	return nil

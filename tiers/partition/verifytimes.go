@@ -184,14 +184,14 @@ func (r verifyTimesDone) on(s *state) {
 	for i, newest := range r.newest {
 		seg := r.segments[i]
 		if tv.results[seg.offsetRange] = (verifiedTime{newest: newest}); newest > seg.claimed {
-			s.log.Info("batch headers understate a segment's newest timestamp; retention uses the records' timestamps",
-				"base", seg.base, "end", seg.end, "newest", time.UnixMilli(newest).UTC())
+			s.log.Info("batch headers of a segment have older timestamps than its records; retention uses the records' timestamps",
+				"base_offset", seg.base, "end_offset", seg.end, "max_timestamp", time.UnixMilli(newest).UTC())
 		}
 	}
 	if r.err != nil {
 		seg := r.segments[len(r.newest)]
 		tv.results[seg.offsetRange] = verifiedTime{seg.written.UnixMilli(), s.now().Add(verifyRetry)}
-		s.log.Warn("cannot verify a segment's timestamps; retention uses its write time", "base", seg.base, "end", seg.end, "err", r.err)
+		s.log.Warn("cannot verify the record timestamps of a segment; retention uses the time when the segment was written", "base_offset", seg.base, "end_offset", seg.end, "err", r.err)
 	}
 }
 

@@ -90,7 +90,7 @@ func (f *files) drop() {
 	case n == 0:
 		f.Release()
 	case n < 0:
-		panic("partition: snapshot released more often than retained")
+		panic("partition: a segment snapshot was released more often than it was retained")
 	}
 }
 

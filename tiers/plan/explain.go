@@ -79,11 +79,11 @@ func Explain(p Placement, f ExplainFacts) string {
 	switch below := p.Next <= f.LogStart; {
 	case p.Active:
 	case below && p.OnDisk:
-		say("below the log start: pending deletion from disk")
+		say("below the log start offset: pending deletion from disk")
 	case below && p.Removal == nil:
-		say("below the log start: pending deletion from the bucket")
+		say("below the log start offset: pending deletion from the bucket")
 	case p.Discarded:
-		say("not served: it holds discarded records and is deleted once the log start passes it")
+		say("not served: the segment holds records that a leader change discarded, and is deleted once the log start offset passes it")
 	case p.Removal != nil:
 	default:
 		if p.OnDisk && p.InBucket {
@@ -107,9 +107,9 @@ func explainActive(p Placement, f ExplainFacts) string {
 	out := "active: closes at " + Bytes(f.Roll.Bytes)
 	switch {
 	case limits.Bytes == 0:
-		return "active: closes at the next pass once all older segments can be evicted (" + name + ".bytes=0)"
+		return "active: closes at the next retention check once all older segments can be evicted (" + name + ".bytes=0)"
 	case limits.Age >= 0 && !due.After(f.Now):
-		return "active: closes at the next pass once all older segments can be evicted (" + name + ".ms has elapsed)"
+		return "active: closes at the next retention check once all older segments can be evicted (" + name + ".ms has elapsed)"
 	}
 	if roll := f.Now.Add(f.Roll.Age - age(a, f.Now)); f.Roll.Age > 0 && (limits.Age < 0 || !roll.After(due)) {
 		return out + " or on " + stamp(roll)
@@ -125,9 +125,9 @@ func explainRemoval(p Placement, f ExplainFacts) string {
 	out := "about to be marked for deletion from the bucket"
 	switch {
 	case r.Trash && f.LegalHold:
-		return "in the trash: expired by the topic's policy, kept by a legal hold"
+		return "in the trash: expired by the topic's retention policy, kept by a legal hold"
 	case r.Trash:
-		return "in the trash: expired by the topic's policy, deleted in " + Duration(r.At.Sub(f.Now))
+		return "in the trash: expired by the topic's retention policy, deleted in " + Duration(r.At.Sub(f.Now))
 	case r.Emptied:
 		out = "objects deleted, metadata removal pending"
 	case r.Marked && r.Since.IsZero():
@@ -136,7 +136,7 @@ func explainRemoval(p Placement, f ExplainFacts) string {
 		out = "being deleted since " + stamp(r.Since)
 	}
 	if r.Failures > 0 {
-		return out + fmt.Sprintf(", failed %d times: %s, next try in %s", r.Failures, r.Why, Duration(r.At.Sub(f.Now)))
+		return out + fmt.Sprintf(", failed %d times: %s, next attempt in %s", r.Failures, r.Why, Duration(r.At.Sub(f.Now)))
 	}
 	if r.Marked && !r.Emptied && r.At.After(f.Now) {
 		return out + ": its objects are deleted in " + Duration(r.At.Sub(f.Now)) + ", to let reads finish"
@@ -147,17 +147,17 @@ func explainRemoval(p Placement, f ExplainFacts) string {
 func explainCopy(c Copying, f ExplainFacts) string {
 	switch {
 	case c.Running:
-		return "being copied to the bucket"
+		return "being uploaded to the bucket"
 	case f.Paused:
-		return "not in the bucket: copies are paused (remote.log.copy.disable)"
+		return "not in the bucket: uploads are paused (remote.log.copy.disable)"
 	case c.Ahead > 0:
-		return fmt.Sprintf("waiting to be copied behind %d others", c.Ahead)
+		return fmt.Sprintf("waiting for upload after %d other segments", c.Ahead)
 	case c.Undecided:
-		return "waiting to be copied: a transaction in it is open, or its records are not committed yet"
+		return "waiting for upload: the segment has an open transaction or uncommitted records"
 	case c.Failures > 0:
-		return fmt.Sprintf("its copy failed %d times: %s, next try in %s", c.Failures, c.Why, Duration(c.Next.Sub(f.Now)))
+		return fmt.Sprintf("upload failed %d times: %s, next attempt in %s", c.Failures, c.Why, Duration(c.Next.Sub(f.Now)))
 	}
-	return "to be copied next"
+	return "next to be uploaded"
 }
 
 // explainLocal says why a segment that is in the bucket is on disk as well.
@@ -169,21 +169,21 @@ func explainLocal(p Placement, f ExplainFacts) string {
 	}
 	switch left := f.Local.Age - f.Now.Sub(localTime(s, f.Now)); {
 	case f.Policy:
-		return "on disk too, until the topic's policy evicts it"
+		return "also on disk until the topic's retention policy evicts it"
 	case !f.Copied:
-		return "on disk too, under the total retention limits because uploads are off"
+		return "also on disk; retention.ms and retention.bytes apply there because uploads are off"
 	case f.Local.Age >= 0 && left <= 0, f.Local.Bytes >= 0 && f.LocalBytes-p.Size >= f.Local.Bytes:
-		return "on disk too: evicted after all older segments"
+		return "also on disk: due for eviction after all older segments"
 	case f.ClockSet:
-		return "on disk too"
+		return "also on disk"
 	case f.Local.Age >= 0 && size != "":
-		return "on disk too, for " + Duration(left) + " more (local.retention.ms), or by size: " + size
+		return "also on disk for " + Duration(left) + " more (local.retention.ms), or until the size limit is reached: " + size
 	case f.Local.Age >= 0:
-		return "on disk too, for " + Duration(left) + " more (local.retention.ms)"
+		return "also on disk for " + Duration(left) + " more (local.retention.ms)"
 	case size != "":
-		return "on disk too: " + size
+		return "also on disk: " + size
 	}
-	return "on disk too: no local limit is set"
+	return "also on disk: no local retention limit is set"
 }
 
 // explainTotal says why a segment is kept at all.
@@ -197,42 +197,42 @@ func explainTotal(p Placement, f ExplainFacts) string {
 	if f.Limits.Bytes >= 0 {
 		size = fmt.Sprintf("%s of retention.bytes=%s are used", Bytes(f.TotalBytes), Bytes(f.Limits.Bytes))
 	}
-	turn := "once all older ones are gone"
+	turn := "once all older segments are deleted"
 	if p.Base <= f.LogStart {
-		turn = "at the next pass"
+		turn = "at the next retention check"
 	}
 	over := f.Limits.Bytes >= 0 && f.TotalBytes-p.Size >= f.Limits.Bytes
 	switch {
 	case f.LegalHold:
 		return "kept: the topic is on legal hold"
 	case f.Policy:
-		return "kept until the topic's policy expires it (strandline policy explain)"
+		return "kept until the topic's retention policy expires it (see strandline policy explain)"
 	case f.Unavailable:
 		return "kept: remote segment metadata is unavailable, so retention is paused"
 	case f.ClockSet && !over:
 		return "kept: the clock jumped by more than an hour, so time-based retention is paused until it is stable"
 	case f.Limits.Age < 0 && f.Limits.Bytes < 0:
-		return "kept indefinitely: no limit is set"
+		return "kept indefinitely: no retention limit is set"
 	case (over || f.Limits.Age >= 0 && left <= 0) && p.Next > f.Protected:
-		return "kept: a protected group has not read it yet (strandline.retention.protected.groups)"
+		return "kept: a protected consumer group has not read the segment yet (strandline.retention.protected.groups)"
 	case over && !p.InBucket && f.Copied:
-		return "kept until it is copied, and then by size: " + size
+		return "kept until uploaded, then deleted by size: " + size
 	case over:
-		return "due by size " + turn + ": " + size
+		return "due for deletion by size " + turn + ": " + size
 	case f.Limits.Age < 0:
 		return "kept: " + size
 	case p.InBucket && aged.After(f.Now):
 		return "kept: a record dated " + stamp(aged) + ", in the future, blocks time-based retention; a size limit still applies"
 	case left <= 0 && !p.InBucket && f.Copied:
-		return "kept until it is copied, although retention.ms has elapsed"
+		return "kept until uploaded, although retention.ms has elapsed"
 	case left <= 0 && f.Held != tiers.NoOffset && f.Held < p.Base:
-		return fmt.Sprintf("kept: the older segment at %d is blocked by a future timestamp", f.Held)
+		return fmt.Sprintf("kept: a future timestamp blocks the deletion of the older segment at offset %d", f.Held)
 	case left <= 0:
-		return "due by age " + turn
+		return "due for deletion by age " + turn
 	}
 	out := "kept for " + Duration(left) + " more (retention.ms" + byFile(p, f.Now) + ")"
 	if size != "" {
-		out += ", or by size: " + size
+		out += ", or until the size limit is reached: " + size
 	}
 	return out
 }
@@ -244,9 +244,9 @@ func byFile(p Placement, now time.Time) string {
 	case p.InBucket:
 		return ""
 	case p.MaxTimestamp < 0:
-		return ", from its last append: its records have no timestamps"
+		return ", counted from the last append because the records have no timestamps"
 	case time.UnixMilli(p.MaxTimestamp).After(now):
-		return ", from its last append: a record in it is dated " + stamp(time.UnixMilli(p.MaxTimestamp)) + ", in the future"
+		return ", counted from the last append because a record is dated " + stamp(time.UnixMilli(p.MaxTimestamp)) + ", in the future"
 	}
 	return ""
 }

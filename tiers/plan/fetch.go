@@ -77,9 +77,9 @@ func fence(ours, theirs tiers.LeaderEpoch) error {
 	case theirs == tiers.NoEpoch || theirs == ours:
 		return nil
 	case theirs < ours:
-		return tiers.E(tiers.FencedLeaderEpoch, "check leader epoch", "", "the request has epoch %d, the partition is at %d: refresh the metadata", theirs, ours)
+		return tiers.E(tiers.FencedLeaderEpoch, "check leader epoch", "", "the request has leader epoch %d, but the current leader epoch is %d: refresh the metadata", theirs, ours)
 	}
-	return tiers.E(tiers.UnknownLeaderEpoch, "check leader epoch", "", "the request has epoch %d, the partition is at %d: retry", theirs, ours)
+	return tiers.E(tiers.UnknownLeaderEpoch, "check leader epoch", "", "the request has leader epoch %d, but this node only knows leader epoch %d so far: retry", theirs, ours)
 }
 
 func diverges(f FetchFacts, a FetchAsk) (bool, FetchPlan, error) {
@@ -88,7 +88,7 @@ func diverges(f FetchFacts, a FetchAsk) (bool, FetchPlan, error) {
 	}
 	e, end, ok := f.Lineage.EndFor(a.LastEpoch, f.LogEnd)
 	if !ok {
-		return false, FetchPlan{}, tiers.E(tiers.OffsetOutOfRange, "check divergence", "", "the log has no end offset for epoch %d: %s", a.LastEpoch, f.Lineage)
+		return false, FetchPlan{}, tiers.E(tiers.OffsetOutOfRange, "check divergence", "", "the log has no end offset for leader epoch %d; its leader epochs are %s", a.LastEpoch, f.Lineage)
 	}
 	if e == a.LastEpoch && end >= a.Offset {
 		return false, FetchPlan{}, nil
@@ -97,7 +97,7 @@ func diverges(f FetchFacts, a FetchAsk) (bool, FetchPlan, error) {
 }
 
 func outOfRange(f FetchFacts, o tiers.Offset) error {
-	return tiers.E(tiers.OffsetOutOfRange, "fetch", "", "offset %d is not in [%d,%d]", o, f.LogStart, f.LogEnd)
+	return tiers.E(tiers.OffsetOutOfRange, "fetch", "", "offset %d is outside the log, which has start offset %d and end offset %d", o, f.LogStart, f.LogEnd)
 }
 
 // readEnd is the end of what the reader may see.

@@ -28,9 +28,9 @@ func Mistrust(segs []LocalSegment, rows []tiers.RemoteSegment, t remoteindex.Tru
 		}
 		switch {
 		case row.End != s.Next:
-			below, why = s.Next, fmt.Sprintf("the local segments continue at %d after %d, the copy of [%d,%d) ends at %d", s.Next, s.Base, row.Base, row.End, row.End)
+			below, why = s.Next, fmt.Sprintf("the local segment has offsets [%d,%d), but its remote copy has offsets [%d,%d)", s.Base, s.Next, row.Base, row.End)
 		case row.Size != s.Size:
-			below, why = s.Next, fmt.Sprintf("the local segment [%d,%d) has %d bytes, its copy %d", s.Base, s.Next, s.Size, row.Size)
+			below, why = s.Next, fmt.Sprintf("the local segment [%d,%d) has %d bytes, but its remote copy has %d", s.Base, s.Next, s.Size, row.Size)
 		}
 	}
 	return below, why

@@ -31,7 +31,7 @@ func (b readerAtBody) Size() int64 { return b.n }
 
 func (b readerAtBody) Open(off, n int64) (io.ReadSeekCloser, error) {
 	if off < 0 || n < 0 || off+n > b.n {
-		return nil, fmt.Errorf("open [%d,%d) of a body of %d bytes: %w", off, off+n, b.n, ErrRange)
+		return nil, fmt.Errorf("open bytes [%d,%d) of an upload of %d bytes: %w", off, off+n, b.n, ErrRange)
 	}
 	return section{io.NewSectionReader(b.r, b.off+off, n)}, nil
 }
@@ -61,14 +61,14 @@ func BodyCRC32C(body Body) (uint32, error) {
 	}
 	r, err := body.Open(0, body.Size())
 	if err != nil {
-		return 0, fmt.Errorf("read the body: %w", err)
+		return 0, fmt.Errorf("read the data to upload: %w", err)
 	}
 	crc, err := streamCRC(r, body.Size())
 	if cerr := r.Close(); err == nil {
 		err = cerr
 	}
 	if err != nil {
-		return 0, fmt.Errorf("read the body: %w", err)
+		return 0, fmt.Errorf("read the data to upload: %w", err)
 	}
 	return crc, nil
 }

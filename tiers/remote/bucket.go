@@ -16,16 +16,16 @@ import (
 // Errors returned by a Bucket. Test for them with errors.Is.
 var (
 	ErrNotFound       = errors.New("no such object")
-	ErrPrecondition   = errors.New("precondition failed")           // 412: another writer or an earlier attempt won
-	ErrConflict       = errors.New("conflicting write in progress") // 409: retry
-	ErrUnknownOutcome = errors.New("write outcome unknown")         // read back before doing anything else
-	ErrThrottled      = errors.New("request throttled")             // 503 SlowDown, 429
-	ErrDenied         = errors.New("access denied")                 // 403, unknown key
-	ErrRange          = errors.New("range outside the object")      // 416
-	ErrChecksum       = errors.New("checksum mismatch")             // BadDigest, or what was read does not match
-	ErrNoBucket       = errors.New("no such bucket")                // NoSuchBucket
-	ErrUnavailable    = errors.New("object store unavailable")      // connection refused, timeouts, 5xx
-	ErrBadKey         = errors.New("illegal object key")            // see CheckKey
+	ErrPrecondition   = errors.New("precondition failed")                            // 412: another writer or an earlier attempt won
+	ErrConflict       = errors.New("conflicting write in progress")                  // 409: retry
+	ErrUnknownOutcome = errors.New("write outcome unknown")                          // read back before doing anything else
+	ErrThrottled      = errors.New("request throttled")                              // 503 SlowDown, 429
+	ErrDenied         = errors.New("access denied")                                  // 403, unknown key
+	ErrRange          = errors.New("the requested byte range is outside the object") // 416
+	ErrChecksum       = errors.New("checksum mismatch")                              // BadDigest, or what was read does not match
+	ErrNoBucket       = errors.New("no such bucket")                                 // NoSuchBucket
+	ErrUnavailable    = errors.New("object store unavailable")                       // connection refused, timeouts, 5xx
+	ErrBadKey         = errors.New("illegal object key")                             // see CheckKey
 )
 
 // Bucket is one prefix of an object store. Keys are relative to the prefix. All

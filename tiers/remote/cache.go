@@ -205,7 +205,7 @@ func (c *Cache) ReadOnWith(ctx context.Context, meta *SegmentMeta, dst []byte, o
 
 func (c *Cache) read(ctx context.Context, meta *SegmentMeta, dst []byte, off int64, follow Following) (int, error) {
 	if off < 0 {
-		return 0, Fail("read segment", SegmentKey(meta.Segment), fmt.Errorf("%w: offset %d", ErrRange, off))
+		return 0, Fail("read segment", SegmentKey(meta.Segment), fmt.Errorf("%w: negative position %d", ErrRange, off))
 	}
 	want := dst[:max(0, min(int64(len(dst)), meta.Segment.Size-off))]
 	var passed int64
@@ -316,4 +316,4 @@ func (c *Cache) Close() {
 	c.wg.Wait()
 }
 
-var errCacheClosed = errors.New("the cache is closed")
+var errCacheClosed = errors.New("the remote segment cache is closed")

@@ -148,7 +148,7 @@ func (c *Cache) fetchMeta(ctx context.Context, seg tiers.RemoteSegment) ([]byte,
 		size = o.Size
 	}
 	if size > MaxMetaSize {
-		return nil, nil, fmt.Errorf("%w: segment metadata of %d bytes, at most %d", ErrChecksum, size, MaxMetaSize)
+		return nil, nil, fmt.Errorf("%w: the segment metadata object has %d bytes, more than the limit of %d", ErrChecksum, size, MaxMetaSize)
 	}
 	b := make([]byte, size)
 	n, err := c.bucket.ReadAt(ctx, key, b, 0)
@@ -252,7 +252,7 @@ func (c *Cache) again(ctx context.Context, j *job, k int, b []byte) error {
 	if got := CRC32C(b); got != j.meta.ChunkCRC[i] {
 		c.metrics.corrupt.WithLabelValues("chunk").Inc()
 		c.invalidate(PieceID{j.seg.ID, MetaPiece}) // in case it is the metadata object that is wrong
-		return fmt.Errorf("%w: chunk %d has CRC-32C %08x, expected %08x", ErrChecksum, i, got, j.meta.ChunkCRC[i])
+		return fmt.Errorf("%w: chunk %d of the segment has CRC-32C %08x, expected %08x", ErrChecksum, i, got, j.meta.ChunkCRC[i])
 	}
 	return nil
 }

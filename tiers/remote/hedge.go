@@ -196,7 +196,7 @@ type waiting struct {
 	since         atomic.Pointer[time.Time] // when that was
 }
 
-var errNeverCause = errors.New("a hedge is due") // ends no context
+var errNeverCause = errors.New("the read is slow enough to be sent a second time") // ends no context
 
 func newWaiting(ctx context.Context, limit time.Duration) *waiting {
 	w := &waiting{limit: limit, late: make(chan struct{}, 1)}

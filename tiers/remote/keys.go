@@ -97,20 +97,20 @@ func ParseKey(key string) (SegmentName, error) {
 // must have 1 to 200 bytes of [A-Za-z0-9._=-] and must not be "." or "..".
 func CheckKey(key string) error {
 	if key == "" || len(key) > maxKey {
-		return fmt.Errorf("%w: %q has %d bytes, want 1 to %d", ErrBadKey, key, len(key), maxKey)
+		return fmt.Errorf("%w: %q has %d bytes, expected 1 to %d", ErrBadKey, key, len(key), maxKey)
 	}
 	for part := range strings.SplitSeq(key, "/") {
 		switch {
 		case part == "":
-			return fmt.Errorf("%w: %q has an empty part", ErrBadKey, key)
+			return fmt.Errorf("%w: %q has an empty path component", ErrBadKey, key)
 		case len(part) > maxKeyPart:
-			return fmt.Errorf("%w: %q has a part of more than %d bytes", ErrBadKey, key, maxKeyPart)
+			return fmt.Errorf("%w: %q has a path component of more than %d bytes", ErrBadKey, key, maxKeyPart)
 		case part == "." || part == "..":
-			return fmt.Errorf("%w: %q has the part %q", ErrBadKey, key, part)
+			return fmt.Errorf("%w: %q contains the path component %q, which is not allowed", ErrBadKey, key, part)
 		}
 		for i := range len(part) {
 			if !keyByte(part[i]) {
-				return fmt.Errorf("%w: %q has the byte %q, want letters, digits and . _ = -", ErrBadKey, key, part[i])
+				return fmt.Errorf("%w: %q contains %q, but only letters, digits and . _ = - are allowed", ErrBadKey, key, part[i])
 			}
 		}
 	}

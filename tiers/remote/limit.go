@@ -154,7 +154,7 @@ func NewGate(o GateOptions) *Gate {
 func (g *Gate) register(r prometheus.Registerer) {
 	const sub = "bucket"
 	g.counted = counters(r, sub, "requests_total", "Requests sent to the object store, including retries. The code is the HTTP status, or none.", "op", "class", "code")
-	moved := counters(r, sub, "bytes_total", "Body bytes transferred, including failed attempts.", "direction")
+	moved := counters(r, sub, "bytes_total", "Bytes sent to or received from the object store, including failed attempts.", "direction")
 	g.bytes = [2]prometheus.Counter{moved.WithLabelValues("up"), moved.WithLabelValues("down")}
 	for id, l := range g.lanes {
 		labels := prometheus.Labels{"lane": laneID(id).String()}
@@ -162,16 +162,16 @@ func (g *Gate) register(r prometheus.Registerer) {
 			name, help string
 			value      func(LaneState) int
 		}{
-			{"window", "Current concurrency limit. It halves when the store throttles requests.", func(s LaneState) int { return s.Window }},
-			{"in_flight", "Requests in flight.", func(s LaneState) int { return s.InFlight }},
-			{"waiting", "Requests waiting for the concurrency limit.", func(s LaneState) int { return s.Waiting }},
+			{"window", "Current limit on concurrent object store requests. It halves when the store throttles requests.", func(s LaneState) int { return s.Window }},
+			{"in_flight", "Object store requests in flight.", func(s LaneState) int { return s.InFlight }},
+			{"waiting", "Object store requests that are queued because the concurrency limit is reached.", func(s LaneState) int { return s.Waiting }},
 		} {
 			register(r, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 				Namespace: "strandline", Subsystem: sub, Name: series.name, Help: series.help, ConstLabels: labels,
 			}, func() float64 { return float64(series.value(l.state())) }))
 		}
 		register(r, prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Namespace: "strandline", Subsystem: sub, Name: "slow_downs_total", Help: "Times the concurrency limit was halved.", ConstLabels: labels,
+			Namespace: "strandline", Subsystem: sub, Name: "slow_downs_total", Help: "Times the limit on concurrent object store requests was halved because the store throttled requests.", ConstLabels: labels,
 		}, func() float64 { return float64(l.state().SlowDowns) }))
 	}
 }

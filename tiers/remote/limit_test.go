@@ -419,7 +419,7 @@ func TestGateMetrics(t *testing.T) {
 	_, _ = b.Stat(t.Context(), "cluster/none")
 	must(t, b.Delete(t.Context(), "cluster/x"))
 	want := `
-# HELP strandline_bucket_bytes_total Body bytes transferred, including failed attempts.
+# HELP strandline_bucket_bytes_total Bytes sent to or received from the object store, including failed attempts.
 # TYPE strandline_bucket_bytes_total counter
 strandline_bucket_bytes_total{direction="down"} 0
 strandline_bucket_bytes_total{direction="up"} 10
@@ -429,7 +429,7 @@ strandline_bucket_requests_total{class="A",code="200",op="put"} 1
 strandline_bucket_requests_total{class="B",code="404",op="head"} 1
 strandline_bucket_requests_total{class="B",code="503",op="head"} 1
 strandline_bucket_requests_total{class="free",code="200",op="delete"} 1
-# HELP strandline_bucket_window Current concurrency limit. It halves when the store throttles requests.
+# HELP strandline_bucket_window Current limit on concurrent object store requests. It halves when the store throttles requests.
 # TYPE strandline_bucket_window gauge
 strandline_bucket_window{lane="deletes"} 16
 strandline_bucket_window{lane="reads"} 64

@@ -57,16 +57,16 @@ func ChunkCount(size int64) int64 { return (size + ChunkSize - 1) / ChunkSize }
 func (m *SegmentMeta) Valid() error {
 	switch {
 	case len(m.Cluster) > metaMaxName || len(m.TopicName) > metaMaxName:
-		return fmt.Errorf("cluster id of %d bytes, topic name of %d: at most %d", len(m.Cluster), len(m.TopicName), metaMaxName)
+		return fmt.Errorf("the cluster id (%d bytes) or the topic name (%d bytes) exceeds the limit of %d bytes", len(m.Cluster), len(m.TopicName), metaMaxName)
 	case m.Segment.Size <= 0:
-		return fmt.Errorf("segment %s: invalid size %d", m.Segment.ID, m.Segment.Size)
+		return fmt.Errorf("segment %s: invalid size of %d bytes", m.Segment.ID, m.Segment.Size)
 	case int64(len(m.ChunkCRC)) != ChunkCount(m.Segment.Size):
-		return fmt.Errorf("segment %s: %d chunk checksums for %d bytes, want %d", m.Segment.ID, len(m.ChunkCRC),
+		return fmt.Errorf("segment %s: the metadata has %d chunk checksums for %d bytes of records, expected %d", m.Segment.ID, len(m.ChunkCRC),
 			m.Segment.Size, ChunkCount(m.Segment.Size))
 	case m.ChunkTimes != nil && len(m.ChunkTimes) != len(m.ChunkCRC):
-		return fmt.Errorf("segment %s: %d chunk timestamps for %d chunks", m.Segment.ID, len(m.ChunkTimes), len(m.ChunkCRC))
+		return fmt.Errorf("segment %s: the metadata has %d chunk timestamps, expected one for each of the %d chunks", m.Segment.ID, len(m.ChunkTimes), len(m.ChunkCRC))
 	case m.Segment.Partition.Index < 0 || m.Segment.Gen < 0:
-		return fmt.Errorf("segment %s: invalid partition %d or history %d", m.Segment.ID, m.Segment.Partition.Index, m.Segment.Gen)
+		return fmt.Errorf("segment %s: partition %d or history generation %d is negative", m.Segment.ID, m.Segment.Partition.Index, m.Segment.Gen)
 	}
 	if err := m.Segment.Valid(); err != nil {
 		return err
@@ -84,7 +84,7 @@ func EncodeMeta(m *SegmentMeta) ([]byte, error) {
 		lineageEntry*(len(m.Segment.Epochs)+len(m.Lineage)) + 4*len(m.ChunkCRC) + chunkTimeEntry*len(m.ChunkTimes) +
 		len(m.OffsetIndex) + len(m.TimeIndex) + len(m.TxnIndex) + len(m.Producers)
 	if size > MaxMetaSize {
-		return nil, tiers.E(tiers.InvalidRequest, "encode segment metadata", m.Segment.ID.Hex(), "%d bytes, at most %d", size, MaxMetaSize)
+		return nil, tiers.E(tiers.InvalidRequest, "encode segment metadata", m.Segment.ID.Hex(), "the metadata has %d bytes, more than the limit of %d", size, MaxMetaSize)
 	}
 	b := appendMetaHeader(make([]byte, 0, size), m)
 	b = appendSection(b, sectionEpochs, encodeLineage(m.Segment.Epochs))
@@ -198,7 +198,7 @@ func DecodeMetaOf(b []byte, seg tiers.RemoteSegment) (*SegmentMeta, error) {
 		return nil, err
 	}
 	if got := m.Segment; got.ID != seg.ID || got.Partition != seg.Partition || seg.Size > 0 && got.Size != seg.Size {
-		return nil, fmt.Errorf("%w: metadata describes segment %s of %s with %d bytes, expected %s of %s with %d",
+		return nil, fmt.Errorf("%w: the metadata object describes segment %s of partition %s with %d bytes, expected segment %s of partition %s with %d bytes",
 			ErrChecksum, got.ID, got.Partition, got.Size, seg.ID, seg.Partition, seg.Size)
 	}
 	return m, nil
@@ -235,24 +235,24 @@ func checkMetaFrame(b []byte) error {
 	be := binary.BigEndian
 	switch {
 	case len(b) > MaxMetaSize:
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrChecksum, len(b), MaxMetaSize)
+		return fmt.Errorf("%w: the object has %d bytes, more than the limit of %d", ErrChecksum, len(b), MaxMetaSize)
 	case len(b) < metaFixed+metaMinHeader+4+4:
 		return fmt.Errorf("%w: object is truncated at %d bytes", ErrChecksum, len(b))
 	case !bytes.HasPrefix(b, []byte(metaMagic)):
-		return fmt.Errorf("%w: begins with %q, not %q", ErrChecksum, b[:4], metaMagic)
+		return fmt.Errorf("%w: the object begins with %q, expected %q", ErrChecksum, b[:4], metaMagic)
 	}
 	if got, want := CRC32C(b[:len(b)-4]), be.Uint32(b[len(b)-4:]); got != want {
 		return fmt.Errorf("%w: object has CRC-32C %08x, expected %08x", ErrChecksum, got, want)
 	}
 	if b[4] != metaMajor {
-		return tiers.E(tiers.UnsupportedVersion, "", "", "format version %d.%d, expected %d; use a newer version of Strandline", b[4], b[5], metaMajor)
+		return tiers.E(tiers.UnsupportedVersion, "", "", "the object has format version %d.%d, but this release reads version %d; use a newer version of Strandline", b[4], b[5], metaMajor)
 	}
 	if flags := be.Uint32(b[6:]); flags&metaMustFlags != 0 {
-		return tiers.E(tiers.UnsupportedVersion, "", "", "unknown feature flags %08x; use a newer version of Strandline", flags)
+		return tiers.E(tiers.UnsupportedVersion, "", "", "the object requires unknown features (flags %08x); use a newer version of Strandline", flags)
 	}
 	size := be.Uint32(b[10:])
 	if size < metaMinHeader || size > metaMaxHeader || int(size) > len(b)-metaFixed-8 {
-		return fmt.Errorf("%w: header of %d bytes in an object of %d", ErrChecksum, size, len(b))
+		return fmt.Errorf("%w: invalid header length %d in an object of %d bytes", ErrChecksum, size, len(b))
 	}
 	end := metaFixed + int(size)
 	if got, want := CRC32C(b[:end]), be.Uint32(b[end:]); got != want {
@@ -318,7 +318,7 @@ func (m *SegmentMeta) readHeader(b []byte, minor byte) (sections int, err error)
 	case f.short:
 		return 0, fmt.Errorf("%w: the header is too short", ErrChecksum)
 	case chunk != ChunkSize:
-		return 0, tiers.E(tiers.UnsupportedVersion, "", "", "chunk size %d, expected %d; use a newer version of Strandline", chunk, ChunkSize)
+		return 0, tiers.E(tiers.UnsupportedVersion, "", "", "the object uses a chunk size of %d bytes, but this release reads %d; use a newer version of Strandline", chunk, ChunkSize)
 	case s.Size > math.MaxInt64-ChunkSize:
 		return 0, fmt.Errorf("%w: invalid segment size %d", ErrChecksum, s.Size)
 	}
@@ -331,7 +331,7 @@ func (m *SegmentMeta) readSections(b []byte, count int) error {
 	for range count {
 		kind, n := f.u16(), f.u32()
 		if f.short || int64(n) > int64(len(f.b)) {
-			return fmt.Errorf("%w: section %d of %d bytes, %d are left", ErrChecksum, kind, n, len(f.b))
+			return fmt.Errorf("%w: section %d declares %d bytes, but only %d remain", ErrChecksum, kind, n, len(f.b))
 		}
 		content := f.take(int(n))
 		if kind == 0 || kind > sectionLast {
@@ -346,7 +346,7 @@ func (m *SegmentMeta) readSections(b []byte, count int) error {
 		}
 	}
 	if len(f.b) > 0 {
-		return fmt.Errorf("%w: %d bytes after the last section", ErrChecksum, len(f.b))
+		return fmt.Errorf("%w: %d trailing bytes after the last section", ErrChecksum, len(f.b))
 	}
 	return nil
 }
@@ -402,7 +402,7 @@ func decodeChunkTimes(b []byte) (times []ChunkTime, err error) {
 	for f := (&fields{b: b}); len(f.b) > 0; {
 		t := ChunkTime{Begin: f.i32(), Newest: f.i64()}
 		if t.Begin < 0 || t.Begin > ChunkSize {
-			return nil, fmt.Errorf("%w: a batch begins at byte %d of a chunk", ErrChecksum, t.Begin)
+			return nil, fmt.Errorf("%w: the chunk timestamp section has the invalid batch position %d", ErrChecksum, t.Begin)
 		}
 		times = append(times, t)
 	}

@@ -48,15 +48,15 @@ type cacheMetrics struct {
 
 func newCacheMetrics(r prometheus.Registerer, chunkBytes, metaBytes func() float64) cacheMetrics {
 	const sub = "remote_cache"
-	gauge(r, sub, "chunk_bytes", "Bytes of records in memory.", chunkBytes)
-	gauge(r, sub, "meta_bytes", "Bytes of segment metadata in memory.", metaBytes)
+	gauge(r, sub, "chunk_bytes", "Bytes of remote segment records in the memory cache.", chunkBytes)
+	gauge(r, sub, "meta_bytes", "Bytes of remote segment metadata in the memory cache.", metaBytes)
 	return cacheMetrics{
-		hits:    counters(r, sub, "hits_total", "Reads served from memory.", "kind"),
-		misses:  counters(r, sub, "misses_total", "Reads that missed the memory cache.", "kind"),
-		joined:  counters(r, sub, "joined_total", "Reads that joined a download in flight.", "kind"),
+		hits:    counters(r, sub, "hits_total", "Remote segment reads served from the memory cache.", "kind"),
+		misses:  counters(r, sub, "misses_total", "Remote segment reads that missed the memory cache.", "kind"),
+		joined:  counters(r, sub, "joined_total", "Remote segment reads that shared a download already in progress.", "kind"),
 		fetched: counters(r, sub, "fetched_bytes_total", "Bytes read from the object store.", "kind"),
 		corrupt: counters(r, sub, "checksum_failures_total", "Downloads that failed checksum verification.", "kind"),
-		served:  counter(r, sub, "served_bytes_total", "Record bytes served to readers."),
-		ahead:   counter(r, sub, "read_ahead_total", "Downloads started by read-ahead."),
+		served:  counter(r, sub, "served_bytes_total", "Bytes of remote segment records served to readers."),
+		ahead:   counter(r, sub, "read_ahead_total", "Remote segment downloads started by read-ahead."),
 	}
 }

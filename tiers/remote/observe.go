@@ -16,7 +16,7 @@ func WithMetrics(b Bucket, r prometheus.Registerer) Bucket {
 	return &observed{
 		Bucket:   b,
 		requests: counters(r, sub, "requests_total", "Object store calls by operation and result.", "op", "result"),
-		bytes:    counters(r, sub, "bytes_total", "Body bytes transferred.", "direction"),
+		bytes:    counters(r, sub, "bytes_total", "Bytes sent to or received from the object store.", "direction"),
 		seconds: register(r, prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Namespace: "strandline", Subsystem: sub, Name: "duration_seconds",
 			Help:    "Duration of object store calls; time to first byte for get.",

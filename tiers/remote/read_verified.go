@@ -69,7 +69,7 @@ func readWhole(ctx context.Context, b Bucket, key string, limit int64) (o Object
 	}
 	defer func() { err = errors.Join(err, rc.Close()) }()
 	if o.Size > limit {
-		return o, nil, fmt.Errorf("%w: %d bytes, at most %d", errTooLarge, o.Size, limit)
+		return o, nil, fmt.Errorf("%w: it has %d bytes, more than the limit of %d", errTooLarge, o.Size, limit)
 	}
 	raw, err = io.ReadAll(io.LimitReader(rc, limit+1))
 	switch n := int64(len(raw)); {
@@ -77,7 +77,7 @@ func readWhole(ctx context.Context, b Bucket, key string, limit int64) (o Object
 	case n > limit:
 		err = fmt.Errorf("%w: more than %d bytes", errTooLarge, limit)
 	case n < o.Size:
-		err = fmt.Errorf("%w: %d bytes of %d", errCutOff, n, o.Size)
+		err = fmt.Errorf("%w: received %d of %d bytes", errCutOff, n, o.Size)
 	}
 	return o, raw, err
 }

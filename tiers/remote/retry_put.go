@@ -52,9 +52,9 @@ func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions
 			case now == isOurs:
 				return out, nil
 			case now == changed && mayHaveHappened(priorErr):
-				return Object{}, Fail("put", key, unknown(priorErr, errors.New("the key now holds a different object")))
+				return Object{}, Fail("put", key, unknown(priorErr, errors.New("the key now holds a different object than the one uploaded")))
 			case now == changed:
-				return Object{}, Fail("put", key, fmt.Errorf("%w, after: %w", ErrPrecondition, priorErr))
+				return Object{}, Fail("put", key, fmt.Errorf("%w; an earlier attempt failed with: %w", ErrPrecondition, priorErr))
 			}
 		}
 		if lost { // the store contradicts itself: nothing has changed
@@ -78,7 +78,7 @@ func unknown(err, why error) error {
 		err = fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
 	}
 	if why != nil {
-		err = fmt.Errorf("%w; read back: %w", err, why)
+		err = fmt.Errorf("%w; reading the object back to determine the outcome: %w", err, why)
 	}
 	return err
 }
@@ -125,7 +125,7 @@ func (r *retrier) readBack(ctx context.Context, key string, body Body, cond Cond
 func sameBytes(stored io.Reader, body Body) (bool, error) {
 	sent, err := body.Open(0, body.Size())
 	if err != nil {
-		return false, fmt.Errorf("read the body: %w", err)
+		return false, fmt.Errorf("read the data to upload: %w", err)
 	}
 	defer func() { _ = sent.Close() }() // it was only read
 	a, b := make([]byte, 32<<10), make([]byte, 32<<10)
@@ -136,7 +136,7 @@ func sameBytes(stored io.Reader, body Body) (bool, error) {
 		case errA != nil && !errors.Is(errA, io.EOF) && !errors.Is(errA, io.ErrUnexpectedEOF):
 			return false, errA
 		case errB != nil && !errors.Is(errB, io.EOF) && !errors.Is(errB, io.ErrUnexpectedEOF):
-			return false, fmt.Errorf("read the body: %w", errB)
+			return false, fmt.Errorf("read the data to upload: %w", errB)
 		case !bytes.Equal(a[:n], b[:m]):
 			return false, nil
 		case errA != nil:

@@ -121,9 +121,9 @@ func (s *selfTest) reads(ctx context.Context) error {
 	case err != nil:
 		return err
 	case content != selfTestBody || o.Size != int64(len(selfTestBody)):
-		s.lacks("content differs: wrote %d bytes, read %d", len(selfTestBody), len(content))
+		s.lacks("an object was read back with different content: wrote %d bytes, read %d", len(selfTestBody), len(content))
 	case stored.ETag == "" || o.ETag != stored.ETag:
-		s.lacks("the ETag is %q when written and %q when read", stored.ETag, o.ETag)
+		s.lacks("an object's ETag changed from %q when written to %q when read", stored.ETag, o.ETag)
 	}
 	part := make([]byte, 6)
 	if _, err = s.b.ReadAt(ctx, key, part, 10); err != nil {
@@ -165,7 +165,7 @@ func (s *selfTest) listing(ctx context.Context) error {
 		got = append(got, o.Key)
 	}
 	if len(got) != 1 || got[0] != want {
-		s.lacks("an object is not listed right after it was written: %q instead of %q", got, want)
+		s.lacks("an object is not listed right after it was written: the listing has %q instead of %q", got, want)
 	}
 	return nil
 }
@@ -191,7 +191,7 @@ func (s *selfTest) orderedListing(ctx context.Context) error {
 		got = append(got, o.Key)
 	}
 	if len(got) != 1 || got[0] != second {
-		s.lacks("%s: got %q, want %q", guarantee, got, second)
+		s.lacks("%s: the listing has %q, expected %q", guarantee, got, second)
 	}
 	return nil
 }
@@ -237,13 +237,13 @@ func (s *selfTest) conditions(ctx context.Context) error {
 	second, err := s.put(ctx, key, "second", Cond{ETag: first.ETag})
 	if err != nil {
 		if errors.Is(err, ErrPrecondition) {
-			s.lacks("If-Match with the current ETag was rejected: %w", err)
+			s.lacks("a conditional write (If-Match) with the current ETag was rejected: %w", err)
 			return nil
 		}
 		return err
 	}
 	if second.ETag == first.ETag {
-		s.lacks("different contents have the same ETag %s", first.ETag)
+		s.lacks("two objects with different contents have the same ETag %s", first.ETag)
 	}
 	if err := s.refused(ctx, key, Cond{ETag: first.ETag}, "If-Match with a stale ETag"); err != nil {
 		return err
@@ -259,7 +259,7 @@ func (s *selfTest) refused(ctx context.Context, key string, cond Cond, what stri
 	}
 	switch {
 	case err == nil:
-		s.lacks("conditional writes are not obeyed: the store accepted %s", what)
+		s.lacks("conditional writes are not enforced: the store accepted %s", what)
 	case errors.Is(err, ErrPrecondition), cond.ETag != "" && errors.Is(err, ErrNotFound):
 	default:
 		return fmt.Errorf("%s: %w", what, err)

@@ -35,14 +35,14 @@ func TestSelfTestNamesWhatIsMissing(t *testing.T) {
 		spoil func(*memory.Bucket)
 		want  string
 	}{
-		"conditions ignored": {(*memory.Bucket).IgnoreConditions, "conditional writes are not obeyed: the store accepted If-None-Match: * on an object that exists"},
+		"conditions ignored": {(*memory.Bucket).IgnoreConditions, "conditional writes are not enforced: the store accepted If-None-Match: * on an object that exists"},
 		"If-Match ignored":   {(*memory.Bucket).IgnoreConditions, "If-Match on an object that does not exist"},
 		"ranges ignored": {func(m *memory.Bucket) {
 			m.Add(memory.Fault{Ops: memory.OpReadAt, Flip: true})
 		}, "a ranged read returned the wrong bytes"},
 		"body changed": {func(m *memory.Bucket) {
 			m.Add(memory.Fault{Ops: memory.OpGet, Flip: true})
-		}, "content differs"},
+		}, "different content"},
 		"not read after write": {func(m *memory.Bucket) {
 			m.Add(memory.Fault{Ops: memory.OpGet, Err: remote.ErrNotFound})
 		}, "cannot be read right after"},

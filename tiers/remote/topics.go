@@ -18,11 +18,11 @@ func ParseTopicPrefix(key string) (tiers.TopicID, error) {
 	name, _ := strings.CutPrefix(key, topicsPrefix)
 	name, ok := strings.CutSuffix(name, "/")
 	if !ok {
-		return tiers.TopicID{}, fmt.Errorf("%w: %q is not a topic prefix", ErrBadKey, key)
+		return tiers.TopicID{}, fmt.Errorf("%w: %q is not the key prefix of a topic", ErrBadKey, key)
 	}
 	id, err := tiers.ParseTopicID(name)
 	if err != nil || id.Hex() != name {
-		return tiers.TopicID{}, fmt.Errorf("%w: %q is not a topic prefix", ErrBadKey, key)
+		return tiers.TopicID{}, fmt.Errorf("%w: %q is not the key prefix of a topic", ErrBadKey, key)
 	}
 	return id, nil
 }

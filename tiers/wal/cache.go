@@ -16,7 +16,7 @@ import (
 // blockSize is the unit of reads from the bucket. Partitions that share a block share its request.
 const blockSize = 1 << 20
 
-var errNotCached = errors.New("not in the cache")
+var errNotCached = errors.New("the records are not in the write-ahead log's memory cache")
 
 type blockKey struct {
 	object objectID

@@ -168,7 +168,7 @@ func (w *WAL) catchUp(ctx context.Context) error {
 	for _, raw := range entries {
 		e, err := decodeEntry(raw)
 		if err == nil && e.seq != w.index.seq+1 {
-			err = tiers.E(tiers.Other, "", "", "entry %d follows entry %d", e.seq, w.index.seq)
+			err = tiers.E(tiers.Other, "", "", "write-ahead log entries are not consecutive: entry %d follows entry %d", e.seq, w.index.seq)
 		}
 		if err != nil {
 			return unreadable(err)

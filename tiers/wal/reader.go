@@ -22,7 +22,7 @@ const (
 
 // ErrPruned reports that an offset is below the start of the WAL. Another tier has the record,
 // unless it was deleted.
-var ErrPruned = errors.New("the offset was pruned from the WAL")
+var ErrPruned = errors.New("the offset is no longer in the write-ahead log because its record was moved to a segment or deleted")
 
 // ReadRequest selects batches.
 type ReadRequest struct {
@@ -140,7 +140,7 @@ func (l *Log) readError(ctx context.Context, e extent, err error) error {
 	case errors.Is(err, remote.ErrChecksum), errors.Is(err, remote.ErrNotFound):
 		kind, err = tiers.StorageFailed, fmt.Errorf("%w: restore the object, or stop the node and run `strandline rebuild --in-place --accept-loss`", err)
 	}
-	return tiers.E(kind, "", "", "offsets [%d,%d) in %s: %w", e.base, e.next, e.object.id.key(), err)
+	return tiers.E(kind, "", "", "read offsets [%d,%d) from write-ahead log object %s: %w", e.base, e.next, e.object.id.key(), err)
 }
 
 // trim returns the batches of data that r selects.

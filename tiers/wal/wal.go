@@ -158,7 +158,7 @@ func (w *WAL) load(ctx context.Context) error {
 		if err := r.Err(); err != nil {
 			return tiers.E(tiers.CorruptMessage, "", "", "%w: restore the objects or run `strandline rebuild --in-place --accept-loss`", err)
 		}
-		w.o.Log.Info("restored the WAL index from the commit log", "entries", r.index.seq, "partitions", len(r.index.logs))
+		w.o.Log.Info("restored the write-ahead log index from the commit entries in the bucket", "entries", r.index.seq, "partitions", len(r.index.logs))
 		r.index.seq = max(r.index.seq, w.index.seq) // the checkpoint must replace every stored entry
 		w.index = r.index
 	}
@@ -221,8 +221,8 @@ func (w *WAL) Err() error {
 const (
 	opUpload  = "upload WAL object"
 	opCommit  = "commit WAL entry"
-	opPublish = "upload commit log"
-	opConfirm = "verify bucket claim"
+	opPublish = "upload WAL commit log"
+	opConfirm = "verify that this node still owns the bucket"
 )
 
 // retry calls try until it succeeds or the WAL stops. Skipping a failed step instead would let a
@@ -231,7 +231,7 @@ func (w *WAL) retry(op string, try func(context.Context) error) error {
 	for delay := 50 * time.Millisecond; w.life.Err() == nil; delay = min(2*delay, 2*time.Second) {
 		err := try(w.life)
 		if tiers.KindOf(err) == tiers.StaleFence {
-			w.stop(tiers.E(tiers.NotLeader, op, "", "this node was replaced: %w", err))
+			w.stop(tiers.E(tiers.NotLeader, op, "", "another node or process took over from this node: %w", err))
 		} else if err != nil && w.closing.Load() {
 			w.stop(tiers.E(tiers.Closed, op, "", "%w", err))
 		}
@@ -256,9 +256,9 @@ func (w *WAL) noteFailure(op string, err error) {
 	w.mu.Unlock()
 	switch {
 	case err != nil && !failing:
-		w.o.Log.Error("WAL write failed; producers wait while it is retried", "operation", op, "err", err)
+		w.o.Log.Error("WAL write failed; producers wait while it is retried", "op", op, "err", err)
 	case err == nil && failing:
-		w.o.Log.Info("WAL write recovered", "operation", op)
+		w.o.Log.Info("WAL write recovered", "op", op)
 	}
 }
 

@@ -71,10 +71,10 @@ func (l *Log) Append(ctx context.Context, data []byte, h batch.Header) (*Pending
 	full := w.index.overShare(w.index.logs[l.p.ID], 4*w.maxExtents)
 	w.mu.RUnlock()
 	if full {
-		return nil, tiers.E(tiers.StorageFailed, "append", l.p.place(), "the WAL index is full because the partition's segments are not being uploaded: check /readyz and remote.log.copy.disable")
+		return nil, tiers.E(tiers.StorageFailed, "append", l.p.place(), "the write-ahead log index is full because the partition's segments are not being uploaded: check /readyz and remote.log.copy.disable")
 	}
 	if w.life.Err() != nil || b.budget.Acquire(ctx, min(h.Size(), w.o.BufferBytes)) != nil {
-		return nil, tiers.E(tiers.Other, "append", l.p.place(), "the batch was not admitted to the WAL buffer: %w", w.interrupted(ctx))
+		return nil, tiers.E(tiers.Other, "append", l.p.place(), "the batch was not written because the write-ahead log buffer did not accept it: %w", w.interrupted(ctx))
 	}
 	w.metrics.buffered.Add(float64(h.Size()))
 	p := &Pending{log: l, placedBatch: placedBatch{Header: h}, data: data, size: h.Size(), buffered: time.Now(), done: make(chan struct{})}

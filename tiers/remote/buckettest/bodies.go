@@ -22,7 +22,7 @@ func checkCRC(c on) {
 		t.Fatal(err)
 	}
 	if o.HasCRC != b.Caps().StoresCRC32C {
-		t.Fatalf("Stat reports a CRC-32C: %t, Caps reports %t", o.HasCRC, b.Caps().StoresCRC32C)
+		t.Fatalf("Stat reports HasCRC=%t, but Caps reports StoresCRC32C=%t", o.HasCRC, b.Caps().StoresCRC32C)
 	}
 	if o.HasCRC && o.CRC32C != remote.CRC32C(body) {
 		t.Fatalf("CRC-32C is %08x, want %08x", o.CRC32C, remote.CRC32C(body))
@@ -96,13 +96,13 @@ func checkBadBodies(c on) {
 	wantErr(t, "put of a body that cannot be read", err, broken)
 	_, err = b.Put(t.Context(), "k", remote.WithCRC(badBody{body, func() error { return broken }}, crc), remote.PutOptions{})
 	if err == nil {
-		t.Fatal("a body that cannot be read was put")
+		t.Fatal("Put succeeded although its body cannot be read")
 	}
 	if _, err = b.Put(t.Context(), "k", longBody{body}, remote.PutOptions{}); err == nil {
-		t.Fatal("a body that is shorter than its size was put")
+		t.Fatal("Put succeeded although its body is shorter than the declared size")
 	}
 	if _, err = b.Put(t.Context(), "k", remote.WithCRC(longBody{body}, crc), remote.PutOptions{}); err == nil {
-		t.Fatal("a body that is shorter than its size was put")
+		t.Fatal("Put succeeded although its body is shorter than the declared size")
 	}
 	wantAbsent(t, b, "k")
 }
@@ -123,7 +123,7 @@ func checkCancelledPut(c on) {
 	}
 	wantAbsent(t, b, "k")
 	if got := keys(t, b, remote.ListOptions{}); len(got) != 0 {
-		t.Fatalf("left behind: %v", got)
+		t.Fatalf("a cancelled Put left objects behind: %v", got)
 	}
 }
 
@@ -147,7 +147,7 @@ func checkCancelled(c on) {
 		n++
 	}
 	if n != 1 {
-		t.Fatalf("a cancelled listing yielded %d times, want one error", n)
+		t.Fatalf("a cancelled listing yielded %d results, want exactly one error", n)
 	}
 	got, _ := get(t, b, "k", remote.Range{})
 	wantBytes(t, "get", got, []byte("x"))
@@ -161,7 +161,7 @@ func checkReadAfterWrite(c on) {
 		got, _ := get(t, b, key, remote.Range{})
 		wantBytes(t, "get", got, []byte(key))
 		if got := keys(t, b, remote.ListOptions{Prefix: key}); !slices.Contains(got, key) {
-			t.Fatalf("%s is not listed", key)
+			t.Fatalf("%s is not listed right after it was written", key)
 		}
 		if err := b.Delete(t.Context(), key); err != nil {
 			t.Fatal(err)
@@ -196,7 +196,7 @@ func checkTorn(c on) {
 				}
 				got, o, err := read(t.Context(), b, "k", remote.Range{})
 				if err != nil || len(got) == 0 || !bytes.Equal(got, content(int(got[0]-'a'))) || o.Size != int64(len(got)) {
-					t.Errorf("read %d bytes, %+v, %v: torn", len(got), o, err)
+					t.Errorf("a read during concurrent overwrites failed or returned mixed content: %d bytes, object %+v, error %v", len(got), o, err)
 					return
 				}
 			}
@@ -214,7 +214,7 @@ func checkAbortStale(c on) {
 		t.Fatal(err)
 	}
 	if n, err := b.AbortStale(t.Context(), time.Hour); err != nil || n != 0 {
-		t.Fatalf("second run: %d, %v", n, err)
+		t.Fatalf("the second AbortStale returned %d, %v, want 0 and no error", n, err)
 	}
 	got, _ := get(t, b, "k", remote.Range{})
 	wantBytes(t, "get", got, []byte("x"))

@@ -114,7 +114,7 @@ func wantErr(t *testing.T, what string, err, target error) {
 func wantBytes(t *testing.T, what string, got, want []byte) {
 	t.Helper()
 	if !bytes.Equal(got, want) {
-		t.Fatalf("%s: got %d bytes, want %d, or they differ", what, len(got), len(want))
+		t.Fatalf("%s: content differs: got %d bytes, want %d", what, len(got), len(want))
 	}
 }
 
@@ -133,7 +133,7 @@ func checkRoundTrip(c on) {
 			body := noise(uint64(size), size)
 			stored := put(t, b, key, body)
 			if stored.Key != key || stored.Size != int64(size) || stored.ETag == "" {
-				t.Fatalf("put returned %+v", stored)
+				t.Fatalf("Put returned a wrong key, size or ETag: %+v", stored)
 			}
 			got, o := get(t, b, key, remote.Range{})
 			wantBytes(t, "get", got, body)
@@ -175,7 +175,7 @@ func checkRanges(c on) {
 		}
 		wantBytes(t, fmt.Sprintf("range %v", r), got, body[r.Off:end])
 		if o.Size != size {
-			t.Fatalf("range %v: size is %d, want that of the object", r, o.Size)
+			t.Fatalf("range %v: the reported size is %d, want the size of the whole object", r, o.Size)
 		}
 	}
 	for _, r := range []remote.Range{{Off: size}, {Off: size, Len: 1}, {Off: size + 1000, Len: 10}, {Off: -1, Len: 10}, {Off: 0, Len: -1}} {
@@ -197,13 +197,13 @@ func checkRanges(c on) {
 	}{{0, 100, nil}, {1234, 100, nil}, {2900, 100, nil}, {2950, 50, io.EOF}, {2999, 1, io.EOF}, {3000, 0, remote.ErrRange}, {9000, 0, remote.ErrRange}, {-1, 0, remote.ErrRange}} {
 		n, err := b.ReadAt(t.Context(), "r", buf, c.off)
 		if n != c.n || !errors.Is(err, c.err) {
-			t.Fatalf("read at %d: %d, %v, want %d, %v", c.off, n, err, c.n, c.err)
+			t.Fatalf("ReadAt at position %d returned %d, %v, want %d, %v", c.off, n, err, c.n, c.err)
 		}
 		from := min(max(0, c.off), size)
 		wantBytes(t, "read at", buf[:n], body[from:from+int64(n)])
 	}
 	if n, err := b.ReadAt(t.Context(), "r", nil, 10); n != 0 || err != nil {
-		t.Fatalf("read of nothing: %d, %v", n, err)
+		t.Fatalf("ReadAt with an empty buffer returned %d, %v, want 0 and no error", n, err)
 	}
 	_, err := b.ReadAt(t.Context(), "empty", buf, 0)
 	wantErr(t, "read of an empty object", err, remote.ErrRange)
@@ -247,11 +247,11 @@ func checkOverwrite(c on) {
 	first := put(t, b, "k", []byte("first, the longer one"))
 	second := put(t, b, "k", []byte("second"))
 	if first.ETag == second.ETag {
-		t.Fatalf("two contents have the ETag %s", first.ETag)
+		t.Fatalf("two different contents have the same ETag %s", first.ETag)
 	}
 	got, o := get(t, b, "k", remote.Range{})
 	wantBytes(t, "get", got, []byte("second"))
 	if o.ETag != second.ETag || o.Size != 6 {
-		t.Fatalf("get returned %+v, put %+v", o, second)
+		t.Fatalf("Get returned %+v, but the last Put returned %+v", o, second)
 	}
 }

@@ -90,7 +90,7 @@ func checkAbsentRace(c on) {
 			}
 		}
 		if winner < 0 {
-			t.Fatal("no writer succeeded")
+			t.Fatal("none of the concurrent create-if-absent writes succeeded")
 		}
 		got, _ := get(t, b, key, remote.Range{})
 		wantBytes(t, "get", got, []byte(fmt.Sprint("writer ", winner)))
@@ -111,14 +111,14 @@ func checkMatch(c on) {
 		t.Fatal(err)
 	}
 	if second.ETag == first.ETag || second.ETag == "" {
-		t.Fatalf("ETag went from %q to %q", first.ETag, second.ETag)
+		t.Fatalf("an overwrite must produce a new, non-empty ETag: before %q, after %q", first.ETag, second.ETag)
 	}
 	_, err = match(t.Context(), b, "k", first.ETag, "three")
 	wantErr(t, "stale match", err, remote.ErrPrecondition)
 	got, o := get(t, b, "k", remote.Range{})
 	wantBytes(t, "get", got, []byte("two"))
 	if _, err = match(t.Context(), b, "k", o.ETag, "four"); err != nil {
-		t.Fatalf("match with the ETag of a get: %v", err)
+		t.Fatalf("conditional Put with the ETag that Get returned: %v", err)
 	}
 }
 
@@ -171,7 +171,7 @@ func checkBothConditions(c on) {
 	o := put(t, b, "k", []byte("one"))
 	_, err := b.Put(t.Context(), "k", remote.BytesBody([]byte("two")), remote.PutOptions{If: remote.Cond{Absent: true, ETag: o.ETag}})
 	if err == nil {
-		t.Fatal("contradictory conditions were accepted")
+		t.Fatal("Put accepted a condition that requires both absence and an ETag")
 	}
 	got, _ := get(t, b, "k", remote.Range{})
 	wantBytes(t, "get", got, []byte("one"))

@@ -59,7 +59,7 @@ func checkList(c on) {
 			t.Errorf("%+v: IsPrefix is wrong", o)
 		}
 		if !o.IsPrefix && (o.Size != int64(len(o.Key)) || o.ETag == "" || o.Modified.IsZero()) {
-			t.Errorf("list yields %+v", o)
+			t.Errorf("List returned an object with a wrong size, ETag or modification time: %+v", o)
 		}
 	}
 	for _, err := range b.List(t.Context(), remote.ListOptions{}) {
@@ -91,13 +91,13 @@ func checkListMany(c on) {
 	wg.Wait()
 	slices.Sort(want)
 	if got := keys(t, b, remote.ListOptions{Prefix: "many/"}); !slices.Equal(got, want) {
-		t.Fatalf("listed %d keys of %d, or not in order", len(got), len(want))
+		t.Fatalf("the listing is incomplete or out of order: got %d keys, want %d", len(got), len(want))
 	}
 	if got := keys(t, b, remote.ListOptions{Prefix: "many/", StartAfter: want[1200]}); !slices.Equal(got, want[1201:]) {
-		t.Fatalf("listed %d keys after key 1200 of %d", len(got), len(want))
+		t.Fatalf("the listing that starts after key number 1200 is wrong: got %d keys of %d in total", len(got), len(want))
 	}
 	if got := keys(t, b, remote.ListOptions{Prefix: "many/", Delimiter: "/"}); !slices.Equal(got, []string{"many/0/", "many/1/"}) {
-		t.Fatalf("listed the prefixes %v", got)
+		t.Fatalf("List returned the wrong common prefixes %v", got)
 	}
 	var doomed []string
 	for i, key := range want {
@@ -119,7 +119,7 @@ func checkDelete(c on) {
 	put(t, b, "d/b", nil)
 	put(t, b, "d/c", nil)
 	if err := b.Delete(t.Context()); err != nil {
-		t.Fatalf("delete nothing: %v", err)
+		t.Fatalf("Delete without keys: %v", err)
 	}
 	for range 2 {
 		if err := b.Delete(t.Context(), "d/a", "d/none", "d/b", "none/at/all"); err != nil {

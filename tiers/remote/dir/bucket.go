@@ -203,7 +203,7 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	if b.off == b.end {
 		if b.whole && b.crc != b.o.crc {
-			return 0, remote.Fail("get", b.key, fmt.Errorf("%w: body has CRC-32C %08x, expected %08x", remote.ErrChecksum, b.crc, b.o.crc))
+			return 0, remote.Fail("get", b.key, fmt.Errorf("%w: the object has CRC-32C %08x, expected %08x", remote.ErrChecksum, b.crc, b.o.crc))
 		}
 		return 0, io.EOF
 	}

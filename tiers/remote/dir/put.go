@@ -37,7 +37,7 @@ func (b *Bucket) put(ctx context.Context, key string, body remote.Body, cond rem
 		return remote.Object{}, err
 	}
 	if cond.Absent && cond.ETag != "" {
-		return remote.Object{}, fmt.Errorf("%w: no object can be absent and have an ETag", remote.ErrPrecondition)
+		return remote.Object{}, fmt.Errorf("%w: a write cannot require both that the object is absent and that it has an ETag", remote.ErrPrecondition)
 	}
 	if err := b.mkdir(path.Dir(b.file(key))); err != nil {
 		return remote.Object{}, err
@@ -118,7 +118,7 @@ func (b *Bucket) dropTemp(name string, err error) error {
 // gone if the Put took so long that it was taken for an abandoned one.
 func tempError(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: the temporary file or the directory was removed: %w", remote.ErrUnavailable, err)
+		return fmt.Errorf("%w: the upload's temporary file or the bucket directory was removed: %w", remote.ErrUnavailable, err)
 	}
 	return diskError(err)
 }
@@ -135,7 +135,7 @@ func finish(f fsys.File, t trailer) error {
 func copyBody(ctx context.Context, f io.Writer, body remote.Body) (crc uint32, err error) {
 	r, err := body.Open(0, body.Size())
 	if err != nil {
-		return 0, fmt.Errorf("read the body: %w", err)
+		return 0, fmt.Errorf("read the data to upload: %w", err)
 	}
 	defer func() { _ = r.Close() }() // it was only read
 	buf := make([]byte, min(body.Size(), 256<<10))
@@ -145,7 +145,7 @@ func copyBody(ctx context.Context, f io.Writer, body remote.Body) (crc uint32, e
 		}
 		part := buf[:min(left, int64(len(buf)))]
 		if _, err := io.ReadFull(r, part); err != nil {
-			return 0, fmt.Errorf("read the body: %d bytes missing: %w", left, err)
+			return 0, fmt.Errorf("read the data to upload: %d bytes missing: %w", left, err)
 		}
 		if _, err := f.Write(part); err != nil {
 			return 0, diskError(err)
@@ -154,7 +154,7 @@ func copyBody(ctx context.Context, f io.Writer, body remote.Body) (crc uint32, e
 		left -= int64(len(part))
 	}
 	if want, known := remote.KnownCRC32C(body); known && want != crc {
-		return 0, fmt.Errorf("%w: body has CRC-32C %08x, expected %08x", remote.ErrChecksum, crc, want)
+		return 0, fmt.Errorf("%w: the uploaded data has CRC-32C %08x, expected %08x", remote.ErrChecksum, crc, want)
 	}
 	return crc, nil
 }

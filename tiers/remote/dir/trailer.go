@@ -52,11 +52,11 @@ func (t trailer) encode() []byte {
 // trailerLen reads how long the trailer is from the last bytes of a file.
 func trailerLen(end []byte) (int, error) {
 	if len(end) < trailerEnd {
-		return 0, fmt.Errorf("%w: the file ends after %d bytes", remote.ErrChecksum, len(end))
+		return 0, fmt.Errorf("%w: the object file has only %d bytes, too few for its trailer", remote.ErrChecksum, len(end))
 	}
 	n := binary.BigEndian.Uint32(end[len(end)-trailerEnd:])
 	if n < trailerSize || n > trailerMax {
-		return 0, fmt.Errorf("%w: invalid trailer length %d", remote.ErrChecksum, n)
+		return 0, fmt.Errorf("%w: the object file has the invalid trailer length %d", remote.ErrChecksum, n)
 	}
 	return int(n), nil
 }
@@ -69,13 +69,13 @@ func decodeTrailer(b []byte, fileSize int64) (trailer, error) {
 		return trailer{}, err
 	}
 	if n != len(b) {
-		return trailer{}, fmt.Errorf("%w: trailer has %d bytes, expected %d", remote.ErrChecksum, len(b), n)
+		return trailer{}, fmt.Errorf("%w: the object file's trailer has %d bytes, expected %d", remote.ErrChecksum, len(b), n)
 	}
 	if got, want := remote.CRC32C(b[:n-4]), be.Uint32(b[n-4:]); got != want {
-		return trailer{}, fmt.Errorf("%w: trailer has CRC-32C %08x, expected %08x", remote.ErrChecksum, got, want)
+		return trailer{}, fmt.Errorf("%w: the object file's trailer has CRC-32C %08x, expected %08x", remote.ErrChecksum, got, want)
 	}
 	if !bytes.HasPrefix(b, []byte(trailerMagic)) {
-		return trailer{}, fmt.Errorf("%w: the trailer begins with %q, not %q", remote.ErrChecksum, b[:4], trailerMagic)
+		return trailer{}, fmt.Errorf("%w: the object file's trailer begins with %q, expected %q", remote.ErrChecksum, b[:4], trailerMagic)
 	}
 	if b[4] != trailerMajor || be.Uint32(b[6:])&trailerMustFlags != 0 {
 		return trailer{}, fmt.Errorf("unsupported object format %d.%d with flags %08x; use a newer version of Strandline", b[4], b[5], be.Uint32(b[6:]))
@@ -87,7 +87,7 @@ func decodeTrailer(b []byte, fileSize int64) (trailer, error) {
 	}
 	copy(t.etag[:], b[22:])
 	if t.size < 0 || t.size != fileSize-int64(n) {
-		return trailer{}, fmt.Errorf("%w: body has %d bytes, expected %d", remote.ErrChecksum, fileSize-int64(n), t.size)
+		return trailer{}, fmt.Errorf("%w: the object has %d bytes, but its trailer declares %d", remote.ErrChecksum, fileSize-int64(n), t.size)
 	}
 	return t, nil
 }

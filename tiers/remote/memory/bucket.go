@@ -113,7 +113,7 @@ func (b *Bucket) FlipBit(key string, off int64) error {
 	defer b.mu.Unlock()
 	o, ok := b.objects[key]
 	if !ok || off < 0 || off >= int64(len(o.body)) {
-		return fmt.Errorf("flip a bit of %q at %d: %w", key, off, remote.ErrNotFound)
+		return fmt.Errorf("flip a bit of object %q at byte %d: %w", key, off, remote.ErrNotFound)
 	}
 	o.body = bytes.Clone(o.body)
 	o.body[off] ^= 1
@@ -183,7 +183,7 @@ func (b *Bucket) put(ctx context.Context, key string, n object, cond remote.Cond
 func read(body remote.Body) ([]byte, uint32, error) {
 	r, err := body.Open(0, body.Size())
 	if err != nil {
-		return nil, 0, fmt.Errorf("read the body: %w", err)
+		return nil, 0, fmt.Errorf("read the data to upload: %w", err)
 	}
 	content := make([]byte, body.Size())
 	_, err = io.ReadFull(r, content)
@@ -191,14 +191,14 @@ func read(body remote.Body) ([]byte, uint32, error) {
 		err = cerr
 	}
 	if err != nil {
-		return nil, 0, fmt.Errorf("read the body: %w", err)
+		return nil, 0, fmt.Errorf("read the data to upload: %w", err)
 	}
 	want, err := remote.BodyCRC32C(body)
 	if err != nil {
 		return nil, 0, err
 	}
 	if got := remote.CRC32C(content); got != want {
-		return nil, 0, fmt.Errorf("%w: body has CRC-32C %08x, expected %08x", remote.ErrChecksum, got, want)
+		return nil, 0, fmt.Errorf("%w: the uploaded data has CRC-32C %08x, expected %08x", remote.ErrChecksum, got, want)
 	}
 	return content, want, nil
 }

@@ -113,9 +113,9 @@ func (b *Bucket) checkCond(key string, size int64, c remote.Cond) error {
 	case c == remote.Cond{}:
 		return nil
 	case c.Absent && c.ETag != "":
-		return tiers.E(tiers.InvalidRequest, "put", b.place(key), "the object cannot both be absent and have ETag %s", c.ETag)
+		return tiers.E(tiers.InvalidRequest, "put", b.place(key), "a write cannot require both that the object is absent and that it has ETag %s", c.ETag)
 	case size > MaxConditional:
-		return tiers.E(tiers.MessageTooLarge, "put", b.place(key), "conditional write of %d bytes exceeds the limit of %d", size, MaxConditional)
+		return tiers.E(tiers.MessageTooLarge, "put", b.place(key), "conditional write of %d bytes exceeds the limit of %d bytes", size, MaxConditional)
 	}
 	return nil
 }

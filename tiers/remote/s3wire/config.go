@@ -146,19 +146,19 @@ func orDefault[T comparable](v *T, d T) {
 func (c Config) Valid() error {
 	switch {
 	case len(c.Bucket) < 3 || len(c.Bucket) > 63 || strings.ContainsAny(c.Bucket, "/?#%: "):
-		return fmt.Errorf("bucket %q: a bucket's name has 3 to 63 characters of a-z, 0-9, dot and hyphen", c.Bucket)
+		return fmt.Errorf("invalid bucket name %q: use 3 to 63 characters of a-z, 0-9, dot and hyphen", c.Bucket)
 	case strings.Contains(c.Prefix, "//"):
-		return fmt.Errorf("prefix %q contains consecutive slashes: remove the empty segment", c.Prefix)
+		return fmt.Errorf("prefix %q contains consecutive slashes: use single slashes", c.Prefix)
 	case c.Checksum != ChecksumCRC32C && c.Checksum != ChecksumMD5:
-		return fmt.Errorf("checksum %q: choose %s or %s", c.Checksum, ChecksumCRC32C, ChecksumMD5)
+		return fmt.Errorf("invalid checksum %q: choose %s or %s", c.Checksum, ChecksumCRC32C, ChecksumMD5)
 	case c.Addressing != AddressPath && c.Addressing != AddressVirtual:
-		return fmt.Errorf("addressing %q: choose %s or %s", c.Addressing, AddressPath, AddressVirtual)
+		return fmt.Errorf("invalid addressing %q: choose %s or %s", c.Addressing, AddressPath, AddressVirtual)
 	case c.PartSize < MinPartSize:
-		return fmt.Errorf("part size %d: S3 requires at least %d", c.PartSize, MinPartSize)
+		return fmt.Errorf("multipart upload part size %d is too small: S3 requires at least %d bytes", c.PartSize, MinPartSize)
 	case c.SinglePut < MaxConditional:
-		return fmt.Errorf("single put size %d: conditional writes need at least %d", c.SinglePut, MaxConditional)
+		return fmt.Errorf("the size limit %d for single-request uploads is too small: conditional writes need at least %d bytes", c.SinglePut, MaxConditional)
 	case c.Concurrency < 1:
-		return fmt.Errorf("concurrency %d: must be positive", c.Concurrency)
+		return fmt.Errorf("multipart upload concurrency must be positive, not %d", c.Concurrency)
 	case c.Credentials.AccessKey == "" && !c.Credentials.IsZero(), c.Credentials.SecretKey == "" && !c.Credentials.IsZero():
 		return fmt.Errorf("credentials: give both an access key and a secret key, or neither")
 	}
@@ -172,13 +172,13 @@ func (c Config) validEndpoint() error {
 	u, err := url.Parse(c.Endpoint)
 	switch {
 	case err != nil:
-		return fmt.Errorf("endpoint: want http://HOST:PORT or https://HOST: %w", err)
+		return fmt.Errorf("invalid endpoint: expected http://HOST:PORT or https://HOST: %w", err)
 	case u.User != nil:
 		return fmt.Errorf("endpoint: remove the user and password from the URL of host %s", u.Host)
 	case u.Scheme != "http" && u.Scheme != "https", u.Host == "":
-		return fmt.Errorf("endpoint %q: want http://HOST:PORT or https://HOST", c.Endpoint)
+		return fmt.Errorf("invalid endpoint %q: expected http://HOST:PORT or https://HOST", c.Endpoint)
 	case u.Path != "" || u.RawQuery != "" || u.Fragment != "":
-		return fmt.Errorf("endpoint %q: want no path, query or fragment", c.Endpoint)
+		return fmt.Errorf("invalid endpoint %q: remove the path, query and fragment", c.Endpoint)
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func ParseURLOptions(raw string) (c Config, driver string, err error) {
 		return Config{}, "", fmt.Errorf("bucket URL: %w", err)
 	}
 	if u.Scheme != "s3" {
-		return Config{}, "", fmt.Errorf("bucket URL of scheme %q: want s3://BUCKET/PREFIX", u.Scheme)
+		return Config{}, "", fmt.Errorf("bucket URL has the unsupported scheme %q: expected s3://BUCKET/PREFIX", u.Scheme)
 	}
 	if u.User != nil {
 		return Config{}, "", fmt.Errorf("bucket URL for %s: remove the credentials and set s3.access_key and s3.secret_key instead", u.Hostname())
@@ -241,7 +241,7 @@ func ParseURLOptions(raw string) (c Config, driver string, err error) {
 	}
 	for name, values := range query {
 		if len(values) != 1 {
-			return Config{}, "", fmt.Errorf("bucket URL: %s is given %d times", name, len(values))
+			return Config{}, "", fmt.Errorf("bucket URL: option %s is given %d times", name, len(values))
 		}
 		if err := c.setOption(name, values[0], &driver); err != nil {
 			return Config{}, "", err
@@ -272,16 +272,16 @@ func (c *Config) setOption(name, value string, driver *string) error {
 		c.Addressing = value
 	case "single_writer":
 		if value != "true" && value != "false" {
-			return fmt.Errorf("bucket URL: single_writer %q: choose true or false", value)
+			return fmt.Errorf("bucket URL: invalid single_writer %q: choose true or false", value)
 		}
 		c.SingleWriter = value == "true"
 	case "driver":
 		if value != DriverS3 && value != DriverMinio {
-			return fmt.Errorf("bucket URL: driver %q: choose %s or %s", value, DriverS3, DriverMinio)
+			return fmt.Errorf("bucket URL: invalid driver %q: choose %s or %s", value, DriverS3, DriverMinio)
 		}
 		*driver = value
 	default:
-		return fmt.Errorf("bucket URL: unknown option %q: endpoint, region, driver, checksum, addressing, single_writer, profile, ca_bundle, sse, sse_kms_key_id and storage_class are known", name)
+		return fmt.Errorf("bucket URL: unknown option %q: the options are endpoint, region, driver, checksum, addressing, single_writer, profile, ca_bundle, sse, sse_kms_key_id and storage_class", name)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func wantSame(tb testing.TB, what string, got, want Config) {
 
 func TestParseURLRefuses(t *testing.T) {
 	for raw, said := range map[string]string{
-		"gs://logs":                           "want s3://",
+		"gs://logs":                           "expected s3://",
 		"s3://":                               "bucket",
 		"s3://ab":                             "3 to 63",
 		"s3:/logs":                            "write s3://BUCKET/PREFIX",
@@ -62,7 +62,7 @@ func TestParseURLRefuses(t *testing.T) {
 		"s3://key:secret@logs":                "remove the credentials",
 		"s3://logs?endpoint=127.0.0.1:9000":   "http://HOST",
 		"s3://logs?endpoint=ftp://host":       "http://HOST",
-		"s3://logs?endpoint=http://host/path": "no path",
+		"s3://logs?endpoint=http://host/path": "remove the path",
 		"s3://logs?endpoint=http://u:secret@host": "remove the user and password",
 		"s3://logs?driver=gcs":                    "choose s3 or minio",
 		"s3://logs?driver=s3&driver=minio":        "2 times",
@@ -74,7 +74,7 @@ func TestParseURLRefuses(t *testing.T) {
 		"s3://logs?single_writer=1":               "choose true or false",
 		"s3://logs?region=x;sse=AES256":           "semicolon",
 		"s3://logs?secret=x":                      "unknown option",
-		"s3://logs/a//b":                          "empty segment",
+		"s3://logs/a//b":                          "consecutive slashes",
 		"s3://lo%zzgs":                            "bucket URL",
 	} {
 		_, _, err := ParseURL(raw)
@@ -89,11 +89,11 @@ func TestParseURLRefuses(t *testing.T) {
 
 func TestConfigValid(t *testing.T) {
 	for said, change := range map[string]func(*Config){
-		"part size":       func(c *Config) { c.PartSize = MinPartSize - 1 },
-		"single put size": func(c *Config) { c.SinglePut = 1000 },
-		"concurrency":     func(c *Config) { c.Concurrency = -1 },
-		"both an access":  func(c *Config) { c.Credentials.AccessKey = "a" },
-		"access key and":  func(c *Config) { c.Credentials.SecretKey = "s" },
+		"part size":      func(c *Config) { c.PartSize = MinPartSize - 1 },
+		"single-request": func(c *Config) { c.SinglePut = 1000 },
+		"concurrency":    func(c *Config) { c.Concurrency = -1 },
+		"both an access": func(c *Config) { c.Credentials.AccessKey = "a" },
+		"access key and": func(c *Config) { c.Credentials.SecretKey = "s" },
 	} {
 		c := Config{Bucket: "logs"}.WithDefaults()
 		if err := c.Valid(); err != nil {

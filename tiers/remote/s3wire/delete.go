@@ -106,7 +106,7 @@ func (b *Bucket) checkDeleted(whole []string, results []Deleted) error {
 	for _, key := range whole {
 		if silent[key] {
 			key, _ = b.relative(key)
-			return failf("delete", b.place(key), "%w: the store confirmed only %d of %d keys", remote.ErrUnavailable, len(whole)-len(silent), len(whole))
+			return failf("delete", b.place(key), "%w: the store confirmed the deletion of only %d of %d keys", remote.ErrUnavailable, len(whole)-len(silent), len(whole))
 		}
 	}
 	return nil

@@ -117,7 +117,7 @@ func (b *Bucket) fail(ctx context.Context, op, key string, e effect, f *flight, 
 		class = fmt.Errorf("%w: %w", remote.ErrUnknownOutcome, class)
 	}
 	if r, ok := b.client.(credentialReloader); ok && errors.Is(class, remote.ErrDenied) && fault.Code != NoCredentials && r.ReloadCredentials(ctx, f.began) {
-		class = fmt.Errorf("%w: %w with credentials that have since been replaced", remote.ErrUnavailable, class)
+		class = fmt.Errorf("%w: %w for credentials that have since been rotated", remote.ErrUnavailable, class)
 	}
 	return remote.RetryAfter(failf(op, place, "%w: %s", class, detail), f.retryAfter())
 }
@@ -203,7 +203,7 @@ func advice(f Fault, c Config) string {
 	case f.Code == "RequestTimeTooSkewed":
 		return "synchronize this machine's clock"
 	case f.Code == "AccessDenied":
-		return "check the credentials' permissions and whether the bucket policy requires sse= in the URL"
+		return "check the credentials' permissions, and add sse= to the bucket URL if the bucket policy requires encryption"
 	case errors.Is(class, remote.ErrDenied):
 		return "check the credentials"
 	case errors.Is(class, errRefused) && c.Checksum == ChecksumCRC32C && mentionsChecksum(f):

@@ -83,7 +83,7 @@ func (l *lister) accept(p Page) ([]remote.Object, error) {
 			continue // stores differ in whether such a prefix is after it
 		}
 		if key <= l.last && l.last != "" {
-			return nil, l.b.badListing("list", "%q comes after %q", key, l.last)
+			return nil, l.b.badListing("list", "keys are out of order: %q is listed after %q", key, l.last)
 		}
 		l.last = key
 		e.Key, e.ETag = key, TrimETag(e.ETag)
@@ -104,11 +104,11 @@ func (l *lister) advance(p Page, entries int) error {
 	}
 	switch {
 	case p.NextToken == "":
-		return l.b.badListing("list", "truncated page without a continuation token")
+		return l.b.badListing("list", "a truncated page has no continuation token")
 	case p.NextToken == l.token:
-		return l.b.badListing("list", "repeated continuation token")
+		return l.b.badListing("list", "the store returned the same continuation token twice")
 	case l.empty > maxEmptyPages:
-		return l.b.badListing("list", "%d pages in a row without an entry", l.empty)
+		return l.b.badListing("list", "the store returned %d consecutive empty pages", l.empty)
 	}
 	l.token = p.NextToken
 	return nil

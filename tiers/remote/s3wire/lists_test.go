@@ -53,12 +53,12 @@ func TestBrokenListings(t *testing.T) {
 		"truncated without a token": {func(int, string) page { return page{keys: []string{"p/a"}, truncated: true} }, "token"},
 		"the same token for ever": {func(n int, _ string) page {
 			return page{keys: []string{fmt.Sprintf("p/%03d", n)}, truncated: true, token: "same"}
-		}, "repeated continuation token"},
+		}, "same continuation token"},
 		"the same page for ever": {func(n int, _ string) page {
 			return page{keys: []string{"p/a", "p/b"}, truncated: true, token: fmt.Sprint(n)}
-		}, `"a" comes after "b"`},
-		"empty pages for ever": {func(n int, _ string) page { return page{truncated: true, token: fmt.Sprint(n)} }, "without an entry"},
-		"a key twice":          {func(int, string) page { return page{keys: []string{"p/a", "p/a"}} }, `"a" comes after "a"`},
+		}, `"a" is listed after "b"`},
+		"empty pages for ever": {func(n int, _ string) page { return page{truncated: true, token: fmt.Sprint(n)} }, "consecutive empty pages"},
+		"a key twice":          {func(int, string) page { return page{keys: []string{"p/a", "p/a"}} }, `"a" is listed after "a"`},
 		"another prefix":       {func(int, string) page { return page{keys: []string{"q/a"}} }, `"q/a" is outside prefix "p/"`},
 	} {
 		for driver := range drivers {

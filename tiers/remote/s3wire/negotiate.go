@@ -39,7 +39,7 @@ func Negotiate(ctx context.Context, bucket remote.Bucket) (remote.Bucket, error)
 const probeBody = "written by the startup probe of strandline"
 
 // errIgnored reports that the store accepted a request without applying its checksum or condition.
-var errIgnored = errors.New("the store ignores the header")
+var errIgnored = errors.New("the store ignores the request's checksum or condition header")
 
 // unsupported reports whether err shows that the store lacks the probed feature.
 func unsupported(err error) bool {
@@ -175,7 +175,7 @@ func (p *probe) conditions(ctx context.Context) error {
 		err = p.try(ctx, p.swap)
 	}
 	if unsupported(err) || errors.Is(err, remote.ErrPrecondition) {
-		return p.reject("only one node may hold the claim, but conditional writes are not obeyed (%w); "+
+		return p.reject("conditional writes are not enforced by the store (%w), so two nodes could own the same bucket prefix; "+
 			"if you can ensure that only one node ever runs, add single_writer=true to the bucket URL (see docs/OBJECT_STORES.md)", err)
 	}
 	if err != nil {

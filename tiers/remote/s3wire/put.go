@@ -65,7 +65,7 @@ func (b *Bucket) openPut(body remote.Body, crc uint32) (*summed, error) {
 	}
 	src, err := body.Open(0, body.Size())
 	if err != nil {
-		return nil, fmt.Errorf("open the body: %w", err)
+		return nil, fmt.Errorf("open the data to upload: %w", err)
 	}
 	if err := checkLength(src, body.Size()); err != nil {
 		_ = src.Close()
@@ -103,7 +103,7 @@ func (b *Bucket) compare(key string, sent Sum, got string) error {
 	if sent.CRC32C == "" || got == "" || got == sent.CRC32C {
 		return nil
 	}
-	return failf("put", b.place(key), "%w: sent CRC-32C %s, the store reports %s", remote.ErrChecksum, sent.CRC32C, got)
+	return failf("put", b.place(key), "%w: the upload had CRC-32C %s, but the store reports %s", remote.ErrChecksum, sent.CRC32C, got)
 }
 
 // checkLength rejects a body that ends early before any of it is sent: its CRC
@@ -112,7 +112,7 @@ func (b *Bucket) compare(key string, sent Sum, got string) error {
 func checkLength(src io.Seeker, size int64) error {
 	end, err := src.Seek(0, io.SeekEnd)
 	if err == nil && end != size {
-		err = fmt.Errorf("body has %d bytes, expected %d: %w", end, size, io.ErrUnexpectedEOF)
+		err = fmt.Errorf("the data to upload has %d bytes, expected %d: %w", end, size, io.ErrUnexpectedEOF)
 	}
 	if err == nil {
 		_, err = src.Seek(0, io.SeekStart)
@@ -121,7 +121,7 @@ func checkLength(src io.Seeker, size int64) error {
 }
 
 // errBodyChanged is found before anything becomes visible.
-var errBodyChanged = fmt.Errorf("%w: body does not match its CRC-32C", remote.ErrChecksum)
+var errBodyChanged = fmt.Errorf("%w: the data to upload does not match its CRC-32C", remote.ErrChecksum)
 
 // summed is an open range of a body, at its start, with its checksum.
 type summed struct {
@@ -135,12 +135,12 @@ type summed struct {
 func openSummed(body remote.Body, off, n int64, checksum string) (*summed, error) {
 	src, err := body.Open(off, n)
 	if err != nil {
-		return nil, fmt.Errorf("open the body at %d: %w", off, err)
+		return nil, fmt.Errorf("open the data to upload at byte %d: %w", off, err)
 	}
 	s := &summed{ReadSeekCloser: src}
 	if err := s.compute(n, checksum); err != nil {
 		_ = src.Close()
-		return nil, fmt.Errorf("read the body at %d: %w", off, err)
+		return nil, fmt.Errorf("read the data to upload at byte %d: %w", off, err)
 	}
 	return s, nil
 }
@@ -152,7 +152,7 @@ func (s *summed) compute(n int64, checksum string) error {
 	for left := n; left > 0; {
 		part := (*buf)[:min(left, int64(len(*buf)))]
 		if _, err := io.ReadFull(s, part); err != nil {
-			return fmt.Errorf("%d bytes missing: %w", left, err)
+			return fmt.Errorf("the data ends %d bytes early: %w", left, err)
 		}
 		s.crc = remote.UpdateCRC32C(s.crc, part)
 		if checksum == ChecksumMD5 {

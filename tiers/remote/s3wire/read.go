@@ -57,13 +57,13 @@ func (b *Bucket) object(key string, h Header, off int64) (remote.Object, error) 
 	o.CRC32C, o.HasCRC = decodeCRC(h.CRC32C, h.CRCType)
 	if h.ContentRange == "" {
 		if off != 0 {
-			return remote.Object{}, failf("get", b.place(key), "%w: the store ignored the range", remote.ErrUnavailable)
+			return remote.Object{}, failf("get", b.place(key), "%w: the store ignored the Range header of the request", remote.ErrUnavailable)
 		}
 		return o, nil
 	}
 	start, total, err := parseContentRange(h.ContentRange)
 	if err != nil || start != off {
-		return remote.Object{}, failf("get", b.place(key), "%w: requested offset %d, got Content-Range %q", remote.ErrUnavailable, off, h.ContentRange)
+		return remote.Object{}, failf("get", b.place(key), "%w: requested bytes from position %d, but the response has Content-Range %q", remote.ErrUnavailable, off, h.ContentRange)
 	}
 	o.Size = total
 	return o, nil
@@ -95,7 +95,7 @@ func (b *Bucket) ReadAt(ctx context.Context, key string, dst []byte, off int64) 
 		return 0, remote.Fail("read", key, err)
 	}
 	if off < 0 {
-		return 0, failf("read", b.place(key), "%w: negative offset %d", remote.ErrRange, off)
+		return 0, failf("read", b.place(key), "%w: negative position %d", remote.ErrRange, off)
 	}
 	if len(dst) == 0 {
 		return 0, nil

@@ -47,7 +47,7 @@ func (b *Bucket) staleUploads(ctx context.Context, before time.Time) ([]Unfinish
 		}
 		next := UploadsRequest{Prefix: req.Prefix, KeyMarker: page.NextKeyMarker, IDMarker: page.NextIDMarker}
 		if next == req || next.KeyMarker == "" {
-			return nil, b.badListing("list uploads", "truncated page after %q without a valid marker", req.KeyMarker)
+			return nil, b.badListing("list uploads", "the truncated page after key %q has no valid marker for the next page", req.KeyMarker)
 		}
 		req = next
 	}

@@ -16,10 +16,10 @@ import (
 
 // errLocal marks errors of the body that was to be sent: the store has no part
 // in them.
-var errLocal = errors.New("reading the body to send")
+var errLocal = errors.New("read the data to upload")
 
 // errDetached ends the sending of a body whose request is over.
-var errDetached = errors.New("request already finished")
+var errDetached = errors.New("the upload was stopped because its request had already finished")
 
 // Transport is the drivers' http.RoundTripper. It enforces timeouts that the SDKs lack and records
 // the causes of errors, which they discard.

@@ -46,20 +46,20 @@ func decode(id remote.PieceID, raw []byte) ([]byte, error) {
 	case len(raw) < headerSize || string(raw[:4]) != magic:
 		return nil, fmt.Errorf("%w: cache file of %d bytes has no valid header", remote.ErrChecksum, len(raw))
 	case raw[4] != major:
-		return nil, fmt.Errorf("%w: major version %d, expected %d", remote.ErrChecksum, raw[4], major)
+		return nil, fmt.Errorf("%w: cache file has format version %d, expected %d", remote.ErrChecksum, raw[4], major)
 	}
 	flags, size := binary.BigEndian.Uint32(raw[6:]), int(binary.BigEndian.Uint16(raw[10:]))
 	if flags&mustFlags != 0 || size < headerSize || size > min(maxHeaderSize, len(raw)) {
-		return nil, fmt.Errorf("%w: invalid flags %08x or header length %d", remote.ErrChecksum, flags, size)
+		return nil, fmt.Errorf("%w: cache file has invalid flags %08x or header length %d", remote.ErrChecksum, flags, size)
 	}
 	head, b := raw[:size], raw[size:]
 	crc := remote.UpdateCRC32C(remote.CRC32C(head[:size-4]), b)
 	if want := binary.BigEndian.Uint32(head[size-4:]); crc != want {
-		return nil, fmt.Errorf("%w: file has CRC-32C %08x, expected %08x", remote.ErrChecksum, crc, want)
+		return nil, fmt.Errorf("%w: cache file has CRC-32C %08x, expected %08x", remote.ErrChecksum, crc, want)
 	}
 	got := remote.PieceID{Segment: tiers.SegmentID(head[12:28]), Chunk: int64(binary.BigEndian.Uint64(head[28:]))}
 	if n := binary.BigEndian.Uint64(head[36:]); got != id || n != uint64(len(b)) {
-		return nil, fmt.Errorf("%w: file holds chunk %d of %s with %d bytes, expected chunk %d of %s with %d", remote.ErrChecksum, got.Chunk, got.Segment, n, id.Chunk, id.Segment, len(b))
+		return nil, fmt.Errorf("%w: cache file holds chunk %d of segment %s with %d bytes, expected chunk %d of segment %s with %d bytes", remote.ErrChecksum, got.Chunk, got.Segment, n, id.Chunk, id.Segment, len(b))
 	}
 	return b, nil
 }

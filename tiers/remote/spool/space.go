@@ -109,7 +109,7 @@ func (s *Spool) giveWay() {
 	r.freed = s.used < before
 	if now := time.Now(); r.freed && now.Sub(s.loggedAt) > pause {
 		s.loggedAt = now
-		s.o.Log.Info("shrank the disk cache because free space is low", "dir", s.o.Dir, "bytes", before-s.used, "left", s.used)
+		s.o.Log.Info("shrank the disk cache because free space is low", "dir", s.o.Dir, "freed_bytes", before-s.used, "remaining_bytes", s.used)
 	}
 	s.asked = nil
 	close(r.done)

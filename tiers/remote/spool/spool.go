@@ -379,7 +379,7 @@ func (s *Spool) fail(op string, err error) {
 	s.off = time.Now().Add(pause)
 	s.met.failures.Inc()
 	s.o.Log.Warn("disk cache temporarily disabled; check its disk or set cache.disk_bytes to 0",
-		"op", op, "dir", s.o.Dir, "again_in", pause, "err", err)
+		"op", op, "dir", s.o.Dir, "retry_in", pause, "err", err)
 }
 
 // Close waits briefly for the write in progress. The files remain for the next start.
