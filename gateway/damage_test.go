@@ -258,7 +258,7 @@ func TestTruncatedLogServesAfterAcceptedLoss(t *testing.T) {
 	})
 	s.verify(true)
 	s.wantUnreadable(10, 15)
-	s.wantLogged("offsets are unreadable", 1)
+	s.wantLogged("offsets is unreadable", 1)
 	s.must(s.acceptLoss())
 	s.wantNormalService(20, 10, 15)
 }
@@ -352,7 +352,7 @@ func TestArchivedObjectIsReportedAndNeverGivenUp(t *testing.T) {
 	s.must(s.evict())
 	s.objects.Add(archived)
 	s.wantUnreadable(0, 10)
-	s.wantLogged("offsets are unreadable", 2)
+	s.wantLogged("offsets is unreadable", 2)
 	if s.acceptLoss() == nil {
 		t.Error("an archived segment was given up")
 	}

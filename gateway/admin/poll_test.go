@@ -81,7 +81,7 @@ func TestPollRefusals(t *testing.T) {
 	r.create("orders")
 	progress := "/v1/topics/orders/partitions/0/progress"
 	for _, c := range []struct{ method, path, body, words string }{
-		{"POST", pollPath, `{}`, "a consumer or a group is required"},
+		{"POST", pollPath, `{}`, "a consumer or group name is required"},
 		{"POST", pollPath, `{"consumer": "c", "group": "g"}`, "give one of them"},
 		{"POST", pollPath, `{"group": "consumer:c"}`, "use consumer"},
 		{"POST", pollPath, `{"group": "g", "strategy": "newest"}`, "use next, offset, timestamp, first or last"},
@@ -92,7 +92,7 @@ func TestPollRefusals(t *testing.T) {
 		{"POST", pollPath, `{"group": "g", "count": -1}`, "at least one"},
 		{"POST", pollPath, `{"group": "g", "max_bytes": -1}`, "at least one"},
 		{"POST", pollPath, `{"group": "g", "wait_ms": 60001}`, "choose 0 to 60000"},
-		{"POST", pollPath, `{"strategy": "offset", "offset": 1}`, "not in [0,0]"},
+		{"POST", pollPath, `{"strategy": "offset", "offset": 1}`, "start offset 0 and end offset 0"},
 		{"GET", progress, ``, "?consumer=NAME or ?group=NAME"},
 		{"GET", progress + "?name=c", ``, "use consumer or group"},
 		{"POST", progress + "?group=g", `{"offset": 0}`, "offset and history_gen are required"},

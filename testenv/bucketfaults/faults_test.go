@@ -276,7 +276,7 @@ func TestConditionsThatAreIgnored(t *testing.T) {
 		if n != nil {
 			s.down(n)
 		}
-		if tiers.KindOf(err) != tiers.InvalidConfig || !strings.Contains(err.Error(), "conditional writes are not obeyed") {
+		if tiers.KindOf(err) != tiers.InvalidConfig || !strings.Contains(err.Error(), "conditional writes are not enforced") {
 			s.t.Errorf("%v", err)
 		}
 		s.struck()

@@ -285,7 +285,7 @@ func TestTVS1Reseal(t *testing.T) {
 	c.must(err)
 	release := c.holdUploads()
 	c.switchTo(seal.Phase1)
-	c.rejected("below the current seal 100", c.resealOnB(100, true))
+	c.rejected("below the current seal offset 100", c.resealOnB(100, true))
 	c.rejected("log start offset 20", c.resealOnB(10, true))
 	c.rejected("batch boundary", c.resealOnB(95, true))
 	c.rejected("discards offsets [90,100)", c.resealOnB(90, false))
