@@ -14,16 +14,16 @@ type Index struct {
 	partition tiers.PartitionID
 	gen       tiers.HistoryGen
 
-	rows    []*tiers.RemoteSegment // all, by base, then id
+	rows    []*tiers.RemoteSegment // in any state, ordered by base offset and then ID
 	epochs  map[tiers.LeaderEpoch][]span
-	highest map[tiers.LeaderEpoch]tiers.Offset // end per epoch of what was ever readable
-	bytes   int64                              // size of the readable ones
-	count   int                                // of the readable ones
+	highest map[tiers.LeaderEpoch]tiers.Offset // per epoch, the highest end offset that was ever readable
+	bytes   int64                              // size of the readable segments
+	count   int                                // number of readable segments
 }
 
-// span is the part of a readable segment that is of one epoch. The spans of an
-// epoch rise strictly in start and in end: one that lies within another is left
-// out, so the floor of an offset covers it if any does.
+// span is the part of a readable segment that belongs to one epoch. The spans of an epoch increase
+// strictly in both start and end, because a span contained in another is omitted. If any span
+// covers an offset, the last span starting at or below the offset does.
 type span struct {
 	start, end tiers.Offset
 	seg        *tiers.RemoteSegment
@@ -107,7 +107,7 @@ func (x *Index) Apply(row tiers.RemoteSegment) (*Index, error) {
 	return next, nil
 }
 
-// Move is Apply for a change of state alone.
+// Move is like Apply, but changes only the state of an existing row.
 func (x *Index) Move(id tiers.SegmentID, to tiers.SegmentState) (*Index, error) {
 	r, ok := x.Get(id)
 	if !ok {
@@ -164,7 +164,7 @@ func transition(old *tiers.RemoteSegment, row tiers.RemoteSegment) (keep bool, e
 	const op = "update remote segment"
 	switch {
 	case old == nil && row.State == tiers.DeleteFinished:
-		return true, nil // It is gone already.
+		return true, nil // The row was already deleted.
 	case old == nil && row.State != tiers.CopyStarted:
 		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "a new segment must be in state copy-started, not %s", row.State)
 	case old == nil:
@@ -240,7 +240,7 @@ func (x *Index) setSpans(e tiers.LeaderEpoch, all []span) {
 	x.highest[e] = max(x.highest[e], reach)
 }
 
-// within returns the part of a segment that is of epoch e.
+// within returns the offsets of a segment that belong to epoch e.
 func within(r *tiers.RemoteSegment, e tiers.LeaderEpoch) (start, end tiers.Offset, ok bool) {
 	i, ok := slices.BinarySearchFunc(r.Epochs, e, func(s tiers.EpochStart, e tiers.LeaderEpoch) int { return cmp.Compare(s.Epoch, e) })
 	if !ok {
@@ -257,8 +257,8 @@ func order(a, b *tiers.RemoteSegment) int {
 	return cmp.Or(cmp.Compare(a.Base, b.Base), slices.Compare(a.ID[:], b.ID[:]))
 }
 
-// newer compares by copier's epoch, generation and time: of equal spans the one that was
-// written last is read.
+// newer compares by the uploader's epoch, generation and creation time, so that reads prefer the
+// most recently written of equal spans.
 func newer(a, b *tiers.RemoteSegment) int {
 	return cmp.Or(cmp.Compare(a.CopierEpoch, b.CopierEpoch), cmp.Compare(a.Generation, b.Generation), a.CreatedAt.Compare(b.CreatedAt), slices.Compare(a.ID[:], b.ID[:]))
 }

@@ -40,10 +40,10 @@ func (x *Index) OfEpoch(e tiers.LeaderEpoch) iter.Seq[tiers.RemoteSegment] {
 	}
 }
 
-// Rows is the number of rows in any state.
+// Rows returns the number of rows in any state.
 func (x *Index) Rows() int { return len(x.rows) }
 
-// Readable is the number of readable segments and the bytes of their records.
+// Readable returns the number of readable segments and the size of their records.
 func (x *Index) Readable() (count int, bytes int64) { return x.count, x.bytes }
 
 // Highest returns the highest end offset that was ever readable in epoch e, including deleted
@@ -116,8 +116,8 @@ type Where uint8
 
 // Lookup outcomes (R15).
 const (
-	NoCover    Where = iota // retry; alarm if the rows are known to be complete. Never "out of range"
-	BelowStart              // the offset is below Truth.Start: out of range, once the start was read again
+	NoCover    Where = iota // no segment has the offset: retry, or report a gap if the rows are complete
+	BelowStart              // the offset is below Truth.Start; check the start again before reporting it as out of range
 	Covered                 // read the segment
 )
 
@@ -160,7 +160,7 @@ func (x *Index) Find(o tiers.Offset, t Truth) (Piece, Where) {
 }
 
 func serves(r *tiers.RemoteSegment, o tiers.Offset, t Truth) (Piece, bool) {
-	_, end := SafeRange(*r, t) // o is not below it: it is in the segment, the log and the lineage.
+	_, end := SafeRange(*r, t) // o is at or above the start: it is in the segment, the log and the lineage
 	return Piece{*r, o, end}, o < end
 }
 
@@ -177,8 +177,8 @@ func (x *Index) Next(o tiers.Offset, t Truth) (Piece, bool) {
 	return Piece{}, false
 }
 
-// Pieces cuts [from, to) into the pieces that serve it, in offset order. It ends
-// at the first offset that no segment covers.
+// Pieces splits [from, to) into the pieces that serve it, in offset order. It stops at the first
+// offset that no segment covers.
 func (x *Index) Pieces(from, to tiers.Offset, t Truth) iter.Seq[Piece] {
 	return func(yield func(Piece) bool) {
 		for o := from; o < to; {

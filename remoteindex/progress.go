@@ -62,8 +62,8 @@ func (x *Index) Copied(s CopyState) (end tiers.Offset, hole bool) {
 // Totals summarizes the remote segments of a log.
 type Totals struct {
 	Segments int
-	Bytes    int64 // of records
-	Newest   int64 // the newest timestamp, -1 if none carries one
+	Bytes    int64 // size of the records
+	Newest   int64 // the largest timestamp, or -1 if no record has one
 }
 
 // Totals sums the readable segments in the lineage, which are those that retention counts (R9).

@@ -31,7 +31,7 @@ func Agree(a, b tiers.Lineage, o, end tiers.Offset) tiers.Offset {
 	return end
 }
 
-// after returns the first start in l above o, end if there is none below it.
+// after returns the first epoch start in l above o, or end if there is none below end.
 func after(l tiers.Lineage, o, end tiers.Offset) tiers.Offset {
 	for _, e := range l {
 		if e.Start > o {
@@ -50,10 +50,10 @@ const (
 	Undecided              // extends beyond a possibly stale bound, or precedes the lineage
 	Partial                // diverges from the lineage partway
 	Foreign                // diverges from its first offset
-	Below                  // it ends at or below the start
+	Below                  // ends at or below the log start
 )
 
-// String is the name of the class in logs and tables.
+// String returns the name of the class in logs and tables.
 func (c Class) String() string {
 	return [...]string{"in-lineage", "undecided", "partial", "foreign", "below-start"}[c]
 }
@@ -77,9 +77,9 @@ func Classify(s tiers.RemoteSegment, t Truth) Class {
 	return Foreign
 }
 
-// Within is the in-lineage test of retention (R12): the segment has offsets in
-// the log, agrees with the lineage in each of them, and ends at or below logEnd.
-// Its first epoch may have started earlier, its last may end later.
+// Within reports whether retention counts the segment (R12): it has offsets in the log, matches the
+// lineage at each of them, and ends at or below logEnd. Its first epoch may have started earlier,
+// and its last epoch may end later.
 func Within(s tiers.RemoteSegment, l tiers.Lineage, start, logEnd tiers.Offset) bool {
 	return Classify(s, Truth{Lineage: l, Start: start, Bound: logEnd}) == InLineage
 }

@@ -111,7 +111,7 @@ func (p *Partition) Reseal(to tiers.Offset) error {
 }
 
 // ForcePhase2 completes the switch without the leader. missing lists the parts of the classic
-// prefix that the bucket lacks; they are given up only with acceptLoss.
+// prefix that the bucket lacks; if there are any, the call fails unless acceptLoss is set.
 func (p *Partition) ForcePhase2(missing []Range, acceptLoss bool) error {
 	switch {
 	case p.Phase != Phase1:

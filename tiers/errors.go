@@ -143,7 +143,7 @@ func statesKind(err error, k Kind) bool {
 func (e *Error) Unwrap() error { return e.Err }
 
 // Unlabeled gives err a kind without adding the kind's name to its text. Use it where the kind only
-// tells clients how to react, and would misstate the cause.
+// determines how clients react, and would misstate the cause.
 func Unlabeled(kind Kind, err error) error { return unlabeled{err, kind} }
 
 type unlabeled struct {

@@ -11,7 +11,7 @@ import (
 // ID.
 type TopicID [16]byte
 
-// IsZero reports whether id is the absent id, which no topic carries.
+// IsZero reports whether id is the zero ID, which no topic has.
 func (id TopicID) IsZero() bool { return id == TopicID{} }
 
 // String returns id as Kafka's tools print it: 22 characters of unpadded
@@ -44,10 +44,10 @@ type SegmentID [16]byte
 // Hex returns id as 32 lower-case hexadecimal digits.
 func (id SegmentID) Hex() string { return hex.EncodeToString(id[:]) }
 
-// String is Hex.
+// String returns the same text as Hex.
 func (id SegmentID) String() string { return id.Hex() }
 
-// ParseSegmentID reads the form that Hex writes.
+// ParseSegmentID parses the output of Hex.
 func ParseSegmentID(s string) (SegmentID, error) {
 	var id SegmentID
 	if len(s) == hex.EncodedLen(len(id)) {
@@ -89,22 +89,22 @@ func (tp TopicPartition) Compare(o TopicPartition) int {
 	return cmp.Or(cmp.Compare(tp.Topic, o.Topic), cmp.Compare(tp.Partition, o.Partition))
 }
 
-// NodeID is the id of a node in the cluster, Kafka's broker id.
+// NodeID identifies a node in the cluster, like Kafka's broker ID.
 type NodeID int32
 
-// MarshalText is Hex.
+// MarshalText implements encoding.TextMarshaler using Hex.
 func (id TopicID) MarshalText() ([]byte, error) { return []byte(id.Hex()), nil }
 
-// UnmarshalText is ParseTopicID.
+// UnmarshalText implements encoding.TextUnmarshaler using ParseTopicID.
 func (id *TopicID) UnmarshalText(b []byte) (err error) {
 	*id, err = ParseTopicID(string(b))
 	return err
 }
 
-// MarshalText is Hex.
+// MarshalText implements encoding.TextMarshaler using Hex.
 func (id SegmentID) MarshalText() ([]byte, error) { return []byte(id.Hex()), nil }
 
-// UnmarshalText is ParseSegmentID.
+// UnmarshalText implements encoding.TextUnmarshaler using ParseSegmentID.
 func (id *SegmentID) UnmarshalText(b []byte) (err error) {
 	*id, err = ParseSegmentID(string(b))
 	return err

@@ -48,7 +48,7 @@ func (l Lineage) String() string {
 	return b.String()
 }
 
-// Last returns the newest epoch, NoEpoch if there is none.
+// Last returns the newest epoch, or NoEpoch if there is none.
 func (l Lineage) Last() LeaderEpoch {
 	if len(l) == 0 {
 		return NoEpoch
@@ -56,8 +56,8 @@ func (l Lineage) Last() LeaderEpoch {
 	return l[len(l)-1].Epoch
 }
 
-// EpochFor returns the epoch of the record at o: that of the last entry with
-// start <= o, NoEpoch if o precedes all.
+// EpochFor returns the epoch of the record at o, which is that of the last entry starting at or
+// below o. It returns NoEpoch if o precedes all entries.
 func (l Lineage) EpochFor(o Offset) LeaderEpoch {
 	above, end := 0, len(l) // inlined search: a retention pass calls this four times per segment
 	for above < end {

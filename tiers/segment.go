@@ -21,7 +21,7 @@ const (
 	DeleteFinished
 )
 
-// String is the name of the state in logs, tables and JSON.
+// String returns the name of the state in logs, tables and JSON.
 func (s SegmentState) String() string {
 	switch s {
 	case CopyStarted:
@@ -36,7 +36,7 @@ func (s SegmentState) String() string {
 	return fmt.Sprintf("state(%d)", uint8(s))
 }
 
-// CanMove reports whether a segment may go from s to next.
+// CanMove reports whether the transition from s to next is valid.
 func (s SegmentState) CanMove(next SegmentState) bool {
 	switch s {
 	case CopyStarted:
@@ -60,10 +60,10 @@ type RemoteSegment struct {
 	Gen       HistoryGen
 	Base      Offset
 	End       Offset
-	Epochs    Lineage // of the records in it; the first entry starts at Base
+	Epochs    Lineage // leader epochs of the records; the first entry starts at Base
 	State     SegmentState
 
-	MaxTimestamp int64 // milliseconds since 1970; -1 if no record carries one
+	MaxTimestamp int64 // Unix milliseconds; -1 if no record has a timestamp
 	Size         int64 // bytes of the records object
 	MetaSize     int64 // bytes of the metadata object
 	CRC32C       uint32
@@ -73,7 +73,7 @@ type RemoteSegment struct {
 	// generation than the segments that it replaces, and its range contains theirs.
 	Generation int64
 
-	CopierEpoch LeaderEpoch // leader epoch of the node that copied it
+	CopierEpoch LeaderEpoch // leader epoch of the node that uploaded the segment
 	Copier      NodeID
 	CreatedAt   time.Time // when CopyStarted was written, UTC
 }

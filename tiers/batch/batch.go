@@ -16,7 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// HeaderSize is the size in bytes of a batch header: the least size of a batch.
+// HeaderSize is the size in bytes of a batch header, which is also the minimum size of a batch.
 const HeaderSize = 61
 
 // Header is the fixed part of a record batch.
@@ -36,16 +36,16 @@ type Header struct {
 	Count           int32
 }
 
-// Size is the size of the batch in bytes, header included.
+// Size returns the size of the batch in bytes, including the header.
 func (h Header) Size() int64 { return int64(h.Length) + 12 }
 
-// Last is the offset of the last record, present or compacted away.
+// Last returns the offset of the last record, even if compaction has removed it.
 func (h Header) Last() tiers.Offset { return h.BaseOffset + tiers.Offset(h.LastOffsetDelta) }
 
-// Next is the offset after the last record.
+// Next returns the offset after the last record.
 func (h Header) Next() tiers.Offset { return h.Last() + 1 }
 
-// Codec is the compression of the records.
+// Codec returns the compression codec of the records.
 func (h Header) Codec() Codec { return Codec(h.Attributes & 7) }
 
 // LogAppendTime reports whether the broker sets the timestamps.
@@ -61,7 +61,7 @@ func (h Header) DeleteHorizon() bool { return h.Attributes&64 != 0 }
 // Control reports whether the batch is a marker rather than records.
 func (h Header) Control() bool { return h.Attributes&32 != 0 }
 
-// LastSequence is the sequence number of the last record; it wraps at 2^31.
+// LastSequence returns the sequence number of the last record. Sequence numbers wrap at 2^31.
 func (h Header) LastSequence() int32 {
 	return int32((int64(h.BaseSequence) + int64(h.LastOffsetDelta)) & 0x7fffffff)
 }
@@ -83,7 +83,7 @@ type Limits struct {
 	MaxBytes int64 // max.message.bytes; 0: no limit
 }
 
-// String is the codec by its name in Kafka's settings.
+// String returns the codec's name as used in Kafka's settings.
 func (c Codec) String() string {
 	switch c {
 	case None:

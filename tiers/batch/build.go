@@ -14,11 +14,11 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Builder makes a batch of records, for control records, tests and tools.
+// Builder encodes records as a batch.
 type Builder struct {
 	Codec         Codec
 	LeaderEpoch   tiers.LeaderEpoch
-	ProducerID    int64 // -1: none; epoch and sequence then do not count
+	ProducerID    int64 // -1 for none, in which case the epoch and sequence are ignored
 	ProducerEpoch int16
 	BaseSequence  int32
 	Transactional bool
@@ -26,8 +26,8 @@ type Builder struct {
 	LogAppendTime bool
 }
 
-// Build encodes recs, whose offsets must rise, as one batch whose base offset is
-// that of the first.
+// Build encodes recs, whose offsets must increase, as one batch. The base offset is that of the
+// first record.
 func (b Builder) Build(recs []Record) ([]byte, error) {
 	if err := buildable(recs); err != nil {
 		return nil, err
@@ -113,8 +113,7 @@ func (b Builder) attributes() uint16 {
 	return a
 }
 
-// encode returns the records as they are before compression, and the newest
-// timestamp.
+// encode returns the uncompressed records and their largest timestamp.
 func encode(recs []Record) (dst []byte, newest int64) {
 	return appendRecords(nil, recs, recs[0].Offset, recs[0].Timestamp)
 }
@@ -149,8 +148,8 @@ func appendNullable(dst, v []byte) []byte {
 	return append(binary.AppendVarint(dst, int64(len(v))), v...)
 }
 
-// compress appends the compressed src to dst. Snappy is one raw block, lz4 a
-// frame of independent blocks of 64 KiB, as Java clients need it (KIP-57).
+// compress appends the compressed src to dst. Snappy uses one raw block. Lz4 uses a frame of
+// independent 64 KiB blocks, which Java clients require (KIP-57).
 func compress(dst []byte, c Codec, src []byte) ([]byte, error) {
 	w := bytes.NewBuffer(dst)
 	switch c {

@@ -7,12 +7,12 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// clientAttributes are the bits that a client may set: codec, timestamp type,
-// transactional, control. Control has a check of its own.
+// clientAttributes are the attribute bits that are not reserved: codec, timestamp type,
+// transactional and control. Control batches are rejected separately.
 const clientAttributes = 0x3f
 
-// minRecord is the least size in bytes of a record: length, attributes, timestamp
-// and offset deltas, lengths of key and value, number of headers, a byte each.
+// minRecord is the minimum size of a record: one byte each for the length, attributes, timestamp
+// delta, offset delta, key length, value length and header count.
 const minRecord = 7
 
 // Check validates that b is exactly one batch. It checks, in Kafka's order: length (InvalidRecord
@@ -74,9 +74,9 @@ func CheckStored(b []byte) (Header, error) {
 	return h, nil
 }
 
-// checkFrame checks that b is as long as its header says, and the magic. The
-// magic is at the same place in all formats, and a message of format 0 or 1 may
-// be smaller than a header of format 2, so it counts before the length does.
+// checkFrame checks the magic of b and that its length matches its header. The magic is checked
+// first: it has the same position in all formats, and a message of format 0 or 1 may be shorter
+// than a header of format 2.
 func checkFrame(b []byte, op string) (Header, error) {
 	if len(b) > atMagic && b[atMagic] != 2 {
 		return Header{Magic: int8(b[atMagic])}, tiers.E(tiers.UnsupportedFormat, op, "", "message format (magic) %d is not supported: only record batches of version 2 are", int8(b[atMagic]))

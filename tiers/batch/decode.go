@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Record is one record of a batch. Key and value alias the decompressed bytes;
-// nil is null.
+// Record is one record of a batch. Key and Value alias the decompressed bytes, and nil represents
+// null.
 type Record struct {
 	Offset    tiers.Offset
 	Timestamp int64
@@ -27,8 +27,8 @@ type RecordHeader struct {
 	Value []byte
 }
 
-// DefaultMaxDecompressed caps decompression where the caller names no cap: 128
-// MiB, the largest window that zstd clients use.
+// DefaultMaxDecompressed is the default decompression limit: 128 MiB, the largest window that zstd
+// clients use.
 const DefaultMaxDecompressed = 128 << 20
 
 // Decoder iterates over the records of batches. It reuses buffers and is not safe for concurrent
@@ -38,7 +38,7 @@ type Decoder struct {
 	buf     []byte         // decompressed records of the last call
 	headers []RecordHeader // of all records of the last call
 
-	// Decompressors are made when the first batch of their codec comes.
+	// Decompressors are created on first use.
 	gzip *gzip.Reader
 	lz4  *lz4.Reader
 	zstd *zstd.Decoder
@@ -50,8 +50,9 @@ type Decoder struct {
 	compressors [Zstd + 1]cachedCompressor
 }
 
-// NewDecoder returns a decoder. A maxBytes that is not positive means
-// DefaultMaxDecompressed, one above 2^31-1 means that: no client reads more.
+// NewDecoder returns a decoder that decompresses at most maxBytes per batch. A limit that is not
+// positive selects DefaultMaxDecompressed. The limit is capped at 2^31-1, the most that a client
+// can read.
 func NewDecoder(maxBytes int64) *Decoder {
 	if maxBytes <= 0 {
 		maxBytes = DefaultMaxDecompressed
@@ -74,9 +75,9 @@ func (d *Decoder) Rest() {
 // Records calls f for each record of the batch b until f returns false. Fields
 // passed to f are valid until the next call of Records.
 //
-// Bytes after the batch are ignored. The CRC is not checked. Records out of
-// order, outside of the batch's offsets or not ending with the batch are of kind
-// CorruptMessage; f may have seen records before them.
+// Records ignores bytes after the batch and does not check the CRC. It fails with CorruptMessage if
+// the records are out of order, lie outside the batch's offsets or do not end with the batch. f may
+// already have been called for earlier records.
 func (d *Decoder) Records(b []byte, f func(Record) bool) error {
 	h, err := Parse(b)
 	if err != nil {
@@ -88,7 +89,7 @@ func (d *Decoder) Records(b []byte, f func(Record) bool) error {
 	if h.Magic != 2 {
 		return tiers.E(tiers.UnsupportedFormat, "decode batch", "", "message format (magic) %d is not supported: only record batches of version 2 are", h.Magic)
 	}
-	if h.Count == 0 && h.Size() == HeaderSize { // Compaction left nothing of it but its offsets.
+	if h.Count == 0 && h.Size() == HeaderSize { // Compaction removed all records.
 		return nil
 	}
 	src, err := d.decompress(h.Codec(), b[HeaderSize:h.Size()])
@@ -123,7 +124,7 @@ func (d *Decoder) walk(h Header, src []byte, f func(Record) bool) error {
 	return nil
 }
 
-// record reads the body of a record: everything behind its length.
+// record reads the body of a record, which follows its length.
 func (d *Decoder) record(c *cursor, h Header) (Record, int32) {
 	c.bytes(1) // attributes, unused in version 2
 	ts, delta := h.FirstTimestamp+c.varlong(), c.varint()
@@ -132,7 +133,7 @@ func (d *Decoder) record(c *cursor, h Header) (Record, int32) {
 	}
 	r := Record{Offset: h.BaseOffset + tiers.Offset(delta), Timestamp: ts, Key: c.nullable(), Value: c.nullable()}
 	n, first := c.varint(), len(d.headers)
-	if n < 0 || int(n) > len(c.b)/2 { // A header has two bytes at least.
+	if n < 0 || int(n) > len(c.b)/2 { // A header has at least two bytes.
 		c.fail()
 		return r, delta
 	}

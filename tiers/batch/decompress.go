@@ -14,12 +14,11 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// errTooLarge says that a batch would decompress to more than the cap.
+// errTooLarge means that a batch would decompress to more than the limit.
 var errTooLarge = errors.New("decompressed size exceeds the limit")
 
-// decompress returns the records of a batch; they alias src or d.buf. A bomb is
-// given up when the cap is reached: no more than the cap is ever held, plus
-// what the codec needs for one block.
+// decompress returns the records of a batch, which alias src or d.buf. It stops at the limit, so a
+// decompression bomb occupies at most the limit plus the codec's memory for one block.
 func (d *Decoder) decompress(c Codec, src []byte) ([]byte, error) {
 	out, err := src, error(nil)
 	switch c {
@@ -89,14 +88,14 @@ func (d *Decoder) readAll(r io.Reader, n int) ([]byte, error) {
 	}
 }
 
-// grow returns the next size of a buffer of size have for n compressed bytes:
-// never more than the cap.
+// grow returns the next size of a buffer of size have for n compressed bytes. It never exceeds the
+// limit.
 func (d *Decoder) grow(have, n int) int {
 	return int(min(max(int64(have)*2, int64(n)*4, 4096), d.max))
 }
 
-// zstdBlock is what one block of zstd decodes to at most, and what the decoder
-// wants behind it.
+// zstdBlock is the maximum decoded size of a zstd block, plus the slack that the decoder needs
+// after it.
 const zstdBlock = 128<<10 + 16
 
 // unzstd decodes into a bounded buffer and retries with a larger one if needed. The decoder's own
@@ -130,9 +129,8 @@ func (d *Decoder) unzstd(src []byte) ([]byte, error) {
 	}
 }
 
-// xerialMagic starts the framing of snappy-java, which Java clients write: two
-// versions of 4 bytes follow, then blocks of raw snappy, each behind its length.
-// Other clients write one block of raw snappy.
+// xerialMagic starts the snappy-java framing that Java clients write. Two 4-byte versions follow,
+// then length-prefixed blocks of raw snappy. Other clients write one raw block.
 const (
 	xerialMagic  = "\x82SNAPPY\x00"
 	xerialHeader = len(xerialMagic) + 8

@@ -7,8 +7,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Where the fields of a header are (KIP-98). Everything from the attributes on
-// is covered by the CRC.
+// Positions of the header fields (KIP-98). The CRC covers all bytes from the attributes on.
 const (
 	atLength          = 8
 	atLeaderEpoch     = 12
@@ -27,8 +26,8 @@ const (
 	minLength = HeaderSize - lengthEnd // Header.Length of a batch without records
 )
 
-// Parse reads the header of the batch at the start of b. It checks only that the
-// header is there and the length is not absurd: kind CorruptMessage.
+// Parse reads the header of the batch at the start of b. It checks only that the header is complete
+// and that the length is at least that of an empty batch. Errors are of kind CorruptMessage.
 func Parse(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, tiers.E(tiers.CorruptMessage, "parse batch", "", "truncated batch header: %d of %d bytes", len(b), HeaderSize)
@@ -60,7 +59,7 @@ func header(b []byte) Header {
 	}
 }
 
-// Batch is one batch of several: its header and all of its bytes.
+// Batch is a batch's header together with all of its bytes.
 type Batch struct {
 	Header
 	Bytes []byte

@@ -9,11 +9,11 @@ import (
 // Rules are a topic's constraints on each record. The zero value has none.
 type Rules struct {
 	Keys   bool  // require a key, for compacted topics
-	Oldest int64 // least timestamp, in milliseconds since 1970; 0: any
-	Newest int64 // greatest timestamp; 0: any
+	Oldest int64 // minimum timestamp in Unix milliseconds; 0 means no limit
+	Newest int64 // maximum timestamp; 0 means no limit
 }
 
-// RecordError is a record for which its batch is refused, and why.
+// RecordError identifies an invalid record that caused its batch to be rejected.
 type RecordError struct {
 	Index  int32 // in the batch, from 0
 	Reason string
@@ -25,7 +25,7 @@ type RecordErrors struct {
 	All   int           // total number of invalid records
 }
 
-// mostErrors bounds an answer that would be larger than the batch is.
+// mostErrors limits the listed records, so that the response cannot be much larger than the batch.
 const mostErrors = 100
 
 func (e *RecordErrors) Error() string {

@@ -6,16 +6,15 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Stamp writes base offset and leader epoch into the header, in place. b holds at
-// least a header.
+// Stamp sets the base offset and leader epoch of a batch in place. b must hold at least a header.
 func Stamp(b []byte, base tiers.Offset, e tiers.LeaderEpoch) {
 	binary.BigEndian.PutUint64(b, uint64(base))
 	binary.BigEndian.PutUint32(b[atLeaderEpoch:], uint32(e))
 }
 
-// StampAppendTime marks the batch as stamped by the broker at ts, milliseconds
-// since 1970, and makes a new CRC. b is one whole batch; the timestamps in the
-// records stay as they are and no longer count.
+// StampAppendTime sets the batch's timestamp type to LogAppendTime and its timestamp to ts, in Unix
+// milliseconds, and updates the CRC. b must be one whole batch. The records' own timestamps are
+// unchanged, but consumers ignore them.
 func StampAppendTime(b []byte, ts int64) {
 	be := binary.BigEndian
 	be.PutUint16(b[atAttributes:], be.Uint16(b[atAttributes:])|8)

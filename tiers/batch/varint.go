@@ -2,9 +2,8 @@ package batch
 
 import "encoding/binary"
 
-// cursor reads the fields of records. After the first field that is not there or
-// not legal, bad is set and every later read returns nothing; nothing is
-// allocated by a length that was read.
+// cursor reads the fields of records. After the first missing or invalid field, bad is set and
+// later reads return zero values. It never allocates based on a length in the input.
 type cursor struct {
 	b   []byte
 	bad bool

@@ -17,10 +17,9 @@ type Fault struct {
 
 	Skip   int  // this many matching operations pass first
 	Times  int  // then this many fail; 1 if zero
-	Sticky bool // all that match from then on fail
+	Sticky bool // all later matching operations fail
 
-	// Err is what the operation returns. If it is nil and Hold is set, the
-	// operation is only held.
+	// Err is the error to return. If it is nil and Hold is set, the operation is only delayed.
 	Err error
 	// Short makes a failing write write this many bytes first: a torn write.
 	Short int
@@ -49,7 +48,7 @@ type faultState struct {
 	seen, hit int
 }
 
-// NewFaulty returns a Faulty over under without faults.
+// NewFaulty wraps under. The result injects no faults until Add is called.
 func NewFaulty(under FS) *Faulty { return &Faulty{under: under} }
 
 // Add appends a fault to the schedule. The first matching fault applies to an operation. The
@@ -99,7 +98,7 @@ func (f *Faulty) Ops(kinds Kind) []Op {
 // Under returns the wrapped FS.
 func (f *Faulty) Under() FS { return f.under }
 
-// strike finds the fault for op and counts it.
+// strike logs op and returns the fault that applies to it, if any.
 func (f *Faulty) strike(op Op) (fault Fault, ok bool, numbered Op) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -120,7 +119,7 @@ func (f *Faulty) strike(op Op) (fault Fault, ok bool, numbered Op) {
 	return Fault{}, false, op
 }
 
-// do runs act unless a fault of op says otherwise.
+// do runs act, applying the fault that matches op.
 func (f *Faulty) do(op Op, act func() error) error {
 	fault, ok, op := f.strike(op)
 	if !ok {
@@ -164,7 +163,7 @@ func (f *Faulty) OpenFile(name string, flag int, perm fs.FileMode) (file File, e
 	})
 	if err != nil {
 		if file != nil {
-			_ = file.Close() // the caller is told that it was not opened
+			_ = file.Close() // the open is reported as failed
 		}
 		return nil, err
 	}
@@ -227,7 +226,7 @@ func (f *Faulty) Lock(name string) (l Lock, err error) {
 	})
 	if err != nil {
 		if l != nil {
-			_ = l.Close() // the caller is told that it has no lock
+			_ = l.Close() // the lock is reported as failed
 		}
 		return nil, err
 	}
@@ -240,7 +239,7 @@ type faultyLock struct {
 	name string
 }
 
-// Lost is a Stat in the schedule.
+// Lost counts as a Stat for fault matching.
 func (l faultyLock) Lost() (lost bool, err error) {
 	err = l.fs.do(Op{Kind: OpStat, Name: l.name}, func() error {
 		lost, err = l.Lock.Lost()
@@ -332,7 +331,7 @@ func (f *faultyFile) Preallocate(size int64) error {
 	return f.fs.do(Op{Kind: OpPreallocate, Name: f.Name(), Off: size}, func() error { return f.File.Preallocate(size) })
 }
 
-// Close always closes, since the caller lets go of the file in any case.
+// Close always closes the underlying file, because the caller will not retry.
 func (f *faultyFile) Close() error {
 	err := f.fs.do(Op{Kind: OpClose, Name: f.Name()}, func() error { return nil })
 	if cerr := f.File.Close(); err == nil {

@@ -34,7 +34,8 @@ type FS interface {
 	Remove(name string) error
 	// RemoveAll removes name and its children. A missing name is not an error.
 	RemoveAll(name string) error
-	// Rename replaces newName. Durable only after SyncDir of the directory.
+	// Rename moves oldName to newName, replacing any existing file. The change is durable only after
+	// SyncDir.
 	Rename(oldName, newName string) error
 	// Link creates the hard link newName, or fails with fs.ErrExist.
 	Link(oldName, newName string) error
@@ -47,8 +48,8 @@ type FS interface {
 	// Lock creates name if necessary and locks it exclusively until the Lock is closed or the
 	// process exits. It returns ErrLocked instead of waiting.
 	Lock(name string) (Lock, error)
-	// Free returns the bytes that an ordinary user may still write below name,
-	// and the size of the disk.
+	// Free returns the bytes available to unprivileged users on the file system of name, and its
+	// total size.
 	Free(name string) (free, total int64, err error)
 }
 

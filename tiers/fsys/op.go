@@ -5,7 +5,7 @@ import "strings"
 // Kind is a set of kinds of file operations.
 type Kind uint32
 
-// The kinds of operations. An open that may create or truncate is a Create.
+// The kinds of operations. An open that may create or truncate the file is OpCreate.
 const (
 	OpCreate Kind = 1 << iota
 	OpOpen
@@ -47,7 +47,7 @@ func (k Kind) String() string {
 	return strings.Join(names, "|")
 }
 
-// Op is one operation, as fault schedules and crash tests see it.
+// Op describes one operation for fault schedules and crash tests.
 type Op struct {
 	Seq     int // counts from 1
 	Kind    Kind

@@ -56,10 +56,9 @@ func (OS) SyncDir(name string) error {
 	return err
 }
 
-// Lock takes flock(2) on name. A lock belongs to the open file, not to the
-// process, so a second Lock of the same process is rejected as well. The file
-// stays after unlocking: removing it would let two holders lock two files of the
-// same name.
+// Lock takes flock(2) on name. The lock belongs to the open file, so a second Lock in the same
+// process also fails. The file remains after unlocking, because removing it would let two holders
+// lock different files with the same name.
 func (OS) Lock(name string) (Lock, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
@@ -74,7 +73,7 @@ func (OS) Lock(name string) (Lock, error) {
 
 type osLock struct{ *os.File }
 
-// Lost compares the file that is open with the one of its name.
+// Lost reports whether the path no longer refers to the open lock file.
 func (l osLock) Lost() (bool, error) {
 	held, err := l.Stat()
 	if err != nil {
@@ -99,7 +98,7 @@ func (OS) Free(name string) (free, total int64, err error) {
 // osFile extends *os.File to implement File.
 type osFile struct{ *os.File }
 
-// SyncData is fdatasync where there is one, Sync elsewhere.
+// SyncData uses fdatasync where it exists, and Sync elsewhere.
 func (f osFile) SyncData() error {
 	if err := syncData(f.File); err != nil {
 		return &fs.PathError{Op: "fdatasync", Path: f.Name(), Err: err}
@@ -107,7 +106,7 @@ func (f osFile) SyncData() error {
 	return nil
 }
 
-// LockRange does nothing where the file system has no such locks.
+// LockRange does nothing if the file system does not support range locks.
 func (f osFile) LockRange(off, n int64) error {
 	if err := lockRange(f.File, off, n); err != nil {
 		return &fs.PathError{Op: "lock", Path: f.Name(), Err: err}
@@ -126,8 +125,8 @@ func (f osFile) Preallocate(size int64) error {
 	return nil
 }
 
-// control runs call on the descriptor of f, again as long as a signal interrupts
-// it. Unlike f.Fd it keeps the file from being closed meanwhile.
+// control runs call on the descriptor of f and retries it after EINTR. Unlike f.Fd, it keeps the
+// file from being closed meanwhile.
 func control(f *os.File, call func(fd int) error) error {
 	c, err := f.SyscallConn()
 	if err != nil {
@@ -142,7 +141,7 @@ func control(f *os.File, call func(fd int) error) error {
 		}
 	})
 	if err != nil {
-		return fs.ErrClosed // the only error of Control, which hides it in a type of its own
+		return fs.ErrClosed // Control fails only on a closed file, with an unexported error
 	}
 	return callErr
 }

@@ -9,8 +9,8 @@ import (
 
 const setOpenFileLock = 90 // F_OFD_SETLK of its fcntl.h
 
-// syncData is Sync, which asks for F_FULLFSYNC: a plain fsync of macOS leaves the
-// data in the disk's own cache.
+// syncData calls Sync, which uses F_FULLFSYNC. A plain fsync on macOS leaves the data in the disk's
+// cache.
 func syncData(f *os.File) error { return f.Sync() }
 
 func preallocate(f *os.File, size int64) error {

@@ -17,8 +17,8 @@ func lockFile(f *os.File) error {
 	return err
 }
 
-// lockRange takes a lock of the open file, not of the process: that one would end with
-// any other descriptor of the file.
+// lockRange takes an open file description lock. A process-level lock would be released when any
+// other descriptor of the file is closed.
 func lockRange(f *os.File, off, n int64) error {
 	err := control(f, func(fd int) error {
 		return unix.FcntlFlock(uintptr(fd), setOpenFileLock, &unix.Flock_t{Type: unix.F_WRLCK, Start: off, Len: n})

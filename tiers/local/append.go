@@ -12,7 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// The room that an active segment reserves ahead of its end.
+// Bounds on the space that is preallocated beyond the end of the active segment.
 const (
 	reserveLeast = 64 << 10
 	reserveMost  = 16 << 20
@@ -54,7 +54,8 @@ func (l *Log) Append(data []byte, hs []batch.Header) error {
 	return nil
 }
 
-// append writes batches that were checked, with what must be on disk before them.
+// append writes validated batches, after rolling and updating the leader epoch checkpoint if
+// needed.
 func (l *Log) append(data []byte, hs []batch.Header, lineage tiers.Lineage) error {
 	if l.overflows(data, hs) {
 		if err := l.Roll(); err != nil {
@@ -69,8 +70,8 @@ func (l *Log) append(data []byte, hs []batch.Header, lineage tiers.Lineage) erro
 	return l.write(data)
 }
 
-// planAppend checks what must hold of the batches, and returns the lineage with
-// them and the markers of those that are control batches, by index.
+// planAppend validates the batches. It returns the resulting lineage, and the markers of the
+// control batches by index.
 func (l *Log) planAppend(data []byte, hs []batch.Header) (tiers.Lineage, map[int]marker, error) {
 	var markers map[int]marker
 	lineage, next, pos := l.lineage, l.end, int64(0)
@@ -111,8 +112,8 @@ func (l *Log) overflows(data []byte, hs []batch.Header) bool {
 	return size > 0 && (hs[len(hs)-1].Last()-s.base > maxRelative || size+int64(len(data)) > math.MaxInt32)
 }
 
-// write writes data at the end of the active segment. If it fails it restores
-// the file, so that no crash brings back what was reported as failed.
+// write appends data to the active segment. On failure it truncates the file again, so that a
+// failed append cannot reappear after a crash.
 func (l *Log) write(data []byte) error {
 	s := l.active()
 	if l.dirty == nil {
@@ -173,7 +174,7 @@ func (l *Log) unreserve() {
 	l.reserved = 0
 }
 
-// takeIn makes written batches part of the log.
+// takeIn applies written batches to the indexes, the producer state and the log end.
 func (l *Log) takeIn(hs []batch.Header, markers map[int]marker) {
 	now := l.o.Now()
 	s := l.active()
@@ -194,7 +195,7 @@ func (l *Log) takeIn(hs []batch.Header, markers map[int]marker) {
 	l.end = hs[len(hs)-1].Next()
 }
 
-// setLineage makes the lineage true on disk, then in memory.
+// setLineage writes the leader epoch checkpoint and then updates the lineage in memory.
 func (l *Log) setLineage(lineage tiers.Lineage) error {
 	name := path.Join(l.dir, epochFile)
 	if err := fsys.WriteFileAtomic(l.o.FS, name, encodeEpochs(lineage), filePerm); err != nil {
@@ -323,7 +324,7 @@ func (l *Log) Close() error {
 	return err
 }
 
-// settle makes everything durable that a clean start reads.
+// settle syncs the log and writes the indexes and the producer snapshot that a clean start reads.
 func (l *Log) settle() error {
 	if err := l.Sync(); err != nil {
 		return err

@@ -2,8 +2,8 @@ package local
 
 import "sync"
 
-// keptBuffer is the largest buffer that is kept for the next user: a group commit
-// with room for one batch. An exceptional batch must not pin more.
+// keptBuffer is the capacity of the largest buffer that the pool keeps. It fits a group commit plus
+// one batch, so an exceptionally large batch does not pin memory.
 const keptBuffer = 8 << 20
 
 // Buffers is a pool of byte slices. The zero value is valid and safe for concurrent use.

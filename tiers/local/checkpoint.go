@@ -14,9 +14,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// checkpointLines reads the frame that all of Kafka's checkpoint files share: a
-// line with version 0, one with the number of entries, the entries. If the frame
-// is broken it returns the lines that are there, and an error.
+// checkpointLines parses the framing shared by Kafka's checkpoint files: a line with version 0, a
+// line with the entry count, and the entries. If the framing is invalid, it returns the available
+// lines with an error.
 func checkpointLines(b []byte) ([]string, error) {
 	text, whole := strings.CutSuffix(string(b), "\n")
 	lines := strings.Split(text, "\n")
@@ -36,8 +36,8 @@ func checkpointLines(b []byte) ([]string, error) {
 	return lines, nil
 }
 
-// encodeOffsets writes a checkpoint of a disk: Kafka's format, except that a
-// partition is named by "topic-id-hex index" because names are reused.
+// encodeOffsets encodes a disk checkpoint in Kafka's format, except that a partition is identified
+// by hexadecimal topic ID and index, because topic names can be reused.
 func encodeOffsets(m map[tiers.PartitionID]tiers.Offset) []byte {
 	b := fmt.Appendf(nil, "0\n%d\n", len(m))
 	for _, id := range slices.SortedFunc(maps.Keys(m), byID) {
@@ -50,11 +50,11 @@ func byID(a, b tiers.PartitionID) int {
 	return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Index, b.Index))
 }
 
-// lineRoom is more than a line of a checkpoint takes.
+// lineRoom is an upper bound on the length of a checkpoint line.
 const lineRoom = 80
 
-// appendOffset appends a line. All partitions of a disk have one, in files that
-// are written often.
+// appendOffset appends one line. It avoids fmt, because these files are written often and have a
+// line for every partition.
 func appendOffset(b []byte, id tiers.PartitionID, o tiers.Offset) []byte {
 	b = hex.AppendEncode(b, id.Topic[:])
 	b = strconv.AppendInt(append(b, ' '), int64(id.Index), 10)

@@ -8,13 +8,13 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// indexSlack is how many index intervals may lie behind the last entry of an
-// index before entries count as lost. Fewer only make lookups slower, and the
-// interval may have been larger when the entries were written.
+// indexSlack is how many index intervals may follow the last entry before the index counts as
+// truncated. A few missing entries only slow down lookups, and the interval may have been larger
+// when the index was written.
 const indexSlack = 16
 
-// openClean opens the segments of a log that was closed cleanly. ok is false if
-// the end is not where it was.
+// openClean opens the segments of a cleanly closed log. ok is false if the files do not match the
+// recorded log end.
 func (p *opening) openClean() (ok bool, err error) {
 	last := len(p.found) - 1
 	for i := range last {
@@ -33,7 +33,7 @@ func (p *opening) openClean() (ok bool, err error) {
 	return err == nil, err
 }
 
-// openLast makes a segment active whose indexes were written when it was closed.
+// openLast opens the active segment from the indexes that were written at shutdown.
 func (p *opening) openLast(s *segment) (ok bool, err error) {
 	size := p.sizes[s.base]
 	offsets, err := p.readSide(s, indexSuffix)
@@ -90,16 +90,16 @@ func newestOf(entries []timeEntry) int64 {
 	return -1
 }
 
-// tailOf is what the batches behind the last index entry tell.
+// tailOf summarizes the batches from the last index entry on.
 type tailOf struct {
 	from   int64 // where the entry points
 	next   tiers.Offset
 	newest int64
 }
 
-// tail goes from the last entry of an offset index (zero: from the start) to the
-// end of the segment. why is not empty if the entry does not fit, too many batches
-// lie behind it, or the segment does not end with a whole batch.
+// tail scans from an offset index entry, or from the start if e is zero, to the end of the segment.
+// why is not empty if the entry does not match its batch, too many batches follow it, or the
+// segment ends with a partial batch.
 func (p *opening) tail(s *segment, e offsetEntry) (t tailOf, why string, err error) {
 	w := newWalker(s.log, s.size, p.upto(s), hopWindow)
 	defer func() { p.rec.Bytes += w.bytes }()
@@ -126,8 +126,8 @@ func (p *opening) tail(s *segment, e offsetEntry) (t tailOf, why string, err err
 	return t, "", nil
 }
 
-// openClosed opens a segment below the recovery point without reading it. Index
-// files that do not fit it are rebuilt.
+// openClosed opens a segment below the recovery point without scanning it. It rebuilds index files
+// that do not match the segment.
 func (p *opening) openClosed(i int) error {
 	s := p.found[i]
 	s.size, s.closed, s.next = p.sizes[s.base], true, p.found[i+1].base
@@ -145,8 +145,8 @@ func (p *opening) openClosed(i int) error {
 	return p.openTxnIndex(i)
 }
 
-// checkIndexes looks at the ends of the index files: that is where a crash, a cut
-// and zeros show. why is empty if they fit.
+// checkIndexes checks the first and last entries of the index files, where crashes, truncation and
+// zero filling show. why is empty if the indexes match the segment.
 func (p *opening) checkIndexes(s *segment) (why string, err error) {
 	if !p.names[fileName(s.base, indexSuffix)] || !p.names[fileName(s.base, timeSuffix)] {
 		return "an index file is missing", nil
@@ -191,7 +191,7 @@ func whyIf(cond bool, why string) string {
 	return ""
 }
 
-// checkNewest looks at the batch that the last entry of the time index names.
+// checkNewest checks the batch that the last time index entry refers to.
 func (p *opening) checkNewest(s *segment) (why string, err error) {
 	w := newWalker(s.log, s.size, p.upto(s), hopWindow)
 	h, _, ok, err := s.seek(w, s.newestAt)
@@ -223,8 +223,8 @@ func ends(f *file, size int64) (first, last []byte, n int64, why string, err err
 	return first, last, n, "", err
 }
 
-// remakeIndexes makes the indexes of a closed segment again from its headers. It
-// is below the recovery point, so damage in it stays.
+// remakeIndexes rebuilds the indexes of a closed segment from its batch headers. The segment is
+// below the recovery point, so corruption is reported and not truncated.
 func (p *opening) remakeIndexes(s *segment) error {
 	fresh := p.segment(s.base)
 	size := p.sizes[s.base]
@@ -284,7 +284,7 @@ func within(txns []AbortedTxn, base, next tiers.Offset) error {
 	return nil
 }
 
-// findAborted makes the transaction index of the last of segs again.
+// findAborted rebuilds the transaction index of the last segment in segs.
 func (f logDir) findAborted(segs []*segment, next tiers.Offset) ([]AbortedTxn, error) {
 	s := segs[len(segs)-1]
 	prods, err := f.producersAt(segs[:len(segs)-1], s.base)
@@ -315,8 +315,8 @@ func (f logDir) findAborted(segs []*segment, next tiers.Offset) ([]AbortedTxn, e
 	return out, err
 }
 
-// eachHeader calls f for the batches of a segment that is not scanned; damage
-// ends it.
+// eachHeader calls f for each batch header of a segment that recovery does not scan. It stops
+// without an error at corrupt bytes.
 func (p *opening) eachHeader(s *segment, f func(batch.Header)) error {
 	err := s.eachBatch(s.base, s.next, func(_ *walker, h batch.Header, _ int64) (bool, error) {
 		f(h)

@@ -20,11 +20,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// Disk is the owner of a data directory: its lock, its clean-shutdown marker,
-// its open files and its checkpoint files (recovery-point-offset-checkpoint,
-// log-start-offset-checkpoint, replication-offset-checkpoint). Sampling the logs
-// and writing a file is one step under one lock (C2); truncation lowers the
-// recovery point in the file first (C4).
+// Disk owns a data directory: its lock, clean-shutdown marker, open files and checkpoint files
+// (recovery-point-offset-checkpoint, log-start-offset-checkpoint and
+// replication-offset-checkpoint). It samples the logs and writes a checkpoint under one lock (C2).
+// A truncation first lowers the recovery point in the checkpoint (C4).
 type Disk struct {
 	fs        fsys.FS
 	dir       string
@@ -33,11 +32,11 @@ type Disk struct {
 	files     handles
 	windows   windows
 	freeSpace freeSpace
-	due       chan struct{} // a checkpoint is wanted before the next one is due
+	due       chan struct{} // requests a checkpoint before the next periodic one
 
 	// scans bounds how many lookups decompress records at once.
 	scans chan struct{}
-	// decoders are those for batches on their way in (inspect.go).
+	// decoders validate produced batches (inspect.go).
 	decoders chan *batch.Decoder
 
 	// Buffers is the append buffer pool shared by the disk's logs, so idle logs hold no buffer.
@@ -46,8 +45,8 @@ type Disk struct {
 
 	mu      turn
 	parts   map[tiers.PartitionID]*diskEntry
-	order   []*diskEntry // of parts by id, nil: to be rebuilt
-	written [3][]byte    // what each checkpoint file holds, nil: not known
+	order   []*diskEntry // parts sorted by ID; nil when it must be rebuilt
+	written [3][]byte    // the content of each checkpoint file; nil if unknown
 	closed  bool
 
 	pendingUpdates pendingUpdates // updates for the next checkpoint write
@@ -61,23 +60,22 @@ type turn chan struct{}
 func (t turn) Lock()   { t <- struct{}{} }
 func (t turn) Unlock() { <-t }
 
-// startsAt is where the log starts are among the checkpoint files.
+// startsAt is the index of the log start checkpoint among the checkpoint files.
 const startsAt = 1
 
-// diskEntry is what the checkpoint files say of a partition. While its log is
-// open the log's own values are newer.
+// diskEntry holds a partition's checkpointed values. While its log is open, the log has newer ones.
 type diskEntry struct {
 	id                 tiers.PartitionID
-	point, start, high tiers.Offset // NoOffset: no line
+	point, start, high tiers.Offset // NoOffset if the checkpoint has no entry
 	clean              tiers.Offset // where the log ended when it was closed cleanly; NoOffset if it was not
 	log                *Log
 	busy               bool   // its log is being opened
 	suspect            bool   // its log broke in this process: see Log.Close
 	unsynced           bool   // a sync has failed while its log was opened: see unverifiedTail
-	kept               []byte // of an open that failed: see opening.kept
+	kept               []byte // producer state saved by a failed Open; see opening.kept
 }
 
-// sample brings the values of an open log into the entry.
+// sample copies the current values of an open log into the entry.
 func (e *diskEntry) sample() {
 	if l := e.log; l != nil {
 		if l.Flushed() >= l.pendingEnd {
@@ -117,11 +115,11 @@ func OpenDisk(fs fsys.FS, dir string, log hclog.Logger) (*Disk, error) {
 	return d, nil
 }
 
-// InUse reports whether another process has the directory. It leaves nothing there.
+// InUse reports whether another process has locked the directory. It creates no files.
 func InUse(files fsys.FS, dir string) bool {
 	name := path.Join(dir, lockFile)
 	if _, err := files.Stat(name); err != nil {
-		return false // to lock it would make it
+		return false // locking would create the file
 	}
 	lock, err := files.Lock(name)
 	if err == nil {
@@ -155,8 +153,8 @@ func (d *Disk) load() error {
 	return d.fs.SyncDir(d.dir)
 }
 
-// readCheckpoint reads a checkpoint file. A missing or damaged one is empty
-// (C7): every log is then recovered from its start.
+// readCheckpoint reads a checkpoint file. A missing or corrupt file counts as empty (C7), so every
+// log is then recovered from its start.
 func (d *Disk) readCheckpoint(name string) (map[tiers.PartitionID]tiers.Offset, error) {
 	b, err := fsys.ReadFile(d.fs, path.Join(d.dir, name))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -181,7 +179,7 @@ func (d *Disk) entry(id tiers.PartitionID) *diskEntry {
 	return e
 }
 
-// entryOf is the entry of a log, nil if it was forgotten while the log is open.
+// entryOf returns the entry of a log, or nil if Forget removed it while the log was open.
 func (d *Disk) entryOf(l *Log) *diskEntry {
 	if !l.sampled {
 		return d.entry(l.o.ID)
@@ -192,7 +190,7 @@ func (d *Disk) entryOf(l *Log) *diskEntry {
 	return nil
 }
 
-// Failed returns why the disk is offline, nil while it is not.
+// Failed returns why the disk is offline, or nil.
 func (d *Disk) Failed() error {
 	if err := d.failed.Load(); err != nil {
 		return *err
@@ -216,7 +214,7 @@ func (d *Disk) checkPlace() {
 	d.out.Error("disk is offline; rejecting writes", "dir", d.dir, "err", gone)
 }
 
-// attach makes l the log of its partition, and returns what the files say of it.
+// attach reserves the partition for l and returns its checkpointed values.
 func (d *Disk) attach(l *Log) (diskEntry, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -248,14 +246,14 @@ func (d *Disk) opened(p *opening, err error) {
 	e.log, p.sampled, e.suspect, e.unsynced, e.kept = p.Log, true, false, false, nil
 }
 
-// detach ends the sampling of l. clean says that the next Open may trust what is
-// on disk. If l broke, the next Open of this process may not trust even what it
-// reads: after a failed fsync the file shows bytes that no disk has.
+// detach stops sampling l. If clean is set, the next Open can skip recovery. If l is broken, the
+// next Open in this process cannot trust even the bytes that it reads: after a failed fsync, the
+// page cache can hold bytes that are not on disk.
 func (d *Disk) detach(l *Log, clean bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	e := d.parts[l.o.ID]
-	if e == nil || e.log != l { // forgotten
+	if e == nil || e.log != l { // removed by Forget
 		return
 	}
 	e.sample()
@@ -296,7 +294,7 @@ func (d *Disk) Due() <-chan struct{} { return d.due }
 func (d *Disk) wantCheckpoint() {
 	select {
 	case d.due <- struct{}{}:
-	default: // asked for already
+	default: // already requested
 	}
 }
 
@@ -318,7 +316,7 @@ func (d *Disk) Mend() error {
 	if err := d.probe(); err != nil {
 		return tiers.E(tiers.StorageFailed, "recover disk", d.dir, "%w", err)
 	}
-	d.written = [3][]byte{} // what the files hold is not known
+	d.written = [3][]byte{} // the files' content is unknown
 	if err := d.put(); err != nil {
 		return err
 	}
@@ -327,10 +325,9 @@ func (d *Disk) Mend() error {
 	return nil
 }
 
-// lower changes a partition's entry to be at most as high as to (NoOffset: as it
-// is), writes the files, and then, under the same lock, runs cut: no sampler can
-// come between (C4). If the files cannot be written the disk goes offline and
-// nothing was cut.
+// lower lowers a partition's entry to the values in to, ignoring those that are NoOffset. It writes
+// the checkpoints and then runs cut under the same lock, so that no sampling intervenes (C4). If
+// the write fails, the disk goes offline and cut does not run.
 func (d *Disk) lower(l *Log, to diskEntry, cut func() error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -340,7 +337,7 @@ func (d *Disk) lower(l *Log, to diskEntry, cut func() error) error {
 	}
 	e.sample()
 	log := e.log
-	e.log = nil // not to be sampled while it is cut
+	e.log = nil // prevents sampling during the truncation
 	if l.pendingEnd > 0 {
 		to.point = tiers.NoOffset
 	}
@@ -356,7 +353,7 @@ func (d *Disk) lower(l *Log, to diskEntry, cut func() error) error {
 	return err
 }
 
-// lowest is the smaller offset of those that are there.
+// lowest returns the smaller offset, ignoring NoOffset.
 func lowest(a, b tiers.Offset) tiers.Offset {
 	if a == tiers.NoOffset || b == tiers.NoOffset {
 		return max(a, b)
@@ -373,7 +370,7 @@ func (d *Disk) write() error {
 	return d.put()
 }
 
-// usable is why the checkpoint files may not be written now.
+// usable returns an error if the checkpoint files cannot currently be written.
 func (d *Disk) usable() error {
 	if d.closed {
 		return tiers.E(tiers.Closed, "checkpoint", d.dir, "the disk is closed")
@@ -407,7 +404,7 @@ func (d *Disk) putFile(i int, name string, b []byte) error {
 	return nil
 }
 
-// encode is the content of a checkpoint file, of the values in the entries.
+// encode returns the content of checkpoint file i for the current entries.
 func (d *Disk) encode(i int) []byte {
 	if d.order == nil {
 		d.order = slices.SortedFunc(maps.Values(d.parts), func(a, b *diskEntry) int { return byID(a.id, b.id) })
@@ -421,9 +418,9 @@ func (d *Disk) encode(i int) []byte {
 	return append(fmt.Appendf(make([]byte, 0, len(lines)+lineRoom), "0\n%d\n", n), lines...)
 }
 
-// Close writes the checkpoints, then the clean-shutdown marker if every log was
-// closed, and unlocks. The marker names the logs that may be trusted: those that
-// were closed cleanly, or not opened since they were.
+// Close writes the checkpoints and, if every log is closed, the clean-shutdown marker. It then
+// unlocks the directory. The marker lists the logs that need no recovery: those that were closed
+// cleanly and not opened since.
 func (d *Disk) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

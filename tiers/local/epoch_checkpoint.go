@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// encodeEpochs writes Kafka's leader-epoch-checkpoint: version 0, the number of
-// entries, one "epoch start" a line.
+// encodeEpochs encodes Kafka's leader-epoch-checkpoint: version 0, the entry count, and one "epoch
+// start" pair per line.
 func encodeEpochs(l tiers.Lineage) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "0\n%d\n", len(l))
@@ -21,9 +21,8 @@ func encodeEpochs(l tiers.Lineage) []byte {
 	return b.Bytes()
 }
 
-// decodeEpochs reads a leader-epoch-checkpoint. With an error it returns the
-// entries before the first that is wrong: they may still be of use where the
-// batches that would tell are no longer on disk.
+// decodeEpochs parses a leader-epoch-checkpoint. On error it also returns the entries before the
+// first invalid one, which may describe batches that are no longer on disk.
 func decodeEpochs(b []byte) (tiers.Lineage, error) {
 	lines, err := checkpointLines(b)
 	var l tiers.Lineage

@@ -6,8 +6,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// Files opens the closed segment with this base for the copier. A segment with a
-// damaged batch is an error of kind CorruptMessage.
+// Files opens the closed segment with this base offset for upload. If it has a corrupt batch, the
+// error is of kind CorruptMessage.
 func (s *Snapshot) Files(base tiers.Offset) (*SegmentFiles, error) {
 	i := s.floor(base)
 	seg := s.segs[i]
@@ -56,8 +56,8 @@ func (s *Snapshot) Producers(o tiers.Offset) ([]byte, error) {
 	return p.snapshot(), nil
 }
 
-// producersFile reads the producer snapshot at next, or makes it of an older one
-// and the log.
+// producersFile reads the producer snapshot at next, or rebuilds it from an older snapshot and the
+// log.
 func (s *Snapshot) producersFile(i int, next tiers.Offset) ([]byte, error) {
 	b, err := fsys.ReadFile(s.fs, s.snapshotPath(next))
 	if err == nil {

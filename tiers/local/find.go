@@ -32,8 +32,8 @@ func (s *segment) newestTime() (ts int64, at tiers.Offset) {
 	return s.newest, s.newestAt
 }
 
-// findTime is FindTime within a segment; a record at or behind end may be the
-// answer, it is the first of this and all later segments then.
+// findTime is FindTime within one segment. It may return a record at or above end, in which case no
+// later segment has a match below end either.
 func (s *segment) findTime(ts int64, from, end tiers.Offset) (o tiers.Offset, at int64, ok bool, err error) {
 	start := s.behindOlder(max(from, s.base), ts)
 	if e, found := s.floorTimeEntry(ts); found {
@@ -50,7 +50,7 @@ func (s *segment) findTime(ts int64, from, end tiers.Offset) (o tiers.Offset, at
 			return false, err
 		}
 		o, at, ok, err = firstAt(b, h, ts, from)
-		if !ok { // what it has of that is below from
+		if !ok { // its matching records are all below from
 			seen.to, seen.newest = h.Next(), ts-1
 		}
 		return !ok, err
@@ -69,7 +69,7 @@ type older struct {
 	newest   int64
 }
 
-// behindOlder is o, or where what is known to be older than ts ends.
+// behindOlder returns o, or the end of the cached range at o whose records are all older than ts.
 func (s *segment) behindOlder(o tiers.Offset, ts int64) tiers.Offset {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -107,8 +107,8 @@ func firstAt(b []byte, h batch.Header, ts int64, from tiers.Offset) (o tiers.Off
 	return o, at, ok, err
 }
 
-// floorTimeEntry returns the last entry of the time index that is not newer than
-// ts: no record below its offset's batch is.
+// floorTimeEntry returns the last time index entry that is not newer than ts. No record before that
+// entry's batch is newer than ts.
 func (s *segment) floorTimeEntry(ts int64) (e timeEntry, ok bool) {
 	s.mu.RLock()
 	closed, times := s.closed, s.times
@@ -127,8 +127,7 @@ func (s *segment) floorTimeEntry(ts int64) (e timeEntry, ok bool) {
 	return e, ok
 }
 
-// eachBatch calls f for the batches from the one that holds from on, up to those
-// that begin at end, until f returns false.
+// eachBatch calls f for each batch that overlaps [from, end), until f returns false.
 func (s *segment) eachBatch(from, end tiers.Offset, f func(w *walker, h batch.Header, pos int64) (bool, error)) error {
 	size, next := s.extent()
 	w := newWalker(s.log, size, next, hopWindow)
@@ -143,7 +142,7 @@ func (s *segment) eachBatch(from, end tiers.Offset, f func(w *walker, h batch.He
 		}
 	}
 	if s.wasCut(size) {
-		return nil // what was seen beyond the cut is stale, as the reader will learn from its tokens
+		return nil // bytes beyond the truncation are stale, which the reader detects by its tokens
 	}
 	return err
 }
@@ -181,8 +180,8 @@ type candidate struct {
 	ts   int64
 }
 
-// newestBatch makes best the first batch in [from, end) that is newer than it. If
-// the whole segment is in the range, the time index knows.
+// newestBatch updates best to the first batch in [from, end) with the largest timestamp, if that is
+// newer. It uses the time index if the range includes the segment's newest batch.
 func (s *segment) newestBatch(best *candidate, from, end tiers.Offset, toEnd bool) error {
 	if _, at := s.newestTime(); toEnd && at >= from {
 		found := false
@@ -214,8 +213,8 @@ func (s *segment) newestBatch(best *candidate, from, end tiers.Offset, toEnd boo
 	})
 }
 
-// newestRecord returns the first record of a batch in [from, end) that carries
-// the newest timestamp of them, -1 if there is none.
+// newestRecord returns the first record of a batch in [from, end) that has the largest timestamp.
+// The timestamp is -1 if there is none.
 func newestRecord(b []byte, h batch.Header, from, end tiers.Offset) (o tiers.Offset, at int64, err error) {
 	if !batch.VerifyCRC(b) {
 		return 0, 0, damage{0, "CRC mismatch"}
@@ -246,8 +245,8 @@ func (s *Snapshot) Aborted(from, end tiers.Offset) ([]AbortedTxn, error) {
 			if a.Last >= from && a.First < end {
 				out = append(out, a)
 			}
-			// Every transaction that began below LastStable was decided here, so
-			// what comes later does not reach below end.
+			// Every transaction that began below LastStable has ended, so no later entry overlaps the
+			// range.
 			if a.LastStable >= end {
 				return sortAborted(out), nil
 			}

@@ -7,18 +7,17 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// maxOpenFiles bounds the idle open files of a disk. Files in use may go beyond
-// it for as long as they are. It leaves room below 8,000 for the control plane
-// and for sockets.
+// maxOpenFiles limits a disk's open files. Only idle files are closed, so files in use can exceed
+// it. It stays below 8,000 to leave descriptors for the control plane and sockets.
 const maxOpenFiles = 7500
 
-// handles keeps files open that were used lately. One lock guards it and the
-// names and handles of all its files; opening and closing happen outside of it.
+// handles is an LRU cache of open files. One lock guards it and the names and handles of all its
+// files. Files are opened and closed without the lock.
 type handles struct {
 	mu    sync.Mutex
 	limit int
 	open  int
-	idle  list.List // of *handle, the one used last in front
+	idle  list.List // of *handle, most recently used first
 }
 
 // file is a file that is opened when it is needed. Its name may change while it
@@ -30,11 +29,11 @@ type file struct {
 
 	name     string  // guarded by cache.mu
 	h        *handle // guarded by cache.mu
-	owners   int     // segments that it is of; guarded by cache.mu
+	owners   int     // number of segments that use the file; guarded by cache.mu
 	obsolete bool    // delete on the last release; guarded by cache.mu
 }
 
-// handle is an open file and how many use it.
+// handle is a reference-counted open file.
 type handle struct {
 	fsys.File
 	of   *file
@@ -59,7 +58,7 @@ func (h *handle) syncWith(flush func() error) error {
 	return h.syncErr
 }
 
-// retain adds a user to a handle that has one.
+// retain adds a reference to a handle that already has one.
 func (h *handle) retain() *handle {
 	h.of.cache.mu.Lock()
 	defer h.of.cache.mu.Unlock()
@@ -93,9 +92,8 @@ func (f *file) acquire() (*handle, error) {
 	}
 }
 
-// install makes opened the handle of f, unless f was renamed or opened
-// meanwhile: a renamed file must be opened again, because its old name may have
-// been given to another file before it was opened.
+// install makes opened the handle of f, unless f was renamed or opened concurrently. A renamed file
+// must be opened again, because its old name may already belong to another file.
 func (f *file) install(name string, opened fsys.File, err error) (h *handle, again bool, _ error) {
 	c := f.cache
 	c.mu.Lock()
@@ -124,7 +122,7 @@ func (f *file) install(name string, opened fsys.File, err error) (h *handle, aga
 	return h, again, nil
 }
 
-// use counts a user. The caller holds the lock.
+// use adds a reference. The caller holds the lock.
 func (h *handle) use() {
 	h.refs++
 	if h.elem != nil {
@@ -133,7 +131,7 @@ func (h *handle) use() {
 	}
 }
 
-// release gives the handle back.
+// release drops a reference to the handle.
 func (h *handle) release() {
 	c := h.of.cache
 	c.mu.Lock()
@@ -152,7 +150,7 @@ func (h *handle) release() {
 	closeAll(drop)
 }
 
-// trim takes out the idle handles above the limit. The caller holds the lock.
+// trim removes idle handles above the limit and returns their files. The caller holds the lock.
 func (c *handles) trim() []fsys.File {
 	var drop []fsys.File
 	for c.open > c.limit && c.idle.Len() > 0 {
@@ -164,7 +162,7 @@ func (c *handles) trim() []fsys.File {
 	return drop
 }
 
-// close closes the file as soon as nobody uses it.
+// close closes the file once it has no more references.
 func (f *file) close() {
 	c := f.cache
 	c.mu.Lock()
@@ -183,7 +181,7 @@ func (f *file) close() {
 	}
 }
 
-// share counts one more owner.
+// share adds an owner.
 func (f *file) share() *file {
 	f.cache.mu.Lock()
 	defer f.cache.mu.Unlock()
@@ -191,7 +189,7 @@ func (f *file) share() *file {
 	return f
 }
 
-// doom has the file removed when the last owner lets go of it.
+// doom marks the file for deletion when its last owner releases it.
 func (f *file) doom() {
 	f.cache.mu.Lock()
 	defer f.cache.mu.Unlock()
@@ -220,8 +218,8 @@ func (f *file) unref() error {
 	return removeIfThere(f.fs, name)
 }
 
-// rename gives the file another name; readers follow, even if there is no such
-// file or it could not be renamed: the old name may be given to another file.
+// rename renames the file. Readers use the new name even if the rename fails, because the old name
+// may be reused for another file.
 func (f *file) rename(name string) error {
 	c := f.cache
 	c.mu.Lock()
@@ -231,7 +229,7 @@ func (f *file) rename(name string) error {
 	return err
 }
 
-// called says that the file has this name after all.
+// called restores the file's name after a failed rename.
 func (f *file) called(name string) {
 	f.cache.mu.Lock()
 	defer f.cache.mu.Unlock()
@@ -254,15 +252,14 @@ func (f *file) ReadAt(p []byte, off int64) (int, error) {
 	return h.File.ReadAt(p, off)
 }
 
-// closeAll closes files of which nothing is left to be written: what close
-// reports then has no meaning.
+// closeAll closes files that have no unsynced writes, so errors can be ignored.
 func closeAll(files []fsys.File) {
 	for _, f := range files {
 		_ = f.Close() // synced, or only read
 	}
 }
 
-// closeIdle closes the files that nobody uses.
+// closeIdle closes the files that are not in use.
 func (c *handles) closeIdle() {
 	c.mu.Lock()
 	limit := c.limit

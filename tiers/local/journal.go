@@ -122,8 +122,8 @@ func (j *journal) inUse() bool {
 	return len(j.files) > 0
 }
 
-// enqueue adds an entry to the next write, which the group's first caller must perform. The group is
-// nil if the journal has no room.
+// enqueue adds an entry to the next write, which the group's first caller must perform. The group
+// is nil if the journal is full.
 func (d *Disk) enqueue(name string, segment *handle, entry []byte) (f *journalFile, g *commitGroup, first bool) {
 	j := &d.journal
 	j.mu.Lock()

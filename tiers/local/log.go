@@ -25,8 +25,8 @@ type Config struct {
 	SegmentJitter time.Duration // segment.jitter.ms
 	IndexBytes    int64         // segment.index.bytes
 	IndexInterval int64         // index.interval.bytes
-	// ProducerExpiry is how long a producer that writes nothing is remembered
-	// (producer.id.expiration.ms). 0: 24 hours.
+	// ProducerExpiry is how long the state of an idle producer is kept (producer.id.expiration.ms).
+	// Zero means 24 hours.
 	ProducerExpiry time.Duration
 }
 
@@ -38,29 +38,27 @@ type Options struct {
 	Name   tiers.TopicPartition // for messages
 	Gen    tiers.HistoryGen
 	Config Config
-	// Disk owns the checkpoint files of the disk that Dir is on: recovery point
-	// and log start come from it.
+	// Disk owns the checkpoint files that provide the log's recovery point and start offset.
 	Disk *Disk
-	// Empty is where a log without files starts. A log that was lost while its
-	// segments were in the bucket starts at the end of the remote cover, with
-	// the lineage and the producers of the last segment.
+	// Empty is the initial state of a log without files. A lost log whose segments are in the bucket
+	// starts at the end of those segments, with the lineage and producer state of the last one.
 	Empty Start
 	// Earlier returns the lineage below first, the first local offset. Open calls it, before
 	// changing anything, if the leader epoch checkpoint is corrupt, missing or incomplete, and
 	// fails if it fails. A nil function or empty result means unknown.
 	Earlier func(first tiers.Offset) (tiers.Lineage, error)
-	// Hides reports whether a lineage contradicts the records below first, where the disk begins.
-	// Earlier replaces it then. It may be nil.
+	// Hides reports whether a lineage contradicts the remote records below first, the first local
+	// offset. Open then replaces the lineage using Earlier. Hides may be nil.
 	Hides func(l tiers.Lineage, first tiers.Offset) bool
 	// Known returns the externally recorded log start offset, which is raised before the local
 	// one (R8), and the first offset from there that another tier holds, or NoOffset.
 	// log-start-offset-checkpoint has no checksum, so a higher value in it is ignored if it would
 	// hide records. It may be nil.
 	Known func() (start, kept tiers.Offset)
-	// Short is called when the log ends below its recovery point, because files are missing or
-	// were restored from an older copy. An error fails Open, and the next Open calls it again. If
-	// the caller will advance the log to at least durable, it returns owed as true, and the
-	// recovery point is kept until the log gets there. If nil, the loss is only logged.
+	// Short is called when the log ends below its recovery point, because files are missing or were
+	// restored from an older copy. An error fails Open, and the next Open calls it again. If the
+	// caller will advance the log to at least durable, it returns true, and the recovery point is
+	// kept until the log gets there. If nil, the loss is only logged.
 	Short func(end, durable tiers.Offset) (owed bool, err error)
 	Now   func() time.Time
 	Log   hclog.Logger
@@ -82,15 +80,15 @@ type Recovery struct {
 	Clean          bool         // nothing had to be scanned
 	Scanned        int          // segments read batch by batch
 	Bytes          int64        // bytes read
-	TruncatedAt    tiers.Offset // NoOffset, or where a torn or corrupt tail was cut
-	TruncatedBytes int64        // bytes that were cut
-	RebuiltIndexes int          // index files made again from the log
+	TruncatedAt    tiers.Offset // offset at which a torn or corrupt tail was truncated, or NoOffset
+	TruncatedBytes int64        // bytes truncated
+	RebuiltIndexes int          // indexes rebuilt from the log
 	LostSegments   int          // segments deleted after the truncation point
 	// Epoch is the last leader epoch that started at or below the log end. Unlike Lineage, it
 	// includes epochs without records. It is NoEpoch if there is none or the log is empty.
 	Epoch tiers.LeaderEpoch
-	// Damage is the corrupt and missing records. They are never truncated, because
-	// they were acknowledged: reading it is an error of kind CorruptMessage.
+	// Damage lists the corrupt and missing records. They are never truncated, because they were
+	// acknowledged. Reading them fails with CorruptMessage.
 	Damage []Damage
 	// Holes are offsets without a batch between segments that were scanned. Those
 	// that SkipTo did not leave are also in Damage.
@@ -99,8 +97,8 @@ type Recovery struct {
 
 // Damage is a corrupt region of a segment.
 type Damage struct {
-	Segment tiers.Offset // its base
-	At      int64        // first damaged byte
+	Segment tiers.Offset // base offset of the segment
+	At      int64        // position of the first corrupt byte
 	Offsets Range        // best estimate of the affected offsets
 	Why     string
 }
@@ -111,18 +109,18 @@ type Range struct{ From, To tiers.Offset }
 // Segment is the metadata of one local segment.
 type Segment struct {
 	Base         tiers.Offset
-	Next         tiers.Offset // base of the segment after it; LogEnd for the active one
+	Next         tiers.Offset // base offset of the next segment; LogEnd for the active segment
 	Size         int64
 	IndexSize    int64
 	MaxTimestamp int64     // newest record timestamp, -1 if none
 	FirstAppend  time.Time // first append to an active segment in this process or its first record's timestamp; zero if empty
-	Modified     time.Time // of the .log file
+	Modified     time.Time // modification time of the .log file
 	Active       bool
 	HasAborted   bool
 }
 
-// Log is the local tier of one partition. The owner's goroutine calls its
-// methods; the atomic fields are what the disk's checkpoints sample.
+// Log is the local tier of one partition. Only the owner's goroutine calls its methods. Disk
+// samples the atomic fields for its checkpoints.
 type Log struct {
 	logDir
 	o Options
@@ -137,11 +135,11 @@ type Log struct {
 
 	dirty     *handle // of the active segment, while it has unsynced bytes
 	dirtyFrom int64   // position of the first of them
-	reserved  int64   // bytes of the active segment that the file system holds ready
+	reserved  int64   // preallocated size of the active segment
 	removals  int     // makes the names of dropped files unique
 	truncs    uint64
 	broken    error
-	sampled   bool // the disk has it
+	sampled   bool // Disk samples the log for its checkpoints
 	closed    bool
 
 	pendingEnd tiers.Offset // floor of the recovery point until the log reaches it; guarded by the disk's lock
@@ -151,7 +149,7 @@ type Log struct {
 	high     atomic.Int64
 }
 
-// usable returns why nothing can be done with the log, nil if it can.
+// usable returns an error if the log is closed or offline.
 func (l *Log) usable(op string) error {
 	if l.closed {
 		return tiers.E(tiers.Closed, op, l.place, "the log is closed")
@@ -162,7 +160,7 @@ func (l *Log) usable(op string) error {
 	return nil
 }
 
-// fail ends the log: what is on disk is no longer known.
+// fail takes the log offline because its on-disk state is unknown.
 func (l *Log) fail(op string, err error) error {
 	if l.broken == nil {
 		l.broken = tiers.E(tiers.StorageFailed, op, l.place, "%w", err)
@@ -182,34 +180,33 @@ func (l *Log) Broken() error {
 // Flushed returns the recovery point: the end of the synced records (C1).
 func (l *Log) Flushed() tiers.Offset { return tiers.Offset(l.flushed.Load()) }
 
-// LogStart is the first offset of the whole log.
+// LogStart returns the first offset of the whole log, in any tier.
 func (l *Log) LogStart() tiers.Offset { return tiers.Offset(l.logStart.Load()) }
 
-// LocalLogStart is the first offset on disk that is part of the log.
+// LocalLogStart returns the first offset of the log that is on disk.
 func (l *Log) LocalLogStart() tiers.Offset { return max(l.segs[0].base, l.LogStart()) }
 
-// LogEnd is the offset of the next record.
+// LogEnd returns the offset of the next record.
 func (l *Log) LogEnd() tiers.Offset { return l.end }
 
-// FirstUndecided is the offset of the first record of the oldest open
-// transaction, LogEnd if there is none: the last stable offset before it is
-// clamped to the high watermark.
+// FirstUndecided returns the first offset of the oldest open transaction, or LogEnd if there is
+// none. Capped at the high watermark, it is the last stable offset.
 func (l *Log) FirstUndecided() tiers.Offset { return l.prods.firstUndecided(l.end) }
 
-// HighWatermark is the last value given to SetHighWatermark, in this process or
-// before the last checkpoint; never above LogEnd.
+// HighWatermark returns the value last passed to SetHighWatermark or loaded from the checkpoint. It
+// is never above LogEnd.
 func (l *Log) HighWatermark() tiers.Offset { return tiers.Offset(l.high.Load()) }
 
 // SetHighWatermark sets the high watermark for the next checkpoint.
 func (l *Log) SetHighWatermark(o tiers.Offset) { l.high.Store(int64(min(o, l.end))) }
 
-// Lineage is the leader epochs of the log.
+// Lineage returns the leader epochs of the log.
 func (l *Log) Lineage() tiers.Lineage { return l.lineage }
 
 // Truncations counts the effective truncations of this log (F1).
 func (l *Log) Truncations() uint64 { return l.truncs }
 
-// Producers is the state of idempotent and transactional producers.
+// Producers returns the state of idempotent and transactional producers.
 func (l *Log) Producers() *Producers { return l.prods }
 
 // Segments returns the metadata of all segments in offset order, the active one last.
@@ -226,7 +223,7 @@ func (l *Log) Active() Segment { return l.active().facts(l.end) }
 
 func (l *Log) active() *segment { return l.segs[len(l.segs)-1] }
 
-// nextOf is the base of the segment behind the one at i, LogEnd for the last.
+// nextOf returns the base offset of the segment after segment i, or LogEnd for the last segment.
 func (l *Log) nextOf(i int) tiers.Offset {
 	if i+1 < len(l.segs) {
 		return l.segs[i+1].base
@@ -244,8 +241,8 @@ func (l *Log) Snapshot() *Snapshot {
 	return l.current
 }
 
-// setSegments makes segs the segments of the log. References of segments that
-// are no longer in it go to the readers that still hold them.
+// setSegments replaces the log's segments. Removed segments stay readable through existing
+// snapshots.
 func (l *Log) setSegments(segs []*segment) {
 	old := l.current
 	l.segs = segs

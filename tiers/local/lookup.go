@@ -15,7 +15,7 @@ import (
 // cache.
 const indexPage = 4096
 
-// windows are the buffers of readers that go from header to header.
+// windows is a pool of buffers for scanning batch headers.
 type windows struct{ pool sync.Pool }
 
 type window [hopWindow]byte
@@ -29,8 +29,8 @@ func (w *windows) get() *window {
 
 func (w *windows) put(b *window) { w.pool.Put(b) }
 
-// floorEntry returns the index entry from which going forward meets the batch
-// that holds o, or the first behind it.
+// floorEntry returns the index entry from which to scan for the batch that contains o, or for the
+// next batch after o.
 func (s *segment) floorEntry(o tiers.Offset) (e offsetEntry, ok bool) {
 	s.mu.RLock()
 	closed, offsets := s.closed, s.offsets
@@ -50,14 +50,14 @@ func (s *segment) floorEntry(o tiers.Offset) (e offsetEntry, ok bool) {
 	return e, ok
 }
 
-// invalidateIndex says once that an index is not used.
+// invalidateIndex logs, once per segment, that an index is being ignored.
 func (s *segment) invalidateIndex(err error) {
 	if !s.warned.Swap(true) {
 		s.out.Warn("ignoring an index that does not match its segment; the next startup rebuilds it", "segment", s.log.path(), "err", err)
 	}
 }
 
-// floorInFile is floorOffset in the .index file: it halves until a page is left.
+// floorInFile is floorOffset for the .index file. It bisects the file until one page remains.
 func (s *segment) floorInFile(rel int64) (e offsetEntry, ok bool, err error) {
 	n, err := entryCount(s.index, offsetEntrySize)
 	if err != nil {
@@ -112,8 +112,8 @@ func entryCount(f *file, size int64) (int64, error) {
 	return st.Size() / size, nil
 }
 
-// narrow returns a page of entries that holds the last one which is not above,
-// if there is one.
+// narrow bisects an index file and returns the page that contains the last entry for which above is
+// false, if there is one.
 func narrow(f *file, page []byte, n, size int64, above func([]byte) bool) ([]byte, error) {
 	low, high, fits := int64(0), n, int64(len(page))/size // the wanted entry is in [low, high)
 	for high-low > fits {
@@ -135,15 +135,14 @@ func narrow(f *file, page []byte, n, size int64, above func([]byte) bool) ([]byt
 	return b, err
 }
 
-// seek returns the first batch whose last offset is at or above from. ok is
-// false if the segment has none. Damaged bytes that end below from are passed
-// over; others are a damage error.
+// seek returns the first batch whose last offset is at or above from. ok is false if the segment
+// has none. It skips corrupt bytes that end below from, and returns a damage error for others.
 func (s *segment) seek(w *walker, from tiers.Offset) (h batch.Header, pos int64, ok bool, err error) {
 	e, indexed := s.floorEntry(from)
 	if !indexed {
 		return s.hop(w, 0, from)
 	}
-	if int64(e.pos) >= w.end { // cut off meanwhile, and so is what lies behind it
+	if int64(e.pos) >= w.end { // truncated concurrently
 		return h, 0, false, nil
 	}
 	h, err = w.header(int64(e.pos), s.base)
@@ -157,8 +156,7 @@ func (s *segment) seek(w *walker, from tiers.Offset) (h batch.Header, pos int64,
 	return s.hop(w, int64(e.pos), from)
 }
 
-// hop goes forward from pos to the first batch whose last offset is at or above
-// from.
+// hop scans forward from pos to the first batch whose last offset is at or above from.
 func (s *segment) hop(w *walker, pos int64, from tiers.Offset) (h batch.Header, at int64, ok bool, err error) {
 	least := s.base
 	for pos < w.end {
@@ -176,7 +174,7 @@ func (s *segment) hop(w *walker, pos int64, from tiers.Offset) (h batch.Header, 
 	return h, pos, false, nil
 }
 
-// resyncReach bounds how far a reader looks for the end of damaged bytes.
+// resyncReach limits how far a reader searches for the end of corrupt bytes.
 const resyncReach = 4 << 20
 
 // skipCorrupt skips corrupt bytes that lie entirely below from and finds the next valid batch.
@@ -195,8 +193,8 @@ func skipCorrupt(w *walker, pos int64, least, from tiers.Offset, err error) (bat
 	return h, at, nil
 }
 
-// refill makes the indexes in memory again from the headers of its batches
-// that end at or below o, and returns where they end.
+// refill rebuilds the in-memory indexes from the headers of the batches that end at or below o, and
+// returns the position after them.
 func (s *segment) refill(w *walker, o tiers.Offset, interval int64) (pos int64, err error) {
 	for pos < w.end && s.next < o {
 		h, err := w.header(pos, s.next)

@@ -13,11 +13,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// metadata is partition.metadata: Kafka's two lines, and one of ours.
+// metadata is the content of partition.metadata: Kafka's version and topic ID, plus the history and
+// the partition index.
 type metadata struct {
 	topic tiers.TopicID
 	gen   tiers.HistoryGen
-	index int32 // of the partition; -1: the file does not tell, as Kafka's
+	index int32 // partition index, or -1 if the file has none, as in Kafka's format
 }
 
 func (m metadata) encode() []byte {
@@ -108,8 +109,8 @@ func later(o Options, gen tiers.HistoryGen) error {
 	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the partition was purged (the directory has history generation %d, the control plane has %d): "+OutdatedControlPlane, gen, o.Gen)
 }
 
-// Newest returns the last history that was begun in the directory of a partition, and the
-// last leader epoch in it: 0 and NoEpoch if there is none.
+// Newest returns the latest history in a partition's directory and its last leader epoch, or 0 and
+// NoEpoch if there is none.
 func Newest(files fsys.FS, dir string) (gen tiers.HistoryGen, epoch tiers.LeaderEpoch, err error) {
 	entries, err := files.ReadDir(dir)
 	if isNotExist(err) {
@@ -127,12 +128,12 @@ func Newest(files fsys.FS, dir string) (gen tiers.HistoryGen, epoch tiers.Leader
 	if err != nil && !isNotExist(err) {
 		return gen, tiers.NoEpoch, err
 	}
-	l, _ := decodeEpochs(b) // of one that is damaged, what can be read
+	l, _ := decodeEpochs(b) // use the valid prefix of a corrupt file
 	return gen, l.Last(), nil
 }
 
-// purge removes what earlier histories have left on disk. The checkpoints go down
-// first (C4), so whatever a crash leaves is recovered from 0 or purged again.
+// purge deletes the files of earlier histories. It lowers the checkpoints first (C4), so that after
+// a crash the log is either recovered from offset 0 or purged again.
 func (p *opening) purge() error {
 	entries, err := p.o.FS.ReadDir(p.o.Dir)
 	if err != nil {
@@ -175,29 +176,30 @@ func (p *opening) purge() error {
 // are deleted (H10).
 func (p *opening) keepProducers(old []tiers.HistoryGen) error {
 	if p.kept == nil {
-		if kept, err := p.keptProducers(); err != nil || kept != nil { // an earlier try did, and may have removed the rest since
+		if kept, err := p.keptProducers(); err != nil || kept != nil { // an earlier attempt saved them and may have deleted the old files
 			return err
 		}
 		p.kept = p.producersOf(old)
 	}
 	err := fsys.WriteFileAtomic(p.o.FS, p.snapshotPath(0), p.kept, filePerm)
-	if wantsRoom(err) { // which the purge makes: it is written then
+	if wantsRoom(err) { // the purge frees space, and the snapshot is written afterwards
 		p.o.Log.Warn("failed to save producer sequence numbers; keeping them in memory until the partition purge completes", "err", err)
 		return nil
 	}
 	return err
 }
 
-// producersOf is a snapshot of what the producers of earlier histories send next.
+// producersOf returns a snapshot with the next sequence numbers of the producers of earlier
+// histories.
 func (p *opening) producersOf(old []tiers.HistoryGen) []byte {
 	prods := newProducers(p.place)
 	for _, gen := range slices.Backward(old) {
 		var err error
-		if prods, err = p.lastProducers(gen); err != nil { // the more reason to purge it
+		if prods, err = p.lastProducers(gen); err != nil { // must not prevent the purge
 			p.o.Log.Warn("failed to load producer sequence numbers from before the partition was purged", "history_gen", gen, "err", err)
 			prods = newProducers(p.place)
 		}
-		if prods.Len() > 0 { // else its own purge may have been cut short before it knew them
+		if prods.Len() > 0 { // otherwise that history's own purge may have been interrupted before saving them
 			break
 		}
 	}
@@ -205,8 +207,8 @@ func (p *opening) producersOf(old []tiers.HistoryGen) []byte {
 	return prods.snapshot()
 }
 
-// keptProducers is the snapshot that keepProducers has left, nil if there is none. One
-// that cannot be read now may be all that is known.
+// keptProducers returns the snapshot that keepProducers saved, or nil if there is none. A read
+// error is returned, because the snapshot may be the only copy of the state.
 func (p *opening) keptProducers() ([]byte, error) {
 	if p.kept != nil {
 		return p.kept, nil
@@ -251,7 +253,7 @@ func (p *opening) lastProducers(gen tiers.HistoryGen) (*Producers, error) {
 	}
 	switch {
 	case len(segs) == 0:
-		return f.producersAt(nil, 0) // it had them from the one before it, and no records yet
+		return f.producersAt(nil, 0) // the history inherited the state and has no records
 	case p.saved.clean != tiers.NoOffset:
 		return f.producersAt(segs, p.saved.clean)
 	}

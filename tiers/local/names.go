@@ -17,7 +17,7 @@ const (
 	timeSuffix     = ".timeindex"
 	txnSuffix      = ".txnindex"
 	snapshotSuffix = ".snapshot"
-	deletedSuffix  = ".deleted" // waits for its readers; of no use after a restart
+	deletedSuffix  = ".deleted" // kept until its readers finish; deleted at startup
 
 	baseDigits = 20
 )
@@ -53,14 +53,14 @@ func genDir(dir string, gen tiers.HistoryGen) string {
 	return path.Join(dir, "h"+strconv.Itoa(int(gen)))
 }
 
-// parseGenDir is the reverse of genDir, for the name of the directory.
+// parseGenDir is the inverse of genDir for a directory's base name.
 func parseGenDir(name string) (gen tiers.HistoryGen, ok bool) {
 	digits, ok := strings.CutPrefix(name, "h")
 	n, err := strconv.ParseInt(digits, 10, 32)
 	return tiers.HistoryGen(n), ok && err == nil && n > 0 && digits == strconv.FormatInt(n, 10)
 }
 
-// parseName is the reverse of fileName. ok is false for any other name.
+// parseName is the inverse of fileName. ok is false for any other name.
 func parseName(name string) (base tiers.Offset, suffix string, ok bool) {
 	if len(name) <= baseDigits || name[baseDigits] != '.' || strings.Trim(name[:baseDigits], "0123456789") != "" {
 		return 0, "", false

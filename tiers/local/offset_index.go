@@ -9,9 +9,9 @@ import (
 // offsetEntrySize is the size of an entry of an .index file.
 const offsetEntrySize = 8
 
-// offsetEntry says that the batch which ends with offset base+rel begins at pos.
-// Kafka names the last offset of a batch, not the first, so a lookup of any
-// offset lands on a batch that does not lie behind it.
+// offsetEntry records that the batch that ends with offset base+rel begins at pos. As in Kafka, it
+// holds the last offset of the batch, so a lookup never starts after the offset that it searches
+// for.
 type offsetEntry struct{ rel, pos uint32 }
 
 func (e offsetEntry) append(b []byte) []byte {
@@ -31,9 +31,8 @@ func encodeOffsetIndex(entries []offsetEntry) []byte {
 	return b
 }
 
-// decodeOffsetIndex reads an .index file of a segment with logSize bytes. Any
-// byte that Kafka's rules do not explain makes it an error, because an index can
-// be rebuilt from the log.
+// decodeOffsetIndex parses the .index file of a segment with logSize bytes. It is strict, because
+// an index can be rebuilt from the log.
 func decodeOffsetIndex(b []byte, logSize int64) ([]offsetEntry, error) {
 	if len(b)%offsetEntrySize != 0 {
 		return nil, fmt.Errorf("the offset index size of %d bytes is not a multiple of the entry size %d", len(b), offsetEntrySize)

@@ -13,13 +13,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// opening is a log that is being opened. Its verbs are in open.go (the order of
-// things), closed.go (segments that need no scan) and recovery.go (those that
-// do).
+// opening is the state of a log that is being opened. Its methods are in open.go (the sequence of
+// steps), closed.go (segments that need no scan) and recovery.go (segments that do).
 type opening struct {
 	*Log
-	saved diskEntry    // what the disk's files say
-	point tiers.Offset // the recovery point: what is below it was durable
+	saved diskEntry    // the checkpointed values
+	point tiers.Offset // the recovery point, below which records were durable
 	rec   Recovery
 
 	sizes     map[tiers.Offset]int64     // of the .log files
@@ -33,7 +32,7 @@ type opening struct {
 	found   []*segment   // by base
 	began   tiers.Offset // where the lineage on disk begins, NoOffset if that is not known
 	ends    tiers.Lineage
-	earlier tiers.Lineage // of what is below the disk, if ends does not tell
+	earlier tiers.Lineage // epochs below the local log, if ends lacks them
 	decided bool          // ends is the lineage of the whole log
 	onDisk  []byte        // leader-epoch-checkpoint
 	kept    []byte        // producers of the history that was purged, as a snapshot
@@ -140,9 +139,8 @@ func (p *opening) segment(base tiers.Offset) *segment {
 	return s
 }
 
-// list sorts out what is in the directory and returns the bases of the segments.
-// Leftovers go: files that were dropped or not finished, side files without a
-// segment.
+// list returns the base offsets of the segments in the directory. It deletes obsolete and temporary
+// files, and indexes without a segment.
 func (p *opening) list() ([]tiers.Offset, error) {
 	entries, err := p.o.FS.ReadDir(p.dir)
 	if err != nil {
@@ -192,8 +190,8 @@ func (p *opening) removeLeftovers() error {
 	return nil
 }
 
-// startEmpty makes the log of a directory without segments. What the checkpoints
-// say belongs to files that are gone; it is lowered before anything is appended.
+// startEmpty creates a log in a directory without segments. Checkpointed values refer to files that
+// no longer exist, so they are lowered before any append.
 func (p *opening) startEmpty(st Start) error {
 	if err := st.valid(); err != nil {
 		return tiers.E(tiers.InvalidRequest, "open log", p.place, "invalid initial state for an empty log: %w", err)
@@ -228,7 +226,7 @@ func (p *opening) checkStart(first tiers.Offset) {
 	p.saved.start = known
 }
 
-// checkDurable asks whether the log may go on at end.
+// checkDurable calls Options.Short if end is below the recovery point.
 func (p *opening) checkDurable(end tiers.Offset) error {
 	if p.o.Short == nil || end >= p.saved.point {
 		return nil
@@ -240,7 +238,7 @@ func (p *opening) checkDurable(end tiers.Offset) error {
 	return err
 }
 
-// startOver empties a log whose start lies behind its end.
+// startOver empties a log whose start offset is above its end offset.
 func (p *opening) startOver(start tiers.Offset) error {
 	p.o.Log.Warn("log end offset is below the log start offset; resetting the log to its start offset", "log_end", p.end, "log_start", start)
 	for _, s := range slices.Backward(p.found) {
@@ -253,8 +251,8 @@ func (p *opening) startOver(start tiers.Offset) error {
 	return p.startEmpty(Start{LogStart: start, At: start, Lineage: p.ends.TruncateEnd(start).TruncateStart(start)})
 }
 
-// start is the log start: what the checkpoint says; where it says nothing, where
-// the lineage begins (B5), or the first segment (C7).
+// start returns the log start offset: the checkpointed value, or else the start of the lineage
+// (B5), or else the base of the first segment (C7).
 func (p *opening) start() tiers.Offset {
 	switch {
 	case p.saved.start != tiers.NoOffset:
@@ -296,8 +294,7 @@ func (p *opening) readLineage(first tiers.Offset) error {
 	return nil
 }
 
-// reaches reports whether l tells the epochs of all that is below first, as far
-// as it is known where the log starts.
+// reaches reports whether l covers all offsets from the log start, if that is known, up to first.
 func (p *opening) reaches(l tiers.Lineage, first tiers.Offset) bool {
 	if p.saved.start == tiers.NoOffset || p.saved.start >= first {
 		return len(l) > 0 || first == 0
@@ -305,7 +302,7 @@ func (p *opening) reaches(l tiers.Lineage, first tiers.Offset) bool {
 	return len(l) > 0 && l[0].Start <= p.saved.start
 }
 
-// earlier is the lineage below first as the caller knows it.
+// earlier returns the lineage below first from Options.Earlier, or else from Options.Empty.
 func (o Options) earlier(first tiers.Offset) (tiers.Lineage, error) {
 	known := o.Empty.Lineage
 	if o.Earlier != nil {
@@ -340,9 +337,9 @@ func (p *opening) repairLineage(from int) error {
 	return nil
 }
 
-// finish makes the parts a log, and its files fit it.
+// finish initializes the log from the recovered state and updates its files to match.
 func (p *opening) finish(start tiers.Offset) error {
-	was, _ := decodeEpochs(p.onDisk) // of one that is damaged, what can be read
+	was, _ := decodeEpochs(p.onDisk) // use the valid prefix of a corrupt file
 	p.rec.Epoch = was.EpochFor(p.end)
 	p.lineage = p.ends.TruncateEnd(p.end).TruncateStart(start)
 	if b := encodeEpochs(p.lineage); string(b) != string(p.onDisk) {
@@ -375,14 +372,14 @@ func (p *opening) finish(start tiers.Offset) error {
 	return nil
 }
 
-// discard removes a segment that nobody reads.
+// discard deletes a segment that has no readers.
 func (p *opening) discard(s *segment) error {
 	s.retain()
 	defer s.release()
 	return p.drop(s)
 }
 
-// giveUp lets go of the files.
+// giveUp closes the files after Open has failed.
 func (p *opening) giveUp() {
 	if p.current != nil {
 		p.current.Release()
@@ -397,7 +394,7 @@ func (p *opening) giveUp() {
 
 func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 
-// readSide reads a side file; missing is empty.
+// readSide reads an index file of a segment. A missing file counts as empty.
 func (p *opening) readSide(s *segment, suffix string) ([]byte, error) {
 	if !p.names[fileName(s.base, suffix)] {
 		return nil, nil

@@ -30,7 +30,7 @@ type raise struct {
 	err  error
 }
 
-// forget are partitions whose entries are to go.
+// forget is a request to remove partitions from the checkpoints.
 type forget struct {
 	ids  []tiers.PartitionID
 	done bool // guarded by the disk's lock, as is err
@@ -79,7 +79,7 @@ func (d *Disk) raiseAll(all []*raise) {
 	was := map[*diskEntry]tiers.Offset{}
 	for _, r := range all {
 		if e := d.entryOf(r.log); e != nil {
-			was[e], e.start = e.start, r.to // a log asks for one at a time
+			was[e], e.start = e.start, r.to // a log has at most one pending raise
 		}
 	}
 	err := d.putStarts(len(was) > 0)
@@ -98,8 +98,8 @@ func (d *Disk) raiseAll(all []*raise) {
 	}
 }
 
-// putStarts writes the log starts that the entries have: nothing below one goes before
-// it is written.
+// putStarts writes the log start checkpoint. No records below a new start offset are deleted before
+// it succeeds.
 func (d *Disk) putStarts(changed bool) error {
 	if !changed {
 		return nil

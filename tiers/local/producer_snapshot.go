@@ -15,9 +15,9 @@ const (
 	snapshotEntrySize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8
 )
 
-// snapshotEntry is an entry of a .snapshot file: a producer and its last batch.
-// If a producer has several entries they are its last batches, oldest first:
-// Kafka keeps one and lets the last win, so it reads our files as its own.
+// snapshotEntry is an entry of a .snapshot file: a producer and one batch. A producer can have
+// several entries for its last batches, oldest first. Kafka keeps only the last entry of each
+// producer, so it can still read the file.
 type snapshotEntry struct {
 	id               int64
 	epoch            int16

@@ -11,31 +11,30 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// keptBatches is how many batches of a producer are remembered, so that it may
-// have as many in flight and send any of them again.
+// keptBatches is how many batches are tracked per producer. A producer may have that many in flight
+// and retry any of them.
 const keptBatches = 5
 
 // noSequence stands for the sequence of a producer without batches.
 const noSequence int32 = -1
 
-// Producers is the state of producers of one partition: per producer
-// id its epoch, its last five batches and its open transaction. It belongs to
-// the owner of the log.
+// Producers is a partition's producer state: for each producer ID, its epoch, last five batches and
+// open transaction. Only the owner of the log may use it.
 type Producers struct {
 	place string
 	byID  map[int64]*producer
 	open  map[int64]tiers.Offset // first offset of the open transaction, by producer id
 }
 
-// producer is what is known of one producer id.
+// producer is the state of one producer ID.
 type producer struct {
 	epoch            int16
 	coordinatorEpoch int32
 	timestamp        int64        // newest of its last batch or marker
 	txnFirst         tiers.Offset // NoOffset: no open transaction
 	seen             time.Time    // when it last wrote, or was read from disk
-	// whole says that the batches of this epoch were seen from sequence 0 on, so
-	// a sequence below the last one is known to be in the log.
+	// whole is set if this epoch's batches were seen from sequence 0 on, so that any sequence below
+	// the last one is known to be in the log.
 	whole   bool
 	batches [keptBatches]producerBatch
 	n       int
@@ -51,19 +50,18 @@ type producerBatch struct {
 func (b producerBatch) firstSequence() int32 { return wrap(int64(b.lastSequence) - int64(b.delta)) }
 func (b producerBatch) base() tiers.Offset   { return b.last - tiers.Offset(b.delta) }
 
-// wrap brings a sequence into [0, 2^31): the one after the largest is 0.
+// wrap reduces a sequence number to [0, 2^31), so that 0 follows the largest.
 func wrap(s int64) int32 { return int32(s & math.MaxInt32) }
 
 func newProducers(place string) *Producers {
 	return &Producers{place: place, byID: map[int64]*producer{}, open: map[int64]tiers.Offset{}}
 }
 
-// Check reports whether a client's batch may be appended. duplicate is true if it
-// was appended before: then base is the offset that it got. The error kinds are
-// InvalidProducerEpoch (47), OutOfOrderSequence (45), DuplicateSequence (46),
-// InvalidRecord for a batch outside of its producer's open transaction. A batch
-// without a producer id always passes. pending are the headers of batches that
-// will be appended before it.
+// Check reports whether a client's batch may be appended. If the batch was appended before,
+// duplicate is true and base is its original offset. The error kinds are InvalidProducerEpoch,
+// OutOfOrderSequence, DuplicateSequence, and InvalidRecord for a non-transactional batch during an
+// open transaction. A batch without a producer ID always passes. pending holds the headers of
+// batches that will be appended first.
 //
 // Retrying a batch from before a purge is also a DuplicateSequence if the producer has written
 // later batches since.
@@ -144,21 +142,21 @@ func (p *producer) lastSequence() int32 {
 	return p.batches[p.n-1].lastSequence
 }
 
-// nextSequence is the sequence that must come; 0 after the largest, and for a
-// producer of which only a marker is known.
+// nextSequence returns the expected sequence number. It is 0 after the largest sequence, and for a
+// producer that has written only a marker.
 func (p *producer) nextSequence() int32 { return wrap(int64(p.lastSequence()) + 1) }
 
-// wroteLongAgo reports whether the sequences of h are known to be in the log.
-// Those that are more than half the circle of sequences behind may be ahead.
+// wroteLongAgo reports whether the sequences of h are known to be in the log. Sequences wrap
+// around, so those more than half the range below the last one may be new.
 func (p *producer) wroteLongAgo(h batch.Header) bool {
 	first, last := h.BaseSequence, h.LastSequence()
 	return p.whole && first <= last && last <= p.lastSequence() && p.lastSequence()-first < math.MaxInt32/2
 }
 
-// add takes in a batch of records that was appended.
+// add records an appended data batch.
 func (p *producer) add(h batch.Header) {
 	p.meet(h.ProducerEpoch)
-	if i := p.find(h); i >= 0 { // written again after a purge, and so is what followed it
+	if i := p.find(h); i >= 0 { // a retry after a purge also replaces the later batches
 		p.n = i
 	}
 	if p.n == 0 {
@@ -176,7 +174,7 @@ func (p *producer) add(h batch.Header) {
 	}
 }
 
-// expect takes in a batch that will be appended.
+// expect applies a batch that is about to be appended.
 func (p *producer) expect(h batch.Header) {
 	if !h.Control() {
 		p.add(h)
@@ -186,7 +184,7 @@ func (p *producer) expect(h batch.Header) {
 	p.txnFirst = tiers.NoOffset
 }
 
-// meet drops the batches of older epochs.
+// meet switches to a producer epoch and drops the batches of any other.
 func (p *producer) meet(epoch int16) {
 	if epoch != p.epoch {
 		p.epoch, p.n = epoch, 0
@@ -195,13 +193,13 @@ func (p *producer) meet(epoch int16) {
 
 // marker is the record of a control batch that ends a transaction.
 type marker struct {
-	ends             bool // it is one at all
+	ends             bool // the record is a commit or abort marker
 	abort            bool
 	coordinatorEpoch int32
 }
 
-// readMarker reads the record of a control batch. Other kinds of control records
-// and one that compaction emptied end nothing.
+// readMarker reads the record of a control batch. Other control records, and batches emptied by
+// compaction, end no transaction.
 func readMarker(d *batch.Decoder, b []byte) (m marker, err error) {
 	be := binary.BigEndian
 	err = d.Records(b, func(r batch.Record) bool {
@@ -215,8 +213,8 @@ func readMarker(d *batch.Decoder, b []byte) (m marker, err error) {
 	return m, err
 }
 
-// apply takes in a batch that is in the log. aborted is the entry that the
-// transaction index gets, if one was aborted.
+// apply updates the state with a batch of the log. If the batch aborts a transaction, apply returns
+// the entry for the transaction index.
 func (p *Producers) apply(h batch.Header, m marker, now time.Time) (aborted AbortedTxn, ok bool) {
 	if h.ProducerID < 0 || h.Control() && !m.ends {
 		return AbortedTxn{}, false
@@ -256,8 +254,7 @@ func (p *Producers) purged() {
 	}
 }
 
-// firstUndecided is the first offset of the oldest open transaction, end if
-// there is none.
+// firstUndecided returns the first offset of the oldest open transaction, or end if there is none.
 func (p *Producers) firstUndecided(end tiers.Offset) tiers.Offset {
 	for _, first := range p.open {
 		end = min(end, first)
@@ -275,11 +272,10 @@ func (p *Producers) Expire(before time.Time) int {
 	return n - len(p.byID)
 }
 
-// Len is the number of producers that are remembered.
+// Len returns the number of tracked producers.
 func (p *Producers) Len() int { return len(p.byID) }
 
-// producerExpiry is how long a producer is remembered after its last write unless
-// Config says: the default of Kafka's producer.id.expiration.ms.
+// producerExpiry is the default of Config.ProducerExpiry, as for Kafka's producer.id.expiration.ms.
 const producerExpiry = 24 * time.Hour
 
 // ExpireProducers removes producers idle for Config.ProducerExpiry and returns their number. It
@@ -292,7 +288,7 @@ func (l *Log) ExpireProducers() int {
 	return l.prods.Expire(l.o.Now().Add(-after))
 }
 
-// snapshot is the content of a .snapshot file, by producer id.
+// snapshot encodes the state as a .snapshot file, ordered by producer ID.
 func (p *Producers) snapshot() []byte {
 	var entries []snapshotEntry
 	for _, id := range slices.Sorted(maps.Keys(p.byID)) {

@@ -33,7 +33,7 @@ func (s *Snapshot) Read(from, end tiers.Offset, maxBytes int, minOne bool, alloc
 	return nil, nil
 }
 
-// readFailed names the kind of an error of a read, nil if err is nil.
+// readFailed wraps a read error with its kind and file. It returns nil if err is nil.
 func (s *Snapshot) readFailed(seg *segment, err error) error {
 	var d damage
 	switch {
@@ -45,8 +45,7 @@ func (s *Snapshot) readFailed(seg *segment, err error) error {
 	return tiers.E(tiers.StorageFailed, "read", s.place, "%s: %w", seg.log.path(), err)
 }
 
-// read is Read within a segment. found is false if it has no batch at or behind
-// from.
+// read is Read within a segment. found is false if it has no batch at or after from.
 func (s *segment) read(from, end tiers.Offset, maxBytes int, minOne bool, alloc func(int) []byte) (b []byte, found bool, err error) {
 	h, err := s.log.acquire()
 	if err != nil {
@@ -82,15 +81,14 @@ func (s *segment) seekIn(h *handle, size int64, next, from tiers.Offset) (first 
 	return s.seek(&walker{r: h, end: size, upto: next, buf: buf[:]}, from)
 }
 
-// wasCut reports whether a truncation has taken bytes below size.
+// wasCut reports whether the segment was truncated to less than size.
 func (s *segment) wasCut(size int64) bool {
 	now, _ := s.extent()
 	return now < size
 }
 
-// wholeBatches returns the valid batches at the start of b that end at or below
-// end, the first of which has base offset least. If there is none because b
-// begins with damaged bytes, that is the error.
+// wholeBatches returns the valid batches at the start of b that end at or below end. least is the
+// base offset of the first. It returns an error only if the first batch is corrupt.
 func wholeBatches(b []byte, least, end tiers.Offset) ([]byte, error) {
 	w := walker{end: int64(len(b)), upto: math.MaxInt64, buf: b, n: int64(len(b))}
 	pos := int64(0)

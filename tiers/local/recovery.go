@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// openSegments opens the segments: as they are if the log was closed cleanly,
-// else those from the recovery point on batch by batch.
+// openSegments opens the segments. Unless the log was closed cleanly, it scans every batch of the
+// segments from the recovery point on.
 func (p *opening) openSegments() error {
 	p.point = max(p.saved.point, 0)
 	if p.saved.clean != tiers.NoOffset {
@@ -23,7 +23,7 @@ func (p *opening) openSegments() error {
 	}
 	from := max(0, sort.Search(len(p.found), func(i int) bool { return p.found[i].base > p.point })-1)
 	for i := from; i < len(p.found); i++ {
-		p.found[i] = p.segment(p.found[i].base) // without what openClean put into it
+		p.found[i] = p.segment(p.found[i].base) // discards the state that openClean loaded
 	}
 	for i := range from {
 		if err := p.openClosed(i); err != nil {
@@ -43,15 +43,15 @@ func (p *opening) openSegments() error {
 	return r.run()
 }
 
-// rescan goes through the segments from the recovery point on.
+// rescan scans the segments from the recovery point on.
 type rescan struct {
 	*opening
 	from    int
 	next    tiers.Offset // after the last valid batch
 	decoder *batch.Decoder
-	lost    bool // the end of the last segment is damaged below the recovery point
+	lost    bool // the end of the last segment is corrupt below the recovery point
 	unsure  unverifiedTail
-	again   int64 // where the bytes of the last segment begin that are written again
+	again   int64 // position in the last segment from which bytes must be rewritten
 }
 
 func (r *rescan) run() error {
@@ -81,7 +81,8 @@ func (r *rescan) run() error {
 	return nil
 }
 
-// border is what happens between two segments.
+// border handles the start of segment i: it records a gap before the segment and writes a missing
+// producer snapshot.
 func (r *rescan) border(i int) error {
 	s := r.found[i]
 	if i > r.from && s.base > r.next && !r.lost {
@@ -96,8 +97,8 @@ func (r *rescan) border(i int) error {
 	return r.writeSnapshot(s.base, r.prods.snapshot())
 }
 
-// scan reads segment i and makes its indexes again. It returns the first byte
-// that must be cut, -1 if none.
+// scan reads segment i and rebuilds its indexes. It returns the position at which to truncate, or
+// -1.
 func (r *rescan) scan(i int) (cut int64, err error) {
 	s, size := r.found[i], r.sizes[r.found[i].base]
 	w := newWalker(s.log, size, r.upto(s), int(min(scanWindow, max(size, batch.HeaderSize))))
@@ -133,8 +134,8 @@ func (r *rescan) scan(i int) (cut int64, err error) {
 	return -1, nil
 }
 
-// upto is where the offsets of a segment end: where the next one begins, else as
-// far from its base as an index can tell.
+// upto returns the exclusive bound of a segment's offsets: the base of the next segment, or the
+// limit of its index.
 func (p *opening) upto(s *segment) tiers.Offset {
 	upto := s.base + maxRelative + 1
 	for _, other := range p.found {
@@ -159,7 +160,7 @@ func (r *rescan) keepDamage(s *segment, w *walker, d damage) (pos int64, err err
 	if ok {
 		until = h.BaseOffset
 		r.next = h.BaseOffset
-		s.addIndexed(h, at) // so that readers find what lies behind
+		s.addIndexed(h, at) // lets readers find the batches after the corruption
 	} else {
 		at, r.lost = w.end, true
 	}
@@ -169,7 +170,7 @@ func (r *rescan) keepDamage(s *segment, w *walker, d damage) (pos int64, err err
 	return at, nil
 }
 
-// take makes a valid batch part of the log.
+// take applies a valid batch to the indexes, the lineage and the producer state.
 func (r *rescan) take(s *segment, h batch.Header, b []byte, pos int64) {
 	s.add(h, pos, r.o.Config.IndexInterval)
 	r.see(h)
@@ -186,7 +187,7 @@ func (r *rescan) take(s *segment, h batch.Header, b []byte, pos int64) {
 	}
 }
 
-// see makes the lineage hold a batch.
+// see adds a batch's leader epoch to the lineage.
 func (p *opening) see(h batch.Header) {
 	if h.LeaderEpoch < 0 {
 		return
@@ -196,9 +197,8 @@ func (p *opening) see(h batch.Header) {
 	}
 }
 
-// cutAt ends the log at byte pos of segment i. The segments behind it go first,
-// the last one before the others, so that a crash in between finds the same end
-// again.
+// cutAt truncates the log at byte pos of segment i. It first deletes the later segments, newest
+// first, so that recovery after another crash finds the same end.
 func (r *rescan) cutAt(i int, pos int64) error {
 	r.rec.TruncatedAt = r.next
 	for _, s := range slices.Backward(r.found[i+1:]) {
@@ -224,13 +224,13 @@ func (r *rescan) cutAt(i int, pos int64) error {
 	return nil
 }
 
-// makeDurable syncs what was scanned before anybody reads it, and
-// writes the indexes of all but the last segment.
+// makeDurable syncs the scanned segments before they are served, and writes the indexes of all but
+// the last.
 func (r *rescan) makeDurable() error {
 	for i := r.from; i < len(r.found); i++ {
 		s := r.found[i]
 		if r.unsure.on && i == len(r.found)-1 {
-			// Only the last one can have bytes that were not synced (Log.Roll).
+			// Only the last segment can have unsynced bytes (see Log.Roll).
 			if err := s.rewrite(r.again, s.size); err != nil {
 				return err
 			}
@@ -267,7 +267,7 @@ func (s *segment) syncLog() error {
 	return h.Sync()
 }
 
-// setFirst dates the first append of the active segment by its first record.
+// setFirst estimates the time of the active segment's first append from its first record.
 func (p *opening) setFirst(s *segment) {
 	if s.size == 0 {
 		return
@@ -279,8 +279,8 @@ func (p *opening) setFirst(s *segment) {
 	}
 }
 
-// rollAtRecoveryPoint starts a segment at the recovery point behind damaged bytes, so
-// that the offsets which they held are not given to other records.
+// rollAtRecoveryPoint starts a new segment at the recovery point, after corrupt bytes, so that
+// their offsets are not reused.
 func (r *rescan) rollAtRecoveryPoint() error {
 	if err := r.closeScanned(r.found[len(r.found)-1], max(r.point, r.next)); err != nil {
 		return err

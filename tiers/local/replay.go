@@ -24,13 +24,13 @@ type logDir struct {
 	out   hclog.Logger
 }
 
-// snapshotPath is the file of the producer snapshot at o.
+// snapshotPath returns the path of the producer snapshot at o.
 func (f logDir) snapshotPath(o tiers.Offset) string {
 	return path.Join(f.dir, fileName(o, snapshotSuffix))
 }
 
-// replay applies the batches of [from, to) in segs to p. Damaged bytes end the
-// replay of their segment: what they held is not known.
+// replay applies the batches of [from, to) in segs to p. It skips the rest of a segment after
+// corrupt bytes.
 func (p *Producers) replay(segs []*segment, from, to tiers.Offset, f logDir) error {
 	d, now := batch.NewDecoder(0), f.now()
 	for i, s := range segs {
@@ -64,8 +64,8 @@ func (p *Producers) replay(segs []*segment, from, to tiers.Offset, f logDir) err
 	return nil
 }
 
-// producersAt makes the producer state at offset at: the newest usable snapshot
-// at or below it, and the batches from there on. segs hold what lies below at.
+// producersAt rebuilds the producer state at an offset from the newest usable snapshot at or below
+// it and the batches that follow. segs must hold the records below at.
 func (f logDir) producersAt(segs []*segment, at tiers.Offset) (*Producers, error) {
 	offsets, err := f.listSnapshots()
 	if err != nil {
@@ -74,7 +74,7 @@ func (f logDir) producersAt(segs []*segment, at tiers.Offset) (*Producers, error
 	p := newProducers(f.place)
 	from := tiers.Offset(0)
 	for _, o := range offsets {
-		if o > at || o < at && (len(segs) == 0 || o < segs[0].base) { // nothing could be replayed in between
+		if o > at || o < at && (len(segs) == 0 || o < segs[0].base) { // the batches after the snapshot are unavailable
 			continue
 		}
 		b, err := fsys.ReadFile(f.fs, f.snapshotPath(o))
@@ -88,7 +88,7 @@ func (f logDir) producersAt(segs []*segment, at tiers.Offset) (*Producers, error
 		f.out.Warn("ignoring an unusable producer snapshot", "file", f.snapshotPath(o), "err", err)
 	}
 	if from == at {
-		return p, nil // without a look at the segments
+		return p, nil // no replay is needed
 	}
 	return p, p.replay(segs, from, at, f)
 }
@@ -109,7 +109,7 @@ func (f logDir) listSnapshots() ([]tiers.Offset, error) {
 	return out, nil
 }
 
-// reloadProducers makes the state fit a log that was cut.
+// reloadProducers rebuilds the producer state after a truncation.
 func (l *Log) reloadProducers(end tiers.Offset) error {
 	if err := l.removeSnapshots(func(o tiers.Offset) bool { return o > end }); err != nil {
 		return err

@@ -13,14 +13,13 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// segment is one .log file and its side files. The owner of the log changes it;
-// readers, who hold a reference, see bytes only below its size, which is set
-// after they were written.
+// segment is one .log file and its indexes. Only the owner of the log modifies it. Readers hold a
+// reference and read only below its size, which is updated after each write.
 //
-// An active segment keeps its indexes in memory: they are written when it is
-// closed, and after a crash it is scanned in any case. A closed one keeps them
-// in its files. A truncation makes a new segment for the file and leaves the old
-// one the bytes that stay, so nobody reads bytes that another history wrote.
+// An active segment keeps its indexes in memory and writes them when it is closed; after a crash
+// they are rebuilt. A closed segment reads them from its files. A truncation creates a new segment
+// value for the file and limits the old one to the remaining bytes, so existing readers never see
+// bytes written after the truncation.
 type segment struct {
 	base  tiers.Offset
 	fs    fsys.FS
@@ -33,7 +32,7 @@ type segment struct {
 	windows *windows
 
 	refs   atomic.Int32
-	warned atomic.Bool // that the index is damaged
+	warned atomic.Bool // an invalid index was logged
 
 	mu         sync.RWMutex
 	size       int64
@@ -47,7 +46,7 @@ type segment struct {
 	newest     int64         // timestamp, -1: none
 	newestAt   tiers.Offset
 	indexBytes int64 // of a closed segment
-	older      older // what lookups by time have passed over
+	older      older // a range that lookups by time have already scanned
 	first      time.Time
 	modified   time.Time
 }
@@ -64,9 +63,9 @@ func newSegment(o *Options, dir string, base tiers.Offset) *segment {
 
 func (s *segment) path(suffix string) string { return path.Join(s.dir, fileName(s.base, suffix)) }
 
-// add takes in the batch at pos, which follows the last one. Its rule for index
-// entries is that of Kafka's recovery: a batch gets one if more than interval
-// bytes lie between it and the last that has one, whoever wrote them together.
+// add indexes the batch at pos, which must follow the last one. As in Kafka's recovery, a batch
+// gets an index entry if it starts more than interval bytes after the last indexed batch,
+// regardless of how the batches were grouped into writes.
 func (s *segment) add(h batch.Header, pos, interval int64) {
 	if h.MaxTimestamp > s.newest {
 		s.newest, s.newestAt = h.MaxTimestamp, h.Last()
@@ -83,14 +82,14 @@ func (s *segment) addIndexed(h batch.Header, pos int64) {
 	s.addTime()
 }
 
-// addTime adds the newest timestamp to the time index if it rose.
+// addTime adds the largest timestamp to the time index if it has increased.
 func (s *segment) addTime() {
 	if n := len(s.times); s.newest >= 0 && (n == 0 || s.newest > s.times[n-1].ts) {
 		s.times = append(s.times, timeEntry{s.newest, uint32(s.newestAt - s.base)})
 	}
 }
 
-// facts are what plan decides on.
+// facts returns the segment's metadata.
 func (s *segment) facts(next tiers.Offset) Segment {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -106,8 +105,8 @@ func (s *segment) facts(next tiers.Offset) Segment {
 
 func (s *segment) retain() { s.refs.Add(1) }
 
-// release gives a reference back. With the last one the files are closed and, if
-// the segment was dropped, removed.
+// release drops a reference. The last one closes the files and, if the segment was dropped, deletes
+// them.
 func (s *segment) release() {
 	if s.refs.Add(-1) > 0 {
 		return

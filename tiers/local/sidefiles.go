@@ -9,9 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// writeSideFiles writes and syncs the indexes of a segment that has them in
-// memory. The time index gets the newest timestamp as its last entry. Their
-// names are durable with the next SyncDir.
+// writeSideFiles writes and syncs a segment's in-memory indexes. The last time index entry gets the
+// largest timestamp. The directory entries become durable with the next SyncDir.
 func (l *Log) writeSideFiles(s *segment) error {
 	s.mu.Lock()
 	if !s.closed {
@@ -31,7 +30,7 @@ func (l *Log) writeSideFiles(s *segment) error {
 	return l.writeFile(s.path(txnSuffix), encodeTxnIndex(aborted))
 }
 
-// toFiles makes readers use the index files, which are complete.
+// toFiles switches readers to the index files, which must be complete.
 func (s *segment) toFiles() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -43,8 +42,8 @@ func (l *Log) writeSnapshot(at tiers.Offset, b []byte) error {
 	return l.writeFile(path.Join(l.dir, fileName(at, snapshotSuffix)), b)
 }
 
-// writeFile writes and syncs a file in place: whoever reads it after a crash
-// checks it.
+// writeFile writes and syncs a file in place. The write is not atomic, so recovery must validate
+// the file.
 func (f logDir) writeFile(name string, b []byte) error {
 	file, err := f.fs.OpenFile(name, openCreate, filePerm)
 	if err == nil {

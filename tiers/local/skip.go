@@ -29,12 +29,12 @@ func (l *Log) SkipTo(o tiers.Offset) error {
 		return err
 	}
 	if err := l.skipTo(o, active, size); err != nil {
-		return l.fail("skip", err) // the directory is between two states
+		return l.fail("skip", err) // the directory was only partly updated
 	}
 	return nil
 }
 
-// fillTo has a batch without records in the place of [LogEnd, o).
+// fillTo appends an empty batch that spans [LogEnd, o).
 func (l *Log) fillTo(o tiers.Offset) error {
 	b := batch.Gap(l.end, o, l.lineage.Last())
 	h, err := batch.Parse(b)

@@ -25,15 +25,15 @@ func newSnapshot(f logDir, interval int64, segs []*segment) *Snapshot {
 	return out
 }
 
-// Retain takes one more reference. The caller must hold one.
+// Retain adds a reference. The caller must already hold one.
 func (s *Snapshot) Retain() {
 	if s.refs.Add(1) <= 1 {
 		panic("local: Retain of a released snapshot")
 	}
 }
 
-// Release gives one reference back. Files that were dropped meanwhile are closed
-// and removed with the last one.
+// Release drops a reference. The last one closes and deletes the files of segments that were
+// dropped meanwhile.
 func (s *Snapshot) Release() {
 	switch n := s.refs.Add(-1); {
 	case n > 0:
@@ -46,7 +46,7 @@ func (s *Snapshot) Release() {
 	}
 }
 
-// Start is the first offset in it.
+// Start returns the base offset of the first segment.
 func (s *Snapshot) Start() tiers.Offset { return s.segs[0].base }
 
 // Bytes returns the size of the segments, excluding indexes.
@@ -59,12 +59,13 @@ func (s *Snapshot) Bytes() int64 {
 	return sum
 }
 
-// floor is the index of the segment that holds o, 0 if o is below all.
+// floor returns the index of the segment that holds o, or 0 if o is below all segments.
 func (s *Snapshot) floor(o tiers.Offset) int {
 	return max(0, sort.Search(len(s.segs), func(i int) bool { return s.segs[i].base > o })-1)
 }
 
-// next is the base of the segment behind the one at i, or its own end.
+// next returns the base offset of the segment after segment i, or the end offset of the last
+// segment.
 func (s *Snapshot) next(i int) tiers.Offset {
 	if i+1 < len(s.segs) {
 		return s.segs[i+1].base

@@ -22,20 +22,20 @@ import (
 var ErrFull = errors.New("the disk is full")
 
 const (
-	reserveFile = "reserve" // room for a start on a disk that others have filled
-	probeFile   = "probe"   // written to see whether the disk takes writes
+	reserveFile = "reserve" // holds space for starting on a disk that other programs have filled
+	probeFile   = "probe"   // written to test whether the disk accepts writes
 	reserveSize = 4 << 20
 	probeSize   = 4 << 10
 
-	// maxProbePause is how many looks at the disk may pass between two probes.
+	// maxProbePause is the maximum number of space checks between two probes.
 	maxProbePause = 32
 )
 
 // Room is a disk's free space, in bytes.
 type Room struct {
 	Free, Total int64 // zero until the first check
-	Floor       int64 // appends are refused below it
-	Full        error // why appends are refused now, nil while they are not
+	Floor       int64 // appends are rejected while Free is below this value
+	Full        error // why appends are currently rejected, or nil
 }
 
 // freeSpace tracks free space. mu is never held during I/O, so a stalled disk does not block status
@@ -46,15 +46,15 @@ type freeSpace struct {
 
 	spaceCheck sync.Mutex // held during a space check
 	failed     bool       // the last check failed and was logged
-	pause      int        // looks between two probes
-	waiting    int        // looks until the next probe
+	pause      int        // space checks between two probes
+	waiting    int        // space checks until the next probe
 
 	mu       sync.Mutex
-	least    int64 // what KeepFree was given
+	least    int64 // set by KeepFree
 	seen     Room
-	giveWay  func() (freed bool) // what Neighbour was given
-	refused  uint64              // writes that failed for lack of space, whatever the free space says
-	forgiven uint64              // of those, the ones that a probe has made good
+	giveWay  func() (freed bool) // set by Neighbour
+	refused  uint64              // writes that failed for lack of space, regardless of the reported free space
+	forgiven uint64              // value of the previous field when appends last resumed
 }
 
 // KeepFree rejects appends while free space is below floor, capped at 5% of the disk, and keeps a
@@ -76,7 +76,7 @@ func (d *Disk) Neighbour(giveWay func() (freed bool)) {
 	d.freeSpace.giveWay = giveWay
 }
 
-// gaveWay has the neighbour make room, and reports whether it could.
+// gaveWay has the registered neighbour free some space, and reports whether it did.
 func (d *Disk) gaveWay() bool {
 	d.freeSpace.mu.Lock()
 	giveWay := d.freeSpace.giveWay
@@ -130,7 +130,7 @@ func (d *Disk) CheckRoom() {
 		d.shut(fmt.Errorf("%w: %d bytes are free and %d are reserved (disk.min_free_bytes); free disk space and writes resume automatically", ErrFull, now.Free, now.Floor))
 	case now.Full == nil:
 		d.keepReserve(now)
-	case now.known && now.Free < now.Floor+now.Floor/4: // not to go to and fro at the border
+	case now.known && now.Free < now.Floor+now.Floor/4: // hysteresis prevents flapping at the limit
 	case now.refused > now.forgiven && !d.takesWrites():
 	default:
 		d.reopen(now)
@@ -140,12 +140,12 @@ func (d *Disk) CheckRoom() {
 // spaceCheck is the result of one space check.
 type spaceCheck struct {
 	Room
-	known             bool // the free space is
+	known             bool // the free space could be read
 	least             int64
 	refused, forgiven uint64
 }
 
-// measure asks for the free space.
+// measure reads the disk's free space.
 func (d *Disk) measure() spaceCheck {
 	r := &d.freeSpace
 	free, total, err := d.fs.Free(d.dir)
@@ -164,7 +164,7 @@ func (d *Disk) measure() spaceCheck {
 	return spaceCheck{r.seen, err == nil, r.least, r.refused, r.forgiven}
 }
 
-// reopen takes records again, unless a write was refused after now.
+// reopen resumes appends, unless another write has failed since the check now.
 func (d *Disk) reopen(now spaceCheck) {
 	r := &d.freeSpace
 	r.mu.Lock()
@@ -178,12 +178,12 @@ func (d *Disk) reopen(now spaceCheck) {
 	d.out.Info("disk space is available again; accepting writes", "dir", d.dir, "free_bytes", now.Free)
 }
 
-// wantsRoom reports whether a write failed for lack of space.
+// wantsRoom reports whether a write failed for lack of space or quota.
 func wantsRoom(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// noRoom notes a write that failed, if it did for lack of space.
+// noRoom marks the disk as full if err shows a lack of space.
 func (d *Disk) noRoom(err error) {
 	if !wantsRoom(err) {
 		return
@@ -205,12 +205,12 @@ func (d *Disk) ForDeletion(write func() error) error {
 	return err
 }
 
-// spendReserve removes the reserve if that can help a write that failed.
+// spendReserve deletes the reserve file if err shows a lack of space, and reports whether it did.
 func (d *Disk) spendReserve(err error) bool {
 	if !wantsRoom(err) {
 		return false
 	}
-	d.noRoom(err) // appends must not take what the reserve leaves
+	d.noRoom(err) // appends must not use the freed space
 	if d.fs.Remove(path.Join(d.dir, reserveFile)) != nil {
 		return false
 	}
@@ -218,7 +218,7 @@ func (d *Disk) spendReserve(err error) bool {
 	return true
 }
 
-// shut refuses appends. The caller holds mu.
+// shut starts rejecting appends. The caller holds mu.
 func (d *Disk) shut(why error) {
 	r := &d.freeSpace
 	first := r.seen.Full == nil
@@ -230,7 +230,8 @@ func (d *Disk) shut(why error) {
 	}
 }
 
-// takesWrites tries a write, if it is time for one. The caller looks at the disk.
+// takesWrites reports whether a probe write succeeds. It backs off after a failure. The caller
+// holds spaceCheck.
 func (d *Disk) takesWrites() bool {
 	r := &d.freeSpace
 	if r.waiting > 0 {
@@ -255,7 +256,7 @@ func (d *Disk) probe() error {
 	return err
 }
 
-// keepReserve makes the reserve again, once there is plenty of room.
+// keepReserve recreates the reserve file once there is enough free space.
 func (d *Disk) keepReserve(now spaceCheck) {
 	if now.least <= 0 || now.Free < now.Floor+2*reserveSize {
 		return
@@ -264,17 +265,17 @@ func (d *Disk) keepReserve(now spaceCheck) {
 	if st, err := d.fs.Stat(name); err == nil && st.Size() == reserveSize {
 		return
 	}
-	// Bytes and not only a size: a sparse file would hold nothing in reserve.
+	// Write real bytes, because a sparse file reserves no space.
 	if err := fsys.WriteFileAtomic(d.fs, name, make([]byte, reserveSize), filePerm); err != nil {
 		d.out.Debug("failed to create the file that reserves disk space for emergencies", "file", name, "err", err)
 	}
 }
 
-// giveReserve removes the reserve if there is no other room to start with.
+// giveReserve deletes the reserve file if startup would otherwise lack space.
 func (d *Disk) giveReserve() error {
 	free, _, unknown := d.fs.Free(d.dir)
 	if unknown != nil || free >= reserveSize {
-		return nil //nolint:nilerr // without a number the reserve stays
+		return nil //nolint:nilerr // keep the reserve if the free space is unknown
 	}
 	err := d.fs.Remove(path.Join(d.dir, reserveFile))
 	switch {

@@ -9,9 +9,8 @@ import (
 // timeEntrySize is the size of an entry of a .timeindex file.
 const timeEntrySize = 12
 
-// timeEntry says that ts is the newest timestamp of the records up to where the
-// entry was made, and that the first batch which carries it ends with offset
-// base+rel.
+// timeEntry records that ts was the largest timestamp when the entry was added, and that the first
+// batch with that timestamp ends with offset base+rel.
 type timeEntry struct {
 	ts  int64
 	rel uint32
@@ -34,7 +33,8 @@ func encodeTimeIndex(entries []timeEntry) []byte {
 	return b
 }
 
-// decodeTimeIndex reads a .timeindex file: timestamps rise, offsets do not fall.
+// decodeTimeIndex parses a .timeindex file. Timestamps must increase, and offsets must not
+// decrease.
 func decodeTimeIndex(b []byte) ([]timeEntry, error) {
 	if len(b)%timeEntrySize != 0 {
 		return nil, fmt.Errorf("the time index size of %d bytes is not a multiple of the entry size %d", len(b), timeEntrySize)

@@ -73,8 +73,7 @@ func (l *Log) lower(point, start tiers.Offset, cut func() error) error {
 	return tiers.E(tiers.StorageFailed, "truncate", l.place, "%w", err)
 }
 
-// cutTo removes the records from o on, the newest first: after a crash the log
-// is a prefix of what it was.
+// cutTo removes the records from o on, newest first, so that a crash leaves a prefix of the log.
 func (l *Log) cutTo(o tiers.Offset) error {
 	keep := slices.IndexFunc(l.segs, func(s *segment) bool { return s.base > o })
 	if keep < 0 {
@@ -91,7 +90,7 @@ func (l *Log) cutTo(o tiers.Offset) error {
 	}
 	l.setSegments(append(slices.Clone(l.segs[:keep-1]), last))
 	_, l.end = last.extent()
-	l.flushed.Store(int64(l.end)) // shorten has synced what stays
+	l.flushed.Store(int64(l.end)) // shorten has synced the remainder
 	l.high.Store(min(l.high.Load(), int64(l.end)))
 	l.logStart.Store(min(l.logStart.Load(), int64(l.end)))
 	l.reserved = 0
@@ -101,8 +100,8 @@ func (l *Log) cutTo(o tiers.Offset) error {
 	return l.reloadProducers(l.end)
 }
 
-// shorten cuts a segment at o and returns the one that takes its place. The old
-// one keeps serving its readers with what stays.
+// shorten truncates a segment at o and returns its replacement. The old segment value keeps serving
+// the remaining bytes to its readers.
 func (l *Log) shorten(old *segment, o tiers.Offset) (*segment, error) {
 	if l.dirty != nil {
 		defer l.dirty.release() // the handle remembers a failed sync
@@ -124,7 +123,7 @@ func (l *Log) shorten(old *segment, o tiers.Offset) (*segment, error) {
 	if err := h.Truncate(pos); err != nil {
 		return nil, err
 	}
-	if err := h.Sync(); err != nil { // else bytes of the old history could follow new ones after a crash
+	if err := h.Sync(); err != nil { // otherwise truncated bytes could follow new ones after a crash
 		return nil, err
 	}
 	old.mu.RLock()
@@ -134,7 +133,7 @@ func (l *Log) shorten(old *segment, o tiers.Offset) (*segment, error) {
 	return s, nil
 }
 
-// Restart drops everything and starts an empty log (full truncation).
+// Restart deletes all segments and starts an empty log with the state st.
 func (l *Log) Restart(st Start) error {
 	if err := l.usable("restart"); err != nil {
 		return err
@@ -143,7 +142,7 @@ func (l *Log) Restart(st Start) error {
 		return tiers.E(tiers.InvalidRequest, "restart", l.place, "%w", err)
 	}
 	if st.At == l.end && st.LogStart == l.LogStart() && st.LogStart == st.At && slices.Equal(st.Lineage, l.lineage) && bytes.Equal(st.Producers, l.prods.snapshot()) {
-		return nil // it is so
+		return nil // the log already has this state
 	}
 	err := l.lower(min(st.At, l.Flushed()), min(st.LogStart, l.LogStart()), func() error {
 		for _, s := range slices.Backward(l.segs) {
@@ -182,8 +181,8 @@ func (st Start) valid() error {
 	return st.Lineage.Valid()
 }
 
-// begin makes an empty log of a directory without segments. The .log file comes
-// last: until it is there the directory counts as empty.
+// begin creates an empty log in a directory without segments. The .log file is created last, so the
+// directory counts as empty until then.
 func (l *Log) begin(st Start) error {
 	if l.dirty != nil {
 		l.dirty.release()
@@ -216,8 +215,7 @@ func (l *Log) begin(st Start) error {
 	return nil
 }
 
-// forgetSegment drops a segment of a history that is cut: its readers see no
-// more of it.
+// forgetSegment drops a truncated segment and makes it unreadable for existing readers too.
 func (l *Log) forgetSegment(s *segment) error {
 	s.cut(0, s.base)
 	return l.drop(s)
@@ -235,7 +233,7 @@ func (l *Log) drop(s *segment) error {
 	}
 	s.log.doom()
 	err := l.o.FS.SyncDir(l.dir)
-	// The names must be given up in any case: another segment may get them.
+	// Rename the indexes even after an error, because a new segment may reuse their names.
 	for _, f := range []*file{s.index, s.time} {
 		f.doom()
 		if rerr := f.rename(f.path() + gone); rerr != nil && !isNotExist(rerr) {
@@ -252,9 +250,8 @@ func (l *Log) isGone(name string) bool {
 	return isNotExist(err)
 }
 
-// DropBefore removes the closed segments that end at or below o from disk and
-// moves LocalLogStart. It does not move LogStart. Files go only after readers
-// have released them.
+// DropBefore deletes the closed segments that end at or below o. It advances LocalLogStart but not
+// LogStart. The files are deleted after their readers release them.
 func (l *Log) DropBefore(o tiers.Offset) error {
 	if err := l.usable("drop"); err != nil {
 		return err
@@ -276,8 +273,8 @@ func (l *Log) DropBefore(o tiers.Offset) error {
 	return nil
 }
 
-// RaiseLogStart moves LogStart up to o and writes it to the disk's checkpoint. A
-// lower o changes nothing.
+// RaiseLogStart advances LogStart to o and writes it to the disk's checkpoint. A lower offset has
+// no effect.
 func (l *Log) RaiseLogStart(o tiers.Offset) error {
 	if err := l.usable("advance log start offset"); err != nil {
 		return err

@@ -23,16 +23,15 @@ func (p *opening) unverifiedTail() unverifiedTail {
 	if !p.saved.suspect { // an earlier process may have acknowledged any of it
 		return unverifiedTail{on: p.saved.unsynced, cut: math.MaxInt64}
 	}
-	// What was synced is kept even if it was not acknowledged: it may be below a
-	// checkpoint that was written since.
+	// Synced records are kept even if unacknowledged, because a later checkpoint may cover them.
 	return unverifiedTail{on: true, cut: max(p.saved.high, p.saved.point)}
 }
 
 // rewriteStep is how much is read and written at once, in bytes.
 const rewriteStep = 1 << 20
 
-// rewrite writes the bytes of a segment from a position on again. They are the
-// same bytes, so a crash in the middle changes nothing.
+// rewrite writes the bytes [from, to) of a segment again. The content is unchanged, so a crash
+// meanwhile is harmless.
 func (s *segment) rewrite(from, to int64) error {
 	h, err := s.log.acquire()
 	if err != nil {

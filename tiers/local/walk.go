@@ -15,13 +15,13 @@ import (
 // Kafka keeps it in a signed 32-bit integer.
 const maxRelative = math.MaxInt32
 
-// The windows that walkers read.
+// The read buffer sizes of a walker.
 const (
-	hopWindow  = 8 << 10 // to go from header to header
-	scanWindow = 1 << 20 // to read every byte
+	hopWindow  = 8 << 10 // for reading only headers
+	scanWindow = 1 << 20 // for reading whole batches
 )
 
-// damage says where the bytes of a log stop to be batches.
+// damage is the error for bytes of a segment that are not a valid batch.
 type damage struct {
 	pos int64
 	why string
@@ -29,13 +29,13 @@ type damage struct {
 
 func (d damage) Error() string { return fmt.Sprintf("at byte %d: %s", d.pos, d.why) }
 
-// walker goes through the batches of a segment. It reads ahead into its window,
-// so it must not be used by two goroutines at once.
+// walker reads the batches of a segment through a read-ahead buffer. It is not safe for concurrent
+// use.
 type walker struct {
 	r   io.ReaderAt
-	end int64 // bytes of the file that count
-	// upto is the end of the segment's offsets. The CRC does not cover a batch's
-	// base offset, so a wrong one shows only by its neighbours.
+	end int64 // readable size of the file
+	// upto is the end of the segment's offsets. The CRC does not cover a batch's base offset, so a
+	// wrong one can be detected only from the adjacent batches.
 	upto tiers.Offset
 	buf  []byte
 
@@ -76,9 +76,8 @@ func (w *walker) fill(pos, n int64) error {
 	return nil
 }
 
-// header returns the header of the batch at pos, whose base offset must not be
-// below least. A damage error says that there is no batch; any other error is
-// the disk's.
+// header returns the header of the batch at pos, whose base offset must be at least least. It
+// returns a damage error for an invalid header; any other error is an I/O error.
 func (w *walker) header(pos int64, least tiers.Offset) (batch.Header, error) {
 	if w.end-pos < batch.HeaderSize {
 		return batch.Header{}, damage{pos, fmt.Sprintf("truncated batch header of %d bytes", w.end-pos)}
@@ -101,7 +100,7 @@ func (w *walker) header(pos int64, least tiers.Offset) (batch.Header, error) {
 	return h, nil
 }
 
-// batch is header, and all the bytes of the batch, whose CRC holds.
+// batch is like header, but also returns the batch's bytes and verifies its CRC.
 func (w *walker) batch(pos int64, least tiers.Offset) (batch.Header, []byte, error) {
 	h, err := w.header(pos, least)
 	if err != nil {
@@ -135,8 +134,8 @@ func (w *walker) following(pos int64, next tiers.Offset) (batch.Header, []byte, 
 	return w.batch(pos, next)
 }
 
-// resync looks for the first valid batch that begins behind pos and below limit
-// and whose base offset is in [least, most). ok is false if there is none.
+// resync searches for the first valid batch that begins after pos and below limit and has a base
+// offset in [least, most). ok is false if there is none.
 func (w *walker) resync(pos, limit int64, least, most tiers.Offset) (h batch.Header, at int64, ok bool, err error) {
 	for pos++; pos <= limit-batch.HeaderSize; pos++ {
 		b, err := w.view(pos, batch.HeaderSize)

@@ -93,7 +93,7 @@ func (noActivity) configure(*state, Config)      {}
 func (noActivity) stop(*state, error)            {}
 func (noActivity) jobBudget() int                { return 0 }
 
-// onTick does the timed work that is due.
+// onTick runs the timed work that is due.
 func (s *state) onTick() {
 	if s.offline() != nil || s.closing {
 		return

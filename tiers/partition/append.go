@@ -17,10 +17,10 @@ import (
 
 // AppendRequest is one batch of a Produce request.
 type AppendRequest struct {
-	// Batch is exactly one record batch v2 as it came over the wire. Append
-	// stamps it in place, so the caller must not use it afterwards.
+	// Batch is exactly one record batch v2 as received from the client. Append modifies it in place,
+	// so the caller must not use it afterwards.
 	Batch []byte
-	// AllowZstd is false for clients that are too old for it (Produce < 7).
+	// AllowZstd is false for Produce versions below 7, which do not support zstd.
 	AllowZstd bool
 	// All waits for every in-sync replica (acks=all).
 	All bool
@@ -29,7 +29,7 @@ type AppendRequest struct {
 // AppendResult is the position of an appended batch.
 type AppendResult struct {
 	Base       tiers.Offset
-	AppendTime int64 // milliseconds since 1970, -1 unless the topic stamps the append time
+	AppendTime int64 // Unix milliseconds, or -1 unless the topic uses LogAppendTime
 	LogStart   tiers.Offset
 }
 
@@ -56,11 +56,10 @@ type appendCall struct {
 // The queue lets the pipelined batches of one connection share a sync.
 const appendQueueLength = 32
 
-// Append validates the batch, gives it offsets, writes it and returns when the
-// topic's ack mode is met. A duplicate of an idempotent producer's recent batch
-// is a success with the offset that it got the first time. If ctx ends first the
-// outcome is unknown to the caller: TimedOut, or ReplicasTimedOut if it is written
-// and some replica in sync lacks it.
+// Append validates the batch, assigns its offsets, writes it and returns once the topic's ack mode
+// is satisfied. A duplicate of an idempotent producer's recent batch succeeds with the original
+// offset. If ctx ends first, the outcome is unknown: the error is ReplicasTimedOut if the batch was
+// written but is not fully replicated, and TimedOut otherwise.
 func (o *Owner) Append(ctx context.Context, r AppendRequest) (AppendResult, error) {
 	p, err := o.StartAppend(ctx, r)
 	if err != nil {
@@ -138,7 +137,7 @@ func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 		}
 	}
 	if err := o.fencedErr("append"); err != nil && !p.survivesFence() {
-		return AppendResult{}, err // it is written, but this node must not say so
+		return AppendResult{}, err // the batch is written, but a fenced node must not acknowledge it
 	}
 	if err := o.suspended(); err != nil {
 		return AppendResult{}, err
@@ -287,7 +286,7 @@ func (s *state) onAppend(calls []*appendCall) {
 	s.onCommit(&g)
 }
 
-// shut is why an append is refused in the loop.
+// shut returns an error if the partition is closing or offline.
 func (s *state) shut() error {
 	if s.closing {
 		return tiers.E(tiers.Closed, "append", s.place, "the partition is being closed on this node")
@@ -295,7 +294,7 @@ func (s *state) shut() error {
 	return s.offline()
 }
 
-// led is why only a leader does this, nil if this node is one.
+// led returns an error unless the partition is online, this node leads it and no switch is pending.
 func (s *state) led(op string) error {
 	if s.id.Seal.Phase == seal.Pending {
 		return errPending(op, s.place)
@@ -306,17 +305,17 @@ func (s *state) led(op string) error {
 	return tiers.E(tiers.NotLeader, op, s.place, "the leader is node %d in leader epoch %d", s.id.Leader, s.id.Epoch)
 }
 
-// gathered is what one step of the loop has collected.
+// gathered is the group commit of one loop step.
 type gathered struct {
 	start   tiers.Offset   // log end when the step began
 	next    tiers.Offset   // offset of the next batch
-	data    []byte         // stamped batches not yet written, one after the other
-	group   *[]byte        // the memory of data if there is more than one
-	headers []batch.Header // theirs
-	calls   []*appendCall  // theirs
-	written []*appendCall  // in the log, not yet promised
-	repeats []*appendCall  // duplicates of a batch of this very step
-	err     error          // why nothing more of this step is written
+	data    []byte         // concatenated batches that are stamped but not written
+	group   *[]byte        // pooled buffer that backs data if there are several batches
+	headers []batch.Header // of the batches in data
+	calls   []*appendCall  // of the batches in data
+	written []*appendCall  // written but not yet acknowledged
+	repeats []*appendCall  // duplicates of a batch in the same step
+	err     error          // fails the remaining appends of the step
 }
 
 // onGather stamps a batch and adds it to the group commit, unless it is rejected or a duplicate.
@@ -338,7 +337,7 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 		c.err = tiers.E(tiers.Other, "append", s.place, "%w", err)
 		return
 	case duplicate:
-		// When the first one was stamped is not kept.
+		// The append time of the original batch is not stored.
 		c.result = AppendResult{Base: base, AppendTime: -1, LogStart: s.authority().start}
 		if base >= g.start {
 			g.repeats = append(g.repeats, c)
@@ -358,15 +357,15 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 	s.stamp(g, c)
 }
 
-// stamp gives the batch its offsets, its leader epoch and, where the topic says
-// so, its timestamp.
+// stamp sets the batch's offsets, its leader epoch and, for LogAppendTime topics, its timestamp. It
+// then adds the batch to g.
 func (s *state) stamp(g *gathered, c *appendCall) {
 	if s.config.LogAppendTime {
 		batch.StampAppendTime(c.data, s.now().UnixMilli())
 	}
 	batch.Stamp(c.data, g.next, s.id.Epoch)
 	h, err := batch.Parse(c.data)
-	if err != nil { // it parsed a moment ago: the caller still writes to it
+	if err != nil { // the batch was valid before, so the caller has modified it
 		c.err = tiers.E(tiers.CorruptMessage, "append", s.place, "%w", err)
 		return
 	}
@@ -375,7 +374,7 @@ func (s *state) stamp(g *gathered, c *appendCall) {
 	g.headers, g.calls = append(g.headers, h), append(g.calls, c)
 	switch len(g.calls) {
 	case 1:
-		g.data = c.data // the only one most of the time: no copy
+		g.data = c.data // avoids a copy in the common case of one batch
 	case 2:
 		g.group = s.buffers.Get()
 		*g.group = append(append((*g.group)[:0], g.data...), c.data...)
@@ -394,7 +393,7 @@ func (s *state) result(h batch.Header, base tiers.Offset) AppendResult {
 	return r
 }
 
-// onWrite writes what was gathered: one append.
+// onWrite writes the gathered batches with one append to the log.
 func (s *state) onWrite(g *gathered) {
 	if len(g.calls) == 0 {
 		return
@@ -414,7 +413,7 @@ func (s *state) onWrite(g *gathered) {
 	g.data, g.group, g.headers, g.calls = nil, nil, nil, nil
 }
 
-// onWritten does what the ack mode asks after a write.
+// onWritten syncs the log or schedules a sync, as the ack mode requires.
 func (s *state) onWritten() error {
 	switch s.config.Ack {
 	case AckFsync:

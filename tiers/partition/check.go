@@ -57,8 +57,8 @@ func (c Config) draftBytes() int64 {
 	return c.MaxMessageBytes - c.MaxMessageBytes/64 - 64
 }
 
-// checkAppend is what the header tells, in the order of Kafka: the batch itself, then
-// codec and kind.
+// checkAppend validates the batch header in Kafka's order: first the batch itself, then its codec
+// and attributes.
 func checkAppend(r AppendRequest, c Config, place string) (batch.Header, error) {
 	h, err := batch.Check(r.Batch, batch.Limits{MaxBytes: c.MaxMessageBytes})
 	if err != nil {
@@ -77,7 +77,7 @@ func checkAppend(r AppendRequest, c Config, place string) (batch.Header, error) 
 	return h, nil
 }
 
-// recordRules returns what the topic requires of each record.
+// recordRules returns the topic's constraints on each record.
 func (c Config) recordRules(now time.Time) batch.Rules {
 	rules := batch.Rules{Keys: c.Keyed}
 	if c.TimestampBefore > 0 && !c.LogAppendTime {

@@ -14,10 +14,10 @@ import (
 // retention interval.
 const clockSettles = 2 * time.Minute
 
-// wallClock is what is known of the wall clock.
+// wallClock tracks jumps of the wall clock.
 type wallClock struct {
-	trusted time.Time // when it was last found in order
-	set     time.Time // when it was found to be set since; zero: it was not
+	trusted time.Time // when the clock was last found stable
+	set     time.Time // when the latest jump was detected; zero if the clock is stable
 }
 
 // look returns the clock state updated to now.
@@ -39,7 +39,7 @@ func drift(since, now time.Time) time.Duration {
 	return (now.Round(0).Sub(since.Round(0)) - now.Sub(since)).Abs()
 }
 
-// checkClock looks at the clock before ages are counted by it.
+// checkClock detects clock jumps. It must run before ages are computed.
 func (re *retentionEnforcer) checkClock(s *state, now time.Time) {
 	was := re.clock
 	re.clock = was.look(now)

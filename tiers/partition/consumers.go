@@ -16,12 +16,12 @@ type consumers struct {
 }
 
 type consumer struct {
-	under int          // polls that are not answered
-	last  tiers.Offset // that it was given; NoOffset: none
-	turn  uint64       // of its last poll
+	under int          // number of polls in flight
+	last  tiers.Offset // last delivered offset, or NoOffset
+	turn  uint64       // sequence number of the last poll, for LRU order
 }
 
-// reserve takes a place for a poll of this name, or reports that there is none.
+// reserve pins the named consumer for a poll. It returns false if all entries are pinned.
 func (cs *consumers) reserve(name string) bool {
 	c, known := cs.byName[name]
 	if !known {
@@ -67,7 +67,7 @@ func (cs *consumers) release(name string) {
 	cs.byName[name] = c
 }
 
-// gave notes the last offset that a name was given, unless it has had a later one.
+// gave records the last offset delivered to a consumer. It never lowers the offset.
 func (cs *consumers) gave(name string, last tiers.Offset) {
 	if c, known := cs.byName[name]; known {
 		c.last = max(c.last, last)
@@ -75,7 +75,7 @@ func (cs *consumers) gave(name string, last tiers.Offset) {
 	}
 }
 
-// forget forgets what a name was given.
+// forget clears a consumer's last delivered offset, and removes the consumer if it is idle.
 func (cs *consumers) forget(name string) {
 	c, known := cs.byName[name]
 	switch {

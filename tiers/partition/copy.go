@@ -1,7 +1,7 @@
 package partition
 
-// Copy: a closed segment goes to the bucket as two objects. The work
-// is a chain of jobs, so that a test can hold it at each border:
+// A closed segment is uploaded as two objects. The upload is a chain of jobs, so that a test can
+// pause it between any two:
 //
 //	plan -> startJob (row CopyStarted) -> uploadJob (objects, read back)
 //	     -> finishJob (row CopyFinished) -> applyJob -> RemoteEnd moves
@@ -54,7 +54,7 @@ func (up *uploader) stop(s *state, err error) {
 	}
 }
 
-// currentBase is where the segment that is being copied begins.
+// currentBase returns the base offset of the segment being uploaded, or NoOffset.
 func (up *uploader) currentBase() tiers.Offset {
 	if up.current == nil {
 		return tiers.NoOffset
@@ -62,14 +62,13 @@ func (up *uploader) currentBase() tiers.Offset {
 	return up.current.seg.Base
 }
 
-// attempt is one try to copy one segment. A retry is another attempt with
-// another id (R3).
+// attempt is one attempt to upload a segment. Each retry uses a new segment ID (R3).
 type attempt struct {
 	tokens  tokens
 	fence   Fence
 	seg     tiers.RemoteSegment
 	lineage tiers.Lineage // of the whole log below seg.End
-	files   *files        // jobs take a share of their own
+	files   *files        // each job takes its own reference
 	cluster string
 	name    tiers.TopicPartition
 	began   time.Time
@@ -86,15 +85,15 @@ func (a attempt) at(point string) Point { return Point{point, a.name, a.seg.Base
 type uploadIdle struct {
 	files *files
 	index *remoteindex.Index
-	until tiers.Offset // the last stable offset that lets the next segment go
+	until tiers.Offset // the last stable offset at which the next segment can be uploaded
 }
 
-// tiered reports whether segments are to be copied.
+// tiered reports whether uploads are enabled.
 func (s *state) tiered() bool {
 	return s.bucket && s.config.Remote && !s.config.Retention.CopyPaused
 }
 
-// plan begins the next copy, if there is one.
+// plan starts the next upload, if there is one.
 func (up *uploader) plan(s *state) {
 	if !s.bucket || up.current != nil || s.reloader.busy || s.reloader.stale || !up.retry.due(s.plannedAt) {
 		return
@@ -103,7 +102,7 @@ func (up *uploader) plan(s *state) {
 		return
 	}
 	if !s.tiered() {
-		if len(up.waiters) > 0 { // copies were switched off since they came
+		if len(up.waiters) > 0 { // uploads were disabled while the callers waited
 			up.failWaiters(s.untieredErr())
 		}
 		return
@@ -137,8 +136,8 @@ func (s *state) fence() Fence {
 	return Fence{Partition: s.id.ID, Gen: s.id.Gen, Epoch: s.id.Epoch}
 }
 
-// nextSegment chooses the segment to copy next (R1, R4). If there is none, until is
-// the last stable offset that will let the next one go.
+// nextSegment selects the next segment to upload (R1, R4). If there is none, until is the last
+// stable offset at which the next segment becomes ready.
 func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, until tiers.Offset, ok bool) {
 	copied, hole := v.index.Copied(remoteindex.CopyState{
 		Truth: v.authority.whole(),
@@ -163,7 +162,7 @@ func (up *uploader) nextSegment(s *state, v *View) (seg tiers.RemoteSegment, unt
 	}, 0, true
 }
 
-// reportGap raises the alarm of R4, once.
+// reportGap logs and counts a gap in the remote log, once (R4).
 func (up *uploader) reportGap(s *state, copied tiers.Offset, next plan.CopyNext) {
 	if up.gapLogged {
 		return
@@ -179,8 +178,7 @@ func (up *uploader) reportGap(s *state, copied tiers.Offset, next plan.CopyNext)
 		"remote_end", v.RemoteEnd, "gap_end", ends, "uploaded_end", copied, "missing_offsets", next.Hole, "local_log_start", v.LocalLogStart)
 }
 
-// undecided is the end of the first closed segment above at, noLimit if there is
-// none.
+// undecided returns the end of the first closed segment above at, or noLimit if there is none.
 func undecided(segs []plan.LocalSegment, at tiers.Offset) tiers.Offset {
 	for _, seg := range segs {
 		if seg.Next > at && !seg.Active {
@@ -190,7 +188,7 @@ func undecided(segs []plan.LocalSegment, at tiers.Offset) tiers.Offset {
 	return noLimit
 }
 
-// startJob writes the row.
+// startJob registers the segment in state CopyStarted.
 type startJob struct{ attempt }
 
 func (j startJob) point() Point { return j.at("copy.planned") }
@@ -219,7 +217,7 @@ func (r startDone) on(s *state) {
 	}
 }
 
-// uploadJob puts the objects and reads them back.
+// uploadJob uploads the objects and verifies them.
 type uploadJob struct{ attempt }
 
 func (j uploadJob) point() Point { return j.at("copy.started") }
@@ -250,7 +248,7 @@ func (r uploadDone) on(s *state) {
 	}
 }
 
-// finishJob makes the copy count.
+// finishJob commits the upload by moving the row to CopyFinished.
 type finishJob struct{ attempt }
 
 func (j finishJob) point() Point { return j.at("copy.uploaded") }
@@ -309,10 +307,10 @@ func (r copyDone) on(s *state) {
 	s.metrics.copied(r.seg.Size, s.now().Sub(r.began))
 	s.log.Debug("uploaded segment", "base_offset", r.seg.Base, "end_offset", r.seg.End, "bytes", r.seg.Size, "segment_id", r.seg.ID)
 	s.uploader.endAttempt()
-	s.evictor.refresh(s) // the disk may be freed of what is in the bucket now
+	s.evictor.refresh(s) // the uploaded segment may now be evicted
 }
 
-// discard gives up an attempt that was planned on what is no longer so.
+// discard abandons an attempt whose tokens are stale, and schedules its objects for deletion.
 func (up *uploader) discard(s *state, a attempt) {
 	s.log.Info("aborting a segment upload because the local log was truncated or replaced", "base_offset", a.seg.Base, "end_offset", a.seg.End, "segment_id", a.seg.ID)
 	s.deleter.addLeftover(a.seg)
@@ -320,7 +318,8 @@ func (up *uploader) discard(s *state, a attempt) {
 	up.endAttempt()
 }
 
-// fail counts a failure. It is told once, not at every try.
+// fail ends a failed attempt and backs off. Only the first failure of a series is logged as a
+// warning.
 func (up *uploader) fail(s *state, seg tiers.RemoteSegment, err error) {
 	up.setRepairResult(err)
 	up.endAttempt()
@@ -339,7 +338,7 @@ func (up *uploader) fail(s *state, seg tiers.RemoteSegment, err error) {
 	up.failWaiters(tiers.E(copyKind(err), "upload", s.place, "segment [%d,%d): %w", seg.Base, seg.End, err))
 }
 
-// clearStall ends that copies fail: one went well, or there is nothing to copy.
+// clearStall resets the failure state after a successful upload, or when no upload is needed.
 func (up *uploader) clearStall(s *state) {
 	if up.trouble != nil {
 		up.trouble = nil
@@ -347,7 +346,7 @@ func (up *uploader) clearStall(s *state) {
 	}
 }
 
-// endAttempt frees the place for the next attempt.
+// endAttempt releases the current attempt, so that the next one can start.
 func (up *uploader) endAttempt() {
 	if up.current != nil {
 		if r := up.current.repair; r != nil {

@@ -1,6 +1,6 @@
 package partition
 
-// CopyAll waits for the copier, which goes on by itself.
+// CopyAll only waits for the uploader, which runs independently of its callers.
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 // copyWaiter waits for RemoteEnd to reach a target.
 type copyWaiter struct {
 	target tiers.Offset
-	answer chan<- error // has room for one
+	answer chan<- error // has capacity 1
 }
 
 // CopyAll uploads every segment that is closed at the time of the call. It returns when RemoteEnd
@@ -50,12 +50,12 @@ func (up *uploader) addWaiter(s *state, answer chan<- error) {
 	up.idle = uploadIdle{}
 }
 
-// untieredErr is why there are no copies to wait for.
+// untieredErr returns the error for a caller that waits for uploads while they are disabled.
 func (s *state) untieredErr() error {
 	return tiers.E(tiers.InvalidConfig, "upload", s.place, "uploads are disabled: they require a bucket, remote.storage.enable=true and remote.log.copy.disable=false")
 }
 
-// notifyWaiters answers those whose target is reached.
+// notifyWaiters completes the waiters whose target is uploaded.
 func (up *uploader) notifyWaiters(s *state) {
 	if len(up.waiters) == 0 {
 		return
@@ -70,7 +70,7 @@ func (up *uploader) notifyWaiters(s *state) {
 	})
 }
 
-// failWaiters answers everybody.
+// failWaiters returns err to all waiters.
 func (up *uploader) failWaiters(err error) {
 	for _, w := range up.waiters {
 		w.answer <- err

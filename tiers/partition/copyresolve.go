@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// resolveJob asks the registry what became of a change whose outcome is unknown.
-// Nothing is deleted before the answer.
+// resolveJob reads the row to determine the outcome of a failed registry call. Nothing is deleted
+// until the outcome is known.
 type resolveJob struct {
 	attempt
 	cause error
@@ -40,15 +40,14 @@ func (r resolveDone) on(s *state) {
 	case s.offline() != nil:
 		s.uploader.endAttempt()
 	case r.err != nil:
-		// Nothing is deleted. The rows are read before the next copy is planned, and
-		// say whether this one counts or is left over.
+		// Nothing is deleted. The rows are reloaded before the next upload, and then show whether this
+		// upload finished or must be cleaned up.
 		s.reloader.stale = true
 		s.uploader.fail(s, r.seg, r.cause)
 	case r.state == tiers.CopyFinished:
 		s.todo = append(s.todo, applyJob{r.attempt})
 	default:
-		// Without a row only objects can be left, under keys that no row will ever
-		// name: undo sees to both.
+		// The deleter removes the objects and, if it exists, the row.
 		s.deleter.addLeftover(r.seg)
 		s.uploader.fail(s, r.seg, r.cause)
 	}

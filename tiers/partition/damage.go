@@ -42,7 +42,7 @@ func (d Damage) overlaps(from, end tiers.Offset) bool { return d.From < end && f
 // shared by the loop and readers. The loop stores it in the damage checkpoint.
 type damageLog struct {
 	log hclog.Logger
-	any atomic.Bool // spares successful reads the lock
+	any atomic.Bool // lets successful reads skip the lock
 
 	unsaved atomic.Bool
 	changed chan struct{} // wakes the loop; has capacity 1
@@ -140,7 +140,7 @@ func (o *Owner) Damage() []Damage {
 	return out
 }
 
-// serves reports whether reads can lead to a remote segment.
+// serves reports whether reads can select the remote segment.
 func (v *View) serves(id tiers.SegmentID) bool {
 	row, ok := v.index.Get(id)
 	return ok && v.servesRow(row)
@@ -214,7 +214,7 @@ func (o *Owner) noteLocalFailure(v *View, from tiers.Offset) {
 	}
 }
 
-// inspect scans a local segment and describes what is wrong with it.
+// inspect scans a local segment and describes its corruption.
 func (r segmentRecords) inspect(ctx context.Context) (out []Damage, found salvaged, err error) {
 	switch found, err = r.salvage(ctx, nil); {
 	case interrupted(err):

@@ -14,19 +14,19 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// holdCheck is when trash on legal hold is looked at again. What ends the hold wakes
-// the loop before.
+// holdCheck is the interval at which segments under a legal hold are checked again. Lifting the
+// hold wakes the loop immediately.
 const holdCheck = time.Hour
 
 // Trash summarizes the segments that a policy expired and that are still in the bucket.
 type Trash struct {
 	Segments int
-	Bytes    int64     // of records
+	Bytes    int64     // size of the records
 	Next     time.Time // next deletion; zero under a legal hold
 }
 
-// graceStart is the time from which the grace of a segment counts that goes for reason,
-// zero if it has none.
+// graceStart returns the start of the grace period for a segment deleted for the given reason, or
+// zero if there is no grace period.
 func (*remoteDeleter) graceStart(s *state, reason string) time.Time {
 	if reason == reasonPolicy || reason == reasonBelow {
 		return s.now()
@@ -49,7 +49,7 @@ func (*remoteDeleter) graceEnd(s *state, d *obsoleteSegment) time.Time {
 	return d.expired.Add(r.Envelope.Grace)
 }
 
-// graceTotals sums up what is in the trash.
+// graceTotals summarizes the segments in their grace period.
 func (rd *remoteDeleter) graceTotals(s *state, now time.Time) (t Trash) {
 	for _, d := range rd.list {
 		until := rd.graceEnd(s, d)
@@ -65,7 +65,7 @@ func (rd *remoteDeleter) graceTotals(s *state, now time.Time) (t Trash) {
 	return t
 }
 
-// inGrace reports whether a segment is in the trash.
+// inGrace reports whether a segment is in its grace period.
 func (rd *remoteDeleter) inGrace(s *state, id tiers.SegmentID) bool {
 	d := rd.byID[id]
 	return d != nil && rd.graceEnd(s, d).After(s.now())

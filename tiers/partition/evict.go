@@ -13,15 +13,15 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// verifyBatch is for how many local segments one job looks.
+// verifyBatch is the maximum number of local segments whose copies one job verifies.
 const verifyBatch = 20
 
-// errGone says that the bucket does not have a copy as its row says.
+// errGone means that the objects in the bucket do not match the segment's row.
 var errGone = errors.New("the remote segment is missing or was modified")
 
 // Gone is a remote segment that was deleted, replaced or corrupted externally.
 type Gone struct {
-	At        time.Time // when that was noticed
+	At        time.Time // when the loss was detected
 	Base, End tiers.Offset
 	Err       error
 }
@@ -55,19 +55,19 @@ func (ev *localEvictor) refresh(s *state) {
 	ev.evictTo(s, max(ev.to, s.retention.localPass(s, now).DropBefore))
 }
 
-// evictTo removes the local segments that end at or below o: at once below the log
-// start, and above it once their copies were seen.
+// evictTo evicts the local segments that end at or below o. Segments below the log start are
+// deleted immediately, and the others after their remote copies are verified.
 func (ev *localEvictor) evictTo(s *state, o tiers.Offset) {
 	ev.to = min(o, s.heldForFollowers())
 	ev.deleteBelow(s, min(o, s.authority().start))
 }
 
-// pending reports whether local segments wait for their copies to be looked for.
+// pending reports whether local segments are waiting for verification of their copies.
 func (ev *localEvictor) pending(s *state) bool {
 	return ev.busy || ev.to > s.local.LocalLogStart()
 }
 
-// plan looks for the copies of what is to go next.
+// plan starts to verify the remote copies of the next segments to evict.
 func (ev *localEvictor) plan(s *state) {
 	if !s.bucket || ev.busy || !ev.pending(s) {
 		return
@@ -83,13 +83,13 @@ func (ev *localEvictor) plan(s *state) {
 	s.todo = append(s.todo, verifyCopiesJob{s.tokens(), s.id.Name, pieces, v, segs})
 }
 
-// verifyCopiesJob looks for the copies of local segments.
+// verifyCopiesJob verifies the remote copies of local segments.
 type verifyCopiesJob struct {
 	tokens tokens
 	name   tiers.TopicPartition
-	pieces []remoteindex.Piece // of the log, in order
+	pieces []remoteindex.Piece // in offset order
 	view   *View
-	onDisk []local.Segment // those of view
+	onDisk []local.Segment // the local segments of view
 }
 
 func (j verifyCopiesJob) point() Point { return Point{"free.look", j.name, j.pieces[0].From} }
@@ -111,7 +111,7 @@ func (j verifyCopiesJob) verify(ctx context.Context, t tools) verifyCopiesDone {
 	if !errors.Is(r.err, errGone) {
 		return r
 	}
-	// A bucket that was emptied, or replaced by another one, is no reason to change rows.
+	// Rows must not change if the whole bucket was emptied or replaced.
 	if err := t.mayDelete(ctx); err != nil {
 		r.err = err
 		return r
@@ -164,13 +164,13 @@ func verifyCopy(ctx context.Context, bucket remote.Bucket, seg tiers.RemoteSegme
 	return nil
 }
 
-// verifyCopiesDone says how many of the pieces are there, and what is wrong with the next one.
+// verifyCopiesDone reports how many pieces were verified, and why the next one failed.
 type verifyCopiesDone struct {
 	verifyCopiesJob
-	late       bool // the segments had changed before it began
+	late       bool // the local segments changed before the job started
 	staleIndex bool // with errGone: the leader may have deleted the segment
 	seen       int
-	err        error // nil: nothing
+	err        error // nil if all pieces were verified
 	localErr   error // with errGone: why the disk cannot replace the copy
 }
 
@@ -277,8 +277,8 @@ func (ev *localEvictor) deleteBelow(s *state, o tiers.Offset) {
 	}
 }
 
-// verifyCopies returns why local segments in [from, to) must not be given up for their
-// copies: errGone if one of those is not there.
+// verifyCopies verifies the remote copies of [from, to) before the local segments are discarded. It
+// returns errGone if a copy is missing.
 func verifyCopies(ctx context.Context, cache *remote.Cache, x *remoteindex.Index, from, to tiers.Offset, t remoteindex.Truth) error {
 	for p := range x.Pieces(from, to, t) {
 		if cache == nil {
@@ -291,7 +291,7 @@ func verifyCopies(ctx context.Context, cache *remote.Cache, x *remoteindex.Index
 	return nil
 }
 
-// verifyCopies is that of a partition that is being opened.
+// verifyCopies calls the function of the same name while the partition is opening.
 func (s *state) verifyCopies(o opening, from, to tiers.Offset, t remoteindex.Truth) (err error) {
 	o.outside(func() { err = verifyCopies(o.ctx, o.deps.Cache, s.index, from, to, t) })
 	return err

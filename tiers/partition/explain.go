@@ -1,7 +1,7 @@
 package partition
 
-// Explain: for each segment, in words, why it is where it is and what happens to
-// it next (plan.Explain).
+// This file gathers the input of plan.Explain, which describes each segment's placement and its
+// next transition.
 
 import (
 	"github.com/strandline-io/strandline/remoteindex"
@@ -10,15 +10,16 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// explaining is what holds for all segments of one list.
+// explaining holds the state shared by all segments of one listing.
 type explaining struct {
 	facts plan.ExplainFacts
 	truth remoteindex.Truth
-	from  tiers.Offset // where copying goes on
-	ahead int          // segments that were found to be copied so far
+	from  tiers.Offset // offset at which uploads resume
+	ahead int          // number of segments listed so far that await upload
 }
 
-// onExplain gathers the facts. Protected groups have still to read what ends above protected.
+// onExplain gathers the partition-wide facts. protected is the lowest committed offset of the
+// protected groups.
 func (s *state) onExplain(protected tiers.Offset) explaining {
 	v := s.view
 	total, onDisk := s.retention.limits(s)
@@ -45,8 +46,7 @@ func (s *state) onExplain(protected tiers.Offset) explaining {
 	return e
 }
 
-// why explains one segment: row is nil if it is on disk only, seg if it is in the
-// bucket only.
+// why explains one segment. row is nil for a local-only segment, and seg for a remote-only one.
 func (s *state) why(e *explaining, row *tiers.RemoteSegment, seg *local.Segment) string {
 	var p plan.Placement
 	if row != nil {

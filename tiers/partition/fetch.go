@@ -18,7 +18,7 @@ import (
 // Isolation is a consumer's isolation level.
 type Isolation int8
 
-// The isolation levels, as on the wire.
+// The isolation levels, with their values in the Kafka protocol.
 const (
 	ReadUncommitted Isolation = iota
 	ReadCommitted
@@ -28,12 +28,12 @@ const (
 type ReadRequest struct {
 	From         tiers.Offset
 	CurrentEpoch tiers.LeaderEpoch // the client's leader epoch, or NoEpoch
-	FetchedEpoch tiers.LeaderEpoch // LastFetchedEpoch; NoEpoch: not given
+	FetchedEpoch tiers.LeaderEpoch // the request's LastFetchedEpoch, or NoEpoch
 	MaxBytes     int
 	MinOne       bool // the first batch may be larger than MaxBytes (KIP-74)
 	Isolation    Isolation
 	LocalOnly    bool
-	Alloc        func(n int) []byte // nil: allocate
+	Alloc        func(n int) []byte // allocates the result; may be nil
 	// HideEmptyTail returns no batches if compaction left only empty ones up to the log end. The
 	// reader then stays at From until the next record arrives.
 	HideEmptyTail bool
@@ -44,8 +44,8 @@ type ReadResult struct {
 	View      *View // the View used for the read
 	Records   []byte
 	Aborted   []local.AbortedTxn // only for ReadCommitted
-	Diverging *EpochEnd          // not nil: the client's history diverged; no records
-	Remote    bool               // came from the bucket
+	Diverging *EpochEnd          // set instead of Records if the client's log has diverged
+	Remote    bool               // the records were read from the bucket
 	Beyond    *Beyond            // set by ReadReplica with OffsetOutOfRange or OffsetMoved
 }
 
@@ -85,8 +85,7 @@ func onlyEmptyBatches(records []byte) bool {
 func (o *Owner) readNewest(ctx context.Context, r ReadRequest) (ReadResult, error) {
 	res, err := o.readOnce(ctx, r)
 	for o.movedSince(res.View, err) {
-		// The segment was deleted after the View was taken: the newest one knows
-		// what serves the offset now.
+		// The segment was deleted after the View was loaded. Retry with the newest View.
 		res, err = o.readOnce(ctx, r)
 	}
 	if err != nil {
@@ -96,18 +95,18 @@ func (o *Owner) readNewest(ctx context.Context, r ReadRequest) (ReadResult, erro
 	return res, nil
 }
 
-// readOnce reads under the newest View.
+// readOnce makes one read attempt with the newest View.
 func (o *Owner) readOnce(ctx context.Context, r ReadRequest) (ReadResult, error) {
 	v, drop := o.pinned()
 	defer drop()
 	res, err := o.readUnder(ctx, v, r)
 	if stale := o.validate(v, r, res); stale != nil {
-		return res, stale // also where the files went under the reader: that is no error of the disk
+		return res, stale // takes precedence over err, which a concurrent deletion may have caused
 	}
 	return res, err
 }
 
-// readUnder reads as if v were the newest View.
+// readUnder reads using v, without checking whether v is still current.
 func (o *Owner) readUnder(ctx context.Context, v *View, r ReadRequest) (ReadResult, error) {
 	res := ReadResult{View: v}
 	if err := o.admit("read", v, r.CurrentEpoch); err != nil {
@@ -137,17 +136,17 @@ func (o *Owner) readUnder(ctx context.Context, v *View, r ReadRequest) (ReadResu
 		if !r.LocalOnly {
 			return o.readTiers(ctx, v, r, p.End)
 		}
-	case plan.Wait, plan.Moved: // Moved is for replicas, which do not come in here
+	case plan.Wait, plan.Moved: // Moved applies only to replicas, which use ReadReplica
 	}
 	return res, nil
 }
 
-// facts is what v knows, in the words of package plan.
+// facts returns the input of plan.Fetch.
 func (v *View) facts() plan.FetchFacts {
 	return plan.FetchFacts{Watermarks: v.Watermarks, Lineage: v.Lineage, LeaderEpoch: v.Epoch}
 }
 
-// readable is the end of what a consumer may see.
+// readable returns the end of the offsets that are visible at an isolation level.
 func (v *View) readable(iso Isolation) tiers.Offset {
 	if iso == ReadCommitted {
 		return v.LastStable
@@ -155,8 +154,8 @@ func (v *View) readable(iso Isolation) tiers.Offset {
 	return v.HighWatermark
 }
 
-// admit is what every read asks first: does this node own the partition, and does
-// it agree with the client about the leader epoch (74, 75)?
+// admit checks that this node leads the partition and that the client's leader epoch is current.
+// Every read calls it first.
 func (o *Owner) admit(op string, v *View, current tiers.LeaderEpoch) error {
 	if err := o.fencedErr(op); err != nil {
 		if current != tiers.NoEpoch && o.over() {
@@ -178,9 +177,9 @@ func (o *Owner) admit(op string, v *View, current tiers.LeaderEpoch) error {
 	return tiers.E(tiers.UnknownLeaderEpoch, op, o.place, "the current leader epoch is %d, but the client sent the newer epoch %d", v.Epoch, current)
 }
 
-// readInstead reads the copy of what cannot be read on disk. The same offset is
-// served from the other tier; nothing is skipped. ok is false if there is no copy
-// or it cannot be read either: then the local error counts.
+// readInstead reads the remote copy after a local read has failed. It serves the same offset and
+// never skips records. ok is false if no remote copy is readable; the caller then reports the local
+// error.
 func (o *Owner) readInstead(ctx context.Context, v *View, r ReadRequest, end tiers.Offset) (res ReadResult, ok bool) {
 	piece, where := v.index.Find(r.From, v.authority.readable())
 	if where != remoteindex.Covered {
@@ -211,25 +210,26 @@ func (o *Owner) readLocal(v *View, r ReadRequest, from, end tiers.Offset) (ReadR
 	return res, nil
 }
 
-// nextAfter is the end of the last batch in records, which were read whole.
+// nextAfter returns the end offset of the last batch in records, or end if that cannot be
+// determined.
 func nextAfter(records []byte, end tiers.Offset) tiers.Offset {
 	next := end
 	for len(records) > 0 {
 		h, err := batch.Parse(records)
 		if err != nil || h.Size() > int64(len(records)) {
-			return end // the widest answer is never wrong
+			return end // the widest range is always safe
 		}
 		next, records = h.Next(), records[h.Size():]
 	}
 	return next
 }
 
-// validate compares what was read with the newest View (R17). Reading can take as
-// long as the bucket does.
+// validate checks the result of a read against the newest View (R17), because a remote read can
+// take a long time.
 func (o *Owner) validate(v *View, r ReadRequest, res ReadResult) error {
 	err := o.Stands(v, r.From, r.CurrentEpoch)
 	if len(res.Records) == 0 && tiers.KindOf(err) == tiers.OffsetOutOfRange {
-		return nil // that is for the next read to say
+		return nil // the next read reports the error
 	}
 	return err
 }
@@ -251,8 +251,8 @@ func (o *Owner) Stands(v *View, from tiers.Offset, current tiers.LeaderEpoch) er
 	return nil
 }
 
-// mergeAborted merges the aborted transactions of the tiers (R16): each is wanted
-// once, by first offset.
+// mergeAborted merges the aborted transactions of both tiers, without duplicates and ordered by
+// first offset (R16).
 func mergeAborted(remote, local []local.AbortedTxn) []local.AbortedTxn {
 	all := slices.Concat(remote, local)
 	slices.SortFunc(all, compareAborted)

@@ -16,7 +16,7 @@ import (
 type Forecast struct {
 	LogStart    tiers.Offset // current value
 	NewStart    tiers.Offset // after retention
-	Segments    int          // readable ones that end between the two, each counted once
+	Segments    int          // readable segments that end between the two, each counted once
 	LocalBytes  int64        // to delete from disk
 	RemoteBytes int64        // to delete from the bucket
 }
@@ -41,7 +41,7 @@ func (o *Owner) Forecast(ctx context.Context, c Config) (Forecast, error) {
 	return out, failed
 }
 
-// forgets reports whether everything that is in the bucket goes.
+// forgets reports whether all remote data is to be deleted (remote.log.delete.on.disable).
 func (c Config) forgets() bool { return c.Retention.ForgetRemote && !c.Remote }
 
 func (s *state) forecastFacts(c Config) plan.PassFacts {
@@ -61,8 +61,8 @@ func (s *state) forecastFacts(c Config) plan.PassFacts {
 	}
 }
 
-// forecast counts the segments that readers have now and do not have once passes
-// have settled, and what is forgotten besides.
+// forecast counts the readable segments that repeated retention passes would delete. If forgets is
+// set, all remote segments count toward RemoteBytes.
 func forecast(f plan.PassFacts, protected tiers.Offset, segments []SegmentInfo, start tiers.Offset, forgets bool, now time.Time) Forecast {
 	out := Forecast{LogStart: start, NewStart: plan.Settle(f, protected, now)}
 	for _, s := range segments {

@@ -38,15 +38,15 @@ func (r Replication) minInSync(c Config) int { return min(c.MinInSync, max(len(r
 // Leads reports whether the node is the leader.
 func (id Identity) Leads() bool { return id.alone() || id.Leader == id.Node }
 
-// inherited is what an owner leaves to its successor.
+// inherited is the state that an owner passes to its successor.
 type inherited struct {
 	local     *local.Log
 	history   tiers.HistoryID
 	committed tiers.Offset
 }
 
-// successor is a successor that waits for the log.
-type successor chan<- inherited // has room for one
+// successor receives the log for the next owner.
+type successor chan<- inherited // has capacity 1
 
 // Succeed stops o and hands its open log to a new owner for a later leader epoch, as leader or
 // follower. Calls on o then fail with FencedLeaderEpoch if they carry an epoch, otherwise
@@ -82,7 +82,7 @@ func (o *Owner) Succeed(ctx context.Context, id Identity, c Config, d Deps) (nex
 	return begin(s, id, c, d), nil
 }
 
-// inherit does for an open log what openState does for one on disk.
+// inherit is the equivalent of openState for a log that is already open.
 func inherit(ctx context.Context, id Identity, c Config, d Deps, got inherited) (*state, error) {
 	s := newState(id, c, d)
 	s.local, s.history = got.local, got.history
@@ -98,7 +98,7 @@ func inherit(ctx context.Context, id Identity, c Config, d Deps, got inherited) 
 	return s, nil
 }
 
-// onHandoff leaves the log to h. A log whose disk failed is nobody's.
+// onHandoff passes the log to h, unless its disk has failed.
 func (s *state) onHandoff(h successor) {
 	if s.failed != nil {
 		h <- inherited{}
@@ -142,8 +142,8 @@ func (s *state) isBlank() bool {
 	return end == s.local.LogStart() && (!s.id.inSync() || end == 0 && s.id.Gen > 1)
 }
 
-// agreedBefore is how far the log was committed when it was last checkpointed.
-// What left the disk is in the bucket, which has only what is committed.
+// agreedBefore returns the high watermark as of the last checkpoint. It is at least the local log
+// start, because only committed records are evicted.
 func (s *state) agreedBefore() tiers.Offset {
 	return max(s.local.LocalLogStart(), min(s.local.HighWatermark(), s.local.LogEnd()))
 }

@@ -11,15 +11,14 @@ import (
 type Lag struct {
 	Bytes    int64
 	Segments int
-	Oldest   time.Time // when the oldest of them was last written to; zero if there is none
+	Oldest   time.Time // last write to the oldest segment; zero if there is none
 }
 
 // Lag returns the upload backlog without waiting for the loop.
 func (o *Owner) Lag() Lag { return o.view.Load().lag }
 
-// onLag is the lag that goes with v, computed again only if v differs from the last
-// View in what it depends on. A partition whose copies are paused lags too: that is
-// what a pause costs.
+// onLag returns the upload lag for v, reusing the last result if its inputs are unchanged. Paused
+// uploads count as lag.
 func (s *state) onLag(v *View) Lag {
 	v.lagged = s.bucket && s.config.Remote
 	if !v.lagged {
@@ -31,7 +30,7 @@ func (s *state) onLag(v *View) Lag {
 	return lagOf(s.local.Segments(), max(v.RemoteEnd, v.LogStart))
 }
 
-// lagOf sums up the closed segments that end above at.
+// lagOf summarizes the closed segments that end above at.
 func lagOf(segs []local.Segment, at tiers.Offset) (l Lag) {
 	for _, seg := range segs {
 		if seg.Next <= at || seg.Active {

@@ -26,12 +26,12 @@ const (
 
 // OffsetAt is the result of ListOffset.
 type OffsetAt struct {
-	Offset    tiers.Offset // NoOffset: there is none
-	Timestamp int64        // -1: none
+	Offset    tiers.Offset // NoOffset if no record matches
+	Timestamp int64        // -1 if there is none
 	Epoch     tiers.LeaderEpoch
 }
 
-// nowhere is the answer if there is no such record.
+// nowhere returns the result for a lookup that matches no record.
 func nowhere() OffsetAt { return OffsetAt{tiers.NoOffset, -1, tiers.NoEpoch} }
 
 // ListOffset resolves a special timestamp, or finds the first record in any tier with a timestamp
@@ -47,13 +47,13 @@ func (o *Owner) ListOffset(ctx context.Context, ts int64, iso Isolation, current
 		at, err := o.listUnder(ctx, v, ts, iso, current)
 		drop()
 		if o.movedSince(v, err) {
-			continue // a segment was deleted after the View was taken: the newest one knows better
+			continue // a segment was deleted after the View was loaded; retry with the newest
 		}
 		return at, err
 	}
 }
 
-// listUnder looks up as if v were the newest View, and compares with that.
+// listUnder performs the lookup using v, and then validates the result against the newest View.
 func (o *Owner) listUnder(ctx context.Context, v *View, ts int64, iso Isolation, current tiers.LeaderEpoch) (OffsetAt, error) {
 	if err := o.admit("list offsets", v, current); err != nil {
 		return nowhere(), err
@@ -95,14 +95,14 @@ func (o *Owner) lookUp(ctx context.Context, v *View, ts int64, iso Isolation) (O
 	return at, nil
 }
 
-// settling reports whether the high watermark of a new leader is behind what the last
-// one may have promised (KIP-207).
+// settling reports whether a new leader's high watermark may still be below the one that the
+// previous leader exposed (KIP-207).
 func (v *View) settling() bool {
 	last := len(v.Lineage) - 1
 	return last >= 0 && v.Lineage[last].Epoch == v.Epoch && v.HighWatermark < v.Lineage[last].Start
 }
 
-// special answers what the watermarks know.
+// special resolves the special timestamps that depend only on the watermarks.
 func (v *View) special(ts int64, iso Isolation) (OffsetAt, error) {
 	covered := v.RemoteEnd > v.LogStart
 	switch ts {
@@ -126,13 +126,12 @@ func (v *View) special(ts int64, iso Isolation) (OffsetAt, error) {
 	return nowhere(), tiers.E(tiers.UnsupportedVersion, "", "", "unsupported timestamp %d", ts)
 }
 
-// named is an offset that no record's timestamp led to.
+// named returns the result for an offset that has no associated timestamp.
 func (v *View) named(o tiers.Offset) OffsetAt {
 	return OffsetAt{o, -1, v.Lineage.EpochFor(o)}
 }
 
-// findTime is the first record with timestamp >= ts in [LogStart,end). What the
-// bucket holds below the log start is not searched.
+// findTime returns the first record in [LogStart, end) with timestamp >= ts.
 func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offset) (OffsetAt, error) {
 	searched := v.LogStart
 	for p := range v.index.Pieces(v.LogStart, min(v.localReadStart(), end), v.authority.readable()) {
@@ -189,7 +188,7 @@ func (o *Owner) searchFailed(err error) error {
 	return tiers.E(kind, "list offsets", o.place, "search the local log: %w", err)
 }
 
-// findNewest is the first record that carries the newest timestamp of all tiers.
+// findNewest returns the first record that has the largest timestamp in any tier.
 func (o *Owner) findNewest(ctx context.Context, v *View, end tiers.Offset) (OffsetAt, error) {
 	best, err := o.newestOnDisk(ctx, v, end)
 	if err != nil {
@@ -239,8 +238,7 @@ func (o *Owner) newestOnDisk(ctx context.Context, v *View, end tiers.Offset) (Of
 // far, 8 bytes, and its offset relative to the segment's base, 4 bytes.
 const timeEntry = 12
 
-// timeFrom is an offset at or below that of the first record with timestamp >=
-// ts: all before it are older.
+// timeFrom returns an offset below which every record is older than ts.
 func (s remoteSegment) timeFrom(ts int64) tiers.Offset {
 	ix := s.meta.TimeIndex
 	n := sort.Search(len(ix)/timeEntry, func(i int) bool {
@@ -252,7 +250,7 @@ func (s remoteSegment) timeFrom(ts int64) tiers.Offset {
 	return s.seg.Base + tiers.Offset(binary.BigEndian.Uint32(ix[(n-1)*timeEntry+8:]))
 }
 
-// firstAt is the first record in [from,end) with timestamp >= ts.
+// firstAt returns the first record in [from, end) with timestamp >= ts.
 func (s remoteSegment) firstAt(ctx context.Context, ts int64, from, end tiers.Offset) (OffsetAt, error) {
 	found := nowhere()
 	err := s.batches(ctx, max(from, s.timeFrom(ts)), end, func() int64 { return ts }, func(r batch.Record) bool {
@@ -264,9 +262,9 @@ func (s remoteSegment) firstAt(ctx context.Context, ts int64, from, end tiers.Of
 	return found, err
 }
 
-// newest is the first record of the piece with its newest timestamp, if that is at
-// least least. It is the one which the row knows, unless that lies outside; then the
-// companion tells in which chunks the newest can be.
+// newest returns the first record with the piece's largest timestamp, provided that the timestamp
+// is at least least. It first tries the row's MaxTimestamp. If that record is outside the piece,
+// the chunk timestamps in the segment metadata narrow the search.
 func (s remoteSegment) newest(ctx context.Context, p remoteindex.Piece, least int64) (OffsetAt, error) {
 	if p.End == p.Segment.End {
 		found, err := s.firstAt(ctx, max(p.Segment.MaxTimestamp, 0), p.From, p.End)
@@ -280,14 +278,14 @@ func (s remoteSegment) newest(ctx context.Context, p remoteindex.Piece, least in
 	}
 	if sure := s.meta.NewestBehind(pos); sure > least && p.End == p.Segment.End {
 		found, err := s.newestSince(ctx, sure, p)
-		if err != nil || found.Offset != tiers.NoOffset { // else that is the time of a marker
+		if err != nil || found.Offset != tiers.NoOffset { // otherwise the timestamp belongs to a control batch
 			return found, err
 		}
 	}
 	return s.newestSince(ctx, least, p)
 }
 
-// newestSince is newest among the records that are not older than least.
+// newestSince is like newest, but scans all batches that have a timestamp of at least least.
 func (s remoteSegment) newestSince(ctx context.Context, least int64, p remoteindex.Piece) (OffsetAt, error) {
 	found := nowhere()
 	err := s.batches(ctx, p.From, p.End, func() int64 { return max(least, found.Timestamp+1) }, func(r batch.Record) bool {
@@ -299,12 +297,11 @@ func (s remoteSegment) newestSince(ctx context.Context, least int64, p remoteind
 	return found, err
 }
 
-// maxDecompressed bounds what one batch may grow to while it is searched.
+// maxDecompressed limits the decompressed size of a batch during a search.
 const maxDecompressed = 256 << 20
 
-// batches calls f for the records of the batches that end above from, begin below
-// end and have a record as new as least says then, until f returns false. Chunks
-// without such a batch are passed over.
+// batches calls f for the records of each batch that overlaps [from, end) and has a timestamp of at
+// least least(), until f returns false. It skips chunks without such a batch.
 func (s remoteSegment) batches(ctx context.Context, from, end tiers.Offset, least func() int64, f func(batch.Record) bool) error {
 	pos, h, ok, err := s.find(ctx, from)
 	dec := batch.NewDecoder(maxDecompressed)

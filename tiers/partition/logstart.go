@@ -35,14 +35,14 @@ func (la *logStartAdvancer) stop(_ *state, err error) { la.failWaiters(err) }
 // unconfirmedAdvance is a log start offset that the control plane has but the bucket may not. A
 // restart would apply it, so this owner must too. Each pass retries it, with backoff.
 type unconfirmedAdvance struct {
-	to     tiers.Offset // at or below LogStart: none
+	to     tiers.Offset // there is no such advance if this is at or below LogStart
 	reason string
 }
 
 // logStartWaiter waits for the log start to reach a target.
 type logStartWaiter struct {
 	target tiers.Offset
-	answer chan<- logStartResult // has room for one
+	answer chan<- logStartResult // has capacity 1
 }
 
 type logStartResult struct {
@@ -97,24 +97,25 @@ func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, answer ch
 	}
 }
 
-// heldErr is why nothing is deleted of a topic on legal hold.
+// heldErr returns the error for a deletion that a legal hold prevents.
 func (s *state) heldErr(op string) error {
 	return tiers.E(tiers.PolicyViolation, op, s.place, "the topic is on legal hold (strandline.legal.hold): nothing was deleted")
 }
 
-// request has the log start go to o, if it is below.
+// request raises the target log start offset to o.
 func (la *logStartAdvancer) request(o tiers.Offset, reason string) {
 	if o > la.target {
 		la.target, la.reason = o, reason
 	}
 }
 
-// unconfirmedStart is the start that is remembered in part; at or below LogStart: there is none.
+// unconfirmedStart returns the log start offset that the control plane has but the bucket may not.
+// There is none if the result is at or below LogStart.
 func (la *logStartAdvancer) unconfirmedStart(s *state) tiers.Offset {
 	return min(la.unconfirmed.to, s.marks().HighWatermark)
 }
 
-// retryUnconfirmed asks again for a start that is remembered in part.
+// retryUnconfirmed requests the unconfirmed log start offset again.
 func (la *logStartAdvancer) retryUnconfirmed(s *state) {
 	if to := la.unconfirmedStart(s); to > s.authority().start {
 		la.request(to, la.unconfirmed.reason)
@@ -158,7 +159,7 @@ func (la *logStartAdvancer) awaitUnconfirmed(s *state, answer chan<- logStartRes
 	return to
 }
 
-// resetTarget forgets where retention wants the log start: it decides again.
+// resetTarget discards the target set by retention, and keeps those of DeleteRecords callers.
 func (la *logStartAdvancer) resetTarget(s *state) {
 	la.target = s.authority().start
 	for _, c := range la.waiters {
@@ -178,7 +179,7 @@ func (la *logStartAdvancer) plan(s *state) {
 	if la.busy || la.target <= s.view.LogStart {
 		return
 	}
-	if s.config.Retention.LegalHold { // it was set after they had asked
+	if s.config.Retention.LegalHold { // the hold was set after the request
 		la.applyLegalHold(s)
 		if la.target <= s.view.LogStart {
 			return
@@ -188,7 +189,7 @@ func (la *logStartAdvancer) plan(s *state) {
 	s.todo = append(s.todo, advanceJob{s.tokens(), s.fence(), s.id.Name, la.target, la.reason, s.producersToKeep(la.target)})
 }
 
-// applyLegalHold refuses every wish but for what is owed.
+// applyLegalHold cancels all requests except for an unconfirmed advance, which preceded the hold.
 func (la *logStartAdvancer) applyLegalHold(s *state) {
 	to := la.unconfirmedStart(s)
 	la.waiters = slices.DeleteFunc(la.waiters, func(c logStartWaiter) bool {
@@ -204,7 +205,7 @@ func (la *logStartAdvancer) applyLegalHold(s *state) {
 	}
 }
 
-// advanceJob has the new start remembered.
+// advanceJob stores the new log start offset in the control plane and the bucket.
 type advanceJob struct {
 	tokens    tokens
 	fence     Fence
@@ -231,8 +232,8 @@ type advanceDone struct {
 	err error
 }
 
-// risen reports whether the control plane has the new start although the raise
-// failed: Registry.RaiseLogStart answers RemoteUnavailable then.
+// risen reports whether the control plane has the new log start offset. That is also the case if
+// Registry.RaiseLogStart failed with RemoteUnavailable.
 func (r advanceDone) risen() bool {
 	return r.err == nil || tiers.KindOf(r.err) == tiers.RemoteUnavailable
 }
@@ -258,7 +259,7 @@ func (r advanceDone) on(s *state) {
 			return
 		}
 		s.log.Debug("log start offset advanced", "log_start", r.to, "reason", r.reason)
-		s.uploader.gapLogged = false // the hole may lie below
+		s.uploader.gapLogged = false // the gap may now be below the log start
 		s.deleter.recordAdvance(r.to, r.reason)
 		s.retention.clearFailures(s)
 		s.evictor.refresh(s)

@@ -8,15 +8,15 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// A job is a value that a worker runs away from the loop. It may run late, when
-// everything that it was planned on has changed.
+// A job is work that runs on a worker, outside the loop. By the time it runs, the state that it was
+// planned on may have changed.
 type job interface {
 	point() Point
 	run(ctx context.Context, t tools) outcome
 }
 
-// An outcome is what a worker brings back to the loop. A method on that finds
-// its tokens stale must change nothing that they guard.
+// An outcome is the result of a job, which the loop applies by calling on. If its tokens are stale,
+// on must not change the state that they guard.
 type outcome interface{ on(s *state) }
 
 // started is a scheduled job. Either a worker claims and runs it, or a timed-out Close claims and
@@ -32,8 +32,8 @@ func (o *Owner) loop(s *state) {
 	defer cancel()
 	l := &looping{owner: o, ctx: ctx, cancel: cancel, timer: time.NewTimer(time.Hour), fence: o.fence, closing: o.closing}
 	defer func() { l.timer.Stop() }()
-	s.onTick()           // leftovers and the first copy
-	s.evictor.refresh(s) // what lay below the log start already
+	s.onTick()           // runs the timed work that is due at startup
+	s.evictor.refresh(s) // deletes segments that are already below the log start
 	for !l.ended {
 		l.finishStep(s)
 		l.wait(s)
@@ -46,13 +46,13 @@ func (o *Owner) loop(s *state) {
 	close(o.done)
 }
 
-// looping is what the loop itself keeps besides the state.
+// looping holds the loop's own scheduling state.
 type looping struct {
 	owner   *Owner
 	ctx     context.Context // of all workers
 	cancel  context.CancelFunc
 	timer   *time.Timer
-	under   map[*started]struct{} // jobs handed out whose outcome is waited for
+	under   map[*started]struct{} // jobs in flight that Close waits for
 	fence   <-chan struct{}       // nil once seen
 	closing <-chan struct{}       // nil once seen
 	giveUp  <-chan struct{}       // ends the wait for workers
@@ -62,11 +62,11 @@ type looping struct {
 	ran      chan struct{}
 
 	ended     bool
-	abandoned bool // some worker may still run
+	abandoned bool // a worker may still be running
 }
 
-// finishStep publishes what the last step did: the View first, then the
-// acks (P1), then the jobs.
+// finishStep publishes the result of the last step in this order: the View, the acknowledgements
+// (P1) and the new jobs.
 func (l *looping) finishStep(s *state) {
 	s.saveDamage()
 	l.owner.publish(s)
@@ -85,7 +85,7 @@ func (l *looping) finishStep(s *state) {
 	}
 }
 
-// wait takes the next event.
+// wait waits for the next event and handles it.
 func (l *looping) wait(s *state) {
 	if l.ended {
 		return
@@ -118,7 +118,7 @@ func (l *looping) wait(s *state) {
 		l.abandon() // worker results are no longer needed
 	case <-l.fence:
 		l.fence = nil
-		l.cancel() // saves work; the registry's fence is what protects
+		l.cancel() // an optimization; the registry's fence provides the protection
 		s.onFence(o.fencedErr("serve"))
 		if !o.over() { // purges and elections are logged by their initiator
 			s.log.Warn("partition fenced; this node no longer serves or uploads it", "reason", s.fenced)
@@ -131,7 +131,7 @@ func (l *looping) wait(s *state) {
 	}
 }
 
-// finished is an outcome with the job that it is of.
+// finished pairs an outcome with its job.
 type finished struct {
 	outcome
 	job *started
@@ -168,8 +168,7 @@ func (l *looping) abandon() {
 	l.ended, l.abandoned = true, true
 }
 
-// publish stores a new View, if there is a difference, and wakes those who wait
-// for one.
+// publish stores a new View if the state has changed, and wakes the subscribers.
 func (o *Owner) publish(s *state) {
 	v := s.onView()
 	if v == nil {
@@ -182,9 +181,8 @@ func (o *Owner) publish(s *state) {
 	}
 }
 
-// Close refuses new work, lets workers end, syncs, closes the log cleanly and
-// returns. If ctx ends first, copies are abandoned and the log is closed all the
-// same.
+// Close rejects new work, waits for the workers, and then syncs and closes the log. If ctx ends
+// first, it abandons the uploads in progress and still closes the log.
 func (o *Owner) Close(ctx context.Context) error {
 	o.closeOnce.Do(func() {
 		o.closeCtx = ctx
@@ -194,7 +192,7 @@ func (o *Owner) Close(ctx context.Context) error {
 	return o.closeErr
 }
 
-// onFence ends everything but Close.
+// onFence stops all activities. The loop keeps running until Close.
 func (s *state) onFence(err error) {
 	s.fenced = err
 	s.stopActivities(err)

@@ -37,8 +37,7 @@ type Metrics struct {
 	divergedSegments prometheus.Gauge
 }
 
-// NewMetrics makes the collectors and registers them. A nil registerer keeps
-// them unregistered.
+// NewMetrics creates the collectors and registers them with reg, which may be nil.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	seconds := prometheus.ExponentialBuckets(0.0001, 2.5, 14) // 0.1 ms to 15 s
 	m := &Metrics{
@@ -135,7 +134,7 @@ func (m *Metrics) copyFailed() {
 	}
 }
 
-// stalled counts a partition in or out of those whose copies fail.
+// stalled adjusts the number of partitions whose uploads are failing.
 func (m *Metrics) stalled(by float64) {
 	if m != nil {
 		m.copiesStalled.Add(by)
@@ -174,7 +173,7 @@ func (m *Metrics) gone() {
 	}
 }
 
-// disk counts a partition in or out of those that are offline.
+// disk adjusts the number of offline partitions.
 func (m *Metrics) disk(by float64) {
 	if m != nil {
 		m.offline.Add(by)
@@ -211,7 +210,7 @@ func (m *Metrics) retainFailed() {
 	}
 }
 
-// holds counts a partition in or out of those whose policy fails.
+// holds adjusts the number of partitions whose policy is failing.
 func (m *Metrics) holds(by float64) {
 	if m != nil {
 		m.policyHolds.Add(by)
@@ -225,7 +224,7 @@ func (m *Metrics) shadowed() {
 	}
 }
 
-// cut counts something that a policy proposed and that is not done.
+// cut counts a policy decision that a safety rule blocked.
 func (m *Metrics) cut(rule string) {
 	if m != nil {
 		m.policyCuts.WithLabelValues(rule).Inc()
@@ -239,8 +238,7 @@ func (m *Metrics) held(by int) {
 	}
 }
 
-// outdated counts a segment that went by the time of its file, whatever its records
-// say.
+// outdated counts a segment deleted by file modification time because of a future timestamp.
 func (m *Metrics) outdated() {
 	if m != nil {
 		m.datedGone.Inc()

@@ -27,7 +27,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// defaultQueue is what QueueBytes is if it is not set.
+// defaultQueue is the default of Deps.QueueBytes.
 const defaultQueue = 32 << 20
 
 func newOwner(id Identity, c Config, d Deps) *Owner {
@@ -44,7 +44,7 @@ func newOwner(id Identity, c Config, d Deps) *Owner {
 	return o
 }
 
-// openState does all of Open but starting the loop.
+// openState performs all of Open except starting the loop.
 func openState(ctx context.Context, id Identity, c Config, d Deps) (*state, error) {
 	s := newState(id, c, d)
 	if err := cmp.Or(c.check(s.place), s.checkWAL(d.WAL)); err != nil {
@@ -63,7 +63,7 @@ func openState(ctx context.Context, id Identity, c Config, d Deps) (*state, erro
 	return s, nil
 }
 
-// readRows takes over what the registry holds of the remote segments.
+// readRows loads the remote segment rows from the registry.
 func (s *state) readRows(ctx context.Context, d Deps) error {
 	rows, err := d.Registry.Segments(ctx, s.id.ID, s.id.Gen)
 	if err != nil {
@@ -88,7 +88,7 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 	if err := s.skipLost(acked); err != nil {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "skip to offset %d: %w", acked, err)
 	}
-	if _, missing := s.hole(s.authority().start); missing { // of a log that had no record, nothing is left below
+	if _, missing := s.hole(s.authority().start); missing { // the log was empty, so no records precede the gap
 		return s.raiseTo(s.local.LocalLogStart())
 	}
 	return nil
@@ -100,8 +100,8 @@ func (s *state) lost(end, acked tiers.Offset) error {
 			"from a backup, or run `strandline topic reopen --accept-loss` to continue at offset %d without offsets [%d,%d)", end, acked, acked, end, acked)
 }
 
-// short is local.Options.Short: what was durable may have been acknowledged, in this
-// process or before. What the bucket has of it is not lost.
+// short implements local.Options.Short. Durable records may have been acknowledged, by this process
+// or an earlier one. They are lost unless the bucket has them.
 func (s *state) short(o *opening, end, durable tiers.Offset) error {
 	o.deps.Acknowledged = max(o.deps.Acknowledged, durable)
 	if tail, ok := plan.NewestSegment(s.index, noLimit); ok {
@@ -113,7 +113,7 @@ func (s *state) short(o *opening, end, durable tiers.Offset) error {
 	return s.lost(end, o.deps.Acknowledged)
 }
 
-// opening is what only Open needs.
+// opening holds the state that is needed only while the partition opens.
 type opening struct {
 	ctx   context.Context
 	deps  Deps
@@ -156,22 +156,22 @@ func newState(id Identity, c Config, d Deps) *state {
 		s.cleaner.scheduleCheck(s)
 	}
 	s.policy.since, s.retention.clock.trusted = s.now(), s.now()
-	s.retention.at = s.now().Add(s.jitter(s.retention.every)) // not all partitions of a node at once
+	s.retention.at = s.now().Add(s.jitter(s.retention.every)) // spreads the passes of a node's partitions
 	return s
 }
 
-// newHistory makes a token that this process has not used before (H7): segment
-// ids are never reused, so what is drawn like one is not either.
+// newHistory returns a token that this process has not used before (H7). It is derived from a fresh
+// segment ID, and segment IDs are never reused.
 func newHistory(id tiers.SegmentID) tiers.HistoryID {
 	return tiers.HistoryID(binary.BigEndian.Uint64(id[:8]) ^ binary.BigEndian.Uint64(id[8:]))
 }
 
-// someOf is between half of d and all of it.
+// someOf returns a random duration between d/2 and d.
 func someOf(d time.Duration) time.Duration {
-	return d/2 + time.Duration(rand.Int64N(int64(d/2)+1)) //nolint:gosec // it spreads retries, nothing depends on it
+	return d/2 + time.Duration(rand.Int64N(int64(d/2)+1)) //nolint:gosec // jitter needs no cryptographic randomness
 }
 
-// openLocal opens the local log; an empty one begins where the remote cover ends.
+// openLocal opens the local log. An empty log starts at the end of the remote segments.
 func (s *state) openLocal(o *opening) error {
 	empty, err := hasNoSegments(o.deps.FS, o.deps.Dir, s.id.Gen)
 	if err != nil {
@@ -199,7 +199,7 @@ func (s *state) openLocal(o *opening) error {
 				return false, refused // the bucket or the leader restores the tail
 			}
 			refused = s.short(o, end, durable)
-			return true, refused // checkAcknowledged sees that the log comes there
+			return true, refused // checkAcknowledged ensures that the log reaches the durable offset
 		},
 	})
 	if refused != nil {
@@ -243,8 +243,8 @@ func hasNoSegments(f fsys.FS, dir string, gen tiers.HistoryGen) (bool, error) {
 	return true, err
 }
 
-// startFromRemote is where a log begins whose disk is empty: at the end of the
-// remote cover, never at 0 while rows say that there are records.
+// startFromRemote returns the initial state of an empty local log. It starts at the end of the
+// remote segments, so that their offsets are not reused.
 func (s *state) startFromRemote(o opening, start local.Start) (local.Start, error) {
 	tail, ok := plan.NewestSegment(s.index, noLimit)
 	if !ok || tail.End <= start.LogStart {
@@ -282,8 +282,8 @@ func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
 	return meta.Lineage, nil
 }
 
-// known is the log start of the partition's row, and where the first finished
-// segment begins that reaches beyond it.
+// known implements local.Options.Known. It returns the control plane's log start offset, and the
+// base of the first finished segment that ends above it.
 func (s *state) known() (start, kept tiers.Offset) {
 	kept = tiers.NoOffset
 	for row := range s.index.All() {
@@ -303,7 +303,8 @@ func localStart(r plan.Resume, seg tiers.RemoteSegment, meta *remote.SegmentMeta
 	return start
 }
 
-// tailMeta reads the metadata object of tail; why says what is at stake.
+// tailMeta reads the metadata object of tail. why describes, for the error, the consequence of a
+// failure.
 func (s *state) tailMeta(o opening, tail tiers.RemoteSegment, why string) (*remote.SegmentMeta, error) {
 	if o.deps.Cache == nil {
 		return nil, tiers.E(tiers.RemoteUnavailable, "open", s.place,
@@ -334,8 +335,8 @@ func (s *state) checkCovered(truth remoteindex.Truth) error {
 	return nil
 }
 
-// lead brings the local log in line with the rows of both the partition and its
-// segments, and records the new leader epoch.
+// lead reconciles the local log with the control plane's partition and segment rows, and records
+// the new leader epoch.
 func (s *state) lead(o opening) error {
 	if err := s.catchUp(o); err != nil {
 		return err
@@ -364,9 +365,9 @@ func (s *state) lead(o opening) error {
 			return tiers.E(tiers.StorageFailed, "seal", s.place, "%w", err)
 		}
 	}
-	s.committed = s.local.LogEnd() // what is served after a recovery was synced first
+	s.committed = s.local.LogEnd() // recovery has synced the whole log
 	if !s.id.alone() {
-		s.committed = s.agreedBefore() // the others may not have all of it
+		s.committed = s.agreedBefore() // the followers may lack part of the log
 		s.isr.begin(s.id, s.local.LogEnd(), s.now())
 	}
 	return nil
@@ -426,9 +427,8 @@ func (s *state) discarded(o opening, tail tiers.RemoteSegment, end tiers.Offset)
 	return end > s.local.LogStart() && max(o.epoch, s.local.Lineage().EpochFor(end-1)) > tail.Epochs.Last()
 }
 
-// raiseStart moves the log start up to what the partition's row says.
-// It never concludes from a segment's absence that it expired (R15): the row moved
-// before any of it was deleted (R8).
+// raiseStart advances the log start offset to the control plane's value. It never infers expiry
+// from a missing segment (R15), because that value is raised before any deletion (R8).
 func (s *state) raiseStart() error {
 	start := max(s.authority().start, s.id.LogStart)
 	if start > s.local.LogEnd() && s.id.LogStart <= s.local.LogEnd() {
@@ -463,8 +463,8 @@ func (s *state) raiseTo(start tiers.Offset) error {
 	return nil
 }
 
-// hole reports whether the offsets from start on are in no tier, and where the log
-// goes on.
+// hole reports whether the offsets from start on are missing from every tier, and where the log
+// resumes.
 func (s *state) hole(start tiers.Offset) (end tiers.Offset, missing bool) {
 	end = s.local.LocalLogStart()
 	truth := s.authority().between(start, noLimit)

@@ -48,7 +48,7 @@ type Config struct {
 	UploadAge       time.Duration // age at which the active segment is rolled for upload; 0: no limit
 
 	Compression          batch.Compression // compression.type and its levels
-	MaxDecompressedBytes int64             // of one produced batch; 0: batch.DefaultMaxValidated
+	MaxDecompressedBytes int64             // limit for one produced batch; 0 selects batch.DefaultMaxValidated
 }
 
 // Retention configures automatic deletion. The zero value keeps everything.
@@ -73,7 +73,7 @@ type Retention struct {
 	Delay time.Duration
 }
 
-// check refuses what no partition can run with.
+// check validates the settings.
 func (c Config) check(place string) error {
 	switch {
 	case c.Local.SegmentBytes <= 0:
@@ -91,7 +91,7 @@ func (c Config) retentionDiffers(old Config) bool {
 	return c.Retention != old.Retention || c.Remote != old.Remote
 }
 
-// Identity is which partition an owner owns.
+// Identity identifies the partition of an owner, with its leader epoch and replica state.
 type Identity struct {
 	ID    tiers.PartitionID
 	Name  tiers.TopicPartition
@@ -99,8 +99,8 @@ type Identity struct {
 	Epoch tiers.LeaderEpoch // fixed for the owner's lifetime
 	Node  tiers.NodeID
 	Replication
-	// LogStart is the log start in the control plane's row. The larger of it and
-	// the disk's wins.
+	// LogStart is the log start offset in the control plane. The larger of this and the local value
+	// applies.
 	LogStart tiers.Offset
 	// Seal is the state of the switch to object-first. An owner serves one phase.
 	Seal seal.State
@@ -146,10 +146,10 @@ type Deps struct {
 	FS        fsys.FS
 	Dir       string // partition directory
 	Disk      *local.Disk
-	Cache     *remote.Cache // nil: no bucket
+	Cache     *remote.Cache // nil if the node has no bucket
 	WAL       *wal.WAL      // nil if the node cannot host object-first partitions
 	Registry  Registry
-	Policies  Policies // nil: this node runs none
+	Policies  Policies // nil if the node runs no retention policies
 	Scheduler Scheduler
 	Cleaner   CleanerDeps
 	Cluster   string
@@ -168,8 +168,8 @@ type Deps struct {
 	// ReplicaLag is how long a follower may lag before it leaves the ISR, like
 	// replica.lag.time.max.ms. Zero means 30 s.
 	ReplicaLag time.Duration
-	// RetainEvery is the time between two retention passes; 0: 5 min, as Kafka's
-	// log.retention.check.interval.ms.
+	// RetainEvery is the interval between retention passes, like Kafka's
+	// log.retention.check.interval.ms. Zero means 5 minutes.
 	RetainEvery time.Duration
 	// Acknowledged is the high watermark of an earlier owner in this process, or 0. A log that
 	// ends below it has lost acknowledged records. It opens only with AcceptLoss, and then
@@ -192,7 +192,7 @@ type Owner struct {
 	deps  Deps
 	place string // names the partition in errors
 
-	config           atomic.Pointer[Config] // what Append validates with
+	config           atomic.Pointer[Config] // the settings that Append validates against
 	view             atomic.Pointer[View]
 	gapLogged        atomic.Int64 // when a read last logged a missing offset, in Unix nanoseconds
 	subs             subscribers
@@ -200,12 +200,12 @@ type Owner struct {
 	appendBudget     *semaphore.Weighted // bytes of appends in progress
 	appendBudgetSize int64
 
-	// Channels to the loop. mail and heirs are unbuffered. A queued append can be withdrawn
+	// Channels to the loop. mail and successors are unbuffered. A queued append can be withdrawn
 	// until the loop claims it.
 	appends    chan *appendCall
 	mail       chan loopRequest
 	successors chan successor
-	outcomes   chan finished // holds all that are in progress: a worker never waits for the loop
+	outcomes   chan finished // buffers the outcomes of all jobs in flight, so workers never block
 
 	wal       *wal.Log      // nil unless the partition is sealed
 	switching atomic.Bool   // a handoff that is part of a switch has begun
@@ -230,8 +230,8 @@ type Owner struct {
 	closeErr  error // set before done is closed
 }
 
-// Open opens the partition's local log, or starts an empty one at the end of the
-// remote cover, and runs its loop until Close. It blocks while the log recovers.
+// Open opens the partition's local log, or starts an empty one at the end of the remote segments,
+// and runs the loop until Close. It blocks while the log recovers.
 func Open(ctx context.Context, id Identity, c Config, d Deps) (*Owner, error) {
 	s, err := openState(ctx, id, c, d)
 	if err != nil {
@@ -255,18 +255,17 @@ func begin(s *state, id Identity, c Config, d Deps) *Owner {
 // View returns the latest published state. It is never nil.
 func (o *Owner) View() *View { return o.view.Load() }
 
-// Identity is which partition this is.
+// Identity returns the identity that the owner was opened with.
 func (o *Owner) Identity() Identity { return o.id }
 
 // loopRequest is a request for the loop.
 type loopRequest struct {
 	step func(*state)
-	ran  chan struct{} // closed once the View shows what step did
+	ran  chan struct{} // closed once the View reflects the step
 }
 
-// do has the loop take a step and waits until the View shows it. What step
-// writes may be read only after do returned nil: if ctx ends first, step may
-// still run.
+// do runs step on the loop and waits until the View reflects it. The caller may read variables that
+// step writes only if do returns nil, because step may still run after ctx ends.
 func (o *Owner) do(ctx context.Context, op string, step func(*state)) error {
 	if err := o.refusal(op); err != nil {
 		return err
@@ -287,7 +286,7 @@ func (o *Owner) do(ctx context.Context, op string, step func(*state)) error {
 	}
 }
 
-// refusal is why the doors are shut, nil while they are open.
+// refusal returns an error if the owner is fenced or closing.
 func (o *Owner) refusal(op string) error {
 	if err := o.fencedErr(op); err != nil {
 		return err
@@ -339,8 +338,8 @@ func (o *Owner) fencedErr(op string) error {
 	return tiers.E(tiers.NotLeader, op, o.place, "another node or process took over from this node: %w", *reason)
 }
 
-// over reports whether only the leader epoch has ended: by an election, or by a purge,
-// which begins one too.
+// over reports whether the owner was fenced only because its leader epoch ended, through an
+// election or a purge.
 func (o *Owner) over() bool {
 	reason := o.fenced.Load()
 	return reason != nil && (tiers.KindOf(*reason) == tiers.HistoryChanged || tiers.KindOf(*reason) == tiers.FencedLeaderEpoch)
@@ -409,14 +408,14 @@ func (s *state) onConfigure(c Config) error {
 		a.configure(s, old)
 	}
 	if stricter {
-		// What was acknowledged under the old mode is visible already: it must be
-		// on disk before the first promise of the new one (P2).
+		// Records acknowledged under the old mode are already visible. They must be durable before the
+		// first acknowledgement under the new mode (P2).
 		return s.sync()
 	}
 	return nil
 }
 
-// Roll closes the active segment now, if it holds records.
+// Roll closes the active segment, unless it is empty.
 func (o *Owner) Roll(ctx context.Context) error {
 	if err := o.awaitConsolidated(ctx, "roll"); err != nil {
 		return err

@@ -22,14 +22,14 @@ import (
 
 // Policy names a retention policy and its settings. With the zero value, retention.* applies.
 type Policy struct {
-	Module   string // its digest
+	Module   string // digest of the WebAssembly module
 	Settings string // canonical JSON
 }
 
 // Answer is a policy's result for one pass.
 type Answer struct {
 	Decisions []plugins.Decision // one for each segment
-	Reasons   []string           // that decisions refer to
+	Reasons   []string           // indexed by Decision.Reason
 }
 
 // Policies runs policies. gateway/policies implements it.
@@ -53,12 +53,12 @@ type Judgement struct {
 
 const (
 	evaluateTimeout = 30 * time.Second // includes time spent queued
-	probation       = 3                // passes after a change, and after a start, in which nothing expires
+	probation       = 3                // passes after a policy change or a restart in which nothing expires
 
-	// The pauses between two questions to a policy that fails.
+	// The delays before a failing policy is invoked again.
 	firstHold = time.Minute
 	lastHold  = time.Hour
-	busyHold  = 5 * time.Second // nothing is wrong with it
+	busyHold  = 5 * time.Second // the policy was only busy
 )
 
 // policyEvaluator invokes the topic's retention policy during a retention pass and applies
@@ -109,7 +109,7 @@ type Judged struct {
 	Cuts    []plugins.Cut
 }
 
-// input is the partition as policies are told of it.
+// input returns the partition's state in the form that policies receive.
 func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, flags plugins.PassFlags) *plugins.Pass {
 	f := s.retention.facts(s, nil)
 	m, r := s.marks(), s.config.Retention
@@ -141,7 +141,7 @@ func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, f
 	return p
 }
 
-// milliseconds is an age as policies have it; plan.Forever is -1.
+// milliseconds converts an age limit to milliseconds, or to -1 for no limit.
 func milliseconds(age time.Duration) int64 {
 	if age < 0 {
 		return plan.Forever
@@ -149,7 +149,7 @@ func milliseconds(age time.Duration) int64 {
 	return age.Milliseconds()
 }
 
-// evaluate asks the policy, unless it is being asked or has failed just now.
+// evaluate starts a policy evaluation, unless one is in flight or the policy is backing off.
 func (pe *policyEvaluator) evaluate(s *state, now time.Time, protected tiers.Offset) {
 	r := s.config.Retention
 	if r.Policy == (Policy{}) || pe.busy || s.timestamps.busy || s.indexIncomplete() {
@@ -163,11 +163,11 @@ func (pe *policyEvaluator) evaluate(s *state, now time.Time, protected tiers.Off
 	s.todo = append(s.todo, evaluateJob{s.tokens(), s.id, r, protected, pe.input(s, now, protected, 0)})
 }
 
-// evaluateJob asks a policy.
+// evaluateJob invokes the policy and its shadow.
 type evaluateJob struct {
 	tokens    tokens
 	id        Identity
-	config    Retention // that it was asked under
+	config    Retention // the settings when the job was planned
 	protected tiers.Offset
 	pass      *plugins.Pass
 }
@@ -179,7 +179,7 @@ func (j evaluateJob) run(ctx context.Context, t tools) outcome {
 	if r.answer, r.err = t.ask(ctx, j.config.Policy, j.pass, false); r.err == nil && j.config.Shadow != (Policy{}) {
 		r.shadow, r.shadowErr = t.ask(ctx, j.config.Shadow, j.pass, true)
 	}
-	if r.err == nil && j.config.Groups != "" { // one may have been set back while it thought
+	if r.err == nil && j.config.Groups != "" { // a group may have been rewound during the evaluation
 		var now tiers.Offset
 		now, r.err = t.unread(ctx, j.id, j.config.Groups)
 		r.protected = min(r.protected, now)
@@ -263,7 +263,7 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 		s.policies.Note(Judgement{r.config.Policy, r.pass, r.answer.Decisions, pe.last})
 	}
 	pe.compareShadow(s, r, p)
-	if free > 0 && !s.disabler.active(s) { // then the bucket's are about to go
+	if free > 0 && !s.disabler.active(s) { // otherwise the remote copies are about to be deleted
 		s.evictor.evictTo(s, free)
 	}
 	s.logStart.request(start, reasonPolicy)
@@ -279,17 +279,18 @@ func expiredEnd(p *plugins.Pass, ds []plugins.Decision) tiers.Offset {
 	return 0
 }
 
-// envelope is what the topic keeps from its policy now.
+// envelope returns the current safety limits for the topic's policy.
 func (pe *policyEvaluator) envelope(s *state) plugins.Envelope {
 	e := s.config.Retention.Envelope
 	e.DryRun, e.Lately = pe.passes < probation, pe.recentlyExpired(s, s.now())
 	if !s.bucket || !s.config.Remote {
-		e.Grace = 0 // there is no place to keep it
+		e.Grace = 0 // the grace period needs a remote copy
 	}
 	return e
 }
 
-// expiredRange is what a pass has let expire. It has gone once the log start is there.
+// expiredRange records the segments that one pass expired. The expiry takes effect once the log
+// start reaches to.
 type expiredRange struct {
 	at       time.Time
 	to       tiers.Offset
@@ -304,7 +305,7 @@ func (pe *policyEvaluator) recentlyExpired(s *state, now time.Time) (out plugins
 	r := s.config.Retention
 	pe.expired = slices.DeleteFunc(pe.expired, func(x expiredRange) bool { return now.Sub(x.at) >= time.Hour })
 	for _, x := range pe.expired {
-		if x.to <= s.authority().start { // else those that the policy is asked about have it
+		if x.to <= s.authority().start { // otherwise the segments are still in the policy's input
 			out.Segments, out.Bytes = out.Segments+x.segments, out.Bytes+x.bytes
 		}
 	}
@@ -320,7 +321,7 @@ func (pe *policyEvaluator) recentlyExpired(s *state, now time.Time) (out plugins
 	return out
 }
 
-// beginHold keeps everything until the policy answers again.
+// beginHold suspends expiration after a policy failure, and schedules a retry.
 func (pe *policyEvaluator) beginHold(s *state, now time.Time, err error) {
 	was, h := pe.hold, Hold{Since: now, Err: err}
 	if was != nil {
@@ -350,7 +351,7 @@ func (pe *policyEvaluator) endHold(s *state) {
 	}
 }
 
-// reset forgets what was known of the policy before.
+// reset clears the state of the previous policy.
 func (pe *policyEvaluator) reset(s *state) {
 	pe.endHold(s)
 	*pe = policyEvaluator{busy: pe.busy, since: pe.since, expired: pe.expired}

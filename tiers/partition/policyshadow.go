@@ -19,11 +19,11 @@ type Difference struct {
 	Policy, Shadow plugins.Action // the two policies' decisions
 }
 
-// mostDifferences are kept of a pass.
+// mostDifferences limits the differences that are kept for one pass.
 const mostDifferences = 100
 
-// compareShadow compares the answers that r has. Probation does not count, or there would be
-// nothing to see while it lasts.
+// compareShadow compares the decisions of the active and shadow policies. It ignores probation,
+// which would hide all differences.
 func (pe *policyEvaluator) compareShadow(s *state, r evaluateDone, p *plugins.Pass) {
 	x := &pe.shadow
 	if r.config.Shadow == (Policy{}) {

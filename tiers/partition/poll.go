@@ -3,7 +3,7 @@ package partition
 // Poll serves clients whose position the node tracks. It has three steps, and only the last has
 // effects:
 //
-//	begin: a place, before any I/O -> pollJob: reads, and can do nothing else -> accept
+//	begin (reserves capacity, no I/O) -> pollJob (only reads) -> accept
 //
 // accept checks the tokens, updates the position and authorizes the response in one loop step, so
 // a read that ends after a purge or truncation has no effect (H1-H5). pollcommit.go checks again
@@ -19,9 +19,9 @@ import (
 // PollFrom selects a poll's start position.
 type PollFrom uint8
 
-// The places where a poll can begin.
+// The start positions of a poll.
 const (
-	PollNext   PollFrom = iota // at the stored progress; at the log start if there is none
+	PollNext   PollFrom = iota // at the committed offset, or at the log start if there is none
 	PollOffset                 // at PollRequest.Offset
 	PollTime                   // at the first record that is not older than PollRequest.Time
 	PollFirst                  // at the log start
@@ -34,7 +34,7 @@ type PollRequest struct {
 	From     PollFrom
 	Offset   tiers.Offset
 	Time     int64 // milliseconds since 1970
-	Count    int   // records at most
+	Count    int   // maximum number of records
 	MaxBytes int   // limit on keys, values and headers; the first record may exceed it
 	Commit   bool  // commit the offset before returning records
 }
@@ -45,17 +45,17 @@ type PollResult struct {
 	Gen      tiers.HistoryGen // the history that the offsets belong to
 	From     tiers.Offset     // start offset of this poll
 	Next     tiers.Offset     // start offset of the next poll
-	Skipped  int64            // offsets between the stored progress and From: they were removed before they were read
+	Skipped  int64            // offsets between the committed offset and From that were deleted unread
 	LogStart tiers.Offset
 	End      tiers.Offset // readable end offset
 }
 
-// Bounds of the polls of one partition.
+// Limits on the polls of one partition.
 const (
-	maxPolls     = 1000             // that are not answered yet
-	maxReads     = 8                // of them that have a worker, so that no partition takes them all
-	maxConsumers = 500              // names whose polls or last offset are known
-	pollPatience = 10 * time.Second // of one read; what it fetched is there for the next one
+	maxPolls     = 1000             // polls in flight
+	maxReads     = 8                // concurrent reads, so that one partition cannot occupy all workers
+	maxConsumers = 500              // tracked consumers
+	pollPatience = 10 * time.Second // timeout of one read; downloaded data stays cached for the next poll
 )
 
 func (r PollRequest) check(place string) error {
@@ -99,14 +99,14 @@ func (o *Owner) Poll(ctx context.Context, r PollRequest) (PollResult, error) {
 		ended = o.closed(op)
 	}
 	select {
-	case a := <-answer: // at the same moment: what is stored must be given
+	case a := <-answer: // a committed result must be delivered even if ctx ended concurrently
 		return o.polled(a)
 	default:
 		return PollResult{}, ended
 	}
 }
 
-// polled is the answer, unless this node must not say so any more.
+// polled returns the response, unless the owner was fenced meanwhile.
 func (o *Owner) polled(a pollResponse) (PollResult, error) {
 	if err := o.fencedErr("poll"); err != nil {
 		return PollResult{}, err
@@ -116,9 +116,9 @@ func (o *Owner) polled(a pollResponse) (PollResult, error) {
 
 // pollCall is a waiting poll. Only the loop holds it, so a worker cannot respond.
 type pollCall struct {
-	ctx    context.Context //nolint:containedctx // of the caller: nothing is moved for one that has left
+	ctx    context.Context //nolint:containedctx // no offset is committed for a caller that has canceled
 	ask    PollRequest
-	answer chan<- pollResponse // has room for one
+	answer chan<- pollResponse // has capacity 1
 }
 
 type pollResponse struct {
@@ -130,13 +130,13 @@ type pollResponse struct {
 // current log, and batches the offset commits. Requests drive it, so it needs no timer.
 type poller struct {
 	noActivity
-	ticket  uint64 // the last one
+	ticket  uint64 // the last ticket issued
 	calls   map[uint64]pollCall
 	known   consumers
 	reading int       // jobs in progress
-	waiting []pollJob // for one of them to end
+	waiting []pollJob // reads waiting for a free slot
 	commits []pollCommit
-	storing []pollCommit // by a job; nil: there is none
+	storing []pollCommit // commits in flight, or nil
 }
 
 // jobBudget covers the reads and one offset commit.
@@ -163,7 +163,7 @@ func (pl *poller) begin(s *state, c pollCall) {
 	}
 }
 
-// startRead has a worker read, now or once another one has ended.
+// startRead starts a read, or queues it if maxReads are in flight.
 func (pl *poller) startRead(s *state, j pollJob) {
 	if pl.reading == maxReads {
 		pl.waiting = append(pl.waiting, j)
@@ -185,8 +185,7 @@ func (r pollDone) on(s *state) {
 	}
 }
 
-// outdated is why something that was planned under t must not take effect any more,
-// nil if it may (H2).
+// outdated returns an error if work planned under t must no longer take effect (H2).
 func (s *state) outdated(t tokens) error {
 	switch {
 	case s.led("poll") != nil:
@@ -197,8 +196,8 @@ func (s *state) outdated(t tokens) error {
 	return nil
 }
 
-// accept decides whether a read takes effect, all of it in this step or nothing.
-// That its offsets exist says nothing: they may name other records by now (H4).
+// accept validates a read and applies it atomically. It compares tokens, because offsets that still
+// exist may now identify other records (H4).
 func (pl *poller) accept(s *state, r pollDone) {
 	start := s.authority().start
 	stale := s.outdated(r.tokens)
@@ -208,7 +207,7 @@ func (pl *poller) accept(s *state, r pollDone) {
 	case pl.calls[r.ticket].ctx.Err() != nil:
 		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.TimedOut, "poll", s.place, "the poll was canceled"))
 	case r.from < start && r.ask.From != PollOffset:
-		pl.startRead(s, r.pollJob) // the log start has passed it, and the caller did not choose it
+		pl.startRead(s, r.pollJob) // the log start passed an implicit start offset, so read again
 	case r.err != nil:
 		pl.finish(r.ticket, PollResult{}, r.err)
 	case r.from < start:
@@ -218,7 +217,7 @@ func (pl *poller) accept(s *state, r pollDone) {
 	}
 }
 
-// deliver moves progress and has the records given, now or once that is stored.
+// deliver returns the records to the caller, after committing the offset if that was requested.
 func (pl *poller) deliver(s *state, r pollDone) {
 	m := s.marks()
 	res := PollResult{
@@ -240,7 +239,7 @@ func (pl *poller) deliver(s *state, r pollDone) {
 	pl.queueCommit(s, r, res)
 }
 
-// finish answers a poll and gives back what was reserved for it.
+// finish responds to a poll and releases its reservations.
 func (pl *poller) finish(ticket uint64, res PollResult, err error) {
 	c := pl.calls[ticket]
 	delete(pl.calls, ticket)

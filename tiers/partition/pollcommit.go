@@ -21,8 +21,8 @@ type Progress struct {
 
 // Offsets stores the committed offsets of polls, per history (H11).
 type Offsets interface {
-	// Progress returns the next offset that a group is to read of a history;
-	// NoOffset if none is stored, or if the partition has another history.
+	// Progress returns a group's committed offset in a history. It returns NoOffset if there is none,
+	// or if the partition has another history.
 	Progress(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen, group string) (tiers.Offset, error)
 	// Advance commits offsets atomically. It never lowers an offset and skips any that was
 	// rewound below Since. For an ended history it fails with StaleFence.
@@ -36,13 +36,13 @@ type pollCommit struct {
 	answers []pollGiven
 }
 
-// pollGiven is what a poll gets once its progress is stored.
+// pollGiven is a poll's result, which is delivered once its offset is committed.
 type pollGiven struct {
 	ticket uint64
 	result PollResult
 }
 
-// queueCommit has the progress of an accepted poll stored.
+// queueCommit queues the offset commit of an accepted poll.
 func (pl *poller) queueCommit(s *state, r pollDone, res PollResult) {
 	i := slices.IndexFunc(pl.commits, func(c pollCommit) bool { return c.Group == r.ask.Group && c.tokens == r.tokens })
 	if i < 0 {
@@ -58,8 +58,8 @@ func (pl *poller) queueCommit(s *state, r pollDone, res PollResult) {
 	pl.startCommit(s)
 }
 
-// startCommit hands what has gathered to a job, unless there is one. What belongs to a
-// history that has ended since it was accepted goes no further.
+// startCommit starts a job for the queued commits, unless one is in flight. It fails the commits
+// whose history has ended since they were accepted.
 func (pl *poller) startCommit(s *state) {
 	if pl.storing != nil {
 		return
@@ -79,7 +79,7 @@ func (pl *poller) startCommit(s *state) {
 	}
 }
 
-// finishCommit answers the polls whose progress is stored, or is not.
+// finishCommit responds to the polls of a commit that has succeeded or failed.
 func (pl *poller) finishCommit(s *state, c pollCommit, err error) {
 	for _, a := range c.answers {
 		if a.result = a.result.from(s.authority().start); err != nil {
@@ -102,7 +102,7 @@ func (r PollResult) from(start tiers.Offset) PollResult {
 	return r
 }
 
-// commitJob stores progress.
+// commitJob commits offsets in the control plane.
 type commitJob struct {
 	fence    Fence
 	name     tiers.TopicPartition

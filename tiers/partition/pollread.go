@@ -20,32 +20,32 @@ type reader interface {
 	ListOffset(ctx context.Context, ts int64, iso Isolation, current tiers.LeaderEpoch) (OffsetAt, error)
 }
 
-// firstPiece is how much a poll reads at first. Each further piece is larger, so
-// that few records cost little and many few reads.
+// firstPiece is the size of a poll's first read. Later reads are larger, so that a small poll is
+// cheap and a large poll needs few reads.
 const firstPiece = 64 << 10
 
 // pollJob reads for a poll.
 type pollJob struct {
-	tokens tokens // of when it was asked for
+	tokens tokens // as of the start of the poll
 	id     Identity
 	ticket uint64
 	ask    PollRequest
-	caller context.Context //nolint:containedctx // ends the read when nobody waits for it any more
+	caller context.Context //nolint:containedctx // cancels the read when the caller stops waiting
 }
 
 func (j pollJob) point() Point { return Point{"poll.read", j.id.Name, tiers.NoOffset} }
 
-// pollDone is what was read.
+// pollDone is the outcome of a pollJob.
 type pollDone struct {
 	pollJob
 	found
 	err error
 }
 
-// found is what a worker has read for a poll.
+// found holds the records and offsets that a worker has read for a poll.
 type found struct {
 	records []Record
-	epoch   tiers.LeaderEpoch // of the last of them
+	epoch   tiers.LeaderEpoch // leader epoch of the last record
 	stored  tiers.Offset      // committed offset; NoOffset if absent or not needed
 	from    tiers.Offset      // noLimit until it is known
 	next    tiers.Offset
@@ -105,8 +105,8 @@ func (j pollJob) resumeCommitted(f *found, v *View) error {
 	return nil
 }
 
-// gather reads until there is enough or nothing more. What was read before an error
-// is given: the next poll meets the error.
+// gather reads until it reaches the request's limits or the end of the log. After an error it
+// returns the records read so far, and the next poll reports the error.
 func (j pollJob) gather(ctx context.Context, t tools, f *found) error {
 	f.next = f.from
 	b := bag{found: f, place: j.id.Name.String(), count: j.ask.Count, bytes: j.ask.MaxBytes, decoder: batch.NewDecoder(0), scan: t.scan}
@@ -127,16 +127,16 @@ func (j pollJob) gather(ctx context.Context, t tools, f *found) error {
 	}
 }
 
-// bag is filled with records.
+// bag collects records up to a poll's limits.
 type bag struct {
 	*found
 	place        string
-	count, bytes int // that it has room for; its first record always fits
+	count, bytes int // remaining capacity; the first record always fits
 	decoder      *batch.Decoder
 	scan         func(context.Context) (done func(), err error)
 }
 
-// fill takes the records of whole batches that a consumer may see, until it is full.
+// fill adds the visible records of res until the bag is full.
 func (b *bag) fill(ctx context.Context, res ReadResult) (full bool, err error) {
 	for rest := res.Records; len(rest) > 0 && !full; {
 		h, err := batch.Parse(rest)
@@ -157,7 +157,7 @@ func (b *bag) fill(ctx context.Context, res ReadResult) (full bool, err error) {
 	return full || b.count == 0 || b.bytes <= 0, nil
 }
 
-// unreadable says how to get past a batch that no other try will read either.
+// unreadable adds to a permanent error how the consumer can skip the batch.
 func (b *bag) unreadable(h batch.Header, err error) error {
 	if tiers.KindOf(err) == tiers.TimedOut {
 		return err
@@ -172,13 +172,12 @@ func hidden(h batch.Header, txns []local.AbortedTxn) bool {
 	})
 }
 
-// add takes the records of one batch, from next on. Of a batch that is damaged it
-// takes none.
+// add adds the records of one batch, starting at offset next. It adds none if the batch is corrupt.
 func (b *bag) add(ctx context.Context, h batch.Header, one []byte) (full bool, err error) {
 	if !batch.VerifyCRC(one) {
 		return false, tiers.E(tiers.CorruptMessage, "check batch", "", "the batch does not match its checksum")
 	}
-	if h.Codec() != batch.None { // it can become very large
+	if h.Codec() != batch.None { // decompression can use a lot of memory
 		done, err := b.scan(ctx)
 		if err != nil {
 			return false, err
@@ -202,7 +201,7 @@ func (b *bag) add(ctx context.Context, h batch.Header, one []byte) (full bool, e
 	return full, nil
 }
 
-// take copies a record into the bag, if it has room.
+// take copies a record into the bag, and reports whether it fit.
 func (b *bag) take(r Record) bool {
 	size := len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {

@@ -19,11 +19,11 @@ func (re *retentionEnforcer) queryGroups(s *state) {
 	}
 }
 
-// groupsJob asks how far groups are.
+// groupsJob reads the committed offsets of the protected groups.
 type groupsJob struct {
 	tokens tokens
 	id     Identity
-	groups string // with commas between them
+	groups string // comma-separated
 }
 
 func (j groupsJob) point() Point { return Point{"groups.read", j.id.Name, tiers.NoOffset} }
@@ -33,8 +33,8 @@ func (j groupsJob) run(ctx context.Context, t tools) outcome {
 	return groupsDone{j, o, err}
 }
 
-// unread is the first offset that one of the groups has still to read. One that has
-// committed nothing has read nothing.
+// unread returns the lowest offset that one of the groups has not read. A group without a committed
+// offset has read nothing.
 func (t tools) unread(ctx context.Context, id Identity, groups string) (tiers.Offset, error) {
 	first := plugins.Unprotected
 	if groups == "" {

@@ -28,15 +28,15 @@ type draftBatch struct {
 	count int
 }
 
-// mostOfRecord is more than a record needs besides its key, value and headers, and
-// mostOfHeader than a header does: lengths and deltas.
+// mostOfRecord and mostOfHeader are upper bounds on the encoding overhead of a record and of a
+// record header.
 const (
 	mostOfRecord = 40
 	mostOfHeader = 10
 )
 
-// Draft puts records into batches, in order, as few as max.message.bytes allows, and
-// checks them as Append does. Their offsets do not count.
+// Draft encodes records, in order, into as few batches as max.message.bytes allows, and validates
+// them as Append does. It ignores the records' offsets.
 func (o *Owner) Draft(rs []Record) (Draft, error) {
 	if err := o.refusal("append"); err != nil && !o.holdsAppends() {
 		return Draft{}, err
@@ -61,7 +61,7 @@ func (o *Owner) Draft(rs []Record) (Draft, error) {
 	return d, nil
 }
 
-// fitting is how many records go into a batch of at most limit bytes: one at least.
+// fitting returns how many records fit into a batch of at most limit bytes, but at least one.
 func fitting(rs []Record, limit int64) int {
 	size := int64(batch.HeaderSize)
 	for i, r := range rs {

@@ -18,19 +18,19 @@ type indexReloader struct {
 
 func (*indexReloader) jobBudget() int { return 1 }
 
-// plan reads the rows again if they may say more than the index.
+// plan starts a reload if the index may be stale.
 func (ir *indexReloader) plan(s *state) {
 	if s.uploader.current != nil {
 		return
 	}
-	if !s.bucket || !ir.stale || ir.busy || !s.uploader.retry.due(s.plannedAt) || s.deleter.marking { // its outcome comes first
+	if !s.bucket || !ir.stale || ir.busy || !s.uploader.retry.due(s.plannedAt) || s.deleter.marking { // wait until the rows are marked
 		return
 	}
 	ir.busy = true
 	s.todo = append(s.todo, reloadJob{s.tokens(), s.fence(), s.id.Name})
 }
 
-// reloadJob reads the rows again.
+// reloadJob reads the remote segment rows from the registry.
 type reloadJob struct {
 	tokens tokens
 	fence  Fence
@@ -50,9 +50,8 @@ type reloadDone struct {
 	err    error
 }
 
-// on replaces the index. The rows are the truth whatever happened to the log, but
-// the coverage that is derived from them must not mix two moments: a stale answer
-// is asked for again (F4).
+// on replaces the index. A result with stale tokens is discarded and requested again, so that
+// coverage is never derived from the rows and the log of different moments (F4).
 func (r reloadDone) on(s *state) {
 	overtaken := s.reloader.overtaken
 	s.reloader.busy, s.reloader.overtaken = false, false
@@ -81,7 +80,7 @@ func (s *state) onRows(rows []tiers.RemoteSegment) {
 	before := s.index
 	s.onIndex(rows)
 	if !s.id.Leads() {
-		return // what is left over is the leader's business
+		return // only the leader deletes leftovers
 	}
 	for _, row := range rows {
 		switch ours := s.uploader.current != nil && s.uploader.current.seg.ID == row.ID; {
@@ -95,7 +94,7 @@ func (s *state) onRows(rows []tiers.RemoteSegment) {
 	}
 }
 
-// onIndex makes the index of the registry's rows.
+// onIndex builds the index from the registry's rows.
 func (s *state) onIndex(rows []tiers.RemoteSegment) {
 	x, err := remoteindex.New(s.id.ID, s.id.Gen, rows)
 	s.indexErr = nil
@@ -106,8 +105,8 @@ func (s *state) onIndex(rows []tiers.RemoteSegment) {
 	s.index, s.uploader.idle, s.uploader.gapLogged = x, uploadIdle{}, false
 }
 
-// indexIncomplete reports whether the rows may not be all that the bucket holds: then
-// nothing is due by size or age.
+// indexIncomplete reports whether the index may lack segments that the bucket holds. The size and
+// age limits are suspended meanwhile.
 func (s *state) indexIncomplete() bool {
 	return s.reloader.stale || s.reloader.busy || s.indexErr != nil
 }

@@ -11,34 +11,34 @@ import (
 )
 
 const (
-	deleteBatch  = 200 // segments of one job; each has two keys, a store takes 1,000
-	deleteSingly = 20  // of one job that deletes them one by one
-	giveUpAfter  = 3   // failures, one by one, after which such a job ends
+	deleteBatch  = 200 // segments per job; each has two keys, and a request takes 1,000
+	deleteSingly = 20  // segments per job that deletes them individually
+	giveUpAfter  = 3   // failures after which an individual deletion job stops
 )
 
-// phase is how far the removal of a segment has come.
+// phase is the progress of a segment's deletion.
 type phase uint8
 
 const (
-	unmarked phase = iota // its row is to go to DeleteStarted
-	marked                // its objects are to go
-	emptied               // its row is to go
+	unmarked phase = iota // next, the row moves to DeleteStarted
+	marked                // next, the objects are deleted
+	emptied               // next, the row is deleted
 )
 
-// obsoleteSegment is a segment on its way out.
+// obsoleteSegment is a remote segment pending deletion.
 type obsoleteSegment struct {
 	seg      tiers.RemoteSegment
 	reason   string
 	phase    phase
 	since    time.Time // time of DeleteStarted; zero if before this owner opened
 	at       time.Time // when the next step may be taken
-	failures int       // of this step, in a row
-	err      error     // of the last of them
-	alone    bool      // it failed in a batch: it is tried by itself
+	failures int       // consecutive failures of the current step
+	err      error     // the last failure
+	alone    bool      // failed in a batch, so it is retried individually
 	noRow    bool      // only objects are left
-	readable bool      // readers may be on it: it was in the index when its turn came
-	derived  bool      // from the rows: it is pardoned if they say otherwise
-	expired  time.Time // when this node found it expired by a policy; zero: it was not
+	readable bool      // was readable when its deletion began, so reads may be in flight
+	derived  bool      // derived from the rows; the deletion is canceled if they change
+	expired  time.Time // when this node found that a policy expired it, or zero
 }
 
 // remoteDeleter deletes obsolete segments from the object store (R8, R11). Retention,
@@ -83,18 +83,18 @@ func (rd *remoteDeleter) stop(s *state, _ error) {
 	}
 }
 
-// obsoleteKey is what the list was derived from.
+// obsoleteKey holds the inputs from which the list was last derived.
 type obsoleteKey struct {
 	index       *remoteindex.Index
 	start       tiers.Offset
 	copying     tiers.Offset
 	truncations uint64
-	verified    int // segments that may be forgotten
+	verified    int // number of segments that remoteDisabler has verified
 	known       bool
 	held        bool // the topic is on legal hold
 }
 
-// startAdvance is why the log start has moved to an offset.
+// startAdvance records why the log start moved to an offset.
 type startAdvance struct {
 	to     tiers.Offset
 	reason string
@@ -108,7 +108,7 @@ func (rd *remoteDeleter) recordAdvance(to tiers.Offset, reason string) {
 	}
 }
 
-// reasonOf is why what ends at end lies below the log start.
+// reasonOf returns why the log start passed a segment with the given end offset.
 func (rd *remoteDeleter) reasonOf(end tiers.Offset) string {
 	for _, x := range rd.advances {
 		if end <= x.to {
@@ -118,7 +118,7 @@ func (rd *remoteDeleter) reasonOf(end tiers.Offset) string {
 	return reasonBelow
 }
 
-// retryNow has what failed tried again at once.
+// retryNow cancels the backoff of failed deletions.
 func (rd *remoteDeleter) retryNow() {
 	rd.retry, rd.alone, rd.dirty = backoff{}, backoff{}, true
 	for _, d := range rd.list {
@@ -128,7 +128,7 @@ func (rd *remoteDeleter) retryNow() {
 	}
 }
 
-// pause is the one that d shares with others.
+// pause returns the end of the shared backoff that applies to d.
 func (rd *remoteDeleter) pause(d *obsoleteSegment) time.Time {
 	if d.alone {
 		return rd.alone.at
@@ -141,7 +141,7 @@ func (rd *remoteDeleter) idle(now time.Time) bool {
 	return !rd.busy && (rd.fenced || rd.wakeAt.IsZero() || now.Before(rd.wakeAt))
 }
 
-// put puts a segment on the list, unless it is there.
+// put adds a segment to the list, unless it is already listed.
 func (rd *remoteDeleter) put(d obsoleteSegment) {
 	if rd.byID[d.seg.ID] != nil {
 		return
@@ -163,7 +163,7 @@ func (rd *remoteDeleter) drop(gone func(*obsoleteSegment) bool) {
 	})
 }
 
-// addLeftover has what a copy left behind removed.
+// addLeftover schedules the remains of a failed upload for deletion.
 func (rd *remoteDeleter) addLeftover(seg tiers.RemoteSegment) {
 	rd.put(obsoleteSegment{seg: seg, reason: reasonLeftover})
 }
@@ -187,8 +187,8 @@ func (rd *remoteDeleter) adoptMarked(s *state, row tiers.RemoteSegment, before *
 	}
 }
 
-// findObsolete derives what must go from what the View shows: readers find none of it
-// any more.
+// findObsolete derives the segments to delete from the published View, in which readers can no
+// longer find them.
 func (rd *remoteDeleter) findObsolete(s *state) {
 	v := s.view
 	key := obsoleteKey{v.index, v.LogStart, s.uploader.currentBase(), s.local.Truncations(), 0, !s.indexIncomplete(), s.config.Retention.LegalHold}
@@ -269,9 +269,8 @@ func (rd *remoteDeleter) plan(s *state) {
 	s.todo = append(s.todo, j)
 }
 
-// hideFromIndex takes segments out of the index before their rows are marked: from
-// here on they cover nothing, so the disk keeps what it has of them whatever the
-// settings become while the job is in progress.
+// hideFromIndex hides segments from the index before their rows are marked. They then no longer
+// count as uploaded, so their local copies are kept even if the settings change during the job.
 func (rd *remoteDeleter) hideFromIndex(s *state, segs []tiers.RemoteSegment) {
 	ids := make([]tiers.SegmentID, len(segs))
 	for i, seg := range segs {

@@ -9,8 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// deleteJob takes one step for some segments. It may run again after it stopped
-// anywhere.
+// deleteJob performs one deletion step for a set of segments. It is idempotent.
 type deleteJob struct {
 	fence Fence
 	name  tiers.TopicPartition
@@ -30,14 +29,14 @@ func (j deleteJob) point() Point {
 	return Point{[...]string{"remove.mark", "remove.drop", "remove.row"}[j.phase], j.name, j.segs[0].Base}
 }
 
-// removed is what became of one segment.
+// removed is the result for one segment.
 type removed struct {
 	err   error
 	noRow bool
 }
 
-// deleteDone has a result for each segment that was tried, in order. stop is why
-// the others were not.
+// deleteDone has a result for each segment that was attempted, in order. stop is the error that
+// prevented the remaining attempts.
 type deleteDone struct {
 	deleteJob
 	results []removed
@@ -76,7 +75,7 @@ func (r *deleteDone) mark(ctx context.Context, registry Registry) error {
 			}
 			read = true
 		}
-		// Without a row there is nothing to mark; that is found out by asking.
+		// A conflict for a segment without a row is not an error.
 		noRow := err != nil && !slices.ContainsFunc(rows, func(row tiers.RemoteSegment) bool { return row.ID == seg.ID })
 		if noRow {
 			err = nil
@@ -154,7 +153,7 @@ func (r deleteDone) on(s *state) {
 	for i, res := range r.results {
 		d := q.byID[r.segs[i].ID]
 		if d == nil || d.phase != r.phase {
-			continue // the rows that were read meanwhile said more
+			continue // a reload has advanced the segment meanwhile
 		}
 		if res.err == nil {
 			done = append(done, d.seg.ID)
@@ -167,7 +166,7 @@ func (r deleteDone) on(s *state) {
 	}
 	s.deleter.updateIndex(s, r.phase, done)
 	if r.phase == unmarked && len(done) < len(r.segs) {
-		s.reloader.stale = true // what was not marked may count still
+		s.reloader.stale = true // the unmarked segments may still be readable
 	}
 	switch {
 	case len(done) > 0 && retry.failures > 0:
@@ -181,7 +180,7 @@ func (r deleteDone) on(s *state) {
 	}
 }
 
-// fail tells, the first time aloud.
+// fail reports a failed step. Only the first failure is logged as a warning.
 func (rd *remoteDeleter) fail(s *state, j deleteJob, first bool, err error) {
 	logAt := s.log.Debug
 	if first {
@@ -193,7 +192,7 @@ func (rd *remoteDeleter) fail(s *state, j deleteJob, first bool, err error) {
 	s.retention.notifyWaiters(tiers.E(copyKind(err), "remove segments", s.place, "segment [%d,%d): %w", j.segs[0].Base, j.segs[0].End, err))
 }
 
-// advance notes that a segment has come one step on.
+// advance moves a segment to its next phase.
 func (*remoteDeleter) advance(s *state, d *obsoleteSegment, noRow bool) {
 	now := s.now()
 	d.failures, d.err, d.alone, d.at = 0, nil, false, time.Time{}
@@ -211,7 +210,7 @@ func (*remoteDeleter) advance(s *state, d *obsoleteSegment, noRow bool) {
 	}
 }
 
-// updateIndex shows in the index what was done, for all of them at once.
+// updateIndex applies a completed step to the index, for all segments at once.
 func (rd *remoteDeleter) updateIndex(s *state, p phase, done []tiers.SegmentID) {
 	all := true
 	switch p {

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
-// recheckAfter is when a segment that is not as it was copied is looked at again.
+// recheckAfter is the delay before a segment that differs from its copy is verified again.
 const recheckAfter = 10 * time.Minute
 
 // remoteDisabler implements remote.log.delete.on.disable (KIP-950). After retention has moved
@@ -29,12 +29,12 @@ func (*remoteDisabler) jobBudget() int { return 1 }
 
 func (di *remoteDisabler) nextDeadline(s *state) time.Time { return s.retryDeadline(di.recheckAt) }
 
-// active reports whether what is in the bucket is to go.
+// active reports whether the partition's remote data is to be deleted.
 func (*remoteDisabler) active(s *state) bool {
 	return s.bucket && !s.config.Remote && s.config.Retention.ForgetRemote && !s.config.Retention.LegalHold && !s.indexIncomplete()
 }
 
-// plan looks at the next segment that nobody has looked at yet.
+// plan starts to verify the next unverified segment.
 func (di *remoteDisabler) plan(s *state) {
 	v := s.view
 	switch {
@@ -65,25 +65,25 @@ func (di *remoteDisabler) plan(s *state) {
 	di.seen = v.index
 }
 
-// verifyLocalJob holds a segment in the bucket against the disk.
+// verifyLocalJob compares a remote segment with the local log.
 type verifyLocalJob struct {
 	tokens     tokens
 	generation uint64
 	name       tiers.TopicPartition
 	row        tiers.RemoteSegment
 	view       *View
-	onDisk     []local.Segment // those of view
+	onDisk     []local.Segment // the local segments of view
 }
 
 func (j verifyLocalJob) point() Point { return Point{"forget.check", j.name, j.row.Base} }
 
 func (j verifyLocalJob) run(context.Context, tools) outcome { return verifyLocalDone{j, j.check()} }
 
-// check returns why the disk cannot do without the copy.
+// check returns an error unless the local log can replace the remote segment.
 func (j verifyLocalJob) check() error {
 	from, end := remoteindex.SafeRange(j.row, j.view.authority.readable())
 	if end <= from {
-		return nil // it was copied and then discarded: nobody can read it
+		return nil // the segment was discarded after its upload and is unreadable
 	}
 	if j.row.Generation > 0 && from < j.view.outdatedEnd {
 		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the local segment at offset %d cannot replace the remote segment because it may have records that compaction removed", j.row.Base)
@@ -106,8 +106,8 @@ func (j verifyLocalJob) check() error {
 	return nil
 }
 
-// compare reads a local segment through. One that was cut otherwise than the copy
-// cannot be compared with it: its own checksums must hold.
+// compare reads a whole local segment. If its boundaries differ from those of the remote segment,
+// only the checksums of its batches are verified.
 func (j verifyLocalJob) compare(base tiers.Offset) error {
 	f, err := j.view.files.Files(base)
 	if err != nil {

@@ -1,8 +1,8 @@
 package partition
 
-// Remote reads: (authoritative epoch, offset) -> segment -> companion -> offset
-// index -> position -> chunks. Only [From, safe end) of a segment is served
-// (R14), a hole goes on with the next segment or tier (R15).
+// A remote read finds the segment by authoritative epoch and offset, loads its metadata, looks up
+// the position in the offset index and reads the chunks. Only a segment's safe range is served
+// (R14). If that range has no more batches, the read continues in the next segment or tier (R15).
 
 import (
 	"cmp"
@@ -22,8 +22,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// readTiers reads from the bucket and, behind its last record, from disk. If the
-// segment went away under the read, the newest View is tried once more.
+// readTiers reads from the bucket, and continues in the local log if the remote segments have no
+// batch at or after the offset.
 func (o *Owner) readTiers(ctx context.Context, v *View, r ReadRequest, end tiers.Offset) (ReadResult, error) {
 	from := r.From
 	for from < end && from < v.localReadStart() {
@@ -35,7 +35,7 @@ func (o *Owner) readTiers(ctx context.Context, v *View, r ReadRequest, end tiers
 		if err != nil || found {
 			return res, err
 		}
-		from = min(piece.End, v.localReadStart()) // from there on the disk knows better
+		from = min(piece.End, v.localReadStart()) // the local log takes precedence from there on
 	}
 	if from >= end {
 		return ReadResult{View: v}, nil
@@ -43,8 +43,8 @@ func (o *Owner) readTiers(ctx context.Context, v *View, r ReadRequest, end tiers
 	return o.readTail(ctx, v, r, from, end)
 }
 
-// notCovered is R15: out of range is never inferred from absence. Either the log
-// start moved, or the remote tier has lost something.
+// notCovered returns the error for an offset that no remote segment holds. The offset is out of
+// range only if the log start has passed it; otherwise the remote tier has lost data (R15).
 func (o *Owner) notCovered(v *View, r ReadRequest, from tiers.Offset) (ReadResult, error) {
 	res := ReadResult{View: v}
 	if newest := o.View(); newest.LogStart > from && newest.Err == nil {
@@ -77,8 +77,7 @@ func (o *Owner) readPiece(ctx context.Context, v *View, r ReadRequest, p remotei
 	return res, found, err
 }
 
-// following is the segment that a reader of seg will want next, unless it is on
-// disk by then.
+// following returns the remote segment after seg for read-ahead, unless those records are on disk.
 func (v *View) following(seg tiers.RemoteSegment) (next tiers.RemoteSegment, ok bool) {
 	if seg.End >= v.localReadStart() {
 		return next, false
@@ -130,12 +129,11 @@ func interrupted(err error) bool {
 func remoteKind(err error) tiers.Kind {
 	switch {
 	case interrupted(err):
-		return tiers.RemoteUnavailable // the bucket takes longer than the cache waits: try again
+		return tiers.RemoteUnavailable // the download timed out and can be retried
 	case errors.Is(err, remote.ErrNotFound):
 		return tiers.StorageFailed // a row names an object that is gone
 	case errors.Is(err, remote.ErrChecksum):
-		// Not CorruptMessage, which some consumers give up on: the next answer of the
-		// store may be right.
+		// Some consumers treat CorruptMessage as fatal, but the next download may be intact.
 		return tiers.StorageFailed
 	}
 	if k := tiers.KindOf(err); k != tiers.Other {
@@ -148,8 +146,8 @@ func remoteKind(err error) tiers.Kind {
 // segment's base and position, 4 bytes each.
 const offsetEntry = 8
 
-// position is where in the records object to look for offset from: that of the
-// last index entry at or below it.
+// position returns the byte position from which to search for an offset: that of the last index
+// entry at or below it.
 func (s remoteSegment) position(from tiers.Offset) int64 {
 	ix := s.meta.OffsetIndex
 	rel := from - s.seg.Base
@@ -203,7 +201,7 @@ func (s remoteSegment) filled(ctx context.Context, n, want int, pos int64, err e
 	return s.failed(ctx, "read", remote.SegmentKey(s.seg), err)
 }
 
-// find is the first batch that ends above from, and where it is.
+// find returns the first batch that ends above from, and its position.
 func (s remoteSegment) find(ctx context.Context, from tiers.Offset) (pos int64, h batch.Header, ok bool, err error) {
 	for pos = s.position(from); ; pos += h.Size() {
 		h, ok, err = s.headerAt(ctx, pos)
@@ -213,12 +211,11 @@ func (s remoteSegment) find(ctx context.Context, from tiers.Offset) (pos int64, 
 	}
 }
 
-// read returns whole batches of the piece from the one that holds its begin on,
-// or the next, none of which ends above the piece or end. found is false if the
-// piece has no such batch at all. One that is larger than what was asked for, or
-// that ends too far up, is found and gives no bytes.
+// read returns whole batches, starting with the first that ends above p.From. No batch ends above
+// p.End or end. found is false if the piece has no batch. If the first batch exceeds the size limit
+// or end, found is true and no records are returned.
 func (s remoteSegment) read(ctx context.Context, p remoteindex.Piece, end tiers.Offset, r ReadRequest) (records []byte, found bool, err error) {
-	// Looking for the batch would fetch one chunk, and reading it the others.
+	// Request all chunks now; otherwise the search and the read would download them in sequence.
 	s.cache.Want(s.meta, s.position(p.From), int64(r.MaxBytes))
 	pos, first, ok, err := s.find(ctx, p.From)
 	if err != nil || !ok || first.BaseOffset >= p.End {
@@ -246,9 +243,8 @@ func allocate(alloc func(n int) []byte, n int) []byte {
 	return alloc(n)
 }
 
-// wholeBatches is how many bytes of b are whole batches below limit. The chain of
-// headers must hold: a wrong length or an offset that goes back is damage, never
-// an end.
+// wholeBatches returns the length of the whole batches in b that end at or below limit. An invalid
+// length or a decreasing offset is reported as corruption, not treated as the end.
 func wholeBatches(b []byte, base, limit tiers.Offset) (n int, err error) {
 	for len(b)-n >= batch.HeaderSize {
 		h, err := batch.Parse(b[n:])
@@ -265,11 +261,10 @@ func wholeBatches(b []byte, base, limit tiers.Offset) (n int, err error) {
 	return n, nil
 }
 
-// abortedTiers collects the aborted transactions that overlap [from,end) from the
-// transaction indexes of the segments that serve it and of those behind, up to
-// the one that knows the last stable offset to be past end; then from disk
-// (R16). The row says whether a segment has any, so that no metadata object is fetched
-// for nothing.
+// abortedTiers returns the aborted transactions that overlap [from, end) (R16). It reads the
+// transaction indexes of the remote segments from that offset on, until an entry's last stable
+// offset reaches end, and then those on disk. It skips segments whose row shows no aborted
+// transactions.
 func (o *Owner) abortedTiers(ctx context.Context, v *View, from, end tiers.Offset) ([]local.AbortedTxn, error) {
 	var found []local.AbortedTxn
 	for p := range v.index.Pieces(from, min(v.localReadStart(), v.LastStable), v.authority.readable()) {
@@ -300,8 +295,8 @@ func (o *Owner) abortedTiers(ctx context.Context, v *View, from, end tiers.Offse
 // first offset, last offset, last stable offset.
 const txnEntry = 2 + 4*8
 
-// abortedIn reads a transaction index. complete says that no later index can know
-// of another one that overlaps.
+// abortedIn returns the entries of a transaction index that overlap [from, end). complete reports
+// that no later index can have an overlapping entry.
 func abortedIn(ix []byte, from, end tiers.Offset) (txns []local.AbortedTxn, complete bool, err error) {
 	if len(ix)%txnEntry != 0 {
 		return nil, false, tiers.E(tiers.CorruptMessage, "read transaction index", "", "the index size of %d bytes is not a multiple of the entry size", len(ix))

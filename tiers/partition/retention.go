@@ -11,17 +11,17 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// The reasons for which segments go, as metrics have them.
+// The reasons for deleting a segment, as used in metric labels.
 const (
 	reasonAge       = "age"
 	reasonSize      = "size"
-	reasonCopied    = "copied"    // from disk only, the bucket has it (local.retention.*)
+	reasonCopied    = "copied"    // evicted from disk after its upload (local.retention.*)
 	reasonTrim      = "trim"      // DeleteRecords
 	reasonDisable   = "disable"   // remote storage was switched off
-	reasonLeftover  = "leftover"  // of a copy that failed
+	reasonLeftover  = "leftover"  // remains of a failed upload
 	reasonDuplicate = "duplicate" // another copy covers it
 	reasonCompacted = "compacted" // replaced by a rewritten segment
-	reasonGone      = "gone"      // its objects were not there
+	reasonGone      = "gone"      // its objects were missing
 	reasonBelow     = "below"     // the log start passed it under an earlier owner
 	reasonDiscarded = "discarded" // its records are not in the lineage that the seal recorded
 	reasonPolicy    = "policy"
@@ -65,7 +65,7 @@ func (re *retentionEnforcer) stop(s *state, err error) {
 	}
 }
 
-// scheduleBy has the next pass begin at that time, if not before.
+// scheduleBy ensures that the next pass starts no later than at.
 func (re *retentionEnforcer) scheduleBy(at time.Time) {
 	if at.Before(re.at) {
 		re.at = at
@@ -77,8 +77,8 @@ func (re *retentionEnforcer) scheduleBy(at time.Time) {
 // active segment and waits for uploads as needed.
 func (o *Owner) Retain(ctx context.Context) error {
 	_ = o.awaitConsolidated(ctx, "apply retention") // retention must also run while a full disk blocks consolidation
-	// Worst: copy what is older, close the active segment, copy that, delete it. On a
-	// busy log with hardly any retention there is always more.
+	// The worst case needs four rounds: upload the closed segments, roll, upload again and delete.
+	// The limit matters for a busy log with very short retention, which always has more to do.
 	for range 4 {
 		if err := o.retainOnce(ctx); err != nil {
 			return err
@@ -94,7 +94,7 @@ func (o *Owner) Retain(ctx context.Context) error {
 	return nil
 }
 
-// retainOnce runs a pass, and those that follow from it.
+// retainOnce runs a pass and waits for the follow-up passes.
 func (o *Owner) retainOnce(ctx context.Context) error {
 	answer := make(chan error, 1)
 	if err := o.do(ctx, "apply retention", func(s *state) { s.retention.addWaiter(s, answer) }); err != nil {
@@ -102,7 +102,7 @@ func (o *Owner) retainOnce(ctx context.Context) error {
 	}
 	select {
 	case err := <-answer:
-		if err != nil { // the View that tells of it is there once another step begins
+		if err != nil { // wait for the View that reflects the failure
 			_ = o.do(ctx, "apply retention", func(*state) {})
 		}
 		return err
@@ -111,8 +111,8 @@ func (o *Owner) retainOnce(ctx context.Context) error {
 	}
 }
 
-// dueOnceCopied reports whether something is due now, or once closed segments are
-// copied. If an open transaction keeps them from that they are not waited for.
+// dueOnceCopied reports whether a pass has work to do now or after the closed segments are
+// uploaded. It returns false if an open transaction blocks those uploads.
 func (re *retentionEnforcer) dueOnceCopied(s *state) bool {
 	if s.offline() != nil || s.indexIncomplete() || !s.tiered() {
 		return false
@@ -129,8 +129,8 @@ func (re *retentionEnforcer) addWaiter(s *state, answer chan<- error) {
 	}
 	re.waiters = append(re.waiters, answer)
 	s.deleter.retryNow()
-	s.uploader.retry.at = time.Time{} // of reading the rows
-	if h := s.policy.hold; h != nil { // ask it once more, now
+	s.uploader.retry.at = time.Time{} // reloads share this backoff
+	if h := s.policy.hold; h != nil { // retry the policy immediately
 		again := *h
 		again.Next = s.now()
 		s.policy.hold = &again
@@ -138,7 +138,7 @@ func (re *retentionEnforcer) addWaiter(s *state, answer chan<- error) {
 	re.startPass(s)
 }
 
-// tick runs a pass if its time has come.
+// tick starts a pass if one is due.
 func (re *retentionEnforcer) tick(s *state, now time.Time) {
 	if !now.Before(re.at) {
 		re.startPass(s)
@@ -164,7 +164,7 @@ func (re *retentionEnforcer) limits(s *state) (total, onDisk plan.Limits) {
 	return total, onDisk
 }
 
-// limits are those that decide without a policy.
+// limits returns the limits of built-in retention, which a policy replaces.
 func (r Retention) limits() (total, onDisk plan.Limits) {
 	none := plan.Limits{Bytes: plan.Forever, Age: plan.Forever}
 	switch {
@@ -176,14 +176,14 @@ func (r Retention) limits() (total, onDisk plan.Limits) {
 	return r.Total, r.Local
 }
 
-// startPass is one pass.
+// startPass starts a retention pass.
 func (re *retentionEnforcer) startPass(s *state) {
 	if s.closing || s.offline() != nil {
 		return
 	}
 	now := s.now()
 	re.at = now.Add(s.jitter(re.every))
-	if !s.manages() { // the log start is the leader's; the disk is freed of what is in the bucket
+	if !s.manages() { // only the leader moves the log start; uploaded segments are still evicted
 		s.reloader.stale = s.bucket
 		s.evictor.refresh(s)
 		return
@@ -195,7 +195,8 @@ func (re *retentionEnforcer) startPass(s *state) {
 	re.decide(s, now, plugins.Unprotected)
 }
 
-// decide does what is due. Nothing leaves the log that ends above protected.
+// decide plans a pass and passes its targets to the other activities. No segment that ends above
+// protected expires.
 func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Offset) {
 	re.checkClock(s, now)
 	var p plan.Pass
@@ -215,7 +216,7 @@ func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Off
 	s.evictor.evictTo(s, p.DropBefore)
 	re.rolled = p.Roll && !re.rolled && s.onRoll() == nil // errors are already logged; a later pass retries
 	if re.rolled {
-		re.at = now // what was closed may be due itself
+		re.at = now // the closed segment may have expired too
 	}
 	reason := reasonSize
 	if p.ByAge {
@@ -232,7 +233,7 @@ func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Off
 	}
 }
 
-// clearFailures ends a row of failures.
+// clearFailures resets the count of consecutive failures.
 func (re *retentionEnforcer) clearFailures(s *state) {
 	if re.failures > 0 {
 		s.log.Info("retention recovered", "failures", re.failures)
@@ -240,15 +241,15 @@ func (re *retentionEnforcer) clearFailures(s *state) {
 	re.failures = 0
 }
 
-// localPass decides without the rows: the total limits move nothing.
+// localPass plans only local retention, which needs no rows.
 func (re *retentionEnforcer) localPass(s *state, now time.Time) plan.Pass {
 	f := re.facts(s, nil)
 	f.Total.Suspended = true
 	return plan.Retention(f, now)
 }
 
-// withinLimits reports whether the total limits certainly move nothing. That is so nearly
-// always, and spares the walk over all rows.
+// withinLimits reports whether the total limits certainly delete nothing. This common case avoids a
+// scan of all rows.
 func (re *retentionEnforcer) withinLimits(s *state, now time.Time) bool {
 	total, _ := re.limits(s)
 	if total.Bytes >= 0 {
@@ -276,7 +277,7 @@ func (s *state) rowList() []tiers.RemoteSegment {
 	return slices.AppendSeq(make([]tiers.RemoteSegment, 0, s.index.Rows()), s.index.All())
 }
 
-// facts are the facts of now, which the last View need not show yet.
+// facts returns the current input of a pass, which may be newer than the last View.
 func (re *retentionEnforcer) facts(s *state, rows []tiers.RemoteSegment) plan.PassFacts {
 	m, a := s.marks(), s.authority()
 	total, onDisk := re.limits(s)
@@ -325,7 +326,7 @@ func count(b bool) int {
 	return 0
 }
 
-// fail has the next pass come earlier than usual, but later each time.
+// fail schedules a retry of the pass with exponential backoff, and fails the waiters.
 func (re *retentionEnforcer) fail(s *state, err error) {
 	logAt := s.log.Debug
 	if re.failures == 0 {
@@ -338,8 +339,8 @@ func (re *retentionEnforcer) fail(s *state, err error) {
 	re.notifyWaiters(err)
 }
 
-// plan answers Retain once nothing is left to do. Rows that are not
-// understood hold all up until an operator has seen to them.
+// plan completes Retain calls once no work remains. Invalid rows fail them until an operator
+// repairs the rows.
 func (re *retentionEnforcer) plan(s *state) {
 	if s.indexErr != nil && !s.reloader.stale && !s.reloader.busy {
 		re.notifyWaiters(s.indexErr)
@@ -352,7 +353,7 @@ func (re *retentionEnforcer) plan(s *state) {
 	}
 }
 
-// notifyWaiters answers everybody who waits for retention.
+// notifyWaiters returns err to all callers of Retain.
 func (re *retentionEnforcer) notifyWaiters(err error) {
 	for _, w := range re.waiters {
 		w <- err

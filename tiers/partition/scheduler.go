@@ -9,7 +9,7 @@ import (
 
 // Scheduler runs jobs outside the loop. Production uses Pool; tests pause jobs by Point.
 type Scheduler interface {
-	// Go runs f on a worker, sooner or later. It does not block.
+	// Go runs f asynchronously on a worker. It does not block.
 	Go(p Point, f func())
 }
 
@@ -42,24 +42,24 @@ type Point struct {
 	Offset    tiers.Offset // the offset that the job concerns, or NoOffset
 }
 
-// Kinds of jobs. Each has workers of its own, so that what is due at once does not
-// wait behind hours of uploads.
+// jobKind classifies jobs. Each kind has its own workers, so that urgent jobs do not wait for a
+// backlog of uploads.
 type jobKind uint8
 
 const (
-	copyJobs   jobKind = iota // move records: long, as many as the pool's size
-	removeJobs                // delete objects, or look for them: wait for the bucket
-	raiseJobs                 // have log starts remembered: those that wait for the bucket together share a request
-	rowJobs                   // change or read rows: short
-	pollJobs                  // read for polls: as long as the bucket takes
-	commitJobs                // store the progress of polls: those that wait at the same time share a transaction
-	policyJobs                // ask policies: as long as those are loaded, and think
+	copyJobs   jobKind = iota // upload or read whole segments; limited by the pool's size
+	removeJobs                // delete or verify objects
+	raiseJobs                 // store log start offsets; concurrent jobs share a bucket request
+	rowJobs                   // read or update rows in the control plane
+	pollJobs                  // read records for polls
+	commitJobs                // commit offsets; concurrent jobs share a transaction
+	policyJobs                // load and evaluate policies
 	walJobs                   // read the WAL or rebuild a sealed log
 	cleanJobs                 // compact logs: one at a time, because each holds a key map
 	jobKinds
 )
 
-// Workers of the kinds that have a fixed number of them.
+// Worker counts for the job kinds that have a fixed limit.
 const (
 	removeWorkers = 4
 	raiseWorkers  = 256
@@ -74,7 +74,7 @@ const (
 	policyOfTopic = 4
 )
 
-// kindOf sorts jobs by what they wait for.
+// kindOf classifies a job by the resource that it waits for.
 func kindOf(p Point) jobKind {
 	switch p.Name {
 	case "copy.planned", "copy.started", "forget.check", "times.verify":
@@ -106,18 +106,18 @@ type Pool struct {
 	kinds [jobKinds]workers
 }
 
-// workers are those of one kind of job and what waits for them.
+// workers holds the limits and queues of one job kind.
 type workers struct {
 	size, running int
-	ofTopic       int            // that one topic has at most; 0: all
-	of            map[string]int // that topics have, if that is bounded
+	ofTopic       int            // limit per topic; 0 means no limit
+	of            map[string]int // running jobs by topic, if ofTopic is set
 	first, then   turns
 }
 
-// free reports whether a topic may have one more.
+// free reports whether a topic may start another job.
 func (w *workers) free(topic string) bool { return w.ofTopic == 0 || w.of[topic] < w.ofTopic }
 
-// count notes that a topic has one more, or one less.
+// count adjusts a topic's number of running jobs.
 func (w *workers) count(topic string, by int) {
 	if w.ofTopic == 0 {
 		return
@@ -127,7 +127,7 @@ func (w *workers) count(topic string, by int) {
 	}
 }
 
-// NewPool returns a pool that runs up to size copies at once.
+// NewPool returns a pool that runs up to size uploads concurrently.
 func NewPool(size int) *Pool {
 	p := &Pool{}
 	p.kinds[copyJobs].size = max(size, 1)
@@ -160,7 +160,7 @@ func (p *Pool) Go(at Point, f func()) {
 	}
 }
 
-// work runs f and then whatever waits.
+// work runs f and then queued jobs until none is runnable.
 func (p *Pool) work(w *workers, topic string, f func()) {
 	for f != nil {
 		f()
@@ -168,7 +168,8 @@ func (p *Pool) work(w *workers, topic string, f func()) {
 	}
 }
 
-// next takes the job whose turn it is, after one of the topic done; nil ends the worker.
+// next records that a job of the topic done has finished, and dequeues the next job. A nil job ends
+// the worker.
 func (p *Pool) next(w *workers, done string) (topic string, f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -185,7 +186,7 @@ func (p *Pool) next(w *workers, done string) (topic string, f func()) {
 	return topic, f
 }
 
-// Jobs is how many jobs of a kind run and wait.
+// Jobs holds the numbers of running and waiting jobs of one kind.
 type Jobs struct {
 	Kind             string // copy, remove, raise, rows, poll, progress, policy, wal or compact
 	Running, Waiting int
@@ -203,10 +204,10 @@ func (p *Pool) Jobs() []Jobs {
 	return out
 }
 
-// turns is a queue whose topics take turns.
+// turns is a round-robin queue of jobs by topic.
 type turns struct {
 	n      int
-	order  []string // topics that wait, the next one first
+	order  []string // topics with queued jobs, in round-robin order
 	queues map[string][]func()
 }
 
@@ -221,7 +222,7 @@ func (t *turns) push(topic string, f func()) {
 	t.n++
 }
 
-// pop returns nil if nothing waits that may begin.
+// pop dequeues the next job of a topic that may accepts. It returns nil if there is none.
 func (t *turns) pop(may func(topic string) bool) (topic string, f func()) {
 	at := slices.IndexFunc(t.order, may)
 	if at < 0 {

@@ -1,7 +1,6 @@
 package partition
 
-// Segments of both tiers: what there is, when the active one ends, how far the
-// remote cover reaches.
+// This file lists the segments of both tiers, decides when to roll and computes remote coverage.
 
 import (
 	"cmp"
@@ -26,11 +25,10 @@ type SegmentInfo struct {
 	Epochs       tiers.Lineage
 	Key          string // of the records object
 	Why          string // explains the segment's placement or its next transition
-	InWAL        bool   // it is not uploaded yet, and the WAL in the bucket has its records
+	InWAL        bool   // the segment is not uploaded yet, and the WAL in the bucket has its records
 }
 
-// Readable reports whether the segment serves records: on disk, or in the bucket
-// with a row that readers find.
+// Readable reports whether the segment has records that readers can find in some tier.
 func (i SegmentInfo) Readable() bool {
 	return i.Base < i.Next && (i.Tier != "remote" || i.State == tiers.CopyFinished.String())
 }
@@ -46,7 +44,7 @@ func (o *Owner) Segments(ctx context.Context) ([]SegmentInfo, error) {
 	var failed error
 	protected, err := o.tools().unread(ctx, o.id, o.config.Load().Retention.Groups)
 	if err != nil {
-		protected = 0 // until it is known nothing expires
+		protected = 0 // nothing expires while the offsets are unknown
 	}
 	err = o.do(ctx, "list segments", func(s *state) {
 		if failed = s.offline(); failed == nil {
@@ -115,7 +113,7 @@ func (s *state) localInfo(v *View, seg local.Segment) SegmentInfo {
 	return info
 }
 
-// localFacts are segments in the words of package plan.
+// localFacts converts segments to the input of package plan.
 func localFacts(segs []local.Segment) []plan.LocalSegment {
 	out := make([]plan.LocalSegment, len(segs))
 	for i, seg := range segs {
@@ -131,7 +129,7 @@ func localFact(seg local.Segment) plan.LocalSegment {
 	}
 }
 
-// rollLimits are those of the active segment.
+// rollLimits returns the limits of the active segment.
 func (s *state) rollLimits() plan.RollLimits {
 	c := s.config.Local
 	l := plan.RollLimits{Bytes: c.SegmentBytes, Age: c.SegmentAge, IndexBytes: c.IndexBytes}
@@ -144,19 +142,18 @@ func (s *state) rollLimits() plan.RollLimits {
 	return l
 }
 
-// rollBefore reports whether the active segment ends before h, behind what g has
-// gathered for it.
+// rollBefore reports whether the active segment must roll before h, counting the batches in g.
 func (s *state) rollBefore(g *gathered, h batch.Header) bool {
 	a := localFact(s.local.Active())
 	if n := int64(len(g.data)); n > 0 {
 		a.Size += n
-		a.IndexSize += (n/max(s.config.Local.IndexInterval, 1) + 1) * offsetEntry // at most
+		a.IndexSize += (n/max(s.config.Local.IndexInterval, 1) + 1) * offsetEntry // an upper bound
 	}
 	in := plan.Incoming{Bytes: h.Size(), Last: g.next + tiers.Offset(h.LastOffsetDelta)}
 	return plan.Roll(a, in, s.rollLimits(), s.now()) != plan.Stay
 }
 
-// cover is the coverage as it was computed last, and what from.
+// cover caches the remote coverage and the inputs that it was computed from.
 type cover struct {
 	index   *remoteindex.Index
 	lineage tiers.Lineage
@@ -164,8 +161,8 @@ type cover struct {
 	end     tiers.Offset
 }
 
-// covered is the end of the remote cover (R5), below the high watermark. It is
-// derived, never stored, and may fall.
+// covered returns the end of the contiguous uploaded range (R5), capped at the high watermark. It
+// is derived, never stored, and may decrease.
 func (s *state) covered(w tiers.Watermarks) tiers.Offset {
 	a := s.authority()
 	l, c := a.lineage, &s.cover

@@ -73,8 +73,8 @@ type state struct {
 	view *View // the last View published
 }
 
-// tokens tell whether the state that a job was planned on is still the state
-// (H2, F3, F6).
+// tokens are fencing tokens that show whether the state has changed since a job was planned (H2,
+// F3, F6).
 type tokens struct {
 	history     tiers.HistoryID
 	incarnation uint64
@@ -86,7 +86,7 @@ func (s *state) tokens() tokens {
 	return tokens{s.history, s.incarnation, s.local.Truncations(), s.id.Epoch}
 }
 
-// tools is what a worker may use. It never changes.
+// tools holds the immutable dependencies that a worker may use.
 type tools struct {
 	owner    *Owner
 	cache    *remote.Cache
@@ -94,7 +94,7 @@ type tools struct {
 	policies Policies
 	now      func() time.Time
 	may      func(context.Context) error                    // Deps.MayDelete
-	log      reader                                         // of polls
+	log      reader                                         // the partition's read path
 	scan     func(context.Context) (done func(), err error) // local.Disk.Scan
 }
 
@@ -105,7 +105,7 @@ func (o *Owner) tools() tools {
 	}
 }
 
-// mayDelete returns why nothing may be deleted from the bucket now.
+// mayDelete returns an error if this node may not currently delete objects from the bucket.
 func (t tools) mayDelete(ctx context.Context) error {
 	if t.may == nil {
 		return nil
@@ -142,7 +142,7 @@ func (s *state) marks() tiers.Watermarks {
 	return w
 }
 
-// sync makes the log durable. The partition is offline if it cannot.
+// sync makes the log durable. A failure takes the partition offline.
 func (s *state) sync() error {
 	began := s.now()
 	if err := s.local.Commit(); err != nil {
@@ -189,19 +189,19 @@ func (s *state) logDiskError(op string, err error) {
 	s.log.Error("disk operation failed; the log is unchanged", "op", op, "err", err)
 }
 
-// backoff is when to try again, and how often it failed in a row.
+// backoff holds the number of consecutive failures and the time of the next attempt.
 type backoff struct {
 	failures int
-	at       time.Time // zero: at once
+	at       time.Time // zero means immediately
 }
 
-// The delays between tries of copies and clean-ups.
+// The bounds of the retry delay for uploads and deletions.
 const (
 	firstDelay = time.Second
 	maxDelay   = time.Minute
 )
 
-// next is the backoff after one more failure.
+// next returns the backoff after one more failure.
 func (b backoff) next(now time.Time, jitter func(time.Duration) time.Duration) backoff {
 	delay := maxDelay
 	if b.failures < 6 {
@@ -210,5 +210,5 @@ func (b backoff) next(now time.Time, jitter func(time.Duration) time.Duration) b
 	return backoff{failures: b.failures + 1, at: now.Add(jitter(delay))}
 }
 
-// due reports whether the next try may begin.
+// due reports whether the next attempt may start.
 func (b backoff) due(now time.Time) bool { return !now.Before(b.at) }

@@ -21,8 +21,8 @@ func (fl *flusher) tick(s *state, now time.Time) {
 	}
 }
 
-// expiryInterval is how often producers are looked through, as in Kafka
-// (producer.id.expiration.check.interval.ms).
+// expiryInterval is the interval between checks for expired producers, like Kafka's
+// producer.id.expiration.check.interval.ms.
 const expiryInterval = 10 * time.Minute
 
 // producerExpirer periodically deletes the state of inactive idempotent producers.
@@ -63,9 +63,8 @@ func (ro *segmentRoller) uploadJitter(s *state, age time.Duration) time.Duration
 	return ro.jitter
 }
 
-// nextDeadline is when the active segment is old enough to be closed although nothing
-// comes, so that the end of a quiet topic gets into the bucket too, or before its
-// policy, which decides about closed segments only. Zero: never.
+// nextDeadline returns when an idle active segment must roll, or zero if never. Uploads, policies
+// and compaction handle only closed segments.
 func (ro *segmentRoller) nextDeadline(s *state) time.Time {
 	a := s.local.Active()
 	if max(s.config.Local.SegmentAge, s.uploadAge()) <= 0 || a.Size == 0 || !s.tiered() && s.config.Retention.Policy == (Policy{}) && s.config.Compaction.MaxLag == 0 {
@@ -82,7 +81,7 @@ func (ro *segmentRoller) nextDeadline(s *state) time.Time {
 	return due
 }
 
-// tick closes the active segment if nextDeadline has come.
+// tick rolls the active segment once nextDeadline has passed.
 func (ro *segmentRoller) tick(s *state, now time.Time) {
 	if at := ro.nextDeadline(s); at.IsZero() || now.Before(at) {
 		return

@@ -30,7 +30,7 @@ func (j uploadJob) run(ctx context.Context, t tools) outcome {
 	return r
 }
 
-// upload puts both objects and completes the facts of a.seg.
+// upload stores both objects and sets the sizes and checksum of a.seg.
 func (a *attempt) upload(ctx context.Context, bucket remote.Bucket) error {
 	if !a.files.share() {
 		return tiers.E(tiers.Closed, "upload", a.name.String(), "the partition was closed")
@@ -59,13 +59,13 @@ func (a *attempt) uploadFiles(ctx context.Context, bucket remote.Bucket, f *loca
 	return a.uploadMeta(ctx, bucket, f, sums)
 }
 
-// complete adds what only the bytes tell.
+// complete sets the fields of a.seg that depend on the segment's content.
 func (a *attempt) complete(f *local.SegmentFiles, sums recordSums) {
 	a.seg.Size, a.seg.CRC32C = f.Segment.Size, sums.whole
 	a.seg.MaxTimestamp, a.seg.HasAborted = f.Segment.MaxTimestamp, len(f.TxnIndex) > 0
 }
 
-// uploadMeta puts the metadata object and decodes what the bucket gives back.
+// uploadMeta uploads the metadata object, then reads it back and verifies it.
 func (a *attempt) uploadMeta(ctx context.Context, bucket remote.Bucket, f *local.SegmentFiles, sums recordSums) error {
 	key := remote.MetaKey(a.seg)
 	encoded, err := remote.EncodeMeta(&remote.SegmentMeta{
@@ -120,7 +120,7 @@ func putVerified(ctx context.Context, bucket remote.Bucket, key string, body rem
 	return nil
 }
 
-// objectCRC reads an object whose store keeps no checksum.
+// objectCRC downloads an object and computes its checksum.
 func objectCRC(ctx context.Context, bucket remote.Bucket, key string) (uint32, error) {
 	r, _, err := bucket.Get(ctx, key, remote.Range{})
 	if err != nil {
@@ -162,7 +162,7 @@ func copyKind(err error) tiers.Kind {
 // recordSums are the checksums of a records object.
 type recordSums struct {
 	whole   uint32
-	offsets tiers.Offset // that the batches span
+	offsets tiers.Offset // number of offsets that the batches span
 	chunks  []uint32
 	times   []remote.ChunkTime
 }
@@ -188,17 +188,17 @@ func sumRecords(r io.ReaderAt, size int64, walk batchWalk) (recordSums, error) {
 	return sums, walk.finish()
 }
 
-// crcFrom is where the part of a batch that its CRC covers begins.
+// crcFrom is the position in a batch at which CRC coverage begins.
 const crcFrom = 21
 
-// batchWalk checks batches that come in pieces.
+// batchWalk validates a stream of batches that arrives in arbitrary chunks.
 type batchWalk struct {
-	next, end tiers.Offset  // the lowest base that may come, and where all must end
+	next, end tiers.Offset  // the allowed offset range of the remaining batches
 	lineage   tiers.Lineage // the epoch of each offset; nothing is known below its start
 
-	head    []byte // of the batch that is coming
+	head    []byte // header bytes of the current batch
 	header  batch.Header
-	left    int64 // bytes of it that are to come, once the header is complete
+	left    int64 // remaining bytes of the current batch, once its header is complete
 	crc     uint32
 	walked  int64        // bytes of complete batches
 	offsets tiers.Offset // spanned by complete batches

@@ -39,8 +39,8 @@ func (s *state) verifyLocalSegments(o opening) error {
 	return nil
 }
 
-// checkRemoteKept refuses to leave what the disk has lost below end to a bucket that is to be emptied
-// (remotedisable.go): the log would start where the disk does then, and the last copy would go.
+// checkRemoteKept returns an error if the offsets below end would exist only in a bucket whose data
+// is pending deletion (remotedisable.go). That deletion would remove their last copy.
 func (s *state) checkRemoteKept(why string, end tiers.Offset) error {
 	if s.config.Remote || !s.config.Retention.ForgetRemote || end <= s.id.LogStart {
 		return nil
@@ -72,7 +72,7 @@ func (s *state) checkRows() error {
 	return nil
 }
 
-// hidesRemote reports whether l disowns an uploaded record below first for which it has no other
+// hidesRemote reports whether l excludes an uploaded record below first for which it has no other
 // segment. Such a segment would be unreadable, and retention could delete it as discarded.
 func (s *state) hidesRemote(l tiers.Lineage, first tiers.Offset) bool {
 	if s.sealed() {

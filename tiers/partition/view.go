@@ -21,7 +21,7 @@ type View struct {
 	History tiers.HistoryID
 	Epoch   tiers.LeaderEpoch
 	Lineage tiers.Lineage
-	Err     error // not nil: the partition is offline or closed, and why
+	Err     error // why the partition is offline or closed, or nil
 	Copying *CopyTrouble
 	InSync  int          // ISR size, on the leader
 	Hold    *Hold        // policy failure that suspends expiration, if any
@@ -39,12 +39,12 @@ type View struct {
 	localLineage tiers.Lineage // of the local log
 	outdatedEnd  tiers.Offset  // local records below it missed a compaction
 
-	tokens tokens             // of the state that it shows
+	tokens tokens             // of the state that the View reflects
 	files  *files             // of the local tier; nil once Err is set
 	index  *remoteindex.Index // of the remote tier; never changed
-	tiered bool               // segments are copied
-	lagged bool               // segments are to be copied, even if that is paused
-	blank  bool               // likewise state
+	tiered bool               // uploads are enabled
+	lagged bool               // remote storage is enabled, even if uploads are paused
+	blank  bool               // see state.blank
 	lag    Lag
 }
 
@@ -52,7 +52,7 @@ type View struct {
 // or none is needed.
 type CopyTrouble struct {
 	Since time.Time // time of the first failure
-	Err   error     // the first one
+	Err   error     // the first failure
 }
 
 // files counts the Views and readers that use one local.Snapshot. A reader that has just loaded a
@@ -64,14 +64,14 @@ type files struct {
 	shares atomic.Int64
 }
 
-// newFiles takes over the reference that snap carries: one share.
+// newFiles takes ownership of the caller's reference to snap.
 func newFiles(snap *local.Snapshot) *files {
 	f := &files{Snapshot: snap}
 	f.shares.Store(1)
 	return f
 }
 
-// share takes a share, unless the last one was given back.
+// share takes a reference. It returns false if the last reference was already released.
 func (f *files) share() bool {
 	for {
 		n := f.shares.Load()
@@ -84,7 +84,7 @@ func (f *files) share() bool {
 	}
 }
 
-// drop gives a share back; the last one releases the snapshot.
+// drop releases a reference. The last one releases the snapshot.
 func (f *files) drop() {
 	switch n := f.shares.Add(-1); {
 	case n == 0:
@@ -94,8 +94,8 @@ func (f *files) drop() {
 	}
 }
 
-// pinned returns the latest View with a share of its files, for the caller to
-// drop. A View without files has an Err.
+// pinned returns the latest View with a reference to its files, which the caller releases with
+// drop. A View without files has Err set.
 func (o *Owner) pinned() (v *View, drop func()) {
 	for {
 		v := o.view.Load()
@@ -128,9 +128,8 @@ func (o *Owner) RemoteBytes() int64 {
 	return n
 }
 
-// onView makes the View of the state as it is now, nil if nothing that a View
-// shows has changed since the last one. The caller stores it, then calls
-// onPublished.
+// onView builds a View of the current state, or returns nil if it would equal the last one. The
+// caller stores the View and then calls onPublished.
 func (s *state) onView() *View {
 	v := &View{History: s.history, Epoch: s.id.Epoch, Err: s.offline(), Copying: s.uploader.trouble, Gone: s.evictor.gone, Hold: s.policy.hold}
 	if v.Err == nil {
@@ -168,7 +167,7 @@ func (s *state) onView() *View {
 func (s *state) onFiles() *files {
 	snap := s.local.Snapshot()
 	if s.view != nil && s.view.files != nil && s.view.files.Snapshot == snap {
-		snap.Release() // ours from last time is enough
+		snap.Release() // the loop already holds a reference
 		return s.view.files
 	}
 	return newFiles(snap)
@@ -185,7 +184,7 @@ func (s *state) onPublished(v *View) {
 	}
 }
 
-// same reports whether a reader could not tell v from w.
+// same reports whether v and w are indistinguishable to a reader.
 func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.tokens == w.tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
 		v.LocalLogEnd == w.LocalLogEnd && v.WAL == w.WAL &&
@@ -193,7 +192,7 @@ func (v *View) same(w *View) bool {
 		v.authority.equal(w.authority) && slices.Equal(v.localLineage, w.localLineage)
 }
 
-// wakes reports whether a fetch that waits under v would want w.
+// wakes reports whether the change from v to w must wake waiting fetches.
 func (v *View) wakes(w *View) bool {
 	return w.HighWatermark != v.HighWatermark || w.LastStable != v.LastStable || w.LogStart != v.LogStart ||
 		w.Epoch != v.Epoch || w.History != v.History || (w.Err != nil && v.Err == nil)
@@ -225,14 +224,14 @@ func (o *Owner) Subscribe(c chan<- struct{}) (cancel func()) {
 	}
 }
 
-// wake tells every subscriber, without waiting for any.
+// wake notifies every subscriber without blocking.
 func (s *subscribers) wake() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.byID {
 		select {
 		case c <- struct{}{}:
-		default: // it has a wake-up that it has not taken yet
+		default: // a notification is already pending
 		}
 	}
 }

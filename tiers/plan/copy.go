@@ -8,27 +8,26 @@ import (
 
 // CopyFacts is the input of Copy.
 type CopyFacts struct {
-	Segments   []LocalSegment // by offset
-	Copied     tiers.Offset   // exclusive: remoteindex.Copied; 0 if nothing was copied
+	Segments   []LocalSegment // in offset order
+	Copied     tiers.Offset   // exclusive end of the uploads, from remoteindex.Index.Copied; 0 if there are none
 	LogStart   tiers.Offset
 	LastStable tiers.Offset
 	Lineage    tiers.Lineage
 }
 
-// CopyNext is a segment to copy.
+// CopyNext is the next segment to upload.
 type CopyNext struct {
 	Segment LocalSegment
 	Epochs  tiers.Lineage // the segment's leader epochs, starting at its base offset
-	// Hole is the number of offsets between the copied end and the segment which
-	// no local segment holds. If it is not 0 they are in no tier: raise an alarm.
+	// Hole is the number of offsets between the end of the uploads and the segment that no local
+	// segment holds. These offsets are missing from every tier, which the caller must report.
 	Hole tiers.Offset
 }
 
-// Copy returns the next segment to copy (R1): the first closed one that holds
-// something at or above the copied end and the log start, once all of it is
-// committed and decided. Segments are copied in order, one at a time, so if the
-// first is not ready none is. A segment that begins below the log start is
-// copied whole.
+// Copy returns the next segment to upload (R1): the first closed segment that ends above both the
+// uploaded end and the log start, once it is entirely below the last stable offset. Segments are
+// uploaded one at a time and in order, so an unready segment blocks later ones. A segment that
+// begins below the log start is uploaded whole.
 func Copy(f CopyFacts) (CopyNext, bool) {
 	at := max(f.Copied, f.LogStart)
 	i := slices.IndexFunc(f.Segments, func(s LocalSegment) bool { return s.Next > at })
@@ -41,7 +40,7 @@ func Copy(f CopyFacts) (CopyNext, bool) {
 	}
 	epochs := SegmentLineage(f.Lineage, s.Base, s.Next)
 	if len(epochs) == 0 {
-		return CopyNext{}, false // No lineage names its records: it could never be found again.
+		return CopyNext{}, false // Without leader epochs, the uploaded segment could not be looked up.
 	}
 	return CopyNext{s, epochs, max(s.Base-at, 0)}, true
 }

@@ -14,12 +14,12 @@ import (
 // LocalSegment is the metadata of a segment on disk.
 type LocalSegment struct {
 	Base         tiers.Offset
-	Next         tiers.Offset // base of the segment after it; LogEnd for the active one
+	Next         tiers.Offset // base offset of the next segment; LogEnd for the active segment
 	Size         int64
 	IndexSize    int64     // bytes of the offset index
 	MaxTimestamp int64     // milliseconds since 1970, -1 if none
-	FirstAppend  time.Time // zero if it is empty
-	Modified     time.Time // of the .log file
+	FirstAppend  time.Time // zero if the segment is empty
+	Modified     time.Time // modification time of the .log file
 	Active       bool
 }
 

@@ -12,13 +12,13 @@ import (
 type Placement struct {
 	Base, Next   tiers.Offset
 	Size         int64
-	MaxTimestamp int64     // newest record's, milliseconds since 1970, -1 if none
+	MaxTimestamp int64     // largest record timestamp in Unix milliseconds, or -1
 	Modified     time.Time // file modification time; zero if the segment is not on disk
 	Created      time.Time // upload time; zero without a remote copy
 	FirstAppend  time.Time // set for the active segment
 	OnDisk       bool
 	Active       bool
-	InBucket     bool     // and readable there
+	InBucket     bool     // has a readable remote copy
 	Discarded    bool     // holds discarded records and is never read
 	Copy         *Copying // pending upload, if any
 	Removal      *Removal // pending remote deletion, if any
@@ -26,37 +26,37 @@ type Placement struct {
 
 // Copying is the status of a segment upload.
 type Copying struct {
-	Ahead     int  // segments that are copied before it
-	Running   bool // it is being copied
-	Undecided bool // a transaction in it is open, or it is not committed
-	Failures  int  // in a row
+	Ahead     int  // number of segments that are uploaded first
+	Running   bool // the upload is in progress
+	Undecided bool // the segment has an open transaction or uncommitted records
+	Failures  int  // consecutive failures
 	Why       string
 	Next      time.Time // time of the next attempt
 }
 
 // Removal is the status of a remote segment deletion.
 type Removal struct {
-	Trash    bool      // a policy let it expire, and it stays until At
+	Trash    bool      // expired by a policy and kept until At
 	Marked   bool      // the row is in DeleteStarted and hidden from readers
 	Emptied  bool      // the objects are deleted, but the row remains
-	Since    time.Time // when it was marked; zero: before this node started
+	Since    time.Time // when the row was marked; zero if before this node started
 	At       time.Time // time of the next step
-	Failures int       // in a row
+	Failures int       // consecutive failures
 	Why      string
 }
 
 // ExplainFacts is the partition-wide input of Explain.
 type ExplainFacts struct {
 	LogStart    tiers.Offset
-	Copied      bool // segments are being copied
-	Paused      bool // they would be, but for remote.log.copy.disable
+	Copied      bool // uploads are enabled
+	Paused      bool // uploads are paused by remote.log.copy.disable
 	Limits      Limits
-	Local       Limits // only if Copied
+	Local       Limits // applies only if Copied is set
 	Roll        RollLimits
 	LocalBytes  int64        // on disk
 	TotalBytes  int64        // log size, counting each offset in one tier
 	Held        tiers.Offset // base of the segment retained by a future timestamp, or NoOffset
-	Policy      bool         // a policy decides, not the limits
+	Policy      bool         // a retention policy replaces the limits
 	LegalHold   bool         // nothing expires
 	Protected   tiers.Offset // lowest offset of any protected group, or plugins.Unprotected
 	Unavailable bool         // remote segment metadata is unavailable
@@ -160,7 +160,7 @@ func explainCopy(c Copying, f ExplainFacts) string {
 	return "next to be uploaded"
 }
 
-// explainLocal says why a segment that is in the bucket is on disk as well.
+// explainLocal describes why an uploaded segment is still on disk.
 func explainLocal(p Placement, f ExplainFacts) string {
 	s := LocalSegment{MaxTimestamp: p.MaxTimestamp, Modified: p.Modified}
 	size := ""
@@ -186,7 +186,7 @@ func explainLocal(p Placement, f ExplainFacts) string {
 	return "also on disk: no local retention limit is set"
 }
 
-// explainTotal says why a segment is kept at all.
+// explainTotal describes why a segment has not expired, or when it will.
 func explainTotal(p Placement, f ExplainFacts) string {
 	aged := localTime(LocalSegment{MaxTimestamp: p.MaxTimestamp, Modified: p.Modified}, f.Now)
 	if p.InBucket {
@@ -237,8 +237,7 @@ func explainTotal(p Placement, f ExplainFacts) string {
 	return out
 }
 
-// byFile says that it is the time of its file that a segment on disk ages by, and
-// why.
+// byFile returns a note if a local segment ages by its file's modification time.
 func byFile(p Placement, now time.Time) string {
 	switch {
 	case p.InBucket:
@@ -253,7 +252,7 @@ func byFile(p Placement, now time.Time) string {
 
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
 
-// Bytes prints a size for people.
+// Bytes formats a size with a binary unit, such as "1.5 GiB".
 func Bytes(n int64) string {
 	unit, units := float64(n), []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
 	i := 0
@@ -263,7 +262,7 @@ func Bytes(n int64) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", unit), ".0") + " " + units[i]
 }
 
-// Duration prints a time span for people, in its two largest units.
+// Duration formats a duration in its two largest units, such as "3h 20m".
 func Duration(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {

@@ -23,21 +23,21 @@ type FetchAsk struct {
 // Source identifies the tier to read from.
 type Source uint8
 
-// The answers to a fetch.
+// The ways to serve a fetch.
 const (
 	Wait      Source = iota // no records yet: wait or return an empty response
 	Local                   // read from disk
 	Remote                  // look up in the bucket
 	Diverging               // return Epoch and End without records (T2)
-	Moved                   // a replica starts at LocalLogStart: 109
+	Moved                   // the follower must restart at LocalLogStart (OFFSET_MOVED_TO_TIERED_STORAGE)
 )
 
 // FetchPlan specifies how to serve a fetch.
 type FetchPlan struct {
 	Source Source
 	From   tiers.Offset
-	End    tiers.Offset      // read below it: of the readable log, or of the diverging epoch
-	Epoch  tiers.LeaderEpoch // that diverges
+	End    tiers.Offset      // exclusive end of the readable log, or of the diverging epoch
+	Epoch  tiers.LeaderEpoch // the diverging epoch
 }
 
 // Fetch plans a fetch from one partition. It checks, in the order of T2: leader epoch, divergence,
@@ -71,7 +71,7 @@ func Fetch(f FetchFacts, a FetchAsk) (FetchPlan, error) {
 	return p, nil
 }
 
-// fence compares the epoch that a client knows with ours (KIP-320).
+// fence compares the client's leader epoch with the partition's (KIP-320).
 func fence(ours, theirs tiers.LeaderEpoch) error {
 	switch {
 	case theirs == tiers.NoEpoch || theirs == ours:
@@ -100,7 +100,7 @@ func outOfRange(f FetchFacts, o tiers.Offset) error {
 	return tiers.E(tiers.OffsetOutOfRange, "fetch", "", "offset %d is outside the log, which has start offset %d and end offset %d", o, f.LogStart, f.LogEnd)
 }
 
-// readEnd is the end of what the reader may see.
+// readEnd returns the end of the offsets that are visible to the reader.
 func readEnd(f FetchFacts, a FetchAsk) tiers.Offset {
 	switch {
 	case a.Replica:

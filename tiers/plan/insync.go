@@ -17,8 +17,8 @@ type Replica struct {
 	CaughtUp time.Time // when it last caught up; initially the start of the epoch
 }
 
-// Agreed returns the end offset replicated to the whole ISR, given the leader's end safe and the
-// previous result was. Joining replicas count, since they may already be electable. A replica
+// Agreed returns the end offset replicated to the whole ISR, given the leader's end (safe) and the
+// previous result (was). Joining replicas count, since they may already be electable. A replica
 // that has not fetched yet holds the result at was.
 func Agreed(safe, was tiers.Offset, others []Replica) tiers.Offset {
 	for _, r := range others {

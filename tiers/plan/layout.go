@@ -23,7 +23,7 @@ func AppendLayout(dst []plugins.Segment, f PassFacts, rows iter.Seq[tiers.Remote
 		if r.State != tiers.CopyFinished || end <= l.next || end <= from {
 			continue
 		}
-		for len(local) > 0 && local[0].Base < from { // what of it no row has covered yet
+		for len(local) > 0 && local[0].Base < from { // the part that no row covers
 			l.add(onDisk(local[0], t.Copying), min(local[0].Next, from))
 			if local[0].Next > from {
 				break
@@ -38,15 +38,15 @@ func AppendLayout(dst []plugins.Segment, f PassFacts, rows iter.Seq[tiers.Remote
 	return l.out
 }
 
-// layout grows at its end.
+// layout accumulates contiguous segments.
 type layout struct {
 	facts PassFacts
 	next  tiers.Offset // where the next segment begins
 	out   []plugins.Segment
 }
 
-// add lets s reach from where the last one ends to end. An active segment is there even
-// if it is empty.
+// add appends s with the offsets from the end of the previous segment to end. An empty segment is
+// omitted unless it is active.
 func (l *layout) add(s plugins.Segment, end tiers.Offset) {
 	if end < l.next || end == l.next && !s.Has(plugins.Active) {
 		return

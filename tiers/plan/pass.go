@@ -13,7 +13,7 @@ type PassFacts struct {
 	Total         TotalFacts // Local, Floor and LogEnd are those of the local tier too
 	HighWatermark tiers.Offset
 	RemoteEnd     tiers.Offset // exclusive end of the verified uploads
-	Copied        bool         // segments are being copied
+	Copied        bool         // uploads are enabled
 	Local         Limits       // local.retention.*; only if Copied
 }
 
@@ -22,9 +22,9 @@ type PassFacts struct {
 type Pass struct {
 	LogStart   tiers.Offset // to persist and publish
 	DropBefore tiers.Offset // delete local segments that end at or below it
-	Roll       bool         // the active segment is due: close it
-	ByAge      bool         // age has moved LogStart, not size
-	Dated      []Future     // LocalDrop.Dated
+	Roll       bool         // the active segment has expired and must be closed
+	ByAge      bool         // the age limit, not the size limit, determined LogStart
+	Dated      []Future     // see LocalDrop.Dated
 	Held       *Future      // segment of either tier retained only by a future timestamp
 }
 
@@ -82,8 +82,8 @@ func Settle(f PassFacts, protected tiers.Offset, now time.Time) tiers.Offset {
 	}
 }
 
-// DueOnceCopied reports whether a pass has something to do if every closed segment
-// is in the bucket.
+// DueOnceCopied reports whether a retention pass would have work to do after every closed segment
+// is uploaded.
 func DueOnceCopied(f PassFacts, now time.Time) bool {
 	f.Total.Rows = slices.Clone(f.Total.Rows)
 	f.copyClosed(now)
@@ -91,7 +91,7 @@ func DueOnceCopied(f PassFacts, now time.Time) bool {
 	return p.Roll || p.LogStart > f.Total.Floor || p.DropBefore > f.Total.Local[0].Base
 }
 
-// closeActive puts an empty active segment behind the last one, which is due no more.
+// closeActive simulates a roll by appending an empty active segment.
 func (f *PassFacts) closeActive() {
 	local := f.Total.Local
 	last := &local[len(local)-1]
@@ -99,7 +99,7 @@ func (f *PassFacts) closeActive() {
 	f.Total.Local = append(local, LocalSegment{Base: last.Next, Next: last.Next, Active: true})
 }
 
-// copyClosed adds the rows that the copies of what is closed will have.
+// copyClosed simulates the upload of all closed segments by adding their rows.
 func (f *PassFacts) copyClosed(now time.Time) {
 	t := &f.Total
 	for _, s := range t.Local {

@@ -23,19 +23,19 @@ type Found struct {
 // Prefer selects which part of a log with gaps to keep.
 type Prefer uint8
 
-// What a rebuild keeps of a log with holes.
+// The parts of a log with gaps that a rebuild can keep.
 const (
-	LongestRun Prefer = iota // the run with the most offsets, the newest of equals
+	LongestRun Prefer = iota // the run with the most offsets; the newest wins a tie
 	NewestRun                // the run with the newest records
 	OldestRun                // the run at the start
-	AllRuns                  // every run, with the holes between them
+	AllRuns                  // every run, with the gaps between them
 )
 
-// RebuildFacts is all that is known of one partition.
+// RebuildFacts is the input of Rebuild for one partition.
 type RebuildFacts struct {
 	Partition tiers.PartitionID
-	Gen       tiers.HistoryGen // history in the control plane snapshot; 0: the highest found
-	LogStart  tiers.Offset     // likewise; 0 if nothing is known
+	Gen       tiers.HistoryGen // history in the control plane snapshot; 0 selects the highest found
+	LogStart  tiers.Offset     // log start in the snapshot; 0 if unknown
 	Found     []Found
 	Prefer    Prefer
 	// Recorded is the authoritative lineage of a sealed partition, and nil for a classic one. With
@@ -49,22 +49,21 @@ type Range struct{ From, End tiers.Offset }
 // Verdict is a rebuild's decision about a segment.
 type Verdict uint8
 
-// The verdicts. Everything but Keep stays in the bucket until the sweep and is
-// reported.
+// The verdicts. Segments that are not kept are reported, and stay in the bucket until the sweep.
 const (
 	Keep       Verdict = iota // serves a part of the log
-	Redundant                 // other segments hold all of it: after a copy that was tried again
+	Redundant                 // other segments hold all of its records, as after a retried upload
 	Stale                     // below the log start; its remaining objects are deleted
 	Discarded                 // its records were discarded by a later leader
 	Stranded                  // valid, but separated from the kept run by a gap
-	Incomplete                // an object is missing or cut
-	Missing                   // a row names it and no object is there
+	Incomplete                // an object is missing or truncated
+	Missing                   // its row is finished, but its objects are missing or truncated
 	Deleting                  // its deletion had begun
 	Elsewhere                 // belongs to another partition or history
 	Invalid                   // its metadata is inconsistent
 )
 
-// String is the verdict in reports.
+// String returns the name of the verdict in reports.
 func (v Verdict) String() string {
 	return [...]string{
 		"keep", "redundant", "below the log start", "discarded by a later leader", "behind a hole", "incomplete", "missing", "being deleted",
@@ -87,14 +86,14 @@ type Rebuilt struct {
 	// MinEpoch is the lowest allowed next leader epoch. It is above every epoch found, so that
 	// new records are not mistaken for lost ones (B4).
 	MinEpoch tiers.LeaderEpoch
-	Rows     []tiers.RemoteSegment // to be CopyFinished
-	// Producers is the segment whose producer snapshot the log starts with. Zero:
-	// none ends at LogEnd.
+	Rows     []tiers.RemoteSegment // rows to register as CopyFinished
+	// Producers is the segment whose producer snapshot initializes the log. It is zero if no segment
+	// ends at LogEnd.
 	Producers tiers.SegmentID
 
-	Judged   []Judged // every segment that was found, by base
-	Gaps     []Range  // offsets that were in the log and are in no segment, the start included
-	Overlaps []Range  // offsets that more than one good segment holds
+	Judged   []Judged // every segment that was found, ordered by base offset
+	Gaps     []Range  // offsets of the log that no segment holds, including any at its start
+	Overlaps []Range  // offsets that more than one valid segment holds
 }
 
 // Rebuild plans a partition's recovery. The newest leader's segment metadata determines the epoch
@@ -118,7 +117,7 @@ func Rebuild(f RebuildFacts) Rebuilt {
 		r.LogStart = truth.Start
 		r.keep(f, pieces, ResumeAt(lineage, truth.Start, end))
 	} else if len(runs) == 0 {
-		// Nothing is left to serve. Offsets that were given out are not given again.
+		// No records remain. Offsets that were assigned must not be reused.
 		r.LogStart = max(truth.Start, known)
 		r.LogEnd = r.LogStart
 	} else {
@@ -150,8 +149,8 @@ func (r *Rebuilt) setVerdict(s tiers.RemoteSegment, v Verdict) {
 	r.Judged = append(r.Judged, Judged{s, v})
 }
 
-// sift takes what cannot serve anything out, and returns the end of what the log
-// is known to have held.
+// sift assigns verdicts to the unusable segments and returns the others. known is the highest end
+// offset of the segments that are missing or being deleted.
 func (r *Rebuilt) sift(f RebuildFacts) (good []Found, known tiers.Offset) {
 	seen := map[tiers.SegmentID]bool{}
 	for _, s := range f.Found {
@@ -207,8 +206,7 @@ func verdict(f RebuildFacts, s Found) Verdict {
 	return Keep
 }
 
-// fits reports whether the lineage of the log and that of the segment agree
-// where both speak.
+// fits reports whether the log's lineage and the segment's epochs agree where they overlap.
 func fits(s Found) bool {
 	from, end := max(s.Segment.Base, s.Lineage[0].Start), s.Segment.End
 	return s.Lineage[len(s.Lineage)-1].Start < end && remoteindex.Agree(s.Segment.Epochs, s.Lineage, from, end) == max(from, end)
@@ -274,7 +272,7 @@ func (r *Rebuilt) pieces(good []Found, t remoteindex.Truth) []remoteindex.Piece 
 	return out
 }
 
-// runs joins pieces, which are in order, and notes where they overlap.
+// runs merges the ordered pieces into contiguous ranges and records their overlaps.
 func (r *Rebuilt) runs(pieces []remoteindex.Piece) []Range {
 	var out []Range
 	for _, p := range pieces {
@@ -299,7 +297,7 @@ func (r *Rebuilt) overlap(o Range) {
 	r.Overlaps = append(r.Overlaps, o)
 }
 
-// gaps returns what the runs leave of [start, known).
+// gaps returns the parts of [start, known) that no run covers, and the gaps between runs.
 func gaps(runs []Range, start, known tiers.Offset) []Range {
 	var out []Range
 	at := start
@@ -328,7 +326,7 @@ func choose(runs []Range, p Prefer) Range {
 	})
 }
 
-// keep judges the segments of the pieces and makes the rows.
+// keep assigns verdicts to the segments of the pieces and creates the rows of those that are kept.
 func (r *Rebuilt) keep(f RebuildFacts, pieces []remoteindex.Piece, resume Resume) {
 	var rows []tiers.RemoteSegment
 	for _, p := range pieces {
@@ -338,7 +336,7 @@ func (r *Rebuilt) keep(f RebuildFacts, pieces []remoteindex.Piece, resume Resume
 			r.setVerdict(p.Segment, Stranded)
 		}
 	}
-	// The error names rows that are invalid or twice there: sift took them out.
+	// New fails only for invalid or duplicate rows, which sift has removed.
 	index, _ := remoteindex.New(f.Partition, f.Gen, rows)
 	redundant := map[tiers.SegmentID]bool{}
 	for _, s := range index.Unreferenced() {

@@ -15,8 +15,8 @@ type Limits struct {
 	Age   time.Duration
 }
 
-// Young reports whether a segment in the bucket is neither due by age nor held by
-// a record from the future.
+// Young reports whether a remote segment has neither reached the age limit nor has a future
+// timestamp.
 func (l Limits) Young(r tiers.RemoteSegment, now time.Time) bool {
 	t := remoteTime(r)
 	return l.Age < 0 || !t.After(now) && now.Sub(t) < l.Age
@@ -39,7 +39,7 @@ func DropOldest(sizes []int64, total, limit int64) int {
 
 // LocalFacts is the input of LocalRetention.
 type LocalFacts struct {
-	Segments      []LocalSegment // by offset, the active one last
+	Segments      []LocalSegment // in offset order, with the active segment last
 	LogStart      tiers.Offset
 	HighWatermark tiers.Offset
 	RemoteEnd     tiers.Offset // exclusive end of the verified uploads
@@ -51,10 +51,10 @@ type LocalFacts struct {
 
 // LocalDrop is the result of local retention.
 type LocalDrop struct {
-	Before   tiers.Offset // segments that end at or below it go; LocalLogStart moves there
+	Before   tiers.Offset // delete the segments that end at or below this offset
 	LogStart tiers.Offset // must be published before any deletion
-	Roll     bool         // the active segment is due: close it, a later pass drops it
-	ByAge    bool         // the last segment is due by age rather than size
+	Roll     bool         // close the expired active segment, which a later pass deletes
+	ByAge    bool         // the last deleted segment expired by age rather than size
 	// Dated lists segments deleted by file modification time because they contain a future
 	// timestamp. The caller logs them. It is empty if Copied.
 	Dated []Future
@@ -108,13 +108,12 @@ func LocalRetention(f LocalFacts, now time.Time) LocalDrop {
 	return d
 }
 
-// old reports whether a segment is due by age.
+// old reports whether a segment has reached the age limit.
 func (f LocalFacts) old(s LocalSegment, now time.Time) bool {
 	return f.Limits.Age >= 0 && (s.Size > 0 || !s.Active) && now.Sub(localTime(s, now)) >= f.Limits.Age
 }
 
-// future returns what there is to tell of a segment that is dated in the future,
-// nil if it is not.
+// future describes a segment that has a future timestamp. It returns nil for any other segment.
 func future(s LocalSegment, now time.Time) *Future {
 	if s.Size == 0 || !time.UnixMilli(s.MaxTimestamp).After(now) {
 		return nil
@@ -139,26 +138,26 @@ func localTime(s LocalSegment, now time.Time) time.Time {
 
 // TotalFacts is the input of TotalRetention.
 type TotalFacts struct {
-	Rows     []tiers.RemoteSegment // all, by base, whatever their state is
-	Local    []LocalSegment        // by offset: each offset counts in one tier only
+	Rows     []tiers.RemoteSegment // in any state, ordered by base offset
+	Local    []LocalSegment        // in offset order; each offset counts in one tier only
 	Lineage  tiers.Lineage         // authoritative
 	Floor    tiers.Offset          // log start offset; the cross-tier start after a switch
 	LogEnd   tiers.Offset
-	Copying  tiers.Offset // base of the segment being copied, NoOffset if none is
-	Switched bool         // switched or born object-first: the guard of R10 holds
-	// Suspended keeps age and size from dropping anything: progress is not known
-	// yet, or a rebuild has not ended (N1).
+	Copying  tiers.Offset // base offset of the segment being uploaded, or NoOffset
+	Switched bool         // the partition is object-first, so old epochs alone never delete a segment (R10)
+	// Suspended disables the age and size limits while upload progress is unknown or a rebuild is in
+	// progress (N1).
 	Suspended bool
 	Limits    Limits // retention.*
 }
 
 // TotalDrop is the result of retention across all tiers.
 type TotalDrop struct {
-	Retry  []tiers.RemoteSegment // DeleteStarted already: finish these first
-	Delete []tiers.RemoteSegment // in this order
+	Retry  []tiers.RemoteSegment // deletions that have started; finish these first
+	Delete []tiers.RemoteSegment // in deletion order
 	Floor  tiers.Offset          // must be published before any object is deleted (R8)
-	Left   int                   // segments of the log that stay
-	ByAge  bool                  // age, not size, has moved Floor that far
+	Left   int                   // number of remote segments that remain in the log
+	ByAge  bool                  // the age limit, not the size limit, determined Floor
 	// Held is the segment retained only by a future timestamp, or nil.
 	Held *tiers.RemoteSegment
 }
@@ -189,7 +188,7 @@ func TotalRetention(f TotalFacts, now time.Time) TotalDrop {
 	return d
 }
 
-// before reports whether a segment lies before the one that is being copied.
+// before reports whether a segment precedes the one being uploaded, if any.
 func (f TotalFacts) before(r tiers.RemoteSegment) bool {
 	return f.Copying == tiers.NoOffset || r.Base < f.Copying
 }
@@ -205,14 +204,14 @@ func forgotten(r tiers.RemoteSegment, f TotalFacts) bool {
 	return !f.Switched && len(f.Lineage) > 0 && r.Epochs.Last() < f.Lineage[0].Epoch
 }
 
-// living is what of a log can be due.
+// living holds the part of a log to which the age and size limits apply.
 type living struct {
-	rows  []*tiers.RemoteSegment // in the lineage and not forgotten, by base
-	ready int                    // of them, those that no record on disk only lies before
+	rows  []*tiers.RemoteSegment // readable segments of the lineage above the floor, ordered by base offset
+	ready int                    // number of leading rows that neither local-only records nor an upload precede
 	local int64                  // bytes of local segments that no row covers
 }
 
-// live walks both tiers along the log.
+// live collects the remote segments of the log and the size of its local-only segments.
 func (f TotalFacts) live() living {
 	l := living{rows: make([]*tiers.RemoteSegment, 0, len(f.Rows))}
 	truth := remoteindex.Truth{Lineage: f.Lineage, Start: f.Floor, Bound: f.LogEnd}
@@ -226,7 +225,7 @@ func (f TotalFacts) live() living {
 		if end <= from {
 			continue
 		}
-		for len(local) > 0 && local[0].Next <= from { // behind the rows so far, before this one
+		for len(local) > 0 && local[0].Next <= from { // local segments that precede this row
 			if local[0].Base >= reach && local[0].Next > f.Floor {
 				l.local += local[0].Size
 			}
@@ -250,15 +249,14 @@ func (f TotalFacts) live() living {
 	return l
 }
 
-// overdue is how many of the oldest segments go, and why no more.
+// overdue is the result of applying the age and size limits to the remote segments.
 type overdue struct {
 	n     int
 	byAge bool
 	held  *tiers.RemoteSegment
 }
 
-// due returns how many of the oldest segments go. Where segments overlap each
-// offset counts once.
+// due determines how many of the oldest segments have expired. Overlapping offsets count once.
 func (f TotalFacts) due(l living, now time.Time) overdue {
 	sizes, total := make([]int64, len(l.rows)), l.local
 	reach := f.Floor
@@ -287,15 +285,15 @@ func (f TotalFacts) due(l living, now time.Time) overdue {
 	return d
 }
 
-// share is size * part / whole, without overflow; part < whole.
+// share returns size * part / whole without overflow. part must be less than whole.
 func share(size int64, part, whole tiers.Offset) int64 {
 	hi, lo := bits.Mul64(uint64(size), uint64(part))
 	q, _ := bits.Div64(hi, lo, uint64(whole))
 	return int64(q)
 }
 
-// remoteTime is the time by which a remote segment ages: its newest record's,
-// or that of the copy if no record carries one.
+// remoteTime returns the time from which a remote segment ages: its largest timestamp, or its
+// upload time if no record has a timestamp.
 func remoteTime(r tiers.RemoteSegment) time.Time {
 	if r.MaxTimestamp >= 0 {
 		return time.UnixMilli(r.MaxTimestamp)

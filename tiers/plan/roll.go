@@ -9,10 +9,10 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// RollLimits are the settings that end an active segment.
+// RollLimits are the settings that determine when the active segment rolls.
 type RollLimits struct {
 	Bytes      int64         // segment.bytes
-	Age        time.Duration // segment.ms, less Jitter
+	Age        time.Duration // segment.ms minus Jitter
 	IndexBytes int64         // segment.index.bytes
 }
 
@@ -25,9 +25,9 @@ func Jitter(most, age time.Duration, id tiers.PartitionID, base tiers.Offset) ti
 		return 0
 	}
 	sum := fnv.New64a()
-	_, _ = fmt.Fprintf(sum, "%x %d %d", id.Topic, id.Index, base) // it never fails
+	_, _ = fmt.Fprintf(sum, "%x %d %d", id.Topic, id.Index, base) // writing to a hash never fails
 	mixed := sum.Sum64()
-	mixed = (mixed ^ mixed>>32) * 0x9e3779b97f4a7c15 // the last digits of a name reach all bits
+	mixed = (mixed ^ mixed>>32) * 0x9e3779b97f4a7c15 // spreads the last digits of the name over all bits
 	return time.Duration((mixed ^ mixed>>29) % uint64(most))
 }
 
@@ -44,13 +44,13 @@ type Reason uint8
 // The reasons to roll.
 const (
 	Stay          Reason = iota
-	Full                 // the append would make it larger than segment.bytes
+	Full                 // the append would exceed segment.bytes
 	Old                  // its first record was appended segment.ms ago
 	IndexFull            // the offset index is full
-	OffsetsTooFar        // an index entry holds 32 bits of offset
+	OffsetsTooFar        // a relative offset would overflow an index entry
 )
 
-// String is the name of the reason in logs and metrics.
+// String returns the name of the reason in logs and metrics.
 func (r Reason) String() string {
 	return [...]string{"stay", "size", "time", "index", "offsets"}[r]
 }
@@ -81,7 +81,7 @@ func Roll(a LocalSegment, in Incoming, l RollLimits, now time.Time) Reason {
 	return Stay
 }
 
-// age is how long ago the segment got its first record, 0 if no clock tells.
+// age returns the time since the segment's first append, or 0 if that is unknown.
 func age(a LocalSegment, now time.Time) time.Duration {
 	first := a.FirstAppend
 	if first.IsZero() || first.After(now) {

@@ -6,28 +6,28 @@ import (
 	"time"
 )
 
-// Pauses of a lane after the store has asked to slow down.
+// Pauses of a lane after the store throttles a request.
 const (
-	firstPause = 100 * time.Millisecond // twice as long with each one in a row
-	longPause  = 3 * time.Second        // without a Retry-After
-	maxPause   = time.Minute            // with one
+	firstPause = 100 * time.Millisecond // doubles with each consecutive throttling
+	longPause  = 3 * time.Second        // limit without a Retry-After header
+	maxPause   = time.Minute            // limit with a Retry-After header
 )
 
 // lane limits concurrent requests of one kind, in FIFO order. Its window halves when the store
 // throttles and grows by one per window of successes (AIMD). Throttling also pauses the lane, so
 // that queued requests are not all rejected. mu guards all fields.
 type lane struct {
-	most int // the window never grows beyond it
+	most int // upper limit of the window
 
 	mu       sync.Mutex
 	window   float64
 	inFlight int
 	waiting  []chan struct{} // closed to admit a waiter
 	wake     *time.Timer     // runs while requests wait for a pause to end
-	shut     time.Time       // nothing begins before
+	shut     time.Time       // no request starts before this time
 	cut      time.Time       // when the window was last halved
-	storm    int             // cuts without a good response between them
-	cuts     int64           // ever
+	storm    int             // consecutive reductions of the window
+	cuts     int64           // total reductions after throttling
 }
 
 func newLane(most int) *lane { return &lane{most: most, window: float64(most)} }
@@ -104,7 +104,7 @@ func (l *lane) admit() {
 type verdict uint8
 
 const (
-	noVerdict verdict = iota // there was no response, or it says nothing
+	noVerdict verdict = iota // no response, or one that does not indicate load
 	wellTaken
 	slowDown
 	congested // an upload got too small a share of the link

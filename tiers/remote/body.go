@@ -8,7 +8,7 @@ import (
 	"io"
 )
 
-// CRC32C is the CRC-32C (Castagnoli) of b.
+// CRC32C returns the CRC-32C (Castagnoli) of b.
 func CRC32C(b []byte) uint32 { return UpdateCRC32C(0, b) }
 
 // UpdateCRC32C returns crc extended by the bytes of b.
@@ -16,7 +16,7 @@ func UpdateCRC32C(crc uint32, b []byte) uint32 {
 	return crc32.Update(crc, crc32.MakeTable(crc32.Castagnoli), b)
 }
 
-// BytesBody is a Body of b, which must not change until Put returned.
+// BytesBody returns a Body for b, which must not change until Put returns.
 func BytesBody(b []byte) Body { return ReaderAtBody(bytes.NewReader(b), 0, int64(len(b))) }
 
 // ReaderAtBody returns a Body that lazily reads n bytes of r, starting at off.

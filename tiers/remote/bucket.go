@@ -18,11 +18,11 @@ var (
 	ErrNotFound       = errors.New("no such object")
 	ErrPrecondition   = errors.New("precondition failed")                            // 412: another writer or an earlier attempt won
 	ErrConflict       = errors.New("conflicting write in progress")                  // 409: retry
-	ErrUnknownOutcome = errors.New("write outcome unknown")                          // read back before doing anything else
+	ErrUnknownOutcome = errors.New("write outcome unknown")                          // read the object back to determine the outcome
 	ErrThrottled      = errors.New("request throttled")                              // 503 SlowDown, 429
 	ErrDenied         = errors.New("access denied")                                  // 403, unknown key
 	ErrRange          = errors.New("the requested byte range is outside the object") // 416
-	ErrChecksum       = errors.New("checksum mismatch")                              // BadDigest, or what was read does not match
+	ErrChecksum       = errors.New("checksum mismatch")                              // BadDigest, or downloaded data that fails verification
 	ErrNoBucket       = errors.New("no such bucket")                                 // NoSuchBucket
 	ErrUnavailable    = errors.New("object store unavailable")                       // connection refused, timeouts, 5xx
 	ErrBadKey         = errors.New("illegal object key")                             // see CheckKey
@@ -34,10 +34,10 @@ type Bucket interface {
 	// Put atomically stores body under key. It sends the body's CRC-32C, and the store rejects a
 	// mismatch. If the condition o.If fails, Put changes nothing and returns ErrPrecondition.
 	Put(ctx context.Context, key string, body Body, o PutOptions) (Object, error)
-	// Get opens the object, or the range of it that r names, for reading.
+	// Get opens the object, or the range r of it, for reading.
 	Get(ctx context.Context, key string, r Range) (io.ReadCloser, Object, error)
-	// ReadAt fills dst from offset off and returns how many bytes it read: fewer
-	// than len(dst) only at the object's end, with io.EOF.
+	// ReadAt fills dst from offset off and returns the number of bytes read. A short read occurs only
+	// at the end of the object, and returns io.EOF.
 	ReadAt(ctx context.Context, key string, dst []byte, off int64) (int, error)
 	// Stat returns the object's attributes, including its CRC-32C if the store keeps one.
 	Stat(ctx context.Context, key string) (Object, error)
@@ -50,7 +50,7 @@ type Bucket interface {
 	AbortStale(ctx context.Context, olderThan time.Duration) (int, error)
 	// Caps returns the store's capabilities.
 	Caps() Caps
-	// String is the bucket's URL without secrets.
+	// String returns the bucket's URL without secrets.
 	String() string
 	Close() error
 }
@@ -66,7 +66,7 @@ type Body interface {
 type Object struct {
 	Key      string
 	Size     int64
-	ETag     string // opaque; equal only if the content is
+	ETag     string // opaque; equal ETags imply equal content
 	CRC32C   uint32 // Castagnoli, of the whole object
 	HasCRC   bool   // whether CRC32C is set
 	Modified time.Time
@@ -84,7 +84,7 @@ type Cond struct {
 	ETag   string // the object must have this ETag
 }
 
-// Range is a part of an object. The zero value is all of it.
+// Range is a byte range of an object. The zero value selects the whole object.
 type Range struct {
 	Off  int64
 	Len  int64  // 0: to the end
@@ -94,13 +94,13 @@ type Range struct {
 // ListOptions filters a listing.
 type ListOptions struct {
 	Prefix     string
-	StartAfter string // keys above this one only
+	StartAfter string // list only the keys that sort after this one
 	Delimiter  string // "/" or empty
 }
 
 // Caps describes a store's capabilities.
 type Caps struct {
-	ConditionalPut bool // If-None-Match: * and If-Match on PUT are obeyed
+	ConditionalPut bool // If-None-Match: * and If-Match on PUT are enforced
 	StoresCRC32C   bool // Stat reports CRC32C
 	// SingleWriter means that the driver evaluates conditions itself: they are atomic only among
 	// the users of this Bucket value.

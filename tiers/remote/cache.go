@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// CacheOptions bound a Cache.
+// CacheOptions configures a Cache.
 type CacheOptions struct {
 	// Bytes limits the memory for chunks, decoded metadata and downloads in flight. The default is
 	// 192 MiB.
@@ -104,11 +104,11 @@ type Cache struct {
 	flights map[PieceID]*flight
 	queue   queue
 	streams streams
-	alarm   *time.Timer // wakes the queue when the next hold ends; nil: not set
+	alarm   *time.Timer // wakes the queue when the next pin expires; may be nil
 }
 
-// flight is one piece that is being fetched and that any number of readers wait
-// for. chunk or meta, and err are set before done is closed.
+// flight is a download of one piece, shared by any number of readers. Its result fields are set
+// before done is closed.
 type flight struct {
 	job   *job
 	done  chan struct{}
@@ -239,7 +239,7 @@ func (c *Cache) readChunks(ctx context.Context, meta *SegmentMeta, dst []byte, o
 	return n, nil
 }
 
-// chunk returns chunk i for a reader that will go on to chunk last.
+// chunk returns chunk i for a reader that will continue to chunk last.
 func (c *Cache) chunk(ctx context.Context, meta *SegmentMeta, i, last int64) ([]byte, error) {
 	b, f, err := c.findChunk(meta, i, last)
 	if err != nil || f == nil {
@@ -251,7 +251,7 @@ func (c *Cache) chunk(ctx context.Context, meta *SegmentMeta, i, last int64) ([]
 	return f.chunk, nil
 }
 
-// findChunk is the chunk, or the flight that will bring it.
+// findChunk returns the cached chunk or its download.
 func (c *Cache) findChunk(meta *SegmentMeta, i, last int64) ([]byte, *flight, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -275,7 +275,7 @@ func (c *Cache) findChunk(meta *SegmentMeta, i, last int64) ([]byte, *flight, er
 	return nil, f, nil
 }
 
-// took notes that a reader has got the piece; passed, that it needs it no more.
+// took records that a reader has used a piece. passed means that the reader no longer needs it.
 func (c *Cache) took(id PieceID, passed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,36 +17,36 @@ import (
 // All windows share three quarters of the cache's memory.
 
 const (
-	// firstWindow is the window of a reader that has just shown to be sequential.
+	// firstWindow is the initial window of a sequential reader.
 	firstWindow = 2 * ChunkSize
-	// usefulPiece is what a request should ask for if the window is not tiny.
+	// usefulPiece is the preferred minimum size of a read-ahead request.
 	usefulPiece = 4 * ChunkSize
-	// maxStreams bounds what is remembered of readers.
+	// maxStreams limits the number of tracked readers.
 	maxStreams = 4096
-	// maxIdle is how long a reader is remembered that does not come back.
+	// maxIdle is how long an idle reader is tracked.
 	maxIdle = time.Minute
 	// activeFor is how long after its last read a stream counts as a reader.
 	activeFor = 5 * time.Second
 )
 
-// stream belongs to the Cache's mu. It holds no metadata object: those of many readers
-// would be more than the cache may hold.
+// stream is the state of one reader, guarded by Cache.mu. It does not reference the segment
+// metadata, because many readers would then exceed the cache's memory limit.
 type stream struct {
 	seg      tiers.RemoteSegment
-	count    int64 // its chunks
+	count    int64 // number of chunks in the segment
 	from, to int64 // bytes of the last read
-	window   int64 // bytes; 0: not sequential so far
-	overlap  int64 // bytes of a read that the next one reads again, as far as is known
-	frontier int64 // the first chunk that was not asked for
+	window   int64 // in bytes; 0 until the reader is sequential
+	overlap  int64 // estimated overlap of consecutive reads, in bytes
+	frontier int64 // the first chunk that has not been requested
 	next     *stream
-	crossing bool // the segment that follows is being looked for, or is next
-	shrink   bool // some of its window was given up unread
+	crossing bool // the next segment is being looked up, or is linked in next
+	shrink   bool // part of the window was evicted unread
 
 	last  time.Time
 	place *list.Element
 }
 
-// border is where a segment of a partition ends, and the next one begins.
+// border is the offset at which one segment of a partition ends and the next begins.
 type border struct {
 	partition tiers.PartitionID
 	at        tiers.Offset
@@ -58,21 +58,21 @@ func newStream(meta *SegmentMeta, now time.Time) *stream {
 	return &stream{seg: meta.Segment, count: int64(len(meta.ChunkCRC)), last: now}
 }
 
-// over reports whether the reader has come to the end of the segment.
+// over reports whether the reader has reached the end of the segment.
 func (s *stream) over() bool { return s.to >= s.seg.Size }
 
-// chunks is how many the segment has.
+// chunks returns the number of chunks in the segment.
 func (s *stream) chunks() int64 { return s.count }
 
-// ahead is how many bytes beyond the last read were asked for, in this segment.
+// ahead returns how many bytes of this segment were requested beyond the last read.
 func (s *stream) ahead() int64 {
 	return max(0, min(s.frontier*ChunkSize, s.seg.Size)-s.to)
 }
 
-// streams is a table of them.
+// streams is the table of tracked readers.
 type streams struct {
 	of     map[tiers.SegmentID][]*stream
-	ended  map[border]*stream // the last reader that came there
+	ended  map[border]*stream // the last reader that reached each border
 	recent *list.List         // of *stream, the last used at the back
 }
 
@@ -80,9 +80,8 @@ func newStreams() streams {
 	return streams{of: map[tiers.SegmentID][]*stream{}, ended: map[border]*stream{}, recent: list.New()}
 }
 
-// find is the stream that a read from off on belongs to: one whose last read began
-// at or before it and did not end before it. A read begins before the end of the
-// last one if that ended within a batch.
+// find returns the stream that a read at off continues: one whose last read contains off or ends
+// there. Reads overlap if the previous one ended within a batch.
 func (t *streams) find(id tiers.SegmentID, off int64) *stream {
 	for _, s := range t.of[id] {
 		if s.from <= off && off <= s.to {
@@ -125,8 +124,8 @@ func (t *streams) remove(s *stream) {
 	}
 }
 
-// active is how many streams were read from lately. Those that only wait for their
-// reader to come from the segment before do not count.
+// active returns the number of recently read streams, but at least 1. It excludes streams whose
+// reader is still in the previous segment.
 func (t *streams) active(now time.Time) (n int64) {
 	for e := t.recent.Back(); e != nil; e = e.Prev() {
 		s, _ := e.Value.(*stream)
@@ -171,7 +170,7 @@ func (c *Cache) returnsTo(s *stream, end int64) int64 {
 	return next
 }
 
-// advance moves the reader's stream, or makes one. c.mu is held.
+// advance updates the reader's stream, or creates one. c.mu is held.
 func (c *Cache) advance(meta *SegmentMeta, off, n int64) (*stream, *crossing) {
 	if c.closed {
 		return nil, nil
@@ -206,8 +205,8 @@ func (c *Cache) advance(meta *SegmentMeta, off, n int64) (*stream, *crossing) {
 	return s, c.extend(s, meta, c.windowOf(s, now))
 }
 
-// movesOn notes that the reader begins to read at off: it has passed what is before,
-// and what it reads again tells how long its batches are. c.mu is held.
+// movesOn records that the next read starts at off. It unpins the earlier chunks and updates the
+// overlap, which reflects the batch size. c.mu is held.
 func (c *Cache) movesOn(s *stream, off int64) {
 	if off > s.from {
 		s.overlap = max(s.to-off, s.overlap/2)
@@ -217,7 +216,7 @@ func (c *Cache) movesOn(s *stream, off int64) {
 	}
 }
 
-// windowOf is what a stream may have now.
+// windowOf returns the window that a stream may currently use.
 func (c *Cache) windowOf(s *stream, now time.Time) int64 {
 	share := c.lru.chunks.limit * 3 / 4 / c.streams.active(now)
 	if share < firstWindow {
@@ -226,13 +225,13 @@ func (c *Cache) windowOf(s *stream, now time.Time) int64 {
 	return min(s.window, c.o.ReadAhead, share)
 }
 
-// pieceOf is how much of a window is asked for in one request.
+// pieceOf returns how much of a window one request fetches.
 func pieceOf(window int64) int64 {
 	return max(ChunkSize, min(maxRun*ChunkSize, max(window/4, min(usefulPiece, window/2))))
 }
 
-// extend asks for more once a piece of the window is used up. meta is the metadata object
-// of the segment that is read. c.mu is held.
+// extend requests more data once one request's share of the window has been read. meta describes
+// the current segment. c.mu is held.
 func (c *Cache) extend(s *stream, meta *SegmentMeta, window int64) *crossing {
 	c.lru.expire(time.Now())
 	ahead, tail := s.ahead(), s
@@ -255,8 +254,8 @@ func (c *Cache) extend(s *stream, meta *SegmentMeta, window int64) *crossing {
 	return c.extendTail(tail, meta, window-ahead, pieceOf(window))
 }
 
-// extendTail asks for whole pieces, of left bytes at most, from the frontier of s on.
-// Without the metadata object, which had to go, it waits until the reader comes and has it.
+// extendTail requests up to left bytes from the frontier of s on, in whole pieces. If the segment
+// metadata was evicted, it does nothing until the reader reaches the segment.
 func (c *Cache) extendTail(s *stream, meta *SegmentMeta, left, piece int64) *crossing {
 	for left >= piece && s.frontier < s.chunks() && meta != nil {
 		end := min(s.frontier+piece/ChunkSize, s.chunks())
@@ -279,11 +278,11 @@ type crossing struct {
 	left, piece int64
 }
 
-// cross goes on in the segment that follows, once its metadata object is there.
+// cross continues read-ahead in the next segment once its metadata is loaded.
 func (c *Cache) cross(x crossing, follow Following) {
 	seg, ok := follow(x.seg)
 	if !ok {
-		c.uncross(x.from) // one may be there by the next read
+		c.uncross(x.from) // the next segment may exist by the next read
 		return
 	}
 	c.prefetchMeta(seg, x.left, follow)
@@ -326,7 +325,7 @@ func (c *Cache) uncross(s *stream) {
 	s.crossing = false
 }
 
-// enter makes the stream of the next segment, for the reader that will come.
+// enter creates the stream for the next segment before its reader arrives.
 func (c *Cache) enter(x crossing, meta *SegmentMeta) *crossing {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,15 +11,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// errFetchTimeout is why a fetch ends that took too long.
+// errFetchTimeout is the cause when a download exceeds FetchTimeout.
 var errFetchTimeout = errors.New("download timed out")
 
 const (
-	// maxRun bounds the chunks of one request, 4 MiB: a request costs the same
-	// whatever its size, and this much takes longer to send than to ask for.
+	// maxRun limits the chunks of one request to 4 MiB. Requests are priced regardless of size, and
+	// at this size the transfer time exceeds the request latency.
 	maxRun = 16
-	// maxDemand bounds the chunks that one reader makes the cache fetch at once; they
-	// come in several requests side by side.
+	// maxDemand limits the chunks that one reader fetches at once, in concurrent requests.
 	maxDemand = 2 * maxRun
 )
 
@@ -57,8 +56,8 @@ func (c *Cache) findMeta(seg tiers.RemoteSegment, ahead bool) (*SegmentMeta, *fl
 
 func (c *Cache) onDisk(id PieceID) bool { return c.o.Disk != nil && c.o.Disk.Has(id) }
 
-// fetch queues what is missing of the chunks [i,end), in as few requests as their
-// greatest size and the memory allow. c.mu is held; the caller pumps.
+// fetch queues downloads for the missing chunks of [i, end), in as few requests as the size and
+// memory limits allow. c.mu is held, and the caller must call pump.
 func (c *Cache) fetch(meta *SegmentMeta, i, end int64, ahead bool) {
 	most := int(max(1, min(maxRun, c.lru.chunks.limit/4/ChunkSize)))
 	var j *job
@@ -92,7 +91,7 @@ func (c *Cache) fetch(meta *SegmentMeta, i, end int64, ahead bool) {
 	flush()
 }
 
-// run does a job that has its place and memory.
+// run executes a job that has been granted a slot and memory.
 func (c *Cache) run(j *job) {
 	ctx, cancel := WithPatience(c.ctx, c.o.FetchTimeout, errFetchTimeout)
 	defer cancel()
@@ -168,19 +167,19 @@ func shortIsCorrupt(err error) error {
 	return err
 }
 
-// runChunks lands each chunk as soon as it is there.
+// runChunks delivers each chunk as soon as it arrives.
 func (c *Cache) runChunks(ctx context.Context, j *job) {
 	k := 0
 	for j.disk && k < len(j.run) {
 		b := c.o.Disk.Get(j.id(k))
 		if int64(len(b)) != j.bytes(k) || CRC32C(b) != j.meta.ChunkCRC[j.first+int64(k)] {
 			c.o.Disk.Drop(j.id(k))
-			break // the rest may have gone the same way, and one request has it all
+			break // the rest may be missing too, and one request fetches all of it
 		}
 		c.landChunk(j, k, b)
 		k++
 	}
-	// A body that breaks off for good is asked for once more.
+	// An interrupted download is requested once more.
 	for tries := 0; k < len(j.run); {
 		var err error
 		if k, err = c.runBody(ctx, j, k); err == nil {
@@ -193,13 +192,13 @@ func (c *Cache) runChunks(ctx context.Context, j *job) {
 	}
 }
 
-// errInterrupted marks the end of a body that came too early.
+// errInterrupted marks a response body that ended early.
 var errInterrupted = errors.New("download interrupted")
 
 func interrupted(err error) bool { return errors.Is(err, errInterrupted) }
 
-// runBody is one request for the chunks from the k-th on. It returns the first
-// that did not come, or that comes after one that was corrupt.
+// runBody downloads the job's chunks from index k on in one request. It returns the index of the
+// next chunk to download. The request ends at a corrupt chunk.
 func (c *Cache) runBody(ctx context.Context, j *job, k int) (int, error) {
 	from := (j.first + int64(k)) * ChunkSize
 	want := min(j.meta.Segment.Size, (j.first+int64(len(j.run)))*ChunkSize) - from
@@ -241,7 +240,7 @@ func (c *Cache) repairChunk(ctx context.Context, j *job, k int, b []byte) (int, 
 	return k + 1, nil
 }
 
-// again asks for a chunk that came corrupt once more, by itself.
+// again downloads a single corrupt chunk a second time.
 func (c *Cache) again(ctx context.Context, j *job, k int, b []byte) error {
 	i := j.first + int64(k)
 	n, err := c.bucket.ReadAt(ctx, SegmentKey(j.seg), b, i*ChunkSize)
@@ -263,7 +262,7 @@ func (c *Cache) invalidate(id PieceID) {
 	c.lru.evict(id)
 }
 
-// keepChunk lands a chunk that came from the bucket.
+// keepChunk caches a downloaded chunk on disk and in memory.
 func (c *Cache) keepChunk(j *job, k int, b []byte) {
 	if c.o.Disk != nil {
 		c.o.Disk.Put(j.id(k), b)
@@ -289,7 +288,7 @@ func (c *Cache) land(j *job, k int, p *piece) {
 	j.run[k] = nil // lets an evicted chunk be collected before the job ends
 }
 
-// fail ends the flights from the k-th on, none of which has landed.
+// fail fails the job's flights from index k on, none of which has completed.
 func (c *Cache) fail(j *job, k int, err error) {
 	for ; k < len(j.run); k++ {
 		c.failOne(j, k, err)

@@ -12,8 +12,7 @@ const held = 2 * time.Second
 // stalled replaces held while readers wait for memory and no download is in flight.
 const stalled = 50 * time.Millisecond
 
-// longest is how long a chunk stays held by readers that come for it again and
-// again without passing it.
+// longest limits how long repeated reads can keep a chunk pinned.
 const longest = 15 * held
 
 // lru is the in-memory cache. Chunks and metadata have separate budgets, so a reader that holds a
@@ -35,7 +34,7 @@ type lru struct {
 	held   *list.List // of chunks, in order of until
 }
 
-// part is the memory for one kind of pieces.
+// part is the memory budget for one kind of piece.
 type part struct {
 	limit, used, reserved int64
 	idle                  *list.List // the least recently used first
@@ -50,8 +49,8 @@ type piece struct {
 
 	in     *list.List
 	place  *list.Element
-	until  time.Time // of a held one
-	since  time.Time // when it was held first; of a metadata object: when it was used last
+	until  time.Time // when the pin expires
+	since  time.Time // when the chunk was first pinned, or the metadata last used
 	unread bool      // prefetched and not read yet
 }
 
@@ -65,7 +64,7 @@ func newLRU(chunks, metas int64) lru {
 
 func (s *lru) get(id PieceID) *piece { return s.pieces[id] }
 
-// of is the part that a piece is in.
+// of returns the budget that a piece counts against.
 func (s *lru) of(id PieceID) *part {
 	if id.Chunk == MetaPiece {
 		return &s.metas
@@ -73,7 +72,7 @@ func (s *lru) of(id PieceID) *part {
 	return &s.chunks
 }
 
-// put places a chunk for which room was made, or a metadata object if there is room.
+// put inserts a chunk whose memory was reserved, or a metadata object if it fits.
 func (s *lru) put(p *piece, now time.Time) {
 	if s.pieces[p.id] != nil || p.meta != nil && !s.evictForMeta(p.size, now) {
 		return
@@ -96,9 +95,8 @@ func (p *piece) link(l *list.List) { p.in, p.place = l, l.PushBack(p) }
 
 func (p *piece) unlink() { p.in.Remove(p.place) }
 
-// touch notes that a reader has the piece. A chunk that it is in the middle of is
-// held for it, one that it passed is not. freed reports whether there is more to
-// evict than before.
+// touch records a read of the piece. A chunk stays pinned until its reader has passed it. freed
+// reports whether the piece became evictable.
 func (s *lru) touch(id PieceID, passed bool, now time.Time) (freed bool) {
 	p := s.pieces[id]
 	if p == nil {
@@ -141,7 +139,7 @@ func (s *lru) wasRead(p *piece) {
 
 // rest makes a held chunk idle.
 func (s *lru) rest(p *piece) {
-	s.wasRead(p) // or never will be
+	s.wasRead(p) // an unpinned chunk no longer counts as unread
 	p.unlink()
 	s.chunks.rest(p)
 }
@@ -151,7 +149,7 @@ func (a *part) rest(p *piece) {
 	a.idleBytes += p.size
 }
 
-// expire makes idle what was held for long enough.
+// expire unpins the chunks whose pin has expired.
 func (s *lru) expire(now time.Time) {
 	for e := s.held.Front(); e != nil; e = s.held.Front() {
 		p, _ := e.Value.(*piece)
@@ -169,14 +167,14 @@ func (s *lru) pass(id PieceID) {
 	}
 }
 
-// lacks is how many held bytes must go before reserve gives n.
+// lacks returns how many pinned bytes must be released before n bytes can be reserved.
 func (s *lru) lacks(n int64) int64 {
 	a := &s.chunks
 	return a.used - a.idleBytes + a.reserved + min(n, a.limit) - a.limit
 }
 
-// reserve makes room for n bytes and keeps it for a fetch, or changes nothing. id
-// is any piece of the kind.
+// reserve reserves n bytes for a download, evicting idle chunks as needed. If it fails, it evicts
+// nothing. id selects the budget.
 func (s *lru) reserve(id PieceID, n int64, now time.Time) bool {
 	if id.Chunk == MetaPiece {
 		return s.wire.keep(n)
@@ -193,7 +191,7 @@ func (s *lru) reserve(id PieceID, n int64, now time.Time) bool {
 	return a.keep(n)
 }
 
-// keep notes n bytes for a fetch if there is room for them, or all that there is.
+// keep reserves n bytes, capped at the limit, if they are available.
 func (a *part) keep(n int64) bool {
 	n = min(n, a.limit)
 	if a.used+a.reserved+n > a.limit {
@@ -203,8 +201,7 @@ func (a *part) keep(n int64) bool {
 	return true
 }
 
-// release gives back what reserve kept for a piece of n bytes, if it was not more
-// than there is.
+// release returns the reservation for a piece of n bytes.
 func (s *lru) release(id PieceID, n int64) {
 	a := &s.chunks
 	if id.Chunk == MetaPiece {
@@ -213,7 +210,7 @@ func (s *lru) release(id PieceID, n int64) {
 	a.reserved -= min(n, a.limit)
 }
 
-// evictForMeta makes room for a metadata object, unless those that would go are in use.
+// evictForMeta frees memory for a metadata object, unless that would evict recently used metadata.
 func (s *lru) evictForMeta(n int64, now time.Time) bool {
 	a := &s.metas
 	n = min(n, a.limit)
@@ -248,7 +245,7 @@ func (s *lru) evict(id PieceID) {
 	}
 }
 
-// yield makes n bytes idle of what was held for stalled at least, if there are any.
+// yield unpins up to n bytes of chunks that have been pinned for at least stalled.
 func (s *lru) yield(n int64, now time.Time) {
 	for e := s.held.Front(); e != nil && n > 0; e = s.held.Front() {
 		p, _ := e.Value.(*piece)
@@ -260,7 +257,8 @@ func (s *lru) yield(n int64, now time.Time) {
 	}
 }
 
-// nextRest is when the next chunk was held for d; ok is false if none is held.
+// nextRest returns when the oldest pinned chunk will have been pinned for d. ok is false if no
+// chunk is pinned.
 func (s *lru) nextRest(d time.Duration) (at time.Time, ok bool) {
 	e := s.held.Front()
 	if e == nil {

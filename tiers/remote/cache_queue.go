@@ -10,16 +10,16 @@ import (
 // job is one fetch: a metadata object, or a run of chunks in one request.
 type job struct {
 	seg   tiers.RemoteSegment
-	meta  *SegmentMeta // nil: it is the metadata object that is fetched
-	first int64        // chunk
+	meta  *SegmentMeta // nil if the job fetches the metadata object
+	first int64        // index of the first chunk
 	run   []*flight    // of the chunks from first on, or of the metadata object
-	size  int64        // what it will bring
+	size  int64        // bytes to download
 	ahead bool         // a prefetch
-	disk  bool         // the pieces are on disk, as far as is known
+	disk  bool         // the pieces are probably in the disk cache
 	begun bool
 }
 
-// id of the k-th flight.
+// id returns the piece of flight k.
 func (j *job) id(k int) PieceID {
 	if j.meta == nil {
 		return PieceID{j.seg.ID, MetaPiece}
@@ -27,7 +27,7 @@ func (j *job) id(k int) PieceID {
 	return PieceID{j.seg.ID, j.first + int64(k)}
 }
 
-// bytes is what the k-th flight brings.
+// bytes returns the size of flight k.
 func (j *job) bytes(k int) int64 {
 	if j.meta == nil {
 		return j.size
@@ -37,7 +37,7 @@ func (j *job) bytes(k int) int64 {
 
 // turns is a round-robin queue of jobs by partition.
 type turns struct {
-	order []tiers.PartitionID // whose turn is next; those that have jobs
+	order []tiers.PartitionID // partitions with jobs, in round-robin order
 	jobs  map[tiers.PartitionID][]*job
 }
 
@@ -51,7 +51,7 @@ func (t *turns) push(j *job) {
 	t.jobs[p] = append(t.jobs[p], j)
 }
 
-// next is the job whose turn it is, of a partition that may have one more.
+// next returns the next job of a partition that may accepts, or nil.
 func (t *turns) next(may func(tiers.PartitionID) bool) *job {
 	for _, p := range t.order {
 		if may(p) {
@@ -61,8 +61,8 @@ func (t *turns) next(may func(tiers.PartitionID) bool) *job {
 	return nil
 }
 
-// remove takes a job out. If it was the first of its partition, that one has had
-// its turn.
+// remove dequeues a job. If it was its partition's first job, the partition moves to the back of
+// the queue.
 func (t *turns) remove(j *job) {
 	p := j.seg.Partition
 	i := slices.Index(t.jobs[p], j)
@@ -82,7 +82,7 @@ func (t *turns) remove(j *job) {
 	}
 }
 
-// queue is the fetches that wait for their turn, and the places of those that run.
+// queue holds the waiting downloads and counts the running ones.
 type queue struct {
 	places  int
 	running int
@@ -100,7 +100,7 @@ func newQueue(places int) queue {
 // most is the slot limit for one partition, and for all prefetches.
 func (q *queue) most() int { return max(1, q.places-q.places/4) }
 
-// line is the one that a job stands in.
+// line returns the queue that a job belongs to.
 func (q *queue) line(j *job) *turns {
 	switch {
 	case j.ahead:
@@ -157,7 +157,7 @@ func (q *queue) end(j *job) {
 	}
 }
 
-// empty takes out all that wait.
+// empty removes and returns all waiting jobs.
 func (q *queue) empty() (all []*job) {
 	for _, t := range []*turns{&q.metas, &q.wanted, &q.ahead} {
 		for _, jobs := range t.jobs {
@@ -187,7 +187,7 @@ func (c *Cache) reserveMemory(j *job) bool {
 		return true
 	}
 	if j.meta == nil {
-		return false // until another one ends
+		return false // retried when another download ends
 	}
 	hold := held
 	if !j.ahead {

@@ -10,16 +10,16 @@ import (
 // Demand reads evict unread prefetched chunks, starting with those farthest from their reader.
 // Waiting for their pins to expire would block the reader that they were fetched for.
 
-// unreadChunk is one that may be given up.
+// unreadChunk is a prefetched chunk that may be evicted.
 type unreadChunk struct {
 	p        *piece
-	distance int64   // bytes between its reader and it; below 0: the reader is about to take it
+	distance int64   // bytes from its reader; negative if the reader is within the chunk
 	in       *stream // of its segment, or nil
 	head     *stream // of the reader
 }
 
-// shed gives up at least n bytes of what is unread, or nothing if there are not as
-// many. The readers concerned have a smaller window from then on. c.mu is held.
+// shed evicts at least n bytes of unread chunks, or nothing if there are fewer. It shrinks the
+// windows of the affected readers. c.mu is held.
 func (c *Cache) shed(n int64) bool {
 	if n > c.lru.unread {
 		return false
@@ -38,7 +38,7 @@ func (c *Cache) shed(n int64) bool {
 	return true
 }
 
-// unreadChunks is all of them, the furthest away first.
+// unreadChunks returns all unread chunks, farthest from their reader first.
 func (c *Cache) unreadChunks() []unreadChunk {
 	readers := c.streams.reaching()
 	var all []unreadChunk
@@ -52,14 +52,14 @@ func (c *Cache) unreadChunks() []unreadChunk {
 	return all
 }
 
-// reach is how a reader gets into a segment: it has skip bytes to read before the
-// first chunk of it, below 0 if it is in the middle.
+// reach locates a reader relative to a segment. skip is the number of bytes that it must read
+// before the segment starts, and is negative if it is within the segment.
 type reach struct {
 	in, head *stream
 	skip     int64
 }
 
-// reaching is the readers of each segment, and those that will come to it.
+// reaching returns the current and approaching readers of each segment.
 func (t *streams) reaching() map[tiers.SegmentID][]reach {
 	all := map[tiers.SegmentID][]reach{}
 	for e := t.recent.Back(); e != nil; e = e.Prev() {

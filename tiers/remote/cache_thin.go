@@ -2,9 +2,9 @@ package remote
 
 import "encoding/binary"
 
-// thinStep is the distance in bytes of records between the index entries that the
-// cache keeps. Kafka writes one every 4 KiB: 5 MiB for a segment of 1 GiB, of
-// which a reader that fetches chunks needs little.
+// thinStep is the distance, in bytes of records, between the index entries that the cache keeps.
+// Kafka's entry every 4 KiB takes 5 MiB for a 1 GiB segment, and is more precise than chunked reads
+// need.
 const thinStep = 32 << 10
 
 // The sizes of entries of an .index and of a .timeindex file.
@@ -13,16 +13,16 @@ const (
 	timeEntry   = 12
 )
 
-// metaSize is what a metadata object takes in memory, roughly.
+// metaSize estimates the memory that decoded metadata occupies.
 func metaSize(m *SegmentMeta) int64 {
 	const fixed = 512
 	return fixed + int64(len(m.OffsetIndex)+len(m.TimeIndex)+len(m.TxnIndex)+len(m.Producers)+4*len(m.ChunkCRC)+16*len(m.ChunkTimes)+16*len(m.Lineage)+16*len(m.Segment.Epochs))
 }
 
-// thinned is m with fewer index entries. What is left out only makes a lookup land
-// on an earlier entry, from where it goes on batch by batch.
+// thinned returns a copy of m with fewer index entries. A lookup then starts at an earlier entry
+// and scans forward.
 //
-// The slices are copied: those of a decoded metadata object would keep all of its bytes.
+// The slices are copied, because they would otherwise keep the whole encoded object in memory.
 func thinned(m *SegmentMeta) *SegmentMeta {
 	t := *m
 	t.OffsetIndex = thinOffsets(m.OffsetIndex)
@@ -47,8 +47,8 @@ func thinOffsets(ix []byte) []byte {
 	return out
 }
 
-// thinTimes keeps every so many entries, since they do not tell positions, and the
-// last one, which has the newest timestamp.
+// thinTimes keeps every nth entry, since time index entries have no positions. It always keeps the
+// last entry, which has the largest timestamp.
 func thinTimes(ix []byte, size int64) []byte {
 	n := int64(len(ix) / timeEntry)
 	if len(ix)%timeEntry != 0 || n == 0 {

@@ -41,7 +41,7 @@ type Tally struct {
 	WAL     Counts // the part of Cluster that is for the write-ahead log
 }
 
-// Total sums everything up.
+// Total returns the sum of all counts.
 func (t Tally) Total() Counts {
 	sum := t.Cluster
 	sum.add(t.Deleted)
@@ -61,7 +61,7 @@ type Meter struct {
 	cluster Counts
 	wal     Counts
 	exists  func(tiers.TopicID) bool
-	foldAt  int // topics that make it look for those that are gone
+	foldAt  int // number of topics at which deleted ones are merged
 }
 
 const firstFold = 1024
@@ -99,7 +99,7 @@ func (m *Meter) add(key string, class Class, refused bool, up, down int64) {
 	}
 }
 
-// of finds the counts that a key belongs to.
+// of returns the counts that a key belongs to.
 func (m *Meter) of(key string) *Counts {
 	rest, ok := strings.CutPrefix(key, topicsPrefix)
 	id, _, _ := strings.Cut(rest, "/")
@@ -119,7 +119,7 @@ func (m *Meter) of(key string) *Counts {
 	return c
 }
 
-// fold moves the counts of topics that are gone.
+// fold merges the counts of deleted topics.
 func (m *Meter) fold() {
 	if m.exists == nil {
 		return

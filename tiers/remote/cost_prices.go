@@ -1,11 +1,11 @@
 package remote
 
-// Prices is a price table. The figures are whole units of Currency.
+// Prices is a price table. All prices are in Currency.
 type Prices struct {
 	WritesPerMillion float64 // requests of class A
 	ReadsPerMillion  float64 // requests of class B
-	StorageGiBMonth  float64 // a GiB that is kept for 30 days
-	EgressGiB        float64 // a GiB that is read
+	StorageGiBMonth  float64 // per GiB stored for 30 days
+	EgressGiB        float64 // per GiB downloaded
 	Currency         string
 }
 

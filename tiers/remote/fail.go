@@ -13,7 +13,7 @@ func Fail(op, key string, err error) error {
 	if err == nil {
 		return nil
 	}
-	if named, ok := err.(*tiers.Error); ok && named.Place == key && key != "" { //nolint:errorlint // one deeper down has another kind
+	if named, ok := err.(*tiers.Error); ok && named.Place == key && key != "" { //nolint:errorlint // a wrapped Error may have another kind
 		return err
 	}
 	return &tiers.Error{Op: op, Place: key, Kind: kindOf(err), Err: err}

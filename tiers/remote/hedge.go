@@ -57,13 +57,13 @@ type hedger struct {
 	Bucket
 	o      HedgeOptions
 	budget hedgeBudget
-	gets   latencies // until the body begins
-	reads  latencies // until all is read
+	gets   latencies // time to first byte
+	reads  latencies // time to last byte
 	sent   *prometheus.CounterVec
 }
 
-// hedgeBudget is two buckets of tokens: one fills by the second, one by requests.
-// The latter is empty at the start, so hedges never exceed their share.
+// hedgeBudget combines two token buckets: one fills with time, the other with requests. The second
+// starts empty, so hedges never exceed their share.
 type hedgeBudget struct {
 	perSecond, share float64
 
@@ -80,7 +80,7 @@ func (b *hedgeBudget) request() {
 	b.byRequest = min(b.perSecond, b.byRequest+b.share)
 }
 
-// take takes a token of both, if there is one.
+// take takes a token from each bucket if both have one.
 func (b *hedgeBudget) take(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -97,15 +97,15 @@ func (b *hedgeBudget) take(now time.Time) bool {
 	return true
 }
 
-// latencies is the newest times of a kind of request.
+// latencies holds the most recent latencies of one kind of request.
 type latencies struct {
 	mu    sync.Mutex
 	ring  [256]time.Duration
-	n     int // ever
+	n     int // total number of samples
 	limit time.Duration
 }
 
-// add notes a time. Every 16 the limit is computed again.
+// add records a latency, and recomputes the percentile after every 16 samples.
 func (l *latencies) add(d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,7 +118,7 @@ func (l *latencies) add(d time.Duration) {
 	}
 }
 
-// p95 is what 95 of 100 requests take at most; 0 if too few are known.
+// p95 returns the 95th percentile, or 0 if there are too few samples.
 func (l *latencies) p95() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -168,7 +168,7 @@ func race[V any](ctx context.Context, h *hedger, l *latencies, ask func(context.
 		}
 		good := won.err == nil || errors.Is(won.err, io.EOF)
 		if good && !won.hedge || won.hedge {
-			l.add(w.took()) // of the first request: it took at least as long
+			l.add(w.took()) // a lower bound on the first request's latency
 		}
 		if !good && transient(won.err) && under > 0 && ctx.Err() == nil {
 			stops[mine]()
@@ -192,11 +192,11 @@ func race[V any](ctx context.Context, h *hedger, l *latencies, ask func(context.
 type waiting struct {
 	pausableTimer *pausableTimer
 	limit         time.Duration
-	late          chan struct{}             // gets a value once the limit is over
-	since         atomic.Pointer[time.Time] // when that was
+	late          chan struct{}             // receives a value when the limit expires
+	since         atomic.Pointer[time.Time] // when the limit expired
 }
 
-var errNeverCause = errors.New("the read is slow enough to be sent a second time") // ends no context
+var errNeverCause = errors.New("the read is slow enough to be sent a second time") // never cancels a context
 
 func newWaiting(ctx context.Context, limit time.Duration) *waiting {
 	w := &waiting{limit: limit, late: make(chan struct{}, 1)}
@@ -214,7 +214,7 @@ func (w *waiting) context(ctx context.Context) (context.Context, context.CancelF
 	return pausableContext{inner, w.pausableTimer}, cancel
 }
 
-// took is how long it is until now, without what we held back.
+// took returns the elapsed time, excluding waits in the rate limiter.
 func (w *waiting) took() time.Duration {
 	if w.pausableTimer.disarm() {
 		return w.limit - w.pausableTimer.rest()
@@ -222,7 +222,7 @@ func (w *waiting) took() time.Duration {
 	if since := w.since.Load(); since != nil {
 		return w.limit + time.Since(*since)
 	}
-	return w.limit // it is over just now
+	return w.limit // the timer is firing concurrently
 }
 
 func wonLabel(won bool) string {
@@ -232,13 +232,13 @@ func wonLabel(won bool) string {
 	return "false"
 }
 
-// opened is what Get gives.
+// opened is the result of Get.
 type opened struct {
 	body io.ReadCloser
 	o    Object
 }
 
-// Get hedges the time until the body begins.
+// Get hedges on the time to first byte.
 func (h *hedger) Get(ctx context.Context, key string, r Range) (io.ReadCloser, Object, error) {
 	if r.Len <= 0 || r.Len > h.o.MaxBytes {
 		return h.Bucket.Get(ctx, key, r)
@@ -261,7 +261,7 @@ func (h *hedger) Get(ctx context.Context, key string, r Range) (io.ReadCloser, O
 	return &stoppedBody{won.val.body, stop}, won.val.o, nil
 }
 
-// stoppedBody ends its request's context with itself.
+// stoppedBody cancels its request's context when it is closed.
 type stoppedBody struct {
 	io.ReadCloser
 	stop context.CancelFunc

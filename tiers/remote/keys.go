@@ -9,31 +9,31 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// The two objects of a segment differ in the ending of their keys:
+// The two objects of a segment differ only in their key suffix:
 //
 //	topics/<topic id>/<partition>/<gen>/<base>-<epoch>-<segment id>.log    the records, Kafka's .log byte for byte
 //	topics/<topic id>/<partition>/<gen>/<base>-<epoch>-<segment id>.meta   the metadata object
 //
-// Ids are 32 lower-case hexadecimal digits, numbers decimal of fixed width (base
-// 20, others 10), so the byte order of keys is the order of the log. Epoch is
-// the leader epoch of the node that copied the segment.
+// IDs are 32 lower-case hexadecimal digits. Numbers are decimal with a fixed width, 20 digits for
+// the base offset and 10 for the others, so keys sort in log order. The epoch is the leader epoch
+// of the node that uploaded the segment.
 const (
 	topicsPrefix  = "topics/"
 	recordsEnding = ".log"
 	metaEnding    = ".meta"
 )
 
-// maxKeyPart is what versitygw and common file systems allow for one part of a
-// name, less room for a temporary suffix.
+// maxKeyPart is the length limit of a path component in versitygw and common file systems, minus
+// space for a temporary suffix.
 const maxKeyPart = 200
 
-// maxKey is the limit of S3.
+// maxKey is S3's limit on the length of a key.
 const maxKey = 1024
 
-// SegmentKey is the key of the records object of seg.
+// SegmentKey returns the key of the records object of seg.
 func SegmentKey(seg tiers.RemoteSegment) string { return segmentStem(seg) + recordsEnding }
 
-// MetaKey is the key of the metadata object of seg.
+// MetaKey returns the key of the metadata object of seg.
 func MetaKey(seg tiers.RemoteSegment) string { return segmentStem(seg) + metaEnding }
 
 func segmentStem(seg tiers.RemoteSegment) string {
@@ -41,11 +41,10 @@ func segmentStem(seg tiers.RemoteSegment) string {
 		max(0, seg.CopierEpoch), seg.ID.Hex())
 }
 
-// TopicPrefix begins the keys of all segments of a topic.
+// TopicPrefix returns the key prefix of all segments of a topic.
 func TopicPrefix(id tiers.TopicID) string { return topicsPrefix + id.Hex() + "/" }
 
-// PartitionPrefix begins the keys of all segments of a partition, in every
-// history.
+// PartitionPrefix returns the key prefix of all segments of a partition, in every history.
 func PartitionPrefix(id tiers.PartitionID) string {
 	return fmt.Sprintf("%s%010d/", TopicPrefix(id.Topic), max(0, id.Index))
 }
@@ -62,8 +61,7 @@ type SegmentName struct {
 
 var segmentKey = regexp.MustCompile(`^topics/([0-9a-f]{32})/([0-9]{10})/([0-9]{10})/([0-9]{20})-([0-9]{10})-([0-9a-f]{32})\.(log|meta)$`)
 
-// ParseKey reads a key that SegmentKey or MetaKey wrote; any other is
-// ErrBadKey.
+// ParseKey parses a key from SegmentKey or MetaKey. It returns ErrBadKey for any other key.
 func ParseKey(key string) (SegmentName, error) {
 	m := segmentKey.FindStringSubmatch(key)
 	if m == nil {
@@ -121,11 +119,11 @@ func keyByte(b byte) bool {
 	return b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || b >= '0' && b <= '9' || strings.IndexByte("._=-", b) >= 0
 }
 
-// ProducersPrefix begins the keys that ProducersKey returns.
+// ProducersPrefix is the prefix of the keys that ProducersKey returns.
 const ProducersPrefix = "producers/"
 
-// ProducersKey is the key of the object that keeps the producer state of a partition after its
-// last remote segment was deleted.
+// ProducersKey returns the key of the object that keeps a partition's producer state after its last
+// remote segment is deleted.
 func ProducersKey(id tiers.PartitionID) string {
 	return fmt.Sprintf("%s%s/%010d", ProducersPrefix, id.Topic.Hex(), max(0, id.Index))
 }

@@ -31,7 +31,7 @@ const (
 // Op is a kind of request to an object store.
 type Op uint8
 
-// The requests.
+// The kinds of requests.
 const (
 	OpPut Op = iota
 	OpCreateUpload
@@ -48,8 +48,8 @@ const (
 	opEnd
 )
 
-// Class is how requests are priced: A for writes and listings, B for reads.
-// Deletions cost nothing.
+// Class is the price class of a request: A for writes and listings, and B for reads. Deletions are
+// free.
 type Class uint8
 
 // The classes.
@@ -59,7 +59,7 @@ const (
 	ClassB
 )
 
-// String is the class as price lists call it.
+// String returns the name of the class in price lists.
 func (c Class) String() string {
 	switch c {
 	case ClassA:
@@ -71,7 +71,7 @@ func (c Class) String() string {
 	}
 }
 
-// kind is what is known of an Op.
+// kind holds the properties of an Op.
 type kind struct {
 	name  string
 	class Class
@@ -87,11 +87,11 @@ const (
 	laneEnd
 )
 
-// String names the lane to operators.
+// String returns the lane's name in metrics and status output.
 func (l laneID) String() string { return [laneEnd]string{"writes", "reads", "deletes"}[l] }
 
-// kinds is the table of requests. A listing is priced as a write and loads a
-// store as a read does.
+// kind returns the properties of o. A listing is priced like a write, but loads the store like a
+// read.
 func (o Op) kind() kind {
 	return [opEnd]kind{
 		OpPut:            {"put", ClassA, writeLane},
@@ -109,7 +109,7 @@ func (o Op) kind() kind {
 	}[o]
 }
 
-// String is the label of the request in metrics.
+// String returns the request's label in metrics.
 func (o Op) String() string { return o.kind().name }
 
 // Request is one request to the store. Key may be a prefix.
@@ -245,7 +245,7 @@ func (g *Gate) Begin(ctx context.Context, r Request) (*Passage, error) {
 type Passage struct {
 	gate    *Gate
 	request Request
-	free    bool // of limits
+	free    bool // exempt from the limits
 	began   time.Time
 
 	sent     atomic.Bool
@@ -281,7 +281,7 @@ func (p *Passage) AskUp(ctx context.Context, want int) (int, error) {
 	return int(n), err
 }
 
-// Up records that n of the reserved bytes were sent and returns the rest.
+// Up records that n of the reserved bytes were sent, and releases the others.
 func (p *Passage) Up(asked, n int) {
 	if p == nil {
 		return
@@ -293,7 +293,7 @@ func (p *Passage) Up(asked, n int) {
 	}
 }
 
-// AskDown is AskUp for the response.
+// AskDown is like AskUp for the bytes of the response.
 func (p *Passage) AskDown(ctx context.Context, want int) (int, error) {
 	if p == nil || p.free {
 		return want, nil
@@ -302,7 +302,7 @@ func (p *Passage) AskDown(ctx context.Context, want int) (int, error) {
 	return int(n), err
 }
 
-// Down records that n of the reserved bytes were received and returns the rest.
+// Down records that n of the reserved bytes were received, and releases the others.
 func (p *Passage) Down(asked, n int) {
 	if p == nil {
 		return
@@ -359,8 +359,8 @@ func (p *Passage) verdict() verdict {
 	return v
 }
 
-// verdictOf reads an HTTP status. 503 is SlowDown, whatever the code beside it
-// says: the response to a HEAD has none.
+// verdictOf classifies an HTTP status. Any 503 counts as throttling, because the response to a HEAD
+// request has no error code.
 func verdictOf(status int) verdict {
 	switch {
 	case status == http.StatusTooManyRequests, status == http.StatusServiceUnavailable:
@@ -371,7 +371,7 @@ func verdictOf(status int) verdict {
 	return wellTaken
 }
 
-// rejectedStatus reports whether the store did no work for the request.
+// refusedStatus reports whether the store did no work for the request.
 func refusedStatus(status int) bool {
 	return status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 }

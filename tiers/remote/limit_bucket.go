@@ -37,7 +37,7 @@ func (b *gated) pass(ctx context.Context, op Op, key string, call func(*Passage)
 	return err
 }
 
-// respondedAs stands for the status of a driver that has none.
+// respondedAs records the HTTP status that corresponds to err, for drivers that do not use HTTP.
 func (p *Passage) respondedAs(err error) {
 	status := http.StatusOK
 	switch {
@@ -61,7 +61,7 @@ func (p *Passage) respondedAs(err error) {
 }
 
 func (b *gated) Put(ctx context.Context, key string, body Body, o PutOptions) (out Object, err error) {
-	crc, err := BodyCRC32C(body) // else the driver might read the body once more, and it would count twice
+	crc, err := BodyCRC32C(body) // otherwise the driver may read the body twice, and both reads would count
 	if err != nil {
 		return Object{}, Fail("put", key, err)
 	}
@@ -72,7 +72,7 @@ func (b *gated) Put(ctx context.Context, key string, body Body, o PutOptions) (o
 	return out, err
 }
 
-// pacedBody is a body that is read at the rate of uploads.
+// pacedBody is a body that is read at the upload rate limit.
 type pacedBody struct {
 	Body
 	ctx  context.Context //nolint:containedctx // of the one call that reads it
@@ -117,8 +117,7 @@ func (b *gated) Get(ctx context.Context, key string, r Range) (io.ReadCloser, Ob
 	return &pacedDownload{body, ctx, p}, o, nil
 }
 
-// pacedDownload is a body that is read at the rate of downloads. Close ends its
-// passage.
+// pacedDownload is a body that is read at the download rate limit. Close completes its Passage.
 type pacedDownload struct {
 	io.ReadCloser
 	ctx  context.Context //nolint:containedctx // of the call that opened it
@@ -140,7 +139,7 @@ func (r *pacedDownload) Close() error {
 	return r.ReadCloser.Close()
 }
 
-// ReadAt waits for all of dst before it asks: the driver gives it in one piece.
+// ReadAt reserves the rate for all of dst before the call, because the driver reads it at once.
 func (b *gated) ReadAt(ctx context.Context, key string, dst []byte, off int64) (n int, err error) {
 	err = b.pass(ctx, OpGet, key, func(p *Passage) error {
 		for got := 0; got < len(dst); {
@@ -165,10 +164,10 @@ func (b *gated) Stat(ctx context.Context, key string) (o Object, err error) {
 	return o, err
 }
 
-// listed is how many objects a page of a listing has.
+// listed is the number of objects in one page of a listing.
 const listed = 1000
 
-// List holds a place until the caller has taken everything.
+// List holds a concurrency slot until the caller finishes iterating.
 func (b *gated) List(ctx context.Context, o ListOptions) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		p, err := b.gate.Begin(ctx, Request{OpList, o.Prefix})
@@ -195,7 +194,7 @@ func (b *gated) List(ctx context.Context, o ListOptions) iter.Seq2[Object, error
 	}
 }
 
-// count counts a request that succeeded and did not pass.
+// count records a successful request that bypassed the limits.
 func (g *Gate) count(r Request) {
 	p := &Passage{gate: g, request: r, free: true}
 	p.Answered(http.StatusOK, 0)
@@ -220,7 +219,7 @@ func (b *gated) AbortStale(ctx context.Context, olderThan time.Duration) (n int,
 	return n, err
 }
 
-// pausing is an error that says when to come back.
+// pausing is an error with the retry delay that the store requested.
 type pausing struct {
 	error
 	after time.Duration

@@ -12,18 +12,18 @@ import (
 
 // pausableTimer is a timer that can be paused. Pausing it also pauses the enclosing timers.
 type pausableTimer struct {
-	outer *pausableTimer // nil: none
+	outer *pausableTimer // may be nil
 	over  func()         // called once, when the time is up
 	cause error
 	limit time.Duration // what ReportProgress resets the timer to; 0 ignores progress
 
 	mu    sync.Mutex
 	timer *time.Timer   // runs only while armed and not held
-	left  time.Duration // when timer was started
-	since time.Time     // when that was
+	left  time.Duration // time remaining when timer was started
+	since time.Time     // when timer was started
 	armed bool
-	held  int // requests that are held back now
-	round int // which arming the timer is of
+	held  int // number of requests that the Gate is delaying
+	round int // distinguishes the current timer from stopped ones
 }
 
 type timerKey struct{}
@@ -33,7 +33,7 @@ func timerOf(ctx context.Context) *pausableTimer {
 	return p
 }
 
-// arm starts the time again.
+// arm restarts the timer with duration d.
 func (p *pausableTimer) arm(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -44,7 +44,7 @@ func (p *pausableTimer) arm(d time.Duration) {
 	}
 }
 
-// disarm reports whether the time was not up yet.
+// disarm stops the timer and reports whether it had not yet expired.
 func (p *pausableTimer) disarm() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,7 +54,7 @@ func (p *pausableTimer) disarm() bool {
 	return was
 }
 
-// rest is how much of the time was left when it was disarmed.
+// rest returns the time that remained when the timer was disarmed.
 func (p *pausableTimer) rest() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -110,7 +110,7 @@ func (p *pausableTimer) release() {
 
 // pausableContext is a context that ends with DeadlineExceeded when its pausableTimer expires.
 type pausableContext struct {
-	context.Context //nolint:containedctx // this is one
+	context.Context //nolint:containedctx // the type is itself a context
 	own             *pausableTimer
 }
 

@@ -11,7 +11,7 @@ import (
 const (
 	// flowCredit is the unused time that a flow may reclaim, to compensate for late timers.
 	flowCredit = 20 * time.Millisecond
-	// flowPiece bounds what is taken at once, so that transfers take turns.
+	// flowPiece limits a single grant, so that concurrent transfers take turns.
 	flowPiece = 64 << 10
 )
 
@@ -36,14 +36,13 @@ func (f *flow) set(rate int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.rate.Store(rate)
-	f.next = time.Time{} // what was borrowed at the old rate is forgiven
+	f.next = time.Time{} // discards the debt accrued at the old rate
 	close(f.changed)
 	f.changed = make(chan struct{})
 }
 
-// take waits until some of want units may pass and returns how many: at least
-// one, unless ctx ends first or want is 0. They are spent whether or not they are
-// used, until giveBack.
+// take waits until up to want units are available and returns their number, which is at least one
+// unless ctx ends or want is 0. Unused units must be returned with giveBack.
 func (f *flow) take(ctx context.Context, want int64) (int64, error) {
 	if f.rate.Load() == 0 || want <= 0 {
 		return want, nil
@@ -74,7 +73,7 @@ func (f *flow) take(ctx context.Context, want int64) (int64, error) {
 	}
 }
 
-// try takes up to want units now, or says how long to wait.
+// try takes up to want units immediately, or returns how long to wait.
 func (f *flow) try(want int64) (got int64, wait time.Duration, changed <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -86,7 +85,7 @@ func (f *flow) try(want int64) (got int64, wait time.Duration, changed <-chan st
 	if wait := f.next.Sub(now); wait > 0 {
 		return 0, wait, f.changed
 	}
-	// A twentieth of a second's worth at most, so that a low rate is smooth too.
+	// Grant at most 50 ms worth of units, so that low rates are smooth too.
 	got = min(want, flowPiece, max(1, rate/20))
 	if early := now.Add(-flowCredit); f.next.Before(early) {
 		f.next = early
@@ -107,7 +106,7 @@ func (f *flow) giveBack(n int64) {
 	}
 }
 
-// span is how long n units take.
+// span returns how long n units take at the given rate.
 func span(n, rate int64) time.Duration {
 	return time.Duration(math.Min(float64(n)/float64(rate)*float64(time.Second), math.MaxInt64/4))
 }

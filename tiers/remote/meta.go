@@ -29,12 +29,12 @@ const metaMinorRewritten = 2
 // metaValidated is the optional flag for SegmentMeta.Validated.
 const metaValidated = 1 << 16
 
-// MaxMetaSize bounds a metadata object: readers reject a bigger one before they
-// allocate for it. The largest part is the producer snapshot, 54 bytes for each
-// idempotent producer.
+// MaxMetaSize limits the size of a metadata object. Readers reject a larger one before allocating
+// memory for it. The largest section is the producer snapshot, which grows with the number of
+// idempotent producers.
 const MaxMetaSize = 256 << 20
 
-// The sections. Each is there once; an unknown kind is skipped.
+// The section kinds. Each occurs once, and readers skip unknown kinds.
 const (
 	sectionEpochs    = 1
 	sectionChunks    = 2
@@ -50,7 +50,7 @@ const (
 	chunkTimeEntry = 4 + 8
 )
 
-// ChunkCount is the number of chunks of a records object of the given size.
+// ChunkCount returns the number of chunks in a records object of the given size.
 func ChunkCount(size int64) int64 { return (size + ChunkSize - 1) / ChunkSize }
 
 // Valid returns an error if the fields of m are inconsistent.
@@ -74,8 +74,8 @@ func (m *SegmentMeta) Valid() error {
 	return m.Lineage.Valid()
 }
 
-// EncodeMeta writes a metadata object. Segment.State and Segment.MetaSize are
-// not part of it, HasAborted follows from the transaction index.
+// EncodeMeta encodes a metadata object. It does not store Segment.State or Segment.MetaSize, and
+// Segment.HasAborted is derived from the transaction index.
 func EncodeMeta(m *SegmentMeta) ([]byte, error) {
 	if err := m.Valid(); err != nil {
 		return nil, tiers.E(tiers.InvalidRequest, "encode segment metadata", m.Segment.ID.Hex(), "%w", err)
@@ -132,7 +132,7 @@ func appendMetaHeader(b []byte, m *SegmentMeta) []byte {
 	return be.AppendUint32(b, CRC32C(b))
 }
 
-// unixNano is 0 for the zero time, which has no number of nanoseconds.
+// unixNano is like t.UnixNano, but returns 0 for the zero time.
 func unixNano(t time.Time) int64 {
 	if t.IsZero() {
 		return 0
@@ -229,8 +229,8 @@ func corrupt(err error) error {
 	return fmt.Errorf("%w: %w", ErrChecksum, err)
 }
 
-// checkMetaFrame checks what needs no knowledge of the fields, so that a corrupt
-// object is told from one of a newer version.
+// checkMetaFrame checks the size, magic, checksums and version. It distinguishes a corrupt object
+// from one in a newer format.
 func checkMetaFrame(b []byte) error {
 	be := binary.BigEndian
 	switch {
@@ -261,8 +261,7 @@ func checkMetaFrame(b []byte) error {
 	return nil
 }
 
-// fields reads numbers and names; the first read beyond the end makes all
-// further ones zero.
+// fields decodes numbers and names. After a read beyond the end, all reads return zero.
 type fields struct {
 	b     []byte
 	short bool

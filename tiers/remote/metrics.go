@@ -6,9 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// register registers c, or returns the one that has its place already: two
-// caches or buckets of one process share their series. Without a registry c is
-// counted and never shown.
+// register registers c, or returns the equal collector that is already registered, so that the
+// caches or buckets of one process share their series. r may be nil.
 func register[C prometheus.Collector](r prometheus.Registerer, c C) C {
 	if r == nil {
 		return c
@@ -40,7 +39,7 @@ func gauge(r prometheus.Registerer, subsystem, name, help string, value func() f
 	}, value))
 }
 
-// cacheMetrics count what a Cache does. The label kind is chunk or meta.
+// cacheMetrics are the metrics of a Cache. The label kind is chunk or meta.
 type cacheMetrics struct {
 	hits, misses, joined, fetched, corrupt *prometheus.CounterVec
 	served, ahead                          prometheus.Counter

@@ -25,15 +25,14 @@ func WithMetrics(b Bucket, r prometheus.Registerer) Bucket {
 	}
 }
 
-// observed counts the calls of the bucket below; those that it does not have are
-// not counted.
+// observed records metrics for the calls that it overrides in the embedded bucket.
 type observed struct {
 	Bucket
 	requests, bytes *prometheus.CounterVec
 	seconds         *prometheus.HistogramVec
 }
 
-// resultOf names err for the label result. The first that matches counts.
+// resultOf returns the result label for err. The first match wins.
 func resultOf(err error) string {
 	if err == nil || errors.Is(err, io.EOF) {
 		return "ok"
@@ -114,7 +113,7 @@ func (b *observed) Stat(ctx context.Context, key string) (Object, error) {
 	return out, err
 }
 
-// List counts once for a whole listing, however many pages it takes.
+// List counts a listing as one call, regardless of its number of pages.
 func (b *observed) List(ctx context.Context, o ListOptions) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		start := time.Now()

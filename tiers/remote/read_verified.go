@@ -21,7 +21,7 @@ const verifiedReadAttempts = 3
 func ReadSound(ctx context.Context, b Bucket, key string, limit int64, decode func(raw []byte) error) (o Object, damage, err error) {
 	var last []byte
 	var lastFault error
-	agrees := false // whether another read that brings last shows that the object is so
+	agrees := false // whether a second read equal to last proves that the stored object is corrupt
 	for range verifiedReadAttempts {
 		o, raw, fault := readWhole(ctx, b, key, limit)
 		if fault != nil && !ofTheObject(fault) {
@@ -44,8 +44,7 @@ func ReadSound(ctx context.Context, b Bucket, key string, limit int64, decode fu
 	return Object{}, nil, Fail("read object", key, fmt.Errorf("%w: repeated reads returned different data; last error: %w", ErrUnavailable, lastFault))
 }
 
-// ofTheObject reports whether an error may be that of the object and not of the
-// store.
+// ofTheObject reports whether an error may be caused by the object rather than by the store.
 func ofTheObject(err error) bool {
 	for _, kind := range []error{ErrNotFound, ErrChecksum, ErrRange, errTooLarge, errCutOff} {
 		if errors.Is(err, kind) {

@@ -26,7 +26,7 @@ type RetryOptions struct {
 
 	Logger     hclog.Logger          // optional; logs retries at debug level
 	Registerer prometheus.Registerer // optional
-	// Jitter picks a wait in [0, limit]; nil is a random one.
+	// Jitter picks a delay in [0, limit]. If nil, the delay is uniformly random.
 	Jitter func(limit time.Duration) time.Duration
 }
 
@@ -58,7 +58,7 @@ func (o RetryOptions) withDefaults() RetryOptions {
 	return o
 }
 
-// slowest is the rate that a transfer must reach on average.
+// slowest is the minimum average rate of a transfer.
 const slowest = 1 << 20 // bytes per second
 
 func transferTime(bytes int64) time.Duration {
@@ -137,8 +137,8 @@ var (
 	errCallTimeout    = fmt.Errorf("%w: retries timed out", ErrUnavailable)
 )
 
-// attempt runs call with the time of one attempt for size bytes. A timeout of
-// its own is told from one of the caller's.
+// attempt runs call with the timeout of one attempt for size bytes. It reports that timeout as
+// errAttemptTimeout, which differs from the caller's own deadline.
 func (r *retrier) attempt(ctx context.Context, size int64, call func(context.Context) error) error {
 	actx, cancel := WithPatience(ctx, r.o.AttemptTimeout+transferTime(size), errAttemptTimeout)
 	defer cancel()
@@ -155,7 +155,7 @@ func ownTimeout(ctx, actx context.Context, err error) error {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, errAttemptTimeout):
 		return fmt.Errorf("%w: %w", errAttemptTimeout, err)
 	}
-	return err // it failed for another reason just before
+	return err // the call failed for another reason just before the timeout
 }
 
 // tries counts the attempts of one call and waits between them.
@@ -171,8 +171,8 @@ func (r *retrier) tries(op, key string) *tries {
 	return &tries{r: r, op: op, key: key}
 }
 
-// again waits before the next attempt and returns nil, or says why there is
-// none: err, if it will not pass or was the last one.
+// again waits before the next attempt and returns nil. It returns an error instead if err is
+// permanent, the attempts are exhausted or ctx has ended.
 func (t *tries) again(ctx context.Context, err error) error {
 	t.failed++
 	switch {
@@ -196,8 +196,8 @@ func (t *tries) again(ctx context.Context, err error) error {
 	}
 }
 
-// gaveUp keeps the store's response beside the end of the context. Our own limit is
-// the store's fault, not a deadline of the caller's.
+// gaveUp combines the context's error with the store's last error. The retrier's own timeout is
+// reported as ErrUnavailable, not as the caller's deadline.
 func gaveUp(ctx context.Context, err error) error {
 	switch cause := context.Cause(ctx); {
 	case !errors.Is(cause, errCallTimeout) && errors.Is(err, ctx.Err()):
@@ -211,7 +211,7 @@ func gaveUp(ctx context.Context, err error) error {
 	}
 }
 
-// maxRetryAfter bounds what a store can make a call wait.
+// maxRetryAfter caps the delay that a store can request.
 const maxRetryAfter = 20 * time.Second
 
 func (t *tries) delay(err error) time.Duration {
@@ -245,7 +245,7 @@ func (r *retrier) do(ctx context.Context, op, key string, size int64, call func(
 	}
 }
 
-// ReadAt reads all of dst again after a failure.
+// ReadAt repeats the whole read after a failure.
 func (r *retrier) ReadAt(ctx context.Context, key string, dst []byte, off int64) (n int, err error) {
 	err = r.do(ctx, "read", key, int64(len(dst)), func(ctx context.Context) error {
 		n, err = r.Bucket.ReadAt(ctx, key, dst, off)
@@ -254,7 +254,7 @@ func (r *retrier) ReadAt(ctx context.Context, key string, dst []byte, off int64)
 	return n, err
 }
 
-// Stat asks again after a failure.
+// Stat retries after a failure.
 func (r *retrier) Stat(ctx context.Context, key string) (o Object, err error) {
 	err = r.do(ctx, "stat", key, 0, func(ctx context.Context) error {
 		o, err = r.Bucket.Stat(ctx, key)
@@ -263,7 +263,7 @@ func (r *retrier) Stat(ctx context.Context, key string) (o Object, err error) {
 	return o, err
 }
 
-// Delete removes all keys again after a failure.
+// Delete retries all keys after a failure.
 func (r *retrier) Delete(ctx context.Context, keys ...string) error {
 	if len(keys) == 0 {
 		return nil
@@ -274,7 +274,7 @@ func (r *retrier) Delete(ctx context.Context, keys ...string) error {
 	})
 }
 
-// AbortStale starts again after a failure.
+// AbortStale restarts after a failure.
 func (r *retrier) AbortStale(ctx context.Context, olderThan time.Duration) (total int, err error) {
 	err = r.do(ctx, "abort stale uploads", "", 0, func(ctx context.Context) error {
 		n, aerr := r.Bucket.AbortStale(ctx, olderThan)

@@ -8,9 +8,8 @@ import (
 	"iter"
 )
 
-// Get opens again after a failure. Its body may take as long as it needs, as
-// long as bytes come: a Read that gets none for the time of an attempt begins a
-// new request.
+// Get retries after a failure. The body has no overall timeout, but a Read that receives nothing
+// for AttemptTimeout starts a new request.
 func (r *retrier) Get(ctx context.Context, key string, rg Range) (io.ReadCloser, Object, error) {
 	octx, cancel := WithPatience(ctx, r.o.CallTimeout, errCallTimeout)
 	defer cancel()
@@ -19,7 +18,7 @@ func (r *retrier) Get(ctx context.Context, key string, rg Range) (io.ReadCloser,
 		body, req, o, err := r.open(ctx, timerOf(octx), key, rg)
 		if err == nil {
 			off, end, spanErr := rg.Span(o.Size)
-			if spanErr != nil { // the store gave a body all the same
+			if spanErr != nil { // the store returned a body for an invalid range
 				_ = body.Close()
 				req.stop(nil)
 				return nil, Object{}, Fail("get", key, spanErr)
@@ -32,14 +31,14 @@ func (r *retrier) Get(ctx context.Context, key string, rg Range) (io.ReadCloser,
 	}
 }
 
-// request is one attempt to get a body, from the asking to the last byte.
+// request is one attempt to download a body.
 type request struct {
 	stop  context.CancelCauseFunc
-	quiet *pausableTimer // how long nothing may come
+	quiet *pausableTimer // the idle timeout
 }
 
-// open is one attempt to get a body, ended by request.stop. While it is held back,
-// outer stands still too.
+// open makes one attempt to open a body, which request.stop ends. While the Gate delays it, outer
+// is paused too.
 func (r *retrier) open(ctx context.Context, outer *pausableTimer, key string, rg Range) (io.ReadCloser, request, Object, error) {
 	inner, stop := context.WithCancelCause(ctx)
 	quiet := &pausableTimer{outer: outer, cause: errAttemptTimeout, over: func() { stop(errAttemptTimeout) }}
@@ -58,8 +57,8 @@ func (r *retrier) open(ctx context.Context, outer *pausableTimer, key string, rg
 	return nil, request{}, Object{}, err
 }
 
-// resumed is the body of a Get: the bytes [off, end) of an object with one ETag,
-// in as many requests as it takes. It belongs to its reader.
+// resumed is the body of a Get: the bytes [off, end) of an object with a fixed ETag, downloaded in
+// as many requests as needed. It is not safe for concurrent use.
 type resumed struct {
 	r    *retrier
 	ctx  context.Context
@@ -68,9 +67,9 @@ type resumed struct {
 
 	off, end int64
 	body     io.ReadCloser // nil between requests
-	request  request       // that body is of
+	request  request       // the request of body
 	tries    *tries        // since the last byte; nil if there was no failure
-	err      error         // for good
+	err      error         // permanent
 }
 
 func (b *resumed) Read(p []byte) (int, error) {
@@ -95,7 +94,7 @@ func (b *resumed) Read(p []byte) (int, error) {
 	return 0, b.err
 }
 
-// read is one Read that does not wait for longer than an attempt may take.
+// read performs one Read with the timeout of an attempt.
 func (b *resumed) read(p []byte) (int, error) {
 	b.request.quiet.arm(b.r.o.AttemptTimeout)
 	defer b.request.quiet.disarm()
@@ -107,12 +106,12 @@ func (b *resumed) read(p []byte) (int, error) {
 		err = io.ErrUnexpectedEOF
 	}
 	if errors.Is(err, io.EOF) {
-		err = nil // Read knows the end by itself
+		err = nil // Read detects the end from the offset
 	}
 	return n, err
 }
 
-// broken ends a request and waits for the next one, or sets err.
+// broken closes a failed request and backs off before the next one, or sets err.
 func (b *resumed) broken(err error) {
 	b.drop()
 	b.r.broken.Inc()
@@ -127,8 +126,8 @@ func (b *resumed) broken(err error) {
 	}
 }
 
-// reopen asks for the rest. An object that was replaced meanwhile is an error:
-// its bytes must not be joined to those of the old one.
+// reopen requests the remaining bytes. It fails if the object was replaced meanwhile, so that two
+// versions are never mixed.
 func (b *resumed) reopen() error {
 	body, req, o, err := b.r.open(b.ctx, timerOf(b.ctx), b.key, Range{Off: b.off, Len: b.end - b.off, ETag: b.etag})
 	if err != nil {
@@ -146,7 +145,7 @@ func (b *resumed) drop() {
 	if b.body == nil {
 		return
 	}
-	_ = b.body.Close() // what was read of it stands
+	_ = b.body.Close() // the bytes already read remain valid
 	b.request.stop(nil)
 	b.body = nil
 }
@@ -159,7 +158,7 @@ func (b *resumed) Close() error {
 	return nil
 }
 
-// List goes on after the last key when a listing fails.
+// List resumes after the last key when a listing fails.
 func (r *retrier) List(ctx context.Context, o ListOptions) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		t := r.tries("list", o.Prefix)
@@ -176,9 +175,9 @@ func (r *retrier) List(ctx context.Context, o ListOptions) iter.Seq2[Object, err
 	}
 }
 
-// listOn yields until the end, which is nil, or a failure. o.StartAfter follows
-// what was yielded: for a common prefix it is above all keys with that prefix,
-// as no legal key has a tilde. What a store repeats all the same is dropped.
+// listOn yields objects until the listing ends, when it returns nil, or fails. It advances
+// o.StartAfter past each result. For a common prefix it appends a tilde, which sorts after all
+// valid keys with that prefix. Results that the store repeats are dropped.
 func (r *retrier) listOn(ctx context.Context, o *ListOptions, t *tries, yield func(Object, error) bool) error {
 	for obj, err := range r.Bucket.List(ctx, *o) {
 		if err != nil {

@@ -21,9 +21,9 @@ func (r *retrier) Put(ctx context.Context, key string, body Body, o PutOptions) 
 	return out, err
 }
 
-// putIf is Put with a condition. It trusts a driver that does not say
-// ErrUnknownOutcome as far as to try again at once, but a try that then fails on
-// the condition may still have failed on the one before it.
+// putIf is Put with a condition. After an error other than an unknown outcome it retries without
+// reading back. If a retry then fails its precondition, it reads the object back, because an
+// earlier attempt may have been applied after all.
 func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions) (Object, error) {
 	ctx, cancel := WithPatience(ctx, r.o.ConditionalTimeout+transferTime(body.Size()), errCallTimeout)
 	defer cancel()
@@ -57,7 +57,7 @@ func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions
 				return Object{}, Fail("put", key, fmt.Errorf("%w; an earlier attempt failed with: %w", ErrPrecondition, priorErr))
 			}
 		}
-		if lost { // the store contradicts itself: nothing has changed
+		if lost { // the precondition failed although the object is unchanged
 			err = priorErr
 		}
 		if again := t.again(ctx, err); again != nil {
@@ -83,11 +83,11 @@ func unknown(err, why error) error {
 	return err
 }
 
-// found is what a read back shows of a conditional Put.
+// found is the result of reading back a conditional Put.
 type found uint8
 
 const (
-	unchanged found = iota // the condition holds still: nothing has happened yet
+	unchanged found = iota // the condition still holds, so the Put was not applied
 	isOurs
 	changed // by another writer
 )
@@ -120,8 +120,8 @@ func (r *retrier) readBack(ctx context.Context, key string, body Body, cond Cond
 	return out, changed, nil
 }
 
-// sameBytes compares what is stored with what was sent. Equal CRC-32Cs would not
-// do: two writers may have sent different bodies.
+// sameBytes compares the stored bytes with the body. Comparing CRC-32Cs is not enough, because
+// another writer's body could have the same checksum.
 func sameBytes(stored io.Reader, body Body) (bool, error) {
 	sent, err := body.Open(0, body.Size())
 	if err != nil {

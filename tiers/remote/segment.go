@@ -2,23 +2,22 @@ package remote
 
 import "github.com/strandline-io/strandline/tiers"
 
-// ChunkSize is the number of bytes of a records object that one CRC-32C of its
-// metadata object covers. Ranged reads are aligned to it, because no object store
-// checks a ranged read.
+// ChunkSize is the number of bytes of a records object that each CRC-32C in its metadata covers.
+// Ranged reads are aligned to it, because object stores provide no checksums for ranges.
 const ChunkSize = 256 << 10
 
 // SegmentMeta is the metadata object of a remote segment. It holds everything needed to read the
 // segment and rebuild its partition. See docs/format/segment-meta.md.
 type SegmentMeta struct {
 	Cluster   string // cluster id
-	TopicName string // at the time of the copy, for people; the id is the identity
+	TopicName string // at upload time, for display; the topic ID is authoritative
 	Segment   tiers.RemoteSegment
 
 	ChunkCRC []uint32 // CRC-32C of each ChunkSize bytes of the records object
 	// ChunkTimes holds each chunk's max timestamp. It is nil in format version 1.0.
 	ChunkTimes []ChunkTime
 
-	// Bytes of Kafka's files of the segment, as they were on disk.
+	// The segment's index files, in Kafka's formats.
 	OffsetIndex []byte
 	TimeIndex   []byte
 	TxnIndex    []byte // empty if no transaction was aborted in it
@@ -47,7 +46,7 @@ func NewChunkTimes(size int64) []ChunkTime {
 	return times
 }
 
-// AddBatch notes a batch that begins at pos.
+// AddBatch records in times a batch that begins at pos and has the max timestamp newest.
 func AddBatch(times []ChunkTime, pos, newest int64) {
 	t := &times[pos/ChunkSize]
 	t.Begin, t.Newest = min(t.Begin, int32(pos%ChunkSize)), max(t.Newest, newest)
@@ -67,8 +66,8 @@ func (m *SegmentMeta) Skip(pos, ts int64) int64 {
 	return m.Segment.Size
 }
 
-// NewestBehind is the largest timestamp of the batches that begin in a later chunk
-// than the one of pos, -1 if there is none or that is not known.
+// NewestBehind returns the largest timestamp of the batches that begin in chunks after the one
+// containing pos. It returns -1 if there are none or the timestamps are unknown.
 func (m *SegmentMeta) NewestBehind(pos int64) int64 {
 	newest := int64(-1)
 	for i := pos/ChunkSize + 1; i < int64(len(m.ChunkTimes)); i++ {

@@ -219,8 +219,8 @@ func (s *selfTest) checksums(ctx context.Context) error {
 	return nil
 }
 
-// conditions tries what guards the cluster's claim. Bodies differ, because a
-// store may take equal ones for one and the same.
+// conditions tests the conditional writes that protect the cluster's claim. The bodies differ,
+// because equal content can have the same ETag.
 func (s *selfTest) conditions(ctx context.Context) error {
 	if !s.b.Caps().ConditionalPut {
 		s.lacks("conditional writes (If-None-Match, If-Match) are not supported")
@@ -253,7 +253,7 @@ func (s *selfTest) conditions(ctx context.Context) error {
 
 func (s *selfTest) refused(ctx context.Context, key string, cond Cond, what string) error {
 	_, err := s.put(ctx, key, "intruder", cond)
-	// Some stores reset the connection when they reject a write. A lost response is not a verdict.
+	// Some stores reset the connection when they reject a write. A lost response is inconclusive.
 	for try := 0; try < 5 && errors.Is(err, ErrUnknownOutcome); try++ {
 		_, err = s.put(ctx, key, "intruder", cond)
 	}

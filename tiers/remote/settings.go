@@ -27,11 +27,11 @@ type LifecycleRule struct {
 	ID          string
 	Enabled     bool
 	Prefix      string // prefix of the full keys to which the rule applies
-	Filtered    bool   // tags or sizes narrow it further
-	Tagged      bool   // it applies only to tagged objects, and a node tags none
-	Expires     bool   // it deletes objects, by age or date
-	ExpireDays  int    // 0 with Expires: on a date
-	OldVersions bool   // it deletes versions that are not the latest
+	Filtered    bool   // the rule also filters by tag or size
+	Tagged      bool   // the rule applies only to tagged objects; Strandline sets no tags
+	Expires     bool   // the rule deletes objects by age or date
+	ExpireDays  int    // 0 if Expires is set for a date
+	OldVersions bool   // the rule deletes noncurrent versions
 	Moves       []string
 	AbortAfter  time.Duration // age at which incomplete uploads are aborted; 0 is never
 }

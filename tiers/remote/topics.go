@@ -7,10 +7,10 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TopicsPrefix begins the keys of all segments.
+// TopicsPrefix is the key prefix of all segments.
 const TopicsPrefix = topicsPrefix
 
-// WALPrefix begins the keys of the write-ahead log of object-first topics.
+// WALPrefix is the key prefix of the write-ahead log of object-first topics.
 const WALPrefix = "wal/"
 
 // ParseTopicPrefix parses the output of TopicPrefix.

@@ -10,10 +10,10 @@ import (
 // maxTurnExtents limits the work of one call of Turn.
 const maxTurnExtents = 1024
 
-// backlog makes the partitions that are behind, as after a rebuild, read the WAL together. They
-// share objects, so at their own pace each of them would download every object again. The backlog
-// admits reads within a window that fits the cache. Once no partition is left in the window, the
-// window moves to the oldest object that a partition waits for.
+// backlog coordinates the WAL reads of partitions that are lagging, as after a rebuild. They share
+// objects, so at their own pace each of them would download every object again. The backlog admits
+// reads within a window that fits the cache. Once no partition is left in the window, the window
+// moves to the oldest object that a partition waits for.
 type backlog struct {
 	mu        sync.Mutex
 	waiting   map[*Log]int64 // the object.at that each partition reads next

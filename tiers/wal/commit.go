@@ -11,7 +11,7 @@ import (
 // maxUnpublished is how far the commit log may lag behind acknowledgements with AckCommit.
 const maxUnpublished = time.Second
 
-// request asks the commit loop to change the index.
+// request is a change of the index that is submitted to the commit loop.
 type request struct {
 	// partition is the only partition that plan reads or changes. It is zero for an object commit.
 	partition tiers.PartitionID

@@ -26,7 +26,7 @@ type index struct {
 	logs    map[tiers.PartitionID]*logState
 	objects map[objectID]*object // includes released objects until they are deleted
 	extents int                  // of all logs
-	written int64                // the at of the next object
+	written int64                // the value of object.at for the next object
 }
 
 func newIndex() *index {

@@ -202,7 +202,8 @@ func (w *WAL) Usage() (topics map[tiers.TopicID]int64, bytes int64) {
 	return topics, bytes
 }
 
-// DropTopic releases everything of a topic. The topic's deletion must be in the bucket.
+// DropTopic releases all extents of a topic. The topic's deletion must already be recorded in the
+// bucket.
 func (w *WAL) DropTopic(ctx context.Context, topic tiers.TopicID) error {
 	_, err := w.submit(ctx, tiers.PartitionID{}, func(x *index, e *entry) error {
 		for id, l := range x.logs {

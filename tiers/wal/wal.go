@@ -143,7 +143,7 @@ func Open(ctx context.Context, o Options) (*WAL, error) {
 }
 
 func (w *WAL) load(ctx context.Context) error {
-	names, err := listCommitLog(ctx, w.o.Bucket) // first, so that other nodes cannot make it look newer
+	names, err := listCommitLog(ctx, w.o.Bucket) // first, so that other nodes cannot advance the commit log beyond the index in between
 	if err != nil {
 		return err
 	}

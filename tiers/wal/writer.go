@@ -28,7 +28,7 @@ const (
 	// maxAwaitingCommit is the number of uploaded objects at which a node of a cluster stops closing
 	// objects that are not full. The nodes commit in turn, so more objects would only queue up.
 	maxAwaitingCommit = 2
-	// maxCommitDelay keeps a node from committing an object that a sweep may take for an orphan.
+	// maxCommitDelay keeps a node from committing an object that a sweep may treat as an orphan.
 	maxCommitDelay = 6 * time.Hour
 )
 

@@ -4,7 +4,7 @@ import "slices"
 
 const (
 	pageSize   = 4096
-	sectorSize = 512 // what a disk writes in one step
+	sectorSize = 512 // the unit that a disk writes atomically
 )
 
 type page [pageSize]byte

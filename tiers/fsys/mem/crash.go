@@ -120,20 +120,20 @@ func (m *FS) powerLoss(rng *rand.Rand) *FS {
 	return out
 }
 
-// empty is an FS with the settings of m and no hook.
+// empty returns an empty FS with the settings of m and no hook.
 func (m *FS) empty() *FS {
 	return &FS{locked: map[string]bool{}, now: m.now, capacity: m.capacity}
 }
 
-// copier makes one copy. made keeps a file with two names one file.
+// copier creates one copy of an FS. made preserves hard links.
 type copier struct {
 	made  map[*inode]*inode
 	rng   *rand.Rand
 	names map[*inode]map[string]*inode // of the directories that a surviving step touched
 }
 
-// chooseSteps lets each pending step survive with probability 1/2, unless one
-// before it that it must not overtake did not.
+// chooseSteps keeps each pending step with probability 1/2, unless an earlier step that it depends
+// on was lost.
 func (c *copier) chooseSteps(pending []step) {
 	lost := newTouched()
 	for _, s := range pending {
@@ -174,7 +174,7 @@ func (c *copier) whole(n *inode) *inode {
 	return out
 }
 
-// durable copies what the disk holds of n.
+// durable copies the state of n that survives a power failure.
 func (c *copier) durable(n *inode) *inode {
 	if out := c.made[n]; out != nil {
 		return out
@@ -198,7 +198,7 @@ func (c *copier) durable(n *inode) *inode {
 	return out
 }
 
-// content is what the disk holds of a file's bytes.
+// content returns the bytes of a file that survive a power failure.
 func (c *copier) content(n *inode) *content {
 	if c.rng == nil || n.cached == n.synced {
 		return n.synced
@@ -232,8 +232,8 @@ func (c *copier) size(n *inode) int64 {
 	return low + c.rng.Int64N(max(was, is)-low+1)
 }
 
-// mixPage chooses each sector from the old and the new page. Where the file was
-// cut in between, a sector may also be zero.
+// mixPage chooses each sector from the old and the new page. If the file was truncated in between,
+// a sector may also be zero.
 func (c *copier) mixPage(dst, was, is *page, cut bool) {
 	var zero page
 	if was == nil {

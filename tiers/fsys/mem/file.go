@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// file is an open file. It works on after its name is removed.
+// file is an open file. It remains usable after its name is removed.
 type file struct {
 	fs     *FS
 	n      *inode
@@ -25,7 +25,7 @@ type file struct {
 
 func (f *file) Name() string { return f.name }
 
-// usable says why an operation cannot be done, nil if it can.
+// usable returns an error if the file cannot be read or written.
 func (f *file) usable(write bool) error {
 	mode := f.flag & (os.O_RDONLY | os.O_WRONLY | os.O_RDWR)
 	switch {
@@ -96,7 +96,7 @@ func (f *file) WriteAt(p []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// write puts down as much of p as there is room for.
+// write writes as much of p as the capacity allows.
 func (f *file) write(p []byte, off int64) (int, error) {
 	if err := f.usable(true); err != nil {
 		return 0, fail("write", f.name, err)
@@ -172,7 +172,7 @@ func (f *file) sync(kind fsys.Kind) error {
 	})
 }
 
-// LockRange knows one range per file.
+// LockRange supports only one locked range per file.
 func (f *file) LockRange(int64, int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()

@@ -53,20 +53,20 @@ type inode struct {
 	mode  fs.FileMode
 	mtime time.Time
 
-	// Of a file. synced is frozen. low is the smallest size since it was taken.
+	// For a file: synced is frozen, and low is the smallest size since the last sync.
 	cached, synced *content
 	low            int64
 	held           *file // by LockRange
 
-	// Of a directory: what is seen and what is durable.
+	// For a directory: its visible and its durable entries.
 	names, durable map[string]*inode
 }
 
-// step is one change of names that happens entirely or not at all.
+// step is an atomic change of directory entries.
 type step struct{ changes []change }
 
-// change makes name in dir stand for to; nil removes it. from is what it stood
-// for.
+// change points the entry name in dir at the inode to, or removes it if to is nil. from is the
+// previous inode.
 type change struct {
 	dir      *inode
 	name     string
@@ -95,9 +95,8 @@ func (m *FS) SetCapacity(size int64) {
 	m.capacity = size
 }
 
-// OnOp calls f after each operation that changes anything (fsys.OpMutation),
-// before the operation returns to its caller. f may use the FS. An operation
-// that fails is not reported.
+// OnOp calls f after each successful mutation (fsys.OpMutation), before the operation returns to
+// its caller. f may use the FS.
 func (m *FS) OnOp(f func(op fsys.Op)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -177,7 +176,7 @@ func (m *FS) parent(name string) (*inode, string, error) {
 	return dir, path.Base(name), nil
 }
 
-// apply carries out a step and remembers that it is not durable.
+// apply performs a step and records it as not yet durable.
 func (m *FS) apply(changes ...change) {
 	for i := range changes {
 		c := &changes[i]
@@ -477,7 +476,7 @@ func (m *FS) Free(name string) (free, total int64, err error) {
 	return max(0, total-m.used()), total, nil
 }
 
-// used is the bytes of all files that have a name.
+// used returns the total size of all files that have a name.
 func (m *FS) used() int64 {
 	var sum int64
 	seen := map[*inode]bool{}

@@ -46,8 +46,7 @@ func checkWrongCRC(c on) {
 	wantBytes(t, "get", got, body)
 }
 
-// badBody is a body of size bytes whose reader calls hook once half of it was
-// read. An error of hook is the reader's.
+// badBody is a body whose reader calls hook after half of the bytes, and returns the hook's error.
 type badBody struct {
 	remote.Body
 	hook func() error
@@ -75,7 +74,7 @@ func (r *badReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// longBody claims one byte more than there is.
+// longBody reports a size that is one byte too large.
 type longBody struct{ remote.Body }
 
 func (b longBody) Size() int64 { return b.Body.Size() + 1 }

@@ -60,13 +60,13 @@ func Run(t *testing.T, open func(t *testing.T) remote.Bucket) {
 	}
 }
 
-// on is what a check works on.
+// on holds the test and the bucket of one check.
 type on struct {
 	t *testing.T
 	b remote.Bucket
 }
 
-// noise is reproducible bytes that do not compress.
+// noise returns reproducible, incompressible bytes.
 func noise(seed uint64, n int) []byte {
 	b := make([]byte, n)
 	rng := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)})

@@ -19,8 +19,8 @@ func match(ctx context.Context, b remote.Bucket, key, etag, body string) (remote
 	return b.Put(ctx, key, remote.BytesBody([]byte(body)), remote.PutOptions{If: remote.Cond{ETag: etag}})
 }
 
-// conditional skips nothing silently: a store without conditions must say so and
-// reject them.
+// conditional reports whether the store supports conditional writes. If it does not, conditional
+// checks that they are rejected.
 func conditional(t *testing.T, b remote.Bucket) bool {
 	t.Helper()
 	if b.Caps().ConditionalPut {
@@ -53,7 +53,7 @@ func checkAbsent(c on) {
 	}
 }
 
-// insist repeats a call while the store answers that nothing is known yet.
+// insist repeats a call while it fails with ErrConflict.
 func insist(call func() error) error {
 	for {
 		if err := call(); !errors.Is(err, remote.ErrConflict) {

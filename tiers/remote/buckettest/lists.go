@@ -66,7 +66,7 @@ func checkList(c on) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		break // a listing may be left
+		break // a caller may stop a listing early
 	}
 }
 

@@ -86,7 +86,7 @@ func (b *Bucket) temps() string { return b.root + "/tmp" }
 
 func (b *Bucket) file(key string) string { return b.objects() + "/" + key }
 
-// String is the bucket's URL.
+// String returns the bucket's URL.
 func (b *Bucket) String() string { return "dir:" + b.root }
 
 // Close does nothing.
@@ -118,7 +118,7 @@ func (b *Bucket) missing(err error) error {
 	return err
 }
 
-// opened is an object's file and what its trailer says.
+// opened is an open object file and its trailer.
 type opened struct {
 	file fsys.File
 	trailer
@@ -269,14 +269,14 @@ func (b *Bucket) AbortStale(ctx context.Context, olderThan time.Duration) (int, 
 		switch {
 		case err == nil:
 			n++
-		case !errors.Is(err, fs.ErrNotExist): // else its writer was faster
+		case !errors.Is(err, fs.ErrNotExist): // otherwise its writer has published or removed it
 			return n, remote.Fail(op, b.String(), diskError(err))
 		}
 	}
 	return n, nil
 }
 
-// unique is 16 random bytes.
+// unique returns 16 random bytes and their hexadecimal form.
 func unique() (id [16]byte, name string) {
 	_, _ = rand.Read(id[:]) // never fails
 	return id, hex.EncodeToString(id[:])

@@ -17,9 +17,9 @@ import (
 func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remote.Object, error] {
 	return func(yield func(remote.Object, error) bool) {
 		l := &listing{b: b, ctx: ctx, o: o, yield: yield}
-		dir := o.Prefix[:strings.LastIndexByte(o.Prefix, '/')+1] // what all keys have in common
+		dir := o.Prefix[:strings.LastIndexByte(o.Prefix, '/')+1] // the directory that contains all matching keys
 		if dir != "" && remote.CheckKey(strings.TrimSuffix(dir, "/")) != nil {
-			return // no key is like that
+			return // no valid key has this prefix
 		}
 		if err := l.walk(dir); err != nil && !errors.Is(err, errStop) {
 			yield(remote.Object{}, remote.Fail("list", o.Prefix, err))
@@ -27,7 +27,7 @@ func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remot
 	}
 }
 
-// errStop ends a walk whose consumer has left.
+// errStop ends a walk after the caller has stopped iterating.
 var errStop = errors.New("stop")
 
 type listing struct {
@@ -37,8 +37,8 @@ type listing struct {
 	yield func(remote.Object, error) bool
 }
 
-// walk visits the directory dir, which is empty or ends with a slash, in the order
-// of keys: a directory counts with its slash.
+// walk visits dir, which is empty or ends with a slash, in key order. A subdirectory sorts by its
+// name plus a slash.
 func (l *listing) walk(dir string) error {
 	if err := l.ctx.Err(); err != nil {
 		return err
@@ -110,7 +110,7 @@ func (l *listing) emit(obj remote.Object) error {
 	return nil
 }
 
-// common yields a directory as a common prefix if it holds a key that is asked for.
+// common yields a directory as a common prefix if it contains a matching key.
 func (l *listing) common(prefix string) error {
 	found := false
 	below := &listing{b: l.b, ctx: l.ctx, o: remote.ListOptions{Prefix: prefix, StartAfter: l.o.StartAfter}}

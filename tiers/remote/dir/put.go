@@ -17,8 +17,8 @@ import (
 
 const lockCount = 256
 
-// lockWait bounds the pause between two tries to take a lock file that another
-// process holds. It holds it for a few system calls.
+// lockWait is the maximum pause between attempts to take a lock file. Another process holds the
+// lock only for a few system calls.
 const lockWait = 20 * time.Millisecond
 
 func isNotDir(err error) bool { return errors.Is(err, syscall.ENOTDIR) }
@@ -54,8 +54,8 @@ func (b *Bucket) put(ctx context.Context, key string, body remote.Body, cond rem
 	return t.object(key), err
 }
 
-// mkdir makes a directory and syncs those above it, unless this process has done so
-// before: another one may have made them and not got to it.
+// mkdir creates a directory and syncs its ancestors, once per process. It syncs even existing
+// directories, because another process may have created them without syncing.
 func (b *Bucket) mkdir(dir string) error {
 	b.mu.Lock()
 	known := b.durable[dir]
@@ -64,7 +64,7 @@ func (b *Bucket) mkdir(dir string) error {
 		return nil
 	}
 	if err := b.missing(remote.ErrNotFound); !errors.Is(err, remote.ErrNotFound) {
-		return err // it is not for a Put to make the bucket
+		return err // Put must not recreate a missing bucket
 	}
 	if err := b.fs.MkdirAll(dir, 0o755); err != nil {
 		if isNotDir(err) || errors.Is(err, fs.ErrExist) {
@@ -105,8 +105,7 @@ func (b *Bucket) writeTemp(ctx context.Context, body remote.Body) (name string, 
 	return name, t, nil
 }
 
-// dropTemp removes a temporary file after err. If that fails too, AbortStale
-// will do it.
+// dropTemp removes a temporary file after err. If that fails, AbortStale removes it later.
 func (b *Bucket) dropTemp(name string, err error) error {
 	if rerr := b.fs.Remove(name); rerr != nil && !errors.Is(rerr, fs.ErrNotExist) {
 		return fmt.Errorf("%w; could not remove the temporary file: %w", err, rerr)
@@ -114,8 +113,8 @@ func (b *Bucket) dropTemp(name string, err error) error {
 	return err
 }
 
-// tempError is diskError for a temporary file that was to get its name. It may be
-// gone if the Put took so long that it was taken for an abandoned one.
+// tempError is diskError for publishing a temporary file. AbortStale may have removed the file if
+// the Put took very long.
 func tempError(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: the upload's temporary file or the bucket directory was removed: %w", remote.ErrUnavailable, err)
@@ -130,8 +129,8 @@ func finish(f fsys.File, t trailer) error {
 	return diskError(f.Sync())
 }
 
-// copyBody writes the body and returns its CRC-32C, which is the one that came
-// with it.
+// copyBody writes the body and returns its CRC-32C. It fails if the body has a different known
+// checksum.
 func copyBody(ctx context.Context, f io.Writer, body remote.Body) (crc uint32, err error) {
 	r, err := body.Open(0, body.Size())
 	if err != nil {
@@ -209,7 +208,7 @@ func (b *Bucket) syncDir(key string) error {
 	return nil
 }
 
-// check compares the ETag of the object that is there. The caller holds the lock.
+// check evaluates an ETag condition against the current object. The caller holds the lock.
 func (b *Bucket) check(ctx context.Context, key string, cond remote.Cond) error {
 	if cond.ETag == "" {
 		return ctx.Err()
@@ -227,8 +226,8 @@ func (b *Bucket) check(ctx context.Context, key string, cond remote.Cond) error 
 	return cond.Check(true, now.object(key).ETag)
 }
 
-// lock takes the lock of a key, first in this process and then among all. It
-// ends with ctx.
+// lock takes a key's lock, first within this process and then across processes. It stops waiting
+// when ctx ends.
 func (b *Bucket) lock(ctx context.Context, key string) (unlock func(), err error) {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(key)) // never fails
@@ -271,7 +270,7 @@ func (b *Bucket) lockFile(ctx context.Context, name string) (io.Closer, error) {
 
 // Delete removes objects.
 func (b *Bucket) Delete(ctx context.Context, keys ...string) error {
-	dirs := map[string]string{} // the last key of each; one that is gone may be so since a moment ago
+	dirs := map[string]string{} // one key per directory to sync; a missing key may have an unsynced deletion
 	var errs []error
 	for _, key := range keys {
 		err := b.remove(ctx, key)
@@ -304,7 +303,7 @@ func (b *Bucket) remove(ctx context.Context, key string) error {
 	if err == nil && !st.IsDir() {
 		err = b.fs.Remove(b.file(key))
 	} else if err == nil {
-		return nil // a directory is no object
+		return nil // a directory is not an object
 	}
 	if err = b.missing(diskError(err)); errors.Is(err, remote.ErrNotFound) {
 		return nil

@@ -22,11 +22,11 @@ const (
 	trailerEnd       = 4 + 4  // length and CRC-32C
 )
 
-// trailer is what an object's file says of its body.
+// trailer describes the body of an object file.
 type trailer struct {
 	size    int64
 	crc     uint32
-	etag    [16]byte // random: no two Puts have the same
+	etag    [16]byte // random, so that every Put has a new one
 	written time.Time
 }
 
@@ -49,7 +49,7 @@ func (t trailer) encode() []byte {
 	return be.AppendUint32(b, remote.CRC32C(b))
 }
 
-// trailerLen reads how long the trailer is from the last bytes of a file.
+// trailerLen reads the trailer's length from the last bytes of a file.
 func trailerLen(end []byte) (int, error) {
 	if len(end) < trailerEnd {
 		return 0, fmt.Errorf("%w: the object file has only %d bytes, too few for its trailer", remote.ErrChecksum, len(end))

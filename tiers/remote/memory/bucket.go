@@ -142,8 +142,7 @@ func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote
 	return out, nil
 }
 
-// putLate is put once hold is closed. A caller whose context ends before that gets
-// no response.
+// putLate runs put once hold is closed, even if the caller's context has ended by then.
 func (b *Bucket) putLate(ctx context.Context, hold <-chan struct{}, key string, n object, cond remote.Cond) (remote.Object, error) {
 	type answer struct {
 		out remote.Object
@@ -167,7 +166,7 @@ func (b *Bucket) put(ctx context.Context, key string, n object, cond remote.Cond
 	sum := md5.Sum(n.body)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := ctx.Err(); err != nil { // from here on the Put happens
+	if err := ctx.Err(); err != nil { // after this check the Put takes effect
 		return remote.Object{}, err
 	}
 	old, ok := b.objects[key]
@@ -179,7 +178,7 @@ func (b *Bucket) put(ctx context.Context, key string, n object, cond remote.Cond
 	return b.describe(key, n), nil
 }
 
-// read takes in a body and holds it to its size and CRC-32C.
+// read reads a body and verifies its size and CRC-32C.
 func read(body remote.Body) ([]byte, uint32, error) {
 	r, err := body.Open(0, body.Size())
 	if err != nil {
@@ -356,7 +355,7 @@ func (b *Bucket) Caps() remote.Caps {
 	return b.caps
 }
 
-// String is the bucket's URL.
+// String returns the bucket's URL.
 func (*Bucket) String() string { return "memory:" }
 
 // Close makes every later call fail.

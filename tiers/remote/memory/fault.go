@@ -59,11 +59,11 @@ type Fault struct {
 	Skip int    // this many matching calls pass first
 
 	Times  int  // then this many fail; 1 if zero
-	Sticky bool // all that match from then on fail
+	Sticky bool // all later matching calls fail
 
 	// Err is the error to return. It may be nil if Hold, Cut or Flip is set.
 	Err error
-	// Applied makes the call happen and then fail with Err: a lost response.
+	// Applied performs the call and then returns Err, to simulate a lost response.
 	Applied bool
 	// Hold blocks the call until the channel is closed or the context ends.
 	Hold <-chan struct{}
@@ -135,7 +135,7 @@ func (b *Bucket) Calls(ops Op, part string) []Call {
 	return out
 }
 
-// enter logs a call and finds the fault that strikes it.
+// enter logs a call and returns the fault that applies to it, if any.
 func (b *Bucket) enter(call *Call) (*Fault, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -159,7 +159,7 @@ func (b *Bucket) enter(call *Call) (*Fault, error) {
 	return nil, nil
 }
 
-// do checks, logs and runs a call with the fault that strikes it, nil for none.
+// do validates, logs and runs a call. act receives the fault that applies, or nil.
 func (b *Bucket) do(ctx context.Context, call Call, act func(*Fault) error) error {
 	fault, err := b.enter(&call)
 	if err == nil {
@@ -219,8 +219,8 @@ func (f *Fault) wait(ctx context.Context, call Call) error {
 	}
 }
 
-// body is the reader of a read: flipped, cut, and ended by its context as the
-// body of an HTTP response is.
+// body returns a reader for b with the fault's bit flip and truncation applied. Like an HTTP
+// response body, it fails once ctx ends.
 func (f *Fault) body(ctx context.Context, b []byte) io.ReadCloser {
 	r := &reader{ctx: ctx, rest: b}
 	if f == nil {

@@ -15,14 +15,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// Headers that minio-go has no field for in the form that we use.
+// Headers that minio-go's options cannot set in the required form.
 const (
 	headerCRC32C    = "X-Amz-Checksum-Crc32c"
 	headerCRCType   = "X-Amz-Checksum-Type"
 	headerAlgorithm = "X-Amz-Checksum-Algorithm"
 )
 
-// client is s3wire.Client on minio-go.
+// client implements s3wire.Client with minio-go.
 type client struct {
 	*awsenv.Credentials
 	sse       encrypt.ServerSide
@@ -35,7 +35,7 @@ type client struct {
 func (c *client) Put(ctx context.Context, key string, u s3wire.Upload) (s3wire.Stored, error) {
 	o := miniogo.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: c.sse, StorageClass: c.cfg.StorageClassOf(key)}
 	if u.Sum.CRC32C != "" {
-		// minio-go sends a "metadata" of an X-Amz- name as that header.
+		// minio-go sends user metadata with an X-Amz- name as a plain header.
 		o.UserMetadata = map[string]string{headerCRC32C: u.Sum.CRC32C}
 	}
 	if u.If.Absent {
@@ -74,8 +74,8 @@ func (c *client) Head(ctx context.Context, key, checksum string) (s3wire.Header,
 	return s3wire.Header{Length: out.Size, ETag: out.ETag, CRC32C: out.ChecksumCRC32C, CRCType: out.ChecksumMode, Modified: out.LastModified}, nil
 }
 
-// ListPage makes a client of its own, because the one call of minio-go that tells
-// the token takes no context: the transport carries it instead.
+// ListPage creates a temporary client whose transport carries ctx, because the only minio-go call
+// that returns the continuation token takes no context.
 func (c *client) ListPage(ctx context.Context, r s3wire.PageRequest) (s3wire.Page, error) {
 	core, err := c.connect(boundTransport{ctx, c.transport})
 	if err != nil {
@@ -101,7 +101,7 @@ type boundTransport struct {
 	next http.RoundTripper
 }
 
-// RoundTrip is of http.RoundTripper.
+// RoundTrip implements http.RoundTripper.
 func (t boundTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.next.RoundTrip(r.WithContext(t.ctx))
 }
@@ -122,7 +122,7 @@ func (c *client) DeleteMany(ctx context.Context, keys []string) ([]s3wire.Delete
 	for r := range results {
 		f := c.Fault(r.Err)
 		if r.Err != nil && (r.ObjectName == "" || f.Status != 0 || f == s3wire.Fault{}) {
-			return nil, r.Err // of the request, which minio-go repeats for every key
+			return nil, r.Err // the whole request failed; minio-go repeats the error for every key
 		}
 		answers = append(answers, s3wire.Deleted{Key: r.ObjectName, Fault: f})
 	}
@@ -133,8 +133,8 @@ func (c *client) DeleteOne(ctx context.Context, key string) error {
 	return c.core.RemoveObject(ctx, c.cfg.Bucket, key, miniogo.RemoveObjectOptions{})
 }
 
-// Fault reads minio-go's error. One without a status was not a response, but for
-// the errors of single keys within DeleteMany.
+// Fault decodes a minio-go error. An error without a status did not come from a response, except
+// for the per-key errors of DeleteMany.
 func (*client) Fault(err error) s3wire.Fault {
 	if errors.Is(err, awsenv.ErrNoCredentials) {
 		return s3wire.Fault{Code: s3wire.NoCredentials, Message: err.Error()}

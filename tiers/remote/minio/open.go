@@ -20,7 +20,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// awsEndpoint stands for AWS: minio-go finds the region's host from it.
+// awsEndpoint selects AWS. minio-go derives the region's host from it.
 const awsEndpoint = "https://s3.amazonaws.com"
 
 // Config configures Open. On AWS, only Bucket is required.
@@ -56,7 +56,7 @@ func Open(c Config) (remote.Bucket, error) {
 	return s3wire.NewBucket(s3wire.DriverMinio, c, m, t), nil
 }
 
-// connect makes a client that sends over t.
+// connect returns a client that uses t.
 func (c *client) connect(t http.RoundTripper) (*miniogo.Core, error) {
 	endpoint := c.cfg.Endpoint
 	if endpoint == "" {
@@ -76,6 +76,6 @@ func (c *client) connect(t http.RoundTripper) (*miniogo.Core, error) {
 		Transport:    t,
 		Region:       c.cfg.Region,
 		BucketLookup: lookup,
-		MaxRetries:   1, // attempts, not repetitions
+		MaxRetries:   1, // counts attempts, so this disables retries
 	})
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// client is s3wire.Client on the SDK.
+// client implements s3wire.Client with the AWS SDK.
 type client struct {
 	*awsenv.Credentials
 	cfg    Config
@@ -25,13 +25,13 @@ type client struct {
 	bucket string
 }
 
-// unsigned keeps the payload out of the signature: the checksum in the signed
-// headers covers it, and the SDK would read the body twice more for a SHA-256.
+// unsigned excludes the payload from the signature. The checksum in the signed headers already
+// covers it, and computing a SHA-256 would read the body again.
 func unsigned() func(*awss3.Options) {
 	return awss3.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
 }
 
-// optional is nil for the empty string.
+// optional returns a pointer to s, or nil if s is empty.
 func optional(s string) *string {
 	if s == "" {
 		return nil
@@ -139,7 +139,7 @@ func (c *client) DeleteOne(ctx context.Context, key string) error {
 	return err
 }
 
-// Fault reads the SDK's two error types: one has the code, the other the status.
+// Fault decodes the SDK's errors. The error code and the HTTP status are in different types.
 func (*client) Fault(err error) s3wire.Fault {
 	var f s3wire.Fault
 	if api, ok := errors.AsType[smithy.APIError](err); ok {

@@ -38,7 +38,7 @@ func (c *client) UploadPart(ctx context.Context, key, id string, number int, u s
 	return s3wire.Stored{ETag: aws.ToString(out.ETag), CRC32C: aws.ToString(out.ChecksumCRC32C)}, nil
 }
 
-// partNumber fits: s3wire makes at most 10,000 parts.
+// partNumber converts a part number, which is at most 10,000.
 func partNumber(n int) *int32 {
 	return aws.Int32(int32(min(n, math.MaxInt32)))
 }

@@ -1,13 +1,13 @@
-// Package s3 is the bucket driver on aws-sdk-go-v2: the default, and the one to
-// use on AWS. What it shares with the minio driver is in s3wire; this package turns one call into one
-// request of the SDK and does nothing else.
+// Package s3 is the bucket driver built on aws-sdk-go-v2. It is the default, and the recommended
+// driver on AWS. It maps each call to one SDK request; the logic shared with the minio driver is in
+// package s3wire.
 //
-// Ownership: a client belongs to the Bucket that Open returns and is immutable.
+// A client is immutable and belongs to the Bucket that Open returns.
 //
-// Invariants: the SDK never retries, never computes or checks a checksum unless
-// S3 demands one (it would add headers and trailers that many stores reject),
-// and never waits for a 100-continue. transfermanager is not used: it
-// buffers whole parts and leaves uploads behind when it is cancelled.
+// The SDK never retries and never waits for 100-continue. It computes or validates a checksum only
+// where S3 requires one, because many stores reject the additional headers and trailers. The SDK's
+// transfermanager is not used, because it buffers whole parts and leaves incomplete uploads behind
+// when it is cancelled.
 package s3
 
 import (

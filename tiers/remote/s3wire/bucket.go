@@ -11,18 +11,18 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Bucket is remote.Bucket over a Client.
+// Bucket implements remote.Bucket on top of a Client.
 type Bucket struct {
 	cfg       Config
 	driver    string
 	client    Client
 	transport *Transport
-	gate      *remote.Gate // nil: everything passes
+	gate      *remote.Gate // nil if requests are not limited
 	mode      mode
 	swapLock  chan struct{} // serializes conditional writes in single-writer mode
 
-	// oneByOne is set once the store has rejected DeleteObjects: some want a
-	// Content-MD5 that the SDKs no longer send.
+	// oneByOne is set once the store has rejected DeleteObjects. Some stores require a Content-MD5
+	// header that the SDKs no longer send.
 	oneByOne atomic.Bool
 }
 
@@ -49,7 +49,7 @@ func (b *Bucket) Caps() remote.Caps {
 	}
 }
 
-// String is the bucket's URL without secrets.
+// String returns the bucket's URL without secrets.
 func (b *Bucket) String() string { return b.cfg.URL(b.driver) }
 
 // Close closes idle connections. Requests in flight continue.
@@ -58,10 +58,10 @@ func (b *Bucket) Close() error {
 	return nil
 }
 
-// full is the whole key of a key below the prefix.
+// full returns key with the bucket's prefix.
 func (b *Bucket) full(key string) string { return b.root() + key }
 
-// root is what every whole key starts with.
+// root returns the bucket's prefix with a trailing slash, or an empty string.
 func (b *Bucket) root() string {
 	if b.cfg.Prefix == "" {
 		return ""
@@ -69,7 +69,7 @@ func (b *Bucket) root() string {
 	return b.cfg.Prefix + "/"
 }
 
-// relative is the key below the prefix; ok is false for a key outside of it.
+// relative strips the bucket's prefix from a key. ok is false for a key outside the prefix.
 func (b *Bucket) relative(whole string) (key string, ok bool) {
 	return strings.CutPrefix(whole, b.root())
 }
@@ -79,12 +79,11 @@ func (b *Bucket) place(key string) string {
 	return "s3://" + b.cfg.Bucket + "/" + b.full(key)
 }
 
-// attempt is the context of one request that carries size bytes. grace is how
-// long the store may work on it besides. It waits until the gate lets the request
-// pass; if ctx ends first, the context that it returns has ended too. done must
-// be called.
+// attempt waits for the gate and returns the context for one request of size bytes. grace extends
+// the timeout for work that the store does before responding. If ctx ends during the wait, the
+// returned context has ended too. The caller must call done.
 func (b *Bucket) attempt(ctx context.Context, op remote.Op, key string, size int64, grace time.Duration) (rctx context.Context, f *flight, done context.CancelFunc) {
-	const rate = 1 << 20 // bytes per second: less is a failure
+	const rate = 1 << 20 // minimum transfer rate, in bytes per second
 	f = b.begin(ctx, op, key, grace)
 	limit := b.cfg.HTTP.Attempt + time.Duration(size/rate)*time.Second + grace
 	rctx, cancel := remote.WithPatience(ctx, limit, errAttemptOver)
@@ -94,7 +93,7 @@ func (b *Bucket) attempt(ctx context.Context, op remote.Op, key string, size int
 	}
 }
 
-// errAttemptOver ends a request that took too long in all.
+// errAttemptOver is the cause when a request exceeds its overall timeout.
 var errAttemptOver = fmt.Errorf("request timed out: %w", context.DeadlineExceeded)
 
 // begin waits for the gate and returns the flight of a request.
@@ -106,8 +105,8 @@ func (b *Bucket) begin(ctx context.Context, op remote.Op, key string, grace time
 	return &flight{began: time.Now(), grace: grace, pass: pass}
 }
 
-// checkCond rejects conditions that no store could decide, and conditional
-// bodies whose refusal could get lost.
+// checkCond rejects contradictory conditions, and conditional bodies so large that the store's
+// error response could be lost.
 func (b *Bucket) checkCond(key string, size int64, c remote.Cond) error {
 	switch {
 	case c == remote.Cond{}:
@@ -120,7 +119,7 @@ func (b *Bucket) checkCond(key string, size int64, c remote.Cond) error {
 	return nil
 }
 
-// badListing is the error of a store that breaks the rules of a listing.
+// badListing returns the error for an invalid listing response.
 func (b *Bucket) badListing(op, format string, args ...any) error {
 	return failf(op, b.place(""), "%w: invalid listing: %s", remote.ErrUnavailable, fmt.Sprintf(format, args...))
 }

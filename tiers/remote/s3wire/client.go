@@ -41,7 +41,7 @@ type Upload struct {
 	If   remote.Cond // PutObject only
 }
 
-// Sum is a checksum in base64, as S3's headers carry it. One field is set.
+// Sum is a base64-encoded checksum, as in S3's headers. Exactly one field is set.
 type Sum struct {
 	CRC32C string
 	MD5    string
@@ -107,8 +107,8 @@ type UnfinishedUpload struct {
 	Begun   time.Time
 }
 
-// Fault is an error response of the store. Either field may be missing: HEAD has
-// no body, and gateways invent codes.
+// Fault is an error response of the store. Code or Status may be missing: a HEAD response has no
+// body, and per-key errors have no status. Gateways may use nonstandard codes.
 type Fault struct {
 	Code    string
 	Status  int
@@ -116,15 +116,15 @@ type Fault struct {
 	Region  string // the bucket's region, if reported
 }
 
-// TrimETag is an entity tag without its quotes.
+// TrimETag returns an entity tag without its quotes.
 func TrimETag(s string) string { return strings.Trim(s, `"`) }
 
 func encodeCRC(sum uint32) string {
 	return base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, sum))
 }
 
-// decodeCRC reads a checksum header. That of a composite checksum carries the
-// number of parts ("AAAAAA==-3") and is no CRC of the object.
+// decodeCRC parses a checksum header. It rejects a composite checksum ("AAAAAA==-3"), which is not
+// the CRC of the object.
 func decodeCRC(s, kind string) (uint32, bool) {
 	if kind == "COMPOSITE" {
 		return 0, false

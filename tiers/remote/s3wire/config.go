@@ -40,8 +40,8 @@ type Config struct {
 	Bucket string
 	Prefix string // keys are below PREFIX/; empty: the whole bucket
 
-	// Endpoint is the URL of the store, http or https, without a path. Empty
-	// stands for the endpoint of the AWS environment or profile, or else AWS in Region.
+	// Endpoint is the http or https URL of the store, without a path. If it is empty, the endpoint
+	// comes from the AWS environment or profile, or else is that of AWS in Region.
 	Endpoint string
 	Region   string // default: from the AWS environment or profile, or else us-east-1
 	// Addressing is AddressPath or AddressVirtual. It defaults to path style if Endpoint is set.
@@ -64,7 +64,7 @@ type Config struct {
 	StorageClass string // of segments; empty selects the store's default
 
 	PartSize    int64 // of a multipart upload, default 16 MiB
-	SinglePut   int64 // bodies up to this size go in one request, default 32 MiB
+	SinglePut   int64 // largest body that is uploaded in one request, default 32 MiB
 	Concurrency int   // parts in flight per upload, default 4
 
 	HTTP HTTP
@@ -102,10 +102,10 @@ func (c Credentials) String() string {
 	return c.AccessKey + ":(secret)"
 }
 
-// GoString is String, so that %#v shows no secret either.
+// GoString is like String, so that %#v omits the secrets too.
 func (c Credentials) GoString() string { return c.String() }
 
-// MarshalText is String, for JSON and YAML.
+// MarshalText is like String, so that JSON and YAML omit the secrets too.
 func (c Credentials) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
 // WithDefaults returns c with the defaults filled in.
@@ -183,7 +183,7 @@ func (c Config) validEndpoint() error {
 	return nil
 }
 
-// URL is the bucket's URL, which ParseURL reads, without secrets.
+// URL returns the bucket's URL without secrets, in the form that ParseURL accepts.
 func (c Config) URL(driver string) string {
 	q := url.Values{"driver": {driver}, "region": {c.Region}}
 	for name, value := range c.optionalStrings() {
@@ -206,9 +206,9 @@ func (c Config) URL(driver string) string {
 	return u.String()
 }
 
-// ParseURL reads s3://BUCKET/PREFIX?endpoint=...&region=...&driver=s3|minio, with
-// the options of docs/OBJECT_STORES.md, and fills in the defaults. Keys are
-// not part of a URL: it is printed and logged.
+// ParseURL parses s3://BUCKET/PREFIX?endpoint=...&region=...&driver=s3|minio, with the options in
+// docs/OBJECT_STORES.md, and applies the defaults. A URL must not contain credentials, because it
+// is printed and logged.
 func ParseURL(raw string) (c Config, driver string, err error) {
 	if c, driver, err = ParseURLOptions(raw); err != nil {
 		return Config{}, "", err

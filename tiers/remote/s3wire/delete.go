@@ -15,7 +15,7 @@ import (
 // Limits of Delete.
 const (
 	deleteBatch    = 1000 // S3's limit of one DeleteObjects
-	deleteInFlight = 8    // of single DELETEs, where a store takes no batches
+	deleteInFlight = 8    // concurrent single DELETEs, if the store lacks DeleteObjects
 )
 
 // Delete removes keys in batches of 1,000. It continues after a failure and reports the first key
@@ -75,7 +75,7 @@ func (b *Bucket) deleteMany(ctx context.Context, keys []string) error {
 	return b.checkDeleted(whole, results)
 }
 
-// takesNoBatches reports whether a store rejects DeleteObjects as such.
+// takesNoBatches reports whether f shows that the store does not support DeleteObjects.
 func takesNoBatches(f Fault) bool {
 	switch f.Code {
 	case "MissingContentMD5", "InvalidRequest", "NotImplemented", "MethodNotAllowed":

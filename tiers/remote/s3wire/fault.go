@@ -21,8 +21,8 @@ const NoCredentials = "NoCredentials"
 // errRefused is a response that matches no remote error.
 var errRefused = errors.New("request rejected")
 
-// byCode maps S3's error codes, those of AWS first, then what MinIO, versitygw
-// and others send instead.
+// byCode maps the error codes of AWS S3, MinIO, versitygw and other stores. It returns nil for an
+// unknown code.
 func byCode(code string) error {
 	switch code {
 	case "NoSuchKey", "NoSuchUpload", "NoSuchVersion":
@@ -92,11 +92,11 @@ type effect uint8
 const (
 	reads  effect = iota // no change
 	writes               // repeating it gives the same state
-	swaps                // a condition guards it: repeating it may fail on its own success
+	swaps                // conditional: a retry may fail because the first attempt succeeded
 )
 
-// fail makes the error of a request. ctx is the caller's, f what happened on the
-// wire.
+// fail converts a driver's error into a remote error. ctx is the caller's context, and f describes
+// the request on the wire.
 func (b *Bucket) fail(ctx context.Context, op, key string, e effect, f *flight, err error) error {
 	fault := b.client.Fault(err)
 	place := b.place(key)
@@ -128,7 +128,7 @@ type credentialReloader interface {
 	ReloadCredentials(ctx context.Context, began time.Time) bool
 }
 
-// failf is remote.Fail of a formatted error.
+// failf is like remote.Fail for a formatted error.
 func failf(op, place, format string, args ...any) error {
 	return remote.Fail(op, place, fmt.Errorf(format, args...))
 }
@@ -154,7 +154,7 @@ func noResponse(ctx context.Context, op, place string, e effect, f *flight, err 
 	return failf(op, place, "%w: %v", class, cause)
 }
 
-// ended says how a context ended and, where it knows, why.
+// ended returns the context's error together with its cause.
 func ended(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if errors.Is(cause, err) {

@@ -10,17 +10,16 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// flight is what is known of one request on the wire. It travels in the
-// context, because the SDKs between Bucket and Transport replace errors by texts
-// of their own.
+// flight records what happened to one request on the wire. It is passed in the context, because the
+// SDKs between Bucket and Transport replace the transport's errors with their own.
 type flight struct {
 	began   time.Time
-	grace   time.Duration   // added to the header limit: the store has work to do first
-	pass    *remote.Passage // through the gate; nil for requests that pass freely
+	grace   time.Duration   // added to the header timeout for work that the store does first
+	pass    *remote.Passage // nil for requests that are not limited
 	ifMatch string          // sent unquoted as If-Match, if set
 
 	mu    sync.Mutex
-	conn  bool          // a connection was there: bytes may have reached the store
+	conn  bool          // a connection was established, so bytes may have reached the store
 	err   error         // of the transport
 	after time.Duration // Retry-After of the response
 }
@@ -86,8 +85,7 @@ func (f *flight) failed(err error) {
 	f.err = err
 }
 
-// cause is the transport's error, or what the SDK said if the request never got
-// that far.
+// cause returns the transport's error if there was one, and otherwise the SDK's error err.
 func (f *flight) cause(err error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// maxEmptyPages is how many pages without an entry a listing may have in a row.
+// maxEmptyPages limits the number of consecutive empty pages in a listing.
 const maxEmptyPages = 100
 
 // List yields objects and prefixes in byte order, requesting pages on demand.
@@ -35,13 +35,13 @@ func (b *Bucket) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remot
 	}
 }
 
-// lister walks a listing page by page and holds the store to its rules.
+// lister requests the pages of a listing and validates them.
 type lister struct {
 	b     *Bucket
 	o     remote.ListOptions
 	token string
 	last  string // the last key, below the prefix
-	empty int    // pages without an entry, in a row
+	empty int    // consecutive empty pages
 	done  bool
 }
 
@@ -65,7 +65,8 @@ func (l *lister) next(ctx context.Context) ([]remote.Object, error) {
 	return entries, l.advance(page, len(entries))
 }
 
-// accept makes one ordered list of a page, with keys below the prefix.
+// accept validates a page and merges its objects and prefixes into one ordered list of relative
+// keys.
 func (l *lister) accept(p Page) ([]remote.Object, error) {
 	entries := make([]remote.Object, 0, len(p.Objects)+len(p.Prefixes))
 	entries = append(entries, p.Objects...)
@@ -80,7 +81,7 @@ func (l *lister) accept(p Page) ([]remote.Object, error) {
 			return nil, l.b.badListing("list", "key %q is outside prefix %q", e.Key, l.b.full(l.o.Prefix))
 		}
 		if e.IsPrefix && key <= l.o.StartAfter {
-			continue // stores differ in whether such a prefix is after it
+			continue // stores disagree on whether to list such a prefix
 		}
 		if key <= l.last && l.last != "" {
 			return nil, l.b.badListing("list", "keys are out of order: %q is listed after %q", key, l.last)
@@ -92,7 +93,7 @@ func (l *lister) accept(p Page) ([]remote.Object, error) {
 	return kept, nil
 }
 
-// advance moves to the next page, if there is one that the store can name.
+// advance moves to the next page, or fails if the continuation token is invalid.
 func (l *lister) advance(p Page, entries int) error {
 	if !p.Truncated {
 		l.done = true

@@ -12,18 +12,16 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Limits of the clean-up of a failed upload, which goes on when the caller's
-// context has ended.
+// Limits on aborting a failed upload, which continues after the caller's context has ended.
 const (
-	abortTime  = 15 * time.Second // in all
+	abortTime  = 15 * time.Second // for all attempts
 	abortTries = 3
-	lingerTime = 2 * time.Second       // for the answers to parts that were sent whole
-	abortPause = 50 * time.Millisecond // more with each try
+	lingerTime = 2 * time.Second       // wait for the responses to completely sent parts
+	abortPause = 50 * time.Millisecond // multiplied by the attempt number
 )
 
-// putParts uploads body as sections of it, several at once, without buffers of
-// its own. The object appears when the upload is completed; if anything fails
-// before, the upload is dropped.
+// putParts uploads body in concurrent parts, without buffering them. The object becomes visible
+// when the upload completes. After a failure, the upload is aborted.
 func (b *Bucket) putParts(ctx context.Context, key string, body remote.Body) (remote.Object, error) {
 	cuts := cutParts(body.Size(), b.cfg.PartSize)
 	crc, err := remote.BodyCRC32C(body)
@@ -57,8 +55,8 @@ func (b *Bucket) putParts(ctx context.Context, key string, body remote.Body) (re
 // cut is the range of one part.
 type cut struct{ off, n int64 }
 
-// cutParts divides size bytes into parts of partSize, or of more where there
-// would be too many.
+// cutParts divides size bytes into parts of partSize, or into larger parts if there would be more
+// than maxParts.
 func cutParts(size, partSize int64) []cut {
 	if size > partSize*maxParts {
 		partSize = (size + maxParts - 1) / maxParts
@@ -70,7 +68,7 @@ func cutParts(size, partSize int64) []cut {
 	return cuts
 }
 
-// sendParts returns when no part is in flight any more, so that an abort leaves
+// sendParts uploads all parts. It returns only when no part is in flight, so that an abort leaves
 // nothing behind.
 func (b *Bucket) sendParts(ctx context.Context, key, id string, body remote.Body, cuts []cut) ([]Part, uint32, error) {
 	parts := make([]Part, len(cuts))
@@ -98,8 +96,8 @@ func (b *Bucket) sendParts(ctx context.Context, key, id string, body remote.Body
 	return parts, crc, nil
 }
 
-// sendPart uploads one part. ctx is the caller's, gctx ends when another part
-// has failed.
+// sendPart uploads one part. ctx is the caller's context, and gctx also ends when another part
+// fails.
 func (b *Bucket) sendPart(ctx, gctx context.Context, key, id string, number int, body remote.Body, c cut) (Part, uint32, error) {
 	op := fmt.Sprintf("upload part %d", number)
 	src, err := openSummed(body, c.off, c.n, b.partChecksum())
@@ -138,10 +136,9 @@ func (c cuttable) Read(p []byte) (int, error) {
 	return c.summed.Read(p)
 }
 
-// linger is the context of a part, which outlives its parents by lingerTime. A
-// part that was sent whole must be waited for: were its upload aborted meanwhile,
-// the store could file the part afterwards and the upload would rise again (AWS
-// documents it, versitygw does it). One that is not sent whole is cut instead.
+// linger returns the context for a part, which outlives its parents by lingerTime. A completely
+// sent part must be awaited: if the store saves it after the abort, the upload reappears, as AWS
+// documents and versitygw does. A partly sent part is interrupted instead.
 func linger(ctx, gctx context.Context) (context.Context, context.CancelFunc) {
 	lasting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(gctx, func() {
@@ -157,8 +154,7 @@ func (b *Bucket) complete(ctx context.Context, key, id string, size int64, parts
 	if b.partChecksum() == ChecksumCRC32C {
 		whole.CRC32C = encodeCRC(crc)
 	}
-	// Some stores copy the parts together before they answer: a second for
-	// every 16 MiB.
+	// Some stores concatenate the parts before responding, so allow one second per 16 MiB.
 	rctx, f, done := b.attempt(ctx, remote.OpCompleteUpload, key, 0, time.Duration(size>>24)*time.Second)
 	defer done()
 	got, err := b.client.CompleteUpload(rctx, b.full(key), id, parts, whole)
@@ -180,10 +176,9 @@ func uploadGone(err error) error {
 	return err
 }
 
-// abandon drops an upload after err, and says so if that fails. A part that the
-// store was still taking in may keep an upload alive over its abort, so it is
-// aborted until the store no longer knows it. MinIO never says that: there the
-// last try stands for it.
+// abandon aborts an upload after err, and adds any failure to the returned error. A part in flight
+// can keep an upload alive, so abandon repeats the abort until the store reports the upload
+// missing. MinIO never reports that, so there the result of the last attempt counts.
 func (b *Bucket) abandon(ctx context.Context, key, id string, err error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTime)
 	defer cancel()
@@ -204,7 +199,7 @@ func (b *Bucket) abandon(ctx context.Context, key, id string, err error) error {
 	return fmt.Errorf("%w (could not abort the incomplete upload: %s)", err, aerr.Error())
 }
 
-// pause reports whether ctx left time for it.
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -216,7 +211,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// abort drops an upload by its whole key. One that is gone is ErrNotFound.
+// abort aborts the upload for a full key. It returns ErrNotFound if the upload does not exist.
 func (b *Bucket) abort(ctx context.Context, whole, id string) error {
 	key, _ := b.relative(whole)
 	rctx, f, done := b.attempt(ctx, remote.OpAbortUpload, key, 0, 0)

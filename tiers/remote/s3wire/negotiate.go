@@ -146,7 +146,7 @@ func (p *probe) rejectsSum(ctx context.Context, wrong Sum) error {
 }
 
 // multipart uploads one small part; the minimum part size does not apply to the last part. A
-// composite CRC32C says nothing about the whole object, so such a store gets MD5 parts.
+// composite CRC32C does not verify the whole object, so such a store gets MD5 parts.
 func (p *probe) multipart(ctx context.Context) error {
 	upload := func(ctx context.Context, key string) error {
 		if _, err := p.b.putParts(ctx, key, remote.BytesBody([]byte(probeBody))); err != nil {

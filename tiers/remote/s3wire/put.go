@@ -52,8 +52,8 @@ func (b *Bucket) putOne(ctx context.Context, key string, body remote.Body, cond 
 	return b.stored(key, size, got.ETag, crc), nil
 }
 
-// openPut opens all of body, of which the CRC is known, to be sent. Where the
-// store takes MD5 only, the CRC is checked here in its stead.
+// openPut opens the whole body, whose CRC is known. If the store verifies only MD5, openPut
+// verifies the CRC itself.
 func (b *Bucket) openPut(body remote.Body, crc uint32) (*summed, error) {
 	if b.checksum() == ChecksumMD5 {
 		src, err := openSummed(body, 0, body.Size(), ChecksumMD5)
@@ -74,8 +74,8 @@ func (b *Bucket) openPut(body remote.Body, crc uint32) (*summed, error) {
 	return &summed{ReadSeekCloser: src, sum: Sum{CRC32C: encodeCRC(crc)}, crc: crc}, nil
 }
 
-// rejected adds to a 404 under If-Match that the condition did not hold: the
-// object that was to be replaced is gone.
+// refused marks a 404 response to If-Match as a failed precondition: the object to replace no
+// longer exists.
 func refused(err error, cond remote.Cond) error {
 	if cond.ETag != "" && errors.Is(err, remote.ErrNotFound) {
 		return remote.Fail("put", "", fmt.Errorf("%w: %w", remote.ErrPrecondition, err))
@@ -98,7 +98,7 @@ func (b *Bucket) stored(key string, size int64, etag string, crc uint32) remote.
 	return o
 }
 
-// compare checks the CRC that the store answered with, if it did.
+// compare checks the CRC in the store's response, if there is one.
 func (b *Bucket) compare(key string, sent Sum, got string) error {
 	if sent.CRC32C == "" || got == "" || got == sent.CRC32C {
 		return nil
@@ -106,9 +106,8 @@ func (b *Bucket) compare(key string, sent Sum, got string) error {
 	return failf("put", b.place(key), "%w: the upload had CRC-32C %s, but the store reports %s", remote.ErrChecksum, sent.CRC32C, got)
 }
 
-// checkLength rejects a body that ends early before any of it is sent: its CRC
-// may fit what there is, and versitygw 1.8 then keeps that, although the request
-// promised more.
+// checkLength rejects a short body before any of it is sent. Its CRC may match the available bytes,
+// and versitygw 1.8 then stores them although Content-Length was larger.
 func checkLength(src io.Seeker, size int64) error {
 	end, err := src.Seek(0, io.SeekEnd)
 	if err == nil && end != size {
@@ -120,18 +119,18 @@ func checkLength(src io.Seeker, size int64) error {
 	return err
 }
 
-// errBodyChanged is found before anything becomes visible.
+// errBodyChanged is detected before the object becomes visible.
 var errBodyChanged = fmt.Errorf("%w: the data to upload does not match its CRC-32C", remote.ErrChecksum)
 
-// summed is an open range of a body, at its start, with its checksum.
+// summed is a reader for a range of a body, together with the range's checksum.
 type summed struct {
 	io.ReadSeekCloser
 	sum Sum
 	crc uint32
 }
 
-// openSummed opens n bytes of body from off on and reads them once for the
-// checksum: it must be in the header, before the bytes.
+// openSummed opens n bytes of body at off and reads them once to compute the checksum, which must
+// be sent in a header before the bytes.
 func openSummed(body remote.Body, off, n int64, checksum string) (*summed, error) {
 	src, err := body.Open(off, n)
 	if err != nil {
@@ -171,5 +170,5 @@ func (s *summed) compute(n int64, checksum string) error {
 	return nil
 }
 
-// scratch are buffers for checksum passes. A pool holds no state.
+// scratch is a pool of buffers for computing checksums.
 var scratch = sync.Pool{New: func() any { b := make([]byte, 128<<10); return &b }} //nolint:gochecknoglobals // a pool of buffers, shared by all buckets

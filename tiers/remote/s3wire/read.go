@@ -37,8 +37,8 @@ func (b *Bucket) Get(ctx context.Context, key string, r remote.Range) (io.ReadCl
 	return &objectReader{b: b, ctx: ctx, key: key, flight: f, body: body, left: h.Length}, o, nil
 }
 
-// formatRange is r as in the Range header, empty for all of the object. An empty
-// object has no range that HTTP could name.
+// formatRange returns the Range header for r, or an empty string for the whole object. HTTP has no
+// valid range for an empty object.
 func formatRange(r remote.Range) (string, error) {
 	switch {
 	case r.Off < 0 || r.Len < 0:
@@ -51,7 +51,7 @@ func formatRange(r remote.Range) (string, error) {
 	return fmt.Sprintf("bytes=%d-%d", r.Off, r.Off+r.Len-1), nil
 }
 
-// object is what h says of key, of which bytes from off on were asked for.
+// object builds an Object from the response headers of a request that starts at off.
 func (b *Bucket) object(key string, h Header, off int64) (remote.Object, error) {
 	o := remote.Object{Key: key, Size: h.Length, ETag: TrimETag(h.ETag), Modified: h.Modified}
 	o.CRC32C, o.HasCRC = decodeCRC(h.CRC32C, h.CRCType)
@@ -125,10 +125,8 @@ func (b *Bucket) ReadAt(ctx context.Context, key string, dst []byte, off int64) 
 	return n, nil
 }
 
-// drain reads a body to its end, so that its connection can be used again: where
-// the length was told net/http knows the end by itself, in chunks it does not. A
-// store that ignored a range at 0 sends more than was asked for: that is not
-// worth reading.
+// drain reads to the end of a body, so that net/http can reuse the connection of a chunked
+// response. It skips a body with unread bytes, as when the store ignored a range that starts at 0.
 func drain(body io.Reader, left int64) error {
 	if left > 0 {
 		return nil
@@ -175,7 +173,7 @@ func (b *Bucket) explain(ctx context.Context, key string, status int, failed err
 	return b.fail(ctx, "stat", key, reads, gf, gerr)
 }
 
-// objectReader is what Get returns.
+// objectReader is the body that Get returns.
 type objectReader struct {
 	b      *Bucket
 	ctx    context.Context //nolint:containedctx // the reader belongs to the call that opened it
@@ -197,8 +195,7 @@ func (r *objectReader) Read(p []byte) (int, error) {
 	return n, noResponse(r.ctx, "get", r.b.place(r.key), reads, r.flight, err)
 }
 
-// Close ends the reading. If all was read the connection is used again, else it
-// is closed too.
+// Close closes the body. The connection is reused only if the body was read completely.
 func (r *objectReader) Close() error {
 	defer r.flight.pass.Done()
 	return r.body.Close()

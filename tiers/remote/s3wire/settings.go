@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// SettingsClient is a Client that can read how a bucket is set up.
+// SettingsClient is a Client that can read a bucket's configuration.
 type SettingsClient interface {
 	Versioning(ctx context.Context) (string, error)
 	Lifecycle(ctx context.Context) ([]remote.LifecycleRule, error)
@@ -20,7 +20,7 @@ const codeNoLifecycle = "NoSuchLifecycleConfiguration"
 
 var _ remote.SettingsReader = (*Bucket)(nil)
 
-// Settings is remote.SettingsReader.
+// Settings implements remote.SettingsReader.
 func (b *Bucket) Settings(ctx context.Context) (remote.Settings, error) {
 	out := remote.Settings{Prefix: b.root(), Unread: map[string]error{}}
 	c, ok := b.client.(SettingsClient)
@@ -55,8 +55,8 @@ func (b *Bucket) Settings(ctx context.Context) (remote.Settings, error) {
 	return out, nil
 }
 
-// unread is why a part could not be read. A store that does not know what a
-// lifecycle is has none.
+// unread returns why a setting could not be read. The error matches errors.ErrUnsupported if the
+// store does not implement the setting.
 func (b *Bucket) unread(ctx context.Context, part string, f *flight, err error) error {
 	if fault := b.client.Fault(err); fault.Status == http.StatusNotImplemented || fault.Code == "NotImplemented" {
 		return fmt.Errorf("read %s: not implemented by the store: %w", part, errors.ErrUnsupported)

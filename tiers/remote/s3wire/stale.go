@@ -8,9 +8,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// AbortStale drops the multipart uploads under the prefix that were begun more
-// than olderThan ago. MinIO lists uploads by exact key only, so there this finds
-// none; it purges them itself.
+// AbortStale aborts the multipart uploads under the prefix that started more than olderThan ago. It
+// finds none on MinIO, which lists uploads only by exact key and expires them itself.
 func (b *Bucket) AbortStale(ctx context.Context, olderThan time.Duration) (int, error) {
 	before := b.cfg.Now().Add(-olderThan)
 	stale, err := b.staleUploads(ctx, before)
@@ -25,8 +24,8 @@ func (b *Bucket) AbortStale(ctx context.Context, olderThan time.Duration) (int, 
 	return len(stale), nil
 }
 
-// staleUploads lists first and aborts later: markers that point at an upload
-// that is gone confuse some stores.
+// staleUploads lists all stale uploads before any is aborted, because some stores mishandle a
+// marker that refers to an aborted upload.
 func (b *Bucket) staleUploads(ctx context.Context, before time.Time) ([]UnfinishedUpload, error) {
 	var stale []UnfinishedUpload
 	req := UploadsRequest{Prefix: b.root()}

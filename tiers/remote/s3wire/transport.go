@@ -14,11 +14,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// errLocal marks errors of the body that was to be sent: the store has no part
-// in them.
+// errLocal marks a failure to read the request body, which is not the store's fault.
 var errLocal = errors.New("read the data to upload")
 
-// errDetached ends the sending of a body whose request is over.
+// errDetached is returned for reads of a request body after its request has finished.
 var errDetached = errors.New("the upload was stopped because its request had already finished")
 
 // Transport is the drivers' http.RoundTripper. It enforces timeouts that the SDKs lack and records
@@ -27,7 +26,7 @@ type Transport struct {
 	base  *http.Transport
 	knobs HTTP
 
-	// Made once: the watch is armed with them for every few KiB.
+	// Created once, because the watch is armed with them every few KiB.
 	errNotSent, errNotReceived error
 }
 
@@ -116,14 +115,13 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// watch cancels a request when its timer, armed for one step at a time, runs
-// out.
+// watch cancels a request if its current step times out.
 type watch struct {
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 
 	mu        sync.Mutex
-	why       error // what the running timer stands for, nil if none runs
+	why       error // the error to report if the timer fires; nil if it is stopped
 	cause     error // why it fired
 	responded bool
 }
@@ -151,8 +149,8 @@ func (w *watch) arm(d time.Duration, why error) {
 	w.timer.Reset(d)
 }
 
-// armUnlessResponded is for the sending side, which may run on after the response
-// came.
+// armUnlessResponded arms the timer for the sending side, which can still be running after the
+// response arrives.
 func (w *watch) armUnlessResponded(d time.Duration, why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -162,7 +160,7 @@ func (w *watch) armUnlessResponded(d time.Duration, why error) {
 	}
 }
 
-// rest stops the clock until it is armed again.
+// rest stops the timer of the sending side until it is armed again.
 func (w *watch) rest() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -193,11 +191,11 @@ func (w *watch) fired() error {
 	return w.cause
 }
 
-// outgoing is a request's body. net/http may go on reading one after RoundTrip
-// has returned; detach ends that, so the caller gets its bytes back.
+// outgoing is a request body. net/http may keep reading a body after RoundTrip returns; detach
+// prevents that, so the caller can reuse its buffers.
 //
-// It goes at the rate of the gate. The watch is for what the store does not take:
-// it stands while bytes wait for their turn or are read from disk.
+// Reads are paced by the gate. The watch measures only stalls of the store, so it is stopped while
+// bytes wait for the gate or the disk.
 type outgoing struct {
 	ctx      context.Context //nolint:containedctx // of the request that it is the body of
 	over     context.CancelFunc
@@ -223,7 +221,7 @@ func newOutgoing(ctx context.Context, body io.ReadCloser, pass *remote.Passage, 
 
 func (o *outgoing) Read(p []byte) (int, error) {
 	o.watch.rest()
-	asked, err := o.pass.AskUp(o.ctx, len(p)) // outside of mu: a detach need not wait for it
+	asked, err := o.pass.AskUp(o.ctx, len(p)) // without mu, so that detach does not wait for the gate
 	if err != nil {
 		return 0, context.Cause(o.ctx)
 	}
@@ -238,8 +236,8 @@ func (o *outgoing) read(p []byte) (n int, err error) {
 		return 0, errDetached
 	}
 	if o.ctx.Err() != nil {
-		// Without this the rest of a small body may be gone before net/http
-		// takes notice, and a cancelled write would often happen.
+		// Otherwise a small body could be sent completely before net/http notices the cancellation, and
+		// a cancelled write would often take effect.
 		return 0, context.Cause(o.ctx)
 	}
 	n, err = o.body.Read(p)
@@ -267,7 +265,7 @@ func (o *outgoing) Close() error {
 	return body.Close()
 }
 
-// detach returns the body's own error, if it had one.
+// detach closes the body and returns its read error, if any.
 func (o *outgoing) detach() error {
 	o.over()
 	_ = o.Close()
@@ -276,8 +274,8 @@ func (o *outgoing) detach() error {
 	return o.err
 }
 
-// incoming is a response's body, read under the stall limit. The clock runs
-// while a read waits for the store only: a slow caller is no stall.
+// incoming is a response body with a stall timeout. The timer runs only while a read waits for the
+// store, so a slow caller does not count as a stall.
 type incoming struct {
 	ctx      context.Context //nolint:containedctx // of the request that it is the response to
 	body     io.ReadCloser
@@ -286,7 +284,7 @@ type incoming struct {
 	errStall error
 	cancel   context.CancelCauseFunc
 	flight   *flight
-	ended    bool // all was read: ctx is over
+	ended    bool // the body was read completely, and ctx has ended
 }
 
 func (i *incoming) Read(p []byte) (int, error) {

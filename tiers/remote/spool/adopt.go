@@ -16,8 +16,8 @@ type found struct {
 	at   time.Time
 }
 
-// adopt takes over the files of an earlier process, the oldest first, and removes
-// those that were being written, and those beyond the limit.
+// adopt loads the files left by an earlier process, oldest first. It deletes temporary files and
+// those that exceed the limit.
 func (s *Spool) adopt() error {
 	if err := s.fs.MkdirAll(s.o.Dir, 0o700); err != nil {
 		return err
@@ -51,7 +51,7 @@ func (s *Spool) adopt() error {
 	return err
 }
 
-// scan lists one directory of files, and removes what was never finished.
+// scan lists one shard directory and deletes its temporary files.
 func (s *Spool) scan(shard string) (all []found, unknown int, err error) {
 	dir := path.Join(s.o.Dir, shard)
 	entries, err := s.fs.ReadDir(dir)

@@ -25,7 +25,7 @@ const (
 
 func fileSize(n int64) int64 { return blocks(headerSize + n) }
 
-// encode is the file of a piece.
+// encode returns the file content for a piece.
 func encode(id remote.PieceID, b []byte) []byte {
 	out := make([]byte, 0, headerSize+len(b))
 	out = append(out, magic...)
@@ -40,7 +40,7 @@ func encode(id remote.PieceID, b []byte) []byte {
 	return append(out, b...)
 }
 
-// decode is the piece in a file, which must be that of id. It is a part of raw.
+// decode verifies that raw is the file of piece id, and returns the piece as a subslice of raw.
 func decode(id remote.PieceID, raw []byte) ([]byte, error) {
 	switch {
 	case len(raw) < headerSize || string(raw[:4]) != magic:
@@ -64,8 +64,8 @@ func decode(id remote.PieceID, raw []byte) ([]byte, error) {
 	return b, nil
 }
 
-// The names: SHARD/SEGMENT-CHUNK, or SHARD/SEGMENT-meta, where SHARD is the first
-// two digits of a sum of the segment's id: no directory grows large.
+// Files are named SHARD/SEGMENT-CHUNK or SHARD/SEGMENT-meta. SHARD is a one-byte hash of the
+// segment ID in hexadecimal, which keeps directories small.
 
 const metaName = "meta"
 
@@ -90,8 +90,7 @@ func isShard(name string) bool {
 	return err == nil && len(b) == 1 && hex.EncodeToString(b) == name
 }
 
-// parseName reads a name that the spool gave, of a whole file or one that was being
-// written.
+// parseName parses the name of a cache file, which may be temporary.
 func parseName(shard, name string) (id remote.PieceID, temp, ok bool) {
 	name, temp = strings.CutSuffix(name, fsys.TempSuffix)
 	hexID, chunk, ok := strings.Cut(name, "-")

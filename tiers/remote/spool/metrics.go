@@ -6,7 +6,7 @@ type metrics struct {
 	read, written, corrupt, skipped, failures prometheus.Counter
 }
 
-// newMetrics registers the series, unless a spool of this process has done so.
+// newMetrics registers the metrics, unless another spool in this process already has.
 func newMetrics(r prometheus.Registerer, s *Spool) metrics {
 	const sub = "disk_cache"
 	counter := func(name, help string) prometheus.Counter {
@@ -40,7 +40,7 @@ func newMetrics(r prometheus.Registerer, s *Spool) metrics {
 			return 1
 		}),
 	} {
-		_ = r.Register(c) // taken: another spool of this process shows its own
+		_ = r.Register(c) // fails if another spool has registered the name
 	}
 	return m
 }

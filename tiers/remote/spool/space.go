@@ -8,9 +8,8 @@ import (
 // The cache is bounded by its size limit and by free disk space. Other writers take priority,
 // because their data may be the only copy.
 
-// evict removes the least recently used files until n bytes more fit, and counts
-// those as used. It reports false if they do not fit although no file is left: the
-// disk has not that much to spare.
+// evict removes the least recently used files until n more bytes fit, and counts those bytes as
+// used. It returns false if they do not fit even in an empty cache.
 func (s *Spool) evict(n int64) (fits bool, err error) {
 	for spare := s.spare(); ; {
 		f, fits := s.victim(n, spare)
@@ -24,8 +23,8 @@ func (s *Spool) evict(n int64) (fits bool, err error) {
 	}
 }
 
-// victim takes out of the table the file that should go next. If none needs to,
-// the n bytes are used.
+// victim removes the next file to evict from the table. If n bytes already fit, it reserves them
+// instead.
 func (s *Spool) victim(n, spare int64) (f *file, fits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,7 +88,7 @@ func (s *Spool) GiveWay() (freed bool) {
 	}
 }
 
-// giveWay does what GiveWay asks for.
+// giveWay handles a pending GiveWay request.
 func (s *Spool) giveWay() {
 	s.mu.Lock()
 	r := s.asked

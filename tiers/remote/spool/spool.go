@@ -41,21 +41,20 @@ type Options struct {
 }
 
 const (
-	// waiting bounds the bytes of pieces that wait to be written. More of them are
-	// not kept.
+	// waiting limits the bytes queued for writing. Further pieces are dropped.
 	waiting = 16 << 20
-	// pause is how long the spool stays off after the disk failed.
+	// pause is how long the spool is disabled after a disk error.
 	pause = time.Minute
 	// ioTimeout is how long a read waits for the disk, and Close for a write.
 	ioTimeout = 2 * time.Second
-	// block is what file systems give files, at least.
+	// block is the assumed allocation unit of the file system.
 	block = 4096
-	// hanging is how many reads may hang at a time: with as many the disk is off,
-	// since each takes a goroutine and a thread.
+	// hanging is the number of blocked reads at which the spool is disabled, since each occupies a
+	// goroutine and a thread.
 	hanging = 16
 )
 
-// Spool is a remote.PieceStore.
+// Spool implements remote.PieceStore.
 type Spool struct {
 	fs  fsys.FS
 	o   Options
@@ -63,7 +62,7 @@ type Spool struct {
 
 	mu        sync.Mutex
 	closed    bool
-	off       time.Time // no use of the disk before
+	off       time.Time // the spool is disabled until this time
 	hung      int       // abandoned reads that are still blocked
 	files     map[remote.PieceID]*file
 	order     *list.List // of *file, the least recently used first
@@ -73,8 +72,8 @@ type Spool struct {
 	asked     *request      // pending GiveWay request, or nil
 	loggedAt  time.Time     // when shrinking was last logged
 	available int64         // free plus cached bytes at the last check; 0 before the first
-	ahead     int64         // bytes that others are about to need
-	wake      chan struct{} // has room for one
+	ahead     int64         // bytes reserved for other writers
+	wake      chan struct{} // has capacity 1
 	stopped   chan struct{} // closed when the writer has ended
 }
 
@@ -128,8 +127,8 @@ func (s *Spool) add(id remote.PieceID, size int64) {
 	s.files[id] = f
 }
 
-// unlink removes a file that is out of the table. One that cannot be removed goes
-// back, since it goes on taking its place.
+// unlink deletes a file that was removed from the table. If that fails, the file is tracked again,
+// because it still occupies space.
 func (s *Spool) unlink(f *file) error {
 	err := s.remove(s.name(f.id))
 	s.mu.Lock()
@@ -142,8 +141,7 @@ func (s *Spool) unlink(f *file) error {
 	return err
 }
 
-// untrack takes a file out of the table; its bytes stay used until it is removed.
-// mu is held.
+// untrack removes a file from the table. Its bytes count as used until it is deleted. mu is held.
 func (s *Spool) untrack(f *file) {
 	s.order.Remove(f.place)
 	delete(s.files, f.id)
@@ -156,7 +154,7 @@ func (s *Spool) Has(id remote.PieceID) bool {
 	return s.files[id] != nil && !s.closed && !s.isOff()
 }
 
-// isOff reports whether the disk is left alone for now. mu is held.
+// isOff reports whether the spool is temporarily disabled. mu is held.
 func (s *Spool) isOff() bool { return s.hung >= hanging || time.Now().Before(s.off) }
 
 // Get reads a piece.
@@ -225,7 +223,7 @@ func (s *Spool) hangs(n int) {
 	s.hung += n
 }
 
-// lost takes a file out of the table that is not there, unless it is a new one.
+// lost removes a missing file from the table, unless it was replaced meanwhile.
 func (s *Spool) lost(id remote.PieceID, f *file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -271,11 +269,11 @@ func (s *Spool) Put(id remote.PieceID, b []byte) {
 func (s *Spool) wakeWriter() {
 	select {
 	case s.wake <- struct{}{}:
-	default: // it is awake
+	default: // a wake-up is already pending
 	}
 }
 
-// writer writes what is queued until Close, and gives way when it is asked to.
+// writer writes queued pieces and handles GiveWay requests until Close.
 func (s *Spool) writer() {
 	defer close(s.stopped)
 	for range s.wake {
@@ -303,7 +301,7 @@ func (s *Spool) take() (w write, ok bool) {
 	return w, true
 }
 
-// write makes room and writes one file.
+// write evicts files as needed and writes one piece.
 func (s *Spool) write(w write) {
 	if !s.wanted(w.id) {
 		return
@@ -333,15 +331,15 @@ func (s *Spool) write(w write) {
 	}
 }
 
-// wanted reports whether a file should be written still.
+// wanted reports whether a queued piece should still be written.
 func (s *Spool) wanted(id remote.PieceID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.closed && !s.isOff() && s.files[id] == nil
 }
 
-// writeFile writes a temporary file and gives it its name. What is left of it after
-// a failure is removed if the disk allows it, else at the next start.
+// writeFile writes a temporary file and renames it. After a failure the temporary file is deleted,
+// at the latest during the next startup.
 func (s *Spool) writeFile(name string, b []byte) error {
 	temp := name + fsys.TempSuffix
 	err := s.writeTemp(temp, b)
@@ -396,6 +394,6 @@ func (s *Spool) Close() {
 	defer timer.Stop()
 	select {
 	case <-s.stopped:
-	case <-timer.C: // a disk that hangs
+	case <-timer.C: // the disk is not responding
 	}
 }
