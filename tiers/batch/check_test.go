@@ -119,8 +119,8 @@ func TestCheckOrder(t *testing.T) {
 	put32(atCount, 9)(b)
 	limit := Limits{MaxBytes: 70}
 	for _, step := range []struct {
-		want tiers.Kind
-		mend func()
+		want   tiers.Kind
+		repair func()
 	}{
 		{tiers.UnsupportedFormat, func() { b[atMagic] = 2 }},
 		{tiers.InvalidRecord, func() { b = b[:len(good)] }}, // More than a batch.
@@ -134,7 +134,7 @@ func TestCheckOrder(t *testing.T) {
 		if tiers.KindOf(err) != step.want {
 			t.Fatalf("%v, want %s", err, step.want)
 		}
-		step.mend()
+		step.repair()
 	}
 	if _, err := Check(b, limit); err != nil {
 		t.Fatal(err)

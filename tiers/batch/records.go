@@ -21,12 +21,12 @@ type RecordError struct {
 
 // RecordErrors lists the invalid records of a rejected batch (KIP-467).
 type RecordErrors struct {
-	First []RecordError // at most mostErrors
+	First []RecordError // at most maxRecordErrors
 	All   int           // total number of invalid records
 }
 
-// mostErrors limits the listed records, so that the response cannot be much larger than the batch.
-const mostErrors = 100
+// maxRecordErrors limits the listed records, so that the response cannot be much larger than the batch.
+const maxRecordErrors = 100
 
 func (e *RecordErrors) Error() string {
 	return fmt.Sprintf("record %d of the batch is invalid (invalid records in total: %d): %s", e.First[0].Index, e.All, e.First[0].Reason)
@@ -59,7 +59,7 @@ func (v *violations) addTimestamp(i int32, timestamp int64, side string, bound i
 }
 
 func (v *violations) add(i int32, reason func() string) {
-	if v.All++; len(v.First) < mostErrors {
+	if v.All++; len(v.First) < maxRecordErrors {
 		v.First = append(v.First, RecordError{i, reason()})
 	}
 }

@@ -87,7 +87,7 @@ func TestCheckRecordsNamesNotTooMany(t *testing.T) {
 	}
 	err := NewDecoder(0).CheckRecords(build(t, Builder{Codec: Zstd}, recs), Rules{Keys: true})
 	bad, ok := errors.AsType[*RecordErrors](err)
-	if !ok || len(bad.First) != mostErrors || bad.All != len(recs) || !strings.Contains(err.Error(), "in total: 5000") {
+	if !ok || len(bad.First) != maxRecordErrors || bad.All != len(recs) || !strings.Contains(err.Error(), "in total: 5000") {
 		t.Errorf("%v", err)
 	}
 }

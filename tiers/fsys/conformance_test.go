@@ -32,7 +32,7 @@ func TestConformance(t *testing.T) {
 	}
 	checks := map[string]func(on){
 		"read and write": checkReadWrite, "open flags": checkOpenFlags, "truncate": checkTruncate, "append": checkAppend,
-		"names": checkNames, "rename": checkRename, "link": checkLink, "remove": checkRemove, "folders": checkFolders,
+		"names": checkNames, "rename": checkRename, "link": checkLink, "remove": checkRemove, "folders": checkDirectories,
 		"unlinked file": checkUnlinked, "closed file": checkClosed, "lock": checkLock, "lock of a range": checkLockRange, "preallocate": checkPreallocate,
 		"free": checkFree, "whole files": checkWhole, "readers and a writer": checkConcurrent,
 	}
@@ -286,7 +286,7 @@ func checkRemove(c on) {
 	want(t, "list", list(t, f, dir), "[]")
 }
 
-func checkFolders(c on) {
+func checkDirectories(c on) {
 	t, f, dir := c.t, c.fs, c.dir
 	must(t, f.MkdirAll(path.Join(dir, "x/y"), 0o755))
 	must(t, f.MkdirAll(path.Join(dir, "x/y"), 0o755))

@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 
 // lockInChild starts a process that takes the lock of name and returns what it
 // said. stop makes it exit without unlocking.
-func lockInChild(t *testing.T, name string) (said string, stop func()) {
+func lockInChild(t *testing.T, name string) (output string, stop func()) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0])
 	cmd.Env = append(os.Environ(), lockChild+"="+name)
@@ -39,9 +39,9 @@ func lockInChild(t *testing.T, name string) (said string, stop func()) {
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
-	said, err = bufio.NewReader(out).ReadString('\n')
+	output, err = bufio.NewReader(out).ReadString('\n')
 	must(t, err)
-	return said, func() {
+	return output, func() {
 		must(t, in.Close())
 		must(t, cmd.Wait())
 	}
@@ -50,15 +50,15 @@ func lockInChild(t *testing.T, name string) (said string, stop func()) {
 func TestLockOfAnotherProcess(t *testing.T) {
 	t.Parallel()
 	name := filepath.Join(t.TempDir(), "lock")
-	said, stop := lockInChild(t, name)
-	want(t, "child took the lock", said, "true false\n")
+	output, stop := lockInChild(t, name)
+	want(t, "child took the lock", output, "true false\n")
 	_, err := fsys.OS{}.Lock(name)
 	wantErr(t, "lock", err, fsys.ErrLocked)
 	stop()
 	l, err := fsys.OS{}.Lock(name) // it ended with its process
 	must(t, err)
-	said, stop = lockInChild(t, name)
-	want(t, "child took the lock", said, "false true\n")
+	output, stop = lockInChild(t, name)
+	want(t, "child took the lock", output, "false true\n")
 	stop()
 	must(t, l.Close())
 }

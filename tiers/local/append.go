@@ -14,8 +14,8 @@ import (
 
 // Bounds on the space that is preallocated beyond the end of the active segment.
 const (
-	reserveLeast = 64 << 10
-	reserveMost  = 16 << 20
+	minPreallocation = 64 << 10
+	maxPreallocation = 16 << 20
 )
 
 // Append writes the stamped batches in data, whose headers are hs, in one write without syncing.
@@ -43,14 +43,14 @@ func (l *Log) Append(data []byte, hs []batch.Header) error {
 	if errors.Is(err, ErrFull) { // detected by a space check
 		return err
 	}
-	if wantsRoom(err) && l.broken == nil && l.o.Disk.gaveWay() {
+	if isNoSpace(err) && l.broken == nil && l.o.Disk.reclaimSpace() {
 		err = l.append(data, hs, lineage)
 	}
 	if err != nil {
-		l.o.Disk.noRoom(err)
+		l.o.Disk.noteNoSpace(err)
 		return err
 	}
-	l.takeIn(hs, markers)
+	l.applyBatches(hs, markers)
 	return nil
 }
 
@@ -150,7 +150,7 @@ func (l *Log) reserve(size, n int64) error {
 	if end <= l.reserved {
 		return d.take(n)
 	}
-	ahead := min(max(end, reserveLeast), reserveMost, max(d.freeSpace.spare.Load()/2, reserveLeast))
+	ahead := min(max(end, minPreallocation), maxPreallocation, max(d.freeSpace.spare.Load()/2, minPreallocation))
 	upTo := max(end, min(end+ahead, l.o.Config.SegmentBytes))
 	if err := d.take(upTo - size); err != nil {
 		return err
@@ -174,8 +174,8 @@ func (l *Log) unreserve() {
 	l.reserved = 0
 }
 
-// takeIn applies written batches to the indexes, the producer state and the log end.
-func (l *Log) takeIn(hs []batch.Header, markers map[int]marker) {
+// applyBatches applies written batches to the indexes, the producer state and the log end.
+func (l *Log) applyBatches(hs []batch.Header, markers map[int]marker) {
 	now := l.o.Now()
 	s := l.active()
 	s.mu.Lock()
@@ -249,7 +249,7 @@ func (l *Log) Roll() error {
 		return err
 	}
 	err := l.roll()
-	l.o.Disk.noRoom(err)
+	l.o.Disk.noteNoSpace(err)
 	return err
 }
 
@@ -312,7 +312,7 @@ func (l *Log) Close() error {
 	}
 	err := l.usable("close")
 	if err == nil {
-		err = l.settle()
+		err = l.prepareClose()
 	}
 	l.closed = true
 	if l.dirty != nil {
@@ -324,8 +324,8 @@ func (l *Log) Close() error {
 	return err
 }
 
-// settle syncs the log and writes the indexes and the producer snapshot that a clean start reads.
-func (l *Log) settle() error {
+// prepareClose syncs the log and writes the indexes and the producer snapshot that a clean start reads.
+func (l *Log) prepareClose() error {
 	if err := l.Sync(); err != nil {
 		return err
 	}

@@ -50,8 +50,8 @@ func byID(a, b tiers.PartitionID) int {
 	return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Index, b.Index))
 }
 
-// lineRoom is an upper bound on the length of a checkpoint line.
-const lineRoom = 80
+// maxLineLen is an upper bound on the length of a checkpoint line.
+const maxLineLen = 80
 
 // appendOffset appends one line. It avoids fmt, because these files are written often and have a
 // line for every partition.

@@ -137,7 +137,7 @@ func (p *opening) openClosed(i int) error {
 	}
 	if why != "" {
 		p.o.Log.Warn("index does not match its segment; rebuilding it", "segment", s.path(logSuffix), "reason", why)
-		if err := p.remakeIndexes(s); err != nil {
+		if err := p.rebuildIndexes(s); err != nil {
 			return err
 		}
 		p.rec.RebuiltIndexes++
@@ -223,9 +223,9 @@ func ends(f *file, size int64) (first, last []byte, n int64, why string, err err
 	return first, last, n, "", err
 }
 
-// remakeIndexes rebuilds the indexes of a closed segment from its batch headers. The segment is
+// rebuildIndexes rebuilds the indexes of a closed segment from its batch headers. The segment is
 // below the recovery point, so corruption is reported and not truncated.
-func (p *opening) remakeIndexes(s *segment) error {
+func (p *opening) rebuildIndexes(s *segment) error {
 	fresh := p.segment(s.base)
 	size := p.sizes[s.base]
 	w := newWalker(s.log, size, s.next, hopWindow)

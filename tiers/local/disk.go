@@ -102,7 +102,7 @@ func OpenDisk(fs fsys.FS, dir string, log hclog.Logger) (*Disk, error) {
 		return nil, tiers.E(tiers.StorageFailed, "open disk", dir, "lock the directory: %w", err)
 	}
 	d.lock = lock
-	err = d.giveReserve()
+	err = d.releaseReserveForStartup()
 	if err == nil {
 		err = d.recoverJournal()
 	}
@@ -202,9 +202,9 @@ func (d *Disk) Failed() error {
 // survive a restart.
 var ErrGone = errors.New("the data directory is missing or was replaced")
 
-// checkPlace takes the disk offline if its lock file was removed or replaced. A failed check is
+// checkDirectory takes the disk offline if its lock file was removed or replaced. A failed check is
 // ignored.
-func (d *Disk) checkPlace() {
+func (d *Disk) checkDirectory() {
 	if lost, err := d.lock.Lost(); err != nil || !lost || errors.Is(d.Failed(), ErrGone) {
 		return
 	}
@@ -283,7 +283,7 @@ func (d *Disk) Checkpoint() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	err := d.write()
-	d.noRoom(err)
+	d.noteNoSpace(err)
 	return err
 }
 
@@ -409,13 +409,13 @@ func (d *Disk) encode(i int) []byte {
 	if d.order == nil {
 		d.order = slices.SortedFunc(maps.Values(d.parts), func(a, b *diskEntry) int { return byID(a.id, b.id) })
 	}
-	lines, n := make([]byte, 0, len(d.written[i])+lineRoom), 0
+	lines, n := make([]byte, 0, len(d.written[i])+maxLineLen), 0
 	for _, e := range d.order {
 		if o := [3]tiers.Offset{e.point, e.start, e.high}[i]; o != tiers.NoOffset {
 			lines, n = appendOffset(lines, e.id, o), n+1
 		}
 	}
-	return append(fmt.Appendf(make([]byte, 0, len(lines)+lineRoom), "0\n%d\n", n), lines...)
+	return append(fmt.Appendf(make([]byte, 0, len(lines)+maxLineLen), "0\n%d\n", n), lines...)
 }
 
 // Close writes the checkpoints and, if every log is closed, the clean-shutdown marker. It then

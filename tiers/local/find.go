@@ -35,7 +35,7 @@ func (s *segment) newestTime() (ts int64, at tiers.Offset) {
 // findTime is FindTime within one segment. It may return a record at or above end, in which case no
 // later segment has a match below end either.
 func (s *segment) findTime(ts int64, from, end tiers.Offset) (o tiers.Offset, at int64, ok bool, err error) {
-	start := s.behindOlder(max(from, s.base), ts)
+	start := s.skipOlder(max(from, s.base), ts)
 	if e, found := s.floorTimeEntry(ts); found {
 		start = max(start, s.base+tiers.Offset(e.rel))
 	}
@@ -56,7 +56,7 @@ func (s *segment) findTime(ts int64, from, end tiers.Offset) (o tiers.Offset, at
 		return !ok, err
 	})
 	if err == nil {
-		s.foundOlder(seen)
+		s.cacheOlder(seen)
 	}
 	return o, at, ok, err
 }
@@ -69,8 +69,8 @@ type older struct {
 	newest   int64
 }
 
-// behindOlder returns o, or the end of the cached range at o whose records are all older than ts.
-func (s *segment) behindOlder(o tiers.Offset, ts int64) tiers.Offset {
+// skipOlder returns o, or the end of the cached range at o whose records are all older than ts.
+func (s *segment) skipOlder(o tiers.Offset, ts int64) tiers.Offset {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if k := s.older; k.from <= o && o < k.to && k.newest < ts {
@@ -79,8 +79,8 @@ func (s *segment) behindOlder(o tiers.Offset, ts int64) tiers.Offset {
 	return o
 }
 
-// foundOlder caches a scanned range if it is larger than the cached one or extends it.
-func (s *segment) foundOlder(seen older) {
+// cacheOlder caches a scanned range if it is larger than the cached one or extends it.
+func (s *segment) cacheOlder(seen older) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if k := s.older; k.from < k.to && k.to == seen.from && seen.from < seen.to {

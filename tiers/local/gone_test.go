@@ -18,7 +18,7 @@ import (
 func TestDataDirectoryIsGone(t *testing.T) {
 	disk := mem.New()
 	faulty := fsys.NewFaulty(disk)
-	n, said := watched(t, faulty)
+	n, logged := watched(t, faulty)
 	l := n.open()
 	want := add(t, l, 1, 2)
 	for _, passing := range []error{syscall.EIO, syscall.EACCES, syscall.ESTALE} {
@@ -47,8 +47,8 @@ func TestDataDirectoryIsGone(t *testing.T) {
 	if left, err := disk.ReadDir(root); err != nil || len(left) != 1 {
 		t.Errorf("the other directory was written to: %v, %v", left, err)
 	}
-	if strings.Count(said.String(), "[ERROR]") != 1 {
-		t.Errorf("the log says:\n%s", said)
+	if strings.Count(logged.String(), "[ERROR]") != 1 {
+		t.Errorf("the log says:\n%s", logged)
 	}
 
 	must(t, disk.RemoveAll(root))

@@ -189,8 +189,8 @@ func (f *file) share() *file {
 	return f
 }
 
-// doom marks the file for deletion when its last owner releases it.
-func (f *file) doom() {
+// markObsolete marks the file for deletion when its last owner releases it.
+func (f *file) markObsolete() {
 	f.cache.mu.Lock()
 	defer f.cache.mu.Unlock()
 	f.obsolete = true
@@ -229,8 +229,8 @@ func (f *file) rename(name string) error {
 	return err
 }
 
-// called restores the file's name after a failed rename.
-func (f *file) called(name string) {
+// restoreName restores the file's name after a failed rename.
+func (f *file) restoreName(name string) {
 	f.cache.mu.Lock()
 	defer f.cache.mu.Unlock()
 	f.name = name

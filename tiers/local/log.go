@@ -59,7 +59,7 @@ type Options struct {
 	// restored from an older copy. An error fails Open, and the next Open calls it again. If the
 	// caller will advance the log to at least durable, it returns true, and the recovery point is
 	// kept until the log gets there. If nil, the loss is only logged.
-	Short func(end, durable tiers.Offset) (owed bool, err error)
+	Short func(end, durable tiers.Offset) (willCatchUp bool, err error)
 	Now   func() time.Time
 	Log   hclog.Logger
 	// OnlyCopyBelow is the end of the offsets that may have no other copy. Below it, recovery

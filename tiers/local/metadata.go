@@ -182,7 +182,7 @@ func (p *opening) keepProducers(old []tiers.HistoryGen) error {
 		p.kept = p.producersOf(old)
 	}
 	err := fsys.WriteFileAtomic(p.o.FS, p.snapshotPath(0), p.kept, filePerm)
-	if wantsRoom(err) { // the purge frees space, and the snapshot is written afterwards
+	if isNoSpace(err) { // the purge frees space, and the snapshot is written afterwards
 		p.o.Log.Warn("failed to save producer sequence numbers; keeping them in memory until the partition purge completes", "err", err)
 		return nil
 	}

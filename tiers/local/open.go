@@ -62,7 +62,7 @@ func Open(o Options) (*Log, Recovery, error) {
 	}
 	o.Disk.opened(p, err)
 	if err != nil {
-		p.giveUp()
+		p.closeFiles()
 		if tiers.KindOf(err) == tiers.Other {
 			err = tiers.E(tiers.StorageFailed, "open log", l.place, "%w", err)
 		}
@@ -231,8 +231,8 @@ func (p *opening) checkDurable(end tiers.Offset) error {
 	if p.o.Short == nil || end >= p.saved.point {
 		return nil
 	}
-	owed, err := p.o.Short(end, p.saved.point)
-	if owed {
+	willCatchUp, err := p.o.Short(end, p.saved.point)
+	if willCatchUp {
 		p.pendingEnd = p.saved.point
 	}
 	return err
@@ -379,8 +379,8 @@ func (p *opening) discard(s *segment) error {
 	return p.drop(s)
 }
 
-// giveUp closes the files after Open has failed.
-func (p *opening) giveUp() {
+// closeFiles closes the files after Open has failed.
+func (p *opening) closeFiles() {
 	if p.current != nil {
 		p.current.Release()
 		return

@@ -16,9 +16,9 @@ import (
 
 // pendingUpdates holds the checkpoint updates waiting for the lock.
 type pendingUpdates struct {
-	mu      sync.Mutex
-	raises  []*raise
-	forgets []*forget
+	mu           sync.Mutex
+	raises       []*raise
+	removalQueue []*removal
 }
 
 // raise is a log start offset to write and then apply with set.
@@ -30,8 +30,8 @@ type raise struct {
 	err  error
 }
 
-// forget is a request to remove partitions from the checkpoints.
-type forget struct {
+// removal is a request to remove partitions from the checkpoints.
+type removal struct {
 	ids  []tiers.PartitionID
 	done bool // guarded by the disk's lock, as is err
 	err  error
@@ -45,11 +45,11 @@ func (w *pendingUpdates) takeRaises() []*raise {
 	return out
 }
 
-func (w *pendingUpdates) takeForgets() []*forget {
+func (w *pendingUpdates) takeRemovals() []*removal {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	out := w.forgets
-	w.forgets = nil
+	out := w.removalQueue
+	w.removalQueue = nil
 	return out
 }
 
@@ -114,19 +114,19 @@ func (d *Disk) putStarts(changed bool) error {
 // Forget permanently removes partitions from the checkpoints (C6), even if their logs are still
 // open.
 func (d *Disk) Forget(ids ...tiers.PartitionID) error {
-	f := &forget{ids: ids}
+	f := &removal{ids: ids}
 	d.pendingUpdates.mu.Lock()
-	d.pendingUpdates.forgets = append(d.pendingUpdates.forgets, f)
+	d.pendingUpdates.removalQueue = append(d.pendingUpdates.removalQueue, f)
 	d.pendingUpdates.mu.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !f.done {
-		d.forgetAll(d.pendingUpdates.takeForgets())
+		d.removeAll(d.pendingUpdates.takeRemovals())
 	}
 	return f.err
 }
 
-func (d *Disk) forgetAll(all []*forget) {
+func (d *Disk) removeAll(all []*removal) {
 	for _, f := range all {
 		for _, id := range f.ids {
 			delete(d.parts, id)

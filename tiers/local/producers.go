@@ -94,15 +94,15 @@ func (p *Producers) Check(h batch.Header, pending []batch.Header) (base tiers.Of
 		return 0, false, now.check(h, p.place)
 	case now.batches[i].last >= 0:
 		return now.batches[i].base(), true, nil
-	case now.wentOn(i):
+	case now.wroteAfterPurge(i):
 		return 0, false, tiers.E(tiers.DuplicateSequence, "check producer", p.place,
 			"producer %d wrote sequence numbers %d to %d before the partition was purged, and has written later ones since", h.ProducerID, h.BaseSequence, h.LastSequence())
 	}
 	return 0, false, nil // purged before the producer saw the response: append it again
 }
 
-// wentOn reports whether a later batch was written after batch i was purged.
-func (p *producer) wentOn(i int) bool {
+// wroteAfterPurge reports whether a later batch was written after batch i was purged.
+func (p *producer) wroteAfterPurge(i int) bool {
 	return slices.ContainsFunc(p.batches[i+1:p.n], func(b producerBatch) bool { return b.last > p.batches[i].last })
 }
 
@@ -129,7 +129,7 @@ func (p *producer) check(h batch.Header, place string) error {
 		return tiers.E(tiers.OutOfOrderSequence, op, place, "producer %d began epoch %d with sequence %d, expected 0", h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	case h.ProducerEpoch > p.epoch || h.BaseSequence == p.nextSequence():
 		return nil
-	case p.wroteLongAgo(h):
+	case p.alreadyWritten(h):
 		return tiers.E(tiers.DuplicateSequence, op, place, "producer %d already wrote sequence numbers %d to %d; its last sequence number is %d", h.ProducerID, h.BaseSequence, h.LastSequence(), last)
 	}
 	return tiers.E(tiers.OutOfOrderSequence, op, place, "producer %d sent sequence %d, expected %d after %d", h.ProducerID, h.BaseSequence, p.nextSequence(), last)
@@ -146,16 +146,16 @@ func (p *producer) lastSequence() int32 {
 // producer that has written only a marker.
 func (p *producer) nextSequence() int32 { return wrap(int64(p.lastSequence()) + 1) }
 
-// wroteLongAgo reports whether the sequences of h are known to be in the log. Sequences wrap
+// alreadyWritten reports whether the sequences of h are known to be in the log. Sequences wrap
 // around, so those more than half the range below the last one may be new.
-func (p *producer) wroteLongAgo(h batch.Header) bool {
+func (p *producer) alreadyWritten(h batch.Header) bool {
 	first, last := h.BaseSequence, h.LastSequence()
 	return p.whole && first <= last && last <= p.lastSequence() && p.lastSequence()-first < math.MaxInt32/2
 }
 
 // add records an appended data batch.
 func (p *producer) add(h batch.Header) {
-	p.meet(h.ProducerEpoch)
+	p.setEpoch(h.ProducerEpoch)
 	if i := p.find(h); i >= 0 { // a retry after a purge also replaces the later batches
 		p.n = i
 	}
@@ -180,12 +180,12 @@ func (p *producer) expect(h batch.Header) {
 		p.add(h)
 		return
 	}
-	p.meet(h.ProducerEpoch)
+	p.setEpoch(h.ProducerEpoch)
 	p.txnFirst = tiers.NoOffset
 }
 
-// meet switches to a producer epoch and drops the batches of any other.
-func (p *producer) meet(epoch int16) {
+// setEpoch switches to a producer epoch and drops the batches of any other.
+func (p *producer) setEpoch(epoch int16) {
 	if epoch != p.epoch {
 		p.epoch, p.n = epoch, 0
 	}
@@ -234,7 +234,7 @@ func (p *Producers) apply(h batch.Header, m marker, now time.Time) (aborted Abor
 	}
 	first := one.txnFirst
 	delete(p.open, h.ProducerID)
-	one.meet(h.ProducerEpoch)
+	one.setEpoch(h.ProducerEpoch)
 	one.coordinatorEpoch, one.timestamp, one.txnFirst = m.coordinatorEpoch, h.MaxTimestamp, tiers.NoOffset
 	if first == tiers.NoOffset || !m.abort {
 		return AbortedTxn{}, false

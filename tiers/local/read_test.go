@@ -79,10 +79,10 @@ func TestFirstBatchLargerThanLimit(t *testing.T) {
 		{1 << 20, true, 0, nil},
 	}
 	for _, c := range cases {
-		asked := 0
-		b, err := s.Read(0, c.end, c.max, c.minOne, func(n int) []byte { asked = n; return make([]byte, n) })
-		if err != nil || !bytes.Equal(b, c.want) || asked > max(c.max, len(one)) {
-			t.Errorf("max %d, minOne %t, end %d: %d bytes in %d, %v", c.max, c.minOne, c.end, len(b), asked, err)
+		requested := 0
+		b, err := s.Read(0, c.end, c.max, c.minOne, func(n int) []byte { requested = n; return make([]byte, n) })
+		if err != nil || !bytes.Equal(b, c.want) || requested > max(c.max, len(one)) {
+			t.Errorf("max %d, minOne %t, end %d: %d bytes in %d, %v", c.max, c.minOne, c.end, len(b), requested, err)
 		}
 	}
 	if _, err := s.Read(-1, 10, 1, true, nil); tiers.KindOf(err) != tiers.OffsetOutOfRange {

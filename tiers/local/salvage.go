@@ -113,8 +113,8 @@ func (l *Log) SetAside(o, end tiers.Offset) error {
 		return l.fail("rename corrupt segment", err)
 	}
 	l.o.Log.Warn("kept the file of a corrupt segment whose intact batches are in the bucket; delete it after accepting the loss of the other batches", "file", name)
-	s.index.doom()
-	s.time.doom()
+	s.index.markObsolete()
+	s.time.markObsolete()
 	l.setSegments(slices.Clone(l.segs[1:]))
 	return l.fs.SyncDir(l.dir)
 }

@@ -49,12 +49,12 @@ type freeSpace struct {
 	pause      int        // space checks between two probes
 	waiting    int        // space checks until the next probe
 
-	mu       sync.Mutex
-	least    int64 // set by KeepFree
-	seen     Room
-	giveWay  func() (freed bool) // set by Neighbour
-	refused  uint64              // writes that failed for lack of space, regardless of the reported free space
-	forgiven uint64              // value of the previous field when appends last resumed
+	mu                   sync.Mutex
+	least                int64 // set by KeepFree
+	seen                 Room
+	giveWay              func() (freed bool) // set by Neighbour
+	failedWrites         uint64              // writes that failed for lack of space, regardless of the reported free space
+	failedWritesAtResume uint64              // value of the previous field when appends last resumed
 }
 
 // KeepFree rejects appends while free space is below floor, capped at 5% of the disk, and keeps a
@@ -76,8 +76,8 @@ func (d *Disk) Neighbour(giveWay func() (freed bool)) {
 	d.freeSpace.giveWay = giveWay
 }
 
-// gaveWay has the registered neighbour free some space, and reports whether it did.
-func (d *Disk) gaveWay() bool {
+// reclaimSpace has the registered neighbour free some space, and reports whether it did.
+func (d *Disk) reclaimSpace() bool {
 	d.freeSpace.mu.Lock()
 	giveWay := d.freeSpace.giveWay
 	d.freeSpace.mu.Unlock()
@@ -120,18 +120,18 @@ func (d *Disk) CheckRoom() {
 	r := &d.freeSpace
 	r.spaceCheck.Lock()
 	defer r.spaceCheck.Unlock()
-	d.checkPlace()
-	d.gaveWay()
+	d.checkDirectory()
+	d.reclaimSpace()
 	now := d.measure()
 	switch {
 	case now.known && now.Free < now.Floor:
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		d.shut(fmt.Errorf("%w: %d bytes are free and %d are reserved (disk.min_free_bytes); free disk space and writes resume automatically", ErrFull, now.Free, now.Floor))
+		d.rejectAppends(fmt.Errorf("%w: %d bytes are free and %d are reserved (disk.min_free_bytes); free disk space and writes resume automatically", ErrFull, now.Free, now.Floor))
 	case now.Full == nil:
 		d.keepReserve(now)
 	case now.known && now.Free < now.Floor+now.Floor/4: // hysteresis prevents flapping at the limit
-	case now.refused > now.forgiven && !d.takesWrites():
+	case now.failedWrites > now.failedWritesAtResume && !d.probeSucceeds():
 	default:
 		d.reopen(now)
 	}
@@ -140,9 +140,9 @@ func (d *Disk) CheckRoom() {
 // spaceCheck is the result of one space check.
 type spaceCheck struct {
 	Room
-	known             bool // the free space could be read
-	least             int64
-	refused, forgiven uint64
+	known                              bool // the free space could be read
+	least                              int64
+	failedWrites, failedWritesAtResume uint64
 }
 
 // measure reads the disk's free space.
@@ -161,7 +161,7 @@ func (d *Disk) measure() spaceCheck {
 	} else { // avoid checking on every append near the floor
 		r.spare.Store(max(free-r.seen.Floor, r.seen.Floor/16))
 	}
-	return spaceCheck{r.seen, err == nil, r.least, r.refused, r.forgiven}
+	return spaceCheck{r.seen, err == nil, r.least, r.failedWrites, r.failedWritesAtResume}
 }
 
 // reopen resumes appends, unless another write has failed since the check now.
@@ -169,30 +169,30 @@ func (d *Disk) reopen(now spaceCheck) {
 	r := &d.freeSpace
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.refused != now.refused {
+	if r.failedWrites != now.failedWrites {
 		return
 	}
-	r.forgiven, r.pause, r.waiting = r.refused, 0, 0
+	r.failedWritesAtResume, r.pause, r.waiting = r.failedWrites, 0, 0
 	r.seen.Full = nil
 	r.full.Store(nil)
 	d.out.Info("disk space is available again; accepting writes", "dir", d.dir, "free_bytes", now.Free)
 }
 
-// wantsRoom reports whether a write failed for lack of space or quota.
-func wantsRoom(err error) bool {
+// isNoSpace reports whether a write failed for lack of space or quota.
+func isNoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// noRoom marks the disk as full if err shows a lack of space.
-func (d *Disk) noRoom(err error) {
-	if !wantsRoom(err) {
+// noteNoSpace marks the disk as full if err shows a lack of space.
+func (d *Disk) noteNoSpace(err error) {
+	if !isNoSpace(err) {
 		return
 	}
 	r := &d.freeSpace
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.refused++
-	d.shut(fmt.Errorf("%w: a write failed (%w); free disk space and writes resume automatically", ErrFull, err))
+	r.failedWrites++
+	d.rejectAppends(fmt.Errorf("%w: a write failed (%w); free disk space and writes resume automatically", ErrFull, err))
 }
 
 // ForDeletion runs a write that deletions depend on. If the disk is full, it releases the reserve
@@ -207,10 +207,10 @@ func (d *Disk) ForDeletion(write func() error) error {
 
 // spendReserve deletes the reserve file if err shows a lack of space, and reports whether it did.
 func (d *Disk) spendReserve(err error) bool {
-	if !wantsRoom(err) {
+	if !isNoSpace(err) {
 		return false
 	}
-	d.noRoom(err) // appends must not use the freed space
+	d.noteNoSpace(err) // appends must not use the freed space
 	if d.fs.Remove(path.Join(d.dir, reserveFile)) != nil {
 		return false
 	}
@@ -218,8 +218,8 @@ func (d *Disk) spendReserve(err error) bool {
 	return true
 }
 
-// shut starts rejecting appends. The caller holds mu.
-func (d *Disk) shut(why error) {
+// rejectAppends starts rejecting appends. The caller holds mu.
+func (d *Disk) rejectAppends(why error) {
 	r := &d.freeSpace
 	first := r.seen.Full == nil
 	r.seen.Full = tiers.E(tiers.StorageFailed, "append", d.dir, "%w", why)
@@ -230,9 +230,9 @@ func (d *Disk) shut(why error) {
 	}
 }
 
-// takesWrites reports whether a probe write succeeds. It backs off after a failure. The caller
+// probeSucceeds reports whether a probe write succeeds. It backs off after a failure. The caller
 // holds spaceCheck.
-func (d *Disk) takesWrites() bool {
+func (d *Disk) probeSucceeds() bool {
 	r := &d.freeSpace
 	if r.waiting > 0 {
 		r.waiting--
@@ -271,8 +271,8 @@ func (d *Disk) keepReserve(now spaceCheck) {
 	}
 }
 
-// giveReserve deletes the reserve file if startup would otherwise lack space.
-func (d *Disk) giveReserve() error {
+// releaseReserveForStartup deletes the reserve file if startup would otherwise lack space.
+func (d *Disk) releaseReserveForStartup() error {
 	free, _, unknown := d.fs.Free(d.dir)
 	if unknown != nil || free >= reserveSize {
 		return nil //nolint:nilerr // keep the reserve if the free space is unknown

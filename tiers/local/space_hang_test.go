@@ -29,28 +29,28 @@ func TestDiskThatHangsHidesNothing(t *testing.T) {
 			defer n.close()
 			n.disk.freeSpace.least = 1 << 20
 			if c.full {
-				n.disk.noRoom(syscall.ENOSPC)
+				n.disk.noteNoSpace(syscall.ENOSPC)
 			}
-			hold, reached, looked := make(chan struct{}), make(chan fsys.Op, 1), make(chan struct{})
+			hold, reached, checked := make(chan struct{}), make(chan fsys.Op, 1), make(chan struct{})
 			c.fault.Hold, c.fault.Reached = hold, reached
 			faulty.Add(c.fault)
 			go func() {
-				defer close(looked)
+				defer close(checked)
 				n.disk.CheckRoom()
 			}()
 			<-reached
 			if !n.disk.freeSpace.mu.TryLock() {
 				close(hold)
-				<-looked
+				<-checked
 				t.Fatal("the disk is asked under the lock that health needs")
 			}
 			n.disk.freeSpace.mu.Unlock()
 			if full := n.disk.Room().Full != nil; full != c.full {
 				t.Errorf("full: %v", full)
 			}
-			n.disk.noRoom(syscall.ENOSPC)
+			n.disk.noteNoSpace(syscall.ENOSPC)
 			close(hold)
-			<-looked
+			<-checked
 			if full := n.disk.Full() != nil; full == c.probed {
 				t.Errorf("after a write was refused while the disk was looked at: full %v", full)
 			}
@@ -62,7 +62,7 @@ func TestDiskThatHangsHidesNothing(t *testing.T) {
 // spaceCheck finds that room is short or a write does.
 func TestNeighbourGivesWay(t *testing.T) {
 	disk := mem.New()
-	n, said := watched(t, disk)
+	n, logged := watched(t, disk)
 	l := n.open()
 	defer n.close()
 	cached, others := create(t, disk, "/cached", 100_000), create(t, disk, "/others", 0)
@@ -96,8 +96,8 @@ func TestNeighbourGivesWay(t *testing.T) {
 	must(t, others.Truncate(st.Size()+free()-10)) // between two looks
 	want = append(want, add(t, l, 1, 1)...)
 	n.disk.CheckRoom()
-	if !bytes.Equal(content(t, l), want) || said.Len() > 0 || n.disk.Full() != nil {
-		t.Errorf("full: %v, the log says:\n%s", n.disk.Full(), said)
+	if !bytes.Equal(content(t, l), want) || logged.Len() > 0 || n.disk.Full() != nil {
+		t.Errorf("full: %v, the log says:\n%s", n.disk.Full(), logged)
 	}
 
 	st, err = others.Stat()

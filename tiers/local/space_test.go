@@ -20,9 +20,9 @@ import (
 // watched is a node whose log can be read.
 func watched(t *testing.T, fs fsys.FS) (*node, *bytes.Buffer) {
 	t.Helper()
-	n, said := newNode(t, fs), &bytes.Buffer{}
-	n.out = hclog.New(&hclog.LoggerOptions{Output: said, Level: hclog.Info})
-	return n, said
+	n, logged := newNode(t, fs), &bytes.Buffer{}
+	n.out = hclog.New(&hclog.LoggerOptions{Output: logged, Level: hclog.Info})
+	return n, logged
 }
 
 func wantFull(t *testing.T, what string, err error) {
@@ -36,7 +36,7 @@ func wantFull(t *testing.T, what string, err error) {
 // go on by themselves, once, not to and fro.
 func TestAppendsStopBeforeTheDiskIsFull(t *testing.T) {
 	disk := mem.New()
-	n, said := watched(t, disk)
+	n, logged := watched(t, disk)
 	l := n.open()
 	other := n.second()
 	kept := add(t, l, 1, 2)
@@ -78,8 +78,8 @@ func TestAppendsStopBeforeTheDiskIsFull(t *testing.T) {
 	if l.LogEnd() != 5 || len(kept) == 0 {
 		t.Error(l.LogEnd())
 	}
-	if strings.Count(said.String(), "partitions are read-only") != 1 || strings.Count(said.String(), "space is available again") != 1 {
-		t.Errorf("the log says:\n%s", said)
+	if strings.Count(logged.String(), "partitions are read-only") != 1 || strings.Count(logged.String(), "space is available again") != 1 {
+		t.Errorf("the log says:\n%s", logged)
 	}
 }
 
@@ -94,8 +94,8 @@ func TestFastProducerLeavesTheFloor(t *testing.T) {
 	}
 	disk.SetCapacity(20 * floor)
 	n.disk.KeepFree(floor)
-	looks := 0
-	n.disk.Neighbour(func() bool { looks++; return false })
+	checks := 0
+	n.disk.Neighbour(func() bool { checks++; return false })
 	var err error
 	appends := 0
 	for ; err == nil; appends++ {
@@ -105,11 +105,11 @@ func TestFastProducerLeavesTheFloor(t *testing.T) {
 	wantFull(t, "the last append", err)
 	free, _, ferr := disk.Free(root)
 	must(t, ferr)
-	if free > floor || free < floor*9/10 || wantsRoom(err) {
+	if free > floor || free < floor*9/10 || isNoSpace(err) {
 		t.Errorf("%d bytes are left, %d were to be kept: %v", free, floor, err)
 	}
-	if looks > appends/10 {
-		t.Errorf("%d looks for %d appends", looks, appends)
+	if checks > appends/10 {
+		t.Errorf("%d looks for %d appends", checks, appends)
 	}
 	disk.SetCapacity(0)
 }
@@ -130,7 +130,7 @@ func create(t *testing.T, fs fsys.FS, name string, size int64) fsys.File {
 func TestNoSpaceThatDoesNotShow(t *testing.T) {
 	for _, no := range []error{syscall.ENOSPC, syscall.EDQUOT} {
 		faulty := fsys.NewFaulty(mem.New())
-		n, said := watched(t, faulty)
+		n, logged := watched(t, faulty)
 		l := n.open()
 		want := add(t, l, 1, 2)
 		must(t, l.Sync())
@@ -152,16 +152,16 @@ func TestNoSpaceThatDoesNotShow(t *testing.T) {
 		}
 		wantFull(t, "append", put(l, build(t, plain(1), 2, 2)))
 		faulty.Clear()
-		looks := 0
-		for ; n.disk.Full() != nil && looks < 100; looks++ {
+		checks := 0
+		for ; n.disk.Full() != nil && checks < 100; checks++ {
 			n.disk.CheckRoom()
 		}
-		if looks > maxProbePause+1 {
-			t.Errorf("%d looks until it went on", looks)
+		if checks > maxProbePause+1 {
+			t.Errorf("%d looks until it went on", checks)
 		}
 		want = append(want, add(t, l, 1, 2)...)
-		if !bytes.Equal(content(t, l), want) || strings.Count(said.String(), "[ERROR]") != 1 {
-			t.Errorf("%s", said)
+		if !bytes.Equal(content(t, l), want) || strings.Count(logged.String(), "[ERROR]") != 1 {
+			t.Errorf("%s", logged)
 		}
 	}
 }
@@ -209,7 +209,7 @@ func TestStartOnAFullDisk(t *testing.T) {
 func TestMendDisk(t *testing.T) {
 	disk := mem.New()
 	faulty := fsys.NewFaulty(disk)
-	n, said := watched(t, faulty)
+	n, logged := watched(t, faulty)
 	l := n.open()
 	other := n.second()
 	want := add(t, l, 1, 4)
@@ -232,8 +232,8 @@ func TestMendDisk(t *testing.T) {
 	}
 	faulty.Clear()
 	must(t, n.disk.Mend())
-	if n.disk.Failed() != nil || !bytes.Equal(content(t, l), want) || !strings.Contains(said.String(), "disk is back online") {
-		t.Errorf("%v\n%s", n.disk.Failed(), said)
+	if n.disk.Failed() != nil || !bytes.Equal(content(t, l), want) || !strings.Contains(logged.String(), "disk is back online") {
+		t.Errorf("%v\n%s", n.disk.Failed(), logged)
 	}
 	if p := point(t, disk.SyncedCopy(), partitionID(0)); p != 8 {
 		t.Errorf("recovery point %d", p)
@@ -417,7 +417,7 @@ func TestFullIsReadWithoutALock(t *testing.T) {
 		})
 	}
 	for range 500 {
-		n.disk.noRoom(syscall.ENOSPC)
+		n.disk.noteNoSpace(syscall.ENOSPC)
 		n.disk.CheckRoom()
 	}
 	wg.Wait()

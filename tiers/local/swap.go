@@ -50,7 +50,7 @@ func (l *Log) Swap(c *Cleaned) error {
 	l.removals++
 	for _, old := range l.segs[first:next] {
 		for _, f := range []*file{old.log, old.index, old.time} {
-			f.doom()
+			f.markObsolete()
 			if err := f.rename(fmt.Sprintf("%s.%d%s", f.path(), l.removals, deletedSuffix)); err != nil && !isNotExist(err) {
 				return l.fail(op, err)
 			}

@@ -80,7 +80,7 @@ func (l *Log) cutTo(o tiers.Offset) error {
 		keep = len(l.segs)
 	}
 	for i := len(l.segs) - 1; i >= keep; i-- {
-		if err := l.forgetSegment(l.segs[i]); err != nil {
+		if err := l.dropTruncated(l.segs[i]); err != nil {
 			return err
 		}
 	}
@@ -146,7 +146,7 @@ func (l *Log) Restart(st Start) error {
 	}
 	err := l.lower(min(st.At, l.Flushed()), min(st.LogStart, l.LogStart()), func() error {
 		for _, s := range slices.Backward(l.segs) {
-			if err := l.forgetSegment(s); err != nil {
+			if err := l.dropTruncated(s); err != nil {
 				return err
 			}
 		}
@@ -215,8 +215,8 @@ func (l *Log) begin(st Start) error {
 	return nil
 }
 
-// forgetSegment drops a truncated segment and makes it unreadable for existing readers too.
-func (l *Log) forgetSegment(s *segment) error {
+// dropTruncated drops a truncated segment and makes it unreadable for existing readers too.
+func (l *Log) dropTruncated(s *segment) error {
 	s.cut(0, s.base)
 	return l.drop(s)
 }
@@ -228,14 +228,14 @@ func (l *Log) drop(s *segment) error {
 	l.removals++
 	gone := fmt.Sprintf(".%d%s", l.removals, deletedSuffix)
 	if err := s.log.rename(s.path(logSuffix) + gone); err != nil && !l.isGone(s.path(logSuffix)) {
-		s.log.called(s.path(logSuffix))
+		s.log.restoreName(s.path(logSuffix))
 		return err
 	}
-	s.log.doom()
+	s.log.markObsolete()
 	err := l.o.FS.SyncDir(l.dir)
 	// Rename the indexes even after an error, because a new segment may reuse their names.
 	for _, f := range []*file{s.index, s.time} {
-		f.doom()
+		f.markObsolete()
 		if rerr := f.rename(f.path() + gone); rerr != nil && !isNotExist(rerr) {
 			err = errors.Join(err, rerr)
 		}

@@ -36,7 +36,7 @@ func TestAcceptedLossLeavesNoHole(t *testing.T) {
 				t.Fatal(err)
 			}
 			d = &driven{Owner: newOwner(w.id, w.config, deps), t: t, s: s}
-			d.settle()
+			d.runUntilIdle()
 			d.fill(2)
 			for _, in := range []string{"disk", "bucket"} {
 				if got := readAll(t, d.Owner, ReadUncommitted); len(got) != 6 || got[7] == "" || got[8] == "" {

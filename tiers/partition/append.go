@@ -96,7 +96,7 @@ func (o *Owner) StartAppend(ctx context.Context, r AppendRequest) (*PendingAppen
 
 func (o *Owner) startAppend(ctx context.Context, r AppendRequest) (*PendingAppend, error) {
 	began := o.deps.Now()
-	if err := cmp.Or(o.refusal("append"), o.suspended()); err != nil {
+	if err := cmp.Or(o.checkOpen("append"), o.suspended()); err != nil {
 		return nil, err
 	}
 	if !o.id.Leads() {

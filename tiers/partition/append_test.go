@@ -242,8 +242,8 @@ func TestRefusalsAreToldNowAndThen(t *testing.T) {
 			}
 			now = now.Add(time.Second)
 		}
-		if said := strings.Count(w.noise.String(), "disk operation failed"); said != minute+1 {
-			t.Errorf("minute %d: told %d times:\n%s", minute, said, w.noise)
+		if logged := strings.Count(w.noise.String(), "disk operation failed"); logged != minute+1 {
+			t.Errorf("minute %d: told %d times:\n%s", minute, logged, w.noise)
 		}
 		now = now.Add(diskErrorLogInterval)
 	}
@@ -337,11 +337,11 @@ func TestLogAppendTimeEverywhere(t *testing.T) {
 			if at := (ts + 999) / 1000; at <= end {
 				want = fmt.Sprintf("%d@%d", 2*(at-1), 1000*at)
 			}
-			if got, _, _ := strings.Cut(look(t, d.Owner, ts, ReadUncommitted), "/"); got != want {
+			if got, _, _ := strings.Cut(lookup(t, d.Owner, ts, ReadUncommitted), "/"); got != want {
 				t.Errorf("%s: the first at %d is %s, want %s", where, ts, got, want)
 			}
 		}
-		if got, _, _ := strings.Cut(look(t, d.Owner, MaxTimestamp, ReadUncommitted), "/"); got != fmt.Sprintf("%d@%d", 2*(end-1), 1000*end) {
+		if got, _, _ := strings.Cut(lookup(t, d.Owner, MaxTimestamp, ReadUncommitted), "/"); got != fmt.Sprintf("%d@%d", 2*(end-1), 1000*end) {
 			t.Errorf("%s: the newest is %s", where, got)
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// clockSettles is how long the clock must be stable after a jump. It is shorter than the
+// clockStableAfter is how long the clock must be stable after a jump. It is shorter than the
 // retention interval.
-const clockSettles = 2 * time.Minute
+const clockStableAfter = 2 * time.Minute
 
 // wallClock tracks jumps of the wall clock.
 type wallClock struct {
@@ -20,14 +20,14 @@ type wallClock struct {
 	set     time.Time // when the latest jump was detected; zero if the clock is stable
 }
 
-// look returns the clock state updated to now.
-func (c wallClock) look(now time.Time) wallClock {
+// observe returns the clock state updated to now.
+func (c wallClock) observe(now time.Time) wallClock {
 	switch {
 	case drift(c.trusted, now) <= plugins.MaxDrift:
 		return wallClock{trusted: now}
 	case c.set.IsZero() || drift(c.set, now) > plugins.MaxDrift:
 		return wallClock{c.trusted, now}
-	case now.Sub(c.set) >= clockSettles:
+	case now.Sub(c.set) >= clockStableAfter:
 		return wallClock{trusted: now}
 	}
 	return c
@@ -42,7 +42,7 @@ func drift(since, now time.Time) time.Duration {
 // checkClock detects clock jumps. It must run before ages are computed.
 func (re *retentionEnforcer) checkClock(s *state, now time.Time) {
 	was := re.clock
-	re.clock = was.look(now)
+	re.clock = was.observe(now)
 	if was.set.IsZero() && !re.clock.set.IsZero() {
 		s.log.Warn("clock jumped by more than an hour; time-based retention is paused until the clock is stable",
 			"expected_time", was.trusted.Add(now.Sub(was.trusted)).UTC(), "actual_time", now.UTC())

@@ -61,7 +61,7 @@ func (c *consolidator) stop(s *state, err error) {
 func (c *consolidator) notify(end tiers.Offset, err error) {
 	c.waiters = slices.DeleteFunc(c.waiters, func(w copyWaiter) bool {
 		if w.target <= end {
-			w.answer <- err
+			w.response <- err
 		}
 		return w.target <= end
 	})

@@ -16,9 +16,9 @@ type consumers struct {
 }
 
 type consumer struct {
-	under int          // number of polls in flight
-	last  tiers.Offset // last delivered offset, or NoOffset
-	turn  uint64       // sequence number of the last poll, for LRU order
+	inFlight int          // number of polls in flight
+	last     tiers.Offset // last delivered offset, or NoOffset
+	turn     uint64       // sequence number of the last poll, for LRU order
 }
 
 // reserve pins the named consumer for a poll. It returns false if all entries are pinned.
@@ -34,7 +34,7 @@ func (cs *consumers) reserve(name string) bool {
 		cs.byName = map[string]consumer{}
 	}
 	cs.turn++
-	c.under, c.turn = c.under+1, cs.turn
+	c.inFlight, c.turn = c.inFlight+1, cs.turn
 	cs.byName[name] = c
 	return true
 }
@@ -43,7 +43,7 @@ func (cs *consumers) reserve(name string) bool {
 func (cs *consumers) evictIdle() bool {
 	oldest, found := "", false
 	for name, c := range cs.byName {
-		if c.under == 0 && (!found || c.turn < cs.byName[oldest].turn) {
+		if c.inFlight == 0 && (!found || c.turn < cs.byName[oldest].turn) {
 			oldest, found = name, true
 		}
 	}
@@ -59,28 +59,28 @@ func (cs *consumers) release(name string) {
 	if !known {
 		return // a poll without a name
 	}
-	c.under--
-	if c.under == 0 && c.last == tiers.NoOffset {
+	c.inFlight--
+	if c.inFlight == 0 && c.last == tiers.NoOffset {
 		delete(cs.byName, name)
 		return
 	}
 	cs.byName[name] = c
 }
 
-// gave records the last offset delivered to a consumer. It never lowers the offset.
-func (cs *consumers) gave(name string, last tiers.Offset) {
+// recordDelivered records the last offset delivered to a consumer. It never lowers the offset.
+func (cs *consumers) recordDelivered(name string, last tiers.Offset) {
 	if c, known := cs.byName[name]; known {
 		c.last = max(c.last, last)
 		cs.byName[name] = c
 	}
 }
 
-// forget clears a consumer's last delivered offset, and removes the consumer if it is idle.
-func (cs *consumers) forget(name string) {
+// clearLast clears a consumer's last delivered offset, and removes the consumer if it is idle.
+func (cs *consumers) clearLast(name string) {
 	c, known := cs.byName[name]
 	switch {
 	case !known:
-	case c.under == 0:
+	case c.inFlight == 0:
 		delete(cs.byName, name)
 	default:
 		c.last = tiers.NoOffset
@@ -106,6 +106,6 @@ func (o *Owner) LastPolled(ctx context.Context, group string) (last tiers.Offset
 // ForgetPolled clears a group's last polled offset.
 func (o *Owner) ForgetPolled(ctx context.Context, group string) error {
 	return o.do(ctx, "delete consumer state", func(s *state) {
-		s.poller.known.forget(group)
+		s.poller.known.clearLast(group)
 	})
 }

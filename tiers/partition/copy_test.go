@@ -53,9 +53,9 @@ func TestCopyInSteps(t *testing.T) {
 	if row.Size != int64(len(object)) || row.CRC32C != remote.CRC32C(object) || row.MaxTimestamp != 1000 || row.Copier != 7 || row.CopierEpoch != 1 {
 		t.Fatalf("row %+v for an object of %d bytes", row, len(object))
 	}
-	companion, _ := w.bucket.Bytes(remote.MetaKey(row))
-	meta, err := remote.DecodeMeta(companion)
-	if err != nil || meta.TopicName != "orders" || meta.Cluster != "test-cluster" || meta.Lineage.String() != "{1:0}" || row.MetaSize != int64(len(companion)) {
+	metaObject, _ := w.bucket.Bytes(remote.MetaKey(row))
+	meta, err := remote.DecodeMeta(metaObject)
+	if err != nil || meta.TopicName != "orders" || meta.Cluster != "test-cluster" || meta.Lineage.String() != "{1:0}" || row.MetaSize != int64(len(metaObject)) {
 		t.Fatalf("companion %+v, error %v", meta, err)
 	}
 	d.end()
@@ -340,7 +340,7 @@ func TestBackoffBounds(t *testing.T) {
 	var b backoff
 	now := time.Unix(1000, 0)
 	for range 200 {
-		b = b.next(now, someOf)
+		b = b.next(now, randomJitter)
 		if d := b.at.Sub(now); d < firstDelay/2 || d > maxDelay {
 			t.Fatalf("delay %s after %d failures", d, b.failures)
 		}

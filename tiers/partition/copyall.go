@@ -13,38 +13,38 @@ import (
 
 // copyWaiter waits for RemoteEnd to reach a target.
 type copyWaiter struct {
-	target tiers.Offset
-	answer chan<- error // has capacity 1
+	target   tiers.Offset
+	response chan<- error // has capacity 1
 }
 
 // CopyAll uploads every segment that is closed at the time of the call. It returns when RemoteEnd
 // covers them, or on the first error.
 func (o *Owner) CopyAll(ctx context.Context) error {
 	_ = o.awaitConsolidated(ctx, "upload") // the closed segments can be uploaded even if this fails
-	answer := make(chan error, 1)
-	if err := o.do(ctx, "upload", func(s *state) { s.uploader.addWaiter(s, answer) }); err != nil {
+	response := make(chan error, 1)
+	if err := o.do(ctx, "upload", func(s *state) { s.uploader.addWaiter(s, response) }); err != nil {
 		return err
 	}
 	select {
-	case err := <-answer:
+	case err := <-response:
 		return err
 	case <-ctx.Done():
 		return tiers.E(tiers.TimedOut, "upload", o.place, "uploads continue in the background: %w", context.Cause(ctx))
 	}
 }
 
-func (up *uploader) addWaiter(s *state, answer chan<- error) {
+func (up *uploader) addWaiter(s *state, response chan<- error) {
 	if err := s.led("upload"); err != nil {
-		answer <- err
+		response <- err
 		return
 	}
 	if !s.tiered() {
-		answer <- s.untieredErr()
+		response <- s.untieredErr()
 		return
 	}
 	segs := s.local.Segments()
 	target := segs[len(segs)-1].Base // the last closed one ends where the active one begins
-	up.waiters = append(up.waiters, copyWaiter{target, answer})
+	up.waiters = append(up.waiters, copyWaiter{target, response})
 	up.retry.at = time.Time{}
 	s.deleter.retryNow()
 	up.idle = uploadIdle{}
@@ -65,7 +65,7 @@ func (up *uploader) notifyWaiters(s *state) {
 		if end < w.target {
 			return false
 		}
-		w.answer <- nil
+		w.response <- nil
 		return true
 	})
 }
@@ -73,7 +73,7 @@ func (up *uploader) notifyWaiters(s *state) {
 // failWaiters returns err to all waiters.
 func (up *uploader) failWaiters(err error) {
 	for _, w := range up.waiters {
-		w.answer <- err
+		w.response <- err
 	}
 	up.waiters = nil
 }

@@ -24,7 +24,7 @@ func trashed(t *testing.T) (*world, *driven, *time.Time) {
 		}
 		return ds, nil
 	})
-	w, d, clock := judged(t, 4, &p, func(r *Retention) { r.Envelope.Grace = grace })
+	w, d, clock := withPolicy(t, 4, &p, func(r *Retention) { r.Envelope.Grace = grace })
 	d.mustRetain()
 	if v := d.View(); v.LogStart != 4 || v.LocalLogStart != 4 || w.rows.start != 4 {
 		t.Fatalf("%+v, remembered %d", v.Watermarks, w.rows.start)
@@ -125,7 +125,7 @@ func TestOnlyWhatIsInTheBucketExpires(t *testing.T) {
 		start  tiers.Offset
 	}{{true, 0}, {false, 6}} {
 		p := judge(greedy)
-		_, d, _ := judged(t, 0, &p, func(r *Retention) { r.Envelope.Grace, r.CopyPaused = grace, true })
+		_, d, _ := withPolicy(t, 0, &p, func(r *Retention) { r.Envelope.Grace, r.CopyPaused = grace, true })
 		d.s.config.Remote = c.remote
 		for range 3 {
 			d.stamped(hour.Add(-time.Hour), 1)

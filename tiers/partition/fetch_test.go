@@ -486,14 +486,14 @@ func TestDeletedUnderTheRead(t *testing.T) {
 	}
 	hold, reached := make(chan struct{}), make(chan memory.Call)
 	w.bucket.Add(memory.Fault{Ops: memory.OpRead, Hold: hold, Reached: reached})
-	type answer struct {
+	type response struct {
 		res ReadResult
 		err error
 	}
-	got := make(chan answer)
+	got := make(chan response)
 	go func() {
 		res, err := d.Read(t.Context(), read(0))
-		got <- answer{res, err}
+		got <- response{res, err}
 	}()
 	<-reached
 	if err := w.bucket.Delete(t.Context(), remote.SegmentKey(first.Segment), remote.MetaKey(first.Segment)); err != nil {

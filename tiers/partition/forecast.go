@@ -32,7 +32,7 @@ func (o *Owner) Forecast(ctx context.Context, c Config) (Forecast, error) {
 	}
 	err = o.do(ctx, "forecast retention", func(s *state) {
 		if failed = s.offline(); failed == nil {
-			out = forecast(s.forecastFacts(c), protected, s.onSegments(protected), s.view.LogStart, c.forgets(), s.now().Add(s.retention.every))
+			out = forecast(s.forecastFacts(c), protected, s.onSegments(protected), s.view.LogStart, c.deletesRemote(), s.now().Add(s.retention.every))
 		}
 	})
 	if err != nil {
@@ -41,14 +41,14 @@ func (o *Owner) Forecast(ctx context.Context, c Config) (Forecast, error) {
 	return out, failed
 }
 
-// forgets reports whether all remote data is to be deleted (remote.log.delete.on.disable).
-func (c Config) forgets() bool { return c.Retention.ForgetRemote && !c.Remote }
+// deletesRemote reports whether all remote data is to be deleted (remote.log.delete.on.disable).
+func (c Config) deletesRemote() bool { return c.Retention.ForgetRemote && !c.Remote }
 
 func (s *state) forecastFacts(c Config) plan.PassFacts {
 	v := s.view
 	floor, rows := v.LogStart, slices.Collect(v.index.All())
 	limits, onDisk := c.Retention.limits()
-	if c.forgets() {
+	if c.deletesRemote() {
 		floor, rows = max(floor, v.LocalLogStart), nil
 	}
 	return plan.PassFacts{
@@ -63,7 +63,7 @@ func (s *state) forecastFacts(c Config) plan.PassFacts {
 
 // forecast counts the readable segments that repeated retention passes would delete. If forgets is
 // set, all remote segments count toward RemoteBytes.
-func forecast(f plan.PassFacts, protected tiers.Offset, segments []SegmentInfo, start tiers.Offset, forgets bool, now time.Time) Forecast {
+func forecast(f plan.PassFacts, protected tiers.Offset, segments []SegmentInfo, start tiers.Offset, deletesRemote bool, now time.Time) Forecast {
 	out := Forecast{LogStart: start, NewStart: plan.Settle(f, protected, now)}
 	for _, s := range segments {
 		goes := s.Ends(start, out.NewStart)
@@ -73,7 +73,7 @@ func forecast(f plan.PassFacts, protected tiers.Offset, segments []SegmentInfo, 
 		if goes && s.Tier != "remote" {
 			out.LocalBytes += s.Bytes
 		}
-		if (goes || forgets && s.Readable()) && s.Tier != "local" {
+		if (goes || deletesRemote && s.Readable()) && s.Tier != "local" {
 			out.RemoteBytes += s.Bytes
 		}
 	}

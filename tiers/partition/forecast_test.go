@@ -36,7 +36,7 @@ func (d *driven) forecast(c Config) Forecast {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	return forecast(d.s.forecastFacts(c), protected, d.s.onSegments(protected), d.View().LogStart, c.forgets(), d.s.now())
+	return forecast(d.s.forecastFacts(c), protected, d.s.onSegments(protected), d.View().LogStart, c.deletesRemote(), d.s.now())
 }
 
 // TestForecastIsWhatRetentionDoes: what is announced under other settings is what

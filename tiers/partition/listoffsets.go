@@ -31,15 +31,15 @@ type OffsetAt struct {
 	Epoch     tiers.LeaderEpoch
 }
 
-// nowhere returns the result for a lookup that matches no record.
-func nowhere() OffsetAt { return OffsetAt{tiers.NoOffset, -1, tiers.NoEpoch} }
+// noMatch returns the result for a lookup that matches no record.
+func noMatch() OffsetAt { return OffsetAt{tiers.NoOffset, -1, tiers.NoEpoch} }
 
 // ListOffset resolves a special timestamp, or finds the first record in any tier with a timestamp
 // >= ts.
 func (o *Owner) ListOffset(ctx context.Context, ts int64, iso Isolation, current tiers.LeaderEpoch) (OffsetAt, error) {
 	if ts >= Latest || ts == MaxTimestamp {
 		if err := o.syncLogEnd(ctx, "list offsets"); err != nil {
-			return nowhere(), err
+			return noMatch(), err
 		}
 	}
 	for {
@@ -56,7 +56,7 @@ func (o *Owner) ListOffset(ctx context.Context, ts int64, iso Isolation, current
 // listUnder performs the lookup using v, and then validates the result against the newest View.
 func (o *Owner) listUnder(ctx context.Context, v *View, ts int64, iso Isolation, current tiers.LeaderEpoch) (OffsetAt, error) {
 	if err := o.admit("list offsets", v, current); err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	at, err := o.lookUp(ctx, v, ts, iso)
 	if err == nil && (ts >= 0 || ts == MaxTimestamp) {
@@ -66,17 +66,17 @@ func (o *Owner) listUnder(ctx context.Context, v *View, ts int64, iso Isolation,
 		at, err = o.findInWAL(ctx, v, ts, at)
 	}
 	if err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	newest := o.View()
 	if err := o.admit("list offsets", newest, current); err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
-	if v.settling() && (ts == Latest || at.Offset == tiers.NoOffset && (ts >= 0 || ts == MaxTimestamp)) {
-		return nowhere(), tiers.E(tiers.OffsetNotAvailable, "list offsets", o.place, "the new leader's high watermark has not caught up yet: retry")
+	if v.highWatermarkLags() && (ts == Latest || at.Offset == tiers.NoOffset && (ts >= 0 || ts == MaxTimestamp)) {
+		return noMatch(), tiers.E(tiers.OffsetNotAvailable, "list offsets", o.place, "the new leader's high watermark has not caught up yet: retry")
 	}
 	if newest.History != v.History || at.Timestamp >= 0 && at.Offset < newest.LogStart {
-		return nowhere(), tiers.E(tiers.NotLeader, "list offsets", o.place, "the log was truncated or replaced during the search: retry")
+		return noMatch(), tiers.E(tiers.NotLeader, "list offsets", o.place, "the log was truncated or replaced during the search: retry")
 	}
 	return at, nil
 }
@@ -90,14 +90,14 @@ func (o *Owner) lookUp(ctx context.Context, v *View, ts int64, iso Isolation) (O
 	}
 	at, err := v.special(ts, iso)
 	if err != nil {
-		return nowhere(), tiers.E(tiers.UnsupportedVersion, "list offsets", o.place, "%w", err)
+		return noMatch(), tiers.E(tiers.UnsupportedVersion, "list offsets", o.place, "%w", err)
 	}
 	return at, nil
 }
 
-// settling reports whether a new leader's high watermark may still be below the one that the
+// highWatermarkLags reports whether a new leader's high watermark may still be below the one that the
 // previous leader exposed (KIP-207).
-func (v *View) settling() bool {
+func (v *View) highWatermarkLags() bool {
 	last := len(v.Lineage) - 1
 	return last >= 0 && v.Lineage[last].Epoch == v.Epoch && v.HighWatermark < v.Lineage[last].Start
 }
@@ -114,16 +114,16 @@ func (v *View) special(ts int64, iso Isolation) (OffsetAt, error) {
 		return v.named(v.LocalLogStart), nil
 	case LatestTiered:
 		if !covered {
-			return nowhere(), nil
+			return noMatch(), nil
 		}
 		return v.named(v.RemoteEnd - 1), nil
 	case EarliestPendingUpload:
 		if !covered && v.index.Rows() == 0 && !v.tiered {
-			return nowhere(), nil
+			return noMatch(), nil
 		}
 		return v.named(max(v.RemoteEnd, v.LogStart)), nil
 	}
-	return nowhere(), tiers.E(tiers.UnsupportedVersion, "", "", "unsupported timestamp %d", ts)
+	return noMatch(), tiers.E(tiers.UnsupportedVersion, "", "", "unsupported timestamp %d", ts)
 }
 
 // named returns the result for an offset that has no associated timestamp.
@@ -141,11 +141,11 @@ func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offse
 		}
 		s, err := o.openSegment(ctx, p.Segment)
 		if err != nil {
-			return nowhere(), err
+			return noMatch(), err
 		}
 		found, err := s.firstAt(ctx, ts, p.From, p.End)
 		if err != nil {
-			return nowhere(), err
+			return noMatch(), err
 		}
 		if found.Offset != tiers.NoOffset {
 			found.Epoch = v.Lineage.EpochFor(found.Offset)
@@ -153,16 +153,16 @@ func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offse
 		}
 	}
 	if err := o.hidden(searched, min(v.localReadStart(), end)); err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	done, err := o.deps.Disk.Scan(ctx)
 	if err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	defer done()
 	off, at, ok, err := v.files.FindTime(ts, max(v.LogStart, v.localReadStart()), end)
 	if err != nil || !ok {
-		return nowhere(), o.searchFailed(err)
+		return noMatch(), o.searchFailed(err)
 	}
 	return OffsetAt{off, at, v.Lineage.EpochFor(off)}, nil
 }
@@ -192,7 +192,7 @@ func (o *Owner) searchFailed(err error) error {
 func (o *Owner) findNewest(ctx context.Context, v *View, end tiers.Offset) (OffsetAt, error) {
 	best, err := o.newestOnDisk(ctx, v, end)
 	if err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	searched := v.LogStart
 	for p := range v.index.Pieces(v.LogStart, min(v.localReadStart(), end), v.authority.readable()) {
@@ -202,18 +202,18 @@ func (o *Owner) findNewest(ctx context.Context, v *View, end tiers.Offset) (Offs
 		}
 		s, err := o.openSegment(ctx, p.Segment)
 		if err != nil {
-			return nowhere(), err
+			return noMatch(), err
 		}
 		found, err := s.newest(ctx, p, max(best.Timestamp, 0))
 		if err != nil {
-			return nowhere(), err
+			return noMatch(), err
 		}
 		if found.Timestamp > best.Timestamp || found.Timestamp == best.Timestamp && found.Timestamp >= 0 && found.Offset < best.Offset {
 			best = found
 		}
 	}
 	if err := o.hidden(searched, min(v.localReadStart(), end)); err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	if best.Offset != tiers.NoOffset {
 		best.Epoch = v.Lineage.EpochFor(best.Offset)
@@ -224,12 +224,12 @@ func (o *Owner) findNewest(ctx context.Context, v *View, end tiers.Offset) (Offs
 func (o *Owner) newestOnDisk(ctx context.Context, v *View, end tiers.Offset) (OffsetAt, error) {
 	done, err := o.deps.Disk.Scan(ctx)
 	if err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	defer done()
 	off, at, ok, err := v.files.MaxTimestamp(max(v.LogStart, v.localReadStart()), end)
 	if err != nil || !ok {
-		return nowhere(), o.searchFailed(err)
+		return noMatch(), o.searchFailed(err)
 	}
 	return OffsetAt{off, at, tiers.NoEpoch}, nil
 }
@@ -252,7 +252,7 @@ func (s remoteSegment) timeFrom(ts int64) tiers.Offset {
 
 // firstAt returns the first record in [from, end) with timestamp >= ts.
 func (s remoteSegment) firstAt(ctx context.Context, ts int64, from, end tiers.Offset) (OffsetAt, error) {
-	found := nowhere()
+	found := noMatch()
 	err := s.batches(ctx, max(from, s.timeFrom(ts)), end, func() int64 { return ts }, func(r batch.Record) bool {
 		if r.Offset >= from && r.Offset < end && r.Timestamp >= ts {
 			found = OffsetAt{r.Offset, r.Timestamp, tiers.NoEpoch}
@@ -274,7 +274,7 @@ func (s remoteSegment) newest(ctx context.Context, p remoteindex.Piece, least in
 	}
 	pos, _, ok, err := s.find(ctx, p.From)
 	if err != nil || !ok {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	if sure := s.meta.NewestBehind(pos); sure > least && p.End == p.Segment.End {
 		found, err := s.newestSince(ctx, sure, p)
@@ -287,7 +287,7 @@ func (s remoteSegment) newest(ctx context.Context, p remoteindex.Piece, least in
 
 // newestSince is like newest, but scans all batches that have a timestamp of at least least.
 func (s remoteSegment) newestSince(ctx context.Context, least int64, p remoteindex.Piece) (OffsetAt, error) {
-	found := nowhere()
+	found := noMatch()
 	err := s.batches(ctx, p.From, p.End, func() int64 { return max(least, found.Timestamp+1) }, func(r batch.Record) bool {
 		if r.Offset >= p.From && r.Offset < p.End && r.Timestamp >= least && r.Timestamp > found.Timestamp {
 			found = OffsetAt{r.Offset, r.Timestamp, tiers.NoEpoch}

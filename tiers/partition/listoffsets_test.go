@@ -39,8 +39,8 @@ func timed(t *testing.T, config func(*Config)) *driven {
 	return d
 }
 
-// look is an answer as offset@timestamp/epoch.
-func look(t *testing.T, o *Owner, ts int64, iso Isolation) string {
+// lookup is an answer as offset@timestamp/epoch.
+func lookup(t *testing.T, o *Owner, ts int64, iso Isolation) string {
 	t.Helper()
 	at, err := o.ListOffset(t.Context(), ts, iso, tiers.NoEpoch)
 	if err != nil {
@@ -72,7 +72,7 @@ func TestListOffset(t *testing.T) {
 		{503, "-1@-1/-1"},
 		{math.MaxInt64, "-1@-1/-1"},
 	} {
-		if got := look(t, d.Owner, c.ts, ReadUncommitted); got != c.want {
+		if got := lookup(t, d.Owner, c.ts, ReadUncommitted); got != c.want {
 			t.Errorf("list offset %d: %s, want %s", c.ts, got, c.want)
 		}
 	}
@@ -126,7 +126,7 @@ func TestTVR8_ProgressNeedsALogBeyondItsStart(t *testing.T) {
 			ID: tiers.SegmentID{1}, Partition: w.id.ID, Gen: 1, Base: 40, End: 120, Size: 9, State: tiers.CopyFinished, Epochs: at,
 		}})
 		d.step(func(*state) {})
-		if got := look(t, d.Owner, LatestTiered, ReadUncommitted); got != c.want {
+		if got := lookup(t, d.Owner, LatestTiered, ReadUncommitted); got != c.want {
 			t.Errorf("log end %d: %s, want %s", c.end, got, c.want)
 		}
 	}
@@ -142,7 +142,7 @@ func TestSearchRefusesHoles(t *testing.T) {
 	d.dropLocal(9)
 	d.s.onIndex(slices.DeleteFunc(slices.Collect(d.s.index.All()), func(r tiers.RemoteSegment) bool { return r.Base == 3 }))
 	d.publish(d.s)
-	if got := look(t, d.Owner, 102, ReadUncommitted); got != "2@102/1" {
+	if got := lookup(t, d.Owner, 102, ReadUncommitted); got != "2@102/1" {
 		t.Errorf("before the hole: %s", got)
 	}
 	for _, ts := range []int64{200, 300, 503, MaxTimestamp} {
@@ -171,7 +171,7 @@ func TestTimeAndTheLogStart(t *testing.T) {
 				newest, at = o, model[o]
 			}
 		}
-		if got, want := look(t, d.Owner, MaxTimestamp, ReadUncommitted), fmt.Sprintf("%d@%d/1", newest, at); got != want {
+		if got, want := lookup(t, d.Owner, MaxTimestamp, ReadUncommitted), fmt.Sprintf("%d@%d/1", newest, at); got != want {
 			t.Errorf("log start %d: newest %s, want %s", start, got, want)
 		}
 		for _, ts := range []int64{0, 100, 101, 102, 103, 200, 202, 250, 300, 301, 500, 501, 502, 503} {
@@ -182,7 +182,7 @@ func TestTimeAndTheLogStart(t *testing.T) {
 					break
 				}
 			}
-			if got := look(t, d.Owner, ts, ReadUncommitted); got != want {
+			if got := lookup(t, d.Owner, ts, ReadUncommitted); got != want {
 				t.Errorf("log start %d, time %d: %s, want %s", start, ts, got, want)
 			}
 		}
@@ -207,7 +207,7 @@ func TestNewestInPartOfASegment(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-		if got := look(t, d.Owner, MaxTimestamp, ReadUncommitted); got != want {
+		if got := lookup(t, d.Owner, MaxTimestamp, ReadUncommitted); got != want {
 			t.Errorf("log start %d: newest %s, want %s", start, got, want)
 		}
 	}
@@ -225,7 +225,7 @@ func TestTimeWithEmptyDisk(t *testing.T) {
 		t.Fatalf("%+v", v.Watermarks)
 	}
 	for ts, want := range map[int64]string{300: "3@500/1", 502: "5@502/1", MaxTimestamp: "5@502/1", 503: "-1@-1/-1", EarliestLocal: "11@-1/1"} {
-		if got := look(t, d.Owner, ts, ReadUncommitted); got != want {
+		if got := lookup(t, d.Owner, ts, ReadUncommitted); got != want {
 			t.Errorf("list offset %d: %s, want %s", ts, got, want)
 		}
 	}
@@ -236,7 +236,7 @@ func TestTimeWithEmptyDisk(t *testing.T) {
 func TestListOffsetUntiered(t *testing.T) {
 	d := timed(t, func(c *Config) { c.Remote = false })
 	for ts, want := range map[int64]string{LatestTiered: "-1@-1/-1", EarliestPendingUpload: "-1@-1/-1", Latest: "11@-1/1"} {
-		if got := look(t, d.Owner, ts, ReadUncommitted); got != want {
+		if got := lookup(t, d.Owner, ts, ReadUncommitted); got != want {
 			t.Errorf("list offset %d: %s, want %s", ts, got, want)
 		}
 	}
@@ -245,7 +245,7 @@ func TestListOffsetUntiered(t *testing.T) {
 	d = w.drive()
 	d.fill(1)
 	for ts, want := range map[int64]string{LatestTiered: "-1@-1/-1", EarliestPendingUpload: "0@-1/1"} {
-		if got := look(t, d.Owner, ts, ReadUncommitted); got != want {
+		if got := lookup(t, d.Owner, ts, ReadUncommitted); got != want {
 			t.Errorf("nothing copied yet, list offset %d: %s, want %s", ts, got, want)
 		}
 	}
@@ -270,7 +270,7 @@ func TestListOffsetIsolation(t *testing.T) {
 		{MaxTimestamp, ReadUncommitted, "2@6000/1"},
 		{MaxTimestamp, ReadCommitted, "0@1000/1"},
 	} {
-		if got := look(t, d.Owner, c.ts, c.iso); got != c.want {
+		if got := lookup(t, d.Owner, c.ts, c.iso); got != c.want {
 			t.Errorf("list offset %d, isolation %d: %s, want %s", c.ts, c.iso, got, c.want)
 		}
 	}

@@ -41,8 +41,8 @@ type unconfirmedAdvance struct {
 
 // logStartWaiter waits for the log start to reach a target.
 type logStartWaiter struct {
-	target tiers.Offset
-	answer chan<- logStartResult // has capacity 1
+	target   tiers.Offset
+	response chan<- logStartResult // has capacity 1
 }
 
 type logStartResult struct {
@@ -57,27 +57,27 @@ type logStartResult struct {
 // the high watermark fails with OffsetOutOfRange (B2).
 func (o *Owner) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error) {
 	const op = "delete records"
-	answer := make(chan logStartResult, 1)
-	if err := o.do(ctx, op, func(s *state) { s.logStart.deleteRecords(s, upTo, answer) }); err != nil {
+	response := make(chan logStartResult, 1)
+	if err := o.do(ctx, op, func(s *state) { s.logStart.deleteRecords(s, upTo, response) }); err != nil {
 		return tiers.NoOffset, err
 	}
 	select {
-	case a := <-answer:
+	case a := <-response:
 		return a.start, a.err
 	case <-ctx.Done():
 		return tiers.NoOffset, tiers.E(tiers.TimedOut, op, o.place, "the deletion may still take effect: %w", context.Cause(ctx))
 	}
 }
 
-func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, answer chan<- logStartResult) {
+func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, response chan<- logStartResult) {
 	const op = "delete records"
-	refuse := func(err error) { answer <- logStartResult{tiers.NoOffset, err} }
+	reject := func(err error) { response <- logStartResult{tiers.NoOffset, err} }
 	if err := s.led(op); err != nil {
-		refuse(err)
+		reject(err)
 		return
 	}
 	if s.config.Retention.LegalHold {
-		refuse(s.heldErr(op))
+		reject(s.heldErr(op))
 		return
 	}
 	m := s.marks()
@@ -86,13 +86,13 @@ func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, answer ch
 	}
 	switch {
 	case upTo < 0:
-		refuse(tiers.E(tiers.InvalidRequest, op, s.place, "offset %d is negative", upTo))
+		reject(tiers.E(tiers.InvalidRequest, op, s.place, "offset %d is negative", upTo))
 	case upTo > m.HighWatermark:
-		refuse(tiers.E(tiers.OffsetOutOfRange, op, s.place, "offset %d is above the high watermark %d", upTo, m.HighWatermark))
+		reject(tiers.E(tiers.OffsetOutOfRange, op, s.place, "offset %d is above the high watermark %d", upTo, m.HighWatermark))
 	case upTo <= m.LogStart:
-		answer <- logStartResult{m.LogStart, nil}
+		response <- logStartResult{m.LogStart, nil}
 	default:
-		la.waiters = append(la.waiters, logStartWaiter{upTo, answer})
+		la.waiters = append(la.waiters, logStartWaiter{upTo, response})
 		la.request(upTo, reasonTrim)
 	}
 }
@@ -126,14 +126,14 @@ func (la *logStartAdvancer) retryUnconfirmed(s *state) {
 // because the deletion preceded the hold.
 func (o *Owner) confirmLogStart(ctx context.Context) error {
 	const op = "configure"
-	answer := make(chan logStartResult, 1)
+	response := make(chan logStartResult, 1)
 	var to tiers.Offset
-	if err := o.do(ctx, op, func(s *state) { to = s.logStart.awaitUnconfirmed(s, answer) }); err != nil {
+	if err := o.do(ctx, op, func(s *state) { to = s.logStart.awaitUnconfirmed(s, response) }); err != nil {
 		return err
 	}
 	var err error
 	select {
-	case a := <-answer:
+	case a := <-response:
 		err = a.err
 	case <-ctx.Done():
 		err = tiers.E(tiers.TimedOut, op, o.place, "%w", context.Cause(ctx))
@@ -145,15 +145,15 @@ func (o *Owner) confirmLogStart(ctx context.Context) error {
 	return nil
 }
 
-func (la *logStartAdvancer) awaitUnconfirmed(s *state, answer chan<- logStartResult) tiers.Offset {
+func (la *logStartAdvancer) awaitUnconfirmed(s *state, response chan<- logStartResult) tiers.Offset {
 	to := la.unconfirmedStart(s)
 	switch err := s.offline(); {
 	case to <= s.authority().start:
-		answer <- logStartResult{s.authority().start, nil}
+		response <- logStartResult{s.authority().start, nil}
 	case err != nil:
-		answer <- logStartResult{tiers.NoOffset, err}
+		response <- logStartResult{tiers.NoOffset, err}
 	default:
-		la.waiters = append(la.waiters, logStartWaiter{to, answer})
+		la.waiters = append(la.waiters, logStartWaiter{to, response})
 		la.retryUnconfirmed(s)
 	}
 	return to
@@ -173,7 +173,7 @@ func (la *logStartAdvancer) plan(s *state) {
 		if c.target > s.view.LogStart {
 			return false
 		}
-		c.answer <- logStartResult{s.view.LogStart, nil}
+		c.response <- logStartResult{s.view.LogStart, nil}
 		return true
 	})
 	if la.busy || la.target <= s.view.LogStart {
@@ -196,7 +196,7 @@ func (la *logStartAdvancer) applyLegalHold(s *state) {
 		if c.target <= to {
 			return false
 		}
-		c.answer <- logStartResult{tiers.NoOffset, s.heldErr("delete records")}
+		c.response <- logStartResult{tiers.NoOffset, s.heldErr("delete records")}
 		return true
 	})
 	if la.target > to {
@@ -232,9 +232,9 @@ type advanceDone struct {
 	err error
 }
 
-// risen reports whether the control plane has the new log start offset. That is also the case if
+// inControlPlane reports whether the control plane has the new log start offset. That is also the case if
 // Registry.RaiseLogStart failed with RemoteUnavailable.
-func (r advanceDone) risen() bool {
+func (r advanceDone) inControlPlane() bool {
 	return r.err == nil || tiers.KindOf(r.err) == tiers.RemoteUnavailable
 }
 
@@ -242,7 +242,7 @@ func (r advanceDone) risen() bool {
 func (r advanceDone) on(s *state) {
 	s.logStart.busy = false
 	close(s.logStart.ended)
-	if r.risen() && r.to > s.logStart.unconfirmed.to {
+	if r.inControlPlane() && r.to > s.logStart.unconfirmed.to {
 		s.logStart.unconfirmed = unconfirmedAdvance{r.to, r.reason}
 	}
 	switch {
@@ -269,7 +269,7 @@ func (r advanceDone) on(s *state) {
 // failWaiters returns err to the callers that wait for the log start.
 func (la *logStartAdvancer) failWaiters(err error) {
 	for _, c := range la.waiters {
-		c.answer <- logStartResult{tiers.NoOffset, err}
+		c.response <- logStartResult{tiers.NoOffset, err}
 	}
 	la.waiters = nil
 }

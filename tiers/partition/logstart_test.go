@@ -17,17 +17,17 @@ import (
 // ask begins a trim.
 func (d *driven) ask(to tiers.Offset) <-chan logStartResult {
 	d.t.Helper()
-	answer := make(chan logStartResult, 1)
-	d.step(func(s *state) { s.logStart.deleteRecords(s, to, answer) })
-	return answer
+	response := make(chan logStartResult, 1)
+	d.step(func(s *state) { s.logStart.deleteRecords(s, to, response) })
+	return response
 }
 
 // trim deletes records, and everything that follows from it.
 func (d *driven) trim(to tiers.Offset) tiers.Offset {
 	d.t.Helper()
-	answer := d.ask(to)
+	response := d.ask(to)
 	d.runAll()
-	a := <-answer
+	a := <-response
 	if a.err != nil {
 		d.t.Fatal(a.err)
 	}
@@ -185,7 +185,7 @@ func TestTrimWhileCopying(t *testing.T) {
 				d.run(d.jobs[0].point().Name)
 			}
 			held := d.take(point)
-			answer := d.ask(6)
+			response := d.ask(6)
 			if first == "trim" {
 				d.runAll()
 				d.step(held.run(t.Context(), d.tools()).on)
@@ -194,7 +194,7 @@ func TestTrimWhileCopying(t *testing.T) {
 			}
 			d.runAll()
 			d.mustRetain()
-			if a := <-answer; a.err != nil || a.start != 6 {
+			if a := <-response; a.err != nil || a.start != 6 {
 				t.Fatal(a)
 			}
 			d.roll()
@@ -230,14 +230,14 @@ func TestTrimPastAHole(t *testing.T) {
 			rows = append(rows, row)
 		}
 	}
-	answer := make(chan logStartResult, 1)
+	response := make(chan logStartResult, 1)
 	d.s.onIndex(rows)
 	d.publish(d.s) // the View is not sound: offsets are in no tier
-	d.s.logStart.deleteRecords(d.s, 4, answer)
+	d.s.logStart.deleteRecords(d.s, 4, response)
 	d.s.onPlan()
 	d.jobs, d.s.todo = d.s.todo, nil
 	d.runAll()
-	if a := <-answer; a.err != nil || a.start != 4 {
+	if a := <-response; a.err != nil || a.start != 4 {
 		t.Fatal(a)
 	}
 	d.fill(2)
@@ -260,9 +260,9 @@ func TestTrimIsNotRemembered(t *testing.T) {
 		d := w.drive()
 		d.fill(10)
 		w.rows.failNext("raise-log-start", 1, applied, fmt.Errorf("the bucket is away"))
-		answer := d.ask(5)
+		response := d.ask(5)
 		d.runAll()
-		a := <-answer
+		a := <-response
 		wantKind(t, a.err, tiers.RemoteUnavailable)
 		if v := d.View(); v.LogStart != 0 {
 			t.Fatalf("%+v", v.Watermarks)
@@ -279,12 +279,12 @@ func TestTrimIsNotRemembered(t *testing.T) {
 // as the bucket knows it, with nobody asking and whatever the settings become.
 // Where nothing was written nothing moves later.
 func TestTrimIsRememberedInPart(t *testing.T) {
-	away := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is away")
+	unavailable := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is away")
 	for name, c := range map[string]struct {
 		err  error
 		want tiers.Offset
 	}{
-		"the row has risen":    {away, 5},
+		"the row has risen":    {unavailable, 5},
 		"nothing was written":  {tiers.E(tiers.StorageFailed, "raise log start", "control plane", "disk full"), 0},
 		"nobody knows of what": {errors.New("no"), 0},
 	} {
@@ -293,9 +293,9 @@ func TestTrimIsRememberedInPart(t *testing.T) {
 		d := w.drive()
 		d.fill(10)
 		w.rows.failNext("raise-log-start", 4, true, c.err)
-		answer := d.ask(5)
+		response := d.ask(5)
 		d.runAll()
-		if a := <-answer; a.err == nil {
+		if a := <-response; a.err == nil {
 			t.Fatal(name, a)
 		}
 		later := func(n int) {

@@ -48,14 +48,14 @@ func (o *Owner) loop(s *state) {
 
 // looping holds the loop's own scheduling state.
 type looping struct {
-	owner   *Owner
-	ctx     context.Context // of all workers
-	cancel  context.CancelFunc
-	timer   *time.Timer
-	under   map[*started]struct{} // jobs in flight that Close waits for
-	fence   <-chan struct{}       // nil once seen
-	closing <-chan struct{}       // nil once seen
-	giveUp  <-chan struct{}       // ends the wait for workers
+	owner    *Owner
+	ctx      context.Context // of all workers
+	cancel   context.CancelFunc
+	timer    *time.Timer
+	inFlight map[*started]struct{} // jobs in flight that Close waits for
+	fence    <-chan struct{}       // nil once seen
+	closing  <-chan struct{}       // nil once seen
+	giveUp   <-chan struct{}       // ends the wait for workers
 
 	// Callers to notify after the View is published.
 	appended []*appendCall
@@ -80,7 +80,7 @@ func (l *looping) finishStep(s *state) {
 	l.appended, l.ran = nil, nil
 	s.onPlan()
 	l.start(s)
-	if s.closing && len(l.under) == 0 {
+	if s.closing && len(l.inFlight) == 0 {
 		l.ended = true
 	}
 }
@@ -105,7 +105,7 @@ func (l *looping) wait(s *state) {
 		m.step(s)
 		l.ran = m.ran
 	case done := <-o.outcomes:
-		delete(l.under, done.job)
+		delete(l.inFlight, done.job)
 		done.outcome.on(s)
 	case <-s.isr.progress.news:
 		s.isr.collectProgress(s)
@@ -139,16 +139,16 @@ type finished struct {
 
 // start hands the jobs of the last step to the scheduler.
 func (l *looping) start(s *state) {
-	if l.under == nil {
-		l.under = make(map[*started]struct{})
+	if l.inFlight == nil {
+		l.inFlight = make(map[*started]struct{})
 	}
-	for len(s.todo) > 0 && len(l.under) < cap(l.owner.outcomes) {
+	for len(s.todo) > 0 && len(l.inFlight) < cap(l.owner.outcomes) {
 		j := &started{job: s.todo[0]}
 		s.todo = s.todo[1:]
 		switch j.job.(type) {
 		case pollJob, cleanJob: // Close cancels these instead of waiting for them
 		default:
-			l.under[j] = struct{}{}
+			l.inFlight[j] = struct{}{}
 		}
 		outcomes, ctx, t := l.owner.outcomes, l.ctx, l.owner.tools()
 		l.owner.deps.Scheduler.Go(j.point(), func() {
@@ -162,7 +162,7 @@ func (l *looping) start(s *state) {
 // abandon stops waiting for workers. Queued jobs never start, and running ones are canceled.
 func (l *looping) abandon() {
 	l.cancel()
-	for j := range l.under {
+	for j := range l.inFlight {
 		j.claimed.Store(true)
 	}
 	l.ended, l.abandoned = true, true

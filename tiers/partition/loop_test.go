@@ -367,23 +367,23 @@ func TestCopyAllFails(t *testing.T) {
 	d := w.drive()
 	d.fill(1)
 	d.roll()
-	answer := make(chan error, 1)
-	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
+	response := make(chan error, 1)
+	d.step(func(s *state) { s.uploader.addWaiter(s, response) })
 	reason := errors.New("no space left")
 	w.rows.failNext("copy-finished", 1, false, reason)
 	d.runAll()
-	if err := <-answer; !errors.Is(err, reason) {
+	if err := <-response; !errors.Is(err, reason) {
 		t.Fatal(err)
 	}
 	if len(d.jobs) != 0 {
 		t.Fatalf("tried again at once: %v", d.points())
 	}
-	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
+	d.step(func(s *state) { s.uploader.addWaiter(s, response) })
 	if len(d.jobs) != 1 {
 		t.Fatal("the next call waits for the back-off")
 	}
 	d.runAll()
-	if err := <-answer; err != nil || d.View().RemoteEnd != 1 {
+	if err := <-response; err != nil || d.View().RemoteEnd != 1 {
 		t.Fatalf("remote end %d, %v", d.View().RemoteEnd, err)
 	}
 	d.end()
@@ -396,9 +396,9 @@ func TestCopyAllUndecided(t *testing.T) {
 	d := w.drive()
 	d.must(build(batch.Builder{ProducerID: 4, Transactional: true}, 1000, "open"))
 	d.roll()
-	answer := make(chan error, 1)
-	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
-	wantKind(t, <-answer, tiers.OffsetNotAvailable)
+	response := make(chan error, 1)
+	d.step(func(s *state) { s.uploader.addWaiter(s, response) })
+	wantKind(t, <-response, tiers.OffsetNotAvailable)
 	if len(d.jobs) != 0 {
 		t.Fatal(d.points())
 	}
@@ -417,8 +417,8 @@ func TestCopyAllPaused(t *testing.T) {
 		d.fill(1)
 		d.roll()
 	}
-	answer := make(chan error, 1)
-	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
+	response := make(chan error, 1)
+	d.step(func(s *state) { s.uploader.addWaiter(s, response) })
 	d.step(func(s *state) {
 		c := s.config
 		c.Retention.CopyPaused = true
@@ -428,7 +428,7 @@ func TestCopyAllPaused(t *testing.T) {
 	})
 	d.runAll()
 	select {
-	case err := <-answer:
+	case err := <-response:
 		wantKind(t, err, tiers.InvalidConfig)
 	default:
 		t.Fatal("it waits for copies that nobody makes")

@@ -20,19 +20,19 @@ import (
 // what happens; jobs run when it says so, faults strike where it says so.
 type model struct {
 	*testing.T
-	w      *world
-	d      *driven
-	acked  []string // by offset
-	times  []int64
-	start  tiers.Offset // the highest log start that was answered
-	trims  []<-chan logStartResult
-	done   []outcome    // of jobs that have run and are not home yet
-	asked  tiers.Offset // the highest that was asked for
-	forgot bool         // the bucket was given up at some time
-	least  int64        // the smallest size limit that there ever was; negative: none
-	seq    int32
-	clock  time.Time
-	count  int
+	w             *world
+	d             *driven
+	acked         []string // by offset
+	times         []int64
+	start         tiers.Offset // the highest log start that was answered
+	trims         []<-chan logStartResult
+	done          []outcome    // of jobs that have run and are not home yet
+	asked         tiers.Offset // the highest that was asked for
+	remoteDeleted bool         // the bucket was given up at some time
+	least         int64        // the smallest size limit that there ever was; negative: none
+	seq           int32
+	clock         time.Time
+	count         int
 }
 
 func newModel(t *testing.T, ack Ack) *model {
@@ -131,8 +131,8 @@ func (m *model) trim(r *rapid.T) {
 	m.trims = append(m.trims, m.d.ask(o))
 }
 
-// answers takes what was answered: a start that was told holds for ever.
-func (m *model) answers() {
+// replies takes what was answered: a start that was told holds for ever.
+func (m *model) replies() {
 	m.trims = slices.DeleteFunc(m.trims, func(c <-chan logStartResult) bool {
 		select {
 		case a := <-c:
@@ -153,7 +153,7 @@ func (m *model) retain(r *rapid.T) {
 	c.Retention.Delay = rapid.SampledFrom([]time.Duration{0, 0, 90 * time.Second}).Draw(r, "delay")
 	c.Remote = rapid.IntRange(0, 5).Draw(r, "off") != 0
 	c.Retention.ForgetRemote = !c.Remote && rapid.Bool().Draw(r, "forget")
-	m.forgot = m.forgot || c.Retention.ForgetRemote
+	m.remoteDeleted = m.remoteDeleted || c.Retention.ForgetRemote
 	if n := c.Retention.Total.Bytes; n >= 0 && (m.least < 0 || n < m.least) {
 		m.least = n
 	}
@@ -172,7 +172,7 @@ func (m *model) reopen(r *rapid.T, how string) {
 		r.Skip("nothing is in the bucket")
 	}
 	m.heal(r)
-	m.answers()
+	m.replies()
 	m.d.jobs, m.done, m.trims = nil, nil, nil
 	end := m.d.View().LogEnd
 	switch how {
@@ -223,11 +223,11 @@ func (m *model) check(r *rapid.T) {
 	if err := v.Valid(); err != nil {
 		r.Fatal(err)
 	}
-	m.answers()
+	m.replies()
 	if int(v.LogEnd) != len(m.acked) || v.HighWatermark != v.LogEnd || v.LogStart < m.start || v.LogStart > m.w.rows.start {
 		r.Fatalf("%+v, %d acknowledged, start %d answered, %d remembered", v.Watermarks, len(m.acked), m.start, m.w.rows.start)
 	}
-	if v.LogStart > m.asked && m.least < 0 && !m.forgot {
+	if v.LogStart > m.asked && m.least < 0 && !m.remoteDeleted {
 		r.Fatalf("the log starts at %d of %d, nobody asked for more than %d and there is no limit", v.LogStart, v.LogEnd, m.asked)
 	}
 	m.start = max(m.start, v.LogStart)

@@ -149,7 +149,7 @@ func newState(id Identity, c Config, d Deps) *state {
 		s.isr.lag = replicaLag
 	}
 	if s.jitter == nil {
-		s.jitter = someOf
+		s.jitter = randomJitter
 	}
 	s.cleaner.deps = d.Cleaner
 	if c.Compaction.On {
@@ -166,8 +166,8 @@ func newHistory(id tiers.SegmentID) tiers.HistoryID {
 	return tiers.HistoryID(binary.BigEndian.Uint64(id[:8]) ^ binary.BigEndian.Uint64(id[8:]))
 }
 
-// someOf returns a random duration between d/2 and d.
-func someOf(d time.Duration) time.Duration {
+// randomJitter returns a random duration between d/2 and d.
+func randomJitter(d time.Duration) time.Duration {
 	return d/2 + time.Duration(rand.Int64N(int64(d/2)+1)) //nolint:gosec // jitter needs no cryptographic randomness
 }
 
@@ -187,23 +187,23 @@ func (s *state) openLocal(o *opening) error {
 	if s.id.inSync() {
 		onlyCopy = s.id.replicated(noLimit)
 	}
-	var refused error
+	var rejected error
 	log, found, err := local.Open(local.Options{
 		FS: o.deps.FS, Dir: o.deps.Dir, ID: s.id.ID, Name: s.id.Name, Gen: s.id.Gen, Config: s.config.Local,
 		Disk: o.deps.Disk, Empty: start, Now: s.now, Log: s.log, OnlyCopyBelow: onlyCopy,
 		Earlier: func(first tiers.Offset) (tiers.Lineage, error) { return s.earlier(*o, first) },
 		Known:   s.known,
 		Hides:   s.hidesRemote,
-		Short: func(end, durable tiers.Offset) (owed bool, err error) {
-			if refused = s.checkComplete(end, durable); refused != nil || s.sealed() || !s.id.Leads() {
-				return false, refused // the bucket or the leader restores the tail
+		Short: func(end, durable tiers.Offset) (willCatchUp bool, err error) {
+			if rejected = s.checkComplete(end, durable); rejected != nil || s.sealed() || !s.id.Leads() {
+				return false, rejected // the bucket or the leader restores the tail
 			}
-			refused = s.short(o, end, durable)
-			return true, refused // checkAcknowledged ensures that the log reaches the durable offset
+			rejected = s.short(o, end, durable)
+			return true, rejected // checkAcknowledged ensures that the log reaches the durable offset
 		},
 	})
-	if refused != nil {
-		return refused
+	if rejected != nil {
+		return rejected
 	}
 	if err != nil {
 		kind := tiers.KindOf(err)

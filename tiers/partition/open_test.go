@@ -182,7 +182,7 @@ func TestLogStart(t *testing.T) {
 // TestR15MissingIsNotExpired: segments that no row names any more, while nobody raised
 // the log start, are lost and not expired.
 func TestR15MissingIsNotExpired(t *testing.T) {
-	forget := func(w *world) {
+	dropRows := func(w *world) {
 		for id, row := range w.rows.byID {
 			if row.Base == 0 {
 				delete(w.rows.byID, id)
@@ -199,7 +199,7 @@ func TestR15MissingIsNotExpired(t *testing.T) {
 		d.runAll()
 		d.dropLocal(2)
 		d.end()
-		w.restart(func() { forget(w) })
+		w.restart(func() { dropRows(w) })
 		o, err := Open(t.Context(), w.id, w.config, w.deps(NewPool(1)))
 		if err != nil {
 			t.Fatal(err)
@@ -214,7 +214,7 @@ func TestR15MissingIsNotExpired(t *testing.T) {
 	})
 	t.Run("without", func(t *testing.T) {
 		w := copied(t)
-		w.restart(func() { w.lose(); forget(w) })
+		w.restart(func() { w.lose(); dropRows(w) })
 		wantHole(t, w, 0, 2)
 	})
 }

@@ -34,7 +34,7 @@ func TestNewestInTheBucket(t *testing.T) {
 	d.runAll()
 	check := func(want string) {
 		t.Helper()
-		if got := look(t, d.Owner, MaxTimestamp, ReadUncommitted); !strings.HasPrefix(got, want) {
+		if got := lookup(t, d.Owner, MaxTimestamp, ReadUncommitted); !strings.HasPrefix(got, want) {
 			t.Errorf("newest %s, want %s", got, want)
 		}
 	}
@@ -85,9 +85,9 @@ func TestTrimmedAndNotDeleted(t *testing.T) {
 	d.dropLocal(16)
 	w.bucket.Add(memory.Fault{Ops: memory.OpDelete, Sticky: true, Err: remote.ErrDenied})
 	for start := tiers.Offset(1); start < 20; start++ {
-		answer := d.ask(start)
+		response := d.ask(start)
 		d.runAll()
-		if a := <-answer; a.err != nil || a.start != start {
+		if a := <-response; a.err != nil || a.start != start {
 			t.Fatal(a)
 		}
 		for ts := int64(0); ts < 4100; ts += 7 {
@@ -98,7 +98,7 @@ func TestTrimmedAndNotDeleted(t *testing.T) {
 					break
 				}
 			}
-			if got := look(t, d.Owner, ts, ReadUncommitted); got != want {
+			if got := lookup(t, d.Owner, ts, ReadUncommitted); got != want {
 				t.Fatalf("trimmed to %d, time %d: %s, want %s", start, ts, got, want)
 			}
 		}
@@ -238,9 +238,9 @@ func TestTrimOnADiskThatRefuses(t *testing.T) {
 	d.fill(4)
 	d.runAll()
 	f.Add(fsys.Fault{Kinds: fsys.OpRename, Name: "log-start-offset-checkpoint", Err: errDisk})
-	answer := d.ask(4)
+	response := d.ask(4)
 	d.runAll()
-	a := <-answer
+	a := <-response
 	wantKind(t, a.err, tiers.StorageFailed)
 	if v := d.View(); v.LogStart != 0 || d.on() != 0 || w.rows.start != 4 {
 		t.Fatalf("%+v, remembered %d", v.Watermarks, w.rows.start)

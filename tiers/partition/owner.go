@@ -267,7 +267,7 @@ type loopRequest struct {
 // do runs step on the loop and waits until the View reflects it. The caller may read variables that
 // step writes only if do returns nil, because step may still run after ctx ends.
 func (o *Owner) do(ctx context.Context, op string, step func(*state)) error {
-	if err := o.refusal(op); err != nil {
+	if err := o.checkOpen(op); err != nil {
 		return err
 	}
 	l := loopRequest{step, make(chan struct{})}
@@ -286,8 +286,8 @@ func (o *Owner) do(ctx context.Context, op string, step func(*state)) error {
 	}
 }
 
-// refusal returns an error if the owner is fenced or closing.
-func (o *Owner) refusal(op string) error {
+// checkOpen returns an error if the owner is fenced or closing.
+func (o *Owner) checkOpen(op string) error {
 	if err := o.fencedErr(op); err != nil {
 		return err
 	}

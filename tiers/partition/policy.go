@@ -176,8 +176,8 @@ func (j evaluateJob) point() Point { return Point{"policy.ask", j.id.Name, tiers
 
 func (j evaluateJob) run(ctx context.Context, t tools) outcome {
 	r := evaluateDone{evaluateJob: j}
-	if r.answer, r.err = t.ask(ctx, j.config.Policy, j.pass, false); r.err == nil && j.config.Shadow != (Policy{}) {
-		r.shadow, r.shadowErr = t.ask(ctx, j.config.Shadow, j.pass, true)
+	if r.decided, r.err = t.invokePolicy(ctx, j.config.Policy, j.pass, false); r.err == nil && j.config.Shadow != (Policy{}) {
+		r.shadow, r.shadowErr = t.invokePolicy(ctx, j.config.Shadow, j.pass, true)
 	}
 	if r.err == nil && j.config.Groups != "" { // a group may have been rewound during the evaluation
 		var now tiers.Offset
@@ -187,7 +187,7 @@ func (j evaluateJob) run(ctx context.Context, t tools) outcome {
 	return r
 }
 
-func (t tools) ask(ctx context.Context, policy Policy, p *plugins.Pass, shadow bool) (Answer, error) {
+func (t tools) invokePolicy(ctx context.Context, policy Policy, p *plugins.Pass, shadow bool) (Answer, error) {
 	if t.policies == nil {
 		return Answer{}, errors.New("retention policies are not enabled on this node")
 	}
@@ -201,8 +201,8 @@ func (t tools) ask(ctx context.Context, policy Policy, p *plugins.Pass, shadow b
 
 type evaluateDone struct {
 	evaluateJob
-	answer Answer
-	err    error
+	decided Answer
+	err     error
 
 	shadow    Answer
 	shadowErr error
@@ -229,7 +229,7 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 	pe.endHold(s)
 	s.retention.checkClock(s, now)
 	p := pe.input(s, now, r.protected, 0)
-	ds, cuts := pe.envelope(s).Clamp(r.pass, p, r.answer.Decisions, drift(s.retention.clock.trusted, now))
+	ds, cuts := pe.envelope(s).Clamp(r.pass, p, r.decided.Decisions, drift(s.retention.clock.trusted, now))
 	if end := expiredEnd(p, ds); s.timestamps.expirable(s, now, end, plan.Forever) < end {
 		return // the policy is invoked again with verified timestamps
 	}
@@ -260,7 +260,7 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 		s.metrics.cut(string(c.Rule))
 	}
 	if pe.last.Expired+pe.last.Freed > 0 || len(cuts) > 0 && !slices.Equal(cuts, before) {
-		s.policies.Note(Judgement{r.config.Policy, r.pass, r.answer.Decisions, pe.last})
+		s.policies.Note(Judgement{r.config.Policy, r.pass, r.decided.Decisions, pe.last})
 	}
 	pe.compareShadow(s, r, p)
 	if free > 0 && !s.disabler.active(s) { // otherwise the remote copies are about to be deleted
@@ -298,9 +298,9 @@ type expiredRange struct {
 	bytes    int64
 }
 
-// recentlyExpired returns what expired in the last hour. A new owner does not know what its
-// predecessor expired, so for an hour it counts all the trash that it found, or everything if the
-// grace period is shorter than an hour.
+// recentlyExpired returns what expired in the last hour. A new owner has no record of its
+// predecessor's expirations, so for an hour it counts all the trash that it found, or everything if
+// the grace period is shorter than an hour.
 func (pe *policyEvaluator) recentlyExpired(s *state, now time.Time) (out plugins.Spent) {
 	r := s.config.Retention
 	pe.expired = slices.DeleteFunc(pe.expired, func(x expiredRange) bool { return now.Sub(x.at) >= time.Hour })

@@ -38,9 +38,9 @@ func greedy(p *plugins.Pass) ([]plugins.Decision, error) {
 	return slices.Repeat([]plugins.Decision{{Action: plugins.Expire, Reason: 1}}, len(p.Segments)), nil
 }
 
-// judged is a partition with n segments of two records in both tiers, and a policy that
+// withPolicy is a partition with n segments of two records in both tiers, and a policy that
 // is past its probation.
-func judged(t *testing.T, n int, p *judge, change func(*Retention)) (*world, *driven, *time.Time) {
+func withPolicy(t *testing.T, n int, p *judge, change func(*Retention)) (*world, *driven, *time.Time) {
 	t.Helper()
 	clock := new(time.Time)
 	w := clocked(t, clock, keep(func(r *Retention) {
@@ -69,7 +69,7 @@ func TestPolicyDecides(t *testing.T) {
 		ds[0].Action, ds[1].Action, ds[2].Action = plugins.Expire, plugins.DropLocal, plugins.DropLocal
 		return ds, nil
 	})
-	w, d, _ := judged(t, 4, &p, func(r *Retention) { r.Total.Age, r.Local.Bytes = time.Minute, 0 })
+	w, d, _ := withPolicy(t, 4, &p, func(r *Retention) { r.Total.Age, r.Local.Bytes = time.Minute, 0 })
 	d.mustRetain()
 	if v := d.View(); v.LogStart != 2 || v.LocalLogStart != 6 || w.rows.start != 2 || v.Hold != nil {
 		t.Errorf("%+v, remembered %d", v.Watermarks, w.rows.start)
@@ -86,21 +86,21 @@ func TestPolicyDecides(t *testing.T) {
 
 // TestPolicyIsToldOfTopicAndDisk: flags say what no segment tells.
 func TestPolicyIsToldOfTopicAndDisk(t *testing.T) {
-	var told plugins.PassFlags
+	var reported plugins.PassFlags
 	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
-		told = p.Flags
+		reported = p.Flags
 		return make([]plugins.Decision, len(p.Segments)), nil
 	})
-	_, d, _ := judged(t, 1, &p, nothing)
+	_, d, _ := withPolicy(t, 1, &p, nothing)
 	d.mustRetain()
-	if told != 0 {
-		t.Errorf("flags %b of a topic that is not compacted", told)
+	if reported != 0 {
+		t.Errorf("flags %b of a topic that is not compacted", reported)
 	}
 	d.s.config.Keyed = true
 	d.s.full = func() error { return errors.New("full") }
 	d.mustRetain()
-	if told != plugins.PassCompacted|plugins.PassPressure {
-		t.Errorf("flags %b of a compacted topic on a full disk", told)
+	if reported != plugins.PassCompacted|plugins.PassPressure {
+		t.Errorf("flags %b of a compacted topic on a full disk", reported)
 	}
 	d.end()
 }
@@ -108,7 +108,7 @@ func TestPolicyIsToldOfTopicAndDisk(t *testing.T) {
 // TestPolicyProbation: nothing expires in the first passes, nor in those after a change.
 func TestPolicyProbation(t *testing.T) {
 	p := judge(greedy)
-	_, d, _ := judged(t, 3, &p, nothing)
+	_, d, _ := withPolicy(t, 3, &p, nothing)
 	d.s.policy.passes = 0
 	for again := range 2 {
 		for range probation {
@@ -133,7 +133,7 @@ func TestPolicyProbation(t *testing.T) {
 // held against the one that decides, also on probation.
 func TestShadowPolicy(t *testing.T) {
 	p := judge(greedy)
-	_, d, _ := judged(t, 3, &p, func(r *Retention) { r.Shadow = Policy{"sha256:shadow", "{}"} })
+	_, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Shadow = Policy{"sha256:shadow", "{}"} })
 	d.s.policy.passes = probation - 1
 	d.mustRetain()
 	if x := d.s.policy.shadow; x.Passes != 1 || x.Differs != 1 || len(x.Last) != 3 || x.Last[1] != (Difference{2, plugins.Expire, plugins.Keep}) {
@@ -161,7 +161,7 @@ func TestPolicyFails(t *testing.T) {
 		asked++
 		return nil, plugins.Fail(plugins.Trap, "unreachable")
 	})
-	w, d, clock := judged(t, 3, &p, func(r *Retention) { r.Total.Age = time.Minute })
+	w, d, clock := withPolicy(t, 3, &p, func(r *Retention) { r.Total.Age = time.Minute })
 	if err := d.retain(); plugins.ClassOf(err) != plugins.Trap {
 		t.Fatalf("retention answers %v", err)
 	}
@@ -198,7 +198,7 @@ func TestPolicyFails(t *testing.T) {
 func TestBusyIsNoFailure(t *testing.T) {
 	class := plugins.Busy
 	p := judge(func(*plugins.Pass) ([]plugins.Decision, error) { return nil, plugins.Fail(class, "no answer") })
-	_, d, clock := judged(t, 3, &p, nothing)
+	_, d, clock := withPolicy(t, 3, &p, nothing)
 	for range 10 {
 		_ = d.retain() // It fails.
 	}
@@ -225,7 +225,7 @@ func TestPolicyWhenTheClockWasSet(t *testing.T) {
 	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
 		return make([]plugins.Decision, len(p.Segments)), nil
 	})
-	_, d, clock := judged(t, 3, &p, nothing)
+	_, d, clock := withPolicy(t, 3, &p, nothing)
 	*clock = time.Now()
 	d.mustRetain()
 	p = greedy
@@ -237,7 +237,7 @@ func TestPolicyWhenTheClockWasSet(t *testing.T) {
 		}
 		*clock = clock.Add(time.Second)
 	}
-	*clock = clock.Add(clockSettles)
+	*clock = clock.Add(clockStableAfter)
 	d.mustRetain()
 	if v := d.View(); v.LogStart != 6 {
 		t.Errorf("%+v", v.Watermarks)
@@ -249,7 +249,7 @@ func TestPolicyWhenTheClockWasSet(t *testing.T) {
 // is lost.
 func TestPolicyFailsOnAFullDisk(t *testing.T) {
 	p := judge(func(*plugins.Pass) ([]plugins.Decision, error) { return nil, plugins.Fail(plugins.Fuel, "too much") })
-	_, d, _ := judged(t, 3, &p, nothing)
+	_, d, _ := withPolicy(t, 3, &p, nothing)
 	_ = d.retain() // It fails.
 	if v := d.View(); v.LocalLogStart != 0 {
 		t.Fatalf("%+v", v.Watermarks)
@@ -288,7 +288,7 @@ func TestPolicyAnswersLate(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := judge(greedy)
-			w, d, _ := judged(t, 3, &p, nothing)
+			w, d, _ := withPolicy(t, 3, &p, nothing)
 			d.step(func(s *state) { s.retention.startPass(s) })
 			home := d.take("policy.ask").run(t.Context(), d.tools())
 			c.does(w, d)
@@ -352,9 +352,9 @@ func TestLegalHoldWaits(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		answers := [2]error{}
-		for i := range answers {
-			go func() { _, answers[i] = o.DeleteRecords(t.Context(), tiers.Offset(2*(i+1))) }()
+		replies := [2]error{}
+		for i := range replies {
+			go func() { _, replies[i] = o.DeleteRecords(t.Context(), tiers.Offset(2*(i+1))) }()
 			synctest.Wait()
 		}
 		c := w.config
@@ -370,8 +370,8 @@ func TestLegalHoldWaits(t *testing.T) {
 			t.Error(err)
 		}
 		synctest.Wait()
-		if answers[0] != nil || tiers.KindOf(answers[1]) != tiers.PolicyViolation || o.View().LogStart != 2 {
-			t.Errorf("%v, the log starts at %d", answers, o.View().LogStart)
+		if replies[0] != nil || tiers.KindOf(replies[1]) != tiers.PolicyViolation || o.View().LogStart != 2 {
+			t.Errorf("%v, the log starts at %d", replies, o.View().LogStart)
 		}
 		w.close(o)
 		w.stop()
@@ -381,7 +381,7 @@ func TestLegalHoldWaits(t *testing.T) {
 // TestLegalHoldSettlesWhatIsOwed: a log start that only the control plane has would count
 // at the next start of the node. A legal hold is answered well once it counts here, too.
 func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
-	away := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is away")
+	unavailable := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is away")
 	for _, c := range []struct {
 		name   string
 		during bool // the hold comes while the log start moves
@@ -399,7 +399,7 @@ func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			w.rows.failNext("raise-log-start", c.fails, true, away)
+			w.rows.failNext("raise-log-start", c.fails, true, unavailable)
 			trimmed, held := make(chan error, 1), make(chan error, 1)
 			go func() {
 				_, err := o.DeleteRecords(t.Context(), 4)
@@ -425,7 +425,7 @@ func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
 			if err != nil && !strings.Contains(err.Error(), "below offset 4") {
 				t.Errorf("%s: %v", c.name, err)
 			}
-			w.rows.failNext("raise-log-start", 0, true, away)
+			w.rows.failNext("raise-log-start", 0, true, unavailable)
 			time.Sleep(time.Hour) // it is asked for again on hold, too
 			if v := o.View(); v.LogStart != 4 {
 				t.Errorf("%s: the log starts at %d, the next start of the node would begin at 4", c.name, v.LogStart)
@@ -440,7 +440,7 @@ func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
 // all the same, or its records would never be the policy's to decide about.
 func TestPolicyOfAQuietTopic(t *testing.T) {
 	p := judge(greedy)
-	_, d, clock := judged(t, 0, &p, nothing)
+	_, d, clock := withPolicy(t, 0, &p, nothing)
 	c := d.s.config
 	c.Remote, c.Local.SegmentAge = false, time.Hour
 	d.step(func(s *state) { _ = s.onConfigure(c) })
@@ -463,7 +463,7 @@ func TestPolicyOfAQuietTopic(t *testing.T) {
 func TestProtectedGroups(t *testing.T) {
 	for _, policy := range []Policy{{}, {"sha256:1", "{}"}} {
 		p := judge(greedy)
-		w, d, _ := judged(t, 4, &p, func(r *Retention) {
+		w, d, _ := withPolicy(t, 4, &p, func(r *Retention) {
 			r.Policy, r.Groups, r.Total.Age, r.Local.Age = policy, "fast,slow", time.Minute, time.Minute
 		})
 		for _, c := range []struct {
@@ -489,7 +489,7 @@ func TestGroupGoesBackMeanwhile(t *testing.T) {
 		w.rows.next["slow"] = 2
 		return greedy(p)
 	})
-	w, d, _ := judged(t, 3, &p, func(r *Retention) { r.Groups = "slow" })
+	w, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Groups = "slow" })
 	w.rows.next["slow"] = 6
 	d.mustRetain()
 	if v := d.View(); v.LogStart != 2 {
@@ -501,7 +501,7 @@ func TestGroupGoesBackMeanwhile(t *testing.T) {
 // TestProtectedGroupsAreNotKnown: then nothing expires, and that is told.
 func TestProtectedGroupsAreNotKnown(t *testing.T) {
 	p := judge(greedy)
-	w, d, _ := judged(t, 2, &p, func(r *Retention) { r.Policy, r.Groups, r.Total.Age = Policy{}, "g", time.Minute })
+	w, d, _ := withPolicy(t, 2, &p, func(r *Retention) { r.Policy, r.Groups, r.Total.Age = Policy{}, "g", time.Minute })
 	w.rows.next["g"] = 4
 	gone := tiers.E(tiers.StorageFailed, "read", "offsets", "the disk")
 	w.rows.failNext("progress", 1, false, gone)
@@ -519,11 +519,11 @@ func TestProtectedGroupsAreNotKnown(t *testing.T) {
 func TestLegalHold(t *testing.T) {
 	for _, policy := range []Policy{{}, {"sha256:1", "{}"}} {
 		p := judge(greedy)
-		w, d, _ := judged(t, 3, &p, func(r *Retention) { r.Policy, r.LegalHold, r.Total.Age, r.Total.Bytes = policy, true, time.Minute, 0 })
+		w, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Policy, r.LegalHold, r.Total.Age, r.Total.Bytes = policy, true, time.Minute, 0 })
 		d.mustRetain()
-		answer := d.ask(2)
+		response := d.ask(2)
 		d.runAll()
-		if a := <-answer; tiers.KindOf(a.err) != tiers.PolicyViolation {
+		if a := <-response; tiers.KindOf(a.err) != tiers.PolicyViolation {
 			t.Errorf("a trim: %+v", a)
 		}
 		d.reconfigure(func(r *Retention) { r.ForgetRemote = true })
@@ -539,8 +539,8 @@ func TestLegalHold(t *testing.T) {
 
 // TestAskPolicy: the answer of a policy with the envelope's cuts, and nothing is done.
 func TestAskPolicy(t *testing.T) {
-	answer := greedy
-	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) { return answer(p) })
+	response := greedy
+	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) { return response(p) })
 	w := newWorld(t)
 	w.config.Remote = false // a segment that is being copied does not expire
 	w.config.Retention = keep(func(r *Retention) { r.Envelope.Percent = 100 })
@@ -569,7 +569,7 @@ func TestAskPolicy(t *testing.T) {
 	if v := o.View(); v.LogStart != 0 {
 		t.Errorf("%+v", v.Watermarks)
 	}
-	answer = judge(func(*plugins.Pass) ([]plugins.Decision, error) {
+	response = judge(func(*plugins.Pass) ([]plugins.Decision, error) {
 		return nil, plugins.Fail(plugins.Busy, "it is being loaded")
 	})
 	_, err = o.AskPolicy(t.Context(), Policy{Module: "sha256:1"})
@@ -583,7 +583,7 @@ func TestAskPolicy(t *testing.T) {
 // does, which says the same in the end; of another one, what it would do later.
 func TestAskPolicyOnProbation(t *testing.T) {
 	p := judge(greedy)
-	w, d, _ := judged(t, 3, &p, nothing)
+	w, d, _ := withPolicy(t, 3, &p, nothing)
 	d.s.policy.passes = 0
 	d.mustRetain()
 	if cuts := d.s.policy.last.Cuts; len(cuts) == 0 || cuts[0].Rule != plugins.Probation {

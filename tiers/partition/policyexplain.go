@@ -43,7 +43,7 @@ func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error
 	const op = "evaluate policy"
 	var (
 		r        Retention
-		asked    *plugins.Pass
+		pass     *plugins.Pass
 		envelope plugins.Envelope
 		failed   error
 	)
@@ -59,7 +59,7 @@ func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error
 		return nil, err
 	}
 	if err := o.do(ctx, op, func(s *state) {
-		asked, envelope = s.policy.input(s, s.now(), unread, plugins.PassExplain|plugins.PassDryRun), s.policy.envelope(s)
+		pass, envelope = s.policy.input(s, s.now(), unread, plugins.PassExplain|plugins.PassDryRun), s.policy.envelope(s)
 	}); err != nil {
 		return nil, err
 	}
@@ -72,14 +72,14 @@ func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error
 	if policy != r.Policy {
 		envelope.DryRun, envelope.Lately.Unknown = false, false
 	}
-	a, err := t.ask(ctx, policy, asked, false)
+	a, err := t.invokePolicy(ctx, policy, pass, false)
 	if err != nil {
-		return nil, unanswered(err, op, o.place)
+		return nil, policyError(err, op, o.place)
 	}
-	_, cuts := envelope.Clamp(asked, asked, a.Decisions, 0)
+	_, cuts := envelope.Clamp(pass, pass, a.Decisions, 0)
 	out := make([]Proposal, len(a.Decisions))
 	for i, d := range a.Decisions {
-		out[i] = Proposal{Segment: asked.Segments[i], Decision: d}
+		out[i] = Proposal{Segment: pass.Segments[i], Decision: d}
 		if int(d.Reason) < len(a.Reasons) {
 			out[i].Why = a.Reasons[d.Reason]
 		}
@@ -92,9 +92,9 @@ func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error
 	return out, nil
 }
 
-// unanswered converts a policy failure to an error, which is retriable only if the policy was
+// policyError converts a policy failure to an error, which is retriable only if the policy was
 // busy.
-func unanswered(err error, op, place string) error {
+func policyError(err error, op, place string) error {
 	kind := tiers.KindOf(err)
 	switch class := plugins.ClassOf(err); {
 	case class == plugins.Busy:

@@ -12,7 +12,7 @@ import (
 // across a change of the policy and a restart.
 func TestPolicyHour(t *testing.T) {
 	p := judge(greedy)
-	w, d, clock := judged(t, 20, &p, func(r *Retention) { r.Envelope.Percent, r.Envelope.Grace = 10, grace })
+	w, d, clock := withPolicy(t, 20, &p, func(r *Retention) { r.Envelope.Percent, r.Envelope.Grace = 10, grace })
 	passes := func(when string, n int, want tiers.Offset) {
 		t.Helper()
 		for range n {
@@ -43,7 +43,7 @@ func TestPolicyHour(t *testing.T) {
 // hour.
 func TestPolicyHourWithoutTrash(t *testing.T) {
 	p := judge(greedy)
-	_, d, clock := judged(t, 20, &p, func(r *Retention) { r.Envelope.Percent = 10 })
+	_, d, clock := withPolicy(t, 20, &p, func(r *Retention) { r.Envelope.Percent = 10 })
 	d.retainAfter(clock, time.Hour-time.Second)
 	if v := d.View(); v.LogStart != 0 {
 		t.Errorf("%+v", v.Watermarks)
@@ -59,7 +59,7 @@ func TestPolicyHourWithoutTrash(t *testing.T) {
 // nothing from what may expire afterwards.
 func TestPolicyHourCountsWhatHasGone(t *testing.T) {
 	p := judge(greedy)
-	w, d, clock := judged(t, 20, &p, func(r *Retention) { r.Envelope.Percent, r.Envelope.Grace = 10, grace })
+	w, d, clock := withPolicy(t, 20, &p, func(r *Retention) { r.Envelope.Percent, r.Envelope.Grace = 10, grace })
 	w.rows.failNext("raise-log-start", 6, false, tiers.E(tiers.Conflict, "raise log start", "x", "away"))
 	for range 6 {
 		*clock = clock.Add(time.Minute)

@@ -19,8 +19,8 @@ type Difference struct {
 	Policy, Shadow plugins.Action // the two policies' decisions
 }
 
-// mostDifferences limits the differences that are kept for one pass.
-const mostDifferences = 100
+// maxDifferences limits the differences that are kept for one pass.
+const maxDifferences = 100
 
 // compareShadow compares the decisions of the active and shadow policies. It ignores probation,
 // which would hide all differences.
@@ -33,7 +33,7 @@ func (pe *policyEvaluator) compareShadow(s *state, r evaluateDone, p *plugins.Pa
 		return
 	}
 	e := s.config.Retention.Envelope
-	own, _ := e.Clamp(r.pass, p, r.answer.Decisions, 0)
+	own, _ := e.Clamp(r.pass, p, r.decided.Decisions, 0)
 	other, _ := e.Clamp(r.pass, p, r.shadow.Decisions, 0)
 	action := func(ds []plugins.Decision, i int) plugins.Action { // trailing segments have no decision
 		if i < len(ds) {
@@ -43,7 +43,7 @@ func (pe *policyEvaluator) compareShadow(s *state, r evaluateDone, p *plugins.Pa
 	}
 	var found []Difference
 	for i := range max(len(own), len(other)) {
-		if a, b := action(own, i), action(other, i); a != b && len(found) < mostDifferences {
+		if a, b := action(own, i), action(other, i); a != b && len(found) < maxDifferences {
 			found = append(found, Difference{p.Segments[i].Base, a, b})
 		}
 	}

@@ -52,10 +52,10 @@ type PollResult struct {
 
 // Limits on the polls of one partition.
 const (
-	maxPolls     = 1000             // polls in flight
-	maxReads     = 8                // concurrent reads, so that one partition cannot occupy all workers
-	maxConsumers = 500              // tracked consumers
-	pollPatience = 10 * time.Second // timeout of one read; downloaded data stays cached for the next poll
+	maxPolls        = 1000             // polls in flight
+	maxReads        = 8                // concurrent reads, so that one partition cannot occupy all workers
+	maxConsumers    = 500              // tracked consumers
+	pollReadTimeout = 10 * time.Second // timeout of one read; downloaded data stays cached for the next poll
 )
 
 func (r PollRequest) check(place string) error {
@@ -83,13 +83,13 @@ func (o *Owner) Poll(ctx context.Context, r PollRequest) (PollResult, error) {
 	if err := r.check(o.place); err != nil {
 		return PollResult{}, err
 	}
-	answer := make(chan pollResponse, 1)
-	if err := o.do(ctx, op, func(s *state) { s.poller.begin(s, pollCall{ctx, r, answer}) }); err != nil {
+	response := make(chan pollResponse, 1)
+	if err := o.do(ctx, op, func(s *state) { s.poller.begin(s, pollCall{ctx, r, response}) }); err != nil {
 		return PollResult{}, err
 	}
 	var ended error
 	select {
-	case a := <-answer:
+	case a := <-response:
 		return o.polled(a)
 	case <-o.fence:
 		return PollResult{}, o.fencedErr(op)
@@ -99,7 +99,7 @@ func (o *Owner) Poll(ctx context.Context, r PollRequest) (PollResult, error) {
 		ended = o.closed(op)
 	}
 	select {
-	case a := <-answer: // a committed result must be delivered even if ctx ended concurrently
+	case a := <-response: // a committed result must be delivered even if ctx ended concurrently
 		return o.polled(a)
 	default:
 		return PollResult{}, ended
@@ -116,9 +116,9 @@ func (o *Owner) polled(a pollResponse) (PollResult, error) {
 
 // pollCall is a waiting poll. Only the loop holds it, so a worker cannot respond.
 type pollCall struct {
-	ctx    context.Context //nolint:containedctx // no offset is committed for a caller that has canceled
-	ask    PollRequest
-	answer chan<- pollResponse // has capacity 1
+	ctx      context.Context //nolint:containedctx // no offset is committed for a caller that has canceled
+	request  PollRequest
+	response chan<- pollResponse // has capacity 1
 }
 
 type pollResponse struct {
@@ -145,21 +145,21 @@ func (*poller) jobBudget() int { return maxReads + 1 }
 // begin reserves capacity for the response or rejects the poll, so a completed read is never
 // dropped.
 func (pl *poller) begin(s *state, c pollCall) {
-	refuse := func(err error) { c.answer <- pollResponse{err: err} }
+	reject := func(err error) { c.response <- pollResponse{err: err} }
 	switch {
 	case s.led("poll") != nil:
-		refuse(s.led("poll"))
+		reject(s.led("poll"))
 	case len(pl.calls) >= maxPolls:
-		refuse(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrent polls: retry shortly", maxPolls))
-	case c.ask.Group != "" && !pl.known.reserve(c.ask.Group):
-		refuse(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrently polling consumers: retry shortly", pl.known.most))
+		reject(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrent polls: retry shortly", maxPolls))
+	case c.request.Group != "" && !pl.known.reserve(c.request.Group):
+		reject(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrently polling consumers: retry shortly", pl.known.most))
 	default:
 		if pl.calls == nil {
 			pl.calls = map[uint64]pollCall{}
 		}
 		pl.ticket++
 		pl.calls[pl.ticket] = c
-		pl.startRead(s, pollJob{tokens: s.tokens(), id: s.id, ticket: pl.ticket, ask: c.ask, caller: c.ctx})
+		pl.startRead(s, pollJob{tokens: s.tokens(), id: s.id, ticket: pl.ticket, request: c.request, caller: c.ctx})
 	}
 }
 
@@ -206,7 +206,7 @@ func (pl *poller) accept(s *state, r pollDone) {
 		pl.finish(r.ticket, PollResult{}, stale)
 	case pl.calls[r.ticket].ctx.Err() != nil:
 		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.TimedOut, "poll", s.place, "the poll was canceled"))
-	case r.from < start && r.ask.From != PollOffset:
+	case r.from < start && r.request.From != PollOffset:
 		pl.startRead(s, r.pollJob) // the log start passed an implicit start offset, so read again
 	case r.err != nil:
 		pl.finish(r.ticket, PollResult{}, r.err)
@@ -225,14 +225,14 @@ func (pl *poller) deliver(s *state, r pollDone) {
 	}
 	switch {
 	case len(r.records) > 0:
-		pl.known.gave(r.ask.Group, r.records[len(r.records)-1].Offset)
+		pl.known.recordDelivered(r.request.Group, r.records[len(r.records)-1].Offset)
 	case r.next > r.from: // commit past a compacted tail, or the lag never reaches zero (CMP-K12)
 		r.epoch = s.authority().lineage.EpochFor(r.next - 1)
 	default:
 		pl.finish(r.ticket, res, nil)
 		return
 	}
-	if !r.ask.Commit {
+	if !r.request.Commit {
 		pl.finish(r.ticket, res, nil)
 		return
 	}
@@ -243,6 +243,6 @@ func (pl *poller) deliver(s *state, r pollDone) {
 func (pl *poller) finish(ticket uint64, res PollResult, err error) {
 	c := pl.calls[ticket]
 	delete(pl.calls, ticket)
-	pl.known.release(c.ask.Group)
-	c.answer <- pollResponse{res, err}
+	pl.known.release(c.request.Group)
+	c.response <- pollResponse{res, err}
 }

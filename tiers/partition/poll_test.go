@@ -144,9 +144,9 @@ func TestPollAfterRetention(t *testing.T) {
 		for _, h := range homes {
 			d.step(h.on)
 		}
-		wantKind(t, d.answered(chosen).err, tiers.OffsetOutOfRange)
+		wantKind(t, d.responded(chosen).err, tiers.OffsetOutOfRange)
 		d.runAll()
-		a := d.answered(next)
+		a := d.responded(next)
 		if a.err != nil || a.result.Skipped != int64(start-2) {
 			t.Fatalf("%+v, %v", a.result, a.err)
 		}
@@ -163,9 +163,9 @@ func TestPollsShareACommit(t *testing.T) {
 	d := w.drive()
 	d.fill(4)
 	ask := func(group string, from tiers.Offset, count int) <-chan pollResponse {
-		answer := d.poll(PollRequest{Group: group, From: PollOffset, Offset: from, Count: count, MaxBytes: 1 << 20, Commit: true})
+		response := d.poll(PollRequest{Group: group, From: PollOffset, Offset: from, Count: count, MaxBytes: 1 << 20, Commit: true})
 		d.run("poll.read")
-		return answer
+		return response
 	}
 	first := ask("a", 0, 1)
 	later := []<-chan pollResponse{ask("b", 0, 3), ask("a", 1, 3), ask("b", 0, 1), ask("b", 0, 2)}
@@ -173,15 +173,15 @@ func TestPollsShareACommit(t *testing.T) {
 		t.Fatal(got)
 	}
 	d.run("commit.assign")
-	wantOffsets(t, d.answered(first).result, 0, 1)
-	for _, answer := range later {
-		if len(answer) != 0 {
+	wantOffsets(t, d.responded(first).result, 0, 1)
+	for _, response := range later {
+		if len(response) != 0 {
 			t.Fatal("answered before its progress is stored")
 		}
 	}
 	d.run("commit.assign")
-	for _, answer := range later {
-		if a := d.answered(answer); a.err != nil || len(a.result.Records) == 0 {
+	for _, response := range later {
+		if a := d.responded(response); a.err != nil || len(a.result.Records) == 0 {
 			t.Fatal(a)
 		}
 	}
@@ -199,9 +199,9 @@ func TestPollWithoutItsCommit(t *testing.T) {
 	d.fill(3)
 	for _, op := range []string{"progress", "advance"} {
 		w.rows.failNext(op, 1, false, tiers.E(tiers.StorageFailed, op, "", "no room"))
-		answer := d.poll(onward("c", true))
+		response := d.poll(onward("c", true))
 		d.runAll()
-		a := d.answered(answer)
+		a := d.responded(response)
 		wantKind(t, a.err, tiers.StorageFailed)
 		if len(a.result.Records) != 0 || len(d.s.poller.calls) != 0 {
 			t.Fatalf("%+v", a.result)
@@ -218,11 +218,11 @@ func TestMovedBackStays(t *testing.T) {
 	d := w.drive()
 	d.fill(9)
 	w.rows.next["c"] = 6
-	answer := d.poll(onward("c", true))
+	response := d.poll(onward("c", true))
 	d.run("poll.read")
 	w.rows.next["c"] = 1
 	d.run("commit.assign")
-	wantOffsets(t, d.answered(answer).result, 6, 9)
+	wantOffsets(t, d.responded(response).result, 6, 9)
 	wantOffsets(t, d.polled(onward("c", true)), 1, 9)
 	d.end()
 }
@@ -233,21 +233,21 @@ func TestPollRoom(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(1)
-	var answers []<-chan pollResponse
+	var replies []<-chan pollResponse
 	r := PollRequest{From: PollFirst, Count: 1, MaxBytes: 1}
 	for range maxPolls {
-		answers = append(answers, d.poll(r))
+		replies = append(replies, d.poll(r))
 	}
-	wantKind(t, d.answered(d.poll(r)).err, tiers.Busy)
+	wantKind(t, d.responded(d.poll(r)).err, tiers.Busy)
 	if len(d.jobs) != maxReads {
 		t.Fatalf("%d reads at once", len(d.jobs))
 	}
-	for i, answer := range answers {
-		if len(answer) != 0 {
+	for i, response := range replies {
+		if len(response) != 0 {
 			t.Fatalf("poll %d is answered before its turn", i)
 		}
 		d.run("poll.read")
-		wantOffsets(t, d.answered(answer).result, 0, 1)
+		wantOffsets(t, d.responded(response).result, 0, 1)
 	}
 	if len(d.jobs) != 0 || d.s.poller.reading != 0 || len(d.s.poller.calls) != 0 {
 		t.Fatalf("jobs %v, left %+v", d.points(), d.s.poller)

@@ -32,25 +32,25 @@ type Offsets interface {
 // pollCommit is a pending offset commit and its caller.
 type pollCommit struct {
 	Progress
-	tokens  tokens
-	answers []pollGiven
+	tokens    tokens
+	responses []pendingResponse
 }
 
-// pollGiven is a poll's result, which is delivered once its offset is committed.
-type pollGiven struct {
+// pendingResponse is a poll's result, which is delivered once its offset is committed.
+type pendingResponse struct {
 	ticket uint64
 	result PollResult
 }
 
 // queueCommit queues the offset commit of an accepted poll.
 func (pl *poller) queueCommit(s *state, r pollDone, res PollResult) {
-	i := slices.IndexFunc(pl.commits, func(c pollCommit) bool { return c.Group == r.ask.Group && c.tokens == r.tokens })
+	i := slices.IndexFunc(pl.commits, func(c pollCommit) bool { return c.Group == r.request.Group && c.tokens == r.tokens })
 	if i < 0 {
 		i = len(pl.commits)
-		pl.commits = append(pl.commits, pollCommit{Progress: Progress{Group: r.ask.Group, Since: r.stored}, tokens: r.tokens})
+		pl.commits = append(pl.commits, pollCommit{Progress: Progress{Group: r.request.Group, Since: r.stored}, tokens: r.tokens})
 	}
 	c := &pl.commits[i]
-	c.answers = append(c.answers, pollGiven{r.ticket, res})
+	c.responses = append(c.responses, pendingResponse{r.ticket, res})
 	c.Since = max(c.Since, r.stored)
 	if r.next > c.Next {
 		c.Next, c.Epoch = r.next, r.epoch
@@ -81,7 +81,7 @@ func (pl *poller) startCommit(s *state) {
 
 // finishCommit responds to the polls of a commit that has succeeded or failed.
 func (pl *poller) finishCommit(s *state, c pollCommit, err error) {
-	for _, a := range c.answers {
+	for _, a := range c.responses {
 		if a.result = a.result.from(s.authority().start); err != nil {
 			a.result = PollResult{}
 		}

@@ -21,31 +21,31 @@ func onward(group string, commit bool) PollRequest {
 // poll has the loop take a poll, which waits for a worker then.
 func (d *driven) poll(r PollRequest) <-chan pollResponse {
 	d.t.Helper()
-	answer := make(chan pollResponse, 1)
-	d.step(func(s *state) { s.poller.begin(s, pollCall{d.t.Context(), r, answer}) })
-	return answer
+	response := make(chan pollResponse, 1)
+	d.step(func(s *state) { s.poller.begin(s, pollCall{d.t.Context(), r, response}) })
+	return response
 }
 
 // polled is a whole poll, which must succeed.
 func (d *driven) polled(r PollRequest) PollResult {
 	d.t.Helper()
-	answer := d.poll(r)
+	response := d.poll(r)
 	d.run("poll.read")
-	if r.Commit && len(answer) == 0 {
+	if r.Commit && len(response) == 0 {
 		d.run("commit.assign")
 	}
-	a := d.answered(answer)
+	a := d.responded(response)
 	if a.err != nil {
 		d.t.Fatal(a.err)
 	}
 	return a.result
 }
 
-// answered is what the caller of a poll gets, who must have an answer by now.
-func (d *driven) answered(answer <-chan pollResponse) pollResponse {
+// responded is what the caller of a poll gets, who must have an answer by now.
+func (d *driven) responded(response <-chan pollResponse) pollResponse {
 	d.t.Helper()
 	select {
-	case a := <-answer:
+	case a := <-response:
 		res, err := d.Owner.polled(a)
 		return pollResponse{res, err}
 	default:
@@ -54,11 +54,11 @@ func (d *driven) answered(answer <-chan pollResponse) pollResponse {
 	}
 }
 
-// wantRefused is H5: a retryable error, no records, nothing stored, nothing under
+// wantRejected is H5: a retryable error, no records, nothing stored, nothing under
 // way, no place taken.
-func (d *driven) wantRefused(w *world, answer <-chan pollResponse, kind tiers.Kind) {
+func (d *driven) wantRejected(w *world, response <-chan pollResponse, kind tiers.Kind) {
 	d.t.Helper()
-	a := d.answered(answer)
+	a := d.responded(response)
 	wantKind(d.t, a.err, kind)
 	if len(a.result.Records) != 0 || a.result.Next != 0 {
 		d.t.Errorf("it was given %+v all the same", a.result)
@@ -121,7 +121,7 @@ func purgedUnderAPoll(t *testing.T, records, renewed, purges int, commit bool) {
 			w := newWorld(t)
 			d := w.drive()
 			d.fill(records)
-			answer := d.poll(onward("c", commit))
+			response := d.poll(onward("c", commit))
 			read := d.take("poll.read")
 			var home outcome
 			if readFirst {
@@ -141,7 +141,7 @@ func purgedUnderAPoll(t *testing.T, records, renewed, purges int, commit bool) {
 				home = read.run(t.Context(), d.tools())
 			}
 			d.step(home.on)
-			d.wantRefused(w, answer, tiers.HistoryChanged)
+			d.wantRejected(w, response, tiers.HistoryChanged)
 			wantOffsets(t, now.polled(onward("c", commit)), 0, tiers.Offset(renewed))
 			now.end()
 		})
@@ -152,7 +152,7 @@ func purgedUnderAPoll(t *testing.T, records, renewed, purges int, commit bool) {
 // A Kafka fetch in the same place is in TestR17.
 func TestI3_PurgedUnderAReadOfTheBucket(t *testing.T) {
 	w, d := tiered(t)
-	answer := d.poll(onward("g", false))
+	response := d.poll(onward("g", false))
 	read, home := d.take("poll.read"), make(chan outcome)
 	hold, reached := make(chan struct{}), make(chan memory.Call)
 	w.bucket.Add(memory.Fault{Ops: memory.OpRead, Hold: hold, Reached: reached})
@@ -161,7 +161,7 @@ func TestI3_PurgedUnderAReadOfTheBucket(t *testing.T) {
 	d.fence()
 	close(hold)
 	d.step((<-home).on)
-	d.wantRefused(w, answer, tiers.HistoryChanged)
+	d.wantRejected(w, response, tiers.HistoryChanged)
 	if last, err := d.LastPolled(t.Context(), "g"); err == nil {
 		t.Errorf("the old owner still answers: %d", last)
 	}
@@ -182,21 +182,21 @@ func TestTVH5_PurgedUnderACommit(t *testing.T) {
 			d.fill(3)
 			first := d.poll(onward("first", true))
 			d.run("poll.read")
-			answer := d.poll(onward("c", true)) // waits behind the job of the other
+			response := d.poll(onward("c", true)) // waits behind the job of the other
 			d.run("poll.read")
-			if len(first)+len(answer) != 0 {
+			if len(first)+len(response) != 0 {
 				t.Fatal("answered before anything is stored")
 			}
 			if when != "before it is assigned" {
 				d.run("commit.assign")
-				if a := d.answered(first); a.err != nil || w.rows.next["first"] != 3 {
+				if a := d.responded(first); a.err != nil || w.rows.next["first"] != 3 {
 					t.Fatal(a.err, w.rows.next)
 				}
 			}
 			assigned := d.take("commit.assign")
 			if when == "after it is applied" {
 				d.step(assigned.run(t.Context(), d.tools()).on)
-				if a := d.answered(answer); a.err != nil || w.rows.next["c"] != 3 {
+				if a := d.responded(response); a.err != nil || w.rows.next["c"] != 3 {
 					t.Fatal(a.err, w.rows.next)
 				}
 			}
@@ -205,7 +205,7 @@ func TestTVH5_PurgedUnderACommit(t *testing.T) {
 			now.fill(5)
 			if when != "after it is applied" {
 				d.step(assigned.run(t.Context(), d.tools()).on)
-				wantKind(t, d.answered(answer).err, tiers.HistoryChanged)
+				wantKind(t, d.responded(response).err, tiers.HistoryChanged)
 			}
 			if len(d.jobs) != 0 || len(w.rows.next) != 0 {
 				t.Fatalf("jobs %v, stored %v", d.points(), w.rows.next)
@@ -222,11 +222,11 @@ func TestH6_TheControlPlaneComparesToo(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(3)
-	answer := d.poll(onward("c", true))
+	response := d.poll(onward("c", true))
 	w.rows.gen++
 	d.run("poll.read")
 	d.run("commit.assign")
-	a := d.answered(answer)
+	a := d.responded(response)
 	wantKind(t, a.err, tiers.StaleFence)
 	if len(a.result.Records) != 0 || len(w.rows.next) != 0 || len(d.s.poller.calls) != 0 {
 		t.Fatalf("%+v, stored %v", a.result, w.rows.next)
@@ -242,10 +242,10 @@ func TestTVH6_APlaceComesBack(t *testing.T) {
 	d.s.poller.known.most = 1
 	d.fill(3)
 	stale := d.poll(onward("c1", true))
-	wantKind(t, d.answered(d.poll(onward("c2", true))).err, tiers.Busy)
+	wantKind(t, d.responded(d.poll(onward("c2", true))).err, tiers.Busy)
 	d.step(func(s *state) { s.history++ })
 	d.run("poll.read")
-	d.wantRefused(w, stale, tiers.HistoryChanged)
+	d.wantRejected(w, stale, tiers.HistoryChanged)
 	wantOffsets(t, d.polled(onward("c2", true)), 0, 3)
 	wantOffsets(t, d.polled(onward("c3", true)), 0, 3) // c2 rests
 	if len(d.s.poller.known.byName) != 1 || w.rows.next["c2"] != 3 {
@@ -269,13 +269,13 @@ func TestH2_EachToken(t *testing.T) {
 				d := w.drive()
 				d.fill(3)
 				stores := at == "commit.assign"
-				answer := d.poll(onward("c", stores))
+				response := d.poll(onward("c", stores))
 				if stores {
 					d.run("poll.read")
 				}
 				d.step(replace)
 				d.run(at)
-				wantKind(t, d.answered(answer).err, tiers.HistoryChanged)
+				wantKind(t, d.responded(response).err, tiers.HistoryChanged)
 				if len(d.jobs) != 0 {
 					t.Fatalf("jobs %v", d.points())
 				}
@@ -291,14 +291,14 @@ func TestH1_AWaitingReadIsAsOldAsItsPoll(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(3)
-	var answers []<-chan pollResponse
+	var replies []<-chan pollResponse
 	for i := range maxReads + 2 {
-		answers = append(answers, d.poll(onward(fmt.Sprint("c", i), true)))
+		replies = append(replies, d.poll(onward(fmt.Sprint("c", i), true)))
 	}
 	d.step(func(s *state) { s.history++ })
 	d.runAll()
-	for _, answer := range answers {
-		wantKind(t, d.answered(answer).err, tiers.HistoryChanged)
+	for _, response := range replies {
+		wantKind(t, d.responded(response).err, tiers.HistoryChanged)
 	}
 	if len(w.rows.next) != 0 {
 		t.Fatalf("stored %v", w.rows.next)
@@ -317,8 +317,8 @@ func TestH6_AssignedAnew(t *testing.T) {
 	d.run("poll.read")
 	d.step(func(s *state) { s.history++ })
 	d.run("commit.assign")
-	for _, answer := range []<-chan pollResponse{first, second} {
-		wantKind(t, d.answered(answer).err, tiers.HistoryChanged)
+	for _, response := range []<-chan pollResponse{first, second} {
+		wantKind(t, d.responded(response).err, tiers.HistoryChanged)
 	}
 	if _, stored := w.rows.next["c2"]; stored || len(d.jobs) != 0 {
 		t.Fatalf("stored %v, jobs %v", w.rows.next, d.points())
@@ -332,15 +332,15 @@ func TestH3_StoredIsGiven(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(3)
-	answer := d.poll(onward("c", true))
+	response := d.poll(onward("c", true))
 	d.run("poll.read")
 	d.step(func(s *state) { s.failed = tiers.E(tiers.StorageFailed, "sync", s.place, "the disk says EIO") })
 	d.run("commit.assign")
-	a := d.answered(answer)
+	a := d.responded(response)
 	if a.err != nil || w.rows.next["c"] != 3 {
 		t.Fatalf("%v, stored %v", a.err, w.rows.next)
 	}
 	wantOffsets(t, a.result, 0, 3)
-	wantKind(t, d.answered(d.poll(onward("c", true))).err, tiers.StorageFailed)
+	wantKind(t, d.responded(d.poll(onward("c", true))).err, tiers.StorageFailed)
 	d.end()
 }

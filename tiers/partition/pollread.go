@@ -26,11 +26,11 @@ const firstPiece = 64 << 10
 
 // pollJob reads for a poll.
 type pollJob struct {
-	tokens tokens // as of the start of the poll
-	id     Identity
-	ticket uint64
-	ask    PollRequest
-	caller context.Context //nolint:containedctx // cancels the read when the caller stops waiting
+	tokens  tokens // as of the start of the poll
+	id      Identity
+	ticket  uint64
+	request PollRequest
+	caller  context.Context //nolint:containedctx // cancels the read when the caller stops waiting
 }
 
 func (j pollJob) point() Point { return Point{"poll.read", j.id.Name, tiers.NoOffset} }
@@ -53,7 +53,7 @@ type found struct {
 }
 
 func (j pollJob) run(ctx context.Context, t tools) outcome {
-	ctx, cancel := context.WithTimeout(ctx, pollPatience)
+	ctx, cancel := context.WithTimeout(ctx, pollReadTimeout)
 	defer cancel()
 	defer context.AfterFunc(j.caller, cancel)()
 	f, err := j.begin(ctx, t)
@@ -67,27 +67,27 @@ func (j pollJob) run(ctx context.Context, t tools) outcome {
 // at least as new as the committer's.
 func (j pollJob) begin(ctx context.Context, t tools) (f found, err error) {
 	f.stored, f.from = tiers.NoOffset, noLimit
-	if j.ask.From == PollNext || j.ask.Commit {
-		if f.stored, err = t.registry.Progress(ctx, j.id.ID, j.id.Gen, j.ask.Group); err != nil {
-			return f, tiers.E(tiers.Other, "poll", j.id.Name.String(), "read the committed offset of group %q: %w", j.ask.Group, err)
+	if j.request.From == PollNext || j.request.Commit {
+		if f.stored, err = t.registry.Progress(ctx, j.id.ID, j.id.Gen, j.request.Group); err != nil {
+			return f, tiers.E(tiers.Other, "poll", j.id.Name.String(), "read the committed offset of group %q: %w", j.request.Group, err)
 		}
 	}
 	v := t.log.View()
-	switch j.ask.From {
+	switch j.request.From {
 	case PollNext:
 		err = j.resumeCommitted(&f, v)
 	case PollOffset:
-		f.from = j.ask.Offset
+		f.from = j.request.Offset
 	case PollTime:
 		var at OffsetAt
-		at, err = t.log.ListOffset(ctx, j.ask.Time, ReadCommitted, tiers.NoEpoch)
+		at, err = t.log.ListOffset(ctx, j.request.Time, ReadCommitted, tiers.NoEpoch)
 		if f.from = at.Offset; at.Offset == tiers.NoOffset {
 			f.from = v.LastStable
 		}
 	case PollFirst:
 		f.from = v.LogStart
 	case PollLast:
-		f.from = max(v.LogStart, v.LastStable-tiers.Offset(j.ask.Count))
+		f.from = max(v.LogStart, v.LastStable-tiers.Offset(j.request.Count))
 	}
 	return f, err
 }
@@ -98,7 +98,7 @@ func (j pollJob) resumeCommitted(f *found, v *View) error {
 	switch {
 	case f.stored > v.LogEnd:
 		return tiers.E(tiers.OffsetOutOfRange, "poll", j.id.Name.String(),
-			"the committed offset of group %q is %d, beyond the log end offset %d: commit an offset from %d to %d, or delete the committed offset to read from the start", j.ask.Group, f.stored, v.LogEnd, v.LogStart, v.LogEnd)
+			"the committed offset of group %q is %d, beyond the log end offset %d: commit an offset from %d to %d, or delete the committed offset to read from the start", j.request.Group, f.stored, v.LogEnd, v.LogStart, v.LogEnd)
 	case f.stored != tiers.NoOffset:
 		f.skipped = int64(f.from - f.stored)
 	}
@@ -109,7 +109,7 @@ func (j pollJob) resumeCommitted(f *found, v *View) error {
 // returns the records read so far, and the next poll reports the error.
 func (j pollJob) gather(ctx context.Context, t tools, f *found) error {
 	f.next = f.from
-	b := bag{found: f, place: j.id.Name.String(), count: j.ask.Count, bytes: j.ask.MaxBytes, decoder: batch.NewDecoder(0), scan: t.scan}
+	b := recordCollector{found: f, place: j.id.Name.String(), count: j.request.Count, bytes: j.request.MaxBytes, decoder: batch.NewDecoder(0), scan: t.scan}
 	for piece := min(firstPiece, b.bytes); ; piece = min(4*piece, b.bytes) {
 		res, err := t.log.Read(ctx, ReadRequest{
 			From: f.next, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: piece, MinOne: len(f.records) == 0, Isolation: ReadCommitted,
@@ -127,8 +127,8 @@ func (j pollJob) gather(ctx context.Context, t tools, f *found) error {
 	}
 }
 
-// bag collects records up to a poll's limits.
-type bag struct {
+// recordCollector collects records up to a poll's limits.
+type recordCollector struct {
 	*found
 	place        string
 	count, bytes int // remaining capacity; the first record always fits
@@ -137,7 +137,7 @@ type bag struct {
 }
 
 // fill adds the visible records of res until the bag is full.
-func (b *bag) fill(ctx context.Context, res ReadResult) (full bool, err error) {
+func (b *recordCollector) fill(ctx context.Context, res ReadResult) (full bool, err error) {
 	for rest := res.Records; len(rest) > 0 && !full; {
 		h, err := batch.Parse(rest)
 		if err != nil {
@@ -158,7 +158,7 @@ func (b *bag) fill(ctx context.Context, res ReadResult) (full bool, err error) {
 }
 
 // unreadable adds to a permanent error how the consumer can skip the batch.
-func (b *bag) unreadable(h batch.Header, err error) error {
+func (b *recordCollector) unreadable(h batch.Header, err error) error {
 	if tiers.KindOf(err) == tiers.TimedOut {
 		return err
 	}
@@ -173,7 +173,7 @@ func hidden(h batch.Header, txns []local.AbortedTxn) bool {
 }
 
 // add adds the records of one batch, starting at offset next. It adds none if the batch is corrupt.
-func (b *bag) add(ctx context.Context, h batch.Header, one []byte) (full bool, err error) {
+func (b *recordCollector) add(ctx context.Context, h batch.Header, one []byte) (full bool, err error) {
 	if !batch.VerifyCRC(one) {
 		return false, tiers.E(tiers.CorruptMessage, "check batch", "", "the batch does not match its checksum")
 	}
@@ -184,7 +184,7 @@ func (b *bag) add(ctx context.Context, h batch.Header, one []byte) (full bool, e
 		}
 		defer done()
 	}
-	before, count, room := *b.found, b.count, b.bytes
+	before, count, bytesLeft := *b.found, b.count, b.bytes
 	err = b.decoder.Records(one, func(r Record) bool {
 		if r.Offset >= b.next {
 			full = !b.take(r)
@@ -192,7 +192,7 @@ func (b *bag) add(ctx context.Context, h batch.Header, one []byte) (full bool, e
 		return !full
 	})
 	if err != nil {
-		*b.found, b.count, b.bytes = before, count, room
+		*b.found, b.count, b.bytes = before, count, bytesLeft
 		return false, err
 	}
 	if len(b.records) > len(before.records) {
@@ -202,7 +202,7 @@ func (b *bag) add(ctx context.Context, h batch.Header, one []byte) (full bool, e
 }
 
 // take copies a record into the bag, and reports whether it fit.
-func (b *bag) take(r Record) bool {
+func (b *recordCollector) take(r Record) bool {
 	size := len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {
 		size += len(h.Key) + len(h.Value)

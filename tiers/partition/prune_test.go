@@ -128,7 +128,7 @@ func TestTVN12LaggingLeaderReadsPrunedRecords(t *testing.T) {
 			}
 			r.lead(5, nodeB)
 			r.must(r.b.wal.Prune(r.t.Context(), 120, 0))
-			r.b.settle()
+			r.b.runUntilIdle()
 			r.equal(r.b.View().LocalLogEnd, 100)
 			if !covered {
 				r.wantReadError(r.b, 110, tiers.NotLeader)

@@ -28,17 +28,17 @@ type draftBatch struct {
 	count int
 }
 
-// mostOfRecord and mostOfHeader are upper bounds on the encoding overhead of a record and of a
+// maxRecordOverhead and maxHeaderOverhead are upper bounds on the encoding overhead of a record and of a
 // record header.
 const (
-	mostOfRecord = 40
-	mostOfHeader = 10
+	maxRecordOverhead = 40
+	maxHeaderOverhead = 10
 )
 
 // Draft encodes records, in order, into as few batches as max.message.bytes allows, and validates
 // them as Append does. It ignores the records' offsets.
 func (o *Owner) Draft(rs []Record) (Draft, error) {
-	if err := o.refusal("append"); err != nil && !o.holdsAppends() {
+	if err := o.checkOpen("append"); err != nil && !o.holdsAppends() {
 		return Draft{}, err
 	}
 	d, c := Draft{owner: o}, *o.config.Load()
@@ -65,9 +65,9 @@ func (o *Owner) Draft(rs []Record) (Draft, error) {
 func fitting(rs []Record, limit int64) int {
 	size := int64(batch.HeaderSize)
 	for i, r := range rs {
-		size += int64(mostOfRecord + len(r.Key) + len(r.Value))
+		size += int64(maxRecordOverhead + len(r.Key) + len(r.Value))
 		for _, h := range r.Headers {
-			size += int64(mostOfHeader + len(h.Key) + len(h.Value))
+			size += int64(maxHeaderOverhead + len(h.Key) + len(h.Value))
 		}
 		if size > limit && i > 0 {
 			return i

@@ -64,9 +64,9 @@ func TestPollMeetsDamage(t *testing.T) {
 	d.must(many("a", "b"), bad, one("after"))
 	wantOffsets(t, d.polled(onward("c", true)), 0, 2)
 	for range 2 {
-		answer := d.poll(onward("c", true))
+		response := d.poll(onward("c", true))
 		d.runAll()
-		a := d.answered(answer)
+		a := d.responded(response)
 		wantKind(t, a.err, tiers.CorruptMessage)
 		if !strings.Contains(a.err.Error(), "offsets [2,4)") || !strings.Contains(a.err.Error(), "commit offset 4") {
 			t.Error(a.err)

@@ -40,9 +40,9 @@ func (d *driven) later(clock *time.Time, by time.Duration) {
 func TestR11Batches(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 450, func(*Retention) {})
-	answer := d.ask(900)
+	response := d.ask(900)
 	d.run("start.raise")
-	<-answer
+	<-response
 	steps := map[string]int{}
 	for len(d.jobs) > 0 {
 		point := d.jobs[0].point().Name
@@ -75,9 +75,9 @@ func TestStubbornKey(t *testing.T) {
 	for _, key := range stubborn {
 		w.bucket.Add(memory.Fault{Ops: memory.OpDelete, Key: key, Sticky: true, Err: remote.ErrDenied})
 	}
-	answer := d.ask(100)
+	response := d.ask(100)
 	d.runAll()
-	if a := <-answer; a.err != nil {
+	if a := <-response; a.err != nil {
 		t.Fatal("a trim waits for objects:", a.err)
 	}
 	for range 4 {
@@ -153,9 +153,9 @@ func TestR11BucketDown(t *testing.T) {
 func TestR11Fenced(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 4, func(*Retention) {})
-	answer := d.ask(4)
+	response := d.ask(4)
 	d.run("start.raise")
-	<-answer
+	<-response
 	w.rows.epoch++
 	retain := make(chan error, 1)
 	d.step(func(s *state) { s.retention.addWaiter(s, retain) })
@@ -180,9 +180,9 @@ func TestR11ClaimIsAskedRightBefore(t *testing.T) {
 		d.stamped(hour, 1)
 	}
 	d.runAll()
-	answer := d.ask(4)
+	response := d.ask(4)
 	d.run("start.raise")
-	<-answer
+	<-response
 	d.run("remove.mark")
 	claim = lost
 	d.run("remove.drop")
@@ -201,9 +201,9 @@ func TestR11ClaimIsAskedRightBefore(t *testing.T) {
 func TestAfterAReload(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 2, func(r *Retention) { r.Delay = time.Minute })
-	answer := d.ask(2)
+	response := d.ask(2)
 	d.run("start.raise")
-	<-answer
+	<-response
 	w.rows.failNext("delete-started", 1, true, errors.New("answer lost"))
 	d.run("remove.mark")
 	d.step(func(s *state) { s.reloader.stale = true })
@@ -241,20 +241,20 @@ func TestSlowRead(t *testing.T) {
 			d.dropLocal(6)
 			hold, reached := make(chan struct{}), make(chan memory.Call, 9)
 			w.bucket.Add(memory.Fault{Ops: memory.OpRead, Hold: hold, Reached: reached})
-			type answer struct {
+			type response struct {
 				got any
 				err error
 			}
-			answers := make(chan answer)
+			replies := make(chan response)
 			go func() {
 				got, err := call(t.Context(), d)
-				answers <- answer{got, err}
+				replies <- response{got, err}
 			}()
 			<-reached
 			d.trim(2)
 			w.wantBucket(t, 2)
 			close(hold)
-			a := <-answers
+			a := <-replies
 			if name == "read" {
 				wantKind(t, a.err, tiers.OffsetOutOfRange)
 			} else if a.err != nil || a.got.(tiers.Offset) < 2 {
@@ -273,24 +273,24 @@ func TestDuplicatesGo(t *testing.T) {
 	d.dropLocal(6)
 	d.end()
 	w.stop()
-	var twin tiers.RemoteSegment
+	var duplicateRow tiers.RemoteSegment
 	for _, row := range w.rows.byID {
 		if row.Base == 2 {
-			twin = row
+			duplicateRow = row
 		}
 	}
-	first := twin
-	twin.ID = w.newID()
+	first := duplicateRow
+	duplicateRow.ID = w.newID()
 	for _, key := range []func(tiers.RemoteSegment) string{remote.SegmentKey, remote.MetaKey} {
 		b, ok := w.bucket.Bytes(key(first))
 		if !ok {
 			t.Fatal("no object")
 		}
-		if _, err := w.bucket.Put(t.Context(), key(twin), remote.BytesBody(b), remote.PutOptions{}); err != nil {
+		if _, err := w.bucket.Put(t.Context(), key(duplicateRow), remote.BytesBody(b), remote.PutOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w.rows.byID[twin.ID] = twin
+	w.rows.byID[duplicateRow.ID] = duplicateRow
 	w.id.Epoch++
 	w.start()
 	d = w.drive()

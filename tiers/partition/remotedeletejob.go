@@ -49,10 +49,10 @@ func (j deleteJob) run(ctx context.Context, t tools) outcome {
 	case unmarked:
 		r.stop = r.mark(ctx, t.registry)
 	case emptied:
-		r.stop = r.forget(ctx, t.registry)
+		r.stop = r.deleteRows(ctx, t.registry)
 	case marked:
 		if r.stop = t.mayDelete(ctx); r.stop == nil {
-			r.empty(ctx, t.cache.Bucket())
+			r.removeObjects(ctx, t.cache.Bucket())
 			t.cache.EvictFromDisk(ctx, j.segs...)
 		}
 	}
@@ -85,8 +85,8 @@ func (r *deleteDone) mark(ctx context.Context, registry Registry) error {
 	return nil
 }
 
-// empty deletes the objects.
-func (r *deleteDone) empty(ctx context.Context, bucket remote.Bucket) {
+// removeObjects deletes the objects.
+func (r *deleteDone) removeObjects(ctx context.Context, bucket remote.Bucket) {
 	if !r.alone {
 		err := deleteObjects(ctx, bucket, r.segs...)
 		for range r.segs {
@@ -118,8 +118,8 @@ func deleteObjects(ctx context.Context, bucket remote.Bucket, segs ...tiers.Remo
 	return nil
 }
 
-// forget removes the rows.
-func (r *deleteDone) forget(ctx context.Context, registry Registry) error {
+// deleteRows removes the rows.
+func (r *deleteDone) deleteRows(ctx context.Context, registry Registry) error {
 	for _, seg := range r.segs {
 		err := registry.DeleteFinished(ctx, r.fence, seg.ID)
 		if err != nil && tiers.KindOf(err) != tiers.Conflict {

@@ -269,7 +269,7 @@ func TestReadsFromTheBucketCostTheirBytes(t *testing.T) {
 // and with all of it.
 func BenchmarkRemoteTime(b *testing.B) {
 	w, d := dated(b)
-	look := func(b *testing.B) {
+	lookup := func(b *testing.B) {
 		b.Helper()
 		want := rand.Int64N((datedSegments - 1) * datedBatches * datedRecords)
 		if at, err := d.ListOffset(b.Context(), 1000*want, ReadUncommitted, tiers.NoEpoch); err != nil || at.Offset != tiers.Offset(want) {
@@ -282,13 +282,13 @@ func BenchmarkRemoteTime(b *testing.B) {
 			b.StopTimer()
 			w.fresh(d)
 			b.StartTimer()
-			look(b)
+			lookup(b)
 		}
 		b.ReportMetric(float64(len(w.bucket.Calls(memory.OpRead, ""))-before)/float64(b.N), "requests/op")
 	})
 	b.Run("warm", func(b *testing.B) {
 		for b.Loop() {
-			look(b)
+			lookup(b)
 		}
 	})
 	d.end()

@@ -148,7 +148,7 @@ func (c *cluster) ask(n tiers.NodeID, size int) reply {
 		c.t.Fatal(err)
 	}
 	leader := c.nodes[at.Leader]
-	res, err := leader.askedBy(n, at, size)
+	res, err := leader.fetchedBy(n, at, size)
 	r := reply{asked: at, err: err, b: res.Beyond}
 	if err == nil {
 		r.f = Followed{Records: res.Records, HighWatermark: res.View.HighWatermark, LogStart: res.View.LogStart}
@@ -157,9 +157,9 @@ func (c *cluster) ask(n tiers.NodeID, size int) reply {
 	return r
 }
 
-// askedBy answers a fetch. What it proves goes to the state at once: a driven owner
+// fetchedBy answers a fetch. What it proves goes to the state at once: a driven owner
 // has no loop.
-func (d *driven) askedBy(n tiers.NodeID, at Position, size int) (ReadResult, error) {
+func (d *driven) fetchedBy(n tiers.NodeID, at Position, size int) (ReadResult, error) {
 	req := ReplicaRequest{Member: Member{n, d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, MaxBytes: size, MinOne: true}
 	res, proven, err := d.serveReplica(req)
 	if proven {
@@ -474,7 +474,7 @@ func TestTVT6T9OutsideOfTheLog(t *testing.T) {
 	if r.err != nil || len(values(t, r.f.Records)) != 12 || l.s.isr.others[0].Known {
 		t.Errorf("an empty follower: %+v, credited %v", r.err, l.s.isr.others[0].Known)
 	}
-	res, err := l.askedBy(2, Position{Epoch: 1, Next: 13, FetchedEpoch: tiers.NoEpoch}, 1)
+	res, err := l.fetchedBy(2, Position{Epoch: 1, Next: 13, FetchedEpoch: tiers.NoEpoch}, 1)
 	wantKind(t, err, tiers.OffsetOutOfRange)
 	if res.Beyond == nil || res.Beyond.LogEnd != 12 {
 		t.Errorf("it is not told where the log is: %+v", res.Beyond)

@@ -96,12 +96,12 @@ func (o *Owner) Retain(ctx context.Context) error {
 
 // retainOnce runs a pass and waits for the follow-up passes.
 func (o *Owner) retainOnce(ctx context.Context) error {
-	answer := make(chan error, 1)
-	if err := o.do(ctx, "apply retention", func(s *state) { s.retention.addWaiter(s, answer) }); err != nil {
+	response := make(chan error, 1)
+	if err := o.do(ctx, "apply retention", func(s *state) { s.retention.addWaiter(s, response) }); err != nil {
 		return err
 	}
 	select {
-	case err := <-answer:
+	case err := <-response:
 		if err != nil { // wait for the View that reflects the failure
 			_ = o.do(ctx, "apply retention", func(*state) {})
 		}
@@ -122,12 +122,12 @@ func (re *retentionEnforcer) dueOnceCopied(s *state) bool {
 	return active.Base <= s.view.LastStable && plan.DueOnceCopied(f, s.now())
 }
 
-func (re *retentionEnforcer) addWaiter(s *state, answer chan<- error) {
+func (re *retentionEnforcer) addWaiter(s *state, response chan<- error) {
 	if err := s.led("apply retention"); err != nil {
-		answer <- err
+		response <- err
 		return
 	}
-	re.waiters = append(re.waiters, answer)
+	re.waiters = append(re.waiters, response)
 	s.deleter.retryNow()
 	s.uploader.retry.at = time.Time{} // reloads share this backoff
 	if h := s.policy.hold; h != nil { // retry the policy immediately

@@ -49,9 +49,9 @@ func TestRetainBehindACopy(t *testing.T) {
 			d.run(d.jobs[0].point().Name)
 		}
 		held := d.take(point)
-		answer := d.ask(6)
+		response := d.ask(6)
 		d.runAll()
-		if a := <-answer; a.err != nil || a.start != 6 {
+		if a := <-response; a.err != nil || a.start != 6 {
 			t.Fatalf("%s: %+v", point, a)
 		}
 		if got := w.finished(); !slices.Contains(got, 4) || slices.Contains(got, 0) {

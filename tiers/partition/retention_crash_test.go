@@ -35,7 +35,7 @@ func recordRetention(t *testing.T) *recorder {
 			r.acked = r.sent
 		}
 	}
-	settle := func() {
+	runUntilIdle := func() {
 		for len(d.jobs) > 0 {
 			d.run(d.jobs[0].point().Name)
 			r.take("a job")
@@ -43,19 +43,19 @@ func recordRetention(t *testing.T) *recorder {
 		}
 	}
 	trim := func(to tiers.Offset) {
-		answer := d.ask(to)
-		settle()
-		if a := <-answer; a.err != nil || a.start < to {
+		response := d.ask(to)
+		runUntilIdle()
+		if a := <-response; a.err != nil || a.start < to {
 			t.Fatal(a)
 		}
 	}
 	for range 4 {
 		produce(5)
-		settle()
+		runUntilIdle()
 	}
 	for range 2 {
 		d.step(func(s *state) { s.retention.startPass(s) })
-		settle()
+		runUntilIdle()
 	}
 	trim(d.View().LogStart + 3) // the middle of a batch
 	produce(3)
@@ -65,7 +65,7 @@ func recordRetention(t *testing.T) *recorder {
 	produce(4)
 	trim(tiers.NoOffset)
 	produce(6)
-	settle()
+	runUntilIdle()
 	d.step(func(s *state) {
 		c := s.config
 		c.Remote, c.Retention.ForgetRemote = false, true
@@ -74,7 +74,7 @@ func recordRetention(t *testing.T) *recorder {
 		}
 		s.retention.startPass(s)
 	})
-	settle()
+	runUntilIdle()
 	d.end()
 	w.fs.OnOp(nil)
 	w.rows.fault = nil

@@ -47,8 +47,8 @@ func (d *driven) stamped(at time.Time, n int) {
 // retain runs a pass and everything that follows from it.
 func (d *driven) retain() error {
 	d.t.Helper()
-	answer := make(chan error, 1)
-	d.step(func(s *state) { s.retention.addWaiter(s, answer) })
+	response := make(chan error, 1)
+	d.step(func(s *state) { s.retention.addWaiter(s, response) })
 	d.runAll()
 	for range 10 {
 		if d.s.untilWake() > 0 {
@@ -58,7 +58,7 @@ func (d *driven) retain() error {
 		d.runAll()
 	}
 	select {
-	case err := <-answer:
+	case err := <-response:
 		return err
 	default:
 		d.t.Fatal("retention was not answered")

@@ -177,12 +177,12 @@ func (w *world) driveState(s *state, deps Deps) *driven {
 	w.t.Helper()
 	d := &driven{Owner: newOwner(w.id, w.config, deps), t: w.t, s: s, gaps: w.gaps}
 	d.wal, d.damage = s.wal.log, s.damage
-	d.settle()
+	d.runUntilIdle()
 	return d
 }
 
-// settle is what the loop does after a step.
-func (d *driven) settle() {
+// runUntilIdle is what the loop does after a step.
+func (d *driven) runUntilIdle() {
 	d.t.Helper()
 	d.publish(d.s)
 	if v := d.View(); v.Err == nil {
@@ -206,7 +206,7 @@ func (d *driven) settle() {
 func (d *driven) step(f func(*state)) {
 	d.t.Helper()
 	f(d.s)
-	d.settle()
+	d.runUntilIdle()
 }
 
 // take removes the job at the point from those that wait.

@@ -53,7 +53,7 @@ func (d *driven) appendToWAL(calls []*appendCall) {
 			c.result.Base, _, c.err = commits[i].Wait(d.t.Context())
 		}
 	}
-	d.settle()
+	d.runUntilIdle()
 }
 
 func (d *driven) jobIndex(prefix string) int {
@@ -63,7 +63,7 @@ func (d *driven) jobIndex(prefix string) int {
 // runOnly runs the jobs with each of the name prefixes in turn, until none is left.
 func (d *driven) runOnly(prefixes ...string) {
 	d.t.Helper()
-	d.settle()
+	d.runUntilIdle()
 	for _, prefix := range prefixes {
 		for i := d.jobIndex(prefix); i >= 0; i = d.jobIndex(prefix) {
 			d.run(d.jobs[i].point().Name)

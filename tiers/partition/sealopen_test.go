@@ -99,7 +99,7 @@ func TestTVG4dFollowerWaitsForThePrefix(t *testing.T) {
 		r.now = r.now.Add(10 * time.Second)
 		r.c.runOnly("rebuild")
 		r.equal(r.c.localLog(), "{0:0, 2:80} [100,100)")
-		_, err := r.a.askedBy(nodeC, Position{Epoch: r.epoch, Next: 100, FetchedEpoch: tiers.NoEpoch}, 1)
+		_, err := r.a.fetchedBy(nodeC, Position{Epoch: r.epoch, Next: 100, FetchedEpoch: tiers.NoEpoch}, 1)
 		r.must(err)
 		r.a.runAll()
 		r.equal(r.first.rows.inSync, "[1]") // a fetch without the recorded epoch proves nothing
@@ -271,7 +271,7 @@ func TestReplacedLeaderKeepsItsBounds(t *testing.T) {
 
 		r.first.id.Gen, r.first.id.Seal = 2, seal.State{Phase: seal.Native, Epoch: 6} // a purge
 		r.lead(6, nodeB)
-		r.a.settle()
+		r.a.runUntilIdle()
 		r.equal(r.a.View().HighWatermark, 130)
 	})
 }

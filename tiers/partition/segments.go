@@ -59,10 +59,10 @@ func (o *Owner) Segments(ctx context.Context) ([]SegmentInfo, error) {
 
 func (s *state) onSegments(protected tiers.Offset) []SegmentInfo {
 	e, onDisk := s.onExplain(protected), s.local.Segments()
-	twins := make(map[[2]tiers.Offset]*local.Segment, len(onDisk))
+	closedByRange := make(map[[2]tiers.Offset]*local.Segment, len(onDisk))
 	for i, seg := range onDisk {
 		if !seg.Active {
-			twins[[2]tiers.Offset{seg.Base, seg.Next}] = &onDisk[i]
+			closedByRange[[2]tiers.Offset{seg.Base, seg.Next}] = &onDisk[i]
 		}
 	}
 	var out []SegmentInfo
@@ -70,7 +70,7 @@ func (s *state) onSegments(protected tiers.Offset) []SegmentInfo {
 	for row := range s.index.All() {
 		info, seg := remoteInfo(row), (*local.Segment)(nil)
 		if row.State == tiers.CopyFinished {
-			seg = twins[[2]tiers.Offset{row.Base, row.End}]
+			seg = closedByRange[[2]tiers.Offset{row.Base, row.End}]
 		}
 		if seg != nil {
 			info.Tier, both[seg.Base] = "both", true

@@ -83,7 +83,7 @@ func newSim(t testing.TB, seed uint64, tweaks ...func(*world)) *sim {
 			w.config.Remote = false
 		}
 		if seed%3 == 0 {
-			s.judged(w, seed)
+			s.withPolicy(w, seed)
 		}
 		for _, tweak := range tweaks {
 			tweak(w)
@@ -92,8 +92,8 @@ func newSim(t testing.TB, seed uint64, tweaks ...func(*world)) *sim {
 	return s
 }
 
-// judged has a policy decide that wants anything, and a consumer that reads slowly.
-func (s *sim) judged(w *world, seed uint64) {
+// withPolicy has a policy decide that wants anything, and a consumer that reads slowly.
+func (s *sim) withPolicy(w *world, seed uint64) {
 	rnd := rand.New(rand.NewPCG(seed, 8))
 	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
 		if err := p.Valid(); err != nil {
@@ -178,7 +178,7 @@ func (s *sim) event() {
 	case 43:
 		s.consume(n)
 	case 44, 45, 46, 47, 48, 49:
-		s.answer()
+		s.response()
 	case 50, 51, 52:
 		s.send(s.leads)
 	case 53:
@@ -317,7 +317,7 @@ func (s *sim) check() {
 	}
 	s.checkTrash()
 	s.writes = slices.DeleteFunc(s.writes, func(w written) bool {
-		if w.by.refusal("append") != nil {
+		if w.by.checkOpen("append") != nil {
 			return true // its producer was told nothing, or to try again
 		}
 		v := w.by.View()
@@ -341,7 +341,7 @@ func (s *sim) heal() {
 	s.wires = nil
 	clear(s.asleep)
 	s.electSome()
-	s.settleClients(false)
+	s.drainClients(false)
 	for range 40 {
 		s.now = s.now.Add(time.Minute)
 		for _, n := range s.replicas() {
@@ -358,7 +358,7 @@ func (s *sim) heal() {
 		}
 		s.check()
 	}
-	s.settleClients(true)
+	s.drainClients(true)
 }
 
 // verify compares what all replicas and both tiers have with what was promised.

@@ -81,8 +81,8 @@ func (s *sim) consume(n tiers.NodeID) {
 	s.reads = append(s.reads, reading{n, m.Owner, v, drop, r})
 }
 
-// answer ends one of the reads.
-func (s *sim) answer() {
+// response ends one of the reads.
+func (s *sim) response() {
 	if len(s.reads) == 0 {
 		return
 	}
@@ -177,11 +177,11 @@ func (s *sim) learn(id int) {
 	}
 }
 
-// settleClients has every read answered, and everything sent again that was not
+// drainClients has every read answered, and everything sent again that was not
 // acknowledged: now it must be taken, or be told to be in the log once all have that.
-func (s *sim) settleClients(whole bool) {
+func (s *sim) drainClients(whole bool) {
 	for len(s.reads) > 0 {
-		s.answer()
+		s.response()
 	}
 	if s.phase() == seal.Pending {
 		return // the producers wait for the seal

@@ -55,11 +55,11 @@ func TestLooksOfAnEarlierSwitchOff(t *testing.T) {
 	_, d := inBoth(t, &clock, 2, func(r *Retention) { r.ForgetRemote = true })
 	d.switchOff()
 	d.step((*state).onTick)
-	look := d.take("forget.check").run(t.Context(), d.tools())
+	lookup := d.take("forget.check").run(t.Context(), d.tools())
 	d.configure(func(c *Config) { c.Remote, c.Retention.Local.Bytes = true, 0 })
 	d.step((*state).onTick)
 	d.switchOff()
-	d.step(look.on)
+	d.step(lookup.on)
 	if slices.Contains(d.points(), "remove.mark@0") || len(d.s.disabler.verified) > 0 {
 		t.Fatalf("an old look counts: %v", d.points())
 	}
@@ -80,9 +80,9 @@ func TestRowsAreNotReadWhileTheyAreMarked(t *testing.T) {
 	}
 	d.run("remove.mark")
 	reload := d.take("index.reload")
-	answer := d.ask(4)
+	response := d.ask(4)
 	d.run("start.raise")
-	<-answer
+	<-response
 	d.run("remove.drop")
 	d.run("remove.row")
 	if slices.Contains(d.points(), "remove.mark@2") {
@@ -99,9 +99,9 @@ func TestRowsAreNotReadWhileTheyAreMarked(t *testing.T) {
 func TestRemovalDoesNotSpin(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 2, func(*Retention) {})
-	answer := d.ask(4)
+	response := d.ask(4)
 	d.run("start.raise")
-	<-answer
+	<-response
 	sleeps := func(when string) {
 		t.Helper()
 		if wake := d.s.untilWake(); wake < time.Second {
@@ -128,9 +128,9 @@ func TestFailedMarkIsReadAgain(t *testing.T) {
 	for _, applied := range []bool{false, true} {
 		var clock time.Time
 		w, d := inBoth(t, &clock, 3, func(*Retention) {})
-		answer := d.ask(2)
+		response := d.ask(2)
 		d.run("start.raise")
-		<-answer
+		<-response
 		w.rows.failNext("delete-started", 1, applied, errors.New("answer lost"))
 		d.run("remove.mark")
 		d.runAll()

@@ -14,9 +14,9 @@ import (
 // where they would outlive a good copy elsewhere.
 func TestCopyRefusesRot(t *testing.T) {
 	for _, c := range []struct {
-		name string
-		at   int64
-		told string
+		name     string
+		at       int64
+		reported string
 	}{
 		{"in a record", 70, "CRC"},
 		{"in a leader epoch, which no CRC covers", int64(len(one("record 0"))) + 15, "leader epoch"},
@@ -43,7 +43,7 @@ func TestCopyRefusesRot(t *testing.T) {
 			if v := d.View(); v.RemoteEnd != 0 || len(w.bucket.Keys("")) != 0 {
 				t.Fatalf("remote end %d, keys %v", v.RemoteEnd, w.bucket.Keys(""))
 			}
-			if !strings.Contains(w.noise.String(), c.told) {
+			if !strings.Contains(w.noise.String(), c.reported) {
 				t.Fatalf("nobody is told what is wrong:\n%s", w.noise)
 			}
 			d.end()

@@ -17,11 +17,11 @@ import (
 // are reported but are not an error. Retry after any error except NotLeader.
 func (o *Owner) LookForCopies(ctx context.Context) error {
 	const op = "verify remote segments"
-	asked := map[tiers.SegmentID]bool{}
+	checked := map[tiers.SegmentID]bool{}
 	for {
 		var j verifyCopiesJob
 		var failed error
-		if err := o.do(ctx, op, func(s *state) { j, failed = s.evictor.nextAudit(s, op, asked) }); err != nil || failed != nil {
+		if err := o.do(ctx, op, func(s *state) { j, failed = s.evictor.nextAudit(s, op, checked) }); err != nil || failed != nil {
 			return errors.Join(err, failed)
 		}
 		if len(j.pieces) == 0 {
@@ -32,7 +32,7 @@ func (o *Owner) LookForCopies(ctx context.Context) error {
 			continue
 		}
 		for _, p := range r.pieces[:r.seen] {
-			asked[p.Segment.ID] = true
+			checked[p.Segment.ID] = true
 		}
 		switch {
 		case r.err == nil:
@@ -44,9 +44,9 @@ func (o *Owner) LookForCopies(ctx context.Context) error {
 		err := o.do(ctx, op, func(s *state) {
 			row, ok := s.index.Get(gone.ID)
 			if s.offline() != nil || r.tokens != s.tokens() || !ok || row.State != tiers.CopyFinished {
-				return // it is looked at again, if it is there
+				return // the next round checks the segment again if it still exists
 			}
-			asked[gone.ID] = true
+			checked[gone.ID] = true
 			s.evictor.handleMissingCopy(s, gone, r.err, r.localErr)
 		})
 		if err != nil {
@@ -55,8 +55,8 @@ func (o *Owner) LookForCopies(ctx context.Context) error {
 	}
 }
 
-// nextAudit has the next copies looked for of which the disk has a part.
-func (*localEvictor) nextAudit(s *state, op string, asked map[tiers.SegmentID]bool) (verifyCopiesJob, error) {
+// nextAudit returns a job for the next unchecked remote segments that overlap the local log.
+func (*localEvictor) nextAudit(s *state, op string, checked map[tiers.SegmentID]bool) (verifyCopiesJob, error) {
 	if err := s.led(op); err != nil {
 		return verifyCopiesJob{}, err
 	}
@@ -67,7 +67,7 @@ func (*localEvictor) nextAudit(s *state, op string, asked map[tiers.SegmentID]bo
 	j := verifyCopiesJob{tokens: s.tokens(), name: s.id.Name, view: v, onDisk: s.local.Segments()}
 	for row := range s.index.All() {
 		from, end := remoteindex.SafeRange(row, v.authority.readable())
-		if row.State != tiers.CopyFinished || asked[row.ID] || end <= max(from, v.LocalLogStart) {
+		if row.State != tiers.CopyFinished || checked[row.ID] || end <= max(from, v.LocalLogStart) {
 			continue
 		}
 		j.pieces = append(j.pieces, remoteindex.Piece{Segment: row, From: from, End: end})

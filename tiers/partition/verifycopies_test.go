@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// lookForCopies tries until it works, as the broker does.
-func lookForCopies(t *testing.T, o *Owner) {
+// auditCopies tries until it works, as the broker does.
+func auditCopies(t *testing.T, o *Owner) {
 	t.Helper()
 	for range 1000 {
 		err := o.LookForCopies(t.Context())
@@ -51,7 +51,7 @@ func TestLookForCopies(t *testing.T) {
 		w.discard(t, remote.MetaKey(w.rowAt(t, base)))
 	}
 	o := w.open()
-	lookForCopies(t, o)
+	auditCopies(t, o)
 	if err := o.CopyAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}

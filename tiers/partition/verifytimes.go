@@ -245,9 +245,9 @@ func (o *Owner) FindUnindexed(ctx context.Context, ts int64, end tiers.Offset) (
 			})
 		}
 	}); err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
-	found := nowhere()
+	found := noMatch()
 	for _, seg := range segments {
 		err := o.tools().eachTimestamp(ctx, offsetRange{seg.base, min(seg.end, end)}, func(at tiers.Offset, timestamp int64) bool {
 			if timestamp < 0 {

@@ -97,7 +97,7 @@ func (o *Owner) findInWAL(ctx context.Context, v *View, ts int64, found OffsetAt
 			}
 		})
 		if err != nil {
-			return nowhere(), tiers.E(tiers.Other, "list offsets", o.place, "%w", err)
+			return noMatch(), tiers.E(tiers.Other, "list offsets", o.place, "%w", err)
 		}
 		from = extent.End
 	}

@@ -67,29 +67,29 @@ type ExplainFacts struct {
 // Explain describes a segment's placement and its next transition.
 func Explain(p Placement, f ExplainFacts) string {
 	var parts []string
-	say := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }
+	addPart := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }
 	switch {
 	case p.Active:
-		say("%s", explainActive(p, f))
+		addPart("%s", explainActive(p, f))
 	case p.Removal != nil:
-		say("%s", explainRemoval(p, f))
+		addPart("%s", explainRemoval(p, f))
 	case p.Copy != nil && p.Next > f.LogStart:
-		say("%s", explainCopy(*p.Copy, f))
+		addPart("%s", explainCopy(*p.Copy, f))
 	}
 	switch below := p.Next <= f.LogStart; {
 	case p.Active:
 	case below && p.OnDisk:
-		say("below the log start offset: pending deletion from disk")
+		addPart("below the log start offset: pending deletion from disk")
 	case below && p.Removal == nil:
-		say("below the log start offset: pending deletion from the bucket")
+		addPart("below the log start offset: pending deletion from the bucket")
 	case p.Discarded:
-		say("not served: the segment holds records that a leader change discarded, and is deleted once the log start offset passes it")
+		addPart("not served: the segment holds records that a leader change discarded, and is deleted once the log start offset passes it")
 	case p.Removal != nil:
 	default:
 		if p.OnDisk && p.InBucket {
-			say("%s", explainLocal(p, f))
+			addPart("%s", explainLocal(p, f))
 		}
-		say("%s", explainTotal(p, f))
+		addPart("%s", explainTotal(p, f))
 	}
 	return strings.Join(parts, "; ")
 }

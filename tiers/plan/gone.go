@@ -6,5 +6,5 @@ import "github.com/strandline-io/strandline/tiers"
 // published floor or its epochs precede the lineage (R10). Other deletions by TotalRetention must
 // wait until its Floor is published.
 func (f TotalFacts) Gone(r tiers.RemoteSegment) bool {
-	return r.State == tiers.CopyFinished && f.before(r) && forgotten(r, f)
+	return r.State == tiers.CopyFinished && f.before(r) && obsolete(r, f)
 }

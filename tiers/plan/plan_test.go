@@ -251,10 +251,10 @@ func view() FetchFacts {
 func TestT2_Fetch(t *testing.T) {
 	const none = tiers.NoEpoch
 	for _, c := range []struct {
-		name string
-		ask  FetchAsk
-		want FetchPlan
-		kind tiers.Kind
+		name    string
+		request FetchAsk
+		want    FetchPlan
+		kind    tiers.Kind
 	}{
 		{"remote", FetchAsk{40, none, none, false, false}, FetchPlan{Source: Remote, From: 40, End: 140}, 0},
 		{"remote, read_committed", FetchAsk{99, none, none, true, false}, FetchPlan{Source: Remote, From: 99, End: 130}, 0},
@@ -280,7 +280,7 @@ func TestT2_Fetch(t *testing.T) {
 		{"diverging, below the start", FetchAsk{39, none, 2, false, false}, FetchPlan{}, tiers.OffsetOutOfRange},
 		{"undefined", FetchAsk{105, none, 7, false, false}, FetchPlan{}, tiers.OffsetOutOfRange},
 	} {
-		got, err := Fetch(view(), c.ask)
+		got, err := Fetch(view(), c.request)
 		if tiers.KindOf(err) != c.kind || (err != nil) != (c.kind != 0) || got != c.want {
 			t.Errorf("%s: %+v, %v; want %+v, %s", c.name, got, err, c.want, c.kind)
 		}
@@ -343,36 +343,36 @@ func TestFetchNamesATierThatHasIt(t *testing.T) {
 		if err := w.Valid(); err != nil {
 			t.Fatal(err)
 		}
-		ask := FetchAsk{draw("offset", 0, 45), tiers.NoEpoch, tiers.NoEpoch, rapid.Bool().Draw(t, "committed"), rapid.Bool().Draw(t, "replica")}
-		p, err := Fetch(FetchFacts{Watermarks: w}, ask)
-		if (err != nil) != (ask.Offset < w.LogStart || ask.Offset > w.LogEnd) {
-			t.Fatalf("%+v %+v: %v", w, ask, err)
+		request := FetchAsk{draw("offset", 0, 45), tiers.NoEpoch, tiers.NoEpoch, rapid.Bool().Draw(t, "committed"), rapid.Bool().Draw(t, "replica")}
+		p, err := Fetch(FetchFacts{Watermarks: w}, request)
+		if (err != nil) != (request.Offset < w.LogStart || request.Offset > w.LogEnd) {
+			t.Fatalf("%+v %+v: %v", w, request, err)
 		}
 		if err != nil {
 			return
 		}
 		limit := w.HighWatermark
 		switch {
-		case ask.Replica:
+		case request.Replica:
 			limit = w.LogEnd
-		case ask.Committed:
+		case request.Committed:
 			limit = w.LastStable
 		}
 		ok := false
 		switch p.Source {
 		case Wait:
-			ok = ask.Offset >= limit
+			ok = request.Offset >= limit
 		case Local:
-			ok = ask.Offset >= w.LocalLogStart && ask.Offset < limit
+			ok = request.Offset >= w.LocalLogStart && request.Offset < limit
 		case Remote:
-			ok = ask.Offset < w.LocalLogStart && ask.Offset < w.RemoteEnd && !ask.Replica
+			ok = request.Offset < w.LocalLogStart && request.Offset < w.RemoteEnd && !request.Replica
 		case Moved:
-			ok = ask.Offset < w.LocalLogStart && ask.Replica
+			ok = request.Offset < w.LocalLogStart && request.Replica
 		case Diverging:
 			ok = false // The request names no epoch.
 		}
 		if !ok || p.End != limit {
-			t.Fatalf("%+v %+v: %+v", w, ask, p)
+			t.Fatalf("%+v %+v: %+v", w, request, p)
 		}
 	})
 }

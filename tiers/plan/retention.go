@@ -170,7 +170,7 @@ func TotalRetention(f TotalFacts, now time.Time) TotalDrop {
 		switch {
 		case r.State == tiers.DeleteStarted:
 			d.Retry = append(d.Retry, r)
-		case r.State == tiers.CopyFinished && f.before(r) && forgotten(r, f):
+		case r.State == tiers.CopyFinished && f.before(r) && obsolete(r, f):
 			d.Delete = append(d.Delete, r)
 		}
 	}
@@ -193,11 +193,11 @@ func (f TotalFacts) before(r tiers.RemoteSegment) bool {
 	return f.Copying == tiers.NoOffset || r.Base < f.Copying
 }
 
-// forgotten reports whether a segment is deleted regardless of age: it is below the floor, or all
+// obsolete reports whether a segment is deleted regardless of age: it is below the floor, or all
 // its epochs precede the lineage. The latter does not apply to a switched partition, whose
 // lineage may be empty during a rebuild. Kafka can leak a segment below the floor if it ends in
 // an epoch newer than the lineage's first.
-func forgotten(r tiers.RemoteSegment, f TotalFacts) bool {
+func obsolete(r tiers.RemoteSegment, f TotalFacts) bool {
 	if r.End <= f.Floor {
 		return true
 	}
@@ -218,7 +218,7 @@ func (f TotalFacts) live() living {
 	reach, gap := f.Floor, false
 	local := f.Local
 	for i, r := range f.Rows {
-		if r.State != tiers.CopyFinished || forgotten(r, f) {
+		if r.State != tiers.CopyFinished || obsolete(r, f) {
 			continue
 		}
 		from, end := remoteindex.SafeRange(r, truth)

@@ -105,7 +105,7 @@ type verdict uint8
 
 const (
 	noVerdict verdict = iota // no response, or one that does not indicate load
-	wellTaken
+	accepted
 	slowDown
 	congested // an upload got too small a share of the link
 )
@@ -118,7 +118,7 @@ func (l *lane) leave(began time.Time, v verdict, retryAfter time.Duration) {
 	now := time.Now()
 	old := !began.After(l.cut) // the last reduction already accounts for this request
 	switch {
-	case v == wellTaken && !old:
+	case v == accepted && !old:
 		l.storm = 0
 		l.window = min(float64(l.most), l.window+1/l.window)
 	case v == congested && !old:

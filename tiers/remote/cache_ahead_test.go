@@ -26,7 +26,7 @@ func TestReadAheadRequestsPerGiB(t *testing.T) {
 		defer c.Close()
 		start := time.Now()
 		scan(t, c, segs, 1<<20, 5000, nil)
-		gets, bytes := z.asked()
+		gets, bytes := z.requested()
 		rate := float64(512) / time.Since(start).Seconds()
 		t.Logf("%d requests for 512 MiB, %.0f MiB/s where one connection has 80 and a request takes 30 ms", len(gets), rate)
 		if len(gets) > 160 {
@@ -53,7 +53,7 @@ func TestReadAheadGrows(t *testing.T) {
 		far, largest := int64(0), int64(0)
 		scan(t, c, segs, 1<<20, 0, func(_ int, off int64, _ time.Duration) {
 			synctest.Wait()
-			gets, bytes := z.asked()
+			gets, bytes := z.requested()
 			ahead := bytes - off - 1<<20
 			if off == 0 && (ahead != 0 || len(gets) != 1) {
 				t.Errorf("after the first read: %+v", gets)
@@ -94,7 +94,7 @@ func TestReadAheadCrossesSegments(t *testing.T) {
 				if waited > len(segs)/8 {
 					t.Errorf("%d of %d segments were waited for at their beginning", waited, len(segs))
 				}
-				if _, bytes := z.asked(); bytes != size*int64(len(segs)) {
+				if _, bytes := z.requested(); bytes != size*int64(len(segs)) {
 					t.Errorf("%d bytes were fetched of %d", bytes, size*int64(len(segs)))
 				}
 			})
@@ -166,7 +166,7 @@ func TestRandomReadsAreNotReadAhead(t *testing.T) {
 			must(t, err)
 		}
 		synctest.Wait()
-		if gets, bytes := z.asked(); len(gets) != 5 || bytes != 5*remote.ChunkSize {
+		if gets, bytes := z.requested(); len(gets) != 5 || bytes != 5*remote.ChunkSize {
 			t.Errorf("%d requests for %d bytes", len(gets), bytes)
 		}
 	})
@@ -204,7 +204,7 @@ func TestManyReadersOnASmallCache(t *testing.T) {
 					})
 				}
 				wg.Wait()
-				gets, bytes := z.asked()
+				gets, bytes := z.requested()
 				t.Logf("%d requests, %.2f times the bytes, %v", len(gets), float64(bytes)/(readers*size), time.Since(start))
 				bar := 10 * time.Second // 16 requests of 25 ms at a time need 1.2 s
 				if o.overlap > remote.ChunkSize {
@@ -253,7 +253,7 @@ func TestFewReadersOnASmallCache(t *testing.T) {
 						wg.Go(func() { scan(t, c, segs, read, overlap, nil) })
 					}
 					wg.Wait()
-					_, bytes := z.asked()
+					_, bytes := z.requested()
 					total := int64(readers) * each
 					if bytes > total*11/10 {
 						t.Errorf("%d bytes were fetched for %d", bytes, total)
@@ -394,7 +394,7 @@ func TestReadAheadIsPromoted(t *testing.T) {
 			read(seg, 3) // it is there, and has more fetched
 		}
 		synctest.Wait()
-		_, there := z.asked()
+		_, there := z.requested()
 		start := time.Now()
 		for off := int64(4); time.Since(start) == 0; off++ {
 			read(segs[3], off)
@@ -439,7 +439,7 @@ func TestWindowsShareTheMemory(t *testing.T) {
 				}
 			}
 		}
-		if _, bytes := z.asked(); bytes > readers*(32<<20)+limit {
+		if _, bytes := z.requested(); bytes > readers*(32<<20)+limit {
 			t.Errorf("%d bytes were fetched", bytes)
 		}
 	})
@@ -461,7 +461,7 @@ func TestReadAheadOnASlowStore(t *testing.T) {
 				t.Fatal("wrong bytes")
 			}
 		}
-		if _, n := z.asked(); n > 36<<20 {
+		if _, n := z.requested(); n > 36<<20 {
 			t.Errorf("%d bytes were fetched", n)
 		}
 	})

@@ -27,7 +27,7 @@ func TestShelfKeepsItsBooks(t *testing.T) {
 			}
 			switch rapid.IntRange(0, 5).Draw(t, "what") {
 			case 0, 1:
-				was := onShelf(&s, now)
+				was := cachedPieces(&s, now)
 				if s.reserve(id, size, now) {
 					due = append(due, id)
 				}
@@ -45,7 +45,7 @@ func TestShelfKeepsItsBooks(t *testing.T) {
 					if last.Chunk == MetaPiece {
 						p.meta, p.unread = &SegmentMeta{}, false
 					}
-					was := onShelf(&s, now)
+					was := cachedPieces(&s, now)
 					s.put(p, now)
 					for held := range was {
 						if s.pieces[held] == nil {
@@ -62,13 +62,13 @@ func TestShelfKeepsItsBooks(t *testing.T) {
 					s.evict(id)
 				}
 			}
-			checkShelf(t, &s)
+			checkLRU(t, &s)
 		}
 	})
 }
 
-// onShelf is what is held at the time.
-func onShelf(s *lru, now time.Time) map[PieceID]bool {
+// cachedPieces is what is held at the time.
+func cachedPieces(s *lru, now time.Time) map[PieceID]bool {
 	out := map[PieceID]bool{}
 	for id, p := range s.pieces {
 		if p.in == s.held && p.until.After(now) || p.meta != nil && now.Sub(p.since) < held {
@@ -78,7 +78,7 @@ func onShelf(s *lru, now time.Time) map[PieceID]bool {
 	return out
 }
 
-func checkShelf(t *rapid.T, s *lru) {
+func checkLRU(t *rapid.T, s *lru) {
 	var chunks, metas, idleChunks, idleMetas, unread int64
 	for _, p := range s.pieces {
 		switch {

@@ -27,7 +27,7 @@ func TestReadAheadGivesWay(t *testing.T) {
 			must(t, err)
 			synctest.Wait()
 		}
-		_, before := z.asked()
+		_, before := z.requested()
 		if ahead := before - off; ahead < 4<<20 {
 			t.Fatalf("%d bytes are fetched ahead", ahead)
 		}
@@ -53,7 +53,7 @@ func TestReadAheadGivesWay(t *testing.T) {
 			_, err = c.ReadOn(t.Context(), seg, buf, off, nil)
 			must(t, err)
 		}
-		if _, bytes := z.asked(); bytes > seg.Size+16<<20 {
+		if _, bytes := z.requested(); bytes > seg.Size+16<<20 {
 			t.Errorf("%d bytes were fetched", bytes)
 		}
 	})

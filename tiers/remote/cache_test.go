@@ -356,20 +356,20 @@ func TestCacheOnDisk(t *testing.T) {
 		b := z.Bucket.(*memory.Bucket)
 		segs := z.segments(t, 0, 2, 4<<20+99)
 		disk := mem.New()
-		companions := func() int { return len(b.Calls(memory.OpReadAt, ".meta")) }
+		metaReads := func() int { return len(b.Calls(memory.OpReadAt, ".meta")) }
 		c := onDisk(t, z, disk)
 		scan(t, c, segs, 256<<10, 100, func(int, int64, time.Duration) { synctest.Wait() })
-		gets, _ := z.asked()
-		metas := companions()
+		gets, _ := z.requested()
+		metas := metaReads()
 		scan(t, c, segs, 256<<10, 100, nil)
-		if again, _ := z.asked(); len(again) != len(gets) || companions() != metas {
+		if again, _ := z.requested(); len(again) != len(gets) || metaReads() != metas {
 			t.Errorf("the second reader made %d requests", len(again)-len(gets))
 		}
 		synctest.Wait()
 		c.Close()
 		c = onDisk(t, z, disk.KillCopy())
 		scan(t, c, segs, 256<<10, 100, nil)
-		if again, _ := z.asked(); len(again) != len(gets) || companions() != metas {
+		if again, _ := z.requested(); len(again) != len(gets) || metaReads() != metas {
 			t.Errorf("the next process made %d requests", len(again)-len(gets))
 		}
 	})
@@ -400,8 +400,8 @@ func TestFilesOfTheCacheAreOverwritten(t *testing.T) {
 			before := len(f.b.Calls(memory.OpRead, ""))
 			f.c = onDisk(t, f.b, disk)
 			whole()
-			if asked := len(f.b.Calls(memory.OpRead, "")) - before; (asked > 0) != (pass < 2) {
-				t.Errorf("pass %d: %d requests", pass, asked)
+			if requested := len(f.b.Calls(memory.OpRead, "")) - before; (requested > 0) != (pass < 2) {
+				t.Errorf("pass %d: %d requests", pass, requested)
 			}
 		}
 		f.c.Close()

@@ -64,8 +64,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// asked is the requests for records so far.
-func (z *zeros) asked() (gets []remote.Range, bytes int64) {
+// requested is the requests for records so far.
+func (z *zeros) requested() (gets []remote.Range, bytes int64) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	for _, r := range z.gets {

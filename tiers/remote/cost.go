@@ -79,10 +79,10 @@ func (m *Meter) KnowTopics(exists func(tiers.TopicID) bool) {
 }
 
 // add counts a request.
-func (m *Meter) add(key string, class Class, refused bool, up, down int64) {
+func (m *Meter) add(key string, class Class, rejected bool, up, down int64) {
 	c := Counts{BytesUp: up, BytesDown: down}
 	switch {
-	case refused:
+	case rejected:
 		c.Refused = 1
 	case class == ClassA:
 		c.Writes = 1

@@ -37,11 +37,11 @@ func TestReadersAheadLeaveAPlace(t *testing.T) {
 		z.slow(time.Minute)
 		steps := 0 // of what was read ahead, until more is asked for
 		for i, read := range reads {
-			before, _ := z.asked()
+			before, _ := z.requested()
 			after := before
 			for n := 0; i == 0 && len(after) == len(before) || n < steps; n++ {
 				read()
-				after, _ = z.asked()
+				after, _ = z.requested()
 				steps = max(steps, n+1)
 			}
 			if more := len(after) - len(before); more > 0 != (i < 3) {

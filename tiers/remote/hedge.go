@@ -132,19 +132,19 @@ type reply[V any] struct {
 	hedge bool
 }
 
-// race calls ask, and calls it again if it is slow. It returns the winning reply, a function that
-// cancels the winner's context, and a channel for the cancelled loser's reply if that is still
-// pending.
+// race calls attemptRequest, and calls it again if it is slow. It returns the winning reply, a
+// function that cancels the winner's context, and a channel for the cancelled loser's reply if that
+// is still pending.
 //
 // A permanent error wins immediately. After a transient error, race waits for the other request.
-func race[V any](ctx context.Context, h *hedger, l *latencies, ask func(context.Context, bool) (V, error)) (won reply[V], stop context.CancelFunc, other <-chan reply[V]) {
+func race[V any](ctx context.Context, h *hedger, l *latencies, attemptRequest func(context.Context, bool) (V, error)) (won reply[V], stop context.CancelFunc, other <-chan reply[V]) {
 	h.budget.request()
 	replies := make(chan reply[V], 2)
 	w := newWaiting(ctx, max(h.o.Least, l.p95()))
 	send := func(hedge bool) context.CancelFunc {
 		actx, cancel := w.context(ctx)
 		go func() {
-			v, err := ask(actx, hedge)
+			v, err := attemptRequest(actx, hedge)
 			replies <- reply[V]{v, err, hedge}
 		}()
 		return cancel

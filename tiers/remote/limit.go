@@ -23,9 +23,9 @@ type Limits struct {
 
 // Concurrency limits per lane. Object stores favor few large writes and many small reads.
 const (
-	writePlaces  = 16
-	readPlaces   = 64
-	deletePlaces = 16
+	maxConcurrentWrites  = 16
+	maxConcurrentReads   = 64
+	maxConcurrentDeletes = 16
 )
 
 // Op is a kind of request to an object store.
@@ -141,7 +141,7 @@ type Gate struct {
 // NewGate returns a Gate with the given limits.
 func NewGate(o GateOptions) *Gate {
 	g := &Gate{
-		lanes: [laneEnd]*lane{newLane(writePlaces), newLane(readPlaces), newLane(deletePlaces)},
+		lanes: [laneEnd]*lane{newLane(maxConcurrentWrites), newLane(maxConcurrentReads), newLane(maxConcurrentDeletes)},
 		up:    newFlow(o.Limits.UploadBytes),
 		down:  newFlow(o.Limits.DownloadBytes),
 		meter: newMeter(time.Now()),
@@ -282,14 +282,14 @@ func (p *Passage) AskUp(ctx context.Context, want int) (int, error) {
 }
 
 // Up records that n of the reserved bytes were sent, and releases the others.
-func (p *Passage) Up(asked, n int) {
+func (p *Passage) Up(granted, n int) {
 	if p == nil {
 		return
 	}
 	p.up.Add(int64(n))
 	p.gate.bytes[0].Add(float64(n))
 	if !p.free {
-		p.gate.up.giveBack(int64(asked - n))
+		p.gate.up.giveBack(int64(granted - n))
 	}
 }
 
@@ -303,14 +303,14 @@ func (p *Passage) AskDown(ctx context.Context, want int) (int, error) {
 }
 
 // Down records that n of the reserved bytes were received, and releases the others.
-func (p *Passage) Down(asked, n int) {
+func (p *Passage) Down(granted, n int) {
 	if p == nil {
 		return
 	}
 	p.down.Add(int64(n))
 	p.gate.bytes[1].Add(float64(n))
 	if !p.free {
-		p.gate.down.giveBack(int64(asked - n))
+		p.gate.down.giveBack(int64(granted - n))
 	}
 }
 
@@ -328,7 +328,7 @@ func (p *Passage) Done() {
 			code = strconv.Itoa(p.status)
 		}
 		p.gate.counted.WithLabelValues(k.name, k.class.String(), code).Inc()
-		p.gate.meter.add(p.request.Key, k.class, refusedStatus(p.status), p.up.Load(), p.down.Load())
+		p.gate.meter.add(p.request.Key, k.class, rejectedStatus(p.status), p.up.Load(), p.down.Load())
 	} else {
 		p.giveRequestBack()
 	}
@@ -368,10 +368,10 @@ func verdictOf(status int) verdict {
 	case status == 0, status >= http.StatusInternalServerError:
 		return noVerdict
 	}
-	return wellTaken
+	return accepted
 }
 
-// refusedStatus reports whether the store did no work for the request.
-func refusedStatus(status int) bool {
+// rejectedStatus reports whether the store did no work for the request.
+func rejectedStatus(status int) bool {
 	return status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 }

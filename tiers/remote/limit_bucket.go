@@ -94,12 +94,12 @@ type pacedUpload struct {
 }
 
 func (r pacedUpload) Read(p []byte) (int, error) {
-	asked, err := r.pass.AskUp(r.ctx, len(p))
+	granted, err := r.pass.AskUp(r.ctx, len(p))
 	if err != nil {
 		return 0, err
 	}
-	n, err := r.ReadSeekCloser.Read(p[:asked])
-	r.pass.Up(asked, n)
+	n, err := r.ReadSeekCloser.Read(p[:granted])
+	r.pass.Up(granted, n)
 	return n, err
 }
 
@@ -125,12 +125,12 @@ type pacedDownload struct {
 }
 
 func (r *pacedDownload) Read(p []byte) (int, error) {
-	asked, err := r.pass.AskDown(r.ctx, len(p))
+	granted, err := r.pass.AskDown(r.ctx, len(p))
 	if err != nil {
 		return 0, err
 	}
-	n, err := r.ReadCloser.Read(p[:asked])
-	r.pass.Down(asked, n)
+	n, err := r.ReadCloser.Read(p[:granted])
+	r.pass.Down(granted, n)
 	return n, err
 }
 
@@ -143,11 +143,11 @@ func (r *pacedDownload) Close() error {
 func (b *gated) ReadAt(ctx context.Context, key string, dst []byte, off int64) (n int, err error) {
 	err = b.pass(ctx, OpGet, key, func(p *Passage) error {
 		for got := 0; got < len(dst); {
-			asked, aerr := p.AskDown(ctx, len(dst)-got)
+			granted, aerr := p.AskDown(ctx, len(dst)-got)
 			if aerr != nil {
 				return Fail("read", key, aerr)
 			}
-			got += asked
+			got += granted
 		}
 		n, err = b.Bucket.ReadAt(ctx, key, dst, off)
 		p.Down(len(dst), n)

@@ -300,9 +300,9 @@ func TestQuotaComesBack(t *testing.T) {
 		for range 50 {
 			p, err := g.Begin(t.Context(), remote.Request{Op: remote.OpPut, Key: dataKey(1, 1)})
 			must(t, err)
-			asked, err := p.AskUp(t.Context(), 100)
+			granted, err := p.AskUp(t.Context(), 100)
 			must(t, err)
-			p.Up(asked, 0) // the body broke off before anything went
+			p.Up(granted, 0) // the body broke off before anything went
 			p.Done()
 			p.Done() // it may be told twice
 		}

@@ -24,7 +24,7 @@ func ReadSound(ctx context.Context, b Bucket, key string, limit int64, decode fu
 	agrees := false // whether a second read equal to last proves that the stored object is corrupt
 	for range verifiedReadAttempts {
 		o, raw, fault := readWhole(ctx, b, key, limit)
-		if fault != nil && !ofTheObject(fault) {
+		if fault != nil && !isObjectError(fault) {
 			return o, nil, fault
 		}
 		if fault == nil {
@@ -44,8 +44,8 @@ func ReadSound(ctx context.Context, b Bucket, key string, limit int64, decode fu
 	return Object{}, nil, Fail("read object", key, fmt.Errorf("%w: repeated reads returned different data; last error: %w", ErrUnavailable, lastFault))
 }
 
-// ofTheObject reports whether an error may be caused by the object rather than by the store.
-func ofTheObject(err error) bool {
+// isObjectError reports whether an error may be caused by the object rather than by the store.
+func isObjectError(err error) bool {
 	for _, kind := range []error{ErrNotFound, ErrChecksum, ErrRange, errTooLarge, errCutOff} {
 		if errors.Is(err, kind) {
 			return true

@@ -41,17 +41,17 @@ func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions
 			return out, nil
 		case lost && priorErr == nil:
 			return Object{}, Fail("put", key, err)
-		case !lost && (priorErr == nil || mayHaveHappened(err)):
+		case !lost && (priorErr == nil || outcomeUnknown(err)):
 			priorErr = err
 		}
-		if lost || mayHaveHappened(err) {
+		if lost || outcomeUnknown(err) {
 			out, now, rerr := r.readBack(ctx, key, body, o.If)
 			switch {
 			case rerr != nil:
 				return Object{}, Fail("put", key, unknown(priorErr, rerr))
 			case now == isOurs:
 				return out, nil
-			case now == changed && mayHaveHappened(priorErr):
+			case now == changed && outcomeUnknown(priorErr):
 				return Object{}, Fail("put", key, unknown(priorErr, errors.New("the key now holds a different object than the one uploaded")))
 			case now == changed:
 				return Object{}, Fail("put", key, fmt.Errorf("%w; an earlier attempt failed with: %w", ErrPrecondition, priorErr))
@@ -61,7 +61,7 @@ func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions
 			err = priorErr
 		}
 		if again := t.again(ctx, err); again != nil {
-			if mayHaveHappened(priorErr) || mayHaveHappened(again) {
+			if outcomeUnknown(priorErr) || outcomeUnknown(again) {
 				again = unknown(again, nil)
 			}
 			return Object{}, Fail("put", key, again)
@@ -69,7 +69,7 @@ func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions
 	}
 }
 
-func mayHaveHappened(err error) bool {
+func outcomeUnknown(err error) bool {
 	return errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errAttemptTimeout) || errors.Is(err, errCallTimeout)
 }
 

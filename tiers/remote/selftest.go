@@ -231,7 +231,7 @@ func (s *selfTest) conditions(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("create an object with If-None-Match: %w", err)
 	}
-	if err = s.refused(ctx, key, Cond{Absent: true}, "If-None-Match: * on an object that exists"); err != nil {
+	if err = s.expectRejected(ctx, key, Cond{Absent: true}, "If-None-Match: * on an object that exists"); err != nil {
 		return err
 	}
 	second, err := s.put(ctx, key, "second", Cond{ETag: first.ETag})
@@ -245,13 +245,13 @@ func (s *selfTest) conditions(ctx context.Context) error {
 	if second.ETag == first.ETag {
 		s.lacks("two objects with different contents have the same ETag %s", first.ETag)
 	}
-	if err := s.refused(ctx, key, Cond{ETag: first.ETag}, "If-Match with a stale ETag"); err != nil {
+	if err := s.expectRejected(ctx, key, Cond{ETag: first.ETag}, "If-Match with a stale ETag"); err != nil {
 		return err
 	}
-	return s.refused(ctx, s.key("none"), Cond{ETag: first.ETag}, "If-Match on an object that does not exist")
+	return s.expectRejected(ctx, s.key("none"), Cond{ETag: first.ETag}, "If-Match on an object that does not exist")
 }
 
-func (s *selfTest) refused(ctx context.Context, key string, cond Cond, what string) error {
+func (s *selfTest) expectRejected(ctx context.Context, key string, cond Cond, what string) error {
 	_, err := s.put(ctx, key, "intruder", cond)
 	// Some stores reset the connection when they reject a write. A lost response is inconclusive.
 	for try := 0; try < 5 && errors.Is(err, ErrUnknownOutcome); try++ {

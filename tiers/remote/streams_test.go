@@ -16,11 +16,11 @@ import (
 // many segments readers have passed, or are in the middle of.
 func TestReadersHoldNoCompanions(t *testing.T) {
 	for name, size := range map[string]int{"passed": 1000, "in the middle": 2*remote.ChunkSize + 1} {
-		t.Run(name, func(t *testing.T) { holdNoCompanions(t, size) })
+		t.Run(name, func(t *testing.T) { holdNoMetadata(t, size) })
 	}
 }
 
-func holdNoCompanions(t *testing.T, size int) {
+func holdNoMetadata(t *testing.T, size int) {
 	t.Helper()
 	b := memory.New()
 	const bytes = 8 << 20

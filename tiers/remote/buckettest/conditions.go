@@ -53,8 +53,8 @@ func checkAbsent(c on) {
 	}
 }
 
-// insist repeats a call while it fails with ErrConflict.
-func insist(call func() error) error {
+// retryConflicts repeats a call while it fails with ErrConflict.
+func retryConflicts(call func() error) error {
 	for {
 		if err := call(); !errors.Is(err, remote.ErrConflict) {
 			return err
@@ -74,7 +74,7 @@ func checkAbsentRace(c on) {
 		var wg sync.WaitGroup
 		for w := range writers {
 			wg.Go(func() {
-				errs[w] = insist(func() error { return absent(t.Context(), b, key, fmt.Sprint("writer ", w)) })
+				errs[w] = retryConflicts(func() error { return absent(t.Context(), b, key, fmt.Sprint("writer ", w)) })
 			})
 		}
 		wg.Wait()

@@ -55,7 +55,7 @@ func checkList(c on) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if folder := o.Key == "b/" || o.Key == "c/"; o.IsPrefix != folder {
+		if isPrefix := o.Key == "b/" || o.Key == "c/"; o.IsPrefix != isPrefix {
 			t.Errorf("%+v: IsPrefix is wrong", o)
 		}
 		if !o.IsPrefix && (o.Size != int64(len(o.Key)) || o.ETag == "" || o.Modified.IsZero()) {
@@ -99,14 +99,14 @@ func checkListMany(c on) {
 	if got := keys(t, b, remote.ListOptions{Prefix: "many/", Delimiter: "/"}); !slices.Equal(got, []string{"many/0/", "many/1/"}) {
 		t.Fatalf("List returned the wrong common prefixes %v", got)
 	}
-	var doomed []string
+	var toDelete []string
 	for i, key := range want {
 		if i != 1000 {
-			doomed = append(doomed, key, key+".none")
+			toDelete = append(toDelete, key, key+".none")
 		}
 	}
-	if err := b.Delete(t.Context(), doomed...); err != nil {
-		t.Fatalf("delete %d keys: %v", len(doomed), err)
+	if err := b.Delete(t.Context(), toDelete...); err != nil {
+		t.Fatalf("delete %d keys: %v", len(toDelete), err)
 	}
 	if got := keys(t, b, remote.ListOptions{Prefix: "many/"}); !slices.Equal(got, want[1000:1001]) {
 		t.Fatalf("%d keys are left, want only %s", len(got), want[1000])

@@ -144,15 +144,15 @@ func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote
 
 // putLate runs put once hold is closed, even if the caller's context has ended by then.
 func (b *Bucket) putLate(ctx context.Context, hold <-chan struct{}, key string, n object, cond remote.Cond) (remote.Object, error) {
-	type answer struct {
+	type result struct {
 		out remote.Object
 		err error
 	}
-	done := make(chan answer, 1)
+	done := make(chan result, 1)
 	go func() {
 		<-hold
 		out, err := b.put(context.WithoutCancel(ctx), key, n, cond)
-		done <- answer{out, err}
+		done <- result{out, err}
 	}()
 	select {
 	case a := <-done:

@@ -118,15 +118,15 @@ func (c *client) DeleteMany(ctx context.Context, keys []string) ([]s3wire.Delete
 	if err != nil {
 		return nil, err
 	}
-	answers := make([]s3wire.Deleted, 0, len(keys))
+	deleted := make([]s3wire.Deleted, 0, len(keys))
 	for r := range results {
 		f := c.Fault(r.Err)
 		if r.Err != nil && (r.ObjectName == "" || f.Status != 0 || f == s3wire.Fault{}) {
 			return nil, r.Err // the whole request failed; minio-go repeats the error for every key
 		}
-		answers = append(answers, s3wire.Deleted{Key: r.ObjectName, Fault: f})
+		deleted = append(deleted, s3wire.Deleted{Key: r.ObjectName, Fault: f})
 	}
-	return answers, ctx.Err() // minio-go ends silently when the context does
+	return deleted, ctx.Err() // minio-go ends silently when the context does
 }
 
 func (c *client) DeleteOne(ctx context.Context, key string) error {

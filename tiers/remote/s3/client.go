@@ -124,14 +124,14 @@ func (c *client) DeleteMany(ctx context.Context, keys []string) ([]s3wire.Delete
 	if err != nil {
 		return nil, err
 	}
-	answers := make([]s3wire.Deleted, 0, len(keys))
+	results := make([]s3wire.Deleted, 0, len(keys))
 	for _, d := range out.Deleted {
-		answers = append(answers, s3wire.Deleted{Key: aws.ToString(d.Key)})
+		results = append(results, s3wire.Deleted{Key: aws.ToString(d.Key)})
 	}
 	for _, e := range out.Errors {
-		answers = append(answers, s3wire.Deleted{Key: aws.ToString(e.Key), Fault: s3wire.Fault{Code: aws.ToString(e.Code), Message: aws.ToString(e.Message)}})
+		results = append(results, s3wire.Deleted{Key: aws.ToString(e.Key), Fault: s3wire.Fault{Code: aws.ToString(e.Code), Message: aws.ToString(e.Message)}})
 	}
-	return answers, nil
+	return results, nil
 }
 
 func (c *client) DeleteOne(ctx context.Context, key string) error {
@@ -145,9 +145,9 @@ func (*client) Fault(err error) s3wire.Fault {
 	if api, ok := errors.AsType[smithy.APIError](err); ok {
 		f.Code, f.Message = api.ErrorCode(), api.ErrorMessage()
 	}
-	if answer, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && answer.Response != nil {
-		f.Status = answer.HTTPStatusCode()
-		f.Region = answer.Response.Header.Get("X-Amz-Bucket-Region")
+	if response, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && response.Response != nil {
+		f.Status = response.HTTPStatusCode()
+		f.Region = response.Response.Header.Get("X-Amz-Bucket-Region")
 	}
 	if errors.Is(err, awsenv.ErrNoCredentials) {
 		f = s3wire.Fault{Code: s3wire.NoCredentials, Message: err.Error()}

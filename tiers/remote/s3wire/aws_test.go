@@ -54,7 +54,7 @@ func TestRegionAndCABundleFromTheEnvironment(t *testing.T) {
 	nowhere(t)
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.Contains(r.Header.Get("Authorization"), "/eu-west-1/s3/") {
-			answer(w, 400, "AuthorizationHeaderMalformed", "wrong region")
+			respond(w, 400, "AuthorizationHeaderMalformed", "wrong region")
 		}
 	}))
 	defer server.Close()

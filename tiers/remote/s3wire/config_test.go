@@ -53,7 +53,7 @@ func wantSame(tb testing.TB, what string, got, want Config) {
 }
 
 func TestParseURLRefuses(t *testing.T) {
-	for raw, said := range map[string]string{
+	for raw, wantText := range map[string]string{
 		"gs://logs":                           "expected s3://",
 		"s3://":                               "bucket",
 		"s3://ab":                             "3 to 63",
@@ -78,8 +78,8 @@ func TestParseURLRefuses(t *testing.T) {
 		"s3://lo%zzgs":                            "bucket URL",
 	} {
 		_, _, err := ParseURL(raw)
-		if err == nil || !strings.Contains(err.Error(), said) {
-			t.Errorf("%s: %v, want %q", raw, err, said)
+		if err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%s: %v, want %q", raw, err, wantText)
 		}
 		if err != nil && strings.Contains(err.Error(), "secret@") {
 			t.Errorf("%s: the secret shows in %v", raw, err)
@@ -88,7 +88,7 @@ func TestParseURLRefuses(t *testing.T) {
 }
 
 func TestConfigValid(t *testing.T) {
-	for said, change := range map[string]func(*Config){
+	for wantText, change := range map[string]func(*Config){
 		"part size":      func(c *Config) { c.PartSize = MinPartSize - 1 },
 		"single-request": func(c *Config) { c.SinglePut = 1000 },
 		"concurrency":    func(c *Config) { c.Concurrency = -1 },
@@ -100,8 +100,8 @@ func TestConfigValid(t *testing.T) {
 			t.Fatal(err)
 		}
 		change(&c)
-		if err := c.Valid(); err == nil || !strings.Contains(err.Error(), said) {
-			t.Errorf("%v, want %q", err, said)
+		if err := c.Valid(); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%v, want %q", err, wantText)
 		}
 	}
 }

@@ -66,7 +66,7 @@ func (b *Bucket) deleteMany(ctx context.Context, keys []string) error {
 	results, err := b.client.DeleteMany(rctx, whole)
 	done()
 	switch {
-	case err != nil && takesNoBatches(b.client.Fault(err)):
+	case err != nil && lacksBatchDelete(b.client.Fault(err)):
 		b.oneByOne.Store(true)
 		return b.deleteSingly(ctx, keys)
 	case err != nil:
@@ -75,8 +75,8 @@ func (b *Bucket) deleteMany(ctx context.Context, keys []string) error {
 	return b.checkDeleted(whole, results)
 }
 
-// takesNoBatches reports whether f shows that the store does not support DeleteObjects.
-func takesNoBatches(f Fault) bool {
+// lacksBatchDelete reports whether f shows that the store does not support DeleteObjects.
+func lacksBatchDelete(f Fault) bool {
 	switch f.Code {
 	case "MissingContentMD5", "InvalidRequest", "NotImplemented", "MethodNotAllowed":
 		return true

@@ -18,8 +18,8 @@ var errWrongRegion = fmt.Errorf("%w: wrong region", remote.ErrDenied)
 // found.
 const NoCredentials = "NoCredentials"
 
-// errRefused is a response that matches no remote error.
-var errRefused = errors.New("request rejected")
+// errRejected is a response that matches no remote error.
+var errRejected = errors.New("request rejected")
 
 // byCode maps the error codes of AWS S3, MinIO, versitygw and other stores. It returns nil for an
 // unknown code.
@@ -75,7 +75,7 @@ func byStatus(status int) error {
 	if status >= http.StatusInternalServerError && status != http.StatusNotImplemented {
 		return remote.ErrUnavailable
 	}
-	return errRefused
+	return errRejected
 }
 
 // classify maps f to a remote error by its code, or else by its status.
@@ -206,7 +206,7 @@ func advice(f Fault, c Config) string {
 		return "check the credentials' permissions, and add sse= to the bucket URL if the bucket policy requires encryption"
 	case errors.Is(class, remote.ErrDenied):
 		return "check the credentials"
-	case errors.Is(class, errRefused) && c.Checksum == ChecksumCRC32C && mentionsChecksum(f):
+	case errors.Is(class, errRejected) && c.Checksum == ChecksumCRC32C && mentionsChecksum(f):
 		return "if the store lacks CRC32C support, add checksum=md5 to the bucket URL"
 	}
 	return ""

@@ -357,10 +357,10 @@ func TestBodyIsTheCallersAgain(t *testing.T) {
 		if err := rc.EnableFullDuplex(); err != nil {
 			t.Error(err)
 		}
-		const refusal = "<Error><Code>AccessDenied</Code></Error>"
-		w.Header().Set("Content-Length", fmt.Sprint(len(refusal)))
+		const rejection = "<Error><Code>AccessDenied</Code></Error>"
+		w.Header().Set("Content-Length", fmt.Sprint(len(rejection)))
 		w.WriteHeader(http.StatusForbidden)
-		_, _ = io.WriteString(w, refusal)
+		_, _ = io.WriteString(w, rejection)
 		_ = rc.Flush()
 		_, _ = io.Copy(io.Discard, r.Body)
 	}))

@@ -213,7 +213,7 @@ func TestRetryAfterOfTheStore(t *testing.T) {
 				_, _ = io.Copy(io.Discard, r.Body)
 				if calls++; calls == 1 {
 					w.Header().Set("Retry-After", header())
-					answer(w, http.StatusServiceUnavailable, "SlowDown", "later")
+					respond(w, http.StatusServiceUnavailable, "SlowDown", "later")
 				}
 			})
 			bare, g := passing(open(t, t.driver, t.bucket, endpoint(t, h)), remote.Limits{})

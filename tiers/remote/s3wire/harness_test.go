@@ -141,7 +141,7 @@ func contains(errs []error, target error) bool {
 
 // strict is a server in front of endpoint that refuses what refuse finds fault
 // with.
-func strict(tb testing.TB, endpoint string, refuse func(*http.Request) (status int, code string), config ...func(*http.Server)) *httptest.Server {
+func strict(tb testing.TB, endpoint string, reject func(*http.Request) (status int, code string), config ...func(*http.Server)) *httptest.Server {
 	tb.Helper()
 	target, err := url.Parse(endpoint)
 	if err != nil {
@@ -152,9 +152,9 @@ func strict(tb testing.TB, endpoint string, refuse func(*http.Request) (status i
 		r.Out.Host = r.In.Host
 	}}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if status, code := refuse(r); status != 0 {
+		if status, code := reject(r); status != 0 {
 			_, _ = io.Copy(io.Discard, r.Body)
-			answer(w, status, code, "injected")
+			respond(w, status, code, "injected")
 			return
 		}
 		proxy.ServeHTTP(w, r)
@@ -167,7 +167,7 @@ func strict(tb testing.TB, endpoint string, refuse func(*http.Request) (status i
 	return server
 }
 
-func answer(w http.ResponseWriter, status int, code, message string) {
+func respond(w http.ResponseWriter, status int, code, message string) {
 	w.Header().Set("Content-Type", "application/xml")
 	w.WriteHeader(status)
 	_, _ = io.WriteString(w, "<?xml version=\"1.0\"?><Error><Code>"+code+"</Code><Message>"+message+"</Message></Error>")

@@ -46,7 +46,7 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodPost:
 		fmt.Fprint(w, "<CompleteMultipartUploadResult><Bucket>logs</Bucket><ETag>e</ETag></CompleteMultipartUploadResult>")
 	case r.Method == http.MethodPut && l.failEvery > 0 && l.parts.Add(1)%l.failEvery == 0:
-		answer(w, 500, "InternalError", "injected")
+		respond(w, 500, "InternalError", "injected")
 	}
 }
 

@@ -47,8 +47,8 @@ func (p page) String() string {
 // with few requests.
 func TestBrokenListings(t *testing.T) {
 	for name, c := range map[string]struct {
-		pages func(n int, token string) page
-		said  string
+		pages    func(n int, token string) page
+		wantText string
 	}{
 		"truncated without a token": {func(int, string) page { return page{keys: []string{"p/a"}, truncated: true} }, "token"},
 		"the same token for ever": {func(n int, _ string) page {
@@ -76,8 +76,8 @@ func TestBrokenListings(t *testing.T) {
 						break
 					}
 				}
-				if err == nil || !strings.Contains(strings.ToLower(err.Error()), strings.ToLower(c.said)) {
-					t.Errorf("the listing ended with %v, want %q", err, c.said)
+				if err == nil || !strings.Contains(strings.ToLower(err.Error()), strings.ToLower(c.wantText)) {
+					t.Errorf("the listing ended with %v, want %q", err, c.wantText)
 				}
 				if n.Load() > 200 {
 					t.Errorf("%d requests", n.Load())
@@ -248,9 +248,9 @@ func TestWrongSettings(t *testing.T) {
 		const secret = "the-secret-that-must-not-show"
 		mustPut(t, open(t, driver, sb), "k", []byte("x"))
 		for name, c := range map[string]struct {
-			change change
-			is     error
-			said   string
+			change   change
+			is       error
+			wantText string
 		}{
 			"secret":     {func(c *s3wire.Config) { c.Credentials.SecretKey = secret }, remote.ErrDenied, "check the credentials"},
 			"access key": {func(c *s3wire.Config) { c.Credentials.AccessKey = "nobody" }, remote.ErrDenied, "check the credentials"},
@@ -271,8 +271,8 @@ func TestWrongSettings(t *testing.T) {
 					t.Errorf("%s, %s: %v, want %v", name, call, err, c.is)
 					continue
 				}
-				if !strings.Contains(err.Error(), c.said) {
-					t.Errorf("%s, %s: %v does not say %q", name, call, err, c.said)
+				if !strings.Contains(err.Error(), c.wantText) {
+					t.Errorf("%s, %s: %v does not say %q", name, call, err, c.wantText)
 				}
 				if strings.Contains(err.Error(), secret) || strings.Contains(err.Error(), sb.SecretKey) {
 					t.Errorf("%s, %s: the secret shows in %v", name, call, err)
@@ -290,7 +290,7 @@ func TestWrongRegionIsNamed(t *testing.T) {
 				_, _ = io.Copy(io.Discard, r.Body)
 				w.Header().Set("X-Amz-Bucket-Region", "eu-central-1")
 				code := map[int]string{http.StatusMovedPermanently: "PermanentRedirect", http.StatusBadRequest: "AuthorizationHeaderMalformed"}[status]
-				answer(w, status, code, "the region is wrong")
+				respond(w, status, code, "the region is wrong")
 			}))
 			b := open(t, driver, s3srv.Bucket{Name: "bucket", Endpoint: server.URL, Region: "us-east-1", AccessKey: "a", SecretKey: "s"})
 			_, serr := b.Stat(t.Context(), "k")

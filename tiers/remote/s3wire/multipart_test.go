@@ -230,8 +230,8 @@ func TestStrictStores(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
 		var mu sync.Mutex
-		var refused []string
-		refuseIf := func(bad func(*http.Request) string) func(*http.Request) (int, string) {
+		var rejected []string
+		rejectIf := func(bad func(*http.Request) string) func(*http.Request) (int, string) {
 			return func(r *http.Request) (int, string) {
 				why := bad(r)
 				if why == "" {
@@ -239,7 +239,7 @@ func TestStrictStores(t *testing.T) {
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				refused = append(refused, r.Method+" "+why)
+				rejected = append(rejected, r.Method+" "+why)
 				return http.StatusBadRequest, "InvalidRequest"
 			}
 		}
@@ -270,21 +270,21 @@ func TestStrictStores(t *testing.T) {
 				wantContent(t, b, fmt.Sprint("k/", size), body)
 			}
 		}
-		roundTrip(open(t, driver, sb, through(strict(t, sb.Endpoint, refuseIf(noFraming)).URL)))
-		if len(refused) != 0 {
-			t.Errorf("the driver sends %v", refused)
+		roundTrip(open(t, driver, sb, through(strict(t, sb.Endpoint, rejectIf(noFraming)).URL)))
+		if len(rejected) != 0 {
+			t.Errorf("the driver sends %v", rejected)
 		}
 
-		hard := strict(t, sb.Endpoint, refuseIf(noChecksums))
+		hard := strict(t, sb.Endpoint, rejectIf(noChecksums))
 		_, err := open(t, driver, sb, through(hard.URL)).Put(t.Context(), "k", remote.BytesBody(nil), remote.PutOptions{})
-		if err == nil || len(refused) != 1 {
-			t.Errorf("%v, refused %v", err, refused)
+		if err == nil || len(rejected) != 1 {
+			t.Errorf("%v, refused %v", err, rejected)
 		}
-		refused = nil
+		rejected = nil
 		md5 := open(t, driver, sb, through(hard.URL), func(c *s3wire.Config) { c.Checksum = s3wire.ChecksumMD5 })
 		roundTrip(md5)
-		if len(refused) != 0 {
-			t.Errorf("the driver sends %v", refused)
+		if len(rejected) != 0 {
+			t.Errorf("the driver sends %v", rejected)
 		}
 		// DeleteObjects demands a checksum; where it is refused, keys go one by
 		// one, and the store is asked once only.
@@ -294,8 +294,8 @@ func TestStrictStores(t *testing.T) {
 			}
 		}
 		wantAbsent(t, md5, "k/0")
-		if len(refused) > 1 {
-			t.Errorf("the store was asked again and again: %v", refused)
+		if len(rejected) > 1 {
+			t.Errorf("the store was asked again and again: %v", rejected)
 		}
 	})
 }

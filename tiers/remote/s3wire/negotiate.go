@@ -43,7 +43,7 @@ var errIgnored = errors.New("the store ignores the request's checksum or conditi
 
 // unsupported reports whether err shows that the store lacks the probed feature.
 func unsupported(err error) bool {
-	return errors.Is(err, errIgnored) || errors.Is(err, errRefused) || errors.Is(err, remote.ErrChecksum)
+	return errors.Is(err, errIgnored) || errors.Is(err, errRejected) || errors.Is(err, remote.ErrChecksum)
 }
 
 // probe is one negotiation. It owns b until Negotiate returns.
@@ -138,7 +138,7 @@ func (p *probe) rejectsSum(ctx context.Context, wrong Sum) error {
 			return errIgnored
 		}
 		err = p.b.fail(ctx, "put", key, writes, f, err)
-		if errors.Is(err, remote.ErrChecksum) || wrong.MD5 != "" && errors.Is(err, errRefused) {
+		if errors.Is(err, remote.ErrChecksum) || wrong.MD5 != "" && errors.Is(err, errRejected) {
 			return nil
 		}
 		return err

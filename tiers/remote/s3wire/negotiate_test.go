@@ -28,7 +28,7 @@ func imitate(t on, q quirk) change {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if status, code := q(r); status != 0 {
 			_, _ = io.Copy(io.Discard, r.Body)
-			answer(w, status, code, "injected")
+			respond(w, status, code, "injected")
 			return
 		}
 		proxy.ServeHTTP(w, r)

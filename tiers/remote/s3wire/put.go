@@ -44,7 +44,7 @@ func (b *Bucket) putOne(ctx context.Context, key string, body remote.Body, cond 
 	defer done()
 	got, err := b.client.Put(rctx, b.full(key), Upload{Body: src, Size: size, Sum: src.sum, If: b.sendCond(f, cond)})
 	if err != nil {
-		return remote.Object{}, refused(b.fail(ctx, "put", key, effectOf(cond), f, err), cond)
+		return remote.Object{}, missingAsPrecondition(b.fail(ctx, "put", key, effectOf(cond), f, err), cond)
 	}
 	if err := b.compare(key, src.sum, got.CRC32C); err != nil {
 		return remote.Object{}, err
@@ -74,9 +74,9 @@ func (b *Bucket) openPut(body remote.Body, crc uint32) (*summed, error) {
 	return &summed{ReadSeekCloser: src, sum: Sum{CRC32C: encodeCRC(crc)}, crc: crc}, nil
 }
 
-// refused marks a 404 response to If-Match as a failed precondition: the object to replace no
+// missingAsPrecondition marks a 404 response to If-Match as a failed precondition: the object to replace no
 // longer exists.
-func refused(err error, cond remote.Cond) error {
+func missingAsPrecondition(err error, cond remote.Cond) error {
 	if cond.ETag != "" && errors.Is(err, remote.ErrNotFound) {
 		return remote.Fail("put", "", fmt.Errorf("%w: %w", remote.ErrPrecondition, err))
 	}

@@ -103,9 +103,9 @@ func TestSettingsOfTheRealStore(t *testing.T) {
 	})
 }
 
-func settingsOf(t *testing.T, driver string, answer http.HandlerFunc) (remote.Settings, error) {
+func settingsOf(t *testing.T, driver string, respond http.HandlerFunc) (remote.Settings, error) {
 	t.Helper()
-	srv := httptest.NewServer(answer)
+	srv := httptest.NewServer(respond)
 	t.Cleanup(srv.Close)
 	b, err := drivers[driver](t.Context(), s3wire.Config{
 		Bucket: "bucket", Prefix: "p", Endpoint: srv.URL, Credentials: s3wire.Credentials{AccessKey: "a", SecretKey: "s"},

@@ -23,8 +23,8 @@ var errDetached = errors.New("the upload was stopped because its request had alr
 // Transport is the drivers' http.RoundTripper. It enforces timeouts that the SDKs lack and records
 // the causes of errors, which they discard.
 type Transport struct {
-	base  *http.Transport
-	knobs HTTP
+	base     *http.Transport
+	settings HTTP
 
 	// Created once, because the watch is armed with them every few KiB.
 	errNotSent, errNotReceived error
@@ -38,7 +38,7 @@ func NewTransport(h HTTP) *Transport {
 		proxy = http.ProxyFromEnvironment
 	}
 	return &Transport{
-		knobs:          h,
+		settings:       h,
 		errNotSent:     fmt.Errorf("upload stalled for %s", h.Stall),
 		errNotReceived: fmt.Errorf("download stalled for %s", h.Stall),
 		base: &http.Transport{
@@ -63,7 +63,7 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	f := flightOf(req.Context())
 	ctx, cancel := context.WithCancelCause(req.Context())
 	w := newWatch(cancel)
-	header := t.knobs.Header + f.headerGrace()
+	header := t.settings.Header + f.headerGrace()
 	var conn net.Conn
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(got httptrace.GotConnInfo) { conn = got.Conn; f.reached() },
@@ -82,7 +82,7 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		out.Body = body
 	}
 	resp, err := t.base.RoundTrip(out)
-	w.answer()
+	w.markResponded()
 	if resp != nil {
 		f.responded(resp)
 	}
@@ -111,7 +111,7 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		_ = resp.Body.Close()
 		resp.Body, resp.ContentLength = http.NoBody, 0
 	}
-	resp.Body = &incoming{ctx: ctx, body: resp.Body, watch: w, stall: t.knobs.Stall, errStall: t.errNotReceived, cancel: cancel, flight: f}
+	resp.Body = &incoming{ctx: ctx, body: resp.Body, watch: w, stall: t.settings.Stall, errStall: t.errNotReceived, cancel: cancel, flight: f}
 	return resp, nil
 }
 
@@ -170,7 +170,7 @@ func (w *watch) rest() {
 	}
 }
 
-func (w *watch) answer() {
+func (w *watch) markResponded() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.responded = true
@@ -216,16 +216,16 @@ const progressStep = 128 << 10
 
 func newOutgoing(ctx context.Context, body io.ReadCloser, pass *remote.Passage, w *watch, t *Transport) *outgoing {
 	ctx, over := context.WithCancel(ctx)
-	return &outgoing{ctx: ctx, over: over, body: body, pass: pass, watch: w, stall: t.knobs.Stall, errStall: t.errNotSent}
+	return &outgoing{ctx: ctx, over: over, body: body, pass: pass, watch: w, stall: t.settings.Stall, errStall: t.errNotSent}
 }
 
 func (o *outgoing) Read(p []byte) (int, error) {
 	o.watch.rest()
-	asked, err := o.pass.AskUp(o.ctx, len(p)) // without mu, so that detach does not wait for the gate
+	granted, err := o.pass.AskUp(o.ctx, len(p)) // without mu, so that detach does not wait for the gate
 	if err != nil {
 		return 0, context.Cause(o.ctx)
 	}
-	return o.read(p[:asked])
+	return o.read(p[:granted])
 }
 
 func (o *outgoing) read(p []byte) (n int, err error) {
@@ -291,16 +291,16 @@ func (i *incoming) Read(p []byte) (int, error) {
 	if i.ended {
 		return 0, io.EOF
 	}
-	asked, err := i.flight.pass.AskDown(i.ctx, len(p))
+	granted, err := i.flight.pass.AskDown(i.ctx, len(p))
 	if err != nil {
 		err = context.Cause(i.ctx)
 		i.flight.failed(err)
 		return 0, err
 	}
 	i.watch.arm(i.stall, i.errStall)
-	n, err := i.body.Read(p[:asked])
+	n, err := i.body.Read(p[:granted])
 	i.watch.stop()
-	i.flight.pass.Down(asked, n)
+	i.flight.pass.Down(granted, n)
 	switch {
 	case err == nil:
 		return n, nil

@@ -161,8 +161,8 @@ func TestClassify(t *testing.T) {
 		{Fault{Code: "BadDigest", Status: 400}, remote.ErrChecksum},
 		{Fault{Code: "XAmzContentChecksumMismatch", Status: 400}, remote.ErrChecksum}, // MinIO
 		{Fault{Code: "KeyTooLongError", Status: 400}, remote.ErrBadKey},
-		{Fault{Code: "InvalidArgument", Status: 400}, errRefused},
-		{Fault{Code: "NotImplemented", Status: 501}, errRefused},
+		{Fault{Code: "InvalidArgument", Status: 400}, errRejected},
+		{Fault{Code: "NotImplemented", Status: 501}, errRejected},
 	} {
 		if got := classify(c.f); !errors.Is(got, c.want) {
 			t.Errorf("%+v is %v, want %v", c.f, got, c.want)
@@ -217,7 +217,7 @@ func TestCuttable(t *testing.T) {
 // net/http takes notice of it.
 func TestCancelledBody(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
-	o := newOutgoing(ctx, io.NopCloser(bytes.NewReader(make([]byte, 10))), nil, newWatch(cancel), &Transport{knobs: HTTP{Stall: time.Hour}})
+	o := newOutgoing(ctx, io.NopCloser(bytes.NewReader(make([]byte, 10))), nil, newWatch(cancel), &Transport{settings: HTTP{Stall: time.Hour}})
 	if n, err := o.Read(make([]byte, 5)); n != 5 || err != nil {
 		t.Fatal(n, err)
 	}

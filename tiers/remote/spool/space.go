@@ -52,7 +52,7 @@ func (s *Spool) spare() int64 {
 	return free - min(s.o.Leave, total/10) - s.ahead
 }
 
-// request asks the writer to free disk space.
+// request is a pending request for the writer to free disk space.
 type request struct {
 	done  chan struct{}
 	freed bool // files were removed; set before done is closed
@@ -63,15 +63,15 @@ type request struct {
 // whether it did. It times out if the disk hangs. Call it periodically and after a disk-full error.
 func (s *Spool) GiveWay() (freed bool) {
 	s.mu.Lock()
-	if s.closed || s.asked != nil && s.asked.late {
+	if s.closed || s.pending != nil && s.pending.late {
 		s.mu.Unlock()
 		return false
 	}
-	if s.asked == nil {
-		s.asked = &request{done: make(chan struct{})}
+	if s.pending == nil {
+		s.pending = &request{done: make(chan struct{})}
 		s.wakeWriter()
 	}
-	r := s.asked
+	r := s.pending
 	s.mu.Unlock()
 	timer := time.NewTimer(ioTimeout)
 	defer timer.Stop()
@@ -91,7 +91,7 @@ func (s *Spool) GiveWay() (freed bool) {
 // giveWay handles a pending GiveWay request.
 func (s *Spool) giveWay() {
 	s.mu.Lock()
-	r := s.asked
+	r := s.pending
 	s.mu.Unlock()
 	if r == nil {
 		return
@@ -110,14 +110,14 @@ func (s *Spool) giveWay() {
 		s.loggedAt = now
 		s.o.Log.Info("shrank the disk cache because free space is low", "dir", s.o.Dir, "freed_bytes", before-s.used, "remaining_bytes", s.used)
 	}
-	s.asked = nil
+	s.pending = nil
 	close(r.done)
 }
 
 // lookAhead reserves space for several more intervals of other writes at their recent rate. The
 // reservation shrinks gradually.
 func (s *Spool) lookAhead() {
-	const looks = 4
+	const intervals = 4
 	free, _, err := s.fs.Free(s.o.Dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,5 +125,5 @@ func (s *Spool) lookAhead() {
 	if err != nil || was == 0 {
 		was = available
 	}
-	s.available, s.ahead = available, max(looks*(was-available), s.ahead/2)
+	s.available, s.ahead = available, max(intervals*(was-available), s.ahead/2)
 }

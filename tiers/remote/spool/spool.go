@@ -69,7 +69,7 @@ type Spool struct {
 	used      int64      // bytes of files, and of the one that is being written
 	queue     []write
 	queued    int64
-	asked     *request      // pending GiveWay request, or nil
+	pending   *request      // pending GiveWay request, or nil
 	loggedAt  time.Time     // when shrinking was last logged
 	available int64         // free plus cached bytes at the last check; 0 before the first
 	ahead     int64         // bytes reserved for other writers
