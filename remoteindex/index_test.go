@@ -281,8 +281,8 @@ func TestTotalsCountWhatIsInTheLineage(t *testing.T) {
 	}
 }
 
-// R12: agreement per offset; an epoch that the lineage has forgotten
-// does not keep a segment for ever.
+// R12: epochs are compared per offset. An epoch that precedes the lineage does not retain a segment
+// indefinitely.
 func TestWithin(t *testing.T) {
 	for _, c := range []struct {
 		name  string

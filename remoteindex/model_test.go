@@ -53,7 +53,7 @@ func drawWorld(t *rapid.T) world {
 	return w
 }
 
-// holds looks at each offset alone: whether the segment holds o as the log has it.
+// holds reports whether the segment has offset o in the same epoch as the log.
 func (w world) holds(s tiers.RemoteSegment, o tiers.Offset) bool {
 	return s.State == tiers.CopyFinished && o >= s.Base && o < s.End && o >= w.truth.Start && o < w.truth.Bound &&
 		w.truth.Lineage.EpochFor(o) != tiers.NoEpoch && s.Epochs.EpochFor(o) == w.truth.Lineage.EpochFor(o)
@@ -77,8 +77,7 @@ func (w world) served(o tiers.Offset) bool {
 	return slices.ContainsFunc(w.rows, func(s tiers.RemoteSegment) bool { return w.readable(s, o) })
 }
 
-// Every answer agrees with a model that looks at one offset of one segment at a
-// time.
+// Every result matches a model that checks one offset of one segment at a time.
 func TestLookUpAgreesWithEachOffset(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t)
@@ -139,7 +138,8 @@ func (w world) find(t *rapid.T, x *Index, o tiers.Offset) {
 	}
 }
 
-// The rows tell the index: not their order, nor whether they came one by one.
+// The index depends only on the rows, not on their order or on whether they were applied one by
+// one.
 func TestIndexIsAFunctionOfItsRows(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t)

@@ -170,7 +170,8 @@ func TestTVR5_SafeEnd(t *testing.T) {
 	}
 }
 
-// L6: what the bound cuts is not foreign, what the start has passed is nobody's.
+// L6: a segment that extends beyond the bound is not foreign, and one below the start has its own
+// class.
 func TestClassify(t *testing.T) {
 	s := seg(1, 50, 99, lin(0, 50, 2, 80))
 	for _, c := range []struct {
@@ -194,7 +195,7 @@ func TestClassify(t *testing.T) {
 	}
 }
 
-// L7: records behind the seal are not served from a crossing segment.
+// L7: records above the seal are not served from a segment that crosses it.
 func TestTVL7_CrossingSegmentIsCappedAtTheSeal(t *testing.T) {
 	x := index(t, seg(1, 50, 119, lin(2, 50, 3, 100)))
 	truth := Truth{lin(2, 0, 5, 100), 0, 150}
@@ -222,8 +223,8 @@ func TestTVL4_ProgressWithTheKeptLineage(t *testing.T) {
 	}
 }
 
-// R15: holes inside a segment are the segment's; behind its end the next one is
-// looked up.
+// R15: a gap inside a segment belongs to that segment. Above its end, the lookup finds the next
+// one.
 func TestHolesLeadOn(t *testing.T) {
 	x := index(t, seg(1, 0, 99, lin(0, 0)), seg(2, 100, 149, lin(0, 100)), seg(3, 180, 199, lin(0, 180)))
 	truth := Truth{lin(0, 0), 0, 200}

@@ -93,7 +93,7 @@ func TestTVB3_EndFor(t *testing.T) {
 		{lin(1, 0, 3, 10), 12, NoEpoch, NoEpoch, NoOffset, false},
 		{nil, 12, 3, NoEpoch, NoOffset, false},
 		{lin(4, 50), 60, 2, 2, 50, true},
-		// The answers that TV-T1, T4, T5, T7 and T8 build on.
+		// The results that TV-T1, T4, T5, T7 and T8 build on.
 		{lin(1, 0, 3, 4, 6, 10), 12, 5, 3, 10, true},
 		{lin(1, 0, 2, 4, 4, 6, 5, 8), 9, 3, 2, 6, true},
 		{lin(1, 0, 4, 5), 9, 3, 1, 5, true},
@@ -192,8 +192,8 @@ func (n naive) epochFor(o Offset) LeaderEpoch {
 	return n.epochs[min(o, n.end()-1)-n.start]
 }
 
-// endFor looks at the records one by one: the last one that is not above q tells
-// the epoch, the first one above q where that ends.
+// endFor scans the records. The last one with an epoch at or below q gives the epoch, and the first
+// one above q gives its end.
 func (n naive) endFor(q LeaderEpoch) (LeaderEpoch, Offset, bool) {
 	if len(n.epochs) == 0 || q > n.epochs[len(n.epochs)-1] {
 		return NoEpoch, NoOffset, false
@@ -211,8 +211,8 @@ func (n naive) endFor(q LeaderEpoch) (LeaderEpoch, Offset, bool) {
 	return e, n.end(), true
 }
 
-// The life of a log: appends in rising epochs, truncations at both ends. Lineage
-// agrees with the list at each step, B5 holds, and nobody's copy changes.
+// A log receives appends in increasing epochs and is truncated at both ends. At each step Lineage
+// matches the model, B5 holds, and earlier copies are unchanged.
 func TestLineageAgreesWithRecords(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := naive{start: Offset(rapid.IntRange(0, 5).Draw(t, "start"))}

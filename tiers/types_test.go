@@ -199,7 +199,7 @@ func TestIDsHaveOneSpelling(t *testing.T) {
 		t.Fatalf("%s %s", one, one.Hex())
 	}
 	for _, s := range []string{
-		"", "x", "AAAAAAAAAAAAAAAAAAAAA", "AAAAAAAAAAAAAAAAAAAAAR", // The last has bits behind the id.
+		"", "x", "AAAAAAAAAAAAAAAAAAAAA", "AAAAAAAAAAAAAAAAAAAAAR", // The last one has trailing bits after the ID.
 		"AAAAAAAAAAAAAAAAAAAA\r\n", "AAAAAAAAAAAAAAAAAAAAA+", "AAAAAAAAAAAAAAAAAAAAA=",
 		"0000000000000000000000000000000A", "0000000000000000000000000000000g", "../../../../../../../../../../etc",
 	} {

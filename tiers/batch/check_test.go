@@ -109,8 +109,8 @@ func TestCheckRefuses(t *testing.T) {
 	}
 }
 
-// A batch with every fault is refused for the first of Kafka's order; mending
-// that one shows the next.
+// A batch with every fault is rejected for the first one in Kafka's order. Repairing that fault
+// reveals the next.
 func TestCheckOrder(t *testing.T) {
 	good := build(t, Builder{ProducerID: -1}, sample(3))
 	b := append(bytes.Clone(good), 0)
@@ -251,8 +251,7 @@ func TestEmptyBatchKeepsItsOffsets(t *testing.T) {
 	}
 }
 
-// A length that would not lead on must not be believed: walking over it would
-// never end.
+// A length that does not advance must be rejected, or iteration would never end.
 func TestParseRefusesLengthsBelowAHeader(t *testing.T) {
 	for length, ok := range map[int32]bool{math.MinInt32: false, -12: false, 0: false, minLength - 1: false, minLength: true, math.MaxInt32: true} {
 		b := bent(t, put32(atLength, length))

@@ -19,7 +19,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// packed is a batch that says it has n records and carries payload as it is.
+// packed returns a batch that declares n records and carries payload unchanged.
 func packed(c Codec, n int32, payload []byte) []byte {
 	b := append(make([]byte, HeaderSize), payload...)
 	be := binary.BigEndian
@@ -209,7 +209,7 @@ func TestSnappyXerial(t *testing.T) {
 	}
 }
 
-// S2's extension of snappy would be refused by other clients: so it is here.
+// Other clients reject S2's extension of snappy, so the decoder rejects it too.
 func TestSnappyIsStrict(t *testing.T) {
 	// 10 bytes: literal "ab", a copy of 4 from 2 back, a copy of 4 from 0 back, which
 	// S2 reads as "from as far as before".

@@ -105,8 +105,8 @@ func FuzzRecords(f *testing.F) {
 	})
 }
 
-// FuzzCheckRecords: a batch is refused exactly if one of its records breaks a rule, or
-// cannot be read.
+// FuzzCheckRecords: a batch is rejected exactly if one of its records violates a rule or cannot be
+// read.
 func FuzzCheckRecords(f *testing.F) {
 	seeds(f)
 	rules := Rules{Keys: true, Oldest: 5, Newest: 1 << 40}

@@ -25,7 +25,8 @@ type RecordErrors struct {
 	All   int           // total number of invalid records
 }
 
-// maxRecordErrors limits the listed records, so that the response cannot be much larger than the batch.
+// maxRecordErrors limits the listed records, so that the response cannot be much larger than the
+// batch.
 const maxRecordErrors = 100
 
 func (e *RecordErrors) Error() string {

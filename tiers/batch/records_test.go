@@ -78,8 +78,8 @@ func TestCheckRecordsNamesEachOne(t *testing.T) {
 	}
 }
 
-// TestCheckRecordsNamesNotTooMany: a batch of records of a few bytes would have an
-// answer of many times its size.
+// TestCheckRecordsNamesNotTooMany: otherwise a batch of tiny records would get a response many
+// times its size.
 func TestCheckRecordsNamesNotTooMany(t *testing.T) {
 	recs := make([]Record, 5000)
 	for i := range recs {

@@ -16,8 +16,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestConformance holds the machine's file system, the twin in memory and a
-// Faulty without faults to one list of expectations.
+// TestConformance runs the same checks on the real file system, the in-memory one and a Faulty
+// without faults.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	kinds := map[string]func(t *testing.T) (fsys.FS, string){

@@ -190,7 +190,7 @@ func TestFaultyHoldLate(t *testing.T) {
 func TestWriteFileAtomicFaults(t *testing.T) {
 	t.Parallel()
 	for _, applied := range []bool{false, true} {
-		for n := range 5 { // create, write, sync, close, rename; then the sync of the folder
+		for n := range 5 { // create, write, sync, close, rename, and the directory sync
 			m := mem.New()
 			must(t, fsys.WriteFileAtomic(m, "/d.txt", []byte("old"), 0o644))
 			f := fsys.NewFaulty(m)

@@ -15,8 +15,8 @@ import (
 
 const lockChild = "FSYS_TEST_LOCK"
 
-// TestMain is also the other process of TestLockOfAnotherProcess: it takes the
-// lock, says what came of it and holds it until its input ends.
+// TestMain also runs as the child process of TestLockOfAnotherProcess. The child takes the lock,
+// prints the result and holds the lock until its input ends.
 func TestMain(m *testing.M) {
 	name := os.Getenv(lockChild)
 	if name == "" {
@@ -28,8 +28,8 @@ func TestMain(m *testing.M) {
 	os.Exit(0)
 }
 
-// lockInChild starts a process that takes the lock of name and returns what it
-// said. stop makes it exit without unlocking.
+// lockInChild starts a process that takes the lock of name, and returns its output. stop makes it
+// exit without unlocking.
 func lockInChild(t *testing.T, name string) (output string, stop func()) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0])

@@ -324,7 +324,8 @@ func (l *Log) Close() error {
 	return err
 }
 
-// prepareClose syncs the log and writes the indexes and the producer snapshot that a clean start reads.
+// prepareClose syncs the log and writes the indexes and the producer snapshot that a clean start
+// reads.
 func (l *Log) prepareClose() error {
 	if err := l.Sync(); err != nil {
 		return err

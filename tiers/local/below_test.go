@@ -6,7 +6,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// below is a file system whose root is a folder of another one.
+// below is a file system whose root is a directory of another one.
 type below struct {
 	fsys.FS
 	dir string

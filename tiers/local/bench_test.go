@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// diskNode is a log in a folder of the machine's file system.
+// diskNode is a log in a directory of the real file system.
 func diskNode(b *testing.B) *node {
 	b.Helper()
 	n := newNode(b, below{fsys.OS{}, b.TempDir()})

@@ -43,8 +43,8 @@ func (n *node) second() *Log {
 	return l
 }
 
-// pausedCheckpoint runs a checkpoint that has sampled and waits before its file
-// is replaced. The function that it returns lets it go on and waits for its end.
+// pausedCheckpoint starts a checkpoint and pauses it after sampling, before its file is replaced.
+// The returned function resumes it and waits for it to finish.
 func pausedCheckpoint(tb testing.TB, n *node, faulty *fsys.Faulty) (resume func()) {
 	tb.Helper()
 	hold, reached, done := make(chan struct{}), make(chan fsys.Op), make(chan error)
@@ -72,7 +72,7 @@ func blocked(tb testing.TB, f func() error) (wait func()) {
 	return func() { must(tb, <-done) }
 }
 
-// eachDisk runs a vector on disks in memory and on folders of this machine.
+// eachDisk runs a vector on in-memory disks and on real directories.
 func eachDisk(t *testing.T, run func(t *testing.T, disk func() fsys.FS)) {
 	t.Helper()
 	t.Run("memory", func(t *testing.T) { run(t, func() fsys.FS { return mem.New() }) })
@@ -167,8 +167,7 @@ func TestTVC5TwoPartitions(t *testing.T) {
 	})
 }
 
-// TV-C6: a partition that is forgotten stays forgotten, whatever its log still
-// does.
+// TV-C6: a partition removed from the checkpoints stays removed, even if its log is still in use.
 func TestTVC6Forget(t *testing.T) {
 	eachDisk(t, func(t *testing.T, disk func() fsys.FS) {
 		t.Helper()
@@ -331,7 +330,7 @@ func TestCleanMarkerGoesFirst(t *testing.T) {
 	n.close()
 }
 
-// An end that is not where the marker says is not trusted.
+// A log end that differs from the marker is not trusted.
 func TestCleanMarkerIsChecked(t *testing.T) {
 	n := newNode(t, mem.New())
 	want := add(t, n.open(), 1, 3)
@@ -346,8 +345,8 @@ func TestCleanMarkerIsChecked(t *testing.T) {
 	n.close()
 }
 
-// A log that is shorter than the marker says has lost acknowledged records: it
-// opens, without them, and the recovery point follows.
+// A log that is shorter than the marker records has lost acknowledged records. It opens without
+// them, and the recovery point is lowered.
 func TestCleanMarkerShorterLog(t *testing.T) {
 	n := newNode(t, mem.New())
 	l := n.open()
@@ -355,7 +354,7 @@ func TestCleanMarkerShorterLog(t *testing.T) {
 	add(t, l, 1, 3)
 	n.close()
 	must(t, fsys.WriteFileAtomic(n.fs, n.file(0, logSuffix), want, 0o644))
-	must(t, fsys.WriteFileAtomic(n.fs, n.file(0, indexSuffix), nil, 0o644)) // so that nothing but the end tells
+	must(t, fsys.WriteFileAtomic(n.fs, n.file(0, indexSuffix), nil, 0o644)) // so that only the log end reveals the loss
 	l = n.open()
 	if n.rec.Clean || l.LogEnd() != 3 || !bytes.Equal(content(t, l), want) {
 		t.Errorf("%+v, end %d", n.rec, l.LogEnd())

@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// expectation is what a crash at some moment may leave. An operation that is
-// under way widens it before it begins and narrows it when it has returned.
+// expectation is the set of states that a crash may leave. An operation widens it before starting
+// and narrows it after returning.
 type expectation struct {
 	batches  [][]byte       // all that may be there, in offset order
 	least    tiers.Offset   // end of what was acknowledged
@@ -39,7 +39,7 @@ func newScript(n *node) *script {
 	return &script{n: n, e: expectation{starts: []tiers.Offset{0}, logStart: []tiers.Offset{0}, doing: "open"}}
 }
 
-// step runs f, which says what it does, unless something failed before.
+// step runs f, which updates the expectation, unless an earlier step failed.
 func (s *script) step(doing string, f func() error) bool {
 	if s.failed != nil {
 		return false
@@ -128,7 +128,7 @@ func (s *script) restart(at, logStart tiers.Offset) {
 		return
 	}
 	s.e.least = 0
-	s.e.starts = append(s.e.starts, at, 0) // 0: the folder is empty, and the next Open is told to begin there
+	s.e.starts = append(s.e.starts, at, 0) // 0: the directory is empty, and the next Open is given this start
 	s.e.logStart = append(s.e.logStart, min(logStart, s.n.log.LogStart()), logStart, 0)
 	if s.step("restart", func() error { return s.n.log.Restart(Start{LogStart: logStart, At: at}) }) {
 		s.e.batches, s.e.least, s.e.starts, s.e.logStart = nil, at, []tiers.Offset{at}, []tiers.Offset{logStart}

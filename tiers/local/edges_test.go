@@ -126,8 +126,8 @@ func TestEpochWithoutRecordsEndsWithTheStart(t *testing.T) {
 	n.close()
 }
 
-// R1: a hole at the end of a segment belongs to it, and a read in it
-// goes on with the next one.
+// R1: a gap at the end of a segment belongs to that segment, and a read in the gap continues in the
+// next one.
 func TestHoleAtTheEndOfASegment(t *testing.T) {
 	l := newNode(t, mem.New()).open()
 	must(t, put(l, build(t, plain(1), 0, 5)))

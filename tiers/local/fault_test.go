@@ -12,9 +12,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// Every change of the disk fails once: refused, torn if it is a write, and
-// applied but reported as failed. What was acknowledged survives, before the
-// failure and after it; what failed is not there.
+// Every disk mutation fails once in each way: rejected, torn if it is a write, and applied but
+// reported as failed. Records acknowledged before and after the failure survive, and failed appends
+// are absent.
 func TestFaultPairs(t *testing.T) {
 	probe := fsys.NewFaulty(mem.New())
 	n := newNode(t, probe)
@@ -93,8 +93,7 @@ func checkFault(t *testing.T, f fsys.Fault, when *string) {
 	}
 }
 
-// checkAfterFault goes on after a failure: the log either refuses everything or
-// works.
+// checkAfterFault continues after a failure. The log must either reject everything or work.
 func checkAfterFault(t *testing.T, s *script, when string) {
 	t.Helper()
 	l := s.n.log

@@ -127,7 +127,7 @@ func TestDecodersRefuse(t *testing.T) {
 	}
 }
 
-// A damaged epoch checkpoint still tells what stands before the damage.
+// A corrupt epoch checkpoint still yields the entries before the corruption.
 func TestEpochPrefix(t *testing.T) {
 	l, err := decodeEpochs([]byte("0\n3\n0 0\n3 120\n4 10"))
 	if err == nil || l.String() != "{0:0, 3:120}" {

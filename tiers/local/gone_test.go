@@ -12,9 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestDataDirectoryIsGone: nothing is acknowledged that a restart would not find, and
-// a folder that has the place of the locked one is left alone. A look that fails is no
-// reason.
+// TestDataDirectoryIsGone: nothing is acknowledged that a restart would not find, and a directory
+// that replaces the locked one is not modified. A failed check does not take the disk offline.
 func TestDataDirectoryIsGone(t *testing.T) {
 	disk := mem.New()
 	faulty := fsys.NewFaulty(disk)

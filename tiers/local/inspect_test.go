@@ -7,8 +7,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestInspectionsShareMemory: no more than maxInspected batches are decompressed
-// at once before they are written, and none of them waits for look-ups.
+// TestInspectionsShareMemory: at most maxInspected produced batches are decompressed concurrently,
+// and none of them waits for lookups.
 func TestInspectionsShareMemory(t *testing.T) {
 	d := &Disk{decoders: newDecoders(), scans: make(chan struct{}), dir: "/d"}
 	var done []func()

@@ -149,8 +149,7 @@ func (m *model) check(rt *rapid.T, l *Log) {
 	}
 }
 
-// Readers go on while the owner appends, rolls, drops and truncates. Run with
-// -race.
+// Readers continue while the owner appends, rolls, drops and truncates. Run with -race.
 func TestConcurrentReaders(t *testing.T) {
 	n := newNode(t, mem.New())
 	n.disk, _ = OpenDisk(n.fs, root, n.out)

@@ -10,9 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestTrimmedFutureIsReadPastOnce: the newest record of a segment lies below the log
-// start, so its time index does not tell what is behind it. The first look-up reads
-// that, and the next ones do not; records that come later are found.
+// TestTrimmedFutureIsReadPastOnce: the newest record of a segment is below the log start, so the
+// time index does not describe the later records. Only the first lookup scans them, and records
+// appended afterwards are still found.
 func TestTrimmedFutureIsReadPastOnce(t *testing.T) {
 	for _, closed := range []bool{true, false} {
 		faulty := fsys.NewFaulty(mem.New())

@@ -130,8 +130,8 @@ func TestForgetMany(t *testing.T) {
 	}
 }
 
-// TestFullDiskRaise: a trim makes room on a disk that has none, since the reserve
-// is for that; it is made again afterwards, and without one the trim says why.
+// TestFullDiskRaise: a trim on a full disk uses the reserve file, which is recreated afterwards.
+// Without a reserve, the trim reports the cause.
 func TestFullDiskRaise(t *testing.T) {
 	disk := mem.New()
 	n := newNode(t, disk)
@@ -169,8 +169,8 @@ func TestFullDiskRaise(t *testing.T) {
 	add(t, logs[0], 1, 1)
 }
 
-// TestFullDiskCuts: what is cut or deleted needs the checkpoint files written first. That
-// takes the reserve on a disk without room, and not the disk off line.
+// TestFullDiskCuts: truncation and deletion must write the checkpoints first. On a full disk they
+// use the reserve file instead of taking the disk offline.
 func TestFullDiskCuts(t *testing.T) {
 	for name, cut := range map[string]func(n *node, l *Log) error{
 		"truncate": func(_ *node, l *Log) error { return l.TruncateTo(1) },

@@ -50,8 +50,8 @@ func (n *node) isNew(where string) {
 	}
 }
 
-// TV-H14: a folder whose partition was purged while nobody served it is purged
-// before it serves anything.
+// TV-H14: if a partition was purged while it was not open, its directory is purged before any
+// record is served.
 func TestTVH14PurgesBeforeItServes(t *testing.T) {
 	n := full(t, mem.New())
 	n.gen = 3 // twice
@@ -65,9 +65,8 @@ func TestTVH14PurgesBeforeItServes(t *testing.T) {
 	n.close()
 }
 
-// TestH10_ProducersGoOn: a purge takes records, not what is known of who sends them. Of the
-// batches that a producer has under way none comes into the new history before one that it
-// sent earlier, and none twice.
+// TestH10_ProducersGoOn: a purge deletes records but keeps producer state. A producer's in-flight
+// batches enter the new history in order, and at most once.
 func TestH10_ProducersGoOn(t *testing.T) {
 	for _, c := range []struct {
 		sends []int32 // sequences; 4 to 6 were written before the purge, one each
@@ -75,7 +74,7 @@ func TestH10_ProducersGoOn(t *testing.T) {
 	}{
 		{[]int32{7, 8}, []tiers.Kind{0, 0}},                                                         // all was acknowledged
 		{[]int32{8, 7, 8}, []tiers.Kind{tiers.OutOfOrderSequence, 0, 0}},                            // overtaken
-		{[]int32{5, 6, 7}, []tiers.Kind{0, 0, 0}},                                                   // nobody was told of 5 and 6
+		{[]int32{5, 6, 7}, []tiers.Kind{0, 0, 0}},                                                   // 5 and 6 were never acknowledged
 		{[]int32{5, 7, 6}, []tiers.Kind{0, tiers.OutOfOrderSequence, 0}},                            // and 7 overtook 6
 		{[]int32{6, 5, 7}, []tiers.Kind{0, tiers.DuplicateSequence, 0}},                             // too late for 5
 		{[]int32{7, 6, 4, 8}, []tiers.Kind{0, tiers.DuplicateSequence, tiers.DuplicateSequence, 0}}, // and for both
@@ -120,8 +119,8 @@ func TestH10_ProducersGoOn(t *testing.T) {
 	}
 }
 
-// TestH10_PurgeAfterPurge: what a producer has gone on behind in one history is not written
-// anew in the next one.
+// TestH10_PurgeAfterPurge: a batch that its producer has followed with later ones in one history is
+// not written again in the next.
 func TestH10_PurgeAfterPurge(t *testing.T) {
 	n := newNode(t, mem.New())
 	n.open()
@@ -216,7 +215,7 @@ func TestH10_PurgeReadsNoRecords(t *testing.T) {
 	n.close()
 }
 
-// TestH10_PurgeOnAFullDisk: what makes room must not wait for some.
+// TestH10_PurgeOnAFullDisk: an operation that frees space must not need free space.
 func TestH10_PurgeOnAFullDisk(t *testing.T) {
 	disk := mem.New()
 	n := newNode(t, disk)
@@ -345,8 +344,8 @@ func TestTVC8PurgeRemovesNothing(t *testing.T) {
 	})
 }
 
-// TestPurgedFolderAndOlderControlPlane: a control plane that does not know of the
-// purge is refused, also if the file that tells the history is damaged.
+// TestPurgedFolderAndOlderControlPlane: a control plane that predates the purge is rejected, even
+// if the file that records the history is corrupt.
 func TestPurgedFolderAndOlderControlPlane(t *testing.T) {
 	n := full(t, mem.New())
 	n.gen = 2

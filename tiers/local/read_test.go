@@ -90,8 +90,7 @@ func TestFirstBatchLargerThanLimit(t *testing.T) {
 	}
 }
 
-// Readers go on in segments that were dropped; the files go with the
-// last of them.
+// Readers continue in dropped segments. The files are deleted when the last reader finishes.
 func TestDropUnderReader(t *testing.T) {
 	n := newNode(t, mem.New())
 	l := n.open()
@@ -462,7 +461,7 @@ func TestAborted(t *testing.T) {
 	if l.FirstUndecided() != 9 {
 		t.Errorf("after the marker was cut: first undecided %d", l.FirstUndecided())
 	}
-	must(t, l.TruncateTo(4)) // within a segment: who was aborted may commit now
+	must(t, l.TruncateTo(4)) // within a segment: the aborted producer may now commit
 	s := l.Snapshot()
 	if got, err := s.Aborted(0, 4); len(got) > 0 || err != nil || l.FirstUndecided() != 0 {
 		t.Errorf("after the first marker was cut: aborted %+v, %v, first undecided %d", got, err, l.FirstUndecided())
@@ -471,7 +470,7 @@ func TestAborted(t *testing.T) {
 	n.close()
 }
 
-// Whatever bytes are in a log, reading ends and gives sound batches or an error.
+// For any bytes in a log, a read terminates and returns valid batches or an error.
 func FuzzRead(f *testing.F) {
 	one := build(f, plain(1), 0, 3)
 	f.Add(one, int64(0))

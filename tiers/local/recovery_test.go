@@ -296,7 +296,7 @@ func TestDamagedIndex(t *testing.T) {
 	}
 }
 
-// Indexes that are in order and say what is not so.
+// Indexes that are well formed but do not match the segment.
 func TestIndexThatLies(t *testing.T) {
 	n, all := threeSegments(t)
 	shift := func(base tiers.Offset) {
@@ -305,7 +305,7 @@ func TestIndexThatLies(t *testing.T) {
 		e, err := decodeOffsetIndex(b, 1<<31)
 		must(t, err)
 		for i := range len(e) - 1 {
-			e[i].pos = e[i+1].pos // each names the batch behind the right one
+			e[i].pos = e[i+1].pos // each entry refers to the batch after the correct one
 		}
 		must(t, fsys.WriteFileAtomic(n.fs, n.file(base, indexSuffix), encodeOffsetIndex(e[:len(e)-1]), 0o644))
 	}
@@ -396,8 +396,8 @@ func TestEpochCheckpoint(t *testing.T) {
 	}
 }
 
-// The same, where the first epochs are only in the bucket: they come from what
-// the caller knows of the whole log, else from what the file still tells.
+// The same, with the first epochs only in the bucket. They come from the caller's lineage, or else
+// from the readable part of the file.
 func TestEpochsBelowLocalStart(t *testing.T) {
 	for _, known := range []bool{true, false} {
 		n := newNode(t, mem.New())
@@ -495,7 +495,7 @@ func TestBaseOffsetBeyondSegment(t *testing.T) {
 	}
 }
 
-// A log whose start lies behind its end begins again there.
+// A log whose start offset is above its end restarts at the start offset.
 func TestLogStartBehindEnd(t *testing.T) {
 	n := newNode(t, mem.New())
 	l := n.open()
@@ -512,8 +512,8 @@ func TestLogStartBehindEnd(t *testing.T) {
 	}
 }
 
-// A log that was lost while its segments are in the bucket starts where it is
-// told, with the lineage and the producers of the last segment.
+// A lost log whose segments are in the bucket starts at the given offset, with the lineage and the
+// producers of the last segment.
 func TestOpenEmptyAtRemoteEnd(t *testing.T) {
 	n := newNode(t, mem.New())
 	l := n.open()

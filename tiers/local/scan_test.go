@@ -7,8 +7,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestLookUpsShareMemory: no more than maxScans look-ups decompress at
-// once; the others wait, as long as their callers do.
+// TestLookUpsShareMemory: at most maxScans lookups decompress concurrently. The others wait until
+// their contexts end.
 func TestLookUpsShareMemory(t *testing.T) {
 	d := &Disk{scans: make(chan struct{}, maxScans), dir: "/d"}
 	var done []func()

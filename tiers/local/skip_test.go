@@ -58,8 +58,8 @@ func TestSkipTo(t *testing.T) {
 	}
 }
 
-// TestDropReportedAsFailed: a rename that happened is not tried for ever, readers
-// keep what they hold, and the file goes; so does one that vanished.
+// TestDropReportedAsFailed: a rename that took effect is not retried indefinitely, readers keep
+// their files, and the file is deleted. The same holds for a file that vanished.
 func TestDropReportedAsFailed(t *testing.T) {
 	for name, f := range map[string]fsys.Fault{
 		"it happened":       {Kinds: fsys.OpRename, Name: deletedSuffix, Err: syscall.EIO, Applied: true},

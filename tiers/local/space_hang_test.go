@@ -10,13 +10,13 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestDiskThatHangsHidesNothing: whoever asks how the disk is gets an answer while
-// the disk gives none, and a write that fails meanwhile counts.
+// TestDiskThatHangsHidesNothing: status queries return while the disk hangs, and a write that fails
+// meanwhile is recorded.
 func TestDiskThatHangsHidesNothing(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault  fsys.Fault
 		full   bool // before
-		probed bool // after the write that fails meanwhile: it says that there is room
+		probed bool // after the write that fails meanwhile; it reports free space
 	}{
 		"free space":  {fault: fsys.Fault{Kinds: fsys.OpFree}, probed: true},
 		"the reserve": {fault: fsys.Fault{Kinds: fsys.OpWrite, Name: reserveFile}},
@@ -58,8 +58,8 @@ func TestDiskThatHangsHidesNothing(t *testing.T) {
 	}
 }
 
-// TestNeighbourGivesWay: what nobody needs goes before appends are refused, whether a
-// spaceCheck finds that room is short or a write does.
+// TestNeighbourGivesWay: expendable files are deleted before appends are rejected, whether a space
+// check or a write detects the shortage.
 func TestNeighbourGivesWay(t *testing.T) {
 	disk := mem.New()
 	n, logged := watched(t, disk)
@@ -93,7 +93,7 @@ func TestNeighbourGivesWay(t *testing.T) {
 	must(t, cached.Truncate(50_000))
 	st, err := others.Stat()
 	must(t, err)
-	must(t, others.Truncate(st.Size()+free()-10)) // between two looks
+	must(t, others.Truncate(st.Size()+free()-10)) // between two space checks
 	want = append(want, add(t, l, 1, 1)...)
 	n.disk.CheckRoom()
 	if !bytes.Equal(content(t, l), want) || logged.Len() > 0 || n.disk.Full() != nil {

@@ -32,8 +32,8 @@ func wantFull(t *testing.T, what string, err error) {
 	}
 }
 
-// TestAppendsStopBeforeTheDiskIsFull: what must go on has room left, and appends
-// go on by themselves, once, not to and fro.
+// TestAppendsStopBeforeTheDiskIsFull: essential writes still have space, and appends resume
+// automatically without flapping.
 func TestAppendsStopBeforeTheDiskIsFull(t *testing.T) {
 	disk := mem.New()
 	n, logged := watched(t, disk)
@@ -65,7 +65,7 @@ func TestAppendsStopBeforeTheDiskIsFull(t *testing.T) {
 			t.Error("a full disk broke the log")
 		}
 	}
-	must(t, l.Roll()) // what frees room goes on
+	must(t, l.Roll()) // operations that free space continue
 	must(t, n.disk.Checkpoint())
 	must(t, l.DropBefore(l.LogEnd()))
 	must(t, hog.Truncate(18*floor+9_000)) // a little more than the floor: not enough
@@ -83,7 +83,7 @@ func TestAppendsStopBeforeTheDiskIsFull(t *testing.T) {
 	}
 }
 
-// TestFastProducerLeavesTheFloor: what is written between two regular looks counts.
+// TestFastProducerLeavesTheFloor: bytes written between two periodic space checks are counted.
 func TestFastProducerLeavesTheFloor(t *testing.T) {
 	const floor = 1 << 20
 	disk := mem.New()
@@ -124,9 +124,8 @@ func create(t *testing.T, fs fsys.FS, name string, size int64) fsys.File {
 	return f
 }
 
-// TestNoSpaceThatDoesNotShow: a quota refuses a write although there is
-// free space. Nothing is acknowledged, nothing is lost, and a probe with growing
-// pauses finds out when it is over.
+// TestNoSpaceThatDoesNotShow: a quota rejects a write although there is free space. Nothing is
+// acknowledged or lost, and probes with backoff detect when writes succeed again.
 func TestNoSpaceThatDoesNotShow(t *testing.T) {
 	for _, no := range []error{syscall.ENOSPC, syscall.EDQUOT} {
 		faulty := fsys.NewFaulty(mem.New())
@@ -194,7 +193,7 @@ func TestStartOnAFullDisk(t *testing.T) {
 	if !bytes.Equal(content(t, l), want) {
 		t.Error("records are gone")
 	}
-	must(t, l.Assign(7, l.LogEnd())) // there is room for what a start writes
+	must(t, l.Assign(7, l.LogEnd())) // there is enough space for the writes of a startup
 	disk.SetCapacity(0)
 	n.disk.CheckRoom()
 	n.disk.CheckRoom()
@@ -216,7 +215,7 @@ func TestMendDisk(t *testing.T) {
 	want = append(want, add(t, l, 1, 4)...)
 	must(t, l.Sync())
 	must(t, n.disk.Checkpoint())
-	must(t, n.disk.Mend()) // nothing to mend
+	must(t, n.disk.Mend()) // nothing to recover
 	faulty.Add(fsys.Fault{Kinds: fsys.OpWrite, Name: recoveryPointFile, Err: syscall.EIO})
 	if l.TruncateTo(4) == nil || n.disk.Failed() == nil {
 		t.Fatal("the disk did not go offline")
@@ -279,10 +278,9 @@ func TestCheckpointIsDueWhenASegmentCloses(t *testing.T) {
 	}
 }
 
-// TestOpenedAgainAfterAFailedSync: what was acknowledged is on disk
-// afterwards, really: after a fsync that failed Linux calls the pages clean, so
-// they can be read and are never written unless somebody writes them again. What
-// was not acknowledged is gone.
+// TestOpenedAgainAfterAFailedSync: acknowledged records are really on disk afterwards. After a
+// failed fsync Linux marks the pages clean, so they are readable but never written unless the log
+// writes them again. Unacknowledged records are truncated.
 func TestOpenedAgainAfterAFailedSync(t *testing.T) {
 	for _, acked := range []tiers.Offset{2, 4, 6} {
 		t.Run(fmt.Sprint(acked), func(t *testing.T) {
@@ -299,7 +297,7 @@ func TestOpenedAgainAfterAFailedSync(t *testing.T) {
 			if l.Sync() == nil || l.Broken() == nil {
 				t.Fatal("the sync went well")
 			}
-			_ = l.Close() // it tells of the same error
+			_ = l.Close() // it reports the same error
 			before := len(faulty.Ops(fsys.OpWrite))
 			var err error
 			l, n.rec, err = Open(n.options())

@@ -11,9 +11,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestLogStartThatHidesRecords: log-start-offset-checkpoint has no checksum. A
-// value above the row's that would hide records is not believed; one that hides
-// nothing, or that the row has, is.
+// TestLogStartThatHidesRecords: log-start-offset-checkpoint has no checksum. A value above the
+// control plane's is ignored if it would hide records. A value that hides nothing, or that the
+// control plane has, is used.
 func TestLogStartThatHidesRecords(t *testing.T) {
 	for name, c := range map[string]struct {
 		wantText    tiers.Offset // the file
@@ -24,7 +24,7 @@ func TestLogStartThatHidesRecords(t *testing.T) {
 	}{
 		"records on disk":          {wantText: 4, known: 0, kept: tiers.NoOffset, want: 0, wantLog: true},
 		"the row has it":           {wantText: 4, known: 4, kept: tiers.NoOffset, want: 4},
-		"the row has more":         {wantText: 4, known: 6, kept: tiers.NoOffset, want: 4}, // whoever knows the row raises it
+		"the row has more":         {wantText: 4, known: 6, kept: tiers.NoOffset, want: 4}, // the caller, which knows the row, raises it
 		"the row has less":         {wantText: 4, known: 2, kept: tiers.NoOffset, want: 2, wantLog: true},
 		"records in the bucket":    {wantText: 3, known: 0, kept: 0, first: 4, want: 0, wantLog: true},
 		"bucket behind it":         {wantText: 3, known: 0, kept: 3, first: 4, want: 3},

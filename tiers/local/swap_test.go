@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestSwappedFolders: the folder of another partition of the same topic is
-// refused; a file that does not tell the partition, as Kafka's, is completed.
+// TestSwappedFolders: the directory of another partition of the same topic is rejected. A metadata
+// file without a partition index, as in Kafka's format, is completed.
 func TestSwappedFolders(t *testing.T) {
 	fs := mem.New()
 	must(t, fs.MkdirAll("/p", dirPerm))

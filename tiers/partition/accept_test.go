@@ -12,9 +12,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestAcceptedLossLeavesNoHole: who accepts that acknowledged records are gone has a log
-// that goes on behind them. Readers come past the gap, whichever tier has what is before
-// it, and what comes behind it is copied and leaves the disk.
+// TestAcceptedLossLeavesNoHole: after an accepted loss, the log continues after the lost offsets.
+// Readers pass the gap whichever tier has the earlier records, and later records are uploaded and
+// evicted.
 func TestAcceptedLossLeavesNoHole(t *testing.T) {
 	for name, onDisk := range map[string]tiers.Offset{"all is in the bucket only": 4, "a part is on disk": 2, "all is in both": 0} {
 		t.Run(name, func(t *testing.T) {

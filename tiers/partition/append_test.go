@@ -203,8 +203,7 @@ func TestFailedGroup(t *testing.T) {
 	d.end()
 }
 
-// TestDiskFull: a write that is refused is told to those that it was for;
-// the partition lives on.
+// TestDiskFull: a failed write is reported to its callers, and the partition stays online.
 func TestDiskFull(t *testing.T) {
 	w := newWorld(t)
 	f := w.useFaults()
@@ -224,8 +223,8 @@ func TestDiskFull(t *testing.T) {
 	d.end()
 }
 
-// TestRefusalsAreToldNowAndThen: a segment is full and there can be no next one. Each
-// producer is told, and the log once a minute.
+// TestRefusalsAreToldNowAndThen: a segment is full and the next one cannot be created. Each
+// producer gets the error, and it is logged once a minute.
 func TestRefusalsAreToldNowAndThen(t *testing.T) {
 	w := newWorld(t)
 	now := time.UnixMilli(10_000_000)
@@ -252,7 +251,7 @@ func TestRefusalsAreToldNowAndThen(t *testing.T) {
 	d.end()
 }
 
-// TestAppendRefusals: what is wrong with a batch by itself is told by the door.
+// TestAppendRefusals: errors in the batch itself are reported before it reaches the loop.
 func TestAppendRefusals(t *testing.T) {
 	w := newWorld(t)
 	now := time.UnixMilli(10_000_000)
@@ -315,8 +314,8 @@ func TestLogAppendTime(t *testing.T) {
 	w.close(o)
 }
 
-// TestLogAppendTimeEverywhere: look-ups by time go by the append's time and not by the
-// producer's, on disk, in the bucket, after a crash, and where only the bucket is left.
+// TestLogAppendTimeEverywhere: lookups by time use the append time, not the producer's timestamp:
+// on disk, in the bucket, after a crash, and when only the bucket remains.
 func TestLogAppendTimeEverywhere(t *testing.T) {
 	w := newWorld(t)
 	clock := int64(0)
@@ -560,8 +559,8 @@ func TestTiersAtOnce(t *testing.T) {
 	w.close(o)
 }
 
-// TestAppendTimesOut: a caller may leave; what it sent may land, and the room that
-// it took is free again.
+// TestAppendTimesOut: a caller may cancel. Its batch may still be written, and its memory budget is
+// released.
 func TestAppendTimesOut(t *testing.T) {
 	w := newWorld(t)
 	f := w.useFaults()

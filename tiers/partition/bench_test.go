@@ -167,8 +167,8 @@ func BenchmarkReadRemote(b *testing.B) {
 	benchmarkRead(b, o)
 }
 
-// BenchmarkCopy copies segments of 64 MiB to a bucket in memory: reading,
-// checksums, companion, read-back.
+// BenchmarkCopy uploads 64 MiB segments to an in-memory bucket, including the reads, checksums,
+// metadata object and verification.
 func BenchmarkCopy(b *testing.B) {
 	b.StopTimer()
 	b.SetBytes(64 << 20)
@@ -232,8 +232,8 @@ func BenchmarkDuePass(b *testing.B) {
 	}
 }
 
-// BenchmarkPolicyFacts is what a policy is told of 10,000 segments. Nobody else has a turn
-// with the partition meanwhile.
+// BenchmarkPolicyFacts builds a policy's input for 10,000 segments, which blocks the partition's
+// loop.
 func BenchmarkPolicyFacts(b *testing.B) {
 	d, now := inBucket(b, 10_000)
 	for b.Loop() {

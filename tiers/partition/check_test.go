@@ -29,8 +29,8 @@ func dates(tb testing.TB, codec batch.Codec, ts ...int64) []byte {
 	return b
 }
 
-// TestCompactedTopicsNeedKeys: a record without a key could never be replaced. Its producer
-// is told which ones those are.
+// TestCompactedTopicsNeedKeys: a record without a key could never be compacted. The error
+// identifies those records.
 func TestCompactedTopicsNeedKeys(t *testing.T) {
 	w := newWorld(t)
 	o := w.open()
@@ -63,8 +63,8 @@ func TestCompactedTopicsNeedKeys(t *testing.T) {
 	}
 }
 
-// TestTimestampsOfEachRecord: the header has the first and the newest one only, the
-// bounds hold for all, and the producer is told which records break them (KIP-467).
+// TestTimestampsOfEachRecord: the header has only the first and the largest timestamp, but the
+// limits apply to every record. The error identifies the violating records (KIP-467).
 func TestTimestampsOfEachRecord(t *testing.T) {
 	const now = 10_000_000
 	w := newWorld(t)
@@ -99,7 +99,7 @@ func TestTimestampsOfEachRecord(t *testing.T) {
 	wantKind(t, err, tiers.InvalidTimestamp)
 }
 
-// TestTheHeaderDoesNotLie about the newest timestamp: look-ups by time believe it.
+// TestTheHeaderDoesNotLie: lookups by time rely on the max timestamp in the header.
 func TestTheHeaderDoesNotLie(t *testing.T) {
 	const now = 10_000_000
 	w := newWorld(t)
@@ -124,8 +124,8 @@ func TestTheHeaderDoesNotLie(t *testing.T) {
 	}
 }
 
-// TestFewProducersAreDecompressedAtOnce: one that cannot be in time is told that
-// nothing was written. An uncompressed batch never waits.
+// TestFewProducersAreDecompressedAtOnce: an append that times out while waiting for a decoder
+// reports that nothing was written. An uncompressed batch never waits.
 func TestFewProducersAreDecompressedAtOnce(t *testing.T) {
 	w := newWorld(t)
 	w.now = func() time.Time { return time.UnixMilli(1000) }

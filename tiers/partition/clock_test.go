@@ -28,8 +28,8 @@ func settable(t *testing.T, remote bool, r Retention) (*world, *driven, *time.Ti
 	return w, d, clock
 }
 
-// TestClockSet: a clock that is wrong for a moment ends no retention.ms, in the log and on
-// disk, however often passes run meanwhile. One that was set for good is believed.
+// TestClockSet: a brief clock error expires nothing by retention.ms in either tier, however many
+// passes run meanwhile. A permanent clock change is accepted.
 func TestClockSet(t *testing.T) {
 	for name, c := range map[string]struct {
 		remote    bool
@@ -72,7 +72,7 @@ func TestClockSet(t *testing.T) {
 	}
 }
 
-// TestClockSetSize: size limits hold whatever the clock says.
+// TestClockSetSize: size limits apply regardless of the clock.
 func TestClockSetSize(t *testing.T) {
 	_, d, clock := settable(t, true, keep(func(r *Retention) { r.Total = plan.Limits{Bytes: 0, Age: week} }))
 	*clock = setClock(clock.Add(time.Minute), month)

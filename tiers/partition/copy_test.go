@@ -45,7 +45,7 @@ func TestCopyInSteps(t *testing.T) {
 	if v := d.View(); v.RemoteEnd != 3 || len(d.jobs) != 0 {
 		t.Fatalf("remote end %d, jobs %v", v.RemoteEnd, d.points())
 	}
-	// The row says what the objects are.
+	// The row describes the objects.
 	var row tiers.RemoteSegment
 	for row = range d.View().index.All() {
 	}
@@ -272,8 +272,8 @@ func TestCopyLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// TestR3UnknownOutcome: CopyFinished was written and its answer got lost. Nothing
-// is deleted; the registry is asked, as often as it takes.
+// TestR3UnknownOutcome: CopyFinished was written but its response was lost. Nothing is deleted, and
+// the registry is queried until it responds.
 func TestR3UnknownOutcome(t *testing.T) {
 	w := newWorld(t)
 	clock := time.Unix(1000, 0)
@@ -302,8 +302,8 @@ func TestR3UnknownOutcome(t *testing.T) {
 	d.end()
 }
 
-// TestR3AnswerLost: CopyFinished was written, its answer got lost, the registry says
-// so when asked: the copy counts and nothing is removed.
+// TestR3AnswerLost: CopyFinished was written, its response was lost, and the registry confirms it.
+// The upload counts and nothing is deleted.
 func TestR3AnswerLost(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -368,8 +368,8 @@ func TestR3RetryHasNewID(t *testing.T) {
 	d.end()
 }
 
-// TestUndoWithoutRow: the row of a failed copy is gone. The registry is asked, and
-// the objects go.
+// TestUndoWithoutRow: the row of a failed upload is missing. The registry is queried, and the
+// objects are deleted.
 func TestUndoWithoutRow(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -407,8 +407,8 @@ func TestStaleReload(t *testing.T) {
 	d.end()
 }
 
-// What an earlier life left in CopyStarted or DeleteStarted is
-// removed after a restart, however long the bucket refuses.
+// Segments that an earlier owner left in CopyStarted or DeleteStarted are deleted after a restart,
+// however long the bucket fails.
 func TestLeftoversAreRetried(t *testing.T) {
 	w := newWorld(t)
 	clock := time.Unix(1000, 0)
@@ -445,8 +445,8 @@ func TestLeftoversAreRetried(t *testing.T) {
 	d.end()
 }
 
-// TestP6BucketDown: a bucket that cannot be reached delays copies; appends and
-// local reads go on. Tries are spaced out, and told of once.
+// TestP6BucketDown: an unreachable bucket delays uploads, while appends and local reads continue.
+// Retries back off, and the failure is logged once.
 func TestP6BucketDown(t *testing.T) {
 	w := newWorld(t)
 	clock := time.Unix(1000, 0)
@@ -500,9 +500,8 @@ func mustRead(t *testing.T, o *Owner, r ReadRequest) ReadResult {
 	return res
 }
 
-// TestTVR9HoleIsAlarmed: the coverage is derived from rows and lineage, so a hole
-// in the rows shows (R5), and is told of once if no local segment can fill it (R4,
-// TV-R9).
+// TestTVR9HoleIsAlarmed: coverage is derived from the rows and the lineage, so a gap in the rows is
+// detected (R5). It is logged once if no local segment can fill it (R4, TV-R9).
 func TestTVR9HoleIsAlarmed(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()

@@ -39,8 +39,8 @@ func (d *driven) retainAfter(clock *time.Time, by time.Duration) {
 	d.mustRetain()
 }
 
-// TestTrash: what a policy lets expire is out of the log at once, and in the bucket for
-// the grace. That is told.
+// TestTrash: segments that a policy expires leave the log immediately and stay in the bucket for
+// the grace period, which is reported.
 func TestTrash(t *testing.T) {
 	w, d, clock := trashed(t)
 	w.wantBucket(t, 4)
@@ -66,8 +66,8 @@ func TestTrash(t *testing.T) {
 	d.end()
 }
 
-// TestTrashOfAnEarlierLife: who takes over keeps it, with or without the policy that let
-// it expire, and the log start stays where it was.
+// TestTrashOfAnEarlierLife: a new owner keeps the grace period, with or without the policy that
+// expired the segments, and the log start is unchanged.
 func TestTrashOfAnEarlierLife(t *testing.T) {
 	w, d, clock := trashed(t)
 	*clock = clock.Add(grace - time.Second)

@@ -10,9 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// TestR15AbsenceIsNotOutOfRange: rows that lack a segment of the log have lost
-// something. A consumer that were told "out of range" would reset and skip what is
-// behind it; it is told to try again.
+// TestR15AbsenceIsNotOutOfRange: a segment that is missing from the rows is data loss. "Out of
+// range" would make a consumer reset and skip later records, so it gets a retriable error.
 func TestR15AbsenceIsNotOutOfRange(t *testing.T) {
 	_, d := tiered(t)
 	v, drop := d.pinned()
@@ -66,8 +65,8 @@ func TestR16AbortBehindASegmentWithOthers(t *testing.T) {
 	d.end()
 }
 
-// TestR2CompanionOfAnother: a store that gives back a companion that is whole, but
-// not the one that was sent, has not stored the segment.
+// TestR2CompanionOfAnother: an upload fails if the store returns a valid metadata object other than
+// the one that was sent.
 func TestR2CompanionOfAnother(t *testing.T) {
 	w := newWorld(t)
 	w.cache.Close()
@@ -92,8 +91,8 @@ func TestR2CompanionOfAnother(t *testing.T) {
 	d.end()
 }
 
-// TestFencedAndClosedTellsWhy: whoever was on its way in when a fenced owner closed hears
-// of the reason, not only that it is over.
+// TestFencedAndClosedTellsWhy: a call in flight when a fenced owner closes gets the fencing reason,
+// not only Closed.
 func TestFencedAndClosedTellsWhy(t *testing.T) {
 	w := newWorld(t)
 	o := w.open()

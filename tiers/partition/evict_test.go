@@ -45,7 +45,7 @@ func (w *world) rowAt(t *testing.T, base tiers.Offset) tiers.RemoteSegment {
 	return tiers.RemoteSegment{}
 }
 
-// discard is somebody else who deletes an object of a segment.
+// discard deletes an object of a segment, as an external process would.
 func (w *world) discard(t *testing.T, key string) {
 	t.Helper()
 	if err := w.bucket.Delete(t.Context(), key); err != nil {
@@ -53,8 +53,8 @@ func (w *world) discard(t *testing.T, key string) {
 	}
 }
 
-// TestFreeAsksForTheCopy: a segment whose objects were deleted or replaced by somebody
-// else stays on disk until it is copied again, and that is told.
+// TestFreeAsksForTheCopy: a segment whose objects were deleted or replaced externally stays on disk
+// until it is uploaded again, and this is reported.
 func TestFreeAsksForTheCopy(t *testing.T) {
 	for name, harm := range map[string]func(*world, tiers.RemoteSegment){
 		"no records":   func(w *world, row tiers.RemoteSegment) { w.discard(t, remote.SegmentKey(row)) },
@@ -131,8 +131,8 @@ func TestFreeCosts(t *testing.T) {
 	d.end()
 }
 
-// TestFreeWaitsForTheBucket: what could not be asked for stays, and goes later; so do the
-// rows if the bucket is not known to be ours.
+// TestFreeWaitsForTheBucket: a segment whose copy could not be verified stays on disk and is
+// evicted later. The rows also stay unchanged while the claim on the bucket is unverified.
 func TestFreeWaitsForTheBucket(t *testing.T) {
 	w, d, clock := freeable(t)
 	w.bucket.Add(memory.Fault{Ops: memory.OpStat, Skip: 1, Sticky: true, Err: remote.ErrUnavailable})
@@ -159,8 +159,8 @@ func TestFreeWaitsForTheBucket(t *testing.T) {
 	d.end()
 }
 
-// TestFreeLooksAgain: what was decided while the bucket was asked counts: a copy that is on
-// its way out, and settings that keep more.
+// TestFreeLooksAgain: changes during the verification take effect: a copy that is being deleted,
+// and settings that retain more.
 func TestFreeLooksAgain(t *testing.T) {
 	for name, c := range map[string]struct {
 		meanwhile func(w *world, s *state)
@@ -237,8 +237,8 @@ func TestFreeOfAFollower(t *testing.T) {
 	}
 }
 
-// TestRestartAsksForTheCopy: a follower that is to begin behind the bucket keeps what it
-// has while the bucket has not.
+// TestRestartAsksForTheCopy: a follower that must restart at the end of the remote log keeps its
+// local records while the bucket lacks them.
 func TestRestartAsksForTheCopy(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
@@ -253,7 +253,7 @@ func TestRestartAsksForTheCopy(t *testing.T) {
 	l.runAll()
 	l.step(func(s *state) { s.evictor.evictTo(s, 4) })
 	l.runAll()
-	c.crash(2, func(*mem.FS) *mem.FS { return old }) // as one that was away since then
+	c.crash(2, func(*mem.FS) *mem.FS { return old }) // like a replica that has been offline since then
 	l.w.discard(t, remote.SegmentKey(l.w.rowAt(t, 0)))
 	r := c.ask(2, 1<<20)
 	wantKind(t, r.err, tiers.OffsetMoved)

@@ -26,8 +26,7 @@ func (d *driven) wantWhys(want ...string) {
 	}
 }
 
-// TestSegmentsSayWhy: each segment says why it is where it is, at every step of
-// its way.
+// TestSegmentsSayWhy: each segment explains its placement at every stage of its life.
 func TestSegmentsSayWhy(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age, r.Local.Age, r.Delay = 10*time.Hour, 2*time.Hour, time.Minute }))

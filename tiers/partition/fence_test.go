@@ -30,9 +30,9 @@ func diverged(t *testing.T) *cluster {
 	return c
 }
 
-// TV-F1, I11: a replica reads what the bucket covers; before that comes home its log
-// is cut, and then grows beyond where it ended. What was read counts for nothing: the
-// offsets behind the cut are other records by now, and are not in the bucket.
+// TV-F1, I11: a replica reads the remote coverage. Before the result is applied, its log is
+// truncated and then grows beyond its old end. The result is discarded, because the offsets above
+// the truncation now hold other records that are not in the bucket.
 func TestTVF1I11StaleCoverageIsNotInstalled(t *testing.T) {
 	c := diverged(t)
 	defer c.end()
@@ -48,7 +48,7 @@ func TestTVF1I11StaleCoverageIsNotInstalled(t *testing.T) {
 	if end := m.View().RemoteEnd; end > 12 {
 		t.Fatalf("records up to %d count as copied", end)
 	}
-	m.run("index.reload") // F4: it is asked again
+	m.run("index.reload") // F4: the rows are read again
 	if end := m.View().RemoteEnd; end != 12 {
 		t.Fatalf("the bucket covers up to %d, want 12 (R14)\n%s", end, m.w.noise)
 	}
@@ -72,9 +72,8 @@ func TestTVF3NothingCutNothingLost(t *testing.T) {
 	}
 }
 
-// TV-F2, I12: a copy is under way when its leader is replaced and its tail goes. Its
-// row cannot be finished any more; the next leader removes what it left, and copies
-// what the log has there now.
+// TV-F2, I12: an upload is in flight when its leader is replaced and its tail is discarded. Its row
+// can no longer be finished. The next leader deletes the leftovers and uploads the current records.
 func TestTVF2I12CopyOfACutTail(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
@@ -110,8 +109,8 @@ func TestTVF2I12CopyOfACutTail(t *testing.T) {
 	}
 }
 
-// TV-F4, I13: whoever reads the count of truncations sees the log that goes with it:
-// both are of one step of the owner, and a View shows them together.
+// TV-F4, I13: the truncation count and the log change in one step of the owner, so a View always
+// shows them consistently.
 func TestTVF4I13CountGoesWithItsLog(t *testing.T) {
 	c := diverged(t)
 	defer c.end()

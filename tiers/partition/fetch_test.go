@@ -221,7 +221,8 @@ func (d *driven) must(batches ...[]byte) {
 	}
 }
 
-// aborted is what a read_committed client would be told, as pid:first-last.
+// aborted returns the aborted transactions that a read_committed client would receive, as
+// pid:first-last.
 func aborted(txns []local.AbortedTxn) (out []string) {
 	for _, a := range txns {
 		out = append(out, fmt.Sprintf("%d:%d-%d", a.ProducerID, a.First, a.Last))
@@ -249,9 +250,8 @@ func straddling(t *testing.T) *driven {
 	return d
 }
 
-// The abort list comes from the tiers that served the batches, also
-// at the seam between them and where the marker is in a later segment (R16).
-// read_uncommitted gets none.
+// The abort list comes from the tiers that served the batches, even at the tier boundary and when
+// the marker is in a later segment (R16). read_uncommitted gets none.
 func TestAbortListAtTheSeam(t *testing.T) {
 	d := straddling(t)
 	if v := d.View(); v.LastStable != 8 || v.HighWatermark != 10 || v.RemoteEnd != 8 {
@@ -307,8 +307,7 @@ func TestR16TwoAbortsInOneSegment(t *testing.T) {
 	d.end()
 }
 
-// Companions of segments without aborted transactions are not
-// fetched to look for some.
+// The metadata of segments without aborted transactions is not fetched for the abort list.
 func TestNoWalkOverSegmentsWithoutAborts(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -330,8 +329,8 @@ func TestNoWalkOverSegmentsWithoutAborts(t *testing.T) {
 	d.end()
 }
 
-// A read whose caller leaves is an error that says retry and
-// blames nobody; the download goes on for the next one.
+// A canceled read returns a retriable error that is not a storage failure. The download continues
+// for the next read.
 func TestSlowBucket(t *testing.T) {
 	for name, leave := range map[string]func(context.Context) (context.Context, context.CancelFunc){
 		"cancelled": context.WithCancel,
@@ -344,7 +343,7 @@ func TestSlowBucket(t *testing.T) {
 	}
 }
 
-// ended is a context that says of its end that it was a deadline.
+// ended is a context that reports its end as an exceeded deadline.
 type ended struct{ context.Context }
 
 func (e ended) Err() error {
@@ -418,8 +417,8 @@ func TestRemoteReadErrors(t *testing.T) {
 	}
 }
 
-// TestR17: a read is compared with the newest View after it was made. What was
-// removed or bound anew meanwhile is not answered.
+// TestR17: a completed read is validated against the newest View. Records that were deleted or
+// reassigned meanwhile are not returned.
 func TestR17ValidatedAfterTheRead(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -460,8 +459,8 @@ func TestR17ValidatedAfterTheRead(t *testing.T) {
 	}
 }
 
-// TestDeletedUnderTheRead: a segment that goes away while it is read is looked up
-// again under the newest View.
+// TestDeletedUnderTheRead: if a segment is deleted during a read, the offset is looked up again in
+// the newest View.
 func TestDeletedUnderTheRead(t *testing.T) {
 	w, d := tiered(t)
 	// A second segment for [0,2) takes over: same bytes, another id.

@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestFollowerTakesNoDiscardedTail: the segment in the bucket goes on where the leader's
-// epoch has ended. The replica begins there, without the producers of what was discarded.
+// TestFollowerTakesNoDiscardedTail: the remote segment extends beyond the end of the leader's
+// epoch. The replica starts at that end, without the producer state of the discarded tail.
 func TestFollowerTakesNoDiscardedTail(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
@@ -25,7 +25,7 @@ func TestFollowerTakesNoDiscardedTail(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at.Next = 0 // as one that was away since before the first copy
+	at.Next = 0 // like a replica that has been offline since before the first upload
 	for end, producers := range map[tiers.Offset]bool{4: false, 6: true} {
 		start, err := c.nodes[2].startFor(t.Context(), at, Beyond{LocalLogStart: end, LogEnd: 9, Epoch: 1, EpochEnd: end})
 		if err != nil || start.At != end || start.Lineage.String() != "{1:0}" || len(start.Producers) > 0 != producers {
@@ -52,8 +52,7 @@ func TestFollowerBeyondTheLeader(t *testing.T) {
 	wantKind(t, c.take(2, r), tiers.Conflict) // T4
 }
 
-// TestFollowerChecksWhatComes: a batch that the way has damaged is not taken over, and
-// asked for again.
+// TestFollowerChecksWhatComes: a batch that was corrupted in transit is rejected and fetched again.
 func TestFollowerChecksWhatComes(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
@@ -67,8 +66,8 @@ func TestFollowerChecksWhatComes(t *testing.T) {
 	c.want(2, "{1:0} [0,2) HW 2")
 }
 
-// TestBusyReplicaIsInSync: one that gets everything there was when it last asked is not
-// behind, though there is always more by then.
+// TestBusyReplicaIsInSync: a replica that reaches the log end as of its previous fetch is not
+// lagging, even if more records have arrived since.
 func TestBusyReplicaIsInSync(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()

@@ -96,7 +96,7 @@ func TestForecastIsWhatRetentionDoes(t *testing.T) {
 				d.stamped(hour.Add(time.Duration(i-4)*time.Hour), 2)
 			}
 			d.runAll()
-			_ = d.retain() // tells that what is not copied waits for it
+			_ = d.retain() // reports that the deletion waits for the upload
 			d.stampedOpen(hour)
 			next := w.config
 			next.Remote, next.Retention = c.remote, keep(c.change)

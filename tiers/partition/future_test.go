@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestFuture: a record from the future neither keeps its segment on disk
-// nor keeps a size limit from working; by age it holds, and that is told.
+// TestFuture: a future timestamp neither prevents eviction nor blocks a size limit. It does block
+// the age limit, which is reported.
 func TestFuture(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age, r.Local.Age = 2*time.Hour, time.Hour }))
@@ -37,10 +37,9 @@ func TestFuture(t *testing.T) {
 	d.end()
 }
 
-// TestFutureOnDiskOnly: without the bucket a segment with a record from the
-// future goes by the time of its file. That is told once for each, counted, and the
-// log goes on behind it. While the file is new, and what follows is due, it holds that,
-// which is told, shown and counted too.
+// TestFutureOnDiskOnly: without a bucket, a segment with a future timestamp expires by its file
+// time. Each such deletion is logged once and counted, and the log continues after it. While the
+// file is new it blocks later expired segments, which is also logged, shown and counted.
 func TestFutureOnDiskOnly(t *testing.T) {
 	for name, mode := range map[string]func(*Config){
 		"no remote storage": func(c *Config) { c.Remote = false },

@@ -36,7 +36,7 @@ func (w *world) spoil(how string) {
 		err = w.fs.Remove(epochFile)
 	case "garbage":
 		err = fsys.WriteFileAtomic(w.fs, epochFile, []byte("\x00garbage"), 0o600)
-	case "too short": // sound, and begins where the disk does
+	case "too short": // valid, and begins at the local log start
 		err = fsys.WriteFileAtomic(w.fs, epochFile, []byte("0\n1\n2 4\n"), 0o600)
 	}
 	if err != nil {
@@ -44,14 +44,14 @@ func (w *world) spoil(how string) {
 	}
 }
 
-// TestRemoteLineage: a leader epoch checkpoint that is damaged or gone
-// does not hide the bucket: what the disk cannot tell, a companion does.
+// TestRemoteLineage: a corrupt or missing leader epoch checkpoint does not hide the remote
+// segments. Their metadata supplies the epochs that the disk lacks.
 func TestRemoteLineage(t *testing.T) {
 	for _, how := range []string{"missing", "garbage"} {
 		t.Run(how, func(t *testing.T) {
 			w := aboveTheBucket(t)
 			w.restart(func() { w.spoil(how) })
-			for range 2 { // what was mended stays
+			for range 2 { // the repair persists
 				d := w.drive()
 				v := d.View()
 				if v.LogStart != 0 || v.LocalLogStart != 4 || v.RemoteEnd != 4 || v.Lineage.EpochFor(0) != 1 || v.Lineage.EpochFor(4) != 2 {
@@ -67,8 +67,7 @@ func TestRemoteLineage(t *testing.T) {
 	}
 }
 
-// TestShortLineage: a sound lineage that begins above the log start is
-// not all of it.
+// TestShortLineage: a valid lineage that begins above the log start is incomplete.
 func TestShortLineage(t *testing.T) {
 	w := copied(t)
 	w.id.LogStart = 1
@@ -84,8 +83,8 @@ func TestShortLineage(t *testing.T) {
 	d.end()
 }
 
-// TestOfflineWithoutLineage: while the companion cannot be read the partition is
-// offline, and nothing is written that would hide the bucket later.
+// TestOfflineWithoutLineage: the partition is offline while the segment metadata is unreadable, and
+// writes nothing that would later hide the remote segments.
 func TestOfflineWithoutLineage(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -114,8 +113,8 @@ func TestOfflineWithoutLineage(t *testing.T) {
 	}
 }
 
-// TestRefusedRowRaisesNothing: while a row cannot be understood nobody knows
-// whether its offsets are gone, so the log start stays.
+// TestRefusedRowRaisesNothing: an invalid row does not prove that its offsets were deleted, so the
+// log start stays.
 func TestRefusedRowRaisesNothing(t *testing.T) {
 	spoiled := func(w *world) (undo func()) {
 		for id, row := range w.rows.byID {

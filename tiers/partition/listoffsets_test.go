@@ -39,7 +39,7 @@ func timed(t *testing.T, config func(*Config)) *driven {
 	return d
 }
 
-// lookup is an answer as offset@timestamp/epoch.
+// lookup formats the result of a lookup as offset@timestamp/epoch.
 func lookup(t *testing.T, o *Owner, ts int64, iso Isolation) string {
 	t.Helper()
 	at, err := o.ListOffset(t.Context(), ts, iso, tiers.NoEpoch)
@@ -133,8 +133,8 @@ func TestTVR8_ProgressNeedsALogBeyondItsStart(t *testing.T) {
 	d.end()
 }
 
-// TestSearchRefusesHoles: a hole is never an answer, and neither is what comes behind it.
-// What is found before it is.
+// TestSearchRefusesHoles: a search never returns an offset in or after a gap. A match before the
+// gap is returned.
 func TestSearchRefusesHoles(t *testing.T) {
 	d := timed(t, nil)
 	d.roll()
@@ -214,8 +214,7 @@ func TestNewestInPartOfASegment(t *testing.T) {
 	d.end()
 }
 
-// An empty active segment is all that is on disk; the bucket is
-// asked.
+// The disk has only an empty active segment, so the bucket is searched.
 func TestTimeWithEmptyDisk(t *testing.T) {
 	d := timed(t, nil)
 	d.roll()

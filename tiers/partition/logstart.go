@@ -232,8 +232,8 @@ type advanceDone struct {
 	err error
 }
 
-// inControlPlane reports whether the control plane has the new log start offset. That is also the case if
-// Registry.RaiseLogStart failed with RemoteUnavailable.
+// inControlPlane reports whether the control plane has the new log start offset. That is also the
+// case if Registry.RaiseLogStart failed with RemoteUnavailable.
 func (r advanceDone) inControlPlane() bool {
 	return r.err == nil || tiers.KindOf(r.err) == tiers.RemoteUnavailable
 }

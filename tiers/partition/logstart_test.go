@@ -14,7 +14,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// ask begins a trim.
+// ask starts a trim and returns the channel for its result.
 func (d *driven) ask(to tiers.Offset) <-chan logStartResult {
 	d.t.Helper()
 	response := make(chan logStartResult, 1)
@@ -34,7 +34,7 @@ func (d *driven) trim(to tiers.Offset) tiers.Offset {
 	return a.start
 }
 
-// TestB2DeleteRecords: what may be asked, and what is answered.
+// TestB2DeleteRecords: valid and invalid requests, and their results.
 func TestB2DeleteRecords(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -62,9 +62,9 @@ func TestB2DeleteRecords(t *testing.T) {
 	d.end()
 }
 
-// TestTrimReachesEveryTier: local segments, copied or not, and objects below the
-// start go; the segment that holds it stays whole, and everybody agrees on the
-// start, also after a restart and on an empty disk.
+// TestTrimReachesEveryTier: local segments, uploaded or not, and objects below the start are
+// deleted. The segment that contains the start stays whole, and all tiers agree on the start, also
+// after a restart and on an empty disk.
 func TestTrimReachesEveryTier(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -117,8 +117,8 @@ func TestTrimReachesEveryTier(t *testing.T) {
 	d.end()
 }
 
-// TestTrimSurvivesTheCheckpoint: the start that the control plane knows
-// holds, whatever the disk's checkpoint says.
+// TestTrimSurvivesTheCheckpoint: the control plane's log start applies regardless of the disk's
+// checkpoint.
 func TestTrimSurvivesTheCheckpoint(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -144,8 +144,8 @@ func TestTrimSurvivesTheCheckpoint(t *testing.T) {
 	d.end()
 }
 
-// TestTrimBeforeCopy: what is trimmed before it was copied never gets to the
-// bucket, and copying goes on with the segment that holds the start.
+// TestTrimBeforeCopy: records trimmed before their upload never reach the bucket, and uploads
+// continue with the segment that contains the start.
 func TestTrimBeforeCopy(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -153,7 +153,7 @@ func TestTrimBeforeCopy(t *testing.T) {
 		d.fill(4)
 		d.roll()
 	}
-	d.jobs = nil // nobody copies
+	d.jobs = nil // no uploads run
 	d.s.uploader.endAttempt()
 	d.s.uploader.retry.at = w.now().Add(time.Hour)
 	d.trim(9)
@@ -209,8 +209,8 @@ func TestTrimWhileCopying(t *testing.T) {
 	}
 }
 
-// TestTrimPastAHole is the way out of TV-R9: offsets that no tier has are given up,
-// and copying goes on behind them.
+// TestTrimPastAHole: a trim resolves TV-R9. The offsets that no tier has are skipped, and uploads
+// continue after them.
 func TestTrimPastAHole(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -232,7 +232,7 @@ func TestTrimPastAHole(t *testing.T) {
 	}
 	response := make(chan logStartResult, 1)
 	d.s.onIndex(rows)
-	d.publish(d.s) // the View is not sound: offsets are in no tier
+	d.publish(d.s) // the View is invalid, because some offsets are in no tier
 	d.s.logStart.deleteRecords(d.s, 4, response)
 	d.s.onPlan()
 	d.jobs, d.s.todo = d.s.todo, nil
@@ -252,8 +252,8 @@ func TestTrimPastAHole(t *testing.T) {
 	d.end()
 }
 
-// TestTrimIsNotRemembered: an answer of the registry that is an error, or that got
-// lost, moves nothing here and is told.
+// TestTrimIsNotRemembered: if the registry fails or its response is lost, the local log start does
+// not move and the error is reported.
 func TestTrimIsNotRemembered(t *testing.T) {
 	for _, applied := range []bool{false, true} {
 		w := newWorld(t)
@@ -274,10 +274,9 @@ func TestTrimIsNotRemembered(t *testing.T) {
 	}
 }
 
-// TestTrimIsRememberedInPart: the row has risen, and the bucket does not know it yet.
-// The caller is told so; the node comes to where its next start would begin as soon
-// as the bucket knows it, with nobody asking and whatever the settings become.
-// Where nothing was written nothing moves later.
+// TestTrimIsRememberedInPart: the row has the new log start, but the bucket does not yet. The
+// caller gets an error. Once the bucket has it, the node applies it without a new request and
+// regardless of later settings. If nothing was written, nothing moves later.
 func TestTrimIsRememberedInPart(t *testing.T) {
 	unavailable := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is away")
 	for name, c := range map[string]struct {
@@ -306,7 +305,7 @@ func TestTrimIsRememberedInPart(t *testing.T) {
 			}
 		}
 		later(2)
-		d.configure(func(c *Config) { c.Retention.Total.Age = 1000 * time.Hour }) // has retention decide anew
+		d.configure(func(c *Config) { c.Retention.Total.Age = 1000 * time.Hour }) // makes retention decide again
 		if v := d.View(); v.LogStart != 0 || v.LogEnd != 10 {
 			t.Fatalf("%s: %+v while it is away", name, v.Watermarks)
 		}
@@ -322,8 +321,7 @@ func TestTrimIsRememberedInPart(t *testing.T) {
 	}
 }
 
-// TestTrimUnderARead: a read that began before a trim never answers what is below
-// the new start.
+// TestTrimUnderARead: a read that began before a trim never returns records below the new start.
 func TestTrimUnderARead(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -349,8 +347,8 @@ func TestTrimUnderARead(t *testing.T) {
 	d.end()
 }
 
-// TestTrimByMany: callers at once move the start to the highest target, and each is
-// answered with at least its own.
+// TestTrimByMany: concurrent callers move the start to the highest target, and each gets at least
+// its own target.
 func TestTrimByMany(t *testing.T) {
 	w := newWorld(t)
 	o := w.open()
@@ -379,7 +377,7 @@ func TestTrimByMany(t *testing.T) {
 	w.stop()
 }
 
-// TestTrimAnsweredAtTheEnd: a fence, a failed disk and a close answer those who wait.
+// TestTrimAnsweredAtTheEnd: fencing, a disk failure and Close all complete the waiting callers.
 func TestTrimAnsweredAtTheEnd(t *testing.T) {
 	for name, end := range map[string]func(*driven){
 		"fence": func(d *driven) { d.step(func(s *state) { s.onFence(errors.New("replaced")) }) },

@@ -18,7 +18,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// held is a Scheduler that runs a job when the test says so.
+// held is a Scheduler that runs a job only when the test releases it.
 type held struct {
 	mu   sync.Mutex
 	jobs []heldJob
@@ -68,8 +68,8 @@ func mustRoll(t *testing.T, o *Owner) {
 	}
 }
 
-// TestFence: from the return of Fence on nothing is acknowledged, answered or
-// copied; a copy that was held changes nothing.
+// TestFence: after Fence returns, nothing is acknowledged, served or uploaded. A paused upload
+// changes nothing.
 func TestFence(t *testing.T) {
 	w := newWorld(t)
 	h := newHeld()
@@ -82,7 +82,7 @@ func TestFence(t *testing.T) {
 	defer o.Subscribe(woken)()
 	waiting := make(chan error)
 	go func() { waiting <- o.CopyAll(t.Context()) }()
-	synced := func() { // a step behind CopyAll's
+	synced := func() { // one step after that of CopyAll
 		if _, err := o.Segments(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -147,8 +147,8 @@ func TestFenceBeforeTheAck(t *testing.T) {
 	d.end()
 }
 
-// TestClose: workers end first, then the log is closed cleanly; callers are told,
-// waiting fetches woken.
+// TestClose: the workers finish first, and then the log is closed cleanly. Callers get an error,
+// and waiting fetches are woken.
 func TestClose(t *testing.T) {
 	w := newWorld(t)
 	h := newHeld()
@@ -389,8 +389,8 @@ func TestCopyAllFails(t *testing.T) {
 	d.end()
 }
 
-// TestCopyAllUndecided: an open transaction keeps its segment out of the bucket
-// (R1), and CopyAll says so instead of waiting for ever.
+// TestCopyAllUndecided: an open transaction blocks the upload of its segment (R1), and CopyAll
+// reports that instead of waiting indefinitely.
 func TestCopyAllUndecided(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -409,7 +409,7 @@ func TestCopyAllUndecided(t *testing.T) {
 	d.end()
 }
 
-// TestCopyAllPaused: copies that are paused meanwhile bring nobody on.
+// TestCopyAllPaused: CopyAll stops waiting if uploads are paused meanwhile.
 func TestCopyAllPaused(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()

@@ -15,8 +15,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/local"
 )
 
-// TestProducersExpireByTheClock: an idle partition forgets its producers, and is
-// woken for it only while it has some.
+// TestProducersExpireByTheClock: an idle partition expires its producers, and sets a timer for that
+// only while it has some.
 func TestProducersExpireByTheClock(t *testing.T) {
 	w := newWorld(t)
 	clock := time.Unix(1000, 0)
@@ -88,8 +88,7 @@ func TestGroupMemoryIsShared(t *testing.T) {
 	}
 }
 
-// heap is the memory that is in use after what nobody needs was given back; what
-// pools keep goes with the second round.
+// heap returns the memory in use after garbage collection. The second collection empties the pools.
 func heap() int64 {
 	runtime.GC()
 	runtime.GC()

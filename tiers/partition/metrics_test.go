@@ -87,8 +87,8 @@ func TestMetrics(t *testing.T) {
 	none.disk(1)
 }
 
-// TestStalledNoMore: copies no longer fail once one went well, whatever was configured
-// meanwhile, or once there is nothing left to copy.
+// TestStalledNoMore: uploads stop counting as stalled after one succeeds, regardless of
+// configuration changes, or when nothing is left to upload.
 func TestStalledNoMore(t *testing.T) {
 	for name, end := range map[string]func(*world, *driven){
 		"other settings, then copied": func(_ *world, d *driven) {

@@ -16,18 +16,18 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// model is a partition next to a slice of what was acknowledged. rapid chooses
-// what happens; jobs run when it says so, faults strike where it says so.
+// model pairs a partition with the list of acknowledged records. rapid chooses the operations, when
+// jobs run and where faults occur.
 type model struct {
 	*testing.T
 	w             *world
 	d             *driven
 	acked         []string // by offset
 	times         []int64
-	start         tiers.Offset // the highest log start that was answered
+	start         tiers.Offset // the highest log start that was acknowledged
 	trims         []<-chan logStartResult
 	done          []outcome    // of jobs that have run and are not home yet
-	asked         tiers.Offset // the highest that was asked for
+	asked         tiers.Offset // the highest log start that was requested
 	remoteDeleted bool         // the bucket was given up at some time
 	least         int64        // the smallest size limit that there ever was; negative: none
 	seq           int32
@@ -123,7 +123,7 @@ func (m *model) dropLocal(r *rapid.T) {
 	m.d.dropLocal(tiers.Offset(rapid.Int64Range(0, int64(m.d.View().RemoteEnd)).Draw(r, "drop")))
 }
 
-// trim asks for records to be deleted; the answer comes when it comes.
+// trim requests a deletion without waiting for the result.
 func (m *model) trim(r *rapid.T) {
 	v := m.d.View()
 	o := tiers.Offset(rapid.Int64Range(int64(v.LogStart), int64(min(v.HighWatermark, v.LogStart+3))).Draw(r, "start"))
@@ -131,7 +131,7 @@ func (m *model) trim(r *rapid.T) {
 	m.trims = append(m.trims, m.d.ask(o))
 }
 
-// replies takes what was answered: a start that was told holds for ever.
+// replies collects the results of trims. An acknowledged log start is permanent.
 func (m *model) replies() {
 	m.trims = slices.DeleteFunc(m.trims, func(c <-chan logStartResult) bool {
 		select {
@@ -212,8 +212,7 @@ func (m *model) reopen(r *rapid.T, how string) {
 
 func (m *model) cut(end int) {
 	m.acked, m.times = m.acked[:end], m.times[:end]
-	// The producer of the model is told by its next sequence where it is; a real
-	// one would ask for a new epoch.
+	// The model's producer resumes from its next sequence; a real producer would request a new epoch.
 	m.seq = int32(end)
 }
 
@@ -239,7 +238,7 @@ func (m *model) check(r *rapid.T) {
 	}
 }
 
-// checkTimes compares time look-ups over both tiers.
+// checkTimes compares lookups by time across both tiers.
 func (m *model) checkTimes(r *rapid.T) {
 	v := m.d.View()
 	ts := rapid.Int64Range(99, 204).Draw(r, "time")

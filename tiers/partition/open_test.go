@@ -21,7 +21,7 @@ func (w *world) restart(change func()) {
 	w.start()
 }
 
-// lose is what takes the disk away.
+// lose simulates the loss of the disk.
 func (w *world) lose() {
 	w.fs = mem.New()
 	w.files = w.fs
@@ -58,8 +58,8 @@ func TestReopen(t *testing.T) {
 	d.end()
 }
 
-// The disk is lost: the log goes on where the bucket's cover ends,
-// with its epochs and its producers; the records are served from the bucket.
+// The disk is lost. The log continues at the end of the remote segments, with their epochs and
+// producers, and records are served from the bucket.
 func TestLostDisk(t *testing.T) {
 	w := copied(t)
 	w.restart(w.lose)
@@ -87,8 +87,8 @@ func TestLostDisk(t *testing.T) {
 	d.end()
 }
 
-// TestOffline: the disk is lost and the bucket cannot say where the log
-// ended: an explicit error, never a silent restart at 0.
+// TestOffline: the disk is lost and the log end cannot be read from the bucket. Open fails
+// explicitly instead of restarting at 0.
 func TestOffline(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -114,8 +114,7 @@ func TestOffline(t *testing.T) {
 	}
 }
 
-// The log start is what the rows say, with a disk that knows less
-// and with none.
+// The log start comes from the rows, both with an outdated disk and without a disk.
 func TestLogStart(t *testing.T) {
 	expire := func(w *world) { // the first segment is gone from the bucket, and the row has moved before (R8)
 		w.id.LogStart = 2
@@ -179,8 +178,8 @@ func TestLogStart(t *testing.T) {
 	})
 }
 
-// TestR15MissingIsNotExpired: segments that no row names any more, while nobody raised
-// the log start, are lost and not expired.
+// TestR15MissingIsNotExpired: segments that are missing from the rows above the log start are lost,
+// not expired.
 func TestR15MissingIsNotExpired(t *testing.T) {
 	dropRows := func(w *world) {
 		for id, row := range w.rows.byID {
@@ -302,8 +301,8 @@ func TestLostTailOffline(t *testing.T) {
 	d.end()
 }
 
-// TestLostTailAboveAHole: the disk ends below the bucket's cover and holds what the
-// bucket has not: starting anew would lose it, so it is refused.
+// TestLostTailAboveAHole: the local log ends below the remote log but has records that the bucket
+// lacks. Resetting it would lose them, so Open fails.
 func TestLostTailAboveAHole(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -328,7 +327,7 @@ func TestLostTailAboveAHole(t *testing.T) {
 	if !strings.Contains(err.Error(), "strandline rebuild") {
 		t.Fatal(err)
 	}
-	w.id.LogStart = 2 // as the error says
+	w.id.LogStart = 2 // as the error advises
 	d = w.drive()
 	if v := d.View(); v.LogStart != 2 || v.LogEnd != 4 {
 		t.Fatalf("%+v", v.Watermarks)
@@ -336,8 +335,8 @@ func TestLostTailAboveAHole(t *testing.T) {
 	d.end()
 }
 
-// TestDiscardedTail: the bucket goes on above the log, in an older leader epoch: a
-// tail that was discarded. The log stays, the cap of R14 hides the rest (TV-R1).
+// TestDiscardedTail: the remote log extends beyond the local log in an older leader epoch, so its
+// tail was discarded. The local log stays, and R14 hides the tail (TV-R1).
 func TestTVR1DiscardedTail(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()

@@ -1,7 +1,6 @@
 package partition
 
-// Retention, trims, copies and deletions in each order, and what look-ups see of
-// it.
+// Retention, trims, uploads and deletions in every order, and their effect on lookups.
 
 import (
 	"fmt"
@@ -62,9 +61,8 @@ func TestNewestInTheBucket(t *testing.T) {
 	d.end()
 }
 
-// TestTrimmedAndNotDeleted: records were trimmed, up to the middle of a
-// batch, and no object can be deleted. Look-ups never show what is hidden, and
-// find what is not.
+// TestTrimmedAndNotDeleted: records were trimmed up to the middle of a batch, and no object can be
+// deleted. Lookups never return trimmed records, and still find the others.
 func TestTrimmedAndNotDeleted(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -111,9 +109,8 @@ func TestTrimmedAndNotDeleted(t *testing.T) {
 	d.end()
 }
 
-// TestReaderOnADroppedSegment: a reader is on a local segment; it leaves the
-// disk. The reader goes on at its position, from the files that it holds and then
-// from the bucket.
+// TestReaderOnADroppedSegment: a local segment is evicted during a read. The reader continues at
+// its position, first from the files that it holds and then from the bucket.
 func TestReaderOnADroppedSegment(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.Local.Age = time.Hour })
@@ -141,8 +138,8 @@ func TestReaderOnADroppedSegment(t *testing.T) {
 	d.end()
 }
 
-// TestRetainAndTrim: retention and a client move the log start at the same time, in
-// either order. It ends at the higher one, and both are answered.
+// TestRetainAndTrim: retention and a client advance the log start concurrently, in either order. It
+// ends at the higher offset, and both calls return.
 func TestRetainAndTrim(t *testing.T) {
 	for _, to := range []tiers.Offset{3, 7} { // retention goes to 4
 		for _, first := range []string{"retain", "trim"} {
@@ -186,9 +183,9 @@ func TestRetainAndTrim(t *testing.T) {
 	}
 }
 
-// TestTrimToTheEnd: a trim of all there is closes no segment, so that a client that
-// trims what it has read does not make one each time; a pass does, and the file
-// goes. The log goes on where it was, also after a crash.
+// TestTrimToTheEnd: trimming all records does not roll, so a client that trims after each read does
+// not create a segment each time. A retention pass rolls and deletes the file. The log continues at
+// the same offset, also after a crash.
 func TestTrimToTheEnd(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(*Retention) {}))
@@ -226,9 +223,8 @@ func TestTrimToTheEnd(t *testing.T) {
 	d.end()
 }
 
-// TestTrimOnADiskThatRefuses: the control plane remembers the start, the disk cannot
-// write it down. The client is told, nothing is deleted, and the next try, or the
-// next life, has it.
+// TestTrimOnADiskThatRefuses: the control plane stores the log start, but the disk cannot. The
+// client gets an error, nothing is deleted, and a retry or a restart applies the offset.
 func TestTrimOnADiskThatRefuses(t *testing.T) {
 	w := newWorld(t)
 	f := w.useFaults()

@@ -15,8 +15,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// judge is a policy in Go. The one that only looks on wants nothing, or fails if its
-// settings say so.
+// judge is a policy written in Go. As a shadow policy it keeps everything, or fails if its settings
+// request that.
 type judge func(p *plugins.Pass) ([]plugins.Decision, error)
 
 func (f judge) Retain(_ context.Context, _ Policy, p *plugins.Pass) (Answer, error) {
@@ -84,7 +84,7 @@ func TestPolicyDecides(t *testing.T) {
 	d.end()
 }
 
-// TestPolicyIsToldOfTopicAndDisk: flags say what no segment tells.
+// TestPolicyIsToldOfTopicAndDisk: flags convey the state that segments do not.
 func TestPolicyIsToldOfTopicAndDisk(t *testing.T) {
 	var reported plugins.PassFlags
 	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
@@ -129,8 +129,8 @@ func TestPolicyProbation(t *testing.T) {
 	d.end()
 }
 
-// TestShadowPolicy: a policy that only looks on changes nothing, whatever it says, and is
-// held against the one that decides, also on probation.
+// TestShadowPolicy: a shadow policy has no effect, and is compared with the active policy, also
+// during probation.
 func TestShadowPolicy(t *testing.T) {
 	p := judge(greedy)
 	_, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Shadow = Policy{"sha256:shadow", "{}"} })
@@ -152,8 +152,8 @@ func TestShadowPolicy(t *testing.T) {
 	d.end()
 }
 
-// TestPolicyFails: nothing goes while a policy fails, neither by it nor by the limits.
-// It is asked again with growing pauses, and goes on when it answers.
+// TestPolicyFails: while a policy fails, neither it nor the limits expire anything. It is retried
+// with backoff, and retention resumes when it succeeds.
 func TestPolicyFails(t *testing.T) {
 	asked := 0
 	good := judge(greedy)
@@ -186,15 +186,15 @@ func TestPolicyFails(t *testing.T) {
 	}
 	w.wantBucket(t, 3)
 	p = good
-	d.mustRetain() // somebody asks: it need not wait
+	d.mustRetain() // an explicit request skips the backoff
 	if v := d.View(); v.LogStart != 6 || v.Hold != nil {
 		t.Errorf("%+v, hold %+v", v.Watermarks, v.Hold)
 	}
 	d.end()
 }
 
-// TestBusyIsNoFailure: a policy that had no turn for a while, and then fails once, is asked
-// again as soon as one that fails for the first time.
+// TestBusyIsNoFailure: busy results do not increase the backoff, so the first real failure is
+// retried after the initial delay.
 func TestBusyIsNoFailure(t *testing.T) {
 	class := plugins.Busy
 	p := judge(func(*plugins.Pass) ([]plugins.Decision, error) { return nil, plugins.Fail(class, "no answer") })
@@ -265,8 +265,8 @@ func TestPolicyFailsOnAFullDisk(t *testing.T) {
 	d.end()
 }
 
-// TestPolicyAnswersLate: an answer is judged by what holds when it is home. In each case
-// something happens between the question and that.
+// TestPolicyAnswersLate: a result is checked against the state at the time when it is applied. In
+// each case the state changes during the evaluation.
 func TestPolicyAnswersLate(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -338,8 +338,8 @@ func (r stuck) RaiseLogStart(ctx context.Context, f Fence, o tiers.Offset) error
 	return r.rows.RaiseLogStart(ctx, f, o)
 }
 
-// TestLegalHoldWaits: who has put a topic on legal hold and was answered sees no record
-// go any more, also of those that somebody had asked to delete before.
+// TestLegalHoldWaits: once setting a legal hold returns, no more records are deleted, even if their
+// deletion was requested earlier.
 func TestLegalHoldWaits(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -378,8 +378,8 @@ func TestLegalHoldWaits(t *testing.T) {
 	})
 }
 
-// TestLegalHoldSettlesWhatIsOwed: a log start that only the control plane has would count
-// at the next start of the node. A legal hold is answered well once it counts here, too.
+// TestLegalHoldSettlesWhatIsOwed: a log start that only the control plane has would take effect at
+// the next restart. Setting a legal hold succeeds only once that offset is applied locally too.
 func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
 	unavailable := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is away")
 	for _, c := range []struct {
@@ -426,7 +426,7 @@ func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
 				t.Errorf("%s: %v", c.name, err)
 			}
 			w.rows.failNext("raise-log-start", 0, true, unavailable)
-			time.Sleep(time.Hour) // it is asked for again on hold, too
+			time.Sleep(time.Hour) // it is retried under a legal hold too
 			if v := o.View(); v.LogStart != 4 {
 				t.Errorf("%s: the log starts at %d, the next start of the node would begin at 4", c.name, v.LogStart)
 			}
@@ -481,8 +481,8 @@ func TestProtectedGroups(t *testing.T) {
 	}
 }
 
-// TestGroupGoesBackMeanwhile: what a protected group is to read again does not expire,
-// though it had read it when the policy was asked.
+// TestGroupGoesBackMeanwhile: records that a rewound protected group must read again do not expire,
+// although the group had read them when the policy was invoked.
 func TestGroupGoesBackMeanwhile(t *testing.T) {
 	var w *world
 	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
@@ -498,7 +498,8 @@ func TestGroupGoesBackMeanwhile(t *testing.T) {
 	d.end()
 }
 
-// TestProtectedGroupsAreNotKnown: then nothing expires, and that is told.
+// TestProtectedGroupsAreNotKnown: nothing expires if the groups' offsets cannot be read, and the
+// error is reported.
 func TestProtectedGroupsAreNotKnown(t *testing.T) {
 	p := judge(greedy)
 	w, d, _ := withPolicy(t, 2, &p, func(r *Retention) { r.Policy, r.Groups, r.Total.Age = Policy{}, "g", time.Minute })
@@ -515,7 +516,7 @@ func TestProtectedGroupsAreNotKnown(t *testing.T) {
 	d.end()
 }
 
-// TestLegalHold: nothing is deleted, whoever wants it: limits, a policy, a client.
+// TestLegalHold: neither limits, nor a policy, nor a client can delete records.
 func TestLegalHold(t *testing.T) {
 	for _, policy := range []Policy{{}, {"sha256:1", "{}"}} {
 		p := judge(greedy)
@@ -537,7 +538,8 @@ func TestLegalHold(t *testing.T) {
 	}
 }
 
-// TestAskPolicy: the answer of a policy with the envelope's cuts, and nothing is done.
+// TestAskPolicy: the result has the policy's decisions and the envelope's cuts, and nothing is
+// applied.
 func TestAskPolicy(t *testing.T) {
 	response := greedy
 	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) { return response(p) })
@@ -579,8 +581,8 @@ func TestAskPolicy(t *testing.T) {
 	}
 }
 
-// TestAskPolicyOnProbation: of the policy that the topic has it is told what the next pass
-// does, which says the same in the end; of another one, what it would do later.
+// TestAskPolicyOnProbation: for the topic's own policy, the result shows what the next pass does,
+// and that pass agrees. For another policy, it shows what would happen after probation.
 func TestAskPolicyOnProbation(t *testing.T) {
 	p := judge(greedy)
 	w, d, _ := withPolicy(t, 3, &p, nothing)

@@ -49,7 +49,7 @@ func TestPollBegins(t *testing.T) {
 	d.end()
 }
 
-// TestPollRefuses: what cannot be meant is refused with what to do.
+// TestPollRefuses: an invalid request is rejected with a remedy.
 func TestPollRefuses(t *testing.T) {
 	w := newWorld(t)
 	o := w.open()
@@ -77,8 +77,8 @@ func TestPollRefuses(t *testing.T) {
 	w.close(o)
 }
 
-// TestPollGivesWhatFits: count and bytes cut a batch where it must be, the next poll
-// goes on there, and the first record always fits.
+// TestPollGivesWhatFits: the record and byte limits can end a poll within a batch. The next poll
+// continues there, and the first record always fits.
 func TestPollGivesWhatFits(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -114,8 +114,8 @@ func TestPollHidesWhatNobodyMaySee(t *testing.T) {
 	d.end()
 }
 
-// TestPollAfterRetention: what was next is gone: it goes on at the log start and says
-// so, also if that moved while it read. An offset that was chosen is out of range.
+// TestPollAfterRetention: if the committed offset was deleted, even during the read, the poll
+// continues at the log start and reports the skip. An explicit offset is out of range.
 func TestPollAfterRetention(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -156,8 +156,8 @@ func TestPollAfterRetention(t *testing.T) {
 	d.end()
 }
 
-// TestPollsShareACommit: while progress is stored, what else is accepted gathers, the
-// newest of each consumer. Nobody gets records before their progress is stored.
+// TestPollsShareACommit: polls accepted during a commit are batched into the next, with each
+// consumer's latest offset. No records are returned before their offset is committed.
 func TestPollsShareACommit(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -211,8 +211,7 @@ func TestPollWithoutItsCommit(t *testing.T) {
 	d.end()
 }
 
-// TestMovedBackStays: somebody sets a consumer back while it polls. The late poll does
-// not undo that.
+// TestMovedBackStays: a consumer is rewound while it polls. The late poll does not undo the rewind.
 func TestMovedBackStays(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -227,8 +226,8 @@ func TestMovedBackStays(t *testing.T) {
 	d.end()
 }
 
-// TestPollRoom: a few reads at a time, the others in turn, and a refusal that says to
-// come back when there are too many.
+// TestPollRoom: a few reads run concurrently and the others queue. Beyond the limit, polls get a
+// retriable error.
 func TestPollRoom(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -255,8 +254,8 @@ func TestPollRoom(t *testing.T) {
 	d.end()
 }
 
-// TestLastPolled: what a name was given is known, also without a commit, until it is
-// forgotten; an empty answer and an older one leave it.
+// TestLastPolled: a consumer's last delivered offset is tracked, even without a commit, until it is
+// cleared. Empty and older results do not change it.
 func TestLastPolled(t *testing.T) {
 	w := newWorld(t)
 	o := w.open()
@@ -289,8 +288,8 @@ func TestLastPolled(t *testing.T) {
 	w.close(o)
 }
 
-// TestPollEndsWithItsCaller: whoever has left gets nothing, so nothing is stored for
-// it; and nobody waits for an owner that ends.
+// TestPollEndsWithItsCaller: a canceled poll returns no records and commits nothing. No poll waits
+// for an owner that has stopped.
 func TestPollEndsWithItsCaller(t *testing.T) {
 	for name, c := range map[string]struct {
 		end  func(*world, *Owner, context.CancelFunc)

@@ -1,9 +1,8 @@
 package partition
 
-// Polls and the end of histories: whatever is under way when a partition is purged
-// moves nothing of what comes after (I1-I3). The owner is driven, so
-// each order is one that the test chose. The same with real purges is in
-// gateway/broker.
+// Polls and the end of histories: work in flight during a purge must not affect the new history
+// (I1-I3). The test drives the owner and so chooses each order of events. gateway/broker tests the
+// same with real purges.
 
 import (
 	"fmt"
@@ -13,7 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// onward is a poll that goes on where the consumer is.
+// onward is a poll that continues at the consumer's committed offset.
 func onward(group string, commit bool) PollRequest {
 	return PollRequest{Group: group, Count: 100, MaxBytes: 1 << 20, Commit: commit}
 }
@@ -41,7 +40,7 @@ func (d *driven) polled(r PollRequest) PollResult {
 	return a.result
 }
 
-// responded is what the caller of a poll gets, who must have an answer by now.
+// responded returns the response to a poll, which must have completed.
 func (d *driven) responded(response <-chan pollResponse) pollResponse {
 	d.t.Helper()
 	select {
@@ -54,8 +53,8 @@ func (d *driven) responded(response <-chan pollResponse) pollResponse {
 	}
 }
 
-// wantRejected is H5: a retryable error, no records, nothing stored, nothing under
-// way, no place taken.
+// wantRejected checks H5: a retriable error, no records, no commit, no work in flight and no
+// reservation.
 func (d *driven) wantRejected(w *world, response <-chan pollResponse, kind tiers.Kind) {
 	d.t.Helper()
 	a := d.responded(response)
@@ -182,7 +181,7 @@ func TestTVH5_PurgedUnderACommit(t *testing.T) {
 			d.fill(3)
 			first := d.poll(onward("first", true))
 			d.run("poll.read")
-			response := d.poll(onward("c", true)) // waits behind the job of the other
+			response := d.poll(onward("c", true)) // waits for the job of the other poll
 			d.run("poll.read")
 			if len(first)+len(response) != 0 {
 				t.Fatal("answered before anything is stored")
@@ -216,8 +215,8 @@ func TestTVH5_PurgedUnderACommit(t *testing.T) {
 	}
 }
 
-// TestH6_TheControlPlaneComparesToo: the row has a new history, and the loop has not
-// heard of it yet: it accepts, and what it wants stored is refused.
+// TestH6_TheControlPlaneComparesToo: the row has a new history that the loop has not seen yet. The
+// loop accepts the poll, and the control plane rejects the commit.
 func TestH6_TheControlPlaneComparesToo(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -234,8 +233,8 @@ func TestH6_TheControlPlaneComparesToo(t *testing.T) {
 	d.end()
 }
 
-// TestTVH6_APlaceComesBack: there is room for one consumer. A new one polls, and the
-// history ends under it: the next one gets the place.
+// TestTVH6_APlaceComesBack: there is capacity for one consumer. The history ends during a new
+// consumer's poll, and the next consumer gets the reservation.
 func TestTVH6_APlaceComesBack(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -285,8 +284,8 @@ func TestH2_EachToken(t *testing.T) {
 	}
 }
 
-// TestH1_AWaitingReadIsAsOldAsItsPoll: polls that wait for a worker belong to the
-// history that they were asked in, not to the one in which they read.
+// TestH1_AWaitingReadIsAsOldAsItsPoll: a queued poll belongs to the history in which it was
+// requested, not the one in which it reads.
 func TestH1_AWaitingReadIsAsOldAsItsPoll(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -326,8 +325,8 @@ func TestH6_AssignedAnew(t *testing.T) {
 	d.end()
 }
 
-// TestH3_StoredIsGiven: the disk fails while the progress of a poll is being stored. Its
-// records are given all the same, since the next poll goes on behind them.
+// TestH3_StoredIsGiven: the disk fails while a poll's offset is being committed. Its records are
+// still returned, because the next poll continues after them.
 func TestH3_StoredIsGiven(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()

@@ -15,7 +15,7 @@ func (c *cluster) purge() {
 	c.elect(c.leads)
 }
 
-// produce has producer 7 send a sequence to the leader, which must answer with want.
+// produce sends a sequence from producer 7 to the leader, which must respond with want.
 func (c *cluster) produce(seq int32, want tiers.Kind) {
 	c.t.Helper()
 	call := c.nodes[c.leads].appendFor(true, build(batch.Builder{ProducerID: 7, BaseSequence: seq}, 1000, "x"))[0]
@@ -57,8 +57,8 @@ func TestH10_ReplicaLearnsOfProducers(t *testing.T) {
 	}
 }
 
-// TestH10_ReplicasAgreeOnWhatWasPurged: that a batch is not to be written again is told once
-// all in sync can tell.
+// TestH10_ReplicasAgreeOnWhatWasPurged: a batch is reported as a duplicate only once all in-sync
+// replicas would do the same.
 func TestH10_ReplicasAgreeOnWhatWasPurged(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
@@ -66,7 +66,7 @@ func TestH10_ReplicasAgreeOnWhatWasPurged(t *testing.T) {
 	c.sync(2)
 	c.produce(1, 0) // the other has not got it
 	c.purge()
-	c.produce(2, 0) // nobody knows here whether its producer was told of 1
+	c.produce(2, 0) // it is unknown here whether 1 was acknowledged to its producer
 	c.produce(1, tiers.ReplicasTimedOut)
 	c.sync(2)
 	c.produce(1, tiers.DuplicateSequence)

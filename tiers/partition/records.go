@@ -28,8 +28,8 @@ type draftBatch struct {
 	count int
 }
 
-// maxRecordOverhead and maxHeaderOverhead are upper bounds on the encoding overhead of a record and of a
-// record header.
+// maxRecordOverhead and maxHeaderOverhead are upper bounds on the encoding overhead of a record and
+// of a record header.
 const (
 	maxRecordOverhead = 40
 	maxHeaderOverhead = 10

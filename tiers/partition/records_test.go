@@ -17,8 +17,8 @@ func drafted(at int64, sizes ...int) (rs []Record) {
 	return rs
 }
 
-// TestDraft: records become as few batches as the limit allows, with offsets in their
-// order; one that nobody would take has all refused before any is written.
+// TestDraft: records become as few batches as the limit allows, with offsets in order. One invalid
+// record rejects all before any is written.
 func TestDraft(t *testing.T) {
 	now := time.UnixMilli(100_000)
 	w := newWorld(t)
@@ -53,14 +53,14 @@ func TestDraft(t *testing.T) {
 	wantKind(t, err, tiers.Closed)
 }
 
-// TestPollMeetsDamage: what is before a batch that cannot be read is given, then an
-// error says how to get behind it. Nothing is skipped.
+// TestPollMeetsDamage: the records before an unreadable batch are returned, and then an error
+// explains how to skip it. Nothing is skipped silently.
 func TestPollMeetsDamage(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	bad := many("c", "d")
 	bad[batch.HeaderSize] = 0x7f     // the length of the first record
-	batch.StampAppendTime(bad, 1000) // signs it anew: so it came from a client
+	batch.StampAppendTime(bad, 1000) // recomputes the CRC, as if a client had sent it
 	d.must(many("a", "b"), bad, one("after"))
 	wantOffsets(t, d.polled(onward("c", true)), 0, 2)
 	for range 2 {
@@ -77,7 +77,7 @@ func TestPollMeetsDamage(t *testing.T) {
 	d.end()
 }
 
-// TestDraftWaitsForReplicas: who has no say in it gets what acks=all does.
+// TestDraftWaitsForReplicas: a draft always gets acks=all semantics.
 func TestDraftWaitsForReplicas(t *testing.T) {
 	w := newWorld(t)
 	w.id.Node, w.config.MinInSync = 1, 2

@@ -35,8 +35,8 @@ func (d *driven) later(clock *time.Time, by time.Duration) {
 	d.runAll()
 }
 
-// TestR11Batches: many segments go in few steps, none of which asks the bucket for
-// more than a store takes in one request; copies go on meanwhile.
+// TestR11Batches: many segments are deleted in few steps, each within the store's limit for one
+// request. Uploads continue meanwhile.
 func TestR11Batches(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 450, func(*Retention) {})
@@ -126,7 +126,7 @@ func TestStubbornKeysOnly(t *testing.T) {
 	d.end()
 }
 
-// TestR11BucketDown: a bucket that is away gets few requests, however much waits.
+// TestR11BucketDown: an unavailable bucket gets few requests, however many deletions are pending.
 func TestR11BucketDown(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 40, func(*Retention) {})
@@ -149,7 +149,7 @@ func TestR11BucketDown(t *testing.T) {
 	d.end()
 }
 
-// TestR11Fenced: a node that leads no more deletes nothing and stops asking.
+// TestR11Fenced: a former leader deletes nothing and stops retrying.
 func TestR11Fenced(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 4, func(*Retention) {})
@@ -196,8 +196,8 @@ func TestR11ClaimIsAskedRightBefore(t *testing.T) {
 	d.end()
 }
 
-// TestAfterAReload: the answer to DeleteStarted got lost. The rows tell
-// that it happened; those who read under the View of before still have their time.
+// TestAfterAReload: the response to DeleteStarted was lost, and the reloaded rows show that it
+// succeeded. Readers of the earlier View still get the deletion delay.
 func TestAfterAReload(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 2, func(r *Retention) { r.Delay = time.Minute })
@@ -218,8 +218,8 @@ func TestAfterAReload(t *testing.T) {
 	d.end()
 }
 
-// TestSlowRead: a reader whose objects go while it reads goes on, as often
-// as that happens, and is told what became of its offset.
+// TestSlowRead: a read is retried each time its objects are deleted, and reports what happened to
+// its offset.
 func TestSlowRead(t *testing.T) {
 	for name, call := range map[string]func(context.Context, *driven) (any, error){
 		"read": func(ctx context.Context, d *driven) (any, error) {
@@ -305,9 +305,9 @@ func TestDuplicatesGo(t *testing.T) {
 	d.end()
 }
 
-// TestDiskIsHeldAgainstCopies: what is in the bucket goes after a switch-off
-// only if the disk has the same; a segment that has not keeps its copy, which is
-// told, and goes once the disk has it again.
+// TestDiskIsHeldAgainstCopies: after remote storage is disabled, a remote segment is deleted only
+// if the disk has the same records. Otherwise the mismatch is reported, and the segment is deleted
+// once the disk matches again.
 func TestDiskIsHeldAgainstCopies(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.ForgetRemote = true })
@@ -359,8 +359,8 @@ func TestDiskIsHeldAgainstCopies(t *testing.T) {
 	d.end()
 }
 
-// TestSwitchedOnAgain: a switch-off that is taken back stops what has not
-// gone yet; what has gone is copied anew.
+// TestSwitchedOnAgain: enabling remote storage again cancels the remaining deletions, and deleted
+// segments are uploaded again.
 func TestSwitchedOnAgain(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.ForgetRemote, r.Delay = true, time.Minute })
@@ -459,8 +459,8 @@ func TestR11LeftoversAfterARestart(t *testing.T) {
 	}
 }
 
-// TestDeletesAreRetried: a bucket that refuses deletes is asked again
-// until it does not; one key that it refuses for good does not keep the others.
+// TestDeletesAreRetried: failed deletions are retried until they succeed. A key that always fails
+// does not block the others.
 func TestDeletesAreRetried(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age = time.Hour }))

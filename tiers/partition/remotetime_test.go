@@ -62,9 +62,8 @@ func (w *world) fresh(d *driven) {
 	d.Owner.deps.Cache = w.cache
 }
 
-// TestLookUpsByTimeAreSmall: with nothing in memory, a look-up by time
-// costs one companion and one or two chunks, wherever it leads, and however many
-// segments there are before.
+// TestLookUpsByTimeAreSmall: with an empty cache, a lookup by time reads one metadata object and
+// one or two chunks, regardless of its result and the number of earlier segments.
 func TestLookUpsByTimeAreSmall(t *testing.T) {
 	w, d := dated(t)
 	remoteRecords := int64((datedSegments - 1) * datedBatches * datedRecords)
@@ -77,7 +76,7 @@ func TestLookUpsByTimeAreSmall(t *testing.T) {
 		if err != nil || at.Offset != tiers.Offset(want) || at.Timestamp != 1000*want {
 			t.Fatalf("%+v, %v, want %d", at, err, want)
 		}
-		w.cache.Close() // waits for what is under way, if anything is
+		w.cache.Close() // waits for any downloads in flight
 		metas, bytes := 0, int64(0)
 		for _, c := range w.bucket.Calls(memory.OpRead, "")[before:] {
 			if strings.HasSuffix(c.Key, ".meta") {
@@ -104,7 +103,7 @@ func TestLookUpsByTimeAreSmall(t *testing.T) {
 // recordsRead is how many bytes of records were read from the bucket since the given
 // number of requests.
 func (w *world) recordsRead(since int) (bytes int64) {
-	w.cache.Close() // waits for what is under way
+	w.cache.Close() // waits for downloads in flight
 	for _, c := range w.bucket.Calls(memory.OpRead, ".log")[since:] {
 		bytes += c.Len
 	}
@@ -174,7 +173,7 @@ func TestNewestOfATrimmedSegment(t *testing.T) {
 	}
 }
 
-// TestLookUpsEndWithTheirCaller: who leaves gets no more requests made.
+// TestLookUpsEndWithTheirCaller: a canceled lookup makes no more requests.
 func TestLookUpsEndWithTheirCaller(t *testing.T) {
 	w, d := dated(t)
 	w.fresh(d)
@@ -190,7 +189,7 @@ func TestLookUpsEndWithTheirCaller(t *testing.T) {
 	cancel()
 	wantKind(t, <-failed, tiers.TimedOut)
 	close(hold)
-	w.cache.Close() // waits for what is under way
+	w.cache.Close() // waits for downloads in flight
 	if n := len(w.bucket.Calls(memory.OpRead, ".log")); n != 0 {
 		t.Errorf("%d requests for nobody", n)
 	}

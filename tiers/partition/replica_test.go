@@ -67,7 +67,7 @@ func (c *cluster) replicas() (all []tiers.NodeID) {
 	return all
 }
 
-// identity is what the control plane says of the partition to a node.
+// identity returns the identity that the control plane gives to a node.
 func (c *cluster) identity(n tiers.NodeID) Identity {
 	id := c.first.id
 	id.Node, id.Epoch, id.LogStart = n, c.epoch, c.first.rows.start
@@ -132,7 +132,7 @@ func (c *cluster) crash(n tiers.NodeID, f func(*mem.FS) *mem.FS) {
 	c.assume(n)
 }
 
-// reply is the leader's answer to a replica, on its way.
+// reply is the leader's response to a replica, in transit.
 type reply struct {
 	asked Position
 	f     Followed
@@ -140,7 +140,7 @@ type reply struct {
 	b     *Beyond
 }
 
-// ask is a fetch of a replica at the leader that it knows.
+// ask sends a replica's fetch to the leader that it knows.
 func (c *cluster) ask(n tiers.NodeID, size int) reply {
 	c.t.Helper()
 	at, err := c.nodes[n].Position()
@@ -157,7 +157,7 @@ func (c *cluster) ask(n tiers.NodeID, size int) reply {
 	return r
 }
 
-// fetchedBy answers a fetch. What it proves goes to the state at once: a driven owner
+// fetchedBy serves a fetch and applies the follower's progress immediately, because a driven owner
 // has no loop.
 func (d *driven) fetchedBy(n tiers.NodeID, at Position, size int) (ReadResult, error) {
 	req := ReplicaRequest{Member: Member{n, d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, MaxBytes: size, MinOne: true}
@@ -196,7 +196,7 @@ func (c *cluster) take(n tiers.NodeID, r reply) error {
 	return err
 }
 
-// round is a fetch whose answer arrives.
+// round performs a fetch and delivers its response.
 func (c *cluster) round(n tiers.NodeID) {
 	c.t.Helper()
 	if err := c.take(n, c.ask(n, 1<<20)); err != nil {
@@ -236,9 +236,8 @@ func (c *cluster) want(n tiers.NodeID, log string) {
 	}
 }
 
-// TestNobodyFallsBehindAnEmptyLog: replicas of a partition that nobody writes to stay in
-// sync. Without them acks=all would be refused, and so no record would ever come that
-// they could prove to have.
+// TestNobodyFallsBehindAnEmptyLog: the replicas of an idle partition stay in sync. Otherwise
+// acks=all would be rejected, and no record would arrive that lets them rejoin.
 func TestNobodyFallsBehindAnEmptyLog(t *testing.T) {
 	c := newCluster(t, 3)
 	defer c.end()
@@ -257,7 +256,8 @@ func TestNobodyFallsBehindAnEmptyLog(t *testing.T) {
 	}
 }
 
-// TestHighWatermarkIsWhatAllInSyncHave, and who falls behind holds nobody up for ever.
+// TestHighWatermarkIsWhatAllInSyncHave: a lagging replica does not block the high watermark
+// indefinitely.
 func TestHighWatermarkIsWhatAllInSyncHave(t *testing.T) {
 	c := newCluster(t, 3)
 	defer c.end()
@@ -270,7 +270,7 @@ func TestHighWatermarkIsWhatAllInSyncHave(t *testing.T) {
 	c.want(1, "{1:0} [0,4) HW 0")
 	c.round(2)
 	c.round(3)
-	c.want(1, "{1:0} [0,4) HW 0") // they have it, and have not said so
+	c.want(1, "{1:0} [0,4) HW 0") // the followers have the records but have not reported that yet
 	c.round(2)
 	c.want(1, "{1:0} [0,4) HW 0")
 	c.round(3)
@@ -317,7 +317,7 @@ func TestAppendWaitsForReplicas(t *testing.T) {
 		s.id.Replicas = replicas
 	})
 	wantKind(t, call.err, tiers.NotEnoughReplicas)
-	l.fill(1) // who does not ask for all is not refused
+	l.fill(1) // an append without acks=all is not rejected
 	done := make(chan error, 1)
 	go func() { done <- l.awaitReplicas(t.Context(), 1) }()
 	c.round(2)
@@ -391,8 +391,8 @@ func TestReplicaOfAnEmptyLogIsInSync(t *testing.T) {
 	}
 }
 
-// TestNewLeaderDoesNotKnowTheEndYet (KIP-207): what it would tell as the end of the
-// log may be before what the last leader has shown.
+// TestNewLeaderDoesNotKnowTheEndYet (KIP-207): the log end that a new leader would report may be
+// below the one that the previous leader exposed.
 func TestNewLeaderDoesNotKnowTheEndYet(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
@@ -414,14 +414,14 @@ func TestNewLeaderDoesNotKnowTheEndYet(t *testing.T) {
 	}
 }
 
-// TV-T1: the incident of KAFKA-10487. C has records that were never committed; the
-// new leader's answer names the epoch and its end, and one cut is enough.
+// TV-T1: the incident of KAFKA-10487. C has records that were never committed. The new leader's
+// response names the epoch and its end, and one truncation is enough.
 func TestTVT1DivergingReplicaIsCutOnce(t *testing.T) {
 	c := newCluster(t, 3)
 	defer c.end()
 	c.nodes[1].fill(8)
 	c.sync(2, 3)
-	c.elect(3) // C leads epoch 2 and writes what nobody gets
+	c.elect(3) // C leads epoch 2 and writes records that are never replicated
 	c.nodes[3].fill(2)
 	c.want(3, "{1:0, 2:8} [0,10) HW 8")
 	c.elect(2)
@@ -442,8 +442,8 @@ func TestTVT1DivergingReplicaIsCutOnce(t *testing.T) {
 	c.want(3, "{1:0, 3:8} [0,12) HW 8")
 }
 
-// T5, I5: an answer that comes after the next leader was elected, or after the log
-// has moved, is not taken.
+// T5, I5: a response that arrives after the next election, or after the log has changed, is
+// discarded.
 func TestI5LateAnswerIsNotTaken(t *testing.T) {
 	c := newCluster(t, 3)
 	defer c.end()
@@ -499,8 +499,8 @@ func TestTVT6T9OutsideOfTheLog(t *testing.T) {
 	c.want(2, "{1:12} [12,13) HW 12")
 }
 
-// TestLogStartsInsideABatch: DeleteRecords may leave a part of one, and who follows anew
-// begins there.
+// TestLogStartsInsideABatch: DeleteRecords may leave part of a batch, and a new follower starts
+// there.
 func TestLogStartsInsideABatch(t *testing.T) {
 	c := newClusterWith(t, 2, func(w *world) { w.config.Remote = false })
 	defer c.end()
@@ -514,9 +514,9 @@ func TestLogStartsInsideABatch(t *testing.T) {
 	c.want(2, "{1:1} [1,4) HW 4")
 }
 
-// TestFollowerStartsBehindTheBucket (109): a replica whose position has left the
-// leader's disk goes on behind the bucket, with the lineage and the producers of the
-// log, and not one record is fetched from the leader that is in the bucket.
+// TestFollowerStartsBehindTheBucket (OFFSET_MOVED_TO_TIERED_STORAGE): a replica whose position was
+// evicted from the leader's disk continues at the end of the remote log, with its lineage and
+// producers. It fetches no uploaded record from the leader.
 func TestFollowerStartsBehindTheBucket(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
@@ -527,7 +527,7 @@ func TestFollowerStartsBehindTheBucket(t *testing.T) {
 	l.runAll() // copied
 	c.crash(2, func(*mem.FS) *mem.FS { return mem.New() })
 	f := c.nodes[2]
-	f.step(func(s *state) { // as one that was away since before the first copy
+	f.step(func(s *state) { // like a replica that has been offline since before the first upload
 		if err := s.local.Restart(local.Start{}); err != nil {
 			t.Fatal(err)
 		}
@@ -559,8 +559,8 @@ func TestFollowerStartsBehindTheBucket(t *testing.T) {
 	}
 }
 
-// TestUncleanElectionIsTold: a replica that must give up committed records begins a
-// new history: whoever reads the old ones is told (T7, H12).
+// TestUncleanElectionIsTold: a replica that must truncate committed records begins a new history,
+// and readers of the old records get an error (T7, H12).
 func TestUncleanElectionIsTold(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()

@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// TestRetainWhileCopying: nothing at or behind the segment that is being copied
-// goes, in either order.
+// TestRetainWhileCopying: no segment at or after the one being uploaded is deleted, in either order
+// of events.
 func TestRetainWhileCopying(t *testing.T) {
 	for _, point := range []string{"copy.planned", "copy.started", "copy.uploaded", "copy.finished"} {
 		var clock time.Time
@@ -37,9 +37,8 @@ func TestRetainWhileCopying(t *testing.T) {
 	}
 }
 
-// TestRetainBehindACopy: a hole in the bucket is being filled again, a trim goes past it
-// and past the segment behind it: that one stays until the copy has ended, and what is
-// before the copy goes at once.
+// TestRetainBehindACopy: a gap in the bucket is being filled when a trim passes it and the next
+// segment. That segment stays until the upload ends, and earlier segments are deleted immediately.
 func TestRetainBehindACopy(t *testing.T) {
 	for _, point := range []string{"copy.planned", "copy.started", "copy.uploaded", "copy.finished"} {
 		var clock time.Time
@@ -65,7 +64,7 @@ func TestRetainBehindACopy(t *testing.T) {
 	}
 }
 
-// punch takes the row at base and its objects away from below the owner.
+// punch deletes the row at base and its objects without the owner's knowledge.
 func (w *world) punch(d *driven, base tiers.Offset) {
 	w.t.Helper()
 	var rows []tiers.RemoteSegment

@@ -12,9 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestCopyPaused: while copies are paused, local segments follow the total
-// limits, what is in the bucket stays readable until it is due, and copying goes on
-// where it was.
+// TestCopyPaused: while uploads are paused, local segments follow the total limits and remote
+// segments stay readable until they expire. Uploads later resume where they stopped.
 func TestCopyPaused(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age, r.Local.Age = 10*time.Hour, time.Hour }))
@@ -68,9 +67,9 @@ func TestPausedDiskKeepsOrder(t *testing.T) {
 	d.end()
 }
 
-// TestSwitchedOff: remote storage that is switched off keeps what is in
-// the bucket readable, unless the topic says that it goes: then the log starts
-// where the disk does, and the bucket is emptied.
+// TestSwitchedOff: disabling remote storage keeps remote segments readable, unless the topic
+// requests their deletion. In that case the log start moves to the local log start, and the bucket
+// is emptied.
 func TestSwitchedOff(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Local.Age = time.Hour }))
@@ -142,8 +141,8 @@ func TestSwitchedOffKeepsWhatTheDiskHasLost(t *testing.T) {
 	}
 }
 
-// TestSwitchedOffOpens: a start in the middle of a switch-off goes on with it, whether or not
-// a part is in the bucket only, and a partition without records begins.
+// TestSwitchedOffOpens: a restart resumes disabling remote storage, whether or not some records are
+// only in the bucket. A partition without records opens too.
 func TestSwitchedOffOpens(t *testing.T) {
 	for _, onDisk := range []tiers.Offset{0, 2, 6} {
 		var clock time.Time

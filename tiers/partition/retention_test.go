@@ -61,8 +61,8 @@ func TestR6ActiveSegment(t *testing.T) {
 	d.end()
 }
 
-// TestR6OneRollPerPass: where everything is always due, what comes while a pass is
-// under way does not make a segment of each batch.
+// TestR6OneRollPerPass: if everything expires immediately, appends during a pass do not create a
+// segment per batch.
 func TestR6OneRollPerPass(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Local.Bytes = 0 }))
@@ -167,7 +167,7 @@ func TestSizeIsCountedOnce(t *testing.T) {
 	d.end()
 }
 
-// TestHoleInTheCover: bytes behind a hole are counted once too.
+// TestHoleInTheCover: bytes after a gap are also counted once.
 func TestHoleInTheCover(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(*Retention) {}))
@@ -335,8 +335,8 @@ func TestRetainIsOffByDefault(t *testing.T) {
 	d.end()
 }
 
-// TestRefusedRows: rows that nobody understands hold retention up, which is
-// told to whoever asks; what is certain goes on.
+// TestRefusedRows: invalid rows block retention, which is reported to callers. Deletions that do
+// not depend on them continue.
 func TestRefusedRows(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.Total.Age, r.Local.Age = time.Hour, time.Hour })
@@ -364,8 +364,8 @@ func TestRefusedRows(t *testing.T) {
 	d.end()
 }
 
-// TestRetentionIsTakenBack: retention waits behind a trim that is under way; then the
-// limit is lifted. What it wanted does not count any more, the trim does.
+// TestRetentionIsTakenBack: retention waits for a trim in progress, and then the limit is lifted.
+// Retention's target is discarded, and the trim's applies.
 func TestRetentionIsTakenBack(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.Total.Age = time.Hour })

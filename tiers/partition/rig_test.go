@@ -250,7 +250,7 @@ func (d *driven) runAll() {
 // append appends batches in one step, as a group.
 func (d *driven) append(batches ...[]byte) []*appendCall { return d.appendFor(false, batches...) }
 
-// appendFor is append by producers that ask for acks=all, or do not.
+// appendFor is append with or without acks=all.
 func (d *driven) appendFor(all bool, batches ...[]byte) []*appendCall {
 	d.t.Helper()
 	calls := make([]*appendCall, len(batches))

@@ -92,8 +92,8 @@ func TestPoolTakesTurnsByTopic(t *testing.T) {
 	})
 }
 
-// TestSlowPolicyLeavesTurns: the partitions of a topic whose policy takes its time do not have
-// all workers, or who comes next would wait behind each of them for a turn to run.
+// TestSlowPolicyLeavesTurns: a topic with a slow policy cannot occupy all workers, which would make
+// other topics wait for each of its partitions.
 func TestSlowPolicyLeavesTurns(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		g := newGatedPool(1)
@@ -116,8 +116,8 @@ func TestSlowPolicyLeavesTurns(t *testing.T) {
 	})
 }
 
-// TestPoolNextSegmentWaitsItsTurn: a partition that has more to copy comes behind
-// those that wait already.
+// TestPoolNextSegmentWaitsItsTurn: a partition's next upload is queued after those that are already
+// waiting.
 func TestPoolNextSegmentWaitsItsTurn(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		g := newGatedPool(1)
@@ -169,9 +169,8 @@ func TestUploadsHoldNobodyUp(t *testing.T) {
 	})
 }
 
-// TestRaisesWaitTogether: log starts of many partitions are remembered with few
-// requests, because many of them wait for the bucket at once; changes of rows do
-// not wait behind them.
+// TestRaisesWaitTogether: the log starts of many partitions are stored with few requests, because
+// their jobs wait for the bucket concurrently. Row updates do not wait for them.
 func TestRaisesWaitTogether(*testing.T) {
 	p, hold, reached := NewPool(1), make(chan struct{}), make(chan struct{}, 300)
 	for range 300 {

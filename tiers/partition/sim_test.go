@@ -16,12 +16,11 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// The simulation: three nodes with one partition, over a bucket and a control plane,
-// in one goroutine. A seed decides which node appends, which job runs, which answer
-// arrives, twice or never, who crashes or loses power, who sleeps through elections
-// and goes on as if nothing had happened, when the partition is purged, and when the
-// control plane is lost and made anew (simloss_test.go). Then everybody is well again, and what was
-// promised must hold. A seed that fails says so and replays exactly:
+// The simulation runs three nodes with one partition, a bucket and a control plane in one
+// goroutine. A seed decides which node appends, which job runs, and which response arrives, twice
+// or never. It also decides which node crashes, loses power or sleeps through elections, when the
+// partition is purged, and when the control plane is lost and rebuilt (simloss_test.go). Finally
+// all nodes recover, and every guarantee must hold. A failing seed is printed and replays exactly:
 //
 //	STRANDLINE_SIM_SEED=17 go test -run Simulation ./tiers/partition
 const (
@@ -40,14 +39,14 @@ type sim struct {
 	acked  map[tiers.Offset]string // by acks=all
 	acker  map[tiers.LeaderEpoch]tiers.NodeID
 	seen   map[tiers.NodeID]*View
-	trims  tiers.Offset // that clients asked for
+	trims  tiers.Offset // that clients requested
 	clients
 	losses
 	log []string
 	n   int
 }
 
-// wire is an answer on its way to a replica.
+// wire is a response in transit to a replica.
 type wire struct {
 	to tiers.NodeID
 	reply
@@ -144,7 +143,7 @@ func (s *sim) event() {
 	case 0, 1, 2, 3, 4, 5, 6, 7, 8, 9:
 		s.write(s.leads)
 	case 10, 11:
-		s.write(n) // who may not know that it leads no more
+		s.write(n) // which may not know that it was replaced
 	case 12, 13, 14, 20, 21, 22, 23, 24, 25:
 		for range 1 + s.rnd.IntN(6) {
 			if len(m.jobs) == 0 {
@@ -157,7 +156,7 @@ func (s *sim) event() {
 	case 15, 31, 32, 33, 34, 35:
 		s.note("node %d ticks", n)
 		m.step(func(st *state) {
-			st.policy.passes = probation // or hardly anything would expire before everybody is well
+			st.policy.passes = probation // otherwise almost nothing would expire before all nodes recover
 			st.onTick()
 		})
 	case 16:
@@ -211,7 +210,7 @@ func (s *sim) write(n tiers.NodeID) {
 	}
 }
 
-// fetch has a replica ask its leader, if both are there.
+// fetch sends a replica's fetch to its leader, if both are running.
 func (s *sim) fetch(n tiers.NodeID) {
 	at, err := s.nodes[n].Position()
 	if err != nil || s.asleep[n] || s.asleep[at.Leader] {
@@ -222,7 +221,7 @@ func (s *sim) fetch(n tiers.NodeID) {
 	s.note("node %d asks node %d from %d, epoch %d of %d: %d bytes, %v, %v", n, at.Leader, at.Next, at.FetchedEpoch, at.Epoch, len(r.f.Records), r.f.Diverging, r.err)
 }
 
-// deliver has one of the answers arrive, perhaps not for the last time.
+// deliver delivers one of the responses, which may be delivered again later.
 func (s *sim) deliver() {
 	if len(s.wires) == 0 {
 		return
@@ -245,7 +244,7 @@ func (s *sim) deliver() {
 	}
 }
 
-// electSome has the controller elect somebody who is in sync (never unclean).
+// electSome has the controller elect an in-sync replica. The election is never unclean.
 func (s *sim) electSome() {
 	in := s.first.rows.inSync
 	leader := in[s.rnd.IntN(len(in))]
@@ -269,8 +268,7 @@ func (s *sim) trim(n tiers.NodeID) {
 	}
 }
 
-// fail kills a process or takes the power away. One that is not in sync may lose its
-// disk.
+// fail kills a process or cuts its power. A replica that is not in sync may lose its disk.
 func (s *sim) fail(n tiers.NodeID) {
 	how, f := "is killed", (*mem.FS).KillCopy
 	switch {
@@ -296,8 +294,8 @@ func (s *sim) restart(n tiers.NodeID, f func(*mem.FS) *mem.FS) {
 	s.crash(n, f)
 }
 
-// check holds what everybody shows now against what was shown before, and gives the
-// promises that are due.
+// check compares the state of every node with the earlier observations, and issues the
+// acknowledgements that are due.
 func (s *sim) check() {
 	for _, n := range s.replicas() {
 		v, was := s.nodes[n].View(), s.seen[n]
@@ -318,7 +316,7 @@ func (s *sim) check() {
 	s.checkTrash()
 	s.writes = slices.DeleteFunc(s.writes, func(w written) bool {
 		if w.by.checkOpen("append") != nil {
-			return true // its producer was told nothing, or to try again
+			return true // its producer got no response, or a retriable error
 		}
 		v := w.by.View()
 		if v.HighWatermark <= w.base {
@@ -335,7 +333,7 @@ func (s *sim) check() {
 	})
 }
 
-// heal wakes everybody, elects once more and lets them come to rest.
+// heal wakes all nodes, runs one more election and lets them become idle.
 func (s *sim) heal() {
 	s.note("everybody is well")
 	s.wires = nil

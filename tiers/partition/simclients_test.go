@@ -31,7 +31,7 @@ type spot struct {
 	at  tiers.Offset
 }
 
-// reading is a consumer's read that is not answered yet.
+// reading is a consumer's read in flight.
 type reading struct {
 	node tiers.NodeID
 	by   *Owner
@@ -44,14 +44,14 @@ type reading struct {
 // below next.
 type sender struct {
 	acked, next int
-	known       map[int]bool // refused as duplicates, which Kafka's clients take for written
+	known       map[int]bool // rejected as duplicates, which Kafka's clients treat as written
 	epoch       int16
 	began       int // the first batch of the epoch
 }
 
-// batch is a producer's batch of that number: one to three records, whose own numbers go
-// on from batch to batch, as do the sequences of an epoch. Those of the first reach their
-// end soon.
+// batch returns a producer's batch with that number. It has one to three records, numbered
+// consecutively across batches like the sequences of an epoch. The sequences of the first epoch
+// soon wrap around.
 func (p *sender) batch(id, n int) (b batch.Builder, records []string) {
 	from := func(n int) int { return 2*n + n%2 } // 0, 3, 4, 7, 8
 	for i := from(n); i < from(n+1); i++ {
@@ -64,7 +64,7 @@ func (p *sender) batch(id, n int) (b batch.Builder, records []string) {
 	return batch.Builder{ProducerID: int64(id), ProducerEpoch: p.epoch, BaseSequence: int32(seq)}, records
 }
 
-// maxInFlight is how many batches an idempotent producer has under way, as in Kafka.
+// maxInFlight is how many batches an idempotent producer has in flight, as in Kafka.
 const maxInFlight = 5
 
 // consume has a consumer begin to read somewhere, also just outside of the log.
@@ -129,15 +129,15 @@ func (s *sim) send(n tiers.NodeID) {
 		most = 1 // a log that has not heard of a producer takes any sequence
 	}
 	if p.acked == p.next && p.acked > 0 && s.rnd.IntN(8) == 0 {
-		p.epoch, p.began = p.epoch+1, p.next // as Kafka's clients do when in doubt
+		p.epoch, p.began = p.epoch+1, p.next // as Kafka's clients do after an unknown outcome
 		most = p.acked + 1
 	}
 	from := p.acked + s.rnd.IntN(most-p.acked)
 	_ = s.sendSome(n, id, from, from+1+s.rnd.IntN(most-from)) // their producer will send them again
 }
 
-// sendSome has a producer send the batches [from,to) to a node that may lead, which takes
-// them in one step. It returns what the last one was told.
+// sendSome sends a producer's batches [from,to) to a possible leader, which handles them in one
+// step. It returns the result of the last batch.
 func (s *sim) sendSome(n tiers.NodeID, id, from, to int) error {
 	m, p := s.nodes[n], &s.sends[id]
 	var data [][]byte
@@ -153,7 +153,7 @@ func (s *sim) sendSome(n tiers.NodeID, id, from, to int) error {
 		last = c.err
 		switch {
 		case c.err == nil && m.s.id.Gen < s.first.id.Gen && c.result.Base < m.View().HighWatermark:
-			p.known[seq] = true // who sleeps has told of a record that a purge has taken since
+			p.known[seq] = true // a sleeping node has acknowledged a record that a purge has since deleted
 		case c.err == nil:
 			p.next = max(p.next, seq+1)
 			s.writes = append(s.writes, written{m.Owner, n, c.result.Base + tiers.Offset(len(records)) - 1, records[len(records)-1]})
@@ -177,8 +177,8 @@ func (s *sim) learn(id int) {
 	}
 }
 
-// drainClients has every read answered, and everything sent again that was not
-// acknowledged: now it must be taken, or be told to be in the log once all have that.
+// drainClients completes every read and resends every unacknowledged batch. Each must now be
+// accepted, or reported as a duplicate once all replicas have it.
 func (s *sim) drainClients(whole bool) {
 	for len(s.reads) > 0 {
 		s.response()
@@ -217,8 +217,7 @@ func (s *sim) verifyClients(log map[tiers.Offset]string) {
 	}
 }
 
-// TestSimulationReplays: a seed does the same every time, or it would be of no use to
-// whoever looks for a fault.
+// TestSimulationReplays: a seed is deterministic, which debugging depends on.
 func TestSimulationReplays(t *testing.T) {
 	for seed := range uint64(10) {
 		var first []string

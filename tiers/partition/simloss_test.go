@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// What the simulation loses on purpose: the records, in a purge, and the control plane,
-// which a rebuild makes anew from an old snapshot and the bucket, while the disks stay.
+// The simulation deliberately loses the records, in a purge, and the control plane, which a rebuild
+// recreates from an old snapshot and the bucket while the disks remain.
 
 // simGrace is how long the bucket keeps what a policy let expire.
 const simGrace = 30 * time.Second
@@ -24,13 +24,13 @@ type losses struct {
 	trash            map[tiers.SegmentID]binned
 }
 
-// binned is a segment below the log start that no client has asked to delete.
+// binned is a segment below the log start whose deletion no client requested.
 type binned struct {
 	row tiers.RemoteSegment
 	at  time.Time // when it was seen there first
 }
 
-// purge begins a new history. Who sleeps goes on with the old one.
+// purge begins a new history. A sleeping node continues with the old one.
 func (s *sim) purge() {
 	rows := s.first.rows
 	after, err := s.first.id.Seal.AfterPurge(s.epoch + 1)
@@ -59,8 +59,8 @@ func (s *sim) again() {
 
 func (s *sim) snapshot() { s.old = maps.Clone(s.first.rows.byID) }
 
-// rebuild makes the rows anew, as gateway/rebuild does for a node that keeps its disk.
-// Log starts are in the bucket before they are answered.
+// rebuild recreates the rows, as gateway/rebuild does for a node that keeps its disk. Log starts
+// are in the bucket before they are acknowledged.
 func (s *sim) rebuild() {
 	rows := s.first.rows
 	if s.asleep[s.leads] || s.first.id.Seal.Sealed() { // plan.Rebuild is for classic partitions
@@ -103,7 +103,7 @@ func (s *sim) rebuild() {
 		case j.Verdict == plan.Keep || j.Verdict == plan.Stale && f.Complete:
 			row.State = tiers.CopyFinished
 		case f.Row == 0 && j.Verdict != plan.Stale:
-			continue // nobody's, until a sweep
+			continue // orphaned until a sweep
 		default:
 			row.State = tiers.DeleteStarted
 		}
@@ -113,8 +113,8 @@ func (s *sim) rebuild() {
 	s.again()
 }
 
-// checkTrash: what expired by a policy is in the bucket for the grace, unless a client
-// has asked for more, or another copy is there (ER9).
+// checkTrash checks that a segment expired by a policy stays in the bucket for the grace period,
+// unless a client deleted its records or another copy exists (ER9).
 func (s *sim) checkTrash() {
 	rows := s.first.rows
 	if s.trash == nil {

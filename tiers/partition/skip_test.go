@@ -10,9 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/batch"
 )
 
-// TestReadDoesNotSkipALargeBatch: a batch that is larger than the reader asked
-// for ends the answer; what comes behind it is not answered in its place,
-// whichever tier it is in (R15).
+// TestReadDoesNotSkipALargeBatch: a batch larger than the read limit ends the response. Later
+// batches are not returned in its place, whichever tier they are in (R15).
 func TestReadDoesNotSkipALargeBatch(t *testing.T) {
 	large := strings.Repeat("x", 5000)
 	for _, c := range []struct {
@@ -43,9 +42,8 @@ func TestReadDoesNotSkipALargeBatch(t *testing.T) {
 	}
 }
 
-// TestReadBeginsAtFrom: the first batch of an answer holds the offset that was
-// asked for, whatever the sizes, the limits and the tiers are. An answer is empty
-// only where that batch is larger than what was asked for.
+// TestReadBeginsAtFrom: the first batch of a response contains the requested offset, for any sizes,
+// limits and tiers. A response is empty only if that batch exceeds the limit.
 func TestReadBeginsAtFrom(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(t)

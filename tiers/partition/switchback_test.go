@@ -22,9 +22,9 @@ func (d *driven) configure(change func(*Config)) {
 	})
 }
 
-// TestSwitchBackWhileMarking: a switch-off is taken back, with a small disk, while
-// the job that marks rows is under way. What is being marked covers nothing any
-// more, so the disk keeps it until it is copied again.
+// TestSwitchBackWhileMarking: remote storage is enabled again, with a small disk, while the job
+// that marks rows is in flight. The segments being marked no longer count as uploaded, so the disk
+// keeps them until they are uploaded again.
 func TestSwitchBackWhileMarking(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.ForgetRemote = true })
@@ -48,8 +48,8 @@ func TestSwitchBackWhileMarking(t *testing.T) {
 	d.end()
 }
 
-// TestLooksOfAnEarlierSwitchOff: what was seen on disk during one switch-off says
-// nothing in the next: in between it may have left the disk.
+// TestLooksOfAnEarlierSwitchOff: a verification from one disabling of remote storage is not reused
+// in the next, because the segment may have been evicted in between.
 func TestLooksOfAnEarlierSwitchOff(t *testing.T) {
 	var clock time.Time
 	_, d := inBoth(t, &clock, 2, func(r *Retention) { r.ForgetRemote = true })
@@ -94,8 +94,8 @@ func TestRowsAreNotReadWhileTheyAreMarked(t *testing.T) {
 	d.end()
 }
 
-// TestRemovalDoesNotSpin: while a removal is under way, or was refused because the
-// partition is somebody else's, the loop sleeps.
+// TestRemovalDoesNotSpin: the loop sleeps while a deletion is in flight, or after it was rejected
+// because another node leads the partition.
 func TestRemovalDoesNotSpin(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 2, func(*Retention) {})
@@ -122,8 +122,8 @@ func TestRemovalDoesNotSpin(t *testing.T) {
 	d.end()
 }
 
-// TestFailedMarkIsReadAgain: a mark whose answer is an error leaves it to the rows
-// what became of the segment.
+// TestFailedMarkIsReadAgain: after DeleteStarted fails, the reloaded rows determine the segment's
+// state.
 func TestFailedMarkIsReadAgain(t *testing.T) {
 	for _, applied := range []bool{false, true} {
 		var clock time.Time

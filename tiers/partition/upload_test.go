@@ -51,12 +51,12 @@ func TestCopyRefusesRot(t *testing.T) {
 	}
 }
 
-// lyingBucket stores other bytes than it is given and says that all is well.
+// lyingBucket stores different bytes than it is given, and reports success.
 type lyingBucket struct {
 	remote.Bucket
 	ending string
 	lie    func([]byte) []byte
-	sent   map[string]uint32 // nil: Stat tells the truth
+	sent   map[string]uint32 // nil: Stat is accurate
 }
 
 func (l lyingBucket) Put(ctx context.Context, key string, body remote.Body, o remote.PutOptions) (remote.Object, error) {
@@ -77,8 +77,8 @@ func (l lyingBucket) Put(ctx context.Context, key string, body remote.Body, o re
 	return l.Bucket.Put(ctx, key, remote.BytesBody(l.lie(b)), o)
 }
 
-// Stat answers with the checksum that was sent, as a store does that keeps it
-// without looking at what it stored.
+// Stat returns the checksum that was sent, like a store that keeps it without verifying the stored
+// bytes.
 func (l lyingBucket) Stat(ctx context.Context, key string) (remote.Object, error) {
 	o, err := l.Bucket.Stat(ctx, key)
 	if crc, sent := l.sent[key]; sent {
@@ -87,8 +87,8 @@ func (l lyingBucket) Stat(ctx context.Context, key string) (remote.Object, error
 	return o, err
 }
 
-// TestR2ReadBack: an upload counts only once the bucket says that it holds the
-// bytes that were sent.
+// TestR2ReadBack: an upload counts only once the bucket confirms that it holds the bytes that were
+// sent.
 func TestR2ReadBack(t *testing.T) {
 	flip := func(b []byte) []byte { b = bytes.Clone(b); b[len(b)/2] ^= 4; return b }
 	cut := func(b []byte) []byte { return b[:len(b)-1] }

@@ -34,7 +34,7 @@ func auditCopies(t *testing.T, o *Owner) {
 func TestLookForCopies(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
-	for range 25 { // more than one job looks for
+	for range 25 { // more than one job verifies
 		d.fill(2)
 		d.roll()
 	}
@@ -72,8 +72,8 @@ func TestLookForCopies(t *testing.T) {
 	w.close(o)
 }
 
-// TestLookForCopiesWithoutTheBucket: nothing is given up because it cannot be asked for, or
-// while the bucket is not known to be ours.
+// TestLookForCopiesWithoutTheBucket: no row is deleted because its objects cannot be checked, or
+// while the claim on the bucket is unverified.
 func TestLookForCopiesWithoutTheBucket(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()

@@ -97,8 +97,8 @@ func TestTVT2WrongEpochIsNotSeen(t *testing.T) {
 	}
 }
 
-// TV-T3b: an answer that tells only where to cut, and tells the follower's own end,
-// is an error and not the next round of an endless loop (T4).
+// TV-T3b: a response with only a truncation offset, equal to the follower's own end, is an error
+// instead of an endless loop (T4).
 func TestTVT3bNoProgressIsAnError(t *testing.T) {
 	l := lin(1, 0, 2, 8)
 	for _, d := range []Divergence{{2, 10}, {2, 11}, {3, 10}} {

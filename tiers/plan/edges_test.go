@@ -7,8 +7,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// R6: local retention ends at the first segment that is not due, whatever lies
-// behind it.
+// R6: local retention stops at the first unexpired segment, regardless of later ones.
 func TestR6_LocalRetentionPassesNothingOver(t *testing.T) {
 	segs := local(0, 100, 50, 10, 20, 30)
 	segs[1].MaxTimestamp = noon().Add(-time.Minute).UnixMilli()

@@ -142,8 +142,7 @@ func drawBoth(t *rapid.T) PassFacts {
 	return f
 }
 
-// TestSettle: passes go on until nothing is due, and nothing of what they were told
-// changes by that.
+// TestSettle: passes repeat until nothing is due, without modifying the input.
 func TestSettle(t *testing.T) {
 	hour := Limits{Forever, time.Hour}
 	for name, c := range map[string]struct {

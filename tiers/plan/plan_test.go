@@ -156,8 +156,8 @@ func TestR1_Copy(t *testing.T) {
 	}
 }
 
-// TV-R9 goes on with what remoteindex derives: [40,60) is uploaded next, and where
-// no local segment holds it the alarm does not stop the rest.
+// TV-R9 continues with the progress that remoteindex derives. [40,60) is uploaded next, and if no
+// local segment holds it, the reported gap does not stop later uploads.
 func TestTVR9_TheHoleIsCopiedNext(t *testing.T) {
 	x := readable(t, remote(1, 0, 39, lin(0, 0)), remote(2, 60, 99, lin(0, 60)))
 	segs := local(0, 50, 130, 40, 60, 100, 120)
@@ -287,7 +287,7 @@ func TestT2_Fetch(t *testing.T) {
 	}
 }
 
-// The leader's side of replication: what it answers to each fetch.
+// The leader's side of replication: its response to each fetch.
 func TestTVT_Diverging(t *testing.T) {
 	leader := func(l tiers.Lineage, start, end tiers.Offset) FetchFacts {
 		return FetchFacts{Watermarks: tiers.Watermarks{LogStart: start, LocalLogStart: start, RemoteEnd: start, LastStable: end, HighWatermark: end, LogEnd: end}, Lineage: l, LeaderEpoch: l.Last()}

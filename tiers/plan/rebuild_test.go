@@ -165,8 +165,8 @@ func TestRebuildLeavesTheDiscardedTailOut(t *testing.T) {
 	}
 }
 
-// A later leader that copies an old segment says nothing of what is behind it:
-// what an earlier one copied there stays, unless the later one contradicts it.
+// A later leader's upload of an old segment implies nothing about later offsets. An earlier
+// leader's segments there stay, unless the later leader contradicts them.
 func TestRebuildBelievesTheLaterLeader(t *testing.T) {
 	a := found(remote(1, 0, 49, lin(1, 0)), 3, lin(1, 0))
 	b := found(remote(2, 50, 99, lin(1, 50, 2, 80)), 2, lin(1, 0, 2, 80))
@@ -181,8 +181,8 @@ func TestRebuildBelievesTheLaterLeader(t *testing.T) {
 	}
 }
 
-// An earlier leader that contradicts the later one below its end says nothing of
-// what is behind it either, though its later epochs would fit there.
+// An earlier leader that contradicts the later one below its end is not used for later offsets
+// either, although its later epochs would fit there.
 func TestRebuildTakesNothingFromADiscardedLog(t *testing.T) {
 	a := found(remote(1, 0, 89, lin(1, 0)), 6, lin(1, 0))
 	b := found(remote(2, 95, 109, lin(5, 95)), 5, lin(1, 0, 2, 70, 5, 95))
@@ -192,8 +192,7 @@ func TestRebuildTakesNothingFromADiscardedLog(t *testing.T) {
 	}
 }
 
-// An earlier leader whose log began where the later one's ends says nothing of
-// the start.
+// An earlier leader whose log began where the later one's ends does not determine the log start.
 func TestRebuildDoesNotMoveTheStartToADiscardedLog(t *testing.T) {
 	a := found(remote(1, 0, 39, lin(5, 0)), 5, lin(5, 0))
 	b := found(remote(2, 100, 119, lin(2, 100)), 2, lin(2, 100))
@@ -246,8 +245,8 @@ func TestRebuildJudges(t *testing.T) {
 	}
 }
 
-// TestWhatIsMissingBelowTheStartIsNoLoss: retention raises the start,
-// then deletes; the rows of the last snapshot still say that all is there.
+// TestWhatIsMissingBelowTheStartIsNoLoss: retention raises the log start and then deletes, so the
+// rows of the last snapshot still list the deleted segments.
 func TestWhatIsMissingBelowTheStartIsNoLoss(t *testing.T) {
 	l := lin(1, 0)
 	a, b, c := remote(1, 0, 19, l), remote(2, 20, 39, lin(1, 20)), remote(3, 40, 59, lin(1, 40))

@@ -189,7 +189,7 @@ func TestWhatTheFilesTimeDecidesIsNamed(t *testing.T) {
 	}
 }
 
-// A restart forgets how much is remote. No offset counts twice.
+// A restart loses the remote size. No offset counts twice.
 func TestNoOffsetCountsTwice(t *testing.T) {
 	segs := local(20, 100, 50, 30, 40)
 	for end, want := range map[tiers.Offset]int64{0: 300, 20: 300, 30: 200, 35: 100, 40: 100, 50: 0} {
@@ -214,8 +214,8 @@ func TestNoOffsetCountsTwice(t *testing.T) {
 	if d := TotalRetention(g, noon()); len(d.Delete) != 0 {
 		t.Errorf("%d go although the offsets have 250 bytes", len(d.Delete))
 	}
-	// Behind a hole in the bucket's cover that the disk fills the rows still count,
-	// and what is on disk of them counts once.
+	// After a gap in the remote segments that the disk fills, the rows still count, and their local
+	// copies are not counted again.
 	h := TotalFacts{
 		Rows: []tiers.RemoteSegment{remote(1, 0, 9, lin(0, 0)), remote(2, 20, 29, lin(0, 20))}, Local: local(0, 100, 40, 10, 20, 30),
 		Lineage: lin(0, 0), LogEnd: 40, Copying: tiers.NoOffset,
@@ -225,8 +225,8 @@ func TestNoOffsetCountsTwice(t *testing.T) {
 	}
 }
 
-// What only the disk holds is older than the rows behind it: they wait until it
-// was copied. A hole that nobody can fill holds nothing.
+// Records that are only on disk are older than the rows after them, so those rows wait for the
+// upload. A gap that cannot be filled blocks nothing.
 func TestRetentionDoesNotPassWhatIsOnDiskOnly(t *testing.T) {
 	rows := []tiers.RemoteSegment{remote(1, 0, 9, lin(0, 0)), remote(2, 20, 29, lin(0, 20))}
 	all := TotalFacts{Rows: rows, Lineage: lin(0, 0), LogEnd: 40, Copying: tiers.NoOffset, Limits: Limits{0, time.Minute}}

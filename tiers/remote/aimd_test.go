@@ -22,8 +22,7 @@ func lane(g *remote.Gate, name string) remote.LaneState {
 	panic("no lane " + name)
 }
 
-// TestPlaces: no more requests are under way than there are places, and all come
-// to pass.
+// TestPlaces: requests in flight never exceed the limit, and all eventually complete.
 func TestPlaces(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -69,9 +68,9 @@ func TestPlaces(t *testing.T) {
 	}
 }
 
-// TestSlowDownStorm: for half a minute the store refuses everything, as S3 does
-// when a prefix is hot. Fifty writers send few requests meanwhile, all come to pass
-// afterwards, and the window grows back.
+// TestSlowDownStorm: for half a minute the store throttles every request, as S3 does for a hot
+// prefix. Fifty writers send few requests meanwhile and all succeed afterwards, and the window
+// grows back.
 func TestSlowDownStorm(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -114,8 +113,8 @@ func TestSlowDownStorm(t *testing.T) {
 	})
 }
 
-// TestOneSlowDownIsOneCut: the answers to what was under way when the window was
-// halved do not halve it again.
+// TestOneSlowDownIsOneCut: responses to requests that were in flight when the window was halved do
+// not halve it again.
 func TestOneSlowDownIsOneCut(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -139,7 +138,7 @@ func TestOneSlowDownIsOneCut(t *testing.T) {
 	})
 }
 
-// TestRetryAfterIsHonoured by the lane and by the one who retries.
+// TestRetryAfterIsHonoured: both the lane and the retrier wait for Retry-After.
 func TestRetryAfterIsHonoured(t *testing.T) {
 	t.Parallel()
 	for _, key := range []string{dataKey(1, 1), "cluster/change/1"} {
@@ -156,8 +155,8 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 	}
 }
 
-// TestLaneWaitsForRetryAfter: others wait too for as long as the store asked one of
-// them to, and do not take that for a store that hangs.
+// TestLaneWaitsForRetryAfter: other requests also wait for the Retry-After of one response, and the
+// wait does not count as a timeout.
 func TestLaneWaitsForRetryAfter(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {

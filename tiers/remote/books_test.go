@@ -50,12 +50,12 @@ func (c *Cache) Books() error {
 	return nil
 }
 
-// Weakly returns the memory of a chunk that is on the shelf, without keeping it.
+// Weakly returns a weak reference to the memory of a cached chunk.
 func (c *Cache) Weakly(id PieceID) weak.Pointer[byte] {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return weak.Make(&c.lru.get(id).chunk[0])
 }
 
-// Forget gives up a piece, as when its place is needed.
+// Forget evicts a piece, as memory pressure would.
 func (c *Cache) Forget(id PieceID) { c.invalidate(id) }

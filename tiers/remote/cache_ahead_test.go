@@ -41,8 +41,8 @@ func TestReadAheadRequestsPerGiB(t *testing.T) {
 	})
 }
 
-// The first read of a reader asks for what it wants and nothing else; one that goes
-// on is read ahead for, more each time, in halves of its window.
+// A reader's first read fetches only the requested bytes. A sequential reader gets growing
+// read-ahead, in halves of its window.
 func TestReadAheadGrows(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -72,8 +72,8 @@ func TestReadAheadGrows(t *testing.T) {
 	})
 }
 
-// A reader that comes to the end of a segment finds the next one begun: its
-// companion and its first chunks are there.
+// When a reader reaches the end of a segment, the next segment's metadata and first chunks are
+// already cached.
 func TestReadAheadCrossesSegments(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int64{16 << 20, 1<<20 + 777, 100_000} {
@@ -102,8 +102,7 @@ func TestReadAheadCrossesSegments(t *testing.T) {
 	}
 }
 
-// A segment that follows and cannot be read is nobody's trouble before a reader
-// wants it.
+// An unreadable next segment causes no error until a reader needs it.
 func TestReadAheadFailsQuietly(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -146,7 +145,7 @@ func TestReadAheadAsksAgainWhatFollows(t *testing.T) {
 	})
 }
 
-// Look-ups, and readers that jump about, cost the chunks that they touch.
+// Lookups and random reads download only the chunks that they touch.
 func TestRandomReadsAreNotReadAhead(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -158,7 +157,7 @@ func TestRandomReadsAreNotReadAhead(t *testing.T) {
 			if i%2 == 0 {
 				_, err := c.ReadAt(t.Context(), segs[0], make([]byte, 100), off)
 				must(t, err)
-				_, err = c.ReadAt(t.Context(), segs[0], make([]byte, 100), off+100) // goes on, and is a look-up all the same
+				_, err = c.ReadAt(t.Context(), segs[0], make([]byte, 100), off+100) // continues the previous read, but is still a lookup
 				must(t, err)
 				continue
 			}
@@ -267,8 +266,7 @@ func TestFewReadersOnASmallCache(t *testing.T) {
 	}
 }
 
-// A reader that went away with a chunk half read does not keep the others from
-// theirs.
+// A reader that stopped in the middle of a chunk does not block other readers.
 func TestReadersThatLeaveFreeTheCache(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -336,7 +334,7 @@ func TestFetchesTakeTurns(t *testing.T) {
 	})
 }
 
-// What nobody waits for never takes the last places.
+// Read-ahead never takes the last download slots.
 func TestReadAheadLeavesPlaces(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {

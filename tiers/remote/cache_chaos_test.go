@@ -18,9 +18,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestCacheInTrouble: readers that go on, jump, leave and come back, over a store whose
-// requests are slow, fail, break off and bring flipped bits, with little memory. What is
-// read is right, the books add up, and once the store is well everybody is served.
+// TestCacheInTrouble: with little memory, readers continue, seek, cancel and return, while the
+// store's requests are slow, fail, break off and flip bits. Reads are correct, the memory
+// accounting is exact, and all readers are served once the store recovers.
 func TestCacheInTrouble(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(10)

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// A chunk that was fetched is held for whoever wanted it, and no
-// longer than until its reader has passed it, or nobody came.
+// A downloaded chunk is pinned for its reader until the reader has passed it or the pin expires.
 func TestShelfHoldsForItsReader(t *testing.T) {
 	t.Parallel()
 	one, two := PieceID{Chunk: 1}, PieceID{Chunk: 2}

@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Whatever is put, read and left: the limits hold, the sums are those of what is
-// there, and what somebody is on is never evicted before its time.
+// For any sequence of operations, the limits hold, the accounting matches the content, and a pinned
+// chunk is never evicted early.
 func TestShelfKeepsItsBooks(t *testing.T) {
 	t.Parallel()
 	const limit, metaLimit, size = 20 * 100, 8 * 100, 100
@@ -116,7 +116,7 @@ func checkLRU(t *rapid.T, s *lru) {
 	}
 }
 
-// A chunk that readers come for again and again is not held for ever.
+// Repeated reads do not pin a chunk indefinitely.
 func TestShelfHoldEnds(t *testing.T) {
 	t.Parallel()
 	s := newLRU(100, 100)
@@ -135,8 +135,7 @@ func TestShelfHoldEnds(t *testing.T) {
 	t.Fatal("it is held for ever")
 }
 
-// A look-up in a thinned index lands at or before where it did in the whole one, and
-// not much before.
+// A lookup in a thinned index lands at, or slightly before, its position in the full index.
 func TestThinnedIndexes(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

@@ -42,8 +42,8 @@ func (h *hangs) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// What the cache has given up is free, also while the request goes on that brought it:
-// else slow requests would hold several times the cache's memory.
+// An evicted chunk can be collected while the request that downloaded it continues. Otherwise slow
+// requests would hold several times the cache's memory.
 func TestMemoryOfARunningFetchIsGivenBack(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := &trickle{zeros: &zeros{Bucket: memory.New()}, after: 3 * remote.ChunkSize, release: make(chan struct{})}

@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// giants puts the companions of n segments of 1 GiB, of a partition each, with as many
-// index entries as Kafka makes.
+// giants stores the metadata of n segments of 1 GiB, one per partition, with as many index entries
+// as Kafka writes.
 func (z *zeros) giants(t *testing.T, n int) []tiers.RemoteSegment {
 	t.Helper()
 	const size = 1 << 30
@@ -50,8 +50,8 @@ func (z *zeros) giants(t *testing.T, n int) []tiers.RemoteSegment {
 	return segs
 }
 
-// Companions are fetched once though many readers begin at once and theirs are large
-// before their indexes are thinned out; and if not all fit, those in use stay.
+// Metadata is fetched once, even if many readers start together and it is large before thinning. If
+// not all of it fits, the metadata in use stays.
 func TestCompanionsInUseStay(t *testing.T) {
 	t.Parallel()
 	const reads = 8

@@ -7,8 +7,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestSegmentsAheadWaitForTheirCompanion: a reader is known to be on its way to a
-// segment whose companion had to go; nothing more of it is asked for until it comes.
+// TestSegmentsAheadWaitForTheirCompanion: if the metadata of a reader's next segment was evicted,
+// nothing more of that segment is requested until the reader arrives.
 func TestSegmentsAheadWaitForTheirCompanion(t *testing.T) {
 	all := newStreams()
 	m := &SegmentMeta{Segment: tiers.RemoteSegment{ID: tiers.SegmentID{1}, Size: 3 * ChunkSize}, ChunkCRC: make([]uint32, 3)}

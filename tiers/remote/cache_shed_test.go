@@ -10,9 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// What is only fetched ahead gives way to what a reader waits for, at once: the far
-// end of it, so that its own reader goes on with what is near, and fetches the rest
-// once more later.
+// A demand read immediately evicts prefetched chunks, starting with the farthest. Their reader
+// continues with the near ones and fetches the rest again later.
 func TestReadAheadGivesWay(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {

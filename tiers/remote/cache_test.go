@@ -130,8 +130,8 @@ func TestCacheJoinsReaders(t *testing.T) {
 	})
 }
 
-// Readers that wait 500 ms at most, on a store that takes 3 s, get the records:
-// each fetch goes on without them.
+// Readers that wait at most 500 ms get their records from a store that takes 3 s, because each
+// download continues without them.
 func TestSlowStoreMakesProgress(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -164,8 +164,8 @@ func TestSlowStoreMakesProgress(t *testing.T) {
 	})
 }
 
-// A transfer that was cut is never kept: the chunk is asked for again, and what
-// is in memory is right.
+// A truncated download is never cached. The chunk is requested again, and the cached data is
+// correct.
 func TestCutTransferIsNotCached(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, remote.CacheOptions{})
@@ -173,7 +173,7 @@ func TestCutTransferIsNotCached(t *testing.T) {
 	f.read(t, 0, len(f.records))
 	f.read(t, 0, len(f.records))
 
-	// The store cuts for ever: an error, and right again once it behaves.
+	// A store that keeps truncating responses causes an error. Reads succeed again once it recovers.
 	g := newFixture(t, remote.CacheOptions{})
 	g.b.Add(memory.Fault{Ops: memory.OpRead, Key: ".log", Cut: true, CutAfter: 1000, Sticky: true})
 	if n, err := g.c.ReadAt(t.Context(), g.seg, make([]byte, 5000), 0); err == nil || n != 0 {
@@ -183,8 +183,8 @@ func TestCutTransferIsNotCached(t *testing.T) {
 	g.read(t, 0, len(g.records))
 }
 
-// A companion or chunk with a wrong checksum is fetched once more, is an error
-// then, and is asked for again by the next reader.
+// Metadata or a chunk with a wrong checksum is fetched once more and then reported as an error. The
+// next reader requests it again.
 func TestDamageIsFetchedAgain(t *testing.T) {
 	t.Parallel()
 	const middle = 2*remote.ChunkSize + 77
@@ -375,8 +375,8 @@ func TestCacheOnDisk(t *testing.T) {
 	})
 }
 
-// Files of the cache that somebody overwrote are read from the bucket again, and
-// are right from then on; a disk that fails all the time fails no read.
+// Overwritten cache files are downloaded again and are correct afterwards. A disk that always fails
+// does not fail any read.
 func TestFilesOfTheCacheAreOverwritten(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -423,7 +423,7 @@ func (*liar) Get(remote.PieceID) []byte    { return make([]byte, remote.ChunkSiz
 func (*liar) Put(remote.PieceID, []byte)   {}
 func (l *liar) Drop(id remote.PieceID)     { l.dropped[id] = true }
 
-// What a disk gives is held against the companion, whatever the disk says of it.
+// Data from the disk cache is always verified against the segment metadata.
 func TestCacheTrustsNoDisk(t *testing.T) {
 	t.Parallel()
 	f := &fixture{b: memory.New()}
@@ -456,7 +456,7 @@ func overwrite(t *testing.T, disk *mem.FS, pass int) {
 			n++
 		}
 	}
-	if n != 7 { // six chunks and a companion
+	if n != 7 { // six chunks and the metadata
 		t.Fatalf("%d files", n)
 	}
 }

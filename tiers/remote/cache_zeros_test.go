@@ -16,7 +16,7 @@ import (
 // zeros is a store whose records objects hold nothing but zeros, as large as one
 // likes. It takes its time.
 type zeros struct {
-	remote.Bucket // the companions
+	remote.Bucket // the metadata objects
 
 	rate int64 // bytes per second of one body; 0: no limit
 
@@ -97,8 +97,7 @@ func (b *zeroBody) Read(p []byte) (int, error) {
 
 func (*zeroBody) Close() error { return nil }
 
-// segments puts the companions of n segments of zeros of a partition, one behind
-// the other.
+// segments stores the metadata of n consecutive all-zero segments of a partition.
 func (z *zeros) segments(t *testing.T, partition int32, n int, size int64) []tiers.RemoteSegment {
 	t.Helper()
 	_, m := sample(1)

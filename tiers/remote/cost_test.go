@@ -37,8 +37,8 @@ func TestMeterCountsEveryRequest(t *testing.T) {
 	m.Add(memory.Fault{Ops: memory.OpStat, Err: remote.ErrThrottled})
 	m.Add(memory.Fault{Ops: memory.OpPut, Err: remote.ErrUnavailable})
 	_, _ = b.Stat(ctx, dataKey(2, 1))
-	_ = putSize(ctx, b, dataKey(2, 2), 10) // nobody knows whether it was done: it counts
-	_, _ = b.Stat(ctx, dataKey(2, 9))      // not found: an answer all the same
+	_ = putSize(ctx, b, dataKey(2, 2), 10) // a request with an unknown outcome counts
+	_, _ = b.Stat(ctx, dataKey(2, 9))      // not found is still a response
 	cancelled, cancel := context.WithCancel(ctx)
 	cancel()
 	_ = putSize(cancelled, b, dataKey(2, 3), 10) // never sent

@@ -10,8 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// However many readers have the cache read ahead from a store that does not
-// answer, a place is left for one who waits.
+// However much read-ahead waits for an unresponsive store, a slot remains for a demand read.
 func TestReadersAheadLeaveAPlace(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -35,7 +34,7 @@ func TestReadersAheadLeaveAPlace(t *testing.T) {
 			}
 		}
 		z.slow(time.Minute)
-		steps := 0 // of what was read ahead, until more is asked for
+		steps := 0 // of the prefetched data, until more is requested
 		for i, read := range reads {
 			before, _ := z.requested()
 			after := before

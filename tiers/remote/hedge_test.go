@@ -19,7 +19,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// sluggish is a store whose n-th read takes as long as it is told.
+// sluggish is a store with a configurable latency for each read.
 type sluggish struct {
 	remote.Bucket
 	takes func(n int64) time.Duration
@@ -113,8 +113,8 @@ func readRange(t *testing.T, b remote.Bucket) {
 
 var bothReads = map[string]func(*testing.T, remote.Bucket){"get": getRange, "read": readRange}
 
-// A read that takes ten seconds where others take 20 ms is answered by its hedge,
-// and nothing of it is left.
+// A read that takes ten seconds instead of the usual 20 ms is served by its hedge, and leaks
+// nothing.
 func TestHedgeWins(t *testing.T) {
 	t.Parallel()
 	for name, read := range bothReads {
@@ -149,8 +149,8 @@ func TestHedgeWins(t *testing.T) {
 	}
 }
 
-// A first request that answers after all wins, and the hedge is cancelled: its
-// body, if it has one, is closed.
+// If the first request responds first after all, it wins. The hedge is cancelled, and its body, if
+// any, is closed.
 func TestHedgeLoses(t *testing.T) {
 	t.Parallel()
 	for name, read := range bothReads {
@@ -240,7 +240,7 @@ func TestHedgesAreFew(t *testing.T) {
 	})
 }
 
-// A store that is slow for seconds is asked five times more in each of them.
+// A store that is slow for seconds gets five hedges per second.
 func TestHedgesPerSecond(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -331,7 +331,8 @@ func TestNeverHedged(t *testing.T) {
 	})
 }
 
-// A failure waits for the other request; a refusal does not.
+// After a transient failure the read waits for the other request. After a permanent error it does
+// not.
 func TestHedgeAndErrors(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -376,8 +377,8 @@ func TestHedgeAndErrors(t *testing.T) {
 	}
 }
 
-// Callers that leave, before and after the hedge was sent, leave
-// nothing behind. TestMain looks for goroutines, too.
+// Callers that cancel before or after the hedge is sent leak nothing. TestMain also checks for
+// leaked goroutines.
 func TestHedgesOfCallersThatLeave(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {

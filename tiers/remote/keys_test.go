@@ -41,7 +41,7 @@ func drawSegment(t *rapid.T) tiers.RemoteSegment {
 	return s
 }
 
-// A key tells all that it was made of, is legal, and sorts as its numbers do.
+// A key is valid, parses back to its fields, and sorts in the order of its numbers.
 func TestParseKeyRoundTrip(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -191,7 +191,7 @@ func TestSpan(t *testing.T) {
 	}
 }
 
-// A common prefix is there if a key below it is asked for, as in S3.
+// A common prefix is listed if a key below it matches, as in S3.
 func TestSelect(t *testing.T) {
 	t.Parallel()
 	all := []remote.Object{{Key: "a"}, {Key: "b/1"}, {Key: "b/2"}, {Key: "c"}}

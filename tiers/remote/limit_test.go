@@ -134,8 +134,7 @@ func TestUploadRate(t *testing.T) {
 	})
 }
 
-// TestLimitChangesLive: a transfer that waits at a low rate goes on at the
-// new one at once.
+// TestLimitChangesLive: a transfer that waits at a low rate continues at the new rate immediately.
 func TestLimitChangesLive(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -233,8 +232,8 @@ func listAll(ctx context.Context, b remote.Bucket, prefix string) error {
 	return nil
 }
 
-// TestControlTrafficPassesFreely: the claim is read and a topic's change is written
-// while copies use all of every limit and the store asks to slow down.
+// TestControlTrafficPassesFreely: the claim is read and a topic change is written while uploads
+// exhaust every limit and the store throttles.
 func TestControlTrafficPassesFreely(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -304,7 +303,7 @@ func TestQuotaComesBack(t *testing.T) {
 			must(t, err)
 			p.Up(granted, 0) // the body broke off before anything went
 			p.Done()
-			p.Done() // it may be told twice
+			p.Done() // it may be called twice
 		}
 		if took := time.Since(start); took > 100*time.Millisecond {
 			t.Errorf("fifty requests that were never sent took %s", took)

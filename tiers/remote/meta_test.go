@@ -95,7 +95,7 @@ func TestMetaGolden(t *testing.T) {
 	}
 }
 
-// What version 1.0 wrote is read as it was: it told nothing of the times of chunks.
+// Version 1.0 objects are still readable. They have no chunk timestamps.
 func TestMetaOfVersion10(t *testing.T) {
 	t.Parallel()
 	_, m := sample(remote.ChunkSize + 77)
@@ -128,7 +128,7 @@ func TestMetaDamage(t *testing.T) {
 	}
 }
 
-// resum makes the checksums of a companion right after edit changed it.
+// resum recomputes the checksums of a metadata object after edit has changed it.
 func resum(b []byte, edit func(b []byte)) []byte {
 	b = bytes.Clone(b)
 	edit(b)

@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestReadSound: what flips on the way is read again, what is damaged in the bucket
-// is told as damage, and what is neither is an error to try again after.
+// TestReadSound: corruption in transit is read again, corruption in the bucket is reported as
+// damage, and anything else is a retriable error.
 func TestReadSound(t *testing.T) {
 	flip := func(at int64, times int) memory.Fault {
 		return memory.Fault{Ops: memory.OpRead, Flip: true, FlipAt: at, Times: times}

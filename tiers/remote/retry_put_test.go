@@ -40,8 +40,8 @@ func wantClaim(t *testing.T, m *memory.Bucket, want string) {
 	}
 }
 
-// The store writes and its answer is lost: a repetition would fail on our own
-// success, so the object is read back.
+// The store applies the write and its response is lost. A retry would conflict with that write, so
+// the object is read back.
 func TestConditionalPutLostResponse(t *testing.T) {
 	t.Parallel()
 	conds(t, func(t *testing.T, m *memory.Bucket, b remote.Bucket, cond remote.Cond) {
@@ -85,7 +85,7 @@ func TestConditionalPutLost(t *testing.T) {
 		if !errors.Is(err, remote.ErrPrecondition) || tiers.KindOf(err) != tiers.Conflict || len(m.Calls(memory.OpPut, "")) != puts+1 {
 			t.Fatal(err)
 		}
-		// The store only asked to come back: that it is lost is certain.
+		// The store only requested a retry, so the first attempt certainly was not applied.
 		m.Add(memory.Fault{Ops: memory.OpPut, Err: remote.ErrConflict})
 		_, err = putIf(t.Context(), b, "ours", cond)
 		if !errors.Is(err, remote.ErrPrecondition) || errors.Is(err, remote.ErrUnknownOutcome) || tiers.KindOf(err) != tiers.Conflict {
@@ -95,8 +95,8 @@ func TestConditionalPutLost(t *testing.T) {
 	})
 }
 
-// Somebody else's object is there after an unknown outcome. Ours may have been
-// there in between, so nobody can say that it is lost.
+// Another writer's object exists after an unknown outcome. Ours may have existed in between, so the
+// outcome stays unknown.
 func TestConditionalPutUnknown(t *testing.T) {
 	t.Parallel()
 	conds(t, func(t *testing.T, m *memory.Bucket, b remote.Bucket, cond remote.Cond) {
@@ -120,7 +120,7 @@ func TestConditionalPutUnknown(t *testing.T) {
 	})
 }
 
-// The store does not answer any more: the outcome stays unknown and says so.
+// The store stops responding, so the outcome is reported as unknown.
 func TestConditionalPutStoreGoesAway(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]memory.Fault{
@@ -163,8 +163,8 @@ func TestConditionalPutRefused(t *testing.T) {
 	})
 }
 
-// 16 writers create one object while every second answer is lost: one of them
-// knows that it won, the others know that they lost or do not know.
+// 16 writers create one object while every second response is lost. One of them succeeds, and the
+// others fail or get an unknown outcome.
 func TestConditionalPutRaceWithLostResponses(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {

@@ -131,8 +131,7 @@ func TestRetryNotWhatTheStoreRefused(t *testing.T) {
 	}
 }
 
-// An answer that never comes ends with its attempt; the whole call ends with its
-// own limit, and with the caller's.
+// An attempt without a response times out. The whole call ends at its own timeout or the caller's.
 func TestRetryTimeouts(t *testing.T) {
 	t.Parallel()
 	for name, c := range calls {
@@ -171,7 +170,7 @@ func TestRetryTimeouts(t *testing.T) {
 	}
 }
 
-// Each attempt sends the whole body, and the log shows what the store said.
+// Each attempt sends the whole body, and the log shows the store's error.
 func TestRetrySendsTheWholeBody(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -202,8 +201,7 @@ func (d *drained) Open(off, n int64) (io.ReadSeekCloser, error) {
 	return d.Body.Open(off, n)
 }
 
-// A store that fails for everybody gets fewer attempts, each after the longest
-// wait.
+// A store that fails every call gets fewer attempts, each after the maximum backoff.
 func TestRetryBudget(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {

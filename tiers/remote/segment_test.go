@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// sample is a segment of size bytes with everything that a companion may hold.
+// sample returns a segment of size bytes with every metadata field set.
 func sample(size int) (records []byte, m *remote.SegmentMeta) {
 	records = make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(records) // never fails

@@ -27,8 +27,7 @@ func TestSelfTestPasses(t *testing.T) {
 	}
 }
 
-// A store that takes conditional writes for plain ones is refused, and the error
-// says what it lacks.
+// A store that ignores write conditions is rejected, and the error names the missing guarantee.
 func TestSelfTestNamesWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -88,7 +87,7 @@ func TestSelfTestOfAStoreWithoutConditions(t *testing.T) {
 	}
 }
 
-// careless lists nothing and does not look at checksums.
+// careless lists nothing and ignores checksums.
 type careless struct{ *memory.Bucket }
 
 func (careless) List(context.Context, remote.ListOptions) iter.Seq2[remote.Object, error] {

@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestDamagedChunkInAWindowOfOne: one read may be under way. The body that brought a
-// damaged chunk gives its place back before the chunk is asked for again.
+// TestDamagedChunkInAWindowOfOne: only one read may be in flight. The request that returned a
+// corrupt chunk releases its slot before the chunk is requested again.
 func TestDamagedChunkInAWindowOfOne(t *testing.T) {
 	b := memory.New()
 	records, m := sample(remote.ChunkSize * 5 / 2)

@@ -26,7 +26,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// tree is the whole content of a file system, folders with a slash.
+// tree returns the whole content of a file system. Directory names end with a slash.
 func tree(t *testing.T, m *mem.FS) map[string]string {
 	t.Helper()
 	out := map[string]string{}
@@ -155,7 +155,7 @@ func TestFoldersAreNames(t *testing.T) {
 func TestMkdirAllSync(t *testing.T) {
 	t.Parallel()
 	m := mem.New()
-	must(t, m.MkdirAll("/d", 0o755)) // by somebody who was killed before the sync
+	must(t, m.MkdirAll("/d", 0o755)) // by a process that was killed before the sync
 	must(t, fsys.MkdirAllSync(m, "/d/e/f", 0o755))
 	wantTree(t, "power loss", m.SyncedCopy(), map[string]string{"/d/": "", "/d/e/": "", "/d/e/f/": ""})
 }
@@ -184,7 +184,7 @@ func TestStepsKeepTheirOrder(t *testing.T) {
 	wantSeen(t, "between folders, one synced", seen(t, m, names), "[/x/ /y/ /y/a]")
 }
 
-// What a rename rests on becomes durable with it, in another folder too.
+// The operations that a rename depends on become durable with it, even in another directory.
 func TestSyncDirTakesWhatCameBefore(t *testing.T) {
 	t.Parallel()
 	m := mem.New()
@@ -335,7 +335,7 @@ func TestAtomicWriteAtEveryOperation(t *testing.T) {
 		acked = i + 1
 		check("acknowledged", m.SyncedCopy())
 	}
-	if n := m.Ops(); n != 5*len(contents) { // create, write, sync, rename, sync of the folder
+	if n := m.Ops(); n != 5*len(contents) { // create, write, sync, rename, directory sync
 		t.Fatalf("%d operations", n)
 	}
 }
@@ -422,7 +422,7 @@ func TestFullDisk(t *testing.T) {
 	if err = f.Preallocate(1001); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatal(err)
 	}
-	_, err = f.WriteAt([]byte("over"), 0) // no more room is needed for that
+	_, err = f.WriteAt([]byte("over"), 0) // needs no additional space
 	must(t, err)
 	free, total, err := m.Free("/")
 	if must(t, err); free != 0 || total != 1000 {

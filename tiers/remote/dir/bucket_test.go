@@ -46,8 +46,7 @@ func TestAcceptance(t *testing.T) {
 	})
 }
 
-// pair is one folder as two processes see it: every second write and removal is
-// the other one's.
+// pair is one directory shared by two processes, which alternate in writes and deletions.
 type pair struct {
 	remote.Bucket
 	other remote.Bucket

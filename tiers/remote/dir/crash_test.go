@@ -65,7 +65,7 @@ func (h *history) check(t *testing.T, what string, m *mem.FS) {
 			t.Fatalf("%s: %s is listed: %t", what, key, got == "")
 		}
 	}
-	// It goes on from there.
+	// The bucket is usable afterwards.
 	if _, err = b.Put(t.Context(), "topics/after", remote.BytesBody([]byte("x")), remote.PutOptions{}); err != nil {
 		t.Fatalf("%s: put: %v", what, err)
 	}
@@ -305,8 +305,8 @@ func TestKeyThatIsAFolder(t *testing.T) {
 	}
 }
 
-// TestDeletedAgain: a delete that could not say that it lasts is repeated. The object is
-// gone by then, and must not come back with a power cut after that has been answered.
+// TestDeletedAgain: a delete whose durability was not confirmed is repeated. The object is already
+// missing by then, and must not reappear after a power failure once the retry has succeeded.
 func TestDeletedAgain(t *testing.T) {
 	t.Parallel()
 	m := mem.New()

@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/dir"
 )
 
-// TestBucketGone: the folder is away, as when its disk is not mounted. Nothing is
-// said of objects then: not that they are missing, and not that they were removed.
+// TestBucketGone: the directory is missing, as when its disk is not mounted. Objects are then
+// reported neither as missing nor as deleted.
 func TestBucketGone(t *testing.T) {
 	files := mem.New()
 	b, err := dir.Open(files, "/bucket", dir.Options{})

@@ -50,8 +50,8 @@ func TestTrailerGolden(t *testing.T) {
 	}
 }
 
-// A newer minor version has fields before the last eight bytes; a newer major
-// version and unknown flags are refused, as something else than damage.
+// A newer minor version has more fields before the last eight bytes. A newer major version and
+// unknown flags are rejected, but not as corruption.
 func TestTrailerOfANewerVersion(t *testing.T) {
 	t.Parallel()
 	_, want := sample()
@@ -103,7 +103,7 @@ func FuzzTrailer(f *testing.F) {
 	})
 }
 
-// TestOperationsCutTheTrailerOff: the command for people who read an object's file.
+// TestOperationsCutTheTrailerOff: tests the documented command for reading an object's file.
 func TestOperationsCutTheTrailerOff(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "RETENTION_POLICIES.md"))
 	if err != nil {

@@ -25,7 +25,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// Faults strike the calls that they name, in turn, as often as they say.
+// Faults apply to the calls that they select, in order and the specified number of times.
 func TestFaultNth(t *testing.T) {
 	t.Parallel()
 	b := memory.New()
@@ -54,7 +54,7 @@ func TestFaultNth(t *testing.T) {
 	must(t, err)
 }
 
-// The store has done it and its answer is lost.
+// The store applies the call, and its response is lost.
 func TestFaultApplied(t *testing.T) {
 	t.Parallel()
 	b := memory.New()

@@ -21,8 +21,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// TestFullBodyOnSecondAttempt shows that a driver sends each request once and that the same
-// body can be put again whole after the store refused it.
+// TestFullBodyOnSecondAttempt shows that a driver sends each request once, and that the whole body
+// can be sent again after the store rejected it.
 func TestFullBodyOnSecondAttempt(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
@@ -96,7 +96,7 @@ func without(errs []error, drop error) []error {
 	return kept
 }
 
-// TestLostAnswer: the write happened, the answer did not come.
+// TestLostAnswer: the write was applied, but its response was lost.
 func TestLostAnswer(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
@@ -248,8 +248,8 @@ func TestTruncatedGet(t *testing.T) {
 	})
 }
 
-// TestBitFlipIsTheReadersToFind: no store sends a checksum of a range, so it is
-// whoever reads that compares with the CRCs it keeps.
+// TestBitFlipIsTheReadersToFind: stores send no checksum for a range, so the reader must verify it
+// against its own CRCs.
 func TestBitFlipIsTheReadersToFind(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
@@ -349,8 +349,8 @@ func TestChunkedAnswers(t *testing.T) {
 	}
 }
 
-// TestBodyIsTheCallersAgain: the store refuses at once and goes on taking in the
-// body, so net/http goes on sending it, after the call has returned.
+// TestBodyIsTheCallersAgain: the store rejects the request immediately but keeps reading the body,
+// so net/http keeps sending it after the call has returned.
 func TestBodyIsTheCallersAgain(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rc := http.NewResponseController(w)

@@ -70,7 +70,7 @@ func TestGateCountsWhatTheStoreSaw(t *testing.T) {
 		if _, err := b.Stat(ctx, one); err != nil {
 			t.Fatal(err)
 		}
-		wantAbsent(t, b, dataKey(1, "none")) // HEAD, and GET to be told why
+		wantAbsent(t, b, dataKey(1, "none")) // HEAD, and a GET for the error code
 		for _, prefix := range []string{remote.TopicPrefix(tiers.TopicID{1}), ""} {
 			for _, err := range b.List(ctx, remote.ListOptions{Prefix: prefix}) {
 				if err != nil {
@@ -370,9 +370,8 @@ func leave(ctx context.Context, b remote.Bucket, name string, body remote.Body, 
 	}
 }
 
-// TestSlowDownStormOnTheWire: while the store refuses every write, two dozen
-// writers ask it a few times only; afterwards all come to pass, with one request
-// each.
+// TestSlowDownStormOnTheWire: while the store throttles every write, two dozen writers send only a
+// few requests. Afterwards all succeed with one request each.
 func TestSlowDownStormOnTheWire(t *testing.T) {
 	each(t, func(t on) {
 		p := faultproxy.New(t, t.bucket.Endpoint)

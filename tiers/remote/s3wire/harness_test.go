@@ -114,8 +114,8 @@ func wantAbsent(tb testing.TB, b remote.Bucket, key string) {
 	}
 }
 
-// wantErr checks that err is all of is and none of the others of the seam that
-// would mislead a caller.
+// wantErr checks that err matches every error in is, and no other remote error that would mislead a
+// caller.
 func wantErr(tb testing.TB, err error, is ...error) {
 	tb.Helper()
 	for _, want := range is {
@@ -139,8 +139,7 @@ func contains(errs []error, target error) bool {
 	return false
 }
 
-// strict is a server in front of endpoint that refuses what refuse finds fault
-// with.
+// strict is a proxy for endpoint that fails the requests for which reject returns a status.
 func strict(tb testing.TB, endpoint string, reject func(*http.Request) (status int, code string), config ...func(*http.Server)) *httptest.Server {
 	tb.Helper()
 	target, err := url.Parse(endpoint)

@@ -12,8 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// TestHedgeOnTheWire: a range that the store sits on is answered by a second
-// request, with either driver, and the connection of the first is given up.
+// TestHedgeOnTheWire: with either driver, a stalled ranged read is served by a second request, and
+// the first connection is closed.
 func TestHedgeOnTheWire(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket

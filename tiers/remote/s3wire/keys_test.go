@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// nowhere takes away every source of keys that this machine may have. The role's
-// address is asked for through a file that names none.
+// nowhere disables every source of credentials that this machine may have. The role's address is
+// configured through a file that names none.
 func nowhere(t *testing.T) (credentials string) {
 	t.Helper()
 	credentials = filepath.Join(t.TempDir(), "credentials")
@@ -22,7 +22,7 @@ func nowhere(t *testing.T) (credentials string) {
 		"AWS_PROFILE": "", "AWS_CONFIG_FILE": filepath.Join(t.TempDir(), "config"), "AWS_SHARED_CREDENTIALS_FILE": credentials,
 		"AWS_EC2_METADATA_DISABLED": "true", "AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://" + loopback.Closed(t),
 		"AWS_REGION": "", "AWS_DEFAULT_REGION": "", "AWS_ENDPOINT_URL": "", "AWS_ENDPOINT_URL_S3": "",
-		// A role's address on which nobody listens.
+		// A role endpoint without a listener.
 		"AWS_CONTAINER_CREDENTIALS_FULL_URI": "http://" + loopback.Closed(t) + "/", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI": "",
 		"AWS_WEB_IDENTITY_TOKEN_FILE": "", "AWS_ROLE_ARN": "",
 	} {

@@ -22,7 +22,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// page is the answer of a fake store to a listing.
+// page is a fake store's response to a listing.
 type page struct {
 	keys      []string
 	truncated bool
@@ -153,8 +153,7 @@ func TestBrokenListingOfUploads(t *testing.T) {
 	}
 }
 
-// TestDeleteAnswers: keys that the store did not speak of, or refused, are not
-// deleted.
+// TestDeleteAnswers: keys that the store omitted or rejected do not count as deleted.
 func TestDeleteAnswers(t *testing.T) {
 	for name, c := range map[string]struct {
 		body string
@@ -305,8 +304,7 @@ func TestWrongRegionIsNamed(t *testing.T) {
 	}
 }
 
-// TestNoSuchObjectOrBucket: HEAD tells them apart only with a second request,
-// and that may fail.
+// TestNoSuchObjectOrBucket: HEAD distinguishes them only with a second request, which may fail.
 func TestNoSuchObjectOrBucket(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket

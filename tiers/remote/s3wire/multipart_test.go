@@ -142,7 +142,7 @@ func TestLostCompletion(t *testing.T) {
 	})
 }
 
-// TestMultipartBadBodies are refused before anything is visible.
+// TestMultipartBadBodies: invalid bodies are rejected before anything is visible.
 func TestMultipartBadBodies(t *testing.T) {
 	body := remote.BytesBody(noise(4, 33<<20))
 	each(t, func(t on) {
@@ -223,7 +223,7 @@ func TestAbortStale(t *testing.T) {
 	})
 }
 
-// TestStrictStores refuse what the SDKs send by default.
+// TestStrictStores: strict stores reject the headers that the SDKs send by default.
 func TestStrictStores(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL", "http://"+loopback.Closed(t))
 	t.Setenv("AWS_REQUEST_CHECKSUM_CALCULATION", "when_supported")
@@ -286,8 +286,8 @@ func TestStrictStores(t *testing.T) {
 		if len(rejected) != 0 {
 			t.Errorf("the driver sends %v", rejected)
 		}
-		// DeleteObjects demands a checksum; where it is refused, keys go one by
-		// one, and the store is asked once only.
+		// DeleteObjects requires a checksum. If the store rejects it, keys are deleted individually and
+		// DeleteObjects is not tried again.
 		for range 2 {
 			if err := md5.Delete(t.Context(), "k/0", fmt.Sprint("k/", 1<<20), "none"); err != nil {
 				t.Fatal(err)

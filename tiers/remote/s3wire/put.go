@@ -74,8 +74,8 @@ func (b *Bucket) openPut(body remote.Body, crc uint32) (*summed, error) {
 	return &summed{ReadSeekCloser: src, sum: Sum{CRC32C: encodeCRC(crc)}, crc: crc}, nil
 }
 
-// missingAsPrecondition marks a 404 response to If-Match as a failed precondition: the object to replace no
-// longer exists.
+// missingAsPrecondition marks a 404 response to If-Match as a failed precondition: the object to
+// replace no longer exists.
 func missingAsPrecondition(err error, cond remote.Cond) error {
 	if cond.ETag != "" && errors.Is(err, remote.ErrNotFound) {
 		return remote.Fail("put", "", fmt.Errorf("%w: %w", remote.ErrPrecondition, err))

@@ -22,8 +22,7 @@ func soon() remote.RetryOptions {
 	return remote.RetryOptions{Jitter: func(time.Duration) time.Duration { return time.Millisecond }}
 }
 
-// TestRetriedPutSendsTheWholeBody: the store refuses the first request of
-// each object, or of each part.
+// TestRetriedPutSendsTheWholeBody: the store rejects the first request for each object or part.
 func TestRetriedPutSendsTheWholeBody(t *testing.T) {
 	sizes := []int{0, 100_000, 5 << 20, 33 << 20}
 	if testing.Short() {

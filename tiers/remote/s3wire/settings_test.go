@@ -53,8 +53,8 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// What may not be read is told, and the other part is read all the same. A
-// bucket without rules is none that cannot be read.
+// A setting that may not be read is reported, and the other is still read. A bucket without rules
+// is not an error.
 func TestSettingsThatCannotBeRead(t *testing.T) {
 	t.Parallel()
 	for driver := range drivers {
@@ -88,7 +88,7 @@ func TestSettingsThatTheStoreDoesNotHave(t *testing.T) {
 	}
 }
 
-// The real server is asked without an error of the call itself.
+// The call itself succeeds against the real server.
 func TestSettingsOfTheRealStore(t *testing.T) {
 	t.Parallel()
 	each(t, func(t on) {

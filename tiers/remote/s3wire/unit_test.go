@@ -170,8 +170,7 @@ func TestClassify(t *testing.T) {
 	}
 }
 
-// TestLinger: a part that was sent whole is waited for when its upload is given
-// up, but not for ever.
+// TestLinger: a completely sent part is awaited when its upload is abandoned, but not indefinitely.
 func TestLinger(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -233,7 +232,7 @@ func TestCancelledBody(t *testing.T) {
 	}
 }
 
-// TestSlowReaderIsNoStall: the limit is on the store, not on whoever consumes.
+// TestSlowReaderIsNoStall: the stall timeout applies to the store, not to the consumer.
 func TestSlowReaderIsNoStall(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 1<<20)) }))
 	defer server.Close()

@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// TestStatInAWindowOfOne: after a storm of SlowDown one read may be under way. A Stat
-// that asks twice ends nevertheless.
+// TestStatInAWindowOfOne: after heavy throttling only one read may be in flight. A Stat that needs
+// two requests still completes.
 func TestStatInAWindowOfOne(t *testing.T) {
 	each(t, func(t on) {
 		p := faultproxy.New(t, t.bucket.Endpoint)

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// hog is a file of somebody else on the same disk.
+// hog is another program's file on the same disk.
 func hog(t *testing.T, f fsys.FS, size int64) fsys.File {
 	t.Helper()
 	h, err := f.OpenFile("/hog", fsys.Create|fsys.ReadWrite, 0o600)
@@ -37,8 +37,8 @@ func wantHas(t *testing.T, s *Spool, n int, there bool) {
 	}
 }
 
-// The cache does not take what must stay free, gives back what others have taken of
-// that, and grows again when there is room.
+// The cache leaves the reserved space free, shrinks when other writers use that space, and grows
+// again when space is available.
 func TestOthersNeedTheDiskMore(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := mem.New()
@@ -92,8 +92,8 @@ func TestOthersNeedTheDiskMore(t *testing.T) {
 	})
 }
 
-// What others write fast is made room for before they come to the end, and the cache
-// has it back when they rest. What the cache itself writes does not count.
+// The cache frees space ahead of fast writers, and takes it back when they stop. Its own writes do
+// not count.
 func TestRoomForWhatComes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := mem.New()
@@ -110,7 +110,7 @@ func TestRoomForWhatComes(t *testing.T) {
 		}
 		h := hog(t, f, 0)
 		size := int64(0)
-		for range 20 { // looks
+		for range 20 { // space checks
 			size += 300_000
 			must(t, h.Truncate(size))
 			s.GiveWay()
@@ -129,7 +129,7 @@ func TestRoomForWhatComes(t *testing.T) {
 	})
 }
 
-// Whoever asks is not held up for long by a disk that hangs, and not twice.
+// A hanging disk blocks a caller only briefly, and only once.
 func TestGiveWayOnADiskThatHangs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := mem.New()

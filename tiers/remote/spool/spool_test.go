@@ -68,7 +68,7 @@ func wantPiece(t *testing.T, s *Spool, n int, there bool) {
 	}
 }
 
-// files is what is in the folder, with its bytes in blocks.
+// files lists the directory, with sizes rounded up to blocks.
 func files(tb testing.TB, f fsys.FS) (names []string, used int64) {
 	tb.Helper()
 	shards, err := f.ReadDir(dir)
@@ -118,8 +118,8 @@ func TestPiecesComeBack(t *testing.T) {
 	})
 }
 
-// The limit holds at every moment, for all that is in the folder, and the least
-// recently used go first.
+// The limit always holds for all files in the directory, and the least recently used are evicted
+// first.
 func TestLimitCountsEveryFile(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := mem.New()
@@ -256,7 +256,7 @@ func TestDiskFails(t *testing.T) {
 	}
 }
 
-// While the disk is off nobody asks it.
+// The disk is not accessed while the cache is disabled.
 func TestDiskIsLeftAlone(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := fsys.NewFaulty(mem.New())
@@ -275,7 +275,7 @@ func TestDiskIsLeftAlone(t *testing.T) {
 	})
 }
 
-// A disk that hangs holds up nobody for long.
+// A hanging disk blocks callers only briefly.
 func TestDiskHangs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := fsys.NewFaulty(mem.New())
@@ -320,7 +320,7 @@ func TestHangingReadsAreBounded(t *testing.T) {
 	})
 }
 
-// A writer that is behind drops what it cannot take.
+// A writer that falls behind drops the excess pieces.
 func TestWriterIsBehind(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := fsys.NewFaulty(mem.New())
