@@ -56,7 +56,7 @@ func TestApplyKeepsTheLifecycle(t *testing.T) {
 	}
 }
 
-func TestApplyRefusesOtherFacts(t *testing.T) {
+func TestApplyRejectsChangedRange(t *testing.T) {
 	s := seg(1, 0, 9, lin(1, 0))
 	x := index(t, in(s, tiers.CopyStarted))
 	for name, bend := range map[string]func(*tiers.RemoteSegment){
@@ -189,7 +189,7 @@ func TestHighestRemembersWhatWasDeleted(t *testing.T) {
 
 // Rows that contradict log matching (B4) do not hide good ones: the larger segment
 // reaches as far in epoch 2, but what it holds before is not the log's.
-func TestFindLooksBehindARowThatIsNotTheLogs(t *testing.T) {
+func TestFindSkipsForeignRow(t *testing.T) {
 	x := index(t, seg(1, 0, 19, lin(1, 0, 2, 10)), seg(2, 10, 14, lin(2, 10)))
 	p, w := x.Find(12, Truth{lin(0, 0, 2, 10), 0, 100})
 	if w != Covered || p.Segment.Base != 10 || p.End != 15 {

@@ -253,7 +253,7 @@ func TestHolesLeadOn(t *testing.T) {
 	}
 }
 
-func TestFindSaysWhyNot(t *testing.T) {
+func TestFindReportsOutcome(t *testing.T) {
 	x := index(t, seg(1, 0, 99, lin(0, 0)))
 	for _, c := range []struct {
 		o     tiers.Offset

@@ -166,8 +166,8 @@ func TestErrorKeepsItsCause(t *testing.T) {
 	}
 }
 
-// TestErrorSaysItsKindOnce: each part of the program adds where it was, and the same kind.
-func TestErrorSaysItsKindOnce(t *testing.T) {
+// TestErrorStatesItsKindOnce: each part of the program adds where it was, and the same kind.
+func TestErrorStatesItsKindOnce(t *testing.T) {
 	inner := E(RemoteUnavailable, "put", "s3://b/k", "%w", io.ErrUnexpectedEOF)
 	same := E(RemoteUnavailable, "copy", "t-0", "after 3 attempts: %w", inner)
 	if got, want := same.Error(), "copy t-0: after 3 attempts: put s3://b/k: object store unavailable: unexpected EOF"; got != want {

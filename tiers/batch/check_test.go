@@ -47,7 +47,7 @@ func bare(tb testing.TB, count int32, size int) []byte {
 	return b
 }
 
-func TestCheckRefuses(t *testing.T) {
+func TestCheckRejects(t *testing.T) {
 	good := build(t, Builder{ProducerID: -1}, sample(3))
 	size := int32(len(good))
 	for _, c := range []struct {
@@ -252,7 +252,7 @@ func TestEmptyBatchKeepsItsOffsets(t *testing.T) {
 }
 
 // A length that does not advance must be rejected, or iteration would never end.
-func TestParseRefusesLengthsBelowAHeader(t *testing.T) {
+func TestParseRejectsLengthsBelowAHeader(t *testing.T) {
 	for length, ok := range map[int32]bool{math.MinInt32: false, -12: false, 0: false, minLength - 1: false, minLength: true, math.MaxInt32: true} {
 		b := bent(t, put32(atLength, length))
 		if h, err := Parse(b); (err == nil) != ok || ok && h.Size() != int64(length)+12 {

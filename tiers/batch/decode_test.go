@@ -249,7 +249,7 @@ func rec(body ...[]byte) []byte {
 }
 
 // Row 5 of the bad inputs, and every length that lies.
-func TestRecordsRefuseMalformedRecords(t *testing.T) {
+func TestRecordsRejectMalformedRecords(t *testing.T) {
 	zero := []byte{0}
 	good := rec(zero, zig(0), zig(0), zig(-1), zig(-1), zig(0))
 	ten := bytes.Repeat([]byte{0x80}, 10)
@@ -312,7 +312,7 @@ func TestRecordsRefuseMalformedRecords(t *testing.T) {
 	}
 }
 
-func TestRecordsStopsWhenToldTo(t *testing.T) {
+func TestRecordsStopsEarly(t *testing.T) {
 	n := 0
 	if err := NewDecoder(0).Records(build(t, Builder{}, sample(9)), func(Record) bool { n++; return n < 4 }); err != nil || n != 4 {
 		t.Fatalf("%d records, %v", n, err)
@@ -363,7 +363,7 @@ func TestRest(t *testing.T) {
 	}
 }
 
-func TestBuildRefuses(t *testing.T) {
+func TestBuildRejects(t *testing.T) {
 	for name, c := range map[string]struct {
 		b    Builder
 		recs []Record

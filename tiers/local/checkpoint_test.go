@@ -476,7 +476,7 @@ func TestRaiseLogStart(t *testing.T) {
 	n.close()
 }
 
-func TestAppendRefuses(t *testing.T) {
+func TestAppendRejects(t *testing.T) {
 	n := newNode(t, mem.New())
 	l := n.open()
 	want := add(t, l, 3, 4)

@@ -82,7 +82,7 @@ func TestGoldenSnapshotRoundTrip(t *testing.T) {
 	}
 }
 
-func TestDecodersRefuse(t *testing.T) {
+func TestDecodersReject(t *testing.T) {
 	flip := func(name string, i int) []byte {
 		b := bytes.Clone(golden(t, name))
 		b[i] ^= 1

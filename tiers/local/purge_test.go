@@ -143,9 +143,9 @@ func TestH10_PurgeAfterPurge(t *testing.T) {
 	n.close()
 }
 
-// TestH10_CrashesForgetNoProducer: wherever a purge is cut short, the next try knows what
+// TestH10_CrashesLoseNoProducer: wherever a purge is cut short, the next try knows what
 // producers send next.
-func TestH10_CrashesForgetNoProducer(t *testing.T) {
+func TestH10_CrashesLoseNoProducer(t *testing.T) {
 	disk := mem.New()
 	n := newNode(t, disk)
 	n.open()
@@ -173,8 +173,8 @@ func TestH10_CrashesForgetNoProducer(t *testing.T) {
 	}
 }
 
-// TestH10_PurgeThatCannotReadForgetsNoProducer: what an earlier try has kept is read again.
-func TestH10_PurgeThatCannotReadForgetsNoProducer(t *testing.T) {
+// TestH10_PurgeThatCannotReadLosesNoProducer: what an earlier try has kept is read again.
+func TestH10_PurgeThatCannotReadLosesNoProducer(t *testing.T) {
 	disk := fsys.NewFaulty(mem.New())
 	n := newNode(t, disk)
 	n.open()
@@ -344,9 +344,9 @@ func TestTVC8PurgeRemovesNothing(t *testing.T) {
 	})
 }
 
-// TestPurgedFolderAndOlderControlPlane: a control plane that predates the purge is rejected, even
+// TestPurgedDirectoryAndOlderControlPlane: a control plane that predates the purge is rejected, even
 // if the file that records the history is corrupt.
-func TestPurgedFolderAndOlderControlPlane(t *testing.T) {
+func TestPurgedDirectoryAndOlderControlPlane(t *testing.T) {
 	n := full(t, mem.New())
 	n.gen = 2
 	n.open()
@@ -370,7 +370,7 @@ func TestPurgedFolderAndOlderControlPlane(t *testing.T) {
 }
 
 // A crash can remove a history's files and leave its directory.
-func TestH10_HalfRemovedHistoryForgetsNoProducer(t *testing.T) {
+func TestH10_HalfRemovedHistoryLosesNoProducer(t *testing.T) {
 	disk := fsys.NewFaulty(mem.New())
 	n := newNode(t, disk)
 	must(t, put(n.open(), build(t, batch.Builder{ProducerID: 7, BaseSequence: 4, LeaderEpoch: 1}, 0, 1)))

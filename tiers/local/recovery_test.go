@@ -541,7 +541,7 @@ func TestOpenEmptyAtRemoteEnd(t *testing.T) {
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejects(t *testing.T) {
 	n := newNode(t, mem.New())
 	n.open()
 	o := n.options()

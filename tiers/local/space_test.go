@@ -366,8 +366,8 @@ func TestSyncFailsWhileItIsRecovered(t *testing.T) {
 	n.close()
 }
 
-// TestDoubtEndsWithAGoodOpen: only the first open after the failure cuts.
-func TestDoubtEndsWithAGoodOpen(t *testing.T) {
+// TestSuccessfulOpenClearsUnverifiedTail: only the first open after the failure cuts.
+func TestSuccessfulOpenClearsUnverifiedTail(t *testing.T) {
 	faulty := fsys.NewFaulty(mem.New())
 	n := newNode(t, faulty)
 	l := n.open()

@@ -9,9 +9,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestSwappedFolders: the directory of another partition of the same topic is rejected. A metadata
-// file without a partition index, as in Kafka's format, is completed.
-func TestSwappedFolders(t *testing.T) {
+// TestSwappedDirectories: the directory of another partition of the same topic is rejected. A
+// metadata file without a partition index, as in Kafka's format, is completed.
+func TestSwappedDirectories(t *testing.T) {
 	fs := mem.New()
 	must(t, fs.MkdirAll("/p", dirPerm))
 	o := Options{FS: fs, Dir: "/p", ID: tiers.PartitionID{Topic: topicA, Index: 0}, Gen: 1, Log: hclog.NewNullLogger()}

@@ -54,10 +54,10 @@ func TestAcceptedLossLeavesNoHole(t *testing.T) {
 	}
 }
 
-// TestAcceptedLossIsNotForgotten: an open that fails after the loss was accepted leaves the
+// TestAcceptedLossPersists: an open that fails after the loss was accepted leaves the
 // recovery point where it was, so that the next one, of whichever process, gives none of the
 // lost offsets again.
-func TestAcceptedLossIsNotForgotten(t *testing.T) {
+func TestAcceptedLossPersists(t *testing.T) {
 	for name, c := range map[string]struct {
 		bucket memory.Fault
 		disk   fsys.Fault

@@ -223,9 +223,9 @@ func TestDiskFull(t *testing.T) {
 	d.end()
 }
 
-// TestRefusalsAreToldNowAndThen: a segment is full and the next one cannot be created. Each
+// TestDiskErrorLogIsRateLimited: a segment is full and the next one cannot be created. Each
 // producer gets the error, and it is logged once a minute.
-func TestRefusalsAreToldNowAndThen(t *testing.T) {
+func TestDiskErrorLogIsRateLimited(t *testing.T) {
 	w := newWorld(t)
 	now := time.UnixMilli(10_000_000)
 	w.now = func() time.Time { return now }
@@ -251,8 +251,8 @@ func TestRefusalsAreToldNowAndThen(t *testing.T) {
 	d.end()
 }
 
-// TestAppendRefusals: errors in the batch itself are reported before it reaches the loop.
-func TestAppendRefusals(t *testing.T) {
+// TestAppendErrors: errors in the batch itself are reported before it reaches the loop.
+func TestAppendErrors(t *testing.T) {
 	w := newWorld(t)
 	now := time.UnixMilli(10_000_000)
 	w.now = func() time.Time { return now }

@@ -65,9 +65,9 @@ func TestR16AbortBehindASegmentWithOthers(t *testing.T) {
 	d.end()
 }
 
-// TestR2CompanionOfAnother: an upload fails if the store returns a valid metadata object other than
+// TestR2WrongMetadataObject: an upload fails if the store returns a valid metadata object other than
 // the one that was sent.
-func TestR2CompanionOfAnother(t *testing.T) {
+func TestR2WrongMetadataObject(t *testing.T) {
 	w := newWorld(t)
 	w.cache.Close()
 	w.cache = remote.NewCache(lyingBucket{w.bucket, ".meta", func(b []byte) []byte {
@@ -91,9 +91,9 @@ func TestR2CompanionOfAnother(t *testing.T) {
 	d.end()
 }
 
-// TestFencedAndClosedTellsWhy: a call in flight when a fenced owner closes gets the fencing reason,
-// not only Closed.
-func TestFencedAndClosedTellsWhy(t *testing.T) {
+// TestFencedAndClosedReportsReason: a call in flight when a fenced owner closes gets the fencing
+// reason, not only Closed.
+func TestFencedAndClosedReportsReason(t *testing.T) {
 	w := newWorld(t)
 	o := w.open()
 	o.Fence(tiers.E(tiers.HistoryChanged, "purge", "", "history 1 ends"))

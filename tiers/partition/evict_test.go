@@ -53,9 +53,9 @@ func (w *world) discard(t *testing.T, key string) {
 	}
 }
 
-// TestFreeAsksForTheCopy: a segment whose objects were deleted or replaced externally stays on disk
-// until it is uploaded again, and this is reported.
-func TestFreeAsksForTheCopy(t *testing.T) {
+// TestEvictionVerifiesTheCopy: a segment whose objects were deleted or replaced externally stays on
+// disk until it is uploaded again, and this is reported.
+func TestEvictionVerifiesTheCopy(t *testing.T) {
 	for name, harm := range map[string]func(*world, tiers.RemoteSegment){
 		"no records":   func(w *world, row tiers.RemoteSegment) { w.discard(t, remote.SegmentKey(row)) },
 		"no companion": func(w *world, row tiers.RemoteSegment) { w.discard(t, remote.MetaKey(row)) },
@@ -159,9 +159,9 @@ func TestFreeWaitsForTheBucket(t *testing.T) {
 	d.end()
 }
 
-// TestFreeLooksAgain: changes during the verification take effect: a copy that is being deleted,
-// and settings that retain more.
-func TestFreeLooksAgain(t *testing.T) {
+// TestEvictionRechecksState: changes during the verification take effect: a copy that is being
+// deleted, and settings that retain more.
+func TestEvictionRechecksState(t *testing.T) {
 	for name, c := range map[string]struct {
 		meanwhile func(w *world, s *state)
 		from      tiers.Offset
@@ -237,9 +237,9 @@ func TestFreeOfAFollower(t *testing.T) {
 	}
 }
 
-// TestRestartAsksForTheCopy: a follower that must restart at the end of the remote log keeps its
+// TestRestartVerifiesTheCopy: a follower that must restart at the end of the remote log keeps its
 // local records while the bucket lacks them.
-func TestRestartAsksForTheCopy(t *testing.T) {
+func TestRestartVerifiesTheCopy(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
 	l := c.nodes[1]
@@ -262,9 +262,9 @@ func TestRestartAsksForTheCopy(t *testing.T) {
 	}
 }
 
-// TestOpenAsksForTheCopy: neither a disk that has lost its tail nor one with a file that
+// TestOpenVerifiesTheCopy: neither a disk that has lost its tail nor one with a file that
 // was changed gives up what the bucket does not have.
-func TestOpenAsksForTheCopy(t *testing.T) {
+func TestOpenVerifiesTheCopy(t *testing.T) {
 	t.Run("lost tail", func(t *testing.T) {
 		w := newWorld(t)
 		d := w.drive()

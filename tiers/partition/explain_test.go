@@ -26,8 +26,8 @@ func (d *driven) wantWhys(want ...string) {
 	}
 }
 
-// TestSegmentsSayWhy: each segment explains its placement at every stage of its life.
-func TestSegmentsSayWhy(t *testing.T) {
+// TestSegmentsExplainPlacement: each segment explains its placement at every stage of its life.
+func TestSegmentsExplainPlacement(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age, r.Local.Age, r.Delay = 10*time.Hour, 2*time.Hour, time.Minute }))
 	d := w.drive()

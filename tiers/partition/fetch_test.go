@@ -95,8 +95,8 @@ func TestReadLimits(t *testing.T) {
 	d.end()
 }
 
-// TestReadRefusals: fences 74 and 75, the range, divergence.
-func TestReadRefusals(t *testing.T) {
+// TestReadErrors: fences 74 and 75, the range, divergence.
+func TestReadErrors(t *testing.T) {
 	w := newWorld(t)
 	w.id.Epoch = 3
 	d := w.drive()
@@ -252,7 +252,7 @@ func straddling(t *testing.T) *driven {
 
 // The abort list comes from the tiers that served the batches, even at the tier boundary and when
 // the marker is in a later segment (R16). read_uncommitted gets none.
-func TestAbortListAtTheSeam(t *testing.T) {
+func TestAbortListAtTheTierBoundary(t *testing.T) {
 	d := straddling(t)
 	if v := d.View(); v.LastStable != 8 || v.HighWatermark != 10 || v.RemoteEnd != 8 {
 		t.Fatalf("%+v", v.Watermarks)

@@ -113,9 +113,9 @@ func TestOfflineWithoutLineage(t *testing.T) {
 	}
 }
 
-// TestRefusedRowRaisesNothing: an invalid row does not prove that its offsets were deleted, so the
+// TestInvalidRowRaisesNothing: an invalid row does not prove that its offsets were deleted, so the
 // log start stays.
-func TestRefusedRowRaisesNothing(t *testing.T) {
+func TestInvalidRowRaisesNothing(t *testing.T) {
 	spoiled := func(w *world) (undo func()) {
 		for id, row := range w.rows.byID {
 			if row.Base == 0 {

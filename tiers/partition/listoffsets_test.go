@@ -133,9 +133,9 @@ func TestTVR8_ProgressNeedsALogBeyondItsStart(t *testing.T) {
 	d.end()
 }
 
-// TestSearchRefusesHoles: a search never returns an offset in or after a gap. A match before the
+// TestSearchFailsAtGaps: a search never returns an offset in or after a gap. A match before the
 // gap is returned.
-func TestSearchRefusesHoles(t *testing.T) {
+func TestSearchFailsAtGaps(t *testing.T) {
 	d := timed(t, nil)
 	d.roll()
 	d.runAll()

@@ -377,8 +377,8 @@ func TestTrimByMany(t *testing.T) {
 	w.stop()
 }
 
-// TestTrimAnsweredAtTheEnd: fencing, a disk failure and Close all complete the waiting callers.
-func TestTrimAnsweredAtTheEnd(t *testing.T) {
+// TestTrimReturnsOnShutdown: fencing, a disk failure and Close all complete the waiting callers.
+func TestTrimReturnsOnShutdown(t *testing.T) {
 	for name, end := range map[string]func(*driven){
 		"fence": func(d *driven) { d.step(func(s *state) { s.onFence(errors.New("replaced")) }) },
 		"close": func(d *driven) { d.step(func(s *state) { s.onEnd(true) }) },

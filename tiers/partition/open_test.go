@@ -355,8 +355,8 @@ func TestTVR1DiscardedTail(t *testing.T) {
 	d.end()
 }
 
-// TestOpenRefusals: what no partition can run with.
-func TestOpenRefusals(t *testing.T) {
+// TestOpenErrors: what no partition can run with.
+func TestOpenErrors(t *testing.T) {
 	w := newWorld(t)
 	for _, change := range []func(*Config){
 		func(c *Config) { c.Local.SegmentBytes = 0 },

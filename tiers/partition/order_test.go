@@ -223,9 +223,9 @@ func TestTrimToTheEnd(t *testing.T) {
 	d.end()
 }
 
-// TestTrimOnADiskThatRefuses: the control plane stores the log start, but the disk cannot. The
+// TestTrimOnAFailingDisk: the control plane stores the log start, but the disk cannot. The
 // client gets an error, nothing is deleted, and a retry or a restart applies the offset.
-func TestTrimOnADiskThatRefuses(t *testing.T) {
+func TestTrimOnAFailingDisk(t *testing.T) {
 	w := newWorld(t)
 	f := w.useFaults()
 	d := w.drive()

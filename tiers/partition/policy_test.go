@@ -84,8 +84,8 @@ func TestPolicyDecides(t *testing.T) {
 	d.end()
 }
 
-// TestPolicyIsToldOfTopicAndDisk: flags convey the state that segments do not.
-func TestPolicyIsToldOfTopicAndDisk(t *testing.T) {
+// TestPolicyGetsTopicAndDiskFlags: flags convey the state that segments do not.
+func TestPolicyGetsTopicAndDiskFlags(t *testing.T) {
 	var reported plugins.PassFlags
 	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
 		reported = p.Flags
@@ -129,8 +129,7 @@ func TestPolicyProbation(t *testing.T) {
 	d.end()
 }
 
-// TestShadowPolicy: a shadow policy has no effect, and is compared with the active policy, also
-// during probation.
+// TestShadowPolicy: a shadow policy is only compared with the active one, also during probation.
 func TestShadowPolicy(t *testing.T) {
 	p := judge(greedy)
 	_, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Shadow = Policy{"sha256:shadow", "{}"} })
@@ -265,9 +264,8 @@ func TestPolicyFailsOnAFullDisk(t *testing.T) {
 	d.end()
 }
 
-// TestPolicyAnswersLate: a result is checked against the state at the time when it is applied. In
-// each case the state changes during the evaluation.
-func TestPolicyAnswersLate(t *testing.T) {
+// TestPolicyResultIsLate: a result is checked against changes made during the evaluation.
+func TestPolicyResultIsLate(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		does  func(w *world, d *driven)
@@ -338,8 +336,7 @@ func (r stuck) RaiseLogStart(ctx context.Context, f Fence, o tiers.Offset) error
 	return r.rows.RaiseLogStart(ctx, f, o)
 }
 
-// TestLegalHoldWaits: once setting a legal hold returns, no more records are deleted, even if their
-// deletion was requested earlier.
+// TestLegalHoldWaits: once a legal hold is set, not even an earlier request deletes records.
 func TestLegalHoldWaits(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -378,9 +375,10 @@ func TestLegalHoldWaits(t *testing.T) {
 	})
 }
 
-// TestLegalHoldSettlesWhatIsOwed: a log start that only the control plane has would take effect at
-// the next restart. Setting a legal hold succeeds only once that offset is applied locally too.
-func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
+// TestLegalHoldAppliesUnconfirmedStart: a log start that only the control plane has would take
+// effect at the next restart. Setting a legal hold succeeds only once that offset is applied
+// locally too.
+func TestLegalHoldAppliesUnconfirmedStart(t *testing.T) {
 	unavailable := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is away")
 	for _, c := range []struct {
 		name   string

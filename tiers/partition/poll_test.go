@@ -49,8 +49,8 @@ func TestPollBegins(t *testing.T) {
 	d.end()
 }
 
-// TestPollRefuses: an invalid request is rejected with a remedy.
-func TestPollRefuses(t *testing.T) {
+// TestPollRejects: an invalid request is rejected with a remedy.
+func TestPollRejects(t *testing.T) {
 	w := newWorld(t)
 	o := w.open()
 	o.mustAppend(t, "a")
@@ -97,8 +97,8 @@ func TestPollGivesWhatFits(t *testing.T) {
 	d.end()
 }
 
-// TestPollHidesWhatNobodyMaySee: markers, aborted and undecided transactions.
-func TestPollHidesWhatNobodyMaySee(t *testing.T) {
+// TestPollHidesInvisibleRecords: markers, aborted and undecided transactions.
+func TestPollHidesInvisibleRecords(t *testing.T) {
 	d := straddling(t) // aborted [1,4) and [6,7), open from 8 on
 	res := d.polled(PollRequest{From: PollFirst, Count: 100, MaxBytes: 1 << 20})
 	if got := fmt.Sprint(offsets(res)); got != "[0 2 5]" || res.Next != 8 || res.End != 8 {
@@ -226,9 +226,9 @@ func TestMovedBackStays(t *testing.T) {
 	d.end()
 }
 
-// TestPollRoom: a few reads run concurrently and the others queue. Beyond the limit, polls get a
+// TestPollCapacity: a few reads run concurrently and the others queue. Beyond the limit, polls get a
 // retriable error.
-func TestPollRoom(t *testing.T) {
+func TestPollCapacity(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(1)

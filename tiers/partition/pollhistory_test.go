@@ -305,9 +305,9 @@ func TestH1_AWaitingReadIsAsOldAsItsPoll(t *testing.T) {
 	d.end()
 }
 
-// TestH6_AssignedAnew: progress that was accepted while a job stored other progress is
+// TestH6_Reassigned: progress that was accepted while a job stored other progress is
 // held against the history when its own job is made.
-func TestH6_AssignedAnew(t *testing.T) {
+func TestH6_Reassigned(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(3)

@@ -168,8 +168,8 @@ func TestR11Fenced(t *testing.T) {
 	d.end()
 }
 
-// TestR11ClaimIsAskedRightBefore: the claim may be lost between any two batches.
-func TestR11ClaimIsAskedRightBefore(t *testing.T) {
+// TestR11ClaimIsCheckedRightBefore: the claim may be lost between any two batches.
+func TestR11ClaimIsCheckedRightBefore(t *testing.T) {
 	var clock time.Time
 	lost := errors.New("the claim is somebody else's")
 	var claim error
@@ -496,8 +496,8 @@ func TestDeletesAreRetried(t *testing.T) {
 	d.end()
 }
 
-// TestMayDeleteIsAsked: without the claim nothing is deleted.
-func TestMayDeleteIsAsked(t *testing.T) {
+// TestMayDeleteIsCalled: without the claim nothing is deleted.
+func TestMayDeleteIsCalled(t *testing.T) {
 	var clock time.Time
 	lost := errors.New("the claim is somebody else's")
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age = time.Hour }))

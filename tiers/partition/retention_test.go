@@ -289,9 +289,9 @@ func TestStraddlingSegment(t *testing.T) {
 	d.end()
 }
 
-// TestNoPartitionIsForgotten: segments that close after the start are
+// TestNoPartitionStarves: segments that close after the start are
 // freed like all others, also when copies fail now and then.
-func TestNoPartitionIsForgotten(t *testing.T) {
+func TestNoPartitionStarves(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Local.Bytes = 1000 }))
 	d := w.drive()
@@ -335,9 +335,9 @@ func TestRetainIsOffByDefault(t *testing.T) {
 	d.end()
 }
 
-// TestRefusedRows: invalid rows block retention, which is reported to callers. Deletions that do
+// TestInvalidRows: invalid rows block retention, which is reported to callers. Deletions that do
 // not depend on them continue.
-func TestRefusedRows(t *testing.T) {
+func TestInvalidRows(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.Total.Age, r.Local.Age = time.Hour, time.Hour })
 	d.dropLocal(2)
@@ -430,8 +430,8 @@ func TestRetainEndsWhatIsDue(t *testing.T) {
 	}
 }
 
-// TestRetainSaysWhatWaitsForItsCopy.
-func TestRetainSaysWhatWaitsForItsCopy(t *testing.T) {
+// TestRetainReportsPendingUpload.
+func TestRetainReportsPendingUpload(t *testing.T) {
 	w := newWorld(t)
 	w.config.Retention = keep(func(r *Retention) { r.Total.Bytes, r.Local.Bytes = 0, 0 })
 	w.bucket.Add(memory.Fault{Key: "topics/", Ops: memory.OpPut, Sticky: true, Err: remote.ErrUnavailable})

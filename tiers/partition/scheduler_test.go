@@ -133,10 +133,10 @@ func TestPoolNextSegmentWaitsItsTurn(t *testing.T) {
 	})
 }
 
-// TestUploadsHoldNobodyUp: deletions and changes of rows run while all
+// TestUploadsBlockNoOtherJobs: deletions and changes of rows run while all
 // copy workers are busy and a hundred copies wait, and a copy that has its row goes
 // before one that has none.
-func TestUploadsHoldNobodyUp(t *testing.T) {
+func TestUploadsBlockNoOtherJobs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		g := newGatedPool(2)
 		for i := range 100 {

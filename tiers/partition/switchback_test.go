@@ -48,9 +48,9 @@ func TestSwitchBackWhileMarking(t *testing.T) {
 	d.end()
 }
 
-// TestLooksOfAnEarlierSwitchOff: a verification from one disabling of remote storage is not reused
+// TestChecksOfAnEarlierSwitchOff: a verification from one disabling of remote storage is not reused
 // in the next, because the segment may have been evicted in between.
-func TestLooksOfAnEarlierSwitchOff(t *testing.T) {
+func TestChecksOfAnEarlierSwitchOff(t *testing.T) {
 	var clock time.Time
 	_, d := inBoth(t, &clock, 2, func(r *Retention) { r.ForgetRemote = true })
 	d.switchOff()

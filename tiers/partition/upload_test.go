@@ -10,9 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// TestCopyRefusesRot: bytes that went bad on disk do not get into the bucket,
+// TestCopyRejectsCorruption: bytes that went bad on disk do not get into the bucket,
 // where they would outlive a good copy elsewhere.
-func TestCopyRefusesRot(t *testing.T) {
+func TestCopyRejectsCorruption(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		at       int64

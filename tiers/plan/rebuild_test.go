@@ -202,7 +202,7 @@ func TestRebuildDoesNotMoveTheStartToADiscardedLog(t *testing.T) {
 	}
 }
 
-func TestRebuildJudges(t *testing.T) {
+func TestRebuildVerdicts(t *testing.T) {
 	p := tiers.PartitionID{Index: 3}
 	l := lin(1, 0)
 	bent := func(base tiers.Offset, g func(*Found)) Found {

@@ -121,7 +121,7 @@ func TestReadAheadFailsQuietly(t *testing.T) {
 
 // A segment that is copied while a reader comes to the end of the one before is
 // fetched ahead as well.
-func TestReadAheadAsksAgainWhatFollows(t *testing.T) {
+func TestReadAheadRechecksNextSegment(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		b := memory.New()

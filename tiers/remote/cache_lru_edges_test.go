@@ -6,7 +6,7 @@ import (
 )
 
 // A downloaded chunk is pinned for its reader until the reader has passed it or the pin expires.
-func TestShelfHoldsForItsReader(t *testing.T) {
+func TestLRUPinsForItsReader(t *testing.T) {
 	t.Parallel()
 	one, two := PieceID{Chunk: 1}, PieceID{Chunk: 2}
 	start := time.Unix(1000, 0)

@@ -13,7 +13,7 @@ import (
 
 // For any sequence of operations, the limits hold, the accounting matches the content, and a pinned
 // chunk is never evicted early.
-func TestShelfKeepsItsBooks(t *testing.T) {
+func TestLRUAccounting(t *testing.T) {
 	t.Parallel()
 	const limit, metaLimit, size = 20 * 100, 8 * 100, 100
 	rapid.Check(t, func(t *rapid.T) {
@@ -117,7 +117,7 @@ func checkLRU(t *rapid.T, s *lru) {
 }
 
 // Repeated reads do not pin a chunk indefinitely.
-func TestShelfHoldEnds(t *testing.T) {
+func TestLRUPinExpires(t *testing.T) {
 	t.Parallel()
 	s := newLRU(100, 100)
 	now := time.Unix(0, 0)

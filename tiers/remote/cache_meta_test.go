@@ -52,7 +52,7 @@ func (z *zeros) giants(t *testing.T, n int) []tiers.RemoteSegment {
 
 // Metadata is fetched once, even if many readers start together and it is large before thinning. If
 // not all of it fits, the metadata in use stays.
-func TestCompanionsInUseStay(t *testing.T) {
+func TestMetadataInUseStays(t *testing.T) {
 	t.Parallel()
 	const reads = 8
 	cases := []struct{ readers, most int }{{48, 48}, {64, 64}, {100, 100 * 3}}

@@ -7,9 +7,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestSegmentsAheadWaitForTheirCompanion: if the metadata of a reader's next segment was evicted,
+// TestSegmentsAheadWaitForTheirMetadata: if the metadata of a reader's next segment was evicted,
 // nothing more of that segment is requested until the reader arrives.
-func TestSegmentsAheadWaitForTheirCompanion(t *testing.T) {
+func TestSegmentsAheadWaitForTheirMetadata(t *testing.T) {
 	all := newStreams()
 	m := &SegmentMeta{Segment: tiers.RemoteSegment{ID: tiers.SegmentID{1}, Size: 3 * ChunkSize}, ChunkCRC: make([]uint32, 3)}
 	s := newStream(m, time.Now())

@@ -79,7 +79,7 @@ func TestCacheReads(t *testing.T) {
 	}
 }
 
-func TestCacheAsksOnce(t *testing.T) {
+func TestCacheRequestsOnce(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, remote.CacheOptions{ReadAhead: -1})
 	f.read(t, 0, 10)
@@ -267,7 +267,7 @@ func TestCacheErrorsAreNotKept(t *testing.T) {
 	}
 }
 
-func TestCacheForgetsBeyondItsLimit(t *testing.T) {
+func TestCacheEvictsBeyondItsLimit(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		reg := prometheus.NewPedanticRegistry()

@@ -68,7 +68,7 @@ func TestParseKeyRoundTrip(t *testing.T) {
 	})
 }
 
-func TestParseKeyRefuses(t *testing.T) {
+func TestParseKeyRejects(t *testing.T) {
 	t.Parallel()
 	_, m := sample(1)
 	good := remote.SegmentKey(m.Segment)

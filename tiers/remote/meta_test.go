@@ -213,7 +213,7 @@ func TestMetaLies(t *testing.T) {
 	}
 }
 
-func TestMetaEncodeRefuses(t *testing.T) {
+func TestMetaEncodeRejects(t *testing.T) {
 	t.Parallel()
 	for name, spoil := range map[string]func(*remote.SegmentMeta){
 		"no bytes":      func(m *remote.SegmentMeta) { m.Segment.Size = 0; m.ChunkCRC = nil },

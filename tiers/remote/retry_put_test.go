@@ -121,7 +121,7 @@ func TestConditionalPutUnknown(t *testing.T) {
 }
 
 // The store stops responding, so the outcome is reported as unknown.
-func TestConditionalPutStoreGoesAway(t *testing.T) {
+func TestConditionalPutStoreBecomesUnavailable(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]memory.Fault{
 		"everything": {Sticky: true, Err: remote.ErrUnknownOutcome},
@@ -149,7 +149,7 @@ func TestConditionalPutStoreGoesAway(t *testing.T) {
 	}
 }
 
-func TestConditionalPutRefused(t *testing.T) {
+func TestConditionalPutRejected(t *testing.T) {
 	t.Parallel()
 	conds(t, func(t *testing.T, m *memory.Bucket, b remote.Bucket, cond remote.Cond) {
 		t.Helper()

@@ -115,7 +115,7 @@ func TestRetryGivesUp(t *testing.T) {
 	}
 }
 
-func TestRetryNotWhatTheStoreRefused(t *testing.T) {
+func TestPermanentErrorsAreNotRetried(t *testing.T) {
 	t.Parallel()
 	for name, c := range calls {
 		for _, cause := range []error{remote.ErrNotFound, remote.ErrPrecondition, remote.ErrDenied, remote.ErrRange, remote.ErrBadKey, remote.ErrChecksum, remote.ErrNoBucket} {

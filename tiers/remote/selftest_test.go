@@ -108,7 +108,7 @@ func TestSelfTestOfACarelessStore(t *testing.T) {
 	}
 }
 
-func TestSelfTestOfAStoreThatIsAway(t *testing.T) {
+func TestSelfTestOfAnUnavailableStore(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []error{remote.ErrUnavailable, remote.ErrDenied, remote.ErrNoBucket} {
 		for _, op := range []memory.Op{memory.OpPut, memory.OpGet, memory.OpReadAt, memory.OpList} {

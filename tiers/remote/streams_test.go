@@ -12,9 +12,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestReadersHoldNoCompanions: what the cache keeps in memory is bounded by Bytes, however
+// TestReadersHoldNoMetadata: what the cache keeps in memory is bounded by Bytes, however
 // many segments readers have passed, or are in the middle of.
-func TestReadersHoldNoCompanions(t *testing.T) {
+func TestReadersHoldNoMetadata(t *testing.T) {
 	for name, size := range map[string]int{"passed": 1000, "in the middle": 2*remote.ChunkSize + 1} {
 		t.Run(name, func(t *testing.T) { holdNoMetadata(t, size) })
 	}

@@ -135,7 +135,7 @@ func TestNamesNeedSyncDir(t *testing.T) {
 	wantSeen(t, "removal, synced", seen(t, m, whole), "/c=A")
 }
 
-func TestFoldersAreNames(t *testing.T) {
+func TestDirectoriesAreEntries(t *testing.T) {
 	t.Parallel()
 	m := mem.New()
 	must(t, m.MkdirAll("/d/e", 0o755))

@@ -279,7 +279,7 @@ func TestLockOfAnotherProcess(t *testing.T) {
 	})
 }
 
-func TestKeyThatIsAFolder(t *testing.T) {
+func TestKeyThatIsADirectory(t *testing.T) {
 	t.Parallel()
 	for name, f := range map[string]fsys.FS{"disk": fsys.OS{}, "memory": mem.New()} {
 		t.Run(name, func(t *testing.T) {

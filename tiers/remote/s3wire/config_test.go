@@ -52,7 +52,7 @@ func wantSame(tb testing.TB, what string, got, want Config) {
 	}
 }
 
-func TestParseURLRefuses(t *testing.T) {
+func TestParseURLRejects(t *testing.T) {
 	for raw, wantText := range map[string]string{
 		"gs://logs":                           "expected s3://",
 		"s3://":                               "bucket",

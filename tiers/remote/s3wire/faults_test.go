@@ -46,7 +46,7 @@ func TestFullBodyOnSecondAttempt(t *testing.T) {
 	})
 }
 
-func TestAnswersOfTheStore(t *testing.T) {
+func TestResponsesOfTheStore(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
 		p := faultproxy.New(t, sb.Endpoint)
@@ -96,8 +96,8 @@ func without(errs []error, drop error) []error {
 	return kept
 }
 
-// TestLostAnswer: the write was applied, but its response was lost.
-func TestLostAnswer(t *testing.T) {
+// TestLostResponse: the write was applied, but its response was lost.
+func TestLostResponse(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
 		p := faultproxy.New(t, sb.Endpoint)
@@ -117,8 +117,8 @@ func TestLostAnswer(t *testing.T) {
 	})
 }
 
-// TestNobodyThere: nothing was sent, so nothing is unknown.
-func TestNobodyThere(t *testing.T) {
+// TestNoListener: nothing was sent, so nothing is unknown.
+func TestNoListener(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -318,8 +318,8 @@ func TestConnectionsAreUsedAgain(t *testing.T) {
 	})
 }
 
-// TestChunkedAnswers have no length, so their end must be read too.
-func TestChunkedAnswers(t *testing.T) {
+// TestChunkedResponses have no length, so their end must be read too.
+func TestChunkedResponses(t *testing.T) {
 	body := noise(1, 10_000)
 	var opened atomic.Int32
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

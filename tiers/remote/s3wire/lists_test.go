@@ -153,8 +153,8 @@ func TestBrokenListingOfUploads(t *testing.T) {
 	}
 }
 
-// TestDeleteAnswers: keys that the store omitted or rejected do not count as deleted.
-func TestDeleteAnswers(t *testing.T) {
+// TestDeleteResponses: keys that the store omitted or rejected do not count as deleted.
+func TestDeleteResponses(t *testing.T) {
 	for name, c := range map[string]struct {
 		body string
 		is   error

@@ -300,7 +300,7 @@ func TestStrictStores(t *testing.T) {
 	})
 }
 
-func TestRefusedChecksumNamesTheSetting(t *testing.T) {
+func TestRejectedChecksumNamesTheSetting(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
 		for _, fault := range []faultproxy.Rule{

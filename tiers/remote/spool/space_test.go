@@ -94,7 +94,7 @@ func TestOthersNeedTheDiskMore(t *testing.T) {
 
 // The cache frees space ahead of fast writers, and takes it back when they stop. Its own writes do
 // not count.
-func TestRoomForWhatComes(t *testing.T) {
+func TestSpaceForOtherWriters(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := mem.New()
 		f.SetCapacity(10_000_000)

@@ -395,7 +395,7 @@ func TestStrangersStay(t *testing.T) {
 	})
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejects(t *testing.T) {
 	if _, err := Open(mem.New(), Options{Dir: dir}); tiers.KindOf(err) != tiers.InvalidConfig {
 		t.Error(err)
 	}
