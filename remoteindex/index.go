@@ -14,16 +14,16 @@ type Index struct {
 	partition tiers.PartitionID
 	gen       tiers.HistoryGen
 
-	rows    []*tiers.RemoteSegment // all, by base, then id
+	rows    []*tiers.RemoteSegment // in any state, ordered by base offset and then ID
 	epochs  map[tiers.LeaderEpoch][]span
-	highest map[tiers.LeaderEpoch]tiers.Offset // end per epoch of what was ever readable
-	bytes   int64                              // size of the readable ones
-	count   int                                // of the readable ones
+	highest map[tiers.LeaderEpoch]tiers.Offset // per epoch, the highest end offset that was ever readable
+	bytes   int64                              // size of the readable segments
+	count   int                                // number of readable segments
 }
 
-// span is the part of a readable segment that is of one epoch. The spans of an
-// epoch rise strictly in start and in end: one that lies within another is left
-// out, so the floor of an offset covers it if any does.
+// span is the part of a readable segment that belongs to one epoch. The spans of an epoch increase
+// strictly in both start and end, because a span contained in another is omitted. If any span
+// covers an offset, the last span starting at or below the offset does.
 type span struct {
 	start, end tiers.Offset
 	seg        *tiers.RemoteSegment
@@ -107,14 +107,14 @@ func (x *Index) Apply(row tiers.RemoteSegment) (*Index, error) {
 	return next, nil
 }
 
-// Move is Apply for a change of state alone.
+// Move is like Apply, but changes only the state of an existing row.
 func (x *Index) Move(id tiers.SegmentID, to tiers.SegmentState) (*Index, error) {
 	r, ok := x.Get(id)
 	if !ok {
 		if to == tiers.DeleteFinished {
 			return x, nil
 		}
-		return x, tiers.E(tiers.Conflict, "move remote segment", id.Hex(), "cannot move an unknown segment to state %s", to)
+		return x, tiers.E(tiers.Conflict, "change the state of remote segment", id.Hex(), "cannot change the state to %s because the segment is not in the remote segment index", to)
 	}
 	r.State = to
 	return x.Apply(r)
@@ -161,18 +161,18 @@ func (x *Index) MoveAll(ids []tiers.SegmentID, to tiers.SegmentState) (next *Ind
 
 // transition validates a row update and reports whether the index stays unchanged.
 func transition(old *tiers.RemoteSegment, row tiers.RemoteSegment) (keep bool, err error) {
-	const op = "apply remote segment"
+	const op = "update remote segment"
 	switch {
 	case old == nil && row.State == tiers.DeleteFinished:
-		return true, nil // It is gone already.
+		return true, nil // The row was already deleted.
 	case old == nil && row.State != tiers.CopyStarted:
-		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "the first state of a segment is copy-started, not %s", row.State)
+		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "a new segment must be in state copy-started, not %s", row.State)
 	case old == nil:
 		return false, nil
 	case !old.State.CanMove(row.State):
-		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "%s cannot become %s", old.State, row.State)
+		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "the segment state cannot change from %s to %s", old.State, row.State)
 	case old.End != row.End || !slices.Equal(old.Epochs, row.Epochs):
-		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "[%d,%d)%s cannot become [%d,%d)%s", old.Base, old.End, old.Epochs, row.Base, row.End, row.Epochs)
+		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "an update cannot change offsets [%d,%d) with leader epochs %s to offsets [%d,%d) with leader epochs %s", old.Base, old.End, old.Epochs, row.Base, row.End, row.Epochs)
 	}
 	return old.State == row.State, nil
 }
@@ -181,9 +181,9 @@ func (x *Index) admit(row tiers.RemoteSegment) error {
 	const op = "add remote segment to the index"
 	switch {
 	case row.Partition != x.partition || row.Gen != x.gen:
-		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "segment belongs to history %d of %s, expected history %d of %s", row.Gen, row.Partition, x.gen, x.partition)
+		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "the segment belongs to history generation %d of partition %s, expected generation %d of partition %s", row.Gen, row.Partition, x.gen, x.partition)
 	case row.State < tiers.CopyStarted || row.State > tiers.DeleteFinished:
-		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "unknown %s", row.State)
+		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "unknown segment %s", row.State)
 	}
 	if err := row.Valid(); err != nil {
 		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "%w", err)
@@ -240,7 +240,7 @@ func (x *Index) setSpans(e tiers.LeaderEpoch, all []span) {
 	x.highest[e] = max(x.highest[e], reach)
 }
 
-// within returns the part of a segment that is of epoch e.
+// within returns the offsets of a segment that belong to epoch e.
 func within(r *tiers.RemoteSegment, e tiers.LeaderEpoch) (start, end tiers.Offset, ok bool) {
 	i, ok := slices.BinarySearchFunc(r.Epochs, e, func(s tiers.EpochStart, e tiers.LeaderEpoch) int { return cmp.Compare(s.Epoch, e) })
 	if !ok {
@@ -257,8 +257,8 @@ func order(a, b *tiers.RemoteSegment) int {
 	return cmp.Or(cmp.Compare(a.Base, b.Base), slices.Compare(a.ID[:], b.ID[:]))
 }
 
-// newer compares by copier's epoch, generation and time: of equal spans the one that was
-// written last is read.
+// newer compares by the uploader's epoch, generation and creation time, so that reads prefer the
+// most recently written of equal spans.
 func newer(a, b *tiers.RemoteSegment) int {
 	return cmp.Or(cmp.Compare(a.CopierEpoch, b.CopierEpoch), cmp.Compare(a.Generation, b.Generation), a.CreatedAt.Compare(b.CreatedAt), slices.Compare(a.ID[:], b.ID[:]))
 }

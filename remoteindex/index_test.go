@@ -56,7 +56,7 @@ func TestApplyKeepsTheLifecycle(t *testing.T) {
 	}
 }
 
-func TestApplyRefusesOtherFacts(t *testing.T) {
+func TestApplyRejectsChangedRange(t *testing.T) {
 	s := seg(1, 0, 9, lin(1, 0))
 	x := index(t, in(s, tiers.CopyStarted))
 	for name, bend := range map[string]func(*tiers.RemoteSegment){
@@ -108,7 +108,7 @@ func TestNewLeavesBadRowsOutAndNamesThem(t *testing.T) {
 	if x.Rows() != 1 {
 		t.Fatalf("%d rows", x.Rows())
 	}
-	for _, want := range []string{"history 2", "do not match range", "duplicate segment ID"} {
+	for _, want := range []string{"history generation 2", "do not match offset range", "duplicate segment ID"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not say %q", err, want)
 		}
@@ -189,7 +189,7 @@ func TestHighestRemembersWhatWasDeleted(t *testing.T) {
 
 // Rows that contradict log matching (B4) do not hide good ones: the larger segment
 // reaches as far in epoch 2, but what it holds before is not the log's.
-func TestFindLooksBehindARowThatIsNotTheLogs(t *testing.T) {
+func TestFindSkipsForeignRow(t *testing.T) {
 	x := index(t, seg(1, 0, 19, lin(1, 0, 2, 10)), seg(2, 10, 14, lin(2, 10)))
 	p, w := x.Find(12, Truth{lin(0, 0, 2, 10), 0, 100})
 	if w != Covered || p.Segment.Base != 10 || p.End != 15 {
@@ -281,8 +281,8 @@ func TestTotalsCountWhatIsInTheLineage(t *testing.T) {
 	}
 }
 
-// R12: agreement per offset; an epoch that the lineage has forgotten
-// does not keep a segment for ever.
+// R12: epochs are compared per offset. An epoch that precedes the lineage does not retain a segment
+// indefinitely.
 func TestWithin(t *testing.T) {
 	for _, c := range []struct {
 		name  string

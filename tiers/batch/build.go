@@ -14,11 +14,11 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Builder makes a batch of records, for control records, tests and tools.
+// Builder encodes records as a batch.
 type Builder struct {
 	Codec         Codec
 	LeaderEpoch   tiers.LeaderEpoch
-	ProducerID    int64 // -1: none; epoch and sequence then do not count
+	ProducerID    int64 // -1 for none, in which case the epoch and sequence are ignored
 	ProducerEpoch int16
 	BaseSequence  int32
 	Transactional bool
@@ -26,8 +26,8 @@ type Builder struct {
 	LogAppendTime bool
 }
 
-// Build encodes recs, whose offsets must rise, as one batch whose base offset is
-// that of the first.
+// Build encodes recs, whose offsets must increase, as one batch. The base offset is that of the
+// first record.
 func (b Builder) Build(recs []Record) ([]byte, error) {
 	if err := buildable(recs); err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func (b Builder) Build(recs []Record) ([]byte, error) {
 		return nil, err
 	}
 	if len(out)-lengthEnd > math.MaxInt32 {
-		return nil, tiers.E(tiers.MessageTooLarge, "build batch", "", "%d bytes do not fit a batch", len(out))
+		return nil, tiers.E(tiers.MessageTooLarge, "build batch", "", "the encoded size of %d bytes exceeds the batch limit of 2 GiB", len(out))
 	}
 	b.header(out, recs, newest)
 	return out, nil
@@ -57,11 +57,11 @@ func Gap(base, next tiers.Offset, epoch tiers.LeaderEpoch) []byte {
 
 func buildable(recs []Record) error {
 	if len(recs) == 0 {
-		return tiers.E(tiers.InvalidRecord, "build batch", "", "there is no record")
+		return tiers.E(tiers.InvalidRecord, "build batch", "", "a batch needs at least one record")
 	}
 	for i := 1; i < len(recs); i++ {
 		if recs[i].Offset <= recs[i-1].Offset {
-			return tiers.E(tiers.InvalidRecord, "build batch", "", "offset %d follows %d", recs[i].Offset, recs[i-1].Offset)
+			return tiers.E(tiers.InvalidRecord, "build batch", "", "record offsets must increase, but offset %d follows offset %d", recs[i].Offset, recs[i-1].Offset)
 		}
 	}
 	if d := recs[len(recs)-1].Offset - recs[0].Offset; d > math.MaxInt32 {
@@ -113,8 +113,7 @@ func (b Builder) attributes() uint16 {
 	return a
 }
 
-// encode returns the records as they are before compression, and the newest
-// timestamp.
+// encode returns the uncompressed records and their largest timestamp.
 func encode(recs []Record) (dst []byte, newest int64) {
 	return appendRecords(nil, recs, recs[0].Offset, recs[0].Timestamp)
 }
@@ -149,8 +148,8 @@ func appendNullable(dst, v []byte) []byte {
 	return append(binary.AppendVarint(dst, int64(len(v))), v...)
 }
 
-// compress appends the compressed src to dst. Snappy is one raw block, lz4 a
-// frame of independent blocks of 64 KiB, as Java clients need it (KIP-57).
+// compress appends the compressed src to dst. Snappy uses one raw block. Lz4 uses a frame of
+// independent 64 KiB blocks, which Java clients require (KIP-57).
 func compress(dst []byte, c Codec, src []byte) ([]byte, error) {
 	w := bytes.NewBuffer(dst)
 	switch c {
@@ -173,7 +172,7 @@ func compress(dst []byte, c Codec, src []byte) ([]byte, error) {
 		}
 		return z.EncodeAll(src, dst), z.Close()
 	}
-	return nil, tiers.E(tiers.UnsupportedCompression, "build batch", "", "codec %d", int8(c))
+	return nil, tiers.E(tiers.UnsupportedCompression, "build batch", "", "unknown compression codec %d", int8(c))
 }
 
 func drain(w *bytes.Buffer, z io.WriteCloser, src []byte) ([]byte, error) {

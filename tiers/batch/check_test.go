@@ -47,7 +47,7 @@ func bare(tb testing.TB, count int32, size int) []byte {
 	return b
 }
 
-func TestCheckRefuses(t *testing.T) {
+func TestCheckRejects(t *testing.T) {
 	good := build(t, Builder{ProducerID: -1}, sample(3))
 	size := int32(len(good))
 	for _, c := range []struct {
@@ -109,8 +109,8 @@ func TestCheckRefuses(t *testing.T) {
 	}
 }
 
-// A batch with every fault is refused for the first of Kafka's order; mending
-// that one shows the next.
+// A batch with every fault is rejected for the first one in Kafka's order. Repairing that fault
+// reveals the next.
 func TestCheckOrder(t *testing.T) {
 	good := build(t, Builder{ProducerID: -1}, sample(3))
 	b := append(bytes.Clone(good), 0)
@@ -119,8 +119,8 @@ func TestCheckOrder(t *testing.T) {
 	put32(atCount, 9)(b)
 	limit := Limits{MaxBytes: 70}
 	for _, step := range []struct {
-		want tiers.Kind
-		mend func()
+		want   tiers.Kind
+		repair func()
 	}{
 		{tiers.UnsupportedFormat, func() { b[atMagic] = 2 }},
 		{tiers.InvalidRecord, func() { b = b[:len(good)] }}, // More than a batch.
@@ -134,7 +134,7 @@ func TestCheckOrder(t *testing.T) {
 		if tiers.KindOf(err) != step.want {
 			t.Fatalf("%v, want %s", err, step.want)
 		}
-		step.mend()
+		step.repair()
 	}
 	if _, err := Check(b, limit); err != nil {
 		t.Fatal(err)
@@ -251,9 +251,8 @@ func TestEmptyBatchKeepsItsOffsets(t *testing.T) {
 	}
 }
 
-// A length that would not lead on must not be believed: walking over it would
-// never end.
-func TestParseRefusesLengthsBelowAHeader(t *testing.T) {
+// A length that does not advance must be rejected, or iteration would never end.
+func TestParseRejectsLengthsBelowAHeader(t *testing.T) {
 	for length, ok := range map[int32]bool{math.MinInt32: false, -12: false, 0: false, minLength - 1: false, minLength: true, math.MaxInt32: true} {
 		b := bent(t, put32(atLength, length))
 		if h, err := Parse(b); (err == nil) != ok || ok && h.Size() != int64(length)+12 {

@@ -7,8 +7,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Where the fields of a header are (KIP-98). Everything from the attributes on
-// is covered by the CRC.
+// Positions of the header fields (KIP-98). The CRC covers all bytes from the attributes on.
 const (
 	atLength          = 8
 	atLeaderEpoch     = 12
@@ -27,15 +26,15 @@ const (
 	minLength = HeaderSize - lengthEnd // Header.Length of a batch without records
 )
 
-// Parse reads the header of the batch at the start of b. It checks only that the
-// header is there and the length is not absurd: kind CorruptMessage.
+// Parse reads the header of the batch at the start of b. It checks only that the header is complete
+// and that the length is at least that of an empty batch. Errors are of kind CorruptMessage.
 func Parse(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, tiers.E(tiers.CorruptMessage, "parse batch", "", "truncated batch header: %d of %d bytes", len(b), HeaderSize)
 	}
 	h := header(b)
 	if h.Length < minLength {
-		return Header{}, tiers.E(tiers.CorruptMessage, "parse batch", "", "length %d is less than the %d of an empty batch", h.Length, minLength)
+		return Header{}, tiers.E(tiers.CorruptMessage, "parse batch", "", "the batch length %d is below the minimum of %d bytes", h.Length, minLength)
 	}
 	return h, nil
 }
@@ -60,7 +59,7 @@ func header(b []byte) Header {
 	}
 }
 
-// Batch is one batch of several: its header and all of its bytes.
+// Batch is a batch's header together with all of its bytes.
 type Batch struct {
 	Header
 	Bytes []byte
@@ -74,7 +73,7 @@ func Split(b []byte) iter.Seq2[Batch, error] {
 		for len(b) > 0 {
 			h, err := Parse(b)
 			if err == nil && h.Size() > int64(len(b)) {
-				err = tiers.E(tiers.CorruptMessage, "split batches", "", "batch at offset %d has %d bytes, %d are left", h.BaseOffset, h.Size(), len(b))
+				err = tiers.E(tiers.CorruptMessage, "split batches", "", "the batch at offset %d is truncated: it declares %d bytes, but only %d remain", h.BaseOffset, h.Size(), len(b))
 			}
 			if err != nil {
 				yield(Batch{Header: h, Bytes: b}, err)

@@ -9,11 +9,11 @@ import (
 // Rules are a topic's constraints on each record. The zero value has none.
 type Rules struct {
 	Keys   bool  // require a key, for compacted topics
-	Oldest int64 // least timestamp, in milliseconds since 1970; 0: any
-	Newest int64 // greatest timestamp; 0: any
+	Oldest int64 // minimum timestamp in Unix milliseconds; 0 means no limit
+	Newest int64 // maximum timestamp; 0 means no limit
 }
 
-// RecordError is a record for which its batch is refused, and why.
+// RecordError identifies an invalid record that caused its batch to be rejected.
 type RecordError struct {
 	Index  int32 // in the batch, from 0
 	Reason string
@@ -21,15 +21,16 @@ type RecordError struct {
 
 // RecordErrors lists the invalid records of a rejected batch (KIP-467).
 type RecordErrors struct {
-	First []RecordError // at most mostErrors
+	First []RecordError // at most maxRecordErrors
 	All   int           // total number of invalid records
 }
 
-// mostErrors bounds an answer that would be larger than the batch is.
-const mostErrors = 100
+// maxRecordErrors limits the listed records, so that the response cannot be much larger than the
+// batch.
+const maxRecordErrors = 100
 
 func (e *RecordErrors) Error() string {
-	return fmt.Sprintf("record %d of the batch is invalid (%d in total): %s", e.First[0].Index, e.All, e.First[0].Reason)
+	return fmt.Sprintf("record %d of the batch is invalid (invalid records in total: %d): %s", e.First[0].Index, e.All, e.First[0].Reason)
 }
 
 // violations collects the records of a batch that break the rules.
@@ -42,7 +43,7 @@ type violations struct {
 func (v *violations) check(r Rules, i int32, timestamp int64, hasKey bool) {
 	switch {
 	case r.Keys && !hasKey:
-		v.add(i, func() string { return "it has no key, which a compacted topic needs" })
+		v.add(i, func() string { return "a compacted topic requires a key, but the record has none" })
 	case timestamp == -1:
 	case r.Oldest > 0 && timestamp < r.Oldest:
 		v.addTimestamp(i, timestamp, "before", r.Oldest)
@@ -54,12 +55,12 @@ func (v *violations) check(r Rules, i int32, timestamp int64, hasKey bool) {
 func (v *violations) addTimestamp(i int32, timestamp int64, side string, bound int64) {
 	v.timestamp = true
 	v.add(i, func() string {
-		return fmt.Sprintf("timestamp %d is %s %d (message.timestamp.%[2]s.max.ms)", timestamp, side, bound)
+		return fmt.Sprintf("timestamp %d is %s %d, the limit set by message.timestamp.%[2]s.max.ms", timestamp, side, bound)
 	})
 }
 
 func (v *violations) add(i int32, reason func() string) {
-	if v.All++; len(v.First) < mostErrors {
+	if v.All++; len(v.First) < maxRecordErrors {
 		v.First = append(v.First, RecordError{i, reason()})
 	}
 }

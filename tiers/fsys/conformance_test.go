@@ -16,8 +16,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestConformance holds the machine's file system, the twin in memory and a
-// Faulty without faults to one list of expectations.
+// TestConformance runs the same checks on the real file system, the in-memory one and a Faulty
+// without faults.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	kinds := map[string]func(t *testing.T) (fsys.FS, string){
@@ -32,7 +32,7 @@ func TestConformance(t *testing.T) {
 	}
 	checks := map[string]func(on){
 		"read and write": checkReadWrite, "open flags": checkOpenFlags, "truncate": checkTruncate, "append": checkAppend,
-		"names": checkNames, "rename": checkRename, "link": checkLink, "remove": checkRemove, "folders": checkFolders,
+		"names": checkNames, "rename": checkRename, "link": checkLink, "remove": checkRemove, "folders": checkDirectories,
 		"unlinked file": checkUnlinked, "closed file": checkClosed, "lock": checkLock, "lock of a range": checkLockRange, "preallocate": checkPreallocate,
 		"free": checkFree, "whole files": checkWhole, "readers and a writer": checkConcurrent,
 	}
@@ -286,7 +286,7 @@ func checkRemove(c on) {
 	want(t, "list", list(t, f, dir), "[]")
 }
 
-func checkFolders(c on) {
+func checkDirectories(c on) {
 	t, f, dir := c.t, c.fs, c.dir
 	must(t, f.MkdirAll(path.Join(dir, "x/y"), 0o755))
 	must(t, f.MkdirAll(path.Join(dir, "x/y"), 0o755))

@@ -12,10 +12,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// The room that an active segment reserves ahead of its end.
+// Bounds on the space that is preallocated beyond the end of the active segment.
 const (
-	reserveLeast = 64 << 10
-	reserveMost  = 16 << 20
+	minPreallocation = 64 << 10
+	maxPreallocation = 16 << 20
 )
 
 // Append writes the stamped batches in data, whose headers are hs, in one write without syncing.
@@ -43,18 +43,19 @@ func (l *Log) Append(data []byte, hs []batch.Header) error {
 	if errors.Is(err, ErrFull) { // detected by a space check
 		return err
 	}
-	if wantsRoom(err) && l.broken == nil && l.o.Disk.gaveWay() {
+	if isNoSpace(err) && l.broken == nil && l.o.Disk.reclaimSpace() {
 		err = l.append(data, hs, lineage)
 	}
 	if err != nil {
-		l.o.Disk.noRoom(err)
+		l.o.Disk.noteNoSpace(err)
 		return err
 	}
-	l.takeIn(hs, markers)
+	l.applyBatches(hs, markers)
 	return nil
 }
 
-// append writes batches that were checked, with what must be on disk before them.
+// append writes validated batches, after rolling and updating the leader epoch checkpoint if
+// needed.
 func (l *Log) append(data []byte, hs []batch.Header, lineage tiers.Lineage) error {
 	if l.overflows(data, hs) {
 		if err := l.Roll(); err != nil {
@@ -69,14 +70,14 @@ func (l *Log) append(data []byte, hs []batch.Header, lineage tiers.Lineage) erro
 	return l.write(data)
 }
 
-// planAppend checks what must hold of the batches, and returns the lineage with
-// them and the markers of those that are control batches, by index.
+// planAppend validates the batches. It returns the resulting lineage, and the markers of the
+// control batches by index.
 func (l *Log) planAppend(data []byte, hs []batch.Header) (tiers.Lineage, map[int]marker, error) {
 	var markers map[int]marker
 	lineage, next, pos := l.lineage, l.end, int64(0)
 	for i, h := range hs {
 		if h.BaseOffset < next || i == 0 && h.BaseOffset != next || h.LastOffsetDelta < 0 || h.Size() > int64(len(data))-pos {
-			return nil, nil, tiers.E(tiers.InvalidRequest, "append", l.place, "batch %d of %d has offsets %d to %d and %d bytes: the log ends at %d, %d bytes are left",
+			return nil, nil, tiers.E(tiers.InvalidRequest, "append", l.place, "batch %d of %d (offsets %d to %d, %d bytes) does not continue the log at offset %d, or exceeds the remaining %d bytes of the request",
 				i, len(hs), h.BaseOffset, h.Last(), h.Size(), next, int64(len(data))-pos)
 		}
 		var err error
@@ -111,8 +112,8 @@ func (l *Log) overflows(data []byte, hs []batch.Header) bool {
 	return size > 0 && (hs[len(hs)-1].Last()-s.base > maxRelative || size+int64(len(data)) > math.MaxInt32)
 }
 
-// write writes data at the end of the active segment. If it fails it restores
-// the file, so that no crash brings back what was reported as failed.
+// write appends data to the active segment. On failure it truncates the file again, so that a
+// failed append cannot reappear after a crash.
 func (l *Log) write(data []byte) error {
 	s := l.active()
 	if l.dirty == nil {
@@ -149,7 +150,7 @@ func (l *Log) reserve(size, n int64) error {
 	if end <= l.reserved {
 		return d.take(n)
 	}
-	ahead := min(max(end, reserveLeast), reserveMost, max(d.freeSpace.spare.Load()/2, reserveLeast))
+	ahead := min(max(end, minPreallocation), maxPreallocation, max(d.freeSpace.spare.Load()/2, minPreallocation))
 	upTo := max(end, min(end+ahead, l.o.Config.SegmentBytes))
 	if err := d.take(upTo - size); err != nil {
 		return err
@@ -173,8 +174,8 @@ func (l *Log) unreserve() {
 	l.reserved = 0
 }
 
-// takeIn makes written batches part of the log.
-func (l *Log) takeIn(hs []batch.Header, markers map[int]marker) {
+// applyBatches applies written batches to the indexes, the producer state and the log end.
+func (l *Log) applyBatches(hs []batch.Header, markers map[int]marker) {
 	now := l.o.Now()
 	s := l.active()
 	s.mu.Lock()
@@ -194,7 +195,7 @@ func (l *Log) takeIn(hs []batch.Header, markers map[int]marker) {
 	l.end = hs[len(hs)-1].Next()
 }
 
-// setLineage makes the lineage true on disk, then in memory.
+// setLineage writes the leader epoch checkpoint and then updates the lineage in memory.
 func (l *Log) setLineage(lineage tiers.Lineage) error {
 	name := path.Join(l.dir, epochFile)
 	if err := fsys.WriteFileAtomic(l.o.FS, name, encodeEpochs(lineage), filePerm); err != nil {
@@ -248,7 +249,7 @@ func (l *Log) Roll() error {
 		return err
 	}
 	err := l.roll()
-	l.o.Disk.noRoom(err)
+	l.o.Disk.noteNoSpace(err)
 	return err
 }
 
@@ -311,7 +312,7 @@ func (l *Log) Close() error {
 	}
 	err := l.usable("close")
 	if err == nil {
-		err = l.settle()
+		err = l.prepareClose()
 	}
 	l.closed = true
 	if l.dirty != nil {
@@ -323,8 +324,9 @@ func (l *Log) Close() error {
 	return err
 }
 
-// settle makes everything durable that a clean start reads.
-func (l *Log) settle() error {
+// prepareClose syncs the log and writes the indexes and the producer snapshot that a clean start
+// reads.
+func (l *Log) prepareClose() error {
 	if err := l.Sync(); err != nil {
 		return err
 	}

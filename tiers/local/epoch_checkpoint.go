@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// encodeEpochs writes Kafka's leader-epoch-checkpoint: version 0, the number of
-// entries, one "epoch start" a line.
+// encodeEpochs encodes Kafka's leader-epoch-checkpoint: version 0, the entry count, and one "epoch
+// start" pair per line.
 func encodeEpochs(l tiers.Lineage) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "0\n%d\n", len(l))
@@ -21,9 +21,8 @@ func encodeEpochs(l tiers.Lineage) []byte {
 	return b.Bytes()
 }
 
-// decodeEpochs reads a leader-epoch-checkpoint. With an error it returns the
-// entries before the first that is wrong: they may still be of use where the
-// batches that would tell are no longer on disk.
+// decodeEpochs parses a leader-epoch-checkpoint. On error it also returns the entries before the
+// first invalid one, which may describe batches that are no longer on disk.
 func decodeEpochs(b []byte) (tiers.Lineage, error) {
 	lines, err := checkpointLines(b)
 	var l tiers.Lineage
@@ -33,7 +32,7 @@ func decodeEpochs(b []byte) (tiers.Lineage, error) {
 			lerr = append(slices.Clip(l), e).Valid()
 		}
 		if lerr != nil {
-			return l, fmt.Errorf("entry %d: %w", i, lerr)
+			return l, fmt.Errorf("leader epoch checkpoint entry %d: %w", i, lerr)
 		}
 		l = append(l, e)
 	}
@@ -43,7 +42,7 @@ func decodeEpochs(b []byte) (tiers.Lineage, error) {
 func parseEpoch(line string) (tiers.EpochStart, error) {
 	f := strings.Fields(line)
 	if len(f) != 2 {
-		return tiers.EpochStart{}, fmt.Errorf("%q is not an epoch and start offset", line)
+		return tiers.EpochStart{}, fmt.Errorf("line %q does not consist of a leader epoch and a start offset", line)
 	}
 	e, err := strconv.ParseInt(f[0], 10, 32)
 	if err != nil {

@@ -12,13 +12,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestDataDirectoryIsGone: nothing is acknowledged that a restart would not find, and
-// a folder that has the place of the locked one is left alone. A look that fails is no
-// reason.
+// TestDataDirectoryIsGone: nothing is acknowledged that a restart would not find, and a directory
+// that replaces the locked one is not modified. A failed check does not take the disk offline.
 func TestDataDirectoryIsGone(t *testing.T) {
 	disk := mem.New()
 	faulty := fsys.NewFaulty(disk)
-	n, said := watched(t, faulty)
+	n, logged := watched(t, faulty)
 	l := n.open()
 	want := add(t, l, 1, 2)
 	for _, passing := range []error{syscall.EIO, syscall.EACCES, syscall.ESTALE} {
@@ -47,8 +46,8 @@ func TestDataDirectoryIsGone(t *testing.T) {
 	if left, err := disk.ReadDir(root); err != nil || len(left) != 1 {
 		t.Errorf("the other directory was written to: %v, %v", left, err)
 	}
-	if strings.Count(said.String(), "[ERROR]") != 1 {
-		t.Errorf("the log says:\n%s", said)
+	if strings.Count(logged.String(), "[ERROR]") != 1 {
+		t.Errorf("the log says:\n%s", logged)
 	}
 
 	must(t, disk.RemoveAll(root))

@@ -9,9 +9,9 @@ import (
 // offsetEntrySize is the size of an entry of an .index file.
 const offsetEntrySize = 8
 
-// offsetEntry says that the batch which ends with offset base+rel begins at pos.
-// Kafka names the last offset of a batch, not the first, so a lookup of any
-// offset lands on a batch that does not lie behind it.
+// offsetEntry records that the batch that ends with offset base+rel begins at pos. As in Kafka, it
+// holds the last offset of the batch, so a lookup never starts after the offset that it searches
+// for.
 type offsetEntry struct{ rel, pos uint32 }
 
 func (e offsetEntry) append(b []byte) []byte {
@@ -31,19 +31,18 @@ func encodeOffsetIndex(entries []offsetEntry) []byte {
 	return b
 }
 
-// decodeOffsetIndex reads an .index file of a segment with logSize bytes. Any
-// byte that Kafka's rules do not explain makes it an error, because an index can
-// be rebuilt from the log.
+// decodeOffsetIndex parses the .index file of a segment with logSize bytes. It is strict, because
+// an index can be rebuilt from the log.
 func decodeOffsetIndex(b []byte, logSize int64) ([]offsetEntry, error) {
 	if len(b)%offsetEntrySize != 0 {
-		return nil, fmt.Errorf("size %d is not a multiple of the entry size %d", len(b), offsetEntrySize)
+		return nil, fmt.Errorf("the offset index size of %d bytes is not a multiple of the entry size %d", len(b), offsetEntrySize)
 	}
 	entries := make([]offsetEntry, 0, len(b)/offsetEntrySize)
 	for i := 0; i < len(b); i += offsetEntrySize {
 		e := readOffsetEntry(b[i:])
 		n := len(entries)
 		if n > 0 && (e.rel <= entries[n-1].rel || e.pos <= entries[n-1].pos) || e.rel > maxRelative || int64(e.pos) >= logSize {
-			return nil, fmt.Errorf("entry %d (offset +%d, position %d) does not follow the one before it or lies outside of %d bytes", n, e.rel, e.pos, logSize)
+			return nil, fmt.Errorf("offset index entry %d (relative offset %d, position %d) is out of order or points beyond the segment's %d bytes", n, e.rel, e.pos, logSize)
 		}
 		entries = append(entries, e)
 	}

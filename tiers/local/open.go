@@ -13,13 +13,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// opening is a log that is being opened. Its verbs are in open.go (the order of
-// things), closed.go (segments that need no scan) and recovery.go (those that
-// do).
+// opening is the state of a log that is being opened. Its methods are in open.go (the sequence of
+// steps), closed.go (segments that need no scan) and recovery.go (segments that do).
 type opening struct {
 	*Log
-	saved diskEntry    // what the disk's files say
-	point tiers.Offset // the recovery point: what is below it was durable
+	saved diskEntry    // the checkpointed values
+	point tiers.Offset // the recovery point, below which records were durable
 	rec   Recovery
 
 	sizes     map[tiers.Offset]int64     // of the .log files
@@ -33,7 +32,7 @@ type opening struct {
 	found   []*segment   // by base
 	began   tiers.Offset // where the lineage on disk begins, NoOffset if that is not known
 	ends    tiers.Lineage
-	earlier tiers.Lineage // of what is below the disk, if ends does not tell
+	earlier tiers.Lineage // epochs below the local log, if ends lacks them
 	decided bool          // ends is the lineage of the whole log
 	onDisk  []byte        // leader-epoch-checkpoint
 	kept    []byte        // producers of the history that was purged, as a snapshot
@@ -63,7 +62,7 @@ func Open(o Options) (*Log, Recovery, error) {
 	}
 	o.Disk.opened(p, err)
 	if err != nil {
-		p.giveUp()
+		p.closeFiles()
 		if tiers.KindOf(err) == tiers.Other {
 			err = tiers.E(tiers.StorageFailed, "open log", l.place, "%w", err)
 		}
@@ -76,9 +75,9 @@ func Open(o Options) (*Log, Recovery, error) {
 func (o Options) valid() error {
 	switch {
 	case o.FS == nil || o.Disk == nil || o.Now == nil || o.Log == nil:
-		return tiers.E(tiers.Other, "open log", o.Dir, "FS, Disk, Now and Log must be given")
+		return tiers.E(tiers.Other, "open log", o.Dir, "the options lack a file system, a disk, a clock or a logger")
 	case o.Gen < 1:
-		return tiers.E(tiers.Other, "open log", o.Dir, "history generation %d must be at least 1", o.Gen)
+		return tiers.E(tiers.Other, "open log", o.Dir, "the partition's history generation must be at least 1, not %d", o.Gen)
 	case o.Config.SegmentBytes <= 0 || o.Config.IndexInterval < 0:
 		return tiers.E(tiers.InvalidConfig, "open log", o.Dir, "segment.bytes %d must be positive and index.interval.bytes %d must not be negative", o.Config.SegmentBytes, o.Config.IndexInterval)
 	}
@@ -140,9 +139,8 @@ func (p *opening) segment(base tiers.Offset) *segment {
 	return s
 }
 
-// list sorts out what is in the directory and returns the bases of the segments.
-// Leftovers go: files that were dropped or not finished, side files without a
-// segment.
+// list returns the base offsets of the segments in the directory. It deletes obsolete and temporary
+// files, and indexes without a segment.
 func (p *opening) list() ([]tiers.Offset, error) {
 	entries, err := p.o.FS.ReadDir(p.dir)
 	if err != nil {
@@ -192,11 +190,11 @@ func (p *opening) removeLeftovers() error {
 	return nil
 }
 
-// startEmpty makes the log of a directory without segments. What the checkpoints
-// say belongs to files that are gone; it is lowered before anything is appended.
+// startEmpty creates a log in a directory without segments. Checkpointed values refer to files that
+// no longer exist, so they are lowered before any append.
 func (p *opening) startEmpty(st Start) error {
 	if err := st.valid(); err != nil {
-		return tiers.E(tiers.InvalidRequest, "open log", p.place, "start of an empty log: %w", err)
+		return tiers.E(tiers.InvalidRequest, "open log", p.place, "invalid initial state for an empty log: %w", err)
 	}
 	begin := func() error { return p.begin(st) }
 	var err error
@@ -223,26 +221,26 @@ func (p *opening) checkStart(first tiers.Offset) {
 	if p.saved.start <= known || lowest(first, kept) >= p.saved.start {
 		return
 	}
-	p.o.Log.Error("ignoring a corrupt log-start-offset-checkpoint entry that would hide undeleted records",
-		"says", p.saved.start, "known", known, "first_on_disk", first, "first_elsewhere", kept)
+	p.o.Log.Error("ignoring a corrupt log-start-offset-checkpoint entry because it would hide records that were not deleted",
+		"checkpoint_offset", p.saved.start, "log_start", known, "first_local_offset", first, "first_remote_offset", kept)
 	p.saved.start = known
 }
 
-// checkDurable asks whether the log may go on at end.
+// checkDurable calls Options.Short if end is below the recovery point.
 func (p *opening) checkDurable(end tiers.Offset) error {
 	if p.o.Short == nil || end >= p.saved.point {
 		return nil
 	}
-	owed, err := p.o.Short(end, p.saved.point)
-	if owed {
+	willCatchUp, err := p.o.Short(end, p.saved.point)
+	if willCatchUp {
 		p.pendingEnd = p.saved.point
 	}
 	return err
 }
 
-// startOver empties a log whose start lies behind its end.
+// startOver empties a log whose start offset is above its end offset.
 func (p *opening) startOver(start tiers.Offset) error {
-	p.o.Log.Warn("log end offset is below the log start offset; resetting the log to its start offset", "end", p.end, "start", start)
+	p.o.Log.Warn("log end offset is below the log start offset; resetting the log to its start offset", "log_end", p.end, "log_start", start)
 	for _, s := range slices.Backward(p.found) {
 		if err := p.discard(s); err != nil {
 			return err
@@ -253,8 +251,8 @@ func (p *opening) startOver(start tiers.Offset) error {
 	return p.startEmpty(Start{LogStart: start, At: start, Lineage: p.ends.TruncateEnd(start).TruncateStart(start)})
 }
 
-// start is the log start: what the checkpoint says; where it says nothing, where
-// the lineage begins (B5), or the first segment (C7).
+// start returns the log start offset: the checkpointed value, or else the start of the lineage
+// (B5), or else the base of the first segment (C7).
 func (p *opening) start() tiers.Offset {
 	switch {
 	case p.saved.start != tiers.NoOffset:
@@ -291,13 +289,12 @@ func (p *opening) readLineage(first tiers.Offset) error {
 		p.began = lineage[0].Start
 	}
 	if !p.decided {
-		p.o.Log.Warn("leader epoch checkpoint is corrupt or incomplete; rebuilding it from the log", "file", file, "lineage", lineage.String(), "remote_lineage", p.earlier.String(), "err", derr)
+		p.o.Log.Warn("leader epoch checkpoint is corrupt or incomplete; rebuilding it from the log", "file", file, "leader_epochs", lineage.String(), "remote_leader_epochs", p.earlier.String(), "err", derr)
 	}
 	return nil
 }
 
-// reaches reports whether l tells the epochs of all that is below first, as far
-// as it is known where the log starts.
+// reaches reports whether l covers all offsets from the log start, if that is known, up to first.
 func (p *opening) reaches(l tiers.Lineage, first tiers.Offset) bool {
 	if p.saved.start == tiers.NoOffset || p.saved.start >= first {
 		return len(l) > 0 || first == 0
@@ -305,7 +302,7 @@ func (p *opening) reaches(l tiers.Lineage, first tiers.Offset) bool {
 	return len(l) > 0 && l[0].Start <= p.saved.start
 }
 
-// earlier is the lineage below first as the caller knows it.
+// earlier returns the lineage below first from Options.Earlier, or else from Options.Empty.
 func (o Options) earlier(first tiers.Offset) (tiers.Lineage, error) {
 	known := o.Empty.Lineage
 	if o.Earlier != nil {
@@ -340,9 +337,9 @@ func (p *opening) repairLineage(from int) error {
 	return nil
 }
 
-// finish makes the parts a log, and its files fit it.
+// finish initializes the log from the recovered state and updates its files to match.
 func (p *opening) finish(start tiers.Offset) error {
-	was, _ := decodeEpochs(p.onDisk) // of one that is damaged, what can be read
+	was, _ := decodeEpochs(p.onDisk) // use the valid prefix of a corrupt file
 	p.rec.Epoch = was.EpochFor(p.end)
 	p.lineage = p.ends.TruncateEnd(p.end).TruncateStart(start)
 	if b := encodeEpochs(p.lineage); string(b) != string(p.onDisk) {
@@ -351,7 +348,7 @@ func (p *opening) finish(start tiers.Offset) error {
 		}
 	}
 	if p.end < p.saved.point {
-		p.o.Log.Error("log ends below its recovery point; acknowledged records are lost", "end", p.end, "recovery_point", p.saved.point)
+		p.o.Log.Error("log ends below its recovery point; acknowledged records are lost", "log_end", p.end, "recovery_point", p.saved.point)
 		if err := p.o.Disk.lower(p.Log, diskEntry{point: p.end, start: start, high: p.end}, func() error { return nil }); err != nil {
 			return err
 		}
@@ -375,15 +372,15 @@ func (p *opening) finish(start tiers.Offset) error {
 	return nil
 }
 
-// discard removes a segment that nobody reads.
+// discard deletes a segment that has no readers.
 func (p *opening) discard(s *segment) error {
 	s.retain()
 	defer s.release()
 	return p.drop(s)
 }
 
-// giveUp lets go of the files.
-func (p *opening) giveUp() {
+// closeFiles closes the files after Open has failed.
+func (p *opening) closeFiles() {
 	if p.current != nil {
 		p.current.Release()
 		return
@@ -397,7 +394,7 @@ func (p *opening) giveUp() {
 
 func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 
-// readSide reads a side file; missing is empty.
+// readSide reads an index file of a segment. A missing file counts as empty.
 func (p *opening) readSide(s *segment, suffix string) ([]byte, error) {
 	if !p.names[fileName(s.base, suffix)] {
 		return nil, nil

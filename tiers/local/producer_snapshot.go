@@ -15,9 +15,9 @@ const (
 	snapshotEntrySize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8
 )
 
-// snapshotEntry is an entry of a .snapshot file: a producer and its last batch.
-// If a producer has several entries they are its last batches, oldest first:
-// Kafka keeps one and lets the last win, so it reads our files as its own.
+// snapshotEntry is an entry of a .snapshot file: a producer and one batch. A producer can have
+// several entries for its last batches, oldest first. Kafka keeps only the last entry of each
+// producer, so it can still read the file.
 type snapshotEntry struct {
 	id               int64
 	epoch            int16
@@ -59,15 +59,15 @@ func decodeSnapshot(b []byte) ([]snapshotEntry, error) {
 		return nil, fmt.Errorf("truncated producer snapshot header: %d of %d bytes", len(b), snapshotHead)
 	}
 	if v := be.Uint16(b); v != snapshotVersion {
-		return nil, fmt.Errorf("unsupported version %d, expected %d", v, snapshotVersion)
+		return nil, fmt.Errorf("unsupported producer snapshot version %d, expected %d", v, snapshotVersion)
 	}
 	if sum, want := snapshotCRC(b), be.Uint32(b[2:]); sum != want {
-		return nil, fmt.Errorf("CRC is %08x, the file says %08x", sum, want)
+		return nil, fmt.Errorf("the computed CRC %08x does not match the CRC %08x in the producer snapshot", sum, want)
 	}
 	n := int32(be.Uint32(b[6:]))
 	body := b[snapshotHead:]
 	if n < 0 || int64(len(body)) != int64(n)*snapshotEntrySize {
-		return nil, fmt.Errorf("size %d does not match the declared %d entries", len(body), n)
+		return nil, fmt.Errorf("the producer snapshot has %d bytes of entries, which does not match its entry count %d", len(body), n)
 	}
 	entries := make([]snapshotEntry, n)
 	for i := range entries {

@@ -10,13 +10,13 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestDiskThatHangsHidesNothing: whoever asks how the disk is gets an answer while
-// the disk gives none, and a write that fails meanwhile counts.
+// TestDiskThatHangsHidesNothing: status queries return while the disk hangs, and a write that fails
+// meanwhile is recorded.
 func TestDiskThatHangsHidesNothing(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault  fsys.Fault
 		full   bool // before
-		probed bool // after the write that fails meanwhile: it says that there is room
+		probed bool // after the write that fails meanwhile; it reports free space
 	}{
 		"free space":  {fault: fsys.Fault{Kinds: fsys.OpFree}, probed: true},
 		"the reserve": {fault: fsys.Fault{Kinds: fsys.OpWrite, Name: reserveFile}},
@@ -29,28 +29,28 @@ func TestDiskThatHangsHidesNothing(t *testing.T) {
 			defer n.close()
 			n.disk.freeSpace.least = 1 << 20
 			if c.full {
-				n.disk.noRoom(syscall.ENOSPC)
+				n.disk.noteNoSpace(syscall.ENOSPC)
 			}
-			hold, reached, looked := make(chan struct{}), make(chan fsys.Op, 1), make(chan struct{})
+			hold, reached, checked := make(chan struct{}), make(chan fsys.Op, 1), make(chan struct{})
 			c.fault.Hold, c.fault.Reached = hold, reached
 			faulty.Add(c.fault)
 			go func() {
-				defer close(looked)
+				defer close(checked)
 				n.disk.CheckRoom()
 			}()
 			<-reached
 			if !n.disk.freeSpace.mu.TryLock() {
 				close(hold)
-				<-looked
+				<-checked
 				t.Fatal("the disk is asked under the lock that health needs")
 			}
 			n.disk.freeSpace.mu.Unlock()
 			if full := n.disk.Room().Full != nil; full != c.full {
 				t.Errorf("full: %v", full)
 			}
-			n.disk.noRoom(syscall.ENOSPC)
+			n.disk.noteNoSpace(syscall.ENOSPC)
 			close(hold)
-			<-looked
+			<-checked
 			if full := n.disk.Full() != nil; full == c.probed {
 				t.Errorf("after a write was refused while the disk was looked at: full %v", full)
 			}
@@ -58,11 +58,11 @@ func TestDiskThatHangsHidesNothing(t *testing.T) {
 	}
 }
 
-// TestNeighbourGivesWay: what nobody needs goes before appends are refused, whether a
-// spaceCheck finds that room is short or a write does.
+// TestNeighbourGivesWay: expendable files are deleted before appends are rejected, whether a space
+// check or a write detects the shortage.
 func TestNeighbourGivesWay(t *testing.T) {
 	disk := mem.New()
-	n, said := watched(t, disk)
+	n, logged := watched(t, disk)
 	l := n.open()
 	defer n.close()
 	cached, others := create(t, disk, "/cached", 100_000), create(t, disk, "/others", 0)
@@ -93,11 +93,11 @@ func TestNeighbourGivesWay(t *testing.T) {
 	must(t, cached.Truncate(50_000))
 	st, err := others.Stat()
 	must(t, err)
-	must(t, others.Truncate(st.Size()+free()-10)) // between two looks
+	must(t, others.Truncate(st.Size()+free()-10)) // between two space checks
 	want = append(want, add(t, l, 1, 1)...)
 	n.disk.CheckRoom()
-	if !bytes.Equal(content(t, l), want) || said.Len() > 0 || n.disk.Full() != nil {
-		t.Errorf("full: %v, the log says:\n%s", n.disk.Full(), said)
+	if !bytes.Equal(content(t, l), want) || logged.Len() > 0 || n.disk.Full() != nil {
+		t.Errorf("full: %v, the log says:\n%s", n.disk.Full(), logged)
 	}
 
 	st, err = others.Stat()

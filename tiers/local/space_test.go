@@ -20,9 +20,9 @@ import (
 // watched is a node whose log can be read.
 func watched(t *testing.T, fs fsys.FS) (*node, *bytes.Buffer) {
 	t.Helper()
-	n, said := newNode(t, fs), &bytes.Buffer{}
-	n.out = hclog.New(&hclog.LoggerOptions{Output: said, Level: hclog.Info})
-	return n, said
+	n, logged := newNode(t, fs), &bytes.Buffer{}
+	n.out = hclog.New(&hclog.LoggerOptions{Output: logged, Level: hclog.Info})
+	return n, logged
 }
 
 func wantFull(t *testing.T, what string, err error) {
@@ -32,11 +32,11 @@ func wantFull(t *testing.T, what string, err error) {
 	}
 }
 
-// TestAppendsStopBeforeTheDiskIsFull: what must go on has room left, and appends
-// go on by themselves, once, not to and fro.
+// TestAppendsStopBeforeTheDiskIsFull: essential writes still have space, and appends resume
+// automatically without flapping.
 func TestAppendsStopBeforeTheDiskIsFull(t *testing.T) {
 	disk := mem.New()
-	n, said := watched(t, disk)
+	n, logged := watched(t, disk)
 	l := n.open()
 	other := n.second()
 	kept := add(t, l, 1, 2)
@@ -65,7 +65,7 @@ func TestAppendsStopBeforeTheDiskIsFull(t *testing.T) {
 			t.Error("a full disk broke the log")
 		}
 	}
-	must(t, l.Roll()) // what frees room goes on
+	must(t, l.Roll()) // operations that free space continue
 	must(t, n.disk.Checkpoint())
 	must(t, l.DropBefore(l.LogEnd()))
 	must(t, hog.Truncate(18*floor+9_000)) // a little more than the floor: not enough
@@ -78,12 +78,12 @@ func TestAppendsStopBeforeTheDiskIsFull(t *testing.T) {
 	if l.LogEnd() != 5 || len(kept) == 0 {
 		t.Error(l.LogEnd())
 	}
-	if strings.Count(said.String(), "partitions are read-only") != 1 || strings.Count(said.String(), "space is available again") != 1 {
-		t.Errorf("the log says:\n%s", said)
+	if strings.Count(logged.String(), "partitions are read-only") != 1 || strings.Count(logged.String(), "space is available again") != 1 {
+		t.Errorf("the log says:\n%s", logged)
 	}
 }
 
-// TestFastProducerLeavesTheFloor: what is written between two regular looks counts.
+// TestFastProducerLeavesTheFloor: bytes written between two periodic space checks are counted.
 func TestFastProducerLeavesTheFloor(t *testing.T) {
 	const floor = 1 << 20
 	disk := mem.New()
@@ -94,8 +94,8 @@ func TestFastProducerLeavesTheFloor(t *testing.T) {
 	}
 	disk.SetCapacity(20 * floor)
 	n.disk.KeepFree(floor)
-	looks := 0
-	n.disk.Neighbour(func() bool { looks++; return false })
+	checks := 0
+	n.disk.Neighbour(func() bool { checks++; return false })
 	var err error
 	appends := 0
 	for ; err == nil; appends++ {
@@ -105,11 +105,11 @@ func TestFastProducerLeavesTheFloor(t *testing.T) {
 	wantFull(t, "the last append", err)
 	free, _, ferr := disk.Free(root)
 	must(t, ferr)
-	if free > floor || free < floor*9/10 || wantsRoom(err) {
+	if free > floor || free < floor*9/10 || isNoSpace(err) {
 		t.Errorf("%d bytes are left, %d were to be kept: %v", free, floor, err)
 	}
-	if looks > appends/10 {
-		t.Errorf("%d looks for %d appends", looks, appends)
+	if checks > appends/10 {
+		t.Errorf("%d looks for %d appends", checks, appends)
 	}
 	disk.SetCapacity(0)
 }
@@ -124,13 +124,12 @@ func create(t *testing.T, fs fsys.FS, name string, size int64) fsys.File {
 	return f
 }
 
-// TestNoSpaceThatDoesNotShow: a quota refuses a write although there is
-// free space. Nothing is acknowledged, nothing is lost, and a probe with growing
-// pauses finds out when it is over.
+// TestNoSpaceThatDoesNotShow: a quota rejects a write although there is free space. Nothing is
+// acknowledged or lost, and probes with backoff detect when writes succeed again.
 func TestNoSpaceThatDoesNotShow(t *testing.T) {
 	for _, no := range []error{syscall.ENOSPC, syscall.EDQUOT} {
 		faulty := fsys.NewFaulty(mem.New())
-		n, said := watched(t, faulty)
+		n, logged := watched(t, faulty)
 		l := n.open()
 		want := add(t, l, 1, 2)
 		must(t, l.Sync())
@@ -152,16 +151,16 @@ func TestNoSpaceThatDoesNotShow(t *testing.T) {
 		}
 		wantFull(t, "append", put(l, build(t, plain(1), 2, 2)))
 		faulty.Clear()
-		looks := 0
-		for ; n.disk.Full() != nil && looks < 100; looks++ {
+		checks := 0
+		for ; n.disk.Full() != nil && checks < 100; checks++ {
 			n.disk.CheckRoom()
 		}
-		if looks > maxProbePause+1 {
-			t.Errorf("%d looks until it went on", looks)
+		if checks > maxProbePause+1 {
+			t.Errorf("%d looks until it went on", checks)
 		}
 		want = append(want, add(t, l, 1, 2)...)
-		if !bytes.Equal(content(t, l), want) || strings.Count(said.String(), "[ERROR]") != 1 {
-			t.Errorf("%s", said)
+		if !bytes.Equal(content(t, l), want) || strings.Count(logged.String(), "[ERROR]") != 1 {
+			t.Errorf("%s", logged)
 		}
 	}
 }
@@ -194,7 +193,7 @@ func TestStartOnAFullDisk(t *testing.T) {
 	if !bytes.Equal(content(t, l), want) {
 		t.Error("records are gone")
 	}
-	must(t, l.Assign(7, l.LogEnd())) // there is room for what a start writes
+	must(t, l.Assign(7, l.LogEnd())) // there is enough space for the writes of a startup
 	disk.SetCapacity(0)
 	n.disk.CheckRoom()
 	n.disk.CheckRoom()
@@ -209,14 +208,14 @@ func TestStartOnAFullDisk(t *testing.T) {
 func TestMendDisk(t *testing.T) {
 	disk := mem.New()
 	faulty := fsys.NewFaulty(disk)
-	n, said := watched(t, faulty)
+	n, logged := watched(t, faulty)
 	l := n.open()
 	other := n.second()
 	want := add(t, l, 1, 4)
 	want = append(want, add(t, l, 1, 4)...)
 	must(t, l.Sync())
 	must(t, n.disk.Checkpoint())
-	must(t, n.disk.Mend()) // nothing to mend
+	must(t, n.disk.Mend()) // nothing to recover
 	faulty.Add(fsys.Fault{Kinds: fsys.OpWrite, Name: recoveryPointFile, Err: syscall.EIO})
 	if l.TruncateTo(4) == nil || n.disk.Failed() == nil {
 		t.Fatal("the disk did not go offline")
@@ -232,8 +231,8 @@ func TestMendDisk(t *testing.T) {
 	}
 	faulty.Clear()
 	must(t, n.disk.Mend())
-	if n.disk.Failed() != nil || !bytes.Equal(content(t, l), want) || !strings.Contains(said.String(), "disk is back online") {
-		t.Errorf("%v\n%s", n.disk.Failed(), said)
+	if n.disk.Failed() != nil || !bytes.Equal(content(t, l), want) || !strings.Contains(logged.String(), "disk is back online") {
+		t.Errorf("%v\n%s", n.disk.Failed(), logged)
 	}
 	if p := point(t, disk.SyncedCopy(), partitionID(0)); p != 8 {
 		t.Errorf("recovery point %d", p)
@@ -279,10 +278,9 @@ func TestCheckpointIsDueWhenASegmentCloses(t *testing.T) {
 	}
 }
 
-// TestOpenedAgainAfterAFailedSync: what was acknowledged is on disk
-// afterwards, really: after a fsync that failed Linux calls the pages clean, so
-// they can be read and are never written unless somebody writes them again. What
-// was not acknowledged is gone.
+// TestOpenedAgainAfterAFailedSync: acknowledged records are really on disk afterwards. After a
+// failed fsync Linux marks the pages clean, so they are readable but never written unless the log
+// writes them again. Unacknowledged records are truncated.
 func TestOpenedAgainAfterAFailedSync(t *testing.T) {
 	for _, acked := range []tiers.Offset{2, 4, 6} {
 		t.Run(fmt.Sprint(acked), func(t *testing.T) {
@@ -299,7 +297,7 @@ func TestOpenedAgainAfterAFailedSync(t *testing.T) {
 			if l.Sync() == nil || l.Broken() == nil {
 				t.Fatal("the sync went well")
 			}
-			_ = l.Close() // it tells of the same error
+			_ = l.Close() // it reports the same error
 			before := len(faulty.Ops(fsys.OpWrite))
 			var err error
 			l, n.rec, err = Open(n.options())
@@ -368,8 +366,8 @@ func TestSyncFailsWhileItIsRecovered(t *testing.T) {
 	n.close()
 }
 
-// TestDoubtEndsWithAGoodOpen: only the first open after the failure cuts.
-func TestDoubtEndsWithAGoodOpen(t *testing.T) {
+// TestSuccessfulOpenClearsUnverifiedTail: only the first open after the failure cuts.
+func TestSuccessfulOpenClearsUnverifiedTail(t *testing.T) {
 	faulty := fsys.NewFaulty(mem.New())
 	n := newNode(t, faulty)
 	l := n.open()
@@ -417,7 +415,7 @@ func TestFullIsReadWithoutALock(t *testing.T) {
 		})
 	}
 	for range 500 {
-		n.disk.noRoom(syscall.ENOSPC)
+		n.disk.noteNoSpace(syscall.ENOSPC)
 		n.disk.CheckRoom()
 	}
 	wg.Wait()

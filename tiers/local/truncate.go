@@ -73,15 +73,14 @@ func (l *Log) lower(point, start tiers.Offset, cut func() error) error {
 	return tiers.E(tiers.StorageFailed, "truncate", l.place, "%w", err)
 }
 
-// cutTo removes the records from o on, the newest first: after a crash the log
-// is a prefix of what it was.
+// cutTo removes the records from o on, newest first, so that a crash leaves a prefix of the log.
 func (l *Log) cutTo(o tiers.Offset) error {
 	keep := slices.IndexFunc(l.segs, func(s *segment) bool { return s.base > o })
 	if keep < 0 {
 		keep = len(l.segs)
 	}
 	for i := len(l.segs) - 1; i >= keep; i-- {
-		if err := l.forgetSegment(l.segs[i]); err != nil {
+		if err := l.dropTruncated(l.segs[i]); err != nil {
 			return err
 		}
 	}
@@ -91,7 +90,7 @@ func (l *Log) cutTo(o tiers.Offset) error {
 	}
 	l.setSegments(append(slices.Clone(l.segs[:keep-1]), last))
 	_, l.end = last.extent()
-	l.flushed.Store(int64(l.end)) // shorten has synced what stays
+	l.flushed.Store(int64(l.end)) // shorten has synced the remainder
 	l.high.Store(min(l.high.Load(), int64(l.end)))
 	l.logStart.Store(min(l.logStart.Load(), int64(l.end)))
 	l.reserved = 0
@@ -101,8 +100,8 @@ func (l *Log) cutTo(o tiers.Offset) error {
 	return l.reloadProducers(l.end)
 }
 
-// shorten cuts a segment at o and returns the one that takes its place. The old
-// one keeps serving its readers with what stays.
+// shorten truncates a segment at o and returns its replacement. The old segment value keeps serving
+// the remaining bytes to its readers.
 func (l *Log) shorten(old *segment, o tiers.Offset) (*segment, error) {
 	if l.dirty != nil {
 		defer l.dirty.release() // the handle remembers a failed sync
@@ -124,7 +123,7 @@ func (l *Log) shorten(old *segment, o tiers.Offset) (*segment, error) {
 	if err := h.Truncate(pos); err != nil {
 		return nil, err
 	}
-	if err := h.Sync(); err != nil { // else bytes of the old history could follow new ones after a crash
+	if err := h.Sync(); err != nil { // otherwise truncated bytes could follow new ones after a crash
 		return nil, err
 	}
 	old.mu.RLock()
@@ -134,7 +133,7 @@ func (l *Log) shorten(old *segment, o tiers.Offset) (*segment, error) {
 	return s, nil
 }
 
-// Restart drops everything and starts an empty log (full truncation).
+// Restart deletes all segments and starts an empty log with the state st.
 func (l *Log) Restart(st Start) error {
 	if err := l.usable("restart"); err != nil {
 		return err
@@ -143,11 +142,11 @@ func (l *Log) Restart(st Start) error {
 		return tiers.E(tiers.InvalidRequest, "restart", l.place, "%w", err)
 	}
 	if st.At == l.end && st.LogStart == l.LogStart() && st.LogStart == st.At && slices.Equal(st.Lineage, l.lineage) && bytes.Equal(st.Producers, l.prods.snapshot()) {
-		return nil // it is so
+		return nil // the log already has this state
 	}
 	err := l.lower(min(st.At, l.Flushed()), min(st.LogStart, l.LogStart()), func() error {
 		for _, s := range slices.Backward(l.segs) {
-			if err := l.forgetSegment(s); err != nil {
+			if err := l.dropTruncated(s); err != nil {
 				return err
 			}
 		}
@@ -170,20 +169,20 @@ func (l *Log) BeginAt(o tiers.Offset) error {
 func (st Start) valid() error {
 	switch {
 	case st.LogStart < 0 || st.At < st.LogStart:
-		return fmt.Errorf("invalid offsets: log start %d, local start %d", st.LogStart, st.At)
+		return fmt.Errorf("log start offset %d is negative or above the local log start offset %d", st.LogStart, st.At)
 	case len(st.Lineage) > 0 && st.Lineage[len(st.Lineage)-1].Start > st.At:
 		return fmt.Errorf("leader epochs %s extend beyond offset %d", st.Lineage, st.At)
 	}
 	if len(st.Producers) > 0 {
 		if _, err := decodeSnapshot(st.Producers); err != nil {
-			return fmt.Errorf("producer snapshot at %d: %w", st.At, err)
+			return fmt.Errorf("producer snapshot at offset %d: %w", st.At, err)
 		}
 	}
 	return st.Lineage.Valid()
 }
 
-// begin makes an empty log of a directory without segments. The .log file comes
-// last: until it is there the directory counts as empty.
+// begin creates an empty log in a directory without segments. The .log file is created last, so the
+// directory counts as empty until then.
 func (l *Log) begin(st Start) error {
 	if l.dirty != nil {
 		l.dirty.release()
@@ -195,7 +194,7 @@ func (l *Log) begin(st Start) error {
 	prods := newProducers(l.place)
 	if len(st.Producers) > 0 {
 		if err := prods.loadSnapshot(st.Producers, l.o.Now()); err != nil {
-			return fmt.Errorf("producer snapshot at %d: %w", st.At, err)
+			return fmt.Errorf("producer snapshot at offset %d: %w", st.At, err)
 		}
 	}
 	if err := fsys.WriteFileAtomic(l.o.FS, l.snapshotPath(st.At), prods.snapshot(), filePerm); err != nil {
@@ -216,9 +215,8 @@ func (l *Log) begin(st Start) error {
 	return nil
 }
 
-// forgetSegment drops a segment of a history that is cut: its readers see no
-// more of it.
-func (l *Log) forgetSegment(s *segment) error {
+// dropTruncated drops a truncated segment and makes it unreadable for existing readers too.
+func (l *Log) dropTruncated(s *segment) error {
 	s.cut(0, s.base)
 	return l.drop(s)
 }
@@ -230,14 +228,14 @@ func (l *Log) drop(s *segment) error {
 	l.removals++
 	gone := fmt.Sprintf(".%d%s", l.removals, deletedSuffix)
 	if err := s.log.rename(s.path(logSuffix) + gone); err != nil && !l.isGone(s.path(logSuffix)) {
-		s.log.called(s.path(logSuffix))
+		s.log.restoreName(s.path(logSuffix))
 		return err
 	}
-	s.log.doom()
+	s.log.markObsolete()
 	err := l.o.FS.SyncDir(l.dir)
-	// The names must be given up in any case: another segment may get them.
+	// Rename the indexes even after an error, because a new segment may reuse their names.
 	for _, f := range []*file{s.index, s.time} {
-		f.doom()
+		f.markObsolete()
 		if rerr := f.rename(f.path() + gone); rerr != nil && !isNotExist(rerr) {
 			err = errors.Join(err, rerr)
 		}
@@ -252,9 +250,8 @@ func (l *Log) isGone(name string) bool {
 	return isNotExist(err)
 }
 
-// DropBefore removes the closed segments that end at or below o from disk and
-// moves LocalLogStart. It does not move LogStart. Files go only after readers
-// have released them.
+// DropBefore deletes the closed segments that end at or below o. It advances LocalLogStart but not
+// LogStart. The files are deleted after their readers release them.
 func (l *Log) DropBefore(o tiers.Offset) error {
 	if err := l.usable("drop"); err != nil {
 		return err
@@ -276,14 +273,14 @@ func (l *Log) DropBefore(o tiers.Offset) error {
 	return nil
 }
 
-// RaiseLogStart moves LogStart up to o and writes it to the disk's checkpoint. A
-// lower o changes nothing.
+// RaiseLogStart advances LogStart to o and writes it to the disk's checkpoint. A lower offset has
+// no effect.
 func (l *Log) RaiseLogStart(o tiers.Offset) error {
-	if err := l.usable("raise log start"); err != nil {
+	if err := l.usable("advance log start offset"); err != nil {
 		return err
 	}
 	if o > l.end {
-		return tiers.E(tiers.OffsetOutOfRange, "raise log start", l.place, "offset %d is above the log end %d", o, l.end)
+		return tiers.E(tiers.OffsetOutOfRange, "advance log start offset", l.place, "offset %d is above the log end offset %d", o, l.end)
 	}
 	if o <= l.LogStart() {
 		return nil

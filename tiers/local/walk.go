@@ -15,13 +15,13 @@ import (
 // Kafka keeps it in a signed 32-bit integer.
 const maxRelative = math.MaxInt32
 
-// The windows that walkers read.
+// The read buffer sizes of a walker.
 const (
-	hopWindow  = 8 << 10 // to go from header to header
-	scanWindow = 1 << 20 // to read every byte
+	hopWindow  = 8 << 10 // for reading only headers
+	scanWindow = 1 << 20 // for reading whole batches
 )
 
-// damage says where the bytes of a log stop to be batches.
+// damage is the error for bytes of a segment that are not a valid batch.
 type damage struct {
 	pos int64
 	why string
@@ -29,13 +29,13 @@ type damage struct {
 
 func (d damage) Error() string { return fmt.Sprintf("at byte %d: %s", d.pos, d.why) }
 
-// walker goes through the batches of a segment. It reads ahead into its window,
-// so it must not be used by two goroutines at once.
+// walker reads the batches of a segment through a read-ahead buffer. It is not safe for concurrent
+// use.
 type walker struct {
 	r   io.ReaderAt
-	end int64 // bytes of the file that count
-	// upto is the end of the segment's offsets. The CRC does not cover a batch's
-	// base offset, so a wrong one shows only by its neighbours.
+	end int64 // readable size of the file
+	// upto is the end of the segment's offsets. The CRC does not cover a batch's base offset, so a
+	// wrong one can be detected only from the adjacent batches.
 	upto tiers.Offset
 	buf  []byte
 
@@ -70,15 +70,14 @@ func (w *walker) fill(pos, n int64) error {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
-		return fmt.Errorf("read %d bytes at %d: %w", want, pos, err)
+		return fmt.Errorf("read %d bytes at position %d: %w", want, pos, err)
 	}
 	w.n = want
 	return nil
 }
 
-// header returns the header of the batch at pos, whose base offset must not be
-// below least. A damage error says that there is no batch; any other error is
-// the disk's.
+// header returns the header of the batch at pos, whose base offset must be at least least. It
+// returns a damage error for an invalid header; any other error is an I/O error.
 func (w *walker) header(pos int64, least tiers.Offset) (batch.Header, error) {
 	if w.end-pos < batch.HeaderSize {
 		return batch.Header{}, damage{pos, fmt.Sprintf("truncated batch header of %d bytes", w.end-pos)}
@@ -92,16 +91,16 @@ func (w *walker) header(pos int64, least tiers.Offset) (batch.Header, error) {
 	case err != nil:
 		return h, damage{pos, err.Error()}
 	case h.Magic != 2:
-		return h, damage{pos, fmt.Sprintf("magic is %d, not 2", h.Magic)}
+		return h, damage{pos, fmt.Sprintf("the batch has message format (magic) %d, expected 2", h.Magic)}
 	case h.LastOffsetDelta < 0 || h.BaseOffset < least || h.BaseOffset >= w.upto || h.Next() > w.upto:
-		return h, damage{pos, fmt.Sprintf("offsets %d to %d are not in [%d,%d)", h.BaseOffset, h.Last(), least, w.upto)}
+		return h, damage{pos, fmt.Sprintf("the batch has offsets %d to %d, outside the expected range [%d,%d)", h.BaseOffset, h.Last(), least, w.upto)}
 	case h.Size() > w.end-pos:
-		return h, damage{pos, fmt.Sprintf("batch at offset %d has %d bytes, %d are left", h.BaseOffset, h.Size(), w.end-pos)}
+		return h, damage{pos, fmt.Sprintf("the batch at offset %d is truncated: it declares %d bytes, but only %d remain", h.BaseOffset, h.Size(), w.end-pos)}
 	}
 	return h, nil
 }
 
-// batch is header, and all the bytes of the batch, whose CRC holds.
+// batch is like header, but also returns the batch's bytes and verifies its CRC.
 func (w *walker) batch(pos int64, least tiers.Offset) (batch.Header, []byte, error) {
 	h, err := w.header(pos, least)
 	if err != nil {
@@ -129,14 +128,14 @@ func (w *walker) following(pos int64, next tiers.Offset) (batch.Header, []byte, 
 		case err != nil && !errors.As(err, new(damage)):
 			return h, nil, err
 		case err == nil && after.BaseOffset == next+h.Next()-h.BaseOffset:
-			return h, nil, damage{pos, "its base offset contradicts the adjacent batches"}
+			return h, nil, damage{pos, "the batch's base offset is inconsistent with the adjacent batches"}
 		}
 	}
 	return w.batch(pos, next)
 }
 
-// resync looks for the first valid batch that begins behind pos and below limit
-// and whose base offset is in [least, most). ok is false if there is none.
+// resync searches for the first valid batch that begins after pos and below limit and has a base
+// offset in [least, most). ok is false if there is none.
 func (w *walker) resync(pos, limit int64, least, most tiers.Offset) (h batch.Header, at int64, ok bool, err error) {
 	for pos++; pos <= limit-batch.HeaderSize; pos++ {
 		b, err := w.view(pos, batch.HeaderSize)

@@ -12,9 +12,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestAcceptedLossLeavesNoHole: who accepts that acknowledged records are gone has a log
-// that goes on behind them. Readers come past the gap, whichever tier has what is before
-// it, and what comes behind it is copied and leaves the disk.
+// TestAcceptedLossLeavesNoHole: after an accepted loss, the log continues after the lost offsets.
+// Readers pass the gap whichever tier has the earlier records, and later records are uploaded and
+// evicted.
 func TestAcceptedLossLeavesNoHole(t *testing.T) {
 	for name, onDisk := range map[string]tiers.Offset{"all is in the bucket only": 4, "a part is on disk": 2, "all is in both": 0} {
 		t.Run(name, func(t *testing.T) {
@@ -36,7 +36,7 @@ func TestAcceptedLossLeavesNoHole(t *testing.T) {
 				t.Fatal(err)
 			}
 			d = &driven{Owner: newOwner(w.id, w.config, deps), t: t, s: s}
-			d.settle()
+			d.runUntilIdle()
 			d.fill(2)
 			for _, in := range []string{"disk", "bucket"} {
 				if got := readAll(t, d.Owner, ReadUncommitted); len(got) != 6 || got[7] == "" || got[8] == "" {
@@ -54,10 +54,10 @@ func TestAcceptedLossLeavesNoHole(t *testing.T) {
 	}
 }
 
-// TestAcceptedLossIsNotForgotten: an open that fails after the loss was accepted leaves the
+// TestAcceptedLossPersists: an open that fails after the loss was accepted leaves the
 // recovery point where it was, so that the next one, of whichever process, gives none of the
 // lost offsets again.
-func TestAcceptedLossIsNotForgotten(t *testing.T) {
+func TestAcceptedLossPersists(t *testing.T) {
 	for name, c := range map[string]struct {
 		bucket memory.Fault
 		disk   fsys.Fault

@@ -203,8 +203,7 @@ func TestFailedGroup(t *testing.T) {
 	d.end()
 }
 
-// TestDiskFull: a write that is refused is told to those that it was for;
-// the partition lives on.
+// TestDiskFull: a failed write is reported to its callers, and the partition stays online.
 func TestDiskFull(t *testing.T) {
 	w := newWorld(t)
 	f := w.useFaults()
@@ -224,9 +223,9 @@ func TestDiskFull(t *testing.T) {
 	d.end()
 }
 
-// TestRefusalsAreToldNowAndThen: a segment is full and there can be no next one. Each
-// producer is told, and the log once a minute.
-func TestRefusalsAreToldNowAndThen(t *testing.T) {
+// TestDiskErrorLogIsRateLimited: a segment is full and the next one cannot be created. Each
+// producer gets the error, and it is logged once a minute.
+func TestDiskErrorLogIsRateLimited(t *testing.T) {
 	w := newWorld(t)
 	now := time.UnixMilli(10_000_000)
 	w.now = func() time.Time { return now }
@@ -242,8 +241,8 @@ func TestRefusalsAreToldNowAndThen(t *testing.T) {
 			}
 			now = now.Add(time.Second)
 		}
-		if said := strings.Count(w.noise.String(), "disk operation failed"); said != minute+1 {
-			t.Errorf("minute %d: told %d times:\n%s", minute, said, w.noise)
+		if logged := strings.Count(w.noise.String(), "disk operation failed"); logged != minute+1 {
+			t.Errorf("minute %d: told %d times:\n%s", minute, logged, w.noise)
 		}
 		now = now.Add(diskErrorLogInterval)
 	}
@@ -252,8 +251,8 @@ func TestRefusalsAreToldNowAndThen(t *testing.T) {
 	d.end()
 }
 
-// TestAppendRefusals: what is wrong with a batch by itself is told by the door.
-func TestAppendRefusals(t *testing.T) {
+// TestAppendErrors: errors in the batch itself are reported before it reaches the loop.
+func TestAppendErrors(t *testing.T) {
 	w := newWorld(t)
 	now := time.UnixMilli(10_000_000)
 	w.now = func() time.Time { return now }
@@ -315,8 +314,8 @@ func TestLogAppendTime(t *testing.T) {
 	w.close(o)
 }
 
-// TestLogAppendTimeEverywhere: look-ups by time go by the append's time and not by the
-// producer's, on disk, in the bucket, after a crash, and where only the bucket is left.
+// TestLogAppendTimeEverywhere: lookups by time use the append time, not the producer's timestamp:
+// on disk, in the bucket, after a crash, and when only the bucket remains.
 func TestLogAppendTimeEverywhere(t *testing.T) {
 	w := newWorld(t)
 	clock := int64(0)
@@ -337,11 +336,11 @@ func TestLogAppendTimeEverywhere(t *testing.T) {
 			if at := (ts + 999) / 1000; at <= end {
 				want = fmt.Sprintf("%d@%d", 2*(at-1), 1000*at)
 			}
-			if got, _, _ := strings.Cut(look(t, d.Owner, ts, ReadUncommitted), "/"); got != want {
+			if got, _, _ := strings.Cut(lookup(t, d.Owner, ts, ReadUncommitted), "/"); got != want {
 				t.Errorf("%s: the first at %d is %s, want %s", where, ts, got, want)
 			}
 		}
-		if got, _, _ := strings.Cut(look(t, d.Owner, MaxTimestamp, ReadUncommitted), "/"); got != fmt.Sprintf("%d@%d", 2*(end-1), 1000*end) {
+		if got, _, _ := strings.Cut(lookup(t, d.Owner, MaxTimestamp, ReadUncommitted), "/"); got != fmt.Sprintf("%d@%d", 2*(end-1), 1000*end) {
 			t.Errorf("%s: the newest is %s", where, got)
 		}
 	}
@@ -560,8 +559,8 @@ func TestTiersAtOnce(t *testing.T) {
 	w.close(o)
 }
 
-// TestAppendTimesOut: a caller may leave; what it sent may land, and the room that
-// it took is free again.
+// TestAppendTimesOut: a caller may cancel. Its batch may still be written, and its memory budget is
+// released.
 func TestAppendTimesOut(t *testing.T) {
 	w := newWorld(t)
 	f := w.useFaults()

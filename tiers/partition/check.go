@@ -24,7 +24,7 @@ func (o *Owner) check(ctx context.Context, r *AppendRequest, now time.Time) (bat
 	} else {
 		var done func()
 		if d, done, err = o.deps.Disk.Inspector(ctx); err != nil {
-			return h, tiers.E(tiers.TimedOut, "append", o.place, "nothing was written: %w", err)
+			return h, tiers.E(tiers.TimedOut, "append", o.place, "the batch was not written: %w", err)
 		}
 		defer done()
 	}
@@ -57,8 +57,8 @@ func (c Config) draftBytes() int64 {
 	return c.MaxMessageBytes - c.MaxMessageBytes/64 - 64
 }
 
-// checkAppend is what the header tells, in the order of Kafka: the batch itself, then
-// codec and kind.
+// checkAppend validates the batch header in Kafka's order: first the batch itself, then its codec
+// and attributes.
 func checkAppend(r AppendRequest, c Config, place string) (batch.Header, error) {
 	h, err := batch.Check(r.Batch, batch.Limits{MaxBytes: c.MaxMessageBytes})
 	if err != nil {
@@ -66,7 +66,7 @@ func checkAppend(r AppendRequest, c Config, place string) (batch.Header, error) 
 	}
 	switch {
 	case h.Codec() == batch.Zstd && !r.AllowZstd:
-		return h, tiers.E(tiers.UnsupportedCompression, "append", place, "zstd needs Produce version 7 (KIP-110)")
+		return h, tiers.E(tiers.UnsupportedCompression, "append", place, "zstd compression requires Produce version 7 or later (KIP-110)")
 	case h.Transactional():
 		// Without a transaction coordinator no marker would be written, and the last stable
 		// offset and uploads would stall here.
@@ -77,7 +77,7 @@ func checkAppend(r AppendRequest, c Config, place string) (batch.Header, error) 
 	return h, nil
 }
 
-// recordRules returns what the topic requires of each record.
+// recordRules returns the topic's constraints on each record.
 func (c Config) recordRules(now time.Time) batch.Rules {
 	rules := batch.Rules{Keys: c.Keyed}
 	if c.TimestampBefore > 0 && !c.LogAppendTime {

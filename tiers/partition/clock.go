@@ -10,24 +10,24 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// clockSettles is how long the clock must be stable after a jump. It is shorter than the
+// clockStableAfter is how long the clock must be stable after a jump. It is shorter than the
 // retention interval.
-const clockSettles = 2 * time.Minute
+const clockStableAfter = 2 * time.Minute
 
-// wallClock is what is known of the wall clock.
+// wallClock tracks jumps of the wall clock.
 type wallClock struct {
-	trusted time.Time // when it was last found in order
-	set     time.Time // when it was found to be set since; zero: it was not
+	trusted time.Time // when the clock was last found stable
+	set     time.Time // when the latest jump was detected; zero if the clock is stable
 }
 
-// look returns the clock state updated to now.
-func (c wallClock) look(now time.Time) wallClock {
+// observe returns the clock state updated to now.
+func (c wallClock) observe(now time.Time) wallClock {
 	switch {
 	case drift(c.trusted, now) <= plugins.MaxDrift:
 		return wallClock{trusted: now}
 	case c.set.IsZero() || drift(c.set, now) > plugins.MaxDrift:
 		return wallClock{c.trusted, now}
-	case now.Sub(c.set) >= clockSettles:
+	case now.Sub(c.set) >= clockStableAfter:
 		return wallClock{trusted: now}
 	}
 	return c
@@ -39,12 +39,12 @@ func drift(since, now time.Time) time.Duration {
 	return (now.Round(0).Sub(since.Round(0)) - now.Sub(since)).Abs()
 }
 
-// checkClock looks at the clock before ages are counted by it.
+// checkClock detects clock jumps. It must run before ages are computed.
 func (re *retentionEnforcer) checkClock(s *state, now time.Time) {
 	was := re.clock
-	re.clock = was.look(now)
+	re.clock = was.observe(now)
 	if was.set.IsZero() && !re.clock.set.IsZero() {
 		s.log.Warn("clock jumped by more than an hour; time-based retention is paused until the clock is stable",
-			"was", was.trusted.Add(now.Sub(was.trusted)).UTC(), "is", now.UTC())
+			"expected_time", was.trusted.Add(now.Sub(was.trusted)).UTC(), "actual_time", now.UTC())
 	}
 }

@@ -45,7 +45,7 @@ func TestCopyInSteps(t *testing.T) {
 	if v := d.View(); v.RemoteEnd != 3 || len(d.jobs) != 0 {
 		t.Fatalf("remote end %d, jobs %v", v.RemoteEnd, d.points())
 	}
-	// The row says what the objects are.
+	// The row describes the objects.
 	var row tiers.RemoteSegment
 	for row = range d.View().index.All() {
 	}
@@ -53,9 +53,9 @@ func TestCopyInSteps(t *testing.T) {
 	if row.Size != int64(len(object)) || row.CRC32C != remote.CRC32C(object) || row.MaxTimestamp != 1000 || row.Copier != 7 || row.CopierEpoch != 1 {
 		t.Fatalf("row %+v for an object of %d bytes", row, len(object))
 	}
-	companion, _ := w.bucket.Bytes(remote.MetaKey(row))
-	meta, err := remote.DecodeMeta(companion)
-	if err != nil || meta.TopicName != "orders" || meta.Cluster != "test-cluster" || meta.Lineage.String() != "{1:0}" || row.MetaSize != int64(len(companion)) {
+	metaObject, _ := w.bucket.Bytes(remote.MetaKey(row))
+	meta, err := remote.DecodeMeta(metaObject)
+	if err != nil || meta.TopicName != "orders" || meta.Cluster != "test-cluster" || meta.Lineage.String() != "{1:0}" || row.MetaSize != int64(len(metaObject)) {
 		t.Fatalf("companion %+v, error %v", meta, err)
 	}
 	d.end()
@@ -272,8 +272,8 @@ func TestCopyLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// TestR3UnknownOutcome: CopyFinished was written and its answer got lost. Nothing
-// is deleted; the registry is asked, as often as it takes.
+// TestR3UnknownOutcome: CopyFinished was written but its response was lost. Nothing is deleted, and
+// the registry is queried until it responds.
 func TestR3UnknownOutcome(t *testing.T) {
 	w := newWorld(t)
 	clock := time.Unix(1000, 0)
@@ -302,8 +302,8 @@ func TestR3UnknownOutcome(t *testing.T) {
 	d.end()
 }
 
-// TestR3AnswerLost: CopyFinished was written, its answer got lost, the registry says
-// so when asked: the copy counts and nothing is removed.
+// TestR3AnswerLost: CopyFinished was written, its response was lost, and the registry confirms it.
+// The upload counts and nothing is deleted.
 func TestR3AnswerLost(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -340,7 +340,7 @@ func TestBackoffBounds(t *testing.T) {
 	var b backoff
 	now := time.Unix(1000, 0)
 	for range 200 {
-		b = b.next(now, someOf)
+		b = b.next(now, randomJitter)
 		if d := b.at.Sub(now); d < firstDelay/2 || d > maxDelay {
 			t.Fatalf("delay %s after %d failures", d, b.failures)
 		}
@@ -368,8 +368,8 @@ func TestR3RetryHasNewID(t *testing.T) {
 	d.end()
 }
 
-// TestUndoWithoutRow: the row of a failed copy is gone. The registry is asked, and
-// the objects go.
+// TestUndoWithoutRow: the row of a failed upload is missing. The registry is queried, and the
+// objects are deleted.
 func TestUndoWithoutRow(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -407,8 +407,8 @@ func TestStaleReload(t *testing.T) {
 	d.end()
 }
 
-// What an earlier life left in CopyStarted or DeleteStarted is
-// removed after a restart, however long the bucket refuses.
+// Segments that an earlier owner left in CopyStarted or DeleteStarted are deleted after a restart,
+// however long the bucket fails.
 func TestLeftoversAreRetried(t *testing.T) {
 	w := newWorld(t)
 	clock := time.Unix(1000, 0)
@@ -445,8 +445,8 @@ func TestLeftoversAreRetried(t *testing.T) {
 	d.end()
 }
 
-// TestP6BucketDown: a bucket that cannot be reached delays copies; appends and
-// local reads go on. Tries are spaced out, and told of once.
+// TestP6BucketDown: an unreachable bucket delays uploads, while appends and local reads continue.
+// Retries back off, and the failure is logged once.
 func TestP6BucketDown(t *testing.T) {
 	w := newWorld(t)
 	clock := time.Unix(1000, 0)
@@ -500,9 +500,8 @@ func mustRead(t *testing.T, o *Owner, r ReadRequest) ReadResult {
 	return res
 }
 
-// TestTVR9HoleIsAlarmed: the coverage is derived from rows and lineage, so a hole
-// in the rows shows (R5), and is told of once if no local segment can fill it (R4,
-// TV-R9).
+// TestTVR9HoleIsAlarmed: coverage is derived from the rows and the lineage, so a gap in the rows is
+// detected (R5). It is logged once if no local segment can fill it (R4, TV-R9).
 func TestTVR9HoleIsAlarmed(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -525,10 +524,10 @@ func TestTVR9HoleIsAlarmed(t *testing.T) {
 	d.s.onPlan()
 	d.s.uploader.idle = uploadIdle{}
 	d.s.onPlan()
-	if n := strings.Count(w.noise.String(), "has a hole"); n != 1 {
+	if n := strings.Count(w.noise.String(), "a range of offsets is missing from both"); n != 1 {
 		t.Fatalf("%d alarms:\n%s", n, w.noise)
 	}
-	if !strings.Contains(w.noise.String(), "strandline topic trim") || !strings.Contains(w.noise.String(), "hole_ends=4") {
+	if !strings.Contains(w.noise.String(), "strandline topic trim") || !strings.Contains(w.noise.String(), "gap_end=4") {
 		t.Fatalf("the way out is not named:\n%s", w.noise)
 	}
 	if v := d.View(); v.RemoteEnd != 2 {

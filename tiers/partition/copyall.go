@@ -1,6 +1,6 @@
 package partition
 
-// CopyAll waits for the copier, which goes on by itself.
+// CopyAll only waits for the uploader, which runs independently of its callers.
 
 import (
 	"context"
@@ -13,49 +13,49 @@ import (
 
 // copyWaiter waits for RemoteEnd to reach a target.
 type copyWaiter struct {
-	target tiers.Offset
-	answer chan<- error // has room for one
+	target   tiers.Offset
+	response chan<- error // has capacity 1
 }
 
 // CopyAll uploads every segment that is closed at the time of the call. It returns when RemoteEnd
 // covers them, or on the first error.
 func (o *Owner) CopyAll(ctx context.Context) error {
-	_ = o.awaitConsolidated(ctx, "copy") // the closed segments can be uploaded even if this fails
-	answer := make(chan error, 1)
-	if err := o.do(ctx, "copy", func(s *state) { s.uploader.addWaiter(s, answer) }); err != nil {
+	_ = o.awaitConsolidated(ctx, "upload") // the closed segments can be uploaded even if this fails
+	response := make(chan error, 1)
+	if err := o.do(ctx, "upload", func(s *state) { s.uploader.addWaiter(s, response) }); err != nil {
 		return err
 	}
 	select {
-	case err := <-answer:
+	case err := <-response:
 		return err
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "copy", o.place, "uploads continue in the background: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "upload", o.place, "uploads continue in the background: %w", context.Cause(ctx))
 	}
 }
 
-func (up *uploader) addWaiter(s *state, answer chan<- error) {
-	if err := s.led("copy"); err != nil {
-		answer <- err
+func (up *uploader) addWaiter(s *state, response chan<- error) {
+	if err := s.led("upload"); err != nil {
+		response <- err
 		return
 	}
 	if !s.tiered() {
-		answer <- s.untieredErr()
+		response <- s.untieredErr()
 		return
 	}
 	segs := s.local.Segments()
 	target := segs[len(segs)-1].Base // the last closed one ends where the active one begins
-	up.waiters = append(up.waiters, copyWaiter{target, answer})
+	up.waiters = append(up.waiters, copyWaiter{target, response})
 	up.retry.at = time.Time{}
 	s.deleter.retryNow()
 	up.idle = uploadIdle{}
 }
 
-// untieredErr is why there are no copies to wait for.
+// untieredErr returns the error for a caller that waits for uploads while they are disabled.
 func (s *state) untieredErr() error {
-	return tiers.E(tiers.InvalidConfig, "copy", s.place, "uploads are disabled: they require a bucket, remote.storage.enable=true and remote.log.copy.disable=false")
+	return tiers.E(tiers.InvalidConfig, "upload", s.place, "uploads are disabled: they require a bucket, remote.storage.enable=true and remote.log.copy.disable=false")
 }
 
-// notifyWaiters answers those whose target is reached.
+// notifyWaiters completes the waiters whose target is uploaded.
 func (up *uploader) notifyWaiters(s *state) {
 	if len(up.waiters) == 0 {
 		return
@@ -65,15 +65,15 @@ func (up *uploader) notifyWaiters(s *state) {
 		if end < w.target {
 			return false
 		}
-		w.answer <- nil
+		w.response <- nil
 		return true
 	})
 }
 
-// failWaiters answers everybody.
+// failWaiters returns err to all waiters.
 func (up *uploader) failWaiters(err error) {
 	for _, w := range up.waiters {
-		w.answer <- err
+		w.response <- err
 	}
 	up.waiters = nil
 }
@@ -86,8 +86,8 @@ func (up *uploader) failBlockedWaiters(s *state, until tiers.Offset) {
 	}
 	reason := "no segment is left to upload"
 	if until != noLimit {
-		reason = fmt.Sprintf("the segment that ends at %d has uncommitted records or an open transaction", until)
+		reason = fmt.Sprintf("the segment that ends at offset %d has uncommitted records or an open transaction", until)
 	}
-	up.failWaiters(tiers.E(tiers.OffsetNotAvailable, "copy", s.place,
-		"the remote tier ends at %d, the last stable offset is %d: %s", s.view.RemoteEnd, s.view.LastStable, reason))
+	up.failWaiters(tiers.E(tiers.OffsetNotAvailable, "upload", s.place,
+		"uploads stopped at offset %d (the last stable offset is %d): %s", s.view.RemoteEnd, s.view.LastStable, reason))
 }

@@ -42,7 +42,7 @@ func (d Damage) overlaps(from, end tiers.Offset) bool { return d.From < end && f
 // shared by the loop and readers. The loop stores it in the damage checkpoint.
 type damageLog struct {
 	log hclog.Logger
-	any atomic.Bool // spares successful reads the lock
+	any atomic.Bool // lets successful reads skip the lock
 
 	unsaved atomic.Bool
 	changed chan struct{} // wakes the loop; has capacity 1
@@ -77,7 +77,7 @@ func (l *damageLog) add(d Damage) {
 	slices.SortStableFunc(l.found, func(a, b Damage) int { return cmp.Compare(a.From, b.From) })
 	defer l.markChanged()
 	l.any.Store(true)
-	l.log.Error("offsets are unreadable; run `strandline verify --deep`", "tier", d.Tier, "from", d.From, "end", d.End, "err", d.Reason)
+	l.log.Error("a range of offsets is unreadable; run `strandline verify --deep` to check and repair it", "tier", d.Tier, "from_offset", d.From, "end_offset", d.End, "err", d.Reason)
 }
 
 func (l *damageLog) addRemote(seg tiers.RemoteSegment, at tiers.Offset, err error) {
@@ -140,7 +140,7 @@ func (o *Owner) Damage() []Damage {
 	return out
 }
 
-// serves reports whether reads can lead to a remote segment.
+// serves reports whether reads can select the remote segment.
 func (v *View) serves(id tiers.SegmentID) bool {
 	row, ok := v.index.Get(id)
 	return ok && v.servesRow(row)
@@ -214,7 +214,7 @@ func (o *Owner) noteLocalFailure(v *View, from tiers.Offset) {
 	}
 }
 
-// inspect scans a local segment and describes what is wrong with it.
+// inspect scans a local segment and describes its corruption.
 func (r segmentRecords) inspect(ctx context.Context) (out []Damage, found salvaged, err error) {
 	switch found, err = r.salvage(ctx, nil); {
 	case interrupted(err):
@@ -229,7 +229,7 @@ func (r segmentRecords) inspect(ctx context.Context) (out []Damage, found salvag
 			out = append(out, localDamage(lost, reason))
 		}
 	case found.changed:
-		out = append(out, localDamage(r.offsets, "the segment has stray bytes or a wrong leader epoch; no record is lost"))
+		out = append(out, localDamage(r.offsets, "the segment has bytes outside of any batch, or a batch with a wrong leader epoch; no record is lost"))
 	}
 	for i := range out {
 		out[i].scanned, out[i].lost = true, err == nil && len(found.lost) > 0

@@ -24,7 +24,7 @@ func trashed(t *testing.T) (*world, *driven, *time.Time) {
 		}
 		return ds, nil
 	})
-	w, d, clock := judged(t, 4, &p, func(r *Retention) { r.Envelope.Grace = grace })
+	w, d, clock := withPolicy(t, 4, &p, func(r *Retention) { r.Envelope.Grace = grace })
 	d.mustRetain()
 	if v := d.View(); v.LogStart != 4 || v.LocalLogStart != 4 || w.rows.start != 4 {
 		t.Fatalf("%+v, remembered %d", v.Watermarks, w.rows.start)
@@ -39,8 +39,8 @@ func (d *driven) retainAfter(clock *time.Time, by time.Duration) {
 	d.mustRetain()
 }
 
-// TestTrash: what a policy lets expire is out of the log at once, and in the bucket for
-// the grace. That is told.
+// TestTrash: segments that a policy expires leave the log immediately and stay in the bucket for
+// the grace period, which is reported.
 func TestTrash(t *testing.T) {
 	w, d, clock := trashed(t)
 	w.wantBucket(t, 4)
@@ -48,7 +48,7 @@ func TestTrash(t *testing.T) {
 	wantKind(t, err, tiers.OffsetOutOfRange)
 	var listed []SegmentInfo
 	d.step(func(s *state) { listed = s.onSegments(plugins.Unprotected) })
-	for i, want := range []string{"in the trash: expired by the topic's policy, deleted in 1d 0h", "in the trash", "kept", "kept"} {
+	for i, want := range []string{"in the trash: expired by the topic's retention policy, deleted in 1d 0h", "in the trash", "kept", "kept"} {
 		if x := listed[i]; !strings.Contains(x.Why, want) || (x.State == "trash") != (i < 2) || x.Readable() != (i >= 2) {
 			t.Errorf("%+v, want %q", x, want)
 		}
@@ -66,8 +66,8 @@ func TestTrash(t *testing.T) {
 	d.end()
 }
 
-// TestTrashOfAnEarlierLife: who takes over keeps it, with or without the policy that let
-// it expire, and the log start stays where it was.
+// TestTrashOfAnEarlierLife: a new owner keeps the grace period, with or without the policy that
+// expired the segments, and the log start is unchanged.
 func TestTrashOfAnEarlierLife(t *testing.T) {
 	w, d, clock := trashed(t)
 	*clock = clock.Add(grace - time.Second)
@@ -125,7 +125,7 @@ func TestOnlyWhatIsInTheBucketExpires(t *testing.T) {
 		start  tiers.Offset
 	}{{true, 0}, {false, 6}} {
 		p := judge(greedy)
-		_, d, _ := judged(t, 0, &p, func(r *Retention) { r.Envelope.Grace, r.CopyPaused = grace, true })
+		_, d, _ := withPolicy(t, 0, &p, func(r *Retention) { r.Envelope.Grace, r.CopyPaused = grace, true })
 		d.s.config.Remote = c.remote
 		for range 3 {
 			d.stamped(hour.Add(-time.Hour), 1)

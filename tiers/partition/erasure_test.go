@@ -216,7 +216,7 @@ func TestFetchOlderThanAnErasureDiscardsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.compact(1)
-	res, err := r.leader().askedBy(3, at, 1)
+	res, err := r.leader().fetchedBy(3, at, 1)
 	if err := r.take(3, reply{asked: at, err: err, b: res.Beyond}); tiers.KindOf(err) != tiers.StaleFence {
 		t.Fatalf("got %v for %+v", err, res.Beyond)
 	}

@@ -16,7 +16,7 @@ import (
 type Forecast struct {
 	LogStart    tiers.Offset // current value
 	NewStart    tiers.Offset // after retention
-	Segments    int          // readable ones that end between the two, each counted once
+	Segments    int          // readable segments that end between the two, each counted once
 	LocalBytes  int64        // to delete from disk
 	RemoteBytes int64        // to delete from the bucket
 }
@@ -32,7 +32,7 @@ func (o *Owner) Forecast(ctx context.Context, c Config) (Forecast, error) {
 	}
 	err = o.do(ctx, "forecast retention", func(s *state) {
 		if failed = s.offline(); failed == nil {
-			out = forecast(s.forecastFacts(c), protected, s.onSegments(protected), s.view.LogStart, c.forgets(), s.now().Add(s.retention.every))
+			out = forecast(s.forecastFacts(c), protected, s.onSegments(protected), s.view.LogStart, c.deletesRemote(), s.now().Add(s.retention.every))
 		}
 	})
 	if err != nil {
@@ -41,14 +41,14 @@ func (o *Owner) Forecast(ctx context.Context, c Config) (Forecast, error) {
 	return out, failed
 }
 
-// forgets reports whether everything that is in the bucket goes.
-func (c Config) forgets() bool { return c.Retention.ForgetRemote && !c.Remote }
+// deletesRemote reports whether all remote data is to be deleted (remote.log.delete.on.disable).
+func (c Config) deletesRemote() bool { return c.Retention.ForgetRemote && !c.Remote }
 
 func (s *state) forecastFacts(c Config) plan.PassFacts {
 	v := s.view
 	floor, rows := v.LogStart, slices.Collect(v.index.All())
 	limits, onDisk := c.Retention.limits()
-	if c.forgets() {
+	if c.deletesRemote() {
 		floor, rows = max(floor, v.LocalLogStart), nil
 	}
 	return plan.PassFacts{
@@ -61,9 +61,9 @@ func (s *state) forecastFacts(c Config) plan.PassFacts {
 	}
 }
 
-// forecast counts the segments that readers have now and do not have once passes
-// have settled, and what is forgotten besides.
-func forecast(f plan.PassFacts, protected tiers.Offset, segments []SegmentInfo, start tiers.Offset, forgets bool, now time.Time) Forecast {
+// forecast counts the readable segments that repeated retention passes would delete. If forgets is
+// set, all remote segments count toward RemoteBytes.
+func forecast(f plan.PassFacts, protected tiers.Offset, segments []SegmentInfo, start tiers.Offset, deletesRemote bool, now time.Time) Forecast {
 	out := Forecast{LogStart: start, NewStart: plan.Settle(f, protected, now)}
 	for _, s := range segments {
 		goes := s.Ends(start, out.NewStart)
@@ -73,7 +73,7 @@ func forecast(f plan.PassFacts, protected tiers.Offset, segments []SegmentInfo, 
 		if goes && s.Tier != "remote" {
 			out.LocalBytes += s.Bytes
 		}
-		if (goes || forgets && s.Readable()) && s.Tier != "local" {
+		if (goes || deletesRemote && s.Readable()) && s.Tier != "local" {
 			out.RemoteBytes += s.Bytes
 		}
 	}

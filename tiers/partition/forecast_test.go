@@ -36,7 +36,7 @@ func (d *driven) forecast(c Config) Forecast {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	return forecast(d.s.forecastFacts(c), protected, d.s.onSegments(protected), d.View().LogStart, c.forgets(), d.s.now())
+	return forecast(d.s.forecastFacts(c), protected, d.s.onSegments(protected), d.View().LogStart, c.deletesRemote(), d.s.now())
 }
 
 // TestForecastIsWhatRetentionDoes: what is announced under other settings is what
@@ -96,7 +96,7 @@ func TestForecastIsWhatRetentionDoes(t *testing.T) {
 				d.stamped(hour.Add(time.Duration(i-4)*time.Hour), 2)
 			}
 			d.runAll()
-			_ = d.retain() // tells that what is not copied waits for it
+			_ = d.retain() // reports that the deletion waits for the upload
 			d.stampedOpen(hour)
 			next := w.config
 			next.Remote, next.Retention = c.remote, keep(c.change)

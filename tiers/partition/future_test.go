@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestFuture: a record from the future neither keeps its segment on disk
-// nor keeps a size limit from working; by age it holds, and that is told.
+// TestFuture: a future timestamp neither prevents eviction nor blocks a size limit. It does block
+// the age limit, which is reported.
 func TestFuture(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age, r.Local.Age = 2*time.Hour, time.Hour }))
@@ -26,7 +26,7 @@ func TestFuture(t *testing.T) {
 	if v := d.View(); v.LogStart != 0 || v.LocalLogStart != 4 {
 		t.Fatalf("%+v", v.Watermarks)
 	}
-	if n := strings.Count(w.noise.String(), "dated in the future"); n != 1 || d.View().Held == nil || d.View().Held.Base != 0 {
+	if n := strings.Count(w.noise.String(), "a record with a future timestamp"); n != 1 || d.View().Held == nil || d.View().Held.Base != 0 {
 		t.Fatalf("told %d times, shown %v\n%s", n, d.View().Held, w.noise)
 	}
 	d.step(func(s *state) { s.config.Retention.Total.Bytes = 1 })
@@ -37,10 +37,9 @@ func TestFuture(t *testing.T) {
 	d.end()
 }
 
-// TestFutureOnDiskOnly: without the bucket a segment with a record from the
-// future goes by the time of its file. That is told once for each, counted, and the
-// log goes on behind it. While the file is new, and what follows is due, it holds that,
-// which is told, shown and counted too.
+// TestFutureOnDiskOnly: without a bucket, a segment with a future timestamp expires by its file
+// time. Each such deletion is logged once and counted, and the log continues after it. While the
+// file is new it blocks later expired segments, which is also logged, shown and counted.
 func TestFutureOnDiskOnly(t *testing.T) {
 	for name, mode := range map[string]func(*Config){
 		"no remote storage": func(c *Config) { c.Remote = false },
@@ -67,7 +66,7 @@ func TestFutureOnDiskOnly(t *testing.T) {
 				if v.LogStart != start || (v.Held != nil) != shown {
 					t.Fatalf("%+v, held %+v", v.Watermarks, v.Held)
 				}
-				if a, b := strings.Count(noise, "blocks deletion of segments"), strings.Count(noise, "because its last append is older"); a != held || b != gone {
+				if a, b := strings.Count(noise, "blocks the deletion of segments"), strings.Count(noise, "because the segment's last append is older"); a != held || b != gone {
 					t.Fatalf("told %d and %d times, want %d and %d\n%s", a, b, held, gone, noise)
 				}
 				if got := testutil.ToFloat64(m.datedGone); got != float64(gone) {

@@ -26,20 +26,20 @@ const (
 
 // OffsetAt is the result of ListOffset.
 type OffsetAt struct {
-	Offset    tiers.Offset // NoOffset: there is none
-	Timestamp int64        // -1: none
+	Offset    tiers.Offset // NoOffset if no record matches
+	Timestamp int64        // -1 if there is none
 	Epoch     tiers.LeaderEpoch
 }
 
-// nowhere is the answer if there is no such record.
-func nowhere() OffsetAt { return OffsetAt{tiers.NoOffset, -1, tiers.NoEpoch} }
+// noMatch returns the result for a lookup that matches no record.
+func noMatch() OffsetAt { return OffsetAt{tiers.NoOffset, -1, tiers.NoEpoch} }
 
 // ListOffset resolves a special timestamp, or finds the first record in any tier with a timestamp
 // >= ts.
 func (o *Owner) ListOffset(ctx context.Context, ts int64, iso Isolation, current tiers.LeaderEpoch) (OffsetAt, error) {
 	if ts >= Latest || ts == MaxTimestamp {
 		if err := o.syncLogEnd(ctx, "list offsets"); err != nil {
-			return nowhere(), err
+			return noMatch(), err
 		}
 	}
 	for {
@@ -47,16 +47,16 @@ func (o *Owner) ListOffset(ctx context.Context, ts int64, iso Isolation, current
 		at, err := o.listUnder(ctx, v, ts, iso, current)
 		drop()
 		if o.movedSince(v, err) {
-			continue // a segment was deleted after the View was taken: the newest one knows better
+			continue // a segment was deleted after the View was loaded; retry with the newest
 		}
 		return at, err
 	}
 }
 
-// listUnder looks up as if v were the newest View, and compares with that.
+// listUnder performs the lookup using v, and then validates the result against the newest View.
 func (o *Owner) listUnder(ctx context.Context, v *View, ts int64, iso Isolation, current tiers.LeaderEpoch) (OffsetAt, error) {
 	if err := o.admit("list offsets", v, current); err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	at, err := o.lookUp(ctx, v, ts, iso)
 	if err == nil && (ts >= 0 || ts == MaxTimestamp) {
@@ -66,17 +66,17 @@ func (o *Owner) listUnder(ctx context.Context, v *View, ts int64, iso Isolation,
 		at, err = o.findInWAL(ctx, v, ts, at)
 	}
 	if err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	newest := o.View()
 	if err := o.admit("list offsets", newest, current); err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
-	if v.settling() && (ts == Latest || at.Offset == tiers.NoOffset && (ts >= 0 || ts == MaxTimestamp)) {
-		return nowhere(), tiers.E(tiers.OffsetNotAvailable, "list offsets", o.place, "the new leader's high watermark has not caught up yet: retry")
+	if v.highWatermarkLags() && (ts == Latest || at.Offset == tiers.NoOffset && (ts >= 0 || ts == MaxTimestamp)) {
+		return noMatch(), tiers.E(tiers.OffsetNotAvailable, "list offsets", o.place, "the new leader's high watermark has not caught up yet: retry")
 	}
 	if newest.History != v.History || at.Timestamp >= 0 && at.Offset < newest.LogStart {
-		return nowhere(), tiers.E(tiers.NotLeader, "list offsets", o.place, "the log changed while it was searched: retry")
+		return noMatch(), tiers.E(tiers.NotLeader, "list offsets", o.place, "the log was truncated or replaced during the search: retry")
 	}
 	return at, nil
 }
@@ -90,19 +90,19 @@ func (o *Owner) lookUp(ctx context.Context, v *View, ts int64, iso Isolation) (O
 	}
 	at, err := v.special(ts, iso)
 	if err != nil {
-		return nowhere(), tiers.E(tiers.UnsupportedVersion, "list offsets", o.place, "%w", err)
+		return noMatch(), tiers.E(tiers.UnsupportedVersion, "list offsets", o.place, "%w", err)
 	}
 	return at, nil
 }
 
-// settling reports whether the high watermark of a new leader is behind what the last
-// one may have promised (KIP-207).
-func (v *View) settling() bool {
+// highWatermarkLags reports whether a new leader's high watermark may still be below the one that the
+// previous leader exposed (KIP-207).
+func (v *View) highWatermarkLags() bool {
 	last := len(v.Lineage) - 1
 	return last >= 0 && v.Lineage[last].Epoch == v.Epoch && v.HighWatermark < v.Lineage[last].Start
 }
 
-// special answers what the watermarks know.
+// special resolves the special timestamps that depend only on the watermarks.
 func (v *View) special(ts int64, iso Isolation) (OffsetAt, error) {
 	covered := v.RemoteEnd > v.LogStart
 	switch ts {
@@ -114,25 +114,24 @@ func (v *View) special(ts int64, iso Isolation) (OffsetAt, error) {
 		return v.named(v.LocalLogStart), nil
 	case LatestTiered:
 		if !covered {
-			return nowhere(), nil
+			return noMatch(), nil
 		}
 		return v.named(v.RemoteEnd - 1), nil
 	case EarliestPendingUpload:
 		if !covered && v.index.Rows() == 0 && !v.tiered {
-			return nowhere(), nil
+			return noMatch(), nil
 		}
 		return v.named(max(v.RemoteEnd, v.LogStart)), nil
 	}
-	return nowhere(), tiers.E(tiers.UnsupportedVersion, "", "", "unsupported timestamp %d", ts)
+	return noMatch(), tiers.E(tiers.UnsupportedVersion, "", "", "unsupported timestamp %d", ts)
 }
 
-// named is an offset that no record's timestamp led to.
+// named returns the result for an offset that has no associated timestamp.
 func (v *View) named(o tiers.Offset) OffsetAt {
 	return OffsetAt{o, -1, v.Lineage.EpochFor(o)}
 }
 
-// findTime is the first record with timestamp >= ts in [LogStart,end). What the
-// bucket holds below the log start is not searched.
+// findTime returns the first record in [LogStart, end) with timestamp >= ts.
 func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offset) (OffsetAt, error) {
 	searched := v.LogStart
 	for p := range v.index.Pieces(v.LogStart, min(v.localReadStart(), end), v.authority.readable()) {
@@ -142,11 +141,11 @@ func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offse
 		}
 		s, err := o.openSegment(ctx, p.Segment)
 		if err != nil {
-			return nowhere(), err
+			return noMatch(), err
 		}
 		found, err := s.firstAt(ctx, ts, p.From, p.End)
 		if err != nil {
-			return nowhere(), err
+			return noMatch(), err
 		}
 		if found.Offset != tiers.NoOffset {
 			found.Epoch = v.Lineage.EpochFor(found.Offset)
@@ -154,16 +153,16 @@ func (o *Owner) findTime(ctx context.Context, v *View, ts int64, end tiers.Offse
 		}
 	}
 	if err := o.hidden(searched, min(v.localReadStart(), end)); err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	done, err := o.deps.Disk.Scan(ctx)
 	if err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	defer done()
 	off, at, ok, err := v.files.FindTime(ts, max(v.LogStart, v.localReadStart()), end)
 	if err != nil || !ok {
-		return nowhere(), o.searchFailed(err)
+		return noMatch(), o.searchFailed(err)
 	}
 	return OffsetAt{off, at, v.Lineage.EpochFor(off)}, nil
 }
@@ -175,7 +174,7 @@ func (o *Owner) hidden(at, end tiers.Offset) error {
 		return nil
 	}
 	return tiers.E(tiers.OffsetNotAvailable, "list offsets", o.place,
-		"offset %d is in no tier, so the search cannot complete: restore its objects, or trim to the end of the hole", at)
+		"the search cannot complete because offset %d is missing from both the local disk and the bucket: restore its objects, or delete the records up to the end of the gap with `strandline topic trim`", at)
 }
 
 func (o *Owner) searchFailed(err error) error {
@@ -186,14 +185,14 @@ func (o *Owner) searchFailed(err error) error {
 	if kind == tiers.Other {
 		kind = tiers.StorageFailed
 	}
-	return tiers.E(kind, "list offsets", o.place, "local tier: %w", err)
+	return tiers.E(kind, "list offsets", o.place, "search the local log: %w", err)
 }
 
-// findNewest is the first record that carries the newest timestamp of all tiers.
+// findNewest returns the first record that has the largest timestamp in any tier.
 func (o *Owner) findNewest(ctx context.Context, v *View, end tiers.Offset) (OffsetAt, error) {
 	best, err := o.newestOnDisk(ctx, v, end)
 	if err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	searched := v.LogStart
 	for p := range v.index.Pieces(v.LogStart, min(v.localReadStart(), end), v.authority.readable()) {
@@ -203,18 +202,18 @@ func (o *Owner) findNewest(ctx context.Context, v *View, end tiers.Offset) (Offs
 		}
 		s, err := o.openSegment(ctx, p.Segment)
 		if err != nil {
-			return nowhere(), err
+			return noMatch(), err
 		}
 		found, err := s.newest(ctx, p, max(best.Timestamp, 0))
 		if err != nil {
-			return nowhere(), err
+			return noMatch(), err
 		}
 		if found.Timestamp > best.Timestamp || found.Timestamp == best.Timestamp && found.Timestamp >= 0 && found.Offset < best.Offset {
 			best = found
 		}
 	}
 	if err := o.hidden(searched, min(v.localReadStart(), end)); err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	if best.Offset != tiers.NoOffset {
 		best.Epoch = v.Lineage.EpochFor(best.Offset)
@@ -225,12 +224,12 @@ func (o *Owner) findNewest(ctx context.Context, v *View, end tiers.Offset) (Offs
 func (o *Owner) newestOnDisk(ctx context.Context, v *View, end tiers.Offset) (OffsetAt, error) {
 	done, err := o.deps.Disk.Scan(ctx)
 	if err != nil {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	defer done()
 	off, at, ok, err := v.files.MaxTimestamp(max(v.LogStart, v.localReadStart()), end)
 	if err != nil || !ok {
-		return nowhere(), o.searchFailed(err)
+		return noMatch(), o.searchFailed(err)
 	}
 	return OffsetAt{off, at, tiers.NoEpoch}, nil
 }
@@ -239,8 +238,7 @@ func (o *Owner) newestOnDisk(ctx context.Context, v *View, end tiers.Offset) (Of
 // far, 8 bytes, and its offset relative to the segment's base, 4 bytes.
 const timeEntry = 12
 
-// timeFrom is an offset at or below that of the first record with timestamp >=
-// ts: all before it are older.
+// timeFrom returns an offset below which every record is older than ts.
 func (s remoteSegment) timeFrom(ts int64) tiers.Offset {
 	ix := s.meta.TimeIndex
 	n := sort.Search(len(ix)/timeEntry, func(i int) bool {
@@ -252,9 +250,9 @@ func (s remoteSegment) timeFrom(ts int64) tiers.Offset {
 	return s.seg.Base + tiers.Offset(binary.BigEndian.Uint32(ix[(n-1)*timeEntry+8:]))
 }
 
-// firstAt is the first record in [from,end) with timestamp >= ts.
+// firstAt returns the first record in [from, end) with timestamp >= ts.
 func (s remoteSegment) firstAt(ctx context.Context, ts int64, from, end tiers.Offset) (OffsetAt, error) {
-	found := nowhere()
+	found := noMatch()
 	err := s.batches(ctx, max(from, s.timeFrom(ts)), end, func() int64 { return ts }, func(r batch.Record) bool {
 		if r.Offset >= from && r.Offset < end && r.Timestamp >= ts {
 			found = OffsetAt{r.Offset, r.Timestamp, tiers.NoEpoch}
@@ -264,9 +262,9 @@ func (s remoteSegment) firstAt(ctx context.Context, ts int64, from, end tiers.Of
 	return found, err
 }
 
-// newest is the first record of the piece with its newest timestamp, if that is at
-// least least. It is the one which the row knows, unless that lies outside; then the
-// companion tells in which chunks the newest can be.
+// newest returns the first record with the piece's largest timestamp, provided that the timestamp
+// is at least least. It first tries the row's MaxTimestamp. If that record is outside the piece,
+// the chunk timestamps in the segment metadata narrow the search.
 func (s remoteSegment) newest(ctx context.Context, p remoteindex.Piece, least int64) (OffsetAt, error) {
 	if p.End == p.Segment.End {
 		found, err := s.firstAt(ctx, max(p.Segment.MaxTimestamp, 0), p.From, p.End)
@@ -276,20 +274,20 @@ func (s remoteSegment) newest(ctx context.Context, p remoteindex.Piece, least in
 	}
 	pos, _, ok, err := s.find(ctx, p.From)
 	if err != nil || !ok {
-		return nowhere(), err
+		return noMatch(), err
 	}
 	if sure := s.meta.NewestBehind(pos); sure > least && p.End == p.Segment.End {
 		found, err := s.newestSince(ctx, sure, p)
-		if err != nil || found.Offset != tiers.NoOffset { // else that is the time of a marker
+		if err != nil || found.Offset != tiers.NoOffset { // otherwise the timestamp belongs to a control batch
 			return found, err
 		}
 	}
 	return s.newestSince(ctx, least, p)
 }
 
-// newestSince is newest among the records that are not older than least.
+// newestSince is like newest, but scans all batches that have a timestamp of at least least.
 func (s remoteSegment) newestSince(ctx context.Context, least int64, p remoteindex.Piece) (OffsetAt, error) {
-	found := nowhere()
+	found := noMatch()
 	err := s.batches(ctx, p.From, p.End, func() int64 { return max(least, found.Timestamp+1) }, func(r batch.Record) bool {
 		if r.Offset >= p.From && r.Offset < p.End && r.Timestamp >= least && r.Timestamp > found.Timestamp {
 			found = OffsetAt{r.Offset, r.Timestamp, tiers.NoEpoch}
@@ -299,12 +297,11 @@ func (s remoteSegment) newestSince(ctx context.Context, least int64, p remoteind
 	return found, err
 }
 
-// maxDecompressed bounds what one batch may grow to while it is searched.
+// maxDecompressed limits the decompressed size of a batch during a search.
 const maxDecompressed = 256 << 20
 
-// batches calls f for the records of the batches that end above from, begin below
-// end and have a record as new as least says then, until f returns false. Chunks
-// without such a batch are passed over.
+// batches calls f for the records of each batch that overlaps [from, end) and has a timestamp of at
+// least least(), until f returns false. It skips chunks without such a batch.
 func (s remoteSegment) batches(ctx context.Context, from, end tiers.Offset, least func() int64, f func(batch.Record) bool) error {
 	pos, h, ok, err := s.find(ctx, from)
 	dec := batch.NewDecoder(maxDecompressed)

@@ -35,14 +35,14 @@ func (la *logStartAdvancer) stop(_ *state, err error) { la.failWaiters(err) }
 // unconfirmedAdvance is a log start offset that the control plane has but the bucket may not. A
 // restart would apply it, so this owner must too. Each pass retries it, with backoff.
 type unconfirmedAdvance struct {
-	to     tiers.Offset // at or below LogStart: none
+	to     tiers.Offset // there is no such advance if this is at or below LogStart
 	reason string
 }
 
 // logStartWaiter waits for the log start to reach a target.
 type logStartWaiter struct {
-	target tiers.Offset
-	answer chan<- logStartResult // has room for one
+	target   tiers.Offset
+	response chan<- logStartResult // has capacity 1
 }
 
 type logStartResult struct {
@@ -57,27 +57,27 @@ type logStartResult struct {
 // the high watermark fails with OffsetOutOfRange (B2).
 func (o *Owner) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error) {
 	const op = "delete records"
-	answer := make(chan logStartResult, 1)
-	if err := o.do(ctx, op, func(s *state) { s.logStart.deleteRecords(s, upTo, answer) }); err != nil {
+	response := make(chan logStartResult, 1)
+	if err := o.do(ctx, op, func(s *state) { s.logStart.deleteRecords(s, upTo, response) }); err != nil {
 		return tiers.NoOffset, err
 	}
 	select {
-	case a := <-answer:
+	case a := <-response:
 		return a.start, a.err
 	case <-ctx.Done():
-		return tiers.NoOffset, tiers.E(tiers.TimedOut, op, o.place, "the records may still be deleted: %w", context.Cause(ctx))
+		return tiers.NoOffset, tiers.E(tiers.TimedOut, op, o.place, "the deletion may still take effect: %w", context.Cause(ctx))
 	}
 }
 
-func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, answer chan<- logStartResult) {
+func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, response chan<- logStartResult) {
 	const op = "delete records"
-	refuse := func(err error) { answer <- logStartResult{tiers.NoOffset, err} }
+	reject := func(err error) { response <- logStartResult{tiers.NoOffset, err} }
 	if err := s.led(op); err != nil {
-		refuse(err)
+		reject(err)
 		return
 	}
 	if s.config.Retention.LegalHold {
-		refuse(s.heldErr(op))
+		reject(s.heldErr(op))
 		return
 	}
 	m := s.marks()
@@ -86,35 +86,36 @@ func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, answer ch
 	}
 	switch {
 	case upTo < 0:
-		refuse(tiers.E(tiers.InvalidRequest, op, s.place, "offset %d is negative", upTo))
+		reject(tiers.E(tiers.InvalidRequest, op, s.place, "offset %d is negative", upTo))
 	case upTo > m.HighWatermark:
-		refuse(tiers.E(tiers.OffsetOutOfRange, op, s.place, "offset %d is above the high watermark %d", upTo, m.HighWatermark))
+		reject(tiers.E(tiers.OffsetOutOfRange, op, s.place, "offset %d is above the high watermark %d", upTo, m.HighWatermark))
 	case upTo <= m.LogStart:
-		answer <- logStartResult{m.LogStart, nil}
+		response <- logStartResult{m.LogStart, nil}
 	default:
-		la.waiters = append(la.waiters, logStartWaiter{upTo, answer})
+		la.waiters = append(la.waiters, logStartWaiter{upTo, response})
 		la.request(upTo, reasonTrim)
 	}
 }
 
-// heldErr is why nothing is deleted of a topic on legal hold.
+// heldErr returns the error for a deletion that a legal hold prevents.
 func (s *state) heldErr(op string) error {
 	return tiers.E(tiers.PolicyViolation, op, s.place, "the topic is on legal hold (strandline.legal.hold): nothing was deleted")
 }
 
-// request has the log start go to o, if it is below.
+// request raises the target log start offset to o.
 func (la *logStartAdvancer) request(o tiers.Offset, reason string) {
 	if o > la.target {
 		la.target, la.reason = o, reason
 	}
 }
 
-// unconfirmedStart is the start that is remembered in part; at or below LogStart: there is none.
+// unconfirmedStart returns the log start offset that the control plane has but the bucket may not.
+// There is none if the result is at or below LogStart.
 func (la *logStartAdvancer) unconfirmedStart(s *state) tiers.Offset {
 	return min(la.unconfirmed.to, s.marks().HighWatermark)
 }
 
-// retryUnconfirmed asks again for a start that is remembered in part.
+// retryUnconfirmed requests the unconfirmed log start offset again.
 func (la *logStartAdvancer) retryUnconfirmed(s *state) {
 	if to := la.unconfirmedStart(s); to > s.authority().start {
 		la.request(to, la.unconfirmed.reason)
@@ -125,40 +126,40 @@ func (la *logStartAdvancer) retryUnconfirmed(s *state) {
 // because the deletion preceded the hold.
 func (o *Owner) confirmLogStart(ctx context.Context) error {
 	const op = "configure"
-	answer := make(chan logStartResult, 1)
+	response := make(chan logStartResult, 1)
 	var to tiers.Offset
-	if err := o.do(ctx, op, func(s *state) { to = s.logStart.awaitUnconfirmed(s, answer) }); err != nil {
+	if err := o.do(ctx, op, func(s *state) { to = s.logStart.awaitUnconfirmed(s, response) }); err != nil {
 		return err
 	}
 	var err error
 	select {
-	case a := <-answer:
+	case a := <-response:
 		err = a.err
 	case <-ctx.Done():
 		err = tiers.E(tiers.TimedOut, op, o.place, "%w", context.Cause(ctx))
 	}
 	if err != nil {
 		return tiers.E(tiers.KindOf(err), op, o.place,
-			"the topic is on legal hold, but not its records below offset %d: their deletion had already started and completes once the bucket is writable: %w", to, err)
+			"the topic is on legal hold, but the hold does not protect records below offset %d, whose deletion had already started and completes once the bucket is writable: %w", to, err)
 	}
 	return nil
 }
 
-func (la *logStartAdvancer) awaitUnconfirmed(s *state, answer chan<- logStartResult) tiers.Offset {
+func (la *logStartAdvancer) awaitUnconfirmed(s *state, response chan<- logStartResult) tiers.Offset {
 	to := la.unconfirmedStart(s)
 	switch err := s.offline(); {
 	case to <= s.authority().start:
-		answer <- logStartResult{s.authority().start, nil}
+		response <- logStartResult{s.authority().start, nil}
 	case err != nil:
-		answer <- logStartResult{tiers.NoOffset, err}
+		response <- logStartResult{tiers.NoOffset, err}
 	default:
-		la.waiters = append(la.waiters, logStartWaiter{to, answer})
+		la.waiters = append(la.waiters, logStartWaiter{to, response})
 		la.retryUnconfirmed(s)
 	}
 	return to
 }
 
-// resetTarget forgets where retention wants the log start: it decides again.
+// resetTarget discards the target set by retention, and keeps those of DeleteRecords callers.
 func (la *logStartAdvancer) resetTarget(s *state) {
 	la.target = s.authority().start
 	for _, c := range la.waiters {
@@ -172,13 +173,13 @@ func (la *logStartAdvancer) plan(s *state) {
 		if c.target > s.view.LogStart {
 			return false
 		}
-		c.answer <- logStartResult{s.view.LogStart, nil}
+		c.response <- logStartResult{s.view.LogStart, nil}
 		return true
 	})
 	if la.busy || la.target <= s.view.LogStart {
 		return
 	}
-	if s.config.Retention.LegalHold { // it was set after they had asked
+	if s.config.Retention.LegalHold { // the hold was set after the request
 		la.applyLegalHold(s)
 		if la.target <= s.view.LogStart {
 			return
@@ -188,14 +189,14 @@ func (la *logStartAdvancer) plan(s *state) {
 	s.todo = append(s.todo, advanceJob{s.tokens(), s.fence(), s.id.Name, la.target, la.reason, s.producersToKeep(la.target)})
 }
 
-// applyLegalHold refuses every wish but for what is owed.
+// applyLegalHold cancels all requests except for an unconfirmed advance, which preceded the hold.
 func (la *logStartAdvancer) applyLegalHold(s *state) {
 	to := la.unconfirmedStart(s)
 	la.waiters = slices.DeleteFunc(la.waiters, func(c logStartWaiter) bool {
 		if c.target <= to {
 			return false
 		}
-		c.answer <- logStartResult{tiers.NoOffset, s.heldErr("delete records")}
+		c.response <- logStartResult{tiers.NoOffset, s.heldErr("delete records")}
 		return true
 	})
 	if la.target > to {
@@ -204,7 +205,7 @@ func (la *logStartAdvancer) applyLegalHold(s *state) {
 	}
 }
 
-// advanceJob has the new start remembered.
+// advanceJob stores the new log start offset in the control plane and the bucket.
 type advanceJob struct {
 	tokens    tokens
 	fence     Fence
@@ -220,7 +221,7 @@ func (j advanceJob) run(ctx context.Context, t tools) outcome {
 	r := advanceDone{j, t.registry.RaiseLogStart(ctx, j.fence, j.to)}
 	if r.err == nil {
 		if err := j.producers.store(ctx, t.cache); err != nil { // it must not keep retention from freeing space
-			t.owner.deps.Log.Warn("failed to store the producer state; a retry after a rebuild may be appended twice", "err", err)
+			t.owner.deps.Log.Warn("failed to save the producer state to the bucket; if the node is rebuilt from the bucket, a producer's retry may be appended twice", "err", err)
 		}
 	}
 	return r
@@ -231,9 +232,9 @@ type advanceDone struct {
 	err error
 }
 
-// risen reports whether the control plane has the new start although the raise
-// failed: Registry.RaiseLogStart answers RemoteUnavailable then.
-func (r advanceDone) risen() bool {
+// inControlPlane reports whether the control plane has the new log start offset. That is also the
+// case if Registry.RaiseLogStart failed with RemoteUnavailable.
+func (r advanceDone) inControlPlane() bool {
 	return r.err == nil || tiers.KindOf(r.err) == tiers.RemoteUnavailable
 }
 
@@ -241,24 +242,24 @@ func (r advanceDone) risen() bool {
 func (r advanceDone) on(s *state) {
 	s.logStart.busy = false
 	close(s.logStart.ended)
-	if r.risen() && r.to > s.logStart.unconfirmed.to {
+	if r.inControlPlane() && r.to > s.logStart.unconfirmed.to {
 		s.logStart.unconfirmed = unconfirmedAdvance{r.to, r.reason}
 	}
 	switch {
 	case s.offline() != nil:
 		s.logStart.fail(s, s.offline())
 	case r.err != nil:
-		s.logStart.fail(s, tiers.E(copyKind(r.err), "raise log start", s.place, "to %d: %w", r.to, r.err))
+		s.logStart.fail(s, tiers.E(copyKind(r.err), "advance log start offset", s.place, "store the new offset %d: %w", r.to, r.err))
 	case !s.sealed() && r.tokens != s.tokens(): // a rebuild of a sealed log keeps all offsets
-		s.logStart.fail(s, tiers.E(tiers.NotLeader, "raise log start", s.place, "the log changed while its start moved to %d: try again", r.to))
+		s.logStart.fail(s, tiers.E(tiers.NotLeader, "advance log start offset", s.place, "the log was truncated or replaced while its start offset was moving to %d: try again", r.to))
 	default:
 		s.raiseCrossTierStart(r.to)
 		if err := s.local.RaiseLogStart(min(r.to, s.local.LogEnd())); err != nil {
-			s.logStart.fail(s, s.diskFailed("raise log start", err))
+			s.logStart.fail(s, s.diskFailed("advance log start offset", err))
 			return
 		}
-		s.log.Debug("log start offset advanced", "to", r.to, "reason", r.reason)
-		s.uploader.gapLogged = false // the hole may lie below
+		s.log.Debug("log start offset advanced", "log_start", r.to, "reason", r.reason)
+		s.uploader.gapLogged = false // the gap may now be below the log start
 		s.deleter.recordAdvance(r.to, r.reason)
 		s.retention.clearFailures(s)
 		s.evictor.refresh(s)
@@ -268,7 +269,7 @@ func (r advanceDone) on(s *state) {
 // failWaiters returns err to the callers that wait for the log start.
 func (la *logStartAdvancer) failWaiters(err error) {
 	for _, c := range la.waiters {
-		c.answer <- logStartResult{tiers.NoOffset, err}
+		c.response <- logStartResult{tiers.NoOffset, err}
 	}
 	la.waiters = nil
 }

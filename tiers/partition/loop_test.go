@@ -18,7 +18,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// held is a Scheduler that runs a job when the test says so.
+// held is a Scheduler that runs a job only when the test releases it.
 type held struct {
 	mu   sync.Mutex
 	jobs []heldJob
@@ -68,8 +68,8 @@ func mustRoll(t *testing.T, o *Owner) {
 	}
 }
 
-// TestFence: from the return of Fence on nothing is acknowledged, answered or
-// copied; a copy that was held changes nothing.
+// TestFence: after Fence returns, nothing is acknowledged, served or uploaded. A paused upload
+// changes nothing.
 func TestFence(t *testing.T) {
 	w := newWorld(t)
 	h := newHeld()
@@ -82,7 +82,7 @@ func TestFence(t *testing.T) {
 	defer o.Subscribe(woken)()
 	waiting := make(chan error)
 	go func() { waiting <- o.CopyAll(t.Context()) }()
-	synced := func() { // a step behind CopyAll's
+	synced := func() { // one step after that of CopyAll
 		if _, err := o.Segments(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -147,8 +147,8 @@ func TestFenceBeforeTheAck(t *testing.T) {
 	d.end()
 }
 
-// TestClose: workers end first, then the log is closed cleanly; callers are told,
-// waiting fetches woken.
+// TestClose: the workers finish first, and then the log is closed cleanly. Callers get an error,
+// and waiting fetches are woken.
 func TestClose(t *testing.T) {
 	w := newWorld(t)
 	h := newHeld()
@@ -367,38 +367,38 @@ func TestCopyAllFails(t *testing.T) {
 	d := w.drive()
 	d.fill(1)
 	d.roll()
-	answer := make(chan error, 1)
-	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
+	response := make(chan error, 1)
+	d.step(func(s *state) { s.uploader.addWaiter(s, response) })
 	reason := errors.New("no space left")
 	w.rows.failNext("copy-finished", 1, false, reason)
 	d.runAll()
-	if err := <-answer; !errors.Is(err, reason) {
+	if err := <-response; !errors.Is(err, reason) {
 		t.Fatal(err)
 	}
 	if len(d.jobs) != 0 {
 		t.Fatalf("tried again at once: %v", d.points())
 	}
-	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
+	d.step(func(s *state) { s.uploader.addWaiter(s, response) })
 	if len(d.jobs) != 1 {
 		t.Fatal("the next call waits for the back-off")
 	}
 	d.runAll()
-	if err := <-answer; err != nil || d.View().RemoteEnd != 1 {
+	if err := <-response; err != nil || d.View().RemoteEnd != 1 {
 		t.Fatalf("remote end %d, %v", d.View().RemoteEnd, err)
 	}
 	d.end()
 }
 
-// TestCopyAllUndecided: an open transaction keeps its segment out of the bucket
-// (R1), and CopyAll says so instead of waiting for ever.
+// TestCopyAllUndecided: an open transaction blocks the upload of its segment (R1), and CopyAll
+// reports that instead of waiting indefinitely.
 func TestCopyAllUndecided(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.must(build(batch.Builder{ProducerID: 4, Transactional: true}, 1000, "open"))
 	d.roll()
-	answer := make(chan error, 1)
-	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
-	wantKind(t, <-answer, tiers.OffsetNotAvailable)
+	response := make(chan error, 1)
+	d.step(func(s *state) { s.uploader.addWaiter(s, response) })
+	wantKind(t, <-response, tiers.OffsetNotAvailable)
 	if len(d.jobs) != 0 {
 		t.Fatal(d.points())
 	}
@@ -409,7 +409,7 @@ func TestCopyAllUndecided(t *testing.T) {
 	d.end()
 }
 
-// TestCopyAllPaused: copies that are paused meanwhile bring nobody on.
+// TestCopyAllPaused: CopyAll stops waiting if uploads are paused meanwhile.
 func TestCopyAllPaused(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -417,8 +417,8 @@ func TestCopyAllPaused(t *testing.T) {
 		d.fill(1)
 		d.roll()
 	}
-	answer := make(chan error, 1)
-	d.step(func(s *state) { s.uploader.addWaiter(s, answer) })
+	response := make(chan error, 1)
+	d.step(func(s *state) { s.uploader.addWaiter(s, response) })
 	d.step(func(s *state) {
 		c := s.config
 		c.Retention.CopyPaused = true
@@ -428,7 +428,7 @@ func TestCopyAllPaused(t *testing.T) {
 	})
 	d.runAll()
 	select {
-	case err := <-answer:
+	case err := <-response:
 		wantKind(t, err, tiers.InvalidConfig)
 	default:
 		t.Fatal("it waits for copies that nobody makes")

@@ -37,39 +37,38 @@ type Metrics struct {
 	divergedSegments prometheus.Gauge
 }
 
-// NewMetrics makes the collectors and registers them. A nil registerer keeps
-// them unregistered.
+// NewMetrics creates the collectors and registers them with reg, which may be nil.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	seconds := prometheus.ExponentialBuckets(0.0001, 2.5, 14) // 0.1 ms to 15 s
 	m := &Metrics{
 		cleaner:         newCleanerMetrics(reg),
 		appendSeconds:   histogram("strandline_append_seconds", "Time from receiving an append to acknowledging it.", seconds),
 		syncSeconds:     histogram("strandline_fsync_seconds", "Duration of partition log fsyncs.", seconds),
-		appendBytes:     counter("strandline_append_bytes_total", "Bytes of acknowledged batches."),
+		appendBytes:     counter("strandline_append_bytes_total", "Bytes of produced record batches that were acknowledged."),
 		copyLag:         gauge("strandline_copy_lag_bytes", "Bytes of closed local segments that are not yet in the bucket."),
 		copySeconds:     histogram("strandline_copy_seconds", "Duration of successful segment uploads.", prometheus.ExponentialBuckets(0.005, 2.5, 14)),
 		copyBytes:       counter("strandline_copy_bytes_total", "Record bytes uploaded to the bucket."),
 		copies:          counters("strandline_copies_total", "Segment uploads to the bucket.", "result"),
 		copiesStalled:   gauge("strandline_copies_stalled", "Partitions whose last segment upload failed."),
 		reads:           counters("strandline_reads_total", "Completed partition reads.", "source"),
-		readBytes:       counters("strandline_read_bytes_total", "Bytes of batches that were read.", "source"),
-		holes:           counter("strandline_holes_total", "Times an offset was missing from every tier. Alert on any increase."),
-		copiesGone:      counter("strandline_copies_gone_total", "Times a remote segment was found missing before eviction, so the local copy was kept. Alert on any increase."),
+		readBytes:       counters("strandline_read_bytes_total", "Bytes of record batches read from partitions, by source tier.", "source"),
+		holes:           counter("strandline_holes_total", "Times an offset was found missing from both the local disk and the bucket. Alert on any increase."),
+		copiesGone:      counter("strandline_copies_gone_total", "Times a segment was found missing from the bucket just before its local copy was to be deleted; the local copy was kept. Alert on any increase."),
 		freedBytes:      counters("strandline_retention_bytes_total", "Segment bytes deleted, by tier and reason.", "tier", "reason"),
 		freedSegments:   counters("strandline_retention_segments_total", "Segments deleted, by tier and reason.", "tier", "reason"),
 		retainFails:     counter("strandline_retention_failures_total", "Retention steps that failed and will be retried."),
-		heldByFuture:    gauge("strandline_retention_held_partitions", "Partitions where a future timestamp blocks deletion of data older than retention.ms."),
+		heldByFuture:    gauge("strandline_retention_held_partitions", "Partitions where a record with a future timestamp blocks the deletion of data older than retention.ms."),
 		datedGone:       counter("strandline_retention_future_segments_total", "Local-only segments deleted by file modification time because they contain a future timestamp."),
 		obsoleteSegment: gauge("strandline_segments_condemned", "Remote segments pending deletion."),
-		trashed:         gauge("strandline_trash_bytes", "Bytes in the bucket that expired by a retention policy and are kept for strandline.retention.policy.grace.ms."),
-		policyHolds:     gauge("strandline_policy_hold_partitions", "Partitions where nothing expires because their retention policy fails."),
+		trashed:         gauge("strandline_trash_bytes", "Bytes in the bucket that a retention policy expired and that are kept for the grace period strandline.retention.policy.grace.ms."),
+		policyHolds:     gauge("strandline_policy_hold_partitions", "Partitions where no records expire because their retention policy is failing."),
 		policyCuts:      counters("strandline_policy_cuts_total", "Retention policy decisions to expire, evict or upload a segment that a safety rule blocked, by rule.", "rule"),
-		shadows:         counter("strandline_policy_shadow_differences_total", "Retention passes in which the shadow policy disagreed with the active policy."),
-		offline:         gauge("strandline_partitions_offline", "Partitions whose disk failed."),
+		shadows:         counter("strandline_policy_shadow_differences_total", "Retention passes in which the shadow policy, which is evaluated without effect, decided differently from the active policy."),
+		offline:         gauge("strandline_partitions_offline", "Partitions that are offline because their disk failed."),
 
 		expiredOnArrival: counter("strandline_records_expired_on_arrival_total", "Records in produced batches whose newest timestamp was already older than retention.ms."),
 		sealEvents:       counters("strandline_sealed_log_repairs_total", "Local logs of object-first partitions that were truncated, recreated or rebuilt.", "action"),
-		divergedSegments: gauge("strandline_diverged_segments", "Remote segments of switched partitions that hold records which an unclean election or a lower seal discarded."),
+		divergedSegments: gauge("strandline_diverged_segments", "Remote segments of partitions switched to object-first storage that hold records discarded by an unclean leader election or by moving the seal offset back."),
 	}
 	for _, result := range []string{"ok", "failed"} {
 		m.copies.WithLabelValues(result)
@@ -135,7 +134,7 @@ func (m *Metrics) copyFailed() {
 	}
 }
 
-// stalled counts a partition in or out of those whose copies fail.
+// stalled adjusts the number of partitions whose uploads are failing.
 func (m *Metrics) stalled(by float64) {
 	if m != nil {
 		m.copiesStalled.Add(by)
@@ -174,7 +173,7 @@ func (m *Metrics) gone() {
 	}
 }
 
-// disk counts a partition in or out of those that are offline.
+// disk adjusts the number of offline partitions.
 func (m *Metrics) disk(by float64) {
 	if m != nil {
 		m.offline.Add(by)
@@ -211,7 +210,7 @@ func (m *Metrics) retainFailed() {
 	}
 }
 
-// holds counts a partition in or out of those whose policy fails.
+// holds adjusts the number of partitions whose policy is failing.
 func (m *Metrics) holds(by float64) {
 	if m != nil {
 		m.policyHolds.Add(by)
@@ -225,7 +224,7 @@ func (m *Metrics) shadowed() {
 	}
 }
 
-// cut counts something that a policy proposed and that is not done.
+// cut counts a policy decision that a safety rule blocked.
 func (m *Metrics) cut(rule string) {
 	if m != nil {
 		m.policyCuts.WithLabelValues(rule).Inc()
@@ -239,8 +238,7 @@ func (m *Metrics) held(by int) {
 	}
 }
 
-// outdated counts a segment that went by the time of its file, whatever its records
-// say.
+// outdated counts a segment deleted by file modification time because of a future timestamp.
 func (m *Metrics) outdated() {
 	if m != nil {
 		m.datedGone.Inc()

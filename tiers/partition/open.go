@@ -27,7 +27,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// defaultQueue is what QueueBytes is if it is not set.
+// defaultQueue is the default of Deps.QueueBytes.
 const defaultQueue = 32 << 20
 
 func newOwner(id Identity, c Config, d Deps) *Owner {
@@ -45,7 +45,7 @@ func newOwner(id Identity, c Config, d Deps) *Owner {
 	return o
 }
 
-// openState does all of Open but starting the loop.
+// openState performs all of Open except starting the loop.
 func openState(ctx context.Context, id Identity, c Config, d Deps) (*state, error) {
 	s := newState(id, c, d)
 	if err := cmp.Or(c.check(s.place), s.checkWAL(d.WAL)); err != nil {
@@ -64,7 +64,7 @@ func openState(ctx context.Context, id Identity, c Config, d Deps) (*state, erro
 	return s, nil
 }
 
-// readRows takes over what the registry holds of the remote segments.
+// readRows loads the remote segment rows from the registry.
 func (s *state) readRows(ctx context.Context, d Deps) error {
 	rows, err := d.Registry.Segments(ctx, s.id.ID, s.id.Gen)
 	if err != nil {
@@ -85,11 +85,11 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 	if !acceptLoss {
 		return s.lost(end, acked)
 	}
-	s.log.Error("acknowledged records are lost; continuing after the gap because the loss was accepted", "from", end, "to", acked)
+	s.log.Error("acknowledged records are lost; continuing after the gap because the operator accepted the loss", "from_offset", end, "end_offset", acked)
 	if err := s.skipLost(acked); err != nil {
 		return tiers.E(tiers.StorageFailed, "open", s.place, "skip to offset %d: %w", acked, err)
 	}
-	if _, missing := s.hole(s.authority().start); missing { // of a log that had no record, nothing is left below
+	if _, missing := s.hole(s.authority().start); missing { // the log was empty, so no records precede the gap
 		return s.raiseTo(s.local.LocalLogStart())
 	}
 	return nil
@@ -97,12 +97,12 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 
 func (s *state) lost(end, acked tiers.Offset) error {
 	return tiers.E(tiers.StorageFailed, "open", s.place,
-		"acknowledged records are lost: the log ends at %d and offsets up to %d were acknowledged; restore the disk "+
-			"from a backup, or run `strandline topic reopen --accept-loss` to continue at %d without offsets [%d,%d)", end, acked, acked, end, acked)
+		"acknowledged records are lost: the log ends at offset %d, but offsets up to %d were acknowledged; restore the disk "+
+			"from a backup, or run `strandline topic reopen --accept-loss` to continue at offset %d without offsets [%d,%d)", end, acked, acked, end, acked)
 }
 
-// short is local.Options.Short: what was durable may have been acknowledged, in this
-// process or before. What the bucket has of it is not lost.
+// short implements local.Options.Short. Durable records may have been acknowledged, by this process
+// or an earlier one. They are lost unless the bucket has them.
 func (s *state) short(o *opening, end, durable tiers.Offset) error {
 	o.deps.Acknowledged = max(o.deps.Acknowledged, durable)
 	if tail, ok := plan.NewestSegment(s.index, noLimit); ok {
@@ -114,7 +114,7 @@ func (s *state) short(o *opening, end, durable tiers.Offset) error {
 	return s.lost(end, o.deps.Acknowledged)
 }
 
-// opening is what only Open needs.
+// opening holds the state that is needed only while the partition opens.
 type opening struct {
 	ctx   context.Context
 	deps  Deps
@@ -150,29 +150,29 @@ func newState(id Identity, c Config, d Deps) *state {
 		s.isr.lag = replicaLag
 	}
 	if s.jitter == nil {
-		s.jitter = someOf
+		s.jitter = randomJitter
 	}
 	s.cleaner.deps = d.Cleaner
 	if c.Compaction.On {
 		s.cleaner.scheduleCheck(s)
 	}
 	s.policy.since, s.retention.clock.trusted = s.now(), s.now()
-	s.retention.at = s.now().Add(s.jitter(s.retention.every)) // not all partitions of a node at once
+	s.retention.at = s.now().Add(s.jitter(s.retention.every)) // spreads the passes of a node's partitions
 	return s
 }
 
-// newHistory makes a token that this process has not used before (H7): segment
-// ids are never reused, so what is drawn like one is not either.
+// newHistory returns a token that this process has not used before (H7). It is derived from a fresh
+// segment ID, and segment IDs are never reused.
 func newHistory(id tiers.SegmentID) tiers.HistoryID {
 	return tiers.HistoryID(binary.BigEndian.Uint64(id[:8]) ^ binary.BigEndian.Uint64(id[8:]))
 }
 
-// someOf is between half of d and all of it.
-func someOf(d time.Duration) time.Duration {
-	return d/2 + time.Duration(rand.Int64N(int64(d/2)+1)) //nolint:gosec // it spreads retries, nothing depends on it
+// randomJitter returns a random duration between d/2 and d.
+func randomJitter(d time.Duration) time.Duration {
+	return d/2 + time.Duration(rand.Int64N(int64(d/2)+1)) //nolint:gosec // jitter needs no cryptographic randomness
 }
 
-// openLocal opens the local log; an empty one begins where the remote cover ends.
+// openLocal opens the local log. An empty log starts at the end of the remote segments.
 func (s *state) openLocal(o *opening) error {
 	empty, err := hasNoSegments(o.deps.FS, o.deps.Dir, s.id.Gen)
 	if err != nil {
@@ -188,23 +188,23 @@ func (s *state) openLocal(o *opening) error {
 	if s.id.inSync() {
 		onlyCopy = s.id.replicated(noLimit)
 	}
-	var refused error
+	var rejected error
 	log, found, err := local.Open(local.Options{
 		FS: o.deps.FS, Dir: o.deps.Dir, ID: s.id.ID, Name: s.id.Name, Gen: s.id.Gen, Config: s.config.Local,
 		Disk: o.deps.Disk, Empty: start, Now: s.now, Log: s.log, OnlyCopyBelow: onlyCopy,
 		Earlier: func(first tiers.Offset) (tiers.Lineage, error) { return s.earlier(*o, first) },
 		Known:   s.known,
 		Hides:   s.hidesRemote,
-		Short: func(end, durable tiers.Offset) (owed bool, err error) {
-			if refused = s.checkComplete(end, durable); refused != nil || s.sealed() || !s.id.Leads() {
-				return false, refused // the bucket or the leader restores the tail
+		Short: func(end, durable tiers.Offset) (willCatchUp bool, err error) {
+			if rejected = s.checkComplete(end, durable); rejected != nil || s.sealed() || !s.id.Leads() {
+				return false, rejected // the bucket or the leader restores the tail
 			}
-			refused = s.short(o, end, durable)
-			return true, refused // checkAcknowledged sees that the log comes there
+			rejected = s.short(o, end, durable)
+			return true, rejected // checkAcknowledged ensures that the log reaches the durable offset
 		},
 	})
-	if refused != nil {
-		return refused
+	if rejected != nil {
+		return rejected
 	}
 	if err != nil {
 		kind := tiers.KindOf(err)
@@ -224,7 +224,7 @@ func (s *state) logRecovery(r local.Recovery) {
 	}
 	switch {
 	case r.TruncatedAt != tiers.NoOffset:
-		s.log.Warn("truncated a torn or corrupt tail of the local log", "at", r.TruncatedAt, "bytes", r.TruncatedBytes, "lost_segments", r.LostSegments)
+		s.log.Warn("truncated a torn or corrupt tail of the local log", "offset", r.TruncatedAt, "bytes", r.TruncatedBytes, "lost_segments", r.LostSegments)
 	case !r.Clean:
 		s.log.Info("recovered the local log after an unclean shutdown", "segments", r.Scanned, "bytes", r.Bytes, "rebuilt_indexes", r.RebuiltIndexes)
 	}
@@ -244,8 +244,8 @@ func hasNoSegments(f fsys.FS, dir string, gen tiers.HistoryGen) (bool, error) {
 	return true, err
 }
 
-// startFromRemote is where a log begins whose disk is empty: at the end of the
-// remote cover, never at 0 while rows say that there are records.
+// startFromRemote returns the initial state of an empty local log. It starts at the end of the
+// remote segments, so that their offsets are not reused.
 func (s *state) startFromRemote(o opening, start local.Start) (local.Start, error) {
 	tail, ok := plan.NewestSegment(s.index, noLimit)
 	if !ok || tail.End <= start.LogStart {
@@ -260,9 +260,9 @@ func (s *state) startFromRemote(o opening, start local.Start) (local.Start, erro
 		if s.indexErr != nil {
 			return start, s.indexErr
 		}
-		s.log.Error("the bucket lacks a range of offsets; consumers stop there until it is restored or given up with `strandline topic reopen --accept-loss`", "from", c)
+		s.log.Error("a range of offsets is missing from the bucket; consumers stop there until it is restored or skipped with `strandline topic reopen --accept-loss`", "from_offset", c)
 	}
-	s.log.Info("local log is empty; starting at the remote end offset", "log_start", start.LogStart, "log_end", tail.End)
+	s.log.Info("local log is empty; starting it at the end offset of the segments in the bucket", "log_start", start.LogStart, "log_end", tail.End)
 	return localStart(resume, tail, meta), nil
 }
 
@@ -283,8 +283,8 @@ func (s *state) earlier(o opening, first tiers.Offset) (tiers.Lineage, error) {
 	return meta.Lineage, nil
 }
 
-// known is the log start of the partition's row, and where the first finished
-// segment begins that reaches beyond it.
+// known implements local.Options.Known. It returns the control plane's log start offset, and the
+// base of the first finished segment that ends above it.
 func (s *state) known() (start, kept tiers.Offset) {
 	kept = tiers.NoOffset
 	for row := range s.index.All() {
@@ -304,11 +304,12 @@ func localStart(r plan.Resume, seg tiers.RemoteSegment, meta *remote.SegmentMeta
 	return start
 }
 
-// tailMeta reads the metadata object of tail; why says what is at stake.
+// tailMeta reads the metadata object of tail. why describes, for the error, the consequence of a
+// failure.
 func (s *state) tailMeta(o opening, tail tiers.RemoteSegment, why string) (*remote.SegmentMeta, error) {
 	if o.deps.Cache == nil {
 		return nil, tiers.E(tiers.RemoteUnavailable, "open", s.place,
-			"records up to offset %d are in a bucket and this node was started without one: set bucket", tail.End)
+			"records up to offset %d are in a bucket, but this node was started without one: configure the bucket setting and restart it", tail.End)
 	}
 	var meta *remote.SegmentMeta
 	var err error
@@ -329,14 +330,14 @@ func (s *state) checkCovered(truth remoteindex.Truth) error {
 		}
 		next, _ := s.index.Next(c, truth)
 		return tiers.E(tiers.StorageFailed, "open", s.place,
-			"the local log is missing and the bucket has no segment for offsets [%d,%d): restore the local log or the objects; to continue without them, run strandline rebuild into an empty directory, which reports the gap",
+			"the local log is missing and the bucket has no segment for offsets [%d,%d): restore the local log or the objects; to continue without them, run `strandline rebuild` into an empty directory, which reports the gap",
 			c, next.From)
 	}
 	return nil
 }
 
-// lead brings the local log in line with the rows of both the partition and its
-// segments, and records the new leader epoch.
+// lead reconciles the local log with the control plane's partition and segment rows, and records
+// the new leader epoch.
 func (s *state) lead(o opening) error {
 	if err := s.catchUp(o); err != nil {
 		return err
@@ -355,7 +356,7 @@ func (s *state) lead(o opening) error {
 	}
 	last := s.local.Lineage().Last()
 	if last > s.id.Epoch {
-		return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, this node was made leader in %d: "+local.OutdatedControlPlane, last, s.id.Epoch)
+		return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, but this node was made leader in the older epoch %d: "+local.OutdatedControlPlane, last, s.id.Epoch)
 	}
 	if err := s.local.Assign(s.id.Epoch, s.local.LogEnd()); err != nil { // T6
 		return tiers.E(tiers.StorageFailed, "open", s.place, "record leader epoch %d: %w", s.id.Epoch, err)
@@ -365,9 +366,9 @@ func (s *state) lead(o opening) error {
 			return tiers.E(tiers.StorageFailed, "seal", s.place, "%w", err)
 		}
 	}
-	s.committed = s.local.LogEnd() // what is served after a recovery was synced first
+	s.committed = s.local.LogEnd() // recovery has synced the whole log
 	if !s.id.alone() {
-		s.committed = s.agreedBefore() // the others may not have all of it
+		s.committed = s.agreedBefore() // the followers may lack part of the log
 		s.isr.begin(s.id, s.local.LogEnd(), s.now())
 	}
 	return nil
@@ -400,7 +401,7 @@ func (s *state) catchUp(o opening) error {
 	}
 	if err := s.verifyCopies(o, max(logStart, s.local.LocalLogStart()), end, truth); err != nil {
 		return tiers.E(tiers.KindOf(err), "open", s.place,
-			"the local log ends at %d and the remote log at %d: the local log is kept until its remote copies are verified: %w", end, tail.End, err)
+			"the local log (end offset %d) is behind the remote log (end offset %d), but is kept until its remote copies are verified: %w", end, tail.End, err)
 	}
 	message := "local log lost its tail; resetting it to the remote end offset"
 	if s.superseded(o, tail) {
@@ -427,14 +428,13 @@ func (s *state) discarded(o opening, tail tiers.RemoteSegment, end tiers.Offset)
 	return end > s.local.LogStart() && max(o.epoch, s.local.Lineage().EpochFor(end-1)) > tail.Epochs.Last()
 }
 
-// raiseStart moves the log start up to what the partition's row says.
-// It never concludes from a segment's absence that it expired (R15): the row moved
-// before any of it was deleted (R8).
+// raiseStart advances the log start offset to the control plane's value. It never infers expiry
+// from a missing segment (R15), because that value is raised before any deletion (R8).
 func (s *state) raiseStart() error {
 	start := max(s.authority().start, s.id.LogStart)
 	if start > s.local.LogEnd() && s.id.LogStart <= s.local.LogEnd() {
 		return tiers.E(tiers.StorageFailed, "open", s.place,
-			"log-start-offset-checkpoint says that the log starts at %d, above its end at %d: the file is damaged; remove the partition's line", start, s.local.LogEnd())
+			"the log-start-offset-checkpoint file is corrupt: it has log start offset %d, above the log end offset %d; remove the partition's line from the file", start, s.local.LogEnd())
 	}
 	if start > s.local.LogEnd() {
 		s.log.Warn("log start offset is above the local log end; resetting the local log to the start offset", "log_start", start, "local_log_end", s.local.LogEnd())
@@ -446,10 +446,10 @@ func (s *state) raiseStart() error {
 	}
 	switch end, missing := s.hole(start); {
 	case missing && s.indexErr != nil:
-		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d is in no readable tier: %w", start, s.indexErr)
+		return tiers.E(tiers.StorageFailed, "open", s.place, "offset %d cannot be read from the local disk or the bucket: %w", start, s.indexErr)
 	case missing:
-		s.log.Error("records are missing from every tier at the start of the log; run `strandline rebuild --in-place` to recover "+
-			"any that are still in the bucket, or `strandline topic trim` to skip the gap", "from", start, "to", end)
+		s.log.Error("records at the start of the log are missing from both the local disk and the remote segment index; run `strandline rebuild --in-place` to recover "+
+			"any that are still in the bucket, or `strandline topic trim` to skip the gap", "from_offset", start, "end_offset", end)
 	}
 	return s.raiseTo(start)
 }
@@ -464,8 +464,8 @@ func (s *state) raiseTo(start tiers.Offset) error {
 	return nil
 }
 
-// hole reports whether the offsets from start on are in no tier, and where the log
-// goes on.
+// hole reports whether the offsets from start on are missing from every tier, and where the log
+// resumes.
 func (s *state) hole(start tiers.Offset) (end tiers.Offset, missing bool) {
 	end = s.local.LocalLogStart()
 	truth := s.authority().between(start, noLimit)

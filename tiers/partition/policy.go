@@ -22,14 +22,14 @@ import (
 
 // Policy names a retention policy and its settings. With the zero value, retention.* applies.
 type Policy struct {
-	Module   string // its digest
+	Module   string // digest of the WebAssembly module
 	Settings string // canonical JSON
 }
 
 // Answer is a policy's result for one pass.
 type Answer struct {
 	Decisions []plugins.Decision // one for each segment
-	Reasons   []string           // that decisions refer to
+	Reasons   []string           // indexed by Decision.Reason
 }
 
 // Policies runs policies. gateway/policies implements it.
@@ -53,12 +53,12 @@ type Judgement struct {
 
 const (
 	evaluateTimeout = 30 * time.Second // includes time spent queued
-	probation       = 3                // passes after a change, and after a start, in which nothing expires
+	probation       = 3                // passes after a policy change or a restart in which nothing expires
 
-	// The pauses between two questions to a policy that fails.
+	// The delays before a failing policy is invoked again.
 	firstHold = time.Minute
 	lastHold  = time.Hour
-	busyHold  = 5 * time.Second // nothing is wrong with it
+	busyHold  = 5 * time.Second // the policy was only busy
 )
 
 // policyEvaluator invokes the topic's retention policy during a retention pass and applies
@@ -109,7 +109,7 @@ type Judged struct {
 	Cuts    []plugins.Cut
 }
 
-// input is the partition as policies are told of it.
+// input returns the partition's state in the form that policies receive.
 func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, flags plugins.PassFlags) *plugins.Pass {
 	f := s.retention.facts(s, nil)
 	m, r := s.marks(), s.config.Retention
@@ -141,7 +141,7 @@ func (*policyEvaluator) input(s *state, now time.Time, protected tiers.Offset, f
 	return p
 }
 
-// milliseconds is an age as policies have it; plan.Forever is -1.
+// milliseconds converts an age limit to milliseconds, or to -1 for no limit.
 func milliseconds(age time.Duration) int64 {
 	if age < 0 {
 		return plan.Forever
@@ -149,7 +149,7 @@ func milliseconds(age time.Duration) int64 {
 	return age.Milliseconds()
 }
 
-// evaluate asks the policy, unless it is being asked or has failed just now.
+// evaluate starts a policy evaluation, unless one is in flight or the policy is backing off.
 func (pe *policyEvaluator) evaluate(s *state, now time.Time, protected tiers.Offset) {
 	r := s.config.Retention
 	if r.Policy == (Policy{}) || pe.busy || s.timestamps.busy || s.indexIncomplete() {
@@ -163,11 +163,11 @@ func (pe *policyEvaluator) evaluate(s *state, now time.Time, protected tiers.Off
 	s.todo = append(s.todo, evaluateJob{s.tokens(), s.id, r, protected, pe.input(s, now, protected, 0)})
 }
 
-// evaluateJob asks a policy.
+// evaluateJob invokes the policy and its shadow.
 type evaluateJob struct {
 	tokens    tokens
 	id        Identity
-	config    Retention // that it was asked under
+	config    Retention // the settings when the job was planned
 	protected tiers.Offset
 	pass      *plugins.Pass
 }
@@ -176,10 +176,10 @@ func (j evaluateJob) point() Point { return Point{"policy.ask", j.id.Name, tiers
 
 func (j evaluateJob) run(ctx context.Context, t tools) outcome {
 	r := evaluateDone{evaluateJob: j}
-	if r.answer, r.err = t.ask(ctx, j.config.Policy, j.pass, false); r.err == nil && j.config.Shadow != (Policy{}) {
-		r.shadow, r.shadowErr = t.ask(ctx, j.config.Shadow, j.pass, true)
+	if r.decided, r.err = t.invokePolicy(ctx, j.config.Policy, j.pass, false); r.err == nil && j.config.Shadow != (Policy{}) {
+		r.shadow, r.shadowErr = t.invokePolicy(ctx, j.config.Shadow, j.pass, true)
 	}
-	if r.err == nil && j.config.Groups != "" { // one may have been set back while it thought
+	if r.err == nil && j.config.Groups != "" { // a group may have been rewound during the evaluation
 		var now tiers.Offset
 		now, r.err = t.unread(ctx, j.id, j.config.Groups)
 		r.protected = min(r.protected, now)
@@ -187,9 +187,9 @@ func (j evaluateJob) run(ctx context.Context, t tools) outcome {
 	return r
 }
 
-func (t tools) ask(ctx context.Context, policy Policy, p *plugins.Pass, shadow bool) (Answer, error) {
+func (t tools) invokePolicy(ctx context.Context, policy Policy, p *plugins.Pass, shadow bool) (Answer, error) {
 	if t.policies == nil {
-		return Answer{}, errors.New("policies are not enabled on this node")
+		return Answer{}, errors.New("retention policies are not enabled on this node")
 	}
 	ctx, cancel := context.WithTimeout(ctx, evaluateTimeout)
 	defer cancel()
@@ -201,8 +201,8 @@ func (t tools) ask(ctx context.Context, policy Policy, p *plugins.Pass, shadow b
 
 type evaluateDone struct {
 	evaluateJob
-	answer Answer
-	err    error
+	decided Answer
+	err     error
 
 	shadow    Answer
 	shadowErr error
@@ -229,7 +229,7 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 	pe.endHold(s)
 	s.retention.checkClock(s, now)
 	p := pe.input(s, now, r.protected, 0)
-	ds, cuts := pe.envelope(s).Clamp(r.pass, p, r.answer.Decisions, drift(s.retention.clock.trusted, now))
+	ds, cuts := pe.envelope(s).Clamp(r.pass, p, r.decided.Decisions, drift(s.retention.clock.trusted, now))
 	if end := expiredEnd(p, ds); s.timestamps.expirable(s, now, end, plan.Forever) < end {
 		return // the policy is invoked again with verified timestamps
 	}
@@ -260,10 +260,10 @@ func (pe *policyEvaluator) apply(s *state, r evaluateDone, now time.Time) {
 		s.metrics.cut(string(c.Rule))
 	}
 	if pe.last.Expired+pe.last.Freed > 0 || len(cuts) > 0 && !slices.Equal(cuts, before) {
-		s.policies.Note(Judgement{r.config.Policy, r.pass, r.answer.Decisions, pe.last})
+		s.policies.Note(Judgement{r.config.Policy, r.pass, r.decided.Decisions, pe.last})
 	}
 	pe.compareShadow(s, r, p)
-	if free > 0 && !s.disabler.active(s) { // then the bucket's are about to go
+	if free > 0 && !s.disabler.active(s) { // otherwise the remote copies are about to be deleted
 		s.evictor.evictTo(s, free)
 	}
 	s.logStart.request(start, reasonPolicy)
@@ -279,17 +279,18 @@ func expiredEnd(p *plugins.Pass, ds []plugins.Decision) tiers.Offset {
 	return 0
 }
 
-// envelope is what the topic keeps from its policy now.
+// envelope returns the current safety limits for the topic's policy.
 func (pe *policyEvaluator) envelope(s *state) plugins.Envelope {
 	e := s.config.Retention.Envelope
 	e.DryRun, e.Lately = pe.passes < probation, pe.recentlyExpired(s, s.now())
 	if !s.bucket || !s.config.Remote {
-		e.Grace = 0 // there is no place to keep it
+		e.Grace = 0 // the grace period needs a remote copy
 	}
 	return e
 }
 
-// expiredRange is what a pass has let expire. It has gone once the log start is there.
+// expiredRange records the segments that one pass expired. The expiry takes effect once the log
+// start reaches to.
 type expiredRange struct {
 	at       time.Time
 	to       tiers.Offset
@@ -297,14 +298,14 @@ type expiredRange struct {
 	bytes    int64
 }
 
-// recentlyExpired returns what expired in the last hour. A new owner does not know what its
-// predecessor expired, so for an hour it counts all the trash that it found, or everything if the
-// grace period is shorter than an hour.
+// recentlyExpired returns what expired in the last hour. A new owner has no record of its
+// predecessor's expirations, so for an hour it counts all the trash that it found, or everything if
+// the grace period is shorter than an hour.
 func (pe *policyEvaluator) recentlyExpired(s *state, now time.Time) (out plugins.Spent) {
 	r := s.config.Retention
 	pe.expired = slices.DeleteFunc(pe.expired, func(x expiredRange) bool { return now.Sub(x.at) >= time.Hour })
 	for _, x := range pe.expired {
-		if x.to <= s.authority().start { // else those that the policy is asked about have it
+		if x.to <= s.authority().start { // otherwise the segments are still in the policy's input
 			out.Segments, out.Bytes = out.Segments+x.segments, out.Bytes+x.bytes
 		}
 	}
@@ -320,7 +321,7 @@ func (pe *policyEvaluator) recentlyExpired(s *state, now time.Time) (out plugins
 	return out
 }
 
-// beginHold keeps everything until the policy answers again.
+// beginHold suspends expiration after a policy failure, and schedules a retry.
 func (pe *policyEvaluator) beginHold(s *state, now time.Time, err error) {
 	was, h := pe.hold, Hold{Since: now, Err: err}
 	if was != nil {
@@ -335,11 +336,11 @@ func (pe *policyEvaluator) beginHold(s *state, now time.Time, err error) {
 	}
 	h.Next = now.Add(s.jitter(pause))
 	if was == nil || plugins.ClassOf(was.Err) != plugins.ClassOf(err) {
-		s.log.Error("retention policy failed; expiration is suspended until it recovers", "class", plugins.ClassOf(err), "next", h.Next.UTC(), "err", err)
+		s.log.Error("retention policy failed; expiration is suspended until it recovers", "error_class", plugins.ClassOf(err), "retry_at", h.Next.UTC(), "err", err)
 	}
 	pe.hold = &h
 	s.retention.scheduleBy(h.Next)
-	s.retention.notifyWaiters(tiers.E(tiers.Other, "apply retention", s.place, "the topic is on hold, nothing expires: %w", err))
+	s.retention.notifyWaiters(tiers.E(tiers.Other, "apply retention", s.place, "no records expire while the topic's retention policy is failing: %w", err))
 }
 
 func (pe *policyEvaluator) endHold(s *state) {
@@ -350,7 +351,7 @@ func (pe *policyEvaluator) endHold(s *state) {
 	}
 }
 
-// reset forgets what was known of the policy before.
+// reset clears the state of the previous policy.
 func (pe *policyEvaluator) reset(s *state) {
 	pe.endHold(s)
 	*pe = policyEvaluator{busy: pe.busy, since: pe.since, expired: pe.expired}

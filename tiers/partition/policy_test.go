@@ -15,8 +15,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// judge is a policy in Go. The one that only looks on wants nothing, or fails if its
-// settings say so.
+// judge is a policy written in Go. As a shadow policy it keeps everything, or fails if its settings
+// request that.
 type judge func(p *plugins.Pass) ([]plugins.Decision, error)
 
 func (f judge) Retain(_ context.Context, _ Policy, p *plugins.Pass) (Answer, error) {
@@ -38,9 +38,9 @@ func greedy(p *plugins.Pass) ([]plugins.Decision, error) {
 	return slices.Repeat([]plugins.Decision{{Action: plugins.Expire, Reason: 1}}, len(p.Segments)), nil
 }
 
-// judged is a partition with n segments of two records in both tiers, and a policy that
+// withPolicy is a partition with n segments of two records in both tiers, and a policy that
 // is past its probation.
-func judged(t *testing.T, n int, p *judge, change func(*Retention)) (*world, *driven, *time.Time) {
+func withPolicy(t *testing.T, n int, p *judge, change func(*Retention)) (*world, *driven, *time.Time) {
 	t.Helper()
 	clock := new(time.Time)
 	w := clocked(t, clock, keep(func(r *Retention) {
@@ -69,7 +69,7 @@ func TestPolicyDecides(t *testing.T) {
 		ds[0].Action, ds[1].Action, ds[2].Action = plugins.Expire, plugins.DropLocal, plugins.DropLocal
 		return ds, nil
 	})
-	w, d, _ := judged(t, 4, &p, func(r *Retention) { r.Total.Age, r.Local.Bytes = time.Minute, 0 })
+	w, d, _ := withPolicy(t, 4, &p, func(r *Retention) { r.Total.Age, r.Local.Bytes = time.Minute, 0 })
 	d.mustRetain()
 	if v := d.View(); v.LogStart != 2 || v.LocalLogStart != 6 || w.rows.start != 2 || v.Hold != nil {
 		t.Errorf("%+v, remembered %d", v.Watermarks, w.rows.start)
@@ -84,23 +84,23 @@ func TestPolicyDecides(t *testing.T) {
 	d.end()
 }
 
-// TestPolicyIsToldOfTopicAndDisk: flags say what no segment tells.
-func TestPolicyIsToldOfTopicAndDisk(t *testing.T) {
-	var told plugins.PassFlags
+// TestPolicyGetsTopicAndDiskFlags: flags convey the state that segments do not.
+func TestPolicyGetsTopicAndDiskFlags(t *testing.T) {
+	var reported plugins.PassFlags
 	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
-		told = p.Flags
+		reported = p.Flags
 		return make([]plugins.Decision, len(p.Segments)), nil
 	})
-	_, d, _ := judged(t, 1, &p, nothing)
+	_, d, _ := withPolicy(t, 1, &p, nothing)
 	d.mustRetain()
-	if told != 0 {
-		t.Errorf("flags %b of a topic that is not compacted", told)
+	if reported != 0 {
+		t.Errorf("flags %b of a topic that is not compacted", reported)
 	}
 	d.s.config.Keyed = true
 	d.s.full = func() error { return errors.New("full") }
 	d.mustRetain()
-	if told != plugins.PassCompacted|plugins.PassPressure {
-		t.Errorf("flags %b of a compacted topic on a full disk", told)
+	if reported != plugins.PassCompacted|plugins.PassPressure {
+		t.Errorf("flags %b of a compacted topic on a full disk", reported)
 	}
 	d.end()
 }
@@ -108,7 +108,7 @@ func TestPolicyIsToldOfTopicAndDisk(t *testing.T) {
 // TestPolicyProbation: nothing expires in the first passes, nor in those after a change.
 func TestPolicyProbation(t *testing.T) {
 	p := judge(greedy)
-	_, d, _ := judged(t, 3, &p, nothing)
+	_, d, _ := withPolicy(t, 3, &p, nothing)
 	d.s.policy.passes = 0
 	for again := range 2 {
 		for range probation {
@@ -129,11 +129,10 @@ func TestPolicyProbation(t *testing.T) {
 	d.end()
 }
 
-// TestShadowPolicy: a policy that only looks on changes nothing, whatever it says, and is
-// held against the one that decides, also on probation.
+// TestShadowPolicy: a shadow policy is only compared with the active one, also during probation.
 func TestShadowPolicy(t *testing.T) {
 	p := judge(greedy)
-	_, d, _ := judged(t, 3, &p, func(r *Retention) { r.Shadow = Policy{"sha256:shadow", "{}"} })
+	_, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Shadow = Policy{"sha256:shadow", "{}"} })
 	d.s.policy.passes = probation - 1
 	d.mustRetain()
 	if x := d.s.policy.shadow; x.Passes != 1 || x.Differs != 1 || len(x.Last) != 3 || x.Last[1] != (Difference{2, plugins.Expire, plugins.Keep}) {
@@ -152,8 +151,8 @@ func TestShadowPolicy(t *testing.T) {
 	d.end()
 }
 
-// TestPolicyFails: nothing goes while a policy fails, neither by it nor by the limits.
-// It is asked again with growing pauses, and goes on when it answers.
+// TestPolicyFails: while a policy fails, neither it nor the limits expire anything. It is retried
+// with backoff, and retention resumes when it succeeds.
 func TestPolicyFails(t *testing.T) {
 	asked := 0
 	good := judge(greedy)
@@ -161,7 +160,7 @@ func TestPolicyFails(t *testing.T) {
 		asked++
 		return nil, plugins.Fail(plugins.Trap, "unreachable")
 	})
-	w, d, clock := judged(t, 3, &p, func(r *Retention) { r.Total.Age = time.Minute })
+	w, d, clock := withPolicy(t, 3, &p, func(r *Retention) { r.Total.Age = time.Minute })
 	if err := d.retain(); plugins.ClassOf(err) != plugins.Trap {
 		t.Fatalf("retention answers %v", err)
 	}
@@ -186,19 +185,19 @@ func TestPolicyFails(t *testing.T) {
 	}
 	w.wantBucket(t, 3)
 	p = good
-	d.mustRetain() // somebody asks: it need not wait
+	d.mustRetain() // an explicit request skips the backoff
 	if v := d.View(); v.LogStart != 6 || v.Hold != nil {
 		t.Errorf("%+v, hold %+v", v.Watermarks, v.Hold)
 	}
 	d.end()
 }
 
-// TestBusyIsNoFailure: a policy that had no turn for a while, and then fails once, is asked
-// again as soon as one that fails for the first time.
+// TestBusyIsNoFailure: busy results do not increase the backoff, so the first real failure is
+// retried after the initial delay.
 func TestBusyIsNoFailure(t *testing.T) {
 	class := plugins.Busy
 	p := judge(func(*plugins.Pass) ([]plugins.Decision, error) { return nil, plugins.Fail(class, "no answer") })
-	_, d, clock := judged(t, 3, &p, nothing)
+	_, d, clock := withPolicy(t, 3, &p, nothing)
 	for range 10 {
 		_ = d.retain() // It fails.
 	}
@@ -225,7 +224,7 @@ func TestPolicyWhenTheClockWasSet(t *testing.T) {
 	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
 		return make([]plugins.Decision, len(p.Segments)), nil
 	})
-	_, d, clock := judged(t, 3, &p, nothing)
+	_, d, clock := withPolicy(t, 3, &p, nothing)
 	*clock = time.Now()
 	d.mustRetain()
 	p = greedy
@@ -237,7 +236,7 @@ func TestPolicyWhenTheClockWasSet(t *testing.T) {
 		}
 		*clock = clock.Add(time.Second)
 	}
-	*clock = clock.Add(clockSettles)
+	*clock = clock.Add(clockStableAfter)
 	d.mustRetain()
 	if v := d.View(); v.LogStart != 6 {
 		t.Errorf("%+v", v.Watermarks)
@@ -249,7 +248,7 @@ func TestPolicyWhenTheClockWasSet(t *testing.T) {
 // is lost.
 func TestPolicyFailsOnAFullDisk(t *testing.T) {
 	p := judge(func(*plugins.Pass) ([]plugins.Decision, error) { return nil, plugins.Fail(plugins.Fuel, "too much") })
-	_, d, _ := judged(t, 3, &p, nothing)
+	_, d, _ := withPolicy(t, 3, &p, nothing)
 	_ = d.retain() // It fails.
 	if v := d.View(); v.LocalLogStart != 0 {
 		t.Fatalf("%+v", v.Watermarks)
@@ -265,9 +264,8 @@ func TestPolicyFailsOnAFullDisk(t *testing.T) {
 	d.end()
 }
 
-// TestPolicyAnswersLate: an answer is judged by what holds when it is home. In each case
-// something happens between the question and that.
-func TestPolicyAnswersLate(t *testing.T) {
+// TestPolicyResultIsLate: a result is checked against changes made during the evaluation.
+func TestPolicyResultIsLate(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		does  func(w *world, d *driven)
@@ -288,7 +286,7 @@ func TestPolicyAnswersLate(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := judge(greedy)
-			w, d, _ := judged(t, 3, &p, nothing)
+			w, d, _ := withPolicy(t, 3, &p, nothing)
 			d.step(func(s *state) { s.retention.startPass(s) })
 			home := d.take("policy.ask").run(t.Context(), d.tools())
 			c.does(w, d)
@@ -338,8 +336,7 @@ func (r stuck) RaiseLogStart(ctx context.Context, f Fence, o tiers.Offset) error
 	return r.rows.RaiseLogStart(ctx, f, o)
 }
 
-// TestLegalHoldWaits: who has put a topic on legal hold and was answered sees no record
-// go any more, also of those that somebody had asked to delete before.
+// TestLegalHoldWaits: once a legal hold is set, not even an earlier request deletes records.
 func TestLegalHoldWaits(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -352,9 +349,9 @@ func TestLegalHoldWaits(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		answers := [2]error{}
-		for i := range answers {
-			go func() { _, answers[i] = o.DeleteRecords(t.Context(), tiers.Offset(2*(i+1))) }()
+		replies := [2]error{}
+		for i := range replies {
+			go func() { _, replies[i] = o.DeleteRecords(t.Context(), tiers.Offset(2*(i+1))) }()
 			synctest.Wait()
 		}
 		c := w.config
@@ -370,18 +367,19 @@ func TestLegalHoldWaits(t *testing.T) {
 			t.Error(err)
 		}
 		synctest.Wait()
-		if answers[0] != nil || tiers.KindOf(answers[1]) != tiers.PolicyViolation || o.View().LogStart != 2 {
-			t.Errorf("%v, the log starts at %d", answers, o.View().LogStart)
+		if replies[0] != nil || tiers.KindOf(replies[1]) != tiers.PolicyViolation || o.View().LogStart != 2 {
+			t.Errorf("%v, the log starts at %d", replies, o.View().LogStart)
 		}
 		w.close(o)
 		w.stop()
 	})
 }
 
-// TestLegalHoldSettlesWhatIsOwed: a log start that only the control plane has would count
-// at the next start of the node. A legal hold is answered well once it counts here, too.
-func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
-	away := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is away")
+// TestLegalHoldAppliesUnconfirmedStart: a log start that only the control plane has would take
+// effect at the next restart. Setting a legal hold succeeds only once that offset is applied
+// locally too.
+func TestLegalHoldAppliesUnconfirmedStart(t *testing.T) {
+	unavailable := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is away")
 	for _, c := range []struct {
 		name   string
 		during bool // the hold comes while the log start moves
@@ -399,7 +397,7 @@ func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			w.rows.failNext("raise-log-start", c.fails, true, away)
+			w.rows.failNext("raise-log-start", c.fails, true, unavailable)
 			trimmed, held := make(chan error, 1), make(chan error, 1)
 			go func() {
 				_, err := o.DeleteRecords(t.Context(), 4)
@@ -425,8 +423,8 @@ func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
 			if err != nil && !strings.Contains(err.Error(), "below offset 4") {
 				t.Errorf("%s: %v", c.name, err)
 			}
-			w.rows.failNext("raise-log-start", 0, true, away)
-			time.Sleep(time.Hour) // it is asked for again on hold, too
+			w.rows.failNext("raise-log-start", 0, true, unavailable)
+			time.Sleep(time.Hour) // it is retried under a legal hold too
 			if v := o.View(); v.LogStart != 4 {
 				t.Errorf("%s: the log starts at %d, the next start of the node would begin at 4", c.name, v.LogStart)
 			}
@@ -440,7 +438,7 @@ func TestLegalHoldSettlesWhatIsOwed(t *testing.T) {
 // all the same, or its records would never be the policy's to decide about.
 func TestPolicyOfAQuietTopic(t *testing.T) {
 	p := judge(greedy)
-	_, d, clock := judged(t, 0, &p, nothing)
+	_, d, clock := withPolicy(t, 0, &p, nothing)
 	c := d.s.config
 	c.Remote, c.Local.SegmentAge = false, time.Hour
 	d.step(func(s *state) { _ = s.onConfigure(c) })
@@ -463,7 +461,7 @@ func TestPolicyOfAQuietTopic(t *testing.T) {
 func TestProtectedGroups(t *testing.T) {
 	for _, policy := range []Policy{{}, {"sha256:1", "{}"}} {
 		p := judge(greedy)
-		w, d, _ := judged(t, 4, &p, func(r *Retention) {
+		w, d, _ := withPolicy(t, 4, &p, func(r *Retention) {
 			r.Policy, r.Groups, r.Total.Age, r.Local.Age = policy, "fast,slow", time.Minute, time.Minute
 		})
 		for _, c := range []struct {
@@ -481,15 +479,15 @@ func TestProtectedGroups(t *testing.T) {
 	}
 }
 
-// TestGroupGoesBackMeanwhile: what a protected group is to read again does not expire,
-// though it had read it when the policy was asked.
+// TestGroupGoesBackMeanwhile: records that a rewound protected group must read again do not expire,
+// although the group had read them when the policy was invoked.
 func TestGroupGoesBackMeanwhile(t *testing.T) {
 	var w *world
 	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
 		w.rows.next["slow"] = 2
 		return greedy(p)
 	})
-	w, d, _ := judged(t, 3, &p, func(r *Retention) { r.Groups = "slow" })
+	w, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Groups = "slow" })
 	w.rows.next["slow"] = 6
 	d.mustRetain()
 	if v := d.View(); v.LogStart != 2 {
@@ -498,10 +496,11 @@ func TestGroupGoesBackMeanwhile(t *testing.T) {
 	d.end()
 }
 
-// TestProtectedGroupsAreNotKnown: then nothing expires, and that is told.
+// TestProtectedGroupsAreNotKnown: nothing expires if the groups' offsets cannot be read, and the
+// error is reported.
 func TestProtectedGroupsAreNotKnown(t *testing.T) {
 	p := judge(greedy)
-	w, d, _ := judged(t, 2, &p, func(r *Retention) { r.Policy, r.Groups, r.Total.Age = Policy{}, "g", time.Minute })
+	w, d, _ := withPolicy(t, 2, &p, func(r *Retention) { r.Policy, r.Groups, r.Total.Age = Policy{}, "g", time.Minute })
 	w.rows.next["g"] = 4
 	gone := tiers.E(tiers.StorageFailed, "read", "offsets", "the disk")
 	w.rows.failNext("progress", 1, false, gone)
@@ -515,15 +514,15 @@ func TestProtectedGroupsAreNotKnown(t *testing.T) {
 	d.end()
 }
 
-// TestLegalHold: nothing is deleted, whoever wants it: limits, a policy, a client.
+// TestLegalHold: neither limits, nor a policy, nor a client can delete records.
 func TestLegalHold(t *testing.T) {
 	for _, policy := range []Policy{{}, {"sha256:1", "{}"}} {
 		p := judge(greedy)
-		w, d, _ := judged(t, 3, &p, func(r *Retention) { r.Policy, r.LegalHold, r.Total.Age, r.Total.Bytes = policy, true, time.Minute, 0 })
+		w, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Policy, r.LegalHold, r.Total.Age, r.Total.Bytes = policy, true, time.Minute, 0 })
 		d.mustRetain()
-		answer := d.ask(2)
+		response := d.ask(2)
 		d.runAll()
-		if a := <-answer; tiers.KindOf(a.err) != tiers.PolicyViolation {
+		if a := <-response; tiers.KindOf(a.err) != tiers.PolicyViolation {
 			t.Errorf("a trim: %+v", a)
 		}
 		d.reconfigure(func(r *Retention) { r.ForgetRemote = true })
@@ -537,10 +536,11 @@ func TestLegalHold(t *testing.T) {
 	}
 }
 
-// TestAskPolicy: the answer of a policy with the envelope's cuts, and nothing is done.
+// TestAskPolicy: the result has the policy's decisions and the envelope's cuts, and nothing is
+// applied.
 func TestAskPolicy(t *testing.T) {
-	answer := greedy
-	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) { return answer(p) })
+	response := greedy
+	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) { return response(p) })
 	w := newWorld(t)
 	w.config.Remote = false // a segment that is being copied does not expire
 	w.config.Retention = keep(func(r *Retention) { r.Envelope.Percent = 100 })
@@ -569,7 +569,7 @@ func TestAskPolicy(t *testing.T) {
 	if v := o.View(); v.LogStart != 0 {
 		t.Errorf("%+v", v.Watermarks)
 	}
-	answer = judge(func(*plugins.Pass) ([]plugins.Decision, error) {
+	response = judge(func(*plugins.Pass) ([]plugins.Decision, error) {
 		return nil, plugins.Fail(plugins.Busy, "it is being loaded")
 	})
 	_, err = o.AskPolicy(t.Context(), Policy{Module: "sha256:1"})
@@ -579,11 +579,11 @@ func TestAskPolicy(t *testing.T) {
 	}
 }
 
-// TestAskPolicyOnProbation: of the policy that the topic has it is told what the next pass
-// does, which says the same in the end; of another one, what it would do later.
+// TestAskPolicyOnProbation: for the topic's own policy, the result shows what the next pass does,
+// and that pass agrees. For another policy, it shows what would happen after probation.
 func TestAskPolicyOnProbation(t *testing.T) {
 	p := judge(greedy)
-	w, d, _ := judged(t, 3, &p, nothing)
+	w, d, _ := withPolicy(t, 3, &p, nothing)
 	d.s.policy.passes = 0
 	d.mustRetain()
 	if cuts := d.s.policy.last.Cuts; len(cuts) == 0 || cuts[0].Rule != plugins.Probation {

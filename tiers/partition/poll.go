@@ -3,7 +3,7 @@ package partition
 // Poll serves clients whose position the node tracks. It has three steps, and only the last has
 // effects:
 //
-//	begin: a place, before any I/O -> pollJob: reads, and can do nothing else -> accept
+//	begin (reserves capacity, no I/O) -> pollJob (only reads) -> accept
 //
 // accept checks the tokens, updates the position and authorizes the response in one loop step, so
 // a read that ends after a purge or truncation has no effect (H1-H5). pollcommit.go checks again
@@ -19,9 +19,9 @@ import (
 // PollFrom selects a poll's start position.
 type PollFrom uint8
 
-// The places where a poll can begin.
+// The start positions of a poll.
 const (
-	PollNext   PollFrom = iota // at the stored progress; at the log start if there is none
+	PollNext   PollFrom = iota // at the committed offset, or at the log start if there is none
 	PollOffset                 // at PollRequest.Offset
 	PollTime                   // at the first record that is not older than PollRequest.Time
 	PollFirst                  // at the log start
@@ -34,7 +34,7 @@ type PollRequest struct {
 	From     PollFrom
 	Offset   tiers.Offset
 	Time     int64 // milliseconds since 1970
-	Count    int   // records at most
+	Count    int   // maximum number of records
 	MaxBytes int   // limit on keys, values and headers; the first record may exceed it
 	Commit   bool  // commit the offset before returning records
 }
@@ -45,17 +45,17 @@ type PollResult struct {
 	Gen      tiers.HistoryGen // the history that the offsets belong to
 	From     tiers.Offset     // start offset of this poll
 	Next     tiers.Offset     // start offset of the next poll
-	Skipped  int64            // offsets between the stored progress and From: they were removed before they were read
+	Skipped  int64            // offsets between the committed offset and From that were deleted unread
 	LogStart tiers.Offset
 	End      tiers.Offset // readable end offset
 }
 
-// Bounds of the polls of one partition.
+// Limits on the polls of one partition.
 const (
-	maxPolls     = 1000             // that are not answered yet
-	maxReads     = 8                // of them that have a worker, so that no partition takes them all
-	maxConsumers = 500              // names whose polls or last offset are known
-	pollPatience = 10 * time.Second // of one read; what it fetched is there for the next one
+	maxPolls        = 1000             // polls in flight
+	maxReads        = 8                // concurrent reads, so that one partition cannot occupy all workers
+	maxConsumers    = 500              // tracked consumers
+	pollReadTimeout = 10 * time.Second // timeout of one read; downloaded data stays cached for the next poll
 )
 
 func (r PollRequest) check(place string) error {
@@ -64,9 +64,9 @@ func (r PollRequest) check(place string) error {
 	case r.From > PollLast:
 		return tiers.E(tiers.InvalidRequest, op, place, "unknown start position %d", r.From)
 	case r.Group == "" && (r.From == PollNext || r.Commit):
-		return tiers.E(tiers.InvalidRequest, op, place, "a consumer or a group is required")
+		return tiers.E(tiers.InvalidRequest, op, place, "a consumer or group name is required to read from or commit an offset")
 	case r.Count < 1 || r.MaxBytes < 1:
-		return tiers.E(tiers.InvalidRequest, op, place, "limits of %d records and %d bytes: both must be at least 1", r.Count, r.MaxBytes)
+		return tiers.E(tiers.InvalidRequest, op, place, "the record limit (%d) and the byte limit (%d) must both be at least 1", r.Count, r.MaxBytes)
 	case r.Offset < 0 || r.Time < 0:
 		return tiers.E(tiers.InvalidRequest, op, place, "offset %d and timestamp %d must not be negative", r.Offset, r.Time)
 	}
@@ -83,13 +83,13 @@ func (o *Owner) Poll(ctx context.Context, r PollRequest) (PollResult, error) {
 	if err := r.check(o.place); err != nil {
 		return PollResult{}, err
 	}
-	answer := make(chan pollResponse, 1)
-	if err := o.do(ctx, op, func(s *state) { s.poller.begin(s, pollCall{ctx, r, answer}) }); err != nil {
+	response := make(chan pollResponse, 1)
+	if err := o.do(ctx, op, func(s *state) { s.poller.begin(s, pollCall{ctx, r, response}) }); err != nil {
 		return PollResult{}, err
 	}
 	var ended error
 	select {
-	case a := <-answer:
+	case a := <-response:
 		return o.polled(a)
 	case <-o.fence:
 		return PollResult{}, o.fencedErr(op)
@@ -99,14 +99,14 @@ func (o *Owner) Poll(ctx context.Context, r PollRequest) (PollResult, error) {
 		ended = o.closed(op)
 	}
 	select {
-	case a := <-answer: // at the same moment: what is stored must be given
+	case a := <-response: // a committed result must be delivered even if ctx ended concurrently
 		return o.polled(a)
 	default:
 		return PollResult{}, ended
 	}
 }
 
-// polled is the answer, unless this node must not say so any more.
+// polled returns the response, unless the owner was fenced meanwhile.
 func (o *Owner) polled(a pollResponse) (PollResult, error) {
 	if err := o.fencedErr("poll"); err != nil {
 		return PollResult{}, err
@@ -116,9 +116,9 @@ func (o *Owner) polled(a pollResponse) (PollResult, error) {
 
 // pollCall is a waiting poll. Only the loop holds it, so a worker cannot respond.
 type pollCall struct {
-	ctx    context.Context //nolint:containedctx // of the caller: nothing is moved for one that has left
-	ask    PollRequest
-	answer chan<- pollResponse // has room for one
+	ctx      context.Context //nolint:containedctx // no offset is committed for a caller that has canceled
+	request  PollRequest
+	response chan<- pollResponse // has capacity 1
 }
 
 type pollResponse struct {
@@ -130,13 +130,13 @@ type pollResponse struct {
 // current log, and batches the offset commits. Requests drive it, so it needs no timer.
 type poller struct {
 	noActivity
-	ticket  uint64 // the last one
+	ticket  uint64 // the last ticket issued
 	calls   map[uint64]pollCall
 	known   consumers
 	reading int       // jobs in progress
-	waiting []pollJob // for one of them to end
+	waiting []pollJob // reads waiting for a free slot
 	commits []pollCommit
-	storing []pollCommit // by a job; nil: there is none
+	storing []pollCommit // commits in flight, or nil
 }
 
 // jobBudget covers the reads and one offset commit.
@@ -145,25 +145,25 @@ func (*poller) jobBudget() int { return maxReads + 1 }
 // begin reserves capacity for the response or rejects the poll, so a completed read is never
 // dropped.
 func (pl *poller) begin(s *state, c pollCall) {
-	refuse := func(err error) { c.answer <- pollResponse{err: err} }
+	reject := func(err error) { c.response <- pollResponse{err: err} }
 	switch {
 	case s.led("poll") != nil:
-		refuse(s.led("poll"))
+		reject(s.led("poll"))
 	case len(pl.calls) >= maxPolls:
-		refuse(tiers.E(tiers.Busy, "poll", s.place, "%d polls are in progress: retry shortly", maxPolls))
-	case c.ask.Group != "" && !pl.known.reserve(c.ask.Group):
-		refuse(tiers.E(tiers.Busy, "poll", s.place, "%d consumers are polling concurrently: retry shortly", pl.known.most))
+		reject(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrent polls: retry shortly", maxPolls))
+	case c.request.Group != "" && !pl.known.reserve(c.request.Group):
+		reject(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrently polling consumers: retry shortly", pl.known.most))
 	default:
 		if pl.calls == nil {
 			pl.calls = map[uint64]pollCall{}
 		}
 		pl.ticket++
 		pl.calls[pl.ticket] = c
-		pl.startRead(s, pollJob{tokens: s.tokens(), id: s.id, ticket: pl.ticket, ask: c.ask, caller: c.ctx})
+		pl.startRead(s, pollJob{tokens: s.tokens(), id: s.id, ticket: pl.ticket, request: c.request, caller: c.ctx})
 	}
 }
 
-// startRead has a worker read, now or once another one has ended.
+// startRead starts a read, or queues it if maxReads are in flight.
 func (pl *poller) startRead(s *state, j pollJob) {
 	if pl.reading == maxReads {
 		pl.waiting = append(pl.waiting, j)
@@ -185,8 +185,7 @@ func (r pollDone) on(s *state) {
 	}
 }
 
-// outdated is why something that was planned under t must not take effect any more,
-// nil if it may (H2).
+// outdated returns an error if work planned under t must no longer take effect (H2).
 func (s *state) outdated(t tokens) error {
 	switch {
 	case s.led("poll") != nil:
@@ -197,8 +196,8 @@ func (s *state) outdated(t tokens) error {
 	return nil
 }
 
-// accept decides whether a read takes effect, all of it in this step or nothing.
-// That its offsets exist says nothing: they may name other records by now (H4).
+// accept validates a read and applies it atomically. It compares tokens, because offsets that still
+// exist may now identify other records (H4).
 func (pl *poller) accept(s *state, r pollDone) {
 	start := s.authority().start
 	stale := s.outdated(r.tokens)
@@ -207,18 +206,18 @@ func (pl *poller) accept(s *state, r pollDone) {
 		pl.finish(r.ticket, PollResult{}, stale)
 	case pl.calls[r.ticket].ctx.Err() != nil:
 		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.TimedOut, "poll", s.place, "the poll was canceled"))
-	case r.from < start && r.ask.From != PollOffset:
-		pl.startRead(s, r.pollJob) // the log start has passed it, and the caller did not choose it
+	case r.from < start && r.request.From != PollOffset:
+		pl.startRead(s, r.pollJob) // the log start passed an implicit start offset, so read again
 	case r.err != nil:
 		pl.finish(r.ticket, PollResult{}, r.err)
 	case r.from < start:
-		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.OffsetOutOfRange, "poll", s.place, "offset %d was removed while it was read: the log starts at %d", r.from, start))
+		pl.finish(r.ticket, PollResult{}, tiers.E(tiers.OffsetOutOfRange, "poll", s.place, "offset %d was deleted during the read: the log now starts at offset %d", r.from, start))
 	default:
 		pl.deliver(s, r)
 	}
 }
 
-// deliver moves progress and has the records given, now or once that is stored.
+// deliver returns the records to the caller, after committing the offset if that was requested.
 func (pl *poller) deliver(s *state, r pollDone) {
 	m := s.marks()
 	res := PollResult{
@@ -226,24 +225,24 @@ func (pl *poller) deliver(s *state, r pollDone) {
 	}
 	switch {
 	case len(r.records) > 0:
-		pl.known.gave(r.ask.Group, r.records[len(r.records)-1].Offset)
+		pl.known.recordDelivered(r.request.Group, r.records[len(r.records)-1].Offset)
 	case r.next > r.from: // commit past a compacted tail, or the lag never reaches zero (CMP-K12)
 		r.epoch = s.authority().lineage.EpochFor(r.next - 1)
 	default:
 		pl.finish(r.ticket, res, nil)
 		return
 	}
-	if !r.ask.Commit {
+	if !r.request.Commit {
 		pl.finish(r.ticket, res, nil)
 		return
 	}
 	pl.queueCommit(s, r, res)
 }
 
-// finish answers a poll and gives back what was reserved for it.
+// finish responds to a poll and releases its reservations.
 func (pl *poller) finish(ticket uint64, res PollResult, err error) {
 	c := pl.calls[ticket]
 	delete(pl.calls, ticket)
-	pl.known.release(c.ask.Group)
-	c.answer <- pollResponse{res, err}
+	pl.known.release(c.request.Group)
+	c.response <- pollResponse{res, err}
 }

@@ -49,22 +49,22 @@ func TestPollBegins(t *testing.T) {
 	d.end()
 }
 
-// TestPollRefuses: what cannot be meant is refused with what to do.
-func TestPollRefuses(t *testing.T) {
+// TestPollRejects: an invalid request is rejected with a remedy.
+func TestPollRejects(t *testing.T) {
 	w := newWorld(t)
 	o := w.open()
 	o.mustAppend(t, "a")
 	for want, change := range map[string]func(*PollRequest){
-		"a group is required":      func(r *PollRequest) { r.Group = "" },
-		"a consumer or a group":    func(r *PollRequest) { r.Group, r.From, r.Commit = "", PollFirst, true },
-		"at least 1":               func(r *PollRequest) { r.Count = 0 },
-		"both must be at least 1":  func(r *PollRequest) { r.MaxBytes = 0 },
-		"offset -1 and timestamp":  func(r *PollRequest) { r.Offset = -1 },
-		"-1 must not be negative":  func(r *PollRequest) { r.Time = -1 },
-		"unknown start position 5": func(r *PollRequest) { r.From = PollLast + 1 },
-		"is not in [0,1]":          func(r *PollRequest) { r.From, r.Offset = PollOffset, 2 },
-		"the log ends at 1":        func(*PollRequest) { w.rows.next["c"] = 7 },
-		"or delete the offset":     func(*PollRequest) { w.rows.next["c"] = 2 },
+		"group name is required":          func(r *PollRequest) { r.Group = "" },
+		"a consumer or group":             func(r *PollRequest) { r.Group, r.From, r.Commit = "", PollFirst, true },
+		"at least 1":                      func(r *PollRequest) { r.Count = 0 },
+		"must both be at least 1":         func(r *PollRequest) { r.MaxBytes = 0 },
+		"offset -1 and timestamp":         func(r *PollRequest) { r.Offset = -1 },
+		"-1 must not be negative":         func(r *PollRequest) { r.Time = -1 },
+		"unknown start position 5":        func(r *PollRequest) { r.From = PollLast + 1 },
+		"start offset 0 and end offset 1": func(r *PollRequest) { r.From, r.Offset = PollOffset, 2 },
+		"the log end offset 1":            func(*PollRequest) { w.rows.next["c"] = 7 },
+		"or delete the committed offset":  func(*PollRequest) { w.rows.next["c"] = 2 },
 	} {
 		r := onward("c", false)
 		change(&r)
@@ -77,8 +77,8 @@ func TestPollRefuses(t *testing.T) {
 	w.close(o)
 }
 
-// TestPollGivesWhatFits: count and bytes cut a batch where it must be, the next poll
-// goes on there, and the first record always fits.
+// TestPollGivesWhatFits: the record and byte limits can end a poll within a batch. The next poll
+// continues there, and the first record always fits.
 func TestPollGivesWhatFits(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -97,8 +97,8 @@ func TestPollGivesWhatFits(t *testing.T) {
 	d.end()
 }
 
-// TestPollHidesWhatNobodyMaySee: markers, aborted and undecided transactions.
-func TestPollHidesWhatNobodyMaySee(t *testing.T) {
+// TestPollHidesInvisibleRecords: markers, aborted and undecided transactions.
+func TestPollHidesInvisibleRecords(t *testing.T) {
 	d := straddling(t) // aborted [1,4) and [6,7), open from 8 on
 	res := d.polled(PollRequest{From: PollFirst, Count: 100, MaxBytes: 1 << 20})
 	if got := fmt.Sprint(offsets(res)); got != "[0 2 5]" || res.Next != 8 || res.End != 8 {
@@ -114,8 +114,8 @@ func TestPollHidesWhatNobodyMaySee(t *testing.T) {
 	d.end()
 }
 
-// TestPollAfterRetention: what was next is gone: it goes on at the log start and says
-// so, also if that moved while it read. An offset that was chosen is out of range.
+// TestPollAfterRetention: if the committed offset was deleted, even during the read, the poll
+// continues at the log start and reports the skip. An explicit offset is out of range.
 func TestPollAfterRetention(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
@@ -144,9 +144,9 @@ func TestPollAfterRetention(t *testing.T) {
 		for _, h := range homes {
 			d.step(h.on)
 		}
-		wantKind(t, d.answered(chosen).err, tiers.OffsetOutOfRange)
+		wantKind(t, d.responded(chosen).err, tiers.OffsetOutOfRange)
 		d.runAll()
-		a := d.answered(next)
+		a := d.responded(next)
 		if a.err != nil || a.result.Skipped != int64(start-2) {
 			t.Fatalf("%+v, %v", a.result, a.err)
 		}
@@ -156,16 +156,16 @@ func TestPollAfterRetention(t *testing.T) {
 	d.end()
 }
 
-// TestPollsShareACommit: while progress is stored, what else is accepted gathers, the
-// newest of each consumer. Nobody gets records before their progress is stored.
+// TestPollsShareACommit: polls accepted during a commit are batched into the next, with each
+// consumer's latest offset. No records are returned before their offset is committed.
 func TestPollsShareACommit(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(4)
 	ask := func(group string, from tiers.Offset, count int) <-chan pollResponse {
-		answer := d.poll(PollRequest{Group: group, From: PollOffset, Offset: from, Count: count, MaxBytes: 1 << 20, Commit: true})
+		response := d.poll(PollRequest{Group: group, From: PollOffset, Offset: from, Count: count, MaxBytes: 1 << 20, Commit: true})
 		d.run("poll.read")
-		return answer
+		return response
 	}
 	first := ask("a", 0, 1)
 	later := []<-chan pollResponse{ask("b", 0, 3), ask("a", 1, 3), ask("b", 0, 1), ask("b", 0, 2)}
@@ -173,15 +173,15 @@ func TestPollsShareACommit(t *testing.T) {
 		t.Fatal(got)
 	}
 	d.run("commit.assign")
-	wantOffsets(t, d.answered(first).result, 0, 1)
-	for _, answer := range later {
-		if len(answer) != 0 {
+	wantOffsets(t, d.responded(first).result, 0, 1)
+	for _, response := range later {
+		if len(response) != 0 {
 			t.Fatal("answered before its progress is stored")
 		}
 	}
 	d.run("commit.assign")
-	for _, answer := range later {
-		if a := d.answered(answer); a.err != nil || len(a.result.Records) == 0 {
+	for _, response := range later {
+		if a := d.responded(response); a.err != nil || len(a.result.Records) == 0 {
 			t.Fatal(a)
 		}
 	}
@@ -199,9 +199,9 @@ func TestPollWithoutItsCommit(t *testing.T) {
 	d.fill(3)
 	for _, op := range []string{"progress", "advance"} {
 		w.rows.failNext(op, 1, false, tiers.E(tiers.StorageFailed, op, "", "no room"))
-		answer := d.poll(onward("c", true))
+		response := d.poll(onward("c", true))
 		d.runAll()
-		a := d.answered(answer)
+		a := d.responded(response)
 		wantKind(t, a.err, tiers.StorageFailed)
 		if len(a.result.Records) != 0 || len(d.s.poller.calls) != 0 {
 			t.Fatalf("%+v", a.result)
@@ -211,43 +211,42 @@ func TestPollWithoutItsCommit(t *testing.T) {
 	d.end()
 }
 
-// TestMovedBackStays: somebody sets a consumer back while it polls. The late poll does
-// not undo that.
+// TestMovedBackStays: a consumer is rewound while it polls. The late poll does not undo the rewind.
 func TestMovedBackStays(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(9)
 	w.rows.next["c"] = 6
-	answer := d.poll(onward("c", true))
+	response := d.poll(onward("c", true))
 	d.run("poll.read")
 	w.rows.next["c"] = 1
 	d.run("commit.assign")
-	wantOffsets(t, d.answered(answer).result, 6, 9)
+	wantOffsets(t, d.responded(response).result, 6, 9)
 	wantOffsets(t, d.polled(onward("c", true)), 1, 9)
 	d.end()
 }
 
-// TestPollRoom: a few reads at a time, the others in turn, and a refusal that says to
-// come back when there are too many.
-func TestPollRoom(t *testing.T) {
+// TestPollCapacity: a few reads run concurrently and the others queue. Beyond the limit, polls get a
+// retriable error.
+func TestPollCapacity(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(1)
-	var answers []<-chan pollResponse
+	var replies []<-chan pollResponse
 	r := PollRequest{From: PollFirst, Count: 1, MaxBytes: 1}
 	for range maxPolls {
-		answers = append(answers, d.poll(r))
+		replies = append(replies, d.poll(r))
 	}
-	wantKind(t, d.answered(d.poll(r)).err, tiers.Busy)
+	wantKind(t, d.responded(d.poll(r)).err, tiers.Busy)
 	if len(d.jobs) != maxReads {
 		t.Fatalf("%d reads at once", len(d.jobs))
 	}
-	for i, answer := range answers {
-		if len(answer) != 0 {
+	for i, response := range replies {
+		if len(response) != 0 {
 			t.Fatalf("poll %d is answered before its turn", i)
 		}
 		d.run("poll.read")
-		wantOffsets(t, d.answered(answer).result, 0, 1)
+		wantOffsets(t, d.responded(response).result, 0, 1)
 	}
 	if len(d.jobs) != 0 || d.s.poller.reading != 0 || len(d.s.poller.calls) != 0 {
 		t.Fatalf("jobs %v, left %+v", d.points(), d.s.poller)
@@ -255,8 +254,8 @@ func TestPollRoom(t *testing.T) {
 	d.end()
 }
 
-// TestLastPolled: what a name was given is known, also without a commit, until it is
-// forgotten; an empty answer and an older one leave it.
+// TestLastPolled: a consumer's last delivered offset is tracked, even without a commit, until it is
+// cleared. Empty and older results do not change it.
 func TestLastPolled(t *testing.T) {
 	w := newWorld(t)
 	o := w.open()
@@ -289,8 +288,8 @@ func TestLastPolled(t *testing.T) {
 	w.close(o)
 }
 
-// TestPollEndsWithItsCaller: whoever has left gets nothing, so nothing is stored for
-// it; and nobody waits for an owner that ends.
+// TestPollEndsWithItsCaller: a canceled poll returns no records and commits nothing. No poll waits
+// for an owner that has stopped.
 func TestPollEndsWithItsCaller(t *testing.T) {
 	for name, c := range map[string]struct {
 		end  func(*world, *Owner, context.CancelFunc)

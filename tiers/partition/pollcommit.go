@@ -21,8 +21,8 @@ type Progress struct {
 
 // Offsets stores the committed offsets of polls, per history (H11).
 type Offsets interface {
-	// Progress returns the next offset that a group is to read of a history;
-	// NoOffset if none is stored, or if the partition has another history.
+	// Progress returns a group's committed offset in a history. It returns NoOffset if there is none,
+	// or if the partition has another history.
 	Progress(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen, group string) (tiers.Offset, error)
 	// Advance commits offsets atomically. It never lowers an offset and skips any that was
 	// rewound below Since. For an ended history it fails with StaleFence.
@@ -32,25 +32,25 @@ type Offsets interface {
 // pollCommit is a pending offset commit and its caller.
 type pollCommit struct {
 	Progress
-	tokens  tokens
-	answers []pollGiven
+	tokens    tokens
+	responses []pendingResponse
 }
 
-// pollGiven is what a poll gets once its progress is stored.
-type pollGiven struct {
+// pendingResponse is a poll's result, which is delivered once its offset is committed.
+type pendingResponse struct {
 	ticket uint64
 	result PollResult
 }
 
-// queueCommit has the progress of an accepted poll stored.
+// queueCommit queues the offset commit of an accepted poll.
 func (pl *poller) queueCommit(s *state, r pollDone, res PollResult) {
-	i := slices.IndexFunc(pl.commits, func(c pollCommit) bool { return c.Group == r.ask.Group && c.tokens == r.tokens })
+	i := slices.IndexFunc(pl.commits, func(c pollCommit) bool { return c.Group == r.request.Group && c.tokens == r.tokens })
 	if i < 0 {
 		i = len(pl.commits)
-		pl.commits = append(pl.commits, pollCommit{Progress: Progress{Group: r.ask.Group, Since: r.stored}, tokens: r.tokens})
+		pl.commits = append(pl.commits, pollCommit{Progress: Progress{Group: r.request.Group, Since: r.stored}, tokens: r.tokens})
 	}
 	c := &pl.commits[i]
-	c.answers = append(c.answers, pollGiven{r.ticket, res})
+	c.responses = append(c.responses, pendingResponse{r.ticket, res})
 	c.Since = max(c.Since, r.stored)
 	if r.next > c.Next {
 		c.Next, c.Epoch = r.next, r.epoch
@@ -58,8 +58,8 @@ func (pl *poller) queueCommit(s *state, r pollDone, res PollResult) {
 	pl.startCommit(s)
 }
 
-// startCommit hands what has gathered to a job, unless there is one. What belongs to a
-// history that has ended since it was accepted goes no further.
+// startCommit starts a job for the queued commits, unless one is in flight. It fails the commits
+// whose history has ended since they were accepted.
 func (pl *poller) startCommit(s *state) {
 	if pl.storing != nil {
 		return
@@ -79,9 +79,9 @@ func (pl *poller) startCommit(s *state) {
 	}
 }
 
-// finishCommit answers the polls whose progress is stored, or is not.
+// finishCommit responds to the polls of a commit that has succeeded or failed.
 func (pl *poller) finishCommit(s *state, c pollCommit, err error) {
-	for _, a := range c.answers {
+	for _, a := range c.responses {
 		if a.result = a.result.from(s.authority().start); err != nil {
 			a.result = PollResult{}
 		}
@@ -102,7 +102,7 @@ func (r PollResult) from(start tiers.Offset) PollResult {
 	return r
 }
 
-// commitJob stores progress.
+// commitJob commits offsets in the control plane.
 type commitJob struct {
 	fence    Fence
 	name     tiers.TopicPartition
@@ -128,7 +128,7 @@ func (r commitDone) on(s *state) {
 		case r.err == nil && s.fenced == nil && c.tokens == s.tokens():
 			err = nil
 		case r.err != nil && err == nil:
-			err = tiers.E(tiers.Other, "poll", s.place, "commit the offset of %q: %w", c.Group, r.err)
+			err = tiers.E(tiers.Other, "poll", s.place, "commit the offset of group %q: %w", c.Group, r.err)
 		}
 		s.poller.finishCommit(s, c, err)
 	}

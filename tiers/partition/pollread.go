@@ -20,32 +20,32 @@ type reader interface {
 	ListOffset(ctx context.Context, ts int64, iso Isolation, current tiers.LeaderEpoch) (OffsetAt, error)
 }
 
-// firstPiece is how much a poll reads at first. Each further piece is larger, so
-// that few records cost little and many few reads.
+// firstPiece is the size of a poll's first read. Later reads are larger, so that a small poll is
+// cheap and a large poll needs few reads.
 const firstPiece = 64 << 10
 
 // pollJob reads for a poll.
 type pollJob struct {
-	tokens tokens // of when it was asked for
-	id     Identity
-	ticket uint64
-	ask    PollRequest
-	caller context.Context //nolint:containedctx // ends the read when nobody waits for it any more
+	tokens  tokens // as of the start of the poll
+	id      Identity
+	ticket  uint64
+	request PollRequest
+	caller  context.Context //nolint:containedctx // cancels the read when the caller stops waiting
 }
 
 func (j pollJob) point() Point { return Point{"poll.read", j.id.Name, tiers.NoOffset} }
 
-// pollDone is what was read.
+// pollDone is the outcome of a pollJob.
 type pollDone struct {
 	pollJob
 	found
 	err error
 }
 
-// found is what a worker has read for a poll.
+// found holds the records and offsets that a worker has read for a poll.
 type found struct {
 	records []Record
-	epoch   tiers.LeaderEpoch // of the last of them
+	epoch   tiers.LeaderEpoch // leader epoch of the last record
 	stored  tiers.Offset      // committed offset; NoOffset if absent or not needed
 	from    tiers.Offset      // noLimit until it is known
 	next    tiers.Offset
@@ -53,7 +53,7 @@ type found struct {
 }
 
 func (j pollJob) run(ctx context.Context, t tools) outcome {
-	ctx, cancel := context.WithTimeout(ctx, pollPatience)
+	ctx, cancel := context.WithTimeout(ctx, pollReadTimeout)
 	defer cancel()
 	defer context.AfterFunc(j.caller, cancel)()
 	f, err := j.begin(ctx, t)
@@ -67,27 +67,27 @@ func (j pollJob) run(ctx context.Context, t tools) outcome {
 // at least as new as the committer's.
 func (j pollJob) begin(ctx context.Context, t tools) (f found, err error) {
 	f.stored, f.from = tiers.NoOffset, noLimit
-	if j.ask.From == PollNext || j.ask.Commit {
-		if f.stored, err = t.registry.Progress(ctx, j.id.ID, j.id.Gen, j.ask.Group); err != nil {
-			return f, tiers.E(tiers.Other, "poll", j.id.Name.String(), "read the committed offset of %q: %w", j.ask.Group, err)
+	if j.request.From == PollNext || j.request.Commit {
+		if f.stored, err = t.registry.Progress(ctx, j.id.ID, j.id.Gen, j.request.Group); err != nil {
+			return f, tiers.E(tiers.Other, "poll", j.id.Name.String(), "read the committed offset of group %q: %w", j.request.Group, err)
 		}
 	}
 	v := t.log.View()
-	switch j.ask.From {
+	switch j.request.From {
 	case PollNext:
 		err = j.resumeCommitted(&f, v)
 	case PollOffset:
-		f.from = j.ask.Offset
+		f.from = j.request.Offset
 	case PollTime:
 		var at OffsetAt
-		at, err = t.log.ListOffset(ctx, j.ask.Time, ReadCommitted, tiers.NoEpoch)
+		at, err = t.log.ListOffset(ctx, j.request.Time, ReadCommitted, tiers.NoEpoch)
 		if f.from = at.Offset; at.Offset == tiers.NoOffset {
 			f.from = v.LastStable
 		}
 	case PollFirst:
 		f.from = v.LogStart
 	case PollLast:
-		f.from = max(v.LogStart, v.LastStable-tiers.Offset(j.ask.Count))
+		f.from = max(v.LogStart, v.LastStable-tiers.Offset(j.request.Count))
 	}
 	return f, err
 }
@@ -98,18 +98,18 @@ func (j pollJob) resumeCommitted(f *found, v *View) error {
 	switch {
 	case f.stored > v.LogEnd:
 		return tiers.E(tiers.OffsetOutOfRange, "poll", j.id.Name.String(),
-			"the committed offset of %q is %d and the log ends at %d: commit an offset from %d to %d, or delete the offset to read from the start", j.ask.Group, f.stored, v.LogEnd, v.LogStart, v.LogEnd)
+			"the committed offset of group %q is %d, beyond the log end offset %d: commit an offset from %d to %d, or delete the committed offset to read from the start", j.request.Group, f.stored, v.LogEnd, v.LogStart, v.LogEnd)
 	case f.stored != tiers.NoOffset:
 		f.skipped = int64(f.from - f.stored)
 	}
 	return nil
 }
 
-// gather reads until there is enough or nothing more. What was read before an error
-// is given: the next poll meets the error.
+// gather reads until it reaches the request's limits or the end of the log. After an error it
+// returns the records read so far, and the next poll reports the error.
 func (j pollJob) gather(ctx context.Context, t tools, f *found) error {
 	f.next = f.from
-	b := bag{found: f, place: j.id.Name.String(), count: j.ask.Count, bytes: j.ask.MaxBytes, decoder: batch.NewDecoder(0), scan: t.scan}
+	b := recordCollector{found: f, place: j.id.Name.String(), count: j.request.Count, bytes: j.request.MaxBytes, decoder: batch.NewDecoder(0), scan: t.scan}
 	for piece := min(firstPiece, b.bytes); ; piece = min(4*piece, b.bytes) {
 		res, err := t.log.Read(ctx, ReadRequest{
 			From: f.next, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: piece, MinOne: len(f.records) == 0, Isolation: ReadCommitted,
@@ -127,21 +127,21 @@ func (j pollJob) gather(ctx context.Context, t tools, f *found) error {
 	}
 }
 
-// bag is filled with records.
-type bag struct {
+// recordCollector collects records up to a poll's limits.
+type recordCollector struct {
 	*found
 	place        string
-	count, bytes int // that it has room for; its first record always fits
+	count, bytes int // remaining capacity; the first record always fits
 	decoder      *batch.Decoder
 	scan         func(context.Context) (done func(), err error)
 }
 
-// fill takes the records of whole batches that a consumer may see, until it is full.
-func (b *bag) fill(ctx context.Context, res ReadResult) (full bool, err error) {
+// fill adds the visible records of res until the bag is full.
+func (b *recordCollector) fill(ctx context.Context, res ReadResult) (full bool, err error) {
 	for rest := res.Records; len(rest) > 0 && !full; {
 		h, err := batch.Parse(rest)
 		if err != nil {
-			return false, tiers.E(tiers.Other, "poll", b.place, "after offset %d: %w", b.next, err)
+			return false, tiers.E(tiers.Other, "poll", b.place, "parse the batch after offset %d: %w", b.next, err)
 		}
 		one := rest[:min(h.Size(), int64(len(rest)))]
 		rest = rest[len(one):]
@@ -157,12 +157,12 @@ func (b *bag) fill(ctx context.Context, res ReadResult) (full bool, err error) {
 	return full || b.count == 0 || b.bytes <= 0, nil
 }
 
-// unreadable says how to get past a batch that no other try will read either.
-func (b *bag) unreadable(h batch.Header, err error) error {
+// unreadable adds to a permanent error how the consumer can skip the batch.
+func (b *recordCollector) unreadable(h batch.Header, err error) error {
 	if tiers.KindOf(err) == tiers.TimedOut {
 		return err
 	}
-	return tiers.E(tiers.Other, "poll", b.place, "offsets [%d,%d): %w (to skip them, commit offset %d)", h.BaseOffset, h.Next(), err, h.Next())
+	return tiers.E(tiers.Other, "poll", b.place, "cannot read offsets [%d,%d): %w (to skip them, commit offset %d)", h.BaseOffset, h.Next(), err, h.Next())
 }
 
 // hidden reports whether the batch belongs to one of the aborted transactions.
@@ -172,20 +172,19 @@ func hidden(h batch.Header, txns []local.AbortedTxn) bool {
 	})
 }
 
-// add takes the records of one batch, from next on. Of a batch that is damaged it
-// takes none.
-func (b *bag) add(ctx context.Context, h batch.Header, one []byte) (full bool, err error) {
+// add adds the records of one batch, starting at offset next. It adds none if the batch is corrupt.
+func (b *recordCollector) add(ctx context.Context, h batch.Header, one []byte) (full bool, err error) {
 	if !batch.VerifyCRC(one) {
-		return false, tiers.E(tiers.CorruptMessage, "check batch", "", "its checksum is wrong")
+		return false, tiers.E(tiers.CorruptMessage, "check batch", "", "the batch does not match its checksum")
 	}
-	if h.Codec() != batch.None { // it can become very large
+	if h.Codec() != batch.None { // decompression can use a lot of memory
 		done, err := b.scan(ctx)
 		if err != nil {
 			return false, err
 		}
 		defer done()
 	}
-	before, count, room := *b.found, b.count, b.bytes
+	before, count, bytesLeft := *b.found, b.count, b.bytes
 	err = b.decoder.Records(one, func(r Record) bool {
 		if r.Offset >= b.next {
 			full = !b.take(r)
@@ -193,7 +192,7 @@ func (b *bag) add(ctx context.Context, h batch.Header, one []byte) (full bool, e
 		return !full
 	})
 	if err != nil {
-		*b.found, b.count, b.bytes = before, count, room
+		*b.found, b.count, b.bytes = before, count, bytesLeft
 		return false, err
 	}
 	if len(b.records) > len(before.records) {
@@ -202,8 +201,8 @@ func (b *bag) add(ctx context.Context, h batch.Header, one []byte) (full bool, e
 	return full, nil
 }
 
-// take copies a record into the bag, if it has room.
-func (b *bag) take(r Record) bool {
+// take copies a record into the bag, and reports whether it fit.
+func (b *recordCollector) take(r Record) bool {
 	size := len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {
 		size += len(h.Key) + len(h.Value)

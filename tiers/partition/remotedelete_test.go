@@ -35,14 +35,14 @@ func (d *driven) later(clock *time.Time, by time.Duration) {
 	d.runAll()
 }
 
-// TestR11Batches: many segments go in few steps, none of which asks the bucket for
-// more than a store takes in one request; copies go on meanwhile.
+// TestR11Batches: many segments are deleted in few steps, each within the store's limit for one
+// request. Uploads continue meanwhile.
 func TestR11Batches(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 450, func(*Retention) {})
-	answer := d.ask(900)
+	response := d.ask(900)
 	d.run("start.raise")
-	<-answer
+	<-response
 	steps := map[string]int{}
 	for len(d.jobs) > 0 {
 		point := d.jobs[0].point().Name
@@ -75,9 +75,9 @@ func TestStubbornKey(t *testing.T) {
 	for _, key := range stubborn {
 		w.bucket.Add(memory.Fault{Ops: memory.OpDelete, Key: key, Sticky: true, Err: remote.ErrDenied})
 	}
-	answer := d.ask(100)
+	response := d.ask(100)
 	d.runAll()
-	if a := <-answer; a.err != nil {
+	if a := <-response; a.err != nil {
 		t.Fatal("a trim waits for objects:", a.err)
 	}
 	for range 4 {
@@ -126,7 +126,7 @@ func TestStubbornKeysOnly(t *testing.T) {
 	d.end()
 }
 
-// TestR11BucketDown: a bucket that is away gets few requests, however much waits.
+// TestR11BucketDown: an unavailable bucket gets few requests, however many deletions are pending.
 func TestR11BucketDown(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 40, func(*Retention) {})
@@ -149,13 +149,13 @@ func TestR11BucketDown(t *testing.T) {
 	d.end()
 }
 
-// TestR11Fenced: a node that leads no more deletes nothing and stops asking.
+// TestR11Fenced: a former leader deletes nothing and stops retrying.
 func TestR11Fenced(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 4, func(*Retention) {})
-	answer := d.ask(4)
+	response := d.ask(4)
 	d.run("start.raise")
-	<-answer
+	<-response
 	w.rows.epoch++
 	retain := make(chan error, 1)
 	d.step(func(s *state) { s.retention.addWaiter(s, retain) })
@@ -168,8 +168,8 @@ func TestR11Fenced(t *testing.T) {
 	d.end()
 }
 
-// TestR11ClaimIsAskedRightBefore: the claim may be lost between any two batches.
-func TestR11ClaimIsAskedRightBefore(t *testing.T) {
+// TestR11ClaimIsCheckedRightBefore: the claim may be lost between any two batches.
+func TestR11ClaimIsCheckedRightBefore(t *testing.T) {
 	var clock time.Time
 	lost := errors.New("the claim is somebody else's")
 	var claim error
@@ -180,9 +180,9 @@ func TestR11ClaimIsAskedRightBefore(t *testing.T) {
 		d.stamped(hour, 1)
 	}
 	d.runAll()
-	answer := d.ask(4)
+	response := d.ask(4)
 	d.run("start.raise")
-	<-answer
+	<-response
 	d.run("remove.mark")
 	claim = lost
 	d.run("remove.drop")
@@ -196,14 +196,14 @@ func TestR11ClaimIsAskedRightBefore(t *testing.T) {
 	d.end()
 }
 
-// TestAfterAReload: the answer to DeleteStarted got lost. The rows tell
-// that it happened; those who read under the View of before still have their time.
+// TestAfterAReload: the response to DeleteStarted was lost, and the reloaded rows show that it
+// succeeded. Readers of the earlier View still get the deletion delay.
 func TestAfterAReload(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 2, func(r *Retention) { r.Delay = time.Minute })
-	answer := d.ask(2)
+	response := d.ask(2)
 	d.run("start.raise")
-	<-answer
+	<-response
 	w.rows.failNext("delete-started", 1, true, errors.New("answer lost"))
 	d.run("remove.mark")
 	d.step(func(s *state) { s.reloader.stale = true })
@@ -218,8 +218,8 @@ func TestAfterAReload(t *testing.T) {
 	d.end()
 }
 
-// TestSlowRead: a reader whose objects go while it reads goes on, as often
-// as that happens, and is told what became of its offset.
+// TestSlowRead: a read is retried each time its objects are deleted, and reports what happened to
+// its offset.
 func TestSlowRead(t *testing.T) {
 	for name, call := range map[string]func(context.Context, *driven) (any, error){
 		"read": func(ctx context.Context, d *driven) (any, error) {
@@ -241,20 +241,20 @@ func TestSlowRead(t *testing.T) {
 			d.dropLocal(6)
 			hold, reached := make(chan struct{}), make(chan memory.Call, 9)
 			w.bucket.Add(memory.Fault{Ops: memory.OpRead, Hold: hold, Reached: reached})
-			type answer struct {
+			type response struct {
 				got any
 				err error
 			}
-			answers := make(chan answer)
+			replies := make(chan response)
 			go func() {
 				got, err := call(t.Context(), d)
-				answers <- answer{got, err}
+				replies <- response{got, err}
 			}()
 			<-reached
 			d.trim(2)
 			w.wantBucket(t, 2)
 			close(hold)
-			a := <-answers
+			a := <-replies
 			if name == "read" {
 				wantKind(t, a.err, tiers.OffsetOutOfRange)
 			} else if a.err != nil || a.got.(tiers.Offset) < 2 {
@@ -273,24 +273,24 @@ func TestDuplicatesGo(t *testing.T) {
 	d.dropLocal(6)
 	d.end()
 	w.stop()
-	var twin tiers.RemoteSegment
+	var duplicateRow tiers.RemoteSegment
 	for _, row := range w.rows.byID {
 		if row.Base == 2 {
-			twin = row
+			duplicateRow = row
 		}
 	}
-	first := twin
-	twin.ID = w.newID()
+	first := duplicateRow
+	duplicateRow.ID = w.newID()
 	for _, key := range []func(tiers.RemoteSegment) string{remote.SegmentKey, remote.MetaKey} {
 		b, ok := w.bucket.Bytes(key(first))
 		if !ok {
 			t.Fatal("no object")
 		}
-		if _, err := w.bucket.Put(t.Context(), key(twin), remote.BytesBody(b), remote.PutOptions{}); err != nil {
+		if _, err := w.bucket.Put(t.Context(), key(duplicateRow), remote.BytesBody(b), remote.PutOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w.rows.byID[twin.ID] = twin
+	w.rows.byID[duplicateRow.ID] = duplicateRow
 	w.id.Epoch++
 	w.start()
 	d = w.drive()
@@ -305,9 +305,9 @@ func TestDuplicatesGo(t *testing.T) {
 	d.end()
 }
 
-// TestDiskIsHeldAgainstCopies: what is in the bucket goes after a switch-off
-// only if the disk has the same; a segment that has not keeps its copy, which is
-// told, and goes once the disk has it again.
+// TestDiskIsHeldAgainstCopies: after remote storage is disabled, a remote segment is deleted only
+// if the disk has the same records. Otherwise the mismatch is reported, and the segment is deleted
+// once the disk matches again.
 func TestDiskIsHeldAgainstCopies(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.ForgetRemote = true })
@@ -344,7 +344,7 @@ func TestDiskIsHeldAgainstCopies(t *testing.T) {
 		t.Fatal(got)
 	}
 	w.wantBucket(t, 1)
-	if n := strings.Count(w.noise.String(), "keeping the copy"); n != 1 {
+	if n := strings.Count(w.noise.String(), "keeping the remote copy"); n != 1 {
 		t.Fatalf("told %d times\n%s", n, w.noise)
 	}
 	if got := readAll(t, d.Owner, ReadUncommitted); len(got) != 6 {
@@ -359,8 +359,8 @@ func TestDiskIsHeldAgainstCopies(t *testing.T) {
 	d.end()
 }
 
-// TestSwitchedOnAgain: a switch-off that is taken back stops what has not
-// gone yet; what has gone is copied anew.
+// TestSwitchedOnAgain: enabling remote storage again cancels the remaining deletions, and deleted
+// segments are uploaded again.
 func TestSwitchedOnAgain(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.ForgetRemote, r.Delay = true, time.Minute })
@@ -459,8 +459,8 @@ func TestR11LeftoversAfterARestart(t *testing.T) {
 	}
 }
 
-// TestDeletesAreRetried: a bucket that refuses deletes is asked again
-// until it does not; one key that it refuses for good does not keep the others.
+// TestDeletesAreRetried: failed deletions are retried until they succeed. A key that always fails
+// does not block the others.
 func TestDeletesAreRetried(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age = time.Hour }))
@@ -496,8 +496,8 @@ func TestDeletesAreRetried(t *testing.T) {
 	d.end()
 }
 
-// TestMayDeleteIsAsked: without the claim nothing is deleted.
-func TestMayDeleteIsAsked(t *testing.T) {
+// TestMayDeleteIsCalled: without the claim nothing is deleted.
+func TestMayDeleteIsCalled(t *testing.T) {
 	var clock time.Time
 	lost := errors.New("the claim is somebody else's")
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age = time.Hour }))

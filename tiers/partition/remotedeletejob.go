@@ -9,8 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// deleteJob takes one step for some segments. It may run again after it stopped
-// anywhere.
+// deleteJob performs one deletion step for a set of segments. It is idempotent.
 type deleteJob struct {
 	fence Fence
 	name  tiers.TopicPartition
@@ -30,14 +29,14 @@ func (j deleteJob) point() Point {
 	return Point{[...]string{"remove.mark", "remove.drop", "remove.row"}[j.phase], j.name, j.segs[0].Base}
 }
 
-// removed is what became of one segment.
+// removed is the result for one segment.
 type removed struct {
 	err   error
 	noRow bool
 }
 
-// deleteDone has a result for each segment that was tried, in order. stop is why
-// the others were not.
+// deleteDone has a result for each segment that was attempted, in order. stop is the error that
+// prevented the remaining attempts.
 type deleteDone struct {
 	deleteJob
 	results []removed
@@ -50,10 +49,10 @@ func (j deleteJob) run(ctx context.Context, t tools) outcome {
 	case unmarked:
 		r.stop = r.mark(ctx, t.registry)
 	case emptied:
-		r.stop = r.forget(ctx, t.registry)
+		r.stop = r.deleteRows(ctx, t.registry)
 	case marked:
 		if r.stop = t.mayDelete(ctx); r.stop == nil {
-			r.empty(ctx, t.cache.Bucket())
+			r.removeObjects(ctx, t.cache.Bucket())
 			t.cache.EvictFromDisk(ctx, j.segs...)
 		}
 	}
@@ -76,7 +75,7 @@ func (r *deleteDone) mark(ctx context.Context, registry Registry) error {
 			}
 			read = true
 		}
-		// Without a row there is nothing to mark; that is found out by asking.
+		// A conflict for a segment without a row is not an error.
 		noRow := err != nil && !slices.ContainsFunc(rows, func(row tiers.RemoteSegment) bool { return row.ID == seg.ID })
 		if noRow {
 			err = nil
@@ -86,8 +85,8 @@ func (r *deleteDone) mark(ctx context.Context, registry Registry) error {
 	return nil
 }
 
-// empty deletes the objects.
-func (r *deleteDone) empty(ctx context.Context, bucket remote.Bucket) {
+// removeObjects deletes the objects.
+func (r *deleteDone) removeObjects(ctx context.Context, bucket remote.Bucket) {
 	if !r.alone {
 		err := deleteObjects(ctx, bucket, r.segs...)
 		for range r.segs {
@@ -114,13 +113,13 @@ func deleteObjects(ctx context.Context, bucket remote.Bucket, segs ...tiers.Remo
 		keys = append(keys, remote.SegmentKey(seg), remote.MetaKey(seg))
 	}
 	if err := bucket.Delete(ctx, keys...); err != nil {
-		return tiers.E(remoteKind(err), "delete objects", keys[0], "of %d segments: %w", len(segs), err)
+		return tiers.E(remoteKind(err), "delete objects", keys[0], "delete the objects of %d segments: %w", len(segs), err)
 	}
 	return nil
 }
 
-// forget removes the rows.
-func (r *deleteDone) forget(ctx context.Context, registry Registry) error {
+// deleteRows removes the rows.
+func (r *deleteDone) deleteRows(ctx context.Context, registry Registry) error {
 	for _, seg := range r.segs {
 		err := registry.DeleteFinished(ctx, r.fence, seg.ID)
 		if err != nil && tiers.KindOf(err) != tiers.Conflict {
@@ -154,7 +153,7 @@ func (r deleteDone) on(s *state) {
 	for i, res := range r.results {
 		d := q.byID[r.segs[i].ID]
 		if d == nil || d.phase != r.phase {
-			continue // the rows that were read meanwhile said more
+			continue // a reload has advanced the segment meanwhile
 		}
 		if res.err == nil {
 			done = append(done, d.seg.ID)
@@ -167,11 +166,11 @@ func (r deleteDone) on(s *state) {
 	}
 	s.deleter.updateIndex(s, r.phase, done)
 	if r.phase == unmarked && len(done) < len(r.segs) {
-		s.reloader.stale = true // what was not marked may count still
+		s.reloader.stale = true // the unmarked segments may still be readable
 	}
 	switch {
 	case len(done) > 0 && retry.failures > 0:
-		s.log.Info("remote segment deletion recovered", "failures", retry.failures)
+		s.log.Info("remote segment deletion succeeds again", "failures", retry.failures)
 		*retry = backoff{}
 	case len(done) == 0:
 		*retry = retry.next(s.now(), s.jitter)
@@ -181,19 +180,19 @@ func (r deleteDone) on(s *state) {
 	}
 }
 
-// fail tells, the first time aloud.
+// fail reports a failed step. Only the first failure is logged as a warning.
 func (rd *remoteDeleter) fail(s *state, j deleteJob, first bool, err error) {
 	logAt := s.log.Debug
 	if first {
 		logAt = s.log.Warn
 	}
 	logAt("remote segment deletion failed and will be retried",
-		"base", j.segs[0].Base, "segments", len(j.segs), "waiting", len(rd.list), "step", j.point().Name, "err", err)
+		"base_offset", j.segs[0].Base, "segments", len(j.segs), "pending_segments", len(rd.list), "step", j.point().Name, "err", err)
 	s.metrics.retainFailed()
-	s.retention.notifyWaiters(tiers.E(copyKind(err), "remove segments", s.place, "[%d,%d): %w", j.segs[0].Base, j.segs[0].End, err))
+	s.retention.notifyWaiters(tiers.E(copyKind(err), "remove segments", s.place, "segment [%d,%d): %w", j.segs[0].Base, j.segs[0].End, err))
 }
 
-// advance notes that a segment has come one step on.
+// advance moves a segment to its next phase.
 func (*remoteDeleter) advance(s *state, d *obsoleteSegment, noRow bool) {
 	now := s.now()
 	d.failures, d.err, d.alone, d.at = 0, nil, false, time.Time{}
@@ -206,12 +205,12 @@ func (*remoteDeleter) advance(s *state, d *obsoleteSegment, noRow bool) {
 	case marked:
 		d.phase = emptied
 		s.metrics.deleted("remote", d.reason, 1, d.seg.Size)
-		s.log.Debug("deleted remote segment", "base", d.seg.Base, "end", d.seg.End, "id", d.seg.ID, "reason", d.reason)
+		s.log.Debug("deleted remote segment", "base_offset", d.seg.Base, "end_offset", d.seg.End, "segment_id", d.seg.ID, "reason", d.reason)
 	case emptied:
 	}
 }
 
-// updateIndex shows in the index what was done, for all of them at once.
+// updateIndex applies a completed step to the index, for all segments at once.
 func (rd *remoteDeleter) updateIndex(s *state, p phase, done []tiers.SegmentID) {
 	all := true
 	switch p {

@@ -61,8 +61,8 @@ func TestR6ActiveSegment(t *testing.T) {
 	d.end()
 }
 
-// TestR6OneRollPerPass: where everything is always due, what comes while a pass is
-// under way does not make a segment of each batch.
+// TestR6OneRollPerPass: if everything expires immediately, appends during a pass do not create a
+// segment per batch.
 func TestR6OneRollPerPass(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Local.Bytes = 0 }))
@@ -167,7 +167,7 @@ func TestSizeIsCountedOnce(t *testing.T) {
 	d.end()
 }
 
-// TestHoleInTheCover: bytes behind a hole are counted once too.
+// TestHoleInTheCover: bytes after a gap are also counted once.
 func TestHoleInTheCover(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(*Retention) {}))
@@ -289,9 +289,9 @@ func TestStraddlingSegment(t *testing.T) {
 	d.end()
 }
 
-// TestNoPartitionIsForgotten: segments that close after the start are
+// TestNoPartitionStarves: segments that close after the start are
 // freed like all others, also when copies fail now and then.
-func TestNoPartitionIsForgotten(t *testing.T) {
+func TestNoPartitionStarves(t *testing.T) {
 	var clock time.Time
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Local.Bytes = 1000 }))
 	d := w.drive()
@@ -335,9 +335,9 @@ func TestRetainIsOffByDefault(t *testing.T) {
 	d.end()
 }
 
-// TestRefusedRows: rows that nobody understands hold retention up, which is
-// told to whoever asks; what is certain goes on.
-func TestRefusedRows(t *testing.T) {
+// TestInvalidRows: invalid rows block retention, which is reported to callers. Deletions that do
+// not depend on them continue.
+func TestInvalidRows(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.Total.Age, r.Local.Age = time.Hour, time.Hour })
 	d.dropLocal(2)
@@ -364,8 +364,8 @@ func TestRefusedRows(t *testing.T) {
 	d.end()
 }
 
-// TestRetentionIsTakenBack: retention waits behind a trim that is under way; then the
-// limit is lifted. What it wanted does not count any more, the trim does.
+// TestRetentionIsTakenBack: retention waits for a trim in progress, and then the limit is lifted.
+// Retention's target is discarded, and the trim's applies.
 func TestRetentionIsTakenBack(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.Total.Age = time.Hour })
@@ -430,8 +430,8 @@ func TestRetainEndsWhatIsDue(t *testing.T) {
 	}
 }
 
-// TestRetainSaysWhatWaitsForItsCopy.
-func TestRetainSaysWhatWaitsForItsCopy(t *testing.T) {
+// TestRetainReportsPendingUpload.
+func TestRetainReportsPendingUpload(t *testing.T) {
 	w := newWorld(t)
 	w.config.Retention = keep(func(r *Retention) { r.Total.Bytes, r.Local.Bytes = 0, 0 })
 	w.bucket.Add(memory.Fault{Key: "topics/", Ops: memory.OpPut, Sticky: true, Err: remote.ErrUnavailable})

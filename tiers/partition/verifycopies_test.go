@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// lookForCopies tries until it works, as the broker does.
-func lookForCopies(t *testing.T, o *Owner) {
+// auditCopies tries until it works, as the broker does.
+func auditCopies(t *testing.T, o *Owner) {
 	t.Helper()
 	for range 1000 {
 		err := o.LookForCopies(t.Context())
@@ -34,7 +34,7 @@ func lookForCopies(t *testing.T, o *Owner) {
 func TestLookForCopies(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
-	for range 25 { // more than one job looks for
+	for range 25 { // more than one job verifies
 		d.fill(2)
 		d.roll()
 	}
@@ -51,7 +51,7 @@ func TestLookForCopies(t *testing.T) {
 		w.discard(t, remote.MetaKey(w.rowAt(t, base)))
 	}
 	o := w.open()
-	lookForCopies(t, o)
+	auditCopies(t, o)
 	if err := o.CopyAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -72,8 +72,8 @@ func TestLookForCopies(t *testing.T) {
 	w.close(o)
 }
 
-// TestLookForCopiesWithoutTheBucket: nothing is given up because it cannot be asked for, or
-// while the bucket is not known to be ours.
+// TestLookForCopiesWithoutTheBucket: no row is deleted because its objects cannot be checked, or
+// while the claim on the bucket is unverified.
 func TestLookForCopiesWithoutTheBucket(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()

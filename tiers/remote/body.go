@@ -8,7 +8,7 @@ import (
 	"io"
 )
 
-// CRC32C is the CRC-32C (Castagnoli) of b.
+// CRC32C returns the CRC-32C (Castagnoli) of b.
 func CRC32C(b []byte) uint32 { return UpdateCRC32C(0, b) }
 
 // UpdateCRC32C returns crc extended by the bytes of b.
@@ -16,7 +16,7 @@ func UpdateCRC32C(crc uint32, b []byte) uint32 {
 	return crc32.Update(crc, crc32.MakeTable(crc32.Castagnoli), b)
 }
 
-// BytesBody is a Body of b, which must not change until Put returned.
+// BytesBody returns a Body for b, which must not change until Put returns.
 func BytesBody(b []byte) Body { return ReaderAtBody(bytes.NewReader(b), 0, int64(len(b))) }
 
 // ReaderAtBody returns a Body that lazily reads n bytes of r, starting at off.
@@ -31,7 +31,7 @@ func (b readerAtBody) Size() int64 { return b.n }
 
 func (b readerAtBody) Open(off, n int64) (io.ReadSeekCloser, error) {
 	if off < 0 || n < 0 || off+n > b.n {
-		return nil, fmt.Errorf("open [%d,%d) of a body of %d bytes: %w", off, off+n, b.n, ErrRange)
+		return nil, fmt.Errorf("open bytes [%d,%d) of an upload of %d bytes: %w", off, off+n, b.n, ErrRange)
 	}
 	return section{io.NewSectionReader(b.r, b.off+off, n)}, nil
 }
@@ -61,14 +61,14 @@ func BodyCRC32C(body Body) (uint32, error) {
 	}
 	r, err := body.Open(0, body.Size())
 	if err != nil {
-		return 0, fmt.Errorf("read the body: %w", err)
+		return 0, fmt.Errorf("read the data to upload: %w", err)
 	}
 	crc, err := streamCRC(r, body.Size())
 	if cerr := r.Close(); err == nil {
 		err = cerr
 	}
 	if err != nil {
-		return 0, fmt.Errorf("read the body: %w", err)
+		return 0, fmt.Errorf("read the data to upload: %w", err)
 	}
 	return crc, nil
 }

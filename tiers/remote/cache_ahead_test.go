@@ -26,7 +26,7 @@ func TestReadAheadRequestsPerGiB(t *testing.T) {
 		defer c.Close()
 		start := time.Now()
 		scan(t, c, segs, 1<<20, 5000, nil)
-		gets, bytes := z.asked()
+		gets, bytes := z.requested()
 		rate := float64(512) / time.Since(start).Seconds()
 		t.Logf("%d requests for 512 MiB, %.0f MiB/s where one connection has 80 and a request takes 30 ms", len(gets), rate)
 		if len(gets) > 160 {
@@ -41,8 +41,8 @@ func TestReadAheadRequestsPerGiB(t *testing.T) {
 	})
 }
 
-// The first read of a reader asks for what it wants and nothing else; one that goes
-// on is read ahead for, more each time, in halves of its window.
+// A reader's first read fetches only the requested bytes. A sequential reader gets growing
+// read-ahead, in halves of its window.
 func TestReadAheadGrows(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestReadAheadGrows(t *testing.T) {
 		far, largest := int64(0), int64(0)
 		scan(t, c, segs, 1<<20, 0, func(_ int, off int64, _ time.Duration) {
 			synctest.Wait()
-			gets, bytes := z.asked()
+			gets, bytes := z.requested()
 			ahead := bytes - off - 1<<20
 			if off == 0 && (ahead != 0 || len(gets) != 1) {
 				t.Errorf("after the first read: %+v", gets)
@@ -72,8 +72,8 @@ func TestReadAheadGrows(t *testing.T) {
 	})
 }
 
-// A reader that comes to the end of a segment finds the next one begun: its
-// companion and its first chunks are there.
+// When a reader reaches the end of a segment, the next segment's metadata and first chunks are
+// already cached.
 func TestReadAheadCrossesSegments(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int64{16 << 20, 1<<20 + 777, 100_000} {
@@ -94,7 +94,7 @@ func TestReadAheadCrossesSegments(t *testing.T) {
 				if waited > len(segs)/8 {
 					t.Errorf("%d of %d segments were waited for at their beginning", waited, len(segs))
 				}
-				if _, bytes := z.asked(); bytes != size*int64(len(segs)) {
+				if _, bytes := z.requested(); bytes != size*int64(len(segs)) {
 					t.Errorf("%d bytes were fetched of %d", bytes, size*int64(len(segs)))
 				}
 			})
@@ -102,8 +102,7 @@ func TestReadAheadCrossesSegments(t *testing.T) {
 	}
 }
 
-// A segment that follows and cannot be read is nobody's trouble before a reader
-// wants it.
+// An unreadable next segment causes no error until a reader needs it.
 func TestReadAheadFailsQuietly(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -122,7 +121,7 @@ func TestReadAheadFailsQuietly(t *testing.T) {
 
 // A segment that is copied while a reader comes to the end of the one before is
 // fetched ahead as well.
-func TestReadAheadAsksAgainWhatFollows(t *testing.T) {
+func TestReadAheadRechecksNextSegment(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		b := memory.New()
@@ -146,7 +145,7 @@ func TestReadAheadAsksAgainWhatFollows(t *testing.T) {
 	})
 }
 
-// Look-ups, and readers that jump about, cost the chunks that they touch.
+// Lookups and random reads download only the chunks that they touch.
 func TestRandomReadsAreNotReadAhead(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -158,7 +157,7 @@ func TestRandomReadsAreNotReadAhead(t *testing.T) {
 			if i%2 == 0 {
 				_, err := c.ReadAt(t.Context(), segs[0], make([]byte, 100), off)
 				must(t, err)
-				_, err = c.ReadAt(t.Context(), segs[0], make([]byte, 100), off+100) // goes on, and is a look-up all the same
+				_, err = c.ReadAt(t.Context(), segs[0], make([]byte, 100), off+100) // continues the previous read, but is still a lookup
 				must(t, err)
 				continue
 			}
@@ -166,7 +165,7 @@ func TestRandomReadsAreNotReadAhead(t *testing.T) {
 			must(t, err)
 		}
 		synctest.Wait()
-		if gets, bytes := z.asked(); len(gets) != 5 || bytes != 5*remote.ChunkSize {
+		if gets, bytes := z.requested(); len(gets) != 5 || bytes != 5*remote.ChunkSize {
 			t.Errorf("%d requests for %d bytes", len(gets), bytes)
 		}
 	})
@@ -204,7 +203,7 @@ func TestManyReadersOnASmallCache(t *testing.T) {
 					})
 				}
 				wg.Wait()
-				gets, bytes := z.asked()
+				gets, bytes := z.requested()
 				t.Logf("%d requests, %.2f times the bytes, %v", len(gets), float64(bytes)/(readers*size), time.Since(start))
 				bar := 10 * time.Second // 16 requests of 25 ms at a time need 1.2 s
 				if o.overlap > remote.ChunkSize {
@@ -253,7 +252,7 @@ func TestFewReadersOnASmallCache(t *testing.T) {
 						wg.Go(func() { scan(t, c, segs, read, overlap, nil) })
 					}
 					wg.Wait()
-					_, bytes := z.asked()
+					_, bytes := z.requested()
 					total := int64(readers) * each
 					if bytes > total*11/10 {
 						t.Errorf("%d bytes were fetched for %d", bytes, total)
@@ -267,8 +266,7 @@ func TestFewReadersOnASmallCache(t *testing.T) {
 	}
 }
 
-// A reader that went away with a chunk half read does not keep the others from
-// theirs.
+// A reader that stopped in the middle of a chunk does not block other readers.
 func TestReadersThatLeaveFreeTheCache(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -336,7 +334,7 @@ func TestFetchesTakeTurns(t *testing.T) {
 	})
 }
 
-// What nobody waits for never takes the last places.
+// Read-ahead never takes the last download slots.
 func TestReadAheadLeavesPlaces(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -394,7 +392,7 @@ func TestReadAheadIsPromoted(t *testing.T) {
 			read(seg, 3) // it is there, and has more fetched
 		}
 		synctest.Wait()
-		_, there := z.asked()
+		_, there := z.requested()
 		start := time.Now()
 		for off := int64(4); time.Since(start) == 0; off++ {
 			read(segs[3], off)
@@ -439,7 +437,7 @@ func TestWindowsShareTheMemory(t *testing.T) {
 				}
 			}
 		}
-		if _, bytes := z.asked(); bytes > readers*(32<<20)+limit {
+		if _, bytes := z.requested(); bytes > readers*(32<<20)+limit {
 			t.Errorf("%d bytes were fetched", bytes)
 		}
 	})
@@ -461,7 +459,7 @@ func TestReadAheadOnASlowStore(t *testing.T) {
 				t.Fatal("wrong bytes")
 			}
 		}
-		if _, n := z.asked(); n > 36<<20 {
+		if _, n := z.requested(); n > 36<<20 {
 			t.Errorf("%d bytes were fetched", n)
 		}
 	})

@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// A chunk that was fetched is held for whoever wanted it, and no
-// longer than until its reader has passed it, or nobody came.
-func TestShelfHoldsForItsReader(t *testing.T) {
+// A downloaded chunk is pinned for its reader until the reader has passed it or the pin expires.
+func TestLRUPinsForItsReader(t *testing.T) {
 	t.Parallel()
 	one, two := PieceID{Chunk: 1}, PieceID{Chunk: 2}
 	start := time.Unix(1000, 0)

@@ -11,9 +11,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Whatever is put, read and left: the limits hold, the sums are those of what is
-// there, and what somebody is on is never evicted before its time.
-func TestShelfKeepsItsBooks(t *testing.T) {
+// For any sequence of operations, the limits hold, the accounting matches the content, and a pinned
+// chunk is never evicted early.
+func TestLRUAccounting(t *testing.T) {
 	t.Parallel()
 	const limit, metaLimit, size = 20 * 100, 8 * 100, 100
 	rapid.Check(t, func(t *rapid.T) {
@@ -27,7 +27,7 @@ func TestShelfKeepsItsBooks(t *testing.T) {
 			}
 			switch rapid.IntRange(0, 5).Draw(t, "what") {
 			case 0, 1:
-				was := onShelf(&s, now)
+				was := cachedPieces(&s, now)
 				if s.reserve(id, size, now) {
 					due = append(due, id)
 				}
@@ -45,7 +45,7 @@ func TestShelfKeepsItsBooks(t *testing.T) {
 					if last.Chunk == MetaPiece {
 						p.meta, p.unread = &SegmentMeta{}, false
 					}
-					was := onShelf(&s, now)
+					was := cachedPieces(&s, now)
 					s.put(p, now)
 					for held := range was {
 						if s.pieces[held] == nil {
@@ -62,13 +62,13 @@ func TestShelfKeepsItsBooks(t *testing.T) {
 					s.evict(id)
 				}
 			}
-			checkShelf(t, &s)
+			checkLRU(t, &s)
 		}
 	})
 }
 
-// onShelf is what is held at the time.
-func onShelf(s *lru, now time.Time) map[PieceID]bool {
+// cachedPieces is what is held at the time.
+func cachedPieces(s *lru, now time.Time) map[PieceID]bool {
 	out := map[PieceID]bool{}
 	for id, p := range s.pieces {
 		if p.in == s.held && p.until.After(now) || p.meta != nil && now.Sub(p.since) < held {
@@ -78,7 +78,7 @@ func onShelf(s *lru, now time.Time) map[PieceID]bool {
 	return out
 }
 
-func checkShelf(t *rapid.T, s *lru) {
+func checkLRU(t *rapid.T, s *lru) {
 	var chunks, metas, idleChunks, idleMetas, unread int64
 	for _, p := range s.pieces {
 		switch {
@@ -116,8 +116,8 @@ func checkShelf(t *rapid.T, s *lru) {
 	}
 }
 
-// A chunk that readers come for again and again is not held for ever.
-func TestShelfHoldEnds(t *testing.T) {
+// Repeated reads do not pin a chunk indefinitely.
+func TestLRUPinExpires(t *testing.T) {
 	t.Parallel()
 	s := newLRU(100, 100)
 	now := time.Unix(0, 0)
@@ -135,8 +135,7 @@ func TestShelfHoldEnds(t *testing.T) {
 	t.Fatal("it is held for ever")
 }
 
-// A look-up in a thinned index lands at or before where it did in the whole one, and
-// not much before.
+// A lookup in a thinned index lands at, or slightly before, its position in the full index.
 func TestThinnedIndexes(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

@@ -10,9 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// What is only fetched ahead gives way to what a reader waits for, at once: the far
-// end of it, so that its own reader goes on with what is near, and fetches the rest
-// once more later.
+// A demand read immediately evicts prefetched chunks, starting with the farthest. Their reader
+// continues with the near ones and fetches the rest again later.
 func TestReadAheadGivesWay(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -27,7 +26,7 @@ func TestReadAheadGivesWay(t *testing.T) {
 			must(t, err)
 			synctest.Wait()
 		}
-		_, before := z.asked()
+		_, before := z.requested()
 		if ahead := before - off; ahead < 4<<20 {
 			t.Fatalf("%d bytes are fetched ahead", ahead)
 		}
@@ -53,7 +52,7 @@ func TestReadAheadGivesWay(t *testing.T) {
 			_, err = c.ReadOn(t.Context(), seg, buf, off, nil)
 			must(t, err)
 		}
-		if _, bytes := z.asked(); bytes > seg.Size+16<<20 {
+		if _, bytes := z.requested(); bytes > seg.Size+16<<20 {
 			t.Errorf("%d bytes were fetched", bytes)
 		}
 	})

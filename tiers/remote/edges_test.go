@@ -10,8 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// However many readers have the cache read ahead from a store that does not
-// answer, a place is left for one who waits.
+// However much read-ahead waits for an unresponsive store, a slot remains for a demand read.
 func TestReadersAheadLeaveAPlace(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -35,13 +34,13 @@ func TestReadersAheadLeaveAPlace(t *testing.T) {
 			}
 		}
 		z.slow(time.Minute)
-		steps := 0 // of what was read ahead, until more is asked for
+		steps := 0 // of the prefetched data, until more is requested
 		for i, read := range reads {
-			before, _ := z.asked()
+			before, _ := z.requested()
 			after := before
 			for n := 0; i == 0 && len(after) == len(before) || n < steps; n++ {
 				read()
-				after, _ = z.asked()
+				after, _ = z.requested()
 				steps = max(steps, n+1)
 			}
 			if more := len(after) - len(before); more > 0 != (i < 3) {

@@ -23,15 +23,15 @@ type Limits struct {
 
 // Concurrency limits per lane. Object stores favor few large writes and many small reads.
 const (
-	writePlaces  = 16
-	readPlaces   = 64
-	deletePlaces = 16
+	maxConcurrentWrites  = 16
+	maxConcurrentReads   = 64
+	maxConcurrentDeletes = 16
 )
 
 // Op is a kind of request to an object store.
 type Op uint8
 
-// The requests.
+// The kinds of requests.
 const (
 	OpPut Op = iota
 	OpCreateUpload
@@ -48,8 +48,8 @@ const (
 	opEnd
 )
 
-// Class is how requests are priced: A for writes and listings, B for reads.
-// Deletions cost nothing.
+// Class is the price class of a request: A for writes and listings, and B for reads. Deletions are
+// free.
 type Class uint8
 
 // The classes.
@@ -59,7 +59,7 @@ const (
 	ClassB
 )
 
-// String is the class as price lists call it.
+// String returns the name of the class in price lists.
 func (c Class) String() string {
 	switch c {
 	case ClassA:
@@ -71,7 +71,7 @@ func (c Class) String() string {
 	}
 }
 
-// kind is what is known of an Op.
+// kind holds the properties of an Op.
 type kind struct {
 	name  string
 	class Class
@@ -87,11 +87,11 @@ const (
 	laneEnd
 )
 
-// String names the lane to operators.
+// String returns the lane's name in metrics and status output.
 func (l laneID) String() string { return [laneEnd]string{"writes", "reads", "deletes"}[l] }
 
-// kinds is the table of requests. A listing is priced as a write and loads a
-// store as a read does.
+// kind returns the properties of o. A listing is priced like a write, but loads the store like a
+// read.
 func (o Op) kind() kind {
 	return [opEnd]kind{
 		OpPut:            {"put", ClassA, writeLane},
@@ -109,7 +109,7 @@ func (o Op) kind() kind {
 	}[o]
 }
 
-// String is the label of the request in metrics.
+// String returns the request's label in metrics.
 func (o Op) String() string { return o.kind().name }
 
 // Request is one request to the store. Key may be a prefix.
@@ -141,7 +141,7 @@ type Gate struct {
 // NewGate returns a Gate with the given limits.
 func NewGate(o GateOptions) *Gate {
 	g := &Gate{
-		lanes: [laneEnd]*lane{newLane(writePlaces), newLane(readPlaces), newLane(deletePlaces)},
+		lanes: [laneEnd]*lane{newLane(maxConcurrentWrites), newLane(maxConcurrentReads), newLane(maxConcurrentDeletes)},
 		up:    newFlow(o.Limits.UploadBytes),
 		down:  newFlow(o.Limits.DownloadBytes),
 		meter: newMeter(time.Now()),
@@ -154,7 +154,7 @@ func NewGate(o GateOptions) *Gate {
 func (g *Gate) register(r prometheus.Registerer) {
 	const sub = "bucket"
 	g.counted = counters(r, sub, "requests_total", "Requests sent to the object store, including retries. The code is the HTTP status, or none.", "op", "class", "code")
-	moved := counters(r, sub, "bytes_total", "Body bytes transferred, including failed attempts.", "direction")
+	moved := counters(r, sub, "bytes_total", "Bytes sent to or received from the object store, including failed attempts.", "direction")
 	g.bytes = [2]prometheus.Counter{moved.WithLabelValues("up"), moved.WithLabelValues("down")}
 	for id, l := range g.lanes {
 		labels := prometheus.Labels{"lane": laneID(id).String()}
@@ -162,16 +162,16 @@ func (g *Gate) register(r prometheus.Registerer) {
 			name, help string
 			value      func(LaneState) int
 		}{
-			{"window", "Current concurrency limit. It halves when the store throttles requests.", func(s LaneState) int { return s.Window }},
-			{"in_flight", "Requests in flight.", func(s LaneState) int { return s.InFlight }},
-			{"waiting", "Requests waiting for the concurrency limit.", func(s LaneState) int { return s.Waiting }},
+			{"window", "Current limit on concurrent object store requests. It halves when the store throttles requests.", func(s LaneState) int { return s.Window }},
+			{"in_flight", "Object store requests in flight.", func(s LaneState) int { return s.InFlight }},
+			{"waiting", "Object store requests that are queued because the concurrency limit is reached.", func(s LaneState) int { return s.Waiting }},
 		} {
 			register(r, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 				Namespace: "strandline", Subsystem: sub, Name: series.name, Help: series.help, ConstLabels: labels,
 			}, func() float64 { return float64(series.value(l.state())) }))
 		}
 		register(r, prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Namespace: "strandline", Subsystem: sub, Name: "slow_downs_total", Help: "Times the concurrency limit was halved.", ConstLabels: labels,
+			Namespace: "strandline", Subsystem: sub, Name: "slow_downs_total", Help: "Times the limit on concurrent object store requests was halved because the store throttled requests.", ConstLabels: labels,
 		}, func() float64 { return float64(l.state().SlowDowns) }))
 	}
 }
@@ -245,7 +245,7 @@ func (g *Gate) Begin(ctx context.Context, r Request) (*Passage, error) {
 type Passage struct {
 	gate    *Gate
 	request Request
-	free    bool // of limits
+	free    bool // exempt from the limits
 	began   time.Time
 
 	sent     atomic.Bool
@@ -281,19 +281,19 @@ func (p *Passage) AskUp(ctx context.Context, want int) (int, error) {
 	return int(n), err
 }
 
-// Up records that n of the reserved bytes were sent and returns the rest.
-func (p *Passage) Up(asked, n int) {
+// Up records that n of the reserved bytes were sent, and releases the others.
+func (p *Passage) Up(granted, n int) {
 	if p == nil {
 		return
 	}
 	p.up.Add(int64(n))
 	p.gate.bytes[0].Add(float64(n))
 	if !p.free {
-		p.gate.up.giveBack(int64(asked - n))
+		p.gate.up.giveBack(int64(granted - n))
 	}
 }
 
-// AskDown is AskUp for the response.
+// AskDown is like AskUp for the bytes of the response.
 func (p *Passage) AskDown(ctx context.Context, want int) (int, error) {
 	if p == nil || p.free {
 		return want, nil
@@ -302,15 +302,15 @@ func (p *Passage) AskDown(ctx context.Context, want int) (int, error) {
 	return int(n), err
 }
 
-// Down records that n of the reserved bytes were received and returns the rest.
-func (p *Passage) Down(asked, n int) {
+// Down records that n of the reserved bytes were received, and releases the others.
+func (p *Passage) Down(granted, n int) {
 	if p == nil {
 		return
 	}
 	p.down.Add(int64(n))
 	p.gate.bytes[1].Add(float64(n))
 	if !p.free {
-		p.gate.down.giveBack(int64(asked - n))
+		p.gate.down.giveBack(int64(granted - n))
 	}
 }
 
@@ -328,7 +328,7 @@ func (p *Passage) Done() {
 			code = strconv.Itoa(p.status)
 		}
 		p.gate.counted.WithLabelValues(k.name, k.class.String(), code).Inc()
-		p.gate.meter.add(p.request.Key, k.class, refusedStatus(p.status), p.up.Load(), p.down.Load())
+		p.gate.meter.add(p.request.Key, k.class, rejectedStatus(p.status), p.up.Load(), p.down.Load())
 	} else {
 		p.giveRequestBack()
 	}
@@ -359,8 +359,8 @@ func (p *Passage) verdict() verdict {
 	return v
 }
 
-// verdictOf reads an HTTP status. 503 is SlowDown, whatever the code beside it
-// says: the response to a HEAD has none.
+// verdictOf classifies an HTTP status. Any 503 counts as throttling, because the response to a HEAD
+// request has no error code.
 func verdictOf(status int) verdict {
 	switch {
 	case status == http.StatusTooManyRequests, status == http.StatusServiceUnavailable:
@@ -368,10 +368,10 @@ func verdictOf(status int) verdict {
 	case status == 0, status >= http.StatusInternalServerError:
 		return noVerdict
 	}
-	return wellTaken
+	return accepted
 }
 
 // rejectedStatus reports whether the store did no work for the request.
-func refusedStatus(status int) bool {
+func rejectedStatus(status int) bool {
 	return status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 }

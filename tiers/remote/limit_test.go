@@ -134,8 +134,7 @@ func TestUploadRate(t *testing.T) {
 	})
 }
 
-// TestLimitChangesLive: a transfer that waits at a low rate goes on at the
-// new one at once.
+// TestLimitChangesLive: a transfer that waits at a low rate continues at the new rate immediately.
 func TestLimitChangesLive(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -233,8 +232,8 @@ func listAll(ctx context.Context, b remote.Bucket, prefix string) error {
 	return nil
 }
 
-// TestControlTrafficPassesFreely: the claim is read and a topic's change is written
-// while copies use all of every limit and the store asks to slow down.
+// TestControlTrafficPassesFreely: the claim is read and a topic change is written while uploads
+// exhaust every limit and the store throttles.
 func TestControlTrafficPassesFreely(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -300,11 +299,11 @@ func TestQuotaComesBack(t *testing.T) {
 		for range 50 {
 			p, err := g.Begin(t.Context(), remote.Request{Op: remote.OpPut, Key: dataKey(1, 1)})
 			must(t, err)
-			asked, err := p.AskUp(t.Context(), 100)
+			granted, err := p.AskUp(t.Context(), 100)
 			must(t, err)
-			p.Up(asked, 0) // the body broke off before anything went
+			p.Up(granted, 0) // the body broke off before anything went
 			p.Done()
-			p.Done() // it may be told twice
+			p.Done() // it may be called twice
 		}
 		if took := time.Since(start); took > 100*time.Millisecond {
 			t.Errorf("fifty requests that were never sent took %s", took)
@@ -419,7 +418,7 @@ func TestGateMetrics(t *testing.T) {
 	_, _ = b.Stat(t.Context(), "cluster/none")
 	must(t, b.Delete(t.Context(), "cluster/x"))
 	want := `
-# HELP strandline_bucket_bytes_total Body bytes transferred, including failed attempts.
+# HELP strandline_bucket_bytes_total Bytes sent to or received from the object store, including failed attempts.
 # TYPE strandline_bucket_bytes_total counter
 strandline_bucket_bytes_total{direction="down"} 0
 strandline_bucket_bytes_total{direction="up"} 10
@@ -429,7 +428,7 @@ strandline_bucket_requests_total{class="A",code="200",op="put"} 1
 strandline_bucket_requests_total{class="B",code="404",op="head"} 1
 strandline_bucket_requests_total{class="B",code="503",op="head"} 1
 strandline_bucket_requests_total{class="free",code="200",op="delete"} 1
-# HELP strandline_bucket_window Current concurrency limit. It halves when the store throttles requests.
+# HELP strandline_bucket_window Current limit on concurrent object store requests. It halves when the store throttles requests.
 # TYPE strandline_bucket_window gauge
 strandline_bucket_window{lane="deletes"} 16
 strandline_bucket_window{lane="reads"} 64

@@ -21,10 +21,10 @@ const verifiedReadAttempts = 3
 func ReadSound(ctx context.Context, b Bucket, key string, limit int64, decode func(raw []byte) error) (o Object, damage, err error) {
 	var last []byte
 	var lastFault error
-	agrees := false // whether another read that brings last shows that the object is so
+	agrees := false // whether a second read equal to last proves that the stored object is corrupt
 	for range verifiedReadAttempts {
 		o, raw, fault := readWhole(ctx, b, key, limit)
-		if fault != nil && !ofTheObject(fault) {
+		if fault != nil && !isObjectError(fault) {
 			return o, nil, fault
 		}
 		if fault == nil {
@@ -44,9 +44,8 @@ func ReadSound(ctx context.Context, b Bucket, key string, limit int64, decode fu
 	return Object{}, nil, Fail("read object", key, fmt.Errorf("%w: repeated reads returned different data; last error: %w", ErrUnavailable, lastFault))
 }
 
-// ofTheObject reports whether an error may be that of the object and not of the
-// store.
-func ofTheObject(err error) bool {
+// isObjectError reports whether an error may be caused by the object rather than by the store.
+func isObjectError(err error) bool {
 	for _, kind := range []error{ErrNotFound, ErrChecksum, ErrRange, errTooLarge, errCutOff} {
 		if errors.Is(err, kind) {
 			return true
@@ -69,7 +68,7 @@ func readWhole(ctx context.Context, b Bucket, key string, limit int64) (o Object
 	}
 	defer func() { err = errors.Join(err, rc.Close()) }()
 	if o.Size > limit {
-		return o, nil, fmt.Errorf("%w: %d bytes, at most %d", errTooLarge, o.Size, limit)
+		return o, nil, fmt.Errorf("%w: it has %d bytes, more than the limit of %d", errTooLarge, o.Size, limit)
 	}
 	raw, err = io.ReadAll(io.LimitReader(rc, limit+1))
 	switch n := int64(len(raw)); {
@@ -77,7 +76,7 @@ func readWhole(ctx context.Context, b Bucket, key string, limit int64) (o Object
 	case n > limit:
 		err = fmt.Errorf("%w: more than %d bytes", errTooLarge, limit)
 	case n < o.Size:
-		err = fmt.Errorf("%w: %d bytes of %d", errCutOff, n, o.Size)
+		err = fmt.Errorf("%w: received %d of %d bytes", errCutOff, n, o.Size)
 	}
 	return o, raw, err
 }

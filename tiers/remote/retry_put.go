@@ -21,9 +21,9 @@ func (r *retrier) Put(ctx context.Context, key string, body Body, o PutOptions) 
 	return out, err
 }
 
-// putIf is Put with a condition. It trusts a driver that does not say
-// ErrUnknownOutcome as far as to try again at once, but a try that then fails on
-// the condition may still have failed on the one before it.
+// putIf is Put with a condition. After an error other than an unknown outcome it retries without
+// reading back. If a retry then fails its precondition, it reads the object back, because an
+// earlier attempt may have been applied after all.
 func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions) (Object, error) {
 	ctx, cancel := WithPatience(ctx, r.o.ConditionalTimeout+transferTime(body.Size()), errCallTimeout)
 	defer cancel()
@@ -41,27 +41,27 @@ func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions
 			return out, nil
 		case lost && priorErr == nil:
 			return Object{}, Fail("put", key, err)
-		case !lost && (priorErr == nil || mayHaveHappened(err)):
+		case !lost && (priorErr == nil || outcomeUnknown(err)):
 			priorErr = err
 		}
-		if lost || mayHaveHappened(err) {
+		if lost || outcomeUnknown(err) {
 			out, now, rerr := r.readBack(ctx, key, body, o.If)
 			switch {
 			case rerr != nil:
 				return Object{}, Fail("put", key, unknown(priorErr, rerr))
 			case now == isOurs:
 				return out, nil
-			case now == changed && mayHaveHappened(priorErr):
-				return Object{}, Fail("put", key, unknown(priorErr, errors.New("the key now holds a different object")))
+			case now == changed && outcomeUnknown(priorErr):
+				return Object{}, Fail("put", key, unknown(priorErr, errors.New("the key now holds a different object than the one uploaded")))
 			case now == changed:
-				return Object{}, Fail("put", key, fmt.Errorf("%w, after: %w", ErrPrecondition, priorErr))
+				return Object{}, Fail("put", key, fmt.Errorf("%w; an earlier attempt failed with: %w", ErrPrecondition, priorErr))
 			}
 		}
-		if lost { // the store contradicts itself: nothing has changed
+		if lost { // the precondition failed although the object is unchanged
 			err = priorErr
 		}
 		if again := t.again(ctx, err); again != nil {
-			if mayHaveHappened(priorErr) || mayHaveHappened(again) {
+			if outcomeUnknown(priorErr) || outcomeUnknown(again) {
 				again = unknown(again, nil)
 			}
 			return Object{}, Fail("put", key, again)
@@ -69,7 +69,7 @@ func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions
 	}
 }
 
-func mayHaveHappened(err error) bool {
+func outcomeUnknown(err error) bool {
 	return errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errAttemptTimeout) || errors.Is(err, errCallTimeout)
 }
 
@@ -78,16 +78,16 @@ func unknown(err, why error) error {
 		err = fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
 	}
 	if why != nil {
-		err = fmt.Errorf("%w; read back: %w", err, why)
+		err = fmt.Errorf("%w; reading the object back to determine the outcome: %w", err, why)
 	}
 	return err
 }
 
-// found is what a read back shows of a conditional Put.
+// found is the result of reading back a conditional Put.
 type found uint8
 
 const (
-	unchanged found = iota // the condition holds still: nothing has happened yet
+	unchanged found = iota // the condition still holds, so the Put was not applied
 	isOurs
 	changed // by another writer
 )
@@ -120,12 +120,12 @@ func (r *retrier) readBack(ctx context.Context, key string, body Body, cond Cond
 	return out, changed, nil
 }
 
-// sameBytes compares what is stored with what was sent. Equal CRC-32Cs would not
-// do: two writers may have sent different bodies.
+// sameBytes compares the stored bytes with the body. Comparing CRC-32Cs is not enough, because
+// another writer's body could have the same checksum.
 func sameBytes(stored io.Reader, body Body) (bool, error) {
 	sent, err := body.Open(0, body.Size())
 	if err != nil {
-		return false, fmt.Errorf("read the body: %w", err)
+		return false, fmt.Errorf("read the data to upload: %w", err)
 	}
 	defer func() { _ = sent.Close() }() // it was only read
 	a, b := make([]byte, 32<<10), make([]byte, 32<<10)
@@ -136,7 +136,7 @@ func sameBytes(stored io.Reader, body Body) (bool, error) {
 		case errA != nil && !errors.Is(errA, io.EOF) && !errors.Is(errA, io.ErrUnexpectedEOF):
 			return false, errA
 		case errB != nil && !errors.Is(errB, io.EOF) && !errors.Is(errB, io.ErrUnexpectedEOF):
-			return false, fmt.Errorf("read the body: %w", errB)
+			return false, fmt.Errorf("read the data to upload: %w", errB)
 		case !bytes.Equal(a[:n], b[:m]):
 			return false, nil
 		case errA != nil:

@@ -121,9 +121,9 @@ func (s *selfTest) reads(ctx context.Context) error {
 	case err != nil:
 		return err
 	case content != selfTestBody || o.Size != int64(len(selfTestBody)):
-		s.lacks("content differs: wrote %d bytes, read %d", len(selfTestBody), len(content))
+		s.lacks("an object was read back with different content: wrote %d bytes, read %d", len(selfTestBody), len(content))
 	case stored.ETag == "" || o.ETag != stored.ETag:
-		s.lacks("the ETag is %q when written and %q when read", stored.ETag, o.ETag)
+		s.lacks("an object's ETag changed from %q when written to %q when read", stored.ETag, o.ETag)
 	}
 	part := make([]byte, 6)
 	if _, err = s.b.ReadAt(ctx, key, part, 10); err != nil {
@@ -165,7 +165,7 @@ func (s *selfTest) listing(ctx context.Context) error {
 		got = append(got, o.Key)
 	}
 	if len(got) != 1 || got[0] != want {
-		s.lacks("an object is not listed right after it was written: %q instead of %q", got, want)
+		s.lacks("an object is not listed right after it was written: the listing has %q instead of %q", got, want)
 	}
 	return nil
 }
@@ -191,7 +191,7 @@ func (s *selfTest) orderedListing(ctx context.Context) error {
 		got = append(got, o.Key)
 	}
 	if len(got) != 1 || got[0] != second {
-		s.lacks("%s: got %q, want %q", guarantee, got, second)
+		s.lacks("%s: the listing has %q, expected %q", guarantee, got, second)
 	}
 	return nil
 }
@@ -219,8 +219,8 @@ func (s *selfTest) checksums(ctx context.Context) error {
 	return nil
 }
 
-// conditions tries what guards the cluster's claim. Bodies differ, because a
-// store may take equal ones for one and the same.
+// conditions tests the conditional writes that protect the cluster's claim. The bodies differ,
+// because equal content can have the same ETag.
 func (s *selfTest) conditions(ctx context.Context) error {
 	if !s.b.Caps().ConditionalPut {
 		s.lacks("conditional writes (If-None-Match, If-Match) are not supported")
@@ -231,35 +231,35 @@ func (s *selfTest) conditions(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("create an object with If-None-Match: %w", err)
 	}
-	if err = s.refused(ctx, key, Cond{Absent: true}, "If-None-Match: * on an object that exists"); err != nil {
+	if err = s.expectRejected(ctx, key, Cond{Absent: true}, "If-None-Match: * on an object that exists"); err != nil {
 		return err
 	}
 	second, err := s.put(ctx, key, "second", Cond{ETag: first.ETag})
 	if err != nil {
 		if errors.Is(err, ErrPrecondition) {
-			s.lacks("If-Match with the current ETag was rejected: %w", err)
+			s.lacks("a conditional write (If-Match) with the current ETag was rejected: %w", err)
 			return nil
 		}
 		return err
 	}
 	if second.ETag == first.ETag {
-		s.lacks("different contents have the same ETag %s", first.ETag)
+		s.lacks("two objects with different contents have the same ETag %s", first.ETag)
 	}
-	if err := s.refused(ctx, key, Cond{ETag: first.ETag}, "If-Match with a stale ETag"); err != nil {
+	if err := s.expectRejected(ctx, key, Cond{ETag: first.ETag}, "If-Match with a stale ETag"); err != nil {
 		return err
 	}
-	return s.refused(ctx, s.key("none"), Cond{ETag: first.ETag}, "If-Match on an object that does not exist")
+	return s.expectRejected(ctx, s.key("none"), Cond{ETag: first.ETag}, "If-Match on an object that does not exist")
 }
 
-func (s *selfTest) refused(ctx context.Context, key string, cond Cond, what string) error {
+func (s *selfTest) expectRejected(ctx context.Context, key string, cond Cond, what string) error {
 	_, err := s.put(ctx, key, "intruder", cond)
-	// Some stores reset the connection when they reject a write. A lost response is not a verdict.
+	// Some stores reset the connection when they reject a write. A lost response is inconclusive.
 	for try := 0; try < 5 && errors.Is(err, ErrUnknownOutcome); try++ {
 		_, err = s.put(ctx, key, "intruder", cond)
 	}
 	switch {
 	case err == nil:
-		s.lacks("conditional writes are not obeyed: the store accepted %s", what)
+		s.lacks("conditional writes are not enforced: the store accepted %s", what)
 	case errors.Is(err, ErrPrecondition), cond.ETag != "" && errors.Is(err, ErrNotFound):
 	default:
 		return fmt.Errorf("%s: %w", what, err)

@@ -27,22 +27,21 @@ func TestSelfTestPasses(t *testing.T) {
 	}
 }
 
-// A store that takes conditional writes for plain ones is refused, and the error
-// says what it lacks.
+// A store that ignores write conditions is rejected, and the error names the missing guarantee.
 func TestSelfTestNamesWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		spoil func(*memory.Bucket)
 		want  string
 	}{
-		"conditions ignored": {(*memory.Bucket).IgnoreConditions, "conditional writes are not obeyed: the store accepted If-None-Match: * on an object that exists"},
+		"conditions ignored": {(*memory.Bucket).IgnoreConditions, "conditional writes are not enforced: the store accepted If-None-Match: * on an object that exists"},
 		"If-Match ignored":   {(*memory.Bucket).IgnoreConditions, "If-Match on an object that does not exist"},
 		"ranges ignored": {func(m *memory.Bucket) {
 			m.Add(memory.Fault{Ops: memory.OpReadAt, Flip: true})
 		}, "a ranged read returned the wrong bytes"},
 		"body changed": {func(m *memory.Bucket) {
 			m.Add(memory.Fault{Ops: memory.OpGet, Flip: true})
-		}, "content differs"},
+		}, "different content"},
 		"not read after write": {func(m *memory.Bucket) {
 			m.Add(memory.Fault{Ops: memory.OpGet, Err: remote.ErrNotFound})
 		}, "cannot be read right after"},
@@ -88,7 +87,7 @@ func TestSelfTestOfAStoreWithoutConditions(t *testing.T) {
 	}
 }
 
-// careless lists nothing and does not look at checksums.
+// careless lists nothing and ignores checksums.
 type careless struct{ *memory.Bucket }
 
 func (careless) List(context.Context, remote.ListOptions) iter.Seq2[remote.Object, error] {
@@ -109,7 +108,7 @@ func TestSelfTestOfACarelessStore(t *testing.T) {
 	}
 }
 
-func TestSelfTestOfAStoreThatIsAway(t *testing.T) {
+func TestSelfTestOfAnUnavailableStore(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []error{remote.ErrUnavailable, remote.ErrDenied, remote.ErrNoBucket} {
 		for _, op := range []memory.Op{memory.OpPut, memory.OpGet, memory.OpReadAt, memory.OpList} {

@@ -7,10 +7,10 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TopicsPrefix begins the keys of all segments.
+// TopicsPrefix is the key prefix of all segments.
 const TopicsPrefix = topicsPrefix
 
-// WALPrefix begins the keys of the write-ahead log of object-first topics.
+// WALPrefix is the key prefix of the write-ahead log of object-first topics.
 const WALPrefix = "wal/"
 
 // ParseTopicPrefix parses the output of TopicPrefix.
@@ -18,11 +18,11 @@ func ParseTopicPrefix(key string) (tiers.TopicID, error) {
 	name, _ := strings.CutPrefix(key, topicsPrefix)
 	name, ok := strings.CutSuffix(name, "/")
 	if !ok {
-		return tiers.TopicID{}, fmt.Errorf("%w: %q is not a topic prefix", ErrBadKey, key)
+		return tiers.TopicID{}, fmt.Errorf("%w: %q is not the key prefix of a topic", ErrBadKey, key)
 	}
 	id, err := tiers.ParseTopicID(name)
 	if err != nil || id.Hex() != name {
-		return tiers.TopicID{}, fmt.Errorf("%w: %q is not a topic prefix", ErrBadKey, key)
+		return tiers.TopicID{}, fmt.Errorf("%w: %q is not the key prefix of a topic", ErrBadKey, key)
 	}
 	return id, nil
 }

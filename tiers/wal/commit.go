@@ -11,7 +11,7 @@ import (
 // maxUnpublished is how far the commit log may lag behind acknowledgements with AckCommit.
 const maxUnpublished = time.Second
 
-// request asks the commit loop to change the index.
+// request is a change of the index that is submitted to the commit loop.
 type request struct {
 	// partition is the only partition that plan reads or changes. It is zero for an object commit.
 	partition tiers.PartitionID
@@ -168,7 +168,7 @@ func (w *WAL) catchUp(ctx context.Context) error {
 	for _, raw := range entries {
 		e, err := decodeEntry(raw)
 		if err == nil && e.seq != w.index.seq+1 {
-			err = tiers.E(tiers.Other, "", "", "entry %d follows entry %d", e.seq, w.index.seq)
+			err = tiers.E(tiers.Other, "", "", "write-ahead log entries are not consecutive: entry %d follows entry %d", e.seq, w.index.seq)
 		}
 		if err != nil {
 			return unreadable(err)

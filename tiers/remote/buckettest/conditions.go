@@ -19,8 +19,8 @@ func match(ctx context.Context, b remote.Bucket, key, etag, body string) (remote
 	return b.Put(ctx, key, remote.BytesBody([]byte(body)), remote.PutOptions{If: remote.Cond{ETag: etag}})
 }
 
-// conditional skips nothing silently: a store without conditions must say so and
-// reject them.
+// conditional reports whether the store supports conditional writes. If it does not, conditional
+// checks that they are rejected.
 func conditional(t *testing.T, b remote.Bucket) bool {
 	t.Helper()
 	if b.Caps().ConditionalPut {
@@ -53,8 +53,8 @@ func checkAbsent(c on) {
 	}
 }
 
-// insist repeats a call while the store answers that nothing is known yet.
-func insist(call func() error) error {
+// retryConflicts repeats a call while it fails with ErrConflict.
+func retryConflicts(call func() error) error {
 	for {
 		if err := call(); !errors.Is(err, remote.ErrConflict) {
 			return err
@@ -74,7 +74,7 @@ func checkAbsentRace(c on) {
 		var wg sync.WaitGroup
 		for w := range writers {
 			wg.Go(func() {
-				errs[w] = insist(func() error { return absent(t.Context(), b, key, fmt.Sprint("writer ", w)) })
+				errs[w] = retryConflicts(func() error { return absent(t.Context(), b, key, fmt.Sprint("writer ", w)) })
 			})
 		}
 		wg.Wait()
@@ -90,7 +90,7 @@ func checkAbsentRace(c on) {
 			}
 		}
 		if winner < 0 {
-			t.Fatal("no writer succeeded")
+			t.Fatal("none of the concurrent create-if-absent writes succeeded")
 		}
 		got, _ := get(t, b, key, remote.Range{})
 		wantBytes(t, "get", got, []byte(fmt.Sprint("writer ", winner)))
@@ -111,14 +111,14 @@ func checkMatch(c on) {
 		t.Fatal(err)
 	}
 	if second.ETag == first.ETag || second.ETag == "" {
-		t.Fatalf("ETag went from %q to %q", first.ETag, second.ETag)
+		t.Fatalf("an overwrite must produce a new, non-empty ETag: before %q, after %q", first.ETag, second.ETag)
 	}
 	_, err = match(t.Context(), b, "k", first.ETag, "three")
 	wantErr(t, "stale match", err, remote.ErrPrecondition)
 	got, o := get(t, b, "k", remote.Range{})
 	wantBytes(t, "get", got, []byte("two"))
 	if _, err = match(t.Context(), b, "k", o.ETag, "four"); err != nil {
-		t.Fatalf("match with the ETag of a get: %v", err)
+		t.Fatalf("conditional Put with the ETag that Get returned: %v", err)
 	}
 }
 
@@ -171,7 +171,7 @@ func checkBothConditions(c on) {
 	o := put(t, b, "k", []byte("one"))
 	_, err := b.Put(t.Context(), "k", remote.BytesBody([]byte("two")), remote.PutOptions{If: remote.Cond{Absent: true, ETag: o.ETag}})
 	if err == nil {
-		t.Fatal("contradictory conditions were accepted")
+		t.Fatal("Put accepted a condition that requires both absence and an ETag")
 	}
 	got, _ := get(t, b, "k", remote.Range{})
 	wantBytes(t, "get", got, []byte("one"))

@@ -113,7 +113,7 @@ func (b *Bucket) FlipBit(key string, off int64) error {
 	defer b.mu.Unlock()
 	o, ok := b.objects[key]
 	if !ok || off < 0 || off >= int64(len(o.body)) {
-		return fmt.Errorf("flip a bit of %q at %d: %w", key, off, remote.ErrNotFound)
+		return fmt.Errorf("flip a bit of object %q at byte %d: %w", key, off, remote.ErrNotFound)
 	}
 	o.body = bytes.Clone(o.body)
 	o.body[off] ^= 1
@@ -142,18 +142,17 @@ func (b *Bucket) Put(ctx context.Context, key string, body remote.Body, o remote
 	return out, nil
 }
 
-// putLate is put once hold is closed. A caller whose context ends before that gets
-// no response.
+// putLate runs put once hold is closed, even if the caller's context has ended by then.
 func (b *Bucket) putLate(ctx context.Context, hold <-chan struct{}, key string, n object, cond remote.Cond) (remote.Object, error) {
-	type answer struct {
+	type result struct {
 		out remote.Object
 		err error
 	}
-	done := make(chan answer, 1)
+	done := make(chan result, 1)
 	go func() {
 		<-hold
 		out, err := b.put(context.WithoutCancel(ctx), key, n, cond)
-		done <- answer{out, err}
+		done <- result{out, err}
 	}()
 	select {
 	case a := <-done:
@@ -167,7 +166,7 @@ func (b *Bucket) put(ctx context.Context, key string, n object, cond remote.Cond
 	sum := md5.Sum(n.body)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := ctx.Err(); err != nil { // from here on the Put happens
+	if err := ctx.Err(); err != nil { // after this check the Put takes effect
 		return remote.Object{}, err
 	}
 	old, ok := b.objects[key]
@@ -179,11 +178,11 @@ func (b *Bucket) put(ctx context.Context, key string, n object, cond remote.Cond
 	return b.describe(key, n), nil
 }
 
-// read takes in a body and holds it to its size and CRC-32C.
+// read reads a body and verifies its size and CRC-32C.
 func read(body remote.Body) ([]byte, uint32, error) {
 	r, err := body.Open(0, body.Size())
 	if err != nil {
-		return nil, 0, fmt.Errorf("read the body: %w", err)
+		return nil, 0, fmt.Errorf("read the data to upload: %w", err)
 	}
 	content := make([]byte, body.Size())
 	_, err = io.ReadFull(r, content)
@@ -191,14 +190,14 @@ func read(body remote.Body) ([]byte, uint32, error) {
 		err = cerr
 	}
 	if err != nil {
-		return nil, 0, fmt.Errorf("read the body: %w", err)
+		return nil, 0, fmt.Errorf("read the data to upload: %w", err)
 	}
 	want, err := remote.BodyCRC32C(body)
 	if err != nil {
 		return nil, 0, err
 	}
 	if got := remote.CRC32C(content); got != want {
-		return nil, 0, fmt.Errorf("%w: body has CRC-32C %08x, expected %08x", remote.ErrChecksum, got, want)
+		return nil, 0, fmt.Errorf("%w: the uploaded data has CRC-32C %08x, expected %08x", remote.ErrChecksum, got, want)
 	}
 	return content, want, nil
 }
@@ -356,7 +355,7 @@ func (b *Bucket) Caps() remote.Caps {
 	return b.caps
 }
 
-// String is the bucket's URL.
+// String returns the bucket's URL.
 func (*Bucket) String() string { return "memory:" }
 
 // Close makes every later call fail.

@@ -17,7 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// client is s3wire.Client on the SDK.
+// client implements s3wire.Client with the AWS SDK.
 type client struct {
 	*awsenv.Credentials
 	cfg    Config
@@ -25,13 +25,13 @@ type client struct {
 	bucket string
 }
 
-// unsigned keeps the payload out of the signature: the checksum in the signed
-// headers covers it, and the SDK would read the body twice more for a SHA-256.
+// unsigned excludes the payload from the signature. The checksum in the signed headers already
+// covers it, and computing a SHA-256 would read the body again.
 func unsigned() func(*awss3.Options) {
 	return awss3.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
 }
 
-// optional is nil for the empty string.
+// optional returns a pointer to s, or nil if s is empty.
 func optional(s string) *string {
 	if s == "" {
 		return nil
@@ -124,14 +124,14 @@ func (c *client) DeleteMany(ctx context.Context, keys []string) ([]s3wire.Delete
 	if err != nil {
 		return nil, err
 	}
-	answers := make([]s3wire.Deleted, 0, len(keys))
+	results := make([]s3wire.Deleted, 0, len(keys))
 	for _, d := range out.Deleted {
-		answers = append(answers, s3wire.Deleted{Key: aws.ToString(d.Key)})
+		results = append(results, s3wire.Deleted{Key: aws.ToString(d.Key)})
 	}
 	for _, e := range out.Errors {
-		answers = append(answers, s3wire.Deleted{Key: aws.ToString(e.Key), Fault: s3wire.Fault{Code: aws.ToString(e.Code), Message: aws.ToString(e.Message)}})
+		results = append(results, s3wire.Deleted{Key: aws.ToString(e.Key), Fault: s3wire.Fault{Code: aws.ToString(e.Code), Message: aws.ToString(e.Message)}})
 	}
-	return answers, nil
+	return results, nil
 }
 
 func (c *client) DeleteOne(ctx context.Context, key string) error {
@@ -139,15 +139,15 @@ func (c *client) DeleteOne(ctx context.Context, key string) error {
 	return err
 }
 
-// Fault reads the SDK's two error types: one has the code, the other the status.
+// Fault decodes the SDK's errors. The error code and the HTTP status are in different types.
 func (*client) Fault(err error) s3wire.Fault {
 	var f s3wire.Fault
 	if api, ok := errors.AsType[smithy.APIError](err); ok {
 		f.Code, f.Message = api.ErrorCode(), api.ErrorMessage()
 	}
-	if answer, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && answer.Response != nil {
-		f.Status = answer.HTTPStatusCode()
-		f.Region = answer.Response.Header.Get("X-Amz-Bucket-Region")
+	if response, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && response.Response != nil {
+		f.Status = response.HTTPStatusCode()
+		f.Region = response.Response.Header.Get("X-Amz-Bucket-Region")
 	}
 	if errors.Is(err, awsenv.ErrNoCredentials) {
 		f = s3wire.Fault{Code: s3wire.NoCredentials, Message: err.Error()}

@@ -52,9 +52,9 @@ func wantSame(tb testing.TB, what string, got, want Config) {
 	}
 }
 
-func TestParseURLRefuses(t *testing.T) {
-	for raw, said := range map[string]string{
-		"gs://logs":                           "want s3://",
+func TestParseURLRejects(t *testing.T) {
+	for raw, wantText := range map[string]string{
+		"gs://logs":                           "expected s3://",
 		"s3://":                               "bucket",
 		"s3://ab":                             "3 to 63",
 		"s3:/logs":                            "write s3://BUCKET/PREFIX",
@@ -62,7 +62,7 @@ func TestParseURLRefuses(t *testing.T) {
 		"s3://key:secret@logs":                "remove the credentials",
 		"s3://logs?endpoint=127.0.0.1:9000":   "http://HOST",
 		"s3://logs?endpoint=ftp://host":       "http://HOST",
-		"s3://logs?endpoint=http://host/path": "no path",
+		"s3://logs?endpoint=http://host/path": "remove the path",
 		"s3://logs?endpoint=http://u:secret@host": "remove the user and password",
 		"s3://logs?driver=gcs":                    "choose s3 or minio",
 		"s3://logs?driver=s3&driver=minio":        "2 times",
@@ -74,12 +74,12 @@ func TestParseURLRefuses(t *testing.T) {
 		"s3://logs?single_writer=1":               "choose true or false",
 		"s3://logs?region=x;sse=AES256":           "semicolon",
 		"s3://logs?secret=x":                      "unknown option",
-		"s3://logs/a//b":                          "empty segment",
+		"s3://logs/a//b":                          "consecutive slashes",
 		"s3://lo%zzgs":                            "bucket URL",
 	} {
 		_, _, err := ParseURL(raw)
-		if err == nil || !strings.Contains(err.Error(), said) {
-			t.Errorf("%s: %v, want %q", raw, err, said)
+		if err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%s: %v, want %q", raw, err, wantText)
 		}
 		if err != nil && strings.Contains(err.Error(), "secret@") {
 			t.Errorf("%s: the secret shows in %v", raw, err)
@@ -88,20 +88,20 @@ func TestParseURLRefuses(t *testing.T) {
 }
 
 func TestConfigValid(t *testing.T) {
-	for said, change := range map[string]func(*Config){
-		"part size":       func(c *Config) { c.PartSize = MinPartSize - 1 },
-		"single put size": func(c *Config) { c.SinglePut = 1000 },
-		"concurrency":     func(c *Config) { c.Concurrency = -1 },
-		"both an access":  func(c *Config) { c.Credentials.AccessKey = "a" },
-		"access key and":  func(c *Config) { c.Credentials.SecretKey = "s" },
+	for wantText, change := range map[string]func(*Config){
+		"part size":      func(c *Config) { c.PartSize = MinPartSize - 1 },
+		"single-request": func(c *Config) { c.SinglePut = 1000 },
+		"concurrency":    func(c *Config) { c.Concurrency = -1 },
+		"both an access": func(c *Config) { c.Credentials.AccessKey = "a" },
+		"access key and": func(c *Config) { c.Credentials.SecretKey = "s" },
 	} {
 		c := Config{Bucket: "logs"}.WithDefaults()
 		if err := c.Valid(); err != nil {
 			t.Fatal(err)
 		}
 		change(&c)
-		if err := c.Valid(); err == nil || !strings.Contains(err.Error(), said) {
-			t.Errorf("%v, want %q", err, said)
+		if err := c.Valid(); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%v, want %q", err, wantText)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 // Limits of Delete.
 const (
 	deleteBatch    = 1000 // S3's limit of one DeleteObjects
-	deleteInFlight = 8    // of single DELETEs, where a store takes no batches
+	deleteInFlight = 8    // concurrent single DELETEs, if the store lacks DeleteObjects
 )
 
 // Delete removes keys in batches of 1,000. It continues after a failure and reports the first key
@@ -66,7 +66,7 @@ func (b *Bucket) deleteMany(ctx context.Context, keys []string) error {
 	results, err := b.client.DeleteMany(rctx, whole)
 	done()
 	switch {
-	case err != nil && takesNoBatches(b.client.Fault(err)):
+	case err != nil && lacksBatchDelete(b.client.Fault(err)):
 		b.oneByOne.Store(true)
 		return b.deleteSingly(ctx, keys)
 	case err != nil:
@@ -75,8 +75,8 @@ func (b *Bucket) deleteMany(ctx context.Context, keys []string) error {
 	return b.checkDeleted(whole, results)
 }
 
-// takesNoBatches reports whether a store rejects DeleteObjects as such.
-func takesNoBatches(f Fault) bool {
+// lacksBatchDelete reports whether f shows that the store does not support DeleteObjects.
+func lacksBatchDelete(f Fault) bool {
 	switch f.Code {
 	case "MissingContentMD5", "InvalidRequest", "NotImplemented", "MethodNotAllowed":
 		return true
@@ -106,7 +106,7 @@ func (b *Bucket) checkDeleted(whole []string, results []Deleted) error {
 	for _, key := range whole {
 		if silent[key] {
 			key, _ = b.relative(key)
-			return failf("delete", b.place(key), "%w: the store confirmed only %d of %d keys", remote.ErrUnavailable, len(whole)-len(silent), len(whole))
+			return failf("delete", b.place(key), "%w: the store confirmed the deletion of only %d of %d keys", remote.ErrUnavailable, len(whole)-len(silent), len(whole))
 		}
 	}
 	return nil

@@ -18,11 +18,11 @@ var errWrongRegion = fmt.Errorf("%w: wrong region", remote.ErrDenied)
 // found.
 const NoCredentials = "NoCredentials"
 
-// errRefused is a response that matches no remote error.
-var errRefused = errors.New("request rejected")
+// errRejected is a response that matches no remote error.
+var errRejected = errors.New("request rejected")
 
-// byCode maps S3's error codes, those of AWS first, then what MinIO, versitygw
-// and others send instead.
+// byCode maps the error codes of AWS S3, MinIO, versitygw and other stores. It returns nil for an
+// unknown code.
 func byCode(code string) error {
 	switch code {
 	case "NoSuchKey", "NoSuchUpload", "NoSuchVersion":
@@ -75,7 +75,7 @@ func byStatus(status int) error {
 	if status >= http.StatusInternalServerError && status != http.StatusNotImplemented {
 		return remote.ErrUnavailable
 	}
-	return errRefused
+	return errRejected
 }
 
 // classify maps f to a remote error by its code, or else by its status.
@@ -92,11 +92,11 @@ type effect uint8
 const (
 	reads  effect = iota // no change
 	writes               // repeating it gives the same state
-	swaps                // a condition guards it: repeating it may fail on its own success
+	swaps                // conditional: a retry may fail because the first attempt succeeded
 )
 
-// fail makes the error of a request. ctx is the caller's, f what happened on the
-// wire.
+// fail converts a driver's error into a remote error. ctx is the caller's context, and f describes
+// the request on the wire.
 func (b *Bucket) fail(ctx context.Context, op, key string, e effect, f *flight, err error) error {
 	fault := b.client.Fault(err)
 	place := b.place(key)
@@ -117,7 +117,7 @@ func (b *Bucket) fail(ctx context.Context, op, key string, e effect, f *flight, 
 		class = fmt.Errorf("%w: %w", remote.ErrUnknownOutcome, class)
 	}
 	if r, ok := b.client.(credentialReloader); ok && errors.Is(class, remote.ErrDenied) && fault.Code != NoCredentials && r.ReloadCredentials(ctx, f.began) {
-		class = fmt.Errorf("%w: %w with credentials that have since been replaced", remote.ErrUnavailable, class)
+		class = fmt.Errorf("%w: %w for credentials that have since been rotated", remote.ErrUnavailable, class)
 	}
 	return remote.RetryAfter(failf(op, place, "%w: %s", class, detail), f.retryAfter())
 }
@@ -128,7 +128,7 @@ type credentialReloader interface {
 	ReloadCredentials(ctx context.Context, began time.Time) bool
 }
 
-// failf is remote.Fail of a formatted error.
+// failf is like remote.Fail for a formatted error.
 func failf(op, place, format string, args ...any) error {
 	return remote.Fail(op, place, fmt.Errorf(format, args...))
 }
@@ -154,7 +154,7 @@ func noResponse(ctx context.Context, op, place string, e effect, f *flight, err 
 	return failf(op, place, "%w: %v", class, cause)
 }
 
-// ended says how a context ended and, where it knows, why.
+// ended returns the context's error together with its cause.
 func ended(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if errors.Is(cause, err) {
@@ -203,10 +203,10 @@ func advice(f Fault, c Config) string {
 	case f.Code == "RequestTimeTooSkewed":
 		return "synchronize this machine's clock"
 	case f.Code == "AccessDenied":
-		return "check the credentials' permissions and whether the bucket policy requires sse= in the URL"
+		return "check the credentials' permissions, and add sse= to the bucket URL if the bucket policy requires encryption"
 	case errors.Is(class, remote.ErrDenied):
 		return "check the credentials"
-	case errors.Is(class, errRefused) && c.Checksum == ChecksumCRC32C && mentionsChecksum(f):
+	case errors.Is(class, errRejected) && c.Checksum == ChecksumCRC32C && mentionsChecksum(f):
 		return "if the store lacks CRC32C support, add checksum=md5 to the bucket URL"
 	}
 	return ""

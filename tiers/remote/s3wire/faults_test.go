@@ -21,8 +21,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// TestFullBodyOnSecondAttempt shows that a driver sends each request once and that the same
-// body can be put again whole after the store refused it.
+// TestFullBodyOnSecondAttempt shows that a driver sends each request once, and that the whole body
+// can be sent again after the store rejected it.
 func TestFullBodyOnSecondAttempt(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
@@ -46,7 +46,7 @@ func TestFullBodyOnSecondAttempt(t *testing.T) {
 	})
 }
 
-func TestAnswersOfTheStore(t *testing.T) {
+func TestResponsesOfTheStore(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
 		p := faultproxy.New(t, sb.Endpoint)
@@ -96,8 +96,8 @@ func without(errs []error, drop error) []error {
 	return kept
 }
 
-// TestLostAnswer: the write happened, the answer did not come.
-func TestLostAnswer(t *testing.T) {
+// TestLostResponse: the write was applied, but its response was lost.
+func TestLostResponse(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
 		p := faultproxy.New(t, sb.Endpoint)
@@ -117,8 +117,8 @@ func TestLostAnswer(t *testing.T) {
 	})
 }
 
-// TestNobodyThere: nothing was sent, so nothing is unknown.
-func TestNobodyThere(t *testing.T) {
+// TestNoListener: nothing was sent, so nothing is unknown.
+func TestNoListener(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -248,8 +248,8 @@ func TestTruncatedGet(t *testing.T) {
 	})
 }
 
-// TestBitFlipIsTheReadersToFind: no store sends a checksum of a range, so it is
-// whoever reads that compares with the CRCs it keeps.
+// TestBitFlipIsTheReadersToFind: stores send no checksum for a range, so the reader must verify it
+// against its own CRCs.
 func TestBitFlipIsTheReadersToFind(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
@@ -318,8 +318,8 @@ func TestConnectionsAreUsedAgain(t *testing.T) {
 	})
 }
 
-// TestChunkedAnswers have no length, so their end must be read too.
-func TestChunkedAnswers(t *testing.T) {
+// TestChunkedResponses have no length, so their end must be read too.
+func TestChunkedResponses(t *testing.T) {
 	body := noise(1, 10_000)
 	var opened atomic.Int32
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -349,18 +349,18 @@ func TestChunkedAnswers(t *testing.T) {
 	}
 }
 
-// TestBodyIsTheCallersAgain: the store refuses at once and goes on taking in the
-// body, so net/http goes on sending it, after the call has returned.
+// TestBodyIsTheCallersAgain: the store rejects the request immediately but keeps reading the body,
+// so net/http keeps sending it after the call has returned.
 func TestBodyIsTheCallersAgain(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rc := http.NewResponseController(w)
 		if err := rc.EnableFullDuplex(); err != nil {
 			t.Error(err)
 		}
-		const refusal = "<Error><Code>AccessDenied</Code></Error>"
-		w.Header().Set("Content-Length", fmt.Sprint(len(refusal)))
+		const rejection = "<Error><Code>AccessDenied</Code></Error>"
+		w.Header().Set("Content-Length", fmt.Sprint(len(rejection)))
 		w.WriteHeader(http.StatusForbidden)
-		_, _ = io.WriteString(w, refusal)
+		_, _ = io.WriteString(w, rejection)
 		_ = rc.Flush()
 		_, _ = io.Copy(io.Discard, r.Body)
 	}))

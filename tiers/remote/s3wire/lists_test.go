@@ -22,7 +22,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
-// page is the answer of a fake store to a listing.
+// page is a fake store's response to a listing.
 type page struct {
 	keys      []string
 	truncated bool
@@ -47,18 +47,18 @@ func (p page) String() string {
 // with few requests.
 func TestBrokenListings(t *testing.T) {
 	for name, c := range map[string]struct {
-		pages func(n int, token string) page
-		said  string
+		pages    func(n int, token string) page
+		wantText string
 	}{
 		"truncated without a token": {func(int, string) page { return page{keys: []string{"p/a"}, truncated: true} }, "token"},
 		"the same token for ever": {func(n int, _ string) page {
 			return page{keys: []string{fmt.Sprintf("p/%03d", n)}, truncated: true, token: "same"}
-		}, "repeated continuation token"},
+		}, "same continuation token"},
 		"the same page for ever": {func(n int, _ string) page {
 			return page{keys: []string{"p/a", "p/b"}, truncated: true, token: fmt.Sprint(n)}
-		}, `"a" comes after "b"`},
-		"empty pages for ever": {func(n int, _ string) page { return page{truncated: true, token: fmt.Sprint(n)} }, "without an entry"},
-		"a key twice":          {func(int, string) page { return page{keys: []string{"p/a", "p/a"}} }, `"a" comes after "a"`},
+		}, `"a" is listed after "b"`},
+		"empty pages for ever": {func(n int, _ string) page { return page{truncated: true, token: fmt.Sprint(n)} }, "consecutive empty pages"},
+		"a key twice":          {func(int, string) page { return page{keys: []string{"p/a", "p/a"}} }, `"a" is listed after "a"`},
 		"another prefix":       {func(int, string) page { return page{keys: []string{"q/a"}} }, `"q/a" is outside prefix "p/"`},
 	} {
 		for driver := range drivers {
@@ -76,8 +76,8 @@ func TestBrokenListings(t *testing.T) {
 						break
 					}
 				}
-				if err == nil || !strings.Contains(strings.ToLower(err.Error()), strings.ToLower(c.said)) {
-					t.Errorf("the listing ended with %v, want %q", err, c.said)
+				if err == nil || !strings.Contains(strings.ToLower(err.Error()), strings.ToLower(c.wantText)) {
+					t.Errorf("the listing ended with %v, want %q", err, c.wantText)
 				}
 				if n.Load() > 200 {
 					t.Errorf("%d requests", n.Load())
@@ -153,9 +153,8 @@ func TestBrokenListingOfUploads(t *testing.T) {
 	}
 }
 
-// TestDeleteAnswers: keys that the store did not speak of, or refused, are not
-// deleted.
-func TestDeleteAnswers(t *testing.T) {
+// TestDeleteResponses: keys that the store omitted or rejected do not count as deleted.
+func TestDeleteResponses(t *testing.T) {
 	for name, c := range map[string]struct {
 		body string
 		is   error
@@ -248,9 +247,9 @@ func TestWrongSettings(t *testing.T) {
 		const secret = "the-secret-that-must-not-show"
 		mustPut(t, open(t, driver, sb), "k", []byte("x"))
 		for name, c := range map[string]struct {
-			change change
-			is     error
-			said   string
+			change   change
+			is       error
+			wantText string
 		}{
 			"secret":     {func(c *s3wire.Config) { c.Credentials.SecretKey = secret }, remote.ErrDenied, "check the credentials"},
 			"access key": {func(c *s3wire.Config) { c.Credentials.AccessKey = "nobody" }, remote.ErrDenied, "check the credentials"},
@@ -271,8 +270,8 @@ func TestWrongSettings(t *testing.T) {
 					t.Errorf("%s, %s: %v, want %v", name, call, err, c.is)
 					continue
 				}
-				if !strings.Contains(err.Error(), c.said) {
-					t.Errorf("%s, %s: %v does not say %q", name, call, err, c.said)
+				if !strings.Contains(err.Error(), c.wantText) {
+					t.Errorf("%s, %s: %v does not say %q", name, call, err, c.wantText)
 				}
 				if strings.Contains(err.Error(), secret) || strings.Contains(err.Error(), sb.SecretKey) {
 					t.Errorf("%s, %s: the secret shows in %v", name, call, err)
@@ -290,7 +289,7 @@ func TestWrongRegionIsNamed(t *testing.T) {
 				_, _ = io.Copy(io.Discard, r.Body)
 				w.Header().Set("X-Amz-Bucket-Region", "eu-central-1")
 				code := map[int]string{http.StatusMovedPermanently: "PermanentRedirect", http.StatusBadRequest: "AuthorizationHeaderMalformed"}[status]
-				answer(w, status, code, "the region is wrong")
+				respond(w, status, code, "the region is wrong")
 			}))
 			b := open(t, driver, s3srv.Bucket{Name: "bucket", Endpoint: server.URL, Region: "us-east-1", AccessKey: "a", SecretKey: "s"})
 			_, serr := b.Stat(t.Context(), "k")
@@ -305,8 +304,7 @@ func TestWrongRegionIsNamed(t *testing.T) {
 	}
 }
 
-// TestNoSuchObjectOrBucket: HEAD tells them apart only with a second request,
-// and that may fail.
+// TestNoSuchObjectOrBucket: HEAD distinguishes them only with a second request, which may fail.
 func TestNoSuchObjectOrBucket(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket

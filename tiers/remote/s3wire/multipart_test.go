@@ -142,7 +142,7 @@ func TestLostCompletion(t *testing.T) {
 	})
 }
 
-// TestMultipartBadBodies are refused before anything is visible.
+// TestMultipartBadBodies: invalid bodies are rejected before anything is visible.
 func TestMultipartBadBodies(t *testing.T) {
 	body := remote.BytesBody(noise(4, 33<<20))
 	each(t, func(t on) {
@@ -223,15 +223,15 @@ func TestAbortStale(t *testing.T) {
 	})
 }
 
-// TestStrictStores refuse what the SDKs send by default.
+// TestStrictStores: strict stores reject the headers that the SDKs send by default.
 func TestStrictStores(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL", "http://"+loopback.Closed(t))
 	t.Setenv("AWS_REQUEST_CHECKSUM_CALCULATION", "when_supported")
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
 		var mu sync.Mutex
-		var refused []string
-		refuseIf := func(bad func(*http.Request) string) func(*http.Request) (int, string) {
+		var rejected []string
+		rejectIf := func(bad func(*http.Request) string) func(*http.Request) (int, string) {
 			return func(r *http.Request) (int, string) {
 				why := bad(r)
 				if why == "" {
@@ -239,7 +239,7 @@ func TestStrictStores(t *testing.T) {
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				refused = append(refused, r.Method+" "+why)
+				rejected = append(rejected, r.Method+" "+why)
 				return http.StatusBadRequest, "InvalidRequest"
 			}
 		}
@@ -270,37 +270,37 @@ func TestStrictStores(t *testing.T) {
 				wantContent(t, b, fmt.Sprint("k/", size), body)
 			}
 		}
-		roundTrip(open(t, driver, sb, through(strict(t, sb.Endpoint, refuseIf(noFraming)).URL)))
-		if len(refused) != 0 {
-			t.Errorf("the driver sends %v", refused)
+		roundTrip(open(t, driver, sb, through(strict(t, sb.Endpoint, rejectIf(noFraming)).URL)))
+		if len(rejected) != 0 {
+			t.Errorf("the driver sends %v", rejected)
 		}
 
-		hard := strict(t, sb.Endpoint, refuseIf(noChecksums))
+		hard := strict(t, sb.Endpoint, rejectIf(noChecksums))
 		_, err := open(t, driver, sb, through(hard.URL)).Put(t.Context(), "k", remote.BytesBody(nil), remote.PutOptions{})
-		if err == nil || len(refused) != 1 {
-			t.Errorf("%v, refused %v", err, refused)
+		if err == nil || len(rejected) != 1 {
+			t.Errorf("%v, refused %v", err, rejected)
 		}
-		refused = nil
+		rejected = nil
 		md5 := open(t, driver, sb, through(hard.URL), func(c *s3wire.Config) { c.Checksum = s3wire.ChecksumMD5 })
 		roundTrip(md5)
-		if len(refused) != 0 {
-			t.Errorf("the driver sends %v", refused)
+		if len(rejected) != 0 {
+			t.Errorf("the driver sends %v", rejected)
 		}
-		// DeleteObjects demands a checksum; where it is refused, keys go one by
-		// one, and the store is asked once only.
+		// DeleteObjects requires a checksum. If the store rejects it, keys are deleted individually and
+		// DeleteObjects is not tried again.
 		for range 2 {
 			if err := md5.Delete(t.Context(), "k/0", fmt.Sprint("k/", 1<<20), "none"); err != nil {
 				t.Fatal(err)
 			}
 		}
 		wantAbsent(t, md5, "k/0")
-		if len(refused) > 1 {
-			t.Errorf("the store was asked again and again: %v", refused)
+		if len(rejected) > 1 {
+			t.Errorf("the store was asked again and again: %v", rejected)
 		}
 	})
 }
 
-func TestRefusedChecksumNamesTheSetting(t *testing.T) {
+func TestRejectedChecksumNamesTheSetting(t *testing.T) {
 	each(t, func(t on) {
 		driver, sb := t.driver, t.bucket
 		for _, fault := range []faultproxy.Rule{

@@ -39,11 +39,11 @@ func Negotiate(ctx context.Context, bucket remote.Bucket) (remote.Bucket, error)
 const probeBody = "written by the startup probe of strandline"
 
 // errIgnored reports that the store accepted a request without applying its checksum or condition.
-var errIgnored = errors.New("the store ignores the header")
+var errIgnored = errors.New("the store ignores the request's checksum or condition header")
 
 // unsupported reports whether err shows that the store lacks the probed feature.
 func unsupported(err error) bool {
-	return errors.Is(err, errIgnored) || errors.Is(err, errRefused) || errors.Is(err, remote.ErrChecksum)
+	return errors.Is(err, errIgnored) || errors.Is(err, errRejected) || errors.Is(err, remote.ErrChecksum)
 }
 
 // probe is one negotiation. It owns b until Negotiate returns.
@@ -138,7 +138,7 @@ func (p *probe) rejectsSum(ctx context.Context, wrong Sum) error {
 			return errIgnored
 		}
 		err = p.b.fail(ctx, "put", key, writes, f, err)
-		if errors.Is(err, remote.ErrChecksum) || wrong.MD5 != "" && errors.Is(err, errRefused) {
+		if errors.Is(err, remote.ErrChecksum) || wrong.MD5 != "" && errors.Is(err, errRejected) {
 			return nil
 		}
 		return err
@@ -146,7 +146,7 @@ func (p *probe) rejectsSum(ctx context.Context, wrong Sum) error {
 }
 
 // multipart uploads one small part; the minimum part size does not apply to the last part. A
-// composite CRC32C says nothing about the whole object, so such a store gets MD5 parts.
+// composite CRC32C does not verify the whole object, so such a store gets MD5 parts.
 func (p *probe) multipart(ctx context.Context) error {
 	upload := func(ctx context.Context, key string) error {
 		if _, err := p.b.putParts(ctx, key, remote.BytesBody([]byte(probeBody))); err != nil {
@@ -175,7 +175,7 @@ func (p *probe) conditions(ctx context.Context) error {
 		err = p.try(ctx, p.swap)
 	}
 	if unsupported(err) || errors.Is(err, remote.ErrPrecondition) {
-		return p.reject("only one node may hold the claim, but conditional writes are not obeyed (%w); "+
+		return p.reject("conditional writes are not enforced by the store (%w), so two nodes could own the same bucket prefix; "+
 			"if you can ensure that only one node ever runs, add single_writer=true to the bucket URL (see docs/OBJECT_STORES.md)", err)
 	}
 	if err != nil {

@@ -44,7 +44,7 @@ func (b *Bucket) putOne(ctx context.Context, key string, body remote.Body, cond 
 	defer done()
 	got, err := b.client.Put(rctx, b.full(key), Upload{Body: src, Size: size, Sum: src.sum, If: b.sendCond(f, cond)})
 	if err != nil {
-		return remote.Object{}, refused(b.fail(ctx, "put", key, effectOf(cond), f, err), cond)
+		return remote.Object{}, missingAsPrecondition(b.fail(ctx, "put", key, effectOf(cond), f, err), cond)
 	}
 	if err := b.compare(key, src.sum, got.CRC32C); err != nil {
 		return remote.Object{}, err
@@ -52,8 +52,8 @@ func (b *Bucket) putOne(ctx context.Context, key string, body remote.Body, cond 
 	return b.stored(key, size, got.ETag, crc), nil
 }
 
-// openPut opens all of body, of which the CRC is known, to be sent. Where the
-// store takes MD5 only, the CRC is checked here in its stead.
+// openPut opens the whole body, whose CRC is known. If the store verifies only MD5, openPut
+// verifies the CRC itself.
 func (b *Bucket) openPut(body remote.Body, crc uint32) (*summed, error) {
 	if b.checksum() == ChecksumMD5 {
 		src, err := openSummed(body, 0, body.Size(), ChecksumMD5)
@@ -65,7 +65,7 @@ func (b *Bucket) openPut(body remote.Body, crc uint32) (*summed, error) {
 	}
 	src, err := body.Open(0, body.Size())
 	if err != nil {
-		return nil, fmt.Errorf("open the body: %w", err)
+		return nil, fmt.Errorf("open the data to upload: %w", err)
 	}
 	if err := checkLength(src, body.Size()); err != nil {
 		_ = src.Close()
@@ -74,9 +74,9 @@ func (b *Bucket) openPut(body remote.Body, crc uint32) (*summed, error) {
 	return &summed{ReadSeekCloser: src, sum: Sum{CRC32C: encodeCRC(crc)}, crc: crc}, nil
 }
 
-// rejected adds to a 404 under If-Match that the condition did not hold: the
-// object that was to be replaced is gone.
-func refused(err error, cond remote.Cond) error {
+// missingAsPrecondition marks a 404 response to If-Match as a failed precondition: the object to
+// replace no longer exists.
+func missingAsPrecondition(err error, cond remote.Cond) error {
 	if cond.ETag != "" && errors.Is(err, remote.ErrNotFound) {
 		return remote.Fail("put", "", fmt.Errorf("%w: %w", remote.ErrPrecondition, err))
 	}
@@ -98,21 +98,20 @@ func (b *Bucket) stored(key string, size int64, etag string, crc uint32) remote.
 	return o
 }
 
-// compare checks the CRC that the store answered with, if it did.
+// compare checks the CRC in the store's response, if there is one.
 func (b *Bucket) compare(key string, sent Sum, got string) error {
 	if sent.CRC32C == "" || got == "" || got == sent.CRC32C {
 		return nil
 	}
-	return failf("put", b.place(key), "%w: sent CRC-32C %s, the store reports %s", remote.ErrChecksum, sent.CRC32C, got)
+	return failf("put", b.place(key), "%w: the upload had CRC-32C %s, but the store reports %s", remote.ErrChecksum, sent.CRC32C, got)
 }
 
-// checkLength rejects a body that ends early before any of it is sent: its CRC
-// may fit what there is, and versitygw 1.8 then keeps that, although the request
-// promised more.
+// checkLength rejects a short body before any of it is sent. Its CRC may match the available bytes,
+// and versitygw 1.8 then stores them although Content-Length was larger.
 func checkLength(src io.Seeker, size int64) error {
 	end, err := src.Seek(0, io.SeekEnd)
 	if err == nil && end != size {
-		err = fmt.Errorf("body has %d bytes, expected %d: %w", end, size, io.ErrUnexpectedEOF)
+		err = fmt.Errorf("the data to upload has %d bytes, expected %d: %w", end, size, io.ErrUnexpectedEOF)
 	}
 	if err == nil {
 		_, err = src.Seek(0, io.SeekStart)
@@ -120,27 +119,27 @@ func checkLength(src io.Seeker, size int64) error {
 	return err
 }
 
-// errBodyChanged is found before anything becomes visible.
-var errBodyChanged = fmt.Errorf("%w: body does not match its CRC-32C", remote.ErrChecksum)
+// errBodyChanged is detected before the object becomes visible.
+var errBodyChanged = fmt.Errorf("%w: the data to upload does not match its CRC-32C", remote.ErrChecksum)
 
-// summed is an open range of a body, at its start, with its checksum.
+// summed is a reader for a range of a body, together with the range's checksum.
 type summed struct {
 	io.ReadSeekCloser
 	sum Sum
 	crc uint32
 }
 
-// openSummed opens n bytes of body from off on and reads them once for the
-// checksum: it must be in the header, before the bytes.
+// openSummed opens n bytes of body at off and reads them once to compute the checksum, which must
+// be sent in a header before the bytes.
 func openSummed(body remote.Body, off, n int64, checksum string) (*summed, error) {
 	src, err := body.Open(off, n)
 	if err != nil {
-		return nil, fmt.Errorf("open the body at %d: %w", off, err)
+		return nil, fmt.Errorf("open the data to upload at byte %d: %w", off, err)
 	}
 	s := &summed{ReadSeekCloser: src}
 	if err := s.compute(n, checksum); err != nil {
 		_ = src.Close()
-		return nil, fmt.Errorf("read the body at %d: %w", off, err)
+		return nil, fmt.Errorf("read the data to upload at byte %d: %w", off, err)
 	}
 	return s, nil
 }
@@ -152,7 +151,7 @@ func (s *summed) compute(n int64, checksum string) error {
 	for left := n; left > 0; {
 		part := (*buf)[:min(left, int64(len(*buf)))]
 		if _, err := io.ReadFull(s, part); err != nil {
-			return fmt.Errorf("%d bytes missing: %w", left, err)
+			return fmt.Errorf("the data ends %d bytes early: %w", left, err)
 		}
 		s.crc = remote.UpdateCRC32C(s.crc, part)
 		if checksum == ChecksumMD5 {
@@ -171,5 +170,5 @@ func (s *summed) compute(n int64, checksum string) error {
 	return nil
 }
 
-// scratch are buffers for checksum passes. A pool holds no state.
+// scratch is a pool of buffers for computing checksums.
 var scratch = sync.Pool{New: func() any { b := make([]byte, 128<<10); return &b }} //nolint:gochecknoglobals // a pool of buffers, shared by all buckets

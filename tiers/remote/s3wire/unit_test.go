@@ -161,8 +161,8 @@ func TestClassify(t *testing.T) {
 		{Fault{Code: "BadDigest", Status: 400}, remote.ErrChecksum},
 		{Fault{Code: "XAmzContentChecksumMismatch", Status: 400}, remote.ErrChecksum}, // MinIO
 		{Fault{Code: "KeyTooLongError", Status: 400}, remote.ErrBadKey},
-		{Fault{Code: "InvalidArgument", Status: 400}, errRefused},
-		{Fault{Code: "NotImplemented", Status: 501}, errRefused},
+		{Fault{Code: "InvalidArgument", Status: 400}, errRejected},
+		{Fault{Code: "NotImplemented", Status: 501}, errRejected},
 	} {
 		if got := classify(c.f); !errors.Is(got, c.want) {
 			t.Errorf("%+v is %v, want %v", c.f, got, c.want)
@@ -170,8 +170,7 @@ func TestClassify(t *testing.T) {
 	}
 }
 
-// TestLinger: a part that was sent whole is waited for when its upload is given
-// up, but not for ever.
+// TestLinger: a completely sent part is awaited when its upload is abandoned, but not indefinitely.
 func TestLinger(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -217,7 +216,7 @@ func TestCuttable(t *testing.T) {
 // net/http takes notice of it.
 func TestCancelledBody(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
-	o := newOutgoing(ctx, io.NopCloser(bytes.NewReader(make([]byte, 10))), nil, newWatch(cancel), &Transport{knobs: HTTP{Stall: time.Hour}})
+	o := newOutgoing(ctx, io.NopCloser(bytes.NewReader(make([]byte, 10))), nil, newWatch(cancel), &Transport{settings: HTTP{Stall: time.Hour}})
 	if n, err := o.Read(make([]byte, 5)); n != 5 || err != nil {
 		t.Fatal(n, err)
 	}
@@ -233,7 +232,7 @@ func TestCancelledBody(t *testing.T) {
 	}
 }
 
-// TestSlowReaderIsNoStall: the limit is on the store, not on whoever consumes.
+// TestSlowReaderIsNoStall: the stall timeout applies to the store, not to the consumer.
 func TestSlowReaderIsNoStall(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 1<<20)) }))
 	defer server.Close()

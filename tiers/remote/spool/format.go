@@ -25,7 +25,7 @@ const (
 
 func fileSize(n int64) int64 { return blocks(headerSize + n) }
 
-// encode is the file of a piece.
+// encode returns the file content for a piece.
 func encode(id remote.PieceID, b []byte) []byte {
 	out := make([]byte, 0, headerSize+len(b))
 	out = append(out, magic...)
@@ -40,32 +40,32 @@ func encode(id remote.PieceID, b []byte) []byte {
 	return append(out, b...)
 }
 
-// decode is the piece in a file, which must be that of id. It is a part of raw.
+// decode verifies that raw is the file of piece id, and returns the piece as a subslice of raw.
 func decode(id remote.PieceID, raw []byte) ([]byte, error) {
 	switch {
 	case len(raw) < headerSize || string(raw[:4]) != magic:
 		return nil, fmt.Errorf("%w: cache file of %d bytes has no valid header", remote.ErrChecksum, len(raw))
 	case raw[4] != major:
-		return nil, fmt.Errorf("%w: major version %d, expected %d", remote.ErrChecksum, raw[4], major)
+		return nil, fmt.Errorf("%w: cache file has format version %d, expected %d", remote.ErrChecksum, raw[4], major)
 	}
 	flags, size := binary.BigEndian.Uint32(raw[6:]), int(binary.BigEndian.Uint16(raw[10:]))
 	if flags&mustFlags != 0 || size < headerSize || size > min(maxHeaderSize, len(raw)) {
-		return nil, fmt.Errorf("%w: invalid flags %08x or header length %d", remote.ErrChecksum, flags, size)
+		return nil, fmt.Errorf("%w: cache file has invalid flags %08x or header length %d", remote.ErrChecksum, flags, size)
 	}
 	head, b := raw[:size], raw[size:]
 	crc := remote.UpdateCRC32C(remote.CRC32C(head[:size-4]), b)
 	if want := binary.BigEndian.Uint32(head[size-4:]); crc != want {
-		return nil, fmt.Errorf("%w: file has CRC-32C %08x, expected %08x", remote.ErrChecksum, crc, want)
+		return nil, fmt.Errorf("%w: cache file has CRC-32C %08x, expected %08x", remote.ErrChecksum, crc, want)
 	}
 	got := remote.PieceID{Segment: tiers.SegmentID(head[12:28]), Chunk: int64(binary.BigEndian.Uint64(head[28:]))}
 	if n := binary.BigEndian.Uint64(head[36:]); got != id || n != uint64(len(b)) {
-		return nil, fmt.Errorf("%w: file holds chunk %d of %s with %d bytes, expected chunk %d of %s with %d", remote.ErrChecksum, got.Chunk, got.Segment, n, id.Chunk, id.Segment, len(b))
+		return nil, fmt.Errorf("%w: cache file holds chunk %d of segment %s with %d bytes, expected chunk %d of segment %s with %d bytes", remote.ErrChecksum, got.Chunk, got.Segment, n, id.Chunk, id.Segment, len(b))
 	}
 	return b, nil
 }
 
-// The names: SHARD/SEGMENT-CHUNK, or SHARD/SEGMENT-meta, where SHARD is the first
-// two digits of a sum of the segment's id: no directory grows large.
+// Files are named SHARD/SEGMENT-CHUNK or SHARD/SEGMENT-meta. SHARD is a one-byte hash of the
+// segment ID in hexadecimal, which keeps directories small.
 
 const metaName = "meta"
 
@@ -90,8 +90,7 @@ func isShard(name string) bool {
 	return err == nil && len(b) == 1 && hex.EncodeToString(b) == name
 }
 
-// parseName reads a name that the spool gave, of a whole file or one that was being
-// written.
+// parseName parses the name of a cache file, which may be temporary.
 func parseName(shard, name string) (id remote.PieceID, temp, ok bool) {
 	name, temp = strings.CutSuffix(name, fsys.TempSuffix)
 	hexID, chunk, ok := strings.Cut(name, "-")
