@@ -32,7 +32,7 @@ func (c *Config) accessSettings() []setting {
 		text("admin.tls.key_file", &c.Admin.KeyFile, "Private key of admin.tls.cert_file (PEM)."),
 		text("admin.probes_listen", &c.Admin.ProbesListen, "Address of an additional listener that serves only /livez, /readyz, /startupz and /metrics, without TLS or tokens. Empty: none."),
 		boolean("acls.enable", &c.ACLs.Enable, "Enforce Kafka ACLs on all client listeners. Operations that no ACL allows are denied."),
-		text("acls.super_users", &c.ACLs.SuperUsers, "Principals that bypass ACLs, separated by semicolons, such as User:admin;User:CN=ops. Kafka's super.users."),
+		text("acls.super_users", &c.ACLs.SuperUsers, "Principals that bypass ACLs, separated by semicolons, such as User:admin;User:CN=ops. Equivalent to Kafka's super.users."),
 		boolean("acls.allow_everyone_if_no_acl_found", &c.ACLs.AllowIfNoACL, "Allow all operations on resources that no ACL covers, Kafka's allow.everyone.if.no.acl.found."),
 	}
 }
@@ -92,7 +92,7 @@ func (a accessState) adminTLS() *tls.Config {
 func (n *Node) openAccess(ctx context.Context) (err error) {
 	documents, ok := n.store.(control.DocumentStore)
 	if n.c.ACLs.Enable && !ok {
-		return tiers.E(tiers.InvalidConfig, "start", "acls.enable", "this control plane cannot store ACLs")
+		return tiers.E(tiers.InvalidConfig, "start", "acls.enable", "the configured control plane store does not support ACLs")
 	}
 	n.access.authorizer, err = access.Open(ctx, access.Options{
 		ACLs: n.c.ACLs.Enable, SuperUsers: n.c.ACLs.superUsers(), AllowIfNoACL: n.c.ACLs.AllowIfNoACL, TokenFile: n.c.Admin.TokenFile,

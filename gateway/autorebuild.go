@@ -72,7 +72,7 @@ func (n *Node) autoRebuild(ctx context.Context, b remote.Bucket) error {
 	}
 	if b.Caps().SingleWriter {
 		return tiers.E(tiers.Conflict, "start", n.c.DataDir,
-			"auto_rebuild cannot take the claim safely on a single-writer store; make sure that no other node is running, then run `strandline rebuild`")
+			"auto_rebuild cannot safely take ownership of the bucket, because the object store has no conditional writes (single-writer mode); make sure that no other node is running, then run `strandline rebuild`")
 	}
 	if s.New || !s.Known { // otherwise the interrupted rebuild of this directory holds the claim
 		if held, err = n.awaitVacant(ctx, b, held); err != nil {
@@ -91,7 +91,7 @@ func (n *Node) awaitRestart(ctx context.Context, b remote.Bucket, held control.C
 			return nil
 		}
 		return tiers.E(tiers.Conflict, "start", n.c.DataDir,
-			"node %d holds the claim without a heartbeat and may still be running; make sure that it has stopped, then start and stop this node once without auto_rebuild", held.Node)
+			"node %d holds the bucket's ownership claim and writes no heartbeats, so it may still be running; make sure that it has stopped, then start and stop this node once without auto_rebuild", held.Node)
 	}
 	held, err := n.awaitVacant(ctx, b, held)
 	n.replaces = held.PutID
@@ -100,7 +100,7 @@ func (n *Node) awaitRestart(ctx context.Context, b remote.Bucket, held control.C
 
 func (n *Node) awaitVacant(ctx context.Context, b remote.Bucket, held control.ClaimRecord) (control.ClaimRecord, error) {
 	if !held.Released && held.LeaseMs > 0 {
-		n.d.Log.Info("waiting for the claim's lease to expire", "holder", held.Location, "lease_ms", held.LeaseMs)
+		n.d.Log.Info("waiting for the previous node's lease on the bucket to expire", "holder", held.Location, "lease_ms", held.LeaseMs)
 	}
 	return control.AwaitVacant(ctx, b)
 }
@@ -112,7 +112,7 @@ func (n *Node) rebuildFrom(ctx context.Context, held control.ClaimRecord) error 
 		return err
 	}
 	if rep.Whole() {
-		n.d.Log.Info("rebuilt from the bucket", "partitions", len(rep.Partitions), "seconds", rep.Seconds)
+		n.d.Log.Info("rebuilt the data directory from the bucket", "partitions", len(rep.Partitions), "seconds", rep.Seconds)
 		return nil
 	}
 	var report bytes.Buffer
@@ -172,7 +172,7 @@ func (n *Node) startHeartbeat(ctx context.Context) {
 			n.leaseLost <- err
 		}
 	}()
-	n.onStop("stop the heartbeat", func(context.Context) error {
+	n.onStop("stop the bucket claim heartbeat", func(context.Context) error {
 		cancel()
 		<-done
 		return nil

@@ -59,7 +59,7 @@ func TestAutoRebuildHandlesRestartAndLostDisk(t *testing.T) {
 
 func TestAutoRebuildRejectsACloneOfALiveNode(t *testing.T) {
 	t.Parallel()
-	for lease, want := range map[time.Duration]string{12 * time.Second: "is running", 0: "without a heartbeat"} {
+	for lease, want := range map[time.Duration]string{12 * time.Second: "is running", 0: "writes no heartbeats"} {
 		b, c := memory.New(), autoConfig(t)
 		stopNode(t, startNode(t, c, Deps{Bucket: b}))
 		// The same start continues on another machine, so c is a clone with its host name and path.
@@ -100,7 +100,7 @@ func (singleWriterBucket) Caps() remote.Caps {
 func TestAutoRebuildNeedsProof(t *testing.T) {
 	b := memory.New()
 	n := startNode(t, testConfig(t), Deps{Bucket: b})
-	wantStartError(t, autoConfig(t), b, "without a heartbeat")
+	wantStartError(t, autoConfig(t), b, "writes no heartbeats")
 	stopNode(t, n)
 	wantStartError(t, autoConfig(t), singleWriterBucket{b}, "single-writer")
 }

@@ -53,7 +53,7 @@ func openDir(path string, o dir.Options) (remote.Bucket, error) {
 		return b, nil
 	case errors.Is(err, remote.ErrNoBucket):
 		return nil, tiers.E(tiers.InvalidConfig, "open bucket", "dir:"+path,
-			"%w; mount it or correct the bucket setting (it is not recreated, because it held uploaded data)", err)
+			"%w; mount the directory or correct the bucket setting (the directory is not recreated, because it held uploaded data)", err)
 	}
 	return nil, err // and no b: a nil *dir.Bucket in an interface is not nil
 }
@@ -119,7 +119,7 @@ func (n *Node) openSpool() *spool.Spool {
 		Log: n.d.Log.Named("disk-cache"), Registerer: n.d.Registry,
 	})
 	if err != nil {
-		n.d.Log.Warn("disk cache disabled until the next start", "dir", directory, "err", err)
+		n.d.Log.Warn("failed to open the disk cache; it is disabled until the next start", "dir", directory, "err", err)
 		return nil
 	}
 	n.disk.Neighbour(s.GiveWay)
@@ -149,7 +149,7 @@ func negotiate(ctx context.Context, op string, b remote.Bucket, log hclog.Logger
 		return nil, bucketError(op, b, err)
 	}
 	if wire, ok := negotiated.(*s3wire.Bucket); ok {
-		log.Info("negotiated object store mode", "mode", wire.Mode())
+		log.Info("detected how the object store handles conditional writes", "mode", wire.Mode())
 	}
 	if negotiated.Caps().SingleWriter {
 		log.Warn("single-writer mode: the object store cannot stop two nodes from claiming this prefix at the same time")

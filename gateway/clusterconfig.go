@@ -29,7 +29,7 @@ func (c *Config) clusterSettings() []setting {
 	control.show = redactControl
 	return []setting{
 		control,
-		text("cluster.listen", &k.Listen, "Address for connections from other nodes. They find it in the control database, so port 0 works."),
+		text("cluster.listen", &k.Listen, "Listen address for connections from other nodes. It is published in the control database, so port 0 (any free port) can be used."),
 		text("cluster.advertised", &k.Advertised, "Address at which other nodes reach cluster.listen. Empty: the listen address."),
 		text("cluster.tls.cert_file", &k.CertFile, "Certificate (PEM) for mutual TLS between nodes, with the DNS name node-ID.strandline.internal. Empty: nodes authenticate with a secret from the control database, without encryption."),
 		text("cluster.tls.key_file", &k.KeyFile, "Private key (PEM) of cluster.tls.cert_file."),
@@ -37,7 +37,7 @@ func (c *Config) clusterSettings() []setting {
 		boolean("cluster.allow_plaintext", &k.AllowPlaintext, "Allow cluster.listen to be reachable from other machines without TLS."),
 		duration("cluster.lease", &k.Lease, 0, time.Hour, "How long a node may be unreachable before other nodes take over its partitions, like Kafka's broker.session.timeout.ms. At least 1s."),
 		duration("cluster.replica_lag", &k.ReplicaLag, 0, time.Hour, "How long a follower may lag before it leaves the in-sync replicas, Kafka's replica.lag.time.max.ms."),
-		duration("cluster.balance_delay", &k.BalanceDelay, 0, 24*time.Hour, "How long a node must be online before it leads its preferred partitions again. 0 turns automatic leader balancing off."),
+		duration("cluster.balance_delay", &k.BalanceDelay, 0, 24*time.Hour, "How long a node must be online before it becomes the leader again of the partitions for which it is the preferred replica. 0 turns automatic leader balancing off."),
 	}
 }
 
@@ -65,11 +65,11 @@ func (c *Config) checkCluster() error {
 	host, _, err := splitAddress("cluster.listen", k.Listen)
 	switch {
 	case !strings.HasPrefix(c.Control, "postgres://") && !strings.HasPrefix(c.Control, "postgresql://"):
-		return errors.New("control must be a URL such as postgres://USER@HOST/DATABASE, or empty for a single node")
+		return errors.New("the control setting must be a URL such as postgres://USER@HOST/DATABASE, or empty for a single node")
 	case c.Bucket == "" || c.Bucket == "memory:":
 		return errors.New("a cluster needs a bucket that all nodes share: set bucket")
 	case c.AutoRebuild:
-		return errors.New("auto_rebuild is for a single node: remove it; in a cluster, a node with an empty disk recovers from the others")
+		return errors.New("auto_rebuild cannot be used in a cluster: remove the setting; a cluster node with an empty disk recovers from the other nodes")
 	case k.Lease < time.Second:
 		return errors.New("cluster.lease must be at least 1s")
 	case err != nil:

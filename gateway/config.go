@@ -180,21 +180,21 @@ func (c *Config) nodeSettings() []setting {
 		size("disk.min_free_bytes", &c.DiskMinFree, 0, "Free space below which produce requests are rejected, reserved for checkpoints, the control plane "+
 			"and deletions. Capped at 5% of the disk. 0: reject only after a write fails."),
 		address("bucket", &c.Bucket, "Object store for closed segments: s3://BUCKET/PREFIX?endpoint=URL&region=NAME&driver=s3|minio or "+
-			"dir:PATH; OBJECT_STORES.md lists all options. Empty: all data stays on local disk. memory: is for "+
+			"dir:PATH; OBJECT_STORES.md lists all options. Empty: all data stays on local disk. The value memory: is for "+
 			"experiments and loses its data on exit."),
 		boolean("create_bucket", &c.CreateBucket, "Create the S3 bucket at the first start if it does not exist."),
-		boolean("auto_rebuild", &c.AutoRebuild, "Rebuild an empty data directory from the bucket once the previous node has stopped. The node then writes a heartbeat, and exits if none reaches the bucket for claim_lease."),
-		duration("claim_lease", &c.ClaimLease, 0, 24*time.Hour, "With auto_rebuild: how long the node serves without a successful heartbeat, at least 1s. A replacement waits 25% longer."),
-		secret("s3.access_key", &c.S3.AccessKey, "Static access key. Empty: the environment (AWS_ACCESS_KEY_ID, ...), shared files or the machine's role."),
-		secret("s3.secret_key", &c.S3.SecretKey, "Static secret key. Prefer STRANDLINE_S3_SECRET_KEY or the default credential chain to a configuration file."),
+		boolean("auto_rebuild", &c.AutoRebuild, "Rebuild an empty data directory from the bucket once the previous node has stopped. With this setting, the node writes heartbeats to the bucket, and exits if none succeeds for the duration of claim_lease."),
+		duration("claim_lease", &c.ClaimLease, 0, 24*time.Hour, "With auto_rebuild, how long the node keeps serving without a successful heartbeat to the bucket, at least 1s. A replacement node waits 25% longer before it takes over."),
+		secret("s3.access_key", &c.S3.AccessKey, "Static S3 access key. Empty: credentials come from the environment (AWS_ACCESS_KEY_ID, ...), the shared AWS files or the machine's IAM role."),
+		secret("s3.secret_key", &c.S3.SecretKey, "Static S3 secret key. Prefer STRANDLINE_S3_SECRET_KEY or the default credential chain to a configuration file."),
 		secret("s3.session_token", &c.S3.SessionToken, "Session token for temporary credentials."),
 		boolean("s3.allow_http", &c.S3.AllowHTTP, "Allow an http:// endpoint on another machine. Records and signatures then cross the network unencrypted."),
 		number("copy.workers", &c.CopyWorkers, 1, 1024, "Maximum number of concurrent segment uploads."),
-		boolean("remote.hedge", &c.BucketHedge, "Repeat a small ranged read that exceeds both the p95 latency and 250 ms, and use the first response. "+
+		boolean("remote.hedge", &c.BucketHedge, "Send a second request for a small ranged read from the bucket that takes longer than both the p95 latency and 250 ms, and use the first response. "+
 			"Limited to 5 per second and 2% of requests."),
 		rate("remote.upload_bytes_per_second", &c.Limits.UploadBytes, "Bandwidth limit for segment uploads. 0: no limit. PATCH /v1/limits changes the remote.* limits at run time."),
 		rate("remote.download_bytes_per_second", &c.Limits.DownloadBytes, "Bandwidth limit for segment downloads. 0: no limit."),
-		number("remote.write_requests_per_second", &c.Limits.WriteRequests, 0, 1_000_000, "Rate limit for class A requests (PUT, POST, LIST) on segments. 0: no limit. The claim, the control "+
+		number("remote.write_requests_per_second", &c.Limits.WriteRequests, 0, 1_000_000, "Rate limit for class A requests (PUT, POST, LIST) on segments. 0: no limit. The bucket's ownership claim, the control "+
 			"plane and deletions are exempt from the remote.* limits."),
 		number("remote.read_requests_per_second", &c.Limits.ReadRequests, 0, 1_000_000, "Rate limit for class B requests (GET, HEAD) on segments. 0: no limit."),
 		size("cache.bytes", &c.CacheBytes, 1<<20, "Memory for the remote read cache, including indexes and downloads in flight."),
@@ -204,9 +204,9 @@ func (c *Config) nodeSettings() []setting {
 			"that await upload. Empty: cache/ in the data directory."),
 		duration("snapshot_interval", &c.SnapshotInterval, time.Second, 24*time.Hour, "Interval between control plane snapshots in the bucket. Topic changes are written immediately."),
 		duration("retention_check_interval", &c.RetentionCheck, 100*time.Millisecond, 24*time.Hour, "Interval between retention checks of a partition, Kafka's log.retention.check.interval.ms."),
-		boundedSize("cleaner.map_bytes", &c.Cleaner.MapBytes, 1<<10, 64<<30, "Size of the log cleaner's key map, Kafka's log.cleaner.dedupe.buffer.size. A key takes 30 bytes; a pass with more keys takes several rounds."),
+		boundedSize("cleaner.map_bytes", &c.Cleaner.MapBytes, 1<<10, 64<<30, "Size of the log cleaner's key map, Kafka's log.cleaner.dedupe.buffer.size. A key takes 30 bytes; a partition with more keys than fit is compacted in several rounds."),
 		rate("cleaner.bytes_per_second", &c.Cleaner.BytesPerSecond, "Limit on the bytes that the log cleaner reads and writes, Kafka's log.cleaner.io.max.bytes.per.second. 0: no limit. The remote.* limits also apply."),
-		duration("cleaner.check_interval", &c.Cleaner.CheckInterval, 100*time.Millisecond, 24*time.Hour, "How often each compacted partition checks whether it needs a pass, Kafka's log.cleaner.backoff.ms."),
+		duration("cleaner.check_interval", &c.Cleaner.CheckInterval, 100*time.Millisecond, 24*time.Hour, "How often each compacted partition checks whether it needs cleaning, Kafka's log.cleaner.backoff.ms."),
 		duration("drain_timeout", &c.DrainTimeout, time.Second, time.Hour, "Time limit for a graceful shutdown, after which work in progress is canceled. Acknowledged records are not lost."),
 		boolean("upload_on_stop", &c.UploadOnStop, "Roll and upload the active segments during a clean stop, within drain_timeout, so that the bucket has every record."),
 		choice("log.level", &c.LogLevel, []string{"trace", "debug", "info", "warn", "error"}, "Minimum level of logged messages."),
@@ -246,7 +246,7 @@ func (c *Config) groupSettings() []setting {
 		duration("groups.consumer_session_timeout", &g.Session, time.Millisecond, 24*time.Hour, "Session timeout of members with group.protocol=consumer, Kafka's group.consumer.session.timeout.ms."),
 		duration("groups.consumer_heartbeat_interval", &g.Interval, time.Millisecond, time.Hour, "Heartbeat interval of members with group.protocol=consumer, Kafka's "+
 			"group.consumer.heartbeat.interval.ms. A rebalance takes a few heartbeats."),
-		duration("groups.offsets_retention", &g.KeepOffsets, 0, 100*365*24*time.Hour, "How long the offsets of a group are kept after its last member has left, and those of a consumer without a group after its last commit, Kafka's offsets.retention.minutes. 0: as long as the topic."),
+		duration("groups.offsets_retention", &g.KeepOffsets, 0, 100*365*24*time.Hour, "How long committed offsets are kept after a group's last member has left, or after a standalone consumer's last commit, Kafka's offsets.retention.minutes. 0: until the topic is deleted."),
 		duration("groups.offsets_retention_check_interval", &g.CheckEvery, time.Millisecond, 24*time.Hour, "Interval between checks for expired offsets, Kafka's offsets.retention.check.interval.ms."),
 	}
 }
@@ -270,7 +270,7 @@ func (t *TopicsConfig) defaultOf(s broker.TopicSetting) setting {
 	return setting{
 		key:  "topics.defaults." + strings.ReplaceAll(strings.TrimPrefix(name, "strandline."), ".", "_"),
 		kind: s.Valid,
-		doc:  "Default of " + name + ".",
+		doc:  "Node-wide default of the topic setting " + name + ".",
 		set: func(v string) error {
 			v, err := ParseTopicValue(name, v)
 			if err != nil {
@@ -358,7 +358,7 @@ func choice(key string, v *string, words []string, doc string) setting {
 				return nil
 			}
 		}
-		return fmt.Errorf("%q: choose one of %s", given, s.kind)
+		return fmt.Errorf("invalid value %q: choose one of %s", given, s.kind)
 	}
 	return s
 }
@@ -390,7 +390,7 @@ func size(key string, v *int64, low int64, doc string) setting {
 				return err
 			}
 			if n < low {
-				return fmt.Errorf("%q is less than %s", s, FormatBytes(low))
+				return fmt.Errorf("%q is less than the minimum of %s", s, FormatBytes(low))
 			}
 			*v = n
 			return nil
@@ -405,7 +405,7 @@ func boundedSize(key string, v *int64, low, high int64, doc string) setting {
 	set := s.set
 	s.set = func(given string) error {
 		if n, _ := ParseBytes(given); n > high {
-			return fmt.Errorf("%q is more than %s", given, FormatBytes(high))
+			return fmt.Errorf("%q is more than the maximum of %s", given, FormatBytes(high))
 		}
 		return set(given)
 	}

@@ -15,13 +15,13 @@ func (c *Config) disklessSettings() []setting {
 	d := &c.Diskless
 	return []setting{
 		choice("diskless.ack", (*string)(&d.Ack), []string{string(wal.AckCommitLog), string(wal.AckCommit)},
-			"When a batch of an object-first topic is acknowledged. commit-log: once its commit is in the bucket too, so it survives the loss of the node. "+
-				"commit: once the control plane has its commit, which saves two round trips; losing the control plane can then lose up to one second of records."),
-		duration("diskless.flush_interval", &d.FlushInterval, time.Millisecond, 10*time.Second, "Upper bound on the time that a batch is buffered. Under light load, a WAL object is started every four fifths of it."),
-		number("diskless.objects_per_second", &d.ObjectsPerSecond, 1, 1000, "Budget for uploading WAL objects before diskless.flush_interval ends. It is used only while 64 KiB, or five batches of one idempotent producer, are waiting."),
-		size("diskless.object_bytes", &d.ObjectBytes, 1<<10, "Size at which a WAL object is uploaded immediately. Values above 256 MiB count as 256 MiB."),
-		size("diskless.buffer_bytes", &d.BufferBytes, 1<<20, "Limit on the bytes that wait for an acknowledgement. Producers are slowed down beyond it."),
-		size("diskless.cache_bytes", &d.CacheBytes, 1<<20, "Memory for recently written and read WAL objects."),
+			"When a batch of an object-first topic is acknowledged. commit-log: once both the batch and the commit that assigns its offsets are in the bucket, so it survives the loss of the node. "+
+				"commit: once the batch is in the bucket and its commit is in the control plane, which saves two round trips; losing the control plane can then lose up to one second of records."),
+		duration("diskless.flush_interval", &d.FlushInterval, time.Millisecond, 10*time.Second, "Maximum time that a batch of an object-first topic is buffered before upload. Under light load, the node starts uploading a write-ahead log (WAL) object every 80% of this interval."),
+		number("diskless.objects_per_second", &d.ObjectsPerSecond, 1, 1000, "Maximum rate at which write-ahead log (WAL) objects are uploaded early, before diskless.flush_interval ends. Early uploads happen only while 64 KiB, or five batches of one idempotent producer, are waiting."),
+		size("diskless.object_bytes", &d.ObjectBytes, 1<<10, "Size at which a write-ahead log (WAL) object of object-first records is uploaded immediately. Values above 256 MiB count as 256 MiB."),
+		size("diskless.buffer_bytes", &d.BufferBytes, 1<<20, "Maximum bytes of object-first batches that are buffered and not yet acknowledged. At the limit, producers are slowed down."),
+		size("diskless.cache_bytes", &d.CacheBytes, 1<<20, "Memory for caching recently written and read write-ahead log (WAL) objects of object-first topics."),
 	}
 }
 

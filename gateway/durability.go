@@ -17,7 +17,7 @@ func durabilityMetrics(b *broker.Broker) prometheus.Collector {
 	labels := []string{"remote_storage"}
 	return &durability{
 		broker:     b,
-		unreadable: prometheus.NewDesc("strandline_unreadable_ranges", "Offset ranges that are known to be missing, corrupt or inaccessible in a tier. Above 0 is an alarm.", nil, nil),
+		unreadable: prometheus.NewDesc("strandline_unreadable_ranges", "Offset ranges that are known to be missing, corrupt or inaccessible on local disk or in the bucket. Alert on any value above 0.", nil, nil),
 		bytes:      prometheus.NewDesc("strandline_disk_only_bytes", "Bytes of records that exist only on local disk, including active segments.", labels, nil),
 		age:        prometheus.NewDesc("strandline_disk_only_age_seconds", "Time since the oldest record that exists only on local disk was appended.", labels, nil),
 	}

@@ -103,7 +103,7 @@ func (s *site) describe() client.Partition {
 	return topic.Detail[0]
 }
 
-const diskOnlyWarning = "records remain only on local disk"
+const diskOnlyWarning = "exist only on local disk; keep the data directory"
 
 func TestCleanStopUploadsActiveSegments(t *testing.T) {
 	s := newSite(t)

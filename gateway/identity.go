@@ -29,7 +29,7 @@ type identity struct {
 // checkNotMember rejects the data directory of a cluster's node when no control database is set.
 func (n *Node) checkNotMember(context.Context) error {
 	if _, err := n.d.FS.Stat(n.c.DataDir + "/" + identityFile); err == nil {
-		return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "the data directory belongs to a node of a cluster: set control to the cluster's database")
+		return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "the data directory belongs to a node of a cluster: set the control setting to the URL of the cluster's database")
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		return cluster.Disk{}, tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
 			"the data directory belongs to cluster %s, and the control database to cluster %s: correct the control URL, or restore a lost database with `strandline rebuild --in-place`", id.Cluster, n.cluster)
 	case id.Node != n.c.NodeID:
-		return cluster.Disk{}, tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "the data directory belongs to node %d: set node.id to that, or use another directory", id.Node)
+		return cluster.Disk{}, tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "the data directory belongs to node %d: set node.id to that ID, or use another directory", id.Node)
 	}
 	entries, err := n.d.FS.ReadDir(n.c.DataDir)
 	hasData := slices.ContainsFunc(entries, OfPartition)
@@ -60,7 +60,7 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 		// From now on, the directories of unknown topics are deleted. These may predate a rebuild.
 		aside, err := broker.SetAside(n.d.FS, n.c.DataDir, topics, replacedSuffix+n.d.Now().UTC().Format("20060102T150405"))
 		if len(aside) > 0 {
-			n.d.Log.Warn("renamed the directories of topics that the control database does not have; delete them if the topics were deleted", "directories", aside)
+			n.d.Log.Warn("renamed partition directories whose topics are not in the control database; delete the directories if those topics were deleted", "directories", aside)
 		}
 		raw, invalid := json.Marshal(id)
 		if err = cmp.Or(err, invalid); err != nil {

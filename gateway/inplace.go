@@ -28,7 +28,7 @@ func rebuildInPlace(ctx context.Context, b remote.Bucket, d Deps, dir string, o 
 	known, damage := readStarts(d.FS, dir)
 	held, _, err := control.ReadClaim(ctx, b)
 	if err != nil && tiers.KindOf(err) != tiers.CorruptMessage {
-		return rep, tiers.E(tiers.RemoteUnavailable, "rebuild", b.String(), "read the claim: %w", err)
+		return rep, tiers.E(tiers.RemoteUnavailable, "rebuild", b.String(), "read the bucket's ownership claim: %w", err)
 	}
 	if len(known) == 0 && held.Instance != "" && !d.TakeOver {
 		return rep, errors.Join(missingStartsError("rebuild", dir, b, held, "run `strandline rebuild --in-place --take-over`"), damage)
@@ -80,7 +80,7 @@ func checkCheckpointed(files fsys.FS, path string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return tiers.E(tiers.StorageFailed, "rebuild", path, "the final write failed and nothing was changed; check the disk and its free space, then retry")
+	return tiers.E(tiers.StorageFailed, "rebuild", path, "writing the rebuilt control plane failed and nothing was changed; check the disk and its free space, then retry")
 }
 
 // followDisk advances the control plane to the newest history generations and leader epochs in

@@ -87,7 +87,7 @@ func (l *ListenerConfig) mechanisms() ([]users.Mechanism, error) {
 		switch {
 		case m == "" && l.SASL == "":
 		case !slices.Contains(users.Mechanisms(), m):
-			return nil, fmt.Errorf("%q: choose from %v, separated by commas", l.SASL, users.Mechanisms())
+			return nil, fmt.Errorf("invalid SASL mechanisms %q: choose from %v, separated by commas", l.SASL, users.Mechanisms())
 		case !slices.Contains(out, m):
 			out = append(out, m)
 		}
@@ -136,14 +136,14 @@ func (l *ListenerConfig) checkTLS(key string) error {
 	t := &l.TLS
 	for name, path := range map[string]string{"cert_file": t.CertFile, "key_file": t.KeyFile, "client_ca_file": t.ClientCAFile} {
 		if path != "" && !filepath.IsAbs(path) {
-			return fmt.Errorf("%s.tls.%s %q is relative: it would move with the working directory; give an absolute path", key, name, path)
+			return fmt.Errorf("%s.tls.%s %q is a relative path, which depends on the working directory; give an absolute path", key, name, path)
 		}
 	}
 	switch {
 	case (t.CertFile == "") != (t.KeyFile == ""):
 		return fmt.Errorf("%s.tls needs both cert_file and key_file: set the other one too, or remove this one", key)
 	case t.ClientCertificates != certificatesNone && (t.CertFile == "" || t.ClientCAFile == ""):
-		return fmt.Errorf("%s.tls.client_certificates is %s: set cert_file, and client_ca_file to the authorities that sign them", key, t.ClientCertificates)
+		return fmt.Errorf("%s.tls.client_certificates is %s: set cert_file, and client_ca_file to the CA certificates that sign client certificates", key, t.ClientCertificates)
 	case t.ClientCertificates == certificatesNone && t.ClientCAFile != "":
 		return fmt.Errorf("%s.tls.client_ca_file is unused because client_certificates is none: set client_certificates to "+
 			"required or optional, or remove client_ca_file", key)
@@ -233,7 +233,7 @@ func (k *KafkaConfig) nameListeners(file *yaml.Node, src Sources) error {
 	}
 	for _, name := range listenerNames("", file) {
 		if !add(name) {
-			return fmt.Errorf("kafka.listeners.%s: a name has lower-case letters and digits, 31 at most, begins with a letter and is not %s", name, mainListener)
+			return fmt.Errorf("kafka.listeners.%s: a listener name must have at most 31 lower-case letters and digits, begin with a letter and not be %s", name, mainListener)
 		}
 	}
 	return nil

@@ -97,7 +97,7 @@ func TestListenersThatExposeTheNode(t *testing.T) {
 		"client certificates of nobody":  {func(l *ListenerConfig) { secured(l); l.TLS.ClientCertificates = "required" }, "client_ca_file"},
 		"authorities that nobody checks": {func(l *ListenerConfig) { secured(l); l.SASL, l.TLS.ClientCAFile = "PLAIN", "/ca.pem" }, "is unused"},
 		"no key":                         {func(l *ListenerConfig) { l.TLS.CertFile, l.SASL = "/c.pem", "PLAIN" }, "both cert_file and key_file"},
-		"a relative path":                {func(l *ListenerConfig) { l.TLS.CertFile, l.TLS.KeyFile, l.SASL = "c.pem", "/k.pem", "PLAIN" }, "is relative"},
+		"a relative path":                {func(l *ListenerConfig) { l.TLS.CertFile, l.TLS.KeyFile, l.SASL = "c.pem", "/k.pem", "PLAIN" }, "is a relative path"},
 		"an unknown mechanism":           {func(l *ListenerConfig) { secured(l); l.SASL = "PLAIN,GSSAPI" }, "choose from"},
 		"on loopback":                    {func(l *ListenerConfig) { l.Listen, l.SASL = "127.0.0.1:0", "PLAIN" }, ""},
 	} {

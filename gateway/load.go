@@ -98,7 +98,7 @@ func (l *Loaded) trim(key, value string) string {
 	trimmed := human.Trim(value)
 	if trimmed != value && (key == "data_dir" || key == "bucket") {
 		if _, err := os.Stat(strings.TrimPrefix(value, "dir:")); err == nil {
-			l.Warnings = append(l.Warnings, fmt.Sprintf("%s %q keeps its white space because that directory exists: stop the node and rename the directory", key, value))
+			l.Warnings = append(l.Warnings, fmt.Sprintf("%s %q is used with its surrounding white space, because a directory of that name exists: stop the node and rename the directory", key, value))
 			return value
 		}
 	}

@@ -35,7 +35,7 @@ func openPostgres(ctx context.Context, c Config, now func() time.Time) (*postgre
 
 func (n *Node) openSharedStore(ctx context.Context) (err error) {
 	if n.d.TakeOver {
-		return tiers.E(tiers.InvalidConfig, "start", "", "--take-over is for a single node: recover a cluster with `strandline rebuild`")
+		return tiers.E(tiers.InvalidConfig, "start", "", "--take-over applies only to a single node: recover a cluster with `strandline rebuild`")
 	}
 	if n.store = n.d.Store; n.store == nil {
 		store, err := openPostgres(ctx, n.c, n.d.Now)
@@ -89,7 +89,7 @@ func (n *Node) loadTrust(ctx context.Context) error {
 func (n *Node) joinCluster(ctx context.Context) error {
 	store, ok := n.store.(cluster.Store)
 	if !ok {
-		return tiers.E(tiers.InvalidConfig, "start", "", "the given control store does not support clusters")
+		return tiers.E(tiers.InvalidConfig, "start", "", "the configured control plane store does not support clusters")
 	}
 	disk, err := n.describeDisk(ctx)
 	if err != nil {

@@ -75,7 +75,7 @@ func ImportControl(ctx context.Context, c Config, raw []byte, log hclog.Logger) 
 		}
 		loaded, err := store.Dump(ctx)
 		if err == nil && !reflect.DeepEqual(loaded.Normal(), st.Normal()) {
-			err = tiers.E(tiers.StorageFailed, op, store.String(), "the database differs from the export; the single node is unchanged and can be started again")
+			err = tiers.E(tiers.StorageFailed, op, store.String(), "the imported database does not match the export; the single node is unchanged and can be started again")
 		}
 		return err
 	})
@@ -90,7 +90,7 @@ func checkExport(ctx context.Context, b remote.Bucket, st control.State) (string
 	case err != nil:
 		return "", err
 	case held.Cluster != st.Cluster:
-		return reject("the bucket does not hold cluster %s: use the bucket with which the node last ran; a node without one must first run once with it", st.Cluster)
+		return reject("the bucket does not hold cluster %s: use the bucket with which the node last ran; a node that has never had a bucket must run once with this bucket before the export", st.Cluster)
 	case strings.HasPrefix(held.Instance, "cluster-"):
 		return reject("the bucket already belongs to a PostgreSQL database: to move a cluster, stop it and run `strandline rebuild --in-place`")
 	case !held.Released:

@@ -57,8 +57,8 @@ func (c *Config) policySettings() []setting {
 		text("policies.capabilities", &p.Capabilities, "Comma-separated capabilities that a policy's manifest may request: expire, drop_latest, read_values, "+
 			"read_headers. A module that requests others is rejected. Built-in policies are exempt."),
 		size("policies.memory_bytes", &p.MemoryBytes, plugins.PageSize, "Memory limit of a running policy, at most 64MiB."),
-		number("policies.fuel", &p.Fuel, 1, 1<<50, "Base fuel for one policy invocation. An instruction uses about one unit."),
-		number("policies.fuel_per_segment", &p.FuelPerSegment, 0, 1<<30, "Additional fuel for each segment in an invocation."),
+		number("policies.fuel", &p.Fuel, 1, 1<<50, "Base execution budget (fuel) for one policy invocation. A WebAssembly instruction uses about one unit."),
+		number("policies.fuel_per_segment", &p.FuelPerSegment, 0, 1<<30, "Execution budget (fuel) added to policies.fuel for each segment that a policy invocation evaluates."),
 		duration("policies.timeout", &p.Timeout, 10*time.Millisecond, 20*time.Second, "Time limit for one policy invocation."),
 		size("policies.loaded_bytes", &p.LoadedBytes, 1<<20, "Memory for idle compiled policies. The least recently used are evicted and reloaded on demand."),
 	}

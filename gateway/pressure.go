@@ -32,8 +32,8 @@ func pressureMetrics(lags func() []broker.TopicLag, pool *partition.Pool, now fu
 		now:        now,
 		lagBytes:   desc("topic_copy_lag_bytes", "Bytes in closed segments that await upload. Reported for the 200 topics with the largest nonzero lag.", "topic"),
 		lagSeconds: desc("topic_copy_lag_seconds", "Age of the oldest closed segment that awaits upload.", "topic"),
-		rest:       desc("topics_copy_lag_unlisted", "Topics with upload lag that are omitted because of the series limit."),
-		jobs:       desc("jobs", "Jobs of partitions by kind (copy, remove, raise, rows, poll, progress, policy, wal, compact) and state (running, waiting).", "kind", "state"),
+		rest:       desc("topics_copy_lag_unlisted", "Topics with upload lag that are omitted from the per-topic lag metrics because of the limit on time series."),
+		jobs:       desc("jobs", "Background jobs of partitions, by kind (copy, remove, raise, rows, poll, progress, policy, wal, compact) and state (running, waiting).", "kind", "state"),
 	}
 }
 

@@ -33,7 +33,7 @@ func amount(key string, v *float64, doc string) setting {
 		set: func(s string) error {
 			n, err := strconv.ParseFloat(s, 64)
 			if err != nil || n < 0 || math.IsInf(n, 0) || math.IsNaN(n) {
-				return fmt.Errorf("%q is not an amount: write it like 0.4 or 5", s)
+				return fmt.Errorf("%q is not a price: write it like 0.4 or 5", s)
 			}
 			*v = n
 			return nil
@@ -54,7 +54,7 @@ func rate(key string, v *int64, doc string) setting {
 			return err
 		}
 		if n > 0 && n < leastRate {
-			return fmt.Errorf("%q is less than %s per second: give more, or 0 for no limit", given, FormatBytes(leastRate))
+			return fmt.Errorf("%q is less than the minimum of %s per second: use a higher rate, or 0 for no limit", given, FormatBytes(leastRate))
 		}
 		*v = n
 		return nil

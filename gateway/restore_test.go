@@ -129,12 +129,12 @@ func TestBucketFolderThatIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := Start(t.Context(), c, Deps{})
-	wantKind(t, "start", err, tiers.InvalidConfig, "mount it or correct the bucket setting", "is missing")
+	wantKind(t, "start", err, tiers.InvalidConfig, "mount the directory or correct the bucket setting", "is missing")
 	other := c
 	other.DataDir = t.TempDir()
 	for _, dry := range []bool{true, false} {
 		_, err = Rebuild(t.Context(), other, RebuildDeps{DryRun: dry})
-		wantKind(t, "rebuild", err, tiers.InvalidConfig, "mount it or correct the bucket setting")
+		wantKind(t, "rebuild", err, tiers.InvalidConfig, "mount the directory or correct the bucket setting")
 	}
 	if _, err := os.Stat(directory); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("the folder was made: %v", err)

@@ -24,7 +24,7 @@ func rowsSince(files fsys.FS, dir string, now time.Time, reset bool, log hclog.L
 	case err != nil && !damaged:
 		return time.Time{}, err
 	case damaged && !reset:
-		log.Warn("resetting a corrupt sweep checkpoint; older orphans will not be deleted automatically", "file", path, "err", err)
+		log.Warn("resetting the corrupt file that records the control plane's age; orphaned objects uploaded before now will not be deleted automatically", "file", path, "err", err)
 	case !since.IsZero() && !reset:
 		return since, nil
 	}

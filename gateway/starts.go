@@ -30,11 +30,11 @@ func readStarts(files fsys.FS, dir string) ([]string, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "read starts", path, "%w", err)
+		return nil, tiers.E(tiers.StorageFailed, "read startup history", path, "%w", err)
 	}
 	starts, err := decodeStarts(string(raw))
 	if err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "read starts", path,
+		return nil, tiers.E(tiers.StorageFailed, "read startup history", path,
 			"%w: if this data directory was the last to use the bucket, run `strandline serve --take-over` to recreate the file", err)
 	}
 	return starts, nil
@@ -43,7 +43,7 @@ func readStarts(files fsys.FS, dir string) ([]string, error) {
 func decodeStarts(s string) ([]string, error) {
 	version, rest, ok := strings.Cut(s, "\n")
 	if !ok || version != startsVersion {
-		return nil, fmt.Errorf("version %.20q, want %q", version, startsVersion)
+		return nil, fmt.Errorf("unsupported file format version %.20q, expected %q", version, startsVersion)
 	}
 	body, ok := strings.CutSuffix(rest, "\nend\n")
 	if !ok || body == "" {
@@ -58,7 +58,7 @@ func writeStarts(files fsys.FS, dir string, starts []string) error {
 	path := dir + "/" + StartsFile
 	body := startsVersion + "\n" + strings.Join(starts, "\n") + "\nend\n"
 	if err := fsys.WriteFileAtomic(files, path, []byte(body), 0o600); err != nil {
-		return tiers.E(tiers.StorageFailed, "write starts", path, "%w", err)
+		return tiers.E(tiers.StorageFailed, "write startup history", path, "%w", err)
 	}
 	return nil
 }

@@ -131,7 +131,7 @@ func (n *Node) checkRemoteRows(ctx context.Context) error {
 	}
 	_, ok, err := control.ReadClaim(ctx, n.bucket)
 	if err != nil {
-		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the claim: %w", err)
+		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the bucket's ownership claim: %w", err)
 	}
 	if !ok && !n.d.TakeOver { // the operator may have deleted a corrupt claim
 		there, _, err := control.ReadJournal(ctx, n.bucket)
@@ -178,7 +178,7 @@ func (n *Node) takeClaim(ctx context.Context) error {
 		return err
 	}
 	n.claim = claim
-	n.onStop("release the claim", n.releaseClaim)
+	n.onStop("release the bucket claim", n.releaseClaim)
 	n.startHeartbeat(ctx)
 	if n.d.TakeOver {
 		return n.advanceEpochFloor(ctx)
@@ -208,13 +208,13 @@ func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
 	}
 	held, _, err := control.ReadClaim(ctx, n.bucket)
 	if err != nil {
-		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the claim: %w", err)
+		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the bucket's ownership claim: %w", err)
 	}
 	if n.d.TakeOver {
 		if err := n.checkWALTakeOver(ctx, held, known); err != nil {
 			return err
 		}
-		n.d.Log.Warn("taking over the bucket's claim", "node", held.Node, "generation", held.Generation, "since", held.At)
+		n.d.Log.Warn("taking over the bucket's ownership claim", "node", held.Node, "generation", held.Generation, "since", held.At)
 		o.NewLine = true
 	} else {
 		o.Known = func(instance string) bool { return slices.Contains(known, instance) }
@@ -251,7 +251,7 @@ func (n *Node) outdatedError(ctx context.Context, held control.ClaimRecord) erro
 		return err
 	}
 	if here.Snapshots > there.Snapshots {
-		return n.olderBucket(fmt.Sprintf("it has control plane snapshot %d, expected %d", there.Snapshots, here.Snapshots))
+		return n.olderBucket(fmt.Sprintf("its newest control plane snapshot is number %d, expected %d", there.Snapshots, here.Snapshots))
 	}
 	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
 		"this is an outdated copy of the data directory that last used the bucket %s (node %d, since %s), "+

@@ -56,10 +56,10 @@ func newUsageMetrics(b *broker.Broker, g *groups.Coordinator) *usageMetrics {
 		bytes:          desc("topic_bytes", "Size of the partitions that this node leads, counting a segment in both tiers once. Reported for the 200 largest topics.", "topic"),
 		tierBytes:      desc("topic_tier_bytes", "Size of the partitions that this node leads, by tier: local or remote.", "topic", "tier"),
 		end:            desc("topic_end_offsets", "Sum of the high watermarks of the partitions that this node leads.", "topic"),
-		topicsUnlisted: desc("topics_unlisted", "Topics omitted from the size metrics because of the series limit."),
+		topicsUnlisted: desc("topics_unlisted", "Topics omitted from the size metrics because of the limit on time series."),
 		lag:            desc("group_lag", "Consumer lag in offsets, for groups that this node coordinates. Reported for the 1000 pairs of group and topic with the largest lag.", "group", "topic"),
-		lagUnlisted:    desc("group_lag_unlisted", "Pairs of group and topic omitted because of the series limit or an unusable group ID."),
-		lagComplete:    desc("group_lag_complete", "1 if all lags are known, 0 if a partition or the control plane was unavailable."),
+		lagUnlisted:    desc("group_lag_unlisted", "Pairs of group and topic omitted from the consumer lag metric because of the limit on time series or an unusable group ID."),
+		lagComplete:    desc("group_lag_complete", "1 if the lag of all consumer groups is known, 0 if a partition or the control plane was unavailable."),
 	}
 }
 

@@ -70,14 +70,14 @@ func (c *Config) checkValues() error {
 		if err := s.set(given); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", s.key, err))
 		} else if s.get() != given { // only Load normalizes letter case
-			errs = append(errs, fmt.Errorf("%s: write %q as %q", s.key, given, s.get()))
+			errs = append(errs, fmt.Errorf("%s: %q is not in canonical form; write it as %q", s.key, given, s.get()))
 		}
 	}
 	if c.CacheDir != "" && !filepath.IsAbs(c.CacheDir) {
-		errs = append(errs, fmt.Errorf("cache.dir %q is relative: it would move with the working directory; give an absolute path", c.CacheDir))
+		errs = append(errs, fmt.Errorf("cache.dir %q is a relative path, which depends on the working directory; give an absolute path", c.CacheDir))
 	}
 	if c.CacheDir != "" && filepath.Clean(c.CacheDir) == filepath.Clean(c.DataDir) {
-		errs = append(errs, fmt.Errorf("cache.dir is data_dir %s: use a separate directory for the cache", c.DataDir))
+		errs = append(errs, fmt.Errorf("cache.dir and data_dir are the same directory %s: use a separate directory for the cache", c.DataDir))
 	}
 	if c.MemoryBytes != 0 && c.MemoryBytes < minMemory {
 		errs = append(errs, fmt.Errorf("memory_bytes is %s: set at least %s", FormatBytes(c.MemoryBytes), FormatBytes(minMemory)))
@@ -103,7 +103,7 @@ func (c *Config) checkDataDir() error {
 	case c.DataDir == "":
 		return errors.New("data_dir is not set: give the path of a directory that this node alone uses, as data_dir, --data-dir or STRANDLINE_DATA_DIR")
 	case !filepath.IsAbs(c.DataDir):
-		return fmt.Errorf("data_dir %q is relative: it would move with the working directory; give an absolute path", c.DataDir)
+		return fmt.Errorf("data_dir %q is a relative path, which depends on the working directory; give an absolute path", c.DataDir)
 	case filepath.Clean(c.DataDir) == "/":
 		return errors.New("data_dir is the root of the file system: use a dedicated directory")
 	}
@@ -141,7 +141,7 @@ func redactURL(raw string) string {
 
 func (c *Config) checkDirBucket(path string) error {
 	if !filepath.IsAbs(path) {
-		return fmt.Errorf("bucket dir:%s is relative: give an absolute path, as dir:/path", path)
+		return fmt.Errorf("bucket dir:%s is a relative path: give an absolute path, as dir:/path", path)
 	}
 	if c.DataDir == "" {
 		return nil
@@ -184,7 +184,7 @@ func (c *Config) checkS3Bucket() error {
 	}
 	u, err := url.Parse(conf.Endpoint)
 	if err != nil {
-		return fmt.Errorf("bucket: the endpoint: %w", err)
+		return fmt.Errorf("bucket: invalid endpoint: %w", err)
 	}
 	if u.Scheme != "http" || isLoopback(u.Hostname()) || c.S3.AllowHTTP {
 		return nil
@@ -246,7 +246,7 @@ func splitAddress(key, address string) (host string, port int, err error) {
 		port, err = strconv.Atoi(digits)
 	}
 	if err != nil || port < 0 || port > 65535 {
-		return "", 0, fmt.Errorf("%s %q: want HOST:PORT, as in 127.0.0.1:9092 or [::1]:9092", key, address)
+		return "", 0, fmt.Errorf("%s %q is not a valid address: use HOST:PORT, as in 127.0.0.1:9092 or [::1]:9092", key, address)
 	}
 	return host, port, nil
 }

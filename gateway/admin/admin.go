@@ -179,7 +179,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	var errs []error
 	for _, server := range slices.Backward(s.servers) {
 		if err := server.Shutdown(ctx); err != nil {
-			errs = append(errs, fmt.Errorf("admin API requests were interrupted: %w", err), server.Close())
+			errs = append(errs, fmt.Errorf("shutdown interrupted admin API requests that were still running: %w", err), server.Close())
 		}
 	}
 	s.tasks.Wait()

@@ -492,7 +492,7 @@ func TestServerListensAndShutsDown(t *testing.T) {
 	if err := r.server.Shutdown(context.WithoutCancel(t.Context())); err != nil {
 		t.Error(err)
 	}
-	if _, err := c.Cluster(t.Context()); err == nil || !strings.Contains(err.Error(), "is it running") {
+	if _, err := c.Cluster(t.Context()); err == nil || !strings.Contains(err.Error(), "check that the node is running") {
 		t.Errorf("after the end: %v", err)
 	}
 }

@@ -24,7 +24,7 @@ func (s *Server) clusterRoutes() []route {
 func (s *Server) nodeOf(r *http.Request) (*cluster.Member, tiers.NodeID, error) {
 	m := s.o.Broker.Cluster()
 	if m == nil {
-		return nil, 0, problem{http.StatusConflict, "no cluster", "this is a single node; a cluster needs the control setting"}
+		return nil, 0, problem{http.StatusConflict, "no cluster", "this operation needs a cluster, but the node runs standalone (the `control` setting is empty)"}
 	}
 	id, err := strconv.ParseUint(r.PathValue("node"), 10, 31)
 	if err != nil {
@@ -102,7 +102,7 @@ func (s *Server) clusterWarnings() (out []string) {
 		out = append(out, fmt.Sprintf("%d of %d partitions are under-replicated", sum.UnderReplicated, sum.Partitions))
 	}
 	if state.JournalError != "" {
-		out = append(out, "the controller cannot write to the bucket: "+state.JournalError)
+		out = append(out, "the controller cannot back up metadata changes to the bucket: "+state.JournalError)
 	}
 	return out
 }

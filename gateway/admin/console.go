@@ -68,7 +68,7 @@ func queryRange(r *http.Request) (from, to int64, err error) {
 	from, fromErr := strconv.ParseInt(cmp.Or(q.Get("from"), "0"), 10, 64)
 	to, toErr := strconv.ParseInt(cmp.Or(q.Get("to"), strconv.FormatInt(math.MaxInt64, 10)), 10, 64)
 	if fromErr != nil || toErr != nil || from < 0 || to <= from {
-		return 0, 0, tiers.E(tiers.InvalidRequest, "read range", "", "from is %q and to is %q; use integers with 0 <= from < to", q.Get("from"), q.Get("to"))
+		return 0, 0, tiers.E(tiers.InvalidRequest, "read range", "", "invalid offset range from=%q, to=%q; use integers with 0 <= from < to", q.Get("from"), q.Get("to"))
 	}
 	return from, to, nil
 }

@@ -36,7 +36,7 @@ func (s *Server) reopenPartition(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) sweepBucket(w http.ResponseWriter, r *http.Request) error {
 	var in broker.SweepRequest
 	if r.ContentLength != 0 {
-		return tiers.E(tiers.InvalidRequest, "sweep", "", "a sweep takes no body; use query parameters, as in POST /v1/sweep?dry_run=true")
+		return tiers.E(tiers.InvalidRequest, "sweep", "", "the request must have no body; use query parameters, as in POST /v1/sweep?dry_run=true")
 	}
 	for name := range r.URL.Query() {
 		if name != "dry_run" && name != "all" {
@@ -67,7 +67,7 @@ func (s *Server) sweepBucket(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) lastSweep(w http.ResponseWriter, _ *http.Request) error {
 	rep := s.o.Broker.Swept()
 	if rep == nil {
-		return problem{http.StatusNotFound, "no sweep yet", "no sweep has run since the node started; sweeps run daily and on POST /v1/sweep"}
+		return problem{http.StatusNotFound, "no sweep yet", "no sweep for orphaned objects has run since the node started; sweeps run daily and on POST /v1/sweep"}
 	}
 	return writeJSON(w, http.StatusOK, sweepOf(*rep))
 }

@@ -62,7 +62,7 @@ func TestReopenPartition(t *testing.T) {
 	if err := r.client.Reopen(t.Context(), "orders", 0, false); err != nil {
 		t.Errorf("one that serves: %v", err)
 	}
-	wantProblem(t, "no partition", r.client.Reopen(t.Context(), "orders", 7, false), http.StatusNotFound, "the topic has 1")
+	wantProblem(t, "no partition", r.client.Reopen(t.Context(), "orders", 7, false), http.StatusNotFound, "partition count is 1")
 	wantProblem(t, "no topic", r.client.Reopen(t.Context(), "others", 0, true), http.StatusNotFound)
 	if a, body := r.call("POST", "/v1/topics/orders/partitions/x/reopen", ""); a.StatusCode != http.StatusBadRequest {
 		t.Error(a.StatusCode, body)

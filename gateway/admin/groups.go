@@ -178,9 +178,9 @@ func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	do := s.o.Groups.PlanReset
 	switch {
 	case given != 1:
-		return tiers.E(tiers.InvalidRequest, op, "group "+id, "specify exactly one of to, since and shift_by")
+		return tiers.E(tiers.InvalidRequest, op, "group "+id, "specify exactly one of the fields `to`, `since` and `shift_by`")
 	case in.DryRun == in.Confirm:
-		return tiers.E(tiers.InvalidRequest, op, "group "+id, "nothing was changed: set either dry_run or confirm")
+		return tiers.E(tiers.InvalidRequest, op, "group "+id, "nothing was changed: set dry_run to preview the new offsets, or confirm to apply them")
 	case in.Confirm:
 		do = s.o.Groups.Reset
 	}
@@ -207,7 +207,7 @@ func (s *Server) partitionsNamed(names []string) ([]tiers.TopicPartition, error)
 		}
 		n, err := strconv.ParseUint(index, 10, 31)
 		if one && err != nil {
-			return nil, tiers.E(tiers.InvalidRequest, "find partition", topic, "%q: write TOPIC or TOPIC/PARTITION", name)
+			return nil, tiers.E(tiers.InvalidRequest, "find partition", topic, "invalid partition %q: write TOPIC or TOPIC/PARTITION", name)
 		}
 		for _, p := range t.Partitions {
 			if !one || p.Index == int32(n) {
@@ -215,7 +215,7 @@ func (s *Server) partitionsNamed(names []string) ([]tiers.TopicPartition, error)
 			}
 		}
 		if one && int(n) >= len(t.Partitions) {
-			return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", name, "the topic has %d partitions", len(t.Partitions))
+			return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", name, "the partition does not exist; the topic has %d partitions", len(t.Partitions))
 		}
 	}
 	return out, nil

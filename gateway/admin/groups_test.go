@@ -122,14 +122,14 @@ func TestGroupProblems(t *testing.T) {
 		{"DELETE", "/v1/groups/live/offsets", "", http.StatusBadRequest, "specify ?topic="},
 		{"DELETE", "/v1/groups/live/offsets?topic=u", "", http.StatusNotFound, "no such topic"},
 		{"POST", "/v1/groups/live/reset", `{"to":"latest","confirm":true}`, http.StatusConflict, "stop them first"},
-		{"POST", "/v1/groups/live/reset", `{"to":"latest"}`, http.StatusBadRequest, "either dry_run or confirm"},
-		{"POST", "/v1/groups/live/reset", `{"to":"latest","dry_run":true,"confirm":true}`, http.StatusBadRequest, "either dry_run or confirm"},
-		{"POST", "/v1/topics/t/partitions/0/progress?group=live", `{"offset":0,"history_gen":1}`, http.StatusConflict, "use another name"},
-		{"DELETE", "/v1/topics/t/partitions/0/progress?group=live", "", http.StatusConflict, "use another name"},
-		{"POST", "/v1/topics/t/partitions/0/poll", `{"group":"live","auto_commit":true}`, http.StatusConflict, "use another name"},
+		{"POST", "/v1/groups/live/reset", `{"to":"latest"}`, http.StatusBadRequest, "set dry_run to preview the new offsets, or confirm"},
+		{"POST", "/v1/groups/live/reset", `{"to":"latest","dry_run":true,"confirm":true}`, http.StatusBadRequest, "set dry_run to preview the new offsets, or confirm"},
+		{"POST", "/v1/topics/t/partitions/0/progress?group=live", `{"offset":0,"history_gen":1}`, http.StatusConflict, "use another group name"},
+		{"DELETE", "/v1/topics/t/partitions/0/progress?group=live", "", http.StatusConflict, "use another group name"},
+		{"POST", "/v1/topics/t/partitions/0/poll", `{"group":"live","auto_commit":true}`, http.StatusConflict, "use another group name"},
 		{"POST", "/v1/topics/t/partitions/0/poll", `{"consumer":"live","auto_commit":true}`, http.StatusOK, "records"},
-		{"POST", "/v1/groups/live/reset", `{"dry_run":true}`, http.StatusBadRequest, "one of to, since and shift_by"},
-		{"POST", "/v1/groups/live/reset", `{"to":1,"since":5,"dry_run":true}`, http.StatusBadRequest, "one of to, since and shift_by"},
+		{"POST", "/v1/groups/live/reset", `{"dry_run":true}`, http.StatusBadRequest, "one of the fields `to`, `since` and `shift_by`"},
+		{"POST", "/v1/groups/live/reset", `{"to":1,"since":5,"dry_run":true}`, http.StatusBadRequest, "one of the fields `to`, `since` and `shift_by`"},
 	} {
 		if a, body := r.call(c.method, c.path, c.body); a.StatusCode != c.status || !strings.Contains(body, c.says) {
 			t.Errorf("%s %s %s: %d %s", c.method, c.path, c.body, a.StatusCode, body)

@@ -89,7 +89,7 @@ func warnings(h broker.Health) []string {
 	}
 	if h.OnHold > 0 {
 		p := h.OnHoldBy[0]
-		out = append(out, fmt.Sprintf("retention is suspended in %d partitions because their policies fail, including %s since %s: %s (see `strandline policy status`)",
+		out = append(out, fmt.Sprintf("retention is suspended in %d partitions because their retention policies are failing, including %s since %s: %s (see `strandline policy status`)",
 			h.OnHold, p.Partition, p.Since.UTC().Format(time.RFC3339), p.Err))
 	}
 	if !h.Silent.IsZero() {
@@ -101,7 +101,7 @@ func warnings(h broker.Health) []string {
 		}
 	}
 	if h.Sweeping != nil {
-		out = append(out, "the last sweep of the bucket was incomplete: "+h.Sweeping.Error())
+		out = append(out, "the last sweep for orphaned objects in the bucket was incomplete: "+h.Sweeping.Error())
 	}
 	return append(out, h.Offline...)
 }
@@ -128,7 +128,7 @@ func writeHealth(w http.ResponseWriter, r *http.Request, reasons, warnings []str
 	if !stateOf(r).grant.Scope.Includes(access.ScopeRead) {
 		warnings = nil
 		if len(reasons) > 0 {
-			reasons = []string{"details require a token"}
+			reasons = []string{"send an admin API token to see the details"}
 		}
 	}
 	h := client.Health{Status: "ok", Reasons: []string{}, Warnings: []string{}}

@@ -68,7 +68,7 @@ func readJSON(r *http.Request, v any, optional bool) error {
 		return tiers.E(tiers.InvalidRequest, "read body", "", "%w", err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return tiers.E(tiers.InvalidRequest, "read body", "", "there is more than one JSON value")
+		return tiers.E(tiers.InvalidRequest, "read body", "", "the request body contains more than one JSON value")
 	}
 	auditRequest(r, v)
 	return nil

@@ -64,12 +64,12 @@ func (s *Server) patchLimits(w http.ResponseWriter, r *http.Request) error {
 			continue
 		}
 		if *change.want != 0 && *change.want < change.least {
-			return tiers.E(tiers.InvalidRequest, "change limits", change.name, "%d: give 0 for no limit, or at least %d", *change.want, change.least)
+			return tiers.E(tiers.InvalidRequest, "change limits", change.name, "invalid limit %d: use 0 for no limit, or at least %d", *change.want, change.least)
 		}
 		*change.field = *change.want
 	}
 	s.o.Gate.SetLimits(l)
-	s.o.Log.Info("bucket limits changed until the next restart", "upload_bytes_per_second", l.UploadBytes,
+	s.o.Log.Info("bucket rate limits changed until the next restart", "upload_bytes_per_second", l.UploadBytes,
 		"download_bytes_per_second", l.DownloadBytes, "write_requests_per_second", l.WriteRequests, "read_requests_per_second", l.ReadRequests)
 	return writeJSON(w, http.StatusOK, s.limits())
 }

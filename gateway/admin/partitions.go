@@ -80,7 +80,7 @@ func (s *Server) partitionOf(r *http.Request) (tiers.TopicPartition, error) {
 		return tiers.TopicPartition{}, tiers.E(tiers.InvalidRequest, "find partition", t.Name, "%q is not a partition number", r.PathValue("partition"))
 	}
 	if int(index) >= len(t.Partitions) {
-		return tiers.TopicPartition{}, tiers.E(tiers.UnknownTopicOrPartition, "find partition", t.Name, "partition %d does not exist; the topic has %d", index, len(t.Partitions))
+		return tiers.TopicPartition{}, tiers.E(tiers.UnknownTopicOrPartition, "find partition", t.Name, "partition %d does not exist; the topic's partition count is %d", index, len(t.Partitions))
 	}
 	return tiers.TopicPartition{Topic: t.Name, Partition: int32(index)}, nil
 }
@@ -182,7 +182,7 @@ func (s *Server) inBackground(w http.ResponseWriter, r *http.Request, o *partiti
 	}
 	s.tasks.Go(func() {
 		if err := do(s.life); err != nil && s.life.Err() == nil {
-			s.o.Log.Warn("requested task failed and will be retried", "task", what, "topic", o.Identity().Name.Topic, "partition", o.Identity().Name.Partition, "err", err)
+			s.o.Log.Warn("partition task requested through the admin API failed and will be retried", "task", what, "topic", o.Identity().Name.Topic, "partition", o.Identity().Name.Partition, "err", err)
 		}
 	})
 	w.WriteHeader(http.StatusAccepted)

@@ -101,7 +101,7 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 	from, known := strategies[in.Strategy]
 	switch {
 	case !known:
-		return out, tiers.E(tiers.InvalidRequest, op, "", "strategy %q: use next, offset, timestamp, first or last", in.Strategy)
+		return out, tiers.E(tiers.InvalidRequest, op, "", "unknown strategy %q: use next, offset, timestamp, first or last", in.Strategy)
 	case (in.Offset != nil) != (from == partition.PollOffset):
 		return out, tiers.E(tiers.InvalidRequest, op, "", `offset and strategy "offset" must be used together`)
 	case (in.Timestamp != nil) != (from == partition.PollTime):
@@ -109,9 +109,9 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 	case out.Count < 1 || out.MaxBytes < 1:
 		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d and max_bytes is %d; each must be at least one", out.Count, out.MaxBytes)
 	case out.Count > maxPollCount || out.MaxBytes > maxPollBytes:
-		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d and max_bytes is %d; they can be at most %d and %d", out.Count, out.MaxBytes, maxPollCount, maxPollBytes)
+		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d and max_bytes is %d; the limits are %d and %d respectively", out.Count, out.MaxBytes, maxPollCount, maxPollBytes)
 	case in.WaitMS < 0 || in.WaitMS > int(maxPollWait.Milliseconds()):
-		return out, tiers.E(tiers.InvalidRequest, op, "", "wait_ms is %d: choose 0 to %d", in.WaitMS, maxPollWait.Milliseconds())
+		return out, tiers.E(tiers.InvalidRequest, op, "", "wait_ms is %d; it must be between 0 and %d", in.WaitMS, maxPollWait.Milliseconds())
 	}
 	out.From = from
 	if in.Offset != nil {
@@ -174,7 +174,7 @@ func (s *Server) moreThan(ctx context.Context, o *partition.Owner, next tiers.Of
 func (s *Server) reserve(ctx context.Context, bytes int64) (done func(), err error) {
 	recordMemory := min(bytes*perRecordByte, recordBudget)
 	if err := s.recordMemory.Acquire(ctx, recordMemory); err != nil {
-		return nil, tiers.E(tiers.TimedOut, "reserve memory", "", "other requests hold the memory budget: %w", err)
+		return nil, tiers.E(tiers.TimedOut, "reserve memory", "", "other requests are using all the memory for record responses; retry: %w", err)
 	}
 	return func() { s.recordMemory.Release(recordMemory) }, nil
 }

@@ -17,7 +17,7 @@ func reader(r *http.Request) (string, error) {
 	q := r.URL.Query()
 	for name := range q {
 		if name != "consumer" && name != "group" {
-			return "", tiers.E(tiers.InvalidRequest, op, "", "%q is not a parameter: use consumer or group", name)
+			return "", tiers.E(tiers.InvalidRequest, op, "", "unknown query parameter %q: use consumer or group", name)
 		}
 	}
 	group, err := broker.GroupOf(q.Get("consumer"), q.Get("group"))
@@ -69,7 +69,7 @@ func (s *Server) setProgress(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if in.Offset == nil || in.HistoryGen == nil {
-		return tiers.E(tiers.InvalidRequest, "store progress", "", "offset and history_gen are required; use next and history_gen from a poll response")
+		return tiers.E(tiers.InvalidRequest, "store progress", "", "offset and history_gen are required; copy them from the `next` and `history_gen` fields of a poll response")
 	}
 	session, done, err := s.o.Groups.ByHand(r.Context(), group)
 	if err != nil {

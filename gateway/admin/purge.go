@@ -22,7 +22,7 @@ func (s *Server) purgeTopic(w http.ResponseWriter, r *http.Request) error {
 	case in.DryRun && in.Confirm:
 		return tiers.E(tiers.InvalidRequest, "purge", t.Name, "dry_run and confirm are mutually exclusive")
 	case !in.DryRun && (!in.Confirm || len(in.Partitions) == 0):
-		return tiers.E(tiers.InvalidRequest, "purge", t.Name, "nothing was deleted: send dry_run first, then confirm with the partitions that it returned")
+		return tiers.E(tiers.InvalidRequest, "purge", t.Name, "nothing was deleted: send the request with dry_run first, then with confirm and the partitions that the dry run returned")
 	}
 	var indexes []int32
 	var ended []broker.History

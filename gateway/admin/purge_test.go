@@ -16,10 +16,10 @@ func TestPurgeSaysWhatGoesFirst(t *testing.T) {
 	r.unordered()
 	const path = "/v1/topics/orders/purge"
 	for body, says := range map[string]string{
-		`{}`:                              "send dry_run first",
-		`{"confirm":true}`:                "the partitions that it returned",
+		`{}`:                              "with dry_run first",
+		`{"confirm":true}`:                "the partitions that the dry run returned",
 		`{"confirm":true,"dry_run":true}`: "mutually exclusive",
-		`{"dry_run":true,"partitions":[{"partition":7}]}`: "the topic has",
+		`{"dry_run":true,"partitions":[{"partition":7}]}`: "the topic's partition count is",
 	} {
 		if resp, raw := r.call("POST", path, body); resp.StatusCode/100 != 4 || !strings.Contains(raw, says) {
 			t.Errorf("%s: %d %s", body, resp.StatusCode, raw)
@@ -46,7 +46,7 @@ func TestPurgeSaysWhatGoesFirst(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if resp, body := r.call("POST", path, string(raw)); resp.StatusCode != http.StatusConflict || !strings.Contains(body, "has history 2, not 1") {
+	if resp, body := r.call("POST", path, string(raw)); resp.StatusCode != http.StatusConflict || !strings.Contains(body, "history generation is 2, the request has 1") {
 		t.Errorf("again: %d %s", resp.StatusCode, body)
 	}
 	if d, err = r.client.Topic(t.Context(), "orders"); err != nil || d.Detail[0].LogEnd != 1 {

@@ -27,7 +27,7 @@ func (s *Server) trimPartition(w http.ResponseWriter, r *http.Request) error {
 	case in.Confirm:
 		trim = s.o.Broker.Trim
 	case !in.DryRun:
-		return tiers.E(tiers.InvalidRequest, "trim", topic, "nothing was deleted: set either dry_run or confirm")
+		return tiers.E(tiers.InvalidRequest, "trim", topic, "nothing was deleted: set dry_run to preview the deletion, or confirm to delete the records")
 	}
 	done, err := trim(r.Context(), topic, index, trimOf(in))
 	if err != nil {

@@ -92,10 +92,10 @@ func TestTrimNeedsToBeMeant(t *testing.T) {
 		status int
 		says   string
 	}{
-		`{"to":2}`:                                   {400, "set either dry_run or confirm"},
+		`{"to":2}`:                                   {400, "set dry_run to preview the deletion, or confirm"},
 		`{"to":2,"dry_run":true,"confirm":true}`:     {400, "mutually exclusive"},
 		`{"to":4,"before":500000,"confirm":true}`:    {400, "not before 1970-01-01T00:08:20.000Z"},
-		`{"confirm":true}`:                           {400, "the end of the trim is missing"},
+		`{"confirm":true}`:                           {400, "specify which records to delete"},
 		`{"to":5,"confirm":true}`:                    {400, "high watermark is 4"},
 		`{"to":-1,"confirm":true}`:                   {400, `neither an offset nor "latest"`},
 		`{"to":"earliest","confirm":true}`:           {400, `neither an offset nor "latest"`},
@@ -134,7 +134,7 @@ func TestTrimOfAPurgedHistory(t *testing.T) {
 	for _, trim := range []client.Trim{{DryRun: true}, {Confirm: true}} {
 		trim.To, trim.HistoryGen = new(client.Position(1)), 1
 		_, err := r.client.Trim(t.Context(), "orders", 0, trim)
-		wantProblem(t, "the old history", err, http.StatusConflict, "nothing was deleted", "has history 2, not 1")
+		wantProblem(t, "the old history", err, http.StatusConflict, "nothing was deleted", "history generation is 2, the request has 1")
 	}
 	if d, err := r.client.Topic(t.Context(), "orders"); err != nil || d.Detail[0].LogStart != 0 {
 		t.Errorf("%+v, %v", d, err)
@@ -232,7 +232,7 @@ func TestSegmentsAreAddedUp(t *testing.T) {
 	if err := r.client.AlterConfigs(t.Context(), "orders", map[string]*string{"retention.bytes": new("100000")}); err != nil {
 		t.Fatal(err)
 	}
-	if x, err = r.client.Explain(t.Context(), "orders", 0); err != nil || !strings.Contains(x.Summary.Next[1], " bytes of retention.bytes=100000") {
+	if x, err = r.client.Explain(t.Context(), "orders", 0); err != nil || !strings.Contains(x.Summary.Next[1], " bytes, and the limit is retention.bytes=100000") {
 		t.Errorf("%q, %v", x.Summary.Next, err)
 	}
 }

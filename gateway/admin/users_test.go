@@ -74,8 +74,8 @@ func TestUserProblems(t *testing.T) {
 		"a name with a comma":  {r.client.CreateUser(t.Context(), client.NewUser{Name: "a,b", Password: good}), http.StatusBadRequest, "use letters"},
 		"no keys":              {r.client.CreateUser(t.Context(), client.NewUser{Name: "bob"}), http.StatusBadRequest, "must be 32 bytes"},
 		"keys that are weak":   {r.client.SetPassword(t.Context(), "ana", weak), http.StatusBadRequest, "choose 4096"},
-		"password of nobody":   {r.client.SetPassword(t.Context(), "bob", good), http.StatusNotFound, "check the name"},
-		"deletion of nobody":   {r.client.DeleteUser(t.Context(), "bob"), http.StatusNotFound, "check the name"},
+		"password of nobody":   {r.client.SetPassword(t.Context(), "bob", good), http.StatusNotFound, "check the user name"},
+		"deletion of nobody":   {r.client.DeleteUser(t.Context(), "bob"), http.StatusNotFound, "check the user name"},
 	} {
 		p, ok := errors.AsType[*client.Problem](c.err)
 		if !ok || p.Status != c.status || !strings.Contains(p.Detail, c.says) {
@@ -107,7 +107,7 @@ func TestUsersAreInTheBucket(t *testing.T) {
 	}
 	r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/snapshot/"})
 	err := r.client.DeleteUser(t.Context(), "ana")
-	if p, ok := errors.AsType[*client.Problem](err); !ok || p.Status != http.StatusServiceUnavailable || !strings.Contains(p.Detail, "not yet in the bucket") {
+	if p, ok := errors.AsType[*client.Problem](err); !ok || p.Status != http.StatusServiceUnavailable || !strings.Contains(p.Detail, "backing it up to the bucket failed") {
 		t.Errorf("while the bucket is away: %v", err)
 	}
 	if us, err := r.client.Users(t.Context()); err != nil || len(us) != 0 || len(kept()) != 1 {

@@ -23,7 +23,7 @@ func (s *Server) verifyPartition(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if in.From < 0 {
-		return tiers.E(tiers.InvalidRequest, "verify", o.Identity().Name.String(), "from is %d; it must not be negative", in.From)
+		return tiers.E(tiers.InvalidRequest, "verify", o.Identity().Name.String(), "the start offset `from` is %d; it must not be negative", in.From)
 	}
 	ctx, done := s.longRequestContext(r)
 	defer done()
@@ -55,7 +55,7 @@ func damageWarnings(damage []broker.Damage) (out []string) {
 		out = append(out, fmt.Sprintf("offsets [%d,%d) of %s are unreadable (tier %s): %s; run `strandline verify %s`", d.From, d.End, d.Partition, d.Tier, d.Reason, d.Partition.Topic))
 	}
 	if len(damage) > named {
-		out = append(out, fmt.Sprintf("%d more ranges are unreadable", len(damage)-named))
+		out = append(out, fmt.Sprintf("%d more offset ranges are unreadable", len(damage)-named))
 	}
 	return out
 }

@@ -125,7 +125,7 @@ func TestReopenElsewhere(t *testing.T) {
 	defer s.stop()
 	select {
 	case err := <-s.await(false):
-		wantKind(t, "reopen", err, tiers.NotLeader, "on node 9")
+		wantKind(t, "reopen", err, tiers.NotLeader, "leader is node 9")
 	default:
 		t.Error("it is waited for")
 	}

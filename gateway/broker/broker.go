@@ -219,7 +219,7 @@ func (u *catalogUpdater) checkLeaders(topics []control.Topic) error {
 		for _, p := range t.Partitions {
 			if p.Leader != u.o.Node.ID {
 				return tiers.E(tiers.InvalidConfig, "open broker", t.Name,
-					"partition %d belongs to node %d and this is node %d: start with node.id %d", p.Index, p.Leader, u.o.Node.ID, p.Leader)
+					"partition %d is assigned to node %d, but this node has ID %d: start with node.id %d", p.Index, p.Leader, u.o.Node.ID, p.Leader)
 			}
 		}
 	}
@@ -347,7 +347,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	err := errors.Join(hung, b.host.closeSlots(uploads, b.Catalog().slots()), b.host.closeWAL(ctx))
 	if hung == nil && b.o.Journal != nil && b.guard.fenced.Load() == nil {
 		if serr := b.guard.snapshot(ctx); serr != nil {
-			err = errors.Join(err, tiers.E(tiers.Other, "close broker", "last snapshot", "%w", serr))
+			err = errors.Join(err, tiers.E(tiers.Other, "close broker", "final control plane snapshot", "%w", serr))
 		}
 	}
 	return err

@@ -87,7 +87,7 @@ func (c *Catalog) slots() []*slot {
 func (e *entry) owner(index int32) (*partition.Owner, error) {
 	if index < 0 || int(index) >= len(e.slots) {
 		return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", e.topic.Name,
-			"partition %d does not exist; the topic has %d", index, len(e.slots))
+			"partition %d does not exist; the topic's partition count is %d", index, len(e.slots))
 	}
 	if id := &e.slots[index].identity; id.Leader == noLeader {
 		return nil, errRebuilt(*id)

@@ -66,7 +66,7 @@ func (u *catalogUpdater) changeOnce(ctx context.Context, op, place string, decid
 
 // The consequences of a failure to publish, for error messages.
 const (
-	notVisible = "the change is stored, and becomes visible once it is in the bucket"
+	notVisible = "the change is stored, but takes effect only after it has been written to the bucket"
 	notMade    = "this change was not made, because an earlier change is not in the bucket yet; try again"
 )
 
@@ -88,7 +88,7 @@ func (u *catalogUpdater) enter(ctx context.Context, op, place string) error {
 	case u.ops <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, place, "nothing was done, because another topic change is in progress: %w", ctx.Err())
+		return tiers.E(tiers.TimedOut, op, place, "nothing was changed, because another topic change is still in progress: %w", ctx.Err())
 	case <-u.life.Done():
 		return tiers.E(tiers.Closed, op, place, "the node is stopping")
 	}

@@ -41,7 +41,7 @@ func TestClaimThatIsNotReadIsToldOf(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		synctest.Wait()
 		h := n.Health()
-		wantKind(t, "after three misses", h.Unclaimed, tiers.RemoteUnavailable, "in a row", read.UTC().Format(time.RFC3339))
+		wantKind(t, "after three misses", h.Unclaimed, tiers.RemoteUnavailable, "consecutive reads", read.UTC().Format(time.RFC3339))
 		if !h.ClaimAt.Equal(read) || h.Fenced != nil {
 			t.Errorf("last read %v, fenced %v", h.ClaimAt, h.Fenced)
 		}

@@ -35,7 +35,7 @@ func (gc *collector) deleteLoop(ctx context.Context) {
 			if err == nil || ctx.Err() != nil || gc.guard.fenced.Load() != nil {
 				break
 			}
-			gc.o.Log.Warn("deleting the objects of deleted or purged topics failed and will be retried", "after", wait, "err", err)
+			gc.o.Log.Warn("deleting the remote segments of deleted or purged topics failed and will be retried", "retry_in", wait, "err", err)
 			if !pause(ctx, wait) {
 				return
 			}
@@ -169,6 +169,6 @@ func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSe
 	for _, id := range ids {
 		delete(g.failures, id)
 	}
-	g.o.Log.Info("deleted the objects of deleted topics and purged histories", "segments", len(pending))
+	g.o.Log.Info("deleted the remote segments of deleted topics and purged partitions", "segments", len(pending))
 	return nil, nil
 }

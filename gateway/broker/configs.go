@@ -72,7 +72,7 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 			return errDone
 		}
 		if p := b.settings.pairOf(set); p != tried && p != b.settings.pairOf(t.Configs) {
-			return tiers.E(tiers.Conflict, op, topic, "the topic's settings were changed at the same time: review them and try again")
+			return tiers.E(tiers.Conflict, op, topic, "another request changed the topic's settings concurrently: review them and try again")
 		}
 		before, next = t, set
 		return nil
@@ -213,7 +213,7 @@ func (s *topicSettings) alterOne(place string, t *TopicSetting, o ConfigOp, next
 		return tiers.E(tiers.InvalidRequest, op, place, "setting %q: unknown operation %d", o.Name, o.Op)
 	}
 	if t.Type != TypeList {
-		return tiers.E(tiers.InvalidConfig, op, place, "setting %q is not a list: set it instead", o.Name)
+		return tiers.E(tiers.InvalidConfig, op, place, "setting %q is not a list, so APPEND and SUBTRACT do not apply: use SET", o.Name)
 	}
 	now, _ := s.value(t, next)
 	have := words(now)

@@ -163,7 +163,7 @@ func (b *Broker) partitionCount(r CreateTopic) (int32, error) {
 		n = b.o.DefaultPartitions
 	}
 	if n < 1 || n > control.MaxPartitions {
-		return 0, tiers.E(tiers.InvalidPartitions, op, r.Name, "invalid count of %d partitions: choose 1 to %d, or -1 for the default of %d",
+		return 0, tiers.E(tiers.InvalidPartitions, op, r.Name, "invalid partition count %d: choose 1 to %d, or -1 for the default of %d",
 			r.Partitions, control.MaxPartitions, b.o.DefaultPartitions)
 	}
 	return n, nil
@@ -183,7 +183,7 @@ func (b *Broker) checkReplication(r CreateTopic) error {
 func (b *Broker) checkAssignment(topic string, a map[int32][]tiers.NodeID) error {
 	const op = "create topic"
 	if len(a) == 0 || len(a) > control.MaxPartitions {
-		return tiers.E(tiers.InvalidPartitions, op, topic, "an assignment of %d partitions: choose 1 to %d", len(a), control.MaxPartitions)
+		return tiers.E(tiers.InvalidPartitions, op, topic, "the replica assignment has %d partitions; it must have 1 to %d", len(a), control.MaxPartitions)
 	}
 	for i := range int32(len(a)) {
 		nodes, ok := a[i]
@@ -208,7 +208,7 @@ func (b *Broker) AutoCreate(ctx context.Context, name string) (control.Topic, er
 		return control.Topic{}, err
 	}
 	if !b.o.AutoCreate {
-		return control.Topic{}, tiers.E(tiers.UnknownTopicOrPartition, op, name, "topics.auto_create is off: create the topic first")
+		return control.Topic{}, tiers.E(tiers.UnknownTopicOrPartition, op, name, "the topic does not exist and topics.auto_create is off: create the topic first")
 	}
 	t, err := b.CreateTopic(ctx, CreateTopic{Name: name, Partitions: -1, Replication: -1})
 	if tiers.KindOf(err) == tiers.TopicExists {
@@ -237,7 +237,7 @@ func (b *Broker) AddAssignedPartitions(ctx context.Context, topic string, n int3
 		}
 		id = t.ID
 		if slices.ContainsFunc(t.Partitions, isPending) {
-			return tiers.E(tiers.InvalidRequest, op, topic, "a switch to object-first is pending: wait for it or abort it")
+			return tiers.E(tiers.InvalidRequest, op, topic, "the topic's switch to object-first storage is pending: wait for the switch to proceed, or run `strandline topic switch --abort`")
 		}
 		if err := control.CheckCount(topic, len(t.Partitions), n); err != nil {
 			return err

@@ -54,7 +54,7 @@ func (b *Broker) noteTrashes(ctx context.Context) {
 			return
 		case topic := <-b.trashes:
 			if err := b.noteTrash(ctx, topic); err != nil {
-				b.o.Log.Warn("failed to record the grace period of expired records; retrying at the next expiry", "topic", topic, "err", err)
+				b.o.Log.Warn("failed to store the grace period for which expired segments stay in the bucket; retrying when records next expire", "topic", topic, "err", err)
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func (b *Broker) noteTrash(ctx context.Context, topic string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var t control.Topic
-	err := b.updates.change(ctx, "note trash", topic, func(c *Catalog) error {
+	err := b.updates.change(ctx, "store expiry grace period", topic, func(c *Catalog) error {
 		var ok bool
 		if t, ok = c.Topic(topic); !ok || !forgetsTrash(t) {
 			return errDone

@@ -102,7 +102,7 @@ func (u *catalogUpdater) removeRow(ctx context.Context, id tiers.TopicID) error 
 	}
 	if err != nil {
 		if err := u.host.withdrawNote(ctx, id); err != nil {
-			u.o.Log.Warn("failed to remove a deletion marker; it is removed at the next startup", "topic_id", id, "err", err)
+			u.o.Log.Warn("failed to remove the marker file of a topic deletion; retrying at the next startup", "topic_id", id, "err", err)
 		}
 	}
 	return err
@@ -149,7 +149,7 @@ func (h *host) retire(e *entry) {
 		ctx, cancel := context.WithTimeout(h.life, retireTimeout)
 		defer cancel()
 		if err := h.closeSlots(ctx, e.slots); err != nil {
-			h.o.Log.Warn("deleted topic did not close cleanly", "topic", e.topic.Name, "err", err)
+			h.o.Log.Warn("failed to close the partitions of a deleted topic", "topic", e.topic.Name, "err", err)
 		}
 		ids := make([]tiers.PartitionID, len(e.slots))
 		for i, s := range e.slots {
@@ -157,7 +157,7 @@ func (h *host) retire(e *entry) {
 		}
 		if h.o.Peers { // another node may have deleted the topic, so there may be no marker yet
 			if err := h.noteRemoval(e.topic.ID); err != nil {
-				h.o.Log.Error("failed to write a deletion marker", "topic", e.topic.Name, "err", err)
+				h.o.Log.Error("failed to write the marker file that lets a topic deletion resume after a restart", "topic", e.topic.Name, "err", err)
 			}
 		}
 		if err := h.removeDirs(e.topic.ID, ids); err != nil {
@@ -225,7 +225,7 @@ func (h *host) finishRemovals(topics []control.Topic) error {
 			h.o.Log.Warn("ignoring partition directories of an unknown topic", "topic_id", id, "dirs", len(ps), "data_dir", h.o.DataDir)
 		default:
 			return tiers.E(tiers.StorageFailed, "open broker", PartitionDir(h.o.DataDir, ps[0]),
-				"the directory belongs to no topic, so the control plane is older than the records: restore its newest state, or move the directory away to continue without its records")
+				"the control plane has no topic for this partition directory, so the control plane is out of date: restore its latest state, or move the directory elsewhere to start without these records")
 		}
 	}
 	return nil
@@ -235,7 +235,7 @@ func (h *host) finishRemoval(id tiers.TopicID, exists bool, dirs []tiers.Partiti
 	if exists {
 		return h.o.FS.Remove(h.notePath(id))
 	}
-	h.o.Log.Info("finishing the deletion of a topic", "topic_id", id, "dirs", len(dirs))
+	h.o.Log.Info("resuming an interrupted topic deletion", "topic_id", id, "dirs", len(dirs))
 	return h.removeDirs(id, dirs)
 }
 

@@ -15,7 +15,7 @@ func (u *catalogUpdater) changeWithPolicies(ctx context.Context, lock bool, op, 
 	if m := u.o.Cluster; m != nil && lock {
 		unlock, err := m.LockPolicies(ctx)
 		if err != nil {
-			return tiers.E(tiers.TimedOut, op, place, "nothing was done while waiting for other policy changes: %w", err)
+			return tiers.E(tiers.TimedOut, op, place, "nothing was changed, because another policy change is still in progress: %w", err)
 		}
 		defer unlock()
 	}

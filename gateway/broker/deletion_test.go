@@ -97,7 +97,7 @@ func TestIntentOfADeletionAloneDeletesNothing(t *testing.T) {
 type undeletable struct{ control.Store }
 
 func (undeletable) DeleteTopic(context.Context, control.Session, tiers.TopicID) (control.Rev, error) {
-	return 0, tiers.E(tiers.TimedOut, "delete topic", "", "nothing was done")
+	return 0, tiers.E(tiers.TimedOut, "delete topic", "", "nothing was changed")
 }
 
 // TestFailedDeletionLeavesNoNote: with an older copy of the control plane, from before the
@@ -117,7 +117,7 @@ func TestFailedDeletionLeavesNoNote(t *testing.T) {
 	n.end()
 	r.store, r.change = older, nil
 	_, err := r.tryStart()
-	wantKind(t, "start with the older control plane", err, tiers.StorageFailed, "control plane is older")
+	wantKind(t, "start with the older control plane", err, tiers.StorageFailed, "control plane is out of date")
 	if _, err := r.disk.Stat(PartitionDir(dataDir, tiers.PartitionID{Topic: topic.ID})); err != nil {
 		t.Errorf("the records are gone: %v", err)
 	}

@@ -88,8 +88,8 @@ func (h *host) logDiskOnly() {
 		}
 	}
 	if len(names) > 0 {
-		h.o.Log.Warn("records remain only on local disk; keep the data directory", "bytes", sum.Bytes, "oldest", sum.Oldest.UTC(),
-			"partitions", len(names), "first", names[:min(len(names), finalUploadsLogged)])
+		h.o.Log.Warn("some records were not uploaded and exist only on local disk; keep the data directory", "bytes", sum.Bytes, "oldest", sum.Oldest.UTC(),
+			"partitions", len(names), "first_partitions", names[:min(len(names), finalUploadsLogged)])
 	}
 }
 

@@ -76,7 +76,7 @@ func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) 
 	case c.Retention.LegalHold:
 		return []string{"nothing expires: the topic is on legal hold (strandline.legal.hold)"}
 	case c.Retention.Policy != (partition.Policy{}):
-		return []string{"the topic's policy decides: see `strandline policy explain`"}
+		return []string{"the topic's retention policy module decides what expires: see `strandline policy explain`"}
 	}
 	if c.Keyed && total.Age < 0 && total.Bytes < 0 {
 		return []string{"nothing expires: " + cleanupPolicy + " does not include delete, or retention.* sets no limit"}
@@ -85,7 +85,7 @@ func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) 
 		out = append(out, "records do not expire until the groups "+g+" have consumed them")
 	}
 	if e.NewStart > e.LogStart {
-		out = append(out, fmt.Sprintf("the next passes move the log start from %d to %d and delete %d segments: %d bytes on disk and %d in the bucket",
+		out = append(out, fmt.Sprintf("the next retention checks will advance the log start offset from %d to %d and delete %d segments: %d bytes on disk and %d in the bucket",
 			e.LogStart, e.NewStart, e.Segments, e.LocalBytes, e.RemoteBytes))
 	} else {
 		out = append(out, h.nextByAge(total.Age, now))
@@ -102,9 +102,9 @@ func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) 
 			active = s.Bytes
 		}
 	}
-	says := fmt.Sprintf("by size: %d bytes of retention.bytes=%d", size, total.Bytes)
+	says := fmt.Sprintf("by size: the partition holds %d bytes, and the limit is retention.bytes=%d", size, total.Bytes)
 	if active > 0 && size > total.Bytes && total.Bytes > 0 {
-		says += fmt.Sprintf(", %d of them in the active segment, which stays until it is closed", active)
+		says += fmt.Sprintf("; %d bytes are in the active segment, which cannot expire until it is rolled", active)
 	}
 	return append(out, says)
 }
@@ -119,15 +119,15 @@ func (h holdings) nextByAge(limit time.Duration, now time.Time) string {
 		case s.Next <= h.Marks.LogStart, !s.Readable():
 			continue
 		case s.State == "active":
-			return "by age: the oldest records are in the active segment, which is closed first"
+			return "by age: the oldest records are in the active segment, which must be rolled before they can expire"
 		case s.MaxTimestamp < 0:
-			return fmt.Sprintf("by age: the oldest segment, [%d,%d), has no timestamps, so its upload or file time counts", s.Base, s.Next)
+			return fmt.Sprintf("by age: the oldest segment, [%d,%d), has no timestamps, so its age is measured from its upload time or file modification time", s.Base, s.Next)
 		}
 		at := time.UnixMilli(s.MaxTimestamp)
 		if at.After(now) {
-			return fmt.Sprintf("by age: the oldest segment, [%d,%d), is retained by a timestamp in the future, %s", s.Base, s.Next, stamp(s.MaxTimestamp))
+			return fmt.Sprintf("by age: the oldest segment, [%d,%d), cannot expire yet, because it has a timestamp in the future, %s", s.Base, s.Next, stamp(s.MaxTimestamp))
 		}
-		return fmt.Sprintf("by age: the oldest segment, [%d,%d), is due at %s", s.Base, s.Next, stamp(at.Add(limit).UnixMilli()))
+		return fmt.Sprintf("by age: the oldest segment, [%d,%d), expires at %s", s.Base, s.Next, stamp(at.Add(limit).UnixMilli()))
 	}
 	return "by age: there are no records"
 }

@@ -38,27 +38,27 @@ func TestWhatRetentionDoesNext(t *testing.T) {
 			"nothing expires: cleanup.policy does not include delete, or retention.* sets no limit",
 		}},
 		"later": {[]partition.SegmentInfo{leaving, old, active}, 0, partition.Forecast{}, with(1000, 4*time.Hour), []string{
-			"by age: the oldest segment, [0,10), is due at 2026-03-01T13:00:00.000Z", "by size: 200 bytes of retention.bytes=1000",
+			"by age: the oldest segment, [0,10), expires at 2026-03-01T13:00:00.000Z", "by size: the partition holds 200 bytes, and the limit is retention.bytes=1000",
 		}},
 		"size, with an active one": {[]partition.SegmentInfo{active}, 10, partition.Forecast{}, with(50, -1), []string{
 			"by age: retention.ms sets no limit", "by size: 100 bytes of retention.bytes=50, 100 of them in the active segment, which stays until it is closed",
 		}},
 		"below the start": {[]partition.SegmentInfo{leaving, old, active}, 5, partition.Forecast{LogStart: 5, NewStart: 5}, with(-1, 4*time.Hour), []string{
-			"by age: the oldest segment, [0,10), is due at 2026-03-01T13:00:00.000Z", "by size: retention.bytes sets no limit",
+			"by age: the oldest segment, [0,10), expires at 2026-03-01T13:00:00.000Z", "by size: retention.bytes sets no limit",
 		}},
 		"now": {[]partition.SegmentInfo{old, active}, 0, partition.Forecast{NewStart: 10, Segments: 1, RemoteBytes: 100}, with(-1, time.Hour), []string{
-			"the next passes move the log start from 0 to 10 and delete 1 segments: 0 bytes on disk and 100 in the bucket", "by size: retention.bytes sets no limit",
+			"the next retention checks will advance the log start offset from 0 to 10 and delete 1 segments: 0 bytes on disk and 100 in the bucket", "by size: retention.bytes sets no limit",
 		}},
 		"from the future": {[]partition.SegmentInfo{seg(0, 10, "both", "copy-finished", noon.Add(time.Hour)), active}, 0, partition.Forecast{}, with(-1, time.Hour), []string{
-			"by age: the oldest segment, [0,10), is retained by a timestamp in the future, 2026-03-01T13:00:00.000Z", "by size: retention.bytes sets no limit",
+			"by age: the oldest segment, [0,10), cannot expire yet, because it has a timestamp in the future, 2026-03-01T13:00:00.000Z", "by size: retention.bytes sets no limit",
 		}},
 		"without times": {[]partition.SegmentInfo{timeless, active}, 0, partition.Forecast{}, with(-1, time.Hour), []string{
-			"by age: the oldest segment, [0,10), has no timestamps, so its upload or file time counts", "by size: retention.bytes sets no limit",
+			"by age: the oldest segment, [0,10), has no timestamps, so its age is measured from its upload time or file modification time", "by size: retention.bytes sets no limit",
 		}},
 		"only the active one": {[]partition.SegmentInfo{active}, 10, partition.Forecast{}, with(-1, time.Hour), []string{
-			"by age: the oldest records are in the active segment, which is closed first", "by size: retention.bytes sets no limit",
+			"by age: the oldest records are in the active segment, which must be rolled before they can expire", "by size: retention.bytes sets no limit",
 		}},
-		"empty": {nil, 0, partition.Forecast{}, with(0, time.Hour), []string{"by age: there are no records", "by size: 0 bytes of retention.bytes=0"}},
+		"empty": {nil, 0, partition.Forecast{}, with(0, time.Hour), []string{"by age: there are no records", "by size: the partition holds 0 bytes, and the limit is retention.bytes=0"}},
 	} {
 		h := holdings{Marks: tiers.Watermarks{LogStart: c.start}, Segments: c.segments}
 		if got := h.next(c.forecast, c.c, noon); !reflect.DeepEqual(got, c.want) {

@@ -111,7 +111,7 @@ func (b *Broker) Health() Health {
 	if m := b.o.Cluster; m != nil {
 		s := m.State()
 		if h.SnapshotAt = s.SnapshotAt; s.JournalError != "" {
-			h.Publishing = fmt.Errorf("the controller, node %d, cannot write to the bucket: %s", s.Controller, s.JournalError)
+			h.Publishing = fmt.Errorf("the controller, node %d, cannot back up metadata changes to the bucket: %s", s.Controller, s.JournalError)
 		}
 	}
 	return h

@@ -126,10 +126,10 @@ func (h *host) inherit(s *slot) bool {
 			h.serve(ctx, s, next, config)
 			return true
 		}
-		h.o.Log.Warn("leader epoch handoff failed; reopening the partition", "partition", s.identity.Name.String(), "epoch", s.identity.Epoch, "err", err)
+		h.o.Log.Warn("failed to move the open partition to a new leader epoch; reopening the partition", "partition", s.identity.Name.String(), "epoch", s.identity.Epoch, "err", err)
 	}
 	if err := was.close(ctx); err != nil {
-		h.o.Log.Debug("failed to close the previous owner", "partition", s.identity.Name.String(), "err", err)
+		h.o.Log.Debug("failed to close the partition before reopening it in a new leader epoch", "partition", s.identity.Name.String(), "err", err)
 	}
 	if was.identity.Gen == s.identity.Gen && h.has(s.identity) {
 		s.remember(was, h.o.Now())
@@ -190,6 +190,6 @@ func (s *slot) supersede(next *slot) {
 	case !s.onDisk.Load():
 		s.stop()
 	case s.identity.Leader != next.identity.Leader:
-		s.state.Load().fence(tiers.E(tiers.FencedLeaderEpoch, "", "", "node %d leads in epoch %d", next.identity.Leader, next.identity.Epoch))
+		s.state.Load().fence(tiers.E(tiers.FencedLeaderEpoch, "", "", "the leader is now node %d, in leader epoch %d", next.identity.Leader, next.identity.Epoch))
 	}
 }

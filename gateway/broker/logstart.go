@@ -18,7 +18,7 @@ func (g *bucketGuard) remember(ctx context.Context, f partition.Fence, o tiers.O
 	}
 	wake(g.flushes) // its row is there, so a restart begins at it in any case
 	return tiers.E(tiers.RemoteUnavailable, "publish log start offset", f.Partition.String(),
-		"log start offset %d is not in the bucket yet; nothing was deleted yet, but the deletion will be retried: %w", o, err)
+		"failed to record the new log start offset %d in the bucket; no records were deleted yet, and the deletion will be retried: %w", o, err)
 }
 
 // trimLoop deletes old changes on a node without a bucket, where no snapshot trims them.
@@ -29,7 +29,7 @@ func (g *bucketGuard) trimLoop(ctx context.Context) {
 			err = g.o.Store.TrimChanges(ctx, rev)
 		}
 		if err != nil && ctx.Err() == nil {
-			g.o.Log.Warn("trimming the control plane's change log failed and will be retried", "after", g.o.SnapshotEvery, "err", err)
+			g.o.Log.Warn("trimming the control plane's change log failed and will be retried", "retry_in", g.o.SnapshotEvery, "err", err)
 		}
 	})
 }

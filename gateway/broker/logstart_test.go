@@ -71,7 +71,7 @@ func TestLogStartIsInTheBucketBeforeItIsAnswered(t *testing.T) {
 		t.Errorf("the bucket says %d", got)
 	}
 	away := r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrUnavailable})
-	wantKind(t, "raise", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable, "is not in the bucket yet", "the deletion will be retried")
+	wantKind(t, "raise", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable, "failed to record the new log start offset", "the deletion will be retried")
 	if got := r.bucketStart(topic, 1); got != 5 {
 		t.Errorf("the bucket says %d", got)
 	}
@@ -184,7 +184,7 @@ func TestLogStartsWithoutABucket(t *testing.T) {
 			t.Errorf("the row says %d", got)
 		}
 		_, err := r.store.Changes(t.Context(), 9)
-		wantKind(t, "changes", err, tiers.Conflict, "were trimmed")
+		wantKind(t, "changes", err, tiers.Conflict, "were removed from the change log")
 		n.create("payments", 1) // what was trimmed is missed by nobody
 		n.end()
 	})

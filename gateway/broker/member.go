@@ -84,7 +84,7 @@ func (h *host) resignLoop(ctx context.Context) {
 		}
 		if len(rules) > 0 {
 			errs := h.o.Cluster.Apply(ctx, "resign leadership", rules)
-			h.o.Log.Warn("handing offline partitions to other replicas", "partitions", len(rules), "failed", len(errs))
+			h.o.Log.Warn("transferring the leadership of offline partitions to other replicas", "partitions", len(rules), "failed", len(errs))
 		}
 	})
 }
@@ -99,19 +99,19 @@ func (h *host) removeReplica(s *slot) {
 		}
 		if err == nil {
 			s.onDisk.Store(false)
-			h.o.Log.Info("deleted a replica that was reassigned", "partition", s.identity.Name.String())
+			h.o.Log.Info("deleted the local replica of a partition that was reassigned to other nodes", "partition", s.identity.Name.String())
 			return
 		}
 		if !s.rest(lastReopen) {
 			return
 		}
-		h.o.Log.Warn("retrying the deletion of a reassigned replica", "partition", s.identity.Name.String(), "err", err)
+		h.o.Log.Warn("failed to delete the local replica of a reassigned partition; retrying", "partition", s.identity.Name.String(), "err", err)
 	}
 }
 
 func errDiskLost(name string) error {
 	return tiers.E(tiers.StorageFailed, "open", name, "the last in-sync replica lost its data directory, so acknowledged records may be missing: "+
-		"continue with what the bucket and the other replicas have by running `strandline topic reopen --accept-loss`")
+		"to continue with the records in the bucket and on the other replicas, run `strandline topic reopen --accept-loss`")
 }
 
 // OwnersChanged returns a channel that is closed when the result of Following may have changed.

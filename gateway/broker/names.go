@@ -16,12 +16,12 @@ func CheckTopicName(name string) error {
 	case name == "":
 		return tiers.E(tiers.InvalidTopic, op, "", "the name is empty")
 	case name == "." || name == "..":
-		return tiers.E(tiers.InvalidTopic, op, name, "%q is not allowed", name)
+		return tiers.E(tiers.InvalidTopic, op, name, "%q is not allowed as a topic name", name)
 	case len(name) > control.MaxTopicName:
 		return tiers.E(tiers.InvalidTopic, op, name[:32]+"...", "the name has %d bytes, at most %d are allowed", len(name), control.MaxTopicName)
 	}
 	if i := strings.IndexFunc(name, func(r rune) bool { return !legalInTopic(r) }); i >= 0 {
-		return tiers.E(tiers.InvalidTopic, op, "", "name %q: use ASCII letters, digits, '.', '_' and '-' only", name)
+		return tiers.E(tiers.InvalidTopic, op, "", "invalid name %q: use ASCII letters, digits, '.', '_' and '-' only", name)
 	}
 	return nil
 }

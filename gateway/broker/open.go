@@ -38,7 +38,7 @@ func (h *host) newSlot(t control.Topic, p control.Partition, c partition.Config)
 	s.life, s.stop = context.WithCancel(h.life)
 	why := tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "the partition is being opened")
 	if !h.has(s.identity) {
-		why = tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "the partition is on node %d", p.Leader)
+		why = tiers.E(tiers.NotLeader, "find partition", s.identity.Name.String(), "the partition's leader is node %d", p.Leader)
 		s.once.Do(func() { close(s.tried) })
 	}
 	s.state.Store(&slotState{err: why})
@@ -108,7 +108,7 @@ func (h *host) replace(s *slot, broken *partition.Owner, why error) bool {
 		s.state.Store(&slotState{leaving: broken, offline: true, err: tiers.E(tiers.StorageFailed, "find partition", name, "the partition is offline and being reopened: %w", why)})
 	}
 	s.mu.Unlock()
-	h.o.Log.Warn("reopening a partition after a disk failure", "partition", name, "after", wait, "acknowledged", v.HighWatermark, "err", why)
+	h.o.Log.Warn("reopening a partition after a disk failure", "partition", name, "retry_in", wait, "high_watermark", v.HighWatermark, "err", why)
 	ctx, cancel := context.WithTimeout(s.life, closeBroken)
 	defer cancel()
 	if err := broken.Close(ctx); err != nil {
@@ -134,9 +134,9 @@ func (h *host) goOffline(s *slot, err error, wait time.Duration) {
 	switch {
 	case again: // already logged
 	case transient(err):
-		h.o.Log.Warn("partition is offline and will be retried", "partition", name, "after", wait, "err", err)
+		h.o.Log.Warn("partition is offline; opening it will be retried", "partition", name, "retry_in", wait, "err", err)
 	default:
-		h.o.Log.Error("partition is offline; fix the cause, then wait for the retry or run `strandline topic reopen`", "partition", name, "after", wait, "err", err)
+		h.o.Log.Error("partition is offline; fix the cause, then wait for the retry or run `strandline topic reopen`", "partition", name, "retry_in", wait, "err", err)
 	}
 }
 

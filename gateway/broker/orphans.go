@@ -116,7 +116,7 @@ func (gc *collector) sweep(ctx context.Context, r SweepRequest) (SweepReport, er
 	case gc.sweeps.turn <- struct{}{}:
 		defer func() { <-gc.sweeps.turn }()
 	default:
-		return SweepReport{}, tiers.E(tiers.Conflict, op, "this node", "another sweep is in progress: wait until it finishes")
+		return SweepReport{}, tiers.E(tiers.Conflict, op, "this node", "another sweep for orphaned objects is in progress: wait until it finishes")
 	}
 	w := &sweeper{gc: gc, bucket: gc.o.Cache.Bucket(), rep: SweepReport{SweepRequest: r, Began: gc.o.Now()}}
 	w.fail(w.run(ctx))
@@ -340,13 +340,13 @@ func (w *sweeper) expired(ctx context.Context, prefix string, key *regexp.Regexp
 
 // String is the report in one line.
 func (r SweepReport) String() string {
-	parts := []string{fmt.Sprintf("%d orphans (%d bytes) in %d objects of %d partitions, %d deleted, %d too young, %d older than the control plane, %d foreign",
+	parts := []string{fmt.Sprintf("%d orphaned objects (%d bytes) among %d objects of %d partitions, %d deleted; kept %d that are less than a day old, %d that predate the control plane and %d not written by Strandline",
 		r.Orphans.Count, r.Orphans.Bytes, r.Objects, r.Partitions, r.Deleted, r.Young, r.Unknown.Count, r.Foreign.Count)}
 	if r.DryRun {
 		parts = append(parts, "dry run")
 	}
 	if r.Err != nil {
-		parts = append(parts, "not complete: "+r.Err.Error())
+		parts = append(parts, "the sweep is incomplete: "+r.Err.Error())
 	}
 	return strings.Join(parts, "; ")
 }

@@ -458,7 +458,7 @@ func TestStubbornOrphans(t *testing.T) {
 			}
 		}
 		rep, err := a.b.Sweep(t.Context(), SweepRequest{})
-		if err != nil || rep.Err == nil || !strings.Contains(rep.Err.Error(), "20 of 500 orphans could not be deleted") {
+		if err != nil || rep.Err == nil || !strings.Contains(rep.Err.Error(), "20 of 500 orphaned objects could not be deleted") {
 			t.Errorf("%v, %v", rep, err)
 		}
 		if left := a.bucket.Keys("topics/"); !slices.Equal(left, keys[:2*giveUpAfter]) || rep.Deleted != int64(len(keys)-2*giveUpAfter) {

@@ -66,7 +66,7 @@ func (in *policyInputs) invoke(ctx context.Context, p partition.Policy, pass *pl
 		// has loaded in the meantime, its decisions rest on incomplete input and are discarded.
 		_, err := call(ctx, p, pass)
 		if err == nil {
-			err = plugins.Fail(plugins.Busy, "the policy was loaded during the pass")
+			err = plugins.Fail(plugins.Busy, "the policy was not loaded yet when this retention check began; it applies from the next check")
 		}
 		return partition.Answer{}, err
 	}
@@ -110,7 +110,7 @@ func (b *Broker) topicBytes(ctx context.Context, topic string) (total int64) {
 func (in *policyInputs) addFirstTimestamps(ctx context.Context, pass *plugins.Pass) error {
 	owner, err := in.b.Owner(pass.Topic, pass.Partition)
 	if err != nil {
-		return plugins.Fail(plugins.Busy, "read first timestamps: %w", err)
+		return plugins.Fail(plugins.Busy, "read the segments' first timestamps for the policy: %w", err)
 	}
 	history, cached, current := owner.View().History, *in.first.Load(), map[segmentVersion]int64{}
 	defer in.first.Store(&current)

@@ -239,7 +239,7 @@ func TestProgress(t *testing.T) {
 	check(Progress{History: 1, Stored: 2, LastPolled: 4, LogStart: 2, End: 5})
 	must(t, n.purge("t", 0, 1))
 	n.write("new", 5)
-	wantKind(t, "of the old history", set(1, 3), tiers.Conflict, "nothing was stored", "has history 2")
+	wantKind(t, "of the old history", set(1, 3), tiers.Conflict, "nothing was stored", "history_gen was 1 and is now 2")
 	check(Progress{History: 2, Stored: tiers.NoOffset, LastPolled: tiers.NoOffset, End: 5})
 }
 

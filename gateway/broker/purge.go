@@ -46,7 +46,7 @@ func (b *Broker) PlanPurge(ctx context.Context, topic string, partitions ...int3
 	var out []Purged
 	for _, i := range partitions {
 		if i < 0 || int(i) >= len(t.Partitions) {
-			return nil, tiers.E(tiers.UnknownTopicOrPartition, "purge", topic, "partition %d does not exist; the topic has %d", i, len(t.Partitions))
+			return nil, tiers.E(tiers.UnknownTopicOrPartition, "purge", topic, "partition %d does not exist; the topic's partition count is %d", i, len(t.Partitions))
 		}
 		p := Purged{History: History{i, t.Partitions[i].Gen}}
 		var held holdings
@@ -89,7 +89,7 @@ func (b *Broker) Purge(ctx context.Context, topic string, hs ...History) error {
 	var purged []int32
 	for leader, share := range byLeader {
 		if _, err := b.leaders.purge.Call(ctx, leader, purgeRequest{t.ID, topic, share}); err != nil && len(purged) > 0 {
-			return fmt.Errorf("partitions %v were purged, but node %d failed: %w", purged, leader, err)
+			return fmt.Errorf("partitions %v were purged, but purging those led by node %d failed: %w", purged, leader, err)
 		} else if err != nil {
 			return err
 		}
@@ -137,7 +137,7 @@ func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []His
 	}
 	for _, h := range hs {
 		if h.Partition < 0 || int(h.Partition) >= len(t.Partitions) {
-			return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d does not exist; the topic has %d", h.Partition, len(t.Partitions))
+			return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d does not exist; the topic's partition count is %d", h.Partition, len(t.Partitions))
 		}
 		if leader := t.Partitions[h.Partition].Leader; !usable(leader) {
 			return tiers.E(tiers.NotLeader, op, topic, "partition %d is led by node %d, which is offline or was just elected: check `strandline cluster status` and try again", h.Partition, leader)
@@ -146,7 +146,7 @@ func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []His
 			return tiers.E(tiers.Other, op, topic, "partition %d: %w", h.Partition, err)
 		}
 		if now := t.Partitions[h.Partition].Gen; now != h.Gen {
-			return tiers.E(tiers.Conflict, op, topic, "nothing was purged: partition %d has history %d, not %d, because it was already purged; check its records before you repeat the request", h.Partition, now, h.Gen)
+			return tiers.E(tiers.Conflict, op, topic, "nothing was purged: partition %d was already purged (its history generation is %d, the request has %d); check its records before you repeat the request", h.Partition, now, h.Gen)
 		}
 	}
 	return nil
@@ -166,7 +166,7 @@ func (u *catalogUpdater) endHistories(ctx context.Context, id tiers.TopicID, to 
 
 // endHistory fences the slot's owner, including one that is still opening.
 func (s *slot) endHistory() {
-	reason := tiers.E(tiers.HistoryChanged, "purge", "", "history %d is being purged, and offsets restart at 0: try again", s.identity.Gen)
+	reason := tiers.E(tiers.HistoryChanged, "purge", "", "the partition is being purged (history generation %d), and its offsets will restart at 0: try again", s.identity.Gen)
 	s.purged.Store(reason)
 	s.state.Load().fence(reason)
 }

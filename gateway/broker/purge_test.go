@@ -85,7 +85,7 @@ func TestPurgeIsConditional(t *testing.T) {
 	if got := n.next(0); got != 0 {
 		t.Fatalf("offset %d", got)
 	}
-	wantKind(t, "again", n.purge("t", 0, 1), tiers.Conflict, "history 2, not 1", "nothing was purged")
+	wantKind(t, "again", n.purge("t", 0, 1), tiers.Conflict, "history generation is 2, the request has 1", "nothing was purged")
 	wantKind(t, "with another partition", n.Purge(t.Context(), "t", History{1, 1}, History{0, 1}), tiers.Conflict)
 	wantKind(t, "no such partition", n.purge("t", 2, 1), tiers.UnknownTopicOrPartition)
 	wantKind(t, "no such topic", n.purge("u", 0, 1), tiers.UnknownTopicOrPartition)
@@ -168,7 +168,7 @@ func TestPurgeWaitsForTheBucket(t *testing.T) {
 		topic := n.create("t", 1, "remote.storage.enable", "true")
 		n.fill("t", 0, 3)
 		r.bucket.Add(memory.Fault{Ops: memory.OpPut, Err: errors.New("away"), Times: 2})
-		wantKind(t, "the purge", n.purge("t", 0, 1), tiers.RemoteUnavailable, "becomes visible once it is")
+		wantKind(t, "the purge", n.purge("t", 0, 1), tiers.RemoteUnavailable, "takes effect only after it has been written")
 		if got := n.next(0); got != tiers.NoOffset {
 			t.Errorf("a record was taken at %d", got)
 		}

@@ -13,8 +13,8 @@ import (
 const noLeader tiers.NodeID = -1
 
 func errRebuilt(id partition.Identity) error {
-	return tiers.E(tiers.NotLeader, "find partition", id.Name.String(), "after a rebuild, the partition waits until nodes %v have opened their logs: "+
-		"start them, or continue without their records by running `strandline topic reopen --accept-loss`", id.Replicas)
+	return tiers.E(tiers.NotLeader, "find partition", id.Name.String(), "after a rebuild from the bucket, no leader is elected until the replicas on nodes %v have opened their logs: "+
+		"start those nodes, or continue without their records by running `strandline topic reopen --accept-loss`", id.Replicas)
 }
 
 type logEndRequest struct {
@@ -61,5 +61,5 @@ func (b *Broker) localLogEnd(_ context.Context, r logEndRequest) (cluster.LogEnd
 			return cluster.LogEnd{Epoch: v.Lineage.Last(), Offset: v.LogEnd}, v.Err
 		}
 	}
-	return cluster.LogEnd{}, tiers.E(tiers.NotLeader, "read log end", r.Partition.String(), "the replica is not open in epoch %d", r.Epoch)
+	return cluster.LogEnd{}, tiers.E(tiers.NotLeader, "read log end", r.Partition.String(), "this node has not opened its replica in leader epoch %d", r.Epoch)
 }

@@ -94,7 +94,7 @@ func (h *host) reopen(ctx context.Context, topic string, index int32, acceptLoss
 		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
 	}
 	if index < 0 || int(index) >= len(e.slots) {
-		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d does not exist; the topic has %d", index, len(e.slots))
+		return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "partition %d does not exist; the topic's partition count is %d", index, len(e.slots))
 	}
 	if id := e.slots[index].identity.ID; acceptLoss && e.topic.Partitions[index].Placement.Leaderless() {
 		return cmp.Or(h.o.Cluster.Apply(ctx, op, map[tiers.PartitionID]cluster.Rule{id: cluster.ElectUnclean()})[id], errDone)
@@ -149,7 +149,7 @@ func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt 
 	if p.Gen == id.Gen && p.Epoch == id.Epoch {
 		id.InSync = p.InSync
 	} else if err == nil && h.o.Cluster != nil {
-		err = tiers.E(tiers.TimedOut, "open partition", id.Name.String(), "waiting for the leader epoch that follows %d", id.Epoch)
+		err = tiers.E(tiers.TimedOut, "open partition", id.Name.String(), "leader epoch %d has ended, and this node has not received the new leader epoch yet", id.Epoch)
 	}
 	row := p.LogStart
 	if err != nil || row <= had {
@@ -157,7 +157,7 @@ func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt 
 	}
 	rev, err := h.o.Store.LastRev(ctx)
 	if err != nil {
-		return had, tiers.E(tiers.Other, "open partition", id.Name.String(), "read the last change: %w", err)
+		return had, tiers.E(tiers.Other, "open partition", id.Name.String(), "read the latest metadata revision: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, h.o.ClaimEvery) // the partition can open with the old log start
 	defer cancel()
@@ -170,7 +170,7 @@ func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt 
 	}
 	wake(h.flushes)
 	h.o.Log.Warn("new log start offset is not in the bucket yet; opening the partition with the previous one",
-		"partition", id.Name.String(), "log_start", had, "row", row, "err", err)
+		"partition", id.Name.String(), "log_start", had, "new_log_start", row, "err", err)
 	return had, nil
 }
 

@@ -22,11 +22,11 @@ func ReadStamp(files fsys.FS, name string) (time.Time, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return time.Time{}, nil
 	case err != nil:
-		return time.Time{}, tiers.E(tiers.StorageFailed, "read time", name, "%w", err)
+		return time.Time{}, tiers.E(tiers.StorageFailed, "read timestamp file", name, "%w", err)
 	}
 	at, err := decodeStamp(string(raw))
 	if err != nil {
-		return time.Time{}, tiers.E(tiers.CorruptMessage, "read time", name, "%w", err)
+		return time.Time{}, tiers.E(tiers.CorruptMessage, "read timestamp file", name, "%w", err)
 	}
 	return at, nil
 }
@@ -34,7 +34,7 @@ func ReadStamp(files fsys.FS, name string) (time.Time, error) {
 func decodeStamp(s string) (time.Time, error) {
 	lines := strings.Split(s, "\n")
 	if len(lines) != 4 || lines[0] != stampVersion || lines[2] != "end" || lines[3] != "" {
-		return time.Time{}, fmt.Errorf("%.60q is not version %s of this file", s, stampVersion)
+		return time.Time{}, fmt.Errorf("unexpected content %.60q; expected a timestamp file of format version %s", s, stampVersion)
 	}
 	return time.Parse(time.RFC3339, lines[1])
 }
@@ -43,7 +43,7 @@ func decodeStamp(s string) (time.Time, error) {
 func WriteStamp(files fsys.FS, name string, at time.Time) error {
 	body := stampVersion + "\n" + at.UTC().Format(time.RFC3339) + "\nend\n"
 	if err := fsys.WriteFileAtomic(files, name, []byte(body), 0o600); err != nil {
-		return tiers.E(tiers.StorageFailed, "write time", name, "%w", err)
+		return tiers.E(tiers.StorageFailed, "write timestamp file", name, "%w", err)
 	}
 	return nil
 }

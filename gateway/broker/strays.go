@@ -34,6 +34,6 @@ func (h *host) reportStrays(ctx context.Context) {
 		}
 	}
 	if files > 0 {
-		h.o.Log.Warn("saved .stray files use disk space and never expire; delete them once the replicas are in sync", "files", files, "bytes", size, "first", first)
+		h.o.Log.Warn("log files that were set aside as .stray use disk space and are never deleted automatically; delete them once the replicas are in sync", "files", files, "bytes", size, "first_file", first)
 	}
 }

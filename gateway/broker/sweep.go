@@ -24,7 +24,7 @@ func (gc *collector) sweepLoop(ctx context.Context) {
 	gc.dropUploads(ctx)
 	at, err := ReadStamp(gc.o.FS, gc.sweptPath())
 	if err != nil {
-		gc.o.Log.Warn("failed to read the time of the last sweep; the next one runs in a day", "err", err)
+		gc.o.Log.Warn("failed to read the time of the last sweep for orphaned objects; the next sweep runs in a day", "err", err)
 	}
 	gc.sweeps.recall(at)
 	for pause(ctx, max(sweepRest, gc.untilSweep())) {
@@ -52,7 +52,7 @@ func (gc *collector) untilSweep() time.Duration {
 func (gc *collector) stampSweep(at time.Time) {
 	gc.sweeps.setAt(at)
 	if err := WriteStamp(gc.o.FS, gc.sweptPath(), at); err != nil {
-		gc.o.Log.Warn("failed to save the time of the last sweep; a restart may repeat it", "err", err)
+		gc.o.Log.Warn("failed to save the time of the last sweep for orphaned objects; the sweep may run again after a restart", "err", err)
 	}
 }
 
@@ -90,7 +90,7 @@ func (gc *collector) dropUploads(ctx context.Context) {
 		gc.o.Log.Info("aborted stale multipart uploads", "uploads", dropped, "older_than", sweepAge)
 	}
 	if err != nil && ctx.Err() == nil && gc.guard.fenced.Load() == nil {
-		gc.o.Log.Warn("aborting stale multipart uploads failed and will be retried", "after", sweepEvery, "err", err)
+		gc.o.Log.Warn("aborting stale multipart uploads failed and will be retried", "retry_in", sweepEvery, "err", err)
 	}
 }
 
@@ -99,10 +99,10 @@ func (gc *collector) dropOrphans(ctx context.Context) {
 	switch {
 	case ctx.Err() != nil || gc.guard.fenced.Load() != nil:
 	case err != nil:
-		gc.o.Log.Warn("orphan sweep failed and will be retried", "after", sweepEvery, "err", err)
+		gc.o.Log.Warn("sweep for orphaned objects failed and will be retried", "retry_in", sweepEvery, "err", err)
 	case rep.Err != nil:
-		gc.o.Log.Warn("orphan sweep was incomplete and will be retried", "after", sweepEvery, "err", rep.Err)
+		gc.o.Log.Warn("sweep for orphaned objects was incomplete and will be retried", "retry_in", sweepEvery, "err", rep.Err)
 	case rep.Orphans.Count+rep.Unknown.Count+rep.Foreign.Count > 0:
-		gc.o.Log.Info("orphan sweep finished", "orphans", rep.Orphans.Count, "bytes", rep.Orphans.Bytes, "deleted", rep.Deleted, "unknown", rep.Unknown.Count, "foreign", rep.Foreign.Count)
+		gc.o.Log.Info("sweep for orphaned objects finished", "orphans", rep.Orphans.Count, "bytes", rep.Orphans.Bytes, "deleted", rep.Deleted, "unknown", rep.Unknown.Count, "foreign", rep.Foreign.Count)
 	}
 }

@@ -41,7 +41,7 @@ func (w *sweeper) remove(ctx context.Context, keys ...string) (refused, err erro
 		return tiers.E(tiers.RemoteUnavailable, "sweep", keys[0], "%w", err), nil
 	}
 	w.rep.Deleted += int64(len(keys))
-	w.gc.o.Log.Info("deleted orphaned objects", "objects", len(keys), "first", keys[0], "last", keys[len(keys)-1])
+	w.gc.o.Log.Info("deleted orphaned objects", "objects", len(keys), "first_key", keys[0], "last_key", keys[len(keys)-1])
 	return nil, nil
 }
 
@@ -64,7 +64,7 @@ func (w *sweeper) oneByOne(ctx context.Context, keys []string) (refused, err err
 		}
 	}
 	if refused != nil {
-		refused = tiers.E(tiers.RemoteUnavailable, "sweep", keys[0], "%d of %d orphans could not be deleted: %w", count, len(keys), refused)
+		refused = tiers.E(tiers.RemoteUnavailable, "sweep", keys[0], "%d of %d orphaned objects could not be deleted: %w", count, len(keys), refused)
 	}
 	return refused, nil
 }

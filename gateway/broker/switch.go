@@ -70,7 +70,7 @@ func (sw *switcher) checkSwitch(e *entry, configs map[string]string, o SwitchOpt
 		return tiers.E(tiers.InvalidConfig, opSwitch, e.topic.Name, format, args...)
 	}
 	if sw.settings.config(configs).Retention.CopyPaused {
-		return reject("the existing records must be uploaded: set remote.log.copy.disable=false")
+		return reject("uploads are paused, but the switch must upload the existing records: set remote.log.copy.disable=false")
 	}
 	for i, p := range e.topic.Partitions {
 		switch {
@@ -99,7 +99,7 @@ func (s *slot) checkSwitch() error {
 	case st.owner != nil:
 		if v := st.owner.View(); v.RemoteEnd < v.LocalLogStart {
 			return tiers.E(tiers.InvalidConfig, opSwitch, name.Topic,
-				"offset %d of partition %d is in no tier: restore the missing objects, or delete the range with `strandline topic trim`", v.RemoteEnd, name.Partition)
+				"offset %d of partition %d is neither on local disk nor in the bucket: restore the missing objects, or delete the range with `strandline topic trim`", v.RemoteEnd, name.Partition)
 		}
 	}
 	return nil
@@ -163,7 +163,7 @@ func (sw *switcher) editSeals(ctx context.Context, before control.Topic, edit fu
 		}
 	}
 	for phase, partitions := range moved {
-		sw.o.Log.Info("switch phase changed", "topic", after.Name, "phase", phase.String(), "partitions", partitions)
+		sw.o.Log.Info("switch to object-first storage entered a new phase", "topic", after.Name, "phase", phase.String(), "partitions", partitions)
 	}
 	return nil
 }
@@ -176,7 +176,7 @@ func (b *Broker) AbortSwitch(ctx context.Context, topic string) error {
 	return b.switcher.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
 		return b.switcher.editSeals(ctx, e.topic, func(t *control.Topic) (err error) {
 			if !slices.ContainsFunc(t.Partitions, isPending) {
-				return tiers.E(tiers.InvalidRequest, "abort switch", topic, "no partition is pending; a switch can be aborted only until the seal is committed")
+				return tiers.E(tiers.InvalidRequest, "abort switch", topic, "no partition is in the pending phase; a switch to object-first storage cannot be aborted once the partition's seal offset is committed")
 			}
 			for i, p := range t.Partitions {
 				if isPending(p) {
@@ -206,7 +206,7 @@ func (b *Broker) Reseal(ctx context.Context, topic string, index int32, to tiers
 		case to != covered && (o == nil || !o.EndsBatchAt(to)):
 			return tiers.E(tiers.InvalidRequest, "", "", "offset %d is neither a batch boundary in this node's log nor the end of the uploaded records, which is %d", to, covered)
 		case !acceptLoss:
-			return tiers.E(tiers.InvalidRequest, "", "", "this discards offsets %s: add --accept-loss to confirm", lost)
+			return tiers.E(tiers.InvalidRequest, "", "", "lowering the seal offset discards the records at offsets %s: add --accept-loss to confirm", lost)
 		}
 		return b.wal.CloseForReseal(ctx, wal.Partition{ID: s.identity.ID, Gen: p.Gen, Topic: topic, Seal: p.Seal, LeaderEpoch: p.Epoch, LogStart: p.LogStart})
 	})
@@ -229,11 +229,11 @@ func (sw *switcher) override(ctx context.Context, topic string, index int32, dec
 	place := tiers.TopicPartition{Topic: topic, Partition: index}.String()
 	return sw.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
 		if index < 0 || int(index) >= len(e.slots) {
-			return tiers.E(tiers.UnknownTopicOrPartition, opSwitch, topic, "partition %d does not exist; the topic has %d", index, len(e.slots))
+			return tiers.E(tiers.UnknownTopicOrPartition, opSwitch, topic, "partition %d does not exist; the topic's partition count is %d", index, len(e.slots))
 		}
 		s, was := e.slots[index], e.topic.Partitions[index]
 		if !sw.has(s.identity) {
-			return tiers.E(tiers.NotLeader, opSwitch, place, "send the request to one of the replicas %v", was.Replicas)
+			return tiers.E(tiers.NotLeader, opSwitch, place, "this node has no replica of the partition: send the request to one of the nodes %v", was.Replicas)
 		}
 		if err := sw.configs.checkHold(opSwitch, e.topic.Configs, topic); err != nil {
 			return err
@@ -252,7 +252,7 @@ func (sw *switcher) override(ctx context.Context, topic string, index int32, dec
 		if next.Leader = sw.o.Node.ID; len(next.Replicas) > 0 {
 			next.InSync = []tiers.NodeID{next.Leader}
 		}
-		sw.o.Log.Warn("applying an operator override to a switch", "partition", place, "phase", next.Seal.Phase.String(), "old_seal", was.Seal.Offset, "seal", next.Seal.Offset, "lost", next.Seal.Lost)
+		sw.o.Log.Warn("applying an operator override to a partition's switch to object-first storage", "partition", place, "phase", next.Seal.Phase.String(), "old_seal", was.Seal.Offset, "seal", next.Seal.Offset, "lost", next.Seal.Lost)
 		return sw.editSeals(ctx, e.topic, func(t *control.Topic) error {
 			if p := t.Partitions[index]; p.Epoch != was.Epoch || p.LogStart != was.LogStart {
 				return tiers.E(tiers.Conflict, opSwitch, place, "the partition changed concurrently: repeat the request")

@@ -63,15 +63,15 @@ func (sw *switcher) diagnose(p SwitchProgress, st *slotState, uploadsPaused bool
 	case unpublished != nil:
 		return unpublished.Error(), checkBucket
 	case p.Seal.Phase == seal.Pending && v.HighWatermark < v.LogEnd:
-		return fmt.Sprintf("offsets [%d,%d) are not on all of the in-sync replicas %v", v.HighWatermark, v.LogEnd, p.InSync), "wait until they catch up or leave the in-sync set" + override
+		return fmt.Sprintf("offsets [%d,%d) are not on all of the in-sync replicas %v", v.HighWatermark, v.LogEnd, p.InSync), "wait until the replicas catch up or leave the in-sync set" + override
 	case p.Seal.Phase == seal.Pending || v.RemoteEnd >= p.Seal.Offset:
-		return "the next phase is being committed", ""
+		return "the next phase of the switch is being committed", ""
 	case uploadsPaused:
 		return "uploads are paused", "set remote.log.copy.disable=false"
 	case v.Copying != nil:
 		return "uploads are failing: " + v.Copying.Err.Error(), checkBucket
 	case v.RemoteEnd < v.LocalLogStart:
-		return fmt.Sprintf("offset %d is in no tier", v.RemoteEnd), "restore the missing objects" + override
+		return fmt.Sprintf("offset %d is neither on local disk nor in the bucket", v.RemoteEnd), "restore the missing objects" + override
 	default:
 		return fmt.Sprintf("uploading offsets [%d,%d)", v.RemoteEnd, p.Seal.Offset), ""
 	}

@@ -13,7 +13,7 @@ func compressionSettings() []TopicSetting {
 	codecs := []string{batch.None: "uncompressed", batch.Gzip: "gzip", batch.Snappy: "snappy", batch.LZ4: "lz4", batch.Zstd: "zstd"}
 	return []TopicSetting{
 		oneOf("compression.type", "compression.type", "producer", append([]string{"producer"}, codecs...),
-			"Codec of newly stored batches. producer keeps the producer's codec; with any other value, the node recompresses batches that use a different one.",
+			"Compression codec of newly stored batches. The value producer keeps the producer's codec; with any other value, the node recompresses batches that use a different one.",
 			func(c *partition.Config, v string) {
 				if i := slices.Index(codecs, v); i >= 0 {
 					c.Compression.Forced, c.Compression.Codec = true, batch.Codec(i)
@@ -23,7 +23,7 @@ func compressionSettings() []TopicSetting {
 			"Level at which the node compresses with gzip. -1 and 0 select the default.",
 			func(c *partition.Config, n int64) { c.Compression.GzipLevel = int(n) }),
 		integer("compression.lz4.level", "compression.lz4.level", TypeInt, "9", 1, 17,
-			"Level at which the node compresses with lz4. 9 selects the fast compressor; other values select high compression, and those above 9 are equivalent.",
+			"Level at which the node compresses with lz4. 9 selects the fast compressor. Other values select high compression, and all values above 9 give the same result.",
 			func(c *partition.Config, n int64) { c.Compression.LZ4Level = int(n) }),
 		integer("compression.zstd.level", "compression.zstd.level", TypeInt, "3", -131072, 22,
 			"Level at which the node compresses with zstd, mapped to the closest of the encoder's four levels.",

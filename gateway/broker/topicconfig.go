@@ -47,7 +47,7 @@ const (
 	week     = "604800000"
 	forever  = "9223372036854775807"
 	hour     = "3600000"
-	noBucket = "this node has no bucket: set bucket first"
+	noBucket = "remote storage needs an object store: configure the node's bucket setting first"
 )
 
 // TopicSettings lists all topic settings by name. bucket indicates whether the node has a bucket.
@@ -63,13 +63,13 @@ func segmentSettings() []TopicSetting {
 			"Size in bytes at which the active segment is rolled. Only closed segments are uploaded.",
 			func(c *partition.Config, n int64) { c.Local.SegmentBytes = n }),
 		integer("segment.ms", "log.roll.ms", TypeLong, week, 1, math.MaxInt64,
-			"Age of its first record, in milliseconds, at which the active segment is rolled.",
+			"Milliseconds after which the active segment is rolled, measured from its first record.",
 			func(c *partition.Config, n int64) { c.Local.SegmentAge = millis(n) }),
 		integer("segment.jitter.ms", "log.roll.jitter.ms", TypeLong, "0", 0, math.MaxInt64,
 			"Maximum random time, in milliseconds, that is subtracted from segment.ms, so that partitions do not all roll and upload at once.",
 			func(c *partition.Config, n int64) { c.Local.SegmentJitter = millis(n) }),
 		integer("segment.index.bytes", "log.index.size.max.bytes", TypeInt, "10485760", 12, math.MaxInt32,
-			"Size of an index file at which the active segment is closed.",
+			"Size of an index file at which the active segment is rolled.",
 			func(c *partition.Config, n int64) { c.Local.IndexBytes = n }),
 		integer("index.interval.bytes", "log.index.interval.bytes", TypeInt, "4096", 0, math.MaxInt32,
 			"Bytes of records between two entries of the offset index.",
@@ -113,8 +113,8 @@ func tierSettings(bucket bool) []TopicSetting {
 	return []TopicSetting{
 		enable,
 		integer("strandline.upload.max.age.ms", "", TypeLong, "900000", -1, math.MaxInt64,
-			"Milliseconds after its first append at which the active segment is rolled and uploaded, less up to 10% of jitter. It bounds what is lost with the disk. "+
-				"Values below 1000 count as 1000. -1 leaves only segment.ms and segment.bytes. Object-first topics roll after at most 15 minutes.",
+			"Milliseconds after its first append at which the active segment is rolled and uploaded, shortened by up to 10% of random jitter. This limits how many recent records are lost if the disk fails. "+
+				"Values below 1000 count as 1000. With -1, only segment.ms and segment.bytes roll segments. Object-first topics roll after at most 15 minutes.",
 			func(c *partition.Config, n int64) {
 				if n >= 0 {
 					c.UploadAge = max(millis(n), time.Second)
@@ -142,7 +142,7 @@ func ownSettings() []TopicSetting {
 		integer("flush.messages", "log.flush.interval.messages", TypeLong, forever, 1, math.MaxInt64,
 			"1 syncs every batch before it is acknowledged, overriding strandline.ack. Larger values have no effect.", inApplyFlush),
 		integer("flush.ms", "log.flush.interval.ms", TypeLong, forever, 0, math.MaxInt64,
-			"Longest time in milliseconds until a record is synced, if strandline.ack would allow more. 0 syncs every batch before it is acknowledged.", inApplyFlush),
+			"Maximum time in milliseconds until a record is synced to disk. It applies if strandline.ack would sync later. 0 syncs every batch before it is acknowledged.", inApplyFlush),
 	}
 }
 

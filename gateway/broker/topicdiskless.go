@@ -13,11 +13,11 @@ import (
 func disklessSettings() []TopicSetting {
 	return []TopicSetting{
 		boolean(control.DisklessEnable, "", "false",
-			"Whether the topic is object-first: a batch is acknowledged once it is in the bucket. Setting it on an existing topic starts the switch, "+
+			"Whether the topic is object-first: a batch is acknowledged once it is in the bucket. Setting it on an existing topic starts the switch to object-first storage, "+
 				"which cannot be reversed. It needs a bucket and cleanup.policy=delete. As a node default it applies only to new topics that meet these conditions.",
 			func(*partition.Config, bool) {}), // partitions follow their seal state
 		integer("strandline.switch.local.hold.bytes", "", TypeLong, "10737418240", 0, math.MaxInt64,
-			"Local bytes per partition that a leader keeps in phase 1 of a switch for followers that are still catching up.",
+			"Bytes per partition that the leader keeps on local disk for lagging followers during phase 1 of a switch to object-first storage, while the existing records are uploaded.",
 			func(c *partition.Config, n int64) { c.SwitchHoldBytes = n }),
 	}
 }

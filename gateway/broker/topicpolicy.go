@@ -53,7 +53,7 @@ func policyName(name, doc string, apply func(*partition.Config, string)) TopicSe
 		Name: name, Type: TypeString, Valid: "name or digest of a policy", Doc: doc, apply: apply,
 		check: func(v string) (string, error) {
 			if v = strings.TrimSpace(v); v != "" && !digestForm.MatchString(v) {
-				return "", invalidValue("not the digest of a module: expected sha256: and 64 hexadecimal digits")
+				return "", invalidValue("not a valid policy module digest: expected sha256: and 64 hexadecimal digits")
 			}
 			return v, nil
 		},
@@ -79,29 +79,29 @@ func decidingSettings() []TopicSetting {
 		"Consumer groups that must consume a record before a limit or policy can expire it. A group without committed offsets protects all records. Manual deletions ignore this setting.")
 	groups.apply = func(c *partition.Config, v string) { c.Retention.Groups = v }
 	return []TopicSetting{
-		policyName(policyModule, "Policy that replaces retention.* and local.retention.*: a pushed or built-in module from strandline policy list, by name, NAME@VERSION or digest. The digest is stored. Empty: none.",
+		policyName(policyModule, "Retention policy (a WebAssembly module) that replaces retention.* and local.retention.*: a pushed or built-in module from strandline policy list, by name, NAME@VERSION or digest. The digest is stored. Empty: none.",
 			func(c *partition.Config, v string) { c.Retention.Policy.Module = v }),
-		policyConfig(policySettings, "Settings of strandline.retention.policy. They carry over only to another version of the same policy.",
+		policyConfig(policySettings, "JSON settings passed to the policy in strandline.retention.policy. They are kept when the topic moves to another version of the same policy, but not to a different policy.",
 			func(c *partition.Config, v string) { c.Retention.Policy.Settings = cmp.Or(v, "{}") }),
-		policyName(shadowModule, "Retention policy that runs in every pass without effect. strandline policy status shows where it decides differently.",
+		policyName(shadowModule, "Retention policy to evaluate in every retention check without applying its decisions. strandline policy status shows where they differ from the decisions in effect.",
 			func(c *partition.Config, v string) { c.Retention.Shadow.Module = v }),
-		policyConfig(shadowSettings, "Settings of strandline.retention.policy.shadow. Empty: those of strandline.retention.policy.",
+		policyConfig(shadowSettings, "JSON settings passed to the policy in strandline.retention.policy.shadow. Empty: the settings of strandline.retention.policy.",
 			func(c *partition.Config, v string) { c.Retention.Shadow.Settings = v }),
 		groups,
 		boolean(legalHold, "", "false",
 			"Whether the topic is on legal hold. No record expires, and DeleteRecords, purges and topic deletion fail with POLICY_VIOLATION.",
 			func(c *partition.Config, on bool) { c.Retention.LegalHold = on }),
 		integer("strandline.retention.policy.min.ms", "", TypeLong, "0", 0, math.MaxInt64,
-			"Age in milliseconds below which a policy cannot expire records.",
+			"Age in milliseconds below which a retention policy cannot expire records.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.MinAge = millis(n) }),
 		integer("strandline.retention.policy.min.bytes", "", TypeLong, "0", 0, math.MaxInt64,
-			"Size in bytes below which a policy cannot shrink a partition.",
+			"Size in bytes below which a retention policy cannot shrink a partition.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.MinBytes = n }),
 		integer("strandline.retention.policy.max.percent", "", TypeInt, "10", 0, 100,
-			"Largest share of a partition's segments and bytes that a policy may expire in one pass. The hourly limit is three times as large. One segment is always allowed.",
+			"Maximum percentage of a partition's segments and bytes that a retention policy may expire in one retention check. The limit per hour is three times this value. Expiring one segment is always allowed.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.Percent = int(n) }),
 		integer("strandline.retention.policy.grace.ms", "", TypeLong, "86400000", 0, math.MaxInt64,
-			"Milliseconds for which the bucket keeps segments that a policy has expired. Consumers lose access at once. 0 deletes them immediately.",
+			"Milliseconds for which the bucket keeps segments that a retention policy has expired. Consumers lose access at once. 0 deletes them immediately.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.Grace = millis(n) }),
 	}
 }
@@ -255,7 +255,7 @@ func (cf *configurator) resolveConfigs(ctx context.Context, configs map[string]*
 }
 
 func errNoPolicies(name string) error {
-	return tiers.E(tiers.InvalidConfig, "attach policy", name, "this node runs no policies")
+	return tiers.E(tiers.InvalidConfig, "attach policy", name, "policy modules are not enabled on this node")
 }
 
 // try loads the policies that next adds, to validate them.
@@ -290,7 +290,7 @@ func (b *Broker) RollbackPolicy(ctx context.Context, topic string) (partition.Po
 	}
 	now, before := b.PolicyOf(t)
 	if before == (partition.Policy{}) {
-		return partition.Policy{}, tiers.E(tiers.Conflict, op, topic, "the topic has no previous policy: unset %s to use retention.* instead", policyModule)
+		return partition.Policy{}, tiers.E(tiers.Conflict, op, topic, "the topic has no previous retention policy to roll back to: unset %s to use retention.* instead", policyModule)
 	}
 	return before, b.restorePolicy(ctx, op, topic, now, before)
 }
@@ -300,7 +300,7 @@ func (b *Broker) restorePolicy(ctx context.Context, op, topic string, from, to p
 	ops := []ConfigOp{{Name: policyModule, Value: &to.Module}, {Name: policySettings, Value: &to.Settings}}
 	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic) error {
 		if now, _ := b.PolicyOf(t); now != from {
-			return tiers.E(tiers.Conflict, op, topic, "the policy was changed concurrently")
+			return tiers.E(tiers.Conflict, op, topic, "another request changed the topic's retention policy concurrently")
 		}
 		return nil
 	})

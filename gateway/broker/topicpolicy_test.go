@@ -210,8 +210,8 @@ func TestPolicyThatChangesMeanwhile(t *testing.T) {
 func TestTopicWithoutPolicies(t *testing.T) {
 	n := newRig(t).start()
 	n.create("orders", 1)
-	wantKind(t, "by name", n.set(policyModule, "one"), tiers.InvalidConfig, "runs no policies")
-	wantKind(t, "by digest", n.set(policyModule, digest("1")), tiers.InvalidConfig, "runs no policies")
+	wantKind(t, "by name", n.set(policyModule, "one"), tiers.InvalidConfig, "policy modules are not enabled")
+	wantKind(t, "by digest", n.set(policyModule, digest("1")), tiers.InvalidConfig, "policy modules are not enabled")
 }
 
 // TestLegalHold: a topic on legal hold is neither trimmed nor purged nor deleted, and

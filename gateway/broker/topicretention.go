@@ -20,13 +20,13 @@ func retentionSettings() []TopicSetting {
 	return []TopicSetting{
 		cleanup(),
 		integer("retention.ms", "log.retention.ms", TypeLong, week, -1, math.MaxInt64,
-			"How long records are kept, in milliseconds from the newest timestamp in their segment. -1: no limit. A future timestamp causes a warning; it retains a remote segment and all later ones, while a topic without remote storage uses the time of the last append instead. A segment without timestamps ages from its upload or last append.",
+			"How long records are kept, in milliseconds from the newest timestamp in their segment. -1: no limit. A timestamp in the future causes a warning and keeps its remote segment and all later ones from expiring; without remote storage, the time of the last append is used instead. A segment without timestamps ages from its upload or last append.",
 			func(c *partition.Config, n int64) { c.Retention.Total.Age = age(n) }),
 		integer("retention.bytes", "log.retention.bytes", TypeLong, "-1", -1, math.MaxInt64,
 			"Size to which retention reduces a partition, counting each record once across tiers. The oldest segments are deleted as long as at least this much remains. -1: no limit.",
 			func(c *partition.Config, n int64) { c.Retention.Total.Bytes = n }),
 		integer("local.retention.ms", "log.local.retention.ms", TypeLong, "-2", sameAsTotal, math.MaxInt64,
-			"How long uploaded segments also stay on local disk, from their newest timestamp, or from the last append if that timestamp is missing or in the future. -2: same as retention.ms. -1: no limit.",
+			"How long uploaded segments also stay on local disk, in milliseconds from their newest timestamp, or from the last append if that timestamp is missing or in the future. -2: same as retention.ms. -1: no limit.",
 			func(c *partition.Config, n int64) { c.Retention.Local.Age = age(n) }),
 		integer("local.retention.bytes", "log.local.retention.bytes", TypeLong, "-2", sameAsTotal, math.MaxInt64,
 			"Size to which a partition's local log is reduced by evicting uploaded segments. -2: same as retention.bytes. -1: no limit.",
@@ -54,7 +54,7 @@ func cleanup() TopicSetting {
 		var out []string
 		for _, w := range words(value) {
 			if w != byRetention && w != byKey {
-				return "", invalidValue("neither delete nor compact: " + w)
+				return "", invalidValue("unknown cleanup policy (use delete or compact): " + w)
 			}
 			if !slices.Contains(out, w) {
 				out = append(out, w)
@@ -136,12 +136,12 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 		}
 		total, local := number("retention."+unit), number("local.retention."+unit)
 		if total != -1 && s.deletes(set) && local != sameAsTotal && (local == -1 || local > total) {
-			return invalidValue(fmt.Sprintf("local.retention.%s=%d exceeds retention.%s=%d: lower it, or use -2 for the same value",
+			return invalidValue(fmt.Sprintf("local.retention.%s=%d exceeds retention.%s=%d: lower the local limit, or set it to -2 to use the same value",
 				unit, local, unit, total))
 		}
 	}
 	if module, source := s.value(s.byName[policyModule], set); module != "" && source == SourceTopic && !s.deletes(set) {
-		return invalidValue(policyModule + " requires that " + cleanupPolicy + " includes delete: set it to compact,delete")
+		return invalidValue(policyModule + " requires that " + cleanupPolicy + " includes delete: use compact,delete")
 	}
 	for _, name := range []string{compactionModule, compactionShadow} {
 		if set[name] != "" && !s.config(set).Keyed {

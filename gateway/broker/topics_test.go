@@ -314,7 +314,7 @@ func TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket(t *testing.T) {
 	b := n.start()
 	hits := n.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change", Sticky: true, Err: remote.ErrUnavailable})
 	_, err := b.CreateTopic(t.Context(), CreateTopic{Name: "orders", Partitions: 1, Replication: 1})
-	wantKind(t, "create", err, tiers.RemoteUnavailable, "becomes visible once it is")
+	wantKind(t, "create", err, tiers.RemoteUnavailable, "takes effect only after it has been written")
 	if _, ok := b.Catalog().Topic("orders"); ok {
 		t.Error("the topic is visible before it is in the bucket")
 	}
@@ -326,7 +326,7 @@ func TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket(t *testing.T) {
 	// The next change is not made: to say of it that it becomes visible would be a lie.
 	_, err = b.CreateTopic(t.Context(), CreateTopic{Name: "others", Partitions: 1, Replication: 1})
 	wantKind(t, "another", err, tiers.RemoteUnavailable, "this change was not made, because an earlier change is not in the bucket yet; try again")
-	if strings.Contains(err.Error(), "becomes visible") || !strings.Contains(b.Health().Publishing.Error(), "becomes visible") {
+	if strings.Contains(err.Error(), "takes effect only after") || !strings.Contains(b.Health().Publishing.Error(), "takes effect only after") {
 		t.Errorf("%v; health %v", err, b.Health().Publishing)
 	}
 	if hits() < 2 {
@@ -421,7 +421,7 @@ func TestFoldersOfNoTopic(t *testing.T) {
 			r.start()
 		} else {
 			_, err := r.tryStart()
-			wantKind(t, "start", err, tiers.StorageFailed, "control plane is older", "move the directory away")
+			wantKind(t, "start", err, tiers.StorageFailed, "control plane is out of date", "move the directory elsewhere")
 		}
 		if _, err := r.disk.Stat(stray); err != nil {
 			t.Errorf("a folder that nobody deleted is gone: %v", err)
@@ -474,7 +474,7 @@ func TestEndedContextsChangeNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := n.CreateTopic(ctx, CreateTopic{Name: "orders", Partitions: 1, Replication: 1})
-	wantKind(t, "while another change is under way", err, tiers.TimedOut, "nothing was done")
+	wantKind(t, "while another change is under way", err, tiers.TimedOut, "nothing was changed")
 	n.updates.leave()
 	n.end()
 	_, err = n.CreateTopic(t.Context(), CreateTopic{Name: "orders", Partitions: 1, Replication: 1})

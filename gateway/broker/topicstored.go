@@ -21,7 +21,7 @@ func replicasInSync() TopicSetting {
 // promise unsupported behavior are rejected.
 func storedSettings() []TopicSetting {
 	list := []TopicSetting{
-		fixed(minInSync, minInSync, TypeInt, "1", "a single node holds one copy: set topics.accept_any_replication to accept more anyway",
+		fixed(minInSync, minInSync, TypeInt, "1", "a single node has only one replica; set topics.accept_any_replication to accept larger values, which then act as 1",
 			"Minimum number of in-sync replicas for acks=all. A cluster accepts larger values. On a single node they need topics.accept_any_replication, and act as 1."),
 		boolean("preallocate", "log.preallocate", "false", "Whether a new segment file is preallocated. Strandline reserves space as the log grows.", nil),
 		boolean("unclean.leader.election.enable", "unclean.leader.election.enable", "false", "Whether an out-of-sync replica is elected when no in-sync replica is online, which can lose records. It has no effect on a single node.",
@@ -30,9 +30,9 @@ func storedSettings() []TopicSetting {
 		list("follower.replication.throttled.replicas", "Replicas whose fetches are throttled."),
 		fixed("remote.copy.lag.ms", "log.remote.copy.lag.ms", TypeLong, "0", "closed segments are always uploaded at once; to upload less often, raise segment.bytes and strandline.upload.max.age.ms",
 			"Delay before a closed segment is uploaded. Strandline always uploads at once."),
-		integer("remote.copy.lag.bytes", "log.remote.copy.lag.bytes", TypeLong, "-1", -1, math.MaxInt64, "Backlog in bytes that ends the upload delay. Strandline always uploads at once.", nil),
+		integer("remote.copy.lag.bytes", "log.remote.copy.lag.bytes", TypeLong, "-1", -1, math.MaxInt64, "In Kafka, the backlog in bytes at which delayed segment uploads begin. Strandline always uploads at once.", nil),
 		fixed("max.decompressed.message.bytes", "max.decompressed.message.bytes", TypeInt, "2147483639", "single records are not limited; max.message.bytes limits a batch, and strandline.max.decompressed.batch.bytes its decompressed size",
-			"Largest record, decompressed. Only whole batches are limited: see strandline.max.decompressed.batch.bytes."),
+			"Maximum decompressed size of one record. Strandline limits only whole batches: see strandline.max.decompressed.batch.bytes."),
 		fixed("errors.deadletterqueue.group.enable", "errors.deadletterqueue.group.enable", TypeBoolean, "false", "share groups are not supported",
 			"Whether share groups may use the topic as a dead-letter queue. Share groups are not supported."),
 	}
@@ -42,7 +42,7 @@ func storedSettings() []TopicSetting {
 			continue // the setting describes the real behavior
 		}
 		list[i].Stored = true
-		list[i].Doc += " Stored without effect."
+		list[i].Doc += " Accepted for compatibility with Kafka. Stored without effect."
 	}
 	return list
 }
@@ -66,9 +66,9 @@ func formerSettings() []TopicSetting {
 	}
 	return []TopicSetting{
 		format,
-		boolean("message.downconversion.enable", "", "false", "Whether records are converted for consumers older than Kafka 0.11. Those cannot connect. Dropped by Kafka 4.", nil),
-		fixed("message.timestamp.difference.max.ms", "", TypeLong, forever, "set message.timestamp.before.max.ms and message.timestamp.after.max.ms, which took its place",
-			"How far a record's timestamp may be from the node's clock. Dropped by Kafka 4."),
+		boolean("message.downconversion.enable", "", "false", "Whether records are converted for consumers older than Kafka 0.11. Such consumers cannot connect to Strandline. Removed in Kafka 4.", nil),
+		fixed("message.timestamp.difference.max.ms", "", TypeLong, forever, "set message.timestamp.before.max.ms and message.timestamp.after.max.ms, which replace this setting",
+			"How far a record's timestamp may be from the node's clock. Removed in Kafka 4."),
 	}
 }
 

@@ -61,7 +61,7 @@ func (b *Broker) Trim(ctx context.Context, topic string, index int32, t Trim) (T
 	}
 	if out.Newer && !t.AllowNewer {
 		return out, tiers.E(tiers.InvalidRequest, "trim", o.Identity().Name.String(),
-			"nothing was deleted: below offset %d there are records up to %s, which is not before %s: trim to a lower offset, or allow deleting newer records",
+			"nothing was deleted: the records below offset %d have timestamps up to %s, which is not before the requested cutoff %s: trim to a lower offset, or allow deleting newer records",
 			out.Offset, stamp(out.Newest), stamp(*t.Before))
 	}
 	start, err := o.DeleteRecords(ctx, out.Offset)
@@ -84,7 +84,7 @@ type trimmable interface {
 func planTrim(ctx context.Context, o trimmable, t Trim) (Trimmed, error) {
 	id := o.Identity()
 	if t.Gen != 0 && t.Gen != id.Gen {
-		return Trimmed{}, tiers.E(tiers.Conflict, "trim", id.Name.String(), "nothing was deleted: the partition was purged and has history %d, not %d; check its current offsets", id.Gen, t.Gen)
+		return Trimmed{}, tiers.E(tiers.Conflict, "trim", id.Name.String(), "nothing was deleted: the partition was purged (its history generation is %d, the request has %d); check its current offsets", id.Gen, t.Gen)
 	}
 	segments, err := o.Segments(ctx)
 	if err != nil {
@@ -127,9 +127,9 @@ func trimOffset(ctx context.Context, o trimmable, v *partition.View, t Trim) (ti
 	place := o.Identity().Name.String()
 	switch {
 	case t.To == nil && t.Before == nil:
-		return 0, tiers.E(tiers.InvalidRequest, "trim", place, "the end of the trim is missing: give an offset, latest, or a time")
+		return 0, tiers.E(tiers.InvalidRequest, "trim", place, "specify which records to delete: give an end offset, \"latest\" or a cutoff time")
 	case t.Before != nil && *t.Before < 0:
-		return 0, tiers.E(tiers.InvalidRequest, "trim", place, "the time %d is before 1970", *t.Before)
+		return 0, tiers.E(tiers.InvalidRequest, "trim", place, "the cutoff time %d (Unix milliseconds) is before 1970", *t.Before)
 	case t.To != nil && *t.To == tiers.NoOffset:
 		return v.HighWatermark, nil
 	case t.To != nil && (*t.To < 0 || *t.To > v.HighWatermark):

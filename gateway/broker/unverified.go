@@ -24,7 +24,7 @@ func (b *Broker) verifyUploads(ctx context.Context) {
 	if at, err := ReadStamp(b.o.FS, name); err == nil && at.IsZero() {
 		return
 	}
-	b.o.Log.Info("verifying the uploads of all local segments after a takeover")
+	b.o.Log.Info("checking that all uploaded local segments are still in the bucket, because this node took the bucket over")
 	awaitTried(ctx, b.Catalog().slots())
 	seen := map[tiers.PartitionID]bool{}
 	for rest := time.Second; !b.verifyPartitions(ctx, seen); rest = min(2*rest, time.Minute) {
@@ -33,10 +33,10 @@ func (b *Broker) verifyUploads(ctx context.Context) {
 		}
 	}
 	if err := b.o.FS.Remove(name); err != nil {
-		b.o.Log.Warn("failed to remove the verification marker; the uploads are verified again at the next startup", "file", name, "err", err)
+		b.o.Log.Warn("failed to remove the marker file that requests a check of uploaded segments; the check runs again at the next startup", "file", name, "err", err)
 		return
 	}
-	b.o.Log.Info("verified the uploads of all local segments; missing ones are uploaded again")
+	b.o.Log.Info("finished checking local segments against the bucket; missing segments will be uploaded again")
 }
 
 // verifyPartitions reports whether all partitions have been verified.

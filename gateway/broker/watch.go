@@ -28,12 +28,12 @@ func (b *Broker) Fence(reason error) {
 }
 
 func (g *bucketGuard) fence(reason error) {
-	e := tiers.E(tiers.NotLeader, "serve", "this node", "the node was replaced and no longer serves requests: %w", reason)
+	e := tiers.E(tiers.NotLeader, "serve", "this node", "the node lost ownership of the bucket and no longer serves requests: %w", reason)
 	if !g.fenced.CompareAndSwap(nil, e) {
 		return
 	}
 	if g.o.Cluster == nil { // a member logs why it left
-		g.o.Log.Error("node fenced: it lost its claim on the bucket and stops serving. "+
+		g.o.Log.Error("node fenced: it lost its ownership claim on the bucket and stops serving. "+
 			"If another node took the claim unexpectedly, two nodes share one bucket prefix: stop both, then start the one that should stay", "err", reason)
 	}
 	for _, s := range g.catalog.Load().slots() {
@@ -52,7 +52,7 @@ func (g *bucketGuard) snapshotLoop(ctx context.Context) {
 		case tiers.KindOf(err) == tiers.StaleFence:
 			g.fence(err)
 		default:
-			g.o.Log.Warn("writing a control plane snapshot failed and will be retried", "after", g.o.SnapshotEvery, "err", err)
+			g.o.Log.Warn("writing a control plane snapshot failed and will be retried", "retry_in", g.o.SnapshotEvery, "err", err)
 		}
 	})
 }
@@ -108,7 +108,7 @@ func (h *host) checkpointLoop(ctx context.Context) {
 		h.checkpointing.while(h.o.Now, func() { err = h.o.Disk.Checkpoint() })
 		took := h.o.Now().Sub(began)
 		if err != nil && !failed {
-			h.o.Log.Error("failed to write checkpoints; recovery after a crash will take longer", "err", err)
+			h.o.Log.Error("failed to write partition checkpoints; recovery after a crash will take longer", "err", err)
 		}
 		failed = err != nil
 		if !pause(ctx, max(checkpointPause, checkpointShare*took)) {
@@ -128,7 +128,7 @@ func (h *host) journalLoop(ctx context.Context) {
 		}
 		err := h.o.Disk.FlushJournal()
 		if err != nil && !failed {
-			h.o.Log.Error("flushing the commit journal failed and will be retried", "err", err)
+			h.o.Log.Error("flushing the data directory's commit journal failed and will be retried", "err", err)
 		}
 		failed = err != nil
 	}

@@ -104,7 +104,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		case err != nil:
 			return nil, claimError("acquire claim", b, err)
 		case o.Replaces != "" && old.PutID != o.Replaces:
-			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(), "node %d renewed or took the claim in the meantime", old.Node)
+			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(), "node %d renewed or took the bucket's ownership claim while this node was waiting for it", old.Node)
 		case old.Cluster != o.Cluster:
 			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
 				"the bucket belongs to cluster %s (node %d, since %s) and this node to cluster %s: choose another bucket or "+
@@ -120,7 +120,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 					"directory; `strandline serve --take-over` uses this one and discards the other's writes",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), old.Generation)
 		case !old.Released && o.Log != nil:
-			o.Log.Info("taking over a bucket claim that was not released",
+			o.Log.Info("taking over the bucket's ownership claim, which the previous process did not release",
 				"bucket", b.String(), "generation", old.Generation, "node", old.Node, "since", old.At.Format(time.RFC3339))
 		}
 		c := &Claim{bucket: b, now: o.Now, rec: ClaimRecord{
@@ -141,7 +141,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 			return c, nil
 		}
 	}
-	return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(), "lost %d races: other processes keep starting on this bucket", claimTries)
+	return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(), "another process changed the bucket's ownership claim during each of %d attempts; make sure that only one node uses this prefix", claimTries)
 }
 
 // checkGenerationUnused covers stores where If-Match creates a missing object. There a write
@@ -149,7 +149,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 func (c *Claim) checkGenerationUnused(ctx context.Context) error {
 	newest, err := unclaimed(ctx, c.bucket, c.rec.Cluster)
 	if err == nil && newest >= c.rec.Generation {
-		return tiers.E(tiers.Conflict, "acquire claim", c.bucket.String(), "another node has already used generation %d; make sure that only one node uses this prefix", newest)
+		return tiers.E(tiers.Conflict, "acquire claim", c.bucket.String(), "another node has already claimed the bucket with claim generation %d; make sure that only one node uses this prefix", newest)
 	}
 	return err
 }
@@ -161,7 +161,7 @@ func unclaimed(ctx context.Context, b remote.Bucket, cluster string) (last int64
 	st, rep, err := ReadJournal(ctx, b)
 	if err == nil && st.Cluster != "" && st.Cluster != cluster {
 		err = tiers.E(tiers.Conflict, "acquire claim", b.String(),
-			"the bucket is unclaimed, but it holds cluster %s and this node belongs to cluster %s: choose another bucket or"+
+			"no node owns the bucket, but it holds the data of cluster %s and this node belongs to cluster %s: choose another bucket or"+
 				" prefix, or restore that cluster with `strandline rebuild` into an empty data directory", st.Cluster, cluster)
 	}
 	return rep.Newest, err
@@ -220,12 +220,12 @@ func (c *Claim) Check(ctx context.Context) error {
 	rec, _, err := readClaim(ctx, c.bucket)
 	switch {
 	case errors.Is(err, remote.ErrNotFound):
-		return tiers.E(tiers.StaleFence, "check claim", c.bucket.String(), "the object %s is gone", claimKey)
+		return tiers.E(tiers.StaleFence, "check claim", c.bucket.String(), "the object %s, which records the bucket's owner, no longer exists", claimKey)
 	case err != nil:
 		return claimError("check claim", c.bucket, err)
 	case rec.Instance != c.rec.Instance || rec.Generation != c.rec.Generation:
 		return tiers.E(tiers.StaleFence, "check claim", c.bucket.String(),
-			"node %d took it over at %s (generation %d, ours was %d)", rec.Node, rec.At.Format(time.RFC3339), rec.Generation, c.rec.Generation)
+			"node %d took over the bucket at %s (claim generation %d; this node had %d)", rec.Node, rec.At.Format(time.RFC3339), rec.Generation, c.rec.Generation)
 	}
 	return nil
 }
@@ -254,7 +254,7 @@ func (c *Claim) rewrite(ctx context.Context, op string, released bool) error {
 			return err
 		}
 	}
-	return tiers.E(tiers.RemoteUnavailable, op, c.bucket.String(), "the store did not apply the write")
+	return tiers.E(tiers.RemoteUnavailable, op, c.bucket.String(), "the object store did not apply the write of the bucket's ownership claim")
 }
 
 // readClaim also returns the ETag. It rereads an undecodable claim, so that corruption in transit
@@ -271,7 +271,7 @@ func readClaim(ctx context.Context, b remote.Bucket) (rec ClaimRecord, etag stri
 		return ClaimRecord{}, "", damage
 	case damage != nil:
 		return ClaimRecord{}, "", tiers.E(tiers.CorruptMessage, "read claim", b.String(),
-			"the object %s is damaged: %w; if no node uses the bucket, delete that object and start again", claimKey, damage)
+			"the object %s is corrupt: %w; if no node uses the bucket, delete that object and start again", claimKey, damage)
 	}
 	return rec, o.ETag, nil
 }

@@ -97,7 +97,7 @@ func EditReplicas(topics []Topic, edit func([]Topic) error, save func(Topic, []P
 }
 
 // ErrTopicChanged is wrapped by the Conflict error for a topic that is newer than Session.AsOf.
-var ErrTopicChanged = errors.New("another node changed the topic at the same time: try again")
+var ErrTopicChanged = errors.New("another node changed the topic concurrently: try again")
 
 // CheckAsOf returns an error if t changed after the revision that s validated its request against.
 func CheckAsOf(op string, s Session, t Topic) error {

@@ -84,7 +84,7 @@ func (w DocumentWriter) Update(ctx context.Context, kind, key string, edit func(
 			return err
 		}
 		if err := w.Publish(ctx); err != nil {
-			return tiers.E(tiers.RemoteUnavailable, "update "+kind, key, "the change is in effect but not yet in the bucket, so a rebuild would lose it; retry: %w", err)
+			return tiers.E(tiers.RemoteUnavailable, "update "+kind, key, "the change is in effect, but backing it up to the bucket failed, so a rebuild from the bucket would lose it; repeat the request: %w", err)
 		}
 		return nil
 	}
@@ -100,9 +100,9 @@ func (d Document) Clone() Document {
 func (d Document) Check(op string) error {
 	switch {
 	case d.Kind == "" || max(len(d.Kind), len(d.Key)) > MaxDocumentName || !utf8.ValidString(d.Kind) || !utf8.ValidString(d.Key):
-		return tiers.E(tiers.InvalidRequest, op, "", "kind is required, and kind and key must be UTF-8 of at most %d bytes", MaxDocumentName)
+		return tiers.E(tiers.InvalidRequest, op, "", "a document needs a kind, and its kind and key must be UTF-8 of at most %d bytes", MaxDocumentName)
 	case len(d.Body) == 0 || len(d.Body) > MaxDocumentBody:
-		return tiers.E(tiers.InvalidRequest, op, d.Kind+"/"+d.Key, "size is %d bytes; it must be 1 to %d", len(d.Body), MaxDocumentBody)
+		return tiers.E(tiers.InvalidRequest, op, d.Kind+"/"+d.Key, "the document's size is %d bytes; it must be 1 to %d", len(d.Body), MaxDocumentBody)
 	}
 	return nil
 }
@@ -110,7 +110,7 @@ func (d Document) Check(op string) error {
 // CheckVersion returns an error of kind Conflict unless d has the expected version.
 func (d Document) CheckVersion(op string, expected int64) error {
 	if d.Version != expected {
-		return tiers.E(tiers.Conflict, op, d.Kind+"/"+d.Key, "version is %d, not %d; read the document again", d.Version, expected)
+		return tiers.E(tiers.Conflict, op, d.Kind+"/"+d.Key, "the document was changed concurrently (its version is %d, expected %d); read it again", d.Version, expected)
 	}
 	return nil
 }

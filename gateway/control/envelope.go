@@ -56,9 +56,9 @@ func (k envelopeKind) seal(body []byte, compress bool) ([]byte, error) {
 func (k envelopeKind) open(b []byte) ([]byte, error) {
 	switch {
 	case len(b) < envelopeHeader:
-		return nil, fmt.Errorf("%d bytes are too few for a header of %d", len(b), envelopeHeader)
+		return nil, fmt.Errorf("the object has %d bytes, fewer than its %d-byte header", len(b), envelopeHeader)
 	case envelopeKind(b[:4]) != k:
-		return nil, fmt.Errorf("magic %q, want %q", b[:4], k[:])
+		return nil, fmt.Errorf("the object starts with the magic bytes %q, expected %q", b[:4], k[:])
 	case sum(b[:24]) != binary.BigEndian.Uint32(b[24:]):
 		return nil, fmt.Errorf("header checksum mismatch")
 	case b[4] != envelopeMajor:
@@ -70,12 +70,12 @@ func (k envelopeKind) open(b []byte) ([]byte, error) {
 		return nil, fmt.Errorf("invalid header length %d in an object of %d bytes", head, len(b))
 	}
 	if flags&0xffff&^flagZstd != 0 {
-		return nil, tiers.E(tiers.UnsupportedVersion, "", "", "flags %#x were written by a newer release: upgrade Strandline", flags)
+		return nil, tiers.E(tiers.UnsupportedVersion, "", "", "header flags %#x were written by a newer release: upgrade Strandline", flags)
 	}
 	body := b[head:]
 	switch n := binary.BigEndian.Uint64(b[12:]); {
 	case n != uint64(len(body)):
-		return nil, fmt.Errorf("body of %d bytes, the header says %d", len(body), n)
+		return nil, fmt.Errorf("the body has %d bytes, but the header specifies %d", len(body), n)
 	case sum(body) != binary.BigEndian.Uint32(b[20:]):
 		return nil, fmt.Errorf("body checksum mismatch")
 	case flags&flagZstd == 0:

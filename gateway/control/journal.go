@@ -95,7 +95,7 @@ func (j *Journal) Publish(ctx context.Context, rev Rev) error {
 		j.raisePublished(o[len(o)-1].Rev) // a snapshot may have come further meanwhile
 	}
 	if j.published.Load() < int64(rev) {
-		return tiers.E(tiers.InvalidRequest, "publish change", j.bucket.String(), "revision %d does not exist", rev)
+		return tiers.E(tiers.InvalidRequest, "publish change", j.bucket.String(), "metadata revision %d does not exist", rev)
 	}
 	return nil
 }
@@ -141,7 +141,7 @@ func encodeChanges(cs []Change) ([]byte, error) {
 	}
 	body, err := json.Marshal(d)
 	if err != nil {
-		return nil, fmt.Errorf("encode change %d: %w", last.Rev, err)
+		return nil, fmt.Errorf("encode metadata change %d: %w", last.Rev, err)
 	}
 	return kindChange.seal(body, false)
 }
@@ -155,23 +155,23 @@ func decodeChanges(raw []byte) ([]Change, error) {
 	}
 	var d changeDoc
 	if err := json.Unmarshal(body, &d); err != nil {
-		return nil, fmt.Errorf("decode change: %w", err)
+		return nil, fmt.Errorf("decode metadata change: %w", err)
 	}
 	if d.Topic != nil {
 		c := Change{Rev: d.Rev, Deleted: d.Deleted, Topic: d.Topic.topic()}
 		if c.Rev < 1 || c.Topic.ID.IsZero() || len(d.Raised) > 0 {
-			return nil, fmt.Errorf("invalid journal entry: change %d of topic %s with %d log starts", c.Rev, c.Topic.ID, len(d.Raised))
+			return nil, fmt.Errorf("invalid metadata journal entry: change %d of topic %s also lists %d log start offsets", c.Rev, c.Topic.ID, len(d.Raised))
 		}
 		return []Change{c}, nil
 	}
 	first := d.Rev - Rev(len(d.Raised)) + 1
 	if first < 1 || len(d.Raised) == 0 || d.Deleted {
-		return nil, fmt.Errorf("invalid journal entry: change %d without a topic, with %d log starts", d.Rev, len(d.Raised))
+		return nil, fmt.Errorf("invalid metadata journal entry: change %d has no topic and lists %d log start offsets", d.Rev, len(d.Raised))
 	}
 	out := make([]Change, len(d.Raised))
 	for i, r := range d.Raised {
 		if r.Topic.IsZero() || r.Index < 0 || r.Gen < 1 || r.LogStart < 0 {
-			return nil, fmt.Errorf("invalid journal entry: change %d: log start %d of %s-%d gen %d", first+Rev(i), r.LogStart, r.Topic, r.Index, r.Gen)
+			return nil, fmt.Errorf("invalid metadata journal entry: change %d sets log start offset %d for partition %s-%d, history generation %d", first+Rev(i), r.LogStart, r.Topic, r.Index, r.Gen)
 		}
 		out[i] = Change{Rev: first + Rev(i), Raised: &Raised{tiers.PartitionID{Topic: r.Topic, Index: r.Index}, r.Gen, r.LogStart}}
 	}

@@ -110,7 +110,7 @@ func TestClaimGenerationIsNotReusedWhenMatchCreates(t *testing.T) {
 	o := claimOptions("slow")
 	o.Cluster, _ = s.Cluster(t.Context())
 	_, err := control.AcquireClaim(t.Context(), recreating{b, func() { begin(t, b, s) }}, o)
-	if tiers.KindOf(err) != tiers.Conflict || !strings.Contains(err.Error(), "already used") {
+	if tiers.KindOf(err) != tiers.Conflict || !strings.Contains(err.Error(), "already claimed the bucket") {
 		t.Fatal(err)
 	}
 }

@@ -37,11 +37,11 @@ func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean 
 	case err != nil || there.Cluster != here.Cluster:
 		return "", "", err
 	case there.Rev > here.Rev:
-		return fmt.Sprintf("metadata revision %d, while the control plane has %d", there.Rev, here.Rev), "", nil
+		return fmt.Sprintf("metadata revision %d, while the control plane is at revision %d", there.Rev, here.Rev), "", nil
 	case there.NextProducer > here.NextProducer:
 		return fmt.Sprintf("producer ids up to %d, while the control plane has reserved up to %d", there.NextProducer, here.NextProducer), "", nil
 	case there.Snapshots > here.Snapshots:
-		return fmt.Sprintf("%d snapshots, while the control plane has recorded %d", there.Snapshots, here.Snapshots), "", nil
+		return fmt.Sprintf("%d control plane snapshots, while the control plane has recorded %d", there.Snapshots, here.Snapshots), "", nil
 	case there.Snapshots < last && rep.Snapshot != "" && len(rep.Damaged) == 0: // one that is damaged makes no older copy
 		return "", fmt.Sprintf("its newest control plane snapshot is number %d, expected %d", there.Snapshots, last), nil
 	case !unclean:

@@ -38,9 +38,9 @@ func CheckReplace(f partition.Fence, s tiers.RemoteSegment, old *tiers.RemoteSeg
 	place := segmentPlace(f, s.ID)
 	switch {
 	case old == nil || old.State != tiers.CopyFinished || old.Partition != s.Partition || old.Gen != s.Gen:
-		return tiers.E(tiers.Conflict, op, place, "a source segment is no longer part of the log")
+		return tiers.E(tiers.Conflict, op, place, "a segment that compaction was replacing is no longer part of the log")
 	case old.Base < s.Base || old.End > s.End || old.Generation >= s.Generation:
-		return tiers.E(tiers.Conflict, op, place, "[%d,%d) of generation %d cannot replace [%d,%d) of generation %d",
+		return tiers.E(tiers.Conflict, op, place, "compacted segment [%d,%d) of rewrite generation %d cannot replace segment [%d,%d) of rewrite generation %d",
 			s.Base, s.End, s.Generation, old.Base, old.End, old.Generation)
 	}
 	return nil

@@ -88,7 +88,7 @@ func (t NewTopic) Check() error {
 	case !t.ID.IsZero() && ReservedTopicID(t.ID):
 		return tiers.E(tiers.InvalidRequest, op, t.Name, "topic id %s is reserved: omit it to generate one", t.ID)
 	case t.Partitions < 1 || t.Partitions > MaxPartitions:
-		return tiers.E(tiers.InvalidPartitions, op, t.Name, "%d partitions: choose 1 to %d", t.Partitions, MaxPartitions)
+		return tiers.E(tiers.InvalidPartitions, op, t.Name, "invalid partition count %d: choose 1 to %d", t.Partitions, MaxPartitions)
 	}
 	return CheckConfigs(op, t.Name, t.Configs)
 }
@@ -127,11 +127,11 @@ func CheckFence(op string, f partition.Fence, row Partition, ok bool, leaderEpoc
 	case !ok:
 		return tiers.E(tiers.StaleFence, op, place, "the partition no longer exists")
 	case f.Gen != row.Gen:
-		return tiers.E(tiers.StaleFence, op, place, "history %d was replaced by %d", f.Gen, row.Gen)
+		return tiers.E(tiers.StaleFence, op, place, "the partition was purged: history generation %d was replaced by %d", f.Gen, row.Gen)
 	case f.Epoch != row.Epoch:
 		return tiers.E(tiers.StaleFence, op, place, "leader epoch %d was replaced by %d", f.Epoch, row.Epoch)
 	case f.NodeEpoch == 0:
-		return tiers.E(tiers.StaleFence, op, place, "the fencing token has no node epoch: use control.RegistryOf")
+		return tiers.E(tiers.StaleFence, op, place, "the request's fencing token has no node epoch, so it was not made through a node session")
 	case f.NodeEpoch != leaderEpoch:
 		return tiers.E(tiers.StaleFence, op, place, "node epoch %d was replaced by %d: node %d restarted", f.NodeEpoch, leaderEpoch, row.Leader)
 	}
@@ -151,7 +151,7 @@ func CheckSession(op string, s Session, epoch int64) error {
 func CheckProducerBlock(next, n int64) error {
 	const op = "reserve producer ids"
 	if n < 1 || n > MaxProducerBlock {
-		return tiers.E(tiers.InvalidRequest, op, "", "cannot reserve %d ids: choose 1 to %d", n, MaxProducerBlock)
+		return tiers.E(tiers.InvalidRequest, op, "", "cannot reserve %d producer ids at once: choose 1 to %d", n, MaxProducerBlock)
 	}
 	if next+n < next {
 		return tiers.E(tiers.Other, op, "", "producer ids are exhausted")
@@ -169,7 +169,7 @@ func CheckCommit(op string, c OffsetCommit) error {
 	case c.Epoch < tiers.NoEpoch:
 		return tiers.E(tiers.InvalidRequest, op, c.Partition.String(), "group %q: invalid leader epoch %d", c.Group, c.Epoch)
 	case len(c.Metadata) > MaxOffsetMetadata:
-		return tiers.E(tiers.InvalidRequest, op, c.Partition.String(), "group %q: metadata of %d bytes, at most %d", c.Group, len(c.Metadata), MaxOffsetMetadata)
+		return tiers.E(tiers.InvalidRequest, op, c.Partition.String(), "group %q: the offset metadata has %d bytes; at most %d are allowed", c.Group, len(c.Metadata), MaxOffsetMetadata)
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func CheckCommitOf(op string, c OffsetCommit, row Partition, ok bool) error {
 	case !ok:
 		return tiers.E(tiers.UnknownTopicOrPartition, op, c.Partition.String(), "there is no such partition")
 	case c.Gen != row.Gen:
-		return tiers.E(tiers.StaleFence, op, c.Partition.String(), "history %d was replaced by %d", c.Gen, row.Gen)
+		return tiers.E(tiers.StaleFence, op, c.Partition.String(), "the partition was purged: history generation %d was replaced by %d", c.Gen, row.Gen)
 	case c.Epoch != tiers.NoEpoch && c.Epoch < row.FirstEpoch:
 		return tiers.E(tiers.FencedLeaderEpoch, op, c.Partition.String(),
 			"offset %d has leader epoch %d, but the partition was purged or its topic recreated in leader epoch %d; resume from the log start offset", c.Offset, c.Epoch, row.FirstEpoch)
@@ -224,14 +224,14 @@ func (t *Topic) Purge(to map[int32]tiers.HistoryGen) ([]int32, error) {
 	var changed []int32
 	for _, i := range slices.Sorted(maps.Keys(to)) {
 		if i < 0 || int(i) >= len(t.Partitions) {
-			return nil, tiers.E(tiers.UnknownTopicOrPartition, op, t.Name, "partition %d does not exist: the topic has %d", i, len(t.Partitions))
+			return nil, tiers.E(tiers.UnknownTopicOrPartition, op, t.Name, "partition %d does not exist; the topic's partition count is %d", i, len(t.Partitions))
 		}
 		p := &t.Partitions[i]
 		switch {
 		case to[i] <= p.Gen:
 			continue
 		case to[i] > p.Gen+1:
-			return nil, tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d has history %d: the next one is %d, not %d", i, p.Gen, p.Gen+1, to[i])
+			return nil, tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d is at history generation %d, so a purge must advance it to %d, not %d", i, p.Gen, p.Gen+1, to[i])
 		}
 		var err error
 		if p.Seal, err = p.Seal.AfterPurge(p.Epoch + 1); err != nil {
@@ -298,11 +298,11 @@ func CheckReplicas(place string, n int, replicas [][]tiers.NodeID, known func(ti
 	for i, nodes := range replicas {
 		for j, node := range nodes {
 			if !known(node) || slices.Contains(nodes[:j], node) {
-				return tiers.E(tiers.InvalidReplicaAssignment, op, place, "assignment %d has unknown or duplicate node %d", i, node)
+				return tiers.E(tiers.InvalidReplicaAssignment, op, place, "entry %d of the replica assignment has unknown or duplicate node %d", i, node)
 			}
 		}
 		if len(nodes) == 0 {
-			return tiers.E(tiers.InvalidReplicaAssignment, op, place, "assignment %d has no replicas", i)
+			return tiers.E(tiers.InvalidReplicaAssignment, op, place, "entry %d of the replica assignment is empty", i)
 		}
 	}
 	return nil
@@ -312,14 +312,14 @@ func CheckReplicas(place string, n int, replicas [][]tiers.NodeID, known func(ti
 func (t *Topic) Elect(e Election) error {
 	const op = "elect leader"
 	if e.Partition.Index < 0 || int(e.Partition.Index) >= len(t.Partitions) {
-		return tiers.E(tiers.UnknownTopicOrPartition, op, t.Name, "partition %d does not exist: the topic has %d", e.Partition.Index, len(t.Partitions))
+		return tiers.E(tiers.UnknownTopicOrPartition, op, t.Name, "partition %d does not exist; the topic's partition count is %d", e.Partition.Index, len(t.Partitions))
 	}
 	p := &t.Partitions[e.Partition.Index]
 	switch alone := len(p.Replicas) == 0; {
 	case alone && e.Leader != p.Leader, !alone && !slices.Contains(p.Replicas, e.Leader):
 		return tiers.E(tiers.InvalidReplicaAssignment, op, t.Name, "partition %d: node %d is not a replica", p.Index, e.Leader)
 	case !alone && !slices.Contains(p.InSync, e.Leader) && p.Seal.Switching():
-		return tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d: node %d is not in sync, and unclean elections are not allowed until the switch reaches phase 2", p.Index, e.Leader)
+		return tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d: node %d is not in sync, and unclean elections are not allowed until the switch to object-first storage reaches phase 2", p.Index, e.Leader)
 	case !alone && !slices.Contains(p.InSync, e.Leader) && p.Seal.Sealed(): // every record is in the bucket
 		p.InSync = append(slices.Clip(p.InSync), e.Leader)
 	case !alone && !e.Unclean && !slices.Contains(p.InSync, e.Leader):
@@ -338,7 +338,7 @@ func (t *Topic) Elect(e Election) error {
 
 // SetInSync applies a leader's ISR update. life returns a node's current epoch.
 func (t *Topic) SetInSync(f partition.Fence, in []partition.Member, life func(tiers.NodeID) int64) (changed bool, err error) {
-	const op = "set replicas in sync"
+	const op = "set in-sync replicas"
 	p := &t.Partitions[f.Partition.Index]
 	var out []tiers.NodeID
 	for _, m := range in {
@@ -351,7 +351,7 @@ func (t *Topic) SetInSync(f partition.Fence, in []partition.Member, life func(ti
 		out = append(out, m.Node)
 	}
 	if !slices.Contains(out, p.Leader) {
-		return false, tiers.E(tiers.InvalidRequest, op, f.Partition.String(), "the leader, node %d, is not among %v", p.Leader, out)
+		return false, tiers.E(tiers.InvalidRequest, op, f.Partition.String(), "the leader, node %d, is missing from the proposed in-sync replicas %v", p.Leader, out)
 	}
 	if slices.Equal(out, p.InSync) {
 		return false, nil
@@ -376,13 +376,13 @@ func Clash(name, other string) error {
 
 // NotDoomed returns the error for garbage-collecting a segment that is not pending deletion.
 func NotDoomed(s tiers.RemoteSegment) error {
-	return tiers.E(tiers.Conflict, "bury", "segment "+s.ID.Hex(), "its topic %s and history %d still exist", s.Partition.Topic, s.Gen)
+	return tiers.E(tiers.Conflict, "garbage-collect", "segment "+s.ID.Hex(), "the segment is still in use: topic %s was neither deleted nor purged since history generation %d", s.Partition.Topic, s.Gen)
 }
 
 // CheckRev compares a topic's revision with the one that the caller saw.
 func CheckRev(op string, t Topic, ifRev Rev) error {
 	if ifRev != 0 && ifRev != t.Rev {
-		return tiers.E(tiers.Conflict, op, t.Name, "the topic is at revision %d, not %d: read it again", t.Rev, ifRev)
+		return tiers.E(tiers.Conflict, op, t.Name, "the topic was changed concurrently (its revision is %d, expected %d): read it again", t.Rev, ifRev)
 	}
 	return nil
 }
@@ -397,10 +397,10 @@ func CheckRaise(op string, f partition.Fence, o tiers.Offset) error {
 
 // CheckAfter returns nil if the changes after a revision are there.
 func CheckAfter(after, floor, rev Rev) error {
-	const op = "changes"
+	const op = "read metadata changes"
 	switch {
 	case after < floor:
-		return tiers.E(tiers.Conflict, op, "", "changes up to revision %d were trimmed: reload the topics", floor)
+		return tiers.E(tiers.Conflict, op, "", "metadata changes up to revision %d were removed from the change log: reload the topics", floor)
 	case after > rev:
 		return tiers.E(tiers.Conflict, op, "", "revision %d is ahead of the latest revision %d: this is an older copy of the control plane", after, rev)
 	}
@@ -410,7 +410,7 @@ func CheckAfter(after, floor, rev Rev) error {
 // CheckTrim returns nil if changes up to a revision may be trimmed.
 func CheckTrim(upTo, rev Rev) error {
 	if upTo < 0 || upTo > rev {
-		return tiers.E(tiers.InvalidRequest, "trim changes", "", "revision %d is not in [0,%d]", upTo, rev)
+		return tiers.E(tiers.InvalidRequest, "trim changes", "", "metadata revision %d is outside the valid range [0,%d]", upTo, rev)
 	}
 	return nil
 }
@@ -418,7 +418,7 @@ func CheckTrim(upTo, rev Rev) error {
 // CheckLimit validates the row limit of a listing.
 func CheckLimit(limit int) error {
 	if limit < 1 {
-		return tiers.E(tiers.InvalidRequest, "doomed", "", "a limit of %d rows: choose at least 1", limit)
+		return tiers.E(tiers.InvalidRequest, "list segments pending deletion", "", "the row limit is %d; it must be at least 1", limit)
 	}
 	return nil
 }

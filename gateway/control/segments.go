@@ -37,7 +37,7 @@ func ComparePartitions(a, b tiers.PartitionID) int {
 // nil. It returns the row to store; write is false if it is already stored. The uploader's
 // identity comes from the fence.
 func StartCopy(f partition.Fence, leader tiers.NodeID, now time.Time, row *tiers.RemoteSegment, s tiers.RemoteSegment) (_ tiers.RemoteSegment, write bool, err error) {
-	const op = "start copy"
+	const op = "start upload"
 	place := segmentPlace(f, s.ID)
 	s = CloneSegment(s)
 	s.State, s.CopierEpoch, s.Copier = tiers.CopyStarted, f.Epoch, leader
@@ -53,7 +53,7 @@ func StartCopy(f partition.Fence, leader tiers.NodeID, now time.Time, row *tiers
 	}
 	s.CreatedAt = row.CreatedAt
 	if !sameFacts(*row, s) || row.State != tiers.CopyStarted {
-		return s, false, tiers.E(tiers.Conflict, op, place, "the id is already used by segment %s in state %s: each upload needs a new id", row.Partition, row.State)
+		return s, false, tiers.E(tiers.Conflict, op, place, "the segment id is already used in partition %s by a segment in state %s: each upload needs a new id", row.Partition, row.State)
 	}
 	return *row, false, nil
 }
@@ -61,10 +61,10 @@ func StartCopy(f partition.Fence, leader tiers.NodeID, now time.Time, row *tiers
 // FinishCopy validates a CopyFinished transition. The metadata of s must agree with that given to
 // CopyStarted.
 func FinishCopy(f partition.Fence, row *tiers.RemoteSegment, s tiers.RemoteSegment) (_ tiers.RemoteSegment, write bool, err error) {
-	const op = "finish copy"
+	const op = "finish upload"
 	place := segmentPlace(f, s.ID)
 	if row == nil {
-		return s, false, tiers.E(tiers.Conflict, op, place, "there is no such segment: it was deleted or never started")
+		return s, false, tiers.E(tiers.Conflict, op, place, "there is no such segment: it was deleted, or its upload was never started")
 	}
 	s = CloneSegment(s)
 	s.State, s.CopierEpoch, s.Copier, s.CreatedAt = tiers.CopyFinished, row.CopierEpoch, row.Copier, row.CreatedAt
@@ -74,9 +74,9 @@ func FinishCopy(f partition.Fence, row *tiers.RemoteSegment, s tiers.RemoteSegme
 	}
 	switch {
 	case row.Partition != s.Partition || row.Gen != s.Gen || row.Base != s.Base || row.End != s.End || !slices.Equal(row.Epochs, s.Epochs):
-		return s, false, tiers.E(tiers.Conflict, op, place, "the upload was started as [%d,%d) %s of %s gen %d", row.Base, row.End, row.Epochs, row.Partition, row.Gen)
+		return s, false, tiers.E(tiers.Conflict, op, place, "the segment differs from the one whose upload was started: offsets [%d,%d), leader epochs %s, partition %s, history generation %d", row.Base, row.End, row.Epochs, row.Partition, row.Gen)
 	case !row.State.CanMove(tiers.CopyFinished):
-		return s, false, tiers.E(tiers.Conflict, op, place, "the segment is in %s", row.State)
+		return s, false, tiers.E(tiers.Conflict, op, place, "the segment is in state %s, which does not allow this operation", row.State)
 	case row.State == tiers.CopyFinished && !sameFacts(*row, s):
 		return s, false, tiers.E(tiers.Conflict, op, place, "the upload was already finished with different metadata")
 	}
@@ -87,13 +87,13 @@ func FinishCopy(f partition.Fence, row *tiers.RemoteSegment, s tiers.RemoteSegme
 func StartDelete(f partition.Fence, id tiers.SegmentID, row *tiers.RemoteSegment) (write bool, err error) {
 	const op = "start delete"
 	if row == nil {
-		return false, tiers.E(tiers.Conflict, op, segmentPlace(f, id), "there is no such segment: it was deleted or never started")
+		return false, tiers.E(tiers.Conflict, op, segmentPlace(f, id), "there is no such segment: it was deleted, or its upload was never started")
 	}
 	if err := ownRow(op, f, row); err != nil {
 		return false, err
 	}
 	if !row.State.CanMove(tiers.DeleteStarted) {
-		return false, tiers.E(tiers.Conflict, op, segmentPlace(f, id), "the segment is in %s", row.State)
+		return false, tiers.E(tiers.Conflict, op, segmentPlace(f, id), "the segment is in state %s, which does not allow this operation", row.State)
 	}
 	return row.State != tiers.DeleteStarted, nil
 }
@@ -108,7 +108,7 @@ func FinishDelete(f partition.Fence, id tiers.SegmentID, row *tiers.RemoteSegmen
 		return false, err
 	}
 	if !row.State.CanMove(tiers.DeleteFinished) {
-		return false, tiers.E(tiers.Conflict, op, segmentPlace(f, id), "the segment is in %s: start the delete first", row.State)
+		return false, tiers.E(tiers.Conflict, op, segmentPlace(f, id), "the segment is in state %s: its deletion must be started before it can be finished", row.State)
 	}
 	return true, nil
 }
@@ -118,11 +118,11 @@ func checkFacts(op, place string, f partition.Fence, s tiers.RemoteSegment) erro
 	case s.ID == tiers.SegmentID{}:
 		return tiers.E(tiers.InvalidRequest, op, place, "the segment has no id")
 	case s.Partition != f.Partition || s.Gen != f.Gen:
-		return tiers.E(tiers.InvalidRequest, op, place, "the segment belongs to %s gen %d", s.Partition, s.Gen)
+		return tiers.E(tiers.InvalidRequest, op, place, "the segment belongs to another partition or history: %s, history generation %d", s.Partition, s.Gen)
 	case len(s.Epochs) > MaxLineage:
-		return tiers.E(tiers.InvalidRequest, op, place, "%d leader epochs: at most %d", len(s.Epochs), MaxLineage)
+		return tiers.E(tiers.InvalidRequest, op, place, "the segment has %d leader epochs; at most %d are allowed", len(s.Epochs), MaxLineage)
 	case s.Size < 0 || s.MetaSize < 0:
-		return tiers.E(tiers.InvalidRequest, op, place, "invalid object sizes %d and %d", s.Size, s.MetaSize)
+		return tiers.E(tiers.InvalidRequest, op, place, "invalid object sizes: %d bytes of records and %d bytes of metadata", s.Size, s.MetaSize)
 	}
 	if err := s.Valid(); err != nil {
 		return tiers.E(tiers.InvalidRequest, op, place, "%w", err)
@@ -134,7 +134,7 @@ func checkFacts(op, place string, f partition.Fence, s tiers.RemoteSegment) erro
 // deleted.
 func ownRow(op string, f partition.Fence, row *tiers.RemoteSegment) error {
 	if row.Partition != f.Partition || row.Gen > f.Gen {
-		return tiers.E(tiers.Conflict, op, segmentPlace(f, row.ID), "the segment belongs to %s gen %d", row.Partition, row.Gen)
+		return tiers.E(tiers.Conflict, op, segmentPlace(f, row.ID), "the segment belongs to another partition or history: %s, history generation %d", row.Partition, row.Gen)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func (s *Slots) Take(node tiers.NodeID, seen map[int]int64) ([]int, error) {
 	var taken []int
 	for _, i := range slices.Sorted(maps.Keys(seen)) {
 		if i < 0 || i >= SlotCount {
-			return nil, tiers.E(tiers.InvalidRequest, "take slots", "", "slot %d is outside the range 0 to %d", i, SlotCount-1)
+			return nil, tiers.E(tiers.InvalidRequest, "take group coordinator slots", "", "group coordinator slot %d is outside the range 0 to %d", i, SlotCount-1)
 		}
 		if s[i].Epoch == seen[i] {
 			s[i] = Slot{node, s[i].Epoch + 1}
@@ -43,7 +43,7 @@ func (s *Slots) Take(node tiers.NodeID, seen map[int]int64) ([]int, error) {
 // CheckSlot returns nil if a session holds the slot of a group whose rows it changes.
 func CheckSlot(op, group string, s Session, now Slot) error {
 	if s.SlotEpoch != now.Epoch {
-		return tiers.E(tiers.NotCoordinator, op, "group "+group, "coordinator slot %d moved to node %d in epoch %d, fencing epoch %d of node %d",
+		return tiers.E(tiers.NotCoordinator, op, "group "+group, "the group's coordinator (slot %d) moved to node %d in epoch %d; this write from epoch %d of node %d is rejected",
 			SlotOf(group), now.Holder, now.Epoch, s.SlotEpoch, s.Node)
 	}
 	return nil

@@ -67,7 +67,7 @@ func (st State) Valid() error {
 
 func (st State) valid() error {
 	if _, err := tiers.ParseTopicID(st.Cluster); err != nil || len(st.Cluster) != 22 {
-		return fmt.Errorf("cluster id %q does not have 22 characters of base64", st.Cluster)
+		return fmt.Errorf("cluster id %q is invalid: expected 22 base64 characters", st.Cluster)
 	}
 	if st.Rev < 0 || st.NextProducer < 0 || st.NextEpoch < 0 || st.Snapshots < 0 {
 		return fmt.Errorf("revision %d, next producer id %d, next leader epoch %d or number of snapshots %d is negative", st.Rev, st.NextProducer, st.NextEpoch, st.Snapshots)
@@ -115,20 +115,20 @@ func (st State) validGroups() error {
 func (t Topic) valid(rev Rev) error {
 	n := len(t.Partitions)
 	if n > MaxPartitions {
-		return fmt.Errorf("topic %q has %d partitions", t.Name, n)
+		return fmt.Errorf("topic %q has an invalid partition count, %d", t.Name, n)
 	}
 	if err := (NewTopic{ID: t.ID, Name: t.Name, Partitions: int32(n), Configs: t.Configs}).Check(); err != nil {
 		return err
 	}
 	if ReservedTopicID(t.ID) || t.Rev < 1 || t.Rev > rev {
-		return fmt.Errorf("topic %q: id %s, revision %d of %d", t.Name, t.ID, t.Rev, rev)
+		return fmt.Errorf("topic %q has an invalid id or revision: id %s, revision %d, latest revision %d", t.Name, t.ID, t.Rev, rev)
 	}
 	for i, p := range t.Partitions {
 		if err := cmp.Or(p.validReplicas(), p.Seal.Valid(p.Epoch)); err != nil {
 			return fmt.Errorf("topic %q: partition %d: %w", t.Name, i, err)
 		}
 		if int(p.Index) != i || p.Gen < 1 || p.Epoch < 0 || p.Epoch == math.MaxInt32 || p.FirstEpoch < 0 || p.FirstEpoch > p.Epoch || p.LogStart < 0 || p.Leader < 0 {
-			return fmt.Errorf("topic %q: entry %d is partition %d with gen %d, leader %d, epoch %d, first epoch %d, log start %d",
+			return fmt.Errorf("topic %q: partition entry %d is invalid: index %d, history generation %d, leader %d, leader epoch %d, first epoch %d, log start offset %d",
 				t.Name, i, p.Index, p.Gen, p.Leader, p.Epoch, p.FirstEpoch, p.LogStart)
 		}
 	}
@@ -163,22 +163,22 @@ func (st State) validSegments(topics map[tiers.TopicID][]Partition) error {
 		}
 		ids[s.ID] = true
 		if s.State < tiers.CopyStarted || s.State > tiers.DeleteStarted {
-			return fmt.Errorf("segment %s in %s", s.ID, s.State)
+			return fmt.Errorf("segment %s has invalid state %s", s.ID, s.State)
 		}
 		if err := s.Valid(); err != nil {
 			return err
 		}
 		if s.Size < 0 || s.MetaSize < 0 || len(s.Epochs) > MaxLineage || s.Gen < 1 || s.Partition.Index < 0 {
-			return fmt.Errorf("segment %s: sizes %d and %d, %d epochs, gen %d, %s", s.ID, s.Size, s.MetaSize, len(s.Epochs), s.Gen, s.Partition)
+			return fmt.Errorf("segment %s has an invalid field: size %d, metadata size %d, %d leader epochs, history generation %d, partition %s", s.ID, s.Size, s.MetaSize, len(s.Epochs), s.Gen, s.Partition)
 		}
 		parts, ok := topics[s.Partition.Topic]
 		switch {
 		case !ok && s.State != tiers.DeleteStarted:
-			return fmt.Errorf("segment %s in %s of topic %s, which no longer exists", s.ID, s.State, s.Partition.Topic)
+			return fmt.Errorf("segment %s is in state %s but belongs to topic %s, which no longer exists", s.ID, s.State, s.Partition.Topic)
 		case ok && (int(s.Partition.Index) >= len(parts) || s.Gen > parts[s.Partition.Index].Gen):
-			return fmt.Errorf("segment %s belongs to unknown partition %s gen %d", s.ID, s.Partition, s.Gen)
+			return fmt.Errorf("segment %s belongs to unknown partition %s, history generation %d", s.ID, s.Partition, s.Gen)
 		case ok && s.State != tiers.DeleteStarted && s.Gen < parts[s.Partition.Index].Gen:
-			return fmt.Errorf("segment %s in %s of %s gen %d, which no longer exists", s.ID, s.State, s.Partition, s.Gen)
+			return fmt.Errorf("segment %s is in state %s but belongs to partition %s, history generation %d, which was purged", s.ID, s.State, s.Partition, s.Gen)
 		}
 	}
 	return nil
@@ -198,11 +198,11 @@ func (st State) validOffsets(topics map[tiers.TopicID][]Partition) error {
 		parts := topics[c.Partition.Topic]
 		i := int(c.Partition.Index)
 		if i < 0 || i >= len(parts) || c.Gen < 1 || c.Gen > parts[i].Gen {
-			return fmt.Errorf("group %q: offset for unknown partition %s gen %d", c.Group, c.Partition, c.Gen)
+			return fmt.Errorf("group %q has a committed offset for unknown partition %s, history generation %d", c.Group, c.Partition, c.Gen)
 		}
 		k := key{c.Group, c.Partition, c.Gen}
 		if seen[k] {
-			return fmt.Errorf("group %q: two offsets of %s gen %d", c.Group, c.Partition, c.Gen)
+			return fmt.Errorf("group %q has two committed offsets for partition %s, history generation %d", c.Group, c.Partition, c.Gen)
 		}
 		seen[k] = true
 	}

@@ -60,7 +60,7 @@ func CheckUserName(op, name string) error {
 		b := name[i]
 		plain := b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || b >= '0' && b <= '9'
 		if !plain && (i == 0 || strings.IndexByte(extra, b) < 0) {
-			return tiers.E(tiers.InvalidRequest, op, "", "the user name %q: use letters, digits and %s, and begin with a letter or digit", name, extra)
+			return tiers.E(tiers.InvalidRequest, op, "", "invalid user name %q: use letters, digits and %s, and begin with a letter or digit", name, extra)
 		}
 	}
 	if name == "" || len(name) > MaxUserName {
@@ -81,11 +81,11 @@ func CheckUser(op string, u User) error {
 	}{{"SHA-256", u.SHA256, sha256.Size}, {"SHA-512", u.SHA512, sha512.Size}} {
 		switch {
 		case len(k.Stored) != k.size || len(k.Server) != k.size:
-			return tiers.E(tiers.InvalidRequest, op, u.Name, "keys for %s must be %d bytes, got %d and %d", k.hash, k.size, len(k.Stored), len(k.Server))
+			return tiers.E(tiers.InvalidRequest, op, u.Name, "SCRAM keys for %s must be %d bytes; the stored key has %d and the server key %d", k.hash, k.size, len(k.Stored), len(k.Server))
 		case len(k.Salt) < 8 || len(k.Salt) > maxSalt:
 			return tiers.E(tiers.InvalidRequest, op, u.Name, "the salt must be 8 to %d bytes; the salt for %s has %d", maxSalt, k.hash, len(k.Salt))
 		case k.Iterations < MinIterations || k.Iterations > MaxIterations:
-			return tiers.E(tiers.InvalidRequest, op, u.Name, "%d iterations for %s: choose %d to %d", k.Iterations, k.hash, MinIterations, MaxIterations)
+			return tiers.E(tiers.InvalidRequest, op, u.Name, "invalid SCRAM iteration count %d for %s: choose %d to %d", k.Iterations, k.hash, MinIterations, MaxIterations)
 		}
 	}
 	return nil
@@ -97,7 +97,7 @@ func CheckPutUser(op string, u User, replace, exists bool) error {
 	case exists && !replace:
 		return tiers.E(tiers.UserExists, op, u.Name, "choose another name, or change this user's password")
 	case !exists && replace:
-		return tiers.E(tiers.UserNotFound, op, u.Name, "check the name")
+		return tiers.E(tiers.UserNotFound, op, u.Name, "check the user name")
 	}
 	return CheckUser(op, u)
 }

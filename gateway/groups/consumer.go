@@ -52,7 +52,7 @@ func (c *Coordinator) modernOf(group string, m machine, epoch int32) (*modern.Gr
 	case ok:
 		return g, nil
 	case m.Size() > 0:
-		return nil, tiers.E(tiers.GroupNotFound, "heartbeat", "group "+group, "its members use group.protocol=classic: use that, or stop them first")
+		return nil, tiers.E(tiers.GroupNotFound, "heartbeat", "group "+group, "the group's members use group.protocol=classic: use the same protocol, or stop those consumers first")
 	case epoch != modern.Join:
 		return nil, tiers.E(tiers.UnknownMember, "heartbeat", "group "+group, "the group has no members: join again")
 	}

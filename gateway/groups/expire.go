@@ -29,7 +29,7 @@ func (c *Coordinator) expireLoop() {
 			return
 		}
 		if err := c.expire(c.life, keep); err != nil && c.life.Err() == nil {
-			c.o.Log.Warn("failed to expire committed offsets; the next check retries", "after", c.o.Limits.CheckEvery, "err", err)
+			c.o.Log.Warn("failed to expire committed offsets; the next check retries", "retry_in", c.o.Limits.CheckEvery, "err", err)
 		}
 		timer.Reset(c.o.Limits.CheckEvery)
 	}
@@ -102,7 +102,7 @@ func (c *Coordinator) expireGroup(ctx context.Context, id string, keep time.Dura
 	}
 	if len(due) > 0 {
 		c.metrics.expired.Add(float64(len(due)))
-		c.o.Log.Info("expired unused committed offsets", "group", id, "offsets", len(due), "for", keep)
+		c.o.Log.Info("expired unused committed offsets", "group", id, "offsets", len(due), "retention", keep)
 	}
 	return nil
 }

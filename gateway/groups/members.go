@@ -25,7 +25,7 @@ func (c *Coordinator) Join(ctx context.Context, group string, j classic.Join) (c
 	a, err := c.await(ctx, group, func(m machine, now time.Time, call classic.Call) []classic.Answer {
 		g, ok := classicOf(m)
 		if !ok {
-			return []classic.Answer{{Call: call, Err: tiers.E(tiers.InconsistentProtocol, "join", "group "+group, "its members use group.protocol=consumer: use that, or stop them first")}}
+			return []classic.Answer{{Call: call, Err: tiers.E(tiers.InconsistentProtocol, "join", "group "+group, "the group's members use group.protocol=consumer: use the same protocol, or stop those consumers first")}}
 		}
 		j.Full = c.full(g.Has(j.Identity))
 		return g.Join(now, call, j)
@@ -161,7 +161,7 @@ func (o *owner) post(ctx context.Context, e event) error {
 	case <-o.term.life.Done():
 		return errGone(o.id)
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "ask", "group "+o.id, "%w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "wait for the coordinator of", "group "+o.id, "%w", context.Cause(ctx))
 	}
 }
 

@@ -41,7 +41,7 @@ func (c *Coordinator) byHand(ctx context.Context, group string) (t *term, done f
 	}
 	return c.permit(ctx, group, func(g machine, _ time.Time) error {
 		if n := g.Size(); n > 0 {
-			return tiers.E(tiers.GroupNotEmpty, "move offsets", "group "+group, "the group has members (%d) that would overwrite the offset: stop them first, or use another name", n)
+			return tiers.E(tiers.GroupNotEmpty, "move offsets", "group "+group, "the group has members (%d) that would overwrite the offset: stop them first, or use another group name", n)
 		}
 		return nil
 	})
@@ -226,7 +226,7 @@ func (c *Coordinator) resolve(group string, m Commit) (control.OffsetCommit, err
 		return control.OffsetCommit{}, tiers.E(tiers.UnknownTopicOrPartition, op, place.String(), "there is no such partition")
 	case len(m.Metadata) > MaxMetadata:
 		return control.OffsetCommit{}, tiers.E(tiers.OffsetMetadataTooLarge, op, place.String(),
-			"%d bytes of metadata: at most %d", len(m.Metadata), MaxMetadata)
+			"the offset metadata has %d bytes; at most %d are allowed", len(m.Metadata), MaxMetadata)
 	}
 	row := control.OffsetCommit{
 		Group:     group,
@@ -272,7 +272,7 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, group string, ps []tier
 	}
 	term, done, err := c.permit(ctx, group, func(g machine, _ time.Time) error {
 		if d := summaryOf(g); d.State != empty && d.ProtocolType != classic.ConsumerProtocol {
-			return tiers.E(tiers.GroupNotEmpty, op, "group "+group, "the members' subscriptions are unknown: stop them first")
+			return tiers.E(tiers.GroupNotEmpty, op, "group "+group, "the group has active members whose subscriptions cannot be determined: stop those consumers first")
 		}
 		may := once(g.MayForget)
 		for i, p := range ps {

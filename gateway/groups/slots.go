@@ -189,7 +189,7 @@ func (c *Coordinator) watch() {
 		}
 		err := c.refreshSlots(c.life)
 		if err != nil && !failing && c.life.Err() == nil {
-			c.o.Log.Warn("reading the coordinator slots failed and will be retried", "err", err)
+			c.o.Log.Warn("reading the assignment of group coordinators to nodes failed and will be retried", "err", err)
 		}
 		failing = err != nil
 	}

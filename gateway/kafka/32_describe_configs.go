@@ -57,7 +57,7 @@ func (s *Server) configsOf(kind kmsg.ConfigResourceType, name string) ([]broker.
 			return nil, nil
 		}
 		if id, err := strconv.Atoi(name); err != nil || tiers.NodeID(id) != s.dir.Node().ID {
-			return nil, tiers.E(tiers.InvalidRequest, "describe configs", "broker "+name, "this is node %d", s.dir.Node().ID)
+			return nil, tiers.E(tiers.InvalidRequest, "describe configs", "broker "+name, "this is node %d, which can describe only its own configuration", s.dir.Node().ID)
 		}
 		return s.dir.NodeConfigs(), nil
 	default:

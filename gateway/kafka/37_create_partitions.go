@@ -68,12 +68,12 @@ func (s *Server) checkAssignment(t *kmsg.CreatePartitionsRequestTopic) error {
 	}
 	if more := int(t.Count) - len(now.Partitions); more > 0 && more != len(t.Assignment) {
 		return tiers.E(tiers.InvalidReplicaAssignment, "create partitions", t.Topic,
-			"%d assignments for %d new partitions", len(t.Assignment), more)
+			"the request has %d replica assignments for %d new partitions", len(t.Assignment), more)
 	}
 	self := int32(s.dir.Node().ID)
 	for _, a := range t.Assignment {
 		if s.member == nil && (len(a.Replicas) != 1 || a.Replicas[0] != self) {
-			return tiers.E(tiers.InvalidReplicaAssignment, "create partitions", t.Topic, "replicas %v: the only node is %d", a.Replicas, self)
+			return tiers.E(tiers.InvalidReplicaAssignment, "create partitions", t.Topic, "the request assigns replicas to nodes %v, but the only node is %d", a.Replicas, self)
 		}
 	}
 	return nil

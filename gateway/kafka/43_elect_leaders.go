@@ -99,7 +99,7 @@ func (s *Server) elect(ctx context.Context, nodes places, topics []kmsg.ElectLea
 		case kind == uncleanElection && s.member != nil:
 			return partitionResult{rule: cluster.ElectUnclean()}
 		case kind == uncleanElection:
-			return failedWith(codeNoEligibleLeader, "An unclean election needs a cluster: start an in-sync replica.")
+			return failedWith(codeNoEligibleLeader, "Unclean elections are supported only in a cluster: start an in-sync replica instead.")
 		case nodes.find(first) == nil || p.Placement.Leaderless():
 			return failedWith(codeNoPreferredLeader, "The preferred replica is offline.")
 		case s.member != nil:

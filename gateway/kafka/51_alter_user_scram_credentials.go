@@ -54,7 +54,7 @@ func (s *Server) alterUser(ctx context.Context, name string, changes []users.Cha
 	for _, change := range changes {
 		switch {
 		case change.Mechanism == "":
-			return codeUnsupportedMechanism, new("choose SCRAM-SHA-256 (1) or SCRAM-SHA-512 (2)")
+			return codeUnsupportedMechanism, new("unknown SCRAM mechanism: choose SCRAM-SHA-256 (1) or SCRAM-SHA-512 (2)")
 		case seen[change.Mechanism]:
 			return codeDuplicateResource, new("the request changes " + string(change.Mechanism) + " of this user twice")
 		}

@@ -18,7 +18,7 @@ func (s *Server) describeCluster(c *call) response {
 	node := s.dir.Node()
 	resp.ClusterID, resp.ControllerID, resp.Brokers = node.Cluster, int32(node.ID), []kmsg.DescribeClusterResponseBroker{}
 	if req.Version >= 1 && req.EndpointType != brokerEndpoint {
-		resp.ErrorCode, resp.ErrorMessage = codeMismatchedEndpoint, new("This is a broker's endpoint.")
+		resp.ErrorCode, resp.ErrorMessage = codeMismatchedEndpoint, new("The request asks for controller endpoints, but was sent to a broker endpoint.")
 		if req.EndpointType != controllerEndpoint {
 			resp.ErrorCode, resp.ErrorMessage = codeUnsupportedEndpoint, new("The endpoint type must be broker (1) or controller (2).")
 		}

@@ -257,7 +257,7 @@ func (c *conn) write(f frame, a response) error {
 		return nil
 	}
 	if size-4 > 1<<31-1 {
-		return fmt.Errorf("response of %d bytes does not fit a frame", size)
+		return fmt.Errorf("response of %d bytes exceeds the maximum size of a Kafka response", size)
 	}
 	binary.BigEndian.PutUint32(c.out, uint32(size-4))
 	err := c.send(c.vec)

@@ -70,7 +70,7 @@ func (l ownerLog) StartAppend(ctx context.Context, r partition.AppendRequest) (p
 // DeleteRecords rejects topics that are only compacted, as Kafka does. The admin API can trim them.
 func (l ownerLog) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error) {
 	if l.Compaction().Only {
-		return tiers.NoOffset, tiers.E(tiers.PolicyViolation, "delete records", l.Identity().Name.String(), "cleanup.policy does not include delete")
+		return tiers.NoOffset, tiers.E(tiers.PolicyViolation, "delete records", l.Identity().Name.String(), "records cannot be deleted, because the topic's cleanup.policy does not include delete")
 	}
 	return l.Owner.DeleteRecords(ctx, upTo)
 }

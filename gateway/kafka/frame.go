@@ -131,7 +131,7 @@ func (f *frameReader) reject(fr frame) error {
 	if f.srv.apis.takes(fr.key, fr.version) && f.half == f.srv.clients {
 		return badFrame("sasl", "%s before authentication: set security.protocol=SASL_SSL or SASL_PLAINTEXT and sasl.mechanism in the client", apiName(fr.key))
 	}
-	return badFrame("version", "API key %d (%s) version %d is not served", fr.key, apiName(fr.key), fr.version)
+	return badFrame("version", "API key %d (%s) version %d is not supported", fr.key, apiName(fr.key), fr.version)
 }
 
 // token reads a frame that has no header (SaslHandshake v0).

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -80,12 +81,12 @@ func (l Limits) valid() error {
 	switch {
 	case l.MaxRequestBytes < 0 || l.MaxControlBytes < 0 || l.MaxPartitions < 0 || l.FetchMaxBytes < 0 || l.ReplicaMaxBytes < 0 || l.FetchSessions < 0 ||
 		l.OffsetMetadataBytes < 0 || l.MaxConnections < 0 || l.MaxConnectionsPerIP < 0 || l.InFlightResponseBytes < 0:
-		return fmt.Errorf("limits must not be negative: %+v", l)
+		return errors.New("size and count limits must not be negative")
 	case l.MaxRequestBytes > l.InFlightRequestBytes:
 		return fmt.Errorf("socket.request.max.bytes = %d exceeds the %d bytes for requests in flight; lower kafka.max_request_bytes or raise kafka.in_flight_request_bytes",
 			l.MaxRequestBytes, l.InFlightRequestBytes)
 	case l.MaxFetchWait < 0 || l.FirstRequestTimeout < 0 || l.SignInTimeout < 0 || l.SessionLifetime < 0 || l.IdleTimeout < 0 || l.FrameTimeout < 0 || l.WriteTimeout < 0:
-		return fmt.Errorf("time limits must not be negative: %+v", l)
+		return errors.New("time limits must not be negative")
 	}
 	return nil
 }

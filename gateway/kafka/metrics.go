@@ -49,7 +49,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "strandline_certificate_expiry_timestamp_seconds", Help: "Expiry of the listener's certificate, in Unix seconds.",
 		}, []string{"listener"}),
 		throttled: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "strandline_throttle_seconds_total", Help: "Time for which connections were throttled after repeated errors.",
+			Name: "strandline_throttle_seconds_total", Help: "Total seconds for which Kafka connections were throttled after repeated errors.",
 		}),
 		sent: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "strandline_network_sent_bytes_total", Help: "Bytes of Kafka responses sent.",

@@ -39,7 +39,7 @@ func (c *conn) admitPeer() bool {
 		return false
 	default:
 		c.srv.metrics.protocol.WithLabelValues("peer").Inc()
-		c.srv.warn("peer", "peer authentication failed", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "err", err)
+		c.srv.warn("peer", "authentication of another cluster node failed", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "err", err)
 		return false
 	}
 	if c.serveMesh() {
@@ -95,7 +95,7 @@ func (c *conn) challenge() (tiers.NodeID, error) {
 	if err := c.hear(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
 		var ok bool
 		if g, ok = decodeGreeting(said(r)); !ok {
-			return rejectProof("unsupported greeting format")
+			return rejectProof("unsupported format of the first inter-node authentication message")
 		}
 		if why := trust.rejects(g); why != "" {
 			return rejectProof(why)
@@ -106,7 +106,7 @@ func (c *conn) challenge() (tiers.NodeID, error) {
 	}
 	err = c.hear(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
 		if !trust.holds(said(r), caller, g, response) {
-			return rejectProof("the secrets of the two nodes differ")
+			return rejectProof("the two nodes have different cluster secrets")
 		}
 		return saying(trust.proof(callee, g, response)), nil
 	})
@@ -122,7 +122,7 @@ func (c *conn) hear(key int16, say func(kmsg.Request) (kmsg.Response, error)) er
 	}
 	defer c.srv.release(f)
 	if f.key != key {
-		return badFrame("peer", "received %s, expected %s", apiName(f.key), apiName(key))
+		return badFrame("peer", "received a %s request during inter-node authentication, expected %s", apiName(f.key), apiName(key))
 	}
 	req, err := c.reader.apis.decode(f)
 	if err != nil {

@@ -122,7 +122,7 @@ func (p *peer) prove(ctx context.Context) error {
 		return err
 	}
 	if offer.ErrorCode != codeNone {
-		return fmt.Errorf("the peer offers %v, but this node uses %s", offer.SupportedMechanisms, proofMechanism)
+		return fmt.Errorf("the peer offers the SASL mechanisms %v, but this node uses %s", offer.SupportedMechanisms, proofMechanism)
 	}
 	g := greeting{from: trust.Node, to: p.to, nonce: newNonce(), cluster: trust.Cluster}
 	said, err := p.say(ctx, g.encode())
@@ -131,7 +131,7 @@ func (p *peer) prove(ctx context.Context) error {
 	}
 	var response nonce
 	if copy(response[:], said) != len(response) || len(said) != len(response) {
-		return errors.New("the peer sent an invalid nonce")
+		return errors.New("the peer sent an invalid authentication nonce")
 	}
 	said, err = p.say(ctx, trust.proof(caller, g, response))
 	if err != nil {

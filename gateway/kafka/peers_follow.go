@@ -76,7 +76,7 @@ func decodeResponses(body []byte, fs []replica.Fetch) ([]replica.Answer, error) 
 				out[next] = fs[next].NothingNew()
 			}
 			if next == len(fs) {
-				return nil, fmt.Errorf("response for %s is unrequested or out of order", id)
+				return nil, fmt.Errorf("the fetch response lists partition %s, which was not requested or is out of order", id)
 			}
 			out[next] = replicaResponse(&t.Partitions[j], id)
 			next++

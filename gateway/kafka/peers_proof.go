@@ -63,9 +63,9 @@ func decodeGreeting(b []byte) (g greeting, ok bool) {
 func (t *Trust) rejects(g greeting) string {
 	switch {
 	case g.cluster != t.Cluster:
-		return "this node belongs to another cluster"
+		return "the two nodes belong to different clusters"
 	case g.to != t.Node:
-		return "this node is not the one that was dialed"
+		return "the node at this address has a different node ID than the connecting node expects"
 	case g.from == t.Node:
 		return "both nodes have the same id"
 	}

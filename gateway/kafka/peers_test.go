@@ -137,9 +137,9 @@ func TestStrangersAreRefused(t *testing.T) {
 		to    tiers.NodeID
 		want  string
 	}{
-		"another secret":    {secretOf(2, "x"), 1, "the secrets of the two nodes differ"},
-		"another cluster":   {elsewhere, 1, "another cluster"},
-		"another node":      {secretOf(2, "s"), 3, "not the one that was dialed"},
+		"another secret":    {secretOf(2, "x"), 1, "different cluster secrets"},
+		"another cluster":   {elsewhere, 1, "different clusters"},
+		"another node":      {secretOf(2, "s"), 3, "has a different node ID"},
 		"the same node":     {secretOf(1, "s"), 1, "the same id"},
 		"too short to keep": {&Trust{Secret: []byte("short")}, 1, "at least 32 random bytes"},
 	} {

@@ -61,7 +61,7 @@ func (s *Server) end(ctx context.Context, half *half) error {
 	half.cancel()
 	s.cutOff(half)
 	<-done
-	return fmt.Errorf("kafka server: requests were interrupted: %w", ctx.Err())
+	return fmt.Errorf("kafka server: shutdown interrupted requests that were still running: %w", ctx.Err())
 }
 
 // stop has one end as soon as what is in flight is answered.

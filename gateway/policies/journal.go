@@ -83,7 +83,7 @@ func (c *Catalog) note(e Entry) {
 	select {
 	case c.journal.waiting <- e:
 	default:
-		c.dropped(e, errors.New("the write queue is full"))
+		c.dropped(e, errors.New("the policy journal's write queue is full"))
 	}
 }
 
@@ -103,7 +103,7 @@ func (c *Catalog) noteFailure(in invocation, pass *plugins.Pass, class plugins.C
 
 func (c *Catalog) dropped(e Entry, err error) {
 	c.metrics.dropped.Inc()
-	c.o.Log.Warn("dropped a policy journal entry", "dir", c.journal.dir, "topic", e.Topic, "partition", e.Partition, "err", err)
+	c.o.Log.Warn("failed to record a policy decision in the policy journal; the entry was dropped", "dir", c.journal.dir, "topic", e.Topic, "partition", e.Partition, "err", err)
 }
 
 // journalLoop writes entries until the catalog is closed, and then drains the queue.
@@ -270,7 +270,7 @@ func readJournal(r io.Reader, topic string, limit int) []Entry {
 // same decisions or the same failure class.
 func (c *Catalog) Replay(ctx context.Context, e Entry) (same bool, err error) {
 	if e.Compaction != nil {
-		return false, errors.New("compaction cannot be replayed: journaling its input would retain erased records")
+		return false, errors.New("compaction policy decisions cannot be replayed: the policy journal does not store their input, because that would retain deleted records")
 	}
 	a, err := c.invoke(ctx, partition.Policy{Module: e.Module, Settings: string(e.Settings)}, &e.Pass, false)
 	if err != nil && e.Class != "" && plugins.ClassOf(err) == e.Class {

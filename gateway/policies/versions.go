@@ -38,7 +38,7 @@ func encodeVersion(digest string) []byte { return []byte("1 " + digest + "\n") }
 func decodeVersion(raw []byte) (digest string, err error) {
 	m := versionBody.FindSubmatch(raw)
 	if m == nil {
-		return "", fmt.Errorf("%.80q is not version 1 of this object", raw)
+		return "", fmt.Errorf("unexpected content %.80q; expected a policy version object of format 1", raw)
 	}
 	return string(m[1]), nil
 }
@@ -58,7 +58,7 @@ func (c *Catalog) versionAt(ctx context.Context, b remote.Bucket, key, etag stri
 	})
 	switch {
 	case err != nil:
-		return "", tiers.E(tiers.RemoteUnavailable, "read version", key, "%w", err)
+		return "", tiers.E(tiers.RemoteUnavailable, "read policy version", key, "%w", err)
 	case corrupt != nil:
 		if !errors.Is(corrupt, remote.ErrNotFound) {
 			c.o.Log.Warn("policy version object is corrupt; push the module again with --replace", "object", key, "err", corrupt)

@@ -114,7 +114,7 @@ func (f *finding) compare(p pair) {
 	f.problem = ""
 	switch {
 	case p.log == nil && p.meta == nil:
-		f.problem = "both objects are missing"
+		f.problem = "the segment's records and metadata objects are both missing"
 	case p.log == nil:
 		f.problem = "the records object is missing"
 	case p.meta == nil:
@@ -179,7 +179,7 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 		return err
 	}
 	if damage != nil {
-		f.problem = fmt.Sprintf("the metadata object does not decode: %v", damage)
+		f.problem = fmt.Sprintf("the metadata object cannot be decoded: %v", damage)
 		f.bare = p.log.Size
 		return nil
 	}

@@ -211,7 +211,7 @@ func (r *run) listTopics(ctx context.Context) ([]tiers.TopicID, error) {
 		}
 		id, err := remote.ParseTopicPrefix(o.Key)
 		if !o.IsPrefix || err != nil {
-			r.report.orphan(o.Key, o.Size, "not a topic's key prefix")
+			r.report.orphan(o.Key, o.Size, "the key is not under any topic's prefix")
 			continue
 		}
 		out = append(out, id)

@@ -256,8 +256,8 @@ func TestRebuildDamage(t *testing.T) {
 		"companion missing": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.Delete(c.t.Context(), remote.MetaKey(s))) }, true, "metadata object is missing"},
 		"both missing": {func(c *cluster, s tiers.RemoteSegment) {
 			c.must(c.bucket.Delete(c.t.Context(), remote.MetaKey(s), remote.SegmentKey(s)))
-		}, true, "both objects are missing"},
-		"companion rotten": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.FlipBit(remote.MetaKey(s), 60)) }, true, "does not decode"},
+		}, true, "objects are both missing"},
+		"companion rotten": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.FlipBit(remote.MetaKey(s), 60)) }, true, "cannot be decoded"},
 		"records cut": {func(c *cluster, s tiers.RemoteSegment) {
 			_, err := c.bucket.Put(c.t.Context(), remote.SegmentKey(s), remote.BytesBody([]byte("short")), remote.PutOptions{})
 			c.must(err)

@@ -137,7 +137,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	if err := tw.Flush(); err != nil {
 		return 0, err
 	}
-	human.Fprintf(&b, "%d partitions, %d segments (%d adopted, that is, uploaded after the snapshot), %d offsets, %d bytes, %d committed offsets\n",
+	human.Fprintf(&b, "%d partitions, %d segments (%d uploaded after the last control plane snapshot), %d offsets, %d bytes, %d committed offsets\n",
 		len(r.Partitions), segments, adopted, records, bytes, r.Restored)
 	if r.InPlace {
 		fmt.Fprintln(&b, "these totals cover the bucket only; local records are kept, including those not yet uploaded")
@@ -176,28 +176,28 @@ func (r *Report) head(b *strings.Builder) {
 	if h := r.Holder; h != nil && h.Shared() {
 		human.Fprintf(b, "the bucket was held by a cluster on PostgreSQL since %s (generation %d); a rebuild fences any of its nodes that still run\n", stamp(h.At), h.Generation)
 	} else if h != nil {
-		state := "it had not released the bucket and is fenced from now on"
+		state := "that node had not released the bucket and is fenced from now on"
 		if h.Released {
-			state = "it had stopped cleanly"
+			state = "that node had stopped cleanly"
 		}
 		if r.DryRun && !h.Released {
-			state = "it has not released the bucket and may be running"
+			state = "that node has not released the bucket and may be running"
 		}
 		human.Fprintf(b, "the bucket was held by node %d since %s (generation %d): %s\n", h.Node, stamp(h.At), h.Generation, state)
 	}
 	if r.Journal.Snapshot == "" {
 		fmt.Fprintln(b, "no snapshot of the control plane could be read")
 	} else {
-		human.Fprintf(b, "snapshot %s of %s, then %d topic changes and %d log start updates\n", r.Journal.Snapshot, stamp(r.Journal.At), r.Journal.Changes, r.Journal.LogStarts)
+		human.Fprintf(b, "read control plane snapshot %s of %s, then replayed %d topic changes and %d log start updates\n", r.Journal.Snapshot, stamp(r.Journal.At), r.Journal.Changes, r.Journal.LogStarts)
 	}
 	for _, d := range r.Journal.Damaged {
-		human.Fprintf(b, "damaged: %s\n", d)
+		human.Fprintf(b, "corrupt metadata object: %s\n", d)
 	}
 	for _, d := range r.Journal.Ignored {
-		human.Fprintf(b, "ignored, written by a node that had been replaced: %s\n", d)
+		human.Fprintf(b, "ignored an object that a node wrote after it had lost the bucket: %s\n", d)
 	}
 	if n := len(r.Journal.Missing); n > 0 {
-		human.Fprintf(b, "missing: %d changes from revision %d to %d\n", n, r.Journal.Missing[0], r.Journal.Missing[n-1])
+		human.Fprintf(b, "missing: %d metadata changes from revision %d to %d\n", n, r.Journal.Missing[0], r.Journal.Missing[n-1])
 	}
 }
 
@@ -210,9 +210,9 @@ func (r *Report) details(b *strings.Builder) {
 			human.Fprintf(b, "gap: %s-%d has no object for offsets [%d,%d)\n", p.Topic, p.Index, g.Start, g.End)
 		}
 		for _, q := range p.Problems {
-			what := "not needed"
+			what := "skipped segment, not needed"
 			if q.Loss {
-				what = "not served"
+				what = "unusable segment, its records are not served"
 			}
 			offsets := fmt.Sprintf("[%d,%d)", q.Base, q.End)
 			if q.End <= q.Base { // only the key was read
@@ -222,10 +222,10 @@ func (r *Report) details(b *strings.Builder) {
 		}
 	}
 	for _, o := range r.Offsets {
-		human.Fprintf(b, "group %s: offset of %s-%d set from %d to the end %d\n", o.Group, o.Topic, o.Index, o.Was, o.Is)
+		human.Fprintf(b, "group %s: committed offset of %s-%d lowered from %d to the log end offset %d\n", o.Group, o.Topic, o.Index, o.Was, o.Is)
 	}
 	for _, o := range r.Orphans {
-		human.Fprintf(b, "orphan: %s (%d bytes): %s\n", o.Key, o.Bytes, o.Why)
+		human.Fprintf(b, "orphaned object: %s (%d bytes): %s\n", o.Key, o.Bytes, o.Why)
 	}
 	for _, n := range r.Notes {
 		human.Fprintf(b, "note: %s\n", n)

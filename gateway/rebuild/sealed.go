@@ -36,7 +36,7 @@ type SealReport struct {
 func (s *SealReport) write(w io.Writer, p PartitionReport) {
 	fmt.Fprintf(w, "%s-%d: %s", p.Topic, p.Index, s.Phase)
 	if s.Phase != seal.Native.String() {
-		fmt.Fprintf(w, ", seal %d, recorded epoch %d", s.Offset, s.RecordedEpoch)
+		fmt.Fprintf(w, ", sealed at offset %d in leader epoch %d", s.Offset, s.RecordedEpoch)
 	}
 	fmt.Fprintf(w, ", WAL [%d,%d)", s.WALStart, s.WALEnd)
 	if s.Anchor != "" {
@@ -57,10 +57,10 @@ func (r *run) readWAL(ctx context.Context) (err error) {
 		}
 	}
 	if n := r.wal.Uncommitted; n > 0 {
-		r.report.Note("%d WAL objects are in no commit and are ignored; a crash leaves those that were not acknowledged yet", n)
+		r.report.Note("ignored %d WAL objects that no commit refers to; a crash leaves such objects behind for writes that were not yet acknowledged", n)
 	}
 	if r.wal.Checkpoint != "" {
-		r.report.Note("replayed the commit log: %s, then %d entries", r.wal.Checkpoint, r.wal.Entries)
+		r.report.Note("replayed the commit log of object-first topics: %s, then %d entries", r.wal.Checkpoint, r.wal.Entries)
 	}
 	for _, c := range r.wal.Corrupt {
 		r.report.Note("corrupt commit-log object %s", c)
@@ -100,7 +100,7 @@ func (r *run) adoptSeals() {
 		}
 		if !p.Seal.Sealed() || p.Seal.Offset != w.Seal.Offset {
 			p.Seal = w.Seal
-			r.report.Note("the journal lacks the seal of %s-%d: it was restored from the commit log", t.Name, p.Index)
+			r.report.Note("the metadata journal lacks the seal of %s-%d (the offset at which it became object-first); the seal was restored from the commit log", t.Name, p.Index)
 		}
 		p.Epoch, p.LogStart = max(p.Epoch, w.LeaderEpoch), max(p.LogStart, w.LogStart)
 	}
@@ -118,7 +118,7 @@ func (r *run) settleSealed(t *control.Topic, p *control.Partition, res *plan.Reb
 		b.WAL, _ = r.wal.Bounds(id, p.Gen)
 	} else if uploaded > p.Seal.Offset {
 		b.WAL, r.report.CommitLogIncomplete = seal.Range{From: uploaded, End: uploaded}, true
-		r.report.Note("the commit log lacks %s-%d, which stays offline until `strandline topic reopen --accept-loss`", t.Name, p.Index)
+		r.report.Note("the commit log has no entries for object-first partition %s-%d, which stays offline until you run `strandline topic reopen --accept-loss`", t.Name, p.Index)
 	}
 	if len(lost) > 0 {
 		r.walLoss = append(r.walLoss, fmt.Errorf("offsets %v of %s-%d cannot be read from the WAL", lost, t.Name, p.Index))
@@ -131,7 +131,7 @@ func (r *run) settleSealed(t *control.Topic, p *control.Partition, res *plan.Reb
 	case r.opts.AcceptLoss:
 		p.Seal.Lost = slices.Concat(p.Seal.Lost, missing)
 	case err != nil && !r.opts.InPlace:
-		r.report.Note("%s-%d stays offline because %v: restore the lost disk, or give up only these offsets with `strandline topic reopen --accept-loss`", t.Name, p.Index, err)
+		r.report.Note("%s-%d stays offline because %v: restore the lost disk, or accept the loss of only these offsets with `strandline topic reopen --accept-loss`", t.Name, p.Index, err)
 	}
 	res.LogEnd, res.Lineage, res.Gaps = max(b.WAL.End, b.Start), p.Seal.FullLineage(), nil
 	for _, gap := range slices.Concat(missing, lost) {

@@ -104,7 +104,7 @@ func (r *run) reviveAs(id tiers.TopicID, name string) *control.Topic {
 	r.state.Topics = append(r.state.Topics, control.Topic{
 		ID: id, Name: name, Configs: map[string]string{}, Rev: r.state.Rev, CreatedAt: control.Instant(r.opts.Now()),
 	})
-	r.report.Note("topic %s (%s) is missing from the journal and was restored with default settings", name, id)
+	r.report.Note("topic %s (%s) is missing from the metadata journal and was restored with default settings", name, id)
 	return r.topic(id)
 }
 
@@ -169,7 +169,7 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 	byID := make(map[tiers.SegmentID]*finding, len(found))
 	if gen := newest(found, p.Epoch); p.Gen > 0 && gen > p.Gen && !r.intact() { // a purge that no change tells of
-		r.report.Note("%s/%d was purged: the bucket has history %d, the journal only %d", t.Name, p.Index, gen, p.Gen)
+		r.report.Note("%s/%d was purged after the last metadata backup: its segments have history generation %d, but the metadata journal has %d", t.Name, p.Index, gen, p.Gen)
 		p.Gen, p.LogStart = gen, 0
 		p.Seal = seal.State{} // the commit log would name an object-first history
 	}
@@ -237,7 +237,7 @@ func newest(found []*finding, known tiers.LeaderEpoch) (gen tiers.HistoryGen) {
 // rest are left to the orphan sweep.
 func (r *run) purged(f *finding) {
 	if !f.row {
-		r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "belongs to a purged history")
+		r.report.orphan(remote.SegmentKey(f.segment), f.segment.Size, "predates a purge of its partition")
 		return
 	}
 	row := f.segment

@@ -48,9 +48,9 @@ func (d *Directory) alter(ctx context.Context, name string, changes []Change) er
 		h, keys := keysFor(&u, c.Mechanism)
 		switch {
 		case keys == nil:
-			return tiers.E(tiers.InvalidRequest, op, name, "cannot set keys for %s; use %s or %s", c.Mechanism, ScramSHA256, ScramSHA512)
+			return tiers.E(tiers.InvalidRequest, op, name, "cannot set credentials for mechanism %s; use %s or %s", c.Mechanism, ScramSHA256, ScramSHA512)
 		case c.Forget && !d.has(u, c.Mechanism):
-			return tiers.E(tiers.UserNotFound, op, name, "there are no keys for %s", c.Mechanism)
+			return tiers.E(tiers.UserNotFound, op, name, "the user has no credentials for mechanism %s", c.Mechanism)
 		case c.Forget:
 			none := d.decoy(name)
 			_, without := keysFor(&none, c.Mechanism)

@@ -32,7 +32,7 @@ func CheckPassword(password string) error {
 	}
 	for i := range len(password) {
 		if password[i] < ' ' || password[i] > '~' {
-			return tiers.E(tiers.InvalidRequest, op, "", "use only printable ASCII characters; clients encode other characters inconsistently")
+			return tiers.E(tiers.InvalidRequest, op, "", "a password must consist of printable ASCII characters; clients encode other characters inconsistently")
 		}
 	}
 	return nil

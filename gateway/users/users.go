@@ -134,7 +134,7 @@ func (d *Directory) publish(ctx context.Context, op, name string) error {
 	if err := d.o.Publish(ctx); err != nil {
 		d.failures.Add(1)
 		return tiers.E(tiers.RemoteUnavailable, op, name,
-			"the change is in effect but not yet in the bucket, so a rebuild would lose it; retry: %w", err)
+			"the change is in effect, but backing it up to the bucket failed, so a rebuild from the bucket would lose it; repeat the request: %w", err)
 	}
 	d.failuresAtLastPublish.Store(failures)
 	return nil

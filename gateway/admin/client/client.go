@@ -157,7 +157,7 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 		return fmt.Errorf("admin API: %w (set %s to the CA certificate)", err, CAFileVariable)
 	}
 	if err != nil {
-		return fmt.Errorf("admin API: %w (is it running? set the node's address with --admin or STRANDLINE_ADMIN)", err)
+		return fmt.Errorf("admin API: %w (check that the node is running, and set its address with --admin or STRANDLINE_ADMIN)", err)
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse))

@@ -56,7 +56,7 @@ func (s *Store) PutGroup(ctx context.Context, ses control.Session, g control.Gro
 
 // Group returns a group's membership.
 func (s *Store) Group(ctx context.Context, id string) (g control.Group, err error) {
-	err = s.do(ctx, "group", func() (err error) {
+	err = s.do(ctx, "read group", func() (err error) {
 		g = s.groups[id].Clone()
 		g.ID = id
 		return nil
@@ -66,7 +66,7 @@ func (s *Store) Group(ctx context.Context, id string) (g control.Group, err erro
 
 // MemberGroups lists the groups that have or had members.
 func (s *Store) MemberGroups(ctx context.Context) (out []control.Group, err error) {
-	err = s.do(ctx, "groups", func() (err error) {
+	err = s.do(ctx, "list groups", func() (err error) {
 		for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 			g := s.groups[id]
 			g.Members = nil

@@ -15,7 +15,7 @@ func (s *Store) known(n tiers.NodeID) bool { return s.nodes[n].Epoch > 0 }
 
 // Announce records a node's addresses.
 func (s *Store) Announce(ctx context.Context, ses control.Session, n control.NodeInfo) error {
-	const op = "announce node"
+	const op = "register node"
 	return s.do(ctx, op, func() error {
 		if err := s.session(op, ses); err != nil {
 			return err
@@ -28,7 +28,7 @@ func (s *Store) Announce(ctx context.Context, ses control.Session, n control.Nod
 
 // Nodes returns all nodes by id.
 func (s *Store) Nodes(ctx context.Context) (out []control.NodeInfo, err error) {
-	err = s.do(ctx, "nodes", func() error {
+	err = s.do(ctx, "list nodes", func() error {
 		out = slices.SortedFunc(maps.Values(s.nodes), func(a, b control.NodeInfo) int { return cmp.Compare(a.ID, b.ID) })
 		return nil
 	})
@@ -42,7 +42,7 @@ func (s *Store) Elect(ctx context.Context, ses control.Session, e control.Electi
 
 // SetInSync replaces the ISR.
 func (s *Store) SetInSync(ctx context.Context, f partition.Fence, in []partition.Member) error {
-	const op = "set replicas in sync"
+	const op = "set in-sync replicas"
 	return s.do(ctx, op, func() error {
 		if _, err := s.fence(op, f); err != nil {
 			return err

@@ -44,7 +44,7 @@ func (s *Store) CommitOffsets(ctx context.Context, ses control.Session, cs []con
 
 // Offset returns a group's offset for one partition.
 func (s *Store) Offset(ctx context.Context, group string, p tiers.PartitionID) (c control.OffsetCommit, ok bool, err error) {
-	err = s.do(ctx, "offset", func() (err error) {
+	err = s.do(ctx, "read committed offset", func() (err error) {
 		if row, there := s.partition(p); there {
 			c, ok = s.offsets[offsetKey{group, p, row.Gen}]
 		}
@@ -61,7 +61,7 @@ func (s *Store) current(c control.OffsetCommit) bool {
 
 // Offsets returns the offsets of a group.
 func (s *Store) Offsets(ctx context.Context, group string) (out []control.OffsetCommit, err error) {
-	err = s.do(ctx, "offsets", func() (err error) {
+	err = s.do(ctx, "list committed offsets", func() (err error) {
 		for _, c := range s.offsets {
 			if c.Group == group && s.current(c) {
 				out = append(out, c)
@@ -89,7 +89,7 @@ func (s *Store) DeleteOffsets(ctx context.Context, ses control.Session, group st
 
 // Groups lists the groups that have offsets.
 func (s *Store) Groups(ctx context.Context) (out []string, err error) {
-	err = s.do(ctx, "groups", func() (err error) {
+	err = s.do(ctx, "list groups", func() (err error) {
 		seen := map[string]bool{}
 		for _, c := range s.offsets {
 			if s.current(c) {

@@ -11,7 +11,7 @@ import (
 
 // Segments returns the rows of a partition's history.
 func (s *Store) Segments(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (out []tiers.RemoteSegment, err error) {
-	const op = "segments"
+	const op = "list segments"
 	err = s.do(ctx, op, func() (err error) {
 		if _, ok := s.partition(id); !ok {
 			return tiers.E(tiers.UnknownTopicOrPartition, op, id.String(), "there is no such partition")
@@ -42,7 +42,7 @@ func (s *Store) row(id tiers.SegmentID) *tiers.RemoteSegment {
 
 // CopyStarted adds a row.
 func (s *Store) CopyStarted(ctx context.Context, f partition.Fence, seg tiers.RemoteSegment) error {
-	const op = "start copy"
+	const op = "start upload"
 	return s.do(ctx, op, func() (err error) {
 		p, err := s.fence(op, f)
 		if err != nil {
@@ -58,7 +58,7 @@ func (s *Store) CopyStarted(ctx context.Context, f partition.Fence, seg tiers.Re
 
 // CopyFinished records a completed upload.
 func (s *Store) CopyFinished(ctx context.Context, f partition.Fence, seg tiers.RemoteSegment) error {
-	const op = "finish copy"
+	const op = "finish upload"
 	return s.do(ctx, op, func() (err error) {
 		if _, err = s.fence(op, f); err != nil {
 			return err
@@ -110,7 +110,7 @@ func (s *Store) doomed(r tiers.RemoteSegment) bool {
 
 // Doomed returns the segments of deleted topics and purged histories.
 func (s *Store) Doomed(ctx context.Context, limit int) (out []tiers.RemoteSegment, err error) {
-	err = s.do(ctx, "doomed", func() (err error) {
+	err = s.do(ctx, "list segments pending deletion", func() (err error) {
 		if err := control.CheckLimit(limit); err != nil {
 			return err
 		}
@@ -123,7 +123,7 @@ func (s *Store) Doomed(ctx context.Context, limit int) (out []tiers.RemoteSegmen
 
 // Buried removes segment rows of deleted topics and purged histories.
 func (s *Store) Buried(ctx context.Context, ses control.Session, ids ...tiers.SegmentID) error {
-	const op = "bury"
+	const op = "garbage-collect"
 	return s.do(ctx, op, func() (err error) {
 		if err := s.session(op, ses); err != nil {
 			return err

@@ -8,7 +8,7 @@ import (
 
 // Slots returns the coordinator slot assignment.
 func (s *Store) Slots(ctx context.Context) (out control.Slots, err error) {
-	err = s.do(ctx, "slots", func() error {
+	err = s.do(ctx, "list group coordinator slots", func() error {
 		out = s.slots
 		return nil
 	})
@@ -17,7 +17,7 @@ func (s *Store) Slots(ctx context.Context) (out control.Slots, err error) {
 
 // TakeSlots gives slots to the session's node.
 func (s *Store) TakeSlots(ctx context.Context, ses control.Session, seen map[int]int64) (out control.Slots, err error) {
-	const op = "take slots"
+	const op = "take group coordinator slots"
 	err = s.do(ctx, op, func() error {
 		if err := s.session(op, ses); err != nil {
 			return err

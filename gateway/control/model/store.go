@@ -99,14 +99,14 @@ func (s *Store) do(ctx context.Context, op string, f func() error) error {
 		return tiers.E(tiers.Closed, op, "", "the control plane is closed")
 	}
 	if err := ctx.Err(); err != nil {
-		return tiers.E(tiers.TimedOut, op, "", "the operation was not started: %w", err)
+		return tiers.E(tiers.TimedOut, op, "", "the request ended before the operation could start, so nothing was changed: %w", err)
 	}
 	return f()
 }
 
 // Cluster returns the cluster id.
 func (s *Store) Cluster(ctx context.Context) (id string, err error) {
-	err = s.do(ctx, "cluster", func() (err error) {
+	err = s.do(ctx, "read cluster id", func() (err error) {
 		id = s.cluster
 		return nil
 	})
@@ -175,7 +175,7 @@ func (s *Store) EndSnapshot(ctx context.Context, n int64) error {
 
 // LastSnapshot returns the last one that the bucket has.
 func (s *Store) LastSnapshot(ctx context.Context) (n int64, err error) {
-	err = s.do(ctx, "last snapshot", func() error {
+	err = s.do(ctx, "read last snapshot number", func() error {
 		n = s.ended
 		return nil
 	})
@@ -184,7 +184,7 @@ func (s *Store) LastSnapshot(ctx context.Context) (n int64, err error) {
 
 // Dump returns everything.
 func (s *Store) Dump(ctx context.Context) (out control.State, err error) {
-	err = s.do(ctx, "dump", func() (err error) {
+	err = s.do(ctx, "dump control plane", func() (err error) {
 		st := control.State{
 			Cluster: s.cluster, Rev: s.rev, NextProducer: s.producer, NextEpoch: s.epoch, Snapshots: s.begun,
 			Topics:   slices.Collect(maps.Values(s.topics)),
@@ -204,7 +204,7 @@ func (s *Store) Dump(ctx context.Context) (out control.State, err error) {
 
 // Load fills an empty store.
 func (s *Store) Load(ctx context.Context, st control.State) error {
-	const op = "load"
+	const op = "load control plane"
 	return s.do(ctx, op, func() (err error) {
 		if err := st.Valid(); err != nil {
 			return err
@@ -243,7 +243,7 @@ func (s *Store) Load(ctx context.Context, st control.State) error {
 
 // Surpass raises leader epochs and producer ids.
 func (s *Store) Surpass(ctx context.Context, e tiers.LeaderEpoch, producer int64) error {
-	return s.do(ctx, "surpass", func() error {
+	return s.do(ctx, "raise leader epochs", func() error {
 		s.epoch, s.producer = max(s.epoch, e), max(s.producer, producer)
 		for _, t := range s.topics {
 			for i := range t.Partitions {

@@ -196,7 +196,7 @@ func (s *Store) Purge(ctx context.Context, ses control.Session, id tiers.TopicID
 
 // Topics returns all topics by name.
 func (s *Store) Topics(ctx context.Context) (out []control.Topic, err error) {
-	err = s.do(ctx, "topics", func() (err error) {
+	err = s.do(ctx, "list topics", func() (err error) {
 		for _, t := range s.topics {
 			out = append(out, t.Clone())
 		}
@@ -208,7 +208,7 @@ func (s *Store) Topics(ctx context.Context) (out []control.Topic, err error) {
 
 // Changes returns the changes after a revision.
 func (s *Store) Changes(ctx context.Context, after control.Rev) (out []control.Change, err error) {
-	err = s.do(ctx, "changes", func() (err error) {
+	err = s.do(ctx, "read metadata changes", func() (err error) {
 		if err := control.CheckAfter(after, s.floor, s.rev); err != nil {
 			return err
 		}
@@ -258,7 +258,7 @@ func (s *Store) RaiseLogStart(ctx context.Context, f partition.Fence, o tiers.Of
 
 // LastRev returns the revision of the last change.
 func (s *Store) LastRev(ctx context.Context) (rev control.Rev, err error) {
-	err = s.do(ctx, "last revision", func() (err error) {
+	err = s.do(ctx, "read last revision", func() (err error) {
 		rev = s.rev
 		return nil
 	})

@@ -39,7 +39,7 @@ func (s *Store) DeleteUser(ctx context.Context, ses control.Session, name string
 			return err
 		}
 		if _, ok := s.users[name]; !ok {
-			return tiers.E(tiers.UserNotFound, op, name, "check the name")
+			return tiers.E(tiers.UserNotFound, op, name, "check the user name")
 		}
 		delete(s.users, name)
 		return nil
@@ -48,7 +48,7 @@ func (s *Store) DeleteUser(ctx context.Context, ses control.Session, name string
 
 // User returns a user.
 func (s *Store) User(ctx context.Context, name string) (u control.User, ok bool, err error) {
-	err = s.do(ctx, "user", func() (err error) {
+	err = s.do(ctx, "read user", func() (err error) {
 		u, ok = s.users[name]
 		u = u.Clone()
 		return nil
@@ -58,7 +58,7 @@ func (s *Store) User(ctx context.Context, name string) (u control.User, ok bool,
 
 // Users returns all users by name.
 func (s *Store) Users(ctx context.Context) (out []control.User, err error) {
-	err = s.do(ctx, "users", func() (err error) {
+	err = s.do(ctx, "list users", func() (err error) {
 		for _, name := range slices.Sorted(maps.Keys(s.users)) {
 			out = append(out, s.users[name].Clone())
 		}
@@ -69,7 +69,7 @@ func (s *Store) Users(ctx context.Context) (out []control.User, err error) {
 
 // Secret returns the cluster secret.
 func (s *Store) Secret(ctx context.Context) (out []byte, err error) {
-	err = s.do(ctx, "secret", func() (err error) {
+	err = s.do(ctx, "read cluster secret", func() (err error) {
 		out = bytes.Clone(s.secret)
 		return nil
 	})

@@ -20,10 +20,10 @@ type incarnation struct {
 	end  context.CancelFunc
 }
 
-var errUntrusted = errors.New("it was restarted, and the nodes are verifying that it lost no commits")
+var errUntrusted = errors.New("the database server restarted, and the nodes are verifying that it lost no commits")
 
 func errLostWrites() error {
-	return tiers.E(tiers.CorruptMessage, "", "", "the control database lacks commits that it had acknowledged")
+	return tiers.E(tiers.CorruptMessage, "", "", "the control database has lost transactions that it had acknowledged as committed")
 }
 
 // Trust makes all operations except ReadCluster and SwapCluster wait while the database is in an

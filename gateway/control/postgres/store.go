@@ -154,7 +154,7 @@ func (s *Store) String() string { return s.place }
 
 // Dump returns the whole state, as of one moment.
 func (s *Store) Dump(ctx context.Context) (st control.State, err error) {
-	err = engine{s}.Read(ctx, "dump", func(tx sqlstore.Tx) (err error) {
+	err = engine{s}.Read(ctx, "dump control plane", func(tx sqlstore.Tx) (err error) {
 		st, err = sqlstore.ReadState(tx)
 		return err
 	})

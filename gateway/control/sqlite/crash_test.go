@@ -296,7 +296,7 @@ func TestDiskFull(t *testing.T) {
 	if tiers.KindOf(err) != tiers.StorageFailed {
 		t.Fatalf("a full disk: %v", err)
 	}
-	if !strings.Contains(err.Error(), "free space") {
+	if !strings.Contains(err.Error(), "free some disk space") {
 		t.Fatalf("the error does not say what to do: %v", err)
 	}
 	before := dump(t, s)

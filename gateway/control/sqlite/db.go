@@ -57,7 +57,7 @@ func bind(st *sqlite3.Stmt, i int, a any) error {
 	case []byte:
 		return st.BindBlob(i, a)
 	}
-	return fmt.Errorf("parameter %d of %q has type %T", i, st.SQL(), a)
+	return fmt.Errorf("parameter %d of query %q has unsupported type %T", i, st.SQL(), a)
 }
 
 // exec runs a statement that returns no rows.
@@ -107,7 +107,7 @@ func (d *db) number(sql string, args ...any) (n int64, err error) {
 		return nil
 	})
 	if err == nil && !found {
-		err = fmt.Errorf("no row for %q", sql)
+		err = fmt.Errorf("query %q returned no row", sql)
 	}
 	return n, err
 }

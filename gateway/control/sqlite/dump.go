@@ -16,7 +16,7 @@ import (
 // tenth of the time that reading the rows takes; the rows are read from the copy,
 // so a snapshot neither holds up the commits nor pins the write-ahead log.
 func (s *Store) Dump(ctx context.Context) (st control.State, err error) {
-	const op = "dump"
+	const op = "dump control plane"
 	name := imageName + strconv.FormatInt(s.images.Add(1), 10)
 	s.disk.mu.Lock()
 	s.disk.images[name] = &image{}
@@ -49,7 +49,7 @@ func (s *Store) readImage(ctx context.Context, name string) (st control.State, e
 	old := d.conn.SetInterrupt(ctx)
 	defer d.conn.SetInterrupt(old)
 	if st, err = sqlstore.ReadState(tx{d}); errors.Is(err, sqlite3.INTERRUPT) {
-		return control.State{}, tiers.E(tiers.TimedOut, "dump", "", "%w", context.Cause(ctx))
+		return control.State{}, tiers.E(tiers.TimedOut, "dump control plane", "", "%w", context.Cause(ctx))
 	}
 	return st, err
 }

@@ -84,7 +84,7 @@ func TestOpenRefuses(t *testing.T) {
 			"UPDATE meta SET value = 99 WHERE key = 'version'; UPDATE meta SET value = 98 WHERE key = 'min_reader'", nil,
 			tiers.UnsupportedVersion, "format 99 and requires support for format 98; this release supports 8",
 		},
-		"another program's database": {"PRAGMA application_id = 7", nil, tiers.InvalidConfig, "not a control plane"},
+		"another program's database": {"PRAGMA application_id = 7", nil, tiers.InvalidConfig, "not a Strandline control plane"},
 		"a file that is no database": {"", garbage, tiers.StorageFailed, "strandline rebuild"},
 		"damaged tables":             {"DROP TABLE meta", nil, tiers.StorageFailed, "meta"},
 	} {
@@ -175,7 +175,7 @@ func TestMigrations(t *testing.T) {
 		migration{n + 2, n + 1, "CREATE TABLE three (a INTEGER) STRICT; INSERT INTO two VALUES (7)"},
 	)
 	broken := append(slices.Clip(next), migration{99, 99, "CREATE TABLE four (a INTEGER) STRICT; INSERT INTO nowhere VALUES (1)"})
-	if err := migrate(d, broken, Options{}); err == nil || !strings.Contains(err.Error(), "migration 99") {
+	if err := migrate(d, broken, Options{}); err == nil || !strings.Contains(err.Error(), "schema to version 99") {
 		t.Fatalf("a broken migration: %v", err)
 	}
 	if v, err := d.number("SELECT value FROM meta WHERE key = ?", keyVersion); err != nil || v != n {

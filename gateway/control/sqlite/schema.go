@@ -210,7 +210,7 @@ func migrate(d *db, ms []migration, o Options) (err error) {
 			continue
 		}
 		if err := d.conn.Exec(m.sql); err != nil {
-			return fmt.Errorf("migration %d: %w", m.version, err)
+			return fmt.Errorf("migrate the schema to version %d: %w", m.version, err)
 		}
 		if err := setVersion(d, m); err != nil {
 			return err
@@ -242,7 +242,7 @@ func storedVersion(d *db, newest int64) (int64, error) {
 	case tables == 0:
 		return 0, d.conn.Exec(fmt.Sprintf("PRAGMA application_id = %d", applicationID))
 	case app != applicationID:
-		return 0, tiers.E(tiers.InvalidConfig, "", "", "this SQLite database is not a control plane of Strandline: choose another data directory")
+		return 0, tiers.E(tiers.InvalidConfig, "", "", "this SQLite database is not a Strandline control plane: choose another data directory")
 	}
 	version, err := d.number("SELECT value FROM meta WHERE key = ?", keyVersion)
 	if err != nil {
@@ -300,7 +300,7 @@ func configure(d *db, walPages int64) error {
 	}
 	got, err := d.number("PRAGMA synchronous")
 	if err == nil && got != full {
-		err = fmt.Errorf("synchronous is %d, not FULL", got)
+		err = fmt.Errorf("SQLite did not apply PRAGMA synchronous = FULL: the value is %d", got)
 	}
 	return err
 }
@@ -324,7 +324,7 @@ func repair(d *db) error {
 		return nil
 	}
 	if err := d.conn.Exec("REINDEX"); err != nil {
-		return tiers.E(tiers.StorageFailed, "", "", "the file is damaged: %s: %w", restoreAdvice, err)
+		return tiers.E(tiers.StorageFailed, "", "", "the database file is corrupt: %s: %w", restoreAdvice, err)
 	}
 	return check(d, "integrity_check")
 }
@@ -345,7 +345,7 @@ const minSQLite = "3.51.3"
 func checkVersion(got string) error {
 	var a, b [3]int
 	if _, err := fmt.Sscanf(got, "%d.%d.%d", &a[0], &a[1], &a[2]); err != nil {
-		return fmt.Errorf("SQLite version %q: %w", got, err)
+		return fmt.Errorf("parse SQLite version %q: %w", got, err)
 	}
 	if _, err := fmt.Sscanf(minSQLite, "%d.%d.%d", &b[0], &b[1], &b[2]); err != nil {
 		return err

@@ -71,7 +71,7 @@ func Open(fs fsys.FS, path string, o Options) (*Store, error) {
 	}
 	lock, err := fs.Lock(path + ".lock")
 	if errors.Is(err, fsys.ErrLocked) {
-		return nil, tiers.E(tiers.Conflict, op, path, "another process uses it: stop that one or choose another data directory: %w", err)
+		return nil, tiers.E(tiers.Conflict, op, path, "another process is using the database: stop that process or choose another data directory: %w", err)
 	}
 	if err != nil {
 		return nil, tiers.E(tiers.StorageFailed, op, path, "%w", err)

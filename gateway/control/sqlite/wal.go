@@ -50,7 +50,7 @@ func (s *Store) checkWAL() error {
 		if merged, err := d.merged(); err != nil {
 			return err
 		} else if needed && !merged {
-			return s.lost("it is missing or empty")
+			return s.lost("the write-ahead log is missing or empty")
 		}
 		if missing {
 			return d.forgetLog()
@@ -60,15 +60,15 @@ func (s *Store) checkWAL() error {
 	w := walOf(raw)
 	at := w.validEnd()
 	if at == 0 && needed {
-		return s.lost("it is damaged at byte 0")
+		return s.lost("the write-ahead log is corrupt at byte 0")
 	}
 	if behind := w.commits(at); behind > 1 && !s.o.AcceptLoss {
-		return s.lost("it is damaged at byte %d, with %d transactions after that point", at, behind)
+		return s.lost("the write-ahead log is corrupt at byte %d, with %d transactions after that point", at, behind)
 	}
 	if apart, err := d.apart(w, at); err != nil {
 		return err
 	} else if apart && !s.o.AcceptLoss {
-		return s.lost("it does not match the database file: one of them was restored from a copy")
+		return s.lost("the write-ahead log does not match the database file: one of them was restored from a copy")
 	} else if apart {
 		at = 0 // the file alone is whole, if it is an older one
 	}

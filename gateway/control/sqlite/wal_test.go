@@ -56,10 +56,10 @@ func TestLostWriteAheadLog(t *testing.T) {
 		"whole":                       {func(*mem.FS) error { return nil }, ""},
 		"missing":                     {func(fs *mem.FS) error { return fs.Remove(log) }, "missing"},
 		"emptied":                     {func(fs *mem.FS) error { return fsys.WriteFileAtomic(fs, log, nil, 0o600) }, "empty"},
-		"damaged in its middle":       {flip(func(raw []byte) int { return len(raw) / 2 }), "damaged at byte"},
-		"damaged header":              {flip(func([]byte) int { return 10 }), "damaged at byte 0"},
-		"damaged salts in the header": {flip(func([]byte) int { return 18 }), "damaged at byte 0"},
-		"damaged sum of the header":   {flip(func([]byte) int { return 31 }), "damaged at byte 0"},
+		"damaged in its middle":       {flip(func(raw []byte) int { return len(raw) / 2 }), "corrupt at byte"},
+		"damaged header":              {flip(func([]byte) int { return 10 }), "corrupt at byte 0"},
+		"damaged salts in the header": {flip(func([]byte) int { return 18 }), "corrupt at byte 0"},
+		"damaged sum of the header":   {flip(func([]byte) int { return 31 }), "corrupt at byte 0"},
 		"last transaction is torn":    {flip(func(raw []byte) int { return len(raw) - 1 }), ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -33,7 +33,7 @@ func (r *request) claim() bool { return r.claimed.CompareAndSwap(false, true) }
 // before f began gets TimedOut, and f never runs; afterwards it gets f's answer.
 func (s *Store) do(ctx context.Context, op string, write bool, f func(d *db) error) error {
 	if err := ctx.Err(); err != nil {
-		return tiers.E(tiers.TimedOut, op, "", "the operation was not started: %w", err)
+		return tiers.E(tiers.TimedOut, op, "", "the request ended before the operation could start, so nothing was changed: %w", err)
 	}
 	r := &request{ctx: ctx, op: op, write: write, run: f, done: make(chan error, 1)}
 	select {
@@ -41,14 +41,14 @@ func (s *Store) do(ctx context.Context, op string, write bool, f func(d *db) err
 	case <-s.quit:
 		return errClosed(op)
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, "", "the operation was not started: %w", ctx.Err())
+		return tiers.E(tiers.TimedOut, op, "", "the request ended before the operation could start, so nothing was changed: %w", ctx.Err())
 	}
 	select {
 	case err := <-r.done:
 		return err
 	case <-ctx.Done():
 		if r.claim() {
-			return tiers.E(tiers.TimedOut, op, "", "the operation was not started: %w", ctx.Err())
+			return tiers.E(tiers.TimedOut, op, "", "the request ended before the operation could start, so nothing was changed: %w", ctx.Err())
 		}
 	case <-s.dead:
 		if r.claim() {
@@ -220,7 +220,7 @@ func (s *Store) Err() error { return s.explain("use control plane", s.usable()) 
 // usable returns an error if the store is offline. After a failed commit, reads fail too.
 func (s *Store) usable() error {
 	if s.broken.Load() || s.disk.failed.Load() {
-		return tiers.E(tiers.StorageFailed, "", s.disk.path, "offline after a disk failure: repair the disk and restart the node")
+		return tiers.E(tiers.StorageFailed, "", s.disk.path, "the control plane is offline after a disk failure: repair the disk and restart the node")
 	}
 	return nil
 }
@@ -243,11 +243,11 @@ func (s *Store) explain(op string, err error) error {
 	}
 	switch {
 	case errors.Is(err, sqlite3.FULL):
-		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the disk is full, nothing was changed: free space: %w", err)
+		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the disk is full and nothing was changed; free some disk space: %w", err)
 	case errors.Is(err, sqlite3.BUSY):
 		return tiers.E(tiers.Conflict, op, s.disk.path, "another program, such as sqlite3, has the file open: close it and restart: %w", err)
 	case errors.Is(err, sqlite3.CORRUPT), errors.Is(err, sqlite3.NOTADB):
-		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the file is damaged: %s: %w", restoreAdvice, err)
+		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the database file is corrupt: %s: %w", restoreAdvice, err)
 	}
 	return tiers.E(tiers.StorageFailed, op, s.disk.path, "%w", err)
 }

@@ -159,9 +159,9 @@ func (g *Group) find(op string, who Identity) (*member, error) {
 	if who.Instance != "" {
 		switch m := g.instances[who.Instance]; {
 		case m == nil:
-			return nil, g.refuse(tiers.UnknownMember, op, "there is no instance %q", who.Instance)
+			return nil, g.refuse(tiers.UnknownMember, op, "no member has group.instance.id %q", who.Instance)
 		case m.Member != who.Member:
-			return nil, g.refuse(tiers.FencedInstance, op, "instance %q is member %q now, not %q: two consumers use one group.instance.id", who.Instance, m.Member, who.Member)
+			return nil, g.refuse(tiers.FencedInstance, op, "group.instance.id %q now belongs to member %q, not %q: give each consumer its own group.instance.id", who.Instance, m.Member, who.Member)
 		}
 	}
 	m := g.byID[who.Member]
@@ -177,7 +177,7 @@ func (g *Group) current(op string, who Identity, generation int32) (*member, err
 	switch {
 	case err != nil:
 	case generation != g.generation:
-		err = g.refuse(tiers.IllegalGeneration, op, "generation %d was replaced by %d: join again", generation, g.generation)
+		err = g.refuse(tiers.IllegalGeneration, op, "group generation %d was replaced by %d: join again", generation, g.generation)
 	case m.outdated:
 		err = g.refuse(tiers.IllegalGeneration, op, "member %q reads a partition that was purged or recreated: join again", m.Member)
 	}
@@ -265,7 +265,7 @@ func sizeOf(client, host, instance string, ps []Protocol) int {
 // wait registers a member's pending request. It fails any earlier one, whose connection the
 // client has abandoned.
 func (g *Group) wait(now time.Time, m *member, c Call) {
-	g.fail(now, m, g.refuse(tiers.RebalanceInProgress, "wait", "superseded by a newer request from member %q", m.Member))
+	g.fail(now, m, g.refuse(tiers.RebalanceInProgress, "wait", "this request was superseded by a newer request from member %q", m.Member))
 	m.call, m.deadline = c, time.Time{}
 }
 

@@ -65,10 +65,10 @@ func (g *Group) join(now time.Time, c Call, j Join) error {
 		if j.Full {
 			return g.refuse(tiers.GroupFull, op, "the memory limit for group members is reached (groups.max_bytes)")
 		}
-		return g.refuse(tiers.GroupFull, op, "members: %d of %d; member metadata: %d of %d bytes", len(g.members), g.limits.MaxSize, g.bytes, g.limits.MaxBytes)
+		return g.refuse(tiers.GroupFull, op, "the group has %d members (limit %d) and %d bytes of member metadata (limit %d)", len(g.members), g.limits.MaxSize, g.bytes, g.limits.MaxBytes)
 	}
 	if !g.understands(j) {
-		return g.refuse(tiers.InconsistentProtocol, op, "its members use protocol type %q: configure all consumers with that type and a common assignor", g.protocolType)
+		return g.refuse(tiers.InconsistentProtocol, op, "the group's members use protocol type %q: configure all consumers with that type and a common assignor", g.protocolType)
 	}
 	if j.Member == "" {
 		return g.first(now, c, j)
@@ -139,7 +139,7 @@ func (g *Group) first(now time.Time, c Call, j Join) error {
 		until := now.Add(j.Session)
 		g.pending[j.NewID] = until
 		g.due(until)
-		return g.refuse(tiers.MemberIDRequired, "join", "join again as %q", j.NewID)
+		return g.refuse(tiers.MemberIDRequired, "join", "join again with the assigned member id %q", j.NewID)
 	}
 	g.admit(now, c, j, j.NewID)
 	return nil
@@ -191,7 +191,7 @@ func (g *Group) update(m *member, j Join) {
 // as a change, because they would otherwise stay unassigned.
 func (g *Group) replace(now time.Time, c Call, m *member, j Join) {
 	was := m.Member
-	g.fail(now, m, g.refuse(tiers.FencedInstance, "join", "instance %q restarted as member %q", j.Instance, j.NewID))
+	g.fail(now, m, g.refuse(tiers.FencedInstance, "join", "a consumer with the same group.instance.id %q has joined as member %q", j.Instance, j.NewID))
 	delete(g.byID, was)
 	m.Member, m.idSent = j.NewID, false
 	g.byID[m.Member] = m

@@ -18,7 +18,7 @@ func (g *Group) begin(now time.Time) {
 	g.syncBy = time.Time{}
 	for _, m := range g.members {
 		m.owes = false
-		g.fail(now, m, g.refuse(tiers.RebalanceInProgress, "sync", "the members changed: join again"))
+		g.fail(now, m, g.refuse(tiers.RebalanceInProgress, "sync", "the group's membership changed: join again"))
 	}
 	g.enter(now, Preparing)
 }

@@ -70,7 +70,7 @@ func Restore(now time.Time, id string, l Limits, r Record) (*Group, error) {
 	if err := g.restore(now, r.Members); err != nil {
 		empty := New(id, l)
 		empty.generation, empty.protocolType, empty.since = r.Generation, r.ProtocolType, now
-		return empty, fmt.Errorf("members of group %s: %w", id, err)
+		return empty, fmt.Errorf("decode the stored members of group %s: %w", id, err)
 	}
 	return g, nil
 }
@@ -78,7 +78,7 @@ func Restore(now time.Time, id string, l Limits, r Record) (*Group, error) {
 func (g *Group) restore(now time.Time, b []byte) error {
 	r := reader{b: b}
 	if v := r.byte(); v != recordVersion {
-		return fmt.Errorf("unknown version %d", v)
+		return fmt.Errorf("unknown format version %d", v)
 	}
 	g.state = State(r.byte())
 	g.protocol, g.leader = r.string(), r.string()
@@ -97,7 +97,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 	case r.err != nil:
 		return r.err
 	case len(r.b) > 0:
-		return fmt.Errorf("%d bytes are left over", len(r.b))
+		return fmt.Errorf("%d unexpected bytes follow the end of the encoded data", len(r.b))
 	case g.state != Completing && g.state != Stable || g.byID[g.leader] == nil || !g.common(Protocol{Name: g.protocol}):
 		return fmt.Errorf("invalid group state %d with leader %q and protocol %q", g.state, g.leader, g.protocol)
 	}
@@ -114,7 +114,7 @@ type reader struct {
 	err error
 }
 
-var errShort = errors.New("the record is truncated")
+var errShort = errors.New("the stored data is truncated")
 
 func (r *reader) fail() {
 	if r.err == nil {

@@ -39,7 +39,7 @@ func (g *Group) sync(now time.Time, c Call, s Sync) error {
 	case err != nil:
 		return err
 	case s.ProtocolType != "" && s.ProtocolType != g.protocolType, s.Protocol != "" && s.Protocol != g.protocol:
-		return g.refuse(tiers.InconsistentProtocol, op, "generation %d uses %s %q, not %s %q", g.generation, g.protocolType, g.protocol, s.ProtocolType, s.Protocol)
+		return g.refuse(tiers.InconsistentProtocol, op, "group generation %d uses protocol type %s and protocol %q, but the request has %s and %q", g.generation, g.protocolType, g.protocol, s.ProtocolType, s.Protocol)
 	case g.state == Preparing:
 		return g.refuse(tiers.RebalanceInProgress, op, "the group is rebalancing: join again")
 	}
@@ -104,7 +104,7 @@ func (g *Group) Commit(now time.Time, who Identity, generation int32) error {
 	case generation < 0 && g.state == Empty:
 		return nil
 	case generation < 0 && who == Identity{}:
-		return g.refuse(tiers.UnknownMember, op, "only members may commit while the group is active: stop them first")
+		return g.refuse(tiers.UnknownMember, op, "only members may commit offsets while the group is active: stop its consumers first")
 	case g.generation == 0 && g.state == Empty:
 		return g.refuse(tiers.IllegalGeneration, op, "unknown generation %d: join the group first", generation)
 	}
@@ -113,7 +113,7 @@ func (g *Group) Commit(now time.Time, who Identity, generation int32) error {
 		return err
 	}
 	if g.state == Completing {
-		return g.refuse(tiers.RebalanceInProgress, op, "generation %d has no assignment yet: sync first", generation)
+		return g.refuse(tiers.RebalanceInProgress, op, "generation %d has no assignment yet: complete SyncGroup first", generation)
 	}
 	g.renew(now, m)
 	return nil

@@ -130,7 +130,7 @@ func (g *Group) refuse(kind tiers.Kind, op, format string, args ...any) error {
 // find returns a member, UnknownMember, or FencedInstance if another member has its instance id.
 func (g *Group) find(op string, who Identity) (*member, error) {
 	if m := g.instances[who.Instance]; m != nil && m.Member != who.Member {
-		return nil, g.refuse(tiers.FencedInstance, op, "instance %q is member %q now, not %q: two consumers use one group.instance.id", who.Instance, m.Member, who.Member)
+		return nil, g.refuse(tiers.FencedInstance, op, "group.instance.id %q now belongs to member %q, not %q: give each consumer its own group.instance.id", who.Instance, m.Member, who.Member)
 	}
 	m := g.members[who.Member]
 	if m == nil {

@@ -69,7 +69,7 @@ func (h *Heartbeat) valid() error {
 	default:
 		return nil
 	}
-	return tiers.E(tiers.InvalidRequest, op, "member "+h.Member, "epoch %d: %s", h.Epoch, why)
+	return tiers.E(tiers.InvalidRequest, op, "member "+h.Member, "request with member epoch %d: %s", h.Epoch, why)
 }
 
 // Heard is a heartbeat whose response is pending.
@@ -184,7 +184,7 @@ func (g *Group) sender(h *Heartbeat) (*member, error) {
 		m.previous, m.epoch = m.epoch, h.Epoch
 		return m, nil
 	}
-	return nil, g.refuse(tiers.FencedMemberEpoch, op, "member %q is in epoch %d, not %d: revoke all partitions and join again", m.Member, m.epoch, h.Epoch)
+	return nil, g.refuse(tiers.FencedMemberEpoch, op, "member %q has member epoch %d, but the request has %d: revoke all partitions and join again", m.Member, m.epoch, h.Epoch)
 }
 
 // fits reports whether a member has nothing to revoke, without which it cannot have received the
@@ -214,9 +214,9 @@ func (g *Group) joiner(h *Heartbeat) (*member, error) {
 	case m != nil && m.Instance != h.Instance:
 		return nil, g.refuse(tiers.InvalidRequest, op, "member %q has instance id %q, not %q: choose another member id", m.Member, m.Instance, h.Instance)
 	case m == nil && was != nil && was.epoch != Away:
-		return nil, g.refuse(tiers.UnreleasedInstance, op, "instance %q is member %q, which has not left: two consumers use one group.instance.id, or wait until its session ends", h.Instance, was.Member)
+		return nil, g.refuse(tiers.UnreleasedInstance, op, "group.instance.id %q belongs to member %q, which has not left: give each consumer its own group.instance.id, or wait until that member's session expires", h.Instance, was.Member)
 	case m == nil && was == nil && g.limits.MaxSize > 0 && len(g.members) >= g.limits.MaxSize:
-		return nil, g.refuse(tiers.GroupFull, op, "the group has %d members: at most %d", len(g.members), g.limits.MaxSize)
+		return nil, g.refuse(tiers.GroupFull, op, "the group has %d members, and the limit is %d (groups.max_size)", len(g.members), g.limits.MaxSize)
 	case m == nil:
 		return was, nil
 	}

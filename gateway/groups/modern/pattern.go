@@ -39,7 +39,7 @@ func newPattern(text string) (*pattern, error) {
 		return nil, nil //nolint:nilnil // a member without a pattern is an ordinary one
 	}
 	if len(text) > maxRegex {
-		return nil, fmt.Errorf("%d bytes: at most %d", len(text), maxRegex)
+		return nil, fmt.Errorf("the subscription pattern has %d bytes; at most %d are allowed", len(text), maxRegex)
 	}
 	if _, err := syntax.Parse(text, syntax.Perl); err != nil { // also if what is around it below makes it whole
 		return nil, err

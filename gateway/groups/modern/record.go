@@ -89,7 +89,7 @@ func appendString(b []byte, s string) []byte {
 func Restore(now time.Time, id string, l Limits, epoch int32, record []byte) (*Group, error) {
 	g := New(id, l, epoch)
 	if err := g.restore(now, record); err != nil {
-		return New(id, l, epoch), fmt.Errorf("members of group %s: %w", id, err)
+		return New(id, l, epoch), fmt.Errorf("decode the stored members of group %s: %w", id, err)
 	}
 	return g, nil
 }
@@ -97,7 +97,7 @@ func Restore(now time.Time, id string, l Limits, epoch int32, record []byte) (*G
 func (g *Group) restore(now time.Time, b []byte) error {
 	r := reading{b: b, patterns: map[string]*pattern{}}
 	if v := r.byte(); v != RecordVersion {
-		return fmt.Errorf("unknown version %d", v)
+		return fmt.Errorf("unknown format version %d", v)
 	}
 	for range r.count() {
 		m := r.member()
@@ -114,7 +114,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 		g.bytes += m.size()
 		for id, p := range m.held {
 			if g.holders[id] != nil {
-				return fmt.Errorf("partition %s has two owners", id)
+				return fmt.Errorf("partition %s is assigned to two members", id)
 			}
 			g.holders[id] = m
 			if p.revoked {
@@ -126,7 +126,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 		g.due(m.deadline)
 	}
 	if len(r.b) > 0 {
-		return fmt.Errorf("%d bytes are left over", len(r.b))
+		return fmt.Errorf("%d unexpected bytes follow the end of the encoded data", len(r.b))
 	}
 	return r.err
 }
@@ -140,7 +140,7 @@ type reading struct {
 
 func (r *reading) take(n uint64) []byte {
 	if n > uint64(len(r.b)) {
-		r.b, r.err = nil, errors.New("the record is truncated")
+		r.b, r.err = nil, errors.New("the stored data is truncated")
 		return nil
 	}
 	out := r.b[:n]

@@ -29,7 +29,7 @@ func decodeACLs(body []byte) ([]ACL, error) {
 	var d document
 	err := json.Unmarshal(body, &d)
 	if err == nil && d.Format != documentFormat {
-		err = fmt.Errorf("format %d requires a newer release", d.Format)
+		err = fmt.Errorf("the stored ACLs have format %d, which requires a newer release", d.Format)
 	}
 	for _, acl := range d.ACLs {
 		err = cmp.Or(err, acl.Check())

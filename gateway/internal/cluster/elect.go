@@ -107,7 +107,7 @@ func (s *State) electUnclean(p control.Partition) (control.Partition, error) {
 	case !p.Placement.Leaderless() && slices.ContainsFunc(p.InSync, func(id tiers.NodeID) bool { return s.status(id) != Offline }):
 		return p, tiers.E(tiers.Conflict, "", "", "an in-sync replica is online, so no unclean election is needed")
 	case p.Seal.Switching():
-		return p, tiers.E(tiers.InvalidRequest, "", "", "unclean elections are not allowed during a switch: see `strandline topic switch --status`")
+		return p, tiers.E(tiers.InvalidRequest, "", "", "unclean elections are not allowed during a switch to object-first storage: see `strandline topic switch --status`")
 	case !ok:
 		return p, tiers.E(tiers.NotLeader, "", "", "none of the replicas %v is online: start one, or add one with a reassignment", p.Replicas)
 	}
@@ -156,7 +156,7 @@ func (s *State) reassign(p control.Partition, target nodeIDs) (control.Partition
 		return p, tiers.E(tiers.InvalidReplicaAssignment, "", "", "replicas %v must be one or more distinct nodes of the cluster", target)
 	}
 	if p.Seal.Switching() {
-		return p, tiers.E(tiers.InvalidRequest, "", "", "a switch to object-first is in progress: wait until it reaches phase 2")
+		return p, tiers.E(tiers.InvalidRequest, "", "", "the partition is switching to object-first storage: wait until the switch reaches phase 2, when all existing records are uploaded")
 	}
 	p.Placement.Target, p.Replicas = target, union(target, union(p.Placement.Original, p.InSync))
 	return s.finishReassignment(p), nil

@@ -90,7 +90,7 @@ func (s *State) admit(n *Node, disk Disk, process string) error {
 	case s.leased(n) && n.Disk != disk.ID && n.Process != process:
 		return tiers.E(tiers.InvalidConfig, op, "", "node %d is already running (%s): give each node its own node.id", n.ID, cmp.Or(n.Kafka, "starting"))
 	case s.EmptyDisks && n.Disk == "" && disk.HasData:
-		return tiers.E(tiers.InvalidConfig, op, "", "the database was rebuilt without --in-place, and the data directory has older records: start with an empty data directory")
+		return tiers.E(tiers.InvalidConfig, op, "", "the control database was rebuilt without --in-place, and this data directory has records from before the rebuild: start with an empty data directory")
 	}
 	return nil
 }

@@ -79,7 +79,7 @@ func takeClaim(ctx context.Context, store Store, b remote.Bucket, node tiers.Nod
 }
 
 func foreignBucketError(b remote.Bucket) error {
-	return tiers.E(tiers.Conflict, "claim bucket", b.String(), "the bucket holds a cluster that this database does not know: "+
+	return tiers.E(tiers.Conflict, "claim bucket", b.String(), "the bucket holds a cluster that is not in this control database: "+
 		"correct the control URL, move a single node with `strandline control import`, restore with `strandline rebuild`, or choose another bucket prefix")
 }
 
@@ -89,7 +89,7 @@ func checkClaim(ctx context.Context, b remote.Bucket, want Claim) error {
 	case err != nil:
 		return tiers.E(tiers.RemoteUnavailable, op, b.String(), "%w", err)
 	case !ok:
-		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has no claim: all nodes must use the same bucket and prefix")
+		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has no ownership claim from this cluster: all nodes must use the same bucket and prefix")
 	case held.Instance != want.Instance || held.Generation != want.Generation:
 		return tiers.E(tiers.StaleFence, op, b.String(), "the bucket has belonged to another control database since %s: check the control and bucket settings", held.At.Format(time.RFC3339))
 	}
@@ -176,7 +176,7 @@ func (m *Member) AwaitJournal(ctx context.Context, done func(*State) bool) error
 	defer cancel()
 	err := m.await(ctx, done)
 	if s := m.State(); err != nil && m.life.Err() == nil {
-		return tiers.E(tiers.RemoteUnavailable, "", "", "the controller, node %d, has not written to the bucket: %s", s.Controller, cmp.Or(s.JournalError, err.Error()))
+		return tiers.E(tiers.RemoteUnavailable, "", "", "the controller, node %d, has not backed up the metadata change to the bucket: %s", s.Controller, cmp.Or(s.JournalError, err.Error()))
 	}
 	return err
 }

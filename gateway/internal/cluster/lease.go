@@ -86,7 +86,7 @@ func (m *Member) renew(ctx context.Context) error {
 		return err
 	}
 	if len(expired) > 0 {
-		m.o.Log.Warn("leases expired; marking the nodes as offline", "nodes", expired)
+		m.o.Log.Warn("marking nodes as offline because they did not renew their leases", "nodes", expired)
 	}
 	if renewed {
 		if fenced || !old.valid(m.o.Lease) {

@@ -23,7 +23,7 @@ type restartable interface {
 }
 
 func haltedError(evidence string) error {
-	return tiers.E(tiers.StaleFence, "verify control database", "", "the database went back in time, as after an asynchronous failover or a restore (%s); "+
+	return tiers.E(tiers.StaleFence, "verify control database", "", "the database has lost committed transactions, as happens after an asynchronous failover or a restore (%s); "+
 		"stop all nodes, run `strandline rebuild --in-place` with --control set to an empty database, and start them with that database", evidence)
 }
 
@@ -113,7 +113,7 @@ func (v *verifier) compareWithBucket(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if behind, err := wal.Behind(ctx, v.o.Bucket, checkpoint, entries); err != nil || behind {
-		return "the bucket has newer object-first commits", err
+		return "the bucket has commits of object-first topics that the database lacks", err
 	}
 	return "", nil
 }

@@ -38,7 +38,7 @@ func storeRevision(tx txn, t control.Topic) error {
 
 // Changes returns the changes after a revision.
 func (s *Store) Changes(ctx context.Context, after control.Rev) (out []control.Change, err error) {
-	err = s.read(ctx, "changes", func(tx txn) (err error) {
+	err = s.read(ctx, "read metadata changes", func(tx txn) (err error) {
 		floor, err := meta(tx, keyFloor)
 		if err != nil {
 			return err
@@ -82,7 +82,7 @@ func (s *Store) TrimChanges(ctx context.Context, upTo control.Rev) error {
 
 // LastRev returns the revision of the last change.
 func (s *Store) LastRev(ctx context.Context) (rev control.Rev, err error) {
-	err = s.read(ctx, "last revision", func(tx txn) (err error) {
+	err = s.read(ctx, "read last revision", func(tx txn) (err error) {
 		rev, err = lastRev(tx)
 		return err
 	})

@@ -33,7 +33,7 @@ func (r *reader) uvarint(limit uint64) uint64 {
 		r.err = errShort
 		return 0
 	case v > limit:
-		r.err = fmt.Errorf("%d is above %d", v, limit)
+		r.err = fmt.Errorf("decoded value %d exceeds the limit of %d", v, limit)
 		return 0
 	}
 	r.b = r.b[n:]
@@ -79,7 +79,7 @@ func (r *reader) count(limit, size int) int {
 
 func (r *reader) end() error {
 	if r.err == nil && len(r.b) > 0 {
-		r.err = fmt.Errorf("%d bytes are left over", len(r.b))
+		r.err = fmt.Errorf("%d unexpected bytes follow the end of the encoded data", len(r.b))
 	}
 	return r.err
 }
@@ -250,7 +250,7 @@ func decodeTopic(b []byte) (control.Topic, error) {
 		return t, fmt.Errorf("topic: %w", errShort)
 	}
 	if b[0] != kindTopic && b[0] != kindTopic1 && b[0] != kindSealed && b[0] != kindPlaced {
-		return t, fmt.Errorf("topic: unknown version %d", b[0])
+		return t, fmt.Errorf("the stored topic has unknown format version %d", b[0])
 	}
 	copy(t.ID[:], b[1:])
 	r := reader{b: b[1+len(t.ID):]}

@@ -119,10 +119,10 @@ func TestDecodersRefuse(t *testing.T) {
 	}
 	good := encodeTopic(topic())
 	for name, change := range map[string]func(b []byte) []byte{
-		"version":    func(b []byte) []byte { b[0] = 2; return b },
-		"name":       func(b []byte) []byte { return append(b[:17:17], 0xff, 0x7f) },
-		"left over":  func(b []byte) []byte { return append(b, 0) },
-		"partitions": func(b []byte) []byte { return append(b[:len(b)-17:len(b)-17], 0xff, 0xff, 0x7f) },
+		"version":                 func(b []byte) []byte { b[0] = 2; return b },
+		"name":                    func(b []byte) []byte { return append(b[:17:17], 0xff, 0x7f) },
+		"unexpected bytes follow": func(b []byte) []byte { return append(b, 0) },
+		"partitions":              func(b []byte) []byte { return append(b[:len(b)-17:len(b)-17], 0xff, 0xff, 0x7f) },
 	} {
 		if got, err := decodeTopic(change(bytes.Clone(good))); err == nil {
 			t.Errorf("%s: %+v", name, got)

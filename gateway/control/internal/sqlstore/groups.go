@@ -68,7 +68,7 @@ func (s *Store) PutGroup(ctx context.Context, ses control.Session, g control.Gro
 
 // Group returns a group's stored membership.
 func (s *Store) Group(ctx context.Context, id string) (g control.Group, err error) {
-	err = s.read(ctx, "group", func(tx txn) (err error) {
+	err = s.read(ctx, "read group", func(tx txn) (err error) {
 		_, err = tx.one("SELECT "+groupColumns+", members FROM groups WHERE id = $1", []any{id}, func(row Row) error {
 			g = scanMembers(row)
 			return nil
@@ -81,7 +81,7 @@ func (s *Store) Group(ctx context.Context, id string) (g control.Group, err erro
 
 // MemberGroups lists the groups that have or had members.
 func (s *Store) MemberGroups(ctx context.Context) (out []control.Group, err error) {
-	err = s.read(ctx, "groups", func(tx txn) (err error) {
+	err = s.read(ctx, "list groups", func(tx txn) (err error) {
 		return tx.Query("SELECT "+groupColumns+" FROM groups ORDER BY id", nil, func(row Row) error {
 			out = append(out, scanGroup(row))
 			return nil

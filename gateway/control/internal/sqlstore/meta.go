@@ -54,7 +54,7 @@ func EnsureSecret(t Tx, rand io.Reader) error {
 
 // Cluster returns the cluster id.
 func (s *Store) Cluster(ctx context.Context) (id string, err error) {
-	err = s.read(ctx, "cluster", func(tx txn) (err error) {
+	err = s.read(ctx, "read cluster id", func(tx txn) (err error) {
 		id, err = readCluster(tx)
 		return err
 	})
@@ -75,7 +75,7 @@ func setCluster(tx txn, id string) error {
 
 // Secret returns the cluster secret.
 func (s *Store) Secret(ctx context.Context) (out []byte, err error) {
-	err = s.read(ctx, "secret", func(tx txn) (err error) {
+	err = s.read(ctx, "read cluster secret", func(tx txn) (err error) {
 		out, err = readSecret(tx)
 		return err
 	})

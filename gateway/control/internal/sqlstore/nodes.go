@@ -70,7 +70,7 @@ func publishLeaderEpochs(tx txn, node tiers.NodeID) error {
 
 // Announce stores a node's advertised addresses.
 func (s *Store) Announce(ctx context.Context, ses control.Session, n control.NodeInfo) error {
-	const op = "announce node"
+	const op = "register node"
 	return s.write(ctx, op, func(tx txn) error {
 		if err := checkSession(tx, op, ses); err != nil {
 			return err
@@ -86,7 +86,7 @@ func (s *Store) Announce(ctx context.Context, ses control.Session, n control.Nod
 
 // Nodes returns all nodes sorted by ID.
 func (s *Store) Nodes(ctx context.Context) (out []control.NodeInfo, err error) {
-	err = s.read(ctx, "nodes", func(tx txn) (err error) {
+	err = s.read(ctx, "list nodes", func(tx txn) (err error) {
 		out, err = readNodes(tx)
 		return err
 	})

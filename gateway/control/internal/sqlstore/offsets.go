@@ -87,7 +87,7 @@ func readOffset(tx txn, group string, p tiers.PartitionID) (c control.OffsetComm
 
 // Offset returns a group's offset for one partition.
 func (s *Store) Offset(ctx context.Context, group string, p tiers.PartitionID) (c control.OffsetCommit, ok bool, err error) {
-	err = s.read(ctx, "offset", func(tx txn) (err error) {
+	err = s.read(ctx, "read committed offset", func(tx txn) (err error) {
 		c, ok, err = readOffset(tx, group, p)
 		return err
 	})
@@ -96,7 +96,7 @@ func (s *Store) Offset(ctx context.Context, group string, p tiers.PartitionID) (
 
 // Offsets returns the offsets of a group.
 func (s *Store) Offsets(ctx context.Context, group string) (out []control.OffsetCommit, err error) {
-	err = s.read(ctx, "offsets", func(tx txn) (err error) {
+	err = s.read(ctx, "list committed offsets", func(tx txn) (err error) {
 		return tx.Query("SELECT "+offsetColumns+fromCurrentOffsets+"WHERE o.group_id = $1 ORDER BY o.topic, o.idx", []any{group}, func(row Row) error {
 			out = append(out, scanOffset(row))
 			return nil
@@ -126,7 +126,7 @@ func (s *Store) DeleteOffsets(ctx context.Context, ses control.Session, group st
 
 // Groups lists the groups that have offsets.
 func (s *Store) Groups(ctx context.Context) (out []string, err error) {
-	err = s.read(ctx, "groups", func(tx txn) (err error) {
+	err = s.read(ctx, "list groups", func(tx txn) (err error) {
 		return tx.Query("SELECT DISTINCT o.group_id"+fromCurrentOffsets+"ORDER BY o.group_id", nil, func(row Row) error {
 			out = append(out, row.Text(0))
 			return nil

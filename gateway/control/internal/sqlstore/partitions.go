@@ -80,7 +80,7 @@ func (s *Store) Elect(ctx context.Context, ses control.Session, e control.Electi
 
 // SetInSync replaces a partition's in-sync replica set.
 func (s *Store) SetInSync(ctx context.Context, f partition.Fence, in []partition.Member) error {
-	const op = "set replicas in sync"
+	const op = "set in-sync replicas"
 	return s.write(ctx, op, func(tx txn) error {
 		if _, err := checkFence(tx, op, f); err != nil {
 			return err

@@ -64,7 +64,7 @@ func insertSegment(tx txn, s tiers.RemoteSegment, doomed bool) error {
 
 // Segments returns the remote segments of one history generation of a partition.
 func (s *Store) Segments(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (out []tiers.RemoteSegment, err error) {
-	const op = "segments"
+	const op = "list segments"
 	err = s.read(ctx, op, func(tx txn) (err error) {
 		_, _, ok, err := readPartition(tx, id)
 		if err != nil {
@@ -97,7 +97,7 @@ func (s *Store) updateSegment(ctx context.Context, op string, f partition.Fence,
 
 // CopyStarted records the start of a segment upload.
 func (s *Store) CopyStarted(ctx context.Context, f partition.Fence, seg tiers.RemoteSegment) error {
-	return s.updateSegment(ctx, "start copy", f, seg.ID, func(tx txn, p control.Partition, row *tiers.RemoteSegment) error {
+	return s.updateSegment(ctx, "start upload", f, seg.ID, func(tx txn, p control.Partition, row *tiers.RemoteSegment) error {
 		r, write, err := control.StartCopy(f, p.Leader, s.o.Now(), row, seg)
 		if err != nil || !write {
 			return err
@@ -108,7 +108,7 @@ func (s *Store) CopyStarted(ctx context.Context, f partition.Fence, seg tiers.Re
 
 // CopyFinished marks an upload as complete and stores its sizes and checksum.
 func (s *Store) CopyFinished(ctx context.Context, f partition.Fence, seg tiers.RemoteSegment) error {
-	return s.updateSegment(ctx, "finish copy", f, seg.ID, func(tx txn, _ control.Partition, row *tiers.RemoteSegment) error {
+	return s.updateSegment(ctx, "finish upload", f, seg.ID, func(tx txn, _ control.Partition, row *tiers.RemoteSegment) error {
 		r, write, err := control.FinishCopy(f, row, seg)
 		if err != nil || !write {
 			return err
@@ -146,7 +146,7 @@ func (s *Store) DeleteFinished(ctx context.Context, f partition.Fence, id tiers.
 
 // Doomed returns up to limit segments of deleted topics and purged histories.
 func (s *Store) Doomed(ctx context.Context, limit int) (out []tiers.RemoteSegment, err error) {
-	err = s.read(ctx, "doomed", func(tx txn) (err error) {
+	err = s.read(ctx, "list segments pending deletion", func(tx txn) (err error) {
 		if err = control.CheckLimit(limit); err != nil {
 			return err
 		}
@@ -158,7 +158,7 @@ func (s *Store) Doomed(ctx context.Context, limit int) (out []tiers.RemoteSegmen
 
 // Buried removes the rows of segments listed by Doomed after their objects have been deleted.
 func (s *Store) Buried(ctx context.Context, ses control.Session, ids ...tiers.SegmentID) error {
-	const op = "bury"
+	const op = "garbage-collect"
 	return s.write(ctx, op, func(tx txn) (err error) {
 		if err := checkSession(tx, op, ses); err != nil {
 			return err
@@ -181,7 +181,7 @@ func (s *Store) Buried(ctx context.Context, ses control.Session, ids ...tiers.Se
 
 // SegmentBytes implements control.UsageStore.
 func (s *Store) SegmentBytes(ctx context.Context) (out map[tiers.TopicID]int64, err error) {
-	err = s.read(ctx, "sum segments", func(tx txn) error {
+	err = s.read(ctx, "sum segment sizes", func(tx txn) error {
 		out = map[tiers.TopicID]int64{}
 		return tx.Query("SELECT topic, CAST(SUM(size + meta_size) AS BIGINT) FROM segments GROUP BY topic", nil, func(row Row) error {
 			out[topicID(row, 0)] = row.Int(1)

@@ -66,7 +66,7 @@ func (s *Store) ProducerIDs(ctx context.Context, ses control.Session, n int64) (
 
 // Surpass raises all leader epochs to at least e and the next producer ID to at least producer.
 func (s *Store) Surpass(ctx context.Context, e tiers.LeaderEpoch, producer int64) error {
-	return s.write(ctx, "surpass", func(tx txn) error {
+	return s.write(ctx, "raise leader epochs", func(tx txn) error {
 		if err := tx.Exec("UPDATE partitions SET epoch = $1 WHERE epoch < $1", int64(e)); err != nil {
 			return err
 		}

@@ -19,7 +19,7 @@ func readSlots(tx txn) (out control.Slots, err error) {
 
 // Slots returns the assignment of coordinator slots to nodes.
 func (s *Store) Slots(ctx context.Context) (out control.Slots, err error) {
-	err = s.read(ctx, "slots", func(tx txn) (err error) {
+	err = s.read(ctx, "list group coordinator slots", func(tx txn) (err error) {
 		out, err = readSlots(tx)
 		return err
 	})
@@ -28,7 +28,7 @@ func (s *Store) Slots(ctx context.Context) (out control.Slots, err error) {
 
 // TakeSlots assigns coordinator slots to the session's node.
 func (s *Store) TakeSlots(ctx context.Context, ses control.Session, seen map[int]int64) (out control.Slots, err error) {
-	const op = "take slots"
+	const op = "take group coordinator slots"
 	err = s.write(ctx, op, func(tx txn) (err error) {
 		if err := checkSession(tx, op, ses); err != nil {
 			return err

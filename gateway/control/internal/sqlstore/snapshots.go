@@ -25,7 +25,7 @@ func (s *Store) EndSnapshot(ctx context.Context, n int64) error {
 
 // LastSnapshot returns the number of the last snapshot known to be in the bucket.
 func (s *Store) LastSnapshot(ctx context.Context) (n int64, err error) {
-	err = s.read(ctx, "last snapshot", func(tx txn) (err error) {
+	err = s.read(ctx, "read last snapshot number", func(tx txn) (err error) {
 		n, err = metaOrZero(tx, keyEnded)
 		return err
 	})
@@ -84,7 +84,7 @@ func ReadState(t Tx) (st control.State, err error) {
 
 // Load restores st into an empty store.
 func (s *Store) Load(ctx context.Context, st control.State) error {
-	const op = "load"
+	const op = "load control plane"
 	return s.write(ctx, op, func(tx txn) (err error) {
 		if err = st.Valid(); err != nil {
 			return err

@@ -322,7 +322,7 @@ func (s *Store) Purge(ctx context.Context, ses control.Session, id tiers.TopicID
 
 // Topics returns all topics sorted by name.
 func (s *Store) Topics(ctx context.Context) (out []control.Topic, err error) {
-	err = s.read(ctx, "topics", func(tx txn) (err error) {
+	err = s.read(ctx, "list topics", func(tx txn) (err error) {
 		out, err = readTopics(tx, nil)
 		return err
 	})

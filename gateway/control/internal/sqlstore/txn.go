@@ -31,7 +31,7 @@ func (tx txn) number(sql string, args ...any) (n int64, err error) {
 		return nil
 	})
 	if err == nil && !found {
-		err = fmt.Errorf("no row for %q", sql)
+		err = fmt.Errorf("query %q returned no row", sql)
 	}
 	return n, err
 }
@@ -84,5 +84,5 @@ const RebuildAdvice = "run `strandline rebuild --in-place`, which recreates the 
 
 // corruptRow returns the error for a row that cannot be decoded.
 func corruptRow(table string, err error) error {
-	return tiers.E(tiers.StorageFailed, "", "table "+table, "the row is damaged: %s: %w", RebuildAdvice, err)
+	return tiers.E(tiers.StorageFailed, "", "table "+table, "a row is corrupt: %s: %w", RebuildAdvice, err)
 }

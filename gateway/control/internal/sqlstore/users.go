@@ -76,7 +76,7 @@ func (s *Store) DeleteUser(ctx context.Context, ses control.Session, name string
 			return err
 		}
 		if !exists {
-			return tiers.E(tiers.UserNotFound, op, name, "check the name")
+			return tiers.E(tiers.UserNotFound, op, name, "check the user name")
 		}
 		return tx.Exec("DELETE FROM users WHERE name = $1", name)
 	})
@@ -84,7 +84,7 @@ func (s *Store) DeleteUser(ctx context.Context, ses control.Session, name string
 
 // User returns a user.
 func (s *Store) User(ctx context.Context, name string) (u control.User, ok bool, err error) {
-	err = s.read(ctx, "user", func(tx txn) (err error) {
+	err = s.read(ctx, "read user", func(tx txn) (err error) {
 		u, ok, err = readUser(tx, name)
 		return err
 	})
@@ -93,7 +93,7 @@ func (s *Store) User(ctx context.Context, name string) (u control.User, ok bool,
 
 // Users returns all users sorted by name.
 func (s *Store) Users(ctx context.Context) (out []control.User, err error) {
-	err = s.read(ctx, "users", func(tx txn) (err error) {
+	err = s.read(ctx, "list users", func(tx txn) (err error) {
 		out, err = readUsers(tx)
 		return err
 	})

@@ -30,7 +30,7 @@ export function epochBlocks({ epochs, log_end }) {
       color: "epoch",
       label: `${epoch}`,
       title: `Leader epoch ${epoch}`,
-      why: "A new epoch begins when the leader changes or restarts, and at the seal",
+      why: "A new epoch begins when the leader changes or restarts, and when the topic switches to object-first storage",
       facts: [],
     }))
     .filter(({ start, end }) => start < end);

@@ -96,7 +96,7 @@ function nodeFacts({ node_id, cluster_id, version, bucket, disk }) {
 function costStat(cost) {
   if (!cost || cost instanceof Error) return stat("Cost for 30 days", "–", "not available");
   const { projected_30d: projected, storage_cost_30d: storage } = cost.total;
-  const note = projected === null ? "without requests until 1 h of uptime" : "storage and requests";
+  const note = projected === null ? "storage only; requests are included after 1 h of uptime" : "storage and requests";
   return stat("Cost for 30 days", format.money(projected ?? storage, cost.prices.currency), note);
 }
 

@@ -10,7 +10,7 @@ import { card, meter, notice, stat, topicLink } from "./widgets.js";
 
 const STEPS = [
   { title: "Classic", phases: ["classic"], note: "writing to local disk" },
-  { title: "Pending", phases: ["pending"], note: "waiting for the seal" },
+  { title: "Pending", phases: ["pending"], note: "waiting to seal the classic log" },
   { title: "Phase 1", phases: ["phase-1"], note: "uploading records below the seal" },
   { title: "Complete", phases: ["phase-2", "object-first"], note: "every record is in the bucket" },
 ];
