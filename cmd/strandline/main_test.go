@@ -204,10 +204,10 @@ func TestServeRefusesAConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	for says, args := range map[string][]string{
-		"not expanded":   {"--data-dir", "~/data"},
-		"mount it":       {"--data-dir", data, "--bucket", gone},
-		"two slashes":    {"--data-dir", data, "--bucket", "s3:/logs"},
-		"data_dir is no": {"--bucket", "memory:"},
+		"not expanded":        {"--data-dir", "~/data"},
+		"mount the directory": {"--data-dir", data, "--bucket", gone},
+		"two slashes":         {"--data-dir", data, "--bucket", "s3:/logs"},
+		"data_dir is no":      {"--bucket", "memory:"},
 	} {
 		args = append([]string{"serve", "--kafka-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}, args...)
 		if _, err := run(t, args...); !isUsage(err) || !strings.Contains(err.Error(), says) {

@@ -62,7 +62,7 @@ func TestCompactionPolicyCommands(t *testing.T) {
 	s.shows("no such record", "policy", "explain", "c", "--offset", "2")
 	s.shows("2 dropped by the policy", "policy", "journal", "c")
 	s.shows("(shadow)", "policy", "journal", "c")
-	s.shows("would retain erased records", "policy", "journal", "c", "--replay")
+	s.shows("would retain deleted records", "policy", "journal", "c", "--replay")
 	s.shows("keep-latest@1.0.0 {}", "policy", "activate", "c", "keep-latest")
 	s.shows("key-prefix@1.0.0 "+erase, "policy", "rollback", "c")
 }

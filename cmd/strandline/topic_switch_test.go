@@ -20,7 +20,7 @@ func TestSwitchCommand(t *testing.T) {
 		{"--status --wait", 1, "never started"},
 		{"--wait", 0, "orders is object-first"},
 		{"--wait --json", 0, `"phase-2"`},
-		{"--abort", 1, "no partition is pending"},
+		{"--abort", 1, "no partition is in the pending phase"},
 		{"--reseal 0 --partition 0 --accept-loss", 1, "only in phase 1"},
 		{"--force-phase2 --partition 9", 1, "partition 9"},
 	} {

@@ -181,14 +181,14 @@ func TestTrimCommandRefuses(t *testing.T) {
 	}{
 		"nothing said":             {[]string{"orders/0"}, 2, "specify --to"},
 		"a history of a topic":     {[]string{"orders", "--to", "latest", "--history", "1"}, 2, "name one, such as orders/0"},
-		"another history":          {[]string{"orders/0", "--to", "1", "--history", "2", "--yes"}, 1, "has history 1, not 2"},
+		"another history":          {[]string{"orders/0", "--to", "1", "--history", "2", "--yes"}, 1, "history generation is 1, the request has 2"},
 		"an offset of a topic":     {[]string{"orders", "--to", "1"}, 2, "name one, such as orders/0"},
 		"no offset":                {[]string{"orders/0", "--to", "-1"}, 2, "give an offset or latest"},
 		"no time":                  {[]string{"orders/0", "--before", "noon"}, 2, "2026-05-04T03:02:01Z"},
 		"before 1970":              {[]string{"orders/0", "--before", "1969-01-01"}, 2, "milliseconds since 1970"},
 		"beyond the end":           {[]string{"orders/0", "--to", "5", "--yes"}, 1, "high watermark is 4"},
 		"no such topic":            {[]string{"others", "--to", "latest", "--yes"}, 1, "others"},
-		"no such partition":        {[]string{"orders/2", "--to", "0"}, 1, "the topic has 2"},
+		"no such partition":        {[]string{"orders/2", "--to", "0"}, 1, "partition count is 2"},
 		"a partition that is none": {[]string{"orders/x", "--to", "0"}, 2, "TOPIC/PARTITION"},
 	} {
 		_, errs, code := s.run(append([]string{"topic", "trim"}, c.args...)...)

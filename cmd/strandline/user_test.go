@@ -31,10 +31,10 @@ func TestUserCommands(t *testing.T) {
 		{"user create bob --password-file -", 2, "8 to 1024 characters"},
 		{"user create bob", 2, "no terminal"},
 		{"user create b,b", 2, "use letters"},
-		{"user password bob --password-file " + file, 1, "check the name"},
+		{"user password bob --password-file " + file, 1, "check the user name"},
 		{"user password ana --password-file " + file + "x", 1, "no such file"},
 		{"user delete ana", 2, "pass --yes"},
-		{"user delete bob --yes", 1, "check the name"},
+		{"user delete bob --yes", 1, "check the user name"},
 	} {
 		if _, errs, code := s.run(strings.Fields(c.line)...); code != c.code || !strings.Contains(errs, c.says) {
 			t.Errorf("%s: %d %s", c.line, code, errs)

@@ -288,7 +288,7 @@ func TestTVS1Reseal(t *testing.T) {
 	c.rejected("below the current seal 100", c.resealOnB(100, true))
 	c.rejected("log start offset 20", c.resealOnB(10, true))
 	c.rejected("batch boundary", c.resealOnB(95, true))
-	c.rejected("discards offsets [90,100)", c.resealOnB(90, false))
+	c.rejected("discards the records at offsets [90,100)", c.resealOnB(90, false))
 	c.must(c.resealOnB(90, true)())
 	c.equal(c.row().Seal.Offset, 90)
 	c.write("WAL", 90, 110)
@@ -426,7 +426,7 @@ func TestAbortSwitch(t *testing.T) {
 	c.equal(c.row().Seal, seal.State{})
 	c.equal(c.objects.Keys("wal/"), "[]")
 	c.switchTo(seal.Phase2)
-	c.rejected("no partition is pending", abort)
+	c.rejected("no partition is in the pending phase", abort)
 	c.write("WAL", 100, 110)
 	c.wantConsumed(records("both", 0, 80), records("A", 80, 100), records("WAL", 100, 110))
 }

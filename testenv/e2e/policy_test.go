@@ -76,7 +76,7 @@ func TestPolicyWithTheRealProgram(t *testing.T) {
 	node("done", "topic", "retain", "events")
 	node("deciding", "policy", "status")
 	node("same", "policy", "journal", "events", "--replay")
-	node("the topic's policy decides", "segments", "events/0", "--explain")
+	node("the topic's retention policy module decides", "segments", "events/0", "--explain")
 	out, _, err := binary.Run(ctx, path, nil, "policy", "status", "events", "--json", "--admin", p.Admin)
 	if err != nil || !strings.Contains(out, `"state": "deciding"`) || strings.Contains(out, `"expired": 0`) {
 		t.Errorf("%v: %s", err, out)

@@ -101,7 +101,7 @@ func switchRound(t *testing.T, m *machine, random *rand.Rand) {
 
 	progress()
 	go adminclient.New(m.Admin, nil).Switch(ctx, "switched", adminclient.Switch{Action: adminclient.SwitchStart})
-	for changes := random.IntN(3); strings.Count(m.Process.Log(), "switch phase changed") < changes && ctx.Err() == nil; {
+	for changes := random.IntN(3); strings.Count(m.Process.Log(), "entered a new phase") < changes && ctx.Err() == nil; {
 		<-time.After(time.Millisecond)
 	}
 	<-time.After(time.Duration(random.IntN(30)) * time.Millisecond) // the moment of the kill

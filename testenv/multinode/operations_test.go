@@ -200,7 +200,7 @@ func TestPeerCertificatesAndSecondListener(t *testing.T) {
 	r.produce("t", values("v", 0, 10))
 	r.must(r.admin(2).Roll(r.ctx(), "t", 0))
 	r.rejected(r.admin(3).Roll(r.ctx(), "t", 0), "node 1 did not respond")
-	r.awaitLog(1, "peer authentication failed")
+	r.awaitLog(1, "authentication of another cluster node failed")
 
 	var advertised []string
 	for _, b := range result(kadm.NewClient(r.client(kgo.SeedBrokers(second[2]))).ListBrokers(r.ctx()))(r) {

@@ -51,7 +51,7 @@ func TestDatabaseGoesBackInTime(t *testing.T) {
 					t.Fatalf("node %d still runs", id)
 				}
 			}
-			r.rejected(r.tryStart(1), "went back in time")
+			r.rejected(r.tryStart(1), "has lost committed transactions")
 			_, err := r.run("rebuild", "--in-place", "--control", r.pg.URL(r.schema))
 			r.rejected(err, "already holds a cluster")
 			r.useSchema("second")
@@ -131,7 +131,7 @@ func TestSingleNodeMovesToPostgres(t *testing.T) {
 	r.stop(2)
 	r.rejected(r.tryStart(2, "STRANDLINE_NODE_ID=3"), "belongs to node 2")
 	r.schema = ""
-	r.rejected(r.tryStart(2), "set control")
+	r.rejected(r.tryStart(2), "set the control setting")
 }
 
 func TestLastInSyncReplicaLosesItsDisk(t *testing.T) {

@@ -38,10 +38,10 @@ func TestCluster(t *testing.T) {
 		{"cluster.node", "already running", func(l *gateway.Loaded) { l.DataDir = second.DataDir }},
 		{"cluster.node", "cluster.tls", func(l *gateway.Loaded) { l.Cluster.CertFile = l.DataDir + "/none" }},
 		{"cluster.node", "correct the control URL", func(l *gateway.Loaded) { l.Control = pg.URL("two") }},
-		{"bucket.claim", "this database does not know", func(l *gateway.Loaded) { l.Control = pg.URL("two") }},
-		{"bucket.claim", "has no claim", func(l *gateway.Loaded) { l.Bucket = "dir:" + t.TempDir() }},
+		{"bucket.claim", "not in this control database", func(l *gateway.Loaded) { l.Control = pg.URL("two") }},
+		{"bucket.claim", "has no ownership claim", func(l *gateway.Loaded) { l.Bucket = "dir:" + t.TempDir() }},
 		{"bucket", "mount the bucket", func(l *gateway.Loaded) { l.Bucket += "-none" }},
-		{"data_dir", "set control", func(l *gateway.Loaded) { l.Control = "" }},
+		{"data_dir", "set the control setting", func(l *gateway.Loaded) { l.Control = "" }},
 		{"control", "unavailable", func(l *gateway.Loaded) { l.Control = pgsrv.URLAt(loopback.Closed(t), "one") }},
 	} {
 		changed := *l
