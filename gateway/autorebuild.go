@@ -51,7 +51,8 @@ func (n *Node) prepareBucket(ctx context.Context) (err error) {
 	return n.autoRebuild(ctx, remote.WithRetry(b, remote.RetryOptions{}))
 }
 
-// autoRebuild rebuilds an empty data directory once the claim's holder is known not to serve.
+// autoRebuild rebuilds an empty data directory once the claim's holder is known to have stopped
+// serving.
 func (n *Node) autoRebuild(ctx context.Context, b remote.Bucket) error {
 	if err := n.checkRebuildComplete(); err != nil {
 		return err
@@ -82,8 +83,8 @@ func (n *Node) autoRebuild(ctx context.Context, b remote.Bucket) error {
 	return n.rebuildFrom(ctx, held)
 }
 
-// awaitRestart waits until the previous start of this data directory is known not to serve. No
-// local evidence proves that: a cloned machine has the same files, host name and path.
+// awaitRestart waits until the previous start of this data directory is known to have stopped
+// serving. No local evidence proves that: a cloned machine has the same files, host name and path.
 func (n *Node) awaitRestart(ctx context.Context, b remote.Bucket, held control.ClaimRecord) error {
 	if !held.Released && held.LeaseMs == 0 {
 		// On a single-writer store the operator excludes other nodes. A rebuild never serves.

@@ -55,7 +55,7 @@ func openDir(path string, o dir.Options) (remote.Bucket, error) {
 		return nil, tiers.E(tiers.InvalidConfig, "open bucket", "dir:"+path,
 			"%w; mount the directory or correct the bucket setting (the directory is not recreated, because it held uploaded data)", err)
 	}
-	return nil, err // and no b: a nil *dir.Bucket in an interface is not nil
+	return nil, err // not b: a nil *dir.Bucket in an interface is not nil
 }
 
 // usedBucket reports whether the data directory has been used with a bucket. It returns true

@@ -48,7 +48,7 @@ type Config struct {
 	CacheDiskBytes   int64  // 0: no disk cache
 	CacheDir         string // empty: in the data directory
 	SnapshotInterval time.Duration
-	RetentionCheck   time.Duration // between two passes of a partition
+	RetentionCheck   time.Duration // interval between a partition's retention passes
 	DrainTimeout     time.Duration
 	UploadOnStop     bool // Stop uploads the active segments
 	LogLevel         string
@@ -75,7 +75,7 @@ type KafkaConfig struct {
 	MaxConnectionsPerIP   int64
 	MaxFetchWait          time.Duration
 	IdleTimeout           time.Duration
-	SessionLifetime       time.Duration // 0: as long as the connection
+	SessionLifetime       time.Duration // 0: no limit
 }
 
 // AdminConfig configures the admin API listener.
@@ -141,7 +141,7 @@ func DefaultConfig() Config {
 // setting is one key of the configuration, bound to a Config.
 type setting struct {
 	key    string
-	kind   string // in words, for the reference
+	kind   string // description of the valid values, for the reference
 	doc    string
 	secret bool
 	set    func(string) error
@@ -161,7 +161,7 @@ func (s setting) shown() string {
 	return v
 }
 
-// redacted stands for a secret that is set.
+// redacted replaces the value of a secret that is set.
 const redacted = "(secret)"
 
 // settings binds every key to c, in the order of the reference.
@@ -264,7 +264,7 @@ func (c *Config) topicSettings() []setting {
 	return out
 }
 
-// defaultOf is the key of the node's default for a topic setting.
+// defaultOf returns the configuration key for the node-wide default of a topic setting.
 func (t *TopicsConfig) defaultOf(s broker.TopicSetting) setting {
 	name := s.Name
 	return setting{
@@ -288,10 +288,10 @@ func (t *TopicsConfig) defaultOf(s broker.TopicSetting) setting {
 	}
 }
 
-// flagName is the name of a key as a flag: node.id is --node-id.
+// flagName returns the flag for a key: node.id is --node-id.
 func (s setting) flagName() string { return strings.NewReplacer(".", "-", "_", "-").Replace(s.key) }
 
-// envName is the name of a key in the environment: STRANDLINE_NODE_ID.
+// envName returns the environment variable for a key: node.id is STRANDLINE_NODE_ID.
 func (s setting) envName() string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(s.key, ".", "_"))
 }
@@ -424,7 +424,7 @@ func byteUnits() []byteUnit {
 // ParseBytes parses a size, as [human.Bytes] does.
 func ParseBytes(s string) (int64, error) { return human.Bytes(s) }
 
-// FormatBytes writes n with the largest unit that divides it.
+// FormatBytes formats n with the largest unit that divides it.
 func FormatBytes(n int64) string {
 	for _, u := range byteUnits() {
 		if n >= u.size && n%u.size == 0 {

@@ -10,9 +10,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/groups"
 )
 
-// kafkaNames are the node's own settings as DescribeConfigs shows them, under
-// Kafka's names where it has one; the others are strandline.KEY. Secrets are
-// named and not shown.
+// kafkaNames returns the node's settings for DescribeConfigs, under Kafka's names where they exist
+// and otherwise as strandline.KEY. The values of secrets are omitted.
 func (c *Config) kafkaNames() []broker.ConfigEntry {
 	id, one := strconv.Itoa(int(c.NodeID)), "1"
 	number := func(n int64) string { return strconv.FormatInt(n, 10) }
@@ -69,7 +68,7 @@ func (c *Config) kafkaNames() []broker.ConfigEntry {
 	return out
 }
 
-// kafkaListeners are the listeners as Kafka writes them.
+// kafkaListeners formats the listeners in Kafka's notation.
 func (k *KafkaConfig) kafkaListeners() (listens, advertised, protocols string) {
 	var lists [3][]string
 	for _, l := range k.Opened() {

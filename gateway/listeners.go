@@ -79,7 +79,7 @@ func (l *ListenerConfig) settings(key string) []setting {
 	}
 }
 
-// mechanisms reads SASL.
+// mechanisms parses the SASL setting.
 func (l *ListenerConfig) mechanisms() ([]users.Mechanism, error) {
 	var out []users.Mechanism
 	for word := range strings.SplitSeq(l.SASL, ",") {

@@ -20,15 +20,15 @@ import (
 	"github.com/strandline-io/strandline/gateway/human"
 )
 
-// maxConfigFile bounds a configuration file, in bytes.
+// maxConfigFile is the maximum size of a configuration file, in bytes.
 const maxConfigFile = 1 << 20
 
 // Sources lists the inputs of Load. The order of precedence is flags, environment, file,
 // defaults.
 type Sources struct {
 	File    string            // path of a YAML file; empty: none
-	Environ []string          // as os.Environ gives it
-	Flags   map[string]string // flags that were given, by name (Flags)
+	Environ []string          // in the form of os.Environ
+	Flags   map[string]string // the flags that were set, by name; see Flags
 }
 
 // Loaded is a configuration that records the source of each value.
@@ -36,12 +36,12 @@ type Loaded struct {
 	Config
 	Warnings []string
 
-	origins  map[string]string // by key; absent: default
+	origins  map[string]string // by key; absent for a default
 	file     string
 	fileMode fs.FileMode
 }
 
-// Flag is a key of the configuration as a command line flag.
+// Flag describes the command line flag of a configuration key.
 type Flag struct {
 	Name, Default, Usage string
 }
@@ -84,7 +84,7 @@ func Load(src Sources) (*Loaded, error) {
 func (l *Loaded) assign(s setting, value, origin string) error {
 	if err := s.set(l.trim(s.key, value)); err != nil {
 		if s.secret {
-			err = errors.New("invalid value") // never print it
+			err = errors.New("invalid value") // the original error could reveal the secret
 		}
 		return fmt.Errorf("%s (%s): %w", s.key, origin, err)
 	}
@@ -161,7 +161,7 @@ func unknown(what, name string, known []string) string {
 	return fmt.Sprintf("unknown %s %q", what, name)
 }
 
-// parseFile returns what a file holds, nil if it is empty or there is none.
+// parseFile parses a configuration file. It returns nil if the file is empty or none was given.
 func (l *Loaded) parseFile(path string) (*yaml.Node, error) {
 	if path == "" {
 		return nil, nil
@@ -223,7 +223,7 @@ func readConfigFile(path string) (raw []byte, mode fs.FileMode, err error) {
 	return raw, st.Mode(), err
 }
 
-// yamlFile walks a file and gives each value to its key.
+// yamlFile walks a YAML document and assigns each value to its setting.
 type yamlFile struct {
 	path   string
 	keys   map[string]setting

@@ -79,7 +79,7 @@ type Node struct {
 	cache         *remote.Cache   // nil: no bucket
 	spool         *spool.Spool    // nil: no disk cache
 	claim         *control.Claim
-	claimAt       time.Time // when it was taken
+	claimAt       time.Time // when the claim was taken
 	closedCleanly bool      // the last snapshot is in the bucket
 	rows          time.Time // see RowsSinceFile
 	journal       *control.Journal
@@ -105,7 +105,7 @@ type Node struct {
 	stopped  error
 }
 
-// undo closes one thing that Start opened.
+// undo closes one resource that Start opened.
 type undo struct {
 	what string
 	f    func(context.Context) error

@@ -26,7 +26,7 @@ func (c *Config) costSettings() []setting {
 	}
 }
 
-// amount is a number of units of money.
+// amount returns a setting for a price.
 func amount(key string, v *float64, doc string) setting {
 	return setting{
 		key: key, kind: "number, at least 0", doc: doc,
@@ -42,8 +42,8 @@ func amount(key string, v *float64, doc string) setting {
 	}
 }
 
-// rate is a number of bytes per second, 0 for no limit. Below leastRate a segment
-// would take days.
+// rate returns a setting in bytes per second, where 0 means no limit. Below leastRate, a segment
+// would take days to transfer.
 func rate(key string, v *int64, doc string) setting {
 	const leastRate = 1 << 10
 	s := size(key, v, 0, doc)

@@ -21,8 +21,7 @@ const StartsFile = "claim-starts"
 
 const startsVersion = "0"
 
-// readStarts returns the starts of a data directory; one without the file has
-// none.
+// readStarts returns the starts of a data directory, or none if the file is missing.
 func readStarts(files fsys.FS, dir string) ([]string, error) {
 	path := dir + "/" + StartsFile
 	raw, err := fsys.ReadFile(files, path)

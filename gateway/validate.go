@@ -192,7 +192,7 @@ func (c *Config) checkS3Bucket() error {
 	return fmt.Errorf("bucket: the endpoint %s is plain http on another machine: records would cross the network in the clear; use https, or set s3.allow_http", conf.Endpoint)
 }
 
-// s3Bucket reads the bucket's URL and adds the keys and the AWS environment.
+// s3Bucket parses the bucket's URL and adds the keys and the AWS environment.
 func (c *Config) s3Bucket() (s3wire.Config, string, error) {
 	conf, driver, err := s3wire.ParseURLOptions(c.Bucket)
 	if err != nil {
@@ -260,8 +260,8 @@ func isWildcard(host string) bool {
 	return err == nil && ip.IsUnspecified()
 }
 
-// isLoopback reports whether host is reached from this machine only. Names other
-// than localhost could be anything.
+// isLoopback reports whether host is reachable only from this machine. Names other than localhost
+// could resolve to any address.
 func isLoopback(host string) bool {
 	if strings.EqualFold(host, "localhost") {
 		return true

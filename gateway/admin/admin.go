@@ -48,7 +48,7 @@ const (
 
 // Options configures a Server.
 type Options struct {
-	Listen   string // host:port; port 0 takes a free one
+	Listen   string // host:port; port 0 selects a free port
 	Broker   *broker.Broker
 	Groups   *groups.Coordinator
 	Users    *users.Directory
@@ -56,8 +56,8 @@ type Options struct {
 	Gatherer prometheus.Gatherer
 	Version  string
 	Kafka    func() []string    // returns the advertised Kafka addresses; may be nil
-	Bucket   string             // without secrets; empty: none
-	Config   []client.ConfigKey // without secrets
+	Bucket   string             // URL without secrets; empty without a bucket
+	Config   []client.ConfigKey // the node's configuration, without secrets
 	Gate     *remote.Gate       // nil without a bucket
 	Prices   remote.Prices      // object store prices
 	Pool     *partition.Pool    // runs the broker's jobs; nil with a custom scheduler
@@ -82,10 +82,10 @@ type Server struct {
 	probes       net.Listener
 	servers      []*http.Server
 	started      startup
-	recordMemory *semaphore.Weighted // of records on their way in and out, in bytes
-	bodies       *semaphore.Weighted // of requests with records that are here in part, in bytes
+	recordMemory *semaphore.Weighted // memory budget for records in requests and responses, in bytes
+	bodies       *semaphore.Weighted // memory budget for partially received produce bodies, in bytes
 
-	life    context.Context // of copies in the background
+	life    context.Context // bounds background tasks; ends at Shutdown
 	endLife context.CancelFunc
 	tasks   sync.WaitGroup
 }

@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	// bodyBudget bounds the memory of bodies with records that are here in part.
+	// bodyBudget limits the total memory of partially received produce bodies.
 	bodyBudget = 128 << 20
-	// perBodyByte is what a byte of one takes while its buffer grows.
+	// perBodyByte is the memory that each byte of a body needs while its buffer grows.
 	perBodyByte = 2
-	// bodyStep is how much of one may come before it takes any of that, and how much it
-	// takes at a time.
+	// bodyStep is the size that a body may reach without a reservation, and the unit in which it
+	// then reserves memory.
 	bodyStep = 64 << 10
 	// bodyWait bounds the wait for memory, which breaks deadlocks between partial bodies.
 	bodyWait = 5 * time.Second
@@ -28,7 +28,7 @@ type body struct {
 	s          *Server
 	ctx        context.Context //nolint:containedctx // of the request: a reader is given none
 	came, held int64
-	done       func() // gives the room for the records back; nil: it is not whole yet
+	done       func() // releases the memory for the records; nil until the body is complete
 }
 
 // Read fails with Busy if there is no memory.
@@ -49,7 +49,7 @@ func (b *body) Read(p []byte) (int, error) {
 			return n, rerr
 		}
 		b.done = done
-		b.release() // the room for the records has the buffer in it
+		b.release() // the reservation for the records includes the buffer
 	}
 	return n, err
 }
@@ -59,7 +59,7 @@ func (b *body) release() {
 	b.held = 0
 }
 
-// end gives everything back.
+// end releases all reserved memory.
 func (b *body) end() {
 	b.release()
 	if b.done != nil {

@@ -1,6 +1,6 @@
 package admin
 
-// GET /v1/cost: what the bucket was requested and what that costs.
+// GET /v1/cost reports the requests made to the bucket and their cost.
 
 import (
 	"cmp"
@@ -70,7 +70,7 @@ func addTraffic(sum *client.Cost, other client.Cost) {
 	add(&sum.Total, other.Total)
 }
 
-// costOf is the whole bill.
+// costOf prices the bucket traffic and storage.
 func costOf(t remote.Tally, stored broker.Stored, topics []control.Topic, p remote.Prices, now time.Time) client.Cost {
 	up := now.Sub(t.Since)
 	out := client.Cost{
@@ -101,8 +101,8 @@ func sortByCost(lines []client.CostLine) {
 	})
 }
 
-// minProjectionUptime is how long a node must be up for a guess about the future: before
-// that the requests of its start would be most of it.
+// minProjectionUptime is the uptime required for a cost projection. Before that, the requests made
+// at startup would dominate it.
 const minProjectionUptime = time.Hour
 
 func costLine(c remote.Counts, stored int64, p remote.Prices, up time.Duration) client.CostLine {

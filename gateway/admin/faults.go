@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// reopenPartition opens a partition that is offline again, while the caller waits.
+// reopenPartition reopens an offline partition and waits for the result.
 func (s *Server) reopenPartition(w http.ResponseWriter, r *http.Request) error {
 	t, err := s.topic(r)
 	if err != nil {
@@ -32,7 +32,7 @@ func (s *Server) reopenPartition(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// sweepBucket sweeps while the caller waits. One that leaves ends it.
+// sweepBucket runs an orphan sweep and waits for it. The sweep stops if the client disconnects.
 func (s *Server) sweepBucket(w http.ResponseWriter, r *http.Request) error {
 	var in broker.SweepRequest
 	if r.ContentLength != 0 {

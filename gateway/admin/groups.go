@@ -88,7 +88,7 @@ func (s *Server) describeGroup(ctx context.Context, id string) (client.GroupDeta
 	return out, readers, nil
 }
 
-// consumerOf is memberOf for the newer protocol.
+// consumerOf is like memberOf, for the KIP-848 consumer protocol.
 func (s *Server) consumerOf(m modern.DescribedMember, readers map[tiers.TopicPartition]string) client.GroupMember {
 	out := client.GroupMember{ID: m.Member, Instance: m.Instance, ClientID: m.ClientID, Host: strings.TrimPrefix(m.Host, "/"), Partitions: []string{}}
 	for _, id := range m.Assigned {
@@ -108,7 +108,7 @@ func memberOf(d classic.Description, m classic.DescribedMember, readers map[tier
 	if d.ProtocolType != classic.ConsumerProtocol {
 		return out
 	}
-	ps, _ := classic.Assigned(m.Assignment) // what can be read is shown: a client may have a format of its own
+	ps, _ := classic.Assigned(m.Assignment) // best effort: a client may use its own assignment format
 	for _, p := range ps {
 		readers[p] = m.Member
 		out.Partitions = append(out.Partitions, fmt.Sprintf("%s/%d", p.Topic, p.Partition))
@@ -124,7 +124,7 @@ func (s *Server) deleteGroup(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// deleteOffsets forgets offsets of the partitions that the query names.
+// deleteOffsets deletes a group's offsets for the partitions in the query.
 func (s *Server) deleteOffsets(w http.ResponseWriter, r *http.Request) error {
 	id := r.PathValue("group")
 	ps, err := s.partitionsNamed(r.URL.Query()["topic"])
@@ -195,8 +195,7 @@ func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, http.StatusOK, out)
 }
 
-// partitionsNamed reads TOPIC, which stands for all of its partitions, and
-// TOPIC/PARTITION.
+// partitionsNamed resolves names of the form TOPIC/PARTITION, or TOPIC for all of its partitions.
 func (s *Server) partitionsNamed(names []string) ([]tiers.TopicPartition, error) {
 	var out []tiers.TopicPartition
 	for _, name := range names {

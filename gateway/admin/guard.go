@@ -29,8 +29,8 @@ func guard(mux *http.ServeMux, localOnly func() bool) http.Handler {
 	})
 }
 
-// onLoopback reports whether only this machine reaches the listener. A handler
-// without one counts as such.
+// onLoopback reports whether the listener is reachable only from this machine. It is true for a
+// handler without a listener.
 func onLoopback(ln net.Listener) bool {
 	if ln == nil {
 		return true
@@ -39,8 +39,8 @@ func onLoopback(ln net.Listener) bool {
 	return err == nil && addr.Addr().Unmap().IsLoopback()
 }
 
-// isLocalName keeps a site from reaching a node on loopback by pointing its own
-// name at 127.0.0.1 (DNS rebinding): only localhost and addresses will do.
+// isLocalName accepts only localhost and IP addresses. This prevents a web site from reaching a
+// loopback listener by pointing its own name at 127.0.0.1 (DNS rebinding).
 func isLocalName(hostport string) bool {
 	host, _, err := net.SplitHostPort(hostport)
 	if err != nil {
@@ -70,7 +70,7 @@ func serve(mux *http.ServeMux, w http.ResponseWriter, r *http.Request) {
 	writeProblem(w, probe.status, title, detail)
 }
 
-// statusOnly is a ResponseWriter that keeps status and header.
+// statusOnly is a ResponseWriter that records the status and header, and discards the body.
 type statusOnly struct {
 	header http.Header
 	status int

@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 )
 
-// startup remembers that every partition was tried once: later topics do not
-// make a node start up again.
+// startup records that every partition has had one attempt to open, so that later topics do not
+// make the startup probe fail again.
 type startup struct{ done atomic.Bool }
 
 func (u *startup) over(h broker.Health) bool {
@@ -29,7 +29,7 @@ func (*Server) livez(w http.ResponseWriter, _ *http.Request) error {
 	return writeJSON(w, http.StatusOK, client.Health{Status: "ok", Reasons: []string{}, Warnings: []string{}})
 }
 
-// startupz answers once the partitions that were there at the start were opened.
+// startupz succeeds once the partitions that existed at startup have had an attempt to open.
 func (s *Server) startupz(w http.ResponseWriter, r *http.Request) error {
 	h := s.o.Broker.Health()
 	var reasons []string
@@ -43,7 +43,7 @@ func opening(h broker.Health) string {
 	return fmt.Sprintf("%d of %d partitions are still being opened", h.Opening, h.Partitions)
 }
 
-// readyz says whether clients should be sent here.
+// readyz reports whether the node should receive client traffic.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 	h := s.o.Broker.Health()
 	var reasons []string
@@ -55,7 +55,7 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 	}
 	if h.DiskGone {
 		reasons = append(reasons, h.DiskDown.Error())
-		h.DiskDown = nil // told once
+		h.DiskDown = nil // already reported as a reason
 	}
 	if !s.started.over(h) {
 		reasons = append(reasons, opening(h))
@@ -158,7 +158,7 @@ func (s *Server) getCluster(w http.ResponseWriter, _ *http.Request) error {
 	}))
 }
 
-// message is what an error says, empty for none.
+// message returns the text of err, or "" if err is nil.
 func message(err error) string {
 	if err == nil {
 		return ""

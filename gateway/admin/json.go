@@ -15,7 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// writeJSON answers with v.
+// writeJSON sends v as a JSON response.
 func writeJSON(w http.ResponseWriter, status int, v any) error {
 	raw, err := json.Marshal(v)
 	if err != nil {
@@ -28,9 +28,9 @@ func writeJSON(w http.ResponseWriter, status int, v any) error {
 
 // write sends a response within writeTimeout.
 func write(w http.ResponseWriter, status int, raw []byte) {
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // A recorder of a test has none.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // Fails only for a test's recorder.
 	w.WriteHeader(status)
-	_, _ = w.Write(append(raw, '\n')) // The peer left.
+	_, _ = w.Write(append(raw, '\n')) // The client has disconnected.
 }
 
 // readJSON decodes the body of a request, which must be one JSON value without
@@ -56,13 +56,13 @@ func readJSON(r *http.Request, v any, optional bool) error {
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || (kind != "application/json" && kind != "application/merge-patch+json") {
 		return problem{http.StatusUnsupportedMediaType, "unsupported media type", "send Content-Type: application/json"}
 	}
-	if !utf8.Valid(raw) { // the decoder would put other characters there
+	if !utf8.Valid(raw) { // the decoder would silently replace invalid bytes
 		return tiers.E(tiers.InvalidRequest, "read body", "", "request body is not valid UTF-8; base64-encode binary data")
 	}
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(v); err != nil {
-		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its own message names Go types
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // the decoder's message names Go types
 			err = fmt.Errorf("%s cannot be a JSON %s; see /v1/openapi.json", cmp.Or(wrong.Field, "the body"), wrong.Value)
 		}
 		return tiers.E(tiers.InvalidRequest, "read body", "", "%w", err)

@@ -1,7 +1,7 @@
 package admin
 
-// GET and PATCH /v1/limits: what the bucket is requested at most. A change holds
-// until the node stops; the configuration holds from the next start on.
+// GET and PATCH /v1/limits read and change the bucket rate limits. A change lasts until the node
+// stops; the configured limits apply again at the next startup.
 
 import (
 	"net/http"
@@ -37,7 +37,7 @@ func (s *Server) limits() client.Limits {
 	return out
 }
 
-// minByteRate is the smallest limit of bytes: below it a segment takes days.
+// minByteRate is the lowest bandwidth limit. Below it, a segment would take days to transfer.
 const minByteRate = 1 << 10
 
 func (s *Server) patchLimits(w http.ResponseWriter, r *http.Request) error {

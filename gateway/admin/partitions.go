@@ -147,8 +147,7 @@ func (s *Server) rollPartition(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// copyPartition has the closed segments copied, while the caller waits or in the
-// background.
+// copyPartition uploads the closed segments, synchronously or in the background.
 func (s *Server) copyPartition(w http.ResponseWriter, r *http.Request) error {
 	o, _, err := s.owner(r)
 	if err != nil {
@@ -164,8 +163,8 @@ func (s *Server) longRequestContext(r *http.Request) (context.Context, func()) {
 	return ctx, func() { stop(); cancel() }
 }
 
-// inBackground runs do while the caller waits, if the request says so, else until
-// the server shuts down.
+// inBackground runs do synchronously if the request sets wait. Otherwise do runs in the background
+// until it returns or the server shuts down.
 func (s *Server) inBackground(w http.ResponseWriter, r *http.Request, o *partition.Owner, what string, do func(context.Context) error) error {
 	var in client.Wait
 	if err := readJSON(r, &in, true); err != nil {

@@ -31,7 +31,7 @@ type (
 	}
 )
 
-// pushPolicy takes a module as it is, with its signature in the query.
+// pushPolicy stores the module in the request body. Its signature is in the query.
 func (s *Server) pushPolicy(w http.ResponseWriter, r *http.Request) error {
 	module, err := readModule(r)
 	if err != nil {
@@ -110,7 +110,7 @@ func (s *Server) moduleOf(m policies.Module) client.PolicyModule {
 	return out
 }
 
-// policyJournal says what policies have done.
+// policyJournal lists recent policy decisions.
 func (s *Server) policyJournal(w http.ResponseWriter, r *http.Request) error {
 	q := r.URL.Query()
 	most := 20
@@ -164,7 +164,7 @@ func (s *Server) getPolicy(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, http.StatusOK, s.policyOf(r.Context(), t))
 }
 
-// rollbackPolicy gives a topic its previous policy back.
+// rollbackPolicy restores a topic's previous retention policy.
 func (s *Server) rollbackPolicy(w http.ResponseWriter, r *http.Request) error {
 	t, err := s.topic(r)
 	if err != nil {
@@ -278,7 +278,7 @@ func (s *Server) explainModule(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// writeProposals answers with what a policy wants of a partition.
+// writeProposals responds with the actions that a policy proposes for a partition.
 func writeProposals(w http.ResponseWriter, r *http.Request, o *partition.Owner, p partition.Policy) error {
 	proposals, err := o.AskPolicy(r.Context(), p)
 	if err != nil {

@@ -1,8 +1,7 @@
 package admin
 
-// Polls: records over HTTP for services without a Kafka client. What makes them safe
-// is in tiers/partition; here a request becomes a poll, and waits for records if it
-// wants to.
+// Polls serve records over HTTP to services without a Kafka client. Package tiers/partition
+// provides the consistency guarantees; this file converts requests and implements long polling.
 
 import (
 	"cmp"
@@ -25,8 +24,8 @@ const (
 	maxPollWait  = time.Minute
 )
 
-// recordBudget bounds the memory of all records that are on their way in or out;
-// perRecordByte is what each of their bytes takes at most, with its JSON.
+// recordBudget limits the memory of all records in requests and responses. perRecordByte is the
+// maximum memory for one byte of a record, including its JSON encoding.
 const (
 	recordBudget  = 256 << 20
 	perRecordByte = 4
@@ -65,8 +64,8 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, http.StatusOK, out)
 }
 
-// checkGroupEmpty fails if the group has members. It does not hold off new ones, because a poll may
-// wait for long, and only ever raises the offset.
+// checkGroupEmpty fails if the group has members. It does not block new members, because a poll may
+// wait for a long time and can only raise the offset.
 func (s *Server) checkGroupEmpty(ctx context.Context, group string) (struct{}, error) {
 	_, done, err := s.o.Groups.ByHand(ctx, group)
 	if err == nil {
@@ -86,7 +85,7 @@ func recordOf(r partition.Record, base64 bool) client.Record {
 	return out
 }
 
-// pollOf checks a request and words it for the partition.
+// pollOf validates a request and converts it for the partition.
 func pollOf(in client.Poll) (partition.PollRequest, error) {
 	const op = "poll"
 	out := partition.PollRequest{Count: cmp.Or(in.Count, defaultCount), MaxBytes: cmp.Or(in.MaxBytes, defaultBytes), Commit: in.AutoCommit}
@@ -123,8 +122,8 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 	return out, nil
 }
 
-// await polls until there are records, the time is over or the server stops. done
-// gives back the room that the records take.
+// await polls until records arrive, the wait ends or the server stops. done releases the memory
+// reserved for the records.
 func (s *Server) await(ctx context.Context, o *partition.Owner, ask partition.PollRequest, wait time.Duration) (res partition.PollResult, done func(), err error) {
 	news := make(chan struct{}, 1)
 	if wait > 0 {

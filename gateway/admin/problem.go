@@ -9,8 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// statuses is the one table from kinds to HTTP statuses. 503 is for what a retry
-// may heal.
+// statuses maps error kinds to HTTP statuses. 503 marks errors that a retry may resolve.
 func statuses() map[tiers.Kind]int {
 	return map[tiers.Kind]int{
 		tiers.Other:                    http.StatusInternalServerError,
@@ -104,7 +103,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 		p.Type = client.HistoryChanged
 	}
 	if part, ok := errors.AsType[*partialWrite](err); ok {
-		p.Records, p.Retryable = part.records, false // the same request would write some twice
+		p.Records, p.Retryable = part.records, false // a retry would duplicate the written records
 	}
 	sendProblem(w, p)
 }
@@ -125,7 +124,7 @@ func writeProblem(w http.ResponseWriter, status int, kind, detail string) {
 func sendProblem(w http.ResponseWriter, p client.Problem) {
 	p.Title = http.StatusText(p.Status)
 	raw, err := json.Marshal(p)
-	if err != nil { // strings and a number: it cannot fail
+	if err != nil { // unreachable: the value has only strings and numbers
 		raw = []byte("{}")
 	}
 	w.Header().Set("Content-Type", "application/problem+json")

@@ -1,7 +1,6 @@
 package admin
 
-// Produce: records over HTTP. Whatever would be rejected is rejected before the first
-// record is written.
+// Producing records over HTTP. The whole request is validated before the first record is written.
 
 import (
 	"context"
@@ -17,7 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// maxRecords bounds the body of a request with records.
+// maxRecords is the maximum size of a produce request's body.
 const maxRecords = 32 << 20
 
 func (s *Server) produceToPartition(w http.ResponseWriter, r *http.Request) error {
@@ -40,7 +39,7 @@ func (s *Server) produceToTopic(w http.ResponseWriter, r *http.Request) error {
 				to = append(to, broker.PartitionOf(rec.Key, len(t.Partitions)))
 				continue
 			}
-			if keyless < 0 { // one for all of the request, so that they make few batches
+			if keyless < 0 { // one partition for all keyless records, so that they form few batches
 				if keyless, err = s.o.Broker.AnyPartition(t.Name); err != nil {
 					return nil, err
 				}
@@ -51,8 +50,8 @@ func (s *Server) produceToTopic(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// produce writes the records of a request. choose names the partition of each, or one
-// for all of them.
+// produce writes the records of a request. choose selects the partition of each record, or one for
+// all of them.
 func (s *Server) produce(w http.ResponseWriter, r *http.Request, choose func([]partition.Record) ([]int32, error)) error {
 	in := &body{ReadCloser: r.Body, s: s, ctx: r.Context()}
 	defer in.end()
@@ -76,14 +75,14 @@ func (s *Server) produce(w http.ResponseWriter, r *http.Request, choose func([]p
 	return writeJSON(w, http.StatusOK, client.Produced{Records: written})
 }
 
-// recordsOf reads the records of a request. The response of a poll will do: what else is
-// in it does not count.
+// recordsOf reads the records of a request. A poll response is a valid body; its other fields are
+// ignored.
 func (s *Server) recordsOf(r *http.Request) ([]partition.Record, error) {
 	var in client.Polled
 	if err := readJSON(r, &in, false); err != nil {
 		return nil, err
 	}
-	if in.Records == nil { // an empty list is what a poll gives at the end
+	if in.Records == nil { // an empty list is valid, because a poll returns one at the log end
 		return nil, tiers.E(tiers.InvalidRequest, "produce", "", `records is required: send {"records": [{"key": "k", "value": "v"}]}`)
 	}
 	now := s.o.Broker.Now().UnixMilli()
@@ -100,16 +99,16 @@ func (s *Server) recordsOf(r *http.Request) ([]partition.Record, error) {
 	return out, nil
 }
 
-// share is the records of a request that go to one partition.
+// share holds the records of a request that go to one partition.
 type share struct {
 	partition int32
-	places    []int // of its records in the request
+	places    []int // indexes of the records in the request
 	write     func(context.Context) ([]tiers.Offset, error)
 	offsets   []tiers.Offset
 	err       error
 }
 
-// share deals the records out and has each partition look at its own.
+// share groups the records by partition and has each partition validate its own.
 func (s *Server) share(ctx context.Context, topic string, rs []partition.Record, to []int32) ([]*share, error) {
 	places := map[int32][]int{}
 	for i := range rs {
@@ -132,7 +131,7 @@ func (s *Server) share(ctx context.Context, topic string, rs []partition.Record,
 	return out, nil
 }
 
-// remoteShare is a share on its way to the partition's leader.
+// remoteShare is a share that is forwarded to the partition's leader.
 type remoteShare struct {
 	Partition  tiers.TopicPartition
 	Records    []partition.Record
@@ -178,7 +177,7 @@ func (s *Server) produceShare(ctx context.Context, r remoteShare) ([]tiers.Offse
 	return d.Append(ctx)
 }
 
-// appendAll writes the shares beside each other, since each waits for its disk.
+// appendAll writes the shares concurrently, because each waits for the disk.
 func appendAll(ctx context.Context, shares []*share, records int) ([]client.Written, error) {
 	var all sync.WaitGroup
 	for _, sh := range shares {

@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// reader is the group under which the progress is kept that the query names.
+// reader returns the group that stores the progress of the consumer or group in the query.
 func reader(r *http.Request) (string, error) {
 	const op = "find progress"
 	q := r.URL.Query()
@@ -27,7 +27,7 @@ func reader(r *http.Request) (string, error) {
 	return group, err
 }
 
-// progressOf says whose progress a request is about, and where.
+// progressOf returns the group and the partition that a request refers to.
 func (s *Server) progressOf(r *http.Request) (topic string, index int32, group string, err error) {
 	tp, err := s.partitionOf(r)
 	if err != nil {
@@ -51,7 +51,7 @@ func (s *Server) getProgress(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// known is an offset, or nil for none.
+// known returns a pointer to an offset, or nil if there is none.
 func known(o tiers.Offset) *int64 {
 	if o == tiers.NoOffset {
 		return nil

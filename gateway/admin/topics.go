@@ -26,7 +26,7 @@ func (s *Server) listTopics(w http.ResponseWriter, r *http.Request) error {
 
 func topicOf(t control.Topic) client.Topic {
 	out := client.Topic{Name: t.Name, Partitions: len(t.Partitions), CreatedAt: t.CreatedAt, Configs: map[string]string{}}
-	if !t.ID.IsZero() { // a topic that was only checked has none
+	if !t.ID.IsZero() { // a dry run assigns no ID
 		out.ID = t.ID.String()
 	}
 	maps.Copy(out.Configs, broker.SetOf(t))
@@ -70,7 +70,7 @@ func (s *Server) addPartitions(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	out := topicOf(t)
-	out.Partitions = int(in.Partitions) // also after a check
+	out.Partitions = int(in.Partitions) // also for a dry run
 	return writeJSON(w, http.StatusOK, out)
 }
 
@@ -144,7 +144,7 @@ func sourceName(source int8) string {
 	return "default"
 }
 
-// patchConfigs takes a merge patch: text sets a setting, null drops it.
+// patchConfigs applies a JSON merge patch: a string sets a setting, and null restores its default.
 func (s *Server) patchConfigs(w http.ResponseWriter, r *http.Request) error {
 	t, err := s.topic(r)
 	if err != nil {
@@ -172,7 +172,7 @@ func (s *Server) patchConfigs(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// checkConfigs changes nothing and says what the change would delete.
+// checkConfigs reports what a change would delete, without applying it.
 func (s *Server) checkConfigs(w http.ResponseWriter, r *http.Request, topic string, ops []broker.ConfigOp) error {
 	effects, err := s.o.Broker.AlterEffects(r.Context(), topic, ops, false)
 	if err != nil {

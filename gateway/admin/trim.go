@@ -8,8 +8,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// trimPartition deletes records from the start of a partition on. A dry run, or a
-// rejection, deletes nothing.
+// trimPartition deletes records from the start of a partition. A dry run or a rejected request
+// deletes nothing.
 func (s *Server) trimPartition(w http.ResponseWriter, r *http.Request) error {
 	o, index, err := s.owner(r)
 	if err != nil {
@@ -55,8 +55,7 @@ func trimOf(in client.Trim) broker.Trim {
 	return out
 }
 
-// retainPartition runs a retention pass, while the caller waits or in the
-// background.
+// retainPartition runs a retention pass, synchronously or in the background.
 func (s *Server) retainPartition(w http.ResponseWriter, r *http.Request) error {
 	o, _, err := s.owner(r)
 	if err != nil {

@@ -62,7 +62,7 @@ type Options struct {
 	DataDir   string
 	Disk      *local.Disk
 	Scheduler partition.Scheduler
-	Policies  Policies           // nil: this node runs none
+	Policies  Policies           // nil disables policies
 	Metrics   *partition.Metrics // may be nil
 	Log       hclog.Logger
 
@@ -85,14 +85,14 @@ type Options struct {
 	Defaults          map[string]string // default topic settings, under Kafka's names
 	Settings          []ConfigEntry     // node settings, for NodeConfigs
 	AutoCreate        bool
-	DefaultPartitions int32 // 0: 1
+	DefaultPartitions int32 // 0 selects 1
 	AnyReplication    bool  // accept any replication factor and keep one copy
 
-	OpenAtOnce      int           // partitions that recover at the same time; 0: 8
-	ClaimEvery      time.Duration // how often the claim is read again; 0: 10 s
+	OpenAtOnce      int           // maximum number of concurrent partition recoveries; 0: 8
+	ClaimEvery      time.Duration // interval between claim checks; 0: 10 s
 	SnapshotEvery   time.Duration // interval between control plane snapshots; 0: 5 min
-	RetainEvery     time.Duration // between two retention passes of a partition; 0: 5 min
-	CheckpointEvery time.Duration // how often the recovery points are written; 0: 5 s
+	RetainEvery     time.Duration // interval between a partition's retention passes; 0: 5 min
+	CheckpointEvery time.Duration // interval between recovery point checkpoints; 0: 5 s
 
 	// Peers means that other nodes share the control plane. Without Cluster, the broker polls for their
 	// changes every WatchEvery (default 250 ms), and leaves garbage collection to them if Guest is set.
@@ -277,7 +277,7 @@ func wake(c chan struct{}) {
 // Node returns this node's identity.
 func (b *Broker) Node() Node { return b.o.Node }
 
-// Now is the node's clock.
+// Now returns the current time on the node's clock.
 func (b *Broker) Now() time.Time { return b.o.Now() }
 
 // Fenced returns an error while this node must not serve requests.
@@ -292,8 +292,8 @@ func (b *Broker) Fenced() error {
 // Catalog returns the current topics.
 func (b *Broker) Catalog() *Catalog { return b.catalog.Load() }
 
-// Owner returns the owner of a partition: UnknownTopicOrPartition, NotLeader
-// while it opens or closes, StorageFailed with the reason while it is offline.
+// Owner returns the owner of a partition. It fails with UnknownTopicOrPartition if the partition
+// does not exist, NotLeader while it opens or closes, and StorageFailed while it is offline.
 func (b *Broker) Owner(topic string, index int32) (*partition.Owner, error) {
 	b.guard.checkLease()
 	e, ok := b.Catalog().byName[topic]
@@ -303,7 +303,8 @@ func (b *Broker) Owner(topic string, index int32) (*partition.Owner, error) {
 	return e.owner(index)
 }
 
-// OwnerByID is Owner for clients that use topic ids: UnknownTopicID.
+// OwnerByID is like Owner, but takes a topic ID. It fails with UnknownTopicID if the topic does not
+// exist.
 func (b *Broker) OwnerByID(id tiers.TopicID, index int32) (*partition.Owner, error) {
 	b.guard.checkLease()
 	e, ok := b.Catalog().byID[id]

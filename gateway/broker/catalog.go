@@ -13,8 +13,8 @@ import (
 // Catalog is an immutable snapshot of the topics. Callers must not modify the values that it
 // returns.
 type Catalog struct {
-	entries []*entry        // by name
-	topics  []control.Topic // by name
+	entries []*entry        // sorted by name
+	topics  []control.Topic // sorted by name
 	byName  map[string]*entry
 	byID    map[tiers.TopicID]*entry
 }
@@ -61,11 +61,11 @@ func (c *Catalog) TopicByID(id tiers.TopicID) (control.Topic, bool) {
 	return e.topic, true
 }
 
-// Topics returns all topics by name, each time in the same slice.
+// Topics returns all topics, sorted by name. Every call returns the same slice.
 func (c *Catalog) Topics() []control.Topic { return c.topics }
 
-// clash finds a topic whose name differs from name only in '.' and '_'. Metric
-// names cannot tell such topics apart, so Kafka refuses the second one.
+// clash finds a topic whose name differs from name only in '.' and '_'. Such names collide in
+// metric names, so Kafka rejects the second topic.
 func (c *Catalog) clash(name string) (string, bool) {
 	letters := strings.ReplaceAll(name, ".", "_")
 	for _, e := range c.entries {

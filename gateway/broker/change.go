@@ -70,7 +70,7 @@ const (
 	notMade    = "this change was not made, because an earlier change is not in the bucket yet; try again"
 )
 
-// errDone is what decide returns if there is nothing to do.
+// errDone is returned by decide if there is nothing to do.
 var errDone = errors.New("nothing to do")
 
 // enter takes the operations token.
@@ -81,7 +81,7 @@ func (u *catalogUpdater) enter(ctx context.Context, op, place string) error {
 	if u.closing.Load() {
 		return tiers.E(tiers.Closed, op, place, "the node is stopping")
 	}
-	if err := u.o.Disk.Failed(); errors.Is(err, local.ErrGone) { // the control plane is gone with it
+	if err := u.o.Disk.Failed(); errors.Is(err, local.ErrGone) { // the control plane was on the same disk
 		return tiers.E(tiers.StorageFailed, op, place, "%w", err)
 	}
 	select {
@@ -112,8 +112,8 @@ func (g *bucketGuard) lost(op, place string) error {
 	return nil
 }
 
-// flush publishes the stored changes and then updates the catalog. says describes the consequence
-// of a failure. The caller holds the token.
+// flush publishes the stored changes and then updates the catalog. consequence describes the
+// consequence of a failure. The caller holds the token.
 func (u *catalogUpdater) flush(ctx context.Context, says string) error {
 	if u.o.Cluster != nil {
 		return u.flushCluster(ctx, says)
@@ -218,7 +218,7 @@ func (u *catalogUpdater) flushOnce(ctx context.Context) bool {
 		return true // the node is stopping or fenced
 	}
 	defer u.leave()
-	defer drain(u.flushes) // flush itself asked for this
+	defer drain(u.flushes) // discard the wake-up that flush itself sent
 	err := u.flush(ctx, notVisible)
 	if err != nil {
 		u.o.Log.Warn("writing topic changes to the bucket failed and will be retried", "err", err)

@@ -16,8 +16,8 @@ const claimMisses = 3
 type claimWatch struct {
 	mu     sync.Mutex
 	at     time.Time // when the claim was last verified
-	misses int       // reads that failed since
-	err    error     // of the last one
+	misses int       // consecutive failed reads
+	err    error     // error of the last read
 }
 
 // note records the result of a read that began at the given time.
@@ -48,7 +48,7 @@ func (w *claimWatch) report() (at time.Time, unread error) {
 		w.misses, w.at.UTC().Format(time.RFC3339), w.err)
 }
 
-// last returns why the last read failed, nil if it did not or there was none.
+// last returns the error of the last read, or nil if it succeeded or there was none.
 func (w *claimWatch) last() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -146,7 +146,7 @@ func (c *claimReads) join() (r *claimRead, mine bool) {
 	return c.waiting, false
 }
 
-// next takes the read that waits, nil if there is none.
+// next takes the waiting read, or returns nil if there is none.
 func (c *claimReads) next() *claimRead {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -23,7 +23,7 @@ const giveUpAfter = 10
 // deleteLoop deletes the segments that are pending deletion, and retries while the bucket fails.
 func (gc *collector) deleteLoop(ctx context.Context) {
 	g := newDeletion(gc)
-	wake(gc.deletions) // what an earlier run or controller left
+	wake(gc.deletions) // resume the deletions of an earlier run or controller
 	for {
 		select {
 		case <-gc.deletions:
@@ -96,7 +96,7 @@ func (g *deletion) pick(pending []tiers.RemoteSegment) []tiers.RemoteSegment {
 	return next[:min(len(next), deleteBatch)]
 }
 
-// batch deletes segments in one request, or one by one if that fails. refused reports individual
+// batch deletes segments in one request, or one by one if that fails. rejected reports individual
 // failures; err ends the round.
 func (g *deletion) batch(ctx context.Context, segs []tiers.RemoteSegment) (refused, err error) {
 	refused, err = g.deleteSegments(ctx, segs...)
@@ -134,7 +134,7 @@ func (g *deletion) batch(ctx context.Context, segs []tiers.RemoteSegment) (refus
 // mustWait reports whether a segment's topic or history is still visible to clients or still
 // closing.
 func (h *host) mustWait(s tiers.RemoteSegment) bool {
-	// In this order: a topic retires before it leaves the catalog.
+	// The order of these checks matters: a topic retires before it leaves the catalog.
 	if e := h.catalog.Load().byID[s.Partition.Topic]; e != nil {
 		i := int(s.Partition.Index)
 		return i >= len(e.slots) || e.slots[i].identity.Gen <= s.Gen || !e.slots[i].alone()
@@ -147,7 +147,8 @@ func (g *deletion) refuse(s tiers.RemoteSegment) {
 	g.failures[s.ID]++
 }
 
-// deleteSegments deletes the objects of segments and then their rows. refused is the bucket's error.
+// deleteSegments deletes the objects of segments and then their rows. rejected is the bucket's
+// error.
 func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSegment) (refused, err error) {
 	keys := make([]string, 0, 2*len(pending))
 	ids := make([]tiers.SegmentID, len(pending))

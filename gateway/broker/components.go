@@ -73,7 +73,7 @@ type catalogUpdater struct {
 	// ops holds one token. Its holder owns the fields below and may change topics.
 	ops   chan struct{}
 	seen  control.Rev   // changes up to here are in the bucket and in the catalog
-	view  *cluster.View // that the catalog shows; nil on a single node
+	view  *cluster.View // the view that the catalog reflects; nil on a single node
 	stale bool          // a purge has fenced slots that must be replaced
 }
 

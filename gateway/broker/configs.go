@@ -29,8 +29,8 @@ const (
 	OpSubtract
 )
 
-// AlterConfigs changes settings of a topic; replace first drops all that are set
-// (AlterConfigs as opposed to IncrementalAlterConfigs).
+// AlterConfigs changes the settings of a topic. With replace, it first removes all overrides, as
+// Kafka's AlterConfigs does and IncrementalAlterConfigs does not.
 func (b *Broker) AlterConfigs(ctx context.Context, topic string, ops []ConfigOp, replace, checkOnly bool) error {
 	return b.alterConfigs(ctx, topic, ops, replace, checkOnly, func(control.Topic) error { return nil })
 }
@@ -133,7 +133,7 @@ func (cf *configurator) checkPolicy(ctx context.Context, topic string, ops []Con
 	}
 	t, ok := cf.catalog.Load().Topic(topic)
 	if !ok {
-		return ops, pair{}, nil // the change itself finds it
+		return ops, pair{}, nil // the change itself reports the error
 	}
 	ops = cf.ownSettings(ctx, t, ops)
 	next, err := cf.settings.alter(t, ops, replace)
@@ -226,7 +226,8 @@ func (s *topicSettings) alterOne(place string, t *TopicSetting, o ConfigOp, next
 	return nil
 }
 
-// errSwitchOff rejects disabling remote storage without a decision about remote-only records.
+// errSwitchOff rejects a request that disables remote storage without stating what happens to
+// remote-only records.
 var errSwitchOff = errors.New("remote.storage.enable=false needs confirmation")
 
 // checkRemoteStays allows disabling remote storage only together with remote.log.delete.on.disable
@@ -259,7 +260,7 @@ type ConfigSynonym struct {
 	Source      int8
 }
 
-// TopicConfigs describes a topic's settings, all of them, by name.
+// TopicConfigs returns all settings of a topic, sorted by name.
 func (b *Broker) TopicConfigs(topic string) ([]ConfigEntry, error) {
 	t, ok := b.Catalog().Topic(topic)
 	if !ok {
@@ -296,8 +297,8 @@ func (s *topicSettings) synonyms(t *TopicSetting) []ConfigSynonym {
 	return append(out, ConfigSynonym{name, t.Default, SourceDefault})
 }
 
-// NodeConfigs describes the node's settings, all of them, under Kafka's names
-// where it has one, by name. They are read-only.
+// NodeConfigs returns all settings of the node, sorted by name, under Kafka's names where they
+// exist. The settings are read-only.
 func (b *Broker) NodeConfigs() []ConfigEntry {
 	out := slices.Clone(b.o.Settings)
 	for i := range b.settings.list {

@@ -67,7 +67,8 @@ func (b *Broker) CreateTopics(ctx context.Context, requests []CreateTopic) ([]co
 	return topics, errs
 }
 
-// prepare validates a request and its policies, and places its partitions beside the given topics.
+// prepare validates a request and its policies, and places its partitions, given the existing
+// topics.
 func (b *Broker) prepare(ctx context.Context, r CreateTopic, placed []control.Topic) (want control.NewTopic, err error) {
 	if r.Configs, err = b.configs.resolveConfigs(ctx, r.Configs); err != nil {
 		return want, err
@@ -90,10 +91,11 @@ func preview(n control.NewTopic) control.Topic {
 	return t
 }
 
-// awaitTopic waits until the partitions of a topic were tried, and returns it.
+// awaitTopic waits until each partition of a topic has had one attempt to open, and returns the
+// topic.
 func (b *Broker) awaitTopic(ctx context.Context, op, name string) (control.Topic, error) {
 	e, ok := b.Catalog().byName[name]
-	if !ok { // deleted again meanwhile
+	if !ok { // deleted in the meantime
 		return control.Topic{}, tiers.E(tiers.UnknownTopicOrPartition, op, name, "the topic was deleted during the request")
 	}
 	awaitTried(ctx, e.slots)

@@ -42,7 +42,7 @@ func (n noting) Note(j partition.Judgement) {
 	}
 }
 
-// forgetsTrash reports whether only a node default gives the topic a grace period.
+// forgetsTrash reports whether a topic's grace period comes only from a node default.
 func forgetsTrash(t control.Topic) bool {
 	return t.Configs[policyModule] == "" && t.Configs[previousPolicy] == ""
 }

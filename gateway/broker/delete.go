@@ -41,7 +41,7 @@ func PartitionDir(dataDir string, id tiers.PartitionID) string {
 // retirements tracks the deleted topics whose owners or directories remain.
 type retirements struct {
 	mu     sync.Mutex
-	topics map[tiers.TopicID]chan struct{} // closed at the end
+	topics map[tiers.TopicID]chan struct{} // each is closed when the removal ends
 }
 
 func (r *retirements) begin(id tiers.TopicID) {
@@ -78,7 +78,7 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 		func(c *Catalog) error {
 			t, ok := c.TopicByID(id)
 			if !ok {
-				return errDone // an earlier request, or its retry, did it
+				return errDone // an earlier request already deleted the topic
 			}
 			return b.configs.checkHold(op, t.Configs, t.Name)
 		},
@@ -89,7 +89,7 @@ func (b *Broker) DeleteTopic(ctx context.Context, id tiers.TopicID) error {
 	if gone := b.host.retiring.of(id); gone != nil {
 		select {
 		case <-gone:
-		case <-ctx.Done(): // it goes on in the background
+		case <-ctx.Done(): // the removal continues in the background
 		}
 	}
 	return nil
@@ -260,7 +260,7 @@ func SetAside(files fsys.FS, dataDir string, topics []control.Topic, end string)
 	return out, nil
 }
 
-// ParsePartitionDir reads a name that PartitionDir made.
+// ParsePartitionDir parses a directory name that PartitionDir returned.
 func ParsePartitionDir(name string) (tiers.PartitionID, bool) {
 	hex, digits, ok := strings.Cut(name, "-")
 	if !ok || len(hex) != 2*len(tiers.TopicID{}) {

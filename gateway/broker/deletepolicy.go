@@ -57,7 +57,7 @@ func (b *Broker) DeletePolicy(ctx context.Context, digest string) error {
 
 // needing describes each use of a module.
 func (cf *configurator) needing(c *Catalog, digest string) (who []string) {
-	names := func(setting string, set map[string]string) bool { // also where it has no effect now
+	names := func(setting string, set map[string]string) bool { // matches even if the setting has no effect now
 		v, _ := cf.settings.value(cf.settings.byName[setting], set)
 		return v == digest
 	}

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	finalUploads        = 32 // partitions that UploadDiskOnly works on at a time
+	finalUploads        = 32 // partitions that UploadDiskOnly uploads concurrently
 	finalUploadFailures = 8  // consecutive bucket errors after which it starts no more uploads
-	finalUploadsLogged  = 20 // partitions that it names in the log
+	finalUploadsLogged  = 20 // maximum number of partitions named in the log
 )
 
 // owners returns the owners of the open partitions.

@@ -7,13 +7,13 @@ import (
 
 // A disk that hangs returns no error, so the periodic tasks record how long they have been waiting.
 
-// diskMayTake is how long the disk may take before health warns.
+// diskMayTake is the duration of a disk operation that causes a health warning.
 const diskMayTake = 10 * time.Second
 
 // silence records when one task began to wait for the disk.
 type silence struct{ since atomic.Pointer[time.Time] }
 
-// while runs ask, which waits for the disk.
+// while runs op, a disk operation, and records when it began.
 func (s *silence) while(now func() time.Time, ask func()) {
 	began := now()
 	s.since.Store(&began)

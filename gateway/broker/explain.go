@@ -15,7 +15,7 @@ type Sums struct {
 	Local, Remote int64 // each includes Both
 	Both          int64
 	InWAL         int64 // the part of Local that is in the WAL but not uploaded as segments
-	CopyLag       int64 // closed segments that are not in the bucket and should be
+	CopyLag       int64 // size of the closed segments that await upload
 }
 
 // Total counts each byte once.
@@ -48,7 +48,7 @@ func (b *Broker) Explain(ctx context.Context, topic string, index int32) (Explai
 	return Explained{h.Marks, h.Segments, b.SumOf(t, h.Segments), h.next(f, c, b.o.Now())}, nil
 }
 
-// SumOf adds up segments of a partition of t.
+// SumOf returns the total sizes of the given segments of a partition of t.
 func (b *Broker) SumOf(t control.Topic, segments []partition.SegmentInfo) Sums {
 	copied := b.settings.remote(t.Configs)
 	var out Sums
@@ -109,7 +109,7 @@ func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) 
 	return append(out, says)
 }
 
-// nextByAge says when the oldest segment is due.
+// nextByAge describes when the oldest segment expires.
 func (h holdings) nextByAge(limit time.Duration, now time.Time) string {
 	if limit < 0 {
 		return "by age: retention.ms sets no limit"

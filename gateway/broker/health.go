@@ -17,7 +17,7 @@ const copiesMayFail = 2 * time.Minute
 
 // Health describes the state of a node.
 type Health struct {
-	Fenced     error     // the claim was lost: nothing is served
+	Fenced     error     // set once the claim is lost; nothing is served
 	Publishing error     // why the last change of topics is not in the bucket yet
 	ClaimAt    time.Time // when the claim was last verified; zero without a bucket
 	Unclaimed  error     // set after several reads of the claim have failed
@@ -38,13 +38,13 @@ type Health struct {
 	Stalled   int          // partitions whose uploads keep failing
 	StalledBy *CopiesFail  // the one that has failed for the longest
 	Held      int          // partitions where a future timestamp delays retention
-	HeldBy    []Held       // the first of them
+	HeldBy    []Held       // the first few of those partitions
 	Gone      int          // partitions where an uploaded segment was found missing in the last day
-	GoneBy    *Gone        // the last of them
+	GoneBy    *Gone        // the most recent of those partitions
 	OnHold    int          // partitions where nothing expires because their policy fails
-	OnHoldBy  []OnHold     // the first of them
+	OnHoldBy  []OnHold     // the first few of those partitions
 	Sweeping  error        // why the last sweep was not complete
-	Swept     *SweepReport // the last sweep, nil: none yet
+	Swept     *SweepReport // the last sweep, or nil if none has run
 
 	WAL           error // why appends to object-first topics are waiting
 	Consolidation error // one partition's failure to consolidate or prune its WAL
@@ -66,7 +66,7 @@ type Gone struct {
 	partition.Gone
 }
 
-// heldNamed is how many of the held partitions health names.
+// heldNamed is the maximum number of held partitions that Health lists.
 const heldNamed = 10
 
 // Held is a partition that keeps more than retention.ms because of a record that is
@@ -117,7 +117,7 @@ func (b *Broker) Health() Health {
 	return h
 }
 
-// see adds one partition.
+// see adds the state of one partition.
 func (h *Health) see(s *slot, now time.Time) {
 	h.Partitions++
 	st := s.state.Load()

@@ -88,9 +88,8 @@ func (h *host) reconfigure(old, next *Catalog) {
 	}
 }
 
-// dropped returns the entries of topics that are in old and no longer in next.
-// They count as retiring before they leave the catalog, so that no moment is
-// left in which their objects look free to be deleted.
+// dropped returns the entries of topics that are in old but not in next. They are marked as
+// retiring before they leave the catalog, so that their objects never appear deletable too early.
 func (h *host) dropped(old, next *Catalog) []*entry {
 	var gone []*entry
 	for id, e := range old.byID {
@@ -152,8 +151,8 @@ func (s *slot) remember(was *slot, now time.Time) {
 	s.acked, s.started, s.closedAt = acked, started, closedAt
 }
 
-// retire ends the attempts to open the slot's partition and returns the owner that
-// there is, nil if there is none that could be taken over.
+// retire stops the attempts to open the slot's partition. It returns the current owner, or nil if
+// there is none to take over.
 func (s *slot) retire() *partition.Owner {
 	s.giveUp()
 	if o := s.state.Load().owner; o != nil && !failed(o) {

@@ -12,7 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// leaderMethods are the operations that run on a partition's leader, whichever node was asked.
+// leaderMethods are the operations that run on a partition's leader, regardless of which node
+// received the request.
 type leaderMethods struct {
 	status       mesh.Method[tiers.TopicPartition, PartitionStatus]
 	opened       mesh.Method[tiers.TopicPartition, struct{}]
@@ -74,7 +75,7 @@ type PartitionStatus struct {
 	Gen                     tiers.HistoryGen
 	LocalBytes, RemoteBytes int64
 	TotalBytes              int64 // counts a segment in both tiers once; -1 if unknown
-	DiskOnlyBytes           int64 // records that the bucket lacks
+	DiskOnlyBytes           int64 // size of the records not yet uploaded
 }
 
 // Statuses returns a status or an error for each partition, with one request to each leader.

@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// remember returns nil once a raised log start is in the bucket under a valid claim (R8). No record
+// remember returns nil once a raised log start is in the bucket under a valid claim. No record
 // below it may be deleted earlier. It does not take the operations token. It fails with
 // RemoteUnavailable, which is retried, or StaleFence.
 func (g *bucketGuard) remember(ctx context.Context, f partition.Fence, o tiers.Offset, rev control.Rev) error {
@@ -16,7 +16,7 @@ func (g *bucketGuard) remember(ctx context.Context, f partition.Fence, o tiers.O
 	if err == nil || g.fenced.Load() != nil {
 		return err
 	}
-	wake(g.flushes) // its row is there, so a restart begins at it in any case
+	wake(g.flushes) // the row is already stored, so a restart uses this log start in any case
 	return tiers.E(tiers.RemoteUnavailable, "publish log start offset", f.Partition.String(),
 		"failed to record the new log start offset %d in the bucket; no records were deleted yet, and the deletion will be retried: %w", o, err)
 }

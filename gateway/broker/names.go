@@ -34,8 +34,8 @@ func legalInTopic(r rune) bool {
 	return r == '.' || r == '_' || r == '-'
 }
 
-// Closest returns the known word that takes the fewest edits to reach from word,
-// "" if none is near: more than a third of it would have to change.
+// Closest returns the known word with the smallest edit distance from word. It returns "" if more
+// than a third of word would have to change.
 func Closest(word string, known []string) string {
 	best, distance := "", max(2, len(word)/3)+1
 	for _, k := range known {
@@ -46,7 +46,7 @@ func Closest(word string, known []string) string {
 	return best
 }
 
-// edits is the Levenshtein distance of a and b, one row at a time.
+// edits returns the Levenshtein distance between a and b.
 func edits(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -244,6 +244,6 @@ func (h *host) closeSlots(ctx context.Context, slots []*slot) error {
 			return nil
 		})
 	}
-	_ = g.Wait() // the errors are in errs, all of them
+	_ = g.Wait() // errs holds all errors
 	return errors.Join(errs...)
 }

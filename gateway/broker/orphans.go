@@ -24,11 +24,11 @@ import (
 
 const (
 	orphanAge     = 24 * time.Hour
-	clockTrust    = time.Hour // how far the clock of the store may be from ours
-	sweepBatch    = 500       // keys per request to delete
+	clockTrust    = time.Hour // maximum skew between the store's clock and the local one
+	sweepBatch    = 500       // keys per delete request
 	sweepPace     = 100 * time.Millisecond
-	maxCandidates = 100_000 // of one partition; the rest waits for the next sweep
-	maxNamed      = 100     // keys that a report names, of each kind
+	maxCandidates = 100_000 // per partition; the rest waits for the next sweep
+	maxNamed      = 100     // keys of each kind that a report lists
 )
 
 // SweepRequest holds the options of an orphan sweep.
@@ -43,8 +43,8 @@ type SweepReport struct {
 	SweepRequest
 	Began      time.Time
 	Took       time.Duration
-	Partitions int   // listed completely
-	Objects    int64 // that were listed
+	Partitions int   // partitions that were listed completely
+	Objects    int64 // objects that were listed
 
 	Orphans Keys // without a row and old enough to delete
 	Deleted int64
@@ -52,10 +52,10 @@ type SweepReport struct {
 	Unknown Keys  // without a row and older than the control plane
 	Foreign Keys  // under the prefix, but not written by Strandline
 	More    bool  // the sweep reached its orphan limit
-	Err     error // why it is not complete; nil if it is
+	Err     error // why the sweep is incomplete, or nil
 }
 
-// Keys counts objects and names the first of them.
+// Keys counts objects and lists the first few keys.
 type Keys struct {
 	Count, Bytes int64
 	First        []string
@@ -74,9 +74,9 @@ type sweeps struct {
 	turn chan struct{} // one token: one sweep at a time
 
 	mu      sync.Mutex
-	at      time.Time    // when the last real sweep completed, possibly in an earlier process
-	last    *SweepReport // the last that ended
-	failing error        // of the last real sweep
+	at      time.Time    // when the last sweep other than a dry run completed, possibly in an earlier process
+	last    *SweepReport // the last finished sweep
+	failing error        // error of the last sweep that was not a dry run
 	totals  SweepTotals
 }
 
@@ -280,14 +280,14 @@ func (w *sweeper) partition(ctx context.Context, prefix string) error {
 	return w.delete(ctx, orphans)
 }
 
-// finding is what a partition's listing has shown.
+// finding is the result of listing a partition.
 type finding struct {
 	*sweeper
 	rows       rowsOf
 	candidates []candidate
 }
 
-// candidate is a key without a row, old enough and ours.
+// candidate is a key of this cluster that has no row and is old enough to delete.
 type candidate struct {
 	remote.Object
 	name remote.SegmentName
@@ -338,7 +338,7 @@ func (w *sweeper) expired(ctx context.Context, prefix string, key *regexp.Regexp
 	return w.delete(ctx, left)
 }
 
-// String is the report in one line.
+// String returns a one-line summary of the report.
 func (r SweepReport) String() string {
 	parts := []string{fmt.Sprintf("%d orphaned objects (%d bytes) among %d objects of %d partitions, %d deleted; kept %d that are less than a day old, %d that predate the control plane and %d not written by Strandline",
 		r.Orphans.Count, r.Orphans.Bytes, r.Objects, r.Partitions, r.Deleted, r.Young, r.Unknown.Count, r.Foreign.Count)}

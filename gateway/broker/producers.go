@@ -16,7 +16,7 @@ type producerIDs struct {
 	next, end int64
 }
 
-// ProducerID returns a producer id that was never given before.
+// ProducerID returns a producer ID that has never been assigned.
 func (b *Broker) ProducerID(ctx context.Context) (int64, error) {
 	const op = "allocate producer ID"
 	if err := b.guard.lost(op, ""); err != nil {

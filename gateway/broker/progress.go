@@ -13,7 +13,7 @@ import (
 type Progress struct {
 	History    tiers.HistoryGen
 	Stored     tiers.Offset // the next offset to read; NoOffset: nothing is stored
-	LastPolled tiers.Offset // the last offset that polls gave since the partition was opened, stored or not; NoOffset: none
+	LastPolled tiers.Offset // last offset returned by a poll since the partition was opened, or NoOffset
 	LogStart   tiers.Offset
 	End        tiers.Offset // end of the readable records
 }

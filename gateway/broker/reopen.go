@@ -142,8 +142,8 @@ func (s *slot) await(acceptLoss bool) <-chan error {
 }
 
 // startAgain refreshes id's in-sync replicas and returns the log start for a reopened partition. A
-// stored log start above had applies only once it is in the bucket (R8), because objects below it
-// are deleted.
+// stored log start above had applies only once it is in the bucket, because objects below it are
+// deleted.
 func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt time.Time, had tiers.Offset) (tiers.Offset, error) {
 	p, err := h.rows.partition(ctx, h, id.ID, closedAt)
 	if p.Gen == id.Gen && p.Epoch == id.Epoch {

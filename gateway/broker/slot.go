@@ -24,8 +24,8 @@ const (
 	settledAfter = 10 * time.Minute
 )
 
-// closeBroken bounds how long the workers of an owner whose disk failed may take
-// to end before it is opened again.
+// closeBroken limits the wait for a failed owner's workers to stop before the partition is
+// reopened.
 const closeBroken = 30 * time.Second
 
 // slot manages one partition on this node for one leader epoch.
@@ -33,41 +33,41 @@ type slot struct {
 	identity partition.Identity
 	diskLost bool                      // see control.Placement
 	onDisk   atomic.Bool               // the node has a replica, or has not deleted a former one yet
-	state    atomic.Pointer[slotState] // what look-ups see
+	state    atomic.Pointer[slotState] // the state that lookups see
 
 	life  context.Context    //nolint:containedctx // of the attempts to open it: ends with close
 	stop  context.CancelFunc // ends life
 	tried chan struct{}      // closed after the first attempt
-	once  sync.Once          // closes it
+	once  sync.Once          // closes tried
 	nudge chan struct{}      // ends the pause before the next attempt
 
 	mu       sync.Mutex
-	config   partition.Config // what the owner should run with
+	config   partition.Config // the settings for the owner
 	closed   bool
-	attempts chan struct{} // closed when the attempts under way have ended; nil: there are none
-	waiting  []chan error  // for the outcome of the next attempt
-	acked    tiers.Offset  // an owner of this process has acknowledged up to here
+	attempts chan struct{} // closed when the attempts in progress have ended; nil if there are none
+	waiting  []chan error  // requests that wait for the result of the next attempt
+	acked    tiers.Offset  // end of the records that this process has acknowledged
 	started  tiers.Offset  // the log start that the last owner served
-	closedAt time.Time     // when the last owner had ended; zero: there was none
-	openedAt time.Time     // the last time
-	relapse  time.Duration // the pause before the attempts of a partition that failed again
+	closedAt time.Time     // when the last owner closed; zero if there was none
+	openedAt time.Time     // when the partition last opened
+	relapse  time.Duration // backoff before reopening a partition that failed again
 	logged   string        // the last reason that was logged
 
 	acceptLoss bool // the next attempt may open without acknowledged records
 
 	// before is the previous slot, which owns the partition's directory until it has closed.
 	before *slot
-	purged atomic.Pointer[tiers.Error] // its history is being ended: another slot takes its place
+	purged atomic.Pointer[tiers.Error] // set while a purge replaces this slot
 }
 
 // slotState is either an owner or the reason why there is none.
 type slotState struct {
 	owner    *partition.Owner
 	leaving  *partition.Owner // is closing; lookups return err
-	previous *partition.Owner // hands its log over during a switch; look-ups see it until then
+	previous *partition.Owner // hands its log over during a switch; lookups return it until then
 	err      error
 	remote   bool // the cause is the bucket or the control plane, so other replicas would fail too
-	offline  bool // could not be opened, as opposed to not yet or no longer
+	offline  bool // opening failed, as opposed to being in progress or stopped
 }
 
 // fence fences the slot's owners. It takes no lock, because the holder may be blocked on the disk.
@@ -79,7 +79,7 @@ func (st *slotState) fence(reason error) {
 	}
 }
 
-// reopenPause is how long to wait after so many failures in a row.
+// reopenPause returns the backoff after the given number of consecutive failures.
 func reopenPause(err error, failures int) time.Duration {
 	first, last := firstSlow, lastSlow
 	if transient(err) {
@@ -217,7 +217,7 @@ func (s *slot) close(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.before != nil { // the slot never opened
-		_ = s.before.close(ctx) // what it held was purged
+		_ = s.before.close(ctx) // its records were purged
 		s.before = nil
 	}
 	o := s.state.Load().owner
@@ -228,7 +228,7 @@ func (s *slot) close(ctx context.Context) error {
 	return o.Close(ctx)
 }
 
-// awaitTried waits until each slot was tried once, or ctx ends.
+// awaitTried waits until each slot has had one attempt to open, or ctx ends.
 func awaitTried(ctx context.Context, slots []*slot) {
 	for _, s := range slots {
 		select {

@@ -48,7 +48,7 @@ func (gc *collector) untilSweep() time.Duration {
 	return at.Add(sweepEvery).Sub(now)
 }
 
-// stampSweep remembers when the bucket was swept.
+// stampSweep saves the time of a sweep.
 func (gc *collector) stampSweep(at time.Time) {
 	gc.sweeps.setAt(at)
 	if err := WriteStamp(gc.o.FS, gc.sweptPath(), at); err != nil {

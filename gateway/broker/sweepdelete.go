@@ -32,7 +32,7 @@ func (w *sweeper) delete(ctx context.Context, keys []string) error {
 	return left
 }
 
-// remove deletes keys in one request. refused is the store's error.
+// remove deletes keys in one request. rejected is the store's error.
 func (w *sweeper) remove(ctx context.Context, keys ...string) (refused, err error) {
 	if err := w.gc.guard.mayDelete(ctx); err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 
 // The sweep's view of the segment rows.
 
-// idSet are segment ids.
+// idSet is a set of segment IDs.
 type idSet map[tiers.SegmentID]bool
 
 func idsOf(rows []tiers.RemoteSegment) idSet {
@@ -58,7 +58,7 @@ func (r rowsOf) read(ctx context.Context, id tiers.PartitionID, gen tiers.Histor
 // read serves all topics that were deleted before it.
 type pendingRows struct {
 	ids   idSet                  // nil: not read yet
-	alive map[tiers.TopicID]bool // topics that were there right before ids were read
+	alive map[tiers.TopicID]bool // topics that existed just before ids was read
 }
 
 // of returns the segments pending deletion, as of a moment after the topic was deleted. The topic's

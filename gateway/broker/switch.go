@@ -18,7 +18,7 @@ import (
 
 const opSwitch = "switch topic"
 
-// SwitchOptions qualify Switch.
+// SwitchOptions holds the options of [Broker.Switch].
 type SwitchOptions struct {
 	DryRun               bool // only check the preconditions
 	AllowOfflineReplicas bool // do not require every replica to be in sync

@@ -114,7 +114,7 @@ func (sw *switcher) switchSteps(e *entry) (steps []func(*control.Topic) error) {
 				})
 			}
 		}
-		// A leader whose log is short or cannot be recreated yields to an in-sync replica (SEAL-G5).
+		// A leader whose log is short or cannot be recreated yields to an in-sync replica.
 		other := slices.IndexFunc(p.InSync, func(n tiers.NodeID) bool { return n != p.Leader && !sw.offline(n) })
 		if st.offline && other >= 0 {
 			steps = append(steps, func(t *control.Topic) error {

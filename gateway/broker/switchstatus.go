@@ -14,8 +14,8 @@ type SwitchProgress struct {
 	control.Partition
 	View *partition.View // nil unless the partition is open on this node
 
-	// Cause says what the partition is waiting for, and Remedy what the operator can do. Remedy is
-	// empty while the partition makes progress by itself.
+	// Cause describes what the partition is waiting for, and Remedy what the operator can do.
+	// Remedy is empty while the partition makes progress by itself.
 	Cause, Remedy string
 }
 

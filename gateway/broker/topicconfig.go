@@ -12,17 +12,17 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// TopicSetting is one setting of topics: Kafka's name, type, default and bounds.
+// TopicSetting describes a topic setting: its Kafka name, type, default and valid values.
 type TopicSetting struct {
 	Name    string
-	Broker  string // Kafka's name of the node's default, "" if it has none
+	Broker  string // Kafka's name for the node-wide default, or ""
 	Type    int8   // ConfigType on the wire
 	Default string
-	Valid   string // the values that are accepted, in words
+	Valid   string // description of the valid values
 	Stored  bool   // accepted and kept, without effect on this server
 	Doc     string
 
-	check func(value string) (string, error) // the value as it is stored, or why not
+	check func(value string) (string, error) // validates a value and returns its stored form
 	apply func(c *partition.Config, value string)
 }
 
@@ -161,7 +161,7 @@ func (s *topicSettings) applyFlush(c *partition.Config, set map[string]string) {
 	}
 }
 
-// millis is n milliseconds, or the longest duration there is.
+// millis converts n milliseconds to a duration, saturating at the maximum.
 func millis(n int64) time.Duration {
 	if n > math.MaxInt64/int64(time.Millisecond) {
 		return math.MaxInt64
@@ -169,8 +169,8 @@ func millis(n int64) time.Duration {
 	return time.Duration(n) * time.Millisecond
 }
 
-// window is a limit on timestamps: 0 stands for none in partition.Config, and the
-// longest for none in Kafka. A limit of 0 becomes the narrowest one.
+// window converts a timestamp limit. "No limit" is 0 in partition.Config and the maximum value in
+// Kafka, so Kafka's 0 becomes the smallest positive duration.
 func window(n int64) time.Duration {
 	d := millis(n)
 	if d == math.MaxInt64 {
@@ -179,12 +179,12 @@ func window(n int64) time.Duration {
 	return max(d, time.Millisecond)
 }
 
-// topicSettings is the table with the node's defaults in it.
+// topicSettings is the table of topic settings, with the node's defaults.
 type topicSettings struct {
 	list   []TopicSetting
 	byName map[string]*TopicSetting
 	static map[string]string // the node's own defaults
-	bucket bool              // the node has one
+	bucket bool              // whether the node has a bucket
 }
 
 func newTopicSettings(bucket bool, defaults map[string]string) (*topicSettings, error) {
@@ -212,7 +212,7 @@ func newSettings(list []TopicSetting, bucket bool, defaults map[string]string) (
 	return s, err
 }
 
-// CheckTopicDefaults returns nil if a node may have these defaults for topics.
+// CheckTopicDefaults validates a node's default topic settings.
 func CheckTopicDefaults(bucket bool, defaults map[string]string) error {
 	_, err := newTopicSettings(bucket, defaults)
 	return err
@@ -233,8 +233,7 @@ func (s *topicSettings) find(op, place, name string) (*TopicSetting, error) {
 	return nil, tiers.E(tiers.InvalidConfig, op, place, "unknown setting %q", name)
 }
 
-// check validates what was set, one by one and together, and returns it in the
-// form that is stored.
+// check validates settings individually and in combination, and returns their stored form.
 func (s *topicSettings) check(op, place string, set map[string]string) (map[string]string, error) {
 	out := make(map[string]string, len(set))
 	for name, value := range set {

@@ -33,7 +33,7 @@ var digestForm = regexp.MustCompile(`^(sha256:[0-9a-f]{64}|builtin:[a-z-]+)$`)
 type Policies interface {
 	partition.Policies
 
-	// Resolve returns the digest of the module that a name means.
+	// Resolve returns the digest of the module with the given name.
 	Resolve(ctx context.Context, name string) (digest string, err error)
 	// Name returns the NAME@VERSION of a module, empty if it cannot be read.
 	Name(ctx context.Context, digest string) string
@@ -47,7 +47,7 @@ type Policies interface {
 	Delete(ctx context.Context, digest string) error
 }
 
-// policyName is a setting that names a policy.
+// policyName returns a setting that names a policy.
 func policyName(name, doc string, apply func(*partition.Config, string)) TopicSetting {
 	return TopicSetting{
 		Name: name, Type: TypeString, Valid: "name or digest of a policy", Doc: doc, apply: apply,
@@ -60,7 +60,7 @@ func policyName(name, doc string, apply func(*partition.Config, string)) TopicSe
 	}
 }
 
-// policyConfig is a setting that has the settings of a policy.
+// policyConfig returns a setting that holds a policy's JSON settings.
 func policyConfig(name, doc string, apply func(*partition.Config, string)) TopicSetting {
 	return TopicSetting{
 		Name: name, Type: TypeString, Valid: "a JSON object", Doc: doc, apply: apply,
@@ -106,12 +106,12 @@ func decidingSettings() []TopicSetting {
 	}
 }
 
-// policyOf is the policy that settings mean.
+// policyOf returns the policy that the given settings select.
 func (s *topicSettings) policyOf(set map[string]string) partition.Policy {
 	return s.config(set).Retention.Policy
 }
 
-// PolicyOf returns the policy that a topic has, and the one that it had before.
+// PolicyOf returns a topic's current and previous retention policies.
 func (b *Broker) PolicyOf(t control.Topic) (now, before partition.Policy) {
 	return b.configs.policyOf(t)
 }
@@ -134,7 +134,7 @@ func SetOf(t control.Topic) map[string]string {
 	return set
 }
 
-// pair is what a topic has of policies: the one that decides, and its shadow, for each kind.
+// pair holds a topic's active and shadow policies of each kind.
 type pair struct{ policy, shadow, compaction, compactionShadow partition.Policy }
 
 func (s *topicSettings) pairOf(set map[string]string) pair {
@@ -142,7 +142,8 @@ func (s *topicSettings) pairOf(set map[string]string) pair {
 	return pair{c.Retention.Policy, c.Retention.Shadow, c.Compaction.Policy, c.Compaction.Shadow}
 }
 
-// remember notes in next which policy a topic had, if it gets another one.
+// remember records the topic's current policy in next as the rollback target, if the policy
+// changes.
 func (s *topicSettings) remember(before, next map[string]string) {
 	was, now := s.pairOf(before), s.pairOf(next)
 	rememberUnder(previousPolicy, was.policy, now.policy, before, next)
@@ -192,7 +193,7 @@ func (cf *configurator) dropSettings(ctx context.Context, t control.Topic, ops [
 			to = *o.Value
 		}
 	}
-	if from.Module == "" && t.Configs[settings] == before.Settings { // else they were set since
+	if from.Module == "" && t.Configs[settings] == before.Settings { // otherwise they were set afterwards
 		from = before
 	}
 	if to == "" || from.Module == "" || to == from.Module || cf.o.Policies == nil {
@@ -206,7 +207,7 @@ func (cf *configurator) dropSettings(ctx context.Context, t control.Topic, ops [
 	return append(ops, ConfigOp{Name: settings, Op: OpDelete})
 }
 
-// resolve replaces names of policies by their digests. It may ask the bucket.
+// resolve replaces policy names with their digests. It may read from the bucket.
 func (cf *configurator) resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp, error) {
 	out := slices.Clone(ops)
 	for i, o := range ops {
@@ -317,7 +318,7 @@ func (b *Broker) RevertPolicy(ctx context.Context, topic string, from partition.
 	return before, b.restorePolicy(ctx, "revert policy", topic, from, before)
 }
 
-// checkHold refuses to delete records of a topic on legal hold.
+// checkHold returns an error if the topic is on legal hold, which forbids deleting records.
 func (cf *configurator) checkHold(op string, set map[string]string, topic string) error {
 	if v, _ := cf.settings.value(cf.settings.byName[legalHold], set); v != "true" {
 		return nil

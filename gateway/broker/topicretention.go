@@ -43,7 +43,7 @@ const (
 	byKey         = "compact"
 )
 
-// cleanup is cleanup.policy.
+// cleanup returns the setting cleanup.policy.
 func cleanup() TopicSetting {
 	t := TopicSetting{
 		Name: cleanupPolicy, Broker: "log.cleanup.policy", Type: TypeList, Default: byRetention, Valid: "delete, compact, or both with a comma between them",
@@ -74,7 +74,7 @@ func (s *topicSettings) deletes(set map[string]string) bool {
 	return slices.Contains(words(v), byRetention)
 }
 
-// age is a limit in milliseconds. Negative ones keep their meaning.
+// age converts a limit in milliseconds to a duration. Negative values keep their special meaning.
 func age(n int64) time.Duration {
 	if n < 0 {
 		return time.Duration(n)
@@ -88,7 +88,7 @@ func (s *topicSettings) resolveRetention(c *partition.Config, set map[string]str
 	r := &c.Retention
 	if !s.deletes(set) {
 		r.Total.Bytes, r.Total.Age = -1, -1
-		r.Policy.Module = "" // a default of the node: checkTogether refuses one of the topic
+		r.Policy.Module = "" // this is a node default, because checkTogether rejects a topic override
 	}
 	r.Local.Bytes = narrower(r.Local.Bytes, r.Total.Bytes)
 	r.Local.Age = time.Duration(narrower(int64(r.Local.Age), int64(r.Total.Age)))
@@ -108,7 +108,7 @@ func (s *topicSettings) resolveRetention(c *partition.Config, set map[string]str
 	r.ForgetRemote = r.ForgetRemote && s.bucket && !c.Remote && set[enableRemote] == "false"
 }
 
-// narrower is local within total; -1 is no limit.
+// narrower returns the local limit, capped at the total limit. -1 means no limit.
 func narrower(local, total int64) int64 {
 	switch {
 	case local == sameAsTotal || local == -1:
@@ -127,12 +127,12 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 	}
 	number := func(name string) int64 {
 		v, _ := s.value(s.byName[name], set)
-		n, _ := strconv.ParseInt(v, 10, 64) // was checked
+		n, _ := strconv.ParseInt(v, 10, 64) // already validated
 		return n
 	}
 	for _, unit := range []string{"ms", "bytes"} {
 		if !s.remote(set) {
-			break // Kafka does not look at local.* either where nothing is copied
+			break // Kafka also ignores local.* when nothing is uploaded
 		}
 		total, local := number("retention."+unit), number("local.retention."+unit)
 		if total != -1 && s.deletes(set) && local != sameAsTotal && (local == -1 || local > total) {
@@ -156,7 +156,7 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 
 const enableRemote = "remote.storage.enable"
 
-// remote reports whether segments are copied under these settings.
+// remote reports whether segments are uploaded under these settings.
 func (s *topicSettings) remote(set map[string]string) bool {
 	v, _ := s.value(s.byName[enableRemote], set)
 	return v == "true"

@@ -11,7 +11,7 @@ import (
 
 const minInSync = "min.insync.replicas"
 
-// replicasInSync is min.insync.replicas where there are several nodes.
+// replicasInSync returns the setting min.insync.replicas for a cluster.
 func replicasInSync() TopicSetting {
 	return integer(minInSync, minInSync, TypeInt, "1", 1, math.MaxInt16, "Minimum number of in-sync replicas for a write with acks=all. It is limited to the replication factor.",
 		func(c *partition.Config, n int64) { c.MinInSync = int(n) })
@@ -72,12 +72,12 @@ func formerSettings() []TopicSetting {
 	}
 }
 
-// invalidValue is a reason why a value is not accepted.
+// invalidValue is the reason that a value is rejected.
 type invalidValue string
 
 func (r invalidValue) Error() string { return string(r) }
 
-// unit is how a number's name says what it counts.
+// unit returns the unit that a setting's name implies, for error messages.
 func unit(name string) string {
 	switch {
 	case strings.HasSuffix(name, ".ms"):
@@ -108,7 +108,7 @@ func integer(name, broker string, kind int8, otherwise string, low, high int64, 
 	}
 	if apply != nil {
 		t.apply = func(c *partition.Config, value string) {
-			n, _ := strconv.ParseInt(value, 10, 64) // was checked
+			n, _ := strconv.ParseInt(value, 10, 64) // already validated
 			apply(c, n)
 		}
 	}

@@ -28,8 +28,8 @@ type Trimmed struct {
 	LogStart    tiers.Offset // before the trim
 	Offset      tiers.Offset // the log start after the trim
 	Segments    int          // readable segments that are deleted completely
-	LocalBytes  int64        // of the deleted files
-	RemoteBytes int64        // of the deleted objects
+	LocalBytes  int64        // size of the deleted files
+	RemoteBytes int64        // size of the deleted objects
 	Newest      int64        // newest deleted timestamp, or -1
 	Newer       bool         // Newest is not before Trim.Before
 }
@@ -72,7 +72,7 @@ func (b *Broker) Trim(ctx context.Context, topic string, index int32, t Trim) (T
 	return out, nil
 }
 
-// trimmable is what planTrim asks of an owner.
+// trimmable is the part of an owner that planTrim uses.
 type trimmable interface {
 	Identity() partition.Identity
 	View() *partition.View
@@ -122,7 +122,7 @@ func planTrim(ctx context.Context, o trimmable, t Trim) (Trimmed, error) {
 	return out, nil
 }
 
-// trimOffset is the offset that t means.
+// trimOffset resolves t to an offset.
 func trimOffset(ctx context.Context, o trimmable, v *partition.View, t Trim) (tiers.Offset, error) {
 	place := o.Identity().Name.String()
 	switch {
@@ -150,7 +150,7 @@ func trimOffset(ctx context.Context, o trimmable, v *partition.View, t Trim) (ti
 // newest returns the newest timestamp in [start, to), or -1. In partly covered segments it does a
 // binary search with lookups by time.
 func newest(ctx context.Context, o trimmable, segments []partition.SegmentInfo, start, to tiers.Offset) (int64, error) {
-	low, high := int64(-1), int64(-1) // the answer is in [low, high]
+	low, high := int64(-1), int64(-1) // the result is in [low, high]
 	for _, s := range segments {
 		switch {
 		case s.Next <= start || s.Base >= to:
@@ -177,10 +177,10 @@ func newest(ctx context.Context, o trimmable, segments []partition.SegmentInfo, 
 	return low, nil
 }
 
-// stamp prints a record's time.
+// stamp formats a record's timestamp.
 func stamp(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
 
-// Retain runs a retention pass of a partition now and waits for its end.
+// Retain runs a retention pass on a partition and waits for it to finish.
 func (b *Broker) Retain(ctx context.Context, topic string, index int32) error {
 	o, err := b.Owner(topic, index)
 	if err != nil {

@@ -88,7 +88,7 @@ func (g *bucketGuard) snapshot(ctx context.Context) error {
 // Limits on the checkpoint rate. With 10,000 partitions, one checkpoint takes about 70 ms.
 const (
 	checkpointPause = 250 * time.Millisecond
-	checkpointShare = 10 // at most this part of the time is spent on them
+	checkpointShare = 10 // checkpoints take at most 1/checkpointShare of the time
 )
 
 // checkpointLoop writes the recovery points periodically and after a segment rolls.

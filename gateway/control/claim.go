@@ -21,14 +21,14 @@ const (
 	claimKey = "cluster/claim"
 	// claimTries limits how many races with other starting processes AcquireClaim may lose.
 	claimTries = 100
-	// maxClaim is far above what a claim needs and below what every store can
-	// refuse with 412 without breaking the connection.
+	// maxClaim is the size limit of a claim. It is far above what a claim needs, and small enough
+	// for every store to reject the write with 412 without breaking the connection.
 	maxClaim = 64 << 10
 )
 
 // ClaimOptions identify the node that claims a bucket.
 type ClaimOptions struct {
-	Cluster  string // the cluster id; a bucket claimed by another cluster is refused
+	Cluster  string // cluster ID; a bucket claimed by another cluster is rejected
 	Node     tiers.NodeID
 	Instance string // unique to each process start
 	// Known identifies the instances that ran on this data directory. A claim left by any other
@@ -72,10 +72,10 @@ type Claim struct {
 
 	rec ClaimRecord // immutable; each write adds PutID, At and Released to a copy
 
-	mu   sync.Mutex // held over a write
+	mu   sync.Mutex // held during a write
 	etag string     // of the latest version known to be this holder's
 
-	deadline atomic.Pointer[time.Time] // of the lease; nil without one
+	deadline atomic.Pointer[time.Time] // end of the lease; nil without a lease
 	leaseErr atomic.Pointer[error]
 }
 
@@ -88,9 +88,8 @@ func ReadClaim(ctx context.Context, b remote.Bucket) (rec ClaimRecord, ok bool, 
 	return rec, err == nil, err
 }
 
-// AcquireClaim takes the claim, raising its generation. Error kinds: Conflict if
-// another cluster holds it (the message says how to rebuild or choose another
-// prefix), RemoteUnavailable.
+// AcquireClaim takes the claim and increments its generation. It fails with Conflict if another
+// cluster holds the claim, and with RemoteUnavailable if the bucket cannot be reached.
 func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim, error) {
 	for range claimTries {
 		old, etag, err := readClaim(ctx, b)
@@ -191,7 +190,7 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool) (won
 		c.etag = obj.ETag
 		return true, nil
 	case errors.Is(err, remote.ErrPrecondition), errors.Is(err, remote.ErrConflict), errors.Is(err, remote.ErrUnknownOutcome):
-	case errors.Is(err, remote.ErrNotFound): // If-Match on a claim that somebody removed
+	case errors.Is(err, remote.ErrNotFound): // If-Match on a claim that was deleted
 		return false, nil
 	default:
 		return false, err
@@ -209,7 +208,7 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool) (won
 	return now.PutID == rec.PutID, nil
 }
 
-// Generation rises with every start on this bucket.
+// Generation returns the claim's generation, which increases with every start on this bucket.
 func (c *Claim) Generation() int64 { return c.rec.Generation }
 
 // Check rereads the claim and returns StaleFence if another instance holds it.
@@ -230,8 +229,8 @@ func (c *Claim) Check(ctx context.Context) error {
 	return nil
 }
 
-// Release marks the claim as given up by a clean shutdown; it is never deleted and
-// its generation never falls.
+// Release marks the claim as released by a clean shutdown. The claim object is never deleted, and
+// its generation never decreases.
 func (c *Claim) Release(ctx context.Context) error { return c.rewrite(ctx, "release claim", true) }
 
 // rewrite replaces this holder's claim. A write can lose to an earlier one of the same holder
@@ -291,7 +290,7 @@ func decodeClaim(raw []byte) (ClaimRecord, error) {
 	return rec, nil
 }
 
-// claimError gives an error of a bucket its kind.
+// claimError wraps a bucket error with the matching error kind.
 func claimError(op string, b remote.Bucket, err error) error {
 	if tiers.KindOf(err) != tiers.Other {
 		return err
@@ -302,5 +301,6 @@ func claimError(op string, b remote.Bucket, err error) error {
 // SharedInstancePrefix begins the instance of a claim that belongs to a cluster's database.
 const SharedInstancePrefix = "cluster-"
 
-// Shared reports whether a cluster holds the claim. It keeps it even while all its nodes are stopped.
+// Shared reports whether a cluster holds the claim. A cluster keeps the claim even while all of its
+// nodes are stopped.
 func (r ClaimRecord) Shared() bool { return strings.HasPrefix(r.Instance, SharedInstancePrefix) }

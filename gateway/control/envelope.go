@@ -18,7 +18,7 @@ const (
 	envelopeHeader = 28
 	flagZstd       = 1 // the body is one zstd frame; must be understood
 
-	// maxObject bounds what is read into memory, compressed and plain.
+	// maxObject limits the size of an object in memory, both compressed and decompressed.
 	maxObject = 1 << 30
 )
 
@@ -30,7 +30,7 @@ var (
 	kindSnapshot = envelopeKind{'S', 'T', 'R', 'S'} //nolint:gochecknoglobals // magic numbers of the format
 )
 
-// seal wraps body. compress is worth it for snapshots only.
+// seal wraps body in an envelope. Only snapshots are large enough to benefit from compress.
 func (k envelopeKind) seal(body []byte, compress bool) ([]byte, error) {
 	var flags uint32
 	if compress {
@@ -93,5 +93,5 @@ func (k envelopeKind) open(b []byte) ([]byte, error) {
 	return plain, nil
 }
 
-// sum is the CRC-32C of b.
+// sum returns the CRC-32C of b.
 func sum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }

@@ -20,8 +20,8 @@ const (
 	snapshotPrefix = "cluster/snapshot/"
 	// keptSnapshots is how many snapshots are kept, so that one corrupt snapshot is not fatal.
 	keptSnapshots = 3
-	// maxRaised is how many log starts one object carries: a pass of retention over
-	// thousands of partitions costs a few requests.
+	// maxRaised is the maximum number of log start offsets in one object. A retention pass over
+	// thousands of partitions thus costs only a few requests.
 	maxRaised = 1000
 	// maxBacklog is the number of change objects above which one snapshot is written instead.
 	// One request can create hundreds of topics, and the failure of a node changes every topic.
@@ -46,7 +46,7 @@ type Journal struct {
 	published atomic.Int64  // Rev up to which the bucket has every change
 	guarded   atomic.Bool   // this start has written the downgrade guard
 	snapshots sync.Mutex    // one snapshot at a time
-	seq       int64         // of the next snapshot of this start
+	seq       int64         // number of this process's next snapshot
 }
 
 // NewJournal returns a journal of s in b. Call Snapshot before serving: it makes
@@ -92,7 +92,7 @@ func (j *Journal) Publish(ctx context.Context, rev Rev) error {
 		if err := j.putChanges(ctx, o); err != nil {
 			return claimError("publish change", j.bucket, err)
 		}
-		j.raisePublished(o[len(o)-1].Rev) // a snapshot may have come further meanwhile
+		j.raisePublished(o[len(o)-1].Rev) // a concurrent snapshot may have published more
 	}
 	if j.published.Load() < int64(rev) {
 		return tiers.E(tiers.InvalidRequest, "publish change", j.bucket.String(), "metadata revision %d does not exist", rev)
@@ -100,8 +100,8 @@ func (j *Journal) Publish(ctx context.Context, rev Rev) error {
 	return nil
 }
 
-// objects splits changes, which are in order and without gaps, into those that
-// share an object: log starts that follow each other, or one other change.
+// objects groups consecutive changes into objects. An object holds either a run of log start
+// updates or one other change.
 func objects(changes []Change) [][]Change {
 	var out [][]Change
 	for i, c := range changes {
@@ -190,7 +190,7 @@ func parseChangeKey(key string) (rev Rev, generation int64, ok bool) {
 	return Rev(n[0]), n[1], true
 }
 
-// snapshotName is what a snapshot's key says.
+// snapshotName holds the fields of a snapshot's key.
 type snapshotName struct {
 	generation int64
 	rev        Rev
@@ -209,7 +209,7 @@ func parseSnapshotKey(key string) (snapshotName, bool) {
 	return snapshotName{generation: n[0], rev: Rev(n[1]), seq: n[2]}, true
 }
 
-// parseNumbers reads want decimal numbers with dashes between them.
+// parseNumbers parses want decimal numbers that are separated by dashes.
 func parseNumbers(s string, want int) ([]int64, bool) {
 	parts := strings.Split(s, "-")
 	if len(parts) != want {

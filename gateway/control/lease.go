@@ -69,9 +69,10 @@ func (c *Claim) Heartbeat(ctx context.Context) error {
 	return c.LeaseError()
 }
 
-// AwaitVacant returns the claim once its holder is known not to serve: the claim is released, or
-// its heartbeat has stood still for longer than the lease. Pass the PutID of the result as
-// ClaimOptions.Replaces. The error is a Conflict if the holder is alive or has no heartbeat.
+// AwaitVacant returns the claim once its holder is known to have stopped serving: the claim is
+// released, or its heartbeat has not changed for longer than the lease. Pass the PutID of the
+// result as ClaimOptions.Replaces. The error is a Conflict if the holder is alive or has no
+// heartbeat.
 func AwaitVacant(ctx context.Context, b remote.Bucket) (ClaimRecord, error) {
 	const op = "wait for the claim"
 	var first string

@@ -16,8 +16,8 @@ import (
 const (
 	// newestParallel bounds the listings in progress at once.
 	newestParallel = 16
-	// newestJump is how many segments of a partition are worth a request of its own to
-	// list only what comes after them.
+	// newestJump is the number of known segments above which a partition gets its own listing,
+	// which starts after them.
 	newestJump = 500
 )
 
@@ -42,7 +42,7 @@ func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean 
 		return fmt.Sprintf("producer ids up to %d, while the control plane has reserved up to %d", there.NextProducer, here.NextProducer), "", nil
 	case there.Snapshots > here.Snapshots:
 		return fmt.Sprintf("%d control plane snapshots, while the control plane has recorded %d", there.Snapshots, here.Snapshots), "", nil
-	case there.Snapshots < last && rep.Snapshot != "" && len(rep.Damaged) == 0: // one that is damaged makes no older copy
+	case there.Snapshots < last && rep.Snapshot != "" && len(rep.Damaged) == 0: // a corrupt snapshot does not prove that the bucket was rolled back
 		return "", fmt.Sprintf("its newest control plane snapshot is number %d, expected %d", there.Snapshots, last), nil
 	case !unclean:
 		return "", "", nil
@@ -77,20 +77,20 @@ func lostCopy(ctx context.Context, b remote.Bucket, here, there State) (string, 
 	if last == nil {
 		return "", nil
 	}
-	_, err := b.Stat(ctx, remote.MetaKey(*last)) // it is written last
+	_, err := b.Stat(ctx, remote.MetaKey(*last)) // the metadata object is written last
 	if errors.Is(err, remote.ErrNotFound) {
 		return remote.MetaKey(*last) + " is missing (the most recent upload)", nil
 	}
 	return "", err
 }
 
-// part is what is known of a partition whose objects are listed.
+// part holds the control plane's view of a partition whose objects are listed.
 type part struct {
 	id    tiers.PartitionID
 	gen   tiers.HistoryGen
 	epoch tiers.LeaderEpoch
 	rows  int
-	last  string // key of the last segment that is known
+	last  string // key of the last known segment
 }
 
 // newerSegment finds a complete segment without a row that was uploaded in the last session of
@@ -136,13 +136,13 @@ func newerSegment(ctx context.Context, b remote.Bucket, here State) (*remote.Seg
 	}
 }
 
-// newerAmong looks through the keys of some partitions that follow each other.
+// newerAmong scans the keys of a run of consecutive partitions.
 func newerAmong(ctx context.Context, b remote.Bucket, some []*part, parts map[tiers.PartitionID]*part, known map[tiers.SegmentID]bool) (*remote.SegmentName, error) {
 	after, end := remote.PartitionPrefix(some[0].id), remote.PartitionPrefix(some[len(some)-1].id)+"~"
 	for after != "" {
 		from := after
 		after = ""
-		var records remote.SegmentName // of the key before: those of a segment come before its metadata object
+		var records remote.SegmentName // from the previous key: a segment's records sort before its metadata object
 		for o, err := range b.List(ctx, remote.ListOptions{Prefix: remote.TopicsPrefix, StartAfter: from}) {
 			if err != nil {
 				return nil, err

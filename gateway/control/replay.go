@@ -16,10 +16,10 @@ type JournalReport struct {
 	// SnapshotGeneration is the generation of the claim under which it was written.
 	SnapshotGeneration int64     `json:"snapshot_generation"`
 	At                 time.Time `json:"at"`         // when the snapshot was written
-	Changes            int       `json:"changes"`    // changes of topics applied after it
-	LogStarts          int       `json:"log_starts"` // log starts that were raised after it
+	Changes            int       `json:"changes"`    // topic changes applied after the snapshot
+	LogStarts          int       `json:"log_starts"` // log start updates applied after the snapshot
 	Ignored            []string  `json:"ignored"`    // changes that a replaced node wrote too late
-	Damaged            []string  `json:"damaged"`    // keys that did not decode, with the reason
+	Damaged            []string  `json:"damaged"`    // keys of corrupt objects, each with the reason
 	Missing            []Rev     `json:"missing"`    // revisions whose change is not in the bucket
 	Generation         int64     `json:"generation"` // claim generation, or 0 without a claim
 
@@ -27,9 +27,9 @@ type JournalReport struct {
 	Deleted []tiers.TopicID `json:"-"` // topics whose deletion is among the changes
 }
 
-// ReadJournal returns the newest valid snapshot with the changes after it
-// applied, and what it read. A damaged snapshot is reported and the one before it
-// is used. A bucket without a journal is a State without a cluster.
+// ReadJournal returns the newest valid snapshot with the later changes applied, and a report of the
+// objects read. A corrupt snapshot is reported, and the previous one is used. For a bucket without
+// a journal, it returns a State without a cluster ID.
 func ReadJournal(ctx context.Context, b remote.Bucket) (State, JournalReport, error) {
 	rep := JournalReport{Ignored: []string{}, Damaged: []string{}, Missing: []Rev{}}
 	claim, ok, err := ReadClaim(ctx, b)
@@ -62,7 +62,7 @@ func ReadJournal(ctx context.Context, b remote.Bucket) (State, JournalReport, er
 	return st, rep, nil
 }
 
-// readNewest reads snapshots from the newest on until one decodes.
+// readNewest returns the newest snapshot that can be decoded.
 func readNewest(ctx context.Context, b remote.Bucket, names []snapshotName, rep *JournalReport) (State, snapshotName, error) {
 	for _, n := range slices.Backward(names) {
 		var st State
@@ -82,14 +82,14 @@ func readNewest(ctx context.Context, b remote.Bucket, names []snapshotName, rep 
 	return State{}, snapshotName{}, nil
 }
 
-// start is where a generation began.
+// start is the revision at which a claim generation began.
 type start struct {
 	generation int64
 	rev        Rev
 }
 
-// starts returns the revision at which each generation began, from the names of
-// its snapshots: a name tells it even if the snapshot itself is damaged.
+// starts returns the revision at which each generation began. It uses the snapshots' names, which
+// remain readable even if a snapshot is corrupt.
 func starts(names []snapshotName) []start {
 	var out []start
 	for _, n := range names {
@@ -102,8 +102,8 @@ func starts(names []snapshotName) []start {
 	return out
 }
 
-// applyChanges brings st forward by the changes after the snapshot that it came
-// from. Per generation, changes count up to where the next generation began.
+// applyChanges applies the changes that follow st's snapshot. A generation's changes count only up
+// to the revision at which the next generation began.
 func applyChanges(ctx context.Context, b remote.Bucket, st *State, used snapshotName, gens []start, rep *JournalReport) error {
 	all, err := listChanges(ctx, b)
 	if err != nil {
@@ -140,8 +140,8 @@ func applyChanges(ctx context.Context, b remote.Bucket, st *State, used snapshot
 	return nil
 }
 
-// replay applies one change. A log start may come twice: a write whose answer was
-// lost is repeated together with those that have come meanwhile.
+// replay applies one change. A log start update may appear twice, because a write whose response
+// was lost is repeated together with newer updates.
 func replay(st *State, c Change, rep *JournalReport) {
 	for st.Rev+1 < c.Rev {
 		st.Rev++
@@ -160,8 +160,8 @@ func replay(st *State, c Change, rep *JournalReport) {
 	st.apply(c)
 }
 
-// replaced deletes the topic whose name the one of c has, if there is another: its deletion
-// is a change that is missing or damaged, since there are never two topics of one name.
+// replaced deletes any other topic that has the name of c's topic. Names are unique, so the change
+// that deleted it must be missing or corrupt.
 func (st *State) replaced(c Change, rep *JournalReport) {
 	i := slices.IndexFunc(st.Topics, func(t Topic) bool { return t.ID != c.Topic.ID && ClashKey(t.Name) == ClashKey(c.Topic.Name) })
 	if i >= 0 {
@@ -188,7 +188,7 @@ func counts(c changeName, used snapshotName, gens []start) bool {
 	return true
 }
 
-// apply brings st forward by one change.
+// apply applies one change to st.
 func (st *State) apply(c Change) {
 	st.Rev = max(st.Rev, c.Rev)
 	if c.Raised != nil {
@@ -216,7 +216,7 @@ func (st *State) apply(c Change) {
 	}
 }
 
-// forget applies the effects of Purge to the rows of t's ended histories (H11).
+// forget applies the effects of Purge to the rows of t's ended histories.
 func (st *State) forget(t Topic) {
 	gone := func(p tiers.PartitionID, gen tiers.HistoryGen) bool {
 		return p.Topic == t.ID && int(p.Index) < len(t.Partitions) && gen < t.Partitions[p.Index].Gen

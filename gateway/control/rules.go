@@ -29,8 +29,7 @@ const (
 // ClashKey is equal for topic names that collide in metric names, such as a.b and a_b.
 func ClashKey(name string) string { return strings.ReplaceAll(name, ".", "_") }
 
-// ReservedTopicID reports whether id is one that Kafka keeps for itself: 0 is
-// "none", 1 the metadata log.
+// ReservedTopicID reports whether Kafka reserves id: 0 means no topic, and 1 is the metadata log.
 func ReservedTopicID(id tiers.TopicID) bool {
 	last := len(id) - 1
 	return id[last] <= 1 && tiers.TopicID(append(slices.Clone(id[:last]), 0)).IsZero()
@@ -56,7 +55,7 @@ func RandomID(r io.Reader) (tiers.TopicID, error) {
 	return tiers.TopicID{}, tiers.E(tiers.Other, "generate id", "", "the random source keeps returning unusable ids")
 }
 
-// Instant is t as rows keep it: milliseconds, UTC.
+// Instant returns t as it is stored in rows: in UTC, truncated to milliseconds.
 func Instant(t time.Time) time.Time { return time.UnixMilli(t.UnixMilli()).UTC() }
 
 // Clone returns a deep copy of t.
@@ -147,7 +146,7 @@ func CheckSession(op string, s Session, epoch int64) error {
 	return nil
 }
 
-// CheckProducerBlock returns nil if n producer ids can be reserved from next on.
+// CheckProducerBlock returns nil if n producer IDs can be reserved, starting at next.
 func CheckProducerBlock(next, n int64) error {
 	const op = "reserve producer ids"
 	if n < 1 || n > MaxProducerBlock {
@@ -162,7 +161,7 @@ func CheckProducerBlock(next, n int64) error {
 // CheckCommit returns nil if c is within the limits.
 func CheckCommit(op string, c OffsetCommit) error {
 	switch {
-	case len(c.Group) > MaxGroupID: // none at all is one that Kafka takes, too
+	case len(c.Group) > MaxGroupID: // an empty group ID is valid, as in Kafka
 		return tiers.E(tiers.InvalidRequest, op, c.Partition.String(), "the group id must be at most %d bytes, got %d", MaxGroupID, len(c.Group))
 	case c.Offset < 0:
 		return tiers.E(tiers.InvalidRequest, op, c.Partition.String(), "group %q: offset %d is negative", c.Group, c.Offset)
@@ -217,8 +216,8 @@ func CheckGroup(op string, g Group) error {
 	return nil
 }
 
-// Purge gives partitions of t their new histories, unless they have them, and
-// returns the indexes of those that it changed.
+// Purge advances partitions of t to the given history generations, and returns the indexes of those
+// that changed.
 func (t *Topic) Purge(to map[int32]tiers.HistoryGen) ([]int32, error) {
 	const op = "purge"
 	var changed []int32
@@ -245,8 +244,8 @@ func (t *Topic) Purge(to map[int32]tiers.HistoryGen) ([]int32, error) {
 }
 
 // NewPartitions returns rows for the partitions [from, to). The first replica of each is its
-// leader; without replicas, node is the only one. They start at State.NextEpoch, so that clients
-// of a deleted topic with the same name are fenced by their leader epoch (H12).
+// leader; without replicas, node is the only one. They start at State.NextEpoch, so that clients of
+// a deleted topic with the same name are fenced by their leader epoch.
 func NewPartitions(node tiers.NodeID, epoch tiers.LeaderEpoch, from, to int32, replicas [][]tiers.NodeID) []Partition {
 	out := make([]Partition, 0, max(to-from, 0))
 	for i := from; i < to; i++ {
@@ -286,7 +285,7 @@ func (st State) Unused() (e tiers.LeaderEpoch, producer int64) {
 	return e, st.NextProducer + ProducerGap
 }
 
-// CheckReplicas returns nil if n new partitions may be on these nodes.
+// CheckReplicas validates the replica assignment of n new partitions.
 func CheckReplicas(place string, n int, replicas [][]tiers.NodeID, known func(tiers.NodeID) bool) error {
 	const op = "place partitions"
 	if replicas == nil {
@@ -308,7 +307,7 @@ func CheckReplicas(place string, n int, replicas [][]tiers.NodeID, known func(ti
 	return nil
 }
 
-// Elect begins the leader epoch of e.
+// Elect applies the election e, which starts a new leader epoch.
 func (t *Topic) Elect(e Election) error {
 	const op = "elect leader"
 	if e.Partition.Index < 0 || int(e.Partition.Index) >= len(t.Partitions) {
@@ -395,7 +394,7 @@ func CheckRaise(op string, f partition.Fence, o tiers.Offset) error {
 	return nil
 }
 
-// CheckAfter returns nil if the changes after a revision are there.
+// CheckAfter returns nil if the change log still has all changes after a revision.
 func CheckAfter(after, floor, rev Rev) error {
 	const op = "read metadata changes"
 	switch {

@@ -139,7 +139,7 @@ func ownRow(op string, f partition.Fence, row *tiers.RemoteSegment) error {
 	return nil
 }
 
-// sameFacts compares everything but the state.
+// sameFacts reports whether two segments are equal except for their state.
 func sameFacts(a, b tiers.RemoteSegment) bool {
 	same := slices.Equal(a.Epochs, b.Epochs) && a.CreatedAt.Equal(b.CreatedAt)
 	return same && a.ID == b.ID && a.Partition == b.Partition && a.Gen == b.Gen && a.Base == b.Base && a.End == b.End &&

@@ -17,7 +17,7 @@ type Slot struct {
 	Epoch  int64 // incremented on every takeover; 0 if never held
 }
 
-// Slots are all slots, by number.
+// Slots holds all coordinator slots, indexed by number.
 type Slots [SlotCount]Slot
 
 // SlotOf returns the slot of a group, or of a transactional id: the CRC-32C of its bytes

@@ -12,8 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Snapshot writes a snapshot and drops the snapshots and changes that it makes
-// superfluous, keeping the newest three.
+// Snapshot writes a snapshot and deletes obsolete snapshots and changes. It keeps the newest three
+// snapshots.
 func (j *Journal) Snapshot(ctx context.Context) error {
 	j.snapshots.Lock()
 	defer j.snapshots.Unlock()
@@ -49,7 +49,7 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 	return j.store.TrimChanges(ctx, st.Rev)
 }
 
-// raisePublished says that a snapshot holds every change up to rev.
+// raisePublished records that the bucket has every change up to rev.
 func (j *Journal) raisePublished(rev Rev) {
 	for {
 		old := j.published.Load()
@@ -87,8 +87,7 @@ func (j *Journal) prune(ctx context.Context) error {
 	return j.bucket.Delete(ctx, doomed...)
 }
 
-// listSnapshots returns the names of all snapshots, oldest first. Keys that are
-// not a snapshot's are passed over.
+// listSnapshots returns the names of all snapshots, oldest first. It skips other keys.
 func listSnapshots(ctx context.Context, b remote.Bucket) ([]snapshotName, error) {
 	var out []snapshotName
 	for o, err := range b.List(ctx, remote.ListOptions{Prefix: snapshotPrefix}) {
@@ -191,8 +190,8 @@ func decodeSnapshot(raw []byte) (State, error) {
 	return st, st.Valid()
 }
 
-// The documents below are the format in the bucket: names and meaning of fields
-// do not change, new ones may come.
+// The types below define the format in the bucket. Fields may be added, but existing ones must keep
+// their names and meaning.
 
 type changeDoc struct {
 	Rev     Rev         `json:"rev"`

@@ -24,7 +24,7 @@ type Topic struct {
 	ID         tiers.TopicID
 	Name       string
 	Configs    map[string]string // overrides only; never nil
-	Partitions []Partition       // by index, dense from 0
+	Partitions []Partition       // indexed by partition number
 	Rev        Rev               // revision of the last change
 	CreatedAt  time.Time
 }
@@ -66,7 +66,7 @@ type Session struct {
 
 // NewTopic describes a topic to create.
 type NewTopic struct {
-	ID         tiers.TopicID // zero: the store makes one
+	ID         tiers.TopicID // if zero, the store generates one
 	Name       string
 	Partitions int32
 	Configs    map[string]string
@@ -80,13 +80,14 @@ type NodeInfo struct {
 	ID    tiers.NodeID `json:"id"`
 	Epoch int64        `json:"epoch"` // epoch of the last session
 	Kafka string       `json:"kafka"` // host:port for clients; empty while offline
-	Peer  string       `json:"peer"`  // host:port for the other nodes; empty: it has no listener for them
+	Peer  string       `json:"peer"`  // host:port for other nodes; empty without an inter-node listener
 	Rack  string       `json:"rack"`
 	// Listeners maps the name of each client listener to its host:port, as a URL query string.
 	Listeners string `json:"listeners,omitempty"`
 }
 
-// Away reports whether the node is offline: it was marked so, or has not announced itself.
+// Away reports whether the node is offline: it was marked offline, or has not announced its
+// addresses.
 func (n NodeInfo) Away() bool { return n.Kafka == "" }
 
 // Election makes a replica the leader of its partition.
@@ -105,17 +106,17 @@ type Change struct {
 	Rev     Rev
 	Topic   Topic // after the change; before it if Deleted
 	Deleted bool
-	Raised  *Raised // not nil: this alone changed, and Topic is empty
+	Raised  *Raised // if not nil, only a log start changed, and Topic is empty
 }
 
-// Raised records a new log start offset without repeating the whole topic (R8).
+// Raised records a new log start offset without repeating the whole topic.
 type Raised struct {
 	Partition tiers.PartitionID
 	Gen       tiers.HistoryGen
 	LogStart  tiers.Offset
 }
 
-// OffsetCommit is the committed offset of a group for one partition (H11).
+// OffsetCommit is the committed offset of a group for one partition.
 type OffsetCommit struct {
 	Group     string
 	Partition tiers.PartitionID
@@ -125,9 +126,9 @@ type OffsetCommit struct {
 	Metadata  string
 	At        time.Time
 
-	// Raise marks a poll's auto-commit (H6). Since is the offset that was stored when the records
-	// were read, or NoOffset. The commit is ignored if the stored offset has since passed it or
-	// was rewound. Neither field is stored.
+	// Raise marks a poll's auto-commit. Since is the offset that was stored when the records were
+	// read, or NoOffset. The commit is ignored if the stored offset has since passed it or was
+	// rewound. Neither field is stored.
 	Raise bool
 	Since tiers.Offset
 }
@@ -139,7 +140,7 @@ type Group struct {
 	Generation   int32
 	ProtocolType string
 	Since        time.Time // time of the last state change
-	Size         int       // members
+	Size         int       // number of members
 	Members      []byte    // encoded by gateway/groups; nil if there are none
 }
 
@@ -150,14 +151,14 @@ type State struct {
 	NextProducer int64
 	NextEpoch    tiers.LeaderEpoch     // first epoch of new partitions; above those of deleted topics
 	Snapshots    int64                 // snapshots started, including this one; reveals a rollback
-	Topics       []Topic               // by id
-	Segments     []tiers.RemoteSegment // by partition, gen, base, id
-	Offsets      []OffsetCommit        // by group, partition, gen
-	Groups       []Group               // by id
-	Users        []User                // by name
+	Topics       []Topic               // sorted by ID
+	Segments     []tiers.RemoteSegment // sorted by partition, generation, base offset and ID
+	Offsets      []OffsetCommit        // sorted by group, partition and generation
+	Groups       []Group               // sorted by ID
+	Users        []User                // sorted by name
 	Secret       []byte                // cluster secret; if nil, Load keeps the store's own
 
-	Documents       []Document // by kind and key
+	Documents       []Document // sorted by kind and key
 	DocumentVersion int64      // see DocumentStore.DocumentVersion
 }
 
@@ -168,8 +169,8 @@ type Store interface {
 	// Err returns the failure that keeps the store offline until it is reopened, or nil.
 	Err() error
 
-	// What owners call, through RegistryOf. The mutations compare Fence.Gen and
-	// Fence.Epoch with the partition's row and Fence.NodeEpoch with its leader's
+	// Partition owners call the following methods through RegistryOf. The mutations compare
+	// Fence.Gen and Fence.Epoch with the partition's row and Fence.NodeEpoch with its leader's
 	// session.
 
 	// Segments and the next four methods are documented on partition.Registry.
@@ -184,13 +185,13 @@ type Store interface {
 	// no-op, it may not be published yet.
 	RaiseLogStart(ctx context.Context, f partition.Fence, o tiers.Offset) (Rev, error)
 
-	// Cluster returns the cluster id, made at the first start.
+	// Cluster returns the cluster ID, which is generated at the first start.
 	Cluster(ctx context.Context) (string, error)
 	// OpenSession registers the node, incrementing its node epoch and the leader epoch of every
 	// partition that it leads. This records a change for each affected replicated topic.
 	OpenSession(ctx context.Context, node tiers.NodeID) (Session, error)
-	// Announce records the addresses of the session's node. Nodes lists every node that ever had
-	// a session, by id.
+	// Announce records the addresses of the session's node. Nodes lists every node that ever had a
+	// session, sorted by ID.
 	Announce(ctx context.Context, s Session, n NodeInfo) error
 	Nodes(ctx context.Context) ([]NodeInfo, error)
 	// Elect starts a new leader epoch, possibly with the same leader. Electing an out-of-sync
@@ -199,12 +200,11 @@ type Store interface {
 	// SetInSync is documented on partition.Registry.
 	SetInSync(ctx context.Context, f partition.Fence, in []partition.Member) error
 
-	// CreateTopic starts history 1 of every partition, in a leader epoch above those of all
-	// deleted topics (H12). A name that exists or collides with another (a.b and a_b) is
-	// rejected; see Clash.
+	// CreateTopic starts history 1 of every partition, in a leader epoch above those of all deleted
+	// topics. A name that exists or collides with another (a.b and a_b) is rejected; see Clash.
 	CreateTopic(ctx context.Context, s Session, t NewTopic) (Topic, error)
-	// AddPartitions raises the count to n; fewer or equal is InvalidPartitions. The
-	// replicas are those of the new ones, as for NewTopic.
+	// AddPartitions increases the partition count to n. It fails with InvalidPartitions unless n is
+	// above the current count. The replicas are those of the new partitions, as in NewTopic.
 	AddPartitions(ctx context.Context, s Session, id tiers.TopicID, n int32, replicas ...[]tiers.NodeID) (Topic, error)
 	// SetConfigs replaces the topic's settings. A nonzero ifRev must match the topic's Rev, or
 	// the call fails with Conflict. Identical settings leave Rev unchanged.
@@ -213,29 +213,28 @@ type Store interface {
 	// DeleteStarted, and Doomed lists them until they are deleted.
 	DeleteTopic(ctx context.Context, s Session, id tiers.TopicID) (Rev, error)
 	// Purge empties partitions by starting new histories, with a new leader epoch and log start
-	// offset 0 (H11, H12). The old segments move to DeleteStarted and are listed by Doomed;
-	// committed offsets are deleted. A partition that has already reached its history in to is
-	// skipped, so a retry does not delete new records.
+	// offset 0. The old segments move to DeleteStarted and are listed by Doomed; committed offsets
+	// are deleted. A partition that has already reached its history in to is skipped, so a retry
+	// does not delete new records.
 	Purge(ctx context.Context, s Session, id tiers.TopicID, to map[int32]tiers.HistoryGen) (Topic, error)
-	// Topics returns all topics by name.
+	// Topics returns all topics, sorted by name.
 	Topics(ctx context.Context) ([]Topic, error)
 	// LastRev returns the revision of the last change, 0 if there was none.
 	LastRev(ctx context.Context) (Rev, error)
-	// Changes returns the changes after a revision, in order: Conflict if some of
-	// them were trimmed, or if after is a revision that the store has not reached.
+	// Changes returns the changes after a revision, in order. It fails with Conflict if some of
+	// them were trimmed, or if the store has not reached that revision.
 	Changes(ctx context.Context, after Rev) ([]Change, error)
 	// TrimChanges deletes changes up to a revision that a snapshot covers. A revision that is
 	// already trimmed is a no-op.
 	TrimChanges(ctx context.Context, upTo Rev) error
-	// Doomed returns at most limit segments in DeleteStarted whose topic or history
-	// is gone, by partition, gen, base, id.
+	// Doomed returns at most limit segments that are pending deletion because their topic was
+	// deleted or purged, sorted by partition, generation, base offset and ID.
 	Doomed(ctx context.Context, limit int) ([]tiers.RemoteSegment, error)
 	// Buried removes rows returned by Doomed after their objects are deleted. Unknown ids are
 	// ignored; a segment that is not pending deletion fails with Conflict.
 	Buried(ctx context.Context, s Session, ids ...tiers.SegmentID) error
 
-	// ProducerIDs reserves n producer ids and returns the first. No id is ever
-	// given twice.
+	// ProducerIDs reserves n producer IDs and returns the first. No ID is ever assigned twice.
 	ProducerIDs(ctx context.Context, s Session, n int64) (first int64, err error)
 
 	// Slots returns the coordinator slot assignment.
@@ -258,7 +257,7 @@ type Store interface {
 	// DeleteOffsets deletes a group's offsets for the given partitions, or for all if none is
 	// given.
 	DeleteOffsets(ctx context.Context, s Session, group string, ps []tiers.PartitionID) error
-	// Groups lists the groups that have offsets, by name.
+	// Groups lists the groups that have offsets, sorted by name.
 	Groups(ctx context.Context) ([]string, error)
 	// ExpireOffsets deletes the given offsets unless they have been committed again. A group left
 	// without offsets or members is deleted.
@@ -268,7 +267,7 @@ type Store interface {
 	PutGroup(ctx context.Context, s Session, g Group) error
 	// Group returns the stored membership. For an unknown group only the id is set.
 	Group(ctx context.Context, id string) (Group, error)
-	// MemberGroups lists the groups that PutGroup stored by id, without Members.
+	// MemberGroups lists the groups that PutGroup stored, sorted by ID and without Members.
 	MemberGroups(ctx context.Context) ([]Group, error)
 	// DeleteGroup deletes a group and its offsets, and reports whether it existed.
 	DeleteGroup(ctx context.Context, s Session, id string) (found bool, err error)
@@ -280,7 +279,7 @@ type Store interface {
 	DeleteUser(ctx context.Context, s Session, name string) error
 	// User returns a user; ok is false if there is none.
 	User(ctx context.Context, name string) (u User, ok bool, err error)
-	// Users returns all users by name.
+	// Users returns all users, sorted by name.
 	Users(ctx context.Context) ([]User, error)
 	// Secret returns the cluster secret: 32 random bytes that are never sent to clients.
 	Secret(ctx context.Context) ([]byte, error)

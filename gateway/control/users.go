@@ -36,7 +36,7 @@ type Keys struct {
 const (
 	MaxUserName   = 255     // bytes
 	MinIterations = 4096    // RFC 7677
-	MaxIterations = 1 << 20 // a login would take a second and more
+	MaxIterations = 1 << 20 // more would make a login take over a second
 	maxSalt       = 64      // bytes
 	secretSize    = 32      // bytes
 )

@@ -38,14 +38,14 @@ func (c *Coordinator) ConsumerHeartbeat(ctx context.Context, group string, h mod
 		}
 		return []classic.Answer{{Call: e.call, Err: err}}
 	}
-	err = o.send(ctx, e) // which sets b
+	err = o.send(ctx, e) // the event sets b
 	return b, err
 }
 
 // Interval returns the heartbeat interval of KIP-848 members.
 func (c *Coordinator) Interval() time.Duration { return c.o.Limits.Interval }
 
-// modernOf returns the members of the newer protocol, if there are any or may be.
+// modernOf returns the group's KIP-848 state machine, if it has or may have such members.
 func (c *Coordinator) modernOf(group string, m machine, epoch int32) (*modern.Group, error) {
 	g, ok := m.(*modern.Group)
 	switch {
@@ -59,7 +59,7 @@ func (c *Coordinator) modernOf(group string, m machine, epoch int32) (*modern.Gr
 	return modern.New(group, c.o.Limits.modern(), summaryOf(m).Generation), nil
 }
 
-// picture is the topics as the node and as groups have them.
+// picture pairs the node's topic list with its converted form for KIP-848 groups.
 type picture struct {
 	node   []control.Topic
 	groups []modern.Topic
@@ -107,7 +107,7 @@ func (c *Coordinator) MayFetch(ctx context.Context, group, member string, epoch 
 	c.mu.Lock()
 	o := c.owners[group]
 	c.mu.Unlock()
-	if o == nil { // it has no members
+	if o == nil { // the group has no members
 		return nil
 	}
 	if s := o.shown.Load(); s != nil && s.Type == TypeClassic {

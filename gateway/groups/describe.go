@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Listed is a group in a list.
+// Listed describes a group in a listing.
 type Listed struct {
 	ID string
 	Summary
@@ -19,8 +19,8 @@ type Listed struct {
 // empty is the state of a group without members.
 const empty = "Empty"
 
-// List returns all groups that this node coordinates by id: those with members, those that had some, and those
-// that only have offsets.
+// List returns all groups that this node coordinates, sorted by ID. It includes empty groups and
+// groups that only have offsets.
 func (c *Coordinator) List(ctx context.Context) ([]Listed, error) {
 	if err := c.o.Node.Fenced(); err != nil {
 		return nil, err
@@ -68,8 +68,8 @@ func (c *Coordinator) inUse() map[string]Summary {
 	return out
 }
 
-// Describe returns a group of the classic protocol: GroupNotFound if it has neither members
-// nor offsets, or is one for DescribeConsumer.
+// Describe describes a group of the classic protocol. It fails with GroupNotFound if the group has
+// neither members nor offsets, or uses the KIP-848 protocol (see DescribeConsumer).
 func (c *Coordinator) Describe(ctx context.Context, group string) (d classic.Description, err error) {
 	err = c.ask(ctx, group, func(m machine, _ time.Time) error {
 		g, _ := classicOf(m)
@@ -85,8 +85,8 @@ func (c *Coordinator) Describe(ctx context.Context, group string) (d classic.Des
 	return d, err
 }
 
-// exists returns nil if a group without members is known. It does not ask the owner,
-// who may be waiting for the caller.
+// exists returns nil if a group without members is stored. It does not query the group's owner,
+// which may be waiting for the caller.
 func (c *Coordinator) exists(ctx context.Context, op, group string) error {
 	row, err := c.o.Store.Group(ctx, group)
 	if err != nil || row.Generation > 0 {

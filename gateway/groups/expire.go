@@ -14,7 +14,7 @@ import (
 // downtime.
 const grace = 24 * time.Hour
 
-// expireForEver periodically deletes offsets unused for Limits.KeepOffsets.
+// expireLoop periodically deletes offsets unused for Limits.KeepOffsets.
 func (c *Coordinator) expireLoop() {
 	keep := c.o.Limits.KeepOffsets
 	if keep == 0 {
@@ -35,7 +35,7 @@ func (c *Coordinator) expireLoop() {
 	}
 }
 
-// expire looks at every group without members in memory, and at those with some.
+// expire checks the offsets of every group, with or without members.
 func (c *Coordinator) expire(ctx context.Context, keep time.Duration) error {
 	ids := map[string]bool{}
 	simple, err := c.o.Store.Groups(ctx)
@@ -66,8 +66,8 @@ func (c *Coordinator) expire(ctx context.Context, keep time.Duration) error {
 	return nil
 }
 
-// expireGroup forgets the offsets of a group that are due, and the group with the last
-// of them. What is committed meanwhile stays.
+// expireGroup deletes a group's expired offsets, and the group itself once none remain. Offsets
+// that are committed concurrently are kept.
 func (c *Coordinator) expireGroup(ctx context.Context, id string, keep time.Duration) error {
 	offsets, err := c.o.Store.Offsets(ctx, id)
 	if err != nil {
@@ -82,7 +82,7 @@ func (c *Coordinator) expireGroup(ctx context.Context, id string, keep time.Dura
 	inUse := false
 	e := c.event(func(s *state, now time.Time, call classic.Call) []classic.Answer {
 		inUse = !s.group.AtRest()
-		old := now.Add(-keep) // offsets of one topic that are as old go together
+		old := now.Add(-keep) // equally old offsets of one topic expire together
 		expired := once(func(topic string) bool { return s.group.Expired(now, keep, topic, old) })
 		for _, m := range offsets {
 			if m.At.After(old) {

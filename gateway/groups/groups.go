@@ -7,9 +7,9 @@
 //
 // Groups hash into slots, each coordinated by one node. A standalone node holds all slots.
 //
-// Offsets are control plane rows keyed by group, partition id and history (H11), and are not
-// cached. A recreated topic therefore starts without offsets. A consumer that assigns its own
-// partitions commits without joining the group.
+// Offsets are control plane rows keyed by group, partition id and history, and are not cached. A
+// recreated topic therefore starts without offsets. A consumer that assigns its own partitions
+// commits without joining the group.
 //
 // # Invariants
 //
@@ -46,8 +46,8 @@ type Limits struct {
 	MaxSize      int           // Kafka's group.max.size; default 10,000
 	MaxBytes     int64         // memory limit for the members of all groups; default 128 MiB
 	Session      time.Duration // timeout with group.protocol=consumer, Kafka's group.consumer.session.timeout.ms; default 45 s
-	Interval     time.Duration // between their heartbeats, Kafka's group.consumer.heartbeat.interval.ms; default 5 s
-	KeepOffsets  time.Duration // Kafka's offsets.retention.minutes; 0: as long as their topic
+	Interval     time.Duration // heartbeat interval of those members, Kafka's group.consumer.heartbeat.interval.ms; default 5 s
+	KeepOffsets  time.Duration // Kafka's offsets.retention.minutes; 0 keeps offsets until their topic is deleted
 	CheckEvery   time.Duration // Kafka's offsets.retention.check.interval.ms; default 10 min
 }
 
@@ -101,17 +101,17 @@ type Options struct {
 type Coordinator struct {
 	o       Options
 	metrics *metrics
-	calls   atomic.Uint64 // numbers the callers
+	calls   atomic.Uint64 // source of request IDs
 	seen    atomic.Pointer[picture]
-	weight  atomic.Int64 // of all groups that have an owner; each adds what changes
+	weight  atomic.Int64 // memory of all groups that have an owner; each owner adds its changes
 
-	life    context.Context // of owners and of what runs in the background
+	life    context.Context // bounds the owners and background tasks
 	endLife context.CancelFunc
 	tasks   sync.WaitGroup
 
-	mu     sync.Mutex // guards what follows; never held while anything waits
+	mu     sync.Mutex // guards the fields below; never held while blocking
 	owners map[string]*owner
-	terms  [control.SlotCount]*term // nil: another node has the slot
+	terms  [control.SlotCount]*term // nil if another node holds the slot
 	slots  control.Slots            // as last seen
 	closed bool
 }
@@ -146,7 +146,7 @@ func (c *Coordinator) Close(context.Context) error {
 	return nil
 }
 
-// enter returns the owner of a group with a name, which stays until leave.
+// enter returns the owner of a group with a nonempty ID, and keeps it alive until leave.
 func (c *Coordinator) enter(id string) (*owner, error) {
 	if err := named(id); err != nil {
 		return nil, err
@@ -164,7 +164,7 @@ func named(id string) error {
 // enterAny is like enter but allows an empty group id, as Kafka does for offset commits and group
 // deletion.
 func (c *Coordinator) enterAny(id string) (*owner, error) {
-	if len(id) > control.MaxGroupID { // it could never be saved, and so its owner never go
+	if len(id) > control.MaxGroupID { // such a group could never be saved, so its owner would never exit
 		return nil, tiers.E(tiers.InvalidGroupID, "find group", "", "the group id must be at most %d bytes, got %d", control.MaxGroupID, len(id))
 	}
 	if err := c.o.Node.Fenced(); err != nil {
@@ -192,7 +192,7 @@ func (c *Coordinator) leave(o *owner) {
 	c.mu.Unlock()
 	select {
 	case o.left <- struct{}{}:
-	default: // it has yet to notice the last one
+	default: // a notification is already pending
 	}
 }
 
@@ -203,7 +203,7 @@ func (c *Coordinator) retire(o *owner) bool {
 	if o.users > 0 {
 		return false
 	}
-	if c.owners[o.id] == o { // else the term is over
+	if c.owners[o.id] == o { // otherwise the term has ended
 		delete(c.owners, o.id)
 	}
 	return true

@@ -35,23 +35,23 @@ func once(f func(topic string) bool) func(topic string) bool {
 	}
 }
 
-// The protocols, as Kafka calls the types of groups.
+// The protocols, named as Kafka names the group types.
 const (
 	TypeClassic  = "classic"
 	TypeConsumer = "consumer"
 )
 
-// newerProtocol is the protocol type of groups whose last members used the newer protocol,
-// as we note it. Clients are told ConsumerProtocol.
+// newerProtocol is the protocol type that is stored for a group whose last members used KIP-848.
+// Clients see ConsumerProtocol instead.
 const newerProtocol = "consumer/KIP-848"
 
-// Summary is a group in a list.
+// Summary describes a group in a listing.
 type Summary struct {
 	Type         string
-	State        string // in Kafka's words
-	Generation   int32  // or epoch; 0: it never had members
+	State        string // Kafka's name for the state
+	Generation   int32  // generation or group epoch; 0 if the group never had members
 	ProtocolType string
-	Size         int // members
+	Size         int // number of members
 }
 
 func summaryOf(m machine) Summary {
@@ -70,8 +70,8 @@ func newSummary(state string, generation int32, protocolType string, size int) S
 	return Summary{TypeClassic, state, generation, protocolType, size}
 }
 
-// classicOf returns the members of the classic protocol: none, and false, where there
-// are others.
+// classicOf returns the classic state machine. For a KIP-848 group it returns an empty one and
+// false.
 func classicOf(m machine) (*classic.Group, bool) {
 	if g, ok := m.(*classic.Group); ok {
 		return g, true
@@ -79,7 +79,7 @@ func classicOf(m machine) (*classic.Group, bool) {
 	return classic.New("", classic.Limits{}), false
 }
 
-// tick has a machine do what is due.
+// tick processes a state machine's expired deadlines.
 func tick(m machine, now time.Time) []classic.Answer {
 	switch g := m.(type) {
 	case *modern.Group:
@@ -90,7 +90,7 @@ func tick(m machine, now time.Time) []classic.Answer {
 	return nil
 }
 
-// rowOf is what of a group must outlive the process.
+// rowOf returns the persistent state of a group.
 func rowOf(id string, now time.Time, m machine) (row control.Group) {
 	switch g := m.(type) {
 	case *modern.Group:

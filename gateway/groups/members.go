@@ -17,9 +17,9 @@ func (c *Coordinator) Join(ctx context.Context, group string, j classic.Join) (c
 			"session timeout %v is outside the range %v to %v (groups.min_session_timeout, groups.max_session_timeout)", j.Session, l.MinSession, l.MaxSession)
 	}
 	switch n := len(j.ProtocolType); {
-	case n > control.MaxGroupID: // the group could not be saved any more
+	case n > control.MaxGroupID: // the group could no longer be saved
 		return classic.Joined{}, tiers.E(tiers.InvalidRequest, "join", "group "+group, "the protocol type must be at most %d bytes, got %d", control.MaxGroupID, n)
-	case j.ProtocolType == newerProtocol: // and would be taken for another kind of group
+	case j.ProtocolType == newerProtocol: // the group would be mistaken for a KIP-848 group
 		return classic.Joined{}, tiers.E(tiers.InvalidRequest, "join", "group "+group, "protocol type %s is reserved: choose another name", newerProtocol)
 	}
 	a, err := c.await(ctx, group, func(m machine, now time.Time, call classic.Call) []classic.Answer {
@@ -40,7 +40,7 @@ func (c *Coordinator) Sync(ctx context.Context, group string, s classic.Sync) (c
 		g, _ := classicOf(m)
 		s.Full = c.full(true)
 		answers := g.Sync(now, call, s)
-		s.Assignments = nil // of a member that waits, who is not the leader
+		s.Assignments = nil // only the leader's assignments are used
 		return answers
 	})
 	return a.Sync, err
@@ -71,11 +71,11 @@ func (c *Coordinator) Leave(ctx context.Context, group string, who []classic.Ide
 		errs, answers = g.Leave(now, who)
 		return append(answers, classic.Answer{Call: call})
 	})
-	err = o.send(ctx, e) // which sets errs
+	err = o.send(ctx, e) // the event sets errs
 	return errs, err
 }
 
-// event makes an event of what is to happen.
+// event wraps a function in an event.
 func (c *Coordinator) event(do func(s *state, now time.Time, call classic.Call) []classic.Answer) event {
 	call := classic.Call(c.calls.Add(1))
 	return event{
@@ -112,7 +112,7 @@ func (c *Coordinator) await(ctx context.Context, group string, do func(machine, 
 	return a, a.Err
 }
 
-// ask has a question answered at once.
+// ask runs f on the group's loop and returns its result.
 func (c *Coordinator) ask(ctx context.Context, group string, do func(machine, time.Time) error) error {
 	o, err := c.enter(group)
 	if err != nil {
@@ -124,8 +124,8 @@ func (c *Coordinator) ask(ctx context.Context, group string, do func(machine, ti
 	}))
 }
 
-// permit asks whether offsets of a group may be changed, in the term that it returns. If
-// so, no other generation begins there before done is called.
+// permit checks whether a group's offsets may be changed, and returns the term in which to change
+// them. If so, no new generation starts until done is called.
 func (c *Coordinator) permit(ctx context.Context, group string, may func(machine, time.Time) error) (t *term, done func(), err error) {
 	o, err := c.enterAny(group)
 	if err != nil {
@@ -149,7 +149,7 @@ func (c *Coordinator) permit(ctx context.Context, group string, may func(machine
 	}, nil
 }
 
-// post hands an event to the loop, which answers every one that it takes.
+// post submits an event to the loop, which responds to every event that it accepts.
 func (o *owner) post(ctx context.Context, e event) error {
 	to := o.mail
 	if e.then != nil {
@@ -165,7 +165,7 @@ func (o *owner) post(ctx context.Context, e event) error {
 	}
 }
 
-// send has an event happen that is answered at once, and waits for that.
+// send submits an event that gets an immediate response, and waits for it.
 func (o *owner) send(ctx context.Context, e event) error {
 	if err := o.post(ctx, e); err != nil {
 		return err
@@ -173,7 +173,7 @@ func (o *owner) send(ctx context.Context, e event) error {
 	return (<-e.done).Err
 }
 
-// historyOf is the history that a partition has now.
+// historyOf returns a partition's current history.
 func (c *Coordinator) historyOf(p tiers.TopicPartition) classic.History {
 	t, ok := c.o.Node.Topic(p.Topic)
 	if !ok || p.Partition < 0 || int(p.Partition) >= len(t.Partitions) {

@@ -7,7 +7,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/groups/modern"
 )
 
-// metrics is what the coordinator counts.
+// metrics holds the coordinator's counters.
 type metrics struct {
 	generations prometheus.Counter
 	expired     prometheus.Counter
@@ -33,7 +33,7 @@ func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
 	return m
 }
 
-// saved counts what was made durable. was is the group before.
+// saved updates the counters after a group was persisted. was is its previous summary.
 func (m *metrics) saved(was *Summary, g machine) {
 	switch g := g.(type) {
 	case *classic.Group:
@@ -47,16 +47,16 @@ func (m *metrics) saved(was *Summary, g machine) {
 	}
 }
 
-// inUse tells of the groups at the moment when it is asked.
+// inUse collects the gauges of the active groups at scrape time.
 type inUse struct {
 	c                       *Coordinator
 	groups, members, memory *prometheus.Desc
 }
 
-// Describe is that of prometheus.Collector.
+// Describe implements prometheus.Collector.
 func (u *inUse) Describe(ch chan<- *prometheus.Desc) { ch <- u.groups; ch <- u.members; ch <- u.memory }
 
-// Collect is that of prometheus.Collector.
+// Collect implements prometheus.Collector.
 func (u *inUse) Collect(ch chan<- prometheus.Metric) {
 	states, members := map[string]int{}, 0
 	for _, s := range u.c.inUse() {

@@ -16,7 +16,7 @@ type Node interface {
 	Fenced() error // non-nil once this node must stop serving
 	Topic(name string) (control.Topic, bool)
 	TopicByID(id tiers.TopicID) (control.Topic, bool)
-	Topics() []control.Topic // by name, in the same slice while nothing changed
+	Topics() []control.Topic // sorted by name; the same slice until a topic changes
 	Log(topic string, index int32) (Log, error)
 }
 
@@ -47,7 +47,7 @@ func (n brokerNode) Log(topic string, index int32) (Log, error) {
 	return o, nil
 }
 
-// leaderNode is a Node that can ask the leaders of partitions.
+// leaderNode is a Node that can query the leaders of partitions.
 type leaderNode interface {
 	Statuses(ctx context.Context, partitions []tiers.TopicPartition) ([]broker.PartitionStatus, []error)
 	ListOffset(ctx context.Context, tp tiers.TopicPartition, timestamp int64) (partition.OffsetAt, error)

@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// MaxMetadata is the longest metadata of a commit in bytes, Kafka's
+// MaxMetadata is the maximum size of a commit's metadata in bytes, Kafka's
 // offset.metadata.max.bytes.
 const MaxMetadata = 4096
 
@@ -47,10 +47,11 @@ func (c *Coordinator) byHand(ctx context.Context, group string) (t *term, done f
 	})
 }
 
-// Commit stores offsets for a consumer that assigns its own partitions. That is
-// refused while the group has members. The result has one error, or nil, per commit,
-// in order. Commits that are refused keep no other from being stored; of several for
-// one partition the last one counts.
+// Commit stores offsets for a consumer that assigns its own partitions. It is rejected while the
+// group has members.
+//
+// The result has one error, or nil, per commit, in order. A rejected commit does not affect the
+// others. If a partition has several commits, the last one wins.
 func (c *Coordinator) Commit(ctx context.Context, group string, cs []Commit) []error {
 	return c.CommitAs(ctx, group, classic.Identity{}, NoGeneration, cs)
 }
@@ -58,7 +59,7 @@ func (c *Coordinator) Commit(ctx context.Context, group string, cs []Commit) []e
 // NoGeneration is the generation sent by a non-member.
 const NoGeneration int32 = -1
 
-// CommitAs is Commit for a group member. A commit for an ended history (H11) fails with
+// CommitAs is Commit for a group member. A commit for an ended history fails with
 // IllegalGeneration, so the member rejoins and resets its position. FencedLeaderEpoch is not used
 // because the Java client treats it as fatal here.
 //
@@ -69,7 +70,7 @@ func (c *Coordinator) CommitAs(ctx context.Context, group string, who classic.Id
 	if len(ended) == 0 {
 		return errs
 	}
-	_ = c.ask(ctx, group, func(m machine, _ time.Time) error { // else its next commit does it
+	_ = c.ask(ctx, group, func(m machine, _ time.Time) error { // on failure, the member's next commit repeats this
 		switch g := m.(type) {
 		case *classic.Group:
 			g.Outdated(who, generation)
@@ -83,8 +84,8 @@ func (c *Coordinator) CommitAs(ctx context.Context, group string, who classic.Id
 	return errs
 }
 
-// commitAs is CommitAs up to what the group has to know: which of the histories that the
-// member read have ended, by index into cs.
+// commitAs implements CommitAs, except for notifying the group. It returns the ended histories that
+// the member was reading, by index into cs.
 func (c *Coordinator) commitAs(ctx context.Context, group string, who classic.Identity, generation int32, cs []Commit) (errs []error, ended map[int]classic.History) {
 	errs = make([]error, len(cs))
 	read := map[int]classic.History{} // by index into cs
@@ -137,7 +138,7 @@ func (c *Coordinator) commitAs(ctx context.Context, group string, who classic.Id
 	return errs, read
 }
 
-// pending is a row to be stored, and the indexes of the commits it answers.
+// pending is a row to be stored, with the indexes of the commits that it covers.
 type pending struct {
 	row   control.OffsetCommit
 	asked []int
@@ -166,7 +167,7 @@ func (c *Coordinator) put(ctx context.Context, t *term, rows []pending, errs []e
 		if k := tiers.KindOf(err); k == tiers.UnknownTopicOrPartition || k == tiers.StaleFence || k == tiers.FencedLeaderEpoch {
 			rest = c.sift(ctx, rows, errs)
 		}
-		if len(rest) == len(rows) { // no single row is to blame
+		if len(rest) == len(rows) { // no single row caused the failure
 			for _, p := range rows {
 				p.refuse(errs, err)
 			}
@@ -176,8 +177,7 @@ func (c *Coordinator) put(ctx context.Context, t *term, rows []pending, errs []e
 	}
 }
 
-// sift refuses the rows that the control plane refuses one by one, and returns
-// the others.
+// sift fails the rows that the control plane rejects individually, and returns the others.
 func (c *Coordinator) sift(ctx context.Context, rows []pending, errs []error) []pending {
 	topics, err := c.o.Store.Topics(ctx)
 	if err != nil {
@@ -300,7 +300,7 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, group string, ps []tier
 			ids = append(ids, tiers.PartitionID{Topic: t.ID, Index: p.Partition})
 		}
 	}
-	if len(ids) == 0 { // none would mean all
+	if len(ids) == 0 { // an empty list would delete all offsets
 		return errs, nil
 	}
 	return errs, c.checkResult(term, c.o.Store.DeleteOffsets(ctx, term.session, group, ids))

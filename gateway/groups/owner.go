@@ -15,51 +15,51 @@ const (
 	// linger is how long the owner of a group without members stays after a commit, so
 	// that a consumer that commits every few seconds does not read the group each time.
 	linger = time.Minute
-	// saveTimeout is how long a save waits for its turn in the control plane.
+	// saveTimeout limits the wait for the control plane when a group is saved or loaded.
 	saveTimeout = 10 * time.Second
-	// tryAgain is the pause before a group that could not be read or saved is tried again.
+	// tryAgain is the delay before a failed load or save is retried.
 	tryAgain = time.Second
-	// brief is how long heartbeats may take without a pause afterwards.
+	// brief is the longest time that a batch of heartbeats may take without causing a pause.
 	brief = 20 * time.Millisecond
-	// longestRest is how long they wait at most.
+	// longestRest is the maximum length of that pause.
 	longestRest = time.Second
 	// small is the group size in bytes below which a slow save is due to the disk.
 	small = 64 << 10
 )
 
-// event is something that happens to a group. Its caller gets one answer, which may
-// come with a later event.
+// event is an input to a group. Its caller gets exactly one response, which a later event may
+// produce.
 type event struct {
 	call classic.Call
 	do   func(s *state, now time.Time) []classic.Answer
-	then func(s *state, now time.Time) []classic.Answer // where many come at once: what is left to do when all were heard; else nil
-	done chan classic.Answer                            // has room for the answer
+	then func(s *state, now time.Time) []classic.Answer // for batched heartbeats: runs after do has run for the whole batch; otherwise nil
+	done chan classic.Answer                            // buffered for the response
 }
 
-// owner is the goroutine of a group that is in use, as others see it.
+// owner is the handle of an active group's goroutine.
 type owner struct {
 	c     *Coordinator
 	term  *term
 	id    string
 	mail  chan event
-	beats chan event // those with a second half
+	beats chan event // events that set then
 	left  chan struct{}
 	users int                     // guarded by Coordinator.mu
-	shown atomic.Pointer[Summary] // nil: the group was not read yet
+	shown atomic.Pointer[Summary] // nil until the group is loaded
 
 	// changes counts accepted offset writes in flight. Callers increment it on the loop and
 	// decrement it when done.
 	changes sync.WaitGroup
 }
 
-// state is the loop's.
+// state is owned by the loop.
 type state struct {
-	group   machine // nil: it could not be read
+	group   machine // nil if loading failed
 	waiting map[classic.Call]chan<- classic.Answer
-	used    time.Time // when somebody last committed
-	rested  time.Time // until then heartbeats wait
-	wrote   int       // bytes of members, when it was last saved
-	weight  int       // of the group, as the coordinator counts it
+	used    time.Time // time of the last commit
+	rested  time.Time // heartbeats are paused until this time
+	wrote   int       // size of the encoded members at the last save
+	weight  int       // the group's share of Coordinator.weight
 }
 
 func newOwner(c *Coordinator, t *term, id string) *owner {
@@ -90,7 +90,7 @@ func (o *owner) loop() {
 		case e := <-beats:
 			o.hear(s, e)
 		case <-timer.C:
-			if o.ready(s) == nil { // else members are not heard, and no session ends
+			if o.ready(s) == nil { // otherwise heartbeats are failing, so no session may expire
 				o.settle(s, tick(s.group, o.c.o.Node.Now()))
 			}
 		case <-o.left:
@@ -103,7 +103,7 @@ func (o *owner) loop() {
 	}
 }
 
-// pause is how long nothing is due.
+// pause returns the time until the next deadline or retry.
 func (o *owner) pause(s *state) time.Duration {
 	switch {
 	case s.group == nil || s.group.Unsaved():
@@ -114,12 +114,12 @@ func (o *owner) pause(s *state) time.Duration {
 	return s.group.Wake().Sub(o.c.o.Node.Now())
 }
 
-// unused reports whether the group could as well be a row.
+// unused reports whether the group is idle, so that its owner can exit.
 func (o *owner) unused(s *state) bool {
 	return s.group != nil && s.group.AtRest() && o.c.o.Node.Now().Sub(s.used) >= linger
 }
 
-// turn has something happen.
+// turn processes one event.
 func (o *owner) turn(s *state, e event) {
 	if err := o.ready(s); err != nil {
 		e.done <- classic.Answer{Call: e.call, Err: err}
@@ -216,13 +216,12 @@ func (o *owner) save(s *state) error {
 	s.wrote = len(row.Members)
 	o.c.metrics.saved(o.shown.Load(), s.group)
 	if _, ok := s.group.(*modern.Group); ok && row.Size == 0 {
-		s.group, _ = o.c.machineOf(row) // there are no members that could be damaged
+		s.group, _ = o.c.machineOf(row) // cannot fail: there are no members to decode
 	}
 	return nil
 }
 
-// load reads the group's row. One that is damaged is an empty group, whose members
-// are told to join again.
+// load reads the group's row. A corrupt row yields an empty group, whose members must rejoin.
 func (o *owner) load(s *state) {
 	ctx, cancel := context.WithTimeout(o.term.life, saveTimeout)
 	defer cancel()
@@ -237,7 +236,7 @@ func (o *owner) load(s *state) {
 	o.show(s)
 }
 
-// show publishes what lists, metrics and limits go by.
+// show publishes the group's summary and memory use for listings, metrics and limits.
 func (o *owner) show(s *state) {
 	weight := s.group.Weight()
 	o.c.weight.Add(int64(weight - s.weight))

@@ -12,19 +12,19 @@ import (
 // Reset describes an offset reset. At most one pointer is set; otherwise Time applies, which may
 // be partition.Earliest or partition.Latest.
 type Reset struct {
-	Partitions []tiers.TopicPartition // none: those that the group has offsets of
+	Partitions []tiers.TopicPartition // empty selects all partitions with committed offsets
 	Offset     *tiers.Offset          // absolute offset
 	Shift      *int64                 // relative to the committed offset
-	Time       int64                  // to the first record that is not older, in milliseconds since 1970
+	Time       int64                  // selects the first record at or after this time, in Unix milliseconds
 }
 
 // Moved describes an offset reset in one partition. Offsets are clamped to the log.
 type Moved struct {
 	tiers.TopicPartition
-	Was tiers.Offset // NoOffset: there was none
+	Was tiers.Offset // NoOffset if none was committed
 	Is  tiers.Offset
 
-	row control.OffsetCommit // of the history that Is was found in
+	row control.OffsetCommit // names the history in which Is was found
 }
 
 // PlanReset is a dry run of Reset. Both fail while the group has members, which would overwrite
@@ -58,7 +58,7 @@ func (c *Coordinator) PlanReset(ctx context.Context, group string, r Reset) ([]M
 	var out []Moved
 	for _, p := range slices.Compact(ps) {
 		m := Moved{TopicPartition: p, Was: tiers.NoOffset}
-		// Before the log is asked, so that this is of no later history than the offset.
+		// Read before the log is queried, so that the history is not newer than the offset.
 		if m.row, err = c.resolve(group, Commit{Topic: p.Topic, Index: p.Partition, Epoch: tiers.NoEpoch}); err != nil {
 			return nil, err
 		}
@@ -74,7 +74,7 @@ func (c *Coordinator) PlanReset(ctx context.Context, group string, r Reset) ([]M
 	return out, nil
 }
 
-// target is the offset that a partition is moved to.
+// target returns a partition's new offset.
 func (c *Coordinator) target(ctx context.Context, r Reset, m Moved) (tiers.Offset, error) {
 	leaders := leadersOf(c.o.Node)
 	statuses, errs := leaders.Statuses(ctx, []tiers.TopicPartition{m.TopicPartition})
@@ -89,11 +89,11 @@ func (c *Coordinator) target(ctx context.Context, r Reset, m Moved) (tiers.Offse
 	case r.Shift != nil && m.Was == tiers.NoOffset:
 		return 0, tiers.E(tiers.InvalidRequest, "reset offsets", m.String(), "the group has no committed offset to shift: specify an offset or a time")
 	case r.Shift != nil:
-		by := min(max(tiers.Offset(*r.Shift), -m.Was), v.HighWatermark) // so that the sum is an offset
+		by := min(max(tiers.Offset(*r.Shift), -m.Was), v.HighWatermark) // clamped, so that the sum is a valid offset
 		return within(m.Was + by), nil
 	}
 	at, err := leaders.ListOffset(ctx, m.TopicPartition, r.Time)
-	if err == nil && at.Offset == tiers.NoOffset { // nothing is as new as that
+	if err == nil && at.Offset == tiers.NoOffset { // all records are older
 		return v.HighWatermark, nil
 	}
 	return within(at.Offset), err

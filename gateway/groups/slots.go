@@ -20,7 +20,7 @@ type Assigner interface {
 type term struct {
 	slot    int
 	session control.Session // with the slot's epoch
-	life    context.Context // of the owners
+	life    context.Context // bounds the owners of the slot's groups
 	end     context.CancelFunc
 }
 
@@ -49,7 +49,7 @@ func (c *Coordinator) refreshSlots(ctx context.Context) error {
 			return err
 		}
 		if known, err = c.o.Store.MemberGroups(ctx); err != nil {
-			return err // what was taken is free until there is a term
+			return err // a taken slot counts as free until it has a term
 		}
 	}
 	begun := c.adopt(now)
@@ -66,7 +66,7 @@ func (c *Coordinator) refreshSlots(ctx context.Context) error {
 	return nil
 }
 
-// free returns the slots that this node is to take, with their epochs.
+// free returns the slots that this node should take, with their epochs.
 func (c *Coordinator) free(ctx context.Context, now control.Slots) (map[int]int64, error) {
 	self := c.o.Session.Node
 	c.mu.Lock()
@@ -101,8 +101,8 @@ func (c *Coordinator) free(ctx context.Context, now control.Slots) (map[int]int6
 	return free, nil
 }
 
-// adopt begins and ends terms by what the control plane says, and returns the slots of
-// those that begin. Every slot of this node is one that it took in this session.
+// adopt starts and ends terms to match the control plane, and returns the slots of the new terms.
+// This node took each of its slots in the current session.
 func (c *Coordinator) adopt(now control.Slots) (begun map[int]bool) {
 	begun = map[int]bool{}
 	c.mu.Lock()
@@ -145,7 +145,7 @@ func (c *Coordinator) checkResult(t *term, err error) error {
 	return err
 }
 
-// Holder returns the node that coordinates a group; ok is false if that is not known now.
+// Holder returns the node that coordinates a group. ok is false if it is currently unknown.
 func (c *Coordinator) Holder(group string) (node tiers.NodeID, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -177,7 +177,7 @@ func errGone(group string) error {
 	return tiers.E(tiers.NotCoordinator, "find group", "group "+group, "this node is stopping or does not coordinate the group: rediscover the coordinator")
 }
 
-// watch looks for slots that have changed hands.
+// watch periodically checks for slots that have moved between nodes.
 func (c *Coordinator) watch() {
 	tick := time.NewTicker(c.o.WatchEvery)
 	defer tick.Stop()

@@ -14,25 +14,24 @@ import (
 
 // Produce: v0-13, of which v3-13 are served.
 //
-// Versions 0 to 2 carry message formats that are not kept here and are answered
-// with UNSUPPORTED_FOR_MESSAGE_FORMAT (43). They are advertised because librdkafka
-// before 2.11.1 takes the least version for a sign of what compression a broker
-// knows, and silently sends batches uncompressed otherwise (T1, librdkafka#4956).
+// Versions 0 to 2 carry unsupported message formats and fail with UNSUPPORTED_FOR_MESSAGE_FORMAT
+// (43). They are advertised because librdkafka before 2.11.1 infers compression support from the
+// lowest version, and would otherwise silently send uncompressed batches (T1, librdkafka#4956).
 //
-// When a batch is acknowledged is the topic's setting (strandline.ack); acks -1 (all)
-// also waits for every replica in sync, and wants min.insync.replicas of them: 19 if
-// there are fewer before it is written, 20 after. acks 0 gets no response; an error
-// closes its connection, which is all that such a producer can notice.
+// The topic's strandline.ack determines when a batch is acknowledged. acks=all also waits for every
+// in-sync replica and requires min.insync.replicas of them: the error is NOT_ENOUGH_REPLICAS (19)
+// before the write and NOT_ENOUGH_REPLICAS_AFTER_APPEND (20) after it. acks=0 gets no response, so
+// an error closes the connection.
 //
-//   - v3: record batches, exactly one per partition; transactional id, rejected
+//   - v3: record batches, exactly one per partition; a transactional ID is rejected
 //   - v5: log start offset in the response
 //   - v7: zstd
-//   - v8: error message per partition, and the records that are to blame (KIP-467)
+//   - v8: error message per partition, and the records that caused it (KIP-467)
 //   - v9: flexible
-//   - v10: who leads instead, and its address (KIP-951)
-//   - v12: adds partitions to a transaction (KIP-890); those are rejected
-//   - v13: topic ids (KIP-516). A topic that was made again under its name is another
-//     one: nothing is written to it.
+//   - v10: the current leader and its address (KIP-951)
+//   - v12: adds partitions to a transaction (KIP-890); transactions are rejected
+//   - v13: topic IDs (KIP-516); nothing is written to a topic that was recreated under the same
+//     name
 func (s *Server) produce(c *call) response {
 	req, _ := c.req.(*kmsg.ProduceRequest)
 	code, msg := checkProduce(req, s.lim.MaxPartitions)
@@ -129,7 +128,7 @@ func checkProduce(req *kmsg.ProduceRequest, most int) (code int16, msg string) {
 	return codeNone, ""
 }
 
-// write is one batch on its way to its log.
+// write is the append of one batch to its partition.
 type write struct {
 	key      wantedKey
 	batch    []byte
@@ -199,7 +198,7 @@ func (w *write) wait(ctx context.Context) error {
 	return nil
 }
 
-// errorRecords are the records for which a batch was rejected, if it is about them.
+// errorRecords returns the records that caused a batch to be rejected, if any.
 func errorRecords(err error) []kmsg.ProduceResponseTopicPartitionErrorRecord {
 	out := []kmsg.ProduceResponseTopicPartitionErrorRecord{}
 	if bad, ok := errors.AsType[*batch.RecordErrors](err); ok {
@@ -212,7 +211,7 @@ func errorRecords(err error) []kmsg.ProduceResponseTopicPartitionErrorRecord {
 	return out
 }
 
-// logOf finds a log by what this version of Produce tells of it.
+// logOf finds a log by topic name or ID, depending on the request version.
 func (s *Server) logOf(version int16, k wantedKey) (recordLog, error) {
 	if version >= 13 {
 		return s.servedLogByID(k.id, k.index)
@@ -220,8 +219,8 @@ func (s *Server) logOf(version int16, k wantedKey) (recordLog, error) {
 	return s.servedLog(k.name, k.index)
 }
 
-// The bounds of how long an append may take. A producer's timeout is about
-// replicas, and some send 0, but the disk needs its time.
+// Bounds on the timeout of an append. A producer's timeout is meant for replication and may be 0,
+// but the disk also needs time.
 const (
 	minAppendTimeout = time.Second
 	maxAppendTimeout = 5 * time.Minute

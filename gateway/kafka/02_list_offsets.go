@@ -13,22 +13,21 @@ import (
 
 // ListOffsets: v0-11.
 //
-//   - v0: a list of offsets, newest first; here at most two of them: the response
-//     and, if there is room, the start
+//   - v0: a list of offsets, newest first; at most two are returned, the result and the log start
 //   - v1: one offset and its timestamp
 //   - v2: isolation level: Latest is the last stable offset
 //   - v4: leader epochs
-//   - v5: OFFSET_NOT_AVAILABLE (78) where a new leader does not know yet (KIP-207),
-//     LEADER_NOT_AVAILABLE (5) before
+//   - v5: OFFSET_NOT_AVAILABLE (78) while a new leader's high watermark is not current (KIP-207);
+//     LEADER_NOT_AVAILABLE (5) in earlier versions
 //   - v6: flexible
 //   - v7: MaxTimestamp (-3, KIP-734)
 //   - v8: EarliestLocal (-4, KIP-405)
 //   - v9: LatestTiered (-5, KIP-1005)
-//   - v10: timeout for look-ups in the bucket (KIP-1075)
+//   - v10: timeout for lookups in the bucket (KIP-1075)
 //   - v11: EarliestPendingUpload (-6, KIP-1023)
 //
-// Another negative timestamp, or one before its version, is UNSUPPORTED_VERSION
-// for its partition; a partition that is named twice is INVALID_REQUEST.
+// An unknown negative timestamp, or one that the request version does not support, fails its
+// partition with UNSUPPORTED_VERSION. A duplicate partition fails with INVALID_REQUEST.
 func (s *Server) listOffsets(c *call) response {
 	req, _ := c.req.(*kmsg.ListOffsetsRequest)
 	ctx, cancel := context.WithTimeout(c.gone, listTimeout(req))
@@ -73,8 +72,8 @@ func (s *Server) listOffsets(c *call) response {
 	return response{resp: resp, code: code}
 }
 
-// lookUps is how many partitions of one request are searched at the same time. Each may
-// wait for the bucket; what they decompress is bounded for all together.
+// lookUps is the number of partitions of one request that are searched concurrently. Each may wait
+// for the bucket; they share one limit on decompressed data.
 const lookUps = 16
 
 // namedTwice finds the partitions that occur more than once.
@@ -121,8 +120,8 @@ func (s *Server) listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, t
 	}
 }
 
-// specialSince is the version in which a special timestamp came; none ever did
-// for the others.
+// specialSince returns the first version that supports a special timestamp. No version supports an
+// unknown one.
 func specialSince(ts int64) int16 {
 	switch ts {
 	case partition.Latest, partition.Earliest:
@@ -139,7 +138,7 @@ func specialSince(ts int64) int16 {
 	return 1<<15 - 1
 }
 
-// oldStyle lists offsets at which reading can begin, newest first.
+// oldStyle returns the offset list of a v0 response, newest first.
 func oldStyle(at, start tiers.Offset, most int32) []int64 {
 	out := []int64{}
 	if most > 0 && at != tiers.NoOffset {
@@ -151,7 +150,7 @@ func oldStyle(at, start tiers.Offset, most int32) []int64 {
 	return out
 }
 
-// The bounds of how long a look-up may take; before v10 the client does not say.
+// Bounds on the timeout of a lookup. Before v10, the request has no timeout.
 const (
 	defaultListTimeout = 30 * time.Second
 	minListTimeout     = time.Second

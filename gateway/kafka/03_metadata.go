@@ -15,9 +15,9 @@ import (
 
 // Metadata: v0-13.
 //
-// No topics: all of them in v0 if the list is empty, later if it is null; an
-// empty list means none since v1. A topic that does not exist is created if the
-// client (always before v4) and the node allow it.
+// An empty topic list selects all topics in v0. From v1 on, a null list selects all topics and an
+// empty list none. A topic that does not exist is created if the client (always before v4) and the
+// node allow it.
 //
 //   - v1: controller id, racks
 //   - v2: cluster id
@@ -26,8 +26,8 @@ import (
 //   - v8: authorized operations
 //   - v9: flexible
 //   - v10: topic ids
-//   - v12: topics asked for by id (KIP-516)
-//   - v13: an error of the whole (KIP-1102); there is none
+//   - v12: topics requested by ID (KIP-516)
+//   - v13: top-level error code (KIP-1102), never set
 func (s *Server) metadata(c *call) response {
 	if s.stale() {
 		return response{hangUp: true, code: codeNotLeader}
@@ -98,8 +98,8 @@ func (s *Server) oneTopic(ctx context.Context, c *call, nodes places, req *kmsg.
 	return s.describeTopic(c, t, nodes, req.IncludeTopicAuthorizedOperations)
 }
 
-// nameFor is a name that is not known: null since v12, before that it must be
-// there.
+// nameFor returns the name for an unknown topic ID: null from v12 on, and empty in earlier
+// versions, which require a name.
 func nameFor(version int16, name *string) *string {
 	if name == nil && version < 12 {
 		return new("")
@@ -114,7 +114,7 @@ const autoCreateTimeout = 5 * time.Second
 // missingTopic auto-creates a topic if that is allowed.
 func (s *Server) missingTopic(ctx context.Context, c *call, req *kmsg.MetadataRequest, name string) (control.Topic, int16) {
 	if err := broker.CheckTopicName(name); err != nil {
-		return control.Topic{}, codeOf(err) // and not unknown, though it is that, too (T10)
+		return control.Topic{}, codeOf(err) // takes precedence over the unknown topic error (T10)
 	}
 	if isInternal(name) || req.Version >= 4 && !req.AllowAutoTopicCreation || !s.autoCreates() {
 		return control.Topic{}, codeUnknownPartition
@@ -126,7 +126,7 @@ func (s *Server) missingTopic(ctx context.Context, c *call, req *kmsg.MetadataRe
 	if code := codeOf(err); code != codeUnknownPartition {
 		c.audit(access.Topic, name, code, "auto_create", true)
 	}
-	if err != nil && ctx.Err() != nil { // clients come back for it
+	if err != nil && ctx.Err() != nil { // clients retry
 		return t, codeLeaderNotAvailable
 	}
 	return t, codeOf(err)
@@ -136,9 +136,8 @@ func (s *Server) autoCreates() bool {
 	return !slices.ContainsFunc(s.dir.NodeConfigs(), func(e broker.ConfigEntry) bool { return e.Name == "auto.create.topics.enable" && e.Value == "false" })
 }
 
-// isInternal reports whether a topic has a name that Kafka keeps for itself. Nothing
-// here makes one, but a copy of another cluster may bring it, and consumers of all
-// topics are to leave it out.
+// isInternal reports whether Kafka reserves a topic's name. Strandline creates no such topic, but
+// mirroring another cluster may, and pattern subscriptions must exclude it.
 func isInternal(name string) bool {
 	return name == "__consumer_offsets" || name == "__transaction_state" || name == "__share_group_state"
 }
@@ -168,7 +167,7 @@ func (s *Server) describeTopic(c *call, t control.Topic, nodes places, operation
 			there = nodes.without(s.dir.Node().ID)
 		}
 		replicas, inSync := p.Replicas, p.InSync
-		if len(replicas) == 0 { // its node has it alone
+		if len(replicas) == 0 { // the leader is the only replica
 			replicas = []tiers.NodeID{p.Leader}
 			inSync = replicas
 		}

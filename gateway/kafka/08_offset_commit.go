@@ -11,15 +11,15 @@ import (
 
 // OffsetCommit: v0-10.
 //
-// Members of a group commit with their id and generation; a consumer that assigns its
-// own partitions has neither (-1), and may commit while the group has no members.
-// Anybody else gets UNKNOWN_MEMBER_ID (25), ILLEGAL_GENERATION (22),
-// REBALANCE_IN_PROGRESS (27) or FENCED_INSTANCE_ID (82), and nothing is stored. In the
-// groups of KIP-848 the generation is the member's epoch, and a partition that it did not
-// have then is STALE_MEMBER_EPOCH (113).
+// Members of a group commit with their id and generation; a consumer that assigns its own
+// partitions has neither (-1), and may commit while the group has no members. Any other commit
+// fails with UNKNOWN_MEMBER_ID (25), ILLEGAL_GENERATION (22), REBALANCE_IN_PROGRESS (27) or
+// FENCED_INSTANCE_ID (82), and nothing is stored. In a KIP-848 group, the generation is the member
+// epoch, and a partition that the member did not own in that epoch fails with STALE_MEMBER_EPOCH
+// (113).
 //
 //   - v1: generation and member id; a timestamp, in v1 only, not used
-//   - v2-v4: retention time, not used: offsets.retention.minutes is the node's
+//   - v2-v4: retention time, ignored in favor of the node's offsets.retention.minutes
 //   - v6: leader epoch of the last record
 //   - v7: static members
 //   - v8: flexible
@@ -76,7 +76,7 @@ func (s *Server) offsetCommit(c *call) response {
 	return response{resp: resp, code: code}
 }
 
-// committer is who commits.
+// committer identifies the member that commits.
 func committer(req *kmsg.OffsetCommitRequest) (who classic.Identity, generation int32) {
 	if req.Version < 1 {
 		return who, groups.NoGeneration

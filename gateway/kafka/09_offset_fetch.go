@@ -13,17 +13,16 @@ import (
 
 // OffsetFetch: v0-10.
 //
-// A partition without a committed offset, a topic or a group that is not known
-// are no errors: the offset is -1.
+// An unknown topic or group, or a partition without a committed offset, is not an error: the offset
+// is -1.
 //
-//   - v2: null topics: everything that the group committed; an error at the top
+//   - v2: null topics select all of the group's offsets; top-level error code
 //   - v5: leader epochs
 //   - v6: flexible
-//   - v7: require_stable: without transactions everything is
+//   - v7: require_stable; without transactions, every offset is stable
 //   - v8: several groups (KIP-709)
-//   - v9: member id and epoch. In the groups of KIP-848 a member must be in that epoch,
-//     else it is STALE_MEMBER_EPOCH (113) or UNKNOWN_MEMBER_ID (25); members of others
-//     send them too
+//   - v9: member id and epoch. A KIP-848 member must send its current epoch, or fails with
+//     STALE_MEMBER_EPOCH (113) or UNKNOWN_MEMBER_ID (25); classic members are not checked
 //   - v10: topic ids instead of names: UNKNOWN_TOPIC_ID (100) if a topic is gone
 func (s *Server) offsetFetch(c *call) response {
 	req, _ := c.req.(*kmsg.OffsetFetchRequest)
@@ -55,7 +54,7 @@ func (s *Server) offsetFetch(c *call) response {
 	return response{resp: resp, code: code}
 }
 
-// groupOffsets answers for one group, whose topics are requested by id or by name.
+// groupOffsets builds the response for one group, whose topics are requested by ID or by name.
 func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID bool) kmsg.OffsetFetchResponseGroup {
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group, out.Topics = g.Group, []kmsg.OffsetFetchResponseGroupTopic{}
@@ -78,7 +77,7 @@ func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID boo
 	if requested == nil {
 		requested = slices.DeleteFunc(everything(have), func(t kmsg.OffsetFetchRequestGroupTopic) bool { return !c.allowed(onTopic(access.Describe), t.Topic) })
 	}
-	reported := map[wantedKey]bool{} // each once, as in distinct
+	reported := map[wantedKey]bool{} // drops duplicates, as distinct does
 	for _, t := range requested {
 		code := codeNone
 		if byID {
@@ -112,7 +111,7 @@ func (s *Server) groupOffsets(c *call, g *kmsg.OffsetFetchRequestGroup, byID boo
 	return out
 }
 
-// committed is what a group committed for a partition.
+// committed returns a group's committed offset for a partition.
 func committed(have map[tiers.TopicPartition]control.OffsetCommit, topic string, index int32) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = index, -1, -1, new("")
@@ -122,7 +121,7 @@ func committed(have map[tiers.TopicPartition]control.OffsetCommit, topic string,
 	return p
 }
 
-// everything asks for all that a group has, in order.
+// everything builds a sorted request for all of a group's offsets.
 func everything(have map[tiers.TopicPartition]control.OffsetCommit) []kmsg.OffsetFetchRequestGroupTopic {
 	var out []kmsg.OffsetFetchRequestGroupTopic
 	for _, tp := range slices.SortedFunc(maps.Keys(have), tiers.TopicPartition.Compare) {
@@ -137,8 +136,8 @@ func everything(have map[tiers.TopicPartition]control.OffsetCommit) []kmsg.Offse
 	return out
 }
 
-// oldTopics is the response in the form of v0-v7. Before v2 there is no place for
-// an error of the whole, so every partition carries it.
+// oldTopics converts a response to the form of v0-v7. Before v2 there is no top-level error code,
+// so every partition carries the error.
 func oldTopics(g kmsg.OffsetFetchResponseGroup, requested *kmsg.OffsetFetchRequestGroup, version int16) []kmsg.OffsetFetchResponseTopic {
 	if g.ErrorCode != codeNone && version < 2 {
 		for _, t := range requested.Topics {

@@ -4,10 +4,10 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // FindCoordinator: v0-6.
 //
-// A group is coordinated by the node that holds its slot; while that is offline, it is
-// COORDINATOR_NOT_AVAILABLE (15). Transactions have no coordinator, see the package's
-// comment for why that is TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53) and not 15, at which
-// clients retry indefinitely. Share groups are INVALID_REQUEST.
+// A group is coordinated by the node that holds its slot; while that node is offline, the error is
+// COORDINATOR_NOT_AVAILABLE (15). A request for a transaction coordinator fails with
+// TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53), because clients would retry 15 indefinitely. Share
+// groups fail with INVALID_REQUEST.
 //
 //   - v1: key type, error message
 //   - v3: flexible

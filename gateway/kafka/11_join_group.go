@@ -13,13 +13,13 @@ import (
 
 // JoinGroup: v0-9.
 //
-// The response comes when all members have joined, within their rebalance timeout.
-// Responses leave a connection in order (T6), so whatever a client sends after this
-// waits too; clients use a connection of its own for their group.
+// The response comes when all members have joined, within their rebalance timeout. Responses are
+// sent in request order (T6), so later requests on the connection wait too. Clients use a separate
+// connection for their group.
 //
-//   - v1: rebalance timeout; before it is the session timeout
-//   - v4: a member without an id gets MEMBER_ID_REQUIRED (79) and one, and joins again
-//     with that (KIP-394)
+//   - v1: rebalance timeout; v0 uses the session timeout
+//   - v4: a member without an id gets MEMBER_ID_REQUIRED (79) with a new id, and rejoins with it
+//     (KIP-394)
 //   - v5: static members (KIP-345)
 //   - v6: flexible
 //   - v7: protocol type
@@ -60,11 +60,11 @@ func (s *Server) joinGroup(c *call) response {
 	return response{resp: resp}
 }
 
-// maxName is how much of a client's name is in its member id, which the node keeps also for
-// those that never come back with it.
+// maxName limits the part of a client ID that is included in a member ID. The node also stores the
+// IDs of clients that never rejoin.
 const maxName = 255
 
-// joinOf copies what the group keeps of a request.
+// joinOf copies the parts of a request that the group retains.
 func joinOf(c *call, req *kmsg.JoinGroupRequest) classic.Join {
 	j := classic.Join{
 		Identity:     classic.Identity{Member: req.MemberID},
@@ -92,7 +92,8 @@ func joinOf(c *call, req *kmsg.JoinGroupRequest) classic.Join {
 	return j
 }
 
-// orNone is b, but never nil, which a client may take for an absent value (T3).
+// orNone returns b, or an empty slice instead of nil, which a client may treat as a missing value
+// (T3).
 func orNone(b []byte) []byte {
 	if b == nil {
 		return []byte{}
@@ -100,7 +101,7 @@ func orNone(b []byte) []byte {
 	return b
 }
 
-// identityOf is a member that may be static.
+// identityOf returns the identity of a dynamic or static member.
 func identityOf(member string, instance *string) classic.Identity {
 	return classic.Identity{Member: member, Instance: orEmpty(instance)}
 }

@@ -2,7 +2,7 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// Heartbeat: v0-4. REBALANCE_IN_PROGRESS (27) has a member join again.
+// Heartbeat: v0-4. REBALANCE_IN_PROGRESS (27) makes the member rejoin.
 //
 //   - v3: static members
 //   - v4: flexible

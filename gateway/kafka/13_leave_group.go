@@ -26,7 +26,7 @@ func (s *Server) leaveGroup(c *call) response {
 			who = append(who, identityOf(m.MemberID, m.InstanceID))
 		}
 	}
-	errs, err := s.groups.Leave(c.ctx, req.Group, who) // also if it has hung up since
+	errs, err := s.groups.Leave(c.ctx, req.Group, who) // even if the client has disconnected
 	code := groupCode(err)
 	resp.ErrorCode = code
 	for i, err := range errs {

@@ -12,8 +12,8 @@ import (
 //   - v3: authorized operations
 //   - v4: static members
 //   - v5: flexible
-//   - v6: GROUP_ID_NOT_FOUND (69) for a group that is not there; before, it is Dead
-//     without an error (KIP-1043)
+//   - v6: GROUP_ID_NOT_FOUND (69) for a group that does not exist; earlier versions report it as
+//     Dead, without an error (KIP-1043)
 func (s *Server) describeGroups(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeGroupsRequest)
 	resp := kmsg.NewPtrDescribeGroupsResponse()

@@ -36,7 +36,7 @@ func (s *Server) listGroups(c *call) response {
 	return response{resp: resp, code: resp.ErrorCode}
 }
 
-// wants reports whether a filter lets a word pass.
+// wants reports whether a value passes a filter.
 func wants(filter []string, word string) bool {
 	return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, word) })
 }

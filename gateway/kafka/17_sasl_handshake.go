@@ -6,16 +6,16 @@ import (
 	"github.com/strandline-io/strandline/gateway/users"
 )
 
-// SaslHandshake: v0-1, and v0 is advertised for a reason: without it librdkafka says
-// that SASL is not supported (T2).
+// SaslHandshake: v0-1.
 //
-//   - v0: what follows are tokens without a Kafka header, until the client is known
-//   - v1: tokens are in SaslAuthenticate
+// v0 is advertised because librdkafka otherwise concludes that SASL is not supported (T2).
 //
-// ILLEGAL_SASL_STATE (34) is for a listener that asks for nothing, for a second one in
-// the middle of a login, and for a client that is known, unless its session ends at some
-// time (KIP-368). UNSUPPORTED_SASL_MECHANISM (33) comes with what there is. After either
-// the connection is closed.
+//   - v0: tokens without a Kafka header follow, until the client is authenticated
+//   - v1: tokens are sent in SaslAuthenticate
+//
+// The error is ILLEGAL_SASL_STATE (34) on a listener without SASL, during a login, and for an
+// authenticated client whose session does not expire (KIP-368). UNSUPPORTED_SASL_MECHANISM (33)
+// lists the enabled mechanisms. Both errors close the connection.
 func (s *Server) saslHandshake(c *call) response {
 	req, _ := c.req.(*kmsg.SASLHandshakeRequest)
 	resp := kmsg.NewPtrSASLHandshakeResponse()

@@ -7,17 +7,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ApiVersions: v0-5, and any other version with a v0 body, UNSUPPORTED_VERSION
-// (35) and the versions of this API, so that the client can ask again (KIP-511).
+// ApiVersions: v0-5.
 //
-//   - v3: name and version of the client's software, INVALID_REQUEST if they are
-//     not; flexible, but for the header of the response
+// Any other version gets a v0 response with UNSUPPORTED_VERSION (35) and the supported versions of
+// this API, so that the client can retry (KIP-511).
+//
+//   - v3: name and version of the client software, INVALID_REQUEST if they are malformed; flexible,
+//     except for the response header
 //   - v4: features may be supported from version 0 (KIP-1022); there are none
-//   - v5: the cluster and the node that the client means to reach (KIP-1242):
-//     REBOOTSTRAP_REQUIRED (129) if that is another one, INVALID_REQUEST if only one
-//     of both is told
+//   - v5: the cluster and node that the client expects (KIP-1242): REBOOTSTRAP_REQUIRED (129) if
+//     either differs, INVALID_REQUEST if only one is given
 //
-// Only what is served is listed (T5).
+// Only supported APIs are listed (T5).
 func (s *Server) apiVersions(c *call) response {
 	req, _ := c.req.(*kmsg.ApiVersionsRequest)
 	resp := kmsg.NewPtrApiVersionsResponse()
@@ -41,8 +42,7 @@ func (s *Server) apiVersions(c *call) response {
 	return response{resp: resp}
 }
 
-// checkGreeting decides whether a client says who it is, and has come to the right
-// node.
+// checkGreeting validates the client's software name and version, and the node that it expects.
 func (s *Server) checkGreeting(req *kmsg.ApiVersionsRequest) int16 {
 	if req.Version >= 3 && (!softwareName(req.ClientSoftwareName) || !softwareName(req.ClientSoftwareVersion)) {
 		return codeInvalidRequest

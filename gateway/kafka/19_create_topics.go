@@ -19,8 +19,8 @@ import (
 //   - v5: the topic as created, with its configs; flexible
 //   - v7: topic id
 //
-// An assignment of replicas goes with -1 partitions and replicas. A name that
-// occurs twice is INVALID_REQUEST, both times.
+// A replica assignment requires a partition count and replication factor of -1. Every occurrence of
+// a duplicate name fails with INVALID_REQUEST.
 func (s *Server) createTopics(c *call) response {
 	req, _ := c.req.(*kmsg.CreateTopicsRequest)
 	ctx, cancel := context.WithTimeout(c.ctx, adminTimeout(req.TimeoutMillis))
@@ -107,16 +107,16 @@ func topicRequest(t *kmsg.CreateTopicsRequestTopic, checkOnly bool) (broker.Crea
 	return r, nil
 }
 
-// describeCreated fills in what came out. A topic that was only checked has
-// neither id nor configs yet.
+// describeCreated fills in the result for a topic. After validate-only, it has neither an ID nor
+// configs.
 func (s *Server) describeCreated(rt *kmsg.CreateTopicsResponseTopic, t control.Topic, checkOnly bool) {
 	rt.NumPartitions, rt.TopicID = int32(len(t.Partitions)), t.ID
-	rt.ReplicationFactor = int16(max(len(t.Partitions[0].Replicas), 1)) // without replicas its node has it alone
+	rt.ReplicationFactor = int16(max(len(t.Partitions[0].Replicas), 1)) // without a replica list, the leader is the only replica
 	if checkOnly {
 		return
 	}
 	entries, err := s.dir.TopicConfigs(t.Name)
-	if err != nil { // it was deleted again already
+	if err != nil { // the topic was already deleted
 		rt.ConfigErrorCode = codeOf(err)
 		return
 	}
@@ -135,7 +135,7 @@ func shown(value string, sensitive bool) *string {
 	return &value
 }
 
-// The bounds of how long a change of topics may take.
+// Bounds on the timeout of a topic change.
 const (
 	minAdminTimeout = 5 * time.Second
 	maxAdminTimeout = 5 * time.Minute

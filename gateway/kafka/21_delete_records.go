@@ -10,23 +10,22 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// deletions is how many partitions of one request are trimmed at the same time.
-// Each waits for its log start to be remembered in the bucket; those that wait
-// together share the writes.
+// deletions is the number of partitions of one request that are trimmed concurrently. Each waits
+// for its log start to reach the bucket, and concurrent ones share the writes.
 const deletions = 64
 
 // DeleteRecords: v0-2 (KIP-107).
 //
-//   - v1: the same
+//   - v1: same as v0
 //   - v2: flexible
 //
-// Offset -1 is the high watermark. A negative one or one above the high watermark
-// is OFFSET_OUT_OF_RANGE, one below the log start is answered with the log start.
-// A response without an error says that the log start is in the control plane, in
-// the bucket and on disk, so that neither a restart nor a rebuild takes it back. A
-// bucket that cannot be reached is KAFKA_STORAGE_ERROR: clients retry on it as they
-// do on REQUEST_TIMED_OUT, and it says where to look. A partition that is named
-// twice is INVALID_REQUEST.
+// Offset -1 selects the high watermark. Any other negative offset, or one above the high watermark,
+// fails with OFFSET_OUT_OF_RANGE. An offset below the log start returns the log start. A duplicate
+// partition fails with INVALID_REQUEST.
+//
+// Success means that the new log start is in the control plane, in the bucket and on disk, so
+// neither a restart nor a rebuild reverts it. An unreachable bucket is KAFKA_STORAGE_ERROR, which
+// clients retry like REQUEST_TIMED_OUT and which points to the cause.
 func (s *Server) deleteRecords(c *call) response {
 	req, _ := c.req.(*kmsg.DeleteRecordsRequest)
 	ctx, cancel := context.WithTimeout(c.ctx, adminTimeout(req.TimeoutMillis))
@@ -79,7 +78,7 @@ func deletionsOf(req *kmsg.DeleteRecordsRequest) map[tiers.TopicPartition]int {
 	return out
 }
 
-// deleteBelow returns the log start that holds then, NoOffset with an error.
+// deleteBelow returns the resulting log start, or NoOffset with an error.
 func (s *Server) deleteBelow(ctx context.Context, topic string, p kmsg.DeleteRecordsRequestTopicPartition) (tiers.Offset, error) {
 	log, err := s.dir.Log(topic, p.Partition)
 	if err != nil {

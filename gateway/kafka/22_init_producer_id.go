@@ -11,14 +11,13 @@ import (
 
 // InitProducerId: v0-5, for idempotent producers.
 //
-// Without a transactional id the response is a new producer id with epoch 0, also
-// where a producer tells its old ones (v3): a new id is always right (KIP-360).
-// A transactional id is rejected with TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53),
-// an empty one is INVALID_REQUEST (42).
+// Without a transactional id the response is a new producer id with epoch 0, even if the producer
+// sends its previous id and epoch (v3): a new id is always safe (KIP-360). A transactional id is
+// rejected with TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53), an empty one is INVALID_REQUEST (42).
 //
 //   - v2: flexible
 //   - v3: the producer's old id and epoch
-//   - v4: PRODUCER_FENCED may be answered, v5: TRANSACTION_ABORTABLE; they never are
+//   - v4: allows PRODUCER_FENCED, and v5 TRANSACTION_ABORTABLE; neither is ever returned
 func (s *Server) initProducerID(c *call) response {
 	req, _ := c.req.(*kmsg.InitProducerIDRequest)
 	resp := kmsg.NewPtrInitProducerIDResponse()

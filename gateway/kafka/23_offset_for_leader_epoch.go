@@ -8,12 +8,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// OffsetForLeaderEpoch: v2-4. Versions 0 and 1 are of brokers only.
+// OffsetForLeaderEpoch: v2-4. Only brokers use versions 0 and 1.
 //
-// The response is the largest epoch that is not above the one asked for, and where
-// it ends; both are -1 if there is none.
+// The response is the largest epoch that is not above the requested one, with its end offset; both
+// are -1 if there is none.
 //
-//   - v3: replica id, rejected with CLUSTER_AUTHORIZATION_FAILED if it is one
+//   - v3: replica id; a replica's request fails with CLUSTER_AUTHORIZATION_FAILED
 //   - v4: flexible
 func (s *Server) offsetForLeaderEpoch(c *call) response {
 	req, _ := c.req.(*kmsg.OffsetForLeaderEpochRequest)

@@ -17,8 +17,8 @@ import (
 //   - v3: types and documentation
 //   - v4: flexible
 //
-// No names, null or empty: all. A broker's empty name means the dynamic defaults
-// of the whole cluster, of which there are none.
+// A null or empty list of names selects all settings. A broker's empty name means the dynamic
+// defaults of the whole cluster, of which there are none.
 func (s *Server) describeConfigs(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeConfigsRequest)
 	resp := kmsg.NewPtrDescribeConfigsResponse()
@@ -91,8 +91,8 @@ func describeConfig(req *kmsg.DescribeConfigsRequest, kind kmsg.ConfigResourceTy
 	return c
 }
 
-// isDefault is what v0 knows of a source: a topic's value is not its own, a
-// broker's not in its file.
+// isDefault derives v0's is_default flag from a source: a topic has no override, or a broker's
+// value is not in its configuration.
 func isDefault(kind kmsg.ConfigResourceType, source int8) bool {
 	if kind == kmsg.ConfigResourceTypeTopic {
 		return source != sourceTopic

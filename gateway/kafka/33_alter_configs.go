@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// AlterConfigs: v0-2, of topics. What is not named goes back to its default.
+// AlterConfigs: v0-2, of topics. Omitted settings are reset to their defaults.
 //
 //   - v2: flexible
 //
@@ -27,7 +27,7 @@ func (s *Server) alterConfigs(c *call) response {
 		r := &req.Resources[i]
 		ops := make([]broker.ConfigOp, 0, len(r.Configs))
 		for _, cfg := range r.Configs {
-			if cfg.Value != nil { // null means the default, which it is by now
+			if cfg.Value != nil { // null means the default, as does omitting the setting
 				ops = append(ops, broker.ConfigOp{Name: cfg.Name, Value: cfg.Value})
 			}
 		}
@@ -40,7 +40,7 @@ func (s *Server) alterConfigs(c *call) response {
 	return response{resp: resp, code: code}
 }
 
-// resource is what settings belong to.
+// resource identifies the topic or broker that settings belong to.
 type resource struct {
 	kind kmsg.ConfigResourceType
 	name string
@@ -67,7 +67,7 @@ func (s *Server) alterResource(c *call, seen map[resource]bool, r resource, ops 
 	return code, msg
 }
 
-// alter changes settings of one resource; seen are those of the request so far.
+// alter changes the settings of one resource. seen holds the earlier resources of the request.
 func (s *Server) alter(ctx context.Context, seen map[resource]bool, r resource, ops []broker.ConfigOp, replace, checkOnly bool) error {
 	twice := seen[r]
 	seen[r] = true

@@ -9,7 +9,7 @@ import (
 // DescribeLogDirs: v1-5 (KIP-113).
 //
 //   - v2: flexible
-//   - v3: an error of the whole
+//   - v3: top-level error code
 //   - v4: bytes of the disk (KIP-827)
 //   - v5: directories that take no new partitions; there are none
 //
@@ -36,7 +36,8 @@ func (s *Server) describeLogDirs(c *call) response {
 	return response{resp: resp, code: d.ErrorCode}
 }
 
-// sized is what a partition has in one of both places; ok is false if it is not there.
+// sized returns a partition's size and lag on disk or in the bucket. ok is false if it is not
+// stored there.
 type sized func(partitionLog) (bytes, lag int64, ok bool)
 
 func onDisk(l partitionLog) (bytes, lag int64, ok bool) { return l.LocalBytes(), 0, true }
@@ -46,7 +47,7 @@ func inBucket(l partitionLog) (bytes, lag int64, ok bool) {
 	return n, int64(max(v.HighWatermark-v.RemoteEnd, 0)), n > 0
 }
 
-// sizes are those of the partitions that are requested, by topic.
+// sizes returns the sizes of the requested partitions, by topic.
 func (s *Server) sizes(req *kmsg.DescribeLogDirsRequest, of sized) []kmsg.DescribeLogDirsResponseDirTopic {
 	out := []kmsg.DescribeLogDirsResponseDirTopic{}
 	if req.Topics == nil {
@@ -66,7 +67,7 @@ func (s *Server) sizes(req *kmsg.DescribeLogDirsRequest, of sized) []kmsg.Descri
 	return out
 }
 
-// appendSizes adds a topic with those of its partitions that are there, if any is.
+// appendSizes adds a topic with its stored partitions, if there are any.
 func (s *Server) appendSizes(to []kmsg.DescribeLogDirsResponseDirTopic, t control.Topic, partitions []int32, of sized) []kmsg.DescribeLogDirsResponseDirTopic {
 	rt := kmsg.NewDescribeLogDirsResponseDirTopic()
 	rt.Topic = t.Name

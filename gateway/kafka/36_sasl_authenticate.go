@@ -10,14 +10,13 @@ import (
 
 // SaslAuthenticate: v0-2.
 //
-//   - v1: for how long the client is known; it authenticates again before that is over
-//     (KIP-368)
+//   - v1: session lifetime, before whose end the client must reauthenticate (KIP-368)
 //   - v2: flexible
 //
-// SASL_AUTHENTICATION_FAILED (58) is the same for everybody whom nobody knows, and comes
-// late. Clients take it as final, so a login that nobody could check is no such answer:
-// the connection ends, and they come back. ILLEGAL_SASL_STATE (34) is for one without a
-// SaslHandshake.
+// SASL_AUTHENTICATION_FAILED (58) is delayed, and is identical for all invalid credentials. Clients
+// treat it as fatal, so if the credentials could not be checked, the connection is closed instead
+// and the client reconnects. Without a preceding SaslHandshake, the error is ILLEGAL_SASL_STATE
+// (34).
 func (s *Server) saslAuthenticate(c *call) response {
 	req, _ := c.req.(*kmsg.SASLAuthenticateRequest)
 	resp := kmsg.NewPtrSASLAuthenticateResponse()

@@ -6,7 +6,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 )
 
-// DeleteGroups: v0-3. A group goes with all of its offsets; one with members is
+// DeleteGroups: v0-3. A group is deleted with all of its offsets. One with members fails with
 // NON_EMPTY_GROUP (68).
 //
 //   - v2: flexible

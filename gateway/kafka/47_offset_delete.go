@@ -7,8 +7,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// OffsetDelete: v0 (KIP-496). Offsets of topics that members of the group read stay:
-// GROUP_SUBSCRIBED_TO_TOPIC (86).
+// OffsetDelete: v0 (KIP-496). Offsets of topics that the group's members subscribe to are kept, and
+// fail with GROUP_SUBSCRIBED_TO_TOPIC (86).
 func (s *Server) offsetDelete(c *call) response {
 	req, _ := c.req.(*kmsg.OffsetDeleteRequest)
 	resp := kmsg.NewPtrOffsetDeleteResponse()

@@ -2,8 +2,8 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// DescribeClientQuotas: v0-1 (KIP-546). There are none, and nothing to make one with.
-// Kafka's tools ask before they show a user's credentials.
+// DescribeClientQuotas: v0-1 (KIP-546). Quotas are not supported, so the result is empty. Kafka's
+// tools send this request before they show a user's credentials.
 //
 //   - v1: flexible
 func (*Server) describeClientQuotas(c *call) response {

@@ -7,7 +7,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/users"
 )
 
-// The SCRAMs as the protocol numbers them.
+// The protocol's numbers for the SCRAM mechanisms.
 const (
 	scramSHA256 int8 = 1
 	scramSHA512 int8 = 2
@@ -52,7 +52,7 @@ func (s *Server) describeUserScramCredentials(c *call) response {
 		r.User, r.CredentialInfos = u.Name, []kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{}
 		has, ok := known[u.Name]
 		switch {
-		case requested[u.Name] == 0: // told already
+		case requested[u.Name] == 0: // already reported
 			continue
 		case requested[u.Name] > 1:
 			r.ErrorCode, r.ErrorMessage = codeDuplicateResource, new("the request names this user twice")
@@ -83,7 +83,7 @@ func (s *Server) credentials(u control.User) kmsg.DescribeUserSCRAMCredentialsRe
 	return r
 }
 
-// scramOf is the mechanism of a number; empty if there is none.
+// scramOf returns the mechanism with a protocol number, or "" if it is unknown.
 func scramOf(number int8) users.Mechanism {
 	switch number {
 	case scramSHA256:

@@ -8,9 +8,9 @@ import (
 
 // DescribeCluster: v0-2 (KIP-700).
 //
-//   - v1: endpoint type (KIP-919): brokers, which this is; controllers are
-//     MISMATCHED_ENDPOINT_TYPE (114), anything else UNSUPPORTED_ENDPOINT_TYPE (115)
-//   - v2: nodes that are offline, for who asks for them (KIP-1073)
+//   - v1: endpoint type (KIP-919): only brokers are supported; controllers fail with
+//     MISMATCHED_ENDPOINT_TYPE (114), and other types with UNSUPPORTED_ENDPOINT_TYPE (115)
+//   - v2: offline nodes, on request (KIP-1073)
 func (s *Server) describeCluster(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeClusterRequest)
 	resp := kmsg.NewPtrDescribeClusterResponse()

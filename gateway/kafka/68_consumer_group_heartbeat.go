@@ -11,14 +11,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// ConsumerGroupHeartbeat: v0-1 (KIP-848). Members of groups with group.protocol=consumer
-// join, say what they have, are told what to have, and leave, all with this.
+// ConsumerGroupHeartbeat: v0-1 (KIP-848).
 //
-// FENCED_MEMBER_EPOCH (110) and UNKNOWN_MEMBER_ID (25) have a member give up its
-// partitions and join again. GROUP_ID_NOT_FOUND (69), which clients take for final, is for
-// groups whose members use the classic protocol.
+// With group.protocol=consumer, members use this request to join, report their owned partitions,
+// receive assignments and leave. FENCED_MEMBER_EPOCH (110) and UNKNOWN_MEMBER_ID (25) make a member
+// revoke its partitions and rejoin. A group whose members use the classic protocol fails with
+// GROUP_ID_NOT_FOUND (69), which clients treat as fatal.
 //
-//   - v1: patterns of topics; members bring their own ids
+//   - v1: subscription patterns; members generate their own IDs
 func (s *Server) consumerGroupHeartbeat(c *call) response {
 	req, _ := c.req.(*kmsg.ConsumerGroupHeartbeatRequest)
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
@@ -32,7 +32,7 @@ func (s *Server) consumerGroupHeartbeat(c *call) response {
 		}
 	}
 	ctx := c.gone
-	if req.MemberEpoch < 0 { // it leaves, also if it has hung up since
+	if req.MemberEpoch < 0 { // a leave completes even if the client has disconnected
 		ctx = c.ctx
 	}
 	b, err := s.groups.ConsumerHeartbeat(ctx, req.Group, heartbeatOf(c, req))
@@ -76,7 +76,7 @@ func heartbeatOf(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) modern.Heartb
 	return h
 }
 
-// eachTopic calls f for each topic of partitions that are in order.
+// eachTopic calls f for each topic in a sorted list of partitions.
 func eachTopic(ids []tiers.PartitionID, f func(tiers.TopicID, []int32)) {
 	for len(ids) > 0 {
 		topic, ps := ids[0].Topic, []int32{}

@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// ConsumerGroupDescribe: v0-1 (KIP-848). Groups without members of that protocol are
-// GROUP_ID_NOT_FOUND (69): tools ask with DescribeGroups then.
+// ConsumerGroupDescribe: v0-1 (KIP-848). Groups without members of that protocol fail with
+// GROUP_ID_NOT_FOUND (69), and tools then fall back to DescribeGroups.
 //
 //   - v1: the protocol of each member: all use the same
 func (s *Server) consumerGroupDescribe(c *call) response {
@@ -61,8 +61,7 @@ func (s *Server) describeConsumers(c *call, id string) kmsg.ConsumerGroupDescrib
 	return g
 }
 
-// named gives partitions the names of their topics. Those of topics that are gone have
-// none, and are left out as Kafka does.
+// named adds topic names to partitions. As in Kafka, partitions of deleted topics are omitted.
 func (s *Server) named(ids []tiers.PartitionID) []kmsg.AssignmentTopicPartition {
 	out := []kmsg.AssignmentTopicPartition{}
 	eachTopic(ids, func(id tiers.TopicID, ps []int32) {

@@ -11,18 +11,17 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// maxDescribed is how many partitions one response has at most, whatever the client
-// allows: Kafka's default of max.request.partition.size.limit.
+// maxDescribed caps the partitions in one response, regardless of the client's limit. It is Kafka's
+// default for max.request.partition.size.limit.
 const maxDescribed = 2000
 
-// DescribeTopicPartitions: v0 (KIP-966), Metadata in pages.
+// DescribeTopicPartitions: v0 (KIP-966), a paginated form of Metadata.
 //
-// Topics come by name, those that were named or, without names, all. A response that
-// is full says where to go on. A cursor into a topic that was not named, or before
-// the first partition, is INVALID_REQUEST for every topic. Topics are never made.
-//
-// No replica is eligible to lead without being in sync: the lists of those are empty,
-// and never null, at which Java clients die (T3).
+// The response lists the requested topics, or all topics if none is named, sorted by name. A full
+// response includes the cursor for the next page. A cursor with a topic that was not requested, or
+// with a negative partition, fails every topic with INVALID_REQUEST. Topics are never auto-created.
+// The lists of eligible leader replicas are always empty, and never null, which would crash Java
+// clients (T3).
 func (s *Server) describeTopicPartitions(c *call) response {
 	if s.stale() {
 		return response{hangUp: true, code: codeNotLeader}
@@ -64,8 +63,8 @@ func (s *Server) describeTopicPartitions(c *call) response {
 	return response{resp: resp, code: code}
 }
 
-// described are the topics to describe from the cursor on, by name; one that does not
-// exist has no partitions. ok is false if the cursor is none of this request.
+// described returns the topics to describe, sorted by name and starting at the cursor. A topic that
+// does not exist has no partitions. ok is false if the cursor is invalid for this request.
 func (s *Server) described(c *call, req *kmsg.DescribeTopicPartitionsRequest, from kmsg.DescribeTopicPartitionsRequestCursor) (topics []control.Topic, ok bool) {
 	if from.Partition < 0 {
 		return nil, false
@@ -87,8 +86,8 @@ func (s *Server) described(c *call, req *kmsg.DescribeTopicPartitionsRequest, fr
 	return slices.DeleteFunc(topics, func(t control.Topic) bool { return t.Name < from.Topic }), found
 }
 
-// describePage describes at most room partitions of a topic. next is the first one
-// that is left, 0 if none is.
+// describePage describes at most room partitions of a topic. next is the first remaining partition,
+// or 0 if none remains.
 func (s *Server) describePage(c *call, t control.Topic, nodes places, first, budget int) (rt kmsg.MetadataResponseTopic, next int) {
 	if denied := c.authorize(t.Name); denied != codeNone {
 		return unknownTopic(new(t.Name), tiers.TopicID{}, denied), 0
@@ -115,8 +114,8 @@ func cursorAt(topic string, partition int) *kmsg.DescribeTopicPartitionsResponse
 	return &next
 }
 
-// describedTopic is what Metadata says of a topic, as this API has it: that a partition
-// has no leader is no error here.
+// describedTopic converts a topic from its Metadata form. In this API, a partition without a leader
+// is not an error.
 func describedTopic(t kmsg.MetadataResponseTopic) kmsg.DescribeTopicPartitionsResponseTopic {
 	out := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	out.ErrorCode, out.Topic, out.TopicID, out.IsInternal, out.AuthorizedOperations = t.ErrorCode, t.Topic, t.TopicID, t.IsInternal, t.AuthorizedOperations

@@ -16,7 +16,7 @@ import (
 // through the leader, which knows the segments and the log start.
 
 const (
-	// relayPollInterval is how often a waiting fetch asks the leader for new records.
+	// relayPollInterval is how often a waiting fetch polls the leader for new records.
 	relayPollInterval = 100 * time.Millisecond
 	// relayTimeout limits a request to the leader that reads no records.
 	relayTimeout = 5 * time.Second

@@ -23,13 +23,13 @@ type api struct {
 // call is a request in flight.
 type call struct {
 	ctx     context.Context // ends when the server gives up on requests in flight
-	gone    context.Context // ends when the peer hung up, too
+	gone    context.Context // also ends when the client disconnects
 	conn    *conn
 	version int16
 	req     kmsg.Request
 	needs   permission // from the API table
 	arrived time.Time
-	frame   frame // what req was decoded from and points into
+	frame   frame // the frame that req was decoded from and points into
 
 	rejections     int   // resources rejected so far, counted by audit
 	pipelineCharge int64 // bytes of Server.pipelined that the request holds
@@ -64,8 +64,8 @@ type response struct {
 	resp   kmsg.Response
 	fetch  *fetchResponse
 	hangUp bool
-	last   bool  // the connection is closed after it
-	code   int16 // the first error in it, for the metrics
+	last   bool  // the connection is closed after this response
+	code   int16 // first error code in the response, for metrics
 
 	// complete, if set, replaces the other fields: it waits for a started request's result.
 	complete func() response
@@ -87,7 +87,7 @@ func apis() []api {
 		{14, 0, 5, (*Server).syncGroup, onGroup(access.Read)},
 		{15, 0, 6, (*Server).describeGroups, onGroup(access.Describe)},
 		{16, 0, 5, (*Server).listGroups, onGroup(access.Describe)},
-		{keySASLHandshake, 0, 1, (*Server).saslHandshake, exempt()}, // T2
+		{keySASLHandshake, 0, 1, (*Server).saslHandshake, exempt()}, // v0 is advertised for librdkafka (T2)
 		{keyAPIVersions, 0, 5, (*Server).apiVersions, exempt()},
 		{19, 0, 7, (*Server).createTopics, onTopic(access.Create)},
 		{20, 0, 6, (*Server).deleteTopics, onTopic(access.Delete)},
@@ -172,7 +172,7 @@ func (s *Server) recoverPartition(topic string, index int32, then func()) {
 	}
 }
 
-// firstError is the first error of two.
+// firstError returns the first of two codes that is an error.
 func firstError(a, b int16) int16 {
 	if a != codeNone {
 		return a

@@ -13,16 +13,16 @@ import (
 const (
 	// fastRate is the rate, in bytes per second, below which a client is slow.
 	fastRate = 1 << 20
-	// large is what a pace is measured with.
+	// large is the minimum size of a response that is used to measure a client's rate.
 	large = 64 << 10
 )
 
 // budget is a memory limit in bytes.
 type budget struct {
-	*semaphore.Weighted // all of it
+	*semaphore.Weighted // the whole budget
 	all                 int64
-	half                *semaphore.Weighted // what slow peers may have of it
-	most                int64               // of half
+	half                *semaphore.Weighted // the share that slow clients may use
+	most                int64               // size of half
 }
 
 func newBudget(n int) *budget { return newBudgetFor(n, n/2) }
@@ -33,7 +33,7 @@ func newBudgetFor(n, slow int) *budget {
 	return &budget{semaphore.NewWeighted(int64(n)), int64(n), semaphore.NewWeighted(half), half}
 }
 
-// try takes n bytes if they are there. A slow peer never gets more than most.
+// try reserves n bytes if they are available. Slow clients together never get more than most.
 func (r *budget) try(n int64, slow bool) bool {
 	if slow && !r.half.TryAcquire(n) {
 		return false
@@ -47,7 +47,7 @@ func (r *budget) try(n int64, slow bool) bool {
 	return false
 }
 
-// take waits for n bytes.
+// take reserves n bytes, and waits until they are available.
 func (r *budget) take(ctx context.Context, n int64, slow bool) error {
 	if slow {
 		if err := r.half.Acquire(ctx, n); err != nil {
@@ -61,7 +61,7 @@ func (r *budget) take(ctx context.Context, n int64, slow bool) error {
 	return err
 }
 
-// free gives bytes back.
+// free releases n bytes.
 func (r *budget) free(n int64, slow bool) {
 	r.Release(n)
 	if slow {
@@ -72,22 +72,22 @@ func (r *budget) free(n int64, slow bool) {
 // pace measures how fast a consumer receives responses. The kernel buffers writes, so a response
 // counts as received when the next request arrives. The handler owns it.
 type pace struct {
-	sent  int       // bytes of the last large response; 0: it was measured
-	since time.Time // when that began
+	sent  int       // size of the last large response; 0 once it is measured
+	since time.Time // when sending that response began
 	speed int       // bytes per second; 0 if unknown
 }
 
-// answers notes that a response begins to be sent.
+// answers records the start of a response.
 func (p *pace) answers(size int, now time.Time) {
 	if size >= large {
 		p.sent, p.since = size, now
 	}
 }
 
-// asks notes that the next request has come.
+// asks records the arrival of the next request.
 func (p *pace) asks(at time.Time) {
 	took := at.Sub(p.since)
-	if p.sent > 0 && took >= 0 { // else it was sent before the consumer had the response
+	if p.sent > 0 && took >= 0 { // otherwise the request was sent before the response arrived
 		p.speed = int(float64(p.sent) / max(took, time.Millisecond).Seconds())
 	}
 	p.sent = 0
@@ -95,5 +95,5 @@ func (p *pace) asks(at time.Time) {
 
 func (p *pace) slow() bool { return p.speed < fastRate }
 
-// most is how large the next response may be: what the consumer takes in a second.
+// most returns the size limit of the next response: one second at the consumer's rate.
 func (p *pace) most() int { return max(p.speed, fastRate) }

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// The size classes of pooled buffers: powers of two. Larger ones are left to the
-// garbage collector, smaller ones are not worth it.
+// The size classes of pooled buffers are powers of two. Larger buffers are left to the garbage
+// collector, and smaller ones are not worth pooling.
 const (
 	minClass = 12 // 4 KiB
 	maxClass = 24 // 16 MiB
@@ -17,7 +17,7 @@ type buffers struct {
 	classes [maxClass - minClass + 1]sync.Pool
 }
 
-// buffer is a pooled slice. The zero value is none.
+// buffer is a pooled slice. The zero value holds no slice.
 type buffer struct{ b *[]byte }
 
 // get returns a buffer of length n with arbitrary content.
@@ -35,7 +35,7 @@ func (p *buffers) get(n int) buffer {
 	return buffer{&b}
 }
 
-// put gives a buffer back. Nobody may use it afterwards.
+// put returns a buffer to the pool. The caller must not use it afterwards.
 func (p *buffers) put(b buffer) {
 	if b.b == nil {
 		return

@@ -29,33 +29,33 @@ type conn struct {
 	listener  *listener
 	half      *half
 	reader    frameReader
-	gone      context.Context // ends when the peer hung up
+	gone      context.Context // ends when the client disconnects
 	hangUp    context.CancelFunc
-	done      chan struct{} // closed when the handler is through
-	rest      rest          // since when the handler has nothing to do
+	done      chan struct{} // closed when the handler has finished
+	rest      rest          // when the handler became idle
 	peer      tiers.NodeID  // authenticated node, on an inter-node listener
 	authState authState     // SASL state
 	caller    access.Caller
 	pipeline  pipeline
 	first     firstBatches
 
-	pace          pace          // at which answers are taken in
+	pace          pace          // rate at which the client receives responses
 	errorThrottle errorThrottle // throttles repeated errors
-	out           []byte        // the response being made, reused
-	vec           net.Buffers   // the pieces of it, reused
+	out           []byte        // reused buffer for the response being encoded
+	vec           net.Buffers   // reused list of the response's pieces
 }
 
 // rest records when the handler last finished a request, so that the reader can distinguish an idle
 // client from a waiting one.
 type rest struct {
-	since atomic.Int64 // nanoseconds since 1970
+	since atomic.Int64 // Unix nanoseconds
 	busy  atomic.Int32 // requests in flight
 }
 
 func (r *rest) end()   { r.busy.Add(1) }
 func (r *rest) begin() { r.since.Store(time.Now().UnixNano()); r.busy.Add(-1) }
 
-// left is how much of a time is still to come.
+// left returns the remainder of an idle timeout.
 func (r *rest) left(wait time.Duration) time.Duration {
 	if r.busy.Load() > 0 {
 		return wait
@@ -81,15 +81,15 @@ func (s *Server) newConn(nc net.Conn, l *listener) *conn {
 // drop closes a connection immediately. It may already be closed.
 func drop(nc net.Conn) {
 	if t, ok := nc.(*tls.Conn); ok {
-		nc = t.NetConn() // whose own Close says good-bye, and waits for that
+		nc = t.NetConn() // tls.Conn.Close would block on sending close_notify
 	}
 	_ = nc.Close()
 }
 
-// serve answers requests until the peer hangs up or must be hung up on.
+// serve handles requests until the client disconnects or the connection must be closed.
 func (c *conn) serve() {
 	if !c.open() {
-		_ = c.nc.Close() // Nothing was promised.
+		_ = c.nc.Close() // No response is pending.
 		c.hangUp()
 		return
 	}
@@ -102,7 +102,7 @@ func (c *conn) serve() {
 	}
 	c.pipeline.drain()
 	close(c.done)
-	_ = c.nc.Close() // Nothing can be done about it, and nothing is lost.
+	_ = c.nc.Close() // A close error loses no data.
 	for f := range frames {
 		c.srv.release(f)
 	}
@@ -224,7 +224,7 @@ func (c *conn) respond(f frame, ans response) (goOn bool) {
 		return false
 	}
 	var pause time.Duration
-	if c.half == c.srv.clients { // a node rests by partition: the others must not wait for one that fails
+	if c.half == c.srv.clients { // followers back off per partition, so one failing partition must not delay the others
 		pause = c.errorThrottle.after(f.key, ans.code, time.Now())
 	}
 	ans.report(pause)
@@ -269,7 +269,7 @@ func (c *conn) write(f frame, a response) error {
 	return err
 }
 
-// sendStep is how much must get through to a slow peer within WriteTimeout.
+// sendStep is the number of bytes that a slow client must accept within WriteTimeout.
 const sendStep = 1 << 20
 
 // send writes vec in steps, so that the timeout applies to stalls and not to the response size.
@@ -287,8 +287,8 @@ func (c *conn) send(vec net.Buffers) error {
 	return nil
 }
 
-// cut takes buffers of n bytes, or all there are, off the front of vec. A single
-// buffer that is larger is divided, in vec itself.
+// cut removes up to n bytes from the front of vec and returns them. It splits a larger buffer in
+// place.
 func cut(vec net.Buffers, n int) (front, rest net.Buffers) {
 	total := 0
 	for i, b := range vec {

@@ -40,7 +40,7 @@ type partitionLog interface {
 	DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Offset, error)
 }
 
-// recordLog is what producers and consumers use of a partition.
+// recordLog is the part of a partition that produce and fetch requests use.
 type recordLog interface {
 	View() *partition.View
 	Subscribe(c chan<- struct{}) (cancel func())

@@ -140,7 +140,7 @@ func kindCodes() []int16 {
 	}
 }
 
-// codeOf is the code for an error.
+// codeOf returns the protocol code for an error.
 func codeOf(err error) int16 {
 	if err == nil {
 		return codeNone
@@ -175,7 +175,7 @@ func codeName(code int16) string {
 	return "NONE"
 }
 
-// orEmpty is a string that may be absent.
+// orEmpty dereferences a nullable string.
 func orEmpty(s *string) string {
 	if s == nil {
 		return ""
@@ -183,7 +183,7 @@ func orEmpty(s *string) string {
 	return *s
 }
 
-// orNil is a string that is absent if it is empty.
+// orNil converts an empty string to null.
 func orNil(s string) *string {
 	if s == "" {
 		return nil
@@ -191,7 +191,7 @@ func orNil(s string) *string {
 	return &s
 }
 
-// detail is the message that goes with an error; nil if there is none.
+// detail returns the message for an error, or nil if there is none.
 func detail(err error) *string {
 	if err == nil {
 		return nil

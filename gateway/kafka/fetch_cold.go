@@ -8,14 +8,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// coldRead is a read from the bucket that is over.
+// coldRead is a completed read from the bucket.
 type coldRead struct {
 	p *pull
 	r readOutcome
 }
 
-// goCold reads a partition from the bucket on a goroutine of its own. There is
-// one try per partition and fetch.
+// goCold reads a partition from the bucket on a separate goroutine. Each fetch makes one attempt
+// per partition.
 func (f *fetching) goCold(p *pull) {
 	n, minOne := f.budget(p)
 	minOne = minOne && !f.first
@@ -23,7 +23,7 @@ func (f *fetching) goCold(p *pull) {
 		return
 	}
 	if f.colds >= maxColds || n == 0 && !minOne && f.colds > 0 {
-		p.cold = coldQueued // those that run may bring less than they were promised
+		p.cold = coldQueued // running reads may return less than their reservation
 		return
 	}
 	if n == 0 && !minOne {
@@ -54,7 +54,7 @@ func (f *fetching) goCold(p *pull) {
 	}()
 }
 
-// maxPrefetched is how many queued partitions one fetch asks the cache to load.
+// maxPrefetched is the number of queued partitions for which one fetch starts a prefetch.
 const maxPrefetched = 128
 
 // prefetch overlaps the first requests of the partitions that wait for their turn. Otherwise each
@@ -77,9 +77,8 @@ func (f *fetching) readAside(ctx context.Context, p *pull, n int, minOne bool) (
 	return f.read(ctx, p, n, minOne)
 }
 
-// reserveCold is reserve for a read that waits for a bucket. All of those together
-// hold at most half of the budget while they wait: a bucket that hangs must not
-// keep what is on disk from being answered.
+// reserveCold is like reserve, for a read from the bucket. Such reads together hold at most half of
+// the budget while they wait, so that an unresponsive bucket cannot block reads from local disk.
 func (f *fetching) reserveCold(n int) int {
 	n = min(n, max(1, f.srv.lim.InFlightResponseBytes/2))
 	if !f.srv.waiting.TryAcquire(int64(n)) {

@@ -7,49 +7,49 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// fetchResponse is a Fetch response. It is not kmsg's, because that one copies all
-// records into the message; this one sends them from where they were read to.
+// fetchResponse is a Fetch response. Unlike kmsg's type, which copies all records into the message,
+// it sends them directly from their read buffers.
 type fetchResponse struct {
 	version   int16
 	code      int16
 	session   int32
-	throttle  int32 // milliseconds that the client is to wait
-	committed bool  // list aborted transactions, if only none
+	throttle  int32 // throttle time in milliseconds
+	committed bool  // encode the aborted transactions, even if the list is empty
 	topics    []topicPulls
-	nodes     places // where to go instead (v16+)
+	nodes     places // addresses of the hinted leaders (v16+)
 	freed     func()
 }
 
-// topicPulls are neighbouring partitions of one topic.
+// topicPulls holds adjacent partitions of one topic.
 type topicPulls struct {
 	name  string
 	id    tiers.TopicID
 	pulls []*pull
 }
 
-// release gives the records' buffers back, after they were sent.
+// release frees the record buffers after they were sent.
 func (a *fetchResponse) release() {
 	if a.freed != nil {
 		a.freed()
 	}
 }
 
-// fetchEncoder writes a response into out, and notes where records go between.
+// fetchEncoder writes a response into out, and records the positions at which records are inserted.
 type fetchEncoder struct {
 	out   []byte
 	flex  bool
 	marks []recordsAt
-	size  int // of all records
+	size  int // total size of the records
 }
 
-// recordsAt says that records follow what is in out before at.
+// recordsAt holds records that are inserted into out at position at.
 type recordsAt struct {
 	at      int
 	records [][]byte
 }
 
-// encode appends the body to out, and to vec the pieces of the whole message, of
-// which out is the beginning. It returns the size of the message.
+// encode appends the body to out, which already holds the header, and appends the pieces of the
+// whole message to vec. It returns the size of the message.
 func (a *fetchResponse) encode(out []byte, vec net.Buffers) ([]byte, net.Buffers, int) {
 	e := fetchEncoder{out: out, flex: a.version >= 12}
 	a.body(&e)
@@ -107,7 +107,7 @@ func (a *fetchResponse) partition(e *fetchEncoder, p *pull) {
 	e.partitionTags(p)
 }
 
-// abortedList is null for read_uncommitted, for which it means nothing.
+// abortedList encodes the aborted transactions. The list is null for read_uncommitted.
 func (a *fetchResponse) abortedList(e *fetchEncoder, p *pull) {
 	if !a.committed {
 		e.null()
@@ -121,8 +121,8 @@ func (a *fetchResponse) abortedList(e *fetchEncoder, p *pull) {
 	}
 }
 
-// partitionTags are the diverging epoch (tag 0), the leader (tag 1), and for a node
-// where the log is.
+// partitionTags encodes the diverging epoch (tag 0), the leader (tag 1) and, for a follower, the
+// bounds of the log.
 func (e *fetchEncoder) partitionTags(p *pull) {
 	if !e.flex {
 		return
@@ -156,7 +156,7 @@ func (e *fetchEncoder) partitionTags(p *pull) {
 	}
 }
 
-// nodeTag is the list of nodes (tag 0).
+// nodeTag encodes the list of nodes (tag 0).
 func (a *fetchResponse) nodeTag(e *fetchEncoder) {
 	if !e.flex {
 		return
@@ -187,7 +187,7 @@ func (e *fetchEncoder) int16(v int16) { e.out = binary.BigEndian.AppendUint16(e.
 func (e *fetchEncoder) int32(v int32) { e.out = binary.BigEndian.AppendUint32(e.out, uint32(v)) }
 func (e *fetchEncoder) int64(v int64) { e.out = binary.BigEndian.AppendUint64(e.out, uint64(v)) }
 
-// count begins an array.
+// count encodes the length of an array.
 func (e *fetchEncoder) count(n int) {
 	if e.flex {
 		e.out = binary.AppendUvarint(e.out, uint64(n)+1)
@@ -196,7 +196,7 @@ func (e *fetchEncoder) count(n int) {
 	e.int32(int32(n))
 }
 
-// null is an array or, in flexible versions, a string that is not there.
+// null encodes a null array or, in flexible versions, a null string.
 func (e *fetchEncoder) null() {
 	if e.flex {
 		e.out = append(e.out, 0)
@@ -214,10 +214,10 @@ func (e *fetchEncoder) string(s string) {
 	e.out = append(e.out, s...)
 }
 
-// records begins the records and leaves them to be sent in between. None are an
-// empty field and never null, which librdkafka takes for a broken message.
+// records encodes the length of the records and marks where they are inserted. No records are an
+// empty field and never null, which librdkafka rejects as malformed.
 func (e *fetchEncoder) records(rs [][]byte, size int) {
-	e.count(size) // a length is written as a count is
+	e.count(size) // a byte length is encoded like an array length
 	if size > 0 {
 		e.marks = append(e.marks, recordsAt{len(e.out), rs})
 		e.size += size

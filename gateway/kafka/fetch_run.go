@@ -12,24 +12,23 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// pull is one partition of a fetch, and what it gave so far. While a fetch waits
-// for more, what was read is kept and reading goes on behind it, so that every
-// byte is read once.
+// pull is one partition of a fetch, with the records read so far. While a fetch waits for more, it
+// keeps those records and continues after them, so that every byte is read once.
 type pull struct {
 	want wanted
 	log  recordLog
 
 	code      int16
-	view      *partition.View // of the last read; nil: none yet
-	at        tiers.Offset    // where to read on
+	view      *partition.View // as of the last read; nil before the first
+	at        tiers.Offset    // next offset to read
 	records   [][]byte
 	size      int
 	aborted   []aborted
 	diverging *partition.EpochEnd
-	beyond    *partition.Beyond // to another node
+	beyond    *partition.Beyond // set only for a follower
 	cold      coldState
-	promised  int  // bytes of the response that its read from the bucket may use
-	first     bool // which may be one batch larger than that
+	promised  int  // response bytes reserved for its read from the bucket
+	first     bool // that read may exceed the reservation by one batch
 
 	pointed             bool // leader and leaderEpoch are set
 	leader, leaderEpoch int32
@@ -38,17 +37,17 @@ type pull struct {
 // aborted is an aborted transaction that a read_committed consumer must skip.
 type aborted struct{ producer, first int64 }
 
-// coldState is how far reading a partition from the bucket has come.
+// coldState is the progress of a partition's read from the bucket.
 type coldState int8
 
 const (
 	coldNone   coldState = iota
-	coldQueued           // for one of maxColds places
+	coldQueued           // waiting for one of the maxColds read slots
 	coldRunning
-	coldOver // one per fetch
+	coldOver // finished; each fetch reads once
 )
 
-// watermarks are what the client is told of the log.
+// watermarks returns the log offsets that the response reports.
 func (p *pull) watermarks() (high, start tiers.Offset) {
 	if p.view == nil {
 		return tiers.NoOffset, tiers.NoOffset
@@ -56,7 +55,7 @@ func (p *pull) watermarks() (high, start tiers.Offset) {
 	return p.view.HighWatermark, p.view.LogStart
 }
 
-// finished reports whether there is nothing more to find out.
+// finished reports whether the partition needs no further reads.
 func (p *pull) finished() bool { return p.code != codeNone || p.diverging != nil || p.log == nil }
 
 // fetching is a Fetch in progress. The handler goroutine owns it.
@@ -73,17 +72,17 @@ type fetching struct {
 	maxBytes int
 	deadline time.Time
 
-	slow     bool // the consumer is, or may be
+	slow     bool // the consumer is slow, or its rate is unknown
 	size     int
-	ready    bool // there is a reason to answer now: an error, or records with more behind them
+	ready    bool // respond now: a partition has an error, or more records than were read
 	buffers  []buffer
 	reserved int64
 
-	colds    int  // running
-	promised int  // bytes of the response, to those
-	first    bool // to one of those: that it may bring a batch larger than the limits
+	colds    int  // running reads from the bucket
+	promised int  // response bytes reserved for those reads
+	first    bool // one of those reads may return a batch above the limits
 	coldDone chan coldRead
-	left     chan struct{} // closed when nobody waits for the cold ones any more
+	left     chan struct{} // closed when the fetch stops waiting for those reads
 	coldCtx  context.Context
 	hotCtx   context.Context
 }
@@ -91,12 +90,12 @@ type fetching struct {
 const (
 	// maxColds is how many partitions one fetch reads from the bucket at once.
 	maxColds = 4
-	// coldGrace is how long a fetch that has enough waits for partitions in the
-	// bucket all the same: what is in the chunk cache by now gets its turn.
+	// coldGrace is how long a fetch that has enough data still waits for remote reads, so that
+	// partitions already in the chunk cache are included.
 	coldGrace = 20 * time.Millisecond
-	// coldLeast is the least time that a read from the bucket is given.
+	// coldLeast is the minimum time allowed for a read from the bucket.
 	coldLeast = 10 * time.Millisecond
-	// hotExtra is how much longer than that a read from the local disk may take.
+	// hotExtra is the additional time allowed for a read from local disk.
 	hotExtra = time.Second
 )
 
@@ -106,7 +105,7 @@ func (s *Server) newFetching(c *call, req *kmsg.FetchRequest, parts []wanted) *f
 		maxBytes: min(max(int(req.MaxBytes), 0), s.lim.FetchMaxBytes, c.conn.pace.most()), slow: c.conn.pace.slow(),
 		deadline: c.arrived.Add(s.fetchWait(req.MaxWaitMillis)),
 		coldDone: make(chan coldRead), left: make(chan struct{}),
-		ready: len(parts) == 0, // as of who ends its session
+		ready: len(parts) == 0, // for example, a request that only closes its session
 	}
 	if f.iso != partition.ReadCommitted {
 		f.iso = partition.ReadUncommitted
@@ -126,7 +125,7 @@ func (s *Server) newFetching(c *call, req *kmsg.FetchRequest, parts []wanted) *f
 	return f
 }
 
-// run reads until there is enough to answer with or the time is over.
+// run reads until the response has enough data or the wait ends.
 func (f *fetching) run(c *call) {
 	var cancel, cancelCold context.CancelFunc
 	until := f.coldDeadline()
@@ -149,8 +148,8 @@ func (f *fetching) coldDeadline() time.Time {
 	return f.deadline
 }
 
-// wait sleeps until a partition has news, reads it, and so on. Subscriptions come
-// before the sweep that could find nothing, so that no news is missed.
+// wait repeatedly sleeps until a partition changes, and then reads it. It subscribes before
+// reading, so that no change is missed.
 func (f *fetching) wait(gone context.Context) {
 	news := make(chan struct{}, 1)
 	for _, p := range f.pulls {
@@ -205,17 +204,16 @@ func (f *fetching) sweep() {
 	}
 }
 
-// budget is how much of a partition may still be read, and whether one batch may be
-// larger than that: the first of the whole response, or a consumer could get stuck
-// before it (KIP-74). What is promised to reads from the bucket is taken, so that
-// all of them together stay within the limit.
+// budget returns how many bytes may still be read from a partition, and whether one batch may
+// exceed that. The first batch of a response may, or a consumer could be stuck before it (KIP-74).
+// Reservations of reads from the bucket count as used, so that all reads together stay within the
+// limit.
 func (f *fetching) budget(p *pull) (n int, minOne bool) {
 	return max(min(p.want.maxBytes-p.size, f.maxBytes-f.size-f.promised), 0), f.size == 0
 }
 
-// fitting is as many whole batches of records as the response has room for: another
-// tier may have brought a batch larger than all of it meanwhile. What is left out
-// is in the cache for the next fetch.
+// fitting returns the whole batches of records that fit in the response. Another tier may have
+// added an oversized batch in the meantime. Omitted batches remain cached for the next fetch.
 func (f *fetching) fitting(records []byte) []byte {
 	left := f.maxBytes - f.size
 	if f.size == 0 || len(records) <= left {
@@ -229,7 +227,7 @@ func (f *fetching) fitting(records []byte) []byte {
 	return records[:n]
 }
 
-// batchSize is the size of the first batch; 0 if there is no whole one.
+// batchSize returns the size of the first batch, or 0 if it is incomplete.
 func batchSize(records []byte) int {
 	if len(records) < 12 {
 		return 0
@@ -240,8 +238,8 @@ func batchSize(records []byte) int {
 	return 0
 }
 
-// readHot reads a partition from the local disk. When the response is full it does
-// so once, for the errors that there may be.
+// readHot reads a partition from local disk. If the response is full, it still reads once to detect
+// errors.
 func (f *fetching) readHot(p *pull, first bool) {
 	n, minOne := f.budget(p)
 	if n == 0 && !minOne && !first {
@@ -257,7 +255,7 @@ func (f *fetching) readHot(p *pull, first bool) {
 	f.bring(p, r)
 }
 
-// readOutcome is what a read of one partition gave.
+// readOutcome is the result of reading one partition.
 type readOutcome struct {
 	res      partition.ReadResult
 	err      error
@@ -265,7 +263,7 @@ type readOutcome struct {
 	reserved int64
 }
 
-// read asks the partition. It is safe to be called on another goroutine.
+// read reads from the partition. It may be called on another goroutine.
 func (f *fetching) read(ctx context.Context, p *pull, n int, minOne bool) readOutcome {
 	out := readOutcome{reserved: int64(n)}
 	req := partition.ReadRequest{
@@ -278,15 +276,15 @@ func (f *fetching) read(ctx context.Context, p *pull, n int, minOne bool) readOu
 		},
 	}
 	if p.size > 0 {
-		req.FetchedEpoch = tiers.NoEpoch // it was of the record before the first
+		req.FetchedEpoch = tiers.NoEpoch // the epoch applied only to the initial fetch offset
 	}
 	out.res, out.err = p.log.Read(ctx, req)
 	out.reserved = f.reconcile(out.reserved, out.buffers)
 	return out
 }
 
-// reconcile makes what is reserved match what was allocated. A batch larger than all
-// that was requested may exceed the budget: it is one, and it must get through.
+// reconcile adjusts the reservation to the memory that was allocated. A single oversized batch may
+// exceed the budget, because it must be delivered.
 func (f *fetching) reconcile(reserved int64, bs []buffer) int64 {
 	used := int64(0)
 	for _, b := range bs {
@@ -308,7 +306,7 @@ func (f *fetching) bring(p *pull, r readOutcome) {
 	f.reserved += r.reserved
 	if r.res.View != nil {
 		if had := p.size > 0; f.otherHistory(p, r.res.View) && had {
-			return // it was read behind what is gone; the change is news, so it is read again
+			return // the read continued a purged history; the change triggers another read
 		}
 		p.view = r.res.View
 	}
@@ -343,7 +341,7 @@ func (f *fetching) readable(p *pull) tiers.Offset {
 	return p.view.HighWatermark
 }
 
-// otherHistory forgets what was read before the log's history changed, if it did.
+// otherHistory discards the records read so far if the log's history has changed.
 func (f *fetching) otherHistory(p *pull, v *partition.View) bool {
 	if p.view == nil || p.view.History == v.History && p.view.Epoch == v.Epoch {
 		return false
@@ -353,9 +351,8 @@ func (f *fetching) otherHistory(p *pull, v *partition.View) bool {
 	return true
 }
 
-// fail settles a partition with an error, unless it already has records: those go
-// out now and the error comes again with the next fetch. That the time was over
-// is no error.
+// fail completes a partition with an error, unless it already has records. Those are sent now, and
+// the next fetch gets the error. A timeout is not an error.
 func (f *fetching) fail(p *pull, err error) {
 	code := codeOf(err)
 	switch {
@@ -367,8 +364,8 @@ func (f *fetching) fail(p *pull, err error) {
 	}
 }
 
-// recheck drops what must not be answered any more (R17): a fetch may wait long for
-// some partitions after it has read others.
+// recheck drops records that may no longer be served (R17), because a fetch may wait a long time
+// for some partitions after it has read others.
 func (f *fetching) recheck() {
 	for _, p := range f.pulls {
 		if p.size == 0 {
@@ -400,7 +397,7 @@ func (p *pull) abort(t aborted) {
 	p.aborted = append(p.aborted, t)
 }
 
-// nextAfter is the offset after the last batch of whole batches.
+// nextAfter returns the offset after the last complete batch.
 func nextAfter(records []byte, at tiers.Offset) tiers.Offset {
 	for n := batchSize(records); n > 0; n = batchSize(records) {
 		base := int64(binary.BigEndian.Uint64(records))
@@ -430,7 +427,7 @@ func (f *fetching) reserve(n int) int {
 	return n
 }
 
-// release gives back what the response held.
+// release frees the response's memory.
 func (f *fetching) release() {
 	for _, b := range f.buffers {
 		f.srv.buffers.put(b)

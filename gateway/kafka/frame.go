@@ -12,17 +12,17 @@ import (
 	"time"
 )
 
-// frameStep is how many bytes of a frame are read at a time, and how many may
-// come before any memory is set aside for the rest.
+// frameStep is the number of bytes read at a time, and the size up to which a frame needs no
+// reservation.
 const frameStep = 64 << 10
 
-// growth is how much larger than what has arrived a frame's buffer may be. It
-// bounds the copies, too: all of them together move a third of the frame.
+// growth is the maximum ratio of a frame's buffer to the bytes received. It also limits copying, to
+// a third of the frame in total.
 const growth = 4
 
 // protocolError is a client error that closes the connection.
 type protocolError struct {
-	reason string // for the metric: few and fixed
+	reason string // metric label, from a small fixed set
 	text   string
 }
 
@@ -32,35 +32,35 @@ func badFrame(reason, format string, args ...any) error {
 	return &protocolError{reason, fmt.Sprintf(format, args...)}
 }
 
-// errStopping says that the server reads no more requests.
+// errStopping means that the server reads no more requests.
 var errStopping = errors.New("the server is stopping")
 
-// frame is a request as it came: its first fields and its bytes.
+// frame is an undecoded request with its leading header fields.
 type frame struct {
 	key, version int16
 	corr         int32
 	body         []byte // after the correlation id
-	pooled       buffer // what body lies in, unless it is a Produce
-	charge       charge // for its memory
+	pooled       buffer // holds body, except for Produce
+	charge       charge // the frame's memory reservation
 	arrived      time.Time
 }
 
-// frameReader cuts what a peer sends into frames. It is the connection reader's.
+// frameReader splits a connection's input into frames. The reader goroutine owns it.
 type frameReader struct {
 	srv   *Server
 	half  *half
 	nc    net.Conn
 	r     *bufio.Reader
-	apis  table // what may be asked for
-	most  int   // bytes of a request, but for Produce
-	known bool  // the peer has sent a whole request already
+	apis  table // the APIs that the client may use
+	most  int   // size limit of requests other than Produce
+	known bool  // the client has sent a complete request
 	fast  bool  // the current or last large request arrived fast enough
 	rest  *rest
-	until time.Time // nothing is read after it; zero: no such time
+	until time.Time // deadline for all reads; zero if there is none
 }
 
-// next returns the next frame: a *protocolError if it is not one, errStopping,
-// or what reading failed with.
+// next returns the next frame. It fails with a *protocolError for an invalid frame, with
+// errStopping, or with the read error.
 func (f *frameReader) next(ctx context.Context) (frame, error) {
 	lim := &f.srv.lim
 	wait := lim.IdleTimeout
@@ -157,14 +157,14 @@ func (f *frameReader) token() ([]byte, error) {
 func (f *frameReader) body(ctx context.Context, fr *frame, n int) error {
 	n -= 8
 	buf := f.alloc(fr, min(n, frameStep))
-	began := time.Now() // of what is paid for
+	began := time.Now() // start of the rate measurement
 	for have := 0; have < n; {
 		if have == len(buf) {
 			size, requested := min(n, growth*have), time.Now()
 			if err := f.srv.requests.grow(ctx, &fr.charge, size, f.whole(fr, n), !f.fast); err != nil {
 				return errStopping
 			}
-			began = began.Add(time.Since(requested)) // the peer did not make us wait
+			began = began.Add(time.Since(requested)) // waiting for memory does not count against the client
 			buf = f.grow(fr, buf, size)
 		}
 		to := min(len(buf), have+frameStep)
@@ -176,7 +176,7 @@ func (f *frameReader) body(ctx context.Context, fr *frame, n int) error {
 		}
 		if have = to; have == frameStep {
 			began = time.Now()
-		} else if have >= fastRate || have == n && n >= 2*frameStep { // a start says nothing of who dies in the middle
+		} else if have >= fastRate || have == n && n >= 2*frameStep { // a short prefix does not prove that the client is fast
 			f.fast = float64(have-frameStep) >= fastRate*time.Since(began).Seconds()
 		}
 	}
@@ -190,8 +190,7 @@ func (f *frameReader) body(ctx context.Context, fr *frame, n int) error {
 	return nil
 }
 
-// whole is all the memory that a request of n bytes takes in the end: one that is
-// decoded into structures is charged for those.
+// whole returns the total memory that a request of n bytes needs, including its decoded structures.
 func (*frameReader) whole(fr *frame, n int) int {
 	if fr.key == keyProduce {
 		return n
@@ -199,14 +198,14 @@ func (*frameReader) whole(fr *frame, n int) int {
 	return n * decodedCost
 }
 
-// decodedCost is how many bytes of memory a byte of a request may become: kmsg
-// checks every count against the least size of its elements, of which the worst
-// is a topic of Metadata, 48 bytes made of 2.
+// decodedCost is the maximum memory for one decoded byte of a request. kmsg checks every array
+// length against the minimum size of its elements. The worst case is a topic in Metadata, where 2
+// bytes decode to 48.
 const decodedCost = 24
 
 func (f *frameReader) alloc(fr *frame, n int) []byte {
 	if fr.key == keyProduce {
-		return make([]byte, n) // the logs may keep it
+		return make([]byte, n) // not pooled, because the logs may retain it
 	}
 	fr.pooled = f.srv.buffers.get(n)
 	return fr.pooled.bytes()
@@ -220,8 +219,7 @@ func (f *frameReader) grow(fr *frame, old []byte, n int) []byte {
 	return buf
 }
 
-// within sets the deadline of the next read, unless the server is stopping, which
-// has set one that is over.
+// within sets the deadline of the next read, unless shutdown has already set an expired one.
 func (f *frameReader) within(d time.Duration) error {
 	at := time.Now().Add(d)
 	if !f.until.IsZero() && f.until.Before(at) {
@@ -236,7 +234,7 @@ func (f *frameReader) within(d time.Duration) error {
 	return nil
 }
 
-// release ends a frame.
+// release frees a frame's buffer and reservation.
 func (s *Server) release(f frame) {
 	s.buffers.put(f.pooled)
 	f.charge.free()

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The keys that the server treats apart from the others.
+// The API keys that need special handling.
 const (
 	keyProduce     int16 = 0
 	keyFetch       int16 = 1
@@ -34,8 +34,8 @@ func (t table) decode(f frame) (kmsg.Request, error) {
 	return req, nil
 }
 
-// skipClientID passes a nullable string with a length of two bytes, which the
-// client id is in the headers of flexible versions, too.
+// skipClientID skips the client ID, which is a nullable string with a two-byte length even in
+// flexible headers.
 func skipClientID(b []byte) ([]byte, bool) {
 	if len(b) < 2 {
 		return nil, false
@@ -48,7 +48,7 @@ func skipClientID(b []byte) ([]byte, bool) {
 	return b[max(n, 0):], true
 }
 
-// clientID is the client id that the body of a frame begins with.
+// clientID returns the client ID at the start of a frame's body.
 func clientID(b []byte) string {
 	rest, ok := skipClientID(b)
 	if !ok || len(b)-len(rest) < 2 {
@@ -57,7 +57,7 @@ func clientID(b []byte) string {
 	return string(b[2 : len(b)-len(rest)])
 }
 
-// skipTags passes a section of tagged fields.
+// skipTags skips a section of tagged fields.
 func skipTags(b []byte) ([]byte, bool) {
 	n, b, ok := uvarint(b)
 	for ; ok && n > 0; n-- {
@@ -82,9 +82,9 @@ func uvarint(b []byte) (uint32, []byte, bool) {
 	return uint32(v), b[n:], true
 }
 
-// appendHeader begins a response: room for its size, the correlation id and, in
-// flexible versions, no tagged fields. The response to ApiVersions never has
-// those, since a client must be able to read it before it knows versions.
+// appendHeader appends a response header: a placeholder for the size, the correlation ID and, in
+// flexible versions, empty tagged fields. An ApiVersions response never has tagged fields, because
+// a client must read it before it knows the versions.
 func appendHeader(dst []byte, corr int32, key int16, flexible bool) []byte {
 	dst = append(dst, 0, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(corr))

@@ -12,28 +12,28 @@ import (
 // intake is the memory for incoming requests.
 type intake struct{ open, rest *budget }
 
-// newIntake shares out n bytes, of which the largest request takes most.
+// newIntake divides n bytes between the two budgets. most is the size of the largest request.
 func newIntake(n, most int) *intake {
 	rest := max(most, n/4*3)
-	return &intake{newBudget(n - rest), newBudgetFor(rest, max(rest-most, rest/4))} // beside the slow ones the largest has room
+	return &intake{newBudget(n - rest), newBudgetFor(rest, max(rest-most, rest/4))} // the largest request fits even if slow clients use their whole share
 }
 
-// charge is what one request has taken.
+// charge holds the reservations of one request.
 type charge struct {
 	held []hold
 	sum  int64
-	end  time.Time // when what was taken of the rest must be here; zero: nothing was
+	end  time.Time // deadline for the bytes reserved from the second budget; zero if none were
 }
 
 // hold is a reservation in a budget.
 type hold struct {
 	budget *budget
 	n      int64
-	slow   bool // of the half for slow peers
+	slow   bool // taken from the share of slow clients
 }
 
-// grow has a request that will take whole bytes in the end hold size of them. It waits
-// if it must, and fails only if ctx ends.
+// grow increases a request's reservation to size bytes, out of an eventual total of whole. It waits
+// if necessary, and fails only if ctx ends.
 func (i *intake) grow(ctx context.Context, c *charge, size, whole int, slow bool) error {
 	more := int64(size) - c.sum
 	if more <= 0 || !c.end.IsZero() {
@@ -58,7 +58,7 @@ func (i *intake) grow(ctx context.Context, c *charge, size, whole int, slow bool
 
 func (c *charge) add(h hold) { c.held, c.sum = append(c.held, h), c.sum+h.n }
 
-// left is how long the next bytes of the request may take, if each step may take most.
+// left returns the time allowed for the request's next bytes, given a limit of most per step.
 func (c *charge) left(most time.Duration) time.Duration {
 	if c.end.IsZero() {
 		return most
@@ -66,7 +66,7 @@ func (c *charge) left(most time.Duration) time.Duration {
 	return time.Until(c.end) + most
 }
 
-// free gives everything back.
+// free releases all reservations.
 func (c *charge) free() {
 	for _, h := range c.held {
 		h.budget.free(h.n, h.slow)

@@ -12,7 +12,7 @@ import (
 type Limits struct {
 	MaxRequestBytes       int // Produce request limit; Kafka's socket.request.max.bytes; default 100 MiB
 	MaxControlBytes       int // limit for other requests; default 8 MiB
-	MaxPartitions         int // that one Produce may name; default 100,000
+	MaxPartitions         int // limit per Produce request; default 100,000
 	InFlightRequestBytes  int // memory for requests larger than 64 KiB; default 256 MiB
 	InFlightResponseBytes int // memory for records in responses; default 256 MiB
 	FetchMaxBytes         int // Kafka's fetch.max.bytes; default 55 MiB
@@ -24,7 +24,7 @@ type Limits struct {
 
 	MaxConnections      int           // per listener; Kafka's max.connections; default 10,000
 	MaxConnectionsPerIP int           // likewise; Kafka's max.connections.per.ip; default 1,000
-	FirstRequestTimeout time.Duration // from accept to the first byte of a request, and between those of a login; default 10 s
+	FirstRequestTimeout time.Duration // from accept to the first request, and between the requests of a login; default 10 s
 	SignInTimeout       time.Duration // from accept to the end of a login; default 30 s
 	SessionLifetime     time.Duration // Kafka's connections.max.reauth.ms; 0: no limit
 	IdleTimeout         time.Duration // between requests; Kafka's connections.max.idle.ms; default 10 min
@@ -32,7 +32,7 @@ type Limits struct {
 	WriteTimeout        time.Duration // for each 1 MiB of a response; default 30 s
 }
 
-// withDefaults fills in what is not set.
+// withDefaults replaces zero values with the defaults.
 func (l Limits) withDefaults() Limits {
 	ints := []struct {
 		v *int

@@ -14,7 +14,7 @@ import (
 // Listener configures a listening address and the address advertised for it.
 type Listener struct {
 	Name           string
-	Address        string // host:port; port 0 takes a free one
+	Address        string // host:port; port 0 selects a free port
 	AdvertisedHost string // "": the host of Address
 	AdvertisedPort int    // 0: the port that is bound
 	Trust          *Trust // non-nil for an inter-node listener
@@ -24,14 +24,14 @@ type Listener struct {
 	Mechanisms []users.Mechanism // accepted SASL mechanisms; none disables SASL
 }
 
-// listener is a Listener that is bound.
+// listener is a bound Listener.
 type listener struct {
 	Listener
 	ln   net.Listener
 	host string // advertised
 	port int32
-	tls  *tls.Config    // nil: none
-	keys *certs.Keyring // of tls, for clients
+	tls  *tls.Config    // nil for plaintext
+	keys *certs.Keyring // the certificates of a client listener with TLS
 }
 
 // newListener validates and loads the listener's security settings.
@@ -69,7 +69,7 @@ func (l *listener) who() string {
 	return "Kafka clients"
 }
 
-// bind opens the listener and settles what it advertises.
+// bind opens the listener and determines its advertised address.
 func (l *listener) bind(ctx context.Context, open Bind) error {
 	ln, err := open(ctx, l.Address)
 	if err != nil {

@@ -32,14 +32,14 @@ func (s *Server) places(l *listener) places {
 			out = append(out, there)
 		}
 	}
-	if here.id >= 0 { // alone, or not announced yet
+	if here.id >= 0 { // a single node, or one that has not announced itself yet
 		out = append(out, here)
 	}
 	return out
 }
 
-// stale reports whether this node has no lease, so that its leaders and coordinators may be outdated.
-// Closing the connection makes a client ask another node.
+// stale reports whether this node has no lease, so that its leaders and coordinators may be
+// outdated. Closing the connection makes a client try another node.
 func (s *Server) stale() bool { return s.member != nil && s.member.Err() != nil }
 
 func placeOf(n control.NodeInfo, listener string) (place, bool) {
@@ -55,7 +55,7 @@ func placeOf(n control.NodeInfo, listener string) (place, bool) {
 	return place{n.ID, host, int32(port), rackOf(n.Rack)}, err == nil && host != ""
 }
 
-// find returns where a node is, nil if it is offline.
+// find returns a node's address, or nil if it is offline.
 func (ps places) find(id tiers.NodeID) *place {
 	for i := range ps {
 		if ps[i].id == id {
@@ -65,12 +65,12 @@ func (ps places) find(id tiers.NodeID) *place {
 	return nil
 }
 
-// without is the others.
+// without returns the places of all other nodes.
 func (ps places) without(id tiers.NodeID) places {
 	return slices.DeleteFunc(slices.Clone(ps), func(p place) bool { return p.id == id })
 }
 
-// have are those of nodes that are there, lack those that are offline.
+// have returns the given nodes that are online; lack returns those that are offline.
 func (ps places) have(nodes []tiers.NodeID) []tiers.NodeID {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n tiers.NodeID) bool { return ps.find(n) == nil })
 }
@@ -79,7 +79,7 @@ func (ps places) lack(nodes []tiers.NodeID) []tiers.NodeID {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n tiers.NodeID) bool { return ps.find(n) != nil })
 }
 
-// numbers are node ids on the wire, never null.
+// numbers converts node IDs for the wire. The result is never nil.
 func numbers(nodes []tiers.NodeID) []int32 {
 	out := make([]int32, len(nodes))
 	for i, n := range nodes {
@@ -92,7 +92,7 @@ func numbers(nodes []tiers.NodeID) []int32 {
 type leaderHints struct {
 	srv   *Server
 	from  *listener
-	all   places // looked up for the first of them
+	all   places // looked up for the first hint
 	named places
 }
 

@@ -71,7 +71,7 @@ func certified(c *x509.Certificate) (tiers.NodeID, error) {
 	return found, nil
 }
 
-// callerTLS is for a connection to a node, calleeTLS for one that comes in.
+// callerTLS configures outgoing connections to a node, and calleeTLS incoming ones.
 func (t *Trust) callerTLS(to tiers.NodeID) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*t.Certificate}, RootCAs: t.Authority, ServerName: NodeName(to),

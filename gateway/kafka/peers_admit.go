@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Admit: what happens on a listener for nodes before anything is served.
+// Authentication of incoming connections on the inter-node listener.
 
 const (
 	keySASLHandshake    int16 = 17
@@ -21,7 +21,7 @@ const (
 	maxProofBytes = 1 << 10
 )
 
-// proofAPIs are those of the handshake, peerAPIs what a node may ask for after it.
+// proofAPIs are the APIs of the handshake, and peerAPIs those that a node may use after it.
 func proofAPIs() table {
 	return newTable([]api{{key: keySASLHandshake, min: 1, max: 1}, {key: keySASLAuthenticate, min: 2, max: 2}})
 }
@@ -55,13 +55,13 @@ func (s *Server) meet(c *conn, node tiers.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if old := s.peers[node]; old != nil {
-		drop(old.nc) // its own goroutines notice
+		drop(old.nc) // its goroutines then exit
 	}
 	c.peer = node
 	s.peers[node] = c
 }
 
-// identify finds out which node it is.
+// identify determines which node has connected.
 func (c *conn) identify() (tiers.NodeID, error) {
 	if secured, ok := c.nc.(*tls.Conn); ok {
 		ctx, cancel := context.WithTimeout(c.gone, c.srv.lim.FirstRequestTimeout)
@@ -113,7 +113,7 @@ func (c *conn) challenge() (tiers.NodeID, error) {
 	return g.from, err
 }
 
-// hear answers one request of a kind, which must not be late.
+// hear reads one request with the given key before the deadline, and responds to it.
 func (c *conn) hear(key int16, say func(kmsg.Request) (kmsg.Response, error)) error {
 	c.reader.known = false
 	f, err := c.reader.next(c.gone)

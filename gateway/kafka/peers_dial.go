@@ -23,13 +23,13 @@ type Dialer struct {
 	Trust    *Trust
 	Epoch    int64 // epoch of this node's session, to which ISR membership is tied (KIP-903)
 	MaxBytes int   // record bytes per response; 0: 10 MiB, as replica.fetch.response.max.bytes
-	// Dial connects; nil: TCP.
+	// Dial opens the connection. Nil selects TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
 
 const (
 	proofWithin = 10 * time.Second
-	// keepIn is the largest buffer that a connection keeps between two answers.
+	// keepIn is the largest buffer that a connection keeps between responses.
 	keepIn = 16 << 20
 )
 
@@ -88,17 +88,17 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", address)
 }
 
-// peer is a connection to a node that leads. One caller at a time may use it, and
-// none after an error.
+// peer is a connection to a leader. It is not safe for concurrent use, and is unusable after an
+// error.
 type peer struct {
 	d     Dialer
 	to    tiers.NodeID
-	place string // in errors
+	place string // identifies the node in errors
 	nc    net.Conn
-	stop  func() bool // keeps the context from closing it
+	stop  func() bool // detaches the connection from its context
 	corr  int32
 	out   []byte // the last request
-	in    []byte // the last response; what was decoded of it is part of it
+	in    []byte // the last response; decoded values point into it
 }
 
 func (p *peer) Close() error {
@@ -107,7 +107,7 @@ func (p *peer) Close() error {
 	return nil
 }
 
-// prove has both sides show that they are nodes of the cluster.
+// prove authenticates both sides as nodes of the cluster.
 func (p *peer) prove(ctx context.Context) error {
 	trust := p.d.Trust
 	if trust.Certificate != nil {
@@ -169,8 +169,8 @@ func callPeer[R kmsg.Response](ctx context.Context, p *peer, req kmsg.Request) (
 	return resp, err
 }
 
-// call sends a request and returns the body of the response, of at most most bytes. It
-// is the caller's until the next call.
+// call sends a request and returns the response body, limited to most bytes. The body is valid
+// until the next call.
 func (p *peer) call(ctx context.Context, req kmsg.Request, most int) ([]byte, error) {
 	deadline, _ := ctx.Deadline() // zero: none
 	if err := p.nc.SetDeadline(deadline); err != nil {
@@ -199,7 +199,7 @@ func (p *peer) call(ctx context.Context, req kmsg.Request, most int) ([]byte, er
 	return body, nil
 }
 
-// appendRequest makes the whole message: size, header without a client id, body.
+// appendRequest appends a complete request: the size, a header without a client ID, and the body.
 func appendRequest(dst []byte, req kmsg.Request, corr int32) []byte {
 	dst = append(dst, 0, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint16(dst, uint16(req.Key()))
@@ -214,7 +214,7 @@ func appendRequest(dst []byte, req kmsg.Request, corr int32) []byte {
 	return dst
 }
 
-// read takes in one message. Its memory grows with what has arrived.
+// read reads one message. Its buffer grows as bytes arrive.
 func (p *peer) read(most int) ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(p.nc, size[:]); err != nil {

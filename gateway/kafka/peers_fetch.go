@@ -10,14 +10,15 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Fetch between nodes: v17 of the same API, with three differences
-// (docs/format/peers.md). Partitions that have nothing new are left out of a response,
-// as from a session, which there is none of: a request says all that the replica
-// knows. Error 1 and 109 come with where the leader's log is instead, in a tagged
-// field of ours. And it is answered on a listener for nodes only, to the node that
-// the connection is of.
+// Fetch between nodes uses v17 of the client API, with three differences (docs/format/peers.md):
+//
+//   - Partitions without changes are omitted from the response. There is no fetch session, because
+//     each request carries the replica's whole state.
+//   - OFFSET_OUT_OF_RANGE (1) and OFFSET_MOVED_TO_TIERED_STORAGE (109) include the bounds of the
+//     leader's log in a custom tagged field.
+//   - It is served only on the inter-node listener, and only to the authenticated node.
 
-// peerFetch is the version that nodes speak.
+// peerFetch is the Fetch version that nodes use.
 const peerFetch int16 = 17
 
 func (s *Server) follow(c *call) response {
@@ -53,7 +54,7 @@ func (s *Server) follow(c *call) response {
 	return response{fetch: &fetchResponse{version: req.Version, topics: byTopic(reported), freed: free}, code: code}
 }
 
-// fetches is what a request asks for.
+// fetches returns the partitions that a request names.
 func fetches(req *kmsg.FetchRequest) []replica.Fetch {
 	var out []replica.Fetch
 	for i := range req.Topics {
@@ -73,7 +74,7 @@ func fetches(req *kmsg.FetchRequest) []replica.Fetch {
 	return out
 }
 
-// pullOf is a response in the words of the encoder.
+// pullOf converts a partition's response for the encoder.
 func pullOf(f replica.Fetch, a replica.Answer) *pull {
 	p := &pull{want: wanted{id: f.Partition.Topic, index: f.Partition.Index}, code: codeOf(a.Err), beyond: a.Beyond, diverging: a.Diverging}
 	if a.Err == nil {
@@ -85,8 +86,8 @@ func pullOf(f replica.Fetch, a replica.Answer) *pull {
 	return p
 }
 
-// beyondTag is the tagged field of a partition's answer that has a partition.Beyond.
-// Kafka numbers its own from 0 on.
+// beyondTag is the tagged field of a partition's response that holds a partition.Beyond. Kafka's
+// own tags count up from 0.
 const (
 	beyondTag  = 1000
 	beyondSize = 3*8 + 4 + 8 // without producers
@@ -100,7 +101,7 @@ func appendBeyond(dst []byte, b partition.Beyond) []byte {
 	return append(binary.BigEndian.AppendUint64(dst, uint64(b.EpochEnd)), b.Producers...)
 }
 
-// decodeBeyond reads one that a log can be. Producers stay where they are in b.
+// decodeBeyond decodes and validates a partition.Beyond. Its producer state points into b.
 func decodeBeyond(b []byte) (out partition.Beyond, ok bool) {
 	if len(b) < beyondSize {
 		return out, false

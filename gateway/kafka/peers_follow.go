@@ -14,7 +14,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Follow: the replica's side of a fetch between nodes.
+// The follower's side of a fetch between nodes.
 
 var _ replica.Leader = (*peer)(nil)
 
@@ -55,8 +55,8 @@ func (p *peer) request(fs []replica.Fetch, wait time.Duration) *kmsg.FetchReques
 	return req
 }
 
-// decodeResponses brings the responses into the order of the questions. A partition that
-// is left out has nothing new. Records stay where they are in body.
+// decodeResponses returns the responses in request order. An omitted partition has no changes. The
+// records point into body.
 func decodeResponses(body []byte, fs []replica.Fetch) ([]replica.Answer, error) {
 	resp := kmsg.NewPtrFetchResponse()
 	resp.Version = peerFetch

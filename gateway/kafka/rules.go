@@ -19,7 +19,7 @@ func failedWith(code int16, message string) partitionResult {
 	return partitionResult{code: code, message: &message}
 }
 
-// changePartitions asks decide about each partition, and applies the resulting rules in one
+// changePartitions calls decide for each partition, and applies the resulting rules in one
 // transaction. codes overrides the error codes of failed rules.
 func (s *Server) changePartitions(ctx context.Context, op string, names []tiers.TopicPartition, codes map[tiers.Kind]int16,
 	decide func(i int, p control.Partition) partitionResult,

@@ -60,18 +60,18 @@ type Server struct {
 	buffers   buffers
 	requests  *intake             // for requests in flight
 	pipelined *semaphore.Weighted // for Produce requests that overlap earlier ones
-	responses *budget             // for records on their way out
-	waiting   *semaphore.Weighted // of these, what may wait for a bucket
+	responses *budget             // for records in responses
+	waiting   *semaphore.Weighted // the part of responses that reads from the bucket may hold
 	sessions  *sessions
 	quiet     logLimiter
 
 	clients *half
 	nodes   *half
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	listeners []*listener
 	conns     map[*conn]struct{}
-	peers     map[tiers.NodeID]*conn // those that have proven themselves
+	peers     map[tiers.NodeID]*conn // authenticated nodes
 }
 
 // New returns a Server. Call Start to open its listeners.
@@ -184,8 +184,7 @@ func (s *Server) accept(l *listener) {
 	}
 }
 
-// admit serves a connection on a goroutine of its own, if the limits allow one
-// more.
+// admit serves a connection on a new goroutine, if the connection limits allow it.
 func (s *Server) admit(nc net.Conn, l *listener) {
 	ip := hostOf(nc.RemoteAddr())
 	c := s.newConn(nc, l)

@@ -15,7 +15,7 @@ import (
 
 // wanted is a partition of a Fetch request or of a session.
 type wanted struct {
-	name     string // "" if asked for by an id that no topic has
+	name     string // "" if requested by an unknown topic ID
 	id       tiers.TopicID
 	index    int32
 	offset   tiers.Offset
@@ -24,8 +24,7 @@ type wanted struct {
 	maxBytes int
 }
 
-// wantedKey is what makes two of them the same: the id where the client uses ids
-// (v13+), else the name.
+// wantedKey identifies a partition in a session: by topic ID from v13 on, and otherwise by name.
 type wantedKey struct {
 	name  string
 	id    tiers.TopicID
@@ -39,51 +38,48 @@ func (w wanted) key() wantedKey {
 	return wantedKey{name: w.name, index: w.index}
 }
 
-// entry is a partition of a session with what its client was told last.
+// entry is a partition of a session, with the state last reported to the client.
 type entry struct {
 	wanted
-	highWatermark, logStart tiers.Offset // NoOffset: tell it again
+	highWatermark, logStart tiers.Offset // NoOffset forces a new report
 }
 
-// session is an incremental fetch session (KIP-227): the client sends what
-// changed in its list, and is sent the partitions that changed.
-//
-// Order is the order in which partitions are read; one that gave records goes to
-// the end of it, so that a busy partition cannot starve the rest.
+// session is an incremental fetch session (KIP-227). The client sends only the changes to its
+// partition list, and receives only the partitions that changed. Partitions are read in list order.
+// One that returned records moves to the end, so that a busy partition cannot starve the others.
 type session struct {
 	id      int32
-	usesID  bool          // fixed when it is made (v13+)
+	usesID  bool          // fixed at creation (v13+)
 	used    time.Time     // guarded by sessions.mu
 	counted int           // partitions that are in sessions.parts; guarded by sessions.mu
 	place   *list.Element // guarded by sessions.mu
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	epoch int32      // that the next request must carry
 	parts map[wantedKey]*list.Element
 	order list.List // of *entry
 }
 
-// sessions holds them all. Once it is full, a session makes room only after it
-// was idle for a while: otherwise two clients could drive each other out with
-// every request. A client for which there is no room goes on without a session.
+// sessions is the fetch session cache. When it is full, only a session that has been idle for a
+// while is evicted; otherwise two clients could evict each other with every request. A client that
+// gets no session continues with full fetches.
 //
-// Partitions are bounded, too: those of one session and those of all. Names and
-// ids in a request need not exist, so a client could add to its session without
-// end.
+// The number of partitions is also limited, per session and in total. The topics in a request need
+// not exist, so a client could otherwise grow its session indefinitely.
 type sessions struct {
 	max      int
-	maxParts int // of one session
-	maxAll   int // of all sessions
+	maxParts int // partition limit of one session
+	maxAll   int // partition limit of all sessions together
 	idle     time.Duration
 	gauge    prometheus.Gauge
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	byID  map[int32]*session
 	lru   list.List // of *session, least recently used first
-	parts int       // of all sessions
+	parts int       // partitions in all sessions
 }
 
-// What sessions may remember.
+// Limits on the partitions in sessions.
 const (
 	maxSessionParts    = 100_000
 	maxAllSessionParts = 1_000_000
@@ -95,13 +91,13 @@ func newSessions(most int, idle time.Duration, gauge prometheus.Gauge) *sessions
 	}
 }
 
-// Session epochs with a meaning of their own.
+// Special session epochs.
 const (
-	finalEpoch   int32 = -1 // no session; an old one ends
-	initialEpoch int32 = 0  // everything, and a new session
+	finalEpoch   int32 = -1 // fetch without a session, and close any existing one
+	initialEpoch int32 = 0  // full fetch that opens a new session
 )
 
-// scope is what one fetch covers.
+// scope holds the partitions that one fetch covers.
 type scope struct {
 	session     *session // nil: none
 	incremental bool
@@ -115,9 +111,8 @@ func (sc *scope) id() int32 {
 	return sc.session.id
 }
 
-// begin opens, continues or ends a session as the request asks for it, with the
-// partitions that the request names. The code is not zero if the request cannot
-// be served.
+// begin opens, continues or closes a session as requested, and applies the request's partitions. A
+// nonzero code means that the request cannot be served.
 func (ss *sessions) begin(req *kmsg.FetchRequest, parts []wanted, forgotten []wantedKey, now time.Time) (scope, int16) {
 	switch {
 	case req.Version < 7:
@@ -132,7 +127,7 @@ func (ss *sessions) begin(req *kmsg.FetchRequest, parts []wanted, forgotten []wa
 	return ss.resume(req, parts, forgotten, now)
 }
 
-// open makes a session, nil if there is no room or nothing to remember.
+// open creates a session. It returns nil if the cache is full or there are no partitions.
 func (ss *sessions) open(usesID bool, parts []wanted, now time.Time) *session {
 	if len(parts) == 0 {
 		return nil
@@ -158,8 +153,8 @@ func (ss *sessions) open(usesID bool, parts []wanted, now time.Time) *session {
 	return s
 }
 
-// count makes n the number of partitions that s remembers; false if that is too
-// much. The caller holds ss.mu.
+// count sets the number of partitions of s to n. It returns false if that exceeds a limit. The
+// caller holds ss.mu.
 func (ss *sessions) count(s *session, n int) bool {
 	if n > ss.maxParts || ss.parts-s.counted+n > ss.maxAll {
 		return false
@@ -169,8 +164,8 @@ func (ss *sessions) count(s *session, n int) bool {
 	return true
 }
 
-// evict drops the session that was idle the longest, if that was long enough. The
-// caller holds ss.mu.
+// evict removes the least recently used session if it has been idle long enough. The caller holds
+// ss.mu.
 func (ss *sessions) evict(now time.Time) bool {
 	oldest := ss.lru.Front()
 	if oldest == nil {
@@ -205,7 +200,7 @@ func (ss *sessions) drop(id int32) {
 	}
 }
 
-// touch finds a session and counts it as used.
+// touch finds a session and marks it as used.
 func (ss *sessions) touch(id int32, now time.Time) *session {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
@@ -217,8 +212,9 @@ func (ss *sessions) touch(id int32, now time.Time) *session {
 	return s
 }
 
-// resume continues a session: 70 if it is gone, 71 if this is not the request
-// that must come next, 106 if the client changed between names and ids.
+// resume continues a session. It fails with FETCH_SESSION_ID_NOT_FOUND (70), with
+// INVALID_FETCH_SESSION_EPOCH (71), or with FETCH_SESSION_TOPIC_ID_ERROR (106) if the client
+// switched between topic names and IDs.
 func (ss *sessions) resume(req *kmsg.FetchRequest, parts []wanted, forgotten []wantedKey, now time.Time) (scope, int16) {
 	s := ss.touch(req.SessionID, now)
 	if s == nil {
@@ -242,11 +238,11 @@ func (ss *sessions) resume(req *kmsg.FetchRequest, parts []wanted, forgotten []w
 			delete(s.parts, k)
 		}
 	}
-	if s.order.Len() == 0 { // nothing is left: the client will have to begin again
+	if s.order.Len() == 0 { // no partitions remain, so the session ends
 		ss.drop(s.id)
 		return scope{}, codeNone
 	}
-	if !ss.grown(s) { // the client begins again, and gets no session
+	if !ss.grown(s) { // the client starts over, and gets no session
 		return scope{}, codeSessionNotFound
 	}
 	all := make([]wanted, 0, s.order.Len())
@@ -256,12 +252,12 @@ func (ss *sessions) resume(req *kmsg.FetchRequest, parts []wanted, forgotten []w
 	return scope{session: s, incremental: true, parts: all}, codeNone
 }
 
-// grown counts what s has become, and drops it if that is too much.
+// grown updates the partition count of s, and drops the session if it exceeds a limit.
 func (ss *sessions) grown(s *session) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	if ss.byID[s.id] != s {
-		return true // dropped meanwhile, and gone after this response
+		return true // already evicted; the session ends after this response
 	}
 	if ss.count(s, len(s.parts)) {
 		return true
@@ -297,8 +293,7 @@ func entryOf(e *list.Element) *entry {
 	return v
 }
 
-// finish notes what the client is about to be told and returns the partitions
-// that it must be told of.
+// finish returns the partitions that the response must include, and records their state.
 func (sc *scope) finish(all []*pull) []*pull {
 	if sc.session == nil {
 		return all
@@ -310,7 +305,7 @@ func (sc *scope) finish(all []*pull) []*pull {
 	for _, p := range all {
 		e := s.parts[p.want.key()]
 		if e == nil {
-			continue // forgotten by a later request
+			continue // removed by a later request
 		}
 		if entryOf(e).report(p) || !sc.incremental {
 			out = append(out, p)

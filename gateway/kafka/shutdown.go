@@ -12,13 +12,13 @@ import (
 // half is a set of connections that shut down together: all clients, or all peers.
 type half struct {
 	stopping atomic.Bool
-	draining context.Context // ends when it is to stop: who waits stops waiting
+	draining context.Context // ends when shutdown begins, which interrupts waiting requests
 	drain    context.CancelFunc
-	ctx      context.Context // ends when what is in flight is cut off, or done
+	ctx      context.Context // ends when the requests in flight are canceled or complete
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // accept loops and connections
 
-	// Its connections, on all listeners together. Guarded by Server.mu.
+	// The connections on all listeners of this half. Guarded by Server.mu.
 	conns int
 	perIP map[string]int
 }
@@ -64,7 +64,7 @@ func (s *Server) end(ctx context.Context, half *half) error {
 	return fmt.Errorf("kafka server: shutdown interrupted requests that were still running: %w", ctx.Err())
 }
 
-// stop has one end as soon as what is in flight is answered.
+// stop makes a connection close once its requests in flight have their responses.
 func (s *Server) stop(half *half) {
 	s.mu.Lock()
 	if half.stopping.CompareAndSwap(false, true) {

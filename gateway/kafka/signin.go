@@ -27,7 +27,7 @@ type authState struct {
 	mechanism users.Mechanism
 	login     *users.Login // nil unless a login is in progress
 	who       *users.Who   // nil until authenticated
-	until     time.Time    // zero: as long as the connection
+	until     time.Time    // end of the session; zero if it does not expire
 	raw       bool         // the login began with SaslHandshake v0
 }
 
@@ -89,7 +89,7 @@ func (c *conn) step(ctx context.Context, said []byte, arrived time.Time) ([]byte
 	case err == nil && who == nil:
 		return response, nil
 	case err == nil && s.who != nil && s.who.Name != who.Name:
-		err = users.ErrRefused // one connection, one user
+		err = users.ErrRefused // reauthentication must not change the user
 	}
 	s.login = nil
 	result := "ok"
@@ -112,7 +112,7 @@ func (c *conn) step(ctx context.Context, said []byte, arrived time.Time) ([]byte
 	return response, err
 }
 
-// wait returns after some time, or when the peer hung up or is to be dismissed.
+// wait returns after a delay, or earlier if the client disconnects or shutdown begins.
 func (c *conn) wait(d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -29,20 +29,20 @@ func CheckCertificate(files Certificate) (expires time.Time, err error) {
 }
 
 const (
-	// certificatesEvery is how often files are looked at.
+	// certificatesEvery is the interval between checks of the certificate files.
 	certificatesEvery = certs.ReloadInterval
-	// expiresSoon is when a certificate is worth a warning.
+	// expiresSoon is the remaining validity below which a certificate causes a warning.
 	expiresSoon = 14 * 24 * time.Hour
 )
 
-// watchCertificates reads certificates that have changed, until clients are dismissed.
+// watchCertificates reloads changed certificates until the client listeners shut down.
 func (s *Server) watchCertificates() {
 	t := time.NewTicker(certificatesEvery)
 	defer t.Stop()
 	for {
 		select {
 		case <-t.C:
-			_ = s.Reload() // It was logged.
+			_ = s.Reload() // The error has been logged.
 		case <-s.clients.draining.Done():
 			return
 		}
@@ -100,7 +100,7 @@ func (c *conn) secure() error {
 		return badFrame("tls", "plaintext request on a TLS listener: set security.protocol=SSL or SASL_SSL in the client")
 	}
 	if e := (*net.OpError)(nil); err == nil || errors.Is(err, io.EOF) || errors.As(err, &e) && e.Op != "remote error" || ctx.Err() != nil {
-		return err // it left, or was too slow
+		return err // the client disconnected or timed out
 	}
 	return badFrame("tls", "TLS handshake: %v", err)
 }

@@ -39,10 +39,10 @@ type Entry struct {
 	At        time.Time          `json:"at"`
 	Topic     string             `json:"topic"`
 	Partition int32              `json:"partition"`
-	Module    string             `json:"module"` // its digest
+	Module    string             `json:"module"` // the module's digest
 	Settings  json.RawMessage    `json:"settings"`
-	Expired   int                `json:"expired"` // segments
-	Freed     int                `json:"freed"`   // segments that left the disk and are in the bucket
+	Expired   int                `json:"expired"` // segments expired
+	Freed     int                `json:"freed"`   // uploaded segments evicted from local disk
 	Cuts      []plugins.Cut      `json:"cuts"`    // blocked decisions
 	Pass      plugins.Pass       `json:"pass"`    // the policy's input
 	Decisions []plugins.Decision `json:"decisions"`
@@ -68,7 +68,7 @@ type journal struct {
 	now     func() time.Time
 	waiting chan Entry
 	flushes chan chan struct{} // each is closed after the queued entries are written
-	file    fsys.File          // nil: the next entry begins one
+	file    fsys.File          // if nil, the next entry starts a new file
 	size    int64
 }
 
@@ -175,7 +175,7 @@ func (j *journal) begin() error {
 		names = names[1:]
 	}
 	name := fmt.Sprintf("%020d%s", j.now().UnixNano(), journalSuffix)
-	if len(names) > 0 && name <= names[len(names)-1] { // a clock that was set back
+	if len(names) > 0 && name <= names[len(names)-1] { // the clock was set back
 		last := strings.TrimSuffix(names[len(names)-1], journalSuffix)
 		name = last + "0" + journalSuffix
 	}

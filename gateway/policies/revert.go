@@ -26,10 +26,10 @@ type trial struct {
 	Runs     int  `json:"runs"`
 	Failures int  `json:"failures"`
 	Working  bool `json:"working"` // the latest invocation succeeded
-	Settled  bool `json:"settled"` // the rollback was done or found impossible
+	Settled  bool `json:"settled"` // the rollback is complete or impossible
 }
 
-// add counts a result and reports whether a rollback is due. It stays due until it is settled, so
+// add counts a result and reports whether a rollback is due. It stays due until Settled is set, so
 // any node can complete a rollback that failed or was interrupted.
 func (t *trial) add(err error) bool {
 	if t.Working = err == nil; t.Runs < trialRuns {

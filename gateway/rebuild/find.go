@@ -14,27 +14,27 @@ import (
 // perTopic bounds the reads in progress for one topic.
 const perTopic = 16
 
-// finding is one segment of which something is in the bucket or in the rows.
+// finding is a segment that has an object in the bucket or a row in the control plane.
 type finding struct {
 	segment  tiers.RemoteSegment
-	name     string             // topic name that the metadata object tells, for topics without an entry
-	row      bool               // a row names it
-	rowState tiers.SegmentState // of that row
-	whole    bool               // both objects are there as they should be
-	damaged  bool               // both are there, and one is not as it should be
-	problem  string             // why not
+	name     string             // topic name from the metadata object, for topics that the journal lacks
+	row      bool               // the segment has a row
+	rowState tiers.SegmentState // state of that row
+	whole    bool               // both objects exist and are valid
+	damaged  bool               // both objects exist, but one is corrupt
+	problem  string             // why the segment is not intact
 	lineage  tiers.Lineage      // of the log below its end, from the metadata object
 	bare     int64              // size of the records object if the metadata object is missing or corrupt, else 0
 }
 
-// topicFinds is what the bucket has of one topic.
+// topicFinds holds the objects found for one topic.
 type topicFinds struct {
 	id       tiers.TopicID
 	segments []*finding
-	strays   []remote.Object // keys that are no segment's
+	strays   []remote.Object // keys that belong to no segment
 }
 
-// pair is the two objects of a segment as listed.
+// pair holds the two objects of a segment, as listed.
 type pair struct {
 	log, meta *remote.Object
 }
@@ -99,17 +99,17 @@ func (t *topicFinds) list(ctx context.Context, b remote.Bucket) (map[tiers.Segme
 	return pairs, nil
 }
 
-// key is what the key of either object tells.
+// key returns the parsed key of either object.
 func (p pair) key() remote.SegmentName {
 	o := p.log
 	if o == nil {
 		o = p.meta
 	}
-	k, _ := remote.ParseKey(o.Key) // it parsed when it was listed
+	k, _ := remote.ParseKey(o.Key) // already parsed during the listing
 	return k
 }
 
-// compare holds a row against what was listed, or asked for.
+// compare checks a row against the objects that were listed or looked up.
 func (f *finding) compare(p pair) {
 	f.problem = ""
 	switch {
@@ -138,7 +138,7 @@ func (f *finding) ask(ctx context.Context, b remote.Bucket) (p pair, err error) 
 	return p, err
 }
 
-// stat returns nil for an object that is not there.
+// stat returns nil for an object that does not exist.
 func stat(ctx context.Context, b remote.Bucket, key string) (*remote.Object, error) {
 	o, err := b.Stat(ctx, key)
 	switch {
@@ -184,7 +184,7 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 		return nil
 	}
 	obj := *p.log
-	if f.rowState != tiers.CopyFinished { // else the copier has looked at it
+	if f.rowState != tiers.CopyFinished { // otherwise the uploader has verified it
 		if obj, err = b.Stat(ctx, p.log.Key); err != nil {
 			return f.unreadable(err, "check records object")
 		}

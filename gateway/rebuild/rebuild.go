@@ -78,7 +78,7 @@ type run struct {
 	wal     *wal.Recovery
 	walLoss []error
 	lost    []remote.SegmentMeta // the ranges of classic partitions whose loss is accepted
-	// generation that the bucket was written in before this run took the claim.
+	// generation is the claim generation before this run took the claim.
 	generation int64
 }
 
@@ -95,7 +95,7 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	if err := r.read(ctx); err != nil {
 		return err
 	}
-	if claim == nil && !r.opts.DryRun { // the claim was lost, the journal was not
+	if claim == nil && !r.opts.DryRun { // the claim was deleted, but the journal exists
 		if claim, err = r.acquire(ctx, r.state.Cluster); err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	}
 	j := control.NewJournal(r.bucket, s, claim, r.opts.Log)
 	if err := errors.Join(j.Snapshot(ctx), claim.Release(ctx)); err != nil {
-		// The store is whole, and the next start does both again.
+		// The store is complete, and the next start repeats both steps.
 		r.report.Note("failed to record the rebuild in the bucket; the next startup retries: %v", err)
 	}
 	return nil
@@ -135,13 +135,13 @@ func CheckEmpty(ctx context.Context, s control.Store) error {
 	return nil
 }
 
-// fence notes who held the bucket and, unless this is a dry run, takes the claim
-// over. The claim is nil if there was none or in a dry run.
+// fence records the previous claim holder and, unless this is a dry run, takes over the claim. The
+// result is nil if there was no claim or in a dry run.
 func (r *run) fence(ctx context.Context) (*control.Claim, error) {
 	rec, ok, err := control.ReadClaim(ctx, r.bucket)
 	switch {
 	case tiers.KindOf(err) == tiers.CorruptMessage:
-		return nil, nil // ReadJournal reports it as damaged; the cluster id comes from the snapshot
+		return nil, nil // ReadJournal reports the corrupt claim; the cluster ID comes from the snapshot
 	case err != nil:
 		return nil, unavailable(r.bucket, err)
 	case !ok:
@@ -162,7 +162,7 @@ func (r *run) acquire(ctx context.Context, cluster string) (*control.Claim, erro
 	})
 }
 
-// read brings r.state to what the bucket proves.
+// read reconstructs r.state from the bucket.
 func (r *run) read(ctx context.Context) error {
 	r.opts.Progress.enter("reading the commit log and the snapshot")
 	err := r.readWAL(ctx)
@@ -197,7 +197,7 @@ func (r *run) read(ctx context.Context) error {
 		r.report.Note("no cluster id was found in the bucket; assigned the new id %s", r.state.Cluster)
 	}
 	r.report.Cluster = r.state.Cluster
-	_, r.state.NextProducer = r.state.Unused() // some were given out after the snapshot
+	_, r.state.NextProducer = r.state.Unused() // more IDs may have been assigned after the snapshot
 	r.state.Sort()
 	return r.state.Valid()
 }
@@ -219,7 +219,7 @@ func (r *run) listTopics(ctx context.Context) ([]tiers.TopicID, error) {
 	return out, nil
 }
 
-// gather looks at the objects of every topic, several at a time.
+// gather examines the objects of every topic, several topics at a time.
 func (r *run) gather(ctx context.Context, listed []tiers.TopicID) ([]*topicFinds, error) {
 	rows := make(map[tiers.TopicID][]tiers.RemoteSegment)
 	for _, s := range r.state.Segments {
@@ -227,7 +227,7 @@ func (r *run) gather(ctx context.Context, listed []tiers.TopicID) ([]*topicFinds
 	}
 	for id := range rows {
 		if !slices.Contains(listed, id) {
-			listed = append(listed, id) // every object of it is missing
+			listed = append(listed, id) // all of its objects are missing
 		}
 	}
 	finds := make([]*topicFinds, len(listed))

@@ -52,7 +52,7 @@ type PartitionReport struct {
 	Bytes    int64             `json:"bytes"`
 	Doomed   int               `json:"deleting"` // segments to delete after startup
 	Gaps     []Gap             `json:"gaps"`
-	Problems []Problem         `json:"problems"` // segments that are missing, damaged, or overlap
+	Problems []Problem         `json:"problems"` // segments that are missing, corrupt or overlapping
 
 	Seal *SealReport `json:"seal,omitempty"` // nil for a classic partition
 }
@@ -69,7 +69,7 @@ type Problem struct {
 	Base    tiers.Offset    `json:"base"`
 	End     tiers.Offset    `json:"end"`
 	What    string          `json:"what"`
-	Loss    bool            `json:"loss"` // records that had been copied are not served
+	Loss    bool            `json:"loss"` // uploaded records are no longer served
 }
 
 // Object is an object in the bucket.
@@ -117,7 +117,7 @@ func (p PartitionReport) Records() int64 {
 	return n
 }
 
-// WriteTo prints the report for people.
+// WriteTo writes the report as human-readable text.
 func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	var b strings.Builder
 	r.head(&b)

@@ -15,7 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// settle turns what was found into the state that is loaded.
+// settle converts the findings to the state that is loaded.
 func (r *run) settle(finds []*topicFinds) {
 	segments := r.state.Segments
 	r.state.Segments = nil
@@ -56,14 +56,13 @@ func (r *run) intact() bool {
 	return r.journal.Snapshot != "" && len(r.journal.Damaged) == 0 && len(r.journal.Missing) == 0
 }
 
-// deleted reports whether the journal, however damaged, tells that the topic was deleted: by
-// a change, or by rows that have outlived it.
+// deleted reports whether the journal, even if incomplete, shows that the topic was deleted: by a
+// change, or by segment rows that outlived the topic.
 func (r *run) deleted(id tiers.TopicID, rows []tiers.RemoteSegment) bool {
 	return slices.Contains(r.journal.Deleted, id) || slices.ContainsFunc(rows, func(s tiers.RemoteSegment) bool { return s.Partition.Topic == id })
 }
 
-// leave reports the objects of a topic that was deleted. Rows that were being
-// deleted go on being deleted.
+// leave reports the objects of a deleted topic. Rows that were pending deletion stay pending.
 func (r *run) leave(f *topicFinds, rows []tiers.RemoteSegment) {
 	for _, s := range rows {
 		if s.Partition.Topic == f.id {
@@ -78,7 +77,7 @@ func (r *run) leave(f *topicFinds, rows []tiers.RemoteSegment) {
 	}
 }
 
-// revive restores a topic missing from a damaged journal, with default settings and the name in
+// revive restores a topic missing from an incomplete journal, with default settings and the name in
 // its segment metadata. It reports whether that was possible.
 func (r *run) revive(f *topicFinds) bool {
 	if r.intact() {
@@ -108,7 +107,7 @@ func (r *run) reviveAs(id tiers.TopicID, name string) *control.Topic {
 	return r.topic(id)
 }
 
-// freeName makes name one that no other topic has.
+// freeName returns a variant of name that no other topic has.
 func (r *run) freeName(name string, id tiers.TopicID) string {
 	taken := func(n string) bool {
 		return slices.ContainsFunc(r.state.Topics, func(t control.Topic) bool { return control.ClashKey(t.Name) == control.ClashKey(n) })
@@ -146,8 +145,7 @@ func (r *run) keepCopies(t *control.Topic) {
 	r.report.Note("topic %s has %s=true again: remote storage was being disabled, but the bucket now holds the only copy", t.Name, enable)
 }
 
-// grow adds partitions that only the bucket knows, unless the journal is sure
-// that there are none.
+// grow adds the partitions that appear only in the bucket, unless the journal is complete.
 func (r *run) grow(t *control.Topic, found map[int32][]*finding) {
 	for _, index := range slices.Sorted(maps.Keys(found)) {
 		if int(index) < len(t.Partitions) {
@@ -168,7 +166,7 @@ func (r *run) grow(t *control.Topic, found map[int32][]*finding) {
 func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*finding) {
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 	byID := make(map[tiers.SegmentID]*finding, len(found))
-	if gen := newest(found, p.Epoch); p.Gen > 0 && gen > p.Gen && !r.intact() { // a purge that no change tells of
+	if gen := newest(found, p.Epoch); p.Gen > 0 && gen > p.Gen && !r.intact() { // a purge that the journal lacks
 		r.report.Note("%s/%d was purged after the last metadata backup: its segments have history generation %d, but the metadata journal has %d", t.Name, p.Index, gen, p.Gen)
 		p.Gen, p.LogStart = gen, 0
 		p.Seal = seal.State{} // the commit log would name an object-first history
@@ -183,7 +181,7 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 	}
 	res := plan.Rebuild(facts)
 	var tail []tiers.RemoteSegment
-	emptied := len(res.Rows) == 0 && t.Configs["remote.storage.enable"] == "false" // the copies were deleted on request
+	emptied := len(res.Rows) == 0 && t.Configs["remote.storage.enable"] == "false" // the remote segments were deleted on request
 	if !p.Seal.Sealed() && !r.opts.InPlace && !emptied {
 		tail = extendOverLostTail(&res, p.LogStart)
 	}
@@ -192,8 +190,9 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 	}
 	p.Gen, p.LogStart = max(res.Gen, 1), res.LogStart
 	r.assignReplicas(p)
-	// Each start raised the epoch by one and the generation by at least one, and each purge
-	// by one, whose change may be lost: so this is above every epoch that any node ever had here.
+	// Each start raised the epoch by one and the generation by at least one. Each purge, whose
+	// change may be lost, also raised the epoch by one. The result is therefore above every epoch
+	// that any node has used for this partition.
 	lost := len(r.journal.Damaged) + len(r.journal.Missing)
 	p.Epoch = max(p.Epoch+tiers.LeaderEpoch(max(0, r.generation-r.journal.SnapshotGeneration)+int64(lost))+1, res.MinEpoch)
 	var sealed *SealReport
@@ -245,7 +244,7 @@ func (r *run) purged(f *finding) {
 	r.state.Segments = append(r.state.Segments, row)
 }
 
-// facts is the finding as the plan wants it.
+// facts converts the finding for package plan.
 func (f *finding) facts() plan.Found {
 	out := plan.Found{Segment: f.segment, Lineage: f.lineage, Complete: f.whole}
 	if f.row {
@@ -254,7 +253,8 @@ func (f *finding) facts() plan.Found {
 	return out
 }
 
-// judged writes the row of a segment, if it gets one, and the report of it.
+// judged applies the plan's decision on a segment: it stores the row, if any, and reports a
+// problem.
 func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged) {
 	row := f.segment
 	problem, loss := "", false
@@ -273,15 +273,15 @@ func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged) {
 		problem = j.Verdict.String()
 	case plan.Deleting, plan.Stale:
 		// Segments below the log start are not served. The partition owner deletes them, or keeps
-		// complete ones for a policy's grace period (ER9).
+		// complete ones for a policy's grace period.
 		row.State = tiers.DeleteStarted
 		if j.Verdict == plan.Stale && f.whole {
 			row.State = tiers.CopyFinished
 		}
 		rep.Doomed++
 	case plan.Incomplete:
-		// A copy that had not finished promised nothing. One without a row may have
-		// finished after the snapshot, if both objects are there.
+		// An unfinished upload guaranteed nothing. A segment without a row may have finished after
+		// the snapshot if both of its objects exist.
 		if row.State = tiers.DeleteStarted; !f.row {
 			row.State, loss = 0, f.damaged
 		}
@@ -301,7 +301,7 @@ func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged) {
 	}
 }
 
-// clamp sets committed offsets beyond the end to the end.
+// clamp lowers committed offsets that exceed the log end.
 func (r *run) clamp(t *control.Topic, id tiers.PartitionID, gen tiers.HistoryGen, res plan.Rebuilt) {
 	for i := range r.state.Offsets {
 		o := &r.state.Offsets[i]
@@ -313,7 +313,7 @@ func (r *run) clamp(t *control.Topic, id tiers.PartitionID, gen tiers.HistoryGen
 	}
 }
 
-// stamp prints a time in reports.
+// stamp formats a time for reports.
 func stamp(at time.Time) string {
 	return strings.Replace(at.UTC().Format(time.RFC3339), "T", " ", 1)
 }

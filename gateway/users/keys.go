@@ -57,7 +57,7 @@ func NewUser(name, password string) (control.User, error) {
 
 func newKeys(h func() hash.Hash, password string) (control.Keys, error) {
 	k := control.Keys{Salt: make([]byte, saltSize), Iterations: iterations}
-	_, _ = rand.Read(k.Salt) // it never fails: the program would end
+	_, _ = rand.Read(k.Salt) // crypto/rand.Read never returns an error
 	salted, err := salt(h, password, k)
 	if err != nil {
 		return k, err

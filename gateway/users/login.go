@@ -33,7 +33,7 @@ var ErrRefused = errors.New("authentication failed: the user name or the passwor
 type Login struct {
 	dir       *Directory
 	mechanism Mechanism
-	talk      *exchange // nil: not begun, over, or PLAIN
+	talk      *exchange // nil before and after a SCRAM exchange, and for PLAIN
 	over      bool
 	user      control.User
 	who       Who

@@ -14,10 +14,10 @@ import (
 // exchange is the server side of SCRAM (RFC 5802) without channel binding. The caller supplies the
 // keys.
 type exchange struct {
-	header string // of the client's first message, which the last one repeats
-	bare   string // the rest of it
-	nonce  string // ours
-	asked  string // our first message
+	header string // GS2 header of the client-first message, which the final message repeats
+	bare   string // rest of the client-first message
+	nonce  string // the server's nonce
+	asked  string // the server-first message
 	keys   control.Keys
 }
 
@@ -50,7 +50,7 @@ func plainName(s string) (string, bool) {
 	return out, strings.Count(s, "=") == strings.Count(s, "=2C")+strings.Count(s, "=3D")
 }
 
-// ask returns our first message to a client whose user has these keys.
+// ask returns the server-first message for a user with the given keys.
 func (x *exchange) ask(m firstMessage, k control.Keys) string {
 	x.nonce, x.keys = rand.Text(), k
 	x.asked = fmt.Sprintf("r=%s%s,s=%s,i=%d", m.nonce, x.nonce, base64.StdEncoding.EncodeToString(k.Salt), k.Iterations)
@@ -75,7 +75,7 @@ func (x *exchange) check(message string, h func() hash.Hash) (reply string, ok b
 	}
 	talk := x.bare + "," + x.asked + "," + message[:at]
 	for i, b := range mac(h, x.keys.Stored, talk) {
-		proof[i] ^= b // which makes it the client's key
+		proof[i] ^= b // recovers the ClientKey
 	}
 	sum := h()
 	sum.Write(proof)

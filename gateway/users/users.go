@@ -64,7 +64,7 @@ func Open(ctx context.Context, o Options) (*Directory, error) {
 		return nil, tiers.E(tiers.Other, "open users", "control plane", "%w", err)
 	}
 	d := &Directory{o: o, secret: secret, work: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)-1))), verified: map[string][32]byte{}, confirmed: map[string]Who{}}
-	_, _ = rand.Read(d.cacheKey[:]) // it never fails: the program would end
+	_, _ = rand.Read(d.cacheKey[:]) // crypto/rand.Read never returns an error
 	return d, nil
 }
 
@@ -85,14 +85,14 @@ func (d *Directory) put(ctx context.Context, u control.User, replace bool) error
 	return d.publishResult(ctx, "store user", u.Name, err)
 }
 
-// store needs changes to be held.
+// store stores a user. The caller holds changes.
 func (d *Directory) store(ctx context.Context, u control.User, replace bool) error {
 	u.CreatedAt = d.o.Now()
 	u.ChangedAt = u.CreatedAt
 	return d.o.Store.PutUser(ctx, d.o.Session, u, replace)
 }
 
-// Delete removes a user. Its connections end with their next request.
+// Delete deletes a user. The user's connections are closed at their next request.
 func (d *Directory) Delete(ctx context.Context, name string) error {
 	d.changes.Lock()
 	err := d.remove(ctx, name)
@@ -100,7 +100,7 @@ func (d *Directory) Delete(ctx context.Context, name string) error {
 	return d.publishResult(ctx, "delete user", name, err)
 }
 
-// remove needs changes to be held.
+// remove deletes a user. The caller holds changes.
 func (d *Directory) remove(ctx context.Context, name string) error {
 	if err := d.o.Store.DeleteUser(ctx, d.o.Session, name); err != nil {
 		return err

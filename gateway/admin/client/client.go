@@ -16,7 +16,7 @@ import (
 	"strings"
 )
 
-// maxResponse bounds what is read of a response, in bytes.
+// maxResponse is the maximum size of a response, in bytes.
 const maxResponse = 256 << 20
 
 // Client calls the admin API of one node. It is safe for concurrent use.
@@ -62,7 +62,7 @@ func (c *Client) Config(ctx context.Context) ([]ConfigKey, error) {
 	return out.Config, err
 }
 
-// Topics lists all topics by name.
+// Topics lists all topics, sorted by name.
 func (c *Client) Topics(ctx context.Context) ([]Topic, error) {
 	var out Topics
 	err := c.do(ctx, http.MethodGet, "/v1/topics", nil, &out)
@@ -84,7 +84,7 @@ func (c *Client) AddPartitions(ctx context.Context, topic string, to PartitionCo
 	return out, c.do(ctx, http.MethodPost, topicPath(topic)+"/partitions", to, &out)
 }
 
-// DeleteTopic removes a topic in both tiers.
+// DeleteTopic deletes a topic and its records, on local disk and in the bucket.
 func (c *Client) DeleteTopic(ctx context.Context, name string) error {
 	return c.do(ctx, http.MethodDelete, topicPath(name), nil, nil)
 }
@@ -137,7 +137,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any) error
 	return c.send(ctx, method, path, "application/json", bytes.NewReader(raw), out)
 }
 
-// send is do for a body of any kind.
+// send is like do, for a body of any content type.
 func (c *Client) send(ctx context.Context, method, path, kind string, body io.Reader, out any) (err error) {
 	if c.err != nil {
 		return c.err
@@ -178,7 +178,7 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 		return nil
 	}
 	if out != nil {
-		_ = json.Unmarshal(raw, out) // /readyz says why it is not ready; a problem leaves out empty.
+		_ = json.Unmarshal(raw, out) // A 503 from /readyz has a regular body; a problem leaves out empty.
 	}
 	p := &Problem{Status: resp.StatusCode, Title: resp.Status}
 	if err := json.Unmarshal(raw, p); err != nil {

@@ -13,7 +13,7 @@ type CompactionCounts struct {
 	Kept          int64 `json:"kept"`
 	Superseded    int64 `json:"superseded"`
 	Tombstones    int64 `json:"tombstones"`     // past their delete horizon
-	PolicyDropped int64 `json:"policy_dropped"` // compaction without the policy would keep them
+	PolicyDropped int64 `json:"policy_dropped"` // dropped by the policy; plain compaction would keep them
 	Keyless       int64 `json:"keyless"`
 	Unreadable    int64 `json:"unreadable"` // aborted or below the log start
 	Deferred      int64 `json:"deferred"`   // kept only because another record of the key remains
@@ -52,7 +52,7 @@ type RecordDecision struct {
 type PartitionCompaction struct {
 	Partition  int32           `json:"partition"`
 	State      string          `json:"state"` // idle, queued, mapping, deciding, rewriting, failed, blocked or offline
-	Error      string          `json:"error"` // in the last three states
+	Error      string          `json:"error"` // set if State is failed, blocked or offline
 	BytesRead  int64           `json:"bytes_read"`
 	FirstDirty int64           `json:"first_dirty"`
 	LastPass   *CompactionPass `json:"last_pass"`
@@ -75,7 +75,7 @@ type CompactionPolicy struct {
 	Digest     string                `json:"digest"` // empty: none
 	Name       string                `json:"name"`   // NAME@VERSION, empty if the module cannot be read
 	Settings   string                `json:"settings"`
-	Shadow     string                `json:"shadow"`             // digest
+	Shadow     string                `json:"shadow"`             // digest of the shadow policy, if any
 	Previous   string                `json:"previous"`           // digest of the policy that a rollback restores
 	Reverted   string                `json:"reverted,omitempty"` // why an automatic rollback restored this policy
 	Partitions []PartitionCompaction `json:"partitions"`

@@ -15,18 +15,18 @@ type Poll struct {
 	Strategy   string   `json:"strategy,omitempty"`
 	Offset     *int64   `json:"offset,omitempty"`
 	Timestamp  *Instant `json:"timestamp,omitempty"`
-	Count      int      `json:"count,omitempty"`       // records at most; 0: 100
+	Count      int      `json:"count,omitempty"`       // maximum number of records; 0 selects 100
 	MaxBytes   int      `json:"max_bytes,omitempty"`   // size limit, which the first record may exceed; default 1 MiB
 	AutoCommit bool     `json:"auto_commit,omitempty"` // store the progress before responding
 	WaitMS     int      `json:"wait_ms,omitempty"`     // maximum wait for records
-	Base64     bool     `json:"base64,omitempty"`      // give everything in base64
+	Base64     bool     `json:"base64,omitempty"`      // encode all keys and values as base64
 }
 
 // Polled is the result of a poll. It is also a valid produce request.
 type Polled struct {
 	Topic      string   `json:"topic"`
 	Partition  int32    `json:"partition"`
-	HistoryGen int32    `json:"history_gen"` // that the offsets belong to: a purge begins another one
+	HistoryGen int32    `json:"history_gen"` // history generation of the offsets; a purge increments it
 	Records    []Record `json:"records"`
 	From       int64    `json:"from"`    // offset at which the poll started
 	Next       int64    `json:"next"`    // offset for the next poll
@@ -56,7 +56,7 @@ func (r Reader) path(topic string, partition int32) string {
 type Progress struct {
 	HistoryGen int32  `json:"history_gen"`
 	Stored     *int64 `json:"stored"`      // the next offset to read; null: none is stored
-	LastPolled *int64 `json:"last_polled"` // the last offset that it was given since the partition was opened; null: none
+	LastPolled *int64 `json:"last_polled"` // last offset returned to the reader since the partition was opened; null if none
 	LogStart   int64  `json:"log_start"`
 	End        int64  `json:"end"`
 }
@@ -84,7 +84,7 @@ func (c *Client) Commit(ctx context.Context, r Reader, p Polled) error {
 	return c.SetProgress(ctx, p.Topic, p.Partition, r, p.HistoryGen, p.Next)
 }
 
-// SetProgress stores the next offset to read, also a lower one than before.
+// SetProgress stores the next offset to read, which may be lower than the stored one.
 func (c *Client) SetProgress(ctx context.Context, topic string, partition int32, r Reader, history int32, next int64) error {
 	return c.do(ctx, http.MethodPost, r.path(topic, partition), NewProgress{&next, &history}, nil)
 }

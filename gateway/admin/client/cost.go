@@ -8,7 +8,7 @@ import (
 
 // Cost reports a node's bucket usage since startup, priced with its price table.
 type Cost struct {
-	Since   time.Time `json:"since"` // when the node began to count
+	Since   time.Time `json:"since"` // start of the reported period
 	Seconds float64   `json:"seconds"`
 	Prices  Prices    `json:"prices"`
 	// Topics lists the existing topics, most expensive first.
@@ -30,9 +30,9 @@ type Prices struct {
 
 // CostLine is the usage and cost of one topic or category, in the price table's currency.
 type CostLine struct {
-	Topic     string `json:"topic"` // empty but for topics
+	Topic     string `json:"topic"` // empty for a category
 	ID        string `json:"id"`
-	Writes    int64  `json:"writes"` // requests of class A: PUT, POST, LIST
+	Writes    int64  `json:"writes"` // class A requests: PUT, POST, LIST
 	Reads     int64  `json:"reads"`  // class B requests: GET, HEAD
 	Deletes   int64  `json:"deletes"`
 	Refused   int64  `json:"refused"` // requests that got a 429 or 5xx response
@@ -41,8 +41,8 @@ type CostLine struct {
 
 	StoredBytes int64 `json:"stored_bytes"` // current size according to the control plane
 
-	Requests float64 `json:"requests_cost"` // since the start
-	Egress   float64 `json:"egress_cost"`   // since the start
+	Requests float64 `json:"requests_cost"` // since Cost.Since
+	Egress   float64 `json:"egress_cost"`   // since Cost.Since
 	Storage  float64 `json:"storage_cost_30d"`
 	// Projections at the average request rate since startup and the current storage size. They
 	// are null during the first hour.
@@ -57,7 +57,7 @@ func (c *Client) Cost(ctx context.Context) (out Cost, err error) {
 
 // Limits reports the bucket rate limits, request queues and partition jobs.
 type Limits struct {
-	Upload        int64  `json:"upload_bytes_per_second"` // 0: no limit, as for those below
+	Upload        int64  `json:"upload_bytes_per_second"` // 0 means no limit, here and in the following limits
 	Download      int64  `json:"download_bytes_per_second"`
 	WriteRequests int64  `json:"write_requests_per_second"`
 	ReadRequests  int64  `json:"read_requests_per_second"`
@@ -77,7 +77,7 @@ type Lane struct {
 	PauseSeconds float64 `json:"pause_seconds"` // remaining backoff after throttling
 }
 
-// Jobs is the jobs of one kind.
+// Jobs counts the running and waiting partition jobs of one kind.
 type Jobs struct {
 	Kind    string `json:"kind"` // copy, remove, raise, rows, poll or progress
 	Running int    `json:"running"`

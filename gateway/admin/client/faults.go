@@ -18,8 +18,8 @@ type Disk struct {
 	Offline    string `json:"offline"`     // reason that all partitions are offline, if any
 }
 
-// Reopen reopens an offline partition. With acceptLoss, it proceeds even if acknowledged records
-// are missing.
+// Reopen is the body of a request to reopen an offline partition. With AcceptLoss, the partition
+// opens even if acknowledged records are missing.
 type Reopen struct {
 	AcceptLoss bool `json:"accept_loss"`
 }
@@ -34,14 +34,14 @@ type Sweep struct {
 	Objects     int64     `json:"objects"`
 	Orphans     SweepKeys `json:"orphans"` // unreferenced objects, deleted unless this is a dry run
 	Deleted     int64     `json:"deleted"`
-	Young       int64     `json:"young"`   // less than a day old
-	Unknown     SweepKeys `json:"unknown"` // uploaded before this control plane kept its rows
-	Foreign     SweepKeys `json:"foreign"` // not ours, never touched
+	Young       int64     `json:"young"`   // unreferenced objects that were kept because they are less than a day old
+	Unknown     SweepKeys `json:"unknown"` // unreferenced objects that predate this control plane
+	Foreign     SweepKeys `json:"foreign"` // not written by Strandline, and never deleted
 	More        bool      `json:"more"`    // the sweep reached its orphan limit
 	Error       string    `json:"error"`   // reason that the sweep is incomplete, if any
 }
 
-// SweepKeys counts objects and names the first of them.
+// SweepKeys counts objects and lists the first few keys.
 type SweepKeys struct {
 	Count int64    `json:"count"`
 	Bytes int64    `json:"bytes"`

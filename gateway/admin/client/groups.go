@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// Group is a consumer group in a list.
+// Group summarizes a consumer group in a listing.
 type Group struct {
 	ID           string `json:"id"`
-	Type         string `json:"type"`          // "consumer": its members use group.protocol=consumer, or the last ones did; else "classic"
+	Type         string `json:"type"`          // "consumer" if its current or last members use group.protocol=consumer; otherwise "classic"
 	State        string `json:"state"`         // "Empty", "PreparingRebalance", "CompletingRebalance" or "Stable"; of type consumer also "Assigning" and "Reconciling"
-	ProtocolType string `json:"protocol_type"` // "consumer" for consumers; empty: it never had members, only offsets
+	ProtocolType string `json:"protocol_type"` // "consumer" for consumers; empty if the group has only ever had offsets
 	Generation   int32  `json:"generation"`
 	Members      int    `json:"members"`
 	Lag          *int64 `json:"lag,omitempty"` // only from GroupsWithLag; -1 if unknown
@@ -21,7 +21,7 @@ type Group struct {
 // GroupDetail is a group with its members and offsets.
 type GroupDetail struct {
 	Group
-	Assignor string        `json:"assignor"` // that the members chose; empty while they change
+	Assignor string        `json:"assignor"` // chosen by the members; empty during a rebalance
 	Detail   []GroupMember `json:"member_detail"`
 	Offsets  []GroupOffset `json:"offsets"`
 }
@@ -29,11 +29,11 @@ type GroupDetail struct {
 // GroupMember is a member of a group.
 type GroupMember struct {
 	ID         string   `json:"id"`
-	Instance   string   `json:"instance"` // group.instance.id; empty: it is not static
+	Instance   string   `json:"instance"` // group.instance.id; empty for a dynamic member
 	ClientID   string   `json:"client_id"`
 	Host       string   `json:"host"`
 	Leader     bool     `json:"leader"`     // computes the assignment; always false in a group of type consumer
-	Partitions []string `json:"partitions"` // TOPIC/PARTITION that it reads, if it is a consumer
+	Partitions []string `json:"partitions"` // assigned partitions as TOPIC/PARTITION, if the member is a consumer
 }
 
 // GroupOffset is a group's position in a partition.
@@ -41,7 +41,7 @@ type GroupOffset struct {
 	Topic     string    `json:"topic"`
 	Partition int32     `json:"partition"`
 	Committed int64     `json:"committed"` // next offset to read; -1 if none is committed
-	LogStart  int64     `json:"log_start"` // -1: the partition does not serve
+	LogStart  int64     `json:"log_start"` // -1 if the partition is unavailable
 	End       int64     `json:"end"`       // end of the readable records; -1 if the partition is unavailable
 	Lag       int64     `json:"lag"`       // -1 if unknown
 	Metadata  string    `json:"metadata"`
@@ -51,9 +51,9 @@ type GroupOffset struct {
 
 // Reset moves the offsets of an empty group. Set exactly one of To, Since and ShiftBy.
 type Reset struct {
-	Topics  []string  `json:"topics,omitempty"`   // TOPIC or TOPIC/PARTITION; none: those that the group has offsets of
+	Topics  []string  `json:"topics,omitempty"`   // TOPIC or TOPIC/PARTITION; empty selects all with committed offsets
 	To      *Position `json:"to,omitempty"`       // an offset, or "latest"; 0 selects the earliest offset
-	Since   *Instant  `json:"since,omitempty"`    // the first record that is not older
+	Since   *Instant  `json:"since,omitempty"`    // selects the first record at or after this time
 	ShiftBy *int64    `json:"shift_by,omitempty"` // relative to the committed offset; may be negative
 	DryRun  bool      `json:"dry_run,omitempty"`
 	// Confirm is required unless DryRun is set.
@@ -62,7 +62,7 @@ type Reset struct {
 
 // ResetDone is the result of a reset.
 type ResetDone struct {
-	Done    bool          `json:"done"` // false: a dry run
+	Done    bool          `json:"done"` // false for a dry run
 	Offsets []MovedOffset `json:"offsets"`
 }
 
@@ -70,7 +70,7 @@ type ResetDone struct {
 type MovedOffset struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	Was       int64  `json:"was"` // -1: there was none
+	Was       int64  `json:"was"` // -1 if no offset was committed
 	Is        int64  `json:"is"`
 }
 
@@ -79,7 +79,7 @@ type Groups struct {
 	Groups []Group `json:"groups"`
 }
 
-// Groups lists the consumer groups by id.
+// Groups lists the consumer groups, sorted by ID.
 func (c *Client) Groups(ctx context.Context) ([]Group, error) {
 	var out Groups
 	err := c.do(ctx, http.MethodGet, "/v1/groups", nil, &out)

@@ -29,7 +29,7 @@ type PolicyModule struct {
 // TopicPolicy is the policy status of a topic.
 type TopicPolicy struct {
 	Topic      string            `json:"topic"`
-	Digest     string            `json:"digest"`      // empty: retention.* decides
+	Digest     string            `json:"digest"`      // empty if the retention.* settings apply instead of a policy
 	Name       string            `json:"name"`        // NAME@VERSION, empty if the module cannot be read
 	Settings   string            `json:"settings"`    // JSON
 	Shadow     string            `json:"shadow"`      // digest of the shadow policy, if any
@@ -45,15 +45,15 @@ type TopicPolicy struct {
 type PartitionPolicy struct {
 	Partition int32      `json:"partition"`
 	State     string     `json:"state"`     // "deciding", "probation", "hold", "quarantine" or "offline"
-	Probation int        `json:"probation"` // passes until something may expire
+	Probation int        `json:"probation"` // remaining passes before the policy may expire segments
 	Class     string     `json:"class"`     // class of the failure that suspended retention, such as E_TRAP
 	Error     string     `json:"error"`     // why it is on hold or offline
 	Since     *time.Time `json:"since"`     // start of the hold
 	Next      *time.Time `json:"next"`      // time of the next attempt
-	Failures  int        `json:"failures"`  // in a row
+	Failures  int        `json:"failures"`  // consecutive failures
 	LastPass  *time.Time `json:"last_pass"` // last successful pass
-	Expired   int        `json:"expired"`   // segments, in the last pass
-	Freed     int        `json:"freed"`     // segments that left the disk in the last pass, and are in the bucket
+	Expired   int        `json:"expired"`   // segments expired in the last pass
+	Freed     int        `json:"freed"`     // uploaded segments evicted from local disk in the last pass
 	Cut       int        `json:"cut"`       // segments whose action a safety rule blocked in the last pass
 	Shadow    *Shadow    `json:"shadow"`    // null without a shadow policy
 
@@ -75,7 +75,7 @@ type Shadow struct {
 type Difference struct {
 	Base   int64  `json:"base"`
 	Policy string `json:"policy"` // the active policy's decision
-	Shadow string `json:"shadow"` // and the other one
+	Shadow string `json:"shadow"` // the shadow policy's decision
 }
 
 // Proposal is a policy's proposed action for one segment.
@@ -83,15 +83,15 @@ type Proposal struct {
 	Base         int64  `json:"base"`
 	Next         int64  `json:"next"`
 	Bytes        int64  `json:"bytes"`
-	MaxTimestamp int64  `json:"max_timestamp"` // milliseconds since 1970, -1: none
+	MaxTimestamp int64  `json:"max_timestamp"` // Unix milliseconds, or -1
 	OnDisk       bool   `json:"on_disk"`
 	InBucket     bool   `json:"in_bucket"`
 	Active       bool   `json:"active"`
 	Action       string `json:"action"`  // "keep", "offload", "drop-local", "expire", "pin-local" or "compact"
 	Reason       string `json:"reason"`  // the policy's reason
-	Arg          uint32 `json:"arg"`     // that it gave with the reason
+	Arg          uint32 `json:"arg"`     // numeric argument of Reason
 	Rule         string `json:"rule"`    // safety rule that blocks the action, such as ER3, if any
-	Because      string `json:"because"` // the rule in words
+	Because      string `json:"because"` // explanation of Rule
 }
 
 // PolicyDecision is a journal entry with a policy's applied and blocked actions.
@@ -102,8 +102,8 @@ type PolicyDecision struct {
 	Policy    string      `json:"policy"` // NAME@VERSION, or the digest if the module cannot be read
 	Digest    string      `json:"digest"`
 	Settings  string      `json:"settings"` // JSON
-	Expired   int         `json:"expired"`  // segments
-	Freed     int         `json:"freed"`    // segments that left the disk, and are in the bucket
+	Expired   int         `json:"expired"`  // segments expired
+	Freed     int         `json:"freed"`    // uploaded segments evicted from local disk
 	Cuts      []PolicyCut `json:"cuts"`     // decisions that a safety limit blocked
 	Shadow    bool        `json:"shadow"`   // the entry is from a shadow policy
 	Class     string      `json:"class"`    // failure class, as in PartitionPolicy; empty on success
@@ -117,7 +117,7 @@ type PolicyDecision struct {
 type PolicyCut struct {
 	Base   int64  `json:"base"` // the segment's base offset
 	Action string `json:"action"`
-	Rule   string `json:"rule"` // that keeps it, such as ER3
+	Rule   string `json:"rule"` // safety rule that blocked the action, such as ER3
 }
 
 // PushPolicy stores a module with an optional signature. If another module has the same name and
@@ -167,7 +167,7 @@ func (c *Client) RollbackPolicy(ctx context.Context, topic string) (out TopicPol
 	return out, c.do(ctx, http.MethodPost, topicPath(topic)+"/policy/rollback", nil, &out)
 }
 
-// ExplainModule is ExplainPolicy for a module that is not stored.
+// ExplainModule is like ExplainPolicy, for a module that has not been pushed.
 func (c *Client) ExplainModule(ctx context.Context, topic string, partition int32, module []byte, signature, settings string) ([]Proposal, error) {
 	var out struct {
 		Segments []Proposal `json:"segments"`

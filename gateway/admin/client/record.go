@@ -28,8 +28,8 @@ type Header struct {
 	Value []byte
 }
 
-// pairOut is the key and the value of a record or a header on their way out: text, or
-// base64, or an explicit null. What is nil is left out.
+// pairOut is the JSON encoding of the key and value of a record or header: text, base64 or an
+// explicit null. Nil fields are omitted.
 type pairOut struct {
 	Key         json.RawMessage `json:"key,omitempty"`
 	KeyBase64   []byte          `json:"key_base64,omitempty"`
@@ -60,7 +60,7 @@ func pairOf(key, value []byte, binary bool) (p pairOut) {
 	return p
 }
 
-// quote returns b as text, or as bytes if it is no text or is not to be.
+// quote returns b as JSON text, or as bytes if it is not valid UTF-8 or base64 was requested.
 func quote(b []byte, binary bool) (text json.RawMessage, bytes []byte) {
 	switch {
 	case b == nil:
@@ -72,7 +72,7 @@ func quote(b []byte, binary bool) (text json.RawMessage, bytes []byte) {
 	return text, nil
 }
 
-// pairIn is a pairOut on its way in. What is not there is null.
+// pairIn is the decoding counterpart of pairOut. A missing field is null.
 type pairIn struct {
 	Key         *string    `json:"key"`
 	KeyBase64   []byte     `json:"key_base64"`
@@ -114,9 +114,9 @@ func (r *Record) UnmarshalJSON(b []byte) error {
 		Headers []pairIn `json:"headers"`
 	}
 	dec := json.NewDecoder(bytes.NewReader(b))
-	dec.DisallowUnknownFields() // a misspelt value would be null
+	dec.DisallowUnknownFields() // otherwise a misspelled field would be stored as null
 	if err := dec.Decode(&in); err != nil {
-		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its own message names Go types
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // the decoder's message names Go types
 			err = fmt.Errorf("unexpected JSON %s", wrong.Value)
 		}
 		return fmt.Errorf("record: %w (a key must be text or null; use key_base64 and value_base64 for binary data)", err)

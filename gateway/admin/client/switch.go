@@ -28,10 +28,10 @@ type SwitchStatus struct {
 	Topic      string            `json:"topic"`
 	Done       bool              `json:"done"` // every record of the topic is in the bucket
 	Partitions []SwitchPartition `json:"partitions"`
-	Discarded  []OffsetRange     `json:"discarded"` // by the override in this request
+	Discarded  []OffsetRange     `json:"discarded"` // offsets that this request's override discarded
 }
 
-// OffsetRange is the offsets [Start, End).
+// OffsetRange is the half-open range of offsets [Start, End).
 type OffsetRange struct {
 	Start int64 `json:"start"`
 	End   int64 `json:"end"`
@@ -45,11 +45,11 @@ type SwitchPartition struct {
 	Seal             int64         `json:"seal"`
 	RecordedEpoch    int32         `json:"recorded_epoch"` // leader epoch of the record before the seal
 	ObjectFirstEpoch int32         `json:"object_first_epoch"`
-	LogStart         int64         `json:"log_start"`  // the cross-tier start
+	LogStart         int64         `json:"log_start"`  // log start offset across all tiers
 	RemoteEnd        int64         `json:"remote_end"` // end of the records in remote segments
 	WALStart         int64         `json:"wal_start"`
 	LogEnd           int64         `json:"log_end"`
-	Lost             []OffsetRange `json:"lost"`             // given up by a rebuild or by force-phase2
+	Lost             []OffsetRange `json:"lost"`             // offsets whose loss was accepted in a rebuild or by force-phase2
 	Cause            string        `json:"cause,omitempty"`  // what the partition is waiting for
 	Remedy           string        `json:"remedy,omitempty"` // set if the partition is stuck
 }

@@ -23,10 +23,10 @@ type Cluster struct {
 	Bucket     string   `json:"bucket"` // without secrets; empty: none
 	Topics     int      `json:"topics"`
 	Partitions int      `json:"partitions"`
-	Offline    []string `json:"offline"` // partitions that do not serve, with the reason
+	Offline    []string `json:"offline"` // unavailable partitions, each with the reason
 	Disk       Disk     `json:"disk"`
 	BucketDown string   `json:"bucket_down"` // error of the last bucket check, if any
-	Stalled    int      `json:"stalled"`     // partitions whose copies to the bucket have failed for a while
+	Stalled    int      `json:"stalled"`     // partitions whose uploads keep failing
 
 	Nodes           []Node `json:"nodes"`
 	UnderReplicated int    `json:"under_replicated"` // partitions in the cluster
@@ -35,7 +35,7 @@ type Cluster struct {
 	Stale           string `json:"stale"` // why this node's view of the cluster may be outdated, if it may
 }
 
-// Topic is a topic in a list.
+// Topic summarizes a topic in a listing.
 type Topic struct {
 	Name       string            `json:"name"`
 	ID         string            `json:"id"`
@@ -57,7 +57,7 @@ type Partition struct {
 	Index  int32  `json:"index"`
 	State  string `json:"state"`  // "online", or "offline" or "read-only" with a reason
 	Reason string `json:"reason"` // empty while online
-	// Unreadable lists the damaged or missing offset ranges, as in "[10,20), [40,41)".
+	// Unreadable lists the corrupt or missing offset ranges, as in "[10,20), [40,41)".
 	Unreadable string `json:"unreadable"`
 
 	LeaderEpoch   int32 `json:"leader_epoch"`
@@ -73,11 +73,11 @@ type Partition struct {
 	LocalBytes     int64   `json:"local_bytes"`
 	RemoteSegments int     `json:"remote_segments"`
 	RemoteBytes    int64   `json:"remote_bytes"`
-	CopyLagBytes   int64   `json:"copy_lag_bytes"`   // closed segments that are not in the bucket and should be
-	CopyLagSeconds float64 `json:"copy_lag_seconds"` // age of the oldest of them
+	CopyLagBytes   int64   `json:"copy_lag_bytes"`   // size of the closed segments that await upload
+	CopyLagSeconds float64 `json:"copy_lag_seconds"` // age of the oldest segment that awaits upload
 
-	DiskOnlyBytes   int64   `json:"disk_only_bytes"`   // records that the bucket lacks, including the active segment
-	DiskOnlySeconds float64 `json:"disk_only_seconds"` // time since the oldest of them was appended
+	DiskOnlyBytes   int64   `json:"disk_only_bytes"`   // size of the records not yet uploaded, including the active segment
+	DiskOnlySeconds float64 `json:"disk_only_seconds"` // time since the oldest such record was appended
 }
 
 // Segment is a segment in one or both tiers.
@@ -87,14 +87,14 @@ type Segment struct {
 	Tier         string       `json:"tier"` // "local", "remote", "both" or "wal"
 	State        string       `json:"state"`
 	Bytes        int64        `json:"bytes"`
-	MaxTimestamp int64        `json:"max_timestamp"` // milliseconds since 1970, -1: none
+	MaxTimestamp int64        `json:"max_timestamp"` // Unix milliseconds, or -1
 	Epochs       []EpochStart `json:"epochs"`
 	Key          string       `json:"key"` // object key, or empty
 	Why          string       `json:"why"` // explains the segment's placement or its next transition
 }
 
-// Summary adds the segments of a partition up. Bytes that are in both tiers count
-// in local_bytes, in remote_bytes and in both_bytes, and once in total_bytes.
+// Summary holds the total sizes of a partition's segments. Bytes that are in both tiers count in
+// local_bytes, in remote_bytes and in both_bytes, and once in total_bytes.
 type Summary struct {
 	LogStart      int64    `json:"log_start"`
 	LocalLogStart int64    `json:"local_log_start"`
@@ -106,14 +106,14 @@ type Summary struct {
 	BothBytes     int64    `json:"both_bytes"`
 	WALBytes      int64    `json:"wal_bytes"` // the part of LocalBytes that is in the WAL but not uploaded as segments
 	TotalBytes    int64    `json:"total_bytes"`
-	CopyLagBytes  int64    `json:"copy_lag_bytes"` // closed segments that are not in the bucket and should be
+	CopyLagBytes  int64    `json:"copy_lag_bytes"` // size of the closed segments that await upload
 	Next          []string `json:"next"`           // descriptions of the next retention actions
 }
 
 // Trim is a request to delete records from the start of a partition.
 type Trim struct {
-	To     *Position `json:"to,omitempty"`     // the first offset that stays
-	Before *Instant  `json:"before,omitempty"` // without to: trim to the first record that is not older
+	To     *Position `json:"to,omitempty"`     // the first offset to keep
+	Before *Instant  `json:"before,omitempty"` // without To, trim up to the first record at or after this time
 	DryRun bool      `json:"dry_run,omitempty"`
 	// Confirm is required unless DryRun is set.
 	Confirm bool `json:"confirm,omitempty"`
@@ -128,29 +128,29 @@ type Trimmed struct {
 	Topic       string `json:"topic"`
 	Partition   int32  `json:"partition"`
 	HistoryGen  int32  `json:"history_gen"`
-	Done        bool   `json:"done"`      // false: a dry run
-	LogStart    int64  `json:"log_start"` // before it
-	Offset      int64  `json:"offset"`    // the log start after it
+	Done        bool   `json:"done"`      // false for a dry run
+	LogStart    int64  `json:"log_start"` // log start offset before the trim
+	Offset      int64  `json:"offset"`    // log start offset after the trim
 	Offsets     int64  `json:"offsets"`   // number of deleted offsets, including aborted and compacted ones
-	Segments    int    `json:"segments"`  // that go as a whole
+	Segments    int    `json:"segments"`  // segments that are deleted completely
 	LocalBytes  int64  `json:"local_bytes"`
 	RemoteBytes int64  `json:"remote_bytes"`
 	Newest      int64  `json:"newest_timestamp"` // newest deleted timestamp in Unix milliseconds, or -1
-	Newer       bool   `json:"newer"`            // newest_timestamp is not before the time that was given
+	Newer       bool   `json:"newer"`            // Newest is at or after Trim.Before
 }
 
 // Effect describes what retention would delete from a partition after a settings change.
 type Effect struct {
 	Partition   int32  `json:"partition"`
-	LogStart    int64  `json:"log_start"`     // now
-	NewLogStart int64  `json:"new_log_start"` // then
+	LogStart    int64  `json:"log_start"`     // current log start offset
+	NewLogStart int64  `json:"new_log_start"` // log start offset under the new settings
 	Segments    int    `json:"segments"`
 	LocalBytes  int64  `json:"local_bytes"`
 	RemoteBytes int64  `json:"remote_bytes"`
 	Unknown     string `json:"unknown"` // reason that the effect is unknown, if any
 }
 
-// EpochStart is a leader epoch and where it starts.
+// EpochStart is a leader epoch and its start offset.
 type EpochStart struct {
 	Epoch int32 `json:"epoch"`
 	Start int64 `json:"start"`
@@ -200,7 +200,7 @@ type Problem struct {
 	Detail string `json:"detail"`
 	Kind   string `json:"kind"` // machine-readable error category
 
-	Retryable bool      `json:"retryable"`         // the same request may succeed once the reason has passed
+	Retryable bool      `json:"retryable"`         // the same request may succeed later
 	Records   []Written `json:"records,omitempty"` // per-record results of a partially written produce request
 }
 
@@ -231,7 +231,7 @@ type (
 	}
 	// ConfigCheck is the response of PATCH .../configs?check_only=true.
 	ConfigCheck struct {
-		Effects []Effect `json:"effects"` // of the partitions that would lose something
+		Effects []Effect `json:"effects"` // only partitions that would lose records
 	}
 	// Configs is the response of GET .../configs.
 	Configs struct {

@@ -10,8 +10,8 @@ type TopicSize struct {
 	LocalBytes    int64 `json:"local_bytes"`
 	RemoteBytes   int64 `json:"remote_bytes"`
 	TotalBytes    int64 `json:"total_bytes"`            // counts a segment in both tiers once
-	DiskOnlyBytes int64 `json:"disk_only_bytes"`        // records that the bucket lacks
-	Unavailable   int   `json:"unavailable_partitions"` // missing from the sums
+	DiskOnlyBytes int64 `json:"disk_only_bytes"`        // size of the records not yet uploaded
+	Unavailable   int   `json:"unavailable_partitions"` // partitions that are missing from the sums
 }
 
 // TopicsWithSizes is like Topics, and sets Topic.Size.

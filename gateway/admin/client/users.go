@@ -39,7 +39,7 @@ type Keys struct {
 	ServerKey  []byte `json:"server_key"`
 }
 
-// Users lists the users by name.
+// Users lists the users, sorted by name.
 func (c *Client) Users(ctx context.Context) ([]User, error) {
 	var out Users
 	err := c.do(ctx, http.MethodGet, "/v1/users", nil, &out)
@@ -56,7 +56,7 @@ func (c *Client) SetPassword(ctx context.Context, name string, p Password) error
 	return c.do(ctx, http.MethodPut, userPath(name)+"/password", p, nil)
 }
 
-// DeleteUser removes a user. Its connections end with their next request.
+// DeleteUser deletes a user. The user's connections are closed at their next request.
 func (c *Client) DeleteUser(ctx context.Context, name string) error {
 	return c.do(ctx, http.MethodDelete, userPath(name), nil, nil)
 }

@@ -51,7 +51,7 @@ func Differential(t *testing.T, a, b Engine) {
 	})
 }
 
-// pair is two stores that must be the same.
+// pair holds two stores that must behave identically.
 type pair struct {
 	rt       *rapid.T
 	t        *testing.T
@@ -86,7 +86,7 @@ func (p *pair) number(label string, from, to int) int {
 
 func (p *pair) chance(label string, percent int) bool { return p.number(label, 0, 99) < percent }
 
-// session is mostly the newest.
+// session returns a session, usually the newest.
 func (p *pair) session() control.Session {
 	if p.chance("old session", 10) {
 		return rapid.SampledFrom(p.sessions).Draw(p.rt, "session")
@@ -132,7 +132,7 @@ func (p *pair) createTopic() {
 	_, _ = both(p, "CreateTopic", func(s control.Store) (control.Topic, error) { return s.CreateTopic(p.ctx, ses, n) }) // Compared.
 }
 
-// topic is mostly one that exists.
+// topic returns a topic, usually one that exists.
 func (p *pair) topic() control.Topic {
 	ts := p.state().Topics
 	if len(ts) == 0 || p.chance("no such topic", 5) {
@@ -165,7 +165,7 @@ func (p *pair) changeTopic() {
 	}
 }
 
-// fence is mostly right.
+// fence returns a fencing token, usually a valid one.
 func (p *pair) fence() partition.Fence {
 	topic := p.topic()
 	row := rapid.SampledFrom(topic.Partitions).Draw(p.rt, "partition")
@@ -183,7 +183,7 @@ func (p *pair) fence() partition.Fence {
 	return f
 }
 
-// segment is one of the partition's, another's, or a new one.
+// segment returns a segment of this partition, a segment of another partition, or a new one.
 func (p *pair) segment(f partition.Fence) tiers.RemoteSegment {
 	if rows := p.state().Segments; len(rows) > 0 && p.chance("existing segment", 70) {
 		s := rapid.SampledFrom(rows).Draw(p.rt, "segment")
@@ -251,7 +251,7 @@ func (p *pair) moveOffsets() {
 	})
 }
 
-// slotEpoch is mostly that of the group's slot, which may have been taken just now.
+// slotEpoch returns an epoch, usually that of the group's slot, which it may take first.
 func (p *pair) slotEpoch(ses control.Session, group string) int64 {
 	i := control.SlotOf(group)
 	if p.chance("take the slot", 20) {
@@ -275,7 +275,7 @@ func (p *pair) nodes() (out []tiers.NodeID) {
 	return out
 }
 
-// replicas elects, and says who is in sync.
+// replicas elects a leader or changes the in-sync replicas.
 func (p *pair) replicas() {
 	f, ses := p.fence(), p.session()
 	switch p.number("replicas", 0, 2) {
@@ -367,8 +367,7 @@ func (p *pair) changes() {
 	_, _ = both(p, "Changes", func(s control.Store) ([]control.Change, error) { return s.Changes(p.ctx, after) }) // Compared.
 }
 
-// reload brings what one engine holds into new stores of both, crosswise, or
-// opens a store again.
+// reload loads each engine's state into a new store of the other engine, or reopens a store.
 func (p *pair) reload() {
 	if p.chance("reopen", 50) {
 		for i, e := range p.engines {

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// members is a group with so many of them.
+// members returns a group with the given number of members.
 func members(id string, n int) control.Group {
 	g := control.Group{ID: id, Generation: 4, ProtocolType: "consumer", Since: Start(), Size: n}
 	if n > 0 {
@@ -74,7 +74,7 @@ func (b *bench) committed(groups ...string) []control.OffsetCommit {
 	return cs
 }
 
-// testDeleteGroup: a deleted group is gone with its offsets, and stays so.
+// testDeleteGroup checks that deleting a group permanently removes it and its offsets.
 func testDeleteGroup(b *bench) {
 	cs := b.committed("offsets", "other")
 	b.must(b.PutGroup(b.ctx, b.ses, members("members", 1)))
@@ -92,8 +92,8 @@ func testDeleteGroup(b *bench) {
 	equal(b.t, "groups", st.Groups, []control.Group{members("other", 0)})
 }
 
-// testExpireOffsets: what was committed meanwhile stays, and so does a group that has
-// something left.
+// testExpireOffsets checks that recommitted offsets survive, as does a group with remaining offsets
+// or members.
 func testExpireOffsets(b *bench) {
 	cs := b.committed("g", "live")
 	b.must(b.PutGroup(b.ctx, b.ses, members("g", 0)))

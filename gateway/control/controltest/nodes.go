@@ -17,7 +17,7 @@ func (b *bench) others() (two, three control.Session) {
 	return two, three
 }
 
-// replicated makes a topic with one partition on the nodes 1, 2 and 3.
+// replicated creates a topic with one partition on nodes 1, 2 and 3.
 func (b *bench) replicated() (control.Topic, tiers.PartitionID) {
 	b.t.Helper()
 	t, err := b.CreateTopic(b.ctx, b.ses, control.NewTopic{Name: "r", Partitions: 1, Replicas: [][]tiers.NodeID{{1, 2, 3}}})
@@ -55,7 +55,7 @@ func testReplicas(b *bench) {
 	equal(b.t, "partition", t.Partitions[1], control.Partition{Index: 1, Gen: 1, Leader: 3, Replicas: []tiers.NodeID{3, 1}, InSync: []tiers.NodeID{3, 1}})
 	equal(b.t, "topics", b.topics(), []control.Topic{t})
 
-	// The others learn of the leader epoch in which a node leads that was started again.
+	// The other nodes learn the new leader epoch of a restarted node.
 	alone := b.topic("alone", 1)
 	b.session()
 	changes, err := b.Changes(b.ctx, alone.Rev)

@@ -53,7 +53,7 @@ func testOffsets(b *bench) {
 		{Group: odd, Partition: last, Gen: 1, Offset: 1 << 62, Epoch: 7, Metadata: "m\x00\xff", At: at},
 		{Group: odd, Partition: first, Gen: 1, Offset: 0, Epoch: tiers.NoEpoch, At: at},
 		{Group: "b", Partition: first, Gen: 1, Offset: 5},
-		{Group: "", Partition: first, Gen: 1, Offset: 6, At: at}, // which Kafka takes, too
+		{Group: "", Partition: first, Gen: 1, Offset: 6, At: at}, // Kafka also accepts an empty group ID
 	}
 	b.must(b.CommitOffsets(b.ctx, b.ses, cs))
 	cs[2].At = Start()
@@ -64,7 +64,7 @@ func testOffsets(b *bench) {
 	if none := b.offsets("nobody"); len(none) != 0 {
 		b.t.Fatalf("offsets of nobody: %v", none)
 	}
-	// Back is allowed, the last of one call wins, an empty call is nothing.
+	// An offset may move backwards, the last commit in a call wins, and an empty call does nothing.
 	again := []control.OffsetCommit{cs[2], cs[2]}
 	again[0].Offset, again[1].Offset = 9, 2
 	b.must(b.CommitOffsets(b.ctx, b.ses, again))
@@ -154,7 +154,7 @@ func testOldOffsets(b *bench) {
 	}
 }
 
-// offset returns the offset that group g has for a partition, NoOffset for none.
+// offset returns the committed offset of group g for a partition, or NoOffset.
 func (b *bench) offset(p tiers.PartitionID) tiers.Offset {
 	b.t.Helper()
 	c, ok, err := b.Offset(b.ctx, "g", p)
@@ -165,9 +165,8 @@ func (b *bench) offset(p tiers.PartitionID) tiers.Offset {
 	return c.Offset
 }
 
-// testRaisedOffsets: the commit of a poll moves progress up only, and only from
-// where the poll began; whoever moves it back or forgets it meanwhile has the last
-// word.
+// testRaisedOffsets checks that a poll's commit only raises the offset, and only from where the
+// poll began. A concurrent rewind or deletion takes precedence.
 func testRaisedOffsets(b *bench) {
 	topic := b.topic("t", 2)
 	p := tiers.PartitionID{Topic: topic.ID, Index: 1}
@@ -185,7 +184,7 @@ func testRaisedOffsets(b *bench) {
 		}
 	}
 	raise(tiers.NoOffset, 5, 5)
-	raise(tiers.NoOffset, 3, 5) // a poll that began at the same time and came later
+	raise(tiers.NoOffset, 3, 5) // a concurrent poll that finished later
 	raise(5, 9, 9)
 	stored, ok, err := b.Offset(b.ctx, "g", p)
 	b.must(err)
@@ -197,7 +196,7 @@ func testRaisedOffsets(b *bench) {
 	b.must(b.DeleteOffsets(b.ctx, b.ses, "g", nil))
 	b.unchanged("a poll from before it was forgotten", func() { raise(4, 12, tiers.NoOffset) })
 	raise(tiers.NoOffset, 0, 0)
-	// Of one call, each counts after the one before.
+	// The commits of one call apply in order.
 	commit.Since, commit.Offset = 0, 7
 	lower := commit
 	lower.Offset = 6

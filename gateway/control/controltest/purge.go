@@ -22,7 +22,7 @@ func testPurge(b *bench) {
 	before := b.topics()[0]
 	got := b.purged(p, 2)
 	want := before.Clone()
-	want.Rev = before.Rev + 2 // the log start has one
+	want.Rev = before.Rev + 2 // raising the log start takes one revision
 	want.Partitions[1] = control.Partition{Index: 1, Gen: 2, Leader: 1, Epoch: before.Partitions[1].Epoch + 1, FirstEpoch: before.Partitions[1].Epoch + 1}
 	equal(b.t, "topic", got, want)
 	changes, err := b.Changes(b.ctx, want.Rev-1)
@@ -63,8 +63,8 @@ func testPurgeForgets(b *bench) {
 	b.refused(b.Buried(b.ctx, b.ses, kept.ID), tiers.Conflict)
 	b.must(b.Buried(b.ctx, b.ses, s.ID))
 
-	// An offset that was committed with a leader epoch of the old history is of its
-	// records, whatever history the commit is said to be of.
+	// An offset committed with a leader epoch of the old history refers to the old records,
+	// regardless of the history that the commit names.
 	commit := control.OffsetCommit{Group: "g", Partition: p, Gen: 2, Offset: 9, Epoch: first - 1}
 	b.unchanged("an offset of the old history", func() {
 		b.refused(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{commit}), tiers.FencedLeaderEpoch)
@@ -75,8 +75,8 @@ func testPurgeForgets(b *bench) {
 	}
 }
 
-// testPurgeFences: whatever the owner of a purged history still had under way
-// changes nothing.
+// testPurgeFences checks that operations in flight from the owner of a purged history change
+// nothing.
 func testPurgeFences(b *bench) {
 	topic := b.topic("t", 1)
 	p := tiers.PartitionID{Topic: topic.ID}

@@ -131,13 +131,13 @@ func testCopyStartedFacts(b *bench) {
 		spoil(&s)
 		b.unchanged(name, func() { b.refused(b.CopyStarted(b.ctx, f, s), tiers.InvalidRequest) })
 	}
-	// State and copier are what they must be, and the instant is made.
+	// The store sets the state, the uploader and the creation time.
 	s := b.segment(f, 0)
 	said := s
 	said.State, said.Copier, said.CopierEpoch, said.CreatedAt = tiers.DeleteFinished, 77, 99, time.Time{}
 	b.must(b.CopyStarted(b.ctx, f, said))
 	equal(b.t, "row", b.segments(p), []tiers.RemoteSegment{s})
-	said.CreatedAt = Start().Add(time.Hour) // A repeat says another instant.
+	said.CreatedAt = Start().Add(time.Hour) // A repeated call has a different time.
 	b.unchanged("the same again", func() { b.must(b.CopyStarted(b.ctx, f, said)) })
 	s = b.segment(f, 10)
 	s.CreatedAt = Start().Add(time.Hour).Add(1_234_567).In(time.FixedZone("x", 3600))
@@ -180,7 +180,7 @@ func testCopyFinishedFacts(b *bench) {
 		spoil(&other)
 		b.unchanged("another "+name, func() { b.refused(b.CopyFinished(b.ctx, f, other), tiers.Conflict) })
 	}
-	// A copy that an earlier epoch started is finished under its own epoch.
+	// An upload that an earlier epoch started is finished under that epoch.
 	s = b.segment(f, 10)
 	b.must(b.CopyStarted(b.ctx, f, s))
 	b.session()
@@ -233,7 +233,7 @@ func testRegistryOf(b *bench) {
 	})
 	r := control.RegistryOf(b.Store, b.ses, nil)
 	f.Epoch = 1
-	f.NodeEpoch = 99 // Whatever the owner says.
+	f.NodeEpoch = 99 // The owner's own value is ignored.
 	b.must(r.CopyStarted(b.ctx, f, b.segment(f, 10)))
 	b.must(r.CopyFinished(b.ctx, f, finished(s)))
 	b.must(r.DeleteStarted(b.ctx, f, s.ID))

@@ -14,7 +14,7 @@ func (b *bench) slots() control.Slots {
 	return out
 }
 
-// take has a session take a group's slot, and returns it with the slot's epoch.
+// take assigns a group's slot to a session, and returns the session with the slot's epoch.
 func (b *bench) take(ses control.Session, group string) control.Session {
 	b.t.Helper()
 	i := control.SlotOf(group)
@@ -39,7 +39,7 @@ func testSlots(b *bench) {
 	b.must(err)
 	equal(b.t, "all", got, want)
 	want[5] = control.Slot{Holder: 2, Epoch: 2}
-	got, err = b.TakeSlots(b.ctx, two, map[int]int64{0: 0, 5: 1, 63: 2}) // two of them have moved on
+	got, err = b.TakeSlots(b.ctx, two, map[int]int64{0: 0, 5: 1, 63: 2}) // two of the slots have a newer epoch
 	b.must(err)
 	equal(b.t, "one", got, want)
 	if b.e.Reopen != nil {
@@ -57,8 +57,8 @@ func testSlots(b *bench) {
 	equal(b.t, "slots after refusals", b.slots(), want)
 }
 
-// testSlotFence: nothing lands that a coordinator writes who has lost the group's slot, or
-// who has it again and does not know that; what partition leaders note does.
+// testSlotFence checks that writes are rejected from a coordinator that has lost the group's slot,
+// or that uses an old epoch after regaining it. Commits by partition leaders are accepted.
 func testSlotFence(b *bench) {
 	two, _ := b.others()
 	cs := b.committed("g")
@@ -98,7 +98,7 @@ func testSlotFence(b *bench) {
 	})
 	b.must(b.CommitOffsets(b.ctx, two, []control.OffsetCommit{raised(higher)}))
 	equal(b.t, "raised", b.offsets("g")[0].Offset, higher.Offset)
-	b.must(b.CommitOffsets(b.ctx, never, []control.OffsetCommit{ofOther})) // nobody has taken that slot
+	b.must(b.CommitOffsets(b.ctx, never, []control.OffsetCommit{ofOther})) // no node has taken that slot
 	for name, change := range changes {
 		if err := change(third); err != nil {
 			b.t.Errorf("%s by the holder: %v", name, err)
@@ -106,7 +106,7 @@ func testSlotFence(b *bench) {
 	}
 }
 
-// raised is c as a partition's leader notes it after a poll.
+// raised returns c as a partition's leader commits it after a poll.
 func raised(c control.OffsetCommit) control.OffsetCommit {
 	c.Raise, c.Since = true, c.Offset-1
 	return c

@@ -23,7 +23,7 @@ type Options struct {
 	Rand io.Reader
 }
 
-// Engine is how the suite opens an engine.
+// Engine opens the stores of the engine under test.
 type Engine struct {
 	// Open returns an empty store.
 	Open func(t testing.TB, o Options) control.Store
@@ -31,10 +31,10 @@ type Engine struct {
 	Reopen func(t testing.TB, s control.Store) control.Store
 }
 
-// Start is the instant at which the clock of a test begins.
+// Start returns the initial time of a test's clock.
 func Start() time.Time { return time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC) }
 
-// NewOptions returns a clock that stands still and a seeded source of ids.
+// NewOptions returns options with a fixed clock and a seeded source of IDs.
 func NewOptions(seed uint64) Options {
 	var key [32]byte
 	key[0] = byte(seed)
@@ -139,7 +139,7 @@ func (b *bench) dump() control.State {
 	return st
 }
 
-// segment returns a segment [base, base+10) as its copier would write it.
+// segment returns a segment [base, base+10) as its uploader would write it.
 func (b *bench) segment(f partition.Fence, base tiers.Offset) tiers.RemoteSegment {
 	b.n++
 	return tiers.RemoteSegment{
@@ -149,7 +149,7 @@ func (b *bench) segment(f partition.Fence, base tiers.Offset) tiers.RemoteSegmen
 	}
 }
 
-// finished returns s with the facts of a copy that ended.
+// finished returns s with the metadata of a completed upload.
 func finished(s tiers.RemoteSegment) tiers.RemoteSegment {
 	s.State, s.Size, s.MetaSize, s.CRC32C, s.HasAborted, s.MaxTimestamp = tiers.CopyFinished, 1<<40, 77, 0xfedcba98, true, 1_700_000_000_123
 	return s
@@ -172,7 +172,7 @@ func (b *bench) must(err error) {
 	}
 }
 
-// refused checks that err is a *tiers.Error of a kind and says something.
+// refused checks that err is a *tiers.Error of the given kind, with a message.
 func (b *bench) refused(err error, want tiers.Kind) {
 	b.t.Helper()
 	refused(b.t, err, want)

@@ -43,7 +43,7 @@ func testOpenSession(b *bench) {
 	b.refused(err, tiers.InvalidRequest)
 }
 
-// mutations are all that carry a session.
+// mutations lists all operations that take a session.
 func mutations(b *bench, topic control.Topic) map[string]func(ses control.Session) error {
 	p := tiers.PartitionID{Topic: topic.ID}
 	return map[string]func(ses control.Session) error{
@@ -144,8 +144,7 @@ func testFence(b *bench) {
 	}
 }
 
-// testFenceOfStranger has a fence without a node epoch meet a leader that never
-// registered.
+// testFenceOfStranger checks a fence without a node epoch against a leader that never registered.
 func testFenceOfStranger(b *bench) {
 	st, p := history(b.dump().Cluster)
 	st.Topics[0].Partitions[0].Leader = 7
@@ -283,8 +282,8 @@ func testUnknownTopic(b *bench) {
 	b.refused(err, tiers.UnknownTopicOrPartition)
 }
 
-// testMadeAgain: what belongs to a deleted topic is known by its leader epoch, also
-// where only the name is told. That holds after a restart and in a copy.
+// testMadeAgain checks that the leader epoch identifies requests for a deleted topic, even if they
+// give only the topic's name. This also holds after a restart and in a restored copy.
 func testMadeAgain(b *bench) {
 	b.topic("t", 2)
 	b.session()
@@ -350,7 +349,7 @@ func testDeleteTopic(b *bench) {
 	b.must(err)
 	equal(b.t, "segments of the other topic", alive, []tiers.RemoteSegment{kept})
 
-	// The name is free, the id is not while rows carry it.
+	// The name can be reused, but the ID cannot while rows refer to it.
 	if again := b.topic("t", 1); again.ID == topic.ID {
 		b.t.Fatal("the topic id came back")
 	}
@@ -380,7 +379,7 @@ func testBuried(b *bench) {
 	if len(left) != 0 {
 		b.t.Fatalf("left %v", left)
 	}
-	// Nothing carries the id any more.
+	// No row refers to the ID any more.
 	_, err = b.CreateTopic(b.ctx, b.ses, control.NewTopic{ID: topic.ID, Name: "x", Partitions: 1})
 	b.must(err)
 }
@@ -417,7 +416,7 @@ func testTrim(b *bench) {
 		b.topic(name, 1)
 	}
 	b.must(b.TrimChanges(b.ctx, 2))
-	b.must(b.TrimChanges(b.ctx, 1)) // Lower: nothing.
+	b.must(b.TrimChanges(b.ctx, 1)) // A lower revision has no effect.
 	for _, after := range []control.Rev{0, 1} {
 		_, err := b.Changes(b.ctx, after)
 		b.refused(err, tiers.Conflict)
@@ -462,7 +461,7 @@ func testRaiseLogStart(b *bench) {
 	last, err := b.LastRev(b.ctx)
 	b.must(err)
 	equal(b.t, "last revision", last, control.Rev(3))
-	// What is not raised says up to where the changes before must be known.
+	// A call that raises nothing still returns the revision up to which changes must be published.
 	other := b.topic("other", 1)
 	rev, err := b.RaiseLogStart(b.ctx, f, 7)
 	b.must(err)
@@ -474,11 +473,11 @@ func testRaiseLogStart(b *bench) {
 		{Rev: 3, Raised: &control.Raised{Partition: p, Gen: 1, LogStart: 1 << 62}},
 		{Rev: 4, Topic: other},
 	})
-	cs[0].Raised.LogStart = 99 // What comes out is the caller's.
+	cs[0].Raised.LogStart = 99 // The caller owns the result.
 	again, err := b.Changes(b.ctx, 1)
 	b.must(err)
 	equal(b.t, "log start of the change", again[0].Raised.LogStart, tiers.Offset(5))
-	// A topic keeps what was raised, in what is told of it, too.
+	// A raised log start is kept in the topic, and appears in its later changes.
 	changed, err := b.SetConfigs(b.ctx, b.ses, topic.ID, topic.Rev, nil)
 	b.must(err)
 	equal(b.t, "log start after a change of settings", changed.Partitions[1].LogStart, tiers.Offset(1<<62))

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// user has keys that differ in every part.
+// user returns a user whose keys differ in every field.
 func user(name string, seed byte) control.User {
 	keys := func(size int, seed byte) control.Keys {
 		return control.Keys{
@@ -68,7 +68,8 @@ func testUserRefusals(b *bench) {
 	}
 }
 
-// testSecret: it is there from the beginning, stays, and is no other store's.
+// testSecret checks that the secret exists from the start, never changes and is unique to the
+// store.
 func testSecret(b *bench) {
 	secret, err := b.Secret(b.ctx)
 	b.must(err)
@@ -86,7 +87,7 @@ func testSecret(b *bench) {
 	st.Secret = nil
 	own, err := other.Secret(b.ctx)
 	b.must(err)
-	b.must(other.Load(b.ctx, st)) // of a snapshot that was written before there were any
+	b.must(other.Load(b.ctx, st)) // a snapshot from before users existed
 	kept, err := other.Secret(b.ctx)
 	b.must(err)
 	equal(b.t, "secret of a store that was given none", kept, own)

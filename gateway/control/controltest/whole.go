@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// fill writes something of everything.
+// fill writes rows of every kind.
 func (b *bench) fill() {
 	b.t.Helper()
 	gone, topic := b.topic("gone", 1), b.topic("t.u", 2)
@@ -54,14 +54,14 @@ func testDumpLoad(b *bench) {
 		return tiers.RemoteSegment{}
 	}()})
 
-	// The history of changes starts after it, without a gap in the numbers.
+	// The change log continues after the loaded revision, without a gap.
 	_, err = other.Changes(other.ctx, st.Rev-1)
 	other.refused(err, tiers.Conflict)
 	if cs, err := other.Changes(other.ctx, st.Rev); err != nil || len(cs) != 0 {
 		b.t.Fatalf("changes after the load: %v, %v", cs, err)
 	}
 	equal(b.t, "next revision", other.topic("new", 1).Rev, st.Rev+1)
-	// A session after it raises the loaded leader epochs.
+	// The next session raises the loaded leader epochs.
 	other.session()
 	for _, topic := range other.topics() {
 		if topic.Name == "t.u" {
@@ -145,7 +145,7 @@ func testLoadProducers(b *bench) {
 		b.must(err)
 	}
 	st, _ := history(b.dump().Cluster)
-	b.must(b.Load(b.ctx, st)) // It says 2000.
+	b.must(b.Load(b.ctx, st)) // Its next producer ID is 2000.
 	first, err := b.ProducerIDs(b.ctx, b.ses, 1)
 	b.must(err)
 	equal(b.t, "first id", first, int64(3000))
@@ -191,7 +191,7 @@ func testClosed(b *bench) {
 	b.refused(err, tiers.Closed)
 }
 
-// testNothingShared changes everything that went in and came out.
+// testNothingShared modifies all arguments and results, to check that the store copies them.
 func testNothingShared(b *bench) {
 	configs := map[string]string{"k": "v"}
 	topic, err := b.CreateTopic(b.ctx, b.ses, control.NewTopic{Name: "t", Partitions: 1, Configs: configs})
@@ -234,7 +234,7 @@ func testNothingShared(b *bench) {
 	})
 }
 
-// testConcurrent has 64 callers commit, copy and create at once.
+// testConcurrent runs commits, uploads and topic creations from 64 goroutines.
 func testConcurrent(b *bench) {
 	const callers, rounds = 64, 10
 	topic := b.topic("t", callers)
@@ -251,7 +251,7 @@ func testConcurrent(b *bench) {
 				if err != nil {
 					b.t.Errorf("commit: %v", err)
 				}
-				// One in two is refused, and must not undo its neighbours.
+				// Every second call is rejected, which must not roll back the others.
 				if err = b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{{Group: "x", Partition: p, Gen: 1}, {Group: "x", Partition: p, Gen: 2}}); tiers.KindOf(err) != tiers.StaleFence {
 					b.t.Errorf("a commit of another history: %v", err)
 				}
@@ -318,7 +318,7 @@ func testReopen(b *bench) {
 	equal(b.t, "revisions go on", b.topic("later", 1).Rev, before.Rev+1)
 	b.must(b.TrimChanges(b.ctx, 2))
 	b.must(b.EndSnapshot(b.ctx, 3))
-	b.must(b.EndSnapshot(b.ctx, 2)) // Lower: nothing.
+	b.must(b.EndSnapshot(b.ctx, 2)) // A lower number has no effect.
 	b.Store = b.e.Reopen(b.t, b.Store)
 	last, err := b.LastSnapshot(b.ctx)
 	b.must(err)
@@ -331,7 +331,7 @@ func testSurpass(b *bench) {
 	b.fill()
 	before := b.dump()
 	b.must(b.Surpass(b.ctx, 40, 9000))
-	b.must(b.Surpass(b.ctx, 3, 5)) // it never falls
+	b.must(b.Surpass(b.ctx, 3, 5)) // the values never decrease
 	for _, topic := range b.topics() {
 		for _, p := range topic.Partitions {
 			equal(b.t, "epoch", p.Epoch, tiers.LeaderEpoch(40))

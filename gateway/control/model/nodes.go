@@ -26,7 +26,7 @@ func (s *Store) Announce(ctx context.Context, ses control.Session, n control.Nod
 	})
 }
 
-// Nodes returns all nodes by id.
+// Nodes returns all nodes, sorted by ID.
 func (s *Store) Nodes(ctx context.Context) (out []control.NodeInfo, err error) {
 	err = s.do(ctx, "list nodes", func() error {
 		out = slices.SortedFunc(maps.Values(s.nodes), func(a, b control.NodeInfo) int { return cmp.Compare(a.ID, b.ID) })

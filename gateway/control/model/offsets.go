@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// CommitOffsets stores offsets, all or none.
+// CommitOffsets stores offsets atomically.
 func (s *Store) CommitOffsets(ctx context.Context, ses control.Session, cs []control.OffsetCommit) error {
 	const op = "commit offsets"
 	return s.do(ctx, op, func() (err error) {
@@ -53,7 +53,7 @@ func (s *Store) Offset(ctx context.Context, group string, p tiers.PartitionID) (
 	return c, ok, err
 }
 
-// current reports whether c belongs to the history that its partition has now.
+// current reports whether c belongs to its partition's current history.
 func (s *Store) current(c control.OffsetCommit) bool {
 	p, ok := s.partition(c.Partition)
 	return ok && p.Gen == c.Gen

@@ -40,7 +40,7 @@ func (s *Store) row(id tiers.SegmentID) *tiers.RemoteSegment {
 	return nil
 }
 
-// CopyStarted adds a row.
+// CopyStarted records the start of a segment upload.
 func (s *Store) CopyStarted(ctx context.Context, f partition.Fence, seg tiers.RemoteSegment) error {
 	const op = "start upload"
 	return s.do(ctx, op, func() (err error) {
@@ -88,7 +88,7 @@ func (s *Store) DeleteStarted(ctx context.Context, f partition.Fence, id tiers.S
 	})
 }
 
-// DeleteFinished removes a row.
+// DeleteFinished removes the row of a segment whose objects have been deleted.
 func (s *Store) DeleteFinished(ctx context.Context, f partition.Fence, id tiers.SegmentID) error {
 	const op = "finish delete"
 	return s.do(ctx, op, func() (err error) {

@@ -24,7 +24,7 @@ type Options struct {
 	Rand io.Reader        // source of ids; nil uses crypto/rand
 }
 
-// Store is a control.Store.
+// Store is an in-memory [control.Store].
 type Store struct {
 	o Options
 
@@ -34,9 +34,9 @@ type Store struct {
 	rev      control.Rev
 	floor    control.Rev // changes up to it were trimmed
 	producer int64
-	epoch    tiers.LeaderEpoch // that new partitions begin in
-	begun    int64             // snapshots
-	ended    int64             // the last snapshot that the bucket has
+	epoch    tiers.LeaderEpoch // initial leader epoch of new partitions
+	begun    int64             // number of snapshots started
+	ended    int64             // last snapshot known to be in the bucket
 	nodes    map[tiers.NodeID]control.NodeInfo
 	topics   map[tiers.TopicID]control.Topic
 	segments map[tiers.SegmentID]tiers.RemoteSegment
@@ -62,7 +62,7 @@ type offsetKey struct {
 
 var _ control.Store = (*Store)(nil)
 
-// Err is nil: maps do not fail.
+// Err always returns nil.
 func (*Store) Err() error { return nil }
 
 // New returns an empty store with a cluster id.
@@ -72,11 +72,11 @@ func New(o Options) *Store {
 	}
 	id, err := control.RandomID(o.Rand)
 	if err != nil {
-		panic(err) // A test's own source of randomness is broken.
+		panic(err) // Only a test's random source can fail.
 	}
 	secret, err := control.RandomSecret(o.Rand)
 	if err != nil {
-		panic(err) // The same.
+		panic(err) // As above.
 	}
 	return &Store{
 		o: o, cluster: id.String(), secret: secret,
@@ -91,7 +91,7 @@ func New(o Options) *Store {
 	}
 }
 
-// do runs f as one step.
+// do runs f atomically.
 func (s *Store) do(ctx context.Context, op string, f func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -157,7 +157,7 @@ func (s *Store) ProducerIDs(ctx context.Context, ses control.Session, n int64) (
 	return first, err
 }
 
-// BeginSnapshot counts a snapshot.
+// BeginSnapshot increments the number of snapshots started.
 func (s *Store) BeginSnapshot(ctx context.Context) error {
 	return s.do(ctx, "begin snapshot", func() error {
 		s.begun++
@@ -165,7 +165,7 @@ func (s *Store) BeginSnapshot(ctx context.Context) error {
 	})
 }
 
-// EndSnapshot notes that the bucket has a snapshot.
+// EndSnapshot records that a snapshot is in the bucket.
 func (s *Store) EndSnapshot(ctx context.Context, n int64) error {
 	return s.do(ctx, "end snapshot", func() error {
 		s.ended = max(s.ended, n)
@@ -173,7 +173,7 @@ func (s *Store) EndSnapshot(ctx context.Context, n int64) error {
 	})
 }
 
-// LastSnapshot returns the last one that the bucket has.
+// LastSnapshot returns the number of the last snapshot known to be in the bucket.
 func (s *Store) LastSnapshot(ctx context.Context) (n int64, err error) {
 	err = s.do(ctx, "read last snapshot number", func() error {
 		n = s.ended
@@ -182,7 +182,7 @@ func (s *Store) LastSnapshot(ctx context.Context) (n int64, err error) {
 	return n, err
 }
 
-// Dump returns everything.
+// Dump returns the whole state.
 func (s *Store) Dump(ctx context.Context) (out control.State, err error) {
 	err = s.do(ctx, "dump control plane", func() (err error) {
 		st := control.State{
@@ -266,7 +266,7 @@ func (s *Store) session(op string, ses control.Session) error {
 	return control.CheckSession(op, ses, s.nodes[ses.Node].Epoch)
 }
 
-// partition looks a partition's row up; ok is false if it is gone.
+// partition returns a partition's row; ok is false if it does not exist.
 func (s *Store) partition(id tiers.PartitionID) (control.Partition, bool) {
 	t := s.topics[id.Topic]
 	if id.Index < 0 || int(id.Index) >= len(t.Partitions) {
@@ -275,7 +275,7 @@ func (s *Store) partition(id tiers.PartitionID) (control.Partition, bool) {
 	return t.Partitions[id.Index], true
 }
 
-// fence compares f with what is there and returns the partition's row.
+// fence validates f against the stored partition and returns that partition.
 func (s *Store) fence(op string, f partition.Fence) (control.Partition, error) {
 	row, ok := s.partition(f.Partition)
 	return row, control.CheckFence(op, f, row, ok, s.nodes[row.Leader].Epoch)

@@ -41,7 +41,7 @@ func (s *Store) CreateTopic(ctx context.Context, ses control.Session, n control.
 	return out, err
 }
 
-// newID returns the id that was asked for, or makes one that nothing carries.
+// newID returns the requested topic ID, or generates an unused one.
 func (s *Store) newID(want tiers.TopicID) (tiers.TopicID, error) {
 	id := want
 	for {
@@ -60,8 +60,7 @@ func (s *Store) newID(want tiers.TopicID) (tiers.TopicID, error) {
 	}
 }
 
-// idInUse reports whether a topic or a segment that waits for its deletion has
-// the id.
+// idInUse reports whether a topic or a segment pending deletion has the ID.
 func (s *Store) idInUse(id tiers.TopicID) bool {
 	if _, ok := s.topics[id]; ok {
 		return true
@@ -74,7 +73,7 @@ func (s *Store) idInUse(id tiers.TopicID) bool {
 	return false
 }
 
-// changed stores t under the next revision, notes the change and returns a copy.
+// changed stores t under the next revision, logs the change and returns a copy.
 func (s *Store) changed(t control.Topic) control.Topic {
 	defer s.watchers.Broadcast()
 	s.rev++
@@ -84,7 +83,7 @@ func (s *Store) changed(t control.Topic) control.Topic {
 	return t.Clone()
 }
 
-// edit looks a topic up and stores what f makes of it, unless that returns false.
+// edit applies f to a topic and stores the result, unless f returns false.
 func (s *Store) edit(ctx context.Context, op string, ses control.Session, id tiers.TopicID, f func(t *control.Topic) (bool, error)) (out control.Topic, err error) {
 	err = s.do(ctx, op, func() (err error) {
 		if err = s.session(op, ses); err != nil {
@@ -111,7 +110,7 @@ func (s *Store) edit(ctx context.Context, op string, ses control.Session, id tie
 	return out, err
 }
 
-// AddPartitions raises the count of partitions.
+// AddPartitions increases a topic's partition count.
 func (s *Store) AddPartitions(ctx context.Context, ses control.Session, id tiers.TopicID, n int32, replicas ...[]tiers.NodeID) (control.Topic, error) {
 	return s.edit(ctx, "add partitions", ses, id, func(t *control.Topic) (bool, error) {
 		if err := control.CheckCount(t.Name, len(t.Partitions), n); err != nil {
@@ -125,7 +124,7 @@ func (s *Store) AddPartitions(ctx context.Context, ses control.Session, id tiers
 	})
 }
 
-// SetConfigs replaces the settings.
+// SetConfigs replaces a topic's configs.
 func (s *Store) SetConfigs(ctx context.Context, ses control.Session, id tiers.TopicID, ifRev control.Rev, configs map[string]string) (control.Topic, error) {
 	const op = "set configs"
 	return s.edit(ctx, op, ses, id, func(t *control.Topic) (bool, error) {
@@ -173,7 +172,7 @@ func (s *Store) DeleteTopic(ctx context.Context, ses control.Session, id tiers.T
 	return rev, err
 }
 
-// Purge gives partitions new histories.
+// Purge starts new history generations for partitions.
 func (s *Store) Purge(ctx context.Context, ses control.Session, id tiers.TopicID, to map[int32]tiers.HistoryGen) (control.Topic, error) {
 	return s.edit(ctx, "purge", ses, id, func(t *control.Topic) (bool, error) {
 		changed, err := t.Purge(to)
@@ -194,7 +193,7 @@ func (s *Store) Purge(ctx context.Context, ses control.Session, id tiers.TopicID
 	})
 }
 
-// Topics returns all topics by name.
+// Topics returns all topics, sorted by name.
 func (s *Store) Topics(ctx context.Context) (out []control.Topic, err error) {
 	err = s.do(ctx, "list topics", func() (err error) {
 		for _, t := range s.topics {

@@ -56,7 +56,7 @@ func (s *Store) User(ctx context.Context, name string) (u control.User, ok bool,
 	return u, ok, err
 }
 
-// Users returns all users by name.
+// Users returns all users, sorted by name.
 func (s *Store) Users(ctx context.Context) (out []control.User, err error) {
 	err = s.do(ctx, "list users", func() (err error) {
 		for _, name := range slices.Sorted(maps.Keys(s.users)) {

@@ -11,7 +11,7 @@ import (
 type db struct {
 	conn    *sqlite3.Conn
 	stmts   map[string]*sqlite3.Stmt
-	commits int32 // that the file counts
+	commits int32 // the file's transaction counter
 }
 
 func openDB(uri string, flags sqlite3.OpenFlag) (*db, error) {
@@ -77,7 +77,7 @@ func (d *db) each(sql string, args []any, f func(st *sqlite3.Stmt) error) error 
 	}
 	for st.Step() {
 		if err = f(st); err != nil {
-			_ = st.Reset() // The row was read: nothing failed but f.
+			_ = st.Reset() // Only f failed; the row was read successfully.
 			return err
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Dump returns everything. The loop only copies the pages, which takes about a
-// tenth of the time that reading the rows takes; the rows are read from the copy,
-// so a snapshot neither holds up the commits nor pins the write-ahead log.
+// Dump returns the whole state. The writer goroutine only copies the pages, which takes about a
+// tenth of the time needed to read the rows. The rows are read from the copy, so a snapshot neither
+// delays commits nor pins the write-ahead log.
 func (s *Store) Dump(ctx context.Context) (st control.State, err error) {
 	const op = "dump control plane"
 	name := imageName + strconv.FormatInt(s.images.Add(1), 10)
@@ -54,8 +54,7 @@ func (s *Store) readImage(ctx context.Context, name string) (st control.State, e
 	return st, err
 }
 
-// leaveWAL marks an image as one without a write-ahead log: bytes 18 and 19 of
-// the header of SQLite's file format.
+// leaveWAL marks an image as having no write-ahead log, in bytes 18 and 19 of the SQLite header.
 func leaveWAL(b []byte) {
 	if len(b) > 19 {
 		b[18], b[19] = 1, 1

@@ -18,7 +18,7 @@ import (
 // matching WAL continues from the file's counter or overlaps it. A checkpoint writes that page
 // last, so the file has every transaction that it counts.
 
-// countAt is where the first page has the count, which SQLite calls user_version:
+// countAt is the offset of the counter in the first page. SQLite calls it user_version:
 // https://sqlite.org/fileformat2.html#user_version_number
 const countAt = 60
 
@@ -43,7 +43,7 @@ func (d *disk) merged() (bool, error) {
 	return len(head) == headLen && binary.BigEndian.Uint32(head[writerAt:]) != applicationID, err
 }
 
-// own signs a file that another SQLite wrote last: from now on its log must be there.
+// own signs a file that another SQLite wrote last. From then on, its WAL is required.
 func (d *disk) own() error {
 	if merged, err := d.merged(); !merged || err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -59,7 +59,7 @@ func (d *disk) own() error {
 	return errors.Join(err, d.synced(f.SyncData()), f.Close())
 }
 
-// head returns the header of the file, less if that is not there yet.
+// head returns the file's header, which is shorter if the file is incomplete.
 func (d *disk) head() ([]byte, error) {
 	f, err := d.fs.OpenFile(d.path, os.O_RDONLY, 0)
 	if err != nil {
@@ -93,7 +93,7 @@ func (d *db) begin() error {
 	return d.conn.Exec(fmt.Sprintf("PRAGMA user_version = %d", int32(binary.BigEndian.Uint32(id[:])))) //nolint:gosec // any number
 }
 
-// readCount learns how many transactions there were.
+// readCount loads the transaction counter.
 func (d *db) readCount() error {
 	n, err := d.number("PRAGMA user_version")
 	d.commits = int32(n) //nolint:gosec // it has 32 bits, and begins again after the last
@@ -109,7 +109,7 @@ func (d *disk) apart(w wal, end int) (bool, error) {
 	}
 	head, err := d.head()
 	if err != nil || len(head) < headLen {
-		return true, err // SQLite takes no log for an empty file, and removes it
+		return true, err // SQLite ignores and removes the WAL of an empty file
 	}
 	in := int32(binary.BigEndian.Uint32(head[countAt:])) //nolint:gosec // likewise
 	return first-in > 1 || last-in < 0, nil
@@ -126,7 +126,7 @@ func (w wal) counts(end int) (first, last int32, ok bool) {
 			now, counted = int32(binary.BigEndian.Uint32(f[frameHeader+countAt:])), true //nolint:gosec // likewise
 		}
 		if binary.BigEndian.Uint32(f[4:]) == 0 || !counted {
-			continue // the transaction goes on, or does not count
+			continue // the transaction continues in a later frame, or has no counter
 		}
 		if !ok {
 			first, ok = now, true

@@ -9,37 +9,34 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// applicationID marks the file as ours for file(1) and for a wrong path: "Strd".
+// applicationID ("Strd") identifies the file to file(1), and detects a wrong path.
 const applicationID = 0x53747264
 
-// migration brings the tables from version-1 to version. Binaries that know
-// minReader or later can use the result.
+// migration upgrades the tables from version-1 to version. Binaries that support minReader or later
+// can use the result.
 type migration struct {
 	version   int64
 	minReader int64
 	sql       string
 }
 
-// migrations lists every migration, oldest first. What was released is never
-// changed.
+// migrations lists every migration, oldest first. A released migration is never changed.
 func migrations() []migration {
 	return []migration{
 		{version: 1, minReader: 1, sql: schema1},
-		// The tables stay. Changes may be log starts from now on, which binaries that
-		// know version 1 take for damage.
+		// The tables are unchanged, but a change may be a log start update, which an older binary
+		// would treat as corruption.
 		{version: 2, minReader: 2},
-		// Partitions can be purged and be on several nodes. A binary that does not know
-		// it would take a new history for one that began in leader epoch 0, and lead
-		// what others lead.
+		// Partitions can be purged and replicated. An older binary would assume that a new history
+		// began in leader epoch 0, and would lead the partitions of other nodes.
 		{version: 3, minReader: 3, sql: schema3},
-		// Consumer groups have members. A binary that does not know them would take
-		// the commits of those that were replaced.
+		// Consumer groups have members. An older binary would accept commits from replaced members.
 		{version: 4, minReader: 4, sql: schema4},
-		// There are users. A binary that does not know them would leave them out of its
-		// snapshots, and a rebuild would lock everybody out.
+		// Users are stored. An older binary would omit them from its snapshots, and a rebuild would
+		// lock out all clients.
 		{version: 5, minReader: 5, sql: schema5},
-		// Groups are divided into slots. A binary that does not know them would change
-		// groups that another node coordinates.
+		// Groups are divided into slots. An older binary would change groups that another node
+		// coordinates.
 		{version: 6, minReader: 6, sql: schema6},
 		// Partitions can be object-first. An older binary would append to a sealed log.
 		{version: 7, minReader: 7, sql: schema7},
@@ -186,8 +183,8 @@ CREATE TABLE documents (
 
 // Keys of the meta table that describe the schema. Package sqlstore owns the other keys.
 const (
-	keyVersion = "version"    // of the tables
-	keyReader  = "min_reader" // oldest version whose binaries can use them
+	keyVersion = "version"    // schema version
+	keyReader  = "min_reader" // oldest schema version whose binaries can use the tables
 )
 
 // migrate brings the tables to the newest version, in one transaction. An empty
@@ -227,8 +224,8 @@ func migrate(d *db, ms []migration, o Options) (err error) {
 	return d.conn.Exec("COMMIT")
 }
 
-// storedVersion returns the version of the tables, 0 if the database is empty,
-// and refuses what this binary, which knows newest, must not touch.
+// storedVersion returns the schema version, or 0 if the database is empty. It rejects a database
+// that needs support for a version above newest.
 func storedVersion(d *db, newest int64) (int64, error) {
 	app, err := d.number("PRAGMA application_id")
 	if err != nil {
@@ -267,9 +264,8 @@ func setVersion(d *db, m migration) error {
 	return nil
 }
 
-// configure sets and verifies what durability stands on. The locking mode comes
-// first: without it SQLite cannot read a file in WAL mode here, since there is no
-// shared memory.
+// configure sets and verifies the pragmas that durability depends on. The locking mode comes first:
+// there is no shared memory, so SQLite needs it to read a file in WAL mode.
 func configure(d *db, walPages int64) error {
 	if err := set(d, "PRAGMA locking_mode = EXCLUSIVE", "exclusive"); err != nil {
 		return err
@@ -305,7 +301,7 @@ func configure(d *db, walPages int64) error {
 	return err
 }
 
-// set runs a pragma that answers what is in force.
+// set runs a pragma and verifies the value that it returns.
 func set(d *db, pragma, want string) error {
 	got, err := d.text(pragma)
 	if err != nil {
@@ -329,7 +325,8 @@ func repair(d *db) error {
 	return check(d, "integrity_check")
 }
 
-// check has SQLite check the file: quick_check its structure, integrity_check the indexes too.
+// check runs quick_check, which covers the file's structure, or integrity_check, which also covers
+// the indexes.
 func check(d *db, pragma string) error {
 	return d.each("PRAGMA "+pragma+"(10)", nil, func(st *sqlite3.Stmt) error {
 		if s := st.ColumnText(0); s != "ok" {
@@ -341,7 +338,7 @@ func check(d *db, pragma string) error {
 
 const minSQLite = "3.51.3"
 
-// checkVersion refuses a SQLite with the WAL-reset bug.
+// checkVersion rejects SQLite versions that have the WAL-reset bug.
 func checkVersion(got string) error {
 	var a, b [3]int
 	if _, err := fmt.Sscanf(got, "%d.%d.%d", &a[0], &a[1], &a[2]); err != nil {

@@ -30,7 +30,7 @@ type Options struct {
 	// AcceptLoss allows opening a database that has lost transactions.
 	AcceptLoss bool
 
-	walPages int64 // a checkpoint follows after so many pages; 0: 1000, that is 4 MB
+	walPages int64 // WAL pages between checkpoints; 0 selects 1000 (4 MB)
 }
 
 // operations lets Store embed sqlstore.Store without exporting a field.
@@ -48,19 +48,20 @@ type Store struct {
 	quit   chan struct{} // closed by Close
 	dead   chan struct{} // closed when the loop has ended
 	broken atomic.Bool   // the file's state is unknown; all calls fail
-	images atomic.Int64  // numbers the images
+	images atomic.Int64  // counter for the names of in-memory images
 
 	end   sync.Once
 	ended error
-	db    *db // the loop's, and Close's once that has ended
+	db    *db // owned by the loop, and by Close after the loop has ended
 }
 
 var _ control.Store = (*Store)(nil)
 
-// Open opens the control plane in the file at path, whose directory must exist and
-// be durable, or makes an empty one. Error kinds: Conflict if another process has
-// it open, UnsupportedVersion if it is newer than this binary, InvalidConfig if
-// the file is something else, StorageFailed.
+// Open opens the control plane in the file at path, or creates an empty one. The directory must
+// exist and be durable.
+//
+// Error kinds: Conflict if another process has the file open, UnsupportedVersion if its format is
+// newer than this binary, InvalidConfig if it is not a control plane, and otherwise StorageFailed.
 func Open(fs fsys.FS, path string, o Options) (*Store, error) {
 	const op = "open control plane"
 	if o.Now == nil {
@@ -142,7 +143,7 @@ func (s *Store) leave() error {
 	return err
 }
 
-// release gives back what Open took.
+// release frees the resources that Open acquired.
 func (s *Store) release() error {
 	var err error
 	if s.db != nil {

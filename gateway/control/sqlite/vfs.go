@@ -36,7 +36,7 @@ const (
 type disk struct {
 	fs     fsys.FS
 	path   string      // of the database
-	failed atomic.Bool // an fsync failed: what is on disk is unknown
+	failed atomic.Bool // an fsync failed, so the on-disk state is unknown
 
 	mu     sync.Mutex
 	images map[string]*image // copies of the database, by name
@@ -44,10 +44,10 @@ type disk struct {
 
 var _ vfs.VFS = (*disk)(nil)
 
-// real is the path of a file that SQLite calls name.
+// real maps one of SQLite's file names to a path.
 func (d *disk) real(name string) string { return d.path + strings.TrimPrefix(name, mainName) }
 
-// Open opens a file, or makes one in memory if it is temporary.
+// Open opens a file. Temporary files are created in memory.
 func (d *disk) Open(name string, flags vfs.OpenFlag) (vfs.File, vfs.OpenFlag, error) {
 	if name == "" {
 		return &image{}, flags | vfs.OPEN_MEMORY, nil
@@ -83,7 +83,7 @@ func (d *disk) openImage(name string, flags vfs.OpenFlag) (vfs.File, vfs.OpenFla
 	return nil, flags, sqlite3.CANTOPEN
 }
 
-// Delete removes a journal. The write-ahead log goes once the database has all of it.
+// Delete removes a journal. SQLite deletes the write-ahead log after it is fully checkpointed.
 func (d *disk) Delete(name string, syncDir bool) error {
 	if strings.HasSuffix(name, walSuffix) {
 		if err := d.forgetLog(); err != nil {
@@ -102,10 +102,10 @@ func (d *disk) Delete(name string, syncDir bool) error {
 	return d.synced(d.fs.SyncDir(path.Dir(d.path)))
 }
 
-// Access reports whether a file is there.
+// Access reports whether a file exists.
 func (d *disk) Access(name string, _ vfs.AccessFlag) (bool, error) {
 	if strings.HasPrefix(name, imageName) {
-		return false, nil // Its journals: an image has none.
+		return false, nil // An image has no journals.
 	}
 	_, err := d.fs.Stat(d.real(name))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -114,10 +114,10 @@ func (d *disk) Access(name string, _ vfs.AccessFlag) (bool, error) {
 	return err == nil, err
 }
 
-// FullPathname leaves names as they are.
+// FullPathname returns the name unchanged.
 func (*disk) FullPathname(name string) (string, error) { return name, nil }
 
-// synced notes whether an fsync failed.
+// synced records whether an fsync failed.
 func (d *disk) synced(err error) error {
 	if err != nil {
 		d.failed.Store(true)
@@ -125,7 +125,7 @@ func (d *disk) synced(err error) error {
 	return err
 }
 
-// file is an open file of SQLite's on fsys.
+// file is an open SQLite file on fsys.
 type file struct {
 	f       fsys.File
 	disk    *disk
@@ -143,7 +143,7 @@ var _ vfs.File = (*file)(nil)
 func (f *file) Truncate(size int64) error { return f.f.Truncate(size) }
 func (f *file) Close() error              { return f.f.Close() }
 
-// ReadAt reads what was written.
+// ReadAt reads from the file, including a first page whose write is deferred.
 func (f *file) ReadAt(p []byte, off int64) (int, error) {
 	if off+int64(len(p)) <= int64(len(f.first)) {
 		return copy(p, f.first[off:]), nil
@@ -151,7 +151,7 @@ func (f *file) ReadAt(p []byte, off int64) (int, error) {
 	return f.f.ReadAt(p, off)
 }
 
-// WriteAt writes, the first page of a database when that is synced.
+// WriteAt writes to the file. It defers the first page of the database until the next Sync.
 func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	if !f.main || off > 0 {
 		return f.write(p, off)
@@ -201,7 +201,7 @@ func (f *file) Sync(vfs.SyncFlag) error {
 	return nil
 }
 
-// Size is the file's size.
+// Size returns the file's size.
 func (f *file) Size() (int64, error) {
 	st, err := f.f.Stat()
 	if err != nil {
@@ -215,8 +215,8 @@ func (*file) Unlock(vfs.LockLevel) error       { return nil }
 func (*file) CheckReservedLock() (bool, error) { return false, nil }
 func (*file) SectorSize() int                  { return 4096 }
 
-// DeviceCharacteristics: a write changes no byte around it even if the power
-// fails, as SQLite assumes of every disk by default.
+// DeviceCharacteristics declares that a write changes no neighboring bytes even if the power fails,
+// which is SQLite's default assumption.
 func (*file) DeviceCharacteristics() vfs.DeviceCharacteristic {
 	return vfs.IOCAP_POWERSAFE_OVERWRITE | vfs.IOCAP_SUBPAGE_READ
 }

@@ -35,15 +35,15 @@ const (
 func (s *Store) checkWAL() error {
 	d := s.disk
 	if _, err := d.fs.Stat(d.path); errors.Is(err, fs.ErrNotExist) {
-		return d.cutLog(0) // it is that of a file that is gone: a new one begins
+		return d.cutLog(0) // the WAL belongs to a deleted database file, so start a new one
 	}
 	raw, err := fsys.ReadFile(d.fs, d.path+walSuffix)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	missing := err != nil
-	// The header was synced before the note was made, and fits into a sector: a crash
-	// leaves the old one or the new one.
+	// The header was synced before the marker file was created, and it fits in one sector, so a
+	// crash leaves either the old header or the new one.
 	_, err = d.fs.Stat(d.path + loggedSuffix)
 	needed := err == nil && !s.o.AcceptLoss
 	if len(raw) < walHeader {
@@ -70,7 +70,7 @@ func (s *Store) checkWAL() error {
 	} else if apart && !s.o.AcceptLoss {
 		return s.lost("the write-ahead log does not match the database file: one of them was restored from a copy")
 	} else if apart {
-		at = 0 // the file alone is whole, if it is an older one
+		at = 0 // an older database file is consistent without the WAL
 	}
 	if at == len(raw) {
 		return nil
@@ -83,7 +83,7 @@ func (s *Store) lost(format string, args ...any) error {
 		" the remaining data", fmt.Sprintf(format, args...), wayOut)
 }
 
-// noteLog says beside the log that it must be there from now on.
+// noteLog creates the marker file, which declares that the WAL is required.
 func (d *disk) noteLog() error {
 	f, err := d.fs.OpenFile(d.path+loggedSuffix, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err == nil {
@@ -95,7 +95,7 @@ func (d *disk) noteLog() error {
 	return d.synced(d.fs.SyncDir(path.Dir(d.path)))
 }
 
-// cutLog ends the log at a byte; at 0 there is none.
+// cutLog truncates the WAL at a byte offset. Offset 0 removes it.
 func (d *disk) cutLog(at int64) error {
 	if at == 0 {
 		if err := d.forgetLog(); err != nil {
@@ -113,7 +113,7 @@ func (d *disk) cutLog(at int64) error {
 	return errors.Join(f.Truncate(at), d.synced(f.Sync()), f.Close())
 }
 
-// forgetLog says that it may go.
+// forgetLog removes the marker file, so that the WAL may be deleted.
 func (d *disk) forgetLog() error {
 	if err := d.fs.Remove(d.path + loggedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -125,7 +125,7 @@ func (d *disk) forgetLog() error {
 type wal struct {
 	raw   []byte
 	order binary.ByteOrder
-	salts string // of the frames that belong to this log; others are left of an earlier one
+	salts string // identify this log's frames; frames with other salts remain from an earlier log
 }
 
 func walOf(raw []byte) wal {
@@ -136,7 +136,7 @@ func walOf(raw []byte) wal {
 	return w
 }
 
-// frame returns the frame at a byte, nil if none fits there.
+// frame returns the frame at a byte offset, or nil if no complete frame is there.
 func (w wal) frame(at int) []byte {
 	if at+frameHeader+pageSize > len(w.raw) {
 		return nil
@@ -161,7 +161,7 @@ func (w wal) validEnd() int {
 	return at
 }
 
-// commits counts the transactions of this log that end at or behind a byte.
+// commits counts this log's transactions that end at or after a byte offset.
 func (w wal) commits(at int) (n int) {
 	at = max(at, walHeader)
 	for f := w.frame(at); f != nil; f = w.frame(at) {

@@ -13,24 +13,24 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// batchLimit is how many mutations one transaction takes.
+// batchLimit is the maximum number of mutations in one transaction.
 const batchLimit = 256
 
-// request is one operation on its way to the owner of the connection.
+// request is an operation that is queued for the goroutine that owns the connection.
 type request struct {
 	ctx     context.Context
 	op      string
 	write   bool
 	run     func(d *db) error
-	claimed atomic.Bool // by the loop, which then answers, or by a caller that gave up
-	done    chan error  // has room for the answer
-	err     error       // the loop's: what run returned
+	claimed atomic.Bool // by the loop, which then responds, or by a caller that gave up
+	done    chan error  // buffered for the result
+	err     error       // result of run; owned by the loop
 }
 
 func (r *request) claim() bool { return r.claimed.CompareAndSwap(false, true) }
 
-// do has the loop run f and returns its answer. A caller whose context ends
-// before f began gets TimedOut, and f never runs; afterwards it gets f's answer.
+// do runs f on the loop and returns its result. If ctx ends before f starts, do returns TimedOut
+// and f never runs. Once f has started, do waits for its result.
 func (s *Store) do(ctx context.Context, op string, write bool, f func(d *db) error) error {
 	if err := ctx.Err(); err != nil {
 		return tiers.E(tiers.TimedOut, op, "", "the request ended before the operation could start, so nothing was changed: %w", err)
@@ -75,7 +75,7 @@ func (s *Store) loop(d *db) {
 	}
 }
 
-// drain takes what is waiting, up to the limit.
+// drain collects the queued requests, up to the limit.
 func (s *Store) drain(first *request) []*request {
 	batch := make([]*request, 0, 16)
 	for r := first; ; {
@@ -93,8 +93,8 @@ func (s *Store) drain(first *request) []*request {
 	}
 }
 
-// turn runs the mutations in one transaction, answers them, then runs the
-// readings, which therefore never see what is not durable.
+// turn runs the mutations in one transaction and responds to them. It then runs the reads, which
+// therefore see only durable data.
 func (s *Store) turn(d *db, batch []*request) {
 	var writes, reads []*request
 	for _, r := range batch {
@@ -146,7 +146,7 @@ func (s *Store) commit(d *db, writes []*request) {
 	}
 }
 
-// roomless says in the words of the machine that SQLite had no room.
+// roomless converts SQLite's disk-full error to syscall.ENOSPC.
 func roomless(err error) error {
 	if errors.Is(err, sqlite3.FULL) {
 		return errors.Join(err, syscall.ENOSPC)
@@ -178,8 +178,8 @@ func (s *Store) transact(d *db, writes []*request) error {
 	return nil
 }
 
-// mutate runs one write in a savepoint. A refusal goes to r.err; the error that
-// is returned says that the whole transaction failed.
+// mutate runs one write in a savepoint. A rejected write is reported in r.err. A returned error
+// means that the whole transaction failed.
 func mutate(d *db, r *request) error {
 	if err := d.exec("SAVEPOINT one"); err != nil {
 		return err
@@ -230,7 +230,7 @@ const wayOut = sqlstore.RebuildAdvice
 // restoreAdvice is the remedy for an unreadable file. Without a bucket, only a backup helps.
 const restoreAdvice = "restore the latest backup; or " + wayOut
 
-// explain turns SQLite's errors into ours.
+// explain converts a SQLite error to a *tiers.Error.
 func (s *Store) explain(op string, err error) error {
 	if err == nil {
 		return nil

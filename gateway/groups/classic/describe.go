@@ -2,24 +2,24 @@ package classic
 
 import "time"
 
-// Description is a group as operators see it.
+// Description describes a group for DescribeGroups and the admin API.
 type Description struct {
 	State        State
 	Since        time.Time // time of the last state change
-	Generation   int32     // 0: it never had members
+	Generation   int32     // 0 if the group never had members
 	ProtocolType string
-	Protocol     string // while it is stable
+	Protocol     string // set while the group is stable
 	Leader       string
 	Members      []DescribedMember
 }
 
-// DescribedMember is a member as operators see it.
+// DescribedMember describes a member of a group.
 type DescribedMember struct {
 	Identity
 	ClientID, Host     string
 	Session, Rebalance time.Duration
-	Metadata           []byte // while the group is stable
-	Assignment         []byte // while the group is stable
+	Metadata           []byte // set while the group is stable
+	Assignment         []byte // set while the group is stable
 }
 
 // Describe returns the group's state and members.
@@ -38,12 +38,12 @@ func (g *Group) Describe() Description {
 	return d
 }
 
-// Summary is a group in a list.
+// Summary describes a group in a listing.
 type Summary struct {
 	State        State
-	Generation   int32 // 0: it never had members
+	Generation   int32 // 0 if the group never had members
 	ProtocolType string
-	Size         int // members
+	Size         int // number of members
 }
 
 // Summary returns the group's entry for listings.
@@ -54,5 +54,5 @@ func (g *Group) Summary() Summary {
 // State returns the group's state.
 func (g *Group) State() State { return g.state }
 
-// Size is the number of members.
+// Size returns the number of members.
 func (g *Group) Size() int { return len(g.members) }

@@ -25,18 +25,18 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// State is where a group is in the protocol.
+// State is a group's state in the rebalance protocol.
 type State uint8
 
-// The states.
+// The group states.
 const (
 	Empty      State = iota // no members
 	Preparing               // the members of the next generation are joining
-	Completing              // they have joined, the leader's assignment is awaited
+	Completing              // all members have joined and wait for the leader's assignment
 	Stable                  // all members have their assignments
 )
 
-// String is Kafka's name of the state.
+// String returns Kafka's name for the state.
 func (s State) String() string {
 	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable"}[s]
 }
@@ -45,10 +45,10 @@ func (s State) String() string {
 // parse.
 const ConsumerProtocol = "consumer"
 
-// Limits bound a group.
+// Limits holds the limits of a group.
 type Limits struct {
 	InitialDelay time.Duration // how long the first members of a group wait for others
-	MaxSize      int           // members; 0: any number
+	MaxSize      int           // maximum number of members; 0 is unlimited
 	MaxBytes     int           // total member metadata and assignments; 0 is unlimited
 }
 
@@ -59,14 +59,14 @@ type Call uint64
 type Answer struct {
 	Call Call
 	Err  error
-	Join Joined // to a Join; with a MemberIDRequired it has the MemberID
-	Sync Synced // to a Sync
+	Join Joined // response to a Join; holds the new member ID with MemberIDRequired
+	Sync Synced // response to a Sync
 }
 
 // Identity identifies a member in a request.
 type Identity struct {
-	Member   string // its id; empty: it has none yet
-	Instance string // group.instance.id of a static member; else empty
+	Member   string // member ID; empty if none is assigned yet
+	Instance string // group.instance.id; empty for a dynamic member
 }
 
 // Protocol is an assignor name and the member's metadata for it.
@@ -81,36 +81,36 @@ type Group struct {
 	limits Limits
 
 	state        State
-	since        time.Time // of the state
+	since        time.Time // time of the last state change
 	generation   int32
-	protocolType string // stays when the last member has left
+	protocolType string // kept after the last member has left
 	protocol     string
 	leader       string
-	members      []*member // in the order in which they came
+	members      []*member // in join order
 	byID         map[string]*member
 	instances    map[string]*member
-	pending      map[string]time.Time // ids that were given out and until when they hold (KIP-394)
-	supported    map[string]int       // how many members know a protocol
+	pending      map[string]time.Time // issued member IDs and their expiry times (KIP-394)
+	supported    map[string]int       // number of members that support each protocol
 	bytes        int
 	reads        map[tiers.TopicPartition]History // as of the last assignment
 	wanted       *topics                          // cached subscriptions of all members; reset by each event
 
 	gathering window
-	syncBy    time.Time // when members that did not ask for their assignment go; zero: all did
-	wake      time.Time // not after the next deadline; zero: there is none
+	syncBy    time.Time // deadline for the members' SyncGroup requests; zero once all have synced
+	wake      time.Time // no later than the next deadline; zero if there is none
 	unsaved   bool
 	out       []Answer
 }
 
-// window is the time in which members may join the next generation.
+// window is the period in which members may join the next generation.
 type window struct {
 	until   time.Time
-	initial bool          // the group was empty: others may be starting too
-	grew    bool          // since the window was set or extended
-	left    time.Duration // by how much it may still be extended
+	initial bool          // the group was empty, so more members may be starting
+	grew    bool          // a member joined since the window was set or extended
+	left    time.Duration // remaining time by which the window may be extended
 }
 
-// member is one member.
+// member is the state of one group member.
 type member struct {
 	Identity
 	client, host       string
@@ -119,11 +119,11 @@ type member struct {
 	assignment         []byte
 
 	call     Call      // pending Join or Sync
-	idSent   bool      // its client knows its id
-	joined   bool      // it takes part in the next generation
-	owes     bool      // it has not asked for its assignment yet
-	outdated bool      // it reads what is gone, and has to join again
-	deadline time.Time // when its session ends; zero while a caller waits
+	idSent   bool      // the client has received its member ID
+	joined   bool      // has joined the next generation
+	owes     bool      // has not requested its assignment yet
+	outdated bool      // reads a purged or recreated partition, and must rejoin
+	deadline time.Time // end of the session; zero while a request is pending
 }
 
 // New returns a group that never had a member.
@@ -149,12 +149,13 @@ func (g *Group) AtRest() bool {
 // Wake returns when to call Tick next, or zero if no timer is pending.
 func (g *Group) Wake() time.Time { return g.wake }
 
-// refuse makes an error that names the group.
+// refuse returns an error that names the group.
 func (g *Group) refuse(kind tiers.Kind, op, format string, args ...any) error {
 	return tiers.E(kind, op, "group "+g.id, format, args...)
 }
 
-// find returns a member, UnknownMember, or FencedInstance if another member has its instance id.
+// find returns a member. It fails with UnknownMember, or with FencedInstance if another member has
+// the instance ID.
 func (g *Group) find(op string, who Identity) (*member, error) {
 	if who.Instance != "" {
 		switch m := g.instances[who.Instance]; {
@@ -171,7 +172,7 @@ func (g *Group) find(op string, who Identity) (*member, error) {
 	return m, nil
 }
 
-// current is find for those that must be of the current generation.
+// current is like find, but also requires the current generation.
 func (g *Group) current(op string, who Identity, generation int32) (*member, error) {
 	m, err := g.find(op, who)
 	switch {
@@ -184,7 +185,7 @@ func (g *Group) current(op string, who Identity, generation int32) (*member, err
 	return m, err
 }
 
-// add takes a member in.
+// add adds a member to the group.
 func (g *Group) add(m *member) {
 	g.members = append(g.members, m)
 	g.byID[m.Member] = m
@@ -209,7 +210,7 @@ func (g *Group) remove(now time.Time, m *member) {
 	}
 }
 
-// count keeps the sums over all members.
+// count updates the totals over all members.
 func (g *Group) count(m *member, n int) {
 	for _, p := range m.protocols {
 		if g.supported[p.Name] += n; g.supported[p.Name] == 0 {
@@ -219,7 +220,7 @@ func (g *Group) count(m *member, n int) {
 	g.bytes += n * (sizeOf(m.client, m.host, m.Instance, m.protocols) + len(m.assignment))
 }
 
-// give notes what a member is to do.
+// give stores a member's assignment.
 func (g *Group) give(m *member, assignment []byte) {
 	g.bytes += len(assignment) - len(m.assignment)
 	m.assignment = assignment
@@ -248,7 +249,7 @@ const (
 	perPartition = 128
 )
 
-// Weight is roughly how many bytes of memory the group takes.
+// Weight returns the group's approximate memory use in bytes.
 func (g *Group) Weight() int {
 	return g.bytes + perMember*(len(g.members)+len(g.pending)) + perPartition*len(g.reads)
 }
@@ -269,8 +270,7 @@ func (g *Group) wait(now time.Time, m *member, c Call) {
 	m.call, m.deadline = c, time.Time{}
 }
 
-// answer gives the member's caller its answer, if there is one, and begins a new
-// session.
+// answer responds to the member's pending request, if any, and restarts its session timeout.
 func (g *Group) answer(now time.Time, m *member, a Answer) {
 	if a.Call = m.call; a.Call != 0 {
 		m.call, m.idSent = 0, true
@@ -279,7 +279,7 @@ func (g *Group) answer(now time.Time, m *member, a Answer) {
 	g.renew(now, m)
 }
 
-// fail gives the member's caller an error, if there is one.
+// fail fails the member's pending request, if any.
 func (g *Group) fail(now time.Time, m *member, err error) {
 	if m.call != 0 {
 		g.out = append(g.out, Answer{Call: m.call, Err: err})
@@ -288,7 +288,7 @@ func (g *Group) fail(now time.Time, m *member, err error) {
 	}
 }
 
-// renew begins a new session of a member.
+// renew restarts a member's session timeout.
 func (g *Group) renew(now time.Time, m *member) {
 	if m.call == 0 {
 		m.deadline = now.Add(m.session)
@@ -296,14 +296,14 @@ func (g *Group) renew(now time.Time, m *member) {
 	}
 }
 
-// due has Tick called at t or before.
+// due schedules a Tick no later than t.
 func (g *Group) due(t time.Time) {
 	if g.wake.IsZero() || t.Before(g.wake) {
 		g.wake = t
 	}
 }
 
-// take ends an event: it returns the answers since the last one.
+// take ends an event and returns the responses that it produced.
 func (g *Group) take() []Answer {
 	out := g.out
 	g.out, g.wanted = nil, nil
@@ -312,7 +312,7 @@ func (g *Group) take() []Answer {
 
 func (g *Group) enter(now time.Time, s State) { g.state, g.since = s, now }
 
-// rebalanceTimeout is the longest that a member asks for.
+// rebalanceTimeout returns the longest rebalance timeout of any member.
 func (g *Group) rebalanceTimeout() time.Duration {
 	var d time.Duration
 	for _, m := range g.members {
@@ -321,5 +321,5 @@ func (g *Group) rebalanceTimeout() time.Duration {
 	return d
 }
 
-// common reports whether every member knows a protocol.
+// common reports whether every member supports a protocol.
 func (g *Group) common(p Protocol) bool { return g.supported[p.Name] == len(g.members) }

@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// History identifies the log that offsets refer to. Recreating a topic changes the id, and
-// purging changes the generation (H12). The zero value means that the partition does not exist.
+// History identifies the log that offsets refer to. Recreating a topic changes the id, and purging
+// changes the generation. The zero value means that the partition does not exist.
 type History struct {
 	Topic tiers.TopicID
 	Gen   tiers.HistoryGen
@@ -62,7 +62,7 @@ func (g *Group) Outdated(who Identity, generation int32) {
 	}
 }
 
-// appendHistories writes what the members read, by topic.
+// appendHistories encodes the histories of the assigned partitions, by topic.
 func appendHistories(b []byte, reads map[tiers.TopicPartition]History) []byte {
 	ps := slices.SortedFunc(maps.Keys(reads), func(a, b tiers.TopicPartition) int {
 		x, y := reads[a].Topic, reads[b].Topic

@@ -73,7 +73,7 @@ func (g *Group) join(now time.Time, c Call, j Join) error {
 	if j.Member == "" {
 		return g.first(now, c, j)
 	}
-	if _, given := g.pending[j.Member]; given && g.instances[j.Instance] == nil { // else it would be there beside who has the place
+	if _, given := g.pending[j.Member]; given && g.instances[j.Instance] == nil { // otherwise the instance would have two members
 		g.admit(now, c, j, j.Member)
 		return nil
 	}
@@ -121,7 +121,7 @@ func (g *Group) hasCapacity(j Join) bool {
 	return m != nil && m.joined || joined < g.limits.MaxSize
 }
 
-// understands reports whether a protocol is left that all members share.
+// understands reports whether the joining member shares a protocol with all other members.
 func (g *Group) understands(j Join) bool {
 	if len(g.members) == 0 {
 		return j.ProtocolType != "" && len(j.Protocols) > 0
@@ -157,8 +157,8 @@ func (g *Group) admit(now time.Time, c Call, j Join, id string) {
 	g.rejoin(now, c, m, j)
 }
 
-// rejoin has a member take part in the next generation, which begins now unless it
-// has.
+// rejoin adds an existing member to the next generation, and starts a rebalance if none is in
+// progress.
 func (g *Group) rejoin(now time.Time, c Call, m *member, j Join) {
 	g.begin(now)
 	g.update(m, j)
@@ -167,7 +167,7 @@ func (g *Group) rejoin(now time.Time, c Call, m *member, j Join) {
 	g.gather(now)
 }
 
-// eachOnce drops protocols that were named before.
+// eachOnce removes duplicate protocols.
 func eachOnce(ps []Protocol) []Protocol {
 	out, named := make([]Protocol, 0, len(ps)), make(map[string]bool, len(ps))
 	for _, p := range ps {
@@ -179,7 +179,7 @@ func eachOnce(ps []Protocol) []Protocol {
 	return out
 }
 
-// update notes what a member says of itself.
+// update stores a member's metadata from a join request.
 func (g *Group) update(m *member, j Join) {
 	g.count(m, -1)
 	m.client, m.host, m.session, m.rebalance, m.protocols = j.ClientID, j.Host, j.Session, j.Rebalance, j.Protocols
@@ -201,7 +201,7 @@ func (g *Group) replace(now time.Time, c Call, m *member, j Join) {
 	}
 	before := g.topicsOf(m)
 	g.update(m, j)
-	if m.outdated { // what it had is of a history that has ended
+	if m.outdated { // its assignment refers to a history that has ended
 		g.begin(now)
 	}
 	if g.state != Stable || g.choose() != g.protocol || !before.equal(g.topicsOf(m)) {
@@ -211,7 +211,7 @@ func (g *Group) replace(now time.Time, c Call, m *member, j Join) {
 	g.unsaved = true
 	joined := g.joined(m)
 	if joined.Skip = leads && j.CanSkip; leads && !j.CanSkip {
-		joined.Leader, joined.Members = was, nil // so that it does not take itself for the leader
+		joined.Leader, joined.Members = was, nil // so that the member does not act as the leader
 	}
 	g.wait(now, m, c)
 	g.answer(now, m, Answer{Join: joined})
@@ -229,7 +229,7 @@ func (g *Group) joined(m *member) Joined {
 	return out
 }
 
-// metadata is what a member says under a protocol.
+// metadata returns a member's metadata for a protocol.
 func (m *member) metadata(protocol string) []byte {
 	for _, p := range m.protocols {
 		if p.Name == protocol {

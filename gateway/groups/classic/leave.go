@@ -30,7 +30,7 @@ func (g *Group) Leave(now time.Time, who []Identity) ([]error, []Answer) {
 	switch {
 	case gone:
 		g.shrunk(now)
-	case g.state == Preparing: // it may have waited for an id to come back
+	case g.state == Preparing: // the rebalance may have been waiting for a pending member ID
 		g.gather(now)
 	}
 	return errs, g.take()
@@ -57,7 +57,7 @@ const (
 	// pulse is the longest interval between ticks while there are members, so that stalls are
 	// detected.
 	pulse = 5 * time.Second
-	// lateness is how late a Tick may be and still be in time.
+	// lateness is the delay up to which a Tick counts as on time.
 	lateness = time.Second
 )
 
@@ -100,8 +100,7 @@ func (g *Group) expire(now time.Time) (lost bool) {
 	return lost
 }
 
-// dropSilent removes members that never asked for their assignment, a leader that
-// never brought one among them.
+// dropSilent removes the members that never sent SyncGroup, which may include the leader.
 func (g *Group) dropSilent(now time.Time) (lost bool) {
 	g.syncBy = time.Time{}
 	for _, m := range slices.Clone(g.members) {
@@ -113,7 +112,7 @@ func (g *Group) dropSilent(now time.Time) (lost bool) {
 	return lost
 }
 
-// postpone moves every deadline.
+// postpone extends every deadline.
 func (g *Group) postpone(d time.Duration) {
 	for id, until := range g.pending {
 		g.pending[id] = until.Add(d)
@@ -129,7 +128,7 @@ func (g *Group) postpone(d time.Duration) {
 	}
 }
 
-// rewake finds the next deadline.
+// rewake recomputes the next deadline.
 func (g *Group) rewake(now time.Time) {
 	g.wake = time.Time{}
 	for _, until := range g.pending {

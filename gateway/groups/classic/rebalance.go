@@ -56,8 +56,8 @@ func (g *Group) gathered(now time.Time) {
 	g.complete(now)
 }
 
-// complete begins the next generation with those who have joined. Static members
-// keep their place until their session ends.
+// complete starts the next generation with the members that have joined. Static members keep their
+// place until their session expires.
 func (g *Group) complete(now time.Time) {
 	for _, m := range slices.Clone(g.members) {
 		if !m.joined && m.Instance == "" {
@@ -68,7 +68,7 @@ func (g *Group) complete(now time.Time) {
 		g.empty(now)
 		return
 	}
-	if !g.elect() { // only absent static members are left: their sessions decide
+	if !g.elect() { // only absent static members remain: wait for their sessions to expire
 		g.gathering.until = now.Add(g.rebalanceTimeout())
 		g.due(g.gathering.until)
 		return
@@ -96,7 +96,7 @@ func (g *Group) empty(now time.Time) {
 	g.enter(now, Empty)
 }
 
-// next begins a generation, whose number was never given out.
+// next starts a generation with an unused number.
 func (g *Group) next() {
 	if g.generation == math.MaxInt32 {
 		g.generation = 0
@@ -121,9 +121,8 @@ func (g *Group) elect() bool {
 	return false
 }
 
-// choose returns the protocol with the most votes: each member has one, for the
-// first of its protocols that everybody shares. Of several the one that was voted
-// for first wins.
+// choose returns the protocol with the most votes. Each member votes for its first protocol that
+// all members support. In a tie, the protocol that received a vote first wins.
 func (g *Group) choose() string {
 	votes := map[string]int{}
 	best := ""

@@ -13,12 +13,12 @@ type Record struct {
 	Generation   int32
 	ProtocolType string
 	Since        time.Time // time of the last state change
-	Size         int       // members
-	Members      []byte    // nil: there are none
+	Size         int       // number of members
+	Members      []byte    // nil if there are none
 }
 
-// recordVersion is the first byte of Members. Other kinds of groups take others. 1 did
-// not say what the members read: they have to join again.
+// recordVersion is the first byte of Members. Other group types use other values. Version 1 lacked
+// the assigned histories, so its members must rejoin.
 const recordVersion = 2
 
 // Record returns the state to persist when Unsaved is true.
@@ -108,7 +108,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 	return nil
 }
 
-// reader takes a record apart. After an error every value is zero.
+// reader decodes a record. After an error, its methods return zero values.
 type reader struct {
 	b   []byte
 	err error
@@ -156,7 +156,7 @@ func (r *reader) bytes() []byte {
 
 func (r *reader) string() string { return string(r.bytes()) }
 
-// count reads a number of things that take a byte each at least.
+// count reads the length of a list whose elements occupy at least one byte each.
 func (r *reader) count() int {
 	n := r.number()
 	if n > uint64(len(r.b)) {

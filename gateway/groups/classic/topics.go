@@ -21,7 +21,7 @@ func (t topics) equal(o topics) bool { return t.known == o.known && maps.Equal(t
 // covers reports whether any member may subscribe to a topic.
 func (t topics) covers(name string) bool { return !t.known || t.names[name] }
 
-// topicsOf returns what members subscribe to under the group's protocol.
+// topicsOf returns the members' subscriptions under the group's protocol.
 func (g *Group) topicsOf(ms ...*member) topics {
 	t := topics{names: map[string]bool{}, known: g.protocolType == ConsumerProtocol}
 	for _, m := range ms {
@@ -30,9 +30,8 @@ func (g *Group) topicsOf(ms ...*member) topics {
 	return t
 }
 
-// subscription adds the topics of a consumer's metadata to names. All versions of it
-// begin with a version, the number of topics and their names; what follows is not
-// needed here.
+// subscription adds the topics in a consumer's metadata to names. Every version of the metadata
+// begins with the version and the topic list; the rest is not needed here.
 func subscription(b []byte, names map[string]bool) bool {
 	r := wire{b: b}
 	r.skip(2)
@@ -44,8 +43,8 @@ func subscription(b []byte, names map[string]bool) bool {
 	return !r.short
 }
 
-// wire reads what consumers write for each other, in the encoding of Kafka's classic
-// messages. Once something is missing every value is zero.
+// wire decodes the consumer protocol, which uses Kafka's non-flexible encoding. After a truncated
+// field, its methods return zero values.
 type wire struct {
 	b     []byte
 	short bool
@@ -71,7 +70,7 @@ func (r *wire) string() string {
 	return s
 }
 
-// count reads the length of an array whose elements take two bytes at least.
+// count reads the length of an array whose elements occupy at least two bytes each.
 func (r *wire) count() uint32 {
 	n := r.uint32()
 	if int64(n) > int64(len(r.b)/2) {
@@ -99,11 +98,11 @@ func owned(b []byte) iter.Seq[tiers.TopicPartition] {
 	for range r.count() {
 		r.string()
 	}
-	r.skip(max(0, int(int32(r.uint32())))) // the assignor's own
+	r.skip(max(0, int(int32(r.uint32())))) // the assignor's user data
 	return r.partitions()
 }
 
-// partitions reads a list of partitions by topic. There may be as many as fit a request.
+// partitions reads a list of partitions by topic. Only the request size limits their number.
 func (r *wire) partitions() iter.Seq[tiers.TopicPartition] {
 	return func(yield func(tiers.TopicPartition) bool) {
 		for range r.count() {
@@ -117,13 +116,13 @@ func (r *wire) partitions() iter.Seq[tiers.TopicPartition] {
 	}
 }
 
-// MayForget reports whether an operator may delete the offsets of a topic: not while
-// members may be reading it.
+// MayForget reports whether an operator may delete the offsets of a topic, which requires that no
+// member may be consuming it.
 func (g *Group) MayForget(topic string) bool {
 	if g.state == Empty {
 		return true
 	}
-	if g.wanted == nil { // all that they say is read for it
+	if g.wanted == nil { // cached, because this parses the metadata of all members
 		g.wanted = new(g.topicsOf(g.members...))
 	}
 	return g.protocolType == ConsumerProtocol && !g.wanted.covers(topic)

@@ -23,10 +23,10 @@ func assignors() map[string]func(rs []*reader, counts []int32) {
 // reader is a member as assignors see it. Topics are indexes.
 type reader struct {
 	id, instance string
-	topics       []int           // that it reads, in order
+	topics       []int           // subscribed topics, sorted
 	has          map[int][]int32 // partitions by topic
-	n            int             // of all topics
-	turn         int             // in topics: of which it gives next, so that it keeps some of each
+	n            int             // number of partitions across all topics
+	turn         int             // index into topics of the next one to give up a partition, so that it keeps some of each
 }
 
 // readersOf returns the subscribers of each topic.
@@ -40,9 +40,9 @@ func readersOf(rs []*reader, topics int) [][]*reader {
 	return out
 }
 
-// assignRanges gives the readers of a topic neighbouring partitions, in the order of
-// their names, so that those who read the same topics get the same partitions of each.
-// Static members come first and keep their place when they are started again.
+// assignRanges gives each subscriber of a topic a range of adjacent partitions, in name order, so
+// that members with the same subscription get the same partitions of each topic. Static members
+// come first and keep their position across restarts.
 func assignRanges(rs []*reader, counts []int32) {
 	rs = slices.SortedFunc(slices.Values(rs), func(a, b *reader) int {
 		switch {
@@ -104,7 +104,7 @@ func assignUniform(rs []*reader, counts []int32) {
 func level(rs []*reader, readers [][]*reader) {
 	moves := 1
 	fewest := make([]*reader, len(readers)) // by topic
-	found := make([]int, len(readers))      // after how many moves that was so
+	found := make([]int, len(readers))      // number of moves at which fewest was computed
 	give := func(r *reader) bool {
 		for range r.topics {
 			t := r.topics[r.turn%len(r.topics)]
@@ -140,7 +140,7 @@ func level(rs []*reader, readers [][]*reader) {
 
 func fewer(a, b *reader) int { return cmp.Compare(a.n, b.n) }
 
-// least is the first of those who have the fewest partitions.
+// least returns the first member with the fewest partitions.
 func least(rs []*reader) *reader { return slices.MinFunc(rs, fewer) }
 
 func (r *reader) take(t int, p int32) {

@@ -50,8 +50,8 @@ func (g *Group) Fetch(member string, epoch int32) error {
 	return err
 }
 
-// MayForget reports whether an operator may delete the offsets of a topic: not while
-// members read it.
+// MayForget reports whether an operator may delete the offsets of a topic, which requires that no
+// member subscribes to it.
 func (g *Group) MayForget(topic string) bool {
 	for _, m := range g.members {
 		if m.reads(topic) {

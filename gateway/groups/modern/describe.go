@@ -11,10 +11,10 @@ import (
 // State is Kafka's name for a group state.
 type State string
 
-// The states.
+// The group states.
 const (
 	Empty       State = "Empty"       // no members
-	Assigning   State = "Assigning"   // the next heartbeat makes a new target
+	Assigning   State = "Assigning"   // the next heartbeat computes a new target assignment
 	Reconciling State = "Reconciling" // members move towards the target
 	Stable      State = "Stable"      // every member has its target assignment
 )
@@ -35,18 +35,18 @@ func (g *Group) State() State {
 	return Stable
 }
 
-// Epoch is the newest epoch that members may be in.
+// Epoch returns the group epoch, which no member's epoch exceeds.
 func (g *Group) Epoch() int32 { return g.epoch }
 
-// Description is a group as operators see it.
+// Description describes a group for ConsumerGroupDescribe and the admin API.
 type Description struct {
 	State    State
 	Epoch    int32
 	Assignor string
-	Members  []DescribedMember // by id
+	Members  []DescribedMember // sorted by ID
 }
 
-// DescribedMember is a member as operators see it.
+// DescribedMember describes a member of a group.
 type DescribedMember struct {
 	Identity
 	Epoch                int32

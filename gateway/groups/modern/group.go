@@ -11,8 +11,8 @@
 //   - A partition has one owner until that member acknowledges revocation or leaves.
 //   - A member advances to the newest epoch, and receives partitions, only after revoking those
 //     that the target assigns to others.
-//   - Ownership is tied to a history (H11). When that ends, commits that could refer to it are
-//     rejected, and the partition is revoked and reassigned.
+//   - Ownership is tied to a history. When that ends, commits that could refer to it are rejected,
+//     and the partition is revoked and reassigned.
 //   - While Unsaved is true, the state must be persisted before any response is sent.
 //
 // Classic and KIP-848 members cannot share a group.
@@ -25,10 +25,10 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Limits bound a group.
+// Limits holds the limits of a group.
 type Limits struct {
 	Session  time.Duration // session timeout
-	MaxSize  int           // members; 0: any number
+	MaxSize  int           // maximum number of members; 0 is unlimited
 	MaxBytes int           // total member metadata; 0 is unlimited
 }
 
@@ -42,7 +42,7 @@ type Topic struct {
 // Identity identifies a member in a request.
 type Identity struct {
 	Member   string
-	Instance string // group.instance.id of a static member; else empty
+	Instance string // group.instance.id; empty for a dynamic member
 }
 
 // Group is the state of a group. It is not safe for concurrent use.
@@ -50,56 +50,56 @@ type Group struct {
 	id     string
 	limits Limits
 
-	epoch     int32 // of the target
+	epoch     int32 // epoch of the target assignment
 	members   map[string]*member
 	instances map[string]*member
 	holders   map[tiers.PartitionID]*member
-	topics    []Topic               // by name, as the last heartbeat brought them
-	index     map[tiers.TopicID]int // into topics
-	stale     bool                  // the target is of before a change
+	topics    []Topic               // sorted by name, as of the last heartbeat
+	index     map[tiers.TopicID]int // positions in topics
+	stale     bool                  // the target assignment predates a change
 	bytes     int
-	found     int // topics that patterns know to fit them
+	found     int // number of cached pattern matches
 
-	wake    time.Time // not after the next deadline; zero: there is none
+	wake    time.Time // no later than the next deadline; zero if there is none
 	unsaved bool
 }
 
-// member is one member.
+// member is the state of one group member.
 type member struct {
 	Identity
 	about
-	epoch    int32 // that it is in, or away
+	epoch    int32 // the member's epoch, or Away
 	previous int32 // previous epoch, in case a response was lost
 	held     map[tiers.PartitionID]grant
 	target   map[tiers.PartitionID]bool
-	saidIn   int32 // epoch in which it last said what it has
+	saidIn   int32 // epoch in which it last reported its owned partitions
 
 	hidden map[string]bool // topics that the pattern must not match
 
-	deadline time.Time // when its session ends
-	revokeBy time.Time // when it must have let go; zero: it has
+	deadline time.Time // end of the session
+	revokeBy time.Time // deadline for revoking partitions; zero if none are pending
 }
 
-// about is what a member says of itself.
+// about is the metadata that a member sends.
 type about struct {
 	client, host, rack string
-	rebalance          time.Duration // how long it may take to let go
-	assignor           string        // that it wants; empty: any
-	names              []string      // of topics, in order
-	listed             int           // their size in bytes
-	pattern            *pattern      // of more topics; nil: none
+	rebalance          time.Duration // time allowed for revoking partitions
+	assignor           string        // preferred assignor; empty for any
+	names              []string      // subscribed topics, sorted
+	listed             int           // size of names in bytes
+	pattern            *pattern      // subscription pattern, or nil
 }
 
-// grant is a partition that a member may read.
+// grant is a partition that is assigned to a member.
 type grant struct {
 	gen     tiers.HistoryGen
-	since   int32 // epoch that the member got it in
-	taken   bool  // the member has said that it has it
+	since   int32 // epoch in which the member received it
+	taken   bool  // the member has reported it as owned
 	revoked bool  // revocation was requested
 	ended   bool  // the history is known to have ended
 }
 
-// New returns a group without members that begins after an epoch.
+// New returns an empty group whose first epoch follows the given one.
 func New(id string, l Limits, epoch int32) *Group {
 	return &Group{
 		id: id, limits: l, epoch: epoch,
@@ -119,15 +119,16 @@ func (g *Group) AtRest() bool { return len(g.members) == 0 && !g.unsaved }
 // Wake returns when to call Tick next, or zero if no timer is pending.
 func (g *Group) Wake() time.Time { return g.wake }
 
-// Size is the number of members, including static members that left temporarily.
+// Size returns the number of members, including static members that left temporarily.
 func (g *Group) Size() int { return len(g.members) }
 
-// refuse makes an error that names the group.
+// refuse returns an error that names the group.
 func (g *Group) refuse(kind tiers.Kind, op, format string, args ...any) error {
 	return tiers.E(kind, op, "group "+g.id, format, args...)
 }
 
-// find returns a member, UnknownMember, or FencedInstance if another member has its instance id.
+// find returns a member. It fails with UnknownMember, or with FencedInstance if another member has
+// the instance ID.
 func (g *Group) find(op string, who Identity) (*member, error) {
 	if m := g.instances[who.Instance]; m != nil && m.Member != who.Member {
 		return nil, g.refuse(tiers.FencedInstance, op, "group.instance.id %q now belongs to member %q, not %q: give each consumer its own group.instance.id", who.Instance, m.Member, who.Member)
@@ -139,7 +140,7 @@ func (g *Group) find(op string, who Identity) (*member, error) {
 	return m, nil
 }
 
-// add takes a member in.
+// add adds a member to the group.
 func (g *Group) add(who Identity) *member {
 	m := &member{Identity: who, held: map[tiers.PartitionID]grant{}, target: map[tiers.PartitionID]bool{}}
 	g.members[m.Member] = m
@@ -151,7 +152,7 @@ func (g *Group) add(who Identity) *member {
 	return m
 }
 
-// remove takes a member out. What it held is free.
+// remove removes a member and frees its partitions.
 func (g *Group) remove(m *member) {
 	g.release(m)
 	delete(g.members, m.Member)
@@ -163,7 +164,7 @@ func (g *Group) remove(m *member) {
 	g.stale, g.unsaved = true, true
 }
 
-// release frees all that a member holds.
+// release frees all partitions of a member.
 func (g *Group) release(m *member) {
 	for id := range m.held {
 		g.free(m, id)
@@ -189,18 +190,18 @@ const (
 	perFound     = 8
 )
 
-// Weight is roughly how many bytes of memory the group takes.
+// Weight returns the group's approximate memory use in bytes.
 func (g *Group) Weight() int {
 	return g.bytes + perMember*len(g.members) + perPartition*len(g.holders) + perFound*g.found
 }
 
-// size is how many bytes a member claims by what it says.
+// size returns the memory that a member's metadata occupies, in bytes.
 func (m *member) size() int { return m.Identity.size() + m.about.size() }
 
 func (i *Identity) size() int { return len(i.Member) + len(i.Instance) }
 
 func (a *about) size() int {
-	const instruction = 40 // of a pattern
+	const instruction = 40 // bytes per instruction of a pattern
 	n := len(a.client) + len(a.host) + len(a.rack) + a.listed
 	if a.pattern != nil {
 		n += len(a.pattern.text) + instruction*a.pattern.size
@@ -208,22 +209,22 @@ func (a *about) size() int {
 	return n
 }
 
-// lists reports whether a member reads these topics by their names.
+// lists reports whether a member subscribes to exactly these topic names.
 func (a *about) lists(names []string) bool {
 	again := len(names) > 0 && len(a.names) > 0 && &names[0] == &a.names[0]
 	return len(names) == len(a.names) && (again || slices.Equal(names, a.names))
 }
 
-// list has a member read topics by their names, in order.
+// list sets a member's sorted topic names.
 func (a *about) list(names []string) {
-	const header = 16 // of a string
+	const header = 16 // bytes of a string header
 	a.names, a.listed = names, 0
 	for _, t := range names {
 		a.listed += header + len(t)
 	}
 }
 
-// due has Tick called at t or before.
+// due schedules a Tick no later than t.
 func (g *Group) due(t time.Time) {
 	if g.wake.IsZero() || t.Before(g.wake) {
 		g.wake = t

@@ -46,8 +46,7 @@ func (h *Heartbeat) full() bool {
 	return h.Epoch == Join || h.Rebalance >= 0 && (h.Names != nil || h.Regex != nil) && h.Owned != nil
 }
 
-// valid returns nil if the heartbeat can be understood: else InvalidRequest or
-// UnsupportedAssignor.
+// valid returns InvalidRequest or UnsupportedAssignor if the heartbeat is malformed.
 func (h *Heartbeat) valid() error {
 	const op = "heartbeat"
 	var why string
@@ -75,7 +74,7 @@ func (h *Heartbeat) valid() error {
 // Heard is a heartbeat whose response is pending.
 type Heard struct {
 	Heartbeat
-	from *member // nil: it leaves
+	from *member // nil if the member is leaving
 }
 
 // Heartbeat handles a join, keepalive, acknowledgement or leave. topics lists the current topics
@@ -126,11 +125,11 @@ func (g *Group) Answer(now time.Time, h Heard) (Beat, error) {
 	switch {
 	case m == nil:
 		return Beat{Member: h.Member, Epoch: h.Epoch}, nil
-	case g.members[h.Member] != m || m.epoch == Away: // it said so while this waited
+	case g.members[h.Member] != m || m.epoch == Away: // the member left while this heartbeat was pending
 		return Beat{}, g.refuse(tiers.UnknownMember, "heartbeat", "member %q has left: join again", h.Member)
 	}
 	g.aim()
-	missed := h.Epoch != m.epoch // an answer was lost
+	missed := h.Epoch != m.epoch // a response was lost
 	said := m.hear(h.Epoch, h.Owned)
 	changed := g.reconcile(now, m, said)
 	out := Beat{Member: m.Member, Epoch: m.epoch}
@@ -168,7 +167,7 @@ func (m *member) knows(said map[tiers.PartitionID]bool) bool {
 	return true
 }
 
-// sender finds the member that sent a heartbeat; nil: it is new.
+// sender returns the member that sent a heartbeat, or nil for a new member.
 func (g *Group) sender(h *Heartbeat) (*member, error) {
 	if h.Epoch == Join {
 		return g.joiner(h)
@@ -180,7 +179,7 @@ func (g *Group) sender(h *Heartbeat) (*member, error) {
 		return nil, err
 	case h.Epoch == m.epoch, h.Epoch == m.previous && h.Owned != nil && m.holds(h.Owned):
 		return m, nil
-	case m.epoch != Away && h.Epoch > m.epoch && (h.Epoch < g.epoch || h.Epoch == g.epoch && m.fits()): // it was told before a restart
+	case m.epoch != Away && h.Epoch > m.epoch && (h.Epoch < g.epoch || h.Epoch == g.epoch && m.fits()): // the member received this epoch before a restart
 		m.previous, m.epoch = m.epoch, h.Epoch
 		return m, nil
 	}
@@ -277,8 +276,8 @@ func (g *Group) about(m *member, h *Heartbeat) (about, error) {
 }
 
 const (
-	// maxID is the longest id of a member or an instance in bytes. Java's have 22 and at
-	// most 249.
+	// maxID is the maximum length of a member or instance ID in bytes. The Java client's have 22
+	// and at most 249 bytes, respectively.
 	maxID = 512
 	// maxMemberBytes limits a member's metadata, enough for 40,000 topics. It is rewritten on every
 	// group change.
@@ -307,7 +306,7 @@ func (g *Group) update(m *member, next about) {
 	m.about = next
 }
 
-// leave takes a member out, or notes that a static one is away.
+// leave removes a member, or records that a static member has left temporarily.
 func (g *Group) leave(now time.Time, h *Heartbeat) error {
 	const op = "leave"
 	m, err := g.find(op, h.Identity)

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// maxRegex is how many bytes a pattern may have, and how many instructions.
+	// maxRegex limits both the bytes and the compiled instructions of a pattern.
 	maxRegex = 10_000
-	// maxSteps is how many steps it may take to compare a new pattern with all topics: about
-	// a tenth of a second.
+	// maxSteps limits the work of matching a new pattern against all topics, to about a tenth of a
+	// second.
 	maxSteps = 20_000_000
 )
 
@@ -20,12 +20,12 @@ const (
 type pattern struct {
 	text  string
 	prog  *syntax.Prog
-	size  int     // instructions, about
-	seen  []Topic // that it was compared with
-	found []int   // of them, by index
+	size  int     // approximate number of instructions
+	seen  []Topic // the topics that it was last matched against
+	found []int   // indexes of the matching topics in seen
 }
 
-// String returns the text; empty: there is no pattern.
+// String returns the pattern's text, or "" for a nil pattern.
 func (p *pattern) String() string {
 	if p == nil {
 		return ""
@@ -33,7 +33,7 @@ func (p *pattern) String() string {
 	return p.text
 }
 
-// newPattern returns what a text stands for; nil: none.
+// newPattern compiles text. It returns nil for an empty text.
 func newPattern(text string) (*pattern, error) {
 	if text == "" {
 		return nil, nil //nolint:nilnil // a member without a pattern is an ordinary one
@@ -41,7 +41,7 @@ func newPattern(text string) (*pattern, error) {
 	if len(text) > maxRegex {
 		return nil, fmt.Errorf("the subscription pattern has %d bytes; at most %d are allowed", len(text), maxRegex)
 	}
-	if _, err := syntax.Parse(text, syntax.Perl); err != nil { // also if what is around it below makes it whole
+	if _, err := syntax.Parse(text, syntax.Perl); err != nil { // parsed alone, because the wrapping below could hide an unbalanced parenthesis
 		return nil, err
 	}
 	tree, err := syntax.Parse(`\A(?:`+text+`)\z`, syntax.Perl)
@@ -59,8 +59,7 @@ func newPattern(text string) (*pattern, error) {
 	return &pattern{text: text, prog: prog, size: size}, nil
 }
 
-// instructions is about how many a pattern is compiled to. Repetitions are written out,
-// those within others too.
+// instructions estimates the compiled size of a pattern, with all nested repetitions expanded.
 func instructions(re *syntax.Regexp) int {
 	n := 0
 	for _, sub := range re.Sub {
@@ -72,18 +71,18 @@ func instructions(re *syntax.Regexp) int {
 	return n + max(len(re.Rune), 1)
 }
 
-// among returns which topics fit, by index.
+// among returns the indexes of the matching topics.
 func (p *pattern) among(topics []Topic) []int {
 	if p == nil {
 		return nil
 	}
 	if !same(p.seen, topics) {
-		_ = p.compare(topics, math.MaxInt) // there were fewer when it was accepted
+		_ = p.compare(topics, math.MaxInt) // the step limit applies only when a pattern is first accepted
 	}
 	return p.found
 }
 
-// compare finds the topics that fit, unless that takes too many steps.
+// compare finds the matching topics, and fails if that takes too many steps.
 func (p *pattern) compare(topics []Topic, most int) error {
 	m := newMatcher(p.prog)
 	var found []int
@@ -99,18 +98,18 @@ func (p *pattern) compare(topics []Topic, most int) error {
 	return nil
 }
 
-// fits reports whether one name does.
+// fits reports whether one name matches.
 func (p *pattern) fits(name string) bool { return p != nil && newMatcher(p.prog).match(name) }
 
-// matcher runs a pattern over names, of which it knows the last. They are ASCII, as those of
-// topics are.
+// matcher runs a pattern over topic names, which are ASCII. It keeps the state of the previous
+// name.
 type matcher struct {
 	prog  *syntax.Prog
-	name  string     // the last one, as far as it was read
-	next  [][]uint32 // by how much of it was read: the instructions to go on with
-	turns []int      // by instruction: the last turn in which it was reached
+	name  string     // the consumed prefix of the previous name
+	next  [][]uint32 // by prefix length: the instructions to continue with
+	turns []int      // by instruction: the last step in which it was reached
 	turn  int
-	ends  bool // the pattern is through
+	ends  bool // the pattern has matched
 	steps int
 }
 
@@ -133,8 +132,7 @@ func (m *matcher) match(name string) bool {
 	return m.ends
 }
 
-// step reads one character, or notices the end of a name, and returns the instructions
-// behind it.
+// step consumes one character, or the end of a name, and returns the instructions that follow.
 func (m *matcher) step(name string, at int) []uint32 {
 	before, char := rune(-1), rune(-1)
 	if at > 0 {
@@ -151,7 +149,7 @@ func (m *matcher) step(name string, at int) []uint32 {
 	return out
 }
 
-// follow goes on from an instruction as far as that takes no further character.
+// follow adds the instructions that are reachable from one without consuming a character.
 func (m *matcher) follow(out []uint32, pc uint32, place syntax.EmptyOp, char rune) []uint32 {
 	m.steps++
 	if m.turns[pc] == m.turn {

@@ -10,9 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// reconcile moves a member one step towards the target and reports whether its assignment
-// changed. said is the owned partitions in this heartbeat. Only they acknowledge a revocation,
-// since an earlier report may predate the assignment.
+// reconcile moves a member one step towards the target and reports whether its assignment changed.
+// reported is the owned partitions in this heartbeat. Only they acknowledge a revocation, since an
+// earlier report may predate the assignment.
 //
 // Ownership changes are persisted. Revocation requests are resent after a restart and members
 // report their own epoch, so one join does not cause a write for every other member.
@@ -21,12 +21,12 @@ func (g *Group) reconcile(now time.Time, m *member, said map[tiers.PartitionID]b
 		return false
 	}
 	var rest []tiers.PartitionID // pending revocation
-	told, takes := false, false  // of some of them; it has yet to say that it has others
+	told, takes := false, false  // a revocation was already requested; an assignment is unacknowledged
 	for id, p := range m.held {
 		switch {
 		case !p.revoked && m.target[id] && !p.ended:
 			takes = takes || !p.taken
-		case said != nil && !said[id]: // it let go, or never heard of it
+		case said != nil && !said[id]: // the member revoked it, or never received it
 			g.free(m, id)
 			g.unsaved, changed = true, changed || !p.revoked
 		default:
@@ -57,7 +57,7 @@ func (g *Group) reconcile(now time.Time, m *member, said map[tiers.PartitionID]b
 	return changed
 }
 
-// revoke tells a member to let go of partitions.
+// revoke requests that a member give up partitions.
 func (g *Group) revoke(now time.Time, m *member, ids []tiers.PartitionID) {
 	for _, id := range ids {
 		p := m.held[id]
@@ -68,7 +68,7 @@ func (g *Group) revoke(now time.Time, m *member, ids []tiers.PartitionID) {
 	g.due(m.revokeBy)
 }
 
-// assigned is what a member is to have.
+// assigned returns the partitions that a member should own now.
 func (m *member) assigned() []tiers.PartitionID {
 	out := make([]tiers.PartitionID, 0, len(m.held))
 	for id, p := range m.held {
@@ -84,10 +84,10 @@ func byID(a, b tiers.PartitionID) int {
 	return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Index, b.Index))
 }
 
-// settled reports whether a member has its part of the target.
+// settled reports whether a member has reached its target assignment.
 func (g *Group) settled(m *member) bool { return m.epoch == g.epoch && len(m.held) == len(m.target) }
 
-// see notes which topics there are, and whether the target still fits.
+// see records the current topics, and checks whether the target assignment still matches them.
 func (g *Group) see(topics []Topic) {
 	if g.index == nil || !same(g.topics, topics) {
 		g.topics, g.index = topics, make(map[tiers.TopicID]int, len(topics))
@@ -98,7 +98,7 @@ func (g *Group) see(topics []Topic) {
 	}
 }
 
-// aim makes a new target if that of before does not fit any more.
+// aim computes a new target assignment if the current one is stale.
 func (g *Group) aim() {
 	if g.stale {
 		g.epoch++
@@ -107,7 +107,7 @@ func (g *Group) aim() {
 	}
 }
 
-// same reports whether two pictures of the topics are one.
+// same reports whether two topic lists are the same.
 func same(a, b []Topic) bool {
 	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
 }
@@ -136,7 +136,7 @@ func (g *Group) fits() bool {
 	return n == len(target)
 }
 
-// retarget makes the target of the epoch.
+// retarget computes the target assignment of the epoch.
 func (g *Group) retarget() {
 	counts := make([]int32, len(g.topics))
 	for i := range g.topics {
@@ -166,7 +166,8 @@ func (g *Group) retarget() {
 	}
 }
 
-// known is how many topics the patterns of the members have found. Members share them.
+// known returns the number of topics that the members' patterns match. A shared pattern counts
+// once.
 func (g *Group) known() (n int) {
 	counted := map[*pattern]bool{nil: true}
 	for _, m := range g.members {
@@ -178,7 +179,7 @@ func (g *Group) known() (n int) {
 	return n
 }
 
-// subscribed returns the topics that a member reads, as indexes in order.
+// subscribed returns the sorted indexes of a member's subscribed topics.
 func (g *Group) subscribed(m *member) []int {
 	matched := g.matched(m)
 	if len(m.names) == 0 {
@@ -194,8 +195,7 @@ func (g *Group) subscribed(m *member) []int {
 	return slices.Compact(out)
 }
 
-// assignor is the one that most members want. Of several with as many votes it is the
-// first in Assignors.
+// assignor returns the assignor that most members prefer. In a tie, the first in Assignors wins.
 func (g *Group) assignor() string {
 	votes := map[string]int{}
 	for _, m := range g.members {

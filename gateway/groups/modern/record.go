@@ -12,16 +12,16 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// RecordVersion is the first byte of a record: those of the classic protocol have others.
-// docs/format/group-consumers.md describes the rest.
+// RecordVersion is the first byte of a record. Classic groups use other values.
+// docs/format/group-consumers.md describes the format.
 const RecordVersion = 3
 
-// What a partition is to a member.
+// Flags of a member's partition.
 const (
 	isTarget byte = 1 << iota
 	isHeld
 	isRevoked
-	isNeighbour // of the same topic as the one before
+	isNeighbour // has the same topic as the previous partition
 )
 
 // Record encodes the membership to persist when Unsaved is true. The epoch is stored separately.
@@ -131,11 +131,11 @@ func (g *Group) restore(now time.Time, b []byte) error {
 	return r.err
 }
 
-// reading takes a record apart. After an error every value is zero.
+// reading decodes a record. After an error, its methods return zero values.
 type reading struct {
 	b        []byte
 	err      error
-	patterns map[string]*pattern // that were read, by their text
+	patterns map[string]*pattern // patterns decoded so far, by text
 }
 
 func (r *reading) take(n uint64) []byte {
@@ -163,7 +163,7 @@ func (r *reading) number() uint64 {
 	return v
 }
 
-// int32 reads a number that is not negative.
+// int32 reads a non-negative number.
 func (r *reading) int32() int32 { return int32(min(r.number(), math.MaxInt32)) }
 
 func (r *reading) epoch() int32 {
@@ -176,7 +176,7 @@ func (r *reading) epoch() int32 {
 
 func (r *reading) string() string { return string(r.take(r.number())) }
 
-// count reads a number of things that take a byte each at least.
+// count reads the length of a list whose elements occupy at least one byte each.
 func (r *reading) count() uint64 {
 	n := r.number()
 	if n > uint64(len(r.b)) {

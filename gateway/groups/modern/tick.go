@@ -6,7 +6,7 @@ const (
 	// pulse is the longest interval between ticks while there are members, so that stalls are
 	// detected.
 	pulse = 5 * time.Second
-	// lateness is how late a Tick may be and still be in time.
+	// lateness is the delay up to which a Tick counts as on time.
 	lateness = time.Second
 )
 

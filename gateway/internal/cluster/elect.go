@@ -87,7 +87,7 @@ func (s *State) replaceLeader(p control.Partition, rules policy) control.Partiti
 		if !ok {
 			return p
 		}
-		if !in(p.Replicas)(id) && len(p.Placement.Target) == 0 { // the stand-in leaves when the replicas return
+		if !in(p.Replicas)(id) && len(p.Placement.Target) == 0 { // the temporary leader leaves when the replicas return
 			p.Placement.Original, p.Placement.Target = p.Replicas, p.Replicas
 		}
 		p.Leader, p.Replicas, p.InSync = id, union(p.Replicas, nodeIDs{id}), nodeIDs{id}

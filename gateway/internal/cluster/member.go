@@ -36,7 +36,7 @@ type Options struct {
 	Lease         time.Duration
 	BalanceDelay  time.Duration // before leadership returns to a node that came online; 0: never
 	SnapshotEvery time.Duration
-	Defaults      map[string]string // of topic settings
+	Defaults      map[string]string // default topic settings
 }
 
 // Member is one process's membership in a cluster. All methods are safe for concurrent use.
@@ -49,7 +49,7 @@ type Member struct {
 	view    atomic.Pointer[View]
 	applied atomic.Pointer[Progress]
 	lease   lease
-	changed notify.Signal // of any of the above
+	changed notify.Signal // signals a change of any field above
 	updates chan struct{} // its holder may update the record and replace state
 	isr     chan *isrChange
 

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// The operator's requests. Any node can carry them out.
+// Operations that an operator requests. Any node can run them.
 
 func unknownNode(op string, id tiers.NodeID) error {
 	return tiers.E(tiers.InvalidRequest, op, "", "the cluster has no node %d: see `strandline cluster status`", id)

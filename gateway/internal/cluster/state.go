@@ -34,9 +34,9 @@ const stateVersion = 1
 // State is the decoded cluster record. A State that was shared is never modified.
 type State struct {
 	Format     int          `json:"format"`
-	Nodes      []Node       `json:"nodes"`      // by ID
+	Nodes      []Node       `json:"nodes"`      // sorted by ID
 	Controller tiers.NodeID `json:"controller"` // while that node's lease lasts
-	RollCall   time.Time    `json:"roll_call"`  // asks the nodes to renew their leases after this time
+	RollCall   time.Time    `json:"roll_call"`  // requests that the nodes renew their leases after this time
 	Claim      Claim        `json:"claim"`
 	PolicyLock string       `json:"policy_lock"` // the process that holds it; see LockPolicies
 
@@ -77,10 +77,10 @@ type Node struct {
 	control.NodeInfo
 	Process string `json:"process"` // random ID of the running process
 	Disk    string `json:"disk"`    // random ID of its data directory
-	Version string `json:"version"` // of the program
+	Version string `json:"version"` // version of the program
 
 	Status  Status        `json:"status"`
-	Since   time.Time     `json:"since"` // of Status
+	Since   time.Time     `json:"since"` // when Status last changed
 	Drained bool          `json:"drained"`
 	Renewed time.Time     `json:"renewed"`
 	Lease   time.Duration `json:"lease_ns"` // zero once the process has stopped

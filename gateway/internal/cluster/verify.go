@@ -10,10 +10,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/wal"
 )
 
-// A database that went back in time would assign offsets and epochs again, and take uploaded
-// segments for orphans. So every new incarnation of the database is verified before it is used.
-// Each running node confirms that its own writes are present. If some node cannot, the database is
-// compared with the bucket. Any loss halts the cluster until it is rebuilt.
+// A database that has lost commits would assign offsets and epochs again, and would mistake
+// uploaded segments for orphans. Every new incarnation of the database is therefore verified before
+// it is used. Each running node confirms that its own writes are present. If a node cannot, the
+// database is compared with the bucket. Any loss halts the cluster until it is rebuilt.
 
 // restartable is implemented by a Store that has incarnations.
 type restartable interface {

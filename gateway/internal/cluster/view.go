@@ -90,7 +90,7 @@ func (r *mirror) step(ctx context.Context) error {
 	if r.latest.topics == nil || r.latest.rev < r.State().record.Rev {
 		latest, err := r.read(ctx)
 		if err == nil {
-			_, err = r.Read(ctx) // what a later process of this node was given must not be served here
+			_, err = r.Read(ctx) // partitions assigned to a later process of this node must not be served here
 		}
 		if err != nil {
 			return err

@@ -9,7 +9,7 @@ import (
 
 const offsetColumns = "o.group_id, o.topic, o.idx, o.gen, o.offset, o.epoch, o.metadata, o.at"
 
-// fromCurrentOffsets selects only offsets of each partition's current history generation (H11).
+// fromCurrentOffsets selects only offsets of each partition's current history generation.
 const fromCurrentOffsets = " FROM offsets o JOIN partitions p ON p.topic = o.topic AND p.idx = o.idx AND p.gen = o.gen "
 
 func scanOffset(row Row) control.OffsetCommit {
