@@ -207,14 +207,14 @@ func TestRebuildInPlaceOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	failed, whole := 0, 0
-	for room := int64(0); whole < 3; room += 16000 {
+	for capacity := int64(0); whole < 3; capacity += 16000 {
 		left, then := killed(disk, b)
 		_, used, err := left.Free("/data")
 		if err != nil {
 			t.Fatal(err)
 		}
 		free, _, _ := left.Free("/data")
-		left.SetCapacity(used - free + room)
+		left.SetCapacity(used - free + capacity)
 		_, err = Rebuild(t.Context(), c, RebuildDeps{FS: left, Bucket: then, InPlace: true})
 		left.SetCapacity(0)
 		cut := err != nil
@@ -226,12 +226,12 @@ func TestRebuildInPlaceOnAFullDisk(t *testing.T) {
 		n, err := Start(t.Context(), c, Deps{FS: left, Bucket: then})
 		if err != nil && cut && strings.Contains(err.Error(), "--in-place") {
 			if _, err := Rebuild(t.Context(), c, RebuildDeps{FS: left, Bucket: then, InPlace: true}); err != nil {
-				t.Fatalf("with %d bytes, again: %v", room, err)
+				t.Fatalf("with %d bytes, again: %v", capacity, err)
 			}
 			n, err = Start(t.Context(), c, Deps{FS: left, Bucket: then})
 		}
 		if err != nil {
-			t.Fatalf("with %d bytes: %v", room, err)
+			t.Fatalf("with %d bytes: %v", capacity, err)
 		}
 		consume(t, n, 20)
 		stopNode(t, n)

@@ -57,7 +57,7 @@ func (s *site) awaitOneSegment() {
 }
 
 func TestRebuildAfterDamageToARewrite(t *testing.T) {
-	for name, damage := range map[string]func(*site){
+	for name, corrupt := range map[string]func(*site){
 		"lost metadata": func(s *site) { s.removeObject(0, ".meta") },
 		"lost metadata of the second generation": func(s *site) {
 			s.supersede("8")
@@ -72,7 +72,7 @@ func TestRebuildAfterDamageToARewrite(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := compactedSite(t)
-			damage(s)
+			corrupt(s)
 			s.kill()
 			if rep := s.rebuild(false); !rep.Whole() {
 				t.Fatalf("%+v", rep.Partitions)

@@ -25,13 +25,13 @@ const (
 )
 
 func rebuildInPlace(ctx context.Context, b remote.Bucket, d Deps, dir string, o rebuild.Options) (rep rebuild.Report, err error) {
-	known, damage := readStarts(d.FS, dir)
+	known, corrupt := readStarts(d.FS, dir)
 	held, _, err := control.ReadClaim(ctx, b)
 	if err != nil && tiers.KindOf(err) != tiers.CorruptMessage {
 		return rep, tiers.E(tiers.RemoteUnavailable, "rebuild", b.String(), "read the bucket's ownership claim: %w", err)
 	}
 	if len(known) == 0 && held.Instance != "" && !d.TakeOver {
-		return rep, errors.Join(missingStartsError("rebuild", dir, b, held, "run `strandline rebuild --in-place --take-over`"), damage)
+		return rep, errors.Join(missingStartsError("rebuild", dir, b, held, "run `strandline rebuild --in-place --take-over`"), corrupt)
 	}
 	// A later start in this directory's own line of starts cannot have diverged from it.
 	o.Known = func(instance string) bool {

@@ -43,15 +43,15 @@ func TestOlderControlPlaneIsRefused(t *testing.T) {
 		// in the bucket, another topic, 20 records that are on disk only.
 		copies, snapshot, topic, more bool
 
-		harm func(disk, old *mem.FS) (*mem.FS, error) // returns what the next start finds
-		says string
-		want int // records that are there then
+		harm     func(disk, old *mem.FS) (*mem.FS, error) // returns what the next start finds
+		wantText string
+		want     int // records that are there then
 	}{
-		"a snapshot of the disk, and segments since":                 {copies: true, harm: older, says: "a segment of", want: 60},
-		"a snapshot of the disk, and a snapshot in the bucket since": {copies: true, snapshot: true, harm: older, says: "snapshots", want: 60},
-		"a snapshot of the disk, and a topic since":                  {topic: true, harm: older, says: "revision", want: 20},
-		"no write-ahead log":                                         {copies: true, more: true, harm: without("control.db-wal"), says: "missing", want: 80},
-		"no control plane":                                           {copies: true, more: true, harm: without("control.db", "control.db-wal"), says: "is missing", want: 80},
+		"a snapshot of the disk, and segments since":                 {copies: true, harm: older, wantText: "a segment of", want: 60},
+		"a snapshot of the disk, and a snapshot in the bucket since": {copies: true, snapshot: true, harm: older, wantText: "snapshots", want: 60},
+		"a snapshot of the disk, and a topic since":                  {topic: true, harm: older, wantText: "revision", want: 20},
+		"no write-ahead log":                                         {copies: true, more: true, harm: without("control.db-wal"), wantText: "missing", want: 80},
+		"no control plane":                                           {copies: true, more: true, harm: without("control.db", "control.db-wal"), wantText: "is missing", want: 80},
 		"the control plane of before": {copies: true, more: true, harm: func(disk, old *mem.FS) (*mem.FS, error) {
 			for _, name := range []string{"/data/control.db", "/data/control.db-wal"} {
 				raw, err := fsys.ReadFile(old, name)
@@ -63,7 +63,7 @@ func TestOlderControlPlaneIsRefused(t *testing.T) {
 				}
 			}
 			return disk, nil
-		}, says: "a segment of", want: 80},
+		}, wantText: "a segment of", want: 80},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := testConfig(t)
@@ -94,7 +94,7 @@ func TestOlderControlPlaneIsRefused(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := Start(t.Context(), cfg, Deps{FS: left, Bucket: then}); err == nil || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), "--in-place") {
+			if _, err := Start(t.Context(), cfg, Deps{FS: left, Bucket: then}); err == nil || !strings.Contains(err.Error(), c.wantText) || !strings.Contains(err.Error(), "--in-place") {
 				t.Fatalf("start: %v", err)
 			}
 			if _, err := Rebuild(t.Context(), cfg, RebuildDeps{FS: left, Bucket: then, InPlace: true}); err != nil {

@@ -75,7 +75,7 @@ func Load(src Sources) (*Loaded, error) {
 	}
 	errs = append(errs, l.loadEnviron(src.Environ, keys)...)
 	errs = append(errs, l.loadFlags(src.Flags, keys)...)
-	if _, asked := l.origins["kafka.listen"]; !asked && len(l.Kafka.Listeners) > 0 {
+	if _, explicit := l.origins["kafka.listen"]; !explicit && len(l.Kafka.Listeners) > 0 {
 		l.Kafka.Listen = "" // do not add an unauthenticated listener that was not requested
 	}
 	return l, errors.Join(append(errs, l.resolvePaths())...)

@@ -54,7 +54,7 @@ func (s *site) evictPastGap(end int) {
 
 var localLosses = map[string]struct {
 	uploaded  int
-	damage    func(*site)
+	corrupt   func(*site)
 	from, end int
 }{
 	"removed":                 {0, func(s *site) { s.removeSegment(10) }, 10, 20},
@@ -89,7 +89,7 @@ func TestLocalLossBeforeUpload(t *testing.T) {
 		} {
 			t.Run(name+"/"+then, func(t *testing.T) {
 				s := backlog(t, tc.uploaded)
-				tc.damage(s)
+				tc.corrupt(s)
 				s.start()
 				s.wantUnreadable(tc.from, tc.end)
 				s.set("remote.log.copy.disable", "false")
@@ -160,14 +160,14 @@ func TestRestoredSegmentEndsTheReport(t *testing.T) {
 }
 
 func TestDamageReportsSurviveACrash(t *testing.T) {
-	for end, damage := range map[int]func(*site){
+	for end, corrupt := range map[int]func(*site){
 		15: func(s *site) { s.corruptSegment(10) },
 		20: func(s *site) { s.must(s.evict()); s.corruptObject(10, ".log") },
 	} {
 		s := newSite(t)
 		s.upload(3)
 		s.restart()
-		damage(s)
+		corrupt(s)
 		_ = s.read(10) // finds the damage, and may fall back to the bucket
 		s.wantReported(10, end)
 		s.kill()

@@ -24,10 +24,10 @@ func TestPollsAndKafkaClients(t *testing.T) {
 	if err := cl.ProduceSync(t.Context(), rs...).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	ask := client.Poll{Group: "g", Count: 30, AutoCommit: true}
+	req := client.Poll{Group: "g", Count: 30, AutoCommit: true}
 	poll := func(from, next int64) client.Polled {
 		t.Helper()
-		got, err := adminClient(t, n).Poll(t.Context(), "orders", 0, ask)
+		got, err := adminClient(t, n).Poll(t.Context(), "orders", 0, req)
 		if err != nil || got.From != from || got.Next != next || len(got.Records) != int(next-from) {
 			t.Fatalf("%+v, %v, want [%d,%d)", got, err, from, next)
 		}

@@ -16,8 +16,8 @@ import (
 // purgeOrders ends the history gen of orders-0.
 func purgeOrders(t *testing.T, n *Node, gen int32) {
 	t.Helper()
-	ask := client.Purge{Confirm: true, Partitions: []client.History{{HistoryGen: gen}}}
-	if _, err := adminClient(t, n).Purge(t.Context(), "orders", ask); err != nil {
+	req := client.Purge{Confirm: true, Partitions: []client.History{{HistoryGen: gen}}}
+	if _, err := adminClient(t, n).Purge(t.Context(), "orders", req); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -45,7 +45,7 @@ func TestTVH8ConsumerNoticesThePurge(t *testing.T) {
 			for gen := range int32(2) {
 				purgeOrders(t, n, gen+1)
 				produce(t, n, 0, more)
-				told := false
+				notified := false
 				for next := int64(0); next < int64(more); {
 					fs := cl.PollFetches(ctx)
 					if err := ctx.Err(); err != nil {
@@ -55,7 +55,7 @@ func TestTVH8ConsumerNoticesThePurge(t *testing.T) {
 						if loss := (*kgo.ErrDataLoss)(nil); !errors.As(err, &loss) || loss.ResetTo != 0 {
 							t.Fatalf("%v, want a loss that resets to 0", err)
 						}
-						told = true
+						notified = true
 					})
 					fs.EachRecord(func(r *kgo.Record) {
 						if r.Offset != next {
@@ -64,7 +64,7 @@ func TestTVH8ConsumerNoticesThePurge(t *testing.T) {
 						next++
 					})
 				}
-				if !told {
+				if !notified {
 					t.Error("the truncation was not noticed")
 				}
 			}

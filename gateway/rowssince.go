@@ -20,10 +20,10 @@ const RowsSinceFile = "rows-since"
 func rowsSince(files fsys.FS, dir string, now time.Time, reset bool, log hclog.Logger) (time.Time, error) {
 	path := dir + "/" + RowsSinceFile
 	since, err := broker.ReadStamp(files, path)
-	switch damaged := tiers.KindOf(err) == tiers.CorruptMessage; {
-	case err != nil && !damaged:
+	switch corrupt := tiers.KindOf(err) == tiers.CorruptMessage; {
+	case err != nil && !corrupt:
 		return time.Time{}, err
-	case damaged && !reset:
+	case corrupt && !reset:
 		log.Warn("resetting the corrupt file that records the control plane's age; orphaned objects uploaded before now will not be deleted automatically", "file", path, "err", err)
 	case !since.IsZero() && !reset:
 		return since, nil

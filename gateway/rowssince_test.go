@@ -20,8 +20,8 @@ func TestGoldenRowsSince(t *testing.T) {
 	}
 	const path = "/data/" + RowsSinceFile
 	first := time.Date(2026, 5, 1, 12, 0, 0, 500, time.UTC)
-	var said strings.Builder
-	log := hclog.New(&hclog.LoggerOptions{Output: &said})
+	var logged strings.Builder
+	log := hclog.New(&hclog.LoggerOptions{Output: &logged})
 	at := func(now time.Time, reset bool) time.Time {
 		t.Helper()
 		since, err := rowsSince(files, "/data", now, reset, log)
@@ -37,8 +37,8 @@ func TestGoldenRowsSince(t *testing.T) {
 	if raw, err := fsys.ReadFile(files, path); err != nil || string(raw) != "0\n2026-05-01T12:00:01Z\nend\n" {
 		t.Errorf("%q, %v", raw, err)
 	}
-	if got := at(first.Add(time.Hour), false); !got.Equal(want) || said.Len() > 0 {
-		t.Errorf("second start: %s, %s", got, said.String())
+	if got := at(first.Add(time.Hour), false); !got.Equal(want) || logged.Len() > 0 {
+		t.Errorf("second start: %s, %s", got, logged.String())
 	}
 	if got := at(first.Add(2*time.Hour), true); !got.Equal(want.Add(2 * time.Hour)) {
 		t.Errorf("take-over: %s", got)
@@ -46,13 +46,13 @@ func TestGoldenRowsSince(t *testing.T) {
 	if got := at(first.Add(3*time.Hour), false); !got.Equal(want.Add(2 * time.Hour)) {
 		t.Errorf("after the take-over: %s", got)
 	}
-	for i, damaged := range []string{"", "0\n2026-05-01T12:00:01Z\n", "1\n2026-05-01T12:00:01Z\nend\n", "0\nyesterday\nend\n", "0\n2026-05-01T12:00:01Z\nend\nmore"} {
-		if err := fsys.WriteFileAtomic(files, path, []byte(damaged), 0o600); err != nil {
+	for i, corrupt := range []string{"", "0\n2026-05-01T12:00:01Z\n", "1\n2026-05-01T12:00:01Z\nend\n", "0\nyesterday\nend\n", "0\n2026-05-01T12:00:01Z\nend\nmore"} {
+		if err := fsys.WriteFileAtomic(files, path, []byte(corrupt), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		now := first.Add(time.Duration(4+i) * time.Hour)
-		if got := at(now, false); got.Before(now) || !strings.Contains(said.String(), "resetting") {
-			t.Errorf("%q: %s, %s", damaged, got, said.String())
+		if got := at(now, false); got.Before(now) || !strings.Contains(logged.String(), "resetting") {
+			t.Errorf("%q: %s, %s", corrupt, got, logged.String())
 		}
 	}
 	faulty := fsys.NewFaulty(files)

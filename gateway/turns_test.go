@@ -66,7 +66,7 @@ func TestDirectoriesInTurn(t *testing.T) {
 	}
 }
 
-func (w *turns) tell(format string, a ...any) { w.story = append(w.story, fmt.Sprintf(format, a...)) }
+func (w *turns) note(format string, a ...any) { w.story = append(w.story, fmt.Sprintf(format, a...)) }
 
 func (w *turns) fail(format string, a ...any) {
 	w.t.Helper()
@@ -100,7 +100,7 @@ func (w *turns) clone(d *directory) {
 	c := *d
 	c.name, c.disk, c.records = fmt.Sprintf("%s, clone %d", d.name, len(w.all)), d.disk.KillCopy(), slices.Clone(d.records)
 	w.all = append(w.all, &c)
-	w.tell("%s is made", c.name)
+	w.note("%s is made", c.name)
 }
 
 // harm takes the control plane away, or gives d that of other.
@@ -112,7 +112,7 @@ func (w *turns) harm(d, other *directory) {
 	if w.random.IntN(3) == 0 && other.name != "nobody" { // without its log
 		files = files[:1]
 	}
-	w.tell("%s gets %v of %s", d.name, files, other.name)
+	w.note("%s gets %v of %s", d.name, files, other.name)
 	putBack(w.t, d.disk, other.disk, files...)
 	w.start(d, false)
 }
@@ -120,7 +120,7 @@ func (w *turns) harm(d, other *directory) {
 // start serves d for a while, or does what its refusal says.
 func (w *turns) start(d *directory, takeOver bool) {
 	n, err := Start(w.t.Context(), w.config, Deps{FS: d.disk, Bucket: w.bucket, TakeOver: takeOver})
-	w.tell("%s starts, take over %v: %v", d.name, takeOver, err)
+	w.note("%s starts, take over %v: %v", d.name, takeOver, err)
 	switch {
 	case err == nil:
 		w.serve(n, d, takeOver)
@@ -151,12 +151,12 @@ func (w *turns) serve(n *Node, d *directory, takeOver bool) {
 		case k < 7:
 			copyOrders(w.t, n)
 			w.copied = len(d.records)
-			w.tell("all is copied")
+			w.note("all is copied")
 		default:
 			purgeOrders(w.t, n, d.gen)
 			d.gen, d.records, w.copied = d.gen+1, nil, 0
 			w.all = []*directory{d} // the others may need what is gone from the bucket
-			w.tell("it is purged")
+			w.note("it is purged")
 			w.read(n)
 		}
 	}
@@ -167,7 +167,7 @@ func (w *turns) serve(n *Node, d *directory, takeOver bool) {
 	if w.random.IntN(2) == 0 {
 		left, then := killed(d.disk, w.bucket)
 		defer func() { d.disk, w.bucket = left, then }()
-		w.tell("it is killed")
+		w.note("it is killed")
 	}
 	stopNode(w.t, n)
 }
@@ -175,7 +175,7 @@ func (w *turns) serve(n *Node, d *directory, takeOver bool) {
 // rebuild brings d up to date, and looks at what it has then.
 func (w *turns) rebuild(d *directory, inPlace bool) {
 	_, err := Rebuild(w.t.Context(), w.config, RebuildDeps{FS: d.disk, Bucket: w.bucket, InPlace: inPlace})
-	w.tell("%s is rebuilt, in place %v: %v", d.name, inPlace, err)
+	w.note("%s is rebuilt, in place %v: %v", d.name, inPlace, err)
 	if err != nil && inPlace && d != w.last {
 		return // it is out of date
 	}
@@ -215,7 +215,7 @@ func (w *turns) produce(n *Node, d *directory) {
 		}
 		d.records = append(d.records, string(r.Key))
 	}
-	w.tell("client %d writes, up to %d", w.clients, len(d.records))
+	w.note("client %d writes, up to %d", w.clients, len(d.records))
 }
 
 // read returns what n has. It must be in a leader epoch of its own, and each producer id

@@ -128,14 +128,14 @@ func (p inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// answer is the head of a response.
-type answer struct {
+// responseHead is the head of a response.
+type responseHead struct {
 	StatusCode int
 	Header     http.Header
 }
 
 // call sends a request as it is and returns the response.
-func (r *rig) call(method, path, body string, header ...string) (answer, string) {
+func (r *rig) call(method, path, body string, header ...string) (responseHead, string) {
 	r.t.Helper()
 	req, err := http.NewRequestWithContext(r.t.Context(), method, r.http.URL, strings.NewReader(body))
 	if err != nil {
@@ -161,7 +161,7 @@ func (r *rig) call(method, path, body string, header ...string) (answer, string)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	return answer{resp.StatusCode, resp.Header}, string(raw)
+	return responseHead{resp.StatusCode, resp.Header}, string(raw)
 }
 
 func (r *rig) create(name string) {

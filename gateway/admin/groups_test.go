@@ -114,7 +114,7 @@ func TestGroupProblems(t *testing.T) {
 	for _, c := range []struct {
 		method, path, body string
 		status             int
-		says               string
+		wantText           string
 	}{
 		{"GET", "/v1/groups/nobody", "", http.StatusNotFound, "neither members nor offsets"},
 		{"DELETE", "/v1/groups/nobody", "", http.StatusNotFound, "neither members nor offsets"},
@@ -131,7 +131,7 @@ func TestGroupProblems(t *testing.T) {
 		{"POST", "/v1/groups/live/reset", `{"dry_run":true}`, http.StatusBadRequest, "one of the fields `to`, `since` and `shift_by`"},
 		{"POST", "/v1/groups/live/reset", `{"to":1,"since":5,"dry_run":true}`, http.StatusBadRequest, "one of the fields `to`, `since` and `shift_by`"},
 	} {
-		if a, body := r.call(c.method, c.path, c.body); a.StatusCode != c.status || !strings.Contains(body, c.says) {
+		if a, body := r.call(c.method, c.path, c.body); a.StatusCode != c.status || !strings.Contains(body, c.wantText) {
 			t.Errorf("%s %s %s: %d %s", c.method, c.path, c.body, a.StatusCode, body)
 		}
 	}

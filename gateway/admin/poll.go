@@ -40,16 +40,16 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 	if err = readJSON(r, &in, false); err != nil {
 		return err
 	}
-	ask, err := pollOf(in)
+	poll, err := pollOf(in)
 	if err != nil {
 		return err
 	}
-	if ask.Commit && ask.Group != "" {
-		if _, err := s.peers.checkEmpty.Call(r.Context(), s.coordinatorOf(ask.Group), ask.Group); err != nil {
+	if poll.Commit && poll.Group != "" {
+		if _, err := s.peers.checkEmpty.Call(r.Context(), s.coordinatorOf(poll.Group), poll.Group); err != nil {
 			return err
 		}
 	}
-	res, done, err := s.await(r.Context(), o, ask, time.Duration(in.WaitMS)*time.Millisecond)
+	res, done, err := s.await(r.Context(), o, poll, time.Duration(in.WaitMS)*time.Millisecond)
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 
 // await polls until records arrive, the wait ends or the server stops. done releases the memory
 // reserved for the records.
-func (s *Server) await(ctx context.Context, o *partition.Owner, ask partition.PollRequest, wait time.Duration) (res partition.PollResult, done func(), err error) {
+func (s *Server) await(ctx context.Context, o *partition.Owner, poll partition.PollRequest, wait time.Duration) (res partition.PollResult, done func(), err error) {
 	news := make(chan struct{}, 1)
 	if wait > 0 {
 		defer o.Subscribe(news)()
@@ -132,10 +132,10 @@ func (s *Server) await(ctx context.Context, o *partition.Owner, ask partition.Po
 	over := time.NewTimer(wait)
 	defer over.Stop()
 	for {
-		if done, err = s.reserve(ctx, int64(ask.MaxBytes)); err != nil {
+		if done, err = s.reserve(ctx, int64(poll.MaxBytes)); err != nil {
 			return res, nil, err
 		}
-		res, err = o.Poll(ctx, ask)
+		res, err = o.Poll(ctx, poll)
 		if err != nil {
 			done()
 			return res, nil, err

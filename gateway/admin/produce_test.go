@@ -97,10 +97,10 @@ func TestProduceWhatWasPolled(t *testing.T) {
 	if err != nil || len(written) != len(want) || written[299].Offset != 299 {
 		t.Fatalf("%d written, %v", len(written), err)
 	}
-	for _, ask := range []string{`{"strategy": "first", "count": 300}`, `{"strategy": "last", "count": 300, "base64": true}`} {
-		answer := r.all("0", ask)
+	for _, request := range []string{`{"strategy": "first", "count": 300}`, `{"strategy": "last", "count": 300, "base64": true}`} {
+		polled := r.all("0", request)
 		var got client.Polled
-		if err := json.Unmarshal([]byte(answer), &got); err != nil || len(got.Records) != len(want) {
+		if err := json.Unmarshal([]byte(polled), &got); err != nil || len(got.Records) != len(want) {
 			t.Fatalf("%d records, %v", len(got.Records), err)
 		}
 		for i, rec := range got.Records {
@@ -109,7 +109,7 @@ func TestProduceWhatWasPolled(t *testing.T) {
 				t.Fatalf("record %d: %+v, want %+v", i, rec, want[i])
 			}
 		}
-		if head, out := r.call("POST", producePath, answer); head.StatusCode != http.StatusOK {
+		if head, out := r.call("POST", producePath, polled); head.StatusCode != http.StatusOK {
 			t.Fatal(out)
 		}
 	}

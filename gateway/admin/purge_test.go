@@ -15,13 +15,13 @@ func TestPurgeSaysWhatGoesFirst(t *testing.T) {
 	r := newRig(t)
 	r.unordered()
 	const path = "/v1/topics/orders/purge"
-	for body, says := range map[string]string{
+	for body, wantText := range map[string]string{
 		`{}`:                              "with dry_run first",
 		`{"confirm":true}`:                "the partitions that the dry run returned",
 		`{"confirm":true,"dry_run":true}`: "mutually exclusive",
 		`{"dry_run":true,"partitions":[{"partition":7}]}`: "the topic's partition count is",
 	} {
-		if resp, raw := r.call("POST", path, body); resp.StatusCode/100 != 4 || !strings.Contains(raw, says) {
+		if resp, raw := r.call("POST", path, body); resp.StatusCode/100 != 4 || !strings.Contains(raw, wantText) {
 			t.Errorf("%s: %d %s", body, resp.StatusCode, raw)
 		}
 	}
@@ -33,8 +33,8 @@ func TestPurgeSaysWhatGoesFirst(t *testing.T) {
 	if p.History != (client.History{HistoryGen: 1}) || p.HighWatermark != 4 || p.Segments != 2 || p.LocalBytes == 0 || p.RemoteBytes == 0 {
 		t.Errorf("plan %+v", p)
 	}
-	ask := client.Purge{Confirm: true, Partitions: []client.History{p.History}}
-	if done, err := r.client.Purge(t.Context(), "orders", ask); err != nil || !done.Done || len(done.Partitions) != 1 || done.Partitions[0] != p {
+	req := client.Purge{Confirm: true, Partitions: []client.History{p.History}}
+	if done, err := r.client.Purge(t.Context(), "orders", req); err != nil || !done.Done || len(done.Partitions) != 1 || done.Partitions[0] != p {
 		t.Errorf("purged %+v, %v", done, err)
 	}
 	d, err := r.client.Topic(t.Context(), "orders")
@@ -42,7 +42,7 @@ func TestPurgeSaysWhatGoesFirst(t *testing.T) {
 		t.Errorf("after the purge %+v, %v", d.Detail, err)
 	}
 	r.stamped(1)
-	raw, err := json.Marshal(ask)
+	raw, err := json.Marshal(req)
 	if err != nil {
 		t.Fatal(err)
 	}

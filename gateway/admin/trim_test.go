@@ -89,8 +89,8 @@ func TestTrimNeedsToBeMeant(t *testing.T) {
 	r := newRig(t)
 	r.unordered()
 	for body, c := range map[string]struct {
-		status int
-		says   string
+		status   int
+		wantText string
 	}{
 		`{"to":2}`:                                   {400, "set dry_run to preview the deletion, or confirm"},
 		`{"to":2,"dry_run":true,"confirm":true}`:     {400, "mutually exclusive"},
@@ -106,8 +106,8 @@ func TestTrimNeedsToBeMeant(t *testing.T) {
 	} {
 		resp, raw := r.call("POST", "/v1/topics/orders/partitions/0/trim", body)
 		var p client.Problem
-		if err := json.Unmarshal([]byte(raw), &p); err != nil || resp.StatusCode != c.status || !strings.Contains(p.Detail, c.says) {
-			t.Errorf("%s: %d %s, want %d ...%s...", body, resp.StatusCode, raw, c.status, c.says)
+		if err := json.Unmarshal([]byte(raw), &p); err != nil || resp.StatusCode != c.status || !strings.Contains(p.Detail, c.wantText) {
+			t.Errorf("%s: %d %s, want %d ...%s...", body, resp.StatusCode, raw, c.status, c.wantText)
 		}
 	}
 	_, err := r.client.Trim(t.Context(), "orders", 1, client.Trim{To: new(client.Position(1)), DryRun: true})

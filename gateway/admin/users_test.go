@@ -66,9 +66,9 @@ func TestUserProblems(t *testing.T) {
 	weak := good
 	weak.SHA512.Iterations = 1
 	for name, c := range map[string]struct {
-		err    error
-		status int
-		says   string
+		err      error
+		status   int
+		wantText string
 	}{
 		"a name that is taken": {r.client.CreateUser(t.Context(), client.NewUser{Name: "ana", Password: good}), http.StatusConflict, "choose another name"},
 		"a name with a comma":  {r.client.CreateUser(t.Context(), client.NewUser{Name: "a,b", Password: good}), http.StatusBadRequest, "use letters"},
@@ -78,7 +78,7 @@ func TestUserProblems(t *testing.T) {
 		"deletion of nobody":   {r.client.DeleteUser(t.Context(), "bob"), http.StatusNotFound, "check the user name"},
 	} {
 		p, ok := errors.AsType[*client.Problem](c.err)
-		if !ok || p.Status != c.status || !strings.Contains(p.Detail, c.says) {
+		if !ok || p.Status != c.status || !strings.Contains(p.Detail, c.wantText) {
 			t.Errorf("%s: %v", name, c.err)
 		}
 	}

@@ -114,9 +114,9 @@ func (g *bucketGuard) lost(op, place string) error {
 
 // flush publishes the stored changes and then updates the catalog. consequence describes the
 // consequence of a failure. The caller holds the token.
-func (u *catalogUpdater) flush(ctx context.Context, says string) error {
+func (u *catalogUpdater) flush(ctx context.Context, consequence string) error {
 	if u.o.Cluster != nil {
-		return u.flushCluster(ctx, says)
+		return u.flushCluster(ctx, consequence)
 	}
 	last, err := u.o.Store.LastRev(ctx)
 	if err != nil {
@@ -126,7 +126,7 @@ func (u *catalogUpdater) flush(ctx context.Context, says string) error {
 	if last == u.seen && !u.stale {
 		return nil
 	}
-	if err = u.publish(ctx, last, says); err != nil {
+	if err = u.publish(ctx, last, consequence); err != nil {
 		return err
 	}
 	topics, err := u.topicsAt(ctx, last)
@@ -158,7 +158,7 @@ func (u *catalogUpdater) topicsAt(ctx context.Context, rev control.Rev) ([]contr
 	return slices.Collect(maps.Values(topics)), nil
 }
 
-func (u *catalogUpdater) publish(ctx context.Context, rev control.Rev, says string) error {
+func (u *catalogUpdater) publish(ctx context.Context, rev control.Rev, consequence string) error {
 	err := u.guard.putChanges(ctx, rev)
 	if err == nil {
 		u.publishing.Store(nil)
@@ -167,12 +167,12 @@ func (u *catalogUpdater) publish(ctx context.Context, rev control.Rev, says stri
 	if u.guard.fenced.Load() != nil {
 		return err
 	}
-	unpublished := func(says string) *tiers.Error {
-		return tiers.E(tiers.RemoteUnavailable, "publish", "topic change", "%s: %w", says, err)
+	unpublished := func(consequence string) *tiers.Error {
+		return tiers.E(tiers.RemoteUnavailable, "publish", "topic change", "%s: %w", consequence, err)
 	}
 	u.publishing.Store(unpublished(notVisible))
 	wake(u.flushes)
-	return unpublished(says)
+	return unpublished(consequence)
 }
 
 // putChanges publishes the changes up to rev, and then verifies the claim, because a node that took

@@ -72,8 +72,8 @@ func TestHungDiskKeepsNoOtherPartitionFromBeingFenced(t *testing.T) {
 			hold, reached := make(chan struct{}), make(chan fsys.Op, 1)
 			r.faulty.Add(fsys.Fault{Kinds: fsys.OpSync | fsys.OpSyncData, Name: topic.ID.Hex() + "-0", Hold: hold, Reached: reached})
 			hung := n.Catalog().slots()[0]
-			answered, blocked := make(chan error, 1), make(chan struct{})
-			go func() { _, err := n.append("orders", 0, "v"); answered <- err }()
+			responded, blocked := make(chan error, 1), make(chan struct{})
+			go func() { _, err := n.append("orders", 0, "v"); responded <- err }()
 			<-reached
 			go func() { block(n, hung); close(blocked) }()
 			eventually(t, "the slot is held", func() bool {
@@ -92,7 +92,7 @@ func TestHungDiskKeepsNoOtherPartitionFromBeingFenced(t *testing.T) {
 			close(hold)
 			<-fenced
 			<-blocked
-			wantKind(t, "the append under way", <-answered, tiers.NotLeader, "somebody else")
+			wantKind(t, "the append under way", <-responded, tiers.NotLeader, "somebody else")
 		})
 	}
 }

@@ -70,11 +70,11 @@ func (g *deletion) round(ctx context.Context) (left error) {
 		case len(next) == 0:
 			return left // the loop is woken again when a topic has closed
 		}
-		refused, err := g.batch(ctx, next)
+		rejected, err := g.batch(ctx, next)
 		if err != nil {
 			return err
 		}
-		left = errors.Join(left, refused)
+		left = errors.Join(left, rejected)
 	}
 }
 
@@ -98,29 +98,29 @@ func (g *deletion) pick(pending []tiers.RemoteSegment) []tiers.RemoteSegment {
 
 // batch deletes segments in one request, or one by one if that fails. rejected reports individual
 // failures; err ends the round.
-func (g *deletion) batch(ctx context.Context, segs []tiers.RemoteSegment) (refused, err error) {
-	refused, err = g.deleteSegments(ctx, segs...)
+func (g *deletion) batch(ctx context.Context, segs []tiers.RemoteSegment) (rejected, err error) {
+	rejected, err = g.deleteSegments(ctx, segs...)
 	switch {
-	case refused == nil || err != nil:
+	case rejected == nil || err != nil:
 		return nil, err
 	case len(segs) == 1:
-		g.refuse(segs[0])
-		return refused, nil
+		g.recordFailure(segs[0])
+		return rejected, nil
 	}
 	count, inARow := 0, 0
 	var last error
 	for _, s := range segs {
-		refused, err := g.deleteSegments(ctx, s)
+		rejected, err := g.deleteSegments(ctx, s)
 		if err != nil {
 			return nil, err
 		}
 		inARow++
-		if refused == nil {
+		if rejected == nil {
 			inARow = 0
 			continue
 		}
-		count, last = count+1, refused
-		g.refuse(s)
+		count, last = count+1, rejected
+		g.recordFailure(s)
 		if inARow == giveUpAfter || ctx.Err() != nil {
 			return nil, last
 		}
@@ -142,14 +142,14 @@ func (h *host) mustWait(s tiers.RemoteSegment) bool {
 	return h.retiring.of(s.Partition.Topic) != nil
 }
 
-func (g *deletion) refuse(s tiers.RemoteSegment) {
+func (g *deletion) recordFailure(s tiers.RemoteSegment) {
 	g.tried[s.ID] = true
 	g.failures[s.ID]++
 }
 
 // deleteSegments deletes the objects of segments and then their rows. rejected is the bucket's
 // error.
-func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSegment) (refused, err error) {
+func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSegment) (rejected, err error) {
 	keys := make([]string, 0, 2*len(pending))
 	ids := make([]tiers.SegmentID, len(pending))
 	for i, s := range pending {

@@ -66,7 +66,7 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 			return err
 		}
 		if !checkOnly {
-			b.configs.forgive(t, ops)
+			b.configs.liftQuarantine(t, ops)
 		}
 		if checkOnly || maps.Equal(set, t.Configs) {
 			return errDone
@@ -119,7 +119,7 @@ func (b *Broker) awaitHold(ctx context.Context, topic string) error {
 
 func (b *Broker) confirmLocalHold(ctx context.Context, tp tiers.TopicPartition) (struct{}, error) {
 	if e := b.Catalog().byName[tp.Topic]; e != nil && int(tp.Partition) < len(e.slots) && b.has(e.slots[tp.Partition].identity) {
-		return struct{}{}, cmp.Or(b.o.suspended(), e.slots[tp.Partition].settle(ctx))
+		return struct{}{}, cmp.Or(b.o.suspended(), e.slots[tp.Partition].awaitConfigured(ctx))
 	}
 	return struct{}{}, nil
 }
@@ -190,7 +190,7 @@ func (s *topicSettings) alter(t control.Topic, ops []ConfigOp, replace bool) (ma
 		delete(next, previousCompaction)
 	}
 	if seen[previousPolicy] {
-		s.forget(next, seen[policySettings])
+		s.clearRollback(next, seen[policySettings])
 	}
 	return next, s.checkRemoteStays(t, next)
 }

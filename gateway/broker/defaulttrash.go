@@ -34,7 +34,7 @@ func (n noting) Note(j partition.Judgement) {
 	if j.Expired == 0 {
 		return
 	}
-	if t, ok := n.b.Catalog().Topic(j.Pass.Topic); ok && forgetsTrash(t) {
+	if t, ok := n.b.Catalog().Topic(j.Pass.Topic); ok && graceFromDefaultOnly(t) {
 		select {
 		case n.b.trashes <- t.Name:
 		default: // the next expiry tries again
@@ -42,8 +42,8 @@ func (n noting) Note(j partition.Judgement) {
 	}
 }
 
-// forgetsTrash reports whether a topic's grace period comes only from a node default.
-func forgetsTrash(t control.Topic) bool {
+// graceFromDefaultOnly reports whether a topic's grace period comes only from a node default.
+func graceFromDefaultOnly(t control.Topic) bool {
 	return t.Configs[policyModule] == "" && t.Configs[previousPolicy] == ""
 }
 
@@ -66,7 +66,7 @@ func (b *Broker) noteTrash(ctx context.Context, topic string) error {
 	var t control.Topic
 	err := b.updates.change(ctx, "store expiry grace period", topic, func(c *Catalog) error {
 		var ok bool
-		if t, ok = c.Topic(topic); !ok || !forgetsTrash(t) {
+		if t, ok = c.Topic(topic); !ok || !graceFromDefaultOnly(t) {
 			return errDone
 		}
 		return nil

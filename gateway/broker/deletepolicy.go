@@ -25,7 +25,7 @@ func (u *catalogUpdater) changeWithPolicies(ctx context.Context, lock bool, op, 
 // checkPoliciesExist verifies that the policies of a change still exist. It runs within
 // changeWithPolicies, which excludes their deletion.
 func (cf *configurator) checkPoliciesExist(ctx context.Context, before, next map[string]string) error {
-	for _, p := range append(cf.settings.brought(before, next), cf.settings.broughtCompaction(before, next)...) {
+	for _, p := range append(cf.settings.addedPolicies(before, next), cf.settings.broughtCompaction(before, next)...) {
 		if err := cf.o.Policies.Has(ctx, p.Module); err != nil {
 			return err
 		}
@@ -42,7 +42,7 @@ func (b *Broker) DeletePolicy(ctx context.Context, digest string) error {
 	}
 	name := cmp.Or(b.o.Policies.Name(ctx, digest), digest)
 	needed := func(c *Catalog) error {
-		if who := b.configs.needing(c, digest); len(who) > 0 {
+		if who := b.configs.usesOf(c, digest); len(who) > 0 {
 			return tiers.E(tiers.Conflict, op, name, "nothing was deleted, because the policy is in use: %s", strings.Join(who, "; "))
 		}
 		return nil
@@ -55,8 +55,8 @@ func (b *Broker) DeletePolicy(ctx context.Context, digest string) error {
 	})
 }
 
-// needing describes each use of a module.
-func (cf *configurator) needing(c *Catalog, digest string) (who []string) {
+// usesOf describes each use of a module.
+func (cf *configurator) usesOf(c *Catalog, digest string) (who []string) {
 	names := func(setting string, set map[string]string) bool { // matches even if the setting has no effect now
 		v, _ := cf.settings.value(cf.settings.byName[setting], set)
 		return v == digest

@@ -13,7 +13,7 @@ import (
 // TestPoliciesThatTopicsNeed are not deleted, whatever a topic needs them for, and it is
 // named. Others are.
 func TestPoliciesThatTopicsNeed(t *testing.T) {
-	r, s := withShelf(t)
+	r, s := withFakePolicies(t)
 	r.change = func(o *Options) { o.Policies, o.Defaults = s, map[string]string{shadowModule: digest("4")} }
 	n := r.start()
 	n.create("orders", 1, policyModule, digest("1"))
@@ -22,10 +22,10 @@ func TestPoliciesThatTopicsNeed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for module, says := range map[string]string{
+	for module, wantText := range map[string]string{
 		"1": "orders keeps it for a rollback", "2": "orders uses it for retention", "3": "orders uses it as a shadow policy", "4": "it is the default for new topics",
 	} {
-		wantKind(t, says, n.DeletePolicy(t.Context(), digest(module)), tiers.Conflict, module+"@"+module+": conflict: nothing was deleted", says)
+		wantKind(t, wantText, n.DeletePolicy(t.Context(), digest(module)), tiers.Conflict, module+"@"+module+": conflict: nothing was deleted", wantText)
 	}
 	if err := n.set(shadowModule, ""); err != nil {
 		t.Fatal(err)
@@ -44,7 +44,7 @@ func TestPoliciesThatTopicsNeed(t *testing.T) {
 // it, until that is unset; also in the same step. What it has put into the trash stays there,
 // and its settings are not for the next one.
 func TestPolicyThatATopicForgets(t *testing.T) {
-	r, s := withShelf(t)
+	r, s := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 1, policyModule, digest("1"), policySettings, `{"a":1}`)
 	unset := func(names ...string) {
@@ -80,7 +80,7 @@ func TestPolicyThatATopicForgets(t *testing.T) {
 
 // TestDefaultPolicyThatIsTakenBack: what it has put into the trash of a topic stays there.
 func TestDefaultPolicyThatIsTakenBack(t *testing.T) {
-	r, s := withShelf(t)
+	r, s := withFakePolicies(t)
 	r.change = func(o *Options) { o.Policies, o.Defaults = s, map[string]string{policyModule: digest("1")} }
 	n := r.start()
 	topic := n.create("orders", 1, "segment.bytes", "5000")
@@ -88,8 +88,8 @@ func TestDefaultPolicyThatIsTakenBack(t *testing.T) {
 		topic, _ = n.Catalog().Topic("orders")
 		return n.settings.config(topic.Configs).Retention.Envelope.Grace
 	}
-	judged := partition.Judgement{Pass: &plugins.Pass{Topic: "orders"}, Judged: partition.Judged{Expired: 1}}
-	n.host.deps(partition.Identity{}).Policies.Note(judged)
+	judgement := partition.Judgement{Pass: &plugins.Pass{Topic: "orders"}, Judged: partition.Judged{Expired: 1}}
+	n.host.deps(partition.Identity{}).Policies.Note(judgement)
 	eventually(t, "the topic notes it", func() bool {
 		topic, _ = n.Catalog().Topic("orders")
 		return topic.Configs[previousPolicy] != ""
@@ -104,7 +104,7 @@ func TestDefaultPolicyThatIsTakenBack(t *testing.T) {
 
 // TestPolicyThatIsDeletedWhileItIsTried: no topic gets it, neither an old nor a new one.
 func TestPolicyThatIsDeletedWhileItIsTried(t *testing.T) {
-	r, s := withShelf(t)
+	r, s := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 1)
 	deletes := func(module string) func() {
@@ -127,7 +127,7 @@ func TestPolicyThatIsDeletedWhileItIsTried(t *testing.T) {
 
 // TestReplacedNodeDeletesNoPolicies: whoever has taken the bucket over may need them.
 func TestReplacedNodeDeletesNoPolicies(t *testing.T) {
-	r, s := withShelf(t)
+	r, s := withFakePolicies(t)
 	n := r.start()
 	takeOver(t, n)
 	wantKind(t, "delete", n.DeletePolicy(t.Context(), digest("1")), tiers.StaleFence, "took it over")

@@ -14,11 +14,11 @@ const diskMayTake = 10 * time.Second
 type silence struct{ since atomic.Pointer[time.Time] }
 
 // while runs op, a disk operation, and records when it began.
-func (s *silence) while(now func() time.Time, ask func()) {
+func (s *silence) while(now func() time.Time, op func()) {
 	began := now()
 	s.since.Store(&began)
 	defer s.since.Store(nil)
-	ask()
+	op()
 }
 
 // silentSince returns the start of the oldest overdue disk operation, or zero if there is none.

@@ -29,9 +29,9 @@ func TestHealthTellsOfADiskThatHangs(t *testing.T) {
 				}
 				time.Sleep(diskMayTake)
 				synctest.Wait()
-				asked := time.Now()
+				began := time.Now()
 				time.Sleep(diskMayTake)
-				if since := n.Health().Silent; since.IsZero() || since.After(asked) {
+				if since := n.Health().Silent; since.IsZero() || since.After(began) {
 					t.Errorf("silent since %v", since)
 				}
 				close(release)

@@ -9,8 +9,8 @@ import (
 )
 
 func TestDeletesMore(t *testing.T) {
-	with := func(size int64, age time.Duration, forget bool) partition.Config {
-		return partition.Config{Retention: partition.Retention{Total: plan.Limits{Bytes: size, Age: age}, ForgetRemote: forget}}
+	with := func(size int64, age time.Duration, clearRollback bool) partition.Config {
+		return partition.Config{Retention: partition.Retention{Total: plan.Limits{Bytes: size, Age: age}, ForgetRemote: clearRollback}}
 	}
 	for name, c := range map[string]struct {
 		before, after partition.Config

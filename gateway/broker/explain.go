@@ -102,11 +102,11 @@ func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) 
 			active = s.Bytes
 		}
 	}
-	says := fmt.Sprintf("by size: the partition holds %d bytes, and the limit is retention.bytes=%d", size, total.Bytes)
+	bySize := fmt.Sprintf("by size: the partition holds %d bytes, and the limit is retention.bytes=%d", size, total.Bytes)
 	if active > 0 && size > total.Bytes && total.Bytes > 0 {
-		says += fmt.Sprintf("; %d bytes are in the active segment, which cannot expire until it is rolled", active)
+		bySize += fmt.Sprintf("; %d bytes are in the active segment, which cannot expire until it is rolled", active)
 	}
-	return append(out, says)
+	return append(out, bySize)
 }
 
 // nextByAge describes when the oldest segment expires.

@@ -15,16 +15,16 @@ import (
 // leaderMethods are the operations that run on a partition's leader, regardless of which node
 // received the request.
 type leaderMethods struct {
-	status       mesh.Method[tiers.TopicPartition, PartitionStatus]
-	opened       mesh.Method[tiers.TopicPartition, struct{}]
-	holdings     mesh.Method[tiers.TopicPartition, holdings]
-	forecast     mesh.Method[forecastRequest, partition.Forecast]
-	listOffset   mesh.Method[offsetRequest, partition.OffsetAt]
-	forgetPolled mesh.Method[groupRequest, struct{}]
-	purge        mesh.Method[purgeRequest, struct{}]
-	confirmHold  mesh.Method[tiers.TopicPartition, struct{}]
-	checkSwitch  mesh.Method[tiers.TopicPartition, struct{}]
-	logEnd       mesh.Method[logEndRequest, cluster.LogEnd] // runs on every replica
+	status          mesh.Method[tiers.TopicPartition, PartitionStatus]
+	opened          mesh.Method[tiers.TopicPartition, struct{}]
+	holdings        mesh.Method[tiers.TopicPartition, holdings]
+	forecast        mesh.Method[forecastRequest, partition.Forecast]
+	listOffset      mesh.Method[offsetRequest, partition.OffsetAt]
+	resetLastPolled mesh.Method[groupRequest, struct{}]
+	purge           mesh.Method[purgeRequest, struct{}]
+	confirmHold     mesh.Method[tiers.TopicPartition, struct{}]
+	checkSwitch     mesh.Method[tiers.TopicPartition, struct{}]
+	logEnd          mesh.Method[logEndRequest, cluster.LogEnd] // runs on every replica
 }
 
 type offsetRequest struct {
@@ -35,16 +35,16 @@ type offsetRequest struct {
 func (b *Broker) registerMethods() {
 	m := b.o.Mesh
 	b.leaders = leaderMethods{
-		status:       mesh.Register(m, "broker.status", b.localStatus),
-		opened:       mesh.Register(m, "broker.opened", b.awaitLocal),
-		holdings:     mesh.Register(m, "broker.holdings", b.localHoldings),
-		forecast:     mesh.Register(m, "broker.forecast", b.localForecast),
-		listOffset:   mesh.Register(m, "broker.list-offset", b.localOffset),
-		forgetPolled: mesh.Register(m, "broker.forget-polled", b.forgetPolled),
-		purge:        mesh.Register(m, "broker.purge", b.purgeLocal),
-		confirmHold:  mesh.Register(m, "broker.confirm-hold", b.confirmLocalHold),
-		checkSwitch:  mesh.Register(m, "broker.check-switch", b.checkLocalSwitch),
-		logEnd:       mesh.Register(m, "broker.log-end", b.localLogEnd),
+		status:          mesh.Register(m, "broker.status", b.localStatus),
+		opened:          mesh.Register(m, "broker.opened", b.awaitLocal),
+		holdings:        mesh.Register(m, "broker.holdings", b.localHoldings),
+		forecast:        mesh.Register(m, "broker.forecast", b.localForecast),
+		listOffset:      mesh.Register(m, "broker.list-offset", b.localOffset),
+		resetLastPolled: mesh.Register(m, "broker.forget-polled", b.resetLastPolled),
+		purge:           mesh.Register(m, "broker.purge", b.purgeLocal),
+		confirmHold:     mesh.Register(m, "broker.confirm-hold", b.confirmLocalHold),
+		checkSwitch:     mesh.Register(m, "broker.check-switch", b.checkLocalSwitch),
+		logEnd:          mesh.Register(m, "broker.log-end", b.localLogEnd),
 	}
 }
 

@@ -10,6 +10,6 @@ type LogDir struct {
 
 // LogDir describes the node's data directory.
 func (b *Broker) LogDir() LogDir {
-	room := b.o.Disk.Room()
-	return LogDir{Path: b.o.DataDir, Free: room.Free, Total: room.Total, Err: b.o.Disk.Failed(), Bucket: b.o.Bucket}
+	space := b.o.Disk.Room()
+	return LogDir{Path: b.o.DataDir, Free: space.Free, Total: space.Total, Err: b.o.Disk.Failed(), Bucket: b.o.Bucket}
 }

@@ -70,7 +70,7 @@ func TestLogStartIsInTheBucketBeforeItIsAnswered(t *testing.T) {
 	if got := r.bucketStart(topic, 1); got != 5 {
 		t.Errorf("the bucket says %d", got)
 	}
-	away := r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrUnavailable})
+	outage := r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrUnavailable})
 	wantKind(t, "raise", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable, "failed to record the new log start offset", "the deletion will be retried")
 	if got := r.bucketStart(topic, 1); got != 5 {
 		t.Errorf("the bucket says %d", got)
@@ -80,7 +80,7 @@ func TestLogStartIsInTheBucketBeforeItIsAnswered(t *testing.T) {
 		t.Errorf("the control plane says %d", got)
 	}
 	wantKind(t, "the same again", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable)
-	if away() < 2 {
+	if outage() < 2 {
 		t.Error("the second try asked nobody")
 	}
 	r.bucket.Clear()
@@ -238,8 +238,8 @@ func TestReadsOfTheClaimAreShared(t *testing.T) {
 		if got := claim.began.Load(); got != 2 {
 			t.Fatalf("%d reads for 101 askers", got)
 		}
-		refused := tiers.E(tiers.RemoteUnavailable, "read", "claim", "away")
-		claim.let <- refused
+		rejected := tiers.E(tiers.RemoteUnavailable, "read", "claim", "away")
+		claim.let <- rejected
 		wg.Wait()
 		if first != nil {
 			t.Error(first)

@@ -73,12 +73,12 @@ func (h *host) keepOpening(s *slot, broken *partition.Owner, why error) {
 		return
 	}
 	for failures := 0; ; failures++ {
-		asked, err := h.tryOpen(s)
+		requests, err := h.tryOpen(s)
 		if s.life.Err() != nil {
-			deliver(asked, s.closing())
+			deliver(requests, s.closing())
 			return
 		}
-		deliver(asked, err)
+		deliver(requests, err)
 		if err == nil {
 			s.notify(nil)
 			return
@@ -99,7 +99,7 @@ func (h *host) replace(s *slot, broken *partition.Owner, why error) bool {
 	v, name := broken.View(), s.identity.Name.String()
 	s.mu.Lock()
 	s.acked = max(s.acked, v.HighWatermark)
-	if h.o.Now().Sub(s.openedAt) > settledAfter {
+	if h.o.Now().Sub(s.openedAt) > stableAfter {
 		s.relapse = 0
 	}
 	wait := s.relapse
@@ -142,7 +142,7 @@ func (h *host) goOffline(s *slot, err error, wait time.Duration) {
 
 // tryOpen makes one attempt to open the partition, and returns the requests that preceded it. An
 // accepted loss applies only to this attempt.
-func (h *host) tryOpen(s *slot) (asked []chan error, err error) {
+func (h *host) tryOpen(s *slot) (requests []chan error, err error) {
 	ctx := s.life
 	turn := opening{places: h.openings}
 	defer turn.leave()
@@ -150,18 +150,18 @@ func (h *host) tryOpen(s *slot) (asked []chan error, err error) {
 		return nil, err
 	}
 	s.mu.Lock()
-	asked, s.waiting = s.waiting, nil
+	requests, s.waiting = s.waiting, nil
 	id, config, deps, closedAt, started := s.identity, s.config, h.deps(s.identity), s.closedAt, s.started
 	deps.Acknowledged, deps.AcceptLoss, s.acceptLoss = s.acked, s.acceptLoss, false
 	deps.Outside = func(call func()) { turn.outside(ctx, call) }
 	s.mu.Unlock()
 	if s.diskLost {
-		return asked, errDiskLost(id.Name.String())
+		return requests, errDiskLost(id.Name.String())
 	}
 	if !closedAt.IsZero() { // its owner may have raised the log start or changed the in-sync replicas
 		turn.outside(ctx, func() { id.LogStart, err = h.startAgain(ctx, &id, closedAt, max(id.LogStart, started)) })
 		if err != nil {
-			return asked, err
+			return requests, err
 		}
 	}
 	owner, err := partition.Open(ctx, id, config, deps)
@@ -171,10 +171,10 @@ func (h *host) tryOpen(s *slot) (asked []chan error, err error) {
 		s.mu.Unlock()
 	}
 	if err != nil {
-		return asked, err
+		return requests, err
 	}
 	h.serve(ctx, s, owner, config)
-	return asked, nil
+	return requests, nil
 }
 
 // serve publishes the owner, and applies the fences and settings that arrived while it opened.

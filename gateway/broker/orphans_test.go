@@ -24,9 +24,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// attic is a bucket with rows, and a broker that sweeps it without owners that
+// sweepRig is a bucket with rows, and a broker that sweeps it without owners that
 // would act on the rows.
-type attic struct {
+type sweepRig struct {
 	t       failing
 	b       *Broker
 	store   *model.Store
@@ -45,9 +45,9 @@ type failing interface {
 
 const long = 30 * 24 * time.Hour
 
-func newAttic(t failing, bucket remote.Bucket) *attic {
+func newAttic(t failing, bucket remote.Bucket) *sweepRig {
 	t.Helper()
-	a := &attic{t: t, store: model.New(model.Options{}), now: time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)}
+	a := &sweepRig{t: t, store: model.New(model.Options{}), now: time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)}
 	a.bucket, _ = bucket.(*memory.Bucket)
 	if a.bucket != nil {
 		a.bucket.SetClock(func() time.Time { return a.now })
@@ -63,14 +63,14 @@ func newAttic(t failing, bucket remote.Bucket) *attic {
 	return a
 }
 
-func (a *attic) must(err error) {
+func (a *sweepRig) must(err error) {
 	a.t.Helper()
 	if err != nil {
 		a.t.Fatal(err)
 	}
 }
 
-func (a *attic) topic(name string, partitions int32) control.Topic {
+func (a *sweepRig) topic(name string, partitions int32) control.Topic {
 	a.t.Helper()
 	t, err := a.store.CreateTopic(context.Background(), a.session, control.NewTopic{Name: name, Partitions: partitions})
 	a.must(err)
@@ -78,7 +78,7 @@ func (a *attic) topic(name string, partitions int32) control.Topic {
 }
 
 // segment makes an identity that was not used before.
-func (a *attic) segment(topic tiers.TopicID, index int32, gen tiers.HistoryGen) tiers.RemoteSegment {
+func (a *sweepRig) segment(topic tiers.TopicID, index int32, gen tiers.HistoryGen) tiers.RemoteSegment {
 	a.n++
 	return tiers.RemoteSegment{
 		ID: tiers.SegmentID{byte(a.n >> 8), byte(a.n), 7}, Partition: tiers.PartitionID{Topic: topic, Index: index}, Gen: gen,
@@ -88,7 +88,7 @@ func (a *attic) segment(topic tiers.TopicID, index int32, gen tiers.HistoryGen) 
 }
 
 // row puts a row into the state.
-func (a *attic) row(s tiers.RemoteSegment, state tiers.SegmentState) {
+func (a *sweepRig) row(s tiers.RemoteSegment, state tiers.SegmentState) {
 	a.t.Helper()
 	ctx := context.Background()
 	f := partition.Fence{Partition: s.Partition, Gen: 1, Epoch: 0, NodeEpoch: a.session.Epoch}
@@ -102,7 +102,7 @@ func (a *attic) row(s tiers.RemoteSegment, state tiers.SegmentState) {
 }
 
 // put stores an object of the given age.
-func (a *attic) put(key string, age time.Duration) {
+func (a *sweepRig) put(key string, age time.Duration) {
 	a.t.Helper()
 	was := a.now
 	a.now = was.Add(-age)
@@ -111,14 +111,14 @@ func (a *attic) put(key string, age time.Duration) {
 	a.must(err)
 }
 
-func (a *attic) sweep(r SweepRequest) SweepReport {
+func (a *sweepRig) sweep(r SweepRequest) SweepReport {
 	a.t.Helper()
 	rep, err := a.b.Sweep(context.Background(), r)
 	a.must(err)
 	return rep
 }
 
-func (a *attic) left() []string { return a.bucket.Keys("topics/") }
+func (a *sweepRig) left() []string { return a.bucket.Keys("topics/") }
 
 // TestSweepDeletesExactlyWhatIsNobodys: random rows in every state, random keys
 // of every age, neighbours and strangers among them.
@@ -264,7 +264,7 @@ func TestPartialListingDeletesNothing(t *testing.T) {
 func TestSweepAsksForTheClaimBeforeEachDelete(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := newAttic(t, memory.New())
-		claim := &claimTwin{}
+		claim := &fakeClaim{}
 		a.b.o.Claim, a.b.o.ClaimEvery = claim, time.Minute
 		topic := a.topic("orders", 2)
 		for p := range int32(2) {
@@ -272,11 +272,11 @@ func TestSweepAsksForTheClaimBeforeEachDelete(t *testing.T) {
 				a.put(remote.SegmentKey(a.segment(topic.ID, p, 1)), 2*orphanAge)
 			}
 		}
-		claim.say(tiers.E(tiers.RemoteUnavailable, "check claim", "bucket", "it is away"))
+		claim.setResult(tiers.E(tiers.RemoteUnavailable, "check claim", "bucket", "it is away"))
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 0 || rep.Err == nil || len(a.left()) != 4 {
 			t.Errorf("the claim was not read: %s", rep)
 		}
-		claim.say(tiers.E(tiers.StaleFence, "check claim", "bucket", "node 2 took it over"))
+		claim.setResult(tiers.E(tiers.StaleFence, "check claim", "bucket", "node 2 took it over"))
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 0 || rep.Err == nil || len(a.left()) != 4 {
 			t.Errorf("the claim was lost: %s", rep)
 		}
@@ -388,10 +388,10 @@ func TestSweepKnowsDoomedRows(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := newAttic(t, memory.New())
 		topic := a.topic("orders", 1)
-		pending, nobody := a.segment(topic.ID, 0, 1), a.segment(topic.ID, 0, 1)
+		pending, orphan := a.segment(topic.ID, 0, 1), a.segment(topic.ID, 0, 1)
 		a.row(pending, tiers.CopyFinished)
 		a.put(remote.SegmentKey(pending), 2*orphanAge)
-		a.put(remote.SegmentKey(nobody), 2*orphanAge)
+		a.put(remote.SegmentKey(orphan), 2*orphanAge)
 		_, err := a.store.DeleteTopic(t.Context(), a.session, topic.ID)
 		a.must(err)
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 1 || !slices.Equal(a.left(), []string{remote.SegmentKey(pending)}) {

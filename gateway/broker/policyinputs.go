@@ -79,8 +79,8 @@ func (in *policyInputs) invoke(ctx context.Context, p partition.Policy, pass *pl
 func (in *policyInputs) complete(ctx context.Context, m plugins.Manifest, pass *plugins.Pass) error {
 	if m.ABIMinor >= 1 {
 		pass.Storage = &plugins.Storage{TopicBytes: in.b.topicBytes(ctx, pass.Topic), FreeDiskBytes: -1}
-		if room := in.b.o.Disk.Room(); room.Total > 0 {
-			pass.Storage.FreeDiskBytes = room.Free
+		if space := in.b.o.Disk.Room(); space.Total > 0 {
+			pass.Storage.FreeDiskBytes = space.Free
 		}
 	}
 	if m.Needs.FirstTimestamp {

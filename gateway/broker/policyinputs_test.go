@@ -17,7 +17,7 @@ import (
 
 // passRecorder is a catalog that keeps every segment and records the last pass.
 type passRecorder struct {
-	shelf
+	fakePolicies
 	manifest plugins.Manifest
 	pass     *plugins.Pass
 }

@@ -76,36 +76,36 @@ func (n *node) write(what string, records int) (values []string) {
 	return values
 }
 
-// heedless is a control plane that goes on when its caller has left, and lets a test
+// uncancelableStore is a control plane that goes on when its caller has left, and lets a test
 // step in right before and after a purge.
-type heedless struct {
+type uncancelableStore struct {
 	control.Store
 	before, after func()
 }
 
-func (h *heedless) CommitOffsets(ctx context.Context, ses control.Session, cs []control.OffsetCommit) error {
+func (h *uncancelableStore) CommitOffsets(ctx context.Context, ses control.Session, cs []control.OffsetCommit) error {
 	return h.Store.CommitOffsets(context.WithoutCancel(ctx), ses, cs)
 }
 
-func (h *heedless) Purge(ctx context.Context, ses control.Session, id tiers.TopicID, to map[int32]tiers.HistoryGen) (control.Topic, error) {
+func (h *uncancelableStore) Purge(ctx context.Context, ses control.Session, id tiers.TopicID, to map[int32]tiers.HistoryGen) (control.Topic, error) {
 	h.before()
 	defer h.after()
 	return h.Store.Purge(ctx, ses, id, to)
 }
 
-// underway is a node with a poll of group g that is held at a point.
-type underway struct {
+// heldPoll is a node with a poll of group g that is held at a point.
+type heldPoll struct {
 	*node
-	store   *heedless
+	store   *uncancelableStore
 	gate    *gate
 	outcome chan error
 }
 
-func holding(t *testing.T, point string, records int, commit bool) *underway {
+func holding(t *testing.T, point string, records int, commit bool) *heldPoll {
 	t.Helper()
 	r := newRig(t)
 	nothing := func() {}
-	u := &underway{store: &heedless{r.store, nothing, nothing}, gate: newGate(point), outcome: make(chan error, 1)}
+	u := &heldPoll{store: &uncancelableStore{r.store, nothing, nothing}, gate: newGate(point), outcome: make(chan error, 1)}
 	r.store = u.store
 	r.change = func(o *Options) { o.Scheduler = u.gate }
 	u.node = r.start()
@@ -121,14 +121,14 @@ func holding(t *testing.T, point string, records int, commit bool) *underway {
 }
 
 // release lets the poll go on, and returns once the held step is over.
-func (u *underway) release() {
+func (u *heldPoll) release() {
 	close(u.gate.open)
 	<-u.gate.ended
 }
 
 // wantNothingMoved: the poll failed, nothing is stored, and the next one gives all
 // that there is now.
-func (u *underway) wantNothingMoved(want []string, commit bool, kinds ...tiers.Kind) {
+func (u *heldPoll) wantNothingMoved(want []string, commit bool, kinds ...tiers.Kind) {
 	u.t.Helper()
 	if err := <-u.outcome; !slices.Contains(kinds, tiers.KindOf(err)) {
 		u.t.Errorf("the poll ended with %v", err)

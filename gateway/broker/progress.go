@@ -90,7 +90,7 @@ func (b *Broker) ForgetProgress(ctx context.Context, s control.Session, topic st
 	if err := b.o.Store.DeleteOffsets(ctx, s, group, []tiers.PartitionID{{Topic: t.ID, Index: index}}); err != nil {
 		return err
 	}
-	_, err := b.leaders.forgetPolled.Call(ctx, b.LeaderOf(tp), groupRequest{tp, group})
+	_, err := b.leaders.resetLastPolled.Call(ctx, b.LeaderOf(tp), groupRequest{tp, group})
 	return err
 }
 
@@ -99,7 +99,7 @@ type groupRequest struct {
 	Group     string
 }
 
-func (b *Broker) forgetPolled(ctx context.Context, r groupRequest) (struct{}, error) {
+func (b *Broker) resetLastPolled(ctx context.Context, r groupRequest) (struct{}, error) {
 	o, err := b.Owner(r.Partition.Topic, r.Partition.Partition)
 	if err == nil {
 		err = o.ForgetPolled(ctx, r.Group)

@@ -180,12 +180,12 @@ func TestPurgeWaitsForTheBucket(t *testing.T) {
 	})
 }
 
-// refusing is a control plane that refuses purges.
-type refusing struct {
+// rejectingStore is a control plane that refuses purges.
+type rejectingStore struct {
 	control.Store
 }
 
-func (refusing) Purge(context.Context, control.Session, tiers.TopicID, map[int32]tiers.HistoryGen) (control.Topic, error) {
+func (rejectingStore) Purge(context.Context, control.Session, tiers.TopicID, map[int32]tiers.HistoryGen) (control.Topic, error) {
 	return control.Topic{}, tiers.E(tiers.StorageFailed, "purge", "", "no room")
 }
 
@@ -194,7 +194,7 @@ func TestPurgeThatDidNotHappen(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.change = quiet
-		r.store = refusing{r.store}
+		r.store = rejectingStore{r.store}
 		n := r.start()
 		n.create("t", 1)
 		n.next(0)
@@ -210,7 +210,7 @@ func TestFailedPurgeAcceptsNoLoss(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.change = quiet
-		r.store = refusing{r.store}
+		r.store = rejectingStore{r.store}
 		n := r.start()
 		topic := n.create("t", 1)
 		for range 3 {

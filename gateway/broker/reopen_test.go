@@ -21,10 +21,10 @@ import (
 
 // ledger is what producers were told.
 type ledger struct {
-	acked   map[tiers.Offset]string
-	unsure  map[string]bool // an error was answered that leaves the outcome open
-	refused int             // errors that promise that nothing was written
-	n       int
+	acked    map[tiers.Offset]string
+	unsure   map[string]bool // an error was answered that leaves the outcome open
+	rejected int             // errors that promise that nothing was written
+	n        int
 }
 
 // produce tries to write one record.
@@ -43,7 +43,7 @@ func (g *ledger) produce(n *node, topic string) {
 		g.unsure = map[string]bool{}
 	}
 	g.unsure[value] = true
-	g.refused++
+	g.rejected++
 }
 
 // values reads a partition from its start, offset by offset.
@@ -130,12 +130,12 @@ func TestFailedSyncComesBack(t *testing.T) {
 		before := n.owner("bad", 0)
 		r.faulty.Add(fsys.Fault{Kinds: fsys.OpSyncData, Name: bad.ID.Hex(), Err: syscall.EIO})
 		b.produce(n, "bad")
-		if b.refused != 1 {
+		if b.rejected != 1 {
 			t.Fatal("a record was acknowledged that was not synced")
 		}
 		b.produce(n, "bad")
-		if h := n.Health(); b.refused != 2 || len(h.Offline) != 1 || !strings.Contains(h.Offline[0], "bad-0") {
-			t.Errorf("%d refused, %q", b.refused, h.Offline)
+		if h := n.Health(); b.rejected != 2 || len(h.Offline) != 1 || !strings.Contains(h.Offline[0], "bad-0") {
+			t.Errorf("%d refused, %q", b.rejected, h.Offline)
 		}
 		g.produce(n, "good")
 		time.Sleep(2 * time.Second)
@@ -147,7 +147,7 @@ func TestFailedSyncComesBack(t *testing.T) {
 		b.produce(n, "bad")
 		b.exact(t, "and goes on", n.values("bad"))
 		g.exact(t, "the other one", n.values("good"))
-		if g.refused != 0 {
+		if g.rejected != 0 {
 			t.Error("the other partition refused a record")
 		}
 		n.end()
@@ -196,8 +196,8 @@ func TestFaultAtEveryFileOperation(t *testing.T) {
 			g.check(t, when, n.values("orders"))
 			work(n, &g)
 			g.check(t, when+", later", n.values("orders"))
-			if g.refused > 0 && len(g.acked) < 7 {
-				t.Errorf("%s: %d acknowledged, %d refused", when, len(g.acked), g.refused)
+			if g.rejected > 0 && len(g.acked) < 7 {
+				t.Errorf("%s: %d acknowledged, %d refused", when, len(g.acked), g.rejected)
 			}
 			synced := r.disk.SyncedCopy()
 			n.end()
@@ -252,8 +252,8 @@ func TestFullDisk(t *testing.T) {
 		for range 40 {
 			g.produce(n, "orders")
 		}
-		if g.refused == 0 || len(g.acked) < 3 {
-			t.Fatalf("%d acknowledged, %d refused", len(g.acked), g.refused)
+		if g.rejected == 0 || len(g.acked) < 3 {
+			t.Fatalf("%d acknowledged, %d refused", len(g.acked), g.rejected)
 		}
 		h := n.Health()
 		if h.Full == nil || len(h.Offline) != 0 || !strings.Contains(h.Full.Error(), "no space left") {
@@ -360,12 +360,12 @@ func TestReopenAtOnce(t *testing.T) {
 func TestDiskThatFailsAgainAndAgain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var (
-			said strings.Builder
-			pen  sync.Mutex
+			logged strings.Builder
+			pen    sync.Mutex
 		)
 		r := newRig(t)
 		r.change = quiet
-		r.log = hclog.New(&hclog.LoggerOptions{Output: &said, Mutex: &pen, Level: hclog.Info})
+		r.log = hclog.New(&hclog.LoggerOptions{Output: &logged, Mutex: &pen, Level: hclog.Info})
 		n := r.start()
 		topic := n.create("orders", 1)
 		hits := r.faulty.Add(fsys.Fault{Kinds: fsys.OpSyncData, Name: topic.ID.Hex(), Err: syscall.EIO, Sticky: true})
@@ -378,7 +378,7 @@ func TestDiskThatFailsAgainAndAgain(t *testing.T) {
 			t.Errorf("%d acknowledged, %d times synced in an hour", len(g.acked), hits())
 		}
 		pen.Lock()
-		if lines := strings.Count(said.String(), "\n"); lines > 150 {
+		if lines := strings.Count(logged.String(), "\n"); lines > 150 {
 			t.Errorf("%d lines in the log", lines)
 		}
 		pen.Unlock()

@@ -17,11 +17,11 @@ import (
 // Backoff for reopening a partition. It also grows if the partition fails again soon after it
 // opened.
 const (
-	firstReopen  = 500 * time.Millisecond
-	lastReopen   = 30 * time.Second // for transient errors
-	firstSlow    = 30 * time.Second
-	lastSlow     = 5 * time.Minute // for errors that need an operator
-	settledAfter = 10 * time.Minute
+	firstReopen = 500 * time.Millisecond
+	lastReopen  = 30 * time.Second // for transient errors
+	firstSlow   = 30 * time.Second
+	lastSlow    = 5 * time.Minute // for errors that need an operator
+	stableAfter = 10 * time.Minute
 )
 
 // closeBroken limits the wait for a failed owner's workers to stop before the partition is
@@ -93,8 +93,8 @@ func transient(err error) bool {
 	if kind := tiers.KindOf(err); kind == tiers.RemoteUnavailable || kind == tiers.TimedOut {
 		return true
 	}
-	_, refused := errors.AsType[syscall.Errno](err)
-	return refused || errors.Is(err, local.ErrGone) || errors.Is(err, remote.ErrChecksum) // the transfer may have been corrupted
+	_, isErrno := errors.AsType[syscall.Errno](err)
+	return isErrno || errors.Is(err, local.ErrGone) || errors.Is(err, remote.ErrChecksum) // the transfer may have been corrupted
 }
 
 // rest waits for d or a request to retry. It returns false if the slot was closed.
@@ -182,8 +182,8 @@ func (s *slot) configure(ctx context.Context, c partition.Config) error {
 	return nil
 }
 
-// settle returns nil once the partition has applied all of its settings.
-func (s *slot) settle(ctx context.Context) error {
+// awaitConfigured returns nil once the partition has applied all of its settings.
+func (s *slot) awaitConfigured(ctx context.Context) error {
 	awaitTried(ctx, []*slot{s})
 	s.mu.Lock()
 	defer s.mu.Unlock()

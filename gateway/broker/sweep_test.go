@@ -17,50 +17,50 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// litter is a bucket with unfinished uploads.
-type litter struct {
+// uploadsBucket is a bucket with unfinished uploads.
+type uploadsBucket struct {
 	remote.Bucket
 	mu   sync.Mutex
 	ages []time.Duration // asked for
 }
 
-func (l *litter) AbortStale(_ context.Context, olderThan time.Duration) (int, error) {
+func (l *uploadsBucket) AbortStale(_ context.Context, olderThan time.Duration) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ages = append(l.ages, olderThan)
 	return 3, nil
 }
 
-func (l *litter) asked() []time.Duration {
+func (l *uploadsBucket) requestedAges() []time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.ages)
 }
 
-func (l *litter) sweeps() int { return len(l.asked()) }
+func (l *uploadsBucket) sweeps() int { return len(l.requestedAges()) }
 
 // TestUnfinishedUploadsAreDropped at the start and daily, as long as the bucket
 // is this node's: they cost money and no listing shows them.
 func TestUnfinishedUploadsAreDropped(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		bucket := &litter{Bucket: r.bucket}
+		bucket := &uploadsBucket{Bucket: r.bucket}
 		var (
-			said strings.Builder
-			pen  sync.Mutex
+			logged strings.Builder
+			pen    sync.Mutex
 		)
 		r.change = func(o *Options) {
 			o.Cache.Close()
 			o.Cache = remote.NewCache(bucket, remote.CacheOptions{})
 			o.ClaimEvery, o.SnapshotEvery, o.CheckpointEvery = time.Hour, time.Hour, time.Hour
-			o.Log = hclog.New(&hclog.LoggerOptions{Output: &said, Mutex: &pen})
+			o.Log = hclog.New(&hclog.LoggerOptions{Output: &logged, Mutex: &pen})
 		}
 		n := r.start()
 		synctest.Wait()
 		pen.Lock()
-		log := said.String()
+		log := logged.String()
 		pen.Unlock()
-		if ages := bucket.asked(); len(ages) != 1 || ages[0] != 24*time.Hour || !strings.Contains(log, "uploads=3") {
+		if ages := bucket.requestedAges(); len(ages) != 1 || ages[0] != 24*time.Hour || !strings.Contains(log, "uploads=3") {
 			t.Errorf("at the start: %v, %s", ages, log)
 		}
 		time.Sleep(24*time.Hour + time.Second)

@@ -15,15 +15,15 @@ func (w *sweeper) delete(ctx context.Context, keys []string) error {
 	for len(keys) > 0 && !w.rep.DryRun {
 		batch := keys[:min(len(keys), sweepBatch)]
 		keys = keys[len(batch):]
-		refused, err := w.remove(ctx, batch...)
-		if refused != nil && err == nil {
-			refused, err = w.oneByOne(ctx, batch)
+		rejected, err := w.remove(ctx, batch...)
+		if rejected != nil && err == nil {
+			rejected, err = w.oneByOne(ctx, batch)
 		}
 		if err != nil {
 			return err
 		}
 		if left == nil {
-			left = refused
+			left = rejected
 		}
 		if len(keys) > 0 && !pause(ctx, sweepPace) {
 			return context.Cause(ctx)
@@ -33,7 +33,7 @@ func (w *sweeper) delete(ctx context.Context, keys []string) error {
 }
 
 // remove deletes keys in one request. rejected is the store's error.
-func (w *sweeper) remove(ctx context.Context, keys ...string) (refused, err error) {
+func (w *sweeper) remove(ctx context.Context, keys ...string) (rejected, err error) {
 	if err := w.gc.guard.mayDelete(ctx); err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (w *sweeper) remove(ctx context.Context, keys ...string) (refused, err erro
 }
 
 // oneByOne deletes each key separately. It stops early if the store is unavailable.
-func (w *sweeper) oneByOne(ctx context.Context, keys []string) (refused, err error) {
+func (w *sweeper) oneByOne(ctx context.Context, keys []string) (rejected, err error) {
 	count, inARow := 0, 0
 	for _, key := range keys {
 		no, err := w.remove(ctx, key)
@@ -58,13 +58,13 @@ func (w *sweeper) oneByOne(ctx context.Context, keys []string) (refused, err err
 			inARow = 0
 			continue
 		}
-		count, refused = count+1, no
+		count, rejected = count+1, no
 		if inARow >= giveUpAfter && !errors.Is(no, remote.ErrDenied) || ctx.Err() != nil {
 			return nil, no
 		}
 	}
-	if refused != nil {
-		refused = tiers.E(tiers.RemoteUnavailable, "sweep", keys[0], "%d of %d orphaned objects could not be deleted: %w", count, len(keys), refused)
+	if rejected != nil {
+		rejected = tiers.E(tiers.RemoteUnavailable, "sweep", keys[0], "%d of %d orphaned objects could not be deleted: %w", count, len(keys), rejected)
 	}
-	return refused, nil
+	return rejected, nil
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// graveyard counts how often the pending rows are read.
-type graveyard struct {
+// pendingCounter counts how often the pending rows are read.
+type pendingCounter struct {
 	control.Store
 	reads int
 	after func() // the first read
 }
 
-func (g *graveyard) Doomed(ctx context.Context, limit int) ([]tiers.RemoteSegment, error) {
+func (g *pendingCounter) Doomed(ctx context.Context, limit int) ([]tiers.RemoteSegment, error) {
 	g.reads++
 	if g.reads == 1 && g.after != nil {
 		defer g.after()
@@ -30,7 +30,7 @@ func (g *graveyard) Doomed(ctx context.Context, limit int) ([]tiers.RemoteSegmen
 func TestSweepReadsDoomedRowsOnce(t *testing.T) {
 	a := newAttic(t, memory.New())
 	defer a.b.o.Cache.Close()
-	store := &graveyard{Store: a.store}
+	store := &pendingCounter{Store: a.store}
 	a.b.o.Store = store
 	const partitions = 30
 	var topics []control.Topic // in the order in which they are listed

@@ -377,7 +377,7 @@ func equal(a, b map[string]string) bool {
 // bucket: whoever says neither is refused.
 func TestSwitchingOffIsAChoice(t *testing.T) {
 	s := settingsOf(t, true, nil)
-	const enable, forget, pause = "remote.storage.enable", "remote.log.delete.on.disable", "remote.log.copy.disable"
+	const enable, clearRollback, pause = "remote.storage.enable", "remote.log.delete.on.disable", "remote.log.copy.disable"
 	off := ConfigOp{enable, OpSet, new("false")}
 	for name, c := range map[string]struct {
 		before map[string]string
@@ -389,11 +389,11 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 		"paused, then off":           {map[string]string{pause: "true"}, []ConfigOp{off}, false},
 		"pausing":                    {map[string]string{}, []ConfigOp{{pause, OpSet, new("true")}}, true},
 		"pausing with local limits":  {map[string]string{"local.retention.ms": "1"}, []ConfigOp{{pause, OpSet, new("true")}}, true},
-		"deleting":                   {map[string]string{}, []ConfigOp{off, {forget, OpSet, new("true")}}, true},
-		"deleting, said before":      {map[string]string{forget: "true"}, []ConfigOp{off}, true},
-		"deleting, taken back":       {map[string]string{forget: "true"}, []ConfigOp{off, {forget, OpDelete, nil}}, false},
-		"off already":                {map[string]string{enable: "false"}, []ConfigOp{{forget, OpSet, new("false")}}, true},
-		"off, and whatever was said": {map[string]string{enable: "false", forget: "true"}, []ConfigOp{{forget, OpDelete, nil}}, true},
+		"deleting":                   {map[string]string{}, []ConfigOp{off, {clearRollback, OpSet, new("true")}}, true},
+		"deleting, said before":      {map[string]string{clearRollback: "true"}, []ConfigOp{off}, true},
+		"deleting, taken back":       {map[string]string{clearRollback: "true"}, []ConfigOp{off, {clearRollback, OpDelete, nil}}, false},
+		"off already":                {map[string]string{enable: "false"}, []ConfigOp{{clearRollback, OpSet, new("false")}}, true},
+		"off, and whatever was said": {map[string]string{enable: "false", clearRollback: "true"}, []ConfigOp{{clearRollback, OpDelete, nil}}, true},
 	} {
 		_, err := s.alter(control.Topic{Name: "t", Configs: c.before}, c.ops, false)
 		if (err == nil) != c.ok || err != nil && (tiers.KindOf(err) != tiers.InvalidConfig || !errors.Is(err, errSwitchOff)) {
@@ -403,7 +403,7 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 	// On a node whose default is off, dropping the setting switches it off too. That
 	// deletes nothing, whatever else the topic says: it must say so itself.
 	s = settingsOf(t, true, map[string]string{enable: "false"})
-	for _, before := range []map[string]string{{enable: "true"}, {enable: "true", forget: "true"}} {
+	for _, before := range []map[string]string{{enable: "true"}, {enable: "true", clearRollback: "true"}} {
 		_, err := s.alter(control.Topic{Name: "t", Configs: before}, []ConfigOp{{enable, OpDelete, nil}}, false)
 		if !errors.Is(err, errSwitchOff) {
 			t.Errorf("dropping the setting: got %v", err)

@@ -161,9 +161,9 @@ func rememberUnder(key string, was, now partition.Policy, before, next map[strin
 	}
 }
 
-// forget clears the rollback target and unused policy settings. Expired records keep their grace
+// clearRollback clears the rollback target and unused policy settings. Expired records keep their grace
 // period.
-func (s *topicSettings) forget(next map[string]string, keepSettings bool) {
+func (s *topicSettings) clearRollback(next map[string]string, keepSettings bool) {
 	if next[previousPolicy] != "" {
 		next[previousPolicy] = " "
 	}
@@ -226,8 +226,8 @@ func (cf *configurator) resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp
 	return out, nil
 }
 
-// forgive releases a policy from quarantine when a change sets it again or promotes it from shadow.
-func (cf *configurator) forgive(t control.Topic, ops []ConfigOp) {
+// liftQuarantine releases a policy from quarantine when a change sets it again or promotes it from shadow.
+func (cf *configurator) liftQuarantine(t control.Topic, ops []ConfigOp) {
 	for _, o := range ops {
 		if (o.Name == policyModule || o.Name == compactionModule) && o.Op == OpSet && o.Value != nil && *o.Value != "" && cf.o.Policies != nil &&
 			(*o.Value == t.Configs[o.Name] || *o.Value == t.Configs[o.Name+".shadow"]) {
@@ -262,7 +262,7 @@ func errNoPolicies(name string) error {
 // try loads the policies that next adds, to validate them.
 func (cf *configurator) try(ctx context.Context, before, next map[string]string) (pair, error) {
 	now := cf.settings.pairOf(next)
-	for _, p := range cf.settings.brought(before, next) {
+	for _, p := range cf.settings.addedPolicies(before, next) {
 		if cf.o.Policies == nil {
 			return now, errNoPolicies(p.Module)
 		}
@@ -273,8 +273,8 @@ func (cf *configurator) try(ctx context.Context, before, next map[string]string)
 	return now, cf.tryCompaction(ctx, before, next)
 }
 
-// brought returns the retention policies that a change adds.
-func (s *topicSettings) brought(before, next map[string]string) []partition.Policy {
+// addedPolicies returns the retention policies that a change adds.
+func (s *topicSettings) addedPolicies(before, next map[string]string) []partition.Policy {
 	now, was := s.pairOf(next), s.pairOf(before)
 	return slices.DeleteFunc([]partition.Policy{now.policy, now.shadow}, func(p partition.Policy) bool {
 		return p == (partition.Policy{}) || p == was.policy || p == was.shadow

@@ -17,8 +17,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// shelf is a catalog: name of a module to its digest. It refuses settings with "bad".
-type shelf struct {
+// fakePolicies is a catalog: name of a module to its digest. It refuses settings with "bad".
+type fakePolicies struct {
 	names    map[string]string
 	tried    int
 	meet     func() // while a policy is being tried
@@ -26,7 +26,7 @@ type shelf struct {
 	forgiven []string
 }
 
-func (s *shelf) Resolve(_ context.Context, name string) (string, error) {
+func (s *fakePolicies) Resolve(_ context.Context, name string) (string, error) {
 	if digest, ok := s.names[name]; ok {
 		return digest, nil
 	}
@@ -34,11 +34,11 @@ func (s *shelf) Resolve(_ context.Context, name string) (string, error) {
 }
 
 // Name is made of the first and the last digit.
-func (*shelf) Name(_ context.Context, digest string) string {
+func (*fakePolicies) Name(_ context.Context, digest string) string {
 	return digest[7:8] + "@" + digest[len(digest)-1:]
 }
 
-func (s *shelf) Try(_ context.Context, p partition.Policy) error {
+func (s *fakePolicies) Try(_ context.Context, p partition.Policy) error {
 	s.tried++
 	if s.meet != nil {
 		s.meet()
@@ -49,35 +49,35 @@ func (s *shelf) Try(_ context.Context, p partition.Policy) error {
 	return nil
 }
 
-func (*shelf) Retain(context.Context, partition.Policy, *plugins.Pass) (partition.Answer, error) {
+func (*fakePolicies) Retain(context.Context, partition.Policy, *plugins.Pass) (partition.Answer, error) {
 	return partition.Answer{}, plugins.Fail(plugins.Trap, "unreachable")
 }
 
-func (*shelf) Shadow(context.Context, partition.Policy, *plugins.Pass) (partition.Answer, error) {
+func (*fakePolicies) Shadow(context.Context, partition.Policy, *plugins.Pass) (partition.Answer, error) {
 	return partition.Answer{}, plugins.Fail(plugins.Trap, "unreachable")
 }
 
-func (*shelf) Note(partition.Judgement) {}
+func (*fakePolicies) Note(partition.Judgement) {}
 
-func (s *shelf) Forgive(digest string) { s.forgiven = append(s.forgiven, digest) }
+func (s *fakePolicies) Forgive(digest string) { s.forgiven = append(s.forgiven, digest) }
 
-func (s *shelf) Has(_ context.Context, digest string) error {
+func (s *fakePolicies) Has(_ context.Context, digest string) error {
 	if slices.Contains(s.deleted, digest) {
 		return tiers.E(tiers.InvalidConfig, "find policy", digest, "%w", plugins.Fail(plugins.Missing, "there is no such module"))
 	}
 	return nil
 }
 
-func (s *shelf) Delete(_ context.Context, digest string) error {
+func (s *fakePolicies) Delete(_ context.Context, digest string) error {
 	s.deleted = append(s.deleted, digest)
 	return nil
 }
 
 func digest(c string) string { return "sha256:" + strings.Repeat(c, 64) }
 
-func withShelf(t *testing.T) (*rig, *shelf) {
+func withFakePolicies(t *testing.T) (*rig, *fakePolicies) {
 	t.Helper()
-	r, s := newRig(t), &shelf{names: map[string]string{"one": digest("1"), "two": digest("2")}}
+	r, s := newRig(t), &fakePolicies{names: map[string]string{"one": digest("1"), "two": digest("2")}}
 	r.change = func(o *Options) { o.Policies = s }
 	return r, s
 }
@@ -94,7 +94,7 @@ func (n *node) set(pairs ...string) error {
 // TestPolicyOfATopic: a name becomes a digest once, what does not load is refused with its
 // class, and a rollback brings back what was there, through a restart.
 func TestPolicyOfATopic(t *testing.T) {
-	r, s := withShelf(t)
+	r, s := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 1, policyModule, "one", policySettings, ` {"b": 1, "a": 2} `)
 	have := func(when, module, settings, before string) {
@@ -146,7 +146,7 @@ func TestPolicyOfATopic(t *testing.T) {
 // TestSettingsBelongToAPolicy: another version of it keeps them, another one does not get
 // them, also if there was none in between.
 func TestSettingsBelongToAPolicy(t *testing.T) {
-	r, _ := withShelf(t)
+	r, _ := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 1, policyModule, digest("1"), policySettings, `{"a":1}`)
 	next := digest("1")[:70] + "2"
@@ -179,7 +179,7 @@ func TestSettingsBelongToAPolicy(t *testing.T) {
 // TestShadowTakesOver: a policy that has failed too often while it only looked on is asked
 // again once it is to decide.
 func TestShadowTakesOver(t *testing.T) {
-	r, s := withShelf(t)
+	r, s := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 1, policyModule, digest("1"), shadowModule, digest("2"))
 	if err := n.set(policyModule, digest("2")); err != nil || !slices.Equal(s.forgiven, []string{digest("2")}) {
@@ -190,7 +190,7 @@ func TestShadowTakesOver(t *testing.T) {
 // TestPolicyThatChangesMeanwhile: of two changes at the same time the later one does not
 // get what was never tried.
 func TestPolicyThatChangesMeanwhile(t *testing.T) {
-	r, s := withShelf(t)
+	r, s := withFakePolicies(t)
 	s.names["two"] = digest("1")[:70] + "2" // another version, which has the settings of the first
 	n := r.start()
 	n.create("orders", 1, policyModule, "one")
@@ -283,7 +283,7 @@ func TestLegalHoldTellsWhatMayStillGo(t *testing.T) {
 
 // TestHealthTellsOfPoliciesThatFail: by partition, with the reason.
 func TestHealthTellsOfPoliciesThatFail(t *testing.T) {
-	r, _ := withShelf(t)
+	r, _ := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 2, policyModule, "one")
 	n.create("others", 1)

@@ -152,10 +152,10 @@ func TestTrimRefusals(t *testing.T) {
 		_, err := planTrim(t.Context(), s, c.trim)
 		wantKind(t, name, err, c.kind)
 	}
-	away := errors.New("away")
-	s.err = away
+	outage := errors.New("away")
+	s.err = outage
 	for _, trim := range []Trim{{Before: new(int64(2))}, {To: new(tiers.Offset(1))}} {
-		if _, err := planTrim(t.Context(), s, trim); !errors.Is(err, away) {
+		if _, err := planTrim(t.Context(), s, trim); !errors.Is(err, outage) {
 			t.Errorf("%+v: %v", trim, err)
 		}
 	}

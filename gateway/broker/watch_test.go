@@ -17,25 +17,25 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// claimTwin answers as it is told.
-type claimTwin struct {
-	answer atomic.Pointer[error]
+// fakeClaim answers as it is told.
+type fakeClaim struct {
+	result atomic.Pointer[error]
 	reads  atomic.Int32
 }
 
-func (c *claimTwin) Check(context.Context) error {
+func (c *fakeClaim) Check(context.Context) error {
 	c.reads.Add(1)
-	if e := c.answer.Load(); e != nil {
+	if e := c.result.Load(); e != nil {
 		return *e
 	}
 	return nil
 }
 
-func (c *claimTwin) say(err error) { c.answer.Store(&err) }
+func (c *fakeClaim) setResult(err error) { c.result.Store(&err) }
 
 func TestLostClaimFencesEveryPartition(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		claim := &claimTwin{}
+		claim := &fakeClaim{}
 		r := newRig(t)
 		r.change = func(o *Options) { o.Claim = claim }
 		n := r.start()
@@ -43,7 +43,7 @@ func TestLostClaimFencesEveryPartition(t *testing.T) {
 		if _, err := n.append("orders", 0, "v"); err != nil {
 			t.Fatal(err)
 		}
-		claim.say(tiers.E(tiers.RemoteUnavailable, "check claim", "bucket", "it is away"))
+		claim.setResult(tiers.E(tiers.RemoteUnavailable, "check claim", "bucket", "it is away"))
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if claim.reads.Load() < 5 || n.Fenced() != nil {
@@ -52,7 +52,7 @@ func TestLostClaimFencesEveryPartition(t *testing.T) {
 		if _, err := n.append("orders", 0, "v"); err != nil {
 			t.Fatal(err)
 		}
-		claim.say(tiers.E(tiers.StaleFence, "check claim", "bucket", "node 2 took it over"))
+		claim.setResult(tiers.E(tiers.StaleFence, "check claim", "bucket", "node 2 took it over"))
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		if n.Fenced() == nil || n.Health().Fenced == nil {
@@ -306,14 +306,14 @@ func TestCloseWaitsForNoBucket(t *testing.T) {
 	n := r.start()
 	reached := make(chan memory.Call, 1)
 	r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change", Hold: make(chan struct{}), Reached: reached})
-	answered := make(chan error, 1)
+	responded := make(chan error, 1)
 	go func() {
 		_, err := n.CreateTopic(t.Context(), CreateTopic{Name: "orders", Partitions: 1, Replication: 1})
-		answered <- err
+		responded <- err
 	}()
 	<-reached
 	n.end()
-	wantKind(t, "the change under way", <-answered, tiers.RemoteUnavailable)
+	wantKind(t, "the change under way", <-responded, tiers.RemoteUnavailable)
 	r.bucket.Clear()
 	n = r.start()
 	if _, ok := n.Catalog().Topic("orders"); !ok {
@@ -345,13 +345,13 @@ func TestClientThatLeavesDoesNotKeepSettingsFromThePartitions(t *testing.T) {
 	hold, reached := make(chan struct{}), make(chan memory.Call, 1)
 	r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change", Hold: hold, Reached: reached})
 	ctx, cancel := context.WithCancel(t.Context())
-	answered := make(chan error, 1)
+	responded := make(chan error, 1)
 	go func() {
-		answered <- n.AlterConfigs(ctx, "orders", []ConfigOp{{"max.message.bytes", OpSet, new("1")}}, false, false)
+		responded <- n.AlterConfigs(ctx, "orders", []ConfigOp{{"max.message.bytes", OpSet, new("1")}}, false, false)
 	}()
 	<-reached
 	cancel()
-	if err := <-answered; err == nil {
+	if err := <-responded; err == nil {
 		t.Error("a change that is not in the bucket was confirmed")
 	}
 	close(hold)

@@ -259,18 +259,18 @@ func (c *Claim) rewrite(ctx context.Context, op string, released bool) error {
 // readClaim also returns the ETag. It rereads an undecodable claim, so that corruption in transit
 // is not mistaken for a corrupt or absent claim.
 func readClaim(ctx context.Context, b remote.Bucket) (rec ClaimRecord, etag string, err error) {
-	o, damage, err := remote.ReadSound(ctx, b, claimKey, maxClaim, func(raw []byte) (err error) {
+	o, corrupt, err := remote.ReadSound(ctx, b, claimKey, maxClaim, func(raw []byte) (err error) {
 		rec, err = decodeClaim(raw)
 		return err
 	})
 	switch {
 	case err != nil:
 		return ClaimRecord{}, "", err
-	case errors.Is(damage, remote.ErrNotFound):
-		return ClaimRecord{}, "", damage
-	case damage != nil:
+	case errors.Is(corrupt, remote.ErrNotFound):
+		return ClaimRecord{}, "", corrupt
+	case corrupt != nil:
 		return ClaimRecord{}, "", tiers.E(tiers.CorruptMessage, "read claim", b.String(),
-			"the object %s is corrupt: %w; if no node uses the bucket, delete that object and start again", claimKey, damage)
+			"the object %s is corrupt: %w; if no node uses the bucket, delete that object and start again", claimKey, corrupt)
 	}
 	return rec, o.ETag, nil
 }

@@ -58,21 +58,21 @@ func TestR8RaiseIsRememberedBeforeItIsAnswered(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	topic := n.create(t, "orders")
 	f := partition.Fence{Partition: tiers.PartitionID{Topic: topic.ID, Index: 1}, Gen: 1, Epoch: topic.Partitions[1].Epoch}
-	away := errors.New("the bucket is away")
-	var answer error
-	var told []control.Rev
+	outage := errors.New("the bucket is away")
+	var result error
+	var published []control.Rev
 	r := control.RegistryOf(n.store, n.session, func(_ context.Context, got partition.Fence, o tiers.Offset, rev control.Rev) error {
 		if got.Partition != f.Partition || o != 500 {
 			t.Errorf("told of %+v at %d", got, o)
 		}
-		told = append(told, rev)
-		return answer
+		published = append(published, rev)
+		return result
 	})
-	answer = away
-	if err := r.RaiseLogStart(t.Context(), f, 500); !errors.Is(err, away) {
+	result = outage
+	if err := r.RaiseLogStart(t.Context(), f, 500); !errors.Is(err, outage) {
 		t.Errorf("without the bucket: %v", err)
 	}
-	answer = nil
+	result = nil
 	if err := r.RaiseLogStart(t.Context(), f, 500); err != nil { // Again: it must be told again.
 		t.Error(err)
 	}
@@ -81,7 +81,7 @@ func TestR8RaiseIsRememberedBeforeItIsAnswered(t *testing.T) {
 	if err := r.RaiseLogStart(t.Context(), stale, 500); tiers.KindOf(err) != tiers.StaleFence {
 		t.Errorf("a stale fence: %v", err)
 	}
-	if want := []control.Rev{topic.Rev + 1, topic.Rev + 1}; !slices.Equal(told, want) {
-		t.Errorf("told of revisions %v, want %v", told, want)
+	if want := []control.Rev{topic.Rev + 1, topic.Rev + 1}; !slices.Equal(published, want) {
+		t.Errorf("told of revisions %v, want %v", published, want)
 	}
 }

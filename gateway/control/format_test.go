@@ -252,7 +252,7 @@ func FuzzControlObjects(f *testing.F) {
 		}
 		for _, raw := range raws {
 			if cs, err := decodeChanges(raw); err == nil {
-				soundChanges(t, cs)
+				checkValidChanges(t, cs)
 			}
 			if st, err := decodeSnapshot(raw); err == nil && st.Valid() != nil {
 				t.Fatal("invalid snapshot")
@@ -264,8 +264,8 @@ func FuzzControlObjects(f *testing.F) {
 	})
 }
 
-// soundChanges checks what replay builds on.
-func soundChanges(t *testing.T, cs []Change) {
+// checkValidChanges checks what replay builds on.
+func checkValidChanges(t *testing.T, cs []Change) {
 	t.Helper()
 	if len(cs) == 0 {
 		t.Fatal("an object without a change")

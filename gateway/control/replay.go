@@ -66,18 +66,18 @@ func ReadJournal(ctx context.Context, b remote.Bucket) (State, JournalReport, er
 func readNewest(ctx context.Context, b remote.Bucket, names []snapshotName, rep *JournalReport) (State, snapshotName, error) {
 	for _, n := range slices.Backward(names) {
 		var st State
-		o, damage, err := remote.ReadSound(ctx, b, n.key(), maxObject, func(raw []byte) (err error) {
+		o, corrupt, err := remote.ReadSound(ctx, b, n.key(), maxObject, func(raw []byte) (err error) {
 			st, err = decodeSnapshot(raw)
 			return err
 		})
 		if err != nil {
 			return State{}, n, claimError("read journal", b, err)
 		}
-		if damage == nil {
+		if corrupt == nil {
 			rep.Snapshot, rep.SnapshotGeneration, rep.At = n.key(), n.generation, o.Modified
 			return st, n, nil
 		}
-		rep.Damaged = append(rep.Damaged, fmt.Sprintf("%s: %v", n.key(), damage))
+		rep.Damaged = append(rep.Damaged, fmt.Sprintf("%s: %v", n.key(), corrupt))
 	}
 	return State{}, snapshotName{}, nil
 }
@@ -119,7 +119,7 @@ func applyChanges(ctx context.Context, b remote.Bucket, st *State, used snapshot
 			continue
 		}
 		var changes []Change
-		_, damage, err := remote.ReadSound(ctx, b, changeKey(c.rev, c.generation), maxObject, func(raw []byte) (err error) {
+		_, corrupt, err := remote.ReadSound(ctx, b, changeKey(c.rev, c.generation), maxObject, func(raw []byte) (err error) {
 			changes, err = decodeChanges(raw)
 			if n := len(changes); err == nil && changes[n-1].Rev != c.rev {
 				err = fmt.Errorf("the journal object ends with revision %d, which does not match its key", changes[n-1].Rev)
@@ -129,8 +129,8 @@ func applyChanges(ctx context.Context, b remote.Bucket, st *State, used snapshot
 		if err != nil {
 			return claimError("read journal", b, err)
 		}
-		if damage != nil {
-			rep.Damaged = append(rep.Damaged, fmt.Sprintf("%s: %v", changeKey(c.rev, c.generation), damage))
+		if corrupt != nil {
+			rep.Damaged = append(rep.Damaged, fmt.Sprintf("%s: %v", changeKey(c.rev, c.generation), corrupt))
 			continue
 		}
 		for _, change := range changes {
@@ -210,14 +210,14 @@ func (st *State) apply(c Change) {
 		}
 	case i >= 0:
 		st.Topics[i] = c.Topic
-		st.forget(c.Topic)
+		st.applyPurge(c.Topic)
 	default:
 		st.Topics = append(st.Topics, c.Topic)
 	}
 }
 
-// forget applies the effects of Purge to the rows of t's ended histories.
-func (st *State) forget(t Topic) {
+// applyPurge applies the effects of Purge to the rows of t's ended histories.
+func (st *State) applyPurge(t Topic) {
 	gone := func(p tiers.PartitionID, gen tiers.HistoryGen) bool {
 		return p.Topic == t.ID && int(p.Index) < len(t.Partitions) && gen < t.Partitions[p.Index].Gen
 	}

@@ -71,9 +71,9 @@ func (j *Journal) prune(ctx context.Context) error {
 	}
 	cut := len(found) - keptSnapshots
 	oldest := found[cut]
-	var doomed []string
+	var obsolete []string
 	for _, n := range found[:cut] {
-		doomed = append(doomed, n.key())
+		obsolete = append(obsolete, n.key())
 	}
 	changes, err := listChanges(ctx, j.bucket)
 	if err != nil {
@@ -81,10 +81,10 @@ func (j *Journal) prune(ctx context.Context) error {
 	}
 	for _, c := range changes {
 		if c.generation < oldest.generation || c.generation == oldest.generation && c.rev <= oldest.rev {
-			doomed = append(doomed, changeKey(c.rev, c.generation))
+			obsolete = append(obsolete, changeKey(c.rev, c.generation))
 		}
 	}
-	return j.bucket.Delete(ctx, doomed...)
+	return j.bucket.Delete(ctx, obsolete...)
 }
 
 // listSnapshots returns the names of all snapshots, oldest first. It skips other keys.

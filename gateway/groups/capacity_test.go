@@ -16,7 +16,7 @@ import (
 // TestRoomOfAllGroups: no number of small groups takes more memory than there is for them.
 // Who is a member stays one, and room that a group gives back is another's.
 func TestRoomOfAllGroups(t *testing.T) {
-	const room = 64 << 10
+	const budget = 64 << 10
 	for name, join := range map[string]func(context.Context, *stand, string) error{
 		"classic": func(_ context.Context, s *stand, group string) error {
 			m := &member{s: s, group: group}
@@ -32,7 +32,7 @@ func TestRoomOfAllGroups(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				s := newStand(t, model.New(model.Options{}), Limits{MaxBytes: room})
+				s := newStand(t, model.New(model.Options{}), Limits{MaxBytes: budget})
 				defer s.stop()
 				early := s.started("early", 1)[0]
 				n := 0
@@ -41,11 +41,11 @@ func TestRoomOfAllGroups(t *testing.T) {
 						wantKind(t, "one too many", err, tiers.GroupFull)
 						break
 					}
-					if n > room/500 {
+					if n > budget/500 {
 						t.Fatalf("%d groups have joined", n)
 					}
 				}
-				if n < room/5000 {
+				if n < budget/5000 {
 					t.Fatalf("only %d groups have joined", n)
 				}
 				if err := early.join("early"); err != nil { // a leader's rebalance

@@ -59,8 +59,8 @@ func (c *Coordinator) modernOf(group string, m machine, epoch int32) (*modern.Gr
 	return modern.New(group, c.o.Limits.modern(), summaryOf(m).Generation), nil
 }
 
-// picture pairs the node's topic list with its converted form for KIP-848 groups.
-type picture struct {
+// topicSnapshot pairs the node's topic list with its converted form for KIP-848 groups.
+type topicSnapshot struct {
 	node   []control.Topic
 	groups []modern.Topic
 }
@@ -71,7 +71,7 @@ func (c *Coordinator) topics() []modern.Topic {
 	if last != nil && len(node) == len(last.node) && (len(node) == 0 || &node[0] == &last.node[0]) {
 		return last.groups
 	}
-	next := &picture{node, make([]modern.Topic, len(node))}
+	next := &topicSnapshot{node, make([]modern.Topic, len(node))}
 	for i, t := range node {
 		next.groups[i] = modern.Topic{Name: t.Name, ID: t.ID, Gens: make([]tiers.HistoryGen, len(t.Partitions))}
 		for j, p := range t.Partitions {
@@ -85,7 +85,7 @@ func (c *Coordinator) topics() []modern.Topic {
 // DescribeConsumer describes a group that uses, or last used, the KIP-848 protocol. Otherwise it
 // returns GroupNotFound.
 func (c *Coordinator) DescribeConsumer(ctx context.Context, group string) (d modern.Description, err error) {
-	err = c.ask(ctx, group, func(m machine, _ time.Time) error {
+	err = c.query(ctx, group, func(m machine, _ time.Time) error {
 		s := summaryOf(m)
 		if s.Type != TypeConsumer {
 			return tiers.E(tiers.GroupNotFound, "describe", "group "+group, "the group has no members with group.protocol=consumer")
@@ -113,7 +113,7 @@ func (c *Coordinator) MayFetch(ctx context.Context, group, member string, epoch 
 	if s := o.shown.Load(); s != nil && s.Type == TypeClassic {
 		return nil
 	}
-	return c.ask(ctx, group, func(m machine, _ time.Time) error {
+	return c.query(ctx, group, func(m machine, _ time.Time) error {
 		if g, ok := m.(*modern.Group); ok {
 			return g.Fetch(member, epoch)
 		}

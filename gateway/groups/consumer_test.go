@@ -120,13 +120,13 @@ func TestNothingIsToldThatIsNotDurable(t *testing.T) {
 // let go is stored before another member has it.
 func TestWhoTakesOverReadsOnBehindTheLastCommit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := &slowStore{Store: model.New(model.Options{}), asked: make(chan struct{}, 1)}
+		store := &slowStore{Store: model.New(model.Options{}), requested: make(chan struct{}, 1)}
 		s := newStand(t, store, Limits{})
 		a := consuming(t, s.Coordinator, "g", "a")[0]
 		store.hold = make(chan struct{})
 		committed := make(chan error, 1)
 		go func() { committed <- a.commit(t, a.epoch, 7, tiers.NoEpoch) }()
-		<-store.asked
+		<-store.requested
 		left := make(chan error, 1)
 		go func() {
 			_, err := s.ConsumerHeartbeat(t.Context(), "g", modern.Heartbeat{Identity: modern.Identity{Member: "a"}, Epoch: modern.Leave, Rebalance: -1})

@@ -71,7 +71,7 @@ func (c *Coordinator) inUse() map[string]Summary {
 // Describe describes a group of the classic protocol. It fails with GroupNotFound if the group has
 // neither members nor offsets, or uses the KIP-848 protocol (see DescribeConsumer).
 func (c *Coordinator) Describe(ctx context.Context, group string) (d classic.Description, err error) {
-	err = c.ask(ctx, group, func(m machine, _ time.Time) error {
+	err = c.query(ctx, group, func(m machine, _ time.Time) error {
 		g, _ := classicOf(m)
 		if summaryOf(m).Type != TypeClassic {
 			return tiers.E(tiers.GroupNotFound, "describe", "group "+group, "the group does not use the classic protocol")
@@ -107,12 +107,12 @@ func (c *Coordinator) Delete(ctx context.Context, group string) error {
 	}
 	defer c.leave(o)
 	return o.send(ctx, c.event(func(s *state, _ time.Time, call classic.Call) []classic.Answer {
-		return []classic.Answer{{Call: call, Err: o.forget(s)}}
+		return []classic.Answer{{Call: call, Err: o.deleteGroup(s)}}
 	}))
 }
 
-// forget deletes the group after accepted commits are stored, so that they are deleted too.
-func (o *owner) forget(s *state) error {
+// deleteGroup deletes the group after accepted commits are stored, so that they are deleted too.
+func (o *owner) deleteGroup(s *state) error {
 	const op = "delete group"
 	if n := s.group.Size(); n > 0 {
 		return tiers.E(tiers.GroupNotEmpty, op, "group "+o.id, "the group has members (%d): stop them first", n)

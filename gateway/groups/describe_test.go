@@ -185,8 +185,8 @@ func TestLoadingEnds(t *testing.T) {
 		store := &unreadable{Store: model.New(model.Options{})}
 		s := newStand(t, store, Limits{})
 		ms := s.started("late", 1)
-		damaged := control.Group{ID: "damaged", Generation: 7, ProtocolType: "consumer", Since: time.Now(), Size: 3, Members: []byte("nonsense")}
-		if err := store.PutGroup(t.Context(), s.terms[control.SlotOf(damaged.ID)].session, damaged); err != nil {
+		corrupt := control.Group{ID: "damaged", Generation: 7, ProtocolType: "consumer", Since: time.Now(), Size: 3, Members: []byte("nonsense")}
+		if err := store.PutGroup(t.Context(), s.terms[control.SlotOf(corrupt.ID)].session, corrupt); err != nil {
 			t.Fatal(err)
 		}
 		s.stop()
@@ -206,16 +206,16 @@ func TestLoadingEnds(t *testing.T) {
 // counted counts what a group is asked about topics.
 type counted struct {
 	machine
-	asked int
+	requested int
 }
 
 func (c *counted) MayForget(topic string) bool {
-	c.asked++
+	c.requested++
 	return c.machine.MayForget(topic)
 }
 
 func (c *counted) Expired(now time.Time, keep time.Duration, topic string, at time.Time) bool {
-	c.asked++
+	c.requested++
 	return c.machine.Expired(now, keep, topic, at)
 }
 
@@ -244,24 +244,24 @@ func TestLargeGroupsAreAskedOnce(t *testing.T) {
 			return []classic.Answer{{Call: call}}
 		}))
 		wantKind(t, "count", err, 0)
-		asked := func(what string, want int) {
+		requested := func(what string, want int) {
 			t.Helper()
-			if g.asked != want {
-				t.Errorf("%s: asked %d times, want %d", what, g.asked, want)
+			if g.requested != want {
+				t.Errorf("%s: asked %d times, want %d", what, g.requested, want)
 			}
-			g.asked = 0
+			g.requested = 0
 		}
 		wantKind(t, "expire", s.expireGroup(t.Context(), "g", time.Hour), 0)
-		asked("new offsets", 0)
+		requested("new offsets", 0)
 		time.Sleep(time.Hour)
 		wantKind(t, "expire", s.expireGroup(t.Context(), "g", time.Hour), 0)
-		asked("old offsets", 1)
+		requested("old offsets", 1)
 		if s.offset("g") != tiers.NoOffset {
 			t.Error("old offsets are there still")
 		}
 		commit()
 		_, err = s.DeleteOffsets(t.Context(), "g", []tiers.TopicPartition{{Topic: "t"}, {Topic: "t", Partition: 1}, {Topic: "t", Partition: 2}})
 		wantKind(t, "delete", err, 0)
-		asked("offsets to delete", 1)
+		requested("offsets to delete", 1)
 	})
 }

@@ -12,7 +12,7 @@ import (
 
 func TestCommitInFlightFailsAfterTheNodeIsFenced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := &slowStore{Store: model.New(model.Options{}), hold: make(chan struct{}), asked: make(chan struct{}, 1)}
+		store := &slowStore{Store: model.New(model.Options{}), hold: make(chan struct{}), requested: make(chan struct{}, 1)}
 		s := newStand(t, store, Limits{})
 		s.stop()
 		o, node := s.o, &fencing{plainNode: s.node, left: math.MaxInt}
@@ -21,7 +21,7 @@ func TestCommitInFlightFailsAfterTheNodeIsFenced(t *testing.T) {
 		wantKind(t, "open", err, 0)
 		synctest.Wait()
 		go func() {
-			<-store.asked
+			<-store.requested
 			synctest.Wait()
 			node.left = 0
 			close(store.hold)

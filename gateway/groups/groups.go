@@ -102,7 +102,7 @@ type Coordinator struct {
 	o       Options
 	metrics *metrics
 	calls   atomic.Uint64 // source of request IDs
-	seen    atomic.Pointer[picture]
+	seen    atomic.Pointer[topicSnapshot]
 	weight  atomic.Int64 // memory of all groups that have an owner; each owner adds its changes
 
 	life    context.Context // bounds the owners and background tasks

@@ -109,13 +109,13 @@ func TestH11_OtherCommitsOfMembersCount(t *testing.T) {
 // transaction that would store it. The catalog has not heard of the purge yet.
 func TestH11_PurgedWhileACommitIsOnItsWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := &slowStore{Store: model.New(model.Options{}), asked: make(chan struct{}, 9)}
+		store := &slowStore{Store: model.New(model.Options{}), requested: make(chan struct{}, 9)}
 		s := newStand(t, store, Limits{})
 		m := s.started("g", 1)[0]
 		store.hold = make(chan struct{})
 		committed := make(chan error, 1)
 		go func() { committed <- m.commit(7) }()
-		<-store.asked
+		<-store.requested
 		if _, err := s.store.Purge(t.Context(), s.o.Session, s.node.topic.ID, map[int32]tiers.HistoryGen{0: 2}); err != nil {
 			t.Fatal(err)
 		}

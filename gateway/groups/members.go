@@ -39,16 +39,16 @@ func (c *Coordinator) Sync(ctx context.Context, group string, s classic.Sync) (c
 	a, err := c.await(ctx, group, func(m machine, now time.Time, call classic.Call) []classic.Answer {
 		g, _ := classicOf(m)
 		s.Full = c.full(true)
-		answers := g.Sync(now, call, s)
+		responses := g.Sync(now, call, s)
 		s.Assignments = nil // only the leader's assignments are used
-		return answers
+		return responses
 	})
 	return a.Sync, err
 }
 
 // Heartbeat keeps a member's session alive, or returns the reason why the member must rejoin.
 func (c *Coordinator) Heartbeat(ctx context.Context, group string, who classic.Identity, generation int32) error {
-	return c.ask(ctx, group, func(m machine, now time.Time) error {
+	return c.query(ctx, group, func(m machine, now time.Time) error {
 		g, _ := classicOf(m)
 		return g.Heartbeat(now, who, generation)
 	})
@@ -67,9 +67,9 @@ func (c *Coordinator) Leave(ctx context.Context, group string, who []classic.Ide
 	defer c.leave(o)
 	e := c.event(func(s *state, now time.Time, call classic.Call) []classic.Answer {
 		g, _ := classicOf(s.group)
-		var answers []classic.Answer
-		errs, answers = g.Leave(now, who)
-		return append(answers, classic.Answer{Call: call})
+		var responses []classic.Answer
+		errs, responses = g.Leave(now, who)
+		return append(responses, classic.Answer{Call: call})
 	})
 	err = o.send(ctx, e) // the event sets errs
 	return errs, err
@@ -112,8 +112,8 @@ func (c *Coordinator) await(ctx context.Context, group string, do func(machine, 
 	return a, a.Err
 }
 
-// ask runs f on the group's loop and returns its result.
-func (c *Coordinator) ask(ctx context.Context, group string, do func(machine, time.Time) error) error {
+// query runs f on the group's loop and returns its result.
+func (c *Coordinator) query(ctx context.Context, group string, do func(machine, time.Time) error) error {
 	o, err := c.enter(group)
 	if err != nil {
 		return err

@@ -55,14 +55,14 @@ func TestRestartsForceNoRebalance(t *testing.T) {
 // slowStore holds commits up, and fails what is stored of groups.
 type slowStore struct {
 	control.Store
-	hold   chan struct{} // commits wait until it is closed
-	asked  chan struct{} // gets a token when one begins to
-	failed atomic.Bool
+	hold      chan struct{} // commits wait until it is closed
+	requested chan struct{} // gets a token when one begins to
+	failed    atomic.Bool
 }
 
 func (s *slowStore) CommitOffsets(ctx context.Context, ses control.Session, cs []control.OffsetCommit) error {
 	if s.hold != nil {
-		s.asked <- struct{}{}
+		s.requested <- struct{}{}
 		<-s.hold
 	}
 	return s.Store.CommitOffsets(ctx, ses, cs)
@@ -79,13 +79,13 @@ func (s *slowStore) PutGroup(ctx context.Context, ses control.Session, g control
 // the next generation is told of, so whoever takes over reads on behind it.
 func TestLateCommitIsNotLost(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := &slowStore{Store: model.New(model.Options{}), asked: make(chan struct{}, 1)}
+		store := &slowStore{Store: model.New(model.Options{}), requested: make(chan struct{}, 1)}
 		s := newStand(t, store, Limits{})
 		first := s.started("g", 1)[0]
 		store.hold = make(chan struct{})
 		committed := make(chan error, 1)
 		go func() { committed <- first.commit(7) }()
-		<-store.asked
+		<-store.requested
 
 		second := &member{s: s, group: "g"}
 		joined := make(chan error, 1)

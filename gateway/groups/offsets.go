@@ -70,7 +70,7 @@ func (c *Coordinator) CommitAs(ctx context.Context, group string, who classic.Id
 	if len(ended) == 0 {
 		return errs
 	}
-	_ = c.ask(ctx, group, func(m machine, _ time.Time) error { // on failure, the member's next commit repeats this
+	_ = c.query(ctx, group, func(m machine, _ time.Time) error { // on failure, the member's next commit repeats this
 		switch g := m.(type) {
 		case *classic.Group:
 			g.Outdated(who, generation)
@@ -131,7 +131,7 @@ func (c *Coordinator) commitAs(ctx context.Context, group string, who classic.Id
 			rows = append(rows, pending{again: again})
 		}
 		rows[at].row = row
-		rows[at].asked = append(rows[at].asked, i)
+		rows[at].commits = append(rows[at].commits, i)
 	}
 	c.put(ctx, t, rows, errs)
 	maps.DeleteFunc(read, func(i int, _ classic.History) bool { return errs[i] == nil || tiers.KindOf(errs[i]) != again })
@@ -140,13 +140,13 @@ func (c *Coordinator) commitAs(ctx context.Context, group string, who classic.Id
 
 // pending is a row to be stored, with the indexes of the commits that it covers.
 type pending struct {
-	row   control.OffsetCommit
-	asked []int
-	again tiers.Kind // error for a member whose history ended; Other for a non-member
+	row     control.OffsetCommit
+	commits []int
+	again   tiers.Kind // error for a member whose history ended; Other for a non-member
 }
 
-func (p pending) refuse(errs []error, err error) {
-	for _, i := range p.asked {
+func (p pending) reject(errs []error, err error) {
+	for _, i := range p.commits {
 		errs[i] = err
 	}
 }
@@ -169,7 +169,7 @@ func (c *Coordinator) put(ctx context.Context, t *term, rows []pending, errs []e
 		}
 		if len(rest) == len(rows) { // no single row caused the failure
 			for _, p := range rows {
-				p.refuse(errs, err)
+				p.reject(errs, err)
 			}
 			return
 		}
@@ -199,7 +199,7 @@ func (c *Coordinator) sift(ctx context.Context, rows []pending, errs []error) []
 			if p.again != tiers.Other {
 				err = tiers.E(p.again, "commit offset", "group "+p.row.Group, "join again: %w", err)
 			}
-			p.refuse(errs, err)
+			p.reject(errs, err)
 			continue
 		}
 		rest = append(rest, p)

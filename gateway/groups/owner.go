@@ -17,12 +17,12 @@ const (
 	linger = time.Minute
 	// saveTimeout limits the wait for the control plane when a group is saved or loaded.
 	saveTimeout = 10 * time.Second
-	// tryAgain is the delay before a failed load or save is retried.
-	tryAgain = time.Second
+	// retryDelay is the delay before a failed load or save is retried.
+	retryDelay = time.Second
 	// brief is the longest time that a batch of heartbeats may take without causing a pause.
 	brief = 20 * time.Millisecond
-	// longestRest is the maximum length of that pause.
-	longestRest = time.Second
+	// maxPause is the maximum length of that pause.
+	maxPause = time.Second
 	// small is the group size in bytes below which a slow save is due to the disk.
 	small = 64 << 10
 )
@@ -54,12 +54,12 @@ type owner struct {
 
 // state is owned by the loop.
 type state struct {
-	group   machine // nil if loading failed
-	waiting map[classic.Call]chan<- classic.Answer
-	used    time.Time // time of the last commit
-	rested  time.Time // heartbeats are paused until this time
-	wrote   int       // size of the encoded members at the last save
-	weight  int       // the group's share of Coordinator.weight
+	group       machine // nil if loading failed
+	waiting     map[classic.Call]chan<- classic.Answer
+	used        time.Time // time of the last commit
+	pausedUntil time.Time // heartbeats are paused until this time
+	wrote       int       // size of the encoded members at the last save
+	weight      int       // the group's share of Coordinator.weight
 }
 
 func newOwner(c *Coordinator, t *term, id string) *owner {
@@ -72,7 +72,7 @@ func (o *owner) loop() {
 	defer func() {
 		o.c.weight.Add(int64(-s.weight))
 		for call := range s.waiting {
-			s.answer(classic.Answer{Call: call, Err: errGone(o.id)})
+			s.respond(classic.Answer{Call: call, Err: errGone(o.id)})
 		}
 	}()
 	o.load(s)
@@ -80,18 +80,18 @@ func (o *owner) loop() {
 	defer timer.Stop()
 	for {
 		beats, pause := o.beats, o.pause(s)
-		if rest := s.rested.Sub(o.c.o.Node.Now()); rest > 0 {
+		if rest := s.pausedUntil.Sub(o.c.o.Node.Now()); rest > 0 {
 			beats, pause = nil, min(pause, rest)
 		}
 		timer.Reset(pause)
 		select {
 		case e := <-o.mail:
-			o.turn(s, e)
+			o.handle(s, e)
 		case e := <-beats:
-			o.hear(s, e)
+			o.handleHeartbeats(s, e)
 		case <-timer.C:
 			if o.ready(s) == nil { // otherwise heartbeats are failing, so no session may expire
-				o.settle(s, tick(s.group, o.c.o.Node.Now()))
+				o.saveAndRespond(s, tick(s.group, o.c.o.Node.Now()))
 			}
 		case <-o.left:
 		case <-o.term.life.Done():
@@ -107,7 +107,7 @@ func (o *owner) loop() {
 func (o *owner) pause(s *state) time.Duration {
 	switch {
 	case s.group == nil || s.group.Unsaved():
-		return tryAgain
+		return retryDelay
 	case s.group.Wake().IsZero():
 		return linger
 	}
@@ -119,49 +119,49 @@ func (o *owner) unused(s *state) bool {
 	return s.group != nil && s.group.AtRest() && o.c.o.Node.Now().Sub(s.used) >= linger
 }
 
-// turn processes one event.
-func (o *owner) turn(s *state, e event) {
+// handle processes one event.
+func (o *owner) handle(s *state, e event) {
 	if err := o.ready(s); err != nil {
 		e.done <- classic.Answer{Call: e.call, Err: err}
 		return
 	}
 	s.waiting[e.call] = e.done
-	o.settle(s, e.do(s, o.c.o.Node.Now()))
+	o.saveAndRespond(s, e.do(s, o.c.o.Node.Now()))
 }
 
-// hear processes all queued heartbeats and then responds. If that was slow, it pauses four times
+// handleHeartbeats processes all queued heartbeats and then responds. If that was slow, it pauses four times
 // as long, so that one busy group cannot monopolize a CPU or the control plane.
-func (o *owner) hear(s *state, e event) {
+func (o *owner) handleHeartbeats(s *state, e event) {
 	if err := o.ready(s); err != nil {
 		e.done <- classic.Answer{Call: e.call, Err: err}
 		return
 	}
 	began := o.c.o.Node.Now()
-	var heard []event
+	var batch []event
 	for more := true; more; {
 		s.waiting[e.call] = e.done
 		e.do(s, began)
-		heard = append(heard, e)
+		batch = append(batch, e)
 		select {
 		case e = <-o.beats:
 		default:
 			more = false
 		}
 	}
-	var answers []classic.Answer
-	for _, h := range heard {
-		answers = append(answers, h.then(s, began)...)
+	var responses []classic.Answer
+	for _, h := range batch {
+		responses = append(responses, h.then(s, began)...)
 	}
 	now := o.c.o.Node.Now()
 	took := now.Sub(began)
 	s.wrote = 0
-	o.settle(s, answers)
+	o.saveAndRespond(s, responses)
 	if s.wrote > small {
 		now = o.c.o.Node.Now()
 		took = now.Sub(began)
 	}
 	if took > brief {
-		s.rested = now.Add(min(4*took, longestRest))
+		s.pausedUntil = now.Add(min(4*took, maxPause))
 	}
 }
 
@@ -179,23 +179,23 @@ func (o *owner) ready(s *state) error {
 	return nil
 }
 
-// settle persists the state and then sends responses, or retriable errors if saving fails.
-func (o *owner) settle(s *state, answers []classic.Answer) {
+// saveAndRespond persists the state and then sends responses, or retriable errors if saving fails.
+func (o *owner) saveAndRespond(s *state, responses []classic.Answer) {
 	if s.group.Unsaved() {
 		if err := o.save(s); err != nil {
 			o.c.o.Log.Warn("failed to persist consumer group state; members will retry", "group", o.id, "err", err)
-			for i := range answers {
-				answers[i] = classic.Answer{Call: answers[i].Call, Err: err}
+			for i := range responses {
+				responses[i] = classic.Answer{Call: responses[i].Call, Err: err}
 			}
 		}
 	}
 	o.show(s)
-	for _, a := range answers {
-		s.answer(a)
+	for _, a := range responses {
+		s.respond(a)
 	}
 }
 
-func (s *state) answer(a classic.Answer) {
+func (s *state) respond(a classic.Answer) {
 	if done := s.waiting[a.Call]; done != nil {
 		delete(s.waiting, a.Call)
 		done <- a

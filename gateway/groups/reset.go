@@ -31,7 +31,7 @@ type Moved struct {
 // the new offsets.
 func (c *Coordinator) PlanReset(ctx context.Context, group string, r Reset) ([]Moved, error) {
 	const op = "reset offsets"
-	err := c.ask(ctx, group, func(g machine, _ time.Time) error {
+	err := c.query(ctx, group, func(g machine, _ time.Time) error {
 		if n := g.Size(); n > 0 {
 			return tiers.E(tiers.GroupNotEmpty, op, "group "+group, "nothing was changed: the group has members (%d) that would overwrite the offsets; stop them first", n)
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// beside starts another node over the control plane of s, which looks for slots each second.
-func (s *stand) beside(id tiers.NodeID) *stand {
+// addNode starts another node over the control plane of s, which looks for slots each second.
+func (s *stand) addNode(id tiers.NodeID) *stand {
 	s.t.Helper()
 	o := &stand{t: s.t, store: s.store, node: s.node, lim: s.lim, id: id, watch: time.Second}
 	o.start()
@@ -52,10 +52,10 @@ func (m *member) at(s *stand) *member {
 // does not land.
 func TestSlotMoves(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := &slowStore{Store: model.New(model.Options{}), asked: make(chan struct{}, 1)}
+		store := &slowStore{Store: model.New(model.Options{}), requested: make(chan struct{}, 1)}
 		one := newStand(t, store, Limits{})
 		one.announce("there:9092")
-		two := one.beside(2)
+		two := one.addNode(2)
 		old := one.started("g", 1)[0]
 		wantKind(t, "commit", old.commit(5), 0)
 		one.names(1)
@@ -72,7 +72,7 @@ func TestSlotMoves(t *testing.T) {
 		store.hold = make(chan struct{})
 		late := make(chan error, 1)
 		go func() { late <- old.commit(7) }()
-		<-store.asked
+		<-store.requested
 		synctest.Wait()
 		held := store.hold
 		store.hold = nil
@@ -107,7 +107,7 @@ func TestMembersMoveWithASlot(t *testing.T) {
 		one.watch = time.Second
 		one.start()
 		one.announce("there:9092")
-		two, three := one.beside(2), one.beside(3)
+		two, three := one.addNode(2), one.addNode(3)
 		ms := one.started("g", 1)
 		ms = append(ms, &member{s: one, group: "g"})
 		joined := make(chan error, 2)
@@ -160,7 +160,7 @@ func TestSlotIsTakenToTheEnd(t *testing.T) {
 		store := &unlisted{Store: model.New(model.Options{})}
 		one := newStand(t, store, Limits{})
 		one.announce("there:9092")
-		two := one.beside(2)
+		two := one.addNode(2)
 		one.started("g", 1)
 		store.down.Store(true)
 		one.announce("")

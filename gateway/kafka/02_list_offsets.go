@@ -37,7 +37,7 @@ func (s *Server) listOffsets(c *call) response {
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, 0, len(req.Topics))
 	twice := namedTwice(req)
 	var g errgroup.Group
-	g.SetLimit(lookUps)
+	g.SetLimit(maxConcurrentLookups)
 	for _, t := range req.Topics {
 		rt := kmsg.NewListOffsetsResponseTopic()
 		rt.Topic = t.Topic
@@ -72,9 +72,9 @@ func (s *Server) listOffsets(c *call) response {
 	return response{resp: resp, code: code}
 }
 
-// lookUps is the number of partitions of one request that are searched concurrently. Each may wait
+// maxConcurrentLookups is the number of partitions of one request that are searched concurrently. Each may wait
 // for the bucket; they share one limit on decompressed data.
-const lookUps = 16
+const maxConcurrentLookups = 16
 
 // namedTwice finds the partitions that occur more than once.
 func namedTwice(req *kmsg.ListOffsetsRequest) map[tiers.TopicPartition]bool {

@@ -31,7 +31,7 @@ func (s *Server) offsetCommit(c *call) response {
 	resp.Topics = make([]kmsg.OffsetCommitResponseTopic, 0, len(req.Topics))
 	denied := c.authorize(req.Group)
 	var commits []groups.Commit
-	var answers []*kmsg.OffsetCommitResponseTopicPartition
+	var results []*kmsg.OffsetCommitResponseTopicPartition
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		rt := kmsg.NewOffsetCommitResponseTopic()
@@ -56,7 +56,7 @@ func (s *Server) offsetCommit(c *call) response {
 			}
 			if rp.ErrorCode == codeNone {
 				commits = append(commits, commitOf(req.Version, t.Topic, p))
-				answers = append(answers, rp)
+				results = append(results, rp)
 			}
 		}
 		resp.Topics = append(resp.Topics, rt)
@@ -64,7 +64,7 @@ func (s *Server) offsetCommit(c *call) response {
 	if len(commits) > 0 {
 		who, generation := committer(req)
 		for i, err := range s.groups.CommitAs(c.ctx, req.Group, who, generation, commits) {
-			answers[i].ErrorCode = groupCode(err)
+			results[i].ErrorCode = groupCode(err)
 		}
 	}
 	code := codeNone

@@ -29,14 +29,14 @@ func (s *Server) saslAuthenticate(c *call) response {
 	if c.conn.authState.login == nil {
 		return reject(codeIllegalSASLState, "SaslHandshake must precede SaslAuthenticate")
 	}
-	said, err := c.conn.step(c.gone, req.SASLAuthBytes, c.arrived)
+	payload, err := c.conn.step(c.gone, req.SASLAuthBytes, c.arrived)
 	switch {
 	case errors.Is(err, users.ErrRefused):
 		return reject(codeAuthenticationFailed, err.Error())
 	case err != nil:
 		return response{hangUp: true, code: codeOf(err)}
 	}
-	resp.SASLAuthBytes = said
+	resp.SASLAuthBytes = payload
 	if c.conn.authState.login == nil {
 		resp.SessionLifetimeMillis = s.lim.SessionLifetime.Milliseconds()
 	}

@@ -48,7 +48,7 @@ type relayedRead struct {
 type relay struct {
 	broker     *broker.Broker
 	read       mesh.Method[relayRequest, relayedRead]
-	stands     mesh.Method[relayRequest, struct{}]
+	revalidate mesh.Method[relayRequest, struct{}]
 	listOffset mesh.Method[relayRequest, partition.OffsetAt]
 	epochEnd   mesh.Method[relayRequest, partition.EpochEnd]
 }
@@ -70,7 +70,7 @@ func newRelay(b *broker.Broker) *relay {
 			res, err := o.Read(ctx, partition.ReadRequest{From: r.Offset, CurrentEpoch: r.CurrentEpoch, FetchedEpoch: r.Epoch, MaxBytes: r.MaxBytes, MinOne: r.MinOne})
 			return relayedRead{&res.View.Watermarks, res.View.History, res.View.Epoch, res.Records, res.Diverging}, err
 		}),
-		stands: onOwner(b, "kafka.stands", func(_ context.Context, o *partition.Owner, r relayRequest) (struct{}, error) {
+		revalidate: onOwner(b, "kafka.stands", func(_ context.Context, o *partition.Owner, r relayRequest) (struct{}, error) {
 			return struct{}{}, o.Stands(&partition.View{History: r.History}, r.Offset, r.CurrentEpoch)
 		}),
 		listOffset: onOwner(b, "kafka.list-offset", func(ctx context.Context, o *partition.Owner, r relayRequest) (partition.OffsetAt, error) {
@@ -170,7 +170,7 @@ func (l *relayedLog) Read(ctx context.Context, r partition.ReadRequest) (partiti
 func (l *relayedLog) Stands(v *partition.View, from tiers.Offset, _ tiers.LeaderEpoch) error {
 	ctx, cancel := context.WithTimeout(context.Background(), relayTimeout)
 	defer cancel()
-	_, err := l.stands.Call(ctx, l.leader, relayRequest{Partition: l.id, History: v.History, Offset: from, CurrentEpoch: v.Epoch})
+	_, err := l.revalidate.Call(ctx, l.leader, relayRequest{Partition: l.id, History: v.History, Offset: from, CurrentEpoch: v.Epoch})
 	return redirect(err)
 }
 

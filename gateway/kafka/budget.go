@@ -77,15 +77,15 @@ type pace struct {
 	speed int       // bytes per second; 0 if unknown
 }
 
-// answers records the start of a response.
-func (p *pace) answers(size int, now time.Time) {
+// responseStarted records the start of a response.
+func (p *pace) responseStarted(size int, now time.Time) {
 	if size >= large {
 		p.sent, p.since = size, now
 	}
 }
 
-// asks records the arrival of the next request.
-func (p *pace) asks(at time.Time) {
+// requestArrived records the arrival of the next request.
+func (p *pace) requestArrived(at time.Time) {
 	took := at.Sub(p.since)
 	if p.sent > 0 && took >= 0 { // otherwise the request was sent before the response arrived
 		p.speed = int(float64(p.sent) / max(took, time.Millisecond).Seconds())

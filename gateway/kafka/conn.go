@@ -166,7 +166,7 @@ func (c *conn) complain(p *protocolError) {
 func (c *conn) handle(f frame) (goOn bool) {
 	c.rest.end()
 	defer c.rest.begin()
-	c.pace.asks(f.arrived)
+	c.pace.requestArrived(f.arrived)
 	q := &call{ctx: c.half.ctx, gone: c.gone, conn: c, version: f.version, arrived: f.arrived, frame: f}
 	defer q.release()
 	c.guarded(f, func() { goOn = c.dispatch(f, q) })
@@ -247,7 +247,7 @@ func (c *conn) write(f frame, a response) error {
 	case a.fetch != nil:
 		c.out = appendHeader(c.out, f.corr, f.key, a.fetch.version >= 12)
 		c.out, c.vec, size = a.fetch.encode(c.out, c.vec)
-		c.pace.answers(size, time.Now())
+		c.pace.responseStarted(size, time.Now())
 	case a.resp != nil:
 		c.out = appendHeader(c.out, f.corr, f.key, a.resp.IsFlexible())
 		c.out = a.resp.AppendTo(c.out)

@@ -33,7 +33,7 @@ func TestElectLeaders(t *testing.T) {
 	}
 	c := r.pipe()
 	defer c.nc.Close()
-	ask := func(kind int8, all bool) string {
+	elect := func(kind int8, all bool) string {
 		req := kmsg.NewPtrElectLeadersRequest()
 		req.Version, req.ElectionType = 2, kind
 		if !all {
@@ -62,7 +62,7 @@ func TestElectLeaders(t *testing.T) {
 		{0, false, "0 known 0:84 1:0 2:80 3:80 4:84 5:3"},
 		{0, true, "0 alone known 2:80 3:80"},
 	} {
-		if got := ask(w.kind, w.all); got != w.want {
+		if got := elect(w.kind, w.all); got != w.want {
 			t.Errorf("election of kind %d, all %v: %s, want %s", w.kind, w.all, got, w.want)
 		}
 	}

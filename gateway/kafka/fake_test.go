@@ -32,7 +32,7 @@ type fakeLog struct {
 	aborted  []local.AbortedTxn
 	bucket   chan struct{} // reads below LocalLogStart wait until it is closed
 	gets     int           // of the bucket
-	damaged  bool          // whoever reads panics
+	panics   bool          // whoever reads panics
 	copied   int64         // bytes in it
 	search   time.Duration // that a look-up by time takes there
 	deaf     bool          // waiting for the bucket goes on after the context ended
@@ -138,7 +138,7 @@ func (l *fakeLog) Append(ctx context.Context, r partition.AppendRequest) (partit
 func (l *fakeLog) Read(ctx context.Context, r partition.ReadRequest) (partition.ReadResult, error) {
 	l.mu.Lock()
 	v, bucket, err, deaf := l.view, l.bucket, l.err, l.deaf
-	if l.damaged {
+	if l.panics {
 		l.mu.Unlock()
 		panic("on purpose")
 	}

@@ -133,8 +133,8 @@ func TestColdReadsReserveWhatTheyMayGive(t *testing.T) {
 		defer c.nc.Close()
 		req := fetchOf(12, parts...)
 		req.MaxBytes = int32(3 * size)
-		answered := make(chan *kmsg.FetchResponse)
-		go func() { answered <- ask[*kmsg.FetchResponse](c, req) }()
+		responded := make(chan *kmsg.FetchResponse)
+		go func() { responded <- ask[*kmsg.FetchResponse](c, req) }()
 		synctest.Wait()
 		rest := int64(r.srv.lim.InFlightResponseBytes) - int64(req.MaxBytes)
 		if !r.srv.responses.TryAcquire(rest) {
@@ -142,7 +142,7 @@ func TestColdReadsReserveWhatTheyMayGive(t *testing.T) {
 		} else {
 			r.srv.responses.Release(rest)
 		}
-		<-answered
+		<-responded
 		c.nc.Close()
 		synctest.Wait()
 		r.balanced()

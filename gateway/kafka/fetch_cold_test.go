@@ -120,7 +120,7 @@ func TestPanicBesideAFetch(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
 		parts, size := mixed(t, r, 2, 3, 100, func(i int) bool { return i == 0 })
-		r.node.log(t, "known", 0).damaged = true
+		r.node.log(t, "known", 0).panics = true
 		c := r.pipe()
 		defer c.nc.Close()
 		req := fetchOf(12, parts...)

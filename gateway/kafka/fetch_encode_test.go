@@ -12,8 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// randomAnswer makes a response of any shape.
-func randomAnswer(r *rand.Rand, version int16) *fetchResponse {
+// randomResponse makes a response of any shape.
+func randomResponse(r *rand.Rand, version int16) *fetchResponse {
 	a := &fetchResponse{version: version, committed: r.IntN(2) == 0}
 	if version >= 7 {
 		a.code, a.session = int16(r.IntN(3)*70), r.Int32()
@@ -142,7 +142,7 @@ func TestFetchEncodingIsKmsgs(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for v := int16(4); v <= 18; v++ {
 		for range 300 {
-			checkEncoding(t, randomAnswer(r, v))
+			checkEncoding(t, randomResponse(r, v))
 		}
 	}
 }
@@ -152,7 +152,7 @@ func FuzzFetchEncodingIsKmsgs(f *testing.F) {
 	f.Add(uint64(3), uint64(4), int16(12))
 	f.Add(uint64(5), uint64(6), int16(18))
 	f.Fuzz(func(t *testing.T, a, b uint64, v int16) {
-		checkEncoding(t, randomAnswer(rand.New(rand.NewPCG(a, b)), 4+(v%15+15)%15))
+		checkEncoding(t, randomResponse(rand.New(rand.NewPCG(a, b)), 4+(v%15+15)%15))
 	})
 }
 

@@ -147,9 +147,9 @@ func (f *frameReader) token() ([]byte, error) {
 	if err := f.within(f.srv.lim.FrameTimeout); err != nil {
 		return nil, err
 	}
-	said := make([]byte, n)
-	_, err = io.ReadFull(f.r, said)
-	return said, err
+	payload := make([]byte, n)
+	_, err = io.ReadFull(f.r, payload)
+	return payload, err
 }
 
 // body reads the remaining n-8 bytes of a frame. The connection limit bounds small frames. A large

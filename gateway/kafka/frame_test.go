@@ -25,7 +25,7 @@ import (
 // nothing is set aside, and the log says what it was, once.
 func TestRows1and2NotAFrame(t *testing.T) {
 	for name, c := range map[string]struct {
-		bytes, reason, says string
+		bytes, reason, wantText string
 	}{
 		"largest":         {"\x7f\xff\xff\xff", "frame", "2147483647 bytes is larger"},
 		"negative":        {"\xff\xff\xff\xff", "frame", "-1 bytes is shorter"},
@@ -47,8 +47,8 @@ func TestRows1and2NotAFrame(t *testing.T) {
 				c2.closed()
 			}
 			r.stop()
-			if n := strings.Count(r.logs.String(), "[WARN]"); n != 1 || !strings.Contains(r.logs.String(), c.says) {
-				t.Errorf("%d lines that should say %q: %s", n, c.says, r.logs)
+			if n := strings.Count(r.logs.String(), "[WARN]"); n != 1 || !strings.Contains(r.logs.String(), c.wantText) {
+				t.Errorf("%d lines that should say %q: %s", n, c.wantText, r.logs)
 			}
 			if n := counted(t, r.srv.metrics.protocol.WithLabelValues(c.reason)); n != 3 {
 				t.Errorf("strandline_protocol_errors_total{reason=%q} is %v, want 3", c.reason, n)

@@ -10,7 +10,7 @@ type metrics struct {
 	requests    *prometheus.CounterVec
 	duration    *prometheus.HistogramVec
 	connections *prometheus.GaugeVec
-	refused     *prometheus.CounterVec
+	rejected    *prometheus.CounterVec
 	protocol    *prometheus.CounterVec
 	logins      *prometheus.CounterVec
 	reloads     *prometheus.CounterVec
@@ -33,7 +33,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		connections: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "strandline_connections", Help: "Open Kafka connections.",
 		}, []string{"listener"}),
-		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
+		rejected: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "strandline_connections_refused_total", Help: "Rejected Kafka connections, by the limit reached.",
 		}, []string{"reason"}),
 		protocol: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -62,7 +62,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}),
 	}
 	if r != nil {
-		r.MustRegister(m.requests, m.duration, m.connections, m.refused, m.protocol, m.logins, m.reloads, m.expiry, m.throttled, m.sent, m.received, m.sessions)
+		r.MustRegister(m.requests, m.duration, m.connections, m.rejected, m.protocol, m.logins, m.reloads, m.expiry, m.throttled, m.sent, m.received, m.sessions)
 	}
 	return m
 }

@@ -80,7 +80,7 @@ func (c *conn) challenge() (tiers.NodeID, error) {
 	trust := c.listener.Trust
 	offer := kmsg.NewPtrSASLHandshakeResponse()
 	offer.SupportedMechanisms = []string{proofMechanism}
-	err := c.hear(keySASLHandshake, func(r kmsg.Request) (kmsg.Response, error) {
+	err := c.serveOne(keySASLHandshake, func(r kmsg.Request) (kmsg.Response, error) {
 		if requested, _ := r.(*kmsg.SASLHandshakeRequest); requested.Mechanism != proofMechanism {
 			offer.ErrorCode = codeUnsupportedMechanism
 			return offer, errors.New("unsupported mechanism: " + requested.Mechanism)
@@ -92,29 +92,29 @@ func (c *conn) challenge() (tiers.NodeID, error) {
 	}
 	var g greeting
 	response := newNonce()
-	if err := c.hear(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
+	if err := c.serveOne(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
 		var ok bool
-		if g, ok = decodeGreeting(said(r)); !ok {
+		if g, ok = decodeGreeting(authBytes(r)); !ok {
 			return rejectProof("unsupported format of the first inter-node authentication message")
 		}
 		if why := trust.rejects(g); why != "" {
 			return rejectProof(why)
 		}
-		return saying(response[:]), nil
+		return authResponse(response[:]), nil
 	}); err != nil {
 		return 0, err
 	}
-	err = c.hear(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
-		if !trust.holds(said(r), caller, g, response) {
+	err = c.serveOne(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
+		if !trust.holds(authBytes(r), caller, g, response) {
 			return rejectProof("the two nodes have different cluster secrets")
 		}
-		return saying(trust.proof(callee, g, response)), nil
+		return authResponse(trust.proof(callee, g, response)), nil
 	})
 	return g.from, err
 }
 
-// hear reads one request with the given key before the deadline, and responds to it.
-func (c *conn) hear(key int16, say func(kmsg.Request) (kmsg.Response, error)) error {
+// serveOne reads one request with the given key before the deadline, and responds to it.
+func (c *conn) serveOne(key int16, handler func(kmsg.Request) (kmsg.Response, error)) error {
 	c.reader.known = false
 	f, err := c.reader.next(c.gone)
 	if err != nil {
@@ -128,24 +128,24 @@ func (c *conn) hear(key int16, say func(kmsg.Request) (kmsg.Response, error)) er
 	if err != nil {
 		return err
 	}
-	resp, refused := say(req)
+	resp, rejected := handler(req)
 	resp.SetVersion(f.version)
-	return errors.Join(refused, c.write(f, response{resp: resp}))
+	return errors.Join(rejected, c.write(f, response{resp: resp}))
 }
 
-func said(r kmsg.Request) []byte {
+func authBytes(r kmsg.Request) []byte {
 	requested, _ := r.(*kmsg.SASLAuthenticateRequest)
 	return requested.SASLAuthBytes
 }
 
-func saying(b []byte) *kmsg.SASLAuthenticateResponse {
+func authResponse(b []byte) *kmsg.SASLAuthenticateResponse {
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	resp.SASLAuthBytes = b
 	return resp
 }
 
 func rejectProof(why string) (kmsg.Response, error) {
-	resp := saying([]byte{})
+	resp := authResponse([]byte{})
 	resp.ErrorCode, resp.ErrorMessage = codeAuthenticationFailed, &why
 	return resp, errors.New(why)
 }

@@ -115,9 +115,9 @@ func (p *peer) prove(ctx context.Context) error {
 		p.nc = secured
 		return secured.HandshakeContext(ctx)
 	}
-	ask := kmsg.NewPtrSASLHandshakeRequest()
-	ask.Version, ask.Mechanism = 1, proofMechanism
-	offer, err := callPeer[*kmsg.SASLHandshakeResponse](ctx, p, ask)
+	handshake := kmsg.NewPtrSASLHandshakeRequest()
+	handshake.Version, handshake.Mechanism = 1, proofMechanism
+	offer, err := callPeer[*kmsg.SASLHandshakeResponse](ctx, p, handshake)
 	if err != nil {
 		return err
 	}
@@ -125,26 +125,26 @@ func (p *peer) prove(ctx context.Context) error {
 		return fmt.Errorf("the peer offers the SASL mechanisms %v, but this node uses %s", offer.SupportedMechanisms, proofMechanism)
 	}
 	g := greeting{from: trust.Node, to: p.to, nonce: newNonce(), cluster: trust.Cluster}
-	said, err := p.say(ctx, g.encode())
+	reply, err := p.exchange(ctx, g.encode())
 	if err != nil {
 		return err
 	}
 	var response nonce
-	if copy(response[:], said) != len(response) || len(said) != len(response) {
+	if copy(response[:], reply) != len(response) || len(reply) != len(response) {
 		return errors.New("the peer sent an invalid authentication nonce")
 	}
-	said, err = p.say(ctx, trust.proof(caller, g, response))
+	reply, err = p.exchange(ctx, trust.proof(caller, g, response))
 	if err != nil {
 		return err
 	}
-	if !trust.holds(said, callee, g, response) {
+	if !trust.holds(reply, callee, g, response) {
 		return errors.New("the peer failed to prove that it knows the cluster secret")
 	}
 	return nil
 }
 
-// say sends one message of the proof and returns the response.
-func (p *peer) say(ctx context.Context, b []byte) ([]byte, error) {
+// exchange sends one message of the proof and returns the response.
+func (p *peer) exchange(ctx context.Context, b []byte) ([]byte, error) {
 	req := kmsg.NewPtrSASLAuthenticateRequest()
 	req.Version, req.SASLAuthBytes = 2, b
 	resp, err := callPeer[*kmsg.SASLAuthenticateResponse](ctx, p, req)

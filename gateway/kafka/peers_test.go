@@ -407,8 +407,8 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 	r := newPeerRig(t, ours.trust(1, NodeName(1)))
 	stranger := others.trust(2, NodeName(2))
 	stranger.Authority = ours.pool
-	nobody := ours.trust(2, NodeName(2))
-	nobody.Certificate = &tls.Certificate{}
+	untrusted := ours.trust(2, NodeName(2))
+	untrusted.Certificate = &tls.Certificate{}
 	for what, c := range map[string]struct {
 		trust *Trust
 		ok    bool
@@ -420,7 +420,7 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 		"no node":               {ours.trust(2, "db-17.example.org"), false},
 		"almost a node":         {ours.trust(2, "node-+2.strandline.internal"), false},
 		"another authority":     {stranger, false},
-		"no certificate":        {nobody, false},
+		"no certificate":        {untrusted, false},
 	} {
 		l, err := r.connect(c.trust, nil)
 		if err == nil { // the callee's word on our certificate comes with its first answer

@@ -189,7 +189,7 @@ func (s *Server) admit(nc net.Conn, l *listener) {
 	ip := hostOf(nc.RemoteAddr())
 	c := s.newConn(nc, l)
 	if reason := s.enter(c, ip); reason != "" {
-		s.metrics.refused.WithLabelValues(reason).Inc()
+		s.metrics.rejected.WithLabelValues(reason).Inc()
 		s.warn(reason, "connection rejected", "peer", nc.RemoteAddr().String(), "listener", l.Name, "reason", reason)
 		c.hangUp()
 		_ = nc.Close() // It was never used.

@@ -120,7 +120,7 @@ func TestConnectionLimits(t *testing.T) {
 				for _, c := range cs {
 					ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
 				}
-				if n := counted(t, r.srv.metrics.refused.WithLabelValues(name)); n != 1 {
+				if n := counted(t, r.srv.metrics.rejected.WithLabelValues(name)); n != 1 {
 					t.Errorf("refused %v, want 1", n)
 				}
 				cs[1].nc.Close()
@@ -306,7 +306,7 @@ func TestStartSaysWhatIsWrong(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	for name, c := range map[string]struct{ address, says string }{
+	for name, c := range map[string]struct{ address, wantText string }{
 		"taken":    {taken.Addr().String(), "address already in use"},
 		"wildcard": {"0.0.0.0:0", "set the advertised host"},
 		"nonsense": {"not an address", "kafka listener second"},
@@ -317,7 +317,7 @@ func TestStartSaysWhatIsWrong(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err = srv.Start(t.Context()); err == nil || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), "second") {
+		if err = srv.Start(t.Context()); err == nil || !strings.Contains(err.Error(), c.wantText) || !strings.Contains(err.Error(), "second") {
 			t.Errorf("%s: %v", name, err)
 		}
 		if nc, err := net.Dial("tcp", srv.Addr("first").String()); err == nil {

@@ -65,12 +65,12 @@ func (c *conn) greet() bool {
 // the connection.
 func (c *conn) rawTokens() bool {
 	for c.authState.who == nil {
-		said, err := c.reader.token()
+		payload, err := c.reader.token()
 		if err != nil {
 			c.end(err)
 			return false
 		}
-		response, err := c.step(c.gone, said, time.Now())
+		response, err := c.step(c.gone, payload, time.Now())
 		if err != nil {
 			return false
 		}
@@ -82,9 +82,9 @@ func (c *conn) rawTokens() bool {
 }
 
 // step advances the login. Any error closes the connection; users.ErrRefused is delayed first.
-func (c *conn) step(ctx context.Context, said []byte, arrived time.Time) ([]byte, error) {
+func (c *conn) step(ctx context.Context, payload []byte, arrived time.Time) ([]byte, error) {
 	s := &c.authState
-	response, who, err := s.login.Step(ctx, said)
+	response, who, err := s.login.Step(ctx, payload)
 	switch {
 	case err == nil && who == nil:
 		return response, nil

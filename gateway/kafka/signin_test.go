@@ -51,9 +51,9 @@ func handshake(v int16, mechanism string) *kmsg.SASLHandshakeRequest {
 	return req
 }
 
-func authenticate(said string) *kmsg.SASLAuthenticateRequest {
+func authenticate(payload string) *kmsg.SASLAuthenticateRequest {
 	req := kmsg.NewPtrSASLAuthenticateRequest()
-	req.Version, req.SASLAuthBytes = 2, []byte(said)
+	req.Version, req.SASLAuthBytes = 2, []byte(payload)
 	return req
 }
 
@@ -84,7 +84,7 @@ func TestEveryMechanismWithAClient(t *testing.T) {
 			all.Go(func() {
 				defer cl.Close()
 				err := cl.Ping(t.Context())
-				if refused := err != nil && strings.Contains(err.Error(), "SASL_AUTHENTICATION_FAILED"); refused != (pw == "wrong") || !refused && err != nil {
+				if rejected := err != nil && strings.Contains(err.Error(), "SASL_AUTHENTICATION_FAILED"); rejected != (pw == "wrong") || !rejected && err != nil {
 					t.Errorf("%s with %q: %v", m.Name(), pw, err)
 				}
 			})
@@ -182,13 +182,13 @@ func TestRow8RefusalsAreAllTheSame(t *testing.T) {
 			c.do(handshake(1, steps[0]))
 			var resp *kmsg.SASLAuthenticateResponse
 			var began time.Time
-			for _, said := range steps[1:] {
+			for _, payload := range steps[1:] {
 				if resp != nil { // the nonce is the server's
 					nonce, _, _ := strings.Cut(strings.TrimPrefix(string(resp.SASLAuthBytes), "r="), ",")
-					said = strings.Replace(said, "$", nonce, 1)
+					payload = strings.Replace(payload, "$", nonce, 1)
 				}
 				began = time.Now()
-				resp = ask[*kmsg.SASLAuthenticateResponse](c, authenticate(said))
+				resp = ask[*kmsg.SASLAuthenticateResponse](c, authenticate(payload))
 			}
 			if took := time.Since(began); took != rejectionDelay || resp.ErrorCode != 58 {
 				t.Errorf("%s: code %d after %v", name, resp.ErrorCode, took)
@@ -212,14 +212,14 @@ func handshakeV0(t *testing.T) {
 	r := newLocked(t, Limits{})
 	defer r.stop()
 	frame := func(s string) string { return string(binary.BigEndian.AppendUint32(nil, uint32(len(s)))) + s }
-	for said, ok := range map[string]bool{
+	for payload, ok := range map[string]bool{
 		frame("\x00ana\x00" + password): true, frame("\x00ana\x00wrong"): false, frame(""): false, "\xff\xff\xff\xff": false, "\x00\x01\x00\x01": false,
 	} {
 		c := r.pipe()
 		if code := ask[*kmsg.SASLHandshakeResponse](c, handshake(0, "PLAIN")).ErrorCode; code != 0 {
 			t.Fatalf("code %d", code)
 		}
-		if _, err := io.WriteString(c.nc, said); err != nil {
+		if _, err := io.WriteString(c.nc, payload); err != nil {
 			t.Fatal(err)
 		}
 		if !ok {

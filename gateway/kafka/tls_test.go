@@ -119,9 +119,9 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	defer open.Close()
 	next := ours.server()
 	for _, c := range []struct {
-		name   string
-		change func()
-		says   string
+		name     string
+		change   func()
+		wantText string
 	}{
 		{"another one's key", func() {
 			other := ours.server()
@@ -133,7 +133,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 		{"it is empty", func() { store(t, files, next); _ = os.WriteFile(files.CertFile, nil, 0o600) }, "not a valid certificate and key pair"},
 	} {
 		c.change()
-		if err := r.srv.Reload(); err == nil || !strings.Contains(err.Error(), c.says) {
+		if err := r.srv.Reload(); err == nil || !strings.Contains(err.Error(), c.wantText) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 		if err := r.srv.Reload(); err != nil {
@@ -232,9 +232,9 @@ func TestClientsOfAnOldAuthority(t *testing.T) {
 // TestRow2WhoDoesNotSpeakTLS is told in the log, and closed at once.
 func TestRow2WhoDoesNotSpeakTLS(t *testing.T) {
 	r, _ := newSecured(t, newAuthority(t), nil)
-	for _, said := range []string{string(frameOf(kmsg.NewPtrApiVersionsRequest(), 1)), "GET / HTTP/1.1\r\n\r\n", "\x7f\xff\xff\xff\x00"} {
+	for _, payload := range []string{string(frameOf(kmsg.NewPtrApiVersionsRequest(), 1)), "GET / HTTP/1.1\r\n\r\n", "\x7f\xff\xff\xff\x00"} {
 		c := r.tcp()
-		if _, err := c.nc.Write([]byte(said)); err != nil {
+		if _, err := c.nc.Write([]byte(payload)); err != nil {
 			t.Fatal(err)
 		}
 		c.closed()

@@ -45,11 +45,11 @@ func TestOneTrapIsOneFailure(t *testing.T) {
 	r := newRig(t)
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
 	for i := range 1000 {
-		asked := pass()
+		input := pass()
 		if i != 7 {
-			asked.Now = 1_700_000_000_000 // when it keeps everything
+			input.Now = 1_700_000_000_000 // when it keeps everything
 		}
-		if a, err := r.Retain(t.Context(), p, asked); (err != nil) != (i == 7) || len(a.Decisions) != len(asked.Segments) && i != 7 {
+		if a, err := r.Retain(t.Context(), p, input); (err != nil) != (i == 7) || len(a.Decisions) != len(input.Segments) && i != 7 {
 			t.Fatalf("question %d: %+v, %v", i, a, err)
 		}
 	}
@@ -68,9 +68,9 @@ func TestQuarantineIsForTheirOwnFaults(t *testing.T) {
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
 	invoke := func(want plugins.Class, change func(*plugins.Pass)) {
 		t.Helper()
-		asked := pass()
-		change(asked)
-		if _, err := r.Retain(t.Context(), p, asked); plugins.ClassOf(err) != want {
+		input := pass()
+		change(input)
+		if _, err := r.Retain(t.Context(), p, input); plugins.ClassOf(err) != want {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
@@ -118,18 +118,18 @@ func TestWhoGivesWay(t *testing.T) {
 	invoke := func(topic string, p partition.Policy, times int, now int64) {
 		t.Helper()
 		for i := range times {
-			asked := pass()
-			asked.Topic, asked.Partition, asked.Now = topic, int32(i), now
-			if _, err := r.Retain(t.Context(), p, asked); plugins.ClassOf(err) == plugins.Quarantine {
+			input := pass()
+			input.Topic, input.Partition, input.Now = topic, int32(i), now
+			if _, err := r.Retain(t.Context(), p, input); plugins.ClassOf(err) == plugins.Quarantine {
 				t.Fatal(err)
 			}
 		}
 	}
 	const works = 1_700_000_000_000
 	for range maxTrialFailures + 1 { // while it only looks on, there is nothing to take from it
-		asked := pass()
-		asked.Partition = 99
-		if _, err := r.Shadow(t.Context(), bad, asked); err == nil {
+		input := pass()
+		input.Partition = 99
+		if _, err := r.Shadow(t.Context(), bad, input); err == nil {
 			t.Fatal("it answers")
 		}
 	}

@@ -20,8 +20,8 @@ type finding struct {
 	name     string             // topic name from the metadata object, for topics that the journal lacks
 	row      bool               // the segment has a row
 	rowState tiers.SegmentState // state of that row
-	whole    bool               // both objects exist and are valid
-	damaged  bool               // both objects exist, but one is corrupt
+	valid    bool               // both objects exist and are valid
+	corrupt  bool               // both objects exist, but one is corrupt
 	problem  string             // why the segment is not intact
 	lineage  tiers.Lineage      // of the log below its end, from the metadata object
 	bare     int64              // size of the records object if the metadata object is missing or corrupt, else 0
@@ -124,13 +124,13 @@ func (f *finding) compare(p pair) {
 	case f.rowState == tiers.CopyFinished && p.meta.Size != f.segment.MetaSize:
 		f.problem = fmt.Sprintf("the metadata object has %d bytes instead of %d", p.meta.Size, f.segment.MetaSize)
 	default:
-		f.whole = true
+		f.valid = true
 	}
 }
 
-// ask checks both objects by key. Listings have no checksum, so a flipped bit could hide an
+// statBoth checks both objects by key. Listings have no checksum, so a flipped bit could hide an
 // object or change its size.
-func (f *finding) ask(ctx context.Context, b remote.Bucket) (p pair, err error) {
+func (f *finding) statBoth(ctx context.Context, b remote.Bucket) (p pair, err error) {
 	if p.log, err = stat(ctx, b, remote.SegmentKey(f.segment)); err != nil {
 		return p, err
 	}
@@ -153,33 +153,33 @@ func stat(ctx context.Context, b remote.Bucket, key string) (*remote.Object, err
 // read reads the metadata object and checks the records object against it. Corruption is a
 // finding, not an error.
 func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
-	if f.compare(p); !f.whole {
-		asked, err := f.ask(ctx, b)
+	if f.compare(p); !f.valid {
+		found, err := f.statBoth(ctx, b)
 		if err != nil {
-			if asked.log != nil { // the error concerns the metadata object
-				f.bare = asked.log.Size
+			if found.log != nil { // the error concerns the metadata object
+				f.bare = found.log.Size
 			}
 			return f.unreadable(err, "check segment objects")
 		}
-		if f.compare(asked); !f.whole {
-			if asked.log != nil && (asked.meta == nil || asked.log.Size == f.segment.Size) {
-				f.bare = asked.log.Size
+		if f.compare(found); !f.valid {
+			if found.log != nil && (found.meta == nil || found.log.Size == f.segment.Size) {
+				f.bare = found.log.Size
 			}
 			return nil
 		}
-		p = asked
+		p = found
 	}
-	f.whole, f.damaged = false, true
+	f.valid, f.corrupt = false, true
 	var meta *remote.SegmentMeta
-	companion, damage, err := remote.ReadSound(ctx, b, p.meta.Key, remote.MaxMetaSize, func(raw []byte) (err error) {
+	metaObject, decodeErr, err := remote.ReadSound(ctx, b, p.meta.Key, remote.MaxMetaSize, func(raw []byte) (err error) {
 		meta, err = remote.DecodeMeta(raw)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if damage != nil {
-		f.problem = fmt.Sprintf("the metadata object cannot be decoded: %v", damage)
+	if decodeErr != nil {
+		f.problem = fmt.Sprintf("the metadata object cannot be decoded: %v", decodeErr)
 		f.bare = p.log.Size
 		return nil
 	}
@@ -202,8 +202,8 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 	case s.Valid() != nil:
 		f.problem = s.Valid().Error()
 	default:
-		s.State, s.MetaSize = tiers.CopyFinished, companion.Size
-		f.segment, f.whole, f.damaged, f.lineage, f.name = s, true, false, meta.Lineage, meta.TopicName
+		s.State, s.MetaSize = tiers.CopyFinished, metaObject.Size
+		f.segment, f.valid, f.corrupt, f.lineage, f.name = s, true, false, meta.Lineage, meta.TopicName
 	}
 	return nil
 }

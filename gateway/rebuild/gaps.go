@@ -37,9 +37,9 @@ func extendOverLostTail(res *plan.Rebuilt, logStart tiers.Offset) (tail []tiers.
 	return tail
 }
 
-// settleGaps gives up the gaps of a classic partition if the operator accepted their loss.
+// reconcileGaps gives up the gaps of a classic partition if the operator accepted their loss.
 // Otherwise they remain as unreadable ranges, and the rows of tail preserve the log end.
-func (r *run) settleGaps(t *control.Topic, p *control.Partition, res plan.Rebuilt, tail []tiers.RemoteSegment) {
+func (r *run) reconcileGaps(t *control.Topic, p *control.Partition, res plan.Rebuilt, tail []tiers.RemoteSegment) {
 	if !r.opts.AcceptLoss {
 		r.state.Segments = append(r.state.Segments, tail...)
 	}

@@ -185,9 +185,9 @@ func TestReportInPlaceIsOfTheBucket(t *testing.T) {
 		var text strings.Builder
 		_, err = rep.WriteTo(&text)
 		c.must(err)
-		for _, says := range []string{"end in bucket", "local records are kept"} {
-			if strings.Contains(text.String(), says) != inPlace {
-				t.Errorf("in place %t, %q:\n%s", inPlace, says, text.String())
+		for _, wantText := range []string{"end in bucket", "local records are kept"} {
+			if strings.Contains(text.String(), wantText) != inPlace {
+				t.Errorf("in place %t, %q:\n%s", inPlace, wantText, text.String())
 			}
 		}
 	}

@@ -191,7 +191,7 @@ func (r *run) read(ctx context.Context) error {
 	if err := r.regenerateMetadata(ctx, found); err != nil {
 		return unavailable(r.bucket, err)
 	}
-	r.settle(found)
+	r.reconcile(found)
 	if r.state.Cluster == "" {
 		r.state.Cluster = tiers.TopicID(uuid.New()).String()
 		r.report.Note("no cluster id was found in the bucket; assigned the new id %s", r.state.Cluster)

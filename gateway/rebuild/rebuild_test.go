@@ -91,7 +91,7 @@ func (c *cluster) row() control.Topic {
 }
 
 // segment makes the facts and objects of one segment. epochs is its lineage.
-func (c *cluster) segment(t control.Topic, index int32, base, end tiers.Offset, whole tiers.Lineage) tiers.RemoteSegment {
+func (c *cluster) segment(t control.Topic, index int32, base, end tiers.Offset, valid tiers.Lineage) tiers.RemoteSegment {
 	c.t.Helper()
 	c.next++
 	records := bytes.Repeat([]byte{byte(c.next)}, int(end-base)*10)
@@ -100,13 +100,13 @@ func (c *cluster) segment(t control.Topic, index int32, base, end tiers.Offset, 
 	part := t.Partitions[index]
 	s := tiers.RemoteSegment{
 		ID: sid, Partition: tiers.PartitionID{Topic: t.ID, Index: index}, Gen: part.Gen, Base: base, End: end,
-		Epochs: whole.Slice(base, end), MaxTimestamp: int64(end), Size: int64(len(records)), CRC32C: remote.CRC32C(records),
+		Epochs: valid.Slice(base, end), MaxTimestamp: int64(end), Size: int64(len(records)), CRC32C: remote.CRC32C(records),
 		CopierEpoch: part.Epoch, Copier: 1, CreatedAt: clock(),
 	}
 	id, err := c.store.Cluster(c.t.Context())
 	c.must(err)
 	meta, err := remote.EncodeMeta(&remote.SegmentMeta{
-		Cluster: id, TopicName: t.Name, Segment: s, ChunkCRC: []uint32{remote.CRC32C(records)}, Lineage: whole.TruncateEnd(end),
+		Cluster: id, TopicName: t.Name, Segment: s, ChunkCRC: []uint32{remote.CRC32C(records)}, Lineage: valid.TruncateEnd(end),
 	})
 	c.must(err)
 	s.MetaSize = int64(len(meta))
@@ -118,9 +118,9 @@ func (c *cluster) segment(t control.Topic, index int32, base, end tiers.Offset, 
 }
 
 // copied is segment with its rows.
-func (c *cluster) copied(t control.Topic, index int32, base, end tiers.Offset, whole tiers.Lineage) tiers.RemoteSegment {
+func (c *cluster) copied(t control.Topic, index int32, base, end tiers.Offset, valid tiers.Lineage) tiers.RemoteSegment {
 	c.t.Helper()
-	s := c.segment(t, index, base, end, whole)
+	s := c.segment(t, index, base, end, valid)
 	reg := control.RegistryOf(c.store, c.session, nil)
 	f := partition.Fence{Partition: s.Partition, Gen: s.Gen, Epoch: s.CopierEpoch}
 	c.must(reg.CopyStarted(c.t.Context(), f, s))
@@ -348,7 +348,7 @@ func TestRebuildBucketFailsAtTheEnd(t *testing.T) {
 // TestRebuildCopyUnderWay: a copy whose CopyFinished was not committed is adopted
 // if both objects are whole, and removed if not.
 func TestRebuildCopyUnderWay(t *testing.T) {
-	for _, whole := range []bool{true, false} {
+	for _, valid := range []bool{true, false} {
 		c := newCluster(t)
 		orders := c.orders(1)
 		lin := tiers.Lineage{{Epoch: 0, Start: 0}}
@@ -356,16 +356,16 @@ func TestRebuildCopyUnderWay(t *testing.T) {
 		s := c.segment(orders, 0, 40, 50, lin)
 		c.must(control.RegistryOf(c.store, c.session, nil).CopyStarted(t.Context(), partition.Fence{Partition: s.Partition, Gen: 1, Epoch: s.CopierEpoch}, s))
 		c.must(c.journal.Snapshot(t.Context()))
-		if !whole {
+		if !valid {
 			c.must(c.bucket.Delete(t.Context(), remote.MetaKey(s)))
 		}
 		st, rep := c.mustRebuild()
 		want, end := tiers.CopyFinished, tiers.Offset(50)
-		if !whole {
+		if !valid {
 			want, end = tiers.DeleteStarted, 40
 		}
 		if st.Segments[1].State != want || rep.Partitions[0].LogEnd != end || !rep.Whole() {
-			t.Fatalf("whole %t: %s, end %d", whole, st.Segments[1].State, rep.Partitions[0].LogEnd)
+			t.Fatalf("whole %t: %s, end %d", valid, st.Segments[1].State, rep.Partitions[0].LogEnd)
 		}
 	}
 }

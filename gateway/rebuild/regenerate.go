@@ -37,7 +37,7 @@ func (r *run) regenerateMetadata(ctx context.Context, finds []*topicFinds) error
 		for _, f := range bare {
 			g := regeneration{run: r, topic: t, target: f}
 			for _, o := range found.segments {
-				if o != f && o.segment.Partition == f.segment.Partition && o.segment.Gen == f.segment.Gen && (o.whole || o.rowState == tiers.CopyFinished) {
+				if o != f && o.segment.Partition == f.segment.Partition && o.segment.Gen == f.segment.Gen && (o.valid || o.rowState == tiers.CopyFinished) {
 					g.others = append(g.others, o)
 				}
 			}
@@ -95,14 +95,14 @@ func (g *regeneration) regenerate(ctx context.Context) error {
 	}
 	g.report.Note("the metadata of segment [%d,%d) of %s-%d is regenerated from its records: %s", seg.Base, m.Segment.End, g.topic.Name, seg.Partition.Index, f.problem)
 	m.Segment.State, m.Segment.MetaSize = tiers.CopyFinished, int64(len(encoded))
-	f.segment, f.whole, f.damaged, f.problem, f.lineage, f.name = m.Segment, true, false, "", m.Lineage, m.TopicName
+	f.segment, f.valid, f.corrupt, f.problem, f.lineage, f.name = m.Segment, true, false, "", m.Lineage, m.TopicName
 	return nil
 }
 
 // producersBefore returns the producer state at the end of the preceding segment, if there is one.
 func (g *regeneration) producersBefore(ctx context.Context) (*local.Producers, error) {
 	var snapshot []byte
-	if i := slices.IndexFunc(g.others, func(o *finding) bool { return o.whole && o.segment.End == g.target.segment.Base }); i >= 0 {
+	if i := slices.IndexFunc(g.others, func(o *finding) bool { return o.valid && o.segment.End == g.target.segment.Base }); i >= 0 {
 		_, _, err := remote.ReadSound(ctx, g.bucket, remote.MetaKey(g.others[i].segment), remote.MaxMetaSize, func(raw []byte) error {
 			m, err := remote.DecodeMeta(raw)
 			if err == nil {
@@ -132,7 +132,7 @@ func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok 
 			sources = append(sources, o)
 		}
 		// Compaction may have removed the batch with which an epoch began.
-		if o.whole && o.segment.End >= seg.End && g.agrees(*seg, o.lineage) {
+		if o.valid && o.segment.End >= seg.End && g.agrees(*seg, o.lineage) {
 			seg.Epochs = plan.SegmentLineage(o.lineage, seg.Base, seg.End)
 		}
 	}
@@ -147,7 +147,7 @@ func (g *regeneration) place(ctx context.Context, seg *tiers.RemoteSegment) (ok 
 		if !subset {
 			return false, err
 		}
-		needed = needed || smaller || !o.whole || s.Generation < later
+		needed = needed || smaller || !o.valid || s.Generation < later
 		seg.Generation = max(seg.Generation, s.Generation+1)
 	}
 	return needed, nil
@@ -166,7 +166,7 @@ func (g *regeneration) agrees(seg tiers.RemoteSegment, l tiers.Lineage) bool {
 // compare reports whether the target has a subset of the records of source, and whether it has fewer.
 func (g *regeneration) compare(ctx context.Context, source *finding) (subset, smaller bool, err error) {
 	s, counts, total := source.segment, map[tiers.Offset]int64{}, int64(0)
-	if source.whole {
+	if source.valid {
 		_, err := partition.ScanRecords(ctx, g.bucket, s, func(h batch.Header) { counts[h.Last()], total = int64(h.Count), total+int64(h.Count) })
 		if err != nil {
 			return false, false, err
@@ -177,14 +177,14 @@ func (g *regeneration) compare(ctx context.Context, source *finding) (subset, sm
 		if last < s.Base || last >= s.End {
 			continue
 		}
-		if source.whole && b.records > counts[last] {
+		if source.valid && b.records > counts[last] {
 			return false, false, nil
 		}
 		own.records, own.bytes = own.records+b.records, own.bytes+b.bytes
 	}
 	// Only the row of a deleted source remains. The snapshot with that row marks the source's own
 	// sources as deleted, so the target is newer. The size rules out a stray older upload.
-	return source.whole || s.Generation == 0 || own.bytes <= s.Size, own.records < total, nil
+	return source.valid || s.Generation == 0 || own.bytes <= s.Size, own.records < total, nil
 }
 
 // lineage returns the epochs of the log below the end of seg. It always begins at the log start,

@@ -106,8 +106,8 @@ func (r *run) adoptSeals() {
 	}
 }
 
-// settleSealed extends res, which describes the remote segments, with the WAL.
-func (r *run) settleSealed(t *control.Topic, p *control.Partition, res *plan.Rebuilt) *SealReport {
+// reconcileSealed extends res, which describes the remote segments, with the WAL.
+func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.Rebuilt) *SealReport {
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 	index, _ := remoteindex.New(id, p.Gen, res.Rows) // the rows were validated
 	b := seal.Tiers{State: p.Seal, Start: p.LogStart, WAL: seal.Range{From: p.Seal.Offset, End: p.Seal.Offset}, Remote: index}

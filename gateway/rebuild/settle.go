@@ -15,8 +15,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// settle converts the findings to the state that is loaded.
-func (r *run) settle(finds []*topicFinds) {
+// reconcile converts the findings to the state that is loaded.
+func (r *run) reconcile(finds []*topicFinds) {
 	segments := r.state.Segments
 	r.state.Segments = nil
 	for _, f := range finds {
@@ -33,7 +33,7 @@ func (r *run) settle(finds []*topicFinds) {
 	}
 	slices.SortFunc(r.state.Topics, func(a, b control.Topic) int { return cmp.Compare(a.Name, b.Name) })
 	for i := range r.state.Topics {
-		r.settleTopic(&r.state.Topics[i], byTopic[r.state.Topics[i].ID])
+		r.reconcileTopic(&r.state.Topics[i], byTopic[r.state.Topics[i].ID])
 	}
 	r.report.Restored = len(r.state.Offsets)
 	for i := range r.state.Groups { // groups become empty now, which starts their offset retention period
@@ -85,7 +85,7 @@ func (r *run) revive(f *topicFinds) bool {
 	}
 	var newest *finding
 	for _, s := range f.segments {
-		if s.whole && s.name != "" && (newest == nil || s.segment.CreatedAt.After(newest.segment.CreatedAt)) {
+		if s.valid && s.name != "" && (newest == nil || s.segment.CreatedAt.After(newest.segment.CreatedAt)) {
 			newest = s
 		}
 	}
@@ -118,7 +118,7 @@ func (r *run) freeName(name string, id tiers.TopicID) string {
 	return fmt.Sprintf("%.200s-%s", name, id.Hex()[:8])
 }
 
-func (r *run) settleTopic(t *control.Topic, f *topicFinds) {
+func (r *run) reconcileTopic(t *control.Topic, f *topicFinds) {
 	found := make(map[int32][]*finding)
 	if f != nil {
 		for _, s := range f.segments {
@@ -127,7 +127,7 @@ func (r *run) settleTopic(t *control.Topic, f *topicFinds) {
 	}
 	r.grow(t, found)
 	for i := range t.Partitions {
-		r.settlePartition(t, &t.Partitions[i], found[int32(i)])
+		r.reconcilePartition(t, &t.Partitions[i], found[int32(i)])
 	}
 	r.keepCopies(t)
 }
@@ -151,7 +151,7 @@ func (r *run) grow(t *control.Topic, found map[int32][]*finding) {
 		if int(index) < len(t.Partitions) {
 			continue
 		}
-		if r.intact() || int(index) >= control.MaxPartitions || !slices.ContainsFunc(found[index], func(f *finding) bool { return f.whole }) {
+		if r.intact() || int(index) >= control.MaxPartitions || !slices.ContainsFunc(found[index], func(f *finding) bool { return f.valid }) {
 			for _, s := range found[index] {
 				r.report.orphan(remote.SegmentKey(s.segment), s.segment.Size, "belongs to an unknown partition")
 			}
@@ -163,7 +163,7 @@ func (r *run) grow(t *control.Topic, found map[int32][]*finding) {
 	}
 }
 
-func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*finding) {
+func (r *run) reconcilePartition(t *control.Topic, p *control.Partition, found []*finding) {
 	id := tiers.PartitionID{Topic: t.ID, Index: p.Index}
 	byID := make(map[tiers.SegmentID]*finding, len(found))
 	if gen := newest(found, p.Epoch); p.Gen > 0 && gen > p.Gen && !r.intact() { // a purge that the journal lacks
@@ -197,9 +197,9 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 	p.Epoch = max(p.Epoch+tiers.LeaderEpoch(max(0, r.generation-r.journal.SnapshotGeneration)+int64(lost))+1, res.MinEpoch)
 	var sealed *SealReport
 	if p.Seal.Sealed() {
-		sealed = r.settleSealed(t, p, &res)
+		sealed = r.reconcileSealed(t, p, &res)
 	} else if !r.opts.InPlace { // the disk may have what the bucket lacks
-		r.settleGaps(t, p, res, tail)
+		r.reconcileGaps(t, p, res, tail)
 	}
 	rep := PartitionReport{
 		Topic: t.Name, ID: t.ID, Index: p.Index, LogStart: res.LogStart, LogEnd: res.LogEnd, Epoch: p.Epoch,
@@ -212,7 +212,7 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 		if f := byID[j.Segment.ID]; f.segment.Gen < p.Gen {
 			r.purged(f)
 		} else {
-			r.judged(&rep, f, j)
+			r.applyDecision(&rep, f, j)
 		}
 	}
 	if !r.opts.InPlace {
@@ -225,7 +225,7 @@ func (r *run) settlePartition(t *control.Topic, p *control.Partition, found []*f
 // segments uploaded in epoch known or earlier cannot belong to a valid newer history.
 func newest(found []*finding, known tiers.LeaderEpoch) (gen tiers.HistoryGen) {
 	for _, f := range found {
-		if f.whole && f.segment.CopierEpoch > known {
+		if f.valid && f.segment.CopierEpoch > known {
 			gen = max(gen, f.segment.Gen)
 		}
 	}
@@ -246,16 +246,16 @@ func (r *run) purged(f *finding) {
 
 // facts converts the finding for package plan.
 func (f *finding) facts() plan.Found {
-	out := plan.Found{Segment: f.segment, Lineage: f.lineage, Complete: f.whole}
+	out := plan.Found{Segment: f.segment, Lineage: f.lineage, Complete: f.valid}
 	if f.row {
 		out.Row = f.rowState
 	}
 	return out
 }
 
-// judged applies the plan's decision on a segment: it stores the row, if any, and reports a
+// applyDecision applies the plan's decision on a segment: it stores the row, if any, and reports a
 // problem.
-func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged) {
+func (r *run) applyDecision(rep *PartitionReport, f *finding, j plan.Judged) {
 	row := f.segment
 	problem, loss := "", false
 	switch j.Verdict {
@@ -275,7 +275,7 @@ func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged) {
 		// Segments below the log start are not served. The partition owner deletes them, or keeps
 		// complete ones for a policy's grace period.
 		row.State = tiers.DeleteStarted
-		if j.Verdict == plan.Stale && f.whole {
+		if j.Verdict == plan.Stale && f.valid {
 			row.State = tiers.CopyFinished
 		}
 		rep.Doomed++
@@ -283,7 +283,7 @@ func (r *run) judged(rep *PartitionReport, f *finding, j plan.Judged) {
 		// An unfinished upload guaranteed nothing. A segment without a row may have finished after
 		// the snapshot if both of its objects exist.
 		if row.State = tiers.DeleteStarted; !f.row {
-			row.State, loss = 0, f.damaged
+			row.State, loss = 0, f.corrupt
 		}
 		problem = cmp.Or(f.problem, j.Verdict.String())
 	case plan.Missing, plan.Elsewhere, plan.Invalid, plan.Stranded:

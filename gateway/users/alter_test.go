@@ -43,18 +43,18 @@ func TestKeysOfOneMechanism(t *testing.T) {
 	for _, m := range []Mechanism{ScramSHA256, ScramSHA512} {
 		r := newRig(t)
 		other := map[Mechanism]Mechanism{ScramSHA256: ScramSHA512, ScramSHA512: ScramSHA256}[m]
-		asked := func() string {
+		serverFirst := func() string {
 			first, _, _ := r.login(other, "bob", "x")
 			_, salt, _ := strings.Cut(string(first[0]), ",") // and the iterations
 			return salt
 		}
-		before := asked()
+		before := serverFirst()
 		if err := r.Alter(t.Context(), "bob", []Change{r.change(m, "bob's own")}); err != nil {
 			t.Fatal(err)
 		}
 		r.lets("bob", "bob's own", m, Plain)
 		r.lets("bob", "another one")
-		if after := asked(); after != before {
+		if after := serverFirst(); after != before {
 			t.Errorf("%s tells that there is a user: %s, then %s", other, before, after)
 		}
 		if err := r.Alter(t.Context(), "bob", []Change{{Mechanism: other, Forget: true}}); tiers.KindOf(err) != tiers.UserNotFound {

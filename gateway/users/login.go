@@ -77,7 +77,7 @@ func (l *Login) begin(ctx context.Context, message string) ([]byte, error) {
 	}
 	_, keys := keysFor(&l.user, l.mechanism)
 	l.talk = &m.x
-	return []byte(l.talk.ask(m, *keys)), nil
+	return []byte(l.talk.challenge(m, *keys)), nil
 }
 
 // find looks up a user. An unknown name gets decoy keys, which are the same on every node.

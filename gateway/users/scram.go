@@ -14,11 +14,11 @@ import (
 // exchange is the server side of SCRAM (RFC 5802) without channel binding. The caller supplies the
 // keys.
 type exchange struct {
-	header string // GS2 header of the client-first message, which the final message repeats
-	bare   string // rest of the client-first message
-	nonce  string // the server's nonce
-	asked  string // the server-first message
-	keys   control.Keys
+	header      string // GS2 header of the client-first message, which the final message repeats
+	bare        string // rest of the client-first message
+	nonce       string // the server's nonce
+	serverFirst string // the server-first message
+	keys        control.Keys
 }
 
 // firstMessage is the client-first message: "n,,n=NAME,r=NONCE".
@@ -50,11 +50,11 @@ func plainName(s string) (string, bool) {
 	return out, strings.Count(s, "=") == strings.Count(s, "=2C")+strings.Count(s, "=3D")
 }
 
-// ask returns the server-first message for a user with the given keys.
-func (x *exchange) ask(m firstMessage, k control.Keys) string {
+// challenge returns the server-first message for a user with the given keys.
+func (x *exchange) challenge(m firstMessage, k control.Keys) string {
 	x.nonce, x.keys = rand.Text(), k
-	x.asked = fmt.Sprintf("r=%s%s,s=%s,i=%d", m.nonce, x.nonce, base64.StdEncoding.EncodeToString(k.Salt), k.Iterations)
-	return x.asked
+	x.serverFirst = fmt.Sprintf("r=%s%s,s=%s,i=%d", m.nonce, x.nonce, base64.StdEncoding.EncodeToString(k.Salt), k.Iterations)
+	return x.serverFirst
 }
 
 // check verifies the client's proof and returns the server-final message. As in Kafka, the nonce
@@ -73,7 +73,7 @@ func (x *exchange) check(message string, h func() hash.Hash) (reply string, ok b
 	if err != nil || len(proof) != h().Size() {
 		return "", false
 	}
-	talk := x.bare + "," + x.asked + "," + message[:at]
+	talk := x.bare + "," + x.serverFirst + "," + message[:at]
 	for i, b := range mac(h, x.keys.Stored, talk) {
 		proof[i] ^= b // recovers the ClientKey
 	}

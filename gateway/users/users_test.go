@@ -347,7 +347,7 @@ func TestExampleOfRFC7677(t *testing.T) {
 	}
 	m.x.keys = control.Keys{Stored: storedKey(sha256.New, salted), Server: mac(sha256.New, salted, "Server Key")}
 	m.x.nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"
-	m.x.asked = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
+	m.x.serverFirst = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
 	const last = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
 	if v, ok := m.x.check(last, sha256.New); !ok || v != "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=" {
 		t.Errorf("%s, %v", v, ok)
@@ -368,12 +368,12 @@ func TestNonceThatIsSaidTwice(t *testing.T) {
 	}
 	for nonce, ok := range map[string]bool{"mine$": true, "minemine$": true, "mine$x": false, "": false, "mine" + strings.Repeat("A", 26): false} {
 		l := r.Begin(ScramSHA256)
-		asked, _, err := l.Step(t.Context(), []byte("n,,n=ana,r=mine"))
+		serverFirst, _, err := l.Step(t.Context(), []byte("n,,n=ana,r=mine"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		message := "c=biws,r=" + strings.Replace(nonce, "$", l.talk.nonce, 1)
-		proof := mac(sha256.New, storedKey(sha256.New, salted), "n=ana,r=mine,"+string(asked)+","+message)
+		proof := mac(sha256.New, storedKey(sha256.New, salted), "n=ana,r=mine,"+string(serverFirst)+","+message)
 		for i, b := range mac(sha256.New, salted, "Client Key") {
 			proof[i] ^= b
 		}

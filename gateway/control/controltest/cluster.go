@@ -53,7 +53,7 @@ func testEditReplicas(b *bench) {
 		_, err := edit(b.ses, []tiers.TopicID{untouched.ID, {1}})
 		b.must(err)
 		_, err = edit(control.Session{Node: 1, Epoch: 9}, nil)
-		b.refused(err, tiers.StaleFence)
+		b.rejected(err, tiers.StaleFence)
 	})
 	rev, err := edit(b.ses, nil)
 	b.must(err)
@@ -66,7 +66,7 @@ func testEditReplicas(b *bench) {
 	b.unchanged("a leader that is not in sync", func() {
 		want.Leader = 3
 		_, err := edit(b.ses, nil)
-		b.refused(err, tiers.InvalidRequest)
+		b.rejected(err, tiers.InvalidRequest)
 	})
 }
 

@@ -41,7 +41,7 @@ func Differential(t *testing.T, a, b Engine) {
 			"offsets":      func(*rapid.T) { p.moveOffsets() },
 			"replicas":     func(*rapid.T) { p.replicas() },
 			"log start":    func(*rapid.T) { p.logStart() },
-			"bury":         func(*rapid.T) { p.bury() },
+			"bury":         func(*rapid.T) { p.collect() },
 			"producer ids": func(*rapid.T) { p.producers() },
 			"users":        func(*rapid.T) { p.moveUser() },
 			"changes":      func(*rapid.T) { p.changes() },
@@ -320,7 +320,7 @@ func (p *pair) logStart() {
 	_, _ = both(p, "RaiseLogStart", func(s control.Store) (control.Rev, error) { return s.RaiseLogStart(p.ctx, f, o) }) // Compared.
 }
 
-func (p *pair) bury() {
+func (p *pair) collect() {
 	limit := p.number("limit", 1, 3)
 	doomed, err := both(p, "Doomed", func(s control.Store) ([]tiers.RemoteSegment, error) { return s.Doomed(p.ctx, limit) })
 	if err != nil {

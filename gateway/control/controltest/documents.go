@@ -55,8 +55,8 @@ func testDocumentVersions(b *bench) {
 	b.unchanged("a stale version", func() {
 		for _, stale := range []int64{0, first.Version, second.Version} {
 			_, err := b.documents().PutDocument(b.ctx, b.ses, control.Document{Kind: "k", Key: "a", Version: stale, Body: []byte("x")})
-			b.refused(err, tiers.Conflict)
-			b.refused(b.documents().DeleteDocument(b.ctx, b.ses, "k", "a", stale), tiers.Conflict)
+			b.rejected(err, tiers.Conflict)
+			b.rejected(b.documents().DeleteDocument(b.ctx, b.ses, "k", "a", stale), tiers.Conflict)
 		}
 	})
 }
@@ -66,8 +66,8 @@ func testDocumentRejections(b *bench) {
 	b.session()
 	b.unchanged("a rejected call", func() {
 		_, err := b.documents().PutDocument(b.ctx, old, d)
-		b.refused(err, tiers.StaleFence)
-		b.refused(b.documents().DeleteDocument(b.ctx, old, d.Kind, d.Key, d.Version), tiers.StaleFence)
+		b.rejected(err, tiers.StaleFence)
+		b.rejected(b.documents().DeleteDocument(b.ctx, old, d.Kind, d.Key, d.Version), tiers.StaleFence)
 		for _, invalid := range []control.Document{
 			{Body: d.Body},
 			{Kind: "k"},
@@ -76,7 +76,7 @@ func testDocumentRejections(b *bench) {
 			{Kind: "k", Body: make([]byte, control.MaxDocumentBody+1)},
 		} {
 			_, err := b.documents().PutDocument(b.ctx, b.ses, invalid)
-			b.refused(err, tiers.InvalidRequest)
+			b.rejected(err, tiers.InvalidRequest)
 		}
 	})
 }
@@ -114,7 +114,7 @@ func testDocumentUpdates(b *bench) {
 func testDocumentPublish(b *bench) {
 	set := func([]byte) ([]byte, error) { return []byte("x"), nil }
 	w := control.DocumentWriter{Store: b.documents(), Session: b.ses, Publish: func(context.Context) error { return errors.New("bucket unavailable") }}
-	b.refused(w.Update(b.ctx, "k", "a", set), tiers.RemoteUnavailable)
+	b.rejected(w.Update(b.ctx, "k", "a", set), tiers.RemoteUnavailable)
 	var published []control.Document
 	w.Publish = func(context.Context) error {
 		published = b.dump().Documents

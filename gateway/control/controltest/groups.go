@@ -46,7 +46,7 @@ func testGroups(b *bench) {
 	equal(b.t, "replaced", b.group(odd.ID), odd)
 }
 
-func testGroupRefusals(b *bench) {
+func testGroupRejections(b *bench) {
 	for name, spoil := range map[string]func(g *control.Group){
 		"no id":               func(g *control.Group) { g.ID = "" },
 		"long id":             func(g *control.Group) { g.ID = strings.Repeat("g", control.MaxGroupID+1) },
@@ -58,7 +58,7 @@ func testGroupRefusals(b *bench) {
 	} {
 		g := members("g", 1)
 		spoil(&g)
-		b.unchanged(name, func() { b.refused(b.PutGroup(b.ctx, b.ses, g), tiers.InvalidRequest) })
+		b.unchanged(name, func() { b.rejected(b.PutGroup(b.ctx, b.ses, g), tiers.InvalidRequest) })
 	}
 }
 

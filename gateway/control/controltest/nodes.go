@@ -33,7 +33,7 @@ func testNodes(b *bench) {
 	nodes, err := b.Nodes(b.ctx)
 	b.must(err)
 	equal(b.t, "nodes", nodes, []control.NodeInfo{{ID: 1, Epoch: 1}, {ID: 2, Epoch: 2, Kafka: "a:1", Peer: "a:2", Rack: "r"}, {ID: 3, Epoch: 1}})
-	b.refused(b.Announce(b.ctx, two, control.NodeInfo{}), tiers.StaleFence)
+	b.rejected(b.Announce(b.ctx, two, control.NodeInfo{}), tiers.StaleFence)
 	b.must(b.Announce(b.ctx, again, control.NodeInfo{Kafka: "b:1"}))
 }
 
@@ -43,7 +43,7 @@ func testReplicas(b *bench) {
 	} {
 		b.unchanged(name, func() {
 			_, err := b.CreateTopic(b.ctx, b.ses, control.NewTopic{Name: "r", Partitions: 1, Replicas: replicas})
-			b.refused(err, tiers.InvalidReplicaAssignment)
+			b.rejected(err, tiers.InvalidReplicaAssignment)
 		})
 	}
 	b.others()
@@ -72,11 +72,11 @@ func testElect(b *bench) {
 	b.must(b.SetInSync(b.ctx, old, []partition.Member{{Node: 1}, {Node: 2, Epoch: 1}}))
 	b.unchanged("a refusal", func() {
 		_, err := b.Elect(b.ctx, b.ses, control.Election{Partition: p, Leader: 3})
-		b.refused(err, tiers.Conflict)
+		b.rejected(err, tiers.Conflict)
 		_, err = b.Elect(b.ctx, b.ses, control.Election{Partition: p, Leader: 4, Unclean: true})
-		b.refused(err, tiers.InvalidReplicaAssignment)
+		b.rejected(err, tiers.InvalidReplicaAssignment)
 		_, err = b.Elect(b.ctx, b.ses, control.Election{Partition: tiers.PartitionID{Topic: t.ID, Index: 1}, Leader: 1})
-		b.refused(err, tiers.UnknownTopicOrPartition)
+		b.rejected(err, tiers.UnknownTopicOrPartition)
 	})
 	t, err := b.Elect(b.ctx, b.ses, control.Election{Partition: p, Leader: 2})
 	b.must(err)
@@ -84,7 +84,7 @@ func testElect(b *bench) {
 		b.t.Fatalf("elected %+v", got)
 	}
 	_, err = b.RaiseLogStart(b.ctx, old, 5)
-	b.refused(err, tiers.StaleFence)
+	b.rejected(err, tiers.StaleFence)
 	t, err = b.Elect(b.ctx, b.ses, control.Election{Partition: p, Leader: 2, Without: []tiers.NodeID{1, 2}})
 	b.must(err)
 	equal(b.t, "in sync without node 1", t.Partitions[0].InSync, []tiers.NodeID{2})
@@ -103,10 +103,10 @@ func testInSync(b *bench) {
 	_, err := b.OpenSession(b.ctx, 2)
 	b.must(err)
 	b.unchanged("a refusal", func() {
-		b.refused(b.SetInSync(b.ctx, f, all), tiers.Conflict) // node 2 may have lost its disk
-		b.refused(b.SetInSync(b.ctx, f, all[1:]), tiers.Conflict)
-		b.refused(b.SetInSync(b.ctx, f, all[2:]), tiers.InvalidRequest) // without the leader
-		b.refused(b.SetInSync(b.ctx, f, []partition.Member{{Node: 1}, {Node: 4}}), tiers.InvalidRequest)
+		b.rejected(b.SetInSync(b.ctx, f, all), tiers.Conflict) // node 2 may have lost its disk
+		b.rejected(b.SetInSync(b.ctx, f, all[1:]), tiers.Conflict)
+		b.rejected(b.SetInSync(b.ctx, f, all[2:]), tiers.InvalidRequest) // without the leader
+		b.rejected(b.SetInSync(b.ctx, f, []partition.Member{{Node: 1}, {Node: 4}}), tiers.InvalidRequest)
 	})
 	all[1].Epoch = 2
 	b.must(b.SetInSync(b.ctx, f, all))

@@ -21,7 +21,7 @@ func testProducerIDs(b *bench) {
 	for _, n := range []int64{0, -1, control.MaxProducerBlock + 1} {
 		b.unchanged("a refusal", func() {
 			_, err := b.ProducerIDs(b.ctx, b.ses, n)
-			b.refused(err, tiers.InvalidRequest)
+			b.rejected(err, tiers.InvalidRequest)
 		})
 	}
 }
@@ -95,7 +95,7 @@ func testAllOrNone(b *bench) {
 		bad := good
 		c.spoil(&bad)
 		b.unchanged(name, func() {
-			b.refused(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{good, bad, good}), c.kind)
+			b.rejected(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{good, bad, good}), c.kind)
 		})
 	}
 	if gs := b.groups(); len(gs) != 0 {
@@ -136,7 +136,7 @@ func testOldOffsets(b *bench) {
 		b.t.Fatalf("offsets of an old history: %v", none)
 	}
 	equal(b.t, "groups", b.groups(), []string{"both"})
-	b.refused(b.CommitOffsets(b.ctx, b.ses, st.Offsets[:1]), tiers.StaleFence)
+	b.rejected(b.CommitOffsets(b.ctx, b.ses, st.Offsets[:1]), tiers.StaleFence)
 	// Rows of the old history may be deleted by the owner of the new one.
 	f := b.fence(p)
 	equal(b.t, "epoch", f.Epoch, tiers.LeaderEpoch(6))
@@ -205,7 +205,7 @@ func testRaisedOffsets(b *bench) {
 	b.purged(p, 2)
 	equal(b.t, "after a purge", b.offset(p), tiers.NoOffset)
 	b.unchanged("a poll of the old history", func() {
-		b.refused(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{commit}), tiers.StaleFence)
+		b.rejected(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{commit}), tiers.StaleFence)
 	})
 	for _, none := range []tiers.PartitionID{{Topic: topic.ID}, {Topic: topic.ID, Index: 7}, {Index: 1}} {
 		equal(b.t, "of another partition", b.offset(none), tiers.NoOffset)

@@ -32,17 +32,17 @@ func testPurge(b *bench) {
 	b.unchanged("a late one", func() { equal(b.t, "topic", b.purged(p, 1), want) })
 	b.unchanged("a refusal", func() {
 		_, err := b.Purge(b.ctx, b.ses, p.Topic, map[int32]tiers.HistoryGen{0: 2, 3: 2})
-		b.refused(err, tiers.UnknownTopicOrPartition)
+		b.rejected(err, tiers.UnknownTopicOrPartition)
 		_, err = b.Purge(b.ctx, b.ses, p.Topic, map[int32]tiers.HistoryGen{0: 2, 1: 4})
-		b.refused(err, tiers.InvalidRequest)
+		b.rejected(err, tiers.InvalidRequest)
 		_, err = b.Purge(b.ctx, b.ses, tiers.TopicID{9}, map[int32]tiers.HistoryGen{0: 2})
-		b.refused(err, tiers.UnknownTopicID)
+		b.rejected(err, tiers.UnknownTopicID)
 		_, err = b.Purge(b.ctx, control.Session{Node: 1, Epoch: b.ses.Epoch - 1}, p.Topic, map[int32]tiers.HistoryGen{0: 2})
-		b.refused(err, tiers.StaleFence)
+		b.rejected(err, tiers.StaleFence)
 	})
 }
 
-func testPurgeForgets(b *bench) {
+func testPurgeDeletesOffsets(b *bench) {
 	topic := b.topic("t", 2)
 	p, other := tiers.PartitionID{Topic: topic.ID}, tiers.PartitionID{Topic: topic.ID, Index: 1}
 	s, kept := b.copied(b.fence(p), 0), b.copied(b.fence(other), 0)
@@ -60,14 +60,14 @@ func testPurgeForgets(b *bench) {
 	doomed, err := b.Doomed(b.ctx, 9)
 	b.must(err)
 	equal(b.t, "doomed segments", doomed, []tiers.RemoteSegment{s})
-	b.refused(b.Buried(b.ctx, b.ses, kept.ID), tiers.Conflict)
+	b.rejected(b.Buried(b.ctx, b.ses, kept.ID), tiers.Conflict)
 	b.must(b.Buried(b.ctx, b.ses, s.ID))
 
 	// An offset committed with a leader epoch of the old history refers to the old records,
 	// regardless of the history that the commit names.
 	commit := control.OffsetCommit{Group: "g", Partition: p, Gen: 2, Offset: 9, Epoch: first - 1}
 	b.unchanged("an offset of the old history", func() {
-		b.refused(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{commit}), tiers.FencedLeaderEpoch)
+		b.rejected(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{commit}), tiers.FencedLeaderEpoch)
 	})
 	for _, e := range []tiers.LeaderEpoch{first, tiers.NoEpoch} {
 		commit.Epoch = e
@@ -88,13 +88,13 @@ func testPurgeFences(b *bench) {
 	late.Epoch = b.fence(p).Epoch // even if it learned the epoch
 	for _, f := range []partition.Fence{old, late} {
 		b.unchanged("a late call", func() {
-			b.refused(b.CopyFinished(b.ctx, f, finished(started)), tiers.StaleFence)
-			b.refused(b.CopyStarted(b.ctx, f, b.segment(f, 20)), tiers.StaleFence)
-			b.refused(b.DeleteStarted(b.ctx, f, done.ID), tiers.StaleFence)
-			b.refused(b.DeleteFinished(b.ctx, f, done.ID), tiers.StaleFence)
+			b.rejected(b.CopyFinished(b.ctx, f, finished(started)), tiers.StaleFence)
+			b.rejected(b.CopyStarted(b.ctx, f, b.segment(f, 20)), tiers.StaleFence)
+			b.rejected(b.DeleteStarted(b.ctx, f, done.ID), tiers.StaleFence)
+			b.rejected(b.DeleteFinished(b.ctx, f, done.ID), tiers.StaleFence)
 			_, err := b.RaiseLogStart(b.ctx, f, 10)
-			b.refused(err, tiers.StaleFence)
-			b.refused(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{{Group: "g", Partition: p, Gen: 1, Offset: 1}}), tiers.StaleFence)
+			b.rejected(err, tiers.StaleFence)
+			b.rejected(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{{Group: "g", Partition: p, Gen: 1, Offset: 1}}), tiers.StaleFence)
 		})
 	}
 }

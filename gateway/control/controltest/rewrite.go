@@ -22,19 +22,19 @@ func testRewrites(b *bench) {
 	sources, stale := []tiers.SegmentID{first.ID, second.ID}, f
 	stale.Epoch++
 	b.unchanged("rejected replacements", func() {
-		b.refused(store.ReplaceSegments(b.ctx, stale, merged, sources), tiers.StaleFence)
-		b.refused(store.AbortRewrites(b.ctx, stale), tiers.StaleFence)
-		b.refused(store.ReplaceSegments(b.ctx, f, merged, []tiers.SegmentID{first.ID, outside.ID}), tiers.Conflict)
-		b.refused(store.ReplaceSegments(b.ctx, f, merged, []tiers.SegmentID{first.ID, {0xff}}), tiers.Conflict)
-		b.refused(store.ReplaceSegments(b.ctx, f, upload, sources), tiers.Conflict)
+		b.rejected(store.ReplaceSegments(b.ctx, stale, merged, sources), tiers.StaleFence)
+		b.rejected(store.AbortRewrites(b.ctx, stale), tiers.StaleFence)
+		b.rejected(store.ReplaceSegments(b.ctx, f, merged, []tiers.SegmentID{first.ID, outside.ID}), tiers.Conflict)
+		b.rejected(store.ReplaceSegments(b.ctx, f, merged, []tiers.SegmentID{first.ID, {0xff}}), tiers.Conflict)
+		b.rejected(store.ReplaceSegments(b.ctx, f, upload, sources), tiers.Conflict)
 	})
 	b.must(store.ReplaceSegments(b.ctx, f, merged, sources))
 	b.unchanged("repeated replacements", func() {
 		b.must(store.ReplaceSegments(b.ctx, f, merged, sources))
-		b.refused(store.ReplaceSegments(b.ctx, f, rival, sources), tiers.Conflict)
+		b.rejected(store.ReplaceSegments(b.ctx, f, rival, sources), tiers.Conflict)
 	})
 	b.must(store.AbortRewrites(b.ctx, f))
-	b.refused(store.ReplaceSegments(b.ctx, f, rival, []tiers.SegmentID{merged.ID}), tiers.Conflict)
+	b.rejected(store.ReplaceSegments(b.ctx, f, rival, []tiers.SegmentID{merged.ID}), tiers.Conflict)
 	states := map[tiers.SegmentID]tiers.SegmentState{}
 	for _, s := range b.segments(f.Partition) {
 		if states[s.ID] = s.State; s.ID == merged.ID {

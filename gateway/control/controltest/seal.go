@@ -51,7 +51,7 @@ func testSwitch(b *bench) {
 	classic := b.fence(id)
 	b.unchanged("an invalid state", func() {
 		_, err := b.transition(id, func(p *seal.Partition) error { p.Offset = 5; return nil })
-		b.refused(err, tiers.InvalidRequest)
+		b.rejected(err, tiers.InvalidRequest)
 	})
 	for _, step := range []func(*seal.Partition) error{(*seal.Partition).Begin, sealAt100, forcePhase2} {
 		t, err := b.transition(id, step)
@@ -66,7 +66,7 @@ func testSwitch(b *bench) {
 	}
 	equal(b.t, "seal", show(b.topics()[0].Partitions[1].Seal), "{Phase:phase-2 Offset:100 Epoch:2 Lineage:{0:20} Lost:[[90,100)]}")
 	_, err := b.RaiseLogStart(b.ctx, classic, 50)
-	b.refused(err, tiers.StaleFence)
+	b.rejected(err, tiers.StaleFence)
 }
 
 func testReseal(b *bench) {
@@ -94,7 +94,7 @@ func testSealedElections(b *bench) {
 		_, err = b.transition(id, step)
 		b.must(err)
 		_, err = b.Elect(b.ctx, b.ses, control.Election{Partition: id, Leader: 2, Unclean: true})
-		b.refused(err, tiers.InvalidRequest)
+		b.rejected(err, tiers.InvalidRequest)
 	}
 	_, err = b.transition(id, forcePhase2)
 	b.must(err)
@@ -124,18 +124,18 @@ func testWAL(b *bench) {
 		b.must(err)
 		equal(b.t, "WAL", fmt.Sprintf("%s%s", k, entries), want)
 	}
-	b.refused(add(2, "x"), tiers.Conflict)
+	b.rejected(add(2, "x"), tiers.Conflict)
 	b.must(errors.Join(add(1, "a"), add(2, "b"), add(1, "a"), add(3, "c")))
-	b.refused(add(3, "x"), tiers.Conflict)
+	b.rejected(add(3, "x"), tiers.Conflict)
 	holds(1, "[b c]")
 	b.must(errors.Join(checkpoint(2), checkpoint(1)))
 	b.reopen()
 	holds(1, "K2[c]")
 	holds(2, "[c]")
-	b.refused(add(2, "b"), tiers.Conflict)
+	b.rejected(add(2, "b"), tiers.Conflict)
 	b.must(errors.Join(checkpoint(9), add(10, "d")))
 	b.ses.Epoch++
-	b.refused(add(11, "x"), tiers.StaleFence)
-	b.refused(checkpoint(10), tiers.StaleFence)
+	b.rejected(add(11, "x"), tiers.StaleFence)
+	b.rejected(checkpoint(10), tiers.StaleFence)
 	holds(0, "K9[d]")
 }

@@ -78,7 +78,7 @@ func testEveryMove(b *bench) {
 			if err == nil {
 				got = map[bool]string{true: yes, false: again}[changed]
 			} else {
-				b.refused(err, tiers.Conflict)
+				b.rejected(err, tiers.Conflict)
 			}
 			if got != want[state][op] || err != nil && changed {
 				b.t.Errorf("%s in %s %s (changed: %v), want: %s", op, state, got, changed, want[state][op])
@@ -97,9 +97,9 @@ func testIDReuse(b *bench) {
 	moved := s
 	moved.Base, moved.Epochs = 1, tiers.Lineage{{Epoch: 0, Start: 1}}
 	b.unchanged("reuse", func() {
-		b.refused(b.CopyStarted(b.ctx, g, other), tiers.Conflict)
-		b.refused(b.CopyStarted(b.ctx, f, moved), tiers.Conflict)
-		b.refused(b.CopyFinished(b.ctx, g, finished(other)), tiers.Conflict)
+		b.rejected(b.CopyStarted(b.ctx, g, other), tiers.Conflict)
+		b.rejected(b.CopyStarted(b.ctx, f, moved), tiers.Conflict)
+		b.rejected(b.CopyFinished(b.ctx, g, finished(other)), tiers.Conflict)
 	})
 }
 
@@ -129,16 +129,16 @@ func testCopyStartedFacts(b *bench) {
 	} {
 		s := b.segment(f, 0)
 		spoil(&s)
-		b.unchanged(name, func() { b.refused(b.CopyStarted(b.ctx, f, s), tiers.InvalidRequest) })
+		b.unchanged(name, func() { b.rejected(b.CopyStarted(b.ctx, f, s), tiers.InvalidRequest) })
 	}
 	// The store sets the state, the uploader and the creation time.
 	s := b.segment(f, 0)
-	said := s
-	said.State, said.Copier, said.CopierEpoch, said.CreatedAt = tiers.DeleteFinished, 77, 99, time.Time{}
-	b.must(b.CopyStarted(b.ctx, f, said))
+	given := s
+	given.State, given.Copier, given.CopierEpoch, given.CreatedAt = tiers.DeleteFinished, 77, 99, time.Time{}
+	b.must(b.CopyStarted(b.ctx, f, given))
 	equal(b.t, "row", b.segments(p), []tiers.RemoteSegment{s})
-	said.CreatedAt = Start().Add(time.Hour) // A repeated call has a different time.
-	b.unchanged("the same again", func() { b.must(b.CopyStarted(b.ctx, f, said)) })
+	given.CreatedAt = Start().Add(time.Hour) // A repeated call has a different time.
+	b.unchanged("the same again", func() { b.must(b.CopyStarted(b.ctx, f, given)) })
 	s = b.segment(f, 10)
 	s.CreatedAt = Start().Add(time.Hour).Add(1_234_567).In(time.FixedZone("x", 3600))
 	b.must(b.CopyStarted(b.ctx, f, s))
@@ -163,14 +163,14 @@ func testCopyFinishedFacts(b *bench) {
 	} {
 		done := finished(s)
 		c.spoil(&done)
-		b.unchanged(name, func() { b.refused(b.CopyFinished(b.ctx, f, done), c.kind) })
+		b.unchanged(name, func() { b.rejected(b.CopyFinished(b.ctx, f, done), c.kind) })
 	}
 	done := finished(s)
-	said := done
-	said.State, said.Copier, said.CopierEpoch, said.CreatedAt = 0, 77, 99, time.Time{}
-	b.must(b.CopyFinished(b.ctx, f, said))
+	given := done
+	given.State, given.Copier, given.CopierEpoch, given.CreatedAt = 0, 77, 99, time.Time{}
+	b.must(b.CopyFinished(b.ctx, f, given))
 	equal(b.t, "row", b.segments(p), []tiers.RemoteSegment{done})
-	b.unchanged("the same again", func() { b.must(b.CopyFinished(b.ctx, f, said)) })
+	b.unchanged("the same again", func() { b.must(b.CopyFinished(b.ctx, f, given)) })
 	for name, spoil := range map[string]func(s *tiers.RemoteSegment){
 		"size": func(s *tiers.RemoteSegment) { s.Size++ }, "meta size": func(s *tiers.RemoteSegment) { s.MetaSize++ },
 		"crc": func(s *tiers.RemoteSegment) { s.CRC32C++ }, "timestamp": func(s *tiers.RemoteSegment) { s.MaxTimestamp++ },
@@ -178,7 +178,7 @@ func testCopyFinishedFacts(b *bench) {
 	} {
 		other := done
 		spoil(&other)
-		b.unchanged("another "+name, func() { b.refused(b.CopyFinished(b.ctx, f, other), tiers.Conflict) })
+		b.unchanged("another "+name, func() { b.rejected(b.CopyFinished(b.ctx, f, other), tiers.Conflict) })
 	}
 	// An upload that an earlier epoch started is finished under that epoch.
 	s = b.segment(f, 10)
@@ -192,11 +192,11 @@ func testCopyFinishedFacts(b *bench) {
 func testSegmentsOfOthers(b *bench) {
 	topic := b.topic("t", 2)
 	f, g := b.fence(tiers.PartitionID{Topic: topic.ID}), b.fence(tiers.PartitionID{Topic: topic.ID, Index: 1})
-	s, condemned := b.copied(f, 0), b.copied(f, 10)
-	b.must(b.DeleteStarted(b.ctx, f, condemned.ID))
+	s, deleting := b.copied(f, 0), b.copied(f, 10)
+	b.must(b.DeleteStarted(b.ctx, f, deleting.ID))
 	b.unchanged("another partition's owner", func() {
-		b.refused(b.DeleteStarted(b.ctx, g, s.ID), tiers.Conflict)
-		b.refused(b.DeleteFinished(b.ctx, g, condemned.ID), tiers.Conflict)
+		b.rejected(b.DeleteStarted(b.ctx, g, s.ID), tiers.Conflict)
+		b.rejected(b.DeleteFinished(b.ctx, g, deleting.ID), tiers.Conflict)
 	})
 }
 
@@ -214,7 +214,7 @@ func testSegmentsInOrder(b *bench) {
 		b.t.Fatalf("segments of another history: %v, %v", other, err)
 	}
 	_, err := b.Segments(b.ctx, tiers.PartitionID{Topic: topic.ID, Index: 2}, 1)
-	b.refused(err, tiers.UnknownTopicOrPartition)
+	b.rejected(err, tiers.UnknownTopicOrPartition)
 }
 
 // testRegistryOf shows that the owners of an earlier session are fenced (R3).
@@ -226,10 +226,10 @@ func testRegistryOf(b *bench) {
 	b.must(old.CopyStarted(b.ctx, f, s))
 	b.session()
 	b.unchanged("an owner of the old session", func() {
-		b.refused(old.CopyFinished(b.ctx, f, finished(s)), tiers.StaleFence)
+		b.rejected(old.CopyFinished(b.ctx, f, finished(s)), tiers.StaleFence)
 		f := f
 		f.Epoch = 1 // Even if it learned the new leader epoch.
-		b.refused(old.CopyFinished(b.ctx, f, finished(s)), tiers.StaleFence)
+		b.rejected(old.CopyFinished(b.ctx, f, finished(s)), tiers.StaleFence)
 	})
 	r := control.RegistryOf(b.Store, b.ses, nil)
 	f.Epoch = 1

@@ -48,12 +48,12 @@ func testSlots(b *bench) {
 	equal(b.t, "slots", b.slots(), want)
 	for _, i := range []int{-1, control.SlotCount} {
 		_, err = b.TakeSlots(b.ctx, two, map[int]int64{0: 1, i: 0})
-		b.refused(err, tiers.InvalidRequest)
+		b.rejected(err, tiers.InvalidRequest)
 	}
 	old := b.ses
 	b.session()
 	_, err = b.TakeSlots(b.ctx, old, map[int]int64{0: 1})
-	b.refused(err, tiers.StaleFence)
+	b.rejected(err, tiers.StaleFence)
 	equal(b.t, "slots after refusals", b.slots(), want)
 }
 
@@ -90,11 +90,11 @@ func testSlotFence(b *bench) {
 	}
 	for name, change := range changes {
 		for _, ses := range []control.Session{never, first, second} {
-			b.unchanged(fmt.Sprintf("%s by %+v", name, ses), func() { b.refused(change(ses), tiers.NotCoordinator) })
+			b.unchanged(fmt.Sprintf("%s by %+v", name, ses), func() { b.rejected(change(ses), tiers.NotCoordinator) })
 		}
 	}
 	b.unchanged("offsets of two slots", func() {
-		b.refused(b.CommitOffsets(b.ctx, third, []control.OffsetCommit{higher, ofOther}), tiers.NotCoordinator)
+		b.rejected(b.CommitOffsets(b.ctx, third, []control.OffsetCommit{higher, ofOther}), tiers.NotCoordinator)
 	})
 	b.must(b.CommitOffsets(b.ctx, two, []control.OffsetCommit{raised(higher)}))
 	equal(b.t, "raised", b.offsets("g")[0].Offset, higher.Offset)

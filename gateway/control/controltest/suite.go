@@ -45,21 +45,21 @@ func NewOptions(seed uint64) Options {
 func Run(t *testing.T, e Engine) {
 	t.Helper()
 	for name, test := range map[string]func(*bench){
-		"Cluster": testCluster, "OpenSession": testOpenSession, "SessionFence": testSessionFence, "Fence": testFence, "FenceOfStranger": testFenceOfStranger,
-		"CreateTopic": testCreateTopic, "CreateTopicRefusals": testCreateTopicRefusals, "Row15NamesThatClash": testClash,
+		"Cluster": testCluster, "OpenSession": testOpenSession, "SessionFence": testSessionFence, "Fence": testFence, "FenceOfStranger": testFenceOfUnregisteredNode,
+		"CreateTopic": testCreateTopic, "CreateTopicRefusals": testCreateTopicRejections, "Row15NamesThatClash": testClash,
 		"AddPartitions": testAddPartitions, "SetConfigs": testSetConfigs, "UnknownTopic": testUnknownTopic,
-		"DeleteTopic": testDeleteTopic, "H7TopicThatIsMadeAgain": testMadeAgain, "Buried": testBuried, "Changes": testChanges, "TrimChanges": testTrim,
+		"DeleteTopic": testDeleteTopic, "H7TopicThatIsMadeAgain": testRecreatedTopic, "Buried": testBuried, "Changes": testChanges, "TrimChanges": testTrim,
 		"R2Lifecycle": testLifecycle, "R2EveryMove": testEveryMove, "R3IDIsNotReused": testIDReuse, "CopyStartedFacts": testCopyStartedFacts,
 		"CopyFinishedFacts": testCopyFinishedFacts, "SegmentsOfOthers": testSegmentsOfOthers, "SegmentsInOrder": testSegmentsInOrder,
 		"RaiseLogStart": testRaiseLogStart, "ProducerIDs": testProducerIDs, "H11Offsets": testOffsets, "OffsetsAllOrNone": testAllOrNone,
-		"H11OffsetsOfOldHistories": testOldOffsets, "DeleteOffsets": testDeleteOffsets, "H6RaisedOffsets": testRaisedOffsets, "DumpLoad": testDumpLoad, "LoadRefusals": testLoadRefusals,
+		"H11OffsetsOfOldHistories": testOldOffsets, "DeleteOffsets": testDeleteOffsets, "H6RaisedOffsets": testRaisedOffsets, "DumpLoad": testDumpLoad, "LoadRefusals": testLoadRejections,
 		"LoadKeepsProducerIDs": testLoadProducers, "B4Surpass": testSurpass, "Contexts": testContexts, "Closed": testClosed, "NothingIsShared": testNothingShared,
-		"Concurrent": testConcurrent, "RegistryOf": testRegistryOf, "H7Purge": testPurge, "H11PurgeForgets": testPurgeForgets, "TVH13LateCallsOfAPurgedHistory": testPurgeFences,
+		"Concurrent": testConcurrent, "RegistryOf": testRegistryOf, "H7Purge": testPurge, "H11PurgeForgets": testPurgeDeletesOffsets, "TVH13LateCallsOfAPurgedHistory": testPurgeFences,
 		"Nodes": testNodes, "Replicas": testReplicas, "Elect": testElect, "KIP903InSyncOfThisLife": testInSync,
-		"Groups": testGroups, "GroupRefusals": testGroupRefusals, "DeleteGroup": testDeleteGroup, "ExpireOffsets": testExpireOffsets,
+		"Groups": testGroups, "GroupRefusals": testGroupRejections, "DeleteGroup": testDeleteGroup, "ExpireOffsets": testExpireOffsets,
 		"K7Rewrites": testRewrites,
 		"Slots":      testSlots, "SlotFence": testSlotFence,
-		"Users": testUsers, "UserRefusals": testUserRefusals, "Secret": testSecret,
+		"Users": testUsers, "UserRefusals": testUserRejections, "Secret": testSecret,
 	} {
 		t.Run(name, func(t *testing.T) { test(open(t, e)) })
 	}
@@ -172,13 +172,13 @@ func (b *bench) must(err error) {
 	}
 }
 
-// refused checks that err is a *tiers.Error of the given kind, with a message.
-func (b *bench) refused(err error, want tiers.Kind) {
+// rejected checks that err is a *tiers.Error of the given kind, with a message.
+func (b *bench) rejected(err error, want tiers.Kind) {
 	b.t.Helper()
-	refused(b.t, err, want)
+	rejected(b.t, err, want)
 }
 
-func refused(t *testing.T, err error, want tiers.Kind) {
+func rejected(t *testing.T, err error, want tiers.Kind) {
 	t.Helper()
 	if err == nil || tiers.KindOf(err) != want {
 		t.Fatalf("error %v, want of kind %q", err, want)

@@ -40,7 +40,7 @@ func testOpenSession(b *bench) {
 	}
 	equal(b.t, "revision", b.dump().Rev, theirs.Rev)
 	_, err = b.OpenSession(b.ctx, -1)
-	b.refused(err, tiers.InvalidRequest)
+	b.rejected(err, tiers.InvalidRequest)
 }
 
 // mutations lists all operations that take a session.
@@ -92,7 +92,7 @@ func testSessionFence(b *bench) {
 	b.session()
 	for name, do := range mutations(b, topic) {
 		for _, ses := range []control.Session{old, {Node: 1}, {}, {Node: 7}, {Node: 7, Epoch: 1}, {Node: 1, Epoch: b.ses.Epoch + 1}, {Node: 1, Epoch: -1}} {
-			b.unchanged(name, func() { b.refused(do(ses), tiers.StaleFence) })
+			b.unchanged(name, func() { b.rejected(do(ses), tiers.StaleFence) })
 		}
 	}
 }
@@ -136,7 +136,7 @@ func testFence(b *bench) {
 		for why, spoil := range bad {
 			f := good
 			spoil(&f)
-			b.unchanged(op+" with "+why, func() { b.refused(do(f), tiers.StaleFence) })
+			b.unchanged(op+" with "+why, func() { b.rejected(do(f), tiers.StaleFence) })
 		}
 		if err := do(good); err != nil {
 			b.t.Fatalf("%s with the right fence: %v", op, err)
@@ -144,14 +144,14 @@ func testFence(b *bench) {
 	}
 }
 
-// testFenceOfStranger checks a fence without a node epoch against a leader that never registered.
-func testFenceOfStranger(b *bench) {
+// testFenceOfUnregisteredNode checks a fence without a node epoch against a leader that never registered.
+func testFenceOfUnregisteredNode(b *bench) {
 	st, p := history(b.dump().Cluster)
 	st.Topics[0].Partitions[0].Leader = 7
 	b.must(b.Load(b.ctx, st))
 	for epoch := range int64(2) {
 		_, err := b.RaiseLogStart(b.ctx, partition.Fence{Partition: p, Gen: 2, Epoch: 6, NodeEpoch: epoch}, 50)
-		b.refused(err, tiers.StaleFence)
+		b.rejected(err, tiers.StaleFence)
 	}
 }
 
@@ -187,7 +187,7 @@ func testCreateTopic(b *bench) {
 	equal(b.t, "a stored topic", b.topics()[3], got)
 }
 
-func testCreateTopicRefusals(b *bench) {
+func testCreateTopicRejections(b *bench) {
 	b.topic("t", 1)
 	long := string(make([]byte, control.MaxTopicName+1))
 	big := map[string]string{"k": string(make([]byte, control.MaxConfigBytes))}
@@ -208,7 +208,7 @@ func testCreateTopicRefusals(b *bench) {
 	} {
 		b.unchanged(name, func() {
 			got, err := b.CreateTopic(b.ctx, b.ses, c.n)
-			b.refused(err, c.kind)
+			b.rejected(err, c.kind)
 			equal(b.t, "answer", got, control.Topic{})
 		})
 	}
@@ -218,7 +218,7 @@ func testClash(b *bench) {
 	b.topic("a.b_c", 1)
 	for name, kind := range map[string]tiers.Kind{"a_b_c": tiers.InvalidTopic, "a.b.c": tiers.InvalidTopic, "a_b.c": tiers.InvalidTopic, "a.b_c": tiers.TopicExists} {
 		_, err := b.CreateTopic(b.ctx, b.ses, control.NewTopic{Name: name, Partitions: 1})
-		b.refused(err, kind)
+		b.rejected(err, kind)
 	}
 	b.topic("a-b-c", 1)
 	_, err := b.DeleteTopic(b.ctx, b.ses, b.topics()[1].ID)
@@ -238,7 +238,7 @@ func testAddPartitions(b *bench) {
 	for _, n := range []int32{4, 3, 0, -1, control.MaxPartitions + 1} {
 		b.unchanged("a refusal", func() {
 			_, err := b.AddPartitions(b.ctx, b.ses, topic.ID, n)
-			b.refused(err, tiers.InvalidPartitions)
+			b.rejected(err, tiers.InvalidPartitions)
 		})
 	}
 }
@@ -252,7 +252,7 @@ func testSetConfigs(b *bench) {
 	equal(b.t, "stored", b.topics(), []control.Topic{other, topic})
 	b.unchanged("a stale revision", func() {
 		_, serr := b.SetConfigs(b.ctx, b.ses, topic.ID, 1, nil)
-		b.refused(serr, tiers.Conflict)
+		b.rejected(serr, tiers.Conflict)
 	})
 	b.unchanged("equal settings", func() {
 		same, serr := b.SetConfigs(b.ctx, b.ses, topic.ID, 0, topic.Configs)
@@ -261,7 +261,7 @@ func testSetConfigs(b *bench) {
 	})
 	b.unchanged("a setting without a name", func() {
 		_, serr := b.SetConfigs(b.ctx, b.ses, topic.ID, 0, map[string]string{"": ""})
-		b.refused(serr, tiers.InvalidConfig)
+		b.rejected(serr, tiers.InvalidConfig)
 	})
 	got, err = b.SetConfigs(b.ctx, b.ses, topic.ID, 0, nil)
 	b.must(err)
@@ -273,18 +273,18 @@ func testUnknownTopic(b *bench) {
 	_, err := b.DeleteTopic(b.ctx, b.ses, topic.ID)
 	b.must(err)
 	_, err = b.AddPartitions(b.ctx, b.ses, topic.ID, 2)
-	b.refused(err, tiers.UnknownTopicID)
+	b.rejected(err, tiers.UnknownTopicID)
 	_, err = b.SetConfigs(b.ctx, b.ses, topic.ID, 0, nil)
-	b.refused(err, tiers.UnknownTopicID)
+	b.rejected(err, tiers.UnknownTopicID)
 	_, err = b.DeleteTopic(b.ctx, b.ses, topic.ID)
-	b.refused(err, tiers.UnknownTopicID)
+	b.rejected(err, tiers.UnknownTopicID)
 	_, err = b.Segments(b.ctx, tiers.PartitionID{Topic: topic.ID}, 1)
-	b.refused(err, tiers.UnknownTopicOrPartition)
+	b.rejected(err, tiers.UnknownTopicOrPartition)
 }
 
-// testMadeAgain checks that the leader epoch identifies requests for a deleted topic, even if they
+// testRecreatedTopic checks that the leader epoch identifies requests for a deleted topic, even if they
 // give only the topic's name. This also holds after a restart and in a restored copy.
-func testMadeAgain(b *bench) {
+func testRecreatedTopic(b *bench) {
 	b.topic("t", 2)
 	b.session()
 	b.session()
@@ -308,7 +308,7 @@ func testMadeAgain(b *bench) {
 		}
 	}
 	late := control.OffsetCommit{Group: "g", Partition: tiers.PartitionID{Topic: again.ID}, Gen: 1, Offset: 3, Epoch: old.Partitions[0].Epoch}
-	b.refused(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{late}), tiers.FencedLeaderEpoch)
+	b.rejected(b.CommitOffsets(b.ctx, b.ses, []control.OffsetCommit{late}), tiers.FencedLeaderEpoch)
 }
 
 func testDeleteTopic(b *bench) {
@@ -341,7 +341,7 @@ func testDeleteTopic(b *bench) {
 	b.must(err)
 	equal(b.t, "the first two", doomed, want[:2])
 	_, err = b.Doomed(b.ctx, 0)
-	b.refused(err, tiers.InvalidRequest)
+	b.rejected(err, tiers.InvalidRequest)
 	st := b.dump()
 	equal(b.t, "topics", st.Topics, []control.Topic{other})
 	equal(b.t, "offsets", st.Offsets, []control.OffsetCommit{{Group: "g", Partition: tiers.PartitionID{Topic: other.ID}, Gen: 1, Offset: 3, At: Start()}})
@@ -354,7 +354,7 @@ func testDeleteTopic(b *bench) {
 		b.t.Fatal("the topic id came back")
 	}
 	_, err = b.CreateTopic(b.ctx, b.ses, control.NewTopic{ID: topic.ID, Name: "x", Partitions: 1})
-	b.refused(err, tiers.Conflict)
+	b.rejected(err, tiers.Conflict)
 }
 
 func testBuried(b *bench) {
@@ -366,7 +366,7 @@ func testBuried(b *bench) {
 	b.must(b.DeleteStarted(b.ctx, g, alive.ID))
 	_, err := b.DeleteTopic(b.ctx, b.ses, topic.ID)
 	b.must(err)
-	b.unchanged("a segment that is not doomed", func() { b.refused(b.Buried(b.ctx, b.ses, one.ID, alive.ID), tiers.Conflict) })
+	b.unchanged("a segment that is not doomed", func() { b.rejected(b.Buried(b.ctx, b.ses, one.ID, alive.ID), tiers.Conflict) })
 	b.must(b.Buried(b.ctx, b.ses, one.ID, tiers.SegmentID{200}))
 	left, err := b.Doomed(b.ctx, 10)
 	b.must(err)
@@ -407,7 +407,7 @@ func testChanges(b *bench) {
 	}
 	for _, after := range []control.Rev{-1, 6} {
 		_, err := b.Changes(b.ctx, after)
-		b.refused(err, tiers.Conflict)
+		b.rejected(err, tiers.Conflict)
 	}
 }
 
@@ -419,7 +419,7 @@ func testTrim(b *bench) {
 	b.must(b.TrimChanges(b.ctx, 1)) // A lower revision has no effect.
 	for _, after := range []control.Rev{0, 1} {
 		_, err := b.Changes(b.ctx, after)
-		b.refused(err, tiers.Conflict)
+		b.rejected(err, tiers.Conflict)
 	}
 	got, err := b.Changes(b.ctx, 2)
 	b.must(err)
@@ -427,7 +427,7 @@ func testTrim(b *bench) {
 		b.t.Fatalf("changes after the trim: %v", got)
 	}
 	for _, upTo := range []control.Rev{-1, 4} {
-		b.refused(b.TrimChanges(b.ctx, upTo), tiers.InvalidRequest)
+		b.rejected(b.TrimChanges(b.ctx, upTo), tiers.InvalidRequest)
 	}
 	b.must(b.TrimChanges(b.ctx, 3))
 	if got, err := b.Changes(b.ctx, 3); err != nil || len(got) != 0 {
@@ -456,7 +456,7 @@ func testRaiseLogStart(b *bench) {
 	}
 	b.unchanged("a negative offset", func() {
 		_, err := b.RaiseLogStart(b.ctx, f, -1)
-		b.refused(err, tiers.InvalidRequest)
+		b.rejected(err, tiers.InvalidRequest)
 	})
 	last, err := b.LastRev(b.ctx)
 	b.must(err)
@@ -483,5 +483,5 @@ func testRaiseLogStart(b *bench) {
 	equal(b.t, "log start after a change of settings", changed.Partitions[1].LogStart, tiers.Offset(1<<62))
 	b.must(b.TrimChanges(b.ctx, 3))
 	_, err = b.Changes(b.ctx, 2)
-	b.refused(err, tiers.Conflict)
+	b.rejected(err, tiers.Conflict)
 }

@@ -27,7 +27,7 @@ func testUsers(b *bench) {
 	b.must(err)
 	equal(b.t, "users", all, []control.User{ana, bob})
 	again := user("ana", 3)
-	b.unchanged("a name that is taken", func() { b.refused(b.PutUser(b.ctx, b.ses, again, false), tiers.UserExists) })
+	b.unchanged("a name that is taken", func() { b.rejected(b.PutUser(b.ctx, b.ses, again, false), tiers.UserExists) })
 	again.CreatedAt, again.ChangedAt = Start().Add(time.Hour), Start().Add(time.Hour)
 	b.must(b.PutUser(b.ctx, b.ses, again, true))
 	again.CreatedAt = Start()
@@ -37,8 +37,8 @@ func testUsers(b *bench) {
 	equal(b.t, "there is one", ok, true)
 	b.must(b.DeleteUser(b.ctx, b.ses, "ana"))
 	b.unchanged("a user that is gone", func() {
-		b.refused(b.DeleteUser(b.ctx, b.ses, "ana"), tiers.UserNotFound)
-		b.refused(b.PutUser(b.ctx, b.ses, ana, true), tiers.UserNotFound)
+		b.rejected(b.DeleteUser(b.ctx, b.ses, "ana"), tiers.UserNotFound)
+		b.rejected(b.PutUser(b.ctx, b.ses, ana, true), tiers.UserNotFound)
 	})
 	got, ok, err = b.User(b.ctx, "ana")
 	b.must(err)
@@ -46,7 +46,7 @@ func testUsers(b *bench) {
 	equal(b.t, "it is there", ok, false)
 }
 
-func testUserRefusals(b *bench) {
+func testUserRejections(b *bench) {
 	for name, spoil := range map[string]func(u *control.User){
 		"no name":             func(u *control.User) { u.Name = "" },
 		"long name":           func(u *control.User) { u.Name = strings.Repeat("u", control.MaxUserName+1) },
@@ -64,7 +64,7 @@ func testUserRefusals(b *bench) {
 	} {
 		u := user("ana", 1)
 		spoil(&u)
-		b.unchanged(name, func() { b.refused(b.PutUser(b.ctx, b.ses, u, false), tiers.InvalidRequest) })
+		b.unchanged(name, func() { b.rejected(b.PutUser(b.ctx, b.ses, u, false), tiers.InvalidRequest) })
 	}
 }
 

@@ -56,7 +56,7 @@ func testDumpLoad(b *bench) {
 
 	// The change log continues after the loaded revision, without a gap.
 	_, err = other.Changes(other.ctx, st.Rev-1)
-	other.refused(err, tiers.Conflict)
+	other.rejected(err, tiers.Conflict)
 	if cs, err := other.Changes(other.ctx, st.Rev); err != nil || len(cs) != 0 {
 		b.t.Fatalf("changes after the load: %v, %v", cs, err)
 	}
@@ -68,7 +68,7 @@ func testDumpLoad(b *bench) {
 			equal(b.t, "epoch", topic.Partitions[0].Epoch, tiers.LeaderEpoch(2))
 		}
 	}
-	b.unchanged("loading a store that is not empty", func() { b.refused(b.Load(b.ctx, st), tiers.Conflict) })
+	b.unchanged("loading a store that is not empty", func() { b.rejected(b.Load(b.ctx, st), tiers.Conflict) })
 
 	// Order does not matter.
 	shuffled, _ := history(st.Cluster)
@@ -84,7 +84,7 @@ func testDumpLoad(b *bench) {
 	equal(b.t, "dump of a shuffled state", third.dump(), sorted)
 }
 
-func testLoadRefusals(b *bench) {
+func testLoadRejections(b *bench) {
 	for name, spoil := range map[string]func(st *control.State){
 		"cluster id":         func(st *control.State) { st.Cluster = "x" },
 		"revision":           func(st *control.State) { st.Rev = -1 },
@@ -131,7 +131,7 @@ func testLoadRefusals(b *bench) {
 			if err := b.Load(b.ctx, st); err == nil {
 				b.t.Fatalf("a wrong %s was loaded", name)
 			} else {
-				b.refused(err, tiers.InvalidRequest)
+				b.rejected(err, tiers.InvalidRequest)
 			}
 		})
 	}
@@ -154,7 +154,7 @@ func testLoadProducers(b *bench) {
 	other.must(other.Load(other.ctx, st))
 	other.unchanged("no ids left", func() {
 		_, err := other.ProducerIDs(other.ctx, other.ses, 6)
-		other.refused(err, tiers.Other)
+		other.rejected(err, tiers.Other)
 	})
 }
 
@@ -166,12 +166,12 @@ func testContexts(b *bench) {
 		ok := b.ctx
 		b.ctx = ctx
 		for _, do := range mutations(b, topic) {
-			b.refused(do(b.ses), tiers.TimedOut)
+			b.rejected(do(b.ses), tiers.TimedOut)
 		}
 		_, err := b.Topics(ctx)
-		b.refused(err, tiers.TimedOut)
+		b.rejected(err, tiers.TimedOut)
 		_, err = b.Dump(ctx)
-		b.refused(err, tiers.TimedOut)
+		b.rejected(err, tiers.TimedOut)
 		b.ctx = ok
 	})
 }
@@ -181,14 +181,14 @@ func testClosed(b *bench) {
 	b.must(b.Close())
 	b.must(b.Close())
 	for _, do := range mutations(b, topic) {
-		b.refused(do(b.ses), tiers.Closed)
+		b.rejected(do(b.ses), tiers.Closed)
 	}
 	_, err := b.Topics(b.ctx)
-	b.refused(err, tiers.Closed)
+	b.rejected(err, tiers.Closed)
 	_, err = b.Dump(b.ctx)
-	b.refused(err, tiers.Closed)
+	b.rejected(err, tiers.Closed)
 	_, err = b.OpenSession(b.ctx, 1)
-	b.refused(err, tiers.Closed)
+	b.rejected(err, tiers.Closed)
 }
 
 // testNothingShared modifies all arguments and results, to check that the store copies them.
@@ -324,7 +324,7 @@ func testReopen(b *bench) {
 	b.must(err)
 	equal(b.t, "last snapshot", last, int64(3))
 	_, err = b.Changes(b.ctx, 1)
-	b.refused(err, tiers.Conflict)
+	b.rejected(err, tiers.Conflict)
 }
 
 func testSurpass(b *bench) {

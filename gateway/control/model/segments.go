@@ -103,7 +103,7 @@ func (s *Store) DeleteFinished(ctx context.Context, f partition.Fence, id tiers.
 	})
 }
 
-func (s *Store) doomed(r tiers.RemoteSegment) bool {
+func (s *Store) pendingDeletion(r tiers.RemoteSegment) bool {
 	row, alive := s.partition(r.Partition)
 	return !alive || r.Gen < row.Gen
 }
@@ -114,7 +114,7 @@ func (s *Store) Doomed(ctx context.Context, limit int) (out []tiers.RemoteSegmen
 		if err := control.CheckLimit(limit); err != nil {
 			return err
 		}
-		out = s.selectSegments(s.doomed)
+		out = s.selectSegments(s.pendingDeletion)
 		out = out[:min(limit, len(out))]
 		return nil
 	})
@@ -129,7 +129,7 @@ func (s *Store) Buried(ctx context.Context, ses control.Session, ids ...tiers.Se
 			return err
 		}
 		for _, id := range ids {
-			if r := s.row(id); r != nil && !s.doomed(*r) {
+			if r := s.row(id); r != nil && !s.pendingDeletion(*r) {
 				return control.NotDoomed(*r)
 			}
 		}

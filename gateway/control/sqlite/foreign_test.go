@@ -22,14 +22,14 @@ func TestAnotherSQLite(t *testing.T) {
 	if _, err := s.OpenSession(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
-	look := func() (*sqlite3.Conn, error) {
+	openForeign := func() (*sqlite3.Conn, error) {
 		c, err := sqlite3.Open("file:" + path)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return c, c.Exec("SELECT * FROM topics")
 	}
-	other, err := look()
+	other, err := openForeign()
 	if err == nil {
 		t.Error("it was read")
 	}
@@ -42,7 +42,7 @@ func TestAnotherSQLite(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if other, err = look(); err != nil {
+	if other, err = openForeign(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := sqlite.Open(fsys.OS{}, path, options(0)); tiers.KindOf(err) != tiers.Conflict || !strings.Contains(err.Error(), "another program") {

@@ -81,11 +81,11 @@ func TestGroupCommit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const callers = 90
 		h := hold(t)
-		answers := make([]chan error, callers)
-		for i := range answers {
-			answers[i] = make(chan error, 1)
+		results := make([]chan error, callers)
+		for i := range results {
+			results[i] = make(chan error, 1)
 			gen := tiers.HistoryGen(1 + i%3/2) // Each third is of a history that is not there.
-			go func() { answers[i] <- h.commit(t.Context(), fmt.Sprint("g", i), gen) }()
+			go func() { results[i] <- h.commit(t.Context(), fmt.Sprint("g", i), gen) }()
 		}
 		synctest.Wait()
 		if n := h.Waiting(); n != callers {
@@ -93,7 +93,7 @@ func TestGroupCommit(t *testing.T) {
 		}
 		before := len(h.fs.Ops(fsys.OpAnySync))
 		h.release()
-		for i, c := range answers {
+		for i, c := range results {
 			if err := <-c; (err != nil) != (i%3 == 2) || err != nil && tiers.KindOf(err) != tiers.StaleFence {
 				t.Errorf("caller %d: %v", i, err)
 			}
@@ -119,11 +119,11 @@ func TestAbandoned(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		h := hold(t)
 		ctx, cancel := context.WithCancel(t.Context())
-		answer := make(chan error, 1)
-		go func() { answer <- h.commit(ctx, "abandoned", 1) }()
+		result := make(chan error, 1)
+		go func() { result <- h.commit(ctx, "abandoned", 1) }()
 		synctest.Wait()
 		cancel()
-		if err := <-answer; tiers.KindOf(err) != tiers.TimedOut {
+		if err := <-result; tiers.KindOf(err) != tiers.TimedOut {
 			t.Errorf("an abandoned commit: %v", err)
 		}
 		h.release()
@@ -163,13 +163,13 @@ func TestReadsSeeOnlyWhatIsDurable(t *testing.T) {
 func TestCloseWhileCallersWait(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		h := hold(t)
-		answer, closed := make(chan error, 1), make(chan error, 1)
-		go func() { answer <- h.commit(t.Context(), "late", 1) }()
+		result, closed := make(chan error, 1), make(chan error, 1)
+		go func() { result <- h.commit(t.Context(), "late", 1) }()
 		synctest.Wait()
 		go func() { closed <- h.Close() }()
 		synctest.Wait()
 		h.release()
-		late := <-answer
+		late := <-result
 		if late != nil && tiers.KindOf(late) != tiers.Closed {
 			t.Errorf("a commit during Close: %v", late)
 		}

@@ -75,10 +75,10 @@ func alter(t *testing.T, fs fsys.FS, sql string) {
 func TestOpenRefuses(t *testing.T) {
 	garbage := []byte(strings.Repeat("garbage!", 1000))
 	for name, c := range map[string]struct {
-		sql  string // what to do to a good file
-		file []byte // or the file
-		kind tiers.Kind
-		says string
+		sql      string // what to do to a good file
+		file     []byte // or the file
+		kind     tiers.Kind
+		wantText string
 	}{
 		"a newer format": {
 			"UPDATE meta SET value = 99 WHERE key = 'version'; UPDATE meta SET value = 98 WHERE key = 'min_reader'", nil,
@@ -100,7 +100,7 @@ func TestOpenRefuses(t *testing.T) {
 				if err == nil {
 					_ = s.Close() // The test fails anyway.
 				}
-				if tiers.KindOf(err) != c.kind || !strings.Contains(err.Error(), c.says) {
+				if tiers.KindOf(err) != c.kind || !strings.Contains(err.Error(), c.wantText) {
 					t.Fatalf("Open: %v", err)
 				}
 			}

@@ -100,9 +100,9 @@ func (d *db) readCount() error {
 	return err
 }
 
-// apart reports whether the file and the WAL, whose frames are valid below end, do not belong
+// mismatched reports whether the file and the WAL, whose frames are valid below end, do not belong
 // together.
-func (d *disk) apart(w wal, end int) (bool, error) {
+func (d *disk) mismatched(w wal, end int) (bool, error) {
 	first, last, ok := w.counts(end)
 	if !ok {
 		return false, nil

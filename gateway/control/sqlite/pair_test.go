@@ -198,7 +198,7 @@ func TestCopyDuringACheckpoint(t *testing.T) {
 			left = append(left, disk.KillCopy())
 		}
 	})
-	refused := 0
+	rejected := 0
 	for i := range 100 {
 		if _, err := s.CreateTopic(t.Context(), ses, control.NewTopic{Name: strconv.Itoa(i), Partitions: 10}); err != nil {
 			t.Fatal(err)
@@ -219,7 +219,7 @@ func TestCopyDuringACheckpoint(t *testing.T) {
 				if !strings.Contains(err.Error(), "does not match the database file") {
 					t.Errorf("with %d topics: %v", i+1, err)
 				}
-				refused++
+				rejected++
 				continue
 			}
 			topics, err := got.Topics(t.Context())
@@ -228,7 +228,7 @@ func TestCopyDuringACheckpoint(t *testing.T) {
 			}
 		}
 	}
-	if refused == 0 {
+	if rejected == 0 {
 		t.Error("none was refused")
 	}
 }

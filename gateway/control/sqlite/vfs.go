@@ -86,7 +86,7 @@ func (d *disk) openImage(name string, flags vfs.OpenFlag) (vfs.File, vfs.OpenFla
 // Delete removes a journal. SQLite deletes the write-ahead log after it is fully checkpointed.
 func (d *disk) Delete(name string, syncDir bool) error {
 	if strings.HasSuffix(name, walSuffix) {
-		if err := d.forgetLog(); err != nil {
+		if err := d.unmarkLog(); err != nil {
 			return err
 		}
 	}
@@ -192,7 +192,7 @@ func (f *file) Sync(vfs.SyncFlag) error {
 			return err
 		}
 		if f.log {
-			if err := f.disk.noteLog(); err != nil {
+			if err := f.disk.markLog(); err != nil {
 				return err
 			}
 		}

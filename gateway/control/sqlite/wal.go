@@ -53,7 +53,7 @@ func (s *Store) checkWAL() error {
 			return s.lost("the write-ahead log is missing or empty")
 		}
 		if missing {
-			return d.forgetLog()
+			return d.unmarkLog()
 		}
 		return d.cutLog(0)
 	}
@@ -65,11 +65,11 @@ func (s *Store) checkWAL() error {
 	if behind := w.commits(at); behind > 1 && !s.o.AcceptLoss {
 		return s.lost("the write-ahead log is corrupt at byte %d, with %d transactions after that point", at, behind)
 	}
-	if apart, err := d.apart(w, at); err != nil {
+	if mismatched, err := d.mismatched(w, at); err != nil {
 		return err
-	} else if apart && !s.o.AcceptLoss {
+	} else if mismatched && !s.o.AcceptLoss {
 		return s.lost("the write-ahead log does not match the database file: one of them was restored from a copy")
-	} else if apart {
+	} else if mismatched {
 		at = 0 // an older database file is consistent without the WAL
 	}
 	if at == len(raw) {
@@ -80,11 +80,11 @@ func (s *Store) checkWAL() error {
 
 func (s *Store) lost(format string, args ...any) error {
 	return tiers.E(tiers.StorageFailed, "", s.disk.path+walSuffix, "committed transactions are missing: %s. Restore the file; or %s; `strandline serve --take-over` continues with"+
-		" the remaining data", fmt.Sprintf(format, args...), wayOut)
+		" the remaining data", fmt.Sprintf(format, args...), rebuildAdvice)
 }
 
-// noteLog creates the marker file, which declares that the WAL is required.
-func (d *disk) noteLog() error {
+// markLog creates the marker file, which declares that the WAL is required.
+func (d *disk) markLog() error {
 	f, err := d.fs.OpenFile(d.path+loggedSuffix, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err == nil {
 		err = f.Close()
@@ -98,7 +98,7 @@ func (d *disk) noteLog() error {
 // cutLog truncates the WAL at a byte offset. Offset 0 removes it.
 func (d *disk) cutLog(at int64) error {
 	if at == 0 {
-		if err := d.forgetLog(); err != nil {
+		if err := d.unmarkLog(); err != nil {
 			return err
 		}
 		if err := d.fs.Remove(d.path + walSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -113,8 +113,8 @@ func (d *disk) cutLog(at int64) error {
 	return errors.Join(f.Truncate(at), d.synced(f.Sync()), f.Close())
 }
 
-// forgetLog removes the marker file, so that the WAL may be deleted.
-func (d *disk) forgetLog() error {
+// unmarkLog removes the marker file, so that the WAL may be deleted.
+func (d *disk) unmarkLog() error {
 	if err := d.fs.Remove(d.path + loggedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

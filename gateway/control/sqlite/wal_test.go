@@ -50,8 +50,8 @@ func TestLostWriteAheadLog(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		harm func(fs *mem.FS) error
-		says string // empty: it opens
+		harm     func(fs *mem.FS) error
+		wantText string // empty: it opens
 	}{
 		"whole":                       {func(*mem.FS) error { return nil }, ""},
 		"missing":                     {func(fs *mem.FS) error { return fs.Remove(log) }, "missing"},
@@ -68,7 +68,7 @@ func TestLostWriteAheadLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			s, err := sqlite.Open(fs, "/control.db", options(0))
-			if c.says == "" {
+			if c.wantText == "" {
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -80,7 +80,7 @@ func TestLostWriteAheadLog(t *testing.T) {
 				}
 				return
 			}
-			if tiers.KindOf(err) != tiers.StorageFailed || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), "--in-place") {
+			if tiers.KindOf(err) != tiers.StorageFailed || !strings.Contains(err.Error(), c.wantText) || !strings.Contains(err.Error(), "--in-place") {
 				t.Fatalf("Open: %v", err)
 			}
 			o := options(0)
@@ -146,7 +146,7 @@ func TestFileAndLogOfDifferentTimes(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	refused, whole := 0, 0
+	rejected, whole := 0, 0
 	for i := range copies {
 		for _, j := range []int{0, i / 2, max(0, i-1), min(i+1, len(copies)-1), len(copies) - 1} {
 			c := copies[i].KillCopy()
@@ -162,7 +162,7 @@ func TestFileAndLogOfDifferentTimes(t *testing.T) {
 			o := options(0)
 			s, err := sqlite.Open(c, "/control.db", o)
 			if err != nil {
-				refused++
+				rejected++
 				if i == j || !strings.Contains(err.Error(), "does not match the database file") {
 					t.Fatalf("file %d with log %d: %v", i, j, err)
 				}
@@ -183,7 +183,7 @@ func TestFileAndLogOfDifferentTimes(t *testing.T) {
 			}
 		}
 	}
-	if refused < 50 || whole < 50 {
-		t.Errorf("%d were refused, %d had all that the log knows", refused, whole)
+	if rejected < 50 || whole < 50 {
+		t.Errorf("%d were refused, %d had all that the log knows", rejected, whole)
 	}
 }

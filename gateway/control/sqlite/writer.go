@@ -70,7 +70,7 @@ func (s *Store) loop(d *db) {
 		case <-s.quit:
 			return
 		case r := <-s.queue:
-			s.turn(d, s.drain(r))
+			s.runBatch(d, s.drain(r))
 		}
 	}
 }
@@ -93,9 +93,9 @@ func (s *Store) drain(first *request) []*request {
 	}
 }
 
-// turn runs the mutations in one transaction and responds to them. It then runs the reads, which
+// runBatch runs the mutations in one transaction and responds to them. It then runs the reads, which
 // therefore see only durable data.
-func (s *Store) turn(d *db, batch []*request) {
+func (s *Store) runBatch(d *db, batch []*request) {
 	var writes, reads []*request
 	for _, r := range batch {
 		if r.write {
@@ -134,7 +134,7 @@ func (s *Store) commit(d *db, writes []*request) {
 			return true
 		})
 		if len(writes) > 0 {
-			err = s.o.ForDeletion(func() error { return roomless(s.transact(d, writes)) })
+			err = s.o.ForDeletion(func() error { return withENOSPC(s.transact(d, writes)) })
 			s.failIfUnsafe(err)
 		}
 	}
@@ -146,8 +146,8 @@ func (s *Store) commit(d *db, writes []*request) {
 	}
 }
 
-// roomless converts SQLite's disk-full error to syscall.ENOSPC.
-func roomless(err error) error {
+// withENOSPC converts SQLite's disk-full error to syscall.ENOSPC.
+func withENOSPC(err error) error {
 	if errors.Is(err, sqlite3.FULL) {
 		return errors.Join(err, syscall.ENOSPC)
 	}
@@ -188,7 +188,7 @@ func mutate(d *db, r *request) error {
 	if r.err == nil {
 		return d.exec("RELEASE one")
 	}
-	if refused := (*tiers.Error)(nil); !errors.As(r.err, &refused) {
+	if rejected := (*tiers.Error)(nil); !errors.As(r.err, &rejected) {
 		return r.err // SQLite failed.
 	}
 	if err := d.exec("ROLLBACK TO one"); err != nil {
@@ -208,7 +208,7 @@ func rollback(d *db) error {
 // failIfUnsafe takes the store offline after an error that leaves the file's state unknown. A full disk
 // is exempt: the commit record was not written.
 func (s *Store) failIfUnsafe(err error) {
-	if refusal := (*tiers.Error)(nil); err == nil || errors.As(err, &refusal) || errors.Is(err, sqlite3.FULL) {
+	if rejection := (*tiers.Error)(nil); err == nil || errors.As(err, &rejection) || errors.Is(err, sqlite3.FULL) {
 		return
 	}
 	s.broken.Store(true)
@@ -225,10 +225,10 @@ func (s *Store) usable() error {
 	return nil
 }
 
-const wayOut = sqlstore.RebuildAdvice
+const rebuildAdvice = sqlstore.RebuildAdvice
 
 // restoreAdvice is the remedy for an unreadable file. Without a bucket, only a backup helps.
-const restoreAdvice = "restore the latest backup; or " + wayOut
+const restoreAdvice = "restore the latest backup; or " + rebuildAdvice
 
 // explain converts a SQLite error to a *tiers.Error.
 func (s *Store) explain(op string, err error) error {

@@ -118,12 +118,12 @@ type member struct {
 	protocols          []Protocol
 	assignment         []byte
 
-	call     Call      // pending Join or Sync
-	idSent   bool      // the client has received its member ID
-	joined   bool      // has joined the next generation
-	owes     bool      // has not requested its assignment yet
-	outdated bool      // reads a purged or recreated partition, and must rejoin
-	deadline time.Time // end of the session; zero while a request is pending
+	call      Call      // pending Join or Sync
+	idSent    bool      // the client has received its member ID
+	joined    bool      // has joined the next generation
+	needsSync bool      // has not requested its assignment yet
+	outdated  bool      // reads a purged or recreated partition, and must rejoin
+	deadline  time.Time // end of the session; zero while a request is pending
 }
 
 // New returns a group that never had a member.
@@ -149,8 +149,8 @@ func (g *Group) AtRest() bool {
 // Wake returns when to call Tick next, or zero if no timer is pending.
 func (g *Group) Wake() time.Time { return g.wake }
 
-// refuse returns an error that names the group.
-func (g *Group) refuse(kind tiers.Kind, op, format string, args ...any) error {
+// reject returns an error that names the group.
+func (g *Group) reject(kind tiers.Kind, op, format string, args ...any) error {
 	return tiers.E(kind, op, "group "+g.id, format, args...)
 }
 
@@ -160,14 +160,14 @@ func (g *Group) find(op string, who Identity) (*member, error) {
 	if who.Instance != "" {
 		switch m := g.instances[who.Instance]; {
 		case m == nil:
-			return nil, g.refuse(tiers.UnknownMember, op, "no member has group.instance.id %q", who.Instance)
+			return nil, g.reject(tiers.UnknownMember, op, "no member has group.instance.id %q", who.Instance)
 		case m.Member != who.Member:
-			return nil, g.refuse(tiers.FencedInstance, op, "group.instance.id %q now belongs to member %q, not %q: give each consumer its own group.instance.id", who.Instance, m.Member, who.Member)
+			return nil, g.reject(tiers.FencedInstance, op, "group.instance.id %q now belongs to member %q, not %q: give each consumer its own group.instance.id", who.Instance, m.Member, who.Member)
 		}
 	}
 	m := g.byID[who.Member]
 	if m == nil {
-		return nil, g.refuse(tiers.UnknownMember, op, "there is no member %q: join again", who.Member)
+		return nil, g.reject(tiers.UnknownMember, op, "there is no member %q: join again", who.Member)
 	}
 	return m, nil
 }
@@ -178,9 +178,9 @@ func (g *Group) current(op string, who Identity, generation int32) (*member, err
 	switch {
 	case err != nil:
 	case generation != g.generation:
-		err = g.refuse(tiers.IllegalGeneration, op, "group generation %d was replaced by %d: join again", generation, g.generation)
+		err = g.reject(tiers.IllegalGeneration, op, "group generation %d was replaced by %d: join again", generation, g.generation)
 	case m.outdated:
-		err = g.refuse(tiers.IllegalGeneration, op, "member %q reads a partition that was purged or recreated: join again", m.Member)
+		err = g.reject(tiers.IllegalGeneration, op, "member %q reads a partition that was purged or recreated: join again", m.Member)
 	}
 	return m, err
 }
@@ -198,7 +198,7 @@ func (g *Group) add(m *member) {
 
 // remove deletes a member and fails its pending request with UnknownMember.
 func (g *Group) remove(now time.Time, m *member) {
-	g.fail(now, m, g.refuse(tiers.UnknownMember, "join", "member %q was removed: join again", m.Member))
+	g.fail(now, m, g.reject(tiers.UnknownMember, "join", "member %q was removed: join again", m.Member))
 	g.count(m, -1)
 	delete(g.byID, m.Member)
 	if g.instances[m.Instance] == m {
@@ -266,12 +266,12 @@ func sizeOf(client, host, instance string, ps []Protocol) int {
 // wait registers a member's pending request. It fails any earlier one, whose connection the
 // client has abandoned.
 func (g *Group) wait(now time.Time, m *member, c Call) {
-	g.fail(now, m, g.refuse(tiers.RebalanceInProgress, "wait", "this request was superseded by a newer request from member %q", m.Member))
+	g.fail(now, m, g.reject(tiers.RebalanceInProgress, "wait", "this request was superseded by a newer request from member %q", m.Member))
 	m.call, m.deadline = c, time.Time{}
 }
 
-// answer responds to the member's pending request, if any, and restarts its session timeout.
-func (g *Group) answer(now time.Time, m *member, a Answer) {
+// respond responds to the member's pending request, if any, and restarts its session timeout.
+func (g *Group) respond(now time.Time, m *member, a Answer) {
 	if a.Call = m.call; a.Call != 0 {
 		m.call, m.idSent = 0, true
 		g.out = append(g.out, a)

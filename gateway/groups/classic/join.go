@@ -63,12 +63,12 @@ func (g *Group) join(now time.Time, c Call, j Join) error {
 			g.shrunk(now)
 		}
 		if j.Full {
-			return g.refuse(tiers.GroupFull, op, "the memory limit for group members is reached (groups.max_bytes)")
+			return g.reject(tiers.GroupFull, op, "the memory limit for group members is reached (groups.max_bytes)")
 		}
-		return g.refuse(tiers.GroupFull, op, "the group has %d members (limit %d) and %d bytes of member metadata (limit %d)", len(g.members), g.limits.MaxSize, g.bytes, g.limits.MaxBytes)
+		return g.reject(tiers.GroupFull, op, "the group has %d members (limit %d) and %d bytes of member metadata (limit %d)", len(g.members), g.limits.MaxSize, g.bytes, g.limits.MaxBytes)
 	}
-	if !g.understands(j) {
-		return g.refuse(tiers.InconsistentProtocol, op, "the group's members use protocol type %q: configure all consumers with that type and a common assignor", g.protocolType)
+	if !g.sharesProtocol(j) {
+		return g.reject(tiers.InconsistentProtocol, op, "the group's members use protocol type %q: configure all consumers with that type and a common assignor", g.protocolType)
 	}
 	if j.Member == "" {
 		return g.first(now, c, j)
@@ -87,9 +87,9 @@ func (g *Group) join(now time.Time, c Call, j Join) error {
 	if same && !m.outdated && (g.state == Completing || g.state == Stable && g.leader != m.Member) {
 		// A lost response or unchanged metadata needs no rebalance. A leader rejoins because
 		// topics changed.
-		m.owes = m.owes || g.state == Completing
+		m.needsSync = m.needsSync || g.state == Completing
 		g.wait(now, m, c)
-		g.answer(now, m, Answer{Join: g.joined(m)})
+		g.respond(now, m, Answer{Join: g.joined(m)})
 		return nil
 	}
 	g.rejoin(now, c, m, j)
@@ -121,8 +121,8 @@ func (g *Group) hasCapacity(j Join) bool {
 	return m != nil && m.joined || joined < g.limits.MaxSize
 }
 
-// understands reports whether the joining member shares a protocol with all other members.
-func (g *Group) understands(j Join) bool {
+// sharesProtocol reports whether the joining member shares a protocol with all other members.
+func (g *Group) sharesProtocol(j Join) bool {
 	if len(g.members) == 0 {
 		return j.ProtocolType != "" && len(j.Protocols) > 0
 	}
@@ -139,7 +139,7 @@ func (g *Group) first(now time.Time, c Call, j Join) error {
 		until := now.Add(j.Session)
 		g.pending[j.NewID] = until
 		g.due(until)
-		return g.refuse(tiers.MemberIDRequired, "join", "join again with the assigned member id %q", j.NewID)
+		return g.reject(tiers.MemberIDRequired, "join", "join again with the assigned member id %q", j.NewID)
 	}
 	g.admit(now, c, j, j.NewID)
 	return nil
@@ -191,7 +191,7 @@ func (g *Group) update(m *member, j Join) {
 // as a change, because they would otherwise stay unassigned.
 func (g *Group) replace(now time.Time, c Call, m *member, j Join) {
 	was := m.Member
-	g.fail(now, m, g.refuse(tiers.FencedInstance, "join", "a consumer with the same group.instance.id %q has joined as member %q", j.Instance, j.NewID))
+	g.fail(now, m, g.reject(tiers.FencedInstance, "join", "a consumer with the same group.instance.id %q has joined as member %q", j.Instance, j.NewID))
 	delete(g.byID, was)
 	m.Member, m.idSent = j.NewID, false
 	g.byID[m.Member] = m
@@ -214,7 +214,7 @@ func (g *Group) replace(now time.Time, c Call, m *member, j Join) {
 		joined.Leader, joined.Members = was, nil // so that the member does not act as the leader
 	}
 	g.wait(now, m, c)
-	g.answer(now, m, Answer{Join: joined})
+	g.respond(now, m, Answer{Join: joined})
 }
 
 // joined builds a member's JoinGroup response.

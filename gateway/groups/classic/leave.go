@@ -45,7 +45,7 @@ func (g *Group) HungUp(now time.Time, c Call) []Answer {
 		return nil
 	}
 	m := g.members[i]
-	g.fail(now, m, g.refuse(tiers.TimedOut, "wait", "the client disconnected"))
+	g.fail(now, m, g.reject(tiers.TimedOut, "wait", "the client disconnected"))
 	if !m.idSent && m.Instance == "" {
 		g.remove(now, m)
 		g.shrunk(now)
@@ -72,7 +72,7 @@ func (g *Group) Tick(now time.Time) []Answer {
 	}
 	lost := g.expire(now)
 	if !g.syncBy.IsZero() && !now.Before(g.syncBy) {
-		lost = g.dropSilent(now) || lost
+		lost = g.dropUnsynced(now) || lost
 	}
 	switch {
 	case lost:
@@ -100,11 +100,11 @@ func (g *Group) expire(now time.Time) (lost bool) {
 	return lost
 }
 
-// dropSilent removes the members that never sent SyncGroup, which may include the leader.
-func (g *Group) dropSilent(now time.Time) (lost bool) {
+// dropUnsynced removes the members that never sent SyncGroup, which may include the leader.
+func (g *Group) dropUnsynced(now time.Time) (lost bool) {
 	g.syncBy = time.Time{}
 	for _, m := range slices.Clone(g.members) {
-		if m.owes {
+		if m.needsSync {
 			g.remove(now, m)
 			lost = true
 		}

@@ -22,7 +22,7 @@ type world struct {
 	callers  map[Call]*consumer
 	all      []*consumer
 	newest   int32            // generation that anybody was told
-	told     map[int32]Joined // the first that was told of each generation
+	reported map[int32]Joined // the first that was told of each generation
 	nextName int
 }
 
@@ -37,7 +37,7 @@ type consumer struct {
 // step brings answers to their callers, once the state that they stand on is
 // durable. If it cannot be saved they get an error.
 func (w *world) step(as []Answer) {
-	if err := w.g.sound(); err != nil {
+	if err := w.g.checkInvariants(); err != nil {
 		w.rt.Fatal(err)
 	}
 	if w.g.Size() > 0 && w.g.Wake().IsZero() || w.g.Wake().After(w.now.Add(pulse+time.Minute)) {
@@ -62,11 +62,11 @@ func (w *world) step(as []Answer) {
 		if failed != nil {
 			a = Answer{Call: a.Call, Err: failed}
 		}
-		w.answered(c, a)
+		w.onResponse(c, a)
 	}
 }
 
-func (w *world) answered(c *consumer, a Answer) {
+func (w *world) onResponse(c *consumer, a Answer) {
 	switch tiers.KindOf(a.Err) {
 	case tiers.MemberIDRequired:
 		c.who.Member = a.Join.Member
@@ -85,10 +85,10 @@ func (w *world) answered(c *consumer, a Answer) {
 	if j.Generation < w.newest {
 		w.rt.Fatalf("generation %d was told after %d", j.Generation, w.newest)
 	}
-	first, known := w.told[j.Generation]
+	first, known := w.reported[j.Generation]
 	if !known {
 		first, w.newest = j, j.Generation
-		w.told[j.Generation] = j
+		w.reported[j.Generation] = j
 	}
 	if first.Protocol != j.Protocol {
 		w.rt.Fatalf("generation %d uses %s and %s", j.Generation, first.Protocol, j.Protocol)
@@ -137,7 +137,7 @@ func (w *world) sync() {
 		return
 	}
 	to := map[string][]byte{}
-	for _, m := range w.told[c.generation].Members {
+	for _, m := range w.reported[c.generation].Members {
 		to[m.Member] = []byte(m.Member)
 	}
 	w.step(w.g.Sync(w.now, w.call(c), Sync{Identity: c.who, Generation: c.generation, Assignments: to, HistoryOf: func(tiers.TopicPartition) History { return History{} }}))
@@ -170,7 +170,7 @@ func (w *world) leave() {
 		return
 	}
 	errs, as := w.g.Leave(w.now, []Identity{c.who})
-	w.answered(c, Answer{Err: errs[0]})
+	w.onResponse(c, Answer{Err: errs[0]})
 	w.step(as)
 }
 
@@ -215,7 +215,7 @@ func (w *world) pass(d time.Duration) {
 func TestNoStaleMemberIsBelieved(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		l := Limits{InitialDelay: time.Duration(rapid.IntRange(0, 3).Draw(rt, "delay")) * time.Second, MaxSize: rapid.SampledFrom([]int{0, 3}).Draw(rt, "size")}
-		w := &world{rt: rt, g: New("g", l), now: time.Unix(1_000_000, 0), callers: map[Call]*consumer{}, told: map[int32]Joined{}}
+		w := &world{rt: rt, g: New("g", l), now: time.Unix(1_000_000, 0), callers: map[Call]*consumer{}, reported: map[int32]Joined{}}
 		rt.Repeat(map[string]func(*rapid.T){
 			"join": func(*rapid.T) { w.join() }, "join more": func(*rapid.T) { w.join() }, "sync": func(*rapid.T) { w.sync() },
 			"sync more": func(*rapid.T) { w.sync() }, "commit": func(*rapid.T) { w.commit() }, "leave": func(*rapid.T) { w.leave() },

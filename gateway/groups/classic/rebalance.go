@@ -17,8 +17,8 @@ func (g *Group) begin(now time.Time) {
 	g.gathering = window{initial: g.state == Empty}
 	g.syncBy = time.Time{}
 	for _, m := range g.members {
-		m.owes = false
-		g.fail(now, m, g.refuse(tiers.RebalanceInProgress, "sync", "the group's membership changed: join again"))
+		m.needsSync = false
+		g.fail(now, m, g.reject(tiers.RebalanceInProgress, "sync", "the group's membership changed: join again"))
 	}
 	g.enter(now, Preparing)
 }
@@ -79,10 +79,10 @@ func (g *Group) complete(now time.Time) {
 	g.syncBy = now.Add(g.rebalanceTimeout())
 	g.due(g.syncBy)
 	for _, m := range g.members {
-		m.owes, m.joined, m.outdated = m.joined, false, false
+		m.needsSync, m.joined, m.outdated = m.joined, false, false
 		g.give(m, nil)
-		if m.owes {
-			g.answer(now, m, Answer{Join: g.joined(m)})
+		if m.needsSync {
+			g.respond(now, m, Answer{Join: g.joined(m)})
 		}
 	}
 }

@@ -39,7 +39,7 @@ func (g *Group) Record() Record {
 
 func appendMember(b []byte, m *member) []byte {
 	var flags byte
-	if m.owes {
+	if m.needsSync {
 		flags = 1
 	}
 	b = append(b, flags)
@@ -88,7 +88,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 			return errors.New("duplicate member")
 		}
 		m.idSent = true
-		m.owes = m.owes && g.state == Completing
+		m.needsSync = m.needsSync && g.state == Completing
 		g.add(m)
 		g.renew(now, m)
 	}
@@ -171,7 +171,7 @@ func (r *reader) timeout() time.Duration {
 }
 
 func (r *reader) member() *member {
-	m := &member{owes: r.byte()&1 != 0}
+	m := &member{needsSync: r.byte()&1 != 0}
 	m.Member, m.Instance, m.client, m.host = r.string(), r.string(), r.string(), r.string()
 	m.session, m.rebalance = r.timeout(), r.timeout()
 	for range r.count() {

@@ -129,7 +129,7 @@ func FuzzRecord(f *testing.F) {
 	f.Add(r.g.Record().Members)
 	f.Fuzz(func(t *testing.T, members []byte) {
 		g, err := Restore(time.Unix(5, 0), "g", Limits{}, Record{Generation: 3, ProtocolType: ConsumerProtocol, Members: members})
-		if serr := g.sound(); serr != nil {
+		if serr := g.checkInvariants(); serr != nil {
 			t.Fatalf("%v (%v)", serr, err)
 		}
 		if err != nil || len(members) == 0 {

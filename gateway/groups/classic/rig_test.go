@@ -181,8 +181,8 @@ func wantKind(t testing.TB, what string, err error, kind tiers.Kind) {
 	}
 }
 
-// sound recounts what the group keeps sums of.
-func (g *Group) sound() error {
+// checkInvariants recounts what the group keeps sums of.
+func (g *Group) checkInvariants() error {
 	supported, size := map[string]int{}, 0
 	for _, m := range g.members {
 		for _, p := range m.protocols {

@@ -19,11 +19,11 @@ func restarted(skip bool, topics ...string) Join {
 // it leads or not, and whoever is still there under its name is fenced.
 func TestKIP345RestartWithoutRebalance(t *testing.T) {
 	for _, c := range []struct {
-		what   string
-		names  []string
-		skip   bool
-		leader string // as the member is told
-		told   int    // members that it is told of
+		what     string
+		names    []string
+		skip     bool
+		leader   string // as the member is told
+		reported int    // members that it is told of
 	}{
 		{"a follower", []string{"a", "@s"}, true, "a", 0},
 		{"a leader that can skip", []string{"@s", "a"}, true, "@s-2", 2},
@@ -32,7 +32,7 @@ func TestKIP345RestartWithoutRebalance(t *testing.T) {
 		t.Run(c.what, func(t *testing.T) {
 			r := stable(t, c.names...)
 			got := r.is(r.join(restarted(c.skip, "t")), 0).Join
-			if got.Member != "@s-2" || got.Generation != 1 || got.Leader != c.leader || got.Skip != (c.told > 0) || len(got.Members) != c.told {
+			if got.Member != "@s-2" || got.Generation != 1 || got.Leader != c.leader || got.Skip != (c.reported > 0) || len(got.Members) != c.reported {
 				t.Errorf("was told %+v", got)
 			}
 			if got := r.is(r.sync("@s-2", nil), 0).Sync; string(got.Assignment) != "for @s-1" {

@@ -39,9 +39,9 @@ func (g *Group) sync(now time.Time, c Call, s Sync) error {
 	case err != nil:
 		return err
 	case s.ProtocolType != "" && s.ProtocolType != g.protocolType, s.Protocol != "" && s.Protocol != g.protocol:
-		return g.refuse(tiers.InconsistentProtocol, op, "group generation %d uses protocol type %s and protocol %q, but the request has %s and %q", g.generation, g.protocolType, g.protocol, s.ProtocolType, s.Protocol)
+		return g.reject(tiers.InconsistentProtocol, op, "group generation %d uses protocol type %s and protocol %q, but the request has %s and %q", g.generation, g.protocolType, g.protocol, s.ProtocolType, s.Protocol)
 	case g.state == Preparing:
-		return g.refuse(tiers.RebalanceInProgress, op, "the group is rebalancing: join again")
+		return g.reject(tiers.RebalanceInProgress, op, "the group is rebalancing: join again")
 	}
 	if g.state == Completing && g.leader == m.Member {
 		more := 0
@@ -49,14 +49,14 @@ func (g *Group) sync(now time.Time, c Call, s Sync) error {
 			more += len(s.Assignments[o.Member]) - len(o.assignment)
 		}
 		if more > 0 && (s.Full || g.tooLarge(more)) {
-			return g.refuse(tiers.GroupFull, op, "assignments of %d bytes exceed the memory limit", more)
+			return g.reject(tiers.GroupFull, op, "assignments of %d bytes exceed the memory limit", more)
 		}
 	}
-	m.owes = false
+	m.needsSync = false
 	g.wait(now, m, c)
 	switch {
 	case g.state == Stable:
-		g.answer(now, m, g.synced(m))
+		g.respond(now, m, g.synced(m))
 	case g.leader == m.Member:
 		g.assign(now, s.Assignments)
 		g.remember(s.HistoryOf)
@@ -73,7 +73,7 @@ func (g *Group) assign(now time.Time, to map[string][]byte) {
 	g.unsaved = true
 	for _, m := range g.members {
 		if m.call != 0 {
-			g.answer(now, m, g.synced(m))
+			g.respond(now, m, g.synced(m))
 		}
 	}
 }
@@ -91,7 +91,7 @@ func (g *Group) Heartbeat(now time.Time, who Identity, generation int32) error {
 	}
 	g.renew(now, m)
 	if g.state == Preparing {
-		return g.refuse(tiers.RebalanceInProgress, op, "the group is rebalancing: join again")
+		return g.reject(tiers.RebalanceInProgress, op, "the group is rebalancing: join again")
 	}
 	return nil
 }
@@ -104,16 +104,16 @@ func (g *Group) Commit(now time.Time, who Identity, generation int32) error {
 	case generation < 0 && g.state == Empty:
 		return nil
 	case generation < 0 && who == Identity{}:
-		return g.refuse(tiers.UnknownMember, op, "only members may commit offsets while the group is active: stop its consumers first")
+		return g.reject(tiers.UnknownMember, op, "only members may commit offsets while the group is active: stop its consumers first")
 	case g.generation == 0 && g.state == Empty:
-		return g.refuse(tiers.IllegalGeneration, op, "unknown generation %d: join the group first", generation)
+		return g.reject(tiers.IllegalGeneration, op, "unknown generation %d: join the group first", generation)
 	}
 	m, err := g.current(op, who, generation)
 	if err != nil {
 		return err
 	}
 	if g.state == Completing {
-		return g.refuse(tiers.RebalanceInProgress, op, "generation %d has no assignment yet: complete SyncGroup first", generation)
+		return g.reject(tiers.RebalanceInProgress, op, "generation %d has no assignment yet: complete SyncGroup first", generation)
 	}
 	g.renew(now, m)
 	return nil

@@ -15,7 +15,7 @@ func TestPatternsTakeRoom(t *testing.T) {
 	}
 	r := newRig(t, ts...)
 	join := func(i int) Heard {
-		h := says(fmt.Sprint("m", i), Join)
+		h := heartbeatOf(fmt.Sprint("m", i), Join)
 		h.Regex = new(fmt.Sprintf("t.*|x%d", i))
 		heard, err := r.g.Hear(r.now, r.topics, h)
 		if err != nil {

@@ -21,9 +21,9 @@ func (g *Group) Commit(who Identity, epoch int32, id tiers.PartitionID) (tiers.H
 	case ok && epoch >= p.since && epoch <= g.epoch:
 		return p.gen, nil
 	case epoch != m.epoch:
-		return 0, g.refuse(tiers.StaleMemberEpoch, op, "member %q has member epoch %d, but the request has %d", m.Member, m.epoch, epoch)
+		return 0, g.reject(tiers.StaleMemberEpoch, op, "member %q has member epoch %d, but the request has %d", m.Member, m.epoch, epoch)
 	}
-	return 0, g.refuse(tiers.UnknownMember, op, "member %q is not assigned partition %s", m.Member, id)
+	return 0, g.reject(tiers.UnknownMember, op, "member %q is not assigned partition %s", m.Member, id)
 }
 
 // Ended records that the history of a member's partition has ended. The partition is revoked and
@@ -45,7 +45,7 @@ func (g *Group) Fetch(member string, epoch int32) error {
 	const op = "fetch offsets"
 	m, err := g.find(op, Identity{Member: member})
 	if err == nil && (epoch < m.epoch || epoch > g.epoch) {
-		err = g.refuse(tiers.StaleMemberEpoch, op, "member %q has member epoch %d, but the request has %d", member, m.epoch, epoch)
+		err = g.reject(tiers.StaleMemberEpoch, op, "member %q has member epoch %d, but the request has %d", member, m.epoch, epoch)
 	}
 	return err
 }

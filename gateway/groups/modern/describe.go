@@ -28,7 +28,7 @@ func (g *Group) State() State {
 		return Assigning
 	}
 	for _, m := range g.members {
-		if !g.settled(m) {
+		if !g.reconciled(m) {
 			return Reconciling
 		}
 	}

@@ -68,11 +68,11 @@ type Group struct {
 type member struct {
 	Identity
 	about
-	epoch    int32 // the member's epoch, or Away
-	previous int32 // previous epoch, in case a response was lost
-	held     map[tiers.PartitionID]grant
-	target   map[tiers.PartitionID]bool
-	saidIn   int32 // epoch in which it last reported its owned partitions
+	epoch      int32 // the member's epoch, or Away
+	previous   int32 // previous epoch, in case a response was lost
+	held       map[tiers.PartitionID]grant
+	target     map[tiers.PartitionID]bool
+	reportedIn int32 // epoch in which it last reported its owned partitions
 
 	hidden map[string]bool // topics that the pattern must not match
 
@@ -122,8 +122,8 @@ func (g *Group) Wake() time.Time { return g.wake }
 // Size returns the number of members, including static members that left temporarily.
 func (g *Group) Size() int { return len(g.members) }
 
-// refuse returns an error that names the group.
-func (g *Group) refuse(kind tiers.Kind, op, format string, args ...any) error {
+// reject returns an error that names the group.
+func (g *Group) reject(kind tiers.Kind, op, format string, args ...any) error {
 	return tiers.E(kind, op, "group "+g.id, format, args...)
 }
 
@@ -131,11 +131,11 @@ func (g *Group) refuse(kind tiers.Kind, op, format string, args ...any) error {
 // the instance ID.
 func (g *Group) find(op string, who Identity) (*member, error) {
 	if m := g.instances[who.Instance]; m != nil && m.Member != who.Member {
-		return nil, g.refuse(tiers.FencedInstance, op, "group.instance.id %q now belongs to member %q, not %q: give each consumer its own group.instance.id", who.Instance, m.Member, who.Member)
+		return nil, g.reject(tiers.FencedInstance, op, "group.instance.id %q now belongs to member %q, not %q: give each consumer its own group.instance.id", who.Instance, m.Member, who.Member)
 	}
 	m := g.members[who.Member]
 	if m == nil {
-		return nil, g.refuse(tiers.UnknownMember, op, "there is no member %q: join again", who.Member)
+		return nil, g.reject(tiers.UnknownMember, op, "there is no member %q: join again", who.Member)
 	}
 	return m, nil
 }

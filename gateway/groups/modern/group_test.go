@@ -25,12 +25,12 @@ func TestNobodyTakesBeforeOthersLetGo(t *testing.T) {
 	if r.epochs["a"] != 1 {
 		t.Fatalf("a is in epoch %d before it has let go", r.epochs["a"])
 	}
-	told := r.has["a"]
+	notified := r.has["a"]
 	r.has["a"] = before // it works on
 	r.beat("a", "t")
 	r.beat("b", "t")
 	r.is("a=t0,t1 b=")
-	r.has["a"] = told
+	r.has["a"] = notified
 	r.beat("a", "t")
 	r.beat("b", "t")
 	r.is("a=t0,t1 b=t2,t3")
@@ -69,12 +69,12 @@ func TestLostAnswers(t *testing.T) {
 	if b := r.beat("a", "t"); b.Epoch != 2 || show(b.Assigned) != "t0" {
 		t.Errorf("%+v", b)
 	}
-	h := says("a", lost, "t")
+	h := heartbeatOf("a", lost, "t")
 	h.Owned = []tiers.PartitionID{{Topic: r.topics[0].ID, Index: 0}, {Topic: r.topics[0].ID, Index: 1}}
 	_, err := r.g.Heartbeat(r.now, r.topics, h)
 	wantKind(t, "with a partition of before", err, tiers.FencedMemberEpoch)
 	for _, epoch := range []int32{r.epochs["a"] + 1, 77} {
-		_, err := r.g.Heartbeat(r.now, r.topics, says("a", epoch, "t"))
+		_, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("a", epoch, "t"))
 		wantKind(t, "from the future", err, tiers.FencedMemberEpoch)
 	}
 	r.epochs["a"] = Join // so it begins again, and gets what it had
@@ -89,15 +89,15 @@ func TestLateHeartbeatLetsNothingGo(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
 	r.beat("b", "t")
-	r.settle("t")
-	late := says("a", r.epochs["a"], "t")
+	r.converge("t")
+	late := heartbeatOf("a", r.epochs["a"], "t")
 	late.Owned = r.has["a"]
 	r.beat("a", "t")
-	if _, err := r.g.Heartbeat(r.now, r.topics, says("b", Leave)); err != nil {
+	if _, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("b", Leave)); err != nil {
 		t.Fatal(err)
 	}
 	delete(r.has, "b")
-	r.settle("t")
+	r.converge("t")
 	r.is("a=t0,t1")
 	r.beat("c", "t")
 	before := r.has["a"]
@@ -126,7 +126,7 @@ func TestWhoSaysNothingLetsNothingGo(t *testing.T) {
 	r.beat("b", "t")
 	r.is("a=t0,t1 b=")
 	r.has["a"] = r.has["a"][:1]
-	r.settle("t")
+	r.converge("t")
 	r.is("a=t0 b=t1")
 }
 
@@ -169,10 +169,10 @@ func TestMembersThatAreLost(t *testing.T) {
 			}
 		}
 	}
-	_, err := r.g.Heartbeat(r.now, r.topics, says("a", 1, "t"))
+	_, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("a", 1, "t"))
 	wantKind(t, "a heartbeat after the rebalance timeout", err, tiers.UnknownMember)
 	delete(r.has, "a")
-	r.settle("t")
+	r.converge("t")
 	r.is("b=t0,t1")
 	r.pass(session)
 	if r.g.Size() != 0 || r.g.State() != Empty {
@@ -196,12 +196,12 @@ func TestStaticMembers(t *testing.T) {
 	r := newRig(t, topic("t", 4))
 	r.beat("@x/1", "t")
 	r.beat("b", "t")
-	r.settle("t")
+	r.converge("t")
 	r.is("@x/1=t0,t1 b=t2,t3")
-	_, err := r.g.Heartbeat(r.now, r.topics, says("@x/2", Join, "t"))
+	_, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("@x/2", Join, "t"))
 	wantKind(t, "the place of one that is there", err, tiers.UnreleasedInstance)
 	epoch := r.g.Epoch()
-	for _, h := range []Heartbeat{says("@x/1", Away)} {
+	for _, h := range []Heartbeat{heartbeatOf("@x/1", Away)} {
 		if b, err := r.g.Heartbeat(r.now, r.topics, h); err != nil || b.Epoch != Away {
 			t.Fatalf("%+v, %v", b, err)
 		}
@@ -213,20 +213,20 @@ func TestStaticMembers(t *testing.T) {
 	if r.g.Epoch() != epoch {
 		t.Errorf("the group went from epoch %d to %d", epoch, r.g.Epoch())
 	}
-	_, err = r.g.Heartbeat(r.now, r.topics, says("@x/1", epoch, "t"))
+	_, err = r.g.Heartbeat(r.now, r.topics, heartbeatOf("@x/1", epoch, "t"))
 	wantKind(t, "who was replaced", err, tiers.FencedInstance)
-	_, err = r.g.Heartbeat(r.now, r.topics, says("b", Away))
+	_, err = r.g.Heartbeat(r.now, r.topics, heartbeatOf("b", Away))
 	wantKind(t, "nobody can come back for it", err, tiers.InvalidRequest)
 
-	_, err = r.g.Heartbeat(r.now, r.topics, says("@x/2", Away))
+	_, err = r.g.Heartbeat(r.now, r.topics, heartbeatOf("@x/2", Away))
 	wantKind(t, "leave for a moment", err, 0)
 	delete(r.has, "@x/2")
 	r.pass(session / 2)
 	r.beat("b", "t")
 	r.pass(session / 2)
-	r.settle("t")
+	r.converge("t")
 	r.is("b=t0,t1,t2,t3") // it did not come back
-	_, err = r.g.Heartbeat(r.now, r.topics, says("b", Leave))
+	_, err = r.g.Heartbeat(r.now, r.topics, heartbeatOf("b", Leave))
 	wantKind(t, "leave", err, 0)
 	if r.g.Size() != 0 {
 		t.Error("it did not leave")
@@ -237,7 +237,7 @@ func TestStaticMembers(t *testing.T) {
 func TestTopicsChange(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	regex := "t|u.*"
-	join := says("a", Join)
+	join := heartbeatOf("a", Join)
 	join.Names, join.Regex = nil, &regex
 	if _, err := r.g.Heartbeat(r.now, r.topics, join); err != nil {
 		t.Fatal(err)
@@ -255,7 +255,7 @@ func TestTopicsChange(t *testing.T) {
 	} {
 		r.topics = step.topics
 		for range 2 { // it is told, and says that it has let go
-			h := says("a", r.epochs["a"])
+			h := heartbeatOf("a", r.epochs["a"])
 			h.Names, h.Owned = nil, append(h.Owned, r.has["a"]...)
 			h.Regex = &regex
 			b, err := r.g.Heartbeat(r.now, r.topics, h)
@@ -268,7 +268,7 @@ func TestTopicsChange(t *testing.T) {
 	}
 	epoch := r.g.Epoch()
 	r.topics = []Topic{topic("other", 2)}
-	h := says("a", r.epochs["a"])
+	h := heartbeatOf("a", r.epochs["a"])
 	h.Names, h.Regex = nil, &regex
 	if _, err := r.g.Heartbeat(r.now, r.topics, h); err != nil || r.g.Epoch() != epoch {
 		t.Errorf("epoch %d after %d because of a topic that nobody reads, %v", r.g.Epoch(), epoch, err)
@@ -282,7 +282,7 @@ func TestWhatCannotBe(t *testing.T) {
 	r.beat("a", "t")
 	r.g.Saved()
 	change := func(f func(*Heartbeat)) Heartbeat {
-		h := says("n", Join, "t")
+		h := heartbeatOf("n", Join, "t")
 		f(&h)
 		return h
 	}
@@ -310,18 +310,18 @@ func TestWhatCannotBe(t *testing.T) {
 		"ids take memory":       {change(func(h *Heartbeat) { h.Instance = strings.Repeat("n", 200) }), tiers.GroupFull},
 		"too long":              {change(func(h *Heartbeat) { h.Names = []string{string(make([]byte, 200))} }), tiers.GroupFull},
 		"another instance":      {change(func(h *Heartbeat) { h.Member, h.Instance = "a", "@x" }), tiers.InvalidRequest},
-		"a stranger's beat":     {says("n", 1, "t"), tiers.UnknownMember},
-		"a stranger's leave":    {says("n", Leave), tiers.UnknownMember},
+		"a stranger's beat":     {heartbeatOf("n", 1, "t"), tiers.UnknownMember},
+		"a stranger's leave":    {heartbeatOf("n", Leave), tiers.UnknownMember},
 	} {
 		if _, err := r.g.Heartbeat(r.now, r.topics, c.h); tiers.KindOf(err) != c.kind || r.g.Unsaved() || r.g.Size() != 1 {
 			t.Errorf("%s: %v, want %q; changed %v, %d members", name, err, c.kind, r.g.Unsaved(), r.g.Size())
 		}
 	}
 	r.beat("b", "t")
-	_, err := r.g.Heartbeat(r.now, r.topics, says("c", Join, "t"))
+	_, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("c", Join, "t"))
 	wantKind(t, "one too many", err, tiers.GroupFull)
 	r.g.limits.MaxBytes = 1 // who is there and says no more than before goes on
-	r.settle("t")
+	r.converge("t")
 	r.is("a=t0 b=t1")
 }
 
@@ -358,7 +358,7 @@ func TestCommits(t *testing.T) {
 
 	r.topics = []Topic{topic("t", 2)}
 	r.topics[0].Gens[0] = 2 // purged
-	r.settle("t")
+	r.converge("t")
 	if r.g.Epoch() != 2 {
 		t.Error("a purge alone moved the group on")
 	}
@@ -366,7 +366,7 @@ func TestCommits(t *testing.T) {
 	r.g.Ended(Identity{Member: "a"}, t0, 1)
 	r.beat("a", "t")
 	r.is("a= b=t1")
-	r.settle("t")
+	r.converge("t")
 	r.is("a=t0 b=t1")
 	commit("late, of the history before", "a", 2, t0, tiers.StaleMemberEpoch)
 	if gen, err := r.g.Commit(Identity{Member: "a"}, 3, t0); gen != 2 || err != nil {
@@ -379,7 +379,7 @@ func TestMayForget(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")
 	regex := "u.*"
-	h := says("b", Join)
+	h := heartbeatOf("b", Join)
 	h.Regex = &regex
 	if _, err := r.g.Heartbeat(r.now, r.topics, h); err != nil {
 		t.Fatal(err)

@@ -126,41 +126,41 @@ func (g *Group) Answer(now time.Time, h Heard) (Beat, error) {
 	case m == nil:
 		return Beat{Member: h.Member, Epoch: h.Epoch}, nil
 	case g.members[h.Member] != m || m.epoch == Away: // the member left while this heartbeat was pending
-		return Beat{}, g.refuse(tiers.UnknownMember, "heartbeat", "member %q has left: join again", h.Member)
+		return Beat{}, g.reject(tiers.UnknownMember, "heartbeat", "member %q has left: join again", h.Member)
 	}
-	g.aim()
+	g.updateTarget()
 	missed := h.Epoch != m.epoch // a response was lost
-	said := m.hear(h.Epoch, h.Owned)
-	changed := g.reconcile(now, m, said)
+	reported := m.reportedOwned(h.Epoch, h.Owned)
+	changed := g.reconcile(now, m, reported)
 	out := Beat{Member: m.Member, Epoch: m.epoch}
-	if changed || missed || h.full() || said != nil && !m.knows(said) {
+	if changed || missed || h.full() || reported != nil && !m.knows(reported) {
 		out.Assigned = m.assigned()
 	}
 	return out, nil
 }
 
-// hear returns the partitions that a member reports as owned, or nil if it reports none. A report
+// reportedOwned returns the partitions that a member reports as owned, or nil if it reports none. A report
 // from an earlier epoch than the last is stale.
-func (m *member) hear(epoch int32, owned []tiers.PartitionID) map[tiers.PartitionID]bool {
-	if owned == nil || epoch < m.saidIn {
+func (m *member) reportedOwned(epoch int32, owned []tiers.PartitionID) map[tiers.PartitionID]bool {
+	if owned == nil || epoch < m.reportedIn {
 		return nil
 	}
-	m.saidIn = epoch
-	said := map[tiers.PartitionID]bool{}
+	m.reportedIn = epoch
+	reported := map[tiers.PartitionID]bool{}
 	for _, id := range owned {
 		if p, ok := m.held[id]; ok {
-			p.taken, said[id] = true, true
+			p.taken, reported[id] = true, true
 			m.held[id] = p
 		}
 	}
-	return said
+	return reported
 }
 
 // knows reports whether a member's owned partitions cover its assignment. Before a restart it may
 // have revoked one that is now assigned to it again.
-func (m *member) knows(said map[tiers.PartitionID]bool) bool {
+func (m *member) knows(reported map[tiers.PartitionID]bool) bool {
 	for id, p := range m.held {
-		if !p.revoked && !said[id] {
+		if !p.revoked && !reported[id] {
 			return false
 		}
 	}
@@ -183,7 +183,7 @@ func (g *Group) sender(h *Heartbeat) (*member, error) {
 		m.previous, m.epoch = m.epoch, h.Epoch
 		return m, nil
 	}
-	return nil, g.refuse(tiers.FencedMemberEpoch, op, "member %q has member epoch %d, but the request has %d: revoke all partitions and join again", m.Member, m.epoch, h.Epoch)
+	return nil, g.reject(tiers.FencedMemberEpoch, op, "member %q has member epoch %d, but the request has %d: revoke all partitions and join again", m.Member, m.epoch, h.Epoch)
 }
 
 // fits reports whether a member has nothing to revoke, without which it cannot have received the
@@ -211,11 +211,11 @@ func (g *Group) joiner(h *Heartbeat) (*member, error) {
 	m, was := g.members[h.Member], g.instances[h.Instance]
 	switch {
 	case m != nil && m.Instance != h.Instance:
-		return nil, g.refuse(tiers.InvalidRequest, op, "member %q has instance id %q, not %q: choose another member id", m.Member, m.Instance, h.Instance)
+		return nil, g.reject(tiers.InvalidRequest, op, "member %q has instance id %q, not %q: choose another member id", m.Member, m.Instance, h.Instance)
 	case m == nil && was != nil && was.epoch != Away:
-		return nil, g.refuse(tiers.UnreleasedInstance, op, "group.instance.id %q belongs to member %q, which has not left: give each consumer its own group.instance.id, or wait until that member's session expires", h.Instance, was.Member)
+		return nil, g.reject(tiers.UnreleasedInstance, op, "group.instance.id %q belongs to member %q, which has not left: give each consumer its own group.instance.id, or wait until that member's session expires", h.Instance, was.Member)
 	case m == nil && was == nil && g.limits.MaxSize > 0 && len(g.members) >= g.limits.MaxSize:
-		return nil, g.refuse(tiers.GroupFull, op, "the group has %d members, and the limit is %d (groups.max_size)", len(g.members), g.limits.MaxSize)
+		return nil, g.reject(tiers.GroupFull, op, "the group has %d members, and the limit is %d (groups.max_size)", len(g.members), g.limits.MaxSize)
 	case m == nil:
 		return was, nil
 	}
@@ -229,7 +229,7 @@ func (g *Group) again(m *member, id string) {
 	g.bytes += len(id) - len(m.Member)
 	m.Member = id
 	g.members[id] = m
-	m.epoch, m.previous, m.saidIn = Join, Join, Join
+	m.epoch, m.previous, m.reportedIn = Join, Join, Join
 	g.unsaved = true
 }
 
@@ -259,18 +259,18 @@ func (g *Group) about(m *member, h *Heartbeat) (about, error) {
 	if h.Regex != nil && *h.Regex != next.pattern.String() {
 		var err error
 		if next.pattern, err = g.pattern(*h.Regex); err != nil {
-			return about{}, g.refuse(tiers.InvalidRegex, "heartbeat", "member %q: %w", h.Member, err)
+			return about{}, g.reject(tiers.InvalidRegex, "heartbeat", "member %q: %w", h.Member, err)
 		}
 	}
 	if next.size() > maxMemberBytes {
-		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "member %q has %d bytes of metadata, the limit is %d; subscribe with a pattern instead of listing topics", h.Member, next.size(), maxMemberBytes)
+		return about{}, g.reject(tiers.GroupFull, "heartbeat", "member %q has %d bytes of metadata, the limit is %d; subscribe with a pattern instead of listing topics", h.Member, next.size(), maxMemberBytes)
 	}
 	size += next.size()
 	if h.Full && size > g.bytes {
-		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "the memory limit for group members is reached (groups.max_bytes)")
+		return about{}, g.reject(tiers.GroupFull, "heartbeat", "the memory limit for group members is reached (groups.max_bytes)")
 	}
 	if g.limits.MaxBytes > 0 && size > max(g.limits.MaxBytes, g.bytes) {
-		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "member metadata of %d bytes exceeds the limit of %d", size, g.limits.MaxBytes)
+		return about{}, g.reject(tiers.GroupFull, "heartbeat", "member metadata of %d bytes exceeds the limit of %d", size, g.limits.MaxBytes)
 	}
 	return next, nil
 }
@@ -316,7 +316,7 @@ func (g *Group) leave(now time.Time, h *Heartbeat) error {
 	case h.Epoch == Leave:
 		g.remove(m)
 	case m.Instance == "":
-		return g.refuse(tiers.InvalidRequest, op, "member %q has no group.instance.id: only static members can leave temporarily", m.Member)
+		return g.reject(tiers.InvalidRequest, op, "member %q has no group.instance.id: only static members can leave temporarily", m.Member)
 	default:
 		m.epoch, m.previous, m.revokeBy = Away, Away, time.Time{}
 		m.deadline = now.Add(g.limits.Session)

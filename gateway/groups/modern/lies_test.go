@@ -15,7 +15,7 @@ func TestWhoIsNotInTheNewestEpoch(t *testing.T) {
 	r.beat("a", "t")
 	r.beat("b", "t")
 	r.beat("a", "u") // two others: as many as it has
-	h := says("a", r.g.Epoch(), "u")
+	h := heartbeatOf("a", r.g.Epoch(), "u")
 	h.Owned = []tiers.PartitionID{{Topic: r.topics[0].ID}, {Topic: r.topics[0].ID, Index: 1}}
 	_, err := r.g.Heartbeat(r.now, r.topics, h)
 	wantKind(t, "it says that it is", err, tiers.FencedMemberEpoch)
@@ -29,12 +29,12 @@ func TestWhoIsNotInTheNewestEpoch(t *testing.T) {
 // version of the program, which reads other topics in another way.
 func TestWhoComesBackSaysEverything(t *testing.T) {
 	r := newRig(t, topic("t", 1), topic("u", 1))
-	h := says("@x/1", Join)
+	h := heartbeatOf("@x/1", Join)
 	h.Names, h.Regex, h.Rack = []string{}, new("t.*"), new("here")
 	if _, err := r.g.Heartbeat(r.now, r.topics, h); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.g.Heartbeat(r.now, r.topics, says("@x/1", Away)); err != nil {
+	if _, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("@x/1", Away)); err != nil {
 		t.Fatal(err)
 	}
 	r.beat("@x/2", "u")
@@ -54,7 +54,7 @@ func TestWhatARestartForgot(t *testing.T) {
 	r.beat("a", "t")
 	r.is("a=t0,t1 b=")
 	r.restart()
-	if _, err := r.g.Heartbeat(r.now, r.topics, says("b", Leave)); err != nil {
+	if _, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("b", Leave)); err != nil {
 		t.Fatal(err)
 	}
 	for _, owned := range [][]tiers.PartitionID{nil, r.has["a"], nil} {
@@ -105,7 +105,7 @@ func TestOthersGiveNoTime(t *testing.T) {
 	wantKind(t, "a heartbeat after 30 s", err, tiers.UnknownMember)
 	delete(r.has, "a")
 	r.pass(time.Second)
-	r.settle("t")
+	r.converge("t")
 }
 
 // TestWhatOneMemberSays is written with the group, each time: so it is bounded, and what
@@ -113,7 +113,7 @@ func TestOthersGiveNoTime(t *testing.T) {
 func TestWhatOneMemberSays(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")
-	h := says("a", 1, "t")
+	h := heartbeatOf("a", 1, "t")
 	h.Owned, h.Host, h.Rebalance = r.has["a"], "/10.0.0.2", time.Minute
 	if _, err := r.g.Heartbeat(r.now, r.topics, h); err != nil || r.g.Unsaved() {
 		t.Errorf("another address: to be written: %v, %v", r.g.Unsaved(), err)

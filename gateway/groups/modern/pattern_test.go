@@ -64,7 +64,7 @@ func TestPatternsThatTakeLong(t *testing.T) {
 		{long, "(?:[a-z0-9.-]?){1000}y", tiers.InvalidRegex},
 	} {
 		r := newRig(t, named(c.names...)...)
-		h := says("a", Join)
+		h := heartbeatOf("a", Join)
 		h.Regex = &c.regex
 		_, err := r.g.Heartbeat(r.now, r.topics, h)
 		wantKind(t, c.regex, err, c.kind)

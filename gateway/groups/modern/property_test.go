@@ -31,35 +31,35 @@ type world struct {
 // which can be slow, and only then says what it has.
 type consumer struct {
 	Identity
-	epoch  int32
-	reads  []string
-	regex  string
-	has    []tiers.PartitionID
-	said   []tiers.PartitionID // that it has: since it was last done
-	wanted []tiers.PartitionID
-	taking []tiers.PartitionID // what it is about to have; nil: it is at rest
-	turns  int                 // that it has been taking for
-	told   bool                // of something else that is wanted
-	done   bool                // and has not said so, also if it has what it had
-	asks   bool                // for other topics
-	full   bool                // it is not sure that the last answer arrived
-	dead   bool
-	lies   bool // it says anything, and reads nothing
+	epoch        int32
+	reads        []string
+	regex        string
+	has          []tiers.PartitionID
+	reported     []tiers.PartitionID // that it has: since it was last done
+	wanted       []tiers.PartitionID
+	taking       []tiers.PartitionID // what it is about to have; nil: it is at rest
+	turns        int                 // that it has been taking for
+	notified     bool                // of something else that is wanted
+	done         bool                // and has not said so, also if it has what it had
+	resubscribes bool                // for other topics
+	full         bool                // it is not sure that the last answer arrived
+	dead         bool
+	lies         bool // it says anything, and reads nothing
 }
 
 // begin lets go of what is not wanted.
 func (c *consumer) begin() {
-	if !c.told || c.taking != nil || c.done {
+	if !c.notified || c.taking != nil || c.done {
 		return
 	}
-	c.told, c.turns, c.taking = false, 0, append([]tiers.PartitionID{}, c.wanted...)
+	c.notified, c.turns, c.taking = false, 0, append([]tiers.PartitionID{}, c.wanted...)
 	c.has = slices.DeleteFunc(slices.Clone(c.has), func(id tiers.PartitionID) bool { return !slices.Contains(c.taking, id) })
 }
 
 // finish takes what was wanted when it began, whatever it was told meanwhile.
 func (c *consumer) finish() {
 	if c.taking != nil {
-		c.has, c.said, c.taking, c.done = c.taking, c.taking, nil, true
+		c.has, c.reported, c.taking, c.done = c.taking, c.taking, nil, true
 	}
 }
 
@@ -78,40 +78,40 @@ func (w *world) beat(c *consumer, lossy bool) {
 		w.lie(c)
 		return
 	}
-	h := c.says()
+	h := c.heartbeatOf()
 	b, err := w.g.Heartbeat(w.now, w.topics, h)
-	w.told(c, h, b, err, w.save() == nil, lossy)
+	w.notified(c, h, b, err, w.save() == nil, lossy)
 }
 
 // together has several speak before any of them is answered.
 func (w *world) together() {
 	var heard []func(saved bool)
-	var answers []func()
+	var responses []func()
 	for _, c := range w.all {
 		if c.dead || c.lies || rapid.Bool().Draw(w.rt, "later") {
 			continue
 		}
-		h := c.says()
+		h := c.heartbeatOf()
 		it, err := w.g.Hear(w.now, w.topics, h)
 		var b Beat
-		answers = append(answers, func() {
+		responses = append(responses, func() {
 			if err == nil {
 				b, err = w.g.Answer(w.now, it)
 			}
 		})
-		heard = append(heard, func(saved bool) { w.told(c, h, b, err, saved, true) })
+		heard = append(heard, func(saved bool) { w.notified(c, h, b, err, saved, true) })
 	}
-	for _, answer := range answers {
-		answer()
+	for _, respond := range responses {
+		respond()
 	}
 	saved := w.save() == nil
-	for _, told := range heard {
-		told(saved)
+	for _, notified := range heard {
+		notified(saved)
 	}
 }
 
-// says is what a consumer has to say.
-func (c *consumer) says() Heartbeat {
+// heartbeatOf is what a consumer has to say.
+func (c *consumer) heartbeatOf() Heartbeat {
 	if c.full {
 		c.catchUp()
 	}
@@ -120,18 +120,18 @@ func (c *consumer) says() Heartbeat {
 	if all {
 		h.Rebalance = 40 * time.Second
 	}
-	if all || c.asks {
+	if all || c.resubscribes {
 		h.Names, h.Regex = c.reads, &c.regex
 	}
 	if all || c.done {
-		h.Owned = append([]tiers.PartitionID{}, c.said...)
+		h.Owned = append([]tiers.PartitionID{}, c.reported...)
 	}
-	c.done, c.asks = false, false
+	c.done, c.resubscribes = false, false
 	return h
 }
 
-// told is what a consumer does with its answer, if there is one.
-func (w *world) told(c *consumer, h Heartbeat, b Beat, err error, saved, lossy bool) {
+// notified is what a consumer does with its answer, if there is one.
+func (w *world) notified(c *consumer, h Heartbeat, b Beat, err error, saved, lossy bool) {
 	if !saved || lossy && rapid.IntRange(0, 5).Draw(w.rt, "net") == 0 {
 		c.full = true // no answer
 		return
@@ -148,7 +148,7 @@ func (w *world) told(c *consumer, h Heartbeat, b Beat, err error, saved, lossy b
 		w.rt.Fatalf("%+v: %v", h, err)
 	}
 	if b.Assigned != nil && !slices.Equal(b.Assigned, c.wanted) {
-		c.wanted, c.told = b.Assigned, true
+		c.wanted, c.notified = b.Assigned, true
 	}
 	c.epoch, c.full = b.Epoch, false
 }
@@ -181,7 +181,7 @@ func (w *world) lie(c *consumer) {
 
 // save makes the state durable, or fails. Nobody hears anything that is not.
 func (w *world) save() error {
-	if err := w.g.sound(); err != nil {
+	if err := w.g.checkInvariants(); err != nil {
 		w.rt.Fatal(err)
 	}
 	if !w.g.Unsaved() {
@@ -223,7 +223,7 @@ func (w *world) pick() *consumer {
 }
 
 func (w *world) subscribe(c *consumer) {
-	c.reads, c.regex, c.asks = []string{}, rapid.SampledFrom([]string{"", "", "u.*", "t"}).Draw(w.rt, "regex"), true
+	c.reads, c.regex, c.resubscribes = []string{}, rapid.SampledFrom([]string{"", "", "u.*", "t"}).Draw(w.rt, "regex"), true
 	for _, name := range []string{"t", "u1", "v"} {
 		if rapid.Bool().Draw(w.rt, name) {
 			c.reads = append(c.reads, name)

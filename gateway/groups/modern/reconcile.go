@@ -16,25 +16,25 @@ import (
 //
 // Ownership changes are persisted. Revocation requests are resent after a restart and members
 // report their own epoch, so one join does not cause a write for every other member.
-func (g *Group) reconcile(now time.Time, m *member, said map[tiers.PartitionID]bool) (changed bool) {
-	if g.settled(m) {
+func (g *Group) reconcile(now time.Time, m *member, reported map[tiers.PartitionID]bool) (changed bool) {
+	if g.reconciled(m) {
 		return false
 	}
-	var rest []tiers.PartitionID // pending revocation
-	told, takes := false, false  // a revocation was already requested; an assignment is unacknowledged
+	var rest []tiers.PartitionID             // pending revocation
+	revoking, unacknowledged := false, false // a revocation was already requested; an assignment is unacknowledged
 	for id, p := range m.held {
 		switch {
 		case !p.revoked && m.target[id] && !p.ended:
-			takes = takes || !p.taken
-		case said != nil && !said[id]: // the member revoked it, or never received it
+			unacknowledged = unacknowledged || !p.taken
+		case reported != nil && !reported[id]: // the member revoked it, or never received it
 			g.free(m, id)
 			g.unsaved, changed = true, changed || !p.revoked
 		default:
-			rest, told = append(rest, id), told || p.revoked
+			rest, revoking = append(rest, id), revoking || p.revoked
 		}
 	}
 	if len(rest) > 0 {
-		if told { // finish these first, or each join would extend the revocation deadline
+		if revoking { // finish these first, or each join would extend the revocation deadline
 			return changed
 		}
 		g.revoke(now, m, rest)
@@ -44,7 +44,7 @@ func (g *Group) reconcile(now time.Time, m *member, said map[tiers.PartitionID]b
 	if m.epoch != g.epoch {
 		m.previous, m.epoch = m.epoch, g.epoch
 	}
-	if takes { // wait for the acknowledgement: newer partitions would be missing from it and appear revoked
+	if unacknowledged { // wait for the acknowledgement: newer partitions would be missing from it and appear revoked
 		return changed
 	}
 	for id := range m.target {
@@ -84,8 +84,8 @@ func byID(a, b tiers.PartitionID) int {
 	return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Index, b.Index))
 }
 
-// settled reports whether a member has reached its target assignment.
-func (g *Group) settled(m *member) bool { return m.epoch == g.epoch && len(m.held) == len(m.target) }
+// reconciled reports whether a member has reached its target assignment.
+func (g *Group) reconciled(m *member) bool { return m.epoch == g.epoch && len(m.held) == len(m.target) }
 
 // see records the current topics, and checks whether the target assignment still matches them.
 func (g *Group) see(topics []Topic) {
@@ -98,8 +98,8 @@ func (g *Group) see(topics []Topic) {
 	}
 }
 
-// aim computes a new target assignment if the current one is stale.
-func (g *Group) aim() {
+// updateTarget computes a new target assignment if the current one is stale.
+func (g *Group) updateTarget() {
 	if g.stale {
 		g.epoch++
 		g.stale, g.unsaved = false, true

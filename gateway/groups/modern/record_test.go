@@ -17,7 +17,7 @@ func TestRestartMovesNothing(t *testing.T) {
 	r := newRig(t, topic("t", 4), topic("u", 1))
 	r.beat("a", "t")
 	r.beat("@s/1", "t")
-	r.settle("t")
+	r.converge("t")
 	r.is("@s/1=t2,t3 a=t0,t1")
 	for range 3 {
 		r.restart()
@@ -36,19 +36,19 @@ func TestRestartMovesNothing(t *testing.T) {
 	r.has["@s/1"] = before
 	r.beat("b", "t")
 	r.is("@s/1=t2,t3 a=t0,t1 b=") // it has not let go
-	r.settle("t")
+	r.converge("t")
 	r.is("@s/1=t2 a=t0,t1 b=t3")
 
 	r.g.remove(r.g.members["a"])
 	delete(r.has, "a")
 	r.save()
 	r.restart() // before anybody was given what it had
-	r.settle("t")
+	r.converge("t")
 	r.is("@s/1=t0,t2 b=t1,t3")
 
 	r.restart()
 	r.topics = nil // they were deleted while the node was away
-	r.settle("t")
+	r.converge("t")
 	r.is("@s/1= b=")
 }
 
@@ -76,7 +76,7 @@ func sampleGroup(tb testing.TB) *Group {
 	tb.Helper()
 	r := newRig(tb, topic("t", 3), topic("u", 1))
 	regex, rack := "u.*", "r1"
-	h := says("@s/1", Join, "t", "x")
+	h := heartbeatOf("@s/1", Join, "t", "x")
 	h.Regex, h.Rack, h.Assignor = &regex, &rack, &regex
 	*h.Assignor = uniform
 	h.Regex = new(string)
@@ -119,17 +119,17 @@ func TestRefusedPatternInRecord(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
 	r.beat("b", "t")
-	r.settle("t")
+	r.converge("t")
 	regex := strings.Repeat("x{1000}", 100)
 	r.g.members["a"].pattern = &pattern{text: regex}
 	r.durable = r.g.Record()
 	r.restart()
-	r.sound()
-	h := says("a", r.epochs["a"], "t")
+	r.checkInvariants()
+	h := heartbeatOf("a", r.epochs["a"], "t")
 	h.Regex = &regex
 	_, err := r.g.Heartbeat(r.now, r.topics, h)
 	wantKind(t, "the pattern again", err, tiers.InvalidRegex)
-	r.settle("t")
+	r.converge("t")
 	r.is("a=t0 b=t1")
 }
 
@@ -161,7 +161,7 @@ func FuzzRecord(f *testing.F) {
 			t.Fatalf("%+v, %v; want %+v", again.Describe(), err, g.Describe())
 		}
 		for range 3 { // whatever it says, it can be gone on with
-			_, _ = g.Heartbeat(time.Unix(6, 0), []Topic{topic("t", 3)}, says("n", Join, "t"))
+			_, _ = g.Heartbeat(time.Unix(6, 0), []Topic{topic("t", 3)}, heartbeatOf("n", Join, "t"))
 			_, _ = g.Commit(Identity{Member: "n"}, 4, tiers.PartitionID{})
 			g.Tick(time.Unix(5, 0).Add(1e18))
 		}

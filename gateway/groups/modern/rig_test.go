@@ -44,9 +44,9 @@ func topic(name string, partitions int) Topic {
 	return t
 }
 
-// says is a heartbeat of a member that reads topics. One whose name begins with @ is
+// heartbeatOf is a heartbeat of a member that reads topics. One whose name begins with @ is
 // static: what is before the slash is its instance.
-func says(name string, epoch int32, topics ...string) Heartbeat {
+func heartbeatOf(name string, epoch int32, topics ...string) Heartbeat {
 	h := Heartbeat{Epoch: epoch, ClientID: "client", Host: "/10.0.0.1", Rebalance: 30 * time.Second, Names: topics, Owned: []tiers.PartitionID{}}
 	h.Member = name
 	if strings.HasPrefix(name, "@") {
@@ -58,7 +58,7 @@ func says(name string, epoch int32, topics ...string) Heartbeat {
 // beat has a member say what it has, and do what it is told: first let go, then take.
 func (r *rig) beat(name string, topics ...string) Beat {
 	r.t.Helper()
-	h := says(name, r.epochs[name], topics...)
+	h := heartbeatOf(name, r.epochs[name], topics...)
 	if h.Epoch != Join {
 		h.Owned = append(h.Owned, r.has[name]...)
 	}
@@ -75,7 +75,7 @@ func (r *rig) beat(name string, topics ...string) Beat {
 // save makes the state durable if the group wants that.
 func (r *rig) save() {
 	r.t.Helper()
-	r.sound()
+	r.checkInvariants()
 	if r.g.Unsaved() {
 		r.durable, r.epoch = r.g.Record(), r.g.Epoch()
 		r.g.Saved()
@@ -92,8 +92,8 @@ func (r *rig) restart() {
 	r.g = g
 }
 
-// settle has everybody beat until nothing changes.
-func (r *rig) settle(topics ...string) {
+// converge has everybody beat until nothing changes.
+func (r *rig) converge(topics ...string) {
 	r.t.Helper()
 	for range 10 {
 		for _, name := range slices.Sorted(maps.Keys(r.has)) {
@@ -145,15 +145,15 @@ func wantKind(t testing.TB, what string, err error, kind tiers.Kind) {
 	}
 }
 
-func (r *rig) sound() {
+func (r *rig) checkInvariants() {
 	r.t.Helper()
-	if err := r.g.sound(); err != nil {
+	if err := r.g.checkInvariants(); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-// sound recounts what the group keeps beside its members.
-func (g *Group) sound() error {
+// checkInvariants recounts what the group keeps beside its members.
+func (g *Group) checkInvariants() error {
 	size, held, wanted := 0, 0, map[tiers.PartitionID]string{}
 	for id, m := range g.members {
 		size += m.size()

@@ -188,9 +188,9 @@ func (m *Member) Publish(ctx context.Context, rev control.Rev) error {
 
 // Snapshot waits until the bucket has a snapshot that the controller began after the call.
 func (m *Member) Snapshot(ctx context.Context) error {
-	asked, err := m.update(ctx, func(s *State) error { s.SnapshotsWanted++; return nil })
+	requested, err := m.update(ctx, func(s *State) error { s.SnapshotsWanted++; return nil })
 	if err != nil {
 		return err
 	}
-	return m.AwaitJournal(ctx, func(s *State) bool { return s.SnapshotsDone >= asked.SnapshotsWanted })
+	return m.AwaitJournal(ctx, func(s *State) bool { return s.SnapshotsDone >= requested.SnapshotsWanted })
 }
