@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// writeConfig puts a file into a folder of the test's own.
+// writeConfig writes a file into a temporary directory.
 func writeConfig(t *testing.T, mode os.FileMode, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "strandline.yaml")
@@ -125,7 +125,7 @@ func TestFileIsStrict(t *testing.T) {
 	}
 }
 
-func TestLoadTellsAllMistakesAtOnce(t *testing.T) {
+func TestLoadReportsAllErrorsAtOnce(t *testing.T) {
 	_, err := Load(Sources{
 		File:    writeConfig(t, 0o600, "a: 1\nb: 2\n"),
 		Environ: []string{"STRANDLINE_NODE_ID=x"},
@@ -207,7 +207,7 @@ func valid(t *testing.T) *Loaded {
 	return load(t, Sources{Flags: map[string]string{"data-dir": t.TempDir(), "bucket": "dir:" + t.TempDir()}})
 }
 
-func TestUnsafeCombinationsAreRefusedWithAReasonAndARemedy(t *testing.T) {
+func TestUnsafeCombinationsAreRejectedWithAReasonAndARemedy(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Loaded)
 		want   []string // the reason and the remedy
@@ -341,7 +341,7 @@ func TestDefaultsAreValid(t *testing.T) {
 	}
 }
 
-// TestReferenceIsCurrent compares the page with the tables. To write it anew:
+// TestReferenceIsCurrent compares the page with the tables. To regenerate it:
 // STRANDLINE_TEST_UPDATE=1 go test ./gateway -run TestReferenceIsCurrent.
 func TestReferenceIsCurrent(t *testing.T) {
 	const page = "../docs/CONFIGURATION.md"

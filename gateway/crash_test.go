@@ -21,9 +21,9 @@ type world struct {
 	bucket *memory.Bucket
 }
 
-// TestCrashAtEveryOperationOfADeletion: whenever the power goes, the
-// topic is whole afterwards or gone from disk, control plane and bucket; its
-// neighbour has every record.
+// TestCrashAtEveryOperationOfADeletion: after a power failure at any point, the topic is either
+// intact or gone from the disk, the control plane and the bucket. The other topic keeps every
+// record.
 func TestCrashAtEveryOperationOfADeletion(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"

@@ -16,10 +16,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestOlderControlPlaneIsRefused: one that came back from a snapshot of the disk, or lost
-// a part of itself, would give offsets a second time and have segments deleted that it
-// does not know. Made anew in place, it has every record that was copied or is on disk.
-func TestOlderControlPlaneIsRefused(t *testing.T) {
+// TestOlderControlPlaneIsRejected: a control plane that was restored from a disk snapshot, or is
+// incomplete, would reuse offsets and delete segments that it does not know. After an in-place
+// rebuild, it has every record that was uploaded or is on disk.
+func TestOlderControlPlaneIsRejected(t *testing.T) {
 	copyAll := func(t *testing.T, n *Node) {
 		t.Helper()
 		a := adminClient(t, n)
@@ -168,7 +168,8 @@ func TestBackupOfAnEarlierStart(t *testing.T) {
 	wantKind(t, "rebuild of the other one", err, tiers.Conflict, "another data directory")
 }
 
-// TestRebuildInPlaceWithoutAClaim: somebody has deleted it, as one that is damaged says.
+// TestRebuildInPlaceWithoutAClaim: the operator has deleted it, as the error for a corrupt claim
+// advises.
 func TestRebuildInPlaceWithoutAClaim(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -185,8 +186,8 @@ func TestRebuildInPlaceWithoutAClaim(t *testing.T) {
 	consume(t, startNode(t, c, Deps{FS: disk, Bucket: b}), 20)
 }
 
-// TestRebuildInPlaceAroundAGap: what the bucket has lost in the middle is on disk still, so the
-// copies before it are no less worth than those behind it.
+// TestRebuildInPlaceAroundAGap: the segments that the bucket lost are still on disk, so the remote
+// segments before the gap are as valid as those after it.
 func TestRebuildInPlaceAroundAGap(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -279,8 +280,8 @@ func mustOwner(t *testing.T, n *Node) *partition.Owner {
 	return o
 }
 
-// TestCrashOfARebuildInPlace: whenever it is cut off, the next start serves everything or
-// asks for another one, which does.
+// TestCrashOfARebuildInPlace: after a crash at any point, the next start either serves everything
+// or requires another rebuild, which succeeds.
 func TestCrashOfARebuildInPlace(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -327,8 +328,8 @@ func TestCrashOfARebuildInPlace(t *testing.T) {
 	t.Logf("%d crashes, rebuilt again after %d", len(worlds), again)
 }
 
-// TestRebuildInPlaceWhoseLastWriteFails: SQLite does not say that it could not put its log
-// into the file when that is closed, and the log does not come along to the new place.
+// TestRebuildInPlaceWhoseLastWriteFails: SQLite does not report a failed checkpoint on close, and
+// the WAL is not moved with the file.
 func TestRebuildInPlaceWhoseLastWriteFails(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"

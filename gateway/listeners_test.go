@@ -20,8 +20,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestListenersFromFileAndEnvironment: each has its keys, wherever it is named. The one
-// without a name is then opened only if somebody asks for it.
+// TestListenersFromFileAndEnvironment: each listener has its keys, whichever source names it. The
+// default listener is then opened only if it is set explicitly.
 func TestListenersFromFileAndEnvironment(t *testing.T) {
 	file := writeConfig(t, 0o600, `
 kafka:
@@ -72,7 +72,7 @@ kafka:
 	}
 }
 
-// TestListenersThatExposeTheNode are refused, each with the ways out.
+// TestListenersThatExposeTheNode are rejected, each with its remedies.
 func TestListenersThatExposeTheNode(t *testing.T) {
 	secured := func(l *ListenerConfig) { l.TLS.CertFile, l.TLS.KeyFile = "/c.pem", "/k.pem" }
 	for name, c := range map[string]struct {
@@ -124,9 +124,8 @@ func TestListenersThatExposeTheNode(t *testing.T) {
 	}
 }
 
-// TestUsersOutliveTheDisk: a node with an open listener for this machine and one with TLS
-// and SASL. Who was created connects there, after a restart and after a rebuild too; who
-// was deleted does not.
+// TestUsersOutliveTheDisk uses a node with an open loopback listener and one with TLS and SASL. A
+// created user can connect after a restart and after a rebuild, and a deleted user cannot.
 func TestUsersOutliveTheDisk(t *testing.T) {
 	const password = "correct horse"
 	c, b, disk := testConfig(t), memory.New(), mem.New()

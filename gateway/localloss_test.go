@@ -72,7 +72,7 @@ func TestLocalLossBeforeUpload(t *testing.T) {
 	for name, tc := range localLosses {
 		for then, step := range map[string]func(*site){
 			"uploaded around": func(s *site) {
-				for range 5 { // each call waits for a failed upload, and the damaged segment is retried last
+				for range 5 { // each call waits for a failed upload, and the corrupt segment is retried last
 					_ = mustOwner(s.t, s.Node).CopyAll(s.t.Context())
 				}
 			},
@@ -159,7 +159,7 @@ func TestRestoredSegmentEndsTheReport(t *testing.T) {
 	s.wantRecords(40, 0, 0)
 }
 
-func TestDamageReportsSurviveACrash(t *testing.T) {
+func TestCorruptionReportsSurviveACrash(t *testing.T) {
 	for end, corrupt := range map[int]func(*site){
 		15: func(s *site) { s.corruptSegment(10) },
 		20: func(s *site) { s.must(s.evict()); s.corruptObject(10, ".log") },
@@ -168,7 +168,7 @@ func TestDamageReportsSurviveACrash(t *testing.T) {
 		s.upload(3)
 		s.restart()
 		corrupt(s)
-		_ = s.read(10) // finds the damage, and may fall back to the bucket
+		_ = s.read(10) // detects the corruption, and may fall back to the bucket
 		s.wantReported(10, end)
 		s.kill()
 		s.start()
@@ -215,7 +215,7 @@ func TestRemovedFirstSegmentIsReported(t *testing.T) {
 	s.wantNormalService(40, 0, 10)
 }
 
-func TestDamagedCopyOfTheWALIsConsolidatedAgain(t *testing.T) {
+func TestCorruptCopyOfTheWALIsConsolidatedAgain(t *testing.T) {
 	for _, verify := range []bool{false, true} {
 		s := newSite(t, objectFirst)
 		s.write(0, 10)

@@ -163,9 +163,9 @@ func TestNodeFromEndToEnd(t *testing.T) {
 	}
 }
 
-// TestNodeOnAFolderAsBucket is the same with nothing passed in: the machine's
+// TestNodeOnADirectoryBucket is the same with nothing passed in: the machine's
 // files, SQLite and the dir driver, opened by what the configuration says.
-func TestNodeOnAFolderAsBucket(t *testing.T) {
+func TestNodeOnADirectoryBucket(t *testing.T) {
 	c := testConfig(t)
 	c.Bucket = "dir:" + t.TempDir()
 	if err := c.Validate(); err != nil {
@@ -271,8 +271,8 @@ func TestReplacedNodeIsNotReady(t *testing.T) {
 	stopNode(t, n) // is no error, although the claim is not ours to release
 }
 
-// TestClientsComeOncePartitionsAreOpen, so that nobody is sent away for seconds,
-// but a partition that takes long keeps no other from serving.
+// TestClientsComeOncePartitionsAreOpen, so that clients need not back off for seconds. A slow
+// partition does not keep the others from serving.
 func TestClientsComeOncePartitionsAreOpen(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -316,7 +316,8 @@ func TestDataDirectoryOfAnotherCluster(t *testing.T) {
 	_, err := Start(t.Context(), c, Deps{Bucket: b})
 	wantKind(t, "start", err, tiers.Conflict, first.Cluster(), second.Cluster(), "strandline rebuild", "another bucket")
 
-	// Also if somebody has deleted the claim, as one that is damaged says: its journal would be cleared away.
+	// This also holds if the operator deleted a corrupt claim as advised. The bucket's journal
+	// would otherwise be pruned.
 	if err := b.Delete(t.Context(), "cluster/claim"); err != nil {
 		t.Fatal(err)
 	}
@@ -389,7 +390,7 @@ func TestBucketsThatCannotBeUsedAreExplained(t *testing.T) {
 	wantKind(t, "conditions are ignored", err, tiers.InvalidConfig, "self-test")
 }
 
-// failing is a bucket that refuses to store keys with this in them.
+// failing is a bucket that rejects writes of keys that contain this string.
 func failing(key string) *memory.Bucket {
 	b := memory.New()
 	b.Add(memory.Fault{Ops: memory.OpPut, Key: key, Sticky: true, Err: remote.ErrDenied})
@@ -463,9 +464,9 @@ func TestPowerLossAfterAnAcknowledgement(t *testing.T) {
 	consume(t, n, 40)
 }
 
-// TestStopAnswersWhatIsUnderWay: a produce that waits for its sync when the node
-// is told to stop is acknowledged, and its record is there afterwards.
-func TestStopAnswersWhatIsUnderWay(t *testing.T) {
+// TestStopCompletesRequestsInFlight: a produce request that is waiting for its sync at shutdown is
+// acknowledged, and its record survives.
+func TestStopCompletesRequestsInFlight(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
 	disk := fsys.NewFaulty(mem.New())
@@ -497,8 +498,8 @@ func TestStopAnswersWhatIsUnderWay(t *testing.T) {
 	consume(t, n, 2)
 }
 
-// TestStopEndsWithASnapshotAndTheReleaseOfTheClaim, in this order: who takes the
-// claim next finds everything.
+// TestStopEndsWithASnapshotAndTheReleaseOfTheClaim, in this order, so that the next holder finds
+// the complete state.
 func TestStopEndsWithASnapshotAndTheReleaseOfTheClaim(t *testing.T) {
 	b := memory.New()
 	n := startNode(t, testConfig(t), Deps{Bucket: b})
@@ -524,8 +525,8 @@ func TestStopEndsWithASnapshotAndTheReleaseOfTheClaim(t *testing.T) {
 	}
 }
 
-// TestStopThatIsCutOffLosesNothing: the second signal. Copies under way are
-// abandoned, and the next start has every record.
+// TestStopThatIsCutOffLosesNothing, as after a second signal. Uploads in progress are abandoned,
+// and the next start has every record.
 func TestStopThatIsCutOffLosesNothing(t *testing.T) {
 	c := testConfig(t)
 	b := memory.New()

@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestOlderBucket: the bucket came back from a replica or a backup, and the data directory
-// has the newest state: nobody is to replace that by the bucket's.
+// TestOlderBucket: the bucket was restored from a replica or a backup. The data directory has the
+// newest state, which the bucket's must not replace.
 func TestOlderBucket(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -41,8 +41,8 @@ func TestOlderBucket(t *testing.T) {
 	stopNode(t, startNode(t, c, Deps{FS: disk, Bucket: older}))
 }
 
-// TestOlderBucketOfTheSameStart: the claim does not tell, since the line of starts began
-// with the one that the older bucket names, or nobody has started since.
+// TestOlderBucketOfTheSameStart: the claim does not reveal the rollback, because the line of starts
+// began with the one that the older bucket names, or no start has happened since.
 func TestOlderBucketOfTheSameStart(t *testing.T) {
 	for name, since := range map[string]func(*testing.T, *Node){
 		"a snapshot": func(t *testing.T, n *Node) {
@@ -129,9 +129,9 @@ func TestSnapshotsThatFailed(t *testing.T) {
 	consume(t, startNode(t, c, Deps{FS: left, Bucket: then}), 20)
 }
 
-// TestObjectThatSomebodyDeleted: one that is missing from among the last copies makes no older
-// bucket, and no start that is refused after a crash.
-func TestObjectThatSomebodyDeleted(t *testing.T) {
+// TestExternallyDeletedObject: one missing object among the recent uploads does not count as a
+// rolled-back bucket, and does not prevent a start after a crash.
+func TestExternallyDeletedObject(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
 	disk, b := mem.New(), memory.New()

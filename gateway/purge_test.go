@@ -22,10 +22,9 @@ func purgeOrders(t *testing.T, n *Node, gen int32) {
 	}
 }
 
-// TestTVH8ConsumerNoticesThePurge: a consumer that waits at the end of the old
-// history is told that the log was truncated, and then gets every record of the
-// new one, whether that is shorter or longer than what it had read. So does the
-// next one too. The offset that it would have committed is not stored.
+// TestTVH8ConsumerNoticesThePurge: a consumer at the end of the old history detects the truncation,
+// and then gets every record of the new history, whether that is shorter or longer. The same holds
+// for the next consumer. Its old offset is not committed.
 func TestTVH8ConsumerNoticesThePurge(t *testing.T) {
 	for name, more := range map[string]int{"fewer records": 3, "more records": 15} {
 		t.Run(name, func(t *testing.T) {

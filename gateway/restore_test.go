@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestRebuildTestsTheStoreFirst: on one that ignores conditions its claim fences
-// nobody, so two nodes would write two histories. Nothing is taken there.
+// TestRebuildTestsTheStoreFirst: on a store that ignores conditional writes, the claim fences no
+// node, so two nodes could write two histories. The rebuild does not take the claim there.
 func TestRebuildTestsTheStoreFirst(t *testing.T) {
 	c := testConfig(t)
 	b := memory.New()
@@ -56,7 +56,7 @@ func TestDryRunWritesNothing(t *testing.T) {
 	}
 }
 
-// TestRebuildUnderARunningNode says that there is one, whichever way it is asked.
+// TestRebuildUnderARunningNode reports the running node in every mode.
 func TestRebuildUnderARunningNode(t *testing.T) {
 	c := testConfig(t)
 	b := memory.New()
@@ -93,8 +93,8 @@ func TestRebuildIntoAFreshFileSystem(t *testing.T) {
 	}
 }
 
-// TestSecondRebuildLeavesTheFirstOne: the directory that a rebuild filled is
-// refused to the next one, and serves afterwards as if that had not been.
+// TestSecondRebuildLeavesTheFirstOne: a second rebuild into the same directory is rejected, and the
+// directory still serves afterwards.
 func TestSecondRebuildLeavesTheFirstOne(t *testing.T) {
 	c := testConfig(t)
 	b := memory.New()
@@ -118,9 +118,9 @@ func TestSecondRebuildLeavesTheFirstOne(t *testing.T) {
 	stopNode(t, startNode(t, c, Deps{FS: disk, Bucket: b}))
 }
 
-// TestBucketFolderThatIsGone: a disk that is not mounted is no reason to begin an
-// empty bucket. The first start makes the folder, none after it does.
-func TestBucketFolderThatIsGone(t *testing.T) {
+// TestMissingBucketDirectory: an unmounted disk must not result in a new, empty bucket. Only the
+// first start creates the directory.
+func TestMissingBucketDirectory(t *testing.T) {
 	c := testConfig(t)
 	directory := t.TempDir() + "/bucket"
 	c.Bucket = "dir:" + directory

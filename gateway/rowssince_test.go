@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestGoldenRowsSince holds the file to its format page, and to its meaning: it is
-// kept through starts and begins anew with a take-over or when it is not understood.
+// TestGoldenRowsSince checks the file against its format page. The time is kept across starts, and
+// is reset after a take-over or if the file is corrupt.
 func TestGoldenRowsSince(t *testing.T) {
 	files := mem.New()
 	if err := files.MkdirAll("/data", 0o755); err != nil {

@@ -32,7 +32,7 @@ func TestGoldenStarts(t *testing.T) {
 	}
 }
 
-func TestStartsThatAreDamaged(t *testing.T) {
+func TestCorruptStarts(t *testing.T) {
 	for _, s := range []string{"", "0", "0\n", "1\na\nend\n", "0\na\n", "0\nend\n", "0\na\nen"} {
 		if starts, err := decodeStarts(s); err == nil {
 			t.Errorf("%q: %v", s, starts)
@@ -40,8 +40,7 @@ func TestStartsThatAreDamaged(t *testing.T) {
 	}
 }
 
-// TestNextStarts: a start that never got the claim must not be forgotten before
-// it is known that it did not.
+// TestNextStarts: a start stays listed until it is known that it never got the claim.
 func TestNextStarts(t *testing.T) {
 	for _, c := range []struct {
 		known              []string

@@ -32,18 +32,17 @@ type turns struct {
 	config  Config
 	bucket  *memory.Bucket
 	all     []*directory
-	last    *directory // who used the bucket last
+	last    *directory // the last one to use the bucket
 	copied  int        // how many of its records are in the bucket for certain
 	clients int
-	ids     map[int64]string           // whose a producer id is
+	ids     map[int64]string           // the owner of each producer ID
 	epochs  map[tiers.LeaderEpoch]bool // that were served
 	story   []string
 }
 
-// TestDirectoriesInTurn: whatever is killed, cloned, taken over, rebuilt or put back, in
-// whatever order, the directory that goes on has what was acknowledged where it went on
-// from, at the same offsets, and gives no producer id or leader epoch a second time. Who is
-// refused is told what to do, and that works.
+// TestDirectoriesInTurn: after any sequence of kills, clones, take-overs, rebuilds and restores,
+// the surviving directory has the records that its predecessor acknowledged, at the same offsets.
+// No producer ID or leader epoch is reused. A rejected start names a remedy, and that remedy works.
 func TestDirectoriesInTurn(t *testing.T) {
 	seeds := uint64(8)
 	if os.Getenv("STRANDLINE_SOAK") != "" {
@@ -117,7 +116,7 @@ func (w *turns) harm(d, other *directory) {
 	w.start(d, false)
 }
 
-// start serves d for a while, or does what its refusal says.
+// start serves d for a while, or applies the remedy in its startup error.
 func (w *turns) start(d *directory, takeOver bool) {
 	n, err := Start(w.t.Context(), w.config, Deps{FS: d.disk, Bucket: w.bucket, TakeOver: takeOver})
 	w.note("%s starts, take over %v: %v", d.name, takeOver, err)
@@ -172,7 +171,7 @@ func (w *turns) serve(n *Node, d *directory, takeOver bool) {
 	stopNode(w.t, n)
 }
 
-// rebuild brings d up to date, and looks at what it has then.
+// rebuild brings d up to date and checks its records.
 func (w *turns) rebuild(d *directory, inPlace bool) {
 	_, err := Rebuild(w.t.Context(), w.config, RebuildDeps{FS: d.disk, Bucket: w.bucket, InPlace: inPlace})
 	w.note("%s is rebuilt, in place %v: %v", d.name, inPlace, err)

@@ -32,7 +32,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// rig is an interface over a broker in memory.
+// rig is an admin server over an in-memory broker.
 type rig struct {
 	t       *testing.T
 	broker  *broker.Broker
@@ -128,7 +128,7 @@ func (p inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// responseHead is the head of a response.
+// responseHead is the status and header of a response.
 type responseHead struct {
 	StatusCode int
 	Header     http.Header
@@ -366,8 +366,8 @@ func TestHostileRequests(t *testing.T) {
 	}
 }
 
-// TestNoArrayIsNull looks at every answer with a list on an empty node
-// and on one with an empty topic.
+// TestNoArrayIsNull checks every response with a list, on an empty node and on one with an empty
+// topic.
 func TestNoArrayIsNull(t *testing.T) {
 	r := newRig(t)
 	paths := []string{"/livez", "/readyz", "/startupz", "/v1/cluster", "/v1/config", "/v1/topics", "/v1/groups", "/v1/users"}
@@ -424,8 +424,8 @@ func TestHealth(t *testing.T) {
 	wantProblem(t, "create on a fenced node", err, http.StatusServiceUnavailable, "node 2 took it over")
 }
 
-// TestOfflinePartitionIsAWarning: one broken directory must not take a node's
-// clients away, and the admin interface tells the reason.
+// TestOfflinePartitionIsAWarning: one broken directory must not make the node unready, and the
+// admin API reports the reason.
 func TestOfflinePartitionIsAWarning(t *testing.T) {
 	r := newRig(t)
 	r.create("good")
@@ -447,7 +447,8 @@ func TestOfflinePartitionIsAWarning(t *testing.T) {
 	wantProblem(t, "segments", err, http.StatusServiceUnavailable, "bad sector")
 }
 
-// TestClaimThatCannotBeReadIsAWarning: it proves nothing, so clients stay.
+// TestClaimThatCannotBeReadIsAWarning: a failed read does not prove a takeover, so the node stays
+// ready.
 func TestClaimThatCannotBeReadIsAWarning(t *testing.T) {
 	h := broker.Health{Unclaimed: errors.New("three misses"), Publishing: errors.New("behind"), Offline: []string{"orders-0"}}
 	if got := warnings(h); !slices.Equal(got, []string{"behind", "three misses", "orders-0"}) {

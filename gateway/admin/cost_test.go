@@ -69,8 +69,7 @@ func (r *rig) withGate(o Options) *client.Client {
 	return client.New(h.URL, h.Client())
 }
 
-// TestLimits: what is not given stays, what makes no sense is rejected and changes
-// nothing.
+// TestLimits: omitted limits are unchanged, and an invalid request changes nothing.
 func TestLimits(t *testing.T) {
 	r := newRig(t)
 	g := remote.NewGate(remote.GateOptions{Limits: remote.Limits{UploadBytes: 5000, ReadRequests: 9}})

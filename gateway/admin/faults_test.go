@@ -18,7 +18,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// TestFullDiskIsReadOnly: the partition says so and why, the node stays ready.
+// TestFullDiskIsReadOnly: the partition reports its state and the reason, and the node stays ready.
 func TestFullDiskIsReadOnly(t *testing.T) {
 	r := newRig(t)
 	r.create("orders")
@@ -106,7 +106,7 @@ func TestSweepOverHTTP(t *testing.T) {
 	}
 }
 
-// TestWarningsOfFaults: each has words of its own, and none takes clients away.
+// TestWarningsOfFaults: each fault has its own warning, and none makes the node unready.
 func TestWarningsOfFaults(t *testing.T) {
 	h := broker.Health{
 		Bucket: errors.New("denied"), Stalled: 3, StalledBy: &broker.CopiesFail{Partition: "orders-0", CopyTrouble: partition.CopyTrouble{Since: time.Unix(0, 0), Err: errors.New("no route")}},
@@ -128,7 +128,7 @@ func TestWarningsOfFaults(t *testing.T) {
 	}
 }
 
-// TestNotReadyWithoutDataDirectory: nothing can be served, and the reason is told once.
+// TestNotReadyWithoutDataDirectory: nothing can be served, and the reason is reported once.
 func TestNotReadyWithoutDataDirectory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := bareRig(t)
@@ -143,8 +143,7 @@ func TestNotReadyWithoutDataDirectory(t *testing.T) {
 	})
 }
 
-// TestHeldPartitionsAreNamed: those that the broker names, and how many more
-// there are.
+// TestHeldPartitionsAreNamed: the warning lists the first partitions and counts the rest.
 func TestHeldPartitionsAreNamed(t *testing.T) {
 	of := func(name string, base tiers.Offset) broker.Held {
 		return broker.Held{Partition: name, Future: plan.Future{Base: base, Next: base + 10, MaxTimestamp: 4070908800000}}

@@ -75,8 +75,8 @@ func TestGroups(t *testing.T) {
 	}
 }
 
-// TestGroupsOfTypeConsumer: a group whose members use the newer protocol shows what they read, too,
-// and is as safe from operators.
+// TestGroupsOfTypeConsumer: a KIP-848 group also shows its assignments, and is equally protected
+// from operator changes.
 func TestGroupsOfTypeConsumer(t *testing.T) {
 	r := newRig(t)
 	if _, err := r.broker.CreateTopic(t.Context(), broker.CreateTopic{Name: "t", Partitions: 2, Replication: 1}); err != nil {

@@ -17,8 +17,8 @@ import (
 
 const pollPath = "/v1/topics/orders/partitions/0/poll"
 
-// TestPollsAndProgress: a consumer reads on where it was, a group that commits by
-// itself gives nothing twice and loses nothing, and progress can be seen and moved.
+// TestPollsAndProgress: a consumer resumes at its stored position, a group that commits manually
+// sees no duplicates or gaps, and progress can be read and changed.
 func TestPollsAndProgress(t *testing.T) {
 	r := newRig(t)
 	c, ctx := r.client, t.Context()
@@ -75,8 +75,8 @@ func TestPollsAndProgress(t *testing.T) {
 	wantProblem(t, "a commit of the old history", c.Commit(ctx, g, first), http.StatusConflict, "nothing was stored")
 }
 
-// TestPollRefusals: what is wrong with a request is said, and whether to try again.
-func TestPollRefusals(t *testing.T) {
+// TestPollRejections: the error states what is wrong with the request and whether to retry.
+func TestPollRejections(t *testing.T) {
 	r := newRig(t)
 	r.create("orders")
 	progress := "/v1/topics/orders/partitions/0/progress"
@@ -113,8 +113,8 @@ func TestPollRefusals(t *testing.T) {
 	}
 }
 
-// TestLongPoll: it waits for records, no longer than it was asked to, and ends when the
-// partition is purged (with a problem that says to begin again) or the server stops.
+// TestLongPoll: a poll waits for records up to the requested time. It ends early if the server
+// stops, or if the partition is purged, with a problem that tells the client to start over.
 func TestLongPoll(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := bareRig(t)

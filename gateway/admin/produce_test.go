@@ -139,9 +139,9 @@ func TestProduceToATopic(t *testing.T) {
 	}
 }
 
-// TestProduceRefusals: the limits are those of Kafka clients, and one record that is
+// TestProduceRejections: the limits are those of Kafka clients, and one record that is
 // rejected keeps all others from being written.
-func TestProduceRefusals(t *testing.T) {
+func TestProduceRejections(t *testing.T) {
 	r := newRig(t)
 	r.wide(2, map[string]string{"max.message.bytes": "2000", "message.timestamp.after.max.ms": "1000"})
 	long := strings.Repeat("x", 1900)
@@ -183,8 +183,8 @@ func TestProduceRefusals(t *testing.T) {
 	}
 }
 
-// TestProducedInPart: one of two partitions fails under the request, which says what
-// was written.
+// TestProducedInPart: one of two partitions fails during the request, and the response lists the
+// written records.
 func TestProducedInPart(t *testing.T) {
 	r := newRig(t)
 	r.wide(2, nil)
@@ -202,8 +202,8 @@ func TestProducedInPart(t *testing.T) {
 	}
 }
 
-// TestClaimsKeepNoProducerWaiting: requests that say that much will come, and send it by
-// the byte, leave room for others.
+// TestClaimsKeepNoProducerWaiting: requests that declare a large body and send it slowly leave
+// memory for others.
 func TestClaimsKeepNoProducerWaiting(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := bareRig(t)

@@ -9,9 +9,9 @@ import (
 	"github.com/strandline-io/strandline/gateway/admin/client"
 )
 
-// TestPurgeSaysWhatGoesFirst: only the histories that a dry run has shown can be
-// ended, and a request that is repeated ends no other.
-func TestPurgeSaysWhatGoesFirst(t *testing.T) {
+// TestPurgeRequiresDryRunHistories: only the histories that a dry run returned can be purged, so a
+// repeated request purges nothing new.
+func TestPurgeRequiresDryRunHistories(t *testing.T) {
 	r := newRig(t)
 	r.unordered()
 	const path = "/v1/topics/orders/purge"

@@ -48,8 +48,8 @@ func (r *rig) unordered() {
 	r.stamped(900_000, 60_000)
 }
 
-// TestDryRunSaysWhatWouldGo, exactly, and nothing goes.
-func TestDryRunSaysWhatWouldGo(t *testing.T) {
+// TestDryRunReportsDeletions: the report is exact, and nothing is deleted.
+func TestDryRunReportsDeletions(t *testing.T) {
 	r := newRig(t)
 	r.unordered()
 	for body, want := range map[string]client.Trimmed{
@@ -83,8 +83,8 @@ func TestDryRunSaysWhatWouldGo(t *testing.T) {
 	}
 }
 
-// TestTrimNeedsToBeMeant: without a word, with two contradicting words,
-// or where newer records would go, nothing is deleted.
+// TestTrimNeedsToBeMeant: nothing is deleted without confirm, with both confirm and dry_run, or if
+// newer records would be deleted.
 func TestTrimNeedsToBeMeant(t *testing.T) {
 	r := newRig(t)
 	r.unordered()
@@ -119,7 +119,7 @@ func TestTrimNeedsToBeMeant(t *testing.T) {
 	}
 }
 
-// TestTrimOfAPurgedHistory: the offset was one of records that are gone.
+// TestTrimOfAPurgedHistory: the offset refers to purged records.
 func TestTrimOfAPurgedHistory(t *testing.T) {
 	r := newRig(t)
 	r.unordered()
@@ -141,8 +141,8 @@ func TestTrimOfAPurgedHistory(t *testing.T) {
 	}
 }
 
-// TestChangesThatDeleteAreTold before they are made.
-func TestChangesThatDeleteAreTold(t *testing.T) {
+// TestChangesThatDeleteAreReported: a check reports the deletions before the change is made.
+func TestChangesThatDeleteAreReported(t *testing.T) {
 	r := newRig(t)
 	r.unordered() // in 1970, two of four records are copied
 	check := func(what string, changes map[string]*string, want ...client.Effect) {
@@ -176,7 +176,7 @@ func TestChangesThatDeleteAreTold(t *testing.T) {
 	wantProblem(t, "not a number", err, http.StatusBadRequest, "not a whole number")
 	_, err = r.client.CheckConfigs(t.Context(), "orders", map[string]*string{"remote.storage.enable": new("false")})
 	wantProblem(t, "switch off", err, http.StatusBadRequest, "0 offsets in 0 segments of 0 bytes", "remote.log.copy.disable=true", "remote.log.delete.on.disable=true")
-	// Everything is on disk as well: no record goes, and the objects do.
+	// All records are also on disk, so only the objects are deleted.
 	off, err := r.client.CheckConfigs(t.Context(), "orders", map[string]*string{"remote.storage.enable": new("false"), "remote.log.delete.on.disable": new("true")})
 	if err != nil || len(off) != 1 || off[0].NewLogStart != 0 || off[0].Segments != 0 || off[0].LocalBytes != 0 || off[0].RemoteBytes == 0 {
 		t.Errorf("switch off and delete: %+v, %v", off, err)

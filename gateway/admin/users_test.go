@@ -22,7 +22,7 @@ func passwordOf(t *testing.T, password string) client.Password {
 	return PasswordOf(u)
 }
 
-// TestUsers: what is created can log in, and nothing that is answered has a key in it.
+// TestUsers: a created user can log in, and no response contains a key.
 func TestUsers(t *testing.T) {
 	r := newRig(t)
 	if _, body := r.call("GET", "/v1/users", ""); strings.TrimSpace(body) != `{"users":[]}` {
@@ -87,8 +87,8 @@ func TestUserProblems(t *testing.T) {
 	}
 }
 
-// TestUsersAreInTheBucket before a change is answered; else the response says so, and that
-// it holds here all the same.
+// TestUsersAreInTheBucket before a change is acknowledged. Otherwise the response reports that the
+// change is only in effect locally.
 func TestUsersAreInTheBucket(t *testing.T) {
 	r := newRig(t)
 	kept := func() []control.User {

@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestPublishOnAFullDisk: a bucket that is a folder on the disk that is full gets what is
-// in reserve there; one that is full by itself does not.
+// TestPublishOnAFullDisk: a directory bucket on the full data disk may use the reserved space. A
+// bucket that is full for another reason may not.
 func TestPublishOnAFullDisk(t *testing.T) {
 	for _, full := range []bool{true, false} {
 		r := newRig(t)

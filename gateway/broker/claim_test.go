@@ -15,9 +15,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestClaimThatIsNotReadIsToldOf: a bucket that hangs is not taken for one that
-// says that all is well.
-func TestClaimThatIsNotReadIsToldOf(t *testing.T) {
+// TestUnreadClaimIsReported: an unresponsive bucket does not count as a verified claim.
+func TestUnreadClaimIsReported(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		taken := time.Now()
@@ -33,7 +32,7 @@ func TestClaimThatIsNotReadIsToldOf(t *testing.T) {
 			t.Errorf("read at %v, taken at %v", read, taken)
 		}
 		r.bucket.Add(memory.Fault{Ops: memory.OpGet, Key: "cluster/claim", Sticky: true, Hold: make(chan struct{})})
-		time.Sleep(25 * time.Second) // it is asked for twice, and none of them has ended for long enough
+		time.Sleep(25 * time.Second) // two reads have started, too few to cause a warning
 		synctest.Wait()
 		if h := n.Health(); h.Unclaimed != nil || !h.ClaimAt.Equal(read) {
 			t.Errorf("after one or two misses: %v, %v", h.ClaimAt, h.Unclaimed)
@@ -97,8 +96,8 @@ func TestHungDiskKeepsNoOtherPartitionFromBeingFenced(t *testing.T) {
 	}
 }
 
-// TestReplacedNodeDeletesNoObjects: what it calls deleted may be alive in the
-// rows of the node that replaced it.
+// TestReplacedNodeDeletesNoObjects: segments that it considers deleted may still be in use by its
+// successor.
 func TestReplacedNodeDeletesNoObjects(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
@@ -142,8 +141,8 @@ func TestClaimThatIsNotReadKeepsTheObjects(t *testing.T) {
 	eventually(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
 }
 
-// TestReplacedNodeConfirmsNoChange: the change is written where no start looks
-// any more, so it must not be answered, nor may files be removed for it.
+// TestReplacedNodeConfirmsNoChange: no later start reads the change, so it must not be acknowledged
+// or cause files to be removed.
 func TestReplacedNodeConfirmsNoChange(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
@@ -160,8 +159,8 @@ func TestReplacedNodeConfirmsNoChange(t *testing.T) {
 	}
 }
 
-// TestChangeIsConfirmedOnceTheClaimIsRead: whether the bucket is ours still is
-// part of the answer.
+// TestChangeIsConfirmedOnceTheClaimIsRead: the acknowledgement requires that the node still holds
+// the claim.
 func TestChangeIsConfirmedOnceTheClaimIsRead(t *testing.T) {
 	n := newRig(t).start()
 	bucket := n.cache.Bucket().(*memory.Bucket)

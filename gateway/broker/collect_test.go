@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestStubbornObjectsOfDeletedTopics hold up no others, more of them in a
-// row than are taken for a bucket that is away neither; and they go once they can.
+// TestStubbornObjectsOfDeletedTopics: undeletable objects do not block the others, even when there
+// are enough in a row to look like an outage. They are deleted once that is possible.
 func TestStubbornObjectsOfDeletedTopics(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)

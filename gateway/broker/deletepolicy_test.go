@@ -10,8 +10,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// TestPoliciesThatTopicsNeed are not deleted, whatever a topic needs them for, and it is
-// named. Others are.
+// TestPoliciesThatTopicsNeed: a policy that a topic uses in any role is not deleted, and the error
+// names the use. Unused policies are deleted.
 func TestPoliciesThatTopicsNeed(t *testing.T) {
 	r, s := withFakePolicies(t)
 	r.change = func(o *Options) { o.Policies, o.Defaults = s, map[string]string{shadowModule: digest("4")} }
@@ -40,10 +40,10 @@ func TestPoliciesThatTopicsNeed(t *testing.T) {
 	}
 }
 
-// TestPolicyThatATopicForgets: a topic whose only policy was taken away would go back to
-// it, until that is unset; also in the same step. What it has put into the trash stays there,
-// and its settings are not for the next one.
-func TestPolicyThatATopicForgets(t *testing.T) {
+// TestUnsetRollbackTarget: a removed policy stays the rollback target until that is unset,
+// possibly in the same request. Its expired segments keep their grace period, and its settings do
+// not carry over to the next policy.
+func TestUnsetRollbackTarget(t *testing.T) {
 	r, s := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 1, policyModule, digest("1"), policySettings, `{"a":1}`)
@@ -78,7 +78,7 @@ func TestPolicyThatATopicForgets(t *testing.T) {
 	}
 }
 
-// TestDefaultPolicyThatIsTakenBack: what it has put into the trash of a topic stays there.
+// TestDefaultPolicyThatIsTakenBack: the segments that it expired keep their grace period.
 func TestDefaultPolicyThatIsTakenBack(t *testing.T) {
 	r, s := withFakePolicies(t)
 	r.change = func(o *Options) { o.Policies, o.Defaults = s, map[string]string{policyModule: digest("1")} }
@@ -125,7 +125,7 @@ func TestPolicyThatIsDeletedWhileItIsTried(t *testing.T) {
 	}
 }
 
-// TestReplacedNodeDeletesNoPolicies: whoever has taken the bucket over may need them.
+// TestReplacedNodeDeletesNoPolicies: the node that took the bucket over may need them.
 func TestReplacedNodeDeletesNoPolicies(t *testing.T) {
 	r, s := withFakePolicies(t)
 	n := r.start()

@@ -13,9 +13,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestDeletionIsNotForgottenByARestart: the bucket refuses deletes, the
-// node dies, and the next start finishes.
-func TestDeletionIsNotForgottenByARestart(t *testing.T) {
+// TestDeletionResumesAfterARestart: the bucket rejects deletes, the node crashes, and the next
+// start completes the deletion.
+func TestDeletionResumesAfterARestart(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	topic, other := n.create("orders", 2), n.create("other", 1)
@@ -70,8 +70,8 @@ func TestCrashInTheMiddleOfADeletionIsFinishedAtTheNextStart(t *testing.T) {
 	}
 }
 
-// TestIntentOfADeletionAloneDeletesNothing: the note is written before the row
-// goes, so a crash in between leaves a topic that is whole.
+// TestIntentOfADeletionAloneDeletesNothing: the marker is written before the row is deleted, so a
+// crash in between leaves the topic intact.
 func TestIntentOfADeletionAloneDeletesNothing(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
@@ -100,8 +100,8 @@ func (undeletable) DeleteTopic(context.Context, control.Session, tiers.TopicID) 
 	return 0, tiers.E(tiers.TimedOut, "delete topic", "", "nothing was changed")
 }
 
-// TestFailedDeletionLeavesNoNote: with an older copy of the control plane, from before the
-// topic, the note would have all of its records deleted, where a start is refused without it.
+// TestFailedDeletionLeavesNoNote: with a control plane that predates the topic, a leftover marker
+// would delete all of its records. Without the marker, startup fails instead.
 func TestFailedDeletionLeavesNoNote(t *testing.T) {
 	r := newRig(t)
 	r.bucket = nil

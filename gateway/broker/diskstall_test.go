@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// TestHealthTellsOfADiskThatHangs: it gives no error, so nothing else would tell.
-func TestHealthTellsOfADiskThatHangs(t *testing.T) {
+// TestHealthReportsHungDisk: such a disk returns no error, so nothing else would report it.
+func TestHealthReportsHungDisk(t *testing.T) {
 	for name, fault := range map[string]fsys.Fault{
 		"when it is asked for room":    {Kinds: fsys.OpFree},
 		"when a checkpoint is written": {Kinds: fsys.OpSync, Name: "-checkpoint"},

@@ -18,7 +18,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// fence is what the owner of a partition says.
+// fence returns the fencing token of a partition's owner.
 func (n *node) fence(topic control.Topic, index int32) partition.Fence {
 	id := n.owner(topic.Name, index).Identity()
 	return partition.Fence{Partition: id.ID, Gen: id.Gen, Epoch: id.Epoch}
@@ -40,7 +40,7 @@ func (n *node) rowStart(topic control.Topic, index int32) tiers.Offset {
 	return 0
 }
 
-// bucketStart is the log start that the bucket alone tells.
+// bucketStart returns the log start according to the bucket alone.
 func (r *rig) bucketStart(topic control.Topic, index int32) tiers.Offset {
 	r.t.Helper()
 	st, _, err := control.ReadJournal(r.t.Context(), r.bucket)
@@ -56,9 +56,9 @@ func (r *rig) bucketStart(topic control.Topic, index int32) tiers.Offset {
 	return 0
 }
 
-// TestLogStartIsInTheBucketBeforeItIsAnswered, and while it is not the
-// owner is told so: nothing below it may go then.
-func TestLogStartIsInTheBucketBeforeItIsAnswered(t *testing.T) {
+// TestLogStartIsInTheBucketBeforeItIsAcknowledged: until then the owner gets an error, and must not
+// delete anything below it.
+func TestLogStartIsInTheBucketBeforeItIsAcknowledged(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	topic := n.create("orders", 2)
@@ -75,7 +75,7 @@ func TestLogStartIsInTheBucketBeforeItIsAnswered(t *testing.T) {
 	if got := r.bucketStart(topic, 1); got != 5 {
 		t.Errorf("the bucket says %d", got)
 	}
-	// The row says it already. That does not make it known where a rebuild looks.
+	// The row is already updated, but a rebuild reads only the bucket.
 	if got := n.rowStart(topic, 1); got != 6 {
 		t.Errorf("the control plane says %d", got)
 	}
@@ -92,7 +92,7 @@ func TestLogStartIsInTheBucketBeforeItIsAnswered(t *testing.T) {
 	}
 }
 
-// TestLogStartWaitsForNoChangeOfTopics: the operations token is somebody else's.
+// TestLogStartWaitsForNoChangeOfTopics: another caller holds the operations token.
 func TestLogStartWaitsForNoChangeOfTopics(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
@@ -110,8 +110,8 @@ func TestLogStartWaitsForNoChangeOfTopics(t *testing.T) {
 	}
 }
 
-// TestReplacedNodeRemembersNoLogStart: it writes where no start looks any more, so
-// it must delete nothing for it.
+// TestReplacedNodeRemembersNoLogStart: no later start reads its writes, so it must not delete
+// anything based on them.
 func TestReplacedNodeRemembersNoLogStart(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
@@ -124,8 +124,8 @@ func TestReplacedNodeRemembersNoLogStart(t *testing.T) {
 	}
 }
 
-// TestLogStartIsNotAnsweredWhileTheClaimIsNotRead.
-func TestLogStartIsNotAnsweredWhileTheClaimIsNotRead(t *testing.T) {
+// TestLogStartIsNotAcknowledgedWhileTheClaimIsNotRead.
+func TestLogStartIsNotAcknowledgedWhileTheClaimIsNotRead(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	topic := n.create("orders", 1)
@@ -165,8 +165,8 @@ func TestLogStartSurvivesRestartsAndSnapshots(t *testing.T) {
 	}
 }
 
-// TestLogStartsWithoutABucket are in the control plane, whose log of changes does
-// not grow for ever.
+// TestLogStartsWithoutABucket: they are stored in the control plane, whose change log stays
+// bounded.
 func TestLogStartsWithoutABucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -185,12 +185,12 @@ func TestLogStartsWithoutABucket(t *testing.T) {
 		}
 		_, err := r.store.Changes(t.Context(), 9)
 		wantKind(t, "changes", err, tiers.Conflict, "were removed from the change log")
-		n.create("payments", 1) // what was trimmed is missed by nobody
+		n.create("payments", 1) // the trimmed changes are not needed
 		n.end()
 	})
 }
 
-// slowClaim answers when it is told to.
+// slowClaim blocks each check until the test releases it.
 type slowClaim struct {
 	began atomic.Int64
 	let   chan error
@@ -206,15 +206,15 @@ func (c *slowClaim) Check(ctx context.Context) error {
 	}
 }
 
-// TestReadsOfTheClaimAreShared by all who asked before they began, and by nobody
-// who asked later.
+// TestReadsOfTheClaimAreShared by all callers that arrived before the read began, and by no later
+// caller.
 func TestReadsOfTheClaimAreShared(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		claim := &slowClaim{let: make(chan error)}
 		r.change = func(o *Options) { o.Claim, o.ClaimEvery = claim, time.Hour }
 		n := r.start()
-		synctest.Wait() // what reads at the start is under way
+		synctest.Wait() // the startup read is in progress
 		for claim.began.Load() > 0 && n.guard.reads.busy() {
 			claim.let <- nil
 			synctest.Wait()
@@ -250,7 +250,7 @@ func TestReadsOfTheClaimAreShared(t *testing.T) {
 		if got := claim.began.Load(); got != 2 {
 			t.Errorf("%d reads, want no more than were asked for", got)
 		}
-		// Who leaves waits no longer.
+		// A canceled caller stops waiting.
 		ctx, leave := context.WithCancel(t.Context())
 		leave()
 		wantKind(t, "somebody who left", n.guard.checkClaim(ctx), tiers.TimedOut)
@@ -258,16 +258,16 @@ func TestReadsOfTheClaimAreShared(t *testing.T) {
 	})
 }
 
-// busy reports whether a read is under way.
+// busy reports whether a read is in progress.
 func (c *claimReads) busy() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.running
 }
 
-// TestReopenUsesNoUnrememberedStart: the raise failed because the bucket did not
-// take it, and then the disk failed. Its row must not have the next owner delete
-// what a rebuild would still look for; once the bucket knows it, the raise counts.
+// TestReopenUsesNoUnrememberedStart: the bucket rejected a raised log start, and then the disk
+// failed. The next owner must not delete records that a rebuild would still expect. The raise takes
+// effect once it is in the bucket.
 func TestReopenUsesNoUnrememberedStart(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)

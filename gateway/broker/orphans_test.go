@@ -120,9 +120,9 @@ func (a *sweepRig) sweep(r SweepRequest) SweepReport {
 
 func (a *sweepRig) left() []string { return a.bucket.Keys("topics/") }
 
-// TestSweepDeletesExactlyWhatIsNobodys: random rows in every state, random keys
-// of every age, neighbours and strangers among them.
-func TestSweepDeletesExactlyWhatIsNobodys(t *testing.T) {
+// TestSweepDeletesExactlyTheOrphans uses random rows in every state and random keys of every
+// age, including similar and foreign keys.
+func TestSweepDeletesExactlyTheOrphans(t *testing.T) {
 	ages := []time.Duration{0, time.Hour, orphanAge, orphanAge + time.Second, 20 * 24 * time.Hour, long, 2 * long}
 	rapid.Check(t, func(t *rapid.T) {
 		a := newAttic(t, memory.New())
@@ -183,8 +183,8 @@ func TestSweepDeletesExactlyWhatIsNobodys(t *testing.T) {
 	})
 }
 
-// TestFailedCopies: whatever of a copy is left without a row goes
-// once it is a day old; the live copy of the same offsets does not.
+// TestFailedCopies: objects of a failed upload without a row are deleted after a day. The live
+// segment with the same offsets is kept.
 func TestFailedCopies(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -223,8 +223,8 @@ func TestFailedCopies(t *testing.T) {
 	})
 }
 
-// TestPartialListingDeletesNothing: of the partition whose listing broke
-// off; the others are swept, and the report names the store.
+// TestPartialListingDeletesNothing in the partition whose listing failed. The others are swept, and
+// the report names the store.
 func TestPartialListingDeletesNothing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		bucket := memory.New()
@@ -259,9 +259,9 @@ func TestPartialListingDeletesNothing(t *testing.T) {
 	})
 }
 
-// TestSweepAsksForTheClaimBeforeEachDelete: whoever took the bucket over may have
-// rows for what we have not.
-func TestSweepAsksForTheClaimBeforeEachDelete(t *testing.T) {
+// TestSweepChecksTheClaimBeforeEachDelete: a node that took the bucket over may have rows that
+// this one lacks.
+func TestSweepChecksTheClaimBeforeEachDelete(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := newAttic(t, memory.New())
 		claim := &fakeClaim{}
@@ -286,8 +286,8 @@ func TestSweepAsksForTheClaimBeforeEachDelete(t *testing.T) {
 	})
 }
 
-// TestSweepRefusesAClockThatDisagrees: ages cannot be told then.
-func TestSweepRefusesAClockThatDisagrees(t *testing.T) {
+// TestSweepRejectsClockSkew: object ages are then unreliable.
+func TestSweepRejectsClockSkew(t *testing.T) {
 	for _, off := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
 		bucket := memory.New()
 		a := newAttic(t, bucket)
@@ -301,7 +301,7 @@ func TestSweepRefusesAClockThatDisagrees(t *testing.T) {
 	}
 }
 
-// untimed is a store whose listings tell no times.
+// untimed is a store whose listings have no timestamps.
 type untimed struct{ remote.Bucket }
 
 func (u untimed) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remote.Object, error] {
@@ -315,7 +315,7 @@ func (u untimed) List(ctx context.Context, o remote.ListOptions) iter.Seq2[remot
 	}
 }
 
-func TestSweepOfAStoreThatTellsNoTimes(t *testing.T) {
+func TestSweepOfAStoreWithoutTimestamps(t *testing.T) {
 	bucket := memory.New()
 	a := newAttic(t, bucket)
 	topic := a.topic("orders", 1)
@@ -382,9 +382,9 @@ func TestSweepRemovesLeftSelfTests(t *testing.T) {
 	})
 }
 
-// TestSweepKnowsDoomedRows: the objects of a deleted topic belong to its
+// TestSweepKnowsPendingDeletions: the objects of a deleted topic belong to its
 // pending rows until those are gone.
-func TestSweepKnowsDoomedRows(t *testing.T) {
+func TestSweepKnowsPendingDeletions(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a := newAttic(t, memory.New())
 		topic := a.topic("orders", 1)
@@ -405,8 +405,8 @@ func TestSweepKnowsDoomedRows(t *testing.T) {
 	})
 }
 
-// TestSweepGivesUpOnABucketThatIsAway, and one sweep runs at a time.
-func TestSweepGivesUpOnABucketThatIsAway(t *testing.T) {
+// TestSweepStopsOnAnUnavailableBucket, and one sweep runs at a time.
+func TestSweepStopsOnAnUnavailableBucket(t *testing.T) {
 	bucket := memory.New()
 	a := newAttic(t, bucket)
 	topic := a.topic("orders", 30)

@@ -76,8 +76,8 @@ func (n *node) write(what string, records int) (values []string) {
 	return values
 }
 
-// uncancelableStore is a control plane that goes on when its caller has left, and lets a test
-// step in right before and after a purge.
+// uncancelableStore is a control plane that ignores cancellation, and lets a test intervene right
+// before and after a purge.
 type uncancelableStore struct {
 	control.Store
 	before, after func()
@@ -171,9 +171,9 @@ func TestI1_ATopicIsMadeAgain(t *testing.T) {
 	u.wantNothingMoved(want, true, tiers.Closed)
 }
 
-// TestI2_AHistoryEndsUnderACommit: what a poll gave was accepted and is to be stored.
-// That happens right before the row begins a new history, and goes with the old one, or
-// right after, and is refused there.
+// TestI2_AHistoryEndsUnderACommit: a poll's commit was accepted but is not stored yet. If it is
+// stored just before the purge, it is deleted with the old history. Just after the purge, it is
+// rejected.
 func TestI2_AHistoryEndsUnderACommit(t *testing.T) {
 	for _, before := range []bool{true, false} {
 		t.Run(fmt.Sprintf("stored before=%v", before), func(t *testing.T) {

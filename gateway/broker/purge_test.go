@@ -75,8 +75,8 @@ func TestPurge(t *testing.T) {
 	}
 }
 
-// TestPurgeIsConditional: who asks says which history is to end, so a request that
-// is repeated, or late, takes no records that it has not seen.
+// TestPurgeIsConditional: the request names the history to end, so a repeated or late request
+// deletes no records that its sender has not seen.
 func TestPurgeIsConditional(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
@@ -100,10 +100,9 @@ func TestPurgeIsConditional(t *testing.T) {
 	}
 }
 
-// TestPurgeClosesWhatIsUnderWay: whoever still uses the old history is told so:
-// reads with the code that has a client validate its position, appends with one
-// that has it try again.
-func TestPurgeClosesWhatIsUnderWay(t *testing.T) {
+// TestPurgeFailsOperationsInFlight: operations on the old history fail. Reads get the code that makes
+// a client validate its position, and appends get a retriable one.
+func TestPurgeFailsOperationsInFlight(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	n.create("t", 1)
@@ -157,9 +156,8 @@ func TestTVH9PurgeThatFailsStaysClosed(t *testing.T) {
 	}
 }
 
-// TestPurgeWaitsForTheBucket: while the bucket is away the purge is not answered
-// as done, the partition is closed, and nothing of the old history goes. Then it
-// goes on by itself.
+// TestPurgeWaitsForTheBucket: while the bucket is unavailable, the purge is not acknowledged, the
+// partition is closed and nothing is deleted. Afterwards the purge resumes automatically.
 func TestPurgeWaitsForTheBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -180,7 +178,7 @@ func TestPurgeWaitsForTheBucket(t *testing.T) {
 	})
 }
 
-// rejectingStore is a control plane that refuses purges.
+// rejectingStore is a control plane that rejects purges.
 type rejectingStore struct {
 	control.Store
 }
@@ -204,8 +202,8 @@ func TestPurgeThatDidNotHappen(t *testing.T) {
 	})
 }
 
-// TestFailedPurgeAcceptsNoLoss: acknowledged records are gone, and a purge of the
-// partition does not happen. It stays offline as it was: nobody accepted the loss.
+// TestFailedPurgeAcceptsNoLoss: acknowledged records are missing, and a purge of the partition
+// fails. It stays offline, because the loss was not accepted.
 func TestFailedPurgeAcceptsNoLoss(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)

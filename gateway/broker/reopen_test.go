@@ -19,10 +19,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// ledger is what producers were told.
+// ledger records the responses that producers received.
 type ledger struct {
 	acked    map[tiers.Offset]string
-	unsure   map[string]bool // an error was answered that leaves the outcome open
+	unsure   map[string]bool // failed with an unknown outcome
 	rejected int             // errors that promise that nothing was written
 	n        int
 }
@@ -96,7 +96,7 @@ func (g *ledger) exact(t *testing.T, when string, got map[tiers.Offset]string) {
 	}
 }
 
-// quiet keeps everything away from the disk that is not asked for.
+// quiet disables background disk activity.
 func quiet(o *Options) {
 	o.ClaimEvery, o.SnapshotEvery = 24*time.Hour, 24*time.Hour
 }
@@ -160,9 +160,8 @@ func TestFailedSyncComesBack(t *testing.T) {
 	})
 }
 
-// TestFaultAtEveryFileOperation: each change of the disk fails once,
-// refused, torn or applied and reported as failed. The node comes back by itself,
-// and what was acknowledged is what can be read.
+// TestFaultAtEveryFileOperation fails each disk write once: rejected, torn, or applied but reported
+// as failed. The node recovers automatically, and exactly the acknowledged records are readable.
 func TestFaultAtEveryFileOperation(t *testing.T) {
 	t.Parallel()
 	work := func(n *node, g *ledger) {
@@ -231,8 +230,7 @@ func TestFaultAtEveryFileOperation(t *testing.T) {
 	}
 }
 
-// TestFullDisk: a disk that is full makes its partitions read-only, with
-// the reason, and takes records again once there is room.
+// TestFullDisk: a full disk makes its partitions read-only, with the reason, until space is freed.
 func TestFullDisk(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -284,8 +282,7 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// TestLostAcknowledgedRecordsStayOffline: a disk that forgets what it had synced
-// is not papered over.
+// TestLostAcknowledgedRecordsStayOffline: the loss of synced data is not hidden.
 func TestLostAcknowledgedRecordsStayOffline(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -392,8 +389,8 @@ func TestDiskThatFailsAgainAndAgain(t *testing.T) {
 	})
 }
 
-// TestWholeDiskComesBack: the recovery points could not be lowered, so the disk
-// went offline with all of its partitions; it mends, and they are opened again.
+// TestWholeDiskComesBack: the recovery points could not be lowered, so the disk went offline with
+// all of its partitions. They are reopened after it recovers.
 func TestWholeDiskComesBack(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -421,8 +418,8 @@ func TestWholeDiskComesBack(t *testing.T) {
 	})
 }
 
-// TestDataDirectoryIsGone: all partitions are offline, those that rest too, and say
-// why; they are back with what they had once the directory is.
+// TestDataDirectoryIsGone: all partitions, including idle ones, go offline and report why. They
+// return with their records when the directory does.
 func TestDataDirectoryIsGone(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -521,9 +518,9 @@ func TestFullDiskStarts(t *testing.T) {
 	})
 }
 
-// TestDamagedLogStartHidesNothing: log-start-offset-checkpoint has no checksum, as
+// TestCorruptLogStartHidesNothing: log-start-offset-checkpoint has no checksum, as
 // in Kafka; the row of the partition knows better, for both tiers.
-func TestDamagedLogStartHidesNothing(t *testing.T) {
+func TestCorruptLogStartHidesNothing(t *testing.T) {
 	for _, tier := range []string{"local", "remote"} {
 		r := newRig(t)
 		n := r.start()

@@ -12,8 +12,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestOpeningWithoutTheBucket: partitions that cannot open before the bucket answers keep
-// no others from it.
+// TestOpeningWithoutTheBucket: partitions that wait for the bucket do not keep others from opening.
 func TestOpeningWithoutTheBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -52,8 +51,8 @@ func TestOpeningWithoutTheBucket(t *testing.T) {
 	})
 }
 
-// TestHealthTellsOfCopiesThatAreGone, for a day.
-func TestHealthTellsOfCopiesThatAreGone(t *testing.T) {
+// TestHealthReportsMissingSegments, for a day.
+func TestHealthReportsMissingSegments(t *testing.T) {
 	r := newRig(t)
 	var later atomic.Int64
 	r.change = func(o *Options) { o.Now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) } }

@@ -21,7 +21,7 @@ import (
 type uploadsBucket struct {
 	remote.Bucket
 	mu   sync.Mutex
-	ages []time.Duration // asked for
+	ages []time.Duration // as requested
 }
 
 func (l *uploadsBucket) AbortStale(_ context.Context, olderThan time.Duration) (int, error) {
@@ -91,7 +91,7 @@ func TestUnfinishedUploadsAreDropped(t *testing.T) {
 	})
 }
 
-// orphaned puts an object that nobody needs into the bucket, two days old.
+// orphaned puts an unreferenced, two-day-old object into the bucket.
 func (r *rig) orphaned() {
 	r.t.Helper()
 	r.bucket.SetClock(func() time.Time { return time.Now().Add(-2 * orphanAge) })
@@ -104,8 +104,8 @@ func (r *rig) orphaned() {
 
 func (r *rig) swept() bool { return len(r.bucket.Keys("topics/")) == 0 }
 
-// TestSweepsDailyThroughRestarts: a node that never runs for a day sweeps daily all
-// the same, and not more often, whatever its clock once said.
+// TestSweepsDailyThroughRestarts: a node that never runs for a whole day still sweeps exactly once
+// a day, even after clock jumps.
 func TestSweepsDailyThroughRestarts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)

@@ -25,9 +25,9 @@ func (g *pendingCounter) Doomed(ctx context.Context, limit int) ([]tiers.RemoteS
 	return g.Store.Doomed(ctx, limit)
 }
 
-// TestSweepReadsDoomedRowsOnce, and not for each partition of each deleted topic. A
+// TestSweepReadsPendingDeletionsOnce, and not for each partition of each deleted topic. A
 // topic that is deleted after that has rows of its own.
-func TestSweepReadsDoomedRowsOnce(t *testing.T) {
+func TestSweepReadsPendingDeletionsOnce(t *testing.T) {
 	a := newAttic(t, memory.New())
 	defer a.b.o.Cache.Close()
 	store := &pendingCounter{Store: a.store}

@@ -220,8 +220,8 @@ func TestRetentionReachesThePartition(t *testing.T) {
 	}
 }
 
-// TestCompactedTopicBesideADefaultPolicy: what a node has policies delete of its topics is
-// not for one that keeps the newest record of each key, also if the default came later.
+// TestCompactedTopicBesideADefaultPolicy: the node's default retention policy does not apply to a
+// compacted topic, even if the default was added later.
 func TestCompactedTopicBesideADefaultPolicy(t *testing.T) {
 	s := settingsOf(t, true, map[string]string{policyModule: "builtin:tiered-age"})
 	set, err := s.check("create topic", "t", map[string]string{"cleanup.policy": "compact"})
@@ -236,7 +236,7 @@ func TestCompactedTopicBesideADefaultPolicy(t *testing.T) {
 	}
 }
 
-func TestBadSettingsAreRefusedWithAReason(t *testing.T) {
+func TestBadSettingsAreRejectedWithAReason(t *testing.T) {
 	with := settingsOf(t, true, nil)
 	without := settingsOf(t, false, nil)
 	for name, c := range map[string]struct {
@@ -373,8 +373,8 @@ func equal(a, b map[string]string) bool {
 	return true
 }
 
-// TestSwitchingOffIsAChoice between keeping and deleting what is in the
-// bucket: whoever says neither is refused.
+// TestSwitchingOffIsAChoice between keeping and deleting the remote segments. A request that
+// chooses neither is rejected.
 func TestSwitchingOffIsAChoice(t *testing.T) {
 	s := settingsOf(t, true, nil)
 	const enable, clearRollback, pause = "remote.storage.enable", "remote.log.delete.on.disable", "remote.log.copy.disable"
@@ -400,8 +400,8 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
-	// On a node whose default is off, dropping the setting switches it off too. That
-	// deletes nothing, whatever else the topic says: it must say so itself.
+	// On a node whose default is off, removing the setting also disables remote storage. That
+	// deletes nothing: only the topic's own setting can request a deletion.
 	s = settingsOf(t, true, map[string]string{enable: "false"})
 	for _, before := range []map[string]string{{enable: "true"}, {enable: "true", clearRollback: "true"}} {
 		_, err := s.alter(control.Topic{Name: "t", Configs: before}, []ConfigOp{{enable, OpDelete, nil}}, false)
@@ -411,7 +411,7 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 	}
 }
 
-func TestDescribeTellsSourcesAndSynonyms(t *testing.T) {
+func TestDescribeReportsSourcesAndSynonyms(t *testing.T) {
 	s := settingsOf(t, true, map[string]string{"segment.bytes": "1000"})
 	entries := map[string]ConfigEntry{}
 	for _, e := range s.describe(map[string]string{"segment.bytes": "2000", "retention.ms": "5"}) {
@@ -486,8 +486,8 @@ func TestPartitionDirIsReadBack(t *testing.T) {
 	}
 }
 
-// TestSettingsAreText: what the bucket could not give back as it is would be more there than a
-// topic may have, and no snapshot with it could be read.
+// TestSettingsAreText: invalid UTF-8 would grow in a snapshot beyond the topic's limit, and make
+// that snapshot unreadable.
 func TestSettingsAreText(t *testing.T) {
 	r := newRig(t)
 	n := r.start()

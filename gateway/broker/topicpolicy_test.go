@@ -17,7 +17,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// fakePolicies is a catalog: name of a module to its digest. It refuses settings with "bad".
+// fakePolicies is a catalog that maps module names to digests. It rejects settings that contain
+// "bad".
 type fakePolicies struct {
 	names    map[string]string
 	tried    int
@@ -91,8 +92,8 @@ func (n *node) set(pairs ...string) error {
 	return n.AlterConfigs(n.t.Context(), "orders", ops, false, false)
 }
 
-// TestPolicyOfATopic: a name becomes a digest once, what does not load is refused with its
-// class, and a rollback brings back what was there, through a restart.
+// TestPolicyOfATopic: a name is resolved to a digest once, a module that fails to load is rejected
+// with its failure class, and a rollback restores the previous policy, even after a restart.
 func TestPolicyOfATopic(t *testing.T) {
 	r, s := withFakePolicies(t)
 	n := r.start()
@@ -111,7 +112,7 @@ func TestPolicyOfATopic(t *testing.T) {
 		}
 	}
 	have("created", digest("1"), `{"a":2,"b":1}`, "")
-	delete(s.names, "one") // what the name means now is nobody's business
+	delete(s.names, "one") // the stored digest no longer depends on the name
 	if err := n.set("retention.ms", "1000"); err != nil || s.tried != 1 {
 		t.Errorf("another setting: %v, tried %d times", err, s.tried)
 	}
@@ -176,8 +177,8 @@ func TestSettingsBelongToAPolicy(t *testing.T) {
 	}
 }
 
-// TestShadowTakesOver: a policy that has failed too often while it only looked on is asked
-// again once it is to decide.
+// TestShadowTakesOver: a policy that was quarantined as a shadow policy is invoked again once it
+// becomes active.
 func TestShadowTakesOver(t *testing.T) {
 	r, s := withFakePolicies(t)
 	n := r.start()
@@ -206,7 +207,7 @@ func TestPolicyThatChangesMeanwhile(t *testing.T) {
 	}
 }
 
-// TestTopicWithoutPolicies: a node that runs none says so.
+// TestTopicWithoutPolicies: a node without policies reports that they are not enabled.
 func TestTopicWithoutPolicies(t *testing.T) {
 	n := newRig(t).start()
 	n.create("orders", 1)
@@ -214,8 +215,8 @@ func TestTopicWithoutPolicies(t *testing.T) {
 	wantKind(t, "by digest", n.set(policyModule, digest("1")), tiers.InvalidConfig, "policy modules are not enabled")
 }
 
-// TestLegalHold: a topic on legal hold is neither trimmed nor purged nor deleted, and
-// health says nothing about it: somebody wanted it.
+// TestLegalHold: a topic on legal hold cannot be trimmed, purged or deleted. The hold is
+// deliberate, so it causes no health warning.
 func TestLegalHold(t *testing.T) {
 	n := newRig(t).start()
 	topic := n.create("orders", 1, legalHold, "true")
@@ -236,9 +237,9 @@ func TestLegalHold(t *testing.T) {
 	}
 }
 
-// TestLegalHoldTellsWhatMayStillGo: a trim of before that is not settled, or not known to
-// be, is told to whoever sets the hold, and again until it is.
-func TestLegalHoldTellsWhatMayStillGo(t *testing.T) {
+// TestLegalHoldReportsPendingDeletions: setting the hold fails while an earlier trim may still
+// complete, and keeps failing until its outcome is known.
+func TestLegalHoldReportsPendingDeletions(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.change = quiet
@@ -281,8 +282,8 @@ func TestLegalHoldTellsWhatMayStillGo(t *testing.T) {
 	})
 }
 
-// TestHealthTellsOfPoliciesThatFail: by partition, with the reason.
-func TestHealthTellsOfPoliciesThatFail(t *testing.T) {
+// TestHealthReportsFailingPolicies: by partition, with the reason.
+func TestHealthReportsFailingPolicies(t *testing.T) {
 	r, _ := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 2, policyModule, "one")

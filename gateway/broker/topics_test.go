@@ -56,7 +56,7 @@ func TestOwnerOfNothing(t *testing.T) {
 	wantKind(t, "no id", err, tiers.UnknownTopicID)
 }
 
-func TestCreateTopicRefusals(t *testing.T) {
+func TestCreateTopicRejections(t *testing.T) {
 	n := newRig(t).start()
 	n.create("a.b", 1)
 	node := []tiers.NodeID{1}
@@ -268,7 +268,7 @@ func TestNodeConfigsAreReadOnlyAndSorted(t *testing.T) {
 	}
 }
 
-func TestChangesAreInTheBucketBeforeTheAnswer(t *testing.T) {
+func TestChangesAreInTheBucketBeforeTheResponse(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	read := func() map[string]control.Topic {
@@ -307,8 +307,8 @@ func TestChangesAreInTheBucketBeforeTheAnswer(t *testing.T) {
 	}
 }
 
-// TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket: the answer is retriable,
-// the change is brought out in the background, and a retry finds it.
+// TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket: the error is retriable, the change is
+// published in the background, and a retry finds it.
 func TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket(t *testing.T) {
 	n := newRig(t)
 	b := n.start()
@@ -323,7 +323,7 @@ func TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket(t *testing.T) {
 	}
 	_, err = b.AutoCreate(t.Context(), "orders")
 	wantKind(t, "auto-create while the bucket is away", err, tiers.RemoteUnavailable)
-	// The next change is not made: to say of it that it becomes visible would be a lie.
+	// The next change is not stored, so its error must not promise that it takes effect.
 	_, err = b.CreateTopic(t.Context(), CreateTopic{Name: "others", Partitions: 1, Replication: 1})
 	wantKind(t, "another", err, tiers.RemoteUnavailable, "this change was not made, because an earlier change is not in the bucket yet; try again")
 	if strings.Contains(err.Error(), "takes effect only after") || !strings.Contains(b.Health().Publishing.Error(), "takes effect only after") {
@@ -407,9 +407,9 @@ func TestDeleteTopic(t *testing.T) {
 	}
 }
 
-// TestFoldersOfNoTopic: the control plane has lost a topic, whose name a client would
-// soon make anew. Where other nodes delete topics, one may just have been away.
-func TestFoldersOfNoTopic(t *testing.T) {
+// TestDirectoriesOfUnknownTopics: the control plane has lost a topic, which a client would soon recreate. If
+// other nodes can delete topics, this node may just have been offline.
+func TestDirectoriesOfUnknownTopics(t *testing.T) {
 	for _, peers := range []bool{false, true} {
 		r := newRig(t)
 		r.change = func(o *Options) { o.Peers = peers }
@@ -429,7 +429,7 @@ func TestFoldersOfNoTopic(t *testing.T) {
 	}
 }
 
-func TestPartitionsOfAnotherNodeAreRefused(t *testing.T) {
+func TestPartitionsOfAnotherNodeAreRejected(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	n.create("orders", 1)

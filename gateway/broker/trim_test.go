@@ -58,8 +58,8 @@ func (s *stamped) Segments(context.Context) ([]partition.SegmentInfo, error) {
 	return out, nil
 }
 
-// TestTrimByTime: times that are not in order. The first record that is
-// not older stays, and so does everything behind it, though some of that is older.
+// TestTrimByTime with unordered timestamps: the first record that is not older stays, as do all
+// later records, although some of them are older.
 func TestTrimByTime(t *testing.T) {
 	times := []int64{100_000, 50_000, 900_000, 60_000}
 	for _, size := range []int{1, 2, 3, 4, 9} {
@@ -75,7 +75,7 @@ func TestTrimByTime(t *testing.T) {
 			{0, Trim{Before: new(int64(100_001))}, 2, 100_000, false},
 			{0, Trim{Before: new(int64(900_000))}, 2, 100_000, false},
 			{0, Trim{Before: new(int64(900_001))}, 4, 900_000, false}, // none is as new: all go
-			{1, Trim{Before: new(int64(900_000))}, 2, 50_000, false},  // what was trimmed before tells nothing
+			{1, Trim{Before: new(int64(900_000))}, 2, 50_000, false},  // already trimmed records are ignored
 			{3, Trim{Before: new(int64(55_000))}, 3, -1, false},
 			// To and Before: an offset, and a promise that nothing newer goes.
 			{0, Trim{To: new(tiers.Offset(4)), Before: new(int64(500_000))}, 4, 900_000, true},
@@ -125,8 +125,8 @@ func TestTrimCountsNothingThatIsGone(t *testing.T) {
 	}
 }
 
-// TestTrimGetsPastAHole: look-ups by time end at one, and a trim is the way out. What
-// nobody can tell counts as the newest that it can be; a time is no offset then.
+// TestTrimGetsPastAHole: lookups by time fail at a gap, and a trim must still be possible.
+// Unreadable records count as being as new as possible, and a time cannot be resolved to an offset.
 func TestTrimGetsPastAHole(t *testing.T) {
 	s := &stamped{times: []int64{1, 2, 3}, size: 2, err: tiers.E(tiers.OffsetNotAvailable, "list offsets", "", "a hole")}
 	got, err := planTrim(t.Context(), s, Trim{To: new(tiers.Offset(1)), Before: new(int64(2))})
@@ -137,7 +137,7 @@ func TestTrimGetsPastAHole(t *testing.T) {
 	wantKind(t, "by time", err, tiers.OffsetNotAvailable)
 }
 
-func TestTrimRefusals(t *testing.T) {
+func TestTrimRejections(t *testing.T) {
 	s := &stamped{times: []int64{1, 2, 3}, size: 2}
 	for name, c := range map[string]struct {
 		trim Trim

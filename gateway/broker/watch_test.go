@@ -17,7 +17,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// fakeClaim answers as it is told.
+// fakeClaim returns the result that the test sets.
 type fakeClaim struct {
 	result atomic.Pointer[error]
 	reads  atomic.Int32
@@ -144,8 +144,7 @@ func TestCheckpointsAreWrittenRegularly(t *testing.T) {
 	})
 }
 
-// TestChangesAreTriedAgainWithGrowingPauses: a bucket that is away for long is
-// not hammered.
+// TestChangesAreTriedAgainWithGrowingPauses: retries back off during a long bucket outage.
 func TestChangesAreTriedAgainWithGrowingPauses(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -299,8 +298,8 @@ func TestSettingsThatChangeDuringOpening(t *testing.T) {
 	wantKind(t, "append", err, tiers.MessageTooLarge)
 }
 
-// TestCloseWaitsForNoBucket: a change that hangs in the bucket ends with the
-// broker, and is brought out at the next start.
+// TestCloseWaitsForNoBucket: a change that is blocked on the bucket ends with the broker, and is
+// published at the next start.
 func TestCloseWaitsForNoBucket(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
@@ -321,9 +320,9 @@ func TestCloseWaitsForNoBucket(t *testing.T) {
 	}
 }
 
-// TestCloseWaitsForNoFolderThatHangs: what nothing can end is left behind when the time for the
-// stop is over, and the partitions are closed all the same.
-func TestCloseWaitsForNoFolderThatHangs(t *testing.T) {
+// TestCloseAbandonsAHungDirectory: a task that cannot be interrupted is abandoned at the
+// deadline, and the partitions are still closed.
+func TestCloseAbandonsAHungDirectory(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	n.create("orders", 1)

@@ -64,7 +64,7 @@ func TestClaimGenerationRises(t *testing.T) {
 	}
 }
 
-func TestClaimOfAnotherClusterIsRefused(t *testing.T) {
+func TestClaimOfAnotherClusterIsRejected(t *testing.T) {
 	b := memory.New()
 	acquire(t, b, "first")
 	o := claimOptions("second")
@@ -75,9 +75,9 @@ func TestClaimOfAnotherClusterIsRefused(t *testing.T) {
 	}
 }
 
-// TestClaimOfAReplacedDirectoryIsRefused: a rebuild or a clone has started on the
+// TestClaimOfAReplacedDirectoryIsRejected: a rebuild or a clone has started on the
 // bucket; the directory that it replaced does not know that start.
-func TestClaimOfAReplacedDirectoryIsRefused(t *testing.T) {
+func TestClaimOfAReplacedDirectoryIsRejected(t *testing.T) {
 	b := memory.New()
 	acquire(t, b, "old-1")
 	acquire(t, b, "rebuild")
@@ -112,8 +112,7 @@ func TestClaimGone(t *testing.T) {
 	}
 }
 
-// TestClaimUnreachableIsNotLost: a bucket that does not answer says nothing
-// about who holds it.
+// TestClaimUnreachableIsNotLost: an unresponsive bucket proves nothing about the claim's holder.
 func TestClaimUnreachableIsNotLost(t *testing.T) {
 	b := memory.New()
 	c := acquire(t, b, "first")
@@ -123,8 +122,8 @@ func TestClaimUnreachableIsNotLost(t *testing.T) {
 	}
 }
 
-// TestClaimLostAnswer: the write happens, its answer is lost; then the same with
-// the refusal that a retry of it gets. Both are the writer's own claim.
+// TestClaimLostAnswer: the write succeeds but its response is lost, or its retry is rejected. In
+// both cases the writer recognizes its own claim.
 func TestClaimLostAnswer(t *testing.T) {
 	for _, lost := range []error{remote.ErrUnknownOutcome, remote.ErrPrecondition, remote.ErrConflict} {
 		for _, before := range []int{0, 1} {
@@ -156,8 +155,8 @@ func TestClaimLostRequest(t *testing.T) {
 	}
 }
 
-// TestClaimThatIsGone: the next one goes on above what the journal has, or nothing that
-// its node writes there would count.
+// TestClaimThatIsGone: the next claim starts above the journal's newest generation, or its writes
+// would be ignored.
 func TestClaimThatIsGone(t *testing.T) {
 	b, s := memory.New(), model.New(model.Options{Now: clock})
 	for range 3 {
@@ -204,7 +203,7 @@ func TestClaimRace(t *testing.T) {
 	}
 }
 
-func TestClaimDamaged(t *testing.T) {
+func TestClaimCorrupt(t *testing.T) {
 	b := memory.New()
 	acquire(t, b, "first")
 	if err := b.FlipBit("cluster/claim", 40); err != nil {

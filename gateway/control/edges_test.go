@@ -14,7 +14,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// overtaken is a bucket where somebody else is faster with the first write.
+// overtaken is a bucket in which another node wins the first write.
 type overtaken struct {
 	remote.Bucket
 	first func()
@@ -51,10 +51,9 @@ func TestClaimOvertaken(t *testing.T) {
 	}
 }
 
-// TestR8RaiseIsRememberedBeforeItIsAnswered: an owner hears that its log start was
-// raised when the bucket knows it, and only then; a raise that the
-// store refuses is not remembered.
-func TestR8RaiseIsRememberedBeforeItIsAnswered(t *testing.T) {
+// TestR8RaiseIsPublishedBeforeItIsAcknowledged: a raised log start is acknowledged only once it is in
+// the bucket. A raise that the store rejects is not published.
+func TestR8RaiseIsPublishedBeforeItIsAcknowledged(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	topic := n.create(t, "orders")
 	f := partition.Fence{Partition: tiers.PartitionID{Topic: topic.ID, Index: 1}, Gen: 1, Epoch: topic.Partitions[1].Epoch}
@@ -73,7 +72,7 @@ func TestR8RaiseIsRememberedBeforeItIsAnswered(t *testing.T) {
 		t.Errorf("without the bucket: %v", err)
 	}
 	result = nil
-	if err := r.RaiseLogStart(t.Context(), f, 500); err != nil { // Again: it must be told again.
+	if err := r.RaiseLogStart(t.Context(), f, 500); err != nil { // A repeated call must publish again.
 		t.Error(err)
 	}
 	stale := f

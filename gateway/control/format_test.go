@@ -139,7 +139,7 @@ func TestSnapshotLeavesMembersBehind(t *testing.T) {
 	}
 }
 
-// TestSnapshotKeepsUsers: who could connect before a rebuild can after it.
+// TestSnapshotKeepsUsers: users can still log in after a rebuild.
 func TestSnapshotKeepsUsers(t *testing.T) {
 	st := sampleState()
 	keys := func(n int) Keys {
@@ -173,7 +173,7 @@ func TestSnapshotKeepsDocuments(t *testing.T) {
 	}
 }
 
-func TestEnvelopeRefusesEveryDamage(t *testing.T) {
+func TestEnvelopeRejectsAllCorruption(t *testing.T) {
 	raw, err := kindSnapshot.seal([]byte(`{"a":"body that compresses body that compresses"}`), true)
 	if err != nil {
 		t.Fatal(err)
@@ -264,7 +264,7 @@ func FuzzControlObjects(f *testing.F) {
 	})
 }
 
-// checkValidChanges checks what replay builds on.
+// checkValidChanges checks the invariants that replay relies on.
 func checkValidChanges(t *testing.T, cs []Change) {
 	t.Helper()
 	if len(cs) == 0 {
@@ -282,8 +282,8 @@ func checkValidChanges(t *testing.T, cs []Change) {
 	}
 }
 
-// TestChangesThatNobodyWrote are refused, not guessed at.
-func TestChangesThatNobodyWrote(t *testing.T) {
+// TestMalformedChanges: malformed changes are rejected.
+func TestMalformedChanges(t *testing.T) {
 	const topic, start = `{"id":"01020300000000000000000000000000","name":"t"}`, `{"topic":"01020300000000000000000000000000","partition":0,"gen":1,"log_start":5}`
 	for name, body := range map[string]string{
 		"nothing in it":             `{"rev":3}`,

@@ -74,7 +74,7 @@ func (n *node) publish(t *testing.T, rev control.Rev) {
 	}
 }
 
-// same compares what the bucket says with what the store holds.
+// same compares the bucket's journal with the store.
 func (n *node) same(t *testing.T) control.JournalReport {
 	t.Helper()
 	want, err := n.store.Dump(t.Context())
@@ -88,7 +88,7 @@ func (n *node) same(t *testing.T) control.JournalReport {
 	if got.Snapshots > want.Snapshots {
 		t.Fatalf("the bucket knows of %d snapshots, the store of %d", got.Snapshots, want.Snapshots)
 	}
-	got.Snapshots = want.Snapshots // of those that were begun since, or are damaged, it knows nothing
+	got.Snapshots = want.Snapshots // the journal lacks snapshots that were started later or are corrupt
 	if len(got.Topics) == 0 {
 		got.Topics = want.Topics[:0]
 	}
@@ -98,7 +98,7 @@ func (n *node) same(t *testing.T) control.JournalReport {
 	return rep
 }
 
-func TestJournalEveryChangeIsInTheBucketBeforeTheAnswer(t *testing.T) {
+func TestJournalEveryChangeIsInTheBucketBeforeTheResponse(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	a := n.create(t, "orders")
 	n.same(t)
@@ -145,8 +145,8 @@ func TestJournalSnapshotHoldsEverything(t *testing.T) {
 	n.same(t)
 }
 
-// TestJournalKeepsBytes: groups and what they note need not be UTF-8, and those that differ
-// in such bytes only are two. If a snapshot took them for one, it could not be read.
+// TestJournalKeepsBytes: group IDs and offset metadata need not be UTF-8. A snapshot that merged
+// IDs differing only in invalid bytes could not be loaded.
 func TestJournalKeepsBytes(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	topic := n.create(t, "orders")
@@ -182,8 +182,9 @@ func TestJournalKeepsThreeSnapshots(t *testing.T) {
 	}
 }
 
-// TestJournalLateSnapshot: the store takes in one that its node has given up, when a newer
-// one is there. It must not take its place: what has no revision, as users, would be back.
+// TestJournalLateSnapshot: the object store applies an abandoned snapshot write after a newer
+// snapshot exists. It must not replace the newer one, or rows without a revision, such as users,
+// would revert.
 func TestJournalLateSnapshot(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
@@ -224,7 +225,7 @@ func TestJournalBrokenListingRemovesNothing(t *testing.T) {
 	}
 }
 
-func TestJournalDamagedSnapshotFallsBack(t *testing.T) {
+func TestJournalCorruptSnapshotFallsBack(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	n.create(t, "orders")
 	n.snapshot(t)
@@ -240,7 +241,7 @@ func TestJournalDamagedSnapshotFallsBack(t *testing.T) {
 	}
 }
 
-func TestJournalMissingAndDamagedChanges(t *testing.T) {
+func TestJournalMissingAndCorruptChanges(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	for i := range 4 {
 		n.create(t, fmt.Sprint("topic-", i))
@@ -287,7 +288,7 @@ func TestJournalLateWriteOfAReplacedNode(t *testing.T) {
 			t.Error("ignored", key)
 		}
 	}
-	// The same when B's snapshots are damaged: their names still say where B began.
+	// The same holds if B's snapshots are corrupt: their names still show where B began.
 	for _, key := range bucket.Keys("cluster/snapshot/0000000002-") {
 		if err := bucket.FlipBit(key, 50); err != nil {
 			t.Fatal(err)
@@ -362,9 +363,8 @@ func TestJournalPublishFailsAndIsRepeated(t *testing.T) {
 	}
 }
 
-// TestJournalSnapshotBesidePublish: a snapshot overtakes a Publish that is under
-// way and trims what it read. Whatever becomes of that Publish, the next one goes
-// on from the snapshot.
+// TestJournalSnapshotBesidePublish: a snapshot overtakes a Publish in progress and trims the
+// changes that it read. Whatever its outcome, the next Publish continues from the snapshot.
 func TestJournalSnapshotBesidePublish(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	hold, reached := make(chan struct{}), make(chan memory.Call)
@@ -390,7 +390,7 @@ func TestJournalSnapshotBesidePublish(t *testing.T) {
 	n.same(t)
 }
 
-// raise moves the log start of a partition up, without a word to the bucket.
+// raise raises a partition's log start without publishing it.
 func (n *node) raise(t *testing.T, id tiers.TopicID, index int32, o tiers.Offset) control.Rev {
 	t.Helper()
 	f := partition.Fence{Partition: tiers.PartitionID{Topic: id, Index: index}, Gen: 1, NodeEpoch: n.session.Epoch}
@@ -401,9 +401,8 @@ func (n *node) raise(t *testing.T, id tiers.TopicID, index int32, o tiers.Offset
 	return rev
 }
 
-// TestLogStartsAreInTheBucket: after each step the bucket tells the same
-// log start as the store, through changes, changes of the topic and the rotation of
-// snapshots.
+// TestLogStartsAreInTheBucket: after each step the bucket has the same log start as the store,
+// across log start updates, topic changes and snapshot rotation.
 func TestLogStartsAreInTheBucket(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	topic := n.create(t, "orders")
@@ -428,7 +427,7 @@ func TestLogStartsAreInTheBucket(t *testing.T) {
 	if rep := n.same(t); rep.LogStarts != 1 {
 		t.Fatalf("%+v", rep)
 	}
-	// A damaged snapshot: the one before it and the changes since tell the same.
+	// With a corrupt snapshot, the previous one and the later changes give the same result.
 	keys := n.bucket.Keys("cluster/snapshot/")
 	if err := n.bucket.FlipBit(keys[len(keys)-1], 50); err != nil {
 		t.Fatal(err)
@@ -463,8 +462,8 @@ func TestLogStartsShareObjects(t *testing.T) {
 	}
 }
 
-// TestLogStartThatWasWrittenTwice: the answer of the first write was lost, the
-// second one carries it again with those that came meanwhile.
+// TestLogStartThatWasWrittenTwice: the response to the first write was lost, so the second repeats
+// the update together with newer ones.
 func TestLogStartThatWasWrittenTwice(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	topic := n.create(t, "orders")

@@ -13,9 +13,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestRoomOfAllGroups: no number of small groups takes more memory than there is for them.
-// Who is a member stays one, and room that a group gives back is another's.
-func TestRoomOfAllGroups(t *testing.T) {
+// TestMemoryLimitOfAllGroups: many small groups together stay within the memory limit. Existing members
+// stay, and memory that one group frees is available to others.
+func TestMemoryLimitOfAllGroups(t *testing.T) {
 	const budget = 64 << 10
 	for name, join := range map[string]func(context.Context, *stand, string) error{
 		"classic": func(_ context.Context, s *stand, group string) error {
@@ -70,8 +70,8 @@ func joinsAs(name string) modern.Heartbeat {
 	return modern.Heartbeat{Identity: modern.Identity{Member: name}, Epoch: modern.Join, ClientID: "client", Host: "/127.0.0.1", Rebalance: 30 * time.Second, Names: []string{"t"}, Owned: []tiers.PartitionID{}}
 }
 
-// TestAssignmentsTakeRoom: what leaders have their members do counts too.
-func TestAssignmentsTakeRoom(t *testing.T) {
+// TestAssignmentsUseMemory: assignments also count toward the memory limit.
+func TestAssignmentsUseMemory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{MaxBytes: 64 << 10})
 		defer s.stop()

@@ -64,7 +64,7 @@ func TestConsumersOutliveRestarts(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
 		cs := consuming(t, s.Coordinator, "g", "a", "b")
 		for restart := range 3 {
-			if old := s.Coordinator; restart == 1 { // nobody closes it, and it cannot write any more
+			if old := s.Coordinator; restart == 1 { // it is not closed, and can no longer write
 				defer old.Close(t.Context())
 			} else {
 				s.stop()
@@ -98,9 +98,9 @@ func TestConsumersOutliveRestarts(t *testing.T) {
 	})
 }
 
-// TestNothingIsToldThatIsNotDurable: while the control plane's disk is full nobody is
-// given a partition that a restart would give to another.
-func TestNothingIsToldThatIsNotDurable(t *testing.T) {
+// TestUnsavedAssignmentIsNotSent: while the control plane's disk is full, no member gets a
+// partition that a restart would assign to another.
+func TestUnsavedAssignmentIsNotSent(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &slowStore{Store: model.New(model.Options{})}
 		s := newStand(t, store, Limits{})
@@ -116,8 +116,8 @@ func TestNothingIsToldThatIsNotDurable(t *testing.T) {
 	})
 }
 
-// TestWhoTakesOverReadsOnBehindTheLastCommit: one that is on its way when a partition is
-// let go is stored before another member has it.
+// TestWhoTakesOverReadsOnBehindTheLastCommit: a commit in flight during a revocation is stored
+// before another member gets the partition.
 func TestWhoTakesOverReadsOnBehindTheLastCommit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &slowStore{Store: model.New(model.Options{}), requested: make(chan struct{}, 1)}
@@ -148,9 +148,9 @@ func TestWhoTakesOverReadsOnBehindTheLastCommit(t *testing.T) {
 	})
 }
 
-// TestTVH11CommitsOfAnEndedHistory: after a purge a commit that does not say of which
-// history it is counts for that in which the member got the partition, so it is refused,
-// and the member is given the partition anew. One that says so is believed.
+// TestTVH11CommitsOfAnEndedHistory: after a purge, a commit without a leader epoch belongs to the
+// history in which the member got the partition. It is rejected, and the partition is reassigned. A
+// commit with a current leader epoch is accepted.
 func TestTVH11CommitsOfAnEndedHistory(t *testing.T) {
 	r := newRig(t)
 	r.create("t")
@@ -197,8 +197,8 @@ func TestTVH11CommitsOfAnEndedHistory(t *testing.T) {
 	committed(2)
 }
 
-// TestOneProtocolAtATime: who joins first decides, and the numbers of generations and
-// epochs go on.
+// TestOneProtocolAtATime: the first member selects the protocol, and generations and epochs share
+// one sequence.
 func TestOneProtocolAtATime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
@@ -243,9 +243,8 @@ func (s *savings) PutGroup(ctx context.Context, ses control.Session, g control.G
 	return s.Store.PutGroup(ctx, ses, g)
 }
 
-// TestManyJoinTogether: what members say while the group is being saved is saved at once,
-// with one new target, or a large group that starts would write and assign itself once for
-// each.
+// TestManyJoinTogether: heartbeats that arrive during a save share the next save and one new
+// target. Otherwise a large group would be written and assigned once per member at startup.
 func TestManyJoinTogether(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &savings{Store: model.New(model.Options{}), hold: make(chan struct{})}
@@ -274,9 +273,8 @@ func (h heavy) PutGroup(ctx context.Context, ses control.Session, g control.Grou
 	return h.Store.PutGroup(ctx, ses, g)
 }
 
-// TestLargeGroupsRest: a member that always has something new to say, in a group that takes
-// long to write, leaves the control plane to others for most of the time. Commits do not
-// wait for that.
+// TestLargeGroupsRest: a member that keeps changing its metadata, in a group that is slow to save,
+// leaves the control plane idle most of the time. Commits do not wait for those pauses.
 func TestLargeGroupsRest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, heavy{model.New(model.Options{})}, Limits{})

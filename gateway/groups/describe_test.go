@@ -58,9 +58,8 @@ func TestList(t *testing.T) {
 	})
 }
 
-// TestDeletedGroupStaysAway: nothing of a deleted group comes back with a
-// restart, nor do those who were in it.
-func TestDeletedGroupStaysAway(t *testing.T) {
+// TestDeletedGroupStaysDeleted: neither a deleted group nor its members return after a restart.
+func TestDeletedGroupStaysDeleted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
 		m := s.started("g", 1)[0]
@@ -145,8 +144,8 @@ func TestExpiryLeavesWhatIsWanted(t *testing.T) {
 	})
 }
 
-// TestOffsetsOutliveANodeThatWasAway: nobody could commit meanwhile.
-func TestOffsetsOutliveANodeThatWasAway(t *testing.T) {
+// TestOffsetsSurviveDowntime: clients could not commit during the downtime.
+func TestOffsetsSurviveDowntime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{KeepOffsets: 7 * grace})
 		wantKind(t, "commit", s.simple("g", 5), 0)
@@ -178,8 +177,8 @@ func (u *unreadable) Group(ctx context.Context, id string) (control.Group, error
 	return u.Store.Group(ctx, id)
 }
 
-// TestLoadingEnds: a group whose members are damaged, and one that could not
-// be read at the start, keep nobody else from working, and work again themselves.
+// TestLoadingEnds: a group with corrupt membership, and one that could not be read at startup, do
+// not block other groups and recover themselves.
 func TestLoadingEnds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &unreadable{Store: model.New(model.Options{})}
@@ -203,7 +202,7 @@ func TestLoadingEnds(t *testing.T) {
 	})
 }
 
-// counted counts what a group is asked about topics.
+// counted counts a group's subscription checks.
 type counted struct {
 	machine
 	requested int
@@ -219,9 +218,9 @@ func (c *counted) Expired(now time.Time, keep time.Duration, topic string, at ti
 	return c.machine.Expired(now, keep, topic, at)
 }
 
-// TestLargeGroupsAreAskedOnce for each topic, and not about offsets that are new: nobody
-// else is heard while they look at what all their members read.
-func TestLargeGroupsAreAskedOnce(t *testing.T) {
+// TestLargeGroupsAreQueriedOnce per topic, and not for recent offsets, because scanning all
+// subscriptions blocks the group's loop.
+func TestLargeGroupsAreQueriedOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
 		defer s.stop()

@@ -21,9 +21,9 @@ func (r *rig) consumer() *member {
 	return m
 }
 
-// TestH11_LateCommitsOfMembersWithoutEpochs: what a member read before its topic was
-// purged, or deleted and created again, does not count for the new records. It is told to
-// join again, and then its commits count.
+// TestH11_LateCommitsOfMembersWithoutEpochs: a position from before the topic was purged or
+// recreated is not committed for the new records. The member must rejoin, and its commits are then
+// accepted.
 func TestH11_LateCommitsOfMembersWithoutEpochs(t *testing.T) {
 	purge := func(r *rig, old control.Topic) error {
 		return r.broker.Purge(t.Context(), "t", broker.History{Partition: 0, Gen: old.Partitions[0].Gen})
@@ -78,9 +78,9 @@ func TestH11_LateCommitsOfMembersWithoutEpochs(t *testing.T) {
 	}
 }
 
-// TestH11_OtherCommitsOfMembersCount: for a partition that the member was not assigned, and
-// one whose leader epoch says that it was read since. Of several partitions only those
-// that were purged are refused.
+// TestH11_OtherCommitsOfMembersCount: commits are accepted for a partition that the member was not
+// assigned, and with a leader epoch from after the purge. Of several partitions, only the purged
+// ones are rejected.
 func TestH11_OtherCommitsOfMembersCount(t *testing.T) {
 	r := newRig(t)
 	r.create("t")
@@ -95,7 +95,7 @@ func TestH11_OtherCommitsOfMembersCount(t *testing.T) {
 		wantKind(t, []string{"with its epoch", "not assigned", "of a new topic"}[i], err, 0)
 	}
 	wantKind(t, "with an old epoch", commit(Commit{Topic: "t", Offset: 9, Epoch: 0})[0], tiers.IllegalGeneration)
-	wantKind(t, "heartbeat", m.beat(), 0) // who knows epochs notices the purge by itself
+	wantKind(t, "heartbeat", m.beat(), 0) // a client that tracks leader epochs detects the purge itself
 	errs := commit(Commit{Topic: "t", Offset: 9, Epoch: tiers.NoEpoch}, Commit{Topic: "new", Offset: 4, Epoch: tiers.NoEpoch})
 	wantKind(t, "without an epoch", errs[0], tiers.IllegalGeneration)
 	wantKind(t, "the other one of that request", errs[1], 0)
@@ -128,7 +128,7 @@ func TestH11_PurgedWhileACommitIsOnItsWay(t *testing.T) {
 	})
 }
 
-// fencing is a node that loses its claim when it has been asked so many times.
+// fencing is a node that loses its claim after a given number of checks.
 type fencing struct {
 	plainNode
 

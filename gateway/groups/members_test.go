@@ -16,8 +16,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestRestartsForceNoRebalance: three restarts, one of them a crash, and the
-// members go on in their generation; a member of before is refused.
+// TestRestartsForceNoRebalance: members keep their generation across three restarts, one of them a
+// crash. A member of an earlier generation is rejected.
 func TestRestartsForceNoRebalance(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{InitialDelay: time.Second})
@@ -25,7 +25,7 @@ func TestRestartsForceNoRebalance(t *testing.T) {
 		stale := *ms[0]
 		stale.generation--
 		for restart := range 3 {
-			if old := s.Coordinator; restart == 1 { // nobody closes it, and it cannot write any more
+			if old := s.Coordinator; restart == 1 { // it is not closed, and can no longer write
 				defer old.Close(t.Context())
 			} else {
 				s.stop()
@@ -75,8 +75,8 @@ func (s *slowStore) PutGroup(ctx context.Context, ses control.Session, g control
 	return s.Store.PutGroup(ctx, ses, g)
 }
 
-// TestLateCommitIsNotLost: a commit that was allowed and takes long is stored before
-// the next generation is told of, so whoever takes over reads on behind it.
+// TestLateCommitIsNotLost: a slow, accepted commit is stored before the next generation is
+// announced, so the partition's new owner resumes after it.
 func TestLateCommitIsNotLost(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &slowStore{Store: model.New(model.Options{}), requested: make(chan struct{}, 1)}
@@ -110,10 +110,9 @@ func TestLateCommitIsNotLost(t *testing.T) {
 	})
 }
 
-// TestUnsavedGenerationIsNotTold: while the control plane's disk is full nobody is told
-// of a generation that a restart would forget; once there is room the group goes on by
-// itself.
-func TestUnsavedGenerationIsNotTold(t *testing.T) {
+// TestUnsavedGenerationIsNotAnnounced: while the control plane's disk is full, no unsaved generation is
+// announced. The group resumes once space is freed.
+func TestUnsavedGenerationIsNotAnnounced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &slowStore{Store: model.New(model.Options{})}
 		s := newStand(t, store, Limits{})
@@ -133,8 +132,8 @@ func TestUnsavedGenerationIsNotTold(t *testing.T) {
 	})
 }
 
-// TestFullDiskEndsNoSession: members that speak up while a change of their group cannot be
-// saved are not heard, and so not taken for dead either.
+// TestFullDiskEndsNoSession: heartbeats fail while the group cannot be saved, so sessions must not
+// expire either.
 func TestFullDiskEndsNoSession(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &slowStore{Store: model.New(model.Options{})}
@@ -161,8 +160,8 @@ func TestFullDiskEndsNoSession(t *testing.T) {
 	})
 }
 
-// TestWhoStopsWaitingIsForgotten: the others do not wait for a client that has left.
-func TestWhoStopsWaitingIsForgotten(t *testing.T) {
+// TestDisconnectedJoinerIsRemoved: the others do not wait for a client that has left.
+func TestDisconnectedJoinerIsRemoved(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
 		ms := s.started("g", 1)
@@ -181,8 +180,8 @@ func TestWhoStopsWaitingIsForgotten(t *testing.T) {
 	})
 }
 
-// TestStopAnswersWhoWaits, and members keep their place.
-func TestStopAnswersWhoWaits(t *testing.T) {
+// TestStopFailsPendingRequests, and members keep their place.
+func TestStopFailsPendingRequests(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
 		ms := s.started("g", 1)
@@ -197,7 +196,7 @@ func TestStopAnswersWhoWaits(t *testing.T) {
 	})
 }
 
-// TestOwnersGo when nobody uses their groups: a group at rest is a row.
+// TestOwnersGo when their groups are idle: an idle group exists only as a row.
 func TestOwnersGo(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
@@ -228,8 +227,8 @@ func TestOwnersGo(t *testing.T) {
 	})
 }
 
-// TestNamesThatCannotBeSaved leave nothing behind: neither a group that nobody can join any
-// more, nor an owner that tries for ever.
+// TestNamesThatCannotBeSaved leave neither a group that cannot be joined nor an owner that retries
+// indefinitely.
 func TestNamesThatCannotBeSaved(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
@@ -258,7 +257,7 @@ func TestNamesThatCannotBeSaved(t *testing.T) {
 	})
 }
 
-func TestRefusedAtTheDoor(t *testing.T) {
+func TestInvalidRequestsAreRejectedEarly(t *testing.T) {
 	r := newRig(t)
 	j := (&member{}).request()
 	for _, d := range []time.Duration{time.Second, time.Hour} {

@@ -64,7 +64,7 @@ func TestCommitAndFetch(t *testing.T) {
 	}
 }
 
-func TestRefusedCommitsKeepNoOtherFromBeingStored(t *testing.T) {
+func TestRejectedCommitsDoNotAffectOthers(t *testing.T) {
 	r := newRig(t)
 	r.create("orders")
 	long := strings.Repeat("x", MaxMetadata)
@@ -87,9 +87,9 @@ func TestRefusedCommitsKeepNoOtherFromBeingStored(t *testing.T) {
 	}
 }
 
-// TestDeletionUnderWayFailsNoOtherCommit: a topic that is deleted in the control
+// TestDeletionInProgressFailsNoOtherCommit: a topic that is deleted in the control
 // plane stays in the catalog until the bucket knows it.
-func TestDeletionUnderWayFailsNoOtherCommit(t *testing.T) {
+func TestDeletionInProgressFailsNoOtherCommit(t *testing.T) {
 	r := newRig(t)
 	gone := r.create("gone")
 	r.create("orders")
@@ -153,7 +153,7 @@ func TestTVH12_TheCatalogIsBehind(t *testing.T) {
 	}
 }
 
-// TestReplacedSessionFailsEveryCommit: what is refused is the whole request.
+// TestReplacedSessionFailsEveryCommit: the whole request is rejected.
 func TestReplacedSessionFailsEveryCommit(t *testing.T) {
 	r := newRig(t)
 	r.create("orders")
@@ -190,7 +190,7 @@ func TestNewTopicOfTheSameNameStartsWithoutOffsets(t *testing.T) {
 	}
 }
 
-func TestFailingStoreFailsWhatItWasAsked(t *testing.T) {
+func TestFailingStoreFailsRequests(t *testing.T) {
 	r := newRig(t)
 	r.create("orders")
 	if err := r.store.Close(); err != nil {
@@ -205,7 +205,7 @@ func TestFailingStoreFailsWhatItWasAsked(t *testing.T) {
 	}
 }
 
-func TestFencedNodeAnswersNothing(t *testing.T) {
+func TestFencedNodeServesNothing(t *testing.T) {
 	r := newRig(t)
 	r.create("orders")
 	r.broker.Fence(tiers.E(tiers.StaleFence, "check claim", "bucket", "node 2 took it over"))

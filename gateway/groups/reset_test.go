@@ -120,8 +120,7 @@ func TestLiveGroupIsNotReset(t *testing.T) {
 	}
 }
 
-// interrupted is a node on which something happens right after a log was asked where to
-// go on.
+// interrupted is a node that runs a hook right after an offset lookup.
 type interrupted struct {
 	Node
 	happen func()
@@ -180,9 +179,9 @@ func TestResetOfAPurgedPartition(t *testing.T) {
 	}
 }
 
-// TestRefusedResetMovesNothing: of two partitions one is purged meanwhile. Whoever asks
-// again for so many offsets back would go back twice with the other.
-func TestRefusedResetMovesNothing(t *testing.T) {
+// TestRejectedResetMovesNothing: one of two partitions is purged concurrently. A retried relative
+// reset would otherwise shift the other partition twice.
+func TestRejectedResetMovesNothing(t *testing.T) {
 	r := newRig(t)
 	r.written("orders")
 	r.written("paid")

@@ -15,7 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// addNode starts another node over the control plane of s, which looks for slots each second.
+// addNode starts another node on the control plane of s, which checks the slots every second.
 func (s *stand) addNode(id tiers.NodeID) *stand {
 	s.t.Helper()
 	o := &stand{t: s.t, store: s.store, node: s.node, lim: s.lim, id: id, watch: time.Second}
@@ -24,7 +24,8 @@ func (s *stand) addNode(id tiers.NodeID) *stand {
 	return o
 }
 
-// announce says where a node is; nowhere: it is away, whether or not it knows that.
+// announce stores a node's address. An empty address marks it as offline, even if it is still
+// running.
 func (s *stand) announce(address string) {
 	s.t.Helper()
 	if err := s.store.Announce(s.t.Context(), s.o.Session, control.NodeInfo{Kafka: address}); err != nil {
@@ -47,9 +48,8 @@ func (m *member) at(s *stand) *member {
 	return &moved
 }
 
-// TestSlotMoves: a node is taken for dead and goes on. The next one has the group with its
-// members, who need not join again. What the first one has allowed, and still allows,
-// does not land.
+// TestSlotMoves: a node is declared dead but keeps running. Its successor takes over the group
+// without a rebalance, and commits that the first node accepts are not stored.
 func TestSlotMoves(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &slowStore{Store: model.New(model.Options{}), requested: make(chan struct{}, 1)}
@@ -98,8 +98,8 @@ func TestSlotMoves(t *testing.T) {
 	})
 }
 
-// TestMembersMoveWithASlot: one waits for the others to join when its group gets another
-// coordinator. It is told, and the group goes on there.
+// TestMembersMoveWithASlot: a member is waiting in a join when the coordinator changes. It gets an
+// error, and the group continues on the new coordinator.
 func TestMembersMoveWithASlot(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		one := newStand(t, model.New(model.Options{}), Limits{})
@@ -153,8 +153,8 @@ func (u *unlisted) MemberGroups(ctx context.Context) ([]control.Group, error) {
 	return u.Store.MemberGroups(ctx)
 }
 
-// TestSlotIsTakenToTheEnd: a node that could not read the groups of a slot that it took
-// does so later, and ends the sessions of members that nobody asks for.
+// TestSlotIsTakenToTheEnd: a node that failed to read the groups of a new slot retries, and expires
+// the sessions of members that send no requests.
 func TestSlotIsTakenToTheEnd(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &unlisted{Store: model.New(model.Options{})}

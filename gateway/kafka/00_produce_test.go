@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-func TestProduceAppendsAndAnswersWithTheOffset(t *testing.T) {
+func TestProduceAppendsAndReturnsTheOffset(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	r.node.create(t, "known", 2)
@@ -23,8 +23,8 @@ func TestProduceAppendsAndAnswersWithTheOffset(t *testing.T) {
 	}
 }
 
-// TestProduceSaysWhetherZstdIsAllowed: since version 7 only (KIP-110).
-func TestProduceSaysWhetherZstdIsAllowed(t *testing.T) {
+// TestProduceAllowsZstdByVersion: since version 7 only (KIP-110).
+func TestProduceAllowsZstdByVersion(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	r.node.create(t, "known", 1)
@@ -41,7 +41,7 @@ func TestProduceSaysWhetherZstdIsAllowed(t *testing.T) {
 	}
 }
 
-func TestProduceRefusals(t *testing.T) {
+func TestProduceRejections(t *testing.T) {
 	r := newRig(t, Limits{MaxPartitions: 2})
 	defer r.stop()
 	r.node.create(t, "known", 1)
@@ -124,7 +124,7 @@ func TestProducePartitionsAreWrittenBesideEachOther(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	r.node.create(t, "known", 3)
-	var meet sync.WaitGroup // nobody passes until all have come
+	var meet sync.WaitGroup // blocks until all writes have arrived
 	meet.Add(3)
 	req := produceOf(-1, "known", 0, makeBatch(t, 1, 1))
 	for i := range int32(3) {
@@ -144,8 +144,8 @@ func TestProducePartitionsAreWrittenBesideEachOther(t *testing.T) {
 	}
 }
 
-// TestProduceAcks0 has no response: the next one is that to the next request. An
-// error can only be told by closing.
+// TestProduceAcks0 gets no response, so the next response belongs to the next request. An error can
+// only be reported by closing the connection.
 func TestProduceAcks0(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

@@ -141,8 +141,8 @@ func TestMetadataByID(t *testing.T) {
 	}
 }
 
-// TestTransactionsAreRefusedForGood: with a code that no client tries again.
-func TestTransactionsAreRefusedForGood(t *testing.T) {
+// TestTransactionsAreRejectedPermanently with a code that no client retries.
+func TestTransactionsAreRejectedPermanently(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	c := r.pipe()
@@ -462,8 +462,8 @@ func TestDescribeCluster(t *testing.T) {
 	}
 }
 
-// TestDescribeClusterTellsWhoIsAway (v2) if it is requested them.
-func TestDescribeClusterTellsWhoIsAway(t *testing.T) {
+// TestDescribeClusterListsOfflineNodes if the request (v2) includes fenced brokers.
+func TestDescribeClusterListsOfflineNodes(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	r.node.nodes = []control.NodeInfo{{ID: 1}, {ID: 2, Rack: "b"}, {ID: 3, Kafka: "there:9092"}}
@@ -486,9 +486,9 @@ func TestDescribeClusterTellsWhoIsAway(t *testing.T) {
 	}
 }
 
-// TestMissingTopicHoldsNobodyUp: one that cannot be made, since the bucket is offline, keeps no
-// client from those that are there, and no connection that its client has given up.
-func TestMissingTopicHoldsNobodyUp(t *testing.T) {
+// TestMissingTopicDoesNotBlockOthers: a topic that cannot be auto-created during a bucket outage blocks
+// neither the metadata of other topics nor the closing of an abandoned connection.
+func TestMissingTopicDoesNotBlockOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
@@ -510,9 +510,9 @@ func TestMissingTopicHoldsNobodyUp(t *testing.T) {
 	})
 }
 
-// TestNamedTwiceIsToldOnce: a request of some megabytes that names the same again and again
-// would have a response of many gigabytes.
-func TestNamedTwiceIsToldOnce(t *testing.T) {
+// TestDuplicatesAreReportedOnce: otherwise a request of a few megabytes of duplicates would get a
+// response of many gigabytes.
+func TestDuplicatesAreReportedOnce(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	id := r.node.create(t, "known", 3).ID

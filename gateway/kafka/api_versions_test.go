@@ -22,8 +22,8 @@ func TestApiVersionsChecksTheSoftwareName(t *testing.T) {
 	}
 }
 
-// TestApiVersionsChecksWhereTheClientIs (KIP-1242): one that has come to another node,
-// or another cluster, than it meant to looks for the cluster again.
+// TestApiVersionsChecksWhereTheClientIs (KIP-1242): a client that reached an unexpected node or
+// cluster must bootstrap again.
 func TestApiVersionsChecksWhereTheClientIs(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

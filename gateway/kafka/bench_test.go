@@ -13,8 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// sinkLog takes batches and forgets them, and gives the same records again and
-// again.
+// sinkLog discards batches, and always returns the same records.
 type sinkLog struct {
 	*fakeLog
 	records []byte

@@ -9,7 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// heartbeatRequest is what a member says that reads the topic known and has nothing.
+// heartbeatRequest returns the heartbeat of a member that subscribes to the topic known and owns
+// nothing.
 func heartbeatRequest(group, member string, epoch int32) *kmsg.ConsumerGroupHeartbeatRequest {
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	r.Version, r.Group, r.MemberID, r.MemberEpoch = 1, group, member, epoch
@@ -114,8 +115,8 @@ func describeConsumers(t *testing.T, c *client, v int16, topic tiers.TopicID, a 
 	}
 }
 
-// TestBothProtocols: a group has one as long as it has members, and those who use the
-// other get the codes that Kafka gives them. What tools ask is answered for both.
+// TestBothProtocols: a group keeps its protocol while it has members, and members of the other
+// protocol get Kafka's error codes. Admin requests work for both.
 func TestBothProtocols(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

@@ -72,7 +72,7 @@ func upsert(name string, mechanism int8, size int) kmsg.AlterUserSCRAMCredential
 	return u
 }
 
-// TestStrangersChangeNoUsers: not where nobody is requested a name.
+// TestStrangersChangeNoUsers on a listener without authentication.
 func TestStrangersChangeNoUsers(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

@@ -11,8 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// below asks for the records of one topic below offsets to be deleted, by
-// partition.
+// below requests the deletion of a topic's records below the given offsets, by partition.
 func below(topic string, offsets ...int64) kmsg.DeleteRecordsRequestTopic {
 	rt := kmsg.NewDeleteRecordsRequestTopic()
 	rt.Topic = topic
@@ -30,7 +29,7 @@ func deleteRecords(timeout int32, ts ...kmsg.DeleteRecordsRequestTopic) *kmsg.De
 	return req
 }
 
-// TestDeleteRecords: each partition answers for itself.
+// TestDeleteRecords: each partition has its own result.
 func TestDeleteRecords(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// describe asks for topics, all if there are no names.
+// describe requests the named topics, or all if there are no names.
 func describe(c *client, limit int32, at *kmsg.DescribeTopicPartitionsRequestCursor, names ...string) *kmsg.DescribeTopicPartitionsResponse {
 	c.t.Helper()
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
@@ -79,7 +79,7 @@ func TestDescribeTopicPartitions(t *testing.T) {
 	}
 }
 
-// TestDescribeTopicPartitionsIsMetadata: what both say of a partition is the same.
+// TestDescribeTopicPartitionsIsMetadata: both APIs describe a partition identically.
 func TestDescribeTopicPartitionsIsMetadata(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
@@ -105,8 +105,8 @@ func TestDescribeTopicPartitionsIsMetadata(t *testing.T) {
 	}
 }
 
-// TestDescribeTopicPartitionsChangesNothing: the node's list of topics is everybody's, also
-// after a page from its middle on.
+// TestDescribeTopicPartitionsChangesNothing: the node's topic list is shared, so paging must not
+// modify it.
 func TestDescribeTopicPartitionsChangesNothing(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

@@ -25,8 +25,8 @@ func TestElectLeaders(t *testing.T) {
 	}{
 		{1, []tiers.NodeID{1, 2}, []tiers.NodeID{1, 2}}, // as it should be
 		{1, []tiers.NodeID{2, 1}, []tiers.NodeID{1, 2}},
-		{1, []tiers.NodeID{2, 1}, []tiers.NodeID{1}},    // behind
-		{1, []tiers.NodeID{3, 1}, []tiers.NodeID{1, 3}}, // away
+		{1, []tiers.NodeID{2, 1}, []tiers.NodeID{1}},    // lagging
+		{1, []tiers.NodeID{3, 1}, []tiers.NodeID{1, 3}}, // offline
 		{3, []tiers.NodeID{3, 1}, []tiers.NodeID{3, 1}}, // without a leader
 	} {
 		rows[i].Leader, rows[i].Replicas, rows[i].InSync = row.leader, row.replicas, row.inSync

@@ -32,9 +32,9 @@ type fakeLog struct {
 	aborted  []local.AbortedTxn
 	bucket   chan struct{} // reads below LocalLogStart wait until it is closed
 	gets     int           // of the bucket
-	panics   bool          // whoever reads panics
+	panics   bool          // every read panics
 	copied   int64         // bytes in it
-	search   time.Duration // that a look-up by time takes there
+	search   time.Duration // duration of a lookup by time in the bucket
 	deaf     bool          // waiting for the bucket goes on after the context ended
 	appended []partition.AppendRequest
 	reads    int

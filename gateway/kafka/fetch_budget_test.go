@@ -149,9 +149,9 @@ func TestColdReadsReserveWhatTheyMayGive(t *testing.T) {
 	})
 }
 
-// TestSlowBucketKeepsNoRoomFromOthers: what a partition in a slow bucket was
-// promised and does not use goes to those that wait behind it.
-func TestSlowBucketKeepsNoRoomFromOthers(t *testing.T) {
+// TestSlowBucketReleasesUnusedBudget: the unused reservation of a partition in a slow bucket goes
+// to the queued partitions.
+func TestSlowBucketReleasesUnusedBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()

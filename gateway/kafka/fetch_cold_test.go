@@ -55,8 +55,8 @@ func TestSlowBucket(t *testing.T) {
 	})
 }
 
-// TestFetchSlowBucketHoldsUpNobodyElse: a partition on disk is answered at once.
-func TestFetchSlowBucketHoldsUpNobodyElse(t *testing.T) {
+// TestFetchSlowBucketDoesNotBlockOthers: a partition on disk is served immediately.
+func TestFetchSlowBucketDoesNotBlockOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
@@ -90,8 +90,8 @@ func TestFetchSlowBucketHoldsUpNobodyElse(t *testing.T) {
 	})
 }
 
-// TestFetchAbandonedReadGivesItsMemoryBack, when the bucket answers at last and
-// nobody waits any more.
+// TestFetchAbandonedReadGivesItsMemoryBack when the bucket finally responds after the fetch has
+// ended.
 func TestFetchAbandonedReadGivesItsMemoryBack(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})

@@ -12,10 +12,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// TestHungBucketStarvesNobodyElse: consumers of a bucket that hangs hold no more
+// TestHungBucketDoesNotStarveOthers: consumers of a bucket that hangs hold no more
 // than their share of the memory for responses; one of a partition on disk does not
 // wait for them.
-func TestHungBucketStarvesNobodyElse(t *testing.T) {
+func TestHungBucketDoesNotStarveOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{}) // defaults: 256 MiB
 		defer r.stop()

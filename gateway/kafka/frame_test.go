@@ -21,8 +21,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestRows1and2NotAFrame: the connection is closed on the first four bytes,
-// nothing is set aside, and the log says what it was, once.
+// TestRows1and2NotAFrame: the connection is closed after the first four bytes, no memory is
+// reserved, and the cause is logged once.
 func TestRows1and2NotAFrame(t *testing.T) {
 	for name, c := range map[string]struct {
 		bytes, reason, wantText string
@@ -85,8 +85,8 @@ func TestRow1ALyingLengthAllocatesNothing(t *testing.T) {
 	}
 }
 
-// TestRow3Slowloris: who does not get on with a request is dropped, whether it
-// never begins, never ends or does so by the byte; who does stays.
+// TestRow3Slowloris: a client is disconnected if its request never begins, never ends or arrives
+// byte by byte. A client that makes progress stays.
 func TestRow3Slowloris(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
@@ -270,8 +270,8 @@ func TestLargeRequestsWaitForMemory(t *testing.T) {
 	})
 }
 
-// FuzzFrames feeds a connection with anything. It must answer or close, and never
-// wait for more than was announced or panic.
+// FuzzFrames sends arbitrary bytes to a connection. The server must respond or close it, and must
+// neither panic nor wait for more than the declared size.
 func FuzzFrames(f *testing.F) {
 	for _, a := range apis() {
 		for v := a.min; v <= a.max; v++ {
@@ -377,7 +377,7 @@ func TestSkipTags(t *testing.T) {
 	}
 }
 
-func TestQuietSaysHowManyItHeldBack(t *testing.T) {
+func TestLogLimiterCountsSuppressedLines(t *testing.T) {
 	var q logLimiter
 	at := time.Unix(1000, 0)
 	var got []string

@@ -35,8 +35,8 @@ func (s *side) dial(t testing.TB) *client {
 	return &client{t: t, nc: nc}
 }
 
-// join has a new member join, and all others come back when their heartbeats tell
-// them. It returns what everybody was told, but for the ids.
+// join adds a new member, and the others rejoin when their heartbeats require it. It returns all
+// responses, without the member IDs.
 func (s *side) join(t testing.TB) string {
 	t.Helper()
 	m := &wireMember{c: s.dial(t)}
@@ -89,7 +89,7 @@ func (s *side) sync() string {
 	return out
 }
 
-// ask sends a request about a member who may not be who it says, and tells the response.
+// ask sends a request with a possibly wrong member identity, and describes the response.
 func (s *side) probe(c *client, what, who int, generation int32) string {
 	id, is := "somebody", int32(1)
 	if who < len(s.members) {
@@ -139,7 +139,7 @@ func (s *side) probe(c *client, what, who int, generation int32) string {
 	return ""
 }
 
-// leave has everybody leave, the last to come first.
+// leave removes all members, in reverse join order.
 func (s *side) leave() string {
 	out := ""
 	for _, m := range slices.Backward(s.members) {
@@ -147,16 +147,15 @@ func (s *side) leave() string {
 		r.Version, r.Group, r.Members = 3, s.group, []kmsg.LeaveGroupRequestMember{{MemberID: m.id}}
 		got := ask[*kmsg.LeaveGroupResponse](m.c, r)
 		out += fmt.Sprintln(got.ErrorCode, got.Members[0].ErrorCode)
-		_ = m.c.nc.Close() // nothing more is asked
+		_ = m.c.nc.Close() // no further requests follow
 	}
 	s.members = nil
 	return out
 }
 
-// TestGroupsAnswerAsKfakeDoes: members that come and go, and requests of members, of
-// those of another generation and of strangers, get the same answers from franz-go's
-// own broker.
-func TestGroupsAnswerAsKfakeDoes(t *testing.T) {
+// TestGroupsRespondAsKfakeDoes: joins, leaves and requests from current, outdated and unknown
+// members get the same responses as from franz-go's kfake broker.
+func TestGroupsRespondAsKfakeDoes(t *testing.T) {
 	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "known", "other"))
 	if err != nil {
 		t.Fatal(err)

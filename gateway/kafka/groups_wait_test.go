@@ -54,7 +54,7 @@ func TestWhoJoinsHoldsNoMemory(t *testing.T) {
 		defer r.stop()
 		c, req, corr := r.secondMember(bytes.Repeat([]byte("x"), 100<<10))
 		r.balanced()
-		// The memory is somebody else's now, and what the group knows is still right.
+		// The memory has been reused, and the group's state is still correct.
 		other := r.pipe()
 		other.do(commitRequest(5, commitPart(0, 1, 0, string(bytes.Repeat([]byte("y"), 1<<15-1)))))
 		other.nc.Close()
@@ -66,9 +66,9 @@ func TestWhoJoinsHoldsNoMemory(t *testing.T) {
 	})
 }
 
-// TestShutdownAnswersWhoJoins at once, with a code at which clients look for the
-// coordinator again.
-func TestShutdownAnswersWhoJoins(t *testing.T) {
+// TestShutdownFailsPendingJoins immediately, with a code that makes clients rediscover the
+// coordinator.
+func TestShutdownFailsPendingJoins(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		c, req, corr := r.secondMember(nil)
@@ -85,8 +85,8 @@ func TestShutdownAnswersWhoJoins(t *testing.T) {
 	})
 }
 
-// TestWhoHangsUpHoldsNobodyUp: a client that never learned its id is out at once.
-func TestWhoHangsUpHoldsNobodyUp(t *testing.T) {
+// TestDisconnectedJoinerDoesNotBlockOthers: a client that never received its ID is removed immediately.
+func TestDisconnectedJoinerDoesNotBlockOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()

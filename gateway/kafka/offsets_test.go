@@ -26,9 +26,9 @@ func listOf(v int16, topic string, index int32, ts int64) *kmsg.ListOffsetsReque
 	return r
 }
 
-// TestLookUpsWaitForTheBucketTogether: one after the other they would take longer than clients
+// TestLookupsWaitForTheBucketTogether: one after the other they would take longer than clients
 // wait.
-func TestLookUpsWaitForTheBucketTogether(t *testing.T) {
+func TestLookupsWaitForTheBucketTogether(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
@@ -302,7 +302,7 @@ func TestOffsetFetchOfEverything(t *testing.T) {
 		t.Errorf("by id: %+v", gs)
 	}
 	req.Version = 9
-	req.Groups[0].MemberID, req.Groups[0].MemberEpoch = new("m"), 3 // franz-go says it for every group
+	req.Groups[0].MemberID, req.Groups[0].MemberEpoch = new("m"), 3 // franz-go sends these for every group
 	if gs = ask[*kmsg.OffsetFetchResponse](c, req).Groups; gs[0].ErrorCode != 0 || len(gs[0].Topics) != 1 {
 		t.Errorf("of a member: %+v", gs)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// requested are the questions of the responses that are fuzzed.
+// requested are the requests whose responses are fuzzed.
 func requested() []replica.Fetch {
 	var fs []replica.Fetch
 	for i := range int32(4) {
@@ -20,9 +20,9 @@ func requested() []replica.Fetch {
 	return fs
 }
 
-// FuzzAnswers takes any bytes for a leader's answer: there is one for each question or
-// none, and a replica is told nothing that a log cannot be.
-func FuzzAnswers(f *testing.F) {
+// FuzzResponses decodes arbitrary bytes as a leader's response. It yields one result per request or
+// none, and never an impossible log state.
+func FuzzResponses(f *testing.F) {
 	fs := requested()
 	for _, a := range []replica.Answer{
 		{Followed: partition.Followed{Records: []byte("records"), HighWatermark: 4}},
@@ -67,7 +67,7 @@ func FuzzFollow(f *testing.F) {
 	})
 }
 
-// FuzzGreeting: what decodes is what was said, byte for byte, so a proof covers all.
+// FuzzGreeting: decoding is lossless, so a proof covers every byte.
 func FuzzGreeting(f *testing.F) {
 	f.Add(greeting{from: 2, to: 1, nonce: nonce{3}, cluster: testCluster}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {

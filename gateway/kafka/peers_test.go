@@ -83,8 +83,7 @@ func (r *peerRig) mustConnect(trust *Trust) replica.Leader {
 	return l
 }
 
-// TestNodesFollowOverTheWire: what a replica asks and what a leader answers come
-// through unchanged.
+// TestNodesFollowOverTheWire: a replica's requests and a leader's responses arrive unchanged.
 func TestNodesFollowOverTheWire(t *testing.T) {
 	r := newPeerRig(t, secretOf(1, "s"))
 	topics := []tiers.TopicID{{1}, {2}}
@@ -126,9 +125,9 @@ func TestNodesFollowOverTheWire(t *testing.T) {
 	}
 }
 
-// TestStrangersAreRefused: who does not know the secret, who belongs elsewhere, and
-// who is not who was called, each with words that say so.
-func TestStrangersAreRefused(t *testing.T) {
+// TestUntrustedNodesAreRejected: a wrong secret, cluster or node ID is each rejected with its own
+// message.
+func TestUntrustedNodesAreRejected(t *testing.T) {
 	r := newPeerRig(t, secretOf(1, "s"))
 	elsewhere := secretOf(2, "s")
 	elsewhere.Cluster = "another"
@@ -174,8 +173,7 @@ func (c *tape) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TestReplayedProofIsWorthNothing: somebody has heard all that a node said, and says
-// it again.
+// TestReplayedProofIsWorthNothing: a recorded handshake is replayed.
 func TestReplayedProofIsWorthNothing(t *testing.T) {
 	r := newPeerRig(t, secretOf(1, "s"))
 	var heard *tape
@@ -229,8 +227,8 @@ func TestCalleeProvesItselfToo(t *testing.T) {
 	}
 }
 
-// TestNothingIsAnsweredBeforeTheProof, and only fetches of the node itself after it.
-func TestNothingIsAnsweredBeforeTheProof(t *testing.T) {
+// TestNothingIsServedBeforeTheProof, and only fetches of the node itself after it.
+func TestNothingIsServedBeforeTheProof(t *testing.T) {
 	r := newPeerRig(t, secretOf(1, "s"))
 	requested := []kmsg.Request{kmsg.NewPtrSASLAuthenticateRequest()}
 	for _, a := range apis() {
@@ -259,8 +257,8 @@ func TestNothingIsAnsweredBeforeTheProof(t *testing.T) {
 	}
 }
 
-// TestStrangerClaimsAReplicaID: node 2 is who it is, and is not node 3; and nobody is
-// a replica where clients are.
+// TestStrangerClaimsAReplicaID: node 2 cannot fetch as node 3, and a client listener serves no
+// replica fetches.
 func TestStrangerClaimsAReplicaID(t *testing.T) {
 	r := newPeerRig(t, secretOf(1, "s"))
 	r.node.follow = func(context.Context, replica.Request) []replica.Answer { t.Error("it was served"); return nil }
@@ -278,8 +276,8 @@ func TestStrangerClaimsAReplicaID(t *testing.T) {
 	}
 }
 
-// TestNewConnectionOfANodeEndsTheOldOne: what a process that is gone has asked for is
-// held no longer.
+// TestNewConnectionOfANodeEndsTheOldOne: the pending fetch of a node's previous process is
+// released.
 func TestNewConnectionOfANodeEndsTheOldOne(t *testing.T) {
 	r := newPeerRig(t, secretOf(1, "s"))
 	var waits sync.WaitGroup
@@ -326,8 +324,8 @@ func TestNodesAreNotSlowedDown(t *testing.T) {
 	}
 }
 
-// TestStopAnswersReplicasThatWait, with what there is.
-func TestStopAnswersReplicasThatWait(t *testing.T) {
+// TestStopRespondsToWaitingReplicas, with what there is.
+func TestStopRespondsToWaitingReplicas(t *testing.T) {
 	r := newPeerRig(t, secretOf(1, "s"))
 	waits := make(chan struct{})
 	r.node.follow = func(ctx context.Context, q replica.Request) []replica.Answer {
@@ -423,7 +421,7 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 		"no certificate":        {untrusted, false},
 	} {
 		l, err := r.connect(c.trust, nil)
-		if err == nil { // the callee's word on our certificate comes with its first answer
+		if err == nil { // the callee's verdict on the certificate arrives with its first response
 			_, err = l.Fetch(t.Context(), make([]replica.Fetch, 1), 0)
 			_ = l.Close()
 		}
@@ -441,8 +439,8 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 	}
 }
 
-// TestAnswersOfAnySize come through whole, one after the other in the same memory.
-func TestAnswersOfAnySize(t *testing.T) {
+// TestResponsesOfAnySize come through whole, one after the other in the same memory.
+func TestResponsesOfAnySize(t *testing.T) {
 	a := newAuthority(t)
 	for what, trust := range map[string]func(tiers.NodeID) *Trust{
 		"secret":       func(n tiers.NodeID) *Trust { return secretOf(n, "s") },

@@ -48,8 +48,8 @@ func reassignTo(topic string, partition int32, replicas []int32) *kmsg.AlterPart
 	return r
 }
 
-// TestAlterPartitionReassignments: replicas stay where they are, and nobody is told that
-// they went elsewhere.
+// TestAlterPartitionReassignments: replicas stay where they are, and no response claims that they
+// moved.
 func TestAlterPartitionReassignments(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

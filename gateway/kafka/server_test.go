@@ -33,9 +33,9 @@ func counted(tb testing.TB, m prometheus.Metric) float64 {
 	return out.GetCounter().GetValue() + out.GetGauge().GetValue()
 }
 
-// TestT6AnswersComeInOrder: a fetch that waits holds back the responses to what was
+// TestT6ResponsesComeInOrder: a fetch that waits holds back the responses to what was
 // sent after it.
-func TestT6AnswersComeInOrder(t *testing.T) {
+func TestT6ResponsesComeInOrder(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
@@ -101,8 +101,7 @@ func TestManyConnectionsAtOnce(t *testing.T) {
 	}
 }
 
-// TestConnectionLimits: of the node, and of an address. A connection that ended
-// makes room.
+// TestConnectionLimits per node and per address. A closed connection frees its place.
 func TestConnectionLimits(t *testing.T) {
 	for name, lim := range map[string]Limits{
 		"max.connections":        {MaxConnections: 3},
@@ -197,9 +196,9 @@ func TestPanicClosesItsConnectionOnly(t *testing.T) {
 	}
 }
 
-// TestShutdownAnswersWhatItTook: a request that is being handled is answered,
-// then the connection is closed and no other is taken.
-func TestShutdownAnswersWhatItTook(t *testing.T) {
+// TestShutdownCompletesRequestsInFlight: a request in flight gets its response. The connection is then
+// closed, and no new one is accepted.
+func TestShutdownCompletesRequestsInFlight(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		r.node.create(t, "known", 1)
@@ -300,7 +299,7 @@ func TestListenersAdvertiseTheirOwnAddress(t *testing.T) {
 	}
 }
 
-func TestStartSaysWhatIsWrong(t *testing.T) {
+func TestStartReportsTheCause(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -330,8 +329,8 @@ func TestStartSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-// TestHalfClosedPeerGetsItsAnswer: like `nc -N`, it sends and then only listens.
-func TestHalfClosedPeerGetsItsAnswer(t *testing.T) {
+// TestHalfClosedPeerGetsItsResponse: like `nc -N`, it sends and then only listens.
+func TestHalfClosedPeerGetsItsResponse(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	c := r.tcp()

@@ -90,8 +90,8 @@ func TestFetchSessionIsIncremental(t *testing.T) {
 	}
 }
 
-// TestT10_DivergingIsNews: who has records that the log does not have is told at once,
-// while another partition could wait, and in a session too, where nothing else has changed.
+// TestT10_DivergingIsNews: a diverging epoch is reported immediately, even if another partition
+// could wait, and also in a session without other changes.
 func TestT10_DivergingIsNews(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
@@ -197,7 +197,7 @@ func TestSessionKeepsNoDeadID(t *testing.T) {
 	}
 }
 
-func TestFetchSessionThatForgetsAllEnds(t *testing.T) {
+func TestFetchSessionWithoutPartitionsEnds(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	topic := r.node.create(t, "known", 1)
@@ -216,8 +216,8 @@ func TestFetchSessionThatForgetsAllEnds(t *testing.T) {
 	}
 }
 
-// TestFetchSessionsAreBounded: when there is no room, clients go on without one;
-// one that was idle for long gives way.
+// TestFetchSessionsAreBounded: when the cache is full, clients continue without a session. A
+// long-idle session is evicted.
 func TestFetchSessionsAreBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{FetchSessions: 2, FetchSessionIdle: time.Minute, IdleTimeout: time.Hour})

@@ -66,8 +66,7 @@ func (c *client) plain(name string) *kmsg.SASLAuthenticateResponse {
 	return ask[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00"+name+"\x00"+password))
 }
 
-// TestEveryMechanismWithAClient: franz-go logs in, and is sent away with another
-// password.
+// TestEveryMechanismWithAClient: franz-go logs in, and is rejected with a wrong password.
 func TestEveryMechanismWithAClient(t *testing.T) {
 	r := newLocked(t, Limits{})
 	defer r.stop()
@@ -96,8 +95,8 @@ func TestEveryMechanismWithAClient(t *testing.T) {
 	}
 }
 
-// TestRow7NothingBeforeTheLogin: but for the versions, which clients ask for first. What
-// was produced is nowhere.
+// TestRow7NothingBeforeTheLogin, except ApiVersions, which clients send first. Produced records are
+// not stored.
 func TestRow7NothingBeforeTheLogin(t *testing.T) {
 	r := newLocked(t, Limits{})
 	defer r.stop()
@@ -163,9 +162,9 @@ func TestRow7OutOfOrder(t *testing.T) {
 	}
 }
 
-// TestRow8RefusalsAreAllTheSame: an unknown user, a wrong password, a wrong proof and
+// TestRow8RejectionsAreAllTheSame: an unknown user, a wrong password, a wrong proof and
 // nonsense get the same bytes, a second after they came.
-func TestRow8RefusalsAreAllTheSame(t *testing.T) {
+func TestRow8RejectionsAreAllTheSame(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newLocked(t, Limits{})
 		defer r.stop()
@@ -251,8 +250,8 @@ func TestMechanismsOfAListener(t *testing.T) {
 	}
 }
 
-// TestSessionsEnd: who authenticates again in time goes on (KIP-368), as the same user
-// and in the same way. Who does not is out.
+// TestSessionsEnd: a client that reauthenticates in time, with the same user and mechanism, stays
+// connected (KIP-368). Any other is disconnected.
 func TestSessionsEnd(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newLocked(t, Limits{SessionLifetime: time.Minute})
@@ -354,8 +353,8 @@ func TestLoginsHaveATimeLimit(t *testing.T) {
 	})
 }
 
-// FuzzSignIn feeds a listener that wants to know who is there with anything: nothing gets
-// past it, and it neither panics nor keeps memory.
+// FuzzSignIn sends arbitrary bytes to a SASL listener. No login succeeds, and the server neither
+// panics nor leaks memory.
 func FuzzSignIn(f *testing.F) {
 	for _, v := range []int16{0, 1} {
 		f.Add(frameOf(handshake(v, "PLAIN"), 1), frameOf(authenticate("\x00ana\x00wrong"), 2))

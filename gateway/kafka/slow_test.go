@@ -12,9 +12,9 @@ import (
 	"github.com/strandline-io/strandline/testenv/bubble"
 )
 
-// TestSlowReadersKeepNobodyWaiting: consumers that ask for a lot and hardly take it
-// leave memory for those that do.
-func TestSlowReadersKeepNobodyWaiting(t *testing.T) {
+// TestSlowReadersDoNotBlockOthers: consumers that request a lot and read slowly leave memory for
+// fast ones.
+func TestSlowReadersDoNotBlockOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{InFlightResponseBytes: 8 << 20})
 		defer r.stop()
@@ -44,9 +44,9 @@ func TestSlowReadersKeepNobodyWaiting(t *testing.T) {
 	})
 }
 
-// TestHalfRequestsKeepNobodyWaiting: clients that die in the middle of large requests
+// TestPartialRequestsDoNotBlockOthers: clients that die in the middle of large requests
 // leave memory for those that get on with theirs.
-func TestHalfRequestsKeepNobodyWaiting(t *testing.T) {
+func TestPartialRequestsDoNotBlockOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{MaxRequestBytes: 4 << 20, InFlightRequestBytes: 8 << 20})
 		defer r.stop()
@@ -79,9 +79,9 @@ func TestHalfRequestsKeepNobodyWaiting(t *testing.T) {
 	})
 }
 
-// TestClaimsKeepNobodyWaiting: clients that announce the largest requests there are, and
-// send them by the byte, leave memory for whoever comes, known or not.
-func TestClaimsKeepNobodyWaiting(t *testing.T) {
+// TestDeclaredSizesDoNotBlockOthers: clients that declare the largest possible requests and send them
+// byte by byte leave memory for both new and known clients.
+func TestDeclaredSizesDoNotBlockOthers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
@@ -117,8 +117,8 @@ func TestClaimsKeepNobodyWaiting(t *testing.T) {
 	})
 }
 
-// TestIntake: requests that are here in part do not wait for each other indefinitely, and
-// who has taken what others may wait for must get on.
+// TestIntake: partial requests do not deadlock, and a request that holds contended memory must make
+// progress.
 func TestIntake(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const size = 4 << 20

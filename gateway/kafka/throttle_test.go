@@ -9,9 +9,8 @@ import (
 	"github.com/strandline-io/strandline/testenv/bubble"
 )
 
-// TestT8RunawayClients: one that asks for a topic that is not there as fast as it can is
-// told to wait, and made to; others do not notice, and neither does it once it asks for
-// something else.
+// TestT8RunawayClients: a client that keeps requesting an unknown topic is throttled. Other clients
+// are unaffected, as are its own successful requests.
 func TestT8RunawayClients(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})

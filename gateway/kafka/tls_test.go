@@ -62,7 +62,7 @@ func newSecured(t *testing.T, ours *authority, edit func(*Certificate)) (*rig, C
 	return r, files
 }
 
-// secured shakes hands with the server and asks for something.
+// secured performs a TLS handshake and sends a request.
 func (r *rig) secured(c *tls.Config) (*x509.Certificate, error) {
 	r.t.Helper()
 	c.ServerName = "localhost"
@@ -104,8 +104,8 @@ func TestTLSWithAClient(t *testing.T) {
 	}
 }
 
-// TestCertificatesAreReadAgain: a new one is for new connections, those that are open go
-// on. One that is not good leaves the old one in use, and is told once.
+// TestCertificatesAreReadAgain: a new certificate applies to new connections, and open ones
+// continue. An invalid one leaves the old one in use, and is logged once.
 func TestCertificatesAreReadAgain(t *testing.T) {
 	ours := newAuthority(t)
 	r, files := newSecured(t, ours, nil)
@@ -159,7 +159,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	}
 }
 
-// TestChangedFilesAreNoticed without anybody asking.
+// TestChangedFilesAreNoticed without a call of Reload.
 func TestChangedFilesAreNoticed(t *testing.T) {
 	ours := newAuthority(t)
 	bubble.Test(t, func(t *testing.T) {
@@ -176,7 +176,7 @@ func TestChangedFilesAreNoticed(t *testing.T) {
 	})
 }
 
-// TestClientCertificates: whom a listener lets in that asks for them.
+// TestClientCertificates: which clients a listener accepts when it requests certificates.
 func TestClientCertificates(t *testing.T) {
 	ours, others := newAuthority(t), newAuthority(t)
 	ca := filepath.Join(t.TempDir(), "ca.pem")
@@ -189,7 +189,7 @@ func TestClientCertificates(t *testing.T) {
 	} {
 		r, _ := newSecured(t, ours, func(c *Certificate) { c.ClientCAFile, c.ClientsMust = ca, must })
 		for name, shown := range map[string][]tls.Certificate{"none": nil, "ours": {ours.client()}, "another's": {others.client()}, "a server's": {ours.server()}} {
-			give := func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { // also one that the server did not ask for
+			give := func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { // even one from a CA that the server did not list
 				if shown == nil {
 					return &tls.Certificate{}, nil
 				}
@@ -203,8 +203,8 @@ func TestClientCertificates(t *testing.T) {
 	}
 }
 
-// TestClientsOfAnOldAuthority: who was let in by one that is not trusted any more stays out,
-// also with a ticket for its old session.
+// TestClientsOfAnOldAuthority: a client of a CA that is no longer trusted is rejected, even with a
+// ticket for its old session.
 func TestClientsOfAnOldAuthority(t *testing.T) {
 	ours, next := newAuthority(t), newAuthority(t)
 	ca := filepath.Join(t.TempDir(), "ca.pem")
@@ -229,7 +229,7 @@ func TestClientsOfAnOldAuthority(t *testing.T) {
 	}
 }
 
-// TestRow2WhoDoesNotSpeakTLS is told in the log, and closed at once.
+// TestRow2WhoDoesNotSpeakTLS: the connection is logged and closed immediately.
 func TestRow2WhoDoesNotSpeakTLS(t *testing.T) {
 	r, _ := newSecured(t, newAuthority(t), nil)
 	for _, payload := range []string{string(frameOf(kmsg.NewPtrApiVersionsRequest(), 1)), "GET / HTTP/1.1\r\n\r\n", "\x7f\xff\xff\xff\x00"} {

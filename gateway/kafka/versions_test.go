@@ -290,7 +290,7 @@ func samples(tb testing.TB, key, v int16, known tiers.TopicID) []kmsg.Request {
 	return out
 }
 
-// adminSample asks for something that no node does, or about users.
+// adminSample returns a request for an unsupported operation, or about users.
 func adminSample(key int16) kmsg.Request {
 	switch key {
 	case 34:
@@ -309,7 +309,7 @@ func adminSample(key int16) kmsg.Request {
 	return kmsg.NewPtrDescribeClientQuotasRequest()
 }
 
-// produceOf asks for one batch to be written.
+// produceOf returns a request to write one batch.
 func produceOf(acks int16, topic string, index int32, b []byte) *kmsg.ProduceRequest {
 	r := kmsg.NewPtrProduceRequest()
 	r.Version, r.Acks, r.TimeoutMillis = 9, acks, 1000
@@ -322,7 +322,7 @@ func produceOf(acks int16, topic string, index int32, b []byte) *kmsg.ProduceReq
 	return r
 }
 
-// fetchOf asks for partitions, without a session.
+// fetchOf returns a request for partitions, without a session.
 func fetchOf(v int16, ws ...wanted) *kmsg.FetchRequest {
 	r := kmsg.NewPtrFetchRequest()
 	r.Version, r.MaxWaitMillis, r.MinBytes, r.MaxBytes, r.SessionEpoch = v, 500, 1, 1<<20, -1
@@ -348,9 +348,8 @@ func fetchOf(v int16, ws ...wanted) *kmsg.FetchRequest {
 	return r
 }
 
-// TestEveryAdvertisedVersionIsAnswered asks every API in every version
-// that is advertised.
-func TestEveryAdvertisedVersionIsAnswered(t *testing.T) {
+// TestEveryAdvertisedVersionIsServed calls every API in every advertised version.
+func TestEveryAdvertisedVersionIsServed(t *testing.T) {
 	for _, a := range apis() {
 		for v := a.min; v <= a.max; v++ {
 			t.Run(fmt.Sprintf("%s/v%d", apiName(a.key), v), func(t *testing.T) {
@@ -452,8 +451,8 @@ func nilIn(v reflect.Value, resp kmsg.Response, path string) string {
 	return ""
 }
 
-// absent says which lists are not in a version's encoding at all, or are tagged
-// fields, which are left out when empty.
+// absent reports which lists a version does not encode, or encodes as tagged fields, which are
+// omitted when empty.
 func absent(resp kmsg.Response, path string) bool {
 	v := resp.GetVersion()
 	switch fmt.Sprint(resp.Key(), path) {
@@ -508,8 +507,8 @@ func TestT1ProduceIsAdvertisedFromZero(t *testing.T) {
 	}
 }
 
-// TestT5OnlyWhatIsServedIsAdvertised: no API without a range, none that later
-// issues bring, and old clients find a version of the first ones that they need.
+// TestT5OnlyWhatIsServedIsAdvertised: every API has a version range, no unsupported API is listed,
+// and old clients find a version of the APIs that they need first.
 func TestT5OnlyWhatIsServedIsAdvertised(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
@@ -544,7 +543,7 @@ func TestT7Row6UnknownKeyOrVersionCloses(t *testing.T) {
 	}
 }
 
-func TestT7UnknownApiVersionsVersionIsAnsweredWithV0(t *testing.T) {
+func TestT7UnknownApiVersionsVersionGetsV0(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	c := r.pipe()

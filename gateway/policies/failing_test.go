@@ -19,8 +19,7 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// TestPoliciesOfANewerVersion: a module that another version of the program has put into
-// the bucket is not run, whoever names it.
+// TestPoliciesOfANewerVersion: a module that another version of the program stored is never run.
 func TestPoliciesOfANewerVersion(t *testing.T) {
 	r := newRig(t)
 	newer := bytes.Replace(moody(t, "moody", "2"), []byte("tlp_abi_1"), []byte("tlp_abi_2"), 1)
@@ -39,8 +38,7 @@ func TestPoliciesOfANewerVersion(t *testing.T) {
 	}
 }
 
-// TestOneTrapIsOneFailure: the question that a policy breaks off at has no
-// answer, and those behind it have theirs.
+// TestOneTrapIsOneFailure: the invocation that traps fails, and later invocations succeed.
 func TestOneTrapIsOneFailure(t *testing.T) {
 	r := newRig(t)
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
@@ -60,9 +58,9 @@ func TestOneTrapIsOneFailure(t *testing.T) {
 	}
 }
 
-// TestQuarantineIsForTheirOwnFaults: five failures in a row end the questions of the partition
-// that has them, and of no other. What is not the policy's fault, and dry runs, do not count,
-// an answer begins the count anew, and whoever pushes or attaches the module again is heard.
+// TestQuarantineIsForTheirOwnFaults: five consecutive failures stop the invocations for that
+// partition only. Dry runs and failures outside the policy do not count, a success resets the
+// count, and pushing or attaching the module again lifts the quarantine.
 func TestQuarantineIsForTheirOwnFaults(t *testing.T) {
 	r := newRig(t)
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
@@ -101,9 +99,9 @@ func TestQuarantineIsForTheirOwnFaults(t *testing.T) {
 	invoke(plugins.Trap, same)
 }
 
-// TestWhoGivesWay: a policy that fails more than three of its first questions, once, and only
-// if the one before answered the last time that it was asked.
-func TestWhoGivesWay(t *testing.T) {
+// TestAutomaticRollback: a policy is rolled back once if more than three of its first invocations fail,
+// and only if the previous policy's last invocation succeeded.
+func TestAutomaticRollback(t *testing.T) {
 	r := newRig(t)
 	module := r.push(t, "moody", "1").Digest
 	good, bad := partition.Policy{Module: module, Settings: `{"do":"k"}`}, partition.Policy{Module: module, Settings: `{"do":"t"}`}
@@ -126,7 +124,7 @@ func TestWhoGivesWay(t *testing.T) {
 		}
 	}
 	const works = 1_700_000_000_000
-	for range maxTrialFailures + 1 { // while it only looks on, there is nothing to take from it
+	for range maxTrialFailures + 1 { // a shadow policy is not rolled back
 		input := pass()
 		input.Partition = 99
 		if _, err := r.Shadow(t.Context(), bad, input); err == nil {
@@ -155,9 +153,9 @@ func TestWhoGivesWay(t *testing.T) {
 	}
 }
 
-// TestWhoCannotGiveWayYet: if the control plane does not take the policy before, it is asked
-// again with the next failure, also when nobody asks the policy any more.
-func TestWhoCannotGiveWayYet(t *testing.T) {
+// TestFailedRollbackIsRetried: if the control plane rejects the rollback, the next failure retries it,
+// even if the policy is quarantined by then.
+func TestFailedRollbackIsRetried(t *testing.T) {
 	r := newRig(t)
 	bad := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
 	reverts := make(chan struct{}, 10)
@@ -194,10 +192,10 @@ func (c *compilations) Compile(ctx context.Context, dir string, module []byte) e
 	return c.InProcess.Compile(ctx, dir, module)
 }
 
-// TestPoliciesAreReplacedWhileAsked: partitions ask ten policies while others
-// are pushed and there is room for few. Each is compiled once, every question has its
-// answer, and what was loaded is freed.
-func TestPoliciesAreReplacedWhileAsked(t *testing.T) {
+// TestPoliciesAreReplacedWhileInUse: partitions invoke ten policies while others are pushed and few
+// fit in memory. Each is compiled once, every invocation succeeds, and all loaded modules are
+// freed.
+func TestPoliciesAreReplacedWhileInUse(t *testing.T) {
 	r := newRig(t)
 	count := &compilations{of: map[string]int{}}
 	r.o.Host = func(ctx context.Context) (*wasm.Host, error) {

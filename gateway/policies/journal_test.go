@@ -39,7 +39,7 @@ func judgement(topic string, segments int) partition.Judgement {
 	}
 }
 
-// TestJournalFormat: files of version 1 are read for ever.
+// TestJournalFormat: files of version 1 must stay readable.
 func TestJournalFormat(t *testing.T) {
 	want := entryOf(judgement("orders", 2))
 	file := filepath.Join("testdata", "journal-v1.json.gz")
@@ -131,13 +131,13 @@ func TestJournalIsBounded(t *testing.T) {
 	}
 }
 
-// TestNobodyWaitsForTheJournal: a partition goes on although the journal's disk hangs. What
+// TestJournalDoesNotBlockCallers: a partition goes on although the journal's disk hangs. What
 // is left out is counted.
-func TestNobodyWaitsForTheJournal(t *testing.T) {
+func TestJournalDoesNotBlockCallers(t *testing.T) {
 	disk, hold := fsys.NewFaulty(mem.New()), make(chan struct{})
 	disk.Add(fsys.Fault{Kinds: fsys.OpWrite, Hold: hold})
 	release := sync.OnceFunc(func() { close(hold) })
-	defer time.AfterFunc(10*time.Second, release).Stop() // who waits fails, and does not hang
+	defer time.AfterFunc(10*time.Second, release).Stop() // a blocked caller fails the test instead of hanging it
 	c := New(Options{FS: disk, Journal: "/journal", Log: hclog.NewNullLogger()})
 	const more = 10
 	for range journalWaits + more {
@@ -152,8 +152,8 @@ func TestNobodyWaitsForTheJournal(t *testing.T) {
 	}
 }
 
-// TestReplay: the same module with the same facts decides alike, and another one is told
-// from it.
+// TestReplay: the same module makes the same decisions for the same input, and a different module
+// is detected.
 func TestReplay(t *testing.T) {
 	r := newRig(t)
 	j := judgement("orders", 3)
@@ -173,8 +173,8 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// TestFailuresAreInTheJournal: with the class, what was asked, and what it led to; and they
-// can be replayed. A policy that was not asked has no entry, nor has a node that is busy.
+// TestFailuresAreInTheJournal with their class, input and consequence, and can be replayed. There
+// is no entry if the policy was not invoked or the node was busy.
 func TestFailuresAreInTheJournal(t *testing.T) {
 	r := newRig(t)
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
@@ -220,7 +220,7 @@ func TestWhatIsLeftOutIsCounted(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := New(Options{FS: files, Journal: "/journal/of/policies", Log: hclog.NewNullLogger()})
-	c.Note(judgement("a", 1)) // there is no such folder, and cannot be
+	c.Note(judgement("a", 1)) // the directory does not exist and cannot be created
 	if err := c.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}

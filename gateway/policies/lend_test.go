@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// ask lends a module and returns the answer of a dry run.
+// ask lends a module and returns the result of a dry run.
 func (r *rig) invoke(t *testing.T, module []byte, signature, settings string) (a partition.Answer, err error) {
 	t.Helper()
 	dry := pass()
@@ -23,8 +23,8 @@ func (r *rig) invoke(t *testing.T, module []byte, signature, settings string) (a
 	return a, err
 }
 
-// TestLentModules answer as those do that were pushed, under the same limits, and leave
-// nothing in the bucket, in the metrics or among what topics can have.
+// TestLentModules behave like pushed ones, under the same limits. They leave nothing in the bucket
+// or the metrics, and topics cannot use them.
 func TestLentModules(t *testing.T) {
 	r := newRig(t)
 	module := moody(t, "moody", "1")
@@ -53,7 +53,7 @@ func TestLentModules(t *testing.T) {
 	}
 }
 
-// TestLentModulesAreSigned where all have to be, each time that one is asked.
+// TestLentModulesAreSigned if signatures are required, on every use.
 func TestLentModulesAreSigned(t *testing.T) {
 	r := newRig(t)
 	builtinPrefix, public := key(t, "a")

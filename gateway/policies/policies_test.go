@@ -55,7 +55,7 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-// moody is a module that does what its settings say (wasm/testdata/moody.wat).
+// moody is a module whose settings select its behavior (wasm/testdata/moody.wat).
 func moody(t testing.TB, name, version string) []byte {
 	t.Helper()
 	return moodyFor(t, name, version, "as its settings say")
@@ -131,9 +131,9 @@ func TestWhatIsNoPolicyIsNotKept(t *testing.T) {
 	}
 }
 
-// TestDamagedModulesAreNotRun: an object that is not what its key says is shown, never
-// run, and another push heals it at once. Strangers are left alone.
-func TestDamagedModulesAreNotRun(t *testing.T) {
+// TestCorruptModulesAreNotRun: an object that does not match its digest is listed but never run,
+// and another push repairs it immediately. Foreign objects are left alone.
+func TestCorruptModulesAreNotRun(t *testing.T) {
 	r := newRig(t)
 	m, other := r.push(t, "keep", "1"), moody(t, "keep", "2")
 	p := partition.Policy{Module: m.Digest, Settings: "{}"}
@@ -160,8 +160,8 @@ func TestDamagedModulesAreNotRun(t *testing.T) {
 	}
 }
 
-// TestPoliciesAnswer: the settings of a topic reach its policy, and a failure its class.
-func TestPoliciesAnswer(t *testing.T) {
+// TestPoliciesDecide: the settings of a topic reach its policy, and a failure its class.
+func TestPoliciesDecide(t *testing.T) {
 	r := newRig(t)
 	m := r.push(t, "moody", "1")
 	for do, class := range map[string]plugins.Class{"k": "", "e": "", "l": plugins.Fuel, "t": plugins.Trap, "s": plugins.Status, "m": plugins.Output} {
@@ -241,9 +241,9 @@ func TestPoliciesOfTheProgramNeedNoCompiler(t *testing.T) {
 	}
 }
 
-// TestABucketThatIsAway: that is no fault of the policy. It is asked for again after a
-// while, and at once by whoever attaches it.
-func TestABucketThatIsAway(t *testing.T) {
+// TestUnavailableBucket: an outage is not the policy's fault. The load is retried after a delay, or
+// immediately when the policy is attached.
+func TestUnavailableBucket(t *testing.T) {
 	r := newRig(t)
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: "{}"}
 	r.bucket.Add(memory.Fault{Key: "policies/", Ops: memory.OpGet, Sticky: true, Err: remote.ErrUnavailable})
@@ -294,10 +294,10 @@ func TestOneModuleForAllSettings(t *testing.T) {
 	}
 }
 
-// TestIdlePoliciesMakeRoom: what policies keep in memory has a limit, which
-// counts their machine code. Those with dry runs only go first, then whoever was not used
-// for the longest time; and each is there again when it is wanted.
-func TestIdlePoliciesMakeRoom(t *testing.T) {
+// TestIdlePoliciesAreEvicted: the memory of idle policies, including machine code, is limited. Those
+// used only for dry runs are evicted first, then the least recently used, and each is reloaded on
+// demand.
+func TestIdlePoliciesAreEvicted(t *testing.T) {
 	r := newRig(t)
 	digests, policies := map[string]string{}, map[string]*wasm.Policy{}
 	invoke := func(name string, flags plugins.PassFlags) {
@@ -334,7 +334,7 @@ func TestIdlePoliciesMakeRoom(t *testing.T) {
 		}
 	}
 	invoke("a", 0)
-	r.o.Loaded = 2*r.bytesLoaded() + 3*useSize // room for two
+	r.o.Loaded = 2*r.bytesLoaded() + 3*useSize // fits two modules
 	invoke("b", 0)
 	have("a", "b")
 	invoke("dry", plugins.PassDryRun)
@@ -351,7 +351,7 @@ func TestIdlePoliciesMakeRoom(t *testing.T) {
 	}
 }
 
-// TestCloseEndsLoads: whoever waits is told, and nothing begins any more.
+// TestCloseEndsLoads: waiting callers get an error, and no new load starts.
 func TestCloseEndsLoads(t *testing.T) {
 	r := newRig(t)
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: "{}"}

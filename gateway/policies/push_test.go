@@ -23,8 +23,8 @@ func (r *rig) resolves(t *testing.T, name, want string) {
 	}
 }
 
-// TestAVersionIsOneModule: another module of the same name and version is refused, and
-// leaves nothing, unless it is to take the other one's place. That one keeps its digest.
+// TestAVersionIsOneModule: another module with the same name and version is rejected without a
+// trace, unless replace is set. The replaced module stays available by digest.
 func TestAVersionIsOneModule(t *testing.T) {
 	r := newRig(t)
 	one, two := r.push(t, "keep", "1+a"), moodyFor(t, "keep", "1+a", "another")
@@ -56,8 +56,8 @@ func TestAVersionIsOneModule(t *testing.T) {
 	}
 }
 
-// TestTwoNodesPushOneVersion: both have seen that it is free, and one of them is refused.
-// On both the name means the module of the other one.
+// TestTwoNodesPushOneVersion: both nodes see the version as free, and one push is rejected. Both
+// then resolve the name to the winner's module.
 func TestTwoNodesPushOneVersion(t *testing.T) {
 	a, b := newRig(t), newRig(t)
 	b.bucket = a.bucket
@@ -107,8 +107,8 @@ func TestVersionsFromBefore(t *testing.T) {
 	r.resolves(t, "keep@1", digest)
 }
 
-// TestNamesOfTheProgram: its policies have theirs until somebody insists, and are always
-// to be had.
+// TestNamesOfTheProgram: built-in policies keep their names unless a push replaces them, and always
+// stay available.
 func TestNamesOfTheProgram(t *testing.T) {
 	r := newRig(t)
 	mine := moody(t, "tiered-age", "1.0.0")
@@ -123,9 +123,9 @@ func TestNamesOfTheProgram(t *testing.T) {
 	r.resolves(t, "builtin:tiered-age", "builtin:tiered-age")
 }
 
-// TestDamagedVersions: a name whose object cannot be read is nobody's for certain, until
-// somebody says whose it is.
-func TestDamagedVersions(t *testing.T) {
+// TestCorruptVersions: a name with an unreadable version object is uncertain until a push with
+// replace assigns it.
+func TestCorruptVersions(t *testing.T) {
 	r := newRig(t)
 	one := r.push(t, "keep", "1")
 	if err := r.bucket.FlipBit(versions+"keep/1", 3); err != nil {
@@ -172,7 +172,7 @@ func TestDelete(t *testing.T) {
 	}
 }
 
-// TestVersionFormat: what was written once is read for ever.
+// TestVersionFormat: version objects of format 1 must stay readable.
 func TestVersionFormat(t *testing.T) {
 	golden, err := os.ReadFile(filepath.Join("testdata", "version-1"))
 	if err != nil {

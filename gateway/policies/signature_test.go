@@ -27,8 +27,8 @@ func key(t *testing.T, letter string) (ed25519.PrivateKey, string) {
 
 func yes(b *bool) bool { return b != nil && *b }
 
-// TestSignatures: where one is needed, what nobody trusted has signed is neither kept nor
-// run, however it got into the bucket; and what is signed is.
+// TestSignatures: if signatures are required, a module without a trusted one is neither stored nor
+// run, however it got into the bucket. A signed module runs.
 func TestSignatures(t *testing.T) {
 	r := newRig(t)
 	builtinPrefix, public := key(t, "a")

@@ -10,7 +10,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// What a rebuild believes of a journal that has lost something, or tells of deletions.
+// These tests cover rebuilds from a journal that is incomplete or records deletions.
 
 // TestRebuildEpochsNeverComeBack: starts after the last readable snapshot raised
 // the epoch; none of those epochs may be given to the rebuilt log.
@@ -38,7 +38,7 @@ func TestRebuildEpochsNeverComeBack(t *testing.T) {
 	}
 }
 
-// TestRebuildEpochsWithoutAClaim: the names of damaged snapshots tell how often the node started.
+// TestRebuildEpochsWithoutAClaim: the names of corrupt snapshots show how often the node started.
 func TestRebuildEpochsWithoutAClaim(t *testing.T) {
 	c := newCluster(t)
 	c.orders(1)
@@ -98,9 +98,9 @@ func TestRebuildDeletedTopicStaysDeleted(t *testing.T) {
 	}
 }
 
-// TestRebuildDeletedTopicsStayDeletedBesideDamage: a journal that has lost something else still
-// tells of a deletion, by its change, and by rows that are left of it once a snapshot has it.
-func TestRebuildDeletedTopicsStayDeletedBesideDamage(t *testing.T) {
+// TestRebuildDeletedTopicsStayDeletedDespiteCorruption: a journal that has lost other data still shows a
+// deletion, by its change or by the remaining rows in a snapshot.
+func TestRebuildDeletedTopicsStayDeletedDespiteCorruption(t *testing.T) {
 	for name, snapshot := range map[string]bool{"told by a change": false, "told by rows": true} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)
@@ -129,8 +129,8 @@ func TestRebuildDeletedTopicsStayDeletedBesideDamage(t *testing.T) {
 	}
 }
 
-// TestRebuildTopicMadeAgain: the change that tells of the old one's deletion is lost. There
-// are no two topics of one name, so the old one was deleted.
+// TestRebuildTopicMadeAgain: the change that deleted the old topic is lost. Topic names are unique,
+// so the old topic must have been deleted.
 func TestRebuildTopicMadeAgain(t *testing.T) {
 	for name, lose := range map[string]func(*cluster, string){
 		"damaged": func(c *cluster, key string) { c.must(c.bucket.FlipBit(key, 40)) },
@@ -193,8 +193,8 @@ func TestReportInPlaceIsOfTheBucket(t *testing.T) {
 	}
 }
 
-// TestRebuildWithoutAJournal: topics come back from companions alone, under the
-// names that these tell.
+// TestRebuildWithoutAJournal: topics are restored from the segment metadata objects alone, under
+// the names stored there.
 func TestRebuildWithoutAJournal(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(3)

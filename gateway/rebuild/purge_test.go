@@ -58,8 +58,8 @@ func TestPurgedHistoryStaysGone(t *testing.T) {
 	}
 }
 
-// TestPurgeThatTheJournalLost: of a partition with two histories in the bucket the
-// newer one counts, also where the change that tells of the purge is damaged.
+// TestPurgeThatTheJournalLost: if a partition has two histories in the bucket, the newer one wins,
+// even if the purge's change is corrupt.
 func TestPurgeThatTheJournalLost(t *testing.T) {
 	c := newCluster(t)
 	topic := c.orders(1)

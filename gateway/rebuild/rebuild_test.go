@@ -243,9 +243,9 @@ func TestRebuildOfAnEmptyBucket(t *testing.T) {
 	}
 }
 
-// TestRebuildDamage: each kind of damage to one segment is reported, the others
-// come back, and nothing panics (KafScale#112: one bad object blocked all).
-func TestRebuildDamage(t *testing.T) {
+// TestRebuildCorruption: each kind of corruption of one segment is reported, the other segments are
+// restored, and nothing panics (KafScale#112: one bad object blocked all).
+func TestRebuildCorruption(t *testing.T) {
 	lin := tiers.Lineage{{Epoch: 0, Start: 0}}
 	for name, c := range map[string]struct {
 		damage func(c *cluster, s tiers.RemoteSegment)
@@ -332,8 +332,8 @@ func TestRebuildHole(t *testing.T) {
 	}
 }
 
-// TestRebuildBucketFailsAtTheEnd: the store is loaded, the last writes to the
-// bucket fail: the rebuild counts, and says so.
+// TestRebuildBucketFailsAtTheEnd: the store is loaded, but the final writes to the bucket fail. The
+// rebuild succeeds and reports the failure.
 func TestRebuildBucketFailsAtTheEnd(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(1)
@@ -345,9 +345,9 @@ func TestRebuildBucketFailsAtTheEnd(t *testing.T) {
 	}
 }
 
-// TestRebuildCopyUnderWay: a copy whose CopyFinished was not committed is adopted
+// TestRebuildUploadInProgress: a copy whose CopyFinished was not committed is adopted
 // if both objects are whole, and removed if not.
-func TestRebuildCopyUnderWay(t *testing.T) {
+func TestRebuildUploadInProgress(t *testing.T) {
 	for _, valid := range []bool{true, false} {
 		c := newCluster(t)
 		orders := c.orders(1)
@@ -381,10 +381,10 @@ func (c *cluster) raised(t control.Topic, index int32, o tiers.Offset) {
 	c.must(control.RegistryOf(c.store, c.session, remember).RaiseLogStart(c.t.Context(), f, o))
 }
 
-// TestRebuildInTheMiddleOfRetention: the log start was raised, and the
-// machine was lost while objects went. The last snapshot still names all of them.
-// What is left below the start is not served, and nobody is alarmed. Parts are deleted;
-// of what is whole the owner says when it goes.
+// TestRebuildInTheMiddleOfRetention: the log start was raised, and the machine was lost while
+// objects were being deleted. The last snapshot still lists all of them. Segments below the log
+// start are neither served nor reported as lost. Partial ones are deleted, and the owner decides
+// when to delete complete ones.
 func TestRebuildInTheMiddleOfRetention(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(1)
@@ -497,7 +497,7 @@ func TestBrokenListing(t *testing.T) {
 	}
 }
 
-// TestRebuildStrayObjects: keys that are nobody's are reported and left alone.
+// TestRebuildStrayObjects: unrecognized keys are reported and left alone.
 func TestRebuildStrayObjects(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(1)

@@ -37,8 +37,8 @@ func (r *rig) lets(name, password string, want ...Mechanism) {
 	}
 }
 
-// TestKeysOfOneMechanism open that one and PLAIN. The other one is closed, and looks
-// like that of nobody.
+// TestKeysOfOneMechanism allow that mechanism and PLAIN. The other mechanism fails as it does for
+// an unknown user.
 func TestKeysOfOneMechanism(t *testing.T) {
 	for _, m := range []Mechanism{ScramSHA256, ScramSHA512} {
 		r := newRig(t)

@@ -119,8 +119,8 @@ func TestAllMechanismsCheckTheSameKeys(t *testing.T) {
 	}
 }
 
-// TestRow8UnknownUserLooksLikeAWrongPassword: as many answers, of the same form; the
-// salt stays the same, also on another node with the same control plane.
+// TestRow8UnknownUserLooksLikeAWrongPassword: the responses have the same number and form. The salt
+// is stable, also on another node with the same control plane.
 func TestRow8UnknownUserLooksLikeAWrongPassword(t *testing.T) {
 	r := newRig(t)
 	other, err := Open(t.Context(), r.o)
@@ -154,7 +154,7 @@ func TestRow8UnknownUserLooksLikeAWrongPassword(t *testing.T) {
 	}
 }
 
-// busy makes whoever needs to work wait until done is called.
+// busy blocks all password hashing until done is called.
 func (r *rig) busy() (done func()) {
 	r.t.Helper()
 	n := int64(max(1, runtime.GOMAXPROCS(0)-1))
@@ -190,8 +190,8 @@ func TestWhatIsNoLogin(t *testing.T) {
 	}
 }
 
-// TestNobodyIsRefusedForAStoreThatDoesNotAnswer: clients take a rejection for final.
-func TestNobodyIsRefusedForAStoreThatDoesNotAnswer(t *testing.T) {
+// TestUnavailableStoreRejectsNoLogin: clients treat a rejection as fatal.
+func TestUnavailableStoreRejectsNoLogin(t *testing.T) {
 	r := newRig(t)
 	if err := r.store.Close(); err != nil {
 		t.Fatal(err)
@@ -256,8 +256,7 @@ func TestGone(t *testing.T) {
 	}
 }
 
-// TestChangesAreInTheBucket before they are answered, or the response says that they
-// are not.
+// TestChangesAreInTheBucket before they are acknowledged, or the error reports that they are not.
 func TestChangesAreInTheBucket(t *testing.T) {
 	r := newRig(t)
 	var published int
@@ -282,9 +281,9 @@ func TestChangesAreInTheBucket(t *testing.T) {
 	}
 }
 
-// TestWhoAsksAgainHearsOfTheBucket: that a user is gone, or there, is no news while a rebuild
-// would have it the other way round.
-func TestWhoAsksAgainHearsOfTheBucket(t *testing.T) {
+// TestRetryReportsUnpublishedChange: a retry must not report that a user exists, or is deleted,
+// while a rebuild would restore the opposite.
+func TestRetryReportsUnpublishedChange(t *testing.T) {
 	r := newRig(t)
 	published, fails := 0, errors.New("no bucket")
 	r.o.Publish = func(context.Context) error { published++; return fails }
@@ -354,9 +353,9 @@ func TestExampleOfRFC7677(t *testing.T) {
 	}
 }
 
-// TestNonceThatIsSaidTwice: librdkafka before 2.6.1 puts its own part in front once more.
+// TestRepeatedClientNonce: librdkafka before 2.6.1 puts its own part in front once more.
 // Kafka takes it, and the proof covers it. A nonce of another login is no good.
-func TestNonceThatIsSaidTwice(t *testing.T) {
+func TestRepeatedClientNonce(t *testing.T) {
 	r := newRig(t)
 	u, _, err := r.store.User(t.Context(), "ana")
 	if err != nil {
@@ -384,7 +383,7 @@ func TestNonceThatIsSaidTwice(t *testing.T) {
 	}
 }
 
-// FuzzStep: no mechanism takes what nobody could know, or panics.
+// FuzzStep: no mechanism accepts arbitrary input or panics.
 func FuzzStep(f *testing.F) {
 	store := model.New(model.Options{})
 	ses, err := store.OpenSession(f.Context(), 1)

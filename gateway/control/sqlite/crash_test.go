@@ -193,10 +193,9 @@ func TestKilledWithoutClose(t *testing.T) {
 	}
 }
 
-// TestFaultAtEveryOperation has each file operation of the short workload fail
-// once, refused and applied but reported failed. Whatever is acknowledged is
-// there afterwards; after an error that leaves the file in doubt, nothing is
-// acknowledged or answered any more.
+// TestFaultAtEveryOperation fails each file operation of the short workload once: rejected, or
+// applied but reported as failed. Every acknowledged mutation survives. After an error that leaves
+// the file's state unknown, all writes and reads fail.
 func TestFaultAtEveryOperation(t *testing.T) {
 	steps := workload(t)
 	want := expected(t, steps)
@@ -257,8 +256,8 @@ func faultAt(t *testing.T, steps []step, want []control.State, fault fsys.Fault)
 	return hits() > 0
 }
 
-// TestDiskFull fills the disk: mutations are refused, nothing is lost, and once
-// there is room the store goes on.
+// TestDiskFull fills the disk: mutations are rejected, nothing is lost, and the store resumes once
+// space is freed.
 func TestDiskFull(t *testing.T) {
 	fs := mem.New()
 	s, err := sqlite.Open(fs, "/control.db", options(12))
@@ -312,8 +311,8 @@ func TestDiskFull(t *testing.T) {
 	}
 }
 
-// TestDiskFullDeletes: what makes room gets some that is in reserve; nothing else does,
-// also if it was on its way together with that.
+// TestDiskFullDeletes: only writes that free space may use the reserve, even if other writes share
+// their batch.
 func TestDiskFullDeletes(t *testing.T) {
 	fs := mem.New()
 	spent := 0

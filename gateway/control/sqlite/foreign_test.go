@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// TestAnotherSQLite: whoever looks into the file of a node that runs, or backs it up with
-// SQLite's own tool, would take its write-ahead log away when he is done.
+// TestAnotherSQLite: another SQLite that opened a running node's file, for example for a backup,
+// would remove its write-ahead log on exit.
 func TestAnotherSQLite(t *testing.T) {
 	path := t.TempDir() + "/control.db"
 	s, err := sqlite.Open(fsys.OS{}, path, options(0))

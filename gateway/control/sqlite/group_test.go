@@ -75,8 +75,8 @@ func (h *held) groups(t *testing.T) map[string]bool {
 	return out
 }
 
-// TestGroupCommit shows that mutations that wait together cost one fsync, and
-// that one that is refused undoes itself only.
+// TestGroupCommit shows that queued mutations share one fsync, and that a rejected one rolls back
+// alone.
 func TestGroupCommit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const callers = 90
@@ -113,8 +113,8 @@ func TestGroupCommit(t *testing.T) {
 	})
 }
 
-// TestAbandoned shows that a caller whose context ends while it waits is told
-// that nothing was done, and that this is true.
+// TestAbandoned shows that a caller whose context ends while it waits gets an error, and that its
+// mutation is not applied.
 func TestAbandoned(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		h := hold(t)
@@ -136,7 +136,7 @@ func TestAbandoned(t *testing.T) {
 	})
 }
 
-// TestReadsSeeOnlyWhatIsDurable holds a commit and asks meanwhile.
+// TestReadsSeeOnlyWhatIsDurable blocks a commit and reads meanwhile.
 func TestReadsSeeOnlyWhatIsDurable(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		h := hold(t)
@@ -158,8 +158,8 @@ func TestReadsSeeOnlyWhatIsDurable(t *testing.T) {
 	})
 }
 
-// TestCloseWhileCallersWait shows that every caller gets an answer, and that one
-// who is told Closed was not obeyed.
+// TestCloseWhileCallersWait shows that every caller gets a response, and that a mutation that
+// failed with Closed was not applied.
 func TestCloseWhileCallersWait(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		h := hold(t)

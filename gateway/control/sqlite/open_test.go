@@ -19,8 +19,7 @@ import (
 
 const testPath = "/control.db"
 
-// TestSecondProcess shows that a second opener is refused and that a
-// refused Open leaves nothing behind.
+// TestSecondProcess shows that a second Open is rejected and leaves nothing behind.
 func TestSecondProcess(t *testing.T) {
 	fs := mem.New()
 	s, err := Open(fs, testPath, Options{})
@@ -72,7 +71,7 @@ func alter(t *testing.T, fs fsys.FS, sql string) {
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejects(t *testing.T) {
 	garbage := []byte(strings.Repeat("garbage!", 1000))
 	for name, c := range map[string]struct {
 		sql      string // what to do to a good file
@@ -128,8 +127,8 @@ func TestNewerWithOldReader(t *testing.T) {
 	}
 }
 
-// TestQuickCheckFindsDamage breaks a page of an index.
-func TestQuickCheckFindsDamage(t *testing.T) {
+// TestQuickCheckFindsCorruption breaks a page of an index.
+func TestQuickCheckFindsCorruption(t *testing.T) {
 	fs := mem.New()
 	alter(t, fs, `INSERT INTO topics SELECT CAST(format('%016d', value) AS BLOB), 'n'||value, 'c'||value, 1, 1 FROM (WITH RECURSIVE c(value) AS (SELECT 1 UNION ALL SELECT value+1 FROM c LIMIT 3000) SELECT value FROM c)`)
 	f, err := fs.OpenFile(testPath, os.O_RDWR, 0)
@@ -212,9 +211,8 @@ func TestMigrations(t *testing.T) {
 	}
 }
 
-// TestVersion1IsBroughtUpToDate: a file that was written before log starts were
-// changes keeps everything, and a binary of that time refuses it afterwards, since
-// it would take a log start for damage.
+// TestVersion1IsBroughtUpToDate: a file from before log starts were changes keeps all of its data.
+// A binary of that time then rejects it, because it would treat a log start update as corruption.
 func TestVersion1IsBroughtUpToDate(t *testing.T) {
 	fs := mem.New()
 	v1 := migrations()[:1]
@@ -303,7 +301,7 @@ func TestGoldenSchema(t *testing.T) {
 	}
 }
 
-// TestVFS shows what the disk does that SQLite seldom asks for.
+// TestVFS covers the file operations that SQLite rarely uses.
 func TestVFS(t *testing.T) {
 	fs := fsys.NewFaulty(mem.New())
 	d := &disk{fs: fs, path: testPath, images: map[string]*image{}}
@@ -328,8 +326,8 @@ func TestVFS(t *testing.T) {
 	}
 }
 
-// TestAcceptedLossIsOfOneTime: a file whose log is lost after a crash in a checkpoint has
-// pages of before and after. Who accepts the loss must not get indexes that lie.
+// TestAcceptedLossIsOfOneTime: a file that lost its WAL after a crash during a checkpoint mixes old
+// and new pages. Accepting the loss must not leave inconsistent indexes.
 func TestAcceptedLossIsOfOneTime(t *testing.T) {
 	disk := mem.New()
 	s, err := Open(disk, testPath, Options{walPages: 60})

@@ -71,7 +71,7 @@ func TestLookedAtAfterACrash(t *testing.T) {
 	}
 }
 
-// TestEmptiedFile: SQLite removes the log of a file that has nothing in it, and begins anew.
+// TestEmptiedFile: SQLite removes the WAL of an empty file and starts over.
 func TestEmptiedFile(t *testing.T) {
 	disk := killed(t)
 	if err := fsys.WriteFileAtomic(disk, "/control.db", nil, 0o600); err != nil {
@@ -86,7 +86,8 @@ func TestEmptiedFile(t *testing.T) {
 	}
 }
 
-// TestLogOfAnotherControlPlane: one that was made anew, as by a rebuild, has counted as far.
+// TestLogOfAnotherControlPlane: a recreated control plane, as after a rebuild, has the same number
+// of transactions.
 func TestLogOfAnotherControlPlane(t *testing.T) {
 	old, disk := killed(t), killed(t)
 	s, err := sqlite.Open(old, "/control.db", options(0))
@@ -136,8 +137,8 @@ func TestCrashBesideAnOldLog(t *testing.T) {
 	}
 }
 
-// TestRefusedIsLeftAlone: whoever puts a damaged file right needs the log that was beside it.
-func TestRefusedIsLeftAlone(t *testing.T) {
+// TestRejectedFileIsLeftAlone: repairing a corrupt file requires its unchanged WAL.
+func TestRejectedFileIsLeftAlone(t *testing.T) {
 	disk := mem.New()
 	s, err := sqlite.Open(disk, "/control.db", options(0))
 	if err != nil {
@@ -208,7 +209,7 @@ func TestCopyDuringACheckpoint(t *testing.T) {
 		}
 		copies := left
 		left = nil
-		if _, err := s.ProducerIDs(t.Context(), ses, 1); err != nil { // begins the log anew
+		if _, err := s.ProducerIDs(t.Context(), ses, 1); err != nil { // restarts the WAL
 			t.Fatal(err)
 		}
 		now := disk.KillCopy()

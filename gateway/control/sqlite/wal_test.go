@@ -35,8 +35,8 @@ func killed(t *testing.T) *mem.FS {
 	return fs.KillCopy()
 }
 
-// TestLostWriteAheadLog: SQLite would go on without the transactions that it cannot
-// read, and say nothing.
+// TestLostWriteAheadLog: SQLite would silently continue without the transactions that it cannot
+// read.
 func TestLostWriteAheadLog(t *testing.T) {
 	const log = "/control.db-wal"
 	flip := func(at func(raw []byte) int) func(fs *mem.FS) error {
@@ -86,7 +86,7 @@ func TestLostWriteAheadLog(t *testing.T) {
 			o := options(0)
 			o.AcceptLoss = true
 			var first int64
-			for range 3 { // nobody has to insist twice, whether it is closed or killed
+			for range 3 { // accepting the loss once is enough, after a close or a kill
 				if s, err = sqlite.Open(fs, "/control.db", o); err != nil {
 					t.Fatal(err)
 				}

@@ -83,7 +83,7 @@ func TestKIP394(t *testing.T) {
 	r.state(Stable, 1, "a")
 }
 
-// TestRebalance: a newcomer waits for the others, and they are told by their
+// TestRebalance: a new member waits for the others, which learn of the rebalance through their
 // heartbeats.
 func TestRebalance(t *testing.T) {
 	r := stable(t, "a", "b")
@@ -105,8 +105,8 @@ func TestRebalance(t *testing.T) {
 	r.state(Completing, 2, "a", "b", "c")
 }
 
-// TestSlowJoiner: who does not come back in time is out; a static member keeps its
-// place for as long as its session lasts.
+// TestSlowJoiner: a member that does not rejoin in time is removed. A static member keeps its place
+// until its session expires.
 func TestSlowJoiner(t *testing.T) {
 	r := stable(t, "a", "slow", "@static")
 	r.g.byID["@static-1"].session = time.Minute
@@ -130,7 +130,7 @@ func TestSlowJoiner(t *testing.T) {
 	r.state(Preparing, 2, "a")
 }
 
-// TestOnlyAbsentStaticMembers: nobody has come, so there is no next generation yet.
+// TestOnlyAbsentStaticMembers: no member has joined, so the next generation does not start yet.
 func TestOnlyAbsentStaticMembers(t *testing.T) {
 	r := stable(t, "a", "@static")
 	r.g.byID["@static-1"].session = time.Hour
@@ -144,7 +144,7 @@ func TestOnlyAbsentStaticMembers(t *testing.T) {
 	r.state(Completing, 2, "@static-1")
 }
 
-// TestLeaderThatNeverSyncs: the others do not wait for ever, and one of them leads.
+// TestLeaderThatNeverSyncs: the other members time out, and one of them becomes the leader.
 func TestLeaderThatNeverSyncs(t *testing.T) {
 	r := stable(t, "a", "b")
 	b := r.again("b") // nothing new: it goes on
@@ -165,7 +165,7 @@ func TestLeaderThatNeverSyncs(t *testing.T) {
 	r.syncAll()
 }
 
-// TestFollowerThatNeverSyncs loses its place, too: nobody consumes what it was given.
+// TestFollowerThatNeverSyncs is also removed, because its partitions would not be consumed.
 func TestFollowerThatNeverSyncs(t *testing.T) {
 	r := stable(t, "a", "b")
 	r.again("a")
@@ -200,8 +200,8 @@ func TestMembersThatDie(t *testing.T) {
 	}
 }
 
-// TestWhoMayCommit: not a member of another generation, not somebody who was
-// replaced, and nobody else while there are members.
+// TestWhoMayCommit: commits are rejected from other generations, from replaced members, and from
+// non-members while the group has members.
 func TestWhoMayCommit(t *testing.T) {
 	r := stable(t, "a", "@s")
 	none := Identity{}
@@ -254,8 +254,8 @@ func TestLeave(t *testing.T) {
 	r.state(Completing, 2, "c")
 }
 
-// TestNobodyWaitsForAnIDThatLeft: the last one to be waited for says goodbye.
-func TestNobodyWaitsForAnIDThatLeft(t *testing.T) {
+// TestRebalanceSkipsAnIDThatLeft: the last pending member leaves.
+func TestRebalanceSkipsAnIDThatLeft(t *testing.T) {
 	r := stable(t, "a")
 	j := joining("given")
 	j.IDFirst = true
@@ -267,8 +267,8 @@ func TestNobodyWaitsForAnIDThatLeft(t *testing.T) {
 	r.is(a, 0)
 }
 
-// TestHungUp: a client that is gone and never learned its id does not take part; one
-// that knows it may come back, and does not lead meanwhile.
+// TestHungUp: a disconnected client that never received its ID is removed. One that knows its ID
+// may return, and does not lead meanwhile.
 func TestHungUp(t *testing.T) {
 	r := stable(t, "a", "b")
 	x := r.join(joining("x"))
@@ -293,9 +293,9 @@ func TestHungUp(t *testing.T) {
 	}
 }
 
-// TestAskedTwice: the request of a connection that was given up does not get the
-// answer of the new one.
-func TestAskedTwice(t *testing.T) {
+// TestRepeatedRequest: a request on an abandoned connection does not get the response to the newer
+// request.
+func TestRepeatedRequest(t *testing.T) {
 	r := stable(t, "a", "b")
 	first, second := r.again("a"), r.again("a")
 	r.is(first, tiers.RebalanceInProgress)
@@ -308,7 +308,7 @@ func TestAskedTwice(t *testing.T) {
 	r.syncAll()
 }
 
-// TestLateTick: a node that stood still does not take it out on the members.
+// TestLateTick: a stall of the node does not expire its members.
 func TestLateTick(t *testing.T) {
 	r := stable(t, "a", "b")
 	wantKind(t, "heartbeat", r.beat("a"), 0)
@@ -381,8 +381,8 @@ func TestProtocols(t *testing.T) {
 	r.is(99, tiers.InconsistentProtocol)
 }
 
-// TestManyProtocols: 8 MB of a request have room for a million names. They are compared in no
-// time, and count for what they take in memory.
+// TestManyProtocols: an 8 MB request can hold a million names. They are compared quickly, and count
+// toward the memory limit.
 func TestManyProtocols(t *testing.T) {
 	r := newRig(t, Limits{})
 	j := joining("a")

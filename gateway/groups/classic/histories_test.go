@@ -20,7 +20,7 @@ func ofT(b []byte, partitions ...uint32) []byte {
 
 func assignment(partitions ...uint32) []byte { return ofT([]byte{0, 1}, partitions...) }
 
-// keeping is what a consumer says that goes on with these partitions where it is.
+// keeping returns the metadata of a consumer that keeps its position in these partitions.
 func keeping(partitions ...uint32) []byte { return ofT(metadata("t"), partitions...) }
 
 func (r *rig) reads(partition int32, want tiers.HistoryGen) {
@@ -31,11 +31,11 @@ func (r *rig) reads(partition int32, want tiers.HistoryGen) {
 	}
 }
 
-// TestH11_WhatMembersRead is what there was when they got their partitions, also after a
-// restart; for who keeps one, when it first got it.
+// TestH11_WhatMembersRead: a member reads the history that was current when it first received the
+// partition, even after a restart.
 func TestH11_WhatMembersRead(t *testing.T) {
 	r := stable(t, "a", "b")
-	r.reads(0, 0) // the assignment is in nobody's format
+	r.reads(0, 0) // the assignment has a custom format
 	next := func(metadata, a, b []byte) {
 		t.Helper()
 		j := joining("a")
@@ -61,9 +61,8 @@ func TestH11_WhatMembersRead(t *testing.T) {
 	r.reads(2, 2)
 }
 
-// TestH11_WhoReadsWhatIsGoneJoinsAgain: a member that was told so by its commit is told
-// so whatever it asks, and what it joins is another generation, though it has nothing new
-// to say.
+// TestH11_WhoReadsWhatIsGoneJoinsAgain: after its commit was rejected, every request of the member
+// fails. Its rejoin starts a new generation, although its metadata is unchanged.
 func TestH11_WhoReadsWhatIsGoneJoinsAgain(t *testing.T) {
 	r := stable(t, "a", "b")
 	b := Identity{Member: "b"}
@@ -84,9 +83,9 @@ func TestH11_WhoReadsWhatIsGoneJoinsAgain(t *testing.T) {
 	wantKind(t, "heartbeat", r.beat("b"), 0)
 }
 
-// TestNobodyReadsWhatIsNotThere: a leader can name millions of partitions in one request,
-// and the node would remember each.
-func TestNobodyReadsWhatIsNotThere(t *testing.T) {
+// TestUnknownPartitionsAreNotStored: a leader can assign millions of nonexistent partitions in one
+// request, which the node must not store.
+func TestUnknownPartitionsAreNotStored(t *testing.T) {
 	r := stable(t, "a")
 	r.again("a")
 	s := Sync{Identity: Identity{Member: "a"}, Generation: 2, Assignments: map[string][]byte{"a": assignment(0, 1, 2)}}
@@ -105,9 +104,9 @@ func TestNobodyReadsWhatIsNotThere(t *testing.T) {
 	}
 }
 
-// TestWhatIsReadTakesRoom: of each partition that members read the group knows the history.
-// That takes many times what the leader wrote.
-func TestWhatIsReadTakesRoom(t *testing.T) {
+// TestHistoriesUseMemory: the group stores a history for each assigned partition, which takes far
+// more memory than the assignment itself.
+func TestHistoriesUseMemory(t *testing.T) {
 	const partitions = 100_000
 	r := newRig(t, Limits{})
 	r.join(joining("a"))

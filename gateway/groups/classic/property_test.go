@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// world is a group with consumers that do anything at any time, on a node that can
-// die. It knows what each consumer was told.
+// world is a group with randomly acting consumers, on a node that can crash. It records the
+// responses that each consumer received.
 type world struct {
 	rt       *rapid.T
 	g        *Group
@@ -21,21 +21,21 @@ type world struct {
 	last     Call
 	callers  map[Call]*consumer
 	all      []*consumer
-	newest   int32            // generation that anybody was told
-	reported map[int32]Joined // the first that was told of each generation
+	newest   int32            // the newest generation that any consumer received
+	reported map[int32]Joined // the first response of each generation
 	nextName int
 }
 
 // consumer is a client.
 type consumer struct {
 	who        Identity
-	generation int32 // that it was told; 0: none
+	generation int32 // the last one received; 0 if none
 	assigned   bool
 	call       Call
 }
 
-// step brings answers to their callers, once the state that they stand on is
-// durable. If it cannot be saved they get an error.
+// step delivers responses once the state that they depend on is durable. If saving fails, the
+// callers get an error.
 func (w *world) step(as []Answer) {
 	if err := w.g.checkInvariants(); err != nil {
 		w.rt.Fatal(err)
@@ -143,8 +143,7 @@ func (w *world) sync() {
 	w.step(w.g.Sync(w.now, w.call(c), Sync{Identity: c.who, Generation: c.generation, Assignments: to, HistoryOf: func(tiers.TopicPartition) History { return History{} }}))
 }
 
-// commit checks the promise that everything is there for: only who was told the
-// newest generation may commit.
+// commit checks the main invariant: only a member of the newest generation may commit.
 func (w *world) commit() {
 	c := w.pick()
 	if c.call != 0 {
@@ -209,9 +208,9 @@ func (w *world) pass(d time.Duration) {
 	}
 }
 
-// TestNoStaleMemberIsBelieved: whatever consumers, disk and node do, generations are
-// told in order and once, callers get one answer each, nobody of an earlier
-// generation commits, and once all are gone the group comes to rest.
+// TestNoStaleMemberIsBelieved: whatever the consumers, the disk and the node do, generations are
+// announced once and in order, each caller gets one response, no member of an earlier generation
+// commits, and the group becomes idle after all members are gone.
 func TestNoStaleMemberIsBelieved(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		l := Limits{InitialDelay: time.Duration(rapid.IntRange(0, 3).Draw(rt, "delay")) * time.Second, MaxSize: rapid.SampledFrom([]int{0, 3}).Draw(rt, "size")}

@@ -21,8 +21,8 @@ func (r *rig) restart() {
 	r.g = g
 }
 
-// TestRestartWithoutRebalance: members go on in the same generation with
-// the same assignment, and none of before it is taken for one of them.
+// TestRestartWithoutRebalance: members keep their generation and assignment, and members of earlier
+// generations are still rejected.
 func TestRestartWithoutRebalance(t *testing.T) {
 	r := stable(t, "a", "b", "@s")
 	for range 3 {
@@ -45,8 +45,8 @@ func TestRestartWithoutRebalance(t *testing.T) {
 	r.state(Completing, 3, "a")
 }
 
-// TestRestartBeforeTheAssignment: the generation that members were told of is theirs
-// still, and the leader's assignment is taken.
+// TestRestartBeforeTheAssignment: the announced generation stays valid, and the leader's assignment
+// is accepted.
 func TestRestartBeforeTheAssignment(t *testing.T) {
 	r := stable(t, "a", "b", "@s")
 	r.g.byID["@s-1"].session = time.Hour
@@ -64,7 +64,7 @@ func TestRestartBeforeTheAssignment(t *testing.T) {
 	r.again("a")
 	r.again("b")
 	r.pass(30 * time.Second)
-	r.restart() // nobody asks for an assignment any more
+	r.restart() // no SyncGroup request is pending any more
 	r.pass(30 * time.Second)
 	r.state(Preparing, 3, "@s-1")
 }
@@ -105,9 +105,9 @@ func TestGoldenRecord(t *testing.T) {
 	}
 }
 
-// TestDamagedRecord: a group whose record cannot be read is empty, in the generation
+// TestCorruptRecord: a group whose record cannot be read is empty, in the generation
 // that it had. Its members join again.
-func TestDamagedRecord(t *testing.T) {
+func TestCorruptRecord(t *testing.T) {
 	whole := sampleGroup(t).Record()
 	for n := 1; n <= len(whole.Members); n++ {
 		r := whole

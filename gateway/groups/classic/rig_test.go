@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// rig drives a group and keeps what its callers were answered.
+// rig drives a group and records its responses.
 type rig struct {
 	t    testing.TB
 	g    *Group
@@ -55,7 +55,7 @@ func (r *rig) pass(d time.Duration) {
 	}
 }
 
-// metadata is what a consumer of these topics says, followed by something else.
+// metadata returns the metadata of a consumer of these topics, followed by other bytes.
 func metadata(topics ...string) []byte {
 	b := binary.BigEndian.AppendUint32([]byte{0, 1}, uint32(len(topics)))
 	for _, t := range topics {
@@ -111,7 +111,7 @@ func (r *rig) beat(id string) error {
 	return r.g.Heartbeat(r.now, Identity{Member: id}, r.g.generation)
 }
 
-// is checks the answer of a call: a kind of error, or none.
+// is checks the response to a call for an error kind, or for success.
 func (r *rig) is(c Call, kind tiers.Kind) Answer {
 	r.t.Helper()
 	a, ok := r.got[c]
@@ -159,7 +159,7 @@ func stable(tb testing.TB, names ...string) *rig {
 	return r
 }
 
-// syncAll has all members ask for their assignment, the leader last.
+// syncAll sends SyncGroup for all members, the leader last.
 func (r *rig) syncAll() {
 	r.t.Helper()
 	assignments := map[string][]byte{}
@@ -181,7 +181,7 @@ func wantKind(t testing.TB, what string, err error, kind tiers.Kind) {
 	}
 }
 
-// checkInvariants recounts what the group keeps sums of.
+// checkInvariants recomputes the group's totals and compares them.
 func (g *Group) checkInvariants() error {
 	supported, size := map[string]int{}, 0
 	for _, m := range g.members {

@@ -7,7 +7,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// restarted is a static member that was started again and has forgotten its id.
+// restarted is a restarted static member, which has lost its member ID.
 func restarted(skip bool, topics ...string) Join {
 	j := joining("@s")
 	j.NewID, j.CanSkip, j.IDFirst = "@s-2", skip, true
@@ -15,15 +15,15 @@ func restarted(skip bool, topics ...string) Join {
 	return j
 }
 
-// TestKIP345RestartWithoutRebalance: a static member gets back what it had, whether
-// it leads or not, and whoever is still there under its name is fenced.
+// TestKIP345RestartWithoutRebalance: a static member, leader or not, gets its assignment back, and
+// the previous holder of its instance ID is fenced.
 func TestKIP345RestartWithoutRebalance(t *testing.T) {
 	for _, c := range []struct {
 		what     string
 		names    []string
 		skip     bool
-		leader   string // as the member is told
-		reported int    // members that it is told of
+		leader   string // as reported to the member
+		reported int    // number of members in its response
 	}{
 		{"a follower", []string{"a", "@s"}, true, "a", 0},
 		{"a leader that can skip", []string{"@s", "a"}, true, "@s-2", 2},
@@ -51,7 +51,7 @@ func TestKIP345RestartWithoutRebalance(t *testing.T) {
 	}
 }
 
-// TestKIP345RestartWithRebalance: what changes for the others is told to them.
+// TestKIP345RestartWithRebalance: a change that affects other members causes a rebalance.
 func TestKIP345RestartWithRebalance(t *testing.T) {
 	r := stable(t, "a", "@s")
 	s := r.join(restarted(true, "t", "new topic"))
@@ -81,8 +81,8 @@ func TestKIP345RestartWithRebalance(t *testing.T) {
 	r.state(Stable, 3, "a", "@s-5") // the shared protocol stays
 }
 
-// TestRestartAfterACommitOfAnEndedHistory: what a member had is over, also for who takes
-// its place. It would be refused, and come back, again and again.
+// TestRestartAfterACommitOfAnEndedHistory: the old assignment is also invalid for the member's
+// replacement, which would otherwise be rejected and rejoin indefinitely.
 func TestRestartAfterACommitOfAnEndedHistory(t *testing.T) {
 	r := stable(t, "a", "@s")
 	r.g.Outdated(Identity{"@s-1", "@s"}, 1)
@@ -97,16 +97,15 @@ func TestRestartAfterACommitOfAnEndedHistory(t *testing.T) {
 	r.is(r.sync("@s-2", nil), 0)
 }
 
-// TestStaticMemberThatStaysAway goes when its session ends, like any other.
-func TestStaticMemberThatStaysAway(t *testing.T) {
+// TestStaticMemberThatNeverReturns goes when its session ends, like any other.
+func TestStaticMemberThatNeverReturns(t *testing.T) {
 	r := stable(t, "@s")
 	r.pass(10 * time.Second)
 	r.state(Empty, 2)
 }
 
-// TestGivenIDTakesNoPlace: whoever comes back with the id that it was given, and with the
-// instance id of somebody else, would be there beside that one. Nobody could read such a
-// group after a restart.
+// TestGivenIDTakesNoPlace: a client that joins with a pending member ID and another member's
+// instance ID would duplicate that instance. Such a group could not be restored after a restart.
 func TestGivenIDTakesNoPlace(t *testing.T) {
 	r := stable(t, "a", "@s")
 	j := joining("b")

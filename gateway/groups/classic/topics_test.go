@@ -10,7 +10,7 @@ import (
 
 const keep = 7 * 24 * time.Hour
 
-// TestExpiry: offsets go when nobody wants them, and not before.
+// TestExpiry: offsets expire only when no member subscribes to their topic.
 func TestExpiry(t *testing.T) {
 	r := newRig(t, Limits{InitialDelay: time.Second})
 	old := r.now.Add(-keep)
@@ -45,8 +45,8 @@ func TestExpiry(t *testing.T) {
 	expired("although committed by hand since", "t", r.now.Add(-time.Hour), false)
 }
 
-// TestOffsetsStayWhileMembersComeAndGo: a member that joins and never syncs
-// keeps the group unstable for ever; the offset of its idle topic stays.
+// TestOffsetsStayWhileMembersComeAndGo: a member that joins and never syncs keeps the group
+// unstable indefinitely. The offset of its idle topic is kept.
 func TestOffsetsStayWhileMembersComeAndGo(t *testing.T) {
 	r := stable(t, "a")
 	short := 20 * time.Second

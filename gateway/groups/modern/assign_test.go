@@ -69,8 +69,8 @@ func TestAssignors(t *testing.T) {
 	}
 }
 
-// TestEverythingIsAssignedOnce: whoever reads what, whatever they had. And uniform is
-// as even as it can be, and takes nothing from anybody who does not have too much.
+// TestEverythingIsAssignedOnce for any subscriptions and previous assignments. The uniform assignor
+// is also as balanced as possible, and takes partitions only from overloaded members.
 func TestEverythingIsAssignedOnce(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		counts := rapid.SliceOfN(rapid.Int32Range(0, 6), 1, 5).Draw(rt, "partitions")

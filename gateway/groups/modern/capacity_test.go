@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestPatternsTakeRoom: each knows which topics fit, and there may be many of both.
-func TestPatternsTakeRoom(t *testing.T) {
+// TestPatternsUseMemory: each pattern caches its matching topics, and there may be many of both.
+func TestPatternsUseMemory(t *testing.T) {
 	const topics, members = 5000, 200
 	ts := make([]Topic, topics)
 	for i := range ts {

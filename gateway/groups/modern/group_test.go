@@ -8,9 +8,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestNobodyTakesBeforeOthersLetGo is the order of things: a member that joins gets
-// nothing until who had it has said that it has let go.
-func TestNobodyTakesBeforeOthersLetGo(t *testing.T) {
+// TestAssignmentWaitsForRevocation: a new member gets a partition only after its previous owner has
+// acknowledged the revocation.
+func TestAssignmentWaitsForRevocation(t *testing.T) {
 	r := newRig(t, topic("t", 4))
 	r.beat("a", "t")
 	r.is("a=t0,t1,t2,t3")
@@ -20,13 +20,13 @@ func TestNobodyTakesBeforeOthersLetGo(t *testing.T) {
 		t.Fatalf("b is in epoch %d, the group is %s", r.epochs["b"], r.g.State())
 	}
 	before := r.has["a"]
-	r.beat("a", "t") // is told to let go
+	r.beat("a", "t") // is asked to revoke
 	r.is("a=t0,t1 b=")
 	if r.epochs["a"] != 1 {
 		t.Fatalf("a is in epoch %d before it has let go", r.epochs["a"])
 	}
 	notified := r.has["a"]
-	r.has["a"] = before // it works on
+	r.has["a"] = before // it keeps consuming
 	r.beat("a", "t")
 	r.beat("b", "t")
 	r.is("a=t0,t1 b=")
@@ -39,9 +39,8 @@ func TestNobodyTakesBeforeOthersLetGo(t *testing.T) {
 	}
 }
 
-// TestWhoSaysNothingNewIsToldNothingNew: and a heartbeat that says everything is
-// answered with everything.
-func TestWhoSaysNothingNewIsToldNothingNew(t *testing.T) {
+// TestUnchangedHeartbeatGetsUnchangedResponse, and a full heartbeat gets a full response.
+func TestUnchangedHeartbeatGetsUnchangedResponse(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")
 	b, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "a"}, Epoch: 1, Rebalance: -1, ClientID: "client", Host: "/10.0.0.1"})
@@ -53,9 +52,9 @@ func TestWhoSaysNothingNewIsToldNothingNew(t *testing.T) {
 	}
 }
 
-// TestLostAnswers: who did not hear of its epoch, or of its partitions, is told again;
-// who has what it should not have, or is from another time, gives everything up.
-func TestLostAnswers(t *testing.T) {
+// TestLostResponses: a member that missed its epoch or assignment receives it again. One that owns
+// foreign partitions, or has an unknown epoch, is fenced.
+func TestLostResponses(t *testing.T) {
 	r := newRig(t, topic("t", 2), topic("u", 1))
 	r.beat("a", "t")
 	lost := r.epochs["a"]
@@ -83,8 +82,8 @@ func TestLostAnswers(t *testing.T) {
 	r.is("a=t0 b=t1")
 }
 
-// TestLateHeartbeatLetsNothingGo: one that was sent before its member got a partition, and
-// arrives when it has to let go of that, does not say that it has.
+// TestLateHeartbeatLetsNothingGo: a heartbeat that was sent before a partition was assigned, and
+// arrives during its revocation, does not acknowledge the revocation.
 func TestLateHeartbeatLetsNothingGo(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
@@ -102,7 +101,7 @@ func TestLateHeartbeatLetsNothingGo(t *testing.T) {
 	r.beat("c", "t")
 	before := r.has["a"]
 	r.beat("a", "t")
-	r.has["a"] = before // it is told to let go, and works on
+	r.has["a"] = before // it is asked to revoke, and keeps consuming
 	if _, err := r.g.Heartbeat(r.now, r.topics, late); err != nil {
 		t.Fatal(err)
 	}
@@ -110,9 +109,9 @@ func TestLateHeartbeatLetsNothingGo(t *testing.T) {
 	r.is("a=t0,t1 c=")
 }
 
-// TestWhoSaysNothingLetsNothingGo: what a member said before it got a partition is not that
-// it has let go of it. Clients say nothing while they take what they got, however long.
-func TestWhoSaysNothingLetsNothingGo(t *testing.T) {
+// TestOmittedPartitionsRevokeNothing: a report from before a partition was assigned does not count as
+// its revocation. Clients report nothing while they process an assignment, however long that takes.
+func TestOmittedPartitionsRevokeNothing(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
 	r.is("a=t0,t1")
@@ -130,9 +129,8 @@ func TestWhoSaysNothingLetsNothingGo(t *testing.T) {
 	r.is("a=t0 b=t1")
 }
 
-// TestWhoNeverHeardOfAPartitionLetsGoOfIt: clients say what they have when that changes.
-// One whose partition came with an answer that was lost has nothing to say when it is to
-// let go.
+// TestWhoNeverHeardOfAPartitionLetsGoOfIt: clients report their partitions only after a change. A
+// client that missed an assignment therefore reports nothing when that partition is revoked.
 func TestWhoNeverHeardOfAPartitionLetsGoOfIt(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
@@ -141,7 +139,7 @@ func TestWhoNeverHeardOfAPartitionLetsGoOfIt(t *testing.T) {
 	r.beat("a", "t")
 	r.beat("b", "t")
 	r.is("a=t0 b=t1")
-	r.has["b"] = nil // it did not hear that
+	r.has["b"] = nil // the response was lost
 	r.topics = []Topic{topic("t", 1)}
 	r.beat("b", "t")
 	if _, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "b"}, Epoch: r.epochs["b"], Rebalance: -1}); err != nil {
@@ -153,13 +151,13 @@ func TestWhoNeverHeardOfAPartitionLetsGoOfIt(t *testing.T) {
 	}
 }
 
-// TestMembersThatAreLost: by their session, and by not letting go.
+// TestMembersThatAreLost by session expiry and by a revocation timeout.
 func TestMembersThatAreLost(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
 	r.pass(session - time.Second)
 	r.beat("b", "t")
-	r.beat("a", "t") // is told to let go, and never does
+	r.beat("a", "t") // is asked to revoke, and never does
 	for range 4 {
 		r.pass(session - time.Second)
 		for _, name := range []string{"a", "b"} {
@@ -254,7 +252,7 @@ func TestTopicsChange(t *testing.T) {
 		{nil, "a="},
 	} {
 		r.topics = step.topics
-		for range 2 { // it is told, and says that it has let go
+		for range 2 { // it receives the revocation and acknowledges it
 			h := heartbeatOf("a", r.epochs["a"])
 			h.Names, h.Owned = nil, append(h.Owned, r.has["a"]...)
 			h.Regex = &regex
@@ -275,7 +273,7 @@ func TestTopicsChange(t *testing.T) {
 	}
 }
 
-// TestWhatCannotBe: requests that are refused, and change nothing.
+// TestWhatCannotBe: invalid requests are rejected and change nothing.
 func TestWhatCannotBe(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.g.limits.MaxSize, r.g.limits.MaxBytes = 2, 200
@@ -320,7 +318,7 @@ func TestWhatCannotBe(t *testing.T) {
 	r.beat("b", "t")
 	_, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("c", Join, "t"))
 	wantKind(t, "one too many", err, tiers.GroupFull)
-	r.g.limits.MaxBytes = 1 // who is there and says no more than before goes on
+	r.g.limits.MaxBytes = 1 // existing members continue if their metadata does not grow
 	r.converge("t")
 	r.is("a=t0 b=t1")
 }
@@ -340,7 +338,7 @@ func TestCommits(t *testing.T) {
 			t.Errorf("%s: in history %d", what, gen)
 		}
 	}
-	r.beat("a", "t") // has to let go of t1
+	r.beat("a", "t") // must revoke t1
 	commit("before it lets go", "a", 1, t1, 0)
 	r.beat("a", "t")
 	r.beat("b", "t")
@@ -362,7 +360,7 @@ func TestCommits(t *testing.T) {
 	if r.g.Epoch() != 2 {
 		t.Error("a purge alone moved the group on")
 	}
-	commit("of the history that it began in", "a", 2, t0, 0) // which the control plane refuses
+	commit("of the history that it began in", "a", 2, t0, 0) // which the control plane rejects
 	r.g.Ended(Identity{Member: "a"}, t0, 1)
 	r.beat("a", "t")
 	r.is("a= b=t1")
@@ -374,7 +372,7 @@ func TestCommits(t *testing.T) {
 	}
 }
 
-// TestMayForget: offsets of topics that members read are not forgotten.
+// TestMayForget: offsets of subscribed topics cannot be deleted.
 func TestMayForget(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")

@@ -8,8 +8,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestWhoIsNotInTheNewestEpoch: a member that has partitions to give up cannot have been
-// told of the newest epoch. If it were believed the group would take it for settled.
+// TestWhoIsNotInTheNewestEpoch: a member with partitions to revoke cannot have received the newest
+// epoch. If its claim were accepted, the group would consider it reconciled.
 func TestWhoIsNotInTheNewestEpoch(t *testing.T) {
 	r := newRig(t, topic("t", 2), topic("u", 2))
 	r.beat("a", "t")
@@ -25,9 +25,9 @@ func TestWhoIsNotInTheNewestEpoch(t *testing.T) {
 	r.is("a=u0,u1 b=t0,t1")
 }
 
-// TestWhoComesBackSaysEverything: a static member that is started again may be another
-// version of the program, which reads other topics in another way.
-func TestWhoComesBackSaysEverything(t *testing.T) {
+// TestRejoinReplacesAllMetadata: a restarted static member may be another version of the program,
+// with a different subscription.
+func TestRejoinReplacesAllMetadata(t *testing.T) {
 	r := newRig(t, topic("t", 1), topic("u", 1))
 	h := heartbeatOf("@x/1", Join)
 	h.Names, h.Regex, h.Rack = []string{}, new("t.*"), new("here")
@@ -44,10 +44,10 @@ func TestWhoComesBackSaysEverything(t *testing.T) {
 	}
 }
 
-// TestWhatARestartForgot: a member lets go of what it was told to, and by then it is its own
-// again, for who was to have it has left. The node, which was started again, has to notice:
-// a client that waits for no answer meanwhile says no more than that.
-func TestWhatARestartForgot(t *testing.T) {
+// TestRevocationAcrossARestart: a member revokes a partition that is then assigned to it again, because
+// the intended owner has left. The restarted node must notice this, because a client without a
+// pending response reports only the revocation.
+func TestRevocationAcrossARestart(t *testing.T) {
 	r := newRig(t, topic("t", 4))
 	r.beat("a", "t")
 	r.beat("b", "t")
@@ -70,9 +70,9 @@ func TestWhatARestartForgot(t *testing.T) {
 	r.is("a=t0,t1,t2,t3")
 }
 
-// TestOneThingAfterAnother: while a member takes what it was given it is given no more. It
-// says what it has when it is through: if more were on the way by then, that would not be in
-// it, and pass for let go.
+// TestOneThingAfterAnother: a member gets no more partitions until it has acknowledged the previous
+// ones. Otherwise its acknowledgement would omit the newer partitions and count as their
+// revocation.
 func TestOneThingAfterAnother(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")
@@ -86,8 +86,8 @@ func TestOneThingAfterAnother(t *testing.T) {
 	r.is("a=t0,t1")
 }
 
-// TestOthersGiveNoTime: who lets nothing go is out after its rebalance timeout, also if it
-// is to let go of more each time that somebody comes.
+// TestOthersGiveNoTime: a member that does not revoke is removed after its rebalance timeout, even
+// if each new member adds to its revocations.
 func TestOthersGiveNoTime(t *testing.T) {
 	r := newRig(t, topic("t", 8))
 	r.beat("a", "t")
@@ -108,9 +108,9 @@ func TestOthersGiveNoTime(t *testing.T) {
 	r.converge("t")
 }
 
-// TestWhatOneMemberSays is written with the group, each time: so it is bounded, and what
-// changes no target is not written for its own sake.
-func TestWhatOneMemberSays(t *testing.T) {
+// TestMemberMetadata: member metadata is written with every save of the group. It is therefore
+// bounded, and a change that does not affect the target causes no save.
+func TestMemberMetadata(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")
 	h := heartbeatOf("a", 1, "t")

@@ -45,8 +45,7 @@ func TestPatterns(t *testing.T) {
 	})
 }
 
-// TestPatternsThatTakeLong are refused, and those of ordinary people are not: also with a
-// lot of topics.
+// TestPatternsThatTakeLong are rejected, and ordinary patterns are accepted even with many topics.
 func TestPatternsThatTakeLong(t *testing.T) {
 	var long, short []string
 	for i := range 10_000 {

@@ -12,8 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// world is a group with consumers that do anything that theirs may, on a node that can
-// die. It knows what each consumer really reads.
+// world is a group with randomly acting, valid consumers, on a node that can crash. It tracks what
+// each consumer actually reads.
 type world struct {
 	rt      *rapid.T
 	g       *Group
@@ -27,27 +27,27 @@ type world struct {
 	liars   bool // some consumers lie
 }
 
-// consumer is a client that works like Java's: it lets go first and then takes what is new,
-// which can be slow, and only then says what it has.
+// consumer behaves like the Java client: it revokes first, then slowly takes the new partitions,
+// and only then reports what it owns.
 type consumer struct {
 	Identity
 	epoch        int32
 	reads        []string
 	regex        string
 	has          []tiers.PartitionID
-	reported     []tiers.PartitionID // that it has: since it was last done
+	reported     []tiers.PartitionID // the owned partitions as of its last completed reconciliation
 	wanted       []tiers.PartitionID
 	taking       []tiers.PartitionID // what it is about to have; nil: it is at rest
 	turns        int                 // that it has been taking for
-	notified     bool                // of something else that is wanted
-	done         bool                // and has not said so, also if it has what it had
-	resubscribes bool                // for other topics
+	notified     bool                // has received a new assignment
+	done         bool                // has finished, and has not reported it yet, even if nothing changed
+	resubscribes bool                // changes its subscription
 	full         bool                // it is not sure that the last answer arrived
 	dead         bool
-	lies         bool // it says anything, and reads nothing
+	lies         bool // sends arbitrary heartbeats, and reads nothing
 }
 
-// begin lets go of what is not wanted.
+// begin revokes the partitions that are no longer assigned.
 func (c *consumer) begin() {
 	if !c.notified || c.taking != nil || c.done {
 		return
@@ -56,16 +56,16 @@ func (c *consumer) begin() {
 	c.has = slices.DeleteFunc(slices.Clone(c.has), func(id tiers.PartitionID) bool { return !slices.Contains(c.taking, id) })
 }
 
-// finish takes what was wanted when it began, whatever it was told meanwhile.
+// finish takes the partitions that were assigned at begin, regardless of later responses.
 func (c *consumer) finish() {
 	if c.taking != nil {
 		c.has, c.reported, c.taking, c.done = c.taking, c.taking, nil, true
 	}
 }
 
-// catchUp does all that it was told. Java's can say after a lost answer that it does not have
-// what it is about to take, and take it. That is believed, as in Kafka: a hole of the
-// protocol, which this leaves out.
+// catchUp applies all received assignments. After a lost response, the Java client can report that
+// it lacks a partition and then take it. Kafka accepts that report too. It is a gap in the
+// protocol, which this model omits.
 func (c *consumer) catchUp() {
 	c.finish()
 	c.done = false
@@ -83,7 +83,7 @@ func (w *world) beat(c *consumer, lossy bool) {
 	w.notified(c, h, b, err, w.save() == nil, lossy)
 }
 
-// together has several speak before any of them is answered.
+// together sends several heartbeats before any of them gets a response.
 func (w *world) together() {
 	var heard []func(saved bool)
 	var responses []func()
@@ -110,7 +110,7 @@ func (w *world) together() {
 	}
 }
 
-// heartbeatOf is what a consumer has to say.
+// heartbeatOf returns a consumer's next heartbeat.
 func (c *consumer) heartbeatOf() Heartbeat {
 	if c.full {
 		c.catchUp()
@@ -130,10 +130,10 @@ func (c *consumer) heartbeatOf() Heartbeat {
 	return h
 }
 
-// notified is what a consumer does with its answer, if there is one.
+// notified applies a response to a consumer, if there is one.
 func (w *world) notified(c *consumer, h Heartbeat, b Beat, err error, saved, lossy bool) {
 	if !saved || lossy && rapid.IntRange(0, 5).Draw(w.rt, "net") == 0 {
-		c.full = true // no answer
+		c.full = true // no response
 		return
 	}
 	switch tiers.KindOf(err) {
@@ -153,7 +153,7 @@ func (w *world) notified(c *consumer, h Heartbeat, b Beat, err error, saved, los
 	c.epoch, c.full = b.Epoch, false
 }
 
-// lie is a heartbeat that says anything.
+// lie returns a heartbeat with arbitrary content.
 func (w *world) lie(c *consumer) {
 	h := Heartbeat{Identity: c.Identity, Epoch: rapid.Int32Range(Away, w.g.Epoch()+1).Draw(w.rt, "epoch"), Rebalance: time.Duration(rapid.IntRange(-1, 40).Draw(w.rt, "rebalance")) * time.Second}
 	if rapid.Bool().Draw(w.rt, "as told") {
@@ -179,7 +179,7 @@ func (w *world) lie(c *consumer) {
 	}
 }
 
-// save makes the state durable, or fails. Nobody hears anything that is not.
+// save makes the state durable, or fails. No response is sent for unsaved state.
 func (w *world) save() error {
 	if err := w.g.checkInvariants(); err != nil {
 		w.rt.Fatal(err)
@@ -202,7 +202,7 @@ func (w *world) die() {
 		w.rt.Fatal(err)
 	}
 	w.g = g
-	for _, c := range w.all { // its connection broke, which who waits for no answer need not notice
+	for _, c := range w.all { // its connection broke, which it notices only if a response is pending
 		c.full = c.full || rapid.Bool().Draw(w.rt, "noticed")
 	}
 }
@@ -253,11 +253,11 @@ func (w *world) change() {
 	}
 }
 
-// slow is how many turns a consumer takes at most for what it is told: two such times are
-// shorter than a rebalance timeout.
+// slow is the maximum number of turns that a consumer needs to apply an assignment. Two such
+// periods are shorter than a rebalance timeout.
 const slow = 3
 
-// pass lets time pass. Consumers that live are heard in time, and let go in time.
+// pass advances time. Live consumers send heartbeats and revoke in time.
 func (w *world) pass() {
 	for range rapid.IntRange(1, 5).Draw(w.rt, "turns") {
 		w.now = w.now.Add(4 * time.Second)
@@ -298,8 +298,8 @@ func (w *world) alone() {
 	}
 }
 
-// late has everybody commit in every epoch that there was, as somebody may who was slow, or
-// is gone: nobody may for what another reads.
+// late sends commits from every consumer in every past epoch, as a slow or departed one might. None
+// may succeed for a partition that another consumer reads.
 func (w *world) late() {
 	readers := map[tiers.PartitionID]*consumer{}
 	for _, c := range w.all {
@@ -318,9 +318,9 @@ func (w *world) late() {
 	}
 }
 
-// TestGroupsConverge: whatever consumers, topics, disk and node do, and whatever lies some
-// consumers tell, no partition is read by two at once, nobody commits for what another
-// reads, and once nothing changes every one that somebody wants is read.
+// TestGroupsConverge: whatever the consumers, topics, disk and node do, and even if some consumers
+// lie, no partition has two readers and no consumer commits for another's partition. Once nothing
+// changes, every subscribed partition is read.
 func TestGroupsConverge(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &world{rt: rt, liars: rapid.Bool().Draw(rt, "liars"), g: New("g", Limits{Session: session}, 0), now: time.Unix(1_000_000, 0), topics: []Topic{topic("t", 3), topic("u1", 1)}}

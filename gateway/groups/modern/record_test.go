@@ -42,17 +42,17 @@ func TestRestartMovesNothing(t *testing.T) {
 	r.g.remove(r.g.members["a"])
 	delete(r.has, "a")
 	r.save()
-	r.restart() // before anybody was given what it had
+	r.restart() // before its partitions were reassigned
 	r.converge("t")
 	r.is("@s/1=t0,t2 b=t1,t3")
 
 	r.restart()
-	r.topics = nil // they were deleted while the node was away
+	r.topics = nil // they were deleted while the node was offline
 	r.converge("t")
 	r.is("@s/1= b=")
 }
 
-// TestWhatWasLetGoIsDurable: a member says once that it does not have a partition any more.
+// TestWhatWasLetGoIsDurable: a member acknowledges a revocation only once.
 func TestWhatWasLetGoIsDurable(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
@@ -113,9 +113,9 @@ func TestGoldenRecord(t *testing.T) {
 	}
 }
 
-// TestRefusedPatternInRecord: a pattern that was accepted once and is not now costs its
-// member only what it reads by it, and the member is told so.
-func TestRefusedPatternInRecord(t *testing.T) {
+// TestRejectedPatternInRecord: a stored pattern that is no longer accepted costs its member only the
+// topics that it matched, and the member gets an error.
+func TestRejectedPatternInRecord(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
 	r.beat("b", "t")
@@ -133,9 +133,9 @@ func TestRefusedPatternInRecord(t *testing.T) {
 	r.is("a=t0 b=t1")
 }
 
-// TestDamagedRecord: a group whose record cannot be read is empty, behind the epoch that
-// it had. Its members join again.
-func TestDamagedRecord(t *testing.T) {
+// TestCorruptRecord: a group whose record cannot be read is empty, and continues after its previous
+// epoch. Its members rejoin.
+func TestCorruptRecord(t *testing.T) {
 	whole := sampleGroup(t).Record()
 	for n := range len(whole) + 1 {
 		raw := whole[:n]
@@ -160,7 +160,7 @@ func FuzzRecord(f *testing.F) {
 		if err != nil || !reflect.DeepEqual(again.Describe(), g.Describe()) {
 			t.Fatalf("%+v, %v; want %+v", again.Describe(), err, g.Describe())
 		}
-		for range 3 { // whatever it says, it can be gone on with
+		for range 3 { // any decoded group must remain usable
 			_, _ = g.Heartbeat(time.Unix(6, 0), []Topic{topic("t", 3)}, heartbeatOf("n", Join, "t"))
 			_, _ = g.Commit(Identity{Member: "n"}, 4, tiers.PartitionID{})
 			g.Tick(time.Unix(5, 0).Add(1e18))

@@ -13,7 +13,7 @@ import (
 
 const session = 10 * time.Second
 
-// rig drives a group as clients do that say everything each time.
+// rig drives a group like clients that always send full heartbeats.
 type rig struct {
 	t      testing.TB
 	g      *Group
@@ -44,8 +44,8 @@ func topic(name string, partitions int) Topic {
 	return t
 }
 
-// heartbeatOf is a heartbeat of a member that reads topics. One whose name begins with @ is
-// static: what is before the slash is its instance.
+// heartbeatOf returns a heartbeat of a member that subscribes to topics. A name that begins with @
+// is static, and the part before the slash is its instance ID.
 func heartbeatOf(name string, epoch int32, topics ...string) Heartbeat {
 	h := Heartbeat{Epoch: epoch, ClientID: "client", Host: "/10.0.0.1", Rebalance: 30 * time.Second, Names: topics, Owned: []tiers.PartitionID{}}
 	h.Member = name
@@ -55,7 +55,8 @@ func heartbeatOf(name string, epoch int32, topics ...string) Heartbeat {
 	return h
 }
 
-// beat has a member say what it has, and do what it is told: first let go, then take.
+// beat sends a member's heartbeat and applies the response: it revokes first, and then takes new
+// partitions.
 func (r *rig) beat(name string, topics ...string) Beat {
 	r.t.Helper()
 	h := heartbeatOf(name, r.epochs[name], topics...)
@@ -92,7 +93,7 @@ func (r *rig) restart() {
 	r.g = g
 }
 
-// converge has everybody beat until nothing changes.
+// converge sends heartbeats for all members until nothing changes.
 func (r *rig) converge(topics ...string) {
 	r.t.Helper()
 	for range 10 {
@@ -152,7 +153,7 @@ func (r *rig) checkInvariants() {
 	}
 }
 
-// checkInvariants recounts what the group keeps beside its members.
+// checkInvariants recomputes the group's derived state and compares it.
 func (g *Group) checkInvariants() error {
 	size, held, wanted := 0, 0, map[tiers.PartitionID]string{}
 	for id, m := range g.members {

@@ -105,8 +105,8 @@ func TestGoldenColumns(t *testing.T) {
 	}
 }
 
-// TestDecodersRefuse checks that the decoders reject oversized lengths and malformed input.
-func TestDecodersRefuse(t *testing.T) {
+// TestDecodersReject checks that the decoders reject oversized lengths and malformed input.
+func TestDecodersReject(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"count above the limit": {0xff, 0xff, 0xff, 0x7f}, "count above what follows": {0x80, 0x80, 0x04},
 		"bytes left over": {0, 0}, "epoch twice": {2, 1, 1, 0, 1}, "start twice": {2, 1, 1, 1, 0},

@@ -18,7 +18,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// What a node does whose disk, control plane and bucket are of different times.
+// These tests cover a node whose disk, control plane and bucket date from different times.
 
 // controlPlane are the files of the control plane.
 var controlPlane = []string{"control.db", "control.db-wal", "control.db-logged"}
@@ -39,7 +39,7 @@ func putBack(t *testing.T, disk, old *mem.FS, names ...string) {
 	}
 }
 
-// copyOrders has all of the topic orders in the bucket.
+// copyOrders uploads all records of the topic orders.
 func copyOrders(t *testing.T, n *Node) {
 	t.Helper()
 	a := adminClient(t, n)
@@ -48,14 +48,15 @@ func copyOrders(t *testing.T, n *Node) {
 	}
 }
 
-// killed is what a kill at this moment leaves.
+// killed returns the state that killing the process now would leave.
 func killed(disk *mem.FS, b *memory.Bucket) (left *mem.FS, then *memory.Bucket) {
 	then = b.CloneAnd(func() { left = disk.KillCopy() })
 	return left, then
 }
 
-// TestDamagedClaimIsDeletedAsSaid: also by a node that has segments in the bucket.
-func TestDamagedClaimIsDeletedAsSaid(t *testing.T) {
+// TestCorruptClaimCanBeDeleted: the remedy in the error also works for a node that has segments
+// in the bucket.
+func TestCorruptClaimCanBeDeleted(t *testing.T) {
 	c := testConfig(t)
 	disk, b := mem.New(), memory.New()
 	c.DataDir = "/data"
@@ -78,7 +79,7 @@ func TestDamagedClaimIsDeletedAsSaid(t *testing.T) {
 	consume(t, startNode(t, c, Deps{FS: disk, Bucket: b}), 20)
 }
 
-// TestStopDuringASweep: who asked for it is cut off, and the bucket has the last snapshot.
+// TestStopDuringASweep: the sweep request is interrupted, and the bucket gets the final snapshot.
 func TestStopDuringASweep(t *testing.T) {
 	b := memory.New()
 	n := startNode(t, testConfig(t), Deps{Bucket: b})
@@ -103,9 +104,9 @@ func TestStopDuringASweep(t *testing.T) {
 	<-swept
 }
 
-// TestProducerIDsOfAnOlderControlPlane: one that is a few minutes old may have nothing
-// that the bucket contradicts. A producer id that it gives a second time would have
-// records taken for those of before.
+// TestProducerIDsOfAnOlderControlPlane: the bucket may hold no evidence against a control plane
+// that is a few minutes old. If it reused a producer ID, new records would be treated as
+// duplicates.
 func TestProducerIDsOfAnOlderControlPlane(t *testing.T) {
 	for name, b := range map[string]*memory.Bucket{"with a bucket": memory.New(), "without": nil} {
 		t.Run(name, func(t *testing.T) {
@@ -137,8 +138,8 @@ func TestProducerIDsOfAnOlderControlPlane(t *testing.T) {
 	}
 }
 
-// TestControlPlaneFromTheMiddleOfACopy: its row says that the copy has not ended, and the
-// disk has let go of the segment since. The objects are all that there is.
+// TestControlPlaneFromTheMiddleOfACopy: the row shows an unfinished upload, and the local segment
+// has since been evicted. The objects are the only copy.
 func TestControlPlaneFromTheMiddleOfACopy(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -177,8 +178,8 @@ func TestControlPlaneFromTheMiddleOfACopy(t *testing.T) {
 	consume(t, startNode(t, c, Deps{FS: left, Bucket: then}), 30)
 }
 
-// TestStartsAreGone: a data directory that does not know its own starts any more is not
-// called out of date, which would cost the records that only it has.
+// TestStartsAreGone: a data directory that has lost its starts file is not reported as outdated,
+// because that remedy would lose the records that only it has.
 func TestStartsAreGone(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -194,8 +195,8 @@ func TestStartsAreGone(t *testing.T) {
 	consume(t, startNode(t, c, Deps{FS: disk, Bucket: b, TakeOver: true}), 20)
 }
 
-// TestRebuildInPlaceOnAFullDisk: wherever the room ends, it says so, or what it leaves is
-// whole.
+// TestRebuildInPlaceOnAFullDisk: wherever the disk fills up, the rebuild either fails or leaves a
+// complete result.
 func TestRebuildInPlaceOnAFullDisk(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -241,8 +242,8 @@ func TestRebuildInPlaceOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestOlderPartitionFolder: one that was put back, or that a disk has forgotten the end of.
-// What the recovery point says was durable is missing, and its offsets go to no others.
+// TestOlderPartitionFolder: the directory was restored from a copy, or the disk lost its tail.
+// Records below the recovery point are missing, and their offsets are not reused.
 func TestOlderPartitionFolder(t *testing.T) {
 	c := testConfig(t)
 	c.UploadOnStop = false // the bucket would have the missing records
@@ -267,13 +268,13 @@ func TestOlderPartitionFolder(t *testing.T) {
 		names = append(names, directory+f.Name())
 	}
 	putBack(t, disk, old, names...)
-	for range 2 { // it is told again and again
+	for range 2 { // the error repeats on every start
 		n = startNode(t, c, Deps{FS: disk, Bucket: b})
 		_, err = n.Broker().Owner("orders", 0)
 		wantKind(t, "the partition", err, tiers.StorageFailed, "acknowledged records are lost", "[10,20)", "--accept-loss")
 		stopNode(t, n)
 	}
-	putBack(t, disk, newest, names...) // as it says
+	putBack(t, disk, newest, names...) // the remedy in the error
 	n = startNode(t, c, Deps{FS: disk, Bucket: b})
 	consume(t, n, 20)
 	stopNode(t, n)
@@ -307,8 +308,8 @@ func TestControlPlaneFromBeforeAPurge(t *testing.T) {
 	consume(t, startNode(t, c, Deps{FS: left, TakeOver: true}), 30)
 }
 
-// TestLastSnapshotFails: a stop that could not tell the bucket everything does not say
-// that it has.
+// TestLastSnapshotFails: a stop that could not write the final snapshot does not mark the shutdown
+// as clean.
 func TestLastSnapshotFails(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -331,8 +332,8 @@ func TestLastSnapshotFails(t *testing.T) {
 	wantKind(t, "start", err, tiers.Conflict, "a segment of", "--in-place")
 }
 
-// TestClonesInTurn: a copy of a data directory went on where the first one was, and is
-// lost. What it had in the bucket was acknowledged later than what only the first one has.
+// TestClonesInTurn: a clone of a data directory took over and was then lost. Its records in the
+// bucket were acknowledged later than those that only the original has.
 func TestClonesInTurn(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -340,7 +341,7 @@ func TestClonesInTurn(t *testing.T) {
 	n := startNode(t, c, Deps{FS: disk, Bucket: b})
 	produce(t, n, 0, 20)
 	clone := disk.KillCopy()
-	produce(t, n, 90, 100) // nobody knows of these but the first one
+	produce(t, n, 90, 100) // only the original directory has these records
 	left, then := killed(disk, b)
 	n = startNode(t, c, Deps{FS: clone, Bucket: then})
 	produce(t, n, 20, 25)
@@ -357,8 +358,8 @@ func TestClonesInTurn(t *testing.T) {
 	consume(t, n, 40)
 }
 
-// TestClaimOfAStartThatWasGivenUp: the store takes it in when the next start has failed, too.
-// It is of this data directory all the same.
+// TestClaimOfAStartThatWasGivenUp: the store applies an abandoned claim write after the next start
+// has also failed. The claim still belongs to this data directory.
 func TestClaimOfAStartThatWasGivenUp(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -392,8 +393,8 @@ func TestClaimOfAStartThatWasGivenUp(t *testing.T) {
 	consume(t, startNode(t, c, Deps{FS: disk, Bucket: b}), 20)
 }
 
-// TestRebuildNamesTheOtherOne: into a directory that has records, it is not the one that
-// is wanted.
+// TestRebuildNamesTheOtherOne: a rebuild into a directory with records fails and suggests
+// --in-place.
 func TestRebuildNamesTheOtherOne(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -405,8 +406,8 @@ func TestRebuildNamesTheOtherOne(t *testing.T) {
 	wantKind(t, "rebuild", err, tiers.Conflict, "--in-place")
 }
 
-// TestOnlyRecordsAreLeft: whoever has removed all small files of a data directory gets the
-// records back that are on this disk only.
+// TestOnlyRecordsAreLeft: after all auxiliary files of a data directory were removed, the records
+// that exist only on this disk are recovered.
 func TestOnlyRecordsAreLeft(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -465,8 +466,8 @@ func TestPurgeThatWasGivenUp(t *testing.T) {
 	consume(t, startNode(t, c, Deps{FS: backup, Bucket: b}), 40)
 }
 
-// TestClusterFolderIsGone: the control plane on disk knows what the bucket has lost.
-func TestClusterFolderIsGone(t *testing.T) {
+// TestClusterPrefixIsMissing: the control plane on disk has the metadata that the bucket lost.
+func TestClusterPrefixIsMissing(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
 	disk, b := mem.New(), memory.New()
@@ -485,9 +486,9 @@ func TestClusterFolderIsGone(t *testing.T) {
 	stopNode(t, startNode(t, c, Deps{FS: disk, Bucket: b}))
 }
 
-// TestRebuildForgetsTheOldDisk: checkpoints of before that are left in an empty data
-// directory tell nothing of the partitions that begin anew.
-func TestRebuildForgetsTheOldDisk(t *testing.T) {
+// TestRebuildIgnoresOldCheckpoints: old checkpoints in an otherwise empty data directory do not apply
+// to the new logs.
+func TestRebuildIgnoresOldCheckpoints(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
 	disk, b := mem.New(), memory.New()
@@ -509,8 +510,8 @@ func TestRebuildForgetsTheOldDisk(t *testing.T) {
 	consume(t, n, 15)
 }
 
-// TestTakeOverWithoutRecords: what the other one has copied beyond the end of this log was
-// given up, also if nothing has come in its place.
+// TestTakeOverWithoutRecords: segments that the other directory uploaded beyond this log's end are
+// discarded, even if no new records replace them.
 func TestTakeOverWithoutRecords(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -532,8 +533,8 @@ func TestTakeOverWithoutRecords(t *testing.T) {
 	consume(t, n, 15)
 }
 
-// TestControlPlaneWithoutItsLog: the file alone, copied from a node that ran, is one that
-// knows nothing, not even the cluster.
+// TestControlPlaneWithoutItsLog: the database file of a running node, copied without its WAL, lacks
+// everything, including the cluster ID.
 func TestControlPlaneWithoutItsLog(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"

@@ -56,7 +56,7 @@ func (s *site) awaitOneSegment() {
 	})
 }
 
-func TestRebuildAfterDamageToARewrite(t *testing.T) {
+func TestRebuildAfterCorruptRewrite(t *testing.T) {
 	for name, corrupt := range map[string]func(*site){
 		"lost metadata": func(s *site) { s.removeObject(0, ".meta") },
 		"lost metadata of the second generation": func(s *site) {

@@ -42,9 +42,9 @@ func loses(t *testing.T) (*rig, *node, tiers.TopicID) {
 	return r, n, topic.ID
 }
 
-// TestWhatIsAskedDuringAnAttempt is answered by the next one: the one under way began
-// without it.
-func TestWhatIsAskedDuringAnAttempt(t *testing.T) {
+// TestRequestDuringAnAttempt: the request waits for the next attempt, because the current one
+// began without it.
+func TestRequestDuringAnAttempt(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r, n, topic := loses(t)
 		hold, reached := make(chan struct{}), make(chan fsys.Op, 1)
@@ -63,9 +63,9 @@ func TestWhatIsAskedDuringAnAttempt(t *testing.T) {
 	})
 }
 
-// TestAcceptedLossIsNotForEver: an attempt that failed for another reason has not used
-// it, and what is missing later is another loss.
-func TestAcceptedLossIsNotForEver(t *testing.T) {
+// TestAcceptedLossAppliesOnce: an attempt that failed for another reason does not keep the
+// acceptance, and a later loss must be accepted again.
+func TestAcceptedLossAppliesOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r, n, topic := loses(t)
 		r.faulty.Add(fsys.Fault{Kinds: fsys.OpReadDir, Name: topic.Hex(), Err: syscall.EIO})
@@ -116,7 +116,7 @@ func TestChangesLeaveNothingBehind(t *testing.T) {
 	}
 }
 
-// TestReopenElsewhere: nobody waits for a partition that another node has.
+// TestReopenElsewhere: a request for another node's partition does not block.
 func TestReopenElsewhere(t *testing.T) {
 	r := newRig(t)
 	r.change = quiet

@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// TestCrowd: a group of 1,000 members that rebalances again and again, and 1,000 groups
-// that consume and commit, do not keep one member of another group from being heard.
+// TestCrowd: a repeatedly rebalancing group of 1,000 members and 1,000 committing groups do not
+// starve the heartbeats of another group.
 func TestCrowd(t *testing.T) {
 	const crowd, rebalances = 1000, 3
 	store, err := sqlite.Open(fsys.OS{}, t.TempDir()+"/control.db", sqlite.Options{})
