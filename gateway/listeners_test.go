@@ -59,7 +59,7 @@ kafka:
 	}
 	for text, want := range map[string]string{
 		"kafka: {listeners: {Public: {listen: x}}}":     "lower-case letters",
-		"kafka: {listeners: {main: {listen: x}}}":       "is not main",
+		"kafka: {listeners: {main: {listen: x}}}":       "not be main",
 		"kafka: {listeners: {a: {listn: x}}}":           `did you mean "kafka.listeners.a.listen"?`,
 		"kafka: {listeners: [a]}":                       "unknown key",
 		"kafka: {listeners: {a: 127.0.0.1:9092}}":       "must contain `key: value` pairs",

@@ -98,7 +98,7 @@ func checkExport(ctx context.Context, b remote.Bucket, st control.State) (string
 	default:
 		newer, _, err := control.Ages(ctx, b, st, 0, false)
 		if newer != "" {
-			return reject("the node has run since this export: export again")
+			return reject("the export is outdated, because the node has run since it was made: export again")
 		}
 		return held.Instance, err
 	}

@@ -216,7 +216,7 @@ func TestNodeWithoutABucket(t *testing.T) {
 	n = startNode(t, c, Deps{})
 	consume(t, n, 50)
 	err := adminClient(t, n).AlterConfigs(t.Context(), "orders", map[string]*string{"remote.storage.enable": new("true")})
-	if err == nil || !strings.Contains(err.Error(), "no bucket") {
+	if err == nil || !strings.Contains(err.Error(), "needs an object store") {
 		t.Errorf("enabling remote storage: %v", err)
 	}
 }
@@ -265,7 +265,7 @@ func TestReplacedNodeIsNotReady(t *testing.T) {
 	}
 	n.Broker().Fence(n.claim.Check(t.Context())) // what the watch does within 10 s
 	h, err := adminClient(t, n).Ready(t.Context())
-	if err != nil || h.Status != "unavailable" || len(h.Reasons) != 1 || !strings.Contains(h.Reasons[0], "replaced") {
+	if err != nil || h.Status != "unavailable" || len(h.Reasons) != 1 || !strings.Contains(h.Reasons[0], "lost ownership of the bucket") {
 		t.Errorf("%+v, %v", h, err)
 	}
 	stopNode(t, n) // is no error, although the claim is not ours to release

@@ -41,7 +41,7 @@ func TestPressureMetrics(t *testing.T) {
 		}
 	}
 	want := `
-# HELP strandline_jobs Jobs of partitions by kind (copy, remove, raise, rows, poll, progress, policy, wal, compact) and state (running, waiting).
+# HELP strandline_jobs Background jobs of partitions, by kind (copy, remove, raise, rows, poll, progress, policy, wal, compact) and state (running, waiting).
 # TYPE strandline_jobs gauge
 strandline_jobs{kind="compact",state="running"} 0
 strandline_jobs{kind="compact",state="waiting"} 0
@@ -61,7 +61,7 @@ strandline_jobs{kind="progress",state="running"} 0
 strandline_jobs{kind="progress",state="waiting"} 0
 strandline_jobs{kind="policy",state="running"} 0
 strandline_jobs{kind="policy",state="waiting"} 0
-# HELP strandline_topics_copy_lag_unlisted Topics with upload lag that are omitted because of the series limit.
+# HELP strandline_topics_copy_lag_unlisted Topics with upload lag that are omitted from the per-topic lag metrics because of the limit on time series.
 # TYPE strandline_topics_copy_lag_unlisted gauge
 strandline_topics_copy_lag_unlisted 3
 `

@@ -36,11 +36,11 @@ func (s *Server) reopenPartition(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) sweepBucket(w http.ResponseWriter, r *http.Request) error {
 	var in broker.SweepRequest
 	if r.ContentLength != 0 {
-		return tiers.E(tiers.InvalidRequest, "sweep", "", "the request must have no body; use query parameters, as in POST /v1/sweep?dry_run=true")
+		return tiers.E(tiers.InvalidRequest, "sweep orphaned objects", "", "the request must have no body; use query parameters, as in POST /v1/sweep?dry_run=true")
 	}
 	for name := range r.URL.Query() {
 		if name != "dry_run" && name != "all" {
-			return tiers.E(tiers.InvalidRequest, "sweep", "", "unknown parameter %q; use dry_run or all", name)
+			return tiers.E(tiers.InvalidRequest, "sweep orphaned objects", "", "unknown parameter %q; use dry_run or all", name)
 		}
 	}
 	for name, set := range map[string]*bool{"dry_run": &in.DryRun, "all": &in.All} {
@@ -50,7 +50,7 @@ func (s *Server) sweepBucket(w http.ResponseWriter, r *http.Request) error {
 		}
 		on, err := strconv.ParseBool(v)
 		if v != "" && err != nil {
-			return tiers.E(tiers.InvalidRequest, "sweep", "", "%s=%q: write true or false", name, v)
+			return tiers.E(tiers.InvalidRequest, "sweep orphaned objects", "", "%s=%q: write true or false", name, v)
 		}
 		*set = on || v == ""
 	}

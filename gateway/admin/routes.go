@@ -67,7 +67,7 @@ func (s *Server) nodeRoutes() []route {
 		{"GET /v1/cost", scopeRead, s.getCost, "Get bucket cost", nil, returns(client.Cost{})},
 		{"GET /v1/limits", scopeRead, s.getLimits, "Get bucket limits", nil, returns(client.Limits{})},
 		{"PATCH /v1/limits", scopeAdmin, s.patchLimits, "Change bucket limits", client.LimitChanges{}, returns(client.Limits{})},
-		{"GET /v1/sweep", scopeRead, s.lastSweep, "Get last orphan sweep", nil, returns(client.Sweep{})},
+		{"GET /v1/sweep", scopeRead, s.lastSweep, "Get last sweep", nil, returns(client.Sweep{})},
 		{"POST /v1/sweep?dry_run=boolean&all=boolean", scopeAdmin, s.sweepBucket, "Sweep bucket", nil, returns(client.Sweep{})},
 	}
 }
@@ -83,7 +83,7 @@ func (s *Server) topicRoutes() []route {
 		{"PATCH " + topicPath + "/configs?check_only=boolean", scopeAdmin, s.patchConfigs, "Change topic settings", map[string]*string{}, responses{200: client.ConfigCheck{}, 204: nil}},
 		{"POST " + topicPath + "/partitions", scopeAdmin, s.addPartitions, "Add partitions", client.PartitionCount{}, returns(client.Topic{})},
 		{"POST " + topicPath + "/purge", scopeAdmin, s.purgeTopic, "Purge topic", client.Purge{}, returns(client.Purged{})},
-		{"GET " + topicPath + "/switch", scopeRead, s.getSwitch, "Get object-first switch status", nil, returns(client.SwitchStatus{})},
+		{"GET " + topicPath + "/switch", scopeRead, s.getSwitch, "Get switch status", nil, returns(client.SwitchStatus{})},
 		{"POST " + topicPath + "/switch", scopeAdmin, s.switchTopic, "Switch topic", client.Switch{}, returns(client.SwitchStatus{})},
 
 		{"GET " + partitionPath + "/segments", scopeRead, s.listSegments, "List segments", nil, returns(client.Segments{})},

@@ -110,7 +110,7 @@ func TestReplacedNodeDeletesNoObjects(t *testing.T) {
 	eventually(t, "both deletes are tried", func() bool { return hits() >= 2 })
 	takeOver(t, n)
 	r.bucket.Clear()
-	wantKind(t, "delete objects", newDeletion(n.gc).round(t.Context()), tiers.StaleFence, "took it over")
+	wantKind(t, "delete objects", newDeletion(n.gc).round(t.Context()), tiers.StaleFence, "took over the bucket")
 	if n.Fenced() == nil {
 		t.Error("the node does not know that it was replaced")
 	}
@@ -149,7 +149,7 @@ func TestReplacedNodeConfirmsNoChange(t *testing.T) {
 	topic := n.create("orders", 1)
 	n.fill("orders", 0, 3)
 	takeOver(t, n)
-	wantKind(t, "delete", n.DeleteTopic(t.Context(), topic.ID), tiers.StaleFence, "took it over")
+	wantKind(t, "delete", n.DeleteTopic(t.Context(), topic.ID), tiers.StaleFence, "took over the bucket")
 	n.end()
 	if keys := r.bucket.Keys(remote.TopicPrefix(topic.ID)); len(keys) != 2 {
 		t.Errorf("the bucket has %v, want both objects", keys)

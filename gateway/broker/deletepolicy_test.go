@@ -130,7 +130,7 @@ func TestReplacedNodeDeletesNoPolicies(t *testing.T) {
 	r, s := withFakePolicies(t)
 	n := r.start()
 	takeOver(t, n)
-	wantKind(t, "delete", n.DeletePolicy(t.Context(), digest("1")), tiers.StaleFence, "took it over")
+	wantKind(t, "delete", n.DeletePolicy(t.Context(), digest("1")), tiers.StaleFence, "took over the bucket")
 	if len(s.deleted) > 0 {
 		t.Errorf("deleted: %v", s.deleted)
 	}

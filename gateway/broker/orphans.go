@@ -105,7 +105,7 @@ func (b *Broker) Sweep(ctx context.Context, r SweepRequest) (SweepReport, error)
 }
 
 func (gc *collector) sweep(ctx context.Context, r SweepRequest) (SweepReport, error) {
-	const op = "sweep"
+	const op = "sweep orphaned objects on"
 	if gc.o.Cache == nil {
 		return SweepReport{}, tiers.E(tiers.InvalidConfig, op, "this node", "no bucket is configured")
 	}
@@ -200,7 +200,7 @@ func (w *sweeper) storeClock(ctx context.Context) (time.Time, error) {
 	case err != nil:
 		return at, err
 	case at.Before(before.Add(-clockTrust)) || at.After(after.Add(clockTrust)):
-		return at, tiers.E(tiers.Conflict, "sweep", w.bucket.String(),
+		return at, tiers.E(tiers.Conflict, "sweep orphaned objects in", w.bucket.String(),
 			"the object store's clock shows %s and this machine's %s: correct the clocks; nothing was deleted", at.UTC().Format(time.RFC3339), after.UTC().Format(time.RFC3339))
 	}
 	return at, nil
@@ -223,7 +223,7 @@ func (w *sweeper) below(ctx context.Context, prefix string, ours func(string) bo
 }
 
 func (w *sweeper) unlisted(prefix string, err error) error {
-	return tiers.E(tiers.RemoteUnavailable, "sweep", prefix, "listing %s failed, so nothing under this prefix was deleted: %w", w.bucket, err)
+	return tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", prefix, "listing %s failed, so nothing under this prefix was deleted: %w", w.bucket, err)
 }
 
 var partitionPrefix = regexp.MustCompile(`^topics/[0-9a-f]{32}/[0-9]{10}/$`)
@@ -245,9 +245,9 @@ func (w *sweeper) topic(ctx context.Context, prefix string) error {
 func (w *sweeper) stopReason(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
-		return tiers.E(tiers.TimedOut, "sweep", w.bucket.String(), "the sweep was interrupted: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "sweep orphaned objects in", w.bucket.String(), "the sweep was interrupted: %w", context.Cause(ctx))
 	case w.gc.guard.fenced.Load() != nil || len(w.errs) >= maxSweepErrors:
-		return tiers.E(tiers.RemoteUnavailable, "sweep", w.bucket.String(), "the sweep stopped after %d errors", len(w.errs))
+		return tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", w.bucket.String(), "the sweep stopped after %d errors", len(w.errs))
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func (w *sweeper) remove(ctx context.Context, keys ...string) (rejected, err err
 		return nil, err
 	}
 	if err := w.bucket.Delete(ctx, keys...); err != nil {
-		return tiers.E(tiers.RemoteUnavailable, "sweep", keys[0], "%w", err), nil
+		return tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", keys[0], "%w", err), nil
 	}
 	w.rep.Deleted += int64(len(keys))
 	w.gc.o.Log.Info("deleted orphaned objects", "objects", len(keys), "first_key", keys[0], "last_key", keys[len(keys)-1])
@@ -64,7 +64,7 @@ func (w *sweeper) oneByOne(ctx context.Context, keys []string) (rejected, err er
 		}
 	}
 	if rejected != nil {
-		rejected = tiers.E(tiers.RemoteUnavailable, "sweep", keys[0], "%d of %d orphaned objects could not be deleted: %w", count, len(keys), rejected)
+		rejected = tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", keys[0], "%d of %d orphaned objects could not be deleted: %w", count, len(keys), rejected)
 	}
 	return rejected, nil
 }

@@ -247,7 +247,7 @@ func TestBadSettingsAreRejectedWithAReason(t *testing.T) {
 		"unknown":         {with, map[string]string{"retention.mss": "1"}, `did you mean "retention.ms"?`},
 		"unknown, ours":   {with, map[string]string{"strandline.acks": "os"}, `did you mean "strandline.ack"?`},
 		"unknown, far":    {with, map[string]string{"zzz": "1"}, `unknown setting "zzz"`},
-		"clean up how":    {with, map[string]string{"cleanup.policy": "delete,compress"}, "neither delete nor compact: compress"},
+		"clean up how":    {with, map[string]string{"cleanup.policy": "delete,compress"}, "(use delete or compact): compress"},
 		"no clean-up":     {with, map[string]string{"cleanup.policy": ""}, "to keep everything, set retention.ms=-1"},
 		"policy, compact": {with, map[string]string{"cleanup.policy": "compact", policyModule: "sha256:" + strings.Repeat("0", 64)}, "use compact,delete"},
 		"unknown codec":   {with, map[string]string{"compression.type": "brotli"}, "choose one of"},

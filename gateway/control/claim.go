@@ -98,22 +98,22 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		case errors.Is(err, remote.ErrNotFound):
 			cond = remote.Cond{Absent: true}
 			if old.Generation, err = unclaimed(ctx, b, o.Cluster); err != nil {
-				return nil, claimError("acquire claim", b, err)
+				return nil, claimError("acquire bucket claim", b, err)
 			}
 		case err != nil:
-			return nil, claimError("acquire claim", b, err)
+			return nil, claimError("acquire bucket claim", b, err)
 		case o.Replaces != "" && old.PutID != o.Replaces:
-			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(), "node %d renewed or took the bucket's ownership claim while this node was waiting for it", old.Node)
+			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(), "node %d renewed or took the bucket's ownership claim while this node was waiting for it", old.Node)
 		case old.Cluster != o.Cluster:
-			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
+			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"the bucket belongs to cluster %s (node %d, since %s) and this node to cluster %s: choose another bucket or "+
 					"prefix, or restore that cluster with `strandline rebuild` into an empty data directory",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), o.Cluster)
 		case o.Known != nil && !o.Known(old.Instance) && old.Shared():
-			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
+			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"the bucket has belonged to a cluster on PostgreSQL since %s: start the node with --control and that database's URL", old.At.Format(time.RFC3339))
 		case o.Known != nil && !o.Known(old.Instance):
-			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
+			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"this data directory is out of date: another data directory of cluster %s has claimed the bucket "+
 					"(node %d, since %s, generation %d). Use that directory, or run `strandline rebuild` into an empty data "+
 					"directory; `strandline serve --take-over` uses this one and discards the other's writes",
@@ -134,13 +134,13 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 			err = c.checkGenerationUnused(ctx)
 		}
 		if err != nil {
-			return nil, claimError("acquire claim", b, err)
+			return nil, claimError("acquire bucket claim", b, err)
 		}
 		if won {
 			return c, nil
 		}
 	}
-	return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(), "another process changed the bucket's ownership claim during each of %d attempts; make sure that only one node uses this prefix", claimTries)
+	return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(), "another process changed the bucket's ownership claim during each of %d attempts; make sure that only one node uses this prefix", claimTries)
 }
 
 // checkGenerationUnused covers stores where If-Match creates a missing object. There a write
@@ -148,7 +148,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 func (c *Claim) checkGenerationUnused(ctx context.Context) error {
 	newest, err := unclaimed(ctx, c.bucket, c.rec.Cluster)
 	if err == nil && newest >= c.rec.Generation {
-		return tiers.E(tiers.Conflict, "acquire claim", c.bucket.String(), "another node has already claimed the bucket with claim generation %d; make sure that only one node uses this prefix", newest)
+		return tiers.E(tiers.Conflict, "acquire bucket claim", c.bucket.String(), "another node has already claimed the bucket with claim generation %d; make sure that only one node uses this prefix", newest)
 	}
 	return err
 }
@@ -159,7 +159,7 @@ func (c *Claim) checkGenerationUnused(ctx context.Context) error {
 func unclaimed(ctx context.Context, b remote.Bucket, cluster string) (last int64, err error) {
 	st, rep, err := ReadJournal(ctx, b)
 	if err == nil && st.Cluster != "" && st.Cluster != cluster {
-		err = tiers.E(tiers.Conflict, "acquire claim", b.String(),
+		err = tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 			"no node owns the bucket, but it holds the data of cluster %s and this node belongs to cluster %s: choose another bucket or"+
 				" prefix, or restore that cluster with `strandline rebuild` into an empty data directory", st.Cluster, cluster)
 	}
@@ -231,7 +231,9 @@ func (c *Claim) Check(ctx context.Context) error {
 
 // Release marks the claim as released by a clean shutdown. The claim object is never deleted, and
 // its generation never decreases.
-func (c *Claim) Release(ctx context.Context) error { return c.rewrite(ctx, "release claim", true) }
+func (c *Claim) Release(ctx context.Context) error {
+	return c.rewrite(ctx, "release bucket claim", true)
+}
 
 // rewrite replaces this holder's claim. A write can lose to an earlier one of the same holder
 // whose outcome was unknown, so only Check decides that the claim is lost.
@@ -269,7 +271,7 @@ func readClaim(ctx context.Context, b remote.Bucket) (rec ClaimRecord, etag stri
 	case errors.Is(corrupt, remote.ErrNotFound):
 		return ClaimRecord{}, "", corrupt
 	case corrupt != nil:
-		return ClaimRecord{}, "", tiers.E(tiers.CorruptMessage, "read claim", b.String(),
+		return ClaimRecord{}, "", tiers.E(tiers.CorruptMessage, "read bucket claim", b.String(),
 			"the object %s is corrupt: %w; if no node uses the bucket, delete that object and start again", claimKey, corrupt)
 	}
 	return rec, o.ETag, nil

@@ -39,7 +39,7 @@ func (c *Claim) LeaseError() error {
 	if now := time.Now(); now.Before(*deadline) && now.Round(0).Before(*deadline) {
 		return nil
 	}
-	return c.endLease(tiers.E(tiers.StaleFence, "renew claim", c.bucket.String(),
+	return c.endLease(tiers.E(tiers.StaleFence, "renew bucket claim", c.bucket.String(),
 		"no heartbeat reached the bucket for %s, so another node may take over; restore access to the bucket and restart", leaseOf(c.rec.LeaseMs)))
 }
 
@@ -60,7 +60,7 @@ func (c *Claim) Heartbeat(ctx context.Context) error {
 		case <-time.After(min(interval, time.Until(deadline))):
 		}
 		attempt, cancel := context.WithTimeout(ctx, min(2*interval, time.Until(deadline)))
-		err := c.rewrite(attempt, "renew claim", false)
+		err := c.rewrite(attempt, "renew bucket claim", false)
 		cancel()
 		if tiers.KindOf(err) == tiers.StaleFence {
 			return c.endLease(err)
@@ -74,7 +74,7 @@ func (c *Claim) Heartbeat(ctx context.Context) error {
 // result as ClaimOptions.Replaces. The error is a Conflict if the holder is alive or has no
 // heartbeat.
 func AwaitVacant(ctx context.Context, b remote.Bucket) (ClaimRecord, error) {
-	const op = "wait for the claim"
+	const op = "wait for the bucket claim"
 	var first string
 	var since time.Time
 	for {

@@ -59,7 +59,7 @@ func (k Keys) Check(digest, signature string) error {
 	}
 	raw, err := base64.StdEncoding.DecodeString(signature)
 	if err != nil || len(raw) != ed25519.SignatureSize {
-		return plugins.Fail(plugins.Signature, "the signature of module %s is malformed: want %d bytes in base64", digest, ed25519.SignatureSize)
+		return plugins.Fail(plugins.Signature, "the signature of module %s is malformed: expected %d bytes in base64", digest, ed25519.SignatureSize)
 	}
 	for _, key := range k {
 		if ed25519.Verify(key, signed(digest), raw) {

@@ -53,7 +53,7 @@ func TestPurgedHistoryStaysGone(t *testing.T) {
 	if got := rep.Partitions[0]; got.LogEnd != 3 || len(got.Gaps) != 0 || len(got.Problems) != 0 {
 		t.Errorf("report %+v", got)
 	}
-	if len(rep.Orphans) != 1 || rep.Orphans[0].Key != remote.SegmentKey(stray) || !strings.Contains(rep.Orphans[0].Why, "purged") {
+	if len(rep.Orphans) != 1 || rep.Orphans[0].Key != remote.SegmentKey(stray) || !strings.Contains(rep.Orphans[0].Why, "predates a purge") {
 		t.Errorf("orphans %+v", rep.Orphans)
 	}
 }

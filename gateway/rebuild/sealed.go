@@ -36,7 +36,7 @@ type SealReport struct {
 func (s *SealReport) write(w io.Writer, p PartitionReport) {
 	fmt.Fprintf(w, "%s-%d: %s", p.Topic, p.Index, s.Phase)
 	if s.Phase != seal.Native.String() {
-		fmt.Fprintf(w, ", sealed at offset %d in leader epoch %d", s.Offset, s.RecordedEpoch)
+		fmt.Fprintf(w, ", sealed at offset %d, last classic leader epoch %d", s.Offset, s.RecordedEpoch)
 	}
 	fmt.Fprintf(w, ", WAL [%d,%d)", s.WALStart, s.WALEnd)
 	if s.Anchor != "" {

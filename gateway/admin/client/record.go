@@ -132,7 +132,7 @@ func (r *Record) UnmarshalJSON(b []byte) error {
 	for _, h := range in.Headers {
 		key, value, err := h.bytes()
 		if key == nil && err == nil {
-			err = errors.New("the header has no key")
+			err = errors.New("key is required")
 		}
 		if err != nil {
 			return fmt.Errorf("header %d: %w", len(out.Headers), err)

@@ -41,7 +41,7 @@ func TestCluster(t *testing.T) {
 		{"bucket.claim", "not in this control database", func(l *gateway.Loaded) { l.Control = pg.URL("two") }},
 		{"bucket.claim", "has no ownership claim", func(l *gateway.Loaded) { l.Bucket = "dir:" + t.TempDir() }},
 		{"bucket", "mount the bucket", func(l *gateway.Loaded) { l.Bucket += "-none" }},
-		{"data_dir", "set the control setting", func(l *gateway.Loaded) { l.Control = "" }},
+		{"data_dir", "set control", func(l *gateway.Loaded) { l.Control = "" }},
 		{"control", "unavailable", func(l *gateway.Loaded) { l.Control = pgsrv.URLAt(loopback.Closed(t), "one") }},
 	} {
 		changed := *l
