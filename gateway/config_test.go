@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// writeConfig puts a file into a folder of the test's own.
+// writeConfig writes a file into a temporary directory.
 func writeConfig(t *testing.T, mode os.FileMode, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "strandline.yaml")
@@ -125,7 +125,7 @@ func TestFileIsStrict(t *testing.T) {
 	}
 }
 
-func TestLoadTellsAllMistakesAtOnce(t *testing.T) {
+func TestLoadReportsAllErrorsAtOnce(t *testing.T) {
 	_, err := Load(Sources{
 		File:    writeConfig(t, 0o600, "a: 1\nb: 2\n"),
 		Environ: []string{"STRANDLINE_NODE_ID=x"},
@@ -207,13 +207,13 @@ func valid(t *testing.T) *Loaded {
 	return load(t, Sources{Flags: map[string]string{"data-dir": t.TempDir(), "bucket": "dir:" + t.TempDir()}})
 }
 
-func TestUnsafeCombinationsAreRefusedWithAReasonAndARemedy(t *testing.T) {
+func TestUnsafeCombinationsAreRejectedWithAReasonAndARemedy(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Loaded)
 		want   []string // the reason and the remedy
 	}{
 		"no data dir":                  {func(l *Loaded) { l.DataDir = "" }, []string{"data_dir is not set", "--data-dir"}},
-		"relative data dir":            {func(l *Loaded) { l.DataDir = "data" }, []string{"is relative", "absolute"}},
+		"relative data dir":            {func(l *Loaded) { l.DataDir = "data" }, []string{"is a relative path", "absolute"}},
 		"root as data dir":             {func(l *Loaded) { l.DataDir = "/" }, []string{"root of the file system", "dedicated directory"}},
 		"signed policies, and no keys": {func(l *Loaded) { l.Policies.RequireSignature = true }, []string{"policies.keys", "public keys"}},
 		"a key that is none":           {func(l *Loaded) { l.Policies.Keys = "x" }, []string{"policies.keys", "base64"}},
@@ -229,7 +229,7 @@ func TestUnsafeCombinationsAreRefusedWithAReasonAndARemedy(t *testing.T) {
 			func(l *Loaded) { l.Bucket, l.DataDir = "dir:"+l.DataDir, l.DataDir+"/data" },
 			[]string{"is inside the bucket", "outside"},
 		},
-		"relative bucket":       {func(l *Loaded) { l.Bucket = "dir:bucket" }, []string{"is relative", "dir:/path"}},
+		"relative bucket":       {func(l *Loaded) { l.Bucket = "dir:bucket" }, []string{"is a relative path", "dir:/path"}},
 		"unknown bucket":        {func(l *Loaded) { l.Bucket = "gs://b/p" }, []string{"gs://b/p", "use s3://"}},
 		"unknown bucket option": {func(l *Loaded) { l.Bucket = "s3://bucket/p?regoin=x" }, []string{"unknown option", "region"}},
 		"password in the URL":   {func(l *Loaded) { l.Bucket = "s3://k:s@bucket/p" }, []string{"remove the credentials"}},
@@ -254,13 +254,13 @@ func TestUnsafeCombinationsAreRefusedWithAReasonAndARemedy(t *testing.T) {
 		"port alone":           {func(l *Loaded) { l.Kafka.Listen, l.Kafka.AllowPlaintext = ":9092", true }, []string{"set kafka.advertised"}},
 		"advertised 0.0.0.0":   {func(l *Loaded) { l.Kafka.Advertised = "0.0.0.0:9092" }, []string{"is a wildcard address: give", "give the host name"}},
 		"advertised ::":        {func(l *Loaded) { l.Kafka.Advertised = "[::]:9092" }, []string{"is a wildcard address: give"}},
-		"advertised not host":  {func(l *Loaded) { l.Kafka.Advertised = "host" }, []string{"kafka.advertised", "want HOST:PORT"}},
-		"listen not host":      {func(l *Loaded) { l.Kafka.Listen = "127.0.0.1:99999" }, []string{"kafka.listen", "want HOST:PORT"}},
+		"advertised not host":  {func(l *Loaded) { l.Kafka.Advertised = "host" }, []string{"kafka.advertised", "use HOST:PORT"}},
+		"listen not host":      {func(l *Loaded) { l.Kafka.Listen = "127.0.0.1:99999" }, []string{"kafka.listen", "use HOST:PORT"}},
 		"admin to the world":   {func(l *Loaded) { l.Admin.Listen = "0.0.0.0:8092" }, []string{"could delete topics", "set admin.allow_remote"}},
 		"equal ports":          {func(l *Loaded) { l.Admin.Listen = l.Kafka.Listen }, []string{"use the same port", "change one"}},
 		"unknown ack":          {func(l *Loaded) { l.Topics.Defaults["strandline.ack"] = "none" }, []string{"strandline.ack", "choose one of fsync, interval, os"}},
 		"bad segment bytes":    {func(l *Loaded) { l.Topics.Defaults["segment.bytes"] = "1" }, []string{"segment.bytes", "14 to"}},
-		"tiering, no bucket":   {func(l *Loaded) { l.Bucket, l.Topics.Defaults["remote.storage.enable"] = "", "true" }, []string{"no bucket", "set bucket first"}},
+		"tiering, no bucket":   {func(l *Loaded) { l.Bucket, l.Topics.Defaults["remote.storage.enable"] = "", "true" }, []string{"needs an object store", "bucket setting first"}},
 		"request above memory": {func(l *Loaded) { l.Kafka.MaxRequestBytes = 1 << 40 }, []string{"exceeds", "lower the first"}},
 		"no workers":           {func(l *Loaded) { l.CopyWorkers = 0 }, []string{"copy.workers", "1 to 1024"}},
 	} {
@@ -341,7 +341,7 @@ func TestDefaultsAreValid(t *testing.T) {
 	}
 }
 
-// TestReferenceIsCurrent compares the page with the tables. To write it anew:
+// TestReferenceIsCurrent compares the page with the tables. To regenerate it:
 // STRANDLINE_TEST_UPDATE=1 go test ./gateway -run TestReferenceIsCurrent.
 func TestReferenceIsCurrent(t *testing.T) {
 	const page = "../docs/CONFIGURATION.md"

@@ -16,10 +16,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestOlderControlPlaneIsRefused: one that came back from a snapshot of the disk, or lost
-// a part of itself, would give offsets a second time and have segments deleted that it
-// does not know. Made anew in place, it has every record that was copied or is on disk.
-func TestOlderControlPlaneIsRefused(t *testing.T) {
+// TestOlderControlPlaneIsRejected: a control plane that was restored from a disk snapshot, or is
+// incomplete, would reuse offsets and delete segments that it does not know. After an in-place
+// rebuild, it has every record that was uploaded or is on disk.
+func TestOlderControlPlaneIsRejected(t *testing.T) {
 	copyAll := func(t *testing.T, n *Node) {
 		t.Helper()
 		a := adminClient(t, n)
@@ -43,15 +43,15 @@ func TestOlderControlPlaneIsRefused(t *testing.T) {
 		// in the bucket, another topic, 20 records that are on disk only.
 		copies, snapshot, topic, more bool
 
-		harm func(disk, old *mem.FS) (*mem.FS, error) // returns what the next start finds
-		says string
-		want int // records that are there then
+		harm     func(disk, old *mem.FS) (*mem.FS, error) // returns what the next start finds
+		wantText string
+		want     int // records that are there then
 	}{
-		"a snapshot of the disk, and segments since":                 {copies: true, harm: older, says: "a segment of", want: 60},
-		"a snapshot of the disk, and a snapshot in the bucket since": {copies: true, snapshot: true, harm: older, says: "snapshots", want: 60},
-		"a snapshot of the disk, and a topic since":                  {topic: true, harm: older, says: "revision", want: 20},
-		"no write-ahead log":                                         {copies: true, more: true, harm: without("control.db-wal"), says: "missing", want: 80},
-		"no control plane":                                           {copies: true, more: true, harm: without("control.db", "control.db-wal"), says: "is missing", want: 80},
+		"a snapshot of the disk, and segments since":                 {copies: true, harm: older, wantText: "a segment of", want: 60},
+		"a snapshot of the disk, and a snapshot in the bucket since": {copies: true, snapshot: true, harm: older, wantText: "snapshots", want: 60},
+		"a snapshot of the disk, and a topic since":                  {topic: true, harm: older, wantText: "revision", want: 20},
+		"no write-ahead log":                                         {copies: true, more: true, harm: without("control.db-wal"), wantText: "missing", want: 80},
+		"no control plane":                                           {copies: true, more: true, harm: without("control.db", "control.db-wal"), wantText: "is missing", want: 80},
 		"the control plane of before": {copies: true, more: true, harm: func(disk, old *mem.FS) (*mem.FS, error) {
 			for _, name := range []string{"/data/control.db", "/data/control.db-wal"} {
 				raw, err := fsys.ReadFile(old, name)
@@ -63,7 +63,7 @@ func TestOlderControlPlaneIsRefused(t *testing.T) {
 				}
 			}
 			return disk, nil
-		}, says: "a segment of", want: 80},
+		}, wantText: "a segment of", want: 80},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := testConfig(t)
@@ -94,7 +94,7 @@ func TestOlderControlPlaneIsRefused(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := Start(t.Context(), cfg, Deps{FS: left, Bucket: then}); err == nil || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), "--in-place") {
+			if _, err := Start(t.Context(), cfg, Deps{FS: left, Bucket: then}); err == nil || !strings.Contains(err.Error(), c.wantText) || !strings.Contains(err.Error(), "--in-place") {
 				t.Fatalf("start: %v", err)
 			}
 			if _, err := Rebuild(t.Context(), cfg, RebuildDeps{FS: left, Bucket: then, InPlace: true}); err != nil {
@@ -168,7 +168,8 @@ func TestBackupOfAnEarlierStart(t *testing.T) {
 	wantKind(t, "rebuild of the other one", err, tiers.Conflict, "another data directory")
 }
 
-// TestRebuildInPlaceWithoutAClaim: somebody has deleted it, as one that is damaged says.
+// TestRebuildInPlaceWithoutAClaim: the operator has deleted it, as the error for a corrupt claim
+// advises.
 func TestRebuildInPlaceWithoutAClaim(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -185,8 +186,8 @@ func TestRebuildInPlaceWithoutAClaim(t *testing.T) {
 	consume(t, startNode(t, c, Deps{FS: disk, Bucket: b}), 20)
 }
 
-// TestRebuildInPlaceAroundAGap: what the bucket has lost in the middle is on disk still, so the
-// copies before it are no less worth than those behind it.
+// TestRebuildInPlaceAroundAGap: the segments that the bucket lost are still on disk, so the remote
+// segments before the gap are as valid as those after it.
 func TestRebuildInPlaceAroundAGap(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -279,8 +280,8 @@ func mustOwner(t *testing.T, n *Node) *partition.Owner {
 	return o
 }
 
-// TestCrashOfARebuildInPlace: whenever it is cut off, the next start serves everything or
-// asks for another one, which does.
+// TestCrashOfARebuildInPlace: after a crash at any point, the next start either serves everything
+// or requires another rebuild, which succeeds.
 func TestCrashOfARebuildInPlace(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"
@@ -327,8 +328,8 @@ func TestCrashOfARebuildInPlace(t *testing.T) {
 	t.Logf("%d crashes, rebuilt again after %d", len(worlds), again)
 }
 
-// TestRebuildInPlaceWhoseLastWriteFails: SQLite does not say that it could not put its log
-// into the file when that is closed, and the log does not come along to the new place.
+// TestRebuildInPlaceWhoseLastWriteFails: SQLite does not report a failed checkpoint on close, and
+// the WAL is not moved with the file.
 func TestRebuildInPlaceWhoseLastWriteFails(t *testing.T) {
 	c := testConfig(t)
 	c.DataDir = "/data"

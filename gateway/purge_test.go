@@ -16,16 +16,15 @@ import (
 // purgeOrders ends the history gen of orders-0.
 func purgeOrders(t *testing.T, n *Node, gen int32) {
 	t.Helper()
-	ask := client.Purge{Confirm: true, Partitions: []client.History{{HistoryGen: gen}}}
-	if _, err := adminClient(t, n).Purge(t.Context(), "orders", ask); err != nil {
+	req := client.Purge{Confirm: true, Partitions: []client.History{{HistoryGen: gen}}}
+	if _, err := adminClient(t, n).Purge(t.Context(), "orders", req); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestTVH8ConsumerNoticesThePurge: a consumer that waits at the end of the old
-// history is told that the log was truncated, and then gets every record of the
-// new one, whether that is shorter or longer than what it had read. So does the
-// next one too. The offset that it would have committed is not stored.
+// TestTVH8ConsumerNoticesThePurge: a consumer at the end of the old history detects the truncation,
+// and then gets every record of the new history, whether that is shorter or longer. The same holds
+// for the next consumer. Its old offset is not committed.
 func TestTVH8ConsumerNoticesThePurge(t *testing.T) {
 	for name, more := range map[string]int{"fewer records": 3, "more records": 15} {
 		t.Run(name, func(t *testing.T) {
@@ -45,7 +44,7 @@ func TestTVH8ConsumerNoticesThePurge(t *testing.T) {
 			for gen := range int32(2) {
 				purgeOrders(t, n, gen+1)
 				produce(t, n, 0, more)
-				told := false
+				notified := false
 				for next := int64(0); next < int64(more); {
 					fs := cl.PollFetches(ctx)
 					if err := ctx.Err(); err != nil {
@@ -55,7 +54,7 @@ func TestTVH8ConsumerNoticesThePurge(t *testing.T) {
 						if loss := (*kgo.ErrDataLoss)(nil); !errors.As(err, &loss) || loss.ResetTo != 0 {
 							t.Fatalf("%v, want a loss that resets to 0", err)
 						}
-						told = true
+						notified = true
 					})
 					fs.EachRecord(func(r *kgo.Record) {
 						if r.Offset != next {
@@ -64,7 +63,7 @@ func TestTVH8ConsumerNoticesThePurge(t *testing.T) {
 						next++
 					})
 				}
-				if !told {
+				if !notified {
 					t.Error("the truncation was not noticed")
 				}
 			}

@@ -32,7 +32,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// rig is an interface over a broker in memory.
+// rig is an admin server over an in-memory broker.
 type rig struct {
 	t       *testing.T
 	broker  *broker.Broker
@@ -128,14 +128,14 @@ func (p inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// answer is the head of a response.
-type answer struct {
+// responseHead is the status and header of a response.
+type responseHead struct {
 	StatusCode int
 	Header     http.Header
 }
 
 // call sends a request as it is and returns the response.
-func (r *rig) call(method, path, body string, header ...string) (answer, string) {
+func (r *rig) call(method, path, body string, header ...string) (responseHead, string) {
 	r.t.Helper()
 	req, err := http.NewRequestWithContext(r.t.Context(), method, r.http.URL, strings.NewReader(body))
 	if err != nil {
@@ -161,7 +161,7 @@ func (r *rig) call(method, path, body string, header ...string) (answer, string)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	return answer{resp.StatusCode, resp.Header}, string(raw)
+	return responseHead{resp.StatusCode, resp.Header}, string(raw)
 }
 
 func (r *rig) create(name string) {
@@ -366,8 +366,8 @@ func TestHostileRequests(t *testing.T) {
 	}
 }
 
-// TestNoArrayIsNull looks at every answer with a list on an empty node
-// and on one with an empty topic.
+// TestNoArrayIsNull checks every response with a list, on an empty node and on one with an empty
+// topic.
 func TestNoArrayIsNull(t *testing.T) {
 	r := newRig(t)
 	paths := []string{"/livez", "/readyz", "/startupz", "/v1/cluster", "/v1/config", "/v1/topics", "/v1/groups", "/v1/users"}
@@ -424,8 +424,8 @@ func TestHealth(t *testing.T) {
 	wantProblem(t, "create on a fenced node", err, http.StatusServiceUnavailable, "node 2 took it over")
 }
 
-// TestOfflinePartitionIsAWarning: one broken directory must not take a node's
-// clients away, and the admin interface tells the reason.
+// TestOfflinePartitionIsAWarning: one broken directory must not make the node unready, and the
+// admin API reports the reason.
 func TestOfflinePartitionIsAWarning(t *testing.T) {
 	r := newRig(t)
 	r.create("good")
@@ -447,7 +447,8 @@ func TestOfflinePartitionIsAWarning(t *testing.T) {
 	wantProblem(t, "segments", err, http.StatusServiceUnavailable, "bad sector")
 }
 
-// TestClaimThatCannotBeReadIsAWarning: it proves nothing, so clients stay.
+// TestClaimThatCannotBeReadIsAWarning: a failed read does not prove a takeover, so the node stays
+// ready.
 func TestClaimThatCannotBeReadIsAWarning(t *testing.T) {
 	h := broker.Health{Unclaimed: errors.New("three misses"), Publishing: errors.New("behind"), Offline: []string{"orders-0"}}
 	if got := warnings(h); !slices.Equal(got, []string{"behind", "three misses", "orders-0"}) {
@@ -492,7 +493,7 @@ func TestServerListensAndShutsDown(t *testing.T) {
 	if err := r.server.Shutdown(context.WithoutCancel(t.Context())); err != nil {
 		t.Error(err)
 	}
-	if _, err := c.Cluster(t.Context()); err == nil || !strings.Contains(err.Error(), "is it running") {
+	if _, err := c.Cluster(t.Context()); err == nil || !strings.Contains(err.Error(), "check that the node is running") {
 		t.Errorf("after the end: %v", err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// reopenPartition opens a partition that is offline again, while the caller waits.
+// reopenPartition reopens an offline partition and waits for the result.
 func (s *Server) reopenPartition(w http.ResponseWriter, r *http.Request) error {
 	t, err := s.topic(r)
 	if err != nil {
@@ -32,15 +32,15 @@ func (s *Server) reopenPartition(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// sweepBucket sweeps while the caller waits. One that leaves ends it.
+// sweepBucket runs an orphan sweep and waits for it. The sweep stops if the client disconnects.
 func (s *Server) sweepBucket(w http.ResponseWriter, r *http.Request) error {
 	var in broker.SweepRequest
 	if r.ContentLength != 0 {
-		return tiers.E(tiers.InvalidRequest, "sweep", "", "a sweep takes no body; use query parameters, as in POST /v1/sweep?dry_run=true")
+		return tiers.E(tiers.InvalidRequest, "sweep orphaned objects", "", "the request must have no body; use query parameters, as in POST /v1/sweep?dry_run=true")
 	}
 	for name := range r.URL.Query() {
 		if name != "dry_run" && name != "all" {
-			return tiers.E(tiers.InvalidRequest, "sweep", "", "unknown parameter %q; use dry_run or all", name)
+			return tiers.E(tiers.InvalidRequest, "sweep orphaned objects", "", "unknown parameter %q; use dry_run or all", name)
 		}
 	}
 	for name, set := range map[string]*bool{"dry_run": &in.DryRun, "all": &in.All} {
@@ -50,7 +50,7 @@ func (s *Server) sweepBucket(w http.ResponseWriter, r *http.Request) error {
 		}
 		on, err := strconv.ParseBool(v)
 		if v != "" && err != nil {
-			return tiers.E(tiers.InvalidRequest, "sweep", "", "%s=%q: write true or false", name, v)
+			return tiers.E(tiers.InvalidRequest, "sweep orphaned objects", "", "%s=%q: write true or false", name, v)
 		}
 		*set = on || v == ""
 	}
@@ -67,7 +67,7 @@ func (s *Server) sweepBucket(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) lastSweep(w http.ResponseWriter, _ *http.Request) error {
 	rep := s.o.Broker.Swept()
 	if rep == nil {
-		return problem{http.StatusNotFound, "no sweep yet", "no sweep has run since the node started; sweeps run daily and on POST /v1/sweep"}
+		return problem{http.StatusNotFound, "no sweep yet", "no sweep for orphaned objects has run since the node started; sweeps run daily and on POST /v1/sweep"}
 	}
 	return writeJSON(w, http.StatusOK, sweepOf(*rep))
 }

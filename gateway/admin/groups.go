@@ -88,7 +88,7 @@ func (s *Server) describeGroup(ctx context.Context, id string) (client.GroupDeta
 	return out, readers, nil
 }
 
-// consumerOf is memberOf for the newer protocol.
+// consumerOf is like memberOf, for the KIP-848 consumer protocol.
 func (s *Server) consumerOf(m modern.DescribedMember, readers map[tiers.TopicPartition]string) client.GroupMember {
 	out := client.GroupMember{ID: m.Member, Instance: m.Instance, ClientID: m.ClientID, Host: strings.TrimPrefix(m.Host, "/"), Partitions: []string{}}
 	for _, id := range m.Assigned {
@@ -108,7 +108,7 @@ func memberOf(d classic.Description, m classic.DescribedMember, readers map[tier
 	if d.ProtocolType != classic.ConsumerProtocol {
 		return out
 	}
-	ps, _ := classic.Assigned(m.Assignment) // what can be read is shown: a client may have a format of its own
+	ps, _ := classic.Assigned(m.Assignment) // best effort: a client may use its own assignment format
 	for _, p := range ps {
 		readers[p] = m.Member
 		out.Partitions = append(out.Partitions, fmt.Sprintf("%s/%d", p.Topic, p.Partition))
@@ -124,7 +124,7 @@ func (s *Server) deleteGroup(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// deleteOffsets forgets offsets of the partitions that the query names.
+// deleteOffsets deletes a group's offsets for the partitions in the query.
 func (s *Server) deleteOffsets(w http.ResponseWriter, r *http.Request) error {
 	id := r.PathValue("group")
 	ps, err := s.partitionsNamed(r.URL.Query()["topic"])
@@ -178,9 +178,9 @@ func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	do := s.o.Groups.PlanReset
 	switch {
 	case given != 1:
-		return tiers.E(tiers.InvalidRequest, op, "group "+id, "specify exactly one of to, since and shift_by")
+		return tiers.E(tiers.InvalidRequest, op, "group "+id, "specify exactly one of the fields `to`, `since` and `shift_by`")
 	case in.DryRun == in.Confirm:
-		return tiers.E(tiers.InvalidRequest, op, "group "+id, "nothing was changed: set either dry_run or confirm")
+		return tiers.E(tiers.InvalidRequest, op, "group "+id, "nothing was changed: set dry_run to preview the new offsets, or confirm to apply them")
 	case in.Confirm:
 		do = s.o.Groups.Reset
 	}
@@ -195,8 +195,7 @@ func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, http.StatusOK, out)
 }
 
-// partitionsNamed reads TOPIC, which stands for all of its partitions, and
-// TOPIC/PARTITION.
+// partitionsNamed resolves names of the form TOPIC/PARTITION, or TOPIC for all of its partitions.
 func (s *Server) partitionsNamed(names []string) ([]tiers.TopicPartition, error) {
 	var out []tiers.TopicPartition
 	for _, name := range names {
@@ -207,7 +206,7 @@ func (s *Server) partitionsNamed(names []string) ([]tiers.TopicPartition, error)
 		}
 		n, err := strconv.ParseUint(index, 10, 31)
 		if one && err != nil {
-			return nil, tiers.E(tiers.InvalidRequest, "find partition", topic, "%q: write TOPIC or TOPIC/PARTITION", name)
+			return nil, tiers.E(tiers.InvalidRequest, "find partition", topic, "invalid partition %q: write TOPIC or TOPIC/PARTITION", name)
 		}
 		for _, p := range t.Partitions {
 			if !one || p.Index == int32(n) {
@@ -215,7 +214,7 @@ func (s *Server) partitionsNamed(names []string) ([]tiers.TopicPartition, error)
 			}
 		}
 		if one && int(n) >= len(t.Partitions) {
-			return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", name, "the topic has %d partitions", len(t.Partitions))
+			return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", name, "the partition does not exist; the topic has %d partitions", len(t.Partitions))
 		}
 	}
 	return out, nil

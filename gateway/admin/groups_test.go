@@ -75,8 +75,8 @@ func TestGroups(t *testing.T) {
 	}
 }
 
-// TestGroupsOfTypeConsumer: a group whose members use the newer protocol shows what they read, too,
-// and is as safe from operators.
+// TestGroupsOfTypeConsumer: a KIP-848 group also shows its assignments, and is equally protected
+// from operator changes.
 func TestGroupsOfTypeConsumer(t *testing.T) {
 	r := newRig(t)
 	if _, err := r.broker.CreateTopic(t.Context(), broker.CreateTopic{Name: "t", Partitions: 2, Replication: 1}); err != nil {
@@ -114,7 +114,7 @@ func TestGroupProblems(t *testing.T) {
 	for _, c := range []struct {
 		method, path, body string
 		status             int
-		says               string
+		wantText           string
 	}{
 		{"GET", "/v1/groups/nobody", "", http.StatusNotFound, "neither members nor offsets"},
 		{"DELETE", "/v1/groups/nobody", "", http.StatusNotFound, "neither members nor offsets"},
@@ -122,16 +122,16 @@ func TestGroupProblems(t *testing.T) {
 		{"DELETE", "/v1/groups/live/offsets", "", http.StatusBadRequest, "specify ?topic="},
 		{"DELETE", "/v1/groups/live/offsets?topic=u", "", http.StatusNotFound, "no such topic"},
 		{"POST", "/v1/groups/live/reset", `{"to":"latest","confirm":true}`, http.StatusConflict, "stop them first"},
-		{"POST", "/v1/groups/live/reset", `{"to":"latest"}`, http.StatusBadRequest, "either dry_run or confirm"},
-		{"POST", "/v1/groups/live/reset", `{"to":"latest","dry_run":true,"confirm":true}`, http.StatusBadRequest, "either dry_run or confirm"},
-		{"POST", "/v1/topics/t/partitions/0/progress?group=live", `{"offset":0,"history_gen":1}`, http.StatusConflict, "use another name"},
-		{"DELETE", "/v1/topics/t/partitions/0/progress?group=live", "", http.StatusConflict, "use another name"},
-		{"POST", "/v1/topics/t/partitions/0/poll", `{"group":"live","auto_commit":true}`, http.StatusConflict, "use another name"},
+		{"POST", "/v1/groups/live/reset", `{"to":"latest"}`, http.StatusBadRequest, "set dry_run to preview the new offsets, or confirm"},
+		{"POST", "/v1/groups/live/reset", `{"to":"latest","dry_run":true,"confirm":true}`, http.StatusBadRequest, "set dry_run to preview the new offsets, or confirm"},
+		{"POST", "/v1/topics/t/partitions/0/progress?group=live", `{"offset":0,"history_gen":1}`, http.StatusConflict, "use another group name"},
+		{"DELETE", "/v1/topics/t/partitions/0/progress?group=live", "", http.StatusConflict, "use another group name"},
+		{"POST", "/v1/topics/t/partitions/0/poll", `{"group":"live","auto_commit":true}`, http.StatusConflict, "use another group name"},
 		{"POST", "/v1/topics/t/partitions/0/poll", `{"consumer":"live","auto_commit":true}`, http.StatusOK, "records"},
-		{"POST", "/v1/groups/live/reset", `{"dry_run":true}`, http.StatusBadRequest, "one of to, since and shift_by"},
-		{"POST", "/v1/groups/live/reset", `{"to":1,"since":5,"dry_run":true}`, http.StatusBadRequest, "one of to, since and shift_by"},
+		{"POST", "/v1/groups/live/reset", `{"dry_run":true}`, http.StatusBadRequest, "one of the fields `to`, `since` and `shift_by`"},
+		{"POST", "/v1/groups/live/reset", `{"to":1,"since":5,"dry_run":true}`, http.StatusBadRequest, "one of the fields `to`, `since` and `shift_by`"},
 	} {
-		if a, body := r.call(c.method, c.path, c.body); a.StatusCode != c.status || !strings.Contains(body, c.says) {
+		if a, body := r.call(c.method, c.path, c.body); a.StatusCode != c.status || !strings.Contains(body, c.wantText) {
 			t.Errorf("%s %s %s: %d %s", c.method, c.path, c.body, a.StatusCode, body)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 )
 
-// startup remembers that every partition was tried once: later topics do not
-// make a node start up again.
+// startup records that every partition has had one attempt to open, so that later topics do not
+// make the startup probe fail again.
 type startup struct{ done atomic.Bool }
 
 func (u *startup) over(h broker.Health) bool {
@@ -29,7 +29,7 @@ func (*Server) livez(w http.ResponseWriter, _ *http.Request) error {
 	return writeJSON(w, http.StatusOK, client.Health{Status: "ok", Reasons: []string{}, Warnings: []string{}})
 }
 
-// startupz answers once the partitions that were there at the start were opened.
+// startupz succeeds once the partitions that existed at startup have had an attempt to open.
 func (s *Server) startupz(w http.ResponseWriter, r *http.Request) error {
 	h := s.o.Broker.Health()
 	var reasons []string
@@ -43,7 +43,7 @@ func opening(h broker.Health) string {
 	return fmt.Sprintf("%d of %d partitions are still being opened", h.Opening, h.Partitions)
 }
 
-// readyz says whether clients should be sent here.
+// readyz reports whether the node should receive client traffic.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 	h := s.o.Broker.Health()
 	var reasons []string
@@ -55,7 +55,7 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 	}
 	if h.DiskGone {
 		reasons = append(reasons, h.DiskDown.Error())
-		h.DiskDown = nil // told once
+		h.DiskDown = nil // already reported as a reason
 	}
 	if !s.started.over(h) {
 		reasons = append(reasons, opening(h))
@@ -89,7 +89,7 @@ func warnings(h broker.Health) []string {
 	}
 	if h.OnHold > 0 {
 		p := h.OnHoldBy[0]
-		out = append(out, fmt.Sprintf("retention is suspended in %d partitions because their policies fail, including %s since %s: %s (see `strandline policy status`)",
+		out = append(out, fmt.Sprintf("retention is suspended in %d partitions because their retention policies are failing, including %s since %s: %s (see `strandline policy status`)",
 			h.OnHold, p.Partition, p.Since.UTC().Format(time.RFC3339), p.Err))
 	}
 	if !h.Silent.IsZero() {
@@ -101,7 +101,7 @@ func warnings(h broker.Health) []string {
 		}
 	}
 	if h.Sweeping != nil {
-		out = append(out, "the last sweep of the bucket was incomplete: "+h.Sweeping.Error())
+		out = append(out, "the last sweep for orphaned objects in the bucket was incomplete: "+h.Sweeping.Error())
 	}
 	return append(out, h.Offline...)
 }
@@ -128,7 +128,7 @@ func writeHealth(w http.ResponseWriter, r *http.Request, reasons, warnings []str
 	if !stateOf(r).grant.Scope.Includes(access.ScopeRead) {
 		warnings = nil
 		if len(reasons) > 0 {
-			reasons = []string{"details require a token"}
+			reasons = []string{"send an admin API token to see the details"}
 		}
 	}
 	h := client.Health{Status: "ok", Reasons: []string{}, Warnings: []string{}}
@@ -158,7 +158,7 @@ func (s *Server) getCluster(w http.ResponseWriter, _ *http.Request) error {
 	}))
 }
 
-// message is what an error says, empty for none.
+// message returns the text of err, or "" if err is nil.
 func message(err error) string {
 	if err == nil {
 		return ""

@@ -1,7 +1,7 @@
 package admin
 
-// GET and PATCH /v1/limits: what the bucket is requested at most. A change holds
-// until the node stops; the configuration holds from the next start on.
+// GET and PATCH /v1/limits read and change the bucket rate limits. A change lasts until the node
+// stops; the configured limits apply again at the next startup.
 
 import (
 	"net/http"
@@ -37,7 +37,7 @@ func (s *Server) limits() client.Limits {
 	return out
 }
 
-// minByteRate is the smallest limit of bytes: below it a segment takes days.
+// minByteRate is the lowest bandwidth limit. Below it, a segment would take days to transfer.
 const minByteRate = 1 << 10
 
 func (s *Server) patchLimits(w http.ResponseWriter, r *http.Request) error {
@@ -64,12 +64,12 @@ func (s *Server) patchLimits(w http.ResponseWriter, r *http.Request) error {
 			continue
 		}
 		if *change.want != 0 && *change.want < change.least {
-			return tiers.E(tiers.InvalidRequest, "change limits", change.name, "%d: give 0 for no limit, or at least %d", *change.want, change.least)
+			return tiers.E(tiers.InvalidRequest, "change limits", change.name, "invalid limit %d: use 0 for no limit, or at least %d", *change.want, change.least)
 		}
 		*change.field = *change.want
 	}
 	s.o.Gate.SetLimits(l)
-	s.o.Log.Info("bucket limits changed until the next restart", "upload_bytes_per_second", l.UploadBytes,
+	s.o.Log.Info("bucket rate limits changed until the next restart", "upload_bytes_per_second", l.UploadBytes,
 		"download_bytes_per_second", l.DownloadBytes, "write_requests_per_second", l.WriteRequests, "read_requests_per_second", l.ReadRequests)
 	return writeJSON(w, http.StatusOK, s.limits())
 }

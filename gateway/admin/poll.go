@@ -1,8 +1,7 @@
 package admin
 
-// Polls: records over HTTP for services without a Kafka client. What makes them safe
-// is in tiers/partition; here a request becomes a poll, and waits for records if it
-// wants to.
+// Polls serve records over HTTP to services without a Kafka client. Package tiers/partition
+// provides the consistency guarantees; this file converts requests and implements long polling.
 
 import (
 	"cmp"
@@ -25,8 +24,8 @@ const (
 	maxPollWait  = time.Minute
 )
 
-// recordBudget bounds the memory of all records that are on their way in or out;
-// perRecordByte is what each of their bytes takes at most, with its JSON.
+// recordBudget limits the memory of all records in requests and responses. perRecordByte is the
+// maximum memory for one byte of a record, including its JSON encoding.
 const (
 	recordBudget  = 256 << 20
 	perRecordByte = 4
@@ -41,16 +40,16 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 	if err = readJSON(r, &in, false); err != nil {
 		return err
 	}
-	ask, err := pollOf(in)
+	poll, err := pollOf(in)
 	if err != nil {
 		return err
 	}
-	if ask.Commit && ask.Group != "" {
-		if _, err := s.peers.checkEmpty.Call(r.Context(), s.coordinatorOf(ask.Group), ask.Group); err != nil {
+	if poll.Commit && poll.Group != "" {
+		if _, err := s.peers.checkEmpty.Call(r.Context(), s.coordinatorOf(poll.Group), poll.Group); err != nil {
 			return err
 		}
 	}
-	res, done, err := s.await(r.Context(), o, ask, time.Duration(in.WaitMS)*time.Millisecond)
+	res, done, err := s.await(r.Context(), o, poll, time.Duration(in.WaitMS)*time.Millisecond)
 	if err != nil {
 		return err
 	}
@@ -65,8 +64,8 @@ func (s *Server) pollPartition(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, http.StatusOK, out)
 }
 
-// checkGroupEmpty fails if the group has members. It does not hold off new ones, because a poll may
-// wait for long, and only ever raises the offset.
+// checkGroupEmpty fails if the group has members. It does not block new members, because a poll may
+// wait for a long time and can only raise the offset.
 func (s *Server) checkGroupEmpty(ctx context.Context, group string) (struct{}, error) {
 	_, done, err := s.o.Groups.ByHand(ctx, group)
 	if err == nil {
@@ -86,7 +85,7 @@ func recordOf(r partition.Record, base64 bool) client.Record {
 	return out
 }
 
-// pollOf checks a request and words it for the partition.
+// pollOf validates a request and converts it for the partition.
 func pollOf(in client.Poll) (partition.PollRequest, error) {
 	const op = "poll"
 	out := partition.PollRequest{Count: cmp.Or(in.Count, defaultCount), MaxBytes: cmp.Or(in.MaxBytes, defaultBytes), Commit: in.AutoCommit}
@@ -101,7 +100,7 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 	from, known := strategies[in.Strategy]
 	switch {
 	case !known:
-		return out, tiers.E(tiers.InvalidRequest, op, "", "strategy %q: use next, offset, timestamp, first or last", in.Strategy)
+		return out, tiers.E(tiers.InvalidRequest, op, "", "unknown strategy %q: use next, offset, timestamp, first or last", in.Strategy)
 	case (in.Offset != nil) != (from == partition.PollOffset):
 		return out, tiers.E(tiers.InvalidRequest, op, "", `offset and strategy "offset" must be used together`)
 	case (in.Timestamp != nil) != (from == partition.PollTime):
@@ -109,9 +108,9 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 	case out.Count < 1 || out.MaxBytes < 1:
 		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d and max_bytes is %d; each must be at least one", out.Count, out.MaxBytes)
 	case out.Count > maxPollCount || out.MaxBytes > maxPollBytes:
-		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d and max_bytes is %d; they can be at most %d and %d", out.Count, out.MaxBytes, maxPollCount, maxPollBytes)
+		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d and max_bytes is %d; the limits are %d and %d respectively", out.Count, out.MaxBytes, maxPollCount, maxPollBytes)
 	case in.WaitMS < 0 || in.WaitMS > int(maxPollWait.Milliseconds()):
-		return out, tiers.E(tiers.InvalidRequest, op, "", "wait_ms is %d: choose 0 to %d", in.WaitMS, maxPollWait.Milliseconds())
+		return out, tiers.E(tiers.InvalidRequest, op, "", "wait_ms is %d; it must be between 0 and %d", in.WaitMS, maxPollWait.Milliseconds())
 	}
 	out.From = from
 	if in.Offset != nil {
@@ -123,9 +122,9 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 	return out, nil
 }
 
-// await polls until there are records, the time is over or the server stops. done
-// gives back the room that the records take.
-func (s *Server) await(ctx context.Context, o *partition.Owner, ask partition.PollRequest, wait time.Duration) (res partition.PollResult, done func(), err error) {
+// await polls until records arrive, the wait ends or the server stops. done releases the memory
+// reserved for the records.
+func (s *Server) await(ctx context.Context, o *partition.Owner, poll partition.PollRequest, wait time.Duration) (res partition.PollResult, done func(), err error) {
 	news := make(chan struct{}, 1)
 	if wait > 0 {
 		defer o.Subscribe(news)()
@@ -133,10 +132,10 @@ func (s *Server) await(ctx context.Context, o *partition.Owner, ask partition.Po
 	over := time.NewTimer(wait)
 	defer over.Stop()
 	for {
-		if done, err = s.reserve(ctx, int64(ask.MaxBytes)); err != nil {
+		if done, err = s.reserve(ctx, int64(poll.MaxBytes)); err != nil {
 			return res, nil, err
 		}
-		res, err = o.Poll(ctx, ask)
+		res, err = o.Poll(ctx, poll)
 		if err != nil {
 			done()
 			return res, nil, err
@@ -174,7 +173,7 @@ func (s *Server) moreThan(ctx context.Context, o *partition.Owner, next tiers.Of
 func (s *Server) reserve(ctx context.Context, bytes int64) (done func(), err error) {
 	recordMemory := min(bytes*perRecordByte, recordBudget)
 	if err := s.recordMemory.Acquire(ctx, recordMemory); err != nil {
-		return nil, tiers.E(tiers.TimedOut, "reserve memory", "", "other requests hold the memory budget: %w", err)
+		return nil, tiers.E(tiers.TimedOut, "reserve memory", "", "other requests are using all the memory for record responses; retry: %w", err)
 	}
 	return func() { s.recordMemory.Release(recordMemory) }, nil
 }

@@ -17,8 +17,8 @@ import (
 
 const pollPath = "/v1/topics/orders/partitions/0/poll"
 
-// TestPollsAndProgress: a consumer reads on where it was, a group that commits by
-// itself gives nothing twice and loses nothing, and progress can be seen and moved.
+// TestPollsAndProgress: a consumer resumes at its stored position, a group that commits manually
+// sees no duplicates or gaps, and progress can be read and changed.
 func TestPollsAndProgress(t *testing.T) {
 	r := newRig(t)
 	c, ctx := r.client, t.Context()
@@ -75,8 +75,8 @@ func TestPollsAndProgress(t *testing.T) {
 	wantProblem(t, "a commit of the old history", c.Commit(ctx, g, first), http.StatusConflict, "nothing was stored")
 }
 
-// TestPollRefusals: what is wrong with a request is said, and whether to try again.
-func TestPollRefusals(t *testing.T) {
+// TestPollRejections: the error states what is wrong with the request and whether to retry.
+func TestPollRejections(t *testing.T) {
 	r := newRig(t)
 	r.create("orders")
 	progress := "/v1/topics/orders/partitions/0/progress"
@@ -87,11 +87,11 @@ func TestPollRefusals(t *testing.T) {
 		{"POST", pollPath, `{"group": "g", "strategy": "newest"}`, "use next, offset, timestamp, first or last"},
 		{"POST", pollPath, `{"group": "g", "offset": 4}`, "must be used together"},
 		{"POST", pollPath, `{"strategy": "timestamp"}`, "must be used together"},
-		{"POST", pollPath, `{"group": "g", "count": 10001}`, "at most 10000"},
-		{"POST", pollPath, `{"group": "g", "max_bytes": 16777217}`, "at most"},
+		{"POST", pollPath, `{"group": "g", "count": 10001}`, "the limits are 10000"},
+		{"POST", pollPath, `{"group": "g", "max_bytes": 16777217}`, "the limits are"},
 		{"POST", pollPath, `{"group": "g", "count": -1}`, "at least one"},
 		{"POST", pollPath, `{"group": "g", "max_bytes": -1}`, "at least one"},
-		{"POST", pollPath, `{"group": "g", "wait_ms": 60001}`, "choose 0 to 60000"},
+		{"POST", pollPath, `{"group": "g", "wait_ms": 60001}`, "between 0 and 60000"},
 		{"POST", pollPath, `{"strategy": "offset", "offset": 1}`, "start offset 0 and end offset 0"},
 		{"GET", progress, ``, "?consumer=NAME or ?group=NAME"},
 		{"GET", progress + "?name=c", ``, "use consumer or group"},
@@ -113,8 +113,8 @@ func TestPollRefusals(t *testing.T) {
 	}
 }
 
-// TestLongPoll: it waits for records, no longer than it was asked to, and ends when the
-// partition is purged (with a problem that says to begin again) or the server stops.
+// TestLongPoll: a poll waits for records up to the requested time. It ends early if the server
+// stops, or if the partition is purged, with a problem that tells the client to start over.
 func TestLongPoll(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := bareRig(t)

@@ -97,10 +97,10 @@ func TestProduceWhatWasPolled(t *testing.T) {
 	if err != nil || len(written) != len(want) || written[299].Offset != 299 {
 		t.Fatalf("%d written, %v", len(written), err)
 	}
-	for _, ask := range []string{`{"strategy": "first", "count": 300}`, `{"strategy": "last", "count": 300, "base64": true}`} {
-		answer := r.all("0", ask)
+	for _, request := range []string{`{"strategy": "first", "count": 300}`, `{"strategy": "last", "count": 300, "base64": true}`} {
+		polled := r.all("0", request)
 		var got client.Polled
-		if err := json.Unmarshal([]byte(answer), &got); err != nil || len(got.Records) != len(want) {
+		if err := json.Unmarshal([]byte(polled), &got); err != nil || len(got.Records) != len(want) {
 			t.Fatalf("%d records, %v", len(got.Records), err)
 		}
 		for i, rec := range got.Records {
@@ -109,7 +109,7 @@ func TestProduceWhatWasPolled(t *testing.T) {
 				t.Fatalf("record %d: %+v, want %+v", i, rec, want[i])
 			}
 		}
-		if head, out := r.call("POST", producePath, answer); head.StatusCode != http.StatusOK {
+		if head, out := r.call("POST", producePath, polled); head.StatusCode != http.StatusOK {
 			t.Fatal(out)
 		}
 	}
@@ -139,9 +139,9 @@ func TestProduceToATopic(t *testing.T) {
 	}
 }
 
-// TestProduceRefusals: the limits are those of Kafka clients, and one record that is
+// TestProduceRejections: the limits are those of Kafka clients, and one record that is
 // rejected keeps all others from being written.
-func TestProduceRefusals(t *testing.T) {
+func TestProduceRejections(t *testing.T) {
 	r := newRig(t)
 	r.wide(2, map[string]string{"max.message.bytes": "2000", "message.timestamp.after.max.ms": "1000"})
 	long := strings.Repeat("x", 1900)
@@ -183,8 +183,8 @@ func TestProduceRefusals(t *testing.T) {
 	}
 }
 
-// TestProducedInPart: one of two partitions fails under the request, which says what
-// was written.
+// TestProducedInPart: one of two partitions fails during the request, and the response lists the
+// written records.
 func TestProducedInPart(t *testing.T) {
 	r := newRig(t)
 	r.wide(2, nil)
@@ -202,8 +202,8 @@ func TestProducedInPart(t *testing.T) {
 	}
 }
 
-// TestClaimsKeepNoProducerWaiting: requests that say that much will come, and send it by
-// the byte, leave room for others.
+// TestClaimsKeepNoProducerWaiting: requests that declare a large body and send it slowly leave
+// memory for others.
 func TestClaimsKeepNoProducerWaiting(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := bareRig(t)

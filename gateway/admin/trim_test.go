@@ -48,8 +48,8 @@ func (r *rig) unordered() {
 	r.stamped(900_000, 60_000)
 }
 
-// TestDryRunSaysWhatWouldGo, exactly, and nothing goes.
-func TestDryRunSaysWhatWouldGo(t *testing.T) {
+// TestDryRunReportsDeletions: the report is exact, and nothing is deleted.
+func TestDryRunReportsDeletions(t *testing.T) {
 	r := newRig(t)
 	r.unordered()
 	for body, want := range map[string]client.Trimmed{
@@ -83,19 +83,19 @@ func TestDryRunSaysWhatWouldGo(t *testing.T) {
 	}
 }
 
-// TestTrimNeedsToBeMeant: without a word, with two contradicting words,
-// or where newer records would go, nothing is deleted.
+// TestTrimNeedsToBeMeant: nothing is deleted without confirm, with both confirm and dry_run, or if
+// newer records would be deleted.
 func TestTrimNeedsToBeMeant(t *testing.T) {
 	r := newRig(t)
 	r.unordered()
 	for body, c := range map[string]struct {
-		status int
-		says   string
+		status   int
+		wantText string
 	}{
-		`{"to":2}`:                                   {400, "set either dry_run or confirm"},
+		`{"to":2}`:                                   {400, "set dry_run to preview the deletion, or confirm"},
 		`{"to":2,"dry_run":true,"confirm":true}`:     {400, "mutually exclusive"},
-		`{"to":4,"before":500000,"confirm":true}`:    {400, "not before 1970-01-01T00:08:20.000Z"},
-		`{"confirm":true}`:                           {400, "the end of the trim is missing"},
+		`{"to":4,"before":500000,"confirm":true}`:    {400, "not before the requested cutoff 1970-01-01T00:08:20.000Z"},
+		`{"confirm":true}`:                           {400, "specify which records to delete"},
 		`{"to":5,"confirm":true}`:                    {400, "high watermark is 4"},
 		`{"to":-1,"confirm":true}`:                   {400, `neither an offset nor "latest"`},
 		`{"to":"earliest","confirm":true}`:           {400, `neither an offset nor "latest"`},
@@ -106,8 +106,8 @@ func TestTrimNeedsToBeMeant(t *testing.T) {
 	} {
 		resp, raw := r.call("POST", "/v1/topics/orders/partitions/0/trim", body)
 		var p client.Problem
-		if err := json.Unmarshal([]byte(raw), &p); err != nil || resp.StatusCode != c.status || !strings.Contains(p.Detail, c.says) {
-			t.Errorf("%s: %d %s, want %d ...%s...", body, resp.StatusCode, raw, c.status, c.says)
+		if err := json.Unmarshal([]byte(raw), &p); err != nil || resp.StatusCode != c.status || !strings.Contains(p.Detail, c.wantText) {
+			t.Errorf("%s: %d %s, want %d ...%s...", body, resp.StatusCode, raw, c.status, c.wantText)
 		}
 	}
 	_, err := r.client.Trim(t.Context(), "orders", 1, client.Trim{To: new(client.Position(1)), DryRun: true})
@@ -119,7 +119,7 @@ func TestTrimNeedsToBeMeant(t *testing.T) {
 	}
 }
 
-// TestTrimOfAPurgedHistory: the offset was one of records that are gone.
+// TestTrimOfAPurgedHistory: the offset refers to purged records.
 func TestTrimOfAPurgedHistory(t *testing.T) {
 	r := newRig(t)
 	r.unordered()
@@ -134,15 +134,15 @@ func TestTrimOfAPurgedHistory(t *testing.T) {
 	for _, trim := range []client.Trim{{DryRun: true}, {Confirm: true}} {
 		trim.To, trim.HistoryGen = new(client.Position(1)), 1
 		_, err := r.client.Trim(t.Context(), "orders", 0, trim)
-		wantProblem(t, "the old history", err, http.StatusConflict, "nothing was deleted", "has history 2, not 1")
+		wantProblem(t, "the old history", err, http.StatusConflict, "nothing was deleted", "history generation is 2, the request has 1")
 	}
 	if d, err := r.client.Topic(t.Context(), "orders"); err != nil || d.Detail[0].LogStart != 0 {
 		t.Errorf("%+v, %v", d, err)
 	}
 }
 
-// TestChangesThatDeleteAreTold before they are made.
-func TestChangesThatDeleteAreTold(t *testing.T) {
+// TestChangesThatDeleteAreReported: a check reports the deletions before the change is made.
+func TestChangesThatDeleteAreReported(t *testing.T) {
 	r := newRig(t)
 	r.unordered() // in 1970, two of four records are copied
 	check := func(what string, changes map[string]*string, want ...client.Effect) {
@@ -176,7 +176,7 @@ func TestChangesThatDeleteAreTold(t *testing.T) {
 	wantProblem(t, "not a number", err, http.StatusBadRequest, "not a whole number")
 	_, err = r.client.CheckConfigs(t.Context(), "orders", map[string]*string{"remote.storage.enable": new("false")})
 	wantProblem(t, "switch off", err, http.StatusBadRequest, "0 offsets in 0 segments of 0 bytes", "remote.log.copy.disable=true", "remote.log.delete.on.disable=true")
-	// Everything is on disk as well: no record goes, and the objects do.
+	// All records are also on disk, so only the objects are deleted.
 	off, err := r.client.CheckConfigs(t.Context(), "orders", map[string]*string{"remote.storage.enable": new("false"), "remote.log.delete.on.disable": new("true")})
 	if err != nil || len(off) != 1 || off[0].NewLogStart != 0 || off[0].Segments != 0 || off[0].LocalBytes != 0 || off[0].RemoteBytes == 0 {
 		t.Errorf("switch off and delete: %+v, %v", off, err)
@@ -232,7 +232,7 @@ func TestSegmentsAreAddedUp(t *testing.T) {
 	if err := r.client.AlterConfigs(t.Context(), "orders", map[string]*string{"retention.bytes": new("100000")}); err != nil {
 		t.Fatal(err)
 	}
-	if x, err = r.client.Explain(t.Context(), "orders", 0); err != nil || !strings.Contains(x.Summary.Next[1], " bytes of retention.bytes=100000") {
+	if x, err = r.client.Explain(t.Context(), "orders", 0); err != nil || !strings.Contains(x.Summary.Next[1], " bytes, and the limit is retention.bytes=100000") {
 		t.Errorf("%q, %v", x.Summary.Next, err)
 	}
 }

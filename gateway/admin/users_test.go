@@ -22,7 +22,7 @@ func passwordOf(t *testing.T, password string) client.Password {
 	return PasswordOf(u)
 }
 
-// TestUsers: what is created can log in, and nothing that is answered has a key in it.
+// TestUsers: a created user can log in, and no response contains a key.
 func TestUsers(t *testing.T) {
 	r := newRig(t)
 	if _, body := r.call("GET", "/v1/users", ""); strings.TrimSpace(body) != `{"users":[]}` {
@@ -66,19 +66,19 @@ func TestUserProblems(t *testing.T) {
 	weak := good
 	weak.SHA512.Iterations = 1
 	for name, c := range map[string]struct {
-		err    error
-		status int
-		says   string
+		err      error
+		status   int
+		wantText string
 	}{
 		"a name that is taken": {r.client.CreateUser(t.Context(), client.NewUser{Name: "ana", Password: good}), http.StatusConflict, "choose another name"},
 		"a name with a comma":  {r.client.CreateUser(t.Context(), client.NewUser{Name: "a,b", Password: good}), http.StatusBadRequest, "use letters"},
 		"no keys":              {r.client.CreateUser(t.Context(), client.NewUser{Name: "bob"}), http.StatusBadRequest, "must be 32 bytes"},
 		"keys that are weak":   {r.client.SetPassword(t.Context(), "ana", weak), http.StatusBadRequest, "choose 4096"},
-		"password of nobody":   {r.client.SetPassword(t.Context(), "bob", good), http.StatusNotFound, "check the name"},
-		"deletion of nobody":   {r.client.DeleteUser(t.Context(), "bob"), http.StatusNotFound, "check the name"},
+		"password of nobody":   {r.client.SetPassword(t.Context(), "bob", good), http.StatusNotFound, "check the user name"},
+		"deletion of nobody":   {r.client.DeleteUser(t.Context(), "bob"), http.StatusNotFound, "check the user name"},
 	} {
 		p, ok := errors.AsType[*client.Problem](c.err)
-		if !ok || p.Status != c.status || !strings.Contains(p.Detail, c.says) {
+		if !ok || p.Status != c.status || !strings.Contains(p.Detail, c.wantText) {
 			t.Errorf("%s: %v", name, c.err)
 		}
 	}
@@ -87,8 +87,8 @@ func TestUserProblems(t *testing.T) {
 	}
 }
 
-// TestUsersAreInTheBucket before a change is answered; else the response says so, and that
-// it holds here all the same.
+// TestUsersAreInTheBucket before a change is acknowledged. Otherwise the response reports that the
+// change is only in effect locally.
 func TestUsersAreInTheBucket(t *testing.T) {
 	r := newRig(t)
 	kept := func() []control.User {
@@ -107,7 +107,7 @@ func TestUsersAreInTheBucket(t *testing.T) {
 	}
 	r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/snapshot/"})
 	err := r.client.DeleteUser(t.Context(), "ana")
-	if p, ok := errors.AsType[*client.Problem](err); !ok || p.Status != http.StatusServiceUnavailable || !strings.Contains(p.Detail, "not yet in the bucket") {
+	if p, ok := errors.AsType[*client.Problem](err); !ok || p.Status != http.StatusServiceUnavailable || !strings.Contains(p.Detail, "backing it up to the bucket failed") {
 		t.Errorf("while the bucket is away: %v", err)
 	}
 	if us, err := r.client.Users(t.Context()); err != nil || len(us) != 0 || len(kept()) != 1 {

@@ -66,11 +66,11 @@ func (u *catalogUpdater) changeOnce(ctx context.Context, op, place string, decid
 
 // The consequences of a failure to publish, for error messages.
 const (
-	notVisible = "the change is stored, and becomes visible once it is in the bucket"
+	notVisible = "the change is stored, but takes effect only after it has been written to the bucket"
 	notMade    = "this change was not made, because an earlier change is not in the bucket yet; try again"
 )
 
-// errDone is what decide returns if there is nothing to do.
+// errDone is returned by decide if there is nothing to do.
 var errDone = errors.New("nothing to do")
 
 // enter takes the operations token.
@@ -81,14 +81,14 @@ func (u *catalogUpdater) enter(ctx context.Context, op, place string) error {
 	if u.closing.Load() {
 		return tiers.E(tiers.Closed, op, place, "the node is stopping")
 	}
-	if err := u.o.Disk.Failed(); errors.Is(err, local.ErrGone) { // the control plane is gone with it
+	if err := u.o.Disk.Failed(); errors.Is(err, local.ErrGone) { // the control plane was on the same disk
 		return tiers.E(tiers.StorageFailed, op, place, "%w", err)
 	}
 	select {
 	case u.ops <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, place, "nothing was done, because another topic change is in progress: %w", ctx.Err())
+		return tiers.E(tiers.TimedOut, op, place, "nothing was changed, because another topic change is still in progress: %w", ctx.Err())
 	case <-u.life.Done():
 		return tiers.E(tiers.Closed, op, place, "the node is stopping")
 	}
@@ -112,11 +112,11 @@ func (g *bucketGuard) lost(op, place string) error {
 	return nil
 }
 
-// flush publishes the stored changes and then updates the catalog. says describes the consequence
-// of a failure. The caller holds the token.
-func (u *catalogUpdater) flush(ctx context.Context, says string) error {
+// flush publishes the stored changes and then updates the catalog. consequence describes the
+// consequence of a failure. The caller holds the token.
+func (u *catalogUpdater) flush(ctx context.Context, consequence string) error {
 	if u.o.Cluster != nil {
-		return u.flushCluster(ctx, says)
+		return u.flushCluster(ctx, consequence)
 	}
 	last, err := u.o.Store.LastRev(ctx)
 	if err != nil {
@@ -126,7 +126,7 @@ func (u *catalogUpdater) flush(ctx context.Context, says string) error {
 	if last == u.seen && !u.stale {
 		return nil
 	}
-	if err = u.publish(ctx, last, says); err != nil {
+	if err = u.publish(ctx, last, consequence); err != nil {
 		return err
 	}
 	topics, err := u.topicsAt(ctx, last)
@@ -158,7 +158,7 @@ func (u *catalogUpdater) topicsAt(ctx context.Context, rev control.Rev) ([]contr
 	return slices.Collect(maps.Values(topics)), nil
 }
 
-func (u *catalogUpdater) publish(ctx context.Context, rev control.Rev, says string) error {
+func (u *catalogUpdater) publish(ctx context.Context, rev control.Rev, consequence string) error {
 	err := u.guard.putChanges(ctx, rev)
 	if err == nil {
 		u.publishing.Store(nil)
@@ -167,12 +167,12 @@ func (u *catalogUpdater) publish(ctx context.Context, rev control.Rev, says stri
 	if u.guard.fenced.Load() != nil {
 		return err
 	}
-	unpublished := func(says string) *tiers.Error {
-		return tiers.E(tiers.RemoteUnavailable, "publish", "topic change", "%s: %w", says, err)
+	unpublished := func(consequence string) *tiers.Error {
+		return tiers.E(tiers.RemoteUnavailable, "publish", "topic change", "%s: %w", consequence, err)
 	}
 	u.publishing.Store(unpublished(notVisible))
 	wake(u.flushes)
-	return unpublished(says)
+	return unpublished(consequence)
 }
 
 // putChanges publishes the changes up to rev, and then verifies the claim, because a node that took
@@ -218,7 +218,7 @@ func (u *catalogUpdater) flushOnce(ctx context.Context) bool {
 		return true // the node is stopping or fenced
 	}
 	defer u.leave()
-	defer drain(u.flushes) // flush itself asked for this
+	defer drain(u.flushes) // discard the wake-up that flush itself sent
 	err := u.flush(ctx, notVisible)
 	if err != nil {
 		u.o.Log.Warn("writing topic changes to the bucket failed and will be retried", "err", err)

@@ -15,9 +15,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestClaimThatIsNotReadIsToldOf: a bucket that hangs is not taken for one that
-// says that all is well.
-func TestClaimThatIsNotReadIsToldOf(t *testing.T) {
+// TestUnreadClaimIsReported: an unresponsive bucket does not count as a verified claim.
+func TestUnreadClaimIsReported(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		taken := time.Now()
@@ -33,7 +32,7 @@ func TestClaimThatIsNotReadIsToldOf(t *testing.T) {
 			t.Errorf("read at %v, taken at %v", read, taken)
 		}
 		r.bucket.Add(memory.Fault{Ops: memory.OpGet, Key: "cluster/claim", Sticky: true, Hold: make(chan struct{})})
-		time.Sleep(25 * time.Second) // it is asked for twice, and none of them has ended for long enough
+		time.Sleep(25 * time.Second) // two reads have started, too few to cause a warning
 		synctest.Wait()
 		if h := n.Health(); h.Unclaimed != nil || !h.ClaimAt.Equal(read) {
 			t.Errorf("after one or two misses: %v, %v", h.ClaimAt, h.Unclaimed)
@@ -41,7 +40,7 @@ func TestClaimThatIsNotReadIsToldOf(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		synctest.Wait()
 		h := n.Health()
-		wantKind(t, "after three misses", h.Unclaimed, tiers.RemoteUnavailable, "in a row", read.UTC().Format(time.RFC3339))
+		wantKind(t, "after three misses", h.Unclaimed, tiers.RemoteUnavailable, "consecutive reads", read.UTC().Format(time.RFC3339))
 		if !h.ClaimAt.Equal(read) || h.Fenced != nil {
 			t.Errorf("last read %v, fenced %v", h.ClaimAt, h.Fenced)
 		}
@@ -72,8 +71,8 @@ func TestHungDiskKeepsNoOtherPartitionFromBeingFenced(t *testing.T) {
 			hold, reached := make(chan struct{}), make(chan fsys.Op, 1)
 			r.faulty.Add(fsys.Fault{Kinds: fsys.OpSync | fsys.OpSyncData, Name: topic.ID.Hex() + "-0", Hold: hold, Reached: reached})
 			hung := n.Catalog().slots()[0]
-			answered, blocked := make(chan error, 1), make(chan struct{})
-			go func() { _, err := n.append("orders", 0, "v"); answered <- err }()
+			responded, blocked := make(chan error, 1), make(chan struct{})
+			go func() { _, err := n.append("orders", 0, "v"); responded <- err }()
 			<-reached
 			go func() { block(n, hung); close(blocked) }()
 			eventually(t, "the slot is held", func() bool {
@@ -92,13 +91,13 @@ func TestHungDiskKeepsNoOtherPartitionFromBeingFenced(t *testing.T) {
 			close(hold)
 			<-fenced
 			<-blocked
-			wantKind(t, "the append under way", <-answered, tiers.NotLeader, "somebody else")
+			wantKind(t, "the append under way", <-responded, tiers.NotLeader, "somebody else")
 		})
 	}
 }
 
-// TestReplacedNodeDeletesNoObjects: what it calls deleted may be alive in the
-// rows of the node that replaced it.
+// TestReplacedNodeDeletesNoObjects: segments that it considers deleted may still be in use by its
+// successor.
 func TestReplacedNodeDeletesNoObjects(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
@@ -111,7 +110,7 @@ func TestReplacedNodeDeletesNoObjects(t *testing.T) {
 	eventually(t, "both deletes are tried", func() bool { return hits() >= 2 })
 	takeOver(t, n)
 	r.bucket.Clear()
-	wantKind(t, "delete objects", newDeletion(n.gc).round(t.Context()), tiers.StaleFence, "took it over")
+	wantKind(t, "delete objects", newDeletion(n.gc).round(t.Context()), tiers.StaleFence, "took over the bucket")
 	if n.Fenced() == nil {
 		t.Error("the node does not know that it was replaced")
 	}
@@ -142,15 +141,15 @@ func TestClaimThatIsNotReadKeepsTheObjects(t *testing.T) {
 	eventually(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
 }
 
-// TestReplacedNodeConfirmsNoChange: the change is written where no start looks
-// any more, so it must not be answered, nor may files be removed for it.
+// TestReplacedNodeConfirmsNoChange: no later start reads the change, so it must not be acknowledged
+// or cause files to be removed.
 func TestReplacedNodeConfirmsNoChange(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	topic := n.create("orders", 1)
 	n.fill("orders", 0, 3)
 	takeOver(t, n)
-	wantKind(t, "delete", n.DeleteTopic(t.Context(), topic.ID), tiers.StaleFence, "took it over")
+	wantKind(t, "delete", n.DeleteTopic(t.Context(), topic.ID), tiers.StaleFence, "took over the bucket")
 	n.end()
 	if keys := r.bucket.Keys(remote.TopicPrefix(topic.ID)); len(keys) != 2 {
 		t.Errorf("the bucket has %v, want both objects", keys)
@@ -160,8 +159,8 @@ func TestReplacedNodeConfirmsNoChange(t *testing.T) {
 	}
 }
 
-// TestChangeIsConfirmedOnceTheClaimIsRead: whether the bucket is ours still is
-// part of the answer.
+// TestChangeIsConfirmedOnceTheClaimIsRead: the acknowledgement requires that the node still holds
+// the claim.
 func TestChangeIsConfirmedOnceTheClaimIsRead(t *testing.T) {
 	n := newRig(t).start()
 	bucket := n.cache.Bucket().(*memory.Bucket)

@@ -23,7 +23,7 @@ const giveUpAfter = 10
 // deleteLoop deletes the segments that are pending deletion, and retries while the bucket fails.
 func (gc *collector) deleteLoop(ctx context.Context) {
 	g := newDeletion(gc)
-	wake(gc.deletions) // what an earlier run or controller left
+	wake(gc.deletions) // resume the deletions of an earlier run or controller
 	for {
 		select {
 		case <-gc.deletions:
@@ -35,7 +35,7 @@ func (gc *collector) deleteLoop(ctx context.Context) {
 			if err == nil || ctx.Err() != nil || gc.guard.fenced.Load() != nil {
 				break
 			}
-			gc.o.Log.Warn("deleting the objects of deleted or purged topics failed and will be retried", "after", wait, "err", err)
+			gc.o.Log.Warn("deleting the remote segments of deleted or purged topics failed and will be retried", "retry_in", wait, "err", err)
 			if !pause(ctx, wait) {
 				return
 			}
@@ -70,11 +70,11 @@ func (g *deletion) round(ctx context.Context) (left error) {
 		case len(next) == 0:
 			return left // the loop is woken again when a topic has closed
 		}
-		refused, err := g.batch(ctx, next)
+		rejected, err := g.batch(ctx, next)
 		if err != nil {
 			return err
 		}
-		left = errors.Join(left, refused)
+		left = errors.Join(left, rejected)
 	}
 }
 
@@ -96,31 +96,31 @@ func (g *deletion) pick(pending []tiers.RemoteSegment) []tiers.RemoteSegment {
 	return next[:min(len(next), deleteBatch)]
 }
 
-// batch deletes segments in one request, or one by one if that fails. refused reports individual
+// batch deletes segments in one request, or one by one if that fails. rejected reports individual
 // failures; err ends the round.
-func (g *deletion) batch(ctx context.Context, segs []tiers.RemoteSegment) (refused, err error) {
-	refused, err = g.deleteSegments(ctx, segs...)
+func (g *deletion) batch(ctx context.Context, segs []tiers.RemoteSegment) (rejected, err error) {
+	rejected, err = g.deleteSegments(ctx, segs...)
 	switch {
-	case refused == nil || err != nil:
+	case rejected == nil || err != nil:
 		return nil, err
 	case len(segs) == 1:
-		g.refuse(segs[0])
-		return refused, nil
+		g.recordFailure(segs[0])
+		return rejected, nil
 	}
 	count, inARow := 0, 0
 	var last error
 	for _, s := range segs {
-		refused, err := g.deleteSegments(ctx, s)
+		rejected, err := g.deleteSegments(ctx, s)
 		if err != nil {
 			return nil, err
 		}
 		inARow++
-		if refused == nil {
+		if rejected == nil {
 			inARow = 0
 			continue
 		}
-		count, last = count+1, refused
-		g.refuse(s)
+		count, last = count+1, rejected
+		g.recordFailure(s)
 		if inARow == giveUpAfter || ctx.Err() != nil {
 			return nil, last
 		}
@@ -134,7 +134,7 @@ func (g *deletion) batch(ctx context.Context, segs []tiers.RemoteSegment) (refus
 // mustWait reports whether a segment's topic or history is still visible to clients or still
 // closing.
 func (h *host) mustWait(s tiers.RemoteSegment) bool {
-	// In this order: a topic retires before it leaves the catalog.
+	// The order of these checks matters: a topic retires before it leaves the catalog.
 	if e := h.catalog.Load().byID[s.Partition.Topic]; e != nil {
 		i := int(s.Partition.Index)
 		return i >= len(e.slots) || e.slots[i].identity.Gen <= s.Gen || !e.slots[i].alone()
@@ -142,13 +142,14 @@ func (h *host) mustWait(s tiers.RemoteSegment) bool {
 	return h.retiring.of(s.Partition.Topic) != nil
 }
 
-func (g *deletion) refuse(s tiers.RemoteSegment) {
+func (g *deletion) recordFailure(s tiers.RemoteSegment) {
 	g.tried[s.ID] = true
 	g.failures[s.ID]++
 }
 
-// deleteSegments deletes the objects of segments and then their rows. refused is the bucket's error.
-func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSegment) (refused, err error) {
+// deleteSegments deletes the objects of segments and then their rows. rejected is the bucket's
+// error.
+func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSegment) (rejected, err error) {
 	keys := make([]string, 0, 2*len(pending))
 	ids := make([]tiers.SegmentID, len(pending))
 	for i, s := range pending {
@@ -169,6 +170,6 @@ func (g *deletion) deleteSegments(ctx context.Context, pending ...tiers.RemoteSe
 	for _, id := range ids {
 		delete(g.failures, id)
 	}
-	g.o.Log.Info("deleted the objects of deleted topics and purged histories", "segments", len(pending))
+	g.o.Log.Info("deleted the remote segments of deleted topics and purged partitions", "segments", len(pending))
 	return nil, nil
 }

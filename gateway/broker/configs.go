@@ -29,8 +29,8 @@ const (
 	OpSubtract
 )
 
-// AlterConfigs changes settings of a topic; replace first drops all that are set
-// (AlterConfigs as opposed to IncrementalAlterConfigs).
+// AlterConfigs changes the settings of a topic. With replace, it first removes all overrides, as
+// Kafka's AlterConfigs does and IncrementalAlterConfigs does not.
 func (b *Broker) AlterConfigs(ctx context.Context, topic string, ops []ConfigOp, replace, checkOnly bool) error {
 	return b.alterConfigs(ctx, topic, ops, replace, checkOnly, func(control.Topic) error { return nil })
 }
@@ -66,13 +66,13 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 			return err
 		}
 		if !checkOnly {
-			b.configs.forgive(t, ops)
+			b.configs.liftQuarantine(t, ops)
 		}
 		if checkOnly || maps.Equal(set, t.Configs) {
 			return errDone
 		}
 		if p := b.settings.pairOf(set); p != tried && p != b.settings.pairOf(t.Configs) {
-			return tiers.E(tiers.Conflict, op, topic, "the topic's settings were changed at the same time: review them and try again")
+			return tiers.E(tiers.Conflict, op, topic, "another request changed the topic's settings concurrently: review them and try again")
 		}
 		before, next = t, set
 		return nil
@@ -119,7 +119,7 @@ func (b *Broker) awaitHold(ctx context.Context, topic string) error {
 
 func (b *Broker) confirmLocalHold(ctx context.Context, tp tiers.TopicPartition) (struct{}, error) {
 	if e := b.Catalog().byName[tp.Topic]; e != nil && int(tp.Partition) < len(e.slots) && b.has(e.slots[tp.Partition].identity) {
-		return struct{}{}, cmp.Or(b.o.suspended(), e.slots[tp.Partition].settle(ctx))
+		return struct{}{}, cmp.Or(b.o.suspended(), e.slots[tp.Partition].awaitConfigured(ctx))
 	}
 	return struct{}{}, nil
 }
@@ -133,7 +133,7 @@ func (cf *configurator) checkPolicy(ctx context.Context, topic string, ops []Con
 	}
 	t, ok := cf.catalog.Load().Topic(topic)
 	if !ok {
-		return ops, pair{}, nil // the change itself finds it
+		return ops, pair{}, nil // the change itself reports the error
 	}
 	ops = cf.ownSettings(ctx, t, ops)
 	next, err := cf.settings.alter(t, ops, replace)
@@ -190,7 +190,7 @@ func (s *topicSettings) alter(t control.Topic, ops []ConfigOp, replace bool) (ma
 		delete(next, previousCompaction)
 	}
 	if seen[previousPolicy] {
-		s.forget(next, seen[policySettings])
+		s.clearRollback(next, seen[policySettings])
 	}
 	return next, s.checkRemoteStays(t, next)
 }
@@ -213,7 +213,7 @@ func (s *topicSettings) alterOne(place string, t *TopicSetting, o ConfigOp, next
 		return tiers.E(tiers.InvalidRequest, op, place, "setting %q: unknown operation %d", o.Name, o.Op)
 	}
 	if t.Type != TypeList {
-		return tiers.E(tiers.InvalidConfig, op, place, "setting %q is not a list: set it instead", o.Name)
+		return tiers.E(tiers.InvalidConfig, op, place, "setting %q is not a list, so APPEND and SUBTRACT do not apply: use SET", o.Name)
 	}
 	now, _ := s.value(t, next)
 	have := words(now)
@@ -226,7 +226,8 @@ func (s *topicSettings) alterOne(place string, t *TopicSetting, o ConfigOp, next
 	return nil
 }
 
-// errSwitchOff rejects disabling remote storage without a decision about remote-only records.
+// errSwitchOff rejects a request that disables remote storage without stating what happens to
+// remote-only records.
 var errSwitchOff = errors.New("remote.storage.enable=false needs confirmation")
 
 // checkRemoteStays allows disabling remote storage only together with remote.log.delete.on.disable
@@ -259,7 +260,7 @@ type ConfigSynonym struct {
 	Source      int8
 }
 
-// TopicConfigs describes a topic's settings, all of them, by name.
+// TopicConfigs returns all settings of a topic, sorted by name.
 func (b *Broker) TopicConfigs(topic string) ([]ConfigEntry, error) {
 	t, ok := b.Catalog().Topic(topic)
 	if !ok {
@@ -296,8 +297,8 @@ func (s *topicSettings) synonyms(t *TopicSetting) []ConfigSynonym {
 	return append(out, ConfigSynonym{name, t.Default, SourceDefault})
 }
 
-// NodeConfigs describes the node's settings, all of them, under Kafka's names
-// where it has one, by name. They are read-only.
+// NodeConfigs returns all settings of the node, sorted by name, under Kafka's names where they
+// exist. The settings are read-only.
 func (b *Broker) NodeConfigs() []ConfigEntry {
 	out := slices.Clone(b.o.Settings)
 	for i := range b.settings.list {

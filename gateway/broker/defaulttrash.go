@@ -34,7 +34,7 @@ func (n noting) Note(j partition.Judgement) {
 	if j.Expired == 0 {
 		return
 	}
-	if t, ok := n.b.Catalog().Topic(j.Pass.Topic); ok && forgetsTrash(t) {
+	if t, ok := n.b.Catalog().Topic(j.Pass.Topic); ok && graceFromDefaultOnly(t) {
 		select {
 		case n.b.trashes <- t.Name:
 		default: // the next expiry tries again
@@ -42,8 +42,8 @@ func (n noting) Note(j partition.Judgement) {
 	}
 }
 
-// forgetsTrash reports whether only a node default gives the topic a grace period.
-func forgetsTrash(t control.Topic) bool {
+// graceFromDefaultOnly reports whether a topic's grace period comes only from a node default.
+func graceFromDefaultOnly(t control.Topic) bool {
 	return t.Configs[policyModule] == "" && t.Configs[previousPolicy] == ""
 }
 
@@ -54,7 +54,7 @@ func (b *Broker) noteTrashes(ctx context.Context) {
 			return
 		case topic := <-b.trashes:
 			if err := b.noteTrash(ctx, topic); err != nil {
-				b.o.Log.Warn("failed to record the grace period of expired records; retrying at the next expiry", "topic", topic, "err", err)
+				b.o.Log.Warn("failed to store the grace period for which expired segments stay in the bucket; retrying when records next expire", "topic", topic, "err", err)
 			}
 		}
 	}
@@ -64,9 +64,9 @@ func (b *Broker) noteTrash(ctx context.Context, topic string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var t control.Topic
-	err := b.updates.change(ctx, "note trash", topic, func(c *Catalog) error {
+	err := b.updates.change(ctx, "store expiry grace period", topic, func(c *Catalog) error {
 		var ok bool
-		if t, ok = c.Topic(topic); !ok || !forgetsTrash(t) {
+		if t, ok = c.Topic(topic); !ok || !graceFromDefaultOnly(t) {
 			return errDone
 		}
 		return nil

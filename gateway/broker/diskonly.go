@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	finalUploads        = 32 // partitions that UploadDiskOnly works on at a time
+	finalUploads        = 32 // partitions that UploadDiskOnly uploads concurrently
 	finalUploadFailures = 8  // consecutive bucket errors after which it starts no more uploads
-	finalUploadsLogged  = 20 // partitions that it names in the log
+	finalUploadsLogged  = 20 // maximum number of partitions named in the log
 )
 
 // owners returns the owners of the open partitions.
@@ -88,8 +88,8 @@ func (h *host) logDiskOnly() {
 		}
 	}
 	if len(names) > 0 {
-		h.o.Log.Warn("records remain only on local disk; keep the data directory", "bytes", sum.Bytes, "oldest", sum.Oldest.UTC(),
-			"partitions", len(names), "first", names[:min(len(names), finalUploadsLogged)])
+		h.o.Log.Warn("some records were not uploaded and exist only on local disk; keep the data directory", "bytes", sum.Bytes, "oldest", sum.Oldest.UTC(),
+			"partitions", len(names), "first_partitions", names[:min(len(names), finalUploadsLogged)])
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys"
 )
 
-// TestHealthTellsOfADiskThatHangs: it gives no error, so nothing else would tell.
-func TestHealthTellsOfADiskThatHangs(t *testing.T) {
+// TestHealthReportsHungDisk: such a disk returns no error, so nothing else would report it.
+func TestHealthReportsHungDisk(t *testing.T) {
 	for name, fault := range map[string]fsys.Fault{
 		"when it is asked for room":    {Kinds: fsys.OpFree},
 		"when a checkpoint is written": {Kinds: fsys.OpSync, Name: "-checkpoint"},
@@ -29,9 +29,9 @@ func TestHealthTellsOfADiskThatHangs(t *testing.T) {
 				}
 				time.Sleep(diskMayTake)
 				synctest.Wait()
-				asked := time.Now()
+				began := time.Now()
 				time.Sleep(diskMayTake)
-				if since := n.Health().Silent; since.IsZero() || since.After(asked) {
+				if since := n.Health().Silent; since.IsZero() || since.After(began) {
 					t.Errorf("silent since %v", since)
 				}
 				close(release)

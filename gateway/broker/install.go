@@ -88,9 +88,8 @@ func (h *host) reconfigure(old, next *Catalog) {
 	}
 }
 
-// dropped returns the entries of topics that are in old and no longer in next.
-// They count as retiring before they leave the catalog, so that no moment is
-// left in which their objects look free to be deleted.
+// dropped returns the entries of topics that are in old but not in next. They are marked as
+// retiring before they leave the catalog, so that their objects never appear deletable too early.
 func (h *host) dropped(old, next *Catalog) []*entry {
 	var gone []*entry
 	for id, e := range old.byID {
@@ -126,10 +125,10 @@ func (h *host) inherit(s *slot) bool {
 			h.serve(ctx, s, next, config)
 			return true
 		}
-		h.o.Log.Warn("leader epoch handoff failed; reopening the partition", "partition", s.identity.Name.String(), "epoch", s.identity.Epoch, "err", err)
+		h.o.Log.Warn("failed to move the open partition to a new leader epoch; reopening the partition", "partition", s.identity.Name.String(), "epoch", s.identity.Epoch, "err", err)
 	}
 	if err := was.close(ctx); err != nil {
-		h.o.Log.Debug("failed to close the previous owner", "partition", s.identity.Name.String(), "err", err)
+		h.o.Log.Debug("failed to close the partition before reopening it in a new leader epoch", "partition", s.identity.Name.String(), "err", err)
 	}
 	if was.identity.Gen == s.identity.Gen && h.has(s.identity) {
 		s.remember(was, h.o.Now())
@@ -152,8 +151,8 @@ func (s *slot) remember(was *slot, now time.Time) {
 	s.acked, s.started, s.closedAt = acked, started, closedAt
 }
 
-// retire ends the attempts to open the slot's partition and returns the owner that
-// there is, nil if there is none that could be taken over.
+// retire stops the attempts to open the slot's partition. It returns the current owner, or nil if
+// there is none to take over.
 func (s *slot) retire() *partition.Owner {
 	s.giveUp()
 	if o := s.state.Load().owner; o != nil && !failed(o) {
@@ -190,6 +189,6 @@ func (s *slot) supersede(next *slot) {
 	case !s.onDisk.Load():
 		s.stop()
 	case s.identity.Leader != next.identity.Leader:
-		s.state.Load().fence(tiers.E(tiers.FencedLeaderEpoch, "", "", "node %d leads in epoch %d", next.identity.Leader, next.identity.Epoch))
+		s.state.Load().fence(tiers.E(tiers.FencedLeaderEpoch, "", "", "the leader is now node %d, in leader epoch %d", next.identity.Leader, next.identity.Epoch))
 	}
 }

@@ -24,11 +24,11 @@ import (
 
 const (
 	orphanAge     = 24 * time.Hour
-	clockTrust    = time.Hour // how far the clock of the store may be from ours
-	sweepBatch    = 500       // keys per request to delete
+	clockTrust    = time.Hour // maximum skew between the store's clock and the local one
+	sweepBatch    = 500       // keys per delete request
 	sweepPace     = 100 * time.Millisecond
-	maxCandidates = 100_000 // of one partition; the rest waits for the next sweep
-	maxNamed      = 100     // keys that a report names, of each kind
+	maxCandidates = 100_000 // per partition; the rest waits for the next sweep
+	maxNamed      = 100     // keys of each kind that a report lists
 )
 
 // SweepRequest holds the options of an orphan sweep.
@@ -43,8 +43,8 @@ type SweepReport struct {
 	SweepRequest
 	Began      time.Time
 	Took       time.Duration
-	Partitions int   // listed completely
-	Objects    int64 // that were listed
+	Partitions int   // partitions that were listed completely
+	Objects    int64 // objects that were listed
 
 	Orphans Keys // without a row and old enough to delete
 	Deleted int64
@@ -52,10 +52,10 @@ type SweepReport struct {
 	Unknown Keys  // without a row and older than the control plane
 	Foreign Keys  // under the prefix, but not written by Strandline
 	More    bool  // the sweep reached its orphan limit
-	Err     error // why it is not complete; nil if it is
+	Err     error // why the sweep is incomplete, or nil
 }
 
-// Keys counts objects and names the first of them.
+// Keys counts objects and lists the first few keys.
 type Keys struct {
 	Count, Bytes int64
 	First        []string
@@ -74,9 +74,9 @@ type sweeps struct {
 	turn chan struct{} // one token: one sweep at a time
 
 	mu      sync.Mutex
-	at      time.Time    // when the last real sweep completed, possibly in an earlier process
-	last    *SweepReport // the last that ended
-	failing error        // of the last real sweep
+	at      time.Time    // when the last sweep other than a dry run completed, possibly in an earlier process
+	last    *SweepReport // the last finished sweep
+	failing error        // error of the last sweep that was not a dry run
 	totals  SweepTotals
 }
 
@@ -105,7 +105,7 @@ func (b *Broker) Sweep(ctx context.Context, r SweepRequest) (SweepReport, error)
 }
 
 func (gc *collector) sweep(ctx context.Context, r SweepRequest) (SweepReport, error) {
-	const op = "sweep"
+	const op = "sweep orphaned objects on"
 	if gc.o.Cache == nil {
 		return SweepReport{}, tiers.E(tiers.InvalidConfig, op, "this node", "no bucket is configured")
 	}
@@ -116,7 +116,7 @@ func (gc *collector) sweep(ctx context.Context, r SweepRequest) (SweepReport, er
 	case gc.sweeps.turn <- struct{}{}:
 		defer func() { <-gc.sweeps.turn }()
 	default:
-		return SweepReport{}, tiers.E(tiers.Conflict, op, "this node", "another sweep is in progress: wait until it finishes")
+		return SweepReport{}, tiers.E(tiers.Conflict, op, "this node", "another sweep for orphaned objects is in progress: wait until it finishes")
 	}
 	w := &sweeper{gc: gc, bucket: gc.o.Cache.Bucket(), rep: SweepReport{SweepRequest: r, Began: gc.o.Now()}}
 	w.fail(w.run(ctx))
@@ -200,7 +200,7 @@ func (w *sweeper) storeClock(ctx context.Context) (time.Time, error) {
 	case err != nil:
 		return at, err
 	case at.Before(before.Add(-clockTrust)) || at.After(after.Add(clockTrust)):
-		return at, tiers.E(tiers.Conflict, "sweep", w.bucket.String(),
+		return at, tiers.E(tiers.Conflict, "sweep orphaned objects in", w.bucket.String(),
 			"the object store's clock shows %s and this machine's %s: correct the clocks; nothing was deleted", at.UTC().Format(time.RFC3339), after.UTC().Format(time.RFC3339))
 	}
 	return at, nil
@@ -223,7 +223,7 @@ func (w *sweeper) below(ctx context.Context, prefix string, ours func(string) bo
 }
 
 func (w *sweeper) unlisted(prefix string, err error) error {
-	return tiers.E(tiers.RemoteUnavailable, "sweep", prefix, "listing %s failed, so nothing under this prefix was deleted: %w", w.bucket, err)
+	return tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", prefix, "listing %s failed, so nothing under this prefix was deleted: %w", w.bucket, err)
 }
 
 var partitionPrefix = regexp.MustCompile(`^topics/[0-9a-f]{32}/[0-9]{10}/$`)
@@ -245,9 +245,9 @@ func (w *sweeper) topic(ctx context.Context, prefix string) error {
 func (w *sweeper) stopReason(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
-		return tiers.E(tiers.TimedOut, "sweep", w.bucket.String(), "the sweep was interrupted: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "sweep orphaned objects in", w.bucket.String(), "the sweep was interrupted: %w", context.Cause(ctx))
 	case w.gc.guard.fenced.Load() != nil || len(w.errs) >= maxSweepErrors:
-		return tiers.E(tiers.RemoteUnavailable, "sweep", w.bucket.String(), "the sweep stopped after %d errors", len(w.errs))
+		return tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", w.bucket.String(), "the sweep stopped after %d errors", len(w.errs))
 	}
 	return nil
 }
@@ -280,14 +280,14 @@ func (w *sweeper) partition(ctx context.Context, prefix string) error {
 	return w.delete(ctx, orphans)
 }
 
-// finding is what a partition's listing has shown.
+// finding is the result of listing a partition.
 type finding struct {
 	*sweeper
 	rows       rowsOf
 	candidates []candidate
 }
 
-// candidate is a key without a row, old enough and ours.
+// candidate is a key of this cluster that has no row and is old enough to delete.
 type candidate struct {
 	remote.Object
 	name remote.SegmentName
@@ -338,15 +338,15 @@ func (w *sweeper) expired(ctx context.Context, prefix string, key *regexp.Regexp
 	return w.delete(ctx, left)
 }
 
-// String is the report in one line.
+// String returns a one-line summary of the report.
 func (r SweepReport) String() string {
-	parts := []string{fmt.Sprintf("%d orphans (%d bytes) in %d objects of %d partitions, %d deleted, %d too young, %d older than the control plane, %d foreign",
+	parts := []string{fmt.Sprintf("%d orphaned objects (%d bytes) among %d objects of %d partitions, %d deleted; kept %d that are less than a day old, %d that predate the control plane and %d not written by Strandline",
 		r.Orphans.Count, r.Orphans.Bytes, r.Objects, r.Partitions, r.Deleted, r.Young, r.Unknown.Count, r.Foreign.Count)}
 	if r.DryRun {
 		parts = append(parts, "dry run")
 	}
 	if r.Err != nil {
-		parts = append(parts, "not complete: "+r.Err.Error())
+		parts = append(parts, "the sweep is incomplete: "+r.Err.Error())
 	}
 	return strings.Join(parts, "; ")
 }

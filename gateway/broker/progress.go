@@ -13,7 +13,7 @@ import (
 type Progress struct {
 	History    tiers.HistoryGen
 	Stored     tiers.Offset // the next offset to read; NoOffset: nothing is stored
-	LastPolled tiers.Offset // the last offset that polls gave since the partition was opened, stored or not; NoOffset: none
+	LastPolled tiers.Offset // last offset returned by a poll since the partition was opened, or NoOffset
 	LogStart   tiers.Offset
 	End        tiers.Offset // end of the readable records
 }
@@ -70,7 +70,7 @@ func (b *Broker) SetProgress(ctx context.Context, s control.Session, topic strin
 	case err != nil:
 		return err
 	case history != status.Gen:
-		return tiers.E(tiers.Conflict, op, tp.String(), "nothing was stored: offset %d belongs to history %d, but the partition was purged and has history %d; poll again", next, history, status.Gen)
+		return tiers.E(tiers.Conflict, op, tp.String(), "nothing was stored: offset %d was read before the partition was purged (history_gen was %d and is now %d); poll again", next, history, status.Gen)
 	case next < 0 || next > v.HighWatermark:
 		return tiers.E(tiers.OffsetOutOfRange, op, tp.String(), "nothing was stored: the next offset must be in [%d,%d], not %d", v.LogStart, v.HighWatermark, next)
 	}
@@ -90,7 +90,7 @@ func (b *Broker) ForgetProgress(ctx context.Context, s control.Session, topic st
 	if err := b.o.Store.DeleteOffsets(ctx, s, group, []tiers.PartitionID{{Topic: t.ID, Index: index}}); err != nil {
 		return err
 	}
-	_, err := b.leaders.forgetPolled.Call(ctx, b.LeaderOf(tp), groupRequest{tp, group})
+	_, err := b.leaders.resetLastPolled.Call(ctx, b.LeaderOf(tp), groupRequest{tp, group})
 	return err
 }
 
@@ -99,7 +99,7 @@ type groupRequest struct {
 	Group     string
 }
 
-func (b *Broker) forgetPolled(ctx context.Context, r groupRequest) (struct{}, error) {
+func (b *Broker) resetLastPolled(ctx context.Context, r groupRequest) (struct{}, error) {
 	o, err := b.Owner(r.Partition.Topic, r.Partition.Partition)
 	if err == nil {
 		err = o.ForgetPolled(ctx, r.Group)

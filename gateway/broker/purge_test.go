@@ -75,8 +75,8 @@ func TestPurge(t *testing.T) {
 	}
 }
 
-// TestPurgeIsConditional: who asks says which history is to end, so a request that
-// is repeated, or late, takes no records that it has not seen.
+// TestPurgeIsConditional: the request names the history to end, so a repeated or late request
+// deletes no records that its sender has not seen.
 func TestPurgeIsConditional(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
@@ -85,7 +85,7 @@ func TestPurgeIsConditional(t *testing.T) {
 	if got := n.next(0); got != 0 {
 		t.Fatalf("offset %d", got)
 	}
-	wantKind(t, "again", n.purge("t", 0, 1), tiers.Conflict, "history 2, not 1", "nothing was purged")
+	wantKind(t, "again", n.purge("t", 0, 1), tiers.Conflict, "history generation is 2, the request has 1", "nothing was purged")
 	wantKind(t, "with another partition", n.Purge(t.Context(), "t", History{1, 1}, History{0, 1}), tiers.Conflict)
 	wantKind(t, "no such partition", n.purge("t", 2, 1), tiers.UnknownTopicOrPartition)
 	wantKind(t, "no such topic", n.purge("u", 0, 1), tiers.UnknownTopicOrPartition)
@@ -100,10 +100,9 @@ func TestPurgeIsConditional(t *testing.T) {
 	}
 }
 
-// TestPurgeClosesWhatIsUnderWay: whoever still uses the old history is told so:
-// reads with the code that has a client validate its position, appends with one
-// that has it try again.
-func TestPurgeClosesWhatIsUnderWay(t *testing.T) {
+// TestPurgeFailsOperationsInFlight: operations on the old history fail. Reads get the code that makes
+// a client validate its position, and appends get a retriable one.
+func TestPurgeFailsOperationsInFlight(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	n.create("t", 1)
@@ -157,9 +156,8 @@ func TestTVH9PurgeThatFailsStaysClosed(t *testing.T) {
 	}
 }
 
-// TestPurgeWaitsForTheBucket: while the bucket is away the purge is not answered
-// as done, the partition is closed, and nothing of the old history goes. Then it
-// goes on by itself.
+// TestPurgeWaitsForTheBucket: while the bucket is unavailable, the purge is not acknowledged, the
+// partition is closed and nothing is deleted. Afterwards the purge resumes automatically.
 func TestPurgeWaitsForTheBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -168,7 +166,7 @@ func TestPurgeWaitsForTheBucket(t *testing.T) {
 		topic := n.create("t", 1, "remote.storage.enable", "true")
 		n.fill("t", 0, 3)
 		r.bucket.Add(memory.Fault{Ops: memory.OpPut, Err: errors.New("away"), Times: 2})
-		wantKind(t, "the purge", n.purge("t", 0, 1), tiers.RemoteUnavailable, "becomes visible once it is")
+		wantKind(t, "the purge", n.purge("t", 0, 1), tiers.RemoteUnavailable, "takes effect only after it has been written")
 		if got := n.next(0); got != tiers.NoOffset {
 			t.Errorf("a record was taken at %d", got)
 		}
@@ -180,12 +178,12 @@ func TestPurgeWaitsForTheBucket(t *testing.T) {
 	})
 }
 
-// refusing is a control plane that refuses purges.
-type refusing struct {
+// rejectingStore is a control plane that rejects purges.
+type rejectingStore struct {
 	control.Store
 }
 
-func (refusing) Purge(context.Context, control.Session, tiers.TopicID, map[int32]tiers.HistoryGen) (control.Topic, error) {
+func (rejectingStore) Purge(context.Context, control.Session, tiers.TopicID, map[int32]tiers.HistoryGen) (control.Topic, error) {
 	return control.Topic{}, tiers.E(tiers.StorageFailed, "purge", "", "no room")
 }
 
@@ -194,7 +192,7 @@ func TestPurgeThatDidNotHappen(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.change = quiet
-		r.store = refusing{r.store}
+		r.store = rejectingStore{r.store}
 		n := r.start()
 		n.create("t", 1)
 		n.next(0)
@@ -204,13 +202,13 @@ func TestPurgeThatDidNotHappen(t *testing.T) {
 	})
 }
 
-// TestFailedPurgeAcceptsNoLoss: acknowledged records are gone, and a purge of the
-// partition does not happen. It stays offline as it was: nobody accepted the loss.
+// TestFailedPurgeAcceptsNoLoss: acknowledged records are missing, and a purge of the partition
+// fails. It stays offline, because the loss was not accepted.
 func TestFailedPurgeAcceptsNoLoss(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.change = quiet
-		r.store = refusing{r.store}
+		r.store = rejectingStore{r.store}
 		n := r.start()
 		topic := n.create("t", 1)
 		for range 3 {

@@ -19,12 +19,12 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// ledger is what producers were told.
+// ledger records the responses that producers received.
 type ledger struct {
-	acked   map[tiers.Offset]string
-	unsure  map[string]bool // an error was answered that leaves the outcome open
-	refused int             // errors that promise that nothing was written
-	n       int
+	acked    map[tiers.Offset]string
+	unsure   map[string]bool // failed with an unknown outcome
+	rejected int             // errors that promise that nothing was written
+	n        int
 }
 
 // produce tries to write one record.
@@ -43,7 +43,7 @@ func (g *ledger) produce(n *node, topic string) {
 		g.unsure = map[string]bool{}
 	}
 	g.unsure[value] = true
-	g.refused++
+	g.rejected++
 }
 
 // values reads a partition from its start, offset by offset.
@@ -96,7 +96,7 @@ func (g *ledger) exact(t *testing.T, when string, got map[tiers.Offset]string) {
 	}
 }
 
-// quiet keeps everything away from the disk that is not asked for.
+// quiet disables background disk activity.
 func quiet(o *Options) {
 	o.ClaimEvery, o.SnapshotEvery = 24*time.Hour, 24*time.Hour
 }
@@ -130,12 +130,12 @@ func TestFailedSyncComesBack(t *testing.T) {
 		before := n.owner("bad", 0)
 		r.faulty.Add(fsys.Fault{Kinds: fsys.OpSyncData, Name: bad.ID.Hex(), Err: syscall.EIO})
 		b.produce(n, "bad")
-		if b.refused != 1 {
+		if b.rejected != 1 {
 			t.Fatal("a record was acknowledged that was not synced")
 		}
 		b.produce(n, "bad")
-		if h := n.Health(); b.refused != 2 || len(h.Offline) != 1 || !strings.Contains(h.Offline[0], "bad-0") {
-			t.Errorf("%d refused, %q", b.refused, h.Offline)
+		if h := n.Health(); b.rejected != 2 || len(h.Offline) != 1 || !strings.Contains(h.Offline[0], "bad-0") {
+			t.Errorf("%d refused, %q", b.rejected, h.Offline)
 		}
 		g.produce(n, "good")
 		time.Sleep(2 * time.Second)
@@ -147,7 +147,7 @@ func TestFailedSyncComesBack(t *testing.T) {
 		b.produce(n, "bad")
 		b.exact(t, "and goes on", n.values("bad"))
 		g.exact(t, "the other one", n.values("good"))
-		if g.refused != 0 {
+		if g.rejected != 0 {
 			t.Error("the other partition refused a record")
 		}
 		n.end()
@@ -160,9 +160,8 @@ func TestFailedSyncComesBack(t *testing.T) {
 	})
 }
 
-// TestFaultAtEveryFileOperation: each change of the disk fails once,
-// refused, torn or applied and reported as failed. The node comes back by itself,
-// and what was acknowledged is what can be read.
+// TestFaultAtEveryFileOperation fails each disk write once: rejected, torn, or applied but reported
+// as failed. The node recovers automatically, and exactly the acknowledged records are readable.
 func TestFaultAtEveryFileOperation(t *testing.T) {
 	t.Parallel()
 	work := func(n *node, g *ledger) {
@@ -196,8 +195,8 @@ func TestFaultAtEveryFileOperation(t *testing.T) {
 			g.check(t, when, n.values("orders"))
 			work(n, &g)
 			g.check(t, when+", later", n.values("orders"))
-			if g.refused > 0 && len(g.acked) < 7 {
-				t.Errorf("%s: %d acknowledged, %d refused", when, len(g.acked), g.refused)
+			if g.rejected > 0 && len(g.acked) < 7 {
+				t.Errorf("%s: %d acknowledged, %d refused", when, len(g.acked), g.rejected)
 			}
 			synced := r.disk.SyncedCopy()
 			n.end()
@@ -231,8 +230,7 @@ func TestFaultAtEveryFileOperation(t *testing.T) {
 	}
 }
 
-// TestFullDisk: a disk that is full makes its partitions read-only, with
-// the reason, and takes records again once there is room.
+// TestFullDisk: a full disk makes its partitions read-only, with the reason, until space is freed.
 func TestFullDisk(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -252,8 +250,8 @@ func TestFullDisk(t *testing.T) {
 		for range 40 {
 			g.produce(n, "orders")
 		}
-		if g.refused == 0 || len(g.acked) < 3 {
-			t.Fatalf("%d acknowledged, %d refused", len(g.acked), g.refused)
+		if g.rejected == 0 || len(g.acked) < 3 {
+			t.Fatalf("%d acknowledged, %d refused", len(g.acked), g.rejected)
 		}
 		h := n.Health()
 		if h.Full == nil || len(h.Offline) != 0 || !strings.Contains(h.Full.Error(), "no space left") {
@@ -284,8 +282,7 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// TestLostAcknowledgedRecordsStayOffline: a disk that forgets what it had synced
-// is not papered over.
+// TestLostAcknowledgedRecordsStayOffline: the loss of synced data is not hidden.
 func TestLostAcknowledgedRecordsStayOffline(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -360,12 +357,12 @@ func TestReopenAtOnce(t *testing.T) {
 func TestDiskThatFailsAgainAndAgain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var (
-			said strings.Builder
-			pen  sync.Mutex
+			logged strings.Builder
+			pen    sync.Mutex
 		)
 		r := newRig(t)
 		r.change = quiet
-		r.log = hclog.New(&hclog.LoggerOptions{Output: &said, Mutex: &pen, Level: hclog.Info})
+		r.log = hclog.New(&hclog.LoggerOptions{Output: &logged, Mutex: &pen, Level: hclog.Info})
 		n := r.start()
 		topic := n.create("orders", 1)
 		hits := r.faulty.Add(fsys.Fault{Kinds: fsys.OpSyncData, Name: topic.ID.Hex(), Err: syscall.EIO, Sticky: true})
@@ -378,7 +375,7 @@ func TestDiskThatFailsAgainAndAgain(t *testing.T) {
 			t.Errorf("%d acknowledged, %d times synced in an hour", len(g.acked), hits())
 		}
 		pen.Lock()
-		if lines := strings.Count(said.String(), "\n"); lines > 150 {
+		if lines := strings.Count(logged.String(), "\n"); lines > 150 {
 			t.Errorf("%d lines in the log", lines)
 		}
 		pen.Unlock()
@@ -392,8 +389,8 @@ func TestDiskThatFailsAgainAndAgain(t *testing.T) {
 	})
 }
 
-// TestWholeDiskComesBack: the recovery points could not be lowered, so the disk
-// went offline with all of its partitions; it mends, and they are opened again.
+// TestWholeDiskComesBack: the recovery points could not be lowered, so the disk went offline with
+// all of its partitions. They are reopened after it recovers.
 func TestWholeDiskComesBack(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -421,8 +418,8 @@ func TestWholeDiskComesBack(t *testing.T) {
 	})
 }
 
-// TestDataDirectoryIsGone: all partitions are offline, those that rest too, and say
-// why; they are back with what they had once the directory is.
+// TestDataDirectoryIsGone: all partitions, including idle ones, go offline and report why. They
+// return with their records when the directory does.
 func TestDataDirectoryIsGone(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -521,9 +518,9 @@ func TestFullDiskStarts(t *testing.T) {
 	})
 }
 
-// TestDamagedLogStartHidesNothing: log-start-offset-checkpoint has no checksum, as
+// TestCorruptLogStartHidesNothing: log-start-offset-checkpoint has no checksum, as
 // in Kafka; the row of the partition knows better, for both tiers.
-func TestDamagedLogStartHidesNothing(t *testing.T) {
+func TestCorruptLogStartHidesNothing(t *testing.T) {
 	for _, tier := range []string{"local", "remote"} {
 		r := newRig(t)
 		n := r.start()

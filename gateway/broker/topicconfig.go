@@ -12,17 +12,17 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// TopicSetting is one setting of topics: Kafka's name, type, default and bounds.
+// TopicSetting describes a topic setting: its Kafka name, type, default and valid values.
 type TopicSetting struct {
 	Name    string
-	Broker  string // Kafka's name of the node's default, "" if it has none
+	Broker  string // Kafka's name for the node-wide default, or ""
 	Type    int8   // ConfigType on the wire
 	Default string
-	Valid   string // the values that are accepted, in words
+	Valid   string // description of the valid values
 	Stored  bool   // accepted and kept, without effect on this server
 	Doc     string
 
-	check func(value string) (string, error) // the value as it is stored, or why not
+	check func(value string) (string, error) // validates a value and returns its stored form
 	apply func(c *partition.Config, value string)
 }
 
@@ -47,7 +47,7 @@ const (
 	week     = "604800000"
 	forever  = "9223372036854775807"
 	hour     = "3600000"
-	noBucket = "this node has no bucket: set bucket first"
+	noBucket = "remote storage needs an object store: configure the node's bucket setting first"
 )
 
 // TopicSettings lists all topic settings by name. bucket indicates whether the node has a bucket.
@@ -63,13 +63,13 @@ func segmentSettings() []TopicSetting {
 			"Size in bytes at which the active segment is rolled. Only closed segments are uploaded.",
 			func(c *partition.Config, n int64) { c.Local.SegmentBytes = n }),
 		integer("segment.ms", "log.roll.ms", TypeLong, week, 1, math.MaxInt64,
-			"Age of its first record, in milliseconds, at which the active segment is rolled.",
+			"Milliseconds after which the active segment is rolled, measured from its first record.",
 			func(c *partition.Config, n int64) { c.Local.SegmentAge = millis(n) }),
 		integer("segment.jitter.ms", "log.roll.jitter.ms", TypeLong, "0", 0, math.MaxInt64,
 			"Maximum random time, in milliseconds, that is subtracted from segment.ms, so that partitions do not all roll and upload at once.",
 			func(c *partition.Config, n int64) { c.Local.SegmentJitter = millis(n) }),
 		integer("segment.index.bytes", "log.index.size.max.bytes", TypeInt, "10485760", 12, math.MaxInt32,
-			"Size of an index file at which the active segment is closed.",
+			"Size of an index file at which the active segment is rolled.",
 			func(c *partition.Config, n int64) { c.Local.IndexBytes = n }),
 		integer("index.interval.bytes", "log.index.interval.bytes", TypeInt, "4096", 0, math.MaxInt32,
 			"Bytes of records between two entries of the offset index.",
@@ -113,8 +113,8 @@ func tierSettings(bucket bool) []TopicSetting {
 	return []TopicSetting{
 		enable,
 		integer("strandline.upload.max.age.ms", "", TypeLong, "900000", -1, math.MaxInt64,
-			"Milliseconds after its first append at which the active segment is rolled and uploaded, less up to 10% of jitter. It bounds what is lost with the disk. "+
-				"Values below 1000 count as 1000. -1 leaves only segment.ms and segment.bytes. Object-first topics roll after at most 15 minutes.",
+			"Milliseconds after its first append at which the active segment is rolled and uploaded, shortened by up to 10% of random jitter. This limits how many recent records are lost if the disk fails. "+
+				"Values below 1000 count as 1000. With -1, only segment.ms and segment.bytes roll segments. Object-first topics roll after at most 15 minutes.",
 			func(c *partition.Config, n int64) {
 				if n >= 0 {
 					c.UploadAge = max(millis(n), time.Second)
@@ -142,7 +142,7 @@ func ownSettings() []TopicSetting {
 		integer("flush.messages", "log.flush.interval.messages", TypeLong, forever, 1, math.MaxInt64,
 			"1 syncs every batch before it is acknowledged, overriding strandline.ack. Larger values have no effect.", inApplyFlush),
 		integer("flush.ms", "log.flush.interval.ms", TypeLong, forever, 0, math.MaxInt64,
-			"Longest time in milliseconds until a record is synced, if strandline.ack would allow more. 0 syncs every batch before it is acknowledged.", inApplyFlush),
+			"Maximum time in milliseconds until a record is synced to disk. It applies if strandline.ack would sync later. 0 syncs every batch before it is acknowledged.", inApplyFlush),
 	}
 }
 
@@ -161,7 +161,7 @@ func (s *topicSettings) applyFlush(c *partition.Config, set map[string]string) {
 	}
 }
 
-// millis is n milliseconds, or the longest duration there is.
+// millis converts n milliseconds to a duration, saturating at the maximum.
 func millis(n int64) time.Duration {
 	if n > math.MaxInt64/int64(time.Millisecond) {
 		return math.MaxInt64
@@ -169,8 +169,8 @@ func millis(n int64) time.Duration {
 	return time.Duration(n) * time.Millisecond
 }
 
-// window is a limit on timestamps: 0 stands for none in partition.Config, and the
-// longest for none in Kafka. A limit of 0 becomes the narrowest one.
+// window converts a timestamp limit. "No limit" is 0 in partition.Config and the maximum value in
+// Kafka, so Kafka's 0 becomes the smallest positive duration.
 func window(n int64) time.Duration {
 	d := millis(n)
 	if d == math.MaxInt64 {
@@ -179,12 +179,12 @@ func window(n int64) time.Duration {
 	return max(d, time.Millisecond)
 }
 
-// topicSettings is the table with the node's defaults in it.
+// topicSettings is the table of topic settings, with the node's defaults.
 type topicSettings struct {
 	list   []TopicSetting
 	byName map[string]*TopicSetting
 	static map[string]string // the node's own defaults
-	bucket bool              // the node has one
+	bucket bool              // whether the node has a bucket
 }
 
 func newTopicSettings(bucket bool, defaults map[string]string) (*topicSettings, error) {
@@ -212,7 +212,7 @@ func newSettings(list []TopicSetting, bucket bool, defaults map[string]string) (
 	return s, err
 }
 
-// CheckTopicDefaults returns nil if a node may have these defaults for topics.
+// CheckTopicDefaults validates a node's default topic settings.
 func CheckTopicDefaults(bucket bool, defaults map[string]string) error {
 	_, err := newTopicSettings(bucket, defaults)
 	return err
@@ -233,8 +233,7 @@ func (s *topicSettings) find(op, place, name string) (*TopicSetting, error) {
 	return nil, tiers.E(tiers.InvalidConfig, op, place, "unknown setting %q", name)
 }
 
-// check validates what was set, one by one and together, and returns it in the
-// form that is stored.
+// check validates settings individually and in combination, and returns their stored form.
 func (s *topicSettings) check(op, place string, set map[string]string) (map[string]string, error) {
 	out := make(map[string]string, len(set))
 	for name, value := range set {

@@ -220,8 +220,8 @@ func TestRetentionReachesThePartition(t *testing.T) {
 	}
 }
 
-// TestCompactedTopicBesideADefaultPolicy: what a node has policies delete of its topics is
-// not for one that keeps the newest record of each key, also if the default came later.
+// TestCompactedTopicBesideADefaultPolicy: the node's default retention policy does not apply to a
+// compacted topic, even if the default was added later.
 func TestCompactedTopicBesideADefaultPolicy(t *testing.T) {
 	s := settingsOf(t, true, map[string]string{policyModule: "builtin:tiered-age"})
 	set, err := s.check("create topic", "t", map[string]string{"cleanup.policy": "compact"})
@@ -236,7 +236,7 @@ func TestCompactedTopicBesideADefaultPolicy(t *testing.T) {
 	}
 }
 
-func TestBadSettingsAreRefusedWithAReason(t *testing.T) {
+func TestBadSettingsAreRejectedWithAReason(t *testing.T) {
 	with := settingsOf(t, true, nil)
 	without := settingsOf(t, false, nil)
 	for name, c := range map[string]struct {
@@ -247,12 +247,12 @@ func TestBadSettingsAreRefusedWithAReason(t *testing.T) {
 		"unknown":         {with, map[string]string{"retention.mss": "1"}, `did you mean "retention.ms"?`},
 		"unknown, ours":   {with, map[string]string{"strandline.acks": "os"}, `did you mean "strandline.ack"?`},
 		"unknown, far":    {with, map[string]string{"zzz": "1"}, `unknown setting "zzz"`},
-		"clean up how":    {with, map[string]string{"cleanup.policy": "delete,compress"}, "neither delete nor compact: compress"},
+		"clean up how":    {with, map[string]string{"cleanup.policy": "delete,compress"}, "(use delete or compact): compress"},
 		"no clean-up":     {with, map[string]string{"cleanup.policy": ""}, "to keep everything, set retention.ms=-1"},
-		"policy, compact": {with, map[string]string{"cleanup.policy": "compact", policyModule: "sha256:" + strings.Repeat("0", 64)}, "set it to compact,delete"},
+		"policy, compact": {with, map[string]string{"cleanup.policy": "compact", policyModule: "sha256:" + strings.Repeat("0", 64)}, "use compact,delete"},
 		"unknown codec":   {with, map[string]string{"compression.type": "brotli"}, "choose one of"},
-		"two replicas":    {with, map[string]string{"min.insync.replicas": "2"}, "a single node holds one copy"},
-		"no bucket":       {without, map[string]string{"remote.storage.enable": "true"}, "no bucket"},
+		"two replicas":    {with, map[string]string{"min.insync.replicas": "2"}, "a single node has only one replica"},
+		"no bucket":       {without, map[string]string{"remote.storage.enable": "true"}, "needs an object store"},
 		"not a number":    {with, map[string]string{"segment.bytes": "1MiB"}, "not a whole number of bytes"},
 		"below":           {with, map[string]string{"segment.bytes": "13"}, "not in range: 14 to 2147483647"},
 		"no message":      {with, map[string]string{"max.message.bytes": "0"}, "not in range: 1 to 2147483647"},
@@ -373,11 +373,11 @@ func equal(a, b map[string]string) bool {
 	return true
 }
 
-// TestSwitchingOffIsAChoice between keeping and deleting what is in the
-// bucket: whoever says neither is refused.
+// TestSwitchingOffIsAChoice between keeping and deleting the remote segments. A request that
+// chooses neither is rejected.
 func TestSwitchingOffIsAChoice(t *testing.T) {
 	s := settingsOf(t, true, nil)
-	const enable, forget, pause = "remote.storage.enable", "remote.log.delete.on.disable", "remote.log.copy.disable"
+	const enable, clearRollback, pause = "remote.storage.enable", "remote.log.delete.on.disable", "remote.log.copy.disable"
 	off := ConfigOp{enable, OpSet, new("false")}
 	for name, c := range map[string]struct {
 		before map[string]string
@@ -389,21 +389,21 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 		"paused, then off":           {map[string]string{pause: "true"}, []ConfigOp{off}, false},
 		"pausing":                    {map[string]string{}, []ConfigOp{{pause, OpSet, new("true")}}, true},
 		"pausing with local limits":  {map[string]string{"local.retention.ms": "1"}, []ConfigOp{{pause, OpSet, new("true")}}, true},
-		"deleting":                   {map[string]string{}, []ConfigOp{off, {forget, OpSet, new("true")}}, true},
-		"deleting, said before":      {map[string]string{forget: "true"}, []ConfigOp{off}, true},
-		"deleting, taken back":       {map[string]string{forget: "true"}, []ConfigOp{off, {forget, OpDelete, nil}}, false},
-		"off already":                {map[string]string{enable: "false"}, []ConfigOp{{forget, OpSet, new("false")}}, true},
-		"off, and whatever was said": {map[string]string{enable: "false", forget: "true"}, []ConfigOp{{forget, OpDelete, nil}}, true},
+		"deleting":                   {map[string]string{}, []ConfigOp{off, {clearRollback, OpSet, new("true")}}, true},
+		"deleting, said before":      {map[string]string{clearRollback: "true"}, []ConfigOp{off}, true},
+		"deleting, taken back":       {map[string]string{clearRollback: "true"}, []ConfigOp{off, {clearRollback, OpDelete, nil}}, false},
+		"off already":                {map[string]string{enable: "false"}, []ConfigOp{{clearRollback, OpSet, new("false")}}, true},
+		"off, and whatever was said": {map[string]string{enable: "false", clearRollback: "true"}, []ConfigOp{{clearRollback, OpDelete, nil}}, true},
 	} {
 		_, err := s.alter(control.Topic{Name: "t", Configs: c.before}, c.ops, false)
 		if (err == nil) != c.ok || err != nil && (tiers.KindOf(err) != tiers.InvalidConfig || !errors.Is(err, errSwitchOff)) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
-	// On a node whose default is off, dropping the setting switches it off too. That
-	// deletes nothing, whatever else the topic says: it must say so itself.
+	// On a node whose default is off, removing the setting also disables remote storage. That
+	// deletes nothing: only the topic's own setting can request a deletion.
 	s = settingsOf(t, true, map[string]string{enable: "false"})
-	for _, before := range []map[string]string{{enable: "true"}, {enable: "true", forget: "true"}} {
+	for _, before := range []map[string]string{{enable: "true"}, {enable: "true", clearRollback: "true"}} {
 		_, err := s.alter(control.Topic{Name: "t", Configs: before}, []ConfigOp{{enable, OpDelete, nil}}, false)
 		if !errors.Is(err, errSwitchOff) {
 			t.Errorf("dropping the setting: got %v", err)
@@ -411,7 +411,7 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 	}
 }
 
-func TestDescribeTellsSourcesAndSynonyms(t *testing.T) {
+func TestDescribeReportsSourcesAndSynonyms(t *testing.T) {
 	s := settingsOf(t, true, map[string]string{"segment.bytes": "1000"})
 	entries := map[string]ConfigEntry{}
 	for _, e := range s.describe(map[string]string{"segment.bytes": "2000", "retention.ms": "5"}) {
@@ -486,8 +486,8 @@ func TestPartitionDirIsReadBack(t *testing.T) {
 	}
 }
 
-// TestSettingsAreText: what the bucket could not give back as it is would be more there than a
-// topic may have, and no snapshot with it could be read.
+// TestSettingsAreText: invalid UTF-8 would grow in a snapshot beyond the topic's limit, and make
+// that snapshot unreadable.
 func TestSettingsAreText(t *testing.T) {
 	r := newRig(t)
 	n := r.start()

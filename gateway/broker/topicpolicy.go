@@ -33,7 +33,7 @@ var digestForm = regexp.MustCompile(`^(sha256:[0-9a-f]{64}|builtin:[a-z-]+)$`)
 type Policies interface {
 	partition.Policies
 
-	// Resolve returns the digest of the module that a name means.
+	// Resolve returns the digest of the module with the given name.
 	Resolve(ctx context.Context, name string) (digest string, err error)
 	// Name returns the NAME@VERSION of a module, empty if it cannot be read.
 	Name(ctx context.Context, digest string) string
@@ -47,20 +47,20 @@ type Policies interface {
 	Delete(ctx context.Context, digest string) error
 }
 
-// policyName is a setting that names a policy.
+// policyName returns a setting that names a policy.
 func policyName(name, doc string, apply func(*partition.Config, string)) TopicSetting {
 	return TopicSetting{
 		Name: name, Type: TypeString, Valid: "name or digest of a policy", Doc: doc, apply: apply,
 		check: func(v string) (string, error) {
 			if v = strings.TrimSpace(v); v != "" && !digestForm.MatchString(v) {
-				return "", invalidValue("not the digest of a module: expected sha256: and 64 hexadecimal digits")
+				return "", invalidValue("not a valid policy module digest: expected sha256: and 64 hexadecimal digits")
 			}
 			return v, nil
 		},
 	}
 }
 
-// policyConfig is a setting that has the settings of a policy.
+// policyConfig returns a setting that holds a policy's JSON settings.
 func policyConfig(name, doc string, apply func(*partition.Config, string)) TopicSetting {
 	return TopicSetting{
 		Name: name, Type: TypeString, Valid: "a JSON object", Doc: doc, apply: apply,
@@ -79,39 +79,39 @@ func decidingSettings() []TopicSetting {
 		"Consumer groups that must consume a record before a limit or policy can expire it. A group without committed offsets protects all records. Manual deletions ignore this setting.")
 	groups.apply = func(c *partition.Config, v string) { c.Retention.Groups = v }
 	return []TopicSetting{
-		policyName(policyModule, "Policy that replaces retention.* and local.retention.*: a pushed or built-in module from strandline policy list, by name, NAME@VERSION or digest. The digest is stored. Empty: none.",
+		policyName(policyModule, "Retention policy (a WebAssembly module) that replaces retention.* and local.retention.*: a pushed or built-in module from strandline policy list, by name, NAME@VERSION or digest. The digest is stored. Empty: none.",
 			func(c *partition.Config, v string) { c.Retention.Policy.Module = v }),
-		policyConfig(policySettings, "Settings of strandline.retention.policy. They carry over only to another version of the same policy.",
+		policyConfig(policySettings, "JSON settings passed to the policy in strandline.retention.policy. They are kept when the topic moves to another version of the same policy, but not to a different policy.",
 			func(c *partition.Config, v string) { c.Retention.Policy.Settings = cmp.Or(v, "{}") }),
-		policyName(shadowModule, "Retention policy that runs in every pass without effect. strandline policy status shows where it decides differently.",
+		policyName(shadowModule, "Retention policy to evaluate in every retention check without applying its decisions. strandline policy status shows where they differ from the decisions in effect.",
 			func(c *partition.Config, v string) { c.Retention.Shadow.Module = v }),
-		policyConfig(shadowSettings, "Settings of strandline.retention.policy.shadow. Empty: those of strandline.retention.policy.",
+		policyConfig(shadowSettings, "JSON settings passed to the policy in strandline.retention.policy.shadow. Empty: the settings of strandline.retention.policy.",
 			func(c *partition.Config, v string) { c.Retention.Shadow.Settings = v }),
 		groups,
 		boolean(legalHold, "", "false",
 			"Whether the topic is on legal hold. No record expires, and DeleteRecords, purges and topic deletion fail with POLICY_VIOLATION.",
 			func(c *partition.Config, on bool) { c.Retention.LegalHold = on }),
 		integer("strandline.retention.policy.min.ms", "", TypeLong, "0", 0, math.MaxInt64,
-			"Age in milliseconds below which a policy cannot expire records.",
+			"Age in milliseconds below which a retention policy cannot expire records.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.MinAge = millis(n) }),
 		integer("strandline.retention.policy.min.bytes", "", TypeLong, "0", 0, math.MaxInt64,
-			"Size in bytes below which a policy cannot shrink a partition.",
+			"Size in bytes below which a retention policy cannot shrink a partition.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.MinBytes = n }),
 		integer("strandline.retention.policy.max.percent", "", TypeInt, "10", 0, 100,
-			"Largest share of a partition's segments and bytes that a policy may expire in one pass. The hourly limit is three times as large. One segment is always allowed.",
+			"Maximum percentage of a partition's segments and bytes that a retention policy may expire in one retention check. The limit per hour is three times this value. Expiring one segment is always allowed.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.Percent = int(n) }),
 		integer("strandline.retention.policy.grace.ms", "", TypeLong, "86400000", 0, math.MaxInt64,
-			"Milliseconds for which the bucket keeps segments that a policy has expired. Consumers lose access at once. 0 deletes them immediately.",
+			"Milliseconds for which the bucket keeps segments that a retention policy has expired. Consumers lose access at once. 0 deletes them immediately.",
 			func(c *partition.Config, n int64) { c.Retention.Envelope.Grace = millis(n) }),
 	}
 }
 
-// policyOf is the policy that settings mean.
+// policyOf returns the policy that the given settings select.
 func (s *topicSettings) policyOf(set map[string]string) partition.Policy {
 	return s.config(set).Retention.Policy
 }
 
-// PolicyOf returns the policy that a topic has, and the one that it had before.
+// PolicyOf returns a topic's current and previous retention policies.
 func (b *Broker) PolicyOf(t control.Topic) (now, before partition.Policy) {
 	return b.configs.policyOf(t)
 }
@@ -134,7 +134,7 @@ func SetOf(t control.Topic) map[string]string {
 	return set
 }
 
-// pair is what a topic has of policies: the one that decides, and its shadow, for each kind.
+// pair holds a topic's active and shadow policies of each kind.
 type pair struct{ policy, shadow, compaction, compactionShadow partition.Policy }
 
 func (s *topicSettings) pairOf(set map[string]string) pair {
@@ -142,7 +142,8 @@ func (s *topicSettings) pairOf(set map[string]string) pair {
 	return pair{c.Retention.Policy, c.Retention.Shadow, c.Compaction.Policy, c.Compaction.Shadow}
 }
 
-// remember notes in next which policy a topic had, if it gets another one.
+// remember records the topic's current policy in next as the rollback target, if the policy
+// changes.
 func (s *topicSettings) remember(before, next map[string]string) {
 	was, now := s.pairOf(before), s.pairOf(next)
 	rememberUnder(previousPolicy, was.policy, now.policy, before, next)
@@ -160,9 +161,9 @@ func rememberUnder(key string, was, now partition.Policy, before, next map[strin
 	}
 }
 
-// forget clears the rollback target and unused policy settings. Expired records keep their grace
+// clearRollback clears the rollback target and unused policy settings. Expired records keep their grace
 // period.
-func (s *topicSettings) forget(next map[string]string, keepSettings bool) {
+func (s *topicSettings) clearRollback(next map[string]string, keepSettings bool) {
 	if next[previousPolicy] != "" {
 		next[previousPolicy] = " "
 	}
@@ -192,7 +193,7 @@ func (cf *configurator) dropSettings(ctx context.Context, t control.Topic, ops [
 			to = *o.Value
 		}
 	}
-	if from.Module == "" && t.Configs[settings] == before.Settings { // else they were set since
+	if from.Module == "" && t.Configs[settings] == before.Settings { // otherwise they were set afterwards
 		from = before
 	}
 	if to == "" || from.Module == "" || to == from.Module || cf.o.Policies == nil {
@@ -206,7 +207,7 @@ func (cf *configurator) dropSettings(ctx context.Context, t control.Topic, ops [
 	return append(ops, ConfigOp{Name: settings, Op: OpDelete})
 }
 
-// resolve replaces names of policies by their digests. It may ask the bucket.
+// resolve replaces policy names with their digests. It may read from the bucket.
 func (cf *configurator) resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp, error) {
 	out := slices.Clone(ops)
 	for i, o := range ops {
@@ -225,8 +226,8 @@ func (cf *configurator) resolve(ctx context.Context, ops []ConfigOp) ([]ConfigOp
 	return out, nil
 }
 
-// forgive releases a policy from quarantine when a change sets it again or promotes it from shadow.
-func (cf *configurator) forgive(t control.Topic, ops []ConfigOp) {
+// liftQuarantine releases a policy from quarantine when a change sets it again or promotes it from shadow.
+func (cf *configurator) liftQuarantine(t control.Topic, ops []ConfigOp) {
 	for _, o := range ops {
 		if (o.Name == policyModule || o.Name == compactionModule) && o.Op == OpSet && o.Value != nil && *o.Value != "" && cf.o.Policies != nil &&
 			(*o.Value == t.Configs[o.Name] || *o.Value == t.Configs[o.Name+".shadow"]) {
@@ -255,13 +256,13 @@ func (cf *configurator) resolveConfigs(ctx context.Context, configs map[string]*
 }
 
 func errNoPolicies(name string) error {
-	return tiers.E(tiers.InvalidConfig, "attach policy", name, "this node runs no policies")
+	return tiers.E(tiers.InvalidConfig, "attach policy", name, "policy modules are not enabled on this node")
 }
 
 // try loads the policies that next adds, to validate them.
 func (cf *configurator) try(ctx context.Context, before, next map[string]string) (pair, error) {
 	now := cf.settings.pairOf(next)
-	for _, p := range cf.settings.brought(before, next) {
+	for _, p := range cf.settings.addedPolicies(before, next) {
 		if cf.o.Policies == nil {
 			return now, errNoPolicies(p.Module)
 		}
@@ -272,8 +273,8 @@ func (cf *configurator) try(ctx context.Context, before, next map[string]string)
 	return now, cf.tryCompaction(ctx, before, next)
 }
 
-// brought returns the retention policies that a change adds.
-func (s *topicSettings) brought(before, next map[string]string) []partition.Policy {
+// addedPolicies returns the retention policies that a change adds.
+func (s *topicSettings) addedPolicies(before, next map[string]string) []partition.Policy {
 	now, was := s.pairOf(next), s.pairOf(before)
 	return slices.DeleteFunc([]partition.Policy{now.policy, now.shadow}, func(p partition.Policy) bool {
 		return p == (partition.Policy{}) || p == was.policy || p == was.shadow
@@ -290,7 +291,7 @@ func (b *Broker) RollbackPolicy(ctx context.Context, topic string) (partition.Po
 	}
 	now, before := b.PolicyOf(t)
 	if before == (partition.Policy{}) {
-		return partition.Policy{}, tiers.E(tiers.Conflict, op, topic, "the topic has no previous policy: unset %s to use retention.* instead", policyModule)
+		return partition.Policy{}, tiers.E(tiers.Conflict, op, topic, "the topic has no previous retention policy to roll back to: unset %s to use retention.* instead", policyModule)
 	}
 	return before, b.restorePolicy(ctx, op, topic, now, before)
 }
@@ -300,7 +301,7 @@ func (b *Broker) restorePolicy(ctx context.Context, op, topic string, from, to p
 	ops := []ConfigOp{{Name: policyModule, Value: &to.Module}, {Name: policySettings, Value: &to.Settings}}
 	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic) error {
 		if now, _ := b.PolicyOf(t); now != from {
-			return tiers.E(tiers.Conflict, op, topic, "the policy was changed concurrently")
+			return tiers.E(tiers.Conflict, op, topic, "another request changed the topic's retention policy concurrently")
 		}
 		return nil
 	})
@@ -317,7 +318,7 @@ func (b *Broker) RevertPolicy(ctx context.Context, topic string, from partition.
 	return before, b.restorePolicy(ctx, "revert policy", topic, from, before)
 }
 
-// checkHold refuses to delete records of a topic on legal hold.
+// checkHold returns an error if the topic is on legal hold, which forbids deleting records.
 func (cf *configurator) checkHold(op string, set map[string]string, topic string) error {
 	if v, _ := cf.settings.value(cf.settings.byName[legalHold], set); v != "true" {
 		return nil

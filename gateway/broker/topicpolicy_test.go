@@ -17,8 +17,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// shelf is a catalog: name of a module to its digest. It refuses settings with "bad".
-type shelf struct {
+// fakePolicies is a catalog that maps module names to digests. It rejects settings that contain
+// "bad".
+type fakePolicies struct {
 	names    map[string]string
 	tried    int
 	meet     func() // while a policy is being tried
@@ -26,7 +27,7 @@ type shelf struct {
 	forgiven []string
 }
 
-func (s *shelf) Resolve(_ context.Context, name string) (string, error) {
+func (s *fakePolicies) Resolve(_ context.Context, name string) (string, error) {
 	if digest, ok := s.names[name]; ok {
 		return digest, nil
 	}
@@ -34,11 +35,11 @@ func (s *shelf) Resolve(_ context.Context, name string) (string, error) {
 }
 
 // Name is made of the first and the last digit.
-func (*shelf) Name(_ context.Context, digest string) string {
+func (*fakePolicies) Name(_ context.Context, digest string) string {
 	return digest[7:8] + "@" + digest[len(digest)-1:]
 }
 
-func (s *shelf) Try(_ context.Context, p partition.Policy) error {
+func (s *fakePolicies) Try(_ context.Context, p partition.Policy) error {
 	s.tried++
 	if s.meet != nil {
 		s.meet()
@@ -49,35 +50,35 @@ func (s *shelf) Try(_ context.Context, p partition.Policy) error {
 	return nil
 }
 
-func (*shelf) Retain(context.Context, partition.Policy, *plugins.Pass) (partition.Answer, error) {
+func (*fakePolicies) Retain(context.Context, partition.Policy, *plugins.Pass) (partition.Answer, error) {
 	return partition.Answer{}, plugins.Fail(plugins.Trap, "unreachable")
 }
 
-func (*shelf) Shadow(context.Context, partition.Policy, *plugins.Pass) (partition.Answer, error) {
+func (*fakePolicies) Shadow(context.Context, partition.Policy, *plugins.Pass) (partition.Answer, error) {
 	return partition.Answer{}, plugins.Fail(plugins.Trap, "unreachable")
 }
 
-func (*shelf) Note(partition.Judgement) {}
+func (*fakePolicies) Note(partition.Judgement) {}
 
-func (s *shelf) Forgive(digest string) { s.forgiven = append(s.forgiven, digest) }
+func (s *fakePolicies) Forgive(digest string) { s.forgiven = append(s.forgiven, digest) }
 
-func (s *shelf) Has(_ context.Context, digest string) error {
+func (s *fakePolicies) Has(_ context.Context, digest string) error {
 	if slices.Contains(s.deleted, digest) {
 		return tiers.E(tiers.InvalidConfig, "find policy", digest, "%w", plugins.Fail(plugins.Missing, "there is no such module"))
 	}
 	return nil
 }
 
-func (s *shelf) Delete(_ context.Context, digest string) error {
+func (s *fakePolicies) Delete(_ context.Context, digest string) error {
 	s.deleted = append(s.deleted, digest)
 	return nil
 }
 
 func digest(c string) string { return "sha256:" + strings.Repeat(c, 64) }
 
-func withShelf(t *testing.T) (*rig, *shelf) {
+func withFakePolicies(t *testing.T) (*rig, *fakePolicies) {
 	t.Helper()
-	r, s := newRig(t), &shelf{names: map[string]string{"one": digest("1"), "two": digest("2")}}
+	r, s := newRig(t), &fakePolicies{names: map[string]string{"one": digest("1"), "two": digest("2")}}
 	r.change = func(o *Options) { o.Policies = s }
 	return r, s
 }
@@ -91,10 +92,10 @@ func (n *node) set(pairs ...string) error {
 	return n.AlterConfigs(n.t.Context(), "orders", ops, false, false)
 }
 
-// TestPolicyOfATopic: a name becomes a digest once, what does not load is refused with its
-// class, and a rollback brings back what was there, through a restart.
+// TestPolicyOfATopic: a name is resolved to a digest once, a module that fails to load is rejected
+// with its failure class, and a rollback restores the previous policy, even after a restart.
 func TestPolicyOfATopic(t *testing.T) {
-	r, s := withShelf(t)
+	r, s := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 1, policyModule, "one", policySettings, ` {"b": 1, "a": 2} `)
 	have := func(when, module, settings, before string) {
@@ -111,7 +112,7 @@ func TestPolicyOfATopic(t *testing.T) {
 		}
 	}
 	have("created", digest("1"), `{"a":2,"b":1}`, "")
-	delete(s.names, "one") // what the name means now is nobody's business
+	delete(s.names, "one") // the stored digest no longer depends on the name
 	if err := n.set("retention.ms", "1000"); err != nil || s.tried != 1 {
 		t.Errorf("another setting: %v, tried %d times", err, s.tried)
 	}
@@ -146,7 +147,7 @@ func TestPolicyOfATopic(t *testing.T) {
 // TestSettingsBelongToAPolicy: another version of it keeps them, another one does not get
 // them, also if there was none in between.
 func TestSettingsBelongToAPolicy(t *testing.T) {
-	r, _ := withShelf(t)
+	r, _ := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 1, policyModule, digest("1"), policySettings, `{"a":1}`)
 	next := digest("1")[:70] + "2"
@@ -176,10 +177,10 @@ func TestSettingsBelongToAPolicy(t *testing.T) {
 	}
 }
 
-// TestShadowTakesOver: a policy that has failed too often while it only looked on is asked
-// again once it is to decide.
+// TestShadowTakesOver: a policy that was quarantined as a shadow policy is invoked again once it
+// becomes active.
 func TestShadowTakesOver(t *testing.T) {
-	r, s := withShelf(t)
+	r, s := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 1, policyModule, digest("1"), shadowModule, digest("2"))
 	if err := n.set(policyModule, digest("2")); err != nil || !slices.Equal(s.forgiven, []string{digest("2")}) {
@@ -190,7 +191,7 @@ func TestShadowTakesOver(t *testing.T) {
 // TestPolicyThatChangesMeanwhile: of two changes at the same time the later one does not
 // get what was never tried.
 func TestPolicyThatChangesMeanwhile(t *testing.T) {
-	r, s := withShelf(t)
+	r, s := withFakePolicies(t)
 	s.names["two"] = digest("1")[:70] + "2" // another version, which has the settings of the first
 	n := r.start()
 	n.create("orders", 1, policyModule, "one")
@@ -206,16 +207,16 @@ func TestPolicyThatChangesMeanwhile(t *testing.T) {
 	}
 }
 
-// TestTopicWithoutPolicies: a node that runs none says so.
+// TestTopicWithoutPolicies: a node without policies reports that they are not enabled.
 func TestTopicWithoutPolicies(t *testing.T) {
 	n := newRig(t).start()
 	n.create("orders", 1)
-	wantKind(t, "by name", n.set(policyModule, "one"), tiers.InvalidConfig, "runs no policies")
-	wantKind(t, "by digest", n.set(policyModule, digest("1")), tiers.InvalidConfig, "runs no policies")
+	wantKind(t, "by name", n.set(policyModule, "one"), tiers.InvalidConfig, "policy modules are not enabled")
+	wantKind(t, "by digest", n.set(policyModule, digest("1")), tiers.InvalidConfig, "policy modules are not enabled")
 }
 
-// TestLegalHold: a topic on legal hold is neither trimmed nor purged nor deleted, and
-// health says nothing about it: somebody wanted it.
+// TestLegalHold: a topic on legal hold cannot be trimmed, purged or deleted. The hold is
+// deliberate, so it causes no health warning.
 func TestLegalHold(t *testing.T) {
 	n := newRig(t).start()
 	topic := n.create("orders", 1, legalHold, "true")
@@ -236,9 +237,9 @@ func TestLegalHold(t *testing.T) {
 	}
 }
 
-// TestLegalHoldTellsWhatMayStillGo: a trim of before that is not settled, or not known to
-// be, is told to whoever sets the hold, and again until it is.
-func TestLegalHoldTellsWhatMayStillGo(t *testing.T) {
+// TestLegalHoldReportsPendingDeletions: setting the hold fails while an earlier trim may still
+// complete, and keeps failing until its outcome is known.
+func TestLegalHoldReportsPendingDeletions(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.change = quiet
@@ -281,9 +282,9 @@ func TestLegalHoldTellsWhatMayStillGo(t *testing.T) {
 	})
 }
 
-// TestHealthTellsOfPoliciesThatFail: by partition, with the reason.
-func TestHealthTellsOfPoliciesThatFail(t *testing.T) {
-	r, _ := withShelf(t)
+// TestHealthReportsFailingPolicies: by partition, with the reason.
+func TestHealthReportsFailingPolicies(t *testing.T) {
+	r, _ := withFakePolicies(t)
 	n := r.start()
 	n.create("orders", 2, policyModule, "one")
 	n.create("others", 1)

@@ -20,13 +20,13 @@ func retentionSettings() []TopicSetting {
 	return []TopicSetting{
 		cleanup(),
 		integer("retention.ms", "log.retention.ms", TypeLong, week, -1, math.MaxInt64,
-			"How long records are kept, in milliseconds from the newest timestamp in their segment. -1: no limit. A future timestamp causes a warning; it retains a remote segment and all later ones, while a topic without remote storage uses the time of the last append instead. A segment without timestamps ages from its upload or last append.",
+			"How long records are kept, in milliseconds from the newest timestamp in their segment. -1: no limit. A timestamp in the future causes a warning and keeps its remote segment and all later ones from expiring; without remote storage, the time of the last append is used instead. A segment without timestamps ages from its upload or last append.",
 			func(c *partition.Config, n int64) { c.Retention.Total.Age = age(n) }),
 		integer("retention.bytes", "log.retention.bytes", TypeLong, "-1", -1, math.MaxInt64,
 			"Size to which retention reduces a partition, counting each record once across tiers. The oldest segments are deleted as long as at least this much remains. -1: no limit.",
 			func(c *partition.Config, n int64) { c.Retention.Total.Bytes = n }),
 		integer("local.retention.ms", "log.local.retention.ms", TypeLong, "-2", sameAsTotal, math.MaxInt64,
-			"How long uploaded segments also stay on local disk, from their newest timestamp, or from the last append if that timestamp is missing or in the future. -2: same as retention.ms. -1: no limit.",
+			"How long uploaded segments also stay on local disk, in milliseconds from their newest timestamp, or from the last append if that timestamp is missing or in the future. -2: same as retention.ms. -1: no limit.",
 			func(c *partition.Config, n int64) { c.Retention.Local.Age = age(n) }),
 		integer("local.retention.bytes", "log.local.retention.bytes", TypeLong, "-2", sameAsTotal, math.MaxInt64,
 			"Size to which a partition's local log is reduced by evicting uploaded segments. -2: same as retention.bytes. -1: no limit.",
@@ -43,7 +43,7 @@ const (
 	byKey         = "compact"
 )
 
-// cleanup is cleanup.policy.
+// cleanup returns the setting cleanup.policy.
 func cleanup() TopicSetting {
 	t := TopicSetting{
 		Name: cleanupPolicy, Broker: "log.cleanup.policy", Type: TypeList, Default: byRetention, Valid: "delete, compact, or both with a comma between them",
@@ -54,7 +54,7 @@ func cleanup() TopicSetting {
 		var out []string
 		for _, w := range words(value) {
 			if w != byRetention && w != byKey {
-				return "", invalidValue("neither delete nor compact: " + w)
+				return "", invalidValue("unknown cleanup policy (use delete or compact): " + w)
 			}
 			if !slices.Contains(out, w) {
 				out = append(out, w)
@@ -74,7 +74,7 @@ func (s *topicSettings) deletes(set map[string]string) bool {
 	return slices.Contains(words(v), byRetention)
 }
 
-// age is a limit in milliseconds. Negative ones keep their meaning.
+// age converts a limit in milliseconds to a duration. Negative values keep their special meaning.
 func age(n int64) time.Duration {
 	if n < 0 {
 		return time.Duration(n)
@@ -88,7 +88,7 @@ func (s *topicSettings) resolveRetention(c *partition.Config, set map[string]str
 	r := &c.Retention
 	if !s.deletes(set) {
 		r.Total.Bytes, r.Total.Age = -1, -1
-		r.Policy.Module = "" // a default of the node: checkTogether refuses one of the topic
+		r.Policy.Module = "" // this is a node default, because checkTogether rejects a topic override
 	}
 	r.Local.Bytes = narrower(r.Local.Bytes, r.Total.Bytes)
 	r.Local.Age = time.Duration(narrower(int64(r.Local.Age), int64(r.Total.Age)))
@@ -108,7 +108,7 @@ func (s *topicSettings) resolveRetention(c *partition.Config, set map[string]str
 	r.ForgetRemote = r.ForgetRemote && s.bucket && !c.Remote && set[enableRemote] == "false"
 }
 
-// narrower is local within total; -1 is no limit.
+// narrower returns the local limit, capped at the total limit. -1 means no limit.
 func narrower(local, total int64) int64 {
 	switch {
 	case local == sameAsTotal || local == -1:
@@ -127,21 +127,21 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 	}
 	number := func(name string) int64 {
 		v, _ := s.value(s.byName[name], set)
-		n, _ := strconv.ParseInt(v, 10, 64) // was checked
+		n, _ := strconv.ParseInt(v, 10, 64) // already validated
 		return n
 	}
 	for _, unit := range []string{"ms", "bytes"} {
 		if !s.remote(set) {
-			break // Kafka does not look at local.* either where nothing is copied
+			break // Kafka also ignores local.* when nothing is uploaded
 		}
 		total, local := number("retention."+unit), number("local.retention."+unit)
 		if total != -1 && s.deletes(set) && local != sameAsTotal && (local == -1 || local > total) {
-			return invalidValue(fmt.Sprintf("local.retention.%s=%d exceeds retention.%s=%d: lower it, or use -2 for the same value",
+			return invalidValue(fmt.Sprintf("local.retention.%s=%d exceeds retention.%s=%d: lower the local limit, or set it to -2 to use the same value",
 				unit, local, unit, total))
 		}
 	}
 	if module, source := s.value(s.byName[policyModule], set); module != "" && source == SourceTopic && !s.deletes(set) {
-		return invalidValue(policyModule + " requires that " + cleanupPolicy + " includes delete: set it to compact,delete")
+		return invalidValue(policyModule + " requires that " + cleanupPolicy + " includes delete: use compact,delete")
 	}
 	for _, name := range []string{compactionModule, compactionShadow} {
 		if set[name] != "" && !s.config(set).Keyed {
@@ -156,7 +156,7 @@ func (s *topicSettings) checkTogether(set map[string]string) error {
 
 const enableRemote = "remote.storage.enable"
 
-// remote reports whether segments are copied under these settings.
+// remote reports whether segments are uploaded under these settings.
 func (s *topicSettings) remote(set map[string]string) bool {
 	v, _ := s.value(s.byName[enableRemote], set)
 	return v == "true"

@@ -56,7 +56,7 @@ func TestOwnerOfNothing(t *testing.T) {
 	wantKind(t, "no id", err, tiers.UnknownTopicID)
 }
 
-func TestCreateTopicRefusals(t *testing.T) {
+func TestCreateTopicRejections(t *testing.T) {
 	n := newRig(t).start()
 	n.create("a.b", 1)
 	node := []tiers.NodeID{1}
@@ -268,7 +268,7 @@ func TestNodeConfigsAreReadOnlyAndSorted(t *testing.T) {
 	}
 }
 
-func TestChangesAreInTheBucketBeforeTheAnswer(t *testing.T) {
+func TestChangesAreInTheBucketBeforeTheResponse(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	read := func() map[string]control.Topic {
@@ -307,14 +307,14 @@ func TestChangesAreInTheBucketBeforeTheAnswer(t *testing.T) {
 	}
 }
 
-// TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket: the answer is retriable,
-// the change is brought out in the background, and a retry finds it.
+// TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket: the error is retriable, the change is
+// published in the background, and a retry finds it.
 func TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket(t *testing.T) {
 	n := newRig(t)
 	b := n.start()
 	hits := n.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change", Sticky: true, Err: remote.ErrUnavailable})
 	_, err := b.CreateTopic(t.Context(), CreateTopic{Name: "orders", Partitions: 1, Replication: 1})
-	wantKind(t, "create", err, tiers.RemoteUnavailable, "becomes visible once it is")
+	wantKind(t, "create", err, tiers.RemoteUnavailable, "takes effect only after it has been written")
 	if _, ok := b.Catalog().Topic("orders"); ok {
 		t.Error("the topic is visible before it is in the bucket")
 	}
@@ -323,10 +323,10 @@ func TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket(t *testing.T) {
 	}
 	_, err = b.AutoCreate(t.Context(), "orders")
 	wantKind(t, "auto-create while the bucket is away", err, tiers.RemoteUnavailable)
-	// The next change is not made: to say of it that it becomes visible would be a lie.
+	// The next change is not stored, so its error must not promise that it takes effect.
 	_, err = b.CreateTopic(t.Context(), CreateTopic{Name: "others", Partitions: 1, Replication: 1})
 	wantKind(t, "another", err, tiers.RemoteUnavailable, "this change was not made, because an earlier change is not in the bucket yet; try again")
-	if strings.Contains(err.Error(), "becomes visible") || !strings.Contains(b.Health().Publishing.Error(), "becomes visible") {
+	if strings.Contains(err.Error(), "takes effect only after") || !strings.Contains(b.Health().Publishing.Error(), "takes effect only after") {
 		t.Errorf("%v; health %v", err, b.Health().Publishing)
 	}
 	if hits() < 2 {
@@ -407,9 +407,9 @@ func TestDeleteTopic(t *testing.T) {
 	}
 }
 
-// TestFoldersOfNoTopic: the control plane has lost a topic, whose name a client would
-// soon make anew. Where other nodes delete topics, one may just have been away.
-func TestFoldersOfNoTopic(t *testing.T) {
+// TestDirectoriesOfUnknownTopics: the control plane has lost a topic, which a client would soon recreate. If
+// other nodes can delete topics, this node may just have been offline.
+func TestDirectoriesOfUnknownTopics(t *testing.T) {
 	for _, peers := range []bool{false, true} {
 		r := newRig(t)
 		r.change = func(o *Options) { o.Peers = peers }
@@ -421,7 +421,7 @@ func TestFoldersOfNoTopic(t *testing.T) {
 			r.start()
 		} else {
 			_, err := r.tryStart()
-			wantKind(t, "start", err, tiers.StorageFailed, "control plane is older", "move the directory away")
+			wantKind(t, "start", err, tiers.StorageFailed, "control plane is out of date", "move the directory elsewhere")
 		}
 		if _, err := r.disk.Stat(stray); err != nil {
 			t.Errorf("a folder that nobody deleted is gone: %v", err)
@@ -429,7 +429,7 @@ func TestFoldersOfNoTopic(t *testing.T) {
 	}
 }
 
-func TestPartitionsOfAnotherNodeAreRefused(t *testing.T) {
+func TestPartitionsOfAnotherNodeAreRejected(t *testing.T) {
 	r := newRig(t)
 	n := r.start()
 	n.create("orders", 1)
@@ -474,7 +474,7 @@ func TestEndedContextsChangeNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := n.CreateTopic(ctx, CreateTopic{Name: "orders", Partitions: 1, Replication: 1})
-	wantKind(t, "while another change is under way", err, tiers.TimedOut, "nothing was done")
+	wantKind(t, "while another change is under way", err, tiers.TimedOut, "nothing was changed")
 	n.updates.leave()
 	n.end()
 	_, err = n.CreateTopic(t.Context(), CreateTopic{Name: "orders", Partitions: 1, Replication: 1})

@@ -21,14 +21,14 @@ const (
 	claimKey = "cluster/claim"
 	// claimTries limits how many races with other starting processes AcquireClaim may lose.
 	claimTries = 100
-	// maxClaim is far above what a claim needs and below what every store can
-	// refuse with 412 without breaking the connection.
+	// maxClaim is the size limit of a claim. It is far above what a claim needs, and small enough
+	// for every store to reject the write with 412 without breaking the connection.
 	maxClaim = 64 << 10
 )
 
 // ClaimOptions identify the node that claims a bucket.
 type ClaimOptions struct {
-	Cluster  string // the cluster id; a bucket claimed by another cluster is refused
+	Cluster  string // cluster ID; a bucket claimed by another cluster is rejected
 	Node     tiers.NodeID
 	Instance string // unique to each process start
 	// Known identifies the instances that ran on this data directory. A claim left by any other
@@ -72,10 +72,10 @@ type Claim struct {
 
 	rec ClaimRecord // immutable; each write adds PutID, At and Released to a copy
 
-	mu   sync.Mutex // held over a write
+	mu   sync.Mutex // held during a write
 	etag string     // of the latest version known to be this holder's
 
-	deadline atomic.Pointer[time.Time] // of the lease; nil without one
+	deadline atomic.Pointer[time.Time] // end of the lease; nil without a lease
 	leaseErr atomic.Pointer[error]
 }
 
@@ -88,9 +88,8 @@ func ReadClaim(ctx context.Context, b remote.Bucket) (rec ClaimRecord, ok bool, 
 	return rec, err == nil, err
 }
 
-// AcquireClaim takes the claim, raising its generation. Error kinds: Conflict if
-// another cluster holds it (the message says how to rebuild or choose another
-// prefix), RemoteUnavailable.
+// AcquireClaim takes the claim and increments its generation. It fails with Conflict if another
+// cluster holds the claim, and with RemoteUnavailable if the bucket cannot be reached.
 func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim, error) {
 	for range claimTries {
 		old, etag, err := readClaim(ctx, b)
@@ -99,28 +98,28 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		case errors.Is(err, remote.ErrNotFound):
 			cond = remote.Cond{Absent: true}
 			if old.Generation, err = unclaimed(ctx, b, o.Cluster); err != nil {
-				return nil, claimError("acquire claim", b, err)
+				return nil, claimError("acquire bucket claim", b, err)
 			}
 		case err != nil:
-			return nil, claimError("acquire claim", b, err)
+			return nil, claimError("acquire bucket claim", b, err)
 		case o.Replaces != "" && old.PutID != o.Replaces:
-			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(), "node %d renewed or took the claim in the meantime", old.Node)
+			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(), "node %d renewed or took the bucket's ownership claim while this node was waiting for it", old.Node)
 		case old.Cluster != o.Cluster:
-			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
+			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"the bucket belongs to cluster %s (node %d, since %s) and this node to cluster %s: choose another bucket or "+
 					"prefix, or restore that cluster with `strandline rebuild` into an empty data directory",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), o.Cluster)
 		case o.Known != nil && !o.Known(old.Instance) && old.Shared():
-			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
+			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"the bucket has belonged to a cluster on PostgreSQL since %s: start the node with --control and that database's URL", old.At.Format(time.RFC3339))
 		case o.Known != nil && !o.Known(old.Instance):
-			return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(),
+			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"this data directory is out of date: another data directory of cluster %s has claimed the bucket "+
 					"(node %d, since %s, generation %d). Use that directory, or run `strandline rebuild` into an empty data "+
 					"directory; `strandline serve --take-over` uses this one and discards the other's writes",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), old.Generation)
 		case !old.Released && o.Log != nil:
-			o.Log.Info("taking over a bucket claim that was not released",
+			o.Log.Info("taking over the bucket's ownership claim, which the previous process did not release",
 				"bucket", b.String(), "generation", old.Generation, "node", old.Node, "since", old.At.Format(time.RFC3339))
 		}
 		c := &Claim{bucket: b, now: o.Now, rec: ClaimRecord{
@@ -135,13 +134,13 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 			err = c.checkGenerationUnused(ctx)
 		}
 		if err != nil {
-			return nil, claimError("acquire claim", b, err)
+			return nil, claimError("acquire bucket claim", b, err)
 		}
 		if won {
 			return c, nil
 		}
 	}
-	return nil, tiers.E(tiers.Conflict, "acquire claim", b.String(), "lost %d races: other processes keep starting on this bucket", claimTries)
+	return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(), "another process changed the bucket's ownership claim during each of %d attempts; make sure that only one node uses this prefix", claimTries)
 }
 
 // checkGenerationUnused covers stores where If-Match creates a missing object. There a write
@@ -149,7 +148,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 func (c *Claim) checkGenerationUnused(ctx context.Context) error {
 	newest, err := unclaimed(ctx, c.bucket, c.rec.Cluster)
 	if err == nil && newest >= c.rec.Generation {
-		return tiers.E(tiers.Conflict, "acquire claim", c.bucket.String(), "another node has already used generation %d; make sure that only one node uses this prefix", newest)
+		return tiers.E(tiers.Conflict, "acquire bucket claim", c.bucket.String(), "another node has already claimed the bucket with claim generation %d; make sure that only one node uses this prefix", newest)
 	}
 	return err
 }
@@ -160,8 +159,8 @@ func (c *Claim) checkGenerationUnused(ctx context.Context) error {
 func unclaimed(ctx context.Context, b remote.Bucket, cluster string) (last int64, err error) {
 	st, rep, err := ReadJournal(ctx, b)
 	if err == nil && st.Cluster != "" && st.Cluster != cluster {
-		err = tiers.E(tiers.Conflict, "acquire claim", b.String(),
-			"the bucket is unclaimed, but it holds cluster %s and this node belongs to cluster %s: choose another bucket or"+
+		err = tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
+			"no node owns the bucket, but it holds the data of cluster %s and this node belongs to cluster %s: choose another bucket or"+
 				" prefix, or restore that cluster with `strandline rebuild` into an empty data directory", st.Cluster, cluster)
 	}
 	return rep.Newest, err
@@ -191,7 +190,7 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool) (won
 		c.etag = obj.ETag
 		return true, nil
 	case errors.Is(err, remote.ErrPrecondition), errors.Is(err, remote.ErrConflict), errors.Is(err, remote.ErrUnknownOutcome):
-	case errors.Is(err, remote.ErrNotFound): // If-Match on a claim that somebody removed
+	case errors.Is(err, remote.ErrNotFound): // If-Match on a claim that was deleted
 		return false, nil
 	default:
 		return false, err
@@ -209,7 +208,7 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool) (won
 	return now.PutID == rec.PutID, nil
 }
 
-// Generation rises with every start on this bucket.
+// Generation returns the claim's generation, which increases with every start on this bucket.
 func (c *Claim) Generation() int64 { return c.rec.Generation }
 
 // Check rereads the claim and returns StaleFence if another instance holds it.
@@ -220,19 +219,21 @@ func (c *Claim) Check(ctx context.Context) error {
 	rec, _, err := readClaim(ctx, c.bucket)
 	switch {
 	case errors.Is(err, remote.ErrNotFound):
-		return tiers.E(tiers.StaleFence, "check claim", c.bucket.String(), "the object %s is gone", claimKey)
+		return tiers.E(tiers.StaleFence, "check claim", c.bucket.String(), "the object %s, which records the bucket's owner, no longer exists", claimKey)
 	case err != nil:
 		return claimError("check claim", c.bucket, err)
 	case rec.Instance != c.rec.Instance || rec.Generation != c.rec.Generation:
 		return tiers.E(tiers.StaleFence, "check claim", c.bucket.String(),
-			"node %d took it over at %s (generation %d, ours was %d)", rec.Node, rec.At.Format(time.RFC3339), rec.Generation, c.rec.Generation)
+			"node %d took over the bucket at %s (claim generation %d; this node had %d)", rec.Node, rec.At.Format(time.RFC3339), rec.Generation, c.rec.Generation)
 	}
 	return nil
 }
 
-// Release marks the claim as given up by a clean shutdown; it is never deleted and
-// its generation never falls.
-func (c *Claim) Release(ctx context.Context) error { return c.rewrite(ctx, "release claim", true) }
+// Release marks the claim as released by a clean shutdown. The claim object is never deleted, and
+// its generation never decreases.
+func (c *Claim) Release(ctx context.Context) error {
+	return c.rewrite(ctx, "release bucket claim", true)
+}
 
 // rewrite replaces this holder's claim. A write can lose to an earlier one of the same holder
 // whose outcome was unknown, so only Check decides that the claim is lost.
@@ -254,24 +255,24 @@ func (c *Claim) rewrite(ctx context.Context, op string, released bool) error {
 			return err
 		}
 	}
-	return tiers.E(tiers.RemoteUnavailable, op, c.bucket.String(), "the store did not apply the write")
+	return tiers.E(tiers.RemoteUnavailable, op, c.bucket.String(), "the object store did not apply the write of the bucket's ownership claim")
 }
 
 // readClaim also returns the ETag. It rereads an undecodable claim, so that corruption in transit
 // is not mistaken for a corrupt or absent claim.
 func readClaim(ctx context.Context, b remote.Bucket) (rec ClaimRecord, etag string, err error) {
-	o, damage, err := remote.ReadSound(ctx, b, claimKey, maxClaim, func(raw []byte) (err error) {
+	o, corrupt, err := remote.ReadSound(ctx, b, claimKey, maxClaim, func(raw []byte) (err error) {
 		rec, err = decodeClaim(raw)
 		return err
 	})
 	switch {
 	case err != nil:
 		return ClaimRecord{}, "", err
-	case errors.Is(damage, remote.ErrNotFound):
-		return ClaimRecord{}, "", damage
-	case damage != nil:
-		return ClaimRecord{}, "", tiers.E(tiers.CorruptMessage, "read claim", b.String(),
-			"the object %s is damaged: %w; if no node uses the bucket, delete that object and start again", claimKey, damage)
+	case errors.Is(corrupt, remote.ErrNotFound):
+		return ClaimRecord{}, "", corrupt
+	case corrupt != nil:
+		return ClaimRecord{}, "", tiers.E(tiers.CorruptMessage, "read bucket claim", b.String(),
+			"the object %s is corrupt: %w; if no node uses the bucket, delete that object and start again", claimKey, corrupt)
 	}
 	return rec, o.ETag, nil
 }
@@ -291,7 +292,7 @@ func decodeClaim(raw []byte) (ClaimRecord, error) {
 	return rec, nil
 }
 
-// claimError gives an error of a bucket its kind.
+// claimError wraps a bucket error with the matching error kind.
 func claimError(op string, b remote.Bucket, err error) error {
 	if tiers.KindOf(err) != tiers.Other {
 		return err
@@ -302,5 +303,6 @@ func claimError(op string, b remote.Bucket, err error) error {
 // SharedInstancePrefix begins the instance of a claim that belongs to a cluster's database.
 const SharedInstancePrefix = "cluster-"
 
-// Shared reports whether a cluster holds the claim. It keeps it even while all its nodes are stopped.
+// Shared reports whether a cluster holds the claim. A cluster keeps the claim even while all of its
+// nodes are stopped.
 func (r ClaimRecord) Shared() bool { return strings.HasPrefix(r.Instance, SharedInstancePrefix) }

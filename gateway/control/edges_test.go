@@ -14,7 +14,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// overtaken is a bucket where somebody else is faster with the first write.
+// overtaken is a bucket in which another node wins the first write.
 type overtaken struct {
 	remote.Bucket
 	first func()
@@ -51,29 +51,28 @@ func TestClaimOvertaken(t *testing.T) {
 	}
 }
 
-// TestR8RaiseIsRememberedBeforeItIsAnswered: an owner hears that its log start was
-// raised when the bucket knows it, and only then; a raise that the
-// store refuses is not remembered.
-func TestR8RaiseIsRememberedBeforeItIsAnswered(t *testing.T) {
+// TestR8RaiseIsPublishedBeforeItIsAcknowledged: a raised log start is acknowledged only once it is in
+// the bucket. A raise that the store rejects is not published.
+func TestR8RaiseIsPublishedBeforeItIsAcknowledged(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	topic := n.create(t, "orders")
 	f := partition.Fence{Partition: tiers.PartitionID{Topic: topic.ID, Index: 1}, Gen: 1, Epoch: topic.Partitions[1].Epoch}
-	away := errors.New("the bucket is away")
-	var answer error
-	var told []control.Rev
+	outage := errors.New("the bucket is away")
+	var result error
+	var published []control.Rev
 	r := control.RegistryOf(n.store, n.session, func(_ context.Context, got partition.Fence, o tiers.Offset, rev control.Rev) error {
 		if got.Partition != f.Partition || o != 500 {
 			t.Errorf("told of %+v at %d", got, o)
 		}
-		told = append(told, rev)
-		return answer
+		published = append(published, rev)
+		return result
 	})
-	answer = away
-	if err := r.RaiseLogStart(t.Context(), f, 500); !errors.Is(err, away) {
+	result = outage
+	if err := r.RaiseLogStart(t.Context(), f, 500); !errors.Is(err, outage) {
 		t.Errorf("without the bucket: %v", err)
 	}
-	answer = nil
-	if err := r.RaiseLogStart(t.Context(), f, 500); err != nil { // Again: it must be told again.
+	result = nil
+	if err := r.RaiseLogStart(t.Context(), f, 500); err != nil { // A repeated call must publish again.
 		t.Error(err)
 	}
 	stale := f
@@ -81,7 +80,7 @@ func TestR8RaiseIsRememberedBeforeItIsAnswered(t *testing.T) {
 	if err := r.RaiseLogStart(t.Context(), stale, 500); tiers.KindOf(err) != tiers.StaleFence {
 		t.Errorf("a stale fence: %v", err)
 	}
-	if want := []control.Rev{topic.Rev + 1, topic.Rev + 1}; !slices.Equal(told, want) {
-		t.Errorf("told of revisions %v, want %v", told, want)
+	if want := []control.Rev{topic.Rev + 1, topic.Rev + 1}; !slices.Equal(published, want) {
+		t.Errorf("told of revisions %v, want %v", published, want)
 	}
 }

@@ -39,7 +39,7 @@ func (c *Claim) LeaseError() error {
 	if now := time.Now(); now.Before(*deadline) && now.Round(0).Before(*deadline) {
 		return nil
 	}
-	return c.endLease(tiers.E(tiers.StaleFence, "renew claim", c.bucket.String(),
+	return c.endLease(tiers.E(tiers.StaleFence, "renew bucket claim", c.bucket.String(),
 		"no heartbeat reached the bucket for %s, so another node may take over; restore access to the bucket and restart", leaseOf(c.rec.LeaseMs)))
 }
 
@@ -60,7 +60,7 @@ func (c *Claim) Heartbeat(ctx context.Context) error {
 		case <-time.After(min(interval, time.Until(deadline))):
 		}
 		attempt, cancel := context.WithTimeout(ctx, min(2*interval, time.Until(deadline)))
-		err := c.rewrite(attempt, "renew claim", false)
+		err := c.rewrite(attempt, "renew bucket claim", false)
 		cancel()
 		if tiers.KindOf(err) == tiers.StaleFence {
 			return c.endLease(err)
@@ -69,11 +69,12 @@ func (c *Claim) Heartbeat(ctx context.Context) error {
 	return c.LeaseError()
 }
 
-// AwaitVacant returns the claim once its holder is known not to serve: the claim is released, or
-// its heartbeat has stood still for longer than the lease. Pass the PutID of the result as
-// ClaimOptions.Replaces. The error is a Conflict if the holder is alive or has no heartbeat.
+// AwaitVacant returns the claim once its holder is known to have stopped serving: the claim is
+// released, or its heartbeat has not changed for longer than the lease. Pass the PutID of the
+// result as ClaimOptions.Replaces. The error is a Conflict if the holder is alive or has no
+// heartbeat.
 func AwaitVacant(ctx context.Context, b remote.Bucket) (ClaimRecord, error) {
-	const op = "wait for the claim"
+	const op = "wait for the bucket claim"
 	var first string
 	var since time.Time
 	for {
@@ -90,9 +91,9 @@ func AwaitVacant(ctx context.Context, b remote.Bucket) (ClaimRecord, error) {
 			return rec, nil
 		case lease <= 0:
 			return rec, tiers.E(tiers.Conflict, op, b.String(),
-				"node %d holds the claim without a heartbeat and may still be running; make sure that it has stopped, then run `strandline rebuild`", rec.Node)
+				"node %d holds the bucket's ownership claim and writes no heartbeats, so it may still be running; make sure that it has stopped, then run `strandline rebuild`", rec.Node)
 		case rec.PutID != first:
-			return rec, tiers.E(tiers.Conflict, op, b.String(), "node %d (%s) is running and holds the claim; stop it or choose another prefix", rec.Node, rec.Location)
+			return rec, tiers.E(tiers.Conflict, op, b.String(), "node %d (%s) is running and owns the bucket; stop it or choose another prefix", rec.Node, rec.Location)
 		case time.Since(since)-lease > lease/4: // the margin covers clock drift and requests in flight
 			return rec, nil
 		}

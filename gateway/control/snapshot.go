@@ -12,8 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// Snapshot writes a snapshot and drops the snapshots and changes that it makes
-// superfluous, keeping the newest three.
+// Snapshot writes a snapshot and deletes obsolete snapshots and changes. It keeps the newest three
+// snapshots.
 func (j *Journal) Snapshot(ctx context.Context) error {
 	j.snapshots.Lock()
 	defer j.snapshots.Unlock()
@@ -44,12 +44,12 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 		return err
 	}
 	if err := j.prune(ctx); err != nil {
-		j.log.Warn("failed to delete old snapshots; the next snapshot retries", "bucket", j.bucket.String(), "err", err)
+		j.log.Warn("failed to delete old control plane snapshots; retrying after the next snapshot", "bucket", j.bucket.String(), "err", err)
 	}
 	return j.store.TrimChanges(ctx, st.Rev)
 }
 
-// raisePublished says that a snapshot holds every change up to rev.
+// raisePublished records that the bucket has every change up to rev.
 func (j *Journal) raisePublished(rev Rev) {
 	for {
 		old := j.published.Load()
@@ -67,13 +67,13 @@ func (j *Journal) prune(ctx context.Context) error {
 		return err
 	}
 	if found[len(found)-1].generation > j.generation {
-		return tiers.E(tiers.StaleFence, "prune snapshots", j.bucket.String(), "the bucket was claimed again: generation %d has begun", found[len(found)-1].generation)
+		return tiers.E(tiers.StaleFence, "prune snapshots", j.bucket.String(), "another process has taken ownership of the bucket (claim generation %d)", found[len(found)-1].generation)
 	}
 	cut := len(found) - keptSnapshots
 	oldest := found[cut]
-	var doomed []string
+	var obsolete []string
 	for _, n := range found[:cut] {
-		doomed = append(doomed, n.key())
+		obsolete = append(obsolete, n.key())
 	}
 	changes, err := listChanges(ctx, j.bucket)
 	if err != nil {
@@ -81,14 +81,13 @@ func (j *Journal) prune(ctx context.Context) error {
 	}
 	for _, c := range changes {
 		if c.generation < oldest.generation || c.generation == oldest.generation && c.rev <= oldest.rev {
-			doomed = append(doomed, changeKey(c.rev, c.generation))
+			obsolete = append(obsolete, changeKey(c.rev, c.generation))
 		}
 	}
-	return j.bucket.Delete(ctx, doomed...)
+	return j.bucket.Delete(ctx, obsolete...)
 }
 
-// listSnapshots returns the names of all snapshots, oldest first. Keys that are
-// not a snapshot's are passed over.
+// listSnapshots returns the names of all snapshots, oldest first. It skips other keys.
 func listSnapshots(ctx context.Context, b remote.Bucket) ([]snapshotName, error) {
 	var out []snapshotName
 	for o, err := range b.List(ctx, remote.ListOptions{Prefix: snapshotPrefix}) {
@@ -191,8 +190,8 @@ func decodeSnapshot(raw []byte) (State, error) {
 	return st, st.Valid()
 }
 
-// The documents below are the format in the bucket: names and meaning of fields
-// do not change, new ones may come.
+// The types below define the format in the bucket. Fields may be added, but existing ones must keep
+// their names and meaning.
 
 type changeDoc struct {
 	Rev     Rev         `json:"rev"`

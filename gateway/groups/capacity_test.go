@@ -13,10 +13,10 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestRoomOfAllGroups: no number of small groups takes more memory than there is for them.
-// Who is a member stays one, and room that a group gives back is another's.
-func TestRoomOfAllGroups(t *testing.T) {
-	const room = 64 << 10
+// TestMemoryLimitOfAllGroups: many small groups together stay within the memory limit. Existing members
+// stay, and memory that one group frees is available to others.
+func TestMemoryLimitOfAllGroups(t *testing.T) {
+	const budget = 64 << 10
 	for name, join := range map[string]func(context.Context, *stand, string) error{
 		"classic": func(_ context.Context, s *stand, group string) error {
 			m := &member{s: s, group: group}
@@ -32,7 +32,7 @@ func TestRoomOfAllGroups(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				s := newStand(t, model.New(model.Options{}), Limits{MaxBytes: room})
+				s := newStand(t, model.New(model.Options{}), Limits{MaxBytes: budget})
 				defer s.stop()
 				early := s.started("early", 1)[0]
 				n := 0
@@ -41,11 +41,11 @@ func TestRoomOfAllGroups(t *testing.T) {
 						wantKind(t, "one too many", err, tiers.GroupFull)
 						break
 					}
-					if n > room/500 {
+					if n > budget/500 {
 						t.Fatalf("%d groups have joined", n)
 					}
 				}
-				if n < room/5000 {
+				if n < budget/5000 {
 					t.Fatalf("only %d groups have joined", n)
 				}
 				if err := early.join("early"); err != nil { // a leader's rebalance
@@ -70,8 +70,8 @@ func joinsAs(name string) modern.Heartbeat {
 	return modern.Heartbeat{Identity: modern.Identity{Member: name}, Epoch: modern.Join, ClientID: "client", Host: "/127.0.0.1", Rebalance: 30 * time.Second, Names: []string{"t"}, Owned: []tiers.PartitionID{}}
 }
 
-// TestAssignmentsTakeRoom: what leaders have their members do counts too.
-func TestAssignmentsTakeRoom(t *testing.T) {
+// TestAssignmentsUseMemory: assignments also count toward the memory limit.
+func TestAssignmentsUseMemory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{MaxBytes: 64 << 10})
 		defer s.stop()

@@ -38,29 +38,29 @@ func (c *Coordinator) ConsumerHeartbeat(ctx context.Context, group string, h mod
 		}
 		return []classic.Answer{{Call: e.call, Err: err}}
 	}
-	err = o.send(ctx, e) // which sets b
+	err = o.send(ctx, e) // the event sets b
 	return b, err
 }
 
 // Interval returns the heartbeat interval of KIP-848 members.
 func (c *Coordinator) Interval() time.Duration { return c.o.Limits.Interval }
 
-// modernOf returns the members of the newer protocol, if there are any or may be.
+// modernOf returns the group's KIP-848 state machine, if it has or may have such members.
 func (c *Coordinator) modernOf(group string, m machine, epoch int32) (*modern.Group, error) {
 	g, ok := m.(*modern.Group)
 	switch {
 	case ok:
 		return g, nil
 	case m.Size() > 0:
-		return nil, tiers.E(tiers.GroupNotFound, "heartbeat", "group "+group, "its members use group.protocol=classic: use that, or stop them first")
+		return nil, tiers.E(tiers.GroupNotFound, "heartbeat", "group "+group, "the group's members use group.protocol=classic: use the same protocol, or stop those consumers first")
 	case epoch != modern.Join:
 		return nil, tiers.E(tiers.UnknownMember, "heartbeat", "group "+group, "the group has no members: join again")
 	}
 	return modern.New(group, c.o.Limits.modern(), summaryOf(m).Generation), nil
 }
 
-// picture is the topics as the node and as groups have them.
-type picture struct {
+// topicSnapshot pairs the node's topic list with its converted form for KIP-848 groups.
+type topicSnapshot struct {
 	node   []control.Topic
 	groups []modern.Topic
 }
@@ -71,7 +71,7 @@ func (c *Coordinator) topics() []modern.Topic {
 	if last != nil && len(node) == len(last.node) && (len(node) == 0 || &node[0] == &last.node[0]) {
 		return last.groups
 	}
-	next := &picture{node, make([]modern.Topic, len(node))}
+	next := &topicSnapshot{node, make([]modern.Topic, len(node))}
 	for i, t := range node {
 		next.groups[i] = modern.Topic{Name: t.Name, ID: t.ID, Gens: make([]tiers.HistoryGen, len(t.Partitions))}
 		for j, p := range t.Partitions {
@@ -85,7 +85,7 @@ func (c *Coordinator) topics() []modern.Topic {
 // DescribeConsumer describes a group that uses, or last used, the KIP-848 protocol. Otherwise it
 // returns GroupNotFound.
 func (c *Coordinator) DescribeConsumer(ctx context.Context, group string) (d modern.Description, err error) {
-	err = c.ask(ctx, group, func(m machine, _ time.Time) error {
+	err = c.query(ctx, group, func(m machine, _ time.Time) error {
 		s := summaryOf(m)
 		if s.Type != TypeConsumer {
 			return tiers.E(tiers.GroupNotFound, "describe", "group "+group, "the group has no members with group.protocol=consumer")
@@ -107,13 +107,13 @@ func (c *Coordinator) MayFetch(ctx context.Context, group, member string, epoch 
 	c.mu.Lock()
 	o := c.owners[group]
 	c.mu.Unlock()
-	if o == nil { // it has no members
+	if o == nil { // the group has no members
 		return nil
 	}
 	if s := o.shown.Load(); s != nil && s.Type == TypeClassic {
 		return nil
 	}
-	return c.ask(ctx, group, func(m machine, _ time.Time) error {
+	return c.query(ctx, group, func(m machine, _ time.Time) error {
 		if g, ok := m.(*modern.Group); ok {
 			return g.Fetch(member, epoch)
 		}

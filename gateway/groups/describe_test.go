@@ -58,9 +58,8 @@ func TestList(t *testing.T) {
 	})
 }
 
-// TestDeletedGroupStaysAway: nothing of a deleted group comes back with a
-// restart, nor do those who were in it.
-func TestDeletedGroupStaysAway(t *testing.T) {
+// TestDeletedGroupStaysDeleted: neither a deleted group nor its members return after a restart.
+func TestDeletedGroupStaysDeleted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
 		m := s.started("g", 1)[0]
@@ -145,8 +144,8 @@ func TestExpiryLeavesWhatIsWanted(t *testing.T) {
 	})
 }
 
-// TestOffsetsOutliveANodeThatWasAway: nobody could commit meanwhile.
-func TestOffsetsOutliveANodeThatWasAway(t *testing.T) {
+// TestOffsetsSurviveDowntime: clients could not commit during the downtime.
+func TestOffsetsSurviveDowntime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{KeepOffsets: 7 * grace})
 		wantKind(t, "commit", s.simple("g", 5), 0)
@@ -178,15 +177,15 @@ func (u *unreadable) Group(ctx context.Context, id string) (control.Group, error
 	return u.Store.Group(ctx, id)
 }
 
-// TestLoadingEnds: a group whose members are damaged, and one that could not
-// be read at the start, keep nobody else from working, and work again themselves.
+// TestLoadingEnds: a group with corrupt membership, and one that could not be read at startup, do
+// not block other groups and recover themselves.
 func TestLoadingEnds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &unreadable{Store: model.New(model.Options{})}
 		s := newStand(t, store, Limits{})
 		ms := s.started("late", 1)
-		damaged := control.Group{ID: "damaged", Generation: 7, ProtocolType: "consumer", Since: time.Now(), Size: 3, Members: []byte("nonsense")}
-		if err := store.PutGroup(t.Context(), s.terms[control.SlotOf(damaged.ID)].session, damaged); err != nil {
+		corrupt := control.Group{ID: "damaged", Generation: 7, ProtocolType: "consumer", Since: time.Now(), Size: 3, Members: []byte("nonsense")}
+		if err := store.PutGroup(t.Context(), s.terms[control.SlotOf(corrupt.ID)].session, corrupt); err != nil {
 			t.Fatal(err)
 		}
 		s.stop()
@@ -203,25 +202,25 @@ func TestLoadingEnds(t *testing.T) {
 	})
 }
 
-// counted counts what a group is asked about topics.
+// counted counts a group's subscription checks.
 type counted struct {
 	machine
-	asked int
+	requested int
 }
 
 func (c *counted) MayForget(topic string) bool {
-	c.asked++
+	c.requested++
 	return c.machine.MayForget(topic)
 }
 
 func (c *counted) Expired(now time.Time, keep time.Duration, topic string, at time.Time) bool {
-	c.asked++
+	c.requested++
 	return c.machine.Expired(now, keep, topic, at)
 }
 
-// TestLargeGroupsAreAskedOnce for each topic, and not about offsets that are new: nobody
-// else is heard while they look at what all their members read.
-func TestLargeGroupsAreAskedOnce(t *testing.T) {
+// TestLargeGroupsAreQueriedOnce per topic, and not for recent offsets, because scanning all
+// subscriptions blocks the group's loop.
+func TestLargeGroupsAreQueriedOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{})
 		defer s.stop()
@@ -244,24 +243,24 @@ func TestLargeGroupsAreAskedOnce(t *testing.T) {
 			return []classic.Answer{{Call: call}}
 		}))
 		wantKind(t, "count", err, 0)
-		asked := func(what string, want int) {
+		requested := func(what string, want int) {
 			t.Helper()
-			if g.asked != want {
-				t.Errorf("%s: asked %d times, want %d", what, g.asked, want)
+			if g.requested != want {
+				t.Errorf("%s: asked %d times, want %d", what, g.requested, want)
 			}
-			g.asked = 0
+			g.requested = 0
 		}
 		wantKind(t, "expire", s.expireGroup(t.Context(), "g", time.Hour), 0)
-		asked("new offsets", 0)
+		requested("new offsets", 0)
 		time.Sleep(time.Hour)
 		wantKind(t, "expire", s.expireGroup(t.Context(), "g", time.Hour), 0)
-		asked("old offsets", 1)
+		requested("old offsets", 1)
 		if s.offset("g") != tiers.NoOffset {
 			t.Error("old offsets are there still")
 		}
 		commit()
 		_, err = s.DeleteOffsets(t.Context(), "g", []tiers.TopicPartition{{Topic: "t"}, {Topic: "t", Partition: 1}, {Topic: "t", Partition: 2}})
 		wantKind(t, "delete", err, 0)
-		asked("offsets to delete", 1)
+		requested("offsets to delete", 1)
 	})
 }

@@ -17,15 +17,15 @@ func (c *Coordinator) Join(ctx context.Context, group string, j classic.Join) (c
 			"session timeout %v is outside the range %v to %v (groups.min_session_timeout, groups.max_session_timeout)", j.Session, l.MinSession, l.MaxSession)
 	}
 	switch n := len(j.ProtocolType); {
-	case n > control.MaxGroupID: // the group could not be saved any more
+	case n > control.MaxGroupID: // the group could no longer be saved
 		return classic.Joined{}, tiers.E(tiers.InvalidRequest, "join", "group "+group, "the protocol type must be at most %d bytes, got %d", control.MaxGroupID, n)
-	case j.ProtocolType == newerProtocol: // and would be taken for another kind of group
+	case j.ProtocolType == newerProtocol: // the group would be mistaken for a KIP-848 group
 		return classic.Joined{}, tiers.E(tiers.InvalidRequest, "join", "group "+group, "protocol type %s is reserved: choose another name", newerProtocol)
 	}
 	a, err := c.await(ctx, group, func(m machine, now time.Time, call classic.Call) []classic.Answer {
 		g, ok := classicOf(m)
 		if !ok {
-			return []classic.Answer{{Call: call, Err: tiers.E(tiers.InconsistentProtocol, "join", "group "+group, "its members use group.protocol=consumer: use that, or stop them first")}}
+			return []classic.Answer{{Call: call, Err: tiers.E(tiers.InconsistentProtocol, "join", "group "+group, "the group's members use group.protocol=consumer: use the same protocol, or stop those consumers first")}}
 		}
 		j.Full = c.full(g.Has(j.Identity))
 		return g.Join(now, call, j)
@@ -39,16 +39,16 @@ func (c *Coordinator) Sync(ctx context.Context, group string, s classic.Sync) (c
 	a, err := c.await(ctx, group, func(m machine, now time.Time, call classic.Call) []classic.Answer {
 		g, _ := classicOf(m)
 		s.Full = c.full(true)
-		answers := g.Sync(now, call, s)
-		s.Assignments = nil // of a member that waits, who is not the leader
-		return answers
+		responses := g.Sync(now, call, s)
+		s.Assignments = nil // only the leader's assignments are used
+		return responses
 	})
 	return a.Sync, err
 }
 
 // Heartbeat keeps a member's session alive, or returns the reason why the member must rejoin.
 func (c *Coordinator) Heartbeat(ctx context.Context, group string, who classic.Identity, generation int32) error {
-	return c.ask(ctx, group, func(m machine, now time.Time) error {
+	return c.query(ctx, group, func(m machine, now time.Time) error {
 		g, _ := classicOf(m)
 		return g.Heartbeat(now, who, generation)
 	})
@@ -67,15 +67,15 @@ func (c *Coordinator) Leave(ctx context.Context, group string, who []classic.Ide
 	defer c.leave(o)
 	e := c.event(func(s *state, now time.Time, call classic.Call) []classic.Answer {
 		g, _ := classicOf(s.group)
-		var answers []classic.Answer
-		errs, answers = g.Leave(now, who)
-		return append(answers, classic.Answer{Call: call})
+		var responses []classic.Answer
+		errs, responses = g.Leave(now, who)
+		return append(responses, classic.Answer{Call: call})
 	})
-	err = o.send(ctx, e) // which sets errs
+	err = o.send(ctx, e) // the event sets errs
 	return errs, err
 }
 
-// event makes an event of what is to happen.
+// event wraps a function in an event.
 func (c *Coordinator) event(do func(s *state, now time.Time, call classic.Call) []classic.Answer) event {
 	call := classic.Call(c.calls.Add(1))
 	return event{
@@ -112,8 +112,8 @@ func (c *Coordinator) await(ctx context.Context, group string, do func(machine, 
 	return a, a.Err
 }
 
-// ask has a question answered at once.
-func (c *Coordinator) ask(ctx context.Context, group string, do func(machine, time.Time) error) error {
+// query runs f on the group's loop and returns its result.
+func (c *Coordinator) query(ctx context.Context, group string, do func(machine, time.Time) error) error {
 	o, err := c.enter(group)
 	if err != nil {
 		return err
@@ -124,8 +124,8 @@ func (c *Coordinator) ask(ctx context.Context, group string, do func(machine, ti
 	}))
 }
 
-// permit asks whether offsets of a group may be changed, in the term that it returns. If
-// so, no other generation begins there before done is called.
+// permit checks whether a group's offsets may be changed, and returns the term in which to change
+// them. If so, no new generation starts until done is called.
 func (c *Coordinator) permit(ctx context.Context, group string, may func(machine, time.Time) error) (t *term, done func(), err error) {
 	o, err := c.enterAny(group)
 	if err != nil {
@@ -149,7 +149,7 @@ func (c *Coordinator) permit(ctx context.Context, group string, may func(machine
 	}, nil
 }
 
-// post hands an event to the loop, which answers every one that it takes.
+// post submits an event to the loop, which responds to every event that it accepts.
 func (o *owner) post(ctx context.Context, e event) error {
 	to := o.mail
 	if e.then != nil {
@@ -161,11 +161,11 @@ func (o *owner) post(ctx context.Context, e event) error {
 	case <-o.term.life.Done():
 		return errGone(o.id)
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "ask", "group "+o.id, "%w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "wait for the coordinator of", "group "+o.id, "%w", context.Cause(ctx))
 	}
 }
 
-// send has an event happen that is answered at once, and waits for that.
+// send submits an event that gets an immediate response, and waits for it.
 func (o *owner) send(ctx context.Context, e event) error {
 	if err := o.post(ctx, e); err != nil {
 		return err
@@ -173,7 +173,7 @@ func (o *owner) send(ctx context.Context, e event) error {
 	return (<-e.done).Err
 }
 
-// historyOf is the history that a partition has now.
+// historyOf returns a partition's current history.
 func (c *Coordinator) historyOf(p tiers.TopicPartition) classic.History {
 	t, ok := c.o.Node.Topic(p.Topic)
 	if !ok || p.Partition < 0 || int(p.Partition) >= len(t.Partitions) {

@@ -15,51 +15,51 @@ const (
 	// linger is how long the owner of a group without members stays after a commit, so
 	// that a consumer that commits every few seconds does not read the group each time.
 	linger = time.Minute
-	// saveTimeout is how long a save waits for its turn in the control plane.
+	// saveTimeout limits the wait for the control plane when a group is saved or loaded.
 	saveTimeout = 10 * time.Second
-	// tryAgain is the pause before a group that could not be read or saved is tried again.
-	tryAgain = time.Second
-	// brief is how long heartbeats may take without a pause afterwards.
+	// retryDelay is the delay before a failed load or save is retried.
+	retryDelay = time.Second
+	// brief is the longest time that a batch of heartbeats may take without causing a pause.
 	brief = 20 * time.Millisecond
-	// longestRest is how long they wait at most.
-	longestRest = time.Second
+	// maxPause is the maximum length of that pause.
+	maxPause = time.Second
 	// small is the group size in bytes below which a slow save is due to the disk.
 	small = 64 << 10
 )
 
-// event is something that happens to a group. Its caller gets one answer, which may
-// come with a later event.
+// event is an input to a group. Its caller gets exactly one response, which a later event may
+// produce.
 type event struct {
 	call classic.Call
 	do   func(s *state, now time.Time) []classic.Answer
-	then func(s *state, now time.Time) []classic.Answer // where many come at once: what is left to do when all were heard; else nil
-	done chan classic.Answer                            // has room for the answer
+	then func(s *state, now time.Time) []classic.Answer // for batched heartbeats: runs after do has run for the whole batch; otherwise nil
+	done chan classic.Answer                            // buffered for the response
 }
 
-// owner is the goroutine of a group that is in use, as others see it.
+// owner is the handle of an active group's goroutine.
 type owner struct {
 	c     *Coordinator
 	term  *term
 	id    string
 	mail  chan event
-	beats chan event // those with a second half
+	beats chan event // events that set then
 	left  chan struct{}
 	users int                     // guarded by Coordinator.mu
-	shown atomic.Pointer[Summary] // nil: the group was not read yet
+	shown atomic.Pointer[Summary] // nil until the group is loaded
 
 	// changes counts accepted offset writes in flight. Callers increment it on the loop and
 	// decrement it when done.
 	changes sync.WaitGroup
 }
 
-// state is the loop's.
+// state is owned by the loop.
 type state struct {
-	group   machine // nil: it could not be read
-	waiting map[classic.Call]chan<- classic.Answer
-	used    time.Time // when somebody last committed
-	rested  time.Time // until then heartbeats wait
-	wrote   int       // bytes of members, when it was last saved
-	weight  int       // of the group, as the coordinator counts it
+	group       machine // nil if loading failed
+	waiting     map[classic.Call]chan<- classic.Answer
+	used        time.Time // time of the last commit
+	pausedUntil time.Time // heartbeats are paused until this time
+	wrote       int       // size of the encoded members at the last save
+	weight      int       // the group's share of Coordinator.weight
 }
 
 func newOwner(c *Coordinator, t *term, id string) *owner {
@@ -72,7 +72,7 @@ func (o *owner) loop() {
 	defer func() {
 		o.c.weight.Add(int64(-s.weight))
 		for call := range s.waiting {
-			s.answer(classic.Answer{Call: call, Err: errGone(o.id)})
+			s.respond(classic.Answer{Call: call, Err: errGone(o.id)})
 		}
 	}()
 	o.load(s)
@@ -80,18 +80,18 @@ func (o *owner) loop() {
 	defer timer.Stop()
 	for {
 		beats, pause := o.beats, o.pause(s)
-		if rest := s.rested.Sub(o.c.o.Node.Now()); rest > 0 {
+		if rest := s.pausedUntil.Sub(o.c.o.Node.Now()); rest > 0 {
 			beats, pause = nil, min(pause, rest)
 		}
 		timer.Reset(pause)
 		select {
 		case e := <-o.mail:
-			o.turn(s, e)
+			o.handle(s, e)
 		case e := <-beats:
-			o.hear(s, e)
+			o.handleHeartbeats(s, e)
 		case <-timer.C:
-			if o.ready(s) == nil { // else members are not heard, and no session ends
-				o.settle(s, tick(s.group, o.c.o.Node.Now()))
+			if o.ready(s) == nil { // otherwise heartbeats are failing, so no session may expire
+				o.saveAndRespond(s, tick(s.group, o.c.o.Node.Now()))
 			}
 		case <-o.left:
 		case <-o.term.life.Done():
@@ -103,65 +103,65 @@ func (o *owner) loop() {
 	}
 }
 
-// pause is how long nothing is due.
+// pause returns the time until the next deadline or retry.
 func (o *owner) pause(s *state) time.Duration {
 	switch {
 	case s.group == nil || s.group.Unsaved():
-		return tryAgain
+		return retryDelay
 	case s.group.Wake().IsZero():
 		return linger
 	}
 	return s.group.Wake().Sub(o.c.o.Node.Now())
 }
 
-// unused reports whether the group could as well be a row.
+// unused reports whether the group is idle, so that its owner can exit.
 func (o *owner) unused(s *state) bool {
 	return s.group != nil && s.group.AtRest() && o.c.o.Node.Now().Sub(s.used) >= linger
 }
 
-// turn has something happen.
-func (o *owner) turn(s *state, e event) {
+// handle processes one event.
+func (o *owner) handle(s *state, e event) {
 	if err := o.ready(s); err != nil {
 		e.done <- classic.Answer{Call: e.call, Err: err}
 		return
 	}
 	s.waiting[e.call] = e.done
-	o.settle(s, e.do(s, o.c.o.Node.Now()))
+	o.saveAndRespond(s, e.do(s, o.c.o.Node.Now()))
 }
 
-// hear processes all queued heartbeats and then responds. If that was slow, it pauses four times
+// handleHeartbeats processes all queued heartbeats and then responds. If that was slow, it pauses four times
 // as long, so that one busy group cannot monopolize a CPU or the control plane.
-func (o *owner) hear(s *state, e event) {
+func (o *owner) handleHeartbeats(s *state, e event) {
 	if err := o.ready(s); err != nil {
 		e.done <- classic.Answer{Call: e.call, Err: err}
 		return
 	}
 	began := o.c.o.Node.Now()
-	var heard []event
+	var batch []event
 	for more := true; more; {
 		s.waiting[e.call] = e.done
 		e.do(s, began)
-		heard = append(heard, e)
+		batch = append(batch, e)
 		select {
 		case e = <-o.beats:
 		default:
 			more = false
 		}
 	}
-	var answers []classic.Answer
-	for _, h := range heard {
-		answers = append(answers, h.then(s, began)...)
+	var responses []classic.Answer
+	for _, h := range batch {
+		responses = append(responses, h.then(s, began)...)
 	}
 	now := o.c.o.Node.Now()
 	took := now.Sub(began)
 	s.wrote = 0
-	o.settle(s, answers)
+	o.saveAndRespond(s, responses)
 	if s.wrote > small {
 		now = o.c.o.Node.Now()
 		took = now.Sub(began)
 	}
 	if took > brief {
-		s.rested = now.Add(min(4*took, longestRest))
+		s.pausedUntil = now.Add(min(4*took, maxPause))
 	}
 }
 
@@ -179,23 +179,23 @@ func (o *owner) ready(s *state) error {
 	return nil
 }
 
-// settle persists the state and then sends responses, or retriable errors if saving fails.
-func (o *owner) settle(s *state, answers []classic.Answer) {
+// saveAndRespond persists the state and then sends responses, or retriable errors if saving fails.
+func (o *owner) saveAndRespond(s *state, responses []classic.Answer) {
 	if s.group.Unsaved() {
 		if err := o.save(s); err != nil {
 			o.c.o.Log.Warn("failed to persist consumer group state; members will retry", "group", o.id, "err", err)
-			for i := range answers {
-				answers[i] = classic.Answer{Call: answers[i].Call, Err: err}
+			for i := range responses {
+				responses[i] = classic.Answer{Call: responses[i].Call, Err: err}
 			}
 		}
 	}
 	o.show(s)
-	for _, a := range answers {
-		s.answer(a)
+	for _, a := range responses {
+		s.respond(a)
 	}
 }
 
-func (s *state) answer(a classic.Answer) {
+func (s *state) respond(a classic.Answer) {
 	if done := s.waiting[a.Call]; done != nil {
 		delete(s.waiting, a.Call)
 		done <- a
@@ -216,13 +216,12 @@ func (o *owner) save(s *state) error {
 	s.wrote = len(row.Members)
 	o.c.metrics.saved(o.shown.Load(), s.group)
 	if _, ok := s.group.(*modern.Group); ok && row.Size == 0 {
-		s.group, _ = o.c.machineOf(row) // there are no members that could be damaged
+		s.group, _ = o.c.machineOf(row) // cannot fail: there are no members to decode
 	}
 	return nil
 }
 
-// load reads the group's row. One that is damaged is an empty group, whose members
-// are told to join again.
+// load reads the group's row. A corrupt row yields an empty group, whose members must rejoin.
 func (o *owner) load(s *state) {
 	ctx, cancel := context.WithTimeout(o.term.life, saveTimeout)
 	defer cancel()
@@ -237,7 +236,7 @@ func (o *owner) load(s *state) {
 	o.show(s)
 }
 
-// show publishes what lists, metrics and limits go by.
+// show publishes the group's summary and memory use for listings, metrics and limits.
 func (o *owner) show(s *state) {
 	weight := s.group.Weight()
 	o.c.weight.Add(int64(weight - s.weight))

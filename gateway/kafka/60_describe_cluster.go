@@ -8,9 +8,9 @@ import (
 
 // DescribeCluster: v0-2 (KIP-700).
 //
-//   - v1: endpoint type (KIP-919): brokers, which this is; controllers are
-//     MISMATCHED_ENDPOINT_TYPE (114), anything else UNSUPPORTED_ENDPOINT_TYPE (115)
-//   - v2: nodes that are offline, for who asks for them (KIP-1073)
+//   - v1: endpoint type (KIP-919): only brokers are supported; controllers fail with
+//     MISMATCHED_ENDPOINT_TYPE (114), and other types with UNSUPPORTED_ENDPOINT_TYPE (115)
+//   - v2: offline nodes, on request (KIP-1073)
 func (s *Server) describeCluster(c *call) response {
 	req, _ := c.req.(*kmsg.DescribeClusterRequest)
 	resp := kmsg.NewPtrDescribeClusterResponse()
@@ -18,7 +18,7 @@ func (s *Server) describeCluster(c *call) response {
 	node := s.dir.Node()
 	resp.ClusterID, resp.ControllerID, resp.Brokers = node.Cluster, int32(node.ID), []kmsg.DescribeClusterResponseBroker{}
 	if req.Version >= 1 && req.EndpointType != brokerEndpoint {
-		resp.ErrorCode, resp.ErrorMessage = codeMismatchedEndpoint, new("This is a broker's endpoint.")
+		resp.ErrorCode, resp.ErrorMessage = codeMismatchedEndpoint, new("The request asks for controller endpoints, but was sent to a broker endpoint.")
 		if req.EndpointType != controllerEndpoint {
 			resp.ErrorCode, resp.ErrorMessage = codeUnsupportedEndpoint, new("The endpoint type must be broker (1) or controller (2).")
 		}

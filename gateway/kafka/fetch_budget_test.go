@@ -133,8 +133,8 @@ func TestColdReadsReserveWhatTheyMayGive(t *testing.T) {
 		defer c.nc.Close()
 		req := fetchOf(12, parts...)
 		req.MaxBytes = int32(3 * size)
-		answered := make(chan *kmsg.FetchResponse)
-		go func() { answered <- ask[*kmsg.FetchResponse](c, req) }()
+		responded := make(chan *kmsg.FetchResponse)
+		go func() { responded <- ask[*kmsg.FetchResponse](c, req) }()
 		synctest.Wait()
 		rest := int64(r.srv.lim.InFlightResponseBytes) - int64(req.MaxBytes)
 		if !r.srv.responses.TryAcquire(rest) {
@@ -142,16 +142,16 @@ func TestColdReadsReserveWhatTheyMayGive(t *testing.T) {
 		} else {
 			r.srv.responses.Release(rest)
 		}
-		<-answered
+		<-responded
 		c.nc.Close()
 		synctest.Wait()
 		r.balanced()
 	})
 }
 
-// TestSlowBucketKeepsNoRoomFromOthers: what a partition in a slow bucket was
-// promised and does not use goes to those that wait behind it.
-func TestSlowBucketKeepsNoRoomFromOthers(t *testing.T) {
+// TestSlowBucketReleasesUnusedBudget: the unused reservation of a partition in a slow bucket goes
+// to the queued partitions.
+func TestSlowBucketReleasesUnusedBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 type Limits struct {
 	MaxRequestBytes       int // Produce request limit; Kafka's socket.request.max.bytes; default 100 MiB
 	MaxControlBytes       int // limit for other requests; default 8 MiB
-	MaxPartitions         int // that one Produce may name; default 100,000
+	MaxPartitions         int // limit per Produce request; default 100,000
 	InFlightRequestBytes  int // memory for requests larger than 64 KiB; default 256 MiB
 	InFlightResponseBytes int // memory for records in responses; default 256 MiB
 	FetchMaxBytes         int // Kafka's fetch.max.bytes; default 55 MiB
@@ -23,7 +24,7 @@ type Limits struct {
 
 	MaxConnections      int           // per listener; Kafka's max.connections; default 10,000
 	MaxConnectionsPerIP int           // likewise; Kafka's max.connections.per.ip; default 1,000
-	FirstRequestTimeout time.Duration // from accept to the first byte of a request, and between those of a login; default 10 s
+	FirstRequestTimeout time.Duration // from accept to the first request, and between the requests of a login; default 10 s
 	SignInTimeout       time.Duration // from accept to the end of a login; default 30 s
 	SessionLifetime     time.Duration // Kafka's connections.max.reauth.ms; 0: no limit
 	IdleTimeout         time.Duration // between requests; Kafka's connections.max.idle.ms; default 10 min
@@ -31,7 +32,7 @@ type Limits struct {
 	WriteTimeout        time.Duration // for each 1 MiB of a response; default 30 s
 }
 
-// withDefaults fills in what is not set.
+// withDefaults replaces zero values with the defaults.
 func (l Limits) withDefaults() Limits {
 	ints := []struct {
 		v *int
@@ -80,12 +81,12 @@ func (l Limits) valid() error {
 	switch {
 	case l.MaxRequestBytes < 0 || l.MaxControlBytes < 0 || l.MaxPartitions < 0 || l.FetchMaxBytes < 0 || l.ReplicaMaxBytes < 0 || l.FetchSessions < 0 ||
 		l.OffsetMetadataBytes < 0 || l.MaxConnections < 0 || l.MaxConnectionsPerIP < 0 || l.InFlightResponseBytes < 0:
-		return fmt.Errorf("limits must not be negative: %+v", l)
+		return errors.New("size and count limits must not be negative")
 	case l.MaxRequestBytes > l.InFlightRequestBytes:
 		return fmt.Errorf("socket.request.max.bytes = %d exceeds the %d bytes for requests in flight; lower kafka.max_request_bytes or raise kafka.in_flight_request_bytes",
 			l.MaxRequestBytes, l.InFlightRequestBytes)
 	case l.MaxFetchWait < 0 || l.FirstRequestTimeout < 0 || l.SignInTimeout < 0 || l.SessionLifetime < 0 || l.IdleTimeout < 0 || l.FrameTimeout < 0 || l.WriteTimeout < 0:
-		return fmt.Errorf("time limits must not be negative: %+v", l)
+		return errors.New("time limits must not be negative")
 	}
 	return nil
 }

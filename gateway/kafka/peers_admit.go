@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Admit: what happens on a listener for nodes before anything is served.
+// Authentication of incoming connections on the inter-node listener.
 
 const (
 	keySASLHandshake    int16 = 17
@@ -21,7 +21,7 @@ const (
 	maxProofBytes = 1 << 10
 )
 
-// proofAPIs are those of the handshake, peerAPIs what a node may ask for after it.
+// proofAPIs are the APIs of the handshake, and peerAPIs those that a node may use after it.
 func proofAPIs() table {
 	return newTable([]api{{key: keySASLHandshake, min: 1, max: 1}, {key: keySASLAuthenticate, min: 2, max: 2}})
 }
@@ -39,7 +39,7 @@ func (c *conn) admitPeer() bool {
 		return false
 	default:
 		c.srv.metrics.protocol.WithLabelValues("peer").Inc()
-		c.srv.warn("peer", "peer authentication failed", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "err", err)
+		c.srv.warn("peer", "authentication of another cluster node failed", "peer", c.nc.RemoteAddr().String(), "listener", c.listener.Name, "err", err)
 		return false
 	}
 	if c.serveMesh() {
@@ -55,13 +55,13 @@ func (s *Server) meet(c *conn, node tiers.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if old := s.peers[node]; old != nil {
-		drop(old.nc) // its own goroutines notice
+		drop(old.nc) // its goroutines then exit
 	}
 	c.peer = node
 	s.peers[node] = c
 }
 
-// identify finds out which node it is.
+// identify determines which node has connected.
 func (c *conn) identify() (tiers.NodeID, error) {
 	if secured, ok := c.nc.(*tls.Conn); ok {
 		ctx, cancel := context.WithTimeout(c.gone, c.srv.lim.FirstRequestTimeout)
@@ -80,7 +80,7 @@ func (c *conn) challenge() (tiers.NodeID, error) {
 	trust := c.listener.Trust
 	offer := kmsg.NewPtrSASLHandshakeResponse()
 	offer.SupportedMechanisms = []string{proofMechanism}
-	err := c.hear(keySASLHandshake, func(r kmsg.Request) (kmsg.Response, error) {
+	err := c.serveOne(keySASLHandshake, func(r kmsg.Request) (kmsg.Response, error) {
 		if requested, _ := r.(*kmsg.SASLHandshakeRequest); requested.Mechanism != proofMechanism {
 			offer.ErrorCode = codeUnsupportedMechanism
 			return offer, errors.New("unsupported mechanism: " + requested.Mechanism)
@@ -92,29 +92,29 @@ func (c *conn) challenge() (tiers.NodeID, error) {
 	}
 	var g greeting
 	response := newNonce()
-	if err := c.hear(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
+	if err := c.serveOne(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
 		var ok bool
-		if g, ok = decodeGreeting(said(r)); !ok {
-			return rejectProof("unsupported greeting format")
+		if g, ok = decodeGreeting(authBytes(r)); !ok {
+			return rejectProof("unsupported format of the first inter-node authentication message")
 		}
 		if why := trust.rejects(g); why != "" {
 			return rejectProof(why)
 		}
-		return saying(response[:]), nil
+		return authResponse(response[:]), nil
 	}); err != nil {
 		return 0, err
 	}
-	err = c.hear(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
-		if !trust.holds(said(r), caller, g, response) {
-			return rejectProof("the secrets of the two nodes differ")
+	err = c.serveOne(keySASLAuthenticate, func(r kmsg.Request) (kmsg.Response, error) {
+		if !trust.holds(authBytes(r), caller, g, response) {
+			return rejectProof("the two nodes have different cluster secrets")
 		}
-		return saying(trust.proof(callee, g, response)), nil
+		return authResponse(trust.proof(callee, g, response)), nil
 	})
 	return g.from, err
 }
 
-// hear answers one request of a kind, which must not be late.
-func (c *conn) hear(key int16, say func(kmsg.Request) (kmsg.Response, error)) error {
+// serveOne reads one request with the given key before the deadline, and responds to it.
+func (c *conn) serveOne(key int16, handler func(kmsg.Request) (kmsg.Response, error)) error {
 	c.reader.known = false
 	f, err := c.reader.next(c.gone)
 	if err != nil {
@@ -122,30 +122,30 @@ func (c *conn) hear(key int16, say func(kmsg.Request) (kmsg.Response, error)) er
 	}
 	defer c.srv.release(f)
 	if f.key != key {
-		return badFrame("peer", "received %s, expected %s", apiName(f.key), apiName(key))
+		return badFrame("peer", "received a %s request during inter-node authentication, expected %s", apiName(f.key), apiName(key))
 	}
 	req, err := c.reader.apis.decode(f)
 	if err != nil {
 		return err
 	}
-	resp, refused := say(req)
+	resp, rejected := handler(req)
 	resp.SetVersion(f.version)
-	return errors.Join(refused, c.write(f, response{resp: resp}))
+	return errors.Join(rejected, c.write(f, response{resp: resp}))
 }
 
-func said(r kmsg.Request) []byte {
+func authBytes(r kmsg.Request) []byte {
 	requested, _ := r.(*kmsg.SASLAuthenticateRequest)
 	return requested.SASLAuthBytes
 }
 
-func saying(b []byte) *kmsg.SASLAuthenticateResponse {
+func authResponse(b []byte) *kmsg.SASLAuthenticateResponse {
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	resp.SASLAuthBytes = b
 	return resp
 }
 
 func rejectProof(why string) (kmsg.Response, error) {
-	resp := saying([]byte{})
+	resp := authResponse([]byte{})
 	resp.ErrorCode, resp.ErrorMessage = codeAuthenticationFailed, &why
 	return resp, errors.New(why)
 }

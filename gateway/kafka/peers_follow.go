@@ -14,7 +14,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// Follow: the replica's side of a fetch between nodes.
+// The follower's side of a fetch between nodes.
 
 var _ replica.Leader = (*peer)(nil)
 
@@ -56,8 +56,8 @@ func (p *peer) request(fs []replica.Fetch, wait time.Duration) *kmsg.FetchReques
 	return req
 }
 
-// decodeResponses brings the responses into the order of the questions. A partition that
-// is left out has nothing new. Records stay where they are in body.
+// decodeResponses returns the responses in request order. An omitted partition has no changes. The
+// records point into body.
 func decodeResponses(body []byte, fs []replica.Fetch) ([]replica.Answer, error) {
 	resp := kmsg.NewPtrFetchResponse()
 	resp.Version = peerFetch
@@ -77,7 +77,7 @@ func decodeResponses(body []byte, fs []replica.Fetch) ([]replica.Answer, error) 
 				out[next] = fs[next].NothingNew()
 			}
 			if next == len(fs) {
-				return nil, fmt.Errorf("response for %s is unrequested or out of order", id)
+				return nil, fmt.Errorf("the fetch response lists partition %s, which was not requested or is out of order", id)
 			}
 			out[next] = replicaResponse(&t.Partitions[j], id)
 			next++

@@ -27,7 +27,7 @@ type authState struct {
 	mechanism users.Mechanism
 	login     *users.Login // nil unless a login is in progress
 	who       *users.Who   // nil until authenticated
-	until     time.Time    // zero: as long as the connection
+	until     time.Time    // end of the session; zero if it does not expire
 	raw       bool         // the login began with SaslHandshake v0
 }
 
@@ -65,12 +65,12 @@ func (c *conn) greet() bool {
 // the connection.
 func (c *conn) rawTokens() bool {
 	for c.authState.who == nil {
-		said, err := c.reader.token()
+		payload, err := c.reader.token()
 		if err != nil {
 			c.end(err)
 			return false
 		}
-		response, err := c.step(c.gone, said, time.Now())
+		response, err := c.step(c.gone, payload, time.Now())
 		if err != nil {
 			return false
 		}
@@ -82,14 +82,14 @@ func (c *conn) rawTokens() bool {
 }
 
 // step advances the login. Any error closes the connection; users.ErrRefused is delayed first.
-func (c *conn) step(ctx context.Context, said []byte, arrived time.Time) ([]byte, error) {
+func (c *conn) step(ctx context.Context, payload []byte, arrived time.Time) ([]byte, error) {
 	s := &c.authState
-	response, who, err := s.login.Step(ctx, said)
+	response, who, err := s.login.Step(ctx, payload)
 	switch {
 	case err == nil && who == nil:
 		return response, nil
 	case err == nil && s.who != nil && s.who.Name != who.Name:
-		err = users.ErrRefused // one connection, one user
+		err = users.ErrRefused // reauthentication must not change the user
 	}
 	s.login = nil
 	result := "ok"
@@ -112,7 +112,7 @@ func (c *conn) step(ctx context.Context, said []byte, arrived time.Time) ([]byte
 	return response, err
 }
 
-// wait returns after some time, or when the peer hung up or is to be dismissed.
+// wait returns after a delay, or earlier if the client disconnects or shutdown begins.
 func (c *conn) wait(d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -51,9 +51,9 @@ func handshake(v int16, mechanism string) *kmsg.SASLHandshakeRequest {
 	return req
 }
 
-func authenticate(said string) *kmsg.SASLAuthenticateRequest {
+func authenticate(payload string) *kmsg.SASLAuthenticateRequest {
 	req := kmsg.NewPtrSASLAuthenticateRequest()
-	req.Version, req.SASLAuthBytes = 2, []byte(said)
+	req.Version, req.SASLAuthBytes = 2, []byte(payload)
 	return req
 }
 
@@ -66,8 +66,7 @@ func (c *client) plain(name string) *kmsg.SASLAuthenticateResponse {
 	return ask[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00"+name+"\x00"+password))
 }
 
-// TestEveryMechanismWithAClient: franz-go logs in, and is sent away with another
-// password.
+// TestEveryMechanismWithAClient: franz-go logs in, and is rejected with a wrong password.
 func TestEveryMechanismWithAClient(t *testing.T) {
 	r := newLocked(t, Limits{})
 	defer r.stop()
@@ -84,7 +83,7 @@ func TestEveryMechanismWithAClient(t *testing.T) {
 			all.Go(func() {
 				defer cl.Close()
 				err := cl.Ping(t.Context())
-				if refused := err != nil && strings.Contains(err.Error(), "SASL_AUTHENTICATION_FAILED"); refused != (pw == "wrong") || !refused && err != nil {
+				if rejected := err != nil && strings.Contains(err.Error(), "SASL_AUTHENTICATION_FAILED"); rejected != (pw == "wrong") || !rejected && err != nil {
 					t.Errorf("%s with %q: %v", m.Name(), pw, err)
 				}
 			})
@@ -96,8 +95,8 @@ func TestEveryMechanismWithAClient(t *testing.T) {
 	}
 }
 
-// TestRow7NothingBeforeTheLogin: but for the versions, which clients ask for first. What
-// was produced is nowhere.
+// TestRow7NothingBeforeTheLogin, except ApiVersions, which clients send first. Produced records are
+// not stored.
 func TestRow7NothingBeforeTheLogin(t *testing.T) {
 	r := newLocked(t, Limits{})
 	defer r.stop()
@@ -163,9 +162,9 @@ func TestRow7OutOfOrder(t *testing.T) {
 	}
 }
 
-// TestRow8RefusalsAreAllTheSame: an unknown user, a wrong password, a wrong proof and
+// TestRow8RejectionsAreAllTheSame: an unknown user, a wrong password, a wrong proof and
 // nonsense get the same bytes, a second after they came.
-func TestRow8RefusalsAreAllTheSame(t *testing.T) {
+func TestRow8RejectionsAreAllTheSame(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newLocked(t, Limits{})
 		defer r.stop()
@@ -182,13 +181,13 @@ func TestRow8RefusalsAreAllTheSame(t *testing.T) {
 			c.do(handshake(1, steps[0]))
 			var resp *kmsg.SASLAuthenticateResponse
 			var began time.Time
-			for _, said := range steps[1:] {
+			for _, payload := range steps[1:] {
 				if resp != nil { // the nonce is the server's
 					nonce, _, _ := strings.Cut(strings.TrimPrefix(string(resp.SASLAuthBytes), "r="), ",")
-					said = strings.Replace(said, "$", nonce, 1)
+					payload = strings.Replace(payload, "$", nonce, 1)
 				}
 				began = time.Now()
-				resp = ask[*kmsg.SASLAuthenticateResponse](c, authenticate(said))
+				resp = ask[*kmsg.SASLAuthenticateResponse](c, authenticate(payload))
 			}
 			if took := time.Since(began); took != rejectionDelay || resp.ErrorCode != 58 {
 				t.Errorf("%s: code %d after %v", name, resp.ErrorCode, took)
@@ -212,14 +211,14 @@ func handshakeV0(t *testing.T) {
 	r := newLocked(t, Limits{})
 	defer r.stop()
 	frame := func(s string) string { return string(binary.BigEndian.AppendUint32(nil, uint32(len(s)))) + s }
-	for said, ok := range map[string]bool{
+	for payload, ok := range map[string]bool{
 		frame("\x00ana\x00" + password): true, frame("\x00ana\x00wrong"): false, frame(""): false, "\xff\xff\xff\xff": false, "\x00\x01\x00\x01": false,
 	} {
 		c := r.pipe()
 		if code := ask[*kmsg.SASLHandshakeResponse](c, handshake(0, "PLAIN")).ErrorCode; code != 0 {
 			t.Fatalf("code %d", code)
 		}
-		if _, err := io.WriteString(c.nc, said); err != nil {
+		if _, err := io.WriteString(c.nc, payload); err != nil {
 			t.Fatal(err)
 		}
 		if !ok {
@@ -251,8 +250,8 @@ func TestMechanismsOfAListener(t *testing.T) {
 	}
 }
 
-// TestSessionsEnd: who authenticates again in time goes on (KIP-368), as the same user
-// and in the same way. Who does not is out.
+// TestSessionsEnd: a client that reauthenticates in time, with the same user and mechanism, stays
+// connected (KIP-368). Any other is disconnected.
 func TestSessionsEnd(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newLocked(t, Limits{SessionLifetime: time.Minute})
@@ -354,8 +353,8 @@ func TestLoginsHaveATimeLimit(t *testing.T) {
 	})
 }
 
-// FuzzSignIn feeds a listener that wants to know who is there with anything: nothing gets
-// past it, and it neither panics nor keeps memory.
+// FuzzSignIn sends arbitrary bytes to a SASL listener. No login succeeds, and the server neither
+// panics nor leaks memory.
 func FuzzSignIn(f *testing.F) {
 	for _, v := range []int16{0, 1} {
 		f.Add(frameOf(handshake(v, "PLAIN"), 1), frameOf(authenticate("\x00ana\x00wrong"), 2))

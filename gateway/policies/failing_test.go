@@ -19,8 +19,7 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// TestPoliciesOfANewerVersion: a module that another version of the program has put into
-// the bucket is not run, whoever names it.
+// TestPoliciesOfANewerVersion: a module that another version of the program stored is never run.
 func TestPoliciesOfANewerVersion(t *testing.T) {
 	r := newRig(t)
 	newer := bytes.Replace(moody(t, "moody", "2"), []byte("tlp_abi_1"), []byte("tlp_abi_2"), 1)
@@ -39,17 +38,16 @@ func TestPoliciesOfANewerVersion(t *testing.T) {
 	}
 }
 
-// TestOneTrapIsOneFailure: the question that a policy breaks off at has no
-// answer, and those behind it have theirs.
+// TestOneTrapIsOneFailure: the invocation that traps fails, and later invocations succeed.
 func TestOneTrapIsOneFailure(t *testing.T) {
 	r := newRig(t)
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
 	for i := range 1000 {
-		asked := pass()
+		input := pass()
 		if i != 7 {
-			asked.Now = 1_700_000_000_000 // when it keeps everything
+			input.Now = 1_700_000_000_000 // when it keeps everything
 		}
-		if a, err := r.Retain(t.Context(), p, asked); (err != nil) != (i == 7) || len(a.Decisions) != len(asked.Segments) && i != 7 {
+		if a, err := r.Retain(t.Context(), p, input); (err != nil) != (i == 7) || len(a.Decisions) != len(input.Segments) && i != 7 {
 			t.Fatalf("question %d: %+v, %v", i, a, err)
 		}
 	}
@@ -60,17 +58,17 @@ func TestOneTrapIsOneFailure(t *testing.T) {
 	}
 }
 
-// TestQuarantineIsForTheirOwnFaults: five failures in a row end the questions of the partition
-// that has them, and of no other. What is not the policy's fault, and dry runs, do not count,
-// an answer begins the count anew, and whoever pushes or attaches the module again is heard.
+// TestQuarantineIsForTheirOwnFaults: five consecutive failures stop the invocations for that
+// partition only. Dry runs and failures outside the policy do not count, a success resets the
+// count, and pushing or attaching the module again lifts the quarantine.
 func TestQuarantineIsForTheirOwnFaults(t *testing.T) {
 	r := newRig(t)
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
 	invoke := func(want plugins.Class, change func(*plugins.Pass)) {
 		t.Helper()
-		asked := pass()
-		change(asked)
-		if _, err := r.Retain(t.Context(), p, asked); plugins.ClassOf(err) != want {
+		input := pass()
+		change(input)
+		if _, err := r.Retain(t.Context(), p, input); plugins.ClassOf(err) != want {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
@@ -101,9 +99,9 @@ func TestQuarantineIsForTheirOwnFaults(t *testing.T) {
 	invoke(plugins.Trap, same)
 }
 
-// TestWhoGivesWay: a policy that fails more than three of its first questions, once, and only
-// if the one before answered the last time that it was asked.
-func TestWhoGivesWay(t *testing.T) {
+// TestAutomaticRollback: a policy is rolled back once if more than three of its first invocations fail,
+// and only if the previous policy's last invocation succeeded.
+func TestAutomaticRollback(t *testing.T) {
 	r := newRig(t)
 	module := r.push(t, "moody", "1").Digest
 	good, bad := partition.Policy{Module: module, Settings: `{"do":"k"}`}, partition.Policy{Module: module, Settings: `{"do":"t"}`}
@@ -118,18 +116,18 @@ func TestWhoGivesWay(t *testing.T) {
 	invoke := func(topic string, p partition.Policy, times int, now int64) {
 		t.Helper()
 		for i := range times {
-			asked := pass()
-			asked.Topic, asked.Partition, asked.Now = topic, int32(i), now
-			if _, err := r.Retain(t.Context(), p, asked); plugins.ClassOf(err) == plugins.Quarantine {
+			input := pass()
+			input.Topic, input.Partition, input.Now = topic, int32(i), now
+			if _, err := r.Retain(t.Context(), p, input); plugins.ClassOf(err) == plugins.Quarantine {
 				t.Fatal(err)
 			}
 		}
 	}
 	const works = 1_700_000_000_000
-	for range maxTrialFailures + 1 { // while it only looks on, there is nothing to take from it
-		asked := pass()
-		asked.Partition = 99
-		if _, err := r.Shadow(t.Context(), bad, asked); err == nil {
+	for range maxTrialFailures + 1 { // a shadow policy is not rolled back
+		input := pass()
+		input.Partition = 99
+		if _, err := r.Shadow(t.Context(), bad, input); err == nil {
 			t.Fatal("it answers")
 		}
 	}
@@ -155,9 +153,9 @@ func TestWhoGivesWay(t *testing.T) {
 	}
 }
 
-// TestWhoCannotGiveWayYet: if the control plane does not take the policy before, it is asked
-// again with the next failure, also when nobody asks the policy any more.
-func TestWhoCannotGiveWayYet(t *testing.T) {
+// TestFailedRollbackIsRetried: if the control plane rejects the rollback, the next failure retries it,
+// even if the policy is quarantined by then.
+func TestFailedRollbackIsRetried(t *testing.T) {
 	r := newRig(t)
 	bad := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
 	reverts := make(chan struct{}, 10)
@@ -194,10 +192,10 @@ func (c *compilations) Compile(ctx context.Context, dir string, module []byte) e
 	return c.InProcess.Compile(ctx, dir, module)
 }
 
-// TestPoliciesAreReplacedWhileAsked: partitions ask ten policies while others
-// are pushed and there is room for few. Each is compiled once, every question has its
-// answer, and what was loaded is freed.
-func TestPoliciesAreReplacedWhileAsked(t *testing.T) {
+// TestPoliciesAreReplacedWhileInUse: partitions invoke ten policies while others are pushed and few
+// fit in memory. Each is compiled once, every invocation succeeds, and all loaded modules are
+// freed.
+func TestPoliciesAreReplacedWhileInUse(t *testing.T) {
 	r := newRig(t)
 	count := &compilations{of: map[string]int{}}
 	r.o.Host = func(ctx context.Context) (*wasm.Host, error) {

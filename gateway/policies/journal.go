@@ -39,10 +39,10 @@ type Entry struct {
 	At        time.Time          `json:"at"`
 	Topic     string             `json:"topic"`
 	Partition int32              `json:"partition"`
-	Module    string             `json:"module"` // its digest
+	Module    string             `json:"module"` // the module's digest
 	Settings  json.RawMessage    `json:"settings"`
-	Expired   int                `json:"expired"` // segments
-	Freed     int                `json:"freed"`   // segments that left the disk and are in the bucket
+	Expired   int                `json:"expired"` // segments expired
+	Freed     int                `json:"freed"`   // uploaded segments evicted from local disk
 	Cuts      []plugins.Cut      `json:"cuts"`    // blocked decisions
 	Pass      plugins.Pass       `json:"pass"`    // the policy's input
 	Decisions []plugins.Decision `json:"decisions"`
@@ -68,7 +68,7 @@ type journal struct {
 	now     func() time.Time
 	waiting chan Entry
 	flushes chan chan struct{} // each is closed after the queued entries are written
-	file    fsys.File          // nil: the next entry begins one
+	file    fsys.File          // if nil, the next entry starts a new file
 	size    int64
 }
 
@@ -83,7 +83,7 @@ func (c *Catalog) note(e Entry) {
 	select {
 	case c.journal.waiting <- e:
 	default:
-		c.dropped(e, errors.New("the write queue is full"))
+		c.dropped(e, errors.New("the policy journal's write queue is full"))
 	}
 }
 
@@ -103,7 +103,7 @@ func (c *Catalog) noteFailure(in invocation, pass *plugins.Pass, class plugins.C
 
 func (c *Catalog) dropped(e Entry, err error) {
 	c.metrics.dropped.Inc()
-	c.o.Log.Warn("dropped a policy journal entry", "dir", c.journal.dir, "topic", e.Topic, "partition", e.Partition, "err", err)
+	c.o.Log.Warn("failed to record a policy decision in the policy journal; the entry was dropped", "dir", c.journal.dir, "topic", e.Topic, "partition", e.Partition, "err", err)
 }
 
 // journalLoop writes entries until the catalog is closed, and then drains the queue.
@@ -175,7 +175,7 @@ func (j *journal) begin() error {
 		names = names[1:]
 	}
 	name := fmt.Sprintf("%020d%s", j.now().UnixNano(), journalSuffix)
-	if len(names) > 0 && name <= names[len(names)-1] { // a clock that was set back
+	if len(names) > 0 && name <= names[len(names)-1] { // the clock was set back
 		last := strings.TrimSuffix(names[len(names)-1], journalSuffix)
 		name = last + "0" + journalSuffix
 	}
@@ -270,7 +270,7 @@ func readJournal(r io.Reader, topic string, limit int) []Entry {
 // same decisions or the same failure class.
 func (c *Catalog) Replay(ctx context.Context, e Entry) (same bool, err error) {
 	if e.Compaction != nil {
-		return false, errors.New("compaction cannot be replayed: journaling its input would retain erased records")
+		return false, errors.New("compaction policy decisions cannot be replayed: the policy journal does not store their input, because that would retain deleted records")
 	}
 	a, err := c.invoke(ctx, partition.Policy{Module: e.Module, Settings: string(e.Settings)}, &e.Pass, false)
 	if err != nil && e.Class != "" && plugins.ClassOf(err) == e.Class {

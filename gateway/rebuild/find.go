@@ -14,27 +14,27 @@ import (
 // perTopic bounds the reads in progress for one topic.
 const perTopic = 16
 
-// finding is one segment of which something is in the bucket or in the rows.
+// finding is a segment that has an object in the bucket or a row in the control plane.
 type finding struct {
 	segment  tiers.RemoteSegment
-	name     string             // topic name that the metadata object tells, for topics without an entry
-	row      bool               // a row names it
-	rowState tiers.SegmentState // of that row
-	whole    bool               // both objects are there as they should be
-	damaged  bool               // both are there, and one is not as it should be
-	problem  string             // why not
+	name     string             // topic name from the metadata object, for topics that the journal lacks
+	row      bool               // the segment has a row
+	rowState tiers.SegmentState // state of that row
+	valid    bool               // both objects exist and are valid
+	corrupt  bool               // both objects exist, but one is corrupt
+	problem  string             // why the segment is not intact
 	lineage  tiers.Lineage      // of the log below its end, from the metadata object
 	bare     int64              // size of the records object if the metadata object is missing or corrupt, else 0
 }
 
-// topicFinds is what the bucket has of one topic.
+// topicFinds holds the objects found for one topic.
 type topicFinds struct {
 	id       tiers.TopicID
 	segments []*finding
-	strays   []remote.Object // keys that are no segment's
+	strays   []remote.Object // keys that belong to no segment
 }
 
-// pair is the two objects of a segment as listed.
+// pair holds the two objects of a segment, as listed.
 type pair struct {
 	log, meta *remote.Object
 }
@@ -99,22 +99,22 @@ func (t *topicFinds) list(ctx context.Context, b remote.Bucket) (map[tiers.Segme
 	return pairs, nil
 }
 
-// key is what the key of either object tells.
+// key returns the parsed key of either object.
 func (p pair) key() remote.SegmentName {
 	o := p.log
 	if o == nil {
 		o = p.meta
 	}
-	k, _ := remote.ParseKey(o.Key) // it parsed when it was listed
+	k, _ := remote.ParseKey(o.Key) // already parsed during the listing
 	return k
 }
 
-// compare holds a row against what was listed, or asked for.
+// compare checks a row against the objects that were listed or looked up.
 func (f *finding) compare(p pair) {
 	f.problem = ""
 	switch {
 	case p.log == nil && p.meta == nil:
-		f.problem = "both objects are missing"
+		f.problem = "the segment's records and metadata objects are both missing"
 	case p.log == nil:
 		f.problem = "the records object is missing"
 	case p.meta == nil:
@@ -124,13 +124,13 @@ func (f *finding) compare(p pair) {
 	case f.rowState == tiers.CopyFinished && p.meta.Size != f.segment.MetaSize:
 		f.problem = fmt.Sprintf("the metadata object has %d bytes instead of %d", p.meta.Size, f.segment.MetaSize)
 	default:
-		f.whole = true
+		f.valid = true
 	}
 }
 
-// ask checks both objects by key. Listings have no checksum, so a flipped bit could hide an
+// statBoth checks both objects by key. Listings have no checksum, so a flipped bit could hide an
 // object or change its size.
-func (f *finding) ask(ctx context.Context, b remote.Bucket) (p pair, err error) {
+func (f *finding) statBoth(ctx context.Context, b remote.Bucket) (p pair, err error) {
 	if p.log, err = stat(ctx, b, remote.SegmentKey(f.segment)); err != nil {
 		return p, err
 	}
@@ -138,7 +138,7 @@ func (f *finding) ask(ctx context.Context, b remote.Bucket) (p pair, err error) 
 	return p, err
 }
 
-// stat returns nil for an object that is not there.
+// stat returns nil for an object that does not exist.
 func stat(ctx context.Context, b remote.Bucket, key string) (*remote.Object, error) {
 	o, err := b.Stat(ctx, key)
 	switch {
@@ -153,38 +153,38 @@ func stat(ctx context.Context, b remote.Bucket, key string) (*remote.Object, err
 // read reads the metadata object and checks the records object against it. Corruption is a
 // finding, not an error.
 func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
-	if f.compare(p); !f.whole {
-		asked, err := f.ask(ctx, b)
+	if f.compare(p); !f.valid {
+		found, err := f.statBoth(ctx, b)
 		if err != nil {
-			if asked.log != nil { // the error concerns the metadata object
-				f.bare = asked.log.Size
+			if found.log != nil { // the error concerns the metadata object
+				f.bare = found.log.Size
 			}
 			return f.unreadable(err, "check segment objects")
 		}
-		if f.compare(asked); !f.whole {
-			if asked.log != nil && (asked.meta == nil || asked.log.Size == f.segment.Size) {
-				f.bare = asked.log.Size
+		if f.compare(found); !f.valid {
+			if found.log != nil && (found.meta == nil || found.log.Size == f.segment.Size) {
+				f.bare = found.log.Size
 			}
 			return nil
 		}
-		p = asked
+		p = found
 	}
-	f.whole, f.damaged = false, true
+	f.valid, f.corrupt = false, true
 	var meta *remote.SegmentMeta
-	companion, damage, err := remote.ReadSound(ctx, b, p.meta.Key, remote.MaxMetaSize, func(raw []byte) (err error) {
+	metaObject, decodeErr, err := remote.ReadSound(ctx, b, p.meta.Key, remote.MaxMetaSize, func(raw []byte) (err error) {
 		meta, err = remote.DecodeMeta(raw)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if damage != nil {
-		f.problem = fmt.Sprintf("the metadata object does not decode: %v", damage)
+	if decodeErr != nil {
+		f.problem = fmt.Sprintf("the metadata object cannot be decoded: %v", decodeErr)
 		f.bare = p.log.Size
 		return nil
 	}
 	obj := *p.log
-	if f.rowState != tiers.CopyFinished { // else the copier has looked at it
+	if f.rowState != tiers.CopyFinished { // otherwise the uploader has verified it
 		if obj, err = b.Stat(ctx, p.log.Key); err != nil {
 			return f.unreadable(err, "check records object")
 		}
@@ -202,8 +202,8 @@ func (f *finding) read(ctx context.Context, b remote.Bucket, p pair) error {
 	case s.Valid() != nil:
 		f.problem = s.Valid().Error()
 	default:
-		s.State, s.MetaSize = tiers.CopyFinished, companion.Size
-		f.segment, f.whole, f.damaged, f.lineage, f.name = s, true, false, meta.Lineage, meta.TopicName
+		s.State, s.MetaSize = tiers.CopyFinished, metaObject.Size
+		f.segment, f.valid, f.corrupt, f.lineage, f.name = s, true, false, meta.Lineage, meta.TopicName
 	}
 	return nil
 }

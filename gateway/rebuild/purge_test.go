@@ -53,13 +53,13 @@ func TestPurgedHistoryStaysGone(t *testing.T) {
 	if got := rep.Partitions[0]; got.LogEnd != 3 || len(got.Gaps) != 0 || len(got.Problems) != 0 {
 		t.Errorf("report %+v", got)
 	}
-	if len(rep.Orphans) != 1 || rep.Orphans[0].Key != remote.SegmentKey(stray) || !strings.Contains(rep.Orphans[0].Why, "purged") {
+	if len(rep.Orphans) != 1 || rep.Orphans[0].Key != remote.SegmentKey(stray) || !strings.Contains(rep.Orphans[0].Why, "predates a purge") {
 		t.Errorf("orphans %+v", rep.Orphans)
 	}
 }
 
-// TestPurgeThatTheJournalLost: of a partition with two histories in the bucket the
-// newer one counts, also where the change that tells of the purge is damaged.
+// TestPurgeThatTheJournalLost: if a partition has two histories in the bucket, the newer one wins,
+// even if the purge's change is corrupt.
 func TestPurgeThatTheJournalLost(t *testing.T) {
 	c := newCluster(t)
 	topic := c.orders(1)

@@ -91,7 +91,7 @@ func (c *cluster) row() control.Topic {
 }
 
 // segment makes the facts and objects of one segment. epochs is its lineage.
-func (c *cluster) segment(t control.Topic, index int32, base, end tiers.Offset, whole tiers.Lineage) tiers.RemoteSegment {
+func (c *cluster) segment(t control.Topic, index int32, base, end tiers.Offset, valid tiers.Lineage) tiers.RemoteSegment {
 	c.t.Helper()
 	c.next++
 	records := bytes.Repeat([]byte{byte(c.next)}, int(end-base)*10)
@@ -100,13 +100,13 @@ func (c *cluster) segment(t control.Topic, index int32, base, end tiers.Offset, 
 	part := t.Partitions[index]
 	s := tiers.RemoteSegment{
 		ID: sid, Partition: tiers.PartitionID{Topic: t.ID, Index: index}, Gen: part.Gen, Base: base, End: end,
-		Epochs: whole.Slice(base, end), MaxTimestamp: int64(end), Size: int64(len(records)), CRC32C: remote.CRC32C(records),
+		Epochs: valid.Slice(base, end), MaxTimestamp: int64(end), Size: int64(len(records)), CRC32C: remote.CRC32C(records),
 		CopierEpoch: part.Epoch, Copier: 1, CreatedAt: clock(),
 	}
 	id, err := c.store.Cluster(c.t.Context())
 	c.must(err)
 	meta, err := remote.EncodeMeta(&remote.SegmentMeta{
-		Cluster: id, TopicName: t.Name, Segment: s, ChunkCRC: []uint32{remote.CRC32C(records)}, Lineage: whole.TruncateEnd(end),
+		Cluster: id, TopicName: t.Name, Segment: s, ChunkCRC: []uint32{remote.CRC32C(records)}, Lineage: valid.TruncateEnd(end),
 	})
 	c.must(err)
 	s.MetaSize = int64(len(meta))
@@ -118,9 +118,9 @@ func (c *cluster) segment(t control.Topic, index int32, base, end tiers.Offset, 
 }
 
 // copied is segment with its rows.
-func (c *cluster) copied(t control.Topic, index int32, base, end tiers.Offset, whole tiers.Lineage) tiers.RemoteSegment {
+func (c *cluster) copied(t control.Topic, index int32, base, end tiers.Offset, valid tiers.Lineage) tiers.RemoteSegment {
 	c.t.Helper()
-	s := c.segment(t, index, base, end, whole)
+	s := c.segment(t, index, base, end, valid)
 	reg := control.RegistryOf(c.store, c.session, nil)
 	f := partition.Fence{Partition: s.Partition, Gen: s.Gen, Epoch: s.CopierEpoch}
 	c.must(reg.CopyStarted(c.t.Context(), f, s))
@@ -243,9 +243,9 @@ func TestRebuildOfAnEmptyBucket(t *testing.T) {
 	}
 }
 
-// TestRebuildDamage: each kind of damage to one segment is reported, the others
-// come back, and nothing panics (KafScale#112: one bad object blocked all).
-func TestRebuildDamage(t *testing.T) {
+// TestRebuildCorruption: each kind of corruption of one segment is reported, the other segments are
+// restored, and nothing panics (KafScale#112: one bad object blocked all).
+func TestRebuildCorruption(t *testing.T) {
 	lin := tiers.Lineage{{Epoch: 0, Start: 0}}
 	for name, c := range map[string]struct {
 		damage func(c *cluster, s tiers.RemoteSegment)
@@ -256,8 +256,8 @@ func TestRebuildDamage(t *testing.T) {
 		"companion missing": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.Delete(c.t.Context(), remote.MetaKey(s))) }, true, "metadata object is missing"},
 		"both missing": {func(c *cluster, s tiers.RemoteSegment) {
 			c.must(c.bucket.Delete(c.t.Context(), remote.MetaKey(s), remote.SegmentKey(s)))
-		}, true, "both objects are missing"},
-		"companion rotten": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.FlipBit(remote.MetaKey(s), 60)) }, true, "does not decode"},
+		}, true, "objects are both missing"},
+		"companion rotten": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.FlipBit(remote.MetaKey(s), 60)) }, true, "cannot be decoded"},
 		"records cut": {func(c *cluster, s tiers.RemoteSegment) {
 			_, err := c.bucket.Put(c.t.Context(), remote.SegmentKey(s), remote.BytesBody([]byte("short")), remote.PutOptions{})
 			c.must(err)
@@ -332,8 +332,8 @@ func TestRebuildHole(t *testing.T) {
 	}
 }
 
-// TestRebuildBucketFailsAtTheEnd: the store is loaded, the last writes to the
-// bucket fail: the rebuild counts, and says so.
+// TestRebuildBucketFailsAtTheEnd: the store is loaded, but the final writes to the bucket fail. The
+// rebuild succeeds and reports the failure.
 func TestRebuildBucketFailsAtTheEnd(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(1)
@@ -345,10 +345,10 @@ func TestRebuildBucketFailsAtTheEnd(t *testing.T) {
 	}
 }
 
-// TestRebuildCopyUnderWay: a copy whose CopyFinished was not committed is adopted
+// TestRebuildUploadInProgress: a copy whose CopyFinished was not committed is adopted
 // if both objects are whole, and removed if not.
-func TestRebuildCopyUnderWay(t *testing.T) {
-	for _, whole := range []bool{true, false} {
+func TestRebuildUploadInProgress(t *testing.T) {
+	for _, valid := range []bool{true, false} {
 		c := newCluster(t)
 		orders := c.orders(1)
 		lin := tiers.Lineage{{Epoch: 0, Start: 0}}
@@ -356,16 +356,16 @@ func TestRebuildCopyUnderWay(t *testing.T) {
 		s := c.segment(orders, 0, 40, 50, lin)
 		c.must(control.RegistryOf(c.store, c.session, nil).CopyStarted(t.Context(), partition.Fence{Partition: s.Partition, Gen: 1, Epoch: s.CopierEpoch}, s))
 		c.must(c.journal.Snapshot(t.Context()))
-		if !whole {
+		if !valid {
 			c.must(c.bucket.Delete(t.Context(), remote.MetaKey(s)))
 		}
 		st, rep := c.mustRebuild()
 		want, end := tiers.CopyFinished, tiers.Offset(50)
-		if !whole {
+		if !valid {
 			want, end = tiers.DeleteStarted, 40
 		}
 		if st.Segments[1].State != want || rep.Partitions[0].LogEnd != end || !rep.Whole() {
-			t.Fatalf("whole %t: %s, end %d", whole, st.Segments[1].State, rep.Partitions[0].LogEnd)
+			t.Fatalf("whole %t: %s, end %d", valid, st.Segments[1].State, rep.Partitions[0].LogEnd)
 		}
 	}
 }
@@ -381,10 +381,10 @@ func (c *cluster) raised(t control.Topic, index int32, o tiers.Offset) {
 	c.must(control.RegistryOf(c.store, c.session, remember).RaiseLogStart(c.t.Context(), f, o))
 }
 
-// TestRebuildInTheMiddleOfRetention: the log start was raised, and the
-// machine was lost while objects went. The last snapshot still names all of them.
-// What is left below the start is not served, and nobody is alarmed. Parts are deleted;
-// of what is whole the owner says when it goes.
+// TestRebuildInTheMiddleOfRetention: the log start was raised, and the machine was lost while
+// objects were being deleted. The last snapshot still lists all of them. Segments below the log
+// start are neither served nor reported as lost. Partial ones are deleted, and the owner decides
+// when to delete complete ones.
 func TestRebuildInTheMiddleOfRetention(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(1)
@@ -497,7 +497,7 @@ func TestBrokenListing(t *testing.T) {
 	}
 }
 
-// TestRebuildStrayObjects: keys that are nobody's are reported and left alone.
+// TestRebuildStrayObjects: unrecognized keys are reported and left alone.
 func TestRebuildStrayObjects(t *testing.T) {
 	c := newCluster(t)
 	orders := c.orders(1)

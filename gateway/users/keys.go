@@ -32,7 +32,7 @@ func CheckPassword(password string) error {
 	}
 	for i := range len(password) {
 		if password[i] < ' ' || password[i] > '~' {
-			return tiers.E(tiers.InvalidRequest, op, "", "use only printable ASCII characters; clients encode other characters inconsistently")
+			return tiers.E(tiers.InvalidRequest, op, "", "a password must consist of printable ASCII characters; clients encode other characters inconsistently")
 		}
 	}
 	return nil
@@ -57,7 +57,7 @@ func NewUser(name, password string) (control.User, error) {
 
 func newKeys(h func() hash.Hash, password string) (control.Keys, error) {
 	k := control.Keys{Salt: make([]byte, saltSize), Iterations: iterations}
-	_, _ = rand.Read(k.Salt) // it never fails: the program would end
+	_, _ = rand.Read(k.Salt) // crypto/rand.Read never returns an error
 	salted, err := salt(h, password, k)
 	if err != nil {
 		return k, err

@@ -119,8 +119,8 @@ func TestAllMechanismsCheckTheSameKeys(t *testing.T) {
 	}
 }
 
-// TestRow8UnknownUserLooksLikeAWrongPassword: as many answers, of the same form; the
-// salt stays the same, also on another node with the same control plane.
+// TestRow8UnknownUserLooksLikeAWrongPassword: the responses have the same number and form. The salt
+// is stable, also on another node with the same control plane.
 func TestRow8UnknownUserLooksLikeAWrongPassword(t *testing.T) {
 	r := newRig(t)
 	other, err := Open(t.Context(), r.o)
@@ -154,7 +154,7 @@ func TestRow8UnknownUserLooksLikeAWrongPassword(t *testing.T) {
 	}
 }
 
-// busy makes whoever needs to work wait until done is called.
+// busy blocks all password hashing until done is called.
 func (r *rig) busy() (done func()) {
 	r.t.Helper()
 	n := int64(max(1, runtime.GOMAXPROCS(0)-1))
@@ -190,8 +190,8 @@ func TestWhatIsNoLogin(t *testing.T) {
 	}
 }
 
-// TestNobodyIsRefusedForAStoreThatDoesNotAnswer: clients take a rejection for final.
-func TestNobodyIsRefusedForAStoreThatDoesNotAnswer(t *testing.T) {
+// TestUnavailableStoreRejectsNoLogin: clients treat a rejection as fatal.
+func TestUnavailableStoreRejectsNoLogin(t *testing.T) {
 	r := newRig(t)
 	if err := r.store.Close(); err != nil {
 		t.Fatal(err)
@@ -256,8 +256,7 @@ func TestGone(t *testing.T) {
 	}
 }
 
-// TestChangesAreInTheBucket before they are answered, or the response says that they
-// are not.
+// TestChangesAreInTheBucket before they are acknowledged, or the error reports that they are not.
 func TestChangesAreInTheBucket(t *testing.T) {
 	r := newRig(t)
 	var published int
@@ -282,9 +281,9 @@ func TestChangesAreInTheBucket(t *testing.T) {
 	}
 }
 
-// TestWhoAsksAgainHearsOfTheBucket: that a user is gone, or there, is no news while a rebuild
-// would have it the other way round.
-func TestWhoAsksAgainHearsOfTheBucket(t *testing.T) {
+// TestRetryReportsUnpublishedChange: a retry must not report that a user exists, or is deleted,
+// while a rebuild would restore the opposite.
+func TestRetryReportsUnpublishedChange(t *testing.T) {
 	r := newRig(t)
 	published, fails := 0, errors.New("no bucket")
 	r.o.Publish = func(context.Context) error { published++; return fails }
@@ -347,16 +346,16 @@ func TestExampleOfRFC7677(t *testing.T) {
 	}
 	m.x.keys = control.Keys{Stored: storedKey(sha256.New, salted), Server: mac(sha256.New, salted, "Server Key")}
 	m.x.nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"
-	m.x.asked = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
+	m.x.serverFirst = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
 	const last = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
 	if v, ok := m.x.check(last, sha256.New); !ok || v != "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=" {
 		t.Errorf("%s, %v", v, ok)
 	}
 }
 
-// TestNonceThatIsSaidTwice: librdkafka before 2.6.1 puts its own part in front once more.
+// TestRepeatedClientNonce: librdkafka before 2.6.1 puts its own part in front once more.
 // Kafka takes it, and the proof covers it. A nonce of another login is no good.
-func TestNonceThatIsSaidTwice(t *testing.T) {
+func TestRepeatedClientNonce(t *testing.T) {
 	r := newRig(t)
 	u, _, err := r.store.User(t.Context(), "ana")
 	if err != nil {
@@ -368,12 +367,12 @@ func TestNonceThatIsSaidTwice(t *testing.T) {
 	}
 	for nonce, ok := range map[string]bool{"mine$": true, "minemine$": true, "mine$x": false, "": false, "mine" + strings.Repeat("A", 26): false} {
 		l := r.Begin(ScramSHA256)
-		asked, _, err := l.Step(t.Context(), []byte("n,,n=ana,r=mine"))
+		serverFirst, _, err := l.Step(t.Context(), []byte("n,,n=ana,r=mine"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		message := "c=biws,r=" + strings.Replace(nonce, "$", l.talk.nonce, 1)
-		proof := mac(sha256.New, storedKey(sha256.New, salted), "n=ana,r=mine,"+string(asked)+","+message)
+		proof := mac(sha256.New, storedKey(sha256.New, salted), "n=ana,r=mine,"+string(serverFirst)+","+message)
 		for i, b := range mac(sha256.New, salted, "Client Key") {
 			proof[i] ^= b
 		}
@@ -384,7 +383,7 @@ func TestNonceThatIsSaidTwice(t *testing.T) {
 	}
 }
 
-// FuzzStep: no mechanism takes what nobody could know, or panics.
+// FuzzStep: no mechanism accepts arbitrary input or panics.
 func FuzzStep(f *testing.F) {
 	store := model.New(model.Options{})
 	ses, err := store.OpenSession(f.Context(), 1)

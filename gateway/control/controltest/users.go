@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// user has keys that differ in every part.
+// user returns a user whose keys differ in every field.
 func user(name string, seed byte) control.User {
 	keys := func(size int, seed byte) control.Keys {
 		return control.Keys{
@@ -27,7 +27,7 @@ func testUsers(b *bench) {
 	b.must(err)
 	equal(b.t, "users", all, []control.User{ana, bob})
 	again := user("ana", 3)
-	b.unchanged("a name that is taken", func() { b.refused(b.PutUser(b.ctx, b.ses, again, false), tiers.UserExists) })
+	b.unchanged("a name that is taken", func() { b.rejected(b.PutUser(b.ctx, b.ses, again, false), tiers.UserExists) })
 	again.CreatedAt, again.ChangedAt = Start().Add(time.Hour), Start().Add(time.Hour)
 	b.must(b.PutUser(b.ctx, b.ses, again, true))
 	again.CreatedAt = Start()
@@ -37,8 +37,8 @@ func testUsers(b *bench) {
 	equal(b.t, "there is one", ok, true)
 	b.must(b.DeleteUser(b.ctx, b.ses, "ana"))
 	b.unchanged("a user that is gone", func() {
-		b.refused(b.DeleteUser(b.ctx, b.ses, "ana"), tiers.UserNotFound)
-		b.refused(b.PutUser(b.ctx, b.ses, ana, true), tiers.UserNotFound)
+		b.rejected(b.DeleteUser(b.ctx, b.ses, "ana"), tiers.UserNotFound)
+		b.rejected(b.PutUser(b.ctx, b.ses, ana, true), tiers.UserNotFound)
 	})
 	got, ok, err = b.User(b.ctx, "ana")
 	b.must(err)
@@ -46,7 +46,7 @@ func testUsers(b *bench) {
 	equal(b.t, "it is there", ok, false)
 }
 
-func testUserRefusals(b *bench) {
+func testUserRejections(b *bench) {
 	for name, spoil := range map[string]func(u *control.User){
 		"no name":             func(u *control.User) { u.Name = "" },
 		"long name":           func(u *control.User) { u.Name = strings.Repeat("u", control.MaxUserName+1) },
@@ -64,11 +64,12 @@ func testUserRefusals(b *bench) {
 	} {
 		u := user("ana", 1)
 		spoil(&u)
-		b.unchanged(name, func() { b.refused(b.PutUser(b.ctx, b.ses, u, false), tiers.InvalidRequest) })
+		b.unchanged(name, func() { b.rejected(b.PutUser(b.ctx, b.ses, u, false), tiers.InvalidRequest) })
 	}
 }
 
-// testSecret: it is there from the beginning, stays, and is no other store's.
+// testSecret checks that the secret exists from the start, never changes and is unique to the
+// store.
 func testSecret(b *bench) {
 	secret, err := b.Secret(b.ctx)
 	b.must(err)
@@ -86,7 +87,7 @@ func testSecret(b *bench) {
 	st.Secret = nil
 	own, err := other.Secret(b.ctx)
 	b.must(err)
-	b.must(other.Load(b.ctx, st)) // of a snapshot that was written before there were any
+	b.must(other.Load(b.ctx, st)) // a snapshot from before users existed
 	kept, err := other.Secret(b.ctx)
 	b.must(err)
 	equal(b.t, "secret of a store that was given none", kept, own)

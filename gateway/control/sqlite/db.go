@@ -11,7 +11,7 @@ import (
 type db struct {
 	conn    *sqlite3.Conn
 	stmts   map[string]*sqlite3.Stmt
-	commits int32 // that the file counts
+	commits int32 // the file's transaction counter
 }
 
 func openDB(uri string, flags sqlite3.OpenFlag) (*db, error) {
@@ -57,7 +57,7 @@ func bind(st *sqlite3.Stmt, i int, a any) error {
 	case []byte:
 		return st.BindBlob(i, a)
 	}
-	return fmt.Errorf("parameter %d of %q has type %T", i, st.SQL(), a)
+	return fmt.Errorf("parameter %d of query %q has unsupported type %T", i, st.SQL(), a)
 }
 
 // exec runs a statement that returns no rows.
@@ -77,7 +77,7 @@ func (d *db) each(sql string, args []any, f func(st *sqlite3.Stmt) error) error 
 	}
 	for st.Step() {
 		if err = f(st); err != nil {
-			_ = st.Reset() // The row was read: nothing failed but f.
+			_ = st.Reset() // Only f failed; the row was read successfully.
 			return err
 		}
 	}
@@ -107,7 +107,7 @@ func (d *db) number(sql string, args ...any) (n int64, err error) {
 		return nil
 	})
 	if err == nil && !found {
-		err = fmt.Errorf("no row for %q", sql)
+		err = fmt.Errorf("query %q returned no row", sql)
 	}
 	return n, err
 }

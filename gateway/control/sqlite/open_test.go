@@ -19,8 +19,7 @@ import (
 
 const testPath = "/control.db"
 
-// TestSecondProcess shows that a second opener is refused and that a
-// refused Open leaves nothing behind.
+// TestSecondProcess shows that a second Open is rejected and leaves nothing behind.
 func TestSecondProcess(t *testing.T) {
 	fs := mem.New()
 	s, err := Open(fs, testPath, Options{})
@@ -72,19 +71,19 @@ func alter(t *testing.T, fs fsys.FS, sql string) {
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejects(t *testing.T) {
 	garbage := []byte(strings.Repeat("garbage!", 1000))
 	for name, c := range map[string]struct {
-		sql  string // what to do to a good file
-		file []byte // or the file
-		kind tiers.Kind
-		says string
+		sql      string // what to do to a good file
+		file     []byte // or the file
+		kind     tiers.Kind
+		wantText string
 	}{
 		"a newer format": {
 			"UPDATE meta SET value = 99 WHERE key = 'version'; UPDATE meta SET value = 98 WHERE key = 'min_reader'", nil,
 			tiers.UnsupportedVersion, "format 99 and requires support for format 98; this release supports 8",
 		},
-		"another program's database": {"PRAGMA application_id = 7", nil, tiers.InvalidConfig, "not a control plane"},
+		"another program's database": {"PRAGMA application_id = 7", nil, tiers.InvalidConfig, "not a Strandline control plane"},
 		"a file that is no database": {"", garbage, tiers.StorageFailed, "strandline rebuild"},
 		"damaged tables":             {"DROP TABLE meta", nil, tiers.StorageFailed, "meta"},
 	} {
@@ -100,7 +99,7 @@ func TestOpenRefuses(t *testing.T) {
 				if err == nil {
 					_ = s.Close() // The test fails anyway.
 				}
-				if tiers.KindOf(err) != c.kind || !strings.Contains(err.Error(), c.says) {
+				if tiers.KindOf(err) != c.kind || !strings.Contains(err.Error(), c.wantText) {
 					t.Fatalf("Open: %v", err)
 				}
 			}
@@ -128,8 +127,8 @@ func TestNewerWithOldReader(t *testing.T) {
 	}
 }
 
-// TestQuickCheckFindsDamage breaks a page of an index.
-func TestQuickCheckFindsDamage(t *testing.T) {
+// TestQuickCheckFindsCorruption breaks a page of an index.
+func TestQuickCheckFindsCorruption(t *testing.T) {
 	fs := mem.New()
 	alter(t, fs, `INSERT INTO topics SELECT CAST(format('%016d', value) AS BLOB), 'n'||value, 'c'||value, 1, 1 FROM (WITH RECURSIVE c(value) AS (SELECT 1 UNION ALL SELECT value+1 FROM c LIMIT 3000) SELECT value FROM c)`)
 	f, err := fs.OpenFile(testPath, os.O_RDWR, 0)
@@ -175,7 +174,7 @@ func TestMigrations(t *testing.T) {
 		migration{n + 2, n + 1, "CREATE TABLE three (a INTEGER) STRICT; INSERT INTO two VALUES (7)"},
 	)
 	broken := append(slices.Clip(next), migration{99, 99, "CREATE TABLE four (a INTEGER) STRICT; INSERT INTO nowhere VALUES (1)"})
-	if err := migrate(d, broken, Options{}); err == nil || !strings.Contains(err.Error(), "migration 99") {
+	if err := migrate(d, broken, Options{}); err == nil || !strings.Contains(err.Error(), "schema to version 99") {
 		t.Fatalf("a broken migration: %v", err)
 	}
 	if v, err := d.number("SELECT value FROM meta WHERE key = ?", keyVersion); err != nil || v != n {
@@ -212,9 +211,8 @@ func TestMigrations(t *testing.T) {
 	}
 }
 
-// TestVersion1IsBroughtUpToDate: a file that was written before log starts were
-// changes keeps everything, and a binary of that time refuses it afterwards, since
-// it would take a log start for damage.
+// TestVersion1IsBroughtUpToDate: a file from before log starts were changes keeps all of its data.
+// A binary of that time then rejects it, because it would treat a log start update as corruption.
 func TestVersion1IsBroughtUpToDate(t *testing.T) {
 	fs := mem.New()
 	v1 := migrations()[:1]
@@ -303,7 +301,7 @@ func TestGoldenSchema(t *testing.T) {
 	}
 }
 
-// TestVFS shows what the disk does that SQLite seldom asks for.
+// TestVFS covers the file operations that SQLite rarely uses.
 func TestVFS(t *testing.T) {
 	fs := fsys.NewFaulty(mem.New())
 	d := &disk{fs: fs, path: testPath, images: map[string]*image{}}
@@ -328,8 +326,8 @@ func TestVFS(t *testing.T) {
 	}
 }
 
-// TestAcceptedLossIsOfOneTime: a file whose log is lost after a crash in a checkpoint has
-// pages of before and after. Who accepts the loss must not get indexes that lie.
+// TestAcceptedLossIsOfOneTime: a file that lost its WAL after a crash during a checkpoint mixes old
+// and new pages. Accepting the loss must not leave inconsistent indexes.
 func TestAcceptedLossIsOfOneTime(t *testing.T) {
 	disk := mem.New()
 	s, err := Open(disk, testPath, Options{walPages: 60})

@@ -35,42 +35,42 @@ const (
 func (s *Store) checkWAL() error {
 	d := s.disk
 	if _, err := d.fs.Stat(d.path); errors.Is(err, fs.ErrNotExist) {
-		return d.cutLog(0) // it is that of a file that is gone: a new one begins
+		return d.cutLog(0) // the WAL belongs to a deleted database file, so start a new one
 	}
 	raw, err := fsys.ReadFile(d.fs, d.path+walSuffix)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	missing := err != nil
-	// The header was synced before the note was made, and fits into a sector: a crash
-	// leaves the old one or the new one.
+	// The header was synced before the marker file was created, and it fits in one sector, so a
+	// crash leaves either the old header or the new one.
 	_, err = d.fs.Stat(d.path + loggedSuffix)
 	needed := err == nil && !s.o.AcceptLoss
 	if len(raw) < walHeader {
 		if merged, err := d.merged(); err != nil {
 			return err
 		} else if needed && !merged {
-			return s.lost("it is missing or empty")
+			return s.lost("the write-ahead log is missing or empty")
 		}
 		if missing {
-			return d.forgetLog()
+			return d.unmarkLog()
 		}
 		return d.cutLog(0)
 	}
 	w := walOf(raw)
 	at := w.validEnd()
 	if at == 0 && needed {
-		return s.lost("it is damaged at byte 0")
+		return s.lost("the write-ahead log is corrupt at byte 0")
 	}
 	if behind := w.commits(at); behind > 1 && !s.o.AcceptLoss {
-		return s.lost("it is damaged at byte %d, with %d transactions after that point", at, behind)
+		return s.lost("the write-ahead log is corrupt at byte %d, with %d transactions after that point", at, behind)
 	}
-	if apart, err := d.apart(w, at); err != nil {
+	if mismatched, err := d.mismatched(w, at); err != nil {
 		return err
-	} else if apart && !s.o.AcceptLoss {
-		return s.lost("it does not match the database file: one of them was restored from a copy")
-	} else if apart {
-		at = 0 // the file alone is whole, if it is an older one
+	} else if mismatched && !s.o.AcceptLoss {
+		return s.lost("the write-ahead log does not match the database file: one of them was restored from a copy")
+	} else if mismatched {
+		at = 0 // an older database file is consistent without the WAL
 	}
 	if at == len(raw) {
 		return nil
@@ -80,11 +80,11 @@ func (s *Store) checkWAL() error {
 
 func (s *Store) lost(format string, args ...any) error {
 	return tiers.E(tiers.StorageFailed, "", s.disk.path+walSuffix, "committed transactions are missing: %s. Restore the file; or %s; `strandline serve --take-over` continues with"+
-		" the remaining data", fmt.Sprintf(format, args...), wayOut)
+		" the remaining data", fmt.Sprintf(format, args...), rebuildAdvice)
 }
 
-// noteLog says beside the log that it must be there from now on.
-func (d *disk) noteLog() error {
+// markLog creates the marker file, which declares that the WAL is required.
+func (d *disk) markLog() error {
 	f, err := d.fs.OpenFile(d.path+loggedSuffix, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err == nil {
 		err = f.Close()
@@ -95,10 +95,10 @@ func (d *disk) noteLog() error {
 	return d.synced(d.fs.SyncDir(path.Dir(d.path)))
 }
 
-// cutLog ends the log at a byte; at 0 there is none.
+// cutLog truncates the WAL at a byte offset. Offset 0 removes it.
 func (d *disk) cutLog(at int64) error {
 	if at == 0 {
-		if err := d.forgetLog(); err != nil {
+		if err := d.unmarkLog(); err != nil {
 			return err
 		}
 		if err := d.fs.Remove(d.path + walSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -113,8 +113,8 @@ func (d *disk) cutLog(at int64) error {
 	return errors.Join(f.Truncate(at), d.synced(f.Sync()), f.Close())
 }
 
-// forgetLog says that it may go.
-func (d *disk) forgetLog() error {
+// unmarkLog removes the marker file, so that the WAL may be deleted.
+func (d *disk) unmarkLog() error {
 	if err := d.fs.Remove(d.path + loggedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -125,7 +125,7 @@ func (d *disk) forgetLog() error {
 type wal struct {
 	raw   []byte
 	order binary.ByteOrder
-	salts string // of the frames that belong to this log; others are left of an earlier one
+	salts string // identify this log's frames; frames with other salts remain from an earlier log
 }
 
 func walOf(raw []byte) wal {
@@ -136,7 +136,7 @@ func walOf(raw []byte) wal {
 	return w
 }
 
-// frame returns the frame at a byte, nil if none fits there.
+// frame returns the frame at a byte offset, or nil if no complete frame is there.
 func (w wal) frame(at int) []byte {
 	if at+frameHeader+pageSize > len(w.raw) {
 		return nil
@@ -161,7 +161,7 @@ func (w wal) validEnd() int {
 	return at
 }
 
-// commits counts the transactions of this log that end at or behind a byte.
+// commits counts this log's transactions that end at or after a byte offset.
 func (w wal) commits(at int) (n int) {
 	at = max(at, walHeader)
 	for f := w.frame(at); f != nil; f = w.frame(at) {

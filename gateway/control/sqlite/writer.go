@@ -13,27 +13,27 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// batchLimit is how many mutations one transaction takes.
+// batchLimit is the maximum number of mutations in one transaction.
 const batchLimit = 256
 
-// request is one operation on its way to the owner of the connection.
+// request is an operation that is queued for the goroutine that owns the connection.
 type request struct {
 	ctx     context.Context
 	op      string
 	write   bool
 	run     func(d *db) error
-	claimed atomic.Bool // by the loop, which then answers, or by a caller that gave up
-	done    chan error  // has room for the answer
-	err     error       // the loop's: what run returned
+	claimed atomic.Bool // by the loop, which then responds, or by a caller that gave up
+	done    chan error  // buffered for the result
+	err     error       // result of run; owned by the loop
 }
 
 func (r *request) claim() bool { return r.claimed.CompareAndSwap(false, true) }
 
-// do has the loop run f and returns its answer. A caller whose context ends
-// before f began gets TimedOut, and f never runs; afterwards it gets f's answer.
+// do runs f on the loop and returns its result. If ctx ends before f starts, do returns TimedOut
+// and f never runs. Once f has started, do waits for its result.
 func (s *Store) do(ctx context.Context, op string, write bool, f func(d *db) error) error {
 	if err := ctx.Err(); err != nil {
-		return tiers.E(tiers.TimedOut, op, "", "the operation was not started: %w", err)
+		return tiers.E(tiers.TimedOut, op, "", "the request ended before the operation could start, so nothing was changed: %w", err)
 	}
 	r := &request{ctx: ctx, op: op, write: write, run: f, done: make(chan error, 1)}
 	select {
@@ -41,14 +41,14 @@ func (s *Store) do(ctx context.Context, op string, write bool, f func(d *db) err
 	case <-s.quit:
 		return errClosed(op)
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, "", "the operation was not started: %w", ctx.Err())
+		return tiers.E(tiers.TimedOut, op, "", "the request ended before the operation could start, so nothing was changed: %w", ctx.Err())
 	}
 	select {
 	case err := <-r.done:
 		return err
 	case <-ctx.Done():
 		if r.claim() {
-			return tiers.E(tiers.TimedOut, op, "", "the operation was not started: %w", ctx.Err())
+			return tiers.E(tiers.TimedOut, op, "", "the request ended before the operation could start, so nothing was changed: %w", ctx.Err())
 		}
 	case <-s.dead:
 		if r.claim() {
@@ -70,12 +70,12 @@ func (s *Store) loop(d *db) {
 		case <-s.quit:
 			return
 		case r := <-s.queue:
-			s.turn(d, s.drain(r))
+			s.runBatch(d, s.drain(r))
 		}
 	}
 }
 
-// drain takes what is waiting, up to the limit.
+// drain collects the queued requests, up to the limit.
 func (s *Store) drain(first *request) []*request {
 	batch := make([]*request, 0, 16)
 	for r := first; ; {
@@ -93,9 +93,9 @@ func (s *Store) drain(first *request) []*request {
 	}
 }
 
-// turn runs the mutations in one transaction, answers them, then runs the
-// readings, which therefore never see what is not durable.
-func (s *Store) turn(d *db, batch []*request) {
+// runBatch runs the mutations in one transaction and responds to them. It then runs the reads, which
+// therefore see only durable data.
+func (s *Store) runBatch(d *db, batch []*request) {
 	var writes, reads []*request
 	for _, r := range batch {
 		if r.write {
@@ -134,7 +134,7 @@ func (s *Store) commit(d *db, writes []*request) {
 			return true
 		})
 		if len(writes) > 0 {
-			err = s.o.ForDeletion(func() error { return roomless(s.transact(d, writes)) })
+			err = s.o.ForDeletion(func() error { return withENOSPC(s.transact(d, writes)) })
 			s.failIfUnsafe(err)
 		}
 	}
@@ -146,8 +146,8 @@ func (s *Store) commit(d *db, writes []*request) {
 	}
 }
 
-// roomless says in the words of the machine that SQLite had no room.
-func roomless(err error) error {
+// withENOSPC converts SQLite's disk-full error to syscall.ENOSPC.
+func withENOSPC(err error) error {
 	if errors.Is(err, sqlite3.FULL) {
 		return errors.Join(err, syscall.ENOSPC)
 	}
@@ -178,8 +178,8 @@ func (s *Store) transact(d *db, writes []*request) error {
 	return nil
 }
 
-// mutate runs one write in a savepoint. A refusal goes to r.err; the error that
-// is returned says that the whole transaction failed.
+// mutate runs one write in a savepoint. A rejected write is reported in r.err. A returned error
+// means that the whole transaction failed.
 func mutate(d *db, r *request) error {
 	if err := d.exec("SAVEPOINT one"); err != nil {
 		return err
@@ -188,7 +188,7 @@ func mutate(d *db, r *request) error {
 	if r.err == nil {
 		return d.exec("RELEASE one")
 	}
-	if refused := (*tiers.Error)(nil); !errors.As(r.err, &refused) {
+	if rejected := (*tiers.Error)(nil); !errors.As(r.err, &rejected) {
 		return r.err // SQLite failed.
 	}
 	if err := d.exec("ROLLBACK TO one"); err != nil {
@@ -208,7 +208,7 @@ func rollback(d *db) error {
 // failIfUnsafe takes the store offline after an error that leaves the file's state unknown. A full disk
 // is exempt: the commit record was not written.
 func (s *Store) failIfUnsafe(err error) {
-	if refusal := (*tiers.Error)(nil); err == nil || errors.As(err, &refusal) || errors.Is(err, sqlite3.FULL) {
+	if rejection := (*tiers.Error)(nil); err == nil || errors.As(err, &rejection) || errors.Is(err, sqlite3.FULL) {
 		return
 	}
 	s.broken.Store(true)
@@ -220,17 +220,17 @@ func (s *Store) Err() error { return s.explain("use control plane", s.usable()) 
 // usable returns an error if the store is offline. After a failed commit, reads fail too.
 func (s *Store) usable() error {
 	if s.broken.Load() || s.disk.failed.Load() {
-		return tiers.E(tiers.StorageFailed, "", s.disk.path, "offline after a disk failure: repair the disk and restart the node")
+		return tiers.E(tiers.StorageFailed, "", s.disk.path, "the control plane is offline after a disk failure: repair the disk and restart the node")
 	}
 	return nil
 }
 
-const wayOut = sqlstore.RebuildAdvice
+const rebuildAdvice = sqlstore.RebuildAdvice
 
 // restoreAdvice is the remedy for an unreadable file. Without a bucket, only a backup helps.
-const restoreAdvice = "restore the latest backup; or " + wayOut
+const restoreAdvice = "restore the latest backup; or " + rebuildAdvice
 
-// explain turns SQLite's errors into ours.
+// explain converts a SQLite error to a *tiers.Error.
 func (s *Store) explain(op string, err error) error {
 	if err == nil {
 		return nil
@@ -243,11 +243,11 @@ func (s *Store) explain(op string, err error) error {
 	}
 	switch {
 	case errors.Is(err, sqlite3.FULL):
-		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the disk is full, nothing was changed: free space: %w", err)
+		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the disk is full and nothing was changed; free some disk space: %w", err)
 	case errors.Is(err, sqlite3.BUSY):
 		return tiers.E(tiers.Conflict, op, s.disk.path, "another program, such as sqlite3, has the file open: close it and restart: %w", err)
 	case errors.Is(err, sqlite3.CORRUPT), errors.Is(err, sqlite3.NOTADB):
-		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the file is damaged: %s: %w", restoreAdvice, err)
+		return tiers.E(tiers.StorageFailed, op, s.disk.path, "the database file is corrupt: %s: %w", restoreAdvice, err)
 	}
 	return tiers.E(tiers.StorageFailed, op, s.disk.path, "%w", err)
 }

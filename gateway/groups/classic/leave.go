@@ -30,7 +30,7 @@ func (g *Group) Leave(now time.Time, who []Identity) ([]error, []Answer) {
 	switch {
 	case gone:
 		g.shrunk(now)
-	case g.state == Preparing: // it may have waited for an id to come back
+	case g.state == Preparing: // the rebalance may have been waiting for a pending member ID
 		g.gather(now)
 	}
 	return errs, g.take()
@@ -45,7 +45,7 @@ func (g *Group) HungUp(now time.Time, c Call) []Answer {
 		return nil
 	}
 	m := g.members[i]
-	g.fail(now, m, g.refuse(tiers.TimedOut, "wait", "the client disconnected"))
+	g.fail(now, m, g.reject(tiers.TimedOut, "wait", "the client disconnected"))
 	if !m.idSent && m.Instance == "" {
 		g.remove(now, m)
 		g.shrunk(now)
@@ -57,7 +57,7 @@ const (
 	// pulse is the longest interval between ticks while there are members, so that stalls are
 	// detected.
 	pulse = 5 * time.Second
-	// lateness is how late a Tick may be and still be in time.
+	// lateness is the delay up to which a Tick counts as on time.
 	lateness = time.Second
 )
 
@@ -72,7 +72,7 @@ func (g *Group) Tick(now time.Time) []Answer {
 	}
 	lost := g.expire(now)
 	if !g.syncBy.IsZero() && !now.Before(g.syncBy) {
-		lost = g.dropSilent(now) || lost
+		lost = g.dropUnsynced(now) || lost
 	}
 	switch {
 	case lost:
@@ -100,12 +100,11 @@ func (g *Group) expire(now time.Time) (lost bool) {
 	return lost
 }
 
-// dropSilent removes members that never asked for their assignment, a leader that
-// never brought one among them.
-func (g *Group) dropSilent(now time.Time) (lost bool) {
+// dropUnsynced removes the members that never sent SyncGroup, which may include the leader.
+func (g *Group) dropUnsynced(now time.Time) (lost bool) {
 	g.syncBy = time.Time{}
 	for _, m := range slices.Clone(g.members) {
-		if m.owes {
+		if m.needsSync {
 			g.remove(now, m)
 			lost = true
 		}
@@ -113,7 +112,7 @@ func (g *Group) dropSilent(now time.Time) (lost bool) {
 	return lost
 }
 
-// postpone moves every deadline.
+// postpone extends every deadline.
 func (g *Group) postpone(d time.Duration) {
 	for id, until := range g.pending {
 		g.pending[id] = until.Add(d)
@@ -129,7 +128,7 @@ func (g *Group) postpone(d time.Duration) {
 	}
 }
 
-// rewake finds the next deadline.
+// rewake recomputes the next deadline.
 func (g *Group) rewake(now time.Time) {
 	g.wake = time.Time{}
 	for _, until := range g.pending {

@@ -13,12 +13,12 @@ type Record struct {
 	Generation   int32
 	ProtocolType string
 	Since        time.Time // time of the last state change
-	Size         int       // members
-	Members      []byte    // nil: there are none
+	Size         int       // number of members
+	Members      []byte    // nil if there are none
 }
 
-// recordVersion is the first byte of Members. Other kinds of groups take others. 1 did
-// not say what the members read: they have to join again.
+// recordVersion is the first byte of Members. Other group types use other values. Version 1 lacked
+// the assigned histories, so its members must rejoin.
 const recordVersion = 2
 
 // Record returns the state to persist when Unsaved is true.
@@ -39,7 +39,7 @@ func (g *Group) Record() Record {
 
 func appendMember(b []byte, m *member) []byte {
 	var flags byte
-	if m.owes {
+	if m.needsSync {
 		flags = 1
 	}
 	b = append(b, flags)
@@ -70,7 +70,7 @@ func Restore(now time.Time, id string, l Limits, r Record) (*Group, error) {
 	if err := g.restore(now, r.Members); err != nil {
 		empty := New(id, l)
 		empty.generation, empty.protocolType, empty.since = r.Generation, r.ProtocolType, now
-		return empty, fmt.Errorf("members of group %s: %w", id, err)
+		return empty, fmt.Errorf("decode the stored members of group %s: %w", id, err)
 	}
 	return g, nil
 }
@@ -78,7 +78,7 @@ func Restore(now time.Time, id string, l Limits, r Record) (*Group, error) {
 func (g *Group) restore(now time.Time, b []byte) error {
 	r := reader{b: b}
 	if v := r.byte(); v != recordVersion {
-		return fmt.Errorf("unknown version %d", v)
+		return fmt.Errorf("unknown format version %d", v)
 	}
 	g.state = State(r.byte())
 	g.protocol, g.leader = r.string(), r.string()
@@ -88,7 +88,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 			return errors.New("duplicate member")
 		}
 		m.idSent = true
-		m.owes = m.owes && g.state == Completing
+		m.needsSync = m.needsSync && g.state == Completing
 		g.add(m)
 		g.renew(now, m)
 	}
@@ -97,7 +97,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 	case r.err != nil:
 		return r.err
 	case len(r.b) > 0:
-		return fmt.Errorf("%d bytes are left over", len(r.b))
+		return fmt.Errorf("%d unexpected bytes follow the end of the encoded data", len(r.b))
 	case g.state != Completing && g.state != Stable || g.byID[g.leader] == nil || !g.common(Protocol{Name: g.protocol}):
 		return fmt.Errorf("invalid group state %d with leader %q and protocol %q", g.state, g.leader, g.protocol)
 	}
@@ -108,13 +108,13 @@ func (g *Group) restore(now time.Time, b []byte) error {
 	return nil
 }
 
-// reader takes a record apart. After an error every value is zero.
+// reader decodes a record. After an error, its methods return zero values.
 type reader struct {
 	b   []byte
 	err error
 }
 
-var errShort = errors.New("the record is truncated")
+var errShort = errors.New("the stored data is truncated")
 
 func (r *reader) fail() {
 	if r.err == nil {
@@ -156,7 +156,7 @@ func (r *reader) bytes() []byte {
 
 func (r *reader) string() string { return string(r.bytes()) }
 
-// count reads a number of things that take a byte each at least.
+// count reads the length of a list whose elements occupy at least one byte each.
 func (r *reader) count() int {
 	n := r.number()
 	if n > uint64(len(r.b)) {
@@ -171,7 +171,7 @@ func (r *reader) timeout() time.Duration {
 }
 
 func (r *reader) member() *member {
-	m := &member{owes: r.byte()&1 != 0}
+	m := &member{needsSync: r.byte()&1 != 0}
 	m.Member, m.Instance, m.client, m.host = r.string(), r.string(), r.string(), r.string()
 	m.session, m.rebalance = r.timeout(), r.timeout()
 	for range r.count() {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestPatternsTakeRoom: each knows which topics fit, and there may be many of both.
-func TestPatternsTakeRoom(t *testing.T) {
+// TestPatternsUseMemory: each pattern caches its matching topics, and there may be many of both.
+func TestPatternsUseMemory(t *testing.T) {
 	const topics, members = 5000, 200
 	ts := make([]Topic, topics)
 	for i := range ts {
@@ -15,7 +15,7 @@ func TestPatternsTakeRoom(t *testing.T) {
 	}
 	r := newRig(t, ts...)
 	join := func(i int) Heard {
-		h := says(fmt.Sprint("m", i), Join)
+		h := heartbeatOf(fmt.Sprint("m", i), Join)
 		h.Regex = new(fmt.Sprintf("t.*|x%d", i))
 		heard, err := r.g.Hear(r.now, r.topics, h)
 		if err != nil {

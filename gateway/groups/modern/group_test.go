@@ -8,9 +8,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestNobodyTakesBeforeOthersLetGo is the order of things: a member that joins gets
-// nothing until who had it has said that it has let go.
-func TestNobodyTakesBeforeOthersLetGo(t *testing.T) {
+// TestAssignmentWaitsForRevocation: a new member gets a partition only after its previous owner has
+// acknowledged the revocation.
+func TestAssignmentWaitsForRevocation(t *testing.T) {
 	r := newRig(t, topic("t", 4))
 	r.beat("a", "t")
 	r.is("a=t0,t1,t2,t3")
@@ -20,17 +20,17 @@ func TestNobodyTakesBeforeOthersLetGo(t *testing.T) {
 		t.Fatalf("b is in epoch %d, the group is %s", r.epochs["b"], r.g.State())
 	}
 	before := r.has["a"]
-	r.beat("a", "t") // is told to let go
+	r.beat("a", "t") // is asked to revoke
 	r.is("a=t0,t1 b=")
 	if r.epochs["a"] != 1 {
 		t.Fatalf("a is in epoch %d before it has let go", r.epochs["a"])
 	}
-	told := r.has["a"]
-	r.has["a"] = before // it works on
+	notified := r.has["a"]
+	r.has["a"] = before // it keeps consuming
 	r.beat("a", "t")
 	r.beat("b", "t")
 	r.is("a=t0,t1 b=")
-	r.has["a"] = told
+	r.has["a"] = notified
 	r.beat("a", "t")
 	r.beat("b", "t")
 	r.is("a=t0,t1 b=t2,t3")
@@ -39,9 +39,8 @@ func TestNobodyTakesBeforeOthersLetGo(t *testing.T) {
 	}
 }
 
-// TestWhoSaysNothingNewIsToldNothingNew: and a heartbeat that says everything is
-// answered with everything.
-func TestWhoSaysNothingNewIsToldNothingNew(t *testing.T) {
+// TestUnchangedHeartbeatGetsUnchangedResponse, and a full heartbeat gets a full response.
+func TestUnchangedHeartbeatGetsUnchangedResponse(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")
 	b, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "a"}, Epoch: 1, Rebalance: -1, ClientID: "client", Host: "/10.0.0.1"})
@@ -53,9 +52,9 @@ func TestWhoSaysNothingNewIsToldNothingNew(t *testing.T) {
 	}
 }
 
-// TestLostAnswers: who did not hear of its epoch, or of its partitions, is told again;
-// who has what it should not have, or is from another time, gives everything up.
-func TestLostAnswers(t *testing.T) {
+// TestLostResponses: a member that missed its epoch or assignment receives it again. One that owns
+// foreign partitions, or has an unknown epoch, is fenced.
+func TestLostResponses(t *testing.T) {
 	r := newRig(t, topic("t", 2), topic("u", 1))
 	r.beat("a", "t")
 	lost := r.epochs["a"]
@@ -69,12 +68,12 @@ func TestLostAnswers(t *testing.T) {
 	if b := r.beat("a", "t"); b.Epoch != 2 || show(b.Assigned) != "t0" {
 		t.Errorf("%+v", b)
 	}
-	h := says("a", lost, "t")
+	h := heartbeatOf("a", lost, "t")
 	h.Owned = []tiers.PartitionID{{Topic: r.topics[0].ID, Index: 0}, {Topic: r.topics[0].ID, Index: 1}}
 	_, err := r.g.Heartbeat(r.now, r.topics, h)
 	wantKind(t, "with a partition of before", err, tiers.FencedMemberEpoch)
 	for _, epoch := range []int32{r.epochs["a"] + 1, 77} {
-		_, err := r.g.Heartbeat(r.now, r.topics, says("a", epoch, "t"))
+		_, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("a", epoch, "t"))
 		wantKind(t, "from the future", err, tiers.FencedMemberEpoch)
 	}
 	r.epochs["a"] = Join // so it begins again, and gets what it had
@@ -83,26 +82,26 @@ func TestLostAnswers(t *testing.T) {
 	r.is("a=t0 b=t1")
 }
 
-// TestLateHeartbeatLetsNothingGo: one that was sent before its member got a partition, and
-// arrives when it has to let go of that, does not say that it has.
+// TestLateHeartbeatLetsNothingGo: a heartbeat that was sent before a partition was assigned, and
+// arrives during its revocation, does not acknowledge the revocation.
 func TestLateHeartbeatLetsNothingGo(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
 	r.beat("b", "t")
-	r.settle("t")
-	late := says("a", r.epochs["a"], "t")
+	r.converge("t")
+	late := heartbeatOf("a", r.epochs["a"], "t")
 	late.Owned = r.has["a"]
 	r.beat("a", "t")
-	if _, err := r.g.Heartbeat(r.now, r.topics, says("b", Leave)); err != nil {
+	if _, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("b", Leave)); err != nil {
 		t.Fatal(err)
 	}
 	delete(r.has, "b")
-	r.settle("t")
+	r.converge("t")
 	r.is("a=t0,t1")
 	r.beat("c", "t")
 	before := r.has["a"]
 	r.beat("a", "t")
-	r.has["a"] = before // it is told to let go, and works on
+	r.has["a"] = before // it is asked to revoke, and keeps consuming
 	if _, err := r.g.Heartbeat(r.now, r.topics, late); err != nil {
 		t.Fatal(err)
 	}
@@ -110,9 +109,9 @@ func TestLateHeartbeatLetsNothingGo(t *testing.T) {
 	r.is("a=t0,t1 c=")
 }
 
-// TestWhoSaysNothingLetsNothingGo: what a member said before it got a partition is not that
-// it has let go of it. Clients say nothing while they take what they got, however long.
-func TestWhoSaysNothingLetsNothingGo(t *testing.T) {
+// TestOmittedPartitionsRevokeNothing: a report from before a partition was assigned does not count as
+// its revocation. Clients report nothing while they process an assignment, however long that takes.
+func TestOmittedPartitionsRevokeNothing(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
 	r.is("a=t0,t1")
@@ -126,13 +125,12 @@ func TestWhoSaysNothingLetsNothingGo(t *testing.T) {
 	r.beat("b", "t")
 	r.is("a=t0,t1 b=")
 	r.has["a"] = r.has["a"][:1]
-	r.settle("t")
+	r.converge("t")
 	r.is("a=t0 b=t1")
 }
 
-// TestWhoNeverHeardOfAPartitionLetsGoOfIt: clients say what they have when that changes.
-// One whose partition came with an answer that was lost has nothing to say when it is to
-// let go.
+// TestWhoNeverHeardOfAPartitionLetsGoOfIt: clients report their partitions only after a change. A
+// client that missed an assignment therefore reports nothing when that partition is revoked.
 func TestWhoNeverHeardOfAPartitionLetsGoOfIt(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
@@ -141,7 +139,7 @@ func TestWhoNeverHeardOfAPartitionLetsGoOfIt(t *testing.T) {
 	r.beat("a", "t")
 	r.beat("b", "t")
 	r.is("a=t0 b=t1")
-	r.has["b"] = nil // it did not hear that
+	r.has["b"] = nil // the response was lost
 	r.topics = []Topic{topic("t", 1)}
 	r.beat("b", "t")
 	if _, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "b"}, Epoch: r.epochs["b"], Rebalance: -1}); err != nil {
@@ -153,13 +151,13 @@ func TestWhoNeverHeardOfAPartitionLetsGoOfIt(t *testing.T) {
 	}
 }
 
-// TestMembersThatAreLost: by their session, and by not letting go.
+// TestMembersThatAreLost by session expiry and by a revocation timeout.
 func TestMembersThatAreLost(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
 	r.pass(session - time.Second)
 	r.beat("b", "t")
-	r.beat("a", "t") // is told to let go, and never does
+	r.beat("a", "t") // is asked to revoke, and never does
 	for range 4 {
 		r.pass(session - time.Second)
 		for _, name := range []string{"a", "b"} {
@@ -169,10 +167,10 @@ func TestMembersThatAreLost(t *testing.T) {
 			}
 		}
 	}
-	_, err := r.g.Heartbeat(r.now, r.topics, says("a", 1, "t"))
+	_, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("a", 1, "t"))
 	wantKind(t, "a heartbeat after the rebalance timeout", err, tiers.UnknownMember)
 	delete(r.has, "a")
-	r.settle("t")
+	r.converge("t")
 	r.is("b=t0,t1")
 	r.pass(session)
 	if r.g.Size() != 0 || r.g.State() != Empty {
@@ -196,12 +194,12 @@ func TestStaticMembers(t *testing.T) {
 	r := newRig(t, topic("t", 4))
 	r.beat("@x/1", "t")
 	r.beat("b", "t")
-	r.settle("t")
+	r.converge("t")
 	r.is("@x/1=t0,t1 b=t2,t3")
-	_, err := r.g.Heartbeat(r.now, r.topics, says("@x/2", Join, "t"))
+	_, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("@x/2", Join, "t"))
 	wantKind(t, "the place of one that is there", err, tiers.UnreleasedInstance)
 	epoch := r.g.Epoch()
-	for _, h := range []Heartbeat{says("@x/1", Away)} {
+	for _, h := range []Heartbeat{heartbeatOf("@x/1", Away)} {
 		if b, err := r.g.Heartbeat(r.now, r.topics, h); err != nil || b.Epoch != Away {
 			t.Fatalf("%+v, %v", b, err)
 		}
@@ -213,20 +211,20 @@ func TestStaticMembers(t *testing.T) {
 	if r.g.Epoch() != epoch {
 		t.Errorf("the group went from epoch %d to %d", epoch, r.g.Epoch())
 	}
-	_, err = r.g.Heartbeat(r.now, r.topics, says("@x/1", epoch, "t"))
+	_, err = r.g.Heartbeat(r.now, r.topics, heartbeatOf("@x/1", epoch, "t"))
 	wantKind(t, "who was replaced", err, tiers.FencedInstance)
-	_, err = r.g.Heartbeat(r.now, r.topics, says("b", Away))
+	_, err = r.g.Heartbeat(r.now, r.topics, heartbeatOf("b", Away))
 	wantKind(t, "nobody can come back for it", err, tiers.InvalidRequest)
 
-	_, err = r.g.Heartbeat(r.now, r.topics, says("@x/2", Away))
+	_, err = r.g.Heartbeat(r.now, r.topics, heartbeatOf("@x/2", Away))
 	wantKind(t, "leave for a moment", err, 0)
 	delete(r.has, "@x/2")
 	r.pass(session / 2)
 	r.beat("b", "t")
 	r.pass(session / 2)
-	r.settle("t")
+	r.converge("t")
 	r.is("b=t0,t1,t2,t3") // it did not come back
-	_, err = r.g.Heartbeat(r.now, r.topics, says("b", Leave))
+	_, err = r.g.Heartbeat(r.now, r.topics, heartbeatOf("b", Leave))
 	wantKind(t, "leave", err, 0)
 	if r.g.Size() != 0 {
 		t.Error("it did not leave")
@@ -237,7 +235,7 @@ func TestStaticMembers(t *testing.T) {
 func TestTopicsChange(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	regex := "t|u.*"
-	join := says("a", Join)
+	join := heartbeatOf("a", Join)
 	join.Names, join.Regex = nil, &regex
 	if _, err := r.g.Heartbeat(r.now, r.topics, join); err != nil {
 		t.Fatal(err)
@@ -254,8 +252,8 @@ func TestTopicsChange(t *testing.T) {
 		{nil, "a="},
 	} {
 		r.topics = step.topics
-		for range 2 { // it is told, and says that it has let go
-			h := says("a", r.epochs["a"])
+		for range 2 { // it receives the revocation and acknowledges it
+			h := heartbeatOf("a", r.epochs["a"])
 			h.Names, h.Owned = nil, append(h.Owned, r.has["a"]...)
 			h.Regex = &regex
 			b, err := r.g.Heartbeat(r.now, r.topics, h)
@@ -268,21 +266,21 @@ func TestTopicsChange(t *testing.T) {
 	}
 	epoch := r.g.Epoch()
 	r.topics = []Topic{topic("other", 2)}
-	h := says("a", r.epochs["a"])
+	h := heartbeatOf("a", r.epochs["a"])
 	h.Names, h.Regex = nil, &regex
 	if _, err := r.g.Heartbeat(r.now, r.topics, h); err != nil || r.g.Epoch() != epoch {
 		t.Errorf("epoch %d after %d because of a topic that nobody reads, %v", r.g.Epoch(), epoch, err)
 	}
 }
 
-// TestWhatCannotBe: requests that are refused, and change nothing.
+// TestWhatCannotBe: invalid requests are rejected and change nothing.
 func TestWhatCannotBe(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.g.limits.MaxSize, r.g.limits.MaxBytes = 2, 200
 	r.beat("a", "t")
 	r.g.Saved()
 	change := func(f func(*Heartbeat)) Heartbeat {
-		h := says("n", Join, "t")
+		h := heartbeatOf("n", Join, "t")
 		f(&h)
 		return h
 	}
@@ -310,18 +308,18 @@ func TestWhatCannotBe(t *testing.T) {
 		"ids take memory":       {change(func(h *Heartbeat) { h.Instance = strings.Repeat("n", 200) }), tiers.GroupFull},
 		"too long":              {change(func(h *Heartbeat) { h.Names = []string{string(make([]byte, 200))} }), tiers.GroupFull},
 		"another instance":      {change(func(h *Heartbeat) { h.Member, h.Instance = "a", "@x" }), tiers.InvalidRequest},
-		"a stranger's beat":     {says("n", 1, "t"), tiers.UnknownMember},
-		"a stranger's leave":    {says("n", Leave), tiers.UnknownMember},
+		"a stranger's beat":     {heartbeatOf("n", 1, "t"), tiers.UnknownMember},
+		"a stranger's leave":    {heartbeatOf("n", Leave), tiers.UnknownMember},
 	} {
 		if _, err := r.g.Heartbeat(r.now, r.topics, c.h); tiers.KindOf(err) != c.kind || r.g.Unsaved() || r.g.Size() != 1 {
 			t.Errorf("%s: %v, want %q; changed %v, %d members", name, err, c.kind, r.g.Unsaved(), r.g.Size())
 		}
 	}
 	r.beat("b", "t")
-	_, err := r.g.Heartbeat(r.now, r.topics, says("c", Join, "t"))
+	_, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("c", Join, "t"))
 	wantKind(t, "one too many", err, tiers.GroupFull)
-	r.g.limits.MaxBytes = 1 // who is there and says no more than before goes on
-	r.settle("t")
+	r.g.limits.MaxBytes = 1 // existing members continue if their metadata does not grow
+	r.converge("t")
 	r.is("a=t0 b=t1")
 }
 
@@ -340,7 +338,7 @@ func TestCommits(t *testing.T) {
 			t.Errorf("%s: in history %d", what, gen)
 		}
 	}
-	r.beat("a", "t") // has to let go of t1
+	r.beat("a", "t") // must revoke t1
 	commit("before it lets go", "a", 1, t1, 0)
 	r.beat("a", "t")
 	r.beat("b", "t")
@@ -358,15 +356,15 @@ func TestCommits(t *testing.T) {
 
 	r.topics = []Topic{topic("t", 2)}
 	r.topics[0].Gens[0] = 2 // purged
-	r.settle("t")
+	r.converge("t")
 	if r.g.Epoch() != 2 {
 		t.Error("a purge alone moved the group on")
 	}
-	commit("of the history that it began in", "a", 2, t0, 0) // which the control plane refuses
+	commit("of the history that it began in", "a", 2, t0, 0) // which the control plane rejects
 	r.g.Ended(Identity{Member: "a"}, t0, 1)
 	r.beat("a", "t")
 	r.is("a= b=t1")
-	r.settle("t")
+	r.converge("t")
 	r.is("a=t0 b=t1")
 	commit("late, of the history before", "a", 2, t0, tiers.StaleMemberEpoch)
 	if gen, err := r.g.Commit(Identity{Member: "a"}, 3, t0); gen != 2 || err != nil {
@@ -374,12 +372,12 @@ func TestCommits(t *testing.T) {
 	}
 }
 
-// TestMayForget: offsets of topics that members read are not forgotten.
+// TestMayForget: offsets of subscribed topics cannot be deleted.
 func TestMayForget(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")
 	regex := "u.*"
-	h := says("b", Join)
+	h := heartbeatOf("b", Join)
 	h.Regex = &regex
 	if _, err := r.g.Heartbeat(r.now, r.topics, h); err != nil {
 		t.Fatal(err)

@@ -46,8 +46,7 @@ func (h *Heartbeat) full() bool {
 	return h.Epoch == Join || h.Rebalance >= 0 && (h.Names != nil || h.Regex != nil) && h.Owned != nil
 }
 
-// valid returns nil if the heartbeat can be understood: else InvalidRequest or
-// UnsupportedAssignor.
+// valid returns InvalidRequest or UnsupportedAssignor if the heartbeat is malformed.
 func (h *Heartbeat) valid() error {
 	const op = "heartbeat"
 	var why string
@@ -69,13 +68,13 @@ func (h *Heartbeat) valid() error {
 	default:
 		return nil
 	}
-	return tiers.E(tiers.InvalidRequest, op, "member "+h.Member, "epoch %d: %s", h.Epoch, why)
+	return tiers.E(tiers.InvalidRequest, op, "member "+h.Member, "request with member epoch %d: %s", h.Epoch, why)
 }
 
 // Heard is a heartbeat whose response is pending.
 type Heard struct {
 	Heartbeat
-	from *member // nil: it leaves
+	from *member // nil if the member is leaving
 }
 
 // Heartbeat handles a join, keepalive, acknowledgement or leave. topics lists the current topics
@@ -126,49 +125,49 @@ func (g *Group) Answer(now time.Time, h Heard) (Beat, error) {
 	switch {
 	case m == nil:
 		return Beat{Member: h.Member, Epoch: h.Epoch}, nil
-	case g.members[h.Member] != m || m.epoch == Away: // it said so while this waited
-		return Beat{}, g.refuse(tiers.UnknownMember, "heartbeat", "member %q has left: join again", h.Member)
+	case g.members[h.Member] != m || m.epoch == Away: // the member left while this heartbeat was pending
+		return Beat{}, g.reject(tiers.UnknownMember, "heartbeat", "member %q has left: join again", h.Member)
 	}
-	g.aim()
-	missed := h.Epoch != m.epoch // an answer was lost
-	said := m.hear(h.Epoch, h.Owned)
-	changed := g.reconcile(now, m, said)
+	g.updateTarget()
+	missed := h.Epoch != m.epoch // a response was lost
+	reported := m.reportedOwned(h.Epoch, h.Owned)
+	changed := g.reconcile(now, m, reported)
 	out := Beat{Member: m.Member, Epoch: m.epoch}
-	if changed || missed || h.full() || said != nil && !m.knows(said) {
+	if changed || missed || h.full() || reported != nil && !m.knows(reported) {
 		out.Assigned = m.assigned()
 	}
 	return out, nil
 }
 
-// hear returns the partitions that a member reports as owned, or nil if it reports none. A report
+// reportedOwned returns the partitions that a member reports as owned, or nil if it reports none. A report
 // from an earlier epoch than the last is stale.
-func (m *member) hear(epoch int32, owned []tiers.PartitionID) map[tiers.PartitionID]bool {
-	if owned == nil || epoch < m.saidIn {
+func (m *member) reportedOwned(epoch int32, owned []tiers.PartitionID) map[tiers.PartitionID]bool {
+	if owned == nil || epoch < m.reportedIn {
 		return nil
 	}
-	m.saidIn = epoch
-	said := map[tiers.PartitionID]bool{}
+	m.reportedIn = epoch
+	reported := map[tiers.PartitionID]bool{}
 	for _, id := range owned {
 		if p, ok := m.held[id]; ok {
-			p.taken, said[id] = true, true
+			p.taken, reported[id] = true, true
 			m.held[id] = p
 		}
 	}
-	return said
+	return reported
 }
 
 // knows reports whether a member's owned partitions cover its assignment. Before a restart it may
 // have revoked one that is now assigned to it again.
-func (m *member) knows(said map[tiers.PartitionID]bool) bool {
+func (m *member) knows(reported map[tiers.PartitionID]bool) bool {
 	for id, p := range m.held {
-		if !p.revoked && !said[id] {
+		if !p.revoked && !reported[id] {
 			return false
 		}
 	}
 	return true
 }
 
-// sender finds the member that sent a heartbeat; nil: it is new.
+// sender returns the member that sent a heartbeat, or nil for a new member.
 func (g *Group) sender(h *Heartbeat) (*member, error) {
 	if h.Epoch == Join {
 		return g.joiner(h)
@@ -180,11 +179,11 @@ func (g *Group) sender(h *Heartbeat) (*member, error) {
 		return nil, err
 	case h.Epoch == m.epoch, h.Epoch == m.previous && h.Owned != nil && m.holds(h.Owned):
 		return m, nil
-	case m.epoch != Away && h.Epoch > m.epoch && (h.Epoch < g.epoch || h.Epoch == g.epoch && m.fits()): // it was told before a restart
+	case m.epoch != Away && h.Epoch > m.epoch && (h.Epoch < g.epoch || h.Epoch == g.epoch && m.fits()): // the member received this epoch before a restart
 		m.previous, m.epoch = m.epoch, h.Epoch
 		return m, nil
 	}
-	return nil, g.refuse(tiers.FencedMemberEpoch, op, "member %q is in epoch %d, not %d: revoke all partitions and join again", m.Member, m.epoch, h.Epoch)
+	return nil, g.reject(tiers.FencedMemberEpoch, op, "member %q has member epoch %d, but the request has %d: revoke all partitions and join again", m.Member, m.epoch, h.Epoch)
 }
 
 // fits reports whether a member has nothing to revoke, without which it cannot have received the
@@ -212,11 +211,11 @@ func (g *Group) joiner(h *Heartbeat) (*member, error) {
 	m, was := g.members[h.Member], g.instances[h.Instance]
 	switch {
 	case m != nil && m.Instance != h.Instance:
-		return nil, g.refuse(tiers.InvalidRequest, op, "member %q has instance id %q, not %q: choose another member id", m.Member, m.Instance, h.Instance)
+		return nil, g.reject(tiers.InvalidRequest, op, "member %q has instance id %q, not %q: choose another member id", m.Member, m.Instance, h.Instance)
 	case m == nil && was != nil && was.epoch != Away:
-		return nil, g.refuse(tiers.UnreleasedInstance, op, "instance %q is member %q, which has not left: two consumers use one group.instance.id, or wait until its session ends", h.Instance, was.Member)
+		return nil, g.reject(tiers.UnreleasedInstance, op, "group.instance.id %q belongs to member %q, which has not left: give each consumer its own group.instance.id, or wait until that member's session expires", h.Instance, was.Member)
 	case m == nil && was == nil && g.limits.MaxSize > 0 && len(g.members) >= g.limits.MaxSize:
-		return nil, g.refuse(tiers.GroupFull, op, "the group has %d members: at most %d", len(g.members), g.limits.MaxSize)
+		return nil, g.reject(tiers.GroupFull, op, "the group has %d members, and the limit is %d (groups.max_size)", len(g.members), g.limits.MaxSize)
 	case m == nil:
 		return was, nil
 	}
@@ -230,7 +229,7 @@ func (g *Group) again(m *member, id string) {
 	g.bytes += len(id) - len(m.Member)
 	m.Member = id
 	g.members[id] = m
-	m.epoch, m.previous, m.saidIn = Join, Join, Join
+	m.epoch, m.previous, m.reportedIn = Join, Join, Join
 	g.unsaved = true
 }
 
@@ -260,25 +259,25 @@ func (g *Group) about(m *member, h *Heartbeat) (about, error) {
 	if h.Regex != nil && *h.Regex != next.pattern.String() {
 		var err error
 		if next.pattern, err = g.pattern(*h.Regex); err != nil {
-			return about{}, g.refuse(tiers.InvalidRegex, "heartbeat", "member %q: %w", h.Member, err)
+			return about{}, g.reject(tiers.InvalidRegex, "heartbeat", "member %q: %w", h.Member, err)
 		}
 	}
 	if next.size() > maxMemberBytes {
-		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "member %q has %d bytes of metadata, the limit is %d; subscribe with a pattern instead of listing topics", h.Member, next.size(), maxMemberBytes)
+		return about{}, g.reject(tiers.GroupFull, "heartbeat", "member %q has %d bytes of metadata, the limit is %d; subscribe with a pattern instead of listing topics", h.Member, next.size(), maxMemberBytes)
 	}
 	size += next.size()
 	if h.Full && size > g.bytes {
-		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "the memory limit for group members is reached (groups.max_bytes)")
+		return about{}, g.reject(tiers.GroupFull, "heartbeat", "the memory limit for group members is reached (groups.max_bytes)")
 	}
 	if g.limits.MaxBytes > 0 && size > max(g.limits.MaxBytes, g.bytes) {
-		return about{}, g.refuse(tiers.GroupFull, "heartbeat", "member metadata of %d bytes exceeds the limit of %d", size, g.limits.MaxBytes)
+		return about{}, g.reject(tiers.GroupFull, "heartbeat", "member metadata of %d bytes exceeds the limit of %d", size, g.limits.MaxBytes)
 	}
 	return next, nil
 }
 
 const (
-	// maxID is the longest id of a member or an instance in bytes. Java's have 22 and at
-	// most 249.
+	// maxID is the maximum length of a member or instance ID in bytes. The Java client's have 22
+	// and at most 249 bytes, respectively.
 	maxID = 512
 	// maxMemberBytes limits a member's metadata, enough for 40,000 topics. It is rewritten on every
 	// group change.
@@ -307,7 +306,7 @@ func (g *Group) update(m *member, next about) {
 	m.about = next
 }
 
-// leave takes a member out, or notes that a static one is away.
+// leave removes a member, or records that a static member has left temporarily.
 func (g *Group) leave(now time.Time, h *Heartbeat) error {
 	const op = "leave"
 	m, err := g.find(op, h.Identity)
@@ -317,7 +316,7 @@ func (g *Group) leave(now time.Time, h *Heartbeat) error {
 	case h.Epoch == Leave:
 		g.remove(m)
 	case m.Instance == "":
-		return g.refuse(tiers.InvalidRequest, op, "member %q has no group.instance.id: only static members can leave temporarily", m.Member)
+		return g.reject(tiers.InvalidRequest, op, "member %q has no group.instance.id: only static members can leave temporarily", m.Member)
 	default:
 		m.epoch, m.previous, m.revokeBy = Away, Away, time.Time{}
 		m.deadline = now.Add(g.limits.Session)

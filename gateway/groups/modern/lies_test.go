@@ -8,14 +8,14 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestWhoIsNotInTheNewestEpoch: a member that has partitions to give up cannot have been
-// told of the newest epoch. If it were believed the group would take it for settled.
+// TestWhoIsNotInTheNewestEpoch: a member with partitions to revoke cannot have received the newest
+// epoch. If its claim were accepted, the group would consider it reconciled.
 func TestWhoIsNotInTheNewestEpoch(t *testing.T) {
 	r := newRig(t, topic("t", 2), topic("u", 2))
 	r.beat("a", "t")
 	r.beat("b", "t")
 	r.beat("a", "u") // two others: as many as it has
-	h := says("a", r.g.Epoch(), "u")
+	h := heartbeatOf("a", r.g.Epoch(), "u")
 	h.Owned = []tiers.PartitionID{{Topic: r.topics[0].ID}, {Topic: r.topics[0].ID, Index: 1}}
 	_, err := r.g.Heartbeat(r.now, r.topics, h)
 	wantKind(t, "it says that it is", err, tiers.FencedMemberEpoch)
@@ -25,16 +25,16 @@ func TestWhoIsNotInTheNewestEpoch(t *testing.T) {
 	r.is("a=u0,u1 b=t0,t1")
 }
 
-// TestWhoComesBackSaysEverything: a static member that is started again may be another
-// version of the program, which reads other topics in another way.
-func TestWhoComesBackSaysEverything(t *testing.T) {
+// TestRejoinReplacesAllMetadata: a restarted static member may be another version of the program,
+// with a different subscription.
+func TestRejoinReplacesAllMetadata(t *testing.T) {
 	r := newRig(t, topic("t", 1), topic("u", 1))
-	h := says("@x/1", Join)
+	h := heartbeatOf("@x/1", Join)
 	h.Names, h.Regex, h.Rack = []string{}, new("t.*"), new("here")
 	if _, err := r.g.Heartbeat(r.now, r.topics, h); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.g.Heartbeat(r.now, r.topics, says("@x/1", Away)); err != nil {
+	if _, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("@x/1", Away)); err != nil {
 		t.Fatal(err)
 	}
 	r.beat("@x/2", "u")
@@ -44,17 +44,17 @@ func TestWhoComesBackSaysEverything(t *testing.T) {
 	}
 }
 
-// TestWhatARestartForgot: a member lets go of what it was told to, and by then it is its own
-// again, for who was to have it has left. The node, which was started again, has to notice:
-// a client that waits for no answer meanwhile says no more than that.
-func TestWhatARestartForgot(t *testing.T) {
+// TestRevocationAcrossARestart: a member revokes a partition that is then assigned to it again, because
+// the intended owner has left. The restarted node must notice this, because a client without a
+// pending response reports only the revocation.
+func TestRevocationAcrossARestart(t *testing.T) {
 	r := newRig(t, topic("t", 4))
 	r.beat("a", "t")
 	r.beat("b", "t")
 	r.beat("a", "t")
 	r.is("a=t0,t1 b=")
 	r.restart()
-	if _, err := r.g.Heartbeat(r.now, r.topics, says("b", Leave)); err != nil {
+	if _, err := r.g.Heartbeat(r.now, r.topics, heartbeatOf("b", Leave)); err != nil {
 		t.Fatal(err)
 	}
 	for _, owned := range [][]tiers.PartitionID{nil, r.has["a"], nil} {
@@ -70,9 +70,9 @@ func TestWhatARestartForgot(t *testing.T) {
 	r.is("a=t0,t1,t2,t3")
 }
 
-// TestOneThingAfterAnother: while a member takes what it was given it is given no more. It
-// says what it has when it is through: if more were on the way by then, that would not be in
-// it, and pass for let go.
+// TestOneThingAfterAnother: a member gets no more partitions until it has acknowledged the previous
+// ones. Otherwise its acknowledgement would omit the newer partitions and count as their
+// revocation.
 func TestOneThingAfterAnother(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")
@@ -86,8 +86,8 @@ func TestOneThingAfterAnother(t *testing.T) {
 	r.is("a=t0,t1")
 }
 
-// TestOthersGiveNoTime: who lets nothing go is out after its rebalance timeout, also if it
-// is to let go of more each time that somebody comes.
+// TestOthersGiveNoTime: a member that does not revoke is removed after its rebalance timeout, even
+// if each new member adds to its revocations.
 func TestOthersGiveNoTime(t *testing.T) {
 	r := newRig(t, topic("t", 8))
 	r.beat("a", "t")
@@ -105,15 +105,15 @@ func TestOthersGiveNoTime(t *testing.T) {
 	wantKind(t, "a heartbeat after 30 s", err, tiers.UnknownMember)
 	delete(r.has, "a")
 	r.pass(time.Second)
-	r.settle("t")
+	r.converge("t")
 }
 
-// TestWhatOneMemberSays is written with the group, each time: so it is bounded, and what
-// changes no target is not written for its own sake.
-func TestWhatOneMemberSays(t *testing.T) {
+// TestMemberMetadata: member metadata is written with every save of the group. It is therefore
+// bounded, and a change that does not affect the target causes no save.
+func TestMemberMetadata(t *testing.T) {
 	r := newRig(t, topic("t", 1))
 	r.beat("a", "t")
-	h := says("a", 1, "t")
+	h := heartbeatOf("a", 1, "t")
 	h.Owned, h.Host, h.Rebalance = r.has["a"], "/10.0.0.2", time.Minute
 	if _, err := r.g.Heartbeat(r.now, r.topics, h); err != nil || r.g.Unsaved() {
 		t.Errorf("another address: to be written: %v, %v", r.g.Unsaved(), err)

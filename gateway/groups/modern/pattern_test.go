@@ -45,8 +45,7 @@ func TestPatterns(t *testing.T) {
 	})
 }
 
-// TestPatternsThatTakeLong are refused, and those of ordinary people are not: also with a
-// lot of topics.
+// TestPatternsThatTakeLong are rejected, and ordinary patterns are accepted even with many topics.
 func TestPatternsThatTakeLong(t *testing.T) {
 	var long, short []string
 	for i := range 10_000 {
@@ -64,7 +63,7 @@ func TestPatternsThatTakeLong(t *testing.T) {
 		{long, "(?:[a-z0-9.-]?){1000}y", tiers.InvalidRegex},
 	} {
 		r := newRig(t, named(c.names...)...)
-		h := says("a", Join)
+		h := heartbeatOf("a", Join)
 		h.Regex = &c.regex
 		_, err := r.g.Heartbeat(r.now, r.topics, h)
 		wantKind(t, c.regex, err, c.kind)

@@ -12,16 +12,16 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// RecordVersion is the first byte of a record: those of the classic protocol have others.
-// docs/format/group-consumers.md describes the rest.
+// RecordVersion is the first byte of a record. Classic groups use other values.
+// docs/format/group-consumers.md describes the format.
 const RecordVersion = 3
 
-// What a partition is to a member.
+// Flags of a member's partition.
 const (
 	isTarget byte = 1 << iota
 	isHeld
 	isRevoked
-	isNeighbour // of the same topic as the one before
+	isNeighbour // has the same topic as the previous partition
 )
 
 // Record encodes the membership to persist when Unsaved is true. The epoch is stored separately.
@@ -89,7 +89,7 @@ func appendString(b []byte, s string) []byte {
 func Restore(now time.Time, id string, l Limits, epoch int32, record []byte) (*Group, error) {
 	g := New(id, l, epoch)
 	if err := g.restore(now, record); err != nil {
-		return New(id, l, epoch), fmt.Errorf("members of group %s: %w", id, err)
+		return New(id, l, epoch), fmt.Errorf("decode the stored members of group %s: %w", id, err)
 	}
 	return g, nil
 }
@@ -97,7 +97,7 @@ func Restore(now time.Time, id string, l Limits, epoch int32, record []byte) (*G
 func (g *Group) restore(now time.Time, b []byte) error {
 	r := reading{b: b, patterns: map[string]*pattern{}}
 	if v := r.byte(); v != RecordVersion {
-		return fmt.Errorf("unknown version %d", v)
+		return fmt.Errorf("unknown format version %d", v)
 	}
 	for range r.count() {
 		m := r.member()
@@ -114,7 +114,7 @@ func (g *Group) restore(now time.Time, b []byte) error {
 		g.bytes += m.size()
 		for id, p := range m.held {
 			if g.holders[id] != nil {
-				return fmt.Errorf("partition %s has two owners", id)
+				return fmt.Errorf("partition %s is assigned to two members", id)
 			}
 			g.holders[id] = m
 			if p.revoked {
@@ -126,21 +126,21 @@ func (g *Group) restore(now time.Time, b []byte) error {
 		g.due(m.deadline)
 	}
 	if len(r.b) > 0 {
-		return fmt.Errorf("%d bytes are left over", len(r.b))
+		return fmt.Errorf("%d unexpected bytes follow the end of the encoded data", len(r.b))
 	}
 	return r.err
 }
 
-// reading takes a record apart. After an error every value is zero.
+// reading decodes a record. After an error, its methods return zero values.
 type reading struct {
 	b        []byte
 	err      error
-	patterns map[string]*pattern // that were read, by their text
+	patterns map[string]*pattern // patterns decoded so far, by text
 }
 
 func (r *reading) take(n uint64) []byte {
 	if n > uint64(len(r.b)) {
-		r.b, r.err = nil, errors.New("the record is truncated")
+		r.b, r.err = nil, errors.New("the stored data is truncated")
 		return nil
 	}
 	out := r.b[:n]
@@ -163,7 +163,7 @@ func (r *reading) number() uint64 {
 	return v
 }
 
-// int32 reads a number that is not negative.
+// int32 reads a non-negative number.
 func (r *reading) int32() int32 { return int32(min(r.number(), math.MaxInt32)) }
 
 func (r *reading) epoch() int32 {
@@ -176,7 +176,7 @@ func (r *reading) epoch() int32 {
 
 func (r *reading) string() string { return string(r.take(r.number())) }
 
-// count reads a number of things that take a byte each at least.
+// count reads the length of a list whose elements occupy at least one byte each.
 func (r *reading) count() uint64 {
 	n := r.number()
 	if n > uint64(len(r.b)) {

@@ -105,8 +105,8 @@ func TestGoldenColumns(t *testing.T) {
 	}
 }
 
-// TestDecodersRefuse checks that the decoders reject oversized lengths and malformed input.
-func TestDecodersRefuse(t *testing.T) {
+// TestDecodersReject checks that the decoders reject oversized lengths and malformed input.
+func TestDecodersReject(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"count above the limit": {0xff, 0xff, 0xff, 0x7f}, "count above what follows": {0x80, 0x80, 0x04},
 		"bytes left over": {0, 0}, "epoch twice": {2, 1, 1, 0, 1}, "start twice": {2, 1, 1, 1, 0},
@@ -119,10 +119,10 @@ func TestDecodersRefuse(t *testing.T) {
 	}
 	good := encodeTopic(topic())
 	for name, change := range map[string]func(b []byte) []byte{
-		"version":    func(b []byte) []byte { b[0] = 2; return b },
-		"name":       func(b []byte) []byte { return append(b[:17:17], 0xff, 0x7f) },
-		"left over":  func(b []byte) []byte { return append(b, 0) },
-		"partitions": func(b []byte) []byte { return append(b[:len(b)-17:len(b)-17], 0xff, 0xff, 0x7f) },
+		"version":                 func(b []byte) []byte { b[0] = 2; return b },
+		"name":                    func(b []byte) []byte { return append(b[:17:17], 0xff, 0x7f) },
+		"unexpected bytes follow": func(b []byte) []byte { return append(b, 0) },
+		"partitions":              func(b []byte) []byte { return append(b[:len(b)-17:len(b)-17], 0xff, 0xff, 0x7f) },
 	} {
 		if got, err := decodeTopic(change(bytes.Clone(good))); err == nil {
 			t.Errorf("%s: %+v", name, got)
