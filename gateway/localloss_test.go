@@ -7,6 +7,7 @@ import (
 
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 func (s *site) set(name, value string) {
@@ -104,6 +105,25 @@ func TestLocalLossBeforeUpload(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A node can stop before it has deleted the metadata of a corrupt segment's failed upload.
+func TestFailedUploadOfAnEvictedCorruptSegment(t *testing.T) {
+	s := backlog(t, 1)
+	s.corruptSegment(10)
+	s.start()
+	s.wantUnreadable(10, 15)
+	s.set("remote.log.copy.disable", "false")
+	s.evictPastGap(40)
+	id := mustOwner(t, s.Node).Identity()
+	rows, err := s.store.Segments(t.Context(), id.ID, id.Gen)
+	s.must(err)
+	failed := rows[0]
+	failed.ID, failed.State, failed.Base, failed.End = tiers.SegmentID{1}, tiers.CopyStarted, 10, 20
+	failed.Epochs = tiers.Lineage{{Epoch: failed.Epochs.Last(), Start: 10}}
+	s.must(s.store.CopyStarted(t.Context(), partition.Fence{Partition: id.ID, Gen: id.Gen, Epoch: id.Epoch, NodeEpoch: s.session.Epoch}, failed))
+	s.restart()
+	s.must(s.read(15))
 }
 
 func (s *site) switchTopic() {

@@ -3,6 +3,7 @@ package local
 import (
 	"errors"
 	"io"
+	"path"
 	"slices"
 
 	"github.com/strandline-io/strandline/tiers"
@@ -97,6 +98,14 @@ func (s *Snapshot) FilesOf(r Range) (*SegmentFiles, error) {
 	return f, err
 }
 
+const setAsideSuffix = logSuffix + ".damaged"
+
+// IsSetAside reports whether SetAside has kept the file of a segment that starts at base.
+func (l *Log) IsSetAside(base tiers.Offset) bool {
+	_, err := l.fs.Stat(path.Join(l.dir, fileName(base, setAsideSuffix)))
+	return err == nil
+}
+
 // SetAside drops the segments up to the one that holds o, if that one is closed and ends at or below
 // end. Its records file is renamed to BASE.log.damaged, which the log never opens or deletes.
 func (l *Log) SetAside(o, end tiers.Offset) error {
@@ -108,7 +117,7 @@ func (l *Log) SetAside(o, end tiers.Offset) error {
 	if err := l.DropBefore(s.base); err != nil {
 		return err
 	}
-	name := s.path(logSuffix + ".damaged")
+	name := s.path(setAsideSuffix)
 	if err := s.log.rename(name); err != nil {
 		return l.fail("rename corrupt segment", err)
 	}

@@ -52,7 +52,8 @@ func (s *state) checkRemoteKept(why string, end tiers.Offset) error {
 }
 
 // checkRows rejects rows that are older than the local log. Only uploaded segments are evicted,
-// so if the row shows an unfinished upload, cleanup could delete the only copy.
+// so if the row shows an unfinished upload, cleanup could delete the only copy. The exception is a
+// corrupt segment: its uploads fail, and eviction keeps its file.
 func (s *state) checkRows() error {
 	if !s.id.alone() {
 		return nil
@@ -63,7 +64,7 @@ func (s *state) checkRows() error {
 		if row.State != tiers.CopyStarted || from >= end {
 			continue
 		}
-		if s.index.Coverage(s.authority().between(from, end)) < end {
+		if s.index.Coverage(s.authority().between(from, end)) < end && !s.local.IsSetAside(row.Base) {
 			return tiers.E(tiers.StorageFailed, "open", s.place,
 				"offsets [%d,%d) were evicted from disk, but their upload is not recorded: the control plane is older than the "+
 					"local log; stop the node and run `strandline rebuild --in-place`", from, end)
