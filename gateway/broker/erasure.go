@@ -3,8 +3,9 @@ package broker
 import (
 	"context"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
-	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
@@ -13,15 +14,20 @@ func (b *Broker) registerErasure() {
 	if b.o.Mesh == nil {
 		return
 	}
-	method := mesh.Register(b.o.Mesh, "broker.erase", func(ctx context.Context, r partition.ErasureRequest) (struct{}, error) {
+	// One rewrite at a time bounds the memory, disk space and bandwidth that leaders can claim here.
+	rewriting := semaphore.NewWeighted(1)
+	method := mesh.Register(b.o.Mesh, "broker.erase", func(ctx context.Context, r partition.ErasureRequest) (*partition.Erasure, error) {
 		o, err := b.OwnerByID(r.Partition.Topic, r.Partition.Index)
-		if err == nil {
-			err = o.Erase(ctx, r)
+		if err != nil {
+			return nil, err
 		}
-		return struct{}{}, err
+		if r.Step != partition.ErasureQuery {
+			if err := rewriting.Acquire(ctx, 1); err != nil {
+				return nil, err
+			}
+			defer rewriting.Release(1)
+		}
+		return o.Erase(ctx, r)
 	})
-	b.o.Cleaner.Erase = func(ctx context.Context, node tiers.NodeID, r partition.ErasureRequest) error {
-		_, err := method.Call(ctx, node, r)
-		return err
-	}
+	b.o.Cleaner.Erase = method.Call
 }

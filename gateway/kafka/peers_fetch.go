@@ -112,7 +112,7 @@ func decodeBeyond(b []byte) (out partition.Beyond, ok bool) {
 }
 
 // erasureTag is the tagged field of a partition that holds Position.Erasure in a request, and
-// Beyond.Erasure in a response. It is omitted if the number is 0.
+// Beyond.Erasure in a response. It is omitted if the value is 0.
 const erasureTag = 1001
 
 func setErasure(tags *kmsg.Tags, number int64) {

@@ -62,7 +62,10 @@ func (l *Log) lower(point, start tiers.Offset, cut func() error) error {
 		if err := l.resetCleanerCheckpoint(); err != nil {
 			return err
 		}
-		return cut()
+		if err := cut(); err != nil || len(l.integrity.Swapped) == 0 {
+			return err
+		}
+		return l.recordSwaps() // new segments may reuse the base offsets
 	})
 	switch {
 	case err == nil:

@@ -26,6 +26,7 @@ type logCleaner struct {
 	generation int64 // of this owner's last rewrite
 	last       CompactionResult
 	erasures   erasureState
+	queried    bool // the followers have no unfinished erasure of an earlier leader
 
 	policySince time.Time    // when the policy last changed; zero if it has not since the partition opened
 	publishedAt time.Time    // the start of the last pass that called CleanerDeps.Publish
@@ -63,10 +64,10 @@ func (cl *logCleaner) nextDeadline(s *state) time.Time {
 // enabled reports whether periodic checks run. Outdated segments can outlast cleanup.policy=compact.
 func (*logCleaner) enabled(s *state) bool { return s.config.Compaction.On || s.view.outdatedEnd > 0 }
 
-// tick closes an outdated active segment, which would otherwise keep erased records on an idle
-// replica. A leader's manual roll does not reach its followers.
+// tick closes an active segment that would otherwise keep erased records on an idle replica, because
+// it is outdated or holds up an erasure. A leader's manual roll does not reach its followers.
 func (*logCleaner) tick(s *state, _ time.Time) {
-	if end := s.view.outdatedEnd; end > 0 && s.local.Active().Base < end && end <= s.local.LogEnd() {
+	if end := max(s.view.outdatedEnd, s.rankedErasureStart()); end > 0 && s.local.Active().Base < end && end <= s.local.LogEnd() {
 		_ = s.onRoll() // errors are already logged; the next check retries
 	}
 }

@@ -52,17 +52,19 @@ func newReplicatedTable(t *testing.T, tiered, policy bool) *replicatedTable {
 }
 
 // erase delivers a leader's request to a follower.
-func (r *replicatedTable) erase(ctx context.Context, n tiers.NodeID, req ErasureRequest) error {
+func (r *replicatedTable) erase(ctx context.Context, n tiers.NodeID, req ErasureRequest) (pending *Erasure, err error) {
 	r.eraseMu.Lock()
 	defer r.eraseMu.Unlock()
 	run := func() (err error) {
-		r.nodes[n].serveCall(func() { err = r.nodes[n].Erase(ctx, req) })
+		r.nodes[n].serveCall(func() { pending, err = r.nodes[n].Erase(ctx, req) })
 		return err
 	}
 	if r.onErase != nil {
-		return r.onErase(n, req.Step, run)
+		err = r.onErase(n, req.Step, run)
+	} else {
+		err = run()
 	}
-	return run()
+	return pending, err
 }
 
 func (r *replicatedTable) leader() *member { return r.nodes[r.leads] }
@@ -316,11 +318,11 @@ func TestReplicatedCompactionModel(t *testing.T) {
 }
 
 func (r *replicatedTable) randomStep(rng *rand.Rand, step int, tiered bool) {
-	n := tiers.NodeID(1 + rng.IntN(3))
+	n := r.replicas()[rng.IntN(len(r.replicas()))]
 	record := func() string {
 		return fmt.Sprint(rng.IntN(12)) + []string{"", "=erase", "=x", fmt.Sprint("=", step)}[rng.IntN(4)]
 	}
-	switch op := rng.IntN(15); {
+	switch op := rng.IntN(16); {
 	case op == 0:
 		r.nodes[n].roll()
 	case op == 1:
@@ -328,7 +330,9 @@ func (r *replicatedTable) randomStep(rng *rand.Rand, step int, tiered bool) {
 	case op < 4 && tiered:
 		r.compact(r.leads)
 	case op < 4:
-		r.compact(n)
+		if res := r.compact(n); n == r.leads && r.down == 0 && res.Deferred == 0 && r.nodes[n].s.config.Compaction.hasPolicy() {
+			r.wantErasedBelow(res.End)
+		}
 	case op == 4 && n != r.down:
 		r.failOver(n, r.down)
 	case op == 5 && n != r.leads:
@@ -345,6 +349,11 @@ func (r *replicatedTable) randomStep(rng *rand.Rand, step int, tiered bool) {
 		}
 	case op == 9 && !tiered:
 		r.interruptErasure(n, []ErasureStep{ErasurePrepare, ErasureCommit, ErasureFinish}[rng.IntN(3)], rng.IntN(2) == 0)
+	case op == 10 && r.unassigned != 0: // the node returns with its old log
+		r.assignAgain()
+	case op == 10 && r.down == 0 && n != r.leads:
+		r.unassigned = n
+		r.failOver(r.leads, 0)
 	default:
 		r.write(record() + " " + record() + "," + record())
 	}

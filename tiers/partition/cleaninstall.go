@@ -19,7 +19,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// apply installs a round. If its erasure fails, those records count as deferred.
+// apply installs a round.
 //
 // If a rewrite is lost before its replacement is published, a rebuild falls back to its sources.
 // That is harmless while every record that it removed is still superseded. Replacements are
@@ -40,9 +40,7 @@ func (p *cleanPass) apply(ctx context.Context, round *cleaner.Round) error {
 		return err
 	}
 	if len(round.Erasable) > 0 {
-		if p.erasureErr = p.erase(ctx, round); p.erasureErr != nil {
-			round.Defer()
-		}
+		p.eraseRound(ctx, round)
 	}
 	if erases || p.retry && c.hasPolicy() {
 		return p.publish(ctx, p.result.At)

@@ -26,6 +26,7 @@ type cleanPass struct {
 	start     tiers.Offset
 	probation bool // the policy must not drop a survivor
 	retry     bool // the previous pass failed
+	mayErase  bool // no earlier erasure is unfinished
 
 	units       []cleanUnit // of the current round
 	reasons     []string    // of the policy
@@ -94,7 +95,8 @@ func (p *cleanPass) compact(ctx context.Context) error {
 		return err
 	}
 	// A follower's failure does not hold up the removal of superseded records.
-	unfinished := p.resumeErasure(ctx)
+	var unfinished int64
+	unfinished, p.erasureErr = p.resumeErasures(ctx)
 	err = p.runRounds(ctx, checkpoint)
 	p.result.Deferred = max(p.result.Deferred, unfinished) // the rounds count those that the leader still has
 	return cmp.Or(err, p.erasureErr)
@@ -120,8 +122,10 @@ func (p *cleanPass) runRounds(ctx context.Context, checkpoint cleaner.Checkpoint
 		if err != nil {
 			return err
 		}
-		if p.result.Probation = p.probation && round.Records[cleaner.PolicyDropped] > 0; p.result.Probation {
+		if p.result.Probation = p.probation && round.Records[cleaner.PolicyDropped]+round.DeferredDrops > 0; p.result.Probation {
 			p.result.add(round)
+			p.result.PolicyDropped += round.DeferredDrops
+			p.result.Kept, p.result.Deferred = p.result.Kept-round.DeferredDrops, p.result.Deferred-round.DeferredDrops
 			return nil
 		}
 		err = p.apply(ctx, round)
@@ -163,6 +167,7 @@ func (p *cleanPass) open(ctx context.Context, selected func(*state) []cleanUnit)
 	err := p.ifValid(ctx, func(s *state) error {
 		p.units = selected(s)
 		log.Replicated, log.MaxErasable = !s.tiered() && !s.id.alone(), p.maxErasable(s)
+		log.Follower = !s.id.Leads()
 		log.Start, log.Lineage, log.Producers = s.view.LogStart, s.view.Lineage, s.local.Producers().LastOffsets()
 		return nil
 	})
@@ -241,6 +246,7 @@ func (r *CompactionResult) add(round *cleaner.Round) {
 }
 
 func (p *cleanPass) explain(ctx context.Context, q CompactionQuery) error {
+	p.mayErase = true
 	if err := p.callLoop(ctx, p.begin); err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ type CleanerDeps struct {
 	Publish func(context.Context) error
 	// Erase calls Owner.Erase on another node. Without it, an untiered partition with several
 	// replicas never removes the last record of a key.
-	Erase func(context.Context, tiers.NodeID, ErasureRequest) error
+	Erase func(context.Context, tiers.NodeID, ErasureRequest) (*Erasure, error)
 }
 
 // RewriteRegistry replaces remote segments. A rewrite starts with Registry.CopyStarted for a segment

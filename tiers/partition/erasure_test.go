@@ -44,18 +44,46 @@ func (r *replicatedTable) interruptErasure(n tiers.NodeID, failing ErasureStep, 
 // onDisk returns the offsets of the records that a node stores.
 func (r *replicatedTable) onDisk(n tiers.NodeID) (offsets []tiers.Offset) {
 	r.t.Helper()
+	r.eachStored(n, func(rec Record) { offsets = append(offsets, rec.Offset) })
+	return offsets
+}
+
+// wantErasedBelow checks that no replica stores a key below end that the leader has erased.
+func (r *replicatedTable) wantErasedBelow(end tiers.Offset) {
+	r.t.Helper()
+	live := r.onDisk(r.leads)
+	for _, n := range r.replicas() {
+		last := map[string]tiers.Offset{}
+		r.eachStored(n, func(rec Record) { last[string(rec.Key)] = rec.Offset })
+		for key, o := range last {
+			if o < end && !slices.Contains(live, o) {
+				r.t.Fatalf("node %d stores key %s at offset %d, which the leader has erased", n, key, o)
+			}
+		}
+	}
+}
+
+// assignAgain makes the unassigned node a replica, lets it catch up and adds it to the ISR.
+func (r *replicatedTable) assignAgain() {
+	r.down, r.unassigned = 0, 0
+	r.elect(r.leads)
+	r.catchUp(1 << 20)
+	r.failOver(r.leads, 0)
+}
+
+func (r *replicatedTable) eachStored(n tiers.NodeID, visit func(Record)) {
+	r.t.Helper()
 	v := r.nodes[n].View()
 	for from := v.LocalLogStart; from < v.LogEnd; {
 		raw, err := v.files.Read(from, v.LogEnd, 1, true, nil)
 		if err == nil {
-			err = batch.NewDecoder(0).Records(raw, func(rec Record) bool { offsets = append(offsets, rec.Offset); return true })
+			err = batch.NewDecoder(0).Records(raw, func(rec Record) bool { visit(rec); return true })
 		}
 		if err != nil {
 			r.t.Fatalf("node %d at %d: %v", n, from, err)
 		}
 		from = nextAfter(raw, noLimit)
 	}
-	return offsets
 }
 
 func (r *replicatedTable) wantOnDisks(want ...tiers.Offset) {
@@ -204,6 +232,104 @@ func TestReassignedReplicaCopiesTheLogAgain(t *testing.T) {
 	}
 }
 
+func TestReplicaReturnsDuringAnErasure(t *testing.T) {
+	for _, step := range []ErasureStep{ErasurePrepare, ErasureCommit, ErasureFinish} {
+		for _, leader := range []tiers.NodeID{1, 2} {
+			r := newReplicatedTable(t, false, false)
+			r.write("a=1 b=1")
+			r.unassigned = 3
+			r.failOver(1, 0)
+			r.write("a |")
+			r.compact(1)
+			r.interruptErasure(2, step, false)
+			r.failOver(leader, 0)
+			r.assignAgain()
+			r.failOver(1, 0)
+			r.compact(1)
+			r.wantOnDisks(1)
+		}
+	}
+}
+
+func TestLeaderAdoptsAFollowersErasure(t *testing.T) {
+	r := newReplicatedTable(t, false, true)
+	r.deleteKey(true)
+	r.interruptErasure(3, ErasureCommit, false)
+	r.failOver(2, 1)
+	r.crash(1, func(*mem.FS) *mem.FS { return mem.New() })
+	r.down = 0
+	r.catchUp(1 << 20) // node 1 gets neither the record nor the erasure
+	r.failOver(1, 0)
+	r.compact(1)
+	r.wantOnDisks(1)
+}
+
+func TestFollowerWithoutItsErasureCheckpoint(t *testing.T) {
+	r := newReplicatedTable(t, false, true)
+	r.deleteKey(true)
+	r.compact(1)
+	if err := r.nodes[3].s.local.SetErasureCheckpoint("invalid"); err != nil {
+		t.Fatal(err)
+	}
+	r.crash(3, (*mem.FS).SyncedCopy)
+	for _, inSync := range []bool{true, false} {
+		r.leader().step(func(s *state) { s.isr.others[1].InSync = inSync })
+		if r.fetchBatch(3); len(r.onDisk(3)) == 0 == inSync {
+			t.Fatalf("in sync: %t, but the follower stores %v", inSync, r.onDisk(3))
+		}
+	}
+	r.catchUp(1 << 20)
+	r.wantOnDisks(1)
+}
+
+func TestReplicasAgreeOnALateRecord(t *testing.T) {
+	for _, compactsFirst := range []tiers.NodeID{1, 2} {
+		r := newReplicatedTable(t, false, false)
+		r.configure(func(c *Compaction) { c.ByTimestamp = true })
+		r.failOver(1, 0)
+		r.write("a@9 b=1@3 |")
+		r.compact(1)
+		r.write("a=2@2") // outranked by the tombstone, which expires before node 1 closes this segment
+		r.failOver(compactsFirst, 0)
+		r.nodes[2].roll()
+		r.nodes[2].compact()
+		r.failOver(1, 0)
+		r.now = r.now.Add(time.Hour)
+		r.leader().compact()
+		r.compact(1)
+		r.compact(1)
+		r.wantOnDisks(1)
+	}
+}
+
+func TestFollowerKeepsARecordThatAnEarlierOneOutranks(t *testing.T) {
+	r := newReplicatedTable(t, false, false)
+	r.configure(func(c *Compaction) { c.ByTimestamp = true })
+	r.failOver(1, 0)
+	r.write("a@9 b=1@3 |")
+	r.compact(1)
+	r.write("a=2@2")
+	r.nodes[2].roll()
+	r.nodes[2].compact()
+	r.compact(1) // the tombstone expires before the leader sees the late record
+	r.wantOnDisks(1, 2)
+}
+
+func TestProbationCountsDeferredDrops(t *testing.T) {
+	for _, down := range []tiers.NodeID{0, 3} {
+		r := newReplicatedTable(t, false, true)
+		r.mapBytes = 2 * mapBytesPerErased
+		r.configure(func(c *Compaction) { c.Probation, c.MinDirtyRatio = 24*time.Hour, 0 })
+		r.failOver(1, down)
+		r.write("z=1 z=2 a=erase b=erase,c=erase |")
+		r.wait(1)
+		want := CompactionCounts{Kept: 1, Superseded: 1, PolicyDropped: 3, Probation: true}
+		if got := r.leader().s.cleaner.last.CompactionCounts; got != want || len(r.onDisk(1)) != 5 {
+			t.Fatalf("got %+v, want %+v", got, want)
+		}
+	}
+}
+
 func TestFetchOlderThanAnErasureDiscardsNothing(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
 	r.failOver(1, 3)
@@ -216,6 +342,7 @@ func TestFetchOlderThanAnErasureDiscardsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.compact(1)
+	r.leader().step(func(s *state) { s.isr.others[1].InSync = false })
 	res, err := r.leader().fetchedBy(3, at, 1)
 	if err := r.take(3, reply{asked: at, err: err, b: res.Beyond}); tiers.KindOf(err) != tiers.StaleFence {
 		t.Fatalf("got %v for %+v", err, res.Beyond)
@@ -263,12 +390,12 @@ func TestErasureEndsWhenAFollowerLeavesTheISR(t *testing.T) {
 	r := newReplicatedTable(t, false, true)
 	r.write("a=erase b=1 |")
 	leader := r.leader()
-	leader.deps.Cleaner.Erase = func(ctx context.Context, _ tiers.NodeID, _ ErasureRequest) error {
+	leader.deps.Cleaner.Erase = func(ctx context.Context, _ tiers.NodeID, _ ErasureRequest) (*Erasure, error) {
 		if err := leader.do(ctx, "test", func(s *state) { s.isr.others[1].InSync = false }); err != nil {
-			return err
+			return nil, err
 		}
 		<-ctx.Done()
-		return ctx.Err()
+		return nil, ctx.Err()
 	}
 	if res := leader.compact(); !errors.Is(res.Err, errLeftISR) || res.Deferred != 1 {
 		t.Fatalf("%+v", res)
@@ -287,7 +414,7 @@ func TestFollowerRejectsErasures(t *testing.T) {
 	} {
 		req := ErasureRequest{r.first.id.ID, r.epoch, ErasureCommit, Erasure{1, 2, r.epoch, []tiers.Offset{0}}}
 		change(&req)
-		if err := r.erase(t.Context(), 2, req); tiers.KindOf(err) != want {
+		if _, err := r.erase(t.Context(), 2, req); tiers.KindOf(err) != want {
 			t.Errorf("got %v, want %v", err, want)
 		}
 		r.nodes[2].s.config.Retention.LegalHold = false

@@ -23,7 +23,7 @@ type Position struct {
 	// The leader's offsets as last received. An empty response with the same values need not be
 	// applied.
 	HighWatermark, LogStart tiers.Offset
-	Erasure                 int64 // number of the last Erasure that the follower has committed
+	Erasure                 int64 // the level that the follower has reached in erasures
 	tokens                  tokens
 }
 
@@ -40,7 +40,7 @@ func (o *Owner) Position() (Position, error) {
 	}
 	p := Position{
 		Leader: o.id.Leader, Epoch: v.Epoch, Next: v.LogEnd, FetchedEpoch: v.localLineage.TruncateEnd(v.LogEnd).EpochFor(v.LogEnd - 1),
-		HighWatermark: v.HighWatermark, LogStart: v.LogStart, Erasure: v.erasures.Committed, tokens: v.tokens,
+		HighWatermark: v.HighWatermark, LogStart: v.LogStart, Erasure: v.erasures.Reached, tokens: v.tokens,
 	}
 	if o.id.Seal.Sealed() {
 		p.Next = o.id.replicated(v.LocalLogEnd)
@@ -197,7 +197,7 @@ func (s *state) onCut(to tiers.Offset) error {
 	s.committed, s.leaderHighWatermark, s.blank = min(was, end), min(s.leaderHighWatermark, end), s.isBlank()
 	if end < was {
 		s.history = newHistory(s.newID())
-		s.log.Error("truncating committed records after an unclean leader election", "from", end, "to", was)
+		s.log.Error("truncating committed records after an unclean leader election", "from_offset", end, "end_offset", was)
 	} else {
 		s.log.Info("truncated the log to match the leader", "log_end", end)
 	}
@@ -229,7 +229,7 @@ type Beyond struct {
 	// Producers is the producer snapshot at LogStart. It is empty if remote segment metadata
 	// provides one.
 	Producers []byte
-	Erasure   int64 // number of the last Erasure that all replicas have applied
+	Erasure   int64 // the level of a new copy; if it is above Position.Erasure, the follower must discard its log
 }
 
 // Valid checks that the fields are consistent.
@@ -240,7 +240,7 @@ func (b Beyond) Valid() bool {
 
 // beyond describes the log of v to a follower.
 func (v *View) beyond() *Beyond {
-	b := &Beyond{LogStart: v.LogStart, LocalLogStart: v.LocalLogStart, LogEnd: v.LogEnd, Epoch: tiers.NoEpoch, EpochEnd: tiers.NoOffset, Erasure: v.erasures.Finished}
+	b := &Beyond{LogStart: v.LogStart, LocalLogStart: v.LocalLogStart, LogEnd: v.LogEnd, Epoch: tiers.NoEpoch, EpochEnd: tiers.NoOffset, Erasure: v.erasures.Required}
 	if v.LocalLogStart > v.LogStart {
 		b.Epoch, b.EpochEnd, _ = v.Lineage.EndFor(v.Lineage.EpochFor(v.LocalLogStart-1), v.LogEnd)
 	}
@@ -323,10 +323,10 @@ func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 	case s.sealed():
 		return s.restartSealed(b)
 	case s.blank:
-	case s.id.missedErasure(s.id.Node, s.cleaner.erasures.Committed, b.Erasure):
-		reason = "discarded the replica log, because it may hold keys that compaction has deleted; copying the leader's log again"
-	case sent.Erasure != s.cleaner.erasures.Committed:
+	case sent.Erasure != s.cleaner.erasures.Reached:
 		return tiers.E(tiers.StaleFence, op, s.place, "the fetch response is outdated, because compaction changed the replica log after the request")
+	case sent.Erasure < b.Erasure:
+		reason = "discarded the replica log, because it may hold keys that compaction has deleted; copying the leader's log again"
 	case end > b.LogEnd:
 		return s.onCut(b.LogEnd)
 	case end >= b.LocalLogStart:
@@ -343,8 +343,5 @@ func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 	s.history = newHistory(s.newID())
 	s.committed, s.leaderHighWatermark = start.At, start.At // the bucket has only committed records
 	s.reloader.stale = true
-	if copied := (erasureState{erasureNumbers: erasureNumbers{b.Erasure, b.Erasure}}); copied != s.cleaner.erasures {
-		return s.storeErasures(copied)
-	}
-	return nil
+	return s.storeErasures(erasureState{erasureLevels: erasureLevels{b.Erasure, b.Erasure}})
 }

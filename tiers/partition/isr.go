@@ -23,6 +23,7 @@ type isrMaintainer struct {
 	lag       time.Duration   // Deps.ReplicaLag
 	busy      bool            // an ISR change is being stored
 	retry     backoff
+	published []tiers.NodeID // the last result of electable
 }
 
 func (*isrMaintainer) jobBudget() int { return 1 }
@@ -77,6 +78,21 @@ func (im *isrMaintainer) inSync() int {
 		}
 	}
 	return n
+}
+
+// electable returns the followers that the control plane may list in the ISR. The result is shared
+// between Views and never modified.
+func (im *isrMaintainer) electable() []tiers.NodeID {
+	nodes := make([]tiers.NodeID, 0, 8)
+	for _, o := range im.others {
+		if o.InSync || o.Joining {
+			nodes = append(nodes, o.Node)
+		}
+	}
+	if !slices.Equal(nodes, im.published) {
+		im.published = slices.Clone(nodes)
+	}
+	return im.published
 }
 
 // agreed returns the offset up to which records may be committed, given the local end safe.

@@ -66,13 +66,17 @@ func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 	}
 	ask := plan.FetchAsk{Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: r.FetchedEpoch, Replica: true}
 	p, err := plan.Fetch(v.facts(), ask)
-	if r.From != tiers.NoOffset && o.id.missedErasure(r.Node, r.Erasure, v.erasures.Finished) {
+	missed := o.missedErasure(v, r)
+	if missed {
 		err = tiers.E(tiers.OffsetOutOfRange, "", "", "node %d must copy the log again, because it may hold keys that compaction has deleted", r.Node)
 	}
 	switch {
 	case err != nil:
 		res.Beyond = v.beyond()
-		if (r.From < v.LogStart || r.Erasure < v.erasures.Finished) && v.LogStart == v.LocalLogStart && v.LogStart <= v.LocalLogEnd {
+		if !missed { // a higher level would make the follower discard its log
+			res.Beyond.Erasure = min(res.Beyond.Erasure, r.Erasure)
+		}
+		if (r.From < v.LogStart || missed) && v.LogStart == v.LocalLogStart && v.LogStart <= v.LocalLogEnd {
 			var failed error
 			if res.Beyond.Producers, failed = v.files.Producers(v.LogStart); failed != nil {
 				return ReadResult{View: v}, tiers.E(tiers.StorageFailed, "read for a replica", o.place, "read the producer state at the log start offset: %w", failed)

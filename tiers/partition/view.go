@@ -38,7 +38,8 @@ type View struct {
 	authority    authority     // state.authority when the View was made
 	localLineage tiers.Lineage // of the local log
 	outdatedEnd  tiers.Offset  // local records below it missed a compaction
-	erasures     erasureNumbers
+	erasures     erasureLevels
+	electable    []tiers.NodeID // the followers that are in the ISR or joining it
 
 	tokens tokens             // of the state that the View reflects
 	files  *files             // of the local tier; nil once Err is set
@@ -139,7 +140,8 @@ func (s *state) onView() *View {
 		v.Lineage, v.localLineage = v.authority.lineage, s.local.Lineage()
 		v.files, v.tiered, v.tokens, v.blank = s.onFiles(), s.tiered(), s.tokens(), s.blank
 		v.LocalLogEnd, v.wal, v.indexComplete = s.local.LogEnd(), s.wal.log, s.indexErr == nil
-		v.outdatedEnd, v.erasures = s.outdatedEndFor(v), s.cleaner.erasures.erasureNumbers
+		v.outdatedEnd, v.erasures = s.outdatedEndFor(v), s.cleaner.erasures.erasureLevels
+		v.electable = s.isr.electable()
 		v.WAL = WALView{s.wal.status.Start, s.wal.status.Bytes, cmp.Or(s.consolidator.err, s.pruner.err)}
 		v.lag, v.InSync = s.onLag(v), s.isr.inSync()
 		if v.lag.Segments == 0 || !v.tiered {
@@ -188,7 +190,7 @@ func (s *state) onPublished(v *View) {
 // same reports whether v and w are indistinguishable to a reader.
 func (v *View) same(w *View) bool {
 	return v.Watermarks == w.Watermarks && v.tokens == w.tokens && v.History == w.History && v.Epoch == w.Epoch && errors.Is(v.Err, w.Err) &&
-		v.LocalLogEnd == w.LocalLogEnd && v.WAL == w.WAL && v.erasures == w.erasures &&
+		v.LocalLogEnd == w.LocalLogEnd && v.WAL == w.WAL && v.erasures == w.erasures && slices.Equal(v.electable, w.electable) &&
 		v.files == w.files && v.Copying == w.Copying && v.Held == w.Held && v.Gone == w.Gone && v.Hold == w.Hold && v.InSync == w.InSync && v.tiered == w.tiered && v.blank == w.blank && v.lag == w.lag && v.index == w.index &&
 		v.authority.equal(w.authority) && slices.Equal(v.localLineage, w.localLineage)
 }

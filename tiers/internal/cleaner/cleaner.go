@@ -52,6 +52,9 @@ type Log struct {
 	// would remove are listed in Round.Erasable, and the others count as Unreplicated.
 	Replicated  bool
 	MaxErasable int
+	// Follower keeps the records that an earlier record outranks. The leader may erase that record
+	// before it sees them, and they are then its survivors.
+	Follower bool
 
 	MaxBatchBytes   int64 // after decompression; 0: batch.DefaultMaxDecompressed
 	Now             int64

@@ -50,6 +50,7 @@ type Decision struct {
 // Counts summarizes the decisions of a round.
 type Counts struct {
 	Records           [causes]int64
+	DeferredDrops     int64 // the Unreplicated records that the policy dropped
 	ShadowDifferences int64
 	ShadowErr         error
 }
@@ -60,6 +61,7 @@ type marks struct {
 	records, dropped int
 	keptBytes        int64        // at least the original size of the batches that keep a record
 	lastKept         tiers.Offset // the end of the last batch counted in keptBytes
+	unread           bool         // the segment was skipped, so it cannot be rewritten
 	digest           uint64       // of the batches; Rewrite must read the same ones
 }
 
@@ -246,6 +248,8 @@ func (d *decider) mark(c *candidate) {
 	switch {
 	case c.Cause == PolicyKept:
 		c.slot.pin()
+	case c.Cause == Superseded && d.log.Follower && c.slot.offset() < c.Offset:
+		c.Cause = Unreplicated
 	case (c.Cause == Expired || c.Cause == PolicyDropped) && c.slot.pinned():
 		c.Cause = Pinned
 	}
@@ -256,7 +260,11 @@ func (d *decider) mark(c *candidate) {
 		}
 	}
 	shared := d.log.Replicated && (c.Cause == Expired || c.Cause == PolicyDropped)
-	if shared && len(d.Erasable) == d.log.MaxErasable {
+	// Ranked survivors wait for the last round, whose erasure covers all records that they outrank.
+	if shared && (len(d.Erasable) == d.log.MaxErasable || d.log.Survivor.ranked() && d.End < d.log.End()) {
+		if c.Cause == PolicyDropped {
+			d.DeferredDrops++
+		}
 		c.Cause, d.Due = Unreplicated, min(d.Due, d.log.Now+replicaRetryMillis)
 	}
 	switch {

@@ -25,7 +25,7 @@ func (l *Log) Superseded(offsets []tiers.Offset, end tiers.Offset) (*Round, erro
 	if err != nil || keys.used == 0 {
 		return r, err
 	}
-	return r, r.markIf(func(h batch.Header) bool { return h.BaseOffset < end }, func(rec *batch.Record, hash keyHash) bool {
+	return r, r.markIf(func(from, _ tiers.Offset) bool { return from < end }, func(rec *batch.Record, hash keyHash) bool {
 		last := keys.find(hash)
 		return last != nil && (rec.Offset < last.offset() || l.Survivor.ranked() && last.offset() < rec.Offset && rec.Offset < end)
 	})
@@ -46,22 +46,26 @@ func (r *Round) Defer() {
 	r.Records[Expired], r.Records[PolicyDropped], r.Erasable = 0, 0, nil
 }
 
-func holdsAny(offsets []tiers.Offset) func(batch.Header) bool {
-	return func(h batch.Header) bool {
-		i, _ := slices.BinarySearch(offsets, h.BaseOffset)
-		return i < len(offsets) && offsets[i] < h.Next()
+func holdsAny(offsets []tiers.Offset) func(from, end tiers.Offset) bool {
+	return func(from, end tiers.Offset) bool {
+		i, _ := slices.BinarySearch(offsets, from)
+		return i < len(offsets) && offsets[i] < end
 	}
 }
 
-// markIf replaces the round's marks. It calls drop for each keyed record of the selected batches.
-func (r *Round) markIf(selected func(batch.Header) bool, drop func(*batch.Record, keyHash) bool) error {
+// markIf replaces the round's marks. It calls drop for each keyed record of the batches whose offset
+// range is selected, and reads only the segments that have such a batch.
+func (r *Round) markIf(selected func(from, end tiers.Offset) bool, drop func(*batch.Record, keyHash) bool) error {
 	r.marks = make([]marks, len(r.log.Segments))
 	for i, seg := range r.log.Segments {
 		m := &r.marks[i]
+		if m.unread = !selected(seg.Base, seg.End); m.unread {
+			continue
+		}
 		err := seg.Read(func(b batch.Batch) (err error) {
 			position, dropped := m.records, 0
 			m.records, m.digest = m.records+int(b.Count), addToDigest(m.digest, b.Header)
-			if !b.Control() && selected(b.Header) {
+			if !b.Control() && selected(b.BaseOffset, b.Next()) {
 				err = r.eachRecord(b, func(rec *batch.Record, hash keyHash) error {
 					if rec.Key != nil && drop(rec, hash) {
 						m.drop.set(position)

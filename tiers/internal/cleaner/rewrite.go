@@ -15,7 +15,7 @@ type Group struct{ First, Next int }
 // into the same window are merged, so that merging cannot postpone retention indefinitely.
 func (r *Round) Groups(segmentBytes, window int64) (groups []Group) {
 	segs := r.log.Segments
-	mergeable := func(i int) bool { return r.marks[i].changed() || segs[i].Size <= segmentBytes/4 }
+	mergeable := func(i int) bool { return r.marks[i].changed() || !r.marks[i].unread && segs[i].Size <= segmentBytes/4 }
 	for first := 0; first < len(r.marks); {
 		head, size, next := segs[first], r.sizeAfter(first), first+1
 		for ; next < len(r.marks) && mergeable(first) && mergeable(next); next++ {

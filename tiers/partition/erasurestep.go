@@ -1,0 +1,192 @@
+package partition
+
+// This file has the part of an erasure that every replica runs. erasure.go describes the protocol.
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/internal/cleaner"
+)
+
+// erasureState is the content of a replica's erasure-checkpoint file.
+type erasureState struct {
+	erasureLevels
+	Pending *Erasure `json:"pending,omitempty"` // committed, but not known to be finished
+}
+
+// erasureLevels detect a replica that missed a step because it was unassigned at the time. Such a
+// replica may hold deleted keys, and must copy the log again. The level after the prepare step is
+// the erasure's number, and the level after the finish step is one more.
+type erasureLevels struct {
+	Reached  int64 `json:"reached"`  // by this replica
+	Required int64 `json:"required"` // all replicas that were assigned at the time have reached it
+}
+
+func (s *state) loadErasures() {
+	if s.id.alone() {
+		return
+	}
+	if err := s.local.ErasureCheckpoint(&s.cleaner.erasures); err != nil {
+		s.cleaner.erasures = erasureState{}
+		s.log.Warn("ignoring the unreadable erasure-checkpoint file; this replica may copy the leader's log again", "err", err)
+	}
+}
+
+func (s *state) storeErasures(e erasureState) error {
+	if e == s.cleaner.erasures {
+		return nil
+	}
+	if err := s.local.SetErasureCheckpoint(e); err != nil {
+		return s.diskFailed("store erasure checkpoint", err)
+	}
+	s.cleaner.erasures = e
+	return nil
+}
+
+// onErasureStep stores the replica's state for a step.
+func (s *state) onErasureStep(step ErasureStep, e Erasure) error {
+	next := s.cleaner.erasures
+	next.Reached = max(next.Reached, e.Number)
+	switch {
+	case step == ErasureFinish:
+		next = erasureState{erasureLevels: erasureLevels{max(next.Reached, e.Number+1), max(next.Required, e.Number+1)}}
+	case step == ErasureCommit && (next.Pending == nil || next.Pending.Number != e.Number):
+		next.Required, next.Pending = max(next.Required, e.Number), &e
+	}
+	return s.storeErasures(next)
+}
+
+// holds reports whether the local log has the history for which e was decided. An unclean election
+// can reuse its offsets.
+func (s *state) holds(e Erasure) bool {
+	return s.local.LogStart() < e.End && e.End <= s.local.LogEnd() && s.local.Lineage().EpochFor(e.End-1) == e.LastEpoch
+}
+
+// pendingErasure returns the stored erasure if it still applies, or nil.
+func (s *state) pendingErasure() *Erasure {
+	if e := s.cleaner.erasures.Pending; e != nil && !s.tiered() && s.holds(*e) {
+		return e
+	}
+	return nil
+}
+
+// missedErasure reports whether a follower must discard its log. A member of the ISR never does,
+// because it can be elected at any time.
+func (o *Owner) missedErasure(v *View, r ReplicaRequest) bool {
+	return r.Erasure < v.erasures.Required && !slices.Contains(v.electable, r.Node) && !o.id.Seal.Sealed()
+}
+
+// Erase runs a step of the leader's erasure on this follower. ErasureQuery returns the stored
+// erasure, if any. The other steps first wait for the follower's own compaction pass. They do not
+// use the cleaner's worker, which may be waiting for the caller's node.
+func (o *Owner) Erase(ctx context.Context, r ErasureRequest) (pending *Erasure, _ error) {
+	if r.Epoch != o.id.Epoch || o.id.Leads() {
+		return nil, tiers.E(tiers.FencedLeaderEpoch, "compact", o.place, "this node is not a follower in leader epoch %d", r.Epoch)
+	}
+	p := &cleanPass{owner: o, progress: &cleanProgress{}}
+	if r.Step == ErasureQuery {
+		err := p.callLoop(ctx, func(s *state) error {
+			if s.offline() == nil {
+				pending = s.pendingErasure()
+			}
+			return s.offline()
+		})
+		return pending, err
+	}
+	if err := o.cleaning.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer o.cleaning.Release(1)
+	if err := p.callLoop(ctx, p.begin); err != nil {
+		return nil, err
+	}
+	return nil, p.erasureStep(ctx, r.Step, r.Erasure)
+}
+
+// erasureStep runs a step on this replica.
+func (p *cleanPass) erasureStep(ctx context.Context, step ErasureStep, e Erasure) error {
+	store := func() error { return p.ifValid(ctx, func(s *state) error { return s.onErasureStep(step, e) }) }
+	switch {
+	case step == ErasureFinish:
+		return store()
+	case step != ErasurePrepare && step != ErasureCommit, !slices.IsSorted(e.Offsets):
+		return tiers.E(tiers.InvalidRequest, "compact", p.owner.place, "the leader's %q request is invalid: run the same release on all nodes", step)
+	}
+	end, err := p.closeSegments(ctx, e)
+	if err == nil && step == ErasureCommit {
+		err = store()
+	}
+	if err == nil {
+		err = p.removeErased(ctx, step, e, end)
+	}
+	if err != nil {
+		return err
+	}
+	return store()
+}
+
+// removeErased rewrites the segments below end for the prepare or the commit step.
+func (p *cleanPass) removeErased(ctx context.Context, step ErasureStep, e Erasure, end tiers.Offset) error {
+	log, err := p.open(ctx, func(s *state) []cleanUnit { return s.closedUnits(end) })
+	var round *cleaner.Round
+	switch {
+	case err != nil || log.Start >= e.End:
+		return err
+	case len(log.Segments) == 0 || log.End() < e.End:
+		return tiers.E(tiers.CorruptMessage, "compact", p.owner.place, "a local segment below offset %d is corrupt or missing", e.End)
+	case step == ErasurePrepare:
+		round, err = log.Superseded(e.Offsets, e.End)
+	default:
+		round, err = log.Erase(e.Offsets)
+	}
+	if err != nil {
+		return err
+	}
+	return p.rewrite(ctx, round)
+}
+
+// closeSegments waits until the offsets below e.End are in closed segments that hold only committed
+// records, and returns the end of those segments. Replicas roll at different offsets.
+func (p *cleanPass) closeSegments(ctx context.Context, e Erasure) (end tiers.Offset, _ error) {
+	o := p.owner
+	ctx, cancel := context.WithTimeout(ctx, 2*cmp.Or(o.deps.ReplicaLag, replicaLag))
+	defer cancel()
+	changed := make(chan struct{}, 1)
+	defer o.Subscribe(changed)()
+	for {
+		var ready bool
+		err := p.ifValid(ctx, func(s *state) (err error) {
+			end, err = s.rollFor(e)
+			ready = end <= s.view.LastStable
+			return err
+		})
+		if err != nil || ready {
+			return end, err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return end, tiers.E(tiers.TimedOut, "compact", o.place, "the replica's high watermark did not reach offset %d: %w", end, context.Cause(ctx))
+		}
+	}
+}
+
+// rollFor closes the segment of offset e.End-1 once that offset is committed. It returns the offset
+// that the last stable offset has to reach next.
+func (s *state) rollFor(e Erasure) (tiers.Offset, error) {
+	switch {
+	case e.End <= s.local.LogStart() || e.End > s.view.LastStable:
+		return e.End, nil
+	case !s.holds(e):
+		return 0, tiers.E(tiers.Conflict, "compact", s.place, "the replica's log differs from the leader's at offset %d", e.End-1)
+	}
+	for _, seg := range s.local.Segments() {
+		if !seg.Active && seg.Next >= e.End {
+			return seg.Next, nil
+		}
+	}
+	return s.local.LogEnd(), s.onRoll()
+}
