@@ -113,6 +113,7 @@ func (r *replicatedTable) deleteKey(policy bool) {
 }
 
 func forEveryInterruption(t *testing.T, test func(t *testing.T, policy bool, n tiers.NodeID, step ErasureStep, applied bool)) {
+	t.Helper()
 	for _, step := range []ErasureStep{ErasurePrepare, ErasureCommit, ErasureFinish} {
 		for i := range 8 {
 			policy, n, applied := i&1 > 0, tiers.NodeID(2+i>>1&1), i&4 > 0
@@ -150,6 +151,7 @@ func TestFollowerKeepsTheLastRecordOfAKey(t *testing.T) {
 
 func TestCopyFromTwoLeadersRestoresNoKey(t *testing.T) {
 	forEveryInterruption(t, func(t *testing.T, policy bool, n tiers.NodeID, step ErasureStep, applied bool) {
+		t.Helper()
 		for _, sources := range [][2]tiers.NodeID{{1, 2}, {2, 1}, {1, 3}, {3, 1}, {2, 3}, {3, 2}} {
 			r, copier := newReplicatedTable(t, false, policy), 6-sources[0]-sources[1]
 			r.deleteKey(policy)
@@ -171,6 +173,7 @@ func TestCopyFromTwoLeadersRestoresNoKey(t *testing.T) {
 
 func TestNewLeaderFinishesAnErasure(t *testing.T) {
 	forEveryInterruption(t, func(t *testing.T, policy bool, n tiers.NodeID, step ErasureStep, applied bool) {
+		t.Helper()
 		r, next := newReplicatedTable(t, false, policy), 5-n
 		r.deleteKey(policy)
 		r.interruptErasure(n, step, applied)
