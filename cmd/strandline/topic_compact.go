@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/human"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 func topicCompactCommand() *cobra.Command {
@@ -51,13 +54,11 @@ standard error. If a partition fails, the others are still compacted.`,
 			passes := []client.CompactionPass{}
 			for i, p := range partitions {
 				current.Store(int64(i))
-				pass, err := node.Compact(c.Context(), topic, p)
+				pass, err := compactOnLeader(c.Context(), node, topic, p)
 				if err != nil {
-					failed, pass = errors.Join(failed, err), client.CompactionPass{Partition: p, Error: err.Error()}
+					failed, pass = errors.Join(failed, fmt.Errorf("%s/%d was not fully compacted: %w", topic, p, err)), client.CompactionPass{Partition: p, Error: err.Error()}
 				} else if !a.json {
-					human.Fprintf(c.OutOrStdout(), "%s/%d: %s; rewrote %d segments (%s) as %d (%s)\n", topic, p, countsText(pass.CompactionCounts),
-						pass.SegmentsReplaced, humanBytes(pass.BytesBefore), pass.SegmentsWritten, humanBytes(pass.BytesAfter))
-					fmt.Fprint(c.OutOrStdout(), unexaminedText(pass, "they are in the active segment or newer than min.compaction.lag.ms"))
+					printPass(c.OutOrStdout(), topic, pass)
 				}
 				if passes = append(passes, pass); c.Context().Err() != nil {
 					break
@@ -72,6 +73,33 @@ standard error. If a partition fails, the others are still compacted.`,
 	}
 	a.add(cmd)
 	return cmd
+}
+
+// compactOnLeader runs a pass, and repeats it if the partition's leader changes meanwhile.
+func compactOnLeader(ctx context.Context, node *client.Client, topic string, p int32) (client.CompactionPass, error) {
+	const lastDelay = 4 * time.Second
+	for delay := lastDelay / 32; ; delay *= 2 {
+		pass, err := node.Compact(ctx, topic, p)
+		if problem, ok := errors.AsType[*client.Problem](err); !ok || problem.Kind != tiers.NotLeader.String() || delay > lastDelay {
+			return pass, err
+		}
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func printPass(w io.Writer, topic string, pass client.CompactionPass) {
+	rewritten := "no segment changed"
+	if pass.SegmentsWritten > 0 {
+		rewritten = fmt.Sprintf("rewrote %s of segments as %s", humanBytes(pass.BytesBefore), humanBytes(pass.BytesAfter))
+	}
+	human.Fprintf(w, "%s/%d: %s; %s\n", topic, pass.Partition, countsText(pass.CompactionCounts), rewritten)
+	if pass.Deferred > 0 {
+		fmt.Fprintln(w, "  deferred records are still stored: check that all replicas are in sync (`strandline cluster status`), then roll and compact again")
+	}
+	fmt.Fprint(w, unexaminedText(pass, "they are in the active segment or newer than min.compaction.lag.ms"))
 }
 
 // compactionProgress describes the pass that is running on a partition. It returns "" if there is
@@ -104,11 +132,11 @@ func countsText(n client.CompactionCounts) string {
 			parts = append(parts, fmt.Sprintf("%d %s", count, label))
 		}
 	}
-	add(n.Tombstones, "tombstones expired")
+	add(n.Tombstones, "dropped as expired tombstones")
 	add(n.PolicyDropped, "dropped by the policy")
 	add(n.Keyless, "dropped for having no key")
 	add(n.Unreadable, "dropped as aborted or below the log start offset")
-	add(n.Deferred, "kept until the other records of their keys are gone and all replicas are in sync")
+	add(n.Deferred, "deferred to a later pass")
 	add(n.ShadowDifferences, "decided differently by the shadow policy")
 	if n.Probation {
 		parts = append(parts, "nothing was removed because the new policy is still on probation")

@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -123,5 +124,24 @@ func TestTopicCompactStopsWhenInterrupted(t *testing.T) {
 	err := cmd.ExecuteContext(ctx)
 	if !errors.Is(err, context.Canceled) || strings.Contains(err.Error(), "partitions/1") || strings.Contains(err.Error(), "--admin") {
 		t.Fatalf("want one error without a hint about the address, got: %v", err)
+	}
+}
+
+func TestTopicCompactFollowsALeaderChange(t *testing.T) {
+	t.Parallel()
+	var attempts atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var body any = client.CompactionPass{Partition: 3, CompactionCounts: client.CompactionCounts{Kept: 2, Deferred: 1}}
+		if r.Method == http.MethodPost && attempts.Add(1) == 1 {
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusServiceUnavailable)
+			body = client.Problem{Title: "Service Unavailable", Status: http.StatusServiceUnavailable, Kind: "not the leader"}
+		}
+		_ = json.NewEncoder(w).Encode(body)
+	}))
+	defer server.Close()
+	out, err := run(t, "topic", "compact", "c/3", "--admin", server.Listener.Addr().String())
+	if want := "c/3: 2 records kept, 0 superseded, 1 deferred to a later pass; no segment changed\n  deferred records are still stored"; err != nil || !strings.Contains(out, want) {
+		t.Fatalf("got %q, %v", out, err)
 	}
 }

@@ -265,7 +265,8 @@ func (r cleanDone) on(s *state) {
 		cl.waiting, cl.served = append(cl.waiting, cl.served...), nil
 		r.result.Err = nil
 	}
-	if c := r.config.Compaction; c.hasPolicy() && cl.deps.Policies != nil && (r.result.End > 0 || r.result.Err != nil) {
+	// A follower's pass repeats the leader's decisions, so only its failures are worth a journal entry.
+	if c := r.config.Compaction; c.hasPolicy() && cl.deps.Policies != nil && (r.result.End > 0 && s.id.Leads() || r.result.Err != nil) {
 		cl.deps.Policies.NoteCompaction(s.id.Name, c, r.result)
 	}
 	switch {
@@ -284,7 +285,7 @@ func (r cleanDone) on(s *state) {
 		s.log.Info("compaction postponed until the policy's probation ends", "policy_dropped", r.result.PolicyDropped, "until", cl.retry.at)
 	default:
 		cl.retry = backoff{}
-		s.log.Debug("compaction finished", "end", r.result.End, "segments", r.result.Replaced, "bytes_before", r.result.BytesBefore, "bytes_after", r.result.BytesAfter)
+		s.log.Debug("compaction finished", "end_offset", r.result.End, "segments", r.result.Replaced, "bytes_before", r.result.BytesBefore, "bytes_after", r.result.BytesAfter)
 	}
 	cl.setLast(s, r.result)
 	notifyCompaction(&cl.served, r.result)
