@@ -149,7 +149,7 @@ func negotiate(ctx context.Context, op string, b remote.Bucket, log hclog.Logger
 		return nil, bucketError(op, b, err)
 	}
 	if wire, ok := negotiated.(*s3wire.Bucket); ok {
-		log.Info("detected how the object store handles conditional writes", "mode", wire.Mode())
+		log.Info("detected the object store's support for checksums and conditional writes", "mode", wire.Mode())
 	}
 	if negotiated.Caps().SingleWriter {
 		log.Warn("single-writer mode: the object store cannot stop two nodes from claiming this prefix at the same time")

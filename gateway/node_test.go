@@ -265,7 +265,7 @@ func TestReplacedNodeIsNotReady(t *testing.T) {
 	}
 	n.Broker().Fence(n.claim.Check(t.Context())) // what the watch does within 10 s
 	h, err := adminClient(t, n).Ready(t.Context())
-	if err != nil || h.Status != "unavailable" || len(h.Reasons) != 1 || !strings.Contains(h.Reasons[0], "lost ownership of the bucket") {
+	if err != nil || h.Status != "unavailable" || len(h.Reasons) != 1 || !strings.Contains(h.Reasons[0], "was replaced by another node or process") {
 		t.Errorf("%+v, %v", h, err)
 	}
 	stopNode(t, n) // is no error, although the claim is not ours to release

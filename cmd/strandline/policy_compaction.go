@@ -116,7 +116,7 @@ func printCompactionPolicy(w io.Writer, t client.TopicPolicy) {
 	for _, p := range policy.Partitions {
 		text := p.State
 		if !p.ProbationEnd.IsZero() && p.Error == "" {
-			text += ", on probation until " + timeText(p.ProbationEnd.UnixMilli()) + " (until then, background passes keep each key's latest record)"
+			text += ", on probation until " + timeText(p.ProbationEnd.UnixMilli()) + " (until then, a background pass removes nothing if the policy would drop a key's latest record)"
 		}
 		if last := p.LastPass; p.Error != "" {
 			text += ": " + p.Error
@@ -160,7 +160,7 @@ func (f *explainFlags) explainCompaction(c *cobra.Command, a *adminFlags) error 
 	case q.Key == nil && q.Offset == nil:
 		human.Fprintf(w, "%s/%d dry run: %s\n", f.topic, f.partition, countsText(pass.CompactionCounts))
 	case len(pass.Records) == 0:
-		human.Fprintf(w, "%s/%d has no matching record below offset %d, where compaction would stop\n", f.topic, f.partition, pass.End)
+		human.Fprintf(w, "%s/%d has no matching record below offset %d, where compaction would stop; other partitions were not searched\n", f.topic, f.partition, pass.End)
 	default:
 		fmt.Fprintln(w, "OFFSET\tTIME\tRESULT\tCAUSE\tPOLICY'S REASON")
 	}

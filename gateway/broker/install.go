@@ -125,7 +125,9 @@ func (h *host) inherit(s *slot) bool {
 			h.serve(ctx, s, next, config)
 			return true
 		}
-		h.o.Log.Warn("failed to move the open partition to a new leader epoch; reopening the partition", "partition", s.identity.Name.String(), "epoch", s.identity.Epoch, "err", err)
+		if h.life.Err() == nil { // a shutdown cancels the handoff
+			h.o.Log.Warn("failed to move the open partition to a new leader epoch; reopening the partition", "partition", s.identity.Name.String(), "epoch", s.identity.Epoch, "err", err)
+		}
 	}
 	if err := was.close(ctx); err != nil {
 		h.o.Log.Debug("failed to close the partition before reopening it in a new leader epoch", "partition", s.identity.Name.String(), "err", err)

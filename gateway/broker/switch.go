@@ -252,7 +252,7 @@ func (sw *switcher) override(ctx context.Context, topic string, index int32, dec
 		if next.Leader = sw.o.Node.ID; len(next.Replicas) > 0 {
 			next.InSync = []tiers.NodeID{next.Leader}
 		}
-		sw.o.Log.Warn("applying an operator override to a partition's switch to object-first storage", "partition", place, "phase", next.Seal.Phase.String(), "old_seal", was.Seal.Offset, "seal", next.Seal.Offset, "lost", next.Seal.Lost)
+		sw.o.Log.Warn("applying an operator override to a partition's switch to object-first storage", "partition", place, "phase", next.Seal.Phase.String(), "old_seal_offset", was.Seal.Offset, "seal_offset", next.Seal.Offset, "lost", next.Seal.Lost)
 		return sw.editSeals(ctx, e.topic, func(t *control.Topic) error {
 			if p := t.Partitions[index]; p.Epoch != was.Epoch || p.LogStart != was.LogStart {
 				return tiers.E(tiers.Conflict, opSwitch, place, "the partition changed concurrently: repeat the request")

@@ -28,7 +28,7 @@ func (b *Broker) Fence(reason error) {
 }
 
 func (g *bucketGuard) fence(reason error) {
-	e := tiers.E(tiers.NotLeader, "serve requests on", "this node", "the node lost ownership of the bucket and no longer serves requests: %w", reason)
+	e := tiers.E(tiers.NotLeader, "serve requests on", "this node", "the node was replaced by another node or process and no longer serves requests: %w", reason)
 	if !g.fenced.CompareAndSwap(nil, e) {
 		return
 	}

@@ -191,7 +191,7 @@ func (r *Report) head(b *strings.Builder) {
 		human.Fprintf(b, "read control plane snapshot %s of %s, then replayed %d topic changes and %d log start updates\n", r.Journal.Snapshot, stamp(r.Journal.At), r.Journal.Changes, r.Journal.LogStarts)
 	}
 	for _, d := range r.Journal.Damaged {
-		human.Fprintf(b, "corrupt metadata object: %s\n", d)
+		human.Fprintf(b, "corrupt control plane snapshot or change object: %s\n", d)
 	}
 	for _, d := range r.Journal.Ignored {
 		human.Fprintf(b, "ignored an object that a node wrote after it had lost the bucket: %s\n", d)

@@ -97,7 +97,7 @@ func (s *state) checkAcknowledged(acked tiers.Offset, acceptLoss bool) error {
 
 func (s *state) lost(end, acked tiers.Offset) error {
 	return tiers.E(tiers.StorageFailed, "open", s.place,
-		"acknowledged records are lost: the log ends at offset %d, but offsets up to %d were acknowledged; restore the disk "+
+		"acknowledged records are lost: the log ends at offset %d, but offsets below %d were acknowledged; restore the disk "+
 			"from a backup, or run `strandline topic reopen --accept-loss` to continue at offset %d without offsets [%d,%d)", end, acked, acked, end, acked)
 }
 

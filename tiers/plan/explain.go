@@ -83,7 +83,7 @@ func Explain(p Placement, f ExplainFacts) string {
 	case below && p.Removal == nil:
 		addPart("below the log start offset: pending deletion from the bucket")
 	case p.Discarded:
-		addPart("not served: the segment holds records that a leader change discarded, and is deleted once the log start offset passes it")
+		addPart("not served: the segment holds records that a leader change or --reseal discarded, and is deleted once the log start offset passes it")
 	case p.Removal != nil:
 	default:
 		if p.OnDisk && p.InBucket {

@@ -98,7 +98,7 @@ func TestExplain(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	future.Discarded = true
-	if got, want := Explain(future, facts(week)), "not served: the segment holds records that a leader change discarded, and is deleted once the log start offset passes it"; got != want {
+	if got, want := Explain(future, facts(week)), "not served: the segment holds records that a leader change or --reseal discarded, and is deleted once the log start offset passes it"; got != want {
 		t.Errorf("%q", got)
 	}
 }

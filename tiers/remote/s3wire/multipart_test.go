@@ -68,7 +68,7 @@ func countParts(p *faultproxy.Proxy) int {
 	return n
 }
 
-// TestCancelledUploadLeavesNothing: neither by the caller, nor by a
+// TestFailedUploadLeavesNothing: neither by the caller, nor by a
 // part that fails, nor by a completion that fails.
 func TestFailedUploadLeavesNothing(t *testing.T) {
 	body := remote.BytesBody(noise(2, 70<<20))
