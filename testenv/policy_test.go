@@ -188,7 +188,7 @@ func TestPoliciesThatFailOnALiveTopic(t *testing.T) {
 			defer cancel()
 			err := n.Admin().Retain(ctx, "log", 0, true)
 			class := policyOf(t, n).Partitions[0].Class
-			if err == nil || !strings.Contains(err.Error(), class) || !strings.Contains(err.Error(), "on hold") || !slices.Contains(classes, plugins.Class(class)) {
+			if err == nil || !strings.Contains(err.Error(), class) || !strings.Contains(err.Error(), "no records expire") || !slices.Contains(classes, plugins.Class(class)) {
 				t.Errorf("a pass: %v, %s", err, class)
 			}
 			agree(t, "on hold", n, 0, times)
