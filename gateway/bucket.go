@@ -53,7 +53,7 @@ func openDir(path string, o dir.Options) (remote.Bucket, error) {
 		return b, nil
 	case errors.Is(err, remote.ErrNoBucket):
 		return nil, tiers.E(tiers.InvalidConfig, "open bucket", "dir:"+path,
-			"%w; mount the directory or correct the bucket setting (the directory is not recreated, because it held uploaded data)", err)
+			"%w; mount the directory or correct the bucket setting (only the first start of a new node creates the directory)", err)
 	}
 	return nil, err // not b: a nil *dir.Bucket in an interface is not nil
 }
@@ -195,6 +195,16 @@ func (e probeError) Error() string {
 		if inner.Kind == tiers.InvalidConfig { // a failed check explains itself
 			break
 		}
+	}
+	switch op {
+	case "put":
+		op = "write a test object"
+	case "get", "read", "stat":
+		op = "read a test object"
+	case "list":
+		op = "list test objects"
+	case "delete":
+		op = "delete a test object"
 	}
 	return op + ": " + cause.Error()
 }

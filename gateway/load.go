@@ -52,7 +52,10 @@ func Flags() []Flag {
 	all := c.settings()
 	out := make([]Flag, len(all))
 	for i, s := range all {
-		out[i] = Flag{Name: s.flagName(), Default: s.get(), Usage: s.doc + " (" + s.kind + ")"}
+		out[i] = Flag{Name: s.flagName(), Default: s.get(), Usage: s.doc}
+		if s.kind != "text" && s.kind != "true or false" { // the flag's type already shows these
+			out[i].Usage += " (" + s.kind + ")"
+		}
 	}
 	return out
 }
@@ -168,7 +171,7 @@ func (l *Loaded) parseFile(path string) (*yaml.Node, error) {
 	}
 	raw, mode, err := readConfigFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("configuration file: %w", err)
+		return nil, fmt.Errorf("read the configuration file: %w", err)
 	}
 	l.fileMode = mode
 	dec := yaml.NewDecoder(bytes.NewReader(raw))

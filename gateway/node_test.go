@@ -300,7 +300,7 @@ func TestTwoNodesOnOneDataDirectory(t *testing.T) {
 	c := testConfig(t)
 	startNode(t, c, Deps{})
 	_, err := Start(t.Context(), c, Deps{})
-	wantKind(t, "second start", err, tiers.Conflict, "another process uses this data directory", "stop it, or give this node")
+	wantKind(t, "second start", err, tiers.Conflict, "the data directory is locked by another process", "stop it, or give this node")
 	if !errors.Is(err, fsys.ErrLocked) {
 		t.Errorf("%v is not ErrLocked", err)
 	}

@@ -35,7 +35,7 @@ func (n *Node) openDisk(context.Context) error {
 	}
 	disk, err := local.OpenDisk(n.d.FS, n.c.DataDir, n.d.Log.Named("disk"))
 	if errors.Is(err, fsys.ErrLocked) {
-		return tiers.E(tiers.Conflict, "start", n.c.DataDir, "another process uses this data directory: stop it, or give this node a data_dir of its own: %w", err)
+		return tiers.E(tiers.Conflict, "start", n.c.DataDir, "the data directory is %w: stop it, or give this node a data_dir of its own", fsys.ErrLocked)
 	}
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func (n *Node) checkNewDataDir(ctx context.Context) error {
 	}
 	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
 		"the data directory is empty and the bucket %s holds cluster %s: run `strandline rebuild --bucket URL "+
-			"--data-dir %s` to restore it, or choose another bucket prefix for a new cluster",
+			"--data-dir %s` to restore it, or choose another bucket prefix for a new cluster; "+control.RebuildWarning,
 		n.bucket, cmp.Or(st.Cluster, "(unreadable ID)"), n.c.DataDir)
 }
 
@@ -256,7 +256,7 @@ func (n *Node) outdatedError(ctx context.Context, held control.ClaimRecord) erro
 	return tiers.E(tiers.Conflict, "start", n.c.DataDir,
 		"this is an outdated copy of the data directory that last used the bucket %s (node %d, since %s), "+
 			"possibly a backup: use the current directory, or run `strandline rebuild --in-place` to update this "+
-			"copy from the bucket and keep the local records", n.bucket, held.Node, held.At.Format(time.RFC3339))
+			"copy from the bucket and keep the local records; "+control.RebuildWarning, n.bucket, held.Node, held.At.Format(time.RFC3339))
 }
 
 func (n *Node) olderBucket(why string) error {

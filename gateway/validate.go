@@ -127,7 +127,7 @@ func (c *Config) checkBucket() error {
 	case scheme == "s3":
 		return c.checkS3Bucket()
 	}
-	return fmt.Errorf("bucket %q: use s3://BUCKET/PREFIX?endpoint=...&region=... or dir:/absolute/path", redactURL(c.Bucket))
+	return fmt.Errorf("bucket %q: use s3://BUCKET/PREFIX?endpoint=...&region=... or dir:PATH", redactURL(c.Bucket))
 }
 
 // redactURL hides the password in a URL.

@@ -118,20 +118,33 @@ func E(kind Kind, op, place, format string, args ...any) *Error {
 }
 
 // Error returns "op place: kind: cause". It omits empty parts, and a kind that the cause already
-// states.
+// states or implies.
 func (e *Error) Error() string {
 	head := strings.TrimSpace(e.Op + " " + e.Place)
 	parts := make([]string, 0, 3)
 	if head != "" {
 		parts = append(parts, head)
 	}
-	if e.Err == nil || e.Kind != Other && !statesKind(e.Err, e.Kind) {
+	if e.Err == nil || e.Kind != Other && !e.Kind.impliedByCause() && !statesKind(e.Err, e.Kind) {
 		parts = append(parts, e.Kind.String())
 	}
 	if e.Err != nil {
 		parts = append(parts, e.Err.Error())
 	}
 	return strings.Join(parts, ": ")
+}
+
+// impliedByCause reports whether k is so specific that any cause restates it, as "there is no such
+// topic" restates UnknownTopicOrPartition. The cause of such an error must name the problem, and
+// not only the remedy.
+func (k Kind) impliedByCause() bool {
+	switch k {
+	case OffsetOutOfRange, UnknownTopicOrPartition, UnknownTopicID, InvalidTopic, InvalidPartitions,
+		InvalidReplicationFactor, InvalidReplicaAssignment, InvalidGroupID, GroupNotEmpty:
+		return true
+	default:
+		return false
+	}
 }
 
 // statesKind reports whether err has kind k, or has its name as one part of the message.

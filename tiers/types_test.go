@@ -137,6 +137,8 @@ func TestErrorText(t *testing.T) {
 		{E(Closed, "get", "k", "closed: EOF"), "get k: closed: EOF"},
 		{E(Closed, "get", "k", "file closed"), "get k: closed: file closed"},
 		{E(Other, "", "t-0", ""), "t-0: error"},
+		{E(UnknownTopicOrPartition, "find topic", "t", "there is no such topic"), "find topic t: there is no such topic"},
+		{E(UnknownTopicOrPartition, "find topic", "t", ""), "find topic t: unknown topic or partition"},
 	} {
 		if got := c.err.Error(); got != c.want {
 			t.Errorf("%q, want %q", got, c.want)

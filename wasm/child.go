@@ -41,7 +41,7 @@ func (c Child) Compile(parent context.Context, codeDir string, module []byte) er
 		return err
 	}
 	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("start %s: %w", c.Command[0], err)
+		return fmt.Errorf("start the policy compiler %s: %w", c.Command[0], err)
 	}
 	// The pipe stays open until Wait, because EOF signals the child that its parent has died.
 	_, writeErr := in.Write(append(compileRequest{uint32(len(module)), uint32(c.CPU / time.Second), uint32(c.Memory >> 20)}.header(), module...))
@@ -85,11 +85,11 @@ func CompileChild(ctx context.Context, codeDir string, in io.Reader, onParentExi
 	le := binary.LittleEndian
 	o := compileRequest{le.Uint32(h[:]), le.Uint32(h[4:]), le.Uint32(h[8:])}
 	if err := o.limit(); err != nil {
-		return fmt.Errorf("set resource limits: %w", err)
+		return fmt.Errorf("set the policy compiler's resource limits: %w", err)
 	}
 	module := make([]byte, o.size)
 	if _, err := io.ReadFull(in, module); err != nil {
-		return fmt.Errorf("read the module: %w", err)
+		return fmt.Errorf("read the policy module from the parent process: %w", err)
 	}
 	go func() {
 		_, _ = io.Copy(io.Discard, in)

@@ -17,7 +17,7 @@ func (p *Policy) selfTest(ctx context.Context) error {
 	for again, bufferSize := range []int{batchArena, passArena} { // sequentially: holding two instances could deadlock
 		now, err := p.runSamples(ctx, bufferSize)
 		if err != nil {
-			return fmt.Errorf("self-test with sample input: %w", err)
+			return fmt.Errorf("run the policy on sample input: %w", err)
 		}
 		if again > 0 && (!slices.Equal(now.decisions, before.decisions) || !slices.Equal(now.verdicts, before.verdicts)) {
 			return plugins.Fail(plugins.SelfTest, "the policy is not deterministic: two instances returned different results")

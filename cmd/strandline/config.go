@@ -24,7 +24,8 @@ func addConfigFlags(fs *pflag.FlagSet) {
 		fs.String(f.Name, f.Default, f.Usage)
 		fs.Lookup(f.Name).Hidden = !slices.Contains(common, f.Name)
 		if f.Default == "true" || f.Default == "false" {
-			fs.Lookup(f.Name).NoOptDefVal = "true"
+			flag := fs.Lookup(f.Name)
+			flag.Value, flag.NoOptDefVal = boolSetting{flag.Value}, "true"
 		}
 	}
 	// Listener names are arbitrary, so their flags are defined when the parser looks them up.
@@ -42,6 +43,11 @@ func addConfigFlags(fs *pflag.FlagSet) {
 }
 
 const listenerFlags = "kafka-listeners-"
+
+// boolSetting is a string flag that the help shows as a boolean. gateway.Load parses its value.
+type boolSetting struct{ pflag.Value }
+
+func (boolSetting) Type() string { return "bool" }
 
 // loadConfig reads the configuration from the flags, the environment and the file.
 func loadConfig(c *cobra.Command) (*gateway.Loaded, error) {

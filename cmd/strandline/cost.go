@@ -54,7 +54,8 @@ func printCost(out io.Writer, cost client.Cost) error {
 	if err := tw.Flush(); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(out, "\nPER 30 DAYS is extrapolated from usage since startup, at the prices in the cost.* settings.")
+	_, err := human.Fprintf(out, "\nThe last three columns are costs in %s. REQUESTS+READS is the cost of requests and downloads since startup.\n"+
+		"PER 30 DAYS is extrapolated from usage since startup, at the prices in the cost.* settings.\n", p.Currency)
 	return err
 }
 

@@ -67,7 +67,7 @@ func (s *demoRun) checkErased(ctx context.Context) error {
 	for next := int64(0); next < demoCustomers*demoVersions; {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("consume %s: %w", demoTable, err)
+			return fmt.Errorf("consume topic %s: %w", demoTable, err)
 		}
 		for r := range fetches.RecordsAll() {
 			if strings.HasPrefix(string(r.Key), demoErased) || string(r.Value) != strconv.Itoa(demoVersions) {

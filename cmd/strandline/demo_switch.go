@@ -65,7 +65,7 @@ func (s *demoRun) applyPolicy(ctx context.Context) error {
 		evicted += x.Summary.LocalLogStart
 	}
 	if err != nil {
-		return fmt.Errorf("apply %s: %w", policy, err)
+		return fmt.Errorf("apply policy %s: %w", policy, err)
 	}
 	s.report("the WebAssembly policy %s evicted %d records from the disk and kept them in the bucket", policy, evicted)
 	return s.table(ctx, "segments before the machine is lost")

@@ -64,6 +64,9 @@ Then:        strandline serve --data-dir /var/lib/strandline --bucket 's3://BUCK
 		Version:       version(),
 	}
 	cmd.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		if args := c.Flags().Args(); c.HasSubCommands() && len(args) > 0 {
+			return unknownCommand(c, args[0]) // the flag belongs to the misspelled subcommand
+		}
 		return usageError{fmt.Errorf("%w (see %s --help)", err, c.CommandPath())}
 	})
 	group(cmd)
@@ -79,13 +82,18 @@ func group(cmd *cobra.Command) {
 		if len(args) == 0 {
 			return c.Help()
 		}
-		c.SuggestionsMinimumDistance = 2
-		near := ""
-		if names := c.SuggestionsFor(args[0]); len(names) > 0 {
-			near = fmt.Sprintf(": did you mean %q?", names[0])
-		}
-		return usageError{fmt.Errorf("%s: unknown command %q%s (see %s --help)", c.CommandPath(), args[0], near, c.CommandPath())}
+		return unknownCommand(c, args[0])
 	}
+}
+
+// unknownCommand returns the error for a subcommand that c does not have.
+func unknownCommand(c *cobra.Command, name string) error {
+	c.SuggestionsMinimumDistance = 2
+	near := ""
+	if names := c.SuggestionsFor(name); len(names) > 0 {
+		near = fmt.Sprintf(": did you mean %q?", names[0])
+	}
+	return usageError{fmt.Errorf("%s: unknown command %q%s (see %s --help)", c.CommandPath(), name, near, c.CommandPath())}
 }
 
 // exactly is cobra.ExactArgs with errors that name the argument.

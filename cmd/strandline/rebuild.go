@@ -22,8 +22,8 @@ func rebuildCommand() *cobra.Command {
 snapshot, the changes after it, and a listing of the bucket. Then run "strandline serve"
 on the same data directory. If the previous node is still running, it is fenced.
 
---in-place replaces a corrupt or outdated metadata database (the control plane) and keeps
-the local records. The old database is renamed to control.db.before-TIME.
+--in-place replaces a corrupt or outdated control plane (control.db) and keeps the
+local records. The old file is renamed to control.db.before-TIME.
 
 With --control it restores into an empty PostgreSQL database and touches no data
 directory. Add --in-place if the nodes still have their disks.
@@ -79,10 +79,11 @@ the rest is still restored and the exit status is 1.`,
 		},
 	}
 	addConfigFlags(cmd.Flags())
-	cmd.Flags().Lookup("data-dir").Usage = "Data directory to rebuild into: empty or missing, unless --in-place. (text)"
+	cmd.Flags().Lookup("data-dir").Usage = "Data directory to rebuild into: empty or missing, unless --in-place."
+	cmd.Flags().Lookup("bucket").Usage = "Bucket to rebuild from: s3://BUCKET/PREFIX?endpoint=URL&region=NAME or dir:PATH; OBJECT_STORES.md lists all options."
 	cmd.Flags().StringVar(&data, "data", "", "alias of --data-dir")
 	cmd.Flags().Lookup("data").Hidden = true
-	cmd.Flags().BoolVar(&inPlace, "in-place", false, "keep the local records and replace only the metadata database")
+	cmd.Flags().BoolVar(&inPlace, "in-place", false, "keep the local records and replace only the control plane (control.db)")
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "with --in-place: proceed without proof that this data directory was the last to use the bucket")
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "accept the loss of offsets that are missing from the bucket: consumers skip them, and the exit status is 0")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "report what would be restored without changing anything")

@@ -21,7 +21,7 @@ func sweepCommand() *cobra.Command {
 those of interrupted uploads, and deletes the ones that are at least a day old. Nodes
 also do this daily.
 
-Objects written before the metadata database was created, rebuilt or took over the bucket
+Objects written before the control plane was created, rebuilt or took over the bucket
 are only reported.
 Inspect them with "strandline rebuild --dry-run", and delete them with
 "strandline sweep --all --yes".`,
@@ -29,7 +29,7 @@ Inspect them with "strandline rebuild --dry-run", and delete them with
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if all && !dryRun && !yes {
-				return usageError{errors.New("--all also deletes unreferenced objects that predate the cluster's metadata database: review them with --all --dry-run, then pass --yes")}
+				return usageError{errors.New("--all also deletes unreferenced objects that predate the cluster's control plane: review them with --all --dry-run, then pass --yes")}
 			}
 			rep, err := a.client().Sweep(c.Context(), dryRun, all)
 			if err != nil {
@@ -48,19 +48,19 @@ Inspect them with "strandline rebuild --dry-run", and delete them with
 	}
 	a.add(cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list the orphaned objects without deleting them")
-	cmd.Flags().BoolVar(&all, "all", false, "also delete unreferenced objects that predate the cluster's metadata database")
+	cmd.Flags().BoolVar(&all, "all", false, "also delete unreferenced objects that predate the cluster's control plane")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion that --all requests")
 	return cmd
 }
 
 func printSweep(w io.Writer, r client.Sweep) {
-	human.Fprintf(w, "scanned %d objects of %d partitions in %.1f s\n", r.Objects, r.Partitions, r.TookSeconds)
+	human.Fprintf(w, "scanned %s of %s in %.1f s\n", human.Count(r.Objects, "object"), human.Count(r.Partitions, "partition"), r.TookSeconds)
 	for _, k := range []struct {
 		what string
 		keys client.SweepKeys
 	}{
 		{"are orphaned", r.Orphans},
-		{"are unreferenced but predate the cluster's metadata database: kept", r.Unknown},
+		{"are unreferenced but predate the cluster's control plane: kept", r.Unknown},
 		{"are not Strandline objects: kept", r.Foreign},
 	} {
 		if k.keys.Count == 0 {
@@ -84,5 +84,5 @@ func printSweep(w io.Writer, r client.Sweep) {
 		fmt.Fprintln(w, "dry run: nothing was deleted")
 		return
 	}
-	human.Fprintf(w, "deleted %d objects\n", r.Deleted)
+	human.Fprintf(w, "deleted %s\n", human.Count(r.Deleted, "object"))
 }

@@ -108,7 +108,7 @@ func parseSettings(pairs []string) (map[string]string, error) {
 		}
 		value, err := gateway.ParseTopicValue(name, value)
 		if err != nil {
-			return nil, usageError{fmt.Errorf("setting %s: %w", name, err)}
+			return nil, usageError{fmt.Errorf("invalid value for setting %s: %w", name, err)}
 		}
 		out[name] = value
 	}
@@ -182,8 +182,9 @@ func topicDescribeCommand() *cobra.Command {
 					human.Fprintf(tw, "%d\t%s\t%d\t-\t-\t-\t-\t-\t-\t-\t-\n", p.Index, p.State, p.LeaderEpoch)
 					continue
 				}
-				human.Fprintf(tw, "%d\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s in %d\t%s in %d\t%s\n", p.Index, p.State, p.LeaderEpoch, p.LogStart, p.LocalLogStart,
-					p.RemoteEnd, p.HighWatermark, p.LogEnd, humanBytes(p.LocalBytes), p.LocalSegments, humanBytes(p.RemoteBytes), p.RemoteSegments, diskOnlyText(p))
+				human.Fprintf(tw, "%d\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s in %s\t%s in %s\t%s\n", p.Index, p.State, p.LeaderEpoch, p.LogStart, p.LocalLogStart,
+					p.RemoteEnd, p.HighWatermark, p.LogEnd, humanBytes(p.LocalBytes), human.Count(p.LocalSegments, "segment"),
+					humanBytes(p.RemoteBytes), human.Count(p.RemoteSegments, "segment"), diskOnlyText(p))
 			}
 			if err := tw.Flush(); err != nil {
 				return err

@@ -149,7 +149,7 @@ func (r *consumer) describe(ctx context.Context, name string, only int32) error 
 	case r.topic.ID != "" && r.topic.ID != t.ID:
 		return fmt.Errorf("topic %s was deleted and recreated: run the command again", name)
 	case int(only) >= len(t.Detail):
-		return fmt.Errorf("partition %s/%d does not exist: the topic has %d partitions", name, only, len(t.Detail))
+		return fmt.Errorf("partition %s/%d does not exist: the topic has %s", name, only, human.Count(len(t.Detail), "partition"))
 	case only >= 0:
 		t.Detail = t.Detail[only : only+1]
 	}
@@ -195,7 +195,7 @@ func (r *consumer) read(ctx context.Context, p client.Partition, start startFunc
 }
 
 func (r *consumer) reportSkipped(partition int32, offsets int64) {
-	human.Fprintf(r.warn, "%s/%d: skipped %d deleted offsets\n", r.topic.Name, partition, offsets)
+	human.Fprintf(r.warn, "%s/%d: skipped %s\n", r.topic.Name, partition, human.Count(offsets, "deleted offset"))
 }
 
 func (r *consumer) poll(ctx context.Context, partition int32, req client.Poll) (page client.Polled, err error) {

@@ -100,12 +100,12 @@ func (p *producer) run(c *cobra.Command, target string) error {
 		return api.Produce(ctx, topic, batch...)
 	}
 	if err := p.produce(c.Context(), c.InOrStdin()); err != nil {
-		return fmt.Errorf("produce to %s stopped after %d records: %w", target, p.written, err)
+		return fmt.Errorf("produce to %s stopped after %s: %w", target, human.Count(p.written, "record"), err)
 	}
 	if p.json {
 		return printJSON(c, map[string]any{"topic": topic, "records": p.written})
 	}
-	_, err = human.Fprintf(c.OutOrStdout(), "wrote %d records to %s\n", p.written, target)
+	_, err = human.Fprintf(c.OutOrStdout(), "wrote %s to %s\n", human.Count(p.written, "record"), target)
 	return err
 }
 
@@ -187,7 +187,7 @@ func (p *producer) read(ctx context.Context, in io.Reader, queue chan<- inputRec
 		}
 		record, err := p.parse(line)
 		if err != nil {
-			return fmt.Errorf("line %d: %w", n, err)
+			return fmt.Errorf("parse input line %d: %w", n, err)
 		}
 		size := int64(len(line) + fromFlags)
 		if err := budget.Acquire(ctx, size); err != nil {

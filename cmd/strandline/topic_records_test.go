@@ -51,7 +51,7 @@ func TestProduceAndConsume(t *testing.T) {
 
 func TestRecordCommandErrors(t *testing.T) {
 	s := newShell(t)
-	s.with("a:1\nb\nc:3\n").rejected(1, "after 1 records: line 2: the key separator", "topic", "produce", "orders", "-K", ":")
+	s.with("a:1\nb\nc:3\n").rejected(1, "after 1 record: parse input line 2: the key separator", "topic", "produce", "orders", "-K", ":")
 	s.with(strings.Repeat("x", maxInputLine+9)).rejected(1, "after 0 records: line 1 is longer", "topic", "produce", "orders")
 	s.with("a").rejected(1, "line 1 was rejected", "topic", "produce", "orders/2")
 	s.with("\xff\xfea\x00").rejected(1, "UTF-16", "topic", "produce", "orders")

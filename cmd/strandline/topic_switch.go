@@ -91,6 +91,15 @@ func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
 	if err := f.resolve(c.Flags().Changed); err != nil {
 		return usageError{err}
 	}
+	uses := "now uses"
+	if f.status && !f.wait {
+		uses = "uses"
+	} else if !f.status && !f.json && f.Action == client.SwitchStart {
+		// The next request reports any error.
+		if before, err := f.client().SwitchStatus(c.Context(), topic); err == nil && before.Done {
+			uses = "already uses"
+		}
+	}
 	var st client.SwitchStatus
 	if f.status {
 		st, err = f.client().SwitchStatus(c.Context(), topic)
@@ -110,7 +119,7 @@ func (f *switchFlags) run(c *cobra.Command, topic string) (err error) {
 	err = printSwitch(out, st)
 	switch {
 	case st.Done:
-		human.Fprintf(out, "topic %s now uses object-first storage\n", topic)
+		human.Fprintf(out, "topic %s %s object-first storage\n", topic, uses)
 	case f.DryRun:
 		human.Fprintf(out, "dry run: topic %s can be switched to object-first storage; nothing was changed\n", topic)
 	case f.abort:

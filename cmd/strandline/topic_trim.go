@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -79,7 +80,7 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 	for _, p := range partitions {
 		t, err := a.client().Trim(c.Context(), topic, p, req)
 		if err != nil {
-			return fmt.Errorf("%s/%d: nothing was deleted: %w", topic, p, err)
+			return nothingDeleted(err)
 		}
 		plans = append(plans, t)
 	}
@@ -101,12 +102,27 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 	if err := printTrimmed(c.OutOrStdout(), plans); err != nil {
 		return err
 	}
-	summary := "deleted the records below the new log start offset"
-	if !f.yes {
-		summary = f.advice(plans)
-	}
-	_, err = fmt.Fprintln(c.OutOrStdout(), summary)
+	_, err = fmt.Fprintf(c.OutOrStdout(), "The columns from OFFSETS to NEWEST RECORD describe the records that the trim deletes.\n%s\n", f.summary(plans))
 	return err
+}
+
+// nothingDeleted adds the outcome to the error of a dry run, unless the node has already stated it.
+func nothingDeleted(err error) error {
+	if strings.Contains(err.Error(), "nothing was deleted") {
+		return err
+	}
+	return fmt.Errorf("nothing was deleted: %w", err)
+}
+
+// summary returns the last line of the output.
+func (f trimFlags) summary(plans []client.Trimmed) string {
+	switch {
+	case !f.yes:
+		return f.advice(plans)
+	case slices.ContainsFunc(plans, func(t client.Trimmed) bool { return t.Offsets > 0 }):
+		return "deleted the records below the new log start offset"
+	}
+	return "nothing was deleted: the log already starts at or after the requested offset or time"
 }
 
 func (f trimFlags) request() (client.Trim, error) {

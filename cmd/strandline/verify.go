@@ -103,7 +103,7 @@ func (r *verifyResult) verify(ctx context.Context, api *client.Client, deep bool
 			progress(fmt.Sprintf("at offset %d of %d", from, page.LogEnd))
 		}
 	}
-	progress(fmt.Sprintf("checked %d segments, read %s", r.Segments, humanBytes(r.Bytes)))
+	progress(fmt.Sprintf("checked %s, read %s", human.Count(r.Segments, "segment"), humanBytes(r.Bytes)))
 }
 
 // printVerified prints the findings, and returns an error unless every partition is intact.

@@ -52,7 +52,7 @@ func readModule(r *http.Request) ([]byte, error) {
 		return nil, problem{http.StatusRequestEntityTooLarge, "body too large", fmt.Sprintf("policy module exceeds %d bytes", tooLarge.Limit)}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the module: %w", err)
+		return nil, fmt.Errorf("read the policy module from the request body: %w", err)
 	}
 	return module, nil
 }

@@ -96,7 +96,7 @@ func TestTrimNeedsToBeMeant(t *testing.T) {
 		`{"to":2,"dry_run":true,"confirm":true}`:     {400, "mutually exclusive"},
 		`{"to":4,"before":500000,"confirm":true}`:    {400, "not before the requested cutoff 1970-01-01T00:08:20.000Z"},
 		`{"confirm":true}`:                           {400, "specify which records to delete"},
-		`{"to":5,"confirm":true}`:                    {400, "high watermark is 4"},
+		`{"to":5,"confirm":true}`:                    {400, "offset 5 is above the high watermark 4"},
 		`{"to":-1,"confirm":true}`:                   {400, `neither an offset nor "latest"`},
 		`{"to":"earliest","confirm":true}`:           {400, `neither an offset nor "latest"`},
 		`{"before":"yesterday","confirm":true}`:      {400, "RFC 3339"},

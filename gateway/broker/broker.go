@@ -179,7 +179,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 func (b *Broker) start(ctx context.Context) error {
 	st, err := b.updates.initialTopics(ctx)
 	if err != nil {
-		return tiers.E(tiers.Other, "open broker", "control plane", "read topics: %w", err)
+		return tiers.E(tiers.Other, "start", "", "read topics from the control plane: %w", err)
 	}
 	if err := b.updates.checkLeaders(st.Topics); err != nil {
 		return err
@@ -218,8 +218,8 @@ func (u *catalogUpdater) checkLeaders(topics []control.Topic) error {
 	for _, t := range topics {
 		for _, p := range t.Partitions {
 			if p.Leader != u.o.Node.ID {
-				return tiers.E(tiers.InvalidConfig, "open broker", t.Name,
-					"partition %d is assigned to node %d, but this node has ID %d: start with node.id %d", p.Index, p.Leader, u.o.Node.ID, p.Leader)
+				return tiers.E(tiers.InvalidConfig, "start", "",
+					"partition %d of topic %s is assigned to node %d, but this node has ID %d: start with node.id %d", p.Index, t.Name, p.Leader, u.o.Node.ID, p.Leader)
 			}
 		}
 	}
@@ -329,7 +329,7 @@ func (u *catalogUpdater) awaitTasks(ctx context.Context) error {
 	case <-ended:
 		return nil
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "close broker", "background tasks", "a task did not stop; check the disk and the object store; unfinished work resumes at the next startup: %w", ctx.Err())
+		return tiers.E(tiers.TimedOut, "stop background tasks", "", "a task did not stop; check the disk and the object store; unfinished work resumes at the next startup: %w", ctx.Err())
 	}
 }
 
@@ -348,7 +348,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	err := errors.Join(hung, b.host.closeSlots(uploads, b.Catalog().slots()), b.host.closeWAL(ctx))
 	if hung == nil && b.o.Journal != nil && b.guard.fenced.Load() == nil {
 		if serr := b.guard.snapshot(ctx); serr != nil {
-			err = errors.Join(err, tiers.E(tiers.Other, "close broker", "final control plane snapshot", "%w", serr))
+			err = errors.Join(err, tiers.E(tiers.Other, "write the final control plane snapshot", "", "%w", serr))
 		}
 	}
 	return err

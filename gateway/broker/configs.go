@@ -55,7 +55,7 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 		if !ok {
 			return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
 		}
-		set, err := b.settings.alter(t, ops, replace)
+		set, err := b.settings.alter(op, t, ops, replace)
 		if err == nil {
 			err = may(t)
 		}
@@ -136,7 +136,7 @@ func (cf *configurator) checkPolicy(ctx context.Context, topic string, ops []Con
 		return ops, pair{}, nil // the change itself reports the error
 	}
 	ops = cf.ownSettings(ctx, t, ops)
-	next, err := cf.settings.alter(t, ops, replace)
+	next, err := cf.settings.alter("alter configs", t, ops, replace)
 	if err != nil {
 		return ops, pair{}, nil //nolint:nilerr // as above
 	}
@@ -144,9 +144,8 @@ func (cf *configurator) checkPolicy(ctx context.Context, topic string, ops []Con
 	return ops, p, err
 }
 
-// alter returns the settings that a topic has after the operations.
-func (s *topicSettings) alter(t control.Topic, ops []ConfigOp, replace bool) (map[string]string, error) {
-	const op = "alter configs"
+// alter returns the settings that a topic has after the operations. Errors name op.
+func (s *topicSettings) alter(op string, t control.Topic, ops []ConfigOp, replace bool) (map[string]string, error) {
 	next := map[string]string{}
 	if !replace {
 		next = maps.Clone(t.Configs)

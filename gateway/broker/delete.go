@@ -188,7 +188,7 @@ func (h *host) removeDirs(id tiers.TopicID, ids []tiers.PartitionID) error {
 func (h *host) finishRemovals(topics []control.Topic) error {
 	files, err := h.o.FS.ReadDir(h.o.DataDir)
 	if err != nil {
-		return tiers.E(tiers.StorageFailed, "open broker", h.o.DataDir, "%w", err)
+		return tiers.E(tiers.StorageFailed, "list data directory", h.o.DataDir, "%w", err)
 	}
 	h.found = map[tiers.PartitionID]bool{}
 	known := map[tiers.TopicID]bool{}
@@ -207,7 +207,7 @@ func (h *host) finishRemovals(topics []control.Topic) error {
 	}
 	for id := range removing {
 		if err := h.finishRemoval(id, known[id], dirs[id]); err != nil {
-			return tiers.E(tiers.StorageFailed, "open broker", h.notePath(id), "finish deleting a topic: %w", err)
+			return tiers.E(tiers.StorageFailed, "finish the topic deletion recorded in", h.notePath(id), "%w", err)
 		}
 		delete(dirs, id)
 	}
@@ -219,12 +219,12 @@ func (h *host) finishRemovals(topics []control.Topic) error {
 			}
 		case h.o.Cluster != nil: // the topic was deleted while this node was offline
 			if err := cmp.Or(h.noteRemoval(id), h.finishRemoval(id, false, ps)); err != nil {
-				return tiers.E(tiers.StorageFailed, "open broker", h.notePath(id), "finish deleting a topic: %w", err)
+				return tiers.E(tiers.StorageFailed, "finish the topic deletion recorded in", h.notePath(id), "%w", err)
 			}
 		case h.o.Peers: // another node deleted the topic while this one was offline
 			h.o.Log.Warn("ignoring partition directories of an unknown topic", "topic_id", id, "dirs", len(ps), "data_dir", h.o.DataDir)
 		default:
-			return tiers.E(tiers.StorageFailed, "open broker", PartitionDir(h.o.DataDir, ps[0]),
+			return tiers.E(tiers.StorageFailed, "open partition directory", PartitionDir(h.o.DataDir, ps[0]),
 				"the control plane has no topic for this partition directory, so the control plane is out of date: restore its latest state, or move the directory elsewhere to start without these records")
 		}
 	}

@@ -29,7 +29,7 @@ func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp,
 	if err != nil {
 		return nil, err
 	}
-	next, err := b.settings.alter(t, ops, replace)
+	next, err := b.settings.alter("alter configs", t, ops, replace)
 	if err != nil {
 		return nil, b.explainSwitchOff(ctx, topic, err)
 	}

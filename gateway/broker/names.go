@@ -21,7 +21,7 @@ func CheckTopicName(name string) error {
 		return tiers.E(tiers.InvalidTopic, op, name[:32]+"...", "the name has %d bytes, at most %d are allowed", len(name), control.MaxTopicName)
 	}
 	if i := strings.IndexFunc(name, func(r rune) bool { return !legalInTopic(r) }); i >= 0 {
-		return tiers.E(tiers.InvalidTopic, op, "", "invalid name %q: use ASCII letters, digits, '.', '_' and '-' only", name)
+		return tiers.E(tiers.InvalidTopic, op, "", "%q has an illegal character: use ASCII letters, digits, '.', '_' and '-' only", name)
 	}
 	return nil
 }

@@ -239,7 +239,7 @@ func (h *host) closeSlots(ctx context.Context, slots []*slot) error {
 			if err := s.close(ctx); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
-				errs = append(errs, fmt.Errorf("close %s: %w", s.identity.Name, err))
+				errs = append(errs, fmt.Errorf("close partition %s: %w", s.identity.Name, err))
 			}
 			return nil
 		})

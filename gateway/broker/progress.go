@@ -70,6 +70,9 @@ func (b *Broker) SetProgress(ctx context.Context, s control.Session, topic strin
 	case err != nil:
 		return err
 	case history != status.Gen:
+		if err := checkHistoryExists(history, status.Gen); err != nil {
+			return tiers.E(tiers.Conflict, op, tp.String(), "nothing was stored: %w", err)
+		}
 		return tiers.E(tiers.Conflict, op, tp.String(), "nothing was stored: offset %d was read before the partition was purged (history_gen was %d and is now %d); poll again", next, history, status.Gen)
 	case next < 0 || next > v.HighWatermark:
 		return tiers.E(tiers.OffsetOutOfRange, op, tp.String(), "nothing was stored: the next offset must be in [%d,%d], not %d", v.LogStart, v.HighWatermark, next)

@@ -146,6 +146,9 @@ func (b *Broker) checkPurge(c *Catalog, id tiers.TopicID, topic string, hs []His
 			return tiers.E(tiers.Other, op, topic, "partition %d: %w", h.Partition, err)
 		}
 		if now := t.Partitions[h.Partition].Gen; now != h.Gen {
+			if err := checkHistoryExists(h.Gen, now); err != nil {
+				return tiers.E(tiers.Conflict, op, topic, "nothing was purged: partition %d: %w", h.Partition, err)
+			}
 			return tiers.E(tiers.Conflict, op, topic, "nothing was purged: partition %d was already purged (its history generation is %d, the request has %d); check its records before you repeat the request", h.Partition, now, h.Gen)
 		}
 	}
@@ -193,6 +196,15 @@ func (b *Broker) awaitPurged(ctx context.Context, id tiers.TopicID, topic string
 	}
 	if ctx.Err() != nil {
 		return tiers.E(tiers.TimedOut, "purge", topic, "the purge continues in the background: %w", context.Cause(ctx))
+	}
+	return nil
+}
+
+// checkHistoryExists returns an error if the partition never had the requested history generation.
+// A purge does not explain such a mismatch.
+func checkHistoryExists(requested, current tiers.HistoryGen) error {
+	if requested < 1 || requested > current {
+		return fmt.Errorf("history generation %d does not exist; the partition's current generation is %d", requested, current)
 	}
 	return nil
 }

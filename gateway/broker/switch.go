@@ -32,7 +32,7 @@ func (b *Broker) Switch(ctx context.Context, topic string, o SwitchOptions) erro
 		if !slices.ContainsFunc(e.topic.Partitions, func(p control.Partition) bool { return !p.Seal.Sealed() }) {
 			return nil
 		}
-		configs, err := b.settings.alter(e.topic, []ConfigOp{{Name: control.DisklessEnable, Value: new("true")}}, false)
+		configs, err := b.settings.alter(opSwitch, e.topic, []ConfigOp{{Name: control.DisklessEnable, Value: new("true")}}, false)
 		if err == nil {
 			err = cmp.Or(b.switcher.checkSwitch(e, configs, o), leadersErr)
 		}

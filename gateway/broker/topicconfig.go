@@ -207,7 +207,7 @@ func newSettings(list []TopicSetting, bucket bool, defaults map[string]string) (
 	for i := range s.list {
 		s.byName[s.list[i].Name] = &s.list[i]
 	}
-	static, err := s.check("open broker", "topic defaults", defaults)
+	static, err := s.check("check", "topic defaults", defaults)
 	s.static = static
 	return s, err
 }

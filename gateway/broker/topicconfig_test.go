@@ -254,11 +254,11 @@ func TestBadSettingsAreRejectedWithAReason(t *testing.T) {
 		"two replicas":    {with, map[string]string{"min.insync.replicas": "2"}, "a single node has only one replica"},
 		"no bucket":       {without, map[string]string{"remote.storage.enable": "true"}, "needs an object store"},
 		"not a number":    {with, map[string]string{"segment.bytes": "1MiB"}, "not a whole number of bytes"},
-		"below":           {with, map[string]string{"segment.bytes": "13"}, "not in range: 14 to 2147483647"},
-		"no message":      {with, map[string]string{"max.message.bytes": "0"}, "not in range: 1 to 2147483647"},
-		"above":           {with, map[string]string{"segment.bytes": "2147483648"}, "not in range"},
+		"below":           {with, map[string]string{"segment.bytes": "13"}, "must be from 14 to 2147483647"},
+		"no message":      {with, map[string]string{"max.message.bytes": "0"}, "must be from 1 to 2147483647"},
+		"above":           {with, map[string]string{"segment.bytes": "2147483648"}, "must be from 14 to 2147483647"},
 		"overflow":        {with, map[string]string{"retention.ms": "9223372036854775808"}, "not a whole number"},
-		"below -1":        {with, map[string]string{"retention.ms": "-2"}, "not in range: at least -1"},
+		"below -1":        {with, map[string]string{"retention.ms": "-2"}, "must be at least -1"},
 		"not a boolean":   {with, map[string]string{"preallocate": "1"}, "neither true nor false"},
 		"not a choice":    {with, map[string]string{"message.timestamp.type": "createTime"}, "choose one of CreateTime, LogAppendTime"},
 		"ack":             {with, map[string]string{"strandline.ack": "all"}, "choose one of fsync, interval, os"},
@@ -330,7 +330,7 @@ func TestAlterFollowsKafka(t *testing.T) {
 		"remote on":        {map[string]string{"remote.storage.enable": "false"}, []ConfigOp{{"remote.storage.enable", OpSet, new("true")}}, false, map[string]string{"remote.storage.enable": "true"}, 0},
 		"remote by delete": {map[string]string{"remote.storage.enable": "false"}, []ConfigOp{{"remote.storage.enable", OpDelete, nil}}, false, map[string]string{}, 0},
 	} {
-		got, err := s.alter(control.Topic{Name: "t", Configs: c.before}, c.ops, c.replace)
+		got, err := s.alter("alter configs", control.Topic{Name: "t", Configs: c.before}, c.ops, c.replace)
 		if (err != nil) != (c.kind != tiers.Other) || tiers.KindOf(err) != c.kind {
 			t.Errorf("%s: got error %v, want kind %v", name, err, c.kind)
 			continue
@@ -395,7 +395,7 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 		"off already":                {map[string]string{enable: "false"}, []ConfigOp{{clearRollback, OpSet, new("false")}}, true},
 		"off, and whatever was said": {map[string]string{enable: "false", clearRollback: "true"}, []ConfigOp{{clearRollback, OpDelete, nil}}, true},
 	} {
-		_, err := s.alter(control.Topic{Name: "t", Configs: c.before}, c.ops, false)
+		_, err := s.alter("alter configs", control.Topic{Name: "t", Configs: c.before}, c.ops, false)
 		if (err == nil) != c.ok || err != nil && (tiers.KindOf(err) != tiers.InvalidConfig || !errors.Is(err, errSwitchOff)) {
 			t.Errorf("%s: got %v", name, err)
 		}
@@ -404,7 +404,7 @@ func TestSwitchingOffIsAChoice(t *testing.T) {
 	// deletes nothing: only the topic's own setting can request a deletion.
 	s = settingsOf(t, true, map[string]string{enable: "false"})
 	for _, before := range []map[string]string{{enable: "true"}, {enable: "true", clearRollback: "true"}} {
-		_, err := s.alter(control.Topic{Name: "t", Configs: before}, []ConfigOp{{enable, OpDelete, nil}}, false)
+		_, err := s.alter("alter configs", control.Topic{Name: "t", Configs: before}, []ConfigOp{{enable, OpDelete, nil}}, false)
 		if !errors.Is(err, errSwitchOff) {
 			t.Errorf("dropping the setting: got %v", err)
 		}
@@ -505,10 +505,10 @@ func TestSettingsAreText(t *testing.T) {
 func TestTopicFromAClusterAcceptsOtherChanges(t *testing.T) {
 	s, _ := newTopicSettings(true, nil)
 	topic := control.Topic{Configs: map[string]string{minInSync: "2"}}
-	if next, err := s.alter(topic, []ConfigOp{{"retention.ms", OpSet, new("5")}}, false); err != nil || next[minInSync] != "2" {
+	if next, err := s.alter("alter configs", topic, []ConfigOp{{"retention.ms", OpSet, new("5")}}, false); err != nil || next[minInSync] != "2" {
 		t.Errorf("%v, %v", next, err)
 	}
-	if _, err := s.alter(topic, []ConfigOp{{minInSync, OpSet, new("3")}}, false); err == nil {
+	if _, err := s.alter("alter configs", topic, []ConfigOp{{minInSync, OpSet, new("3")}}, false); err == nil {
 		t.Error("a single node accepted a new value above 1")
 	}
 }

@@ -54,6 +54,9 @@ func cleanup() TopicSetting {
 		var out []string
 		for _, w := range words(value) {
 			if w != byRetention && w != byKey {
+				if w == value { // the caller already quotes the value
+					return "", invalidValue("unknown cleanup policy: use delete, compact or both")
+				}
 				return "", invalidValue("unknown cleanup policy (use delete or compact): " + w)
 			}
 			if !slices.Contains(out, w) {

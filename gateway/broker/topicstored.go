@@ -101,8 +101,11 @@ func integer(name, broker string, kind int8, otherwise string, low, high int64, 
 		if err != nil {
 			return "", invalidValue("not a whole number" + unit(name))
 		}
+		if n < low && high == math.MaxInt64 {
+			return "", invalidValue("must be " + t.Valid)
+		}
 		if n < low || n > high {
-			return "", invalidValue("not in range: " + t.Valid)
+			return "", invalidValue("must be from " + t.Valid)
 		}
 		return strconv.FormatInt(n, 10), nil
 	}

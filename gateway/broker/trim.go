@@ -84,6 +84,9 @@ type trimmable interface {
 func planTrim(ctx context.Context, o trimmable, t Trim) (Trimmed, error) {
 	id := o.Identity()
 	if t.Gen != 0 && t.Gen != id.Gen {
+		if err := checkHistoryExists(t.Gen, id.Gen); err != nil {
+			return Trimmed{}, tiers.E(tiers.Conflict, "trim", id.Name.String(), "nothing was deleted: %w", err)
+		}
 		return Trimmed{}, tiers.E(tiers.Conflict, "trim", id.Name.String(), "nothing was deleted: the partition was purged (its history generation is %d, the request has %d); check its current offsets", id.Gen, t.Gen)
 	}
 	segments, err := o.Segments(ctx)
@@ -132,8 +135,10 @@ func trimOffset(ctx context.Context, o trimmable, v *partition.View, t Trim) (ti
 		return 0, tiers.E(tiers.InvalidRequest, "trim", place, "the cutoff time %d (Unix milliseconds) is before 1970", *t.Before)
 	case t.To != nil && *t.To == tiers.NoOffset:
 		return v.HighWatermark, nil
-	case t.To != nil && (*t.To < 0 || *t.To > v.HighWatermark):
-		return 0, tiers.E(tiers.OffsetOutOfRange, "trim", place, "offset %d is not in [0,%d]: the high watermark is %d", *t.To, v.HighWatermark, v.HighWatermark)
+	case t.To != nil && *t.To < 0:
+		return 0, tiers.E(tiers.OffsetOutOfRange, "trim", place, "offset %d is negative", *t.To)
+	case t.To != nil && *t.To > v.HighWatermark:
+		return 0, tiers.E(tiers.OffsetOutOfRange, "trim", place, "offset %d is above the high watermark %d", *t.To, v.HighWatermark)
 	case t.To != nil:
 		return *t.To, nil
 	}

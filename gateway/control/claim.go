@@ -17,6 +17,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
+// RebuildWarning accompanies advice to rebuild from a bucket that a running node may own.
+const RebuildWarning = "a rebuild stops any node that is still using the bucket"
+
 const (
 	claimKey = "cluster/claim"
 	// claimTries limits how many races with other starting processes AcquireClaim may lose.
@@ -107,7 +110,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		case old.Cluster != o.Cluster:
 			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"the bucket belongs to cluster %s (node %d, since %s) and this node to cluster %s: choose another bucket or "+
-					"prefix, or restore that cluster with `strandline rebuild` into an empty data directory",
+					"prefix, or restore that cluster with `strandline rebuild` into an empty data directory; "+RebuildWarning,
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), o.Cluster)
 		case o.Known != nil && !o.Known(old.Instance) && old.Shared():
 			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
@@ -116,7 +119,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"this data directory is out of date: another data directory of cluster %s has claimed the bucket "+
 					"(node %d, since %s, generation %d). Use that directory, or run `strandline rebuild` into an empty data "+
-					"directory; `strandline serve --take-over` uses this one and discards the other's writes",
+					"directory ("+RebuildWarning+"); `strandline serve --take-over` uses this one and discards the other's writes",
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), old.Generation)
 		case !old.Released && o.Log != nil:
 			o.Log.Info("taking over the bucket's ownership claim, which the previous process did not release",
@@ -179,7 +182,7 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool) (won
 	}()
 	body, err := json.Marshal(rec)
 	if err != nil {
-		return false, fmt.Errorf("encode claim: %w", err)
+		return false, fmt.Errorf("encode the bucket's ownership claim: %w", err)
 	}
 	if body, err = kindClaim.seal(body, false); err != nil {
 		return false, err
@@ -284,7 +287,7 @@ func decodeClaim(raw []byte) (ClaimRecord, error) {
 	}
 	var rec ClaimRecord
 	if err := json.Unmarshal(body, &rec); err != nil {
-		return ClaimRecord{}, fmt.Errorf("decode claim: %w", err)
+		return ClaimRecord{}, fmt.Errorf("decode the bucket's ownership claim: %w", err)
 	}
 	if rec.Cluster == "" || rec.Generation < 1 {
 		return ClaimRecord{}, fmt.Errorf("invalid claim of cluster %q with generation %d", rec.Cluster, rec.Generation)

@@ -146,7 +146,7 @@ func encodeSnapshot(st State) ([]byte, error) {
 	}
 	body, err := json.Marshal(d)
 	if err != nil {
-		return nil, fmt.Errorf("encode snapshot: %w", err)
+		return nil, fmt.Errorf("encode control plane snapshot: %w", err)
 	}
 	return kindSnapshot.seal(body, true)
 }
@@ -158,7 +158,7 @@ func decodeSnapshot(raw []byte) (State, error) {
 	}
 	var d snapshotDoc
 	if err := json.Unmarshal(body, &d); err != nil {
-		return State{}, fmt.Errorf("decode snapshot: %w", err)
+		return State{}, fmt.Errorf("decode control plane snapshot: %w", err)
 	}
 	st := State{Cluster: d.Cluster, Rev: d.Rev, NextProducer: d.NextProducer, NextEpoch: d.NextEpoch, Snapshots: d.Snapshots, Secret: d.Secret}
 	for _, t := range d.Topics {

@@ -125,7 +125,7 @@ func (t Topic) valid(rev Rev) error {
 	}
 	for i, p := range t.Partitions {
 		if err := cmp.Or(p.validReplicas(), p.Seal.Valid(p.Epoch)); err != nil {
-			return fmt.Errorf("topic %q: partition %d: %w", t.Name, i, err)
+			return fmt.Errorf("topic %q has invalid metadata for partition %d: %w", t.Name, i, err)
 		}
 		if int(p.Index) != i || p.Gen < 1 || p.Epoch < 0 || p.Epoch == math.MaxInt32 || p.FirstEpoch < 0 || p.FirstEpoch > p.Epoch || p.LogStart < 0 || p.Leader < 0 {
 			return fmt.Errorf("topic %q: partition entry %d is invalid: index %d, history generation %d, leader %d, leader epoch %d, first epoch %d, log start offset %d",

@@ -45,6 +45,14 @@ func (e escaped) Format(f fmt.State, verb rune) {
 	fmt.Fprint(f, Escape(fmt.Sprintf(fmt.FormatString(f, verb), e.value)))
 }
 
+// Count formats n with a noun that has a regular plural, as in "1 segment" and "2 segments".
+func Count[N ~int | ~int32 | ~int64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
 // FormatSize rounds a number of bytes for display, as in "1.5 GiB".
 func FormatSize(n int64) string {
 	const units = "KMGTPE"

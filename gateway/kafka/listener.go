@@ -43,13 +43,13 @@ func newListener(l Listener) (*listener, error) {
 	if l.Trust == nil {
 		keys, err := certs.Load(certs.Files(*l.TLS))
 		if err != nil {
-			return nil, fmt.Errorf("kafka listener %s: %w", l.Name, err)
+			return nil, fmt.Errorf("load the TLS certificate of kafka listener %s: %w", l.Name, err)
 		}
 		out.keys, out.tls = keys, keys.Config()
 		return out, nil
 	}
 	if err := l.Trust.valid(); err != nil {
-		return nil, fmt.Errorf("kafka listener %s: %w", l.Name, err)
+		return nil, fmt.Errorf("check the peer authentication settings of kafka listener %s: %w", l.Name, err)
 	}
 	if l.Trust.Certificate != nil {
 		out.tls = l.Trust.calleeTLS()
@@ -73,19 +73,19 @@ func (l *listener) who() string {
 func (l *listener) bind(ctx context.Context, open Bind) error {
 	ln, err := open(ctx, l.Address)
 	if err != nil {
-		return fmt.Errorf("kafka listener %s: %w", l.Name, err)
+		return fmt.Errorf("open kafka listener %s: %w", l.Name, err)
 	}
 	l.ln = ln
 	host, port, err := net.SplitHostPort(ln.Addr().String())
 	if err != nil {
-		return fmt.Errorf("kafka listener %s: %w", l.Name, err)
+		return fmt.Errorf("parse the address of kafka listener %s: %w", l.Name, err)
 	}
 	if requested, _, err := net.SplitHostPort(l.Address); err == nil && requested != "" {
 		host = requested
 	}
 	bound, err := strconv.Atoi(port)
 	if err != nil {
-		return fmt.Errorf("kafka listener %s: %w", l.Name, err)
+		return fmt.Errorf("parse the port of kafka listener %s: %w", l.Name, err)
 	}
 	return l.advertise(host, bound)
 }

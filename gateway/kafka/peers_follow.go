@@ -62,7 +62,7 @@ func decodeResponses(body []byte, fs []replica.Fetch) ([]replica.Answer, error) 
 	resp := kmsg.NewPtrFetchResponse()
 	resp.Version = peerFetch
 	if err := resp.ReadFrom(body); err != nil {
-		return nil, fmt.Errorf("malformed response: %w", err)
+		return nil, fmt.Errorf("decode the leader's fetch response: %w", err)
 	}
 	if resp.ErrorCode != codeNone {
 		return nil, fmt.Errorf("the leader rejected the fetch: %w", kerr.ErrorForCode(resp.ErrorCode))

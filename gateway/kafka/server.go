@@ -82,7 +82,7 @@ func New(o Options) (*Server, error) {
 func newServer(o Options, d directory, g *groups.Coordinator) (*Server, error) {
 	lim := o.Limits.withDefaults()
 	if err := lim.valid(); err != nil {
-		return nil, fmt.Errorf("kafka server: %w", err)
+		return nil, fmt.Errorf("invalid Kafka server limits: %w", err)
 	}
 	s := &Server{
 		dir: d, groups: g, users: o.Users, lim: lim, log: o.Log, metrics: newMetrics(o.Registerer),

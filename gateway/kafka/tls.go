@@ -64,7 +64,7 @@ func (s *Server) Reload() error {
 		case err != nil:
 			s.metrics.reloads.WithLabelValues(l.Name, "failed").Inc()
 			s.log.Error("certificate reload failed; the previous certificate stays in use", "listener", l.Name, "expires", l.keys.Expires(), "err", err)
-			errs = append(errs, fmt.Errorf("kafka listener %s: %w", l.Name, err))
+			errs = append(errs, fmt.Errorf("reload the TLS certificate of kafka listener %s: %w", l.Name, err))
 		default:
 			s.metrics.reloads.WithLabelValues(l.Name, "ok").Inc()
 			s.log.Info("certificate reloaded", "listener", l.Name, "expires", l.keys.Expires())

@@ -83,7 +83,7 @@ func (c *Catalog) try(ctx context.Context, p partition.Policy, kind plugins.Kind
 	case err == nil:
 		return nil
 	case plugins.ClassOf(err) == plugins.Busy:
-		return tiers.E(tiers.TimedOut, op, p.Module, "retry later: %w", err)
+		return tiers.E(tiers.TimedOut, op, p.Module, "the policy cannot be loaded now; retry later: %w", err)
 	case plugins.ClassOf(err) == "" && tiers.KindOf(err) != tiers.Other:
 		return err
 	}

@@ -410,7 +410,7 @@ func TestRebuildInTheMiddleOfRetention(t *testing.T) {
 		}
 	}
 	var text strings.Builder
-	if _, err := rep.WriteTo(&text); err != nil || !strings.Contains(text.String(), "1 log start updates") {
+	if _, err := rep.WriteTo(&text); err != nil || !strings.Contains(text.String(), "and 1 log start update\n") {
 		t.Errorf("%v: %s", err, text.String())
 	}
 }

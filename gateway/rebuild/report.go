@@ -137,8 +137,9 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	if err := tw.Flush(); err != nil {
 		return 0, err
 	}
-	human.Fprintf(&b, "%d partitions, %d segments (%d uploaded after the last control plane snapshot), %d offsets, %d bytes, %d committed offsets\n",
-		len(r.Partitions), segments, adopted, records, bytes, r.Restored)
+	fmt.Fprintln(&b, "adopted: segments uploaded after the last control plane snapshot; deleting: obsolete segments that the node will delete")
+	human.Fprintf(&b, "%s, %s (%d adopted), %s, %s, %s\n", human.Count(len(r.Partitions), "partition"), human.Count(segments, "segment"), adopted,
+		human.Count(records, "offset"), human.Count(bytes, "byte"), human.Count(r.Restored, "committed offset"))
 	if r.InPlace {
 		fmt.Fprintln(&b, "these totals cover the bucket only; local records are kept, including those not yet uploaded")
 	}
@@ -188,7 +189,8 @@ func (r *Report) head(b *strings.Builder) {
 	if r.Journal.Snapshot == "" {
 		fmt.Fprintln(b, "no snapshot of the control plane could be read")
 	} else {
-		human.Fprintf(b, "read control plane snapshot %s of %s, then replayed %d topic changes and %d log start updates\n", r.Journal.Snapshot, stamp(r.Journal.At), r.Journal.Changes, r.Journal.LogStarts)
+		human.Fprintf(b, "read control plane snapshot %s of %s, then replayed %s and %s\n", r.Journal.Snapshot, stamp(r.Journal.At),
+			human.Count(r.Journal.Changes, "topic change"), human.Count(r.Journal.LogStarts, "log start update"))
 	}
 	for _, d := range r.Journal.Damaged {
 		human.Fprintf(b, "corrupt metadata object: %s\n", d)

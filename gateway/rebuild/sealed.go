@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/remoteindex"
 	"github.com/strandline-io/strandline/seal"
 	"github.com/strandline-io/strandline/tiers"
@@ -38,9 +39,9 @@ func (s *SealReport) write(w io.Writer, p PartitionReport) {
 	if s.Phase != seal.Native.String() {
 		fmt.Fprintf(w, ", sealed at offset %d, last classic leader epoch %d", s.Offset, s.RecordedEpoch)
 	}
-	fmt.Fprintf(w, ", WAL [%d,%d)", s.WALStart, s.WALEnd)
+	fmt.Fprintf(w, ", the write-ahead log holds offsets [%d,%d)", s.WALStart, s.WALEnd)
 	if s.Anchor != "" {
-		fmt.Fprintf(w, ", rebuilt from offset %d of epoch %d in %s", s.WALStart-1, s.AnchorEpoch, s.Anchor)
+		fmt.Fprintf(w, "; the preceding offset %d (leader epoch %d) is in segment %s", s.WALStart-1, s.AnchorEpoch, s.Anchor)
 	}
 	fmt.Fprintln(w)
 }
@@ -60,7 +61,7 @@ func (r *run) readWAL(ctx context.Context) (err error) {
 		r.report.Note("ignored %d WAL objects that no commit refers to; a crash leaves such objects behind for writes that were not yet acknowledged", n)
 	}
 	if r.wal.Checkpoint != "" {
-		r.report.Note("replayed the commit log of object-first topics: %s, then %d entries", r.wal.Checkpoint, r.wal.Entries)
+		r.report.Note("restored the write-ahead log index of object-first topics from checkpoint %s and %s", r.wal.Checkpoint, human.Count(r.wal.Entries, "later commit"))
 	}
 	for _, c := range r.wal.Corrupt {
 		r.report.Note("corrupt commit-log object %s", c)

@@ -89,7 +89,7 @@ func (l *Log) planAppend(data []byte, hs []batch.Header) (tiers.Lineage, map[int
 		if h.Control() {
 			m, err := readMarker(batch.NewDecoder(0), data[pos:pos+h.Size()])
 			if err != nil {
-				return nil, nil, tiers.E(tiers.CorruptMessage, "append", l.place, "control batch at offset %d: %w", h.BaseOffset, err)
+				return nil, nil, tiers.E(tiers.CorruptMessage, "append", l.place, "decode the control batch at offset %d: %w", h.BaseOffset, err)
 			}
 			if markers == nil {
 				markers = map[int]marker{}

@@ -73,7 +73,7 @@ func decodeOffsets(b []byte) (map[tiers.PartitionID]tiers.Offset, error) {
 	for i, line := range lines {
 		id, o, err := parseOffset(line)
 		if err != nil {
-			return nil, fmt.Errorf("checkpoint entry %d: %w", i, err)
+			return nil, fmt.Errorf("parse checkpoint entry %d: %w", i, err)
 		}
 		if _, twice := m[id]; twice {
 			return nil, fmt.Errorf("checkpoint entry %d: duplicate partition %s", i, id)

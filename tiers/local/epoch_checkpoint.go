@@ -32,7 +32,7 @@ func decodeEpochs(b []byte) (tiers.Lineage, error) {
 			lerr = append(slices.Clip(l), e).Valid()
 		}
 		if lerr != nil {
-			return l, fmt.Errorf("leader epoch checkpoint entry %d: %w", i, lerr)
+			return l, fmt.Errorf("parse leader epoch checkpoint entry %d: %w", i, lerr)
 		}
 		l = append(l, e)
 	}

@@ -178,7 +178,7 @@ func (st Start) valid() error {
 	}
 	if len(st.Producers) > 0 {
 		if _, err := decodeSnapshot(st.Producers); err != nil {
-			return fmt.Errorf("producer snapshot at offset %d: %w", st.At, err)
+			return fmt.Errorf("decode the producer snapshot at offset %d: %w", st.At, err)
 		}
 	}
 	return st.Lineage.Valid()
@@ -197,7 +197,7 @@ func (l *Log) begin(st Start) error {
 	prods := newProducers(l.place)
 	if len(st.Producers) > 0 {
 		if err := prods.loadSnapshot(st.Producers, l.o.Now()); err != nil {
-			return fmt.Errorf("producer snapshot at offset %d: %w", st.At, err)
+			return fmt.Errorf("load the producer snapshot at offset %d: %w", st.At, err)
 		}
 	}
 	if err := fsys.WriteFileAtomic(l.o.FS, l.snapshotPath(st.At), prods.snapshot(), filePerm); err != nil {

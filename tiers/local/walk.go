@@ -70,7 +70,7 @@ func (w *walker) fill(pos, n int64) error {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
-		return fmt.Errorf("read %d bytes at position %d: %w", want, pos, err)
+		return fmt.Errorf("read %d bytes of the segment at position %d: %w", want, pos, err)
 	}
 	w.n = want
 	return nil

@@ -297,7 +297,7 @@ func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, er
 	}
 	meta, err := o.deps.Cache.Meta(ctx, seg)
 	if err != nil {
-		return later("metadata object of segment [%d,%d): %w", seg.Base, seg.End, err)
+		return later("read the metadata object of segment [%d,%d): %w", seg.Base, seg.End, err)
 	}
 	v := o.View() // this node may have the last copy of records that the bucket has lost
 	if at, ok := v.onlyCopy(x, meta.Lineage, b.LogStart); ok {

@@ -335,7 +335,7 @@ func (s remoteSegment) records(ctx context.Context, dec *batch.Decoder, pos int6
 		return more
 	})
 	if err != nil {
-		return false, tiers.E(tiers.CorruptMessage, "list offsets", remote.SegmentKey(s.seg), "batch at byte %d: %w", pos, err)
+		return false, tiers.E(tiers.CorruptMessage, "list offsets", remote.SegmentKey(s.seg), "decode the batch at byte %d: %w", pos, err)
 	}
 	return more, nil
 }

@@ -249,7 +249,7 @@ func (r advanceDone) on(s *state) {
 	case s.offline() != nil:
 		s.logStart.fail(s, s.offline())
 	case r.err != nil:
-		s.logStart.fail(s, tiers.E(copyKind(r.err), "advance log start offset", s.place, "store the new offset %d: %w", r.to, r.err))
+		s.logStart.fail(s, tiers.E(copyKind(r.err), "advance log start offset", s.place, "store the new log start offset %d: %w", r.to, r.err))
 	case !s.sealed() && r.tokens != s.tokens(): // a rebuild of a sealed log keeps all offsets
 		s.logStart.fail(s, tiers.E(tiers.NotLeader, "advance log start offset", s.place, "the log was truncated or replaced while its start offset was moving to %d: try again", r.to))
 	default:

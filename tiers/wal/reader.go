@@ -125,7 +125,7 @@ func (e extent) stamp(dst []byte, epoch tiers.LeaderEpoch) error {
 		next, dst = h.Next(), dst[h.Size():]
 	}
 	if len(dst) > 0 || next != e.next {
-		return fmt.Errorf("batch at offset %d: %w", next, remote.ErrChecksum)
+		return fmt.Errorf("validate the batch at offset %d: %w", next, remote.ErrChecksum)
 	}
 	return nil
 }

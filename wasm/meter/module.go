@@ -172,7 +172,7 @@ func Build(module []byte, lim Limits, fuel int64) (*Module, error) {
 		r := &reader{b: body}
 		section := m.section(id, r, make([]byte, 0, len(body)+len(body)/8+64), fuel)
 		if r.end(); r.err != nil {
-			return nil, fmt.Errorf("%s section: %w", sectionName(id), r.err)
+			return nil, fmt.Errorf("parse the %s section: %w", sectionName(id), r.err)
 		}
 		code = appendBytes(append(code, id), section)
 	}
@@ -192,7 +192,7 @@ func (m *meter) readStart(section []byte) error {
 	r := &reader{b: section}
 	m.starts = int64(r.u32())
 	if r.end(); r.err != nil {
-		return fmt.Errorf("%s section: %w", sectionName(secStart), r.err)
+		return fmt.Errorf("parse the %s section: %w", sectionName(secStart), r.err)
 	}
 	return nil
 }
@@ -232,7 +232,7 @@ func (m *meter) custom(body []byte) error {
 	r := &reader{b: body}
 	name := r.name()
 	if r.err != nil {
-		return fmt.Errorf("custom section: %w", r.err)
+		return fmt.Errorf("parse a custom section: %w", r.err)
 	}
 	if len(m.out.Custom) == m.lim.Custom {
 		return fmt.Errorf("the module has more than %d custom sections", m.lim.Custom)

@@ -322,7 +322,7 @@ func (m *meter) codeSection(r *reader, out []byte) []byte {
 		}
 		code := w.rewrite(m.types[m.funcs[m.imported+i]])
 		if w.r.err != nil {
-			r.fail("function %d: %w", i, w.r.err)
+			r.fail("instrument function %d: %w", i, w.r.err)
 			return out
 		}
 		if out = appendBytes(out, code); len(out) > 2*m.lim.Bytes {

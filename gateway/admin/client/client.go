@@ -132,7 +132,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any) error
 	}
 	raw, err := json.Marshal(in)
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", method, path, err)
+		return fmt.Errorf("encode the request body of %s %s: %w", method, path, err)
 	}
 	return c.send(ctx, method, path, "application/json", bytes.NewReader(raw), out)
 }
@@ -144,7 +144,7 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 	}
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
 	if err != nil {
-		return fmt.Errorf("admin API: %w", err)
+		return fmt.Errorf("create a request for the admin API: %w", err)
 	}
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
@@ -154,18 +154,18 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 	}
 	resp, err := c.http.Do(req)
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return fmt.Errorf("admin API: %w (set %s to the CA certificate)", err, CAFileVariable)
+		return fmt.Errorf("call the admin API: %w (set %s to the CA certificate)", err, CAFileVariable)
 	}
 	if err != nil && ctx.Err() != nil { // the caller gave up, so the address may well be right
-		return fmt.Errorf("admin API: %w", err)
+		return fmt.Errorf("call the admin API: %w", err)
 	}
 	if err != nil {
-		return fmt.Errorf("admin API: %w (check that the node is running, and set its address with --admin or STRANDLINE_ADMIN)", err)
+		return fmt.Errorf("call the admin API: %w (check that the node is running, and set its address with --admin or STRANDLINE_ADMIN)", err)
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse))
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", method, path, err)
+		return fmt.Errorf("read the response to %s %s: %w", method, path, err)
 	}
 	if resp.StatusCode/100 == 2 {
 		if text, ok := out.(*string); ok {
@@ -176,7 +176,7 @@ func (c *Client) send(ctx context.Context, method, path, kind string, body io.Re
 			return nil
 		}
 		if err := json.Unmarshal(raw, out); err != nil {
-			return fmt.Errorf("%s %s: %w (is %s the admin address of a node?)", method, path, err, c.base)
+			return fmt.Errorf("decode the response to %s %s: %w (is %s the admin address of a node?)", method, path, err, c.base)
 		}
 		return nil
 	}

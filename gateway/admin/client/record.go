@@ -119,7 +119,7 @@ func (r *Record) UnmarshalJSON(b []byte) error {
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // the decoder's message names Go types
 			err = fmt.Errorf("unexpected JSON %s", wrong.Value)
 		}
-		return fmt.Errorf("record: %w (a key must be text or null; use key_base64 and value_base64 for binary data)", err)
+		return fmt.Errorf("decode record: %w (a key must be text or null; use key_base64 and value_base64 for binary data)", err)
 	}
 	out := Record{Offset: in.Offset}
 	if in.Timestamp != nil {
@@ -135,7 +135,7 @@ func (r *Record) UnmarshalJSON(b []byte) error {
 			err = errors.New("key is required")
 		}
 		if err != nil {
-			return fmt.Errorf("header %d: %w", len(out.Headers), err)
+			return fmt.Errorf("decode record header %d: %w", len(out.Headers), err)
 		}
 		out.Headers = append(out.Headers, Header{string(key), value})
 	}

@@ -163,5 +163,5 @@ func (s *Store) explain(op string, err error) error {
 	case transient(err):
 		return tiers.E(tiers.TimedOut, op, s.place, "the control database is unavailable: %w", err)
 	}
-	return tiers.E(tiers.StorageFailed, op, s.place, "control database: %w", err)
+	return tiers.E(tiers.StorageFailed, op, s.place, "the control database request failed: %w", err)
 }

@@ -259,7 +259,7 @@ func (g *Group) about(m *member, h *Heartbeat) (about, error) {
 	if h.Regex != nil && *h.Regex != next.pattern.String() {
 		var err error
 		if next.pattern, err = g.pattern(*h.Regex); err != nil {
-			return about{}, g.reject(tiers.InvalidRegex, "heartbeat", "member %q: %w", h.Member, err)
+			return about{}, g.reject(tiers.InvalidRegex, "heartbeat", "compile the subscription pattern of member %q: %w", h.Member, err)
 		}
 	}
 	if next.size() > maxMemberBytes {

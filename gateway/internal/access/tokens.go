@@ -100,7 +100,7 @@ func parseTokens(text string) (tokens, error) {
 			continue
 		}
 		if err := out.add(fields); err != nil {
-			return nil, fmt.Errorf("line %d: %w; the format is TOKEN [read|data|admin [NAME]], in UTF-8", i+1, err)
+			return nil, fmt.Errorf("parse line %d: %w; the format is TOKEN [read|data|admin [NAME]], in UTF-8", i+1, err)
 		}
 	}
 	return out, nil

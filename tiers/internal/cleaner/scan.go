@@ -37,7 +37,7 @@ func (s *Scanner) Scan(fill func(dst []byte, pos int64) error, size int64, base,
 				break
 			}
 			if _, err := batch.CheckStored(rest[:h.Size()]); err != nil {
-				return fmt.Errorf("offset %d: %w", h.BaseOffset, err)
+				return fmt.Errorf("validate the batch at offset %d: %w", h.BaseOffset, err)
 			}
 			if err := visit(batch.Batch{Header: h, Bytes: rest[:h.Size()]}); err != nil {
 				return err

@@ -157,7 +157,7 @@ func increment(ctx context.Context, b remote.Bucket, nonce string) error {
 		}
 		var n int
 		if _, err = fmt.Sscan(string(body), &n); err != nil {
-			return fmt.Errorf("counter %q: %w", body, err)
+			return fmt.Errorf("parse counter %q: %w", body, err)
 		}
 		_, err = match(ctx, b, "counter", o.ETag, fmt.Sprint(n+1, " ", nonce))
 		if !errors.Is(err, remote.ErrPrecondition) && !errors.Is(err, remote.ErrConflict) {

@@ -222,7 +222,7 @@ func ParseURL(raw string) (c Config, driver string, err error) {
 func ParseURLOptions(raw string) (c Config, driver string, err error) {
 	u, err := url.Parse(raw)
 	if err != nil {
-		return Config{}, "", fmt.Errorf("bucket URL: %w", err)
+		return Config{}, "", fmt.Errorf("parse the bucket URL: %w", err)
 	}
 	if u.Scheme != "s3" {
 		return Config{}, "", fmt.Errorf("bucket URL has the unsupported scheme %q: expected s3://BUCKET/PREFIX", u.Scheme)
@@ -237,7 +237,7 @@ func ParseURLOptions(raw string) (c Config, driver string, err error) {
 	driver = DriverS3
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
-		return Config{}, "", fmt.Errorf("bucket URL: %w", err)
+		return Config{}, "", fmt.Errorf("parse the bucket URL: %w", err)
 	}
 	for name, values := range query {
 		if len(values) != 1 {

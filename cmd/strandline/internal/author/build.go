@@ -48,7 +48,7 @@ func Attach(from string, manifest plugins.Manifest, to string) ([]byte, error) {
 		return nil, err
 	}
 	if _, err := wasm.Inspect(module); err != nil {
-		return nil, fmt.Errorf("invalid module: %w", err)
+		return nil, fmt.Errorf("the built WebAssembly module is invalid: %w", err)
 	}
 	return module, os.WriteFile(to, module, 0o644)
 }

@@ -144,7 +144,7 @@ func parseCases(raw []byte, name string) ([]Case, error) {
 			c.Name = name
 		}
 		if err := c.valid(); err != nil {
-			return nil, fmt.Errorf("case %q: %w", c.Name, err)
+			return nil, fmt.Errorf("invalid test case %q: %w", c.Name, err)
 		}
 		out = append(out, *c)
 	}
@@ -320,7 +320,7 @@ func (s *span) UnmarshalYAML(n *yaml.Node) error {
 	}
 	d, err := human.Duration(n.Value)
 	if err != nil {
-		return fmt.Errorf("line %d: %w", n.Line, err)
+		return fmt.Errorf("parse the duration on line %d: %w", n.Line, err)
 	}
 	s.Duration = d
 	return nil

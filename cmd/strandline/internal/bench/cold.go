@@ -175,7 +175,7 @@ func (o *ColdOptions) prepare(ctx context.Context, c *ColdReport) ([]client.Segm
 	}
 	t, err := a.Topic(ctx, o.Topic)
 	if err != nil {
-		return nil, fmt.Errorf("topic %s: %w", o.Topic, err)
+		return nil, fmt.Errorf("describe topic %s: %w", o.Topic, err)
 	}
 	var objects []client.Segment
 	for _, p := range t.Detail {
@@ -223,7 +223,7 @@ func (o *ColdOptions) plain(ctx context.Context, objects []client.Segment, strea
 				for off := int64(0); off < s.Bytes; off += o.RangeBytes {
 					n := min(o.RangeBytes, s.Bytes-off)
 					if _, err := o.Bucket.ReadAt(gctx, s.Key, buf[:n], off); err != nil {
-						return fmt.Errorf("direct GET of %s: %w", s.Key, err)
+						return fmt.Errorf("download %s directly from the bucket: %w", s.Key, err)
 					}
 					requests.Add(1)
 					bytes.Add(n)
@@ -248,7 +248,7 @@ func (o *ColdOptions) firstByte(ctx context.Context, s client.Segment) (float64,
 	for range 2 { // the first one connects
 		began := time.Now()
 		if _, err := o.Bucket.ReadAt(ctx, s.Key, one, 0); err != nil {
-			return 0, fmt.Errorf("direct GET of %s: %w", s.Key, err)
+			return 0, fmt.Errorf("download %s directly from the bucket: %w", s.Key, err)
 		}
 		took = time.Since(began)
 	}

@@ -168,7 +168,7 @@ func serverMetrics(ctx context.Context, admin string) (out map[string]float64, e
 			continue
 		}
 		if out[name], err = strconv.ParseFloat(value, 64); err != nil {
-			return nil, fmt.Errorf("metrics of the server: %s: %w", name, err)
+			return nil, fmt.Errorf("parse the server's metric %s: %w", name, err)
 		}
 	}
 	return out, nil

@@ -152,7 +152,7 @@ func Rebuild(ctx context.Context, o RebuildOptions) (rep RebuildReport, err erro
 func checkUnused(ctx context.Context, b remote.Bucket) error {
 	for o, err := range b.List(ctx, remote.ListOptions{}) {
 		if err != nil {
-			return fmt.Errorf("list %s: %w", b, err)
+			return fmt.Errorf("list the objects in %s: %w", b, err)
 		}
 		return reject("%s is not empty (it contains %s): use an unused prefix", b, o.Key)
 	}
@@ -167,14 +167,14 @@ func empty(ctx context.Context, b remote.Bucket) error {
 	var keys []string
 	for o, err := range b.List(ctx, remote.ListOptions{}) {
 		if err != nil {
-			return fmt.Errorf("clean up %s: %w", b, err)
+			return fmt.Errorf("delete the benchmark's objects in %s: %w", b, err)
 		}
 		keys = append(keys, o.Key)
 	}
 	for len(keys) > 0 {
 		n := min(batch, len(keys))
 		if err := b.Delete(ctx, keys[:n]...); err != nil {
-			return fmt.Errorf("clean up %s: %w", b, err)
+			return fmt.Errorf("delete the benchmark's objects in %s: %w", b, err)
 		}
 		keys = keys[n:]
 	}

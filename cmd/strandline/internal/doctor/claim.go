@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -55,7 +56,7 @@ func withAutoRebuild(c Check, s gateway.Standing) Check {
 func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 	c := ok("bucket.claim", "no cluster has used this bucket")
 	const restoreAdvice = "the data directory is empty and the bucket holds a cluster: run `strandline rebuild --bucket URL " +
-		"--data-dir %s` to restore it, or choose another prefix for a new cluster"
+		"--data-dir %s` to restore it, or choose another prefix for a new cluster; " + control.RebuildWarning
 	switch {
 	case s.Claim != nil:
 	case s.Left != "":
@@ -84,7 +85,7 @@ func evaluateStanding(s gateway.Standing, dataDir string, running bool) Check {
 		return c.fail(restoreAdvice, dataDir)
 	default:
 		return c.fail("another data directory used the bucket last: use that directory, or run `strandline rebuild` into an " +
-			"empty one; `strandline serve --take-over` uses this data directory and discards what the other one wrote")
+			"empty one (" + control.RebuildWarning + "); `strandline serve --take-over` uses this data directory and discards what the other one wrote")
 	}
 	return c
 }

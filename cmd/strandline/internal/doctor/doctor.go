@@ -99,7 +99,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	if r.Interrupted {
 		b.WriteString("interrupted: the remaining checks were skipped\n")
 	}
-	human.Fprintf(&b, "%d ok, %d warnings, %d failures, %d skipped\n", r.Count(OK), r.Count(Warn), r.Count(Failed), r.Count(Skipped))
+	human.Fprintf(&b, "%d ok, %s, %s, %d skipped\n", r.Count(OK), human.Count(r.Count(Warn), "warning"), human.Count(r.Count(Failed), "failure"), r.Count(Skipped))
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err
 }

@@ -143,7 +143,7 @@ func decodeChange(b []byte) (control.Change, error) {
 	}
 	out := control.Raised{}
 	if len(b) < 1+len(out.Partition.Topic) {
-		return control.Change{}, fmt.Errorf("log start: %w", errShort)
+		return control.Change{}, fmt.Errorf("decode a log start offset change: %w", errShort)
 	}
 	copy(out.Partition.Topic[:], b[1:])
 	r := reader{b: b[1+len(out.Partition.Topic):]}
@@ -151,7 +151,7 @@ func decodeChange(b []byte) (control.Change, error) {
 	out.Gen = tiers.HistoryGen(r.uvarint(math.MaxInt32))
 	out.LogStart = tiers.Offset(r.uvarint(math.MaxInt64))
 	if err := r.end(); err != nil {
-		return control.Change{}, fmt.Errorf("log start: %w", err)
+		return control.Change{}, fmt.Errorf("decode a log start offset change: %w", err)
 	}
 	return control.Change{Raised: &out}, nil
 }
