@@ -101,7 +101,7 @@ func (n *Node) awaitRestart(ctx context.Context, b remote.Bucket, held control.C
 
 func (n *Node) awaitVacant(ctx context.Context, b remote.Bucket, held control.ClaimRecord) (control.ClaimRecord, error) {
 	if !held.Released && held.LeaseMs > 0 {
-		n.d.Log.Info("waiting for the previous node's lease on the bucket to expire", "holder", held.Location, "lease_ms", held.LeaseMs)
+		n.d.Log.Info("waiting for the previous node's lease on the bucket to expire", "previous_node_location", held.Location, "lease_ms", held.LeaseMs)
 	}
 	return control.AwaitVacant(ctx, b)
 }

@@ -214,7 +214,7 @@ func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
 		if err := n.checkWALTakeOver(ctx, held, known); err != nil {
 			return err
 		}
-		n.d.Log.Warn("taking over the bucket's ownership claim", "node", held.Node, "generation", held.Generation, "since", held.At)
+		n.d.Log.Warn("taking over the bucket's ownership claim", "previous_node", held.Node, "previous_generation", held.Generation, "claim_written_at", held.At)
 		o.NewLine = true
 	} else {
 		o.Known = func(instance string) bool { return slices.Contains(known, instance) }

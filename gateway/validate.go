@@ -80,7 +80,7 @@ func (c *Config) checkValues() error {
 		errs = append(errs, fmt.Errorf("cache.dir and data_dir are the same directory %s: use a separate directory for the cache", c.DataDir))
 	}
 	if c.MemoryBytes != 0 && c.MemoryBytes < minMemory {
-		errs = append(errs, fmt.Errorf("memory_bytes is %s: set at least %s", FormatBytes(c.MemoryBytes), FormatBytes(minMemory)))
+		errs = append(errs, fmt.Errorf("memory_bytes is %s, which is too small: set at least %s", FormatBytes(c.MemoryBytes), FormatBytes(minMemory)))
 	}
 	if c.Kafka.MaxRequestBytes > c.Kafka.InFlightRequestBytes {
 		errs = append(errs, fmt.Errorf("kafka.max_request_bytes = %s exceeds kafka.in_flight_request_bytes = %s: lower the first or raise the second",

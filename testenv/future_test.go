@@ -44,7 +44,7 @@ func TestHeldPartitionsAreNamed(t *testing.T) {
 		return strings.Join(h.Warnings, "\n")
 	}
 	got := warning(n)
-	if !strings.Contains(got, "in 12 partitions: log-0 from offset 0 on") || strings.Count(got, "log-") != 10 || !strings.Contains(got, "and 2 more") {
+	if !strings.Contains(got, "in 12 of this node's partitions: log-0 from offset 0 on") || strings.Count(got, "log-") != 10 || !strings.Contains(got, "and 2 more") {
 		t.Errorf("%s", got)
 	}
 	for p := range int32(partitions) {
@@ -55,7 +55,7 @@ func TestHeldPartitionsAreNamed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := warning(n); !strings.Contains(got, "in 1 partitions: log-7 from offset 0 on") {
+	if got := warning(n); !strings.Contains(got, "in 1 of this node's partitions: log-7 from offset 0 on") {
 		t.Errorf("%s", got)
 	}
 	if _, err := n.Admin().Trim(ctx, "log", 7, client.Trim{To: new(client.Position(1)), Confirm: true}); err != nil {

@@ -85,7 +85,7 @@ func compactionQuery(params url.Values) (q partition.CompactionQuery, _ error) {
 	const op = "explain compaction"
 	switch {
 	case params.Has("key") && params.Has("offset"):
-		return q, tiers.E(tiers.InvalidRequest, op, "", "give either a key or an offset")
+		return q, tiers.E(tiers.InvalidRequest, op, "", "the query has both key and offset: give either a key or an offset")
 	case params.Has("key"):
 		q.Key = []byte(params.Get("key"))
 	case params.Has("offset"):

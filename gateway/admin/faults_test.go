@@ -115,8 +115,8 @@ func TestWarningsOfFaults(t *testing.T) {
 	}
 	got := strings.Join(warnings(h), "\n")
 	for _, w := range []string{
-		"the bucket is unavailable: denied", "uploads are failing for 3 partitions", "orders-0 since 1970-01-01T00:00:00Z: no route", "control down", "disk down", "disk full", "incomplete: partial", "orders-1",
-		"segments of 2 partitions were missing", "orders-2 [5,9) at 1970-01-01T00:00:00Z: no such object",
+		"the bucket is unavailable: denied", "uploads are failing for 3 of this node's partitions", "orders-0 since 1970-01-01T00:00:00Z: no route", "control down", "disk down", "disk full", "incomplete: partial", "orders-1",
+		"segments of 2 of this node's partitions were missing", "orders-2 [5,9) at 1970-01-01T00:00:00Z: no such object",
 	} {
 		if !strings.Contains(got, w) {
 			t.Errorf("%q is not in\n%s", w, got)
@@ -149,7 +149,7 @@ func TestHeldPartitionsAreNamed(t *testing.T) {
 		return broker.Held{Partition: name, Future: plan.Future{Base: base, Next: base + 10, MaxTimestamp: 4070908800000}}
 	}
 	h := broker.Health{Held: 7, HeldBy: []broker.Held{of("orders-0", 5), of("orders-3", 90)}}
-	want := []string{"records dated in the future block retention.ms in 7 partitions: orders-0 from offset 5 on (dated 2099-01-01T00:00:00Z), " +
+	want := []string{"records dated in the future block retention.ms in 7 of this node's partitions: orders-0 from offset 5 on (dated 2099-01-01T00:00:00Z), " +
 		"orders-3 from offset 90 on (dated 2099-01-01T00:00:00Z) and 5 more; retention.bytes still applies, and `strandline topic trim` removes them"}
 	if got := warnings(h); !slices.Equal(got, want) {
 		t.Errorf("%q", got)

@@ -214,7 +214,7 @@ func (s *Server) partitionsNamed(names []string) ([]tiers.TopicPartition, error)
 			}
 		}
 		if one && int(n) >= len(t.Partitions) {
-			return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", name, "the partition does not exist; the topic has %d partitions", len(t.Partitions))
+			return nil, tiers.E(tiers.UnknownTopicOrPartition, "find partition", name, "the partition does not exist; the topic's partition count is %d", len(t.Partitions))
 		}
 	}
 	return out, nil

@@ -76,11 +76,11 @@ func warnings(h broker.Health) []string {
 		out = append(out, "the bucket is unavailable: "+h.Bucket.Error())
 	}
 	if h.StalledBy != nil {
-		out = append(out, fmt.Sprintf("uploads are failing for %d partitions, including %s since %s: %s; their segments exist only on local disk",
+		out = append(out, fmt.Sprintf("uploads are failing for %d of this node's partitions, including %s since %s: %s; their segments exist only on local disk",
 			h.Stalled, h.StalledBy.Partition, h.StalledBy.Since.UTC().Format(time.RFC3339), h.StalledBy.Err))
 	}
 	if g := h.GoneBy; g != nil {
-		out = append(out, fmt.Sprintf("segments of %d partitions were missing from the bucket, most recently %s [%d,%d) at %s: %s; "+
+		out = append(out, fmt.Sprintf("segments of %d of this node's partitions were missing from the bucket, most recently %s [%d,%d) at %s: %s; "+
 			"segments still on disk are uploaded again and the others are lost; check for a lifecycle rule or another process that deletes objects",
 			h.Gone, g.Partition, g.Base, g.End, g.At.UTC().Format(time.RFC3339), g.Err))
 	}
@@ -89,7 +89,7 @@ func warnings(h broker.Health) []string {
 	}
 	if h.OnHold > 0 {
 		p := h.OnHoldBy[0]
-		out = append(out, fmt.Sprintf("retention is suspended in %d partitions because their retention policies are failing, including %s since %s: %s (see `strandline policy status`)",
+		out = append(out, fmt.Sprintf("retention is suspended in %d of this node's partitions because their retention policies are failing, including %s since %s: %s (see `strandline policy status`)",
 			h.OnHold, p.Partition, p.Since.UTC().Format(time.RFC3339), p.Err))
 	}
 	if !h.Silent.IsZero() {
@@ -109,7 +109,7 @@ func warnings(h broker.Health) []string {
 // held describes partitions whose retention is blocked by future timestamps.
 func held(h broker.Health) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "records dated in the future block retention.ms in %d partitions:", h.Held)
+	fmt.Fprintf(&b, "records dated in the future block retention.ms in %d of this node's partitions:", h.Held)
 	for i, p := range h.HeldBy {
 		if i > 0 {
 			b.WriteByte(',')

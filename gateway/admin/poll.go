@@ -105,10 +105,10 @@ func pollOf(in client.Poll) (partition.PollRequest, error) {
 		return out, tiers.E(tiers.InvalidRequest, op, "", `offset and strategy "offset" must be used together`)
 	case (in.Timestamp != nil) != (from == partition.PollTime):
 		return out, tiers.E(tiers.InvalidRequest, op, "", `timestamp and strategy "timestamp" must be used together`)
-	case out.Count < 1 || out.MaxBytes < 1:
-		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d and max_bytes is %d; each must be at least one", out.Count, out.MaxBytes)
-	case out.Count > maxPollCount || out.MaxBytes > maxPollBytes:
-		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d and max_bytes is %d; the limits are %d and %d respectively", out.Count, out.MaxBytes, maxPollCount, maxPollBytes)
+	case out.Count < 1 || out.Count > maxPollCount:
+		return out, tiers.E(tiers.InvalidRequest, op, "", "count is %d; it must be between 1 and %d", out.Count, maxPollCount)
+	case out.MaxBytes < 1 || out.MaxBytes > maxPollBytes:
+		return out, tiers.E(tiers.InvalidRequest, op, "", "max_bytes is %d; it must be between 1 and %d", out.MaxBytes, maxPollBytes)
 	case in.WaitMS < 0 || in.WaitMS > int(maxPollWait.Milliseconds()):
 		return out, tiers.E(tiers.InvalidRequest, op, "", "wait_ms is %d; it must be between 0 and %d", in.WaitMS, maxPollWait.Milliseconds())
 	}

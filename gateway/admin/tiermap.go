@@ -54,7 +54,7 @@ func (s *Server) getTierMap(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if int(index) >= len(t.Partitions) {
-		return tiers.E(tiers.UnknownTopicOrPartition, "find partition", t.Name, "the topic was recreated without partition %d", index)
+		return tiers.E(tiers.UnknownTopicOrPartition, "find partition", t.Name, "the topic was recreated without partition %d during the request", index)
 	}
 	x, err := s.o.Broker.Explain(r.Context(), t.Name, index)
 	if err != nil {

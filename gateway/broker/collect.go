@@ -128,7 +128,7 @@ func (g *deletion) batch(ctx context.Context, segs []tiers.RemoteSegment) (rejec
 	if count == 0 {
 		return nil, nil
 	}
-	return tiers.E(tiers.RemoteUnavailable, "delete objects", "", "%d segments could not be deleted: %w", count, last), nil
+	return tiers.E(tiers.RemoteUnavailable, "delete objects", "", "%d of the remote segments could not be deleted: %w", count, last), nil
 }
 
 // mustWait reports whether a segment's topic or history is still visible to clients or still

@@ -109,7 +109,7 @@ func (b *Broker) restoreCompaction(ctx context.Context, op, topic string, from, 
 	ops := []ConfigOp{{Name: compactionModule, Value: &to.Module}, {Name: compactionConfig, Value: &to.Settings}}
 	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic) error {
 		if now, _, _ := b.CompactionPolicyOf(t); now != from {
-			return tiers.E(tiers.Conflict, op, topic, "the policy was changed concurrently")
+			return tiers.E(tiers.Conflict, op, topic, "the topic's compaction policy was changed concurrently by another request")
 		}
 		return nil
 	})

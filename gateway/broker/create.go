@@ -277,7 +277,7 @@ func (b *Broker) placeAdded(c *Catalog, t control.Topic, n int32, assigned [][]t
 		return b.place(c.Topics(), t.Name, has, n-has, int16(factor))
 	}
 	if slices.ContainsFunc(assigned, func(ids []tiers.NodeID) bool { return len(ids) != factor }) {
-		return nil, tiers.E(tiers.InvalidReplicaAssignment, "add partitions", t.Name, "each new partition needs %d replicas, like the existing ones", factor)
+		return nil, tiers.E(tiers.InvalidReplicaAssignment, "add partitions", t.Name, "the replica assignment must give each new partition the topic's replication factor, %d", factor)
 	}
 	return assigned, control.CheckReplicas(t.Name, int(n-has), assigned, func(id tiers.NodeID) bool { return b.o.Cluster.State().Node(id) != nil })
 }

@@ -88,7 +88,7 @@ func (h *host) logDiskOnly() {
 		}
 	}
 	if len(names) > 0 {
-		h.o.Log.Warn("some records were not uploaded and exist only on local disk; keep the data directory", "bytes", sum.Bytes, "oldest", sum.Oldest.UTC(),
+		h.o.Log.Warn("some records were not uploaded and exist only on local disk; keep the data directory", "bytes", sum.Bytes, "oldest_append_time", sum.Oldest.UTC(),
 			"partitions", len(names), "first_partitions", names[:min(len(names), finalUploadsLogged)])
 	}
 }

@@ -84,7 +84,7 @@ func (h *host) resignLoop(ctx context.Context) {
 		}
 		if len(rules) > 0 {
 			errs := h.o.Cluster.Apply(ctx, "resign leadership", rules)
-			h.o.Log.Warn("transferring the leadership of offline partitions to other replicas", "partitions", len(rules), "failed", len(errs))
+			h.o.Log.Warn("transferring the leadership of offline partitions to other replicas", "partitions", len(rules), "failed_partitions", len(errs))
 		}
 	})
 }

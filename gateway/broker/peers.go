@@ -16,7 +16,7 @@ import (
 func (u *catalogUpdater) watchLoop(ctx context.Context) {
 	every(ctx, u.o.WatchEvery, func(ctx context.Context) {
 		if err := u.refresh(ctx); err != nil && ctx.Err() == nil {
-			u.o.Log.Warn("reading the changes of other nodes failed and will be retried", "err", err)
+			u.o.Log.Warn("reading the metadata changes of other nodes failed and will be retried", "err", err)
 		}
 	})
 }

@@ -195,7 +195,7 @@ func (b *Broker) awaitPurged(ctx context.Context, id tiers.TopicID, topic string
 		}
 	}
 	if ctx.Err() != nil {
-		return tiers.E(tiers.TimedOut, "purge", topic, "the purge continues in the background: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "purge", topic, "the request ended before the purge finished; the purge continues in the background: %w", context.Cause(ctx))
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ func (b *Broker) electRebuilt(ctx context.Context) {
 	}
 	if len(rules) > 0 {
 		failed := b.o.Cluster.Apply(ctx, "elect leader", rules)
-		b.o.Log.Info("electing the replicas with the newest records after a rebuild", "partitions", len(rules), "failed", len(failed))
+		b.o.Log.Info("electing the replicas with the newest records as leaders after a rebuild from the bucket", "partitions", len(rules), "failed_partitions", len(failed))
 	}
 }
 

@@ -31,7 +31,7 @@ func (b *Broker) AnyPartition(topic string) (int32, error) {
 	}
 	_, err := e.owner(int32(first))
 	if err == nil {
-		err = tiers.E(tiers.StorageFailed, "choose a partition", topic, "none of the %d partitions is available", len(e.slots))
+		err = tiers.E(tiers.StorageFailed, "choose a partition", topic, "none of the topic's partitions is available")
 	}
 	return 0, err
 }

@@ -103,6 +103,7 @@ func (gc *collector) dropOrphans(ctx context.Context) {
 	case rep.Err != nil:
 		gc.o.Log.Warn("sweep for orphaned objects was incomplete and will be retried", "retry_in", sweepEvery, "err", rep.Err)
 	case rep.Orphans.Count+rep.Unknown.Count+rep.Foreign.Count > 0:
-		gc.o.Log.Info("sweep for orphaned objects finished", "orphans", rep.Orphans.Count, "bytes", rep.Orphans.Bytes, "deleted", rep.Deleted, "unknown", rep.Unknown.Count, "foreign", rep.Foreign.Count)
+		gc.o.Log.Info("sweep for orphaned objects finished", "orphans", rep.Orphans.Count, "orphan_bytes", rep.Orphans.Bytes, "deleted", rep.Deleted,
+			"kept_older_than_control_plane", rep.Unknown.Count, "kept_not_written_by_strandline", rep.Foreign.Count)
 	}
 }

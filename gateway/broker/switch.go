@@ -176,7 +176,7 @@ func (b *Broker) AbortSwitch(ctx context.Context, topic string) error {
 	return b.switcher.changeSeal(ctx, topic, func(ctx context.Context, e *entry) error {
 		return b.switcher.editSeals(ctx, e.topic, func(t *control.Topic) (err error) {
 			if !slices.ContainsFunc(t.Partitions, isPending) {
-				return tiers.E(tiers.InvalidRequest, "abort switch", topic, "no partition is in the pending phase; a switch to object-first storage cannot be aborted once the partition's seal offset is committed")
+				return tiers.E(tiers.InvalidRequest, "abort switch", topic, "no partition is in the pending phase: the switch to object-first storage was not started, or has passed the point where it can be aborted")
 			}
 			for i, p := range t.Partitions {
 				if isPending(p) {
@@ -204,9 +204,9 @@ func (b *Broker) Reseal(ctx context.Context, topic string, index int32, to tiers
 		o := s.state.Load().owner
 		switch covered := t.PruneBound(); {
 		case to != covered && (o == nil || !o.EndsBatchAt(to)):
-			return tiers.E(tiers.InvalidRequest, "", "", "offset %d is neither a batch boundary in this node's log nor the end of the uploaded records, which is %d", to, covered)
+			return tiers.E(tiers.InvalidRequest, "", "", "the new seal offset (where object-first storage begins) must be a batch boundary in this node's log or the end of the uploaded records; offset %d is neither, and the uploaded records end at %d", to, covered)
 		case !acceptLoss:
-			return tiers.E(tiers.InvalidRequest, "", "", "lowering the seal offset discards the records at offsets %s: add --accept-loss to confirm", lost)
+			return tiers.E(tiers.InvalidRequest, "", "", "lowering the seal offset (where object-first storage begins) discards the records at offsets %s: add --accept-loss to confirm", lost)
 		}
 		return b.wal.CloseForReseal(ctx, wal.Partition{ID: s.identity.ID, Gen: p.Gen, Topic: topic, Seal: p.Seal, LeaderEpoch: p.Epoch, LogStart: p.LogStart})
 	})
@@ -252,10 +252,10 @@ func (sw *switcher) override(ctx context.Context, topic string, index int32, dec
 		if next.Leader = sw.o.Node.ID; len(next.Replicas) > 0 {
 			next.InSync = []tiers.NodeID{next.Leader}
 		}
-		sw.o.Log.Warn("applying an operator override to a partition's switch to object-first storage", "partition", place, "phase", next.Seal.Phase.String(), "old_seal_offset", was.Seal.Offset, "seal_offset", next.Seal.Offset, "lost", next.Seal.Lost)
+		sw.o.Log.Warn("applying an operator override to a partition's switch to object-first storage", "partition", place, "phase", next.Seal.Phase.String(), "old_seal_offset", was.Seal.Offset, "seal_offset", next.Seal.Offset, "lost_offsets", next.Seal.Lost)
 		return sw.editSeals(ctx, e.topic, func(t *control.Topic) error {
 			if p := t.Partitions[index]; p.Epoch != was.Epoch || p.LogStart != was.LogStart {
-				return tiers.E(tiers.Conflict, opSwitch, place, "the partition changed concurrently: repeat the request")
+				return tiers.E(tiers.Conflict, opSwitch, place, "the partition's leader epoch or log start offset changed concurrently: repeat the request")
 			}
 			t.Partitions[index] = next
 			return nil

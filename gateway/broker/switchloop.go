@@ -53,7 +53,7 @@ func (sw *switcher) switchLoop(ctx context.Context) {
 			}
 		}
 		if err != nil && !failing && ctx.Err() == nil {
-			sw.o.Log.Warn("updating object-first partitions failed and will be retried", "err", err)
+			sw.o.Log.Warn("advancing a switch to object-first storage or cleaning up deleted object-first topics failed and will be retried", "err", err)
 		}
 		if again, failing = nil, err != nil; waiting || failing {
 			again = time.After(delay)

@@ -50,7 +50,7 @@ func (h *host) withdraw(ctx context.Context, slots []*slot) (err error) {
 		return nil
 	}
 	errs := h.o.Cluster.Apply(ctx, "leave the in-sync replicas", rules)
-	h.o.Log.Warn("removing this node from the in-sync replicas of partitions whose local records may be lost; it will fetch them again", "partitions", len(rules), "failed", len(errs))
+	h.o.Log.Warn("removing this node from the in-sync replicas of partitions whose local records may be lost; it will fetch them again", "partitions", len(rules), "failed_partitions", len(errs))
 	for _, e := range errs {
 		if tiers.KindOf(e) != tiers.UnknownTopicOrPartition {
 			err = e

@@ -106,7 +106,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		case err != nil:
 			return nil, claimError("acquire bucket claim", b, err)
 		case o.Replaces != "" && old.PutID != o.Replaces:
-			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(), "node %d renewed or took the bucket's ownership claim while this node was waiting for it", old.Node)
+			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(), "node %d renewed or took the bucket's ownership claim while this node was waiting for it to expire", old.Node)
 		case old.Cluster != o.Cluster:
 			return nil, tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 				"the bucket belongs to cluster %s (node %d, since %s) and this node to cluster %s: choose another bucket or "+
@@ -123,7 +123,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 				old.Cluster, old.Node, old.At.Format(time.RFC3339), old.Generation)
 		case !old.Released && o.Log != nil:
 			o.Log.Info("taking over the bucket's ownership claim, which the previous process did not release",
-				"bucket", b.String(), "generation", old.Generation, "node", old.Node, "since", old.At.Format(time.RFC3339))
+				"bucket", b.String(), "previous_generation", old.Generation, "previous_node", old.Node, "claim_written_at", old.At.Format(time.RFC3339))
 		}
 		c := &Claim{bucket: b, now: o.Now, rec: ClaimRecord{
 			Cluster: o.Cluster, Generation: old.Generation + 1, Node: o.Node, Instance: o.Instance, Line: old.Line,
@@ -289,8 +289,11 @@ func decodeClaim(raw []byte) (ClaimRecord, error) {
 	if err := json.Unmarshal(body, &rec); err != nil {
 		return ClaimRecord{}, fmt.Errorf("decode the bucket's ownership claim: %w", err)
 	}
-	if rec.Cluster == "" || rec.Generation < 1 {
-		return ClaimRecord{}, fmt.Errorf("invalid claim of cluster %q with generation %d", rec.Cluster, rec.Generation)
+	switch {
+	case rec.Cluster == "":
+		return ClaimRecord{}, fmt.Errorf("the bucket's ownership claim has no cluster id")
+	case rec.Generation < 1:
+		return ClaimRecord{}, fmt.Errorf("the bucket's ownership claim has generation %d; it must be at least 1", rec.Generation)
 	}
 	return rec, nil
 }

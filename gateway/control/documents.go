@@ -99,8 +99,12 @@ func (d Document) Clone() Document {
 // Check returns an error of kind InvalidRequest if d cannot be stored.
 func (d Document) Check(op string) error {
 	switch {
-	case d.Kind == "" || max(len(d.Kind), len(d.Key)) > MaxDocumentName || !utf8.ValidString(d.Kind) || !utf8.ValidString(d.Key):
-		return tiers.E(tiers.InvalidRequest, op, "", "a document needs a kind, and its kind and key must be UTF-8 of at most %d bytes", MaxDocumentName)
+	case d.Kind == "":
+		return tiers.E(tiers.InvalidRequest, op, "", "the control plane document has no kind")
+	case max(len(d.Kind), len(d.Key)) > MaxDocumentName:
+		return tiers.E(tiers.InvalidRequest, op, "", "the kind and the key of a control plane document must each be at most %d bytes", MaxDocumentName)
+	case !utf8.ValidString(d.Kind) || !utf8.ValidString(d.Key):
+		return tiers.E(tiers.InvalidRequest, op, "", "the kind and the key of a control plane document must be valid UTF-8")
 	case len(d.Body) == 0 || len(d.Body) > MaxDocumentBody:
 		return tiers.E(tiers.InvalidRequest, op, d.Kind+"/"+d.Key, "the document's size is %d bytes; it must be 1 to %d", len(d.Body), MaxDocumentBody)
 	}
@@ -133,7 +137,7 @@ func (st State) validDocuments() error {
 			return fmt.Errorf("duplicate document %q", id)
 		}
 		if d.Version < 1 || d.Version > st.DocumentVersion {
-			return fmt.Errorf("document %q has version %d, outside 1 to %d", id, d.Version, st.DocumentVersion)
+			return fmt.Errorf("control plane document %q has version %d; it must be between 1 and the latest document version, %d", id, d.Version, st.DocumentVersion)
 		}
 		seen[id] = true
 	}

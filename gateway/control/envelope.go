@@ -67,7 +67,7 @@ func (k envelopeKind) open(b []byte) ([]byte, error) {
 	head := binary.BigEndian.Uint16(b[6:])
 	flags := binary.BigEndian.Uint32(b[8:])
 	if head < envelopeHeader || int(head) > len(b) {
-		return nil, fmt.Errorf("invalid header length %d in an object of %d bytes", head, len(b))
+		return nil, fmt.Errorf("the header length %d must be between %d and the object's size, %d bytes", head, envelopeHeader, len(b))
 	}
 	if flags&0xffff&^flagZstd != 0 {
 		return nil, tiers.E(tiers.UnsupportedVersion, "", "", "header flags %#x were written by a newer release: upgrade Strandline", flags)

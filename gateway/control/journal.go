@@ -95,7 +95,7 @@ func (j *Journal) Publish(ctx context.Context, rev Rev) error {
 		j.raisePublished(o[len(o)-1].Rev) // a concurrent snapshot may have published more
 	}
 	if j.published.Load() < int64(rev) {
-		return tiers.E(tiers.InvalidRequest, "publish change", j.bucket.String(), "metadata revision %d does not exist", rev)
+		return tiers.E(tiers.InvalidRequest, "publish change", j.bucket.String(), "metadata revision %d cannot be written to the bucket, because the control plane has no such revision", rev)
 	}
 	return nil
 }
@@ -159,19 +159,36 @@ func decodeChanges(raw []byte) ([]Change, error) {
 	}
 	if d.Topic != nil {
 		c := Change{Rev: d.Rev, Deleted: d.Deleted, Topic: d.Topic.topic()}
-		if c.Rev < 1 || c.Topic.ID.IsZero() || len(d.Raised) > 0 {
-			return nil, fmt.Errorf("invalid metadata journal entry: change %d of topic %s also lists %d log start offsets", c.Rev, c.Topic.ID, len(d.Raised))
+		switch {
+		case c.Rev < 1:
+			return nil, fmt.Errorf("invalid metadata journal entry: revision %d must be at least 1", c.Rev)
+		case c.Topic.ID.IsZero():
+			return nil, fmt.Errorf("invalid metadata journal entry: the topic in change %d has no id", c.Rev)
+		case len(d.Raised) > 0:
+			return nil, fmt.Errorf("invalid metadata journal entry: change %d has both a topic (%s) and log start offsets; only one is allowed", c.Rev, c.Topic.ID)
 		}
 		return []Change{c}, nil
 	}
 	first := d.Rev - Rev(len(d.Raised)) + 1
-	if first < 1 || len(d.Raised) == 0 || d.Deleted {
-		return nil, fmt.Errorf("invalid metadata journal entry: change %d has no topic and lists %d log start offsets", d.Rev, len(d.Raised))
+	switch {
+	case len(d.Raised) == 0:
+		return nil, fmt.Errorf("invalid metadata journal entry: change %d has neither a topic nor log start offsets", d.Rev)
+	case first < 1:
+		return nil, fmt.Errorf("invalid metadata journal entry: its log start offset changes begin at revision %d, which must be at least 1", first)
+	case d.Deleted:
+		return nil, fmt.Errorf("invalid metadata journal entry: change %d is a topic deletion but has no topic", d.Rev)
 	}
 	out := make([]Change, len(d.Raised))
 	for i, r := range d.Raised {
-		if r.Topic.IsZero() || r.Index < 0 || r.Gen < 1 || r.LogStart < 0 {
-			return nil, fmt.Errorf("invalid metadata journal entry: change %d sets log start offset %d for partition %s-%d, history generation %d", first+Rev(i), r.LogStart, r.Topic, r.Index, r.Gen)
+		switch {
+		case r.Topic.IsZero():
+			return nil, fmt.Errorf("invalid metadata journal entry: change %d sets a log start offset but has no topic id", first+Rev(i))
+		case r.Index < 0:
+			return nil, fmt.Errorf("invalid metadata journal entry: change %d has the negative partition index %d", first+Rev(i), r.Index)
+		case r.Gen < 1:
+			return nil, fmt.Errorf("invalid metadata journal entry: change %d has history generation %d; it must be at least 1", first+Rev(i), r.Gen)
+		case r.LogStart < 0:
+			return nil, fmt.Errorf("invalid metadata journal entry: change %d sets the negative log start offset %d", first+Rev(i), r.LogStart)
 		}
 		out[i] = Change{Rev: first + Rev(i), Raised: &Raised{tiers.PartitionID{Topic: r.Topic, Index: r.Index}, r.Gen, r.LogStart}}
 	}

@@ -122,7 +122,7 @@ func applyChanges(ctx context.Context, b remote.Bucket, st *State, used snapshot
 		_, corrupt, err := remote.ReadSound(ctx, b, changeKey(c.rev, c.generation), maxObject, func(raw []byte) (err error) {
 			changes, err = decodeChanges(raw)
 			if n := len(changes); err == nil && changes[n-1].Rev != c.rev {
-				err = fmt.Errorf("the journal object ends with revision %d, which does not match its key", changes[n-1].Rev)
+				err = fmt.Errorf("the journal object ends with revision %d, but its object key names revision %d", changes[n-1].Rev, c.rev)
 			}
 			return err
 		})

@@ -39,9 +39,11 @@ func CheckReplace(f partition.Fence, s tiers.RemoteSegment, old *tiers.RemoteSeg
 	switch {
 	case old == nil || old.State != tiers.CopyFinished || old.Partition != s.Partition || old.Gen != s.Gen:
 		return tiers.E(tiers.Conflict, op, place, "a segment that compaction was replacing is no longer part of the log")
-	case old.Base < s.Base || old.End > s.End || old.Generation >= s.Generation:
-		return tiers.E(tiers.Conflict, op, place, "compacted segment [%d,%d) of rewrite generation %d cannot replace segment [%d,%d) of rewrite generation %d",
-			s.Base, s.End, s.Generation, old.Base, old.End, old.Generation)
+	case old.Base < s.Base || old.End > s.End:
+		return tiers.E(tiers.Conflict, op, place, "compacted segment [%d,%d) cannot replace segment [%d,%d), because it does not cover all of its offsets", s.Base, s.End, old.Base, old.End)
+	case old.Generation >= s.Generation:
+		return tiers.E(tiers.Conflict, op, place, "compacted segment [%d,%d) cannot replace segment [%d,%d), because it is not from a later compaction: its rewrite generation %d must be above %d",
+			s.Base, s.End, old.Base, old.End, s.Generation, old.Generation)
 	}
 	return nil
 }

@@ -95,7 +95,7 @@ func (t NewTopic) Check() error {
 // CheckConfigs checks a topic's settings against the size limits. It does not interpret them.
 func CheckConfigs(op, place string, configs map[string]string) error {
 	if len(configs) > MaxConfigs {
-		return tiers.E(tiers.InvalidConfig, op, place, "%d settings exceed the limit of %d", len(configs), MaxConfigs)
+		return tiers.E(tiers.InvalidConfig, op, place, "the topic has %d settings; at most %d are allowed", len(configs), MaxConfigs)
 	}
 	size := 0
 	for k, v := range configs {
@@ -105,7 +105,7 @@ func CheckConfigs(op, place string, configs map[string]string) error {
 		size += len(k) + len(v)
 	}
 	if size > MaxConfigBytes {
-		return tiers.E(tiers.InvalidConfig, op, place, "settings of %d bytes exceed the limit of %d", size, MaxConfigBytes)
+		return tiers.E(tiers.InvalidConfig, op, place, "the topic's settings total %d bytes; at most %d are allowed", size, MaxConfigBytes)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func CheckConfigs(op, place string, configs map[string]string) error {
 // CheckCount checks that a topic's partition count may grow to n.
 func CheckCount(place string, has int, n int32) error {
 	if int(n) <= has || n > MaxPartitions {
-		return tiers.E(tiers.InvalidPartitions, "add partitions", place, "%d partitions requested: the count must be above the current %d and at most %d", n, has, MaxPartitions)
+		return tiers.E(tiers.InvalidPartitions, "add partitions", place, "the requested partition count %d must be above the current %d and at most %d", n, has, MaxPartitions)
 	}
 	return nil
 }
@@ -128,11 +128,11 @@ func CheckFence(op string, f partition.Fence, row Partition, ok bool, leaderEpoc
 	case f.Gen != row.Gen:
 		return tiers.E(tiers.StaleFence, op, place, "the partition was purged: history generation %d was replaced by %d", f.Gen, row.Gen)
 	case f.Epoch != row.Epoch:
-		return tiers.E(tiers.StaleFence, op, place, "leader epoch %d was replaced by %d", f.Epoch, row.Epoch)
+		return tiers.E(tiers.StaleFence, op, place, "the request is from leader epoch %d, but the partition is in leader epoch %d", f.Epoch, row.Epoch)
 	case f.NodeEpoch == 0:
-		return tiers.E(tiers.StaleFence, op, place, "the request's fencing token has no node epoch, so it was not made through a node session")
+		return tiers.E(tiers.StaleFence, op, place, "the request has no node epoch: a node must register with the control plane before it writes")
 	case f.NodeEpoch != leaderEpoch:
-		return tiers.E(tiers.StaleFence, op, place, "node epoch %d was replaced by %d: node %d restarted", f.NodeEpoch, leaderEpoch, row.Leader)
+		return tiers.E(tiers.StaleFence, op, place, "the leader, node %d, restarted after it sent the request: node epoch %d was replaced by %d", row.Leader, f.NodeEpoch, leaderEpoch)
 	}
 	return nil
 }
@@ -208,8 +208,16 @@ func CheckGroup(op string, g Group) error {
 	switch {
 	case g.ID == "" || len(g.ID) > MaxGroupID:
 		return tiers.E(tiers.InvalidRequest, op, "", "the group id must be 1 to %d bytes, got %d", MaxGroupID, len(g.ID))
-	case g.Generation < 0 || g.Size < 0 || (g.Size == 0) != (len(g.Members) == 0) || len(g.ProtocolType) > MaxGroupID:
-		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "invalid group state: generation %d with %d members in %d bytes", g.Generation, g.Size, len(g.Members))
+	case g.Generation < 0:
+		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "the group generation %d is negative", g.Generation)
+	case g.Size < 0:
+		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "the member count %d is negative", g.Size)
+	case g.Size == 0 && len(g.Members) > 0:
+		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "the member count is 0, but the member metadata is not empty")
+	case g.Size > 0 && len(g.Members) == 0:
+		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "the member count is %d, but the member metadata is empty", g.Size)
+	case len(g.ProtocolType) > MaxGroupID:
+		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "the protocol type must be at most %d bytes, got %d", MaxGroupID, len(g.ProtocolType))
 	case len(g.Members) > MaxGroupMembers:
 		return tiers.E(tiers.InvalidRequest, op, "group "+g.ID, "member metadata of %d bytes exceeds the limit of %d", len(g.Members), MaxGroupMembers)
 	}
@@ -230,7 +238,7 @@ func (t *Topic) Purge(to map[int32]tiers.HistoryGen) ([]int32, error) {
 		case to[i] <= p.Gen:
 			continue
 		case to[i] > p.Gen+1:
-			return nil, tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d is at history generation %d, so a purge must advance it to %d, not %d", i, p.Gen, p.Gen+1, to[i])
+			return nil, tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d is at history generation %d, and each purge adds one: the request must specify %d, not %d", i, p.Gen, p.Gen+1, to[i])
 		}
 		var err error
 		if p.Seal, err = p.Seal.AfterPurge(p.Epoch + 1); err != nil {
@@ -292,7 +300,7 @@ func CheckReplicas(place string, n int, replicas [][]tiers.NodeID, known func(ti
 		return nil
 	}
 	if len(replicas) != n {
-		return tiers.E(tiers.InvalidReplicaAssignment, op, place, "the replica assignment covers %d partitions, expected %d", len(replicas), n)
+		return tiers.E(tiers.InvalidReplicaAssignment, op, place, "the number of partitions in the replica assignment is %d, expected %d", len(replicas), n)
 	}
 	for i, nodes := range replicas {
 		for j, node := range nodes {
@@ -342,8 +350,10 @@ func (t *Topic) SetInSync(f partition.Fence, in []partition.Member, life func(ti
 	var out []tiers.NodeID
 	for _, m := range in {
 		switch {
-		case !slices.Contains(p.Replicas, m.Node) || slices.Contains(out, m.Node):
-			return false, tiers.E(tiers.InvalidRequest, op, f.Partition.String(), "node %d is listed twice or is not one of the replicas %v", m.Node, p.Replicas)
+		case !slices.Contains(p.Replicas, m.Node):
+			return false, tiers.E(tiers.InvalidRequest, op, f.Partition.String(), "node %d is not one of the replicas %v", m.Node, p.Replicas)
+		case slices.Contains(out, m.Node):
+			return false, tiers.E(tiers.InvalidRequest, op, f.Partition.String(), "node %d is listed twice in the proposed in-sync replicas", m.Node)
 		case m.Node != p.Leader && m.Epoch != life(m.Node):
 			return false, tiers.E(tiers.Conflict, op, f.Partition.String(), "node %d restarted after its last fetch and must catch up again", m.Node)
 		}
@@ -401,7 +411,7 @@ func CheckAfter(after, floor, rev Rev) error {
 	case after < floor:
 		return tiers.E(tiers.Conflict, op, "", "metadata changes up to revision %d were removed from the change log: reload the topics", floor)
 	case after > rev:
-		return tiers.E(tiers.Conflict, op, "", "revision %d is ahead of the latest revision %d: this is an older copy of the control plane", after, rev)
+		return tiers.E(tiers.Conflict, op, "", "this node has seen metadata revision %d, but the control plane ends at revision %d, so it is an older copy of the control plane", after, rev)
 	}
 	return nil
 }
@@ -409,7 +419,7 @@ func CheckAfter(after, floor, rev Rev) error {
 // CheckTrim returns nil if changes up to a revision may be trimmed.
 func CheckTrim(upTo, rev Rev) error {
 	if upTo < 0 || upTo > rev {
-		return tiers.E(tiers.InvalidRequest, "trim changes", "", "metadata revision %d is outside the valid range [0,%d]", upTo, rev)
+		return tiers.E(tiers.InvalidRequest, "trim the metadata change log", "", "metadata revision %d is outside the valid range [0,%d]", upTo, rev)
 	}
 	return nil
 }

@@ -74,9 +74,9 @@ func FinishCopy(f partition.Fence, row *tiers.RemoteSegment, s tiers.RemoteSegme
 	}
 	switch {
 	case row.Partition != s.Partition || row.Gen != s.Gen || row.Base != s.Base || row.End != s.End || !slices.Equal(row.Epochs, s.Epochs):
-		return s, false, tiers.E(tiers.Conflict, op, place, "the segment differs from the one whose upload was started: offsets [%d,%d), leader epochs %s, partition %s, history generation %d", row.Base, row.End, row.Epochs, row.Partition, row.Gen)
+		return s, false, tiers.E(tiers.Conflict, op, place, "the segment differs from the one whose upload was started, which has offsets [%d,%d), leader epochs %s, partition %s, history generation %d", row.Base, row.End, row.Epochs, row.Partition, row.Gen)
 	case !row.State.CanMove(tiers.CopyFinished):
-		return s, false, tiers.E(tiers.Conflict, op, place, "the segment is in state %s, which does not allow this operation", row.State)
+		return s, false, tiers.E(tiers.Conflict, op, place, "the segment is in state %s, so its upload cannot be finished", row.State)
 	case row.State == tiers.CopyFinished && !sameFacts(*row, s):
 		return s, false, tiers.E(tiers.Conflict, op, place, "the upload was already finished with different metadata")
 	}
@@ -93,7 +93,7 @@ func StartDelete(f partition.Fence, id tiers.SegmentID, row *tiers.RemoteSegment
 		return false, err
 	}
 	if !row.State.CanMove(tiers.DeleteStarted) {
-		return false, tiers.E(tiers.Conflict, op, segmentPlace(f, id), "the segment is in state %s, which does not allow this operation", row.State)
+		return false, tiers.E(tiers.Conflict, op, segmentPlace(f, id), "the segment is in state %s, so its deletion cannot be started", row.State)
 	}
 	return row.State != tiers.DeleteStarted, nil
 }
@@ -118,11 +118,13 @@ func checkFacts(op, place string, f partition.Fence, s tiers.RemoteSegment) erro
 	case s.ID == tiers.SegmentID{}:
 		return tiers.E(tiers.InvalidRequest, op, place, "the segment has no id")
 	case s.Partition != f.Partition || s.Gen != f.Gen:
-		return tiers.E(tiers.InvalidRequest, op, place, "the segment belongs to another partition or history: %s, history generation %d", s.Partition, s.Gen)
+		return tiers.E(tiers.InvalidRequest, op, place, "the segment belongs to partition %s, history generation %d, but the request is for partition %s, history generation %d", s.Partition, s.Gen, f.Partition, f.Gen)
 	case len(s.Epochs) > MaxLineage:
 		return tiers.E(tiers.InvalidRequest, op, place, "the segment has %d leader epochs; at most %d are allowed", len(s.Epochs), MaxLineage)
-	case s.Size < 0 || s.MetaSize < 0:
-		return tiers.E(tiers.InvalidRequest, op, place, "invalid object sizes: %d bytes of records and %d bytes of metadata", s.Size, s.MetaSize)
+	case s.Size < 0:
+		return tiers.E(tiers.InvalidRequest, op, place, "the segment's size %d is negative", s.Size)
+	case s.MetaSize < 0:
+		return tiers.E(tiers.InvalidRequest, op, place, "the size %d of the segment's metadata object is negative", s.MetaSize)
 	}
 	if err := s.Valid(); err != nil {
 		return tiers.E(tiers.InvalidRequest, op, place, "%w", err)
@@ -134,7 +136,7 @@ func checkFacts(op, place string, f partition.Fence, s tiers.RemoteSegment) erro
 // deleted.
 func ownRow(op string, f partition.Fence, row *tiers.RemoteSegment) error {
 	if row.Partition != f.Partition || row.Gen > f.Gen {
-		return tiers.E(tiers.Conflict, op, segmentPlace(f, row.ID), "the segment belongs to another partition or history: %s, history generation %d", row.Partition, row.Gen)
+		return tiers.E(tiers.Conflict, op, segmentPlace(f, row.ID), "the segment belongs to partition %s, history generation %d, but the request is for partition %s, history generation %d", row.Partition, row.Gen, f.Partition, f.Gen)
 	}
 	return nil
 }

@@ -43,8 +43,8 @@ func (s *Slots) Take(node tiers.NodeID, seen map[int]int64) ([]int, error) {
 // CheckSlot returns nil if a session holds the slot of a group whose rows it changes.
 func CheckSlot(op, group string, s Session, now Slot) error {
 	if s.SlotEpoch != now.Epoch {
-		return tiers.E(tiers.NotCoordinator, op, "group "+group, "the group's coordinator (slot %d) moved to node %d in epoch %d; this write from epoch %d of node %d is rejected",
-			SlotOf(group), now.Holder, now.Epoch, s.SlotEpoch, s.Node)
+		return tiers.E(tiers.NotCoordinator, op, "group "+group, "the write from node %d in coordinator epoch %d is rejected: the group's coordinator moved to node %d in epoch %d (coordinator slot %d)",
+			s.Node, s.SlotEpoch, now.Holder, now.Epoch, SlotOf(group))
 	}
 	return nil
 }

@@ -69,8 +69,15 @@ func (st State) valid() error {
 	if _, err := tiers.ParseTopicID(st.Cluster); err != nil || len(st.Cluster) != 22 {
 		return fmt.Errorf("cluster id %q is invalid: expected 22 base64 characters", st.Cluster)
 	}
-	if st.Rev < 0 || st.NextProducer < 0 || st.NextEpoch < 0 || st.Snapshots < 0 {
-		return fmt.Errorf("revision %d, next producer id %d, next leader epoch %d or number of snapshots %d is negative", st.Rev, st.NextProducer, st.NextEpoch, st.Snapshots)
+	switch {
+	case st.Rev < 0:
+		return fmt.Errorf("the metadata revision %d is negative", st.Rev)
+	case st.NextProducer < 0:
+		return fmt.Errorf("the next producer id %d is negative", st.NextProducer)
+	case st.NextEpoch < 0:
+		return fmt.Errorf("the next leader epoch %d is negative", st.NextEpoch)
+	case st.Snapshots < 0:
+		return fmt.Errorf("the number of snapshots %d is negative", st.Snapshots)
 	}
 	topics := make(map[tiers.TopicID][]Partition, len(st.Topics))
 	names := make(map[string]string, len(st.Topics))
@@ -82,7 +89,7 @@ func (st State) valid() error {
 			return fmt.Errorf("duplicate topic id %s", t.ID)
 		}
 		if other, twice := names[ClashKey(t.Name)]; twice {
-			return fmt.Errorf("topic names %q and %q collide", other, t.Name)
+			return fmt.Errorf("topic names %q and %q collide: they must differ in more than . and _", other, t.Name)
 		}
 		topics[t.ID], names[ClashKey(t.Name)] = t.Partitions, t.Name
 	}
@@ -115,22 +122,40 @@ func (st State) validGroups() error {
 func (t Topic) valid(rev Rev) error {
 	n := len(t.Partitions)
 	if n > MaxPartitions {
-		return fmt.Errorf("topic %q has an invalid partition count, %d", t.Name, n)
+		return fmt.Errorf("topic %q has %d partitions; at most %d are allowed", t.Name, n, MaxPartitions)
 	}
 	if err := (NewTopic{ID: t.ID, Name: t.Name, Partitions: int32(n), Configs: t.Configs}).Check(); err != nil {
 		return err
 	}
-	if ReservedTopicID(t.ID) || t.Rev < 1 || t.Rev > rev {
-		return fmt.Errorf("topic %q has an invalid id or revision: id %s, revision %d, latest revision %d", t.Name, t.ID, t.Rev, rev)
+	switch {
+	case ReservedTopicID(t.ID):
+		return fmt.Errorf("topic %q has the reserved id %s", t.Name, t.ID)
+	case t.Rev < 1 || t.Rev > rev:
+		return fmt.Errorf("topic %q has metadata revision %d; it must be between 1 and the latest revision, %d", t.Name, t.Rev, rev)
 	}
 	for i, p := range t.Partitions {
-		if err := cmp.Or(p.validReplicas(), p.Seal.Valid(p.Epoch)); err != nil {
+		if err := cmp.Or(p.validReplicas(), p.Seal.Valid(p.Epoch), p.validNumbers(i)); err != nil {
 			return fmt.Errorf("topic %q has invalid metadata for partition %d: %w", t.Name, i, err)
 		}
-		if int(p.Index) != i || p.Gen < 1 || p.Epoch < 0 || p.Epoch == math.MaxInt32 || p.FirstEpoch < 0 || p.FirstEpoch > p.Epoch || p.LogStart < 0 || p.Leader < 0 {
-			return fmt.Errorf("topic %q: partition entry %d is invalid: index %d, history generation %d, leader %d, leader epoch %d, first epoch %d, log start offset %d",
-				t.Name, i, p.Index, p.Gen, p.Leader, p.Epoch, p.FirstEpoch, p.LogStart)
-		}
+	}
+	return nil
+}
+
+// validNumbers checks the numeric fields of the partition at position i of its topic.
+func (p Partition) validNumbers(i int) error {
+	switch {
+	case int(p.Index) != i:
+		return fmt.Errorf("the entry has index %d, which does not match its position", p.Index)
+	case p.Gen < 1:
+		return fmt.Errorf("history generation %d must be at least 1", p.Gen)
+	case p.Epoch < 0 || p.Epoch == math.MaxInt32:
+		return fmt.Errorf("leader epoch %d must be between 0 and %d", p.Epoch, math.MaxInt32-1)
+	case p.FirstEpoch < 0 || p.FirstEpoch > p.Epoch:
+		return fmt.Errorf("the first leader epoch %d must be between 0 and the current leader epoch, %d", p.FirstEpoch, p.Epoch)
+	case p.LogStart < 0:
+		return fmt.Errorf("log start offset %d is negative", p.LogStart)
+	case p.Leader < 0:
+		return fmt.Errorf("the leader's node id %d is negative", p.Leader)
 	}
 	return nil
 }
@@ -140,13 +165,19 @@ func (p Partition) validReplicas() error {
 		return nil
 	}
 	for i, n := range p.Replicas {
-		if n < 0 || slices.Contains(p.Replicas[:i], n) {
-			return fmt.Errorf("invalid replicas %v", p.Replicas)
+		switch {
+		case n < 0:
+			return fmt.Errorf("the replicas %v include a negative node id", p.Replicas)
+		case slices.Contains(p.Replicas[:i], n):
+			return fmt.Errorf("the replicas %v list node %d twice", p.Replicas, n)
 		}
 	}
 	for i, n := range p.InSync {
-		if !slices.Contains(p.Replicas, n) || slices.Contains(p.InSync[:i], n) {
-			return fmt.Errorf("invalid ISR %v for replicas %v", p.InSync, p.Replicas)
+		switch {
+		case !slices.Contains(p.Replicas, n):
+			return fmt.Errorf("node %d is in the ISR %v but is not one of the replicas %v", n, p.InSync, p.Replicas)
+		case slices.Contains(p.InSync[:i], n):
+			return fmt.Errorf("the ISR %v lists node %d twice", p.InSync, n)
 		}
 	}
 	if !slices.Contains(p.InSync, p.Leader) {
@@ -158,18 +189,30 @@ func (p Partition) validReplicas() error {
 func (st State) validSegments(topics map[tiers.TopicID][]Partition) error {
 	ids := make(map[tiers.SegmentID]bool, len(st.Segments))
 	for _, s := range st.Segments {
-		if ids[s.ID] || s.ID == (tiers.SegmentID{}) {
-			return fmt.Errorf("segment id %s is zero or a duplicate", s.ID)
+		switch {
+		case s.ID == (tiers.SegmentID{}):
+			return fmt.Errorf("a segment of partition %s has no id", s.Partition)
+		case ids[s.ID]:
+			return fmt.Errorf("duplicate segment id %s", s.ID)
 		}
 		ids[s.ID] = true
 		if s.State < tiers.CopyStarted || s.State > tiers.DeleteStarted {
-			return fmt.Errorf("segment %s has invalid state %s", s.ID, s.State)
+			return fmt.Errorf("segment %s has state %s, which is not a valid state for a stored segment", s.ID, s.State)
 		}
 		if err := s.Valid(); err != nil {
 			return err
 		}
-		if s.Size < 0 || s.MetaSize < 0 || len(s.Epochs) > MaxLineage || s.Gen < 1 || s.Partition.Index < 0 {
-			return fmt.Errorf("segment %s has an invalid field: size %d, metadata size %d, %d leader epochs, history generation %d, partition %s", s.ID, s.Size, s.MetaSize, len(s.Epochs), s.Gen, s.Partition)
+		switch {
+		case s.Size < 0:
+			return fmt.Errorf("segment %s has the negative size %d", s.ID, s.Size)
+		case s.MetaSize < 0:
+			return fmt.Errorf("segment %s has a metadata object of the negative size %d", s.ID, s.MetaSize)
+		case len(s.Epochs) > MaxLineage:
+			return fmt.Errorf("segment %s has %d leader epochs; at most %d are allowed", s.ID, len(s.Epochs), MaxLineage)
+		case s.Gen < 1:
+			return fmt.Errorf("segment %s has history generation %d; it must be at least 1", s.ID, s.Gen)
+		case s.Partition.Index < 0:
+			return fmt.Errorf("segment %s has the negative partition index %d", s.ID, s.Partition.Index)
 		}
 		parts, ok := topics[s.Partition.Topic]
 		switch {

@@ -197,7 +197,7 @@ func (c *Coordinator) sift(ctx context.Context, rows []pending, errs []error) []
 		}
 		if err := control.CheckCommitOf("commit offset", p.row, now, ok); err != nil {
 			if p.again != tiers.Other {
-				err = tiers.E(p.again, "commit offset", "group "+p.row.Group, "join again: %w", err)
+				err = tiers.E(p.again, "commit offset", "group "+p.row.Group, "the commit was rejected, and the consumer must join again: %w", err)
 			}
 			p.reject(errs, err)
 			continue

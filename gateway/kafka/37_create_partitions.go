@@ -68,7 +68,7 @@ func (s *Server) checkAssignment(t *kmsg.CreatePartitionsRequestTopic) error {
 	}
 	if more := int(t.Count) - len(now.Partitions); more > 0 && more != len(t.Assignment) {
 		return tiers.E(tiers.InvalidReplicaAssignment, "create partitions", t.Topic,
-			"the request has %d replica assignments for %d new partitions", len(t.Assignment), more)
+			"the number of replica assignments (%d) must equal the number of new partitions (%d)", len(t.Assignment), more)
 	}
 	self := int32(s.dir.Node().ID)
 	for _, a := range t.Assignment {

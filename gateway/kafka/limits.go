@@ -1,7 +1,7 @@
 package kafka
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"time"
 
@@ -78,15 +78,37 @@ func (l Limits) withDefaults() Limits {
 
 // valid checks that the limits are consistent.
 func (l Limits) valid() error {
-	switch {
-	case l.MaxRequestBytes < 0 || l.MaxControlBytes < 0 || l.MaxPartitions < 0 || l.FetchMaxBytes < 0 || l.ReplicaMaxBytes < 0 || l.FetchSessions < 0 ||
-		l.OffsetMetadataBytes < 0 || l.MaxConnections < 0 || l.MaxConnectionsPerIP < 0 || l.InFlightResponseBytes < 0:
-		return errors.New("size and count limits must not be negative")
-	case l.MaxRequestBytes > l.InFlightRequestBytes:
+	if err := cmp.Or(
+		notNegative("MaxRequestBytes", l.MaxRequestBytes),
+		notNegative("MaxControlBytes", l.MaxControlBytes),
+		notNegative("MaxPartitions", l.MaxPartitions),
+		notNegative("FetchMaxBytes", l.FetchMaxBytes),
+		notNegative("ReplicaMaxBytes", l.ReplicaMaxBytes),
+		notNegative("FetchSessions", l.FetchSessions),
+		notNegative("OffsetMetadataBytes", l.OffsetMetadataBytes),
+		notNegative("MaxConnections", l.MaxConnections),
+		notNegative("MaxConnectionsPerIP", l.MaxConnectionsPerIP),
+		notNegative("InFlightResponseBytes", l.InFlightResponseBytes),
+		notNegative("MaxFetchWait", l.MaxFetchWait),
+		notNegative("FirstRequestTimeout", l.FirstRequestTimeout),
+		notNegative("SignInTimeout", l.SignInTimeout),
+		notNegative("SessionLifetime", l.SessionLifetime),
+		notNegative("IdleTimeout", l.IdleTimeout),
+		notNegative("FrameTimeout", l.FrameTimeout),
+		notNegative("WriteTimeout", l.WriteTimeout),
+	); err != nil {
+		return err
+	}
+	if l.MaxRequestBytes > l.InFlightRequestBytes {
 		return fmt.Errorf("socket.request.max.bytes = %d exceeds the %d bytes for requests in flight; lower kafka.max_request_bytes or raise kafka.in_flight_request_bytes",
 			l.MaxRequestBytes, l.InFlightRequestBytes)
-	case l.MaxFetchWait < 0 || l.FirstRequestTimeout < 0 || l.SignInTimeout < 0 || l.SessionLifetime < 0 || l.IdleTimeout < 0 || l.FrameTimeout < 0 || l.WriteTimeout < 0:
-		return errors.New("time limits must not be negative")
+	}
+	return nil
+}
+
+func notNegative[N ~int | ~int32 | ~int64](name string, limit N) error {
+	if limit < 0 {
+		return fmt.Errorf("%s is %v; it must not be negative", name, limit)
 	}
 	return nil
 }

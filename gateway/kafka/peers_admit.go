@@ -83,7 +83,7 @@ func (c *conn) challenge() (tiers.NodeID, error) {
 	err := c.serveOne(keySASLHandshake, func(r kmsg.Request) (kmsg.Response, error) {
 		if requested, _ := r.(*kmsg.SASLHandshakeRequest); requested.Mechanism != proofMechanism {
 			offer.ErrorCode = codeUnsupportedMechanism
-			return offer, errors.New("unsupported mechanism: " + requested.Mechanism)
+			return offer, errors.New("the peer requested an unsupported SASL mechanism: " + requested.Mechanism)
 		}
 		return offer, nil
 	})

@@ -132,7 +132,7 @@ func (c *Catalog) updateAllHealth(edit func(*topicHealth)) error {
 func (c *Catalog) tryUpdateHealth(topic string, edit func(*topicHealth)) (ok bool) {
 	err := c.updateHealth(topic, edit)
 	if err != nil && c.life.Err() == nil {
-		c.o.Log.Warn("failed to access the policy state in the control plane", "topic", topic, "err", err)
+		c.o.Log.Warn("failed to read or update the failure history of the topic's policies in the control plane", "topic", topic, "err", err)
 	}
 	return err == nil
 }

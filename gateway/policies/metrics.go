@@ -27,7 +27,7 @@ func newMetrics(reg prometheus.Registerer) metrics {
 		calls:        counter("calls_total", "Policy invocations, by result: ok or the failure class.", "policy", "result"),
 		seconds:      counter("seconds_total", "Time spent in policy invocations, including the wait for an execution slot.", "policy"),
 		fuel:         counter("fuel_total", "Execution budget (fuel) used by policies, about one unit per WebAssembly instruction.", "policy"),
-		own:          counter("counter_total", "Counters that policies declare in their manifests.", "policy", "name"),
+		own:          counter("counter_total", "Custom counters that policies declare in their manifests and increment, by policy and counter name.", "policy", "name"),
 		droppedLines: counter("log_lines_left_out_total", "Policy log lines dropped because an invocation exceeded its logging limit.", "policy"),
 		dropped: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "strandline_policy_journal_left_out_total", Help: "Policy journal entries dropped because the queue was full or a write failed.",

@@ -148,7 +148,7 @@ func (c *Catalog) read(ctx context.Context, digest string) (module []byte, err e
 	}
 	_, corrupt, err := remote.ReadSound(ctx, b, keyOf(digest), wasm.MaxModule, func(raw []byte) error {
 		if got := wasm.DigestOf(raw); got != digest {
-			return fmt.Errorf("the content has digest %s", got)
+			return fmt.Errorf("the stored bytes do not match the module's digest: they have digest %s", got)
 		}
 		module = raw
 		return nil

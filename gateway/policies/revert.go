@@ -126,7 +126,7 @@ func (c *Catalog) rollBack(revert Revert, in invocation, pass *plugins.Pass, cau
 	}
 	restored := to != partition.Policy{}
 	if restored {
-		c.o.Log.Error("rolled back a policy that failed after activation", "topic", in.Topic, "kind", in.kind, "policy", in.Module, "restored", to.Module, "err", cause)
+		c.o.Log.Error("rolled back a policy that failed after activation", "topic", in.Topic, "kind", in.kind, "policy", in.Module, "restored_policy", to.Module, "err", cause)
 		c.noteFailure(in, pass, plugins.ClassOf(cause), fmt.Errorf("rolled back to %s after %d failures: %w", to.Module, maxTrialFailures+1, cause))
 	}
 	c.tryUpdateHealth(in.Topic, func(h *topicHealth) {

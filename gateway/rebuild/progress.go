@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"sync/atomic"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // Progress tracks a running rebuild. The zero value is ready, and is safe for concurrent use.
@@ -18,7 +20,7 @@ func (p *Progress) enter(step string) { p.step.Store(&step) }
 func (p *Progress) String() string {
 	step, checked := *cmp.Or(p.step.Load(), new("checking the bucket")), p.checked.Load()
 	if found := p.found.Load(); found > 0 {
-		return fmt.Sprintf("%s: %d of %d segments checked", step, checked, found)
+		return fmt.Sprintf("%s: %d of %s checked", step, checked, human.Count(found, "segment"))
 	}
 	return step
 }

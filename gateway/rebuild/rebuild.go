@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/wal"
@@ -130,7 +131,7 @@ func CheckEmpty(ctx context.Context, s control.Store) error {
 	}
 	if len(st.Topics) > 0 || len(st.Segments) > 0 || st.Rev > 0 {
 		return tiers.E(tiers.Conflict, "rebuild", "",
-			"the control plane already holds a cluster with %d topics: rebuild into an empty directory or database, or serve this one", len(st.Topics))
+			"the control plane already holds a cluster with %s: rebuild into an empty directory or database, or serve this one", human.Count(len(st.Topics), "topic"))
 	}
 	return nil
 }

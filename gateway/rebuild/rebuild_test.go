@@ -214,7 +214,7 @@ func TestRebuildDryRunChangesNothing(t *testing.T) {
 	before := c.bucket.Keys("")
 	var progress rebuild.Progress
 	st, rep, err := c.rebuild(rebuild.Options{DryRun: true, Progress: &progress})
-	if want := fmt.Sprintf("%d of %[1]d segments checked", rep.Partitions[0].Segments); !strings.HasSuffix(progress.String(), want) {
+	if want := ": 1 of 1 segment checked"; rep.Partitions[0].Segments != 1 || !strings.HasSuffix(progress.String(), want) {
 		t.Errorf("progress %q, want %q", &progress, want)
 	}
 	c.must(err)

@@ -122,7 +122,7 @@ func (r *run) reconcileSealed(t *control.Topic, p *control.Partition, res *plan.
 		r.report.Note("the commit log has no entries for object-first partition %s-%d, which stays offline until you run `strandline topic reopen --accept-loss`", t.Name, p.Index)
 	}
 	if len(lost) > 0 {
-		r.walLoss = append(r.walLoss, fmt.Errorf("offsets %v of %s-%d cannot be read from the WAL", lost, t.Name, p.Index))
+		r.walLoss = append(r.walLoss, fmt.Errorf("offsets %v of %s-%d cannot be read from the WAL objects in the bucket", lost, t.Name, p.Index))
 	}
 	missing := b.Missing(b.WALStart())
 	resume, err := b.Plan(tiers.NoOffset, false)

@@ -250,7 +250,7 @@ func storedVersion(d *db, newest int64) (int64, error) {
 		return 0, err
 	}
 	if reader > newest {
-		return 0, tiers.E(tiers.UnsupportedVersion, "", "", "the control plane has format %d and requires support for format %d; this release supports %d: use the newer binary", version, reader, newest)
+		return 0, tiers.E(tiers.UnsupportedVersion, "", "", "the control plane was written by a newer release in format %d; reading it requires support for format %d, and this release supports up to %d: use the newer binary", version, reader, newest)
 	}
 	return version, nil
 }
@@ -330,7 +330,7 @@ func repair(d *db) error {
 func check(d *db, pragma string) error {
 	return d.each("PRAGMA "+pragma+"(10)", nil, func(st *sqlite3.Stmt) error {
 		if s := st.ColumnText(0); s != "ok" {
-			return tiers.E(tiers.StorageFailed, "", "", "%s: %s: %s", pragma, s, restoreAdvice)
+			return tiers.E(tiers.StorageFailed, "", "", "SQLite's %s found corruption: %s: %s", pragma, s, restoreAdvice)
 		}
 		return nil
 	})

@@ -63,7 +63,7 @@ func (s *Store) checkWAL() error {
 		return s.lost("the write-ahead log is corrupt at byte 0")
 	}
 	if behind := w.commits(at); behind > 1 && !s.o.AcceptLoss {
-		return s.lost("the write-ahead log is corrupt at byte %d, with %d transactions after that point", at, behind)
+		return s.lost("the write-ahead log is corrupt at byte %d, and committed transactions follow that point (%d)", at, behind)
 	}
 	if mismatched, err := d.mismatched(w, at); err != nil {
 		return err

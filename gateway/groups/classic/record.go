@@ -98,8 +98,12 @@ func (g *Group) restore(now time.Time, b []byte) error {
 		return r.err
 	case len(r.b) > 0:
 		return fmt.Errorf("%d unexpected bytes follow the end of the encoded data", len(r.b))
-	case g.state != Completing && g.state != Stable || g.byID[g.leader] == nil || !g.common(Protocol{Name: g.protocol}):
-		return fmt.Errorf("invalid group state %d with leader %q and protocol %q", g.state, g.leader, g.protocol)
+	case g.state != Completing && g.state != Stable:
+		return fmt.Errorf("the stored group state %d is neither CompletingRebalance nor Stable", g.state)
+	case g.byID[g.leader] == nil:
+		return fmt.Errorf("the stored group leader %q is not a member", g.leader)
+	case !g.common(Protocol{Name: g.protocol}):
+		return fmt.Errorf("the stored protocol %q is not supported by every member", g.protocol)
 	}
 	if g.state == Completing {
 		g.syncBy = now.Add(g.rebalanceTimeout())

@@ -55,8 +55,10 @@ func (h *Heartbeat) valid() error {
 		why = "invalid member epoch"
 	case strings.TrimSpace(h.Member) == "":
 		why = "the member id is empty"
-	case len(h.Member) > maxID || len(h.Instance) > maxID:
-		return tiers.E(tiers.InvalidRequest, op, "member", "the member id has %d bytes and group.instance.id has %d; the limit is %d", len(h.Member), len(h.Instance), maxID)
+	case len(h.Member) > maxID:
+		return tiers.E(tiers.InvalidRequest, op, "member", "the member id has %d bytes; the limit is %d", len(h.Member), maxID)
+	case len(h.Instance) > maxID:
+		return tiers.E(tiers.InvalidRequest, op, "member", "group.instance.id has %d bytes; the limit is %d", len(h.Instance), maxID)
 	case h.Epoch == Join && h.Rebalance < 0:
 		why = "a joining member must set a rebalance timeout"
 	case h.Epoch == Join && (h.Owned == nil || len(h.Owned) > 0):
@@ -215,7 +217,7 @@ func (g *Group) joiner(h *Heartbeat) (*member, error) {
 	case m == nil && was != nil && was.epoch != Away:
 		return nil, g.reject(tiers.UnreleasedInstance, op, "group.instance.id %q belongs to member %q, which has not left: give each consumer its own group.instance.id, or wait until that member's session expires", h.Instance, was.Member)
 	case m == nil && was == nil && g.limits.MaxSize > 0 && len(g.members) >= g.limits.MaxSize:
-		return nil, g.reject(tiers.GroupFull, op, "the group has %d members, and the limit is %d (groups.max_size)", len(g.members), g.limits.MaxSize)
+		return nil, g.reject(tiers.GroupFull, op, "the group's member count is %d, and the limit is %d (groups.max_size)", len(g.members), g.limits.MaxSize)
 	case m == nil:
 		return was, nil
 	}

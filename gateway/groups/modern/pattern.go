@@ -50,7 +50,7 @@ func newPattern(text string) (*pattern, error) {
 	}
 	size := instructions(tree)
 	if size > maxRegex {
-		return nil, fmt.Errorf("the pattern expands to %d characters, the limit is %d", size, maxRegex)
+		return nil, fmt.Errorf("the pattern is too complex: with its repetitions written out, it expands to %d characters, and the limit is %d", size, maxRegex)
 	}
 	prog, err := syntax.Compile(tree.Simplify())
 	if err != nil {

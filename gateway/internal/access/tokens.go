@@ -117,7 +117,7 @@ func (t tokens) add(fields []string) error {
 	case scope < ScopeRead:
 		return errors.New("unknown scope")
 	case len(fields) > 3:
-		return errors.New("too many fields")
+		return errors.New("too many fields: a line has at most three")
 	case duplicate:
 		return errors.New("duplicate token")
 	}

@@ -76,7 +76,7 @@ func (m *Member) Failed() <-chan error { return m.failed }
 // fail ends the membership, and returns err.
 func (m *Member) fail(err error) error {
 	if m.life.Err() == nil {
-		m.o.Log.Error("node left the cluster", "err", err)
+		m.o.Log.Error("this node ended its cluster membership after an error and stops serving", "err", err)
 		m.stop(err)
 		select {
 		case m.failed <- err:
@@ -162,7 +162,7 @@ func (m *Member) loop(what string, signal func() <-chan struct{}, step func(cont
 			case err != nil && !failing:
 				m.o.Log.Warn("cluster task failed and will be retried", "task", what, "err", err)
 			case err == nil && failing:
-				m.o.Log.Info("cluster task recovered", "task", what)
+				m.o.Log.Info("cluster task succeeded after earlier failures", "task", what)
 			}
 			if failing = err != nil; failing {
 				wake = nil

@@ -71,8 +71,13 @@ func ElectUnclean() Rule { return (*State).electUnclean }
 // Elect makes an in-sync replica the leader.
 func Elect(id tiers.NodeID) Rule {
 	return func(s *State, p control.Partition) (control.Partition, error) {
-		if !s.eligible(id) || !in(p.InSync)(id) {
-			return p, tiers.E(tiers.Conflict, "", "", "node %d is offline, drained or not in sync", id)
+		switch {
+		case !s.online(id):
+			return p, tiers.E(tiers.Conflict, "", "", "node %d cannot become the leader because it is offline", id)
+		case !s.eligible(id):
+			return p, tiers.E(tiers.Conflict, "", "", "node %d cannot become the leader because it is drained", id)
+		case !in(p.InSync)(id):
+			return p, tiers.E(tiers.Conflict, "", "", "node %d cannot become the leader because its replica is not in sync", id)
 		}
 		p.Leader = id
 		return p, nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"sync"
 
@@ -126,7 +127,7 @@ func (m Method[In, Out]) send(ctx context.Context, node tiers.NodeID, ins []In) 
 		return nil, tiers.E(tiers.UnsupportedVersion, "", "", "node %d rejected %s with status %d: run the same release on all nodes", node, m.path, resp.StatusCode)
 	}
 	if err = json.NewDecoder(resp.Body).Decode(&results); err == nil && len(results) != len(ins) {
-		err = errors.New("the response is incomplete")
+		err = fmt.Errorf("the number of results in the response is %d, expected %d", len(results), len(ins))
 	}
 	if err != nil {
 		return nil, noResponse(node, err)

@@ -33,7 +33,7 @@ func (r *reader) uvarint(limit uint64) uint64 {
 		r.err = errShort
 		return 0
 	case v > limit:
-		r.err = fmt.Errorf("decoded value %d exceeds the limit of %d", v, limit)
+		r.err = fmt.Errorf("the stored data contains the number %d where at most %d is allowed", v, limit)
 		return 0
 	}
 	r.b = r.b[n:]
@@ -105,7 +105,7 @@ func decodeLineage(b []byte) (tiers.Lineage, error) {
 		epoch := int64(last.Epoch) + int64(r.uvarint(math.MaxInt32))
 		start := uint64(last.Start) + r.uvarint(math.MaxInt64)
 		if r.err == nil && (epoch > math.MaxInt32 || start > math.MaxInt64) {
-			r.err = errors.New("an epoch or offset is too large")
+			r.err = errors.New("a stored leader epoch or its start offset overflows its integer type")
 		}
 		if r.err != nil {
 			break
