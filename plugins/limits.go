@@ -39,8 +39,10 @@ func (l Limits) Valid() error {
 		return fmt.Errorf("the fuel (instruction budget) per segment or record is %d, but must be from 0 to 2^30", l.FuelPerItem)
 	case l.MemoryPages == 0 || l.MemoryPages > MaxMemoryPages:
 		return fmt.Errorf("the memory limit is %d pages of 64 KiB, but must be from 1 to %d", l.MemoryPages, MaxMemoryPages)
-	case l.RetentionTime <= 0 || l.CompactionTime <= 0:
-		return fmt.Errorf("the policy timeouts for retention (%v) and compaction (%v) must be positive", l.RetentionTime, l.CompactionTime)
+	case l.RetentionTime <= 0:
+		return fmt.Errorf("the time limit for a retention policy is %v, but must be positive", l.RetentionTime)
+	case l.CompactionTime <= 0:
+		return fmt.Errorf("the time limit for a compaction policy is %v, but must be positive", l.CompactionTime)
 	case l.ConfigBytes <= 0 || l.ConfigBytes > 64<<10:
 		return fmt.Errorf("the size limit for policy settings is %d bytes, but must be from 1 to %d", l.ConfigBytes, 64<<10)
 	}

@@ -96,14 +96,18 @@ func (m Manifest) Valid() error {
 		return fmt.Errorf("manifest: name %q must have 1 to 63 characters from a-z, 0-9, '.', '_' and '-', with a letter or digit at both ends", m.Name)
 	case !versionForm.MatchString(m.Version):
 		return fmt.Errorf("manifest: version %q is invalid; use a form like 1.2.3", m.Version)
-	case len(m.Kinds) == 0 || repeats(m.Kinds):
-		return fmt.Errorf("manifest: kinds %q must list %q, %q or both, without duplicates", m.Kinds, Retention, Compaction)
+	case len(m.Kinds) == 0:
+		return fmt.Errorf("manifest: kinds is empty; list %q, %q or both", Retention, Compaction)
+	case repeats(m.Kinds):
+		return fmt.Errorf("manifest: kinds %q contain a duplicate", m.Kinds)
 	case m.ABIMinor < 0 || m.ABIMinor > 1:
 		return fmt.Errorf("manifest: abi_minor %d is not supported; this release supports 0 and 1", m.ABIMinor)
 	case len(m.Reasons) > MaxReasons:
 		return fmt.Errorf("manifest: %d reasons are listed; the limit is %d", len(m.Reasons), MaxReasons)
-	case len(m.Metrics) > MaxMetrics || repeats(m.Metrics):
-		return fmt.Errorf("manifest: metrics %q must have at most %d names, without duplicates", m.Metrics, MaxMetrics)
+	case len(m.Metrics) > MaxMetrics:
+		return fmt.Errorf("manifest: %d metrics are listed; the limit is %d", len(m.Metrics), MaxMetrics)
+	case repeats(m.Metrics):
+		return fmt.Errorf("manifest: metrics %q contain a duplicate", m.Metrics)
 	case m.Needs.ArenaBytes > MaxArena:
 		return fmt.Errorf("manifest: needs.arena_bytes %d exceeds the limit of %d", m.Needs.ArenaBytes, MaxArena)
 	case m.Needs.FuelPerItem < 0:

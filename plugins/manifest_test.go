@@ -96,10 +96,10 @@ func TestGrants(t *testing.T) {
 		t.Errorf("%+v, %v", l, err)
 	}
 	for name, change := range map[string]func(*Granted){
-		"read_headers":     func(g *Granted) { g.Capabilities = g.Capabilities[:3] },
-		"memory_bytes":     func(g *Granted) { g.Limits.MemoryPages = 63 },
-		"fuel_per_segment": func(g *Granted) { g.Limits.FuelPerItem = 4999 },
-		"timeouts":         func(g *Granted) { g.Limits.CompactionTime = 0 },
+		"read_headers":                       func(g *Granted) { g.Capabilities = g.Capabilities[:3] },
+		"memory_bytes":                       func(g *Granted) { g.Limits.MemoryPages = 63 },
+		"fuel_per_segment":                   func(g *Granted) { g.Limits.FuelPerItem = 4999 },
+		"time limit for a compaction policy": func(g *Granted) { g.Limits.CompactionTime = 0 },
 	} {
 		g := all
 		change(&g)

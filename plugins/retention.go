@@ -155,8 +155,11 @@ type Decision struct {
 // Valid checks that the segments of p are contiguous and in offset order, which policies rely on.
 func (p *Pass) Valid() error {
 	for i := range p.Segments {
-		if s := &p.Segments[i]; s.Base < 0 || s.End < s.Base || i > 0 && s.Base != p.Segments[i-1].End {
-			return fmt.Errorf("segment [%d,%d) does not start at the end of the previous segment", s.Base, s.End)
+		switch s := &p.Segments[i]; {
+		case s.Base < 0 || s.End < s.Base:
+			return fmt.Errorf("segment [%d,%d) has a negative offset or ends before it starts", s.Base, s.End)
+		case i > 0 && s.Base != p.Segments[i-1].End:
+			return fmt.Errorf("segment [%d,%d) does not start at offset %d, where the previous segment ends", s.Base, s.End, p.Segments[i-1].End)
 		}
 	}
 	return nil

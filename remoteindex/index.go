@@ -172,7 +172,7 @@ func transition(old *tiers.RemoteSegment, row tiers.RemoteSegment) (keep bool, e
 	case !old.State.CanMove(row.State):
 		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "the segment state cannot change from %s to %s", old.State, row.State)
 	case old.End != row.End || !slices.Equal(old.Epochs, row.Epochs):
-		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "an update cannot change offsets [%d,%d) with leader epochs %s to offsets [%d,%d) with leader epochs %s", old.Base, old.End, old.Epochs, row.Base, row.End, row.Epochs)
+		return true, tiers.E(tiers.Conflict, op, row.ID.Hex(), "a segment's offsets and leader epochs are immutable, but the update changes [%d,%d) with epochs %s to [%d,%d) with epochs %s", old.Base, old.End, old.Epochs, row.Base, row.End, row.Epochs)
 	}
 	return old.State == row.State, nil
 }
@@ -180,10 +180,12 @@ func transition(old *tiers.RemoteSegment, row tiers.RemoteSegment) (keep bool, e
 func (x *Index) admit(row tiers.RemoteSegment) error {
 	const op = "add remote segment to the index"
 	switch {
-	case row.Partition != x.partition || row.Gen != x.gen:
-		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "the segment belongs to history generation %d of partition %s, expected generation %d of partition %s", row.Gen, row.Partition, x.gen, x.partition)
+	case row.Partition != x.partition:
+		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "the segment belongs to partition %s, not %s", row.Partition, x.partition)
+	case row.Gen != x.gen:
+		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "the segment has history generation %d, but the partition has %d (each purge increments it)", row.Gen, x.gen)
 	case row.State < tiers.CopyStarted || row.State > tiers.DeleteFinished:
-		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "unknown segment %s", row.State)
+		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "the segment has the unknown lifecycle state %d", row.State)
 	}
 	if err := row.Valid(); err != nil {
 		return tiers.E(tiers.Conflict, op, row.ID.Hex(), "%w", err)

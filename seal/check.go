@@ -27,10 +27,10 @@ func (s State) Divergence(r Replica) tiers.Offset {
 // reason why it must be recreated.
 func (s State) Check(r Replica) error {
 	if at := s.Divergence(r); at < r.LogEnd { // SEAL-G1 below the seal, SEAL-G2 from the seal on
-		return fmt.Errorf("the replica has offset %d in leader epoch %d, but the partition has it in leader epoch %d", at, r.Lineage.EpochFor(at), s.FullLineage().EpochFor(at))
+		return fmt.Errorf("the replica's log has diverged: it has offset %d in leader epoch %d, but the partition has it in leader epoch %d", at, r.Lineage.EpochFor(at), s.FullLineage().EpochFor(at))
 	}
 	if r.RemoteEnd > r.LogEnd { // SEAL-G3
-		return fmt.Errorf("the replica considers offsets below %d uploaded, but its log ends at offset %d", r.RemoteEnd, r.LogEnd)
+		return fmt.Errorf("the replica's upload progress, offset %d, is beyond its log end offset %d", r.RemoteEnd, r.LogEnd)
 	}
 	if f := r.Future; f != nil && f.LogEnd > f.LogStart { // SEAL-G4
 		if f.LogEnd > r.LogEnd || f.Lineage.EpochFor(f.LogEnd-1) != r.Lineage.EpochFor(f.LogEnd-1) {

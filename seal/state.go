@@ -85,12 +85,14 @@ func (s State) Valid(leaderEpoch tiers.LeaderEpoch) error {
 	switch {
 	case s.Phase > Native:
 		return fmt.Errorf("the state of the switch to object-first storage has the unknown value %s", s.Phase)
-	case !s.Sealed() && (s.Offset != 0 || s.Epoch != 0 || len(s.Lineage)+len(s.Lost) > 0), s.Phase == Native && s.Offset != 0:
-		return fmt.Errorf("inconsistent state of the switch to object-first storage: phase %s does not allow seal offset %d in leader epoch %d", s.Phase, s.Offset, s.Epoch)
+	case !s.Sealed() && (s.Offset != 0 || s.Epoch != 0 || len(s.Lineage)+len(s.Lost) > 0):
+		return fmt.Errorf("the partition has not switched to object-first storage (phase %s), but has the results of a switch (at offset %d in leader epoch %d)", s.Phase, s.Offset, s.Epoch)
+	case s.Phase == Native && s.Offset != 0:
+		return fmt.Errorf("the partition was created with object-first storage, but records a switch to it at offset %d", s.Offset)
 	case s.Epoch > leaderEpoch:
 		return fmt.Errorf("the partition became object-first in leader epoch %d, which is above its current leader epoch %d", s.Epoch, leaderEpoch)
 	case slices.ContainsFunc(s.Lost, func(r Range) bool { return r.From < 0 || r.End <= r.From }):
-		return fmt.Errorf("the offset ranges recorded as lost are empty or negative: %v", s.Lost)
+		return fmt.Errorf("one of the offset ranges recorded as lost at the switch to object-first storage is empty or negative: %v", s.Lost)
 	}
 	return s.FullLineage().Valid()
 }

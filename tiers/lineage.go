@@ -111,8 +111,11 @@ func (l Lineage) Assign(e LeaderEpoch, s Offset) Lineage {
 // logEnd (B7). It drops other epochs that have no records, and fails if e is below the last
 // remaining one. An existing epoch's start never moves forward.
 func (l Lineage) Append(e LeaderEpoch, base, logEnd Offset) (Lineage, error) {
-	if e < 0 || base < logEnd {
-		return l, fmt.Errorf("cannot append a batch of leader epoch %d at offset %d to a log that ends at offset %d", e, base, logEnd)
+	switch {
+	case e < 0:
+		return l, fmt.Errorf("cannot append the batch at offset %d because its leader epoch %d is negative", base, e)
+	case base < logEnd:
+		return l, fmt.Errorf("cannot append a batch of leader epoch %d at offset %d, which is below the log end offset %d", e, base, logEnd)
 	}
 	owners, _ := slices.BinarySearchFunc(l, logEnd, byStart)
 	if i := slices.IndexFunc(l[owners:], func(s EpochStart) bool { return s.Epoch == e }); i >= 0 {

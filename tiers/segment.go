@@ -84,7 +84,7 @@ func (s RemoteSegment) Valid() error {
 	case s.Base < 0 || s.End <= s.Base:
 		return fmt.Errorf("segment %s: offset range [%d,%d) is empty or negative", s.ID, s.Base, s.End)
 	case s.Generation < 0:
-		return fmt.Errorf("segment %s: compaction generation %d is negative", s.ID, s.Generation)
+		return fmt.Errorf("segment %s: compaction generation (rewrite count) %d is negative", s.ID, s.Generation)
 	case s.Size <= 0 && s.State == CopyFinished:
 		return fmt.Errorf("segment %s: invalid size of %d bytes", s.ID, s.Size)
 	case len(s.Epochs) == 0 || s.Epochs[0].Start != s.Base || s.Epochs[len(s.Epochs)-1].Start >= s.End:

@@ -45,7 +45,7 @@ func Open(ctx context.Context, conf Config) (*Host, error) {
 		conf.Running = max(1, runtime.GOMAXPROCS(0)/2)
 	}
 	if conf.Log == nil || !conf.Interpret && (conf.Dir == "" || conf.Compiler == nil) {
-		return nil, errors.New("the policy host requires a logger, a directory and a compiler")
+		return nil, errors.New("internal error: the policy runtime was configured without a logger, a cache directory or a compiler")
 	}
 	h := &Host{conf: conf, memory: semaphore.NewWeighted(conf.Memory), running: semaphore.NewWeighted(int64(conf.Running))}
 	if !conf.Interpret {

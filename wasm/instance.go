@@ -81,7 +81,7 @@ func (i *instance) begin(p *Policy) (err error) {
 			abi.Alloc, i.arena, i.size)
 	}
 	if !i.module.Memory().Write(i.arena, p.config) {
-		return plugins.Fail(plugins.Init, "the policy's %s function returned a buffer that is too small", abi.Alloc)
+		return plugins.Fail(plugins.Init, "the policy's %s function returned a buffer that is too small for the policy's settings", abi.Alloc)
 	}
 	i.stack[0], i.stack[1] = uint64(i.arena), uint64(len(p.config))
 	if err := i.session.call(i.ctx, i.module.ExportedFunction(abi.Configure), i.stack[:]); err != nil {

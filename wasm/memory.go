@@ -85,7 +85,7 @@ func (ls *regions) give(l *region, used int) error {
 
 func (l *region) free() error {
 	if l.all == nil {
-		return errors.New("memory was freed twice")
+		return errors.New("internal error: a policy instance's memory was freed twice")
 	}
 	all := l.all
 	l.freed.Stop()

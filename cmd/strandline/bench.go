@@ -78,8 +78,10 @@ func (f *benchFlags) target() (bench.Target, error) {
 		return t, usageError{errors.New("--brokers is empty")}
 	case f.topic == "":
 		return t, usageError{errors.New("--topic is empty")}
-	case f.records < 0 || f.duration < 0:
-		return t, usageError{errors.New("--records and --duration must not be negative")}
+	case f.records < 0:
+		return t, usageError{errors.New("--records must not be negative")}
+	case f.duration < 0:
+		return t, usageError{errors.New("--duration must not be negative")}
 	}
 	return t, nil
 }

@@ -33,7 +33,7 @@ func addConfigFlags(fs *pflag.FlagSet) {
 	fs.SetNormalizeFunc(func(fs *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name = dashes.Replace(name); strings.HasPrefix(name, listenerFlags) && !defined[name] {
 			defined[name] = true
-			fs.String(name, "", "setting of a named listener")
+			fs.String(name, "", "setting of the Kafka listener that is named in the flag")
 			if strings.Contains(strings.TrimPrefix(name, listenerFlags), "-allow-") {
 				fs.Lookup(name).NoOptDefVal = "true"
 			}

@@ -45,7 +45,7 @@ func useDemoBucket(ctx context.Context, c *gateway.Config, raw string) (remove f
 	b = remote.WithRetry(b, remote.RetryOptions{})
 	for o, err := range b.List(ctx, remote.ListOptions{}) {
 		if err == nil {
-			err = fmt.Errorf("the demo prefix %s already contains %s", u.Path, o.Key)
+			err = fmt.Errorf("the demo needs an empty bucket prefix, but %s already contains %s", u.Path, o.Key)
 		}
 		return nil, errors.Join(err, b.Close())
 	}

@@ -70,7 +70,7 @@ func TestBenchCommands(t *testing.T) {
 	if rep.Records != 300 || rep.Verify.Records != 300 || rep.Verify.Missing != 0 {
 		t.Errorf("%+v", rep)
 	}
-	if out, err = run(t, "bench", "group", "-b", at, "--members", "1", "--duration", "10ms", "--rebalances", "1", "--heartbeat", "10ms"); err != nil || !strings.Contains(out, "2 partitions, 1 members") {
+	if out, err = run(t, "bench", "group", "-b", at, "--members", "1", "--duration", "10ms", "--rebalances", "1", "--heartbeat", "10ms"); err != nil || !strings.Contains(out, "2 partitions, 1 member,") {
 		t.Errorf("%v: %s", err, out)
 	}
 	if out, err = run(t, "bench", "cold", "-b", at, "--cleanup"); err != nil || !strings.Contains(out, "cold "+bench.TopicPrefix) || !strings.Contains(out, "note: without --admin") {

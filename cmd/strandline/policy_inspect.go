@@ -80,7 +80,7 @@ func printInspection(w io.Writer, m wasm.Inspection) error {
 	line("size", humanBytes(int64(m.Size)))
 	line("kinds", words(man.Kinds))
 	line("capabilities", words(man.Capabilities))
-	line("memory", fmt.Sprintf("%d pages of 64 KiB initially", m.Pages))
+	line("memory", human.Count(int(m.Pages), "page")+" of 64 KiB initially")
 	line("imports", words(m.Imports))
 	line("reasons", words(man.Reasons))
 	line("counters", words(man.Metrics))

@@ -44,7 +44,7 @@ retention policy again with the recorded input; "same" means that the result is 
 	}
 	a.add(cmd)
 	cmd.Flags().IntVarP(&limit, "number", "n", 20, "number of entries to list, at most 100")
-	cmd.Flags().BoolVar(&replay, "replay", false, "run retention policies again with the recorded input")
+	cmd.Flags().BoolVar(&replay, "replay", false, "rerun each listed retention decision on its recorded input and show whether the result is the same")
 	return cmd
 }
 

@@ -80,7 +80,7 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 			case p.Next != nil:
 				why += "; next attempt at " + timeText(p.Next.UnixMilli())
 			case p.Probation > 0:
-				why = fmt.Sprintf("the new or restarted policy expires nothing for %d more retention passes", p.Probation)
+				why = fmt.Sprintf("the new or restarted policy expires nothing until it has run %s", human.Count(p.Probation, "more time"))
 			}
 			human.Fprintf(tw, "%s/%d\t%s\t%s\t%s\t%d\t%d\t%d\t%s\n", t.Topic, p.Partition, name, p.State, last, p.Expired, p.Freed, p.Cut, why)
 		}

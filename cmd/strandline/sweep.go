@@ -56,17 +56,21 @@ Inspect them with "strandline rebuild --dry-run", and delete them with
 func printSweep(w io.Writer, r client.Sweep) {
 	human.Fprintf(w, "scanned %s of %s in %.1f s\n", human.Count(r.Objects, "object"), human.Count(r.Partitions, "partition"), r.TookSeconds)
 	for _, k := range []struct {
-		what string
-		keys client.SweepKeys
+		one, many string
+		keys      client.SweepKeys
 	}{
-		{"are orphaned", r.Orphans},
-		{"are unreferenced but predate the cluster's control plane: kept", r.Unknown},
-		{"are not Strandline objects: kept", r.Foreign},
+		{"is orphaned", "are orphaned", r.Orphans},
+		{"is unreferenced but predates the cluster's control plane: kept", "are unreferenced but predate the cluster's control plane: kept", r.Unknown},
+		{"is not a Strandline object: kept", "are not Strandline objects: kept", r.Foreign},
 	} {
 		if k.keys.Count == 0 {
 			continue
 		}
-		human.Fprintf(w, "%d objects (%s) %s\n", k.keys.Count, humanBytes(k.keys.Bytes), k.what)
+		what := k.many
+		if k.keys.Count == 1 {
+			what = k.one
+		}
+		human.Fprintf(w, "%s (%s) %s\n", human.Count(k.keys.Count, "object"), humanBytes(k.keys.Bytes), what)
 		for _, key := range k.keys.First {
 			human.Fprintf(w, "  %s\n", key)
 		}

@@ -95,7 +95,7 @@ func partitionsCommand(done string, progress func(client.TopicDetail, []int32) s
 			}
 			_, err = human.Fprintf(c.OutOrStdout(), "%s: %s, partitions %v\n", topic, done, partitions)
 			if err == nil && diskOnly > 0 {
-				_, err = human.Fprintf(c.OutOrStdout(), "%d records are on the node's disk only, in active segments: run `strandline topic roll %s`, then copy again\n", diskOnly, args[0])
+				_, err = human.Fprintf(c.OutOrStdout(), "active segments hold %s on the node's disk only: run `strandline topic roll %s`, then copy again\n", human.Count(diskOnly, "record"), args[0])
 			}
 			return err
 		},

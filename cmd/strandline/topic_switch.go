@@ -146,10 +146,10 @@ func awaitSwitch(ctx context.Context, a *client.Client, st client.SwitchStatus, 
 			}
 		}
 		if n := phases[seal.Classic.String()]; n > 0 {
-			return st, fmt.Errorf("%d partitions of %s still use classic (disk-first) storage: the switch to object-first storage was aborted or never started", n, st.Topic)
+			return st, fmt.Errorf("topic %s still uses classic (disk-first) storage for %s: the switch to object-first storage was aborted or never started", st.Topic, human.Count(n, "partition"))
 		}
 		pending, phase1 := phases[seal.Pending.String()], phases[seal.Phase1.String()]
-		line := fmt.Sprintf("switching partitions: %d pending, %d uploading older records (phase 1, %d offsets left), %d done\n%s", pending, phase1, left, len(st.Partitions)-pending-phase1, stuck)
+		line := fmt.Sprintf("switching partitions: %d pending, %d uploading older records (phase 1, %s left), %d done\n%s", pending, phase1, human.Count(left, "offset"), len(st.Partitions)-pending-phase1, stuck)
 		if line != shown && time.Since(shownAt) >= time.Second {
 			shown, shownAt = line, time.Now()
 			fmt.Fprint(progress, line)

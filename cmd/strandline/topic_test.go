@@ -273,7 +273,7 @@ func TestRollAndCopyCommands(t *testing.T) {
 		}
 		return topic.Detail[0].RemoteEnd
 	}
-	if out := s.must("topic", "copy", "orders"); !strings.Contains(out, "2 records are on the node's disk only") || !strings.Contains(out, "strandline topic roll orders`") {
+	if out := s.must("topic", "copy", "orders"); !strings.Contains(out, "2 records on the node's disk only") || !strings.Contains(out, "strandline topic roll orders`") {
 		t.Error(out)
 	}
 	if out := s.must("topic", "copy", "orders/0", "--json"); !strings.Contains(out, `"disk_only_records": 2`) {

@@ -53,7 +53,7 @@ such as 30d, 12h or 90m.`,
 	a.add(cmd)
 	cmd.Flags().StringVar(&f.to, "to", "", "first offset to keep, or latest for the high watermark")
 	cmd.Flags().StringVar(&f.before, "before", "", "delete only records older than this time")
-	cmd.Flags().Int32Var(&f.history, "history", 0, "fail if the partition was purged since a dry run showed this HISTORY number (0: no check)")
+	cmd.Flags().Int32Var(&f.history, "history", 0, "number from the HISTORY column of a dry run, which each purge increments; fail if the partition was purged since (0: no check)")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "confirm the deletion")
 	cmd.Flags().BoolVar(&f.allowNewer, "allow-newer", false, "allow --to to delete records whose timestamp is at or after the --before time")
 	return cmd

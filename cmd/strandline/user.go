@@ -115,7 +115,7 @@ func userDeleteCommand() *cobra.Command {
 		Args:  exactly("the name of the user"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {
-				return usageError{fmt.Errorf("clients that connect as %s would be locked out: pass --yes to confirm", args[0])}
+				return usageError{fmt.Errorf("deleting user %s means that its clients are locked out: pass --yes to confirm", args[0])}
 			}
 			if err := a.client().DeleteUser(c.Context(), args[0]); err != nil {
 				return err

@@ -72,7 +72,7 @@ func TestUnverifiableSegmentsAreKept(t *testing.T) {
 	}))
 	n := startIn(t, dir, 0)
 	_, errs, err := binary.Run(t.Context(), binary.Build(t), nil, "topic", "trim", topic, "--yes", "--before", "2024-01-01", "--admin", n.admin)
-	if err == nil || !strings.Contains(errs, "cannot verify the age") {
+	if err == nil || !strings.Contains(errs, "cannot read the timestamps of records that an earlier release stored") {
 		t.Errorf("trim: %v: %s", err, errs)
 	}
 	n.run(fmt.Sprintf("topic config %s --yes --set retention.ms=%d", topic, ageOf(1)))

@@ -39,7 +39,7 @@ func Check(b []byte, l Limits) (Header, error) {
 	case h.Count <= 0:
 		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "the batch declares %d records but must have at least one", h.Count)
 	case h.LastOffsetDelta != h.Count-1:
-		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "last offset delta %d does not match the record count %d", h.LastOffsetDelta, h.Count)
+		return h, tiers.E(tiers.InvalidRecord, "check batch", "", "last offset delta %d must be one less than the record count %d", h.LastOffsetDelta, h.Count)
 	case h.Codec() > Zstd:
 		return h, tiers.E(tiers.UnsupportedCompression, "check batch", "", "unknown compression codec %d: use none, gzip, snappy, lz4 or zstd", int8(h.Codec()))
 	case h.Control():
@@ -66,10 +66,10 @@ func CheckStored(b []byte) (Header, error) {
 		return h, err
 	}
 	if h.BaseOffset < 0 || h.LastOffsetDelta < 0 || h.BaseOffset > math.MaxInt64-1-tiers.Offset(h.LastOffsetDelta) {
-		return h, tiers.E(tiers.CorruptMessage, "check stored batch", "", "invalid base offset %d or last offset delta %d", h.BaseOffset, h.LastOffsetDelta)
+		return h, tiers.E(tiers.CorruptMessage, "check stored batch", "", "base offset %d and last offset delta %d give a negative or overflowing offset range", h.BaseOffset, h.LastOffsetDelta)
 	}
 	if h.Count < 0 || int64(h.Count) > int64(h.LastOffsetDelta)+1 {
-		return h, tiers.E(tiers.CorruptMessage, "check stored batch", "", "record count %d is invalid for a range of %d offsets", h.Count, int64(h.LastOffsetDelta)+1)
+		return h, tiers.E(tiers.CorruptMessage, "check stored batch", "", "record count %d must be from 0 to %d, the number of offsets that the batch spans", h.Count, int64(h.LastOffsetDelta)+1)
 	}
 	return h, nil
 }

@@ -76,9 +76,13 @@ func (l *Log) planAppend(data []byte, hs []batch.Header) (tiers.Lineage, map[int
 	var markers map[int]marker
 	lineage, next, pos := l.lineage, l.end, int64(0)
 	for i, h := range hs {
-		if h.BaseOffset < next || i == 0 && h.BaseOffset != next || h.LastOffsetDelta < 0 || h.Size() > int64(len(data))-pos {
-			return nil, nil, tiers.E(tiers.InvalidRequest, "append", l.place, "batch %d of %d (offsets %d to %d, %d bytes) does not continue the log at offset %d, or exceeds the remaining %d bytes of the request",
-				i, len(hs), h.BaseOffset, h.Last(), h.Size(), next, int64(len(data))-pos)
+		switch {
+		case h.BaseOffset < next || i == 0 && h.BaseOffset != next:
+			return nil, nil, tiers.E(tiers.InvalidRequest, "append", l.place, "batch %d of %d starts at offset %d and does not continue the log at offset %d", i, len(hs), h.BaseOffset, next)
+		case h.LastOffsetDelta < 0:
+			return nil, nil, tiers.E(tiers.InvalidRequest, "append", l.place, "the batch at offset %d has the negative last offset delta %d", h.BaseOffset, h.LastOffsetDelta)
+		case h.Size() > int64(len(data))-pos:
+			return nil, nil, tiers.E(tiers.InvalidRequest, "append", l.place, "the batch at offset %d is truncated: it declares %d bytes, but only %d remain", h.BaseOffset, h.Size(), int64(len(data))-pos)
 		}
 		var err error
 		if h.LeaderEpoch >= 0 {

@@ -57,8 +57,13 @@ func (c *Cleaned) Append(b []byte) error {
 		return err
 	}
 	s := c.seg
-	if h.BaseOffset < s.next || h.Next() > c.end || h.Last()-s.base > maxRelative || s.size > math.MaxInt32 {
-		return fmt.Errorf("the batch with offsets [%d,%d) at byte %d does not fit into the compacted segment for offsets [%d,%d)", h.BaseOffset, h.Next(), s.size, s.base, c.end)
+	switch {
+	case h.BaseOffset < s.next || h.Next() > c.end:
+		return fmt.Errorf("a batch has offsets [%d,%d), outside the compacted segment's remaining offsets [%d,%d)", h.BaseOffset, h.Next(), s.next, c.end)
+	case h.Last()-s.base > maxRelative:
+		return fmt.Errorf("the compacted segment at offset %d cannot include offset %d: a segment spans at most 2^31 offsets", s.base, h.Last())
+	case s.size > math.MaxInt32:
+		return fmt.Errorf("the compacted segment at offset %d has reached the size limit of 2 GiB", s.base)
 	}
 	s.add(h, s.size, c.interval)
 	s.swappedCRC = crc32.Update(s.swappedCRC, crc32.MakeTable(crc32.Castagnoli), b)

@@ -220,7 +220,7 @@ func (d *Disk) attach(l *Log) (diskEntry, error) {
 	defer d.mu.Unlock()
 	switch e := d.entry(l.o.ID); {
 	case d.closed:
-		return diskEntry{}, tiers.E(tiers.Closed, "open log", l.place, "the disk %s is closed", d.dir)
+		return diskEntry{}, tiers.E(tiers.Closed, "open log", l.place, "the data directory %s is already closed", d.dir)
 	case d.Failed() != nil:
 		return diskEntry{}, d.Failed()
 	case e.log != nil || e.busy:
@@ -274,7 +274,7 @@ func (d *Disk) Scan(ctx context.Context) (done func(), err error) {
 	case d.scans <- struct{}{}:
 		return func() { <-d.scans }, nil
 	case <-ctx.Done():
-		return nil, tiers.E(tiers.TimedOut, "look up timestamp", d.dir, "waiting for other timestamp lookups to finish: %w", context.Cause(ctx))
+		return nil, tiers.E(tiers.TimedOut, "look up timestamp", d.dir, "gave up waiting for other timestamp lookups to finish: %w", context.Cause(ctx))
 	}
 }
 
@@ -373,7 +373,7 @@ func (d *Disk) write() error {
 // usable returns an error if the checkpoint files cannot currently be written.
 func (d *Disk) usable() error {
 	if d.closed {
-		return tiers.E(tiers.Closed, "checkpoint", d.dir, "the disk is closed")
+		return tiers.E(tiers.Closed, "write checkpoint files", d.dir, "the data directory is already closed")
 	}
 	return d.Failed()
 }

@@ -26,7 +26,7 @@ func (d *Disk) Inspector(ctx context.Context) (dec *batch.Decoder, done func(), 
 	select {
 	case dec = <-d.decoders:
 	case <-ctx.Done():
-		return nil, nil, tiers.E(tiers.TimedOut, "validate batch", d.dir, "waiting for other batches to be decompressed: %w", context.Cause(ctx))
+		return nil, nil, tiers.E(tiers.TimedOut, "validate batch", d.dir, "gave up waiting for other batches to be decompressed: %w", context.Cause(ctx))
 	}
 	return dec, func() { dec.Rest(); d.decoders <- dec }, nil
 }

@@ -171,7 +171,7 @@ func (d *Disk) writeGroup(f *journalFile, g *commitGroup) {
 	j.mu.Unlock()
 	if f.err == nil {
 		if f.err = d.appendJournal(f, *g.entries); f.err != nil {
-			d.out.Warn("write to the shared commit journal failed; each partition fsyncs its own segment until the journal is next flushed", "file", f.name, "err", f.err)
+			d.out.Warn("write to the commit journal, which lets partitions share one fsync, failed; each partition fsyncs its own segment until the journal is next flushed", "file", f.name, "err", f.err)
 		}
 	}
 	j.groups.Put(g.entries)

@@ -51,8 +51,10 @@ func decodeMetadata(b []byte) (m metadata, err error) {
 	switch {
 	case version != "0":
 		return metadata{}, fmt.Errorf("partition.metadata has the unsupported version %q, expected 0", version)
-	case m.topic.IsZero() || m.gen < 1:
-		return metadata{}, errors.New("partition.metadata lacks topic_id or history_gen")
+	case m.topic.IsZero():
+		return metadata{}, errors.New("partition.metadata lacks topic_id")
+	case m.gen < 1:
+		return metadata{}, errors.New("partition.metadata lacks a positive history_gen")
 	}
 	return m, nil
 }
@@ -106,7 +108,7 @@ const OutdatedControlPlane = "the control plane is older than the local log; res
 
 // later rejects a directory with a later history than the control plane knows.
 func later(o Options, gen tiers.HistoryGen) error {
-	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the partition was purged (the directory has history generation %d, the control plane has %d): "+OutdatedControlPlane, gen, o.Gen)
+	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the partition was purged, but the control plane has no record of it (history generation %d in the directory, %d in the control plane): "+OutdatedControlPlane, gen, o.Gen)
 }
 
 // Newest returns the latest history in a partition's directory and its last leader epoch, or 0 and

@@ -70,7 +70,7 @@ func (p *opening) findMissing() error {
 	}
 	if err != nil {
 		if err := p.writeState(integrityFile, p.integrity); err != nil { // a full disk must stay readable
-			p.o.Log.Warn("failed to write the integrity-checkpoint file; the next startup retries", "err", err)
+			p.o.Log.Warn("failed to write the integrity-checkpoint file, which is used to detect missing segments; the next startup retries", "err", err)
 		}
 	}
 	return nil

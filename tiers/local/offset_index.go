@@ -41,8 +41,13 @@ func decodeOffsetIndex(b []byte, logSize int64) ([]offsetEntry, error) {
 	for i := 0; i < len(b); i += offsetEntrySize {
 		e := readOffsetEntry(b[i:])
 		n := len(entries)
-		if n > 0 && (e.rel <= entries[n-1].rel || e.pos <= entries[n-1].pos) || e.rel > maxRelative || int64(e.pos) >= logSize {
-			return nil, fmt.Errorf("offset index entry %d (relative offset %d, position %d) is out of order or points beyond the segment's %d bytes", n, e.rel, e.pos, logSize)
+		switch {
+		case n > 0 && (e.rel <= entries[n-1].rel || e.pos <= entries[n-1].pos):
+			return nil, fmt.Errorf("offset index entry %d (relative offset %d, position %d) is out of order", n, e.rel, e.pos)
+		case e.rel > maxRelative:
+			return nil, fmt.Errorf("offset index entry %d has relative offset %d, above the limit of 2^31-1", n, e.rel)
+		case int64(e.pos) >= logSize:
+			return nil, fmt.Errorf("offset index entry %d points to position %d, beyond the segment's %d bytes", n, e.pos, logSize)
 		}
 		entries = append(entries, e)
 	}

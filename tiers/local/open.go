@@ -75,11 +75,13 @@ func Open(o Options) (*Log, Recovery, error) {
 func (o Options) valid() error {
 	switch {
 	case o.FS == nil || o.Disk == nil || o.Now == nil || o.Log == nil:
-		return tiers.E(tiers.Other, "open log", o.Dir, "the options lack a file system, a disk, a clock or a logger")
+		return tiers.E(tiers.Other, "open log", o.Dir, "internal error: Options.FS, Disk, Now and Log must all be set")
 	case o.Gen < 1:
-		return tiers.E(tiers.Other, "open log", o.Dir, "the partition's history generation must be at least 1, not %d", o.Gen)
-	case o.Config.SegmentBytes <= 0 || o.Config.IndexInterval < 0:
-		return tiers.E(tiers.InvalidConfig, "open log", o.Dir, "segment.bytes %d must be positive and index.interval.bytes %d must not be negative", o.Config.SegmentBytes, o.Config.IndexInterval)
+		return tiers.E(tiers.Other, "open log", o.Dir, "the partition's history generation (incremented by each purge) must be at least 1, not %d", o.Gen)
+	case o.Config.SegmentBytes <= 0:
+		return tiers.E(tiers.InvalidConfig, "open log", o.Dir, "segment.bytes must be positive, not %d", o.Config.SegmentBytes)
+	case o.Config.IndexInterval < 0:
+		return tiers.E(tiers.InvalidConfig, "open log", o.Dir, "index.interval.bytes %d must not be negative", o.Config.IndexInterval)
 	}
 	return nil
 }

@@ -96,7 +96,7 @@ func (p *Producers) Check(h batch.Header, pending []batch.Header) (base tiers.Of
 		return now.batches[i].base(), true, nil
 	case now.wroteAfterPurge(i):
 		return 0, false, tiers.E(tiers.DuplicateSequence, "check producer", p.place,
-			"producer %d wrote sequence numbers %d to %d before the partition was purged, and has written later ones since", h.ProducerID, h.BaseSequence, h.LastSequence())
+			"the batch is a duplicate: producer %d wrote sequence numbers %d to %d before the partition was purged, and has written later ones since", h.ProducerID, h.BaseSequence, h.LastSequence())
 	}
 	return 0, false, nil // purged before the producer saw the response: append it again
 }

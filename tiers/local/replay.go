@@ -58,7 +58,7 @@ func (p *Producers) replay(segs []*segment, from, to tiers.Offset, f logDir) err
 			return err
 		}
 		if err != nil {
-			f.out.Warn("producer state replay stopped at corrupt data", "file", s.log.path(), "err", err)
+			f.out.Warn("skipping the rest of a corrupt segment while rebuilding the producer state", "file", s.log.path(), "err", err)
 		}
 	}
 	return nil

@@ -43,7 +43,12 @@ func decodeTimeIndex(b []byte) ([]timeEntry, error) {
 	for i := 0; i < len(b); i += timeEntrySize {
 		e := readTimeEntry(b[i:])
 		n := len(entries)
-		if e.ts < 0 || e.rel > maxRelative || n > 0 && (e.ts <= entries[n-1].ts || e.rel < entries[n-1].rel) {
+		switch {
+		case e.ts < 0:
+			return nil, fmt.Errorf("time index entry %d has the negative timestamp %d", n, e.ts)
+		case e.rel > maxRelative:
+			return nil, fmt.Errorf("time index entry %d has relative offset %d, above the limit of 2^31-1", n, e.rel)
+		case n > 0 && (e.ts <= entries[n-1].ts || e.rel < entries[n-1].rel):
 			return nil, fmt.Errorf("time index entry %d (timestamp %d, relative offset %d) is out of order", n, e.ts, e.rel)
 		}
 		entries = append(entries, e)

@@ -171,10 +171,12 @@ func (l *Log) BeginAt(o tiers.Offset) error {
 
 func (st Start) valid() error {
 	switch {
-	case st.LogStart < 0 || st.At < st.LogStart:
-		return fmt.Errorf("log start offset %d is negative or above the local log start offset %d", st.LogStart, st.At)
+	case st.LogStart < 0:
+		return fmt.Errorf("log start offset %d is negative", st.LogStart)
+	case st.At < st.LogStart:
+		return fmt.Errorf("log start offset %d is above the local log start offset %d", st.LogStart, st.At)
 	case len(st.Lineage) > 0 && st.Lineage[len(st.Lineage)-1].Start > st.At:
-		return fmt.Errorf("leader epochs %s extend beyond offset %d", st.Lineage, st.At)
+		return fmt.Errorf("the last of the leader epochs %s starts after the log end offset %d", st.Lineage, st.At)
 	}
 	if len(st.Producers) > 0 {
 		if _, err := decodeSnapshot(st.Producers); err != nil {

@@ -52,8 +52,10 @@ func decodeTxnIndex(b []byte) ([]AbortedTxn, error) {
 		switch v := be.Uint16(b[i:]); {
 		case v != 0:
 			return nil, fmt.Errorf("transaction index entry %d has version %d, expected 0", n, v)
-		case a.First < 0 || a.Last <= a.First || n > 0 && a.Last <= entries[n-1].Last:
-			return nil, fmt.Errorf("transaction index entry %d (offsets %d to %d) is invalid or out of order", n, a.First, a.Last)
+		case a.First < 0 || a.Last <= a.First:
+			return nil, fmt.Errorf("transaction index entry %d has an empty or negative offset range, %d to %d", n, a.First, a.Last)
+		case n > 0 && a.Last <= entries[n-1].Last:
+			return nil, fmt.Errorf("transaction index entry %d (offsets %d to %d) is out of order", n, a.First, a.Last)
 		}
 		entries = append(entries, a)
 	}

@@ -142,7 +142,7 @@ func (cl *logCleaner) blocked(s *state) error {
 	case s.indexErr != nil:
 		return s.indexErr
 	case s.tiered() && cl.deps.Rewrites == nil:
-		return tiers.E(tiers.InvalidConfig, op, s.place, "the control plane store cannot replace remote segments")
+		return tiers.E(tiers.InvalidConfig, op, s.place, "segments in the bucket cannot be compacted because the control plane does not support replacing them")
 	case s.tiered():
 		return s.led(op)
 	case s.index.Rows() > 0 || s.uploader.current != nil:
@@ -282,7 +282,7 @@ func (r cleanDone) on(s *state) {
 			return
 		}
 		cl.retry = backoff{at: cl.probationEnd(s)}
-		s.log.Info("compaction postponed until the policy's probation ends", "policy_dropped", r.result.PolicyDropped, "until", cl.retry.at)
+		s.log.Info("compaction postponed because the policy would drop live values during its trial period (strandline.compaction.policy.probation.ms)", "would_drop", r.result.PolicyDropped, "until", cl.retry.at)
 	default:
 		cl.retry = backoff{}
 		s.log.Debug("compaction finished", "end_offset", r.result.End, "segments", r.result.Replaced, "bytes_before", r.result.BytesBefore, "bytes_after", r.result.BytesAfter)

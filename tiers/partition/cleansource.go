@@ -133,7 +133,7 @@ func (p *cleanPass) readRemote(ctx context.Context, row tiers.RemoteSegment, vis
 		}
 		for chunk := range slices.Chunk(dst, remote.ChunkSize) {
 			if remote.CRC32C(chunk) != seg.meta.ChunkCRC[pos/remote.ChunkSize] {
-				return tiers.E(tiers.StorageFailed, "compact", key, "%w at byte %d", remote.ErrChecksum, pos)
+				return tiers.E(tiers.StorageFailed, "compact", key, "%w at byte %d of the remote segment", remote.ErrChecksum, pos)
 			}
 			pos += remote.ChunkSize
 		}

@@ -199,6 +199,6 @@ func (o *Owner) awaitConsolidated(ctx context.Context, op string) error {
 	case err := <-result:
 		return err
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, o.place, "records are still being copied from the write-ahead log to local segments: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, op, o.place, "stopped waiting while records are still being copied from the write-ahead log to local segments: %w", context.Cause(ctx))
 	}
 }

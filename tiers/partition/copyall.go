@@ -29,7 +29,7 @@ func (o *Owner) CopyAll(ctx context.Context) error {
 	case err := <-response:
 		return err
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "upload", o.place, "uploads continue in the background: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "upload", o.place, "stopped waiting; uploads continue in the background: %w", context.Cause(ctx))
 	}
 }
 

@@ -56,7 +56,7 @@ type ErasureRequest struct {
 // their keys while its own cleaner may be using a key map.
 const mapBytesPerErased = 128
 
-var errLeftISR = errors.New("a replica left the ISR")
+var errLeftISR = errors.New("a replica left the ISR while compaction was removing deleted keys from all replicas")
 
 // canErase reports whether this replica leads an untiered partition whose replicas are all in sync.
 func (s *state) canErase() bool {

@@ -31,7 +31,7 @@ func (s *state) loadErasures() {
 	}
 	if err := s.local.ErasureCheckpoint(&s.cleaner.erasures); err != nil {
 		s.cleaner.erasures = erasureState{}
-		s.log.Warn("ignoring the unreadable erasure-checkpoint file; this replica may copy the leader's log again", "err", err)
+		s.log.Warn("ignoring the unreadable erasure-checkpoint file, which tracks compaction's removal of deleted keys; this replica may copy the leader's log again", "err", err)
 	}
 }
 

@@ -122,7 +122,7 @@ func (j verifyCopiesJob) verify(ctx context.Context, t tools) verifyCopiesDone {
 		r.staleIndex = err != nil || !slices.ContainsFunc(rows, func(s tiers.RemoteSegment) bool { return s.ID == row.ID && s.State == tiers.CopyFinished })
 	}
 	if max(row.Base, j.view.LogStart) < j.view.LocalLogStart {
-		r.localErr = tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "the local log starts at offset %d and does not cover the remote segment", j.view.LocalLogStart)
+		r.localErr = tiers.E(tiers.StorageFailed, "check segment", j.name.String(), "the remote segment has no complete local copy: the local log starts at offset %d", j.view.LocalLogStart)
 	} else {
 		r.localErr = verifyLocalJob{name: j.name, row: row, view: j.view, onDisk: j.onDisk}.check()
 	}
@@ -232,7 +232,7 @@ func (r verifyCopiesDone) end(s *state) tiers.Offset {
 // row.
 func (ev *localEvictor) handleMissingCopy(s *state, row tiers.RemoteSegment, why, localErr error) {
 	if localErr == nil && !s.id.Leads() {
-		localErr = tiers.E(tiers.NotLeader, "upload", s.place, "only the leader, node %d, can upload the segment again, if it has a local copy", s.id.Leader)
+		localErr = tiers.E(tiers.NotLeader, "upload", s.place, "this node is a follower; only the leader, node %d, can upload the missing segment again, if it has a local copy", s.id.Leader)
 	}
 	was := ev.gone
 	ev.gone = &Gone{s.now(), row.Base, row.End, why}

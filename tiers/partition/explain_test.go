@@ -39,9 +39,9 @@ func TestSegmentsExplainPlacement(t *testing.T) {
 	const active = "[4,5) local: active: closes at the next retention check once all older segments can be evicted (local.retention.ms has elapsed)"
 	const forTen, forNine = "; kept for 10h 0m more (retention.ms)", "; kept for 9h 0m more (retention.ms)"
 	d.run("copy.planned")
-	d.wantWhys("[0,2) local: being uploaded to the bucket"+forNine, "[2,4) local: waiting for upload after 1 other segments"+forTen, active)
+	d.wantWhys("[0,2) local: being uploaded to the bucket"+forNine, "[2,4) local: waiting for upload after 1 other segment"+forTen, active)
 	d.run("copy.started")
-	if got, want := d.whys()[0], "[0,2) local: upload failed 1 times: "; hits() != 1 || len(got) < len(want) || got[:len(want)] != want {
+	if got, want := d.whys()[0], "[0,2) local: upload failed 1 time: "; hits() != 1 || len(got) < len(want) || got[:len(want)] != want {
 		t.Errorf("%q", got)
 	}
 	clock = clock.Add(time.Second)

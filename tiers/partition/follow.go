@@ -36,7 +36,7 @@ func (o *Owner) Position() (Position, error) {
 	case v.Err != nil:
 		return Position{}, tiers.E(tiers.Other, "follow", o.place, "%w", v.Err)
 	case o.id.Leads():
-		return Position{}, tiers.E(tiers.Conflict, "follow", o.place, "this node leads the partition in epoch %d", v.Epoch)
+		return Position{}, tiers.E(tiers.Conflict, "follow", o.place, "this node cannot fetch as a follower because it leads the partition in epoch %d", v.Epoch)
 	}
 	p := Position{
 		Leader: o.id.Leader, Epoch: v.Epoch, Next: v.LogEnd, FetchedEpoch: v.localLineage.TruncateEnd(v.LogEnd).EpochFor(v.LogEnd - 1),
@@ -90,12 +90,16 @@ func checkFollowed(f Followed, sent Position, place string) ([]batch.Header, err
 	for left := f.Records; len(left) > 0; {
 		h, err := batch.Parse(left)
 		switch {
-		case err != nil || h.Size() > int64(len(left)):
-			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the leader's response has an incomplete batch at byte %d: %w", len(f.Records)-len(left), err)
+		case err != nil:
+			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the leader's response has an invalid batch header at byte %d: %w", len(f.Records)-len(left), err)
+		case h.Size() > int64(len(left)):
+			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the leader's response has an incomplete batch at byte %d", len(f.Records)-len(left))
 		case !batch.VerifyCRC(left[:h.Size()]):
 			return nil, tiers.E(tiers.CorruptMessage, "follow", place, "the batch at offset %d has a wrong checksum", h.BaseOffset)
-		case h.BaseOffset < next || h.LeaderEpoch > sent.Epoch:
-			return nil, tiers.E(tiers.Conflict, "follow", place, "received a batch of epoch %d at offset %d for a fetch in epoch %d from offset %d", h.LeaderEpoch, h.BaseOffset, sent.Epoch, next)
+		case h.BaseOffset < next:
+			return nil, tiers.E(tiers.Conflict, "follow", place, "the leader's response has a batch at offset %d, below the next expected offset %d", h.BaseOffset, next)
+		case h.LeaderEpoch > sent.Epoch:
+			return nil, tiers.E(tiers.Conflict, "follow", place, "the leader's response has a batch of leader epoch %d at offset %d, newer than the fetch request's leader epoch %d", h.LeaderEpoch, h.BaseOffset, sent.Epoch)
 		}
 		hs, next, left = append(hs, h), h.Next(), left[h.Size():]
 	}
@@ -183,7 +187,7 @@ func (s *state) moved(op string, sent Position) error {
 	if sent.tokens == s.tokens() && (sent.Next == s.id.replicated(s.local.LogEnd()) || s.blank && sent.Next == tiers.NoOffset) {
 		return nil
 	}
-	return tiers.E(tiers.StaleFence, op, s.place, "the replica log ends at offset %d in leader epoch %d, but the fetch response is for offset %d in epoch %d", s.local.LogEnd(), s.id.Epoch, sent.Next, sent.Epoch)
+	return tiers.E(tiers.StaleFence, op, s.place, "the fetch response is outdated because the replica log changed after the request: it now ends at offset %d in leader epoch %d, and the request was for offset %d in epoch %d", s.local.LogEnd(), s.id.Epoch, sent.Next, sent.Epoch)
 }
 
 // onCut truncates a follower's log (T8). Committed records are truncated only after an unclean
@@ -330,7 +334,7 @@ func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 	case end > b.LogEnd:
 		return s.onCut(b.LogEnd)
 	case end >= b.LocalLogStart:
-		return tiers.E(tiers.Conflict, op, s.place, "the leader rejected a replica fetch although its log, offsets [%d,%d), contains the requested offset %d", b.LocalLogStart, b.LogEnd, end)
+		return tiers.E(tiers.Conflict, op, s.place, "the leader rejected a replica fetch as out of range although its log, offsets [%d,%d), contains the requested offset %d", b.LocalLogStart, b.LogEnd, end)
 	}
 	if !s.blank {
 		s.log.Warn(reason, "old_log_end", end, "log_end", start.At, "log_start", start.LogStart)

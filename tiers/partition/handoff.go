@@ -54,8 +54,13 @@ type successor chan<- inherited // has capacity 1
 func (o *Owner) Succeed(ctx context.Context, id Identity, c Config, d Deps) (next *Owner, err error) {
 	const op = "change leader epoch"
 	seals := id.Epoch == o.id.Epoch && o.id.Seal.Phase == seal.Pending && id.Seal.Sealed() // the seal commit keeps the epoch
-	if id.Epoch <= o.id.Epoch && !seals || id.Gen != o.id.Gen || id.ID != o.id.ID {
-		return nil, tiers.E(tiers.StaleFence, op, o.place, "the new leader epoch %d (history generation %d) does not follow the current leader epoch %d (history generation %d)", id.Epoch, id.Gen, o.id.Epoch, o.id.Gen)
+	switch {
+	case id.ID != o.id.ID:
+		return nil, tiers.E(tiers.StaleFence, op, o.place, "the new leader epoch belongs to partition %s, not %s", id.ID, o.id.ID)
+	case id.Gen != o.id.Gen:
+		return nil, tiers.E(tiers.StaleFence, op, o.place, "the log must be reopened because a purge changed its history generation from %d to %d", o.id.Gen, id.Gen)
+	case id.Epoch <= o.id.Epoch && !seals:
+		return nil, tiers.E(tiers.StaleFence, op, o.place, "the new leader epoch %d is not above the current leader epoch %d", id.Epoch, o.id.Epoch)
 	}
 	if id.Seal.Switching() || o.id.Seal.Switching() {
 		finish := o.beginSwitchHandoff(ctx)

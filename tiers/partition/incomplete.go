@@ -24,7 +24,7 @@ func (s *state) checkComplete(end, durable tiers.Offset) error {
 	if !s.id.inSync() || s.id.Leads() && len(s.id.InSync) < 2 || s.id.Seal.Phase == seal.Phase2 || max(end, s.id.LogStart) >= s.id.replicated(durable) {
 		return nil
 	}
-	return tiers.E(tiers.StorageFailed, "open", s.place, "the local log ends at offset %d instead of %d: %w", end, durable, ErrIncomplete)
+	return tiers.E(tiers.StorageFailed, "open", s.place, "the local log ends at offset %d, but had reached offset %d: %w", end, durable, ErrIncomplete)
 }
 
 // Incomplete reports whether the replica has lost records that the bucket lacks too. If another
@@ -81,7 +81,7 @@ func (s *state) walStart() tiers.Offset {
 }
 
 func (s *state) truncateDamaged(at tiers.Offset, source string) error {
-	s.log.Warn("truncating the local log at a corrupt batch to fetch the records again", "offset", at, "source", source)
+	s.log.Warn("truncating the local log at a corrupt batch to fetch the records again", "offset", at, "fetch_from", source)
 	if err := s.local.TruncateDamaged(at); err != nil {
 		return s.diskFailed("truncate", err)
 	}

@@ -123,7 +123,7 @@ func (v *View) special(ts int64, iso Isolation) (OffsetAt, error) {
 		}
 		return v.named(max(v.RemoteEnd, v.LogStart)), nil
 	}
-	return noMatch(), tiers.E(tiers.UnsupportedVersion, "", "", "unsupported timestamp %d", ts)
+	return noMatch(), tiers.E(tiers.UnsupportedVersion, "", "", "unsupported timestamp %d: a negative timestamp must be a special value such as -1 (latest) or -2 (earliest)", ts)
 }
 
 // named returns the result for an offset that has no associated timestamp.

@@ -75,7 +75,7 @@ func (o *Owner) correctLookup(ctx context.Context, v *View, ts int64, end tiers.
 		})
 	}
 	if err != nil {
-		return noMatch(), tiers.E(tiers.Other, "list offsets", o.place, "cannot verify the age of records that an earlier release stored: %w", err)
+		return noMatch(), tiers.E(tiers.Other, "list offsets", o.place, "cannot read the timestamps of records that an earlier release stored without validating them: %w", err)
 	}
 	return best, nil
 }

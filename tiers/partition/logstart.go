@@ -65,7 +65,7 @@ func (o *Owner) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Off
 	case a := <-response:
 		return a.start, a.err
 	case <-ctx.Done():
-		return tiers.NoOffset, tiers.E(tiers.TimedOut, op, o.place, "the deletion may still take effect: %w", context.Cause(ctx))
+		return tiers.NoOffset, tiers.E(tiers.TimedOut, op, o.place, "stopped waiting, but the deletion may still take effect: %w", context.Cause(ctx))
 	}
 }
 

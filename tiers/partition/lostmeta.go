@@ -27,8 +27,13 @@ func ScanRecords(ctx context.Context, b remote.Bucket, seg tiers.RemoteSegment, 
 	if err != nil {
 		return nil, err
 	}
-	if transactional || len(seg.Epochs) == 0 || seg.Epochs.Valid() != nil {
-		return nil, tiers.E(tiers.CorruptMessage, "scan records", remote.SegmentKey(seg), "cannot rebuild the segment metadata: the segment object is empty, or has transactional batches or invalid leader epochs")
+	switch {
+	case transactional:
+		return nil, tiers.E(tiers.CorruptMessage, "scan records", remote.SegmentKey(seg), "cannot rebuild the segment metadata: the segment object has transactional batches")
+	case len(seg.Epochs) == 0:
+		return nil, tiers.E(tiers.CorruptMessage, "scan records", remote.SegmentKey(seg), "cannot rebuild the segment metadata: the segment object has no batch with a leader epoch")
+	case seg.Epochs.Valid() != nil:
+		return nil, tiers.E(tiers.CorruptMessage, "scan records", remote.SegmentKey(seg), "cannot rebuild the segment metadata: the leader epochs of its batches are negative or out of order")
 	}
 	seg.Epochs[0].Start, seg.End, seg.MaxTimestamp = seg.Base, f.Segment.Next, f.Segment.MaxTimestamp
 	sums, err := sumRecords(f.Log, seg.Size, batchWalk{next: seg.Base, end: seg.End, lineage: seg.Epochs})

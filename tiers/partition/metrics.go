@@ -58,17 +58,17 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		freedSegments:   counters("strandline_retention_segments_total", "Segments deleted, by tier and reason.", "tier", "reason"),
 		retainFails:     counter("strandline_retention_failures_total", "Retention steps that failed and will be retried."),
 		heldByFuture:    gauge("strandline_retention_held_partitions", "Partitions where a record with a future timestamp blocks the deletion of data older than retention.ms."),
-		datedGone:       counter("strandline_retention_future_segments_total", "Local-only segments deleted by file modification time because they contain a future timestamp."),
+		datedGone:       counter("strandline_retention_future_segments_total", "Local-only segments deleted despite a record with a future timestamp, because their last append is older than retention.ms."),
 		obsoleteSegment: gauge("strandline_segments_condemned", "Remote segments pending deletion."),
 		trashed:         gauge("strandline_trash_bytes", "Bytes in the bucket that a retention policy expired and that are kept for the grace period strandline.retention.policy.grace.ms."),
 		policyHolds:     gauge("strandline_policy_hold_partitions", "Partitions where no records expire because their retention policy is failing."),
-		policyCuts:      counters("strandline_policy_cuts_total", "Retention policy decisions to expire, evict or upload a segment that a safety rule blocked, by rule.", "rule"),
+		policyCuts:      counters("strandline_policy_cuts_total", "Times a safety rule blocked a retention policy's decision to expire, evict or upload a segment, by rule.", "rule"),
 		shadows:         counter("strandline_policy_shadow_differences_total", "Retention passes in which the shadow policy, which is evaluated without effect, decided differently from the active policy."),
 		offline:         gauge("strandline_partitions_offline", "Partitions that are offline because their disk failed."),
 
 		expiredOnArrival: counter("strandline_records_expired_on_arrival_total", "Records in produced batches whose newest timestamp was already older than retention.ms."),
-		sealEvents:       counters("strandline_sealed_log_repairs_total", "Local logs of object-first partitions that were truncated, recreated or rebuilt.", "action"),
-		divergedSegments: gauge("strandline_diverged_segments", "Remote segments of partitions switched to object-first storage that hold records discarded by an unclean leader election or by moving the seal offset back."),
+		sealEvents:       counters("strandline_sealed_log_repairs_total", "Local logs of object-first partitions that were truncated, recreated or rebuilt to match the bucket.", "action"),
+		divergedSegments: gauge("strandline_diverged_segments", "Remote segments with records that a switch to object-first storage discarded, after an unclean leader election or `strandline topic switch --reseal`."),
 	}
 	for _, result := range []string{"ok", "failed"} {
 		m.copies.WithLabelValues(result)

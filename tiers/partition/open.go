@@ -359,7 +359,7 @@ func (s *state) lead(o opening) error {
 		return tiers.E(tiers.StaleFence, "open", s.place, "the log has records of leader epoch %d, but this node was made leader in the older epoch %d: "+local.OutdatedControlPlane, last, s.id.Epoch)
 	}
 	if err := s.local.Assign(s.id.Epoch, s.local.LogEnd()); err != nil { // T6
-		return tiers.E(tiers.StorageFailed, "open", s.place, "record leader epoch %d: %w", s.id.Epoch, err)
+		return tiers.E(tiers.StorageFailed, "open", s.place, "add leader epoch %d to the leader epoch checkpoint: %w", s.id.Epoch, err)
 	}
 	if s.id.Seal.Phase == seal.Pending {
 		if err := s.freeze(); err != nil {

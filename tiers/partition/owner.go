@@ -283,7 +283,7 @@ func (o *Owner) do(ctx context.Context, op string, step func(*state)) error {
 	case <-l.ran:
 		return nil
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, op, o.place, "the outcome is unknown: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, op, o.place, "stopped waiting for the operation, so its outcome is unknown: %w", context.Cause(ctx))
 	}
 }
 

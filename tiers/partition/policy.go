@@ -347,7 +347,7 @@ func (pe *policyEvaluator) endHold(s *state) {
 	if h := pe.hold; h != nil {
 		pe.hold = nil
 		s.metrics.holds(-1)
-		s.log.Info("retention policy recovered", "failures", h.Failures, "since", h.Since.UTC())
+		s.log.Info("retention policy recovered", "failures", h.Failures, "failing_since", h.Since.UTC())
 	}
 }
 

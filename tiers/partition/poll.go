@@ -62,13 +62,17 @@ func (r PollRequest) check(place string) error {
 	const op = "poll"
 	switch {
 	case r.From > PollLast:
-		return tiers.E(tiers.InvalidRequest, op, place, "unknown start position %d", r.From)
+		return tiers.E(tiers.InvalidRequest, op, place, "the request has the unknown value %d for where to start reading", r.From)
 	case r.Group == "" && (r.From == PollNext || r.Commit):
 		return tiers.E(tiers.InvalidRequest, op, place, "a consumer or group name is required to read from or commit an offset")
-	case r.Count < 1 || r.MaxBytes < 1:
-		return tiers.E(tiers.InvalidRequest, op, place, "the record limit (%d) and the byte limit (%d) must both be at least 1", r.Count, r.MaxBytes)
-	case r.Offset < 0 || r.Time < 0:
-		return tiers.E(tiers.InvalidRequest, op, place, "offset %d and timestamp %d must not be negative", r.Offset, r.Time)
+	case r.Count < 1:
+		return tiers.E(tiers.InvalidRequest, op, place, "the record limit must be at least 1, not %d", r.Count)
+	case r.MaxBytes < 1:
+		return tiers.E(tiers.InvalidRequest, op, place, "the byte limit must be at least 1, not %d", r.MaxBytes)
+	case r.Offset < 0:
+		return tiers.E(tiers.InvalidRequest, op, place, "offset %d must not be negative", r.Offset)
+	case r.Time < 0:
+		return tiers.E(tiers.InvalidRequest, op, place, "timestamp %d must not be negative", r.Time)
 	}
 	return nil
 }

@@ -97,7 +97,7 @@ func (j verifyLocalJob) check() error {
 			continue
 		}
 		if seg.Active {
-			return tiers.E(tiers.Conflict, "check segment", j.name.String(), "some records of the remote segment are in the active local segment at offset %d, which cannot be compared yet", seg.Base)
+			return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the remote segment cannot be compared with its local copy until the active segment at offset %d, which holds some of its records, is rolled", seg.Base)
 		}
 		if err := j.compare(seg.Base); err != nil {
 			return err

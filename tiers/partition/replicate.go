@@ -55,8 +55,11 @@ func (o *Owner) serveReplica(r ReplicaRequest) (res ReadResult, proven bool, err
 // readFor serves r from v, without checking that v is still current.
 func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 	res := ReadResult{View: v}
-	if r.CurrentEpoch == tiers.NoEpoch || !slices.Contains(o.id.Replicas, r.Node) {
-		return res, tiers.E(tiers.UnknownLeaderEpoch, "read for a replica", o.place, "node %d is not a replica in leader epoch %d, or its fetch has no leader epoch", r.Node, v.Epoch)
+	switch {
+	case r.CurrentEpoch == tiers.NoEpoch:
+		return res, tiers.E(tiers.UnknownLeaderEpoch, "read for a replica", o.place, "the fetch request of node %d has no leader epoch", r.Node)
+	case !slices.Contains(o.id.Replicas, r.Node):
+		return res, tiers.E(tiers.UnknownLeaderEpoch, "read for a replica", o.place, "node %d is not a replica in leader epoch %d", r.Node, v.Epoch)
 	}
 	if err := o.admit("read for a replica", v, r.CurrentEpoch); err != nil {
 		return res, err

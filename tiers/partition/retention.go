@@ -107,7 +107,7 @@ func (o *Owner) retainOnce(ctx context.Context) error {
 		}
 		return err
 	case <-ctx.Done():
-		return tiers.E(tiers.TimedOut, "apply retention", o.place, "retention continues in the background: %w", context.Cause(ctx))
+		return tiers.E(tiers.TimedOut, "apply retention", o.place, "stopped waiting; retention continues in the background: %w", context.Cause(ctx))
 	}
 }
 

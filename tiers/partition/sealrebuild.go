@@ -96,7 +96,7 @@ func (r rebuildDone) apply(s *state) error {
 	s.log.Info("rebuilt the local log from the bucket", "seal_offset", r.tiers.Offset, "recorded_epoch", r.tiers.RecordedEpoch(),
 		"segment", remote.SegmentKey(r.plan.Anchor), "log_start", start.LogStart, "log_end", start.At)
 	if err := r.tiers.Check(seal.Replica{Lineage: r.anchor.Lineage, LogStart: start.LogStart, LogEnd: r.tiers.WALStart()}); err != nil {
-		s.log.Error("segment metadata does not match the leader epochs recorded at the switch to object-first storage; using the recorded epochs", "segment", remote.MetaKey(r.plan.Anchor), "err", err)
+		s.log.Error("remote segment metadata does not match the leader epochs recorded at the switch to object-first storage; using the recorded epochs", "segment", remote.MetaKey(r.plan.Anchor), "err", err)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (s *state) restartSealed(b Beyond) error {
 	s.raiseCrossTierStart(b.LogStart)
 	if !s.fetchesPrefix() || s.local.LogEnd() >= s.wal.start {
 		s.consolidator.moved = true
-		return tiers.E(tiers.OffsetMoved, "follow", s.place, "the local log will be rebuilt once the records from before the switch to object-first storage are in the bucket")
+		return tiers.E(tiers.OffsetMoved, "follow", s.place, "the leader cannot serve the requested offset from its disk; this replica's log will be rebuilt from the bucket once the records from before the switch to object-first storage are uploaded")
 	}
 	s.incarnation++
 	if err := s.local.Restart(local.Start{LogStart: s.wal.start, At: s.wal.start, Producers: b.Producers}); err != nil {

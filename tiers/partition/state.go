@@ -168,7 +168,7 @@ func (s *state) diskFailed(op string, err error) error {
 		s.failed = failed
 		s.metrics.disk(1)
 		s.stopActivities(failed)
-		s.log.Error("partition is offline until it is reopened: its on-disk state is unknown", "op", op, "err", err)
+		s.log.Error("partition is offline until it is reopened: a failed disk operation left its on-disk state unknown", "op", op, "err", err)
 	}
 	return failed
 }

@@ -21,7 +21,7 @@ func Cut(l tiers.Lineage, logEnd tiers.Offset, d Divergence) (tiers.Offset, erro
 		}
 	}
 	if to >= logEnd {
-		return logEnd, tiers.E(tiers.Conflict, "truncate", "", "the leader reports that the logs diverge after leader epoch %d, which ends at offset %d, but this replica (leader epochs %s, log end offset %d) has nothing to truncate",
+		return logEnd, tiers.E(tiers.Conflict, "truncate", "", "cannot resolve the divergence: the leader reports that the logs diverge after leader epoch %d, which ends at offset %d, but this replica (leader epochs %s, log end offset %d) has nothing to truncate",
 			d.Epoch, d.End, l, logEnd)
 	}
 	return to, nil

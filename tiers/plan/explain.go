@@ -136,12 +136,20 @@ func explainRemoval(p Placement, f ExplainFacts) string {
 		out = "being deleted since " + stamp(r.Since)
 	}
 	if r.Failures > 0 {
-		return out + fmt.Sprintf(", failed %d times: %s, next attempt in %s", r.Failures, r.Why, Duration(r.At.Sub(f.Now)))
+		return out + fmt.Sprintf(", failed %s: %s, next attempt in %s", count(r.Failures, "time"), r.Why, Duration(r.At.Sub(f.Now)))
 	}
 	if r.Marked && !r.Emptied && r.At.After(f.Now) {
 		return out + ": its objects are deleted in " + Duration(r.At.Sub(f.Now)) + ", to let reads finish"
 	}
 	return out
+}
+
+// count returns n and the noun, in the plural unless n is 1.
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 func explainCopy(c Copying, f ExplainFacts) string {
@@ -151,11 +159,11 @@ func explainCopy(c Copying, f ExplainFacts) string {
 	case f.Paused:
 		return "not in the bucket: uploads are paused (remote.log.copy.disable)"
 	case c.Ahead > 0:
-		return fmt.Sprintf("waiting for upload after %d other segments", c.Ahead)
+		return "waiting for upload after " + count(c.Ahead, "other segment")
 	case c.Undecided:
 		return "waiting for upload: the segment has an open transaction or uncommitted records"
 	case c.Failures > 0:
-		return fmt.Sprintf("upload failed %d times: %s, next attempt in %s", c.Failures, c.Why, Duration(c.Next.Sub(f.Now)))
+		return fmt.Sprintf("upload failed %s: %s, next attempt in %s", count(c.Failures, "time"), c.Why, Duration(c.Next.Sub(f.Now)))
 	}
 	return "next to be uploaded"
 }

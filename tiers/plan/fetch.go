@@ -88,7 +88,7 @@ func diverges(f FetchFacts, a FetchAsk) (bool, FetchPlan, error) {
 	}
 	e, end, ok := f.Lineage.EndFor(a.LastEpoch, f.LogEnd)
 	if !ok {
-		return false, FetchPlan{}, tiers.E(tiers.OffsetOutOfRange, "check divergence", "", "the log has no end offset for leader epoch %d; its leader epochs are %s", a.LastEpoch, f.Lineage)
+		return false, FetchPlan{}, tiers.E(tiers.OffsetOutOfRange, "check divergence", "", "the last fetched leader epoch %d is newer than all of this log's leader epochs %s", a.LastEpoch, f.Lineage)
 	}
 	if e == a.LastEpoch && end >= a.Offset {
 		return false, FetchPlan{}, nil

@@ -69,16 +69,16 @@ func ParseKey(key string) (SegmentName, error) {
 	}
 	topic, err := tiers.ParseTopicID(m[1])
 	if err != nil {
-		return SegmentName{}, fmt.Errorf("%w: %q: %w", ErrBadKey, key, err)
+		return SegmentName{}, fmt.Errorf("%w: parse segment key %q: %w", ErrBadKey, key, err)
 	}
 	id, err := tiers.ParseSegmentID(m[6])
 	if err != nil {
-		return SegmentName{}, fmt.Errorf("%w: %q: %w", ErrBadKey, key, err)
+		return SegmentName{}, fmt.Errorf("%w: parse segment key %q: %w", ErrBadKey, key, err)
 	}
 	var numbers [4]int64
 	for i, bits := range []int{32, 32, 64, 32} {
 		if numbers[i], err = strconv.ParseInt(m[2+i], 10, bits); err != nil {
-			return SegmentName{}, fmt.Errorf("%w: %q: %w", ErrBadKey, key, err)
+			return SegmentName{}, fmt.Errorf("%w: parse segment key %q: %w", ErrBadKey, key, err)
 		}
 	}
 	return SegmentName{

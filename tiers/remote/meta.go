@@ -56,8 +56,10 @@ func ChunkCount(size int64) int64 { return (size + ChunkSize - 1) / ChunkSize }
 // Valid returns an error if the fields of m are inconsistent.
 func (m *SegmentMeta) Valid() error {
 	switch {
-	case len(m.Cluster) > metaMaxName || len(m.TopicName) > metaMaxName:
-		return fmt.Errorf("the cluster id (%d bytes) or the topic name (%d bytes) exceeds the limit of %d bytes", len(m.Cluster), len(m.TopicName), metaMaxName)
+	case len(m.Cluster) > metaMaxName:
+		return fmt.Errorf("the cluster id has %d bytes, which exceeds the limit of %d", len(m.Cluster), metaMaxName)
+	case len(m.TopicName) > metaMaxName:
+		return fmt.Errorf("the topic name has %d bytes, which exceeds the limit of %d", len(m.TopicName), metaMaxName)
 	case m.Segment.Size <= 0:
 		return fmt.Errorf("segment %s: invalid size of %d bytes", m.Segment.ID, m.Segment.Size)
 	case int64(len(m.ChunkCRC)) != ChunkCount(m.Segment.Size):
@@ -65,8 +67,10 @@ func (m *SegmentMeta) Valid() error {
 			m.Segment.Size, ChunkCount(m.Segment.Size))
 	case m.ChunkTimes != nil && len(m.ChunkTimes) != len(m.ChunkCRC):
 		return fmt.Errorf("segment %s: the metadata has %d chunk timestamps, expected one for each of the %d chunks", m.Segment.ID, len(m.ChunkTimes), len(m.ChunkCRC))
-	case m.Segment.Partition.Index < 0 || m.Segment.Gen < 0:
-		return fmt.Errorf("segment %s: partition %d or history generation %d is negative", m.Segment.ID, m.Segment.Partition.Index, m.Segment.Gen)
+	case m.Segment.Partition.Index < 0:
+		return fmt.Errorf("segment %s: partition %d is negative", m.Segment.ID, m.Segment.Partition.Index)
+	case m.Segment.Gen < 0:
+		return fmt.Errorf("segment %s: history generation (incremented by each purge) %d is negative", m.Segment.ID, m.Segment.Gen)
 	}
 	if err := m.Segment.Valid(); err != nil {
 		return err
@@ -337,7 +341,7 @@ func (m *SegmentMeta) readSections(b []byte, count int) error {
 			continue
 		}
 		if seen[kind] {
-			return fmt.Errorf("%w: duplicate section %d", ErrChecksum, kind)
+			return fmt.Errorf("%w: duplicate section %d in the segment metadata", ErrChecksum, kind)
 		}
 		seen[kind] = true
 		if err := m.readSection(kind, content); err != nil {
@@ -374,7 +378,7 @@ func (m *SegmentMeta) readSection(kind uint16, b []byte) (err error) {
 
 func decodeLineage(b []byte) (tiers.Lineage, error) {
 	if len(b)%lineageEntry != 0 {
-		return nil, fmt.Errorf("%w: invalid leader epoch section length %d", ErrChecksum, len(b))
+		return nil, fmt.Errorf("%w: the leader epoch section length %d is not a multiple of the entry size %d", ErrChecksum, len(b), lineageEntry)
 	}
 	l := make(tiers.Lineage, 0, len(b)/lineageEntry)
 	for f := (&fields{b: b}); len(f.b) > 0; {

@@ -52,7 +52,7 @@ func (r *retrier) putIf(ctx context.Context, key string, body Body, o PutOptions
 			case now == isOurs:
 				return out, nil
 			case now == changed && outcomeUnknown(priorErr):
-				return Object{}, Fail("put", key, unknown(priorErr, errors.New("the key now holds a different object than the one uploaded")))
+				return Object{}, Fail("put", key, unknown(priorErr, errors.New("the key now holds a different object, so the upload either failed or was overwritten")))
 			case now == changed:
 				return Object{}, Fail("put", key, fmt.Errorf("%w; an earlier attempt failed with: %w", ErrPrecondition, priorErr))
 			}

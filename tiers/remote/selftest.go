@@ -49,7 +49,7 @@ func Clock(ctx context.Context, b Bucket) (time.Time, error) {
 		err = cerr
 	}
 	if err == nil && o.Modified.IsZero() {
-		err = errors.New("the store does not report modification times")
+		err = errors.New("the store does not report modification times of objects")
 	}
 	return o.Modified, Fail("read the object store's clock", b.String(), err)
 }
@@ -138,7 +138,7 @@ func (s *selfTest) reads(ctx context.Context) error {
 	}
 	_, err = s.b.Stat(ctx, s.prefix+"none")
 	if errors.Is(err, ErrDenied) {
-		return tiers.E(tiers.InvalidConfig, "get a missing key", "", "%w; grant s3:ListBucket on the bucket without a prefix condition", ErrDenied)
+		return tiers.E(tiers.InvalidConfig, "get a missing key", "", "%w instead of \"not found\"; grant s3:ListBucket on the bucket without a prefix condition", ErrDenied)
 	}
 	return s.expectError(err, ErrNotFound, "reading a missing object")
 }

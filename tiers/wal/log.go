@@ -76,9 +76,9 @@ func (l *Log) Status() Status {
 func (l *Log) open(x *index) (*logState, error) {
 	switch st := x.logs[l.p.ID]; {
 	case st != nil && st.Gen > l.p.Gen:
-		return nil, tiers.E(tiers.HistoryChanged, "use the WAL of", l.p.place(), "the partition was purged")
+		return nil, tiers.E(tiers.HistoryChanged, "use the write-ahead log of", l.p.place(), "the partition was purged")
 	case st == nil || st.Gen < l.p.Gen || st.closed || st.Seal.Offset != l.p.Seal.Offset || st.Seal.Epoch != l.p.Seal.Epoch:
-		return nil, tiers.E(tiers.NotLeader, "use the WAL of", l.p.place(), "the write-ahead log is not open for this partition at seal offset %d, where object-first storage begins", l.p.Seal.Offset)
+		return nil, tiers.E(tiers.NotLeader, "use the write-ahead log of", l.p.place(), "the partition is not registered with the write-ahead log as object-first from offset %d", l.p.Seal.Offset)
 	default:
 		return st, nil
 	}
@@ -87,7 +87,7 @@ func (l *Log) open(x *index) (*logState, error) {
 // superseded returns an error if a later history or leader than p has registered.
 func (p Partition) superseded(st *logState) error {
 	if st != nil && (st.Gen > p.Gen || st.Gen == p.Gen && st.LeaderEpoch > p.LeaderEpoch) {
-		return tiers.E(tiers.FencedLeaderEpoch, "use the WAL of", p.place(), "leader epoch %d was replaced by leader epoch %d", p.LeaderEpoch, st.LeaderEpoch)
+		return tiers.E(tiers.FencedLeaderEpoch, "use the write-ahead log of", p.place(), "leader epoch %d was replaced by leader epoch %d", p.LeaderEpoch, st.LeaderEpoch)
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (l *Log) Register(ctx context.Context, producers []byte) (err error) {
 		if st == nil || st.Gen < l.p.Gen || st.closed {
 			ev.kind, ev.producers = eventCreate, producers
 		} else if _, err := l.open(x); err != nil { // SEAL-W5
-			return tiers.E(tiers.Conflict, "use the WAL of", l.p.place(), "the write-ahead log and the control plane disagree on where object-first storage begins (offset %d in leader epoch %d, and offset %d in leader epoch %d): run `strandline rebuild --in-place`",
+			return tiers.E(tiers.Conflict, "use the write-ahead log of", l.p.place(), "the write-ahead log and the control plane disagree on where object-first storage begins (offset %d in leader epoch %d versus offset %d in leader epoch %d): run `strandline rebuild --in-place`",
 				st.Seal.Offset, st.Seal.Epoch, l.p.Seal.Offset, l.p.Seal.Epoch)
 		}
 		e.events = append(e.events, ev)
@@ -149,7 +149,7 @@ func (l *Log) asLeader(ctx context.Context, kind eventKind, offset, logStart tie
 		case err != nil:
 			return err
 		case st.registration != l.registration:
-			return tiers.E(tiers.StaleFence, "prune the WAL of", l.p.place(), "a newer leader took over the partition's write-ahead log in leader epoch %d", st.LeaderEpoch)
+			return tiers.E(tiers.StaleFence, "trim the write-ahead log of", l.p.place(), "a newer leader took over the partition's write-ahead log in leader epoch %d", st.LeaderEpoch)
 		case kind == eventSkip && offset <= st.end:
 			return nil
 		}
@@ -168,7 +168,7 @@ func (w *WAL) CloseForReseal(ctx context.Context, p Partition) error {
 			return err
 		}
 		if st != nil && st.end > st.Seal.Offset {
-			return tiers.E(tiers.InvalidRequest, "move the seal offset of", p.place(), "offsets [%d,%d) were already written after the switch to object-first storage", st.Seal.Offset, st.end)
+			return tiers.E(tiers.InvalidRequest, "move the end of the disk-first log (the seal offset) of", p.place(), "offsets [%d,%d) were already written after the switch to object-first storage", st.Seal.Offset, st.end)
 		}
 		e.events = append(e.events, event{kind: eventClose, Partition: p})
 		return nil

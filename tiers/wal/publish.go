@@ -115,7 +115,7 @@ func (p *publisher) maintainLoop() {
 			err = errors.Join(err, p.compact(p.life))
 		}
 		if err != nil && p.life.Err() == nil {
-			p.o.Log.Warn("WAL cleanup failed and will be retried", "err", err)
+			p.o.Log.Warn("failed to delete obsolete write-ahead log objects or to checkpoint their index; retrying", "err", err)
 		}
 	}
 }

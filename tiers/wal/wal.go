@@ -256,9 +256,9 @@ func (w *WAL) noteFailure(op string, err error) {
 	w.mu.Unlock()
 	switch {
 	case err != nil && !failing:
-		w.o.Log.Error("WAL write failed; producers wait while it is retried", "op", op, "err", err)
+		w.o.Log.Error("write-ahead log write failed; producers wait while it is retried", "op", op, "err", err)
 	case err == nil && failing:
-		w.o.Log.Info("WAL write recovered", "op", op)
+		w.o.Log.Info("write-ahead log writes succeed again", "op", op)
 	}
 }
 

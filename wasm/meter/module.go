@@ -177,7 +177,7 @@ func Build(module []byte, lim Limits, fuel int64) (*Module, error) {
 		code = appendBytes(append(code, id), section)
 	}
 	if len(bodies[secCode]) == 0 && len(m.funcs) > m.imported {
-		return nil, errors.New("the module declares functions without code")
+		return nil, errors.New("the module declares functions but has no code section")
 	}
 	m.out.Code = m.appendNames(code)
 	return m.out, nil

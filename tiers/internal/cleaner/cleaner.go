@@ -138,7 +138,7 @@ func (r *Round) eachRecord(b batch.Batch, visit func(*batch.Record, keyHash) err
 	return failed
 }
 
-var errMapEnd = errors.New("end of the mapped range")
+var errMapEnd = errors.New("the scan reached the end of the offsets in the compaction key map")
 
 func (l *Log) newRound(keys *KeyMap, from tiers.Offset) *Round {
 	return &Round{From: from, End: l.End(), Due: Never, log: l, keys: keys, shard: shard{0, hashSpace}, decoder: batch.NewDecoder(l.MaxBatchBytes)}

@@ -30,8 +30,11 @@ func (s *Scanner) Scan(fill func(dst []byte, pos int64) error, size int64, base,
 			if err != nil {
 				return err
 			}
-			if h.BaseOffset < base || h.Next() > end || h.Size() > int64(len(rest))+size-pos {
-				return tiers.E(tiers.CorruptMessage, "scan segment", "", "the batch with offsets [%d,%d) and %d bytes does not fit the rest of the segment, offsets [%d,%d)", h.BaseOffset, h.Next(), h.Size(), base, end)
+			switch {
+			case h.BaseOffset < base || h.Next() > end:
+				return tiers.E(tiers.CorruptMessage, "scan segment", "", "a batch has offsets [%d,%d), outside the expected range [%d,%d)", h.BaseOffset, h.Next(), base, end)
+			case h.Size() > int64(len(rest))+size-pos:
+				return tiers.E(tiers.CorruptMessage, "scan segment", "", "the batch at offset %d is truncated: it declares %d bytes, but only %d remain in the segment", h.BaseOffset, h.Size(), int64(len(rest))+size-pos)
 			}
 			if h.Size() > int64(len(rest)) {
 				break

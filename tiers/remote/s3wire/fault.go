@@ -117,7 +117,7 @@ func (b *Bucket) fail(ctx context.Context, op, key string, e effect, f *flight, 
 		class = fmt.Errorf("%w: %w", remote.ErrUnknownOutcome, class)
 	}
 	if r, ok := b.client.(credentialReloader); ok && errors.Is(class, remote.ErrDenied) && fault.Code != NoCredentials && r.ReloadCredentials(ctx, f.began) {
-		class = fmt.Errorf("%w: %w for credentials that have since been rotated", remote.ErrUnavailable, class)
+		class = fmt.Errorf("%w: %w: the request used credentials that have since been rotated", remote.ErrUnavailable, class)
 	}
 	return remote.RetryAfter(failf(op, place, "%w: %s", class, detail), f.retryAfter())
 }

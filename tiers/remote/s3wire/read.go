@@ -42,7 +42,7 @@ func (b *Bucket) Get(ctx context.Context, key string, r remote.Range) (io.ReadCl
 func formatRange(r remote.Range) (string, error) {
 	switch {
 	case r.Off < 0 || r.Len < 0:
-		return "", fmt.Errorf("offset %d and length %d must not be negative", r.Off, r.Len)
+		return "", fmt.Errorf("the byte range's offset %d and length %d must not be negative", r.Off, r.Len)
 	case r.Off == 0 && r.Len == 0:
 		return "", nil
 	case r.Len == 0:

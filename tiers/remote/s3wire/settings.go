@@ -59,7 +59,7 @@ func (b *Bucket) Settings(ctx context.Context) (remote.Settings, error) {
 // store does not implement the setting.
 func (b *Bucket) unread(ctx context.Context, part string, f *flight, err error) error {
 	if fault := b.client.Fault(err); fault.Status == http.StatusNotImplemented || fault.Code == "NotImplemented" {
-		return fmt.Errorf("read %s: not implemented by the store: %w", part, errors.ErrUnsupported)
+		return fmt.Errorf("read the bucket's %s setting: not implemented by the store: %w", part, errors.ErrUnsupported)
 	}
 	return b.fail(ctx, "read "+part, "", reads, f, err)
 }

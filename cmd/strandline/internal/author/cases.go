@@ -168,15 +168,19 @@ func withSyntaxHint(err error, raw []byte) error {
 func (c *Case) valid() error {
 	switch {
 	case len(c.Segments) > 0 && len(c.Records) > 0:
-		return errors.New("a case cannot have both segments and records; split it")
+		return errors.New("a test case cannot have both segments and records; split it")
 	case len(c.Segments) == 0 && len(c.Records) == 0 && c.Error == "":
-		return errors.New("the case has neither segments nor records")
+		return errors.New("the test case has neither segments nor records")
 	case c.Error != "" && (c.Expect != nil || c.Envelope != nil):
-		return errors.New("a case cannot expect both an error and decisions")
+		return errors.New("a test case cannot expect both an error and decisions")
 	case c.Envelope != nil && len(c.Segments) == 0:
-		return errors.New("the envelope field (retention safety limits) applies only to cases with segments")
-	case c.Partition.Index < 0 || c.Partition.LeaderEpoch < 0 || c.Partition.LogStart < 0:
-		return errors.New("partition: index, leader_epoch and log_start must not be negative")
+		return errors.New("the envelope field (retention safety limits) applies only to test cases with segments")
+	case c.Partition.Index < 0:
+		return errors.New("partition.index must not be negative")
+	case c.Partition.LeaderEpoch < 0:
+		return errors.New("partition.leader_epoch must not be negative")
+	case c.Partition.LogStart < 0:
+		return errors.New("partition.log_start must not be negative")
 	}
 	for i, s := range c.Segments {
 		if err := s.valid(); err != nil {
@@ -225,7 +229,7 @@ func validItem(age span, timestamp instant, times int) error {
 	case age != span{} && timestamp != 0:
 		return errors.New("set either age or timestamp, not both")
 	case times < 0 || times > maxItems:
-		return fmt.Errorf("the repeat count in times must be from 1 to %d, not %d", maxItems, times)
+		return fmt.Errorf("the times field (a repeat count) must be from 1 to %d, not %d", maxItems, times)
 	}
 	return nil
 }

@@ -253,7 +253,7 @@ func (e *Envelope) check(pass *plugins.Pass, ds []plugins.Decision) error {
 			if words := plugins.Rule(cause).Words(); words != cause {
 				cause += " (" + words + ")"
 			}
-			wrong = append(wrong, fmt.Errorf("segment %d: the action %s is blocked by %s, but the case expects it to be blocked by %s", i, ds[i].Action, cause, want[i]))
+			wrong = append(wrong, fmt.Errorf("segment %d: the policy's action %s is blocked by %s, but the test case expects it to be blocked by %s", i, ds[i].Action, cause, want[i]))
 		}
 	}
 	return errors.Join(wrong...)

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -114,8 +115,8 @@ func (c *ColdReport) write(w io.Writer) {
 		fmt.Fprintf(w, "from the bucket\t%.1f of %.1f MiB came from the bucket, the rest from the node's cache\n", float64(c.FromBucket)/mebibyte, float64(c.Objects)/mebibyte)
 	}
 	if p := c.Plain; p != nil {
-		fmt.Fprintf(w, "direct GETs\t%.1f MiB\t%.1f MiB/s\tfirst byte after %.1f ms\t%d requests of %d B on %d streams\n",
-			float64(p.Bytes)/mebibyte, p.MiBPerSecond, p.FirstByte, p.Requests, p.RangeBytes, p.Streams)
+		fmt.Fprintf(w, "direct GETs\t%.1f MiB\t%.1f MiB/s\tfirst byte after %.1f ms\t%s of %d B on %s\n",
+			float64(p.Bytes)/mebibyte, p.MiBPerSecond, p.FirstByte, human.Count(p.Requests, "request"), p.RangeBytes, human.Count(p.Streams, "stream"))
 		if c.Ratio > 0 {
 			fmt.Fprintf(w, "consumer / direct GET throughput\t%.2f\n", c.Ratio)
 		}
@@ -201,7 +202,7 @@ func (o *ColdOptions) prepare(ctx context.Context, c *ColdReport) ([]client.Segm
 // consumer, so it benefits from any caching in the store.
 func (o *ColdOptions) plain(ctx context.Context, objects []client.Segment, streams int) (*PlainReport, error) {
 	if len(objects) == 0 {
-		return nil, errors.New("the topic has no remote-only segments to compare with")
+		return nil, errors.New("cannot measure direct reads from --bucket: no segment of the topic is stored only in the bucket")
 	}
 	p := &PlainReport{RangeBytes: o.RangeBytes, Streams: streams}
 	var err error

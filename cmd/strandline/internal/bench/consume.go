@@ -37,11 +37,15 @@ func (o *ConsumeOptions) Valid() error {
 	if o.Clients < 1 {
 		return errors.New("--concurrency must be at least 1")
 	}
-	if o.MaxBytes < 1 || o.MaxPartitionBytes < 1 {
-		return errors.New("--fetch-bytes and --partition-bytes must be at least 1")
-	}
-	if o.Expect < 0 || o.Expect > 0 && !o.Verify {
-		return errors.New("--expect needs --verify and must not be negative")
+	switch {
+	case o.MaxBytes < 1:
+		return errors.New("--fetch-bytes must be at least 1")
+	case o.MaxPartitionBytes < 1:
+		return errors.New("--partition-bytes must be at least 1")
+	case o.Expect < 0:
+		return errors.New("--expect must not be negative")
+	case o.Expect > 0 && !o.Verify:
+		return errors.New("--expect needs --verify")
 	}
 	return nil
 }
@@ -239,7 +243,7 @@ func (r *reader) poll(ctx context.Context) (kgo.Fetches, error) {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case bounded.Err() != nil && fetches.NumRecords() == 0:
-		return nil, fmt.Errorf("no record arrived for %s: partitions %v have unread records", stallTime, r.unread())
+		return nil, fmt.Errorf("the consumer stalled: no record arrived for %s, although partitions %v have unread records", stallTime, r.unread())
 	}
 	var errs []error
 	fetches.EachError(func(topic string, p int32, err error) {

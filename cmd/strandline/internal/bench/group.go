@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // The group protocols, named as in the consumer setting group.protocol.
@@ -40,8 +42,12 @@ func (o *GroupOptions) Valid() error {
 		return errors.New("--members must be at least 1")
 	case o.Protocol != Classic && o.Protocol != Consumer:
 		return fmt.Errorf("--protocol %s: choose %s or %s", o.Protocol, Classic, Consumer)
-	case o.Duration < 0 || o.Rebalances < 0 || o.Duration == 0 && o.Rebalances == 0:
-		return errors.New("--duration or --rebalances must be positive, and neither may be negative")
+	case o.Duration < 0:
+		return errors.New("--duration must not be negative")
+	case o.Rebalances < 0:
+		return errors.New("--rebalances must not be negative")
+	case o.Duration == 0 && o.Rebalances == 0:
+		return errors.New("there is nothing to measure: --duration or --rebalances must be positive")
 	case o.Heartbeat < time.Millisecond || o.Heartbeat > 10*time.Second:
 		return errors.New("--heartbeat must be from 1ms to 10s")
 	case o.Create && int(o.Partitions) <= o.Members:
@@ -51,7 +57,7 @@ func (o *GroupOptions) Valid() error {
 }
 
 func (o *GroupOptions) tooFew(partitions int) error {
-	return fmt.Errorf("%d partitions are too few for %d members plus the member that joins to cause rebalances: raise --partitions or lower --members", partitions, o.Members)
+	return fmt.Errorf("the topic has %s, too few for %s plus the member that joins to cause rebalances: raise --partitions or lower --members", human.Count(partitions, "partition"), human.Count(o.Members, "member"))
 }
 
 // Group measures the commits of a stable group, then its rebalances. It returns a partial report

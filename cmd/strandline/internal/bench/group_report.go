@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"text/tabwriter"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // GroupReport is the result of Group. A commit is one request with all of a member's partitions.
@@ -31,7 +33,7 @@ type GroupReport struct {
 func (r *GroupReport) WriteTo(w io.Writer) (int64, error) {
 	var b counter
 	tw := tabwriter.NewWriter(io.MultiWriter(w, &b), 0, 0, 2, ' ', 0)
-	fmt.Fprintf(tw, "consumer group benchmark of topic %s on %s: %d partitions, %d members, protocol %s\n", r.Topic, r.Brokers, r.Partitions, r.Members, r.Protocol)
+	fmt.Fprintf(tw, "consumer group benchmark of topic %s on %s: %s, %s, protocol %s\n", r.Topic, r.Brokers, human.Count(r.Partitions, "partition"), human.Count(r.Members, "member"), r.Protocol)
 	if l := r.Commit; l != nil {
 		fmt.Fprintf(tw, "commits\t%d\t%.0f/s\tp50 %.2f ms\tp99 %.2f ms\tmax %.2f ms\n", l.Count, r.CommitsPerSecond, l.P50, l.P99, l.Max)
 		fmt.Fprintf(tw, "client\t%.2f CPU s\n", r.ClientCPU)

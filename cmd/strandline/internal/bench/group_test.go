@@ -99,13 +99,13 @@ func TestGroupOfTooFewPartitions(t *testing.T) {
 	brokers := fake(t).ListenAddrs()
 	o := groupOptions(brokers, Classic)
 	if o.Partitions = 3; o.Valid() == nil {
-		t.Error("3 partitions are too few for 3 members and another one are enough")
+		t.Error("3 partitions, too few for 3 members and another one are enough")
 	}
 	p := produceOptions(brokers, 1)
 	p.Partitions = 3
 	mustProduce(t, p)
 	o.Create, o.Cleanup = false, false
-	if rep, err := Group(t.Context(), o); err == nil || rep.Commit != nil || !strings.Contains(err.Error(), "3 partitions are too few for 3 members") {
+	if rep, err := Group(t.Context(), o); err == nil || rep.Commit != nil || !strings.Contains(err.Error(), "3 partitions, too few for 3 members") {
 		t.Errorf("%+v, %v", rep, err)
 	}
 }

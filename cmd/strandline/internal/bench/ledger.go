@@ -108,7 +108,7 @@ func (l *ledger) add(partition int32, offset int64, value []byte) {
 		l.found.Foreign++
 		return
 	case err == nil && st.number >= maxNumber:
-		err = fmt.Errorf("invalid sequence number %d", st.number)
+		err = fmt.Errorf("the record has sequence number %d, but the benchmark writes only numbers below %d", st.number, uint64(maxNumber))
 	}
 	if err != nil {
 		l.found.Damaged++

@@ -46,7 +46,7 @@ func TestLedger(t *testing.T) {
 		"reordered":                       {[]entry{rec(0, 1, 1), rec(0, 1, 0)}, Verification{Records: 2, Producers: 1, Reordered: 1}, "it follows record 1"},
 		"not reordered across partitions": {[]entry{rec(0, 1, 1), rec(1, 1, 0)}, Verification{Records: 2, Producers: 1}, ""},
 		"damaged":                         {[]entry{rec(0, 1, 0), {0, stamp{1, 1, 1}, flip}}, Verification{Records: 2, Producers: 1, Damaged: 1}, "offset 1: the record is corrupt"},
-		"a number without end":            {[]entry{huge}, Verification{Records: 1, Damaged: 1}, "invalid sequence number"},
+		"a number without end":            {[]entry{huge}, Verification{Records: 1, Damaged: 1}, "but the benchmark writes only numbers below"},
 		"foreign":                         {[]entry{rec(0, 1, 0), {harm: foreign}}, Verification{Records: 2, Producers: 1, Foreign: 1}, ""},
 	} {
 		got := *book(c.entries...).verification(nil, 0)

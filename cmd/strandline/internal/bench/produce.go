@@ -62,8 +62,10 @@ func (o *ProduceOptions) Valid() error {
 		return fmt.Errorf("--record-size %d: a record needs at least %d bytes for its sequence number and checksum", o.RecordSize, MinRecordSize)
 	case o.Fill != FillRandom && o.Fill != FillText:
 		return fmt.Errorf("--fill %q: choose %s or %s", o.Fill, FillRandom, FillText)
-	case o.Clients < 1 || o.Buffered < 1:
-		return errors.New("--concurrency and --buffered must be at least 1")
+	case o.Clients < 1:
+		return errors.New("--concurrency must be at least 1")
+	case o.Buffered < 1:
+		return errors.New("--buffered must be at least 1")
 	case o.Rate < 0:
 		return errors.New("--rate must not be negative")
 	case o.Limits == Limits{}:

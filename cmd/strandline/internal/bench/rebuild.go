@@ -17,6 +17,7 @@ import (
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -46,12 +47,14 @@ type RebuildOptions struct {
 // Valid checks the options.
 func (o *RebuildOptions) Valid() error {
 	switch {
-	case o.Segments < 1 || o.Partitions < 1:
-		return errors.New("--segments and --partitions must be at least 1")
+	case o.Segments < 1:
+		return errors.New("--segments must be at least 1")
+	case o.Partitions < 1:
+		return errors.New("--partitions must be at least 1")
 	case o.Partitions > o.Segments:
 		return fmt.Errorf("--partitions %d must not exceed --segments %d", o.Partitions, o.Segments)
 	case o.CompanionBytes < 0 || o.CompanionBytes > remote.MaxMetaSize/2:
-		return fmt.Errorf("--companion-bytes %d is out of range: the maximum is %d", o.CompanionBytes, remote.MaxMetaSize/2)
+		return fmt.Errorf("--companion-bytes %d must be from 0 to %d", o.CompanionBytes, remote.MaxMetaSize/2)
 	case o.Known < 0 || o.Known > 100:
 		return fmt.Errorf("--known %d must be a percentage from 0 to 100", o.Known)
 	}
@@ -86,8 +89,8 @@ type RebuildTiming struct {
 func (r *RebuildReport) WriteTo(w io.Writer) (int64, error) {
 	var b counter
 	tw := tabwriter.NewWriter(io.MultiWriter(w, &b), 0, 0, 2, ' ', 0)
-	fmt.Fprintf(tw, "rebuild from %s: %d segments in %d partitions, %d of the segments in the metadata snapshot, %d B of indexes per segment; generated in %.2f s\n",
-		r.Bucket, r.Segments, r.Partitions, r.Known, r.CompanionBytes, r.MadeSeconds)
+	fmt.Fprintf(tw, "rebuild from %s: %s in %s, %d of the segments in the metadata snapshot, %d B of indexes per segment; generated in %.2f s\n",
+		r.Bucket, human.Count(r.Segments, "segment"), human.Count(r.Partitions, "partition"), r.Known, r.CompanionBytes, r.MadeSeconds)
 	for _, t := range []struct {
 		name string
 		*RebuildTiming
@@ -198,7 +201,7 @@ func (o *RebuildOptions) time(ctx context.Context, b remote.Bucket, dry bool) (*
 		found += p.Segments
 	}
 	if found != o.Segments {
-		return nil, fmt.Errorf("the rebuild found %d of %d segments", found, o.Segments)
+		return nil, fmt.Errorf("the rebuild found %d of the %d segments that the benchmark generated", found, o.Segments)
 	}
 	return &RebuildTiming{
 		Seconds: rep.Seconds, SegmentsPerSecond: over(float64(o.Segments), rep.Seconds),

@@ -5,6 +5,8 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // Report is the result of a produce, consume or cold run.
@@ -76,7 +78,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 }
 
 func (r *Report) head(b *strings.Builder) {
-	fmt.Fprintf(b, "%s %s on %s: %d partitions, %d clients", r.Bench, r.Topic, r.Brokers, r.Partitions, r.Clients)
+	fmt.Fprintf(b, "%s %s on %s: %s, %s", r.Bench, r.Topic, r.Brokers, human.Count(r.Partitions, "partition"), human.Count(r.Clients, "client"))
 	if r.RecordSize > 0 {
 		fmt.Fprintf(b, ", records of %d B, acks=%s, compression %s", r.RecordSize, r.Acks, r.Compression)
 	}
@@ -105,8 +107,8 @@ func (r *Report) latencyOf() string {
 
 func (r *Report) tail(b *strings.Builder) {
 	if v := r.Verify; v != nil {
-		fmt.Fprintf(b, "verified %d records of %d producers: %d corrupt, %d duplicated, %d reordered, %d missing, %d not written by the benchmark\n",
-			v.Records, v.Producers, v.Damaged, v.Doubled, v.Reordered, v.Missing, v.Foreign)
+		fmt.Fprintf(b, "verified %s of %s: %d corrupt, %d duplicated, %d reordered, %d missing, %d not written by the benchmark\n",
+			human.Count(v.Records, "record"), human.Count(v.Producers, "producer"), v.Damaged, v.Doubled, v.Reordered, v.Missing, v.Foreign)
 		for _, p := range v.Problems {
 			fmt.Fprintf(b, "problem: %s\n", p)
 		}
