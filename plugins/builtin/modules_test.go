@@ -107,7 +107,7 @@ func TestModulesMatchReference(t *testing.T) {
 			}
 			r := beginRun(t, h, name, set)
 			if got := r.Manifest(); !reflect.DeepEqual(got, reference.Manifest) {
-				t.Errorf("%s says of itself %+v, its twin %+v", name, got, reference.Manifest)
+				t.Errorf("%s has the manifest %+v, but its Go version has %+v", name, got, reference.Manifest)
 			}
 			for range 1000 {
 				pass := randomPass(random)

@@ -197,7 +197,7 @@ func (r verifyCopiesDone) on(s *state) {
 	case errors.Is(r.err, errGone):
 		s.evictor.handleMissingCopy(s, r.pieces[r.seen].Segment, r.err, r.localErr)
 	case r.err != nil:
-		s.retention.fail(s, tiers.E(copyKind(r.err), "evict local segments", s.place, "local segments are kept until their remote copies are verified: %w", r.err))
+		s.retention.fail(s, tiers.E(copyKind(r.err), "evict local segments", s.place, "local segments are kept because verifying their remote copies failed: %w", r.err))
 	case !s.evictor.pending(s):
 		s.retention.clearFailures(s)
 	}

@@ -309,7 +309,7 @@ func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, er
 	}
 	truth := v.authority.whole()
 	if err := verifyCopies(ctx, o.deps.Cache, x, max(v.LocalLogStart, b.LogStart), v.LogEnd, truth); err != nil {
-		return later("the local log is kept until its remote copies are verified: %w", err)
+		return later("the local log is kept because verifying its remote copies failed: %w", err)
 	}
 	return localStart(plan.ResumeInEpoch(seg, meta.Lineage, b.LogStart, b.Epoch, b.EpochEnd), seg, meta), nil
 }

@@ -74,7 +74,7 @@ func (s *state) checkReplica(o opening) (keep bool, err error) {
 			return false, fmt.Errorf("the local log does not match the leader epochs recorded at the switch to object-first storage (%w): restore the disk, or run `strandline topic switch --force-phase2`", problem)
 		}
 		s.metrics.sealEvent("truncated")
-		s.log.Warn("truncating local records that the switch to object-first storage discarded", "offset", at, "reason", problem)
+		s.log.Warn("truncating local records that diverge from the log recorded at the switch to object-first storage", "offset", at, "reason", problem)
 		s.history = newHistory(s.newID())
 		if at < s.local.LocalLogStart() {
 			return true, s.local.Restart(local.Start{LogStart: s.wal.start, At: s.wal.start})

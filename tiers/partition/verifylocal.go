@@ -29,7 +29,7 @@ func (s *state) verifyLocalSegments(o opening) error {
 		return err
 	}
 	if err := s.verifyCopies(o, s.local.LocalLogStart(), below, truth); err != nil {
-		return tiers.E(tiers.KindOf(err), "open", s.place, "%s: local segments are kept until their remote copies are verified: restore the files or the objects: %w", why, err)
+		return tiers.E(tiers.KindOf(err), "open", s.place, "%s: local segments are kept because verifying their remote copies failed: restore the files or the objects: %w", why, err)
 	}
 	s.log.Warn("local segments differ from their remote copies; discarding them and reading from the bucket", "discard_below_offset", below, "reason", why)
 	s.incarnation++
