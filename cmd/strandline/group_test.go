@@ -114,7 +114,7 @@ func TestGroupCommandsRequireConfirmation(t *testing.T) {
 	for _, c := range []struct{ args, wantText string }{
 		{"reset-offsets billing --to 1", "the group has no offsets"},
 		{"reset-offsets billing --to 1 --topic nowhere", "no such topic"},
-		{"reset-offsets billing --to 1 --topic orders/9", "has 2 partitions"},
+		{"reset-offsets billing --to 1 --topic orders/9", "partition count is 2"},
 		{"reset-offsets billing --to 1 --topic orders/x", "write TOPIC"},
 	} {
 		if _, errs, code := s.run(append([]string{"group"}, strings.Fields(c.args)...)...); code != 1 || !strings.Contains(errs, c.wantText) {

@@ -32,7 +32,7 @@ func TestBucketThatCannotBeUsedIsLoudAtTheStart(t *testing.T) {
 		}, tiers.InvalidConfig, []string{"wrong region"}},
 		"https for http":    {func(s *site) { s.setEndpoint("https://" + strings.TrimPrefix(s.proxy.URL, "http://")) }, tiers.RemoteUnavailable, []string{"scheme"}},
 		"nobody listens":    {func(s *site) { s.setEndpoint("http://" + loopback.Closed(t)) }, tiers.RemoteUnavailable, []string{"object store unavailable", "check the network"}},
-		"may only read":     {func(s *site) { s.deny(http.MethodPut) }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "put"}},
+		"may only read":     {func(s *site) { s.deny(http.MethodPut) }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "write a test object"}},
 		"may not delete":    {func(s *site) { s.deny(http.MethodDelete); s.denyBatch() }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "delete"}},
 		"may not list":      {func(s *site) { s.proxy.Add(denied("", "list-type=2")) }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "list"}},
 		"asks to slow down": {func(s *site) { s.proxy.Add(faultproxy.Rule{Action: faultproxy.Status, Times: -1}) }, tiers.RemoteUnavailable, []string{"throttled"}},
