@@ -5,8 +5,7 @@
 //
 // A segment is readable in state CopyFinished. It may hold records that an election discarded. Its
 // safe range is the part whose epochs match the log's authoritative lineage (R14 in
-// docs/SPECIFICATION.md). Coverage is the end of the contiguous safe ranges from the log start
-// (R5).
+// package plan). Coverage is the end of the contiguous safe ranges from the log start (R5).
 //
 // Invariants:
 //

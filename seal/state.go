@@ -1,12 +1,3 @@
-// Package seal holds the rules for switching a partition from a classic log to an object-first
-// log, and for rebuilding a replica of an object-first partition.
-//
-// The seal is the first offset of the object-first log. Records below it were appended by a leader
-// to its local log. Records at or above it are committed through the write-ahead log (WAL) in the
-// bucket and all carry one leader epoch, the object-first epoch.
-//
-// The package is pure: it performs no I/O and reads no clock. Labels such as SEAL-G1 name the
-// rules in docs/SPECIFICATION.md.
 package seal
 
 import (

@@ -58,7 +58,8 @@ func (s *session) begin(fuel int64, limit time.Duration) {
 const maxStack = 8 << 20
 
 // call runs a function. The engine lets a stack grow to 100 MB outside the memory limit and has no
-// API for its size, so the session reads it by reflection.
+// API for its size, so the session reads it by reflection. Counting calls instead would be slow.
+// TestStackKeepsToItsLimit detects an incompatible wazero upgrade.
 func (s *session) call(ctx context.Context, f api.Function, stack []uint64) error {
 	if engine := reflect.Indirect(reflect.ValueOf(f)); engine.Kind() == reflect.Struct {
 		s.stack = engine.FieldByName("stack")

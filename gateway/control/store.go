@@ -1,10 +1,3 @@
-// Package control defines the control plane, which holds cluster metadata. Topics,
-// configurations, leader epochs, remote segments, producer ids, group offsets and users are rows
-// of a Store. The bucket holds the cluster's claim, snapshots, and every topic or configuration
-// change, which is written before it is acknowledged.
-//
-// Every mutation carries a fence that is checked in the same transaction. State transitions are
-// compare-and-set.
 package control
 
 import (

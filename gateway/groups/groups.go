@@ -1,24 +1,3 @@
-// Package groups is the group coordinator: it manages membership, assignments and committed
-// offsets.
-//
-// Membership is a pure state machine: package classic for Kafka's classic protocol and package
-// modern for KIP-848. Each active group has an owner goroutine that holds the machine, its timer
-// and pending requests. An idle group exists only in the control plane.
-//
-// Groups hash into slots, each coordinated by one node. A standalone node holds all slots.
-//
-// Offsets are control plane rows keyed by group, partition id and history, and are not cached. A
-// recreated topic therefore starts without offsets. A consumer that assigns its own partitions
-// commits without joining the group.
-//
-// # Invariants
-//
-//   - Generations, assignments and member ids are durable before members receive them, so a
-//     restarted node still rejects members of earlier generations.
-//   - A commit accepted in one generation is stored before the next is announced, so a
-//     partition's new owner sees the latest offset.
-//   - Every mutation carries the slot epoch, which fences a previous coordinator.
-//   - Owners block only on the control plane.
 package groups
 
 import (

@@ -16,7 +16,7 @@ import (
 //
 // Versions 0 to 2 carry unsupported message formats and fail with UNSUPPORTED_FOR_MESSAGE_FORMAT
 // (43). They are advertised because librdkafka before 2.11.1 infers compression support from the
-// lowest version, and would otherwise silently send uncompressed batches (T1, librdkafka#4956).
+// lowest version, and would otherwise silently send uncompressed batches (librdkafka#4956).
 //
 // The topic's strandline.ack determines when a batch is acknowledged. acks=all also waits for every
 // in-sync replica and requires min.insync.replicas of them: the error is NOT_ENOUGH_REPLICAS (19)

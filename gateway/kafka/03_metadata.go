@@ -114,7 +114,7 @@ const autoCreateTimeout = 5 * time.Second
 // missingTopic auto-creates a topic if that is allowed.
 func (s *Server) missingTopic(ctx context.Context, c *call, req *kmsg.MetadataRequest, name string) (control.Topic, int16) {
 	if err := broker.CheckTopicName(name); err != nil {
-		return control.Topic{}, codeOf(err) // takes precedence over the unknown topic error (T10)
+		return control.Topic{}, codeOf(err) // takes precedence over the unknown topic error
 	}
 	if isInternal(name) || req.Version >= 4 && !req.AllowAutoTopicCreation || !s.autoCreates() {
 		return control.Topic{}, codeUnknownPartition

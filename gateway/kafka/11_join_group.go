@@ -14,7 +14,7 @@ import (
 // JoinGroup: v0-9.
 //
 // The response comes when all members have joined, within their rebalance timeout. Responses are
-// sent in request order (T6), so later requests on the connection wait too. Clients use a separate
+// sent in request order, so later requests on the connection wait too. Clients use a separate
 // connection for their group.
 //
 //   - v1: rebalance timeout; v0 uses the session timeout
@@ -92,8 +92,7 @@ func joinOf(c *call, req *kmsg.JoinGroupRequest) classic.Join {
 	return j
 }
 
-// orNone returns b, or an empty slice instead of nil, which a client may treat as a missing value
-// (T3).
+// orNone returns b, or an empty slice instead of nil, which a client may treat as a missing value.
 func orNone(b []byte) []byte {
 	if b == nil {
 		return []byte{}

@@ -8,7 +8,7 @@ import (
 
 // SaslHandshake: v0-1.
 //
-// v0 is advertised because librdkafka otherwise concludes that SASL is not supported (T2).
+// v0 is advertised because librdkafka otherwise concludes that SASL is not supported.
 //
 //   - v0: tokens without a Kafka header follow, until the client is authenticated
 //   - v1: tokens are sent in SaslAuthenticate

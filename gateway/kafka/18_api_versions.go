@@ -18,7 +18,7 @@ import (
 //   - v5: the cluster and node that the client expects (KIP-1242): REBOOTSTRAP_REQUIRED (129) if
 //     either differs, INVALID_REQUEST if only one is given
 //
-// Only supported APIs are listed (T5).
+// Only supported APIs are listed.
 func (s *Server) apiVersions(c *call) response {
 	req, _ := c.req.(*kmsg.ApiVersionsRequest)
 	resp := kmsg.NewPtrApiVersionsResponse()

@@ -21,7 +21,7 @@ const maxDescribed = 2000
 // response includes the cursor for the next page. A cursor with a topic that was not requested, or
 // with a negative partition, fails every topic with INVALID_REQUEST. Topics are never auto-created.
 // The lists of eligible leader replicas are always empty, and never null, which would crash Java
-// clients (T3).
+// clients.
 func (s *Server) describeTopicPartitions(c *call) response {
 	if s.stale() {
 		return response{hangUp: true, code: codeNotLeader}

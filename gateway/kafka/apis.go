@@ -12,7 +12,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/internal/access"
 )
 
-// api describes a served API key and its versions (T5).
+// api describes a served API key and its versions.
 type api struct {
 	key      int16
 	min, max int16
@@ -87,7 +87,7 @@ func apis() []api {
 		{14, 0, 5, (*Server).syncGroup, onGroup(access.Read)},
 		{15, 0, 6, (*Server).describeGroups, onGroup(access.Describe)},
 		{16, 0, 5, (*Server).listGroups, onGroup(access.Describe)},
-		{keySASLHandshake, 0, 1, (*Server).saslHandshake, exempt()}, // v0 is advertised for librdkafka (T2)
+		{keySASLHandshake, 0, 1, (*Server).saslHandshake, exempt()}, // v0 is advertised for librdkafka
 		{keyAPIVersions, 0, 5, (*Server).apiVersions, exempt()},
 		{19, 0, 7, (*Server).createTopics, onTopic(access.Create)},
 		{20, 0, 6, (*Server).deleteTopics, onTopic(access.Delete)},

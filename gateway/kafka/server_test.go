@@ -254,7 +254,7 @@ func TestShutdownCutsOffWhatDoesNotEnd(t *testing.T) {
 	})
 }
 
-// TestListenersAdvertiseTheirOwnAddress (T9), on real sockets.
+// TestListenersAdvertiseTheirOwnAddress uses real sockets.
 func TestListenersAdvertiseTheirOwnAddress(t *testing.T) {
 	node := newFakeNode()
 	srv, err := newServer(Options{

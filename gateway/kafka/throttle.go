@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A client may retry an error without a pause (T8), so failed requests are rate-limited per
+// A client may retry an error without a pause, so failed requests are rate-limited per
 // connection. Above the limit, the response carries a throttle time and the connection is not read
 // for that long (KIP-219). Produce is exempt.
 const (

@@ -1,11 +1,3 @@
-// Package policies stores, loads and supervises the retention and compaction policies of a node.
-//
-// A module is stored as policies/<sha256>.wasm in the bucket, or in the data directory of a node
-// without a bucket. Its digest is verified on every read, so a topic runs the same code on every
-// node and after a rebuild. Modules are deleted only on request.
-//
-// The catalog journals decisions, quarantines policies that keep failing, and rolls back those that
-// fail right after activation. With [Cluster], several nodes share this state.
 package policies
 
 import (

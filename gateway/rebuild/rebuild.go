@@ -1,8 +1,3 @@
-// Package rebuild restores a cluster from its bucket alone, using the newest control plane
-// snapshot, the later changes and a listing of the objects.
-//
-// It takes the claim first, which fences the previous node, and fills the store in one final
-// transaction, so an interrupted run can be repeated. DryRun changes nothing.
 package rebuild
 
 import (

@@ -1,8 +1,3 @@
-// Package replica replicates partitions from their leaders. One goroutine per leader fetches all
-// of its partitions, and each partition's owner applies its response atomically.
-//
-// The package tracks leaders and per-partition backoff. It reaches leaders through an interface,
-// implemented by gateway/kafka or, in tests, by an in-process broker.
 package replica
 
 import (

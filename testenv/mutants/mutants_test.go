@@ -66,49 +66,60 @@ func TestMutantsFit(t *testing.T) {
 	}
 }
 
-// TestEveryRuleHasAMutant: a rule of the tables in docs/SPECIFICATION.md that
-// nothing breaks may have a test that cannot fail.
+// TestEveryRuleHasAMutant checks that a mutant breaks each labeled rule in the package
+// documentation, and that no label names two rules.
 func TestEveryRuleHasAMutant(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(root, "docs/SPECIFICATION.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	broken := map[string]bool{}
 	for _, m := range load(t) {
 		for _, rule := range m.Rules {
 			broken[rule] = true
 		}
 	}
-	rules := labels(string(text))
-	if len(rules) < 30 {
-		t.Fatalf("only these rules were found: %v", rules)
-	}
-	for _, rule := range rules {
-		if !broken[rule] {
-			t.Errorf("no mutant breaks %s: write one, and see its test fail", rule)
+	definedIn := map[string]string{}
+	for _, name := range packageDocs(t) {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
 		}
+		for _, rule := range labels(string(text)) {
+			if other, found := definedIn[rule]; found {
+				t.Errorf("%s is defined in both %s and %s", rule, other, name)
+			}
+			if definedIn[rule] = name; !broken[rule] {
+				t.Errorf("no mutant breaks %s of %s: write one, and see its test fail", rule, name)
+			}
+		}
+	}
+	if len(definedIn) < 170 {
+		t.Errorf("only %d rules were found: %v", len(definedIn), definedIn)
 	}
 }
 
-// labels are the rules that the tables of a page have in their first column.
-func labels(page string) (out []string) {
-	rule := regexp.MustCompile(`^([A-Z]+-)?[A-Z][0-9]`)
-	for line := range strings.Lines(page) {
-		first, _, _ := strings.Cut(strings.TrimPrefix(line, "| "), " |")
-		if !strings.HasPrefix(line, "| ") {
-			continue
+// packageDocs returns the doc.go files of the packages up to three levels below the root.
+func packageDocs(t *testing.T) (names []string) {
+	t.Helper()
+	for _, dirs := range []string{"*", "*/*", "*/*/*"} {
+		found, err := filepath.Glob(filepath.Join(root, dirs, "doc.go"))
+		if err != nil {
+			t.Fatal(err)
 		}
-		for label := range strings.SplitSeq(first, ", ") {
-			if rule.MatchString(label) {
-				out = append(out, label)
-			}
-		}
+		names = append(names, found...)
+	}
+	return names
+}
+
+// labels returns the labels of the list items in a doc comment, such as "- R9, R13: text".
+func labels(doc string) (out []string) {
+	const label = `(?:[A-Z]+-)?[A-Z][0-9]+`
+	item := regexp.MustCompile(`(?m)^//   - (` + label + `(?:, ` + label + `)*): `)
+	for _, m := range item.FindAllStringSubmatch(doc, -1) {
+		out = append(out, strings.Split(m[1], ", ")...)
 	}
 	return out
 }
 
 func TestLabels(t *testing.T) {
-	got := labels("# R1\n| label | rule |\n|---|---|\n| B1 | one | `a.go` |\n| R9, R13, SEAL-P10 | two |\n| x | R2 |\ntext | R3 |\n")
+	got := labels("// # R1\n//   - B1: one\n//     R3: continued\n//   - R9, R13, SEAL-P10: two\n//   - Text: R2: three\n")
 	if !slices.Equal(got, []string{"B1", "R9", "R13", "SEAL-P10"}) {
 		t.Error(got)
 	}

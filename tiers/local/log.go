@@ -1,10 +1,3 @@
-// Package local keeps the segments of one partition on local disk, in Kafka's
-// own file formats: .log, .index, .timeindex, .txnindex, .snapshot,
-// leader-epoch-checkpoint, and the checkpoint files of a disk.
-//
-// A Log belongs to the partition's owner: its methods are called from one
-// goroutine, except those of a Snapshot, which any goroutine may read until it
-// releases it.
 package local
 
 import (

@@ -30,4 +30,96 @@
 //     only if the other holds it, as verified against the bucket.
 //   - (P8) All remote deletions go through remotedelete.go, and pending deletions can be derived
 //     from stored state.
+//
+// # Fencing rules
+//
+//   - F1, F2: The local log counts the truncations that change it. A job takes that count in the
+//     same step in which it reads the lineage and the segments.
+//   - F3: Upload progress that a job computed is dropped if the log was truncated since the job was
+//     planned.
+//   - F4, F5: After a truncation, upload progress is computed again from the remote segments and
+//     the remaining lineage, so it can fall.
+//   - F6: A job that was planned before the local log was replaced has no effect.
+//
+// # Purge rules
+//
+// A history is a partition's life between two purges. Each history has a stored number (HistoryGen)
+// and a unique in-memory token (HistoryID). After a purge, the end offset of every earlier leader
+// epoch is 0.
+//
+//   - H1, H2: A background job carries fencing tokens that identify the partition state for which
+//     it was planned. The job's result applies only if the tokens are still current.
+//   - H3: The workers that serve HTTP polls only read records. The partition's goroutine then
+//     checks in one step that the fencing tokens, the log start and the consumer's offset still
+//     allow the response.
+//   - H4: A read is not valid merely because its offsets exist, because offsets are reused after a
+//     purge.
+//   - H5: A read that began before a purge returns no records and commits no offset. The error is
+//     FENCED_LEADER_EPOCH if the request has a leader epoch, otherwise NOT_LEADER_OR_FOLLOWER.
+//   - H6: The offset commit of an HTTP poll is checked when it is scheduled and again in its
+//     database transaction. The commit precedes the response, only advances the offset and never
+//     undoes an offset reset.
+//   - H7: After a purge, a partition has a new owner goroutine, new leader epochs and a new
+//     directory.
+//   - H8: A partition stays closed from the start of a purge until the old files are deleted.
+//   - H9: Files and cached data are keyed by history generation or segment ID, so data from before
+//     a purge is never found afterwards.
+//   - H10: A purge fences pending work, lowers checkpoints, deletes files, and updates
+//     partition.metadata last. Producer sequence numbers survive a purge, so in-flight batches are
+//     neither reordered nor duplicated. A retry of a batch from before the purge gets
+//     DUPLICATE_SEQUENCE_NUMBER only once all in-sync replicas have the producer's state.
+//   - H11: A commit of an offset that was read before a purge fails with FENCED_LEADER_EPOCH, or
+//     for group members with ILLEGAL_GENERATION (UNKNOWN_MEMBER_ID under KIP-848). If a commit has
+//     no leader epoch, a member's commit fails if the partition was purged since its assignment,
+//     and a non-member's commit is accepted.
+//   - H12: Purging a partition or recreating its topic starts a new history; trims, retention and
+//     rebuilds do not. The first leader epoch of a new partition is above all leader epochs of
+//     deleted topics.
+//
+// An HTTP poll advances the consumer's offset only after its read is validated, because advancing
+// first and rolling back would expose a wrong offset. It commits before it responds, or the next
+// poll could repeat records. The commit names the offset at which the poll started, so it cannot
+// undo a concurrent reset.
+//
+// # Recovery
+//
+//   - A failed disk write that can be undone fails only the appends in that write. After a failed
+//     fsync, the partition reopens, truncates at the high watermark, and rewrites and syncs
+//     everything above the recovery point.
+//   - A partition whose log ends below its last acknowledged offset or its recovery point stays
+//     offline, unless the bucket has the missing records or the operator accepts the loss.
+//   - The control plane's log start offset overrides the one checkpointed on disk, unless the
+//     checkpointed one is higher and hides no records. A log that ends below its log start offset
+//     restarts empty at that offset.
+//   - If the bucket has segments beyond the local log end, the partition assumes that the disk lost
+//     their records and adds them to its log, unless a later leader epoch has begun locally. Such
+//     segments are always added if the local log does not know their leader epoch.
+//   - Appends stop after a disk-full error, or when free space falls below the smaller of
+//     disk.min_free_bytes and 5% of the disk. They resume once free space reaches 125% of that
+//     threshold and a test write succeeds.
+//
+// # Disabling remote storage
+//
+// Setting remote.storage.enable=false on a topic deletes its remote segments, but a changed node
+// default or a missing bucket never does. LogStart moves to LocalLogStart, and the remote copy of a
+// local segment is deleted only if the local segment matches it. A partition that loses local files
+// before its remote copies are deleted stays offline until remote storage is enabled again.
+//
+// # Unvalidated timestamps
+//
+// Release 4ca51b3 did not validate the max timestamps in batch headers. Before a segment from
+// before the partition's last opening is deleted by age, the timestamps of its records are
+// therefore checked in these cases:
+//
+//   - For retention.ms, if the segment has expired by its batch headers but not by its write time,
+//     and the two times differ by more than 1% of retention.ms (at least a minute, at most an
+//     hour). An unreadable segment ages by its write time.
+//   - For a retention policy, if the policy expires the segment and its batch headers are more than
+//     an hour older than its write time. For an unreadable segment, the policy receives the write
+//     time.
+//   - For a trim by time, if the segment was written at or after that time. An unreadable segment
+//     fails the trim.
+//
+// A segment's write time is the time of its last append, or of its upload once the local copy is
+// gone.
 package partition

@@ -3,6 +3,66 @@
 //
 // No decision deletes the only copy of a record unless retention or DeleteRecords requires it.
 // End offsets are exclusive.
+//
+// # Rules of the remote tier
+//
+// The control plane stores each remote segment's state:
+//
+//	CopyStarted --> CopyFinished --> DeleteStarted --> DeleteFinished
+//	     '-------------------------------^
+//
+// Only segments in the state CopyFinished are read. State changes are idempotent, and are rejected
+// if the writer's history generation, leader epoch or node epoch is outdated. This package makes
+// the decisions of the following rules, and package partition applies them.
+//
+//   - R1: Closed segments up to LastStable are uploaded in order, one at a time per partition. A
+//     segment's end offset is the next segment's base offset.
+//   - R2: An upload records the state CopyStarted, writes the records object and then the metadata
+//     object, verifies both, records CopyFinished and advances RemoteEnd.
+//   - R3: A failed upload is deleted and retried under a new segment ID. If it is unknown whether
+//     CopyFinished was recorded, the leader first rereads the segment's state from the control
+//     plane.
+//   - R4: Upload progress is computed from the control plane's remote segments and the log's leader
+//     epochs. An offset range that no remote segment covers is uploaded if it is on disk, and
+//     otherwise reported as missing.
+//   - R5: Upload progress ends at the first offset after LogStart that no remote segment covers.
+//   - R6: Committed segments that exceed local.retention.* are deleted from disk oldest first, once
+//     their two remote objects are verified. An invalid remote copy is uploaded again. A segment's
+//     age counts from its newest record, or from its last append if timestamps are absent or in the
+//     future. An active segment that exceeds local retention is rolled. While uploads are disabled,
+//     retention.* deletes local segments once no older remote segment remains.
+//   - R7: Remote segments below LogStart are deleted regardless of their leader epochs. Other
+//     segments expire oldest first by age or size, and expiry stops at a segment that is being
+//     uploaded or is only on disk. Nothing expires while the list of remote segments is invalid or
+//     being reloaded. A future timestamp or clock jump suspends only expiry by age.
+//   - R8: Before anything is deleted, a new log start offset is written to the control plane, the
+//     bucket and the disk, and is then shown to readers. A failed write to the bucket is reported
+//     and retried. After a crash, the highest stored log start offset applies once it is in the
+//     bucket.
+//   - R9, R13: Retention by size keeps at least retention.bytes, and counts records that are in
+//     both tiers once.
+//   - R10: A remote segment is deleted if all its leader epochs are older than the first epoch of
+//     the log.
+//   - R11: To delete a remote segment, the leader records DeleteStarted, hides the segment from
+//     readers, waits file.delete.delay.ms, checks that the node still holds the bucket claim,
+//     deletes the objects and records DeleteFinished. If a batch of up to 200 deletions fails, each
+//     is retried individually. Pending deletions are computed from the segment states and LogStart.
+//   - R12: A remote segment belongs to the log if it overlaps the log, has the log's leader epoch
+//     at every offset and ends at or below LogEnd.
+//   - R14: A remote segment serves an offset only if the offset is between LogStart and
+//     HighWatermark and has the same leader epoch in the segment as in the log.
+//   - R15: Remote segments are looked up by leader epoch and offset. If a segment at or above
+//     LogStart is missing, the node reports the gap and returns the retriable
+//     NOT_LEADER_OR_FOLLOWER, never OFFSET_OUT_OF_RANGE. Offsets that compaction removed are
+//     skipped.
+//   - R16: A fetch from the bucket lists the aborted transactions of its batches, even if their
+//     abort markers are in a later segment or on disk.
+//   - R17: Before responding to a remote read, the leader checks that the partition was not purged
+//     and that LogStart has not passed the records.
+//
+// Retention stops at records that are only on disk, because any remote segments after them are
+// newer. It first checks only the oldest segment and the total size, so checking an idle partition
+// takes microseconds.
 package plan
 
 import (

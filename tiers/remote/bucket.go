@@ -1,8 +1,3 @@
-// Package remote defines the object store interface, the key layout and the segment metadata
-// format. It also provides retries, rate limits, hedged reads and the chunk cache.
-//
-// Segment objects are immutable and their keys are never reused. The drivers are in packages s3,
-// minio, dir and memory; buckettest is their conformance suite.
 package remote
 
 import (

@@ -1,17 +1,3 @@
-// Package wal is the write-ahead log (WAL) of object-first partitions.
-//
-// A node buffers record batches of many partitions, uploads them as one immutable WAL object and
-// then commits the object, which assigns the offsets. Every commit, and every other change of the
-// WAL's index, is one numbered entry in the control plane's Store. Each node applies the entries in
-// order to an index in memory. The entries are also published to the bucket as the commit log, so
-// the bucket alone can restore the index. docs/format/wal.md has the layouts.
-//
-// Invariants:
-//
-//   - SEAL-W1: a partition's extents cover its WAL without gaps, and its end offset only grows.
-//   - SEAL-W2: an acknowledged batch is in the bucket and committed. With AckCommitLog its entry is
-//     published, and no reader sees the batch earlier.
-//   - SEAL-W3: an object is deleted only after the entry that released it is published.
 package wal
 
 import (

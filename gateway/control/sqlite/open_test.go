@@ -279,7 +279,7 @@ func TestSQLiteVersion(t *testing.T) {
 	}
 }
 
-// TestGoldenSchema holds the tables and their description together.
+// TestGoldenSchema checks that the documented table definitions are current.
 func TestGoldenSchema(t *testing.T) {
 	d := connect(t, mem.New())
 	text, err := d.text("SELECT group_concat(sql, char(59) || char(10) ORDER BY rowid) FROM sqlite_schema WHERE sql IS NOT NULL")
@@ -287,7 +287,7 @@ func TestGoldenSchema(t *testing.T) {
 		t.Fatal(err)
 	}
 	tables := strings.Split(text, ";\n")
-	page, err := os.ReadFile("../../../docs/format/control-plane.md")
+	page, err := os.ReadFile("../../../docs/format/control-plane.sql")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -296,7 +296,7 @@ func TestGoldenSchema(t *testing.T) {
 	}
 	for _, sql := range tables {
 		if !strings.Contains(string(page), sql+";\n") {
-			t.Errorf("docs/format/control-plane.md does not show\n%s;", sql)
+			t.Errorf("docs/format/control-plane.sql lacks\n%s;", sql)
 		}
 	}
 }

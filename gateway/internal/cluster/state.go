@@ -1,18 +1,3 @@
-// Package cluster makes a node a member of a cluster that shares a control database and a bucket.
-//
-// The database decides everything; there is no consensus protocol. One record ([State]) holds the
-// nodes' leases and names the controller, and it is changed only by compare-and-swap. Elections are
-// pure functions that any node may apply in a transaction. The controller applies them periodically,
-// and it alone writes the journal and cleans up the bucket.
-//
-// Invariants:
-//
-//   - A node stops acknowledging before its lease expires in the database, and resumes only after
-//     it has applied the elections that happened meanwhile.
-//   - Every change of a partition's leader or replicas, and every change of its in-sync replicas
-//     that the leader did not request, begins a leader epoch.
-//   - Topic changes take effect once they are in the bucket. Elections do not wait for the bucket.
-//   - After a restart of the database, no transaction runs until it is verified to have lost nothing.
 package cluster
 
 import (

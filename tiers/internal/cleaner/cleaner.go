@@ -1,16 +1,3 @@
-// Package cleaner implements log compaction independently of where segments are stored.
-//
-// A pass consists of rounds, each covering as many dirty records as fit the key map:
-//
-//  1. Map finds the surviving record of each dirty key.
-//  2. Decide marks the records to remove, from the log start on. It writes nothing.
-//  3. Rewrite applies the marks to each group of segments that Groups returns.
-//
-// A pass with a policy uses DecideAll for steps 1 and 2. It covers the whole log in
-// one round regardless of the number of keys.
-//
-// The caller must install the groups in offset order. A key's survivor is then removed only after
-// all other records of the key, so an interrupted round never exposes an older value.
 package cleaner
 
 import (

@@ -1,0 +1,24 @@
+// Package cluster makes a node a member of a cluster that shares a control database and a bucket.
+//
+// The database decides everything; there is no consensus protocol. One record ([State]) holds the
+// nodes' leases and names the controller, and it is changed only by compare-and-swap. Elections are
+// pure functions that any node may apply in a transaction. The controller applies them periodically,
+// and it alone writes the journal and cleans up the bucket.
+//
+// # Rules
+//
+//   - N1: A node stops serving before its lease expires, and resumes only after it has applied the
+//     elections that it missed.
+//   - N2: The new leader of a classic partition is an in-sync replica, unless an unclean election
+//     is requested. Uploaded records survive both clean and unclean elections.
+//   - N3: A node that lost its disk leaves the in-sync replicas. If that node was the last in-sync
+//     replica, the partition stays offline until the operator acts.
+//   - N4: A reassignment drops the old replicas only after the new ones are in sync.
+//   - N5: A metadata change takes effect only after it is written to the bucket, except for a
+//     leader election.
+//
+// Every change of a partition's leader or replicas, and every change of its in-sync replicas that
+// the leader did not request, begins a leader epoch. After a restart of the database, no
+// transaction runs until the database is verified to have lost nothing. Group coordinators are
+// spread over the nodes that are online and not drained.
+package cluster

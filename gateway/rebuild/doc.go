@@ -1,0 +1,28 @@
+// Package rebuild restores a cluster from its bucket alone, using the newest control plane
+// snapshot, the later changes and a listing of the objects.
+//
+// It takes the claim first, which fences the previous node, and fills the store in one final
+// transaction, so an interrupted run can be repeated. DryRun changes nothing.
+//
+// # Steps
+//
+//  1. Take the bucket claim.
+//  2. Replay the newest snapshot and the later changes (docs/format/control-objects.md). Raise each
+//     log start offset to the value in the partition's newest segment metadata.
+//  3. Read all segment metadata objects, and add the completely uploaded segments that the snapshot
+//     does not list as finished. An object counts as corrupt only if two reads fail identically;
+//     inconsistent reads abort the rebuild.
+//  4. Where remote segments conflict, prefer the later leader epoch. Keep the segments on both
+//     sides of missing offsets, and regenerate lost metadata objects.
+//  5. Choose a leader epoch higher than any that the old node could have used, allowing for
+//     restarts and purges that the bucket did not record.
+//  6. Lower committed offsets that are beyond the log end to the log end.
+//  7. Mark segments below the log start offset for deletion, without reporting them as lost.
+//     Without a valid snapshot, recently trimmed records can reappear.
+//  8. Treat a topic that has remote segments but is absent from the replayed metadata as deleted.
+//     If that metadata is corrupt or incomplete, restore such a topic with default settings, unless
+//     the remaining metadata shows its deletion.
+//
+// Afterwards, each partition opens an empty local log at the end of its remote segments, with their
+// leader epochs and producer state.
+package rebuild

@@ -1,0 +1,43 @@
+// Package cleaner implements log compaction independently of where segments are stored.
+//
+// A pass consists of rounds, each covering as many dirty records as fit the key map:
+//
+//  1. Map finds the surviving record of each dirty key.
+//  2. Decide marks the records to remove, from the log start on. It writes nothing.
+//  3. Rewrite applies the marks to each group of segments that Groups returns.
+//
+// A pass with a policy uses DecideAll for steps 1 and 2. It covers the whole log in
+// one round regardless of the number of keys.
+//
+// The caller must install the groups in offset order. A key's survivor is then removed only after
+// all other records of the key, so an interrupted round never exposes an older value.
+//
+// # Rules
+//
+// Package partition shares the work of enforcing these rules. docs/COMPACTION.md has the limits on
+// policies (EC1 to EC5).
+//
+//   - CMP-K1: A record is removed if another record is the survivor of its key, or if it is a
+//     tombstone past its delete horizon.
+//   - CMP-K2: The first pass that keeps a tombstone writes the delete horizon, the time at which
+//     the tombstone expires, into its batch. Only a later pass removes the tombstone.
+//   - CMP-K3, CMP-K4: Compaction preserves offsets, record order, producer sequence numbers, leader
+//     epochs and the log end offset.
+//   - CMP-K5: Aborted records are removed. A transaction marker expires like a tombstone once its
+//     transaction's batches are gone, except in the untiered partitions of a cluster. Nothing at or
+//     above the last stable offset changes.
+//   - CMP-K6: A running pass is abandoned after a truncation, a purge, a leader change or a change
+//     of settings.
+//   - CMP-K7: A rewritten remote segment replaces its sources in one transaction and has a higher
+//     generation. A rebuild keeps the newest complete generation and deletes the others. The node
+//     writes a control plane snapshot to the bucket before a tombstone expires and after a policy
+//     drops a survivor. If a rewritten object is then lost, a rebuild reports a gap instead of
+//     restoring deleted keys from the old segments.
+//   - CMP-K8: No replica of an untiered partition removes the last record of a key while another
+//     replica has an older record of that key.
+//   - CMP-K10: A rewritten segment becomes durable first, then visible, and only then are the old
+//     segments deleted. The bucket is updated before the local disk. A local segment that is older
+//     than its rewrite in the bucket is never served or uploaded, and is evicted.
+//   - CMP-K12: A reader reaches the log end even if compaction removed the last records. An
+//     unreadable segment is an error, never an empty result.
+package cleaner
