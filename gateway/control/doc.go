@@ -6,6 +6,10 @@
 // Every mutation carries a fence that is checked in the same transaction. State transitions are
 // compare-and-set.
 //
+// The sweep for orphaned objects lists the bucket before it reads the database, and checks the
+// bucket claim before it deletes. It keeps objects that predate the database's creation, rebuild or
+// takeover of the bucket, with an hour's margin for clock skew.
+//
 // # Single node
 //
 // These rules apply to a single node. Package gateway/internal/cluster has the rules of clusters.
@@ -26,9 +30,6 @@
 //     unless --take-over is given.
 //   - Deleting a topic removes from the bucket only the segments that the database lists, and they
 //     stay listed until their objects are deleted.
-//   - The sweep for orphaned objects lists the bucket before it reads the database, and checks the
-//     bucket claim before it deletes. It keeps objects that predate the database's creation,
-//     rebuild or takeover of the bucket, with an hour's margin for clock skew.
 //   - Producer IDs are allocated in durable blocks. Startup advances the next producer ID to the
 //     Unix time in nanoseconds, and a rebuild skips 2^20 IDs.
 package control

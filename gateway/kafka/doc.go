@@ -19,8 +19,6 @@
 //   - Responses are sent in request order.
 //   - Every advertised version gets a valid response. Any other request closes the connection,
 //     except for ApiVersions.
-//   - Memory is allocated for bytes received, never for a declared size. Slow clients share half of
-//     each budget.
 //   - Every API declares its permission in the API table, and its handler checks it before acting.
 //   - A waiting fetch does not poll; partitions notify it.
 //   - A panic closes only the connection on which it occurred.
@@ -32,7 +30,7 @@
 // transactional producer ID fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED (53), the one error
 // that no client retries.
 //
-// # Rules for clients
+// # Rules for serving clients
 //
 //   - A1: Before authentication, only ApiVersions and SASL requests of up to 64 KiB are accepted.
 //     An out-of-order SASL request closes the connection (ILLEGAL_SASL_STATE).

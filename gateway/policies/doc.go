@@ -9,13 +9,14 @@
 //
 // # Rules
 //
-// Deletions that a policy proposes follow the same rules as other deletions.
+// Deletions that a retention policy proposes follow the same rules as other deletions.
 // docs/RETENTION_POLICIES.md has the safety limits (ER2 to ER11).
 //
 //   - W1: Topics reference uploaded policy modules by SHA-256 digest, which is verified whenever a
 //     module is read. A required signature is checked before the module is parsed. A module is
 //     loaded, tested and configured before activation.
-//   - W2: If a policy call fails, its result is discarded and the topic's records stop expiring.
+//   - W2: If a retention policy call fails, its result is discarded and the topic's records stop
+//     expiring.
 //   - W3: After five consecutive failures caused by a policy module, the partition stops calling
 //     the policy (quarantine).
 //   - W4: If a new policy fails more than 3 of its first 20 calls, the previous policy is restored,

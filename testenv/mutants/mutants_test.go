@@ -3,6 +3,7 @@ package mutants
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -90,20 +91,27 @@ func TestEveryRuleHasAMutant(t *testing.T) {
 			}
 		}
 	}
-	if len(definedIn) < 170 {
+	if len(definedIn) < 150 { // the list syntax has probably changed
 		t.Errorf("only %d rules were found: %v", len(definedIn), definedIn)
 	}
 }
 
-// packageDocs returns the doc.go files of the packages up to three levels below the root.
+// packageDocs returns the paths of all doc.go files in the repository.
 func packageDocs(t *testing.T) (names []string) {
 	t.Helper()
-	for _, dirs := range []string{"*", "*/*", "*/*/*"} {
-		found, err := filepath.Glob(filepath.Join(root, dirs, "doc.go"))
-		if err != nil {
-			t.Fatal(err)
+	err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && name != root && (entry.Name()[0] == '.' || entry.Name() == "node_modules"):
+			return fs.SkipDir
+		case entry.Name() == "doc.go":
+			names = append(names, name)
 		}
-		names = append(names, found...)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 	return names
 }

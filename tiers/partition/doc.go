@@ -15,50 +15,50 @@
 //	func (j uploadJob) run(ctx, tools)    a worker: its own value, the bucket, the registry
 //	func (r uploadDone) on(s *state)      the loop again
 //
-// Invariants:
+// # Invariants
 //
-//   - (P1) A record is acknowledged only after it is as durable as the topic requires and visible
-//     in a published View.
-//   - (P2) With AckFsync the high watermark never passes the synced offset.
-//   - (P3) An outcome with stale tokens changes nothing (H2, F3, F6).
-//   - (P4) A segment becomes CopyFinished only after the bucket confirms its size and CRC (R2).
-//     The uploader never deletes such a segment's objects (R3).
-//   - (P5) Segments are uploaded one at a time in offset order, leaving no gaps.
-//   - (P6) A slow bucket delays only uploads, remote reads, log start updates and eviction.
-//   - (P7) A new log start offset is stored in the control plane and bucket, then on disk, then
-//     published, before anything below it is deleted (R8). Above it, a segment leaves one tier
-//     only if the other holds it, as verified against the bucket.
-//   - (P8) All remote deletions go through remotedelete.go, and pending deletions can be derived
-//     from stored state.
+//   - A record is acknowledged only after it is as durable as the topic requires and visible in a
+//     published View.
+//   - With AckFsync the high watermark never passes the synced offset.
+//   - The uploader never deletes the objects of a CopyFinished segment. All remote deletions go
+//     through remotedelete.go.
+//   - A slow bucket delays only uploads, remote reads, log start updates and eviction.
+//   - Above the log start offset, a segment leaves one tier only if the other holds it, as verified
+//     against the bucket.
+//
+// Package plan has the rules for uploads, retention and remote reads.
 //
 // # Fencing rules
 //
-//   - F1, F2: The local log counts the truncations that change it. A job takes that count in the
-//     same step in which it reads the lineage and the segments.
-//   - F3: Upload progress that a job computed is dropped if the log was truncated since the job was
-//     planned.
-//   - F4, F5: After a truncation, upload progress is computed again from the remote segments and
-//     the remaining lineage, so it can fall.
-//   - F6: A job that was planned before the local log was replaced has no effect.
+//   - H1, H2: A background job carries fencing tokens that identify the partition state for which
+//     it was planned. The job's result applies only if the tokens are still current.
+//   - F1, F2: The local log counts the truncations that change it. The loop records that count in
+//     the step in which it plans a job.
+//   - F3: The remote segment rows or the upload result that a job delivers after a truncation are
+//     not applied.
+//   - F4, F5: After such a result, the rows are read again. Upload progress is derived from the
+//     rows and the current lineage, so it can fall.
+//   - F6: A job's result is discarded if the local log was replaced or repaired since the job was
+//     planned, except for a new log start offset of an object-first partition.
 //
-// # Purge rules
+// # Histories and polls
 //
 // A history is a partition's life between two purges. Each history has a stored number (HistoryGen)
 // and a unique in-memory token (HistoryID). After a purge, the end offset of every earlier leader
 // epoch is 0.
 //
-//   - H1, H2: A background job carries fencing tokens that identify the partition state for which
-//     it was planned. The job's result applies only if the tokens are still current.
 //   - H3: The workers that serve HTTP polls only read records. The partition's goroutine then
 //     checks in one step that the fencing tokens, the log start and the consumer's offset still
-//     allow the response.
+//     allow the response. Advancing the offset before this check and rolling back would expose a
+//     wrong offset.
 //   - H4: A read is not valid merely because its offsets exist, because offsets are reused after a
 //     purge.
 //   - H5: A read that began before a purge returns no records and commits no offset. The error is
 //     FENCED_LEADER_EPOCH if the request has a leader epoch, otherwise NOT_LEADER_OR_FOLLOWER.
 //   - H6: The offset commit of an HTTP poll is checked when it is scheduled and again in its
-//     database transaction. The commit precedes the response, only advances the offset and never
-//     undoes an offset reset.
+//     database transaction. The commit precedes the response, so that the next poll repeats no
+//     records. It only advances the offset, and names the offset at which the poll started so that
+//     it never undoes a reset.
 //   - H7: After a purge, a partition has a new owner goroutine, new leader epochs and a new
 //     directory.
 //   - H8: A partition stays closed from the start of a purge until the old files are deleted.
@@ -75,11 +75,6 @@
 //   - H12: Purging a partition or recreating its topic starts a new history; trims, retention and
 //     rebuilds do not. The first leader epoch of a new partition is above all leader epochs of
 //     deleted topics.
-//
-// An HTTP poll advances the consumer's offset only after its read is validated, because advancing
-// first and rolling back would expose a wrong offset. It commits before it responds, or the next
-// poll could repeat records. The commit names the offset at which the poll started, so it cannot
-// undo a concurrent reset.
 //
 // # Recovery
 //

@@ -66,7 +66,7 @@ type looping struct {
 }
 
 // finishStep publishes the result of the last step in this order: the View, the acknowledgements
-// (P1) and the new jobs.
+// and the new jobs.
 func (l *looping) finishStep(s *state) {
 	s.saveDamage()
 	l.owner.publish(s)

@@ -410,7 +410,7 @@ func (s *state) onConfigure(c Config) error {
 	}
 	if stricter {
 		// Records acknowledged under the old mode are already visible. They must be durable before the
-		// first acknowledgement under the new mode (P2).
+		// first acknowledgement under the new mode.
 		return s.sync()
 	}
 	return nil

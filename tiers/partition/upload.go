@@ -1,7 +1,7 @@
 package partition
 
 // Upload writes the records object and then the metadata object, and verifies both before
-// reporting success (R2, P4).
+// reporting success (R2).
 
 import (
 	"bytes"

@@ -12,8 +12,8 @@
 //	     '-------------------------------^
 //
 // Only segments in the state CopyFinished are read. State changes are idempotent, and are rejected
-// if the writer's history generation, leader epoch or node epoch is outdated. This package makes
-// the decisions of the following rules, and package partition applies them.
+// if the writer's history generation, leader epoch or node epoch is outdated. Packages plan,
+// remoteindex and partition enforce these rules together.
 //
 //   - R1: Closed segments up to LastStable are uploaded in order, one at a time per partition. A
 //     segment's end offset is the next segment's base offset.

@@ -6,6 +6,8 @@
 //
 // # Read rules
 //
+// Package kafka enforces D9, and package partition D10 and L7.
+//
 // Remote segments are read and cached in chunks of 256 KiB. A chunk with a wrong checksum is not
 // cached but downloaded once more, and a second mismatch fails the read.
 //

@@ -11,20 +11,20 @@
 // Package seal defines the terms, and has the other rules of object-first partitions.
 //
 //   - SEAL-W1: A partition's offsets in the write-ahead log (WAL) have no gaps or overlaps, and
-//     their end only grows (tiers/wal/writer.go).
+//     their end only grows. See writer.go.
 //   - SEAL-W2: A batch is acknowledged or visible only once it is in the bucket and its offsets are
 //     committed in the control plane. With diskless.ack=commit-log, that commit is in the bucket
-//     too (tiers/wal/commit.go).
+//     too. See commit.go.
 //   - SEAL-W3: A WAL object is deleted only after the bucket records that no partition needs the
-//     object any more (tiers/wal/cleanup.go).
-//   - SEAL-W4: No offset below the seal offset is read from the WAL (seal/rebuild.go).
+//     object any more. See cleanup.go.
+//   - SEAL-W4: No offset below the seal offset is read from the WAL. See seal/rebuild.go.
 //   - SEAL-W5: A leader cannot use a WAL that was created for a different seal offset or epoch than
-//     the partition's (tiers/wal/log.go).
-//   - SEAL-W6: Object-first partitions reject transactional batches (tiers/wal/writer.go).
+//     the partition's. See log.go.
+//   - SEAL-W6: Object-first partitions reject transactional batches. See writer.go.
 //   - SEAL-W7: Records are removed from the WAL only if they are below the cross-tier start or in a
-//     remote segment whose objects were verified (tiers/partition/prune.go).
+//     remote segment whose objects were verified. See tiers/partition/prune.go.
 //   - SEAL-W8: A leader reads the WAL commits of other nodes before it responds to an offset lookup
-//     or rejects a fetch beyond its log end (tiers/partition/walread.go).
+//     or rejects a fetch beyond its log end. See tiers/partition/walread.go.
 //
 // [Log.Register] both creates a partition's WAL and registers its leader. The WAL starts at the
 // seal offset, with the producer state of the leader's log.

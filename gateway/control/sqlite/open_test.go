@@ -286,18 +286,12 @@ func TestGoldenSchema(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tables := strings.Split(text, ";\n")
 	page, err := os.ReadFile("../../../docs/format/control-plane.sql")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(tables) != 16 {
-		t.Errorf("%d tables and indexes", len(tables))
-	}
-	for _, sql := range tables {
-		if !strings.Contains(string(page), sql+";\n") {
-			t.Errorf("docs/format/control-plane.sql lacks\n%s;", sql)
-		}
+	if want := text + ";\n"; string(page) != want {
+		t.Errorf("docs/format/control-plane.sql must be\n%s", want)
 	}
 }
 
