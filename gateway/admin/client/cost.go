@@ -79,7 +79,7 @@ type Lane struct {
 
 // Jobs counts the running and waiting partition jobs of one kind.
 type Jobs struct {
-	Kind    string `json:"kind"` // copy, remove, raise, rows, poll or progress
+	Kind    string `json:"kind"` // copy, remove, raise, rows, poll, progress, policy, wal or compact
 	Running int    `json:"running"`
 	Waiting int    `json:"waiting"`
 }
