@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/broker"
 	"github.com/strandline-io/strandline/gateway/human"
 )
 
@@ -104,7 +105,7 @@ func warnIdle(c *cobra.Command, a *adminFlags, topic string, changes map[string]
 		return err
 	}
 	for _, e := range entries {
-		if _, changed := changes[e.Name]; changed && strings.Contains(e.Doc, "Stored without effect.") {
+		if _, changed := changes[e.Name]; changed && strings.Contains(e.Doc, broker.NoEffectNote) {
 			human.Fprintf(c.ErrOrStderr(), "note: the setting %s is stored but has no effect in this version\n", e.Name)
 		}
 	}

@@ -113,7 +113,7 @@ func TestKafkaDefaults(t *testing.T) {
 		if v, err := s.check(s.Default); err != nil || v != s.Default {
 			t.Errorf("%s: its default %q becomes %q, %v", s.Name, s.Default, v, err)
 		}
-		if stored := s.apply == nil && s.Valid != s.Default; stored != s.Stored || stored != strings.Contains(s.Doc, "Stored without effect.") {
+		if stored := s.apply == nil && s.Valid != s.Default; stored != s.Stored || stored != strings.Contains(s.Doc, NoEffectNote) {
 			t.Errorf("%s: whether it has an effect is not told: %q", s.Name, s.Doc)
 		}
 	}

@@ -11,6 +11,10 @@ import (
 
 const minInSync = "min.insync.replicas"
 
+// NoEffectNote ends the Doc of every TopicSetting whose Stored field is set. The admin API reports
+// only Doc, so its clients recognize such a setting by this text, on nodes of any version.
+const NoEffectNote = "Stored without effect."
+
 // replicasInSync returns the setting min.insync.replicas for a cluster.
 func replicasInSync() TopicSetting {
 	return integer(minInSync, minInSync, TypeInt, "1", 1, math.MaxInt16, "Minimum number of in-sync replicas for a write with acks=all. It is limited to the replication factor.",
@@ -42,7 +46,7 @@ func storedSettings() []TopicSetting {
 			continue // the setting describes the real behavior
 		}
 		list[i].Stored = true
-		list[i].Doc += " Accepted for compatibility with Kafka. Stored without effect."
+		list[i].Doc += " Accepted for compatibility with Kafka. " + NoEffectNote
 	}
 	return list
 }
