@@ -181,7 +181,7 @@ func (s *Server) inBackground(w http.ResponseWriter, r *http.Request, o *partiti
 	}
 	s.tasks.Go(func() {
 		if err := do(s.life); err != nil && s.life.Err() == nil {
-			s.o.Log.Warn("partition task requested through the admin API failed and will be retried", "task", what, "topic", o.Identity().Name.Topic, "partition", o.Identity().Name.Partition, "err", err)
+			s.o.Log.Warn("partition task requested through the admin API failed and will be retried", "task", what, "partition", o.Identity().Name.String(), "err", err)
 		}
 	})
 	w.WriteHeader(http.StatusAccepted)

@@ -222,7 +222,7 @@ func (h *host) finishRemovals(topics []control.Topic) error {
 				return tiers.E(tiers.StorageFailed, "finish the topic deletion recorded in", h.notePath(id), "%w", err)
 			}
 		case h.o.Peers: // another node deleted the topic while this one was offline
-			h.o.Log.Warn("ignoring partition directories of an unknown topic", "topic_id", id, "dirs", len(ps), "data_dir", h.o.DataDir)
+			h.o.Log.Warn("ignoring partition directories of an unknown topic", "topic_id", id, "dirs", len(ps), "dir", h.o.DataDir)
 		default:
 			return tiers.E(tiers.StorageFailed, "open partition directory", PartitionDir(h.o.DataDir, ps[0]),
 				"the control plane has no topic for this partition directory, so the control plane is out of date: restore its latest state, or move the directory elsewhere to start without these records")

@@ -126,7 +126,7 @@ func (h *host) inherit(s *slot) bool {
 			return true
 		}
 		if h.life.Err() == nil { // a shutdown cancels the handoff
-			h.o.Log.Warn("failed to move the open partition to a new leader epoch; reopening the partition", "partition", s.identity.Name.String(), "epoch", s.identity.Epoch, "err", err)
+			h.o.Log.Warn("failed to move the open partition to a new leader epoch; reopening the partition", "partition", s.identity.Name.String(), "leader_epoch", s.identity.Epoch, "err", err)
 		}
 	}
 	if err := was.close(ctx); err != nil {

@@ -56,7 +56,7 @@ func (b *Broker) verifyPartitions(ctx context.Context, seen map[tiers.PartitionI
 				err = o.LookForCopies(ctx)
 			}
 			if seen[id] = err == nil; err != nil {
-				b.o.Log.Debug("verifying a partition's uploads failed and will be retried", "topic", t.Name, "partition", p.Index, "err", err)
+				b.o.Log.Debug("verifying a partition's uploads failed and will be retried", "partition", tiers.TopicPartition{Topic: t.Name, Partition: p.Index}.String(), "err", err)
 				all = false
 			}
 		}

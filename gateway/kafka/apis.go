@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/tiers"
 )
 
 // api describes a served API key and its versions (T5).
@@ -167,7 +168,7 @@ func (s *Server) goPartition(g *errgroup.Group, topic string, index int32, code 
 // recoverPartition recovers and logs a panic outside the handler goroutine. It must be deferred.
 func (s *Server) recoverPartition(topic string, index int32, then func()) {
 	if r := recover(); r != nil {
-		s.log.Error("panic while serving a partition; please report this", "topic", topic, "partition", index, "panic", r, "stack", string(debug.Stack()))
+		s.log.Error("panic while serving a partition; please report this", "partition", tiers.TopicPartition{Topic: topic, Partition: index}.String(), "panic", r, "stack", string(debug.Stack()))
 		then()
 	}
 }

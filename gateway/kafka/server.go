@@ -174,7 +174,7 @@ func (s *Server) accept(l *listener) {
 			return
 		default: // most likely out of file descriptors
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-			s.warn("accept", "accept failed", "listener", l.Name, "err", err, "retry", pause)
+			s.warn("accept", "accept failed", "listener", l.Name, "err", err, "retry_in", pause)
 			select {
 			case <-time.After(pause):
 			case <-half.draining.Done():

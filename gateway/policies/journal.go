@@ -103,7 +103,7 @@ func (c *Catalog) noteFailure(in invocation, pass *plugins.Pass, class plugins.C
 
 func (c *Catalog) dropped(e Entry, err error) {
 	c.metrics.dropped.Inc()
-	c.o.Log.Warn("failed to record a policy decision in the policy journal; the entry was dropped", "dir", c.journal.dir, "topic", e.Topic, "partition", e.Partition, "err", err)
+	c.o.Log.Warn("failed to record a policy decision in the policy journal; the entry was dropped", "dir", c.journal.dir, "partition", tiers.TopicPartition{Topic: e.Topic, Partition: e.Partition}.String(), "err", err)
 }
 
 // journalLoop writes entries until the catalog is closed, and then drains the queue.

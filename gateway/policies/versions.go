@@ -61,7 +61,7 @@ func (c *Catalog) versionAt(ctx context.Context, b remote.Bucket, key, etag stri
 		return "", tiers.E(tiers.RemoteUnavailable, "read policy version", key, "%w", err)
 	case corrupt != nil:
 		if !errors.Is(corrupt, remote.ErrNotFound) {
-			c.o.Log.Warn("policy version object is corrupt; push the module again with --replace", "object", key, "err", corrupt)
+			c.o.Log.Warn("policy version object is corrupt; push the module again with --replace", "key", key, "err", corrupt)
 		}
 		return "", nil
 	}

@@ -55,7 +55,7 @@ func (p *opening) openLast(s *segment) (ok bool, err error) {
 		errs[2] = within(s.aborted, s.base, p.saved.clean)
 	}
 	if err := errors.Join(errs[:]...); err != nil {
-		p.o.Log.Warn("an index of the active segment is corrupt; rebuilding it", "segment", s.path(logSuffix), "err", err)
+		p.o.Log.Warn("an index of the active segment is corrupt; rebuilding it", "file", s.path(logSuffix), "err", err)
 		s.offsets, s.times, s.aborted = nil, nil, nil
 		return false, nil
 	}
@@ -136,7 +136,7 @@ func (p *opening) openClosed(i int) error {
 		return err
 	}
 	if why != "" {
-		p.o.Log.Warn("index does not match its segment; rebuilding it", "segment", s.path(logSuffix), "reason", why)
+		p.o.Log.Warn("index does not match its segment; rebuilding it", "file", s.path(logSuffix), "reason", why)
 		if err := p.rebuildIndexes(s); err != nil {
 			return err
 		}
@@ -268,7 +268,7 @@ func (p *opening) openTxnIndex(i int) error {
 	if err == nil {
 		return nil
 	}
-	p.o.Log.Warn("transaction index is corrupt; rebuilding it", "segment", s.path(logSuffix), "err", err)
+	p.o.Log.Warn("transaction index is corrupt; rebuilding it", "file", s.path(logSuffix), "err", err)
 	p.rec.RebuiltIndexes++
 	if s.aborted, err = p.findAborted(p.found[:i+1], s.next); err != nil {
 		return err

@@ -159,7 +159,7 @@ func (d *Disk) replaySegment(journal io.ReaderAt, name string, entries []journal
 	size := info.Size()
 	for _, e := range entries {
 		if e.position > size {
-			d.out.Error("acknowledged records are lost: neither the segment file nor the commit journal has them", "file", name, "from_byte", size, "to_byte", e.position)
+			d.out.Error("acknowledged records are lost: neither the segment file nor the commit journal has them", "file", name, "position", size, "end_position", e.position)
 			if !gaps {
 				break
 			}

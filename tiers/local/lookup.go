@@ -53,7 +53,7 @@ func (s *segment) floorEntry(o tiers.Offset) (e offsetEntry, ok bool) {
 // invalidateIndex logs, once per segment, that an index is being ignored.
 func (s *segment) invalidateIndex(err error) {
 	if !s.warned.Swap(true) {
-		s.out.Warn("ignoring an index that does not match its segment; the next startup rebuilds it", "segment", s.log.path(), "err", err)
+		s.out.Warn("ignoring an index that does not match its segment; the next startup rebuilds it", "file", s.log.path(), "err", err)
 	}
 }
 

@@ -170,7 +170,7 @@ func (p *opening) purge() error {
 		return tiers.E(tiers.StorageFailed, "purge", p.o.Dir, "%w", err)
 	}
 	p.saved = diskEntry{id: p.saved.id, clean: tiers.NoOffset}
-	p.o.Log.Info("deleted the local log of a purged partition", "history_gen", p.o.Gen, "directories", len(old))
+	p.o.Log.Info("deleted the local log of a purged partition", "history_gen", p.o.Gen, "dirs", len(old))
 	return nil
 }
 

@@ -300,7 +300,7 @@ func (r copyDone) on(s *state) {
 		s.reloader.stale = true
 	}
 	if s.uploader.trouble != nil {
-		s.log.Info("segment uploads succeed again", "failed_attempts", s.uploader.retry.failures)
+		s.log.Info("segment uploads succeed again", "failures", s.uploader.retry.failures)
 	}
 	s.uploader.retry = backoff{}
 	s.uploader.clearStall(s)

@@ -407,7 +407,7 @@ func (s *state) catchUp(o opening) error {
 	if s.superseded(o, tail) {
 		message = "remote log has a newer leader epoch, written from another copy of this disk; resetting the local log to the remote end offset"
 	}
-	s.log.Warn(message, "local_log_end", end, "remote_end", tail.End, "log_start", logStart)
+	s.log.Warn(message, "log_end", end, "remote_end", tail.End, "log_start", logStart)
 	s.incarnation++
 	err = s.local.Restart(localStart(resume, tail, meta))
 	if err != nil {
@@ -437,7 +437,7 @@ func (s *state) raiseStart() error {
 			"the log-start-offset-checkpoint file is corrupt: it has log start offset %d, above the log end offset %d; remove the partition's line from the file", start, s.local.LogEnd())
 	}
 	if start > s.local.LogEnd() {
-		s.log.Warn("log start offset is above the local log end; resetting the local log to the start offset", "log_start", start, "local_log_end", s.local.LogEnd())
+		s.log.Warn("log start offset is above the local log end; resetting the local log to the start offset", "log_start", start, "log_end", s.local.LogEnd())
 		s.incarnation++
 		if err := s.local.Restart(local.Start{LogStart: start, At: start}); err != nil {
 			return tiers.E(tiers.StorageFailed, "open", s.place, "%w", err)

@@ -170,7 +170,7 @@ func (r deleteDone) on(s *state) {
 	}
 	switch {
 	case len(done) > 0 && retry.failures > 0:
-		s.log.Info("remote segment deletion succeeds again", "failed_attempts", retry.failures)
+		s.log.Info("remote segment deletion succeeds again", "failures", retry.failures)
 		*retry = backoff{}
 	case len(done) == 0:
 		*retry = retry.next(s.now(), s.jitter)

@@ -94,9 +94,9 @@ func (r rebuildDone) apply(s *state) error {
 	}
 	s.metrics.sealEvent("rebuilt")
 	s.log.Info("rebuilt the local log from the bucket", "seal_offset", r.tiers.Offset, "recorded_epoch", r.tiers.RecordedEpoch(),
-		"segment", remote.SegmentKey(r.plan.Anchor), "log_start", start.LogStart, "log_end", start.At)
+		"key", remote.SegmentKey(r.plan.Anchor), "log_start", start.LogStart, "log_end", start.At)
 	if err := r.tiers.Check(seal.Replica{Lineage: r.anchor.Lineage, LogStart: start.LogStart, LogEnd: r.tiers.WALStart()}); err != nil {
-		s.log.Error("remote segment metadata does not match the leader epochs recorded at the switch to object-first storage; using the recorded epochs", "segment", remote.MetaKey(r.plan.Anchor), "err", err)
+		s.log.Error("remote segment metadata does not match the leader epochs recorded at the switch to object-first storage; using the recorded epochs", "key", remote.MetaKey(r.plan.Anchor), "err", err)
 	}
 	return nil
 }

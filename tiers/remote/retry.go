@@ -185,7 +185,7 @@ func (t *tries) again(ctx context.Context, err error) error {
 	}
 	wait := t.delay(err)
 	t.r.retries.WithLabelValues(t.op).Inc()
-	t.r.o.Logger.Debug("retrying object store request", "op", t.op, "key", t.key, "attempt", t.failed, "wait", wait, "err", err)
+	t.r.o.Logger.Debug("retrying object store request", "op", t.op, "key", t.key, "attempt", t.failed, "retry_in", wait, "err", err)
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
