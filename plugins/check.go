@@ -16,7 +16,7 @@ func (m Manifest) CheckDecisions(p *Pass, ds []Decision) error {
 		case d.Tier > Remote:
 			return Fail(Output, "segment %d: the policy returned storage tier %d, which this version does not support", p.Segments[i].Base, d.Tier)
 		case int(d.Reason) >= reasons:
-			return Fail(Output, "segment %d: the policy returned reason index %d, but its manifest lists only %d reasons", p.Segments[i].Base, d.Reason, len(m.Reasons))
+			return Fail(Output, "segment %d: the policy returned reason index %d, but the number of reasons in its manifest is %d", p.Segments[i].Base, d.Reason, len(m.Reasons))
 		}
 	}
 	return nil
@@ -33,7 +33,7 @@ func (m Manifest) CheckVerdicts(b *Batch, vs []Verdict) error {
 		case v.Drop && !r.Superseded && !m.Asks(MayDropLatest):
 			return Fail(Output, "offset %d: dropping the latest record of a key requires the capability %q in the policy's manifest", r.Offset, MayDropLatest)
 		case !m.hasReason(v.Reason):
-			return Fail(Output, "offset %d: the policy returned reason index %d, but its manifest lists only %d reasons", r.Offset, v.Reason, len(m.Reasons))
+			return Fail(Output, "offset %d: the policy returned reason index %d, but the number of reasons in its manifest is %d", r.Offset, v.Reason, len(m.Reasons))
 		}
 	}
 	return nil

@@ -66,13 +66,13 @@ func checkCluster(c client.Cluster) error {
 		problems = append(problems, c.Stale)
 	}
 	if c.Leaderless > 0 {
-		problems = append(problems, fmt.Sprintf("%d of %d partitions have no leader", c.Leaderless, c.Partitions))
+		problems = append(problems, fmt.Sprintf("%d of %s %s no leader", c.Leaderless, human.Count(c.Partitions, "partition"), human.Plural(c.Leaderless, "has", "have")))
 	}
 	for _, n := range c.Nodes {
 		if n.Status != "online" {
 			problems = append(problems, fmt.Sprintf("node %d is %s", n.ID, n.Status))
 		} else if n.InSync < n.Replicas {
-			problems = append(problems, fmt.Sprintf("node %d has %d of %d replicas in sync", n.ID, n.InSync, n.Replicas))
+			problems = append(problems, fmt.Sprintf("node %d has %d of %s in sync", n.ID, n.InSync, human.Count(n.Replicas, "replica")))
 		}
 	}
 	if len(problems) == 0 {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers/remote/s3wire"
 )
 
@@ -232,7 +233,7 @@ func (s *demoRun) send(ctx context.Context, percent int64, when string, acknowle
 	if failed != nil {
 		return fmt.Errorf("produce: %w", failed)
 	}
-	s.report("produced %d records %s: %s", s.count-first, when, rate(s.count-first, s.bytes-bytes, time.Since(began)))
+	s.report("produced %s %s: %s", human.Count(s.count-first, "record"), when, rate(s.count-first, s.bytes-bytes, time.Since(began)))
 	return nil
 }
 
@@ -300,9 +301,9 @@ func (s *demoRun) compare(ctx context.Context) error {
 		}
 	}
 	if len(s.sent) > 0 {
-		return fmt.Errorf("%d acknowledged records are missing", len(s.sent))
+		return fmt.Errorf("%s %s missing", human.Count(len(s.sent), "acknowledged record"), human.Plural(len(s.sent), "is", "are"))
 	}
-	s.report("consumed %d records: %s", count, rate(count, bytes, time.Since(began)))
+	s.report("consumed %s: %s", human.Count(count, "record"), rate(count, bytes, time.Since(began)))
 	s.report("all %d records are the same: partition, offset, timestamp, key, value and headers", count)
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -67,7 +68,7 @@ func (s *demoRun) applyPolicy(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("apply policy %s: %w", policy, err)
 	}
-	s.report("the WebAssembly policy %s evicted %d records from the disk and kept them in the bucket", policy, evicted)
+	s.report("the WebAssembly policy %s evicted %s from the disk and kept %s in the bucket", policy, human.Count(evicted, "record"), human.Plural(evicted, "it", "them"))
 	return s.table(ctx, "segments before the machine is lost")
 }
 

@@ -49,7 +49,7 @@ a third of its fuel (instruction budget). Exits with 1 if a case fails.`,
 				fmt.Fprintln(c.OutOrStdout(), escapeLines(text))
 			}
 			if failed > 0 {
-				return fmt.Errorf("%d of %d test cases failed", failed, len(cases))
+				return fmt.Errorf("%d of %s failed", failed, human.Count(len(cases), "test case"))
 			}
 			return nil
 		},

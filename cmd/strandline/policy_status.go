@@ -99,7 +99,8 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 				if p.TrashNext != nil {
 					until = "deletion starts at " + timeText(p.TrashNext.UnixMilli())
 				}
-				human.Fprintf(w, "%s/%d trash: %d expired segments (%s) are still in the bucket, %s\n", t.Topic, p.Partition, p.TrashSegments, humanBytes(p.TrashBytes), until)
+				human.Fprintf(w, "%s/%d trash: %s (%s) %s still in the bucket, %s\n", t.Topic, p.Partition,
+					human.Count(p.TrashSegments, "expired segment"), humanBytes(p.TrashBytes), human.Plural(p.TrashSegments, "is", "are"), until)
 			}
 			if p.Shadow != nil {
 				human.Fprintf(w, "%s/%d shadow policy %s: %s\n", t.Topic, p.Partition, cmp.Or(t.ShadowName, t.Shadow), shadowText(*p.Shadow))
@@ -112,7 +113,7 @@ func printPolicies(w io.Writer, all []client.TopicPolicy) error {
 // shadowText summarizes how a shadow policy differs from the active one.
 func shadowText(x client.Shadow) string {
 	const shown = 5
-	parts := []string{fmt.Sprintf("decided differently from the active policy in %d of %d passes", x.Differs, x.Passes)}
+	parts := []string{fmt.Sprintf("decided differently from the active policy in %d of %d %s", x.Differs, x.Passes, human.Plural(x.Passes, "pass", "passes"))}
 	for _, d := range x.Differences[:min(shown, len(x.Differences))] {
 		parts = append(parts, fmt.Sprintf("segment %d: %s instead of %s", d.Base, d.Shadow, d.Policy))
 	}

@@ -79,7 +79,7 @@ func printSweep(w io.Writer, r client.Sweep) {
 		}
 	}
 	if r.Young > 0 {
-		human.Fprintf(w, "%d unreferenced objects are less than a day old: kept\n", r.Young)
+		human.Fprintf(w, "%s %s less than a day old: kept\n", human.Count(r.Young, "unreferenced object"), human.Plural(r.Young, "is", "are"))
 	}
 	if r.More {
 		fmt.Fprintln(w, "the object limit for one run was reached: run `strandline sweep` again for the rest")

@@ -39,7 +39,7 @@ standard error. If a partition fails, the others are still compacted.`,
 				i := current.Load()
 				text := fmt.Sprintf("compacting %s/%d", topic, partitions[i])
 				if len(partitions) > 1 {
-					text += fmt.Sprintf(" (%d of %d partitions done)", i, len(partitions))
+					text += fmt.Sprintf(" (%d of %s done)", i, human.Count(len(partitions), "partition"))
 				}
 				s, err := node.Compaction(ctx, topic, partitions[i])
 				if ctx.Err() != nil || current.Load() != i { // the pass has ended

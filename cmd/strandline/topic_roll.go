@@ -55,7 +55,7 @@ func uploadProgress(t client.TopicDetail, partitions []int32) string {
 			}
 		}
 	}
-	return fmt.Sprintf("uploading: %s left, %d of %d partitions done", humanBytes(left), done, len(partitions))
+	return fmt.Sprintf("uploading: %s left, %d of %s done", humanBytes(left), done, human.Count(len(partitions), "partition"))
 }
 
 // partitionsCommand calls do for one partition or for each partition of a topic. do returns the

@@ -127,7 +127,7 @@ func printVerified(w io.Writer, results []verifyResult) error {
 	case unreadable > 0:
 		return errors.New("some offsets are unreadable: restore their segments and verify again, or accept their loss with `strandline topic reopen TOPIC/PARTITION --accept-loss`")
 	case failed > 0:
-		return fmt.Errorf("%d of %d partitions could not be verified", failed, len(results))
+		return fmt.Errorf("%d of %s could not be verified", failed, human.Count(len(results), "partition"))
 	}
 	return nil
 }

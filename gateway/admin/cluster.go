@@ -7,6 +7,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -96,10 +97,10 @@ func (s *Server) clusterWarnings() (out []string) {
 	}
 	sum := state.Summarize(s.o.Broker.Catalog().Topics())
 	if sum.Leaderless > 0 {
-		out = append(out, fmt.Sprintf("%d of %d partitions have no leader", sum.Leaderless, sum.Partitions))
+		out = append(out, fmt.Sprintf("%d of %s %s no leader", sum.Leaderless, human.Count(sum.Partitions, "partition"), human.Plural(sum.Leaderless, "has", "have")))
 	}
 	if sum.UnderReplicated > 0 {
-		out = append(out, fmt.Sprintf("%d of %d partitions are under-replicated", sum.UnderReplicated, sum.Partitions))
+		out = append(out, fmt.Sprintf("%d of %s %s under-replicated", sum.UnderReplicated, human.Count(sum.Partitions, "partition"), human.Plural(sum.UnderReplicated, "is", "are")))
 	}
 	if state.JournalError != "" {
 		out = append(out, "the controller cannot back up metadata changes to the bucket: "+state.JournalError)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/access"
 )
 
@@ -40,7 +41,7 @@ func (s *Server) startupz(w http.ResponseWriter, r *http.Request) error {
 }
 
 func opening(h broker.Health) string {
-	return fmt.Sprintf("%d of %d partitions are still being opened", h.Opening, h.Partitions)
+	return fmt.Sprintf("%d of %s %s still being opened", h.Opening, human.Count(h.Partitions, "partition"), human.Plural(h.Opening, "is", "are"))
 }
 
 // readyz reports whether the node should receive client traffic.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -211,7 +212,8 @@ type partialWrite struct {
 }
 
 func (p *partialWrite) Error() string {
-	return fmt.Sprintf("%d of %d records were written, as listed in `records`; resend the others: %v", p.written, len(p.records), p.err)
+	return fmt.Sprintf("%d of %s %s written, as listed in `records`; resend the others: %v",
+		p.written, human.Count(len(p.records), "record"), human.Plural(p.written, "was", "were"), p.err)
 }
 
 func (p *partialWrite) Unwrap() error { return p.err }

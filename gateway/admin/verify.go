@@ -8,6 +8,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -54,8 +55,8 @@ func damageWarnings(damage []broker.Damage) (out []string) {
 	for _, d := range damage[:min(len(damage), named)] {
 		out = append(out, fmt.Sprintf("offsets [%d,%d) of %s are unreadable (tier %s): %s; run `strandline verify %s`", d.From, d.End, d.Partition, d.Tier, d.Reason, d.Partition.Topic))
 	}
-	if len(damage) > named {
-		out = append(out, fmt.Sprintf("%d more offset ranges are unreadable", len(damage)-named))
+	if more := len(damage) - named; more > 0 {
+		out = append(out, fmt.Sprintf("%d more offset %s unreadable", more, human.Plural(more, "range is", "ranges are")))
 	}
 	return out
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -139,6 +140,6 @@ func (b *Broker) explainSwitchOff(ctx context.Context, topic string, err error) 
 		also = fmt.Sprintf(" (excluding the unavailable partitions %s)", strings.Join(unknown, ", "))
 	}
 	return tiers.E(tiers.InvalidConfig, "alter configs", topic,
-		"%w: it would delete %d offsets in %d segments of %d bytes that exist only in the bucket%s. To keep them and stop uploading, set remote.storage.enable=true,remote.log.copy.disable=true. To delete them, set remote.storage.enable=false,remote.log.delete.on.disable=true",
-		errSwitchOff, offsets, segments, size, also)
+		"%w: it would delete %s in %s of %d bytes that %s only in the bucket%s. To keep them and stop uploading, set remote.storage.enable=true,remote.log.copy.disable=true. To delete them, set remote.storage.enable=false,remote.log.delete.on.disable=true",
+		errSwitchOff, human.Count(offsets, "offset"), human.Count(segments, "segment"), size, human.Plural(offsets, "exists", "exist"), also)
 }

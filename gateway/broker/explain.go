@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -85,8 +86,8 @@ func (h holdings) next(e partition.Forecast, c partition.Config, now time.Time) 
 		out = append(out, "records do not expire until the groups "+g+" have consumed them")
 	}
 	if e.NewStart > e.LogStart {
-		out = append(out, fmt.Sprintf("the next retention checks will advance the log start offset from %d to %d and delete %d segments: %d bytes on disk and %d in the bucket",
-			e.LogStart, e.NewStart, e.Segments, e.LocalBytes, e.RemoteBytes))
+		out = append(out, fmt.Sprintf("the next retention checks will advance the log start offset from %d to %d and delete %s: %d bytes on disk and %d in the bucket",
+			e.LogStart, e.NewStart, human.Count(e.Segments, "segment"), e.LocalBytes, e.RemoteBytes))
 	} else {
 		out = append(out, h.nextByAge(total.Age, now))
 	}

@@ -47,7 +47,7 @@ func TestWhatRetentionDoesNext(t *testing.T) {
 			"by age: the oldest segment, [0,10), expires at 2026-03-01T13:00:00.000Z", "by size: retention.bytes sets no limit",
 		}},
 		"now": {[]partition.SegmentInfo{old, active}, 0, partition.Forecast{NewStart: 10, Segments: 1, RemoteBytes: 100}, with(-1, time.Hour), []string{
-			"the next retention checks will advance the log start offset from 0 to 10 and delete 1 segments: 0 bytes on disk and 100 in the bucket", "by size: retention.bytes sets no limit",
+			"the next retention checks will advance the log start offset from 0 to 10 and delete 1 segment: 0 bytes on disk and 100 in the bucket", "by size: retention.bytes sets no limit",
 		}},
 		"from the future": {[]partition.SegmentInfo{seg(0, 10, "both", "copy-finished", noon.Add(time.Hour)), active}, 0, partition.Forecast{}, with(-1, time.Hour), []string{
 			"by age: the oldest segment, [0,10), cannot expire yet, because it has a timestamp in the future, 2026-03-01T13:00:00.000Z", "by size: retention.bytes sets no limit",

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -342,8 +343,9 @@ func (w *sweeper) expired(ctx context.Context, prefix string, key *regexp.Regexp
 
 // String returns a one-line summary of the report.
 func (r SweepReport) String() string {
-	parts := []string{fmt.Sprintf("%d orphaned objects (%d bytes) among %d objects of %d partitions, %d deleted; kept %d that are less than a day old, %d that predate the control plane and %d not written by Strandline",
-		r.Orphans.Count, r.Orphans.Bytes, r.Objects, r.Partitions, r.Deleted, r.Young, r.Unknown.Count, r.Foreign.Count)}
+	parts := []string{fmt.Sprintf("%s (%d bytes) among %s of %s, %d deleted; kept %d that %s less than a day old, %d that %s the control plane and %d not written by Strandline",
+		human.Count(r.Orphans.Count, "orphaned object"), r.Orphans.Bytes, human.Count(r.Objects, "object"), human.Count(r.Partitions, "partition"), r.Deleted,
+		r.Young, human.Plural(r.Young, "is", "are"), r.Unknown.Count, human.Plural(r.Unknown.Count, "predates", "predate"), r.Foreign.Count)}
 	if r.DryRun {
 		parts = append(parts, "dry run")
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -69,7 +70,7 @@ func (b *Broker) place(placed []control.Topic, topic string, first, n int32, fac
 		factor = int16(min(3, len(nodes)))
 	}
 	if factor < 1 || int(factor) > len(nodes) {
-		return nil, tiers.E(tiers.InvalidReplicationFactor, "place partitions", topic, "replication factor %d is invalid with %d nodes online", factor, len(nodes))
+		return nil, tiers.E(tiers.InvalidReplicationFactor, "place partitions", topic, "replication factor %d is invalid with %s online", factor, human.Count(len(nodes), "node"))
 	}
 	out := make([][]tiers.NodeID, n)
 	for i := range out {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -64,7 +65,7 @@ func (w *sweeper) oneByOne(ctx context.Context, keys []string) (rejected, err er
 		}
 	}
 	if rejected != nil {
-		rejected = tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", keys[0], "%d of %d orphaned objects could not be deleted: %w", count, len(keys), rejected)
+		rejected = tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", keys[0], "%d of %s could not be deleted: %w", count, human.Count(len(keys), "orphaned object"), rejected)
 	}
 	return rejected, nil
 }

@@ -73,3 +73,11 @@ func FuzzValues(f *testing.F) {
 		}
 	})
 }
+
+func TestPlural(t *testing.T) {
+	for n, want := range []string{"are", "is", "are"} {
+		if got := Plural(n, "is", "are"); got != want {
+			t.Errorf("Plural(%d) = %q, want %q", n, got, want)
+		}
+	}
+}

@@ -53,6 +53,14 @@ func Count[N ~int | ~int32 | ~int64](n N, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
+// Plural returns one if n is 1 and many otherwise. It is for verbs and irregular nouns.
+func Plural[N ~int | ~int32 | ~int64 | ~uint64](n N, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
+
 // FormatSize rounds a number of bytes for display, as in "1.5 GiB".
 func FormatSize(n int64) string {
 	const units = "KMGTPE"

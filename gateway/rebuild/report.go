@@ -199,7 +199,7 @@ func (r *Report) head(b *strings.Builder) {
 		human.Fprintf(b, "ignored an object that a node wrote after it had lost the bucket: %s\n", d)
 	}
 	if n := len(r.Journal.Missing); n > 0 {
-		human.Fprintf(b, "missing: %d metadata changes from revision %d to %d\n", n, r.Journal.Missing[0], r.Journal.Missing[n-1])
+		human.Fprintf(b, "missing: %s from revision %d to %d\n", human.Count(n, "metadata change"), r.Journal.Missing[0], r.Journal.Missing[n-1])
 	}
 }
 

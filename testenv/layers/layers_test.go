@@ -75,7 +75,7 @@ var arrows = map[string]string{
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore",
 	"gateway/control/controltest": "seal tiers tiers/partition gateway/control",
 	"gateway/rebuild":             "seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
-	"gateway/broker":              "gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control",
+	"gateway/broker":              "gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control gateway/human",
 	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control",
 	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control",
 	"gateway/groups/classic":      "tiers",
@@ -86,7 +86,7 @@ var arrows = map[string]string{
 	"gateway/internal/certs":      "",
 	"gateway/internal/console":    "",
 	"gateway/kafka":               "gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs",
-	"gateway/admin":               "gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/console",
+	"gateway/admin":               "gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/console gateway/human",
 	"gateway/admin/client":        "gateway/human",
 	"gateway":                     "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
 

@@ -106,7 +106,7 @@ func TestAdminAPIOnAnyNode(t *testing.T) {
 	r.stop(2)
 	r.eventually(func() error { return wantText(fmt.Sprint(api.Roll(ctx, "lone", 0)), "node 2 is offline") })
 	r.equal("state", result(api.Topic(ctx, "lone"))(r).Detail[0].State, "offline")
-	r.contains(fmt.Sprint(result(api.Ready(ctx))(r).Warnings), "node 2 is offline", "1 of 3 partitions have no leader")
+	r.contains(fmt.Sprint(result(api.Ready(ctx))(r).Warnings), "node 2 is offline", "1 of 3 partitions has no leader")
 }
 
 func wantText(text string, parts ...string) error {

@@ -100,7 +100,7 @@ func (d *Decoder) scan(h Header, b []byte, limit int64, f func(i int32, p record
 	case s.bad:
 		return tiers.E(tiers.InvalidRecord, op, "", "record %d of %d is malformed or missing", i, h.Count)
 	case len(s.b) > 0:
-		return tiers.E(tiers.InvalidRecord, op, "", "the batch has trailing bytes after its %d records", h.Count)
+		return tiers.E(tiers.InvalidRecord, op, "", "the batch has trailing bytes after its last record (record count %d)", h.Count)
 	}
 	return nil
 }

@@ -160,7 +160,7 @@ func (o *Owner) awaitReplicas(ctx context.Context, end tiers.Offset) error {
 		case fenced != nil:
 			return fenced
 		case v.HighWatermark >= end && v.InSync < o.id.minInSync(*o.config.Load()):
-			return tiers.E(tiers.ReplicasTimedOut, "append", o.place, "the batch was written, but only %d replicas are in sync and min.insync.replicas is %d", v.InSync, o.config.Load().MinInSync)
+			return tiers.E(tiers.ReplicasTimedOut, "append", o.place, "the batch was written, but the number of in-sync replicas is %d and min.insync.replicas is %d", v.InSync, o.config.Load().MinInSync)
 		case v.HighWatermark >= end:
 			return nil
 		case v.Err != nil:
@@ -325,7 +325,7 @@ func (s *state) onGather(g *gathered, c *appendCall) {
 		return
 	}
 	if in := s.isr.inSync(); c.all && in < s.id.minInSync(s.config) {
-		c.err = tiers.E(tiers.NotEnoughReplicas, "append", s.place, "only %d replicas are in sync, but min.insync.replicas is %d", in, s.config.MinInSync)
+		c.err = tiers.E(tiers.NotEnoughReplicas, "append", s.place, "the number of in-sync replicas is %d, but min.insync.replicas is %d", in, s.config.MinInSync)
 		return
 	}
 	base, duplicate, err := s.local.Producers().Check(c.header, g.headers)

@@ -113,7 +113,7 @@ func deleteObjects(ctx context.Context, bucket remote.Bucket, segs ...tiers.Remo
 		keys = append(keys, remote.SegmentKey(seg), remote.MetaKey(seg))
 	}
 	if err := bucket.Delete(ctx, keys...); err != nil {
-		return tiers.E(remoteKind(err), "delete objects", keys[0], "delete the objects of %d segments: %w", len(segs), err)
+		return tiers.E(remoteKind(err), "delete objects", keys[0], "delete %d segment objects: %w", len(keys), err)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func (s *State) Place(topics []control.Topic, n int32, factor int16) ([][]tiers.
 		factor = int16(min(3, len(s.Nodes)))
 	}
 	if factor < 1 || int(factor) > len(s.Nodes) {
-		return nil, tiers.E(tiers.InvalidReplicationFactor, "place partitions", "", "replication factor %d is not possible in a cluster of %d nodes", factor, len(s.Nodes))
+		return nil, tiers.E(tiers.InvalidReplicationFactor, "place partitions", "", "replication factor %d is not possible in a %d-node cluster", factor, len(s.Nodes))
 	}
 	existing, added := map[tiers.NodeID]load{}, map[tiers.NodeID]load{}
 	for _, t := range topics {

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // stallTime is how long a consumer waits for the next records before it gives up.
@@ -108,7 +110,8 @@ func verdict(v *Verification) error {
 	case !v.OK():
 		return fmt.Errorf("verification failed: %d corrupt, %d duplicated, %d reordered records", v.Damaged, v.Doubled, v.Reordered)
 	case v.Missing > 0 && !v.Excused:
-		return fmt.Errorf("%d records are missing: they are lost, unless the producing run failed or was interrupted", v.Lost)
+		return fmt.Errorf("%s %s lost, unless the producing run failed or was interrupted",
+			human.Count(v.Lost, "record"), human.Plural(v.Lost, "is missing: it is", "are missing: they are"))
 	case v.Records == v.Foreign && v.Records > 0:
 		return errors.New("no record was written by strandline bench produce: there is nothing to verify")
 	}
@@ -322,7 +325,7 @@ func (c *consuming) fill(rep *Report, spans map[int32]span) {
 		rep.note("the log start offset is above 0: the missing records may have been removed by retention or a trim")
 		v.Excused = true
 	case v.Lost < v.Missing:
-		rep.note(fmt.Sprintf("the log start offset is above 0: %d of the missing records may have been removed by retention or a trim, but the other %d are lost", v.Missing-v.Lost, v.Lost))
+		rep.note(fmt.Sprintf("the log start offset is above 0: %d of the missing records may have been removed by retention or a trim, but the other %d %s lost", v.Missing-v.Lost, v.Lost, human.Plural(v.Lost, "is", "are")))
 	}
 }
 

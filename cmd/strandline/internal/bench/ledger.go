@@ -7,6 +7,8 @@ import (
 	"maps"
 	"math"
 	"math/bits"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 // maxProblems limits the problems that are listed individually.
@@ -180,7 +182,7 @@ func (l *ledger) verification(starts map[int32]int64, expected int64) *Verificat
 		v.Missing += int64(n)
 		below += int64(s.missing(l.explained(src, starts)))
 		if len(v.Problems) < maxProblems {
-			v.Problems = append(v.Problems, fmt.Sprintf("producer %d of run %016x: %d of its first %d records are missing", src.producer, src.run, n, s.next))
+			v.Problems = append(v.Problems, fmt.Sprintf("producer %d of run %016x: %d of its first %d records %s missing", src.producer, src.run, n, s.next, human.Plural(n, "is", "are")))
 		}
 	}
 	v.Lost = v.Missing - min(below, deleted)
@@ -188,7 +190,7 @@ func (l *ledger) verification(starts map[int32]int64, expected int64) *Verificat
 		return &v
 	}
 	if short := expected - have; short > v.Missing && len(v.Problems) < maxProblems {
-		v.Problems = append(v.Problems, fmt.Sprintf("found %d records, expected %d", have, expected))
+		v.Problems = append(v.Problems, fmt.Sprintf("found %s, expected %d", human.Count(have, "record"), expected))
 	}
 	v.Missing, v.Lost = max(v.Missing, expected-have), max(v.Lost, expected-have-deleted)
 	return &v

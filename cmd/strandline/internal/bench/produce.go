@@ -14,6 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/strandline-io/strandline/gateway/human"
 )
 
 const (
@@ -163,7 +165,8 @@ func Produce(ctx context.Context, o ProduceOptions) (rep Report, err error) {
 		rep.note("acks=0: the server acknowledged nothing, so records were counted when they were written to the connection")
 	}
 	if n := p.overdue.Load(); n > rep.Records/1000 { // fewer would not move the p99.9
-		rep.note(fmt.Sprintf("%d records were scheduled but never sent: the server did not keep up with --rate, and the reported latency excludes their wait", n))
+		rep.note(fmt.Sprintf("%s %s scheduled but never sent: the server did not keep up with --rate, and the reported latency excludes %s wait",
+			human.Count(n, "record"), human.Plural(n, "was", "were"), human.Plural(n, "its", "their")))
 	}
 	rep.Interrupted = ctx.Err() != nil
 	return rep, errors.Join(o.explain(runErr), m.end(context.WithoutCancel(ctx), &rep, took))

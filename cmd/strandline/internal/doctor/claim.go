@@ -10,6 +10,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway"
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -155,7 +156,7 @@ func evaluateSettings(s remote.Settings) Check {
 		return skip(c.Name, "%s", strings.Join(found, "; "))
 	}
 	if c.Status = status; len(found) == 0 {
-		found = []string{fmt.Sprintf("versioning %s, %d lifecycle rules, no conflicts", orNone(s.Versioning), len(s.Rules))}
+		found = []string{fmt.Sprintf("versioning %s, %s, no conflicts", orNone(s.Versioning), human.Count(len(s.Rules), "lifecycle rule"))}
 	}
 	c.Found, c.Advice = strings.Join(found, "; "), strings.Join(advice, "\n")
 	return c

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway"
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
@@ -40,7 +41,7 @@ func (e *checker) cluster(ctx context.Context) []Check {
 }
 
 func evaluateDatabase(found gateway.ClusterInspection) Check {
-	c := ok("control", "%s holds cluster %s, with %d of %d nodes online", found.Database, found.Cluster, found.Online, found.Nodes)
+	c := ok("control", "%s holds cluster %s, with %d of %s online", found.Database, found.Cluster, found.Online, human.Count(found.Nodes, "node"))
 	if found.Cluster == "" {
 		c.Found = found.Database + " is empty: the first start creates the tables"
 	}

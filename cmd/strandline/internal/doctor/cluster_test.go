@@ -26,7 +26,7 @@ func TestCluster(t *testing.T) {
 	second := *l
 	second.NodeID, second.DataDir = 2, t.TempDir()
 	for _, node := range []*gateway.Loaded{l, &second} {
-		if r := Run(t.Context(), isolated(node)); r.Count(Failed) > 0 || !strings.Contains(check(t, r, "control").Found, "1 of 1 nodes") {
+		if r := Run(t.Context(), isolated(node)); r.Count(Failed) > 0 || !strings.Contains(check(t, r, "control").Found, "1 of 1 node online") {
 			t.Errorf("%+v", r)
 		}
 	}

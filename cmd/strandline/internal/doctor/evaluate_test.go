@@ -117,7 +117,7 @@ func TestEvaluateSettings(t *testing.T) {
 			remote.Settings{Rules: []remote.LifecycleRule{{ID: "r", Enabled: true, Expires: true}}, Unread: none}, Failed, `"r" deletes objects`,
 		},
 		"expires a neighbour": {
-			remote.Settings{Prefix: "main/", Rules: []remote.LifecycleRule{{ID: "r", Enabled: true, Prefix: "logs/", Expires: true}}, Unread: none}, OK, "1 lifecycle rules",
+			remote.Settings{Prefix: "main/", Rules: []remote.LifecycleRule{{ID: "r", Enabled: true, Prefix: "logs/", Expires: true}}, Unread: none}, OK, "1 lifecycle rule,",
 		},
 		"off": {
 			remote.Settings{Rules: []remote.LifecycleRule{{ID: "r", Expires: true}}, Unread: none}, OK, "",
