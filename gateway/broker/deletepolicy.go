@@ -42,8 +42,8 @@ func (b *Broker) DeletePolicy(ctx context.Context, digest string) error {
 	}
 	name := cmp.Or(b.o.Policies.Name(ctx, digest), digest)
 	needed := func(c *Catalog) error {
-		if who := b.configs.usesOf(c, digest); len(who) > 0 {
-			return tiers.E(tiers.Conflict, op, name, "nothing was deleted, because the policy is in use: %s", strings.Join(who, "; "))
+		if uses := b.configs.usesOf(c, digest); len(uses) > 0 {
+			return tiers.E(tiers.Conflict, op, name, "nothing was deleted, because the policy is in use: %s", strings.Join(uses, "; "))
 		}
 		return nil
 	}
@@ -56,29 +56,29 @@ func (b *Broker) DeletePolicy(ctx context.Context, digest string) error {
 }
 
 // usesOf describes each use of a module.
-func (cf *configurator) usesOf(c *Catalog, digest string) (who []string) {
+func (cf *configurator) usesOf(c *Catalog, digest string) (uses []string) {
 	names := func(setting string, set map[string]string) bool { // matches even if the setting has no effect now
 		v, _ := cf.settings.value(cf.settings.byName[setting], set)
 		return v == digest
 	}
 	if names(policyModule, nil) || names(shadowModule, nil) || names(compactionModule, nil) || names(compactionShadow, nil) {
-		who = append(who, "it is the default for new topics (topics.defaults)")
+		uses = append(uses, "it is the default for new topics (topics.defaults)")
 	}
 	for _, t := range c.Topics() {
 		_, before := cf.policyOf(t)
 		_, _, beforeCompaction := cf.compactionPolicyOf(t)
 		switch {
 		case names(compactionModule, t.Configs) || names(compactionShadow, t.Configs):
-			who = append(who, t.Name+" uses it for compaction")
+			uses = append(uses, t.Name+" uses it for compaction")
 		case beforeCompaction.Module == digest:
-			who = append(who, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s --unset %s`", t.Name, previousCompaction))
+			uses = append(uses, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s --unset %s`", t.Name, previousCompaction))
 		case names(policyModule, t.Configs):
-			who = append(who, t.Name+" uses it for retention")
+			uses = append(uses, t.Name+" uses it for retention")
 		case names(shadowModule, t.Configs):
-			who = append(who, t.Name+" uses it as a shadow policy ("+shadowModule+")")
+			uses = append(uses, t.Name+" uses it as a shadow policy ("+shadowModule+")")
 		case before.Module == digest:
-			who = append(who, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s --unset %s`", t.Name, previousPolicy))
+			uses = append(uses, fmt.Sprintf("%s keeps it for a rollback until you run `strandline topic config %[1]s --unset %s`", t.Name, previousPolicy))
 		}
 	}
-	return who
+	return uses
 }

@@ -38,9 +38,9 @@ func (s *Server) fetch(c *call) response {
 		return response{fetch: &fetchResponse{version: req.Version, code: code}, code: code}
 	}
 	f := s.newFetching(c, req, sc.parts)
-	answered := false
+	responded := false
 	defer func() {
-		if !answered { // a panic: what is held must not be lost with it
+		if !responded { // release the reserved memory after a panic
 			f.release()
 		}
 	}()
@@ -60,7 +60,7 @@ func (s *Server) fetch(c *call) response {
 		}
 	}
 	a.nodes = hints.named
-	answered = true
+	responded = true
 	return response{fetch: a, code: code}
 }
 

@@ -62,7 +62,7 @@ func bindPort(ctx context.Context, address string) (net.Listener, error) {
 	return new(net.ListenConfig).Listen(ctx, "tcp", address)
 }
 
-func (l *listener) who() string {
+func (l *listener) audience() string {
 	if l.Trust != nil {
 		return "the other nodes"
 	}

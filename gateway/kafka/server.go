@@ -134,7 +134,7 @@ func (s *Server) Start(ctx context.Context) error {
 		if l.keys != nil {
 			s.noteExpiry(l)
 		}
-		s.log.Info("listening", "for", l.who(), "listener", l.Name, "address", l.ln.Addr().String(), "advertised", l.advertised())
+		s.log.Info("listening", "for", l.audience(), "listener", l.Name, "address", l.ln.Addr().String(), "advertised", l.advertised())
 		s.halfOf(l).running.Go(func() { s.accept(l) })
 	}
 	return nil
@@ -239,7 +239,7 @@ func (s *Server) leave(c *conn, ip string) {
 
 // warn logs at most one line per reason every ten seconds, because clients control the rate.
 func (s *Server) warn(reason, msg string, args ...any) {
-	if skipped, ok := s.quiet.speak(reason, time.Now()); ok {
+	if skipped, ok := s.quiet.allow(reason, time.Now()); ok {
 		s.log.Warn(msg, append(args, "not_logged", skipped)...)
 	}
 }
@@ -253,7 +253,7 @@ type logLimiter struct {
 
 const quietFor = 10 * time.Second
 
-func (q *logLimiter) speak(reason string, now time.Time) (skipped int, ok bool) {
+func (q *logLimiter) allow(reason string, now time.Time) (skipped int, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.last == nil {

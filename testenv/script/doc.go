@@ -78,7 +78,7 @@
 //	rebuild                               discard the disk and rebuild from the bucket
 //	damage TOPIC OFFSET                   corrupt one bit of the batch on disk
 //	sweep [all]                           delete orphaned objects; all: also from before a rebuild
-//	folders                               the history directories on disk
+//	dirs                                  the history directories on disk
 //	objects                               the segments that are in the bucket
 //
 // POINT is the name of a partition.Point, or of a disk or bucket operation listed in holds.go.

@@ -64,7 +64,7 @@ func worldVerbs() map[string]verb {
 				})
 			}
 		}},
-		"folders": {"folders", func(*args) action { return (*World).dirs }},
+		"dirs":    {"dirs", func(*args) action { return (*World).dirs }},
 		"objects": {"objects", func(*args) action { return (*World).objects }},
 	}
 }

@@ -52,7 +52,7 @@ type freeSpace struct {
 	mu                   sync.Mutex
 	least                int64 // set by KeepFree
 	seen                 Room
-	giveWay              func() (freed bool) // set by Neighbour
+	reclaim              func() (freed bool) // set by Neighbour
 	failedWrites         uint64              // writes that failed for lack of space, regardless of the reported free space
 	failedWritesAtResume uint64              // value of the previous field when appends last resumed
 }
@@ -67,21 +67,21 @@ func (d *Disk) KeepFree(floor int64) {
 	d.CheckRoom()
 }
 
-// Neighbour registers a user of the disk whose files are expendable. giveWay deletes some if
+// Neighbour registers a user of the disk whose files are expendable. reclaim deletes some if
 // space is low and reports whether it did. It is called on every space check and before an append
 // fails for lack of space.
-func (d *Disk) Neighbour(giveWay func() (freed bool)) {
+func (d *Disk) Neighbour(reclaim func() (freed bool)) {
 	d.freeSpace.mu.Lock()
 	defer d.freeSpace.mu.Unlock()
-	d.freeSpace.giveWay = giveWay
+	d.freeSpace.reclaim = reclaim
 }
 
 // reclaimSpace has the registered neighbour free some space, and reports whether it did.
 func (d *Disk) reclaimSpace() bool {
 	d.freeSpace.mu.Lock()
-	giveWay := d.freeSpace.giveWay
+	reclaim := d.freeSpace.reclaim
 	d.freeSpace.mu.Unlock()
-	return giveWay != nil && giveWay()
+	return reclaim != nil && reclaim()
 }
 
 // Room returns the result of the last space check.

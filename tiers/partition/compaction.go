@@ -191,7 +191,7 @@ type CompactionQuery struct {
 }
 
 // ExplainCompaction returns what a pass would do now, and changes nothing. Without a policy it
-// covers only the first round. If the policy exceeds its drop limit, only the result's Err says so.
+// covers only the first round. If the policy exceeds its drop limit, only the result's Err reports it.
 func (o *Owner) ExplainCompaction(ctx context.Context, q CompactionQuery) (CompactionResult, error) {
 	result := make(chan CompactionResult, 1)
 	// The cleaner's worker runs it, so the node never holds two key maps.

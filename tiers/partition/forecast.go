@@ -61,19 +61,19 @@ func (s *state) forecastFacts(c Config) plan.PassFacts {
 	}
 }
 
-// forecast counts the readable segments that repeated retention passes would delete. If forgets is
-// set, all remote segments count toward RemoteBytes.
+// forecast counts the readable segments that repeated retention passes would delete. If deletesRemote
+// is set, all remote segments count toward RemoteBytes.
 func forecast(f plan.PassFacts, protected tiers.Offset, segments []SegmentInfo, start tiers.Offset, deletesRemote bool, now time.Time) Forecast {
 	out := Forecast{LogStart: start, NewStart: plan.Settle(f, protected, now)}
 	for _, s := range segments {
-		goes := s.Ends(start, out.NewStart)
-		if goes {
+		deleted := s.Ends(start, out.NewStart)
+		if deleted {
 			out.Segments++
 		}
-		if goes && s.Tier != "remote" {
+		if deleted && s.Tier != "remote" {
 			out.LocalBytes += s.Bytes
 		}
-		if (goes || deletesRemote && s.Readable()) && s.Tier != "local" {
+		if (deleted || deletesRemote && s.Readable()) && s.Tier != "local" {
 			out.RemoteBytes += s.Bytes
 		}
 	}

@@ -67,8 +67,8 @@ func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 	if o.id.Seal.Sealed() && o.id.Seal.Validates(v.LogStart, r.From, r.FetchedEpoch) {
 		return res, nil // the follower reads the rest from the WAL (SEAL-P4)
 	}
-	ask := plan.FetchAsk{Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: r.FetchedEpoch, Replica: true}
-	p, err := plan.Fetch(v.facts(), ask)
+	req := plan.FetchAsk{Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: r.FetchedEpoch, Replica: true}
+	p, err := plan.Fetch(v.facts(), req)
 	missed := o.missedErasure(v, r)
 	if missed {
 		err = tiers.E(tiers.OffsetOutOfRange, "", "", "node %d must copy the log again, because it may hold keys that compaction has deleted", r.Node)

@@ -24,7 +24,7 @@ type lane struct {
 	inFlight int
 	waiting  []chan struct{} // closed to admit a waiter
 	wake     *time.Timer     // runs while requests wait for a pause to end
-	shut     time.Time       // no request starts before this time
+	pauseEnd time.Time       // no request starts before this time
 	cut      time.Time       // when the window was last halved
 	storm    int             // consecutive reductions of the window
 	cuts     int64           // total reductions after throttling
@@ -76,7 +76,7 @@ func (l *lane) cancelWait(turn chan struct{}) {
 }
 
 func (l *lane) free() bool {
-	return l.inFlight < int(l.window) && !time.Now().Before(l.shut)
+	return l.inFlight < int(l.window) && !time.Now().Before(l.pauseEnd)
 }
 
 // admit starts waiting requests and arms the timer for the end of a pause.
@@ -91,7 +91,7 @@ func (l *lane) admit() {
 		l.wake.Stop()
 		l.wake = nil
 	}
-	if pause := time.Until(l.shut); len(l.waiting) > 0 && pause > 0 {
+	if pause := time.Until(l.pauseEnd); len(l.waiting) > 0 && pause > 0 {
 		l.wake = time.AfterFunc(pause, func() {
 			l.mu.Lock()
 			defer l.mu.Unlock()
@@ -138,8 +138,8 @@ func (l *lane) leave(began time.Time, v verdict, retryAfter time.Duration) {
 }
 
 func (l *lane) pause(now time.Time, d time.Duration) {
-	if until := now.Add(d); until.After(l.shut) {
-		l.shut = until
+	if until := now.Add(d); until.After(l.pauseEnd) {
+		l.pauseEnd = until
 	}
 }
 
@@ -149,6 +149,6 @@ func (l *lane) state() LaneState {
 	defer l.mu.Unlock()
 	return LaneState{
 		Most: l.most, Window: int(l.window), InFlight: l.inFlight, Waiting: len(l.waiting),
-		SlowDowns: l.cuts, Pause: max(0, time.Until(l.shut)),
+		SlowDowns: l.cuts, Pause: max(0, time.Until(l.pauseEnd)),
 	}
 }

@@ -177,11 +177,11 @@ func (c *Cache) advance(meta *SegmentMeta, off, n int64) (*stream, *crossing) {
 	}
 	now := time.Now()
 	s := c.streams.find(meta.Segment.ID, off)
-	goesOn := s != nil && (off > s.from || s.to == 0)
+	sequential := s != nil && (off > s.from || s.to == 0)
 	if s == nil {
 		s = newStream(meta, now)
 		if before := c.streams.ended[border{meta.Segment.Partition, meta.Segment.Base}]; before != nil && off == 0 {
-			goesOn, s.window, s.overlap = true, before.window, before.overlap
+			sequential, s.window, s.overlap = true, before.window, before.overlap
 		}
 		c.streams.add(s)
 	} else if s.to > 0 {
@@ -193,7 +193,7 @@ func (c *Cache) advance(meta *SegmentMeta, off, n int64) (*stream, *crossing) {
 		c.streams.ended[s.end()] = s
 	}
 	s.frontier = max(s.frontier, (s.to-1)/ChunkSize+1)
-	if !goesOn || c.o.ReadAhead == 0 {
+	if !sequential || c.o.ReadAhead == 0 {
 		return s, nil
 	}
 	c.fetch(meta, off/ChunkSize, min((off+n-1)/ChunkSize+1, off/ChunkSize+maxDemand), false)

@@ -41,7 +41,7 @@ func Differential(t *testing.T, a, b Engine) {
 			"offsets":      func(*rapid.T) { p.moveOffsets() },
 			"replicas":     func(*rapid.T) { p.replicas() },
 			"log start":    func(*rapid.T) { p.logStart() },
-			"bury":         func(*rapid.T) { p.collect() },
+			"collect":      func(*rapid.T) { p.collect() },
 			"producer ids": func(*rapid.T) { p.producers() },
 			"users":        func(*rapid.T) { p.moveUser() },
 			"changes":      func(*rapid.T) { p.changes() },
@@ -281,7 +281,7 @@ func (p *pair) replicas() {
 	switch p.number("replicas", 0, 2) {
 	case 0:
 		e := control.Election{Partition: f.Partition, Leader: tiers.NodeID(p.number("leader", 0, 2)), Unclean: p.chance("unclean", 30)}
-		if p.chance("away", 30) {
+		if p.chance("offline", 30) {
 			e.Without = p.nodes()
 		}
 		_, _ = both(p, "Elect", func(s control.Store) (control.Topic, error) { return s.Elect(p.ctx, ses, e) }) // Compared.
@@ -322,12 +322,12 @@ func (p *pair) logStart() {
 
 func (p *pair) collect() {
 	limit := p.number("limit", 1, 3)
-	doomed, err := both(p, "Doomed", func(s control.Store) ([]tiers.RemoteSegment, error) { return s.Doomed(p.ctx, limit) })
+	obsolete, err := both(p, "Doomed", func(s control.Store) ([]tiers.RemoteSegment, error) { return s.Doomed(p.ctx, limit) })
 	if err != nil {
 		p.rt.Fatal(err)
 	}
 	ids := []tiers.SegmentID{{200}}
-	for _, s := range doomed {
+	for _, s := range obsolete {
 		ids = append(ids, s.ID)
 	}
 	if p.chance("any segment", 20) {

@@ -52,7 +52,7 @@ func testGroupRejections(b *bench) {
 		"long id":             func(g *control.Group) { g.ID = strings.Repeat("g", control.MaxGroupID+1) },
 		"negative generation": func(g *control.Group) { g.Generation = -1 },
 		"negative size":       func(g *control.Group) { g.Size = -1 },
-		"members of nobody":   func(g *control.Group) { g.Size = 0 },
+		"members with size 0": func(g *control.Group) { g.Size = 0 },
 		"nothing of members":  func(g *control.Group) { g.Members = nil },
 		"too much of members": func(g *control.Group) { g.Members = make([]byte, control.MaxGroupMembers+1) },
 	} {

@@ -70,7 +70,7 @@ func testElect(b *bench) {
 	t, p := b.replicated()
 	old := b.fence(p)
 	b.must(b.SetInSync(b.ctx, old, []partition.Member{{Node: 1}, {Node: 2, Epoch: 1}}))
-	b.unchanged("a refusal", func() {
+	b.unchanged("a rejected call", func() {
 		_, err := b.Elect(b.ctx, b.ses, control.Election{Partition: p, Leader: 3})
 		b.rejected(err, tiers.Conflict)
 		_, err = b.Elect(b.ctx, b.ses, control.Election{Partition: p, Leader: 4, Unclean: true})
@@ -98,11 +98,11 @@ func testInSync(b *bench) {
 	_, p := b.replicated()
 	f := b.fence(p)
 	all := []partition.Member{{Node: 1}, {Node: 2, Epoch: 1}, {Node: 3, Epoch: 1}}
-	b.unchanged("who is in sync already", func() { b.must(b.SetInSync(b.ctx, f, all)) })
+	b.unchanged("an unchanged ISR", func() { b.must(b.SetInSync(b.ctx, f, all)) })
 	b.must(b.SetInSync(b.ctx, f, all[:1]))
 	_, err := b.OpenSession(b.ctx, 2)
 	b.must(err)
-	b.unchanged("a refusal", func() {
+	b.unchanged("a rejected call", func() {
 		b.rejected(b.SetInSync(b.ctx, f, all), tiers.Conflict) // node 2 may have lost its disk
 		b.rejected(b.SetInSync(b.ctx, f, all[1:]), tiers.Conflict)
 		b.rejected(b.SetInSync(b.ctx, f, all[2:]), tiers.InvalidRequest) // without the leader

@@ -19,7 +19,7 @@ func testProducerIDs(b *bench) {
 		equal(b.t, "next id in the dump", b.dump().NextProducer, next)
 	}
 	for _, n := range []int64{0, -1, control.MaxProducerBlock + 1} {
-		b.unchanged("a refusal", func() {
+		b.unchanged("a rejected call", func() {
 			_, err := b.ProducerIDs(b.ctx, b.ses, n)
 			b.rejected(err, tiers.InvalidRequest)
 		})
@@ -61,8 +61,8 @@ func testOffsets(b *bench) {
 	equal(b.t, "offsets", b.offsets("b"), cs[2:3])
 	equal(b.t, "offsets", b.offsets(""), cs[3:])
 	equal(b.t, "groups", b.groups(), []string{"", "b", odd})
-	if none := b.offsets("nobody"); len(none) != 0 {
-		b.t.Fatalf("offsets of nobody: %v", none)
+	if none := b.offsets("unknown"); len(none) != 0 {
+		b.t.Fatalf("offsets of an unknown group: %v", none)
 	}
 	// An offset may move backwards, the last commit in a call wins, and an empty call does nothing.
 	again := []control.OffsetCommit{cs[2], cs[2]}
@@ -194,7 +194,7 @@ func testRaisedOffsets(b *bench) {
 	b.unchanged("a poll from before it was moved back", func() { raise(9, 12, 2) })
 	raise(2, 4, 4)
 	b.must(b.DeleteOffsets(b.ctx, b.ses, "g", nil))
-	b.unchanged("a poll from before it was forgotten", func() { raise(4, 12, tiers.NoOffset) })
+	b.unchanged("a poll that began before the deletion", func() { raise(4, 12, tiers.NoOffset) })
 	raise(tiers.NoOffset, 0, 0)
 	// The commits of one call apply in order.
 	commit.Since, commit.Offset = 0, 7

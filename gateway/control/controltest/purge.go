@@ -30,7 +30,7 @@ func testPurge(b *bench) {
 	equal(b.t, "change", changes, []control.Change{{Rev: want.Rev, Topic: want}})
 	b.unchanged("a purge that is repeated", func() { equal(b.t, "topic", b.purged(p, 2), want) })
 	b.unchanged("a late one", func() { equal(b.t, "topic", b.purged(p, 1), want) })
-	b.unchanged("a refusal", func() {
+	b.unchanged("a rejected call", func() {
 		_, err := b.Purge(b.ctx, b.ses, p.Topic, map[int32]tiers.HistoryGen{0: 2, 3: 2})
 		b.rejected(err, tiers.UnknownTopicOrPartition)
 		_, err = b.Purge(b.ctx, b.ses, p.Topic, map[int32]tiers.HistoryGen{0: 2, 1: 4})
@@ -57,9 +57,9 @@ func testPurgeDeletesOffsets(b *bench) {
 		b.t.Fatalf("%d offsets are kept", n)
 	}
 	s.State = tiers.DeleteStarted
-	doomed, err := b.Doomed(b.ctx, 9)
+	obsolete, err := b.Doomed(b.ctx, 9)
 	b.must(err)
-	equal(b.t, "doomed segments", doomed, []tiers.RemoteSegment{s})
+	equal(b.t, "segments pending deletion", obsolete, []tiers.RemoteSegment{s})
 	b.rejected(b.Buried(b.ctx, b.ses, kept.ID), tiers.Conflict)
 	b.must(b.Buried(b.ctx, b.ses, s.ID))
 

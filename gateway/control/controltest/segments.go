@@ -27,9 +27,9 @@ func testLifecycle(b *bench) {
 	equal(b.t, "finished", b.segments(p), []tiers.RemoteSegment{s})
 	b.must(b.DeleteStarted(b.ctx, f, s.ID))
 	s.State = tiers.DeleteStarted
-	equal(b.t, "condemned", b.segments(p), []tiers.RemoteSegment{s})
+	equal(b.t, "pending deletion", b.segments(p), []tiers.RemoteSegment{s})
 	if d, err := b.Doomed(b.ctx, 10); err != nil || len(d) != 0 {
-		b.t.Fatalf("a segment of a live topic is doomed: %v, %v", d, err)
+		b.t.Fatalf("a segment of a live topic is listed by Doomed: %v, %v", d, err)
 	}
 	b.must(b.DeleteFinished(b.ctx, f, s.ID))
 	if left := b.segments(p); len(left) != 0 {
@@ -57,7 +57,7 @@ func testEveryMove(b *bench) {
 		"DeleteStarted":  func(s tiers.RemoteSegment) error { return b.DeleteStarted(b.ctx, f, s.ID) },
 		"DeleteFinished": func(s tiers.RemoteSegment) error { return b.DeleteFinished(b.ctx, f, s.ID) },
 	}
-	const yes, again, no = "moves", "is repeated", "is refused"
+	const yes, again, no = "moves", "is repeated", "is rejected"
 	want := map[string]map[string]string{
 		"absent":                           {"CopyStarted": yes, "CopyFinished": no, "DeleteStarted": no, "DeleteFinished": again},
 		"CopyStarted":                      {"CopyStarted": again, "CopyFinished": yes, "DeleteStarted": yes, "DeleteFinished": no},

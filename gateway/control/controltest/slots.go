@@ -54,7 +54,7 @@ func testSlots(b *bench) {
 	b.session()
 	_, err = b.TakeSlots(b.ctx, old, map[int]int64{0: 1})
 	b.rejected(err, tiers.StaleFence)
-	equal(b.t, "slots after refusals", b.slots(), want)
+	equal(b.t, "slots after rejected calls", b.slots(), want)
 }
 
 // testSlotFence checks that writes are rejected from a coordinator that has lost the group's slot,

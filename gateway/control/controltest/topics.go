@@ -81,7 +81,7 @@ func mutations(b *bench, topic control.Topic) map[string]func(ses control.Sessio
 			return err
 		},
 		"PutUser":    func(ses control.Session) error { return b.PutUser(b.ctx, ses, user("ana", 1), false) },
-		"DeleteUser": func(ses control.Session) error { return b.DeleteUser(b.ctx, ses, "nobody") },
+		"DeleteUser": func(ses control.Session) error { return b.DeleteUser(b.ctx, ses, "unknown") },
 	}
 }
 
@@ -104,8 +104,8 @@ func testFence(b *bench) {
 	good := b.fence(p)
 	started, done := b.segment(good, 10), b.copied(good, 20)
 	b.must(b.CopyStarted(b.ctx, good, started))
-	doomed := b.copied(good, 30)
-	b.must(b.DeleteStarted(b.ctx, good, doomed.ID))
+	obsolete := b.copied(good, 30)
+	b.must(b.DeleteStarted(b.ctx, good, obsolete.ID))
 	ops := map[string]func(f partition.Fence) error{
 		"CopyStarted": func(f partition.Fence) error {
 			s := b.segment(good, 0)
@@ -114,7 +114,7 @@ func testFence(b *bench) {
 		},
 		"CopyFinished":   func(f partition.Fence) error { return b.CopyFinished(b.ctx, f, finished(started)) },
 		"DeleteStarted":  func(f partition.Fence) error { return b.DeleteStarted(b.ctx, f, done.ID) },
-		"DeleteFinished": func(f partition.Fence) error { return b.DeleteFinished(b.ctx, f, doomed.ID) },
+		"DeleteFinished": func(f partition.Fence) error { return b.DeleteFinished(b.ctx, f, obsolete.ID) },
 		"RaiseLogStart": func(f partition.Fence) error {
 			_, err := b.RaiseLogStart(b.ctx, f, 5)
 			return err
@@ -209,7 +209,7 @@ func testCreateTopicRejections(b *bench) {
 		b.unchanged(name, func() {
 			got, err := b.CreateTopic(b.ctx, b.ses, c.n)
 			b.rejected(err, c.kind)
-			equal(b.t, "answer", got, control.Topic{})
+			equal(b.t, "result", got, control.Topic{})
 		})
 	}
 }
@@ -233,10 +233,10 @@ func testAddPartitions(b *bench) {
 	b.must(err)
 	topic.Rev = 2
 	topic.Partitions = []control.Partition{{Index: 0, Gen: 1, Leader: 1, Epoch: 1}, {Index: 1, Gen: 1, Leader: 1, Epoch: 1}, {Index: 2, Gen: 1, Leader: 1}, {Index: 3, Gen: 1, Leader: 1}}
-	equal(b.t, "answer", got, topic)
+	equal(b.t, "result", got, topic)
 	equal(b.t, "stored", b.topics(), []control.Topic{topic})
 	for _, n := range []int32{4, 3, 0, -1, control.MaxPartitions + 1} {
-		b.unchanged("a refusal", func() {
+		b.unchanged("a rejected call", func() {
 			_, err := b.AddPartitions(b.ctx, b.ses, topic.ID, n)
 			b.rejected(err, tiers.InvalidPartitions)
 		})
@@ -248,7 +248,7 @@ func testSetConfigs(b *bench) {
 	got, err := b.SetConfigs(b.ctx, b.ses, topic.ID, topic.Rev, map[string]string{"a": "1", "b": "\xff\x00 é"})
 	b.must(err)
 	topic.Rev, topic.Configs = 3, map[string]string{"a": "1", "b": "\xff\x00 é"}
-	equal(b.t, "answer", got, topic)
+	equal(b.t, "result", got, topic)
 	equal(b.t, "stored", b.topics(), []control.Topic{other, topic})
 	b.unchanged("a stale revision", func() {
 		_, serr := b.SetConfigs(b.ctx, b.ses, topic.ID, 1, nil)
@@ -257,7 +257,7 @@ func testSetConfigs(b *bench) {
 	b.unchanged("equal settings", func() {
 		same, serr := b.SetConfigs(b.ctx, b.ses, topic.ID, 0, topic.Configs)
 		b.must(serr)
-		equal(b.t, "answer", same, topic)
+		equal(b.t, "result", same, topic)
 	})
 	b.unchanged("a setting without a name", func() {
 		_, serr := b.SetConfigs(b.ctx, b.ses, topic.ID, 0, map[string]string{"": ""})
@@ -334,12 +334,12 @@ func testDeleteTopic(b *bench) {
 	if b.e.Reopen != nil {
 		b.Store = b.e.Reopen(b.t, b.Store)
 	}
-	doomed, err := b.Doomed(b.ctx, 100)
+	obsolete, err := b.Doomed(b.ctx, 100)
 	b.must(err)
-	equal(b.t, "doomed", doomed, want)
-	doomed, err = b.Doomed(b.ctx, 2)
+	equal(b.t, "pending deletion", obsolete, want)
+	obsolete, err = b.Doomed(b.ctx, 2)
 	b.must(err)
-	equal(b.t, "the first two", doomed, want[:2])
+	equal(b.t, "the first two", obsolete, want[:2])
 	_, err = b.Doomed(b.ctx, 0)
 	b.rejected(err, tiers.InvalidRequest)
 	st := b.dump()

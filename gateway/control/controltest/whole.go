@@ -43,9 +43,9 @@ func testDumpLoad(b *bench) {
 	id, err := other.Cluster(other.ctx)
 	other.must(err)
 	equal(b.t, "cluster id", id, st.Cluster)
-	doomed, err := other.Doomed(other.ctx, 9)
+	obsolete, err := other.Doomed(other.ctx, 9)
 	other.must(err)
-	equal(b.t, "doomed", doomed, []tiers.RemoteSegment{func() tiers.RemoteSegment {
+	equal(b.t, "pending deletion", obsolete, []tiers.RemoteSegment{func() tiers.RemoteSegment {
 		for _, s := range st.Segments {
 			if s.State == tiers.DeleteStarted {
 				return s

@@ -26,10 +26,10 @@ func conditional(t *testing.T, b remote.Bucket) bool {
 	if b.Caps().ConditionalPut {
 		return true
 	}
-	if err := absent(t.Context(), b, "refused", "x"); err == nil {
+	if err := absent(t.Context(), b, "rejected", "x"); err == nil {
 		t.Fatal("a conditional Put succeeded although Caps reports no support")
 	}
-	wantAbsent(t, b, "refused")
+	wantAbsent(t, b, "rejected")
 	return false
 }
 

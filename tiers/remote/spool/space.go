@@ -88,8 +88,8 @@ func (s *Spool) GiveWay() (freed bool) {
 	}
 }
 
-// giveWay handles a pending GiveWay request.
-func (s *Spool) giveWay() {
+// reclaim handles a pending GiveWay request.
+func (s *Spool) reclaim() {
 	s.mu.Lock()
 	r := s.pending
 	s.mu.Unlock()

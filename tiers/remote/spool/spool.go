@@ -278,7 +278,7 @@ func (s *Spool) writer() {
 	defer close(s.stopped)
 	for range s.wake {
 		for {
-			s.giveWay()
+			s.reclaim()
 			w, ok := s.take()
 			if !ok {
 				break

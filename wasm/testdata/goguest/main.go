@@ -29,7 +29,7 @@ func marker() {}
 
 //go:wasmexport tlp_alloc
 func alloc(size uint32) unsafe.Pointer {
-	arena = make([]byte, size+8) // kept for ever, so it stays where it is
+	arena = make([]byte, size+8) // never freed, so its address stays valid
 	return unsafe.Pointer((uintptr(unsafe.Pointer(&arena[0])) + 7) &^ 7)
 }
 
@@ -48,9 +48,9 @@ func configure(at unsafe.Pointer, size uint32) int32 {
 }
 
 //go:wasmexport tlp_retention
-func retention(at unsafe.Pointer, size uint32, to unsafe.Pointer, room uint32) int32 {
+func retention(at unsafe.Pointer, size uint32, to unsafe.Pointer, capacity uint32) int32 {
 	defer runtime.Gosched()
-	in, out := unsafe.Slice((*byte)(at), size), unsafe.Slice((*byte)(to), room)
+	in, out := unsafe.Slice((*byte)(at), size), unsafe.Slice((*byte)(to), capacity)
 	count, stride := le.Uint32(in[8:]), uint32(le.Uint16(in[6:]))
 	copy(out, "TLD1")
 	le.PutUint32(out[4:], count)
@@ -73,9 +73,9 @@ func retention(at unsafe.Pointer, size uint32, to unsafe.Pointer, room uint32) i
 }
 
 //go:wasmexport tlp_compaction
-func compaction(at unsafe.Pointer, size uint32, to unsafe.Pointer, room uint32) int32 {
+func compaction(at unsafe.Pointer, size uint32, to unsafe.Pointer, capacity uint32) int32 {
 	defer runtime.Gosched()
-	in, out := unsafe.Slice((*byte)(at), size), unsafe.Slice((*byte)(to), room)
+	in, out := unsafe.Slice((*byte)(at), size), unsafe.Slice((*byte)(to), capacity)
 	count, stride, horizon := le.Uint32(in[8:]), uint32(le.Uint16(in[6:])), int64(le.Uint64(in[56:]))
 	copy(out, "TLV1")
 	le.PutUint32(out[4:], count)

@@ -136,7 +136,7 @@ func (t *Target) create(ctx context.Context, admin *kadm.Client, o TopicOptions)
 			return 0, t.explain(err)
 		}
 		d := listed[t.Topic]
-		if d.Err == nil && len(d.Partitions) == int(o.Partitions) && led(d) {
+		if d.Err == nil && len(d.Partitions) == int(o.Partitions) && hasLeaders(d) {
 			return len(d.Partitions), nil
 		}
 		if time.Now().After(deadline) {
@@ -150,8 +150,8 @@ func (t *Target) create(ctx context.Context, admin *kadm.Client, o TopicOptions)
 	}
 }
 
-// led reports whether every partition has a leader.
-func led(d kadm.TopicDetail) bool {
+// hasLeaders reports whether every partition has a leader.
+func hasLeaders(d kadm.TopicDetail) bool {
 	for _, p := range d.Partitions {
 		if p.Err != nil || p.Leader < 0 {
 			return false

@@ -33,14 +33,14 @@ func configure(at unsafe.Pointer, size uint32) int32 {
 }
 
 //go:wasmexport tlp_retention
-func retention(in unsafe.Pointer, size uint32, to unsafe.Pointer, room uint32) int32 {
+func retention(in unsafe.Pointer, size uint32, to unsafe.Pointer, capacity uint32) int32 {
 	facts := unsafe.Slice((*byte)(in), size)
 	n := le.Uint32(facts[8:])
 	need := 16 + 8*n
-	if room < need && wrong != "room" {
+	if capacity < need && wrong != "room" {
 		return -4
 	}
-	out := unsafe.Slice((*byte)(to), room)
+	out := unsafe.Slice((*byte)(to), capacity)
 	clear(out)
 	copy(out, "TLD1")
 	le.PutUint32(out[4:], n)

@@ -1,4 +1,4 @@
-// A policy that reads every fact that there is: its answer is a checksum of what it has seen.
+// A policy that reads every fact that there is: its output is a checksum of its input.
 package main
 
 import "policy/tlp"

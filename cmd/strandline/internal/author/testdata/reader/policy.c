@@ -1,4 +1,4 @@
-// Reads every fact that there is: its answer is a checksum of what it has seen.
+// Reads every fact that there is: its output is a checksum of its input.
 #include "tlp.h"
 
 static int64_t salt = 0;
@@ -20,7 +20,7 @@ static void begin(void) {
 
 static int32_t configure(tlp_settings *s) {
 	tlp_number(s, "salt", &salt);
-	tlp_number(s, "salt", &salt); // who asks twice still knows one
+	tlp_number(s, "salt", &salt); // a setting that is read twice counts once
 	tlp_text(s, "word", &word);
 	tlp_boolean(s, "flag", &flag);
 	tlp_numbers(s, "numbers", &numbers);

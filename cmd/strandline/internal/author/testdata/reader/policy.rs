@@ -1,4 +1,4 @@
-//! Reads every fact that there is: its answer is a checksum of what it has seen.
+//! Reads every fact that there is: its output is a checksum of its input.
 mod tlp;
 
 use tlp::{Action, Batch, Decision, Pass, Policy, Settings, Tier, Verdicts};
@@ -47,7 +47,7 @@ impl Reader {
 
 impl Policy for Reader {
     fn configure(s: &Settings) -> Result<Self, String> {
-        s.number("salt", 0)?; // who asks twice still knows one
+        s.number("salt", 0)?; // a setting that is read twice counts once
         Ok(Reader { salt: s.number("salt", 0)?, word: s.text("word", "")?, flag: s.boolean("flag", false)?, numbers: s.numbers("numbers", &[])?, words: s.texts("words", &[])? })
     }
 

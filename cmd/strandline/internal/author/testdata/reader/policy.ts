@@ -1,4 +1,4 @@
-// Reads every fact that there is: its answer is a checksum of what it has seen.
+// Reads every fact that there is: its output is a checksum of its input.
 import { Action, Batch, Decisions, Pass, Settings, Tier, Verdicts, compaction, configure, retention } from "./tlp";
 export { tlp_abi_1, tlp_alloc, tlp_configure, tlp_retention, tlp_compaction } from "./tlp";
 
@@ -17,7 +17,7 @@ function begin(): void {
 
 configure((s: Settings): string | null => {
   salt = s.number("salt", 0);
-  salt = s.number("salt", 0); // who asks twice still knows one
+  salt = s.number("salt", 0); // a setting that is read twice counts once
   word = s.text("word", "");
   flag = s.boolean("flag", false);
   numbers = s.numbers("numbers", []);
