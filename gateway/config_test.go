@@ -241,7 +241,7 @@ func TestUnsafeCombinationsAreRejectedWithAReasonAndARemedy(t *testing.T) {
 			func(l *Loaded) { l.Bucket, l.S3.AccessKey = "s3://bucket/p", "k" },
 			[]string{"both an access key and a secret key"},
 		},
-		"keys for a folder": {func(l *Loaded) { l.S3.SecretKey = "k" }, []string{"require an S3 bucket", "remove them"}},
+		"keys for a directory": {func(l *Loaded) { l.S3.SecretKey = "k" }, []string{"require an S3 bucket", "remove them"}},
 		"kafka to the world": {
 			func(l *Loaded) { l.Kafka.Listen = "192.0.2.1:9092" },
 			[]string{"without encryption or authentication", "set kafka.allow_plaintext"},

@@ -33,7 +33,7 @@ func TestCrashAtEveryOperationOfADeletion(t *testing.T) {
 		t.Fatal(err)
 	}
 	ids := map[string]tiers.TopicID{}
-	for _, name := range []string{"kept", "doomed"} {
+	for _, name := range []string{"kept", "deleted"} {
 		ids[name] = fillTopic(t, n, name)
 	}
 	var (
@@ -45,10 +45,10 @@ func TestCrashAtEveryOperationOfADeletion(t *testing.T) {
 		defer mu.Unlock()
 		worlds = append(worlds, world{op, disk.SyncedCopy(), b.Clone()}, world{op, disk.KillCopy(), b.Clone()}, world{op, disk.CrashCopy(uint64(len(worlds))), b.Clone()})
 	})
-	if err := n.Broker().DeleteTopic(t.Context(), ids["doomed"]); err != nil {
+	if err := n.Broker().DeleteTopic(t.Context(), ids["deleted"]); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the objects go", func() bool { return len(b.Keys(remote.TopicPrefix(ids["doomed"]))) == 0 })
+	eventually(t, "the objects go", func() bool { return len(b.Keys(remote.TopicPrefix(ids["deleted"]))) == 0 })
 	disk.OnOp(nil)
 	stopNode(t, n)
 	mu.Lock()
@@ -85,7 +85,7 @@ func fillTopic(t *testing.T, n *Node, name string) tiers.TopicID {
 	return topic.ID
 }
 
-// check starts a node in the world and reports whether the topic doomed is whole.
+// check starts a node in the world and reports whether the topic "deleted" is intact.
 func (w world) check(t *testing.T, c Config, ids map[string]tiers.TopicID) bool {
 	t.Helper()
 	n, err := Start(t.Context(), c, Deps{FS: w.disk, Bucket: w.bucket})
@@ -107,9 +107,9 @@ func (w world) check(t *testing.T, c Config, ids map[string]tiers.TopicID) bool 
 	if e := end("kept"); e != 20 || len(w.bucket.Keys(remote.TopicPrefix(ids["kept"]))) == 0 {
 		t.Errorf("crash after %v: the neighbour ends at %d", w.after, e)
 	}
-	id := ids["doomed"]
+	id := ids["deleted"]
 	if _, ok := n.Broker().Catalog().TopicByID(id); ok {
-		if e := end("doomed"); e != 20 || len(w.bucket.Keys(remote.TopicPrefix(id))) == 0 {
+		if e := end("deleted"); e != 20 || len(w.bucket.Keys(remote.TopicPrefix(id))) == 0 {
 			t.Errorf("crash after %v: the topic is there and ends at %d", w.after, e)
 		}
 		return true

@@ -79,13 +79,13 @@ func TestListenersThatExposeTheNode(t *testing.T) {
 		change func(l *ListenerConfig)
 		want   string // "": it is accepted
 	}{
-		"nothing":                  {func(*ListenerConfig) {}, "without encryption or authentication"},
-		"in the clear, but known":  {func(l *ListenerConfig) { l.SASL = "SCRAM-SHA-256" }, "without encryption"},
-		"in the clear, allowed":    {func(l *ListenerConfig) { l.SASL, l.AllowPlaintext = "SCRAM-SHA-256", true }, ""},
-		"passwords in the clear":   {func(l *ListenerConfig) { l.SASL, l.AllowPlaintext = "PLAIN", true }, "passwords would cross the network"},
-		"PLAIN over TLS":           {func(l *ListenerConfig) { secured(l); l.SASL = "PLAIN" }, ""},
-		"encrypted, for everybody": {secured, "without authentication"},
-		"the same, allowed":        {func(l *ListenerConfig) { secured(l); l.AllowAnonymous = true }, ""},
+		"nothing":                 {func(*ListenerConfig) {}, "without encryption or authentication"},
+		"in the clear, but known": {func(l *ListenerConfig) { l.SASL = "SCRAM-SHA-256" }, "without encryption"},
+		"in the clear, allowed":   {func(l *ListenerConfig) { l.SASL, l.AllowPlaintext = "SCRAM-SHA-256", true }, ""},
+		"passwords in the clear":  {func(l *ListenerConfig) { l.SASL, l.AllowPlaintext = "PLAIN", true }, "passwords would cross the network"},
+		"PLAIN over TLS":          {func(l *ListenerConfig) { secured(l); l.SASL = "PLAIN" }, ""},
+		"encrypted, open to all":  {secured, "without authentication"},
+		"the same, allowed":       {func(l *ListenerConfig) { secured(l); l.AllowAnonymous = true }, ""},
 		"client certificates": {func(l *ListenerConfig) {
 			secured(l)
 			l.TLS.ClientCAFile, l.TLS.ClientCertificates = "/ca.pem", "required"
@@ -94,12 +94,12 @@ func TestListenersThatExposeTheNode(t *testing.T) {
 			secured(l)
 			l.TLS.ClientCAFile, l.TLS.ClientCertificates = "/ca.pem", "optional"
 		}, "without authentication"},
-		"client certificates of nobody":  {func(l *ListenerConfig) { secured(l); l.TLS.ClientCertificates = "required" }, "client_ca_file"},
-		"authorities that nobody checks": {func(l *ListenerConfig) { secured(l); l.SASL, l.TLS.ClientCAFile = "PLAIN", "/ca.pem" }, "is unused"},
-		"no key":                         {func(l *ListenerConfig) { l.TLS.CertFile, l.SASL = "/c.pem", "PLAIN" }, "both cert_file and key_file"},
-		"a relative path":                {func(l *ListenerConfig) { l.TLS.CertFile, l.TLS.KeyFile, l.SASL = "c.pem", "/k.pem", "PLAIN" }, "is a relative path"},
-		"an unknown mechanism":           {func(l *ListenerConfig) { secured(l); l.SASL = "PLAIN,GSSAPI" }, "choose from"},
-		"on loopback":                    {func(l *ListenerConfig) { l.Listen, l.SASL = "127.0.0.1:0", "PLAIN" }, ""},
+		"client certificates without a CA": {func(l *ListenerConfig) { secured(l); l.TLS.ClientCertificates = "required" }, "client_ca_file"},
+		"an unused client CA file":         {func(l *ListenerConfig) { secured(l); l.SASL, l.TLS.ClientCAFile = "PLAIN", "/ca.pem" }, "is unused"},
+		"no key":                           {func(l *ListenerConfig) { l.TLS.CertFile, l.SASL = "/c.pem", "PLAIN" }, "both cert_file and key_file"},
+		"a relative path":                  {func(l *ListenerConfig) { l.TLS.CertFile, l.TLS.KeyFile, l.SASL = "c.pem", "/k.pem", "PLAIN" }, "is a relative path"},
+		"an unknown mechanism":             {func(l *ListenerConfig) { secured(l); l.SASL = "PLAIN,GSSAPI" }, "choose from"},
+		"on loopback":                      {func(l *ListenerConfig) { l.Listen, l.SASL = "127.0.0.1:0", "PLAIN" }, ""},
 	} {
 		l := valid(t)
 		named := namedListener()

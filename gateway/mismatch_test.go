@@ -238,13 +238,13 @@ func TestRebuildInPlaceOnAFullDisk(t *testing.T) {
 		stopNode(t, n)
 	}
 	if failed == 0 {
-		t.Error("the room was never too small")
+		t.Error("free space never ran out")
 	}
 }
 
-// TestOlderPartitionFolder: the directory was restored from a copy, or the disk lost its tail.
+// TestOlderPartitionDirectory: the directory was restored from a copy, or the disk lost its tail.
 // Records below the recovery point are missing, and their offsets are not reused.
-func TestOlderPartitionFolder(t *testing.T) {
+func TestOlderPartitionDirectory(t *testing.T) {
 	c := testConfig(t)
 	c.UploadOnStop = false // the bucket would have the missing records
 	c.DataDir = "/data"
@@ -375,7 +375,7 @@ func TestClaimOfAStartThatWasGivenUp(t *testing.T) {
 	b.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/claim", Hold: hold, Adrift: true})
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		eventually(t, "the claim is asked for", func() bool { return len(b.Calls(memory.OpPut, "cluster/claim")) > puts })
+		eventually(t, "the claim is requested", func() bool { return len(b.Calls(memory.OpPut, "cluster/claim")) > puts })
 		cancel()
 	}()
 	if _, err := Start(ctx, c, Deps{FS: disk, Bucket: b}); err == nil {

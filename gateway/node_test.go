@@ -164,7 +164,7 @@ func TestNodeFromEndToEnd(t *testing.T) {
 }
 
 // TestNodeOnADirectoryBucket is the same with nothing passed in: the machine's
-// files, SQLite and the dir driver, opened by what the configuration says.
+// files, SQLite and the dir driver, opened according to the configuration.
 func TestNodeOnADirectoryBucket(t *testing.T) {
 	c := testConfig(t)
 	c.Bucket = "dir:" + t.TempDir()
@@ -484,12 +484,12 @@ func TestStopCompletesRequestsInFlight(t *testing.T) {
 	eventually(t, "the node is not ready", func() bool { return n.unready() != "" })
 	select {
 	case err := <-stopped:
-		t.Fatalf("it stopped with a produce under way: %v", err)
+		t.Fatalf("it stopped with a produce in flight: %v", err)
 	default:
 	}
 	close(hold)
 	if err := <-acked; err != nil {
-		t.Errorf("the produce under way: %v", err)
+		t.Errorf("the produce in flight: %v", err)
 	}
 	if err := <-stopped; err != nil {
 		t.Errorf("stop: %v", err)
@@ -541,7 +541,7 @@ func TestStopThatIsCutOffLosesNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := n.Stop(ctx); !errors.Is(err, context.Canceled) {
-		t.Errorf("a stop that was cut off says %v", err)
+		t.Errorf("a stop that was cut off returned %v", err)
 	}
 	close(hold)
 	b.Clear()
@@ -575,7 +575,7 @@ func wantKind(t *testing.T, what string, err error, want tiers.Kind, words ...st
 	}
 	for _, w := range words {
 		if !strings.Contains(err.Error(), w) {
-			t.Errorf("%s: %q does not say %q", what, err, w)
+			t.Errorf("%s: %q does not contain %q", what, err, w)
 		}
 	}
 }

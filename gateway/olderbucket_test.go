@@ -95,7 +95,7 @@ func TestTakeOverOfAnOlderBucket(t *testing.T) {
 			break
 		}
 		if tries == 600 {
-			t.Fatal("the copies are still in doubt")
+			t.Fatal("the copies are still unverified")
 		}
 		time.Sleep(50 * time.Millisecond)
 	}

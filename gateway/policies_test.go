@@ -17,7 +17,7 @@ func TestPolicyWithoutABucket(t *testing.T) {
 		t.Fatal(err)
 	}
 	module, err = wasm.Attach(module, plugins.Manifest{
-		Name: "moody", Version: "1", Kinds: []plugins.Kind{plugins.Retention}, Reasons: []string{"kept", "told"}, Capabilities: []plugins.Capability{plugins.MayExpire},
+		Name: "moody", Version: "1", Kinds: []plugins.Kind{plugins.Retention}, Reasons: []string{"kept", "configured"}, Capabilities: []plugins.Capability{plugins.MayExpire},
 	})
 	if err != nil {
 		t.Fatal(err)

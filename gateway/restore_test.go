@@ -137,7 +137,7 @@ func TestMissingBucketDirectory(t *testing.T) {
 		wantKind(t, "rebuild", err, tiers.InvalidConfig, "mount the directory or correct the bucket setting")
 	}
 	if _, err := os.Stat(directory); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("the folder was made: %v", err)
+		t.Fatalf("the directory was made: %v", err)
 	}
 	if err := os.Rename(directory+"-elsewhere", directory); err != nil {
 		t.Fatal(err)

@@ -102,13 +102,13 @@ func (w *turns) clone(d *directory) {
 	w.note("%s is made", c.name)
 }
 
-// harm takes the control plane away, or gives d that of other.
+// harm removes the control plane, or gives d that of other.
 func (w *turns) harm(d, other *directory) {
 	if other == d {
-		other = &directory{name: "nobody", disk: mem.New()}
+		other = &directory{name: "none", disk: mem.New()}
 	}
 	files := controlPlane
-	if w.random.IntN(3) == 0 && other.name != "nobody" { // without its log
+	if w.random.IntN(3) == 0 && other.name != "none" { // without its log
 		files = files[:1]
 	}
 	w.note("%s gets %v of %s", d.name, files, other.name)

@@ -39,48 +39,48 @@ func healthyPass() *Pass {
 func TestEnvelope(t *testing.T) {
 	actions := map[rune]Action{'.': Keep, 'o': Offload, 'd': DropLocal, 'e': Expire, 'p': PinLocal, 'c': Compact}
 	for _, c := range []struct {
-		name, asks, gets string
-		rule             Rule
-		change           func(e *Envelope, input, now *Pass, drift *time.Duration)
+		name, requested, gets string
+		rule                  Rule
+		change                func(e *Envelope, input, now *Pass, drift *time.Duration)
 	}{
-		{name: "what is in order", asks: "eeddd...co.", gets: "eeddd...co."},
-		{name: "a hole", asks: "e.e........", gets: "e..........", rule: Prefix},
-		{name: "the active one", asks: "eeeeeeeeeee", gets: "eeeeeeeeee.", rule: Prefix},
-		{name: "held", asks: "eee........", gets: "e..........", rule: Prefix, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.Segments[1].Flags |= Held }},
-		{name: "being copied", asks: "ee.........", gets: "e..........", rule: Prefix, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.Segments[1].Flags |= Uploading }},
-		{name: "a consumer", asks: "eee........", gets: "ee.........", rule: Protected, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.Protected = 299 }},
-		{name: "a transaction", asks: "eee........", gets: "ee.........", rule: Protected, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.LastStable = 299 }},
-		{name: "not replicated", asks: "eee........", gets: "ee.........", rule: Protected, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.HighWatermark = 299 }},
-		{name: "too young", asks: "eee........", gets: "ee.........", rule: Floor, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.MinAge = 10 * day }},
-		{name: "too few bytes", asks: "eee........", gets: "ee.........", rule: Floor, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.MinBytes = 801 }},
-		{name: "from the future", asks: "eee........", gets: "ee.........", rule: Floor, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.Segments[2].MaxTimestamp = p.Now + 1 }},
-		{name: "a clock that was set", asks: "eed........", gets: "...........", change: func(_ *Envelope, _, _ *Pass, d *time.Duration) { *d = -2 * time.Hour }},
-		{name: "not in the bucket", asks: "dddddddddd.", gets: "ddddddddd..", rule: Covered},
-		{name: "a hole on disk", asks: "d.d........", gets: "d..........", rule: Covered},
-		{name: "not known to be in the bucket", asks: "ddd........", gets: "dd.........", rule: Covered, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.RemoteEnd = 299 }},
-		{name: "room on disk", asks: "ddd........", gets: "dd.........", rule: Covered, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.LocalBytes = 801 }},
-		{name: "an open segment", asks: "..........o", gets: "...........", rule: Closed},
-		{name: "a tenth", asks: "eeeee......", gets: "e..........", rule: Radius, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent = 10 }},
-		{name: "a fifth", asks: "eeeee......", gets: "ee.........", rule: Radius, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent = 20 }},
-		{name: "an hour", asks: "eeeee......", gets: "e..........", rule: Hourly, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) {
+		{name: "what is in order", requested: "eeddd...co.", gets: "eeddd...co."},
+		{name: "a hole", requested: "e.e........", gets: "e..........", rule: Prefix},
+		{name: "the active one", requested: "eeeeeeeeeee", gets: "eeeeeeeeee.", rule: Prefix},
+		{name: "held", requested: "eee........", gets: "e..........", rule: Prefix, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.Segments[1].Flags |= Held }},
+		{name: "being copied", requested: "ee.........", gets: "e..........", rule: Prefix, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.Segments[1].Flags |= Uploading }},
+		{name: "a consumer", requested: "eee........", gets: "ee.........", rule: Protected, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.Protected = 299 }},
+		{name: "a transaction", requested: "eee........", gets: "ee.........", rule: Protected, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.LastStable = 299 }},
+		{name: "not replicated", requested: "eee........", gets: "ee.........", rule: Protected, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.HighWatermark = 299 }},
+		{name: "too young", requested: "eee........", gets: "ee.........", rule: Floor, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.MinAge = 10 * day }},
+		{name: "too few bytes", requested: "eee........", gets: "ee.........", rule: Floor, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.MinBytes = 801 }},
+		{name: "from the future", requested: "eee........", gets: "ee.........", rule: Floor, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.Segments[2].MaxTimestamp = p.Now + 1 }},
+		{name: "a clock that was set", requested: "eed........", gets: "...........", change: func(_ *Envelope, _, _ *Pass, d *time.Duration) { *d = -2 * time.Hour }},
+		{name: "not in the bucket", requested: "dddddddddd.", gets: "ddddddddd..", rule: Covered},
+		{name: "a hole on disk", requested: "d.d........", gets: "d..........", rule: Covered},
+		{name: "not known to be in the bucket", requested: "ddd........", gets: "dd.........", rule: Covered, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.RemoteEnd = 299 }},
+		{name: "local bytes limit", requested: "ddd........", gets: "dd.........", rule: Covered, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.LocalBytes = 801 }},
+		{name: "an open segment", requested: "..........o", gets: "...........", rule: Closed},
+		{name: "a tenth", requested: "eeeee......", gets: "e..........", rule: Radius, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent = 10 }},
+		{name: "a fifth", requested: "eeeee......", gets: "ee.........", rule: Radius, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent = 20 }},
+		{name: "an hour", requested: "eeeee......", gets: "e..........", rule: Hourly, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) {
 			e.Percent, e.Lately = 20, Spent{Segments: 12, Bytes: 900}
 		}},
-		{name: "an hour's bytes", asks: "eeeee......", gets: "e..........", rule: Hourly, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent, e.Lately = 20, Spent{Bytes: 1300} }},
-		{name: "one in an hour", asks: "e..........", gets: "e..........", change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent = 0 }},
-		{name: "an hour that nobody knows", asks: "e..........", gets: "...........", rule: Hourly, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent, e.Lately.Unknown = 33, true }},
-		{name: "without a bound for an hour", asks: "ee.........", gets: "ee.........", change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent, e.Lately = 34, Spent{9, 900, true} }},
-		{name: "probation", asks: "ee.........", gets: "...........", rule: Probation, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.DryRun = true }},
-		{name: "probation on disk", asks: "e..d.......", gets: "...........", change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.DryRun = true }},
-		{name: "another leader", asks: "eedd.......", gets: "...........", rule: Unchanged, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.LeaderEpoch++ }},
-		{name: "another segment", asks: "eee........", gets: "ee.........", change: func(_ *Envelope, input, _ *Pass, _ *time.Duration) { input.Segments[2].End-- }},
-		{name: "fewer than it knew", asks: "eedd.......", gets: "edd.......", change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.Segments, p.LogStart = p.Segments[1:], 100 }},
+		{name: "an hour's bytes", requested: "eeeee......", gets: "e..........", rule: Hourly, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent, e.Lately = 20, Spent{Bytes: 1300} }},
+		{name: "one in an hour", requested: "e..........", gets: "e..........", change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent = 0 }},
+		{name: "an unknown last hour", requested: "e..........", gets: "...........", rule: Hourly, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent, e.Lately.Unknown = 33, true }},
+		{name: "without a bound for an hour", requested: "ee.........", gets: "ee.........", change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.Percent, e.Lately = 34, Spent{9, 900, true} }},
+		{name: "probation", requested: "ee.........", gets: "...........", rule: Probation, change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.DryRun = true }},
+		{name: "probation on disk", requested: "e..d.......", gets: "...........", change: func(e *Envelope, _, _ *Pass, _ *time.Duration) { e.DryRun = true }},
+		{name: "another leader", requested: "eedd.......", gets: "...........", rule: Unchanged, change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.LeaderEpoch++ }},
+		{name: "another segment", requested: "eee........", gets: "ee.........", change: func(_ *Envelope, input, _ *Pass, _ *time.Duration) { input.Segments[2].End-- }},
+		{name: "fewer than it knew", requested: "eedd.......", gets: "edd.......", change: func(_ *Envelope, _, p *Pass, _ *time.Duration) { p.Segments, p.LogStart = p.Segments[1:], 100 }},
 	} {
 		e, input, now, drift := Envelope{Percent: 100}, healthyPass(), healthyPass(), time.Minute
 		if c.change != nil {
 			c.change(&e, input, now, &drift)
 		}
 		var ds []Decision
-		for _, a := range c.asks {
+		for _, a := range c.requested {
 			ds = append(ds, Decision{Action: actions[a], Reason: 1})
 		}
 		got, cuts := e.Clamp(input, now, ds, drift)
@@ -98,8 +98,8 @@ func TestEnvelope(t *testing.T) {
 	}
 }
 
-// TestWhatHasLeftTheDisk checks that evicting an evicted segment is not reported as blocked.
-func TestWhatHasLeftTheDisk(t *testing.T) {
+// TestAlreadyEvictedSegment checks that evicting an evicted segment is not reported as blocked.
+func TestAlreadyEvictedSegment(t *testing.T) {
 	p := healthyPass()
 	for i := range 2 {
 		p.Segments[i].Flags &^= OnDisk

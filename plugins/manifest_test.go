@@ -134,7 +134,7 @@ func TestOutputIsLimitedByManifest(t *testing.T) {
 	p := &Pass{Segments: make([]Segment, 2)}
 	b := &Batch{Records: []Record{{Offset: 1}, {Offset: 2, Superseded: true}}}
 	plain := Manifest{Reasons: []string{"a", "b"}}
-	asks := Manifest{Reasons: plain.Reasons, Capabilities: []Capability{MayExpire, MayDropLatest}}
+	capable := Manifest{Reasons: plain.Reasons, Capabilities: []Capability{MayExpire, MayDropLatest}}
 	for _, c := range []struct {
 		m  Manifest
 		ds []Decision
@@ -142,13 +142,13 @@ func TestOutputIsLimitedByManifest(t *testing.T) {
 	}{
 		{plain, []Decision{{Action: Offload}, {Action: Compact, Tier: Remote, Reason: 1}}, true},
 		{plain, []Decision{{Action: Expire}, {}}, false},
-		{asks, []Decision{{Action: Expire}, {}}, true},
+		{capable, []Decision{{Action: Expire}, {}}, true},
 		{plain, []Decision{{}}, true},
-		{asks, []Decision{{}, {}, {}}, false},
-		{asks, []Decision{{}, {Action: Move}}, false},
-		{asks, []Decision{{}, {Action: Compact + 1}}, false},
-		{asks, []Decision{{}, {Tier: 2}}, false},
-		{asks, []Decision{{}, {Reason: 2}}, false},
+		{capable, []Decision{{}, {}, {}}, false},
+		{capable, []Decision{{}, {Action: Move}}, false},
+		{capable, []Decision{{}, {Action: Compact + 1}}, false},
+		{capable, []Decision{{}, {Tier: 2}}, false},
+		{capable, []Decision{{}, {Reason: 2}}, false},
 	} {
 		if err := c.m.CheckDecisions(p, c.ds); (err == nil) != c.ok || !c.ok && ClassOf(err) != Output {
 			t.Errorf("%+v of %v: %v", c.ds, c.m.Capabilities, err)
@@ -161,9 +161,9 @@ func TestOutputIsLimitedByManifest(t *testing.T) {
 	}{
 		{plain, []Verdict{{}, {Drop: true, Reason: 1}}, true},
 		{plain, []Verdict{{Drop: true}, {}}, false},
-		{asks, []Verdict{{Drop: true}, {}}, true},
-		{asks, []Verdict{{}}, false},
-		{asks, []Verdict{{}, {Reason: 2}}, false},
+		{capable, []Verdict{{Drop: true}, {}}, true},
+		{capable, []Verdict{{}}, false},
+		{capable, []Verdict{{}, {Reason: 2}}, false},
 	} {
 		if err := c.m.CheckVerdicts(b, c.vs); (err == nil) != c.ok || !c.ok && ClassOf(err) != Output {
 			t.Errorf("%+v of %v: %v", c.vs, c.m.Capabilities, err)

@@ -110,7 +110,7 @@ func TestNewLeavesBadRowsOutAndNamesThem(t *testing.T) {
 	}
 	for _, want := range []string{"history generation 2", "do not match offset range", "duplicate segment ID"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v does not say %q", err, want)
+			t.Errorf("%v does not contain %q", err, want)
 		}
 	}
 	if _, ok := x.ByEpochOffset(1, 9); !ok {
@@ -295,7 +295,7 @@ func TestWithin(t *testing.T) {
 		{"whole", seg(1, 0, 99, lin(1, 0, 2, 50)), lin(1, 0, 2, 50), 0, 200, true},
 		{"its first epoch began earlier", seg(1, 20, 99, lin(1, 20, 2, 50)), lin(1, 0, 2, 50), 0, 200, true},
 		{"its last epoch ends later", seg(1, 0, 69, lin(1, 0, 2, 50)), lin(1, 0, 2, 50, 3, 90), 0, 200, true},
-		{"straddles a forgotten epoch", seg(1, 0, 99, lin(1, 0, 2, 50)), lin(2, 60), 60, 200, true},
+		{"straddles a pruned epoch", seg(1, 0, 99, lin(1, 0, 2, 50)), lin(2, 60), 60, 200, true},
 		{"another start of an epoch", seg(1, 0, 99, lin(1, 0, 2, 50)), lin(1, 0, 2, 51), 0, 200, false},
 		{"an epoch too many", seg(1, 0, 99, lin(1, 0, 2, 50, 3, 60)), lin(1, 0, 2, 50), 0, 200, false},
 		{"an epoch too few", seg(1, 0, 99, lin(1, 0)), lin(1, 0, 2, 50), 0, 200, false},

@@ -179,7 +179,7 @@ func TestIndexIsAFunctionOfItsRows(t *testing.T) {
 			}
 		}
 		if spans(a) != spans(b) {
-			t.Fatal("deleting what is not referenced changed a look-up")
+			t.Fatal("deleting what is not referenced changed a lookup")
 		}
 	})
 }

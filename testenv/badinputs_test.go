@@ -31,12 +31,12 @@ import (
 // produceRaw has a node take one batch as it is, and returns code and base offset.
 func produceRaw(t *testing.T, cl *kgo.Client, topic string, b []byte) (code int16, base int64) {
 	t.Helper()
-	p := answerTo(t, cl, topic, b)
+	p := produceResponse(t, cl, topic, b)
 	return p.ErrorCode, p.BaseOffset
 }
 
-// answerTo is what a node says to one batch.
-func answerTo(t *testing.T, cl *kgo.Client, topic string, b []byte) kmsg.ProduceResponseTopicPartition {
+// produceResponse produces one batch and returns the node's response.
+func produceResponse(t *testing.T, cl *kgo.Client, topic string, b []byte) kmsg.ProduceResponseTopicPartition {
 	t.Helper()
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 10_000
@@ -85,8 +85,8 @@ func logEnd(t *testing.T, n *testenv.Node, topic string) int64 {
 	return d.Detail[0].LogEnd
 }
 
-// TestRow9Bombs: a batch that would become hundreds of megabytes is kept as it came and costs nobody
-// that memory, whoever looks into it. One larger than max.message.bytes is refused.
+// TestRow9Bombs: a batch that would decompress to hundreds of megabytes is stored unchanged, and no
+// reader allocates that memory. A batch larger than max.message.bytes is rejected.
 func TestRow9Bombs(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("t", 1, nil)
@@ -119,13 +119,13 @@ func TestRow9Bombs(t *testing.T) {
 	if code, _ := produceRaw(t, cl, "t", bomb); code != 0 {
 		t.Errorf("%d bytes that would become %d: code %d", len(bomb), zeros, code)
 	}
-	look := kmsg.NewPtrListOffsetsRequest()
+	lookup := kmsg.NewPtrListOffsetsRequest()
 	rt := kmsg.NewListOffsetsRequestTopic()
 	rp := kmsg.NewListOffsetsRequestTopicPartition()
 	rt.Topic, rp.Timestamp = "t", 1
 	rt.Partitions = append(rt.Partitions, rp)
-	look.ReplicaID, look.Topics = -1, append(look.Topics, rt)
-	if _, err := cl.Broker(1).Request(t.Context(), look); err != nil {
+	lookup.ReplicaID, lookup.Topics = -1, append(lookup.Topics, rt)
+	if _, err := cl.Broker(1).Request(t.Context(), lookup); err != nil {
 		t.Error(err)
 	}
 	if p, err := n.Admin().Poll(t.Context(), "t", 0, client.Poll{}); err == nil && len(p.Records) > 0 {
@@ -145,7 +145,7 @@ func TestRow9Bombs(t *testing.T) {
 	}
 }
 
-// TestRows10to13Batches: what is wrong with a batch is said, and nothing of it is kept.
+// TestRows10to13Batches: the error names the batch's defect, and nothing is stored.
 func TestRows10to13Batches(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("t", 1, nil)
@@ -184,8 +184,8 @@ func TestRows10to13Batches(t *testing.T) {
 	}
 }
 
-// TestRow14TopicNames: names that lead somewhere else, or look like others, make neither
-// a topic nor a file nor an object.
+// TestRow14TopicNames: names that escape their directory or resemble other names create no topic,
+// file or object.
 func TestRow14TopicNames(t *testing.T) {
 	n := testenv.Start(t)
 	cl := kafka(t, n)
@@ -224,8 +224,8 @@ func TestRow14TopicNames(t *testing.T) {
 	}
 }
 
-// TestRow16Zombies: a node whose bucket was taken over acknowledges nothing, and a client
-// with an old leader epoch is told.
+// TestRow16Zombies: a node whose bucket was taken over acknowledges nothing, and a client with an
+// old leader epoch gets an error.
 func TestRow16Zombies(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("t", 1, nil)
@@ -251,7 +251,7 @@ func TestRow16Zombies(t *testing.T) {
 	if _, err := control.AcquireClaim(t.Context(), n.Bucket, control.ClaimOptions{Cluster: n.Cluster(), Node: 1, Instance: uuid.NewString(), Now: time.Now}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.Admin().CreateTopic(t.Context(), client.NewTopic{Name: "u"}); err == nil { // the node looks at its claim
+	if _, err := n.Admin().CreateTopic(t.Context(), client.NewTopic{Name: "u"}); err == nil { // the node checks its claim
 		t.Error("a topic was made without a claim")
 	}
 	if code, _ := produceRaw(t, cl, "t", goodBatch(t, batch.Builder{ProducerID: -1}, 1)); code != 6 {
@@ -259,8 +259,8 @@ func TestRow16Zombies(t *testing.T) {
 	}
 }
 
-// TestRow17Replays: of the last five batches each is a success with its old offset, older
-// ones and gaps are refused, and nothing is there twice.
+// TestRow17Replays: a retry of one of the last five batches succeeds with its original offset.
+// Older batches and sequence gaps are rejected, and no record is duplicated.
 func TestRow17Replays(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("t", 1, nil)

@@ -17,7 +17,7 @@ import (
 )
 
 // TestHeapStaysFlat: fetches that mix partitions in the bucket with one
-// that has nothing new, and clients that go away in the middle of one, leave no
+// that has nothing new, and clients that disconnect in the middle of one, leave no
 // memory and no goroutines behind.
 func TestHeapStaysFlat(t *testing.T) {
 	n := inBucketOnly(t, 4)

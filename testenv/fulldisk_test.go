@@ -8,9 +8,8 @@ import (
 	"github.com/strandline-io/strandline/testenv"
 )
 
-// TestDeletionsOnAFullDisk: on a disk without a byte left an operator can trim, purge and
-// delete; that makes room, and records are taken again. Records take none of what is in
-// reserve for that.
+// TestDeletionsOnAFullDisk: on a completely full disk, an operator can trim, purge and delete. That
+// frees space, and appends succeed again. Appends never use the reserve.
 func TestDeletionsOnAFullDisk(t *testing.T) {
 	for name, free := range map[string]func(ctx context.Context, c *client.Client) error{
 		"trim": func(ctx context.Context, c *client.Client) error {

@@ -12,10 +12,9 @@ import (
 	"github.com/strandline-io/strandline/testenv"
 )
 
-// TestHeldPartitionsAreNamed: twelve partitions have a record dated in ten
-// years in their oldest segment, all of which are in the bucket and older than
-// retention.ms. Readiness names ten of them and says that there are more, and nothing
-// once a trim has taken the last of them.
+// TestHeldPartitionsAreNamed: twelve partitions have a record dated ten years ahead in their oldest
+// segment. All segments are in the bucket and older than retention.ms. Readiness names ten
+// partitions and counts the rest, and the warning clears after the last one is trimmed.
 func TestHeldPartitionsAreNamed(t *testing.T) {
 	const partitions = 12
 	n := testenv.Start(t)

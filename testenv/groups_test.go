@@ -90,7 +90,7 @@ func hire(t *testing.T, n *testenv.Node, l *ledger, opts ...kgo.Opt) *worker {
 			if fs.IsClientClosed() || t.Context().Err() != nil {
 				return
 			}
-			fs.EachRecord(l.note) // errors are of connections that were cut, or of a node that is away: the client goes on
+			fs.EachRecord(l.note) // the client retries after closed connections and while the node is down
 		}
 	}()
 	t.Cleanup(func() { // the node may be gone
@@ -100,8 +100,8 @@ func hire(t *testing.T, n *testenv.Node, l *ledger, opts ...kgo.Opt) *worker {
 	return w
 }
 
-// dial waits for a node that is away. franz-go takes a refused connection for the end
-// of its session; Java's client goes on asking, as this does for it.
+// dial waits for a node that is down. franz-go ends its session when a connection is refused; the
+// Java client retries, and dial does the same.
 func (w *worker) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	for {
 		if w.cut.Load() {
@@ -128,7 +128,7 @@ func (w *worker) leave() {
 	<-w.finished
 }
 
-// die ends it without a word to anybody.
+// die stops the member without leaving the group.
 func (w *worker) die() {
 	w.cut.Store(true)
 	w.mu.Lock()
@@ -136,7 +136,7 @@ func (w *worker) die() {
 		_ = c.Close() // the client may have closed it
 	}
 	w.mu.Unlock()
-	go w.leave() // which nobody hears
+	go w.leave() // the request never reaches the node
 }
 
 // seenBy waits for something that consumers bring about.
@@ -153,7 +153,7 @@ func seenBy(t *testing.T, l *ledger, what string, ok func() bool) {
 	}
 }
 
-// writer produces numbers until it is told to stop, and returns how many.
+// writer produces numbers until it is stopped, and returns how many.
 func writer(t *testing.T, n *testenv.Node) (stop func() int) {
 	t.Helper()
 	cl := kafka(t, n, kgo.DefaultProduceTopic("log"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
@@ -255,8 +255,8 @@ func TestGroupWhileMembersComeAndGo(t *testing.T) {
 	}
 }
 
-// TestRestartsMoveNothing: the node is stopped and started, and killed and
-// started, within the members' session timeout. Nobody is told to give up a partition.
+// TestRestartsMoveNothing: the node is stopped and started, then killed and started, within the
+// members' session timeout. No partition is revoked.
 func TestRestartsMoveNothing(t *testing.T) {
 	n := grouping(t)
 	n.CreateTopic("log", 6, nil)
@@ -313,7 +313,7 @@ func TestStaticMemberComesBack(t *testing.T) {
 		return err == nil && gs["g"].State == "Stable" && len(gs["g"].Members) == 2 && len(gs.AssignedPartitions()["log"]) == 4 && other.moves.Load() > 0
 	})
 	moves := other.moves.Load()
-	static.leave() // which a static member does not say
+	static.leave() // a static member sends no LeaveGroup
 	hire(t, n, l, kgo.InstanceID("i"), kgo.SessionTimeout(20*time.Second))
 	total := each(t, n, 4, "afterwards")
 	seenBy(t, l, "both consume", func() bool { return l.count() == total })
@@ -339,7 +339,7 @@ func TestLeaderThatNeverAssigns(t *testing.T) {
 	meta.Topics = []string{"log"}
 	p.Name, p.Metadata = "range", meta.AppendTo(nil)
 	req.Protocols = append(req.Protocols, p)
-	for range 2 { // the first answer is its id
+	for range 2 { // the first response has its member id
 		resp, err := req.RequestWith(t.Context(), cl)
 		if err != nil || resp.ErrorCode != 79 && resp.LeaderID != resp.MemberID {
 			t.Fatalf("%+v, %v", resp, err)
@@ -348,6 +348,6 @@ func TestLeaderThatNeverAssigns(t *testing.T) {
 	}
 	l := &ledger{seen: map[string]int{}, more: make(chan struct{}, 1)}
 	hire(t, n, l, kgo.Balancers(kgo.RangeBalancer()), kgo.RebalanceTimeout(time.Second))
-	total := each(t, n, 2, "for whoever consumes")
+	total := each(t, n, 2, "for any consumer")
 	seenBy(t, l, "the others go on", func() bool { return l.count() == total })
 }

@@ -105,8 +105,8 @@ func TestRebuildOfANode(t *testing.T) {
 	expect(t, n, 120)
 }
 
-// TestBucketDown: while the bucket does not answer, producing and consuming go
-// on; afterwards everything is copied.
+// TestBucketDown: producing and consuming continue while the bucket is unresponsive, and everything
+// is uploaded afterwards.
 func TestBucketDown(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, settings())

@@ -21,7 +21,7 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// moody does what its settings say: wasm/testdata/moody.wat.
+// moody is a policy whose settings select its behavior: wasm/testdata/moody.wat.
 func moody(t testing.TB, version string) []byte {
 	t.Helper()
 	module, err := os.ReadFile(filepath.Join("..", "wasm", "testdata", "moody.wasm"))
@@ -29,7 +29,7 @@ func moody(t testing.TB, version string) []byte {
 		t.Fatal(err)
 	}
 	module, err = wasm.Attach(module, plugins.Manifest{
-		Name: "moody", Version: version, Kinds: []plugins.Kind{plugins.Retention}, Reasons: []string{"kept", "as its settings say"},
+		Name: "moody", Version: version, Kinds: []plugins.Kind{plugins.Retention}, Reasons: []string{"kept", "as configured"},
 		Capabilities: []plugins.Capability{plugins.MayExpire},
 	})
 	if err != nil {
@@ -71,7 +71,7 @@ func policyOf(t *testing.T, n *testenv.Node) client.TopicPolicy {
 
 // TestPolicyFromTheBucketToTheSegment: a module is pushed, tried on a partition without
 // effect, attached by name over the wire, and decides; the cluster is rebuilt from its
-// bucket and still has it, and neither a sweep nor a purge takes the module away.
+// bucket and still has it, and neither a sweep nor a purge deletes the module.
 func TestPolicyFromTheBucketToTheSegment(t *testing.T) {
 	n := testenv.Start(t)
 	m := push(t, n, "1.0.0")
@@ -80,7 +80,7 @@ func TestPolicyFromTheBucketToTheSegment(t *testing.T) {
 	writeAt(t, n, 0, times...)
 	rollAndCopy(t, n)
 	dry, err := n.Admin().ExplainPolicy(t.Context(), "log", 0, "moody@1.0.0", `{"do":"e"}`)
-	if err != nil || len(dry) != 4 || dry[0].Action != "expire" || dry[0].Reason != "as its settings say" || dry[0].Rule != "" || dry[1].Rule != string(plugins.Radius) || dry[1].Because == "" {
+	if err != nil || len(dry) != 4 || dry[0].Action != "expire" || dry[0].Reason != "as configured" || dry[0].Rule != "" || dry[1].Rule != string(plugins.Radius) || dry[1].Because == "" {
 		t.Fatalf("%+v, %v", dry, err)
 	}
 	alter(t, n, does("e")...)
@@ -117,9 +117,8 @@ func TestPolicyFromTheBucketToTheSegment(t *testing.T) {
 	agree(t, "at the end", rebuilt, 60, times)
 }
 
-// TestPolicyBeforeItIsPushed: a module that is only a file is asked about a live partition and
-// says what it says once it is pushed. Nothing of it is in the bucket, and the topic is as
-// it was.
+// TestPolicyBeforeItIsPushed: a module file is evaluated on a live partition, and decides as it
+// does after a push. Nothing is written to the bucket, and the topic is unchanged.
 func TestPolicyBeforeItIsPushed(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept())
@@ -134,7 +133,7 @@ func TestPolicyBeforeItIsPushed(t *testing.T) {
 	if keys := n.Bucket.Keys("policies/"); len(keys) > 0 || policyOf(t, n).Digest != "" {
 		t.Errorf("the bucket has %v, the topic %+v", keys, policyOf(t, n))
 	}
-	agree(t, "asked", n, 0, times)
+	agree(t, "after the dry run", n, 0, times)
 	m := push(t, n, "1")
 	pushed, err := n.Admin().ExplainPolicy(t.Context(), "log", 0, m.Digest, settings)
 	if err != nil || !slices.Equal(pushed, lent) {
@@ -142,8 +141,8 @@ func TestPolicyBeforeItIsPushed(t *testing.T) {
 	}
 }
 
-// TestPoliciesThatARebuildNeeds: what a topic has, or would go back to, is there for the
-// cluster that is made from the bucket; what nobody needs can go.
+// TestPoliciesThatARebuildNeeds: a topic's active policy and its rollback target are available
+// after a rebuild from the bucket. Unused policies can be deleted.
 func TestPoliciesThatARebuildNeeds(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept())
@@ -151,8 +150,8 @@ func TestPoliciesThatARebuildNeeds(t *testing.T) {
 		push(t, n, version)
 		alter(t, n, "strandline.retention.policy", "moody@"+version)
 	}
-	for version, refused := range map[string]bool{"1": false, "2": true, "3": true} {
-		if err := n.Admin().DeletePolicy(t.Context(), "moody@"+version); (err != nil) != refused || refused && !strings.Contains(err.Error(), "log ") {
+	for version, rejected := range map[string]bool{"1": false, "2": true, "3": true} {
+		if err := n.Admin().DeletePolicy(t.Context(), "moody@"+version); (err != nil) != rejected || rejected && !strings.Contains(err.Error(), "log ") {
 			t.Errorf("%s: %v", version, err)
 		}
 	}
@@ -166,9 +165,9 @@ func TestPoliciesThatARebuildNeeds(t *testing.T) {
 	retain(t, n)
 }
 
-// TestPoliciesThatFailOnALiveTopic: what hangs, breaks off, says that it failed or does
-// not answer what it was asked has the topic on hold. Nothing goes, that is told, other
-// topics go on, and the way out works.
+// TestPoliciesThatFailOnALiveTopic: a policy that hangs, traps, reports a failure or returns
+// invalid output suspends the topic's retention. Nothing is deleted, the failure is reported, other
+// topics continue, and the remedy works.
 func TestPoliciesThatFailOnALiveTopic(t *testing.T) {
 	for what, classes := range map[string][]plugins.Class{
 		"l": {plugins.Fuel, plugins.Deadline}, // whichever comes first
@@ -213,9 +212,9 @@ func TestPoliciesThatFailOnALiveTopic(t *testing.T) {
 	}
 }
 
-// TestQuarantine: a policy that fails five times in a row is not asked any more. That is told
-// in the status and in the health of the node, nothing goes meanwhile, and to attach it
-// again has it asked again.
+// TestQuarantine: a policy that fails five times in a row is no longer invoked. The status and the
+// node's health report it, nothing is deleted meanwhile, and attaching the policy again ends the
+// quarantine.
 func TestQuarantine(t *testing.T) {
 	n := testenv.Start(t)
 	push(t, n, "1")
@@ -254,9 +253,9 @@ func TestQuarantine(t *testing.T) {
 	}
 }
 
-// TestWhatIsNotGranted: the configuration says what policies may ask for and use, and a
-// refusal names what is missing and where to grant it.
-func TestWhatIsNotGranted(t *testing.T) {
+// TestMissingGrant: the configuration limits what policies may request and use. The error names
+// the missing grant and the setting for it.
+func TestMissingGrant(t *testing.T) {
 	for missing, change := range map[string]func(*gateway.PoliciesConfig){
 		"requests capabilities that this node does not grant (expire); add them to policies.capabilities": func(c *gateway.PoliciesConfig) { c.Capabilities = "read_headers" },
 		"E_INIT": func(c *gateway.PoliciesConfig) { c.MemoryBytes = 64 << 10 },
@@ -276,8 +275,8 @@ func TestWhatIsNotGranted(t *testing.T) {
 	}
 }
 
-// TestAPolicyThatFailsFromTheBeginning gives way to the one before, if that one worked; the
-// status and the journal say so, and nothing goes.
+// TestAPolicyThatFailsFromTheBeginning is rolled back to the previous policy, if that one worked.
+// The status and the journal report it, and nothing is deleted.
 func TestAPolicyThatFailsFromTheBeginning(t *testing.T) {
 	n := testenv.Start(t)
 	push(t, n, "1")
@@ -301,7 +300,7 @@ func TestAPolicyThatFailsFromTheBeginning(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 	done, err := n.Admin().PolicyJournal(ctx, "log", 100, false)
-	if err != nil || !slices.ContainsFunc(done, func(d client.PolicyDecision) bool { // a pass that had begun before can be told later
+	if err != nil || !slices.ContainsFunc(done, func(d client.PolicyDecision) bool { // an earlier pass can be journaled later
 		return d.Class == string(plugins.Trap) && strings.Contains(d.Error, "rolled back to sha256:")
 	}) {
 		t.Errorf("journal: %+v, %v", done, err)
@@ -309,8 +308,8 @@ func TestAPolicyThatFailsFromTheBeginning(t *testing.T) {
 	agree(t, "afterwards", n, 0, times)
 }
 
-// TestAPolicyOfANewerVersionOnALiveTopic: a module that a newer program has put into the
-// bucket is refused with the way out, and the topic goes on with the policy that it has.
+// TestAPolicyOfANewerVersionOnALiveTopic: a module that a newer release wrote to the bucket is
+// rejected with a remedy, and the topic keeps its policy.
 func TestAPolicyOfANewerVersionOnALiveTopic(t *testing.T) {
 	n := testenv.Start(t)
 	m := push(t, n, "1")
@@ -334,27 +333,26 @@ func TestAPolicyOfANewerVersionOnALiveTopic(t *testing.T) {
 	agree(t, "afterwards", n, 0, times)
 }
 
-// TestPoliciesThatCannotBeAttached: the refusal comes at once, with its class.
+// TestPoliciesThatCannotBeAttached: the request fails immediately, with the error class.
 func TestPoliciesThatCannotBeAttached(t *testing.T) {
 	n := testenv.Start(t)
 	push(t, n, "1")
 	n.CreateTopic("log", 1, kept())
-	for value, says := range map[string]string{"unheard-of": "no such policy (available:", "sha256:" + strings.Repeat("0", 64): string(plugins.Missing)} {
-		if err := alterBy(t, n, "strandline.retention.policy", value); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: %v, want %q", value, err, says)
+	for value, wantText := range map[string]string{"unheard-of": "no such policy (available:", "sha256:" + strings.Repeat("0", 64): string(plugins.Missing)} {
+		if err := alterBy(t, n, "strandline.retention.policy", value); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%s: %v, want %q", value, err, wantText)
 		}
 	}
 	if err := alterBy(t, n, "strandline.retention.policy", "moody", "strandline.retention.policy.config", `{"days":3}`); err == nil || !strings.Contains(err.Error(), string(plugins.Config)) {
-		t.Errorf("settings that it refuses: %v", err)
+		t.Errorf("settings that the policy rejects: %v", err)
 	}
 	if p := policyOf(t, n); p.Digest != "" {
 		t.Errorf("%+v", p)
 	}
 }
 
-// TestPolicyAnswersDuringAPurge: an answer about a history that has ended changes nothing
-// of the next one.
-func TestPolicyAnswersDuringAPurge(t *testing.T) {
+// TestPolicyReturnsDuringAPurge: decisions about a purged history do not affect the next one.
+func TestPolicyReturnsDuringAPurge(t *testing.T) {
 	n := testenv.Start(t)
 	push(t, n, "1")
 	n.CreateTopic("log", 1, kept())

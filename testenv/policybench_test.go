@@ -14,10 +14,10 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// BenchmarkRetentionPass is a pass over 10,000 segments with policies in C that nodes run, from
-// the facts to what the envelope lets through; the bar is 150 µs. Beside it runs a bare call: a
-// module that stands ready and has its facts and answer copied, not made and checked. The
-// fastest run counts: others may use the machine.
+// BenchmarkRetentionPass measures a pass over 10,000 segments with the nodes' C policies, from the
+// input to the decisions that the envelope allows; the target is 150 µs. For comparison it times a
+// bare call: a ready module whose input and output are copied, not built and checked. The fastest
+// run counts, because the machine may be shared.
 func BenchmarkRetentionPass(b *testing.B) {
 	h, err := wasm.Open(b.Context(), wasm.Config{Dir: b.TempDir(), Compiler: wasm.InProcess{}, Log: hclog.NewNullLogger()})
 	if err != nil {
@@ -51,7 +51,7 @@ func benchmarkPass(b *testing.B, policy *wasm.Policy) {
 		b.Fatal(err)
 	}
 	defer standing.Close()
-	bare, asked, judged := time.Duration(math.MaxInt64), time.Duration(math.MaxInt64), time.Duration(math.MaxInt64)
+	bare, invoked, enforced := time.Duration(math.MaxInt64), time.Duration(math.MaxInt64), time.Duration(math.MaxInt64)
 	b.ReportAllocs()
 	for b.Loop() {
 		began := time.Now()
@@ -68,17 +68,17 @@ func benchmarkPass(b *testing.B, policy *wasm.Policy) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		answered := time.Now()
+		returned := time.Now()
 		out, _ := envelope.Clamp(pass, pass, ds, 0)
 		if len(out) != 246 || out[0].Action != plugins.Expire {
 			b.Fatalf("%d segments expire, want 246", len(out))
 		}
-		asked, judged = min(asked, answered.Sub(began)), min(judged, time.Since(began))
+		invoked, enforced = min(invoked, returned.Sub(began)), min(enforced, time.Since(began))
 		run.Close()
 	}
-	b.ReportMetric(float64(asked)/1000, "µs-asked")
-	b.ReportMetric(float64(judged)/1000, "µs-judged")
-	b.ReportMetric(float64(judged)/float64(bare), "x-bare")
+	b.ReportMetric(float64(invoked)/1000, "µs-invoked")
+	b.ReportMetric(float64(enforced)/1000, "µs-enforced")
+	b.ReportMetric(float64(enforced)/float64(bare), "x-bare")
 }
 
 // tenThousand is a partition of 10,000 segments, of which the first 246 are older than the

@@ -65,8 +65,8 @@ func TestStartIsDurableBeforeTheFirstDelete(t *testing.T) {
 	agree(t, "at the end", rebuilt, start, times)
 }
 
-// TestStartAfterALostCheckpoint: the disk forgot its log start, the
-// control plane did not.
+// TestStartAfterALostCheckpoint: the disk has lost its log start offset, but the control plane has
+// it.
 func TestStartAfterALostCheckpoint(t *testing.T) {
 	for name, change := range map[string]func(n *testenv.Node, old []byte) error{
 		"an old checkpoint": func(n *testenv.Node, old []byte) error { return fsys.WriteFileAtomic(n.FS, checkpoint, old, 0o644) },
@@ -120,8 +120,8 @@ func objects(n *testenv.Node) int {
 	return count
 }
 
-// TestPauseAndSwitchOff alters settings in sequence: which retention holds
-// locally, what stays readable, what is refused, what goes.
+// TestPauseAndSwitchOff alters settings in sequence, and checks the local retention, the readable
+// records, the rejected changes and the deletions.
 func TestPauseAndSwitchOff(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept("local.retention.bytes", "0"))
@@ -172,7 +172,7 @@ func TestPauseAndSwitchOff(t *testing.T) {
 	if !errors.Is(err, kerr.InvalidConfig) || !strings.Contains(err.Error(), "100 offsets") || !strings.Contains(err.Error(), "remote.log.copy.disable=true") {
 		t.Errorf("switching off without a word on what is in the bucket: %v", err)
 	}
-	agree(t, "refused", n, 0, times)
+	agree(t, "rejected", n, 0, times)
 	effects, err := n.Admin().CheckConfigs(ctx, "log", map[string]*string{"remote.storage.enable": new("false"), "remote.log.delete.on.disable": new("true")})
 	if err != nil || len(effects) != 1 || effects[0].NewLogStart != 100 || effects[0].RemoteBytes == 0 {
 		t.Errorf("%+v, %v", effects, err)
@@ -188,9 +188,8 @@ func TestPauseAndSwitchOff(t *testing.T) {
 	agree(t, "switched off, restarted", n, 100, times)
 }
 
-// TestSwitchedOnWithoutABucket: remote storage and a tiny local limit are
-// switched on for a live topic while the bucket refuses everything. Nothing is
-// freed that is not copied.
+// TestSwitchedOnWithoutABucket: remote storage and a tiny local limit are enabled for a live topic
+// while the bucket rejects every request. No segment is evicted before it is uploaded.
 func TestSwitchedOnWithoutABucket(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept("remote.storage.enable", "false"))
@@ -201,8 +200,8 @@ func TestSwitchedOnWithoutABucket(t *testing.T) {
 	ctx, cancel := n.Context()
 	defer cancel()
 	for range 3 {
-		_ = n.Admin().Retain(ctx, "log", 0, true) // what it cannot do it may say
-		agree(t, "while the bucket is away", n, 0, times)
+		_ = n.Admin().Retain(ctx, "log", 0, true) // may fail during the outage
+		agree(t, "while the bucket is unavailable", n, 0, times)
 	}
 	d, err := n.Admin().Topic(ctx, "log")
 	if err != nil || d.Detail[0].LocalLogStart != 0 || d.Detail[0].CopyLagBytes == 0 {

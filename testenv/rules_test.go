@@ -15,7 +15,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestRulesOfATopic: what a topic's settings say of records, as a producer is told.
+// TestRulesOfATopic: a producer gets the errors that the topic's record settings call for.
 func TestRulesOfATopic(t *testing.T) {
 	now := time.UnixMilli(1_800_000_000_000)
 	n, err := testenv.OpenAt(t, testenv.Config(), mem.New(), memory.New(), func() time.Time { return now })
@@ -51,7 +51,7 @@ func TestRulesOfATopic(t *testing.T) {
 		{"stamped", minutes(batch.None, -9, 9), fmt.Sprint("0 [] ", now.UnixMilli())},
 		{"stamped", minutes(batch.LZ4, 99), fmt.Sprint("0 [] ", now.UnixMilli())},
 	} {
-		p := answerTo(t, cl, c.topic, c.b)
+		p := produceResponse(t, cl, c.topic, c.b)
 		blamed := []int32{}
 		for _, r := range p.ErrorRecords {
 			blamed = append(blamed, r.RelativeOffset)

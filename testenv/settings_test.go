@@ -52,8 +52,8 @@ func inBucket(t *testing.T, n *testenv.Node, count int) (keys []string) {
 	return keys
 }
 
-// TestRetentionCheckInterval: what is older than retention.ms goes without anybody
-// asking, as often as the node's setting says.
+// TestRetentionCheckInterval: records older than retention.ms expire without a request, at the
+// configured interval.
 func TestRetentionCheckInterval(t *testing.T) {
 	n := configured(t, func(c *gateway.Config) { c.RetentionCheck = 100 * time.Millisecond })
 	n.CreateTopic("log", 1, kept("retention.ms", "60000"))
@@ -75,8 +75,8 @@ func TestRetentionCheckInterval(t *testing.T) {
 	}
 }
 
-// TestHedgesAreSent: the last of sixty segments is read although the first request for
-// it is never answered; without remote.hedge nobody asks again.
+// TestHedgesAreSent: the last of sixty segments is read although the first request for it hangs.
+// Without remote.hedge, no second request is sent.
 func TestHedgesAreSent(t *testing.T) {
 	for name, hedged := range map[string]bool{"on": true, "off": false} {
 		t.Run(name, func(t *testing.T) {
@@ -87,14 +87,14 @@ func TestHedgesAreSent(t *testing.T) {
 			hold, reached := make(chan struct{}), make(chan memory.Call, 1)
 			release := sync.OnceFunc(func() { close(hold) })
 			defer release()
-			defer time.AfterFunc(8*time.Second, release).Stop() // nobody asked again: tell soon
+			defer time.AfterFunc(8*time.Second, release).Stop() // fail early if no hedge is sent
 			n.Bucket.Add(memory.Fault{Ops: memory.OpRead, Key: last, Hold: hold, Reached: reached})
-			asked := func() int { return len(n.Bucket.Calls(memory.OpRead, last)) }
-			before := asked()
+			requests := func() int { return len(n.Bucket.Calls(memory.OpRead, last)) }
+			before := requests()
 			if hedged {
 				consumeFrom(t, n, 0, count)
 				<-reached
-				if got := asked() - before; got != 2 {
+				if got := requests() - before; got != 2 {
 					t.Errorf("%d requests", got)
 				}
 				return
@@ -108,7 +108,7 @@ func TestHedgesAreSent(t *testing.T) {
 			defer cancel()
 			res, err := o.Read(ctx, partition.ReadRequest{From: count - 1, CurrentEpoch: tiers.NoEpoch, FetchedEpoch: tiers.NoEpoch, MaxBytes: 1 << 20, MinOne: true})
 			<-reached
-			if got := asked() - before; got != 1 || len(res.Records) > 0 {
+			if got := requests() - before; got != 1 || len(res.Records) > 0 {
 				t.Errorf("%d requests, %d bytes, %v", got, len(res.Records), err)
 			}
 		})
@@ -122,7 +122,7 @@ func TestDiskCacheOutlivesTheProcess(t *testing.T) {
 	n := configured(t, func(c *gateway.Config) { c.CacheDiskBytes = 64 << 20 })
 	inBucket(t, n, count)
 	consumeFrom(t, n, 0, count)
-	until(t, "each segment has a piece of records and a companion on disk", func() bool { return cached(t, n) == 2*count })
+	until(t, "each segment has a piece of records and a metadata object on disk", func() bool { return cached(t, n) == 2*count })
 	n = n.Restart()
 	n.Bucket.Add(memory.Fault{Ops: memory.OpRead, Key: "topics/", Sticky: true, Err: remote.ErrUnavailable})
 	before := len(n.Bucket.Calls(memory.OpRead, ".log"))
@@ -132,9 +132,9 @@ func TestDiskCacheOutlivesTheProcess(t *testing.T) {
 	}
 }
 
-// TestDiskCacheGivesWay: a disk that fills up takes the cache's files, and records all
+// TestDiskCacheShrinksOnAFullDisk: a disk that fills up takes the cache's files, and records all
 // the time.
-func TestDiskCacheGivesWay(t *testing.T) {
+func TestDiskCacheShrinksOnAFullDisk(t *testing.T) {
 	const count, floor = 60, 8192
 	n := configured(t, func(c *gateway.Config) { c.CacheDiskBytes, c.DiskMinFree = 64<<20, floor })
 	inBucket(t, n, count)
@@ -160,13 +160,13 @@ func TestDiskCacheGivesWay(t *testing.T) {
 // cached counts the pieces in the disk cache.
 func cached(t *testing.T, n *testenv.Node) (pieces int) {
 	t.Helper()
-	const folder = testenv.DataDir + "/cache"
-	shards, err := n.FS.ReadDir(folder)
+	const dir = testenv.DataDir + "/cache"
+	shards, err := n.FS.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, s := range shards {
-		files, err := n.FS.ReadDir(folder + "/" + s.Name())
+		files, err := n.FS.ReadDir(dir + "/" + s.Name())
 		if err != nil {
 			continue // a file
 		}

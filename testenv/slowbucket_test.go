@@ -12,9 +12,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestSlowBucketOverARealOwner: the bucket answers later than the client
-// wants to wait. The fetch is answered in time, empty and without an error, and
-// the chunk that came meanwhile serves a later one.
+// TestSlowBucketOverARealOwner: the bucket responds after the client's maximum wait. The fetch
+// returns in time, empty and without an error, and the chunk that arrives meanwhile serves a later
+// fetch.
 func TestSlowBucketOverARealOwner(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, settings())
@@ -60,7 +60,7 @@ func TestSlowBucketOverARealOwner(t *testing.T) {
 	close(hold)
 	for len(fetch().RecordBatches) == 0 {
 		if ctx.Err() != nil {
-			t.Fatal("no progress once the bucket answers")
+			t.Fatal("no progress once the bucket responds")
 		}
 	}
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestNoPartitionIsForgotten: fifty partitions roll all the time, an upload
+// TestNoPartitionIsSkipped: fifty partitions roll all the time, an upload
 // fails now and then, and the node is killed in the middle. Every time the disk of
 // each of them soon holds less than its limit, one segment more (R9), the active one, and
 // what is not in the bucket yet; no pass of retention runs meanwhile. Nothing is lost.
-func TestNoPartitionIsForgotten(t *testing.T) {
+func TestNoPartitionIsSkipped(t *testing.T) {
 	const partitions, rounds, perRound = 50, 10, 6
 	n := testenv.Start(t)
 	n.CreateTopic("log", partitions, kept("local.retention.bytes", fmt.Sprint(diskLimit)))
@@ -80,8 +80,8 @@ func produceRound(t *testing.T, n *testenv.Node, partitions int32, count, round 
 	}
 }
 
-// smallDisks waits until the disk holds no more of each partition than it may, which
-// takes a look at the bucket, and returns how much of its closed segments is not there.
+// smallDisks waits until each partition is within its local limit, which requires a check of the
+// bucket, and returns how much of the closed segments is not uploaded.
 func smallDisks(t *testing.T, n *testenv.Node, partitions int32) (waiting int64) {
 	t.Helper()
 	for p := range partitions {

@@ -83,7 +83,7 @@ func alter(t *testing.T, n *testenv.Node, changes ...string) {
 	}
 }
 
-// alterBy changes settings over the wire and returns the refusal, if it is one.
+// alterBy changes settings over the wire and returns the error, if any.
 func alterBy(t *testing.T, n *testenv.Node, changes ...string) error {
 	t.Helper()
 	ctx, cancel := n.Context()
@@ -117,7 +117,7 @@ func deleteBelow(t *testing.T, n *testenv.Node, offset int64) (low int64, err er
 	}
 	r, ok := got.Lookup("log", 0)
 	if !ok {
-		t.Fatalf("no answer in %v", got)
+		t.Fatalf("no response in %v", got)
 	}
 	return r.LowWatermark, r.Err
 }
@@ -129,7 +129,7 @@ func mustDeleteBelow(t *testing.T, n *testenv.Node, offset, want int64) {
 	}
 }
 
-// listOffset asks for one timestamp of log-0.
+// listOffset looks up one timestamp in log-0.
 func listOffset(t *testing.T, n *testenv.Node, cl *kgo.Client, ts int64) kmsg.ListOffsetsResponseTopicPartition {
 	t.Helper()
 	ctx, cancel := n.Context()
@@ -149,8 +149,7 @@ func listOffset(t *testing.T, n *testenv.Node, cl *kgo.Client, ts int64) kmsg.Li
 	return resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
 }
 
-// fetchAt asks for records from an offset on and returns the code and the first
-// offset that came.
+// fetchAt fetches from an offset, and returns the error code and the first offset received.
 func fetchAt(t *testing.T, n *testenv.Node, cl *kgo.Client, offset int64) (code int16, first int64) {
 	t.Helper()
 	ctx, cancel := n.Context()
@@ -182,8 +181,8 @@ func fetchAt(t *testing.T, n *testenv.Node, cl *kgo.Client, offset int64) (code 
 	return 0, int64(h.BaseOffset)
 }
 
-// agree asks everybody who knows where the log starts, and every look-up, and
-// compares them with the times of all records that there ever were.
+// agree queries every source of the log start offset, runs every lookup, and compares the results
+// with the timestamps of all records ever produced.
 func agree(t *testing.T, when string, n *testenv.Node, start int64, times []int64) {
 	t.Helper()
 	ctx, cancel := n.Context()
@@ -197,19 +196,19 @@ func agree(t *testing.T, when string, n *testenv.Node, start int64, times []int6
 	end := int64(len(times))
 	p, special := specials(t, n, cl)
 	if p.LogStart != start || x.Summary.LogStart != start || p.HighWatermark != end {
-		t.Errorf("%s: admin says [%d,%d), segments say %d, want [%d,%d)", when, p.LogStart, p.HighWatermark, x.Summary.LogStart, start, end)
+		t.Errorf("%s: admin returns [%d,%d), segments have %d, want [%d,%d)", when, p.LogStart, p.HighWatermark, x.Summary.LogStart, start, end)
 	}
 	for ts, want := range map[int64]int64{-2: start, -1: end, -4: p.LocalLogStart, -5: lastTiered(p)} {
 		if got := special[ts]; got.ErrorCode != 0 || got.Offset != want {
 			t.Errorf("%s: ListOffsets(%d) = %d (%d), want %d", when, ts, got.Offset, got.ErrorCode, want)
 		}
 	}
-	asked := append([]int64{0, 1 << 60}, times...)
+	queries := append([]int64{0, 1 << 60}, times...)
 	for _, ms := range slices.Clone(times) {
-		asked = append(asked, ms+1)
+		queries = append(queries, ms+1)
 	}
-	slices.Sort(asked)
-	for _, ts := range slices.Compact(asked) {
+	slices.Sort(queries)
+	for _, ts := range slices.Compact(queries) {
 		want := int64(-1)
 		if i := slices.IndexFunc(times[start:], func(ms int64) bool { return ms >= ts }); i >= 0 {
 			want = start + int64(i)
@@ -234,8 +233,8 @@ func agree(t *testing.T, when string, n *testenv.Node, start int64, times []int6
 	}
 }
 
-// specials asks for the special timestamps, and for the picture that they are of:
-// copies and local retention go on meanwhile, so it asks again until nothing moved.
+// specials queries the special timestamps and the partition state that they describe. Uploads and
+// local retention continue meanwhile, so it repeats until nothing has changed.
 func specials(t *testing.T, n *testenv.Node, cl *kgo.Client) (client.Partition, map[int64]kmsg.ListOffsetsResponseTopicPartition) {
 	t.Helper()
 	ctx, cancel := n.Context()
@@ -261,7 +260,7 @@ func specials(t *testing.T, n *testenv.Node, cl *kgo.Client) (client.Partition, 
 	}
 }
 
-// lastTiered is what ListOffsets(-5) is by what the admin interface says.
+// lastTiered computes the expected result of ListOffsets(-5) from the admin API.
 func lastTiered(p client.Partition) int64 {
 	if p.RemoteEnd > p.LogStart {
 		return p.RemoteEnd - 1
@@ -290,7 +289,7 @@ func consumeFrom(t *testing.T, n *testenv.Node, start, end int64) {
 	}
 }
 
-// TestTrimStays: earliest and every look-up agree after each step of a
+// TestTrimStays: earliest and every lookup agree after each step of a
 // life: a trim inside of a batch's segment in the bucket, the rotation of snapshots,
 // restarts, a power cut, a kill, a rebuild, a second trim past what was copied.
 func TestTrimStays(t *testing.T) {
@@ -339,7 +338,7 @@ func TestTrimStays(t *testing.T) {
 	noOrphans(t, n)
 }
 
-// TestDeleteRecordsOverTheWire refuses what it must, with Kafka's codes.
+// TestDeleteRecordsOverTheWire rejects invalid requests with Kafka's error codes.
 func TestDeleteRecordsOverTheWire(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept())
@@ -350,13 +349,13 @@ func TestDeleteRecordsOverTheWire(t *testing.T) {
 			t.Errorf("below %d: %d, %v", offset, low, err)
 		}
 	}
-	agree(t, "after refusals", n, 0, times)
+	agree(t, "after rejections", n, 0, times)
 	n.Bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrUnavailable})
 	low, err := deleteBelow(t, n, 5)
 	if !errors.Is(err, kerr.KafkaStorageError) || low != -1 || !kerr.IsRetriable(err) {
-		t.Errorf("while the bucket is away: %d, %v", low, err)
+		t.Errorf("while the bucket is unavailable: %d, %v", low, err)
 	}
-	agree(t, "while the bucket is away", n, 0, times)
+	agree(t, "while the bucket is unavailable", n, 0, times)
 	n.Bucket.Clear()
 	mustDeleteBelow(t, n, 5, 5)
 	agree(t, "once it is back", n, 5, times)
@@ -388,7 +387,7 @@ func TestTrimByTimeOverTheNode(t *testing.T) {
 	if !errors.As(err, &p) || p.Status != http.StatusBadRequest || !strings.Contains(p.Detail, "nothing was deleted") {
 		t.Fatalf("records newer than the time went without a word: %v", err)
 	}
-	agree(t, "after a refusal", n, 0, times)
+	agree(t, "after a rejection", n, 0, times)
 	done, err := n.Admin().Trim(ctx, "log", 0, client.Trim{Before: &before, Confirm: true})
 	if err != nil || !done.Done || done.Offset != plan.Offset || done.LogStart != 0 {
 		t.Fatalf("%+v, %v", done, err)
@@ -400,8 +399,8 @@ func TestTrimByTimeOverTheNode(t *testing.T) {
 	agree(t, "after a trim of newer ones", n, 4, times)
 }
 
-// TestLookUpsBelowTheStart: objects below the start are in the bucket
-// still, since deleting them is refused, and no look-up finds them.
+// TestLookUpsBelowTheStart: objects below the log start are still in the bucket, because deleting
+// them fails, and no lookup finds them.
 func TestLookUpsBelowTheStart(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("log", 1, kept("local.retention.bytes", "0"))
@@ -422,7 +421,7 @@ func TestLookUpsBelowTheStart(t *testing.T) {
 		agree(t, fmt.Sprint("trimmed to ", to), n, to, times)
 	}
 	if now := len(n.Bucket.Keys("topics/")); now != objects {
-		t.Errorf("%d objects of %d are left although deletes are refused", now, objects)
+		t.Errorf("%d objects of %d are left although deletes are rejected", now, objects)
 	}
 	n.Bucket.Clear()
 	retain(t, n)

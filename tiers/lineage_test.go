@@ -288,7 +288,7 @@ func TestLineageKeepsB5(t *testing.T) {
 			case 1:
 				next, err := l.Append(e, o, o)
 				if err != nil && !slices.Equal(next, l) {
-					t.Fatalf("a refused append made %s of %s", next, l)
+					t.Fatalf("a rejected append made %s of %s", next, l)
 				}
 				if err == nil && next.EpochFor(o) != e {
 					t.Fatalf("%s append(%d,%d) = %s", was, e, o, next)

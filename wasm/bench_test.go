@@ -178,7 +178,7 @@ func worst(all []time.Duration) float64 {
 
 // BenchmarkTicker measures what a hostile policy does to the rest of the process.
 // The bar: a ticker of 1 ms is at most 10 ms later than without it, 999 times of
-// 1000. On a machine that others keep busy a loop in Go in the policy's place says
+// 1000. On a machine that others keep busy a loop in Go in the policy's place shows
 // how much of that is the policy's doing. All are measured in turns.
 func BenchmarkTicker(b *testing.B) {
 	for _, file := range []string{"loop", "recursion", "slow", "fill"} {

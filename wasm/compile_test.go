@@ -170,7 +170,7 @@ func (c *counter) Compile(ctx context.Context, codeDir string, module []byte) er
 
 // TestCache checks that machine code is reused unless it was modified.
 func TestCache(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "new", "folder")
+	dir := filepath.Join(t.TempDir(), "new", "directory")
 	count := &counter{Compiler: InProcess{}}
 	src := Source{Module: module(t, "guest.wasm", manifest()), Grant: grant()}
 	reload := func(what string, want int) {
@@ -185,7 +185,7 @@ func TestCache(t *testing.T) {
 	reload("new", 1)
 	reload("again", 1)
 	if st, err := os.Stat(dir); err != nil || st.Mode().Perm() != 0o700 {
-		t.Errorf("the folder is open to others: %v, %v", st.Mode(), err)
+		t.Errorf("the directory is open to others: %v, %v", st.Mode(), err)
 	}
 	n := 1
 	for what, corrupt := range map[string]func(codeDir, code string, b []byte) error{
@@ -245,7 +245,7 @@ func TestCodeForOnce(t *testing.T) {
 		compareWithReference(t, r, reference{days: 7})
 		r.Close()
 		if dirs, err := os.ReadDir(dir); err != nil || len(dirs) != want.dirs || count.n != want.compiled {
-			t.Errorf("load %d: compiled %d times, %d folders, %v, want %+v", i+1, count.n, len(dirs), err, want)
+			t.Errorf("load %d: compiled %d times, %d directories, %v, want %+v", i+1, count.n, len(dirs), err, want)
 		}
 	}
 }
@@ -355,7 +355,7 @@ func exporting(t *testing.T, n int) []byte {
 	return out
 }
 
-// TestFailingTakesNoTime: what the engine has to know to say where a call failed, it knows
+// TestFailingTakesNoTime: what the engine has to know to report where a call failed, it knows
 // before the first call. With this module that takes a second, which no deadline sees.
 func TestFailingTakesNoTime(t *testing.T) {
 	h, _ := openHost(t, nil)

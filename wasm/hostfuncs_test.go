@@ -80,7 +80,7 @@ func TestHostStopsWithTheModule(t *testing.T) {
 	}
 }
 
-func TestWhatIsLogged(t *testing.T) {
+func TestGuestLogging(t *testing.T) {
 	var out bytes.Buffer
 	l := lines{log: hclog.New(&hclog.LoggerOptions{Output: &out, DisableTime: true})}
 	l.write([]byte("a line in "))

@@ -49,8 +49,8 @@ func TestPolicyMatchesReference(t *testing.T) {
 	}
 }
 
-// TestManyTasksShareWhatThereIs: tasks wait for each other, and all of them end.
-func TestManyTasksShareWhatThereIs(t *testing.T) {
+// TestManyTasksShareResources: tasks wait for each other, and all of them end.
+func TestManyTasksShareResources(t *testing.T) {
 	h, _ := openHost(t, func(c *Config) { c.Running, c.Memory = 2, 3*16<<20 })
 	p := load(t, h, Source{Module: module(t, "guest.wasm", manifest()), Grant: grant()})
 	var wg sync.WaitGroup

@@ -33,7 +33,7 @@ func TestFuelSlicesAreShort(t *testing.T) {
 		slices := r.Close().Fuel / slice
 		t.Logf("%s: %d slices, %v each", file, slices, took/time.Duration(slices))
 		if each := took / time.Duration(slices); each > 3*time.Millisecond {
-			t.Errorf("%s: nobody can interrupt it for %v", file, each)
+			t.Errorf("%s: it cannot be interrupted for %v", file, each)
 		}
 	}
 }

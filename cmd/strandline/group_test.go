@@ -53,7 +53,7 @@ func TestGroupCommands(t *testing.T) {
 	out := s.must("group", "describe", "billing")
 	for _, want := range []string{"generation 1", "cooperative-sticky", "the-client", "127.0.0.1", "orders/0 orders/1", "orders/0   4          0          4    0", "orders/1   -          0          0    -    -"} {
 		if !strings.Contains(out, want) {
-			t.Errorf("describe does not say %q:\n%s", want, out)
+			t.Errorf("describe does not contain %q:\n%s", want, out)
 		}
 	}
 	for what, args := range map[string][]string{

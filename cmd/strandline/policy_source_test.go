@@ -12,7 +12,7 @@ import (
 
 // TestPolicyFromElsewhere checks that a download must match the pinned digest.
 func TestPolicyFromElsewhere(t *testing.T) {
-	module := []byte("\x00asm not one, but pushed does not look")
+	module := []byte("\x00asm not one, but pushed does not check")
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
 	s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

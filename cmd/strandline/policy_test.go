@@ -53,14 +53,14 @@ func (s *shell) shows(want string, args ...string) {
 // node must not store the module.
 func TestPolicyFromAFile(t *testing.T) {
 	s := newShell(t)
-	file := moodyFile(t, "1", "told so")
+	file := moodyFile(t, "1", "by rule")
 	for _, args := range [][]string{
 		{"orders", file, "--config", `{"do":"e"}`},
 		{"orders/0", file, "--config", `{"do":"e"}`},
 		{file, "--topic", "orders", "--partition", "0", "--settings", `{"do":"e"}`},
 		{"--topic", "orders", "--policy", file, "--settings", `{"do":"e"}`},
 	} {
-		s.shows("expire    told so", append([]string{"policy", "explain"}, args...)...)
+		s.shows("expire    by rule", append([]string{"policy", "explain"}, args...)...)
 	}
 	if out := s.must("policy", "list"); strings.Contains(out, "moody") {
 		t.Errorf("it was kept:\n%s", out)
@@ -78,9 +78,9 @@ func TestPolicyFromAFile(t *testing.T) {
 // behind a name, and the topics that use it.
 func TestPolicyCommandsReportChanges(t *testing.T) {
 	s := newShell(t)
-	one, two := moodyFile(t, "1", "told so"), moodyFile(t, "2", "told so")
+	one, two := moodyFile(t, "1", "by rule"), moodyFile(t, "2", "by rule")
 	s.must("policy", "push", one)
-	s.rejected(1, "--replace", "policy", "push", moodyFile(t, "1", "told otherwise"))
+	s.rejected(1, "--replace", "policy", "push", moodyFile(t, "1", "by another rule"))
 	s.must("policy", "push", two)
 	s.shows("not checked", "policy", "list")
 	s.shows("orders used no policy (the retention.* settings apply)\ntopic orders now uses moody@1 with settings {}, sha256:", "policy", "activate", "orders", "moody@1")
@@ -94,7 +94,7 @@ func TestPolicyCommandsReportChanges(t *testing.T) {
 	s.rejected(1, "orders keeps it for a rollback", "policy", "delete", "moody@1")
 	s.rejected(1, "orders uses it for retention", "policy", "delete", change.To.Digest)
 	s.shows("orders (rollback)  sha256:", "policy", "list")
-	s.must("policy", "push", moodyFile(t, "1", "told otherwise"), "--replace")
+	s.must("policy", "push", moodyFile(t, "1", "by another rule"), "--replace")
 	s.shows("moody@1 (replaced)", "policy", "list")
 	s.must("policy", "delete", "moody@1")
 	s.rejected(1, "orders keeps it for a rollback", "policy", "delete", "moody@1") // the name identifies the first module again
@@ -108,12 +108,12 @@ func TestPolicyCommandsReportChanges(t *testing.T) {
 // TestPolicyOfAnotherName checks that settings do not carry over to a different policy.
 func TestPolicyOfAnotherName(t *testing.T) {
 	s := newShell(t)
-	s.must("policy", "push", moodyFile(t, "1", "told so"))
+	s.must("policy", "push", moodyFile(t, "1", "by rule"))
 	s.must("policy", "activate", "orders", "moody", "--config", `{"do":"k"}`)
 	s.must("topic", "config", "orders", "--unset", "strandline.retention.policy")
 	s.shows("orders now uses time-size@", "policy", "activate", "orders", "time-size")
 	s.must("policy", "activate", "orders", "moody", "--config", `{"do":"k"}`)
-	s.must("policy", "push", moodyFile(t, "2", "told so"))
+	s.must("policy", "push", moodyFile(t, "2", "by rule"))
 	s.shows(`orders now uses moody@2 with settings {"do":"k"}`, "policy", "activate", "orders", "moody@2")
 }
 

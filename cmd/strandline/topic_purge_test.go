@@ -22,7 +22,7 @@ func TestTopicPurge(t *testing.T) {
 		t.Errorf("records went in a dry run:\n%s", out)
 	}
 	if out := s.must("topic", "purge", "orders/0", "--yes"); strings.Contains(out, "dry run") || !strings.Contains(out, "orders/0") {
-		t.Errorf("it says\n%s", out)
+		t.Errorf("output:\n%s", out)
 	}
 	if out := s.must("segments", "orders/0"); strings.Contains(out, "copy-finished") {
 		t.Errorf("segments are left:\n%s", out)

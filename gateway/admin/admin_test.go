@@ -199,7 +199,7 @@ func wantProblem(t *testing.T, what string, err error, status int, words ...stri
 	}
 	for _, w := range words {
 		if !strings.Contains(p.Detail, w) {
-			t.Errorf("%s: %q does not say %q", what, p.Detail, w)
+			t.Errorf("%s: %q does not contain %q", what, p.Detail, w)
 		}
 	}
 }

@@ -124,7 +124,7 @@ func TestWarningsOfFaults(t *testing.T) {
 	}
 	h.Unclaimed = errors.New("three misses")
 	if got := strings.Join(warnings(h), "\n"); !strings.Contains(got, "three misses") || strings.Contains(got, "is unavailable") {
-		t.Errorf("told twice:\n%s", got)
+		t.Errorf("logged twice:\n%s", got)
 	}
 }
 

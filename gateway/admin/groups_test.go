@@ -116,8 +116,8 @@ func TestGroupProblems(t *testing.T) {
 		status             int
 		wantText           string
 	}{
-		{"GET", "/v1/groups/nobody", "", http.StatusNotFound, "neither members nor offsets"},
-		{"DELETE", "/v1/groups/nobody", "", http.StatusNotFound, "neither members nor offsets"},
+		{"GET", "/v1/groups/unknown", "", http.StatusNotFound, "neither members nor offsets"},
+		{"DELETE", "/v1/groups/unknown", "", http.StatusNotFound, "neither members nor offsets"},
 		{"DELETE", "/v1/groups/live", "", http.StatusConflict, "the group has members (1)"},
 		{"DELETE", "/v1/groups/live/offsets", "", http.StatusBadRequest, "specify ?topic="},
 		{"DELETE", "/v1/groups/live/offsets?topic=u", "", http.StatusNotFound, "no such topic"},

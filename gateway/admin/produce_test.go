@@ -66,9 +66,9 @@ func TestRecordsAsJSON(t *testing.T) {
 	}
 }
 
-// TestProduceWhatWasPolled: nothing is lost on the way, whatever is in a record, and
+// TestProducePolledRecords: nothing is lost on the way, whatever is in a record, and
 // the response of a poll can be posted as it is.
-func TestProduceWhatWasPolled(t *testing.T) {
+func TestProducePolledRecords(t *testing.T) {
 	r := newRig(t)
 	r.create("orders")
 	rnd := rand.New(rand.NewPCG(3, 4))
@@ -116,7 +116,7 @@ func TestProduceWhatWasPolled(t *testing.T) {
 }
 
 // TestProduceToATopic: records with a key go where Kafka's clients put them, the others
-// together anywhere; the response says where, in the order of the request.
+// together anywhere; the response lists the offsets, in the order of the request.
 func TestProduceToATopic(t *testing.T) {
 	r := newRig(t)
 	r.wide(4, nil)

@@ -50,6 +50,6 @@ func TestPurgeRequiresDryRunHistories(t *testing.T) {
 		t.Errorf("again: %d %s", resp.StatusCode, body)
 	}
 	if d, err = r.client.Topic(t.Context(), "orders"); err != nil || d.Detail[0].LogEnd != 1 {
-		t.Errorf("after the refusal %+v, %v", d.Detail, err)
+		t.Errorf("after the rejection %+v, %v", d.Detail, err)
 	}
 }

@@ -49,7 +49,7 @@ func TestUsers(t *testing.T) {
 		t.Errorf("%+v, %v", us, err)
 	}
 	if _, body := r.call("GET", "/v1/users", ""); strings.Count(body, ":") != strings.Count(`{"users":[{"name":"","created_at":"00:00:00","changed_at":"00:00:00"}]}`, ":") {
-		t.Errorf("more than was asked for: %s", body)
+		t.Errorf("more than requested: %s", body)
 	}
 	if err := r.client.DeleteUser(t.Context(), "ana"); err != nil {
 		t.Fatal(err)
@@ -70,12 +70,12 @@ func TestUserProblems(t *testing.T) {
 		status   int
 		wantText string
 	}{
-		"a name that is taken": {r.client.CreateUser(t.Context(), client.NewUser{Name: "ana", Password: good}), http.StatusConflict, "choose another name"},
-		"a name with a comma":  {r.client.CreateUser(t.Context(), client.NewUser{Name: "a,b", Password: good}), http.StatusBadRequest, "use letters"},
-		"no keys":              {r.client.CreateUser(t.Context(), client.NewUser{Name: "bob"}), http.StatusBadRequest, "must be 32 bytes"},
-		"keys that are weak":   {r.client.SetPassword(t.Context(), "ana", weak), http.StatusBadRequest, "choose 4096"},
-		"password of nobody":   {r.client.SetPassword(t.Context(), "bob", good), http.StatusNotFound, "check the user name"},
-		"deletion of nobody":   {r.client.DeleteUser(t.Context(), "bob"), http.StatusNotFound, "check the user name"},
+		"a name that is taken":        {r.client.CreateUser(t.Context(), client.NewUser{Name: "ana", Password: good}), http.StatusConflict, "choose another name"},
+		"a name with a comma":         {r.client.CreateUser(t.Context(), client.NewUser{Name: "a,b", Password: good}), http.StatusBadRequest, "use letters"},
+		"no keys":                     {r.client.CreateUser(t.Context(), client.NewUser{Name: "bob"}), http.StatusBadRequest, "must be 32 bytes"},
+		"keys that are weak":          {r.client.SetPassword(t.Context(), "ana", weak), http.StatusBadRequest, "choose 4096"},
+		"password of an unknown user": {r.client.SetPassword(t.Context(), "bob", good), http.StatusNotFound, "check the user name"},
+		"deletion of an unknown user": {r.client.DeleteUser(t.Context(), "bob"), http.StatusNotFound, "check the user name"},
 	} {
 		p, ok := errors.AsType[*client.Problem](c.err)
 		if !ok || p.Status != c.status || !strings.Contains(p.Detail, c.wantText) {
@@ -108,7 +108,7 @@ func TestUsersAreInTheBucket(t *testing.T) {
 	r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/snapshot/"})
 	err := r.client.DeleteUser(t.Context(), "ana")
 	if p, ok := errors.AsType[*client.Problem](err); !ok || p.Status != http.StatusServiceUnavailable || !strings.Contains(p.Detail, "backing it up to the bucket failed") {
-		t.Errorf("while the bucket is away: %v", err)
+		t.Errorf("while the bucket is unavailable: %v", err)
 	}
 	if us, err := r.client.Users(t.Context()); err != nil || len(us) != 0 || len(kept()) != 1 {
 		t.Errorf("users %+v, %v; in the bucket %d", us, err, len(kept()))

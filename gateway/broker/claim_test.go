@@ -83,7 +83,7 @@ func TestHungDiskKeepsNoOtherPartitionFromBeingFenced(t *testing.T) {
 				return true
 			})
 			fenced := make(chan struct{})
-			go func() { n.Fence(errors.New("somebody else")); close(fenced) }()
+			go func() { n.Fence(errors.New("another node")); close(fenced) }()
 			eventually(t, "the other partition is fenced", func() bool {
 				_, err := n.append("orders", 1, "v")
 				return tiers.KindOf(err) == tiers.NotLeader
@@ -91,7 +91,7 @@ func TestHungDiskKeepsNoOtherPartitionFromBeingFenced(t *testing.T) {
 			close(hold)
 			<-fenced
 			<-blocked
-			wantKind(t, "the append under way", <-responded, tiers.NotLeader, "somebody else")
+			wantKind(t, "the append in flight", <-responded, tiers.NotLeader, "another node")
 		})
 	}
 }
@@ -135,7 +135,7 @@ func TestClaimThatIsNotReadKeepsTheObjects(t *testing.T) {
 	before := hits()
 	wantKind(t, "delete objects", newDeletion(n.gc).round(t.Context()), tiers.RemoteUnavailable)
 	if after := hits(); after != before {
-		t.Errorf("%d deletes were asked for although the claim was not read", after-before)
+		t.Errorf("%d deletes were sent although the claim was not read", after-before)
 	}
 	r.bucket.Clear()
 	eventually(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })

@@ -88,8 +88,8 @@ func TestDefaultPolicyThatIsTakenBack(t *testing.T) {
 		topic, _ = n.Catalog().Topic("orders")
 		return n.settings.config(topic.Configs).Retention.Envelope.Grace
 	}
-	judgement := partition.Judgement{Pass: &plugins.Pass{Topic: "orders"}, Judged: partition.Judged{Expired: 1}}
-	n.host.deps(partition.Identity{}).Policies.Note(judgement)
+	evaluation := partition.Judgement{Pass: &plugins.Pass{Topic: "orders"}, Judged: partition.Judged{Expired: 1}}
+	n.host.deps(partition.Identity{}).Policies.Note(evaluation)
 	eventually(t, "the topic notes it", func() bool {
 		topic, _ = n.Catalog().Topic("orders")
 		return topic.Configs[previousPolicy] != ""

@@ -59,7 +59,7 @@ func TestCrashInTheMiddleOfADeletionIsFinishedAtTheNextStart(t *testing.T) {
 	r.faulty.Clear()
 	n = r.start()
 	if _, err := r.disk.Stat(dir); err == nil {
-		t.Error("the folder is left")
+		t.Error("the directory is left")
 	}
 	if files, _ := r.disk.ReadDir(dataDir); containsSuffix(files, removalSuffix) {
 		t.Error("the note is left")

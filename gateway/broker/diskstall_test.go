@@ -12,7 +12,7 @@ import (
 // TestHealthReportsHungDisk: such a disk returns no error, so nothing else would report it.
 func TestHealthReportsHungDisk(t *testing.T) {
 	for name, fault := range map[string]fsys.Fault{
-		"when it is asked for room":    {Kinds: fsys.OpFree},
+		"during a free space check":    {Kinds: fsys.OpFree},
 		"when a checkpoint is written": {Kinds: fsys.OpSync, Name: "-checkpoint"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -37,7 +37,7 @@ func TestHealthReportsHungDisk(t *testing.T) {
 				close(release)
 				synctest.Wait()
 				if since := n.Health().Silent; !since.IsZero() {
-					t.Errorf("it answers, and counts as silent since %v", since)
+					t.Errorf("the disk responds, but counts as silent since %v", since)
 				}
 				n.end()
 			})

@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// TestWhatRetentionDoesNext, in words.
-func TestWhatRetentionDoesNext(t *testing.T) {
+// TestNextRetentionSteps, in words.
+func TestNextRetentionSteps(t *testing.T) {
 	noon := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	seg := func(base, next tiers.Offset, tier, state string, newest time.Time) partition.SegmentInfo {
 		return partition.SegmentInfo{Base: base, Next: next, Tier: tier, State: state, Bytes: 100, MaxTimestamp: newest.UnixMilli()}

@@ -68,27 +68,27 @@ func TestLogStartIsInTheBucketBeforeItIsAcknowledged(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := r.bucketStart(topic, 1); got != 5 {
-		t.Errorf("the bucket says %d", got)
+		t.Errorf("the bucket has %d", got)
 	}
 	outage := r.bucket.Add(memory.Fault{Ops: memory.OpPut, Key: "cluster/change/", Sticky: true, Err: remote.ErrUnavailable})
 	wantKind(t, "raise", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable, "failed to record the new log start offset", "the deletion will be retried")
 	if got := r.bucketStart(topic, 1); got != 5 {
-		t.Errorf("the bucket says %d", got)
+		t.Errorf("the bucket has %d", got)
 	}
 	// The row is already updated, but a rebuild reads only the bucket.
 	if got := n.rowStart(topic, 1); got != 6 {
-		t.Errorf("the control plane says %d", got)
+		t.Errorf("the control plane has %d", got)
 	}
 	wantKind(t, "the same again", n.host.registry.RaiseLogStart(t.Context(), f, 6), tiers.RemoteUnavailable)
 	if outage() < 2 {
-		t.Error("the second try asked nobody")
+		t.Error("the retry sent no request")
 	}
 	r.bucket.Clear()
 	if err := n.host.registry.RaiseLogStart(t.Context(), f, 6); err != nil {
 		t.Fatal(err)
 	}
 	if got := r.bucketStart(topic, 1); got != 6 {
-		t.Errorf("the bucket says %d", got)
+		t.Errorf("the bucket has %d", got)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestLogStartWaitsForNoChangeOfTopics(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := r.bucketStart(topic, 0); got != 5 {
-		t.Errorf("the bucket says %d", got)
+		t.Errorf("the bucket has %d", got)
 	}
 }
 
@@ -155,7 +155,7 @@ func TestLogStartSurvivesRestartsAndSnapshots(t *testing.T) {
 	for range 2 {
 		n = r.start()
 		if got, bucket := n.rowStart(topic, 0), r.bucketStart(topic, 0); got != 5 || bucket != 5 {
-			t.Errorf("the row says %d, the bucket %d", got, bucket)
+			t.Errorf("the row has %d, the bucket %d", got, bucket)
 		}
 		n.Settle(t.Context())
 		if v := n.owner("orders", 0).View(); v.LogStart != 5 {
@@ -181,7 +181,7 @@ func TestLogStartsWithoutABucket(t *testing.T) {
 		time.Sleep(6 * time.Minute)
 		synctest.Wait()
 		if got := n.rowStart(topic, 0); got != 9 {
-			t.Errorf("the row says %d", got)
+			t.Errorf("the row has %d", got)
 		}
 		_, err := r.store.Changes(t.Context(), 9)
 		wantKind(t, "changes", err, tiers.Conflict, "were removed from the change log")
@@ -238,22 +238,22 @@ func TestReadsOfTheClaimAreShared(t *testing.T) {
 		if got := claim.began.Load(); got != 2 {
 			t.Fatalf("%d reads for 101 askers", got)
 		}
-		rejected := tiers.E(tiers.RemoteUnavailable, "read", "claim", "away")
+		rejected := tiers.E(tiers.RemoteUnavailable, "read", "claim", "unavailable")
 		claim.let <- rejected
 		wg.Wait()
 		if first != nil {
 			t.Error(first)
 		}
 		for _, err := range later {
-			wantKind(t, "one who asked while a read was under way", err, tiers.RemoteUnavailable)
+			wantKind(t, "a caller that arrived during a read", err, tiers.RemoteUnavailable)
 		}
 		if got := claim.began.Load(); got != 2 {
-			t.Errorf("%d reads, want no more than were asked for", got)
+			t.Errorf("%d reads, want no more than were requested", got)
 		}
 		// A canceled caller stops waiting.
 		ctx, leave := context.WithCancel(t.Context())
 		leave()
-		wantKind(t, "somebody who left", n.guard.checkClaim(ctx), tiers.TimedOut)
+		wantKind(t, "a canceled caller", n.guard.checkClaim(ctx), tiers.TimedOut)
 		n.end()
 	})
 }
@@ -294,14 +294,14 @@ func TestReopenUsesNoUnrememberedStart(t *testing.T) {
 			return n.owner("orders", 0).View().LogStart
 		}
 		if row, start := n.rowStart(topic, 0), breakDisk(); row != 3 || start != 0 {
-			t.Errorf("the row says %d, the owner starts at %d", row, start)
+			t.Errorf("the row has %d, the owner starts at %d", row, start)
 		}
 		if left := len(r.bucket.Keys("topics/")); left != objects {
 			t.Errorf("%d of %d objects are left below a log start that the bucket does not know", left, objects)
 		}
 		r.bucket.Clear()
 		if start := breakDisk(); start != 3 || r.bucketStart(topic, 0) != 3 {
-			t.Errorf("the owner starts at %d, the bucket says %d", start, r.bucketStart(topic, 0))
+			t.Errorf("the owner starts at %d, the bucket has %d", start, r.bucketStart(topic, 0))
 		}
 		n.end()
 	})

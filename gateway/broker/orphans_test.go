@@ -236,7 +236,7 @@ func TestPartialListingDeletesNothing(t *testing.T) {
 			}
 		}
 		broken := remote.PartitionPrefix(tiers.PartitionID{Topic: topic.ID, Index: 1})
-		why := errors.New("it says that more follows, without a token to ask for it")
+		why := errors.New("the listing is truncated but has no continuation token")
 		bucket.Add(memory.Fault{Ops: memory.OpList, Key: broken, Cut: true, CutAfter: 2, Err: why})
 		rep := a.sweep(SweepRequest{})
 		if rep.Deleted != 6 || !errors.Is(rep.Err, why) || !strings.Contains(rep.Err.Error(), bucket.String()) || rep.Partitions != 2 {
@@ -246,7 +246,7 @@ func TestPartialListingDeletesNothing(t *testing.T) {
 			t.Errorf("left %q", left)
 		}
 		if a.b.gc.sweeps.failing == nil {
-			t.Error("health does not tell")
+			t.Error("health does not report it")
 		}
 		bucket.Add(memory.Fault{Ops: memory.OpList, Key: "topics/", Err: why})
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 0 || !errors.Is(rep.Err, why) {
@@ -272,7 +272,7 @@ func TestSweepChecksTheClaimBeforeEachDelete(t *testing.T) {
 				a.put(remote.SegmentKey(a.segment(topic.ID, p, 1)), 2*orphanAge)
 			}
 		}
-		claim.setResult(tiers.E(tiers.RemoteUnavailable, "check claim", "bucket", "it is away"))
+		claim.setResult(tiers.E(tiers.RemoteUnavailable, "check claim", "bucket", "it is unavailable"))
 		if rep := a.sweep(SweepRequest{}); rep.Deleted != 0 || rep.Err == nil || len(a.left()) != 4 {
 			t.Errorf("the claim was not read: %s", rep)
 		}

@@ -91,7 +91,7 @@ func TestPurgeIsConditional(t *testing.T) {
 	wantKind(t, "no such topic", n.purge("u", 0, 1), tiers.UnknownTopicOrPartition)
 	wantKind(t, "nothing", n.Purge(t.Context(), "t"), tiers.InvalidRequest)
 	if got := n.next(0); got != 1 {
-		t.Errorf("after refusals the next offset is %d", got)
+		t.Errorf("after rejections the next offset is %d", got)
 	}
 	must(t, n.purge("t", 0, 2))
 	must(t, n.purge("t", 0, 3)) // at once, and without a record
@@ -165,7 +165,7 @@ func TestPurgeWaitsForTheBucket(t *testing.T) {
 		n := r.start()
 		topic := n.create("t", 1, "remote.storage.enable", "true")
 		n.fill("t", 0, 3)
-		r.bucket.Add(memory.Fault{Ops: memory.OpPut, Err: errors.New("away"), Times: 2})
+		r.bucket.Add(memory.Fault{Ops: memory.OpPut, Err: errors.New("unavailable"), Times: 2})
 		wantKind(t, "the purge", n.purge("t", 0, 1), tiers.RemoteUnavailable, "takes effect only after it has been written")
 		if got := n.next(0); got != tiers.NoOffset {
 			t.Errorf("a record was taken at %d", got)
@@ -184,7 +184,7 @@ type rejectingStore struct {
 }
 
 func (rejectingStore) Purge(context.Context, control.Session, tiers.TopicID, map[int32]tiers.HistoryGen) (control.Topic, error) {
-	return control.Topic{}, tiers.E(tiers.StorageFailed, "purge", "", "no room")
+	return control.Topic{}, tiers.E(tiers.StorageFailed, "purge", "", "no space")
 }
 
 // TestPurgeThatDidNotHappen: the partition goes on as it was.
@@ -196,7 +196,7 @@ func TestPurgeThatDidNotHappen(t *testing.T) {
 		n := r.start()
 		n.create("t", 1)
 		n.next(0)
-		wantKind(t, "the purge", n.purge("t", 0, 1), tiers.StorageFailed, "no room")
+		wantKind(t, "the purge", n.purge("t", 0, 1), tiers.StorageFailed, "no space")
 		eventually(t, "it serves again", func() bool { return n.next(0) == 1 })
 		n.end()
 	})
@@ -221,7 +221,7 @@ func TestFailedPurgeAcceptsNoLoss(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		wantKind(t, "after the loss", n.Reopen(t.Context(), "t", 0, false), tiers.StorageFailed, "acknowledged records are lost")
-		wantKind(t, "the purge", n.purge("t", 0, 1), tiers.StorageFailed, "no room")
+		wantKind(t, "the purge", n.purge("t", 0, 1), tiers.StorageFailed, "no space")
 		time.Sleep(time.Minute)
 		wantKind(t, "after a purge that did not happen", n.Reopen(t.Context(), "t", 0, false), tiers.StorageFailed, "acknowledged records are lost")
 		n.end()

@@ -135,7 +135,7 @@ func TestFailedSyncComesBack(t *testing.T) {
 		}
 		b.produce(n, "bad")
 		if h := n.Health(); b.rejected != 2 || len(h.Offline) != 1 || !strings.Contains(h.Offline[0], "bad-0") {
-			t.Errorf("%d refused, %q", b.rejected, h.Offline)
+			t.Errorf("%d rejected, %q", b.rejected, h.Offline)
 		}
 		g.produce(n, "good")
 		time.Sleep(2 * time.Second)
@@ -148,7 +148,7 @@ func TestFailedSyncComesBack(t *testing.T) {
 		b.exact(t, "and goes on", n.values("bad"))
 		g.exact(t, "the other one", n.values("good"))
 		if g.rejected != 0 {
-			t.Error("the other partition refused a record")
+			t.Error("the other partition rejected a record")
 		}
 		n.end()
 		r.disk = r.disk.SyncedCopy()
@@ -196,7 +196,7 @@ func TestFaultAtEveryFileOperation(t *testing.T) {
 			work(n, &g)
 			g.check(t, when+", later", n.values("orders"))
 			if g.rejected > 0 && len(g.acked) < 7 {
-				t.Errorf("%s: %d acknowledged, %d refused", when, len(g.acked), g.rejected)
+				t.Errorf("%s: %d acknowledged, %d rejected", when, len(g.acked), g.rejected)
 			}
 			synced := r.disk.SyncedCopy()
 			n.end()
@@ -251,7 +251,7 @@ func TestFullDisk(t *testing.T) {
 			g.produce(n, "orders")
 		}
 		if g.rejected == 0 || len(g.acked) < 3 {
-			t.Fatalf("%d acknowledged, %d refused", len(g.acked), g.rejected)
+			t.Fatalf("%d acknowledged, %d rejected", len(g.acked), g.rejected)
 		}
 		h := n.Health()
 		if h.Full == nil || len(h.Offline) != 0 || !strings.Contains(h.Full.Error(), "no space left") {
@@ -264,14 +264,14 @@ func TestFullDisk(t *testing.T) {
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		if n.Health().Full == nil {
-			t.Error("it took records without room")
+			t.Error("it accepted records on a full disk")
 		}
 		r.disk.SetCapacity(0)
 		if !n.serves("orders", time.Minute) {
 			t.Fatal("it did not come back")
 		}
 		g.produce(n, "orders")
-		g.exact(t, "with room again", n.values("orders"))
+		g.exact(t, "with free space again", n.values("orders"))
 		n.end()
 		r.disk = r.disk.SyncedCopy()
 		r.faulty = fsys.NewFaulty(r.disk)
@@ -439,7 +439,7 @@ func TestDataDirectoryIsGone(t *testing.T) {
 		}
 		for _, why := range h.Offline {
 			if !strings.Contains(why, "restore it") {
-				t.Errorf("%q does not say what to do", why)
+				t.Errorf("%q gives no remedy", why)
 			}
 		}
 		_, err := n.append("orders", 0, "lost")
@@ -513,7 +513,7 @@ func TestFullDiskStarts(t *testing.T) {
 			t.Fatal("it did not come back")
 		}
 		g.produce(n, "orders")
-		g.exact(t, "with room", n.values("orders"))
+		g.exact(t, "with free space", n.values("orders"))
 		n.end()
 	})
 }

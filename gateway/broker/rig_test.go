@@ -182,7 +182,7 @@ func wantKind(t *testing.T, what string, err error, want tiers.Kind, words ...st
 	}
 	for _, w := range words {
 		if !strings.Contains(err.Error(), w) {
-			t.Errorf("%s: %q does not say %q", what, err, w)
+			t.Errorf("%s: %q does not contain %q", what, err, w)
 		}
 	}
 }

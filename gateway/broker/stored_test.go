@@ -9,7 +9,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// TestStoredAndLags: what the rows say is what the bucket holds, that of deleted
+// TestStoredAndLags: the rows match what the bucket holds, that of deleted
 // topics apart; and what waits to be copied, by topic.
 func TestStoredAndLags(t *testing.T) {
 	r := newRig(t)

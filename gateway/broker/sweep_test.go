@@ -128,7 +128,7 @@ func TestSweepsDailyThroughRestarts(t *testing.T) {
 			t.Error("swept at once by a start")
 		}
 		if !runs(sweepRest + time.Second) {
-			t.Fatal("a day has passed, and nobody has swept")
+			t.Fatal("no sweep ran within a day")
 		}
 		r.orphaned()
 		if runs(23 * time.Hour) {
@@ -169,7 +169,7 @@ func TestSweepThatWasBrokenOffDoesNotCount(t *testing.T) {
 			t.Errorf("a dry run counts: %v, %v", rep, err)
 		}
 		if _, err := n.Sweep(t.Context(), SweepRequest{}); err != nil || !n.gc.sweeps.lastAt().Equal(time.Now()) || !r.swept() {
-			t.Error("a sweep that somebody asked for does not count")
+			t.Error("a requested sweep does not count")
 		}
 		n.end()
 	})

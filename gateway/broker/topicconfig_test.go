@@ -114,7 +114,7 @@ func TestKafkaDefaults(t *testing.T) {
 			t.Errorf("%s: its default %q becomes %q, %v", s.Name, s.Default, v, err)
 		}
 		if stored := s.apply == nil && s.Valid != s.Default; stored != s.Stored || stored != strings.Contains(s.Doc, NoEffectNote) {
-			t.Errorf("%s: whether it has an effect is not told: %q", s.Name, s.Doc)
+			t.Errorf("%s: Stored and Doc do not match its effect: %q", s.Name, s.Doc)
 		}
 	}
 }
@@ -155,7 +155,7 @@ func TestSettingsReachThePartition(t *testing.T) {
 		t.Error("a node without a bucket copies to it")
 	}
 	if got := settingsOf(t, true, nil).config(map[string]string{"segment.ms": "9223372036854775807"}).Local.SegmentAge; got != math.MaxInt64 {
-		t.Errorf("segment.ms for ever became %s", got)
+		t.Errorf("an unlimited segment.ms became %s", got)
 	}
 }
 
@@ -170,7 +170,7 @@ func TestRetentionReachesThePartition(t *testing.T) {
 		set      map[string]string
 		want     partition.Retention
 	}{
-		"kept for ever": {true, nil, map[string]string{"retention.ms": "-1"}, partition.Retention{
+		"unlimited retention": {true, nil, map[string]string{"retention.ms": "-1"}, partition.Retention{
 			Total: plan.Limits{Bytes: none, Age: none}, Local: plan.Limits{Bytes: none, Age: none}, Delay: time.Minute,
 		}},
 		"all of them": {true, nil, map[string]string{
@@ -179,7 +179,7 @@ func TestRetentionReachesThePartition(t *testing.T) {
 		"nothing at all": {true, nil, map[string]string{"retention.ms": "0", "retention.bytes": "0"}, partition.Retention{
 			Total: plan.Limits{}, Local: plan.Limits{}, Delay: time.Minute,
 		}},
-		"local for less than for ever": {true, nil, map[string]string{"retention.ms": "-1", "local.retention.ms": "0", "local.retention.bytes": "0"}, partition.Retention{
+		"limited local retention": {true, nil, map[string]string{"retention.ms": "-1", "local.retention.ms": "0", "local.retention.bytes": "0"}, partition.Retention{
 			Total: plan.Limits{Bytes: none, Age: none}, Local: plan.Limits{}, Delay: time.Minute,
 		}},
 		"wider where nothing is copied": {true, nil, map[string]string{
@@ -244,36 +244,36 @@ func TestBadSettingsAreRejectedWithAReason(t *testing.T) {
 		set  map[string]string
 		want string
 	}{
-		"unknown":         {with, map[string]string{"retention.mss": "1"}, `did you mean "retention.ms"?`},
-		"unknown, ours":   {with, map[string]string{"strandline.acks": "os"}, `did you mean "strandline.ack"?`},
-		"unknown, far":    {with, map[string]string{"zzz": "1"}, `unknown setting "zzz"`},
-		"clean up how":    {with, map[string]string{"cleanup.policy": "delete,compress"}, "(use delete or compact): compress"},
-		"no clean-up":     {with, map[string]string{"cleanup.policy": ""}, "to keep everything, set retention.ms=-1"},
-		"policy, compact": {with, map[string]string{"cleanup.policy": "compact", policyModule: "sha256:" + strings.Repeat("0", 64)}, "use compact,delete"},
-		"unknown codec":   {with, map[string]string{"compression.type": "brotli"}, "choose one of"},
-		"two replicas":    {with, map[string]string{"min.insync.replicas": "2"}, "a single node has only one replica"},
-		"no bucket":       {without, map[string]string{"remote.storage.enable": "true"}, "needs an object store"},
-		"not a number":    {with, map[string]string{"segment.bytes": "1MiB"}, "not a whole number of bytes"},
-		"below":           {with, map[string]string{"segment.bytes": "13"}, "must be from 14 to 2147483647"},
-		"no message":      {with, map[string]string{"max.message.bytes": "0"}, "must be from 1 to 2147483647"},
-		"above":           {with, map[string]string{"segment.bytes": "2147483648"}, "must be from 14 to 2147483647"},
-		"overflow":        {with, map[string]string{"retention.ms": "9223372036854775808"}, "not a whole number"},
-		"below -1":        {with, map[string]string{"retention.ms": "-2"}, "must be at least -1"},
-		"not a boolean":   {with, map[string]string{"preallocate": "1"}, "neither true nor false"},
-		"not a choice":    {with, map[string]string{"message.timestamp.type": "createTime"}, "choose one of CreateTime, LogAppendTime"},
-		"ack":             {with, map[string]string{"strandline.ack": "all"}, "choose one of fsync, interval, os"},
-		"ratio":           {with, map[string]string{"min.cleanable.dirty.ratio": "1.1"}, "not a number from 0 to 1"},
-		"format":          {with, map[string]string{"message.format.version": "0.10.2"}, "use 0.11 or later"},
-		"no format":       {with, map[string]string{"message.format.version": "latest"}, "use 0.11 or later"},
-		"former bounds":   {with, map[string]string{"message.timestamp.difference.max.ms": "5"}, "set message.timestamp.before.max.ms and"},
-		"late copies":     {with, map[string]string{"remote.copy.lag.ms": "5"}, "uploaded at once"},
-		"share groups":    {with, map[string]string{"errors.deadletterqueue.group.enable": "true"}, "share groups are not supported"},
-		"record size":     {with, map[string]string{"max.decompressed.message.bytes": "5"}, "max.message.bytes limits a batch"},
-		"not a ratio":     {with, map[string]string{"min.cleanable.dirty.ratio": "NaN"}, "not a number from 0 to 1"},
-		"local above all": {with, map[string]string{"retention.ms": "10", "local.retention.ms": "11"}, "local.retention.ms=11 exceeds retention.ms=10"},
-		"local for ever":  {with, map[string]string{"local.retention.ms": "-1"}, "local.retention.ms=-1 exceeds retention.ms"},
-		"local bytes":     {with, map[string]string{"retention.bytes": "10", "local.retention.bytes": "11"}, "exceeds retention.bytes=10"},
-		"lags":            {with, map[string]string{"min.compaction.lag.ms": "9", "max.compaction.lag.ms": "8"}, "is more than max.compaction.lag.ms=8"},
+		"unknown":                   {with, map[string]string{"retention.mss": "1"}, `did you mean "retention.ms"?`},
+		"unknown, ours":             {with, map[string]string{"strandline.acks": "os"}, `did you mean "strandline.ack"?`},
+		"unknown, far":              {with, map[string]string{"zzz": "1"}, `unknown setting "zzz"`},
+		"clean up how":              {with, map[string]string{"cleanup.policy": "delete,compress"}, "(use delete or compact): compress"},
+		"no clean-up":               {with, map[string]string{"cleanup.policy": ""}, "to keep everything, set retention.ms=-1"},
+		"policy, compact":           {with, map[string]string{"cleanup.policy": "compact", policyModule: "sha256:" + strings.Repeat("0", 64)}, "use compact,delete"},
+		"unknown codec":             {with, map[string]string{"compression.type": "brotli"}, "choose one of"},
+		"two replicas":              {with, map[string]string{"min.insync.replicas": "2"}, "a single node has only one replica"},
+		"no bucket":                 {without, map[string]string{"remote.storage.enable": "true"}, "needs an object store"},
+		"not a number":              {with, map[string]string{"segment.bytes": "1MiB"}, "not a whole number of bytes"},
+		"below":                     {with, map[string]string{"segment.bytes": "13"}, "must be from 14 to 2147483647"},
+		"no message":                {with, map[string]string{"max.message.bytes": "0"}, "must be from 1 to 2147483647"},
+		"above":                     {with, map[string]string{"segment.bytes": "2147483648"}, "must be from 14 to 2147483647"},
+		"overflow":                  {with, map[string]string{"retention.ms": "9223372036854775808"}, "not a whole number"},
+		"below -1":                  {with, map[string]string{"retention.ms": "-2"}, "must be at least -1"},
+		"not a boolean":             {with, map[string]string{"preallocate": "1"}, "neither true nor false"},
+		"not a choice":              {with, map[string]string{"message.timestamp.type": "createTime"}, "choose one of CreateTime, LogAppendTime"},
+		"ack":                       {with, map[string]string{"strandline.ack": "all"}, "choose one of fsync, interval, os"},
+		"ratio":                     {with, map[string]string{"min.cleanable.dirty.ratio": "1.1"}, "not a number from 0 to 1"},
+		"format":                    {with, map[string]string{"message.format.version": "0.10.2"}, "use 0.11 or later"},
+		"no format":                 {with, map[string]string{"message.format.version": "latest"}, "use 0.11 or later"},
+		"former bounds":             {with, map[string]string{"message.timestamp.difference.max.ms": "5"}, "set message.timestamp.before.max.ms and"},
+		"late copies":               {with, map[string]string{"remote.copy.lag.ms": "5"}, "uploaded at once"},
+		"share groups":              {with, map[string]string{"errors.deadletterqueue.group.enable": "true"}, "share groups are not supported"},
+		"record size":               {with, map[string]string{"max.decompressed.message.bytes": "5"}, "max.message.bytes limits a batch"},
+		"not a ratio":               {with, map[string]string{"min.cleanable.dirty.ratio": "NaN"}, "not a number from 0 to 1"},
+		"local above all":           {with, map[string]string{"retention.ms": "10", "local.retention.ms": "11"}, "local.retention.ms=11 exceeds retention.ms=10"},
+		"unlimited local retention": {with, map[string]string{"local.retention.ms": "-1"}, "local.retention.ms=-1 exceeds retention.ms"},
+		"local bytes":               {with, map[string]string{"retention.bytes": "10", "local.retention.bytes": "11"}, "exceeds retention.bytes=10"},
+		"lags":                      {with, map[string]string{"min.compaction.lag.ms": "9", "max.compaction.lag.ms": "8"}, "is more than max.compaction.lag.ms=8"},
 	} {
 		_, err := c.s.check("create topic", "t", c.set)
 		if tiers.KindOf(err) != tiers.InvalidConfig || !strings.Contains(err.Error(), c.want) {
@@ -474,7 +474,7 @@ func TestPartitionDirIsReadBack(t *testing.T) {
 	id := tiers.PartitionID{Topic: tiers.TopicID{0xab, 15: 1}, Index: 12}
 	dir := PartitionDir("/data", id)
 	if dir != "/data/ab000000000000000000000000000001-12" {
-		t.Errorf("folder %s: data directories of earlier versions would not be found", dir)
+		t.Errorf("directory %s: data directories of earlier versions would not be found", dir)
 	}
 	if got, ok := ParsePartitionDir(strings.TrimPrefix(dir, "/data/")); !ok || got != id {
 		t.Errorf("read back as %v, %v", got, ok)

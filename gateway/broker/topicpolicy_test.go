@@ -120,7 +120,7 @@ func TestPolicyOfATopic(t *testing.T) {
 	wantKind(t, "bad settings", n.set(policyModule, "two", policySettings, `{"bad":1}`), tiers.InvalidConfig, "E_CONFIG")
 	wantKind(t, "settings that are no JSON", n.set(policySettings, `days=3`), tiers.InvalidConfig, "E_CONFIG")
 	wantKind(t, "what a rollback needs is no setting", n.set(previousPolicy, "x"), tiers.InvalidConfig, "unknown setting")
-	have("refused", digest("1"), `{"a":2,"b":1}`, "")
+	have("rejected", digest("1"), `{"a":2,"b":1}`, "")
 	if err := n.set(policyModule, "two", policySettings, "{}"); err != nil {
 		t.Fatal(err)
 	}
@@ -184,7 +184,7 @@ func TestShadowTakesOver(t *testing.T) {
 	n := r.start()
 	n.create("orders", 1, policyModule, digest("1"), shadowModule, digest("2"))
 	if err := n.set(policyModule, digest("2")); err != nil || !slices.Equal(s.forgiven, []string{digest("2")}) {
-		t.Errorf("asked again: %q, %v", s.forgiven, err)
+		t.Errorf("requested again: %q, %v", s.forgiven, err)
 	}
 }
 

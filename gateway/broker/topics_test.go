@@ -196,7 +196,7 @@ func TestAddPartitions(t *testing.T) {
 		t.Fatalf("got %+v, %v", topic, err)
 	}
 	if n.owner("orders", 1) != kept {
-		t.Error("an old partition was opened anew")
+		t.Error("an old partition was reopened")
 	}
 	if _, err := n.append("orders", 3, "v"); err != nil {
 		t.Error(err)
@@ -319,10 +319,10 @@ func TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket(t *testing.T) {
 		t.Error("the topic is visible before it is in the bucket")
 	}
 	if b.Health().Publishing == nil {
-		t.Error("health does not tell")
+		t.Error("health does not report it")
 	}
 	_, err = b.AutoCreate(t.Context(), "orders")
-	wantKind(t, "auto-create while the bucket is away", err, tiers.RemoteUnavailable)
+	wantKind(t, "auto-create while the bucket is unavailable", err, tiers.RemoteUnavailable)
 	// The next change is not stored, so its error must not promise that it takes effect.
 	_, err = b.CreateTopic(t.Context(), CreateTopic{Name: "others", Partitions: 1, Replication: 1})
 	wantKind(t, "another", err, tiers.RemoteUnavailable, "this change was not made, because an earlier change is not in the bucket yet; try again")
@@ -339,7 +339,7 @@ func TestUnpublishedChangeIsInvisibleUntilItIsInTheBucket(t *testing.T) {
 		t.Errorf("after the bucket is back: %+v, %v", topic, err)
 	}
 	if _, ok := b.Catalog().Topic("others"); ok {
-		t.Error("a change that was refused was made")
+		t.Error("a rejected change was applied")
 	}
 	eventually(t, "health recovers", func() bool { return b.Health().Publishing == nil })
 }
@@ -387,7 +387,7 @@ func TestDeleteTopic(t *testing.T) {
 	}
 	for i := range int32(2) {
 		if _, err := r.disk.Stat(PartitionDir(dataDir, tiers.PartitionID{Topic: topic.ID, Index: i})); err == nil {
-			t.Errorf("the folder of partition %d is left", i)
+			t.Errorf("the directory of partition %d is left", i)
 		}
 	}
 	eventually(t, "the objects go", func() bool { return len(r.bucket.Keys(remote.TopicPrefix(topic.ID))) == 0 })
@@ -424,7 +424,7 @@ func TestDirectoriesOfUnknownTopics(t *testing.T) {
 			wantKind(t, "start", err, tiers.StorageFailed, "control plane is out of date", "move the directory elsewhere")
 		}
 		if _, err := r.disk.Stat(stray); err != nil {
-			t.Errorf("a folder that nobody deleted is gone: %v", err)
+			t.Errorf("an unrelated directory was deleted: %v", err)
 		}
 	}
 }
@@ -474,7 +474,7 @@ func TestEndedContextsChangeNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := n.CreateTopic(ctx, CreateTopic{Name: "orders", Partitions: 1, Replication: 1})
-	wantKind(t, "while another change is under way", err, tiers.TimedOut, "nothing was changed")
+	wantKind(t, "while another change is in progress", err, tiers.TimedOut, "nothing was changed")
 	n.updates.leave()
 	n.end()
 	_, err = n.CreateTopic(t.Context(), CreateTopic{Name: "orders", Partitions: 1, Replication: 1})

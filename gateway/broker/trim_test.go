@@ -95,13 +95,13 @@ func TestTrimByTime(t *testing.T) {
 				t.Errorf("segments of %d, start %d, %+v:\n got %+v, want %+v", size, c.start, c.trim, got, c)
 			}
 			if s.lookups > 45 {
-				t.Errorf("%d look-ups", s.lookups)
+				t.Errorf("%d lookups", s.lookups)
 			}
 		}
 	}
 }
 
-func TestTrimCountsWhatGoes(t *testing.T) {
+func TestTrimCountsDeletedData(t *testing.T) {
 	s := &stamped{times: []int64{1, 2, 3, 4, 5, 6, 7}, size: 3}
 	for to, want := range map[tiers.Offset]int{0: 0, 2: 0, 3: 1, 5: 1, 6: 2, 7: 3} {
 		got, err := planTrim(t.Context(), s, Trim{To: &to})
@@ -152,7 +152,7 @@ func TestTrimRejections(t *testing.T) {
 		_, err := planTrim(t.Context(), s, c.trim)
 		wantKind(t, name, err, c.kind)
 	}
-	outage := errors.New("away")
+	outage := errors.New("unavailable")
 	s.err = outage
 	for _, trim := range []Trim{{Before: new(int64(2))}, {To: new(tiers.Offset(1))}} {
 		if _, err := planTrim(t.Context(), s, trim); !errors.Is(err, outage) {

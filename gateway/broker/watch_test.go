@@ -43,11 +43,11 @@ func TestLostClaimFencesEveryPartition(t *testing.T) {
 		if _, err := n.append("orders", 0, "v"); err != nil {
 			t.Fatal(err)
 		}
-		claim.setResult(tiers.E(tiers.RemoteUnavailable, "check claim", "bucket", "it is away"))
+		claim.setResult(tiers.E(tiers.RemoteUnavailable, "check claim", "bucket", "it is unavailable"))
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if claim.reads.Load() < 5 || n.Fenced() != nil {
-			t.Fatalf("%d reads, fenced %v: a bucket that is away proves nothing", claim.reads.Load(), n.Fenced())
+			t.Fatalf("%d reads, fenced %v: a bucket that is unavailable proves nothing", claim.reads.Load(), n.Fenced())
 		}
 		if _, err := n.append("orders", 0, "v"); err != nil {
 			t.Fatal(err)
@@ -222,7 +222,7 @@ func TestPartitionThatCannotBeOpenedIsOfflineAlone(t *testing.T) {
 }
 
 // TestLostDiskWaitsForTheBucket: a partition whose log is only in the bucket is
-// opened again and again until the bucket answers.
+// opened again and again until the bucket responds.
 func TestLostDiskWaitsForTheBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -238,7 +238,7 @@ func TestLostDiskWaitsForTheBucket(t *testing.T) {
 		n = r.start()
 		awaitTried(t.Context(), n.Catalog().slots())
 		_, err := n.Owner("orders", 0)
-		wantKind(t, "while the bucket is away", err, tiers.StorageFailed, "offline")
+		wantKind(t, "while the bucket is unavailable", err, tiers.StorageFailed, "offline")
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		_, err = n.Owner("orders", 0)
@@ -272,11 +272,11 @@ func TestFenceDuringOpening(t *testing.T) {
 	if err = n.AlterConfigs(t.Context(), "orders", []ConfigOp{{"max.message.bytes", OpSet, new("1")}}, false, false); err != nil {
 		t.Error(err)
 	}
-	n.Fence(errors.New("somebody else"))
+	n.Fence(errors.New("another node"))
 	close(hold)
 	awaitTried(t.Context(), n.Catalog().slots())
 	_, err = n.append("orders", 0, "v")
-	wantKind(t, "append", err, tiers.NotLeader, "somebody else")
+	wantKind(t, "append", err, tiers.NotLeader, "another node")
 }
 
 // TestSettingsThatChangeDuringOpening reach the partition once it is open.
@@ -312,11 +312,11 @@ func TestCloseWaitsForNoBucket(t *testing.T) {
 	}()
 	<-reached
 	n.end()
-	wantKind(t, "the change under way", <-responded, tiers.RemoteUnavailable)
+	wantKind(t, "the change in flight", <-responded, tiers.RemoteUnavailable)
 	r.bucket.Clear()
 	n = r.start()
 	if _, ok := n.Catalog().Topic("orders"); !ok {
-		t.Error("the change is forgotten")
+		t.Error("the change is lost")
 	}
 }
 

@@ -122,9 +122,9 @@ func TestClaimUnreachableIsNotLost(t *testing.T) {
 	}
 }
 
-// TestClaimLostAnswer: the write succeeds but its response is lost, or its retry is rejected. In
+// TestClaimLostResponse: the write succeeds but its response is lost, or its retry is rejected. In
 // both cases the writer recognizes its own claim.
-func TestClaimLostAnswer(t *testing.T) {
+func TestClaimLostResponse(t *testing.T) {
 	for _, lost := range []error{remote.ErrUnknownOutcome, remote.ErrPrecondition, remote.ErrConflict} {
 		for _, before := range []int{0, 1} {
 			b := memory.New()

@@ -57,12 +57,12 @@ func TestR8RaiseIsPublishedBeforeItIsAcknowledged(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	topic := n.create(t, "orders")
 	f := partition.Fence{Partition: tiers.PartitionID{Topic: topic.ID, Index: 1}, Gen: 1, Epoch: topic.Partitions[1].Epoch}
-	outage := errors.New("the bucket is away")
+	outage := errors.New("the bucket is unavailable")
 	var result error
 	var published []control.Rev
 	r := control.RegistryOf(n.store, n.session, func(_ context.Context, got partition.Fence, o tiers.Offset, rev control.Rev) error {
 		if got.Partition != f.Partition || o != 500 {
-			t.Errorf("told of %+v at %d", got, o)
+			t.Errorf("notified of %+v at %d", got, o)
 		}
 		published = append(published, rev)
 		return result
@@ -81,6 +81,6 @@ func TestR8RaiseIsPublishedBeforeItIsAcknowledged(t *testing.T) {
 		t.Errorf("a stale fence: %v", err)
 	}
 	if want := []control.Rev{topic.Rev + 1, topic.Rev + 1}; !slices.Equal(published, want) {
-		t.Errorf("told of revisions %v, want %v", published, want)
+		t.Errorf("notified of revisions %v, want %v", published, want)
 	}
 }

@@ -93,7 +93,7 @@ func (n *node) same(t *testing.T) control.JournalReport {
 		got.Topics = want.Topics[:0]
 	}
 	if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
-		t.Fatalf("the bucket says\n%+v\nthe store holds\n%+v", got, want)
+		t.Fatalf("the bucket has\n%+v\nthe store holds\n%+v", got, want)
 	}
 	return rep
 }
@@ -196,7 +196,7 @@ func TestJournalLateSnapshot(t *testing.T) {
 		synctest.Wait()
 		cancel()
 		if err := <-done; err == nil {
-			t.Fatal("the bucket answered")
+			t.Fatal("the bucket request succeeded")
 		}
 		if _, err := n.store.ProducerIDs(t.Context(), n.session, 10); err != nil {
 			t.Fatal(err)
@@ -482,9 +482,9 @@ func TestLogStartThatWasWrittenTwice(t *testing.T) {
 	}
 }
 
-// TestLogStartOfWhatIsGone: a late change of a deleted topic, of a partition or
+// TestLogStartOfDeletedPartition: a late change of a deleted topic, of a partition or
 // history that is not there changes nothing, and one that is lower neither.
-func TestLogStartOfWhatIsGone(t *testing.T) {
+func TestLogStartOfDeletedPartition(t *testing.T) {
 	n := begin(t, memory.New(), model.New(model.Options{Now: clock}))
 	gone, topic := n.create(t, "gone"), n.create(t, "orders")
 	n.raise(t, gone.ID, 0, 5)

@@ -52,13 +52,13 @@ func TestMemoryLimitOfAllGroups(t *testing.T) {
 					t.Errorf("a member joins again: %v", err)
 				}
 				if err := early.sync(); err != nil {
-					t.Errorf("and is to be told what to do: %v", err)
+					t.Errorf("the error gives no remedy: %v", err)
 				}
 				if _, err := s.Leave(t.Context(), "early", []classic.Identity{early.who}); err != nil {
 					t.Fatal(err)
 				}
 				if err := join(t.Context(), s, "late"); err != nil {
-					t.Errorf("there is room again: %v", err)
+					t.Errorf("after capacity was freed: %v", err)
 				}
 			})
 		})

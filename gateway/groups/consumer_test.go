@@ -116,9 +116,9 @@ func TestUnsavedAssignmentIsNotSent(t *testing.T) {
 	})
 }
 
-// TestWhoTakesOverReadsOnBehindTheLastCommit: a commit in flight during a revocation is stored
+// TestNewOwnerResumesAfterTheLastCommit: a commit in flight during a revocation is stored
 // before another member gets the partition.
-func TestWhoTakesOverReadsOnBehindTheLastCommit(t *testing.T) {
+func TestNewOwnerResumesAfterTheLastCommit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &slowStore{Store: model.New(model.Options{}), requested: make(chan struct{}, 1)}
 		s := newStand(t, store, Limits{})
@@ -179,10 +179,10 @@ func TestTVH11CommitsOfAnEndedHistory(t *testing.T) {
 	if len(c.has) != parts || c.epoch != late {
 		t.Fatalf("it has %v in epoch %d: who knows leader epochs notices by itself", c.has, c.epoch)
 	}
-	wantKind(t, "after it, and nobody can tell", c.commit(t, late, 6, tiers.NoEpoch), tiers.UnknownMember)
+	wantKind(t, "after it, without a leader epoch", c.commit(t, late, 6, tiers.NoEpoch), tiers.UnknownMember)
 	wantKind(t, "heartbeat", c.beat(t), 0)
 	if len(c.has) != parts-1 {
-		t.Fatalf("it was not told to let go: %v", c.has)
+		t.Fatalf("its partitions were not revoked: %v", c.has)
 	}
 	wantKind(t, "heartbeat", c.beat(t), 0)
 	if len(c.has) != parts || c.epoch == late {

@@ -41,7 +41,7 @@ func TestList(t *testing.T) {
 		wantKind(t, "commit of a stranger", s.simple("live", 1), tiers.UnknownMember)
 		_, err := s.Leave(t.Context(), "gone", []classic.Identity{gone.who})
 		wantKind(t, "leave", err, 0)
-		_, err = s.Describe(t.Context(), "nobody") // which does not make it one
+		_, err = s.Describe(t.Context(), "unknown") // which does not make it one
 		wantKind(t, "describe", err, tiers.GroupNotFound)
 		want := "gone Empty \"consumer\" 0\nlive Stable \"consumer\" 2\nsimple Empty \"\" 0\n"
 		if got := s.list(); got != want {
@@ -97,13 +97,13 @@ func TestDeleteOffsets(t *testing.T) {
 			}
 		}
 		del("what members read", "g", nil, tiers.GroupSubscribed, tiers.UnknownTopicOrPartition, tiers.GroupSubscribed)
-		del("nobody's", "nobody", tiers.E(tiers.GroupNotFound, "", "", ""))
+		del("of an unknown group", "unknown", tiers.E(tiers.GroupNotFound, "", "", ""))
 		_, err := s.Leave(t.Context(), "g", []classic.Identity{m.who})
 		wantKind(t, "leave", err, 0)
 		if s.offset("g") != 5 {
 			t.Error("an offset that is in use is gone")
 		}
-		del("of nobody any more", "g", nil, 0, tiers.UnknownTopicOrPartition, tiers.UnknownTopicOrPartition)
+		del("of an empty group", "g", nil, 0, tiers.UnknownTopicOrPartition, tiers.UnknownTopicOrPartition)
 		if s.offset("g") != tiers.NoOffset {
 			t.Error("the offset is there still")
 		}
@@ -111,9 +111,9 @@ func TestDeleteOffsets(t *testing.T) {
 	})
 }
 
-// TestExpiryLeavesWhatIsWanted: offsets go when their group has been without
+// TestExpiryKeepsOffsetsInUse: offsets go when their group has been without
 // members for as long as they are kept, and the group with the last of them.
-func TestExpiryLeavesWhatIsWanted(t *testing.T) {
+func TestExpiryKeepsOffsetsInUse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStand(t, model.New(model.Options{}), Limits{KeepOffsets: time.Hour, CheckEvery: time.Minute, MaxSession: 2 * time.Hour})
 		m := s.started("live", 1)[0]
@@ -158,7 +158,7 @@ func TestOffsetsSurviveDowntime(t *testing.T) {
 		}
 		time.Sleep(2 * time.Minute)
 		if s.offset("g") != tiers.NoOffset {
-			t.Error("the offset stays for ever")
+			t.Error("the offset never expires")
 		}
 		s.stop()
 	})
@@ -246,7 +246,7 @@ func TestLargeGroupsAreQueriedOnce(t *testing.T) {
 		requested := func(what string, want int) {
 			t.Helper()
 			if g.requested != want {
-				t.Errorf("%s: asked %d times, want %d", what, g.requested, want)
+				t.Errorf("%s: %d requests, want %d", what, g.requested, want)
 			}
 			g.requested = 0
 		}

@@ -105,9 +105,9 @@ func TestH11_OtherCommitsOfMembersCount(t *testing.T) {
 	}
 }
 
-// TestH11_PurgedWhileACommitIsOnItsWay: it was allowed, and is compared again in the
+// TestH11_PurgedWhileACommitIsInFlight: it was allowed, and is compared again in the
 // transaction that would store it. The catalog has not heard of the purge yet.
-func TestH11_PurgedWhileACommitIsOnItsWay(t *testing.T) {
+func TestH11_PurgedWhileACommitIsInFlight(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := &slowStore{Store: model.New(model.Options{}), requested: make(chan struct{}, 9)}
 		s := newStand(t, store, Limits{})

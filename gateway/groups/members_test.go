@@ -152,7 +152,7 @@ func TestFullDiskEndsNoSession(t *testing.T) {
 			wantKind(t, "heartbeat", newer.beat(t), tiers.StorageFailed)
 		}
 		store.failed.Store(false)
-		wantKind(t, "heartbeat once there is room", newer.beat(t), 0)
+		wantKind(t, "heartbeat once space is available", newer.beat(t), 0)
 		if d, err := s.Describe(t.Context(), "classic"); err != nil || len(d.Members) != 1 {
 			t.Errorf("%+v, %v", d, err)
 		}
@@ -208,7 +208,7 @@ func TestOwnersGo(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			wantKind(t, "heartbeat", ms[0].beat(), 0)
 		}
-		wantKind(t, "heartbeat to a group that is not there", s.Heartbeat(t.Context(), "nobody", classic.Identity{Member: "m"}, 1), tiers.UnknownMember)
+		wantKind(t, "heartbeat to a group that is not there", s.Heartbeat(t.Context(), "unknown", classic.Identity{Member: "m"}, 1), tiers.UnknownMember)
 		synctest.Wait()
 		if got := s.inUse(); len(got) != 1 || got["members"].Size != 1 {
 			t.Errorf("in use: %v", got)

@@ -55,7 +55,7 @@ func TestCommitAndFetch(t *testing.T) {
 	if o := got[tiers.TopicPartition{Topic: "other", Partition: 0}]; o.Offset != 9 || o.Epoch != tiers.NoEpoch {
 		t.Errorf("got %+v", o)
 	}
-	if got := r.fetch("nobody"); got == nil || len(got) != 0 {
+	if got := r.fetch("unknown"); got == nil || len(got) != 0 {
 		t.Errorf("a group without offsets: %+v", got)
 	}
 	r.commit(Commit{"orders", 1, 5, 3, ""}) // an operator may go back
@@ -214,6 +214,6 @@ func TestFencedNodeServesNothing(t *testing.T) {
 		t.Errorf("commit: %v", errs[0])
 	}
 	if _, err := r.Fetch(t.Context(), "g"); err == nil {
-		t.Error("fetch was answered")
+		t.Error("fetch succeeded")
 	}
 }

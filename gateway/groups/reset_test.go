@@ -77,9 +77,9 @@ func TestReset(t *testing.T) {
 		r     Reset
 		kind  tiers.Kind
 	}{
-		"a group that is not there":      {"nobody", Reset{}, tiers.GroupNotFound},
-		"a partition that is not there":  {"g", Reset{Partitions: []tiers.TopicPartition{{Topic: "x"}}}, tiers.UnknownTopicOrPartition},
-		"a shift from where nobody came": {"g", Reset{Partitions: both, Shift: shift(1)}, tiers.InvalidRequest},
+		"a group that is not there":          {"unknown", Reset{}, tiers.GroupNotFound},
+		"a partition that is not there":      {"g", Reset{Partitions: []tiers.TopicPartition{{Topic: "x"}}}, tiers.UnknownTopicOrPartition},
+		"a shift without a committed offset": {"g", Reset{Partitions: both, Shift: shift(1)}, tiers.InvalidRequest},
 	} {
 		_, err := r.PlanReset(t.Context(), c.group, c.r)
 		wantKind(t, what, err, c.kind)

@@ -16,7 +16,7 @@ func TestProduceAppendsAndReturnsTheOffset(t *testing.T) {
 	c := r.pipe()
 	defer c.nc.Close()
 	for i, want := range []int64{0, 3, 6} {
-		p := ask[*kmsg.ProduceResponse](c, produceOf(-1, "known", 1, makeBatch(t, 3, 10))).Topics[0].Partitions[0]
+		p := roundTrip[*kmsg.ProduceResponse](c, produceOf(-1, "known", 1, makeBatch(t, 3, 10))).Topics[0].Partitions[0]
 		if p.ErrorCode != 0 || p.BaseOffset != want || p.LogAppendTime != -1 || p.LogStartOffset != 0 || p.ErrorMessage != nil {
 			t.Fatalf("produce %d: %+v", i, p)
 		}
@@ -80,7 +80,7 @@ func TestProduceRejections(t *testing.T) {
 		"shorter":         {produceOf(1, "known", 0, makeBatch(t, 1, 1)[:20]), 2},
 	} {
 		cl := r.pipe()
-		p := ask[*kmsg.ProduceResponse](cl, c.req).Topics[0].Partitions[0]
+		p := roundTrip[*kmsg.ProduceResponse](cl, c.req).Topics[0].Partitions[0]
 		if p.ErrorCode != c.code || p.BaseOffset != -1 {
 			t.Errorf("%s: code %d base %d, want code %d base -1", name, p.ErrorCode, p.BaseOffset, c.code)
 		}
@@ -110,7 +110,7 @@ func TestProduceRow10OtherPartitionsStillSucceed(t *testing.T) {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
 	var got []int16
-	for _, p := range ask[*kmsg.ProduceResponse](c, req).Topics[0].Partitions {
+	for _, p := range roundTrip[*kmsg.ProduceResponse](c, req).Topics[0].Partitions {
 		got = append(got, p.ErrorCode)
 	}
 	if want := [4]int16{0, 2, 0, 42}; [4]int16(got) != want {
@@ -137,7 +137,7 @@ func TestProducePartitionsAreWrittenBesideEachOther(t *testing.T) {
 	}
 	c := r.pipe()
 	defer c.nc.Close()
-	for _, p := range ask[*kmsg.ProduceResponse](c, req).Topics[0].Partitions {
+	for _, p := range roundTrip[*kmsg.ProduceResponse](c, req).Topics[0].Partitions {
 		if p.ErrorCode != 0 {
 			t.Errorf("partition %d: code %d", p.Partition, p.ErrorCode)
 		}
@@ -152,7 +152,7 @@ func TestProduceAcks0(t *testing.T) {
 	r.node.create(t, "known", 1)
 	c := r.pipe()
 	c.send(produceOf(0, "known", 0, makeBatch(t, 1, 1)))
-	ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
+	roundTrip[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
 	if end := r.node.log(t, "known", 0).View().LogEnd; end != 1 {
 		t.Errorf("log ends at %d, want 1", end)
 	}
@@ -172,7 +172,7 @@ func TestProduceErrorsOfTheLog(t *testing.T) {
 		tiers.StorageFailed: 56, tiers.NotLeader: 6, tiers.Closed: 6, tiers.OutOfOrderSequence: 45, tiers.MessageTooLarge: 10,
 	} {
 		log.err = tiers.E(kind, "append", "known-0", "the reason")
-		p := ask[*kmsg.ProduceResponse](c, produceOf(1, "known", 0, makeBatch(t, 1, 1))).Topics[0].Partitions[0]
+		p := roundTrip[*kmsg.ProduceResponse](c, produceOf(1, "known", 0, makeBatch(t, 1, 1))).Topics[0].Partitions[0]
 		if p.ErrorCode != code || p.ErrorMessage == nil || *p.ErrorMessage != log.err.Error() || p.BaseOffset != -1 {
 			t.Errorf("%v: %+v", kind, p)
 		}
@@ -192,7 +192,7 @@ func TestProducePanicIsOnePartitions(t *testing.T) {
 	req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	c := r.pipe()
 	defer c.nc.Close()
-	got := ask[*kmsg.ProduceResponse](c, req).Topics[0].Partitions
+	got := roundTrip[*kmsg.ProduceResponse](c, req).Topics[0].Partitions
 	if got[0].ErrorCode != -1 || got[1].ErrorCode != 0 {
 		t.Errorf("codes %d and %d, want -1 and 0", got[0].ErrorCode, got[1].ErrorCode)
 	}
@@ -210,9 +210,9 @@ func TestProduceByTopicID(t *testing.T) {
 		t.Helper()
 		req := produceOf(-1, "", 0, makeBatch(t, 1, 1))
 		req.Version, req.Topics[0].TopicID = 13, id
-		resp := ask[*kmsg.ProduceResponse](c, req)
+		resp := roundTrip[*kmsg.ProduceResponse](c, req)
 		if got := tiers.TopicID(resp.Topics[0].TopicID); got != id {
-			t.Errorf("answer for topic %v, want %v", got, id)
+			t.Errorf("response for topic %v, want %v", got, id)
 		}
 		return resp.Topics[0]
 	}
@@ -233,6 +233,6 @@ func TestProduceByTopicID(t *testing.T) {
 	}
 	r.node.offline[tiers.TopicPartition{Topic: "known"}] = tiers.E(tiers.NotLeader, "owner", "known-0", "it is opening")
 	if p := produce(is.ID).Partitions[0]; p.ErrorCode != 6 || p.CurrentLeader.LeaderID != 1 {
-		t.Errorf("a partition that is not led here: %+v", p)
+		t.Errorf("a partition with another leader: %+v", p)
 	}
 }

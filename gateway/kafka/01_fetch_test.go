@@ -52,7 +52,7 @@ func TestFetchAroundTheEnds(t *testing.T) {
 		for v := int16(4); v <= 18; v++ {
 			for offset, code := range map[tiers.Offset]int16{3: 1, 11: 1, 10: 0, 4: 0, -1: 1, math.MaxInt64: 1} {
 				before := time.Now()
-				p := part(ask[*kmsg.FetchResponse](c, fetchOf(v, wanted{name: "known", id: topic.ID, offset: offset})), 0)
+				p := part(roundTrip[*kmsg.FetchResponse](c, fetchOf(v, wanted{name: "known", id: topic.ID, offset: offset})), 0)
 				waited := time.Since(before)
 				if p.ErrorCode != code || p.HighWatermark != 10 || v >= 5 && p.LogStartOffset != 4 || p.LastStableOffset != 10 {
 					t.Errorf("v%d at %d: %+v", v, offset, p)
@@ -71,8 +71,8 @@ func TestFetchAroundTheEnds(t *testing.T) {
 	})
 }
 
-// TestFetchLongPoll: a fetch at the end sleeps until a record comes, reads
-// nothing meanwhile, and answers at once.
+// TestFetchLongPoll: a fetch at the log end waits without reading, and returns as soon as a record
+// arrives.
 func TestFetchLongPoll(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
@@ -106,8 +106,8 @@ func TestFetchLongPoll(t *testing.T) {
 	})
 }
 
-// TestFetchMissesNoNews: a record that comes after the first look and before the
-// subscription is seen.
+// TestFetchMissesNoNews: a record that arrives between the first read and the subscription is
+// returned.
 func TestFetchMissesNoNews(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
@@ -118,7 +118,7 @@ func TestFetchMissesNoNews(t *testing.T) {
 		c := r.pipe()
 		defer c.nc.Close()
 		before := time.Now()
-		p := part(ask[*kmsg.FetchResponse](c, fetchOf(12, wanted{name: "known"})), 0)
+		p := part(roundTrip[*kmsg.FetchResponse](c, fetchOf(12, wanted{name: "known"})), 0)
 		if len(p.RecordBatches) == 0 || time.Since(before) != 0 {
 			t.Errorf("%d bytes after %v", len(p.RecordBatches), time.Since(before))
 		}
@@ -157,7 +157,7 @@ func TestFetchMinBytes(t *testing.T) {
 	})
 }
 
-// TestFetchMinBytesTimesOut with less than it asked for.
+// TestFetchMinBytesTimesOut: the response has fewer bytes than requested.
 func TestFetchMinBytesTimesOut(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
@@ -170,7 +170,7 @@ func TestFetchMinBytesTimesOut(t *testing.T) {
 		req := fetchOf(12, wanted{name: "known"})
 		req.MinBytes = 1 << 19
 		before := time.Now()
-		p := part(ask[*kmsg.FetchResponse](c, req), 0)
+		p := part(roundTrip[*kmsg.FetchResponse](c, req), 0)
 		if len(p.RecordBatches) == 0 || time.Since(before) != 500*time.Millisecond {
 			t.Errorf("%d bytes after %v", len(p.RecordBatches), time.Since(before))
 		}
@@ -192,7 +192,7 @@ func TestFetchDoesNotWaitBehindTheEnd(t *testing.T) {
 			req := fetchOf(12, wanted{name: "known", maxBytes: 3000})
 			req.MaxWaitMillis, req.MinBytes = 20_000, 1<<19
 			before := time.Now()
-			p := part(ask[*kmsg.FetchResponse](c, req), 0)
+			p := part(roundTrip[*kmsg.FetchResponse](c, req), 0)
 			if nextAfter(p.RecordBatches, 0) != 2 || time.Since(before) != 0 {
 				t.Errorf("records to %d after %v", nextAfter(p.RecordBatches, 0), time.Since(before))
 			}
@@ -227,8 +227,8 @@ func TestFetchHistoryChangesWhileWaiting(t *testing.T) {
 	})
 }
 
-// TestFirstBatchLargerThanTheLimit: whole if it is the first of the
-// answer, absent and never cut if it is not (KIP-74).
+// TestFirstBatchLargerThanTheLimit: the batch is returned whole if it is the first of the response.
+// Otherwise it is omitted, never truncated (KIP-74).
 func TestFirstBatchLargerThanTheLimit(t *testing.T) {
 	for _, cold := range []bool{false, true} {
 		t.Run(fmt.Sprint("cold=", cold), func(t *testing.T) {
@@ -246,7 +246,7 @@ func TestFirstBatchLargerThanTheLimit(t *testing.T) {
 			c := r.pipe()
 			defer c.nc.Close()
 			req := fetchOf(12, wanted{name: "known", maxBytes: 1000}, wanted{name: "known", index: 1, maxBytes: 1000})
-			resp := ask[*kmsg.FetchResponse](c, req)
+			resp := roundTrip[*kmsg.FetchResponse](c, req)
 			ps := resp.Topics[0].Partitions
 			if len(ps[0].RecordBatches) != size || len(ps[1].RecordBatches) != 0 {
 				t.Errorf("%d and %d bytes, want %d and 0", len(ps[0].RecordBatches), len(ps[1].RecordBatches), size)
@@ -255,7 +255,7 @@ func TestFirstBatchLargerThanTheLimit(t *testing.T) {
 				t.Errorf("second partition: %+v", ps[1])
 			}
 			req = fetchOf(12, wanted{name: "known", index: 1, maxBytes: 1000})
-			if p := part(ask[*kmsg.FetchResponse](c, req), 0); len(p.RecordBatches) != size {
+			if p := part(roundTrip[*kmsg.FetchResponse](c, req), 0); len(p.RecordBatches) != size {
 				t.Errorf("alone: %d bytes, want %d", len(p.RecordBatches), size)
 			}
 		})
@@ -276,7 +276,7 @@ func TestFetchMaxBytesIsOverAllPartitions(t *testing.T) {
 	defer c.nc.Close()
 	req := fetchOf(12, wanted{name: "b", index: 2}, wanted{name: "a"}, wanted{name: "b"})
 	req.MaxBytes = int32(6*size + 10)
-	resp := ask[*kmsg.FetchResponse](c, req)
+	resp := roundTrip[*kmsg.FetchResponse](c, req)
 	var got []string
 	for _, rt := range resp.Topics {
 		for _, p := range rt.Partitions {
@@ -301,30 +301,30 @@ func TestRow18FetchWithoutBounds(t *testing.T) {
 		req := fetchOf(12, wanted{name: "known", maxBytes: math.MaxInt32})
 		req.MinBytes, req.MaxBytes, req.MaxWaitMillis = math.MaxInt32, math.MaxInt32, math.MaxInt32
 		before := time.Now()
-		p := part(ask[*kmsg.FetchResponse](c, req), 0)
+		p := part(roundTrip[*kmsg.FetchResponse](c, req), 0)
 		if len(p.RecordBatches) == 0 || time.Since(before) > 30*time.Second {
 			t.Errorf("%d bytes after %v", len(p.RecordBatches), time.Since(before))
 		}
 		req.Topics[0].Partitions[0].FetchOffset = 3
 		log.fill(t, 1, 6000)
 		before = time.Now()
-		if p = part(ask[*kmsg.FetchResponse](c, req), 0); len(p.RecordBatches) < 6000 || time.Since(before) != 0 {
-			t.Errorf("%d bytes after %v: an answer that is full does not wait for more", len(p.RecordBatches), time.Since(before))
+		if p = part(roundTrip[*kmsg.FetchResponse](c, req), 0); len(p.RecordBatches) < 6000 || time.Since(before) != 0 {
+			t.Errorf("%d bytes after %v: a response that is full does not wait for more", len(p.RecordBatches), time.Since(before))
 		}
 		req.Topics[0].Partitions[0].FetchOffset = 4
 		log.fill(t, 9, 1000)
 		req.MinBytes, req.MaxWaitMillis = 1, -7
-		if p = part(ask[*kmsg.FetchResponse](c, req), 0); len(p.RecordBatches) > 5000 || len(p.RecordBatches) < 4000 {
+		if p = part(roundTrip[*kmsg.FetchResponse](c, req), 0); len(p.RecordBatches) > 5000 || len(p.RecordBatches) < 4000 {
 			t.Errorf("%d bytes, want almost 5000", len(p.RecordBatches))
 		}
 		req.MaxBytes, req.MinBytes = -1, -1
-		if p = part(ask[*kmsg.FetchResponse](c, req), 0); nextAfter(p.RecordBatches, 0) != 5 {
+		if p = part(roundTrip[*kmsg.FetchResponse](c, req), 0); nextAfter(p.RecordBatches, 0) != 5 {
 			t.Errorf("records to %d, want just the first batch", nextAfter(p.RecordBatches, 0))
 		}
 	})
 }
 
-// TestFetchEndsWithItsPeer: nobody waits for a peer that hung up.
+// TestFetchEndsWithItsPeer: a fetch stops waiting when its client disconnects.
 func TestFetchEndsWithItsPeer(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
@@ -348,8 +348,8 @@ func TestFetchEndsWithItsPeer(t *testing.T) {
 	})
 }
 
-// TestFetchIsAnsweredWhenTheServerStops, at once and with what there is.
-func TestFetchIsAnsweredWhenTheServerStops(t *testing.T) {
+// TestFetchReturnsWhenTheServerStops, at once and with what there is.
+func TestFetchReturnsWhenTheServerStops(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		r.node.create(t, "known", 1)
@@ -370,8 +370,8 @@ func TestFetchIsAnsweredWhenTheServerStops(t *testing.T) {
 	})
 }
 
-// TestFetchRefusesReplicas on a listener for clients, wherever the id is.
-func TestFetchRefusesReplicas(t *testing.T) {
+// TestFetchRejectsReplicas on a listener for clients, wherever the id is.
+func TestFetchRejectsReplicas(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	topic := r.node.create(t, "known", 1)
@@ -386,7 +386,7 @@ func TestFetchRefusesReplicas(t *testing.T) {
 		} else {
 			req.ReplicaState.ID = 2
 		}
-		resp := ask[*kmsg.FetchResponse](c, req)
+		resp := roundTrip[*kmsg.FetchResponse](c, req)
 		code := resp.ErrorCode
 		if v < 7 {
 			code = part(resp, 0).ErrorCode
@@ -412,7 +412,7 @@ func TestFetchReadCommitted(t *testing.T) {
 	for v := int16(4); v <= 18; v++ {
 		req := fetchOf(v, wanted{name: "known", id: topic.ID})
 		req.IsolationLevel = 1
-		p := part(ask[*kmsg.FetchResponse](c, req), 0)
+		p := part(roundTrip[*kmsg.FetchResponse](c, req), 0)
 		if nextAfter(p.RecordBatches, 0) != 3 || p.LastStableOffset != 3 || p.HighWatermark != 5 {
 			t.Errorf("v%d: records to %d, stable %d, high %d", v, nextAfter(p.RecordBatches, 0), p.LastStableOffset, p.HighWatermark)
 		}
@@ -422,8 +422,8 @@ func TestFetchReadCommitted(t *testing.T) {
 	}
 }
 
-// TestFetchLeaderEpochs: an old one is fenced and told who leads, a coming one is
-// unknown, a fetched one that is not ours diverges.
+// TestFetchLeaderEpochs: an old epoch is fenced with a leader hint, a future epoch is unknown, and
+// a last fetched epoch that is not in the log diverges.
 func TestFetchLeaderEpochs(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
@@ -438,7 +438,7 @@ func TestFetchLeaderEpochs(t *testing.T) {
 	defer c.nc.Close()
 	for v := int16(9); v <= 18; v++ {
 		w := wanted{name: "known", id: topic.ID, current: 4}
-		p := part(ask[*kmsg.FetchResponse](c, fetchOf(v, w)), 0)
+		p := part(roundTrip[*kmsg.FetchResponse](c, fetchOf(v, w)), 0)
 		if p.ErrorCode != 74 {
 			t.Errorf("v%d: code %d, want FENCED_LEADER_EPOCH", v, p.ErrorCode)
 		}
@@ -446,23 +446,23 @@ func TestFetchLeaderEpochs(t *testing.T) {
 			t.Errorf("v%d: leader %+v", v, p.CurrentLeader)
 		}
 		w.current = 6
-		resp := ask[*kmsg.FetchResponse](c, fetchOf(v, w))
+		resp := roundTrip[*kmsg.FetchResponse](c, fetchOf(v, w))
 		if code := part(resp, 0).ErrorCode; code != 75 || len(resp.Brokers) != 0 {
 			t.Errorf("v%d: code %d, want UNKNOWN_LEADER_EPOCH", v, code)
 		}
 	}
 	for v := int16(12); v <= 18; v++ {
 		w := wanted{name: "known", id: topic.ID, current: 5, fetched: 3, offset: 8}
-		p := part(ask[*kmsg.FetchResponse](c, fetchOf(v, w)), 0)
+		p := part(roundTrip[*kmsg.FetchResponse](c, fetchOf(v, w)), 0)
 		if p.ErrorCode != 0 || p.DivergingEpoch.Epoch != 2 || p.DivergingEpoch.EndOffset != 6 || len(p.RecordBatches) != 0 {
 			t.Errorf("v%d: %+v", v, p)
 		}
 	}
 	r.node.offline[tiers.TopicPartition{Topic: "known"}] = tiers.E(tiers.NotLeader, "owner", "known-0", "it is opening")
 	for v := int16(4); v <= 18; v++ {
-		resp := ask[*kmsg.FetchResponse](c, fetchOf(v, wanted{name: "known", id: topic.ID}))
+		resp := roundTrip[*kmsg.FetchResponse](c, fetchOf(v, wanted{name: "known", id: topic.ID}))
 		if part(resp, 0).ErrorCode != 6 || (len(resp.Brokers) == 1 && resp.Brokers[0].Host == "localhost") != (v >= 16) {
-			t.Errorf("v%d to a partition that is not led: %+v", v, resp)
+			t.Errorf("v%d to a partition with another leader: %+v", v, resp)
 		}
 	}
 }
@@ -476,7 +476,7 @@ func TestTopicIDs(t *testing.T) {
 	c := r.pipe()
 	defer c.nc.Close()
 	for v := int16(13); v <= 18; v++ {
-		resp := ask[*kmsg.FetchResponse](c, fetchOf(v, wanted{id: tiers.TopicID{1, 2, 3}}, wanted{id: topic.ID}, wanted{}))
+		resp := roundTrip[*kmsg.FetchResponse](c, fetchOf(v, wanted{id: tiers.TopicID{1, 2, 3}}, wanted{id: topic.ID}, wanted{}))
 		if resp.ErrorCode != 0 || part(resp, 0).ErrorCode != 100 || part(resp, 1).ErrorCode != 0 || part(resp, 2).ErrorCode != 100 {
 			t.Errorf("v%d: %d, %d, %d", v, part(resp, 0).ErrorCode, part(resp, 1).ErrorCode, part(resp, 2).ErrorCode)
 		}
@@ -501,7 +501,7 @@ func TestFetchErrorsOfTheLog(t *testing.T) {
 		tiers.StorageFailed: 56, tiers.RemoteUnavailable: 56, tiers.CorruptMessage: 2, tiers.NotLeader: 6, tiers.Other: -1,
 	} {
 		log.err = tiers.E(kind, "read", "known-0", "the reason")
-		ps := ask[*kmsg.FetchResponse](c, fetchOf(12, wanted{name: "known"}, wanted{name: "known", index: 1})).Topics[0].Partitions
+		ps := roundTrip[*kmsg.FetchResponse](c, fetchOf(12, wanted{name: "known"}, wanted{name: "known", index: 1})).Topics[0].Partitions
 		if ps[0].ErrorCode != code || len(ps[0].RecordBatches) != 0 || len(ps[1].RecordBatches) == 0 {
 			t.Errorf("%v: code %d, %d and %d bytes", kind, ps[0].ErrorCode, len(ps[0].RecordBatches), len(ps[1].RecordBatches))
 		}
@@ -526,7 +526,7 @@ func TestFetchMemoryIsBounded(t *testing.T) {
 			for range 20 {
 				req := fetchOf(12, wanted{name: "known"}, wanted{name: "known", index: 1}, wanted{name: "known", index: 2}, wanted{name: "known", index: 3})
 				req.MaxWaitMillis = 5000
-				for _, p := range ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
+				for _, p := range roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
 					total += len(p.RecordBatches)
 					if p.HighWatermark != 20 || p.ErrorCode != 0 {
 						t.Errorf("high watermark %d, code %d", p.HighWatermark, p.ErrorCode)
@@ -556,10 +556,10 @@ func TestFetchOfNothingWaitsForNothing(t *testing.T) {
 		defer c.nc.Close()
 		first := fetchOf(12, wanted{name: "known"})
 		first.SessionEpoch, first.MaxWaitMillis = initialEpoch, 0
-		id := ask[*kmsg.FetchResponse](c, first).SessionID
+		id := roundTrip[*kmsg.FetchResponse](c, first).SessionID
 		last, before := fetchOf(12), time.Now()
 		last.SessionID, last.SessionEpoch, last.MaxWaitMillis = id, finalEpoch, 500
-		if got := ask[*kmsg.FetchResponse](c, last); id == 0 || got.SessionID != 0 || time.Since(before) > 0 {
+		if got := roundTrip[*kmsg.FetchResponse](c, last); id == 0 || got.SessionID != 0 || time.Since(before) > 0 {
 			t.Errorf("session %d: after %v: %+v", id, time.Since(before), got)
 		}
 	})

@@ -37,14 +37,14 @@ func TestMetadataAllOrNone(t *testing.T) {
 	c := r.pipe()
 	defer c.nc.Close()
 	for v := int16(0); v <= 12; v++ {
-		n := len(ask[*kmsg.MetadataResponse](c, metadataOf(v)).Topics)
+		n := len(roundTrip[*kmsg.MetadataResponse](c, metadataOf(v)).Topics)
 		if want := map[bool]int{true: 2, false: 0}[v == 0]; n != want {
 			t.Errorf("v%d empty: %d topics, want %d", v, n, want)
 		}
 		if v > 0 {
 			all := kmsg.NewPtrMetadataRequest()
 			all.Version = v
-			if n := len(ask[*kmsg.MetadataResponse](c, all).Topics); n != 2 {
+			if n := len(roundTrip[*kmsg.MetadataResponse](c, all).Topics); n != 2 {
 				t.Errorf("v%d null: %d topics, want 2", v, n)
 			}
 		}
@@ -58,7 +58,7 @@ func TestMetadata(t *testing.T) {
 	c := r.pipe()
 	defer c.nc.Close()
 
-	resp := ask[*kmsg.MetadataResponse](c, metadataOf(12, "known"))
+	resp := roundTrip[*kmsg.MetadataResponse](c, metadataOf(12, "known"))
 	if *resp.ClusterID != "strandline-test-clustr" || resp.ControllerID != 1 || len(resp.Brokers) != 1 || resp.Brokers[0].Host != "localhost" ||
 		resp.Brokers[0].Port != 9092 || *resp.Brokers[0].Rack != "rack-a" {
 		t.Errorf("cluster: %+v", resp)
@@ -68,18 +68,18 @@ func TestMetadata(t *testing.T) {
 		t.Errorf("topic: %+v", rt)
 	}
 	if ops := rt.AuthorizedOperations; ops != -2147483648 {
-		t.Errorf("authorized operations, not asked for: %d", ops)
+		t.Errorf("authorized operations, not requested: %d", ops)
 	}
 	req := metadataOf(9, "known")
 	req.IncludeTopicAuthorizedOperations, req.IncludeClusterAuthorizedOperations = true, true
-	resp = ask[*kmsg.MetadataResponse](c, req)
+	resp = roundTrip[*kmsg.MetadataResponse](c, req)
 	if resp.Topics[0].AuthorizedOperations != 3576 || resp.AuthorizedOperations != 8096 {
 		t.Errorf("authorized operations: %d and %d", resp.Topics[0].AuthorizedOperations, resp.AuthorizedOperations)
 	}
 
 	r.node.offline[tiers.TopicPartition{Topic: "known", Partition: 0}] = tiers.E(tiers.StorageFailed, "owner", "known-0", "the disk failed")
 	r.node.offline[tiers.TopicPartition{Topic: "known", Partition: 1}] = tiers.E(tiers.NotLeader, "owner", "known-1", "it is opening")
-	ps := ask[*kmsg.MetadataResponse](c, metadataOf(12, "known")).Topics[0].Partitions
+	ps := roundTrip[*kmsg.MetadataResponse](c, metadataOf(12, "known")).Topics[0].Partitions
 	if ps[0].ErrorCode != 5 || ps[0].Leader != -1 || fmt.Sprint(ps[0].OfflineReplicas) != "[1]" {
 		t.Errorf("offline: %+v", ps[0])
 	}
@@ -97,28 +97,28 @@ func TestMetadataCreatesTopics(t *testing.T) {
 	defer c.nc.Close()
 	for _, name := range []string{"../../etc/passwd", "..", ".", "", strings.Repeat("x", 250), "a\x00b", "tοpic"} {
 		for _, v := range []int16{1, 12} {
-			if code := ask[*kmsg.MetadataResponse](c, metadataOf(v, name)).Topics[0].ErrorCode; code != 17 {
+			if code := roundTrip[*kmsg.MetadataResponse](c, metadataOf(v, name)).Topics[0].ErrorCode; code != 17 {
 				t.Errorf("v%d %q: code %d, want INVALID_TOPIC_EXCEPTION", v, name, code)
 			}
 		}
 	}
 	req := metadataOf(4, "new")
-	if code := ask[*kmsg.MetadataResponse](c, req).Topics[0].ErrorCode; code != 3 {
+	if code := roundTrip[*kmsg.MetadataResponse](c, req).Topics[0].ErrorCode; code != 3 {
 		t.Errorf("the client does not allow it: code %d", code)
 	}
 	r.node.autoOff = true
 	req.AllowAutoTopicCreation = true
-	if code := ask[*kmsg.MetadataResponse](c, req).Topics[0].ErrorCode; code != 3 {
+	if code := roundTrip[*kmsg.MetadataResponse](c, req).Topics[0].ErrorCode; code != 3 {
 		t.Errorf("the node does not allow it: code %d", code)
 	}
 	if len(r.node.topics) != 0 {
 		t.Errorf("topics: %v", r.node.topics)
 	}
 	r.node.autoOff = false
-	if rt := ask[*kmsg.MetadataResponse](c, req).Topics[0]; rt.ErrorCode != 0 || len(rt.Partitions) != 1 {
+	if rt := roundTrip[*kmsg.MetadataResponse](c, req).Topics[0]; rt.ErrorCode != 0 || len(rt.Partitions) != 1 {
 		t.Errorf("both allow it: %+v", rt)
 	}
-	if rt := ask[*kmsg.MetadataResponse](c, metadataOf(1, "old-client")).Topics[0]; rt.ErrorCode != 0 || len(rt.Partitions) != 1 {
+	if rt := roundTrip[*kmsg.MetadataResponse](c, metadataOf(1, "old-client")).Topics[0]; rt.ErrorCode != 0 || len(rt.Partitions) != 1 {
 		t.Errorf("clients before v4 always do: %+v", rt)
 	}
 }
@@ -135,7 +135,7 @@ func TestMetadataByID(t *testing.T) {
 		rt.TopicID = id
 		req.Topics = append(req.Topics, rt)
 	}
-	ts := ask[*kmsg.MetadataResponse](c, req).Topics
+	ts := roundTrip[*kmsg.MetadataResponse](c, req).Topics
 	if ts[0].ErrorCode != 0 || *ts[0].Topic != "known" || ts[1].ErrorCode != 100 || ts[1].Topic != nil || ts[2].ErrorCode != 100 {
 		t.Errorf("%+v", ts)
 	}
@@ -150,7 +150,7 @@ func TestTransactionsAreRejectedPermanently(t *testing.T) {
 	for v := int16(1); v <= 6; v++ {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.Version, req.CoordinatorType, req.CoordinatorKey, req.CoordinatorKeys = v, 1, "tx", []string{"tx"}
-		resp := ask[*kmsg.FindCoordinatorResponse](c, req)
+		resp := roundTrip[*kmsg.FindCoordinatorResponse](c, req)
 		code, msg := resp.ErrorCode, resp.ErrorMessage
 		if v >= 4 {
 			code, msg = resp.Coordinators[0].ErrorCode, resp.Coordinators[0].ErrorMessage
@@ -162,11 +162,11 @@ func TestTransactionsAreRejectedPermanently(t *testing.T) {
 	for v := int16(0); v <= 4; v++ {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.Version, req.TransactionalID = v, new("tx")
-		if resp := ask[*kmsg.InitProducerIDResponse](c, req); resp.ErrorCode != 53 || resp.ProducerID != -1 {
+		if resp := roundTrip[*kmsg.InitProducerIDResponse](c, req); resp.ErrorCode != 53 || resp.ProducerID != -1 {
 			t.Errorf("InitProducerId v%d: %+v", v, resp)
 		}
 		req.TransactionalID = new("")
-		if resp := ask[*kmsg.InitProducerIDResponse](c, req); resp.ErrorCode != 42 {
+		if resp := roundTrip[*kmsg.InitProducerIDResponse](c, req); resp.ErrorCode != 42 {
 			t.Errorf("InitProducerId v%d of an empty id: %+v", v, resp)
 		}
 	}
@@ -181,7 +181,7 @@ func TestInitProducerIDGivesANewOneEachTime(t *testing.T) {
 	for v := int16(0); v <= 4; v++ {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.Version, req.ProducerID, req.ProducerEpoch = v, 1, 7
-		resp := ask[*kmsg.InitProducerIDResponse](c, req)
+		resp := roundTrip[*kmsg.InitProducerIDResponse](c, req)
 		if resp.ErrorCode != 0 || seen[resp.ProducerID] || resp.ProducerEpoch != 0 {
 			t.Errorf("v%d: %+v", v, resp)
 		}
@@ -219,7 +219,7 @@ func TestOffsetForLeaderEpoch(t *testing.T) {
 			rp.CurrentLeaderEpoch, rp.LeaderEpoch = e.current, e.requested
 			rt.Partitions = append(rt.Partitions, rp)
 			req.Topics = append(req.Topics, rt)
-			p := ask[*kmsg.OffsetForLeaderEpochResponse](c, req).Topics[0].Partitions[0]
+			p := roundTrip[*kmsg.OffsetForLeaderEpochResponse](c, req).Topics[0].Partitions[0]
 			if p.ErrorCode != e.code || p.LeaderEpoch != e.epoch || p.EndOffset != e.end {
 				t.Errorf("v%d %+v: %+v", v, e, p)
 			}
@@ -260,7 +260,7 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 	}
 	req.ValidateOnly = true
 	codes := func() (out []int16) {
-		for _, rt := range ask[*kmsg.CreateTopicsResponse](c, req).Topics {
+		for _, rt := range roundTrip[*kmsg.CreateTopicsResponse](c, req).Topics {
 			out = append(out, rt.ErrorCode)
 			if (rt.ErrorCode != 0) != (rt.ErrorMessage != nil) {
 				t.Errorf("%s: code %d, message %v", rt.Topic, rt.ErrorCode, rt.ErrorMessage)
@@ -282,7 +282,7 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 	}
 
 	req.Topics = []kmsg.CreateTopicsRequestTopic{topic("b", 2, 1)}
-	made := ask[*kmsg.CreateTopicsResponse](c, req).Topics[0]
+	made := roundTrip[*kmsg.CreateTopicsResponse](c, req).Topics[0]
 	if made.NumPartitions != 2 || made.ReplicationFactor != 1 || made.TopicID == [16]byte{} || len(made.Configs) != 2 {
 		t.Errorf("as made: %+v", made)
 	}
@@ -291,7 +291,7 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 	del.Version = 5
 	del.TopicNames = []string{"a", "a", "unknown"}
 	var got []int16
-	for _, rt := range ask[*kmsg.DeleteTopicsResponse](c, del).Topics {
+	for _, rt := range roundTrip[*kmsg.DeleteTopicsResponse](c, del).Topics {
 		got = append(got, rt.ErrorCode)
 	}
 	if !slices.Equal(got, []int16{0, 3, 3}) {
@@ -306,7 +306,7 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 	both := kmsg.NewDeleteTopicsRequestTopic()
 	both.Topic, both.TopicID = new("default"), made.TopicID
 	del.Topics = append(del.Topics, both)
-	ts := ask[*kmsg.DeleteTopicsResponse](c, del).Topics
+	ts := roundTrip[*kmsg.DeleteTopicsResponse](c, del).Topics
 	if ts[0].ErrorCode != 0 || *ts[0].Topic != "b" || ts[1].ErrorCode != 100 || ts[2].ErrorCode != 100 || ts[3].ErrorCode != 42 {
 		t.Errorf("by id: %+v", ts)
 	}
@@ -344,7 +344,7 @@ func TestCreatePartitions(t *testing.T) {
 	} {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.Version, req.ValidateOnly, req.Topics = 3, e.check, []kmsg.CreatePartitionsRequestTopic{e.topic}
-		if rt := ask[*kmsg.CreatePartitionsResponse](c, req).Topics[0]; rt.ErrorCode != e.code || (e.code != 0) != (rt.ErrorMessage != nil) {
+		if rt := roundTrip[*kmsg.CreatePartitionsResponse](c, req).Topics[0]; rt.ErrorCode != e.code || (e.code != 0) != (rt.ErrorMessage != nil) {
 			t.Errorf("%d: %+v, want code %d", i, rt, e.code)
 		}
 	}
@@ -365,7 +365,7 @@ func TestDescribeConfigs(t *testing.T) {
 		res := kmsg.NewDescribeConfigsRequestResource()
 		res.ResourceType, res.ResourceName, res.ConfigNames = kind, name, names
 		req.Resources = append(req.Resources, res)
-		return ask[*kmsg.DescribeConfigsResponse](c, req).Resources[0]
+		return roundTrip[*kmsg.DescribeConfigsResponse](c, req).Resources[0]
 	}
 	for _, v := range []int16{0, 4} {
 		all := describe(v, 2, "known")
@@ -410,7 +410,7 @@ func TestAlterConfigs(t *testing.T) {
 	}
 	req := kmsg.NewPtrAlterConfigsRequest()
 	req.Resources = append(req.Resources, res)
-	if got := ask[*kmsg.AlterConfigsResponse](c, req).Resources[0]; got.ErrorCode != 0 {
+	if got := roundTrip[*kmsg.AlterConfigsResponse](c, req).Resources[0]; got.ErrorCode != 0 {
 		t.Errorf("%+v", got)
 	}
 	if !r.node.replaced || len(r.node.altered) != 1 || r.node.altered[0].Name != "retention.ms" || *r.node.altered[0].Value != "7" {
@@ -436,7 +436,7 @@ func TestAlterConfigs(t *testing.T) {
 	add(4, "1", broker.ConfigOp{Name: "num.io.threads"})
 	add(8, "1", broker.ConfigOp{Name: "level"})
 	var got []int16
-	for _, ir := range ask[*kmsg.IncrementalAlterConfigsResponse](c, inc).Resources {
+	for _, ir := range roundTrip[*kmsg.IncrementalAlterConfigsResponse](c, inc).Resources {
 		got = append(got, ir.ErrorCode)
 	}
 	if want := []int16{0, 42, 3, 42, 42, 42, 42}; !slices.Equal(got, want) {
@@ -455,7 +455,7 @@ func TestDescribeCluster(t *testing.T) {
 	for kind, code := range map[int8]int16{1: 0, 2: 114, 3: 115} {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.Version, req.EndpointType = 1, kind
-		resp := ask[*kmsg.DescribeClusterResponse](c, req)
+		resp := roundTrip[*kmsg.DescribeClusterResponse](c, req)
 		if resp.ErrorCode != code || resp.ClusterID != "strandline-test-clustr" || (len(resp.Brokers) == 1) != (code == 0) {
 			t.Errorf("endpoint type %d: %+v", kind, resp)
 		}
@@ -473,7 +473,7 @@ func TestDescribeClusterListsOfflineNodes(t *testing.T) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.Version, req.IncludeFencedBrokers = 2, all
 		var got []string
-		for _, b := range ask[*kmsg.DescribeClusterResponse](c, req).Brokers {
+		for _, b := range roundTrip[*kmsg.DescribeClusterResponse](c, req).Brokers {
 			got = append(got, fmt.Sprintf("%d at %s:%d %v", b.NodeID, b.Host, b.Port, b.IsFenced))
 		}
 		want := []string{"1 at localhost:9092 false", "3 at there:9092 false"}
@@ -481,7 +481,7 @@ func TestDescribeClusterListsOfflineNodes(t *testing.T) {
 			want = append(want, "2 at :-1 true")
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("those that are away %v: %q, want %q", all, got, want)
+			t.Errorf("including offline nodes %v: %q, want %q", all, got, want)
 		}
 	}
 }
@@ -496,7 +496,7 @@ func TestMissingTopicDoesNotBlockOthers(t *testing.T) {
 		r.node.bucketHangs = true
 		req := metadataOf(3, "missing", "known", "missing-too")
 		c, before := r.pipe(), time.Now()
-		got := ask[*kmsg.MetadataResponse](c, req).Topics
+		got := roundTrip[*kmsg.MetadataResponse](c, req).Topics
 		if took := time.Since(before); took > 10*time.Second || got[0].ErrorCode != codeLeaderNotAvailable || got[1].ErrorCode != 0 || got[2].ErrorCode != codeLeaderNotAvailable {
 			t.Errorf("after %v: %+v", took, got)
 		}
@@ -524,7 +524,7 @@ func TestDuplicatesAreReportedOnce(t *testing.T) {
 		topics.Topics = append(topics.Topics, kmsg.MetadataRequestTopic{TopicID: id})
 	}
 	topics.AllowAutoTopicCreation = false
-	if got := ask[*kmsg.MetadataResponse](c, topics).Topics; len(got) != 3 {
+	if got := roundTrip[*kmsg.MetadataResponse](c, topics).Topics; len(got) != 3 {
 		t.Errorf("%d topics of 3", len(got))
 	}
 	configs := kmsg.NewPtrDescribeConfigsRequest()
@@ -541,12 +541,12 @@ func TestDuplicatesAreReportedOnce(t *testing.T) {
 		of.ResourceType, of.ResourceName = kmsg.ConfigResourceTypeTopic, []string{"known", "unknown"}[i%2]
 		configs.Resources = append(configs.Resources, of)
 	}
-	committed := ask[*kmsg.OffsetFetchResponse](c, offsets).Groups
+	committed := roundTrip[*kmsg.OffsetFetchResponse](c, offsets).Groups
 	for what, n := range map[string]int{
 		"partitions":      len(committed[0].Topics[0].Partitions) + len(committed[0].Topics[1].Partitions),
-		"settings":        len(ask[*kmsg.DescribeConfigsResponse](c, configs).Resources),
-		"classic groups":  len(ask[*kmsg.DescribeGroupsResponse](c, classic).Groups),
-		"consumer groups": len(ask[*kmsg.ConsumerGroupDescribeResponse](c, consumers).Groups),
+		"settings":        len(roundTrip[*kmsg.DescribeConfigsResponse](c, configs).Resources),
+		"classic groups":  len(roundTrip[*kmsg.DescribeGroupsResponse](c, classic).Groups),
+		"consumer groups": len(roundTrip[*kmsg.ConsumerGroupDescribeResponse](c, consumers).Groups),
 		"offsets":         len(committed),
 	} {
 		if n != 2 {

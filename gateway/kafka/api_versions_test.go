@@ -16,7 +16,7 @@ func TestApiVersionsChecksTheSoftwareName(t *testing.T) {
 	} {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, name, "1.0"
-		if got := ask[*kmsg.ApiVersionsResponse](c, req).ErrorCode; got != code {
+		if got := roundTrip[*kmsg.ApiVersionsResponse](c, req).ErrorCode; got != code {
 			t.Errorf("%q: code %d, want %d", name, got, code)
 		}
 	}
@@ -45,7 +45,7 @@ func TestApiVersionsChecksWhereTheClientIs(t *testing.T) {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 5, "a", "1"
 		req.ClusterID, req.NodeID = w.cluster, w.node
-		if got := ask[*kmsg.ApiVersionsResponse](c, req); got.ErrorCode != w.code || (len(got.ApiKeys) > 0) != (w.code == 0) {
+		if got := roundTrip[*kmsg.ApiVersionsResponse](c, req); got.ErrorCode != w.code || (len(got.ApiKeys) > 0) != (w.code == 0) {
 			t.Errorf("%s: code %d and %d APIs, want code %d", name, got.ErrorCode, len(got.ApiKeys), w.code)
 		}
 	}

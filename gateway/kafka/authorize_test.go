@@ -234,7 +234,7 @@ func TestACLAPIs(t *testing.T) {
 		ResourceType: 2, ResourceName: "known", ResourcePatternType: 4,
 		ACLs: []kmsg.DescribeACLsResponseResourceACL{{Principal: "User:bob", Host: "*", Operation: 5, PermissionType: 3}},
 	}}
-	if got := ask[*kmsg.DescribeACLsResponse](c, aclSample(29)).Resources; !reflect.DeepEqual(got, want) {
+	if got := roundTrip[*kmsg.DescribeACLsResponse](c, aclSample(29)).Resources; !reflect.DeepEqual(got, want) {
 		t.Errorf("described %+v", got)
 	}
 	expectCodes(t, c.do(aclSample(31)), 0, 0, 42) // the filter, its match, the invalid filter
@@ -268,7 +268,7 @@ func TestUnauthorizedTopicsStayHidden(t *testing.T) {
 			t.Errorf("request %d: response %q", i, got)
 		}
 	}
-	if got := ask[*kmsg.ConsumerGroupHeartbeatResponse](c, join).Assignment; got == nil || len(got.Topics) != 1 || got.Topics[0].TopicID != known.ID {
+	if got := roundTrip[*kmsg.ConsumerGroupHeartbeatResponse](c, join).Assignment; got == nil || len(got.Topics) != 1 || got.Topics[0].TopicID != known.ID {
 		t.Errorf("assignment for a pattern: %+v", got)
 	}
 }
@@ -284,11 +284,11 @@ func TestProducerPermissions(t *testing.T) {
 	req.AllowAutoTopicCreation = true
 	expectCodes(t, c.do(req), 29, 0)
 	r.addACLs(rule(access.Allow, onCluster(access.Create), ""))
-	if got := ask[*kmsg.MetadataResponse](c, req).Topics[0]; got.ErrorCode != 0 || got.AuthorizedOperations != 1<<access.Write|1<<access.Describe {
+	if got := roundTrip[*kmsg.MetadataResponse](c, req).Topics[0]; got.ErrorCode != 0 || got.AuthorizedOperations != 1<<access.Write|1<<access.Describe {
 		t.Errorf("auto-created topic: %+v", got)
 	}
 	create := &kmsg.CreateTopicsRequest{Version: 7, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "other", NumPartitions: 1, ReplicationFactor: 1}}}
-	if got := ask[*kmsg.CreateTopicsResponse](c, create).Topics[0]; got.ErrorCode != 0 || got.ConfigErrorCode != 29 || len(got.Configs) > 0 {
+	if got := roundTrip[*kmsg.CreateTopicsResponse](c, create).Topics[0]; got.ErrorCode != 0 || got.ConfigErrorCode != 29 || len(got.Configs) > 0 {
 		t.Errorf("topic created without DescribeConfigs: %+v", got)
 	}
 }

@@ -176,8 +176,8 @@ func isTimeout(err error) bool {
 	return ok && ne.Timeout()
 }
 
-// ask is do with the type of the response.
-func ask[R kmsg.Response](c *client, req kmsg.Request) R {
+// roundTrip is do with a typed response.
+func roundTrip[R kmsg.Response](c *client, req kmsg.Request) R {
 	c.t.Helper()
 	resp, ok := c.do(req).(R)
 	if !ok {

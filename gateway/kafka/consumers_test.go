@@ -34,7 +34,7 @@ func TestConsumersOverTheWire(t *testing.T) {
 		beat := func(req *kmsg.ConsumerGroupHeartbeatRequest, code int16, want ...int32) *kmsg.ConsumerGroupHeartbeatResponse {
 			t.Helper()
 			req.Version = v
-			got := ask[*kmsg.ConsumerGroupHeartbeatResponse](c, req)
+			got := roundTrip[*kmsg.ConsumerGroupHeartbeatResponse](c, req)
 			if got.ErrorCode != code || (code != 0) != (got.ErrorMessage != nil) {
 				t.Fatalf("v%d: %+v, want code %d", v, got, code)
 			}
@@ -70,7 +70,7 @@ func TestConsumersOverTheWire(t *testing.T) {
 		quiet := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		quiet.Group, quiet.MemberID, quiet.MemberEpoch = "g", "b", 2
 		if got := beat(quiet, 0); got.Assignment != nil {
-			t.Fatalf("v%d: told what it knows: %+v", v, got.Assignment)
+			t.Fatalf("v%d: an unchanged assignment was sent again: %+v", v, got.Assignment)
 		}
 		beat(heartbeatRequest("g", "b", 7), 110)
 		beat(heartbeatRequest("g", "c", 2), 25)
@@ -91,7 +91,7 @@ func describeConsumers(t *testing.T, c *client, v int16, topic tiers.TopicID, a 
 	t.Helper()
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
 	req.Version, req.Groups = v, []string{"g", "none"}
-	got := ask[*kmsg.ConsumerGroupDescribeResponse](c, req)
+	got := roundTrip[*kmsg.ConsumerGroupDescribeResponse](c, req)
 	if len(got.Groups) != 2 || got.Groups[1].ErrorCode != codeGroupNotFound {
 		t.Fatalf("v%d: %+v", v, got)
 	}
@@ -130,18 +130,18 @@ func TestBothProtocols(t *testing.T) {
 			t.Errorf("%s: code %d, want %d", what, got, want)
 		}
 	}
-	code("the newer protocol in a classic group", ask[*kmsg.ConsumerGroupHeartbeatResponse](c, heartbeatRequest("live", "n", 0)).ErrorCode, 69)
+	code("the newer protocol in a classic group", roundTrip[*kmsg.ConsumerGroupHeartbeatResponse](c, heartbeatRequest("live", "n", 0)).ErrorCode, 69)
 	join := joinRequest("live-too")
 	join.Version = 3
-	code("the classic protocol in a newer group", ask[*kmsg.JoinGroupResponse](c, join).ErrorCode, 23)
+	code("the classic protocol in a newer group", roundTrip[*kmsg.JoinGroupResponse](c, join).ErrorCode, 23)
 	beat := kmsg.NewPtrHeartbeatRequest()
 	beat.Group, beat.MemberID, beat.Generation = "live-too", "n", 1
-	code("a classic heartbeat of a newer member", ask[*kmsg.HeartbeatResponse](c, beat).ErrorCode, 25)
+	code("a classic heartbeat of a newer member", roundTrip[*kmsg.HeartbeatResponse](c, beat).ErrorCode, 25)
 
 	for _, version := range []int16{5, 6} {
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Version, describe.Groups = version, []string{"live-too"}
-		g := ask[*kmsg.DescribeGroupsResponse](c, describe).Groups[0]
+		g := roundTrip[*kmsg.DescribeGroupsResponse](c, describe).Groups[0]
 		code("describe as a classic group", g.ErrorCode, map[int16]int16{5: 0, 6: 69}[version])
 		if g.State != "Dead" {
 			t.Errorf("v%d: %s", version, g.State)
@@ -150,21 +150,21 @@ func TestBothProtocols(t *testing.T) {
 	for kind, want := range map[string]string{"Consumer": "live-too", "classic": "live"} {
 		list := kmsg.NewPtrListGroupsRequest()
 		list.Version, list.TypesFilter = 5, []string{kind}
-		gs := ask[*kmsg.ListGroupsResponse](c, list).Groups
+		gs := roundTrip[*kmsg.ListGroupsResponse](c, list).Groups
 		if len(gs) != 1 || gs[0].Group != want || gs[0].GroupState != "Stable" || gs[0].ProtocolType != "consumer" {
 			t.Errorf("of type %s: %+v", kind, gs)
 		}
 	}
-	forget := kmsg.NewPtrDeleteGroupsRequest()
-	forget.Groups = []string{"live-too"}
-	code("delete with members", ask[*kmsg.DeleteGroupsResponse](c, forget).Groups[0].ErrorCode, 68)
-	code("leave", ask[*kmsg.ConsumerGroupHeartbeatResponse](c, heartbeatRequest("live-too", "n", -1)).ErrorCode, 0)
+	deletion := kmsg.NewPtrDeleteGroupsRequest()
+	deletion.Groups = []string{"live-too"}
+	code("delete with members", roundTrip[*kmsg.DeleteGroupsResponse](c, deletion).Groups[0].ErrorCode, 68)
+	code("leave", roundTrip[*kmsg.ConsumerGroupHeartbeatResponse](c, heartbeatRequest("live-too", "n", -1)).ErrorCode, 0)
 	gone := kmsg.NewPtrConsumerGroupDescribeRequest()
 	gone.Groups = []string{"live-too"}
-	if g := ask[*kmsg.ConsumerGroupDescribeResponse](c, gone).Groups[0]; g.ErrorCode != 0 || g.State != "Empty" || len(g.Members) != 0 {
+	if g := roundTrip[*kmsg.ConsumerGroupDescribeResponse](c, gone).Groups[0]; g.ErrorCode != 0 || g.State != "Empty" || len(g.Members) != 0 {
 		t.Errorf("once it is empty: %+v", g)
 	}
-	code("the classic protocol once it is empty", ask[*kmsg.JoinGroupResponse](c, join).ErrorCode, 0)
+	code("the classic protocol once it is empty", roundTrip[*kmsg.JoinGroupResponse](c, join).ErrorCode, 0)
 }
 
 // TestConsumersOffsets: members commit and fetch in their epoch, others not at all.
@@ -184,14 +184,14 @@ func TestConsumersOffsets(t *testing.T) {
 	} {
 		commit := commitRequest(9, commitPart(0, 5, -1, ""))
 		commit.Group, commit.MemberID, commit.Generation = "live-too", x.member, x.epoch
-		if got := ask[*kmsg.OffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode; got != x.commit {
+		if got := roundTrip[*kmsg.OffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode; got != x.commit {
 			t.Errorf("commit of %q in %d: code %d, want %d", x.member, x.epoch, got, x.commit)
 		}
 		fetch := kmsg.NewPtrOffsetFetchRequest()
 		g := kmsg.NewOffsetFetchRequestGroup()
 		g.Group, g.MemberID, g.MemberEpoch = "live-too", &x.member, x.epoch
 		fetch.Version, fetch.Groups = 9, []kmsg.OffsetFetchRequestGroup{g}
-		if got := ask[*kmsg.OffsetFetchResponse](c, fetch).Groups[0]; got.ErrorCode != x.fetch || got.ErrorCode == 0 && got.Topics[0].Partitions[0].Offset != 5 {
+		if got := roundTrip[*kmsg.OffsetFetchResponse](c, fetch).Groups[0]; got.ErrorCode != x.fetch || got.ErrorCode == 0 && got.Topics[0].Partitions[0].Offset != 5 {
 			t.Errorf("fetch of %q in %d: %+v, want %d", x.member, x.epoch, got, x.fetch)
 		}
 	}
@@ -199,7 +199,7 @@ func TestConsumersOffsets(t *testing.T) {
 	g := kmsg.NewOffsetFetchRequestGroup()
 	g.Group = "live-too"
 	fetch.Version, fetch.Groups = 9, []kmsg.OffsetFetchRequestGroup{g}
-	if got := ask[*kmsg.OffsetFetchResponse](c, fetch).Groups[0]; got.ErrorCode != 0 || len(got.Topics) != 1 {
+	if got := roundTrip[*kmsg.OffsetFetchResponse](c, fetch).Groups[0]; got.ErrorCode != 0 || len(got.Topics) != 1 {
 		t.Errorf("a tool that is no member: %+v", got)
 	}
 }

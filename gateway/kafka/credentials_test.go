@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// TestCredentialsFromAClient: franz-go makes a user, who may then log in with the
-// mechanism that it was made for and with PLAIN, and takes it away again.
+// TestCredentialsFromAClient: franz-go creates a user, who can log in with the credential's
+// mechanism and with PLAIN, and then deletes the user.
 func TestCredentialsFromAClient(t *testing.T) {
 	r := newLocked(t, Limits{})
 	defer r.stop()
@@ -72,8 +72,8 @@ func upsert(name string, mechanism int8, size int) kmsg.AlterUserSCRAMCredential
 	return u
 }
 
-// TestStrangersChangeNoUsers on a listener without authentication.
-func TestStrangersChangeNoUsers(t *testing.T) {
+// TestAnonymousClientsCannotChangeUsers on a listener without authentication.
+func TestAnonymousClientsCannotChangeUsers(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	r.user("ana")
@@ -82,12 +82,12 @@ func TestStrangersChangeNoUsers(t *testing.T) {
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	req.Upsertions = append(req.Upsertions, upsert("eve", 1, 32))
 	req.Deletions = []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "ana", Mechanism: 1}}
-	for _, res := range ask[*kmsg.AlterUserSCRAMCredentialsResponse](c, req).Results {
+	for _, res := range roundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](c, req).Results {
 		if res.ErrorCode != 31 {
 			t.Errorf("%+v", res)
 		}
 	}
-	if d := ask[*kmsg.DescribeUserSCRAMCredentialsResponse](c, kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()); d.ErrorCode != 31 || len(d.Results) != 0 {
+	if d := roundTrip[*kmsg.DescribeUserSCRAMCredentialsResponse](c, kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()); d.ErrorCode != 31 || len(d.Results) != 0 {
 		t.Errorf("%+v", d)
 	}
 	us, err := r.srv.users.List(t.Context())
@@ -109,18 +109,18 @@ func TestCredentialsThatAreNone(t *testing.T) {
 	req.Upsertions = append(req.Upsertions, upsert("both", 1, 32), upsert("both", 2, 64), upsert("twice", 1, 32), upsert("twice", 1, 32), upsert("short", 2, 32),
 		upsert("none", 1, 0), upsert("", 1, 32), upsert("a b", 1, 32), upsert("third", 3, 32), weak)
 	want := map[string]int16{"both": 0, "twice": 92, "short": 93, "none": 93, "": 93, "a b": 93, "third": 33, "weak": 93}
-	for _, res := range ask[*kmsg.AlterUserSCRAMCredentialsResponse](c, req).Results {
+	for _, res := range roundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](c, req).Results {
 		if code, ok := want[res.User]; !ok || res.ErrorCode != code {
 			t.Errorf("%q: code %d, want %d", res.User, res.ErrorCode, code)
 		}
 		delete(want, res.User)
 	}
 	if len(want) != 0 {
-		t.Errorf("no answer for %v", want)
+		t.Errorf("no response for %v", want)
 	}
 	d := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
 	d.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ana"}, {Name: "both"}, {Name: "ana"}, {Name: "weak"}}
-	got := ask[*kmsg.DescribeUserSCRAMCredentialsResponse](c, d).Results
+	got := roundTrip[*kmsg.DescribeUserSCRAMCredentialsResponse](c, d).Results
 	if len(got) != 3 || got[0].ErrorCode != 92 || got[1].ErrorCode != 0 || len(got[1].CredentialInfos) != 2 || got[2].ErrorCode != 91 {
 		t.Errorf("%+v", got)
 	}

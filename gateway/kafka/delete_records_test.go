@@ -37,7 +37,7 @@ func TestDeleteRecords(t *testing.T) {
 	for i := range int32(7) {
 		r.node.log(t, "known", i).fill(t, 5, 10)
 	}
-	r.node.log(t, "known", 4).err = tiers.E(tiers.RemoteUnavailable, "remember", "bucket", "away")
+	r.node.log(t, "known", 4).err = tiers.E(tiers.RemoteUnavailable, "remember", "bucket", "unavailable")
 	r.node.offline[tiers.TopicPartition{Topic: "known", Partition: 5}] = tiers.E(tiers.StorageFailed, "find", "known", "offline")
 	r.node.offline[tiers.TopicPartition{Topic: "known", Partition: 6}] = tiers.E(tiers.NotLeader, "find", "known", "opening")
 	c := r.pipe()
@@ -49,7 +49,7 @@ func TestDeleteRecords(t *testing.T) {
 	check := func(what string, req *kmsg.DeleteRecordsRequest, want ...got) {
 		t.Helper()
 		i := 0
-		for _, rt := range ask[*kmsg.DeleteRecordsResponse](c, req).Topics {
+		for _, rt := range roundTrip[*kmsg.DeleteRecordsResponse](c, req).Topics {
 			for _, rp := range rt.Partitions {
 				if g := (got{rp.ErrorCode, rp.LowWatermark}); g != want[i] {
 					t.Errorf("%s: %s-%d: %+v, want %+v", what, rt.Topic, rp.Partition, g, want[i])
@@ -58,14 +58,14 @@ func TestDeleteRecords(t *testing.T) {
 			}
 		}
 		if i != len(want) {
-			t.Errorf("%s: %d answers, want %d", what, i, len(want))
+			t.Errorf("%s: %d responses, want %d", what, i, len(want))
 		}
 	}
 	check("the first time", deleteRecords(5000, below("known", 3, -1, 6, -2, 1, 1, 1, 1), below("unknown", 1)),
 		got{0, 3}, got{0, 5}, got{1, -1}, got{1, -1}, got{56, -1}, got{56, -1}, got{6, -1}, got{3, -1}, got{3, -1})
 	check("lower and to the end", deleteRecords(5000, below("known", 2, 5)), got{0, 3}, got{0, 5})
 	if v := r.node.log(t, "known", 2).View(); v.LogStart != 0 {
-		t.Errorf("a refusal moved the log start to %d", v.LogStart)
+		t.Errorf("a rejection moved the log start to %d", v.LogStart)
 	}
 	check("named twice", deleteRecords(5000, below("known", 4), below("known", 5, 5)), got{42, -1}, got{42, -1}, got{0, 5})
 	if v := r.node.log(t, "known", 0).View(); v.LogStart != 3 {
@@ -98,7 +98,7 @@ func TestDeleteRecordsRunsBesideItself(t *testing.T) {
 	}
 	c := r.pipe()
 	defer c.nc.Close()
-	for _, rp := range ask[*kmsg.DeleteRecordsResponse](c, deleteRecords(30_000, below("known", 1, 2, 3))).Topics[0].Partitions {
+	for _, rp := range roundTrip[*kmsg.DeleteRecordsResponse](c, deleteRecords(30_000, below("known", 1, 2, 3))).Topics[0].Partitions {
 		if rp.ErrorCode != 0 || rp.LowWatermark != int64(rp.Partition)+1 {
 			t.Errorf("%+v", rp)
 		}
@@ -111,7 +111,7 @@ func TestDeleteRecordsRunsBesideItself(t *testing.T) {
 	}
 	slow.err = tiers.E(tiers.TimedOut, "delete records", "fake", "the outcome is unknown")
 	r.node.log(t, "known", 0).onDelete = nil
-	ps := ask[*kmsg.DeleteRecordsResponse](c, deleteRecords(9000, below("known", 4, 5))).Topics[0].Partitions
+	ps := roundTrip[*kmsg.DeleteRecordsResponse](c, deleteRecords(9000, below("known", 4, 5))).Topics[0].Partitions
 	if ps[0].ErrorCode != 0 || ps[0].LowWatermark != 4 || ps[1].ErrorCode != 7 || ps[1].LowWatermark != -1 {
 		t.Errorf("%+v", ps)
 	}
@@ -126,7 +126,7 @@ func TestPanicOfOneTrim(t *testing.T) {
 	r.node.log(t, "known", 1).fill(t, 3, 10)
 	c := r.pipe()
 	defer c.nc.Close()
-	got := ask[*kmsg.DeleteRecordsResponse](c, deleteRecords(5000, below("known", 1, 1))).Topics[0].Partitions
+	got := roundTrip[*kmsg.DeleteRecordsResponse](c, deleteRecords(5000, below("known", 1, 1))).Topics[0].Partitions
 	if got[0].ErrorCode != codeUnknown || got[0].LowWatermark != -1 || got[1].ErrorCode != 0 {
 		t.Errorf("%+v", got)
 	}

@@ -21,7 +21,7 @@ func describe(c *client, limit int32, at *kmsg.DescribeTopicPartitionsRequestCur
 		rt.Topic = name
 		req.Topics = append(req.Topics, rt)
 	}
-	return ask[*kmsg.DescribeTopicPartitionsResponse](c, req)
+	return roundTrip[*kmsg.DescribeTopicPartitionsResponse](c, req)
 }
 
 // outline is a response in short: topics with their codes and partitions, and the cursor.
@@ -89,7 +89,7 @@ func TestDescribeTopicPartitionsIsMetadata(t *testing.T) {
 	r.node.offline[tiers.TopicPartition{Topic: "known", Partition: 1}] = tiers.E(tiers.StorageFailed, "owner", "known-1", "the disk failed")
 	meta := metadataOf(12, "known")
 	meta.IncludeTopicAuthorizedOperations = true
-	m, d := ask[*kmsg.MetadataResponse](c, meta).Topics[0], describe(c, 9, nil, "known").Topics[0]
+	m, d := roundTrip[*kmsg.MetadataResponse](c, meta).Topics[0], describe(c, 9, nil, "known").Topics[0]
 	if m.TopicID != d.TopicID || m.AuthorizedOperations != d.AuthorizedOperations || len(d.Partitions) != len(m.Partitions) {
 		t.Fatalf("%+v, want %+v", d, m)
 	}
@@ -119,7 +119,7 @@ func TestDescribeTopicPartitionsChangesNothing(t *testing.T) {
 	all := metadataOf(12)
 	all.Topics = nil
 	var names []string
-	for _, topic := range ask[*kmsg.MetadataResponse](c, all).Topics {
+	for _, topic := range roundTrip[*kmsg.MetadataResponse](c, all).Topics {
 		names = append(names, *topic.Topic)
 	}
 	if !slices.Equal(names, []string{"a", "b", "c"}) {

@@ -41,7 +41,7 @@ func TestElectLeaders(t *testing.T) {
 			rt.Topic, rt.Partitions = "known", []int32{0, 1, 2, 3, 4, 5}
 			req.Topics = append(req.Topics, rt)
 		}
-		resp := ask[*kmsg.ElectLeadersResponse](c, req)
+		resp := roundTrip[*kmsg.ElectLeadersResponse](c, req)
 		var b strings.Builder
 		fmt.Fprint(&b, resp.ErrorCode)
 		for _, t := range resp.Topics {

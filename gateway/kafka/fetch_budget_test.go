@@ -48,7 +48,7 @@ func TestColdMaxBytesIsOverAllPartitions(t *testing.T) {
 					req := fetchOf(12, parts...)
 					req.MaxBytes, req.MinBytes = int32(batches*size+10), int32(batches*size)
 					got := 0
-					for _, p := range ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
+					for _, p := range roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
 						got += len(p.RecordBatches)
 					}
 					if got != batches*size {
@@ -94,7 +94,7 @@ func TestOneLargeBatchPerFetch(t *testing.T) {
 						req.Topics[0].Partitions[i].PartitionMaxBytes = 1000
 					}
 					whole := 0
-					for i, p := range ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
+					for i, p := range roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
 						switch len(p.RecordBatches) {
 						case 0:
 						case size:
@@ -119,9 +119,9 @@ func TestOneLargeBatchPerFetch(t *testing.T) {
 	}
 }
 
-// TestColdReadsReserveWhatTheyMayGive: reads from the bucket that run together take
+// TestColdReadsReserveTheirResponseSize: reads from the bucket that run together take
 // no more memory than the response may have.
-func TestColdReadsReserveWhatTheyMayGive(t *testing.T) {
+func TestColdReadsReserveTheirResponseSize(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
@@ -134,11 +134,11 @@ func TestColdReadsReserveWhatTheyMayGive(t *testing.T) {
 		req := fetchOf(12, parts...)
 		req.MaxBytes = int32(3 * size)
 		responded := make(chan *kmsg.FetchResponse)
-		go func() { responded <- ask[*kmsg.FetchResponse](c, req) }()
+		go func() { responded <- roundTrip[*kmsg.FetchResponse](c, req) }()
 		synctest.Wait()
 		rest := int64(r.srv.lim.InFlightResponseBytes) - int64(req.MaxBytes)
 		if !r.srv.responses.TryAcquire(rest) {
-			t.Error("more is reserved than the answer may have")
+			t.Error("more is reserved than the response may have")
 		} else {
 			r.srv.responses.Release(rest)
 		}
@@ -164,7 +164,7 @@ func TestSlowBucketReleasesUnusedBudget(t *testing.T) {
 		req.MaxBytes, req.MinBytes, req.MaxWaitMillis = int32(4*size+10), int32(4*size), 1000
 		go func() { time.Sleep(200 * time.Millisecond); close(slow.bucket) }()
 		before := time.Now()
-		for i, p := range ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
+		for i, p := range roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
 			if len(p.RecordBatches) != 2*size {
 				t.Errorf("%d bytes of partition %d", len(p.RecordBatches), i)
 			}

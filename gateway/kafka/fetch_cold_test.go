@@ -27,7 +27,7 @@ func TestSlowBucket(t *testing.T) {
 		defer c.nc.Close()
 		for i := range 3 {
 			before := time.Now()
-			p := part(ask[*kmsg.FetchResponse](c, fetchOf(12, wanted{name: "known"})), 0)
+			p := part(roundTrip[*kmsg.FetchResponse](c, fetchOf(12, wanted{name: "known"})), 0)
 			if waited := time.Since(before); waited < 500*time.Millisecond || waited > 600*time.Millisecond {
 				t.Errorf("fetch %d took %v", i, waited)
 			}
@@ -37,13 +37,13 @@ func TestSlowBucket(t *testing.T) {
 		}
 		go func() { time.Sleep(100 * time.Millisecond); close(bucket) }()
 		before := time.Now()
-		p := part(ask[*kmsg.FetchResponse](c, fetchOf(12, wanted{name: "known"})), 0)
+		p := part(roundTrip[*kmsg.FetchResponse](c, fetchOf(12, wanted{name: "known"})), 0)
 		if len(p.RecordBatches) == 0 || time.Since(before) != 100*time.Millisecond {
 			t.Errorf("%d bytes after %v", len(p.RecordBatches), time.Since(before))
 		}
 		req := fetchOf(12, wanted{name: "known"})
 		req.MaxWaitMillis = 0 // what is in the cache is served even then
-		if p = part(ask[*kmsg.FetchResponse](c, req), 0); len(p.RecordBatches) == 0 {
+		if p = part(roundTrip[*kmsg.FetchResponse](c, req), 0); len(p.RecordBatches) == 0 {
 			t.Error("no records without waiting")
 		}
 		if log.gets != 5 {
@@ -72,7 +72,7 @@ func TestFetchSlowBucketDoesNotBlockOthers(t *testing.T) {
 		req := fetchOf(12, wanted{name: "known"}, wanted{name: "known", index: 1})
 		req.MaxWaitMillis = 20_000
 		before := time.Now()
-		ps := ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions
+		ps := roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions
 		if waited := time.Since(before); waited != coldGrace {
 			t.Errorf("took %v, want %v", waited, coldGrace)
 		}
@@ -80,7 +80,7 @@ func TestFetchSlowBucketDoesNotBlockOthers(t *testing.T) {
 			t.Errorf("%d and %d bytes", len(ps[0].RecordBatches), len(ps[1].RecordBatches))
 		}
 		close(log.bucket)
-		ps = ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions
+		ps = roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions
 		if len(ps[0].RecordBatches) == 0 || len(ps[1].RecordBatches) == 0 {
 			t.Errorf("then: %d and %d bytes", len(ps[0].RecordBatches), len(ps[1].RecordBatches))
 		}
@@ -103,7 +103,7 @@ func TestFetchAbandonedReadGivesItsMemoryBack(t *testing.T) {
 		log.change(func(v *partition.View) { v.LocalLogStart = 2 })
 		c := r.pipe()
 		before := time.Now()
-		p := part(ask[*kmsg.FetchResponse](c, fetchOf(12, wanted{name: "known"})), 0)
+		p := part(roundTrip[*kmsg.FetchResponse](c, fetchOf(12, wanted{name: "known"})), 0)
 		if p.ErrorCode != 0 || len(p.RecordBatches) != 0 || time.Since(before) != 500*time.Millisecond+coldGrace {
 			t.Errorf("after %v: %+v", time.Since(before), p)
 		}
@@ -125,7 +125,7 @@ func TestPanicBesideAFetch(t *testing.T) {
 		defer c.nc.Close()
 		req := fetchOf(12, parts...)
 		req.MinBytes = int32(10 * size)
-		if got := ask[*kmsg.FetchResponse](c, req); part(got, 0).ErrorCode != codeUnknown || len(got.Topics[0].Partitions[1].RecordBatches) == 0 {
+		if got := roundTrip[*kmsg.FetchResponse](c, req); part(got, 0).ErrorCode != codeUnknown || len(got.Topics[0].Partitions[1].RecordBatches) == 0 {
 			t.Errorf("%+v", got)
 		}
 		c.nc.Close()

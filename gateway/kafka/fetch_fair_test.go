@@ -35,7 +35,7 @@ func TestFetchColdPartitionsTakeTurns(t *testing.T) {
 		req.MaxWaitMillis, req.MinBytes = 5_000, 1<<20
 		go func() { time.Sleep(time.Second); close(open) }()
 		got := 0
-		for _, p := range ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
+		for _, p := range roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
 			if len(p.RecordBatches) > 0 {
 				got++
 			}

@@ -43,7 +43,7 @@ func TestHungBucketDoesNotStarveOthers(t *testing.T) {
 							req.Topics[i].Partitions[k].PartitionMaxBytes = 1 << 20
 						}
 					}
-					ask[*kmsg.FetchResponse](c, req)
+					roundTrip[*kmsg.FetchResponse](c, req)
 				}
 			}()
 		}
@@ -54,7 +54,7 @@ func TestHungBucketDoesNotStarveOthers(t *testing.T) {
 			req := fetchOf(12, wanted{name: "known", index: 4})
 			req.MaxWaitMillis = 500
 			before := time.Now()
-			p := part(ask[*kmsg.FetchResponse](hot, req), 0)
+			p := part(roundTrip[*kmsg.FetchResponse](hot, req), 0)
 			if len(p.RecordBatches) == 0 || time.Since(before) > 100*time.Millisecond {
 				t.Errorf("fetch %d: code %d, %d bytes after %v", i, p.ErrorCode, len(p.RecordBatches), time.Since(before))
 			}

@@ -48,7 +48,7 @@ func TestRows1and2NotAFrame(t *testing.T) {
 			}
 			r.stop()
 			if n := strings.Count(r.logs.String(), "[WARN]"); n != 1 || !strings.Contains(r.logs.String(), c.wantText) {
-				t.Errorf("%d lines that should say %q: %s", n, c.wantText, r.logs)
+				t.Errorf("%d lines that should contain %q: %s", n, c.wantText, r.logs)
 			}
 			if n := counted(t, r.srv.metrics.protocol.WithLabelValues(c.reason)); n != 3 {
 				t.Errorf("strandline_protocol_errors_total{reason=%q} is %v, want 3", c.reason, n)
@@ -99,14 +99,14 @@ func TestRow3Slowloris(t *testing.T) {
 		defer good.nc.Close()
 		_, _ = started.nc.Write([]byte{0, 0, 0, 100, 0, 3, 0, 1, 0, 0, 0, 1})
 		time.Sleep(9 * time.Second)
-		ask[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
+		roundTrip[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if open(silent) || open(started) {
 			t.Error("a connection that gets nowhere is open after 11 s")
 		}
 		time.Sleep(9 * time.Minute)
-		ask[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
+		roundTrip[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
 		time.Sleep(10*time.Minute + time.Second)
 		synctest.Wait()
 		if open(good) {
@@ -351,7 +351,7 @@ func TestRow5VarintsWithoutEnd(t *testing.T) {
 		go func() { _, _ = c.nc.Write(b) }()
 		c.closed()
 		c = r.pipe()
-		ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
+		roundTrip[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
 		c.nc.Close()
 	}
 }

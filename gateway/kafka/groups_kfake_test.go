@@ -42,7 +42,7 @@ func (s *side) join(t testing.TB) string {
 	m := &wireMember{c: s.dial(t)}
 	req := joinRequest(s.group)
 	req.Version = 7
-	first := ask[*kmsg.JoinGroupResponse](m.c, req)
+	first := roundTrip[*kmsg.JoinGroupResponse](m.c, req)
 	req.MemberID = first.MemberID
 	s.members = append(s.members, m)
 	out := fmt.Sprintln(first.ErrorCode)
@@ -53,7 +53,7 @@ func (s *side) join(t testing.TB) string {
 		beat := kmsg.NewPtrHeartbeatRequest()
 		beat.Version, beat.Group, beat.MemberID, beat.Generation = 3, s.group, o.id, o.generation
 		for code := int16(0); code != 27; { // it may take a moment until the join has arrived
-			code = ask[*kmsg.HeartbeatResponse](o.c, beat).ErrorCode
+			code = roundTrip[*kmsg.HeartbeatResponse](o.c, beat).ErrorCode
 		}
 		again := joinRequest(s.group)
 		again.Version, again.MemberID = 7, o.id
@@ -89,9 +89,9 @@ func (s *side) sync() string {
 	return out
 }
 
-// ask sends a request with a possibly wrong member identity, and describes the response.
+// probe sends a request with a possibly wrong member identity, and describes the response.
 func (s *side) probe(c *client, what, who int, generation int32) string {
-	id, is := "somebody", int32(1)
+	id, is := "unknown", int32(1)
 	if who < len(s.members) {
 		id, is = s.members[who].id, s.members[who].generation
 	}
@@ -100,19 +100,19 @@ func (s *side) probe(c *client, what, who int, generation int32) string {
 	case 0:
 		r := kmsg.NewPtrHeartbeatRequest()
 		r.Version, r.Group, r.MemberID, r.Generation = 3, s.group, id, is
-		return fmt.Sprint("heartbeat ", ask[*kmsg.HeartbeatResponse](c, r).ErrorCode)
+		return fmt.Sprint("heartbeat ", roundTrip[*kmsg.HeartbeatResponse](c, r).ErrorCode)
 	case 1:
 		r := commitRequest(7, commitPart(0, 5, -1, ""))
 		r.Group, r.MemberID, r.Generation = s.group, id, is
-		return fmt.Sprint("commit ", ask[*kmsg.OffsetCommitResponse](c, r).Topics[0].Partitions[0].ErrorCode)
+		return fmt.Sprint("commit ", roundTrip[*kmsg.OffsetCommitResponse](c, r).Topics[0].Partitions[0].ErrorCode)
 	case 2:
 		r := commitRequest(7, commitPart(0, 6, -1, ""))
 		r.Group = s.group
-		return fmt.Sprint("commit by hand ", ask[*kmsg.OffsetCommitResponse](c, r).Topics[0].Partitions[0].ErrorCode)
+		return fmt.Sprint("commit by hand ", roundTrip[*kmsg.OffsetCommitResponse](c, r).Topics[0].Partitions[0].ErrorCode)
 	case 3:
 		r := kmsg.NewPtrSyncGroupRequest()
 		r.Version, r.Group, r.MemberID, r.Generation = 4, s.group, id, is
-		got := ask[*kmsg.SyncGroupResponse](c, r)
+		got := roundTrip[*kmsg.SyncGroupResponse](c, r)
 		return fmt.Sprint("sync ", got.ErrorCode, string(got.MemberAssignment))
 	case 4:
 		r := kmsg.NewPtrOffsetDeleteRequest()
@@ -120,7 +120,7 @@ func (s *side) probe(c *client, what, who int, generation int32) string {
 		for _, name := range []string{"known", "other"} {
 			r.Topics = append(r.Topics, kmsg.OffsetDeleteRequestTopic{Topic: name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}})
 		}
-		got := ask[*kmsg.OffsetDeleteResponse](c, r)
+		got := roundTrip[*kmsg.OffsetDeleteResponse](c, r)
 		out := fmt.Sprint("delete offsets ", got.ErrorCode)
 		for _, rt := range got.Topics {
 			out += fmt.Sprint(" ", rt.Partitions[0].ErrorCode)
@@ -129,12 +129,12 @@ func (s *side) probe(c *client, what, who int, generation int32) string {
 	case 5:
 		r := kmsg.NewPtrDescribeGroupsRequest()
 		r.Version, r.Groups = 5, []string{s.group}
-		got := ask[*kmsg.DescribeGroupsResponse](c, r).Groups[0]
+		got := roundTrip[*kmsg.DescribeGroupsResponse](c, r).Groups[0]
 		return fmt.Sprint("describe ", got.ErrorCode, got.State, got.ProtocolType, got.Protocol, len(got.Members))
 	case 6:
 		r := kmsg.NewPtrDeleteGroupsRequest()
 		r.Groups = []string{s.group}
-		return fmt.Sprint("delete ", ask[*kmsg.DeleteGroupsResponse](c, r).Groups[0].ErrorCode)
+		return fmt.Sprint("delete ", roundTrip[*kmsg.DeleteGroupsResponse](c, r).Groups[0].ErrorCode)
 	}
 	return ""
 }
@@ -145,7 +145,7 @@ func (s *side) leave() string {
 	for _, m := range slices.Backward(s.members) {
 		r := kmsg.NewPtrLeaveGroupRequest()
 		r.Version, r.Group, r.Members = 3, s.group, []kmsg.LeaveGroupRequestMember{{MemberID: m.id}}
-		got := ask[*kmsg.LeaveGroupResponse](m.c, r)
+		got := roundTrip[*kmsg.LeaveGroupResponse](m.c, r)
 		out += fmt.Sprintln(got.ErrorCode, got.Members[0].ErrorCode)
 		_ = m.c.nc.Close() // no further requests follow
 	}
@@ -196,7 +196,7 @@ func TestGroupsRespondAsKfakeDoes(t *testing.T) {
 				both(func(_ int, s *side) string { return s.leave() })
 			case step > 4 && (step < 11 || len(sides[0].members) > 0):
 				if step == 6 && len(sides[0].members) == 0 {
-					continue // ours is Kafka's UNKNOWN_MEMBER_ID, kfake says ILLEGAL_GENERATION
+					continue // ours is Kafka's UNKNOWN_MEMBER_ID, kfake returns ILLEGAL_GENERATION
 				}
 				who, generation := rapid.IntRange(0, 3).Draw(rt, "who"), int32(rapid.IntRange(-1, 1).Draw(rt, "generation"))
 				both(func(i int, s *side) string { return s.probe(cs[i], step-5, who, generation) })

@@ -120,13 +120,13 @@ func TestGroupOverTheWire(t *testing.T) {
 			defer c.nc.Close()
 			join := joinRequest("g")
 			join.Version = v
-			got := ask[*kmsg.JoinGroupResponse](c, join)
+			got := roundTrip[*kmsg.JoinGroupResponse](c, join)
 			if v >= 4 {
 				if got.ErrorCode != 79 || !strings.HasPrefix(got.MemberID, "test-") {
 					t.Fatalf("without an id: %+v", got)
 				}
 				join.MemberID = got.MemberID
-				got = ask[*kmsg.JoinGroupResponse](c, join)
+				got = roundTrip[*kmsg.JoinGroupResponse](c, join)
 			}
 			if got.ErrorCode != 0 || got.Generation != 1 || got.LeaderID != got.MemberID || *got.Protocol != "range" || len(got.Members) != 1 ||
 				string(got.Members[0].ProtocolMetadata) != string(subscribed("known")) {
@@ -139,25 +139,25 @@ func TestGroupOverTheWire(t *testing.T) {
 			if v >= 5 {
 				sync.ProtocolType, sync.Protocol = new("consumer"), new("range")
 			}
-			if s := ask[*kmsg.SyncGroupResponse](c, sync); s.ErrorCode != 0 || string(s.MemberAssignment) != "all" {
+			if s := roundTrip[*kmsg.SyncGroupResponse](c, sync); s.ErrorCode != 0 || string(s.MemberAssignment) != "all" {
 				t.Fatalf("synced: %+v", s)
 			}
 			beat := kmsg.NewPtrHeartbeatRequest()
 			beat.Version, beat.Group, beat.MemberID, beat.Generation = min(v, 4), "g", id, 1
-			if code := ask[*kmsg.HeartbeatResponse](c, beat).ErrorCode; code != 0 {
+			if code := roundTrip[*kmsg.HeartbeatResponse](c, beat).ErrorCode; code != 0 {
 				t.Errorf("heartbeat: %d", code)
 			}
 			commit := commitRequest(max(v, 1), commitPart(0, 7, -1, ""))
 			for generation, want := range map[int32]int16{1: 0, 0: 22, -1: 22} {
 				commit.MemberID, commit.Generation = id, generation
-				if code := ask[*kmsg.OffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode; code != want {
+				if code := roundTrip[*kmsg.OffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode; code != want {
 					t.Errorf("commit in generation %d: %d, want %d", generation, code, want)
 				}
 			}
 			leave := kmsg.NewPtrLeaveGroupRequest()
 			leave.Version, leave.Group, leave.MemberID, leave.Members = min(v, 5), "g", id, []kmsg.LeaveGroupRequestMember{{MemberID: id}}
 			for _, want := range []int16{0, 25} {
-				l := ask[*kmsg.LeaveGroupResponse](c, leave)
+				l := roundTrip[*kmsg.LeaveGroupResponse](c, leave)
 				if len(l.Members) > 0 {
 					l.ErrorCode = l.Members[0].ErrorCode
 				}
@@ -178,10 +178,10 @@ func TestDescribeAndListGroups(t *testing.T) {
 	defer c.nc.Close()
 	c.do(commitRequest(5, commitPart(0, 10, 0, "")))
 	describe := kmsg.NewPtrDescribeGroupsRequest()
-	describe.Groups = []string{"live", "g", "nobody"}
+	describe.Groups = []string{"live", "g", "unknown"}
 	for v := int16(0); v <= 6; v++ {
 		describe.Version = v
-		gs := ask[*kmsg.DescribeGroupsResponse](c, describe).Groups
+		gs := roundTrip[*kmsg.DescribeGroupsResponse](c, describe).Groups
 		live := gs[0]
 		if live.State != "Stable" || live.Protocol != "range" || len(live.Members) != 1 || string(live.Members[0].MemberAssignment) != "assigned" ||
 			live.Members[0].ClientHost != "/10.0.0.1" || gs[1].State != "Empty" || gs[1].ErrorCode != 0 {
@@ -208,7 +208,7 @@ func TestDescribeAndListGroups(t *testing.T) {
 	} {
 		list.StatesFilter, list.TypesFilter = f.states, f.types
 		var got []string
-		for _, g := range ask[*kmsg.ListGroupsResponse](c, list).Groups {
+		for _, g := range roundTrip[*kmsg.ListGroupsResponse](c, list).Groups {
 			got = append(got, g.Group+" "+g.GroupState+" "+g.GroupType)
 		}
 		if strings.Join(got, ",") != f.want {
@@ -217,7 +217,7 @@ func TestDescribeAndListGroups(t *testing.T) {
 	}
 	del := kmsg.NewPtrDeleteGroupsRequest()
 	del.Groups = describe.Groups
-	for i, g := range ask[*kmsg.DeleteGroupsResponse](c, del).Groups {
+	for i, g := range roundTrip[*kmsg.DeleteGroupsResponse](c, del).Groups {
 		if want := []int16{68, 0, 69}[i]; g.ErrorCode != want {
 			t.Errorf("delete %s: %d, want %d", g.Group, g.ErrorCode, want)
 		}

@@ -29,8 +29,8 @@ func (r *rig) secondMember(metadata []byte) (c *client, req *kmsg.JoinGroupReque
 	return c, req, corr
 }
 
-// TestWhoJoinsIsNotIdle: the others may need longer than a connection may be idle.
-func TestWhoJoinsIsNotIdle(t *testing.T) {
+// TestJoiningMemberIsNotIdle: the others may need longer than a connection may be idle.
+func TestJoiningMemberIsNotIdle(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{IdleTimeout: 10 * time.Second, FirstRequestTimeout: time.Second})
 		defer r.stop()
@@ -41,14 +41,14 @@ func TestWhoJoinsIsNotIdle(t *testing.T) {
 			t.Errorf("after %v: %+v", time.Since(before), got)
 		}
 		time.Sleep(9 * time.Second)
-		ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
+		roundTrip[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
 		time.Sleep(11 * time.Second)
 		c.closed()
 	})
 }
 
-// TestWhoJoinsHoldsNoMemory that other requests need: a large group would stop them.
-func TestWhoJoinsHoldsNoMemory(t *testing.T) {
+// TestJoiningMemberHoldsNoMemory that other requests need: a large group would stop them.
+func TestJoiningMemberHoldsNoMemory(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
@@ -111,9 +111,9 @@ func (s heldStore) PutGroup(ctx context.Context, ses control.Session, g control.
 	return s.Store.PutGroup(ctx, ses, g)
 }
 
-// TestWhoLeavesAndHangsUpHasLeft: clients do both at once when they are closed, and the
+// TestLeaveSurvivesDisconnect: clients do both at once when they are closed, and the
 // group may be busy.
-func TestWhoLeavesAndHangsUpHasLeft(t *testing.T) {
+func TestLeaveSurvivesDisconnect(t *testing.T) {
 	classicLeave := kmsg.NewPtrLeaveGroupRequest()
 	classicLeave.Group, classicLeave.MemberID = "live", "m"
 	newerLeave := kmsg.NewPtrConsumerGroupHeartbeatRequest()

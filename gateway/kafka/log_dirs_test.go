@@ -25,7 +25,7 @@ func TestDescribeLogDirs(t *testing.T) {
 			rt.Topic, rt.Partitions = name, []int32{1, 9}
 			req.Topics = append(req.Topics, rt)
 		}
-		resp := ask[*kmsg.DescribeLogDirsResponse](c, req)
+		resp := roundTrip[*kmsg.DescribeLogDirsResponse](c, req)
 		if len(resp.Dirs) != 1 || resp.Dirs[0].Dir != "/data" || resp.Dirs[0].UsableBytes != 1 || resp.Dirs[0].TotalBytes != 2 {
 			t.Fatalf("%+v", resp)
 		}
@@ -53,7 +53,7 @@ func TestDescribeLogDirsShowsTheBucket(t *testing.T) {
 	defer c.nc.Close()
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.Version = 5
-	dirs := ask[*kmsg.DescribeLogDirsResponse](c, req).Dirs
+	dirs := roundTrip[*kmsg.DescribeLogDirsResponse](c, req).Dirs
 	if len(dirs) != 2 || len(dirs[0].Topics[0].Partitions) != 2 || dirs[1].Dir != "s3://logs/one" || dirs[1].TotalBytes != -1 || dirs[1].UsableBytes != -1 {
 		t.Fatalf("%+v", dirs)
 	}
@@ -72,7 +72,7 @@ func TestInternalTopics(t *testing.T) {
 	defer c.nc.Close()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = 12
-	for _, topic := range ask[*kmsg.MetadataResponse](c, req).Topics {
+	for _, topic := range roundTrip[*kmsg.MetadataResponse](c, req).Topics {
 		if topic.IsInternal != (*topic.Topic == "__consumer_offsets") {
 			t.Errorf("%s: internal %v", *topic.Topic, topic.IsInternal)
 		}

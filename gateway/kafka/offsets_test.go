@@ -46,7 +46,7 @@ func TestLookupsWaitForTheBucketTogether(t *testing.T) {
 		}
 		c, before := r.pipe(), time.Now()
 		defer c.nc.Close()
-		for i, p := range ask[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions {
+		for i, p := range roundTrip[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions {
 			if p.ErrorCode != 0 || p.Offset != 0 || p.Partition != int32(i) {
 				t.Errorf("%d: %+v", i, p)
 			}
@@ -72,7 +72,7 @@ func TestListOffsetsSpecialTimestamps(t *testing.T) {
 	want := map[int64]int64{-1: 9, -2: 1, -3: 5, -4: 4, -5: 5, -6: 5}
 	for v := int16(1); v <= 11; v++ {
 		for ts, first := range since {
-			p := ask[*kmsg.ListOffsetsResponse](c, listOf(v, "known", 0, ts)).Topics[0].Partitions[0]
+			p := roundTrip[*kmsg.ListOffsetsResponse](c, listOf(v, "known", 0, ts)).Topics[0].Partitions[0]
 			switch {
 			case v < first && (p.ErrorCode != 35 || p.Offset != -1):
 				t.Errorf("v%d %d: code %d offset %d, want UNSUPPORTED_VERSION", v, ts, p.ErrorCode, p.Offset)
@@ -84,7 +84,7 @@ func TestListOffsetsSpecialTimestamps(t *testing.T) {
 	for _, v := range []int16{1, 2, 11} {
 		req := listOf(v, "known", 0, -1)
 		req.IsolationLevel = 1
-		got := ask[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0].Offset
+		got := roundTrip[*kmsg.ListOffsetsResponse](c, req).Topics[0].Partitions[0].Offset
 		if want := map[int16]int64{1: 9, 2: 7, 11: 7}[v]; got != want {
 			t.Errorf("v%d read_committed: latest is %d, want %d", v, got, want)
 		}
@@ -101,20 +101,20 @@ func TestListOffsets(t *testing.T) {
 	c := r.pipe()
 	defer c.nc.Close()
 
-	p := ask[*kmsg.ListOffsetsResponse](c, listOf(4, "known", 0, 500)).Topics[0].Partitions[0]
+	p := roundTrip[*kmsg.ListOffsetsResponse](c, listOf(4, "known", 0, 500)).Topics[0].Partitions[0]
 	if p.Offset != 0 || p.Timestamp != 1000 {
 		t.Errorf("by time: %+v", p)
 	}
-	p = ask[*kmsg.ListOffsetsResponse](c, listOf(4, "known", 0, 5000)).Topics[0].Partitions[0]
+	p = roundTrip[*kmsg.ListOffsetsResponse](c, listOf(4, "known", 0, 5000)).Topics[0].Partitions[0]
 	if p.ErrorCode != 0 || p.Offset != -1 || p.Timestamp != -1 || p.LeaderEpoch != -1 {
 		t.Errorf("no match: %+v", p)
 	}
 	old := listOf(0, "known", 0, -1)
-	if got := ask[*kmsg.ListOffsetsResponse](c, old).Topics[0].Partitions[0].OldStyleOffsets; !slices.Equal(got, []int64{9, 0}) {
+	if got := roundTrip[*kmsg.ListOffsetsResponse](c, old).Topics[0].Partitions[0].OldStyleOffsets; !slices.Equal(got, []int64{9, 0}) {
 		t.Errorf("v0: %v, want the end and the start", got)
 	}
 	old.Topics[0].Partitions[0].MaxNumOffsets = 1
-	if got := ask[*kmsg.ListOffsetsResponse](c, old).Topics[0].Partitions[0].OldStyleOffsets; !slices.Equal(got, []int64{9}) {
+	if got := roundTrip[*kmsg.ListOffsetsResponse](c, old).Topics[0].Partitions[0].OldStyleOffsets; !slices.Equal(got, []int64{9}) {
 		t.Errorf("v0 of one: %v", got)
 	}
 	for name, req := range map[string]struct {
@@ -135,7 +135,7 @@ func TestListOffsets(t *testing.T) {
 			return r
 		}(), 42},
 	} {
-		for _, rt := range ask[*kmsg.ListOffsetsResponse](c, req.req).Topics {
+		for _, rt := range roundTrip[*kmsg.ListOffsetsResponse](c, req.req).Topics {
 			if p := rt.Partitions[0]; p.ErrorCode != req.code || p.Offset != -1 {
 				t.Errorf("%s: %+v, want code %d", name, p, req.code)
 			}
@@ -174,7 +174,7 @@ func TestOffsetsOfASimpleGroup(t *testing.T) {
 	for v := int16(0); v <= 10; v++ {
 		commit := commitRequest(v, commitPart(0, int64(100+v), 4, "m"), commitPart(7, 1, 0, ""))
 		commit.Topics[0].TopicID = topic.ID
-		response := ask[*kmsg.OffsetCommitResponse](c, commit).Topics[0]
+		response := roundTrip[*kmsg.OffsetCommitResponse](c, commit).Topics[0]
 		if codes := response.Partitions; codes[0].ErrorCode != 0 || codes[1].ErrorCode != 3 || v >= 10 && response.TopicID != topic.ID {
 			t.Errorf("commit v%d: %+v", v, response)
 		}
@@ -184,7 +184,7 @@ func TestOffsetsOfASimpleGroup(t *testing.T) {
 		}
 		for f := int16(0); f <= 10; f++ {
 			req := samples(t, 9, f, topic.ID)[0]
-			resp := ask[*kmsg.OffsetFetchResponse](c, req)
+			resp := roundTrip[*kmsg.OffsetFetchResponse](c, req)
 			var got string
 			for _, rt := range resp.Topics {
 				for _, p := range rt.Partitions {
@@ -226,7 +226,7 @@ func TestOffsetsByTopicID(t *testing.T) {
 	}{{topic.ID, 0}, {tiers.TopicID{9}, 100}, {tiers.TopicID{}, 100}} {
 		commit := commitRequest(10, commitPart(0, 5, -1, ""))
 		commit.Topics[0].TopicID = x.id
-		if got := ask[*kmsg.OffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode; got != x.code {
+		if got := roundTrip[*kmsg.OffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode; got != x.code {
 			t.Errorf("commit for %v: code %d, want %d", x.id, got, x.code)
 		}
 		fetch, g, ft := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup(), kmsg.NewOffsetFetchRequestGroupTopic()
@@ -237,7 +237,7 @@ func TestOffsetsByTopicID(t *testing.T) {
 		if x.code != 0 {
 			want = -1
 		}
-		if got := ask[*kmsg.OffsetFetchResponse](c, fetch).Groups[0].Topics[0].Partitions[0]; got.ErrorCode != x.code || got.Offset != want {
+		if got := roundTrip[*kmsg.OffsetFetchResponse](c, fetch).Groups[0].Topics[0].Partitions[0]; got.ErrorCode != x.code || got.Offset != want {
 			t.Errorf("fetch for %v: %+v, want code %d", x.id, got, x.code)
 		}
 	}
@@ -253,28 +253,28 @@ func TestGroupWithoutAName(t *testing.T) {
 	defer c.nc.Close()
 	commit := commitRequest(9, commitPart(0, 7, -1, ""))
 	commit.Group = ""
-	if code := ask[*kmsg.OffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode; code != 0 {
+	if code := roundTrip[*kmsg.OffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode; code != 0 {
 		t.Errorf("commit: code %d", code)
 	}
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	fetch.Version = 7
-	got := ask[*kmsg.OffsetFetchResponse](c, fetch)
+	got := roundTrip[*kmsg.OffsetFetchResponse](c, fetch)
 	if got.ErrorCode != 0 || len(got.Topics) != 1 || got.Topics[0].Partitions[0].Offset != 7 {
 		t.Errorf("fetch: %+v", got)
 	}
-	forget := kmsg.NewPtrOffsetDeleteRequest()
-	if code := ask[*kmsg.OffsetDeleteResponse](c, forget).ErrorCode; code != codeInvalidGroupID {
+	deletion := kmsg.NewPtrOffsetDeleteRequest()
+	if code := roundTrip[*kmsg.OffsetDeleteResponse](c, deletion).ErrorCode; code != codeInvalidGroupID {
 		t.Errorf("delete offsets: code %d", code)
 	}
-	if code := ask[*kmsg.JoinGroupResponse](c, joinRequest("")).ErrorCode; code != codeInvalidGroupID {
+	if code := roundTrip[*kmsg.JoinGroupResponse](c, joinRequest("")).ErrorCode; code != codeInvalidGroupID {
 		t.Errorf("join: code %d", code)
 	}
 	del := kmsg.NewPtrDeleteGroupsRequest()
 	del.Groups = []string{""}
-	if code := ask[*kmsg.DeleteGroupsResponse](c, del).Groups[0].ErrorCode; code != 0 {
+	if code := roundTrip[*kmsg.DeleteGroupsResponse](c, del).Groups[0].ErrorCode; code != 0 {
 		t.Errorf("delete: code %d", code)
 	}
-	if got = ask[*kmsg.OffsetFetchResponse](c, fetch); got.ErrorCode != 0 || len(got.Topics) != 0 {
+	if got = roundTrip[*kmsg.OffsetFetchResponse](c, fetch); got.ErrorCode != 0 || len(got.Topics) != 0 {
 		t.Errorf("fetch after that: %+v", got)
 	}
 }
@@ -293,17 +293,17 @@ func TestOffsetFetchOfEverything(t *testing.T) {
 		g.Group = name
 		req.Groups = append(req.Groups, g)
 	}
-	gs := ask[*kmsg.OffsetFetchResponse](c, req).Groups
+	gs := roundTrip[*kmsg.OffsetFetchResponse](c, req).Groups
 	if len(gs) != 2 || len(gs[0].Topics) != 1 || len(gs[0].Topics[0].Partitions) != 2 || gs[0].Topics[0].Partitions[1].Offset != 20 || len(gs[1].Topics) != 0 || gs[1].ErrorCode != 0 {
 		t.Errorf("%+v", gs)
 	}
 	req.Version = 10
-	if gs = ask[*kmsg.OffsetFetchResponse](c, req).Groups; len(gs[0].Topics) != 1 || gs[0].Topics[0].TopicID != topic.ID {
+	if gs = roundTrip[*kmsg.OffsetFetchResponse](c, req).Groups; len(gs[0].Topics) != 1 || gs[0].Topics[0].TopicID != topic.ID {
 		t.Errorf("by id: %+v", gs)
 	}
 	req.Version = 9
 	req.Groups[0].MemberID, req.Groups[0].MemberEpoch = new("m"), 3 // franz-go sends these for every group
-	if gs = ask[*kmsg.OffsetFetchResponse](c, req).Groups; gs[0].ErrorCode != 0 || len(gs[0].Topics) != 1 {
+	if gs = roundTrip[*kmsg.OffsetFetchResponse](c, req).Groups; gs[0].ErrorCode != 0 || len(gs[0].Topics) != 1 {
 		t.Errorf("of a member: %+v", gs)
 	}
 }
@@ -328,14 +328,14 @@ func TestRow19Commits(t *testing.T) {
 		"member":            {with(9, func(r *kmsg.OffsetCommitRequest) { r.MemberID, r.Generation = "m", 3 }), 22},
 		"old generation":    {with(9, func(r *kmsg.OffsetCommitRequest) { r.Generation = 3 }), 22},
 	} {
-		if code := ask[*kmsg.OffsetCommitResponse](c, e.req).Topics[0].Partitions[0].ErrorCode; code != e.code {
+		if code := roundTrip[*kmsg.OffsetCommitResponse](c, e.req).Topics[0].Partitions[0].ErrorCode; code != e.code {
 			t.Errorf("%s: code %d, want %d", name, code, e.code)
 		}
 	}
 	if got, err := r.node.store.Groups(t.Context()); err != nil || len(got) != 0 {
 		t.Errorf("stored: %v, %v", got, err)
 	}
-	if code := ask[*kmsg.OffsetCommitResponse](c, commitRequest(9, commitPart(0, 1, 0, strings.Repeat("x", 4096)))).Topics[0].Partitions[0].ErrorCode; code != 0 {
+	if code := roundTrip[*kmsg.OffsetCommitResponse](c, commitRequest(9, commitPart(0, 1, 0, strings.Repeat("x", 4096)))).Topics[0].Partitions[0].ErrorCode; code != 0 {
 		t.Errorf("metadata of 4,096 bytes: code %d", code)
 	}
 }

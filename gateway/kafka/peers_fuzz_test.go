@@ -39,7 +39,7 @@ func FuzzResponses(f *testing.F) {
 			return
 		}
 		if len(out) != len(fs) {
-			t.Fatalf("%d answers to %d questions", len(out), len(fs))
+			t.Fatalf("%d responses to %d fetches", len(out), len(fs))
 		}
 		for i, a := range out {
 			if a.Beyond != nil && !a.Beyond.Valid() || a.Diverging != nil && (a.Diverging.Epoch < 0 || a.Diverging.End < 0) {

@@ -106,7 +106,7 @@ func TestNodesFollowOverTheWire(t *testing.T) {
 	}
 	r.node.follow = func(_ context.Context, q replica.Request) []replica.Answer {
 		if q.From != (partition.Member{Node: 2, Epoch: 7}) || q.Wait != 300*time.Millisecond || q.MaxBytes != 10<<20 || !slices.Equal(q.Fetches, fs) {
-			t.Errorf("asked is %+v", q)
+			t.Errorf("the request is %+v", q)
 		}
 		return want
 	}
@@ -176,15 +176,15 @@ func (c *tape) Read(b []byte) (int, error) {
 // TestReplayedProofIsWorthNothing: a recorded handshake is replayed.
 func TestReplayedProofIsWorthNothing(t *testing.T) {
 	r := newPeerRig(t, secretOf(1, "s"))
-	var heard *tape
-	l, err := r.connect(secretOf(2, "s"), func(nc net.Conn) net.Conn { heard = &tape{Conn: nc}; return heard })
+	var received *tape
+	l, err := r.connect(secretOf(2, "s"), func(nc net.Conn) net.Conn { received = &tape{Conn: nc}; return received })
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	nc, _ := r.dial(nil)(t.Context(), "")
 	again := &client{t: t, nc: nc}
-	for i, b := range heard.sent {
+	for i, b := range received.sent {
 		if _, err := nc.Write(b); err != nil {
 			t.Fatal(err)
 		}
@@ -198,7 +198,7 @@ func TestReplayedProofIsWorthNothing(t *testing.T) {
 		resp := kmsg.NewPtrSASLAuthenticateResponse()
 		resp.Version = 2
 		if err := resp.ReadFrom(body[1:]); err != nil || resp.ErrorCode != codeAuthenticationFailed || len(resp.SASLAuthBytes) > 0 {
-			t.Fatalf("the old proof is answered with %+v, %v", resp, err)
+			t.Fatalf("the old proof got the response %+v, %v", resp, err)
 		}
 	}
 	again.closed()
@@ -257,9 +257,9 @@ func TestNothingIsServedBeforeTheProof(t *testing.T) {
 	}
 }
 
-// TestStrangerClaimsAReplicaID: node 2 cannot fetch as node 3, and a client listener serves no
+// TestForgedReplicaID: node 2 cannot fetch as node 3, and a client listener serves no
 // replica fetches.
-func TestStrangerClaimsAReplicaID(t *testing.T) {
+func TestForgedReplicaID(t *testing.T) {
 	r := newPeerRig(t, secretOf(1, "s"))
 	r.node.follow = func(context.Context, replica.Request) []replica.Answer { t.Error("it was served"); return nil }
 	l := r.mustConnect(secretOf(2, "s")).(*peer)
@@ -271,7 +271,7 @@ func TestStrangerClaimsAReplicaID(t *testing.T) {
 	r.node.create(t, "known", 1)
 	req := fetchOf(peerFetch, wanted{id: r.node.topics["known"].ID})
 	req.ReplicaState.ID = 2
-	if resp := ask[*kmsg.FetchResponse](r.tcp(), req); resp.ErrorCode != codeClusterAuthorization || len(resp.Topics) > 0 {
+	if resp := roundTrip[*kmsg.FetchResponse](r.tcp(), req); resp.ErrorCode != codeClusterAuthorization || len(resp.Topics) > 0 {
 		t.Errorf("a replica among clients: %+v", resp)
 	}
 }
@@ -302,7 +302,7 @@ func TestNewConnectionOfANodeEndsTheOldOne(t *testing.T) {
 	}
 	r.mustConnect(secretOf(2, "s"))
 	if err := <-ended; err == nil {
-		t.Error("the old connection was answered")
+		t.Error("the old connection got a response")
 	}
 }
 
@@ -399,12 +399,12 @@ func (a *authority) trust(node tiers.NodeID, names ...string) *Trust {
 	return &Trust{Cluster: testCluster, Node: node, Certificate: &made, Authority: a.pool}
 }
 
-// TestNodesKnowEachOtherByCertificates, whose names say which node it is.
+// TestNodesKnowEachOtherByCertificates: the names in a certificate identify the node.
 func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 	ours, others := newAuthority(t), newAuthority(t)
 	r := newPeerRig(t, ours.trust(1, NodeName(1)))
-	stranger := others.trust(2, NodeName(2))
-	stranger.Authority = ours.pool
+	otherCA := others.trust(2, NodeName(2))
+	otherCA.Authority = ours.pool
 	untrusted := ours.trust(2, NodeName(2))
 	untrusted.Certificate = &tls.Certificate{}
 	for what, c := range map[string]struct {
@@ -417,7 +417,7 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 		"two nodes in one":      {ours.trust(2, NodeName(2), NodeName(3)), false},
 		"no node":               {ours.trust(2, "db-17.example.org"), false},
 		"almost a node":         {ours.trust(2, "node-+2.strandline.internal"), false},
-		"another authority":     {stranger, false},
+		"another authority":     {otherCA, false},
 		"no certificate":        {untrusted, false},
 	} {
 		l, err := r.connect(c.trust, nil)
@@ -430,7 +430,7 @@ func TestNodesKnowEachOtherByCertificates(t *testing.T) {
 		}
 	}
 	if _, err := r.connect(others.trust(2, NodeName(2)), nil); err == nil {
-		t.Error("node 1 was believed, whose authority nobody knows")
+		t.Error("node 1 was accepted with a certificate from an unknown CA")
 	}
 	both := ours.trust(1, NodeName(1))
 	both.Secret = []byte("s")

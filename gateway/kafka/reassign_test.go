@@ -31,7 +31,7 @@ func TestAlterReplicaLogDirs(t *testing.T) {
 		partition  int32
 		want       int16
 	}{{"/data", "known", 0, 0}, {"/data", "known", 7, 3}, {"/data", "unknown", 0, 3}, {"/elsewhere", "known", 0, 57}, {"", "known", 0, 57}} {
-		ts := ask[*kmsg.AlterReplicaLogDirsResponse](c, moveDir(w.dir, w.topic, w.partition)).Topics
+		ts := roundTrip[*kmsg.AlterReplicaLogDirsResponse](c, moveDir(w.dir, w.topic, w.partition)).Topics
 		if len(ts) != 1 || ts[0].Topic != w.topic || len(ts[0].Partitions) != 1 || ts[0].Partitions[0].ErrorCode != w.want {
 			t.Errorf("%+v: %+v", w, ts)
 		}
@@ -73,7 +73,7 @@ func TestAlterPartitionReassignments(t *testing.T) {
 		{"known", -1, []int32{1}, 3},
 		{"unknown", 0, nil, 3},
 	} {
-		resp := ask[*kmsg.AlterPartitionAssignmentsResponse](c, reassignTo(w.topic, w.partition, w.replicas))
+		resp := roundTrip[*kmsg.AlterPartitionAssignmentsResponse](c, reassignTo(w.topic, w.partition, w.replicas))
 		if p := resp.Topics[0].Partitions[0]; p.ErrorCode != w.want || (p.ErrorMessage == nil) != (w.want == 0) {
 			t.Errorf("%+v: %+v", w, p)
 		}

@@ -54,7 +54,7 @@ func TestT6ResponsesComeInOrder(t *testing.T) {
 		for i, req := range reqs {
 			c.receive(req, int32(100+i))
 			if want := time.Duration(1+i/2) * 3 * time.Second; i < 4 && time.Since(before) != want {
-				t.Errorf("answer %d after %v, want %v", i, time.Since(before), want)
+				t.Errorf("response %d after %v, want %v", i, time.Since(before), want)
 			}
 		}
 	})
@@ -117,16 +117,16 @@ func TestConnectionLimits(t *testing.T) {
 				}
 				r.pipe().closed()
 				for _, c := range cs {
-					ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
+					roundTrip[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
 				}
 				if n := counted(t, r.srv.metrics.rejected.WithLabelValues(name)); n != 1 {
-					t.Errorf("refused %v, want 1", n)
+					t.Errorf("rejected %v, want 1", n)
 				}
 				cs[1].nc.Close()
 				synctest.Wait()
 				cs[1] = r.pipe()
 				for _, c := range cs {
-					ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
+					roundTrip[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
 					c.nc.Close()
 				}
 			})
@@ -184,15 +184,15 @@ func TestPanicClosesItsConnectionOnly(t *testing.T) {
 	r.node.create(t, "known", 1)
 	bad, good := r.pipe(), r.pipe()
 	defer good.nc.Close()
-	ask[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
+	roundTrip[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
 	r.node.panics = true
 	bad.send(kmsg.NewPtrMetadataRequest())
 	bad.closed()
-	ask[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
+	roundTrip[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
 	good.nc.Close()
 	r.stop()
 	if !strings.Contains(r.logs.String(), "[ERROR]") || !strings.Contains(r.logs.String(), "on purpose") {
-		t.Errorf("the log does not say so: %s", r.logs)
+		t.Errorf("it was not logged: %s", r.logs)
 	}
 }
 
@@ -216,7 +216,7 @@ func TestShutdownCompletesRequestsInFlight(t *testing.T) {
 		r.pipe().closed()
 		select {
 		case err := <-done:
-			t.Fatalf("shutdown returned %v before the request was answered", err)
+			t.Fatalf("shutdown returned %v before the response", err)
 		default:
 		}
 		close(goOn)
@@ -233,8 +233,8 @@ func TestShutdownCompletesRequestsInFlight(t *testing.T) {
 	})
 }
 
-// TestShutdownCutsOffWhatDoesNotEnd, when its time is over.
-func TestShutdownCutsOffWhatDoesNotEnd(t *testing.T) {
+// TestShutdownAbortsStuckRequests, when its time is over.
+func TestShutdownAbortsStuckRequests(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		r.node.create(t, "known", 1)
@@ -281,19 +281,19 @@ func TestListenersAdvertiseTheirOwnAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := &client{t: t, nc: nc}
-		b := ask[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()).Brokers[0]
+		b := roundTrip[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest()).Brokers[0]
 		if got := net.JoinHostPort(b.Host, fmt.Sprint(b.Port)); got != want {
-			t.Errorf("%s: Metadata says %s, want %s", name, got, want)
+			t.Errorf("%s: Metadata returns %s, want %s", name, got, want)
 		}
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.CoordinatorKey = "g"
-		f := ask[*kmsg.FindCoordinatorResponse](c, find)
+		f := roundTrip[*kmsg.FindCoordinatorResponse](c, find)
 		if got := net.JoinHostPort(f.Host, fmt.Sprint(f.Port)); got != want {
-			t.Errorf("%s: FindCoordinator says %s, want %s", name, got, want)
+			t.Errorf("%s: FindCoordinator returns %s, want %s", name, got, want)
 		}
-		d := ask[*kmsg.DescribeClusterResponse](c, kmsg.NewPtrDescribeClusterRequest()).Brokers[0]
+		d := roundTrip[*kmsg.DescribeClusterResponse](c, kmsg.NewPtrDescribeClusterRequest()).Brokers[0]
 		if got := net.JoinHostPort(d.Host, fmt.Sprint(d.Port)); got != want {
-			t.Errorf("%s: DescribeCluster says %s, want %s", name, got, want)
+			t.Errorf("%s: DescribeCluster returns %s, want %s", name, got, want)
 		}
 		nc.Close()
 	}

@@ -39,7 +39,7 @@ func TestFetchSessionIsIncremental(t *testing.T) {
 	defer c.nc.Close()
 	p := func(i int32, o tiers.Offset) wanted { return wanted{name: "known", index: i, offset: o} }
 
-	resp := ask[*kmsg.FetchResponse](c, inSession(fetchOf(12, p(0, 0), p(1, 0), p(2, 0)), 0, 0))
+	resp := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12, p(0, 0), p(1, 0), p(2, 0)), 0, 0))
 	id := resp.SessionID
 	if id <= 0 || reported(resp) != "[known-0:0:-1 known-1:0:-1 known-2:0:-1]" {
 		t.Fatalf("first: session %d, %s", id, reported(resp))
@@ -50,7 +50,7 @@ func TestFetchSessionIsIncremental(t *testing.T) {
 		if change != nil {
 			change(req)
 		}
-		resp := ask[*kmsg.FetchResponse](c, req)
+		resp := roundTrip[*kmsg.FetchResponse](c, req)
 		if resp.ErrorCode != 0 || resp.SessionID != id || reported(resp) != want {
 			t.Errorf("%s: code %d, session %d, %s, want %s", step, resp.ErrorCode, resp.SessionID, reported(resp), want)
 		}
@@ -58,7 +58,7 @@ func TestFetchSessionIsIncremental(t *testing.T) {
 	check("nothing new", "[]", 1, nil)
 	r.node.log(t, "known", 1).fill(t, 1, 10)
 	check("records", "[known-1:0:1]", 2, nil)
-	check("not asked to move on", "[known-1:0:1]", 3, nil)
+	check("fetch offset unchanged", "[known-1:0:1]", 3, nil)
 	r.node.log(t, "known", 0).fill(t, 1, 10)
 	check("one moved on, one new", "[known-0:0:1]", 4, nil, p(1, 1))
 	check("moved on", "[]", 5, nil, p(0, 1))
@@ -72,20 +72,20 @@ func TestFetchSessionIsIncremental(t *testing.T) {
 	check("out of range is news", "[known-2:1:-1]", 9, nil, p(2, 5))
 	check("and that it is over", "[known-2:0:-1]", 10, nil, p(2, 0))
 
-	if code := ask[*kmsg.FetchResponse](c, inSession(fetchOf(12), id, 9)).ErrorCode; code != 71 {
+	if code := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12), id, 9)).ErrorCode; code != 71 {
 		t.Errorf("an epoch that was used: code %d, want INVALID_FETCH_SESSION_EPOCH", code)
 	}
-	if code := ask[*kmsg.FetchResponse](c, inSession(fetchOf(12), id+1, 1)).ErrorCode; code != 70 {
+	if code := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12), id+1, 1)).ErrorCode; code != 70 {
 		t.Errorf("another session: code %d, want FETCH_SESSION_ID_NOT_FOUND", code)
 	}
-	if code := ask[*kmsg.FetchResponse](c, inSession(fetchOf(13), id, 11)).ErrorCode; code != 106 {
+	if code := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(13), id, 11)).ErrorCode; code != 106 {
 		t.Errorf("from names to ids: code %d, want FETCH_SESSION_TOPIC_ID_ERROR", code)
 	}
-	resp = ask[*kmsg.FetchResponse](c, inSession(fetchOf(12, p(0, 1)), id, -1))
+	resp = roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12, p(0, 1)), id, -1))
 	if resp.SessionID != 0 || reported(resp) != "[known-0:0:-1]" {
 		t.Errorf("final: session %d, %s", resp.SessionID, reported(resp))
 	}
-	if code := ask[*kmsg.FetchResponse](c, inSession(fetchOf(12), id, 10)).ErrorCode; code != 70 {
+	if code := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12), id, 10)).ErrorCode; code != 70 {
 		t.Errorf("after the end: code %d", code)
 	}
 }
@@ -113,21 +113,21 @@ func TestT10_DivergingIsNews(t *testing.T) {
 		check := func(how string, resp *kmsg.FetchResponse, partitions int) {
 			t.Helper()
 			if waited := time.Since(began); waited != 0 {
-				t.Errorf("%s: told after %v", how, waited)
+				t.Errorf("%s: reported after %v", how, waited)
 			}
 			if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != partitions {
-				t.Fatalf("%s: told of %s", how, reported(resp))
+				t.Fatalf("%s: reported %s", how, reported(resp))
 			}
 			if d := part(resp, 0).DivergingEpoch; d.Epoch != 2 || d.EndOffset != 6 {
-				t.Errorf("%s: told %+v", how, d)
+				t.Errorf("%s: reported %+v", how, d)
 			}
 		}
 		req := fetchOf(12, other, same(1))
 		req.MaxWaitMillis, req.MinBytes = 20_000, 1000
-		check("without a session", ask[*kmsg.FetchResponse](c, req), 2)
+		check("without a session", roundTrip[*kmsg.FetchResponse](c, req), 2)
 
-		id := ask[*kmsg.FetchResponse](c, inSession(fetchOf(12, same(0), same(1)), 0, 0)).SessionID
-		check("in a session", ask[*kmsg.FetchResponse](c, inSession(fetchOf(12, other), id, 1)), 1)
+		id := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12, same(0), same(1)), 0, 0)).SessionID
+		check("in a session", roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12, other), id, 1)), 1)
 	})
 }
 
@@ -143,12 +143,12 @@ func TestFetchSessionBusyPartitionsGoLast(t *testing.T) {
 	defer c.nc.Close()
 	req := inSession(fetchOf(12, wanted{name: "known"}, wanted{name: "known", index: 1}, wanted{name: "known", index: 2}), 0, 0)
 	req.MaxBytes = 1
-	id := ask[*kmsg.FetchResponse](c, req).SessionID
+	id := roundTrip[*kmsg.FetchResponse](c, req).SessionID
 	var got []int32
 	for epoch := int32(1); epoch <= 6; epoch++ {
 		req := inSession(fetchOf(12), id, epoch)
 		req.MaxBytes = 1
-		for _, rt := range ask[*kmsg.FetchResponse](c, req).Topics {
+		for _, rt := range roundTrip[*kmsg.FetchResponse](c, req).Topics {
 			for _, p := range rt.Partitions {
 				if len(p.RecordBatches) > 0 {
 					got = append(got, p.Partition)
@@ -170,10 +170,10 @@ func TestSessionKeepsNoDeadID(t *testing.T) {
 	c := r.pipe()
 	defer c.nc.Close()
 	unknown := tiers.TopicID{88}
-	resp := ask[*kmsg.FetchResponse](c, inSession(fetchOf(13, wanted{id: old.ID}, wanted{id: unknown}), 0, 0))
+	resp := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(13, wanted{id: old.ID}, wanted{id: unknown}), 0, 0))
 	id := resp.SessionID
 	codes := func(epoch int32) (out []int16) {
-		for _, rt := range ask[*kmsg.FetchResponse](c, inSession(fetchOf(13), id, epoch)).Topics {
+		for _, rt := range roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(13), id, epoch)).Topics {
 			out = append(out, rt.Partitions[0].ErrorCode)
 		}
 		return out
@@ -191,9 +191,9 @@ func TestSessionKeepsNoDeadID(t *testing.T) {
 	if got := fmt.Sprint(codes(3)); got != "[103 100]" {
 		t.Errorf("made again: %v", got)
 	}
-	resp = ask[*kmsg.FetchResponse](c, inSession(fetchOf(13, wanted{id: old.ID, offset: 7}), id, 4))
+	resp = roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(13, wanted{id: old.ID, offset: 7}), id, 4))
 	if code := part(resp, 0).ErrorCode; code != 103 {
-		t.Errorf("asked for again by the dead id: code %d", code)
+		t.Errorf("requested again by the deleted topic's id: code %d", code)
 	}
 }
 
@@ -203,12 +203,12 @@ func TestFetchSessionWithoutPartitionsEnds(t *testing.T) {
 	topic := r.node.create(t, "known", 1)
 	c := r.pipe()
 	defer c.nc.Close()
-	id := ask[*kmsg.FetchResponse](c, inSession(fetchOf(13, wanted{id: topic.ID}), 0, 0)).SessionID
+	id := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(13, wanted{id: topic.ID}), 0, 0)).SessionID
 	req := inSession(fetchOf(13), id, 1)
 	ft := kmsg.NewFetchRequestForgottenTopic()
 	ft.TopicID, ft.Partitions = topic.ID, []int32{0}
 	req.ForgottenTopics = append(req.ForgottenTopics, ft)
-	if resp := ask[*kmsg.FetchResponse](c, req); resp.SessionID != 0 || resp.ErrorCode != 0 {
+	if resp := roundTrip[*kmsg.FetchResponse](c, req); resp.SessionID != 0 || resp.ErrorCode != 0 {
 		t.Errorf("session %d, code %d", resp.SessionID, resp.ErrorCode)
 	}
 	if n := len(r.srv.sessions.byID); n != 0 {
@@ -226,7 +226,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 		c := r.pipe()
 		defer c.nc.Close()
 		open := func() int32 {
-			return ask[*kmsg.FetchResponse](c, inSession(fetchOf(12, wanted{name: "known"}), 0, 0)).SessionID
+			return roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12, wanted{name: "known"}), 0, 0)).SessionID
 		}
 		first, second := open(), open()
 		if first == 0 || second == 0 || first == second {
@@ -237,7 +237,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 		}
 		time.Sleep(50 * time.Second)
 		for _, id := range []int32{first, second} {
-			if code := ask[*kmsg.FetchResponse](c, inSession(fetchOf(12), id, 1)).ErrorCode; code != 0 {
+			if code := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12), id, 1)).ErrorCode; code != 0 {
 				t.Errorf("session %d: code %d", id, code)
 			}
 		}
@@ -245,17 +245,17 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 		if third := open(); third != 0 {
 			t.Errorf("a third session, although both were used 50 s ago: %d", third)
 		}
-		if code := ask[*kmsg.FetchResponse](c, inSession(fetchOf(12), first, 2)).ErrorCode; code != 0 {
+		if code := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12), first, 2)).ErrorCode; code != 0 {
 			t.Errorf("first session: code %d", code)
 		}
 		time.Sleep(20 * time.Second)
 		if third := open(); third == 0 {
-			t.Error("no room, although the second session was idle for 70 s")
+			t.Error("no free session slot, although the second session was idle for 70 s")
 		}
-		if code := ask[*kmsg.FetchResponse](c, inSession(fetchOf(12), first, 3)).ErrorCode; code != 0 {
+		if code := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12), first, 3)).ErrorCode; code != 0 {
 			t.Errorf("first session, used lately: code %d", code)
 		}
-		if code := ask[*kmsg.FetchResponse](c, inSession(fetchOf(12), second, 2)).ErrorCode; code != 70 {
+		if code := roundTrip[*kmsg.FetchResponse](c, inSession(fetchOf(12), second, 2)).ErrorCode; code != 70 {
 			t.Errorf("second session: code %d, want FETCH_SESSION_ID_NOT_FOUND", code)
 		}
 	})

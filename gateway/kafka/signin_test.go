@@ -60,10 +60,10 @@ func authenticate(payload string) *kmsg.SASLAuthenticateRequest {
 // plain logs in, with the right password.
 func (c *client) plain(name string) *kmsg.SASLAuthenticateResponse {
 	c.t.Helper()
-	if code := ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN")).ErrorCode; code != 0 {
+	if code := roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, "PLAIN")).ErrorCode; code != 0 {
 		c.t.Fatalf("SaslHandshake: code %d", code)
 	}
-	return ask[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00"+name+"\x00"+password))
+	return roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate("\x00"+name+"\x00"+password))
 }
 
 // TestEveryMechanismWithAClient: franz-go logs in, and is rejected with a wrong password.
@@ -106,7 +106,7 @@ func TestRow7NothingBeforeTheLogin(t *testing.T) {
 		}
 		for _, begun := range []bool{false, true} {
 			c := r.tcp()
-			ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
+			roundTrip[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
 			if begun {
 				c.do(handshake(1, "PLAIN"))
 			}
@@ -187,7 +187,7 @@ func TestRow8RejectionsAreAllTheSame(t *testing.T) {
 					payload = strings.Replace(payload, "$", nonce, 1)
 				}
 				began = time.Now()
-				resp = ask[*kmsg.SASLAuthenticateResponse](c, authenticate(payload))
+				resp = roundTrip[*kmsg.SASLAuthenticateResponse](c, authenticate(payload))
 			}
 			if took := time.Since(began); took != rejectionDelay || resp.ErrorCode != 58 {
 				t.Errorf("%s: code %d after %v", name, resp.ErrorCode, took)
@@ -215,7 +215,7 @@ func handshakeV0(t *testing.T) {
 		frame("\x00ana\x00" + password): true, frame("\x00ana\x00wrong"): false, frame(""): false, "\xff\xff\xff\xff": false, "\x00\x01\x00\x01": false,
 	} {
 		c := r.pipe()
-		if code := ask[*kmsg.SASLHandshakeResponse](c, handshake(0, "PLAIN")).ErrorCode; code != 0 {
+		if code := roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(0, "PLAIN")).ErrorCode; code != 0 {
 			t.Fatalf("code %d", code)
 		}
 		if _, err := io.WriteString(c.nc, payload); err != nil {
@@ -226,9 +226,9 @@ func handshakeV0(t *testing.T) {
 			continue
 		}
 		if response := make([]byte, 4); errors.Join(second(io.ReadFull(c.nc, response))) != nil || string(response) != "\x00\x00\x00\x00" {
-			t.Errorf("answer %q", response)
+			t.Errorf("response %q", response)
 		}
-		ask[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest())
+		roundTrip[*kmsg.MetadataResponse](c, kmsg.NewPtrMetadataRequest())
 		c.nc.Close()
 	}
 }
@@ -242,7 +242,7 @@ func TestMechanismsOfAListener(t *testing.T) {
 	r.at.Mechanisms = []users.Mechanism{users.ScramSHA512}
 	for _, m := range []string{"PLAIN", "SCRAM-SHA-256", "GSSAPI", "", strings.Repeat("X", 3000)} {
 		c := r.tcp()
-		resp := ask[*kmsg.SASLHandshakeResponse](c, handshake(1, m))
+		resp := roundTrip[*kmsg.SASLHandshakeResponse](c, handshake(1, m))
 		if resp.ErrorCode != 33 || fmt.Sprint(resp.SupportedMechanisms) != "[SCRAM-SHA-512]" {
 			t.Errorf("%.20q: code %d, %v", m, resp.ErrorCode, resp.SupportedMechanisms)
 		}
@@ -268,7 +268,7 @@ func TestSessionsEnd(t *testing.T) {
 			if code := good.plain("ana").ErrorCode; code != 0 {
 				t.Fatalf("again: code %d", code)
 			}
-			ask[*kmsg.MetadataResponse](good, kmsg.NewPtrMetadataRequest())
+			roundTrip[*kmsg.MetadataResponse](good, kmsg.NewPtrMetadataRequest())
 		}
 		late.send(kmsg.NewPtrMetadataRequest())
 		late.closed()
@@ -278,7 +278,7 @@ func TestSessionsEnd(t *testing.T) {
 		good.closed()
 		other := r.pipe()
 		other.plain("ana")
-		if code := ask[*kmsg.SASLHandshakeResponse](other, handshake(1, "SCRAM-SHA-256")).ErrorCode; code != 33 {
+		if code := roundTrip[*kmsg.SASLHandshakeResponse](other, handshake(1, "SCRAM-SHA-256")).ErrorCode; code != 33 {
 			t.Errorf("in another way: code %d", code)
 		}
 		other.closed()
@@ -304,7 +304,7 @@ func TestDeletedUsersAreOut(t *testing.T) {
 	}
 	ana.send(kmsg.NewPtrMetadataRequest())
 	ana.closed()
-	ask[*kmsg.MetadataResponse](bob, kmsg.NewPtrMetadataRequest())
+	roundTrip[*kmsg.MetadataResponse](bob, kmsg.NewPtrMetadataRequest())
 }
 
 // TestLoginWithoutAControlPlane: clients take a rejection for final, so there is none.
@@ -320,14 +320,15 @@ func TestLoginWithoutAControlPlane(t *testing.T) {
 	c.do(handshake(1, "PLAIN"))
 	c.send(authenticate("\x00ana\x00" + password))
 	c.closed()
-	ask[*kmsg.MetadataResponse](in, kmsg.NewPtrMetadataRequest())
+	roundTrip[*kmsg.MetadataResponse](in, kmsg.NewPtrMetadataRequest())
 	if n := counted(t, r.srv.metrics.logins.WithLabelValues("PLAIN", "failed")); n != 1 {
 		t.Errorf("%v failed logins are counted", n)
 	}
 	_ = r.srv.Shutdown(t.Context())
 }
 
-// TestLoginsHaveATimeLimit, however busy the client looks, and a small one for bytes.
+// TestLoginsHaveATimeLimit: the limit also applies to an active client, and the size of a login is
+// limited too.
 func TestLoginsHaveATimeLimit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newLocked(t, Limits{})
@@ -336,12 +337,12 @@ func TestLoginsHaveATimeLimit(t *testing.T) {
 		began := time.Now()
 		for range 5 {
 			time.Sleep(5 * time.Second)
-			ask[*kmsg.ApiVersionsResponse](busy, kmsg.NewPtrApiVersionsRequest())
+			roundTrip[*kmsg.ApiVersionsResponse](busy, kmsg.NewPtrApiVersionsRequest())
 		}
 		time.Sleep(5*time.Second + time.Millisecond)
 		synctest.Wait()
 		if _, err := busy.nc.Write([]byte{0}); err == nil {
-			t.Errorf("a client that asks for versions only is open after %v", time.Since(began))
+			t.Errorf("a client that sends only ApiVersions is open after %v", time.Since(began))
 		}
 		if _, err := silent.nc.Write([]byte{0}); err == nil {
 			t.Error("a silent one is open, too")

@@ -36,7 +36,7 @@ func TestSlowReadersDoNotBlockOthers(t *testing.T) {
 		synctest.Wait()
 		for range 10 {
 			before := time.Now()
-			p := part(ask[*kmsg.FetchResponse](good, all()), 0)
+			p := part(roundTrip[*kmsg.FetchResponse](good, all()), 0)
 			if took := time.Since(before); took > 0 || len(p.RecordBatches) == 0 {
 				t.Fatalf("%d bytes after %v", len(p.RecordBatches), took)
 			}
@@ -148,7 +148,7 @@ func TestIntake(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took.sum != in.open.all || rest.sum != size {
-			t.Errorf("of the open room %d of %d, and then %d: whoever waits for memory must get all that it will need", took.sum, in.open.all, rest.sum)
+			t.Errorf("took %d of the open budget of %d, and then %d: a request that waits for memory must reserve all that it needs", took.sum, in.open.all, rest.sum)
 		}
 		rest.free()
 		lazy := r.pipe() // it gets on, and never ends

@@ -20,7 +20,7 @@ func TestT8RunawayClients(t *testing.T) {
 		runaway, good := r.pipe(), r.pipe()
 		defer runaway.nc.Close()
 		defer good.nc.Close()
-		ask[*kmsg.MetadataResponse](good, kmsg.NewPtrMetadataRequest())
+		roundTrip[*kmsg.MetadataResponse](good, kmsg.NewPtrMetadataRequest())
 		missing := kmsg.NewPtrMetadataRequest()
 		missing.Version = 12
 		topic := kmsg.NewMetadataRequestTopic()
@@ -28,20 +28,20 @@ func TestT8RunawayClients(t *testing.T) {
 		missing.Topics = append(missing.Topics, topic)
 		began, requested, reported := time.Now(), 0, int32(0)
 		for ; time.Since(began) < 10*time.Second && requested < 10_000; requested++ {
-			reported = max(reported, ask[*kmsg.MetadataResponse](runaway, missing).ThrottleMillis)
+			reported = max(reported, roundTrip[*kmsg.MetadataResponse](runaway, missing).ThrottleMillis)
 		}
 		if requested > 10*failuresPerSecond+failuresAtOnce+1 || reported == 0 || reported > 100 {
-			t.Errorf("%d requests in 10 s, told to wait %d ms", requested, reported)
+			t.Errorf("%d requests in 10 s, throttled for %d ms", requested, reported)
 		}
 		fetch := fetchOf(12, wanted{name: "missing"})
-		if ms := ask[*kmsg.FetchResponse](runaway, fetch).ThrottleMillis; ms == 0 {
+		if ms := roundTrip[*kmsg.FetchResponse](runaway, fetch).ThrottleMillis; ms == 0 {
 			t.Error("a fetch that fails, too, is not held back")
 		}
 		time.Sleep(time.Second)
 		before := time.Now()
 		for range 1000 {
-			ask[*kmsg.MetadataResponse](good, kmsg.NewPtrMetadataRequest())
-			ask[*kmsg.MetadataResponse](runaway, kmsg.NewPtrMetadataRequest())
+			roundTrip[*kmsg.MetadataResponse](good, kmsg.NewPtrMetadataRequest())
+			roundTrip[*kmsg.MetadataResponse](runaway, kmsg.NewPtrMetadataRequest())
 		}
 		if took := time.Since(before); took > 0 {
 			t.Errorf("what does not fail takes %v", took)

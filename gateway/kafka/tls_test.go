@@ -137,7 +137,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 		if err := r.srv.Reload(); err != nil {
-			t.Errorf("%s, told twice: %v", c.name, err)
+			t.Errorf("%s, reported twice: %v", c.name, err)
 		}
 		if got, err := r.secured(trust()); err != nil || !got.Equal(first) {
 			t.Errorf("%s: the old certificate is not in use: %v", c.name, err)
@@ -150,7 +150,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	if got, err := r.secured(trust()); err != nil || !got.Equal(next.Leaf) {
 		t.Errorf("the new certificate is not in use: %v", err)
 	}
-	ask[*kmsg.ApiVersionsResponse](&client{t: t, nc: open}, kmsg.NewPtrApiVersionsRequest())
+	roundTrip[*kmsg.ApiVersionsResponse](&client{t: t, nc: open}, kmsg.NewPtrApiVersionsRequest())
 	if a, b := counted(t, r.srv.metrics.reloads.WithLabelValues("secured", "ok")), counted(t, r.srv.metrics.reloads.WithLabelValues("secured", "failed")); a != 1 || b != 4 {
 		t.Errorf("%v good and %v bad ones are counted", a, b)
 	}
@@ -229,8 +229,8 @@ func TestClientsOfAnOldAuthority(t *testing.T) {
 	}
 }
 
-// TestRow2WhoDoesNotSpeakTLS: the connection is logged and closed immediately.
-func TestRow2WhoDoesNotSpeakTLS(t *testing.T) {
+// TestRow2PlaintextClientOnTLSListener: the connection is logged and closed immediately.
+func TestRow2PlaintextClientOnTLSListener(t *testing.T) {
 	r, _ := newSecured(t, newAuthority(t), nil)
 	for _, payload := range []string{string(frameOf(kmsg.NewPtrApiVersionsRequest(), 1)), "GET / HTTP/1.1\r\n\r\n", "\x7f\xff\xff\xff\x00"} {
 		c := r.tcp()

@@ -411,7 +411,7 @@ func TestT3FetchNulls(t *testing.T) {
 			for _, index := range []int32{0, 9} {
 				req := fetchOf(v, wanted{name: "known", id: topic.ID, index: index})
 				req.IsolationLevel, req.MaxWaitMillis = level, 0
-				p := ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions[0]
+				p := roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions[0]
 				if (p.AbortedTransactions == nil) != (level == 0) || p.RecordBatches == nil {
 					t.Errorf("v%d level %d index %d: aborted %v, records %v", v, level, index, p.AbortedTransactions, p.RecordBatches)
 				}
@@ -489,7 +489,7 @@ func TestT1ProduceIsAdvertisedFromZero(t *testing.T) {
 	c := r.pipe()
 	defer c.nc.Close()
 	req := kmsg.NewPtrApiVersionsRequest()
-	resp := ask[*kmsg.ApiVersionsResponse](c, req)
+	resp := roundTrip[*kmsg.ApiVersionsResponse](c, req)
 	for _, k := range resp.ApiKeys {
 		if k.ApiKey == keyProduce && k.MinVersion != 0 {
 			t.Fatalf("Produce is advertised from %d", k.MinVersion)
@@ -498,7 +498,7 @@ func TestT1ProduceIsAdvertisedFromZero(t *testing.T) {
 	for v := range int16(3) {
 		p := produceOf(1, "known", 0, makeBatch(t, 1, 1))
 		p.Version = v
-		if code := ask[*kmsg.ProduceResponse](c, p).Topics[0].Partitions[0].ErrorCode; code != 43 {
+		if code := roundTrip[*kmsg.ProduceResponse](c, p).Topics[0].Partitions[0].ErrorCode; code != 43 {
 			t.Errorf("Produce v%d: code %d, want UNSUPPORTED_FOR_MESSAGE_FORMAT (43)", v, code)
 		}
 	}
@@ -515,7 +515,7 @@ func TestT5OnlyWhatIsServedIsAdvertised(t *testing.T) {
 	c := r.pipe()
 	defer c.nc.Close()
 	got := map[int16][2]int16{}
-	for _, k := range ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest()).ApiKeys {
+	for _, k := range roundTrip[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest()).ApiKeys {
 		if k.MinVersion < 0 || k.MaxVersion < k.MinVersion {
 			t.Errorf("API %d has range %d-%d", k.ApiKey, k.MinVersion, k.MaxVersion)
 		}
@@ -565,7 +565,7 @@ func TestT7UnknownApiVersionsVersionGetsV0(t *testing.T) {
 			t.Errorf("v%d: %+v", v, resp)
 		}
 	}
-	ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest()) // the connection goes on
+	roundTrip[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest()) // the connection goes on
 }
 
 // TestEveryKindHasACode: the table is whole, and only Other is UNKNOWN_SERVER_ERROR.

@@ -110,7 +110,7 @@ func TestNodesShareTheJournal(t *testing.T) {
 		r, store := newRig(t), model.New(model.Options{})
 		one, two := r.join(t, store, 1), r.join(t, store, 2)
 		note := func(c *Catalog, topic string, wait time.Duration) {
-			j := judgement(topic, 1)
+			j := evaluation(topic, 1)
 			j.At = time.Now()
 			c.Note(j)
 			time.Sleep(wait)

@@ -34,7 +34,7 @@ func TestPoliciesOfANewerVersion(t *testing.T) {
 		t.Errorf("attached: %v", err)
 	}
 	if a, err := r.Retain(t.Context(), p, pass()); plugins.ClassOf(err) != plugins.ABI || a.Decisions != nil {
-		t.Errorf("asked: %+v, %v", a, err)
+		t.Errorf("invoked: %+v, %v", a, err)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestAutomaticRollback(t *testing.T) {
 		input := pass()
 		input.Partition = 99
 		if _, err := r.Shadow(t.Context(), bad, input); err == nil {
-			t.Fatal("it answers")
+			t.Fatal("the call succeeded")
 		}
 	}
 	invoke("orders", good, 1, 5000)
@@ -161,12 +161,12 @@ func TestFailedRollbackIsRetried(t *testing.T) {
 	reverts := make(chan struct{}, 10)
 	r.RevertBy(func(context.Context, string, partition.Policy, func(partition.Policy) bool) (partition.Policy, error) {
 		reverts <- struct{}{}
-		return partition.Policy{}, tiers.E(tiers.RemoteUnavailable, "alter configs", "orders", "the bucket does not answer")
+		return partition.Policy{}, tiers.E(tiers.RemoteUnavailable, "alter configs", "orders", "the bucket does not respond")
 	})
 	for range 3 {
 		for tries := 0; ; tries++ {
 			if _, err := r.Retain(t.Context(), bad, pass()); err == nil || tries > 100 {
-				t.Fatalf("asked %d times: %v", tries, err)
+				t.Fatalf("%d attempts: %v", tries, err)
 			}
 			select {
 			case <-reverts:

@@ -21,10 +21,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-var update = flag.Bool("update", false, "write the golden file anew")
+var update = flag.Bool("update", false, "regenerate the golden file")
 
-// judgement is that of a partition with so many segments, of which the first expires.
-func judgement(topic string, segments int) partition.Judgement {
+// evaluation returns the result for a partition with that many segments, of which the first expires.
+func evaluation(topic string, segments int) partition.Judgement {
 	p := &plugins.Pass{Topic: topic, Partition: 3, LeaderEpoch: 2, Now: 1_700_000_000_000, HighWatermark: 100, LastStable: 100, Protected: plugins.Unprotected, RetentionMs: -1, RetentionBytes: -1}
 	for i := range segments {
 		p.Segments = append(p.Segments, plugins.Segment{Base: tiers.Offset(10 * i), End: tiers.Offset(10 * (i + 1)), Size: 1 << 20, MaxTimestamp: 1_699_000_000_000 + int64(i), FirstTimestamp: -1, Flags: plugins.OnDisk | plugins.Sealed, Records: 10})
@@ -41,7 +41,7 @@ func judgement(topic string, segments int) partition.Judgement {
 
 // TestJournalFormat: files of version 1 must stay readable.
 func TestJournalFormat(t *testing.T) {
-	want := entryOf(judgement("orders", 2))
+	want := entryOf(evaluation("orders", 2))
 	file := filepath.Join("testdata", "journal-v1.json.gz")
 	if *update {
 		raw, err := want.encode()
@@ -67,7 +67,7 @@ func TestJournalOutlivesCrashes(t *testing.T) {
 	r := newRig(t)
 	files := r.o.FS
 	for _, topic := range []string{"a", "b", "a"} {
-		r.Note(judgement(topic, 2))
+		r.Note(evaluation(topic, 2))
 	}
 	if err := r.Close(t.Context()); err != nil {
 		t.Fatal(err)
@@ -88,7 +88,7 @@ func TestJournalOutlivesCrashes(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := New(r.o)
-	again.Note(judgement("c", 2))
+	again.Note(evaluation("c", 2))
 	if err := again.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestJournalIsBounded(t *testing.T) {
 	clock := time.UnixMilli(1_700_000_000_000)
 	j := &journal{fs: mem.New(), dir: "/journal", now: func() time.Time { clock = clock.Add(-time.Second); return clock }}
 	for i := range 3 * journalFiles {
-		e := entryOf(judgement("orders", 1))
+		e := entryOf(evaluation("orders", 1))
 		e.Expired = i
 		if err := j.write(e); err != nil {
 			t.Fatal(err)
@@ -141,7 +141,7 @@ func TestJournalDoesNotBlockCallers(t *testing.T) {
 	c := New(Options{FS: disk, Journal: "/journal", Log: hclog.NewNullLogger()})
 	const more = 10
 	for range journalWaits + more {
-		c.Note(judgement("orders", 1))
+		c.Note(evaluation("orders", 1))
 	}
 	if left := testutil.ToFloat64(c.metrics.dropped); left < more-1 {
 		t.Errorf("%v entries are left out, want %d, or one that is being written less", left, more)
@@ -156,7 +156,7 @@ func TestJournalDoesNotBlockCallers(t *testing.T) {
 // is detected.
 func TestReplay(t *testing.T) {
 	r := newRig(t)
-	j := judgement("orders", 3)
+	j := evaluation("orders", 3)
 	j.Pass.Now = 5000 // the module keeps everything in its self-test, whose clock stands at another time
 	j.Policy = partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"e"}`}
 	a, err := r.Retain(t.Context(), j.Policy, j.Pass)
@@ -180,7 +180,7 @@ func TestFailuresAreInTheJournal(t *testing.T) {
 	p := partition.Policy{Module: r.push(t, "moody", "1").Digest, Settings: `{"do":"t"}`}
 	for range maxFailures + 2 {
 		if _, err := r.Retain(t.Context(), p, pass()); err == nil {
-			t.Fatal("it answers")
+			t.Fatal("the call succeeded")
 		}
 	}
 	got, err := r.Journal("", 100)
@@ -197,7 +197,7 @@ func TestFailuresAreInTheJournal(t *testing.T) {
 		t.Errorf("replayed: %v, %v", same, err)
 	}
 	if _, err := r.Shadow(t.Context(), partition.Policy{Module: p.Module, Settings: `{"do": "t"}`}, pass()); err == nil {
-		t.Fatal("it answers")
+		t.Fatal("the call succeeded")
 	}
 	if last, err := r.Journal("", 1); err != nil || len(last) != 1 || !last[0].Shadow || got[0].Shadow {
 		t.Errorf("%+v, %v: failures of a shadow are marked, others are not", last, err)
@@ -208,9 +208,9 @@ func TestFailuresAreInTheJournal(t *testing.T) {
 	}
 }
 
-// TestWhatIsLeftOutIsCounted: because it cannot be written, because the journal does not keep
+// TestDroppedEntriesAreCounted: because it cannot be written, because the journal does not keep
 // up, or because the node stops.
-func TestWhatIsLeftOutIsCounted(t *testing.T) {
+func TestDroppedEntriesAreCounted(t *testing.T) {
 	files := mem.New()
 	f, err := files.OpenFile("/journal", fsys.WriteOnly|fsys.Create, 0o644)
 	if err != nil {
@@ -220,14 +220,14 @@ func TestWhatIsLeftOutIsCounted(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := New(Options{FS: files, Journal: "/journal/of/policies", Log: hclog.NewNullLogger()})
-	c.Note(judgement("a", 1)) // the directory does not exist and cannot be created
+	c.Note(evaluation("a", 1)) // the directory does not exist and cannot be created
 	if err := c.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	c.Note(judgement("b", 1))
+	c.Note(evaluation("b", 1))
 	c.life, c.journal.waiting = t.Context(), make(chan Entry, 1)
-	c.Note(judgement("c", 1))
-	c.Note(judgement("d", 1))
+	c.Note(evaluation("c", 1))
+	c.Note(evaluation("d", 1))
 	if got := testutil.ToFloat64(c.metrics.dropped); got != 3 {
 		t.Errorf("%v were counted, want 3", got)
 	}
@@ -235,7 +235,7 @@ func TestWhatIsLeftOutIsCounted(t *testing.T) {
 
 // FuzzJournal: nothing in a file breaks its reader.
 func FuzzJournal(f *testing.F) {
-	raw, err := entryOf(judgement("orders", 2)).encode()
+	raw, err := entryOf(evaluation("orders", 2)).encode()
 	if err != nil {
 		f.Fatal(err)
 	}

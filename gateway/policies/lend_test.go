@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/wasm"
 )
 
-// ask lends a module and returns the result of a dry run.
+// invoke lends a module and returns the result of a dry run.
 func (r *rig) invoke(t *testing.T, module []byte, signature, settings string) (a partition.Answer, err error) {
 	t.Helper()
 	dry := pass()
@@ -29,7 +29,7 @@ func TestLentModules(t *testing.T) {
 	r := newRig(t)
 	module := moody(t, "moody", "1")
 	for range 2 {
-		if a, err := r.invoke(t, module, "", `{"do":"e"}`); err != nil || a.Decisions[0].Action != plugins.Expire || a.Reasons[a.Decisions[0].Reason] != "as its settings say" {
+		if a, err := r.invoke(t, module, "", `{"do":"e"}`); err != nil || a.Decisions[0].Action != plugins.Expire || a.Reasons[a.Decisions[0].Reason] != "as configured" {
 			t.Errorf("%+v, %v", a, err)
 		}
 	}
@@ -43,7 +43,7 @@ func TestLentModules(t *testing.T) {
 	}
 	r.o.Grant.Capabilities = nil
 	if _, err := r.invoke(t, moody(t, "greedy", "1"), "", ""); plugins.ClassOf(err) != plugins.Grant {
-		t.Errorf("what asks for more than is granted: %v", err)
+		t.Errorf("a policy that requests more than is granted: %v", err)
 	}
 	if keys, calls := r.bucket.Keys(""), testutil.CollectAndCount(r.metrics.calls); len(keys) > 0 || calls > 0 || len(r.loans) > 0 {
 		t.Errorf("the bucket has %v, there are %d series and %d loans", keys, calls, len(r.loans))

@@ -58,7 +58,7 @@ func newRig(t *testing.T) *rig {
 // moody is a module whose settings select its behavior (wasm/testdata/moody.wat).
 func moody(t testing.TB, name, version string) []byte {
 	t.Helper()
-	return moodyFor(t, name, version, "as its settings say")
+	return moodyFor(t, name, version, "as configured")
 }
 
 // moodyFor gives a reason of its own, so it is another module with each.
@@ -114,8 +114,8 @@ func TestModulesAreTheirDigest(t *testing.T) {
 	}
 }
 
-// TestWhatIsNoPolicyIsNotKept: nothing of it gets into the bucket.
-func TestWhatIsNoPolicyIsNotKept(t *testing.T) {
+// TestInvalidModuleIsNotStored: nothing of it gets into the bucket.
+func TestInvalidModuleIsNotStored(t *testing.T) {
 	r := newRig(t)
 	raw, err := os.ReadFile(filepath.Join("..", "..", "wasm", "testdata", "moody.wasm"))
 	if err != nil {
@@ -219,7 +219,7 @@ func (brokenCompiler) Compile(context.Context, string, []byte) error {
 	return errors.New("fork/exec: resource temporarily unavailable")
 }
 
-// TestPoliciesOfTheProgramNeedNoCompiler: nor a disk with room for machine code. Others do.
+// TestPoliciesOfTheProgramNeedNoCompiler: nor a disk with space for machine code. Others do.
 func TestPoliciesOfTheProgramNeedNoCompiler(t *testing.T) {
 	for name, host := range map[string]func(context.Context) (*wasm.Host, error){
 		"no host": func(context.Context) (*wasm.Host, error) { return nil, syscall.ENOSPC },
@@ -252,7 +252,7 @@ func TestUnavailableBucket(t *testing.T) {
 	}
 	r.bucket.Clear()
 	if _, err := r.Retain(t.Context(), p, pass()); !errors.Is(err, remote.ErrUnavailable) {
-		t.Errorf("it was asked for again at once: %v", err)
+		t.Errorf("it was retried without a pause: %v", err)
 	}
 	r.clock.Add(int64(loadRetryDelay / time.Second))
 	if _, err := r.Retain(t.Context(), p, pass()); err != nil {

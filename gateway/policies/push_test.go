@@ -156,7 +156,7 @@ func TestDelete(t *testing.T) {
 		t.Errorf("%v; the bucket has %v, want %v", err, r.bucket.Keys(""), before)
 	}
 	r.resolves(t, "keep@1", "")
-	for what, err := range map[string]error{"look": r.Has(t.Context(), m.Digest), "try": r.Try(t.Context(), p), "delete again": r.Delete(t.Context(), m.Digest)} {
+	for what, err := range map[string]error{"has": r.Has(t.Context(), m.Digest), "try": r.Try(t.Context(), p), "delete again": r.Delete(t.Context(), m.Digest)} {
 		if plugins.ClassOf(err) != plugins.Missing || tiers.KindOf(err) != tiers.InvalidConfig {
 			t.Errorf("%s: %v", what, err)
 		}

@@ -101,7 +101,7 @@ func TestRebuildDeletedTopicStaysDeleted(t *testing.T) {
 // TestRebuildDeletedTopicsStayDeletedDespiteCorruption: a journal that has lost other data still shows a
 // deletion, by its change or by the remaining rows in a snapshot.
 func TestRebuildDeletedTopicsStayDeletedDespiteCorruption(t *testing.T) {
-	for name, snapshot := range map[string]bool{"told by a change": false, "told by rows": true} {
+	for name, snapshot := range map[string]bool{"recorded in a change": false, "recorded in rows": true} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)
 			orders := c.orders(1)
@@ -175,7 +175,7 @@ func TestRebuildDuringASwitchOff(t *testing.T) {
 }
 
 // TestReportInPlaceIsOfTheBucket: the log goes on with what is on disk only, and the report
-// says that its numbers leave that out.
+// notes that its numbers leave that out.
 func TestReportInPlaceIsOfTheBucket(t *testing.T) {
 	c := newCluster(t)
 	c.copied(c.orders(1), 0, 0, 40, tiers.Lineage{{Epoch: 0, Start: 0}})

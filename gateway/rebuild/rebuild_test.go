@@ -252,12 +252,12 @@ func TestRebuildCorruption(t *testing.T) {
 		row    bool
 		want   string
 	}{
-		"records missing":   {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.Delete(c.t.Context(), remote.SegmentKey(s))) }, true, "records object is missing"},
-		"companion missing": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.Delete(c.t.Context(), remote.MetaKey(s))) }, true, "metadata object is missing"},
+		"records missing":         {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.Delete(c.t.Context(), remote.SegmentKey(s))) }, true, "records object is missing"},
+		"metadata object missing": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.Delete(c.t.Context(), remote.MetaKey(s))) }, true, "metadata object is missing"},
 		"both missing": {func(c *cluster, s tiers.RemoteSegment) {
 			c.must(c.bucket.Delete(c.t.Context(), remote.MetaKey(s), remote.SegmentKey(s)))
 		}, true, "objects are both missing"},
-		"companion rotten": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.FlipBit(remote.MetaKey(s), 60)) }, true, "cannot be decoded"},
+		"metadata object rotten": {func(c *cluster, s tiers.RemoteSegment) { c.must(c.bucket.FlipBit(remote.MetaKey(s), 60)) }, true, "cannot be decoded"},
 		"records cut": {func(c *cluster, s tiers.RemoteSegment) {
 			_, err := c.bucket.Put(c.t.Context(), remote.SegmentKey(s), remote.BytesBody([]byte("short")), remote.PutOptions{})
 			c.must(err)
@@ -266,7 +266,7 @@ func TestRebuildCorruption(t *testing.T) {
 			_, err := c.bucket.Put(c.t.Context(), remote.SegmentKey(s), remote.BytesBody(make([]byte, s.Size)), remote.PutOptions{})
 			c.must(err)
 		}, false, "checksum of the records object"},
-		"companion of another segment": {func(c *cluster, s tiers.RemoteSegment) {
+		"metadata object of another segment": {func(c *cluster, s tiers.RemoteSegment) {
 			b, _ := c.bucket.Bytes(remote.MetaKey(s))
 			other := s
 			other.ID[5]++
@@ -445,13 +445,13 @@ func TestTrimIsNotUndoneByARebuild(t *testing.T) {
 			after(c)
 			for range 2 { // and once more from what the first rebuild wrote
 				st, rep := c.mustRebuild()
-				for i, want := range []struct{ start, end, segments, doomed int }{{50, 60, 1, 1}, {30, 40, 1, 0}, {70, 70, 0, 1}} {
+				for i, want := range []struct{ start, end, segments, obsolete int }{{50, 60, 1, 1}, {30, 40, 1, 0}, {70, 70, 0, 1}} {
 					p := rep.Partitions[i]
-					if int(p.LogStart) != want.start || int(p.LogEnd) != want.end || p.Segments != want.segments || p.Doomed != want.doomed || len(p.Gaps)+len(p.Problems) != 0 {
+					if int(p.LogStart) != want.start || int(p.LogEnd) != want.end || p.Segments != want.segments || p.Doomed != want.obsolete || len(p.Gaps)+len(p.Problems) != 0 {
 						t.Errorf("%+v, want %+v", p, want)
 					}
 					if got := st.Topics[0].Partitions[i].LogStart; int(got) != want.start {
-						t.Errorf("the row of partition %d says %d", i, got)
+						t.Errorf("the row of partition %d has %d", i, got)
 					}
 				}
 			}

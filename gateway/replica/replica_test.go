@@ -223,8 +223,8 @@ func (c *cluster) inSync() string {
 	return fmt.Sprint(ts[0].Partitions[0].InSync)
 }
 
-// TestFailover: leaders die and come back, with their disk or without; nothing that
-// was acknowledged is lost, whoever leads, and the old leader's tail goes.
+// TestFailover: leaders crash and return, with or without their disks. No acknowledged record is
+// lost, and the old leader's tail is truncated.
 func TestFailover(t *testing.T) {
 	c := newCluster(t, 3)
 	first := c.nodes[1]
@@ -265,13 +265,13 @@ func TestFailover(t *testing.T) {
 	}
 	for id, n := range c.nodes {
 		if _, err := n.fs.Stat(path.Join("/data", part.Topic.Hex()+"-0")); err != nil {
-			t.Errorf("node %d has no folder of the partition: %v", id, err)
+			t.Errorf("node %d has no directory of the partition: %v", id, err)
 		}
 	}
 }
 
-// TestProducersCountAsBytes: partitions may know very many producers, and replicas may
-// begin with all of these at once. One at least is told of.
+// TestProducersCountAsBytes: producer state counts toward the response size, because many replicas
+// with large states may start at once. At least one state is sent.
 func TestProducersCountAsBytes(t *testing.T) {
 	c := newCluster(t, 2)
 	topic, err := c.nodes[1].CreateTopic(t.Context(), broker.CreateTopic{Name: "r", Partitions: 4, Replication: 2})

@@ -13,18 +13,18 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// asked is a leader that a test answers for.
-type asked func(fs []Fetch) []Answer
+// leaderFunc is a leader whose responses the test supplies.
+type leaderFunc func(fs []Fetch) []Answer
 
-func (f asked) Fetch(_ context.Context, fs []Fetch, _ time.Duration) ([]Answer, error) {
+func (f leaderFunc) Fetch(_ context.Context, fs []Fetch, _ time.Duration) ([]Answer, error) {
 	return f(fs), nil
 }
 
-func (asked) Close() error { return nil }
+func (leaderFunc) Close() error { return nil }
 
-// apart is a node whose partitions of topic r nobody keeps up, and what follows node 1
+// apart returns a node that does not replicate topic r by itself, and a fetcher that follows node 1
 // for it, one round at a time.
-func apart(t *testing.T, partitions int32, l asked) (leader *node, owners []*partition.Owner, f *fetcher) {
+func apart(t *testing.T, partitions int32, l leaderFunc) (leader *node, owners []*partition.Owner, f *fetcher) {
 	t.Helper()
 	c := newCluster(t, 2)
 	_, err := c.nodes[1].CreateTopic(t.Context(), broker.CreateTopic{Name: "r", Partitions: partitions, Replication: 2})
@@ -35,8 +35,8 @@ func apart(t *testing.T, partitions int32, l asked) (leader *node, owners []*par
 	return c.nodes[1], owners, &fetcher{Replicas: r, leader: 1, wire: l, assignment: &assignment{owners: owners, life: t.Context()}, backoffs: map[tiers.PartitionID]backoff{}}
 }
 
-// T4: a partition that cannot follow is not asked for again and again.
-func TestWhoCannotFollowRests(t *testing.T) {
+// T4: a partition that cannot follow its leader backs off between fetches.
+func TestFailingFollowerBacksOff(t *testing.T) {
 	rounds := 0
 	_, owners, f := apart(t, 4, func(fs []Fetch) []Answer {
 		rounds++
@@ -52,13 +52,13 @@ func TestWhoCannotFollowRests(t *testing.T) {
 		}
 	}
 	if rounds != 1 {
-		t.Errorf("asked %d times at once", rounds)
+		t.Errorf("%d fetches without a pause", rounds)
 	}
 }
 
-// TestPartitionsShareAnAnswer: all of them keep to its size together, and each comes
-// first in its turn, or a busy one would keep the others back for ever.
-func TestPartitionsShareAnAnswer(t *testing.T) {
+// TestPartitionsShareAResponse: the size limit applies to all partitions together. Each partition
+// comes first in turn, or a busy one would starve the others.
+func TestPartitionsShareAResponse(t *testing.T) {
 	var leader *node
 	first, most := map[tiers.PartitionID]bool{}, 0
 	leader, owners, f := apart(t, 4, func(fs []Fetch) []Answer {
@@ -92,6 +92,6 @@ func TestPartitionsShareAnAnswer(t *testing.T) {
 		}
 	}
 	if most == 0 || most > 1200 || len(first) != len(owners) {
-		t.Errorf("answers of up to %d bytes, %d of %d partitions were first", most, len(first), len(owners))
+		t.Errorf("responses of up to %d bytes, %d of %d partitions were first", most, len(first), len(owners))
 	}
 }

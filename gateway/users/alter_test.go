@@ -55,7 +55,7 @@ func TestKeysOfOneMechanism(t *testing.T) {
 		r.lets("bob", "bob's own", m, Plain)
 		r.lets("bob", "another one")
 		if after := serverFirst(); after != before {
-			t.Errorf("%s tells that there is a user: %s, then %s", other, before, after)
+			t.Errorf("%s reveals that the user exists: %s, then %s", other, before, after)
 		}
 		if err := r.Alter(t.Context(), "bob", []Change{{Mechanism: other, Forget: true}}); tiers.KindOf(err) != tiers.UserNotFound {
 			t.Errorf("keys that are not there: %v", err)

@@ -149,7 +149,7 @@ func TestRow8UnknownUserLooksLikeAWrongPassword(t *testing.T) {
 	defer r.busy()()
 	for _, name := range []string{"ana", "eve"} {
 		if _, _, err := r.Begin(Plain).Step(ctx, []byte("\x00"+name+"\x00wrong")); !errors.Is(err, context.Canceled) {
-			t.Errorf("%s is refused without work: %v", name, err)
+			t.Errorf("%s is rejected without work: %v", name, err)
 		}
 	}
 }
@@ -164,8 +164,8 @@ func (r *rig) busy() (done func()) {
 	return func() { r.work.Release(n) }
 }
 
-// TestWhatIsNoLogin is rejected like any other, and never panics.
-func TestWhatIsNoLogin(t *testing.T) {
+// TestMalformedLogin is rejected like any other, and never panics.
+func TestMalformedLogin(t *testing.T) {
 	r := newRig(t)
 	for _, m := range Mechanisms() {
 		for _, message := range []string{

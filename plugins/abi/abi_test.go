@@ -18,7 +18,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-var update = flag.Bool("update", false, "write the vectors anew")
+var update = flag.Bool("update", false, "regenerate the vectors")
 
 // vector is one example in vectors/: a pass or batch with its encoding, and an encoded output with
 // its meaning.
@@ -239,10 +239,10 @@ func TestInvalidOutput(t *testing.T) {
 		}
 	}
 	if _, _, err := ReadDecisions(ds[:len(ds)-1], 1); err == nil {
-		t.Error("an answer that is too short was read")
+		t.Error("an output that is too short was read")
 	}
 	if _, err := ReadVerdicts(vs, 1, true); err == nil {
-		t.Error("an answer without its reasons was read")
+		t.Error("an output without its reasons was read")
 	}
 }
 

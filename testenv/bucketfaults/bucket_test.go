@@ -13,8 +13,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/partition"
 )
 
-// TestBucketThatCannotBeUsedIsLoudAtTheStart: each of the usual mistakes says what
-// it is and what to do, with both drivers.
+// TestBucketThatCannotBeUsedIsLoudAtTheStart: for each common mistake, the error gives the cause
+// and the remedy, with both drivers.
 func TestBucketThatCannotBeUsedIsLoudAtTheStart(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -26,16 +26,16 @@ func TestBucketThatCannotBeUsedIsLoudAtTheStart(t *testing.T) {
 			s.config.Bucket = strings.Replace(s.config.Bucket, s.bucket.Name, "strandline-no-such-bucket", 1)
 		}, tiers.InvalidConfig, []string{"no such bucket", "--create-bucket"}},
 		"wrong secret": {func(s *site) { s.config.S3.SecretKey = "wrong" + s.config.S3.SecretKey }, tiers.InvalidConfig, []string{"access denied", "check the credentials"}},
-		"unknown key":  {func(s *site) { s.config.S3.AccessKey = "nobody" }, tiers.InvalidConfig, []string{"access denied", "check the credentials"}},
+		"unknown key":  {func(s *site) { s.config.S3.AccessKey = "unknown" }, tiers.InvalidConfig, []string{"access denied", "check the credentials"}},
 		"wrong region": {func(s *site) {
 			s.config.Bucket = strings.Replace(s.config.Bucket, "region=us-east-1", "region=eu-west-9", 1)
 		}, tiers.InvalidConfig, []string{"wrong region"}},
-		"https for http":    {func(s *site) { s.setEndpoint("https://" + strings.TrimPrefix(s.proxy.URL, "http://")) }, tiers.RemoteUnavailable, []string{"scheme"}},
-		"nobody listens":    {func(s *site) { s.setEndpoint("http://" + loopback.Closed(t)) }, tiers.RemoteUnavailable, []string{"object store unavailable", "check the network"}},
-		"may only read":     {func(s *site) { s.deny(http.MethodPut) }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "write a test object"}},
-		"may not delete":    {func(s *site) { s.deny(http.MethodDelete); s.denyBatch() }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "delete"}},
-		"may not list":      {func(s *site) { s.proxy.Add(denied("", "list-type=2")) }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "list"}},
-		"asks to slow down": {func(s *site) { s.proxy.Add(faultproxy.Rule{Action: faultproxy.Status, Times: -1}) }, tiers.RemoteUnavailable, []string{"throttled"}},
+		"https for http": {func(s *site) { s.setEndpoint("https://" + strings.TrimPrefix(s.proxy.URL, "http://")) }, tiers.RemoteUnavailable, []string{"scheme"}},
+		"closed port":    {func(s *site) { s.setEndpoint("http://" + loopback.Closed(t)) }, tiers.RemoteUnavailable, []string{"object store unavailable", "check the network"}},
+		"may only read":  {func(s *site) { s.deny(http.MethodPut) }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "write a test object"}},
+		"may not delete": {func(s *site) { s.deny(http.MethodDelete); s.denyBatch() }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "delete"}},
+		"may not list":   {func(s *site) { s.proxy.Add(denied("", "list-type=2")) }, tiers.InvalidConfig, []string{"access denied", "check the credentials", "list"}},
+		"throttled":      {func(s *site) { s.proxy.Add(faultproxy.Rule{Action: faultproxy.Status, Times: -1}) }, tiers.RemoteUnavailable, []string{"throttled"}},
 	} {
 		for _, driver := range drivers() {
 			t.Run(driver+"/"+name, func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestBucketThatCannotBeUsedIsLoudAtTheStart(t *testing.T) {
 				}
 				for _, w := range c.words {
 					if !strings.Contains(err.Error(), w) {
-						t.Errorf("%v\ndoes not say %q", err, w)
+						t.Errorf("%v\ndoes not contain %q", err, w)
 					}
 				}
 				t.Log(err)
@@ -85,17 +85,17 @@ func denied(method, query string) faultproxy.Rule {
 func (s *site) deny(method string) { s.proxy.Add(denied(method, "")) }
 func (s *site) denyBatch()         { s.proxy.Add(denied(http.MethodPost, "delete")) }
 
-// TestBucketThatGoesAwayIsVisible: the node goes on with what is local, says why
-// the bucket does not answer, and forgets about it once it does.
-func TestBucketThatGoesAwayIsVisible(t *testing.T) {
+// TestBucketOutageIsVisible: the node keeps serving local data, reports why the bucket is
+// unavailable, and clears the report when it recovers.
+func TestBucketOutageIsVisible(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		rule   faultproxy.Rule
 		reason string
 	}{
-		"deleted": {faultproxy.Rule{Action: faultproxy.Status, Status: 404, Code: "NoSuchBucket", Times: -1}, "no-bucket"},
-		"revoked": {denied("", ""), "denied"},
-		"away":    {faultproxy.Rule{Action: faultproxy.Reset, Times: -1}, "unavailable"},
+		"deleted":     {faultproxy.Rule{Action: faultproxy.Status, Status: 404, Code: "NoSuchBucket", Times: -1}, "no-bucket"},
+		"revoked":     {denied("", ""), "denied"},
+		"unavailable": {faultproxy.Rule{Action: faultproxy.Reset, Times: -1}, "unavailable"},
 	} {
 		for _, driver := range drivers() {
 			t.Run(driver+"/"+name, func(t *testing.T) {
@@ -105,7 +105,7 @@ func TestBucketThatGoesAwayIsVisible(t *testing.T) {
 				s.fill(n)
 				s.insist("copy", s.owner(n).CopyAll)
 				s.proxy.Add(c.rule)
-				s.eventually("health tells", func() bool { return n.Broker().Health().BucketReason() == c.reason })
+				s.eventually("health reports the outage", func() bool { return n.Broker().Health().BucketReason() == c.reason })
 				ready, err := admin(n).Ready(t.Context())
 				if err != nil || ready.Status != "ok" || !strings.Contains(strings.Join(ready.Warnings, "\n"), "bucket") {
 					t.Errorf("%+v, %v", ready, err)
@@ -123,7 +123,7 @@ func TestBucketThatGoesAwayIsVisible(t *testing.T) {
 				s.proxy.Clear()
 				s.eventually("it comes back by itself", func() bool { return s.metric(n, "strandline_bucket_up") == `{reason=""} 1` })
 				if n.Broker().Fenced() != nil {
-					t.Error("a bucket that was away fenced the node")
+					t.Error("a bucket that was unavailable fenced the node")
 				}
 				s.read(n)
 			})

@@ -12,11 +12,10 @@ import (
 	"github.com/strandline-io/strandline/tiers/fsys/mem"
 )
 
-// TestRebuildUnderOneFlip: one bit of one answer flips on its way, once, and nothing
-// in the bucket is damaged. The rebuild has every record that was copied, and the
-// log start that was answered, all the same.
+// TestRebuildUnderOneFlip: one bit of one response flips in transit, once, and the bucket is
+// intact. The rebuild still restores every uploaded record and the acknowledged log start.
 func TestRebuildUnderOneFlip(t *testing.T) {
-	for name, key := range map[string]string{"companion": ".meta", "snapshot": "/cluster/snapshot", "change": "/cluster/change"} {
+	for name, key := range map[string]string{"metadata object": ".meta", "snapshot": "/cluster/snapshot", "change": "/cluster/change"} {
 		for _, driver := range drivers() {
 			t.Run(driver+"/"+name, func(t *testing.T) {
 				s := newSite(t, driver)
@@ -49,8 +48,7 @@ func TestRebuildUnderOneFlip(t *testing.T) {
 	}
 }
 
-// TestCutListing: a listing that breaks off is asked for again, by a sweep, a start
-// and a rebuild.
+// TestCutListing: a sweep, a startup and a rebuild each retry a truncated listing.
 func TestCutListing(t *testing.T) {
 	for _, driver := range drivers() {
 		t.Run(driver, func(t *testing.T) {

@@ -30,7 +30,7 @@ func storm(method, key string) map[string]rules {
 		"403 for a while":  on(faultproxy.Rule{Action: faultproxy.Status, Status: 403, Code: "AccessDenied", Times: 3}),
 		"reset":            on(faultproxy.Rule{Action: faultproxy.Reset, Times: 7}),
 		"hang":             on(faultproxy.Rule{Action: faultproxy.Hang}),
-		"answer lost":      on(faultproxy.Rule{Action: faultproxy.DropAfter, Times: 3}),
+		"response lost":    on(faultproxy.Rule{Action: faultproxy.DropAfter, Times: 3}),
 		"503 after commit": on(faultproxy.Rule{Action: faultproxy.StatusAfter, Times: 3}),
 	}
 }
@@ -70,7 +70,7 @@ func TestCopyUnderFaults(t *testing.T) {
 	faults["body cut"] = rules{{Method: http.MethodPut, Key: "/topics/", Action: faultproxy.CutRequest, Times: 3}}
 	faults["body stalls"] = rules{{Method: http.MethodPut, Key: ".log", Action: faultproxy.StallRequest}}
 	faults["bit flip"] = rules{{Method: http.MethodPut, Key: ".log", Action: faultproxy.FlipRequest, Times: 2}}
-	faults["bit flip in a companion"] = rules{{Method: http.MethodPut, Key: ".meta", Action: faultproxy.FlipRequest}}
+	faults["bit flip in a metadata object"] = rules{{Method: http.MethodPut, Key: ".meta", Action: faultproxy.FlipRequest}}
 	faults["slow"] = rules{{Method: http.MethodPut, Key: ".log", Action: faultproxy.Bandwidth, Rate: 256 << 10, Times: 2}}
 	faults["clean-up fails too"] = rules{
 		{Method: http.MethodPut, Key: ".meta", Action: faultproxy.Status, Status: 403, Code: "AccessDenied", Times: 2},
@@ -111,9 +111,9 @@ func TestCopyUnderFaults(t *testing.T) {
 // every fault of a read, and no wrong byte comes out.
 func TestColdReadUnderFaults(t *testing.T) {
 	faults := storm(http.MethodGet, "/topics/")
-	delete(faults, "answer lost")      // of a read: a reset
+	delete(faults, "response lost")    // of a read: a reset
 	delete(faults, "503 after commit") // of a read: a 503
-	for name, key := range map[string]string{"": ".log", " of a companion": ".meta"} {
+	for name, key := range map[string]string{"": ".log", " of a metadata object": ".meta"} {
 		faults["body cut"+name] = rules{{Method: http.MethodGet, Key: key, Action: faultproxy.Truncate, Times: 3}}
 		faults["bit flip"+name] = rules{{Method: http.MethodGet, Key: key, Action: faultproxy.FlipBit, Times: 2}}
 	}
@@ -133,8 +133,8 @@ func TestColdReadUnderFaults(t *testing.T) {
 	})
 }
 
-// TestTopicDeletionUnderFaults: a deletion that fails is tried until the
-// objects are gone, through a restart, and nobody else's object goes.
+// TestTopicDeletionUnderFaults: a failed deletion is retried, across a restart, until the topic's
+// objects are gone. No other object is deleted.
 func TestTopicDeletionUnderFaults(t *testing.T) {
 	faults := map[string]rules{}
 	for name, f := range storm("", "") {
@@ -166,10 +166,9 @@ func TestTopicDeletionUnderFaults(t *testing.T) {
 	})
 }
 
-// TestRetentionUnderFaults: what retention deletes is refused by the store
-// for as long as it likes, through a restart. Nobody reads it, it does not count for
-// retention.bytes, so no pass takes more, and within two passes after the store is
-// sound all of it is gone, and nothing else.
+// TestRetentionUnderFaults: the store rejects retention's deletions indefinitely, across a restart.
+// The segments are not readable and do not count toward retention.bytes, so no pass deletes more.
+// Within two passes after the store recovers, exactly those segments are gone.
 func TestRetentionUnderFaults(t *testing.T) {
 	faults := map[string]rules{}
 	for name, status := range map[string]int{"500": 500, "403": 403} {
@@ -184,7 +183,7 @@ func TestRetentionUnderFaults(t *testing.T) {
 		atStart := s.posts() // of the self-test, which a start wants to go well
 		s.fill(n)
 		s.insist("copy", s.owner(n).CopyAll)
-		const strange = "topics/of-somebody-else"
+		const strange = "topics/of-another-program"
 		if _, err := s.past().Put(s.t.Context(), strange, remote.BytesBody([]byte("x")), remote.PutOptions{}); err != nil {
 			s.t.Fatal(err)
 		}
@@ -198,12 +197,12 @@ func TestRetentionUnderFaults(t *testing.T) {
 		if err := admin(n).AlterConfigs(s.t.Context(), topicName, map[string]*string{"retention.bytes": &limit, "file.delete.delay.ms": new("0")}); err != nil {
 			s.t.Fatal(err)
 		}
-		refused := func() {
+		failingPass := func() {
 			s.t.Helper()
 			ctx, cancel := context.WithTimeout(s.t.Context(), 8*time.Second)
 			defer cancel()
 			if err := admin(n).Retain(ctx, topicName, 0, true); err == nil {
-				s.t.Error("a pass went well although its deletes were refused")
+				s.t.Error("a pass succeeded although its deletes were rejected")
 			}
 			s.struck()
 			topic, err := admin(n).Topic(s.t.Context(), topicName)
@@ -217,15 +216,15 @@ func TestRetentionUnderFaults(t *testing.T) {
 				s.t.Errorf("%d objects, there were %d", len(got), len(all))
 			}
 		}
-		refused()
-		refused()
+		failingPass()
+		failingPass()
 		s.down(n)
 		s.proxy.Clear()
 		f = slices.Clone(f)
 		f[1].Nth = atStart + 1
 		s.hurt(f)
 		n = s.up()
-		refused()
+		failingPass()
 		s.proxy.Clear()
 		for range 2 {
 			_ = admin(n).Retain(s.t.Context(), topicName, 0, true)
@@ -267,8 +266,8 @@ func TestAKeyThatAListingHides(t *testing.T) {
 	})
 }
 
-// TestConditionsThatAreIgnored: a store that never sees If-Match and
-// If-None-Match is refused at the start, by name.
+// TestConditionsThatAreIgnored: startup rejects a store that ignores If-Match and If-None-Match,
+// and names the cause.
 func TestConditionsThatAreIgnored(t *testing.T) {
 	each(t, map[string]rules{"If-* stripped": {{Method: http.MethodPut, Action: faultproxy.Strip, Headers: []string{"If-"}, Times: -1}}}, func(s *site, f rules) {
 		s.hurt(f)
@@ -283,8 +282,8 @@ func TestConditionsThatAreIgnored(t *testing.T) {
 	})
 }
 
-// TestStoreThatTellsNoChecksums falls back to MD5.
-func TestStoreThatTellsNoChecksums(t *testing.T) {
+// TestStoreWithoutChecksums falls back to MD5.
+func TestStoreWithoutChecksums(t *testing.T) {
 	each(t, map[string]rules{"checksums stripped": {{Action: faultproxy.StripAnswer, Headers: []string{"X-Amz-Checksum"}, Times: -1}}}, func(s *site, f rules) {
 		s.hurt(f)
 		n, err := s.start()

@@ -80,7 +80,7 @@ func newSite(t *testing.T, driver string) *site {
 	return s
 }
 
-// start starts a node, which may refuse.
+// start starts a node, which may fail.
 func (s *site) start() (*gateway.Node, error) {
 	return gateway.Start(s.t.Context(), s.config, gateway.Deps{FS: s.fs, Log: hclog.NewNullLogger()})
 }
@@ -96,7 +96,7 @@ func (s *site) up() *gateway.Node {
 	return n
 }
 
-// down stops a node. The bucket may be away: then it cannot give the claim back.
+// down stops a node. If the bucket is unavailable, the node cannot release its claim.
 func (*site) down(n *gateway.Node) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -169,18 +169,18 @@ func (s *site) insist(what string, f func(ctx context.Context) error) {
 		case ctx.Err() != nil:
 			s.t.Fatalf("%s never went well: %v", what, err)
 		case !retriable(err):
-			s.t.Fatalf("%s: an error that nobody may retry: %v", what, err)
+			s.t.Fatalf("%s: the error is not retriable: %v", what, err)
 		}
 	}
 }
 
-// retriable reports whether clients are told to try again.
+// retriable reports whether clients get a retriable error.
 func retriable(err error) bool {
 	switch tiers.KindOf(err) {
 	case tiers.RemoteUnavailable, tiers.TimedOut, tiers.StorageFailed, tiers.NotLeader:
 		return true
 	case tiers.CorruptMessage:
-		return errors.Is(err, remote.ErrChecksum) // of a copy: an operator may ask again, the node does
+		return errors.Is(err, remote.ErrChecksum) // of an upload, which the node or an operator retries
 	default:
 		return false
 	}
@@ -222,7 +222,7 @@ func (s *site) readFrom(n *gateway.Node, from tiers.Offset) {
 	}
 }
 
-// loseDisk removes the partition's folder, so that everything is in the bucket
+// loseDisk removes the partition's directory, so that everything is in the bucket
 // only.
 func (s *site) loseDisk(n *gateway.Node) {
 	s.t.Helper()
@@ -280,7 +280,7 @@ func (s *site) eventually(what string, f func() bool) {
 
 func admin(n *gateway.Node) *client.Client { return client.New(n.AdminAddr(), nil) }
 
-// lines yields the lines of an answer.
+// lines yields the lines of a response.
 func lines(r io.Reader) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		sc := bufio.NewScanner(r)

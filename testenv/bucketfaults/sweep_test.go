@@ -12,10 +12,9 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// TestListingsThatLie: there is something to sweep, old and named by nobody.
-// While the store's listing has no end, all of them or that of the partition only, the
-// sweep stops with an error that names the store, soon, and deletes nothing, not even
-// what it saw. Once the store is sound exactly that goes.
+// TestListingsThatLie: the bucket has old orphaned objects. While all listings, or only the
+// partition's, never end, the sweep soon stops with an error that names the store, and deletes
+// nothing. After the store recovers, exactly the orphans are deleted.
 func TestListingsThatLie(t *testing.T) {
 	const old = 48 * time.Hour
 	for where, of := range map[string]func(prefix string) string{
@@ -73,7 +72,7 @@ func (s *site) orphans(n *gateway.Node, count int) (prefix string, keys []string
 	for i := range count {
 		seg := tiers.RemoteSegment{ID: tiers.SegmentID{0xff, byte(i)}, Partition: id, Gen: 1, Base: tiers.Offset(i)}
 		keys = append(keys, remote.SegmentKey(seg))
-		if _, err := b.Put(s.t.Context(), remote.SegmentKey(seg), remote.BytesBody([]byte("of nobody")), remote.PutOptions{}); err != nil {
+		if _, err := b.Put(s.t.Context(), remote.SegmentKey(seg), remote.BytesBody([]byte("an orphan")), remote.PutOptions{}); err != nil {
 			s.t.Fatal(err)
 		}
 	}

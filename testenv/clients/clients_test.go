@@ -17,10 +17,10 @@ import (
 	"github.com/strandline-io/strandline/testenv/binary"
 )
 
-// suite is somebody else's code that runs against a node of its own.
+// suite is third-party code that runs against its own node.
 type suite struct {
 	name   string
-	config string        // YAML of the node, without its folders
+	config string        // YAML of the node, without its directories
 	limit  time.Duration // for a machine that is busy with other things, too
 	run    func(n *node)
 }
@@ -75,7 +75,7 @@ type node struct {
 	program string          // path of the binary
 }
 
-// command is a program to run, in a folder of this package.
+// command is a program to run, in a directory of this package.
 type command struct {
 	dir, path string
 	args      []string
@@ -153,7 +153,7 @@ func (n *node) script(interpreter, file string) {
 	}
 }
 
-// kcat is the oldest librdkafka that is in wide use: a group, a look-up by time, and
+// kcat is the oldest librdkafka that is in wide use: a group, a lookup by time, and
 // the list of topics. Its codecs are in testenv/e2e.
 func kcat(n *node) {
 	run := func(stdin string, args ...string) string {

@@ -94,9 +94,8 @@ func segmentio(n *node) {
 	n.passed(1, command{path: n.build("test", ".", "-c"), args: []string{"-test.v"}})
 }
 
-// sarama's functional tests want five brokers at fixed ports behind toxiproxy, and
-// three replicas. All five are this node, which then says that it is at the first of
-// them.
+// sarama's functional tests need five brokers at fixed ports behind toxiproxy, and three replicas.
+// All five are this node, which advertises the first address.
 const saramaConfig = `
 kafka: {advertised: "127.0.0.1:29091"}
 topics: {auto_create: false, accept_any_replication: true}
@@ -113,9 +112,9 @@ func sarama(n *node) {
 		if err != nil {
 			n.Fatal(err)
 		}
-		answer, _ := io.ReadAll(resp.Body)
+		reply, _ := io.ReadAll(resp.Body)
 		if _ = resp.Body.Close(); resp.StatusCode != http.StatusCreated {
-			n.Fatalf("toxiproxy: %s: %s", resp.Status, answer)
+			n.Fatalf("toxiproxy: %s: %s", resp.Status, reply)
 		}
 	}
 	// What is left out needs five brokers or Docker to stop them, transactions, quotas, elections,

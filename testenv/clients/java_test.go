@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// java runs one of Kafka's own tools, from the archives that java/pom.xml names. The
-// JVM is told to start fast rather than to run fast.
+// java runs one of Kafka's own tools, from the archives that java/pom.xml names. The JVM is tuned
+// for startup time.
 func (n *node) java(tool, stdin string, args ...string) (stdout, stderr string, err error) {
 	n.Helper()
 	return n.try(command{path: "java", stdin: stdin, args: n.javaArgs(tool, args...)})
@@ -132,8 +132,8 @@ func dumpSegments(n *node) {
 	if passed, indexes := strings.Count(out, "passed sanity check."), countIndexes(files); passed != indexes {
 		n.Errorf("%d of %d indexes are sane", passed, indexes)
 	}
-	// Of every file that does not begin at 0 the tool says that -1 is followed by its
-	// first offset; Kafka's own files fare no better.
+	// For every file that does not begin at 0, the tool reports that -1 is followed by its first
+	// offset. It does the same for Kafka's own files.
 	complaints := regexp.MustCompile(`(?m)^.*(isvalid: false|[Mm]ismatch|out of order|invalid bytes|[0-9] is followed by).*$`)
 	for _, line := range complaints.FindAllString(out+errs, 20) {
 		if !strings.Contains(line, " -1 is followed by") {

@@ -18,27 +18,27 @@ import (
 	"github.com/strandline-io/strandline/testenv/binary"
 )
 
-// said is a line of Kafka's verifiable consumer and producer.
-type said struct {
+// toolEvent is an output line of Kafka's verifiable consumer or producer.
+type toolEvent struct {
 	Name   string
 	Value  string
 	Offset int64
 }
 
-// talking is a tool that runs, and says what it does.
-type talking struct {
+// runningTool is a running tool that prints its events.
+type runningTool struct {
 	n     *node
 	cmd   *exec.Cmd
 	lines *bufio.Scanner
 }
 
-func (n *node) talk(tool string, args ...string) *talking {
+func (n *node) talk(tool string, args ...string) *runningTool {
 	n.Helper()
 	return n.start(command{path: "java", args: n.javaArgs(tool, append(args, "--bootstrap-server", n.Kafka)...)})
 }
 
 // start runs a command whose output is read while it runs.
-func (n *node) start(c command) *talking {
+func (n *node) start(c command) *runningTool {
 	n.Helper()
 	cmd := exec.CommandContext(n.ctx, c.path, c.args...)
 	cmd.Dir, cmd.Env, cmd.Stderr = c.dir, append(os.Environ(), "STRANDLINE_TEST_BROKER="+n.Kafka), os.Stderr
@@ -50,24 +50,24 @@ func (n *node) start(c command) *talking {
 	if err := cmd.Start(); err != nil {
 		n.Fatal(err)
 	}
-	return &talking{n, cmd, bufio.NewScanner(out)}
+	return &runningTool{n, cmd, bufio.NewScanner(out)}
 }
 
-// until reads on until the tool says it, and returns that.
-func (t *talking) until(what string, is func(said) bool) said {
+// until reads until the tool prints the event, and returns it.
+func (t *runningTool) until(what string, is func(toolEvent) bool) toolEvent {
 	t.n.Helper()
 	for t.lines.Scan() {
-		var s said
+		var s toolEvent
 		if json.Unmarshal(t.lines.Bytes(), &s) == nil && is(s) {
 			return s
 		}
 	}
 	t.n.Fatalf("it ended before %s: %v, %v", what, t.lines.Err(), t.n.ctx.Err())
-	return said{}
+	return toolEvent{}
 }
 
-// end reads what the tool says until it has ended.
-func (t *talking) end() error {
+// end reads the tool's output until it exits.
+func (t *runningTool) end() error {
 	for t.lines.Scan() {
 	}
 	return t.cmd.Wait()
@@ -76,8 +76,8 @@ func (t *talking) end() error {
 // purge ends a history of partition 0.
 func (n *node) purge(topic string, gen int32) {
 	n.Helper()
-	ask := client.Purge{Confirm: true, Partitions: []client.History{{HistoryGen: gen}}}
-	if _, err := client.New("http://"+n.Admin, nil).Purge(n.ctx, topic, ask); err != nil {
+	req := client.Purge{Confirm: true, Partitions: []client.History{{HistoryGen: gen}}}
+	if _, err := client.New("http://"+n.Admin, nil).Purge(n.ctx, topic, req); err != nil {
 		n.Fatal(err)
 	}
 }
@@ -121,10 +121,10 @@ func consumerAcrossPurge(n *node, topic string, more ...string) {
 		}
 	}
 	c := n.talk("VerifiableConsumer", append(more, "--topic", topic, "--group-id", topic, "--reset-policy", "earliest", "--verbose")...)
-	joined := func(s said) bool { return s.Name == "partitions_assigned" }
+	joined := func(s toolEvent) bool { return s.Name == "partitions_assigned" }
 	c.until("it had joined", joined)
 	write("old", 3)
-	c.until("it had read the old records", func(s said) bool { return s.Value == "old2" })
+	c.until("it had read the old records", func(s toolEvent) bool { return s.Value == "old2" })
 	n.purge(topic, 1)
 	if topic != "auto" {
 		write("new", 5) // without records it commits nothing
@@ -136,7 +136,7 @@ func consumerAcrossPurge(n *node, topic string, more ...string) {
 		write("new", 5)
 	}
 	for i := range 5 {
-		if got := c.until("it had read the new records", func(s said) bool { return s.Name == "record_data" }); got.Value != fmt.Sprint("new", i) || got.Offset != int64(i) {
+		if got := c.until("it had read the new records", func(s toolEvent) bool { return s.Name == "record_data" }); got.Value != fmt.Sprint("new", i) || got.Offset != int64(i) {
 			n.Errorf("%s: it read %+v, want new%d", topic, got, i)
 		}
 	}
@@ -149,8 +149,8 @@ func consumerAcrossPurge(n *node, topic string, more ...string) {
 	}
 }
 
-// producerAcrossPurges: what an idempotent producer has under way comes into the new
-// history in order and once.
+// producerAcrossPurges: an idempotent producer's in-flight records are written to the new history
+// once and in order.
 func producerAcrossPurges(n *node) {
 	const records, purges = 60_000, 5
 	n.createTopic("written", nil)
@@ -158,7 +158,7 @@ func producerAcrossPurges(n *node) {
 	p := n.talk("VerifiableProducer", "--command-config", config, "--topic", "written", "--max-messages", fmt.Sprint(records), "--throughput", "-1")
 	for gen := range int32(purges) {
 		for range records / (purges + 1) {
-			p.until("all was acknowledged", func(s said) bool { return s.Name == "producer_send_success" })
+			p.until("all was acknowledged", func(s toolEvent) bool { return s.Name == "producer_send_success" })
 		}
 		n.purge("written", gen+1)
 	}

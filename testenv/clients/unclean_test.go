@@ -22,14 +22,14 @@ func TestClientsAfterUncleanElection(t *testing.T) {
 	if os.Getenv("STRANDLINE_TEST_CLIENTS") == "" {
 		t.Skip("suites of other people's clients take minutes; to run them: make clients")
 	}
-	for name, follow := range map[string]func(n *node) *talking{
-		"java": func(n *node) *talking {
+	for name, follow := range map[string]func(n *node) *runningTool{
+		"java": func(n *node) *runningTool {
 			// It knows of nodes 1 and 2 alone. Untold, it tries its seeds again only once both
 			// back off at the same moment, which is a matter of luck, or after five minutes.
 			return n.talk("consumer.ConsoleConsumer", "--topic", "r", "--partition", "0", "--offset", "earliest", "--formatter-property", "print.offset=true",
 				"--command-property", "metadata.recovery.rebootstrap.trigger.ms=1000")
 		},
-		"confluent-kafka": func(n *node) *talking {
+		"confluent-kafka": func(n *node) *runningTool {
 			return n.start(command{dir: "python", path: ".venv/bin/python", args: []string{"follow.py"}})
 		},
 	} {
@@ -75,7 +75,7 @@ func writeTen(t *testing.T, c *cluster.Cluster, name string, from int) (lines []
 }
 
 // read returns the next n lines.
-func (t *talking) read(n int) (lines []string) {
+func (t *runningTool) read(n int) (lines []string) {
 	t.n.Helper()
 	for len(lines) < n {
 		if !t.lines.Scan() {

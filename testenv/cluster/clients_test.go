@@ -67,7 +67,7 @@ func (w *crowd) produce(ctx context.Context, client *kgo.Client, id int) {
 			at := spot{r.Partition, r.Offset}
 			had, twice := w.acked[at]
 			if err != nil {
-				w.wrong = append(w.wrong, fmt.Sprintf("%s was refused: %v", r.Value, err))
+				w.wrong = append(w.wrong, fmt.Sprintf("%s was rejected: %v", r.Value, err))
 				return
 			}
 			if twice {
@@ -94,7 +94,9 @@ func (w *crowd) consume(client *kgo.Client) {
 		if fs.IsClientClosed() {
 			return
 		}
-		fs.EachError(func(_ string, p int32, err error) { w.complain("the consumer of partition %d is told: %v", p, err) })
+		fs.EachError(func(_ string, p int32, err error) {
+			w.complain("the consumer of partition %d got an error: %v", p, err)
+		})
 		w.mu.Lock()
 		fs.EachRecord(func(r *kgo.Record) {
 			if r.Offset != w.next[r.Partition] {
@@ -228,7 +230,7 @@ func (c *Cluster) trouble(rnd *rand.Rand, topic string, index int32) {
 		_, row := c.Row(topic, p)
 		to := next
 		if how != "replaced" && !slices.Contains(row.InSync, next) {
-			to = 1 + 2 + 3 - old.ID - next // it had fallen behind, and nobody takes it in now
+			to = 1 + 2 + 3 - old.ID - next // it had fallen behind, and cannot rejoin the ISR now
 		}
 		switch {
 		case row.Leader != old.ID:

@@ -20,14 +20,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// request asks one node.
+// request sends a request to one node.
 func request[R kmsg.Response](c *Cluster, client *kgo.Client, node int32, req kmsg.Request) R {
 	c.t.Helper()
 	resp, err := client.Broker(int(node)).Request(c.t.Context(), req)
 	c.must(err)
 	out, ok := resp.(R)
 	if !ok {
-		c.t.Fatalf("the answer is a %T", resp)
+		c.t.Fatalf("the response is a %T", resp)
 	}
 	return out
 }
@@ -51,9 +51,8 @@ func (c *Cluster) described(client *kgo.Client, node int32) string {
 	return out
 }
 
-// TestEveryNodeTellsOfAll: nodes with their addresses, leaders, replicas, and who is
-// away.
-func TestEveryNodeTellsOfAll(t *testing.T) {
+// TestEveryNodeDescribesTheCluster: the metadata lists node addresses, leaders, replicas and offline nodes.
+func TestEveryNodeDescribesTheCluster(t *testing.T) {
 	c := Start(t, Options{Lag: time.Minute})
 	c.CreateTopic("r", 2, nil)
 	client := c.Client()
@@ -64,9 +63,9 @@ func TestEveryNodeTellsOfAll(t *testing.T) {
 		c.await("node to know all", func() bool { return c.described(client, n+1) == want })
 	}
 	c.Crash(2)
-	away := fmt.Sprintf("1 at %s, 3 at %s, "+
+	offline := fmt.Sprintf("1 at %s, 3 at %s, "+
 		"0 led by 1 in 0, on [1 2 3], in sync [1 3], offline [2], <nil>; 1 led by -1 in 0, on [2 3 1], in sync [1 3], offline [2], %v; ", at[0], at[2], kerr.LeaderNotAvailable)
-	c.await("node 2 to be away", func() bool { return c.described(client, 1) == away && c.described(client, 3) == away })
+	c.await("node 2 to be offline", func() bool { return c.described(client, 1) == offline && c.described(client, 3) == offline })
 	c.Elect("r", 1, 3)
 	elected := fmt.Sprintf("1 at %s, 3 at %s, "+
 		"0 led by 1 in 0, on [1 2 3], in sync [1 3], offline [2], <nil>; 1 led by 3 in 1, on [2 3 1], in sync [1 3], offline [2], <nil>; ", at[0], at[2])
@@ -77,25 +76,26 @@ func TestEveryNodeTellsOfAll(t *testing.T) {
 	}
 }
 
-// TestWhoMakesATopicIsToldOfItsReplicas, also who only asks whether it could be made.
-func TestWhoMakesATopicIsToldOfItsReplicas(t *testing.T) {
+// TestCreateTopicsReturnsTheReplicationFactor, also with ValidateOnly.
+func TestCreateTopicsReturnsTheReplicationFactor(t *testing.T) {
 	c := Start(t, Options{})
 	client := c.Client()
 	for _, check := range []bool{true, false} {
-		for asked, want := range map[int16]int16{-1: 3, 2: 2, 1: 1} {
+		for requested, want := range map[int16]int16{-1: 3, 2: 2, 1: 1} {
 			req := kmsg.NewPtrCreateTopicsRequest()
 			req.TimeoutMillis, req.ValidateOnly = 10_000, check
 			topic := kmsg.NewCreateTopicsRequestTopic()
-			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("of%d", asked), 2, asked
+			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = fmt.Sprintf("of%d", requested), 2, requested
 			req.Topics = append(req.Topics, topic)
 			if made := request[*kmsg.CreateTopicsResponse](c, client, 1, req).Topics[0]; made.ErrorCode != 0 || made.ReplicationFactor != want {
-				t.Errorf("asked for %d (only checked: %v): %d replicas, code %d", asked, check, made.ReplicationFactor, made.ErrorCode)
+				t.Errorf("requested %d (only checked: %v): %d replicas, code %d", requested, check, made.ReplicationFactor, made.ErrorCode)
 			}
 		}
 	}
 }
 
-// TestTheFirstReplicaLeadsAgain when a client asks any node for that, with all records.
+// TestTheFirstReplicaLeadsAgain with all records, after a client requests the election from any
+// node.
 func TestTheFirstReplicaLeadsAgain(t *testing.T) {
 	c := Start(t, Options{})
 	c.CreateTopic("r", 1, nil)
@@ -120,15 +120,15 @@ func TestTheFirstReplicaLeadsAgain(t *testing.T) {
 	}
 }
 
-// TestWrongNodeNamesTheRightOne (KIP-951): whoever asks a replica instead of the leader
-// gets NOT_LEADER_OR_FOLLOWER, and from Produce and Fetch who leads and where.
+// TestWrongNodeNamesTheRightOne (KIP-951): a request to a follower gets NOT_LEADER_OR_FOLLOWER.
+// Produce and Fetch also return the leader and its address.
 func TestWrongNodeNamesTheRightOne(t *testing.T) {
 	c := Start(t, Options{})
 	made := c.CreateTopic("r", 1, nil)
 	client := c.Client()
 	write := kmsg.NewPtrProduceRequest()
 	wt, wp := kmsg.NewProduceRequestTopic(), kmsg.NewProduceRequestTopicPartition()
-	wp.Records = []byte("never looked at")
+	wp.Records = []byte("never parsed")
 	wt.TopicID, wt.Partitions = made.ID, append(wt.Partitions, wp)
 	write.Topics = append(write.Topics, wt)
 	wrote := request[*kmsg.ProduceResponse](c, client, 2, write)
@@ -165,7 +165,7 @@ func TestWrongNodeNamesTheRightOne(t *testing.T) {
 	}
 }
 
-// write produces one record to a node and returns the code that it answers.
+// write produces one record to a node and returns the error code.
 func (c *Cluster) write(client *kgo.Client, node int32) int16 {
 	c.t.Helper()
 	b, err := batch.Builder{ProducerID: -1}.Build([]batch.Record{{Timestamp: time.Now().UnixMilli(), Value: []byte("x")}})
@@ -180,8 +180,8 @@ func (c *Cluster) write(client *kgo.Client, node int32) int16 {
 	return request[*kmsg.ProduceResponse](c, client, node, req).Topics[0].Partitions[0].ErrorCode
 }
 
-// TestAcks: all replicas in sync hold up acks=all and nothing else, and fewer than
-// min.insync.replicas refuse it.
+// TestAcks: only acks=all waits for all in-sync replicas, and it is rejected with fewer than
+// min.insync.replicas.
 func TestAcks(t *testing.T) {
 	c := Start(t, Options{Lag: time.Minute})
 	c.CreateTopic("r", 1, map[string]string{"min.insync.replicas": "3"})
@@ -205,8 +205,8 @@ func TestAcks(t *testing.T) {
 	wants("two are in sync", all, kerr.NotEnoughReplicas.Code)
 }
 
-// TestOnRealFiles: disks are folders and the control plane is SQLite's, in a file that
-// all nodes share.
+// TestOnRealFiles: disks are directories, and the control plane is a SQLite file that all nodes
+// share.
 func TestOnRealFiles(t *testing.T) {
 	dir := t.TempDir()
 	store, err := sqlite.Open(fsys.OS{}, filepath.Join(dir, "control.db"), sqlite.Options{})

@@ -12,8 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestTVT9ReplicaWithoutRecordsProvesNothing: one that names no epoch of its own is not
-// in sync, wherever it says that its log ends. One that does is.
+// TestTVT9ReplicaWithoutRecordsProvesNothing: a replica that sends no last fetched epoch is not in
+// sync, whatever log end it reports. One that sends an epoch is.
 func TestTVT9ReplicaWithoutRecordsProvesNothing(t *testing.T) {
 	c := Start(t, Options{Lag: time.Minute})
 	c.CreateTopic("r", 1, nil)
@@ -23,8 +23,8 @@ func TestTVT9ReplicaWithoutRecordsProvesNothing(t *testing.T) {
 	c.Elect("r", 0, 1)
 	c.AwaitInSync("r", 0, 1)
 	epoch := tiers.LeaderEpoch(0) // of both records
-	c.ask(2, 2, tiers.NoEpoch)
-	c.ask(3, 2, epoch)
+	c.replicaFetch(2, 2, tiers.NoEpoch)
+	c.replicaFetch(3, 2, epoch)
 	c.AwaitInSync("r", 0, 1, 3)
 }
 
@@ -52,11 +52,11 @@ func (l tap) Fetch(ctx context.Context, fs []replica.Fetch, wait time.Duration) 
 	return l.fetch(ctx, func() ([]replica.Answer, error) { return l.Leader.Fetch(ctx, fs, wait) })
 }
 
-// I5: a leader tells a replica to cut what it does not have. Before that arrives the
-// replica is elected itself, with all that it has: it must keep it.
+// I5: a leader instructs a replica to truncate. Before the response arrives, the replica is elected
+// with its whole log, and must keep it.
 func TestI5LateWordOfAnOldLeader(t *testing.T) {
 	var deaf atomic.Bool // node 3 hears nothing of node 1
-	told, late := make(chan struct{}), make(chan struct{})
+	responded, late := make(chan struct{}), make(chan struct{})
 	c := Start(t, Options{Lag: time.Minute, Between: func(from, to tiers.NodeID, l replica.Leader) replica.Leader {
 		switch {
 		case from == 3 && to == 1:
@@ -72,7 +72,7 @@ func TestI5LateWordOfAnOldLeader(t *testing.T) {
 			return tap{l, func(_ context.Context, next func() ([]replica.Answer, error)) ([]replica.Answer, error) {
 				out, err := next()
 				if err == nil && out[0].Diverging != nil {
-					close(told)
+					close(responded)
 					<-late
 				}
 				return out, err
@@ -87,7 +87,7 @@ func TestI5LateWordOfAnOldLeader(t *testing.T) {
 	c.await("node 2 to have x", func() bool { return c.log(2) == "{0:0} [0,3)" })
 	c.Crash(1)
 	c.Elect("r", 0, 3) // which has all that was promised, and not x
-	<-told
+	<-responded
 	c.Elect("r", 0, 2)
 	c.Leader("r", 0)
 	close(late)
@@ -97,9 +97,9 @@ func TestI5LateWordOfAnOldLeader(t *testing.T) {
 	}
 }
 
-// I6: a fetch of a replica waits for something new when its leader is replaced. It is
-// told so at once, and counts for nothing.
-func TestI6WaitingFetchIsToldOfTheNextLeader(t *testing.T) {
+// I6: a replica's fetch is waiting for records when the leader is replaced. The fetch fails at once
+// and does not count as progress.
+func TestI6WaitingFetchSeesTheLeaderChange(t *testing.T) {
 	c := Start(t, Options{Lag: time.Minute})
 	c.CreateTopic("r", 1, nil)
 	c.produce(kgo.AllISRAcks(), "a")
@@ -124,7 +124,7 @@ func TestI6WaitingFetchIsToldOfTheNextLeader(t *testing.T) {
 	select {
 	case r := <-got:
 		if r.err != nil || tiers.KindOf(r.a[0].Err) != tiers.FencedLeaderEpoch {
-			t.Errorf("it is told %+v", r)
+			t.Errorf("got %+v", r)
 		}
 	case <-time.After(10 * time.Second):
 		t.Error("it still waits")

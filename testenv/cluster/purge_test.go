@@ -10,9 +10,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TV-H14: a replica that was away while its partition was purged has only the new history
-// once it is back, and so have its clients when it leads.
-func TestTVH14ReplicaThatWasAway(t *testing.T) {
+// TV-H14: a replica that was offline during a purge has only the new history after it returns, and
+// serves only that as leader.
+func TestTVH14ReplicaThatWasOffline(t *testing.T) {
 	c := Start(t, Options{})
 	c.CreateTopic("r", 1, nil)
 	c.produce(kgo.AllISRAcks(), numbered("old", 10)...)

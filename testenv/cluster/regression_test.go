@@ -17,10 +17,10 @@ import (
 // lateFinish holds the first copy that wants to be finished.
 type lateFinish struct {
 	control.Store
-	first   sync.Once
-	reached chan tiers.RemoteSegment
-	release chan struct{}
-	refused chan error
+	first    sync.Once
+	reached  chan tiers.RemoteSegment
+	release  chan struct{}
+	rejected chan error
 }
 
 func (s *lateFinish) CopyFinished(ctx context.Context, f partition.Fence, seg tiers.RemoteSegment) error {
@@ -32,7 +32,7 @@ func (s *lateFinish) CopyFinished(ctx context.Context, f partition.Fence, seg ti
 	s.reached <- seg
 	<-s.release
 	err := s.Store.CopyFinished(context.WithoutCancel(ctx), f, seg)
-	s.refused <- err
+	s.rejected <- err
 	return err
 }
 
@@ -40,7 +40,7 @@ func (s *lateFinish) CopyFinished(ctx context.Context, f partition.Fence, seg ti
 // when it is replaced, and the second copies the same offsets, in another segment. One
 // of them counts, the other goes, and every record is read from what stays.
 func TestCopiesOfTwoLeaders(t *testing.T) {
-	store := &lateFinish{Store: model.New(model.Options{}), reached: make(chan tiers.RemoteSegment, 1), release: make(chan struct{}), refused: make(chan error, 1)}
+	store := &lateFinish{Store: model.New(model.Options{}), reached: make(chan tiers.RemoteSegment, 1), release: make(chan struct{}), rejected: make(chan error, 1)}
 	bucket := memory.New()
 	c := Start(t, Options{Store: store, Bucket: bucket})
 	c.CreateTopic("r", 1, nil)
@@ -55,7 +55,7 @@ func TestCopiesOfTwoLeaders(t *testing.T) {
 	c.produce(kgo.AllISRAcks(), want[10:]...)
 	c.copied(20)
 	close(store.release)
-	if err := <-store.refused; tiers.KindOf(err) != tiers.StaleFence {
+	if err := <-store.rejected; tiers.KindOf(err) != tiers.StaleFence {
 		t.Errorf("the copy of the first leader counts: %v", err)
 	}
 	id := o.Identity().ID

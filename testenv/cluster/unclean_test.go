@@ -47,10 +47,10 @@ func lose(t *testing.T) (c *Cluster, consumer *kgo.Client) {
 	return c, consumer
 }
 
-// TestUncleanElectionIsToldToConsumers: one that has read what is gone is told from
-// where on, and reads on there. It gets nothing of the old records any more, and skips
-// none of the new ones, which have the same offsets.
-func TestUncleanElectionIsToldToConsumers(t *testing.T) {
+// TestUncleanElectionIsReportedToConsumers: a consumer that has read lost records learns the truncation
+// offset and continues there. It gets no more old records, and skips none of the new ones, which
+// have the same offsets.
+func TestUncleanElectionIsReportedToConsumers(t *testing.T) {
 	c, consumer := lose(t)
 	c.produce(kgo.AllISRAcks(), numbered("new", 15)...)
 	var loss *kgo.ErrDataLoss
@@ -65,7 +65,7 @@ func TestUncleanElectionIsToldToConsumers(t *testing.T) {
 		fs.EachRecord(func(r *kgo.Record) { got[r.Offset] = string(r.Value) })
 	}
 	if loss == nil || loss.ConsumedTo != 20 || loss.ResetTo != 10 {
-		t.Errorf("it is told: %v", loss)
+		t.Errorf("the consumer got: %v", loss)
 	}
 	want := map[int64]string{}
 	for i, v := range numbered("new", 15) {
@@ -87,15 +87,14 @@ func TestUncleanElectionIsToldToConsumers(t *testing.T) {
 	}
 }
 
-// TestConsumerSaysWhatItHas (KIP-595): whoever names the epoch of its last record gets
-// the point at which its log and the leader's part, and whoever names the leader epoch
-// that it knows is sent to the metadata first.
-func TestConsumerSaysWhatItHas(t *testing.T) {
+// TestConsumerSendsLastFetchedEpoch (KIP-595): a fetch with the epoch of its last record gets the offset at
+// which the logs diverge. A fetch with an old current leader epoch must refresh its metadata first.
+func TestConsumerSendsLastFetchedEpoch(t *testing.T) {
 	c, _ := lose(t)
 	asker := c.Client(kgo.SeedBrokers(c.machines[3].address)) // the only one that runs
 	_, o := c.Leader("r", 0)
 	epoch := int32(o.Identity().Epoch)
-	ask := func(current, fetched int32, offset int64) kmsg.FetchResponseTopicPartition {
+	fetch := func(current, fetched int32, offset int64) kmsg.FetchResponseTopicPartition {
 		t.Helper()
 		req := kmsg.NewPtrFetchRequest()
 		req.MaxWaitMillis, req.MaxBytes, req.SessionEpoch = 100, 1<<20, -1
@@ -109,24 +108,24 @@ func TestConsumerSaysWhatItHas(t *testing.T) {
 		return resp.(*kmsg.FetchResponse).Topics[0].Partitions[0]
 	}
 	lost := epoch - 1 // in which the lost records were written
-	if got := ask(epoch, lost, 20); got.DivergingEpoch.EndOffset != 10 || got.ErrorCode != 0 || len(got.RecordBatches) > 0 {
+	if got := fetch(epoch, lost, 20); got.DivergingEpoch.EndOffset != 10 || got.ErrorCode != 0 || len(got.RecordBatches) > 0 {
 		t.Errorf("at the old end: %+v", got)
 	}
-	if got := ask(lost, lost, 20); got.ErrorCode != 74 || got.CurrentLeader.LeaderEpoch != epoch || got.CurrentLeader.LeaderID != 3 {
+	if got := fetch(lost, lost, 20); got.ErrorCode != 74 || got.CurrentLeader.LeaderEpoch != epoch || got.CurrentLeader.LeaderID != 3 {
 		t.Errorf("with the old leader epoch: %+v", got)
 	}
-	if got := ask(epoch+1, lost, 20); got.ErrorCode != 75 {
+	if got := fetch(epoch+1, lost, 20); got.ErrorCode != 75 {
 		t.Errorf("with a leader epoch to come: %+v", got)
 	}
-	if got := ask(epoch, -1, 20); got.ErrorCode != 1 {
+	if got := fetch(epoch, -1, 20); got.ErrorCode != 1 {
 		t.Errorf("without any word of its own, behind the end: %+v", got)
 	}
 }
 
-// TestWhatWasCopiedOutlivesAnUncleanElection: the new leader lacks what the
+// TestUploadsSurviveAnUncleanElection: the new leader lacks what the
 // bucket has. It goes on behind that, nothing is copied twice or left out, and once all
 // disks are lost the bucket has the whole log.
-func TestWhatWasCopiedOutlivesAnUncleanElection(t *testing.T) {
+func TestUploadsSurviveAnUncleanElection(t *testing.T) {
 	c := Start(t, Options{Settings: map[string]string{"segment.bytes": "2000"}})
 	c.CreateTopic("r", 1, nil)
 	want := append(numbered("early", 60), numbered("copied", 40)...)
@@ -164,9 +163,8 @@ func (c *Cluster) copied(end tiers.Offset) {
 	c.await("the bucket to have everything", func() bool { return o.View().RemoteEnd == end })
 }
 
-// TestLeaderThatSleptAcknowledgesNothing: it has not heard of the election, and takes
-// itself for the leader. Nobody follows it any more, so what it takes in with acks=all
-// is not acknowledged, and is gone once it wakes.
+// TestLeaderThatSleptAcknowledgesNothing: the old leader has missed the election. It has no
+// followers, so its acks=all writes are not acknowledged, and are truncated when it resumes.
 func TestLeaderThatSleptAcknowledgesNothing(t *testing.T) {
 	c := Start(t, Options{Lag: 300 * time.Millisecond})
 	c.CreateTopic("r", 1, nil)

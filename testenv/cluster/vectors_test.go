@@ -22,13 +22,13 @@ type laid struct {
 	end     tiers.Offset
 }
 
-// round is a fetch of a replica, and what its leader says. A replica that is told to
-// cuts its log to cut.
+// round is a replica's fetch and the leader's response. After a diverging response, the replica
+// truncates its log to cut.
 type round struct {
-	next  tiers.Offset
-	epoch tiers.LeaderEpoch
-	says  string
-	cut   tiers.Offset
+	next     tiers.Offset
+	epoch    tiers.LeaderEpoch
+	response string
+	cut      tiers.Offset
 }
 
 // vector is a leader and a replica, node 1 and node 2.
@@ -38,8 +38,8 @@ type vector struct {
 	ends            string // what both have then
 }
 
-// TV-T1 to TV-T9, over the wire: what the leader says in each round, what the replica
-// cuts, and then a real one, which has to end with the leader's log, record by record.
+// TV-T1 to TV-T9, over the wire: the test checks the leader's response and the replica's truncation
+// in each round. Then a real replica must end with the leader's log, record by record.
 func TestTVT1toT9OverTheWire(t *testing.T) {
 	b := laid{tiers.Lineage{{Epoch: 1, Start: 0}, {Epoch: 3, Start: 10}}, 12}
 	none := tiers.NoEpoch
@@ -117,9 +117,9 @@ func (v vector) run(t *testing.T) {
 	c.Start(1) // which begins the epoch after its last record's
 	at, cut := v.replica.end, v.replica.lineage
 	for i, r := range v.rounds {
-		a := c.ask(2, r.next, r.epoch)
-		if got := say(t, a); got != r.says {
-			t.Fatalf("round %d: %s, want %s", i, got, r.says)
+		a := c.replicaFetch(2, r.next, r.epoch)
+		if got := formatResponse(t, a); got != r.response {
+			t.Fatalf("round %d: %s, want %s", i, got, r.response)
 		}
 		if a.Diverging == nil {
 			continue
@@ -135,7 +135,7 @@ func (v vector) run(t *testing.T) {
 	if got := c.log(1); got != v.ends {
 		t.Fatalf("the leader has %s, want %s", got, v.ends)
 	}
-	c.Elect("r", 0, 2) // whoever leads shows what it has
+	c.Elect("r", 0, 2) // a leader exposes its log
 	want := map[int64]string{}
 	for o := v.leader.lineage[0].Start; o < v.leader.end; o++ {
 		want[int64(o)] = Value(o, v.leader.lineage.EpochFor(o))
@@ -163,8 +163,8 @@ func at(o *partition.Owner, next tiers.Offset, epoch tiers.LeaderEpoch) []replic
 	}}
 }
 
-// ask is what the leader of r-0 says to one.
-func (c *Cluster) ask(from tiers.NodeID, next tiers.Offset, epoch tiers.LeaderEpoch) replica.Answer {
+// replicaFetch sends a replica's fetch to the leader of r-0 and returns the response.
+func (c *Cluster) replicaFetch(from tiers.NodeID, next tiers.Offset, epoch tiers.LeaderEpoch) replica.Answer {
 	c.t.Helper()
 	l, o := c.follower(from)
 	defer l.Close()
@@ -173,8 +173,8 @@ func (c *Cluster) ask(from tiers.NodeID, next tiers.Offset, epoch tiers.LeaderEp
 	return out[0]
 }
 
-// say puts an answer into words.
-func say(t *testing.T, a replica.Answer) string {
+// formatResponse formats a response as text.
+func formatResponse(t *testing.T, a replica.Answer) string {
 	t.Helper()
 	switch {
 	case a.Beyond != nil:

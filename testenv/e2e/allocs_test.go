@@ -18,7 +18,7 @@ import (
 // tickers of the node fall into some of the measured requests.
 const allocSlack = 3
 
-// wire sends requests that were encoded before, and reads answers into one
+// wire sends requests that were encoded before, and reads responses into one
 // buffer: it allocates nothing itself.
 type wire struct {
 	t    testing.TB
@@ -40,7 +40,7 @@ func encodeRequest(r kmsg.Request) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("allocs")).AppendRequest(nil, r, 1)
 }
 
-// call returns the answer's body, which the next call overwrites.
+// call returns the response's body, which the next call overwrites.
 func (w *wire) call(req []byte) []byte {
 	w.t.Helper()
 	if _, err := w.conn.Write(req); err != nil {

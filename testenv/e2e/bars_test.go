@@ -28,7 +28,7 @@ func (m medians) report(b *testing.B) {
 	for name := range m {
 		b.ReportMetric(m.median(name), name)
 	}
-	b.ReportMetric(0, "ns/op") // says nothing here
+	b.ReportMetric(0, "ns/op") // meaningless here
 }
 
 // BenchmarkBars measures what this project wants to reach, with the program as

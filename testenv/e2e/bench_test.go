@@ -33,7 +33,7 @@ func peers(b *testing.B, f func(b *testing.B, addr string)) {
 	})
 }
 
-// diskNode is a node in this process, on this machine's disk and a folder as its
+// diskNode is a node in this process, on this machine's disk and a directory as its
 // bucket.
 func diskNode(t testing.TB, changes ...func(*gateway.Config)) *gateway.Node {
 	t.Helper()

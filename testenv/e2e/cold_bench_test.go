@@ -196,9 +196,9 @@ func plainGets(b *testing.B, c *cold, streams int) int64 {
 	return total
 }
 
-// BenchmarkColdFirstRecord is the time from a consumer's first fetch, somewhere in
-// a partition that is in the bucket only, to its first record. Nothing of the
-// segment is in memory, its companion neither.
+// BenchmarkColdFirstRecord measures the time from a consumer's first fetch, somewhere in a
+// partition that is only in the bucket, to its first record. Neither the segment nor its metadata
+// is cached.
 func BenchmarkColdFirstRecord(b *testing.B) {
 	eachDriver(b, func(b *testing.B, c *cold) {
 		b.Helper()

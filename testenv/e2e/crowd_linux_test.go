@@ -19,10 +19,9 @@ import (
 // slow in a way of their own. It takes 10 to 30 s, so `make test` alone has a 20th of them.
 const crowd = 10_000
 
-// TestCrowdHarmsNobody: connections that idle, clients that take their answers by the
-// kilobyte, that die in the middle of a request, and that send one by the byte, leave
-// the latency of others where it was.
-func TestCrowdHarmsNobody(t *testing.T) {
+// TestSlowClientsDoNotDelayOthers: idle connections, and clients that read responses slowly, die in the middle
+// of a request or send one byte by byte, do not affect the latency of other clients.
+func TestSlowClientsDoNotDelayOthers(t *testing.T) {
 	n := crowd / 20
 	if os.Getenv("STRANDLINE_SOAK") != "" || os.Getenv("CI") != "" {
 		n = crowd
@@ -80,7 +79,7 @@ func latency(workers []*wire, large *kmsg.ProduceRequest) time.Duration {
 	for _, w := range workers {
 		all.Go(func() {
 			var own []time.Duration
-			for i := 0; i < 500 && time.Since(start) < time.Minute; i++ { // who starves has told enough
+			for i := 0; i < 500 && time.Since(start) < time.Minute; i++ { // a minute is enough to show starvation
 				req := [][]byte{small, fetch, small, big}[i%4]
 				if i%4 == 3 && i%40 != 3 {
 					req = small
@@ -117,12 +116,12 @@ func (c *crowded) dial() net.Conn {
 	return nc
 }
 
-// slow connects somebody who is slow in the i-th way.
+// slow connects a client that is slow in the i-th way.
 func (c *crowded) slow(i int, large *kmsg.ProduceRequest) {
 	nc := c.dial()
 	req := encodeRequest(large)
 	switch i % 3 {
-	case 0: // takes its answer by the kilobyte
+	case 0: // reads its response a kilobyte at a time
 		fetch := fetchRequest("large")
 		fetch.MaxBytes, fetch.Topics[0].Partitions[0].PartitionMaxBytes = 12<<20, 12<<20 // more than sockets hold
 		_, _ = nc.Write(encodeRequest(fetch))

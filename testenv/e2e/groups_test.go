@@ -87,7 +87,7 @@ func groupOutlivesKills(t *testing.T, protocol ...kgo.Opt) {
 					return
 				}
 				mu.Lock()
-				fs.EachRecord(func(r *kgo.Record) { seen[string(r.Value)] = true }) // errors are of a node that is away
+				fs.EachRecord(func(r *kgo.Record) { seen[string(r.Value)] = true }) // errors are expected while the node is down
 				mu.Unlock()
 				select {
 				case news <- struct{}{}:

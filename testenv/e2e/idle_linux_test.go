@@ -100,7 +100,7 @@ func oneEach(t *testing.T, addr string, topics, perTopic int) {
 	cl.Close()
 }
 
-// allThere waits until every partition is open and tells its one record.
+// allThere waits until every partition is open and reports its one record.
 func allThere(t *testing.T, addr string, topics, perTopic int) {
 	t.Helper()
 	admin := kadm.NewClient(client(t, addr))

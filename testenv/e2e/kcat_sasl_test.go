@@ -15,7 +15,7 @@ import (
 )
 
 // TestT2KcatLogsIn: librdkafka over TLS, with a certificate of its own and each mechanism.
-// Older ones say their nonce twice, and want SaslHandshake from version 0.
+// Older ones send their nonce twice, and need SaslHandshake from version 0.
 func TestT2KcatLogsIn(t *testing.T) {
 	t.Parallel()
 	testenv.Tool(t, "kcat", "apt-get install kcat")

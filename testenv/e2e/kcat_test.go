@@ -41,9 +41,8 @@ func kcat(t *testing.T, stdin []byte, args ...string) string {
 	return out.String()
 }
 
-// TestKcat: librdkafka with every codec against the real program on a real S3
-// server, with both drivers. The batches are stored in the codec that was asked
-// for (trap T1), and all of them are the same after the disk was lost.
+// TestKcat: librdkafka with every codec against the real program on a real S3 server, with both
+// drivers. The batches are stored in the requested codec, and are unchanged after the disk is lost.
 func TestKcat(t *testing.T) {
 	t.Parallel()
 	testenv.Tool(t, "kcat", "apt-get install kcat")
@@ -107,7 +106,7 @@ func kcatAll(t *testing.T, addr string) string {
 	return out.String()
 }
 
-// sameCodecs reads the topic with franz-go, which tells the codec of each batch.
+// sameCodecs reads the topic with franz-go, which reports the codec of each batch.
 func sameCodecs(t *testing.T, addr string, want map[int32][]string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitFor)
@@ -150,7 +149,7 @@ func sameCodecs(t *testing.T, addr string, want map[int32][]string) {
 	}
 }
 
-// kcatQueries asks for offsets, the tail and the metadata.
+// kcatQueries queries offsets, the tail and the metadata.
 func kcatQueries(t *testing.T, addr string, end int64) {
 	t.Helper()
 	out := kcat(t, nil, "-b", addr, "-Q", "-t", "kcat:0:-2", "-t", "kcat:1:-1")

@@ -22,7 +22,7 @@ func tinySegments() map[string]string {
 	return map[string]string{"segment.bytes": "65536", "index.interval.bytes": "1024"}
 }
 
-// post calls the admin interface, and waits for what it asks.
+// post calls the admin API and waits for the operation to finish.
 func post(t testing.TB, admin, path string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitFor)

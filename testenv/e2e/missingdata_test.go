@@ -12,8 +12,8 @@ import (
 	"github.com/strandline-io/strandline/testenv/binary"
 )
 
-// TestNoControlPlane: control.db is gone while folders of partitions are there. A
-// start would begin an empty cluster over them.
+// TestNoControlPlane: control.db is missing but partition directories exist. Starting would create
+// an empty cluster over them.
 func TestNoControlPlane(t *testing.T) {
 	t.Parallel()
 	path := binary.Build(t)
@@ -39,9 +39,9 @@ func TestNoControlPlane(t *testing.T) {
 	}
 }
 
-// TestBucketFolderAway: the folder of the bucket is away for longer than the claim
-// is re-read. That is no loss of the claim.
-func TestBucketFolderAway(t *testing.T) {
+// TestBucketDirectoryMissing: the bucket's directory is missing for longer than the claim check interval.
+// The node keeps its claim.
+func TestBucketDirectoryMissing(t *testing.T) {
 	t.Parallel()
 	root := filepath.Join(t.TempDir(), "bucket")
 	o := binary.Options{

@@ -12,7 +12,7 @@ import (
 type proc struct {
 	rss, peak int64 // bytes
 	files     int   // open files, sockets included
-	read      int64 // bytes that it asked to be read, of files and sockets
+	read      int64 // bytes read from files and sockets
 }
 
 func processOf(t testing.TB, pid int) proc {

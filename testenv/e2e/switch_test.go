@@ -131,7 +131,7 @@ func switchRound(t *testing.T, m *machine, random *rand.Rand) {
 	}
 }
 
-func TestReleasedBinaryRefusesASealedTopic(t *testing.T) {
+func TestReleasedBinaryRejectsASealedTopic(t *testing.T) {
 	t.Parallel()
 	released := binary.Released(t)
 	m := newMachine(t, s3srv.Start(t).Bucket(t), "s3", "", "")

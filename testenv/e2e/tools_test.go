@@ -53,7 +53,7 @@ type toolbox struct {
 	node    *binary.Process
 }
 
-// newToolbox starts a node. The bucket's URL is a folder's, or one of the real
+// newToolbox starts a node. The bucket's URL is a directory's, or one of the real
 // server for a driver.
 func newToolbox(t testing.TB, driver string) *toolbox {
 	t.Helper()

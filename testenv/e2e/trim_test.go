@@ -44,7 +44,7 @@ func TestTrimWithTheRealProgram(t *testing.T) {
 	earliest := func(when string, want int) {
 		t.Helper()
 		if got := strings.TrimSpace(kcat(t, nil, "-b", p.Kafka, "-Q", "-t", "trim:0:-2")); !strings.HasSuffix(got, " "+strconv.Itoa(want)) {
-			t.Errorf("%s: kcat says %q, want %d", when, got, want)
+			t.Errorf("%s: kcat returns %q, want %d", when, got, want)
 		}
 		first := kcat(t, nil, "-b", p.Kafka, "-C", "-t", "trim", "-p", "0", "-o", "beginning", "-c", "1", "-e", "-q", "-f", "%o %s")
 		if wantFirst := fmt.Sprintf("%d value %d, ", want, want); !strings.HasPrefix(first, wantFirst) {

@@ -77,7 +77,7 @@ func TestPassesUnharmed(t *testing.T) {
 		t.Fatal(len(got), err)
 	}
 	if !strings.HasSuffix(p.URL, o.host) {
-		t.Errorf("the server saw Host %s, the client asked %s", o.host, p.URL)
+		t.Errorf("the server saw Host %s, the client requested %s", o.host, p.URL)
 	}
 	if s := p.Seen(); len(s) != 2 || s[1].Method != http.MethodGet || s[1].Query != "x=1" || s[1].Struck != "" {
 		t.Errorf("seen %+v", s)
@@ -110,7 +110,7 @@ func TestActions(t *testing.T) {
 			p, o := start(t)
 			body := content
 			if c.method == http.MethodGet {
-				o.kept["/b/k"], body = content, nil // a body that nobody reads resets the connection
+				o.kept["/b/k"], body = content, nil // an unread body resets the connection
 			}
 			p.Add(c.rule)
 			status, got, err := do(t.Context(), p, c.method, "/b/k", body)
@@ -122,7 +122,7 @@ func TestActions(t *testing.T) {
 				t.Errorf("status %d, %v; kept by the server: %t; %d bytes of %d came back", status, err, kept, len(got), len(content))
 			}
 			if slowDown := bytes.Contains(got, []byte("<Code>SlowDown</Code>")); slowDown != (c.status == 503) {
-				t.Errorf("the answer is %q", got)
+				t.Errorf("the response is %q", got)
 			}
 			if p.Hits() != 1 {
 				t.Errorf("%d hits", p.Hits())
@@ -217,7 +217,7 @@ func TestFlippedRequestDiffersInOneBit(t *testing.T) {
 }
 
 func TestStrippedHeaders(t *testing.T) {
-	var seen, answered http.Header
+	var seen, returned http.Header
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		seen = r.Header.Clone()
 		w.Header().Set("X-Amz-Checksum-Crc32c", "abc")
@@ -239,18 +239,18 @@ func TestStrippedHeaders(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = resp.Body.Close()
-		answered = resp.Header
+		returned = resp.Header
 	}
 	p.Add(Rule{Action: Strip, Headers: []string{"if-"}})
 	send()
-	if seen.Get("If-None-Match") != "" || !strings.HasPrefix(seen.Get("Authorization"), "AWS4-HMAC-SHA256 Credential=key/") || answered.Get("Etag") != "e" {
-		t.Errorf("%v, answered %v", seen, answered)
+	if seen.Get("If-None-Match") != "" || !strings.HasPrefix(seen.Get("Authorization"), "AWS4-HMAC-SHA256 Credential=key/") || returned.Get("Etag") != "e" {
+		t.Errorf("%v, response %v", seen, returned)
 	}
 	p.Clear()
 	p.Add(Rule{Action: StripAnswer, Headers: []string{"X-Amz-Checksum"}})
 	send()
-	if seen.Get("If-None-Match") != "*" || seen.Get("Authorization") != "theirs" || answered.Get("X-Amz-Checksum-Crc32c") != "" || answered.Get("Etag") != "e" {
-		t.Errorf("%v, answered %v", seen, answered)
+	if seen.Get("If-None-Match") != "*" || seen.Get("Authorization") != "theirs" || returned.Get("X-Amz-Checksum-Crc32c") != "" || returned.Get("Etag") != "e" {
+		t.Errorf("%v, response %v", seen, returned)
 	}
 }
 

@@ -1,5 +1,5 @@
-// Package layers holds the tests of the house: which package may import which,
-// and who may touch a partition's state. The tables are the documentation.
+// Package layers tests the architecture: which package may import which,
+// and which code may access a partition's state. The tables are the documentation.
 package layers
 
 import (
@@ -13,11 +13,11 @@ import (
 
 const module = "github.com/strandline-io/strandline"
 
-// arrows lists, for each package, the packages of ours that its product code may
-// import. A * is everything: those packages are the roof, and nobody imports
-// them. An entry that ends in /... stands for all packages below it.
+// arrows lists, for each package, the packages of this module that its non-test code may import. A
+// * allows everything: those packages are the top layer, and no package imports them. An entry that
+// ends in /... stands for all packages below it.
 var arrows = map[string]string{
-	// Ground: pure.
+	// Pure packages.
 	"tiers":           "",
 	"tiers/batch":     "tiers",
 	"remoteindex":     "tiers",
@@ -35,7 +35,7 @@ var arrows = map[string]string{
 
 	"plugins/sdk/internal/compaction/go": "plugins/sdk/go/tlp",
 
-	// First floor: effects, each behind one seam.
+	// I/O, each kind behind one interface.
 	"tiers/fsys":              "",
 	"tiers/fsys/mem":          "tiers/fsys",
 	"tiers/local":             "tiers tiers/batch tiers/fsys",
@@ -69,7 +69,7 @@ var arrows = map[string]string{
 	// Shared by both S3 drivers.
 	"tiers/remote/internal/awsenv": "tiers/fsys tiers/remote/s3wire",
 
-	// Gateway: partition is the only door to a log.
+	// Gateway: partition is the only entry point to a log.
 	"gateway/control":             "seal tiers tiers/remote tiers/partition",
 	"gateway/control/model":       "gateway/internal/notify tiers tiers/partition gateway/control",
 	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore",
@@ -90,7 +90,7 @@ var arrows = map[string]string{
 	"gateway/admin/client":        "gateway/human",
 	"gateway":                     "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
 
-	// Roof.
+	// Top layer.
 	"cmd/...":     "*",
 	"testenv":     "*",
 	"testenv/...": "*",
@@ -159,7 +159,7 @@ func TestArrows(t *testing.T) {
 		name := strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
 		list, ok := allowed(name)
 		if !ok {
-			t.Errorf("%s is not in arrows: say what it may import", name)
+			t.Errorf("%s is not in arrows: list what it may import", name)
 			continue
 		}
 		for _, v := range violations(name, list, p.Imports) {

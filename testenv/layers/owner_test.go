@@ -14,9 +14,8 @@ import (
 // a step of the loop or a job's own work.
 var startGoroutines = []string{"loop.go", "owner.go", "scheduler.go"}
 
-// TestOwner checks that the signatures in tiers/partition tell the truth about
-// who runs them: on* gets the *state, run* never sees one, no struct keeps one,
-// and only the files above start goroutines.
+// TestOwner checks that the signatures in tiers/partition show which goroutine runs them: on* gets
+// the *state, run* never sees one, no struct keeps one, and only the files above start goroutines.
 func TestOwner(t *testing.T) {
 	files, err := filepath.Glob("../../tiers/partition/*.go")
 	if err != nil || len(files) == 0 {

@@ -11,7 +11,7 @@ import (
 )
 
 // module writes a module with one package, whose tests are of every kind that the
-// runner must tell apart.
+// runner must distinguish.
 func module(t *testing.T) *Runner {
 	t.Helper()
 	dir := t.TempDir()

@@ -1,6 +1,5 @@
-// Package pressure runs a whole node against a real S3 server and holds what the
-// node says of its traffic against what the server was asked. All of its state
-// belongs to one test each.
+// Package pressure runs a whole node against a real S3 server and compares the traffic that the
+// node reports with the requests that the server received. Tests share no state.
 package pressure
 
 import (
@@ -113,7 +112,7 @@ func (s *site) owner(topic string, index int32) *partition.Owner {
 	return o
 }
 
-// eventually waits until f has nothing to say.
+// eventually waits until f reports no problem.
 func (s *site) eventually(what string, f func() error) {
 	s.t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
@@ -195,8 +194,8 @@ func counts(l client.CostLine) remote.Counts {
 	return remote.Counts{Writes: l.Writes, Reads: l.Reads, Deletes: l.Deletes, Refused: l.Refused}
 }
 
-// agree waits until the node says what the proxy saw, which it does as soon as
-// nothing is under way: of a topic if it lives, and of everything.
+// agree waits until the node's counts match the proxy's, which happens once no request is in
+// flight. It compares the totals, and a topic's counts if the topic exists.
 func (s *site) agree(when, topic string, id tiers.TopicID) client.Cost {
 	s.t.Helper()
 	var cost client.Cost
@@ -221,9 +220,9 @@ func (s *site) agree(when, topic string, id tiers.TopicID) client.Cost {
 	return cost
 }
 
-// TestCostIsWhatTheStoreSaw: a copy, a cold read, a trim and the deletion of a
-// topic, with a refused request here and there.
-func TestCostIsWhatTheStoreSaw(t *testing.T) {
+// TestCostMatchesStoreRequests: a copy, a cold read, a trim and the deletion of a
+// topic, with a rejected request here and there.
+func TestCostMatchesStoreRequests(t *testing.T) {
 	for _, driver := range []string{"s3", "minio"} {
 		t.Run(driver, func(t *testing.T) {
 			s := newSite(t, driver, func(c *gateway.Config) {
@@ -344,8 +343,8 @@ func (s *site) read(topic string, end tiers.Offset) {
 	}
 }
 
-// TestLimitsOfANode: limits of the configuration hold, PATCH /v1/limits changes
-// them for what is under way, and the lag shows meanwhile.
+// TestLimitsOfANode: the configured limits apply, PATCH /v1/limits changes them for transfers in
+// progress, and the lag is reported meanwhile.
 func TestLimitsOfANode(t *testing.T) {
 	s := newSite(t, "s3", func(c *gateway.Config) { c.Limits.UploadBytes = 4 << 10 })
 	s.topic("orders", 1, nil)

@@ -29,7 +29,7 @@ func TestStartSharesOneServer(t *testing.T) {
 }
 
 // TestCrash shows that what was acknowledged is there after SIGKILL, on the same
-// address, and that the folder goes with Stop.
+// address, and that the directory is removed by Stop.
 func TestCrash(t *testing.T) {
 	s := StartOwn(t)
 	b := s.Bucket(t)
@@ -44,7 +44,7 @@ func TestCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	if healthy(t.Context(), http.DefaultClient, s.Endpoint+"/healthz") {
-		t.Fatal("it still answers after SIGKILL")
+		t.Fatal("it still responds after SIGKILL")
 	}
 	if err = s.Restart(t.Context()); err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func TestCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(s.dir); !os.IsNotExist(err) {
-		t.Errorf("folder %s: %v", s.dir, err)
+		t.Errorf("directory %s: %v", s.dir, err)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestServerFromEnvironment(t *testing.T) {
 		t.Fatal(err)
 	}
 	if exists, err := client.BucketExists(t.Context(), name); exists || err != nil {
-		t.Errorf("bucket %s was left on somebody's server: %v", name, err)
+		t.Errorf("bucket %s was left on an external server: %v", name, err)
 	}
 	if err := s.Stop(); err != nil {
 		t.Error(err)
@@ -113,7 +113,7 @@ func launchHere(t *testing.T) *Server {
 	return s
 }
 
-func TestNoServerSaysWhatToDo(t *testing.T) {
+func TestMissingServerErrorHasARemedy(t *testing.T) {
 	t.Setenv(envBinary, filepath.Join(t.TempDir(), "absent"))
 	if _, err := launchChild(t.Context()); err == nil || !strings.Contains(err.Error(), envBinary) {
 		t.Errorf("a program that is not there: %v", err)

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// begins is what brings somebody to each point, on a topic t with records 0..2 in the
-// bucket and 3..5 on disk only.
+// begins has the steps that bring a job to each point, on a topic t with records 0..2 in the bucket
+// and 3..5 on disk only.
 func begins() map[string]string {
 	return map[string]string{
 		"copy.planned": "roll t", "copy.started": "roll t", "copy.uploaded": "roll t", "copy.finished": "roll t",
@@ -24,8 +24,7 @@ func begins() map[string]string {
 	}
 }
 
-// events are what can happen while somebody is held. Those that end the node let go of
-// him.
+// events are what can happen while a job is held. Those that stop the node release the job.
 func events() map[string]string {
 	return map[string]string{
 		"purge": "purge t", "two purges": "purge t\npurge t", "delete": "delete t", "delete and create": "delete t\ntopic t", "trim": "trim t 6", "trim and purge": "trim t 4\npurge t",

@@ -85,7 +85,7 @@ func TestLedger(t *testing.T) {
 	l.sending(h, lost)
 	l.acknowledged(h, 0, old)
 	l.read(h, 0, old)
-	l.read(h, 1, lost) // taken, and nobody was told
+	l.read(h, 1, lost) // written, but never acknowledged
 	l.read(h, 1, lost)
 	if f := l.faults(); len(f) != 0 {
 		t.Fatal(f)

@@ -68,7 +68,7 @@ func TestVerbsAreDocumented(t *testing.T) {
 	}
 	for _, v := range verbs() {
 		if !strings.Contains(string(doc), "\n//\t"+v.usage) {
-			t.Errorf("doc.go does not say %q", v.usage)
+			t.Errorf("doc.go does not contain %q", v.usage)
 		}
 	}
 }

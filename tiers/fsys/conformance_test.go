@@ -32,7 +32,7 @@ func TestConformance(t *testing.T) {
 	}
 	checks := map[string]func(on){
 		"read and write": checkReadWrite, "open flags": checkOpenFlags, "truncate": checkTruncate, "append": checkAppend,
-		"names": checkNames, "rename": checkRename, "link": checkLink, "remove": checkRemove, "folders": checkDirectories,
+		"names": checkNames, "rename": checkRename, "link": checkLink, "remove": checkRemove, "directories": checkDirectories,
 		"unlinked file": checkUnlinked, "closed file": checkClosed, "lock": checkLock, "lock of a range": checkLockRange, "preallocate": checkPreallocate,
 		"free": checkFree, "whole files": checkWhole, "readers and a writer": checkConcurrent,
 	}
@@ -168,10 +168,10 @@ func checkOpenFlags(c on) {
 	must(t, trunc.Close())
 	want(t, "content after O_TRUNC", content(t, f, name), "")
 	_, err = f.OpenFile(path.Join(dir, "no/such"), os.O_RDWR|os.O_CREATE, 0o644)
-	wantErr(t, "create in a missing folder", err, fs.ErrNotExist)
+	wantErr(t, "create in a missing directory", err, fs.ErrNotExist)
 	_, err = f.OpenFile(dir, os.O_RDWR, 0)
 	if err == nil {
-		t.Fatal("a folder was opened for writing")
+		t.Fatal("a directory was opened for writing")
 	}
 }
 
@@ -214,7 +214,7 @@ func checkNames(c on) {
 	want(t, "list", list(t, f, dir), "[C a b bb c.log]")
 	entries, err := f.ReadDir(dir)
 	must(t, err)
-	want(t, "bb is a folder", entries[3].IsDir(), true)
+	want(t, "bb is a directory", entries[3].IsDir(), true)
 	info, err := entries[4].Info()
 	must(t, err)
 	want(t, "size in the listing", info.Size(), 5)
@@ -224,7 +224,7 @@ func checkNames(c on) {
 		t.Fatal("a file was listed")
 	}
 	must(t, f.SyncDir(dir))
-	wantErr(t, "sync missing folder", f.SyncDir(path.Join(dir, "none")), fs.ErrNotExist)
+	wantErr(t, "sync missing directory", f.SyncDir(path.Join(dir, "none")), fs.ErrNotExist)
 }
 
 func checkRename(c on) {
@@ -239,16 +239,16 @@ func checkRename(c on) {
 	must(t, f.MkdirAll(path.Join(dir, "d/e"), 0o755))
 	must(t, f.Rename(b, path.Join(dir, "d/e/b")))
 	must(t, f.Rename(path.Join(dir, "d"), path.Join(dir, "d2")))
-	want(t, "moved folder", content(t, f, path.Join(dir, "d2/e/b")), "A")
+	want(t, "moved directory", content(t, f, path.Join(dir, "d2/e/b")), "A")
 	if err := f.Rename(path.Join(dir, "d2"), path.Join(dir, "d2/e/d")); err == nil {
-		t.Fatal("a folder was moved into itself")
+		t.Fatal("a directory was moved into itself")
 	}
 	put(t, f, a, "A")
 	if err := f.Rename(a, path.Join(dir, "d2")); err == nil {
-		t.Fatal("a file replaced a folder")
+		t.Fatal("a file replaced a directory")
 	}
 	if err := f.Rename(path.Join(dir, "d2"), a); err == nil {
-		t.Fatal("a folder replaced a file")
+		t.Fatal("a directory replaced a file")
 	}
 }
 
@@ -278,7 +278,7 @@ func checkRemove(c on) {
 	must(t, f.MkdirAll(path.Join(dir, "d/e/f"), 0o755))
 	put(t, f, path.Join(dir, "d/e/x"), "")
 	if err := f.Remove(path.Join(dir, "d")); err == nil {
-		t.Fatal("a folder that is not empty was removed")
+		t.Fatal("a directory that is not empty was removed")
 	}
 	must(t, f.RemoveAll(path.Join(dir, "d")))
 	must(t, f.RemoveAll(path.Join(dir, "d")))
@@ -293,10 +293,10 @@ func checkDirectories(c on) {
 	must(t, fsys.MkdirAllSync(f, path.Join(dir, "x/y/z/w"), 0o755))
 	st, err := f.Stat(path.Join(dir, "x/y/z/w"))
 	must(t, err)
-	want(t, "is a folder", st.IsDir(), true)
+	want(t, "is a directory", st.IsDir(), true)
 	put(t, f, path.Join(dir, "file"), "")
 	if err = f.MkdirAll(path.Join(dir, "file/below"), 0o755); err == nil {
-		t.Fatal("a folder was made below a file")
+		t.Fatal("a directory was made below a file")
 	}
 	_, err = f.Stat(path.Join(dir, "none"))
 	wantErr(t, "stat missing", err, fs.ErrNotExist)
@@ -388,7 +388,7 @@ func checkFree(c on) {
 		t.Fatalf("%d bytes free of %d", free, total)
 	}
 	_, _, err = f.Free(path.Join(dir, "none"))
-	wantErr(t, "free of a missing folder", err, fs.ErrNotExist)
+	wantErr(t, "free of a missing directory", err, fs.ErrNotExist)
 }
 
 func checkWhole(c on) {

@@ -176,7 +176,7 @@ func TestFaultyHoldLate(t *testing.T) {
 		want(t, "written and renamed", content(t, m, "/b.log"), "x")
 		select {
 		case <-done:
-			t.Fatal("it was answered")
+			t.Fatal("the call returned")
 		default:
 		}
 		close(hold)

@@ -28,16 +28,16 @@ func TestDataDirectoryIsGone(t *testing.T) {
 	want = append(want, add(t, l, 1, 2)...)
 
 	must(t, disk.Rename(root, "/away"))
-	for _, place := range []string{"nothing", "an empty folder", "another data directory"} {
+	for _, place := range []string{"nothing", "an empty directory", "another data directory"} {
 		switch place {
-		case "an empty folder":
+		case "an empty directory":
 			must(t, disk.MkdirAll(root, dirPerm))
 		case "another data directory":
 			create(t, disk, root+"/"+lockFile, 0)
 		}
 		n.disk.CheckRoom()
 		if err := n.disk.Mend(); !errors.Is(err, ErrGone) {
-			t.Errorf("%s has its place: mended: %v", place, err)
+			t.Errorf("%s has its place: recovered: %v", place, err)
 		}
 		if err := put(l, build(t, plain(1), l.LogEnd(), 1)); !errors.Is(err, ErrGone) || tiers.KindOf(err) != tiers.StorageFailed {
 			t.Errorf("%s has its place: append: %v", place, err)
@@ -47,7 +47,7 @@ func TestDataDirectoryIsGone(t *testing.T) {
 		t.Errorf("the other directory was written to: %v, %v", left, err)
 	}
 	if strings.Count(logged.String(), "[ERROR]") != 1 {
-		t.Errorf("the log says:\n%s", logged)
+		t.Errorf("log output:\n%s", logged)
 	}
 
 	must(t, disk.RemoveAll(root))

@@ -86,7 +86,7 @@ func TestModel(t *testing.T) {
 				o := tiers.Offset(rapid.Int64Range(0, int64(m.end)).Draw(rt, "before"))
 				must(t, l.DropBefore(o))
 				if l.segs[0].base > max(o, m.start) {
-					rt.Fatalf("dropped up to %d, asked for %d", l.segs[0].base, o)
+					rt.Fatalf("dropped up to %d, requested %d", l.segs[0].base, o)
 				}
 				m.start = l.segs[0].base
 			},

@@ -163,7 +163,7 @@ func TestFullDiskRaise(t *testing.T) {
 		n.disk.CheckRoom()
 	}
 	if st, err := disk.Stat(reserve); err != nil || st.Size() != reserveSize {
-		t.Error("there is room and no reserve", err)
+		t.Error("the reserve was not recreated despite free space", err)
 	}
 	must(t, logs[1].RaiseLogStart(2))
 	add(t, logs[0], 1, 1)

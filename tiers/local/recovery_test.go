@@ -556,7 +556,7 @@ func TestOpenRejects(t *testing.T) {
 	o = n.options()
 	o.ID.Topic[0]++
 	if _, _, err := Open(o); tiers.KindOf(err) != tiers.InconsistentTopicID {
-		t.Errorf("folder of another topic: %v", err)
+		t.Errorf("directory of another topic: %v", err)
 	}
 	o = n.options()
 	o.Gen = 2

@@ -64,7 +64,7 @@ func TestDropReportedAsFailed(t *testing.T) {
 	for name, f := range map[string]fsys.Fault{
 		"it happened":       {Kinds: fsys.OpRename, Name: deletedSuffix, Err: syscall.EIO, Applied: true},
 		"it did not happen": {Kinds: fsys.OpRename, Name: deletedSuffix, Err: syscall.EIO},
-		"nobody can tell":   {Kinds: fsys.OpRename, Name: deletedSuffix, Err: syscall.EIO, Applied: true},
+		"unknown outcome":   {Kinds: fsys.OpRename, Name: deletedSuffix, Err: syscall.EIO, Applied: true},
 	} {
 		faulty := fsys.NewFaulty(mem.New())
 		n := newNode(t, faulty)
@@ -75,7 +75,7 @@ func TestDropReportedAsFailed(t *testing.T) {
 		want := content(t, l)
 		s := l.Snapshot()
 		faulty.Add(f)
-		if name == "nobody can tell" {
+		if name == "unknown outcome" {
 			faulty.Add(fsys.Fault{Kinds: fsys.OpStat, Err: syscall.EIO})
 		}
 		err := l.DropBefore(2)
@@ -87,14 +87,14 @@ func TestDropReportedAsFailed(t *testing.T) {
 		if l.LocalLogStart() != 2 || l.Broken() != nil {
 			t.Errorf("%s: the disk begins at %d, %v", name, l.LocalLogStart(), l.Broken())
 		}
-		if got := readAll(t, s, 0, 4, 1<<20); name != "nobody can tell" && string(got) != string(want) {
+		if got := readAll(t, s, 0, 4, 1<<20); name != "unknown outcome" && string(got) != string(want) {
 			t.Errorf("%s: a reader lost what it held", name)
 		}
 		s.Release()
 		entries, err := faulty.ReadDir(path.Dir(n.file(0, logSuffix)))
 		must(t, err)
 		for _, e := range entries {
-			if strings.HasSuffix(e.Name(), deletedSuffix) && name != "nobody can tell" { // that one goes with the next start
+			if strings.HasSuffix(e.Name(), deletedSuffix) && name != "unknown outcome" { // that one goes with the next start
 				t.Errorf("%s: %s stays", name, e.Name())
 			}
 		}

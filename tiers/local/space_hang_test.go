@@ -42,7 +42,7 @@ func TestDiskThatHangsHidesNothing(t *testing.T) {
 			if !n.disk.freeSpace.mu.TryLock() {
 				close(hold)
 				<-checked
-				t.Fatal("the disk is asked under the lock that health needs")
+				t.Fatal("the disk is queried under the lock that health needs")
 			}
 			n.disk.freeSpace.mu.Unlock()
 			if full := n.disk.Room().Full != nil; full != c.full {
@@ -52,15 +52,15 @@ func TestDiskThatHangsHidesNothing(t *testing.T) {
 			close(hold)
 			<-checked
 			if full := n.disk.Full() != nil; full == c.probed {
-				t.Errorf("after a write was refused while the disk was looked at: full %v", full)
+				t.Errorf("after a write was rejected during a space check: full %v", full)
 			}
 		})
 	}
 }
 
-// TestNeighbourGivesWay: expendable files are deleted before appends are rejected, whether a space
+// TestNeighbourFreesSpace: expendable files are deleted before appends are rejected, whether a space
 // check or a write detects the shortage.
-func TestNeighbourGivesWay(t *testing.T) {
+func TestNeighbourFreesSpace(t *testing.T) {
 	disk := mem.New()
 	n, logged := watched(t, disk)
 	l := n.open()
@@ -97,7 +97,7 @@ func TestNeighbourGivesWay(t *testing.T) {
 	want = append(want, add(t, l, 1, 1)...)
 	n.disk.CheckRoom()
 	if !bytes.Equal(content(t, l), want) || logged.Len() > 0 || n.disk.Full() != nil {
-		t.Errorf("full: %v, the log says:\n%s", n.disk.Full(), logged)
+		t.Errorf("full: %v, log output:\n%s", n.disk.Full(), logged)
 	}
 
 	st, err = others.Stat()

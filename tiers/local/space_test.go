@@ -79,7 +79,7 @@ func TestAppendsStopBeforeTheDiskIsFull(t *testing.T) {
 		t.Error(l.LogEnd())
 	}
 	if strings.Count(logged.String(), "partitions are read-only") != 1 || strings.Count(logged.String(), "space is available again") != 1 {
-		t.Errorf("the log says:\n%s", logged)
+		t.Errorf("log output:\n%s", logged)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestFastProducerLeavesTheFloor(t *testing.T) {
 		t.Errorf("%d bytes are left, %d were to be kept: %v", free, floor, err)
 	}
 	if checks > appends/10 {
-		t.Errorf("%d looks for %d appends", checks, appends)
+		t.Errorf("%d checks for %d appends", checks, appends)
 	}
 	disk.SetCapacity(0)
 }
@@ -147,7 +147,7 @@ func TestNoSpaceThatDoesNotShow(t *testing.T) {
 			n.disk.CheckRoom()
 		}
 		if hits() < 4 || hits() > 10 {
-			t.Errorf("%d probes in 100 looks", hits()-1)
+			t.Errorf("%d probes in 100 checks", hits()-1)
 		}
 		wantFull(t, "append", put(l, build(t, plain(1), 2, 2)))
 		faulty.Clear()
@@ -156,7 +156,7 @@ func TestNoSpaceThatDoesNotShow(t *testing.T) {
 			n.disk.CheckRoom()
 		}
 		if checks > maxProbePause+1 {
-			t.Errorf("%d looks until it went on", checks)
+			t.Errorf("%d checks until it went on", checks)
 		}
 		want = append(want, add(t, l, 1, 2)...)
 		if !bytes.Equal(content(t, l), want) || strings.Count(logged.String(), "[ERROR]") != 1 {
@@ -259,7 +259,7 @@ func TestCheckpointIsDueWhenASegmentCloses(t *testing.T) {
 	select {
 	case <-n.disk.Due():
 	default:
-		t.Fatal("nobody asked for a checkpoint")
+		t.Fatal("no checkpoint was requested")
 	}
 	must(t, n.disk.Checkpoint())
 	select {
@@ -384,7 +384,7 @@ func TestSuccessfulOpenClearsUnverifiedTail(t *testing.T) {
 	l, _, err := Open(n.options())
 	must(t, err)
 	if l.LogEnd() != 2 {
-		t.Fatalf("end %d: the failed open made the doubt forgotten, or lost what was acknowledged", l.LogEnd())
+		t.Fatalf("end %d: the failed open dropped the unverified state, or lost what was acknowledged", l.LogEnd())
 	}
 	must(t, l.Sync())
 	add(t, l, 1, 2) // not acknowledged: the high watermark stays

@@ -63,7 +63,7 @@ func TestLogStartThatHidesRecords(t *testing.T) {
 			n.log = l
 			n.close()
 			if got := line(t, disk, logStartFile, partitionID(0)); got != c.want {
-				t.Errorf("the file says %d afterwards", got)
+				t.Errorf("the file has %d afterwards", got)
 			}
 		})
 	}

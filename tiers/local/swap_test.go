@@ -21,7 +21,7 @@ func TestSwappedDirectories(t *testing.T) {
 	other := o
 	other.ID.Index = 1
 	if err := claim(other); tiers.KindOf(err) != tiers.InconsistentTopicID {
-		t.Fatal("the folder of partition 0 was taken for partition 1:", err)
+		t.Fatal("the directory of partition 0 was taken for partition 1:", err)
 	}
 	m, err := decodeMetadata([]byte("version: 0\ntopic_id: " + topicA.String() + "\nhistory_gen: 1\n"))
 	if err != nil || m.index != -1 {

@@ -62,7 +62,7 @@ func TestAcceptedLossPersists(t *testing.T) {
 		bucket memory.Fault
 		disk   fsys.Fault
 	}{
-		"the bucket is away":        {bucket: memory.Fault{Ops: memory.OpAny, Sticky: true, Err: remote.ErrUnavailable}},
+		"the bucket is unavailable": {bucket: memory.Fault{Ops: memory.OpAny, Sticky: true, Err: remote.ErrUnavailable}},
 		"no segment can be made":    {disk: fsys.Fault{Kinds: fsys.OpCreate, Name: "4.log", Sticky: true, Err: syscall.ENOSPC}},
 		"the gap cannot be written": {disk: fsys.Fault{Kinds: fsys.OpWrite, Name: "4.log", Sticky: true, Err: syscall.EIO}},
 	} {

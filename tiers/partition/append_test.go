@@ -146,7 +146,7 @@ func TestFailedSyncEndsThePartition(t *testing.T) {
 	d.s.onEnd(false)
 	d.publish(d.s)
 	if err := d.s.onClose(); err != nil {
-		t.Fatal("the failure was told before, closing tells it again:", err)
+		t.Fatal("Close returned a failure that was already reported:", err)
 	}
 
 	w.crash(w.fs.SyncedCopy())
@@ -242,7 +242,7 @@ func TestDiskErrorLogIsRateLimited(t *testing.T) {
 			now = now.Add(time.Second)
 		}
 		if logged := strings.Count(w.noise.String(), "disk operation failed"); logged != minute+1 {
-			t.Errorf("minute %d: told %d times:\n%s", minute, logged, w.noise)
+			t.Errorf("minute %d: logged %d times:\n%s", minute, logged, w.noise)
 		}
 		now = now.Add(diskErrorLogInterval)
 	}
@@ -577,7 +577,7 @@ func TestAppendTimesOut(t *testing.T) {
 	<-reached
 	second := make(chan error)
 	go func() {
-		_, err := o.Append(ctx, AppendRequest{Batch: one("at the door")})
+		_, err := o.Append(ctx, AppendRequest{Batch: one("not admitted")})
 		second <- err
 	}()
 	cancel(errors.New("the client hung up"))

@@ -56,7 +56,7 @@ func TestClockSet(t *testing.T) {
 			pass("wrong", retainEvery, month, 0, 0)
 			pass("still wrong", time.Second, 0, 0, 0)
 			if n := strings.Count(w.noise.String(), "clock jumped"); n != 1 {
-				t.Errorf("told %d times", n)
+				t.Errorf("logged %d times", n)
 			}
 			if why := d.whys()[0]; !strings.Contains(why, "clock jumped") {
 				t.Error(why)

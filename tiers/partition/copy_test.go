@@ -56,7 +56,7 @@ func TestCopyInSteps(t *testing.T) {
 	metaObject, _ := w.bucket.Bytes(remote.MetaKey(row))
 	meta, err := remote.DecodeMeta(metaObject)
 	if err != nil || meta.TopicName != "orders" || meta.Cluster != "test-cluster" || meta.Lineage.String() != "{1:0}" || row.MetaSize != int64(len(metaObject)) {
-		t.Fatalf("companion %+v, error %v", meta, err)
+		t.Fatalf("metadata object %+v, error %v", meta, err)
 	}
 	d.end()
 }
@@ -160,7 +160,7 @@ func TestI12(t *testing.T) {
 		}
 		d.end()
 	})
-	t.Run("finished is refused", func(t *testing.T) {
+	t.Run("finished is rejected", func(t *testing.T) {
 		w, d := held(t)
 		w.rows.epoch = d.s.id.Epoch // the control plane knows the new epoch
 		d.run("copy.uploaded")
@@ -288,7 +288,7 @@ func TestR3UnknownOutcome(t *testing.T) {
 	w.rows.failNext("segments", 1, false, io.ErrUnexpectedEOF)
 	d.run("copy.settle")
 	if len(d.jobs) != 0 {
-		t.Fatalf("jobs %v while nobody knows what happened", d.points())
+		t.Fatalf("jobs %v while the outcome is unknown", d.points())
 	}
 	clock = clock.Add(2 * time.Second)
 	d.step((*state).onTick)
@@ -302,9 +302,9 @@ func TestR3UnknownOutcome(t *testing.T) {
 	d.end()
 }
 
-// TestR3AnswerLost: CopyFinished was written, its response was lost, and the registry confirms it.
+// TestR3ResponseLost: CopyFinished was written, its response was lost, and the registry confirms it.
 // The upload counts and nothing is deleted.
-func TestR3AnswerLost(t *testing.T) {
+func TestR3ResponseLost(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(2)

@@ -57,14 +57,14 @@ func (w *world) discard(t *testing.T, key string) {
 // disk until it is uploaded again, and this is reported.
 func TestEvictionVerifiesTheCopy(t *testing.T) {
 	for name, harm := range map[string]func(*world, tiers.RemoteSegment){
-		"no records":   func(w *world, row tiers.RemoteSegment) { w.discard(t, remote.SegmentKey(row)) },
-		"no companion": func(w *world, row tiers.RemoteSegment) { w.discard(t, remote.MetaKey(row)) },
+		"no records":         func(w *world, row tiers.RemoteSegment) { w.discard(t, remote.SegmentKey(row)) },
+		"no metadata object": func(w *world, row tiers.RemoteSegment) { w.discard(t, remote.MetaKey(row)) },
 		"other records": func(w *world, row tiers.RemoteSegment) {
 			if _, err := w.bucket.Put(t.Context(), remote.SegmentKey(row), remote.BytesBody([]byte("short")), remote.PutOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		},
-		"a flipped bit in the companion": func(w *world, row tiers.RemoteSegment) {
+		"a flipped bit in the metadata object": func(w *world, row tiers.RemoteSegment) {
 			key := remote.MetaKey(row)
 			raw, err := readObject(t.Context(), w.bucket, key, row.MetaSize)
 			if err != nil {
@@ -87,7 +87,7 @@ func TestEvictionVerifiesTheCopy(t *testing.T) {
 				t.Fatalf("%+v, gone %+v", v.Watermarks, v.Gone)
 			}
 			if !strings.Contains(w.noise.String(), "deleted or modified externally") {
-				t.Error("nobody is told")
+				t.Error("the problem was not logged")
 			}
 			d.runAll()
 			if again := w.rowAt(t, 2); again.ID == lost.ID {
@@ -152,7 +152,7 @@ func TestFreeWaitsForTheBucket(t *testing.T) {
 	w, d, _ = freeable(t)
 	rows := w.rows.list()
 	w.discard(t, remote.SegmentKey(w.rowAt(t, 0)))
-	d.deps.MayDelete = func(context.Context) error { return errors.New("the claim is somebody else's") }
+	d.deps.MayDelete = func(context.Context) error { return errors.New("the claim belongs to another node") }
 	if err := d.retain(); err == nil || d.on() != 0 || strings.Join(w.rows.list(), ",") != strings.Join(rows, ",") {
 		t.Errorf("%v; disk from %d on, rows %v", err, d.on(), w.rows.list())
 	}
@@ -193,9 +193,9 @@ func TestEvictionRechecksState(t *testing.T) {
 	d.end()
 }
 
-// TestFreeKeepsWhatIsLeft: a copy that is gone in part is not removed while the disk
+// TestFreeKeepsPartialCopy: a copy that is gone in part is not removed while the disk
 // does not have the same records: what is left of it may be the last of them.
-func TestFreeKeepsWhatIsLeft(t *testing.T) {
+func TestFreeKeepsPartialCopy(t *testing.T) {
 	w, d, _ := freeable(t)
 	row := w.rowAt(t, 0)
 	w.discard(t, remote.MetaKey(row))

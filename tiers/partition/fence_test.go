@@ -68,7 +68,7 @@ func TestTVF3NothingCutNothingLost(t *testing.T) {
 	})
 	m.step(read.on)
 	if m.s.reloader.stale || m.View().RemoteEnd != 12 {
-		t.Errorf("the answer was dropped: remote end %d", m.View().RemoteEnd)
+		t.Errorf("the result was dropped: remote end %d", m.View().RemoteEnd)
 	}
 }
 

@@ -80,15 +80,15 @@ func TestReadLimits(t *testing.T) {
 			minOne bool
 			want   int
 		}{{size - 1, false, 0}, {size - 1, true, 1}, {0, true, 1}, {0, false, 0}, {2*size - 1, true, 1}, {2 * size, false, 2}} {
-			var asked []int
+			var sizes []int
 			r := read(from)
 			r.MaxBytes, r.MinOne = c.max, c.minOne
-			r.Alloc = func(n int) []byte { asked = append(asked, n); return make([]byte, n) }
+			r.Alloc = func(n int) []byte { sizes = append(sizes, n); return make([]byte, n) }
 			if got := len(mustRead(t, d.Owner, r).Records); got != c.want*size {
 				t.Errorf("from %d, max %d, min one %t: %d bytes, want %d batches", from, c.max, c.minOne, got, c.want)
 			}
-			if len(asked) > 1 {
-				t.Errorf("memory was asked for %d times: %v", len(asked), asked)
+			if len(sizes) > 1 {
+				t.Errorf("memory was requested %d times: %v", len(sizes), sizes)
 			}
 		}
 	}
@@ -112,7 +112,7 @@ func TestReadErrors(t *testing.T) {
 		{"75", 0, 5, -1, tiers.UnknownLeaderEpoch},
 		{"above the end", 11, 4, -1, tiers.OffsetOutOfRange},
 		{"below the start", -1, 4, -1, tiers.OffsetOutOfRange},
-		{"an epoch that nobody knows", 10, 4, 9, tiers.OffsetOutOfRange},
+		{"an unknown epoch", 10, 4, 9, tiers.OffsetOutOfRange},
 	} {
 		res, err := d.Read(t.Context(), ReadRequest{From: c.from, CurrentEpoch: c.current, FetchedEpoch: c.last, MaxBytes: 100})
 		if tiers.KindOf(err) != c.kind || err == nil || res.View == nil || res.Records != nil {
@@ -272,7 +272,7 @@ func TestAbortListAtTheTierBoundary(t *testing.T) {
 				t.Errorf("local from %d, read at %d: aborted %s, want %s (remote %t)", drop, c.from, got, c.want, res.Remote)
 			}
 			if res := mustRead(t, d.Owner, read(c.from)); res.Aborted != nil {
-				t.Errorf("read_uncommitted at %d is told of %v", c.from, res.Aborted)
+				t.Errorf("read_uncommitted at %d got the aborted transactions %v", c.from, res.Aborted)
 			}
 		}
 		r := read(8)
@@ -324,7 +324,7 @@ func TestNoWalkOverSegmentsWithoutAborts(t *testing.T) {
 	mustRead(t, d.Owner, r)
 	metas := len(w.bucket.Calls(memory.OpRead, ".meta")) - before
 	if metas > 1 {
-		t.Fatalf("%d companions were fetched for one segment", metas)
+		t.Fatalf("%d metadata objects were fetched for one segment", metas)
 	}
 	d.end()
 }
@@ -399,7 +399,7 @@ func TestRemoteReadErrors(t *testing.T) {
 		{"throttled", memory.Fault{Ops: memory.OpRead, Sticky: true, Err: remote.ErrThrottled}, tiers.RemoteUnavailable},
 		{"the cache's own timeout", memory.Fault{Ops: memory.OpRead, Sticky: true, Err: context.DeadlineExceeded}, tiers.RemoteUnavailable},
 		{"flipped", memory.Fault{Ops: memory.OpRead, Sticky: true, Key: ".log", Flip: true, FlipAt: 70}, tiers.StorageFailed},
-		{"companion flipped", memory.Fault{Ops: memory.OpRead, Sticky: true, Key: ".meta", Flip: true, FlipAt: 70}, tiers.StorageFailed},
+		{"metadata object flipped", memory.Fault{Ops: memory.OpRead, Sticky: true, Key: ".meta", Flip: true, FlipAt: 70}, tiers.StorageFailed},
 		{"gone", memory.Fault{Ops: memory.OpRead, Sticky: true, Err: remote.ErrNotFound}, tiers.StorageFailed},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -52,8 +52,8 @@ func TestFollowerBeyondTheLeader(t *testing.T) {
 	wantKind(t, c.take(2, r), tiers.Conflict) // T4
 }
 
-// TestFollowerChecksWhatComes: a batch that was corrupted in transit is rejected and fetched again.
-func TestFollowerChecksWhatComes(t *testing.T) {
+// TestFollowerValidatesBatches: a batch that was corrupted in transit is rejected and fetched again.
+func TestFollowerValidatesBatches(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
 	c.nodes[1].fill(2)

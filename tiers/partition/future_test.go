@@ -27,7 +27,7 @@ func TestFuture(t *testing.T) {
 		t.Fatalf("%+v", v.Watermarks)
 	}
 	if n := strings.Count(w.noise.String(), "a record with a future timestamp"); n != 1 || d.View().Held == nil || d.View().Held.Base != 0 {
-		t.Fatalf("told %d times, shown %v\n%s", n, d.View().Held, w.noise)
+		t.Fatalf("logged %d times, shown %v\n%s", n, d.View().Held, w.noise)
 	}
 	d.step(func(s *state) { s.config.Retention.Total.Bytes = 1 })
 	d.mustRetain()
@@ -67,7 +67,7 @@ func TestFutureOnDiskOnly(t *testing.T) {
 					t.Fatalf("%+v, held %+v", v.Watermarks, v.Held)
 				}
 				if a, b := strings.Count(noise, "blocks the deletion of segments"), strings.Count(noise, "because the segment's last append is older"); a != held || b != gone {
-					t.Fatalf("told %d and %d times, want %d and %d\n%s", a, b, held, gone, noise)
+					t.Fatalf("logged %d and %d times, want %d and %d\n%s", a, b, held, gone, noise)
 				}
 				if got := testutil.ToFloat64(m.datedGone); got != float64(gone) {
 					t.Fatalf("%v counted", got)

@@ -259,7 +259,7 @@ func TestTrimIsNotRemembered(t *testing.T) {
 		w := newWorld(t)
 		d := w.drive()
 		d.fill(10)
-		w.rows.failNext("raise-log-start", 1, applied, fmt.Errorf("the bucket is away"))
+		w.rows.failNext("raise-log-start", 1, applied, fmt.Errorf("the bucket is unavailable"))
 		response := d.ask(5)
 		d.runAll()
 		a := <-response
@@ -278,14 +278,14 @@ func TestTrimIsNotRemembered(t *testing.T) {
 // caller gets an error. Once the bucket has it, the node applies it without a new request and
 // regardless of later settings. If nothing was written, nothing moves later.
 func TestTrimIsRememberedInPart(t *testing.T) {
-	unavailable := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is away")
+	unavailable := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is unavailable")
 	for name, c := range map[string]struct {
 		err  error
 		want tiers.Offset
 	}{
-		"the row has risen":    {unavailable, 5},
-		"nothing was written":  {tiers.E(tiers.StorageFailed, "raise log start", "control plane", "disk full"), 0},
-		"nobody knows of what": {errors.New("no"), 0},
+		"the row has risen":     {unavailable, 5},
+		"nothing was written":   {tiers.E(tiers.StorageFailed, "raise log start", "control plane", "disk full"), 0},
+		"an unclassified error": {errors.New("no"), 0},
 	} {
 		var clock time.Time
 		w := clocked(t, &clock, keep(func(*Retention) {}))
@@ -307,7 +307,7 @@ func TestTrimIsRememberedInPart(t *testing.T) {
 		later(2)
 		d.configure(func(c *Config) { c.Retention.Total.Age = 1000 * time.Hour }) // makes retention decide again
 		if v := d.View(); v.LogStart != 0 || v.LogEnd != 10 {
-			t.Fatalf("%s: %+v while it is away", name, v.Watermarks)
+			t.Fatalf("%s: %+v during the outage", name, v.Watermarks)
 		}
 		later(6)
 		if v := d.View(); v.LogStart != c.want {
@@ -394,7 +394,7 @@ func TestTrimReturnsOnShutdown(t *testing.T) {
 			t.Errorf("%s: %v", name, a)
 		}
 		if err := <-retain; err == nil {
-			t.Errorf("%s: retention was answered well", name)
+			t.Errorf("%s: retention succeeded", name)
 		}
 		d.step(held.run(t.Context(), d.tools()).on)
 		if v := d.View(); v.LogStart != 0 {

@@ -239,7 +239,7 @@ func TestSubscribe(t *testing.T) {
 	<-c
 	select {
 	case <-c:
-		t.Fatal("woken twice by what one value tells")
+		t.Fatal("woken twice by one notification")
 	default:
 	}
 	mustRoll(t, o)
@@ -431,7 +431,7 @@ func TestCopyAllPaused(t *testing.T) {
 	case err := <-response:
 		wantKind(t, err, tiers.InvalidConfig)
 	default:
-		t.Fatal("it waits for copies that nobody makes")
+		t.Fatal("it waits for uploads that never start")
 	}
 	d.end()
 }

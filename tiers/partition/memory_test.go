@@ -33,7 +33,7 @@ func TestProducersExpireByTheClock(t *testing.T) {
 	}
 	for wakes := 0; d.s.local.Producers().Len() > 0; wakes++ {
 		if wakes > 200 {
-			t.Fatal("the producer is never forgotten")
+			t.Fatal("the producer never expires")
 		}
 		if age := clock.Sub(time.Unix(1000, 0)); age > 24*time.Hour+expiryInterval {
 			t.Fatalf("remembered after %s", age)
@@ -42,7 +42,7 @@ func TestProducersExpireByTheClock(t *testing.T) {
 		d.step((*state).onTick)
 	}
 	if age := clock.Sub(time.Unix(1000, 0)); age <= 24*time.Hour {
-		t.Fatalf("forgotten after %s", age)
+		t.Fatalf("expired after %s", age)
 	}
 	d.end()
 }

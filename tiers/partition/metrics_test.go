@@ -139,7 +139,7 @@ func TestStalledAfterUnreadRows(t *testing.T) {
 	d.roll()
 	d.runAll()
 	if d.View().Copying == nil {
-		t.Error("nobody is told that copies fail")
+		t.Error("failing uploads are not reported")
 	}
 	d.end()
 }

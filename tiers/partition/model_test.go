@@ -27,7 +27,7 @@ type model struct {
 	start         tiers.Offset // the highest log start that was acknowledged
 	trims         []<-chan logStartResult
 	done          []outcome    // of jobs that have run and are not home yet
-	asked         tiers.Offset // the highest log start that was requested
+	requested     tiers.Offset // the highest log start that was requested
 	remoteDeleted bool         // the bucket was given up at some time
 	least         int64        // the smallest size limit that there ever was; negative: none
 	seq           int32
@@ -101,7 +101,7 @@ func (m *model) home(r *rapid.T) {
 func (m *model) fault(r *rapid.T) {
 	applied := rapid.Bool().Draw(r, "applied")
 	if op := rapid.SampledFrom([]string{"", "raise-log-start", "copy-started", "copy-finished", "delete-started", "delete-finished", "segments"}).Draw(r, "row"); op != "" {
-		m.w.rows.failNext(op, 1, applied, fmt.Errorf("lost answer of %s", op))
+		m.w.rows.failNext(op, 1, applied, fmt.Errorf("lost response of %s", op))
 		return
 	}
 	op := rapid.SampledFrom([]memory.Op{memory.OpPut, memory.OpStat, memory.OpDelete}).Draw(r, "op")
@@ -127,7 +127,7 @@ func (m *model) dropLocal(r *rapid.T) {
 func (m *model) trim(r *rapid.T) {
 	v := m.d.View()
 	o := tiers.Offset(rapid.Int64Range(int64(v.LogStart), int64(min(v.HighWatermark, v.LogStart+3))).Draw(r, "start"))
-	m.asked = max(m.asked, o)
+	m.requested = max(m.requested, o)
 	m.trims = append(m.trims, m.d.ask(o))
 }
 
@@ -224,10 +224,10 @@ func (m *model) check(r *rapid.T) {
 	}
 	m.replies()
 	if int(v.LogEnd) != len(m.acked) || v.HighWatermark != v.LogEnd || v.LogStart < m.start || v.LogStart > m.w.rows.start {
-		r.Fatalf("%+v, %d acknowledged, start %d answered, %d remembered", v.Watermarks, len(m.acked), m.start, m.w.rows.start)
+		r.Fatalf("%+v, %d acknowledged, start %d returned, %d stored", v.Watermarks, len(m.acked), m.start, m.w.rows.start)
 	}
-	if v.LogStart > m.asked && m.least < 0 && !m.remoteDeleted {
-		r.Fatalf("the log starts at %d of %d, nobody asked for more than %d and there is no limit", v.LogStart, v.LogEnd, m.asked)
+	if v.LogStart > m.requested && m.least < 0 && !m.remoteDeleted {
+		r.Fatalf("the log starts at %d of %d, no trim went beyond %d and there is no limit", v.LogStart, v.LogEnd, m.requested)
 	}
 	m.start = max(m.start, v.LogStart)
 	got := readAll(m, m.d.Owner, ReadUncommitted)

@@ -266,7 +266,7 @@ func TestLostTail(t *testing.T) {
 		t.Fatalf("%+v", v.Watermarks)
 	}
 	if !strings.Contains(w.noise.String(), "lost its tail") {
-		t.Fatal("nobody is told")
+		t.Fatal("the problem was not logged")
 	}
 	d.must(one("4"))
 	if got := fmt.Sprint(readAll(t, d.Owner, ReadUncommitted)); got != "map[0:0 1:1 2:2 3:3 4:4]" {

@@ -127,7 +127,7 @@ func TestReaderOnADroppedSegment(t *testing.T) {
 	drop()
 	left, err := w.fs.ReadDir("/data/orders-0/h1")
 	if err != nil || slices.ContainsFunc(left, func(e fs.DirEntry) bool { return strings.HasSuffix(e.Name(), ".deleted") }) {
-		t.Fatalf("files are left although nobody holds them: %v, %v", left, err)
+		t.Fatalf("files are left although no reader holds them: %v, %v", left, err)
 	}
 	if res := mustRead(t, d.Owner, read(1)); !res.Remote || len(values(t, res.Records)) == 0 {
 		t.Fatalf("%+v", res)
@@ -152,12 +152,12 @@ func TestRetainAndTrim(t *testing.T) {
 				d.runAll()
 				retain := make(chan error, 1)
 				var trim <-chan logStartResult
-				ask := func(s *state) { s.retention.addWaiter(s, retain) }
+				request := func(s *state) { s.retention.addWaiter(s, retain) }
 				if first == "trim" {
 					trim = d.ask(to)
-					d.step(ask)
+					d.step(request)
 				} else {
-					d.step(ask)
+					d.step(request)
 					trim = d.ask(to)
 				}
 				held := d.take("start.raise") // of the first one

@@ -154,27 +154,27 @@ func TestShadowPolicy(t *testing.T) {
 // TestPolicyFails: while a policy fails, neither it nor the limits expire anything. It is retried
 // with backoff, and retention resumes when it succeeds.
 func TestPolicyFails(t *testing.T) {
-	asked := 0
+	calls := 0
 	good := judge(greedy)
 	p := judge(func(*plugins.Pass) ([]plugins.Decision, error) {
-		asked++
+		calls++
 		return nil, plugins.Fail(plugins.Trap, "unreachable")
 	})
 	w, d, clock := withPolicy(t, 3, &p, func(r *Retention) { r.Total.Age = time.Minute })
 	if err := d.retain(); plugins.ClassOf(err) != plugins.Trap {
-		t.Fatalf("retention answers %v", err)
+		t.Fatalf("retention returned %v", err)
 	}
-	asked = 1
+	calls = 1
 	for _, pause := range []time.Duration{time.Minute, 2 * time.Minute, 4 * time.Minute} {
 		since := d.View().Hold
-		if since == nil || since.Failures != asked || since.Next.Sub(*clock) != pause {
-			t.Fatalf("hold %+v after %d questions, want a pause of %s", since, asked, pause)
+		if since == nil || since.Failures != calls || since.Next.Sub(*clock) != pause {
+			t.Fatalf("hold %+v after %d invocations, want a pause of %s", since, calls, pause)
 		}
 		*clock = clock.Add(pause - time.Second)
 		d.step(func(s *state) { s.retention.startPass(s) }) // for another reason
 		d.runAll()
-		if asked != since.Failures {
-			t.Fatalf("asked again before %s", pause)
+		if calls != since.Failures {
+			t.Fatalf("invoked again before %s", pause)
 		}
 		*clock = clock.Add(time.Second)
 		d.step((*state).onTick)
@@ -196,7 +196,7 @@ func TestPolicyFails(t *testing.T) {
 // retried after the initial delay.
 func TestBusyIsNoFailure(t *testing.T) {
 	class := plugins.Busy
-	p := judge(func(*plugins.Pass) ([]plugins.Decision, error) { return nil, plugins.Fail(class, "no answer") })
+	p := judge(func(*plugins.Pass) ([]plugins.Decision, error) { return nil, plugins.Fail(class, "no response") })
 	_, d, clock := withPolicy(t, 3, &p, nothing)
 	for range 10 {
 		_ = d.retain() // It fails.
@@ -360,7 +360,7 @@ func TestLegalHoldWaits(t *testing.T) {
 		go func() { held <- o.Configure(t.Context(), c) }()
 		synctest.Wait()
 		if len(held) > 0 {
-			t.Error("it was answered while the log start was moving")
+			t.Error("it returned while the log start was moving")
 		}
 		close(until)
 		if err := <-held; err != nil {
@@ -379,13 +379,13 @@ func TestLegalHoldWaits(t *testing.T) {
 // effect at the next restart. Setting a legal hold succeeds only once that offset is applied
 // locally too.
 func TestLegalHoldAppliesUnconfirmedStart(t *testing.T) {
-	unavailable := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is away")
+	unavailable := tiers.E(tiers.RemoteUnavailable, "remember log start", "orders-0", "the bucket is unavailable")
 	for _, c := range []struct {
 		name   string
 		during bool // the hold comes while the log start moves
 		fails  int  // raises
 		start  tiers.Offset
-	}{{"before", false, 1, 4}, {"under way", true, 1, 4}, {"still away", false, 1000, 0}, {"under way, still away", true, 1000, 0}} {
+	}{{"before", false, 1, 4}, {"in flight", true, 1, 4}, {"still unavailable", false, 1000, 0}, {"in flight, still unavailable", true, 1000, 0}} {
 		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t)
 			until := make(chan struct{})

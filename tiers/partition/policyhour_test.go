@@ -55,12 +55,12 @@ func TestPolicyHourWithoutTrash(t *testing.T) {
 	d.end()
 }
 
-// TestPolicyHourCountsWhatHasGone: a log start that cannot be remembered for a while takes
+// TestPolicyHourCountsOnlyExpiredSegments: a log start that cannot be remembered for a while takes
 // nothing from what may expire afterwards.
-func TestPolicyHourCountsWhatHasGone(t *testing.T) {
+func TestPolicyHourCountsOnlyExpiredSegments(t *testing.T) {
 	p := judge(greedy)
 	w, d, clock := withPolicy(t, 20, &p, func(r *Retention) { r.Envelope.Percent, r.Envelope.Grace = 10, grace })
-	w.rows.failNext("raise-log-start", 6, false, tiers.E(tiers.Conflict, "raise log start", "x", "away"))
+	w.rows.failNext("raise-log-start", 6, false, tiers.E(tiers.Conflict, "raise log start", "x", "unavailable"))
 	for range 6 {
 		*clock = clock.Add(time.Minute)
 		if err := d.retain(); err == nil || d.View().LogStart != 0 {

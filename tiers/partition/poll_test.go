@@ -26,7 +26,7 @@ func TestPollBegins(t *testing.T) {
 	d.dropLocal(6)
 	d.trim(1)
 	for _, c := range []struct {
-		ask        PollRequest
+		req        PollRequest
 		from, next tiers.Offset
 	}{
 		{PollRequest{From: PollFirst, Count: 100}, 1, 10},
@@ -39,11 +39,11 @@ func TestPollBegins(t *testing.T) {
 		{PollRequest{From: PollLast, Count: 100}, 1, 10},
 		{PollRequest{From: PollNext, Group: "new", Count: 100}, 1, 10},
 	} {
-		c.ask.MaxBytes = 1 << 20
-		got := d.polled(c.ask)
+		c.req.MaxBytes = 1 << 20
+		got := d.polled(c.req)
 		wantOffsets(t, got, c.from, c.next)
 		if got.From != c.from || got.LogStart != 1 || got.End != 10 || got.Gen != 1 || got.Skipped != 0 {
-			t.Errorf("%+v: %+v", c.ask, got)
+			t.Errorf("%+v: %+v", c.req, got)
 		}
 	}
 	d.end()
@@ -70,16 +70,16 @@ func TestPollRejects(t *testing.T) {
 		change(&r)
 		_, err := o.Poll(t.Context(), r)
 		if k := tiers.KindOf(err); k != tiers.InvalidRequest && k != tiers.OffsetOutOfRange || !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%v does not say %q", err, want)
+			t.Errorf("%v does not contain %q", err, want)
 		}
 		clear(w.rows.next)
 	}
 	w.close(o)
 }
 
-// TestPollGivesWhatFits: the record and byte limits can end a poll within a batch. The next poll
+// TestPollRespectsLimits: the record and byte limits can end a poll within a batch. The next poll
 // continues there, and the first record always fits.
-func TestPollGivesWhatFits(t *testing.T) {
+func TestPollRespectsLimits(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	long := strings.Repeat("x", 100)
@@ -162,13 +162,13 @@ func TestPollsShareACommit(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()
 	d.fill(4)
-	ask := func(group string, from tiers.Offset, count int) <-chan pollResponse {
+	startPoll := func(group string, from tiers.Offset, count int) <-chan pollResponse {
 		response := d.poll(PollRequest{Group: group, From: PollOffset, Offset: from, Count: count, MaxBytes: 1 << 20, Commit: true})
 		d.run("poll.read")
 		return response
 	}
-	first := ask("a", 0, 1)
-	later := []<-chan pollResponse{ask("b", 0, 3), ask("a", 1, 3), ask("b", 0, 1), ask("b", 0, 2)}
+	first := startPoll("a", 0, 1)
+	later := []<-chan pollResponse{startPoll("b", 0, 3), startPoll("a", 1, 3), startPoll("b", 0, 1), startPoll("b", 0, 2)}
 	if got := fmt.Sprint(d.points()); got != "[commit.assign@-1]" {
 		t.Fatal(got)
 	}
@@ -176,7 +176,7 @@ func TestPollsShareACommit(t *testing.T) {
 	wantOffsets(t, d.responded(first).result, 0, 1)
 	for _, response := range later {
 		if len(response) != 0 {
-			t.Fatal("answered before its progress is stored")
+			t.Fatal("returned before its progress is stored")
 		}
 	}
 	d.run("commit.assign")
@@ -198,7 +198,7 @@ func TestPollWithoutItsCommit(t *testing.T) {
 	d := w.drive()
 	d.fill(3)
 	for _, op := range []string{"progress", "advance"} {
-		w.rows.failNext(op, 1, false, tiers.E(tiers.StorageFailed, op, "", "no room"))
+		w.rows.failNext(op, 1, false, tiers.E(tiers.StorageFailed, op, "", "no space"))
 		response := d.poll(onward("c", true))
 		d.runAll()
 		a := d.responded(response)
@@ -243,7 +243,7 @@ func TestPollCapacity(t *testing.T) {
 	}
 	for i, response := range replies {
 		if len(response) != 0 {
-			t.Fatalf("poll %d is answered before its turn", i)
+			t.Fatalf("poll %d is returned before its turn", i)
 		}
 		d.run("poll.read")
 		wantOffsets(t, d.responded(response).result, 0, 1)

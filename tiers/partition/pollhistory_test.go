@@ -48,7 +48,7 @@ func (d *driven) responded(response <-chan pollResponse) pollResponse {
 		res, err := d.Owner.polled(a)
 		return pollResponse{res, err}
 	default:
-		d.t.Fatal("the poll is not answered")
+		d.t.Fatal("the poll did not return")
 		return pollResponse{}
 	}
 }
@@ -162,7 +162,7 @@ func TestI3_PurgedUnderAReadOfTheBucket(t *testing.T) {
 	d.step((<-home).on)
 	d.wantRejected(w, response, tiers.HistoryChanged)
 	if last, err := d.LastPolled(t.Context(), "g"); err == nil {
-		t.Errorf("the old owner still answers: %d", last)
+		t.Errorf("the old owner still responds: %d", last)
 	}
 	now := w.renew(d)
 	now.fill(2)
@@ -184,7 +184,7 @@ func TestTVH5_PurgedUnderACommit(t *testing.T) {
 			response := d.poll(onward("c", true)) // waits for the job of the other poll
 			d.run("poll.read")
 			if len(first)+len(response) != 0 {
-				t.Fatal("answered before anything is stored")
+				t.Fatal("returned before anything is stored")
 			}
 			if when != "before it is assigned" {
 				d.run("commit.assign")
@@ -333,7 +333,7 @@ func TestH3_StoredIsGiven(t *testing.T) {
 	d.fill(3)
 	response := d.poll(onward("c", true))
 	d.run("poll.read")
-	d.step(func(s *state) { s.failed = tiers.E(tiers.StorageFailed, "sync", s.place, "the disk says EIO") })
+	d.step(func(s *state) { s.failed = tiers.E(tiers.StorageFailed, "sync", s.place, "the disk returned EIO") })
 	d.run("commit.assign")
 	a := d.responded(response)
 	if a.err != nil || w.rows.next["c"] != 3 {

@@ -92,7 +92,7 @@ func TestStubbornKey(t *testing.T) {
 		t.Fatalf("%d deletes of three segments", n)
 	}
 	if n := strings.Count(w.noise.String(), "remote segment deletion failed"); n == 0 || n > 4 {
-		t.Fatalf("told %d times:\n%s", n, w.noise)
+		t.Fatalf("logged %d times:\n%s", n, w.noise)
 	}
 	w.bucket.Clear()
 	d.later(&clock, time.Hour)
@@ -171,7 +171,7 @@ func TestR11Fenced(t *testing.T) {
 // TestR11ClaimIsCheckedRightBefore: the claim may be lost between any two batches.
 func TestR11ClaimIsCheckedRightBefore(t *testing.T) {
 	var clock time.Time
-	lost := errors.New("the claim is somebody else's")
+	lost := errors.New("the claim belongs to another node")
 	var claim error
 	w := clocked(t, &clock, keep(func(*Retention) {}))
 	w.tweak = func(d *Deps) { d.MayDelete = func(context.Context) error { return claim } }
@@ -204,7 +204,7 @@ func TestAfterAReload(t *testing.T) {
 	response := d.ask(2)
 	d.run("start.raise")
 	<-response
-	w.rows.failNext("delete-started", 1, true, errors.New("answer lost"))
+	w.rows.failNext("delete-started", 1, true, errors.New("response lost"))
 	d.run("remove.mark")
 	d.step(func(s *state) { s.reloader.stale = true })
 	d.run("index.reload")
@@ -345,7 +345,7 @@ func TestDiskIsHeldAgainstCopies(t *testing.T) {
 	}
 	w.wantBucket(t, 1)
 	if n := strings.Count(w.noise.String(), "keeping the remote copy"); n != 1 {
-		t.Fatalf("told %d times\n%s", n, w.noise)
+		t.Fatalf("logged %d times\n%s", n, w.noise)
 	}
 	if got := readAll(t, d.Owner, ReadUncommitted); len(got) != 6 {
 		t.Fatalf("%d records", len(got))
@@ -436,7 +436,7 @@ func TestR11LeftoversAfterARestart(t *testing.T) {
 				d.run(s)
 			}
 			if op != "" {
-				w.rows.failNext(op, 1, true, errors.New("answer lost"))
+				w.rows.failNext(op, 1, true, errors.New("response lost"))
 				clock = clock.Add(time.Minute)
 				d.step((*state).onTick)
 				if len(d.jobs) > 0 {
@@ -499,7 +499,7 @@ func TestDeletesAreRetried(t *testing.T) {
 // TestMayDeleteIsCalled: without the claim nothing is deleted.
 func TestMayDeleteIsCalled(t *testing.T) {
 	var clock time.Time
-	lost := errors.New("the claim is somebody else's")
+	lost := errors.New("the claim belongs to another node")
 	w := clocked(t, &clock, keep(func(r *Retention) { r.Total.Age = time.Hour }))
 	w.tweak = func(d *Deps) { d.MayDelete = func(context.Context) error { return lost } }
 	d := w.drive()

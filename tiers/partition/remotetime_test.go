@@ -86,7 +86,7 @@ func TestLookUpsByTimeAreSmall(t *testing.T) {
 			bytes += c.Len
 		}
 		if metas != 1 || bytes > 2*remote.ChunkSize {
-			t.Fatalf("record %d: %d companions and %d bytes of records were read", want, metas, bytes)
+			t.Fatalf("record %d: %d metadata objects and %d bytes of records were read", want, metas, bytes)
 		}
 	}
 	w.fresh(d)
@@ -122,7 +122,7 @@ func TestLookUpsBehindATrimmedFuture(t *testing.T) {
 		return 1000 * o
 	})
 	d.trim(100)
-	for name, c := range map[string]struct{ ask, offset, timestamp, chunks int64 }{
+	for name, c := range map[string]struct{ query, offset, timestamp, chunks int64 }{
 		"in the segment that was trimmed": {1000 * 1500, 1500, 1000 * 1500, 3},
 		"in a later one":                  {1000*3*records + 1, 3*records + 1, 1000 * (3*records + 1), 4},
 		"the newest of all":               {MaxTimestamp, datedSegments*records - 1, 1000 * (datedSegments*records - 1), 1},
@@ -130,7 +130,7 @@ func TestLookUpsBehindATrimmedFuture(t *testing.T) {
 	} {
 		w.fresh(d)
 		before := len(w.bucket.Calls(memory.OpRead, ".log"))
-		at, err := d.ListOffset(t.Context(), c.ask, ReadUncommitted, tiers.NoEpoch)
+		at, err := d.ListOffset(t.Context(), c.query, ReadUncommitted, tiers.NoEpoch)
 		if err != nil || at.Offset != tiers.Offset(c.offset) || at.Timestamp != c.timestamp {
 			t.Errorf("%s: %+v, %v", name, at, err)
 		}
@@ -191,7 +191,7 @@ func TestLookUpsEndWithTheirCaller(t *testing.T) {
 	close(hold)
 	w.cache.Close() // waits for downloads in flight
 	if n := len(w.bucket.Calls(memory.OpRead, ".log")); n != 0 {
-		t.Errorf("%d requests for nobody", n)
+		t.Errorf("%d requests without a reader", n)
 	}
 	d.end()
 }

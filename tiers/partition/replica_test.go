@@ -227,7 +227,7 @@ func (c *cluster) end() {
 	}
 }
 
-// state is a log in the words of the specification.
+// log describes a log in the terms of the specification.
 func (m *member) log() string {
 	v := m.View()
 	return fmt.Sprintf("%s [%d,%d) HW %d", v.Lineage.TruncateEnd(v.LogEnd), v.LogStart, v.LogEnd, v.HighWatermark)
@@ -240,9 +240,9 @@ func (c *cluster) want(n tiers.NodeID, log string) {
 	}
 }
 
-// TestNobodyFallsBehindAnEmptyLog: the replicas of an idle partition stay in sync. Otherwise
+// TestReplicasOfAnEmptyLogStayInSync: the replicas of an idle partition stay in sync. Otherwise
 // acks=all would be rejected, and no record would arrive that lets them rejoin.
-func TestNobodyFallsBehindAnEmptyLog(t *testing.T) {
+func TestReplicasOfAnEmptyLogStayInSync(t *testing.T) {
 	c := newCluster(t, 3)
 	defer c.end()
 	now := time.Now()
@@ -433,7 +433,7 @@ func TestTVT1DivergingReplicaIsCutOnce(t *testing.T) {
 	c.want(2, "{1:0, 3:8} [0,12) HW 8")
 	r := c.ask(3, 1<<20)
 	if r.f.Diverging == nil || *r.f.Diverging != (EpochEnd{1, 8}) || len(r.f.Records) > 0 {
-		t.Fatalf("answer %+v", r)
+		t.Fatalf("response %+v", r)
 	}
 	if c.nodes[2].s.isr.others[1].Known {
 		t.Error("T9: a fetch that diverges was credited")
@@ -448,7 +448,7 @@ func TestTVT1DivergingReplicaIsCutOnce(t *testing.T) {
 
 // T5, I5: a response that arrives after the next election, or after the log has changed, is
 // discarded.
-func TestI5LateAnswerIsNotTaken(t *testing.T) {
+func TestI5LateResponseIsDiscarded(t *testing.T) {
 	c := newCluster(t, 3)
 	defer c.end()
 	c.nodes[1].fill(4)
@@ -481,7 +481,7 @@ func TestTVT6T9OutsideOfTheLog(t *testing.T) {
 	res, err := l.fetchedBy(2, Position{Epoch: 1, Next: 13, FetchedEpoch: tiers.NoEpoch}, 1)
 	wantKind(t, err, tiers.OffsetOutOfRange)
 	if res.Beyond == nil || res.Beyond.LogEnd != 12 {
-		t.Errorf("it is not told where the log is: %+v", res.Beyond)
+		t.Errorf("the response lacks the log's position: %+v", res.Beyond)
 	}
 	if err := c.take(2, r); err != nil {
 		t.Fatal(err)
@@ -563,9 +563,9 @@ func TestFollowerStartsBehindTheBucket(t *testing.T) {
 	}
 }
 
-// TestUncleanElectionIsTold: a replica that must truncate committed records begins a new history,
+// TestUncleanElectionIsReported: a replica that must truncate committed records begins a new history,
 // and readers of the old records get an error (T7, H12).
-func TestUncleanElectionIsTold(t *testing.T) {
+func TestUncleanElectionIsReported(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
 	c.nodes[1].fill(4)
@@ -577,7 +577,7 @@ func TestUncleanElectionIsTold(t *testing.T) {
 	was := c.nodes[1].View().History
 	r := c.ask(1, 1<<20)
 	if r.f.Diverging == nil {
-		t.Fatalf("answer %+v", r)
+		t.Fatalf("response %+v", r)
 	}
 	if err := c.take(1, r); err != nil {
 		t.Fatal(err)
@@ -585,6 +585,6 @@ func TestUncleanElectionIsTold(t *testing.T) {
 	c.round(1)
 	c.want(1, "{2:0} [0,1) HW 0")
 	if c.nodes[1].View().History == was {
-		t.Error("the history goes on although committed offsets are bound anew")
+		t.Error("the history goes on although committed offsets are reused")
 	}
 }

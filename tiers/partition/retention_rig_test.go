@@ -61,7 +61,7 @@ func (d *driven) retain() error {
 	case err := <-response:
 		return err
 	default:
-		d.t.Fatal("retention was not answered")
+		d.t.Fatal("retention did not return")
 		return nil
 	}
 }

@@ -127,7 +127,7 @@ func TestSwitchedOffKeepsWhatTheDiskHasLost(t *testing.T) {
 			_, err := openState(t.Context(), w.id, w.config, w.deps(nil))
 			wantKind(t, err, tiers.StorageFailed)
 			if !strings.Contains(err.Error(), "remote.storage.enable=true") {
-				t.Fatal("it does not say what to do:", err)
+				t.Fatal("it gives no remedy:", err)
 			}
 			w.wantBucket(t, 3)
 			w.config.Remote = true

@@ -243,8 +243,8 @@ func TestR8NotRemembered(t *testing.T) {
 	d := w.drive()
 	d.stamped(hour.Add(-2*time.Hour), 1)
 	d.runAll()
-	w.rows.failNext("raise-log-start", 2, false, errors.New("the bucket is away"))
-	if err := d.retain(); err == nil || !strings.Contains(err.Error(), "bucket is away") {
+	w.rows.failNext("raise-log-start", 2, false, errors.New("the bucket is unavailable"))
+	if err := d.retain(); err == nil || !strings.Contains(err.Error(), "bucket is unavailable") {
 		t.Fatal(err)
 	}
 	if v := d.View(); v.LogStart != 0 || d.on() != 0 {

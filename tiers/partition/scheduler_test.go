@@ -101,7 +101,7 @@ func TestSlowPolicyLeavesTurns(t *testing.T) {
 			g.add(pointOf("policy.ask", "slow", i))
 		}
 		if began := g.run(0); len(began) != policyOfTopic {
-			t.Errorf("%d of one topic are asked at once", len(began))
+			t.Errorf("%d of one topic are evaluated at once", len(began))
 		}
 		g.add(pointOf("policy.ask", "other", 0))
 		if began := g.run(0); !slices.Equal(began, []string{"policy.ask other/0"}) {

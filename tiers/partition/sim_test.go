@@ -218,7 +218,7 @@ func (s *sim) fetch(n tiers.NodeID) {
 	}
 	r := s.ask(n, 1+s.rnd.IntN(900))
 	s.wires = append(s.wires, wire{n, r})
-	s.note("node %d asks node %d from %d, epoch %d of %d: %d bytes, %v, %v", n, at.Leader, at.Next, at.FetchedEpoch, at.Epoch, len(r.f.Records), r.f.Diverging, r.err)
+	s.note("node %d fetches from node %d from %d, epoch %d of %d: %d bytes, %v, %v", n, at.Leader, at.Next, at.FetchedEpoch, at.Epoch, len(r.f.Records), r.f.Diverging, r.err)
 }
 
 // deliver delivers one of the responses, which may be delivered again later.
@@ -238,7 +238,7 @@ func (s *sim) deliver() {
 		return // lost
 	}
 	err := s.take(w.to, w.reply)
-	s.note("node %d takes the answer for %d: %v", w.to, w.asked.Next, err)
+	s.note("node %d takes the response for %d: %v", w.to, w.asked.Next, err)
 	if tiers.KindOf(err) == tiers.Conflict {
 		s.t.Fatalf("T4: %v", err)
 	}
@@ -335,7 +335,7 @@ func (s *sim) check() {
 
 // heal wakes all nodes, runs one more election and lets them become idle.
 func (s *sim) heal() {
-	s.note("everybody is well")
+	s.note("all nodes are healthy")
 	s.wires = nil
 	clear(s.asleep)
 	s.electSome()

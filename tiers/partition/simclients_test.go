@@ -95,7 +95,7 @@ func (s *sim) response() {
 	defer r.drop()
 	res, err := r.by.readUnder(s.t.Context(), r.view, r.ReadRequest)
 	if stale := r.by.validate(r.view, r.ReadRequest, res); stale != nil {
-		s.note("node %d refuses what was read from %d: %v", r.node, r.From, stale)
+		s.note("node %d rejects what was read from %d: %v", r.node, r.From, stale)
 		return
 	}
 	v := r.view
@@ -109,7 +109,7 @@ func (s *sim) response() {
 		s.t.Fatalf("CH4: node %d reads from %d of [%d,%d): %v", r.node, r.From, v.LogStart, v.LogEnd, err)
 	}
 	got := part(values(s.t, res.Records), r.From) // the batch may begin below; fails if it is torn
-	s.note("node %d answers from %d: %v", r.node, r.From, got)
+	s.note("node %d responds from %d: %v", r.node, r.From, got)
 	for o, value := range got {
 		at := spot{r.by.id.Gen, o}
 		if had, twice := s.shown[at]; o < r.by.View().LogStart || o >= v.HighWatermark || twice && had != value {

@@ -109,7 +109,7 @@ func (s *sim) rebuild() {
 		}
 		rows.byID[row.ID] = row
 	}
-	s.note("the control plane is made anew: %v", rows.list())
+	s.note("the control plane is recreated: %v", rows.list())
 	s.again()
 }
 

@@ -61,7 +61,7 @@ func TestChecksOfAnEarlierSwitchOff(t *testing.T) {
 	d.switchOff()
 	d.step(lookup.on)
 	if slices.Contains(d.points(), "remove.mark@0") || len(d.s.disabler.verified) > 0 {
-		t.Fatalf("an old look counts: %v", d.points())
+		t.Fatalf("a stale check was applied: %v", d.points())
 	}
 	d.end()
 }
@@ -116,9 +116,9 @@ func TestRemovalDoesNotSpin(t *testing.T) {
 	}
 	d.run("remove.drop")
 	d.run("remove.row")
-	sleeps("after a refusal")
+	sleeps("after a rejection")
 	d.step((*state).onTick)
-	sleeps("after a refusal and a tick")
+	sleeps("after a rejection and a tick")
 	d.end()
 }
 
@@ -131,7 +131,7 @@ func TestFailedMarkIsReadAgain(t *testing.T) {
 		response := d.ask(2)
 		d.run("start.raise")
 		<-response
-		w.rows.failNext("delete-started", 1, applied, errors.New("answer lost"))
+		w.rows.failNext("delete-started", 1, applied, errors.New("response lost"))
 		d.run("remove.mark")
 		d.runAll()
 		d.later(&clock, time.Minute)

@@ -44,7 +44,7 @@ func TestCopyRejectsCorruption(t *testing.T) {
 				t.Fatalf("remote end %d, keys %v", v.RemoteEnd, w.bucket.Keys(""))
 			}
 			if !strings.Contains(w.noise.String(), c.reported) {
-				t.Fatalf("nobody is told what is wrong:\n%s", w.noise)
+				t.Fatalf("the cause was not logged:\n%s", w.noise)
 			}
 			d.end()
 		})
@@ -103,10 +103,10 @@ func TestR2ReadBack(t *testing.T) {
 		{"records flipped, store keeps no CRC", ".log", flip, true, nil},
 		{"records cut", ".log", cut, false, nil},
 		{"records cut, store echoes the CRC", ".log", cut, false, map[string]uint32{}},
-		{"companion flipped", ".meta", flip, false, nil},
-		{"companion flipped, store keeps no CRC", ".meta", flip, true, nil},
-		{"companion flipped, store echoes the CRC", ".meta", flip, false, map[string]uint32{}},
-		{"companion cut", ".meta", cut, true, nil},
+		{"metadata object flipped", ".meta", flip, false, nil},
+		{"metadata object flipped, store keeps no CRC", ".meta", flip, true, nil},
+		{"metadata object flipped, store echoes the CRC", ".meta", flip, false, map[string]uint32{}},
+		{"metadata object cut", ".meta", cut, true, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t)

@@ -67,7 +67,7 @@ func TestLookForCopies(t *testing.T) {
 		t.Errorf("records %v, want %v", got, want)
 	}
 	if !strings.Contains(w.noise.String(), "deleted or modified externally") {
-		t.Error("nobody is told")
+		t.Error("the problem was not logged")
 	}
 	w.close(o)
 }
@@ -89,7 +89,7 @@ func TestLookForCopiesWithoutTheBucket(t *testing.T) {
 	w.bucket.Clear()
 	w.discard(t, remote.SegmentKey(w.rowAt(t, 0)))
 	w.tweak = func(d *Deps) {
-		d.MayDelete = func(context.Context) error { return errors.New("the claim is somebody else's") }
+		d.MayDelete = func(context.Context) error { return errors.New("the claim belongs to another node") }
 	}
 	o = w.open()
 	if err := o.LookForCopies(t.Context()); err == nil {

@@ -36,15 +36,15 @@ func TestInSync(t *testing.T) {
 		r    Replica
 		want bool
 	}{
-		"has everything, long since asked": {Replica{InSync: true, Known: true, Next: 60, CaughtUp: ago(time.Hour)}, true},
-		"a little behind":                  {Replica{InSync: true, Known: true, Next: 1, CaughtUp: ago(10 * time.Second)}, true},
-		"behind for too long":              {Replica{InSync: true, Known: true, Next: 59, CaughtUp: ago(11 * time.Second)}, false},
-		"not heard of yet":                 {Replica{InSync: true, CaughtUp: ago(time.Second)}, true},
-		"never heard of":                   {Replica{InSync: true, CaughtUp: ago(time.Minute)}, false},
-		"joins with what is committed":     {Replica{Known: true, Next: 50, CaughtUp: noon()}, true},
-		"would leave again at once":        {Replica{Known: true, Next: 59, CaughtUp: ago(11 * time.Second)}, false},
-		"lacks a committed record":         {Replica{Known: true, Next: 49, CaughtUp: noon()}, false},
-		"has proven nothing":               {Replica{Next: 60, CaughtUp: noon()}, false},
+		"has everything, no recent fetch": {Replica{InSync: true, Known: true, Next: 60, CaughtUp: ago(time.Hour)}, true},
+		"a little behind":                 {Replica{InSync: true, Known: true, Next: 1, CaughtUp: ago(10 * time.Second)}, true},
+		"behind for too long":             {Replica{InSync: true, Known: true, Next: 59, CaughtUp: ago(11 * time.Second)}, false},
+		"not heard of yet":                {Replica{InSync: true, CaughtUp: ago(time.Second)}, true},
+		"never heard of":                  {Replica{InSync: true, CaughtUp: ago(time.Minute)}, false},
+		"joins with what is committed":    {Replica{Known: true, Next: 50, CaughtUp: noon()}, true},
+		"would leave again at once":       {Replica{Known: true, Next: 59, CaughtUp: ago(11 * time.Second)}, false},
+		"lacks a committed record":        {Replica{Known: true, Next: 49, CaughtUp: noon()}, false},
+		"has proven nothing":              {Replica{Next: 60, CaughtUp: noon()}, false},
 	} {
 		if got := f.Synced(c.r, noon()); got != c.want {
 			t.Errorf("%s: %v", name, got)

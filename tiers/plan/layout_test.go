@@ -40,7 +40,7 @@ func TestLayout(t *testing.T) {
 		{"the log starts in a segment", func(f *PassFacts) { f.Total.Floor, f.Total.Lineage = 15, lin(0, 15) }, []string{"[15,20) b", "[20,30) db", "[30,40) d", "[40,50) da"}},
 		{"an active segment without records", func(f *PassFacts) { f.Total.Local = local(20, 100, 40, 30, 40) }, []string{"[0,10) b", "[10,20) b", "[20,30) db", "[30,40) d", "[40,40) da"}},
 		{"nothing in the bucket", func(f *PassFacts) { f.Total.Rows, f.Total.Floor, f.Total.Lineage = nil, 20, lin(0, 20) }, []string{"[20,30) d", "[30,40) d", "[40,50) da"}},
-		{"rows that nobody reads", func(f *PassFacts) { f.Total.Rows[2].State = tiers.DeleteStarted }, []string{"[0,10) b", "[10,20) b", "[20,30) d", "[30,40) d", "[40,50) da"}},
+		{"unreadable rows", func(f *PassFacts) { f.Total.Rows[2].State = tiers.DeleteStarted }, []string{"[0,10) b", "[10,20) b", "[20,30) d", "[30,40) d", "[40,50) da"}},
 		{"cut at other offsets", func(f *PassFacts) {
 			f.Total.Rows = append(f.Total.Rows[:2], remote(3, 24, 33, lin(0, 24)))
 		}, []string{"[0,10) b", "[10,20) b", "[20,24) d", "[24,34) db", "[34,40) d", "[40,50) da"}},

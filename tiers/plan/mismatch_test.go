@@ -31,7 +31,7 @@ func TestMistrust(t *testing.T) {
 		"one was replaced":         {[]plan.LocalSegment{seg(0, 10, 101), seg(10, 20, 100), seg(20, 30, 100), active}, rows, 10},
 		"the last copied is gone":  {[]plan.LocalSegment{seg(0, 10, 100), seg(10, 30, 100), seg(30, 40, 1), active}, rows, 30},
 		"a copy of a lost history": {[]plan.LocalSegment{seg(0, 10, 100), seg(10, 20, 55), active}, []tiers.RemoteSegment{{ID: tiers.SegmentID{9}, Base: 10, End: 30, Size: 9, State: tiers.CopyFinished, Epochs: tiers.Lineage{{Epoch: 3, Start: 10}}}}, 0},
-		"a copy under way":         {[]plan.LocalSegment{seg(0, 10, 100), active}, []tiers.RemoteSegment{{ID: tiers.SegmentID{9}, Base: 0, End: 10, Size: 0, State: tiers.CopyStarted, Epochs: lin}}, 0},
+		"an upload in flight":      {[]plan.LocalSegment{seg(0, 10, 100), active}, []tiers.RemoteSegment{{ID: tiers.SegmentID{9}, Base: 0, End: 10, Size: 0, State: tiers.CopyStarted, Epochs: lin}}, 0},
 	} {
 		if got, why := plan.Mistrust(c.segs, c.rows, truth); got != c.want || (got > 0) != (why != "") {
 			t.Errorf("%s: below %d (%s), want %d", name, got, why, c.want)

@@ -145,7 +145,7 @@ func TestRebuild(t *testing.T) {
 			t.Errorf("%s: producers of segment %d, want %d", tc.name, r.Producers[7], tc.producers)
 		}
 		if len(r.Judged) != len(f.Found) {
-			t.Errorf("%s: %d of %d segments are judged", tc.name, len(r.Judged), len(f.Found))
+			t.Errorf("%s: %d of %d segments are classified", tc.name, len(r.Judged), len(f.Found))
 		}
 	}
 }
@@ -167,7 +167,7 @@ func TestRebuildLeavesTheDiscardedTailOut(t *testing.T) {
 
 // A later leader's upload of an old segment implies nothing about later offsets. An earlier
 // leader's segments there stay, unless the later leader contradicts them.
-func TestRebuildBelievesTheLaterLeader(t *testing.T) {
+func TestRebuildPrefersTheLaterLeader(t *testing.T) {
 	a := found(remote(1, 0, 49, lin(1, 0)), 3, lin(1, 0))
 	b := found(remote(2, 50, 99, lin(1, 50, 2, 80)), 2, lin(1, 0, 2, 80))
 	r := Rebuild(RebuildFacts{Partition: tiers.PartitionID{Index: 3}, Found: []Found{a, b}})
@@ -245,9 +245,9 @@ func TestRebuildVerdicts(t *testing.T) {
 	}
 }
 
-// TestWhatIsMissingBelowTheStartIsNoLoss: retention raises the log start and then deletes, so the
+// TestMissingSegmentsBelowTheStartAreNoLoss: retention raises the log start and then deletes, so the
 // rows of the last snapshot still list the deleted segments.
-func TestWhatIsMissingBelowTheStartIsNoLoss(t *testing.T) {
+func TestMissingSegmentsBelowTheStartAreNoLoss(t *testing.T) {
 	l := lin(1, 0)
 	a, b, c := remote(1, 0, 19, l), remote(2, 20, 39, lin(1, 20)), remote(3, 40, 59, lin(1, 40))
 	all := []Found{found(a, 1, l), found(b, 1, l), found(c, 1, l)}
@@ -276,7 +276,7 @@ func TestWhatIsMissingBelowTheStartIsNoLoss(t *testing.T) {
 	unknown := found(tiers.RemoteSegment{ID: tiers.SegmentID{9}, Partition: a.Partition, Gen: 1, Base: 10}, 1, l)
 	unknown.Complete = false
 	if v := verdicts(Rebuild(RebuildFacts{Partition: a.Partition, LogStart: 45, Found: append(all, unknown)})); v[10] != Incomplete {
-		t.Errorf("an upload whose end nobody knows: %s", v[10])
+		t.Errorf("an upload with an unknown outcome: %s", v[10])
 	}
 }
 

@@ -151,7 +151,7 @@ func TestFutureTimestampDoesNotPinLocalSegments(t *testing.T) {
 // Future timestamps, where nothing is copied: what goes by the time of its file although a
 // record in it is dated in the future, and what stays by it before something that is
 // due, is named. What size or a trim takes is not, nor what is in the bucket.
-func TestWhatTheFilesTimeDecidesIsNamed(t *testing.T) {
+func TestExpiryByFileTimeIsReported(t *testing.T) {
 	later := noon().AddDate(10, 0, 0).UnixMilli()
 	for _, c := range []struct {
 		name  string
@@ -287,12 +287,12 @@ func TestR7_TotalRetention(t *testing.T) {
 		{"no limits", rows(nil), func(f *TotalFacts) { f.Limits = none() }, nil, 0, 0},
 		{"not what is being copied, nor behind it", rows(nil), func(f *TotalFacts) { f.Copying = 20 }, []tiers.Offset{0, 10}, 20, 0},
 		{"start breach", rows(nil), func(f *TotalFacts) { f.Lineage, f.Floor, f.Limits = lin(1, 15, 2, 20), 15, none() }, []tiers.Offset{0}, 15, 0},
-		{"R10: forgotten epochs, whatever their offsets are", rows(nil), func(f *TotalFacts) { f.Lineage, f.Floor, f.Limits = lin(2, 5), 5, none() }, []tiers.Offset{0, 10}, 5, 0},
-		{"out of the lineage, neither forgotten nor due", rows(func(r []tiers.RemoteSegment) { r[0].Epochs = lin(7, 0) }), nil, []tiers.Offset{10, 20, 30}, 40, 0},
+		{"R10: pruned epochs, whatever their offsets are", rows(nil), func(f *TotalFacts) { f.Lineage, f.Floor, f.Limits = lin(2, 5), 5, none() }, []tiers.Offset{0, 10}, 5, 0},
+		{"out of the lineage, neither pruned nor due", rows(func(r []tiers.RemoteSegment) { r[0].Epochs = lin(7, 0) }), nil, []tiers.Offset{10, 20, 30}, 40, 0},
 		{"behind the end of the log", rows(nil), func(f *TotalFacts) { f.LogEnd = 39 }, []tiers.Offset{0, 10, 20}, 30, 0},
 		{"leftovers come first", rows(func(r []tiers.RemoteSegment) { r[0].State = tiers.DeleteStarted }), nil, []tiers.Offset{10, 20, 30}, 40, 1},
-		{"a copy that is under way is nobody's", rows(func(r []tiers.RemoteSegment) { r[3].State = tiers.CopyStarted }), nil, []tiers.Offset{0, 10, 20}, 30, 0},
-		{"an empty lineage forgets nothing", rows(nil), func(f *TotalFacts) { f.Lineage = nil }, nil, 0, 0},
+		{"an upload in flight is ignored", rows(func(r []tiers.RemoteSegment) { r[3].State = tiers.CopyStarted }), nil, []tiers.Offset{0, 10, 20}, 30, 0},
+		{"an empty lineage prunes nothing", rows(nil), func(f *TotalFacts) { f.Lineage = nil }, nil, 0, 0},
 	} {
 		f := base
 		f.Rows = c.rows

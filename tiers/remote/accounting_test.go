@@ -32,13 +32,13 @@ func (c *Cache) Books() error {
 		have, are int64
 	}{
 		{"chunks", s.chunks.used, chunks},
-		{"companions", s.metas.used, metas},
+		{"metadata objects", s.metas.used, metas},
 		{"idle chunks", s.chunks.idleBytes, idle},
-		{"idle companions", s.metas.idleBytes, idleMetas},
+		{"idle metadata objects", s.metas.idleBytes, idleMetas},
 		{"unread chunks", s.unread, unread},
 	} {
 		if b.have != b.are {
-			return fmt.Errorf("the books say %d bytes of %s, there are %d", b.have, b.what, b.are)
+			return fmt.Errorf("the accounting has %d bytes of %s, there are %d", b.have, b.what, b.are)
 		}
 	}
 	if len(s.pieces) != s.held.Len()+s.chunks.idle.Len()+s.metas.idle.Len() {

@@ -133,7 +133,7 @@ func TestOneSlowDownIsOneCut(t *testing.T) {
 			t.Errorf("%+v", l)
 		}
 		if l := lane(g, "reads"); l.Window != 64 {
-			t.Errorf("reads were never refused: %+v", l)
+			t.Errorf("reads were never rejected: %+v", l)
 		}
 	})
 }

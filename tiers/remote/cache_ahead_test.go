@@ -114,7 +114,7 @@ func TestReadAheadFailsQuietly(t *testing.T) {
 		defer c.Close()
 		scan(t, c, segs, 256<<10, 0, func(int, int64, time.Duration) { synctest.Wait() })
 		if n := len(b.Calls(memory.OpReadAt, remote.MetaKey(segs[1]))); n != 2 {
-			t.Errorf("%d reads of a companion that failed once", n)
+			t.Errorf("%d reads of a metadata object that failed once", n)
 		}
 	})
 }
@@ -140,7 +140,7 @@ func TestReadAheadRechecksNextSegment(t *testing.T) {
 			synctest.Wait()
 		}
 		if n := len(b.Calls(memory.OpReadAt, remote.MetaKey(segs[1]))); n != 1 {
-			t.Errorf("its companion was fetched %d times", n)
+			t.Errorf("its metadata object was fetched %d times", n)
 		}
 	})
 }
@@ -171,7 +171,7 @@ func TestRandomReadsAreNotReadAhead(t *testing.T) {
 	})
 }
 
-// peers A7: readers that together want more than the cache holds all come to the
+// Readers that together want more than the cache holds all come to the
 // end, at the price of what they read.
 func TestManyReadersOnASmallCache(t *testing.T) {
 	t.Parallel()
@@ -398,7 +398,7 @@ func TestReadAheadIsPromoted(t *testing.T) {
 			read(segs[3], off)
 		}
 		if took := time.Since(start); took != time.Minute {
-			t.Errorf("the reader waited for %v, %d bytes had been asked for", took, there)
+			t.Errorf("the reader waited for %v, %d bytes had been requested", took, there)
 		}
 	})
 }

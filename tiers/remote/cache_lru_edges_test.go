@@ -11,14 +11,14 @@ func TestLRUPinsForItsReader(t *testing.T) {
 	one, two := PieceID{Chunk: 1}, PieceID{Chunk: 2}
 	start := time.Unix(1000, 0)
 	for _, c := range []struct {
-		what   string
-		passed bool
-		after  time.Duration
-		goes   bool
+		what    string
+		passed  bool
+		after   time.Duration
+		evicted bool
 	}{
 		{"just fetched", false, 0, false},
-		{"nobody came yet", false, held - 1, false},
-		{"nobody came", false, held, true},
+		{"no reader yet", false, held - 1, false},
+		{"no reader", false, held, true},
 		{"its reader has passed it", true, 0, true},
 	} {
 		s := newLRU(100, 100)
@@ -26,8 +26,8 @@ func TestLRUPinsForItsReader(t *testing.T) {
 		if c.passed {
 			s.touch(one, true, start)
 		}
-		if got := s.reserve(two, 100, start.Add(c.after)); got != c.goes || (s.get(one) == nil) != c.goes {
-			t.Errorf("%s: room is made: %v", c.what, got)
+		if got := s.reserve(two, 100, start.Add(c.after)); got != c.evicted || (s.get(one) == nil) != c.evicted {
+			t.Errorf("%s: evicted: %v", c.what, got)
 		}
 	}
 }

@@ -96,7 +96,7 @@ func checkLRU(t *rapid.T, s *lru) {
 		}
 	}
 	if chunks != s.chunks.used || metas != s.metas.used || idleChunks != s.chunks.idleBytes || idleMetas != s.metas.idleBytes || unread != s.unread {
-		t.Fatalf("counted %d %d %d %d %d, the books say %+v %+v %d", chunks, metas, idleChunks, idleMetas, unread, s.chunks, s.metas, s.unread)
+		t.Fatalf("counted %d %d %d %d %d, the accounting has %+v %+v %d", chunks, metas, idleChunks, idleMetas, unread, s.chunks, s.metas, s.unread)
 	}
 	if n := s.held.Len() + s.chunks.idle.Len() + s.metas.idle.Len(); n != len(s.pieces) {
 		t.Fatalf("%d in lists, %d pieces", n, len(s.pieces))
@@ -132,7 +132,7 @@ func TestLRUPinExpires(t *testing.T) {
 			return
 		}
 	}
-	t.Fatal("it is held for ever")
+	t.Fatal("it is pinned indefinitely")
 }
 
 // A lookup in a thinned index lands at, or slightly before, its position in the full index.
@@ -169,7 +169,7 @@ func TestThinnedIndexes(t *testing.T) {
 	}
 	m := thinned(&SegmentMeta{Segment: tiers.RemoteSegment{Size: 1 << 30}, OffsetIndex: big, TimeIndex: bigTimes, ChunkCRC: make([]uint32, 4096)})
 	if n := metaSize(m); n > 700<<10 {
-		t.Errorf("the companion of 1 GiB takes %d bytes of memory", n)
+		t.Errorf("the metadata object of 1 GiB takes %d bytes of memory", n)
 	}
 }
 

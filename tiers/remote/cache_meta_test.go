@@ -87,7 +87,7 @@ func TestMetadataInUseStays(t *testing.T) {
 				}
 				wg.Wait()
 				if n := len(b.Calls(memory.OpReadAt, ".meta")); n > o.most {
-					t.Errorf("%d companions were fetched for %d segments", n, o.readers)
+					t.Errorf("%d metadata objects were fetched for %d segments", n, o.readers)
 				}
 			})
 		})

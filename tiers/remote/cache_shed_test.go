@@ -12,7 +12,7 @@ import (
 
 // A demand read immediately evicts prefetched chunks, starting with the farthest. Their reader
 // continues with the near ones and fetches the rest again later.
-func TestReadAheadGivesWay(t *testing.T) {
+func TestReadAheadYieldsToDemandReads(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		z := &zeros{Bucket: memory.New()}
@@ -39,7 +39,7 @@ func TestReadAheadGivesWay(t *testing.T) {
 		_, err := c.ReadOn(t.Context(), other, make([]byte, 3<<20), 0, nil)
 		must(t, err)
 		if took := time.Since(start); took > 0 {
-			t.Errorf("a reader waited for %v for what nobody reads", took)
+			t.Errorf("a reader waited for %v for chunks without a reader", took)
 		}
 		z.slow(time.Minute)
 		_, err = c.ReadOn(t.Context(), seg, buf, off, nil)

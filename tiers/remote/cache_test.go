@@ -208,13 +208,13 @@ func TestDamageIsFetchedAgain(t *testing.T) {
 		must(t, f.b.FlipBit(remote.SegmentKey(f.seg), middle))
 		f.read(t, 0, len(f.records))
 	})
-	t.Run("companion once", func(t *testing.T) {
+	t.Run("metadata object once", func(t *testing.T) {
 		t.Parallel()
 		f := newFixture(t, remote.CacheOptions{})
 		f.b.Add(memory.Fault{Ops: memory.OpRead, Key: ".meta", Flip: true, FlipAt: 100})
 		f.read(t, 0, 10)
 	})
-	t.Run("companion for good", func(t *testing.T) {
+	t.Run("metadata object permanently", func(t *testing.T) {
 		t.Parallel()
 		f := newFixture(t, remote.CacheOptions{})
 		must(t, f.b.FlipBit(remote.MetaKey(f.seg), 100))
@@ -224,7 +224,7 @@ func TestDamageIsFetchedAgain(t *testing.T) {
 		must(t, f.b.FlipBit(remote.MetaKey(f.seg), 100))
 		f.read(t, 0, 10)
 	})
-	t.Run("companion of another segment", func(t *testing.T) {
+	t.Run("metadata object of another segment", func(t *testing.T) {
 		t.Parallel()
 		f := newFixture(t, remote.CacheOptions{})
 		other := f.seg
@@ -236,7 +236,7 @@ func TestDamageIsFetchedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	t.Run("records shorter than the companion says", func(t *testing.T) {
+	t.Run("records shorter than their metadata declares", func(t *testing.T) {
 		t.Parallel()
 		f := newFixture(t, remote.CacheOptions{})
 		_, err := f.b.Put(t.Context(), remote.SegmentKey(f.seg), remote.BytesBody(f.records[:remote.ChunkSize+5]), remote.PutOptions{})

@@ -48,7 +48,7 @@ func TestReadersAheadLeaveAPlace(t *testing.T) {
 			}
 		}
 		if took := time.Since(start); took != 0 {
-			t.Fatalf("somebody waited for the store for %v", took)
+			t.Fatalf("a reader waited for the store for %v", took)
 		}
 		z.slow(0)
 		if _, err := c.ReadOn(t.Context(), z.segments(t, 100, 1, 1<<20)[0], buf, 0, following(nil)); err != nil || time.Since(start) != 0 {

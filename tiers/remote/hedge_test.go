@@ -340,8 +340,8 @@ func TestHedgeAndErrors(t *testing.T) {
 		took time.Duration
 		ok   bool
 	}{
-		"failure": {remote.ErrUnavailable, 250*time.Millisecond + 5*time.Second, true},
-		"refusal": {remote.ErrNotFound, time.Second, false},
+		"failure":   {remote.ErrUnavailable, 250*time.Millisecond + 5*time.Second, true},
+		"rejection": {remote.ErrNotFound, time.Second, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

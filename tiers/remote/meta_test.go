@@ -164,7 +164,7 @@ func TestMetaOfANewerVersion(t *testing.T) {
 }
 
 // A field at the end of the header and a section are of a newer minor version.
-func TestMetaPassesOverWhatIsNew(t *testing.T) {
+func TestMetaSkipsUnknownFields(t *testing.T) {
 	t.Parallel()
 	_, m := sample(100)
 	old := encode(t, m)

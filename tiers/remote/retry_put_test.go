@@ -124,16 +124,16 @@ func TestConditionalPutUnknown(t *testing.T) {
 func TestConditionalPutStoreBecomesUnavailable(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]memory.Fault{
-		"everything": {Sticky: true, Err: remote.ErrUnknownOutcome},
-		"read back":  {Ops: memory.OpGet, Sticky: true},
-		"puts":       {Ops: memory.OpPut, Sticky: true, Err: remote.ErrUnknownOutcome},
-		"no answer":  {Ops: memory.OpPut, Sticky: true, Hold: make(chan struct{})},
+		"everything":  {Sticky: true, Err: remote.ErrUnknownOutcome},
+		"read back":   {Ops: memory.OpGet, Sticky: true},
+		"puts":        {Ops: memory.OpPut, Sticky: true, Err: remote.ErrUnknownOutcome},
+		"no response": {Ops: memory.OpPut, Sticky: true, Hold: make(chan struct{})},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			bubble.Test(t, func(t *testing.T) {
 				fault.Hold = nil
-				if name == "no answer" {
+				if name == "no response" {
 					fault.Hold = make(chan struct{})
 				}
 				m := memory.New()

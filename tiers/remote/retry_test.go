@@ -78,13 +78,13 @@ func newWithK(t *testing.T) *memory.Bucket {
 	return m
 }
 
-func TestRetryWhatPasses(t *testing.T) {
+func TestRetryTransientErrors(t *testing.T) {
 	t.Parallel()
 	for name, c := range calls {
 		for _, cause := range []error{remote.ErrUnavailable, remote.ErrThrottled, remote.ErrConflict, remote.ErrUnknownOutcome} {
 			bubble.Test(t, func(t *testing.T) {
 				m := newWithK(t)
-				hits := m.Add(memory.Fault{Ops: c.op, Err: fmt.Errorf("the store says 503: %w", cause), Times: 5})
+				hits := m.Add(memory.Fault{Ops: c.op, Err: fmt.Errorf("the store returned 503: %w", cause), Times: 5})
 				start := time.Now()
 				if err := c.try(t.Context(), retrying(m)); err != nil || hits() != 5 {
 					t.Fatalf("%s after %d faults: %v", name, hits(), err)
@@ -296,7 +296,7 @@ func TestRetryBodyThatStaysCut(t *testing.T) {
 	})
 }
 
-func TestRetryListGoesOn(t *testing.T) {
+func TestRetryListResumes(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		m := memory.New()

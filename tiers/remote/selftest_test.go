@@ -55,7 +55,7 @@ func TestSelfTestNamesWhatIsMissing(t *testing.T) {
 			c.spoil(m)
 			err := remote.SelfTest(t.Context(), m)
 			if tiers.KindOf(err) != tiers.InvalidConfig || !strings.Contains(err.Error(), c.want) {
-				t.Fatalf("error is %v, want one that says %q", err, c.want)
+				t.Fatalf("error is %v, want one that contains %q", err, c.want)
 			}
 			if left := m.Keys(""); len(left) > 0 {
 				t.Fatalf("left behind: %v", left)
@@ -103,7 +103,7 @@ func TestSelfTestOfACarelessStore(t *testing.T) {
 	err := remote.SelfTest(t.Context(), careless{memory.New()})
 	for _, want := range []string{"not listed right after", "accepted an upload with a wrong checksum"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Fatalf("error is %v, want one that says %q", err, want)
+			t.Fatalf("error is %v, want one that contains %q", err, want)
 		}
 	}
 }

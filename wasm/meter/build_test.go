@@ -189,8 +189,8 @@ func TestTruncated(t *testing.T) {
 	}
 }
 
-// TestWhatIsFound: the host decides by what the meter says of a module.
-func TestWhatIsFound(t *testing.T) {
+// TestModuleInspection: the host decides by what the meter reports about a module.
+func TestModuleInspection(t *testing.T) {
 	b, err := os.ReadFile("testdata/everything.wasm")
 	if err != nil {
 		t.Fatal(err)
@@ -243,7 +243,7 @@ func TestErrorsAreShort(t *testing.T) {
 		appendBytes([]byte{secImport}, slices.Concat([]byte{1}, name, []byte{0, byte(Func), 0})),
 	} {
 		if _, err := Build(one([]byte{0}, nil, s), DefaultLimits(), 0); err == nil || len(err.Error()) > 1000 {
-			t.Errorf("%d bytes say why", len(fmt.Sprint(err)))
+			t.Errorf("the error has %d bytes", len(fmt.Sprint(err)))
 		}
 	}
 }
@@ -269,8 +269,8 @@ func TestProgramsBehaveAlike(t *testing.T) {
 	}
 }
 
-// TestWhatBulkCosts: one instruction can do the work of millions, and pays for it.
-func TestWhatBulkCosts(t *testing.T) {
+// TestBulkInstructionCost: one instruction can do the work of millions, and pays for it.
+func TestBulkInstructionCost(t *testing.T) {
 	const many = 1000
 	three := func(n int32, op ...byte) []byte { // from 0 to 0, so many
 		return slices.Concat([]byte{opI32Const, 0, opI32Const, 0, opI32Const}, appendS64(nil, int64(n)), []byte{opMisc}, op)

@@ -112,7 +112,7 @@ func FuzzPrograms(f *testing.F) {
 	f.Fuzz(func(t *testing.T, choices []byte) {
 		module := program(choices)
 		if _, err := Build(module, DefaultLimits(), 0); err != nil {
-			t.Fatalf("a valid module was refused: %v", err)
+			t.Fatalf("a valid module was rejected: %v", err)
 		}
 		compare(t, wazero.NewRuntimeConfigCompiler(), module)
 	})

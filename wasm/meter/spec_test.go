@@ -151,7 +151,7 @@ func TestSpecification(t *testing.T) {
 	for _, s := range scripts {
 		t.Run(strings.TrimSuffix(filepath.Base(s), ".json"), func(t *testing.T) { runScript(t, s, spectest, &sum) })
 	}
-	t.Logf("%d modules, %d answers, %d modules that are not valid, %d refused", sum.modules, sum.results, sum.invalid, sum.rejected)
+	t.Logf("%d modules, %d results, %d modules that are not valid, %d rejected", sum.modules, sum.results, sum.invalid, sum.rejected)
 	if sum.modules < 1500 || sum.results < 45_000 || sum.invalid < 2500 || sum.rejected > 7 {
 		t.Error("that is not the whole specification")
 	}
@@ -223,7 +223,7 @@ func runCommand(t *testing.T, dir string, c command, as string, plain, metered *
 			return
 		}
 		if want, got := plain.act(t, c), metered.act(t, c); got != want {
-			t.Errorf("line %d: %s answers %s, metered %s", c.Line, c.Action.Field, want, got)
+			t.Errorf("line %d: %s returns %s, metered %s", c.Line, c.Action.Field, want, got)
 		}
 		sum.results++
 	default:

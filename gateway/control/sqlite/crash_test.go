@@ -296,7 +296,7 @@ func TestDiskFull(t *testing.T) {
 		t.Fatalf("a full disk: %v", err)
 	}
 	if !strings.Contains(err.Error(), "free some disk space") {
-		t.Fatalf("the error does not say what to do: %v", err)
+		t.Fatalf("the error gives no remedy: %v", err)
 	}
 	before := dump(t, s)
 	if len(before.Topics) != n-1 {
@@ -304,7 +304,7 @@ func TestDiskFull(t *testing.T) {
 	}
 	fs.SetCapacity(0)
 	if err := create(n); err != nil {
-		t.Fatalf("after there was room: %v", err)
+		t.Fatalf("after space was freed: %v", err)
 	}
 	if got := dump(t, s); len(got.Topics) != n || got.Rev != control.Rev(n) {
 		t.Fatalf("%d topics, revision %d", len(got.Topics), got.Rev)
@@ -399,7 +399,7 @@ func TestFsyncOfCheckpointFails(t *testing.T) {
 		failed = failed || err != nil
 	}
 	if !failed || s.Err() == nil {
-		t.Fatalf("no checkpoint failed, or the store does not say so: %v", s.Err())
+		t.Fatalf("no checkpoint failed, or the store does not report it: %v", s.Err())
 	}
 	_ = s.Close() // It cannot checkpoint either.
 }

@@ -145,7 +145,7 @@ func TestReadsSeeOnlyWhatIsDurable(t *testing.T) {
 		synctest.Wait()
 		select {
 		case gs := <-read:
-			t.Errorf("answered %v while the fsync ran", gs)
+			t.Errorf("returned %v while the fsync ran", gs)
 		default:
 		}
 		h.release()
@@ -182,7 +182,7 @@ func TestCloseWhileCallersWait(t *testing.T) {
 		}
 		h.Store = s
 		if gs := h.groups(t); !gs["first"] || gs["late"] != (late == nil) {
-			t.Errorf("groups %v after the answer %v", gs, late)
+			t.Errorf("groups %v after the response %v", gs, late)
 		}
 		if err = s.Close(); err != nil {
 			t.Error(err)

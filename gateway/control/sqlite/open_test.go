@@ -105,8 +105,8 @@ func TestOpenRejects(t *testing.T) {
 			}
 		})
 	}
-	if _, err := Open(mem.New(), "/no/folder/control.db", Options{}); tiers.KindOf(err) != tiers.StorageFailed {
-		t.Fatalf("without a folder: %v", err)
+	if _, err := Open(mem.New(), "/no/directory/control.db", Options{}); tiers.KindOf(err) != tiers.StorageFailed {
+		t.Fatalf("without a directory: %v", err)
 	}
 }
 
@@ -275,7 +275,7 @@ func TestSQLiteVersion(t *testing.T) {
 		}
 	}
 	if err := set(d, "PRAGMA journal_mode = WAL", "delete"); err == nil {
-		t.Error("an answer that was not wanted passed")
+		t.Error("an unexpected result was accepted")
 	}
 }
 

@@ -31,9 +31,9 @@ func copyFile(t *testing.T, from, to fsys.FS, name, as string) {
 	}
 }
 
-// TestLookedAtAfterACrash: another SQLite, such as that of a shell, puts the whole log into
+// TestOpenedByAnotherSQLiteAfterACrash: another SQLite, such as that of a shell, puts the whole log into
 // the file and removes it. Nothing is lost then.
-func TestLookedAtAfterACrash(t *testing.T) {
+func TestOpenedByAnotherSQLiteAfterACrash(t *testing.T) {
 	dir, disk := t.TempDir(), killed(t)
 	for _, name := range files {
 		copyFile(t, disk, fsys.OS{}, name, dir+name)
@@ -230,6 +230,6 @@ func TestCopyDuringACheckpoint(t *testing.T) {
 		}
 	}
 	if rejected == 0 {
-		t.Error("none was refused")
+		t.Error("none was rejected")
 	}
 }

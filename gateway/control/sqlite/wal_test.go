@@ -96,7 +96,7 @@ func TestLostWriteAheadLog(t *testing.T) {
 				}
 				id, err := s.ProducerIDs(t.Context(), ses, 1)
 				if err != nil || id <= first || id < control.ProducerGap {
-					t.Errorf("producer id %d after %d, %v: it may be somebody's", id, first, err)
+					t.Errorf("producer id %d after %d, %v: it may be in use", id, first, err)
 				}
 				first, fs = id, fs.KillCopy()
 				if err := s.Close(); err != nil {
@@ -184,6 +184,6 @@ func TestFileAndLogOfDifferentTimes(t *testing.T) {
 		}
 	}
 	if rejected < 50 || whole < 50 {
-		t.Errorf("%d were refused, %d had all that the log knows", rejected, whole)
+		t.Errorf("%d were rejected, %d had all that the log knows", rejected, whole)
 	}
 }

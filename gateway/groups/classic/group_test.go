@@ -19,15 +19,15 @@ func TestFirstGeneration(t *testing.T) {
 	lead, follow := r.is(a, 0).Join, r.is(b, 0).Join
 	if lead.Member != "a" || lead.Leader != "a" || lead.Generation != 1 || lead.Protocol != "range" || lead.ProtocolType != "consumer" ||
 		len(lead.Members) != 2 || lead.Members[1].Member != "b" || string(lead.Members[1].Metadata) != string(metadata("t")) {
-		t.Errorf("the leader was told %+v", lead)
+		t.Errorf("the leader received %+v", lead)
 	}
 	if follow.Member != "b" || follow.Leader != "a" || follow.Generation != 1 || follow.Members != nil {
-		t.Errorf("the follower was told %+v", follow)
+		t.Errorf("the follower received %+v", follow)
 	}
 	r.state(Completing, 1, "a", "b")
 	sb := r.sync("b", nil)
 	r.waits(sb)
-	sa := r.sync("a", map[string][]byte{"b": []byte("t/0"), "nobody": []byte("t/1")})
+	sa := r.sync("a", map[string][]byte{"b": []byte("t/0"), "unknown": []byte("t/1")})
 	if got := r.is(sb, 0).Sync; string(got.Assignment) != "t/0" || got.Protocol != "range" || got.ProtocolType != "consumer" {
 		t.Errorf("b is to do %+v", got)
 	}
@@ -36,7 +36,7 @@ func TestFirstGeneration(t *testing.T) {
 	}
 	r.state(Stable, 1, "a", "b")
 	if got := r.is(r.sync("b", nil), 0).Sync; string(got.Assignment) != "t/0" {
-		t.Errorf("asked again, b is to do %+v", got)
+		t.Errorf("after a second sync, b is assigned %+v", got)
 	}
 }
 
@@ -66,7 +66,7 @@ func TestKIP394(t *testing.T) {
 	}
 	r.state(Empty, 0)
 	if r.g.AtRest() {
-		t.Error("an id that was given out is forgotten")
+		t.Error("an id that was given out was dropped")
 	}
 	r.is(r.again("b"), tiers.UnknownMember)
 	r.is(r.again("a"), 0)
@@ -196,13 +196,13 @@ func TestMembersThatDie(t *testing.T) {
 	r.pass(10 * time.Second)
 	r.state(Empty, 3)
 	if !r.g.AtRest() || !r.g.Wake().IsZero() {
-		t.Error("an empty group wants to be looked at")
+		t.Error("an empty group has a deadline")
 	}
 }
 
-// TestWhoMayCommit: commits are rejected from other generations, from replaced members, and from
+// TestCommitValidation: commits are rejected from other generations, from replaced members, and from
 // non-members while the group has members.
-func TestWhoMayCommit(t *testing.T) {
+func TestCommitValidation(t *testing.T) {
 	r := stable(t, "a", "@s")
 	none := Identity{}
 	for _, c := range []struct {
@@ -286,7 +286,7 @@ func TestHungUp(t *testing.T) {
 	s := r.sync("b", map[string][]byte{"a": []byte("t/0")})
 	r.is(s, 0)
 	if got := r.is(r.again("a"), 0).Join; got.Generation != 2 || got.Leader != "b" {
-		t.Errorf("who came back was told %+v", got)
+		t.Errorf("the returning member received %+v", got)
 	}
 	if got := r.is(r.sync("a", nil), 0).Sync; string(got.Assignment) != "t/0" {
 		t.Errorf("and is to do %+v", got)

@@ -31,9 +31,9 @@ func (r *rig) reads(partition int32, want tiers.HistoryGen) {
 	}
 }
 
-// TestH11_WhatMembersRead: a member reads the history that was current when it first received the
+// TestH11_MemberHistories: a member reads the history that was current when it first received the
 // partition, even after a restart.
-func TestH11_WhatMembersRead(t *testing.T) {
+func TestH11_MemberHistories(t *testing.T) {
 	r := stable(t, "a", "b")
 	r.reads(0, 0) // the assignment has a custom format
 	next := func(metadata, a, b []byte) {
@@ -61,9 +61,9 @@ func TestH11_WhatMembersRead(t *testing.T) {
 	r.reads(2, 2)
 }
 
-// TestH11_WhoReadsWhatIsGoneJoinsAgain: after its commit was rejected, every request of the member
+// TestH11_ReaderOfPurgedHistoryRejoins: after its commit was rejected, every request of the member
 // fails. Its rejoin starts a new generation, although its metadata is unchanged.
-func TestH11_WhoReadsWhatIsGoneJoinsAgain(t *testing.T) {
+func TestH11_ReaderOfPurgedHistoryRejoins(t *testing.T) {
 	r := stable(t, "a", "b")
 	b := Identity{Member: "b"}
 	r.g.Outdated(b, 0)

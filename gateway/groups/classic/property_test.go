@@ -55,7 +55,7 @@ func (w *world) step(as []Answer) {
 	for _, a := range as {
 		c := w.callers[a.Call]
 		if c == nil {
-			w.rt.Fatalf("nobody waits for %+v", a)
+			w.rt.Fatalf("no caller waits for %+v", a)
 		}
 		delete(w.callers, a.Call)
 		c.call = 0
@@ -83,7 +83,7 @@ func (w *world) onResponse(c *consumer, a Answer) {
 	j := a.Join
 	c.who.Member, c.generation, c.assigned = j.Member, j.Generation, false
 	if j.Generation < w.newest {
-		w.rt.Fatalf("generation %d was told after %d", j.Generation, w.newest)
+		w.rt.Fatalf("generation %d was announced after %d", j.Generation, w.newest)
 	}
 	first, known := w.reported[j.Generation]
 	if !known {
@@ -155,7 +155,7 @@ func (w *world) commit() {
 	}
 	err := w.g.Commit(w.now, c.who, generation)
 	if err == nil && generation > 0 && generation < w.newest {
-		w.rt.Fatalf("%+v committed, generation %d was told", *c, w.newest)
+		w.rt.Fatalf("%+v committed, generation %d was announced", *c, w.newest)
 	}
 	if err == nil && generation < 0 && w.g.Size() > 0 {
 		w.rt.Fatalf("a stranger committed while there were %d members", w.g.Size())
@@ -208,10 +208,10 @@ func (w *world) pass(d time.Duration) {
 	}
 }
 
-// TestNoStaleMemberIsBelieved: whatever the consumers, the disk and the node do, generations are
+// TestNoStaleMemberIsAccepted: whatever the consumers, the disk and the node do, generations are
 // announced once and in order, each caller gets one response, no member of an earlier generation
 // commits, and the group becomes idle after all members are gone.
-func TestNoStaleMemberIsBelieved(t *testing.T) {
+func TestNoStaleMemberIsAccepted(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		l := Limits{InitialDelay: time.Duration(rapid.IntRange(0, 3).Draw(rt, "delay")) * time.Second, MaxSize: rapid.SampledFrom([]int{0, 3}).Draw(rt, "size")}
 		w := &world{rt: rt, g: New("g", l), now: time.Unix(1_000_000, 0), callers: map[Call]*consumer{}, reported: map[int32]Joined{}}

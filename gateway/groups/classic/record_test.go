@@ -11,7 +11,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// restarts puts what is durable into a new group, as a node does that starts.
+// restart puts what is durable into a new group, as a node does that starts.
 func (r *rig) restart() {
 	r.t.Helper()
 	g, err := Restore(r.now, "g", r.g.limits, r.g.Record())

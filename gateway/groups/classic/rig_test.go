@@ -30,7 +30,7 @@ func (r *rig) take(as []Answer) {
 	r.t.Helper()
 	for _, a := range as {
 		if _, twice := r.got[a.Call]; twice || a.Call == 0 {
-			r.t.Fatalf("call %d was answered twice: %+v", a.Call, a)
+			r.t.Fatalf("call %d got two responses: %+v", a.Call, a)
 		}
 		r.got[a.Call] = a
 	}
@@ -128,7 +128,7 @@ func (r *rig) waits(cs ...Call) {
 	r.t.Helper()
 	for _, c := range cs {
 		if a, ok := r.got[c]; ok {
-			r.t.Fatalf("call %d was answered: %+v", c, a)
+			r.t.Fatalf("call %d got a response: %+v", c, a)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func TestKIP345RestartWithoutRebalance(t *testing.T) {
 			r := stable(t, c.names...)
 			got := r.is(r.join(restarted(c.skip, "t")), 0).Join
 			if got.Member != "@s-2" || got.Generation != 1 || got.Leader != c.leader || got.Skip != (c.reported > 0) || len(got.Members) != c.reported {
-				t.Errorf("was told %+v", got)
+				t.Errorf("received %+v", got)
 			}
 			if got := r.is(r.sync("@s-2", nil), 0).Sync; string(got.Assignment) != "for @s-1" {
 				t.Errorf("is to do %+v", got)
@@ -90,7 +90,7 @@ func TestRestartAfterACommitOfAnEndedHistory(t *testing.T) {
 	r.waits(s)
 	r.is(r.again("a"), 0)
 	if got := r.is(s, 0).Join; got.Generation != 2 {
-		t.Errorf("was told %+v", got)
+		t.Errorf("received %+v", got)
 	}
 	r.syncAll()
 	r.state(Stable, 2, "a", "@s-2")

@@ -25,17 +25,17 @@ func TestExpiry(t *testing.T) {
 	j := joining("a")
 	j.IDFirst = true
 	r.join(j)
-	expired("while somebody is about to join", "t", old, false)
+	expired("while a member is about to join", "t", old, false)
 	r.again("a")
-	expired("while somebody joins", "t", old, false)
+	expired("while a member joins", "t", old, false)
 	r.pass(time.Second)
-	expired("while somebody is assigned", "t", old, false)
+	expired("while a member is assigned", "t", old, false)
 	r.syncAll()
 	expired("of a topic that is read", "t", old, false)
 	expired("of another topic", "u", old, true)
 	expired("of another topic, in time", "u", old.Add(time.Minute), false)
 	r.g.protocolType = "connect"
-	expired("of topics that nobody knows", "u", old, false)
+	expired("with unknown subscriptions", "u", old, false)
 	r.g.protocolType = ConsumerProtocol
 	_, as := r.g.Leave(r.now, []Identity{{Member: "a"}})
 	r.take(as)
@@ -64,7 +64,7 @@ func TestOffsetsStayWhileMembersComeAndGo(t *testing.T) {
 	r.take(as)
 	r.pass(short)
 	if !r.g.Expired(r.now, short, "t", committed) {
-		t.Error("it stays although nobody was there for the whole time")
+		t.Error("it stays although the group was empty for the whole time")
 	}
 }
 
@@ -80,14 +80,14 @@ func TestMayForget(t *testing.T) {
 	j.Protocols[0].Metadata = metadata("u")
 	r.join(j)
 	if r.g.MayForget("u") {
-		t.Error("somebody has come who reads it")
+		t.Error("a new member subscribes to it")
 	}
 	r.g.protocolType = "connect"
 	if r.g.MayForget("v") {
-		t.Error("nobody knows what the members read")
+		t.Error("the members' subscriptions are unknown")
 	}
 	if !New("g", Limits{}).MayForget("t") {
-		t.Error("nobody reads it")
+		t.Error("no member subscribes to it")
 	}
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestWhoIsNotInTheNewestEpoch: a member with partitions to revoke cannot have received the newest
+// TestFalseClaimOfTheNewestEpoch: a member with partitions to revoke cannot have received the newest
 // epoch. If its claim were accepted, the group would consider it reconciled.
-func TestWhoIsNotInTheNewestEpoch(t *testing.T) {
+func TestFalseClaimOfTheNewestEpoch(t *testing.T) {
 	r := newRig(t, topic("t", 2), topic("u", 2))
 	r.beat("a", "t")
 	r.beat("b", "t")
@@ -18,7 +18,7 @@ func TestWhoIsNotInTheNewestEpoch(t *testing.T) {
 	h := heartbeatOf("a", r.g.Epoch(), "u")
 	h.Owned = []tiers.PartitionID{{Topic: r.topics[0].ID}, {Topic: r.topics[0].ID, Index: 1}}
 	_, err := r.g.Heartbeat(r.now, r.topics, h)
-	wantKind(t, "it says that it is", err, tiers.FencedMemberEpoch)
+	wantKind(t, "it claims the newest epoch", err, tiers.FencedMemberEpoch)
 	r.epochs["a"] = Join
 	r.beat("a", "u")
 	r.beat("b", "t")
@@ -40,7 +40,7 @@ func TestRejoinReplacesAllMetadata(t *testing.T) {
 	r.beat("@x/2", "u")
 	r.is("@x/2=u0")
 	if m := r.g.Describe().Members[0]; m.Regex != "" || m.Rack != "" {
-		t.Errorf("it is told to read what the one before did: %+v", m)
+		t.Errorf("it is assigned its predecessor's partitions: %+v", m)
 	}
 }
 
@@ -79,7 +79,7 @@ func TestOneThingAfterAnother(t *testing.T) {
 	r.topics = []Topic{topic("t", 2)}
 	b, err := r.g.Heartbeat(r.now, r.topics, Heartbeat{Identity: Identity{Member: "a"}, Epoch: 1, Rebalance: -1})
 	if err != nil || b.Assigned != nil {
-		t.Errorf("it is told %+v, %v", b, err)
+		t.Errorf("it received %+v, %v", b, err)
 	}
 	r.epochs["a"] = b.Epoch
 	r.beat("a", "t")

@@ -20,7 +20,7 @@ func TestAssignmentWaitsForRevocation(t *testing.T) {
 		t.Fatalf("b is in epoch %d, the group is %s", r.epochs["b"], r.g.State())
 	}
 	before := r.has["a"]
-	r.beat("a", "t") // is asked to revoke
+	r.beat("a", "t") // must revoke
 	r.is("a=t0,t1 b=")
 	if r.epochs["a"] != 1 {
 		t.Fatalf("a is in epoch %d before it has let go", r.epochs["a"])
@@ -101,7 +101,7 @@ func TestLateHeartbeatLetsNothingGo(t *testing.T) {
 	r.beat("c", "t")
 	before := r.has["a"]
 	r.beat("a", "t")
-	r.has["a"] = before // it is asked to revoke, and keeps consuming
+	r.has["a"] = before // it must revoke, and keeps consuming
 	if _, err := r.g.Heartbeat(r.now, r.topics, late); err != nil {
 		t.Fatal(err)
 	}
@@ -129,9 +129,9 @@ func TestOmittedPartitionsRevokeNothing(t *testing.T) {
 	r.is("a=t0 b=t1")
 }
 
-// TestWhoNeverHeardOfAPartitionLetsGoOfIt: clients report their partitions only after a change. A
+// TestMissedAssignmentIsRevoked: clients report their partitions only after a change. A
 // client that missed an assignment therefore reports nothing when that partition is revoked.
-func TestWhoNeverHeardOfAPartitionLetsGoOfIt(t *testing.T) {
+func TestMissedAssignmentIsRevoked(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
 	r.beat("b", "t")
@@ -157,7 +157,7 @@ func TestMembersThatAreLost(t *testing.T) {
 	r.beat("a", "t")
 	r.pass(session - time.Second)
 	r.beat("b", "t")
-	r.beat("a", "t") // is asked to revoke, and never does
+	r.beat("a", "t") // must revoke, and never does
 	for range 4 {
 		r.pass(session - time.Second)
 		for _, name := range []string{"a", "b"} {
@@ -214,7 +214,7 @@ func TestStaticMembers(t *testing.T) {
 	_, err = r.g.Heartbeat(r.now, r.topics, heartbeatOf("@x/1", epoch, "t"))
 	wantKind(t, "who was replaced", err, tiers.FencedInstance)
 	_, err = r.g.Heartbeat(r.now, r.topics, heartbeatOf("b", Away))
-	wantKind(t, "nobody can come back for it", err, tiers.InvalidRequest)
+	wantKind(t, "no member can return for it", err, tiers.InvalidRequest)
 
 	_, err = r.g.Heartbeat(r.now, r.topics, heartbeatOf("@x/2", Away))
 	wantKind(t, "leave for a moment", err, 0)
@@ -269,12 +269,12 @@ func TestTopicsChange(t *testing.T) {
 	h := heartbeatOf("a", r.epochs["a"])
 	h.Names, h.Regex = nil, &regex
 	if _, err := r.g.Heartbeat(r.now, r.topics, h); err != nil || r.g.Epoch() != epoch {
-		t.Errorf("epoch %d after %d because of a topic that nobody reads, %v", r.g.Epoch(), epoch, err)
+		t.Errorf("epoch %d after %d because of a topic without subscribers, %v", r.g.Epoch(), epoch, err)
 	}
 }
 
-// TestWhatCannotBe: invalid requests are rejected and change nothing.
-func TestWhatCannotBe(t *testing.T) {
+// TestInvalidHeartbeats: invalid requests are rejected and change nothing.
+func TestInvalidHeartbeats(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.g.limits.MaxSize, r.g.limits.MaxBytes = 2, 200
 	r.beat("a", "t")
@@ -291,7 +291,7 @@ func TestWhatCannotBe(t *testing.T) {
 	}{
 		"no name":               {change(func(h *Heartbeat) { h.Member = " " }), tiers.InvalidRequest},
 		"no rebalance timeout":  {change(func(h *Heartbeat) { h.Rebalance = -1 }), tiers.InvalidRequest},
-		"does not say it has":   {change(func(h *Heartbeat) { h.Owned = nil }), tiers.InvalidRequest},
+		"no owned partitions":   {change(func(h *Heartbeat) { h.Owned = nil }), tiers.InvalidRequest},
 		"joins with partitions": {change(func(h *Heartbeat) { h.Owned = make([]tiers.PartitionID, 1) }), tiers.InvalidRequest},
 		"no topics":             {change(func(h *Heartbeat) { h.Names = nil }), tiers.InvalidRequest},
 		"an epoch below all":    {change(func(h *Heartbeat) { h.Epoch = -3 }), tiers.InvalidRequest},

@@ -42,7 +42,7 @@ type consumer struct {
 	notified     bool                // has received a new assignment
 	done         bool                // has finished, and has not reported it yet, even if nothing changed
 	resubscribes bool                // changes its subscription
-	full         bool                // it is not sure that the last answer arrived
+	full         bool                // it is not sure that the last response arrived
 	dead         bool
 	lies         bool // sends arbitrary heartbeats, and reads nothing
 }
@@ -156,10 +156,10 @@ func (w *world) notified(c *consumer, h Heartbeat, b Beat, err error, saved, los
 // lie returns a heartbeat with arbitrary content.
 func (w *world) lie(c *consumer) {
 	h := Heartbeat{Identity: c.Identity, Epoch: rapid.Int32Range(Away, w.g.Epoch()+1).Draw(w.rt, "epoch"), Rebalance: time.Duration(rapid.IntRange(-1, 40).Draw(w.rt, "rebalance")) * time.Second}
-	if rapid.Bool().Draw(w.rt, "as told") {
+	if rapid.Bool().Draw(w.rt, "as assigned") {
 		h.Epoch = c.epoch
 	}
-	if h.Epoch == Join || rapid.Bool().Draw(w.rt, "says what it has") {
+	if h.Epoch == Join || rapid.Bool().Draw(w.rt, "reports its partitions") {
 		h.Owned = []tiers.PartitionID{}
 	}
 	for _, t := range w.topics {
@@ -169,7 +169,7 @@ func (w *world) lie(c *consumer) {
 			}
 		}
 	}
-	if h.Epoch == Join || rapid.Bool().Draw(w.rt, "asks") {
+	if h.Epoch == Join || rapid.Bool().Draw(w.rt, "subscribes") {
 		w.subscribe(c)
 		h.Names, h.Regex, h.Assignor = c.reads, &c.regex, new(rapid.SampledFrom(Assignors()).Draw(w.rt, "assignor"))
 	}

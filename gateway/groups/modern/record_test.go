@@ -52,8 +52,8 @@ func TestRestartMovesNothing(t *testing.T) {
 	r.is("@s/1= b=")
 }
 
-// TestWhatWasLetGoIsDurable: a member acknowledges a revocation only once.
-func TestWhatWasLetGoIsDurable(t *testing.T) {
+// TestRevocationIsDurable: a member acknowledges a revocation only once.
+func TestRevocationIsDurable(t *testing.T) {
 	r := newRig(t, topic("t", 2))
 	r.beat("a", "t")
 	r.beat("b", "t")

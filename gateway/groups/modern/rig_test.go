@@ -181,7 +181,7 @@ func (g *Group) checkInvariants() error {
 		}
 	}
 	if len(g.members) == 0 && g.Weight() != 0 {
-		return fmt.Errorf("nobody is there, and weighs %d bytes", g.Weight())
+		return fmt.Errorf("the group is empty, but weighs %d bytes", g.Weight())
 	}
 	if size != g.bytes || held != len(g.holders) {
 		return fmt.Errorf("%d bytes and %d holders, recounted %d and %d", g.bytes, len(g.holders), size, held)

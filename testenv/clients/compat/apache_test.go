@@ -69,7 +69,7 @@ func apacheNode(t testing.TB, id int, controller, extra string) (addr string, pi
 	return addr, cmd.Process.Pid, version
 }
 
-// free is an address on loopback that nobody listens on at the moment.
+// free returns a loopback address that is currently unused.
 func free(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

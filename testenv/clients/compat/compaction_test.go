@@ -71,7 +71,7 @@ func (p *peer) fetchRequest(topic string, offset int64) *kmsg.FetchRequest {
 func (p *peer) awaitRemoval(topic string, offset int64) batch.Header {
 	req := p.fetchRequest(topic, offset)
 	for deadline := time.Now().Add(3 * time.Minute); time.Now().Before(deadline); <-time.After(50 * time.Millisecond) {
-		h, err := batch.Parse(ask[*kmsg.FetchResponse](p, req).Topics[0].Partitions[0].RecordBatches)
+		h, err := batch.Parse(roundTrip[*kmsg.FetchResponse](p, req).Topics[0].Partitions[0].RecordBatches)
 		if err == nil && (int64(h.BaseOffset) > offset || h.Count == 0) {
 			return h
 		}
@@ -85,7 +85,7 @@ func (p *peer) awaitRemoval(topic string, offset int64) batch.Header {
 func compactedBatch(offset int64, records int32) func(*peer) string {
 	return func(p *peer) string {
 		var h batch.Header
-		r := settled(p, p.fetchRequest("table", offset), func(r *kmsg.FetchResponse) bool {
+		r := retryUntil(p, p.fetchRequest("table", offset), func(r *kmsg.FetchResponse) bool {
 			var err error
 			h, err = batch.Parse(r.Topics[0].Partitions[0].RecordBatches)
 			stamped := true
@@ -113,7 +113,7 @@ func compactedOffset(timestamp int64) func(*peer) string {
 		tp.Timestamp = timestamp
 		t.Topic, t.Partitions = "table", append(t.Partitions, tp)
 		req.Topics = append(req.Topics, t)
-		r := ask[*kmsg.ListOffsetsResponse](p, req).Topics[0].Partitions[0]
+		r := roundTrip[*kmsg.ListOffsetsResponse](p, req).Topics[0].Partitions[0]
 		return orDetail(r.ErrorCode, "offset %d at %d", r.Offset, r.Timestamp)
 	}
 }
@@ -121,7 +121,7 @@ func compactedOffset(timestamp int64) func(*peer) string {
 func deleteCompacted(p *peer) string {
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "table", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}}}}
-	return name(ask[*kmsg.DeleteRecordsResponse](p, req).Topics[0].Partitions[0].ErrorCode)
+	return name(roundTrip[*kmsg.DeleteRecordsResponse](p, req).Topics[0].Partitions[0].ErrorCode)
 }
 
 func compactionQuestions() []question {

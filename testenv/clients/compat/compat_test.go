@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/testenv/binary"
 )
 
-// answer is what both said to a question.
-type answer struct {
+// outcome holds the results of one check on both brokers.
+type outcome struct {
 	question, apache, ours string
 }
 
@@ -18,7 +18,7 @@ type answer struct {
 type section struct {
 	title     string
 	questions []question
-	answers   []answer
+	outcomes  []outcome
 }
 
 func TestMain(m *testing.M) { os.Exit(binary.Main(m.Run)) }
@@ -48,7 +48,7 @@ func TestCompatibility(t *testing.T) {
 	for i := range sections {
 		s := &sections[i]
 		for _, q := range s.questions {
-			s.answers = append(s.answers, answer{q.name, q.ask(theirs), q.ask(ours)})
+			s.outcomes = append(s.outcomes, outcome{q.name, q.check(theirs), q.check(ours)})
 		}
 	}
 	r := report{version: version, sections: sections, ranges: ranges}
@@ -66,19 +66,19 @@ func (r *report) explained(t *testing.T) {
 	t.Helper()
 	why := reasons()
 	for _, s := range r.sections {
-		for _, a := range s.answers {
+		for _, a := range s.outcomes {
 			_, known := why[a.question]
 			delete(why, a.question)
 			switch {
 			case a.apache != a.ours && !known:
 				t.Errorf("%s: %s\nApache Kafka: %s\nStrandline:   %s\nThis is a bug, or needs its reason", s.title, a.question, a.apache, a.ours)
 			case a.apache == a.ours && known:
-				t.Errorf("%s: %s: both say %s; the reason why they differ has to go", s.title, a.question, a.ours)
+				t.Errorf("%s: %s: both return %s; remove the reason for the difference", s.title, a.question, a.ours)
 			}
 		}
 	}
 	for q := range why {
-		t.Errorf("there is a reason for %q, which nobody asks", q)
+		t.Errorf("there is a reason for %q, which is not a check", q)
 	}
 }
 

@@ -33,21 +33,21 @@ func (cs consumers) of(p *peer, name string) *consumer {
 	return cs[p][name]
 }
 
-// says is a heartbeat that says everything.
-func (cs consumers) says(p *peer, group, name string) *kmsg.ConsumerGroupHeartbeatRequest {
+// fullHeartbeat returns a heartbeat with all fields set.
+func (cs consumers) fullHeartbeat(p *peer, group, name string) *kmsg.ConsumerGroupHeartbeatRequest {
 	req, c := kmsg.NewPtrConsumerGroupHeartbeatRequest(), cs.of(p, name)
 	req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = group, name, c.epoch, 10_000
 	req.SubscribedTopicNames, req.Topics = []string{"shared"}, c.has
 	return req
 }
 
-// beat has a member say what it has, and do what it is told.
+// beat makes a member report its partitions and apply the assignment that it receives.
 func (cs consumers) beat(p *peer, group, name string, change ...func(*kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatResponse {
-	req, c := cs.says(p, group, name), cs.of(p, name)
+	req, c := cs.fullHeartbeat(p, group, name), cs.of(p, name)
 	for _, f := range change {
 		f(req)
 	}
-	r := ask[*kmsg.ConsumerGroupHeartbeatResponse](p, req)
+	r := roundTrip[*kmsg.ConsumerGroupHeartbeatResponse](p, req)
 	if r.ErrorCode != 0 {
 		return r
 	}
@@ -61,8 +61,8 @@ func (cs consumers) beat(p *peer, group, name string, change ...func(*kmsg.Consu
 	return r
 }
 
-// share has members beat in turns until all four partitions are read by them, and tells
-// how many each has.
+// share sends the members' heartbeats in turn until all four partitions are assigned, and returns
+// how many each member has.
 func (cs consumers) share(group string, names ...string) func(*peer) string {
 	return func(p *peer) string {
 		for range 10_000 {
@@ -93,9 +93,9 @@ func (cs consumers) joins(group, name string, change ...func(*kmsg.ConsumerGroup
 // beats is one heartbeat that leaves its member as it is.
 func (cs consumers) beats(group, name string, change func(*kmsg.ConsumerGroupHeartbeatRequest)) func(*peer) string {
 	return func(p *peer) string {
-		req := cs.says(p, group, name)
+		req := cs.fullHeartbeat(p, group, name)
 		change(req)
-		r := ask[*kmsg.ConsumerGroupHeartbeatResponse](p, req)
+		r := roundTrip[*kmsg.ConsumerGroupHeartbeatResponse](p, req)
 		return orDetail(r.ErrorCode, "told its partitions: %v", r.Assignment != nil)
 	}
 }
@@ -117,7 +117,7 @@ func (cs consumers) fetches(name *string, ahead int32) func(*peer) string {
 			g.MemberEpoch = cs.of(p, *name).epoch + ahead
 		}
 		req.Groups = append(req.Groups, g)
-		r := ask[*kmsg.OffsetFetchResponse](p, req).Groups[0]
+		r := roundTrip[*kmsg.OffsetFetchResponse](p, req).Groups[0]
 		return orDetail(r.ErrorCode, "%d topics", len(r.Topics))
 	}
 }
@@ -126,7 +126,7 @@ func describeConsumers(group string) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.Groups = []string{group}
-		r := ask[*kmsg.ConsumerGroupDescribeResponse](p, req).Groups[0]
+		r := roundTrip[*kmsg.ConsumerGroupDescribeResponse](p, req).Groups[0]
 		out := ""
 		for _, m := range r.Members {
 			out += fmt.Sprintf("; %s reads %v, type %d, in the group's epoch: %v", m.ClientID, m.SubscribedTopics, m.MemberType, m.MemberEpoch == r.Epoch)
@@ -139,7 +139,7 @@ func listTypes(types ...string) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrListGroupsRequest()
 		req.TypesFilter = types
-		r := ask[*kmsg.ListGroupsResponse](p, req)
+		r := roundTrip[*kmsg.ListGroupsResponse](p, req)
 		out := ""
 		for _, g := range r.Groups {
 			out += fmt.Sprintf("%s (%s, %s, %s)", g.Group, g.ProtocolType, g.GroupState, g.GroupType)
@@ -163,8 +163,8 @@ func consumerQuestions() []question {
 		{"join without topics", cs.beats("new", "x", func(r *beat) { r.SubscribedTopicNames = nil })},
 		{"join with an assignor that does not exist", cs.beats("new", "x", func(r *beat) { r.ServerAssignor = new("sticky") })},
 		{"join with an invalid pattern", cs.beats("new", "x", func(r *beat) { r.SubscribedTopicRegex = new("(") })},
-		{"heartbeat to a group that does not exist", cs.beats("nobody", "x", func(r *beat) { r.MemberEpoch = 3 })},
-		{"leave a group that does not exist", cs.beats("nobody", "x", func(r *beat) { r.MemberEpoch = -1 })},
+		{"heartbeat to a group that does not exist", cs.beats("unknown", "x", func(r *beat) { r.MemberEpoch = 3 })},
+		{"leave a group that does not exist", cs.beats("unknown", "x", func(r *beat) { r.MemberEpoch = -1 })},
 		{"the first member", cs.joins("new", a)},
 		{"the second member", cs.joins("new", "b")},
 		{"assignment of two members", cs.share("new", a, "b")},

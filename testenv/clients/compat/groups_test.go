@@ -13,7 +13,7 @@ func coordinator(kind int8, key string) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorType, req.CoordinatorKeys = kind, []string{key}
-		r := settled(p, req, func(r *kmsg.FindCoordinatorResponse) bool {
+		r := retryUntil(p, req, func(r *kmsg.FindCoordinatorResponse) bool {
 			return r.ErrorCode != 0 || !loading(r.Coordinators[0].ErrorCode)
 		})
 		if r.ErrorCode != 0 {
@@ -23,7 +23,7 @@ func coordinator(kind int8, key string) func(*peer) string {
 	}
 }
 
-// join asks to be a member. The member id and generation that it gets are noted.
+// join sends JoinGroup and records the member id and generation.
 func join(group, member string, session int32, protocols ...string) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrJoinGroupRequest()
@@ -33,7 +33,7 @@ func join(group, member string, session int32, protocols ...string) func(*peer) 
 			proto.Name = name
 			req.Protocols = append(req.Protocols, proto)
 		}
-		r := settled(p, req, func(r *kmsg.JoinGroupResponse) bool { return !loading(r.ErrorCode) })
+		r := retryUntil(p, req, func(r *kmsg.JoinGroupResponse) bool { return !loading(r.ErrorCode) })
 		if r.ErrorCode == 0 || r.ErrorCode == 79 {
 			p.notes["member"], p.notes["generation"] = r.MemberID, fmt.Sprint(r.Generation)
 		}
@@ -61,7 +61,7 @@ func syncGroup(member string, generation int32) func(*peer) string {
 		a := kmsg.NewSyncGroupRequestGroupAssignment()
 		a.MemberID, a.MemberAssignment = p.member("me"), []byte("assigned")
 		req.GroupAssignment = append(req.GroupAssignment, a)
-		r := ask[*kmsg.SyncGroupResponse](p, req)
+		r := roundTrip[*kmsg.SyncGroupResponse](p, req)
 		return orDetail(r.ErrorCode, "%s", r.MemberAssignment)
 	}
 }
@@ -70,7 +70,7 @@ func heartbeat(group, member string, generation int32) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrHeartbeatRequest()
 		req.Group, req.MemberID, req.Generation = group, p.member(member), generation
-		return name(ask[*kmsg.HeartbeatResponse](p, req).ErrorCode)
+		return name(roundTrip[*kmsg.HeartbeatResponse](p, req).ErrorCode)
 	}
 }
 
@@ -85,7 +85,7 @@ func commit(group, member string, generation int32, topic string, partition int3
 		tp.Partition, tp.Offset, tp.Metadata = partition, offset, &meta
 		t.Partitions = append(t.Partitions, tp)
 		req.Topics = append(req.Topics, t)
-		return name(ask[*kmsg.OffsetCommitResponse](p, req).Topics[0].Partitions[0].ErrorCode)
+		return name(roundTrip[*kmsg.OffsetCommitResponse](p, req).Topics[0].Partitions[0].ErrorCode)
 	}
 }
 
@@ -99,7 +99,7 @@ func committed(group string, partition int32) func(*peer) string {
 		t.Topic, t.Partitions = "r", []int32{partition}
 		g.Topics = append(g.Topics, t)
 		req.Groups = append(req.Groups, g)
-		r := ask[*kmsg.OffsetFetchResponse](p, req).Groups[0]
+		r := roundTrip[*kmsg.OffsetFetchResponse](p, req).Groups[0]
 		if r.ErrorCode != 0 {
 			return "the whole: " + name(r.ErrorCode)
 		}
@@ -115,7 +115,7 @@ func deref(s *string) string {
 	return *s
 }
 
-// byID commits for a topic that is known by its id, and asks for that again.
+// byID commits an offset by topic id and fetches it back.
 func byID(group string, id func(*peer) [16]byte) func(*peer) string {
 	return func(p *peer) string {
 		topic := id(p)
@@ -125,12 +125,12 @@ func byID(group string, id func(*peer) [16]byte) func(*peer) string {
 		cp.Offset, cp.Metadata = 7, &meta
 		ct.TopicID, ct.Partitions = topic, append(ct.Partitions, cp)
 		commit.Topics = append(commit.Topics, ct)
-		done := ask[*kmsg.OffsetCommitResponse](p, commit).Topics[0]
+		done := roundTrip[*kmsg.OffsetCommitResponse](p, commit).Topics[0]
 		fetch, g, ft := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup(), kmsg.NewOffsetFetchRequestGroupTopic()
 		ft.TopicID, ft.Partitions = topic, []int32{0}
 		g.Group, g.Topics = group, append(g.Topics, ft)
 		fetch.Groups = append(fetch.Groups, g)
-		got := ask[*kmsg.OffsetFetchResponse](p, fetch).Groups[0].Topics[0]
+		got := roundTrip[*kmsg.OffsetFetchResponse](p, fetch).Groups[0].Topics[0]
 		return fmt.Sprintf("%s, the same topic %v; then %s, offset %d, the same topic %v",
 			name(done.Partitions[0].ErrorCode), done.TopicID == topic, name(got.Partitions[0].ErrorCode), got.Partitions[0].Offset, got.TopicID == topic)
 	}
@@ -140,7 +140,7 @@ func describeGroup(group string) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Groups = []string{group}
-		r := ask[*kmsg.DescribeGroupsResponse](p, req).Groups[0]
+		r := roundTrip[*kmsg.DescribeGroupsResponse](p, req).Groups[0]
 		return orDetail(r.ErrorCode, "%s, type %q, protocol %q, %d members", r.State, r.ProtocolType, r.Protocol, len(r.Members))
 	}
 }
@@ -149,7 +149,7 @@ func listGroups(states ...string) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrListGroupsRequest()
 		req.StatesFilter = states
-		r := ask[*kmsg.ListGroupsResponse](p, req)
+		r := roundTrip[*kmsg.ListGroupsResponse](p, req)
 		var out []string
 		for _, g := range r.Groups {
 			out = append(out, fmt.Sprintf("%s (%s, %s, %s)", g.Group, g.ProtocolType, g.GroupState, g.GroupType))
@@ -162,7 +162,7 @@ func deleteGroup(group string) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		req.Groups = []string{group}
-		return name(ask[*kmsg.DeleteGroupsResponse](p, req).Groups[0].ErrorCode)
+		return name(roundTrip[*kmsg.DeleteGroupsResponse](p, req).Groups[0].ErrorCode)
 	}
 }
 
@@ -174,7 +174,7 @@ func deleteOffset(group, topic string) func(*peer) string {
 		t.Topic = topic
 		t.Partitions = append(t.Partitions, kmsg.NewOffsetDeleteRequestTopicPartition())
 		req.Topics = append(req.Topics, t)
-		r := ask[*kmsg.OffsetDeleteResponse](p, req)
+		r := roundTrip[*kmsg.OffsetDeleteResponse](p, req)
 		if r.ErrorCode != 0 {
 			return "the whole: " + name(r.ErrorCode)
 		}
@@ -189,7 +189,7 @@ func leave(group, member string) func(*peer) string {
 		m := kmsg.NewLeaveGroupRequestMember()
 		m.MemberID = p.member(member)
 		req.Members = append(req.Members, m)
-		r := ask[*kmsg.LeaveGroupResponse](p, req)
+		r := roundTrip[*kmsg.LeaveGroupResponse](p, req)
 		if r.ErrorCode != 0 || len(r.Members) == 0 {
 			return "the whole: " + name(r.ErrorCode)
 		}

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// reassign asks for the first partition of a topic to be on some nodes; none: to stop
-// moving it.
+// reassign reassigns the first partition of a topic to the given nodes. Without nodes, it cancels
+// the reassignment.
 func reassign(topic string, replicas []int32) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
@@ -16,7 +16,7 @@ func reassign(topic string, replicas []int32) func(*peer) string {
 		rp.Replicas = replicas
 		t.Topic, t.Partitions = topic, append(t.Partitions, rp)
 		req.Topics = append(req.Topics, t)
-		r := ask[*kmsg.AlterPartitionAssignmentsResponse](p, req)
+		r := roundTrip[*kmsg.AlterPartitionAssignmentsResponse](p, req)
 		if r.ErrorCode != 0 {
 			return "the whole: " + name(r.ErrorCode)
 		}
@@ -24,7 +24,7 @@ func reassign(topic string, replicas []int32) func(*peer) string {
 	}
 }
 
-// moveTo asks for the first partition of a topic to be in a folder.
+// moveTo requests that the first partition of a topic move to a log directory.
 func moveTo(dir, topic string) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrAlterReplicaLogDirsRequest()
@@ -33,20 +33,20 @@ func moveTo(dir, topic string) func(*peer) string {
 		t.Topic, t.Partitions = topic, []int32{0}
 		d.Dir, d.Topics = dir, append(d.Topics, t)
 		req.Dirs = append(req.Dirs, d)
-		return name(ask[*kmsg.AlterReplicaLogDirsResponse](p, req).Topics[0].Partitions[0].ErrorCode)
+		return name(roundTrip[*kmsg.AlterReplicaLogDirsResponse](p, req).Topics[0].Partitions[0].ErrorCode)
 	}
 }
 
 func quotas(p *peer) string {
-	r := ask[*kmsg.DescribeClientQuotasResponse](p, kmsg.NewPtrDescribeClientQuotasRequest())
+	r := roundTrip[*kmsg.DescribeClientQuotasResponse](p, kmsg.NewPtrDescribeClientQuotasRequest())
 	return orDetail(r.ErrorCode, "%d", len(r.Entries))
 }
 
-// makeUser asks for keys of a user by a connection that has not said whose it is.
+// makeUser sets a user's credentials over an unauthenticated connection.
 func makeUser(p *peer) string {
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	u := kmsg.NewAlterUserSCRAMCredentialsRequestUpsertion()
 	u.Name, u.Mechanism, u.Iterations, u.Salt, u.SaltedPassword = "ana", 1, 4096, []byte("saltsalt"), bytes.Repeat([]byte{1}, 32)
 	req.Upsertions = append(req.Upsertions, u)
-	return name(ask[*kmsg.AlterUserSCRAMCredentialsResponse](p, req).Results[0].ErrorCode)
+	return name(roundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](p, req).Results[0].ErrorCode)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// peer is a broker that is asked over one connection.
+// peer is a connection to a broker.
 type peer struct {
 	testing.TB
 	addr     string
@@ -38,15 +38,15 @@ func (p *peer) ranges() map[int16][2]int16 {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, "compat", "1"
 	out := map[int16][2]int16{}
-	for _, k := range ask[*kmsg.ApiVersionsResponse](p, req).ApiKeys {
+	for _, k := range roundTrip[*kmsg.ApiVersionsResponse](p, req).ApiKeys {
 		out[k.ApiKey] = [2]int16{k.MinVersion, k.MaxVersion}
 	}
 	return out
 }
 
-// ask sends a request in the version that is set, or the highest that both brokers
+// roundTrip sends a request in the version that is set, or the highest that both brokers
 // know, and returns its response.
-func ask[R kmsg.Response](p *peer, req kmsg.Request) R {
+func roundTrip[R kmsg.Response](p *peer, req kmsg.Request) R {
 	p.Helper()
 	if req.GetVersion() == 0 {
 		v, ok := p.versions[req.Key()]
@@ -62,12 +62,12 @@ func ask[R kmsg.Response](p *peer, req kmsg.Request) R {
 	return resp.(R)
 }
 
-// settled is ask for what Kafka needs a moment for: its coordinators load or make a
-// topic first (14, 15, 16), and its brokers hear late of what the controller did.
-func settled[R kmsg.Response](p *peer, req kmsg.Request, done func(R) bool) R {
+// retryUntil repeats a request until done accepts the response. Kafka's coordinators must first load
+// or create a topic (14, 15, 16), and its brokers learn of the controller's changes late.
+func retryUntil[R kmsg.Response](p *peer, req kmsg.Request, done func(R) bool) R {
 	p.Helper()
 	for deadline := time.Now().Add(30 * time.Second); ; {
-		resp := ask[R](p, req)
+		resp := roundTrip[R](p, req)
 		if done(resp) {
 			return resp
 		}
@@ -97,11 +97,11 @@ func (p *peer) do(req kmsg.Request) (kmsg.Response, error) {
 		return nil, err
 	}
 	if id := int32(binary.BigEndian.Uint32(body)); id != p.sent {
-		return nil, fmt.Errorf("answer to request %d, want %d", id, p.sent)
+		return nil, fmt.Errorf("response to request %d, want %d", id, p.sent)
 	}
 	body = body[4:]
 	resp := req.ResponseKind()
-	if resp.IsFlexible() && req.Key() != 18 { // the header's tags; nobody sends any
+	if resp.IsFlexible() && req.Key() != 18 { // the header's tags; neither broker sends any
 		body = body[1:]
 	}
 	return resp, resp.ReadFrom(body)
@@ -116,7 +116,7 @@ func name(code int16) string {
 	return "ok"
 }
 
-// orDetail is the name of an error, or what there is to say without one.
+// orDetail returns the name of an error, or the formatted detail if there is none.
 func orDetail(code int16, format string, args ...any) string {
 	if code != 0 {
 		return name(code)

@@ -115,5 +115,5 @@ func cpu(t testing.TB, pid int) float64 {
 	if _, err := fmt.Sscan(fields[11]+" "+fields[12], &user, &system); err != nil {
 		t.Fatal(err)
 	}
-	return (user + system) / 100 // Linux counts in hundredths for everybody
+	return (user + system) / 100 // Linux always reports hundredths of a second
 }

@@ -4,7 +4,7 @@ package compat
 func reasons() map[string]string {
 	const (
 		transactions = "Transactions are not supported. Clients treat this error as fatal and do not retry."
-		forgotten    = "Clients treat Kafka's error as fatal. A rebuild can lose a recently created group, and its members must be able to rejoin."
+		unknownGroup = "Clients treat Kafka's error as fatal. A rebuild can lose a recently created group, and its members must be able to rejoin."
 		marks        = "Same error. Strandline also returns the log start and end offsets."
 	)
 	return map[string]string{
@@ -21,8 +21,8 @@ func reasons() map[string]string {
 		"fetch below the log start":                     marks,
 		"offset by time: earliest pending upload (-6)":  "Strandline topics are tiered by default; the Kafka broker runs without tiered storage.",
 		"the first leader epoch of the recreated topic": "A new topic starts above the leader epochs of deleted topics, so consumers cannot mistake it for its predecessor.",
-		"heartbeat to a group that does not exist":      forgotten,
-		"leave a group that does not exist":             forgotten,
+		"heartbeat to a group that does not exist":      unknownGroup,
+		"leave a group that does not exist":             unknownGroup,
 		"commit another member's partition":             "The commit would overwrite the position of the partition's current owner.",
 		"a classic member joins":                        "Online migration between group protocols is not supported. Stop all members first.",
 	}

@@ -33,7 +33,7 @@ func built(b batch.Builder, times []int64) []byte {
 	}
 	out, err := b.Build(recs)
 	if err != nil {
-		panic(err) // The builder was asked for something that it cannot make.
+		panic(err) // The builder cannot encode this batch.
 	}
 	return out
 }
@@ -69,7 +69,7 @@ func produce(topic string, partition int32, acks, version int16, batches func(*p
 		tp.Partition, tp.Records = partition, batches(p)
 		t.Partitions = append(t.Partitions, tp)
 		req.Topics = append(req.Topics, t)
-		r := ask[*kmsg.ProduceResponse](p, req).Topics[0].Partitions[0]
+		r := roundTrip[*kmsg.ProduceResponse](p, req).Topics[0].Partitions[0]
 		out := orDetail(r.ErrorCode, "base offset %d, append time %v, log start %d", r.BaseOffset, r.LogAppendTime >= 0, r.LogStartOffset)
 		for _, e := range r.ErrorRecords {
 			out += fmt.Sprintf(", record %d", e.RelativeOffset)
@@ -84,7 +84,7 @@ func initProducer(txn *string) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.TransactionalID, req.TransactionTimeoutMillis = txn, 60_000
-		r := settled(p, req, func(r *kmsg.InitProducerIDResponse) bool { return !loading(r.ErrorCode) })
+		r := retryUntil(p, req, func(r *kmsg.InitProducerIDResponse) bool { return !loading(r.ErrorCode) })
 		if txn == nil {
 			p.notes["producer"] = fmt.Sprint(r.ProducerID)
 		}
@@ -92,7 +92,7 @@ func initProducer(txn *string) func(*peer) string {
 	}
 }
 
-// wanted is what a fetch asks for.
+// wanted holds the parameters of a fetch.
 type wanted struct {
 	partition              int32
 	offset                 int64
@@ -117,7 +117,7 @@ func fetch(w wanted) func(*peer) string {
 		}
 		t.Partitions = append(t.Partitions, tp)
 		req.Topics = append(req.Topics, t)
-		resp := ask[*kmsg.FetchResponse](p, req)
+		resp := roundTrip[*kmsg.FetchResponse](p, req)
 		if resp.ErrorCode != 0 {
 			return "the whole: " + name(resp.ErrorCode)
 		}
@@ -144,7 +144,7 @@ func listOffsets(partition int32, timestamp int64, isolation int8, current int32
 		tp.Partition, tp.Timestamp, tp.CurrentLeaderEpoch = partition, timestamp, current
 		t.Partitions = append(t.Partitions, tp)
 		req.Topics = append(req.Topics, t)
-		r := ask[*kmsg.ListOffsetsResponse](p, req).Topics[0].Partitions[0]
+		r := roundTrip[*kmsg.ListOffsetsResponse](p, req).Topics[0].Partitions[0]
 		at := r.Timestamp
 		if at > 0 {
 			at -= epoch()
@@ -163,7 +163,7 @@ func deleteRecords(partition int32, offset int64) func(*peer) string {
 		tp.Partition, tp.Offset = partition, offset
 		t.Partitions = append(t.Partitions, tp)
 		req.Topics = append(req.Topics, t)
-		r := ask[*kmsg.DeleteRecordsResponse](p, req).Topics[0].Partitions[0]
+		r := roundTrip[*kmsg.DeleteRecordsResponse](p, req).Topics[0].Partitions[0]
 		return orDetail(r.ErrorCode, "log start %d", r.LowWatermark)
 	}
 }
@@ -178,7 +178,7 @@ func epochEnd(partition, current, of int32) func(*peer) string {
 		tp.Partition, tp.CurrentLeaderEpoch, tp.LeaderEpoch = partition, current, of
 		t.Partitions = append(t.Partitions, tp)
 		req.Topics = append(req.Topics, t)
-		r := ask[*kmsg.OffsetForLeaderEpochResponse](p, req).Topics[0].Partitions[0]
+		r := roundTrip[*kmsg.OffsetForLeaderEpochResponse](p, req).Topics[0].Partitions[0]
 		return orDetail(r.ErrorCode, "epoch %d ends at %d", r.LeaderEpoch, r.EndOffset)
 	}
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// question is one thing that both brokers are asked. The answer is text, without
-// what differs by chance.
+// question is a check that runs on both brokers. Its result is text, without nondeterministic
+// parts.
 type question struct {
-	name string
-	ask  func(*peer) string
+	name  string
+	check func(*peer) string
 }
 
-// create asks for a topic. Settings are NAME=VALUE.
+// create creates a topic. Settings are NAME=VALUE.
 func create(topic string, partitions int32, replicas int16, settings ...string) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrCreateTopicsRequest()
@@ -30,7 +30,7 @@ func create(topic string, partitions int32, replicas int16, settings ...string) 
 			t.Configs = append(t.Configs, c)
 		}
 		req.Topics = append(req.Topics, t)
-		r := ask[*kmsg.CreateTopicsResponse](p, req).Topics[0]
+		r := roundTrip[*kmsg.CreateTopicsResponse](p, req).Topics[0]
 		if r.ErrorCode == 0 {
 			p.await(topic, int(r.NumPartitions))
 		}
@@ -44,7 +44,7 @@ func (p *peer) await(topic string, partitions int) kmsg.MetadataResponseTopic {
 	t := kmsg.NewMetadataRequestTopic()
 	t.Topic = &topic
 	req.Topics = append(req.Topics, t)
-	return settled(p, req, func(r *kmsg.MetadataResponse) bool {
+	return retryUntil(p, req, func(r *kmsg.MetadataResponse) bool {
 		t := r.Topics[0]
 		return t.ErrorCode == 0 && len(t.Partitions) == partitions &&
 			!slices.ContainsFunc(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader < 0 })
@@ -57,7 +57,7 @@ func (p *peer) topicID(topic string) [16]byte {
 	t := kmsg.NewMetadataRequestTopic()
 	t.Topic = &topic
 	req.Topics = append(req.Topics, t)
-	return ask[*kmsg.MetadataResponse](p, req).Topics[0].TopicID
+	return roundTrip[*kmsg.MetadataResponse](p, req).Topics[0].TopicID
 }
 
 // pages describes topics, at most limit partitions at a time.
@@ -72,7 +72,7 @@ func pages(limit int32, topics ...string) func(*peer) string {
 		}
 		out := ""
 		for {
-			r := ask[*kmsg.DescribeTopicPartitionsResponse](p, req)
+			r := roundTrip[*kmsg.DescribeTopicPartitionsResponse](p, req)
 			for _, t := range r.Topics {
 				out += fmt.Sprintf("%s: %s, %d partitions; ", *t.Topic, name(t.ErrorCode), len(t.Partitions))
 			}
@@ -86,7 +86,7 @@ func pages(limit int32, topics ...string) func(*peer) string {
 	}
 }
 
-// elect asks for the first replica of a partition to lead it: 0 preferred, 1 unclean.
+// elect requests a leader election for a partition: 0 preferred, 1 unclean.
 func elect(topic string, partition int32, kind int8) func(*peer) string {
 	return func(p *peer) string {
 		req := kmsg.NewPtrElectLeadersRequest()
@@ -94,14 +94,14 @@ func elect(topic string, partition int32, kind int8) func(*peer) string {
 		t := kmsg.NewElectLeadersRequestTopic()
 		t.Topic, t.Partitions = topic, []int32{partition}
 		req.Topics = append(req.Topics, t)
-		return name(ask[*kmsg.ElectLeadersResponse](p, req).Topics[0].Partitions[0].ErrorCode)
+		return name(roundTrip[*kmsg.ElectLeadersResponse](p, req).Topics[0].Partitions[0].ErrorCode)
 	}
 }
 
 func reassignments(p *peer) string {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest()
 	req.TimeoutMillis = 10_000
-	r := ask[*kmsg.ListPartitionReassignmentsResponse](p, req)
+	r := roundTrip[*kmsg.ListPartitionReassignmentsResponse](p, req)
 	return orDetail(r.ErrorCode, "%d topics", len(r.Topics))
 }
 
@@ -112,7 +112,7 @@ func addPartitions(topic string, count int32) func(*peer) string {
 		t := kmsg.NewCreatePartitionsRequestTopic()
 		t.Topic, t.Count = topic, count
 		req.Topics = append(req.Topics, t)
-		r := ask[*kmsg.CreatePartitionsResponse](p, req).Topics[0]
+		r := roundTrip[*kmsg.CreatePartitionsResponse](p, req).Topics[0]
 		if r.ErrorCode == 0 {
 			p.await(topic, int(count))
 		}
@@ -127,7 +127,7 @@ func deleteTopic(topic *string, id [16]byte) func(*peer) string {
 		t := kmsg.NewDeleteTopicsRequestTopic()
 		t.Topic, t.TopicID = topic, id
 		req.Topics = append(req.Topics, t)
-		return name(ask[*kmsg.DeleteTopicsResponse](p, req).Topics[0].ErrorCode)
+		return name(roundTrip[*kmsg.DeleteTopicsResponse](p, req).Topics[0].ErrorCode)
 	}
 }
 
@@ -137,7 +137,7 @@ func metadata(topic *string, id [16]byte) func(*peer) string {
 		t := kmsg.NewMetadataRequestTopic()
 		t.Topic, t.TopicID = topic, id
 		req.Topics = append(req.Topics, t)
-		r := ask[*kmsg.MetadataResponse](p, req).Topics[0]
+		r := roundTrip[*kmsg.MetadataResponse](p, req).Topics[0]
 		return orDetail(r.ErrorCode, "%d partitions, internal %v", len(r.Partitions), r.IsInternal)
 	}
 }
@@ -152,7 +152,7 @@ func alter(kind kmsg.ConfigResourceType, resource string, op kmsg.IncrementalAlt
 		c.Name, c.Op, c.Value = setting, op, &value
 		r.Configs = append(r.Configs, c)
 		req.Resources = append(req.Resources, r)
-		return name(ask[*kmsg.IncrementalAlterConfigsResponse](p, req).Resources[0].ErrorCode)
+		return name(roundTrip[*kmsg.IncrementalAlterConfigsResponse](p, req).Resources[0].ErrorCode)
 	}
 }
 
@@ -163,7 +163,7 @@ func settings(p *peer, topic string) map[string]string {
 	r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeTopic, topic
 	req.Resources = append(req.Resources, r)
 	out := map[string]string{}
-	for _, c := range ask[*kmsg.DescribeConfigsResponse](p, req).Resources[0].Configs {
+	for _, c := range roundTrip[*kmsg.DescribeConfigsResponse](p, req).Resources[0].Configs {
 		out[c.Name] = "null"
 		if c.Value != nil {
 			out[c.Name] = *c.Value
@@ -211,7 +211,7 @@ func topicQuestions() []question {
 		{"reassign it to a node that does not exist", reassign(topic, []int32{99})},
 		{"reassign a partition of a missing topic", reassign(missing, []int32{1})},
 		{"cancel a nonexistent reassignment", reassign(topic, nil)},
-		{"move a partition to a log directory that does not exist", moveTo("/no/such/folder", topic)},
+		{"move a partition to a log directory that does not exist", moveTo("/no/such/directory", topic)},
 		{"quotas", quotas},
 		{"create a user without authentication", makeUser},
 		{"metadata of an unknown topic id", metadata(nil, [16]byte{1})},

@@ -135,11 +135,11 @@ func consumeAll(ctx context.Context, t *testing.T, own kafka.ConfigMap, want map
 // committed wants the group's offsets to add up to the records.
 func committed(ctx context.Context, t *testing.T, admin *kafka.AdminClient, group string, want int) {
 	t.Helper()
-	ask := kafka.ConsumerGroupTopicPartitions{Group: group}
+	req := kafka.ConsumerGroupTopicPartitions{Group: group}
 	for p := range int32(partitions) {
-		ask.Partitions = append(ask.Partitions, kafka.TopicPartition{Topic: new(topic), Partition: p})
+		req.Partitions = append(req.Partitions, kafka.TopicPartition{Topic: new(topic), Partition: p})
 	}
-	got, err := admin.ListConsumerGroupOffsets(ctx, []kafka.ConsumerGroupTopicPartitions{ask})
+	got, err := admin.ListConsumerGroupOffsets(ctx, []kafka.ConsumerGroupTopicPartitions{req})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -115,7 +115,7 @@ func TestNamesNeedSyncDir(t *testing.T) {
 	t.Parallel()
 	m := mem.New()
 	must(t, create(t, m, "/a", "A").Sync())
-	wantTree(t, "a file whose folder was not synced", m.SyncedCopy(), map[string]string{})
+	wantTree(t, "a file whose directory was not synced", m.SyncedCopy(), map[string]string{})
 	wantSeen(t, "creation", seen(t, m, whole), "", "/a=A")
 	must(t, m.SyncDir("/"))
 	wantTree(t, "synced", m.SyncedCopy(), map[string]string{"/a": "A"})
@@ -141,7 +141,7 @@ func TestDirectoriesAreEntries(t *testing.T) {
 	must(t, m.MkdirAll("/d/e", 0o755))
 	must(t, create(t, m, "/d/e/f", "F").Sync())
 	must(t, m.SyncDir("/d/e"))
-	wantTree(t, "the folder above was not synced", m.SyncedCopy(), map[string]string{})
+	wantTree(t, "the directory above was not synced", m.SyncedCopy(), map[string]string{})
 	must(t, m.SyncDir("/d"))
 	wantTree(t, "nor the one above that", m.SyncedCopy(), map[string]string{})
 	must(t, m.SyncDir("/"))
@@ -179,9 +179,9 @@ func TestStepsKeepTheirOrder(t *testing.T) {
 	must(t, m.SyncDir("/"))
 	must(t, m.SyncDir("/x"))
 	must(t, m.Rename("/x/a", "/y/a"))
-	wantSeen(t, "between folders", seen(t, m, names), "[/x/ /x/a /y/]", "[/x/ /y/ /y/a]")
+	wantSeen(t, "between directories", seen(t, m, names), "[/x/ /x/a /y/]", "[/x/ /y/ /y/a]")
 	must(t, m.SyncDir("/y"))
-	wantSeen(t, "between folders, one synced", seen(t, m, names), "[/x/ /y/ /y/a]")
+	wantSeen(t, "between directories, one synced", seen(t, m, names), "[/x/ /y/ /y/a]")
 }
 
 // The operations that a rename depends on become durable with it, even in another directory.

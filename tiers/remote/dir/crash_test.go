@@ -317,9 +317,9 @@ func TestDeletedAgain(t *testing.T) {
 	}
 	f.Add(fsys.Fault{Kinds: fsys.OpSyncDir})
 	if err := b.Delete(t.Context(), "topics/a"); err == nil {
-		t.Fatal("the folder was not synced")
+		t.Fatal("the directory was not synced")
 	}
-	if err := b.Delete(t.Context(), "topics/a", "topics/none", "no/folder"); err != nil {
+	if err := b.Delete(t.Context(), "topics/a", "topics/none", "no/directory"); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := content(t, open(t, m.SyncedCopy(), "/bucket"), "topics/a"); !errors.Is(err, remote.ErrNotFound) {

@@ -32,7 +32,7 @@ func TestBucketGone(t *testing.T) {
 	}
 	_, put := b.Put(t.Context(), "c/d", remote.BytesBody([]byte("x")), remote.PutOptions{})
 	if _, err := files.Stat("/bucket"); err == nil {
-		t.Error("a Put made the folder of the bucket")
+		t.Error("a Put made the directory of the bucket")
 	}
 	for op, err := range map[string]error{"get": get, "put": put, "stat": stat, "read": readAt, "list": list, "delete": b.Delete(t.Context(), "a/b")} {
 		if err == nil || errors.Is(err, remote.ErrNotFound) {

@@ -110,6 +110,6 @@ func TestOperationsCutTheTrailerOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := fmt.Sprintf("head -c -%d DIR/objects/OBJECT", trailerSize); !strings.Contains(string(page), want) {
-		t.Errorf("docs/RETENTION_POLICIES.md does not say %q", want)
+		t.Errorf("docs/RETENTION_POLICIES.md does not contain %q", want)
 	}
 }

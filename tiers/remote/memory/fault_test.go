@@ -108,7 +108,7 @@ func TestFaultHoldLate(t *testing.T) {
 		synctest.Wait()
 		select {
 		case <-done:
-			t.Fatal("it was answered")
+			t.Fatal("the call returned")
 		default:
 		}
 		if keys := b.Keys(""); len(keys) != 1 {

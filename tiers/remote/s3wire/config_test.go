@@ -121,7 +121,7 @@ func TestSecretsDoNotPrint(t *testing.T) {
 		}
 	}
 	if s := c.Credentials.String(); !strings.Contains(s, "AKIA") {
-		t.Errorf("%s does not tell which key", s)
+		t.Errorf("%s does not identify the key", s)
 	}
 }
 

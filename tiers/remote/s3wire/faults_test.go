@@ -38,7 +38,7 @@ func TestFullBodyOnSecondAttempt(t *testing.T) {
 				t.Fatalf("%d requests for one call", n)
 			}
 			if !strings.Contains(err.Error(), "SlowDown") {
-				t.Errorf("the error hides the store's answer: %v", err)
+				t.Errorf("the error hides the store's response: %v", err)
 			}
 			mustPut(t, b, key, body)
 			wantContent(t, b, key, body)

@@ -49,9 +49,9 @@ func requests(p *faultproxy.Proxy) remote.Counts {
 	return c
 }
 
-// TestGateCountsWhatTheStoreSaw: each kind of call, with the requests that a driver
+// TestGateCountsStoreRequests: each kind of call, with the requests that a driver
 // makes of it and those that fail.
-func TestGateCountsWhatTheStoreSaw(t *testing.T) {
+func TestGateCountsStoreRequests(t *testing.T) {
 	each(t, func(t on) {
 		p := faultproxy.New(t, t.bucket.Endpoint)
 		bare, g := passing(open(t, t.driver, t.bucket, through(p.URL)), remote.Limits{})

@@ -51,15 +51,15 @@ func TestBrokenListings(t *testing.T) {
 		wantText string
 	}{
 		"truncated without a token": {func(int, string) page { return page{keys: []string{"p/a"}, truncated: true} }, "token"},
-		"the same token for ever": {func(n int, _ string) page {
+		"the same token indefinitely": {func(n int, _ string) page {
 			return page{keys: []string{fmt.Sprintf("p/%03d", n)}, truncated: true, token: "same"}
 		}, "same continuation token"},
-		"the same page for ever": {func(n int, _ string) page {
+		"the same page indefinitely": {func(n int, _ string) page {
 			return page{keys: []string{"p/a", "p/b"}, truncated: true, token: fmt.Sprint(n)}
 		}, `"a" is listed after "b"`},
-		"empty pages for ever": {func(n int, _ string) page { return page{truncated: true, token: fmt.Sprint(n)} }, "consecutive empty pages"},
-		"a key twice":          {func(int, string) page { return page{keys: []string{"p/a", "p/a"}} }, `"a" is listed after "a"`},
-		"another prefix":       {func(int, string) page { return page{keys: []string{"q/a"}} }, `"q/a" is outside prefix "p/"`},
+		"empty pages indefinitely": {func(n int, _ string) page { return page{truncated: true, token: fmt.Sprint(n)} }, "consecutive empty pages"},
+		"a key twice":              {func(int, string) page { return page{keys: []string{"p/a", "p/a"}} }, `"a" is listed after "a"`},
+		"another prefix":           {func(int, string) page { return page{keys: []string{"q/a"}} }, `"q/a" is outside prefix "p/"`},
 	} {
 		for driver := range drivers {
 			t.Run(name+"/"+driver, func(t *testing.T) {
@@ -252,7 +252,7 @@ func TestWrongSettings(t *testing.T) {
 			wantText string
 		}{
 			"secret":     {func(c *s3wire.Config) { c.Credentials.SecretKey = secret }, remote.ErrDenied, "check the credentials"},
-			"access key": {func(c *s3wire.Config) { c.Credentials.AccessKey = "nobody" }, remote.ErrDenied, "check the credentials"},
+			"access key": {func(c *s3wire.Config) { c.Credentials.AccessKey = "unknown" }, remote.ErrDenied, "check the credentials"},
 			"bucket":     {func(c *s3wire.Config) { c.Bucket = "no-such-bucket-here" }, remote.ErrNoBucket, "check the bucket name"},
 			"region":     {func(c *s3wire.Config) { c.Region = "eu-nowhere-1" }, remote.ErrDenied, "eu-nowhere-1"},
 		} {
@@ -271,7 +271,7 @@ func TestWrongSettings(t *testing.T) {
 					continue
 				}
 				if !strings.Contains(err.Error(), c.wantText) {
-					t.Errorf("%s, %s: %v does not say %q", name, call, err, c.wantText)
+					t.Errorf("%s, %s: %v does not contain %q", name, call, err, c.wantText)
 				}
 				if strings.Contains(err.Error(), secret) || strings.Contains(err.Error(), sb.SecretKey) {
 					t.Errorf("%s, %s: the secret shows in %v", name, call, err)

@@ -45,7 +45,7 @@ func TestMultipart(t *testing.T) {
 				t.Fatal(err)
 			}
 			if o.Size != int64(len(body)) || o.ETag != put.ETag || !strings.HasSuffix(o.ETag, "-3") {
-				t.Errorf("stat says %+v, put said %+v", o, put)
+				t.Errorf("stat returned %+v, put returned %+v", o, put)
 			}
 			if crc := checksum == s3wire.ChecksumCRC32C; o.HasCRC != crc || put.HasCRC != crc || crc && (o.CRC32C != remote.CRC32C(body) || put.CRC32C != o.CRC32C) {
 				t.Errorf("%s: CRC of stat %08x %t, of put %08x %t", checksum, o.CRC32C, o.HasCRC, put.CRC32C, put.HasCRC)
@@ -278,7 +278,7 @@ func TestStrictStores(t *testing.T) {
 		hard := strict(t, sb.Endpoint, rejectIf(noChecksums))
 		_, err := open(t, driver, sb, through(hard.URL)).Put(t.Context(), "k", remote.BytesBody(nil), remote.PutOptions{})
 		if err == nil || len(rejected) != 1 {
-			t.Errorf("%v, refused %v", err, rejected)
+			t.Errorf("%v, rejected %v", err, rejected)
 		}
 		rejected = nil
 		md5 := open(t, driver, sb, through(hard.URL), func(c *s3wire.Config) { c.Checksum = s3wire.ChecksumMD5 })
@@ -295,7 +295,7 @@ func TestStrictStores(t *testing.T) {
 		}
 		wantAbsent(t, md5, "k/0")
 		if len(rejected) > 1 {
-			t.Errorf("the store was asked again and again: %v", rejected)
+			t.Errorf("the request was repeated: %v", rejected)
 		}
 	})
 }

@@ -137,7 +137,7 @@ func TestReadResumes(t *testing.T) {
 		}
 		for i, r := range gets(p) {
 			if again := r.Header.Get("If-Match") != "" && r.Header.Get("Range") != ""; again != (i > 0) {
-				t.Errorf("request %d asks for range %q if it matches %q", i, r.Header.Get("Range"), r.Header.Get("If-Match"))
+				t.Errorf("request %d has range %q if it matches %q", i, r.Header.Get("Range"), r.Header.Get("If-Match"))
 			}
 		}
 	})

@@ -94,7 +94,7 @@ func TestSettingsOfTheRealStore(t *testing.T) {
 	each(t, func(t on) {
 		b, ok := open(t, t.driver, t.bucket).(remote.SettingsReader)
 		if !ok {
-			t.Fatal("the driver cannot tell the settings")
+			t.Fatal("the driver cannot report the settings")
 		}
 		s, err := b.Settings(t.Context())
 		if err != nil || s.Prefix != "p/" || s.Versioning == "Enabled" || len(s.Rules) > 0 {

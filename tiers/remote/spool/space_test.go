@@ -74,7 +74,7 @@ func TestOthersNeedTheDiskMore(t *testing.T) {
 		s.GiveWay()
 		putWhole(s, 50)
 		if _, used := files(t, f); used != 0 || s.used != 0 {
-			t.Errorf("%d bytes are left, the books say %d", used, s.used)
+			t.Errorf("%d bytes are left, the accounting has %d", used, s.used)
 		}
 		must(t, h.Truncate(0))
 		putWhole(s, 51, 52)
@@ -145,7 +145,7 @@ func TestGiveWayOnADiskThatHangs(t *testing.T) {
 		start := time.Now()
 		for range 2 {
 			if s.GiveWay() {
-				t.Error("it says that it has given way")
+				t.Error("GiveWay reported freed space")
 			}
 		}
 		if took := time.Since(start); took != ioTimeout {

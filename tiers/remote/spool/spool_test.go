@@ -92,7 +92,7 @@ func TestPiecesComeBack(t *testing.T) {
 		s := open(t, f, 1<<20)
 		put(s, 1, 2)
 		meta := remote.PieceID{Segment: id(1).Segment, Chunk: remote.MetaPiece}
-		s.Put(meta, []byte("companion"))
+		s.Put(meta, []byte("metadata object"))
 		s.Put(id(3), nil)
 		synctest.Wait()
 		again := func(s *Spool) {
@@ -100,8 +100,8 @@ func TestPiecesComeBack(t *testing.T) {
 			wantPiece(t, s, 1, true)
 			wantPiece(t, s, 2, true)
 			wantPiece(t, s, 4, false)
-			if string(s.Get(meta)) != "companion" || !s.Has(meta) || s.Has(id(4)) {
-				t.Error("the companion is not there")
+			if string(s.Get(meta)) != "metadata object" || !s.Has(meta) || s.Has(id(4)) {
+				t.Error("the metadata object is not there")
 			}
 		}
 		again(s)
@@ -146,12 +146,12 @@ func TestLimitCountsEveryFile(t *testing.T) {
 		}
 		names, used := files(t, f)
 		if used != s.used || len(names) != len(s.files) || len(names) != s.order.Len() {
-			t.Errorf("%d files of %d bytes, the books say %d of %d", len(names), used, len(s.files), s.used)
+			t.Errorf("%d files of %d bytes, the accounting has %d of %d", len(names), used, len(s.files), s.used)
 		}
 		s.Close()
 		s = open(t, f, 2*one) // the limit was lowered
 		if _, used := files(t, f); used != 2*one || s.used != used {
-			t.Errorf("%d bytes after a lower limit, the books say %d", used, s.used)
+			t.Errorf("%d bytes after a lower limit, the accounting has %d", used, s.used)
 		}
 		wantPiece(t, s, 149, true)
 		s.Put(id(200), make([]byte, limit))
@@ -238,7 +238,7 @@ func TestDiskFails(t *testing.T) {
 					wantPiece(t, s, 11, true)
 					wantPiece(t, s, 12, true)
 					if names, used := files(t, f); used > s.o.Bytes || used > s.used {
-						t.Errorf("%d bytes in %v, the books say %d", used, names, s.used)
+						t.Errorf("%d bytes in %v, the accounting has %d", used, names, s.used)
 					}
 					s.Close()
 					s = open(t, f, 1<<20)
@@ -374,7 +374,7 @@ func TestPowerLossAtEveryOperation(t *testing.T) {
 }
 
 // Files of others stay where they are.
-func TestStrangersStay(t *testing.T) {
+func TestUnknownFilesAreKept(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := mem.New()
 		must(t, f.MkdirAll(dir+"/00", 0o700))
@@ -406,7 +406,7 @@ func TestOpenRejects(t *testing.T) {
 	}
 }
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "regenerate the golden files")
 
 // The layout is docs/format/cache-files.md.
 func TestGoldenFile(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/strandline-io/strandline/wasm/meter"
 )
 
-var update = flag.Bool("update", false, "write the built-in policies anew")
+var update = flag.Bool("update", false, "rebuild the built-in policies")
 
 // TestBuiltInModules checks that the committed modules match their sources, built like any policy.
 // Another compiler version produces other bytes, which must make the same decisions.
@@ -49,7 +49,7 @@ func TestBuiltInModules(t *testing.T) {
 		}
 		if bytes.Equal(compiler(t, built), compiler(t, committed)) {
 			if !bytes.Equal(built, committed) {
-				t.Errorf("%s.wasm is not what its source says: go test ./cmd/strandline/internal/author -run %s -update", name, t.Name())
+				t.Errorf("%s.wasm does not match its source: go test ./cmd/strandline/internal/author -run %s -update", name, t.Name())
 			}
 			continue
 		}

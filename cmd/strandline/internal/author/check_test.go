@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// TestWhatCheckSees checks that Check detects and explains each kind of fault.
-func TestWhatCheckSees(t *testing.T) {
+// TestCheckDetectsFaults checks that Check detects and explains each kind of fault.
+func TestCheckDetectsFaults(t *testing.T) {
 	h := openHost(t)
 	module := build(t, create(t, "go", "careless", filepath.Join("testdata", "careless")))
 	const two = "segments: [{age: 9d}, {age: 1d}]\n"

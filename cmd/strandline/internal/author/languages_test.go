@@ -312,7 +312,7 @@ func rejectsMalformedInput(t *testing.T, r *wasm.Run) {
 		facts := bytes.Clone(lie.facts)
 		le.PutUint32(facts[lie.at:], lie.value)
 		if lie.at == 4 || lie.at == 12 {
-			le.PutUint32(facts[8:], 1) // there is room for that one
+			le.PutUint32(facts[8:], 1) // the buffer fits one
 		}
 		capacity := abi.DecisionsSize(int(le.Uint32(facts[8:]) % 1000))
 		if lie.kind == plugins.Compaction {

@@ -151,7 +151,7 @@ func TestForeignTopicsAreProtected(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 		if _, err := Consume(t.Context(), consumeOptions(brokers)); !errors.Is(err, kerr.UnknownTopicOrPartition) {
-			t.Errorf("the refused run has made the topic: %v", err)
+			t.Errorf("the rejected run has made the topic: %v", err)
 		}
 		o = produceOptions(brokers, 10)
 		o.Topic = "orders"
@@ -317,7 +317,7 @@ func TestRejectedRecord(t *testing.T) {
 }
 
 // A verifying consumer finds duplicated, corrupt and missing records.
-func TestConsumeFindsWhatIsWrong(t *testing.T) {
+func TestConsumeDetectsBadRecords(t *testing.T) {
 	for wantText, values := range map[string][][]byte{
 		"1 duplicated":      {sealed(0), sealed(1), sealed(1)},
 		"reordered":         {sealed(1), sealed(0)},

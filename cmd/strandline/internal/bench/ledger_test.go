@@ -32,7 +32,7 @@ func rec(partition int32, producer uint32, number uint64) entry {
 func TestLedger(t *testing.T) {
 	t.Parallel()
 	flip := func(b []byte) []byte { b[40] ^= 1; return b }
-	foreign := func([]byte) []byte { return []byte("a record of somebody else") }
+	foreign := func([]byte) []byte { return []byte("a record of another client") }
 	huge := entry{stamp: stamp{run: 1, number: maxNumber}}
 	for name, c := range map[string]struct {
 		entries  []entry
@@ -57,7 +57,7 @@ func TestLedger(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
 		if (c.wantText == "") != (problems == "") || !strings.Contains(problems, c.wantText) {
-			t.Errorf("%s: told %q, want %q", name, problems, c.wantText)
+			t.Errorf("%s: reported %q, want %q", name, problems, c.wantText)
 		}
 		if ok := got.OK(); ok != (got.Damaged+got.Doubled+got.Reordered == 0) {
 			t.Errorf("%s: OK is %t", name, ok)
@@ -117,7 +117,7 @@ func TestLostRecords(t *testing.T) {
 			t.Errorf("%s: %d missing, %d lost, want %d and %d", name, v.Missing, v.Lost, c.missing, c.lost)
 		}
 		if (len(v.Problems) == 0) != (c.missing == 0) {
-			t.Errorf("%s: told %q", name, v.Problems)
+			t.Errorf("%s: reported %q", name, v.Problems)
 		}
 	}
 	l := book(rec(0, 1, 0), rec(0, 1, 4))

@@ -60,7 +60,7 @@ func TestServerMetrics(t *testing.T) {
 	}
 	body, length = "process_cpu_seconds_total 1.5\n", "1000"
 	if m, err := serverMetrics(t.Context(), srv.URL); err == nil {
-		t.Errorf("an answer that was cut off: %v", m)
+		t.Errorf("a truncated response: %v", m)
 	}
 	length, status = "", http.StatusForbidden
 	if _, err := serverMetrics(t.Context(), srv.URL); err == nil || !strings.Contains(err.Error(), "403") {

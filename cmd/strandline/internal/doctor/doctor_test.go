@@ -240,7 +240,7 @@ func TestInvalidDataDirs(t *testing.T) {
 		want(t, r, name, Skipped, "skipped")
 	}
 
-	if err := os.Chmod(l.DataDir, 0o777); err != nil { //nolint:gosec // that is what is looked at
+	if err := os.Chmod(l.DataDir, 0o777); err != nil { //nolint:gosec // the check under test detects this
 		t.Fatal(err)
 	}
 	want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: l}), "data_dir", Warn, "chmod o-w")
@@ -438,9 +438,9 @@ func TestRealStore(t *testing.T) {
 			if c := check(t, r, "bucket"); strings.Contains(c.Found, "check the") {
 				t.Errorf("the finding repeats the remedy: %+v", c)
 			}
-			away := *l
-			away.Config.Bucket = "s3://nobody/p?endpoint=http://" + loopback.Closed(t) + "&region=us-east-1&driver=" + driver
-			want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &away}), "bucket", Failed, "check the endpoint")
+			unreachable := *l
+			unreachable.Config.Bucket = "s3://missing/p?endpoint=http://" + loopback.Closed(t) + "&region=us-east-1&driver=" + driver
+			want(t, Run(t.Context(), Options{Syncs: syncs, Loaded: &unreachable}), "bucket", Failed, "check the endpoint")
 		})
 	}
 }

@@ -30,14 +30,14 @@ func TestEvaluations(t *testing.T) {
 		{"clock: after it", evaluateClock(at.AddDate(100, 0, 0), time.Second, time.Second, true), Failed, "set this machine"},
 		{"clock: set forward", evaluateClock(at, time.Second, time.Hour, true), Warn, "stepped by 59m59s"},
 		{"clock: set back", evaluateClock(at, time.Second, -time.Second, true), Warn, "stepped by -2s"},
-		{"clock: nobody keeps it", evaluateClock(at, time.Second, time.Second, false), Warn, "chrony"},
+		{"clock: not synchronized", evaluateClock(at, time.Second, time.Second, false), Warn, "chrony"},
 
 		{"skew: the same", evaluateSkew(at, at.Truncate(time.Second), at.Add(time.Millisecond)), OK, "agrees"},
 		{"skew: within a second of the write", evaluateSkew(at.Add(900*time.Millisecond), at, at.Add(950*time.Millisecond)), OK, "agrees"},
 		{"skew: ahead", evaluateSkew(at, at.Add(10*time.Second), at.Add(time.Second)), Warn, "9s ahead"},
 		{"skew: behind", evaluateSkew(at, at.Add(-10*time.Second), at.Add(time.Second)), Warn, "9s behind"},
 		{"skew: far", evaluateSkew(at, at.Add(time.Hour), at), Failed, "ahead"},
-		{"skew: not told", evaluateSkew(at, time.Time{}, at), Skipped, "does not report"},
+		{"skew: not reported", evaluateSkew(at, time.Time{}, at), Skipped, "does not report"},
 
 		{"files: enough", evaluateFiles(18_000, 10_000), OK, ""},
 		{"files: not for all connections", evaluateFiles(17_999, 10_000), Warn, "kafka.max_connections"},
