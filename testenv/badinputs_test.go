@@ -85,9 +85,9 @@ func logEnd(t *testing.T, n *testenv.Node, topic string) int64 {
 	return d.Detail[0].LogEnd
 }
 
-// TestRow9Bombs: a batch that would decompress to hundreds of megabytes is stored unchanged, and no
+// TestDecompressionBombs: a batch that would decompress to hundreds of megabytes is stored unchanged, and no
 // reader allocates that memory. A batch larger than max.message.bytes is rejected.
-func TestRow9Bombs(t *testing.T) {
+func TestDecompressionBombs(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("t", 1, nil)
 	cl := kafka(t, n)
@@ -145,8 +145,8 @@ func TestRow9Bombs(t *testing.T) {
 	}
 }
 
-// TestRows10to13Batches: the error names the batch's defect, and nothing is stored.
-func TestRows10to13Batches(t *testing.T) {
+// TestInvalidBatches: the error names the batch's defect, and nothing is stored.
+func TestInvalidBatches(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("t", 1, nil)
 	cl := kafka(t, n)
@@ -156,21 +156,21 @@ func TestRows10to13Batches(t *testing.T) {
 		b    []byte
 		code int16
 	}{
-		"row 10: a flipped bit":          {func() []byte { b := bytes.Clone(good); b[len(b)-1] ^= 1; return b }(), 2},
-		"row 10: cut off":                {good[:len(good)-1], 2},
-		"row 10: a length that lies":     {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[8:], 7) }), 2},
-		"row 10: records that cannot be": {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[23:], 999); binary.BigEndian.PutUint32(b[57:], 1000) }), 87},
-		"row 10: invalid gzip data":      {spoil(good, func(b []byte) { b[22] = byte(batch.Gzip) }), 87},
-		"row 11: magic 0":                {old(0), 43},
-		"row 11: magic 1":                {old(1), 43},
-		"row 11: an unknown codec":       {spoil(good, func(b []byte) { b[22] = 7 }), 76},
-		"row 11: unknown attributes":     {spoil(good, func(b []byte) { b[21] = 0x40 }), 87},
-		"row 11: a control batch":        {spoil(good, func(b []byte) { b[22] = 0x20 }), 87},
-		"row 12: a negative last offset": {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[23:], math.MaxUint32) }), 87},
-		"row 12: one offset too many":    {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[23:], 3) }), 87},
-		"row 12: no record":              {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[57:], 0) }), 87},
-		"row 13: the year 292,278,994":   {spoil(good, func(b []byte) { binary.BigEndian.PutUint64(b[27:], math.MaxInt64-1e6) }), 32},
-		"row 13: two hours from now":     {spoil(good, func(b []byte) { binary.BigEndian.PutUint64(b[27:], uint64(time.Now().Add(2*time.Hour).UnixMilli())) }), 32},
+		"a flipped bit":          {func() []byte { b := bytes.Clone(good); b[len(b)-1] ^= 1; return b }(), 2},
+		"cut off":                {good[:len(good)-1], 2},
+		"a length that lies":     {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[8:], 7) }), 2},
+		"records that cannot be": {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[23:], 999); binary.BigEndian.PutUint32(b[57:], 1000) }), 87},
+		"invalid gzip data":      {spoil(good, func(b []byte) { b[22] = byte(batch.Gzip) }), 87},
+		"magic 0":                {old(0), 43},
+		"magic 1":                {old(1), 43},
+		"an unknown codec":       {spoil(good, func(b []byte) { b[22] = 7 }), 76},
+		"unknown attributes":     {spoil(good, func(b []byte) { b[21] = 0x40 }), 87},
+		"a control batch":        {spoil(good, func(b []byte) { b[22] = 0x20 }), 87},
+		"a negative last offset": {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[23:], math.MaxUint32) }), 87},
+		"one offset too many":    {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[23:], 3) }), 87},
+		"no record":              {spoil(good, func(b []byte) { binary.BigEndian.PutUint32(b[57:], 0) }), 87},
+		"the year 292,278,994":   {spoil(good, func(b []byte) { binary.BigEndian.PutUint64(b[27:], math.MaxInt64-1e6) }), 32},
+		"two hours from now":     {spoil(good, func(b []byte) { binary.BigEndian.PutUint64(b[27:], uint64(time.Now().Add(2*time.Hour).UnixMilli())) }), 32},
 	} {
 		if code, _ := produceRaw(t, cl, "t", c.b); code != c.code {
 			t.Errorf("%s: code %d, want %d", name, code, c.code)
@@ -184,9 +184,9 @@ func TestRows10to13Batches(t *testing.T) {
 	}
 }
 
-// TestRow14TopicNames: names that escape their directory or resemble other names create no topic,
+// TestUnsafeTopicNames: names that escape their directory or resemble other names create no topic,
 // file or object.
-func TestRow14TopicNames(t *testing.T) {
+func TestUnsafeTopicNames(t *testing.T) {
 	n := testenv.Start(t)
 	cl := kafka(t, n)
 	files := func() string {
@@ -224,9 +224,9 @@ func TestRow14TopicNames(t *testing.T) {
 	}
 }
 
-// TestRow16Zombies: a node whose bucket was taken over acknowledges nothing, and a client with an
+// TestZombies: a node whose bucket was taken over acknowledges nothing, and a client with an
 // old leader epoch gets an error.
-func TestRow16Zombies(t *testing.T) {
+func TestZombies(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("t", 1, nil)
 	n = n.Restart() // leader epoch 1
@@ -259,9 +259,9 @@ func TestRow16Zombies(t *testing.T) {
 	}
 }
 
-// TestRow17Replays: a retry of one of the last five batches succeeds with its original offset.
+// TestReplays: a retry of one of the last five batches succeeds with its original offset.
 // Older batches and sequence gaps are rejected, and no record is duplicated.
-func TestRow17Replays(t *testing.T) {
+func TestReplays(t *testing.T) {
 	n := testenv.Start(t)
 	n.CreateTopic("t", 1, nil)
 	cl := kafka(t, n)

@@ -315,7 +315,7 @@ func TestMistakesAreProblems(t *testing.T) {
 	wantProblem(t, "copy nothing", c.Copy(ctx, "other", 0, true), http.StatusNotFound)
 }
 
-// TestHostileRequests is row 25 of the list of bad inputs, and its relatives.
+// TestHostileRequests sends malformed and oversized requests.
 func TestHostileRequests(t *testing.T) {
 	r := newRig(t)
 	r.create("orders")

@@ -64,20 +64,20 @@ func TestProduceRejections(t *testing.T) {
 		req  *kmsg.ProduceRequest
 		code int16
 	}{
-		"old message":     {produceOf(1, "known", 0, short), 43},
-		"3 partitions":    {many, 42},
-		"acks 2":          {produceOf(2, "known", 0, makeBatch(t, 1, 1)), 21},
-		"acks -2":         {produceOf(-2, "known", 0, makeBatch(t, 1, 1)), 21},
-		"transactional":   {txn, 53},
-		"no records":      {produceOf(1, "known", 0, nil), 87},
-		"empty records":   {produceOf(1, "known", 0, []byte{}), 87},
-		"two batches":     {produceOf(1, "known", 0, two), 87},
-		"old magic":       {produceOf(1, "known", 0, old), 43},
-		"row 10: bad CRC": {produceOf(1, "known", 0, broken), 2},
-		"no such topic":   {produceOf(1, "unknown", 0, makeBatch(t, 1, 1)), 3},
-		"no such index":   {produceOf(1, "known", 7, makeBatch(t, 1, 1)), 3},
-		"negative index":  {produceOf(1, "known", -1, makeBatch(t, 1, 1)), 3},
-		"shorter":         {produceOf(1, "known", 0, makeBatch(t, 1, 1)[:20]), 2},
+		"old message":    {produceOf(1, "known", 0, short), 43},
+		"3 partitions":   {many, 42},
+		"acks 2":         {produceOf(2, "known", 0, makeBatch(t, 1, 1)), 21},
+		"acks -2":        {produceOf(-2, "known", 0, makeBatch(t, 1, 1)), 21},
+		"transactional":  {txn, 53},
+		"no records":     {produceOf(1, "known", 0, nil), 87},
+		"empty records":  {produceOf(1, "known", 0, []byte{}), 87},
+		"two batches":    {produceOf(1, "known", 0, two), 87},
+		"old magic":      {produceOf(1, "known", 0, old), 43},
+		"bad CRC":        {produceOf(1, "known", 0, broken), 2},
+		"no such topic":  {produceOf(1, "unknown", 0, makeBatch(t, 1, 1)), 3},
+		"no such index":  {produceOf(1, "known", 7, makeBatch(t, 1, 1)), 3},
+		"negative index": {produceOf(1, "known", -1, makeBatch(t, 1, 1)), 3},
+		"shorter":        {produceOf(1, "known", 0, makeBatch(t, 1, 1)[:20]), 2},
 	} {
 		cl := r.pipe()
 		p := roundTrip[*kmsg.ProduceResponse](cl, c.req).Topics[0].Partitions[0]
@@ -94,8 +94,8 @@ func TestProduceRejections(t *testing.T) {
 	}
 }
 
-// TestProduceRow10OtherPartitionsStillSucceed: a bad batch is its own problem.
-func TestProduceRow10OtherPartitionsStillSucceed(t *testing.T) {
+// TestProduceOtherPartitionsStillSucceed: a bad batch is its own problem.
+func TestProduceOtherPartitionsStillSucceed(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	r.node.create(t, "known", 3)

@@ -288,8 +288,8 @@ func TestFetchMaxBytesIsOverAllPartitions(t *testing.T) {
 	}
 }
 
-// TestRow18FetchWithoutBounds: absurd limits are clamped.
-func TestRow18FetchWithoutBounds(t *testing.T) {
+// TestFetchWithoutBounds: absurd limits are clamped.
+func TestFetchWithoutBounds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{FetchMaxBytes: 5000})
 		defer r.stop()

@@ -89,7 +89,7 @@ func TestMetadata(t *testing.T) {
 }
 
 // TestMetadataCreatesTopics only where client and node allow it, and never under
-// names that are not legal (T10, row 14).
+// names that are not legal (T10).
 func TestMetadataCreatesTopics(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()

@@ -30,8 +30,8 @@ func mixed(t *testing.T, r *rig, partitions, n, size int, cold func(i int) bool)
 }
 
 // TestColdMaxBytesIsOverAllPartitions: several partitions are read from the bucket
-// at the same time, and together they give what was requested (peers A6: one that
-// counted by partition returned 150 MB for 30).
+// at the same time, and together they give what was requested. A limit per
+// partition would return several times as much.
 func TestColdMaxBytesIsOverAllPartitions(t *testing.T) {
 	for name, cold := range map[string]func(int) bool{
 		"all":   func(int) bool { return true },

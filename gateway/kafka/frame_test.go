@@ -21,9 +21,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestRows1and2NotAFrame: the connection is closed after the first four bytes, no memory is
+// TestNotAFrame: the connection is closed after the first four bytes, no memory is
 // reserved, and the cause is logged once.
-func TestRows1and2NotAFrame(t *testing.T) {
+func TestNotAFrame(t *testing.T) {
 	for name, c := range map[string]struct {
 		bytes, reason, wantText string
 	}{
@@ -57,8 +57,8 @@ func TestRows1and2NotAFrame(t *testing.T) {
 	}
 }
 
-// TestRow1ALyingLengthAllocatesNothing: memory follows what has arrived.
-func TestRow1ALyingLengthAllocatesNothing(t *testing.T) {
+// TestALyingLengthAllocatesNothing: memory follows what has arrived.
+func TestALyingLengthAllocatesNothing(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	var before, after runtime.MemStats
@@ -85,9 +85,9 @@ func TestRow1ALyingLengthAllocatesNothing(t *testing.T) {
 	}
 }
 
-// TestRow3Slowloris: a client is disconnected if its request never begins, never ends or arrives
+// TestSlowloris: a client is disconnected if its request never begins, never ends or arrives
 // byte by byte. A client that makes progress stays.
-func TestRow3Slowloris(t *testing.T) {
+func TestSlowloris(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
@@ -115,8 +115,8 @@ func TestRow3Slowloris(t *testing.T) {
 	})
 }
 
-// TestRow4ACountThatCannotBe: the connection is closed, nothing is set aside.
-func TestRow4ACountThatCannotBe(t *testing.T) {
+// TestACountThatCannotBe: the connection is closed, nothing is set aside.
+func TestACountThatCannotBe(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	for _, a := range apis() {
@@ -299,7 +299,7 @@ func FuzzFrames(f *testing.F) {
 }
 
 // FuzzDecode decodes any bytes as any request, in less than a millisecond per
-// kilobyte (row 5).
+// kilobyte.
 func FuzzDecode(f *testing.F) {
 	for _, a := range apis() {
 		for v := a.min; v <= a.max; v++ {
@@ -331,9 +331,9 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// TestRow5VarintsWithoutEnd, where the header or a request has one: the connection is
+// TestVarintsWithoutEnd, where the header or a request has one: the connection is
 // closed, and the next one is served.
-func TestRow5VarintsWithoutEnd(t *testing.T) {
+func TestVarintsWithoutEnd(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	endless := strings.Repeat("\xff", 20)
@@ -366,7 +366,7 @@ func TestSkipTags(t *testing.T) {
 		"two":            {"\x02\x00\x01x\x05\x00rest", "rest", true},
 		"too long a tag": {"\x01\x00\x7f", "", false},
 		"count too big":  {"\xff\xff\xff\xff\x0f\x00\x00", "", false},
-		"row 5: varint":  {strings.Repeat("\xff", 11), "", false},
+		"varint":         {strings.Repeat("\xff", 11), "", false},
 		"33 bits":        {"\xff\xff\xff\xff\x1f", "", false},
 		"empty":          {"", "", false},
 	} {

@@ -308,8 +308,8 @@ func TestOffsetFetchOfEverything(t *testing.T) {
 	}
 }
 
-// TestRow19Commits that are rejected store nothing.
-func TestRow19Commits(t *testing.T) {
+// TestInvalidCommits that are rejected store nothing.
+func TestInvalidCommits(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	r.node.create(t, "known", 1)

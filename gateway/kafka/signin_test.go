@@ -95,9 +95,9 @@ func TestEveryMechanismWithAClient(t *testing.T) {
 	}
 }
 
-// TestRow7NothingBeforeTheLogin, except ApiVersions, which clients send first. Produced records are
+// TestNothingBeforeTheLogin, except ApiVersions, which clients send first. Produced records are
 // not stored.
-func TestRow7NothingBeforeTheLogin(t *testing.T) {
+func TestNothingBeforeTheLogin(t *testing.T) {
 	r := newLocked(t, Limits{})
 	defer r.stop()
 	for _, a := range apis() {
@@ -131,9 +131,9 @@ func TestRow7NothingBeforeTheLogin(t *testing.T) {
 	}
 }
 
-// TestRow7OutOfOrder: steps that are not due get ILLEGAL_SASL_STATE (34), and the
+// TestLoginOutOfOrder: steps that are not due get ILLEGAL_SASL_STATE (34), and the
 // connection ends.
-func TestRow7OutOfOrder(t *testing.T) {
+func TestLoginOutOfOrder(t *testing.T) {
 	for name, c := range map[string]struct {
 		before func(c *client)
 		req    kmsg.Request
@@ -162,9 +162,9 @@ func TestRow7OutOfOrder(t *testing.T) {
 	}
 }
 
-// TestRow8RejectionsAreAllTheSame: an unknown user, a wrong password, a wrong proof and
+// TestRejectionsAreAllTheSame: an unknown user, a wrong password, a wrong proof and
 // nonsense get the same bytes, a second after they came.
-func TestRow8RejectionsAreAllTheSame(t *testing.T) {
+func TestRejectionsAreAllTheSame(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newLocked(t, Limits{})
 		defer r.stop()

@@ -229,8 +229,8 @@ func TestClientsOfAnOldAuthority(t *testing.T) {
 	}
 }
 
-// TestRow2PlaintextClientOnTLSListener: the connection is logged and closed immediately.
-func TestRow2PlaintextClientOnTLSListener(t *testing.T) {
+// TestPlaintextClientOnTLSListener: the connection is logged and closed immediately.
+func TestPlaintextClientOnTLSListener(t *testing.T) {
 	r, _ := newSecured(t, newAuthority(t), nil)
 	for _, payload := range []string{string(frameOf(kmsg.NewPtrApiVersionsRequest(), 1)), "GET / HTTP/1.1\r\n\r\n", "\x7f\xff\xff\xff\x00"} {
 		c := r.tcp()
@@ -248,8 +248,8 @@ func TestRow2PlaintextClientOnTLSListener(t *testing.T) {
 	}
 }
 
-// TestRow3HandshakesHaveATimeLimit: a peer that begins and stands still is dropped.
-func TestRow3HandshakesHaveATimeLimit(t *testing.T) {
+// TestHandshakesHaveATimeLimit: a peer that begins and stands still is dropped.
+func TestHandshakesHaveATimeLimit(t *testing.T) {
 	ours := newAuthority(t)
 	bubble.Test(t, func(t *testing.T) {
 		r, _ := newSecured(t, ours, nil)

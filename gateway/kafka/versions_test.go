@@ -531,8 +531,8 @@ func TestT5OnlyWhatIsServedIsAdvertised(t *testing.T) {
 	}
 }
 
-// TestT7Row6UnknownKeyOrVersionCloses: never a foreign body.
-func TestT7Row6UnknownKeyOrVersionCloses(t *testing.T) {
+// TestT7UnknownKeyOrVersionCloses: never a foreign body.
+func TestT7UnknownKeyOrVersionCloses(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	for _, kv := range [][2]int16{{11, 10}, {1, 3}, {1, 19}, {0, 14}, {-1, 0}, {999, 0}, {2, -1}, {26, 1}} {

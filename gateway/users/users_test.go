@@ -119,9 +119,9 @@ func TestAllMechanismsCheckTheSameKeys(t *testing.T) {
 	}
 }
 
-// TestRow8UnknownUserLooksLikeAWrongPassword: the responses have the same number and form. The salt
+// TestUnknownUserLooksLikeAWrongPassword: the responses have the same number and form. The salt
 // is stable, also on another node with the same control plane.
-func TestRow8UnknownUserLooksLikeAWrongPassword(t *testing.T) {
+func TestUnknownUserLooksLikeAWrongPassword(t *testing.T) {
 	r := newRig(t)
 	other, err := Open(t.Context(), r.o)
 	if err != nil {

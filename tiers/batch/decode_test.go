@@ -248,7 +248,7 @@ func rec(body ...[]byte) []byte {
 	return append(zig(int64(len(b))), b...)
 }
 
-// Row 5 of the bad inputs, and every length that lies.
+// Unterminated varints and every kind of wrong length.
 func TestRecordsRejectMalformedRecords(t *testing.T) {
 	zero := []byte{0}
 	good := rec(zero, zig(0), zig(0), zig(-1), zig(-1), zig(0))

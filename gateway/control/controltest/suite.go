@@ -46,7 +46,7 @@ func Run(t *testing.T, e Engine) {
 	t.Helper()
 	for name, test := range map[string]func(*bench){
 		"Cluster": testCluster, "OpenSession": testOpenSession, "SessionFence": testSessionFence, "Fence": testFence, "FenceOfStranger": testFenceOfUnregisteredNode,
-		"CreateTopic": testCreateTopic, "CreateTopicRefusals": testCreateTopicRejections, "Row15NamesThatClash": testClash,
+		"CreateTopic": testCreateTopic, "CreateTopicRefusals": testCreateTopicRejections, "NamesThatClash": testClash,
 		"AddPartitions": testAddPartitions, "SetConfigs": testSetConfigs, "UnknownTopic": testUnknownTopic,
 		"DeleteTopic": testDeleteTopic, "H7TopicThatIsMadeAgain": testRecreatedTopic, "Buried": testBuried, "Changes": testChanges, "TrimChanges": testTrim,
 		"R2Lifecycle": testLifecycle, "R2EveryMove": testEveryMove, "R3IDIsNotReused": testIDReuse, "CopyStartedFacts": testCopyStartedFacts,
