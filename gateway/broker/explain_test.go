@@ -11,8 +11,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// TestWhatRetentionDoesNext, in words.
-func TestWhatRetentionDoesNext(t *testing.T) {
+// TestNextRetentionSteps, in words.
+func TestNextRetentionSteps(t *testing.T) {
 	noon := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	seg := func(base, next tiers.Offset, tier, state string, newest time.Time) partition.SegmentInfo {
 		return partition.SegmentInfo{Base: base, Next: next, Tier: tier, State: state, Bytes: 100, MaxTimestamp: newest.UnixMilli()}
@@ -47,7 +47,7 @@ func TestWhatRetentionDoesNext(t *testing.T) {
 			"by age: the oldest segment, [0,10), expires at 2026-03-01T13:00:00.000Z", "by size: retention.bytes sets no limit",
 		}},
 		"now": {[]partition.SegmentInfo{old, active}, 0, partition.Forecast{NewStart: 10, Segments: 1, RemoteBytes: 100}, with(-1, time.Hour), []string{
-			"the next retention checks will advance the log start offset from 0 to 10 and delete 1 segments: 0 bytes on disk and 100 in the bucket", "by size: retention.bytes sets no limit",
+			"the next retention checks will advance the log start offset from 0 to 10 and delete 1 segment: 0 bytes on disk and 100 in the bucket", "by size: retention.bytes sets no limit",
 		}},
 		"from the future": {[]partition.SegmentInfo{seg(0, 10, "both", "copy-finished", noon.Add(time.Hour)), active}, 0, partition.Forecast{}, with(-1, time.Hour), []string{
 			"by age: the oldest segment, [0,10), cannot expire yet, because it has a timestamp in the future, 2026-03-01T13:00:00.000Z", "by size: retention.bytes sets no limit",

@@ -21,9 +21,9 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// TestRows1and2NotAFrame: the connection is closed after the first four bytes, no memory is
+// TestNotAFrame: the connection is closed after the first four bytes, no memory is
 // reserved, and the cause is logged once.
-func TestRows1and2NotAFrame(t *testing.T) {
+func TestNotAFrame(t *testing.T) {
 	for name, c := range map[string]struct {
 		bytes, reason, wantText string
 	}{
@@ -48,7 +48,7 @@ func TestRows1and2NotAFrame(t *testing.T) {
 			}
 			r.stop()
 			if n := strings.Count(r.logs.String(), "[WARN]"); n != 1 || !strings.Contains(r.logs.String(), c.wantText) {
-				t.Errorf("%d lines that should say %q: %s", n, c.wantText, r.logs)
+				t.Errorf("%d lines that should contain %q: %s", n, c.wantText, r.logs)
 			}
 			if n := counted(t, r.srv.metrics.protocol.WithLabelValues(c.reason)); n != 3 {
 				t.Errorf("strandline_protocol_errors_total{reason=%q} is %v, want 3", c.reason, n)
@@ -57,8 +57,8 @@ func TestRows1and2NotAFrame(t *testing.T) {
 	}
 }
 
-// TestRow1ALyingLengthAllocatesNothing: memory follows what has arrived.
-func TestRow1ALyingLengthAllocatesNothing(t *testing.T) {
+// TestALyingLengthAllocatesNothing: memory follows what has arrived.
+func TestALyingLengthAllocatesNothing(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	var before, after runtime.MemStats
@@ -85,9 +85,9 @@ func TestRow1ALyingLengthAllocatesNothing(t *testing.T) {
 	}
 }
 
-// TestRow3Slowloris: a client is disconnected if its request never begins, never ends or arrives
+// TestSlowloris: a client is disconnected if its request never begins, never ends or arrives
 // byte by byte. A client that makes progress stays.
-func TestRow3Slowloris(t *testing.T) {
+func TestSlowloris(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t, Limits{})
 		defer r.stop()
@@ -99,14 +99,14 @@ func TestRow3Slowloris(t *testing.T) {
 		defer good.nc.Close()
 		_, _ = started.nc.Write([]byte{0, 0, 0, 100, 0, 3, 0, 1, 0, 0, 0, 1})
 		time.Sleep(9 * time.Second)
-		ask[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
+		roundTrip[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if open(silent) || open(started) {
 			t.Error("a connection that gets nowhere is open after 11 s")
 		}
 		time.Sleep(9 * time.Minute)
-		ask[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
+		roundTrip[*kmsg.ApiVersionsResponse](good, kmsg.NewPtrApiVersionsRequest())
 		time.Sleep(10*time.Minute + time.Second)
 		synctest.Wait()
 		if open(good) {
@@ -115,8 +115,8 @@ func TestRow3Slowloris(t *testing.T) {
 	})
 }
 
-// TestRow4ACountThatCannotBe: the connection is closed, nothing is set aside.
-func TestRow4ACountThatCannotBe(t *testing.T) {
+// TestACountThatCannotBe: the connection is closed, nothing is set aside.
+func TestACountThatCannotBe(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	for _, a := range apis() {
@@ -299,7 +299,7 @@ func FuzzFrames(f *testing.F) {
 }
 
 // FuzzDecode decodes any bytes as any request, in less than a millisecond per
-// kilobyte (row 5).
+// kilobyte.
 func FuzzDecode(f *testing.F) {
 	for _, a := range apis() {
 		for v := a.min; v <= a.max; v++ {
@@ -331,9 +331,9 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// TestRow5VarintsWithoutEnd, where the header or a request has one: the connection is
+// TestVarintsWithoutEnd, where the header or a request has one: the connection is
 // closed, and the next one is served.
-func TestRow5VarintsWithoutEnd(t *testing.T) {
+func TestVarintsWithoutEnd(t *testing.T) {
 	r := newRig(t, Limits{})
 	defer r.stop()
 	endless := strings.Repeat("\xff", 20)
@@ -351,7 +351,7 @@ func TestRow5VarintsWithoutEnd(t *testing.T) {
 		go func() { _, _ = c.nc.Write(b) }()
 		c.closed()
 		c = r.pipe()
-		ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
+		roundTrip[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
 		c.nc.Close()
 	}
 }
@@ -366,7 +366,7 @@ func TestSkipTags(t *testing.T) {
 		"two":            {"\x02\x00\x01x\x05\x00rest", "rest", true},
 		"too long a tag": {"\x01\x00\x7f", "", false},
 		"count too big":  {"\xff\xff\xff\xff\x0f\x00\x00", "", false},
-		"row 5: varint":  {strings.Repeat("\xff", 11), "", false},
+		"varint":         {strings.Repeat("\xff", 11), "", false},
 		"33 bits":        {"\xff\xff\xff\xff\x1f", "", false},
 		"empty":          {"", "", false},
 	} {
@@ -382,13 +382,13 @@ func TestLogLimiterCountsSuppressedLines(t *testing.T) {
 	at := time.Unix(1000, 0)
 	var got []string
 	for _, s := range []int{0, 1, 9, 10, 11, 30} {
-		n, ok := q.speak("a", at.Add(time.Duration(s)*time.Second))
+		n, ok := q.allow("a", at.Add(time.Duration(s)*time.Second))
 		got = append(got, fmt.Sprint(s, ok, n))
 	}
 	if want := "[0 true 0 1 false 0 9 false 0 10 true 2 11 false 0 30 true 1]"; fmt.Sprint(got) != want {
 		t.Errorf("got %v, want %s", got, want)
 	}
-	if _, ok := q.speak("b", at); !ok {
+	if _, ok := q.allow("b", at); !ok {
 		t.Error("another reason was held back")
 	}
 }
