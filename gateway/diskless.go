@@ -39,5 +39,5 @@ func (n *Node) checkWALTakeOver(ctx context.Context, held control.ClaimRecord, k
 	if behind, err := wal.Behind(ctx, n.bucket, checkpoint, entries); err != nil || !behind {
 		return err
 	}
-	return tiers.E(tiers.Conflict, "start", n.c.DataDir, "the bucket has object-first records that are newer than this data directory: run `strandline rebuild --in-place --take-over`, which keeps them")
+	return tiers.E(tiers.Conflict, "start", n.c.DataDir, "the bucket has object-first records that this data directory's metadata lacks: run `strandline rebuild --in-place --take-over` to add them")
 }

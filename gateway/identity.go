@@ -44,7 +44,7 @@ func (n *Node) describeDisk(ctx context.Context) (cluster.Disk, error) {
 	}
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return cluster.Disk{}, tiers.E(tiers.StorageFailed, "start", path, "%w; without this file, the node rejoins as an out-of-sync replica", err)
+		return cluster.Disk{}, tiers.E(tiers.StorageFailed, "start", path, "%w; if you delete this file, the node rejoins as an out-of-sync replica", err)
 	case id.Cluster != n.cluster:
 		return cluster.Disk{}, tiers.E(tiers.InvalidConfig, "start", n.c.DataDir,
 			"the data directory belongs to cluster %s, and the control database to cluster %s: correct the control URL, or restore a lost database with `strandline rebuild --in-place`", id.Cluster, n.cluster)

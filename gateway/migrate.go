@@ -92,13 +92,13 @@ func checkExport(ctx context.Context, b remote.Bucket, st control.State) (string
 	case held.Cluster != st.Cluster:
 		return reject("the bucket does not hold cluster %s: use the bucket with which the node last ran; a node that has never had a bucket must run once with this bucket before the export", st.Cluster)
 	case strings.HasPrefix(held.Instance, "cluster-"):
-		return reject("the bucket already belongs to a PostgreSQL database: to move a cluster, stop it and run `strandline rebuild --in-place`")
+		return reject("the bucket is already used by a cluster on PostgreSQL, and only a single node can be imported: to move a cluster to another database, stop it and run `strandline rebuild --in-place`")
 	case !held.Released:
-		return reject("node %d is running or was not stopped cleanly: stop it with SIGTERM, then export again", held.Node)
+		return reject("node %d is running or was not stopped cleanly: stop it with SIGTERM, then run `strandline control export` again", held.Node)
 	default:
 		newer, _, err := control.Ages(ctx, b, st, 0, false)
 		if newer != "" {
-			return reject("the export is outdated, because the node has run since it was made: export again")
+			return reject("the metadata export is outdated, because the node has run since it was made: run `strandline control export` again")
 		}
 		return held.Instance, err
 	}

@@ -29,7 +29,7 @@ func readStarts(files fsys.FS, dir string) ([]string, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "read startup history", path, "%w", err)
+		return nil, tiers.E(tiers.StorageFailed, "read the list of this node's past starts", path, "%w", err)
 	}
 	starts, err := decodeStarts(string(raw))
 	if err != nil {

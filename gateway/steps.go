@@ -127,7 +127,7 @@ func (n *Node) checkRemoteRows(ctx context.Context) error {
 		return nil
 	}
 	if n.bucket == nil {
-		return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "this node has remote data but no bucket is configured: set bucket to its previous value")
+		return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "this node has uploaded data to a bucket, but none is configured now: set bucket to its previous value")
 	}
 	_, ok, err := control.ReadClaim(ctx, n.bucket)
 	if err != nil {
@@ -261,7 +261,7 @@ func (n *Node) outdatedError(ctx context.Context, held control.ClaimRecord) erro
 
 func (n *Node) olderBucket(why string) error {
 	return tiers.E(tiers.Conflict, "start", n.bucket.String(),
-		"the bucket is older than the data directory %s (%s), possibly a backup: restore its latest state, or "+
+		"the bucket is older than the data directory %s (%s), possibly because the bucket was restored from a backup: restore the bucket's latest state, or "+
 			"run `strandline serve --take-over` to continue from the data directory and upload the missing "+
 			"segments that are still on disk", n.c.DataDir, why)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrDropLimit is wrapped by the errors of CheckDropLimit.
-var ErrDropLimit = errors.New("the compaction policy exceeds its drop limit")
+var ErrDropLimit = errors.New("the compaction policy would drop more records than one pass allows")
 
 // CheckDropLimit fails if a policy drops more than percent of the live values, which are the values
 // that compaction without a policy would keep (EC4).
@@ -16,7 +16,7 @@ func CheckDropLimit(dropped, live int64, percent int) error {
 	if dropped*100 <= live*int64(percent) {
 		return nil
 	}
-	return fmt.Errorf("%w: it drops %d of %d live values, more than %d%%; if that is intended, raise strandline.compaction.policy.max.percent", ErrDropLimit, dropped, live, percent)
+	return fmt.Errorf("%w: it drops the current value of %d of %d keys, more than %d%%; if that is intended, raise strandline.compaction.policy.max.percent", ErrDropLimit, dropped, live, percent)
 }
 
 // ClampVerdicts keeps the records at or above b.CleanBefore and the last record of the segment. It

@@ -109,7 +109,7 @@ func (m Manifest) Valid() error {
 	case repeats(m.Metrics):
 		return fmt.Errorf("manifest: metrics %q contain a duplicate", m.Metrics)
 	case m.Needs.ArenaBytes > MaxArena:
-		return fmt.Errorf("manifest: needs.arena_bytes %d exceeds the limit of %d", m.Needs.ArenaBytes, MaxArena)
+		return fmt.Errorf("manifest: needs.arena_bytes %d (the size of the policy's input buffer) exceeds the limit of %d", m.Needs.ArenaBytes, MaxArena)
 	case m.Needs.FuelPerItem < 0:
 		return fmt.Errorf("manifest: needs.fuel_per_item %d is negative", m.Needs.FuelPerItem)
 	case repeats(m.Capabilities):

@@ -77,7 +77,7 @@ func (s State) Valid(leaderEpoch tiers.LeaderEpoch) error {
 	case s.Phase > Native:
 		return fmt.Errorf("the state of the switch to object-first storage has the unknown value %s", s.Phase)
 	case !s.Sealed() && (s.Offset != 0 || s.Epoch != 0 || len(s.Lineage)+len(s.Lost) > 0):
-		return fmt.Errorf("the partition has not switched to object-first storage (phase %s), but has the results of a switch (at offset %d in leader epoch %d)", s.Phase, s.Offset, s.Epoch)
+		return fmt.Errorf("the partition has not switched to object-first storage (phase %s), but its metadata records a switch at offset %d in leader epoch %d", s.Phase, s.Offset, s.Epoch)
 	case s.Phase == Native && s.Offset != 0:
 		return fmt.Errorf("the partition was created with object-first storage, but records a switch to it at offset %d", s.Offset)
 	case s.Epoch > leaderEpoch:

@@ -29,7 +29,7 @@ Inspect them with "strandline rebuild --dry-run", and delete them with
 		Args:    exactly(),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if all && !dryRun && !yes {
-				return usageError{errors.New("--all also deletes unreferenced objects that predate the cluster's control plane: review them with --all --dry-run, then pass --yes")}
+				return usageError{errors.New("--all also deletes unreferenced objects from before the metadata database was created, rebuilt or taken over; they may hold the only copy of records: review them with --all --dry-run, then pass --yes")}
 			}
 			rep, err := a.client().Sweep(c.Context(), dryRun, all)
 			if err != nil {

@@ -52,7 +52,7 @@ A partition passes through three phases:
 	flags.BoolVar(&f.abort, "abort", false, "cancel the switch for partitions that are still pending; they keep classic (disk-first) storage")
 	flags.BoolVar(&f.AllowOfflineReplicas, "allow-offline-replicas", false, "switch even if some replicas are not in sync")
 	flags.Int64Var(&f.reseal, "reseal", 0, "lower the seal (the offset where the disk-first log ends) of --partition to this `offset`; possible only until the partition accepts a new record")
-	flags.BoolVar(&f.force, "force-phase2", false, "complete the switch of --partition with only the records that are already in the bucket")
+	flags.BoolVar(&f.force, "force-phase2", false, "complete the stuck switch of --partition to object-first storage; records that neither the bucket nor this node has are lost, which needs --accept-loss")
 	flags.Int32Var(&f.partition, "partition", 0, "the partition for --reseal or --force-phase2")
 	flags.BoolVar(&f.AcceptLoss, "accept-loss", false, "confirm that --reseal or --force-phase2 may permanently discard records")
 	return cmd

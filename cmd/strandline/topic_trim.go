@@ -73,7 +73,7 @@ func trim(c *cobra.Command, a *adminFlags, f trimFlags, what string) error {
 		return usageError{fmt.Errorf("%s has %d partitions, and an offset applies to only one: specify a partition, such as %s/0", topic, len(partitions), topic)}
 	}
 	if len(partitions) > 1 && f.history != 0 {
-		return usageError{fmt.Errorf("%s has %d partitions, and --history applies to only one: specify a partition, such as %s/0", topic, len(partitions), topic)}
+		return usageError{fmt.Errorf("%s has %d partitions, and --history (a partition's expected purge counter) applies to only one: specify a partition, such as %s/0", topic, len(partitions), topic)}
 	}
 	plans := []client.Trimmed{}
 	req.DryRun = true

@@ -126,7 +126,7 @@ func TestClientFromEnvironment(t *testing.T) {
 	for _, test := range []struct{ ca, token, want string }{
 		{n.config.Admin.CertFile, tokenPrefix + "read\r\n", "<nil>"},
 		{n.config.Admin.CertFile, "wrong", "set STRANDLINE_TOKEN"},
-		{n.config.Admin.CertFile, tokenPrefix + "read read", "without scope or name"},
+		{n.config.Admin.CertFile, tokenPrefix + "read read", "the token alone"},
 		{n.config.Admin.KeyFile, "", "no PEM certificate"},
 	} {
 		t.Setenv(client.CAFileVariable, test.ca)

@@ -71,7 +71,7 @@ const (
 )
 
 // errDone is returned by decide if there is nothing to do.
-var errDone = errors.New("nothing to do")
+var errDone = errors.New("no change of the topic metadata is needed")
 
 // enter takes the operations token.
 func (u *catalogUpdater) enter(ctx context.Context, op, place string) error {

@@ -54,7 +54,7 @@ func (b *Broker) noteTrashes(ctx context.Context) {
 			return
 		case topic := <-b.trashes:
 			if err := b.noteTrash(ctx, topic); err != nil {
-				b.o.Log.Warn("failed to store the grace period for which expired segments stay in the bucket; retrying when records next expire", "topic", topic, "err", err)
+				b.o.Log.Warn("failed to record in the topic's settings that segments expired by a policy must stay in the bucket for their grace period; retrying when records next expire", "topic", topic, "err", err)
 			}
 		}
 	}

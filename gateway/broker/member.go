@@ -61,7 +61,7 @@ func (u *catalogUpdater) flushCluster(ctx context.Context, consequence string) e
 	}
 	if err != nil {
 		wake(u.flushes)
-		return tiers.E(tiers.Other, "publish topic change", "", "%s: %w", consequence, err)
+		return tiers.E(tiers.Other, "write topic change to the bucket", "", "%s: %w", consequence, err)
 	}
 	if u.stale {
 		u.stale = false

@@ -248,7 +248,7 @@ func (w *sweeper) stopReason(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return tiers.E(tiers.TimedOut, "sweep orphaned objects in", w.bucket.String(), "the sweep was interrupted: %w", context.Cause(ctx))
 	case w.gc.guard.fenced.Load() != nil:
-		return tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", w.bucket.String(), "the sweep stopped because this node was fenced and no longer serves requests")
+		return tiers.Unlabeled(tiers.RemoteUnavailable, tiers.E(tiers.Other, "sweep orphaned objects in", w.bucket.String(), "the sweep stopped because this node was fenced and no longer serves requests"))
 	case len(w.errs) >= maxSweepErrors:
 		return tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", w.bucket.String(), "the sweep stopped after %d errors", len(w.errs))
 	}

@@ -169,7 +169,7 @@ func (h *host) startAgain(ctx context.Context, id *partition.Identity, closedAt 
 		return had, err
 	}
 	wake(h.flushes)
-	h.o.Log.Warn("new log start offset is not in the bucket yet; opening the partition with the previous one",
+	h.o.Log.Warn("the change of the log start offset is not backed up to the bucket yet; opening the partition with the previous log start offset",
 		"partition", id.Name.String(), "log_start", had, "new_log_start", row, "err", err)
 	return had, nil
 }

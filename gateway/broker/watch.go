@@ -128,7 +128,7 @@ func (h *host) journalLoop(ctx context.Context) {
 		}
 		err := h.o.Disk.FlushJournal()
 		if err != nil && !failed {
-			h.o.Log.Error("flushing the data directory's commit journal failed and will be retried", "err", err)
+			h.o.Log.Error("syncing recently appended records from the commit journal (*.journal) to their segments failed and will be retried", "err", err)
 		}
 		failed = err != nil
 	}

@@ -100,13 +100,13 @@ func (d Document) Clone() Document {
 func (d Document) Check(op string) error {
 	switch {
 	case d.Kind == "":
-		return tiers.E(tiers.InvalidRequest, op, "", "the control plane document has no kind")
+		return tiers.E(tiers.InvalidRequest, op, "", "a document to be stored in the metadata database must have a kind, such as acls")
 	case max(len(d.Kind), len(d.Key)) > MaxDocumentName:
 		return tiers.E(tiers.InvalidRequest, op, "", "the kind and the key of a control plane document must each be at most %d bytes", MaxDocumentName)
 	case !utf8.ValidString(d.Kind) || !utf8.ValidString(d.Key):
 		return tiers.E(tiers.InvalidRequest, op, "", "the kind and the key of a control plane document must be valid UTF-8")
 	case len(d.Body) == 0 || len(d.Body) > MaxDocumentBody:
-		return tiers.E(tiers.InvalidRequest, op, d.Kind+"/"+d.Key, "the document's size is %d bytes; it must be 1 to %d", len(d.Body), MaxDocumentBody)
+		return tiers.E(tiers.InvalidRequest, op, d.Kind+"/"+d.Key, "the metadata document's size is %d bytes; it must be 1 to %d", len(d.Body), MaxDocumentBody)
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (d Document) Check(op string) error {
 // CheckVersion returns an error of kind Conflict unless d has the expected version.
 func (d Document) CheckVersion(op string, expected int64) error {
 	if d.Version != expected {
-		return tiers.E(tiers.Conflict, op, d.Kind+"/"+d.Key, "the document was changed concurrently (its version is %d, expected %d); read it again", d.Version, expected)
+		return tiers.E(tiers.Conflict, op, d.Kind+"/"+d.Key, "the metadata document was changed concurrently (its version is %d, expected %d); read it again", d.Version, expected)
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func compareDocuments(a, b Document) int {
 
 func (st State) validDocuments() error {
 	if st.DocumentVersion < 0 {
-		return fmt.Errorf("document version %d is negative", st.DocumentVersion)
+		return fmt.Errorf("the metadata database's document version counter %d is negative", st.DocumentVersion)
 	}
 	seen := make(map[[2]string]bool, len(st.Documents))
 	for _, d := range st.Documents {

@@ -186,7 +186,7 @@ func decodeChanges(raw []byte) ([]Change, error) {
 		case r.Index < 0:
 			return nil, fmt.Errorf("invalid metadata journal entry: change %d has the negative partition index %d", first+Rev(i), r.Index)
 		case r.Gen < 1:
-			return nil, fmt.Errorf("invalid metadata journal entry: change %d has history generation %d; it must be at least 1", first+Rev(i), r.Gen)
+			return nil, fmt.Errorf("invalid metadata journal entry: change %d has history generation (purge counter) %d; it must be at least 1", first+Rev(i), r.Gen)
 		case r.LogStart < 0:
 			return nil, fmt.Errorf("invalid metadata journal entry: change %d sets the negative log start offset %d", first+Rev(i), r.LogStart)
 		}

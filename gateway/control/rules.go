@@ -238,7 +238,7 @@ func (t *Topic) Purge(to map[int32]tiers.HistoryGen) ([]int32, error) {
 		case to[i] <= p.Gen:
 			continue
 		case to[i] > p.Gen+1:
-			return nil, tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d is at history generation %d, and each purge adds one: the request must specify %d, not %d", i, p.Gen, p.Gen+1, to[i])
+			return nil, tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d is at history generation %d, so a purge must raise it to %d, not %d", i, p.Gen, p.Gen+1, to[i])
 		}
 		var err error
 		if p.Seal, err = p.Seal.AfterPurge(p.Epoch + 1); err != nil {
@@ -326,7 +326,7 @@ func (t *Topic) Elect(e Election) error {
 	case alone && e.Leader != p.Leader, !alone && !slices.Contains(p.Replicas, e.Leader):
 		return tiers.E(tiers.InvalidReplicaAssignment, op, t.Name, "partition %d: node %d is not a replica", p.Index, e.Leader)
 	case !alone && !slices.Contains(p.InSync, e.Leader) && p.Seal.Switching():
-		return tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d: node %d is not in sync, and unclean elections are not allowed until the switch to object-first storage reaches phase 2", p.Index, e.Leader)
+		return tiers.E(tiers.InvalidRequest, op, t.Name, "partition %d: node %d is not in sync, and unclean elections are not allowed until the switch to object-first storage is complete (phase 2)", p.Index, e.Leader)
 	case !alone && !slices.Contains(p.InSync, e.Leader) && p.Seal.Sealed(): // every record is in the bucket
 		p.InSync = append(slices.Clip(p.InSync), e.Leader)
 	case !alone && !e.Unclean && !slices.Contains(p.InSync, e.Leader):
@@ -411,7 +411,7 @@ func CheckAfter(after, floor, rev Rev) error {
 	case after < floor:
 		return tiers.E(tiers.Conflict, op, "", "metadata changes up to revision %d were removed from the change log: reload the topics", floor)
 	case after > rev:
-		return tiers.E(tiers.Conflict, op, "", "this node has seen metadata revision %d, but the control plane ends at revision %d, so it is an older copy of the control plane", after, rev)
+		return tiers.E(tiers.Conflict, op, "", "this node has seen metadata revision %d, but the control plane ends at revision %d, so the control plane has been replaced by an older copy", after, rev)
 	}
 	return nil
 }

@@ -145,9 +145,9 @@ func (t Topic) valid(rev Rev) error {
 func (p Partition) validNumbers(i int) error {
 	switch {
 	case int(p.Index) != i:
-		return fmt.Errorf("the entry has index %d, which does not match its position", p.Index)
+		return fmt.Errorf("the topic's partition list has partition %d at the wrong position", p.Index)
 	case p.Gen < 1:
-		return fmt.Errorf("history generation %d must be at least 1", p.Gen)
+		return fmt.Errorf("the partition's history generation (purge counter) %d must be at least 1", p.Gen)
 	case p.Epoch < 0 || p.Epoch == math.MaxInt32:
 		return fmt.Errorf("leader epoch %d must be between 0 and %d", p.Epoch, math.MaxInt32-1)
 	case p.FirstEpoch < 0 || p.FirstEpoch > p.Epoch:
@@ -210,7 +210,7 @@ func (st State) validSegments(topics map[tiers.TopicID][]Partition) error {
 		case len(s.Epochs) > MaxLineage:
 			return fmt.Errorf("segment %s has %d leader epochs; at most %d are allowed", s.ID, len(s.Epochs), MaxLineage)
 		case s.Gen < 1:
-			return fmt.Errorf("segment %s has history generation %d; it must be at least 1", s.ID, s.Gen)
+			return fmt.Errorf("segment %s has history generation (purge counter) %d; it must be at least 1", s.ID, s.Gen)
 		case s.Partition.Index < 0:
 			return fmt.Errorf("segment %s has the negative partition index %d", s.ID, s.Partition.Index)
 		}
@@ -219,7 +219,7 @@ func (st State) validSegments(topics map[tiers.TopicID][]Partition) error {
 		case !ok && s.State != tiers.DeleteStarted:
 			return fmt.Errorf("segment %s is in state %s but belongs to topic %s, which no longer exists", s.ID, s.State, s.Partition.Topic)
 		case ok && (int(s.Partition.Index) >= len(parts) || s.Gen > parts[s.Partition.Index].Gen):
-			return fmt.Errorf("segment %s belongs to unknown partition %s, history generation %d", s.ID, s.Partition, s.Gen)
+			return fmt.Errorf("segment %s belongs to partition %s in history generation (purge counter) %d, which does not exist", s.ID, s.Partition, s.Gen)
 		case ok && s.State != tiers.DeleteStarted && s.Gen < parts[s.Partition.Index].Gen:
 			return fmt.Errorf("segment %s is in state %s but belongs to partition %s, history generation %d, which was purged", s.ID, s.State, s.Partition, s.Gen)
 		}
@@ -241,7 +241,7 @@ func (st State) validOffsets(topics map[tiers.TopicID][]Partition) error {
 		parts := topics[c.Partition.Topic]
 		i := int(c.Partition.Index)
 		if i < 0 || i >= len(parts) || c.Gen < 1 || c.Gen > parts[i].Gen {
-			return fmt.Errorf("group %q has a committed offset for unknown partition %s, history generation %d", c.Group, c.Partition, c.Gen)
+			return fmt.Errorf("group %q has a committed offset for partition %s in history generation (purge counter) %d, which does not exist", c.Group, c.Partition, c.Gen)
 		}
 		k := key{c.Group, c.Partition, c.Gen}
 		if seen[k] {

@@ -100,7 +100,7 @@ func (l Limits) valid() error {
 		return err
 	}
 	if l.MaxRequestBytes > l.InFlightRequestBytes {
-		return fmt.Errorf("socket.request.max.bytes = %d exceeds the %d bytes for requests in flight; lower kafka.max_request_bytes or raise kafka.in_flight_request_bytes",
+		return fmt.Errorf("kafka.max_request_bytes (socket.request.max.bytes) = %d exceeds the %d bytes for requests in flight; lower it or raise kafka.in_flight_request_bytes",
 			l.MaxRequestBytes, l.InFlightRequestBytes)
 	}
 	return nil

@@ -64,7 +64,7 @@ func (d Dialer) connect(ctx context.Context, n control.NodeInfo) (*peer, error) 
 		return nil, tiers.E(tiers.InvalidConfig, op, p.place, "%w", err)
 	}
 	if n.Peer == "" {
-		return nil, tiers.E(tiers.NotLeader, op, fmt.Sprint(n.ID), "the node has not announced an inter-node address")
+		return nil, tiers.Unlabeled(tiers.NotLeader, tiers.E(tiers.Other, op, fmt.Sprint(n.ID), "the node has not announced an inter-node address"))
 	}
 	dial := d.Dial
 	if dial == nil {

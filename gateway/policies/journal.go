@@ -83,7 +83,7 @@ func (c *Catalog) note(e Entry) {
 	select {
 	case c.journal.waiting <- e:
 	default:
-		c.dropped(e, errors.New("the policy journal's write queue is full"))
+		c.dropped(e, errors.New("the write queue of the policy journal (the log of policy decisions) is full"))
 	}
 }
 

@@ -50,7 +50,7 @@ func (c *Catalog) borrow(digest string) ([]byte, error) {
 	defer c.mu.Unlock()
 	l, ok := c.loans[digest]
 	if !ok {
-		return nil, plugins.Fail(plugins.Busy, "the request that supplied module %s has ended; try again", digest)
+		return nil, plugins.Fail(plugins.Busy, "policy module %s was uploaded only for a dry run, whose request has ended; repeat the dry run", digest)
 	}
 	return l.module, nil
 }

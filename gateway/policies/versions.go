@@ -38,7 +38,7 @@ func encodeVersion(digest string) []byte { return []byte("1 " + digest + "\n") }
 func decodeVersion(raw []byte) (digest string, err error) {
 	m := versionBody.FindSubmatch(raw)
 	if m == nil {
-		return "", fmt.Errorf("unexpected content %.80q; expected a policy version object of format 1", raw)
+		return "", fmt.Errorf("unexpected content %.80q; the object that maps a policy name and version to its module must hold the line \"1 sha256:DIGEST\"", raw)
 	}
 	return string(m[1]), nil
 }

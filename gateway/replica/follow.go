@@ -231,7 +231,7 @@ func (f *fetcher) connect() error {
 			return err
 		}
 	}
-	return tiers.E(tiers.NotLeader, "follow", "", "the leader, node %d, is not a known node of the cluster", f.leader)
+	return tiers.Unlabeled(tiers.NotLeader, tiers.E(tiers.Other, "follow", "", "the leader, node %d, is not a known node of the cluster", f.leader))
 }
 
 // apply passes the responses to the owners, several at a time.

@@ -108,7 +108,7 @@ func (d *Disk) recoverJournal() error {
 		if clean, err := d.readCheckpoint(cleanFile); err != nil {
 			return err
 		} else if len(clean) > 0 {
-			return fmt.Errorf("commit journal %s exists although a clean shutdown removes it, and replaying it could overwrite newer records: move it away, or restore the backup into an empty directory", name)
+			return fmt.Errorf("commit journal %s exists although a clean shutdown removes it, and replaying it could overwrite newer records: move it away; if you restored a backup over this directory, restore it into an empty one instead", name)
 		}
 		if err := d.replayJournal(name); err != nil {
 			return fmt.Errorf("replay commit journal %s: %w; keep the file, which may hold the only copy of acknowledged records", name, err)

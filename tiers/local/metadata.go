@@ -54,7 +54,7 @@ func decodeMetadata(b []byte) (m metadata, err error) {
 	case m.topic.IsZero():
 		return metadata{}, errors.New("partition.metadata lacks topic_id")
 	case m.gen < 1:
-		return metadata{}, errors.New("partition.metadata lacks a positive history_gen")
+		return metadata{}, errors.New("partition.metadata lacks a positive history_gen (purge counter)")
 	}
 	return m, nil
 }
@@ -108,7 +108,7 @@ const OutdatedControlPlane = "the control plane is older than the local log; res
 
 // later rejects a directory with a later history than the control plane knows.
 func later(o Options, gen tiers.HistoryGen) error {
-	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the partition was purged, but the control plane has no record of it (history generation %d in the directory, %d in the control plane): "+OutdatedControlPlane, gen, o.Gen)
+	return tiers.E(tiers.StaleFence, "open log", o.Dir, "the partition was purged, but the control plane has no record of the purge (history generation %d in the directory, %d in the control plane): "+OutdatedControlPlane, gen, o.Gen)
 }
 
 // Newest returns the latest history in a partition's directory and its last leader epoch, or 0 and

@@ -61,7 +61,7 @@ func (p *opening) findMissing() error {
 		switch gap := (Range{p.integrity.skip(end), p.nextOf(i)}); {
 		case !known || gap.From >= gap.To:
 		case upgrade && s.size > 0 && !p.badIndex[s.base] && !p.badIndex[gap.From]:
-			p.o.Log.Warn("found an offset gap between segments written by an earlier release; treating it as data loss that the operator already accepted", "from_offset", gap.From, "end_offset", gap.To)
+			p.o.Log.Warn("found an offset gap between segments written by an earlier release; assuming that the operator accepted this data loss, so consumers skip the gap", "from_offset", gap.From, "end_offset", gap.To)
 			p.integrity.Skipped = append(p.integrity.Skipped, [2]tiers.Offset{gap.From, gap.To})
 		default:
 			s.missing = gap

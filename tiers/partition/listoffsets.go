@@ -76,7 +76,7 @@ func (o *Owner) listUnder(ctx context.Context, v *View, ts int64, iso Isolation,
 		return noMatch(), tiers.E(tiers.OffsetNotAvailable, "list offsets", o.place, "the new leader's high watermark has not caught up yet: retry")
 	}
 	if newest.History != v.History || at.Timestamp >= 0 && at.Offset < newest.LogStart {
-		return noMatch(), tiers.E(tiers.NotLeader, "list offsets", o.place, "the log was truncated or replaced during the search: retry")
+		return noMatch(), tiers.Unlabeled(tiers.NotLeader, tiers.E(tiers.Other, "list offsets", o.place, "the log was truncated or replaced during the search: retry"))
 	}
 	return at, nil
 }
@@ -123,7 +123,7 @@ func (v *View) special(ts int64, iso Isolation) (OffsetAt, error) {
 		}
 		return v.named(max(v.RemoteEnd, v.LogStart)), nil
 	}
-	return noMatch(), tiers.E(tiers.UnsupportedVersion, "", "", "unsupported timestamp %d: a negative timestamp must be a special value such as -1 (latest) or -2 (earliest)", ts)
+	return noMatch(), tiers.Unlabeled(tiers.UnsupportedVersion, tiers.E(tiers.Other, "", "", "unsupported timestamp %d: a negative timestamp must be a special value such as -1 (latest) or -2 (earliest)", ts))
 }
 
 // named returns the result for an offset that has no associated timestamp.

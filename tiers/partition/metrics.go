@@ -68,7 +68,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 
 		expiredOnArrival: counter("strandline_records_expired_on_arrival_total", "Records in produced batches whose newest timestamp was already older than retention.ms."),
 		sealEvents:       counters("strandline_sealed_log_repairs_total", "Local logs of object-first partitions that were truncated, recreated or rebuilt to match the bucket.", "action"),
-		divergedSegments: gauge("strandline_diverged_segments", "Remote segments with records that a switch to object-first storage discarded, after an unclean leader election or `strandline topic switch --reseal`."),
+		divergedSegments: gauge("strandline_diverged_segments", "Remote segments that still hold records that a switch to object-first storage discarded, after an unclean leader election or `strandline topic switch --reseal`."),
 	}
 	for _, result := range []string{"ok", "failed"} {
 		m.copies.WithLabelValues(result)

@@ -401,7 +401,7 @@ func (s *state) catchUp(o opening) error {
 	}
 	if err := s.verifyCopies(o, max(logStart, s.local.LocalLogStart()), end, truth); err != nil {
 		return tiers.E(tiers.KindOf(err), "open", s.place,
-			"the local log (end offset %d) is behind the remote log (end offset %d), but is kept because verifying its remote copies failed: %w", end, tail.End, err)
+			"the local log (end offset %d) is behind the remote log (end offset %d), but cannot be replaced by it, because verifying the remote copies of the local segments failed: %w", end, tail.End, err)
 	}
 	message := "local log lost its tail; resetting it to the remote end offset"
 	if s.superseded(o, tail) {

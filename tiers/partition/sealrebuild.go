@@ -107,7 +107,7 @@ func (s *state) restartSealed(b Beyond) error {
 	s.raiseCrossTierStart(b.LogStart)
 	if !s.fetchesPrefix() || s.local.LogEnd() >= s.wal.start {
 		s.consolidator.moved = true
-		return tiers.E(tiers.OffsetMoved, "follow", s.place, "the leader cannot serve the requested offset from its disk; this replica's log will be rebuilt from the bucket once the records from before the switch to object-first storage are uploaded")
+		return tiers.E(tiers.OffsetMoved, "follow", s.place, "the leader cannot serve the requested offset from its disk; this replica's log will be rebuilt from the bucket once the switch to object-first storage is complete")
 	}
 	s.incarnation++
 	if err := s.local.Restart(local.Start{LogStart: s.wal.start, At: s.wal.start, Producers: b.Producers}); err != nil {

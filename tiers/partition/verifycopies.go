@@ -76,7 +76,7 @@ func (*localEvictor) nextAudit(s *state, op string, checked map[tiers.SegmentID]
 		}
 	}
 	if len(j.pieces) == 0 && slices.ContainsFunc(s.deleter.list, func(d *obsoleteSegment) bool { return d.reason == reasonGone && d.phase == unmarked }) {
-		return j, tiers.E(tiers.RemoteUnavailable, op, s.place, "the control plane still lists a segment that is missing from the bucket; retry once its entry is removed")
+		return j, tiers.Unlabeled(tiers.RemoteUnavailable, tiers.E(tiers.Other, op, s.place, "the control plane still lists a segment that is missing from the bucket; retry after the node has removed that entry"))
 	}
 	return j, nil
 }

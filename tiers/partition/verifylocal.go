@@ -47,7 +47,7 @@ func (s *state) checkRemoteKept(why string, end tiers.Offset) error {
 	}
 	return tiers.E(tiers.StorageFailed, "open", s.place,
 		"%s: records below offset %d are in the bucket only, and are pending deletion because remote storage was "+
-			"disabled: restore the files, or set remote.storage.enable=true for the topic, then run `strandline topic "+
+			"disabled: restore the local segment files, or set remote.storage.enable=true for the topic, then run `strandline topic "+
 			"reopen`", why, end)
 }
 

@@ -31,7 +31,7 @@ func (o *Owner) syncLogEnd(ctx context.Context, op string) error {
 		err = o.do(ctx, op, func(*state) {}) // any step publishes the WAL's end
 	}
 	if err != nil {
-		return tiers.E(tiers.NotLeader, op, o.place, "cannot determine the end offset of the write-ahead log; retry: %w", err)
+		return tiers.Unlabeled(tiers.NotLeader, tiers.E(tiers.Other, op, o.place, "cannot determine the end offset of the write-ahead log; retry: %w", err))
 	}
 	return nil
 }

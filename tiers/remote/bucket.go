@@ -12,7 +12,7 @@ import (
 var (
 	ErrNotFound       = errors.New("no such object")
 	ErrPrecondition   = errors.New("precondition failed")                            // 412: another writer or an earlier attempt won
-	ErrConflict       = errors.New("conflicting write in progress")                  // 409: retry
+	ErrConflict       = errors.New("another write to the same object is in progress")                  // 409: retry
 	ErrUnknownOutcome = errors.New("write outcome unknown")                          // read the object back to determine the outcome
 	ErrThrottled      = errors.New("request throttled")                              // 503 SlowDown, 429
 	ErrDenied         = errors.New("access denied")                                  // 403, unknown key

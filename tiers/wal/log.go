@@ -78,7 +78,7 @@ func (l *Log) open(x *index) (*logState, error) {
 	case st != nil && st.Gen > l.p.Gen:
 		return nil, tiers.E(tiers.HistoryChanged, "use the write-ahead log of", l.p.place(), "the partition was purged")
 	case st == nil || st.Gen < l.p.Gen || st.closed || st.Seal.Offset != l.p.Seal.Offset || st.Seal.Epoch != l.p.Seal.Epoch:
-		return nil, tiers.E(tiers.NotLeader, "use the write-ahead log of", l.p.place(), "the partition is not registered with the write-ahead log as object-first from offset %d", l.p.Seal.Offset)
+		return nil, tiers.Unlabeled(tiers.NotLeader, tiers.E(tiers.Other, "use the write-ahead log of", l.p.place(), "the partition's write-ahead log, which must start at offset %d, is not open; retry", l.p.Seal.Offset))
 	default:
 		return st, nil
 	}

@@ -184,7 +184,7 @@ func (r *Recovery) Err() error {
 	if len(r.missing) == 0 {
 		return nil
 	}
-	return fmt.Errorf("some of the write-ahead log's commit entries %d to %d under %s in the bucket are missing or corrupt", r.missing[0][0], r.missing[len(r.missing)-1][1], indexPrefix)
+	return fmt.Errorf("some of the write-ahead log's commit entries %d to %d under %s in the bucket are missing or corrupt, so the offsets of their records are unknown", r.missing[0][0], r.missing[len(r.missing)-1][1], indexPrefix)
 }
 
 // Partitions returns the partitions that have an open WAL.

@@ -41,7 +41,7 @@ func (c *Client) WithToken(token string) *Client {
 func FromEnvironment(address string) *Client {
 	token := strings.TrimSpace(strings.TrimPrefix(os.Getenv(TokenVariable), "\ufeff"))
 	if strings.ContainsFunc(token, unicode.IsSpace) {
-		return &Client{err: fmt.Errorf("%s contains white space; set it to one token, without scope or name", TokenVariable)}
+		return &Client{err: fmt.Errorf("%s contains white space; set it to the token alone, not to a whole line of the token file", TokenVariable)}
 	}
 	path := os.Getenv(CAFileVariable)
 	if path == "" {

@@ -50,7 +50,7 @@ func (s *Store) AppendWAL(ctx context.Context, ses control.Session, seq int64, e
 		case seq == last+1:
 			s.wal.entries = append(s.wal.entries, bytes.Clone(entry))
 		case seq <= s.wal.base || seq > last || !bytes.Equal(s.wal.after(seq - 1)[0], entry):
-			return tiers.E(tiers.Conflict, op, "", "entry %d is out of sequence: the last stored entry is %d", seq, last)
+			return tiers.E(tiers.Conflict, op, "", "write-ahead log index entry %d is out of sequence: the last stored entry is %d", seq, last)
 		}
 		return nil
 	})

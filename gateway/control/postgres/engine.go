@@ -77,7 +77,7 @@ func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error)
 	case err == nil:
 		w.acknowledged.Store(w.seq)
 	case unknown:
-		return tiers.E(tiers.RemoteUnavailable, op, e.place, "the control database did not confirm the commit, which may have succeeded: %w", err)
+		return tiers.Unlabeled(tiers.RemoteUnavailable, tiers.E(tiers.Other, op, e.place, "the control database did not confirm the commit, which may have succeeded: %w", err))
 	}
 	return e.explain(op, err)
 }

@@ -45,7 +45,7 @@ func (g *Group) HungUp(now time.Time, c Call) []Answer {
 		return nil
 	}
 	m := g.members[i]
-	g.fail(now, m, g.reject(tiers.TimedOut, "wait", "the client disconnected"))
+	g.fail(now, m, g.reject(tiers.TimedOut, "wait for the rebalance", "the client disconnected"))
 	if !m.idSent && m.Instance == "" {
 		g.remove(now, m)
 		g.shrunk(now)

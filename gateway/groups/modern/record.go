@@ -140,7 +140,7 @@ type reading struct {
 
 func (r *reading) take(n uint64) []byte {
 	if n > uint64(len(r.b)) {
-		r.b, r.err = nil, errors.New("the stored data is truncated")
+		r.b, r.err = nil, errors.New("the group's stored member list is truncated")
 		return nil
 	}
 	out := r.b[:n]

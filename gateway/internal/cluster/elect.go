@@ -109,7 +109,7 @@ func (s *State) electUnclean(p control.Partition) (control.Partition, error) {
 	case p.Seal.Switching():
 		return p, tiers.E(tiers.InvalidRequest, "", "", "unclean elections are not allowed during a switch to object-first storage: see `strandline topic switch --status`")
 	case !ok:
-		return p, tiers.E(tiers.NotLeader, "", "", "none of the replicas %v is online: start one, or add one with a reassignment", p.Replicas)
+		return p, tiers.Unlabeled(tiers.NotLeader, tiers.E(tiers.Other, "", "", "none of the replicas %v is online: start one, or add one with a reassignment", p.Replicas))
 	}
 	p.Leader, p.InSync, p.Placement.DiskLost, p.Placement.Rebuilt = id, nodeIDs{id}, false, false
 	return p, nil

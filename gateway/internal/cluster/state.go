@@ -86,7 +86,7 @@ func decodeState(r control.ClusterRecord) (*State, error) {
 		return s, nil
 	}
 	if err := json.Unmarshal(r.Body, s); err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "read cluster record", "", "%w", err)
+		return nil, tiers.E(tiers.StorageFailed, "read cluster state from the control database", "", "%w", err)
 	}
 	if s.Format > stateVersion {
 		return nil, tiers.E(tiers.UnsupportedVersion, "read cluster record", "", "format %d was written by a newer release: upgrade Strandline", s.Format)

@@ -121,7 +121,7 @@ type oneConn struct {
 
 func (l *oneConn) Accept() (conn net.Conn, _ error) {
 	if conn, l.conn = l.conn, nil; conn == nil {
-		return nil, errors.New("the connection was already accepted")
+		return nil, errors.New("the inter-node listener has already handed out its only connection")
 	}
 	return conn, nil
 }

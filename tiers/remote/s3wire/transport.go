@@ -18,7 +18,7 @@ import (
 var errLocal = errors.New("read the data to upload")
 
 // errDetached is returned for reads of a request body after its request has finished.
-var errDetached = errors.New("the upload was stopped because its request had already finished")
+var errDetached = errors.New("the HTTP client read an upload's body after the request had ended")
 
 // Transport is the drivers' http.RoundTripper. It enforces timeouts that the SDKs lack and records
 // the causes of errors, which they discard.

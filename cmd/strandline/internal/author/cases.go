@@ -257,7 +257,7 @@ func (s Segment) flags() (plugins.SegmentFlags, error) {
 		case "compacted":
 			f |= plugins.CompactedBefore
 		default:
-			return 0, fmt.Errorf("invalid value %q in the with field: use held, uploading or compacted", w)
+			return 0, fmt.Errorf("invalid segment flag %q in the test case's with field: use held, uploading or compacted", w)
 		}
 	}
 	return f, nil

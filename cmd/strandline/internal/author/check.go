@@ -222,7 +222,7 @@ func words(expect map[string]places, n int, otherwise string, known []string) ([
 				return nil, fmt.Errorf("expected result %s: index %d is out of range; the last index is %d", word, i, n-1)
 			}
 			if out[i] != otherwise {
-				return nil, fmt.Errorf("index %d has two expected results, %s and %s; list it only once", i, out[i], word)
+				return nil, fmt.Errorf("the test case's segment or record at index %d has two expected results, %s and %s; list it only once", i, out[i], word)
 			}
 			out[i] = word
 		}

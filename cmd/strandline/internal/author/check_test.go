@@ -50,7 +50,7 @@ func TestCasesThatMakeNoSense(t *testing.T) {
 		"segments: [{}]\nerror: E_TRAP\nexpect: {}":   "both an error and decisions",
 		"records: [{}]\nenvelope: {}":                 "only to test cases with segments",
 		"segments: [{where: cloud}]":                  `"cloud" in the where field: use disk, bucket, both or active`,
-		"segments: [{with: [lost]}]":                  `"lost" in the with field: use held`,
+		"segments: [{with: [lost]}]":                  `"lost" in the test case's with field: use held`,
 		"segments: [{age: old}]":                      "write it like 500ms",
 		"segments: [{age: 106752d}]":                  "exceeds the longest",
 		"segments: [{size: big}]":                     "not a number of bytes",

@@ -54,7 +54,7 @@ func (o *RebuildOptions) Valid() error {
 	case o.Partitions > o.Segments:
 		return fmt.Errorf("--partitions %d must not exceed --segments %d", o.Partitions, o.Segments)
 	case o.CompanionBytes < 0 || o.CompanionBytes > remote.MaxMetaSize/2:
-		return fmt.Errorf("--companion-bytes %d must be from 0 to %d", o.CompanionBytes, remote.MaxMetaSize/2)
+		return fmt.Errorf("--companion-bytes %d (the size of each segment's metadata object) must be from 0 to %d", o.CompanionBytes, remote.MaxMetaSize/2)
 	case o.Known < 0 || o.Known > 100:
 		return fmt.Errorf("--known %d must be a percentage from 0 to 100", o.Known)
 	}

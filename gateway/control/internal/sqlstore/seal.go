@@ -62,7 +62,7 @@ func (s *Store) AppendWAL(ctx context.Context, ses control.Session, seq int64, e
 		}
 		repeated, err := tx.exists("SELECT 1 FROM wal WHERE seq = $1 AND checkpoint = 0 AND body = $2", seq, entry)
 		if err == nil && !repeated {
-			err = tiers.E(tiers.Conflict, op, "", "entry %d is out of sequence: the last stored entry is %d", seq, last)
+			err = tiers.E(tiers.Conflict, op, "", "write-ahead log index entry %d is out of sequence: the last stored entry is %d", seq, last)
 		}
 		return err
 	})
