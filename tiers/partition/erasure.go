@@ -59,9 +59,10 @@ const mapBytesPerErased = 128
 var errLeftISR = errors.New("a replica left the ISR while compaction was removing deleted keys from all replicas")
 
 // canErase reports whether this replica leads an untiered partition whose replicas are all in sync.
+// Each follower must have fetched, or an erasure would raise its level above one that it missed.
 func (s *state) canErase() bool {
 	n := len(s.id.Replicas)
-	return !s.tiered() && s.id.Leads() && s.isr.inSync() == n && (n == 1 || s.cleaner.deps.Erase != nil)
+	return !s.tiered() && s.id.Leads() && s.isr.inSync() == n && s.isr.known() && (n == 1 || s.cleaner.deps.Erase != nil)
 }
 
 // rankedErasureStart returns the offset that a pass must reach before it may erase. With a timestamp

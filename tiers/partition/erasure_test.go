@@ -248,6 +248,7 @@ func TestReplicaReturnsDuringAnErasure(t *testing.T) {
 			r.failOver(leader, 0)
 			r.assignAgain()
 			r.failOver(1, 0)
+			r.replicate() // node 3 leaves the ISR if only node 1 knows that it missed a step
 			r.compact(1)
 			r.wantOnDisks(1)
 		}
@@ -347,9 +348,11 @@ func TestFetchOlderThanAnErasureDiscardsNothing(t *testing.T) {
 	r.compact(1)
 	r.leader().step(func(s *state) { s.isr.others[1].InSync = false })
 	res, err := r.leader().fetchedBy(3, at, 1)
-	if err := r.take(3, reply{asked: at, err: err, b: res.Beyond}); tiers.KindOf(err) != tiers.StaleFence {
-		t.Fatalf("got %v for %+v", err, res.Beyond)
+	if err != nil || !r.leader().s.isr.others[1].Known {
+		t.Fatalf("the leader did not count the fetch: %v", err)
 	}
+	// The follower does not rely on the leader for this.
+	wantKind(t, r.take(3, reply{asked: at, b: res.View.beyond()}), tiers.StaleFence)
 	r.wantOnDisks(0)
 }
 

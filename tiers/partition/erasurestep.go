@@ -17,9 +17,10 @@ type erasureState struct {
 	Pending *Erasure `json:"pending,omitempty"` // committed, but not known to be finished
 }
 
-// erasureLevels detect a replica that missed a step because it was unassigned at the time. Such a
-// replica may hold deleted keys, and must copy the log again. The level after the prepare step is
-// the erasure's number, and the level after the finish step is one more.
+// erasureLevels detect a replica that missed a step, because it was unassigned at the time or was
+// restored from an older copy. Such a replica may hold deleted keys, and must copy the log again.
+// The level after the prepare step is the erasure's number, and the level after the commit step is
+// one more. Each level becomes required in the next step, when all replicas have reached it.
 type erasureLevels struct {
 	Reached  int64 `json:"reached"`  // by this replica
 	Required int64 `json:"required"` // all replicas that were assigned at the time have reached it
@@ -46,7 +47,7 @@ func (s *state) storeErasures(e erasureState) error {
 	return nil
 }
 
-// onErasureStep stores the replica's state for a step.
+// onErasureStep stores the replica's state at the start of the commit or the finish step.
 func (s *state) onErasureStep(step ErasureStep, e Erasure) error {
 	next := s.cleaner.erasures
 	next.Reached = max(next.Reached, e.Number)
@@ -56,6 +57,16 @@ func (s *state) onErasureStep(step ErasureStep, e Erasure) error {
 	case step == ErasureCommit && (next.Pending == nil || next.Pending.Number != e.Number):
 		next.Required, next.Pending = max(next.Required, e.Number), &e
 	}
+	return s.storeErasures(next)
+}
+
+// onErased stores the level that the replica has reached by removing the records of a step.
+func (s *state) onErased(step ErasureStep, e Erasure) error {
+	next, level := s.cleaner.erasures, e.Number
+	if step == ErasureCommit {
+		level++
+	}
+	next.Reached = max(next.Reached, level)
 	return s.storeErasures(next)
 }
 
@@ -73,10 +84,13 @@ func (s *state) pendingErasure() *Erasure {
 	return nil
 }
 
-// missedErasure reports whether a follower must discard its log. A member of the ISR never does,
-// because it can be elected at any time.
+// missedErasure reports whether a follower may hold deleted keys. Its fetches then do not count as
+// progress, so it leaves the ISR and cannot rejoin until it has discarded its log.
+//
+// A follower whose progress has counted is not checked again until it restarts or the leader epoch
+// ends: it takes part in every later erasure, and the leader may be adding it to the ISR.
 func (o *Owner) missedErasure(v *View, r ReplicaRequest) bool {
-	return r.Erasure < v.erasures.Required && !slices.Contains(v.electable, r.Node) && !o.id.Seal.Sealed()
+	return r.Erasure < v.erasures.Required && !o.id.Seal.Sealed() && !o.progress.counted(r.Member)
 }
 
 // Erase runs a step of the leader's erasure on this follower. ErasureQuery returns the stored
@@ -125,7 +139,7 @@ func (p *cleanPass) erasureStep(ctx context.Context, step ErasureStep, e Erasure
 	if err != nil {
 		return err
 	}
-	return store()
+	return p.ifValid(ctx, func(s *state) error { return s.onErased(step, e) })
 }
 
 // removeErased rewrites the segments below end for the prepare or the commit step.

@@ -10,7 +10,7 @@ import (
 // followerProgress is a follower's position, as validated by its last fetch.
 type followerProgress struct {
 	Member
-	next tiers.Offset // the follower's log end offset
+	next tiers.Offset // the follower's log end offset; NoOffset if its progress is revoked
 	end  tiers.Offset // the leader's log end offset at that time
 	at   time.Time
 }
@@ -41,4 +41,17 @@ func (w *progressTracker) update(s followerProgress) {
 	case w.news <- struct{}{}:
 	default: // a wakeup is already pending
 	}
+}
+
+// revoke withdraws a follower's progress, because its log must be replaced.
+func (w *progressTracker) revoke(m Member) {
+	w.update(followerProgress{Member: m, next: tiers.NoOffset})
+}
+
+// counted reports whether this incarnation of a follower has progress that is not revoked.
+func (w *progressTracker) counted(m Member) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	last, ok := w.last[m.Node]
+	return ok && last.Member == m && last.next != tiers.NoOffset
 }

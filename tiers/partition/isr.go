@@ -53,6 +53,10 @@ func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
 		return
 	}
 	p, last := &im.others[i], &im.lastFetch[i]
+	if r.next == tiers.NoOffset { // the follower leaves the ISR without waiting for the lag limit
+		p.Known, p.CaughtUp, *last = false, time.Time{}, followerFetch{}
+		return
+	}
 	switch { // as in Kafka, reaching the log end as of the previous fetch counts as caught up
 	case r.next >= r.end:
 		p.CaughtUp = r.at

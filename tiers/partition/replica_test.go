@@ -167,10 +167,9 @@ func (d *driven) fetchedBy(n tiers.NodeID, at Position, size int) (ReadResult, e
 	req := ReplicaRequest{Member: Member{n, d.life(n)}, From: at.Next, CurrentEpoch: at.Epoch, FetchedEpoch: at.FetchedEpoch, Erasure: at.Erasure, MaxBytes: size, MinOne: true}
 	res, proven, err := d.serveReplica(req)
 	if proven {
-		d.step(func(s *state) {
-			s.isr.applyProgress(s, followerProgress{req.Member, req.From, d.id.replicated(res.View.LogEnd), s.now()})
-		})
+		d.progress.update(followerProgress{req.Member, req.From, d.id.replicated(res.View.LogEnd), d.s.now()})
 	}
+	d.step(func(s *state) { s.isr.collectProgress(s) })
 	return res, err
 }
 

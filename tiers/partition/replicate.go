@@ -40,9 +40,15 @@ func (o *Owner) ReadReplica(r ReplicaRequest) (ReadResult, error) {
 func (o *Owner) serveReplica(r ReplicaRequest) (res ReadResult, proven bool, err error) {
 	v, drop := o.pinned()
 	defer drop()
-	res, err = o.readFor(v, r)
+	missed := o.missedErasure(v, r)
+	// A follower keeps its log for as long as it can be elected.
+	res, err = o.readFor(v, r, missed && !slices.Contains(v.electable, r.Node))
 	if stale := o.admit("read for a replica", o.View(), r.CurrentEpoch); stale != nil {
 		return ReadResult{View: v}, false, stale
+	}
+	if missed {
+		o.progress.revoke(r.Member)
+		return res, false, err
 	}
 	// An empty log has no epoch to compare, and no record that a replica could lack.
 	known := r.FetchedEpoch != tiers.NoEpoch || r.From == v.LogStart && r.From == v.LogEnd
@@ -52,8 +58,9 @@ func (o *Owner) serveReplica(r ReplicaRequest) (res ReadResult, proven bool, err
 	return res, err == nil && res.Diverging == nil && known, err
 }
 
-// readFor serves r from v, without checking that v is still current.
-func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
+// readFor serves r from v, without checking that v is still current. If discard is set, the
+// response makes the follower discard its log.
+func (o *Owner) readFor(v *View, r ReplicaRequest, discard bool) (ReadResult, error) {
 	res := ReadResult{View: v}
 	switch {
 	case r.CurrentEpoch == tiers.NoEpoch:
@@ -69,17 +76,16 @@ func (o *Owner) readFor(v *View, r ReplicaRequest) (ReadResult, error) {
 	}
 	ask := plan.FetchAsk{Offset: r.From, LeaderEpoch: r.CurrentEpoch, LastEpoch: r.FetchedEpoch, Replica: true}
 	p, err := plan.Fetch(v.facts(), ask)
-	missed := o.missedErasure(v, r)
-	if missed {
+	if discard {
 		err = tiers.E(tiers.OffsetOutOfRange, "", "", "node %d must copy the log again, because it may hold keys that compaction has deleted", r.Node)
 	}
 	switch {
 	case err != nil:
 		res.Beyond = v.beyond()
-		if !missed { // a higher level would make the follower discard its log
+		if !discard { // a higher level would make the follower discard its log
 			res.Beyond.Erasure = min(res.Beyond.Erasure, r.Erasure)
 		}
-		if (r.From < v.LogStart || missed) && v.LogStart == v.LocalLogStart && v.LogStart <= v.LocalLogEnd {
+		if (r.From < v.LogStart || discard) && v.LogStart == v.LocalLogStart && v.LogStart <= v.LocalLogEnd {
 			var failed error
 			if res.Beyond.Producers, failed = v.files.Producers(v.LogStart); failed != nil {
 				return ReadResult{View: v}, tiers.E(tiers.StorageFailed, "read for a replica", o.place, "read the producer state at the log start offset: %w", failed)

@@ -176,7 +176,7 @@ func (w *world) drive() *driven {
 func (w *world) driveState(s *state, deps Deps) *driven {
 	w.t.Helper()
 	d := &driven{Owner: newOwner(w.id, w.config, deps), t: w.t, s: s, gaps: w.gaps}
-	d.wal, d.damage = s.wal.log, s.damage
+	d.wal, d.damage, d.progress = s.wal.log, s.damage, s.isr.progress
 	d.runUntilIdle()
 	return d
 }
