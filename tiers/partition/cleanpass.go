@@ -122,10 +122,9 @@ func (p *cleanPass) runRounds(ctx context.Context, checkpoint cleaner.Checkpoint
 		if err != nil {
 			return err
 		}
-		if p.result.Probation = p.probation && round.Records[cleaner.PolicyDropped]+round.DeferredDrops > 0; p.result.Probation {
+		if p.result.Probation = p.probation && round.Undeferred[cleaner.PolicyDropped] > 0; p.result.Probation {
+			round.Records = round.Undeferred
 			p.result.add(round)
-			p.result.PolicyDropped += round.DeferredDrops
-			p.result.Kept, p.result.Deferred = p.result.Kept-round.DeferredDrops, p.result.Deferred-round.DeferredDrops
 			return nil
 		}
 		err = p.apply(ctx, round)

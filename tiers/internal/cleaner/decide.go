@@ -50,7 +50,7 @@ type Decision struct {
 // Counts summarizes the decisions of a round.
 type Counts struct {
 	Records           [causes]int64
-	DeferredDrops     int64 // the Unreplicated records that the policy dropped
+	Undeferred        [causes]int64 // Records, if the replicas could erase every record now
 	ShadowDifferences int64
 	ShadowErr         error
 }
@@ -259,12 +259,10 @@ func (d *decider) mark(c *candidate) {
 			d.liveDropped++
 		}
 	}
+	d.Undeferred[c.Cause]++
 	shared := d.log.Replicated && (c.Cause == Expired || c.Cause == PolicyDropped)
 	// Ranked survivors wait for the last round, whose erasure covers all records that they outrank.
 	if shared && (len(d.Erasable) == d.log.MaxErasable || d.log.Survivor.ranked() && d.End < d.log.End()) {
-		if c.Cause == PolicyDropped {
-			d.DeferredDrops++
-		}
 		c.Cause, d.Due = Unreplicated, min(d.Due, d.log.Now+replicaRetryMillis)
 	}
 	switch {
