@@ -117,3 +117,16 @@ func TestMissedFinishStepDiscardsNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestLeaderWaitsBeforeItRetriesAnISRChange(t *testing.T) {
+	r := newReplicatedTable(t, false, false)
+	r.write("a=1")
+	leader := r.leader()
+	leader.progress.revoke(Member{3, leader.life(3)})
+	leader.step(func(*state) {})
+	r.first.rows.failNext("set-in-sync", 1, false, errUnreachable)
+	leader.run("insync.change")
+	if at := leader.s.isr.nextDeadline(leader.s); !at.After(r.now) {
+		t.Fatalf("the loop spins until the retry, because its next deadline is %v", at)
+	}
+}

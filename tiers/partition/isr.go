@@ -135,6 +135,9 @@ func (im *isrMaintainer) nextDeadline(s *state) time.Time {
 	if len(im.others) == 0 || im.busy {
 		return time.Time{}
 	}
+	if !im.retry.due(s.plannedAt) {
+		return im.retry.at
+	}
 	next := im.retry.at
 	for _, o := range im.others {
 		if at := o.CaughtUp.Add(im.lag + time.Millisecond); o.InSync && (!o.Known || o.Next < s.id.replicated(s.view.LogEnd)) && (next.IsZero() || at.Before(next)) {
