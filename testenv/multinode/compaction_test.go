@@ -86,6 +86,8 @@ func TestErasedKeyLeavesEveryUntieredReplica(t *testing.T) {
 	}
 	r.stop(3)
 	assign(1, 2)
+	// An acknowledged record proves that node 2 has fetched in the new leader epoch, which an erasure needs.
+	r.must(c.ProduceSync(r.ctx(), &kgo.Record{Topic: "customers", Key: []byte("8/email"), Value: []byte("v")}).FirstErr())
 	for _, args := range [][]string{
 		{"policy", "activate", "customers", "key-prefix", "--config", `{"prefixes":["42/"]}`, "--yes"},
 		{"topic", "roll", "customers"},
@@ -101,7 +103,7 @@ func TestErasedKeyLeavesEveryUntieredReplica(t *testing.T) {
 		t.Fatal("the unassigned replica does not have the key, so the test proves nothing")
 	}
 	assign(1, 2, 3)
-	r.nodes[1].Kill()
+	r.stop(1)
 	firstKey := func() string {
 		return string(r.client(kgo.ConsumeTopics("customers")).PollRecords(r.ctx(), 1).Records()[0].Key)
 	}
