@@ -209,6 +209,7 @@ func TestErasureIsDiscardedWithItsHistory(t *testing.T) {
 	r.elect(3)
 	r.write("c=1 |")
 	r.failOver(2, 0)
+	r.replicate() // node 3 missed the prepare step, so it copies the log before an erasure can run
 	r.compact(2)
 	r.wantOnDisks(0, 1)
 }
