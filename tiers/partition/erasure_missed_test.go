@@ -130,3 +130,16 @@ func TestLeaderWaitsBeforeItRetriesAnISRChange(t *testing.T) {
 		t.Fatalf("the loop spins until the retry, because its next deadline is %v", at)
 	}
 }
+
+func TestCopyMadeBeforeTheFinishStepStaysInTheISR(t *testing.T) {
+	r := newReplicatedTable(t, false, true)
+	r.deleteKey(true)
+	r.interruptErasure(3, ErasureFinish, false) // only node 2 finishes
+	r.failOver(1, 3)
+	r.crash(3, func(*mem.FS) *mem.FS { return mem.New() })
+	r.down = 0
+	r.catchUp(1 << 20)
+	r.failOver(2, 0)
+	r.leader().runAllWithPasses()
+	r.wantISR(1, 2, 3)
+}

@@ -20,7 +20,7 @@ type erasureState struct {
 // erasureLevels detect a replica that missed a step, because it was unassigned at the time or was
 // restored from an older copy. Such a replica may hold deleted keys, and must copy the log again.
 // The level after the prepare step is the erasure's number, and the level after the commit step is
-// one more. Each level becomes required in the next step, when all replicas have reached it.
+// one more. A level becomes required once all replicas are known to have reached it.
 type erasureLevels struct {
 	Reached  int64 `json:"reached"`  // by this replica
 	Required int64 `json:"required"` // all replicas that were assigned at the time have reached it
@@ -65,6 +65,9 @@ func (s *state) onErased(step ErasureStep, e Erasure) error {
 	next, level := s.cleaner.erasures, e.Number
 	if step == ErasureCommit {
 		level++
+		if s.id.Leads() { // the leader commits last, and a new copy of its log gets the required level
+			next.Required = max(next.Required, level)
+		}
 	}
 	next.Reached = max(next.Reached, level)
 	return s.storeErasures(next)
