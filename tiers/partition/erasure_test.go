@@ -238,14 +238,14 @@ func TestReassignedReplicaCopiesTheLogAgain(t *testing.T) {
 
 func TestReplicaReturnsDuringAnErasure(t *testing.T) {
 	for _, step := range []ErasureStep{ErasurePrepare, ErasureCommit, ErasureFinish} {
-		for _, leader := range []tiers.NodeID{1, 2} {
-			r := newReplicatedTable(t, false, false)
+		for i := range 4 {
+			r, leader, applied := newReplicatedTable(t, false, false), tiers.NodeID(1+i&1), i&2 > 0
 			r.write("a=1 b=1")
 			r.unassigned = 3
 			r.failOver(1, 0)
 			r.write("a |")
 			r.compact(1)
-			r.interruptErasure(2, step, false)
+			r.interruptErasure(2, step, applied)
 			r.failOver(leader, 0)
 			r.assignAgain()
 			r.failOver(1, 0)
