@@ -282,7 +282,7 @@ func (r cleanDone) on(s *state) {
 			return
 		}
 		cl.retry = backoff{at: cl.probationEnd(s)}
-		s.log.Info("compaction postponed because the policy would drop live values during its trial period (strandline.compaction.policy.probation.ms)", "would_drop", r.result.PolicyDropped, "until", cl.retry.at)
+		s.log.Info("compaction postponed until the trial period of the policy ends, because the policy would drop the current values of keys (strandline.compaction.policy.probation.ms)", "would_drop", r.result.PolicyDropped, "until", cl.retry.at)
 	default:
 		cl.retry = backoff{}
 		s.log.Debug("compaction finished", "end_offset", r.result.End, "segments", r.result.Replaced, "bytes_before", r.result.BytesBefore, "bytes_after", r.result.BytesAfter)
