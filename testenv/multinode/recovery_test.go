@@ -106,7 +106,7 @@ func TestSingleNodeMovesToPostgres(t *testing.T) {
 	r.must(err)
 	r.stop(1)
 	_, err = r.run("control", "import", stale, "--control", r.pg.URL("first"))
-	r.rejected(err, "export again")
+	r.rejected(err, "run `strandline control export` again")
 	r.cli("control", "export", current, "--data-dir", dir)
 	r.cli("control", "import", current, "--control", r.pg.URL("first"))
 	r.rejected(r.tryStart(1), "start the node with --control")
