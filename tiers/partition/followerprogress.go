@@ -10,9 +10,10 @@ import (
 // followerProgress is a follower's position, as validated by its last fetch.
 type followerProgress struct {
 	Member
-	next tiers.Offset // the follower's log end offset
-	end  tiers.Offset // the leader's log end offset at that time
-	at   time.Time
+	next    tiers.Offset // the follower's log end offset
+	end     tiers.Offset // the leader's log end offset at that time
+	at      time.Time
+	erasure int64 // Position.Erasure
 }
 
 // progressTracker passes the latest progress of each follower to the loop. An update never
@@ -34,7 +35,7 @@ func (w *progressTracker) update(s followerProgress) {
 	was, known := w.last[s.Node]
 	w.last[s.Node] = s
 	w.mu.Unlock()
-	if known && was.Member == s.Member && was.next == s.next {
+	if known && was.Member == s.Member && was.next == s.next && was.erasure == s.erasure {
 		return
 	}
 	select {

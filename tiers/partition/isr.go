@@ -30,8 +30,9 @@ func (*isrMaintainer) jobBudget() int { return 1 }
 
 // followerFetch is the last fetch of a replica.
 type followerFetch struct {
-	at  time.Time
-	end tiers.Offset // the leader's log end offset at that time
+	at      time.Time
+	end     tiers.Offset // the leader's log end offset at that time
+	erasure int64        // Position.Erasure
 }
 
 // begin starts a leader epoch, in which the followers' progress is not known yet.
@@ -60,7 +61,7 @@ func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
 		p.CaughtUp = last.at
 	}
 	p.Known, p.Next, p.Life = true, r.next, r.Epoch
-	*last = followerFetch{r.at, r.end}
+	*last = followerFetch{r.at, r.end, r.erasure}
 }
 
 // known reports whether every in-sync replica has fetched in this epoch, and so has the log's
@@ -111,9 +112,12 @@ func (im *isrMaintainer) plan(s *state) {
 	im.collectProgress(s) // caught-up followers report without waking the loop
 	f := plan.InSyncFacts{Others: im.others, Committed: s.id.replicated(s.view.HighWatermark), Began: im.began, LogEnd: s.id.replicated(s.view.LogEnd), Lag: im.lag}
 	want, change := []Member{{Node: s.id.Node}}, false
+	leaving := s.disabler.nextToCopy(s, func(i int) bool { return f.Synced(im.others[i], s.plannedAt) })
 	for i := range im.others {
 		o := &im.others[i]
-		synced := f.Synced(*o, s.plannedAt)
+		// A follower that missed an erasure may have discarded its log since its last valid fetch.
+		discards := !o.InSync && im.lastFetch[i].erasure < s.cleaner.erasures.Required && !s.sealed()
+		synced := f.Synced(*o, s.plannedAt) && i != leaving && !discards
 		change = change || synced != o.InSync || o.Joining
 		o.Joining = o.Joining || synced && !o.InSync
 		if synced {

@@ -192,7 +192,7 @@ func (rd *remoteDeleter) adoptMarked(s *state, row tiers.RemoteSegment, before *
 func (rd *remoteDeleter) findObsolete(s *state) {
 	v := s.view
 	key := obsoleteKey{v.index, v.LogStart, s.uploader.currentBase(), s.local.Truncations(), 0, !s.indexIncomplete(), s.config.Retention.LegalHold}
-	if s.disabler.active(s) {
+	if s.disabler.active(s) && !s.disabler.waitsForFollowers(s) {
 		key.verified = len(s.disabler.verified)
 	}
 	if key == rd.seen {
@@ -203,7 +203,7 @@ func (rd *remoteDeleter) findObsolete(s *state) {
 		s.metrics.diverged(&s.wal.diverged, len(s.bucketTiers().Diverged()))
 	}
 	facts := plan.TotalFacts{Lineage: v.authority.lineage, Floor: v.authority.start, Copying: key.copying, Switched: v.authority.sealed}
-	why := map[tiers.SegmentID]string{}
+	why, listed := map[tiers.SegmentID]string{}, len(rd.list)
 	for row := range v.index.All() {
 		switch {
 		case facts.Gone(row):
@@ -214,6 +214,10 @@ func (rd *remoteDeleter) findObsolete(s *state) {
 			continue
 		}
 		rd.put(obsoleteSegment{seg: row, reason: why[row.ID], derived: true, expired: rd.graceStart(s, why[row.ID])})
+	}
+	if key.verified > 0 && s.disabler.rewritten {
+		// A new leader reads from the bucket up to the last rewrite, so deletion starts at the end.
+		slices.Reverse(rd.list[listed:])
 	}
 	if key.known && s.id.Seal.Phase == seal.Phase2 && !key.held {
 		for _, row := range s.bucketTiers().Discarded() {

@@ -15,6 +15,7 @@ const recheckAfter = 10 * time.Minute
 // remoteDisabler implements remote.log.delete.on.disable (KIP-950). After retention has moved
 // the log start to the local log start, it verifies each remaining remote segment against the
 // disk. remoteDeleter deletes only verified segments; a mismatch is logged and the copy is kept.
+// A compacted partition also waits for its followers (remotedisablereplicas.go).
 type remoteDisabler struct {
 	noActivity
 	busy       bool
@@ -23,11 +24,21 @@ type remoteDisabler struct {
 	mismatched map[tiers.SegmentID]time.Time // when to verify the segment again
 	seen       *remoteindex.Index            // the last index that was checked completely
 	recheckAt  time.Time                     // the earliest time in mismatched
+
+	rewritten   bool      // followers depend on a rewritten segment
+	allVerified bool      // every segment of seen is verified
+	raiseAt     time.Time // when to raise the erasure level; zero if that is not due
+	level       int64     // the erasure level of a follower that has copied the log; 0 until raised
 }
 
 func (*remoteDisabler) jobBudget() int { return 1 }
 
-func (di *remoteDisabler) nextDeadline(s *state) time.Time { return s.retryDeadline(di.recheckAt) }
+func (di *remoteDisabler) nextDeadline(s *state) time.Time {
+	if !di.raiseAt.IsZero() {
+		return di.raiseAt
+	}
+	return s.retryDeadline(di.recheckAt)
+}
 
 // active reports whether the partition's remote data is to be deleted.
 func (*remoteDisabler) active(s *state) bool {
@@ -40,14 +51,17 @@ func (di *remoteDisabler) plan(s *state) {
 	switch {
 	case !di.active(s):
 		// Local segments may be evicted before the next attempt.
-		*di = remoteDisabler{busy: di.busy, generation: di.generation + 1}
+		*di = remoteDisabler{busy: di.busy, generation: di.generation + 1, level: di.level}
 		return
 	case di.busy || s.uploader.current != nil || v.LogStart < v.LocalLogStart:
+		return
+	case !s.id.alone() && (s.cleaner.committing != nil || s.cleaner.unresolved): // the index may lack a rewrite
 		return
 	case di.seen == v.index && (di.recheckAt.IsZero() || s.plannedAt.Before(di.recheckAt)):
 		return
 	}
-	di.recheckAt = time.Time{}
+	di.recheckAt, di.raiseAt = time.Time{}, time.Time{}
+	di.rewritten, di.allVerified = s.followersNeedBucket(), false
 	for row := range v.index.All() {
 		if row.State != tiers.CopyFinished || row.End <= v.LogStart || di.verified[row.ID] {
 			continue
@@ -62,7 +76,10 @@ func (di *remoteDisabler) plan(s *state) {
 		s.todo = append(s.todo, verifyLocalJob{s.tokens(), di.generation, s.id.Name, row, v, s.local.Segments()})
 		return
 	}
-	di.seen = v.index
+	di.seen, di.allVerified = v.index, di.recheckAt.IsZero()
+	if di.rewritten && di.allVerified && di.level == 0 {
+		di.raiseAt = s.plannedAt
+	}
 }
 
 // verifyLocalJob compares a remote segment with the local log.

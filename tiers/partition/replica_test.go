@@ -168,7 +168,7 @@ func (d *driven) fetchedBy(n tiers.NodeID, at Position, size int) (ReadResult, e
 	res, proven, err := d.serveReplica(req)
 	if proven {
 		d.step(func(s *state) {
-			s.isr.applyProgress(s, followerProgress{req.Member, req.From, d.id.replicated(res.View.LogEnd), s.now()})
+			s.isr.applyProgress(s, followerProgress{req.Member, req.From, d.id.replicated(res.View.LogEnd), s.now(), req.Erasure})
 		})
 	}
 	return res, err

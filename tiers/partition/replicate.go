@@ -30,7 +30,7 @@ type ReplicaRequest struct {
 func (o *Owner) ReadReplica(r ReplicaRequest) (ReadResult, error) {
 	res, proven, err := o.serveReplica(r)
 	if proven {
-		o.progress.update(followerProgress{r.Member, r.From, o.id.replicated(res.View.LogEnd), o.deps.Now()})
+		o.progress.update(followerProgress{r.Member, r.From, o.id.replicated(res.View.LogEnd), o.deps.Now(), r.Erasure})
 	}
 	return res, err
 }
