@@ -1,12 +1,3 @@
-// Package seal holds the rules for switching a partition from a classic log to an object-first
-// log, and for rebuilding a replica of an object-first partition.
-//
-// The seal is the first offset of the object-first log. Records below it were appended by a leader
-// to its local log. Records at or above it are committed through the write-ahead log (WAL) in the
-// bucket and all carry one leader epoch, the object-first epoch.
-//
-// The package is pure: it performs no I/O and reads no clock. Labels such as SEAL-G1 name the
-// rules in docs/SPECIFICATION.md.
 package seal
 
 import (
@@ -86,7 +77,7 @@ func (s State) Valid(leaderEpoch tiers.LeaderEpoch) error {
 	case s.Phase > Native:
 		return fmt.Errorf("the state of the switch to object-first storage has the unknown value %s", s.Phase)
 	case !s.Sealed() && (s.Offset != 0 || s.Epoch != 0 || len(s.Lineage)+len(s.Lost) > 0):
-		return fmt.Errorf("the partition has not switched to object-first storage (phase %s), but has the results of a switch (at offset %d in leader epoch %d)", s.Phase, s.Offset, s.Epoch)
+		return fmt.Errorf("the partition has not switched to object-first storage (phase %s), but its metadata records a switch at offset %d in leader epoch %d", s.Phase, s.Offset, s.Epoch)
 	case s.Phase == Native && s.Offset != 0:
 		return fmt.Errorf("the partition was created with object-first storage, but records a switch to it at offset %d", s.Offset)
 	case s.Epoch > leaderEpoch:

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -247,7 +248,7 @@ func (w *sweeper) stopReason(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return tiers.E(tiers.TimedOut, "sweep orphaned objects in", w.bucket.String(), "the sweep was interrupted: %w", context.Cause(ctx))
 	case w.gc.guard.fenced.Load() != nil:
-		return tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", w.bucket.String(), "the sweep stopped because this node was fenced and no longer serves requests")
+		return tiers.Unlabeled(tiers.RemoteUnavailable, tiers.E(tiers.Other, "sweep orphaned objects in", w.bucket.String(), "the sweep stopped because this node was fenced and no longer serves requests"))
 	case len(w.errs) >= maxSweepErrors:
 		return tiers.E(tiers.RemoteUnavailable, "sweep orphaned objects in", w.bucket.String(), "the sweep stopped after %d errors", len(w.errs))
 	}
@@ -342,8 +343,9 @@ func (w *sweeper) expired(ctx context.Context, prefix string, key *regexp.Regexp
 
 // String returns a one-line summary of the report.
 func (r SweepReport) String() string {
-	parts := []string{fmt.Sprintf("%d orphaned objects (%d bytes) among %d objects of %d partitions, %d deleted; kept %d that are less than a day old, %d that predate the control plane and %d not written by Strandline",
-		r.Orphans.Count, r.Orphans.Bytes, r.Objects, r.Partitions, r.Deleted, r.Young, r.Unknown.Count, r.Foreign.Count)}
+	parts := []string{fmt.Sprintf("%s (%d bytes) among %s of %s, %d deleted; kept %d that %s less than a day old, %d that %s the control plane and %d not written by Strandline",
+		human.Count(r.Orphans.Count, "orphaned object"), r.Orphans.Bytes, human.Count(r.Objects, "object"), human.Count(r.Partitions, "partition"), r.Deleted,
+		r.Young, human.Plural(r.Young, "is", "are"), r.Unknown.Count, human.Plural(r.Unknown.Count, "predates", "predate"), r.Foreign.Count)}
 	if r.DryRun {
 		parts = append(parts, "dry run")
 	}

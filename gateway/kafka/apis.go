@@ -10,9 +10,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strandline-io/strandline/gateway/internal/access"
+	"github.com/strandline-io/strandline/tiers"
 )
 
-// api describes a served API key and its versions (T5).
+// api describes a served API key and its versions.
 type api struct {
 	key      int16
 	min, max int16
@@ -87,7 +88,7 @@ func apis() []api {
 		{14, 0, 5, (*Server).syncGroup, onGroup(access.Read)},
 		{15, 0, 6, (*Server).describeGroups, onGroup(access.Describe)},
 		{16, 0, 5, (*Server).listGroups, onGroup(access.Describe)},
-		{keySASLHandshake, 0, 1, (*Server).saslHandshake, exempt()}, // v0 is advertised for librdkafka (T2)
+		{keySASLHandshake, 0, 1, (*Server).saslHandshake, exempt()}, // v0 is advertised for librdkafka
 		{keyAPIVersions, 0, 5, (*Server).apiVersions, exempt()},
 		{19, 0, 7, (*Server).createTopics, onTopic(access.Create)},
 		{20, 0, 6, (*Server).deleteTopics, onTopic(access.Delete)},
@@ -167,7 +168,7 @@ func (s *Server) goPartition(g *errgroup.Group, topic string, index int32, code 
 // recoverPartition recovers and logs a panic outside the handler goroutine. It must be deferred.
 func (s *Server) recoverPartition(topic string, index int32, then func()) {
 	if r := recover(); r != nil {
-		s.log.Error("panic while serving a partition; please report this", "topic", topic, "partition", index, "panic", r, "stack", string(debug.Stack()))
+		s.log.Error("panic while serving a partition; please report this", "partition", tiers.TopicPartition{Topic: topic, Partition: index}.String(), "panic", r, "stack", string(debug.Stack()))
 		then()
 	}
 }

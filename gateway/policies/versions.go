@@ -38,7 +38,7 @@ func encodeVersion(digest string) []byte { return []byte("1 " + digest + "\n") }
 func decodeVersion(raw []byte) (digest string, err error) {
 	m := versionBody.FindSubmatch(raw)
 	if m == nil {
-		return "", fmt.Errorf("unexpected content %.80q; expected a policy version object of format 1", raw)
+		return "", fmt.Errorf("unexpected content %.80q; the object that maps a policy name and version to its module must hold the line \"1 sha256:DIGEST\"", raw)
 	}
 	return string(m[1]), nil
 }
@@ -61,7 +61,7 @@ func (c *Catalog) versionAt(ctx context.Context, b remote.Bucket, key, etag stri
 		return "", tiers.E(tiers.RemoteUnavailable, "read policy version", key, "%w", err)
 	case corrupt != nil:
 		if !errors.Is(corrupt, remote.ErrNotFound) {
-			c.o.Log.Warn("policy version object is corrupt; push the module again with --replace", "object", key, "err", corrupt)
+			c.o.Log.Warn("policy version object is corrupt; push the module again with --replace", "key", key, "err", corrupt)
 		}
 		return "", nil
 	}

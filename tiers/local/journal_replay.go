@@ -108,7 +108,7 @@ func (d *Disk) recoverJournal() error {
 		if clean, err := d.readCheckpoint(cleanFile); err != nil {
 			return err
 		} else if len(clean) > 0 {
-			return fmt.Errorf("commit journal %s exists although a clean shutdown removes it, and replaying it could overwrite newer records: move it away, or restore the backup into an empty directory", name)
+			return fmt.Errorf("commit journal %s exists although a clean shutdown removes it, and replaying it could overwrite newer records: move it away; if you restored a backup over this directory, restore it into an empty one instead", name)
 		}
 		if err := d.replayJournal(name); err != nil {
 			return fmt.Errorf("replay commit journal %s: %w; keep the file, which may hold the only copy of acknowledged records", name, err)
@@ -159,7 +159,7 @@ func (d *Disk) replaySegment(journal io.ReaderAt, name string, entries []journal
 	size := info.Size()
 	for _, e := range entries {
 		if e.position > size {
-			d.out.Error("acknowledged records are lost: neither the segment file nor the commit journal has them", "file", name, "from_byte", size, "to_byte", e.position)
+			d.out.Error("acknowledged records are lost: neither the segment file nor the commit journal has them", "file", name, "position", size, "end_position", e.position)
 			if !gaps {
 				break
 			}

@@ -56,12 +56,13 @@ type ErasureRequest struct {
 // their keys while its own cleaner may be using a key map.
 const mapBytesPerErased = 128
 
-var errLeftISR = errors.New("a replica left the ISR while compaction was removing deleted keys from all replicas")
+var errLeftISR = errors.New("compaction cannot remove expired tombstones or policy-dropped keys, because a replica left the ISR during the pass")
 
 // canErase reports whether this replica leads an untiered partition whose replicas are all in sync.
+// Each follower must have fetched, or an erasure would raise its level above one that it missed.
 func (s *state) canErase() bool {
 	n := len(s.id.Replicas)
-	return !s.tiered() && s.id.Leads() && s.isr.inSync() == n && (n == 1 || s.cleaner.deps.Erase != nil)
+	return !s.tiered() && s.id.Leads() && s.isr.inSync() == n && s.isr.known() && (n == 1 || s.cleaner.deps.Erase != nil)
 }
 
 // rankedErasureStart returns the offset that a pass must reach before it may erase. With a timestamp
@@ -176,7 +177,7 @@ func (p *cleanPass) callFollowers(ctx context.Context, step ErasureStep, e Erasu
 		g.Go(func() (err error) {
 			if results[i], err = o.deps.Cleaner.Erase(ctx, node, ErasureRequest{o.id.ID, o.id.Epoch, step, e}); err != nil {
 				return tiers.E(tiers.NotEnoughReplicas, "compact", o.place,
-					"deleted keys may remain until the pass is retried, because the request to follower %d failed: %w", node, cmp.Or(context.Cause(ctx), err))
+					"expired tombstones and policy-dropped keys may remain until the pass is retried, because follower %d failed to remove them: %w", node, cmp.Or(context.Cause(ctx), err))
 			}
 			return nil
 		})

@@ -209,6 +209,7 @@ func TestErasureIsDiscardedWithItsHistory(t *testing.T) {
 	r.elect(3)
 	r.write("c=1 |")
 	r.failOver(2, 0)
+	r.replicate() // node 3 missed the prepare step, so it copies the log before an erasure can run
 	r.compact(2)
 	r.wantOnDisks(0, 1)
 }
@@ -237,17 +238,18 @@ func TestReassignedReplicaCopiesTheLogAgain(t *testing.T) {
 
 func TestReplicaReturnsDuringAnErasure(t *testing.T) {
 	for _, step := range []ErasureStep{ErasurePrepare, ErasureCommit, ErasureFinish} {
-		for _, leader := range []tiers.NodeID{1, 2} {
-			r := newReplicatedTable(t, false, false)
+		for i := range 4 {
+			r, leader, applied := newReplicatedTable(t, false, false), tiers.NodeID(1+i&1), i&2 > 0
 			r.write("a=1 b=1")
 			r.unassigned = 3
 			r.failOver(1, 0)
 			r.write("a |")
 			r.compact(1)
-			r.interruptErasure(2, step, false)
+			r.interruptErasure(2, step, applied)
 			r.failOver(leader, 0)
 			r.assignAgain()
 			r.failOver(1, 0)
+			r.replicate() // node 3 leaves the ISR if only node 1 knows that it missed a step
 			r.compact(1)
 			r.wantOnDisks(1)
 		}
@@ -347,9 +349,11 @@ func TestFetchOlderThanAnErasureDiscardsNothing(t *testing.T) {
 	r.compact(1)
 	r.leader().step(func(s *state) { s.isr.others[1].InSync = false })
 	res, err := r.leader().fetchedBy(3, at, 1)
-	if err := r.take(3, reply{asked: at, err: err, b: res.Beyond}); tiers.KindOf(err) != tiers.StaleFence {
-		t.Fatalf("got %v for %+v", err, res.Beyond)
+	if err != nil || !r.leader().s.isr.others[1].Known {
+		t.Fatalf("the leader did not count the fetch: %v", err)
 	}
+	// The follower does not rely on the leader for this.
+	wantKind(t, r.take(3, reply{asked: at, b: res.View.beyond()}), tiers.StaleFence)
 	r.wantOnDisks(0)
 }
 

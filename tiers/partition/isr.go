@@ -30,9 +30,8 @@ func (*isrMaintainer) jobBudget() int { return 1 }
 
 // followerFetch is the last fetch of a replica.
 type followerFetch struct {
-	at      time.Time
-	end     tiers.Offset // the leader's log end offset at that time
-	erasure int64        // Position.Erasure
+	at  time.Time
+	end tiers.Offset // the leader's log end offset at that time
 }
 
 // begin starts a leader epoch, in which the followers' progress is not known yet.
@@ -54,6 +53,13 @@ func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
 		return
 	}
 	p, last := &im.others[i], &im.lastFetch[i]
+	if r.revoked() { // the follower leaves the ISR without waiting for the lag limit
+		if p.Known || !p.CaughtUp.IsZero() {
+			s.log.Warn("follower must discard its log and copy the leader's before it can be in sync, because it may hold records that compaction removed", "follower", r.Node)
+		}
+		p.Known, p.CaughtUp, *last = false, time.Time{}, followerFetch{}
+		return
+	}
 	switch { // as in Kafka, reaching the log end as of the previous fetch counts as caught up
 	case r.next >= r.end:
 		p.CaughtUp = r.at
@@ -61,7 +67,7 @@ func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
 		p.CaughtUp = last.at
 	}
 	p.Known, p.Next, p.Life = true, r.next, r.Epoch
-	*last = followerFetch{r.at, r.end, r.erasure}
+	*last = followerFetch{r.at, r.end}
 }
 
 // known reports whether every in-sync replica has fetched in this epoch, and so has the log's
@@ -112,12 +118,9 @@ func (im *isrMaintainer) plan(s *state) {
 	im.collectProgress(s) // caught-up followers report without waking the loop
 	f := plan.InSyncFacts{Others: im.others, Committed: s.id.replicated(s.view.HighWatermark), Began: im.began, LogEnd: s.id.replicated(s.view.LogEnd), Lag: im.lag}
 	want, change := []Member{{Node: s.id.Node}}, false
-	leaving := s.disabler.nextToCopy(s, func(i int) bool { return f.Synced(im.others[i], s.plannedAt) })
 	for i := range im.others {
 		o := &im.others[i]
-		// A follower that missed an erasure may have discarded its log since its last valid fetch.
-		discards := !o.InSync && im.lastFetch[i].erasure < s.cleaner.erasures.Required && !s.sealed()
-		synced := f.Synced(*o, s.plannedAt) && i != leaving && !discards
+		synced := f.Synced(*o, s.plannedAt)
 		change = change || synced != o.InSync || o.Joining
 		o.Joining = o.Joining || synced && !o.InSync
 		if synced {
@@ -134,6 +137,9 @@ func (im *isrMaintainer) plan(s *state) {
 func (im *isrMaintainer) nextDeadline(s *state) time.Time {
 	if len(im.others) == 0 || im.busy {
 		return time.Time{}
+	}
+	if !im.retry.due(s.plannedAt) {
+		return im.retry.at
 	}
 	next := im.retry.at
 	for _, o := range im.others {

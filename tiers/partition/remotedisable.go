@@ -27,15 +27,16 @@ type remoteDisabler struct {
 
 	rewritten   bool      // followers depend on a rewritten segment
 	allVerified bool      // every segment of seen is verified
-	raiseAt     time.Time // when to raise the erasure level; zero if that is not due
 	level       int64     // the erasure level of a follower that has copied the log; 0 until raised
+	retryAt     time.Time // when to store the level again after a failure
+	obstacle    string    // the last result of copyObstacle, which has been logged
 }
 
 func (*remoteDisabler) jobBudget() int { return 1 }
 
 func (di *remoteDisabler) nextDeadline(s *state) time.Time {
-	if !di.raiseAt.IsZero() {
-		return di.raiseAt
+	if di.copyDue(s) {
+		return overdueIfZero(di.retryAt)
 	}
 	return s.retryDeadline(di.recheckAt)
 }
@@ -45,8 +46,13 @@ func (*remoteDisabler) active(s *state) bool {
 	return s.bucket && !s.config.Remote && s.config.Retention.ForgetRemote && !s.config.Retention.LegalHold && !s.indexIncomplete()
 }
 
-// plan starts to verify the next unverified segment.
 func (di *remoteDisabler) plan(s *state) {
+	di.verifyNext(s)
+	di.logObstacle(s)
+}
+
+// verifyNext starts to verify the next unverified segment.
+func (di *remoteDisabler) verifyNext(s *state) {
 	v := s.view
 	switch {
 	case !di.active(s):
@@ -60,8 +66,8 @@ func (di *remoteDisabler) plan(s *state) {
 	case di.seen == v.index && (di.recheckAt.IsZero() || s.plannedAt.Before(di.recheckAt)):
 		return
 	}
-	di.recheckAt, di.raiseAt = time.Time{}, time.Time{}
-	di.rewritten, di.allVerified = s.followersNeedBucket(), false
+	di.recheckAt = time.Time{}
+	di.rewritten, di.allVerified = s.followersNeedBucket(v.LogStart), false
 	for row := range v.index.All() {
 		if row.State != tiers.CopyFinished || row.End <= v.LogStart || di.verified[row.ID] {
 			continue
@@ -77,9 +83,6 @@ func (di *remoteDisabler) plan(s *state) {
 		return
 	}
 	di.seen, di.allVerified = v.index, di.recheckAt.IsZero()
-	if di.rewritten && di.allVerified && di.level == 0 {
-		di.raiseAt = s.plannedAt
-	}
 }
 
 // verifyLocalJob compares a remote segment with the local log.

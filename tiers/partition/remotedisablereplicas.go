@@ -5,31 +5,40 @@ package partition
 // deletes the remote segments, every follower therefore copies the leader's log again (CMP-K10):
 //
 //  1. The leader verifies its local log against all remote segments.
-//  2. It raises its required erasure level. A follower below that level discards its log as soon as
-//     it fetches from outside the ISR (erasurestep.go), even if it is assigned only later.
-//  3. It removes one such follower at a time from the ISR, and waits until the follower rejoins.
+//  2. Once all replicas are in sync, it raises its required erasure level.
+//  3. It revokes the progress of one follower at a time. Like a follower that missed an erasure
+//     (erasurestep.go), that follower leaves the ISR, discards its log, copies and rejoins.
 //
-// A new leader starts again with a higher level.
+// A follower that is outside the ISR, or is assigned only later, is checked against the level in
+// the usual way. A new leader starts again with a higher level.
 
 import (
 	"slices"
 	"time"
 
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/plan"
 )
 
 // followersNeedBucket reports whether the log has a rewritten remote segment that other replicas
 // may depend on.
-func (s *state) followersNeedBucket() bool {
+func (s *state) followersNeedBucket(logStart tiers.Offset) bool {
 	if s.id.alone() {
 		return false
 	}
 	for row := range s.index.All() {
-		if row.Generation > 0 && row.State == tiers.CopyFinished && row.End > s.view.LogStart {
+		if row.Generation > 0 && row.State == tiers.CopyFinished && row.End > logStart {
 			return true
 		}
 	}
 	return false
+}
+
+// recopying reports whether the required level may be one that the followers reach in turn. ISR
+// members below it then stay in sync, also in a new leader epoch, because the bucket still has the
+// rewritten segments.
+func (s *state) recopying(logStart tiers.Offset) bool {
+	return !s.config.Remote && s.cleaner.erasures.Required > 0 && s.followersNeedBucket(logStart)
 }
 
 // configure resets the level when remote storage is enabled, because followers then evict again.
@@ -39,54 +48,69 @@ func (di *remoteDisabler) configure(s *state, _ Config) {
 	}
 }
 
-// tick raises the required erasure level once the local log is verified.
+// tick makes the next follower copy the log.
 func (di *remoteDisabler) tick(s *state, now time.Time) {
-	if di.raiseAt.IsZero() || now.Before(di.raiseAt) {
+	if !di.copyDue(s) || now.Before(di.retryAt) {
 		return
 	}
-	// The level must exceed all earlier ones. A follower can be one step ahead of this replica, or
-	// have a level from an earlier epoch that this replica never received.
-	next := s.cleaner.erasures
-	level := max(next.Reached+2, int64(s.id.Epoch)<<32)
-	next.erasureLevels = erasureLevels{Reached: level, Required: level}
-	if s.storeErasures(next) != nil { // the error is already logged
-		di.raiseAt = now.Add(maxDelay)
-		return
+	if di.level == 0 {
+		// The level must exceed all earlier ones. A follower can be one step ahead of this replica, or
+		// have a level from an earlier epoch that this replica never received.
+		next := s.cleaner.erasures
+		level := max(next.Reached+2, int64(s.id.Epoch)<<32)
+		next.erasureLevels = erasureLevels{Reached: level, Required: level}
+		if s.storeErasures(next) != nil { // the error is already logged
+			di.retryAt = now.Add(maxDelay)
+			return
+		}
+		di.level = level
 	}
-	di.level, di.raiseAt = level, time.Time{}
-	switch n := len(s.id.Replicas); {
-	case n == 1:
-	case n <= s.id.minInSync(s.config):
-		s.log.Warn("keeping the remote segments of a compacted partition although remote storage is disabled: each follower must first leave the ISR to copy the leader's log; lower min.insync.replicas or add a replica")
-	default:
-		s.log.Info("followers will copy the compacted log again, one at a time, before its remote segments are deleted")
+	if i := di.nextToCopy(s); i >= 0 {
+		s.isr.progress.revoke(Member{s.isr.others[i].Node, s.isr.others[i].Life}, di.level)
+		s.isr.collectProgress(s)
 	}
 }
 
-// copying reports whether followers may copy the leader's log in place of the remote segments.
-func (di *remoteDisabler) copying(s *state) bool {
-	return di.active(s) && di.rewritten && di.allVerified && di.level > 0
+// nextToCopy returns the index of the first follower that has not copied the log, or -1.
+func (di *remoteDisabler) nextToCopy(s *state) int {
+	return slices.IndexFunc(s.isr.others, func(o plan.Replica) bool { return di.level == 0 || !s.isr.progress.reached(o.Node, di.level) })
+}
+
+// replaceable reports whether a copy of the local log can replace the rewritten remote segments.
+func (di *remoteDisabler) replaceable(s *state) bool {
+	return di.active(s) && di.rewritten && di.allVerified
+}
+
+// copied reports whether all followers have copied the log since the level was raised.
+func (di *remoteDisabler) copied(s *state) bool { return di.level > 0 && di.nextToCopy(s) < 0 }
+
+// copyDue reports whether tick has work to do.
+func (di *remoteDisabler) copyDue(s *state) bool {
+	stable := s.isr.known() && !s.isr.busy && s.isr.retry.failures == 0
+	return di.replaceable(s) && stable && !di.copied(s) && di.copyObstacle(s) == ""
+}
+
+// copyObstacle returns why the leader can neither take a follower out of the ISR nor delete the
+// remote segments, or "".
+func (di *remoteDisabler) copyObstacle(s *state) string {
+	switch n := len(s.id.Replicas); {
+	case !di.replaceable(s) || n == 1:
+	case n <= s.id.minInSync(s.config) && !di.copied(s):
+		return "each follower must first leave the ISR to copy the leader's log; lower min.insync.replicas or add a replica"
+	case s.isr.inSync() < n:
+		return "waiting until all replicas are in sync"
+	}
+	return ""
+}
+
+func (di *remoteDisabler) logObstacle(s *state) {
+	was := di.obstacle
+	if di.obstacle = di.copyObstacle(s); di.obstacle != "" && di.obstacle != was {
+		s.log.Warn("keeping the remote segments of a compacted partition although remote storage is disabled", "reason", di.obstacle)
+	}
 }
 
 // waitsForFollowers reports whether verified remote segments must still be kept.
 func (di *remoteDisabler) waitsForFollowers(s *state) bool {
-	if !di.rewritten {
-		return false
-	}
-	return !di.copying(s) || s.isr.inSync() < len(s.id.Replicas) ||
-		slices.ContainsFunc(s.isr.lastFetch, func(f followerFetch) bool { return f.erasure < di.level })
-}
-
-// nextToCopy returns the index of the follower that must leave the ISR to copy the log, or -1. All
-// other replicas must be in sync, and enough of them to accept writes.
-func (di *remoteDisabler) nextToCopy(s *state, synced func(i int) bool) int {
-	if !di.copying(s) || !s.isr.known() || len(s.id.Replicas) <= s.id.minInSync(s.config) {
-		return -1
-	}
-	for i, o := range s.isr.others {
-		if !o.InSync || !synced(i) {
-			return -1
-		}
-	}
-	return slices.IndexFunc(s.isr.lastFetch, func(f followerFetch) bool { return f.erasure < di.level })
+	return di.rewritten && (!di.replaceable(s) || !di.copied(s) || di.copyObstacle(s) != "")
 }

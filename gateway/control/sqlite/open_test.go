@@ -105,8 +105,8 @@ func TestOpenRejects(t *testing.T) {
 			}
 		})
 	}
-	if _, err := Open(mem.New(), "/no/folder/control.db", Options{}); tiers.KindOf(err) != tiers.StorageFailed {
-		t.Fatalf("without a folder: %v", err)
+	if _, err := Open(mem.New(), "/no/directory/control.db", Options{}); tiers.KindOf(err) != tiers.StorageFailed {
+		t.Fatalf("without a directory: %v", err)
 	}
 }
 
@@ -275,29 +275,23 @@ func TestSQLiteVersion(t *testing.T) {
 		}
 	}
 	if err := set(d, "PRAGMA journal_mode = WAL", "delete"); err == nil {
-		t.Error("an answer that was not wanted passed")
+		t.Error("an unexpected result was accepted")
 	}
 }
 
-// TestGoldenSchema holds the tables and their description together.
+// TestGoldenSchema checks that the documented table definitions are current.
 func TestGoldenSchema(t *testing.T) {
 	d := connect(t, mem.New())
 	text, err := d.text("SELECT group_concat(sql, char(59) || char(10) ORDER BY rowid) FROM sqlite_schema WHERE sql IS NOT NULL")
 	if err != nil {
 		t.Fatal(err)
 	}
-	tables := strings.Split(text, ";\n")
-	page, err := os.ReadFile("../../../docs/format/control-plane.md")
+	page, err := os.ReadFile("../../../docs/format/control-plane.sql")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(tables) != 16 {
-		t.Errorf("%d tables and indexes", len(tables))
-	}
-	for _, sql := range tables {
-		if !strings.Contains(string(page), sql+";\n") {
-			t.Errorf("docs/format/control-plane.md does not show\n%s;", sql)
-		}
+	if want := text + ";\n"; string(page) != want {
+		t.Errorf("docs/format/control-plane.sql must be\n%s", want)
 	}
 }
 

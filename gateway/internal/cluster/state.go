@@ -1,18 +1,3 @@
-// Package cluster makes a node a member of a cluster that shares a control database and a bucket.
-//
-// The database decides everything; there is no consensus protocol. One record ([State]) holds the
-// nodes' leases and names the controller, and it is changed only by compare-and-swap. Elections are
-// pure functions that any node may apply in a transaction. The controller applies them periodically,
-// and it alone writes the journal and cleans up the bucket.
-//
-// Invariants:
-//
-//   - A node stops acknowledging before its lease expires in the database, and resumes only after
-//     it has applied the elections that happened meanwhile.
-//   - Every change of a partition's leader or replicas, and every change of its in-sync replicas
-//     that the leader did not request, begins a leader epoch.
-//   - Topic changes take effect once they are in the bucket. Elections do not wait for the bucket.
-//   - After a restart of the database, no transaction runs until it is verified to have lost nothing.
 package cluster
 
 import (
@@ -101,7 +86,7 @@ func decodeState(r control.ClusterRecord) (*State, error) {
 		return s, nil
 	}
 	if err := json.Unmarshal(r.Body, s); err != nil {
-		return nil, tiers.E(tiers.StorageFailed, "read cluster record", "", "%w", err)
+		return nil, tiers.E(tiers.StorageFailed, "read cluster state from the control database", "", "%w", err)
 	}
 	if s.Format > stateVersion {
 		return nil, tiers.E(tiers.UnsupportedVersion, "read cluster record", "", "format %d was written by a newer release: upgrade Strandline", s.Format)

@@ -9,8 +9,8 @@ import (
 	"github.com/strandline-io/strandline/plugins"
 )
 
-// TestWhatCheckSees checks that Check detects and explains each kind of fault.
-func TestWhatCheckSees(t *testing.T) {
+// TestCheckDetectsFaults checks that Check detects and explains each kind of fault.
+func TestCheckDetectsFaults(t *testing.T) {
 	h := openHost(t)
 	module := build(t, create(t, "go", "careless", filepath.Join("testdata", "careless")))
 	const two = "segments: [{age: 9d}, {age: 1d}]\n"
@@ -50,7 +50,7 @@ func TestCasesThatMakeNoSense(t *testing.T) {
 		"segments: [{}]\nerror: E_TRAP\nexpect: {}":   "both an error and decisions",
 		"records: [{}]\nenvelope: {}":                 "only to test cases with segments",
 		"segments: [{where: cloud}]":                  `"cloud" in the where field: use disk, bucket, both or active`,
-		"segments: [{with: [lost]}]":                  `"lost" in the with field: use held`,
+		"segments: [{with: [lost]}]":                  `"lost" in the test case's with field: use held`,
 		"segments: [{age: old}]":                      "write it like 500ms",
 		"segments: [{age: 106752d}]":                  "exceeds the longest",
 		"segments: [{size: big}]":                     "not a number of bytes",
