@@ -252,9 +252,9 @@ func (v *View) beyond() *Beyond {
 }
 
 // Restart moves a follower into the leader's offset range. A follower that is ahead truncates to
-// the leader's end (T7). One that is behind restarts after the remote segment preceding the
-// leader's local log (KIP-405), or at the log start if the leader has everything locally. Nothing
-// is truncated until the new position is known.
+// the leader's end (T7). One that is behind or missed an erasure restarts after the remote segment
+// preceding the leader's local log (KIP-405), or at the log start if the leader has everything
+// locally. Nothing is truncated until the new position is known.
 func (o *Owner) Restart(ctx context.Context, sent Position, b Beyond) (Position, error) {
 	start, err := o.startFor(ctx, sent, b)
 	if err != nil {
@@ -272,7 +272,7 @@ func (o *Owner) Restart(ctx context.Context, sent Position, b Beyond) (Position,
 
 // startFor returns the initial state of the log after a reset.
 func (o *Owner) startFor(ctx context.Context, sent Position, b Beyond) (local.Start, error) {
-	if !o.id.Seal.Sealed() && b.Epoch != tiers.NoEpoch && sent.Next < b.LocalLogStart {
+	if !o.id.Seal.Sealed() && b.Epoch != tiers.NoEpoch && (sent.Next < b.LocalLogStart || sent.Erasure < b.Erasure) {
 		return o.startAfterRemote(ctx, b)
 	}
 	return local.Start{LogStart: b.LogStart, At: b.LogStart, Producers: b.Producers}, nil
@@ -303,12 +303,13 @@ func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, er
 	if err != nil {
 		return later("read the metadata object of segment [%d,%d): %w", seg.Base, seg.End, err)
 	}
-	v := o.View() // this node may have the last copy of records that the bucket has lost
-	if at, ok := v.onlyCopy(x, meta.Lineage, b.LogStart); ok {
+	v := o.View()                         // this node may have the last copy of records that the bucket has lost
+	end := min(v.LogEnd, b.LocalLogStart) // the leader's disk has the later offsets
+	if at, ok := v.onlyCopy(x, meta.Lineage, b.LogStart, end); ok {
 		return later("the local log has offset %d, which the leader and the bucket have lost: run `strandline verify` on the leader", at)
 	}
 	truth := v.authority.whole()
-	if err := verifyCopies(ctx, o.deps.Cache, x, max(v.LocalLogStart, b.LogStart), v.LogEnd, truth); err != nil {
+	if err := verifyCopies(ctx, o.deps.Cache, x, max(v.LocalLogStart, b.LogStart), end, truth); err != nil {
 		return later("the local log is kept because verifying its remote copies failed: %w", err)
 	}
 	return localStart(plan.ResumeInEpoch(seg, meta.Lineage, b.LogStart, b.Epoch, b.EpochEnd), seg, meta), nil

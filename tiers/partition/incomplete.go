@@ -104,8 +104,9 @@ func (s *state) skipLost(to tiers.Offset) error {
 	return s.local.Sync()
 }
 
-// onlyCopy returns an offset of a follower's log that the leader has evicted without a remote copy.
-func (v *View) onlyCopy(x *remoteindex.Index, leader tiers.Lineage, logStart tiers.Offset) (tiers.Offset, bool) {
-	at := x.Coverage(remoteindex.Truth{Lineage: leader, Start: max(v.LocalLogStart, logStart), Bound: v.LogEnd})
-	return at, at < v.LogEnd && leader.EpochFor(at) == v.localLineage.EpochFor(at)
+// onlyCopy returns an offset of a follower's log, below end, that the leader has evicted without a
+// remote copy.
+func (v *View) onlyCopy(x *remoteindex.Index, leader tiers.Lineage, logStart, end tiers.Offset) (tiers.Offset, bool) {
+	at := x.Coverage(remoteindex.Truth{Lineage: leader, Start: max(v.LocalLogStart, logStart), Bound: end})
+	return at, at < end && leader.EpochFor(at) == v.localLineage.EpochFor(at)
 }
