@@ -122,7 +122,7 @@ func TestLeaderWaitsBeforeItRetriesAnISRChange(t *testing.T) {
 	r := newReplicatedTable(t, false, false)
 	r.write("a=1")
 	leader := r.leader()
-	leader.progress.revoke(Member{3, leader.life(3)})
+	leader.progress.revoke(Member{3, leader.life(3)}, 1)
 	leader.step(func(*state) {})
 	r.first.rows.failNext("set-in-sync", 1, false, errUnreachable)
 	leader.run("insync.change")

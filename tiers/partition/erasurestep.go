@@ -20,7 +20,8 @@ type erasureState struct {
 // erasureLevels detect a replica that missed a step, because it was unassigned at the time or was
 // restored from an older copy. Such a replica may hold deleted keys, and must copy the log again.
 // The level after the prepare step is the erasure's number, and the level after the commit step is
-// one more. A level becomes required once all replicas are known to have reached it.
+// one more. A level becomes required once all replicas are known to have reached it, except in
+// remotedisablereplicas.go.
 type erasureLevels struct {
 	Reached  int64 `json:"reached"`  // by this replica
 	Required int64 `json:"required"` // all replicas that were assigned at the time have reached it
@@ -93,7 +94,25 @@ func (s *state) pendingErasure() *Erasure {
 // A follower whose progress has counted is not checked again until it restarts or the leader epoch
 // ends: it takes part in every later erasure, and the leader may be adding it to the ISR.
 func (o *Owner) missedErasure(v *View, r ReplicaRequest) bool {
-	return r.Erasure < v.erasures.Required && !o.id.Seal.Sealed() && !o.progress.counted(r.Member)
+	if r.Erasure >= v.erasures.Required || o.id.Seal.Sealed() {
+		return false
+	}
+	last, ok := o.progress.latest(r.Node)
+	counted := ok && last.Member == r.Member
+	awaitsTurn := v.recopying && slices.Contains(v.electable, r.Node) // remoteDisabler revokes its progress
+	return last.revoked() || !counted && !awaitsTurn
+}
+
+// mayDiscard reports whether a follower whose progress is revoked may discard its log now. It keeps
+// the log for as long as it can be elected. Followers take turns if the leader would otherwise be
+// left with the only copy of acknowledged records.
+func (o *Owner) mayDiscard(r ReplicaRequest) bool {
+	v := o.View() // an earlier View may predate the follower's return to the ISR
+	if slices.Contains(v.electable, r.Node) {
+		return false
+	}
+	resets := r.From < v.LocalLogStart // the follower cannot continue its log in any case
+	return resets || o.progress.claimDiscard(r.Node, v.InSync > 1, o.deps.Now(), cmp.Or(o.deps.ReplicaLag, replicaLag))
 }
 
 // Erase runs a step of the leader's erasure on this follower. ErasureQuery returns the stored

@@ -53,7 +53,10 @@ func (im *isrMaintainer) applyProgress(s *state, r followerProgress) {
 		return
 	}
 	p, last := &im.others[i], &im.lastFetch[i]
-	if r.next == tiers.NoOffset { // the follower leaves the ISR without waiting for the lag limit
+	if r.revoked() { // the follower leaves the ISR without waiting for the lag limit
+		if p.Known || !p.CaughtUp.IsZero() {
+			s.log.Warn("follower must discard its log and copy the leader's before it can be in sync, because it may hold records that compaction removed", "follower", r.Node)
+		}
 		p.Known, p.CaughtUp, *last = false, time.Time{}, followerFetch{}
 		return
 	}

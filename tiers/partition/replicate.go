@@ -30,7 +30,7 @@ type ReplicaRequest struct {
 func (o *Owner) ReadReplica(r ReplicaRequest) (ReadResult, error) {
 	res, proven, err := o.serveReplica(r)
 	if proven {
-		o.progress.update(followerProgress{r.Member, r.From, o.id.replicated(res.View.LogEnd), o.deps.Now()})
+		o.progress.update(followerProgress{r.Member, r.From, o.id.replicated(res.View.LogEnd), o.deps.Now(), r.Erasure})
 	}
 	return res, err
 }
@@ -41,13 +41,14 @@ func (o *Owner) serveReplica(r ReplicaRequest) (res ReadResult, proven bool, err
 	v, drop := o.pinned()
 	defer drop()
 	missed := o.missedErasure(v, r)
-	// A follower keeps its log for as long as it can be elected.
-	res, err = o.readFor(v, r, missed && !slices.Contains(v.electable, r.Node))
+	if missed && r.CurrentEpoch == v.Epoch && slices.Contains(o.id.Replicas, r.Node) {
+		o.progress.revoke(r.Member, v.erasures.Required)
+	}
+	res, err = o.readFor(v, r, missed && o.mayDiscard(r))
 	if stale := o.admit("read for a replica", o.View(), r.CurrentEpoch); stale != nil {
 		return ReadResult{View: v}, false, stale
 	}
 	if missed {
-		o.progress.revoke(r.Member)
 		return res, false, err
 	}
 	// An empty log has no epoch to compare, and no record that a replica could lack.
