@@ -268,9 +268,9 @@ func (o *Owner) drain(c *appendCall) (calls []*appendCall) {
 // onAppend writes the batches of calls and sets their results, which the loop delivers after
 // publishing the View.
 func (s *state) onAppend(calls []*appendCall) {
-	err := s.shut()
+	err := s.checkOpen()
 	if err == nil {
-		err = s.led("append")
+		err = s.checkLeader("append")
 	}
 	if err != nil {
 		for _, c := range calls {
@@ -286,16 +286,16 @@ func (s *state) onAppend(calls []*appendCall) {
 	s.onCommit(&g)
 }
 
-// shut returns an error if the partition is closing or offline.
-func (s *state) shut() error {
+// checkOpen returns an error if the partition is closing or offline.
+func (s *state) checkOpen() error {
 	if s.closing {
 		return tiers.E(tiers.Closed, "append", s.place, "the partition is being closed on this node")
 	}
 	return s.offline()
 }
 
-// led returns an error unless the partition is online, this node leads it and no switch is pending.
-func (s *state) led(op string) error {
+// checkLeader returns an error unless the partition is online, this node leads it and no switch is pending.
+func (s *state) checkLeader(op string) error {
 	if s.id.Seal.Phase == seal.Pending {
 		return errPending(op, s.place)
 	}

@@ -133,8 +133,8 @@ func (cl *logCleaner) request(s *state, result chan<- CompactionResult) {
 func (cl *logCleaner) blocked(s *state) error {
 	const op = "compact"
 	switch {
-	case s.shut() != nil:
-		return s.shut()
+	case s.checkOpen() != nil:
+		return s.checkOpen()
 	case !s.config.Compaction.On:
 		return tiers.E(tiers.InvalidConfig, op, s.place, "cleanup.policy does not include compact")
 	case s.config.Retention.LegalHold:
@@ -144,7 +144,7 @@ func (cl *logCleaner) blocked(s *state) error {
 	case s.tiered() && cl.deps.Rewrites == nil:
 		return tiers.E(tiers.InvalidConfig, op, s.place, "segments in the bucket cannot be compacted because the control plane does not support replacing them")
 	case s.tiered():
-		return s.led(op)
+		return s.checkLeader(op)
 	case s.index.Rows() > 0 || s.uploader.current != nil:
 		return tiers.E(tiers.InvalidConfig, op, s.place, "the partition has remote segments but uploads are off; set remote.storage.enable=true and remote.log.copy.disable=false")
 	}

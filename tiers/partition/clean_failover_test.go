@@ -97,7 +97,7 @@ func applyRecord(table map[string]string, rec Record) {
 func (r *replicatedTable) catchUp(fetchBytes int) {
 	for _, n := range slices.Repeat(r.replicas(), 3) {
 		for more := n != r.leads && n != r.down; more; more = r.nodes[n].View().LogEnd < r.leader().View().LogEnd {
-			if err := r.take(n, r.ask(n, fetchBytes)); err != nil {
+			if err := r.take(n, r.sendFetch(n, fetchBytes)); err != nil {
 				r.t.Fatalf("node %d: %v", n, err)
 			}
 		}

@@ -63,7 +63,7 @@ func TestEC5Probation(t *testing.T) {
 func TestRetentionPolicyStartsCompaction(t *testing.T) {
 	onEveryTier(t, func(r *cleanRig) {
 		from := time.Now().Add(time.Minute).UnixMilli()
-		r.retention = judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
+		r.retention = goPolicy(func(p *plugins.Pass) ([]plugins.Decision, error) {
 			if p.Now < from {
 				return make([]plugins.Decision, len(p.Segments)), nil
 			}

@@ -68,7 +68,7 @@ func TestFollowerCopiesACompactedLog(t *testing.T) {
 	}
 	c.crash(2, func(*mem.FS) *mem.FS { return mem.New() })
 	for range 6 {
-		if err := c.take(2, c.ask(2, 1)); err != nil { // one batch at a time, so fetches start in holes
+		if err := c.take(2, c.sendFetch(2, 1)); err != nil { // one batch at a time, so fetches start in holes
 			t.Fatal(err)
 		}
 	}

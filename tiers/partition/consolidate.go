@@ -185,7 +185,7 @@ func (o *Owner) awaitConsolidated(ctx context.Context, op string) error {
 	}
 	result := make(chan error, 1)
 	err := o.do(ctx, op, func(s *state) {
-		if err := s.shut(); err != nil {
+		if err := s.checkOpen(); err != nil {
 			result <- err
 			return
 		}

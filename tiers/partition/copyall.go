@@ -34,7 +34,7 @@ func (o *Owner) CopyAll(ctx context.Context) error {
 }
 
 func (up *uploader) addWaiter(s *state, response chan<- error) {
-	if err := s.led("upload"); err != nil {
+	if err := s.checkLeader("upload"); err != nil {
 		response <- err
 		return
 	}

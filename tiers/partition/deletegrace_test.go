@@ -15,7 +15,7 @@ const grace = 24 * time.Hour
 // first two expire, an hour before the next pass.
 func trashed(t *testing.T) (*world, *driven, *time.Time) {
 	t.Helper()
-	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
+	p := goPolicy(func(p *plugins.Pass) ([]plugins.Decision, error) {
 		ds := make([]plugins.Decision, len(p.Segments))
 		for i, s := range p.Segments {
 			if s.End <= 4 {
@@ -108,7 +108,7 @@ func TestTrashOnLegalHold(t *testing.T) {
 // gets there.
 func TestTrashIsEmptied(t *testing.T) {
 	w, d, _ := trashed(t)
-	d.ask(6)
+	d.startTrim(6)
 	d.runAll()
 	w.wantBucket(t, 3)
 	d.reconfigure(func(r *Retention) { r.Envelope.Grace = 0 })
@@ -124,7 +124,7 @@ func TestOnlyWhatIsInTheBucketExpires(t *testing.T) {
 		remote bool
 		start  tiers.Offset
 	}{{true, 0}, {false, 6}} {
-		p := judge(greedy)
+		p := goPolicy(greedy)
 		_, d, _ := withPolicy(t, 0, &p, func(r *Retention) { r.Envelope.Grace, r.CopyPaused = grace, true })
 		d.s.config.Remote = c.remote
 		for range 3 {

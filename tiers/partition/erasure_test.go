@@ -18,7 +18,7 @@ var errUnreachable = errors.New("the node is unreachable")
 
 func (r *replicatedTable) fetchBatch(n tiers.NodeID) {
 	r.t.Helper()
-	if err := r.take(n, r.ask(n, 1)); err != nil {
+	if err := r.take(n, r.sendFetch(n, 1)); err != nil {
 		r.t.Fatalf("node %d: %v", n, err)
 	}
 }
@@ -230,7 +230,7 @@ func TestReassignedReplicaCopiesTheLogAgain(t *testing.T) {
 		r.wantOnDisks(1)
 
 		r.failOver(2, 3) // the new copy is kept
-		if next := r.ask(3, 1); next.err != nil {
+		if next := r.sendFetch(3, 1); next.err != nil {
 			t.Fatal(next.err)
 		}
 	}

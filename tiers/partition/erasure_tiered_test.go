@@ -32,7 +32,7 @@ func TestDiscardOfATieredLogChecksTheBucket(t *testing.T) {
 			}
 			r.first.rows.inSync = []tiers.NodeID{1, 2}
 			r.elect(1)
-			err := r.take(3, r.ask(3, 1))
+			err := r.take(3, r.sendFetch(3, 1))
 			if lost {
 				if got := r.onDisk(3); err == nil || !slices.Equal(got, []tiers.Offset{1, 3, 4}) {
 					t.Fatalf("the follower had the only copy of offset 1, and now stores %v: %v", got, err)

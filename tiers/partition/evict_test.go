@@ -255,7 +255,7 @@ func TestRestartVerifiesTheCopy(t *testing.T) {
 	l.runAll()
 	c.crash(2, func(*mem.FS) *mem.FS { return old }) // like a replica that has been offline since then
 	l.w.discard(t, remote.SegmentKey(l.w.rowAt(t, 0)))
-	r := c.ask(2, 1<<20)
+	r := c.sendFetch(2, 1<<20)
 	wantKind(t, r.err, tiers.OffsetMoved)
 	if f, err := c.nodes[2], c.take(2, r); !errors.Is(err, errGone) || f.View().LogEnd != 2 || f.on() != 0 {
 		t.Errorf("%v; %+v", err, f.View().Watermarks)

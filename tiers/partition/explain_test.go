@@ -53,7 +53,7 @@ func TestSegmentsExplainPlacement(t *testing.T) {
 	d.mustRetain()
 	d.wantWhys("[0,2) remote: kept for 7h 30m more (retention.ms)",
 		"[2,4) both: also on disk for 30m 0s more (local.retention.ms); kept for 8h 30m more (retention.ms)", active)
-	response := d.ask(3)
+	response := d.startTrim(3)
 	d.run("start.raise")
 	<-response
 	if got := d.whys()[0]; got != "[0,2) remote: about to be marked for deletion from the bucket" {

@@ -108,7 +108,7 @@ func checkFollowed(f Followed, sent Position, place string) ([]batch.Header, err
 
 func (s *state) onFollow(sent Position, f Followed, hs []batch.Header) error {
 	const op = "follow"
-	if err := s.shut(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return err
 	}
 	if err := s.moved(op, sent); err != nil {
@@ -317,7 +317,7 @@ func (o *Owner) startAfterRemote(ctx context.Context, b Beyond) (local.Start, er
 
 func (s *state) onRestart(sent Position, b Beyond, start local.Start) error {
 	const op = "reset replica log"
-	if err := s.shut(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return err
 	}
 	if err := s.moved(op, sent); err != nil {

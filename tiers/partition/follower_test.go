@@ -41,13 +41,13 @@ func TestFollowerBeyondTheLeader(t *testing.T) {
 	defer c.end()
 	c.nodes[1].fill(4)
 	c.sync(2)
-	r := c.ask(2, 1<<20)
+	r := c.sendFetch(2, 1<<20)
 	r.b = &Beyond{LogEnd: 3, Epoch: tiers.NoEpoch, EpochEnd: tiers.NoOffset}
 	if err := c.take(2, r); err != nil {
 		t.Fatal(err)
 	}
 	c.want(2, "{1:0} [0,3) HW 3")
-	r = c.ask(2, 1<<20)
+	r = c.sendFetch(2, 1<<20)
 	r.b = &Beyond{LogEnd: 3, Epoch: tiers.NoEpoch, EpochEnd: tiers.NoOffset}
 	wantKind(t, c.take(2, r), tiers.Conflict) // T4
 }
@@ -57,7 +57,7 @@ func TestFollowerValidatesBatches(t *testing.T) {
 	c := newCluster(t, 2)
 	defer c.end()
 	c.nodes[1].fill(2)
-	r := c.ask(2, 1<<20)
+	r := c.sendFetch(2, 1<<20)
 	r.f.Records = slices.Clone(r.f.Records)
 	r.f.Records[len(r.f.Records)-1] ^= 1
 	wantKind(t, c.take(2, r), tiers.CorruptMessage)
@@ -76,7 +76,7 @@ func TestBusyReplicaIsInSync(t *testing.T) {
 		m.s.now = func() time.Time { return now }
 	}
 	for range 6 {
-		r := c.ask(2, 1<<20)
+		r := c.sendFetch(2, 1<<20)
 		c.nodes[1].fill(1)
 		now = now.Add(replicaLag / 3)
 		if err := c.take(2, r); err != nil {

@@ -142,7 +142,7 @@ func TestOnlyTheLastInSyncReplicaEvictsPastDamage(t *testing.T) {
 
 		// B has the only copy of [10,20), and must not drop it to catch up.
 		r.assume(nodeB)
-		wantKind(t, r.take(nodeB, r.ask(nodeB, 1<<20)), tiers.RemoteUnavailable)
+		wantKind(t, r.take(nodeB, r.sendFetch(nodeB, 1<<20)), tiers.RemoteUnavailable)
 		r.equal(r.b.localLog(), "{1:0} [0,30)")
 	})
 }

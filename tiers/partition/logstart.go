@@ -72,7 +72,7 @@ func (o *Owner) DeleteRecords(ctx context.Context, upTo tiers.Offset) (tiers.Off
 func (la *logStartAdvancer) deleteRecords(s *state, upTo tiers.Offset, response chan<- logStartResult) {
 	const op = "delete records"
 	reject := func(err error) { response <- logStartResult{tiers.NoOffset, err} }
-	if err := s.led(op); err != nil {
+	if err := s.checkLeader(op); err != nil {
 		reject(err)
 		return
 	}

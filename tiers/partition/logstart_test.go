@@ -14,8 +14,8 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote/memory"
 )
 
-// ask starts a trim and returns the channel for its result.
-func (d *driven) ask(to tiers.Offset) <-chan logStartResult {
+// startTrim starts a trim and returns the channel for its result.
+func (d *driven) startTrim(to tiers.Offset) <-chan logStartResult {
 	d.t.Helper()
 	response := make(chan logStartResult, 1)
 	d.step(func(s *state) { s.logStart.deleteRecords(s, to, response) })
@@ -25,7 +25,7 @@ func (d *driven) ask(to tiers.Offset) <-chan logStartResult {
 // trim deletes records, and everything that follows from it.
 func (d *driven) trim(to tiers.Offset) tiers.Offset {
 	d.t.Helper()
-	response := d.ask(to)
+	response := d.startTrim(to)
 	d.runAll()
 	a := <-response
 	if a.err != nil {
@@ -41,7 +41,7 @@ func TestB2DeleteRecords(t *testing.T) {
 	d.fill(10)
 	for to, kind := range map[tiers.Offset]tiers.Kind{11: tiers.OffsetOutOfRange, -2: tiers.InvalidRequest} {
 		select {
-		case a := <-d.ask(to):
+		case a := <-d.startTrim(to):
 			wantKind(t, a.err, kind)
 		default:
 			t.Fatalf("%d was taken", to)
@@ -185,7 +185,7 @@ func TestTrimWhileCopying(t *testing.T) {
 				d.run(d.jobs[0].point().Name)
 			}
 			held := d.take(point)
-			response := d.ask(6)
+			response := d.startTrim(6)
 			if first == "trim" {
 				d.runAll()
 				d.step(held.run(t.Context(), d.tools()).on)
@@ -260,7 +260,7 @@ func TestTrimIsNotRemembered(t *testing.T) {
 		d := w.drive()
 		d.fill(10)
 		w.rows.failNext("raise-log-start", 1, applied, fmt.Errorf("the bucket is unavailable"))
-		response := d.ask(5)
+		response := d.startTrim(5)
 		d.runAll()
 		a := <-response
 		wantKind(t, a.err, tiers.RemoteUnavailable)
@@ -292,7 +292,7 @@ func TestTrimIsRememberedInPart(t *testing.T) {
 		d := w.drive()
 		d.fill(10)
 		w.rows.failNext("raise-log-start", 4, true, c.err)
-		response := d.ask(5)
+		response := d.startTrim(5)
 		d.runAll()
 		if a := <-response; a.err == nil {
 			t.Fatal(name, a)
@@ -386,7 +386,7 @@ func TestTrimReturnsOnShutdown(t *testing.T) {
 		w := newWorld(t)
 		d := w.drive()
 		d.fill(4)
-		trim, retain := d.ask(2), make(chan error, 1)
+		trim, retain := d.startTrim(2), make(chan error, 1)
 		d.step(func(s *state) { s.retention.addWaiter(s, retain) })
 		held := d.take("start.raise")
 		end(d)

@@ -128,7 +128,7 @@ func (m *model) trim(r *rapid.T) {
 	v := m.d.View()
 	o := tiers.Offset(rapid.Int64Range(int64(v.LogStart), int64(min(v.HighWatermark, v.LogStart+3))).Draw(r, "start"))
 	m.requested = max(m.requested, o)
-	m.trims = append(m.trims, m.d.ask(o))
+	m.trims = append(m.trims, m.d.startTrim(o))
 }
 
 // replies collects the results of trims. An acknowledged log start is permanent.

@@ -83,7 +83,7 @@ func TestTrimmedAndNotDeleted(t *testing.T) {
 	d.dropLocal(16)
 	w.bucket.Add(memory.Fault{Ops: memory.OpDelete, Sticky: true, Err: remote.ErrDenied})
 	for start := tiers.Offset(1); start < 20; start++ {
-		response := d.ask(start)
+		response := d.startTrim(start)
 		d.runAll()
 		if a := <-response; a.err != nil || a.start != start {
 			t.Fatal(a)
@@ -154,11 +154,11 @@ func TestRetainAndTrim(t *testing.T) {
 				var trim <-chan logStartResult
 				request := func(s *state) { s.retention.addWaiter(s, retain) }
 				if first == "trim" {
-					trim = d.ask(to)
+					trim = d.startTrim(to)
 					d.step(request)
 				} else {
 					d.step(request)
-					trim = d.ask(to)
+					trim = d.startTrim(to)
 				}
 				held := d.take("start.raise") // of the first one
 				if slices.Contains(d.points(), "start.raise") {
@@ -234,7 +234,7 @@ func TestTrimOnAFailingDisk(t *testing.T) {
 	d.fill(4)
 	d.runAll()
 	f.Add(fsys.Fault{Kinds: fsys.OpRename, Name: "log-start-offset-checkpoint", Err: errDisk})
-	response := d.ask(4)
+	response := d.startTrim(4)
 	d.runAll()
 	a := <-response
 	wantKind(t, a.err, tiers.StorageFailed)

@@ -15,23 +15,23 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// judge is a policy written in Go. As a shadow policy it keeps everything, or fails if its settings
+// goPolicy is a policy written in Go. As a shadow policy it keeps everything, or fails if its settings
 // request that.
-type judge func(p *plugins.Pass) ([]plugins.Decision, error)
+type goPolicy func(p *plugins.Pass) ([]plugins.Decision, error)
 
-func (f judge) Retain(_ context.Context, _ Policy, p *plugins.Pass) (Answer, error) {
+func (f goPolicy) Retain(_ context.Context, _ Policy, p *plugins.Pass) (Answer, error) {
 	ds, err := f(p)
 	return Answer{Decisions: ds, Reasons: []string{"", "because"}}, err
 }
 
-func (judge) Shadow(_ context.Context, policy Policy, p *plugins.Pass) (Answer, error) {
+func (goPolicy) Shadow(_ context.Context, policy Policy, p *plugins.Pass) (Answer, error) {
 	if policy.Settings == "fail" {
 		return Answer{}, plugins.Fail(plugins.Trap, "unreachable")
 	}
 	return Answer{Decisions: make([]plugins.Decision, len(p.Segments))}, nil
 }
 
-func (judge) Note(Judgement) {}
+func (goPolicy) Note(Judgement) {}
 
 // greedy wants every segment to expire, the active one too.
 func greedy(p *plugins.Pass) ([]plugins.Decision, error) {
@@ -40,7 +40,7 @@ func greedy(p *plugins.Pass) ([]plugins.Decision, error) {
 
 // withPolicy is a partition with n segments of two records in both tiers, and a policy that
 // is past its probation.
-func withPolicy(t *testing.T, n int, p *judge, change func(*Retention)) (*world, *driven, *time.Time) {
+func withPolicy(t *testing.T, n int, p *goPolicy, change func(*Retention)) (*world, *driven, *time.Time) {
 	t.Helper()
 	clock := new(time.Time)
 	w := clocked(t, clock, keep(func(r *Retention) {
@@ -48,7 +48,7 @@ func withPolicy(t *testing.T, n int, p *judge, change func(*Retention)) (*world,
 		change(r)
 	}))
 	w.tweak = func(d *Deps) {
-		d.Policies = judge(func(pass *plugins.Pass) ([]plugins.Decision, error) { return (*p)(pass) })
+		d.Policies = goPolicy(func(pass *plugins.Pass) ([]plugins.Decision, error) { return (*p)(pass) })
 	}
 	d := w.drive()
 	for i := range n {
@@ -64,7 +64,7 @@ func nothing(*Retention) {}
 // TestPolicyDecides: what a policy lets expire goes the way of retention, limits do not
 // count beside it, and what it frees stays in the bucket.
 func TestPolicyDecides(t *testing.T) {
-	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
+	p := goPolicy(func(p *plugins.Pass) ([]plugins.Decision, error) {
 		ds := make([]plugins.Decision, len(p.Segments))
 		ds[0].Action, ds[1].Action, ds[2].Action = plugins.Expire, plugins.DropLocal, plugins.DropLocal
 		return ds, nil
@@ -87,7 +87,7 @@ func TestPolicyDecides(t *testing.T) {
 // TestPolicyGetsTopicAndDiskFlags: flags convey the state that segments do not.
 func TestPolicyGetsTopicAndDiskFlags(t *testing.T) {
 	var reported plugins.PassFlags
-	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
+	p := goPolicy(func(p *plugins.Pass) ([]plugins.Decision, error) {
 		reported = p.Flags
 		return make([]plugins.Decision, len(p.Segments)), nil
 	})
@@ -107,7 +107,7 @@ func TestPolicyGetsTopicAndDiskFlags(t *testing.T) {
 
 // TestPolicyProbation: nothing expires in the first passes, nor in those after a change.
 func TestPolicyProbation(t *testing.T) {
-	p := judge(greedy)
+	p := goPolicy(greedy)
 	_, d, _ := withPolicy(t, 3, &p, nothing)
 	d.s.policy.passes = 0
 	for again := range 2 {
@@ -131,7 +131,7 @@ func TestPolicyProbation(t *testing.T) {
 
 // TestShadowPolicy: a shadow policy is only compared with the active one, also during probation.
 func TestShadowPolicy(t *testing.T) {
-	p := judge(greedy)
+	p := goPolicy(greedy)
 	_, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Shadow = Policy{"sha256:shadow", "{}"} })
 	d.s.policy.passes = probation - 1
 	d.mustRetain()
@@ -155,8 +155,8 @@ func TestShadowPolicy(t *testing.T) {
 // with backoff, and retention resumes when it succeeds.
 func TestPolicyFails(t *testing.T) {
 	calls := 0
-	good := judge(greedy)
-	p := judge(func(*plugins.Pass) ([]plugins.Decision, error) {
+	good := goPolicy(greedy)
+	p := goPolicy(func(*plugins.Pass) ([]plugins.Decision, error) {
 		calls++
 		return nil, plugins.Fail(plugins.Trap, "unreachable")
 	})
@@ -196,7 +196,7 @@ func TestPolicyFails(t *testing.T) {
 // retried after the initial delay.
 func TestBusyIsNoFailure(t *testing.T) {
 	class := plugins.Busy
-	p := judge(func(*plugins.Pass) ([]plugins.Decision, error) { return nil, plugins.Fail(class, "no response") })
+	p := goPolicy(func(*plugins.Pass) ([]plugins.Decision, error) { return nil, plugins.Fail(class, "no response") })
 	_, d, clock := withPolicy(t, 3, &p, nothing)
 	for range 10 {
 		_ = d.retain() // It fails.
@@ -221,7 +221,7 @@ func setClock(t time.Time, by time.Duration) time.Time {
 
 // TestPolicyWhenTheClockWasSet: nothing expires until it has gone on steadily (ER4).
 func TestPolicyWhenTheClockWasSet(t *testing.T) {
-	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
+	p := goPolicy(func(p *plugins.Pass) ([]plugins.Decision, error) {
 		return make([]plugins.Decision, len(p.Segments)), nil
 	})
 	_, d, clock := withPolicy(t, 3, &p, nothing)
@@ -247,7 +247,7 @@ func TestPolicyWhenTheClockWasSet(t *testing.T) {
 // TestPolicyFailsOnAFullDisk: what is in the bucket leaves the disk then, and no record
 // is lost.
 func TestPolicyFailsOnAFullDisk(t *testing.T) {
-	p := judge(func(*plugins.Pass) ([]plugins.Decision, error) { return nil, plugins.Fail(plugins.Fuel, "too much") })
+	p := goPolicy(func(*plugins.Pass) ([]plugins.Decision, error) { return nil, plugins.Fail(plugins.Fuel, "too much") })
 	_, d, _ := withPolicy(t, 3, &p, nothing)
 	_ = d.retain() // It fails.
 	if v := d.View(); v.LocalLogStart != 0 {
@@ -272,8 +272,8 @@ func TestPolicyResultIsLate(t *testing.T) {
 		start tiers.Offset // afterwards, without another question
 	}{
 		{"nothing", func(*world, *driven) {}, 6},
-		{"a trim into a segment", func(_ *world, d *driven) { d.ask(3); d.runUntil("policy.ask") }, 3},
-		{"a trim to the end of one", func(_ *world, d *driven) { d.ask(4); d.runUntil("policy.ask") }, 6},
+		{"a trim into a segment", func(_ *world, d *driven) { d.startTrim(3); d.runUntil("policy.ask") }, 3},
+		{"a trim to the end of one", func(_ *world, d *driven) { d.startTrim(4); d.runUntil("policy.ask") }, 6},
 		{"a new segment", func(_ *world, d *driven) { d.stamped(hour, 1) }, 6},
 		{"a legal hold", func(_ *world, d *driven) { d.reconfigure(func(r *Retention) { r.LegalHold = true }) }, 0},
 		{"a protected group", func(_ *world, d *driven) { d.reconfigure(func(r *Retention) { r.Groups = "slow" }) }, 0},
@@ -285,7 +285,7 @@ func TestPolicyResultIsLate(t *testing.T) {
 		{"the end", func(_ *world, d *driven) { d.step(func(s *state) { s.onFence(errors.New("replaced")) }) }, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := judge(greedy)
+			p := goPolicy(greedy)
 			w, d, _ := withPolicy(t, 3, &p, nothing)
 			d.step(func(s *state) { s.retention.startPass(s) })
 			home := d.take("policy.ask").run(t.Context(), d.tools())
@@ -437,7 +437,7 @@ func TestLegalHoldAppliesUnconfirmedStart(t *testing.T) {
 // TestPolicyOfAQuietTopic: where nothing is copied, the active segment is closed by its age
 // all the same, or its records would never be the policy's to decide about.
 func TestPolicyOfAQuietTopic(t *testing.T) {
-	p := judge(greedy)
+	p := goPolicy(greedy)
 	_, d, clock := withPolicy(t, 0, &p, nothing)
 	c := d.s.config
 	c.Remote, c.Local.SegmentAge = false, time.Hour
@@ -460,7 +460,7 @@ func TestPolicyOfAQuietTopic(t *testing.T) {
 // policy; one that has committed nothing has read nothing.
 func TestProtectedGroups(t *testing.T) {
 	for _, policy := range []Policy{{}, {"sha256:1", "{}"}} {
-		p := judge(greedy)
+		p := goPolicy(greedy)
 		w, d, _ := withPolicy(t, 4, &p, func(r *Retention) {
 			r.Policy, r.Groups, r.Total.Age, r.Local.Age = policy, "fast,slow", time.Minute, time.Minute
 		})
@@ -483,7 +483,7 @@ func TestProtectedGroups(t *testing.T) {
 // although the group had read them when the policy was invoked.
 func TestGroupGoesBackMeanwhile(t *testing.T) {
 	var w *world
-	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
+	p := goPolicy(func(p *plugins.Pass) ([]plugins.Decision, error) {
 		w.rows.next["slow"] = 2
 		return greedy(p)
 	})
@@ -499,7 +499,7 @@ func TestGroupGoesBackMeanwhile(t *testing.T) {
 // TestProtectedGroupsAreNotKnown: nothing expires if the groups' offsets cannot be read, and the
 // error is reported.
 func TestProtectedGroupsAreNotKnown(t *testing.T) {
-	p := judge(greedy)
+	p := goPolicy(greedy)
 	w, d, _ := withPolicy(t, 2, &p, func(r *Retention) { r.Policy, r.Groups, r.Total.Age = Policy{}, "g", time.Minute })
 	w.rows.next["g"] = 4
 	gone := tiers.E(tiers.StorageFailed, "read", "offsets", "the disk")
@@ -517,10 +517,10 @@ func TestProtectedGroupsAreNotKnown(t *testing.T) {
 // TestLegalHold: neither limits, nor a policy, nor a client can delete records.
 func TestLegalHold(t *testing.T) {
 	for _, policy := range []Policy{{}, {"sha256:1", "{}"}} {
-		p := judge(greedy)
+		p := goPolicy(greedy)
 		w, d, _ := withPolicy(t, 3, &p, func(r *Retention) { r.Policy, r.LegalHold, r.Total.Age, r.Total.Bytes = policy, true, time.Minute, 0 })
 		d.mustRetain()
-		response := d.ask(2)
+		response := d.startTrim(2)
 		d.runAll()
 		if a := <-response; tiers.KindOf(a.err) != tiers.PolicyViolation {
 			t.Errorf("a trim: %+v", a)
@@ -540,7 +540,7 @@ func TestLegalHold(t *testing.T) {
 // applied.
 func TestAskPolicy(t *testing.T) {
 	response := greedy
-	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) { return response(p) })
+	p := goPolicy(func(p *plugins.Pass) ([]plugins.Decision, error) { return response(p) })
 	w := newWorld(t)
 	w.config.Remote = false // a segment that is being copied does not expire
 	w.config.Retention = keep(func(r *Retention) { r.Envelope.Percent = 100 })
@@ -569,7 +569,7 @@ func TestAskPolicy(t *testing.T) {
 	if v := o.View(); v.LogStart != 0 {
 		t.Errorf("%+v", v.Watermarks)
 	}
-	response = judge(func(*plugins.Pass) ([]plugins.Decision, error) {
+	response = goPolicy(func(*plugins.Pass) ([]plugins.Decision, error) {
 		return nil, plugins.Fail(plugins.Busy, "it is being loaded")
 	})
 	_, err = o.AskPolicy(t.Context(), Policy{Module: "sha256:1"})
@@ -582,7 +582,7 @@ func TestAskPolicy(t *testing.T) {
 // TestAskPolicyOnProbation: for the topic's own policy, the result shows what the next pass does,
 // and that pass agrees. For another policy, it shows what would happen after probation.
 func TestAskPolicyOnProbation(t *testing.T) {
-	p := judge(greedy)
+	p := goPolicy(greedy)
 	w, d, _ := withPolicy(t, 3, &p, nothing)
 	d.s.policy.passes = 0
 	d.mustRetain()

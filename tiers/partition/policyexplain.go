@@ -48,7 +48,7 @@ func (o *Owner) AskPolicy(ctx context.Context, policy Policy) ([]Proposal, error
 		failed   error
 	)
 	t := o.tools()
-	if err := o.do(ctx, op, func(s *state) { r, failed = s.config.Retention, s.led(op) }); err != nil {
+	if err := o.do(ctx, op, func(s *state) { r, failed = s.config.Retention, s.checkLeader(op) }); err != nil {
 		return nil, err
 	}
 	if failed != nil {

@@ -11,7 +11,7 @@ import (
 // TestPolicyHour: however often passes come, an hour takes three times what one may, also
 // across a change of the policy and a restart.
 func TestPolicyHour(t *testing.T) {
-	p := judge(greedy)
+	p := goPolicy(greedy)
 	w, d, clock := withPolicy(t, 20, &p, func(r *Retention) { r.Envelope.Percent, r.Envelope.Grace = 10, grace })
 	passes := func(when string, n int, want tiers.Offset) {
 		t.Helper()
@@ -42,7 +42,7 @@ func TestPolicyHour(t *testing.T) {
 // TestPolicyHourWithoutTrash: where a new owner cannot see what went, nothing goes for an
 // hour.
 func TestPolicyHourWithoutTrash(t *testing.T) {
-	p := judge(greedy)
+	p := goPolicy(greedy)
 	_, d, clock := withPolicy(t, 20, &p, func(r *Retention) { r.Envelope.Percent = 10 })
 	d.retainAfter(clock, time.Hour-time.Second)
 	if v := d.View(); v.LogStart != 0 {
@@ -58,7 +58,7 @@ func TestPolicyHourWithoutTrash(t *testing.T) {
 // TestPolicyHourCountsOnlyExpiredSegments: a log start that cannot be remembered for a while takes
 // nothing from what may expire afterwards.
 func TestPolicyHourCountsOnlyExpiredSegments(t *testing.T) {
-	p := judge(greedy)
+	p := goPolicy(greedy)
 	w, d, clock := withPolicy(t, 20, &p, func(r *Retention) { r.Envelope.Percent, r.Envelope.Grace = 10, grace })
 	w.rows.failNext("raise-log-start", 6, false, tiers.E(tiers.Conflict, "raise log start", "x", "unavailable"))
 	for range 6 {

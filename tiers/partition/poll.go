@@ -151,8 +151,8 @@ func (*poller) jobBudget() int { return maxReads + 1 }
 func (pl *poller) begin(s *state, c pollCall) {
 	reject := func(err error) { c.response <- pollResponse{err: err} }
 	switch {
-	case s.led("poll") != nil:
-		reject(s.led("poll"))
+	case s.checkLeader("poll") != nil:
+		reject(s.checkLeader("poll"))
 	case len(pl.calls) >= maxPolls:
 		reject(tiers.E(tiers.Busy, "poll", s.place, "the partition has reached its limit of %d concurrent polls: retry shortly", maxPolls))
 	case c.request.Group != "" && !pl.known.reserve(c.request.Group):
@@ -192,8 +192,8 @@ func (r pollDone) on(s *state) {
 // outdated returns an error if work planned under t must no longer take effect (H2).
 func (s *state) outdated(t tokens) error {
 	switch {
-	case s.led("poll") != nil:
-		return s.led("poll")
+	case s.checkLeader("poll") != nil:
+		return s.checkLeader("poll")
 	case t != s.tokens():
 		return tiers.E(tiers.HistoryChanged, "poll", s.place, "the log was replaced during the poll and no offset was committed: poll again")
 	}

@@ -40,7 +40,7 @@ func (d *driven) later(clock *time.Time, by time.Duration) {
 func TestR11Batches(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 450, func(*Retention) {})
-	response := d.ask(900)
+	response := d.startTrim(900)
 	d.run("start.raise")
 	<-response
 	steps := map[string]int{}
@@ -75,7 +75,7 @@ func TestStubbornKey(t *testing.T) {
 	for _, key := range stubborn {
 		w.bucket.Add(memory.Fault{Ops: memory.OpDelete, Key: key, Sticky: true, Err: remote.ErrDenied})
 	}
-	response := d.ask(100)
+	response := d.startTrim(100)
 	d.runAll()
 	if a := <-response; a.err != nil {
 		t.Fatal("a trim waits for objects:", a.err)
@@ -132,7 +132,7 @@ func TestR11BucketDown(t *testing.T) {
 	w, d := inBoth(t, &clock, 40, func(*Retention) {})
 	d.trim(1)
 	w.bucket.Add(memory.Fault{Ops: memory.OpDelete, Sticky: true, Err: remote.ErrUnavailable})
-	d.ask(80)
+	d.startTrim(80)
 	d.runAll()
 	calls := len(w.bucket.Calls(memory.OpDelete, ""))
 	for range 60 {
@@ -153,7 +153,7 @@ func TestR11BucketDown(t *testing.T) {
 func TestR11Fenced(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 4, func(*Retention) {})
-	response := d.ask(4)
+	response := d.startTrim(4)
 	d.run("start.raise")
 	<-response
 	w.rows.epoch++
@@ -180,7 +180,7 @@ func TestR11ClaimIsCheckedRightBefore(t *testing.T) {
 		d.stamped(hour, 1)
 	}
 	d.runAll()
-	response := d.ask(4)
+	response := d.startTrim(4)
 	d.run("start.raise")
 	<-response
 	d.run("remove.mark")
@@ -201,7 +201,7 @@ func TestR11ClaimIsCheckedRightBefore(t *testing.T) {
 func TestAfterAReload(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 2, func(r *Retention) { r.Delay = time.Minute })
-	response := d.ask(2)
+	response := d.startTrim(2)
 	d.run("start.raise")
 	<-response
 	w.rows.failNext("delete-started", 1, true, errors.New("response lost"))

@@ -144,8 +144,8 @@ type reply struct {
 	b     *Beyond
 }
 
-// ask sends a replica's fetch to the leader that it knows.
-func (c *cluster) ask(n tiers.NodeID, size int) reply {
+// sendFetch sends a replica's fetch to the leader that it knows.
+func (c *cluster) sendFetch(n tiers.NodeID, size int) reply {
 	c.t.Helper()
 	at, err := c.nodes[n].Position()
 	if err != nil {
@@ -202,7 +202,7 @@ func (c *cluster) take(n tiers.NodeID, r reply) error {
 // round performs a fetch and delivers its response.
 func (c *cluster) round(n tiers.NodeID) {
 	c.t.Helper()
-	if err := c.take(n, c.ask(n, 1<<20)); err != nil {
+	if err := c.take(n, c.sendFetch(n, 1<<20)); err != nil {
 		c.t.Fatalf("node %d: %v", n, err)
 	}
 }
@@ -430,7 +430,7 @@ func TestTVT1DivergingReplicaIsCutOnce(t *testing.T) {
 	c.elect(2)
 	c.nodes[2].fill(4)
 	c.want(2, "{1:0, 3:8} [0,12) HW 8")
-	r := c.ask(3, 1<<20)
+	r := c.sendFetch(3, 1<<20)
 	if r.f.Diverging == nil || *r.f.Diverging != (EpochEnd{1, 8}) || len(r.f.Records) > 0 {
 		t.Fatalf("response %+v", r)
 	}
@@ -451,12 +451,12 @@ func TestI5LateResponseIsDiscarded(t *testing.T) {
 	c := newCluster(t, 3)
 	defer c.end()
 	c.nodes[1].fill(4)
-	late := c.ask(2, 1<<20)
+	late := c.sendFetch(2, 1<<20)
 	c.elect(3)
 	wantKind(t, c.take(2, late), tiers.StaleFence)
 	c.want(2, "{} [0,0) HW 0")
 	c.nodes[3].fill(1)
-	twice := c.ask(2, 1<<20)
+	twice := c.sendFetch(2, 1<<20)
 	if err := c.take(2, twice); err != nil {
 		t.Fatal(err)
 	}
@@ -473,7 +473,7 @@ func TestTVT6T9OutsideOfTheLog(t *testing.T) {
 	defer c.end()
 	l := c.nodes[1]
 	l.fill(12)
-	r := c.ask(2, 1<<20)
+	r := c.sendFetch(2, 1<<20)
 	if r.err != nil || len(values(t, r.f.Records)) != 12 || l.s.isr.others[0].Known {
 		t.Errorf("an empty follower: %+v, credited %v", r.err, l.s.isr.others[0].Known)
 	}
@@ -493,7 +493,7 @@ func TestTVT6T9OutsideOfTheLog(t *testing.T) {
 	})
 	c.crash(2, func(*mem.FS) *mem.FS { return mem.New() })
 	l.fill(1)
-	r = c.ask(2, 1<<20)
+	r = c.sendFetch(2, 1<<20)
 	wantKind(t, r.err, tiers.OffsetOutOfRange)
 	if err := c.take(2, r); err != nil {
 		t.Fatal(err)
@@ -538,7 +538,7 @@ func TestFollowerStartsBehindTheBucket(t *testing.T) {
 	})
 	l.step(func(s *state) { s.evictor.evictTo(s, 6) })
 	l.runAll()
-	r := c.ask(2, 1<<20)
+	r := c.sendFetch(2, 1<<20)
 	wantKind(t, r.err, tiers.OffsetMoved)
 	l.fill(2)
 	was := f.View().History
@@ -574,7 +574,7 @@ func TestUncleanElectionIsReported(t *testing.T) {
 	c.elect(2)
 	c.nodes[2].fill(1)
 	was := c.nodes[1].View().History
-	r := c.ask(1, 1<<20)
+	r := c.sendFetch(1, 1<<20)
 	if r.f.Diverging == nil {
 		t.Fatalf("response %+v", r)
 	}

@@ -123,7 +123,7 @@ func (re *retentionEnforcer) dueOnceCopied(s *state) bool {
 }
 
 func (re *retentionEnforcer) addWaiter(s *state, response chan<- error) {
-	if err := s.led("apply retention"); err != nil {
+	if err := s.checkLeader("apply retention"); err != nil {
 		response <- err
 		return
 	}

@@ -48,7 +48,7 @@ func TestRetainBehindACopy(t *testing.T) {
 			d.run(d.jobs[0].point().Name)
 		}
 		held := d.take(point)
-		response := d.ask(6)
+		response := d.startTrim(6)
 		d.runAll()
 		if a := <-response; a.err != nil || a.start != 6 {
 			t.Fatalf("%s: %+v", point, a)

@@ -43,7 +43,7 @@ func recordRetention(t *testing.T) *recorder {
 		}
 	}
 	trim := func(to tiers.Offset) {
-		response := d.ask(to)
+		response := d.startTrim(to)
 		runUntilIdle()
 		if a := <-response; a.err != nil || a.start < to {
 			t.Fatal(a)

@@ -370,7 +370,7 @@ func TestRetentionIsTakenBack(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 3, func(r *Retention) { r.Total.Age = time.Hour })
 	clock = hour.Add(2 * time.Hour)
-	first, second := d.ask(1), d.ask(2)
+	first, second := d.startTrim(1), d.startTrim(2)
 	d.step(func(s *state) { s.retention.startPass(s) })
 	d.step(func(s *state) {
 		c := s.config

@@ -151,7 +151,7 @@ func errLogChanged(place string) error {
 func (o *Owner) repairStep(ctx context.Context, v *View, step func(*state) error) error {
 	var failed error
 	err := o.do(context.WithoutCancel(ctx), opVerify, func(s *state) { // step may use the caller's files
-		if failed = s.led(opVerify); failed == nil && s.tokens() != v.tokens {
+		if failed = s.checkLeader(opVerify); failed == nil && s.tokens() != v.tokens {
 			failed = errLogChanged(s.place)
 		}
 		if failed == nil {

@@ -299,7 +299,7 @@ func (r *sealRig) listOffsets(timestamps ...int64) (out []tiers.Offset) {
 func (r *sealRig) trimTo(o tiers.Offset) {
 	r.t.Helper()
 	m := r.nodes[r.leads]
-	result := m.ask(o)
+	result := m.startTrim(o)
 	m.runOnly("start.raise")
 	r.equal(<-result, logStartResult{start: o})
 }

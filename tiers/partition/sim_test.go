@@ -94,7 +94,7 @@ func newSim(t testing.TB, seed uint64, tweaks ...func(*world)) *sim {
 // withPolicy has a policy decide that wants anything, and a consumer that reads slowly.
 func (s *sim) withPolicy(w *world, seed uint64) {
 	rnd := rand.New(rand.NewPCG(seed, 8))
-	p := judge(func(p *plugins.Pass) ([]plugins.Decision, error) {
+	p := goPolicy(func(p *plugins.Pass) ([]plugins.Decision, error) {
 		if err := p.Valid(); err != nil {
 			s.t.Fatal(err)
 		}
@@ -216,7 +216,7 @@ func (s *sim) fetch(n tiers.NodeID) {
 	if err != nil || s.asleep[n] || s.asleep[at.Leader] {
 		return
 	}
-	r := s.ask(n, 1+s.rnd.IntN(900))
+	r := s.sendFetch(n, 1+s.rnd.IntN(900))
 	s.wires = append(s.wires, wire{n, r})
 	s.note("node %d fetches from node %d from %d, epoch %d of %d: %d bytes, %v, %v", n, at.Leader, at.Next, at.FetchedEpoch, at.Epoch, len(r.f.Records), r.f.Diverging, r.err)
 }
@@ -348,7 +348,7 @@ func (s *sim) heal() {
 			m.runAll()
 			if n != s.leads {
 				for range 4 {
-					if err := s.take(n, s.ask(n, 1<<20)); err != nil {
+					if err := s.take(n, s.sendFetch(n, 1<<20)); err != nil {
 						s.note("node %d: %v", n, err)
 					}
 				}

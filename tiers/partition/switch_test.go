@@ -104,7 +104,7 @@ func goldenRebuild(r *sealRig) {
 	r.wantLog(lineage, 40, 130)
 
 	wantKind(r.t, old.wal.Prune(r.t.Context(), 130, 40), tiers.StaleFence)
-	late := old.ask(80)
+	late := old.startTrim(80)
 	old.runOnly("start.raise")
 	r.equal((<-late).err != nil, true)
 	r.c.mustRetain()
@@ -229,7 +229,7 @@ func TestPhase1HoldsSegmentsForFollowers(t *testing.T) {
 			r.equal(r.a.on(), 0) // the positions of the followers are unknown
 			for _, n := range []tiers.NodeID{nodeB, nodeC} {
 				r.assume(n)
-				r.must(r.ask(n, 1).err)
+				r.must(r.sendFetch(n, 1).err)
 			}
 			r.a.evictUploaded()
 			r.equal(r.a.on(), 50) // both need offset 80

@@ -80,7 +80,7 @@ func TestRowsAreNotReadWhileTheyAreMarked(t *testing.T) {
 	}
 	d.run("remove.mark")
 	reload := d.take("index.reload")
-	response := d.ask(4)
+	response := d.startTrim(4)
 	d.run("start.raise")
 	<-response
 	d.run("remove.drop")
@@ -99,7 +99,7 @@ func TestRowsAreNotReadWhileTheyAreMarked(t *testing.T) {
 func TestRemovalDoesNotSpin(t *testing.T) {
 	var clock time.Time
 	w, d := inBoth(t, &clock, 2, func(*Retention) {})
-	response := d.ask(4)
+	response := d.startTrim(4)
 	d.run("start.raise")
 	<-response
 	sleeps := func(when string) {
@@ -128,7 +128,7 @@ func TestFailedMarkIsReadAgain(t *testing.T) {
 	for _, applied := range []bool{false, true} {
 		var clock time.Time
 		w, d := inBoth(t, &clock, 3, func(*Retention) {})
-		response := d.ask(2)
+		response := d.startTrim(2)
 		d.run("start.raise")
 		<-response
 		w.rows.failNext("delete-started", 1, applied, errors.New("response lost"))

@@ -57,7 +57,7 @@ func (o *Owner) LookForCopies(ctx context.Context) error {
 
 // nextAudit returns a job for the next unchecked remote segments that overlap the local log.
 func (*localEvictor) nextAudit(s *state, op string, checked map[tiers.SegmentID]bool) (verifyCopiesJob, error) {
-	if err := s.led(op); err != nil {
+	if err := s.checkLeader(op); err != nil {
 		return verifyCopiesJob{}, err
 	}
 	if !s.bucket || s.indexIncomplete() {

@@ -239,7 +239,7 @@ func (o *Owner) FindUnindexed(ctx context.Context, ts int64, end tiers.Offset) (
 	var segments []datedSegment
 	var failed error
 	if err := o.do(ctx, op, func(s *state) {
-		if failed = s.led(op); failed == nil {
+		if failed = s.checkLeader(op); failed == nil {
 			segments = slices.DeleteFunc(s.datedSegments(end), func(seg datedSegment) bool {
 				return seg.written.UnixMilli() < ts || seg.base >= s.timestamps.validatedFrom && seg.claimed >= 0
 			})

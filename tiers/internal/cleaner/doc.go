@@ -37,7 +37,8 @@
 //     replica has an older record of that key.
 //   - CMP-K10: A rewritten segment becomes durable first, then visible, and only then are the old
 //     segments deleted. The bucket is updated before the local disk. A local segment that is older
-//     than its rewrite in the bucket is never served or uploaded, and is evicted.
+//     than its rewrite in the bucket is never served or uploaded, and is evicted. Disabling remote
+//     storage deletes a rewrite only after every follower has copied the log again.
 //   - CMP-K12: A reader reaches the log end even if compaction removed the last records. An
 //     unreadable segment is an error, never an empty result.
 package cleaner
