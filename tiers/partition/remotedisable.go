@@ -25,11 +25,12 @@ type remoteDisabler struct {
 	seen       *remoteindex.Index            // the last index that was checked completely
 	recheckAt  time.Time                     // the earliest time in mismatched
 
+	confirmed   bool      // this replica was the leader when remote storage was disabled
 	rewritten   bool      // followers depend on a rewritten segment
 	allVerified bool      // every segment of seen is verified
 	level       int64     // the erasure level of a follower that has copied the log; 0 until raised
 	retryAt     time.Time // when to store the level again after a failure
-	obstacle    string    // the last result of copyObstacle, which has been logged
+	obstacle    string    // the last logged reason for keeping the remote segments
 }
 
 func (*remoteDisabler) jobBudget() int { return 1 }
@@ -43,7 +44,7 @@ func (di *remoteDisabler) nextDeadline(s *state) time.Time {
 
 // active reports whether the partition's remote data is to be deleted.
 func (*remoteDisabler) active(s *state) bool {
-	return s.bucket && !s.config.Remote && s.config.Retention.ForgetRemote && !s.config.Retention.LegalHold && !s.indexIncomplete()
+	return s.bucket && s.config.deletesRemote() && !s.config.Retention.LegalHold && !s.indexIncomplete()
 }
 
 func (di *remoteDisabler) plan(s *state) {
@@ -57,7 +58,7 @@ func (di *remoteDisabler) verifyNext(s *state) {
 	switch {
 	case !di.active(s):
 		// Local segments may be evicted before the next attempt.
-		*di = remoteDisabler{busy: di.busy, generation: di.generation + 1, level: di.level}
+		*di = remoteDisabler{busy: di.busy, generation: di.generation + 1, level: di.level, confirmed: di.confirmed}
 		return
 	case di.busy || s.uploader.current != nil || v.LogStart < v.LocalLogStart:
 		return

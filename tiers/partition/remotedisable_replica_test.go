@@ -191,3 +191,55 @@ func TestDisablingRemoteStorageAgainUpdatesFollowersAgain(t *testing.T) {
 	r.setTiered(false)
 	r.wantDisabled()
 }
+
+// evictedTable returns a table whose followers have evicted their outdated segments, so that only
+// node 1 and the bucket have offsets 0 and 1.
+func evictedTable(t *testing.T) *replicatedTable {
+	t.Helper()
+	r := newErasedTable(t)
+	for range 3 {
+		r.wait(2)
+	}
+	if start := r.nodes[2].View().LocalLogStart; start <= 1 {
+		t.Fatalf("the follower's local log starts at %d", start)
+	}
+	return r
+}
+
+func TestDisablingRemoteStorageKeepsRecordsThatANewLeaderHasEvicted(t *testing.T) {
+	r := evictedTable(t)
+	r.setTiered(false)
+	r.failOver(2, 0)
+	r.runLeader(r.bucketIsEmpty)
+	r.wantOffsets(0, 1, 6)
+	r.failOver(1, 0)
+	r.wantDisabled()
+}
+
+// wantOnlyLocalRecords completes the deletion, and checks that it included the evicted offsets.
+func (r *replicatedTable) wantOnlyLocalRecords() {
+	r.t.Helper()
+	r.runLeader(r.bucketIsEmpty)
+	if start := r.leader().View().LogStart; start != 6 || !r.bucketIsEmpty() {
+		r.t.Fatalf("the log starts at %d, and the bucket has %v", start, r.first.rows.list())
+	}
+}
+
+// The operator confirms the deletion of the records that the current leader does not have on disk.
+func TestDisablingRemoteStorageDeletesRecordsThatTheLeaderHasEvicted(t *testing.T) {
+	r := evictedTable(t)
+	r.failOver(2, 0)
+	r.setTiered(false)
+	r.wantOnlyLocalRecords()
+}
+
+func TestDisablingRemoteStorageResumesOnTheNodeThatCompacted(t *testing.T) {
+	r := evictedTable(t)
+	l := r.leader()
+	l.w.config.Retention = keep(func(c *Retention) { c.Local.Bytes = 0 })
+	r.setTiered(true)
+	r.runLeader(func() bool { return l.View().LocalLogStart == 6 })
+	r.setTiered(false)
+	r.failOver(1, 0)
+	r.wantOnlyLocalRecords()
+}

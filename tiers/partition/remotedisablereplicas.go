@@ -13,6 +13,7 @@ package partition
 // the usual way. A new leader starts again with a higher level.
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -27,7 +28,7 @@ func (s *state) followersNeedBucket(logStart tiers.Offset) bool {
 		return false
 	}
 	for row := range s.index.All() {
-		if row.Generation > 0 && row.State == tiers.CopyFinished && row.End > logStart {
+		if currentRewrite(row, logStart) {
 			return true
 		}
 	}
@@ -42,10 +43,40 @@ func (s *state) recopying(logStart tiers.Offset) bool {
 }
 
 // configure resets the level when remote storage is enabled, because followers then evict again.
-func (di *remoteDisabler) configure(s *state, _ Config) {
+func (di *remoteDisabler) configure(s *state, old Config) {
 	if s.config.Remote {
 		di.level = 0
 	}
+	if s.config.deletesRemote() != old.deletesRemote() {
+		di.confirmed = s.config.deletesRemote() && s.id.Leads()
+	}
+}
+
+// fullerReplica returns a node that may have records on disk that this replica has only in the
+// bucket, because that node compacted them and this replica evicted its outdated segments. The
+// operator has not agreed to delete such records if another replica was the leader at the time.
+func (di *remoteDisabler) fullerReplica(s *state) (tiers.NodeID, bool) {
+	start := s.authority().start
+	if !di.active(s) || di.confirmed || s.id.alone() || s.local.LocalLogStart() <= start {
+		return 0, false
+	}
+	for row := range s.index.All() {
+		if currentRewrite(row, start) && row.Copier != s.id.Node {
+			return row.Copier, true
+		}
+	}
+	return 0, false
+}
+
+// dropsRemoteOnly reports whether the log start may move to the local log start.
+func (di *remoteDisabler) dropsRemoteOnly(s *state) bool {
+	_, found := di.fullerReplica(s)
+	return di.active(s) && !found
+}
+
+// currentRewrite reports whether compaction wrote row and the log still reads from it.
+func currentRewrite(row tiers.RemoteSegment, logStart tiers.Offset) bool {
+	return row.Generation > 0 && row.State == tiers.CopyFinished && row.End > logStart
 }
 
 // tick makes the next follower copy the log.
@@ -105,7 +136,11 @@ func (di *remoteDisabler) copyObstacle(s *state) string {
 
 func (di *remoteDisabler) logObstacle(s *state) {
 	was := di.obstacle
-	if di.obstacle = di.copyObstacle(s); di.obstacle != "" && di.obstacle != was {
+	di.obstacle = di.copyObstacle(s)
+	if node, found := di.fullerReplica(s); found {
+		di.obstacle = fmt.Sprintf("the records below offset %d are not on this node's disk; make node %d the leader to keep them, or delete them with `strandline topic trim`", s.local.LocalLogStart(), node)
+	}
+	if di.obstacle != "" && di.obstacle != was {
 		s.log.Warn("keeping the remote segments of a compacted partition although remote storage is disabled", "reason", di.obstacle)
 	}
 }

@@ -222,7 +222,7 @@ func (re *retentionEnforcer) decide(s *state, now time.Time, protected tiers.Off
 	if p.ByAge {
 		reason = reasonAge
 	}
-	if onDisk := s.local.LocalLogStart(); s.disabler.active(s) && onDisk > p.LogStart {
+	if onDisk := s.local.LocalLogStart(); onDisk > p.LogStart && s.disabler.dropsRemoteOnly(s) {
 		p.LogStart, reason = onDisk, reasonDisable
 	}
 	s.logStart.retryUnconfirmed(s)
