@@ -24,7 +24,7 @@ func rowsSince(files fsys.FS, dir string, now time.Time, reset bool, log hclog.L
 	case err != nil && !corrupt:
 		return time.Time{}, err
 	case corrupt && !reset:
-		log.Warn("resetting the corrupt file that holds the metadata database's creation time; orphaned objects uploaded before now will not be deleted automatically", "file", path, "err", err)
+		log.Warn("resetting the corrupt file that holds the time when the metadata database was created, rebuilt or taken over; orphaned objects uploaded before now will not be deleted automatically", "file", path, "err", err)
 	case !since.IsZero() && !reset:
 		return since, nil
 	}

@@ -83,7 +83,7 @@ func (c *Catalog) Forgive(digest string) {
 		}
 	})
 	if err != nil {
-		c.o.Log.Warn("failed to re-enable a policy that was suspended after repeated failures; activate the policy again", "policy", digest, "err", err)
+		c.o.Log.Warn("failed to reset the policy's failure counts; if the policy is suspended for repeated failures, activate it again", "policy", digest, "err", err)
 	}
 }
 

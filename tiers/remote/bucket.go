@@ -11,16 +11,16 @@ import (
 // Errors returned by a Bucket. Test for them with errors.Is.
 var (
 	ErrNotFound       = errors.New("no such object")
-	ErrPrecondition   = errors.New("precondition failed")                            // 412: another writer or an earlier attempt won
-	ErrConflict       = errors.New("another write to the same object is in progress")                  // 409: retry
-	ErrUnknownOutcome = errors.New("write outcome unknown")                          // read the object back to determine the outcome
-	ErrThrottled      = errors.New("request throttled")                              // 503 SlowDown, 429
-	ErrDenied         = errors.New("access denied")                                  // 403, unknown key
-	ErrRange          = errors.New("the requested byte range is outside the object") // 416
-	ErrChecksum       = errors.New("checksum mismatch")                              // BadDigest, or downloaded data that fails verification
-	ErrNoBucket       = errors.New("no such bucket")                                 // NoSuchBucket
-	ErrUnavailable    = errors.New("object store unavailable")                       // connection refused, timeouts, 5xx
-	ErrBadKey         = errors.New("illegal object key")                             // see CheckKey
+	ErrPrecondition   = errors.New("precondition failed")                             // 412: another writer or an earlier attempt won
+	ErrConflict       = errors.New("another write to the same object is in progress") // 409: retry
+	ErrUnknownOutcome = errors.New("write outcome unknown")                           // read the object back to determine the outcome
+	ErrThrottled      = errors.New("request throttled")                               // 503 SlowDown, 429
+	ErrDenied         = errors.New("access denied")                                   // 403, unknown key
+	ErrRange          = errors.New("the requested byte range is outside the object")  // 416
+	ErrChecksum       = errors.New("checksum mismatch")                               // BadDigest, or downloaded data that fails verification
+	ErrNoBucket       = errors.New("no such bucket")                                  // NoSuchBucket
+	ErrUnavailable    = errors.New("object store unavailable")                        // connection refused, timeouts, 5xx
+	ErrBadKey         = errors.New("illegal object key")                              // see CheckKey
 )
 
 // Bucket is one prefix of an object store. Keys are relative to the prefix. All

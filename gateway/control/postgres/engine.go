@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -77,7 +78,8 @@ func (e engine) Write(ctx context.Context, op string, f func(sqlstore.Tx) error)
 	case err == nil:
 		w.acknowledged.Store(w.seq)
 	case unknown:
-		return tiers.Unlabeled(tiers.RemoteUnavailable, tiers.E(tiers.Other, op, e.place, "the control database did not confirm the commit, which may have succeeded: %w", err))
+		return tiers.E(tiers.RemoteUnavailable, op, e.place, "%w",
+			tiers.Unlabeled(tiers.RemoteUnavailable, fmt.Errorf("the control database did not confirm the commit, which may have succeeded: %w", err)))
 	}
 	return e.explain(op, err)
 }
