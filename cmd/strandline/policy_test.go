@@ -169,3 +169,11 @@ func TestSignedText(t *testing.T) {
 		}
 	}
 }
+
+func TestPolicyStatusExplainsBlockedDeletions(t *testing.T) {
+	var out strings.Builder
+	status := []client.TopicPolicy{{Topic: "orders", Digest: "builtin:time-size", Partitions: []client.PartitionPolicy{{State: "deciding", Cut: 5}}}}
+	if err := printPolicies(&out, status); err != nil || !strings.Contains(out.String(), "a safety limit blocked deletions") {
+		t.Errorf("%s, %v", out.String(), err)
+	}
+}

@@ -71,7 +71,11 @@ func checkDeletion(c *cobra.Command, a *adminFlags, topic string, changes map[st
 			human.Fprintf(w, "  %s/%d: unknown, the partition is unavailable: %s\n", topic, e.Partition, e.Unknown)
 			continue
 		}
-		human.Fprintf(w, "  %s/%d: offsets [%d,%d), segments: %d, %s on disk, %s in the bucket\n",
+		if e.NewLogStart <= e.LogStart {
+			human.Fprintf(w, "  %s/%d: no records, only second copies: %s on disk, %s in the bucket\n", topic, e.Partition, humanBytes(e.LocalBytes), humanBytes(e.RemoteBytes))
+			continue
+		}
+		human.Fprintf(w, "  %s/%d: all records at offsets [%d,%d), segments: %d, %s on disk, %s in the bucket\n",
 			topic, e.Partition, e.LogStart, e.NewLogStart, e.Segments, humanBytes(e.LocalBytes), humanBytes(e.RemoteBytes))
 	}
 	if !yes {

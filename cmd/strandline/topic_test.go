@@ -215,7 +215,7 @@ func TestConfigCommandConfirmsDeletion(t *testing.T) {
 	}
 	for _, args := range [][]string{{"--set", "retention.ms=1000"}, {"--unset", "retention.ms"}, {"--set", "retention.bytes=0"}} {
 		_, errs, code := s.run(append([]string{"topic", "config", "orders"}, args...)...)
-		if code != 2 || !strings.Contains(errs, "orders/0: offsets [0,4), segments: 2, ") || strings.Contains(errs, "orders/1") || !strings.Contains(errs, "pass --yes") {
+		if code != 2 || !strings.Contains(errs, "orders/0: all records at offsets [0,4), segments: 2, ") || strings.Contains(errs, "orders/1") || !strings.Contains(errs, "pass --yes") {
 			t.Errorf("%v: %d %s", args, code, errs)
 		}
 		if value("retention.ms") != "-1" || value("retention.bytes") != "-1" {

@@ -140,6 +140,6 @@ func (b *Broker) explainSwitchOff(ctx context.Context, topic string, err error) 
 		also = fmt.Sprintf(" (excluding the unavailable partitions %s)", strings.Join(unknown, ", "))
 	}
 	return tiers.E(tiers.InvalidConfig, "alter configs", topic,
-		"%w: it would delete %s in %s of %d bytes that %s only in the bucket%s. To keep them and stop uploading, set remote.storage.enable=true,remote.log.copy.disable=true. To delete them, set remote.storage.enable=false,remote.log.delete.on.disable=true",
+		"%w: it would delete %s in %s of %d bytes that %s only in the bucket%s. To keep them and stop uploading, set remote.storage.enable=true and remote.log.copy.disable=true. To delete them, set remote.storage.enable=false and remote.log.delete.on.disable=true",
 		errSwitchOff, human.Count(offsets, "offset"), human.Count(segments, "segment"), size, human.Plural(offsets, "exists", "exist"), also)
 }

@@ -145,6 +145,9 @@ func (cl *logCleaner) blocked(s *state) error {
 		return tiers.E(tiers.InvalidConfig, op, s.place, "segments in the bucket cannot be compacted because the control plane does not support replacing them")
 	case s.tiered():
 		return s.checkLeader(op)
+	case s.index.Rows() > 0 && s.config.deletesRemote():
+		return tiers.E(tiers.InvalidConfig, op, s.place, "remote storage is being disabled, and compaction resumes once the remote segments are deleted: %s",
+			cmp.Or(s.disabler.obstacle, "try again later, and see the log if this persists"))
 	case s.index.Rows() > 0 || s.uploader.current != nil:
 		return tiers.E(tiers.InvalidConfig, op, s.place, "the partition has remote segments but uploads are off; set remote.storage.enable=true and remote.log.copy.disable=false")
 	}

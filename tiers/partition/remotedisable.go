@@ -107,7 +107,7 @@ func (j verifyLocalJob) check() error {
 		return nil // the segment was discarded after its upload and is unreadable
 	}
 	if j.row.Generation > 0 && from < j.view.outdatedEnd {
-		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the local segment at offset %d cannot replace the remote segment because it may have records that compaction removed", j.row.Base)
+		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the local segment at offset %d cannot replace the remote segment because it may have records that compaction removed; make node %d, which compacted it, the leader", j.row.Base, j.row.Copier)
 	}
 	if !j.view.files.share() {
 		return tiers.E(tiers.Conflict, "check segment", j.name.String(), "the local segments changed while they were compared with the remote segment")
