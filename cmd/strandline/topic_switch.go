@@ -72,7 +72,7 @@ func (f *switchFlags) resolve(given func(flag string) bool) error {
 	case f.wait && (f.DryRun || f.abort):
 		return errors.New("--wait cannot be combined with --dry-run or --abort")
 	case override && !given("partition"):
-		return errors.New("--reseal and --force-phase2 need --partition")
+		return errors.New("--reseal and --force-phase2 override one partition's switch to object-first storage, so they need --partition")
 	case !override && (given("partition") || f.AcceptLoss):
 		return errors.New("--partition and --accept-loss apply only to --reseal and --force-phase2")
 	case f.abort:

@@ -389,7 +389,7 @@ func decodeLineage(b []byte) (tiers.Lineage, error) {
 
 func decodeChunks(b []byte) ([]uint32, error) {
 	if len(b)%4 != 0 {
-		return nil, fmt.Errorf("%w: invalid chunk checksum section length %d", ErrChecksum, len(b))
+		return nil, fmt.Errorf("%w: the section of the segment's metadata that lists checksums has the invalid length %d", ErrChecksum, len(b))
 	}
 	crcs := make([]uint32, 0, len(b)/4)
 	for f := (&fields{b: b}); len(f.b) > 0; {
@@ -400,7 +400,7 @@ func decodeChunks(b []byte) ([]uint32, error) {
 
 func decodeChunkTimes(b []byte) (times []ChunkTime, err error) {
 	if len(b)%chunkTimeEntry != 0 {
-		return nil, fmt.Errorf("%w: invalid chunk timestamp section length %d", ErrChecksum, len(b))
+		return nil, fmt.Errorf("%w: the section of the segment's metadata that lists timestamps has the invalid length %d", ErrChecksum, len(b))
 	}
 	for f := (&fields{b: b}); len(f.b) > 0; {
 		t := ChunkTime{Begin: f.i32(), Newest: f.i64()}
