@@ -107,8 +107,8 @@ func TestTVB3_EndFor(t *testing.T) {
 	}
 }
 
-// TV-L4 of the specification's s11: a leader epoch that was recorded and owns no
-// record gives way, and E_d keeps its start.
+// A recorded leader epoch without records is dropped, and the object-first epoch keeps its
+// start offset.
 func TestTVL4_B7_AppendKeepsTheStartOfAnEpoch(t *testing.T) {
 	recorded := lin(0, 0, 2, 80, 3, 100, 5, 150) // Epoch 5 was recorded at election.
 	got, err := recorded.Append(3, 150, 150)

@@ -16,7 +16,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/plan"
 )
 
-// laid is a log of the specification's vectors.
+// laid describes a replica's log for a test case.
 type laid struct {
 	lineage tiers.Lineage
 	end     tiers.Offset
@@ -197,8 +197,7 @@ func formatResponse(t *testing.T, a replica.Answer) string {
 	return fmt.Sprintf("records [%d,%d)", first.BaseOffset, next)
 }
 
-// log is what a node has of r-0, in the words of the specification; "" if it
-// does not serve.
+// log describes a node's replica of r-0, or returns "" if the node does not serve it.
 func (c *Cluster) log(id tiers.NodeID) string {
 	o, err := c.Node(id).Owner("r", 0)
 	if err != nil || o.View().Err != nil {

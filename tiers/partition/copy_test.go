@@ -104,8 +104,8 @@ func (d *driven) replaceTail(o tiers.Offset, records int) {
 	d.fill(records)
 }
 
-// TestI11 is interleaving I11 of the specification as far as a classic log goes: a
-// computed remote end is dropped if the log was truncated before it came home.
+// TestI11 checks that a classic log drops a job's upload progress if the log was truncated while
+// the job ran (F3).
 func TestI11(t *testing.T) {
 	w := newWorld(t)
 	d := w.drive()

@@ -226,7 +226,7 @@ func (c *cluster) end() {
 	}
 }
 
-// log describes a log in the terms of the specification.
+// log describes a replica's log as text, for comparison.
 func (m *member) log() string {
 	v := m.View()
 	return fmt.Sprintf("%s [%d,%d) HW %d", v.Lineage.TruncateEnd(v.LogEnd), v.LogStart, v.LogEnd, v.HighWatermark)

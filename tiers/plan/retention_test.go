@@ -13,7 +13,7 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// remote is a readable segment with the specification's inclusive end.
+// remote returns a readable segment with the offsets from base to last, inclusive.
 func remote(n int, base, last tiers.Offset, epochs tiers.Lineage) tiers.RemoteSegment {
 	s := tiers.RemoteSegment{
 		Partition: tiers.PartitionID{Index: 3}, Gen: 1, Base: base, End: last + 1, Epochs: epochs, State: tiers.CopyFinished, Size: 100,
