@@ -13,7 +13,7 @@ import (
 func (n *Node) cleanerDeps() partition.CleanerDeps {
 	d := partition.CleanerDeps{CleanerLimits: n.c.Cleaner, Policies: n.policies}
 	if store, ok := n.store.(control.RewriteStore); ok && n.bucket != nil {
-		// The first release ignores generations, so its rebuild could restore deleted keys.
+		// Release 0.1.0 ignores generations, so its rebuild could restore deleted keys.
 		// A cluster writes the guard when it claims the bucket.
 		if d.Rewrites = control.RewritesOf(store, n.session); n.journal != nil {
 			d.BeforeUpload, d.Publish = n.journal.GuardDowngrade, n.journal.Snapshot

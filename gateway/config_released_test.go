@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A program written against the first release leaves every later field of Config zero.
+// A program written against release 0.1.0 leaves every later field of Config zero.
 func TestConfigOfTheFirstReleaseStillServes(t *testing.T) {
 	released := strings.Fields(`NodeID NodeRack DataDir Bucket S3 Kafka Admin Topics Groups Policies DiskMinFree CopyWorkers
 		BucketHedge Limits Prices CacheBytes CacheMetaBytes CacheDiskBytes CacheDir SnapshotInterval

@@ -95,7 +95,7 @@ func (l *Loaded) assign(s setting, value, origin string) error {
 	return nil
 }
 
-// trim removes the white space around a value. The first release kept it, so a directory that
+// trim removes the white space around a value. Release 0.1.0 kept it, so a directory that
 // exists under the untrimmed name may hold data and stays in use, as does an S3 prefix.
 func (l *Loaded) trim(key, value string) string {
 	trimmed := human.Trim(value)

@@ -8,7 +8,7 @@ import (
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
-// The first release ignores unknown fields and skips objects with unknown flags, so its rebuild
+// Release 0.1.0 ignores unknown fields and skips objects with unknown flags, so its rebuild
 // would restore an object-first topic as a classic one, without the records in the WAL. It does,
 // however, apply every change of the newest generation and then validate the result. The downgrade
 // guard is such a change. It holds an invalid topic, whose name appears in that release's error.
@@ -18,7 +18,7 @@ const (
 	guardMessage    = "THIS BUCKET NEEDS A NEWER STRANDLINE RELEASE"
 )
 
-// GuardDowngrade makes the first release fail to rebuild from the bucket. It must succeed before the
+// GuardDowngrade makes release 0.1.0 fail to rebuild from the bucket. It must succeed before the
 // bucket receives anything that this release would misread.
 func (j *Journal) GuardDowngrade(ctx context.Context) error {
 	if j.guarded.Load() {

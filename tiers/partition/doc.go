@@ -102,7 +102,7 @@
 //
 // # Unvalidated timestamps
 //
-// Release 4ca51b3 did not validate the max timestamps in batch headers. Before a segment from
+// Release 0.1.0 did not validate the max timestamps in batch headers. Before a segment from
 // before the partition's last opening is deleted by age, the timestamps of its records are
 // therefore checked in these cases:
 //
