@@ -33,6 +33,10 @@ func (r registry) Segments(ctx context.Context, id tiers.PartitionID, gen tiers.
 	return r.store.Segments(ctx, id, gen)
 }
 
+func (r registry) SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
+	return SegmentsVersion(ctx, r.store, id, gen)
+}
+
 func (r registry) CopyStarted(ctx context.Context, f partition.Fence, s tiers.RemoteSegment) error {
 	return r.store.CopyStarted(ctx, r.fence(f), s)
 }

@@ -45,6 +45,10 @@ func (s nodeStore) Changes(ctx context.Context, after control.Rev) ([]control.Ch
 	return s.Store.Changes(ctx, after)
 }
 
+func (s nodeStore) SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
+	return control.SegmentsVersion(ctx, s.Store, id, gen)
+}
+
 func (s nodeStore) ReadCluster(ctx context.Context) (control.ClusterRecord, error) {
 	r, err := s.ClusterStore.ReadCluster(ctx)
 	if err == nil {

@@ -57,8 +57,8 @@ func Run(t *testing.T, e Engine) {
 		"Concurrent": testConcurrent, "RegistryOf": testRegistryOf, "H7Purge": testPurge, "H11PurgeForgets": testPurgeDeletesOffsets, "TVH13LateCallsOfAPurgedHistory": testPurgeFences,
 		"Nodes": testNodes, "Replicas": testReplicas, "Elect": testElect, "KIP903InSyncOfThisLife": testInSync,
 		"Groups": testGroups, "GroupRefusals": testGroupRejections, "DeleteGroup": testDeleteGroup, "ExpireOffsets": testExpireOffsets,
-		"K7Rewrites": testRewrites,
-		"Slots":      testSlots, "SlotFence": testSlotFence,
+		"K7Rewrites": testRewrites, "SegmentsVersion": testSegmentsVersion,
+		"Slots": testSlots, "SlotFence": testSlotFence,
 		"Users": testUsers, "UserRefusals": testUserRejections, "Secret": testSecret,
 	} {
 		t.Run(name, func(t *testing.T) { test(open(t, e)) })

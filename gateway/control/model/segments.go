@@ -2,6 +2,8 @@ package model
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"slices"
 
 	"github.com/strandline-io/strandline/gateway/control"
@@ -20,6 +22,18 @@ func (s *Store) Segments(ctx context.Context, id tiers.PartitionID, gen tiers.Hi
 		return nil
 	})
 	return out, err
+}
+
+// SegmentsVersion implements [control.SegmentsVersion] with a digest of the rows.
+func (s *Store) SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
+	rows, err := s.Segments(ctx, id, gen)
+	if tiers.KindOf(err) == tiers.UnknownTopicOrPartition {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%#v", rows))), nil
 }
 
 func (s *Store) selectSegments(keep func(tiers.RemoteSegment) bool) (out []tiers.RemoteSegment) {

@@ -17,7 +17,7 @@ const minServer = 14_00_00
 
 // migrations returns the scripts that lead to schema version 1, 2 and so on. A released script is
 // never changed.
-func migrations() []string { return []string{schema1} }
+func migrations() []string { return []string{schema1, schema2} }
 
 // Strings are bytea, because clients choose their bytes. Keys that can exceed the size limit of a
 // B-tree entry have a unique index on their digest and a hash index for lookups.

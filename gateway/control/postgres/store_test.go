@@ -13,10 +13,12 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/controltest"
+	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
 	"github.com/strandline-io/strandline/gateway/control/model"
 	"github.com/strandline-io/strandline/testenv/faultproxy"
 	"github.com/strandline-io/strandline/testenv/pgsrv"
 	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/partition"
 )
 
 func must[T any](v T, err error) T {
@@ -65,6 +67,7 @@ func TestFaults(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *pgsrv.Server){
 		"LostCommitResponse": lostCommitResponse, "ConcurrentNodes": concurrentNodes, "StalledLockHolder": stalledLockHolder,
 		"RestartAndRollback": restartAndRollback, "LongGroupID": longGroupID, "Rejections": rejections,
+		"MigrationUnderOldNodes": migrationUnderOldNodes,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, pg) })
 	}
@@ -154,6 +157,36 @@ func longGroupID(t *testing.T, pg *pgsrv.Server) {
 	}
 	if got := must(s.Offsets(ctx, group)); len(got) != 1 || got[0].Offset != 1 || must(s.Group(ctx, group)).Generation != 1 {
 		t.Errorf("the group has %d offsets, or an old value", len(got))
+	}
+}
+
+// A node that knows only schema 1 keeps reading and writing while another node migrates.
+func migrationUnderOldNodes(t *testing.T, pg *pgsrv.Server) {
+	t.Helper()
+	ctx := t.Context()
+	old := open(t, pg.URL("upgrade"), Options{})
+	must(old.pool.Exec(ctx, `DROP FUNCTION stamp_partition CASCADE; ALTER TABLE partitions DROP COLUMN segments_version;
+		UPDATE schema_version SET version = 1`))
+	ses := must(old.OpenSession(ctx, 1))
+	p := tiers.PartitionID{Topic: must(old.CreateTopic(ctx, ses, control.NewTopic{Name: "t", Partitions: 1})).ID}
+	var upgraded *Store
+	must(0, engine{old}.Read(ctx, "read", func(tx sqlstore.Tx) error {
+		upgraded = open(t, pg.URL("upgrade"), Options{})
+		if st := must(sqlstore.ReadState(tx)); len(st.Topics[0].Partitions) != 1 {
+			t.Errorf("a transaction that began before the migration reads %+v", st.Topics)
+		}
+		return nil
+	}))
+	before := must(upgraded.SegmentsVersion(ctx, p, 1))
+	must(0, old.CopyStarted(ctx, partition.Fence{Partition: p, Gen: 1, NodeEpoch: ses.Epoch},
+		tiers.RemoteSegment{ID: tiers.SegmentID{1}, Partition: p, Gen: 1, End: 1, Epochs: tiers.Lineage{{}}}))
+	if after := must(upgraded.SegmentsVersion(ctx, p, 1)); before == "" || after == before {
+		t.Errorf("the version is %q before an upload and %q after it", before, after)
+	}
+	var minReader int
+	must(0, old.pool.QueryRow(ctx, "SELECT min_reader FROM schema_version").Scan(&minReader))
+	if minReader != 1 {
+		t.Errorf("min_reader is %d, which keeps older nodes from starting", minReader)
 	}
 }
 

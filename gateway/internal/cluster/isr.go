@@ -37,6 +37,10 @@ func (s memberStore) SegmentBytes(ctx context.Context) (map[tiers.TopicID]int64,
 	return control.SegmentBytes(ctx, s.Store)
 }
 
+func (s memberStore) SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
+	return control.SegmentsVersion(ctx, s.Store, id, gen)
+}
+
 func (s memberStore) SetInSync(ctx context.Context, f partition.Fence, members []partition.Member) error {
 	c := &isrChange{fence: f, members: members, done: make(chan struct{})}
 	for queue := s.m.isr; ; queue = nil {

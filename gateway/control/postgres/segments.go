@@ -1,0 +1,47 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// transactionStamp identifies the current transaction. A restored database reuses transaction IDs,
+// so the stamp includes the transaction's start time in microseconds.
+const transactionStamp = `(pg_current_xact_id()::text || '/' || extract(epoch FROM now())::text)`
+
+// schema2 stamps each partition with the last transaction that changed its segments. A trigger
+// maintains the stamp, so it also covers the writes of nodes that only know schema 1. The trigger
+// cannot deadlock, because a transaction that writes segments holds the partition's lock or the
+// exclusive metadata lock.
+//
+// The column's default must not be volatile. PostgreSQL would rewrite the table, which then appears
+// empty to the open read transactions of other nodes.
+const schema2 = `
+ALTER TABLE partitions ADD COLUMN segments_version text NOT NULL DEFAULT ` + transactionStamp + `;
+CREATE FUNCTION stamp_partition() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+	UPDATE partitions SET segments_version = DEFAULT
+	WHERE topic = coalesce(NEW.topic, OLD.topic) AND idx = coalesce(NEW.idx, OLD.idx)
+		AND segments_version <> ` + transactionStamp + `;
+	RETURN NULL;
+END $$;
+CREATE TRIGGER stamp_partition AFTER INSERT OR UPDATE OR DELETE ON segments
+	FOR EACH ROW EXECUTE FUNCTION stamp_partition();
+UPDATE schema_version SET version = 2;
+`
+
+// SegmentsVersion implements [control.SegmentsVersion] with one lookup of the partition's row.
+func (s *Store) SegmentsVersion(ctx context.Context, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
+	const query = "SELECT segments_version FROM partitions WHERE topic = $1 AND idx = $2"
+	var version string
+	err := engine{s}.Read(ctx, "read segments version", func(tx sqlstore.Tx) error {
+		return tx.Query(query, []any{id.Topic[:], int64(id.Index)}, func(r sqlstore.Row) error {
+			version = fmt.Sprintf("%s/%d", r.Text(0), gen)
+			return nil
+		})
+	})
+	return version, err
+}

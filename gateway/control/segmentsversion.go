@@ -1,0 +1,23 @@
+package control
+
+import (
+	"context"
+
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// SegmentsVersion returns an opaque token for the result of s.Segments, without loading the rows.
+// Equal tokens of one partition imply equal rows, also across a restore or rebuild of the database.
+// A caller that caches the rows must read the token before them.
+//
+// The token is empty if the partition does not exist or s lacks the optional method
+// SegmentsVersion. The caller must then read the rows.
+func SegmentsVersion(ctx context.Context, s Store, id tiers.PartitionID, gen tiers.HistoryGen) (string, error) {
+	v, ok := s.(interface {
+		SegmentsVersion(context.Context, tiers.PartitionID, tiers.HistoryGen) (string, error)
+	})
+	if !ok {
+		return "", nil
+	}
+	return v.SegmentsVersion(ctx, id, gen)
+}
