@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/internal/access"
@@ -75,7 +76,8 @@ type stateKey struct{}
 type requestState struct {
 	grant   access.Grant
 	audited any
-	object  string // path of the object that the request creates, if any
+	object  string   // path of the object that the request creates, if any
+	reset   []string // topic settings that the request removes without naming them
 }
 
 func stateOf(r *http.Request) *requestState {
@@ -96,7 +98,13 @@ func (s *Server) audit(r *http.Request, rt route, result string, err error) {
 		body, _ = json.Marshal(state.audited) // The value was decoded from JSON.
 	}
 	var details []any
-	for _, field := range [][2]string{{"query", r.URL.RawQuery}, {"request", string(body)}, {"forwarded_for", r.Header.Get("X-Forwarded-For")}, {"err", message(err)}} {
+	for _, field := range [][2]string{
+		{"query", r.URL.RawQuery},
+		{"request", string(body)},
+		{"reset", strings.Join(state.reset, ",")},
+		{"forwarded_for", r.Header.Get("X-Forwarded-For")},
+		{"err", message(err)},
+	} {
 		if field[1] != "" {
 			details = append(details, field[0], field[1])
 		}

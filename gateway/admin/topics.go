@@ -165,7 +165,7 @@ func (s *Server) patchConfigs(w http.ResponseWriter, r *http.Request) error {
 	if r.URL.Query().Get("check_only") == "true" {
 		return s.checkConfigs(w, r, t.Name, ops)
 	}
-	if err := s.o.Broker.AlterConfigs(r.Context(), t.Name, ops, false, false); err != nil {
+	if stateOf(r).reset, err = s.o.Broker.ChangeConfigs(r.Context(), t.Name, ops, false, false); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)

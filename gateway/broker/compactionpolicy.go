@@ -107,7 +107,7 @@ func (b *Broker) RevertCompactionPolicy(ctx context.Context, topic string, from 
 // restoreCompaction replaces the topic's compaction policy if it is still from.
 func (b *Broker) restoreCompaction(ctx context.Context, op, topic string, from, to partition.Policy) error {
 	ops := []ConfigOp{{Name: compactionModule, Value: &to.Module}, {Name: compactionConfig, Value: &to.Settings}}
-	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic) error {
+	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic, _ map[string]string) error {
 		if now, _, _ := b.CompactionPolicyOf(t); now != from {
 			return tiers.E(tiers.Conflict, op, topic, "the topic's compaction policy was changed concurrently by another request")
 		}

@@ -29,14 +29,30 @@ const (
 	OpSubtract
 )
 
-// AlterConfigs changes the settings of a topic. With replace, it first removes all overrides, as
-// Kafka's AlterConfigs does and IncrementalAlterConfigs does not.
+// AlterConfigs changes the settings of a topic. With replace, it also removes the overrides that ops
+// do not name, as Kafka's AlterConfigs does, except those that protect records.
 func (b *Broker) AlterConfigs(ctx context.Context, topic string, ops []ConfigOp, replace, checkOnly bool) error {
-	return b.alterConfigs(ctx, topic, ops, replace, checkOnly, func(control.Topic) error { return nil })
+	_, err := b.ChangeConfigs(ctx, topic, ops, replace, checkOnly)
+	return err
 }
 
-// alterConfigs is AlterConfigs with a precondition on the topic.
-func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp, replace, checkOnly bool, may func(control.Topic) error) error {
+// ChangeConfigs is AlterConfigs that also returns the overrides that the change removes although
+// ops do not name them. They accompany an error too, if the change may have taken effect.
+func (b *Broker) ChangeConfigs(
+	ctx context.Context, topic string, ops []ConfigOp, replace, checkOnly bool,
+) (reset []string, err error) {
+	err = b.alterConfigs(ctx, topic, ops, replace, checkOnly, func(t control.Topic, next map[string]string) error {
+		reset = unnamedResets(t, ops, next)
+		return nil
+	})
+	return reset, err
+}
+
+// alterConfigs is AlterConfigs with a last precondition on the topic and its new settings.
+func (b *Broker) alterConfigs(
+	ctx context.Context, topic string, ops []ConfigOp, replace, checkOnly bool,
+	may func(t control.Topic, next map[string]string) error,
+) error {
 	const op = "alter configs"
 	ops, tried, err := b.configs.checkPolicy(ctx, topic, ops, replace)
 	if err != nil {
@@ -56,11 +72,11 @@ func (b *Broker) alterConfigs(ctx context.Context, topic string, ops []ConfigOp,
 			return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
 		}
 		set, err := b.settings.alter(op, t, ops, replace)
-		if err == nil {
-			err = may(t)
-		}
 		if err == nil && diskless(set) && !diskless(t.Configs) {
 			err = cmp.Or(b.switcher.checkSwitch(c.byName[topic], set, SwitchOptions{}), leadersErr)
+		}
+		if err == nil {
+			err = may(t, set)
 		}
 		if err != nil {
 			return err
@@ -146,9 +162,9 @@ func (cf *configurator) checkPolicy(ctx context.Context, topic string, ops []Con
 
 // alter returns the settings that a topic has after the operations. Errors name op.
 func (s *topicSettings) alter(op string, t control.Topic, ops []ConfigOp, replace bool) (map[string]string, error) {
-	next := map[string]string{}
-	if !replace {
-		next = maps.Clone(t.Configs)
+	next := maps.Clone(t.Configs)
+	if replace {
+		next, ops = s.startReplacement(t.Configs, ops)
 	}
 	seen := map[string]bool{}
 	for _, o := range ops {

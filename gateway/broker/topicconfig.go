@@ -133,7 +133,7 @@ func ownSettings() []TopicSetting {
 	inApplyFlush := func(*partition.Config, int64) {} // their effect depends on strandline.ack
 	acks := []string{"fsync", "interval", "os"}
 	return []TopicSetting{
-		oneOf("strandline.ack", "", "fsync", acks,
+		oneOf(ackMode, "", "fsync", acks,
 			"When a batch is acknowledged. fsync: after it is synced to disk. interval: after the write, with a sync every strandline.flush.interval.ms. os: after the write, without explicit syncs. With interval and os, a machine failure can lose acknowledged records; a process crash cannot.",
 			func(c *partition.Config, v string) { c.Ack = partition.Ack(slices.Index(acks, v)) }),
 		integer("strandline.flush.interval.ms", "", TypeLong, "1000", 1, math.MaxInt64,

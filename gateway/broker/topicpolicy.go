@@ -299,7 +299,7 @@ func (b *Broker) RollbackPolicy(ctx context.Context, topic string) (partition.Po
 // restorePolicy replaces the topic's policy if it is still from.
 func (b *Broker) restorePolicy(ctx context.Context, op, topic string, from, to partition.Policy) error {
 	ops := []ConfigOp{{Name: policyModule, Value: &to.Module}, {Name: policySettings, Value: &to.Settings}}
-	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic) error {
+	return b.alterConfigs(ctx, topic, ops, false, false, func(t control.Topic, _ map[string]string) error {
 		if now, _ := b.PolicyOf(t); now != from {
 			return tiers.E(tiers.Conflict, op, topic, "another request changed the topic's retention policy concurrently")
 		}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -11,7 +12,8 @@ import (
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// AlterConfigs: v0-2, of topics. Omitted settings are reset to their defaults.
+// AlterConfigs: v0-2, of topics. Omitted settings are reset to their defaults, except those that
+// protect records, such as a legal hold. A null value resets any setting.
 //
 //   - v2: flexible
 //
@@ -27,8 +29,10 @@ func (s *Server) alterConfigs(c *call) response {
 		r := &req.Resources[i]
 		ops := make([]broker.ConfigOp, 0, len(r.Configs))
 		for _, cfg := range r.Configs {
-			if cfg.Value != nil { // null means the default, as does omitting the setting
+			if cfg.Value != nil {
 				ops = append(ops, broker.ConfigOp{Name: cfg.Name, Value: cfg.Value})
+			} else if r.ResourceType == kmsg.ConfigResourceTypeTopic {
+				ops = append(ops, broker.ConfigOp{Name: cfg.Name, Op: broker.OpDelete})
 			}
 		}
 		rr := kmsg.NewAlterConfigsResponseResource()
@@ -48,8 +52,14 @@ type resource struct {
 
 // alterResource authorizes, applies and audits the changes to one resource.
 func (s *Server) alterResource(c *call, seen map[resource]bool, r resource, ops []broker.ConfigOp, replace, checkOnly bool) (code int16, msg *string) {
+	var reset []string
 	if code = c.authorizeConfigs(r); code == codeNone {
-		err := s.alter(c.ctx, seen, r, ops, replace, checkOnly)
+		err := checkAlter(seen, r, ops)
+		if err == nil && r.kind == kmsg.ConfigResourceTypeTopic {
+			ctx, cancel := context.WithTimeout(c.ctx, maxAdminTimeout)
+			defer cancel()
+			reset, err = s.dir.ChangeConfigs(ctx, r.name, ops, replace, checkOnly)
+		}
 		code, msg = codeOf(err), detail(err)
 	}
 	if checkOnly {
@@ -63,12 +73,16 @@ func (s *Server) alterResource(c *call, seen map[resource]bool, r resource, ops 
 			changes[i] += "=" + *op.Value
 		}
 	}
-	c.audit(kind, name, code, "changes", changes)
+	details := []any{"changes", changes}
+	if len(reset) > 0 {
+		details = append(details, "reset", strings.Join(reset, ","))
+	}
+	c.audit(kind, name, code, details...)
 	return code, msg
 }
 
-// alter changes the settings of one resource. seen holds the earlier resources of the request.
-func (s *Server) alter(ctx context.Context, seen map[resource]bool, r resource, ops []broker.ConfigOp, replace, checkOnly bool) error {
+// checkAlter validates the changes to one resource. seen holds the earlier resources of the request.
+func checkAlter(seen map[resource]bool, r resource, ops []broker.ConfigOp) error {
 	twice := seen[r]
 	seen[r] = true
 	names := map[string]bool{}
@@ -92,7 +106,5 @@ func (s *Server) alter(ctx context.Context, seen map[resource]bool, r resource, 
 	case r.kind != kmsg.ConfigResourceTypeTopic:
 		return tiers.E(tiers.InvalidRequest, "alter configs", r.name, "resource type %d is not supported", r.kind)
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxAdminTimeout)
-	defer cancel()
-	return s.dir.AlterConfigs(ctx, r.name, ops, replace, checkOnly)
+	return nil
 }

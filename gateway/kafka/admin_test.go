@@ -403,17 +403,14 @@ func TestAlterConfigs(t *testing.T) {
 
 	res := kmsg.NewAlterConfigsRequestResource()
 	res.ResourceType, res.ResourceName = 2, "known"
-	for name, v := range map[string]*string{"retention.ms": new("7"), "segment.bytes": nil} {
-		cfg := kmsg.NewAlterConfigsRequestResourceConfig()
-		cfg.Name, cfg.Value = name, v
-		res.Configs = append(res.Configs, cfg)
-	}
+	res.Configs = []kmsg.AlterConfigsRequestResourceConfig{{Name: "retention.ms", Value: new("7")}, {Name: "segment.bytes"}}
 	req := kmsg.NewPtrAlterConfigsRequest()
 	req.Resources = append(req.Resources, res)
 	if got := roundTrip[*kmsg.AlterConfigsResponse](c, req).Resources[0]; got.ErrorCode != 0 {
 		t.Errorf("%+v", got)
 	}
-	if !r.node.replaced || len(r.node.altered) != 1 || r.node.altered[0].Name != "retention.ms" || *r.node.altered[0].Value != "7" {
+	if !r.node.replaced || len(r.node.altered) != 2 || r.node.altered[0].Name != "retention.ms" || *r.node.altered[0].Value != "7" ||
+		r.node.altered[1] != (broker.ConfigOp{Name: "segment.bytes", Op: broker.OpDelete}) {
 		t.Errorf("altered %+v, replaced %v", r.node.altered, r.node.replaced)
 	}
 

@@ -23,7 +23,7 @@ type directory interface {
 	AddAssignedPartitions(ctx context.Context, topic string, n int32, replicas [][]tiers.NodeID, checkOnly bool) (control.Topic, error)
 	DeleteTopic(ctx context.Context, id tiers.TopicID) error
 	Lead(ctx context.Context, topic string, index int32, node tiers.NodeID) error
-	AlterConfigs(ctx context.Context, topic string, ops []broker.ConfigOp, replace, checkOnly bool) error
+	ChangeConfigs(ctx context.Context, topic string, ops []broker.ConfigOp, replace, checkOnly bool) ([]string, error)
 	TopicConfigs(topic string) ([]broker.ConfigEntry, error)
 	NodeConfigs() []broker.ConfigEntry
 	LogDir() broker.LogDir

@@ -471,14 +471,14 @@ func (n *fakeNode) Lead(_ context.Context, topic string, index int32, node tiers
 	return new(n.topics[topic]).Elect(control.Election{Partition: tiers.PartitionID{Index: index}, Leader: node}) // of rows that they share
 }
 
-func (n *fakeNode) AlterConfigs(_ context.Context, topic string, ops []broker.ConfigOp, replace, _ bool) error {
+func (n *fakeNode) ChangeConfigs(_ context.Context, topic string, ops []broker.ConfigOp, replace, _ bool) ([]string, error) {
 	if _, ok := n.Topic(topic); !ok {
-		return tiers.E(tiers.UnknownTopicOrPartition, "alter configs", topic, "")
+		return nil, tiers.E(tiers.UnknownTopicOrPartition, "alter configs", topic, "")
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.altered, n.replaced = ops, replace
-	return nil
+	return nil, nil
 }
 
 func (n *fakeNode) TopicConfigs(topic string) ([]broker.ConfigEntry, error) {
