@@ -44,6 +44,7 @@ type bucketGuard struct {
 	claim      claimWatch
 	reads      claimReads
 	snapshotAt atomic.Pointer[time.Time]
+	unreadable atomic.Pointer[error] // why snapshots are rejected; nil after a successful one
 }
 
 // host runs this node's replicas: it opens, hands over, reopens and deletes their logs.

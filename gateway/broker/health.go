@@ -18,7 +18,7 @@ const copiesMayFail = 2 * time.Minute
 // Health describes the state of a node.
 type Health struct {
 	Fenced     error     // set once the claim is lost; nothing is served
-	Publishing error     // why the last change of topics is not in the bucket yet
+	Publishing error     // why the last change of topics, or a snapshot, is not in the bucket yet
 	ClaimAt    time.Time // when the claim was last verified; zero without a bucket
 	Unclaimed  error     // set after several reads of the claim have failed
 	SnapshotAt time.Time // time of the last snapshot in the bucket; zero if unknown
@@ -97,6 +97,8 @@ func (b *Broker) Health() Health {
 	}
 	if e := b.updates.publishing.Load(); e != nil {
 		h.Publishing = e
+	} else if e := b.guard.unreadable.Load(); e != nil {
+		h.Publishing = *e
 	}
 	if b.wal != nil && h.Fenced == nil {
 		h.WAL = b.wal.Err()

@@ -2,8 +2,10 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"time"
 
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -78,8 +80,12 @@ func (b *Broker) Snapshot(ctx context.Context) error {
 
 func (g *bucketGuard) snapshot(ctx context.Context) error {
 	if err := g.o.Journal.Snapshot(ctx); err != nil {
+		if errors.Is(err, control.ErrUnreadable) {
+			g.unreadable.Store(&err)
+		}
 		return err
 	}
+	g.unreadable.Store(nil)
 	now := g.o.Now()
 	g.snapshotAt.Store(&now)
 	return nil

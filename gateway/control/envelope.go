@@ -2,6 +2,7 @@ package control
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 
@@ -30,8 +31,27 @@ var (
 	kindSnapshot = envelopeKind{'S', 'T', 'R', 'S'} //nolint:gochecknoglobals // magic numbers of the format
 )
 
+// ErrUnreadable is wrapped by the error for an object that is not written because its reader would
+// reject it. Retrying does not help until the cause is removed.
+var ErrUnreadable = errors.New("it would be unreadable")
+
+// checkSize rejects a body of n bytes, stored or decompressed, that the kind's reader would reject.
+func (k envelopeKind) checkSize(n int) error {
+	limit := maxObject - envelopeHeader
+	if k == kindClaim {
+		limit = maxClaim - envelopeHeader
+	}
+	if n > limit {
+		return fmt.Errorf("the object was not written, because %w: it has %d bytes, and the limit is %d", ErrUnreadable, n, limit)
+	}
+	return nil
+}
+
 // seal wraps body in an envelope. Only snapshots are large enough to benefit from compress.
 func (k envelopeKind) seal(body []byte, compress bool) ([]byte, error) {
+	if err := k.checkSize(len(body)); err != nil {
+		return nil, err
+	}
 	var flags uint32
 	if compress {
 		enc, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))

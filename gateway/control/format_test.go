@@ -3,6 +3,7 @@ package control
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -301,6 +302,15 @@ func TestMalformedChanges(t *testing.T) {
 		}
 		if got, err := decodeChanges(raw); err == nil {
 			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestEnvelopeRejectsWhatItsReaderWould(t *testing.T) {
+	body := make([]byte, maxObject-envelopeHeader+1) // never touched, so it takes no memory
+	for kind, n := range map[envelopeKind]int{kindSnapshot: len(body), kindChange: len(body), kindClaim: maxClaim - envelopeHeader + 1} {
+		if _, err := kind.seal(body[:n], kind == kindSnapshot); !errors.Is(err, ErrUnreadable) {
+			t.Errorf("%s with %d bytes: %v", kind, n, err)
 		}
 	}
 }

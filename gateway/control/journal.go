@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -86,7 +87,9 @@ func (j *Journal) Publish(ctx context.Context, rev Rev) error {
 	}
 	pending := objects(changes)
 	if len(pending) > maxBacklog {
-		return j.Snapshot(ctx)
+		if err := j.Snapshot(ctx); !errors.Is(err, ErrUnreadable) {
+			return err
+		}
 	}
 	for _, o := range pending {
 		if err := j.putChanges(ctx, o); err != nil {

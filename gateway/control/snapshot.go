@@ -24,6 +24,9 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := st.valid(); err != nil {
+		return tiers.E(tiers.StorageFailed, "write snapshot", "", "the snapshot was not written, because %w: %w", ErrUnreadable, err)
+	}
 	if err := j.guardTopics(ctx, st.Topics...); err != nil {
 		return err
 	}

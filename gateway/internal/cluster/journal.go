@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -112,6 +113,9 @@ func (m *Member) Check(ctx context.Context) error {
 type publisher struct {
 	*Member
 	failingSince time.Time
+
+	rejected   error // why the last snapshot would have been unreadable, or nil
+	rejectedAt time.Time
 }
 
 // step publishes. After failing for a whole lease it passes the controller role to the next node,
@@ -121,7 +125,7 @@ func (p *publisher) step(ctx context.Context) error {
 		p.failingSince = time.Now()
 	}
 	err := p.publish(ctx)
-	if err == nil {
+	if err == nil || errors.Is(err, control.ErrUnreadable) {
 		p.failingSince = time.Time{}
 	} else if time.Since(p.failingSince) >= p.o.Lease {
 		_, _ = p.update(ctx, func(s *State) error { // repeated after the next failure
@@ -136,9 +140,15 @@ func (p *publisher) step(ctx context.Context) error {
 }
 
 // publish writes the pending changes, or a snapshot, to the bucket if this node is the controller.
-func (m *Member) publish(ctx context.Context) error {
+// A rejected snapshot is reported, and retried only at the regular interval. Changes are published
+// meanwhile, so the node keeps the controller role: an older node would write that snapshot.
+func (p *publisher) publish(ctx context.Context) error {
+	m := p.Member
 	s := m.State()
 	snapshot := s.SnapshotsDone < s.SnapshotsWanted || s.record.Now.Sub(s.SnapshotAt) >= m.o.SnapshotEvery
+	if p.rejected != nil && s.SnapshotsDone > 0 { // a generation must begin with a snapshot
+		snapshot = s.record.Now.Sub(p.rejectedAt) >= m.o.SnapshotEvery
+	}
 	if !m.IsController() || !snapshot && s.Published >= s.record.Rev {
 		return nil
 	}
@@ -149,7 +159,11 @@ func (m *Member) publish(ctx context.Context) error {
 		snapshot = tiers.KindOf(err) == tiers.Conflict // another controller's snapshot has trimmed the changes
 	}
 	if snapshot {
-		err = journal.Snapshot(ctx)
+		if err = journal.Snapshot(ctx); err == nil {
+			p.rejected = nil
+		} else if errors.Is(err, control.ErrUnreadable) {
+			p.rejected, p.rejectedAt = err, s.record.Now
+		}
 	}
 	if err == nil {
 		err = m.Check(ctx) // a rebuild that takes the claim later finds what was written
@@ -161,6 +175,9 @@ func (m *Member) publish(ctx context.Context) error {
 		}
 		if now.JournalError, now.Published = "", max(now.Published, journal.Published()); snapshot {
 			now.SnapshotsDone, now.SnapshotAt = max(now.SnapshotsDone, s.SnapshotsWanted), s.record.Now
+		}
+		if p.rejected != nil {
+			now.JournalError = p.rejected.Error()
 		}
 		return nil
 	})

@@ -1,0 +1,71 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/testenv/bubble"
+	"github.com/strandline-io/strandline/tiers"
+	"github.com/strandline-io/strandline/tiers/remote/memory"
+)
+
+// invalidStore dumps a state that the snapshot reader rejects, while invalid is set.
+type invalidStore struct {
+	*model.Store
+	invalid atomic.Bool
+	dumps   atomic.Int32 // while invalid
+}
+
+func (s *invalidStore) Dump(ctx context.Context) (control.State, error) {
+	st, err := s.Store.Dump(ctx)
+	if s.invalid.Load() {
+		s.dumps.Add(1)
+		st.NextEpoch = -1
+	}
+	return st, err
+}
+
+func TestRejectedSnapshotIsReportedAndDoesNotBlockChanges(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx, store := t.Context(), &invalidStore{Store: model.New(model.Options{})}
+		m, err := Join(ctx, Options{
+			Node: 1, Store: store, Bucket: memory.New(), Log: hclog.NewNullLogger(), Lease: 10 * time.Second, SnapshotEvery: time.Minute,
+		}, Disk{ID: "disk", Adopt: func([]control.Topic) error { return nil }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Applied(m.View())
+		if err := errors.Join(m.Serve(ctx, control.NodeInfo{Kafka: "node:1"}), m.Snapshot(ctx)); err != nil {
+			t.Fatal(err)
+		}
+		store.invalid.Store(true)
+		if err := m.Snapshot(ctx); err == nil || !strings.Contains(err.Error(), "unreadable") {
+			t.Errorf("Snapshot: %v", err)
+		}
+		topic, err := store.CreateTopic(ctx, m.Session(), control.NewTopic{Name: "t", Partitions: 1})
+		if err := errors.Join(err, m.Publish(ctx, topic.Rev)); err != nil {
+			t.Error(err)
+		}
+		if got := m.State().JournalError; !strings.Contains(got, "unreadable") || store.dumps.Load() != 1 {
+			t.Errorf("after %d attempts, the cluster reports %q", store.dumps.Load(), got)
+		}
+		store.invalid.Store(false)
+		if err := m.Snapshot(ctx); err != nil || m.State().JournalError != "" {
+			t.Errorf("after the repair: %v, and the cluster reports %q", err, m.State().JournalError)
+		}
+		if v, err := control.SegmentsVersion(ctx, m.Store(), tiers.PartitionID{Topic: topic.ID}, 1); v == "" {
+			t.Errorf("the member's store hides SegmentsVersion: %v", err)
+		}
+		if err := m.Leave(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+}
