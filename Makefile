@@ -77,7 +77,7 @@ tools:
 	  echo "skipped: policies in Rust; to run them: apt-get install cargo rustc libstd-rust-dev-wasm32 lld"
 	@command -v asc >/dev/null 2>&1 || echo "skipped: policies in AssemblyScript; to run them: npm install --global assemblyscript@0.28"
 	@command -v initdb >/dev/null 2>&1 || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || echo "skipped: the PostgreSQL store and clusters of real processes; to run them: apt-get install postgresql"
-	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "skipped: tests that run the released binary; to run them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR/strandline"
+	@[ -n "$$STRANDLINE_TEST_RELEASED" ] || echo "skipped: tests that run the released binaries; to run them: .ci/released DIR, then set STRANDLINE_TEST_RELEASED=DIR"
 	@$(HAS_BROWSER) || echo "skipped: the web console's browser tests; to run them: install Chromium and Node.js 20, then run make console"
 	@for tool in docker-compose kubernetes-validate promtool; do command -v $$tool >/dev/null || \
 	  echo "skipped: checking deployment files with $$tool; to run it: .ci/validators DIR, then add DIR/bin to PATH"; done

@@ -104,6 +104,7 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	}
 	n.onStop("leave the cluster", n.member.Leave)
 	n.session, n.claimAt = n.member.Session(), n.d.Now()
+	n.useFormatGate(n.member.Format())
 	n.d.Registry.MustRegister(n.member.Metrics())
 	return nil
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/groups"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/kafka"
 	"github.com/strandline-io/strandline/gateway/policies"
 	"github.com/strandline-io/strandline/gateway/replica"
@@ -83,6 +84,7 @@ type Node struct {
 	closedCleanly bool      // the last snapshot is in the bucket
 	rows          time.Time // see RowsSinceFile
 	journal       *control.Journal
+	format        *format.Gate
 	session       control.Session
 	cluster       string
 	member        *cluster.Member // nil on a single node

@@ -321,9 +321,12 @@ func (n *Node) openSession(ctx context.Context) error {
 		return err
 	}
 	if n.bucket == nil {
-		return nil
+		return n.openFormatGate(ctx)
 	}
 	n.journal = control.NewJournal(n.bucket, n.store, n.claim, n.d.Log.Named("journal"))
+	if err := n.openFormatGate(ctx); err != nil {
+		return err
+	}
 	return n.journal.Snapshot(ctx)
 }
 
@@ -332,6 +335,7 @@ func (n *Node) openBroker(ctx context.Context) error {
 		Node:              broker.Node{ID: tiers.NodeID(n.c.NodeID), Cluster: n.cluster, Rack: n.c.NodeRack},
 		Session:           n.session,
 		Store:             n.store,
+		Format:            n.format,
 		FS:                n.d.FS,
 		DataDir:           n.c.DataDir,
 		Disk:              n.disk,

@@ -16,10 +16,11 @@ import (
 )
 
 func clusterCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "cluster", Short: "Show the nodes of a cluster, and drain or remove them"}
+	cmd := &cobra.Command{Use: "cluster", Short: "Show the nodes of a cluster, drain or remove them, and raise the format level"}
 	group(cmd)
 	cmd.AddCommand(
 		clusterStatusCommand(),
+		raiseLevelCommand(),
 		nodeCommand("drain", "Move partition leaders and group coordinators away from a node", drainNode),
 		nodeCommand("undrain", "Let a drained node lead partitions again", func(c *cobra.Command, api *client.Client, node int32) (string, error) {
 			_, err := api.Undrain(c.Context(), node)
@@ -83,6 +84,9 @@ func checkCluster(c client.Cluster) error {
 
 func printCluster(w io.Writer, c client.Cluster) error {
 	human.Fprintf(w, "cluster %s\npartitions: %d, without a leader: %d, under-replicated: %d, being reassigned: %d\n", c.ClusterID, c.Partitions, c.Leaderless, c.UnderReplicated, c.Reassigning)
+	if c.FormatLevel > 0 { // release 0.2.0 has none
+		human.Fprintf(w, "format level: %s\n", describeLevel(c))
+	}
 	if c.Stale != "" {
 		human.Fprintf(w, "warning: this status may be outdated: %s\n", c.Stale)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/human"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -18,6 +19,8 @@ func (s *Server) clusterRoutes() []route {
 		{"POST " + nodePath + "/drain", scopeAdmin, s.drainNode(true), "Drain node", nil, returns(client.Cluster{})},
 		{"POST " + nodePath + "/undrain", scopeAdmin, s.drainNode(false), "Undrain node", nil, returns(client.Cluster{})},
 		{"DELETE " + nodePath, scopeAdmin, s.removeNode, "Remove node", nil, noContent()},
+		{"POST /v1/cluster/format-level", scopeAdmin, s.raiseFormatLevel, "Raise format level",
+			client.FormatLevel{}, returns(client.Cluster{})},
 	}
 }
 
@@ -61,11 +64,34 @@ func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
+func (s *Server) raiseFormatLevel(w http.ResponseWriter, r *http.Request) error {
+	const op = "raise format level"
+	var body client.FormatLevel
+	if err := readJSON(r, &body, false); err != nil {
+		return err
+	}
+	level, gate := format.Level(body.Level), s.o.Broker.Format()
+	switch {
+	case level < format.Base:
+		return tiers.E(tiers.InvalidRequest, op, "", "level must be between %d and %d", format.Base, format.Newest)
+	case level < gate.Level():
+		return tiers.E(tiers.Conflict, op, "", "the level is %d and cannot be lowered", gate.Level())
+	}
+	ctx, done := s.longRequestContext(r)
+	defer done()
+	if err := gate.Require(ctx, level); err != nil {
+		return err
+	}
+	return s.getCluster(w, r)
+}
+
 // withNodes adds the nodes and the state of replication, as this node last saw them.
 func (s *Server) withNodes(c client.Cluster) client.Cluster {
+	c.FormatLevel, c.NewestFormatLevel = int(s.o.Broker.Format().Level()), int(format.Newest)
 	m := s.o.Broker.Cluster()
 	if m == nil {
 		self := client.Node{ID: c.NodeID, Status: string(cluster.Online), Controller: true, Rack: c.Rack, Version: c.Version, Leaders: c.Partitions, Replicas: c.Partitions, InSync: c.Partitions}
+		self.NewestFormatLevel = c.NewestFormatLevel
 		if len(c.Kafka) > 0 {
 			self.Kafka = c.Kafka[0]
 		}
@@ -73,12 +99,14 @@ func (s *Server) withNodes(c client.Cluster) client.Cluster {
 		return c
 	}
 	state := m.State()
+	c.FormatLevel = int(state.Format) // older releases are locked out even if the raise is incomplete
 	sum := state.Summarize(s.o.Broker.Catalog().Topics())
 	c.Partitions, c.UnderReplicated, c.Leaderless, c.Reassigning, c.Stale = sum.Partitions, sum.UnderReplicated, sum.Leaderless, sum.Reassigning, message(m.Err())
 	for _, n := range state.Nodes {
 		c.Nodes = append(c.Nodes, client.Node{
 			ID: int32(n.ID), Status: string(n.Status), Drained: n.Drained, Controller: n.ID == state.Controller, Rack: n.Rack, Version: n.Version, Kafka: n.Kafka,
 			Leaders: sum.Leaders[n.ID], Replicas: sum.Replicas[n.ID], InSync: sum.InSync[n.ID],
+			NewestFormatLevel: int(n.Supports()),
 		})
 	}
 	return c

@@ -25,6 +25,7 @@ import (
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/internal/cluster"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/mesh"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/fsys"
@@ -64,6 +65,7 @@ type Options struct {
 	Scheduler partition.Scheduler
 	Policies  Policies           // nil disables policies
 	Metrics   *partition.Metrics // may be nil
+	Format    *format.Gate       // nil: the format level cannot rise
 	Log       hclog.Logger
 
 	// Cleaner configures log compaction. Its Rewrites must be bound to Session (control.RewritesOf).
@@ -167,6 +169,9 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if err := o.Format.Require(ctx, settings.levelOf(settings.static)); err != nil {
+		return nil, tiers.E(tiers.Other, "apply topic defaults", "", "%w", err)
 	}
 	b := assemble(ctx, o, settings)
 	if err := b.start(ctx); err != nil {

@@ -72,6 +72,9 @@ func (b *Broker) alterConfigs(
 			return tiers.E(tiers.UnknownTopicOrPartition, op, topic, "there is no such topic")
 		}
 		set, err := b.settings.alter(op, t, ops, replace)
+		if err == nil && checkOnly {
+			err = b.o.Format.Check(b.settings.levelOf(set))
+		}
 		if err == nil && diskless(set) && !diskless(t.Configs) {
 			err = cmp.Or(b.switcher.checkSwitch(c.byName[topic], set, SwitchOptions{}), leadersErr)
 		}
@@ -95,7 +98,7 @@ func (b *Broker) alterConfigs(
 	}
 	attaches := !checkOnly && slices.ContainsFunc(ops, func(o ConfigOp) bool { return slices.Contains(policySettingNames(), o.Name) })
 	err = b.updates.changeWithPolicies(ctx, attaches, op, topic, decide, func(ctx context.Context) error {
-		if err := b.configs.checkPoliciesExist(ctx, before.Configs, next); err != nil {
+		if err := b.admitSettings(ctx, before.Configs, next); err != nil {
 			return err
 		}
 		if diskless(next) && !diskless(before.Configs) {

@@ -40,6 +40,7 @@ func (b *Broker) CreateTopics(ctx context.Context, requests []CreateTopic) ([]co
 		case errs[i] != nil:
 		case r.CheckOnly:
 			topics[i], errs[i] = preview(wanted[i]), checkFree(b.Catalog(), r.Name)
+			errs[i] = cmp.Or(errs[i], b.o.Format.Check(b.settings.levelOf(wanted[i].Configs)))
 		default:
 			valid, placed = append(valid, i), append(placed, preview(wanted[i]))
 		}
@@ -52,7 +53,7 @@ func (b *Broker) CreateTopics(ctx context.Context, requests []CreateTopic) ([]co
 	})
 	err := b.updates.changeWithPolicies(ctx, attaches, op, requests[valid[0]].Name, func(*Catalog) error { return nil }, func(ctx context.Context) error {
 		for _, i := range valid {
-			if errs[i] = b.configs.checkPoliciesExist(ctx, nil, wanted[i].Configs); errs[i] == nil {
+			if errs[i] = b.admitSettings(ctx, nil, wanted[i].Configs); errs[i] == nil {
 				_, errs[i] = b.o.Store.CreateTopic(ctx, b.o.Session, wanted[i]) // rejects a name that is taken
 			}
 		}

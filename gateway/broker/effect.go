@@ -34,6 +34,9 @@ func (b *Broker) AlterEffects(ctx context.Context, topic string, ops []ConfigOp,
 	if err != nil {
 		return nil, b.explainSwitchOff(ctx, topic, err)
 	}
+	if err := b.o.Format.Check(b.settings.levelOf(next)); err != nil {
+		return nil, err
+	}
 	before, after := b.settings.config(t.Configs), b.settings.config(next)
 	var requests []forecastRequest
 	for _, tp := range PartitionsOf(t) {

@@ -8,6 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
 )
@@ -24,6 +25,7 @@ type TopicSetting struct {
 
 	check func(value string) (string, error) // validates a value and returns its stored form
 	apply func(c *partition.Config, value string)
+	level format.Level // see since
 }
 
 // Types of settings, ConfigType on the wire (KIP-569).

@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -64,6 +65,8 @@ type ClaimRecord struct {
 	At         time.Time    `json:"at"`
 	LeaseMs    int64        `json:"lease_ms,omitempty"` // 0: the holder has no heartbeat
 	Location   string       `json:"location,omitempty"`
+	// FormatLevel is the format level of the bucket, or 0 if it was never raised.
+	FormatLevel int `json:"format_level,omitempty"`
 }
 
 // Claim is this node's ownership of a bucket prefix. It is stored in cluster/claim and changed
@@ -73,10 +76,11 @@ type Claim struct {
 	bucket remote.Bucket
 	now    func() time.Time
 
-	rec ClaimRecord // immutable; each write adds PutID, At and Released to a copy
+	rec ClaimRecord // immutable; each write adds PutID, At, Released and FormatLevel to a copy
 
-	mu   sync.Mutex // held during a write
-	etag string     // of the latest version known to be this holder's
+	mu    sync.Mutex // held during a write
+	etag  string     // of the latest version known to be this holder's
+	level int        // the FormatLevel of that version
 
 	deadline atomic.Pointer[time.Time] // end of the lease; nil without a lease
 	leaseErr atomic.Pointer[error]
@@ -101,6 +105,9 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		case errors.Is(err, remote.ErrNotFound):
 			cond = remote.Cond{Absent: true}
 			if old.Generation, err = unclaimed(ctx, b, o.Cluster); err != nil {
+				return nil, claimError("acquire bucket claim", b, err)
+			}
+			if old.FormatLevel, err = guardedLevel(ctx, b); err != nil {
 				return nil, claimError("acquire bucket claim", b, err)
 			}
 		case err != nil:
@@ -132,7 +139,7 @@ func AcquireClaim(ctx context.Context, b remote.Bucket, o ClaimOptions) (*Claim,
 		if o.NewLine || old.Line == "" {
 			c.rec.Line = o.Instance
 		}
-		won, err := c.write(ctx, cond, false)
+		won, err := c.write(ctx, cond, false, old.FormatLevel)
 		if won && !cond.Absent && b.Caps().MatchCreates {
 			err = c.checkGenerationUnused(ctx)
 		}
@@ -169,12 +176,13 @@ func unclaimed(ctx context.Context, b remote.Bucket, cluster string) (last int64
 	return rep.Newest, err
 }
 
-// write conditionally stores c.rec with a fresh put id. won is false if another writer came
-// first. After an ambiguous error or a failed precondition, which our own retried write can
-// cause, it reads the object to find the winner.
-func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool) (won bool, err error) {
+// write conditionally stores c.rec with a fresh put id and at least the given format level. won is
+// false if another writer came first. After an ambiguous error or a failed precondition, which our
+// own retried write can cause, it reads the object to find the winner.
+func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool, level int) (won bool, err error) {
 	rec, began := c.rec, time.Now()
 	rec.PutID, rec.At, rec.Released = uuid.NewString(), c.now().UTC(), released
+	rec.FormatLevel = max(c.level, level)
 	defer func() {
 		if won {
 			c.extendLease(began)
@@ -187,10 +195,13 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool) (won
 	if body, err = kindClaim.seal(body, false); err != nil {
 		return false, err
 	}
+	if rec.FormatLevel > 0 {
+		body = withLevelFlag(body)
+	}
 	obj, err := c.bucket.Put(ctx, claimKey, remote.BytesBody(body), remote.PutOptions{If: cond})
 	switch {
 	case err == nil:
-		c.etag = obj.ETag
+		c.etag, c.level = obj.ETag, rec.FormatLevel
 		return true, nil
 	case errors.Is(err, remote.ErrPrecondition), errors.Is(err, remote.ErrConflict), errors.Is(err, remote.ErrUnknownOutcome):
 	case errors.Is(err, remote.ErrNotFound): // If-Match on a claim that was deleted
@@ -206,7 +217,7 @@ func (c *Claim) write(ctx context.Context, cond remote.Cond, released bool) (won
 		return false, err
 	}
 	if now.Instance == rec.Instance && now.Generation == rec.Generation {
-		c.etag = etag
+		c.etag, c.level = etag, max(c.level, now.FormatLevel)
 	}
 	return now.PutID == rec.PutID, nil
 }
@@ -243,11 +254,15 @@ func (c *Claim) Release(ctx context.Context) error {
 func (c *Claim) rewrite(ctx context.Context, op string, released bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.rewriteLocked(ctx, op, released, 0)
+}
+
+func (c *Claim) rewriteLocked(ctx context.Context, op string, released bool, level int) error {
 	if err := c.LeaseError(); err != nil {
 		return err
 	}
 	for range 3 {
-		won, err := c.write(ctx, remote.Cond{ETag: c.etag}, released)
+		won, err := c.write(ctx, remote.Cond{ETag: c.etag}, released, level)
 		if err != nil {
 			return claimError(op, c.bucket, err)
 		}
@@ -295,7 +310,7 @@ func decodeClaim(raw []byte) (ClaimRecord, error) {
 	case rec.Generation < 1:
 		return ClaimRecord{}, fmt.Errorf("the bucket's ownership claim has generation %d; it must be at least 1", rec.Generation)
 	}
-	return rec, nil
+	return rec, format.Level(rec.FormatLevel).Supported()
 }
 
 // claimError wraps a bucket error with the matching error kind.

@@ -18,6 +18,7 @@ const (
 	envelopeMinor  = 0
 	envelopeHeader = 28
 	flagZstd       = 1 // the body is one zstd frame; must be understood
+	flagLevel      = 2 // the body has a format level; must be understood
 
 	// maxObject limits the size of an object in memory, both compressed and decompressed.
 	maxObject = 1 << 30
@@ -89,7 +90,7 @@ func (k envelopeKind) open(b []byte) ([]byte, error) {
 	if head < envelopeHeader || int(head) > len(b) {
 		return nil, fmt.Errorf("the header length %d must be between %d and the object's size, %d bytes", head, envelopeHeader, len(b))
 	}
-	if flags&0xffff&^flagZstd != 0 {
+	if flags&0xffff&^(flagZstd|flagLevel) != 0 {
 		return nil, tiers.E(tiers.UnsupportedVersion, "", "", "header flags %#x were written by a newer release: upgrade Strandline", flags)
 	}
 	body := b[head:]

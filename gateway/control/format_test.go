@@ -218,7 +218,7 @@ func TestEnvelopeVersions(t *testing.T) {
 	if err := edit(func(b []byte) { b[4] = 2 }); err == nil {
 		t.Error("another major version was read")
 	}
-	if err := edit(func(b []byte) { b[11] = 2 }); err == nil {
+	if err := edit(func(b []byte) { b[11] = 0x80 }); err == nil {
 		t.Error("a flag that must be understood was passed over")
 	}
 	if err := edit(func(b []byte) { b[8] = 2 }); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
@@ -37,6 +38,9 @@ const (
 // node: a change applies only if it has the generation of the preceding snapshot and does not
 // pass the revision at which a later generation began.
 type Journal struct {
+	// Format must grant a format level before the journal writes an object of that level.
+	Format *format.Gate
+
 	bucket     remote.Bucket
 	store      Store
 	generation int64
@@ -54,7 +58,10 @@ type Journal struct {
 // the leader epochs that OpenSession raised durable in the bucket, so that a
 // rebuild can never hand one of them out again.
 func NewJournal(b remote.Bucket, s Store, c *Claim, log hclog.Logger) *Journal {
-	return newJournal(b, s, c.Generation(), log)
+	j := newJournal(b, s, c.Generation(), log)
+	stored, _ := s.(format.Mark)
+	j.Format = format.NewGate(bucketMark{j, c}, stored)
+	return j
 }
 
 // Published returns the revision up to which the bucket has every change.

@@ -116,7 +116,7 @@ func listChanges(ctx context.Context, b remote.Bucket) ([]changeName, error) {
 		if err != nil {
 			return nil, err
 		}
-		if rev, generation, ok := parseChangeKey(o.Key); ok && generation != guardGeneration {
+		if rev, generation, ok := parseChangeKey(o.Key); ok && generation < levelGeneration {
 			out = append(out, changeName{rev, generation})
 		}
 	}

@@ -106,10 +106,13 @@ func (r *run) all(ctx context.Context, s control.Store) error {
 	if err := r.storeLost(ctx); err != nil {
 		return err
 	}
+	j := control.NewJournal(r.bucket, s, claim, r.opts.Log)
+	if err := j.Format.Resume(ctx); err != nil { // first, because a level may add tables
+		return err
+	}
 	if err := s.Load(ctx, r.state); err != nil {
 		return err
 	}
-	j := control.NewJournal(r.bucket, s, claim, r.opts.Log)
 	if err := errors.Join(j.Snapshot(ctx), claim.Release(ctx)); err != nil {
 		// The store is complete, and the next start repeats both steps.
 		r.report.Note("failed to record the rebuild in the bucket; the next startup retries: %v", err)

@@ -55,27 +55,28 @@ var arrows = map[string]string{
 	"tiers/internal/cleaner": "tiers tiers/batch tiers/local plugins",
 
 	// Control-plane operations, shared by the SQL engines.
-	"gateway/control/internal/sqlstore": "seal tiers tiers/partition gateway/control",
+	"gateway/control/internal/sqlstore": "seal tiers tiers/partition gateway/control gateway/internal/format",
 
 	// Typed values and terminal output, shared with cmd.
 	"gateway/human": "",
 
 	// Several nodes.
 	"gateway/internal/mesh":    "tiers",
+	"gateway/internal/format":  "tiers",
 	"gateway/internal/notify":  "",
-	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify",
-	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify",
+	"gateway/internal/cluster": "tiers tiers/partition tiers/remote tiers/wal gateway/control gateway/internal/notify gateway/internal/format",
+	"gateway/control/postgres": "tiers gateway/control gateway/control/internal/sqlstore gateway/internal/notify gateway/internal/format",
 
 	// Shared by both S3 drivers.
 	"tiers/remote/internal/awsenv": "tiers/fsys tiers/remote/s3wire",
 
 	// Gateway: partition is the only entry point to a log.
-	"gateway/control":             "seal tiers tiers/remote tiers/partition",
-	"gateway/control/model":       "gateway/internal/notify tiers tiers/partition gateway/control",
-	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore",
-	"gateway/control/controltest": "seal tiers tiers/partition gateway/control",
+	"gateway/control":             "seal tiers tiers/remote tiers/partition gateway/internal/format",
+	"gateway/control/model":       "gateway/internal/notify tiers tiers/partition gateway/control gateway/internal/format",
+	"gateway/control/sqlite":      "tiers tiers/fsys gateway/control gateway/control/internal/sqlstore gateway/internal/format",
+	"gateway/control/controltest": "seal tiers tiers/partition gateway/control gateway/internal/format",
 	"gateway/rebuild":             "seal tiers/wal tiers tiers/batch tiers/local tiers/partition tiers/plan tiers/remote remoteindex gateway/control gateway/human",
-	"gateway/broker":              "gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control gateway/human",
+	"gateway/broker":              "gateway/internal/mesh gateway/internal/cluster gateway/internal/notify remoteindex seal tiers/wal tiers tiers/batch tiers/fsys tiers/local tiers/remote tiers/partition plugins gateway/control gateway/human gateway/internal/format",
 	"gateway/policies":            "tiers tiers/fsys tiers/remote tiers/partition plugins plugins/builtin wasm gateway/control",
 	"gateway/replica":             "tiers tiers/partition gateway/broker gateway/control",
 	"gateway/groups/classic":      "tiers",
@@ -86,7 +87,7 @@ var arrows = map[string]string{
 	"gateway/internal/certs":      "",
 	"gateway/internal/console":    "",
 	"gateway/kafka":               "gateway/internal/mesh gateway/internal/cluster tiers tiers/batch tiers/partition gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/replica gateway/users gateway/internal/access gateway/internal/certs",
-	"gateway/admin":               "gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/console gateway/human",
+	"gateway/admin":               "gateway/internal/mesh gateway/internal/cluster seal plugins tiers tiers/partition tiers/remote gateway/broker gateway/groups gateway/groups/classic gateway/groups/modern gateway/control gateway/users gateway/policies gateway/admin/client gateway/internal/access gateway/internal/console gateway/human gateway/internal/format",
 	"gateway/admin/client":        "gateway/human",
 	"gateway":                     "tiers/wal tiers tiers/fsys tiers/local tiers/remote tiers/remote/... tiers/partition plugins wasm gateway/...",
 

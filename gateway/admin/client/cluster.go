@@ -19,6 +19,8 @@ type Node struct {
 	Leaders  int `json:"leaders"`  // partitions that it leads
 	Replicas int `json:"replicas"` // partitions that it stores
 	InSync   int `json:"in_sync"`  // number of its replicas that are in sync
+
+	NewestFormatLevel int `json:"newest_format_level"` // the highest level that its last process supports
 }
 
 // Assignment lists the nodes of a partition.
@@ -46,4 +48,15 @@ func (c *Client) Undrain(ctx context.Context, node int32) (out Cluster, err erro
 // RemoveNode removes a stopped node that has no replicas from the cluster.
 func (c *Client) RemoveNode(ctx context.Context, node int32) error {
 	return c.do(ctx, http.MethodDelete, nodePath(node), nil, nil)
+}
+
+// FormatLevel is a request to raise the format level.
+type FormatLevel struct {
+	Level int `json:"level"`
+}
+
+// RaiseFormatLevel raises the format level, and returns the resulting state. Releases that do not
+// support the level can no longer start. It fails if a node of the cluster runs such a release.
+func (c *Client) RaiseFormatLevel(ctx context.Context, level int) (out Cluster, err error) {
+	return out, c.do(ctx, http.MethodPost, "/v1/cluster/format-level", FormatLevel{level}, &out)
 }

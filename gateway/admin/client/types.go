@@ -33,6 +33,11 @@ type Cluster struct {
 	Leaderless      int    `json:"leaderless"`
 	Reassigning     int    `json:"reassigning"`
 	Stale           string `json:"stale"` // why this node's view of the cluster may be outdated, if it may
+
+	// FormatLevel is the level of the stored formats and peer messages in use. NewestFormatLevel is the
+	// highest level that this node supports. Release 0.2.0 reports neither.
+	FormatLevel       int `json:"format_level"`
+	NewestFormatLevel int `json:"newest_format_level"`
 }
 
 // Topic summarizes a topic in a listing.

@@ -60,6 +60,7 @@ func Run(t *testing.T, e Engine) {
 		"K7Rewrites": testRewrites, "SegmentsVersion": testSegmentsVersion,
 		"Slots": testSlots, "SlotFence": testSlotFence,
 		"Users": testUsers, "UserRefusals": testUserRejections, "Secret": testSecret,
+		"FormatLevel": testFormatLevel,
 	} {
 		t.Run(name, func(t *testing.T) { test(open(t, e)) })
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/partition"
@@ -37,6 +38,7 @@ type Store struct {
 	epoch    tiers.LeaderEpoch // initial leader epoch of new partitions
 	begun    int64             // number of snapshots started
 	ended    int64             // last snapshot known to be in the bucket
+	level    format.Level
 	nodes    map[tiers.NodeID]control.NodeInfo
 	topics   map[tiers.TopicID]control.Topic
 	segments map[tiers.SegmentID]tiers.RemoteSegment

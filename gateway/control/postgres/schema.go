@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -18,6 +19,15 @@ const minServer = 14_00_00
 // migrations returns the scripts that lead to schema version 1, 2 and so on. A released script is
 // never changed.
 func migrations() []string { return []string{schema1, schema2} }
+
+// levelMigrations lists the migrations that lock out older releases, by the format level that
+// allows them. All other migrations run while nodes of those releases use the database.
+func levelMigrations() sqlstore.LevelMigrations {
+	return sqlstore.LevelMigrations{
+		// Binaries before version 2 do not check the format level.
+		format.SnapshotParts: {"UPDATE schema_version SET min_reader = greatest(min_reader, 2)"},
+	}
+}
 
 // Strings are bytea, because clients choose their bytes. Keys that can exceed the size limit of a
 // B-tree entry have a unique index on their digest and a hash index for lookups.
@@ -123,5 +133,8 @@ func (t *tx) schemaVersion() (version int, err error) {
 	if minReader > len(migrations()) {
 		err = tiers.E(tiers.UnsupportedVersion, "", t.s.place, "schema version %d was written by a newer release: upgrade Strandline", version)
 	}
-	return version, err
+	if err != nil {
+		return 0, err
+	}
+	return version, sqlstore.CheckFormatLevel(t)
 }

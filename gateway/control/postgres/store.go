@@ -107,7 +107,7 @@ func connect(ctx context.Context, url string, o Options, prepare func(*Store, co
 	s.place = fmt.Sprintf("%s:%d/%s", c.Host, c.Port, c.Database)
 	s.life, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	s.Trust("")
-	s.operations = sqlstore.New(engine{s}, sqlstore.Options{Now: o.Now, Rand: o.Rand, Place: s.place})
+	s.operations = sqlstore.New(engine{s}, sqlstore.Options{Now: o.Now, Rand: o.Rand, Place: s.place, Levels: levelMigrations()})
 	for i := range s.writers {
 		s.writers[i].id = uuid.NewString()
 		s.idle <- &s.writers[i]

@@ -81,7 +81,10 @@ func TestOpenRejects(t *testing.T) {
 	}{
 		"a newer format": {
 			"UPDATE meta SET value = 99 WHERE key = 'version'; UPDATE meta SET value = 98 WHERE key = 'min_reader'", nil,
-			tiers.UnsupportedVersion, "format 99; reading it requires support for format 98, and this release supports up to 8",
+			tiers.UnsupportedVersion, "format 99; reading it requires support for format 98, and this release supports up to 9",
+		},
+		"a newer format level": {
+			"INSERT INTO meta VALUES ('format_level', 99)", nil, tiers.UnsupportedVersion, "format level 99",
 		},
 		"another program's database": {"PRAGMA application_id = 7", nil, tiers.InvalidConfig, "not a Strandline control plane"},
 		"a file that is no database": {"", garbage, tiers.StorageFailed, "strandline rebuild"},

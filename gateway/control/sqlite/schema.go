@@ -6,6 +6,7 @@ import (
 	"github.com/ncruces/go-sqlite3"
 
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 )
 
@@ -20,7 +21,8 @@ type migration struct {
 	sql       string
 }
 
-// migrations lists every migration, oldest first. A released migration is never changed.
+// migrations lists every migration, oldest first. A released migration is never changed. They run when
+// the database is opened, so a new one must keep minReader at 8; see levelMigrations.
 func migrations() []migration {
 	return []migration{
 		{version: 1, minReader: 1, sql: schema1},
@@ -42,6 +44,17 @@ func migrations() []migration {
 		{version: 7, minReader: 7, sql: schema7},
 		// An older binary would omit documents from its snapshots.
 		{version: 8, minReader: 8, sql: schema8},
+		// The tables are unchanged, but the meta table may have a format level.
+		{version: 9, minReader: 8},
+	}
+}
+
+// levelMigrations lists the migrations that lock out older releases, by the format level that
+// allows them.
+func levelMigrations() sqlstore.LevelMigrations {
+	return sqlstore.LevelMigrations{
+		// Binaries before version 9 do not check the format level.
+		format.SnapshotParts: {"UPDATE meta SET value = max(value, 9) WHERE key = 'min_reader'"},
 	}
 }
 
@@ -252,12 +265,14 @@ func storedVersion(d *db, newest int64) (int64, error) {
 	if reader > newest {
 		return 0, tiers.E(tiers.UnsupportedVersion, "", "", "the control plane was written by a newer release in format %d; reading it requires support for format %d, and this release supports up to %d: use the newer binary", version, reader, newest)
 	}
-	return version, nil
+	return version, sqlstore.CheckFormatLevel(tx{d})
 }
 
 func setVersion(d *db, m migration) error {
+	// A format level may have raised min_reader further.
+	const raise = "INSERT INTO meta (key, value) VALUES (?, ?) ON CONFLICT (key) DO UPDATE SET value = max(value, excluded.value)"
 	for key, v := range map[string]int64{keyVersion: m.version, keyReader: m.minReader} {
-		if err := d.exec("INSERT OR REPLACE INTO meta (key, value) VALUES (?, ?)", key, v); err != nil {
+		if err := d.exec(raise, key, v); err != nil {
 			return err
 		}
 	}

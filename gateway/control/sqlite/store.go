@@ -86,7 +86,7 @@ func Open(fs fsys.FS, path string, o Options) (*Store, error) {
 		disk:  &disk{fs: fs, path: path, images: map[string]*image{}},
 		queue: make(chan *request, batchLimit), quit: make(chan struct{}), dead: make(chan struct{}),
 	}
-	s.operations = sqlstore.New(engine{s}, sqlstore.Options{Now: o.Now, Rand: o.Rand, Place: path})
+	s.operations = sqlstore.New(engine{s}, sqlstore.Options{Now: o.Now, Rand: o.Rand, Place: path, Levels: levelMigrations()})
 	vfs.Register(s.vfs, s.disk)
 	if err := s.open(); err != nil {
 		return nil, errors.Join(s.explain(op, err), s.leave(), s.release())

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
 )
@@ -24,7 +22,7 @@ type Disk struct {
 // Join registers the process as a node that is still offline, and starts its background tasks. It
 // returns once View is available. The caller must call Leave.
 func Join(ctx context.Context, o Options, disk Disk) (*Member, error) {
-	m := &Member{o: o, process: uuid.NewString(), updates: make(chan struct{}, 1), failed: make(chan error, 1), isr: make(chan *isrChange)}
+	m := &Member{o: o, process: newProcessID(), updates: make(chan struct{}, 1), failed: make(chan error, 1), isr: make(chan *isrChange)}
 	m.policyLock = make(chan struct{}, 1)
 	m.life, m.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.state.Store(&State{})
@@ -58,6 +56,9 @@ func (m *Member) join(ctx context.Context, disk Disk) error {
 		return err
 	}
 	if err := m.register(ctx, disk); err != nil {
+		return err
+	}
+	if err := m.openFormatGate(ctx); err != nil {
 		return err
 	}
 	m.loop("publish journal", m.Changed, (&publisher{Member: m}).step)

@@ -27,6 +27,9 @@ func Bind(ctx context.Context, store Store, b remote.Bucket, replaces string, em
 	if err != nil {
 		return err
 	}
+	if err := inheritLevel(ctx, store, b); err != nil {
+		return err
+	}
 	if err := fill(); err != nil {
 		return err
 	}
@@ -153,6 +156,7 @@ func (p *publisher) publish(ctx context.Context) error {
 		return nil
 	}
 	journal := control.ResumeJournal(m.o.Bucket, m.o.Store, s.Claim.Generation, s.Published, m.o.Log)
+	journal.Format = m.format
 	var err error
 	if !snapshot {
 		err = journal.Publish(ctx, s.record.Rev)

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/gateway/internal/notify"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
@@ -44,6 +45,7 @@ type Member struct {
 	o       Options
 	process string
 	session control.Session
+	format  *format.Gate
 
 	state   atomic.Pointer[State]
 	view    atomic.Pointer[View]

@@ -10,15 +10,13 @@ import (
 	"time"
 
 	"github.com/strandline-io/strandline/gateway/control"
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// stateVersion is the format of the cluster record.
-const stateVersion = 1
-
 // State is the decoded cluster record. A State that was shared is never modified.
 type State struct {
-	Format     int          `json:"format"`
+	Format     format.Level `json:"format"`     // the cluster's format level
 	Nodes      []Node       `json:"nodes"`      // sorted by ID
 	Controller tiers.NodeID `json:"controller"` // while that node's lease lasts
 	RollCall   time.Time    `json:"roll_call"`  // requests that the nodes renew their leases after this time
@@ -60,7 +58,7 @@ const (
 // Node is one node's entry in the cluster record.
 type Node struct {
 	control.NodeInfo
-	Process string `json:"process"` // random ID of the running process
+	Process string `json:"process"` // random ID of the running process; see Supports
 	Disk    string `json:"disk"`    // random ID of its data directory
 	Version string `json:"version"` // version of the program
 
@@ -81,15 +79,15 @@ type Progress struct {
 }
 
 func decodeState(r control.ClusterRecord) (*State, error) {
-	s := &State{Format: stateVersion, Controller: -1, record: r}
+	s := &State{Format: format.Base, Controller: -1, record: r}
 	if len(r.Body) == 0 {
 		return s, nil
 	}
 	if err := json.Unmarshal(r.Body, s); err != nil {
 		return nil, tiers.E(tiers.StorageFailed, "read cluster state from the control database", "", "%w", err)
 	}
-	if s.Format > stateVersion {
-		return nil, tiers.E(tiers.UnsupportedVersion, "read cluster record", "", "format %d was written by a newer release: upgrade Strandline", s.Format)
+	if err := s.Format.Supported(); err != nil {
+		return nil, tiers.E(tiers.Other, "read cluster record", "", "%w", err)
 	}
 	return s, nil
 }

@@ -12,6 +12,8 @@ type Options struct {
 	Now   func() time.Time // required
 	Rand  io.Reader        // source of topic IDs; nil selects the operating system's
 	Place string           // identifies the database in errors
+
+	Levels LevelMigrations
 }
 
 // Store implements all of control.Store except Dump, Err and Close.

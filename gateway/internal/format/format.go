@@ -1,0 +1,142 @@
+package format
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/strandline-io/strandline/tiers"
+)
+
+// Level is a set of stored formats and peer messages. It includes all lower levels.
+type Level int
+
+// The levels. A released level never gains a feature.
+const (
+	// Base is everything that release 0.2.0 understands. A new cluster starts here.
+	Base Level = 1
+	// SnapshotParts allows control plane snapshots that consist of several objects.
+	SnapshotParts Level = 2
+
+	// Newest is the highest level that this release supports.
+	Newest = SnapshotParts
+)
+
+// Supported returns an UnsupportedVersion error if a newer release is needed for data at level l.
+func (l Level) Supported() error {
+	if l <= Newest {
+		return nil
+	}
+	return tiers.E(tiers.UnsupportedVersion, "", "",
+		"format level %d was set by a newer release, and this one supports up to level %d: upgrade Strandline", l, Newest)
+}
+
+// ErrHeldBack is wrapped by the Conflict error for a level that some node does not support.
+var ErrHeldBack = errors.New("the format level is held back")
+
+// Mark is a durable record of the level. It is also an optional capability of a control.Store.
+type Mark interface {
+	// FormatLevel returns the recorded level, or Base if there is none.
+	FormatLevel(ctx context.Context) (Level, error)
+	// RaiseFormatLevel records a level, unless a higher one is recorded. After an error the outcome
+	// is unknown, and the call may be repeated.
+	RaiseFormatLevel(ctx context.Context, to Level) error
+}
+
+// Voter is a Mark that rejects a level with ErrHeldBack unless every node supports it.
+type Voter interface {
+	Mark
+	// CheckFormatLevel predicts whether RaiseFormatLevel would reject a level.
+	CheckFormatLevel(to Level) error
+}
+
+// Gate raises the level of one node's marks. It is safe for concurrent use. A nil Gate stays at Base.
+//
+// The marks cannot be written atomically, and they need not be. Only the first can reject a level,
+// so any mark that has a level proves that the level was agreed, and whoever finds it may complete
+// the others. An interrupted raise can lock out older releases early, but it never lets them see a
+// new format.
+type Gate struct {
+	marks []Mark
+	level atomic.Int64  // every mark has at least this level
+	turn  chan struct{} // full during a raise
+}
+
+// NewGate returns a gate that raises the marks in order, and ignores nil marks. Only the first may
+// be a Voter.
+func NewGate(marks ...Mark) *Gate {
+	marks = slices.DeleteFunc(slices.Clone(marks), func(m Mark) bool { return m == nil })
+	return &Gate{marks: marks, turn: make(chan struct{}, 1)}
+}
+
+// Level returns the highest level that this gate has seen in every mark. It does no I/O.
+func (g *Gate) Level() Level {
+	if g == nil {
+		return Base
+	}
+	return max(Base, Level(g.level.Load()))
+}
+
+const opRaise = "raise format level"
+
+// Check predicts whether Require would reject a level. It changes nothing.
+func (g *Gate) Check(level Level) error {
+	switch {
+	case level <= g.Level():
+		return nil
+	case level > Newest:
+		return tiers.E(tiers.InvalidRequest, opRaise, "", "this release supports up to level %d, not %d", Newest, level)
+	case g == nil || len(g.marks) == 0:
+		return tiers.E(tiers.InvalidConfig, opRaise, "", "the control plane store cannot record a format level")
+	}
+	if voter, ok := g.marks[0].(Voter); ok {
+		return voter.CheckFormatLevel(level)
+	}
+	return nil
+}
+
+// Require returns nil once a level may be used, and raises the marks if necessary. That cannot be
+// undone. If a node holds the level back, nothing changes, and the error names the node.
+func (g *Gate) Require(ctx context.Context, level Level) error {
+	if level <= g.Level() {
+		return nil
+	}
+	// The voter's prediction may be outdated, so it gets to decide.
+	if err := g.Check(level); err != nil && !errors.Is(err, ErrHeldBack) {
+		return err
+	}
+	select {
+	case g.turn <- struct{}{}:
+		defer func() { <-g.turn }()
+	case <-ctx.Done():
+		return tiers.E(tiers.TimedOut, opRaise, "", "%w", context.Cause(ctx))
+	}
+	if level <= g.Level() {
+		return nil
+	}
+	for _, m := range g.marks {
+		if err := m.RaiseFormatLevel(ctx, level); err != nil {
+			return err
+		}
+	}
+	g.level.Store(int64(level))
+	return nil
+}
+
+// Resume raises every mark to the highest one. This completes an interrupted raise, and gives the
+// level to a rebuilt database or a new bucket.
+func (g *Gate) Resume(ctx context.Context) error {
+	highest := Base
+	for _, m := range g.marks {
+		level, err := m.FormatLevel(ctx)
+		if err != nil {
+			return err
+		}
+		highest = max(highest, level)
+	}
+	if err := highest.Supported(); err != nil {
+		return err
+	}
+	return g.Require(ctx, highest)
+}
