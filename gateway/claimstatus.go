@@ -49,7 +49,7 @@ func Stand(ctx context.Context, files fsys.FS, c Config, b remote.Bucket) (s Sta
 		s.Claim, s.Known = &rec, slices.Contains(starts, rec.Instance)
 		return s, nil
 	}
-	there, rep, err := control.ReadJournal(ctx, b)
+	there, rep, err := control.ReadOutline(ctx, b)
 	if err == nil && rep.Newest > 0 {
 		s.Left = cmp.Or(there.Cluster, "?")
 	}

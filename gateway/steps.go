@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"math"
 	"slices"
 	"strings"
@@ -62,7 +63,7 @@ func (n *Node) checkNewDataDir(ctx context.Context) error {
 	if err := n.checkNoPartitions(); err != nil || n.bucket == nil {
 		return err
 	}
-	st, rep, err := control.ReadJournal(ctx, n.bucket) // the operator may have deleted a corrupt claim
+	st, rep, err := control.ReadOutline(ctx, n.bucket) // the operator may have deleted a corrupt claim
 	if err != nil {
 		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read cluster metadata: %w", err)
 	}
@@ -111,20 +112,12 @@ func (n *Node) openStore(ctx context.Context) error {
 
 // checkRemoteRows rejects a bucket other than the one that holds the node's remote segments.
 func (n *Node) checkRemoteRows(ctx context.Context) error {
-	st, err := n.store.Dump(ctx)
-	if err == nil {
-		err = st.Valid()
-	}
+	uploaded, err := hasUploaded(ctx, n.store)
 	if err != nil && ctx.Err() == nil {
-		return tiers.E(tiers.StorageFailed, "start", n.controlPath(), "the file is corrupt or does not match %s-wal: %w; run `strandline rebuild --in-place` to recreate it "+
-			"from the bucket and keep the local records", ControlFile, err)
+		return n.corruptStore(err)
 	}
-	if err != nil {
+	if err != nil || !uploaded {
 		return err
-	}
-	held := slices.ContainsFunc(st.Segments, func(s tiers.RemoteSegment) bool { return s.State == tiers.CopyFinished })
-	if !held && !slices.ContainsFunc(st.Topics, control.Topic.UsesSeal) {
-		return nil
 	}
 	if n.bucket == nil {
 		return tiers.E(tiers.InvalidConfig, "start", n.c.DataDir, "this node has uploaded data to a bucket, but none is configured now: set bucket to its previous value")
@@ -134,7 +127,7 @@ func (n *Node) checkRemoteRows(ctx context.Context) error {
 		return tiers.E(tiers.RemoteUnavailable, "start", n.bucket.String(), "read the bucket's ownership claim: %w", err)
 	}
 	if !ok && !n.d.TakeOver { // the operator may have deleted a corrupt claim
-		there, _, err := control.ReadJournal(ctx, n.bucket)
+		there, _, err := control.ReadOutline(ctx, n.bucket)
 		if err != nil {
 			return err
 		}
@@ -146,6 +139,29 @@ func (n *Node) checkRemoteRows(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// hasUploaded reports whether any records are in the bucket. It also validates the control plane,
+// except for the segments, which the first snapshot validates.
+func hasUploaded(ctx context.Context, store control.Store) (found bool, err error) {
+	err = control.ScanState(ctx, store, func(st control.State, segments iter.Seq2[tiers.RemoteSegment, error]) error {
+		found = slices.ContainsFunc(st.Topics, control.Topic.UsesSeal)
+		if err := st.Valid(); err != nil || found {
+			return err
+		}
+		for s, err := range segments {
+			if found = s.State == tiers.CopyFinished; found || err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return found, err
+}
+
+func (n *Node) corruptStore(cause error) error {
+	return tiers.E(tiers.StorageFailed, "start", n.controlPath(), "the file is corrupt or does not match %s-wal: %w; run `strandline rebuild --in-place` to recreate it "+
+		"from the bucket and keep the local records", ControlFile, cause)
 }
 
 func (n *Node) takeClaim(ctx context.Context) error {
@@ -189,7 +205,7 @@ func (n *Node) takeClaim(ctx context.Context) error {
 // advanceEpochFloor skips the leader epochs and producer IDs of the control plane that a
 // take-over discards. Readers and rebuilds distinguish the two histories by leader epoch.
 func (n *Node) advanceEpochFloor(ctx context.Context) error {
-	gone, rep, err := control.ReadJournal(ctx, n.bucket)
+	gone, rep, err := control.ReadOutline(ctx, n.bucket)
 	if err != nil {
 		return err
 	}
@@ -242,11 +258,15 @@ func (n *Node) recordStart(ctx context.Context, o *control.ClaimOptions) error {
 // outdatedError reports whether the data directory or the bucket is the outdated one. Every start
 // increments the snapshot count.
 func (n *Node) outdatedError(ctx context.Context, held control.ClaimRecord) error {
-	here, err := n.store.Dump(ctx)
+	var here control.State
+	err := control.ScanState(ctx, n.store, func(st control.State, _ iter.Seq2[tiers.RemoteSegment, error]) error {
+		here = st
+		return nil
+	})
 	if err != nil {
 		return err
 	}
-	there, _, err := control.ReadJournal(ctx, n.bucket)
+	there, _, err := control.ReadOutline(ctx, n.bucket)
 	if err != nil {
 		return err
 	}
@@ -281,15 +301,11 @@ func (n *Node) releaseClaim(ctx context.Context) error {
 
 // checkNewest rejects a control plane that is older than the bucket, and the reverse.
 func (n *Node) checkNewest(ctx context.Context, unclean bool) error {
-	here, err := n.store.Dump(ctx)
-	if err != nil {
-		return err
-	}
 	last, err := n.store.LastSnapshot(ctx)
 	if err != nil {
 		return err
 	}
-	old, lost, err := control.Ages(ctx, n.bucket, here, last, unclean)
+	old, lost, err := control.AgesOf(ctx, n.bucket, n.store, last, unclean)
 	switch {
 	case err != nil:
 		return err
@@ -327,7 +343,10 @@ func (n *Node) openSession(ctx context.Context) error {
 	if err := n.openFormatGate(ctx); err != nil {
 		return err
 	}
-	return n.journal.Snapshot(ctx)
+	if err = n.journal.Snapshot(ctx); errors.Is(err, control.ErrUnreadable) {
+		return n.corruptStore(err)
+	}
+	return err
 }
 
 func (n *Node) openBroker(ctx context.Context) error {

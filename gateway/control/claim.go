@@ -167,7 +167,7 @@ func (c *Claim) checkGenerationUnused(ctx context.Context) error {
 // claim must not start below it, or its writes would be ignored. It also rejects another
 // cluster's journal, whose snapshots would otherwise be pruned.
 func unclaimed(ctx context.Context, b remote.Bucket, cluster string) (last int64, err error) {
-	st, rep, err := ReadJournal(ctx, b)
+	st, rep, err := ReadOutline(ctx, b)
 	if err == nil && st.Cluster != "" && st.Cluster != cluster {
 		err = tiers.E(tiers.Conflict, "acquire bucket claim", b.String(),
 			"no node owns the bucket, but it holds the data of cluster %s and this node belongs to cluster %s: choose another bucket or"+

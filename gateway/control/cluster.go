@@ -118,7 +118,8 @@ func ResumeJournal(b remote.Bucket, s Store, generation int64, published Rev, lo
 	return j
 }
 
-// EncodeSnapshot returns st in the format of a snapshot object, which omits group members.
+// EncodeSnapshot returns st in the format of a snapshot object, which omits group members. A
+// snapshot that is too large for one object is returned as its head followed by its parts.
 func EncodeSnapshot(st State) ([]byte, error) { return encodeSnapshot(st) }
 
 // DecodeSnapshot verifies and decodes the result of EncodeSnapshot.

@@ -10,3 +10,8 @@ import (
 func PutChanges(ctx context.Context, b remote.Bucket, generation int64, cs ...Change) error {
 	return (&Journal{bucket: b, generation: generation}).putChanges(ctx, cs)
 }
+
+// SetSizes replaces the sizes that decide how snapshots are stored.
+func (j *Journal) SetSizes(part, split, raise, single int) {
+	j.sizes = snapshotSizes{part: part, split: split, raise: raise, single: single}
+}

@@ -46,6 +46,7 @@ type Journal struct {
 	generation int64
 	shared     bool // other processes write this generation too
 	log        hclog.Logger
+	sizes      snapshotSizes
 
 	turn      chan struct{} // semaphore held while writing changes
 	published atomic.Int64  // Rev up to which the bucket has every change
@@ -68,7 +69,7 @@ func NewJournal(b remote.Bucket, s Store, c *Claim, log hclog.Logger) *Journal {
 func (j *Journal) Published() Rev { return Rev(j.published.Load()) }
 
 func newJournal(b remote.Bucket, s Store, generation int64, log hclog.Logger) *Journal {
-	j := &Journal{bucket: b, store: s, generation: generation, log: log, turn: make(chan struct{}, 1)}
+	j := &Journal{bucket: b, store: s, generation: generation, log: log, sizes: defaultSizes(), turn: make(chan struct{}, 1)}
 	j.turn <- struct{}{}
 	return j
 }
@@ -226,6 +227,22 @@ type snapshotName struct {
 
 func (n snapshotName) key() string {
 	return fmt.Sprintf("%s%010d-%020d-%010d", snapshotPrefix, n.generation, n.rev, n.seq)
+}
+
+// partKey returns the key of a part. It sorts between the snapshot's own key and the next snapshot's,
+// and older releases skip it.
+func (n snapshotName) partKey(id string, index int) string {
+	return fmt.Sprintf("%s.%s.%06d", n.key(), id, index)
+}
+
+func isPartKey(key string) bool {
+	fields := strings.Split(key, ".")
+	if len(fields) != 3 {
+		return false
+	}
+	_, named := parseSnapshotKey(fields[0])
+	_, numbered := parseNumbers(fields[2], 1)
+	return named && numbered
 }
 
 func parseSnapshotKey(key string) (snapshotName, bool) {

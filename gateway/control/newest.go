@@ -1,7 +1,6 @@
 package control
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +18,8 @@ const (
 	// newestJump is the number of known segments above which a partition gets its own listing,
 	// which starts after them.
 	newestJump = 500
+	// recentUploads is the number of uploads among which lostCopy looks for the last one.
+	recentUploads = 16
 )
 
 // Ages detects whether the control plane or the bucket was rolled back, for example by restoring
@@ -32,7 +33,32 @@ const (
 // bucket first. last is the result of Store.LastSnapshot. After a clean shutdown the last
 // snapshot is sufficient; with unclean, later uploads are checked too.
 func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean bool) (old, lost string, err error) {
-	there, rep, err := ReadJournal(ctx, b)
+	here, segments := here.detachSegments()
+	u, err := summarize(here, segments, unclean)
+	if err != nil {
+		return "", "", err
+	}
+	return ages(ctx, b, here, u, last)
+}
+
+// AgesOf is like Ages for the state of a store. It reads the store's segments only with unclean.
+func AgesOf(ctx context.Context, b remote.Bucket, s Store, last int64, unclean bool) (old, lost string, err error) {
+	var here State
+	var u *uploads
+	err = ScanState(ctx, s, func(st State, segments segmentRows) (err error) {
+		here = st
+		u, err = summarize(st, segments, unclean)
+		return err
+	})
+	if err != nil {
+		return "", "", err
+	}
+	return ages(ctx, b, here, u, last)
+}
+
+// ages implements Ages. u is nil after a clean shutdown.
+func ages(ctx context.Context, b remote.Bucket, here State, u *uploads, last int64) (old, lost string, err error) {
+	there, rep, err := ReadOutline(ctx, b)
 	switch {
 	case err != nil || there.Cluster != here.Cluster:
 		return "", "", err
@@ -44,12 +70,12 @@ func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean 
 		return fmt.Sprintf("%d control plane snapshots, while the control plane has recorded %d", there.Snapshots, here.Snapshots), "", nil
 	case there.Snapshots < last && rep.Snapshot != "" && len(rep.Damaged) == 0: // a corrupt snapshot does not prove that the bucket was rolled back
 		return "", fmt.Sprintf("its newest control plane snapshot is number %d, expected %d", there.Snapshots, last), nil
-	case !unclean:
+	case u == nil:
 		return "", "", nil
 	}
-	n, err := newerSegment(ctx, b, here)
+	n, err := u.newerSegment(ctx, b)
 	if err == nil && n == nil {
-		lost, err = lostCopy(ctx, b, here, there)
+		lost, err = u.lostCopy(ctx, b)
 	}
 	switch {
 	case err != nil:
@@ -60,28 +86,12 @@ func Ages(ctx context.Context, b remote.Bucket, here State, last int64, unclean 
 	return "", lost, nil
 }
 
-// lostCopy checks for the most recent upload since the bucket's snapshot, because a bucket rolled
-// back by a few minutes has the same snapshots. Other segments may have been deleted externally
-// and prove nothing.
-func lostCopy(ctx context.Context, b remote.Bucket, here, there State) (string, error) {
-	known := make(map[tiers.SegmentID]bool, len(there.Segments))
-	for _, s := range there.Segments {
-		known[s.ID] = s.State == tiers.CopyFinished
-	}
-	var last *tiers.RemoteSegment
-	for i := range here.Segments {
-		if s := &here.Segments[i]; s.State == tiers.CopyFinished && !known[s.ID] && (last == nil || s.CreatedAt.After(last.CreatedAt)) {
-			last = s
-		}
-	}
-	if last == nil {
-		return "", nil
-	}
-	_, err := b.Stat(ctx, remote.MetaKey(*last)) // the metadata object is written last
-	if errors.Is(err, remote.ErrNotFound) {
-		return remote.MetaKey(*last) + " is missing (the most recent upload)", nil
-	}
-	return "", err
+// uploads holds what the checks after a crash need to know about the control plane's segments.
+type uploads struct {
+	parts  map[tiers.PartitionID]*part
+	order  []*part                  // in key order
+	known  map[tiers.SegmentID]bool // segments uploaded in their partition's current leader epoch or later
+	recent []tiers.RemoteSegment    // the finished uploads that started last, newest first
 }
 
 // part holds the control plane's view of a partition whose objects are listed.
@@ -90,32 +100,86 @@ type part struct {
 	gen   tiers.HistoryGen
 	epoch tiers.LeaderEpoch
 	rows  int
-	last  string // key of the last known segment
+	last  tiers.RemoteSegment // the known segment with the highest history and base offset
 }
 
-// newerSegment finds a complete segment without a row that was uploaded in the last session of
-// here or later. A row exists before its objects are written and until they are deleted, so a
-// current control plane has none.
-func newerSegment(ctx context.Context, b remote.Bucket, here State) (*remote.SegmentName, error) {
-	known := make(map[tiers.SegmentID]bool, len(here.Segments))
-	parts := make(map[tiers.PartitionID]*part)
-	var order []*part
+// summarize returns the uploads of here, or nil unless unclean.
+func summarize(here State, segments segmentRows, unclean bool) (*uploads, error) {
+	if !unclean {
+		return nil, nil
+	}
+	u := &uploads{parts: map[tiers.PartitionID]*part{}, known: map[tiers.SegmentID]bool{}}
 	for _, t := range here.Topics {
 		for _, p := range t.Partitions {
 			at := &part{id: tiers.PartitionID{Topic: t.ID, Index: p.Index}, gen: p.Gen, epoch: p.Epoch}
-			parts[at.id], order = at, append(order, at)
+			u.parts[at.id], u.order = at, append(u.order, at)
 		}
 	}
-	for _, s := range here.Segments {
-		known[s.ID] = true
-		if p := parts[s.Partition]; p != nil {
-			p.rows++
-			p.last = max(p.last, remote.MetaKey(s))
+	slices.SortFunc(u.order, func(a, b *part) int { return ComparePartitions(a.id, b.id) })
+	for s, err := range segments {
+		if err != nil {
+			return nil, err
+		}
+		u.add(s)
+	}
+	return u, nil
+}
+
+func (u *uploads) add(s tiers.RemoteSegment) {
+	if p := u.parts[s.Partition]; p != nil {
+		if p.rows++; p.rows == 1 || CompareSegments(s, p.last) > 0 {
+			p.last = s
+		}
+		if s.CopierEpoch >= p.epoch {
+			u.known[s.ID] = true
 		}
 	}
-	slices.SortFunc(order, func(a, b *part) int {
-		return cmp.Or(slices.Compare(a.id.Topic[:], b.id.Topic[:]), cmp.Compare(a.id.Index, b.id.Index))
+	i := len(u.recent)
+	for i > 0 && s.CreatedAt.After(u.recent[i-1].CreatedAt) {
+		i--
+	}
+	if s.State == tiers.CopyFinished && i < recentUploads {
+		u.recent = slices.Insert(u.recent[:min(len(u.recent), recentUploads-1)], i, s)
+	}
+}
+
+// lostCopy checks for the most recent upload since the bucket's snapshot, because a bucket rolled
+// back by a few minutes has the same snapshots. Other segments may have been deleted externally
+// and prove nothing. The snapshot's segments are read only if a recent upload is missing.
+func (u *uploads) lostCopy(ctx context.Context, b remote.Bucket) (string, error) {
+	missing := make([]bool, len(u.recent))
+	g, gctx := errgroup.WithContext(ctx)
+	for i, s := range u.recent {
+		g.Go(func() error {
+			_, err := b.Stat(gctx, remote.MetaKey(s)) // the metadata object is written last
+			if missing[i] = errors.Is(err, remote.ErrNotFound); missing[i] {
+				return nil
+			}
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil || !slices.Contains(missing, true) {
+		return "", err
+	}
+	there, _, err := ReadJournal(ctx, b)
+	if err != nil {
+		return "", err
+	}
+	last := slices.IndexFunc(u.recent, func(s tiers.RemoteSegment) bool {
+		i, found := slices.BinarySearchFunc(there.Segments, s, CompareSegments)
+		return !found || there.Segments[i].State != tiers.CopyFinished
 	})
+	if last < 0 || !missing[last] {
+		return "", nil
+	}
+	return remote.MetaKey(u.recent[last]) + " is missing (the most recent upload)", nil
+}
+
+// newerSegment finds a complete segment without a row that was uploaded in the control plane's last
+// session or later. A row exists before its objects are written and until they are deleted, so a
+// current control plane has none.
+func (u *uploads) newerSegment(ctx context.Context, b remote.Bucket) (*remote.SegmentName, error) {
+	order, parts, known := u.order, u.parts, u.known
 	g, gctx := errgroup.WithContext(ctx)
 	found := make(chan *remote.SegmentName, newestParallel)
 	for some := range slices.Chunk(order, max(1, (len(order)+newestParallel-1)/newestParallel)) {
@@ -155,8 +219,8 @@ func newerAmong(ctx context.Context, b remote.Bucket, some []*part, parts map[ti
 			if err != nil || p == nil {
 				continue
 			}
-			if p.rows >= newestJump && o.Key < p.last {
-				p.rows, after = 0, p.last
+			if p.rows >= newestJump && o.Key < remote.MetaKey(p.last) {
+				p.rows, after = 0, remote.MetaKey(p.last)
 				break
 			}
 			if n.Meta && n.ID == records.ID && n.Gen == p.gen && n.Epoch >= p.epoch && !known[n.ID] {

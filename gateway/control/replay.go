@@ -31,6 +31,16 @@ type JournalReport struct {
 // objects read. A corrupt snapshot is reported, and the previous one is used. For a bucket without
 // a journal, it returns a State without a cluster ID.
 func ReadJournal(ctx context.Context, b remote.Bucket) (State, JournalReport, error) {
+	return readJournal(ctx, b, wholeState)
+}
+
+// ReadOutline is like ReadJournal, but returns only the cluster ID, the counters and the topics. Its
+// cost does not include decoding segments, and it does not notice a corrupt part that holds them.
+func ReadOutline(ctx context.Context, b remote.Bucket) (State, JournalReport, error) {
+	return readJournal(ctx, b, outlineOnly)
+}
+
+func readJournal(ctx context.Context, b remote.Bucket, d depth) (State, JournalReport, error) {
 	rep := JournalReport{Ignored: []string{}, Damaged: []string{}, Missing: []Rev{}}
 	claim, ok, err := ReadClaim(ctx, b)
 	switch {
@@ -41,14 +51,14 @@ func ReadJournal(ctx context.Context, b remote.Bucket) (State, JournalReport, er
 	case ok:
 		rep.Generation = claim.Generation
 	}
-	names, err := listSnapshots(ctx, b)
+	names, _, err := listSnapshots(ctx, b)
 	if err != nil {
 		return State{}, rep, claimError("read journal", b, err)
 	}
 	for _, n := range names {
 		rep.Newest = max(rep.Newest, n.generation)
 	}
-	st, used, err := readNewest(ctx, b, names, &rep)
+	st, used, err := readNewest(ctx, b, names, d, &rep)
 	if err != nil {
 		return State{}, rep, err
 	}
@@ -63,18 +73,14 @@ func ReadJournal(ctx context.Context, b remote.Bucket) (State, JournalReport, er
 }
 
 // readNewest returns the newest snapshot that can be decoded.
-func readNewest(ctx context.Context, b remote.Bucket, names []snapshotName, rep *JournalReport) (State, snapshotName, error) {
+func readNewest(ctx context.Context, b remote.Bucket, names []snapshotName, d depth, rep *JournalReport) (State, snapshotName, error) {
 	for _, n := range slices.Backward(names) {
-		var st State
-		o, corrupt, err := remote.ReadSound(ctx, b, n.key(), maxObject, func(raw []byte) (err error) {
-			st, err = decodeSnapshot(raw)
-			return err
-		})
+		st, at, corrupt, err := readSnapshot(ctx, b, n, d)
 		if err != nil {
 			return State{}, n, claimError("read journal", b, err)
 		}
 		if corrupt == nil {
-			rep.Snapshot, rep.SnapshotGeneration, rep.At = n.key(), n.generation, o.Modified
+			rep.Snapshot, rep.SnapshotGeneration, rep.At = n.key(), n.generation, at
 			return st, n, nil
 		}
 		rep.Damaged = append(rep.Damaged, fmt.Sprintf("%s: %v", n.key(), corrupt))

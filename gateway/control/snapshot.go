@@ -2,36 +2,34 @@ package control
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
-	"maps"
-	"time"
-	"unicode/utf8"
+	"crypto/rand"
+	"errors"
+	"slices"
 
+	"github.com/strandline-io/strandline/gateway/internal/format"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 )
 
 // Snapshot writes a snapshot and deletes obsolete snapshots and changes. It keeps the newest three
-// snapshots.
+// snapshots, and deletes none after a failure. A very large snapshot raises the format level. If an
+// older node prevents that and could not read the snapshot, the error wraps ErrUnreadable.
 func (j *Journal) Snapshot(ctx context.Context) error {
 	j.snapshots.Lock()
 	defer j.snapshots.Unlock()
 	if err := j.store.BeginSnapshot(ctx); err != nil {
 		return err
 	}
-	st, err := j.store.Dump(ctx)
+	var c *capture
+	err := ScanState(ctx, j.store, func(st State, segments segmentRows) (err error) {
+		c, err = newCapture(st, segments, j.sizes.part)
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	if err := st.valid(); err != nil {
-		return tiers.E(tiers.StorageFailed, "write snapshot", "", "the snapshot was not written, because %w: %w", ErrUnreadable, err)
-	}
+	st := c.state
 	if err := j.guardTopics(ctx, st.Topics...); err != nil {
-		return err
-	}
-	raw, err := encodeSnapshot(st)
-	if err != nil {
 		return err
 	}
 	if j.shared {
@@ -39,8 +37,12 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 	}
 	name := snapshotName{generation: j.generation, rev: st.Rev, seq: j.seq}
 	j.seq++ // even on failure: a delayed write must not overwrite the next snapshot
-	if _, err := j.bucket.Put(ctx, name.key(), remote.BytesBody(raw), remote.PutOptions{}); err != nil {
-		return claimError("write snapshot", j.bucket, err)
+	raw, err := j.prepare(ctx, name, c)
+	if err != nil {
+		return err
+	}
+	if err := j.putSnapshotObject(ctx, name.key(), raw); err != nil {
+		return err // the write may still take effect, so the parts stay until prune finds them obsolete
 	}
 	j.raisePublished(st.Rev)
 	if err := j.store.EndSnapshot(ctx, st.Snapshots); err != nil {
@@ -50,6 +52,50 @@ func (j *Journal) Snapshot(ctx context.Context) error {
 		j.log.Warn("failed to delete old control plane snapshots; retrying after the next snapshot", "bucket", j.bucket.String(), "err", err)
 	}
 	return j.store.TrimChanges(ctx, st.Rev)
+}
+
+// prepare chooses a snapshot's format, writes its parts if it has any, and returns the object that
+// completes it.
+func (j *Journal) prepare(ctx context.Context, name snapshotName, c *capture) ([]byte, error) {
+	allowed := j.Format.Level() >= format.SnapshotParts
+	if c.jsonSize <= j.sizes.split || c.jsonSize <= j.sizes.raise && !allowed {
+		return c.single(j.sizes.single)
+	}
+	denied := j.Format.Require(ctx, format.SnapshotParts)
+	if denied == nil {
+		return j.putParts(ctx, name, c)
+	}
+	if j.Format != nil && !errors.Is(denied, format.ErrHeldBack) {
+		return nil, denied
+	}
+	raw, err := c.single(j.sizes.single)
+	if err != nil {
+		return nil, tiers.E(tiers.StorageFailed, "write snapshot", "", "%w; it needs format level %d: %w",
+			err, format.SnapshotParts, denied)
+	}
+	return raw, nil
+}
+
+// putParts writes a snapshot's parts and returns its head. The parts' keys include a random ID,
+// because two controllers can give different snapshots the same name.
+func (j *Journal) putParts(ctx context.Context, name snapshotName, c *capture) ([]byte, error) {
+	id := rand.Text()
+	var keys []string
+	head, err := c.inParts(id, j.sizes.part, func(i int, raw []byte) error {
+		keys = append(keys, name.partKey(id, i))
+		return j.putSnapshotObject(ctx, keys[i], raw)
+	})
+	if err != nil {
+		_ = j.bucket.Delete(ctx, keys...) // prune deletes any that remain
+	}
+	return head, err
+}
+
+func (j *Journal) putSnapshotObject(ctx context.Context, key string, raw []byte) error {
+	if _, err := j.bucket.Put(ctx, key, remote.BytesBody(raw), remote.PutOptions{}); err != nil {
+		return claimError("write snapshot", j.bucket, err)
+	}
+	return nil
 }
 
 // raisePublished records that the bucket has every change up to rev.
@@ -64,8 +110,11 @@ func (j *Journal) raisePublished(rev Rev) {
 
 // prune deletes objects that the newest snapshots make obsolete. It deletes nothing if the
 // listing is incomplete or shows a later generation, which means that this node was replaced.
+//
+// A part is obsolete if its name is older than every snapshot that is kept. That includes the parts
+// of failed snapshots, and excludes those of any snapshot in progress that would be kept.
 func (j *Journal) prune(ctx context.Context) error {
-	found, err := listSnapshots(ctx, j.bucket)
+	found, parts, err := listSnapshots(ctx, j.bucket)
 	if err != nil || len(found) <= keptSnapshots {
 		return err
 	}
@@ -87,21 +136,27 @@ func (j *Journal) prune(ctx context.Context) error {
 			obsolete = append(obsolete, changeKey(c.rev, c.generation))
 		}
 	}
-	return j.bucket.Delete(ctx, obsolete...)
+	parts = slices.DeleteFunc(parts, func(key string) bool { return key > oldest.key() })
+	if err := j.bucket.Delete(ctx, obsolete...); err != nil || len(parts) == 0 {
+		return err
+	}
+	return j.bucket.Delete(ctx, parts...) // last, so that no snapshot outlives its parts
 }
 
-// listSnapshots returns the names of all snapshots, oldest first. It skips other keys.
-func listSnapshots(ctx context.Context, b remote.Bucket) ([]snapshotName, error) {
-	var out []snapshotName
+// listSnapshots returns the names of all snapshots and the keys of all parts, oldest first. It skips
+// other keys.
+func listSnapshots(ctx context.Context, b remote.Bucket) (names []snapshotName, parts []string, err error) {
 	for o, err := range b.List(ctx, remote.ListOptions{Prefix: snapshotPrefix}) {
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if n, ok := parseSnapshotKey(o.Key); ok {
-			out = append(out, n)
+			names = append(names, n)
+		} else if isPartKey(o.Key) {
+			parts = append(parts, o.Key)
 		}
 	}
-	return out, nil
+	return names, parts, nil
 }
 
 type changeName struct {
@@ -121,248 +176,4 @@ func listChanges(ctx context.Context, b remote.Bucket) ([]changeName, error) {
 		}
 	}
 	return out, nil
-}
-
-func encodeSnapshot(st State) ([]byte, error) {
-	d := snapshotDoc{Cluster: st.Cluster, Rev: st.Rev, NextProducer: st.NextProducer, NextEpoch: st.NextEpoch, Snapshots: st.Snapshots, Secret: st.Secret}
-	for _, t := range st.Topics {
-		d.Topics = append(d.Topics, topicDocOf(t))
-	}
-	for _, s := range st.Segments {
-		d.Segments = append(d.Segments, segmentDocOf(s))
-	}
-	for _, o := range st.Offsets {
-		d.Offsets = append(d.Offsets, offsetDoc{
-			o.Group, o.Partition.Topic, o.Partition.Index, o.Gen, o.Offset, o.Epoch, o.Metadata, o.At.UnixMilli(), noText(o.Group), noText(o.Metadata),
-		})
-	}
-	// Members are omitted: they must rejoin after a rebuild.
-	for _, g := range st.Groups {
-		d.Groups = append(d.Groups, groupDoc{g.ID, g.Generation, g.ProtocolType, g.Since.UnixMilli(), noText(g.ID), noText(g.ProtocolType)})
-	}
-	for _, u := range st.Users {
-		d.Users = append(d.Users, userDoc{u.Name, keysDoc(u.SHA256), keysDoc(u.SHA512), u.CreatedAt.UnixMilli(), u.ChangedAt.UnixMilli()})
-	}
-	d.DocumentVersion = st.DocumentVersion
-	for _, doc := range st.Documents {
-		d.Documents = append(d.Documents, documentDoc(doc))
-	}
-	body, err := json.Marshal(d)
-	if err != nil {
-		return nil, fmt.Errorf("encode control plane snapshot: %w", err)
-	}
-	return kindSnapshot.seal(body, true)
-}
-
-func decodeSnapshot(raw []byte) (State, error) {
-	body, err := kindSnapshot.open(raw)
-	if err != nil {
-		return State{}, err
-	}
-	var d snapshotDoc
-	if err := json.Unmarshal(body, &d); err != nil {
-		return State{}, fmt.Errorf("decode control plane snapshot: %w", err)
-	}
-	st := State{Cluster: d.Cluster, Rev: d.Rev, NextProducer: d.NextProducer, NextEpoch: d.NextEpoch, Snapshots: d.Snapshots, Secret: d.Secret}
-	for _, t := range d.Topics {
-		st.Topics = append(st.Topics, t.topic())
-	}
-	for _, s := range d.Segments {
-		st.Segments = append(st.Segments, s.segment())
-	}
-	for _, o := range d.Offsets {
-		st.Offsets = append(st.Offsets, OffsetCommit{
-			Group: textOr(o.GroupBytes, o.Group), Partition: tiers.PartitionID{Topic: o.Topic, Index: o.Index}, Gen: o.Gen, Offset: o.Offset,
-			Epoch: o.Epoch, Metadata: textOr(o.MetadataBytes, o.Metadata), At: time.UnixMilli(o.At).UTC(),
-		})
-	}
-	for _, g := range d.Groups {
-		st.Groups = append(st.Groups, Group{
-			ID: textOr(g.GroupBytes, g.ID), Generation: g.Generation, ProtocolType: textOr(g.TypeBytes, g.ProtocolType), Since: time.UnixMilli(g.Since).UTC(),
-		})
-	}
-	for _, u := range d.Users {
-		st.Users = append(st.Users, User{
-			Name: u.Name, SHA256: Keys(u.SHA256), SHA512: Keys(u.SHA512), CreatedAt: time.UnixMilli(u.CreatedAt).UTC(), ChangedAt: time.UnixMilli(u.ChangedAt).UTC(),
-		})
-	}
-	st.DocumentVersion = d.DocumentVersion
-	for _, doc := range d.Documents {
-		st.Documents = append(st.Documents, Document(doc))
-	}
-	return st, st.Valid()
-}
-
-// The types below define the format in the bucket. Fields may be added, but existing ones must keep
-// their names and meaning.
-
-type changeDoc struct {
-	Rev     Rev         `json:"rev"`
-	Deleted bool        `json:"deleted,omitempty"`
-	Topic   *topicDoc   `json:"topic,omitempty"`
-	Raised  []raisedDoc `json:"log_starts,omitempty"` // instead of a topic
-}
-
-type raisedDoc struct {
-	Topic    tiers.TopicID    `json:"topic"`
-	Index    int32            `json:"partition"`
-	Gen      tiers.HistoryGen `json:"gen"`
-	LogStart tiers.Offset     `json:"log_start"`
-}
-
-type snapshotDoc struct {
-	Cluster      string            `json:"cluster"`
-	Rev          Rev               `json:"rev"`
-	NextProducer int64             `json:"next_producer"`
-	NextEpoch    tiers.LeaderEpoch `json:"next_epoch,omitempty"`
-	Snapshots    int64             `json:"snapshots,omitempty"`
-	Topics       []topicDoc        `json:"topics"`
-	Segments     []segmentDoc      `json:"segments"`
-	Offsets      []offsetDoc       `json:"offsets"`
-	Groups       []groupDoc        `json:"groups,omitempty"`
-	Users        []userDoc         `json:"users,omitempty"`
-	Secret       []byte            `json:"secret,omitempty"`
-
-	Documents       []documentDoc `json:"documents,omitempty"`
-	DocumentVersion int64         `json:"document_version,omitempty"`
-}
-
-type topicDoc struct {
-	ID         tiers.TopicID     `json:"id"`
-	Name       string            `json:"name"`
-	Configs    map[string]string `json:"configs"`
-	Partitions []partitionDoc    `json:"partitions"`
-	Rev        Rev               `json:"rev"`
-	CreatedAt  int64             `json:"created_at_ms"`
-}
-
-type partitionDoc struct {
-	Gen       tiers.HistoryGen  `json:"gen"`
-	Leader    tiers.NodeID      `json:"leader"`
-	Epoch     tiers.LeaderEpoch `json:"epoch"`
-	First     tiers.LeaderEpoch `json:"first_epoch,omitempty"`
-	LogStart  tiers.Offset      `json:"log_start"`
-	Replicas  []tiers.NodeID    `json:"replicas,omitempty"`
-	InSync    []tiers.NodeID    `json:"in_sync,omitempty"`
-	Seal      *sealDoc          `json:"seal,omitempty"`
-	Placement Placement         `json:"placement,omitzero"`
-}
-
-type segmentDoc struct {
-	ID           tiers.SegmentID    `json:"id"`
-	Topic        tiers.TopicID      `json:"topic"`
-	Index        int32              `json:"partition"`
-	Gen          tiers.HistoryGen   `json:"gen"`
-	Base         tiers.Offset       `json:"base"`
-	End          tiers.Offset       `json:"end"`
-	Epochs       [][2]int64         `json:"epochs"` // epoch, start
-	State        tiers.SegmentState `json:"state"`
-	MaxTimestamp int64              `json:"max_timestamp_ms"`
-	Size         int64              `json:"size"`
-	MetaSize     int64              `json:"meta_size"`
-	CRC32C       uint32             `json:"crc32c"`
-	HasAborted   bool               `json:"has_aborted,omitempty"`
-	Generation   int64              `json:"generation,omitempty"`
-	CopierEpoch  tiers.LeaderEpoch  `json:"copier_epoch"`
-	Copier       tiers.NodeID       `json:"copier"`
-	CreatedAt    int64              `json:"created_at_ms"`
-}
-
-type offsetDoc struct {
-	Group    string            `json:"group"`
-	Topic    tiers.TopicID     `json:"topic"`
-	Index    int32             `json:"partition"`
-	Gen      tiers.HistoryGen  `json:"gen"`
-	Offset   tiers.Offset      `json:"offset"`
-	Epoch    tiers.LeaderEpoch `json:"epoch"`
-	Metadata string            `json:"metadata,omitempty"`
-	At       int64             `json:"at_ms"`
-
-	GroupBytes    []byte `json:"group_bytes,omitempty"`
-	MetadataBytes []byte `json:"metadata_bytes,omitempty"`
-}
-
-type groupDoc struct {
-	ID           string `json:"group"`
-	Generation   int32  `json:"generation"`
-	ProtocolType string `json:"protocol_type"`
-	Since        int64  `json:"since_ms"`
-
-	GroupBytes []byte `json:"group_bytes,omitempty"`
-	TypeBytes  []byte `json:"protocol_type_bytes,omitempty"`
-}
-
-// noText returns s if it is not valid UTF-8. Clients may send any bytes, and JSON would replace
-// them and merge distinct group ids.
-func noText(s string) []byte {
-	if utf8.ValidString(s) {
-		return nil
-	}
-	return []byte(s)
-}
-
-func textOr(b []byte, text string) string {
-	if len(b) > 0 {
-		return string(b)
-	}
-	return text
-}
-
-type userDoc struct {
-	Name      string  `json:"user"`
-	SHA256    keysDoc `json:"sha256"`
-	SHA512    keysDoc `json:"sha512"`
-	CreatedAt int64   `json:"created_at_ms"`
-	ChangedAt int64   `json:"changed_at_ms"`
-}
-
-type keysDoc struct {
-	Salt       []byte `json:"salt"`
-	Iterations int    `json:"iterations"`
-	Stored     []byte `json:"stored_key"`
-	Server     []byte `json:"server_key"`
-}
-
-func topicDocOf(t Topic) topicDoc {
-	d := topicDoc{ID: t.ID, Name: t.Name, Configs: t.Configs, Rev: t.Rev, CreatedAt: t.CreatedAt.UnixMilli(), Partitions: []partitionDoc{}}
-	for _, p := range t.Partitions {
-		d.Partitions = append(d.Partitions, partitionDoc{p.Gen, p.Leader, p.Epoch, p.FirstEpoch, p.LogStart, p.Replicas, p.InSync, sealDocOf(p.Seal), p.Placement})
-	}
-	return d
-}
-
-func (d topicDoc) topic() Topic {
-	t := Topic{ID: d.ID, Name: d.Name, Configs: map[string]string{}, Rev: d.Rev, CreatedAt: time.UnixMilli(d.CreatedAt).UTC()}
-	maps.Copy(t.Configs, d.Configs)
-	for i, p := range d.Partitions {
-		t.Partitions = append(t.Partitions, Partition{
-			Index: int32(i), Gen: p.Gen, Leader: p.Leader, Epoch: p.Epoch, FirstEpoch: p.First, LogStart: p.LogStart, Replicas: p.Replicas, InSync: p.InSync,
-			Seal: p.Seal.state(), Placement: p.Placement,
-		})
-	}
-	return t
-}
-
-func segmentDocOf(s tiers.RemoteSegment) segmentDoc {
-	d := segmentDoc{
-		ID: s.ID, Topic: s.Partition.Topic, Index: s.Partition.Index, Gen: s.Gen, Base: s.Base, End: s.End, State: s.State,
-		MaxTimestamp: s.MaxTimestamp, Size: s.Size, MetaSize: s.MetaSize, CRC32C: s.CRC32C, HasAborted: s.HasAborted,
-		Generation: s.Generation, CopierEpoch: s.CopierEpoch, Copier: s.Copier, CreatedAt: s.CreatedAt.UnixMilli(),
-	}
-	for _, e := range s.Epochs {
-		d.Epochs = append(d.Epochs, [2]int64{int64(e.Epoch), int64(e.Start)})
-	}
-	return d
-}
-
-func (d segmentDoc) segment() tiers.RemoteSegment {
-	s := tiers.RemoteSegment{
-		ID: d.ID, Partition: tiers.PartitionID{Topic: d.Topic, Index: d.Index}, Gen: d.Gen, Base: d.Base, End: d.End, State: d.State,
-		MaxTimestamp: d.MaxTimestamp, Size: d.Size, MetaSize: d.MetaSize, CRC32C: d.CRC32C, HasAborted: d.HasAborted,
-		Generation: d.Generation, CopierEpoch: d.CopierEpoch, Copier: d.Copier, CreatedAt: time.UnixMilli(d.CreatedAt).UTC(),
-	}
-	for _, e := range d.Epochs {
-		s.Epochs = append(s.Epochs, tiers.EpochStart{Epoch: tiers.LeaderEpoch(e[0]), Start: tiers.Offset(e[1])})
-	}
-	return s
 }

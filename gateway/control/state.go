@@ -189,40 +189,55 @@ func (p Partition) validReplicas() error {
 func (st State) validSegments(topics map[tiers.TopicID][]Partition) error {
 	ids := make(map[tiers.SegmentID]bool, len(st.Segments))
 	for _, s := range st.Segments {
-		switch {
-		case s.ID == (tiers.SegmentID{}):
-			return fmt.Errorf("a segment of partition %s has no id", s.Partition)
-		case ids[s.ID]:
+		if err := validSegment(topics, s); err != nil {
+			return err
+		}
+		if ids[s.ID] {
 			return fmt.Errorf("duplicate segment id %s", s.ID)
 		}
 		ids[s.ID] = true
-		if s.State < tiers.CopyStarted || s.State > tiers.DeleteStarted {
-			return fmt.Errorf("segment %s has state %s, which is not a valid state for a stored segment", s.ID, s.State)
-		}
-		if err := s.Valid(); err != nil {
-			return err
-		}
-		switch {
-		case s.Size < 0:
-			return fmt.Errorf("segment %s has the negative size %d", s.ID, s.Size)
-		case s.MetaSize < 0:
-			return fmt.Errorf("segment %s has a metadata object of the negative size %d", s.ID, s.MetaSize)
-		case len(s.Epochs) > MaxLineage:
-			return fmt.Errorf("segment %s has %d leader epochs; at most %d are allowed", s.ID, len(s.Epochs), MaxLineage)
-		case s.Gen < 1:
-			return fmt.Errorf("segment %s has history generation (purge counter) %d; it must be at least 1", s.ID, s.Gen)
-		case s.Partition.Index < 0:
-			return fmt.Errorf("segment %s has the negative partition index %d", s.ID, s.Partition.Index)
-		}
-		parts, ok := topics[s.Partition.Topic]
-		switch {
-		case !ok && s.State != tiers.DeleteStarted:
-			return fmt.Errorf("segment %s is in state %s but belongs to topic %s, which no longer exists", s.ID, s.State, s.Partition.Topic)
-		case ok && (int(s.Partition.Index) >= len(parts) || s.Gen > parts[s.Partition.Index].Gen):
-			return fmt.Errorf("segment %s belongs to partition %s in history generation (purge counter) %d, which does not exist", s.ID, s.Partition, s.Gen)
-		case ok && s.State != tiers.DeleteStarted && s.Gen < parts[s.Partition.Index].Gen:
-			return fmt.Errorf("segment %s is in state %s but belongs to partition %s, history generation %d, which was purged", s.ID, s.State, s.Partition, s.Gen)
-		}
+	}
+	return nil
+}
+
+func (st State) partitionsByTopic() map[tiers.TopicID][]Partition {
+	topics := make(map[tiers.TopicID][]Partition, len(st.Topics))
+	for _, t := range st.Topics {
+		topics[t.ID] = t.Partitions
+	}
+	return topics
+}
+
+func validSegment(topics map[tiers.TopicID][]Partition, s tiers.RemoteSegment) error {
+	if s.ID == (tiers.SegmentID{}) {
+		return fmt.Errorf("a segment of partition %s has no id", s.Partition)
+	}
+	if s.State < tiers.CopyStarted || s.State > tiers.DeleteStarted {
+		return fmt.Errorf("segment %s has state %s, which is not a valid state for a stored segment", s.ID, s.State)
+	}
+	if err := s.Valid(); err != nil {
+		return err
+	}
+	switch {
+	case s.Size < 0:
+		return fmt.Errorf("segment %s has the negative size %d", s.ID, s.Size)
+	case s.MetaSize < 0:
+		return fmt.Errorf("segment %s has a metadata object of the negative size %d", s.ID, s.MetaSize)
+	case len(s.Epochs) > MaxLineage:
+		return fmt.Errorf("segment %s has %d leader epochs; at most %d are allowed", s.ID, len(s.Epochs), MaxLineage)
+	case s.Gen < 1:
+		return fmt.Errorf("segment %s has history generation (purge counter) %d; it must be at least 1", s.ID, s.Gen)
+	case s.Partition.Index < 0:
+		return fmt.Errorf("segment %s has the negative partition index %d", s.ID, s.Partition.Index)
+	}
+	parts, ok := topics[s.Partition.Topic]
+	switch {
+	case !ok && s.State != tiers.DeleteStarted:
+		return fmt.Errorf("segment %s is in state %s but belongs to topic %s, which no longer exists", s.ID, s.State, s.Partition.Topic)
+	case ok && (int(s.Partition.Index) >= len(parts) || s.Gen > parts[s.Partition.Index].Gen):
+		return fmt.Errorf("segment %s belongs to partition %s in history generation (purge counter) %d, which does not exist", s.ID, s.Partition, s.Gen)
+	case ok && s.State != tiers.DeleteStarted && s.Gen < parts[s.Partition.Index].Gen:
+		return fmt.Errorf("segment %s is in state %s but belongs to partition %s, history generation %d, which was purged", s.ID, s.State, s.Partition, s.Gen)
 	}
 	return nil
 }

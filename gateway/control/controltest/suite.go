@@ -57,7 +57,7 @@ func Run(t *testing.T, e Engine) {
 		"Concurrent": testConcurrent, "RegistryOf": testRegistryOf, "H7Purge": testPurge, "H11PurgeForgets": testPurgeDeletesOffsets, "TVH13LateCallsOfAPurgedHistory": testPurgeFences,
 		"Nodes": testNodes, "Replicas": testReplicas, "Elect": testElect, "KIP903InSyncOfThisLife": testInSync,
 		"Groups": testGroups, "GroupRefusals": testGroupRejections, "DeleteGroup": testDeleteGroup, "ExpireOffsets": testExpireOffsets,
-		"K7Rewrites": testRewrites, "SegmentsVersion": testSegmentsVersion,
+		"K7Rewrites": testRewrites, "SegmentsVersion": testSegmentsVersion, "ScanState": testScanState,
 		"Slots": testSlots, "SlotFence": testSlotFence,
 		"Users": testUsers, "UserRefusals": testUserRejections, "Secret": testSecret,
 		"FormatLevel": testFormatLevel,

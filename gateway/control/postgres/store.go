@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"regexp"
 	"sync"
 	"sync/atomic"
@@ -159,6 +160,11 @@ func (s *Store) Dump(ctx context.Context) (st control.State, err error) {
 		return err
 	})
 	return st, err
+}
+
+// ScanState implements [control.ScanState] in a read-only transaction, which blocks no write.
+func (s *Store) ScanState(ctx context.Context, visit func(control.State, iter.Seq2[tiers.RemoteSegment, error]) error) error {
+	return engine{s}.Read(ctx, "dump control plane", func(tx sqlstore.Tx) error { return sqlstore.ScanState(tx, visit) })
 }
 
 // Warnings returns the server settings under which the database can lose commits.

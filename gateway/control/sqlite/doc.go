@@ -7,7 +7,7 @@
 // successful mutation therefore survives power loss, and a failed one rolls back alone. Reads run
 // between transactions, so nothing pins the write-ahead log and no shared memory is needed
 // (locking_mode=EXCLUSIVE). The lock also keeps out programs such as sqlite3, which would remove
-// the log. Dump reads a copy of the pages on the caller's goroutine.
+// the log. Dump reads an image of the pages on the caller's goroutine.
 //
 // All file operations go through tiers/fsys so that tests can inject crashes. A failed fsync
 // leaves the on-disk state unknown and takes the store offline until it is reopened.

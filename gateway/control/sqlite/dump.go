@@ -3,55 +3,87 @@ package sqlite
 import (
 	"context"
 	"errors"
+	"iter"
 	"strconv"
 
 	"github.com/ncruces/go-sqlite3"
+	"github.com/ncruces/go-sqlite3/vfs"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/internal/sqlstore"
 	"github.com/strandline-io/strandline/tiers"
 )
 
-// Dump returns the whole state. The writer goroutine only copies the pages, which takes about a
-// tenth of the time needed to read the rows. The rows are read from the copy, so a snapshot neither
-// delays commits nor pins the write-ahead log.
+// defaultCopyPages is the size (16 MB) up to which copying the database is cheaper than the fsync
+// calls of a checkpoint.
+const defaultCopyPages = 4000
+
+// Dump returns the whole state.
 func (s *Store) Dump(ctx context.Context) (st control.State, err error) {
-	const op = "dump control plane"
-	name := imageName + strconv.FormatInt(s.images.Add(1), 10)
-	s.disk.mu.Lock()
-	s.disk.images[name] = &image{}
-	s.disk.mu.Unlock()
-	defer func() {
-		s.disk.mu.Lock()
-		defer s.disk.mu.Unlock()
-		delete(s.disk.images, name)
-	}()
-	err = s.do(ctx, op, false, func(d *db) (err error) {
-		return d.conn.Backup("main", "file:"+name+"?vfs="+s.vfs)
+	err = s.readImage(ctx, func(tx sqlstore.Tx) (err error) {
+		st, err = sqlstore.ReadState(tx)
+		return err
 	})
-	if err != nil {
-		return st, err
-	}
-	st, err = s.readImage(ctx, name)
-	return st, s.explain(op, err)
+	return st, err
 }
 
-// readImage reads a copy of the database.
-func (s *Store) readImage(ctx context.Context, name string) (st control.State, err error) {
-	s.disk.mu.Lock()
-	leaveWAL(s.disk.images[name].SliceFile)
-	s.disk.mu.Unlock()
+// ScanState implements [control.ScanState].
+func (s *Store) ScanState(ctx context.Context, visit func(control.State, iter.Seq2[tiers.RemoteSegment, error]) error) error {
+	return s.readImage(ctx, func(tx sqlstore.Tx) error { return sqlstore.ScanState(tx, visit) })
+}
+
+// readImage runs f on an image of the database. The writer goroutine only creates the image, and f
+// runs on the caller's, so it neither delays commits nor pins the write-ahead log.
+func (s *Store) readImage(ctx context.Context, f func(sqlstore.Tx) error) (err error) {
+	const op = "dump control plane"
+	name := imageName + strconv.FormatInt(s.images.Add(1), 10)
+	defer s.disk.setImage(name, nil)
+	if err := s.do(ctx, op, false, func(d *db) error { return s.createImage(d, name) }); err != nil {
+		return err
+	}
 	d, err := openDB("file:"+name+"?immutable=1&vfs="+s.vfs, sqlite3.OPEN_READONLY)
+	if err == nil {
+		old := d.conn.SetInterrupt(ctx)
+		err = f(tx{d})
+		d.conn.SetInterrupt(old)
+		err = errors.Join(err, d.close())
+	}
+	if errors.Is(err, sqlite3.INTERRUPT) {
+		return tiers.E(tiers.TimedOut, op, "", "%w", context.Cause(ctx))
+	}
+	return s.explain(op, err)
+}
+
+// createImage freezes a large database. It copies a small one to memory, and also one that cannot
+// be checkpointed because the disk is full.
+func (s *Store) createImage(d *db, name string) error {
+	pages, err := d.number("PRAGMA page_count")
 	if err != nil {
-		return st, err
+		return err
 	}
-	defer func() { err = errors.Join(err, d.close()) }()
-	old := d.conn.SetInterrupt(ctx)
-	defer d.conn.SetInterrupt(old)
-	if st, err = sqlstore.ReadState(tx{d}); errors.Is(err, sqlite3.INTERRUPT) {
-		return control.State{}, tiers.E(tiers.TimedOut, "dump control plane", "", "%w", context.Cause(ctx))
+	if pages > s.o.copyPages {
+		logged, moved, err := d.conn.WALCheckpoint("main", sqlite3.CHECKPOINT_PASSIVE)
+		if err := s.usable(); err != nil {
+			return err
+		}
+		if err == nil && moved == logged {
+			return s.disk.freeze(name)
+		}
 	}
-	return st, err
+	copied := &image{}
+	s.disk.setImage(name, copied)
+	err = d.conn.Backup("main", "file:"+name+"?vfs="+s.vfs)
+	leaveWAL(copied.SliceFile)
+	return err
+}
+
+// setImage makes an image available to SQLite under name, or removes it if f is nil.
+func (d *disk) setImage(name string, f vfs.File) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.images[name] = f; f == nil {
+		delete(d.images, name)
+	}
 }
 
 // leaveWAL marks an image as having no write-ahead log, in bytes 18 and 19 of the SQLite header.

@@ -8,3 +8,9 @@ func (o Options) WithCheckpoints(pages int64) Options {
 
 // Waiting is the number of operations that wait for the loop.
 func (s *Store) Waiting() int { return len(s.queue) }
+
+// WithoutCopies makes Dump freeze the database, however small it is.
+func (o Options) WithoutCopies() Options {
+	o.copyPages = 1
+	return o
+}

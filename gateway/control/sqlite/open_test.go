@@ -301,7 +301,7 @@ func TestGoldenSchema(t *testing.T) {
 // TestVFS covers the file operations that SQLite rarely uses.
 func TestVFS(t *testing.T) {
 	fs := fsys.NewFaulty(mem.New())
-	d := &disk{fs: fs, path: testPath, images: map[string]*image{}}
+	d := &disk{fs: fs, path: testPath}
 	write(t, fs, testPath+"-journal", []byte("x"))
 	if ok, err := d.Access(mainName+"-journal", vfs.ACCESS_EXISTS); !ok || err != nil {
 		t.Errorf("the journal is there: %v, %v", ok, err)

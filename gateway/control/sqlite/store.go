@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"io"
@@ -30,7 +31,8 @@ type Options struct {
 	// AcceptLoss allows opening a database that has lost transactions.
 	AcceptLoss bool
 
-	walPages int64 // WAL pages between checkpoints; 0 selects 1000 (4 MB)
+	walPages  int64 // WAL pages between checkpoints; 0 selects 1000 (4 MB)
+	copyPages int64 // size up to which Dump copies the database; 0 selects defaultCopyPages
 }
 
 // operations lets Store embed sqlstore.Store without exporting a field.
@@ -67,6 +69,7 @@ func Open(fs fsys.FS, path string, o Options) (*Store, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
+	o.copyPages = cmp.Or(o.copyPages, defaultCopyPages)
 	if o.ForDeletion == nil {
 		o.ForDeletion = func(write func() error) error { return write() }
 	}
@@ -83,7 +86,7 @@ func Open(fs fsys.FS, path string, o Options) (*Store, error) {
 	}
 	s := &Store{
 		o: o, lock: lock, vfs: "strandline-" + hex.EncodeToString(id[:]),
-		disk:  &disk{fs: fs, path: path, images: map[string]*image{}},
+		disk:  &disk{fs: fs, path: path, images: map[string]vfs.File{}},
 		queue: make(chan *request, batchLimit), quit: make(chan struct{}), dead: make(chan struct{}),
 	}
 	s.operations = sqlstore.New(engine{s}, sqlstore.Options{Now: o.Now, Rand: o.Rand, Place: path, Levels: levelMigrations()})

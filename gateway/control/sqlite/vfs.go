@@ -3,6 +3,7 @@ package sqlite
 import (
 	"errors"
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"strings"
@@ -38,8 +39,10 @@ type disk struct {
 	path   string      // of the database
 	failed atomic.Bool // an fsync failed, so the on-disk state is unknown
 
+	main *file // the open database; owned by the loop
+
 	mu     sync.Mutex
-	images map[string]*image // copies of the database, by name
+	images map[string]vfs.File // copies and frozen images of the database, by name
 }
 
 var _ vfs.VFS = (*disk)(nil)
@@ -71,7 +74,11 @@ func (d *disk) Open(name string, flags vfs.OpenFlag) (vfs.File, vfs.OpenFlag, er
 			return nil, flags, errors.Join(err, f.Close())
 		}
 	}
-	return &file{f: f, disk: d, created: flags&vfs.OPEN_CREATE != 0, log: strings.HasSuffix(name, walSuffix), main: name == mainName}, flags, nil
+	opened := &file{f: f, disk: d, created: flags&vfs.OPEN_CREATE != 0, log: strings.HasSuffix(name, walSuffix), main: name == mainName}
+	if opened.main {
+		d.main = opened
+	}
+	return opened, flags, nil
 }
 
 func (d *disk) openImage(name string, flags vfs.OpenFlag) (vfs.File, vfs.OpenFlag, error) {
@@ -140,8 +147,15 @@ type file struct {
 
 var _ vfs.File = (*file)(nil)
 
-func (f *file) Truncate(size int64) error { return f.f.Truncate(size) }
-func (f *file) Close() error              { return f.f.Close() }
+func (f *file) Close() error { return f.f.Close() }
+
+// Truncate changes the file's size.
+func (f *file) Truncate(size int64) error {
+	if f.main {
+		f.disk.preserve(size, math.MaxInt64)
+	}
+	return f.f.Truncate(size)
+}
 
 // ReadAt reads from the file, including a first page whose write is deferred.
 func (f *file) ReadAt(p []byte, off int64) (int, error) {
@@ -166,6 +180,9 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 
 // write reports a full disk separately, because the store survives that error.
 func (f *file) write(p []byte, off int64) (int, error) {
+	if f.main {
+		f.disk.preserve(off, off+int64(len(p)))
+	}
 	n, err := f.f.WriteAt(p, off)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		err = vfs.SystemError(err, sqlite3.FULL)

@@ -101,11 +101,7 @@ func (v *verifier) confirm(ctx context.Context, id string) error {
 
 // compareWithBucket returns what the bucket has and the database lacks, or "".
 func (v *verifier) compareWithBucket(ctx context.Context) (string, error) {
-	st, err := v.o.Store.Dump(ctx)
-	if err != nil {
-		return "", err
-	}
-	if newer, _, err := control.Ages(ctx, v.o.Bucket, st, 0, true); err != nil || newer != "" {
+	if newer, _, err := control.AgesOf(ctx, v.o.Bucket, v.o.Store, 0, true); err != nil || newer != "" {
 		return "the bucket has " + newer, err
 	}
 	checkpoint, entries, err := v.o.Store.ReadWAL(ctx, 0)

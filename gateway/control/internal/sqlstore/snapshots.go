@@ -2,6 +2,7 @@ package sqlstore
 
 import (
 	"context"
+	"iter"
 
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/tiers"
@@ -34,7 +35,37 @@ func (s *Store) LastSnapshot(ctx context.Context) (n int64, err error) {
 
 // ReadState reads the state that a snapshot contains. t must provide a consistent view.
 func ReadState(t Tx) (st control.State, err error) {
-	tx := txn{t}
+	if st, err = readWithoutSegments(txn{t}); err != nil {
+		return st, err
+	}
+	st.Segments, err = readSegments(txn{t}, segmentOrder)
+	return st, err
+}
+
+const segmentOrder = "ORDER BY topic, idx, gen, base, id"
+
+// ScanState implements [control.ScanState]. t must provide a consistent view.
+func ScanState(t Tx, visit func(control.State, iter.Seq2[tiers.RemoteSegment, error]) error) error {
+	st, err := readWithoutSegments(txn{t})
+	if err != nil {
+		return err
+	}
+	return visit(st, func(yield func(tiers.RemoteSegment, error) bool) {
+		stopped := false
+		err := t.Query("SELECT "+segmentColumns+" FROM segments "+segmentOrder, nil, func(row Row) error {
+			s, err := scanSegment(row)
+			if err == nil && !yield(s, nil) {
+				stopped, err = true, context.Canceled
+			}
+			return err
+		})
+		if err != nil && !stopped {
+			yield(tiers.RemoteSegment{}, err)
+		}
+	})
+}
+
+func readWithoutSegments(tx txn) (st control.State, err error) {
 	if st.Cluster, err = readCluster(tx); err != nil {
 		return st, err
 	}
@@ -53,9 +84,6 @@ func ReadState(t Tx) (st control.State, err error) {
 		return st, err
 	}
 	if st.Topics, err = readTopics(tx, nil); err != nil {
-		return st, err
-	}
-	if st.Segments, err = readSegments(tx, "ORDER BY topic, idx, gen, base, id"); err != nil {
 		return st, err
 	}
 	err = tx.Query("SELECT "+offsetColumns+" FROM offsets o ORDER BY group_id, topic, idx, gen", nil, func(row Row) error {
@@ -96,11 +124,13 @@ func (s *Store) Load(ctx context.Context, st control.State) error {
 		if full {
 			return tiers.E(tiers.Conflict, op, s.o.Place, "the control plane is not empty: use a new data directory or an empty database")
 		}
-		return load(tx, st.Normal())
+		rest := st
+		rest.Segments = nil // they are too many to copy, and inserting them normalizes them
+		return load(tx, rest.Normal(), st.Segments)
 	})
 }
 
-func load(tx txn, st control.State) error {
+func load(tx txn, st control.State, segments []tiers.RemoteSegment) error {
 	if err := setCluster(tx, st.Cluster); err != nil {
 		return err
 	}
@@ -124,7 +154,7 @@ func load(tx txn, st control.State) error {
 			return err
 		}
 	}
-	for _, seg := range st.Segments {
+	for _, seg := range segments {
 		if err := insertSegment(tx, seg, now.Doomed(seg)); err != nil {
 			return err
 		}
