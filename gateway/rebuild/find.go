@@ -41,15 +41,11 @@ type pair struct {
 
 // findTopic lists a topic's objects and reads every segment's metadata object. Rows alone are not
 // trusted.
-func findTopic(ctx context.Context, b remote.Bucket, id tiers.TopicID, rows []tiers.RemoteSegment, progress *Progress) (*topicFinds, error) {
-	out := &topicFinds{id: id}
+func findTopic(ctx context.Context, b remote.Bucket, id tiers.TopicID, rows []*finding, progress *Progress) (*topicFinds, error) {
+	out := &topicFinds{id: id, segments: rows}
 	pairs, err := out.list(ctx, b)
 	if err != nil {
 		return nil, err
-	}
-	for _, row := range rows {
-		f := &finding{segment: row, row: true, rowState: row.State}
-		out.segments = append(out.segments, f)
 	}
 	known := make(map[tiers.SegmentID]bool, len(rows))
 	for _, f := range out.segments {

@@ -218,13 +218,20 @@ func (r *run) listTopics(ctx context.Context) ([]tiers.TopicID, error) {
 	return out, nil
 }
 
-// gather examines the objects of every topic, several topics at a time.
+// gather examines the objects of every topic, several topics at a time. The findings take over the
+// segment rows, so that they are in memory only once. r.state keeps those of deleted topics.
 func (r *run) gather(ctx context.Context, listed []tiers.TopicID) ([]*topicFinds, error) {
-	rows := make(map[tiers.TopicID][]tiers.RemoteSegment)
+	rows := make(map[tiers.TopicID][]*finding)
 	for _, s := range r.state.Segments {
-		rows[s.Partition.Topic] = append(rows[s.Partition.Topic], s)
+		rows[s.Partition.Topic] = append(rows[s.Partition.Topic], &finding{segment: s, row: true, rowState: s.State})
 	}
-	for id := range rows {
+	r.state.Segments = nil
+	for id, found := range rows {
+		if r.topic(id) == nil {
+			for _, f := range found {
+				r.state.Segments = append(r.state.Segments, f.segment)
+			}
+		}
 		if !slices.Contains(listed, id) {
 			listed = append(listed, id) // all of its objects are missing
 		}

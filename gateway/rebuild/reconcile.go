@@ -18,7 +18,11 @@ import (
 // reconcile converts the findings to the state that is loaded.
 func (r *run) reconcile(finds []*topicFinds) {
 	segments := r.state.Segments
-	r.state.Segments = nil
+	total := 0
+	for _, f := range finds {
+		total += len(f.segments)
+	}
+	r.state.Segments = make([]tiers.RemoteSegment, 0, total)
 	for _, f := range finds {
 		for _, o := range f.strays {
 			r.report.orphan(o.Key, o.Size, "not the key of a segment of this topic")
@@ -126,17 +130,21 @@ func (r *run) reconcileTopic(t *control.Topic, f *topicFinds) {
 		}
 	}
 	r.grow(t, found)
+	before := len(r.state.Segments)
 	for i := range t.Partitions {
 		r.reconcilePartition(t, &t.Partitions[i], found[int32(i)])
 	}
-	r.keepCopies(t)
+	r.keepCopies(t, r.state.Segments[before:])
+	if f != nil {
+		f.segments = nil // frees the findings
+	}
 }
 
 // keepCopies re-enables remote storage on a topic whose remote data was being deleted, because
 // the bucket now holds the only copy.
-func (r *run) keepCopies(t *control.Topic) {
+func (r *run) keepCopies(t *control.Topic, rows []tiers.RemoteSegment) {
 	const enable, empties = "remote.storage.enable", "remote.log.delete.on.disable"
-	left := slices.ContainsFunc(r.state.Segments, func(s tiers.RemoteSegment) bool { return s.Partition.Topic == t.ID && s.State == tiers.CopyFinished })
+	left := slices.ContainsFunc(rows, func(s tiers.RemoteSegment) bool { return s.State == tiers.CopyFinished })
 	if r.opts.InPlace || !left || t.Configs[enable] != "false" || t.Configs[empties] != "true" {
 		return
 	}
