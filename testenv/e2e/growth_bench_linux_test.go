@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -21,6 +22,7 @@ import (
 	adminclient "github.com/strandline-io/strandline/gateway/admin/client"
 	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/model"
+	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
 	"github.com/strandline-io/strandline/tiers/remote"
 	"github.com/strandline-io/strandline/tiers/remote/memory"
@@ -44,6 +46,8 @@ func (g *generatedBucket) segment(id tiers.PartitionID, n int) tiers.RemoteSegme
 		MaxTimestamp: g.at.UnixMilli(), Size: 4096, MetaSize: g.metaSize, CopierEpoch: epoch, Copier: 1, CreatedAt: g.at,
 	}
 	s.ID[13], s.ID[14], s.ID[15] = byte(id.Index), byte(n>>8), byte(n)
+	digest := sha256.Sum256(s.ID[:]) // real IDs do not compress
+	s.ID = tiers.SegmentID(digest[:16])
 	return s
 }
 
@@ -103,11 +107,11 @@ func check(b *testing.B, err error) {
 	}
 }
 
-// generate returns the bucket of a stopped node with topics of 100 partitions.
-func generate(b *testing.B, partitions, segments int) *generatedBucket {
+// generate turns base into the bucket of a stopped node with topics of 100 partitions.
+func generate(b *testing.B, base remote.Bucket, partitions, segments int) *generatedBucket {
 	b.Helper()
 	ctx, store := b.Context(), model.New(model.Options{})
-	g := &generatedBucket{Bucket: memory.New(), topics: map[tiers.TopicID]control.Topic{}, perPartition: segments / partitions, at: control.Instant(time.Now())}
+	g := &generatedBucket{Bucket: base, topics: map[tiers.TopicID]control.Topic{}, perPartition: segments / partitions, at: control.Instant(time.Now())}
 	session, err := store.OpenSession(ctx, 1)
 	check(b, err)
 	for i := range partitions / 100 {
@@ -140,15 +144,32 @@ type fixedState struct {
 
 func (s fixedState) Dump(context.Context) (control.State, error) { return s.state, nil }
 
+// rebuild restores a data directory, and checks that every segment came from the snapshot.
+func (g *generatedBucket) rebuild(ctx context.Context, c gateway.Config) error {
+	report, err := gateway.Rebuild(ctx, c, gateway.RebuildDeps{Bucket: g})
+	incomplete := func(p rebuild.PartitionReport) bool { return p.Segments != g.perPartition || p.Adopted > 0 }
+	if err == nil && (!report.Whole() || slices.ContainsFunc(report.Partitions, incomplete)) {
+		err = errors.New("the rebuild reported missing data")
+	}
+	return err
+}
+
+// resetPeak makes the process's current memory use its peak.
+func resetPeak(b *testing.B) {
+	b.Helper()
+	debug.FreeOSMemory()
+	check(b, os.WriteFile("/proc/self/clear_refs", []byte("5"), 0))
+}
+
 // BenchmarkGrowth times a node's operations at several sizes. The node runs in this process on real
 // files, and the bucket has no latency.
 func BenchmarkGrowth(b *testing.B) {
-	for _, size := range [][2]int{{5000, 100_000}, {5000, 1_000_000}, {50_000, 100_000}} {
+	for _, size := range [][2]int{{5000, 100_000}, {5000, 1_000_000}, {5000, 5_000_000}, {50_000, 100_000}} {
 		b.Run(fmt.Sprintf("partitions=%d/segments=%d", size[0], size[1]), func(b *testing.B) {
 			if testing.Short() {
 				size = [2]int{size[0] / 50, size[1] / 50}
 			}
-			ctx, bucket, c := b.Context(), generate(b, size[0], size[1]), gateway.DefaultConfig()
+			ctx, bucket, c := b.Context(), generate(b, memory.New(), size[0], size[1]), gateway.DefaultConfig()
 			c.DataDir, c.Bucket, c.Kafka.Listen, c.Admin.Listen, c.DrainTimeout = b.TempDir(), "memory:", "127.0.0.1:0", "127.0.0.1:0", time.Hour
 			timed := func(name string, times int, f func() error) {
 				var took []float64
@@ -171,18 +192,13 @@ func BenchmarkGrowth(b *testing.B) {
 				}
 				return nil
 			}
-			timed("rebuild", 1, func() error {
-				report, err := gateway.Rebuild(ctx, c, gateway.RebuildDeps{Bucket: bucket})
-				if err == nil && !report.Whole() {
-					err = errors.New("the rebuild reported missing data")
-				}
-				return err
-			})
+			resetPeak(b)
+			timed("rebuild", 1, func() error { return bucket.rebuild(ctx, c) })
+			b.ReportMetric(float64(processOf(b, os.Getpid()).peak>>20), "rebuild-peak-MiB")
 			timed("first-start", 1, start)
 			timed("stop", 1, func() error { return node.Stop(ctx) })
 			node = nil
-			debug.FreeOSMemory()
-			check(b, os.WriteFile("/proc/self/clear_refs", []byte("5"), 0)) // resets the peak
+			resetPeak(b)
 			timed("start", 1, start)
 			api := adminclient.New(node.AdminAddr(), nil)
 			timed("change", 21, func() error {
@@ -196,6 +212,10 @@ func BenchmarkGrowth(b *testing.B) {
 			b.ReportMetric(float64(process.rss>>20), "rss-MiB")
 			b.ReportMetric(float64(process.peak>>20), "peak-MiB")
 			check(b, node.Stop(ctx))
+			st, report, err := control.ReadJournal(ctx, bucket)
+			if err != nil || len(st.Segments) != size[1] || len(report.Damaged) > 0 {
+				b.Fatalf("the last snapshot has %d segments: %v, %v", len(st.Segments), report.Damaged, err)
+			}
 		})
 	}
 }
