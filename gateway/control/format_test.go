@@ -314,3 +314,14 @@ func TestEnvelopeRejectsWhatItsReaderWould(t *testing.T) {
 		}
 	}
 }
+
+func TestMoreReplicasThanAStoreCanReadAreRejected(t *testing.T) {
+	st := sampleState()
+	p := &st.Topics[0].Partitions[0]
+	for n := range tiers.NodeID(maxReplicas + 1) {
+		p.Replicas, p.InSync = append(p.Replicas, n), []tiers.NodeID{p.Leader}
+	}
+	if CheckReplicas("t", 1, [][]tiers.NodeID{p.Replicas}, func(tiers.NodeID) bool { return true }) == nil || st.Valid() == nil {
+		t.Error("the replicas were accepted")
+	}
+}

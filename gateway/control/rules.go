@@ -293,6 +293,9 @@ func (st State) Unused() (e tiers.LeaderEpoch, producer int64) {
 	return e, st.NextProducer + ProducerGap
 }
 
+// maxReplicas is the most replicas of a partition that the SQL stores can read.
+const maxReplicas = 1000
+
 // CheckReplicas validates the replica assignment of n new partitions.
 func CheckReplicas(place string, n int, replicas [][]tiers.NodeID, known func(tiers.NodeID) bool) error {
 	const op = "place partitions"
@@ -303,6 +306,10 @@ func CheckReplicas(place string, n int, replicas [][]tiers.NodeID, known func(ti
 		return tiers.E(tiers.InvalidReplicaAssignment, op, place, "the number of partitions in the replica assignment is %d, expected %d", len(replicas), n)
 	}
 	for i, nodes := range replicas {
+		if len(nodes) > maxReplicas {
+			return tiers.E(tiers.InvalidReplicaAssignment, op, place,
+				"entry %d of the replica assignment has %d nodes; at most %d are allowed", i, len(nodes), maxReplicas)
+		}
 		for j, node := range nodes {
 			if !known(node) || slices.Contains(nodes[:j], node) {
 				return tiers.E(tiers.InvalidReplicaAssignment, op, place, "entry %d of the replica assignment has unknown or duplicate node %d", i, node)

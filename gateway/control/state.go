@@ -164,6 +164,9 @@ func (p Partition) validReplicas() error {
 	if len(p.Replicas) == 0 && len(p.InSync) == 0 {
 		return nil
 	}
+	if len(p.Replicas) > maxReplicas {
+		return fmt.Errorf("there are %d replicas; at most %d are allowed", len(p.Replicas), maxReplicas)
+	}
 	for i, n := range p.Replicas {
 		switch {
 		case n < 0:

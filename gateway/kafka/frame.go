@@ -72,7 +72,7 @@ func (f *frameReader) next(ctx context.Context) (frame, error) {
 		return frame{}, err
 	}
 	n := int(int32(binary.BigEndian.Uint32(size[:])))
-	if n < 8 || n > lim.MaxRequestBytes {
+	if n < 8 || n > lim.MaxRequestBytes && (f.half == f.srv.clients || n > f.most) {
 		return frame{}, notAFrame(size, n, lim.MaxRequestBytes)
 	}
 	fr, err := f.start(n)

@@ -19,6 +19,9 @@ const (
 
 	// maxProofBytes is the largest request accepted before authentication.
 	maxProofBytes = 1 << 10
+	// maxPeerRequest is the largest request accepted afterwards. A follower fetches all partitions
+	// of a leader at once, at under 100 bytes each, so the limits for clients cannot apply.
+	maxPeerRequest = 64 << 20
 )
 
 // proofAPIs are the APIs of the handshake, and peerAPIs those that a node may use after it.
@@ -45,7 +48,7 @@ func (c *conn) admitPeer() bool {
 	if c.serveMesh() {
 		return false
 	}
-	c.reader.apis, c.reader.most = peerAPIs(), c.srv.lim.MaxControlBytes
+	c.reader.apis, c.reader.most = peerAPIs(), maxPeerRequest
 	c.srv.meet(c, node)
 	return true
 }

@@ -151,10 +151,19 @@ func (j *journal) write(e Entry) error {
 	return err
 }
 
+// encode rejects an entry that is too long for readJournal, which would also lose the entries after it.
 func (e Entry) encode() ([]byte, error) {
+	text, err := json.Marshal(e)
+	if err != nil {
+		return nil, err
+	}
+	if len(text) >= longestEntry {
+		return nil, fmt.Errorf("the entry has %d bytes, and the limit is %d", len(text)+1, longestEntry)
+	}
 	var out bytes.Buffer
 	zip := gzip.NewWriter(&out)
-	err := errors.Join(json.NewEncoder(zip).Encode(e), zip.Close())
+	_, err = zip.Write(append(text, '\n'))
+	err = errors.Join(err, zip.Close())
 	return out.Bytes(), err
 }
 

@@ -233,6 +233,21 @@ func TestDroppedEntriesAreCounted(t *testing.T) {
 	}
 }
 
+func TestEntryThatIsTooLongDoesNotHideLaterOnes(t *testing.T) {
+	c := New(Options{FS: mem.New(), Journal: "/journal", Log: hclog.NewNullLogger()})
+	long := entryOf(evaluation("long", 1))
+	long.Error = strings.Repeat("x", longestEntry)
+	c.note(long)
+	c.Note(evaluation("later", 1))
+	entries, err := c.Journal("", 10)
+	if dropped := testutil.ToFloat64(c.metrics.dropped); err != nil || len(entries) != 1 || dropped != 1 {
+		t.Errorf("%d entries were read and %v dropped: %v", len(entries), dropped, err)
+	}
+	if err := c.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // FuzzJournal: nothing in a file breaks its reader.
 func FuzzJournal(f *testing.F) {
 	raw, err := entryOf(evaluation("orders", 2)).encode()

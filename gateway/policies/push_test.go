@@ -200,3 +200,11 @@ func FuzzVersion(f *testing.F) {
 		}
 	})
 }
+
+func TestSignatureThatCouldNotBeReadIsNotStored(t *testing.T) {
+	r := newRig(t)
+	_, err := r.Push(t.Context(), moody(t, "keep", "1"), strings.Repeat(" ", maxSignature+1), false)
+	if keys := r.bucket.Keys(""); tiers.KindOf(err) != tiers.InvalidRequest || len(keys) > 0 {
+		t.Errorf("%v; the bucket has %v", err, keys)
+	}
+}

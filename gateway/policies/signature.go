@@ -69,8 +69,15 @@ func (k Keys) Check(digest, signature string) error {
 	return plugins.Fail(plugins.Signature, "module %s is not signed by a key of policies.keys: sign it with `strandline policy sign`, and try again", digest)
 }
 
+// maxSignature limits the size of a signature object, including white space.
+const maxSignature = 1 << 10
+
 // admit rejects an untrusted signature, and a missing one if signatures are required.
 func (c *Catalog) admit(op, digest, signature string) error {
+	if len(signature) > maxSignature {
+		return tiers.E(tiers.InvalidRequest, op, digest, "%w",
+			plugins.Fail(plugins.Signature, "the signature has %d bytes; the limit is %d", len(signature), maxSignature))
+	}
 	if !c.o.RequireSignature && (signature == "" || len(c.o.Keys) == 0) {
 		return nil
 	}
@@ -85,7 +92,7 @@ func signatureOf(digest string) string { return strings.TrimSuffix(keyOf(digest)
 // checkSignature verifies the signature stored in the bucket.
 func (c *Catalog) checkSignature(ctx context.Context, b remote.Bucket, digest string) error {
 	var signature string
-	_, corrupt, err := remote.ReadSound(ctx, b, signatureOf(digest), 1<<10, func(raw []byte) error {
+	_, corrupt, err := remote.ReadSound(ctx, b, signatureOf(digest), maxSignature, func(raw []byte) error {
 		signature = string(raw)
 		return c.o.Keys.Check(digest, signature)
 	})

@@ -72,6 +72,11 @@ func (m *SegmentMeta) Valid() error {
 	case m.Segment.Gen < 0:
 		return fmt.Errorf("segment %s: history generation (incremented by each purge) %d is negative", m.Segment.ID, m.Segment.Gen)
 	}
+	for _, t := range m.ChunkTimes {
+		if t.Begin < 0 || t.Begin > ChunkSize {
+			return fmt.Errorf("the chunk timestamp section has the invalid batch position %d", t.Begin)
+		}
+	}
 	if err := m.Segment.Valid(); err != nil {
 		return err
 	}
@@ -87,6 +92,9 @@ func EncodeMeta(m *SegmentMeta) ([]byte, error) {
 	size := metaFixed + metaMinHeader + len(m.Cluster) + len(m.TopicName) + 4 + 4 + sectionLast*metaSectionLen +
 		lineageEntry*(len(m.Segment.Epochs)+len(m.Lineage)) + 4*len(m.ChunkCRC) + chunkTimeEntry*len(m.ChunkTimes) +
 		len(m.OffsetIndex) + len(m.TimeIndex) + len(m.TxnIndex) + len(m.Producers)
+	if m.Segment.Generation > 0 {
+		size += 8 // the header's extension
+	}
 	if size > MaxMetaSize {
 		return nil, tiers.E(tiers.InvalidRequest, "encode segment metadata", m.Segment.ID.Hex(), "the metadata has %d bytes, more than the limit of %d", size, MaxMetaSize)
 	}
@@ -403,11 +411,7 @@ func decodeChunkTimes(b []byte) (times []ChunkTime, err error) {
 		return nil, fmt.Errorf("%w: the section of the segment's metadata that lists timestamps has the invalid length %d", ErrChecksum, len(b))
 	}
 	for f := (&fields{b: b}); len(f.b) > 0; {
-		t := ChunkTime{Begin: f.i32(), Newest: f.i64()}
-		if t.Begin < 0 || t.Begin > ChunkSize {
-			return nil, fmt.Errorf("%w: the chunk timestamp section has the invalid batch position %d", ErrChecksum, t.Begin)
-		}
-		times = append(times, t)
+		times = append(times, ChunkTime{Begin: f.i32(), Newest: f.i64()})
 	}
 	return times, nil
 }

@@ -225,6 +225,11 @@ func TestMetaEncodeRejects(t *testing.T) {
 		"cluster":       func(m *remote.SegmentMeta) { m.Cluster = strings.Repeat("x", 256) },
 		"partition":     func(m *remote.SegmentMeta) { m.Segment.Partition.Index = -1 },
 		"too big":       func(m *remote.SegmentMeta) { m.Producers = make([]byte, remote.MaxMetaSize) },
+		"chunk time":    func(m *remote.SegmentMeta) { m.ChunkTimes = []remote.ChunkTime{{}, {Begin: -1}} },
+		"compacted and one byte too big": func(m *remote.SegmentMeta) {
+			m.Segment.Generation, m.Producers = 1, nil
+			m.Producers = make([]byte, remote.MaxMetaSize-len(encode(t, m))+1)
+		},
 	} {
 		_, m := sample(remote.ChunkSize * 2)
 		spoil(m)

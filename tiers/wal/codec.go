@@ -61,6 +61,22 @@ func encode(magic string, layout func(*codec)) []byte {
 	return putHeader(magic, c.buf)
 }
 
+// encodeReadable is like encode, but fails if the value violates its layout or exceeds limit bytes.
+func encodeReadable(magic string, layout func(*codec), limit int) ([]byte, error) {
+	var invalid error
+	raw := encode(magic, func(c *codec) {
+		layout(c)
+		invalid = c.err
+	})
+	if invalid == nil && len(raw) > limit {
+		invalid = fmt.Errorf("it has %d bytes, and the limit is %d", len(raw), limit)
+	}
+	if invalid != nil {
+		return nil, fmt.Errorf("the write-ahead log index was not stored, because it would be unreadable: %w", invalid)
+	}
+	return raw, nil
+}
+
 func decode(magic string, raw []byte, layout func(*codec)) error {
 	b, err := body(magic, raw)
 	if err != nil {

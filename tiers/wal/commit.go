@@ -135,8 +135,10 @@ func (w *WAL) plan(group []*request) (*entry, []byte) {
 		return nil, nil
 	}
 	// The node applies what a replay will read, and never stores an entry that it cannot read.
-	raw := encode(magicEntry, e.layout)
-	e, err := decodeEntry(raw)
+	raw, err := encodeReadable(magicEntry, e.layout, w.maxValue)
+	if err == nil {
+		e, err = decodeEntry(raw)
+	}
 	if err != nil {
 		for _, r := range group {
 			r.err = tiers.E(tiers.InvalidRequest, opCommit, "", "%w", err)

@@ -15,6 +15,10 @@ import (
 // maxStored limits the size of any object that is read into memory.
 const maxStored = 1<<31 - 1
 
+// maxValue limits the entries, commit-log objects and checkpoints that are written. It is below
+// maxStored, and below the size of a row in SQLite (10^9 bytes) and PostgreSQL (1 GiB).
+const maxValue = 999_000_000
+
 func (e *entry) layout(c *codec) {
 	varint(c, &e.generation, &e.seq, &e.published, &e.size)
 	c.fixed(e.object[:])

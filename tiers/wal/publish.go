@@ -2,6 +2,7 @@ package wal
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -49,12 +50,18 @@ func (p *publisher) upload(ctx context.Context) error {
 		return err
 	}
 	var entries [][]byte
-	last := p.uploaded.Load()
+	last, size := p.uploaded.Load(), 0
 	p.mu.RLock()
 	for _, e := range p.unpublished {
-		if e.seq > last {
-			entries, last = append(entries, e.raw), e.seq
+		if e.seq <= last {
+			continue
 		}
+		if size += binary.MaxVarintLen32 + len(e.raw); size > p.maxValue && len(entries) > 0 {
+			signal(p.appended) // the remaining entries go into the next object
+			signal(p.urgent)
+			break
+		}
+		entries, last = append(entries, e.raw), e.seq
 	}
 	p.mu.RUnlock()
 	if len(entries) == 0 {
@@ -88,7 +95,10 @@ func (w *WAL) snapshot() *checkpoint {
 
 // checkpoint writes k to the bucket and then to the Store, and returns its last entry.
 func (w *WAL) checkpoint(ctx context.Context, k *checkpoint) (int64, error) {
-	raw := encode(magicCheckpoint, k.layout)
+	raw, err := encodeReadable(magicCheckpoint, k.layout, w.maxValue)
+	if err != nil {
+		return 0, err
+	}
 	if err := put(ctx, w.o.Bucket, checkpointKey(k.position), raw); err != nil {
 		return 0, err
 	}

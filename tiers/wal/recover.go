@@ -245,5 +245,9 @@ func (r *Recovery) Save(ctx context.Context, b remote.Bucket, generation int64) 
 		return nil
 	}
 	r.index.beginGeneration(generation)
-	return put(ctx, b, checkpointKey(r.index.position), encode(magicCheckpoint, r.index.checkpoint().layout))
+	raw, err := encodeReadable(magicCheckpoint, r.index.checkpoint().layout, maxValue)
+	if err != nil {
+		return err
+	}
+	return put(ctx, b, checkpointKey(r.index.position), raw)
 }

@@ -85,6 +85,7 @@ type WAL struct {
 	backlog    backlog
 	loaded     int64 // the last entry when the WAL was opened
 	maxExtents int
+	maxValue   int
 
 	life     context.Context //nolint:containedctx // ends with Close or when the node is fenced
 	stop     context.CancelCauseFunc
@@ -112,7 +113,7 @@ func Open(ctx context.Context, o Options) (*WAL, error) {
 	o.Config = o.WithDefaults()
 	w := &WAL{
 		o: o, cache: newBlockCache(o.CacheBytes), index: newIndex(), backlog: backlog{waiting: map[*Log]int64{}}, maxExtents: maxExtents,
-		requests: make(chan *request), urgent: make(chan struct{}, 1), appended: make(chan struct{}, 1),
+		requests: make(chan *request), urgent: make(chan struct{}, 1), appended: make(chan struct{}, 1), maxValue: maxValue,
 		progress: make(chan struct{}), watchers: map[tiers.PartitionID]chan struct{}{}, failures: map[string]error{},
 	}
 	w.buffer = buffer{budget: semaphore.NewWeighted(o.BufferBytes), wake: make(chan struct{}, 1), inFlight: map[int64]int{}}
