@@ -104,13 +104,20 @@ func checkExport(ctx context.Context, b remote.Bucket, st control.State) (string
 	}
 }
 
-// rebuildCluster restores the control plane into the empty database c.Control.
-func rebuildCluster(ctx context.Context, c Config, b remote.Bucket, o rebuild.Options) (rep rebuild.Report, err error) {
-	store, err := openPostgres(ctx, c, o.Now)
-	if err != nil {
-		return rep, err
+// rebuildCluster restores the control plane into an empty database: into, or c.Control if it is nil.
+func rebuildCluster(
+	ctx context.Context, c Config, into control.Store, b remote.Bucket, o rebuild.Options,
+) (rep rebuild.Report, err error) {
+	if into == nil {
+		if into, err = openPostgres(ctx, c, o.Now); err != nil {
+			return rep, err
+		}
+		defer func() { err = errors.Join(err, into.Close()) }()
 	}
-	defer func() { err = errors.Join(err, store.Close()) }()
+	store, ok := into.(cluster.Store)
+	if !ok {
+		return rep, tiers.E(tiers.InvalidConfig, "rebuild", "", "the control plane store does not support clusters")
+	}
 	o.Instance, o.KeepReplicas = "rebuild-"+uuid.NewString(), true
 	err = cluster.Bind(ctx, store, b, o.Instance, !o.InPlace, func() (err error) {
 		rep, err = rebuild.Run(ctx, b, store, o)

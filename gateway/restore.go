@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strandline-io/strandline/gateway/broker"
+	"github.com/strandline-io/strandline/gateway/control"
 	"github.com/strandline-io/strandline/gateway/control/sqlite"
 	"github.com/strandline-io/strandline/gateway/rebuild"
 	"github.com/strandline-io/strandline/tiers"
@@ -36,6 +37,7 @@ type RebuildDeps struct {
 	Progress *rebuild.Progress
 
 	FS     fsys.FS          // nil: the operating system's file system
+	Store  control.Store    // a cluster's empty database; nil: opened from Config.Control
 	Bucket remote.Bucket    // nil: opened from Config.Bucket
 	Log    hclog.Logger     // nil: nothing is logged
 	Now    func() time.Time // nil: time.Now
@@ -74,7 +76,7 @@ func Rebuild(ctx context.Context, c Config, d RebuildDeps) (rep rebuild.Report, 
 		return rep, err
 	}
 	if c.Control != "" {
-		return rebuildCluster(ctx, c, b, o)
+		return rebuildCluster(ctx, c, d.Store, b, o)
 	}
 	disk, err := local.OpenDisk(base.FS, c.DataDir, base.Log)
 	if errors.Is(err, fsys.ErrLocked) {

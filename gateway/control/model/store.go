@@ -27,6 +27,12 @@ type Options struct {
 
 // Store is an in-memory [control.Store].
 type Store struct {
+	*database
+	around func(ctx context.Context, op string, apply func() error) error // set by Through
+}
+
+// database is the state that a Store shares with the results of Through.
+type database struct {
 	o Options
 
 	mu       sync.Mutex
@@ -80,7 +86,7 @@ func New(o Options) *Store {
 	if err != nil {
 		panic(err) // As above.
 	}
-	return &Store{
+	return &Store{database: &database{
 		o: o, cluster: id.String(), secret: secret,
 		nodes:    map[tiers.NodeID]control.NodeInfo{},
 		topics:   map[tiers.TopicID]control.Topic{},
@@ -90,11 +96,24 @@ func New(o Options) *Store {
 		users:    map[string]control.User{},
 
 		documents: map[documentKey]control.Document{},
-	}
+	}}
+}
+
+// Through returns another client of the same state, whose operations pass through around. It can
+// delay an operation, fail it without calling apply, or apply it and report an error.
+func (s *Store) Through(around func(ctx context.Context, op string, apply func() error) error) *Store {
+	return &Store{s.database, around}
 }
 
 // do runs f atomically.
 func (s *Store) do(ctx context.Context, op string, f func() error) error {
+	if s.around == nil {
+		return s.apply(ctx, op, f)
+	}
+	return s.around(ctx, op, func() error { return s.apply(ctx, op, f) })
+}
+
+func (s *Store) apply(ctx context.Context, op string, f func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
